@@ -12,6 +12,7 @@ import { empty, loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
 import { jobsText } from "./group/job-states.js";
 import { createStation } from "./station/actions.js";
+import { createQueue } from "./station/queue.js";
 import { figure, retentionCell, stationLink } from "./station/describe.js";
 
 /** The waiting and the dead jobs have columns of their own. @param {Api.StationRow} row */
@@ -48,7 +49,7 @@ function nothingFound(page) {
 		title: "No stations yet",
 		text: "A station keeps messages for an hour by default, read or not. A work queue keeps each job until it is done.",
 		actions: button("Get started", { href: "#/start" }),
-		command: "thebes station add jobs --queue",
+		command: "thebes queue add jobs",
 	});
 }
 
@@ -61,7 +62,10 @@ export default function stationsPage(page) {
 				title: "Stations",
 				badges: list.data && h("span.counter", count(list.data.total)),
 				description: "Work queues, message logs, and the streams of NATS clients.",
-				actions: can("management") && !isWholeCopy() && button("Create station", { icon: "plus", kind: "primary", onclick: createStation }),
+				actions: can("management") && !isWholeCopy() && [
+					button("Create station", { icon: "plus", onclick: createStation }),
+					button("Create queue", { icon: "plus", kind: "primary", onclick: createQueue }),
+				],
 			}),
 			card(
 				{ flush: true },

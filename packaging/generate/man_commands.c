@@ -74,17 +74,18 @@ static void print_environment(struct buf *out)
 
 void man_print_commands(struct buf *out)
 {
-	buf_append_str(out, ".TH THEBES 1 \"\" \"Thebes " THEBES_VERSION "\" \"User Commands\"\n"
-			    ".SH NAME\nthebes \\- durable message broker that speaks NATS\n"
-			    ".SH SYNOPSIS\n\\fBthebes\\fR \\fICOMMAND\\fR [\\fIARGUMENTS\\fR] [\\fIOPTIONS\\fR]\n"
-			    ".SH DESCRIPTION\n"
-			    "Thebes is a message broker for durable queues. \\fBthebes server\\fR runs a server; all "
-			    "other commands "
-			    "except \\fBcheck\\fR are NATS clients.\n"
-			    "\\fBthebes help\\fR \\fICOMMAND\\fR shows one command.\n"
-			    "The verbs \\fBlist\\fR, \\fBcreate\\fR, \\fBdelete\\fR and \\fBshow\\fR are aliases of "
-			    "\\fBls\\fR, \\fBadd\\fR, \\fBrm\\fR and \\fBinfo\\fR.\n"
-			    ".SH COMMANDS\n");
+	buf_append_str(out,
+		".TH THEBES 1 \"\" \"Thebes " THEBES_VERSION "\" \"User Commands\"\n"
+		".SH NAME\nthebes \\- durable message broker that speaks NATS\n"
+		".SH SYNOPSIS\n\\fBthebes\\fR \\fICOMMAND\\fR [\\fIARGUMENTS\\fR] [\\fIOPTIONS\\fR]\n"
+		".SH DESCRIPTION\n"
+		"Thebes is a message broker for durable queues. \\fBthebes server\\fR runs a server; all "
+		"other commands "
+		"except \\fBcheck\\fR are NATS clients.\n"
+		"\\fBthebes help\\fR \\fICOMMAND\\fR shows one command.\n"
+		"The verbs \\fBlist\\fR, \\fBcreate\\fR, \\fBdelete\\fR and \\fBshow\\fR are aliases of "
+		"\\fBls\\fR, \\fBadd\\fR, \\fBrm\\fR and \\fBinfo\\fR, and \\fBdlq\\fR is an alias of \\fBdls\\fR.\n"
+		".SH COMMANDS\n");
 	for (size_t i = 0; i < cli_command_count; i++) print_command(out, &cli_commands[i]);
 	buf_append_str(out, ".SH OPTIONS OF EVERY COMMAND\n");
 	print_options(out, COMMAND_ANY, true);

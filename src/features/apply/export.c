@@ -173,18 +173,31 @@ static void entry_write(struct writer *w, size_t at)
 	const struct apply_entry *e = w->job->entries[at];
 	writer_begin(w, e->name, YAML_BLOCK_MAPPING_STYLE);
 	fields_write(w, e);
+	if (e->is_queue) fields_write(w, e->workers);
 	if (e->has_groups) nested_write(w, at, APPLY_GROUP);
 	if (e->has_schedules) nested_write(w, at, APPLY_SCHEDULE);
 	writer_end(w);
 }
 
-static void section_write(struct writer *w, enum apply_kind_id kind)
+static void section_write(struct writer *w, enum apply_kind_id kind, bool of_queues)
 {
-	const struct apply_kind *k = apply_kinds[kind];
-	writer_begin(w, k->section, YAML_BLOCK_MAPPING_STYLE);
-	for (size_t i = 0; i < w->job->entry_count; i++)
-		if (w->job->entries[i]->kind == kind && !w->job->entries[i]->is_left_out) entry_write(w, i);
+	writer_begin(w, of_queues ? APPLY_QUEUES_SECTION : apply_kinds[kind]->section, YAML_BLOCK_MAPPING_STYLE);
+	for (size_t i = 0; i < w->job->entry_count; i++) {
+		const struct apply_entry *e = w->job->entries[i];
+		if (e->kind == kind && e->is_queue == of_queues && !e->is_left_out) entry_write(w, i);
+	}
 	writer_end(w);
+}
+
+/* Returns true if the section `queues` has an entry. */
+static bool queues_abbreviate(struct apply_job *job)
+{
+	bool has_queues = false;
+	for (size_t i = 0; i < job->entry_count; i++) {
+		if (job->entries[i]->kind == APPLY_STATION) apply_queue_abbreviate(job, i);
+		has_queues |= job->entries[i]->is_queue;
+	}
+	return has_queues;
 }
 
 /* Without tags or quotas their section is left out, so that earlier versions can apply the file. */
@@ -202,6 +215,7 @@ void apply_export(struct apply_job *job, struct buf *to)
 	struct writer w = { .job = job, .variables = json_object() };
 	yaml_event_t event;
 	if (job->entry_count) qsort(job->entries, job->entry_count, sizeof(struct apply_entry *), export_entry_order);
+	const bool has_queues = queues_abbreviate(job);
 	if (!yaml_emitter_initialize(&w.emitter)) mem_abort(sizeof w);
 	yaml_emitter_set_output(&w.emitter, writer_append, to);
 	yaml_emitter_set_unicode(&w.emitter, 1);
@@ -209,8 +223,10 @@ void apply_export(struct apply_job *job, struct buf *to)
 	writer_emit(&w, &event, yaml_stream_start_event_initialize(&event, YAML_UTF8_ENCODING));
 	writer_emit(&w, &event, yaml_document_start_event_initialize(&event, NULL, NULL, NULL, 1));
 	writer_begin(&w, NULL, YAML_BLOCK_MAPPING_STYLE);
-	for (enum apply_kind_id kind = 0; kind < APPLY_KIND_COUNT; kind++)
-		if (section_is_exported(job, kind)) section_write(&w, kind);
+	for (enum apply_kind_id kind = 0; kind < APPLY_KIND_COUNT; kind++) {
+		if (kind == APPLY_STATION && has_queues) section_write(&w, kind, true);
+		if (section_is_exported(job, kind)) section_write(&w, kind, false);
+	}
 	writer_end(&w);
 	writer_emit(&w, &event, yaml_document_end_event_initialize(&event, 1));
 	writer_emit(&w, &event, yaml_stream_end_event_initialize(&event));

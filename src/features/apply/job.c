@@ -419,6 +419,7 @@ void apply_job_free(struct apply_job *job)
 	for (size_t i = 0; i < APPLY_KIND_COUNT; i++) json_decref(job->sections[i].index);
 	mem_free(job->entries);
 	buf_deinit(&job->caller);
+	json_decref(job->queue_defaults);
 	json_decref(job->streams);
 	json_decref(job->result);
 	mem_free(job);

@@ -80,6 +80,7 @@ struct apply_entry {
 	enum apply_action action;
 	char *name;                         /* owned; that of a group is without its station */
 	struct apply_entry *station;        /* borrowed: of a group or a recurring job */
+	struct apply_entry *workers;        /* borrowed: the group of a station with `is_queue` */
 	const struct apply_entry *function; /* borrowed: of a flow that is pinned; may be NULL */
 	/* All JSON is owned. */
 	json_t *wanted;     /* NULL: the file lacks the object */
@@ -94,6 +95,7 @@ struct apply_entry {
 	unsigned line;
 	unsigned group_count; /* that the file gives the station */
 	unsigned rank;        /* orders the changes of one kind */
+	bool is_queue;        /* the station is in the section `queues` */
 	bool has_groups;      /* the file lists the groups of the station */
 	bool has_schedules;   /* likewise its recurring jobs; in an export, it has some */
 	bool has_read_url;    /* its `url` comes from a reference, so it may have a password */
@@ -157,11 +159,13 @@ struct apply_job {
 	} sections[APPLY_KIND_COUNT];
 	unsigned default_replicas; /* of new stations; 0 unless the server has more than 1 */
 
-	json_t *streams;     /* owned: the subjects of each stream that is no partition */
-	unsigned node_count; /* 0: unknown */
-	struct list calls;   /* the first one is sent */
-	size_t text_bytes;   /* against APPLY_TEXT_BYTES_MAX */
-	json_t *result;      /* owned */
+	json_t *queue_defaults;  /* owned: the settings of STATION.QUEUE_DEFAULTS; NULL until they are requested */
+	bool lists_all_stations; /* the file has the section `stations`, and not only `queues` */
+	json_t *streams;         /* owned: the subjects of each stream that is no partition */
+	unsigned node_count;     /* 0: unknown */
+	struct list calls;       /* the first one is sent */
+	size_t text_bytes;       /* against APPLY_TEXT_BYTES_MAX */
+	json_t *result;          /* owned */
 };
 
 struct apply_entry *apply_find(const struct apply_job *job, enum apply_kind_id kind, const char *name);
@@ -201,6 +205,15 @@ void apply_versions_send(struct apply_job *job, struct apply_entry *function, co
 void apply_flow_pin(struct apply_job *job, struct apply_entry *flow);
 bool apply_pin_is_open(const char *function);
 void apply_version_added(struct apply_job *job, struct apply_entry *function, json_t *answer);
+
+/* ---- queues.c ---- */
+
+#define APPLY_QUEUES_SECTION "queues"
+bool apply_fields_are_of_queue(json_t *fields);
+apply_entry_fn apply_queue_read;
+apply_entry_fn apply_queue_settle; /* gives an entry with `is_queue`, and its workers, their defaults */
+/* Shortens the export of the station at this position, if it is a queue. Its groups must follow it. */
+void apply_queue_abbreviate(struct apply_job *job, size_t at);
 
 /* ---- plan.c ---- */
 

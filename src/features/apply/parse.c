@@ -12,6 +12,7 @@ enum { NODE_BYTES = 16, MERGES_DEPTH_MAX = 8 };
 struct parser {
 	struct apply_job *job;
 	yaml_document_t document;
+	bool is_in_queues; /* that section is being read */
 };
 
 /* ---- nodes ---- */
@@ -208,6 +209,7 @@ static void field_parse(struct parser *p, struct apply_entry *e, const char *key
 	if (!f) {
 		struct suggestion s = { .given = key };
 		for (f = table; f->key; f++) suggestion_offer(&s, f->key);
+		for (f = apply_groups.fields; e->is_queue && f->key; f++) suggestion_offer(&s, f->key);
 		if (e->kind == APPLY_STATION) suggestion_offer(&s, "groups");
 		if (e->kind == APPLY_STATION) suggestion_offer(&s, "schedules");
 		suggestion_refuse(&s, p, e, member_line(member), "field");
@@ -293,10 +295,18 @@ static void section_parse(struct parser *p, enum apply_kind_id kind, struct appl
 static struct apply_entry *entry_begin(
 	struct apply_job *job, enum apply_kind_id kind, struct apply_entry *station, const char *given, unsigned line);
 
-/* The plan and the export have only the plain settings. */
+static void queue_begin(struct apply_job *job, struct apply_entry *station)
+{
+	station->workers = entry_begin(job, APPLY_GROUP, station, QUEUE_GROUP, station->line);
+	ASSERT(station->workers);
+	job->sections[APPLY_GROUP].is_given = station->has_groups = station->is_queue = true;
+}
+
+/* The plan has only the plain settings. */
 static void queue_expand(struct apply_job *job, struct apply_entry *station)
 {
 	struct settings s = { .given = json_incref(station->wanted) };
+	if (station->is_queue) json_field_set(s.given, "queue", json_true());
 	const bool needs_group = json_get_flag(s.given, "queue") && station->group_count == 0;
 	if (!settings_expand_queue(&s)) (void)apply_refuse(job, station, "queue", "%s", buf_str(&s.problem));
 	settings_deinit(&s);
@@ -310,6 +320,7 @@ static void entry_parse(struct parser *p, struct apply_entry *e, const yaml_node
 {
 	const char *key;
 	json_t *members = node->type == YAML_MAPPING_NODE ? mapping_members(p, e, node, 0) : NULL, *member;
+	if (e->kind == APPLY_STATION && p->is_in_queues) queue_begin(p->job, e);
 	if (!members && !node_is_null(node))
 		(void)apply_refuse(
 			p->job, e, NULL, "its settings must be a mapping, with a line `FIELD: VALUE` for each");
@@ -321,7 +332,8 @@ static void entry_parse(struct parser *p, struct apply_entry *e, const yaml_node
 		else if (e->kind == APPLY_STATION && strcmp(key, "schedules") == 0)
 			section_parse(p, APPLY_SCHEDULE, e, member);
 		else
-			field_parse(p, e, key, member);
+			field_parse(p, e->is_queue && apply_field_find(apply_groups.fields, key) ? e->workers : e, key,
+				member);
 	}
 	for (const struct apply_field *f = apply_kinds[e->kind]->fields; f->key; f++) field_resolve(p->job, e, f);
 	if (e->kind == APPLY_STATION) queue_expand(p->job, e);
@@ -361,15 +373,18 @@ static void section_parse(struct parser *p, enum apply_kind_id kind, struct appl
 {
 	const yaml_node_t *node = member_node(p, section);
 	if (node_is_null(node)) return;
+	const bool are_queues = kind == APPLY_STATION && p->is_in_queues;
 	if (node->type != YAML_MAPPING_NODE) {
 		(void)apply_refuse_at(p->job, station, member_line(section),
 			"%s must be a mapping, with a line `NAME:` for each %s, and no dashes",
-			apply_kinds[kind]->section, apply_kinds[kind]->word);
+			are_queues ? APPLY_QUEUES_SECTION : apply_kinds[kind]->section,
+			are_queues ? "queue" : apply_kinds[kind]->word);
 		return;
 	}
 	const char *name;
 	json_t *members = mapping_members(p, station, node, 0), *member;
 	p->job->sections[kind].is_given = true;
+	p->job->lists_all_stations |= kind == APPLY_STATION && !are_queues;
 	if (station) *(kind == APPLY_GROUP ? &station->has_groups : &station->has_schedules) = true;
 	json_object_foreach(members, name, member)
 	{
@@ -383,6 +398,11 @@ static void section_parse(struct parser *p, enum apply_kind_id kind, struct appl
 static void root_parse_member(struct parser *p, const char *key, json_t *member)
 {
 	struct suggestion s = { .given = key };
+	p->is_in_queues = strcmp(key, APPLY_QUEUES_SECTION) == 0;
+	if (p->is_in_queues) {
+		section_parse(p, APPLY_STATION, NULL, member);
+		return;
+	}
 	for (enum apply_kind_id kind = 0; kind < APPLY_KIND_COUNT; kind++) {
 		if (apply_kind_is_nested(kind) || strcmp(key, apply_kinds[kind]->section) != 0) continue;
 		section_parse(p, kind, NULL, member);
@@ -395,6 +415,7 @@ static void root_parse_member(struct parser *p, const char *key, json_t *member)
 	}
 	for (enum apply_kind_id kind = 0; kind < APPLY_KIND_COUNT; kind++)
 		if (!apply_kind_is_nested(kind)) suggestion_offer(&s, apply_kinds[kind]->section);
+	suggestion_offer(&s, APPLY_QUEUES_SECTION);
 	suggestion_refuse(&s, p, NULL, member_line(member), "section");
 }
 

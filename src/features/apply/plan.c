@@ -163,6 +163,8 @@ static bool entry_is_pruned(struct apply_job *job, const struct apply_entry *e)
 {
 	const struct apply_section *s = &job->sections[e->kind];
 	if (!job->options.prunes || !s->is_given || s->is_unknown) return false;
+	if (e->kind == APPLY_STATION && !job->lists_all_stations && !apply_fields_are_of_queue(e->current))
+		return false;
 	if (e->station && !(e->kind == APPLY_GROUP ? e->station->has_groups : e->station->has_schedules)) return false;
 	if (e->kind != APPLY_USER || !slice_eq_str(job->options.caller, e->name)) return true;
 	apply_warn(job, e, "it is not removed, because it applies the file");

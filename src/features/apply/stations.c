@@ -173,6 +173,7 @@ static void nodes_counted(struct apply_job *job, struct apply_entry *e, json_t *
 static void station_read(struct apply_job *job, struct apply_entry *e)
 {
 	e->has_groups |= job->is_export;
+	apply_queue_read(job, e);
 	if (e->has_groups && json_get_flag(e->server, "may_have_groups")) apply_groups_read(job, e);
 	if ((e->has_schedules || job->is_export) && json_get_flag(e->server, "may_have_schedules"))
 		apply_schedules_read(job, e);
@@ -267,6 +268,7 @@ static json_t *station_creation(struct apply_job *job, struct apply_entry *e)
 static void station_settle(struct apply_job *job, struct apply_entry *e)
 {
 	struct buf schema = { 0 };
+	if (e->is_queue) apply_queue_settle(job, e);
 	if (json_array_size(json_get_field(e->wanted, "sources")) > SOURCES_MAX)
 		(void)apply_refuse(job, e, "sources", "it has more than %d sources", SOURCES_MAX);
 	if (*json_get_text(e->wanted, "tier") && !json_get_field(e->wanted, "retention") &&

@@ -19,8 +19,7 @@ json_t *queue_defaults_new(unsigned format_level)
 	void *next;
 	json_object_foreach_safe(defaults, next, key, value)
 	{
-		if (!setting_find(key) || setting_find(key)->format_level > format_level)
-			(void)json_object_del(defaults, key);
+		if (setting_find(key)->format_level > format_level) (void)json_object_del(defaults, key);
 	}
 	return defaults;
 }

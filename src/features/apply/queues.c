@@ -1,0 +1,143 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Queues are no kind of their own. An entry of the section `queues` is a station and its group `workers`, with the
+ * defaults of `thebes queue add`. An export leaves out what that section, or `queue: true`, implies. */
+#include "job.h"
+
+#include <limits.h>
+
+#include "thebes/station_queue.h"
+#include "thebes/station_requests.h"
+
+bool apply_fields_are_of_queue(json_t *fields)
+{
+	return json_field_is(fields, "retention", "ack") && json_get_flag(fields, "needs_group");
+}
+
+/* ---- the defaults ---- */
+
+static void cluster_read(struct apply_job *job, struct apply_entry *e, json_t *answer)
+{
+	const unsigned replicas = queue_replicas_of_nodes(json_array_size(json_get_field(answer, "cluster.members")));
+	(void)e;
+	(void)json_object_update_new(
+		job->queue_defaults, queue_defaults_new((unsigned)json_get_number(answer, "format.level")));
+	json_field_set(
+		job->queue_defaults, "replicas", json_integer((json_int_t)u64_max(replicas, job->default_replicas)));
+}
+
+/* A node of an earlier version lacks the request. */
+static void defaults_read(struct apply_job *job, struct apply_entry *e, json_t *answer)
+{
+	if (json_is_object(json_object_get(answer, "settings")))
+		(void)json_object_update(job->queue_defaults, json_object_get(answer, "settings"));
+	else if (answer_is_outage(answer))
+		(void)apply_check(job, e, answer);
+	else
+		apply_send(job, e, NULL, cluster_read, "THEBES.CLUSTER.INFO");
+}
+
+void apply_queue_read(struct apply_job *job, struct apply_entry *e)
+{
+	const bool needs_defaults = job->is_export ? apply_fields_are_of_queue(e->current) : e->is_queue;
+	if (!needs_defaults || job->queue_defaults) return;
+	job->queue_defaults = json_object();
+	apply_send(job, e, json_object(), defaults_read, "THEBES.STATION.QUEUE_DEFAULTS");
+}
+
+/* Returns false if the entry is left without the setting. Where the server has no default, the entry keeps its value. */
+static bool entry_take_default(const struct apply_job *job, struct apply_entry *e, const char *key)
+{
+	json_t *value = json_object_get(job->queue_defaults, key);
+	return json_object_get(e->wanted, key) ||
+	       json_object_set(e->wanted, key, value ? value : json_object_get(e->current, key)) == 0;
+}
+
+void apply_queue_settle(struct apply_job *job, struct apply_entry *e)
+{
+	const bool has_protection = entry_take_default(job, e, "protect");
+	const bool has_renewal = entry_take_default(job, e->workers, "auto_renew");
+	if (!has_protection || !has_renewal)
+		apply_warn(job, e,
+			"it gets no deletion protection or lease renewal from a server that is not fully upgraded: "
+			"apply "
+			"the file again after `thebes cluster finish-upgrade`");
+
+	/* The default is for a new queue: the cluster may have grown or shrunk since. */
+	if (!e->current) (void)entry_take_default(job, e, "replicas");
+	if (!json_object_get(e->wanted, "replicas"))
+		json_field_set(e->wanted, "replicas",
+			apply_field_value(apply_field_find(apply_stations.fields, "replicas"), e->current));
+}
+
+/* ---- the export ---- */
+
+/* Removes the fields that have their implied value, and names the others, also where they have the usual default. */
+static void entry_abbreviate(struct apply_entry *e, json_t *implied)
+{
+	for (const struct apply_field *f = apply_kinds[e->kind]->fields; f->key; f++) {
+		if (!json_object_get(implied, f->key)) continue;
+		json_t *value = apply_field_value(f, e->current);
+		if (!value && f->type == APPLY_DURATIONS) value = json_array();
+		if (json_equal(value, json_object_get(implied, f->key)))
+			(void)json_object_del(e->current, f->key);
+		else
+			(void)json_object_set(e->current, f->key, value);
+		json_decref(value);
+	}
+}
+
+/* With a backoff, a group takes the defaults of its station in another way. */
+static void group_abbreviate(struct apply_entry *e)
+{
+	json_t *station = e->station->current;
+	if (json_object_get(e->current, "backoff")) return;
+	json_t *implied = json_pack("{s:O*,s:O*}", "max_deliveries", json_object_get(station, "default_max_deliveries"),
+		"retry_delay", json_object_get(station, "default_retry_delay"));
+	entry_abbreviate(e, implied);
+	json_decref(implied);
+}
+
+static void station_abbreviate(struct apply_entry *e)
+{
+	struct settings s = { .given = json_pack("{s:b,s:O*}", "queue", true, "dead_letters",
+				      json_object_get(e->current, "dead_letters")) };
+	const bool is_expanded = settings_expand_queue(&s);
+	ASSERT(is_expanded);
+	(void)json_object_del(s.given, "dead_letters");
+	entry_abbreviate(e, s.given);
+	settings_deinit(&s);
+}
+
+/* Only a queue that needs format level 9 goes into the section `queues`, which earlier versions cannot read. */
+static void queue_abbreviate(const struct apply_job *job, struct apply_entry *e, struct apply_entry *workers)
+{
+	json_t *implied = queue_defaults_new(UINT_MAX);
+	(void)json_object_set(implied, "replicas", json_object_get(job->queue_defaults, "replicas"));
+	entry_abbreviate(e, implied);
+	entry_abbreviate(workers, implied);
+	json_decref(implied);
+	e->is_queue = workers->is_left_out = true;
+	e->workers = workers;
+}
+
+void apply_queue_abbreviate(struct apply_job *job, size_t at)
+{
+	struct apply_entry *e = job->entries[at], *workers = NULL;
+	size_t group_count = 0;
+	if (!apply_fields_are_of_queue(e->current) || !json_get_flag(e->current, "by_name") || !e->has_groups) return;
+	while (++at < job->entry_count && job->entries[at]->station == e) {
+		struct apply_entry *group = job->entries[at];
+		if (group->kind != APPLY_GROUP || group->is_left_out) continue;
+		group_abbreviate(group);
+		group_count++;
+		if (strcmp(group->name, QUEUE_GROUP) == 0) workers = group;
+	}
+	if (group_count == 0) return; /* both short forms would add one */
+
+	station_abbreviate(e);
+	if (workers && (json_get_flag(e->current, "protect") || json_get_number(workers->current, "auto_renew")))
+		queue_abbreviate(job, e, workers);
+	else
+		json_field_set(e->current, "queue", json_true());
+	e->has_groups = group_count > 1 || !workers || (!e->is_queue && json_object_size(workers->current) > 0);
+}

@@ -22,11 +22,13 @@ static void print_option(struct buf *out, const struct option *d)
 	buf_deinit(&text);
 }
 
-static void print_options(struct buf *out, unsigned command, bool common)
+static void print_options(struct buf *out, unsigned command)
 {
-	for (size_t i = 0; i < OPTION_COUNT; i++) {
-		const struct option d = cli_option_of_command(i, command);
-		if (cli_option_is_common(i) == common && cli_option_is_for(i, command)) print_option(out, &d);
+	struct listed_option list[OPTION_COUNT];
+	const size_t count = cli_options_list(command, list);
+	for (size_t i = 0; i < count; i++) {
+		if (list[i].heading) buf_printf(out, ".PP\n\\fI%s\\fR\n", list[i].heading);
+		print_option(out, &list[i].option);
 	}
 }
 
@@ -38,7 +40,7 @@ static void print_command(struct buf *out, const struct command *c)
 	roff_append(out, buf_slice(&name));
 	buf_append_str(out, "\"\n");
 	roff_line(out, c->help);
-	print_options(out, c->id, false);
+	print_options(out, c->id);
 	if (*c->examples) roff_example(out, c->examples);
 	buf_deinit(&name);
 }
@@ -88,7 +90,7 @@ void man_print_commands(struct buf *out)
 		".SH COMMANDS\n");
 	for (size_t i = 0; i < cli_command_count; i++) print_command(out, &cli_commands[i]);
 	buf_append_str(out, ".SH OPTIONS OF EVERY COMMAND\n");
-	print_options(out, COMMAND_ANY, true);
+	print_options(out, COMMAND_ANY);
 	buf_append_str(out,
 		".SH FLAGS OF THE SERVER\n"
 		"They override the configuration file. Under the name \\fBnats\\-server\\fR the program behaves as "

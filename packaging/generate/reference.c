@@ -34,15 +34,14 @@ static void print_option(struct buf *out, const struct option *d)
 	buf_append_str(out, " |\n");
 }
 
-static void print_options(struct buf *out, unsigned command, bool common)
+static void print_options(struct buf *out, unsigned command)
 {
-	const char *head = "\n| option | meaning |\n|---|---|\n";
-	for (size_t i = 0; i < OPTION_COUNT; i++) {
-		const struct option d = cli_option_of_command(i, command);
-		if (cli_option_is_common(i) != common || !cli_option_is_for(i, command)) continue;
-		buf_append_str(out, head);
-		head = "";
-		print_option(out, &d);
+	struct listed_option list[OPTION_COUNT];
+	const size_t count = cli_options_list(command, list);
+	for (size_t i = 0; i < count; i++) {
+		if (list[i].heading) buf_printf(out, "\n**%s**\n", list[i].heading);
+		if (list[i].heading || i == 0) buf_append_str(out, "\n| option | meaning |\n|---|---|\n");
+		print_option(out, &list[i].option);
 	}
 }
 
@@ -54,7 +53,7 @@ void reference_print_commands(struct buf *out)
 		"and values, and\n"
 		"[Configuration](config.md#command-line) the flags of the server.\n\n"
 		"## Options of every command\n");
-	print_options(out, COMMAND_ANY, true);
+	print_options(out, COMMAND_ANY);
 	for (size_t i = 0; i < cli_command_count; i++) {
 		const struct command *c = &cli_commands[i];
 		if (*c->section) buf_printf(out, "\n## %.*s\n", (int)strcspn(c->section, ":"), c->section);
@@ -62,7 +61,7 @@ void reference_print_commands(struct buf *out)
 			c->arguments);
 		reference_print_text(out, c->help);
 		buf_append_byte(out, '\n');
-		print_options(out, c->id, false);
+		print_options(out, c->id);
 	}
 }
 

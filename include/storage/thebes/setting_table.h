@@ -29,6 +29,21 @@ enum setting_change {
 };
 #define SETTING_IS_CHANGEABLE(change) ((change) <= SETTING_LIMIT)
 
+/* The headings of a command's options, in their order. */
+enum setting_heading {
+	HEADING_NONE,
+	HEADING_STORAGE,
+	HEADING_RETENTION,
+	HEADING_RETRIES,
+	HEADING_DELIVERY,
+	HEADING_MESSAGES,
+	HEADING_DEAD_LETTERS,
+	HEADING_TIER,
+	HEADING_ORIGINS,
+	HEADING_ADVANCED,
+	HEADING_COUNT
+};
+
 struct setting {
 	const char *key, *option; /* "max_age", "--max-age" */
 	enum setting_type type;
@@ -36,6 +51,7 @@ struct setting {
 	const char *value;    /* its name in the help, or the words of a WORD: "file|memory" */
 	const char *fallback; /* the default, as users type it */
 	const char *help;
+	enum setting_heading heading;   /* also of the following rows, up to the next that has one */
 	const char *needs, *needs_word; /* it applies only with this other setting; only with this value of it */
 
 	/* Bounds of a number, or of the length of a text. `max` 0: none. A default of 0 means off, and is valid too. */

@@ -271,6 +271,13 @@ struct option cli_option_of_command(size_t option, unsigned command);
 bool cli_option_is_common(size_t option);
 bool cli_option_is_for(size_t option, unsigned command);
 bool cli_option_is_listed(size_t option, unsigned command); /* by the tables, and not by queue_option_base */
+/* Lists a command's own options, or with COMMAND_ANY the common ones, in the order of the help and the manual. An option
+ * that begins a group has its heading. Those that are no settings come first, without one. Returns the count. */
+struct listed_option {
+	struct option option;
+	const char *heading;
+};
+size_t cli_options_list(unsigned command, struct listed_option list[OPTION_COUNT]);
 extern const struct command cli_commands[];
 extern const size_t cli_command_count;
 /* Returns the command that the words begin with, also by an alias of its verb; NULL if there is none. */
@@ -285,7 +292,7 @@ const char *cli_noun_resolve(const char *word);               /* "dls" for "dlq"
 const char *cli_verb_of_alias(const char *word);              /* "ls" for "list"; NULL if the word is no alias */
 bool cli_word_is_listed(const char *list, struct slice word); /* the list is separated by | */
 struct topic {
-	const char *name, *summary, *sections;
+	const char *name, *summary /* NULL: the overview leaves it out */, *sections;
 };
 extern const struct topic cli_topics[];
 extern const size_t cli_topic_count;

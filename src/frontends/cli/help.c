@@ -31,32 +31,50 @@ static const struct {
 #include "topics.def"
 };
 
-enum { SCREEN_COLUMNS = 80 };
+enum { SCREEN_COLUMNS = 80, HELP_NAME_WIDTH = 27 };
 
 /* ---- printing ---- */
 
-static void print_command(FILE *to, const struct command *c)
+static void help_table_init(struct table *table, FILE *to)
 {
-	char left[64];
-	(void)snprintf(left, sizeof left, "%s %s", c->words, c->arguments);
-	(void)fprintf(to, "  %-28s %s\n", left, c->help);
+	static const struct column columns[] = { { "", -HELP_NAME_WIDTH, 0 }, { "", 0, COLUMN_SPACED | COLUMN_PROSE } };
+	table_init(table, columns, COUNT_OF(columns));
+	table->to = to;
+	table->indent = 2;
+	table->name_width_max = HELP_NAME_WIDTH;
 }
 
-static void print_option(FILE *to, const struct option *d)
+static void help_add_heading(struct table *table, const char *heading)
 {
-	char left[64], letter[8] = "";
+	table_add_note(table, "%s", "");
+	table_add_note(table, "%s", heading);
+}
+
+static void help_add_command(struct table *table, const struct command *c)
+{
+	table_add_format(table, "%s %s", c->words, c->arguments);
+	table_add_text(table, c->help);
+	table_end_row(table, "");
+}
+
+static void help_add_option(struct table *table, const struct option *d)
+{
+	char letter[8] = "";
 	if (d->letter) (void)snprintf(letter, sizeof letter, "-%c, ", d->letter);
-	(void)snprintf(left, sizeof left, "%4s--%s%s%s", letter, d->name, *d->value ? " " : "",
-		d->kind == WORD ? "WORD" : d->value);
-	(void)fprintf(to, "  %-28s %s", left, d->help);
-	if (*d->fallback && strcmp(d->fallback, "0") != 0) (void)fprintf(to, " (%s)", d->fallback);
+	table_add_format(
+		table, "%4s--%s%s%s", letter, d->name, *d->value ? " " : "", d->kind == WORD ? "WORD" : d->value);
+
+	struct buf text = { 0 };
+	buf_append_str(&text, d->help);
+	if (*d->fallback && strcmp(d->fallback, "0") != 0) buf_printf(&text, " (%s)", d->fallback);
 	for (struct slice left_env = slice_of_str(d->env); left_env.n;) {
 		ptrdiff_t blank = slice_find(left_env, ' ');
 		struct slice one = blank < 0 ? left_env : slice_first(left_env, (size_t)blank);
-		(void)fprintf(to, " [$%.*s]", SLICE_FMT(one));
+		buf_printf(&text, " [$%.*s]", SLICE_FMT(one));
 		left_env = slice_from(left_env, one.n + 1);
 	}
-	(void)fputc('\n', to);
+	table_add_buf(table, &text);
+	table_end_row(table, "");
 }
 
 static void print_examples(FILE *to, const char *examples, unsigned lines_max)
@@ -69,16 +87,20 @@ static void print_examples(FILE *to, const char *examples, unsigned lines_max)
 	}
 }
 
-/* Prints the options of some commands only, or those common to all. */
-static void print_options(FILE *to, const char *heading, unsigned command, bool common)
+/* Prints a command's own options, or with COMMAND_ANY the common ones. */
+static void print_options(FILE *to, unsigned command)
 {
-	for (size_t i = 0; i < OPTION_COUNT; i++) {
-		const struct option d = cli_option_of_command(i, command);
-		if (cli_option_is_common(i) != common || !cli_option_is_for(i, command)) continue;
-		(void)fputs(heading, to);
-		heading = "";
-		print_option(to, &d);
+	struct listed_option list[OPTION_COUNT];
+	const size_t count = cli_options_list(command, list);
+	struct table table;
+	help_table_init(&table, to);
+
+	for (size_t i = 0; i < count; i++) {
+		if (list[i].heading || (i == 0 && command != COMMAND_ANY))
+			help_add_heading(&table, list[i].heading ? list[i].heading : "Options");
+		help_add_option(&table, &list[i].option);
 	}
+	table_finish(&table);
 }
 
 static void help_print_title(FILE *to)
@@ -112,24 +134,29 @@ static void help_print_overview(FILE *to)
 	help_print_title(to);
 	(void)fputc('\n', to);
 	for (size_t i = 0; i < COUNT_OF(first_commands); i++)
-		(void)fprintf(to, "  %-39s %s\n", first_commands[i].line, first_commands[i].summary);
+		(void)fprintf(to, "  %-31s %s\n", first_commands[i].line, first_commands[i].summary);
 
 	(void)fputs("\nMore with thebes help all, thebes help COMMAND, or thebes help TOPIC:\n", to);
-	for (size_t i = 0; i < cli_topic_count; i++) help_print_topic_line(to, &cli_topics[i]);
+	for (size_t i = 0; i < cli_topic_count; i++)
+		if (cli_topics[i].summary) help_print_topic_line(to, &cli_topics[i]);
 }
 
 static void help_print_sections(FILE *to, const struct topic *topic /* NULL: all */)
 {
+	struct table table;
+	help_table_init(&table, to);
 	for (const struct command *c = cli_commands; c < cli_commands + cli_command_count; c++) {
 		if (topic && !cli_topic_has(topic, c)) continue;
-		if (*c->section) (void)fprintf(to, "\n%s\n", c->section);
-		print_command(to, c);
+		if (*c->section) help_add_heading(&table, c->section);
+		help_add_command(&table, c);
 	}
+	table_finish(&table);
 }
 
 static void help_print_common_options(FILE *to)
 {
-	print_options(to, "Options of every command\n", COMMAND_ANY, true);
+	(void)fputs("Options of every command\n", to);
+	print_options(to, COMMAND_ANY);
 	(void)fputs("\nExit codes: 0 success, 1 failure, 2 invalid command line, 3 partial result; standard error has "
 		    "the reason.\n",
 		to);
@@ -161,7 +188,7 @@ static void help_print_command(FILE *to, const struct command *c)
 	if (cli_noun_alias(c)) (void)fprintf(to, "alias: thebes %s %s\n", cli_noun_alias(c), cli_command_verb(c));
 	(void)fprintf(to, "\n%s\n", c->help);
 
-	print_options(to, "\nOptions\n", c->id, false);
+	print_options(to, c->id);
 	(void)fputs("\nExamples\n", to);
 	print_examples(to, c->examples, UINT32_MAX);
 	if (c->run) (void)fputs("\nthebes help options shows the options that all commands share.\n", to);
@@ -176,8 +203,11 @@ static void help_print_noun(FILE *to, const char *noun)
 	(void)fprintf(to, "usage: thebes %s VERB [ARGUMENTS] [OPTIONS]\n", noun);
 	if (cli_noun_alias(first)) (void)fprintf(to, "alias: thebes %s VERB\n", cli_noun_alias(first));
 	(void)fputc('\n', to);
+	struct table table;
+	help_table_init(&table, to);
 	for (size_t i = 0; i < cli_command_count; i++)
-		if (begins_with(&cli_commands[i], noun)) print_command(to, &cli_commands[i]);
+		if (begins_with(&cli_commands[i], noun)) help_add_command(&table, &cli_commands[i]);
+	table_finish(&table);
 
 	(void)fputs("\nExamples\n", to);
 	for (size_t i = 0; i < cli_command_count; i++)

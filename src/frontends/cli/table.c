@@ -203,6 +203,55 @@ struct option cli_option_of_command(size_t option, unsigned command)
 	return d;
 }
 
+/* ---- headings of options ---- */
+
+enum { GROUPED_SETTINGS_MIN = 6 /* a command with fewer has a plain list */ };
+
+static const char *const heading_titles[HEADING_COUNT] = {
+	[HEADING_STORAGE] = "Storage and replication",
+	[HEADING_RETENTION] = "Retention",
+	[HEADING_RETRIES] = "Leases and retries",
+	[HEADING_DELIVERY] = "Ordering, limits and filters",
+	[HEADING_MESSAGES] = "Subjects, priorities and deduplication",
+	[HEADING_DEAD_LETTERS] = "Dead letters (DLQ)",
+	[HEADING_TIER] = "Tiered storage",
+	[HEADING_ORIGINS] = "Mirrors and sources",
+	[HEADING_ADVANCED] = "Advanced",
+};
+
+static enum setting_heading option_heading(size_t option)
+{
+	const struct setting *row = cli_option_setting(option, station_settings);
+	if (!row) row = cli_option_setting(option, group_settings);
+	while (row && row->heading == HEADING_NONE) row--; /* the first row of each table has one */
+	return row ? row->heading : HEADING_NONE;
+}
+
+static bool option_is_in_list(size_t option, unsigned command)
+{
+	return cli_option_is_common(option) == (command == COMMAND_ANY) && cli_option_is_for(option, command);
+}
+
+size_t cli_options_list(unsigned command, struct listed_option list[OPTION_COUNT])
+{
+	size_t setting_count = 0, count = 0;
+	for (size_t i = 0; i < OPTION_COUNT; i++)
+		setting_count += option_is_in_list(i, command) && option_heading(i) != HEADING_NONE;
+	const bool is_grouped = setting_count >= GROUPED_SETTINGS_MIN;
+
+	for (enum setting_heading heading = HEADING_NONE; heading < HEADING_COUNT; heading++) {
+		const char *title = heading_titles[heading];
+		for (size_t i = 0; i < OPTION_COUNT; i++) {
+			if (!option_is_in_list(i, command) ||
+				(is_grouped ? option_heading(i) : HEADING_NONE) != heading)
+				continue;
+			list[count++] = (struct listed_option) { cli_option_of_command(i, command), title };
+			title = NULL;
+		}
+	}
+	return count;
+}
+
 const char *const cli_value_descriptions[] = {
 	[FLAG] = "nothing",
 	[TEXT] = "a text",

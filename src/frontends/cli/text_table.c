@@ -91,7 +91,7 @@ static bool layout_fit(struct layout *l, const struct table *t, size_t name_widt
 			const json_t *row = json_array_get(t->lines, k);
 			if (!json_is_array(row) || i >= row_cell_count(row)) continue;
 			const size_t width = terminal_text_width(row_text_at(row, i));
-			if (width <= name_width_max || !has_names)
+			if (width <= size_min(name_width_max, t->name_width_max) || !has_names)
 				l->columns[i].width = size_max(l->columns[i].width, width);
 		}
 	}
@@ -234,7 +234,7 @@ static json_t *table_text_new(const struct table *t, struct slice text)
 
 void table_init(struct table *t, const struct column *columns, size_t count)
 {
-	*t = (struct table) { .to = stdout, .screen_width = terminal_width() };
+	*t = (struct table) { .to = stdout, .screen_width = terminal_width(), .name_width_max = SIZE_MAX };
 	t->titles = json_array();
 	t->cells = json_array();
 	t->lines = json_array();

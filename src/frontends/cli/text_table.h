@@ -38,6 +38,7 @@ struct table {
 	/* table_init sets these, and the caller may change them before the first row. */
 	FILE *to;
 	size_t screen_width;    /* as terminal_width returns it */
+	size_t name_width_max;  /* on a terminal, a row goes on in the next line after a wider name */
 	int indent;             /* blanks before each row */
 	bool has_empty_heading; /* prints the heading also without rows */
 

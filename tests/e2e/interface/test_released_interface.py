@@ -11,6 +11,11 @@ pytestmark = pytest.mark.thebes
 CORRECTED_RESULTS = [
     # In 0.2, `version --json` ignored the option, and printed a line of text that was no JSON.
     ("features", "thebes version", "out[] string", "out[].version string"),
+    # The help named defaults that these commands never had: all states are listed, and the file's ending decides.
+    ("commands", "job ls", "--state default running", "--state takes WORD"),
+    ("commands", "schema add", "--type default json", "--type takes WORD"),
+    ("commands", "function add", "--language default python", "--language takes WORD"),
+    ("commands", "function test", "--language default python", "--language takes WORD"),
 ]
 
 

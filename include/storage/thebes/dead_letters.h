@@ -101,7 +101,7 @@ struct dead_letters_policy dead_letters_policy(const struct stream_config *c);
 
 /* Returns true if the policy holds, and has no room for another dead letter beside `in_flight` ones. */
 bool dead_letters_are_full(const struct stream *s, uint64_t in_flight);
-struct slice dead_reason_cut(struct slice reason); /* to DEAD_REASON_BYTES_MAX, between two characters */
+struct slice dead_reason_cut(struct slice reason); /* bounds a stored one; new ones pass error_text_fit */
 
 /* ---- inspecting, on every replica ---- */
 

@@ -1,13 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* nak_reason — the header with which a nak or a term reports its error. Part of the consumer module. */
+/* nak_reason — how a nak or a term reports its error: in a header, or for several lines in the JSON body of a nak. Part
+ * of the consumer module. */
 #ifndef THEBES_NAK_REASON_H
 #define THEBES_NAK_REASON_H
 
 #include "thebes/base.h"
 
 #define NAK_REASON_HEADER "Thebes-Reason"
-struct slice nak_reason_of(struct slice header); /* borrows from it; empty: none */
+/* Borrows from the header; empty: none. It keeps the line feeds that some clients write into a value. */
+struct slice nak_reason_of(struct slice header);
+/* Returns the field "reason" of a nak's body, which it stores in `space`, or else that of the header. */
+struct slice nak_reason_read(struct buf *space, struct slice header, struct slice payload);
 /* Writes a header with as much of the reason as is kept, as one line, into the empty `to`; nothing without a reason. */
 void nak_reason_print(struct buf *to, struct slice reason);
+/* The same with its line feeds, for the stream's leader only: any other reader would take the lines for headers. */
+void nak_reason_print_relayed(struct buf *to, struct slice reason);
+
+#define NAK_NO_DELAY UINT64_MAX /* the retry delay of the group applies */
+/* Writes a nak into two empty buffers. Earlier versions read the reason from the header. */
+void nak_print(struct buf *header, struct buf *payload, uint64_t delay_ns, struct slice reason);
 
 #endif

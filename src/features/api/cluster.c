@@ -115,7 +115,7 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 			   !log_format_level_refusal(a->api->upgrade->log, LINEAGE_FORMAT_LEVEL);
 	struct buf client = { 0 };
 	if (route->what == API_RELAYED_REQUEST) api_client_print(&client, a, m);
-	if (route->what == API_RELAYED_ACK) nak_reason_print(&client, nak_reason_of(m->header));
+	if (route->what == API_RELAYED_ACK) nak_reason_print_relayed(&client, nak_reason_of(m->header));
 	const struct relay_msg out = { .kind = RELAY_API,
 		.what = (uint8_t)route->what,
 		.hops = m->from == &relay->sink ? a->api->hops : 0,

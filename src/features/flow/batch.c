@@ -5,6 +5,7 @@
 
 #include "call.h"
 #include "thebes/base/command_words.h"
+#include "thebes/base/error_text.h"
 #include "thebes/base/text.h"
 #include "thebes/own_headers.h"
 #include "thebes/station_messages.h"
@@ -86,8 +87,10 @@ void flow_item_fail(struct flow_batch *b, struct flow_item *item, const char *fo
 	buf_vprintf(&text, format, ap);
 	va_end(ap);
 	ASSERT(text.n > 0);
-	if (!item->failure.n)
-		item->failure = flow_batch_copy(b, slice_first(buf_slice(&text), DEAD_REASON_BYTES_MAX + 4));
+	struct buf kept = { 0 };
+	error_text_fit(&kept, buf_slice(&text), DEAD_REASON_BYTES_MAX);
+	if (!item->failure.n) item->failure = flow_batch_copy(b, buf_slice(&kept));
+	buf_deinit(&kept);
 	buf_deinit(&text);
 }
 

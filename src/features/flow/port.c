@@ -204,7 +204,7 @@ void flow_port_wait(struct flow_port *port, const char *format, ...)
 void flow_port_fail(struct flow_port *port, size_t index, struct slice reason)
 {
 	flow_item_fail(port->owner->batch, port_item(port, index), "%s %.*s: %.*s", port->owner->noun,
-		SLICE_FMT(port->name), SLICE_FMT(slice_first(reason, DEAD_REASON_BYTES_MAX)));
+		SLICE_FMT(port->name), SLICE_FMT(reason));
 }
 
 void flow_port_done(struct flow_port *port) { port_end(port->owner, PORT_DONE); }

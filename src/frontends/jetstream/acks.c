@@ -23,9 +23,13 @@ bool api_handle_ack(struct api_account *a, const struct msg *m)
 		return true;
 	struct station *s = stations_find(a->api->stations, a->account->name, stream);
 	/* a stream in doubt cannot store acks: a double ack gets "no responders" at once */
-	return s && !stream_doubt(station_stream(s)) &&
-	       consumers_ack_with_reason(station_consumers(s), consumer, slice_from(rest, (size_t)dot + 1), m->payload,
-		       nak_reason_of(m->header), m->reply, m->from);
+	if (!s || stream_doubt(station_stream(s))) return false;
+
+	struct buf reason = { 0 };
+	const bool is_taken = consumers_ack_with_reason(station_consumers(s), consumer, slice_from(rest, (size_t)dot + 1),
+		m->payload, nak_reason_read(&reason, m->header, m->payload), m->reply, m->from);
+	if (reason.p) buf_deinit(&reason);
+	return is_taken;
 }
 
 bool api_deliver_named_ack(struct sink *sink, const struct msg *m)

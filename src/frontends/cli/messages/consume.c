@@ -41,6 +41,8 @@ void consume_fail(struct consume_run *t, const char *fmt, ...)
 	buf_deinit(&text);
 }
 
+bool consume_is_stopped(const struct consume_run *t) { return t->work ? work_has_ended(t) : stop_signal() != 0; }
+
 static const char *consume_label(const struct consume_run *t)
 {
 	return t->is_temporary ? t->group.station.label : t->group.label;
@@ -98,11 +100,12 @@ static void inboxes_open(struct consume_run *t)
 	/* A returned message has used up a delivery, so -n must not fetch a surplus if deliveries are limited. */
 	t->is_serial = *t->o->exec || (t->o->count && t->source_count > 1 &&
 					      json_get_number(consume_first_info(t), "config.max_deliver") > 0);
+	t->is_serial |= t->command && t->source_count > 1; /* the free slots can be offered to one partition only */
 	for (unsigned i = 0; i < t->source_count; i++) {
 		struct partition *p = &t->sources[i];
 		*p = (struct partition) { .sid = inbox_subscribe(t),
 			.batch = 1,
-			.batch_max = t->is_serial ? 1 : BATCH_MAX,
+			.batch_max = t->is_serial && !t->command ? 1 : BATCH_MAX,
 			.resume_seq = p->resume_seq,
 			.resume_ns = p->resume_ns,
 			.has_gap = p->has_gap,
@@ -158,7 +161,7 @@ static void pull_open(struct consume_run *t, unsigned index, bool waits)
 	const struct group_partition *consumer = &t->group.parts[index];
 	struct buf subject = { 0 };
 	char body[96], inbox[INBOX_SUBJECT_BYTES];
-	uint64_t batch = u64_min(p->batch, p->batch_max);
+	uint64_t batch = u64_min(t->work ? work_free_slots(t) : p->batch, p->batch_max);
 	if (t->o->count) batch = u64_min(batch, t->o->count - t->taken_count); /* a surplus is returned with a NAK */
 	int n = waits ? snprintf(body, sizeof body, "{\"batch\":%llu,\"expires\":%llu%s}", (unsigned long long)batch,
 				(unsigned long long)EXPIRES, waits_with_probes(t) ? ",\"max_bytes\":1" : "")
@@ -217,7 +220,7 @@ static bool partition_may_get_room(const struct consume_run *t, const struct par
 static bool pull_all(struct consume_run *t)
 {
 	bool any = false;
-	if (t->exec.child) return true;
+	if (t->exec.child || (t->work && work_free_slots(t) == 0)) return true;
 	if (has_enough(t)) return false;
 	if (!list_is_empty(&t->exec.held)) return true;
 	any = t->is_serial && pull_next(t);
@@ -319,6 +322,10 @@ static void on_status(struct consume_run *t, struct partition *p, const struct w
 		if (!p->full_ns) p->full_ns = clock_ns();
 	} else if (p->batch_max > 1 && slice_has_prefix(text, SLICE("Exceeded MaxRequestBatch"))) {
 		p->batch_max = 1;
+	} else if (t->work && !slice_has_prefix(text, SLICE("Leadership Change"))) {
+		char reason[WHY_BYTES];
+		(void)snprintf(reason, sizeof reason, "the server sends no jobs: %.*s", SLICE_FMT(slice_first(text, 200)));
+		rejoin_request(t, REJOIN_IF_CHANGED, reason);
 	} else if (!slice_has_prefix(text, SLICE("Leadership Change"))) {
 		consume_fail(t, "%s: the server sends no more messages: %.*s", consume_label(t),
 			SLICE_FMT(slice_first(text, 200)));
@@ -332,7 +339,13 @@ void consume_reply(struct consume_run *t, struct slice reply, const char *verb)
 
 void consume_return(struct consume_run *t, struct slice reply)
 {
-	consume_reply(t, reply, t->conn->info.thebes.n ? "-NAK 0s" : "-NAK");
+	consume_reply(t, reply, t->command ? ACK_RETURN : t->conn->info.thebes.n ? "-NAK 0s" : "-NAK");
+}
+
+void consume_request(struct consume_run *t, struct slice reply, struct slice header, struct slice payload, uint64_t number)
+{
+	char inbox[INBOX_SUBJECT_BYTES];
+	nats_conn_publish(t->conn, reply, inbox_subject(t, inbox, t->ack_sid, number), header, payload);
 }
 
 void consume_ack(struct consume_run *t, unsigned part, struct slice reply, const struct delivery *d)
@@ -356,6 +369,13 @@ void consume_ack(struct consume_run *t, unsigned part, struct slice reply, const
 
 static void on_ack_reply(struct consume_run *t, const struct wire_op *op, unsigned status)
 {
+	if (t->command) {
+		const uint8_t *dot = memrchr(op->subject.p, '.', op->subject.n);
+		uint64_t number;
+		if (t->work && dot && slice_to_u64(slice_from(op->subject, (size_t)(dot - op->subject.p) + 1), &number) == OK)
+			work_on_reply(t, number, op->header);
+		return;
+	}
 	t->acks_confirmed++;
 	t->ack_progress_ns = clock_ns();
 	if (status && !answer_is_of_stale_ack(op->header))
@@ -378,6 +398,7 @@ static bool message_print(struct consume_run *t, const struct wire_op *op, const
 /* Prints a message or holds it for the command. Returns false if the run does not take it. */
 static bool message_take(struct consume_run *t, unsigned part, const struct wire_op *op, const struct delivery *d)
 {
+	if (t->command) return t->work && work_hold(t, part, op);
 	if (t->has_failed || t->is_leaving || t->is_unread || has_enough(t) || stop_signal()) return false;
 	if (*t->o->exec) {
 		exec_hold(t, part, op);
@@ -425,6 +446,7 @@ static void on_message(struct consume_run *t, const struct wire_op *op)
 		} else if (message_take(t, i, op, &d)) {
 			if (p->sid == sid) pull_count(t, p, &d);
 		} else {
+			if (t->work && p->sid == sid) pull_count(t, p, &d);
 			consume_return(t, op->reply); /* so that another member gets it before the ack wait ends */
 		}
 		return;
@@ -474,6 +496,7 @@ static bool consume_resume(struct consume_run *t)
 	if (t->has_failed || t->is_unread || !consume_rejoin(t)) return false;
 	if (t->ack_sid) nats_conn_unsubscribe(t->conn, t->ack_sid);
 	inboxes_open(t);
+	if (t->work) work_on_rejoin(t);
 	return true;
 }
 
@@ -497,7 +520,9 @@ static void on_idle(struct consume_run *t, bool waits)
 	if (pull_is_late(t)) on_pull_late(t);
 	if (t->acks_sent != t->acks_confirmed && nats_conn_waited_ns(t->conn, t->ack_progress_ns) > t->o->timeout_ns)
 		rejoin_request(t, REJOIN_TO_CHECK, "");
-	if (t->exec.child)
+	if (t->work)
+		work_wait(t, true, CONSUME_POLL_MS);
+	else if (t->exec.child)
 		exec_wait(t);
 	else if (!*t->o->exec)
 		t->is_unread = waits && t->o->follow && output_is_unread();
@@ -510,18 +535,20 @@ static void consume_loop(struct consume_run *t)
 	for (;;) {
 		if (t->rejoin != REJOIN_NO && !consume_resume(t)) return;
 		if (*t->o->exec) exec_advance(t, !has_enough(t) && !stop_signal());
-		if (t->has_failed || t->is_unread || (!t->exec.child && stop_signal())) return;
+		if (t->work) work_advance(t, true);
+		if (t->has_failed || t->is_unread || (!t->exec.child && consume_is_stopped(t))) return;
 		leaders_check(t);
 		if (t->rejoin != REJOIN_NO) continue;
 		bool waits = pull_all(t);
 		if (!waits && t->acks_sent == t->acks_confirmed) return;
 		bool ponged;
 		pulls_ping_if_overdue(t);
-		switch (nats_conn_next_or_pong(t->conn, t->exec.child ? 0 : MILLIS(CONSUME_POLL_MS), &op, &ponged)) {
+		const uint64_t wait_ns = t->exec.child || t->work ? 0 : MILLIS(CONSUME_POLL_MS);
+		switch (nats_conn_next_or_pong(t->conn, wait_ns, &op, &ponged)) {
 		case NATS_MSG: on_message(t, &op); break;
 		case NATS_TIMEOUT:
 			if (ponged) on_pong(t);
-			on_idle(t, waits);
+			if (!ponged || !t->work) on_idle(t, waits); /* further messages may be buffered behind a PONG */
 			break;
 		case NATS_BROKEN: on_connection_lost(t, t->conn->why); break;
 		}
@@ -581,11 +608,23 @@ static int consume_report(const struct consume_run *t)
 	return EXIT_DONE;
 }
 
+/* A worker that has drained after a signal has succeeded. */
+static int consume_run_worker(struct consume_run *t)
+{
+	inboxes_open(t);
+	if (work_open(t)) consume_loop(t);
+	work_close(t);
+	const bool has_failed = t->has_failed;
+	consume_finish(t);
+	return has_failed ? EXIT_FAILED : EXIT_DONE;
+}
+
 static int consume_run(struct consume_run *t)
 {
 	const struct options *o = t->o;
 	stop_catch_signals();
 	bool is_joined = consume_join(t);
+	if (is_joined && t->command) return consume_run_worker(t);
 	if (is_joined) {
 		inboxes_open(t);
 		if (!*o->exec || exec_open(t)) consume_loop(t);
@@ -609,9 +648,11 @@ static const char *consume_options_problem(const struct options *o)
 	return NULL;
 }
 
-int cli_consume(struct nats_conn *conn, const struct options *o)
+int cli_consume(struct nats_conn *conn, const struct options *o) { return consume_main(conn, o, NULL); }
+
+int consume_main(struct nats_conn *conn, const struct options *o, const char *const *command)
 {
-	struct consume_run t = { .conn = conn, .o = o };
+	struct consume_run t = { .conn = conn, .o = o, .command = command };
 	const char *problem = consume_options_problem(o);
 	if (problem) return cli_usage_error(o, "%s", problem);
 	if (!consumer_group_check_name(o, "--group: ", o->group)) return EXIT_USAGE;

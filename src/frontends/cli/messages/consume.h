@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* consume — the state of `thebes consume`, shared by its three parts: consume.c pulls and prints messages, consume_join.c
- * joins the group and reconnects, consume_exec.c runs the command of --exec. */
+/* consume — the state of `thebes consume`, shared by its parts: consume.c pulls and prints messages, consume_join.c
+ * joins the group and reconnects, consume_exec.c runs the command of --exec, and work.c those of `thebes work`. */
 #ifndef THEBES_CLI_CONSUME_H
 #define THEBES_CLI_CONSUME_H
 
@@ -67,6 +67,8 @@ struct consume_run {
 	enum rejoin rejoin;
 	char rejoin_reason[WHY_BYTES];
 	struct exec_state exec;
+	struct worker_state *work; /* owned; NULL unless `thebes work` has joined its group */
+	const char *const *command; /* borrowed: that of `thebes work`, until NULL; NULL for `consume` */
 	bool is_temporary; /* --from, --since or --where without --group: consumers of this run only */
 	bool is_serial;    /* fetches one message at a time */
 	bool avoids_name;  /* a pull by the station's name has not shown why it got nothing */
@@ -77,6 +79,12 @@ struct consume_run {
 
 /* ---- consume.c ---- */
 
+/* Runs `consume`, or with a `command` (until NULL) `work`. Returns an exit code. */
+must_check int consume_main(struct nats_conn *conn, const struct options *o, const char *const *command);
+/* Returns true once the run must not wait for the server any more. A worker still does while it drains. */
+bool consume_is_stopped(const struct consume_run *t);
+/* Sends an answer to a delivery. The server's confirmation reaches work_on_reply with `number`. */
+void consume_request(struct consume_run *t, struct slice reply, struct slice header, struct slice payload, uint64_t number);
 /* Prints the first error of the run, and ends the run. */
 void consume_fail(struct consume_run *t, const char *fmt, ...) printf_like(2, 3);
 /* Acknowledges a message, and records that it is finished. */
@@ -94,6 +102,8 @@ must_check bool consume_join(struct consume_run *t);
 must_check bool consume_rejoin(struct consume_run *t);
 /* Returns true if the server serves this user's pulls by the name of the station, and all partitions are joined. */
 bool consume_can_pull_by_name(struct consume_run *t);
+/* Returns false after an error message. */
+must_check bool consume_check_explicit_acks(struct consume_run *t, const char *for_what);
 struct slice consume_station_stream(const struct consume_run *t); /* `orders#eu`; borrowed */
 bool consume_may_reconnect(const struct consume_run *t);
 /* Returns the information of a consumer of the run, borrowed; NULL before the first one is joined. */
@@ -113,5 +123,20 @@ void exec_forget(struct consume_run *t, unsigned part);
 void exec_advance(struct consume_run *t, bool may_start);
 /* Waits until the command ends, the server sends data, or exec_advance has work. */
 void exec_wait(struct consume_run *t);
+
+/* ---- work.c ---- */
+
+must_check bool work_open(struct consume_run *t); /* sets t->work; returns false after an error message */
+void work_close(struct consume_run *t);           /* waits until no command runs any more */
+uint64_t work_free_slots(const struct consume_run *t);
+must_check bool work_hold(struct consume_run *t, unsigned part, const struct wire_op *op); /* false: return the job */
+void work_forget(struct consume_run *t, unsigned part); /* stops the jobs of a consumer that was replaced */
+void work_on_reply(struct consume_run *t, uint64_t number, struct slice header);
+void work_on_rejoin(struct consume_run *t);
+/* Handles signals, deadlines and the ends of commands. Uses the connection only if `is_online`. */
+void work_advance(struct consume_run *t, bool is_online);
+/* Waits until work_advance has work, or if `is_online` until the server sends data. */
+void work_wait(struct consume_run *t, bool is_online, uint64_t ms_max);
+bool work_has_ended(const struct consume_run *t);
 
 #endif

@@ -52,11 +52,15 @@ static struct position join_position(const struct join *j, int64_t new_ns /* 0: 
 static bool join_pause(struct consume_run *t, uint64_t ms)
 {
 	uint64_t until = clock_ns() + MILLIS(ms);
-	while (!stop_signal() && !t->is_unread && clock_ns() < until) {
-		(void)poll(NULL, 0, (int)u64_min(ms, CONSUME_POLL_MS));
-		t->is_unread = !*t->o->exec && output_is_unread();
+	while (t->work && !work_has_ended(t) && clock_ns() < until) {
+		work_wait(t, false, u64_min(ms, CONSUME_POLL_MS));
+		work_advance(t, false);
 	}
-	return !stop_signal() && !t->is_unread;
+	while (!consume_is_stopped(t) && !t->is_unread && clock_ns() < until) {
+		(void)poll(NULL, 0, (int)u64_min(ms, CONSUME_POLL_MS));
+		t->is_unread = !*t->o->exec && !t->command && output_is_unread();
+	}
+	return !consume_is_stopped(t) && !t->is_unread;
 }
 
 /* ---- without a group ---- */
@@ -224,7 +228,7 @@ static json_t *join_group(struct join *j, unsigned part)
 {
 	struct consume_run *t = j->run;
 	json_t *info = join_await(j, part);
-	if (j->failure.code != API_CONSUMER_NOT_FOUND || t->has_failed || t->is_unread || stop_signal()) return info;
+	if (j->failure.code != API_CONSUMER_NOT_FOUND || t->has_failed || t->is_unread || consume_is_stopped(t)) return info;
 	/* a station in memory loses its groups in a restart */
 	bool was_in_memory = json_field_is(t->group.parts[part].stream_info, "config.storage", "memory");
 	return j->may_create && (!t->group.parts[part].info || (j->has_lost_memory && was_in_memory))
@@ -239,7 +243,7 @@ static enum join_result join_explain(struct join *j)
 	struct consume_run *t = j->run;
 	const struct consumer_group *g = &t->group;
 	unsigned code = j->failure.code;
-	if (t->has_failed || t->is_unread || stop_signal()) return JOIN_FAILED;
+	if (t->has_failed || t->is_unread || consume_is_stopped(t)) return JOIN_FAILED;
 	if (!j->is_first && consume_may_reconnect(t) && (code == API_NO_REPLY || code == API_UNAVAILABLE))
 		return JOIN_UNREACHABLE;
 	if (code == API_STREAM_NOT_FOUND)
@@ -291,7 +295,7 @@ static bool join_partition(struct join *j, unsigned part)
 	if (!info) return join_leave_out(j, part);
 	if (p->info && (t->is_temporary || !json_field_is(info, "created", json_get_text(p->info, "created")))) {
 		j->is_replaced = true;
-		exec_forget(t, part);
+		(t->work ? work_forget : exec_forget)(t, part);
 	}
 	json_decref(p->info);
 	p->info = info;
@@ -310,7 +314,7 @@ static enum join_result join_partitions(struct join *j)
 		j->has_lost_memory = j->has_reconnected || t->parts[i].leader == PARTITION_BACK;
 		if (t->parts[i].leader == PARTITION_DOWN || join_partition(j, i)) continue;
 		const bool is_to_create =
-			!j->may_create && j->failure.code == API_CONSUMER_NOT_FOUND && !t->has_failed && !stop_signal();
+			!j->may_create && j->failure.code == API_CONSUMER_NOT_FOUND && !t->has_failed && !consume_is_stopped(t);
 		if (!is_to_create) return join_explain(j);
 	}
 
@@ -383,6 +387,17 @@ bool consume_join(struct consume_run *t)
 		buf_deinit(&position);
 	}
 	return true;
+}
+
+bool consume_check_explicit_acks(struct consume_run *t, const char *for_what)
+{
+	for (unsigned i = 0; i < t->count; i++)
+		if (t->group.parts[i].info && !json_field_is(t->group.parts[i].info, "config.ack_policy", "explicit"))
+			consume_fail(t,
+				"%s does not acknowledge each message by itself (ack policy), which %s needs: "
+				"create another one with `thebes group add %s NAME`",
+				t->group.label, for_what, t->group.station.word);
+	return !t->has_failed;
 }
 
 struct slice consume_station_stream(const struct consume_run *t)
@@ -464,12 +479,16 @@ static enum join_result join_reconnect(struct join *j, const char *reason)
 	return result;
 }
 
-/* A partition refuses requests while it has no leader. So a run that follows ends only if it is soon refused again. */
+/* A partition refuses requests while it has no leader. So a run that follows ends only if it is soon refused again.
+ * A worker only pauses then. */
 static bool join_tolerates_refusal(struct consume_run *t)
 {
 	bool is_repeated = t->refusal_noticed_ns && clock_ns() - t->refusal_noticed_ns < SECONDS(REFUSAL_REPEAT_S);
 	t->refusal_noticed_ns = clock_ns();
-	return t->o->follow && !is_repeated;
+	if (!t->work || !is_repeated) return t->o->follow && !is_repeated;
+	cli_warn(t->o, "%s: %s; trying again", t->group.label, t->rejoin_reason);
+	(void)join_pause(t, PAUSE_MS_MAX);
+	return true;
 }
 
 bool consume_rejoin(struct consume_run *t)

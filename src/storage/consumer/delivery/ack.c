@@ -374,7 +374,7 @@ static void nak(struct consumer *c, struct pending *p, struct slice rest, struct
 	}
 	p->has_nak = true;
 	pending_on_nak(p, delay_ns > 0);
-	if (reason.n) pending_set_reason(p, pending_fit_reason(p, reason));
+	if (reason.n) pending_fit_reason(p, reason);
 	if (pending_is_parked(p) || p->phase == PENDING_REFUSED)
 		pending_log_change(p);
 	else

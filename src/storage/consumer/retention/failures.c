@@ -11,9 +11,8 @@
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
 #include "state/state.h"
+#include "thebes/base/error_text.h"
 #include "thebes/consumer_message.h"
-#include "thebes/nak_reason.h"
-#include "thebes/own_headers.h"
 #include "thebes/stream/sources.h"
 
 #include <stdlib.h>
@@ -31,23 +30,15 @@ bool consumer_is_resent(const struct consumer *c, uint64_t sseq)
 
 /* ---- failures ---- */
 
-struct slice nak_reason_of(struct slice header) { return header_get_in_any_case(header, SLICE(NAK_REASON_HEADER)); }
-
-void nak_reason_print(struct buf *to, struct slice reason)
-{
-	uint8_t line[DEAD_REASON_BYTES_MAX];
-	reason = dead_reason_cut(reason);
-	for (size_t i = 0; i < reason.n; i++) line[i] = reason.p[i] < ' ' ? ' ' : reason.p[i];
-	if (reason.n) (void)header_append(to, SLICE(NAK_REASON_HEADER), slice_of(line, reason.n));
-}
-
 void pending_set_reason(struct pending *p, struct slice reason)
 {
-	reason = dead_reason_cut(reason);
+	struct buf kept = { 0 };
+	error_text_fit(&kept, reason, DEAD_REASON_BYTES_MAX);
 	mem_free(p->reason);
-	p->reason = reason.n ? mem_dup(reason.p, reason.n) : NULL;
+	p->reason = kept.n ? mem_dup(kept.p, kept.n) : NULL;
 	consumer_release(p->consumer, p->reason_n);
-	p->reason_n = (uint16_t)reason.n;
+	p->reason_n = (uint16_t)kept.n;
+	buf_deinit(&kept);
 	consumer_charge(p->consumer, p->reason_n);
 }
 

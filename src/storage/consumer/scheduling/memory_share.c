@@ -11,6 +11,8 @@
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
 
+#include "thebes/base/error_text.h"
+
 enum { PROBE_COUNT = 8 };
 #define PROBE_PAUSE_NS SECONDS(15) /* after so many failures in a row; then one message tests for a recovery */
 /* The reserve is this part of the account's memory. Each further consumer gets less, so a thousand add a quarter. */
@@ -91,15 +93,16 @@ bool consumer_awaits_memory(struct consumer *c)
 }
 
 /* A reason arrives after the delivery was allowed, and may be larger than the rest of its pending message. */
-struct slice pending_fit_reason(const struct pending *p, struct slice reason)
+void pending_fit_reason(struct pending *p, struct slice reason)
 {
 	const struct consumer *c = p->consumer;
-	size_t n = size_max(p->reason_n, SHORT_REASON_BYTES);
-	if (reason.n <= n || !consumer_is_under_pressure(c)) return reason;
 	const struct account *a = c->set->account;
-	const bool is_large = c->pending.bytes >= a->memory.lasting_bytes / a->pending_consumer_count / RESERVE_PARTS;
-	if (!is_large || !account_is_above(a, LARGE_CEILING)) return reason;
+	const size_t short_bytes = size_max(p->reason_n, SHORT_REASON_BYTES);
+	const bool is_short_of_memory = consumer_is_under_pressure(c) && account_is_above(a, LARGE_CEILING) &&
+		c->pending.bytes >= a->memory.lasting_bytes / a->pending_consumer_count / RESERVE_PARTS;
 
-	while (n > 1 && (reason.p[n] & 0xc0) == 0x80) n--; /* not inside a character of UTF-8 */
-	return slice_first(reason, n);
+	struct buf kept = { 0 };
+	error_text_fit(&kept, reason, is_short_of_memory ? short_bytes : DEAD_REASON_BYTES_MAX);
+	pending_set_reason(p, buf_slice(&kept));
+	buf_deinit(&kept);
 }

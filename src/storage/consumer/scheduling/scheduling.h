@@ -100,7 +100,7 @@ bool consumer_is_under_pressure(const struct consumer *c); /* its account holds 
 bool consumer_has_spare_memory(const struct consumer *c);  /* its account is far from that */
 size_t consumer_budget_bytes(const struct consumer *c);    /* of the node; SIZE_MAX: no limit */
 void memory_share_on_outcome(const struct pending *p);     /* it has been running, and has another state now */
-struct slice pending_fit_reason(const struct pending *p, struct slice reason); /* shortens it if memory is short */
+void pending_fit_reason(struct pending *p, struct slice reason); /* sets it, shortened if memory is short */
 
 /* priorities.c */
 bool filters_cover_lanes(const struct consumer_config *c, const char *stream);

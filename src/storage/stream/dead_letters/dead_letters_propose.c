@@ -2,6 +2,7 @@
 /* The leader's part of dead letters: proposes requests, enforces the policy, and continues the job. */
 #include "stream_internal.h"
 
+#include "thebes/base/error_text.h"
 #include "thebes/stream/frozen.h"
 #include "thebes/stream/memory.h"
 #include "thebes/stream/sources.h"
@@ -98,7 +99,7 @@ enum err dead_letters_propose_reason(struct stream *s, struct slice group, uint6
 {
 	struct buf text = { 0 };
 	buf_append_slice(&text, group);
-	buf_append_slice(&text, dead_reason_cut(reason));
+	error_text_fit(&text, reason, DEAD_REASON_BYTES_MAX);
 	enum err e = dead_op_propose(s, DEAD_OP_REASON, (const uint64_t[]) { seq, group.n }, 2, buf_slice(&text), NULL);
 	buf_deinit(&text);
 	return e;
@@ -152,10 +153,9 @@ enum err dead_letters_propose_rejected(
 		return ERR_FULL;
 	stream_propose_first_seq(s);
 	struct buf headers = { 0 };
-	reason = dead_reason_cut(reason);
-	le16_put(buf_reserve(&headers, 2), (uint16_t)reason.n);
-	headers.n = 2;
-	buf_append_slice(&headers, reason);
+	buf_append(&headers, "\0\0", 2);
+	error_text_fit(&headers, reason, DEAD_REASON_BYTES_MAX);
+	le16_put(headers.p, (uint16_t)(headers.n - 2));
 	buf_append_slice(&headers, m->header);
 	struct stream_publish stored = {
 		.subject = m->subject, .header = buf_slice(&headers), .payload = m->payload, .lineage = m->lineage

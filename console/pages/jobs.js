@@ -57,6 +57,49 @@ function cancel(station, job) {
 	});
 }
 
+const RETRY_EFFECTS = {
+	retrying: "Its retry delay ends now.",
+	delayed: "Its delay ends now, for all groups.",
+	dead: "It is resent to its group, and gets all attempts again.",
+};
+
+/** @param {string} station @param {string} name @param {Api.Job} job */
+function retry(station, name, { state, group }) {
+	return formDialog({
+		title: `Run job ${name} now?`,
+		description: RETRY_EFFECTS[/** @type {keyof typeof RETRY_EFFECTS} */ (state)],
+		fields: [],
+		submit: "Run the job",
+		command: command("job retry", [station, name], { group }),
+		run: () => send("POST", path("stations/{station}/jobs/retry", station), { body: { jobs: [name], group } }),
+		done: (_, answer) => (answer.retried ? "The job is due now" : "The job was not retried"),
+	});
+}
+
+/** @param {string} station @param {string} state @param {string} [group] */
+function retryAll(station, state, group) {
+	const only = state === "delayed" ? undefined : group || undefined;
+	return formDialog({
+		title: `Run all ${state} jobs now?`,
+		description: "This includes those on other pages. The group's pause and rate still apply.",
+		fields: [],
+		submit: "Run the jobs",
+		danger: state === "delayed",
+		command: command("job retry", [station], { all: true, state, group: only }),
+		run: () => send("POST", path("stations/{station}/jobs/retry", station), { body: { all: true, state, group: only } }),
+		done: (_, answer) => `Retried: ${count(answer.retried)}${answer.skipped ? `, skipped: ${count(answer.skipped)}` : ""}`,
+	});
+}
+
+/** @param {string} station @param {string} name @param {Api.Job} job */
+function jobActions(station, name, job) {
+	return h(
+		"div.row",
+		job.state in RETRY_EFFECTS && button("Run now…", { small: true, onclick: () => retry(station, name, job) }),
+		job.state !== "dead" && button("Cancel…", { small: true, onclick: () => cancel(station, name) }),
+	);
+}
+
 /** @param {import("../lib/page.js").Page} page */
 export default function jobsPage(page) {
 	const { station } = page.params;
@@ -79,8 +122,9 @@ export default function jobsPage(page) {
 			{ title: "Time", cell: jobTime },
 			{ title: "Details", cell: (job) => jobDetails(station, job), grow: true },
 		];
-		if (report && mayWrite(report))
-			columns.push({ title: "Action", cell: (job) => job.state !== "dead" && button("Cancel…", { small: true, onclick: () => cancel(station, nameOf(job)) }) });
+		const mayAct = report && mayWrite(report);
+		const mayRetryAll = mayAct && jobs.length > 0 && state in RETRY_EFFECTS;
+		if (mayAct) columns.push({ title: "Action", cell: (job) => jobActions(station, nameOf(job), job) });
 		return [
 			jobTiles(station, counts, group),
 			card(
@@ -89,6 +133,7 @@ export default function jobsPage(page) {
 					"div.toolbar",
 					querySelect(page, "state", "State", states, { after: null }),
 					querySelect(page, "group", "Group", groups, { after: null }),
+					mayRetryAll && button("Run all now…", { onclick: () => retryAll(station, state, group) }),
 					h("div.push", commandLine(command("job ls", [station], { state, group }))),
 				),
 				table({

@@ -56,7 +56,7 @@ bool api_region_refuses(struct api_request *r)
 {
 	static const char *const of_stream[] = { "STREAM.CREATE", "STREAM.UPDATE", "STREAM.DELETE", "STREAM.PURGE",
 		"STREAM.RESTORE", "STREAM.MSG.DELETE", "THEBES.SCHEDULE.CANCEL", "THEBES.SCHEDULE.SET", "SCHEMA.ATTACH",
-		"SCHEMA.DETACH", "DLS.COPY", "DLS.REJECT", "THEBES.JOB.CANCEL", NULL };
+		"SCHEMA.DETACH", "DLS.COPY", "DLS.REJECT", "THEBES.JOB.CANCEL", "THEBES.JOB.RETRY", NULL };
 	static const char *const of_group[] = { "DLS.RESEND", "DLS.DROP", "DLS.REFUSE", NULL };
 	static const char *const of_account[] = { "SCHEMA.ADD", "SCHEMA.ACTIVATE", "SCHEMA.DELETE", "USER.ADD",
 		"USER.UPDATE", "USER.PASSWORD", "USER.DELETE", "THEBES.QUOTA.SET", "THEBES.QUOTA.DELETE", NULL };

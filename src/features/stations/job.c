@@ -266,12 +266,16 @@ static const struct job_member *job_member_find(enum station_request request, co
 	static const struct job_member of_jobs[] = { { "state", JSON_STRING, 0 }, { "cursor", JSON_STRING, 0 },
 		{ "limit", JSON_INTEGER, 1000 } };
 	static const struct job_member of_cancel[] = { { "job", JSON_STRING, 0 }, { "id", JSON_STRING, 0 } };
+	static const struct job_member of_retry[] = { { "jobs", JSON_ARRAY, 0 }, { "id", JSON_STRING, 0 },
+		{ "all", JSON_TRUE, 0 }, { "state", JSON_STRING, 0 } };
 	if (strcmp(key, partial.key) == 0) return request_may_be_partial(request) ? &partial : NULL;
 	if (request >= REQUEST_DLS_INFO && request <= REQUEST_DLS_CANCEL) return letters_member_find(request, key);
 	for (size_t i = 0; request == REQUEST_STATION_JOBS && i < COUNT_OF(of_jobs); i++)
 		if (strcmp(of_jobs[i].key, key) == 0) return &of_jobs[i];
 	for (size_t i = 0; request == REQUEST_STATION_CANCEL && i < COUNT_OF(of_cancel); i++)
 		if (strcmp(of_cancel[i].key, key) == 0) return &of_cancel[i];
+	for (size_t i = 0; request == REQUEST_STATION_JOB_RETRY && i < COUNT_OF(of_retry); i++)
+		if (strcmp(of_retry[i].key, key) == 0) return &of_retry[i];
 	for (size_t i = 0; i < COUNT_OF(members); i++)
 		if (strcmp(members[i].key, key) == 0) return &members[i];
 	return NULL;

@@ -26,8 +26,9 @@ bool api_handle_ack(struct api_account *a, const struct msg *m)
 	if (!s || stream_doubt(station_stream(s))) return false;
 
 	struct buf reason = { 0 };
-	const bool is_taken = consumers_ack_with_reason(station_consumers(s), consumer, slice_from(rest, (size_t)dot + 1),
-		m->payload, nak_reason_read(&reason, m->header, m->payload), m->reply, m->from);
+	const bool is_taken =
+		consumers_ack_with_reason(station_consumers(s), consumer, slice_from(rest, (size_t)dot + 1), m->payload,
+			nak_reason_read(&reason, m->header, m->payload), m->reply, m->from);
 	if (reason.p) buf_deinit(&reason);
 	return is_taken;
 }

@@ -13,7 +13,7 @@ thebes_module(consumer
 		scheduling/cancel.c scheduling/key_backlog.c scheduling/key_prefetch.c scheduling/lanes.c
 		scheduling/memory_share.c scheduling/order.c scheduling/per_key.c scheduling/priorities.c
 		scheduling/rate.c scheduling/redelivery.c scheduling/retry.c scheduling/retry_turns.c
-		scheduling/seen_keys.c
+		scheduling/retry_now.c scheduling/seen_keys.c
 		retention/coverage.c retention/nak_reason.c
 		retention/failures.c retention/interest.c retention/interest_sweep.c retention/parked.c
 		retention/queue_groups.c retention/stream_events.c retention/sweep_range.c retention/work_queue.c

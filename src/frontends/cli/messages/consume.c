@@ -324,7 +324,8 @@ static void on_status(struct consume_run *t, struct partition *p, const struct w
 		p->batch_max = 1;
 	} else if (t->work && !slice_has_prefix(text, SLICE("Leadership Change"))) {
 		char reason[WHY_BYTES];
-		(void)snprintf(reason, sizeof reason, "the server sends no jobs: %.*s", SLICE_FMT(slice_first(text, 200)));
+		(void)snprintf(
+			reason, sizeof reason, "the server sends no jobs: %.*s", SLICE_FMT(slice_first(text, 200)));
 		rejoin_request(t, REJOIN_IF_CHANGED, reason);
 	} else if (!slice_has_prefix(text, SLICE("Leadership Change"))) {
 		consume_fail(t, "%s: the server sends no more messages: %.*s", consume_label(t),
@@ -342,7 +343,8 @@ void consume_return(struct consume_run *t, struct slice reply)
 	consume_reply(t, reply, t->command ? ACK_RETURN : t->conn->info.thebes.n ? "-NAK 0s" : "-NAK");
 }
 
-void consume_request(struct consume_run *t, struct slice reply, struct slice header, struct slice payload, uint64_t number)
+void consume_request(
+	struct consume_run *t, struct slice reply, struct slice header, struct slice payload, uint64_t number)
 {
 	char inbox[INBOX_SUBJECT_BYTES];
 	nats_conn_publish(t->conn, reply, inbox_subject(t, inbox, t->ack_sid, number), header, payload);
@@ -372,7 +374,8 @@ static void on_ack_reply(struct consume_run *t, const struct wire_op *op, unsign
 	if (t->command) {
 		const uint8_t *dot = memrchr(op->subject.p, '.', op->subject.n);
 		uint64_t number;
-		if (t->work && dot && slice_to_u64(slice_from(op->subject, (size_t)(dot - op->subject.p) + 1), &number) == OK)
+		if (t->work && dot &&
+			slice_to_u64(slice_from(op->subject, (size_t)(dot - op->subject.p) + 1), &number) == OK)
 			work_on_reply(t, number, op->header);
 		return;
 	}

@@ -67,14 +67,14 @@ struct consume_run {
 	enum rejoin rejoin;
 	char rejoin_reason[WHY_BYTES];
 	struct exec_state exec;
-	struct worker_state *work; /* owned; NULL unless `thebes work` has joined its group */
+	struct worker_state *work;  /* owned; NULL unless `thebes work` has joined its group */
 	const char *const *command; /* borrowed: that of `thebes work`, until NULL; NULL for `consume` */
-	bool is_temporary; /* --from, --since or --where without --group: consumers of this run only */
-	bool is_serial;    /* fetches one message at a time */
-	bool avoids_name;  /* a pull by the station's name has not shown why it got nothing */
-	bool is_leaving;   /* messages that still arrive are returned */
-	bool has_failed;   /* an error message was printed */
-	bool is_unread;    /* the reader of standard output closed the pipe */
+	bool is_temporary;          /* --from, --since or --where without --group: consumers of this run only */
+	bool is_serial;             /* fetches one message at a time */
+	bool avoids_name;           /* a pull by the station's name has not shown why it got nothing */
+	bool is_leaving;            /* messages that still arrive are returned */
+	bool has_failed;            /* an error message was printed */
+	bool is_unread;             /* the reader of standard output closed the pipe */
 };
 
 /* ---- consume.c ---- */
@@ -84,7 +84,8 @@ must_check int consume_main(struct nats_conn *conn, const struct options *o, con
 /* Returns true once the run must not wait for the server any more. A worker still does while it drains. */
 bool consume_is_stopped(const struct consume_run *t);
 /* Sends an answer to a delivery. The server's confirmation reaches work_on_reply with `number`. */
-void consume_request(struct consume_run *t, struct slice reply, struct slice header, struct slice payload, uint64_t number);
+void consume_request(
+	struct consume_run *t, struct slice reply, struct slice header, struct slice payload, uint64_t number);
 /* Prints the first error of the run, and ends the run. */
 void consume_fail(struct consume_run *t, const char *fmt, ...) printf_like(2, 3);
 /* Acknowledges a message, and records that it is finished. */

@@ -26,7 +26,10 @@ static void held_free(struct held_message *m)
 	mem_free(m);
 }
 
-static void errors_forward(struct consume_run *t) { (void)command_forward_errors(t->exec.error_fds[0], &t->exec.errors); }
+static void errors_forward(struct consume_run *t)
+{
+	(void)command_forward_errors(t->exec.error_fds[0], &t->exec.errors);
+}
 
 static void exec_start(struct consume_run *t)
 {

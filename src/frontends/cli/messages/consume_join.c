@@ -228,7 +228,8 @@ static json_t *join_group(struct join *j, unsigned part)
 {
 	struct consume_run *t = j->run;
 	json_t *info = join_await(j, part);
-	if (j->failure.code != API_CONSUMER_NOT_FOUND || t->has_failed || t->is_unread || consume_is_stopped(t)) return info;
+	if (j->failure.code != API_CONSUMER_NOT_FOUND || t->has_failed || t->is_unread || consume_is_stopped(t))
+		return info;
 	/* a station in memory loses its groups in a restart */
 	bool was_in_memory = json_field_is(t->group.parts[part].stream_info, "config.storage", "memory");
 	return j->may_create && (!t->group.parts[part].info || (j->has_lost_memory && was_in_memory))
@@ -313,8 +314,8 @@ static enum join_result join_partitions(struct join *j)
 		/* a station in memory has lost the group with its only replica */
 		j->has_lost_memory = j->has_reconnected || t->parts[i].leader == PARTITION_BACK;
 		if (t->parts[i].leader == PARTITION_DOWN || join_partition(j, i)) continue;
-		const bool is_to_create =
-			!j->may_create && j->failure.code == API_CONSUMER_NOT_FOUND && !t->has_failed && !consume_is_stopped(t);
+		const bool is_to_create = !j->may_create && j->failure.code == API_CONSUMER_NOT_FOUND &&
+					  !t->has_failed && !consume_is_stopped(t);
 		if (!is_to_create) return join_explain(j);
 	}
 

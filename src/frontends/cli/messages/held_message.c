@@ -281,8 +281,8 @@ static int launch_fork(const struct launch *l, pid_t *child)
 	return error;
 }
 
-int held_start_command(const struct consume_run *t, const struct held_message *m, const char *const *argv,
-	int error_fd, bool is_detached, pid_t *child)
+int held_start_command(const struct consume_run *t, const struct held_message *m, const char *const *argv, int error_fd,
+	bool is_detached, pid_t *child)
 {
 	struct buf variables = { 0 };
 	size_t count = 0;

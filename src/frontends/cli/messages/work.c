@@ -25,11 +25,11 @@
 #include "thebes/station_queue.h"
 
 enum { CONCURRENCY_MAX = 1000, UNCONFIRMED_MAX = 1000, ANSWER_SENDS_MAX = 300, STATUS_LEASE_LOST = 409 };
-#define KILL_AFTER_NS SECONDS(2)     /* from SIGTERM to SIGKILL */
-#define LAST_ANSWERS_NS SECONDS(2)   /* after that, a shutdown waits so long for confirmations */
+#define KILL_AFTER_NS SECONDS(2)   /* from SIGTERM to SIGKILL */
+#define LAST_ANSWERS_NS SECONDS(2) /* after that, a shutdown waits so long for confirmations */
 #define ANSWER_REPEAT_NS SECONDS(1)
-#define START_PAUSE_NS SECONDS(1)    /* after the machine had no room for another process */
-#define SAME_SIGNAL_NS MILLIS(100)   /* supervisors signal both a process and its group */
+#define START_PAUSE_NS SECONDS(1)  /* after the machine had no room for another process */
+#define SAME_SIGNAL_NS MILLIS(100) /* supervisors signal both a process and its group */
 #define LEASE_KEY "Thebes-Lease"
 
 enum work_phase { WORK_HELD, WORK_RUNNING, WORK_STOPPING, WORK_ANSWERING };
@@ -59,7 +59,7 @@ struct worker_state {
 	struct buf problem; /* ends the worker with an error once it has drained */
 };
 
-static struct work_job *job_of(const struct list *node) { return CONTAINER_OF(node, struct work_job, m.link); }
+static struct work_job *job_of(struct list *node) { return CONTAINER_OF(node, struct work_job, m.link); }
 
 static uint64_t jobs_count(const struct worker_state *w, enum work_phase first, enum work_phase last)
 {
@@ -387,7 +387,8 @@ static struct work_job *work_find_same(const struct worker_state *w, unsigned pa
 {
 	LIST_EACH (node, &w->jobs) {
 		struct work_job *j = job_of(node);
-		const bool is_same = j->m.part == part && j->m.delivery.seq == d->seq && j->m.delivery.time_ns == d->time_ns;
+		const bool is_same =
+			j->m.part == part && j->m.delivery.seq == d->seq && j->m.delivery.time_ns == d->time_ns;
 		const bool stands = j->phase <= WORK_RUNNING || slice_eq(buf_slice(&j->answer), SLICE("+ACK"));
 		if (is_same && stands && !j->m.is_stale) return j;
 	}
@@ -528,7 +529,8 @@ int cli_work(struct nats_conn *conn, const struct options *given)
 	if (!conn->info.thebes.n) return cli_fail(given, "this server is not Thebes: use `thebes consume --exec`");
 	if (!program_exists(program))
 		return cli_fail(given, "\"%s\" is not found, or not executable%s", program,
-			strchr(program, ' ') ? ": no shell runs the command, so write `-- sh -c 'COMMAND'` for that" : "");
+			strchr(program, ' ') ? ": no shell runs the command, so write `-- sh -c 'COMMAND'` for that"
+					     : "");
 
 	struct options o = *given;
 	const char **command = mem_zalloc(o.arg_count * sizeof *command);

@@ -98,7 +98,8 @@ void pending_fit_reason(struct pending *p, struct slice reason)
 	const struct consumer *c = p->consumer;
 	const struct account *a = c->set->account;
 	const size_t short_bytes = size_max(p->reason_n, SHORT_REASON_BYTES);
-	const bool is_short_of_memory = consumer_is_under_pressure(c) && account_is_above(a, LARGE_CEILING) &&
+	const bool is_short_of_memory =
+		consumer_is_under_pressure(c) && account_is_above(a, LARGE_CEILING) &&
 		c->pending.bytes >= a->memory.lasting_bytes / a->pending_consumer_count / RESERVE_PARTS;
 
 	struct buf kept = { 0 };

@@ -95,11 +95,11 @@ void retry_turns_on_delivery(const struct pending *p);
 /* Returns true if the account holds too much memory for the consumer to make a new message pending. */
 bool consumer_lacks_memory(const struct consumer *c);
 bool consumer_lacks_memory_for_resent(const struct consumer *c);
-bool consumer_awaits_memory(struct consumer *c);           /* it leads, and has such a message */
-bool consumer_is_under_pressure(const struct consumer *c); /* its account holds its share of the memory budget */
-bool consumer_has_spare_memory(const struct consumer *c);  /* its account is far from that */
-size_t consumer_budget_bytes(const struct consumer *c);    /* of the node; SIZE_MAX: no limit */
-void memory_share_on_outcome(const struct pending *p);     /* it has been running, and has another state now */
+bool consumer_awaits_memory(struct consumer *c);                 /* it leads, and has such a message */
+bool consumer_is_under_pressure(const struct consumer *c);       /* its account holds its share of the memory budget */
+bool consumer_has_spare_memory(const struct consumer *c);        /* its account is far from that */
+size_t consumer_budget_bytes(const struct consumer *c);          /* of the node; SIZE_MAX: no limit */
+void memory_share_on_outcome(const struct pending *p);           /* it has been running, and has another state now */
 void pending_fit_reason(struct pending *p, struct slice reason); /* sets it, shortened if memory is short */
 
 /* priorities.c */

@@ -14,7 +14,9 @@
  *
  * When stored times are ahead of the clock, a review passes over all schedules, in runs that fire nothing, and plans
  * those again that a wrong clock has put off. */
-#include "schedules/schedules_internal.h"
+#include "schedules/firing.h"
+
+#include <stdio.h>
 
 #include "thebes/consumer_status.h"
 #include "thebes/lineage.h"
@@ -23,42 +25,11 @@
 #include "thebes/stream/clock.h"
 #include "thebes/stream/memory.h"
 
-enum { RUN_MAX = 512, RUN_BYTES = 4 * 1024 * 1024, SOURCE_READS_MAX = 4, REVIEW_EXAMINED_MAX = 8192 };
+enum { RUN_BYTES = 4 * 1024 * 1024, SOURCE_READS_MAX = 4 };
 enum { RESERVE_RUN_BYTES = 1024 * 1024 };
 enum { PAUSE_MS = 10, RETRY_MS = 1000 };   /* between runs: firings that follow each other share a disk write */
 enum { QUOTA_PAUSE_MS = 100 };             /* after a run of which a quota has put off much */
 enum { TIMER_MAX_S = 60, WARNING_S = 60 }; /* the wall clock may be set while the timer runs */
-
-struct station_scheduler {
-	struct station *station; /* borrowed: its owner */
-	struct io_timer timer;
-	int64_t timer_at_ns;               /* the firing for which it is armed */
-	uint64_t not_before_ns, warned_ns; /* of the next run; of the last log line, 0: none */
-	struct {
-		uint64_t findings;  /* the value of stream_clock_findings that it is for */
-		uint64_t from;      /* the next sequence; 0: no review is in progress */
-		bool has_turn;      /* the current or last run belongs to it */
-		bool is_incomplete; /* another one follows */
-	} review;
-	/* the run */
-	struct stream_schedule *due; /* owned; NULL: no run is in progress */
-	size_t count, at;
-	size_t sent_count;  /* of the run's messages, to the stages */
-	bool is_over_quota; /* that of the account: the run fires no further schedule */
-	bool has_put_off;   /* a schedule, for any quota */
-	bool uses_reserve;  /* the disk is full */
-	uint64_t term, bytes, pause_ms;
-	struct stream_schedule proposed; /* the last one; still due afterwards if the log has refused it */
-	struct stream_req req;
-	struct stream_read read;
-	bool is_reading, is_admitting;
-	/* due[at] */
-	struct station_resend firing;        /* its place in the backlog of the schema stage */
-	struct buf subject, header, lineage; /* of the stored message */
-	struct buf fired_header, payload;
-	int64_t next_ns; /* 0: it ends with this firing */
-	unsigned source_reads;
-};
 
 static void run_continue(struct station_scheduler *k);
 
@@ -108,8 +79,12 @@ static void firing_warn(struct station_scheduler *k, const char *outcome, const 
 
 static void firing_postpone(struct station_scheduler *k, const char *reason)
 {
+	struct early_firing *q = k->early.current;
 	k->pause_ms = RETRY_MS;
-	if (run_is_current(k) && !k->review.has_turn) firing_warn(k, "waits", reason);
+	if (q)
+		(void)snprintf(q->problem, sizeof q->problem, "a delayed job cannot be stored now: %s", reason);
+	else if (run_is_current(k) && !k->review.has_turn)
+		firing_warn(k, "waits", reason);
 }
 
 static void firing_end(struct station_scheduler *k)
@@ -181,8 +156,9 @@ static enum err firing_propose(struct station_resend *q, const struct msg *m)
 	firing_propose_next(k);
 	stream_schedule_end(s->stream);
 	if (a.schema_check) station_schema_count(s, &a);
-	diag_count(s->stations->diag,
-		e == OK && verdict == ADMIT_PASS ? COUNTER_schedules_fired : COUNTER_schedules_refused);
+	const bool is_stored = e == OK && verdict == ADMIT_PASS;
+	diag_count(s->stations->diag, is_stored ? COUNTER_schedules_fired : COUNTER_schedules_refused);
+	if (k->early.current) buf_append_le64(is_stored ? &k->early.stored : &k->early.refused, k->due[k->at].seq);
 	return OK;
 }
 
@@ -428,20 +404,20 @@ static void firing_read_done(struct stream_read *r)
 
 /* ---- runs ---- */
 
-static void run_free(struct station_scheduler *k)
+void scheduler_run_free(struct station_scheduler *k)
 {
-	struct buf *const bufs[] = { &k->subject, &k->header, &k->lineage, &k->fired_header, &k->payload };
+	struct buf *const bufs[] = { &k->subject, &k->header, &k->lineage, &k->fired_header, &k->payload,
+		&k->early.stored, &k->early.refused };
 	for (size_t i = 0; i < COUNT_OF(bufs); i++) buf_deinit(bufs[i]);
 	mem_free(k->due);
 	k->due = NULL;
 }
 
-static void run_applied(struct stream_req *r)
+static void run_end(struct station_scheduler *k)
 {
-	struct station_scheduler *k = CONTAINER_OF(r, struct station_scheduler, req);
 	struct station *s = k->station;
 	if (k->review.has_turn && k->at < k->count) k->review.from = k->due[k->at].seq;
-	run_free(k);
+	scheduler_run_free(k);
 	if (s->is_closing) return;
 	if (k->proposed.seq && schedule_is_unchanged(s->stream, &k->proposed)) k->pause_ms = RETRY_MS;
 	k->review.is_incomplete |= k->review.has_turn && k->pause_ms == RETRY_MS;
@@ -451,12 +427,21 @@ static void run_applied(struct stream_req *r)
 	station_mark_dirty(s);
 }
 
+static void run_applied(struct stream_req *r)
+{
+	struct station_scheduler *k = CONTAINER_OF(r, struct station_scheduler, req);
+	const bool was_early = k->early.current != NULL;
+	(was_early ? early_run_end : run_end)(k);
+	early_runs_continue(k, was_early);
+}
+
 static void run_continue(struct station_scheduler *k)
 {
 	struct station *s = k->station;
 	while (k->is_over_quota && k->at < k->count && !k->due[k->at].is_delayed) k->at++;
 	const uint64_t bytes_max = k->uses_reserve && k->sent_count ? RESERVE_RUN_BYTES : RUN_BYTES;
-	if (k->at < k->count && k->bytes < bytes_max && run_is_current(k)) {
+	const bool is_refused = k->early.current && k->early.current->problem[0];
+	if (k->at < k->count && k->bytes < bytes_max && !is_refused && run_is_current(k)) {
 		firing_read(k, k->due[k->at].seq, firing_read_done);
 	} else if (run_is_current(k)) {
 		k->req = (struct stream_req) { .done = run_applied };
@@ -471,7 +456,7 @@ static void run_continue(struct station_scheduler *k)
 static size_t review_take(struct station_scheduler *k, int64_t now)
 {
 	size_t count = 0;
-	for (unsigned i = 0; i < REVIEW_EXAMINED_MAX && count < RUN_MAX && k->review.from; i++) {
+	for (unsigned i = 0; i < RUN_EXAMINED_MAX && count < RUN_MAX && k->review.from; i++) {
 		struct stream_schedule *next = &k->due[count];
 		k->review.from = stream_schedule_next(k->station->stream, k->review.from, next) ? next->seq + 1 : 0;
 		count += k->review.from && !next->is_delayed && next->at_ns != SCHEDULE_NEVER &&
@@ -489,13 +474,9 @@ static void review_begin_if_needed(struct station_scheduler *k)
 	k->review.is_incomplete = false;
 }
 
-/* A review takes turns with the firings that are due. */
-static void run_start(struct station_scheduler *k, int64_t now, bool is_due)
+void scheduler_run_begin(struct station_scheduler *k)
 {
 	struct stream *s = k->station->stream;
-	k->due = mem_alloc(RUN_MAX * sizeof *k->due);
-	k->review.has_turn = k->review.from && !(is_due && k->review.has_turn);
-	k->count = k->review.has_turn ? review_take(k, now) : stream_schedules_due(s, now, k->due, RUN_MAX);
 	k->at = k->sent_count = k->bytes = k->proposed.seq = 0;
 	k->is_over_quota = k->has_put_off = false;
 	k->uses_reserve = stream_lacks_space(s);
@@ -504,12 +485,22 @@ static void run_start(struct station_scheduler *k, int64_t now, bool is_due)
 	if (k->count)
 		run_continue(k);
 	else
-		run_free(k);
+		scheduler_run_free(k);
+}
+
+/* A review takes turns with the firings that are due. */
+static void run_start(struct station_scheduler *k, int64_t now, bool is_due)
+{
+	k->due = mem_alloc(RUN_MAX * sizeof *k->due);
+	k->review.has_turn = k->review.from && !(is_due && k->review.has_turn);
+	k->count = k->review.has_turn ? review_take(k, now)
+				      : stream_schedules_due(k->station->stream, now, k->due, RUN_MAX);
+	scheduler_run_begin(k);
 }
 
 /* Jobs that nobody takes would use up the reserve, which the other streams need. And a job takes more memory once
  * it has fired, if its subject is new. */
-static bool station_awaits_worker(struct station *s)
+bool station_awaits_worker(struct station *s)
 {
 	const bool is_short = stream_lacks_space(s->stream) || !stream_may_grow(s->stream, NULL);
 	return is_short && !consumers_have_idle_worker(station_consumers(s));
@@ -520,17 +511,37 @@ static void scheduler_timer_fire(struct io_timer *t)
 	station_mark_dirty(CONTAINER_OF(t, struct station_scheduler, timer)->station);
 }
 
+struct station_scheduler *station_scheduler(struct station *s)
+{
+	if (s->scheduler) return s->scheduler;
+	s->scheduler = NEW(struct station_scheduler);
+	*s->scheduler = (struct station_scheduler) { .station = s, .timer.fire = scheduler_timer_fire };
+	list_init(&s->scheduler->early.waiting);
+	return s->scheduler;
+}
+
+bool station_may_fire(const struct station *s)
+{
+	if (s->is_closing || !stream_is_leader(s->stream)) return false;
+	const struct stream_config *c = stream_config(s->stream);
+	return !c->is_restoring && !c->sealed && !c->frozen_settings;
+}
+
+bool scheduler_run_start_if_due(struct station_scheduler *k)
+{
+	struct station *s = k->station;
+	struct io *io = s->stations->io;
+	if (!station_may_fire(s) || s->store_account->is_disabled || k->not_before_ns > io_now_ns(io)) return false;
+	if (stream_schedules_next_ns(s->stream) <= io_wall_ns(io) && !station_awaits_worker(s))
+		run_start(k, io_wall_ns(io), true);
+	return k->due != NULL;
+}
+
 void station_schedules_turn_end(struct station *s)
 {
 	int64_t next_ns = stream_schedules_next_ns(s->stream);
-	if (next_ns == SCHEDULE_NEVER || s->is_closing || !stream_is_leader(s->stream)) return;
-	if (stream_config(s->stream)->is_restoring || stream_config(s->stream)->sealed) return;
-	if (stream_config(s->stream)->frozen_settings) return;
-	if (!s->scheduler) {
-		s->scheduler = NEW(struct station_scheduler);
-		*s->scheduler = (struct station_scheduler) { .station = s, .timer.fire = scheduler_timer_fire };
-	}
-	struct station_scheduler *k = s->scheduler;
+	if (next_ns == SCHEDULE_NEVER || !station_may_fire(s)) return;
+	struct station_scheduler *k = station_scheduler(s);
 	struct io *io = s->stations->io;
 	int64_t now = io_wall_ns(io);
 	uint64_t pause_ns = k->not_before_ns - u64_min(k->not_before_ns, io_now_ns(io));
@@ -557,7 +568,7 @@ void station_schedules_deinit(struct station *s)
 	if (!k) return;
 	if (k->is_reading) stream_read_cancel(&k->read); /* after a simulated crash no request completes */
 	io_timer_stop(s->stations->io, &k->timer);
-	run_free(k);
+	scheduler_run_free(k);
 	mem_free(k);
 	s->scheduler = NULL;
 }

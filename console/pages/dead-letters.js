@@ -28,8 +28,8 @@ const JOB_VERBS = {
 };
 
 /** @type {(letter: Api.DeadLetter) => string} Leaves out the beginning that all violations of a schema share. */
-const shortReason = ({ cause, reason = "" }) =>
-	cause === "schema" ? reason.replace(/^message does not match schema \S+ version \d+: /, "") : reason;
+const shortReason = ({ cause, reason = "", reason_line }) =>
+	cause === "schema" ? reason.replace(/^message does not match schema \S+ version \d+: /, "") : (reason_line ?? reason);
 
 /** @param {import("../lib/page.js").Page} page */
 export default function deadLettersPage(page) {

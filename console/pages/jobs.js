@@ -25,13 +25,13 @@ function jobTime({ due, dead_letter, last_delivery, last_progress, stored, state
 }
 
 /** @param {string} station @param {Api.Job} job */
-function jobDetails(station, { state, member, last_error, dead_letter, partition, priority, id, key }) {
+function jobDetails(station, { state, member, last_error, last_error_line, dead_letter, partition, priority, id, key }) {
 	const names = [priority && `priority ${priority}`, id && `id ${id}`, key && `key ${key}`].filter(Boolean).join(", ");
 	const parts = [
 		names && h("div.small.wraps", names),
 		state === "running" && member && h("div.row", clientName(member), h("span.muted.mono", member.address)),
 		dead_letter && h("a", { href: deadLettersHref(station, { id: qualified(partition, dead_letter.id) }) }, `Dead letter ${dead_letter.id}`),
-		last_error && h("div.small.wraps", last_error),
+		last_error && h("div.small.wraps", { title: last_error }, last_error_line ?? last_error),
 	];
 	return parts.some(Boolean) ? parts : none();
 }

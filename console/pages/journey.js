@@ -64,7 +64,7 @@ function groupNode(message, group) {
 		kind: flow ? "Flow" : group.temporary ? "Temporary consumer" : "Group",
 		icon: letter ? "dead-letter" : flow ? "flow" : "group",
 		title: flow?.name ?? group.group,
-		detail: group.state === "dead_letter" && letter?.reason ? `${state}: ${letter.reason}` : state,
+		detail: group.state === "dead_letter" && letter?.reason ? `${state}: ${letter.reason_line ?? letter.reason}` : state,
 		tone,
 		href: letter ? letterHref(message, letter) : flow ? flowHref(flow.name) : groupHref(message.station, group.group),
 		children: flow?.to && isConnector(flow.to) ? [{ ...connectorNode([flow.to]), detail: "The flow's target", faint: true }] : [],
@@ -165,11 +165,11 @@ const groupTable = (message) =>
 					group.dead_letter &&
 						h(
 							"div.small.wraps",
-							h("a", { href: letterHref(message, group.dead_letter) }, group.dead_letter.reason || group.dead_letter.cause),
+							h("a", { href: letterHref(message, group.dead_letter) }, group.dead_letter.reason_line || group.dead_letter.reason || group.dead_letter.cause),
 						),
 					group.member && h("div.small.muted.wraps", `to ${clientName(group.member)}, ${dateTime(group.last_delivery)}`),
 					group.due && h("div.small.muted.wraps", `due ${dateTime(group.due)}`),
-					group.last_error && !group.dead_letter && h("div.small.wraps", group.last_error),
+					group.last_error && !group.dead_letter && h("div.small.wraps", { title: group.last_error }, group.last_error_line ?? group.last_error),
 				],
 			},
 			{ title: "Deliveries", cell: (group) => (group.deliveries ? count(group.deliveries) : none()), numeric: true, wide: true },
@@ -203,7 +203,7 @@ export default function journeyPage(page) {
 								: unrecorded,
 						],
 				message.trace_id ? ["Trace id", h("span.mono.break", message.trace_id)] : null,
-				letter ? ["Dead letter", h("a", { href: letterHref(message, letter) }, letter.reason || letter.cause)] : null,
+				letter ? ["Dead letter", h("a", { href: letterHref(message, letter) }, letter.reason_line || letter.reason || letter.cause)] : null,
 			]),
 			commandLine(command("trace", [station, qualified(message.partition, message.seq)], { search: page.query.search })),
 		);

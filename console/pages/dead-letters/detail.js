@@ -45,7 +45,7 @@ export function letterDetail(page, id) {
 		const place = { station, partition: letter.partition, seq: letter.seq };
 		return h(
 			"div.stack",
-			notice("bad", CAUSES[letter.cause]?.sentence ?? letter.cause, letter.reason && h("span.break", letter.reason)),
+			notice("bad", CAUSES[letter.cause]?.sentence ?? letter.cause, letter.reason && h("span.break.traceback", letter.reason)),
 			h(
 				"div.row",
 				mayChange && button("Resend", { icon: "send", kind: "primary", small: true, onclick: () => resend({ ...choice, onDone: close }) }),

@@ -211,6 +211,8 @@ static void section_add_dead_letter(struct station_job *job, json_t *section, js
 	members_copy(row, letter, (const char *const[]) { "deliveries", NULL });
 	if (*json_get_text(letter, "reason"))
 		(void)json_object_set(row, "last_error", json_get_field(letter, "reason"));
+	if (json_get_field(letter, "reason_line"))
+		(void)json_object_set(row, "last_error_line", json_get_field(letter, "reason_line"));
 	json_field_set(row, "dead_letter", json_object());
 	members_copy(
 		json_object_get(row, "dead_letter"), letter, (const char *const[]) { "id", "cause", "time", NULL });

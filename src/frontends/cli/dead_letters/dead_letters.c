@@ -2,6 +2,8 @@
 /* `thebes dls ls`, `show` and `info`, and what the commands about dead letters share. */
 #include "dead_letters/dead_letters.h"
 
+#include "thebes/base/error_text.h"
+
 enum { DLS_PAGE_LETTERS = 500 };
 
 /* ---- names and requests ---- */
@@ -140,11 +142,12 @@ static void dls_print_row(struct dls_run *t, json_t *row)
 	if (t->o->json)
 		dls_print_json(t, row, row);
 	else
-		output_line("%-10s %.19sZ %-11s %-16s %10lld %10lld %-6s %s", dls_id_of(t, row),
+		output_line("%-10s %.19sZ %-11s %-16s %10lld %10lld %-6s %.*s", dls_id_of(t, row),
 			json_get_text(row, "time"), json_get_text(row, "cause"),
 			*json_get_text(row, "group") ? json_get_text(row, "group") : "-", json_get_number(row, "seq"),
 			json_get_number(row, "deliveries"), json_object_get(row, "resent") ? "resent" : "dead",
-			*json_get_text(row, "reason") ? json_get_text(row, "reason") : "-");
+			SLICE_FMT(*json_get_text(row, "reason") ? error_text_headline(json_get_slice(row, "reason"))
+								: SLICE("-")));
 }
 
 int cli_dls_ls(struct nats_conn *conn, const struct options *o)

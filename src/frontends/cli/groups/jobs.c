@@ -2,6 +2,7 @@
 /* `thebes job ls`, and the jobs in the output of `station info` and `group info`. */
 #include "cli_internal.h"
 
+#include "thebes/base/error_text.h"
 #include "thebes/job_report.h"
 
 enum { JOBS_PAGE_ENTRIES = 250, JOBS_SHOWN = 5 /* of each state, in a report */ };
@@ -57,7 +58,8 @@ static void job_print_details(struct buf *to, json_t *job, enum job_state state)
 		buf_printf(to, "dead letter %lld (%s)", json_get_number(job, "dead_letter.id"),
 			json_get_text(job, "dead_letter.cause"));
 	if (json_get_field(job, "last_error"))
-		buf_printf(to, "%slast error: %s", to->n > start ? "; " : "", json_get_text(job, "last_error"));
+		buf_printf(to, "%slast error: %.*s", to->n > start ? "; " : "",
+			SLICE_FMT(error_text_headline(json_get_slice(job, "last_error"))));
 }
 
 static void job_print_id(struct buf *to, json_t *job, bool has_partitions)

@@ -2,6 +2,8 @@
 /* `thebes trace`: prints the journey of a message, as the server has followed it. */
 #include "cli_internal.h"
 
+#include "thebes/base/error_text.h"
+
 /* ---- printing ---- */
 
 static void trace_place_print(struct buf *to, json_t *place)
@@ -28,8 +30,9 @@ static void trace_print_link(const char *label, json_t *link)
 
 static void trace_dead_letter_print(struct buf *to, json_t *letter)
 {
-	buf_printf(to, "dead letter %lld (%s%s%s)", json_get_number(letter, "id"), json_get_text(letter, "cause"),
-		*json_get_text(letter, "reason") ? ": " : "", json_get_text(letter, "reason"));
+	buf_printf(to, "dead letter %lld (%s%s%.*s)", json_get_number(letter, "id"), json_get_text(letter, "cause"),
+		*json_get_text(letter, "reason") ? ": " : "",
+		SLICE_FMT(error_text_headline(json_get_slice(letter, "reason"))));
 }
 
 static void trace_client_print(struct buf *to, json_t *client)
@@ -63,7 +66,8 @@ static void trace_print_group(json_t *group)
 	if (json_get_field(group, "last_progress"))
 		buf_printf(&text, ", last progress at %.19sZ", json_get_text(group, "last_progress"));
 	if (json_get_field(group, "last_error") && !letter)
-		buf_printf(&text, "; last error: %s", json_get_text(group, "last_error"));
+		buf_printf(&text, "; last error: %.*s",
+			SLICE_FMT(error_text_headline(json_get_slice(group, "last_error"))));
 	if (json_get_field(group, "flow"))
 		buf_printf(&text, "; the flow writes to %s", json_get_text(group, "flow.to"));
 	if (json_get_field(group, "flow.else")) buf_printf(&text, ", else %s", json_get_text(group, "flow.else"));

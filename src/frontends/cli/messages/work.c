@@ -20,6 +20,7 @@
 #include <unistd.h>
 
 #include "thebes/consumer_pull.h"
+#include "thebes/lease_header.h"
 #include "thebes/nak_reason.h"
 #include "thebes/stale_acks.h"
 #include "thebes/station_queue.h"
@@ -30,7 +31,6 @@ enum { CONCURRENCY_MAX = 1000, UNCONFIRMED_MAX = 1000, ANSWER_SENDS_MAX = 300, S
 #define ANSWER_REPEAT_NS SECONDS(1)
 #define START_PAUSE_NS SECONDS(1)  /* after the machine had no room for another process */
 #define SAME_SIGNAL_NS MILLIS(100) /* supervisors signal both a process and its group */
-#define LEASE_KEY "Thebes-Lease"
 
 enum work_phase { WORK_HELD, WORK_RUNNING, WORK_STOPPING, WORK_ANSWERING };
 enum work_stop { STOP_SHUTDOWN, STOP_TIMEOUT, STOP_LEASE_LOST };
@@ -198,16 +198,6 @@ static void job_send_answer(struct consume_run *t, struct work_job *j)
 
 /* ---- commands ---- */
 
-/* Returns the job timeout of "Thebes-Lease: ACK_WAIT_MS TIMEOUT_MS"; 0: there is none. */
-static uint64_t lease_timeout_ns(struct slice header)
-{
-	const struct slice lease = header_get(header, SLICE(LEASE_KEY));
-	const ptrdiff_t space = slice_find(lease, ' ');
-	uint64_t ms;
-	if (space < 0 || slice_to_u64(slice_from(lease, (size_t)space + 1), &ms) != OK) return 0;
-	return MILLIS(u64_min(ms, INT64_MAX / NS_PER_MS));
-}
-
 /* Returns 0 or an errno. */
 static int job_spawn(struct consume_run *t, struct work_job *j)
 {
@@ -237,8 +227,9 @@ static void job_start(struct consume_run *t, struct work_job *j)
 	} else if (error) {
 		job_reject_command(t, j, strerror(error));
 	} else {
+		struct lease_terms lease;
 		j->phase = WORK_RUNNING;
-		j->timeout_ns = lease_timeout_ns(buf_slice(&j->m.header));
+		j->timeout_ns = lease_header_parse(buf_slice(&j->m.header), &lease) ? lease.timeout_ns : 0;
 		j->deadline_ns = j->timeout_ns ? time_after(j->timeout_ns) : UINT64_MAX;
 	}
 }
@@ -449,7 +440,7 @@ static void job_send(struct consume_run *t, struct work_job *j)
 	if (j->phase == WORK_ANSWERING) {
 		if (clock_ns() >= j->deadline_ns) job_send_answer(t, j);
 	} else if (!j->m.is_stale && clock_ns() >= j->m.progress_due_ns) {
-		const struct slice check = SLICE("NATS/1.0\r\n" LEASE_KEY ": check\r\n\r\n");
+		const struct slice check = SLICE(LEASE_HEADER_START LEASE_CHECK "\r\n\r\n");
 		consume_request(t, buf_slice(&j->m.reply), check, SLICE("+WPI"), j->number);
 		held_schedule_progress(t, &j->m);
 	}

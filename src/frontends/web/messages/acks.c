@@ -4,8 +4,10 @@
 #include "messages/acks.h"
 
 #include "messages/message.h"
+#include "thebes/base/error_text.h"
 #include "thebes/base/values.h"
 #include "thebes/consumer_pull.h"
+#include "thebes/dead_letters.h"
 #include "thebes/nak_reason.h"
 #include "thebes/stale_acks.h"
 #include "thebes/station_requests.h"
@@ -237,13 +239,10 @@ bool acks_find_station(struct partitions *station, struct web_call *c)
 	return is_found;
 }
 
-static void acks_run(struct web_call *c, const char *word, const char *argument, const char *reason)
+static void acks_start(struct acks *a, struct web_call *c)
 {
-	struct acks *a = web_state(c, sizeof *a, acks_state_deinit);
 	struct partitions station = { 0 };
 	struct buf internal = { 0 };
-	buf_printf(&a->payload, "%s%s%s", word, *argument ? " " : "", argument);
-	nak_reason_print(&a->header, slice_of_str(reason));
 	station_name_internal(&internal, slice_of_str(web_text(c, "group")), 0);
 	if (acks_find_station(&station, c) && acks_add_handles(a, c, &station, buf_slice(&internal)))
 		acks_send(a, c, acks_answer);
@@ -251,18 +250,44 @@ static void acks_run(struct web_call *c, const char *word, const char *argument,
 	buf_deinit(&internal);
 }
 
-void rest_messages_ack(struct web_call *c) { acks_run(c, "+ACK", "", ""); }
-void rest_messages_progress(struct web_call *c) { acks_run(c, "+WPI", "", ""); }
-void rest_messages_refuse(struct web_call *c) { acks_run(c, "+TERM", json_get_text(c->json, "reason"), ""); }
-
-static void acks_run_with_delay(struct web_call *c, const char *word)
+static void acks_run(struct web_call *c, const char *word, const char *argument)
 {
-	uint64_t delay_ns = member_duration_ns(c, "delay", SECONDS(30 * 24 * 3600));
-	struct buf delay = { 0 };
-	if (json_object_get(c->json, "delay")) duration_print(&delay, (int64_t)delay_ns);
-	if (!web_has_ended(c)) acks_run(c, word, buf_str(&delay), json_get_text(c->json, "reason"));
-	buf_deinit(&delay);
+	struct acks *a = web_state(c, sizeof *a, acks_state_deinit);
+	buf_printf(&a->payload, "%s%s%s", word, *argument ? " " : "", argument);
+	acks_start(a, c);
 }
 
-void rest_messages_nak(struct web_call *c) { acks_run_with_delay(c, "-NAK"); }
-void rest_messages_release(struct web_call *c) { acks_run_with_delay(c, ACK_RETURN); }
+void rest_messages_ack(struct web_call *c) { acks_run(c, "+ACK", ""); }
+void rest_messages_progress(struct web_call *c) { acks_run(c, "+WPI", ""); }
+
+void rest_messages_refuse(struct web_call *c)
+{
+	struct buf reason = { 0 };
+	error_text_fit(&reason, json_get_slice(c->json, "reason"), DEAD_REASON_BYTES_MAX);
+	acks_run(c, "+TERM", buf_str(&reason));
+	buf_deinit(&reason);
+}
+
+static uint64_t acks_delay_ns(struct web_call *c)
+{
+	const uint64_t delay_ns = member_duration_ns(c, "delay", SECONDS(30 * 24 * 3600));
+	return json_object_get(c->json, "delay") ? delay_ns : NAK_NO_DELAY;
+}
+
+void rest_messages_nak(struct web_call *c)
+{
+	const uint64_t delay_ns = acks_delay_ns(c);
+	if (web_has_ended(c)) return;
+	struct acks *a = web_state(c, sizeof *a, acks_state_deinit);
+	nak_print(&a->header, &a->payload, delay_ns, json_get_slice(c->json, "reason"));
+	acks_start(a, c);
+}
+
+void rest_messages_release(struct web_call *c)
+{
+	const uint64_t delay_ns = acks_delay_ns(c);
+	struct buf delay = { 0 };
+	if (delay_ns != NAK_NO_DELAY) duration_print(&delay, (int64_t)delay_ns);
+	if (!web_has_ended(c)) acks_run(c, ACK_RETURN, buf_str(&delay));
+	buf_deinit(&delay);
+}

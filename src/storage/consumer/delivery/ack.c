@@ -539,7 +539,11 @@ static void apply_kind(struct consumer *c, const struct delivery *d, struct slic
 	if (is_term && p->sseq == d->sseq && !is_parked) (void)pending_fail(p, DEAD_REFUSED, reason);
 	if (is_ack || (is_term && !is_parked)) ack_one(c, p); /* with ack policy `all` also the messages before it */
 	if (has_failed || (may_be_late && ack_after_max_deliver(c, d))) sseq = d->sseq; /* p may be an earlier one */
-	if (is_nak) nak(c, p, rest, reason);
+	if (is_nak) {
+		struct buf text = { 0 };
+		nak(c, p, rest, nak_reason_of_body(&text, rest, reason));
+		buf_deinit(&text);
+	}
 	if (open && slice_has_prefix(payload, SLICE("+WPI")) && pending_takes_progress(p)) report_progress(c, p, from);
 	/* other payloads have no effect; a double ack of them is answered */
 	if (next) {

@@ -22,17 +22,16 @@ struct slice nak_reason_of(struct slice header)
 	return reason;
 }
 
-struct slice nak_reason_read(struct buf *space, struct slice header, struct slice payload)
+struct slice nak_reason_of_body(struct buf *space, struct slice body, struct slice fallback)
 {
-	const struct slice word = SLICE("-NAK"), key = SLICE("\"reason\"");
-	if (!slice_has_prefix(payload, word) || !memmem(payload.p, payload.n, key.p, key.n))
-		return nak_reason_of(header);
+	const struct slice key = SLICE("\"reason\"");
+	if (body.n == 0 || !memmem(body.p, body.n, key.p, key.n)) return fallback;
 
-	json_t *body = json_loadb((const char *)payload.p + word.n, payload.n - word.n, JSON_ALLOW_NUL, NULL);
-	json_t *reason = json_object_get(body, "reason");
+	json_t *root = json_loadb((const char *)body.p, body.n, JSON_ALLOW_NUL, NULL);
+	json_t *reason = json_object_get(root, "reason");
 	if (json_is_string(reason)) buf_append(space, json_string_value(reason), json_string_length(reason));
-	json_decref(body);
-	return space->n ? buf_slice(space) : nak_reason_of(header);
+	json_decref(root);
+	return space->n ? buf_slice(space) : fallback;
 }
 
 /* ---- writing ---- */

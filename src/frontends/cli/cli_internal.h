@@ -94,7 +94,7 @@ struct value_text size_shown(long long bytes);  /* a measured size: "1.4MiB", or
 struct value_text limit_shown(long long bytes); /* a configured size: "10GB", or "10000000000 bytes" */
 struct value_text duration_shown(int64_t ns);   /* a configured duration: "30d", or "720h0m0s" */
 struct value_text age_shown(int64_t ns);        /* a measured one: "412d17h", or "412d17h37m48s" */
-/* Appends a worker's error. A terminal gets one line, with only the start and the end of a long error. */
+/* Appends the line of a worker's error that names the exception. A terminal gets only the ends of a long line. */
 void error_print_shown(struct buf *to, const char *error);
 
 /* Parses a duration before now_ns, an RFC 3339 time, or a local date with an optional time. */

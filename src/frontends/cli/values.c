@@ -4,10 +4,10 @@
 
 #include <time.h>
 
-#include "thebes/message_json.h"
+#include "thebes/base/error_text.h"
 #include "thebes/stream/skips.h"
 
-enum { SIZE_COUNT_MAX = 9999 /* of an exact size */, ERROR_START_BYTES = 40, ERROR_END_BYTES = 160 };
+enum { SIZE_COUNT_MAX = 9999 /* of an exact size */ };
 
 /* ---- points in time ---- */
 
@@ -135,31 +135,8 @@ struct value_text age_shown(int64_t ns) { return terminal_width() ? age_rounded(
 
 void error_print_shown(struct buf *to, const char *error)
 {
-	struct buf line = { 0 };
-	if (!terminal_width()) {
-		buf_append_str(to, error);
-		return;
-	}
-
-	for (const char *at = error + strspn(error, " \t\r\n"); *at; at += strspn(at, " \t\r\n")) {
-		const size_t n = strcspn(at, " \t\r\n");
-		if (line.n) buf_append_byte(&line, ' ');
-		buf_append(&line, at, n);
-		at += n;
-	}
-
-	/* A traceback names its exception at the end. */
-	struct slice rest = buf_slice(&line);
-	if (rest.n > ERROR_START_BYTES + ERROR_END_BYTES + strlen(" … ")) {
-		struct slice start = utf8_cut(rest, ERROR_START_BYTES);
-		const uint8_t *blank = memrchr(start.p, ' ', start.n);
-		if (blank) start.n = (size_t)(blank - start.p);
-		buf_printf(to, "%.*s … ", SLICE_FMT(start));
-
-		rest = slice_from(rest, utf8_cut(rest, rest.n - ERROR_END_BYTES).n);
-		const ptrdiff_t word_end = slice_find(slice_first(rest, ERROR_START_BYTES), ' ');
-		if (word_end >= 0) rest = slice_from(rest, (size_t)word_end + 1);
-	}
-	buf_append_slice(to, rest);
-	buf_deinit(&line);
+	if (terminal_width())
+		error_text_print_line(to, slice_of_str(error));
+	else
+		buf_append_slice(to, error_text_headline(slice_of_str(error)));
 }

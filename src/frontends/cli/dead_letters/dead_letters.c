@@ -184,7 +184,8 @@ static void dls_show_field(const char *label, struct slice text)
 	for (; text.n; label = "") {
 		const ptrdiff_t end = terminal_width() ? slice_find(text, '\n') : -1;
 		const struct slice line = end < 0 ? text : slice_first(text, (size_t)end);
-		output_field(11, label, "%.*s", SLICE_FMT(line));
+		const bool has_tab = terminal_width() && slice_has_prefix(line, SLICE("\t"));
+		output_field(11, label, "%s%.*s", has_tab ? "    " : "", SLICE_FMT(slice_from(line, has_tab)));
 		text = slice_from(text, size_min(line.n + 1, text.n));
 	}
 }

@@ -160,6 +160,10 @@ job_step streams_list_all, permitted_streams_find;
 #define STREAMS_LIST_STEPS                                                                                             \
 	streams_list_all, permitted_streams_find /* make a part of each stream that the user may see */
 
+/* ---- queue_report.c ---- */
+
+job_step queue_demand; /* fails the job unless its station is a queue */
+
 /* ---- station_copies.c ---- */
 
 job_step copies_find, copies_extend; /* after a growth, in this order. They set "lacking_copies" and "copies_unknown" */

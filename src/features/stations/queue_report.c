@@ -184,7 +184,7 @@ job_step *const queue_list_steps[] = { STREAMS_LIST_STEPS, outages_forget, parts
 
 /* ---- one queue ---- */
 
-static void queue_demand(struct station_job *job)
+void queue_demand(struct station_job *job)
 {
 	if (!job->is_station || !stream_is_queue(queue_first_info(job->parts, job->part_count)))
 		job_fail(job, JS_QUEUE_IS_STATION, "%s", json_get_text(job->result, "station"));

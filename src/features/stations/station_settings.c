@@ -227,7 +227,8 @@ static void config_mark_given(json_t *config, const struct settings *s)
 	struct buf keys = { 0 };
 	if (settings_have(s, "dead_letters")) buf_append_str(&keys, DEAD_LETTERS_KEY " " EXPIRED_KEY " ");
 	if (settings_have(s, "acks")) buf_append_str(&keys, ACKS_KEY " ");
-	static const char *const with_off[] = { "default_max_deliveries", "default_retry_delay", "dls_full" };
+	static const char *const with_off[] = { "default_max_deliveries", "default_retry_delay", "dls_full",
+		"protect" };
 	for (size_t i = 0; i < COUNT_OF(with_off); i++)
 		if (settings_have(s, with_off[i])) buf_printf(&keys, "%s ", setting_find(with_off[i])->metadata);
 	if (settings_have(s, "dedup_content")) buf_append_str(&keys, setting_find("dedup_content")->metadata);

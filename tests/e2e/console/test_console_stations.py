@@ -369,3 +369,18 @@ def test_subjects_publish_subscribe_and_request(demo, visit):
     page.get_by_label("Subject", exact=True).fill("nobody.here")
     click(page, "Request")
     expect(page.locator(".notice.bad")).to_be_visible()
+
+
+def test_the_form_for_a_queue_leaves_the_defaults_to_the_server(demo, visit):
+    page = visit(demo, "/stations")
+    click(page, "Create queue")
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_label("Name", exact=True).fill("newsletters")
+    dialog.get_by_label("Rate").fill("100/s")
+    dialog.get_by_label("Attempts").fill("5")
+    expect(dialog).to_contain_text("thebes queue add newsletters --max-deliveries 5 --rate 100/s")
+    check_accessibility(page)
+    click(dialog, "Create")
+    expect(dialog).to_have_count(0)
+    settings = demo.api("GET", "queues/newsletters")["settings"]
+    assert [settings[key] for key in ("rate", "max_deliveries", "protect", "auto_renew")] == ["100/s", 5, True, 1800 * 10**9]

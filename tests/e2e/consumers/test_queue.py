@@ -47,8 +47,8 @@ async def test_a_job_is_retried_and_becomes_a_dead_letter_that_stays(server, run
         assert (job.data, job.metadata.num_delivered) == (b"resize 7", attempt)
         await job.nak()
     until(lambda: len(lines(run("dls", "ls", "jobs", "--json"))) == 1, "the dead letter")
-    settings = good(run("export"))
-    assert "dls_max_age: 0s" in settings and "dls_full: hold" in settings and "queue" not in settings
+    settings = lines(run("queue", "info", "jobs", "--json"))[0]["settings"]
+    assert (settings["dls_max_age"], settings["dls_full"]) == (0, "hold")
 
 
 @pytest.mark.parametrize("failure", ["nak", "term"])

@@ -147,7 +147,8 @@ static void queue_show_settings(json_t *report)
 	struct buf others = { 0 };
 	if (json_get_field(settings, "ack_wait")) {
 		queue_show_setting(settings, "ack wait", "ack_wait", "", "none");
-		queue_show_setting(settings, "auto renew", "auto_renew", ", while the worker is connected", "off");
+		queue_show_setting(
+			settings, "job timeout", "auto_renew", " (--auto-renew)", "the ack wait (--auto-renew is off)");
 		queue_show_setting(settings, "max deliveries", "max_deliveries", "", "no limit");
 		queue_show_setting(settings, "retry delay", "retry_delay", "", "none");
 		queue_show_setting(settings, "rate", "rate", "", "no limit");

@@ -3,6 +3,7 @@
  * group, which then speak of a queue. */
 #include "queues/queues.h"
 
+#include "thebes/station.h"
 #include "thebes/station_queue.h"
 
 static struct options options_with_voice(const struct options *o, enum voice voice)
@@ -77,6 +78,12 @@ static int queue_fail_defaults(const struct options *o, json_t *result, const st
 
 int cli_queue_add(struct nats_conn *conn, const struct options *given)
 {
+	if (station_name_problem(slice_of_str(given->args[0])))
+		return cli_usage_error(given,
+			"\"%s\" is not a queue name: use 1 to %d letters, digits, '_', '-' and '.', with a letter or a "
+			"digit at both ends",
+			given->args[0], STATION_NAME_MAX);
+
 	struct options o = options_with_voice(given, VOICE_QUEUE);
 	struct settings s = settings_of_options(&o);
 	struct api_failure f;

@@ -80,7 +80,7 @@ static bool options_set_defaults(struct options *o)
 		o->is_server_named |= found && i == OPTION_server;
 		if (found) continue;
 		bool good = option_parse(o, d, d->fallback);
-		ASSERT(good);
+		ASSERT(good || (d->kind == WORD && !*d->fallback));
 	}
 	return true;
 }

@@ -136,7 +136,7 @@ struct value_text age_shown(int64_t ns) { return terminal_width() ? age_rounded(
 void error_print_shown(struct buf *to, const char *error)
 {
 	if (terminal_width())
-		error_text_print_line(to, slice_of_str(error));
+		error_text_fit(to, error_text_headline(slice_of_str(error)), ERROR_LINE_BYTES);
 	else
 		buf_append_slice(to, error_text_headline(slice_of_str(error)));
 }

@@ -16,6 +16,9 @@ void nak_reason_print(struct buf *to, struct slice reason);
 /* The same with its line feeds, for the stream's leader only: any other reader would take the lines for headers. */
 void nak_reason_print_relayed(struct buf *to, struct slice reason);
 
+/* Writes the line that names the exception as a field of a JSON object, unless it is the whole reason. */
+void nak_reason_put_line(struct buf *object, const char *key, struct slice reason);
+
 #define NAK_NO_DELAY UINT64_MAX /* the retry delay of the group applies */
 /* Writes a nak into two empty buffers. Earlier versions read the reason from the header. */
 void nak_print(struct buf *header, struct buf *payload, uint64_t delay_ns, struct slice reason);

@@ -2,7 +2,6 @@
 #include "thebes/base/error_text.h"
 
 #include "thebes/base.h"
-#include "thebes/json_writer.h"
 
 enum { MARK_BYTES = sizeof ERROR_CUT_MARK - 1, TRACE_BYTES_MIN = 128 /* less is only enough for the headline */ };
 
@@ -117,10 +116,7 @@ void error_text_fit(struct buf *to, struct slice text, size_t bytes_max)
 	}
 }
 
-void error_text_put_line(struct buf *object, const char *key, struct slice text)
+void error_text_print_line(struct buf *to, struct slice text)
 {
-	struct buf line = { 0 };
-	text_append_ends(&line, error_text_headline(text), ERROR_LINE_BYTES / 3, ERROR_LINE_BYTES);
-	if (!slice_eq(buf_slice(&line), text)) json_put_text(object, key, buf_slice(&line));
-	buf_deinit(&line);
+	text_append_ends(to, error_text_headline(text), ERROR_LINE_BYTES / 3, ERROR_LINE_BYTES);
 }

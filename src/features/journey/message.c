@@ -4,12 +4,12 @@
 
 #include <jansson.h>
 
-#include "thebes/base/error_text.h"
 #include "thebes/base/text.h"
 #include "thebes/consumer_message.h"
 #include "thebes/api_handlers.h"
 #include "thebes/job_report.h"
 #include "thebes/lineage_cause.h"
+#include "thebes/nak_reason.h"
 #include "thebes/station_requests.h"
 #include "thebes/stream/schedules.h"
 #include "thebes/tracing.h"
@@ -71,7 +71,7 @@ static void trace_print_dead_letter(struct buf *b, const struct dead_letter *l)
 	json_put_u64(b, "id", l->id);
 	json_put_str(b, "cause", dead_cause_name(l->cause));
 	put_text_if_any(b, "reason", l->reason);
-	error_text_put_line(b, "reason_line", l->reason);
+	nak_reason_put_line(b, "reason_line", l->reason);
 	json_put_time(b, "time", l->time_ns);
 	json_put_u64(b, "resends", l->resends);
 	json_end_object(b);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Jobs and their numbers as JSON, and the sums of these numbers over groups and partitions. */
-#include "thebes/base/error_text.h"
 #include "thebes/job_report.h"
+#include "thebes/nak_reason.h"
 
 #include "job.h"
 #include "thebes/json_writer.h"
@@ -125,5 +125,5 @@ void job_status_put(struct buf *b, const struct job_status *job)
 void job_status_put_error(struct buf *b, const struct job_status *job)
 {
 	if (job->last_error.n) json_put_text(b, "last_error", job->last_error);
-	error_text_put_line(b, "last_error_line", job->last_error);
+	nak_reason_put_line(b, "last_error_line", job->last_error);
 }

@@ -18,7 +18,7 @@ HARMLESS_FUNCTIONS = {
     "time": "clock_gettime gmtime_r localtime_r mktime time timegm tzset",
     "process": "_exit abort chdir cxa_finalize dlclose dlerror dlopen dlsym errno_location fork getenv getegid geteuid getpid getppid getrandom "
                "getpwuid_r getrlimit getrusage kill libc_start_main posix_spawn* prctl pthread_* raise sched_* setrlimit sig* stack_chk_fail sysconf tls_get_addr "
-               "uname waitpid",
+               "execvpe setsid uname waitpid",
     "network": "accept4 bind connect epoll_* eventfd* freeaddrinfo gai_strerror getaddrinfo getnameinfo getsock* hton? inet_* listen ntoh? "
                "openlog poll recv send sendmsg sendto setsockopt shutdown socket socketpair syslog",
     "descriptors": "close dup2 fcntl flock isatty lseek pipe2 tcgetattr tcsetattr",

@@ -14,7 +14,7 @@ struct slice error_text_headline(struct slice text);
 /* Appends at most `bytes_max` bytes, which is at least ERROR_FIT_BYTES_MIN. A longer text keeps its end, and its
  * beginning or that of its headline. Each cut lies between two characters of UTF-8, and has ERROR_CUT_MARK. */
 void error_text_fit(struct buf *to, struct slice text, size_t bytes_max);
-/* Writes the headline, within ERROR_LINE_BYTES, as a field of a JSON object, unless it is the whole text. */
-void error_text_put_line(struct buf *object, const char *key, struct slice text);
+/* Appends the headline for a list, within ERROR_LINE_BYTES. */
+void error_text_print_line(struct buf *to, struct slice text);
 
 #endif

@@ -4,9 +4,9 @@
 #include <jansson.h>
 #include <stdio.h>
 
-#include "thebes/base/error_text.h"
 #include "thebes/consumer_local.h"
 #include "thebes/consumer_status.h"
+#include "thebes/nak_reason.h"
 #include "thebes/requests/stations.h"
 #include "thebes/station_input.h"
 #include "thebes/station_partitions.h"
@@ -38,7 +38,7 @@ static void dls_print_letter(struct buf *b, const struct dead_letter *l)
 	json_put_u64(b, "id", l->id);
 	json_put_str(b, "cause", dead_cause_name(l->cause));
 	dls_print_text(b, "reason", l->reason);
-	error_text_put_line(b, "reason_line", l->reason);
+	nak_reason_put_line(b, "reason_line", l->reason);
 	dls_print_text(b, "group", l->group);
 	dls_print_time(b, "time", l->time_ns);
 	dls_print_text(b, "subject", l->subject);

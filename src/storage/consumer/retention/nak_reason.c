@@ -58,6 +58,14 @@ static void reason_print_header(struct buf *to, struct slice reason, bool keeps_
 void nak_reason_print(struct buf *to, struct slice reason) { reason_print_header(to, reason, false); }
 void nak_reason_print_relayed(struct buf *to, struct slice reason) { reason_print_header(to, reason, true); }
 
+void nak_reason_put_line(struct buf *object, const char *key, struct slice reason)
+{
+	struct buf line = { 0 };
+	error_text_print_line(&line, reason);
+	if (!slice_eq(buf_slice(&line), reason)) json_put_text(object, key, buf_slice(&line));
+	buf_deinit(&line);
+}
+
 void nak_print(struct buf *header, struct buf *payload, uint64_t delay_ns, struct slice reason)
 {
 	const bool has_lines = slice_find(reason, '\n') >= 0;

@@ -1,0 +1,175 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`thebes work` runs a command for each job, and loses neither jobs nor attempts when it is stopped."""
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from support.cli_run import bad, good
+from support.harness import until
+from support.job_queue import JobQueue
+
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+
+# Logs its start, and runs until the file `go` exists.
+GATED = 'echo "$THEBES_JOB $THEBES_DELIVERY $(cat)" >>log; until [ -e go ]; do sleep 0.05; done; echo >>done'
+# Has a child that ignores SIGTERM.
+STUBBORN = "(trap '' TERM; exec sleep 600) & echo $! >>log; wait"
+
+
+@pytest.fixture
+def work(tmp_path):
+    workers = []
+
+    def start(queue, script, *options):
+        words = ["sh", "-c", script] if isinstance(script, str) else script
+        workers.append(queue.spawn("work", "jobs", *options, "--", *words, cwd=tmp_path, stderr=subprocess.PIPE))
+        return workers[-1]
+
+    yield start
+    (tmp_path / "go").touch()
+    for worker in workers:
+        worker.kill()
+        worker.wait()
+
+
+def logged(tmp_path, count, name="log"):
+    path = tmp_path / name
+    until(lambda: path.exists() and path.read_text().count("\n") >= count, f"{count} lines in {name}")
+    return path.read_text().splitlines()
+
+
+def is_gone(pid):
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
+    except (FileNotFoundError, ProcessLookupError):
+        return True
+
+
+def stop(worker):
+    worker.terminate()
+    assert worker.wait(60) == 0, worker.stderr.read()
+
+
+@pytest.mark.parametrize("layout", [(), ("--partitions", 3), ("--partitions", 3, "--no-by-name")])
+def test_it_takes_only_jobs_for_free_slots_and_drains(server, work, tmp_path, layout):
+    queue = JobQueue(server).create(*layout)
+    queue.add("a $(b)", "--count", 7)
+    worker = work(queue, GATED, "--concurrency", 3)
+    assert [line.split(" ", 1)[1] for line in logged(tmp_path, 3)] == ["1 a $(b)"] * 3
+    queue.reaches(*["running"] * 3, *["waiting"] * 4)
+    worker.terminate()
+    assert "waiting up to 25s for 3 running jobs" in worker.stderr.readline()
+    (tmp_path / "go").touch()
+    assert worker.wait(60) == 0 and queue.states() == ["waiting"] * 4
+
+    worker = work(queue, GATED, "--concurrency", 3)
+    queue.reaches()
+    queue.add("late")
+    assert len({line.split()[0] for line in logged(tmp_path, 8)}) == 8
+    stop(worker)
+
+
+def test_arguments_reach_the_command_unchanged(server, work):
+    queue = JobQueue(server).create()
+    queue.add("x")
+    worker = work(queue, ["echo", "--json", "$HOME;", "a  b"])
+    assert worker.stdout.readline() == "--json $HOME; a  b\n"
+    stop(worker)
+
+
+def test_exit_codes_retry_dead_letter_and_snooze(server, work):
+    queue = JobQueue(server).create()
+    for code in (0, 3, 65, 75):
+        queue.add(code)
+    worker = work(queue, "read code; echo first >&2; echo last >&2; exit $code", "--snooze", "1h")
+    failed, snoozed, dead = queue.reaches("retrying", "retrying", "dead")
+    assert (failed["deliveries"], failed["last_error"]) == (1, "exit code 3: first\nlast")
+    assert snoozed["deliveries"] == 0 and dead["last_error"] == "exit code 65: first\nlast"
+    stop(worker)
+
+
+def test_a_long_traceback_keeps_its_exception(server, work):
+    queue = JobQueue(server).create()
+    queue.add("x")
+    calls = "".join(f"def f{n}(): f{n + 1}()\n" for n in range(60)) + "def f60(): raise KeyError('é')\nf0()"
+    worker = work(queue, [sys.executable, "-c", calls])
+    (job,) = queue.reaches("retrying")
+    assert job["last_error"].startswith("exit code 1: Traceback") and "\n…" in job["last_error"]
+    assert job["last_error"].endswith("\nKeyError: 'é'") and job["last_error_line"] == "KeyError: 'é'"
+    assert "KeyError: 'é'" in good(queue.run("job", "ls", "jobs")).splitlines()[1]
+    stop(worker)
+
+
+def test_a_command_that_cannot_run_costs_no_attempt(server, tmp_path):
+    queue = JobQueue(server).create()
+    bad(queue.run("work", "jobs", "--", "no-such-program"), 1, "not found")
+    bad(queue.run("work", "jobs", "--", "echo hello"), 1, "sh -c")
+    bad(queue.run("work", "jobs", "--concurrency", 0, "--", "true"), 2, "--concurrency")
+    queue.add("x", "--count", 5)
+    script = tmp_path / "script"
+    for interpreter in ("/no/such/shell", "/usr/bin/env no-such-shell"):
+        script.write_text(f"#!{interpreter}\n")
+        script.chmod(0o755)
+        code, _, err = queue.run("work", "jobs", "--concurrency", 2, "--", script)
+        assert code == 1 and "cannot be run" in err
+        assert [job["deliveries"] for job in queue.list()] == [0] * 5
+
+
+@pytest.mark.parametrize("signals, options", [([signal.SIGTERM], ["--drain", "100ms"]), ([signal.SIGINT] * 2, [])])
+def test_a_shutdown_stops_the_process_group_and_releases_the_job(server, work, tmp_path, signals, options):
+    queue = JobQueue(server).create()
+    queue.add("x")
+    worker = work(queue, STUBBORN, *options)
+    (pid,) = logged(tmp_path, 1)
+    until(lambda: Path(f"/proc/{pid}/comm").read_text() == "sleep\n", "the child's trap")
+    worker.send_signal(signals[0])
+    assert "waiting up to" in worker.stderr.readline()
+    if signals[1:]:
+        until(lambda: worker.send_signal(signals[1]) or worker.poll() is not None, "the end of the worker")
+    assert worker.wait(60) == 0
+    until(lambda: is_gone(pid), "the end of the child")
+    assert [job["deliveries"] for job in queue.list()] == [0] and queue.take() == ["x"]
+
+
+def test_the_job_timeout_and_a_lost_lease_stop_the_command(server, work, tmp_path):
+    queue = JobQueue(server).create(group=("--ack-wait", "3s", "--auto-renew", "1h"))
+    queue.add("cancelled", "--id", "a")
+    worker = work(queue, "sleep 600 & echo $! >>log; wait")
+    (pid,) = logged(tmp_path, 1)
+    good(queue.run("group", "set", "jobs", "workers", "--auto-renew", "3s"))
+    queue.run("cancel", "jobs", "--id", "a")
+    assert "the lease is lost" in worker.stderr.readline()
+    until(lambda: is_gone(pid), "the end of the cancelled job")
+
+    queue.add("slow")
+    (job,) = queue.reaches("retrying")
+    assert job["last_error"] == "job timeout after 3s" and is_gone(logged(tmp_path, 2)[1])
+    stop(worker)
+
+
+def test_a_job_that_ends_during_an_outage_runs_once(make_server, work, tmp_path):
+    server = make_server(jetstream=True)
+    queue = JobQueue(server).create()
+    queue.add("first")
+    worker = work(queue, GATED)
+    logged(tmp_path, 1)
+    server.end()
+    (tmp_path / "go").touch()
+    logged(tmp_path, 1, "done")
+    server.start()
+    queue.add("second")
+    queue.reaches()
+    assert [line.split()[2] for line in logged(tmp_path, 2)] == ["first", "second"]
+    stop(worker)
+
+
+def test_a_killed_worker_takes_its_command_along(server, work, tmp_path):
+    queue = JobQueue(server).create()
+    queue.add("x")
+    worker = work(queue, "echo $$ >>log; exec sleep 600")
+    (pid,) = logged(tmp_path, 1)
+    worker.kill()
+    until(lambda: is_gone(pid), "the end of the command")

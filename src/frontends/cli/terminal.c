@@ -11,7 +11,7 @@
 #include <wchar.h>
 
 enum { CHARACTER_INVALID = 0, CHARACTER_INCOMPLETE = -1 };
-enum { TERMINAL_WIDTH_UNKNOWN = 1000000, TERMINAL_WIDTH_MIN = 20 };
+enum { TERMINAL_WIDTH_UNKNOWN = 1000000, TERMINAL_WIDTH_MIN = 20, LONG_WORD_INDENT = 4 };
 
 /* Returns the length of the UTF-8 character at the start, or CHARACTER_*. Overlong forms and surrogates are invalid. */
 static int character_length(struct slice s)
@@ -197,10 +197,15 @@ void terminal_wrap(struct buf *line, struct slice inert, size_t indent, size_t w
 		const size_t word_width = terminal_text_width(word);
 		if (word.n == 0) break;
 
-		const bool is_full = at > indent && at + blank_count + word_width > width;
-		buf_printf(line, "%s%*s", is_full ? "\n" : "", (int)(is_full ? indent : blank_count), "");
-		buf_append_slice(line, word);
-		at = (is_full ? indent : at + blank_count) + word_width;
+		/* A word that is too long for the indent may still fit further left. */
+		const bool moves_left = indent + word_width > width && LONG_WORD_INDENT + word_width <= width;
+		const bool is_full = moves_left || (at > indent && at + blank_count + word_width > width);
+		while (is_full && line->n && line->p[line->n - 1] == ' ') line->n--;
+		if (is_full) blank_count = moves_left ? LONG_WORD_INDENT : indent;
+
+		buf_printf(line, "%s%*s%.*s", is_full ? "\n" : "", (int)blank_count, "", SLICE_FMT(word));
+		at = (is_full ? 0 : at) + blank_count + word_width;
+		if (moves_left) at = width;
 		inert = slice_from(inert, word.n);
 	}
 }

@@ -5,8 +5,9 @@ import subprocess
 
 import pytest
 
-from support.cli_run import bad, good, lines, thebes
+from support.cli_run import bad, good, lines, spawn, thebes
 from support.cli_run import run as run  # fixture
+from support.harness import until
 from support.shells import COMPLETED, complete_in_bash
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -32,15 +33,33 @@ def test_the_overview_fits_on_a_screen_and_leads_to_every_command():
     assert sorted(by_topic) == sorted(commands_in(everything))
 
 
-def test_the_first_commands_work_and_their_queue_keeps_unread_jobs(run):
+def test_the_first_commands_work_and_their_queue_keeps_unread_jobs(server, run):
     _, add, *others = (line.split() for line in re.findall(r"^  thebes (.*?)  ", good(thebes("help")), re.M))
     good(run(*add))
     config = lines(run("station", "info", add[2], "--json"))[0]["config"]
     assert (config["retention"], config["max_age"]) == ("interest", 0)
 
-    _, shown, consumed = (good(run(*words)) for words in others)
-    assert "hello" in shown and consumed == "hello\n"
-    assert [(group["group"], group["backlog"]) for group in lines(run("group", "ls", "--json"))] == [("workers", 0)]
+    add_job, work, count, dead_letters = others
+    good(run(*add_job))
+    with spawn("--server", server.url(), *work) as worker:
+        until(lambda: [group["backlog"] for group in lines(run("group", "ls", "--json"))] == [0], "the ack")
+        worker.terminate()
+        assert worker.communicate(timeout=60)[0] == "hello"
+    assert add[2] in good(run(*count)) and "no dead letters" in good(run(*dead_letters))
+
+
+@pytest.mark.parametrize("command", ["station add", "station set", "queue add", "queue set", "group add"])
+def test_the_options_of_settings_have_headings(command):
+    sections = re.findall(r"^(\S.*)\n((?:  .*\n)+)", good(thebes("help", *command.split())), re.M)
+    options = {heading: re.findall(r"^  (?:-\w, |    )(--\S+)", text, re.M) for heading, text in sections}
+    assert max(map(len, options.values())) <= 10
+    assert {"--backoff", "--default-retry-delay"} & set(options["Advanced"])
+    assert command == "station set" or "--retry-delay" in options["Leases and retries"]
+
+
+def test_the_help_names_no_default_that_a_command_lacks():
+    for command, wrong in (("job ls", "(running)"), ("schema add", "(json)"), ("function add", "(python)")):
+        assert wrong not in good(thebes("help", *command.split()))
 
 
 def test_the_help_of_a_command_has_only_its_own_options():

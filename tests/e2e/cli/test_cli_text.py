@@ -1,16 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """What the command line makes of repeated options and missing partitions, and what it shows on a terminal."""
-import contextlib
 import json
-import os
-import pty
-import re
-import subprocess
-import tty
 
 import pytest
 
-from support.cli_run import bad, good, lines, spawn, thebes
+from support.cli_run import bad, good, lines, on_terminal, thebes
 from support.cli_run import run as run  # fixture
 from support.harness import free_port, until
 
@@ -18,23 +12,6 @@ pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
 CONTROLS = "\x1b]0;title\x07\x9b2J\u202e\x7f"
 SHOWN = r"\x1b]0;title\x07\xc2\x9b2J\xe2\x80\xae\x7f"
-
-
-def on_terminal(server, *words):
-    """Returns what the command writes to a terminal that is its standard output and standard error."""
-    ours, theirs = pty.openpty()
-    tty.setraw(theirs)
-    process = spawn(*words, "--server", server.url(), stdin=subprocess.DEVNULL, stdout=theirs, stderr=theirs)
-    os.close(theirs)
-    shown = b""
-    with contextlib.suppress(OSError):  # EIO: the command has ended
-        while chunk := os.read(ours, 65536):
-            shown += chunk
-    os.close(ours)
-    process.wait()
-    text = shown.decode()
-    assert not re.search("[\x00-\x08\x0b-\x1f\x7f-\x9f]", text) and "Sanitizer" not in text, (words, text)
-    return text
 
 
 async def test_a_terminal_shows_control_characters_as_text(server, run, nc):

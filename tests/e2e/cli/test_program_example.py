@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from support.cli_run import good, lines
+from support.cli_run import good, lines, spawn
 from support.cli_run import run as run  # fixture
 from support.harness import ROOT, until
 from support.sample_workers import readme_program
@@ -29,7 +29,7 @@ def run_worker(server, run, program):
 
 def test_the_program_of_the_manual_produces_and_consumes_a_station(server, run):
     page = (ROOT / "docs/use/queues.md").read_text()
-    command, program = re.search(r"thebes (station add [^#]*).*?```python\n(.*?)```", page, re.S).groups()
+    command, program = re.search(r"thebes (queue add [^#]*).*?```python\n(.*?)```", page, re.S).groups()
     good(run(*command.split()))
     assert run_worker(server, run, program) == "resize 7\n"
 
@@ -43,8 +43,18 @@ def test_the_readme_begins_with_a_queue_that_works(server, run):
     def words(line):
         return shlex.split(line, comments=True)[1:]
 
-    produce, fail, show, succeed = worker.splitlines()
-    good(run(*words(produce)))
-    assert run(*words(fail))[0] == 1
-    until(lambda: "no disk" in good(run(*words(show))), "the error of the job")
-    assert good(run(*words(succeed))) == "resize 8\n"
+    def work(line, is_done, what):
+        with spawn("--server", server.url(), *words(line)) as process:
+            until(is_done, what)
+            process.terminate()
+            output = process.communicate(timeout=60)[0]
+        assert process.returncode == 0
+        return output
+
+    add_job, fail, show, retry, succeed, counts, dead_letters = worker.splitlines()
+    good(run(*words(add_job)))
+    work(fail, lambda: "no disk" in good(run(*words(show))), "the error of the job")
+    good(run(*words(retry)))
+    assert work(succeed, lambda: "has no jobs" in good(run(*words(show))), "the ack") == "resize 8"
+    assert good(run(*words(counts))).splitlines()[1].split() == ["jobs", *"00000", "active"]
+    assert "no dead letters" in good(run(*words(dead_letters)))

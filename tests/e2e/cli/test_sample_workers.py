@@ -5,7 +5,7 @@ import pytest
 
 from support.cli_run import good, thebes
 from support.harness import ROOT, free_port
-from support.sample_workers import QUEUE, Workers, block, edited, readme_program
+from support.sample_workers import QUEUE_OPTIONS, Workers, block, edited, readme_program
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
@@ -63,8 +63,11 @@ SAMPLES = [readme, manual, command, python, *OTHER_CLIENTS]
 @pytest.fixture
 def workers(make_server, tmp_path, sample):
     server = make_server("--web", f"127.0.0.1:{free_port()}", jetstream=True, config="journal { slot_size: 8MiB }")
-    good(thebes("station", "add", *QUEUE, "--server", server.url()))
-    return Workers(server, tmp_path, *sample())
+    # Only the README's worker relies on lease renewal. The others send heartbeats.
+    is_renewed = sample is readme
+    add = ["queue", "add", "jobs"] if is_renewed else ["station", "add", "jobs", "--queue"]
+    good(thebes(*add, *QUEUE_OPTIONS, "--server", server.url()))
+    return Workers(server, tmp_path, *sample(), is_renewed=is_renewed)
 
 
 @pytest.mark.parametrize("sample", SAMPLES)

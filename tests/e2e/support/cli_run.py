@@ -1,13 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs `thebes WORD …` as a user or a script does, and checks its output."""
+import contextlib
 import fcntl
 import json
 import os
+import pty
+import re
 import select
 import signal
 import struct
 import subprocess
 import termios
+import tty
 from pathlib import Path
 
 import pytest
@@ -44,6 +48,27 @@ def default_signals():
 def spawn(*words, env=None, **how):
     return subprocess.Popen([str(MINE()), *map(str, words)], env=environment(env), preexec_fn=default_signals,
                             **{"stdout": subprocess.PIPE, "text": True, **how})
+
+
+def on_terminal(server, *words, columns=0):
+    """Returns what the command writes to a terminal that is its standard output and standard error.
+
+    With 0 columns its size is unknown."""
+    ours, theirs = pty.openpty()
+    tty.setraw(theirs)
+    fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("4H", 24, columns, 0, 0))
+    process = spawn(*words, "--server", server.url(), env={"COLUMNS": ""},
+                    stdin=subprocess.DEVNULL, stdout=theirs, stderr=theirs)
+    os.close(theirs)
+    shown = b""
+    with contextlib.suppress(OSError):  # EIO: the command has ended
+        while chunk := os.read(ours, 65536):
+            shown += chunk
+    os.close(ours)
+    process.wait()
+    text = shown.decode()
+    assert not re.search("[\x00-\x08\x0b-\x1f\x7f-\x9f]", text) and "Sanitizer" not in text, (words, text)
+    return text
 
 
 def in_pipe(pipe):

@@ -24,7 +24,8 @@ from support.harness import BUILD, ROOT, binary_under_test, until
 from support.web_client import Web
 
 ACK_WAIT_SECONDS = 1
-QUEUE = ["jobs", "--queue", "--ack-wait", f"{ACK_WAIT_SECONDS}s", "--retry-delay", "1h"]
+QUEUE_OPTIONS = ["--ack-wait", f"{ACK_WAIT_SECONDS}s", "--retry-delay", "1h"]
+QUEUE = ["jobs", "--queue", *QUEUE_OPTIONS]
 JOBS = [f"job-{number}" for number in range(6)]
 WAIT_SECONDS = 120
 MANY_RECONNECTS = 200  # by default, each of the two clients gives up after at most 60
@@ -87,8 +88,8 @@ def build(folder, language, text):
 class Workers:
     """Two processes that run one program, against a server with a web port."""
 
-    def __init__(self, server, folder, language, text):
-        self.server, self.folder, self.language = server, folder, language
+    def __init__(self, server, folder, language, text, is_renewed=False):
+        self.server, self.folder, self.language, self.is_renewed = server, folder, language, is_renewed
         self.text = text.replace("nats://127.0.0.1:4222", server.url())
         self.web = Web(server)
         self.port = urlparse(server.web).port if "$api" in text else server.port
@@ -137,7 +138,7 @@ class Workers:
             return sum(is_kept_alive(sorted(times)) for times in heartbeats.values()) >= 2
 
         self.wait(are_alive, "the heartbeats of two jobs")
-        assert self.group()["deliveries"] == 2
+        assert self.is_renewed or self.group()["deliveries"] == 2  # renewal also covers prefetched jobs
 
     def finish_jobs(self):
         (self.folder / "may-end").touch()

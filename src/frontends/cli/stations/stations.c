@@ -297,6 +297,15 @@ static void show_groups(json_t *groups, json_t *group_jobs)
 	}
 }
 
+/* Scripts get names byte for byte. */
+static void show_names(const char *label, const char *names)
+{
+	if (terminal_width())
+		output_field(12, label, "%s", names);
+	else
+		(void)printf("  %-12s %s\n", label, names);
+}
+
 static void show_subjects(json_t *config, const char *first)
 {
 	json_t *subjects = json_object_get(config, "subjects");
@@ -304,7 +313,7 @@ static void show_subjects(json_t *config, const char *first)
 	buf_append_str(&text, first);
 	for (size_t i = 0; i < json_array_size(subjects); i++)
 		buf_printf(&text, "%s%.*s", text.n ? ", " : "", SLICE_FMT(json_slice(json_array_get(subjects, i))));
-	output_field(12, "subjects", "%s", buf_str(&text));
+	show_names("subjects", buf_str(&text));
 	buf_deinit(&text);
 }
 
@@ -367,8 +376,8 @@ static void show_info(const struct options *o, json_t *info)
 
 	station_name_external(&name, slice_of_str(stream), &partition);
 	if (partition) buf_printf(&name, ", partition %u", partition);
-	output_line("station %s", buf_str(&name));
-	output_field(12, "stream", "%s", stream);
+	(void)printf("station %s\n", buf_str(&name));
+	show_names("stream", stream);
 	buf_deinit(&name);
 
 	if (json_get_flag(info, "no_leader")) {

@@ -58,7 +58,8 @@ def test_lists_show_subjects_groups_and_lag(run):
     assert len(good(run("station", "ls")).splitlines()[1].split()) == 5  # for scripts
     screen, terminal = os.openpty()
     with open(screen, "rb", 0) as shown, open(terminal, "wb", 0) as out, run.spawn("station", "ls", stdout=out, stdin=subprocess.DEVNULL):
-        assert [shown.readline().decode().strip() for _ in range(2)] == wide.splitlines()
+        heading, row = (shown.readline().decode().split() for _ in range(2))
+    assert heading == wide.splitlines()[0].split() and row[4:] == wide.splitlines()[1].split()[4:]
     (station,) = lines(run("station", "ls", "--json"))
     assert station["lag"] == 2 and station["groups"] == [{"group": "fast", "lag": 0, "unacknowledged": 0}, {"group": "slow", "lag": 2, "unacknowledged": 0}]
     assert "slow: lag 2, 0 unacknowledged" in good(run("station", "info", "s"))

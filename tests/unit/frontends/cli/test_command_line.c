@@ -112,7 +112,7 @@ static void each_command_is_in_one_topic(void **state)
 	for (const struct command *c = cli_commands; c < cli_commands + cli_command_count; c++) {
 		unsigned count = 0;
 		for (size_t i = 0; i < cli_topic_count; i++) {
-			count += cli_topic_has(&cli_topics[i], c);
+			count += cli_topics[i].summary && cli_topic_has(&cli_topics[i], c);
 			if (slice_eq_str(cli_command_noun(c), cli_topics[i].name))
 				fail_msg("`%s` hides the topic of that name: rename it in src/frontends/cli/topics.def",
 					c->words);

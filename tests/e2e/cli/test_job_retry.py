@@ -7,7 +7,8 @@ import pytest
 from support.cli_run import bad, good, lines
 from support.harness import nth_seq, until
 from support.job_queue import JobQueue
-from support.replicas import Nodes, all_current, lead_at
+from support.replicas import Nodes, all_current, lead_at, request
+from support.retry_storm import QueueClient
 from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -84,10 +85,12 @@ async def test_a_group_is_selected_and_a_job_without_a_dead_letter_is_skipped(no
     bad(queue.run("job", "retry", "jobs", "--all", "--group", "nobody"), 1, "nobody")
 
 
-def test_a_full_station_keeps_a_delayed_job_delayed(node):
-    queue = JobQueue(node).create("--max-msgs", 1)
+async def test_a_full_station_keeps_a_delayed_job_delayed(node, connect):
+    queue, nc = JobQueue(node).create(), await connect(node)
     queue.add("a", "--delay", "1h")
     queue.add("b")
+    config = (await request(nc, "STREAM.INFO.jobs$1"))["config"]
+    assert "error" not in await request(nc, "STREAM.UPDATE.jobs$1", {**config, "max_msgs": 1, "discard": "new"})
     bad(queue.run("job", "retry", "jobs", "--all", "--state", "delayed"), 1, "cannot be stored")
     assert queue.states() == ["delayed", "waiting"]
 
@@ -96,6 +99,18 @@ def test_many_jobs_are_counted_exactly(node):
     queue = JobQueue(node).create("--partitions", 2)
     queue.add("x", "--delay", "1h", "--count", 3000)
     assert retry(queue, "--all", "--state", "delayed") == [0, 0, 3000, 0] and len(queue.take()) == 3000
+    client = QueueClient(node.port)
+    client.run("jobs", 5000, b"-NAK")
+    client.run("jobs", 3000, b"+TERM")
+    assert retry(queue, "--all") == [5000, 3000, 0, 0] and len(queue.take()) == 8000
+
+
+async def test_a_retried_job_still_precedes_the_later_jobs_of_its_key(node, connect):
+    queue, nc = JobQueue(node).create(group=("--ordered-by", "key")), await connect(node)
+    for name in "abc":
+        queue.add(name, "--key", "k")
+    await answer(nc, "-NAK")
+    assert queue.take() == [] and retry(queue, "--all") == [1, 0, 0, 0] and queue.take() == ["a", "b", "c"]
 
 
 async def test_retried_jobs_and_their_errors_survive_a_change_of_leader(make_server, connect):
@@ -104,7 +119,8 @@ async def test_retried_jobs_and_their_errors_survive_a_change_of_leader(make_ser
     await all_current(nc, "jobs$1")
     await lead_at(nc, "n1", "jobs$1")
     queue.add("python")
-    await answer(nc, "-NAK", headers={"Thebes-Reason": PYTHON})
+    client = QueueClient(nodes[0].port)  # writes line feeds into the header, as some clients do
+    client.answer(client.fetch("jobs", 1), b"-NAK", PYTHON.encode() + b" #")
     for name, verb in (("javascript", "-NAK " + json.dumps({"reason": JAVASCRIPT})), ("dead", "+TERM " + PYTHON)):
         queue.add(name)
         await answer(nc, verb)
@@ -112,10 +128,11 @@ async def test_retried_jobs_and_their_errors_survive_a_change_of_leader(make_ser
     assert retry(queue, "--all") == [2, 1, 0, 0] and retry(queue, "--all", "--state", "delayed") == [0, 0, 1, 0]
 
     await lead_at(nc, "n2", "jobs$1")
-    errors = [(job["last_error"], job["last_error_line"]) for job in queue.list() if "last_error" in job]
-    assert [line for _, line in errors] == ["smtplib.Gone: try later", "TypeError: x is null", "smtplib.Gone: try later"]
-    for (error, _), whole in zip(errors, (PYTHON, JAVASCRIPT, PYTHON), strict=True):
+    failed = [job for job in queue.list() if "last_error" in job]
+    for job, whole, line in zip(failed, (f"{PYTHON} #{nth_seq(1)}", JAVASCRIPT, PYTHON), (-1, 0, -1), strict=True):
+        error = job["last_error"]
         assert error[:99] == whole[:99] and error[-99:] == whole[-99:] and "…" in error and len(error.encode()) <= 512
+        assert job["last_error_line"] == whole.splitlines()[line]
     assert sorted(queue.take()) == ["dead", "delayed", "javascript", "python"]
 
 

@@ -15,6 +15,7 @@ pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
 # Logs its start, and runs until the file `go` exists.
 GATED = 'echo "$THEBES_JOB $THEBES_DELIVERY $(cat)" >>log; until [ -e go ]; do sleep 0.05; done; echo >>done'
+NOT_BY_NAME = ["--retention", "ack", "--group", "workers"]
 # Has a child that ignores SIGTERM.
 STUBBORN = "(trap '' TERM; exec sleep 600) & echo $! >>log; wait"
 
@@ -53,9 +54,10 @@ def stop(worker):
     assert worker.wait(60) == 0, worker.stderr.read()
 
 
-@pytest.mark.parametrize("layout", [(), ("--partitions", 3), ("--partitions", 3, "--no-by-name")])
+@pytest.mark.parametrize("layout", [["--queue"], ["--queue", "--partitions", 3], [*NOT_BY_NAME, "--partitions", 3]])
 def test_it_takes_only_jobs_for_free_slots_and_drains(server, work, tmp_path, layout):
-    queue = JobQueue(server).create(*layout)
+    queue = JobQueue(server)
+    good(queue.run("station", "add", "jobs", *layout))
     queue.add("a $(b)", "--count", 7)
     worker = work(queue, GATED, "--concurrency", 3)
     assert [line.split(" ", 1)[1] for line in logged(tmp_path, 3)] == ["1 a $(b)"] * 3
@@ -87,7 +89,7 @@ def test_exit_codes_retry_dead_letter_and_snooze(server, work):
     worker = work(queue, "read code; echo first >&2; echo last >&2; exit $code", "--snooze", "1h")
     failed, snoozed, dead = queue.reaches("retrying", "retrying", "dead")
     assert (failed["deliveries"], failed["last_error"]) == (1, "exit code 3: first\nlast")
-    assert snoozed["deliveries"] == 0 and dead["last_error"] == "exit code 65: first\nlast"
+    assert "deliveries" not in snoozed and dead["last_error"] == "exit code 65: first\nlast"
     stop(worker)
 
 
@@ -115,7 +117,7 @@ def test_a_command_that_cannot_run_costs_no_attempt(server, tmp_path):
         script.chmod(0o755)
         code, _, err = queue.run("work", "jobs", "--concurrency", 2, "--", script)
         assert code == 1 and "cannot be run" in err
-        assert [job["deliveries"] for job in queue.list()] == [0] * 5
+        assert [job.get("deliveries", 0) for job in queue.list()] == [0] * 5
 
 
 @pytest.mark.parametrize("signals, options", [([signal.SIGTERM], ["--drain", "100ms"]), ([signal.SIGINT] * 2, [])])
@@ -131,7 +133,7 @@ def test_a_shutdown_stops_the_process_group_and_releases_the_job(server, work, t
         until(lambda: worker.send_signal(signals[1]) or worker.poll() is not None, "the end of the worker")
     assert worker.wait(60) == 0
     until(lambda: is_gone(pid), "the end of the child")
-    assert [job["deliveries"] for job in queue.list()] == [0] and queue.take() == ["x"]
+    assert [job.get("deliveries", 0) for job in queue.list()] == [0] and queue.take() == ["x"]
 
 
 def test_the_job_timeout_and_a_lost_lease_stop_the_command(server, work, tmp_path):

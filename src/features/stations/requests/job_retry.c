@@ -106,7 +106,7 @@ static struct station *retry_resume(struct retry_run *run, enum err result)
 		r->api->closing ? NULL : stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
 	struct stream *stream = s && station_group(s) == run->group ? station_stream(s) : NULL;
 	if (!stream || stream_leader_term(stream) != run->term || !stream_is_leader(stream))
-		retry_answer(run, "the partition has changed its leader, so further jobs may have been retried: repeat "
+		retry_answer(run, "the partition has lost its leader, so further jobs may have been retried: repeat "
 				  "the request");
 	else if (stream_doubt(stream))
 		retry_answer(run, stream_doubt(stream));

@@ -16,8 +16,8 @@ struct early_firing {
 	struct list link;       /* private */
 };
 
-/* Fires a limited number of the delayed messages in the range, by rising sequence, and never a schedule or a recurring job.
- * Returns false if the results are there at once; `done` is not called then. */
+/* Fires a limited number of the delayed messages in the range, by rising sequence, and never a schedule or a
+ * recurring job. Returns false if the results are there at once; `done` is not called then. */
 must_check bool station_fire_early(struct station *s, struct early_firing *q);
 
 #endif

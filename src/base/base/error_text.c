@@ -108,8 +108,10 @@ void error_text_fit(struct buf *to, struct slice text, size_t bytes_max)
 	if (bytes_max < TRACE_BYTES_MIN && headline.n < text.n) {
 		buf_append_str(to, ERROR_CUT_MARK);
 		text_append_ends(to, headline, head_bytes, bytes_max - MARK_BYTES);
-	} else if (at == 0 || is_in_tail) {
+	} else if (is_in_tail) {
 		text_append_ends(to, text, head_bytes, bytes_max);
+	} else if (at <= head_bytes / 2) {
+		text_append_ends(to, text, at + head_bytes, bytes_max);
 	} else {
 		buf_append_str(to, ERROR_CUT_MARK "\n");
 		text_append_ends(to, slice_from(text, at), head_bytes, bytes_max - MARK_BYTES - 1);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* STATION.JOB_RETRY: runs jobs of a station now: the named ones, or all in a state. Without a state, `all` means the jobs
- * that have failed. Delayed jobs have not, and may be planned for months ahead. */
+/* STATION.JOB_RETRY: runs jobs of a station now: the named ones, or all in a state. Without a state, `all` means the
+ * jobs that have failed. Delayed jobs have not, and may be planned for months ahead. */
 #include "job.h"
 
 #include "thebes/job_state.h"

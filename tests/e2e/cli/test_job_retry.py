@@ -141,9 +141,11 @@ def test_rest_keeps_both_ends_of_an_error(node):
     for route, reason in (("nak", JAVASCRIPT), ("refuse", PYTHON)):
         queue.add("x")
         (job,) = web.post("stations/jobs/groups/workers/consume", json={}).json["messages"]
-        assert web.post(f"stations/jobs/groups/workers/{route}", json={"handles": [job["handle"]], "reason": reason}).status == 200
+        body = {"handles": [job["handle"]], "reason": reason}
+        assert web.post(f"stations/jobs/groups/workers/{route}", json=body).status == 200
     failed, dead = queue.reaches("retrying", "dead")
-    assert failed["last_error"].endswith("\n    at main (é.js:9:9)") and failed["last_error_line"] == "TypeError: x is null"
+    assert failed["last_error"].endswith("\n    at main (é.js:9:9)")
+    assert failed["last_error_line"] == "TypeError: x is null"
     assert dead["last_error_line"] == "smtplib.Gone: try later"
     assert good(queue.run("dls", "ls", "jobs")).endswith(" smtplib.Gone: try later\n")
 

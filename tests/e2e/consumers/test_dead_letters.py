@@ -207,7 +207,7 @@ async def test_invalid_requests_and_settings_are_refused(nc):
     group = await add_group(js, "g")
     await fill(js, 1)
     await refuse(nc, await fetch(group, 1), "é" * 1000)
-    assert (await letters(nc))[0]["reason"] == "é" * 256
+    assert (await letters(nc))[0]["reason"] == "é" * 85 + "…" + "é" * 169
     await js.delete_consumer("S", "g")
     for verb, body, code in [("GET", {}, INVALID), ("GET", {"id": 2}, NOT_FOUND), ("GET", {"id": "1"}, 10025), ("DROP", {}, INVALID),
                              ("DROP", {"id": 1, "all": True}, INVALID), ("LIST", {"cause": "x"}, INVALID), ("LIST", {"group": "g" * 300}, INVALID),

@@ -46,7 +46,8 @@ def test_a_nak_waits_for_the_delay_and_its_reason_reaches_the_dead_letter(make_s
         f"{GROUP}/nak", json={"handles": handles, "delay": 30}).json["warning"]
     web.post(f"{GROUP}/nak", json={"handles": take(), "delay": 0})
     web.post(f"{GROUP}/nak", json={"handles": take()})
-    assert until(lambda: reasons(run), "the dead letter") == ["no route to " + "ü" * 250]
+    (reason,) = until(lambda: reasons(run), "the dead letter")
+    assert reason.startswith("no route\nto üü") and "ü…ü" in reason and len(reason.encode()) <= 512
 
     assert "wait is 5 nanoseconds" in web.post(f"{GROUP}/consume", json={"wait": 5}).json["warning"]
     assert "for is 60 nanoseconds" in web.post(f"{GROUP}/pause", json={"for": 60}).json["warning"]

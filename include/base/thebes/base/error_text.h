@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* error_text — shortens the error of a job, which is often a stack trace. Python names the exception at the end of it,
+/* error_text — shortens the error of a job, which is often a stack trace. Python names the exception at its end,
  * JavaScript and Java at the beginning. */
 #ifndef THEBES_BASE_ERROR_TEXT_H
 #define THEBES_BASE_ERROR_TEXT_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* THEBES.JOB.RETRY: runs one job of a stream now, or its jobs in one state. Each step handles a limited number, and counts
- * them when their records are applied. After SLICE_NS the answer has the body of the next request.
+/* THEBES.JOB.RETRY: runs one job of a stream now, or its jobs in one state. Each step handles a limited number, and
+ * counts them when their records are applied. After SLICE_NS the answer has the body of the next request.
  *
  *   sync ─> a step ─┬─ delayed: fire ──────────────────────────┬─> answer, or the next step
  *                   └─ dead: resend ─> retrying: confirm ──────┘ */

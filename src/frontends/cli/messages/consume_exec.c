@@ -51,6 +51,8 @@ static void exec_retry(struct consume_run *t, const struct held_message *m, int 
 	struct buf reason = { 0 }, header = { 0 }, nak = { 0 };
 	if (m->is_stale) return;
 	command_print_error(&reason, status, NULL, buf_slice(&t->exec.errors));
+	for (size_t i = 0; i < reason.n; i++) /* scripts read it as one line */
+		if (reason.p[i] == '\n') reason.p[i] = ' ';
 	nak_print(&header, &nak, held_plan_retry(t, m, at_once, text), buf_slice(&reason));
 	if (m->reply.n)
 		nats_conn_publish(t->conn, buf_slice(&m->reply), SLICE_NULL, buf_slice(&header), buf_slice(&nak));

@@ -152,8 +152,9 @@ static void environment_describe(struct buf *variables, const struct consume_run
 	environment_add(variables, "THEBES_SUBJECT=%.*s", SLICE_FMT(buf_slice(&m->subject)));
 	environment_add(variables, "THEBES_SEQUENCE=%llu", (unsigned long long)m->delivery.seq);
 	environment_add(variables, "THEBES_DELIVERY=%llu", (unsigned long long)m->delivery.count);
-	environment_add(variables, "THEBES_JOB=%u:%llu", stream_partition_number(t->group.parts[m->part].stream),
-		(unsigned long long)m->delivery.seq);
+	if (t->command)
+		environment_add(variables, "THEBES_JOB=%u:%llu",
+			stream_partition_number(t->group.parts[m->part].stream), (unsigned long long)m->delivery.seq);
 	environment_add(variables, "THEBES_TIME=%s", buf_str(&text));
 	buf_clear(&text);
 	cause_print(&text, slice_of_str(t->group.parts[m->part].stream), m->delivery.seq);
@@ -185,6 +186,15 @@ static char **environment_list(const struct buf *variables)
 
 /* ---- standard error ---- */
 
+static void tail_drop_start(struct buf *tail)
+{
+	const struct slice mark = SLICE(ERROR_CUT_MARK);
+	size_t at = tail->n - ERROR_TAIL_BYTES + mark.n;
+	for (unsigned i = 0; i < 3 && (tail->p[at] & 0xc0) == 0x80; i++) at++; /* not inside a character of UTF-8 */
+	buf_consume(tail, at - mark.n);
+	memcpy(tail->p, mark.p, mark.n);
+}
+
 /* A process that a command leaves behind may write for ever, so the number of reads is limited. */
 bool command_forward_errors(int fd, struct buf *tail)
 {
@@ -193,7 +203,7 @@ bool command_forward_errors(int fd, struct buf *tail)
 	for (unsigned i = 0; i < ERROR_READS_MAX && (n = read(fd, part, sizeof part)) > 0; i++) {
 		(void)!fwrite(part, 1, (size_t)n, stderr);
 		buf_append(tail, part, (size_t)n);
-		if (tail->n > ERROR_TAIL_BYTES) buf_consume(tail, tail->n - ERROR_TAIL_BYTES);
+		if (tail->n > ERROR_TAIL_BYTES) tail_drop_start(tail);
 	}
 	return n != 0;
 }
@@ -201,7 +211,7 @@ bool command_forward_errors(int fd, struct buf *tail)
 void command_print_error(struct buf *to, int status, const char *cause, struct slice tail)
 {
 	const size_t start = to->n;
-	while (tail.n && (tail.p[0] <= ' ' || (tail.p[0] & 0xc0) == 0x80)) tail = slice_from(tail, 1);
+	while (tail.n && tail.p[0] <= ' ') tail = slice_from(tail, 1);
 	while (tail.n && tail.p[tail.n - 1] <= ' ') tail.n--;
 	if (cause)
 		buf_append_str(to, cause);
@@ -222,7 +232,7 @@ bool command_was_not_run(int status)
 
 /* ---- starting the command ---- */
 
-/* Returns a file in memory with the payload, or -1 with errno. Unlike a pipe, it needs no writer while the command runs. */
+/* Returns a file in memory with the payload, or -1 with errno. Unlike a pipe, it needs no writer. */
 static int exec_input_open(struct slice payload)
 {
 	int fd = memfd_create("message", MFD_CLOEXEC);

@@ -22,11 +22,11 @@ json_t *held_config(const struct consume_run *t, const struct held_message *m);
 /* Appends "message 17 of station orders", with the partition if there are several. */
 void held_print(struct buf *to, const struct consume_run *t, const struct held_message *m);
 void held_schedule_progress(const struct consume_run *t, struct held_message *m);
-/* Returns the delay for the nak of a failure, which may be NAK_NO_DELAY, and appends what happens to the message next. */
+/* Returns the delay for the nak of a failure, which may be NAK_NO_DELAY, and appends what happens next. */
 uint64_t held_plan_retry(const struct consume_run *t, const struct held_message *m, bool at_once, struct buf *text);
 
-/* Starts `argv`, which is searched in PATH, with `error_fd` as its standard error. A detached command leads a session and
- * a process group of its own, and is killed if this process dies. Returns 0 or an errno. */
+/* Starts `argv`, which is searched in PATH, with `error_fd` as its standard error. A detached command leads a
+ * session and a process group of its own, and is killed if this process dies. Returns 0 or an errno. */
 must_check int held_start_command(const struct consume_run *t, const struct held_message *m, const char *const *argv,
 	int error_fd, bool is_detached, pid_t *child);
 /* Returns true for the exit codes with which a shell reports a command that it cannot find or execute. */

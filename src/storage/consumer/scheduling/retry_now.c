@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Ends retry delays early. A job gets the time that a nak without a delay would give it, so it is replicated in the same
- * record, and still waits for the pause, the rate and its key. */
+/* Ends retry delays early. A job gets the time that a nak without a delay would give it, so it is replicated in the
+ * same record, and still waits for the pause, the rate and its key. */
 #include "thebes/consumer_retry.h"
 
 #include "delivery/delivery.h"

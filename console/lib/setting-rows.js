@@ -8,6 +8,7 @@ export const STATION_SETTINGS = [
 	{ name: "storage", type: "word", fallback: "file", label: "Storage", words: "file|memory", choices: "Files|Memory", isFixed: true },
 	{ name: "compression", type: "word", fallback: "none", label: "Compression", hint: "Saves space with text from about 1 KiB on.", words: "none|s2", choices: "None|Each payload" },
 	{ name: "acks", type: "word", fallback: "synced", label: "Acknowledge messages", hint: "Early is faster, but a crash can lose the last acknowledged messages.", words: "synced|early", choices: "When they are on disk|Early" },
+	{ name: "protect", type: "flag", fallback: "", label: "Deletion protection", hint: "A change that removes data is refused unless it is confirmed, also from NATS clients." },
 	{ name: "retention", type: "word", fallback: "age", label: "Keep messages", words: "age|messages|bytes|ack|key|forever", choices: "For a time|Up to a number|Up to a size|Until all groups acknowledge|The last one of each key|For ever" },
 	{ name: "needs_group", type: "flag", fallback: "", label: "Refuse messages that no group would get", hint: "Otherwise they are confirmed, and dropped.", needs: "retention", needsWord: "ack" },
 	{ name: "max_age", type: "duration", fallback: "1h", label: "Maximum age", needs: "retention", needsWord: "age" },

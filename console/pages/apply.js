@@ -14,6 +14,7 @@ import { saveFile } from "../ui/export.js";
 import { createForm } from "../ui/form.js";
 import { badge, card, facts, notice, pageHeader } from "../ui/layout.js";
 import { errorText } from "../ui/toast.js";
+import { lossNotice, needsConfirmation } from "./station/loss.js";
 
 const FILE_NAME = "thebes.yaml";
 const CHANGES_SHOWN_MAX = 500;
@@ -48,7 +49,7 @@ function fieldView({ before, after }, isNew) {
 }
 
 /** @param {Api.ApplyChange} change */
-function changeView({ action, kind, name, state, note, fields }) {
+function changeView({ action, kind, name, state, note, fields, loss }) {
 	const [planned, done, tone] = ACTIONS[action];
 	const word = state === "failed" ? badge("failed", "bad") : badge(state === "done" ? done : planned, tone);
 	return h(
@@ -56,6 +57,7 @@ function changeView({ action, kind, name, state, note, fields }) {
 		{ key: `${kind} ${name}`, role: "listitem" },
 		h("div.row", word, h("strong", `${kind} ${name}`), note && h("span.muted", note)),
 		fields.length > 0 && facts(fields.map((row) => [row.field, fieldView(row, action === "create")])),
+		state === "planned" && lossNotice(loss),
 	);
 }
 
@@ -120,10 +122,17 @@ export default function applyPage() {
 
 	function apply() {
 		const removals = changes().filter((c) => c.action === "remove").map((c) => `${c.kind} ${c.name}`);
-		const run = () => attempt(async () => void (result = await send("POST", "apply", { body: { ...request(), only_remove: removals } })));
-		if (removals.length === 0) return run();
+		const lossy = changes().filter((c) => c.loss);
+		const confirmed = { only_remove: removals, accept_loss: lossy.some((c) => needsConfirmation(c.loss)) || undefined };
+		const run = () => attempt(async () => void (result = await send("POST", "apply", { body: { ...request(), ...confirmed } })));
+		const losses = lossy.slice(0, CHANGES_SHOWN_MAX).map((c) => h("div.stack", h("strong", `${c.kind} ${c.name}`), lossNotice(c.loss)));
+		if (removals.length === 0 && lossy.length === 0) return run();
+		if (removals.length === 0) {
+			const typed = confirmed.accept_loss && "apply";
+			return confirm({ title: "Apply these changes all the same?", text: h("div.stack", losses), typed, submit: "Apply", danger: true, command: line(false), run });
+		}
 		const title = `Remove ${plural(removals.length, "object")} for good?`;
-		return confirm({ title, text: removals.join(", "), typed: "remove", submit: "Apply and remove", danger: true, command: line(false), run });
+		return confirm({ title, text: h("div.stack", h("p", removals.join(", ")), losses), typed: "remove", submit: "Apply and remove", danger: true, command: line(false), run });
 	}
 
 	/** @param {(text: string) => unknown} take @returns {(event: {target: HTMLInputElement}) => unknown} */

@@ -6,6 +6,7 @@ import { count, plural } from "../../lib/format.js";
 import { formDialog } from "../../ui/dialog.js";
 import { act, toast } from "../../ui/toast.js";
 import { stationNames } from "../common.js";
+import { unlessProtected } from "../station/loss.js";
 import { isSearch } from "./search.js";
 
 /**
@@ -39,7 +40,7 @@ function subject({ ids, filter, count: total }) {
  * Sends the request, and throws if it has failed for some of the dead letters.
  * @param {"resend" | "copy" | "drop"} verb
  * @param {Choice} choice
- * @param {{to?: string, erase?: boolean, target?: string, again?: boolean, cursor?: string}} body
+ * @param {{to?: string, erase?: boolean, accept_loss?: boolean, target?: string, again?: boolean, cursor?: string}} body
  */
 async function request(verb, choice, body) {
 	const answer = await send("POST", path(`stations/{station}/dead-letters/${verb}`, choice.station), { body: { ...selector(choice), ...body } });
@@ -56,7 +57,7 @@ async function request(verb, choice, body) {
 
 /**
  * Resends or drops. A search goes page by page and, like a job, passes over the dead letters for which the action fails.
- * @param {"resend" | "drop"} verb @param {Choice} choice @param {{to?: string, erase?: boolean}} body
+ * @param {"resend" | "drop"} verb @param {Choice} choice @param {{to?: string, erase?: boolean, accept_loss?: boolean}} body
  */
 async function change(verb, choice, body) {
 	if (!isSearch(choice.filter)) return void (await request(verb, choice, body));
@@ -115,7 +116,8 @@ export const drop = (choice) =>
 			},
 		],
 		command: (values) => letterCommand("rm", choice, { erase: values.erase, yes: true }),
-		run: (values) => change("drop", choice, { erase: values.erase }),
+		run: ({ erase }) =>
+			unlessProtected(choice.station, letterCommand("rm", choice, { erase, yes: true }), (confirmation) => change("drop", choice, { erase, ...confirmation })),
 		done: choice.ids ? `Dropped ${subject(choice)}` : undefined,
 	});
 

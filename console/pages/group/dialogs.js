@@ -2,6 +2,7 @@
 // The actions on a consumer group.
 import { ApiError, path, send } from "../../lib/api.js";
 import { command } from "../../lib/command.js";
+import { h } from "../../lib/dom.js";
 import { parseDuration } from "../../lib/format.js";
 import { go } from "../../lib/router.js";
 import { GROUP_SETTINGS } from "../../lib/setting-rows.js";
@@ -9,6 +10,7 @@ import { settingField } from "../../lib/settings.js";
 import { confirm, formDialog } from "../../ui/dialog.js";
 import { act } from "../../ui/toast.js";
 import { commaList, groupHref, optional, stationHref, stationNames } from "../common.js";
+import { lossNotice, lossOf, needsConfirmation, unlessProtected } from "../station/loss.js";
 
 const WOULD_LOSE_MESSAGES = 15605;
 
@@ -146,7 +148,9 @@ export function changeGroup(station, group) {
 		fields,
 		command: (values) => command("group set", [station, group.group], asOptions(changes(values))),
 		run: async (values) =>
-			Object.keys(changes(values)).length && send("PATCH", groupPath(station, group.group), { body: changes(values) }),
+			Object.keys(changes(values)).length &&
+			unlessProtected(station, command("group set", [station, group.group], { ...asOptions(changes(values)), yes: true }), (confirmation) =>
+				send("PATCH", groupPath(station, group.group), { body: { ...changes(values), ...confirmation } })),
 		done: "Saved the settings",
 	});
 }
@@ -154,6 +158,8 @@ export function changeGroup(station, group) {
 /** @type {(station: string, group: Api.Group) => Promise<boolean>} */
 export function resetGroup(station, group) {
 	const hasPartitions = group.partitions.length > 1;
+	/** @type {Api.Loss | undefined} */
+	let loss;
 	let wouldLoseMessages = false;
 	/** @type {(values: Values) => string} */
 	const target = (values) => values.partition || station;
@@ -179,6 +185,7 @@ export function resetGroup(station, group) {
 			},
 			{ name: "accept_loss", label: "Accept that the skipped messages are removed", type: "checkbox", when: () => wouldLoseMessages },
 		],
+		extra: () => lossNotice(loss),
 		command: (values) =>
 			command("group reset", [target(values), group.group], { ...position(values), "accept-loss": values.accept_loss, yes: true }),
 		run: async (values) => {
@@ -188,6 +195,7 @@ export function resetGroup(station, group) {
 				});
 			} catch (error) {
 				wouldLoseMessages ||= error instanceof ApiError && error.code === WOULD_LOSE_MESSAGES;
+				loss = error instanceof ApiError ? /** @type {{ loss?: Api.Loss } | undefined} */ (error.answer)?.loss : undefined;
 				throw error;
 			}
 		},
@@ -218,16 +226,20 @@ export const resumeGroup = (station, group) =>
 	});
 
 /** @type {(station: string, group: string) => Promise<boolean>} */
-export const removeGroup = (station, group) =>
-	confirm({
+export async function removeGroup(station, group) {
+	const loss = await lossOf(send("DELETE", groupPath(station, group), { query: { dry_run: true } }));
+	return confirm({
 		title: `Remove group ${group}?`,
-		text: "Its position is lost, and its dead letters stay. With retention by ack, messages that only this group still needs are removed.",
+		text: h("div.stack", lossNotice(loss),
+			h("p", "Its position is lost, and its dead letters stay. With retention by ack, messages that only this group still needs are removed.")),
+		typed: needsConfirmation(loss) ? group : undefined,
 		submit: "Remove",
 		danger: true,
 		command: command("group rm", [station, group], { yes: true }),
 		run: async () => {
-			await send("DELETE", groupPath(station, group));
+			await send("DELETE", groupPath(station, group), { query: { accept_loss: needsConfirmation(loss) || undefined } });
 			go(stationHref(station));
 		},
 		done: `Removed ${group}`,
 	});
+}

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // The dialogs that create, change, purge, recover and remove a station.
 
-import { ApiError, path, send } from "../../lib/api.js";
+import { path, send } from "../../lib/api.js";
 import { command } from "../../lib/command.js";
+import { h } from "../../lib/dom.js";
 import { count, plural } from "../../lib/format.js";
 import { go, href } from "../../lib/router.js";
 import { can, session } from "../../lib/session.js";
@@ -12,12 +13,12 @@ import { confirm, formDialog } from "../../ui/dialog.js";
 import { facts } from "../../ui/layout.js";
 import { act } from "../../ui/toast.js";
 import { jobsText } from "../group/job-states.js";
+import { confirmLoss, lossNotice, lossOf, needsConfirmation } from "./loss.js";
 
 /** @typedef {import("../../ui/form.js").Field} Field */
 /** @typedef {import("../../ui/form.js").Values} Values */
 /** @typedef {string | number | boolean | string[]} SettingValue */
 
-const ERROR_WOULD_REMOVE_MESSAGES = 15605;
 const NAME_LENGTH_MAX = 128;
 const REPLICAS_PROPOSED = "3";
 
@@ -152,16 +153,8 @@ export async function changeStation({ station: name, settings, is_station }) {
 	/** @param {Values} values */
 	async function run(values) {
 		if (!changesOf(fields, values).length) throw new Error("You have changed nothing.");
-		try {
-			await patch(values);
-		} catch (error) {
-			if (!(error instanceof ApiError) || error.code !== ERROR_WOULD_REMOVE_MESSAGES) throw error;
-			const loss = /would remove (.*dead letters) of /.exec(error.message)?.[1] ?? "stored messages";
-			const text = `With these settings, ${name} loses ${loss}. They cannot be brought back.`;
-			const question = { title: `Remove ${loss}?`, text, submit: "Change and remove", danger: true };
-			const isAccepted = await confirm({ ...question, command: line(values, true), run: () => patch(values, { accept_loss: true }) });
-			if (!isAccepted) throw new Error("Nothing was changed.", { cause: error });
-		}
+		const { loss } = await patch(values, { dry_run: true });
+		await (loss?.text ? confirmLoss(name, loss, line(values, true), () => patch(values, { accept_loss: true })) : patch(values));
 	}
 	await formDialog({ title: `Change ${name}`, fields, command: (values) => line(values), run, done: `Changed ${name}` });
 }
@@ -170,29 +163,36 @@ export async function changeStation({ station: name, settings, is_station }) {
 const jobsSentence = (jobs) => (jobsText(jobs) ? ` Its jobs: ${jobsText(jobs)}.` : "");
 
 /** @param {Api.Station} station */
-export function purgeStation({ station: name, messages, jobs }) {
+export async function purgeStation({ station: name, messages, jobs }) {
+	const route = path("stations/{station}/purge", name);
+	const loss = await lossOf(send("POST", route, { query: { dry_run: true } }));
 	return confirm({
 		title: `Purge ${name}?`,
-		text: `This removes ${plural(messages, "message")} for good, whether or not the groups have received them.${jobsSentence(jobs)} The station and its groups stay${jobs?.delayed || jobs?.dead ? ", and so do delayed jobs and dead letters" : ""}.`,
+		text: h("div.stack", lossNotice(loss ?? { text: `removes ${plural(messages, "message")}`, is_protected: false }),
+			h("p", `The messages are gone for good, whether or not the groups have received them.${jobsSentence(jobs)} The station and its groups stay${jobs?.delayed || jobs?.dead ? ", and so do delayed jobs and dead letters" : ""}.`)),
+		typed: needsConfirmation(loss) ? name : undefined,
 		submit: "Purge",
 		danger: true,
 		command: command("station purge", [name], { yes: true }),
-		run: () => send("POST", path("stations/{station}/purge", name)),
+		run: () => send("POST", route, { query: { accept_loss: needsConfirmation(loss) || undefined } }),
 		done: `Purged ${name}`,
 	});
 }
 
 /** @param {Api.Station} station */
-export function removeStation({ station: name, messages, groups, jobs }) {
+export async function removeStation({ station: name, messages, groups, jobs }) {
+	const route = path("stations/{station}", name);
+	const loss = await lossOf(send("DELETE", route, { query: { dry_run: true } }));
 	return confirm({
 		title: `Remove ${name}?`,
-		text: `This removes the station with ${plural(messages, "message")}, ${plural(groups.length, "group")} and its dead letters for good.${jobsSentence(jobs)}`,
+		text: h("div.stack", lossNotice(loss),
+			h("p", `The station is gone for good, with ${plural(messages, "message")}, ${plural(groups.length, "group")} and its dead letters.${jobsSentence(jobs)}`)),
 		submit: "Remove",
 		danger: true,
-		typed: messages || jobsText(jobs) ? name : undefined,
+		typed: messages || jobsText(jobs) || needsConfirmation(loss) ? name : undefined,
 		command: command("station rm", [name], { yes: true }),
 		async run() {
-			await send("DELETE", path("stations/{station}", name));
+			await send("DELETE", route, { query: { accept_loss: needsConfirmation(loss) || undefined } });
 			go("#/stations");
 		},
 		done: `Removed ${name}`,

@@ -11,6 +11,7 @@ import { readOnlyBadge } from "../read-only.js";
 import { tagBadges } from "../tag-badges.js";
 import { changeStation, purgeStation, recoverStation, removeStation } from "./actions.js";
 import { acksBadge, mayManage, mayWrite, partialNotice, retentionText, troubleBadge } from "./describe.js";
+import { protectedBadge } from "./loss.js";
 import { produce } from "./produce.js";
 import { showCode } from "./snippets.js";
 
@@ -61,7 +62,7 @@ export function stationHeader(page, current) {
 		pageHeader({
 			title: name,
 			crumbs: [["Stations", "#/stations"]],
-			badges: station && [troubleBadge(station.status), readOnlyBadge(station), acksBadge(station), station.schema && badge(`Schema ${station.schema.name}`, "accent"), tagBadges(page, "stations", name)],
+			badges: station && [troubleBadge(station.status), readOnlyBadge(station), protectedBadge(station), acksBadge(station), station.schema && badge(`Schema ${station.schema.name}`, "accent"), tagBadges(page, "stations", name)],
 			description: station && summary(station),
 			actions: station && actions(station),
 		}),

@@ -50,7 +50,9 @@ void apply_job_answer(struct apply_job *job, json_t *answer);
 /* Returns the plan, the outcome or the export ("ApplyResult" and "Export" in src/frontends/web/schemas/apply.json), borrowed from the
  * job; NULL while it works. */
 json_t *apply_job_result(const struct apply_job *job);
-/* Makes the changes of a plan without problems. The first failure ends the job. */
+/* Returns the first change of a plan that has a loss (thebes/station_loss.h), borrowed; NULL: none. */
+json_t *apply_plan_find_loss(json_t *plan, bool only_protected);
+/* Makes the changes of a plan without problems, and so confirms its losses. The first failure ends the job. */
 void apply_job_proceed(struct apply_job *job);
 
 #endif

@@ -14,4 +14,8 @@ const struct consumer *consumers_first_group(const struct consumers *consumers);
 /* Returns the number of flows and mirrors that read a queue; 0 for other streams. They are no groups. */
 uint64_t consumers_internal_reader_count(const struct consumers *consumers);
 
+/* Returns true for a durable consumer that runs jobs: not that of a flow or a mirror, and no local one. It is the
+ * same on all replicas. */
+bool consumer_is_group(const struct consumer *c);
+
 #endif

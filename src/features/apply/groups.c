@@ -2,6 +2,7 @@
 /* The durable groups of a station. Temporary ones, those of flows, and consumers that no group describes are left alone. */
 #include "job.h"
 
+#include "thebes/station_loss.h"
 #include "thebes/station_messages.h"
 #include "thebes/station_settings.h"
 
@@ -114,9 +115,24 @@ static void group_settle(struct apply_job *job, struct apply_entry *e)
 	fields_name_key(e->wanted);
 }
 
+static json_t *group_body(const struct apply_entry *e)
+{
+	return json_pack("{s:s,s:s}", "station", e->station->name, "group", e->name);
+}
+
+static void group_preview_loss(struct apply_job *job, struct apply_entry *e)
+{
+	if (!json_field_is(e->station->current, "retention", "ack")) return;
+	if (e->action == APPLY_REMOVE) apply_loss_preview(job, e, group_body(e), "THEBES.GROUP.DELETE");
+	const bool has_new_filter =
+		e->action == APPLY_UPDATE && apply_entry_changes(e, "where") && json_get_field(e->wanted, "where");
+	if (has_new_filter && !json_get_flag(e->station->current, "needs_group"))
+		apply_loss_note(e, json_pack("{s:[s]}", "effects", LOSS_BY_FILTER));
+}
+
 static void group_verify(struct apply_job *job, struct apply_entry *e)
 {
-	(void)job;
+	group_preview_loss(job, e);
 	if (e->action == APPLY_UPDATE && e->is_partial) apply_note(e, "some partitions lack it");
 	if (e->action == APPLY_UPDATE && apply_entry_changes(e, "where") && json_get_field(e->wanted, "where") &&
 		json_field_is(e->station->current, "retention", "ack"))
@@ -125,11 +141,6 @@ static void group_verify(struct apply_job *job, struct apply_entry *e)
 		apply_note(e, "with its position, and the messages that only it still needs");
 	else if (e->action == APPLY_REMOVE)
 		apply_note(e, "with its position");
-}
-
-static json_t *group_body(const struct apply_entry *e)
-{
-	return json_pack("{s:s,s:s}", "station", e->station->name, "group", e->name);
 }
 
 /* An update names every setting, so that those which the file has dropped get their defaults. */
@@ -148,7 +159,7 @@ static void group_write(struct apply_job *job, struct apply_entry *e)
 	if (e->action == APPLY_UPDATE && json_object_size(e->changed)) {
 		json_t *update = group_body(e);
 		json_field_set(update, "changes", group_changes(job, e, group_settings_in_full(e)));
-		apply_send(job, e, update, NULL, "THEBES.GROUP.UPDATE");
+		apply_send(job, e, apply_loss_confirm(e, update), NULL, "THEBES.GROUP.UPDATE");
 	}
 	if (e->action == APPLY_UPDATE && !e->is_partial) return;
 	json_t *body = group_body(e);
@@ -167,7 +178,7 @@ static void group_write(struct apply_job *job, struct apply_entry *e)
 
 static void group_remove(struct apply_job *job, struct apply_entry *e)
 {
-	apply_send(job, e, group_body(e), NULL, "THEBES.GROUP.DELETE");
+	apply_send(job, e, apply_loss_confirm(e, group_body(e)), NULL, "THEBES.GROUP.DELETE");
 }
 
 const struct apply_kind apply_groups = { .word = "group",

@@ -202,6 +202,14 @@ void apply_flow_pin(struct apply_job *job, struct apply_entry *flow);
 bool apply_pin_is_open(const char *function);
 void apply_version_added(struct apply_job *job, struct apply_entry *function, json_t *answer);
 
+/* ---- losses.c ---- */
+
+apply_answer_fn apply_loss_take; /* of the answer to a dry run */
+void apply_loss_preview(struct apply_job *job, struct apply_entry *e, json_t *body /* taken */, const char *subject);
+void apply_loss_note(
+	struct apply_entry *e, json_t *loss /* taken */); /* of a group or recurring job, if it is protected */
+json_t *apply_loss_confirm(const struct apply_entry *e, json_t *body); /* returns the body of the change */
+
 /* ---- plan.c ---- */
 
 void apply_entry_compare(struct apply_job *job, struct apply_entry *e);

@@ -101,6 +101,12 @@ static void schedule_settle(struct apply_job *job, struct apply_entry *e)
 	e->wanted = definition;
 }
 
+static void schedule_verify(struct apply_job *job, struct apply_entry *e)
+{
+	(void)job;
+	if (e->action == APPLY_REMOVE) apply_loss_note(e, json_pack("{s:i}", "recurring_jobs", 1));
+}
+
 static void schedule_write(struct apply_job *job, struct apply_entry *e)
 {
 	schedule_send(job, e, schedule_body_new(e), NULL, "SET");
@@ -116,5 +122,6 @@ const struct apply_kind apply_schedules = { .word = "schedule",
 	.fields = schedule_fields,
 	.name_problem = recurring_name_problem,
 	.settle = schedule_settle,
+	.verify = schedule_verify,
 	.write = schedule_write,
 	.remove = schedule_remove };

@@ -290,6 +290,8 @@ static void station_settle(struct apply_job *job, struct apply_entry *e)
 	/* Files of version 0.2 cannot name it, and must not undo `nats stream edit --compression`. */
 	if (!json_get_field(e->wanted, "compression") && json_field_is(e->current, "compression", "s2"))
 		json_field_set(e->wanted, "compression", json_string("s2"));
+	if (!json_get_field(e->wanted, "protect") && json_get_flag(e->current, "protect"))
+		json_field_set(e->wanted, "protect", json_true());
 	station_show_drift(e);
 }
 
@@ -452,8 +454,9 @@ static void dead_letter_loss_refuse(struct apply_job *job, struct apply_entry *e
 	}
 	(void)apply_refuse(job, e, key,
 		"these settings would remove %s: keep the present ones, or change them with `thebes station set %s` "
-		"first",
-		station_loss_words(answer), e->name);
+		"first%s%s",
+		station_loss_words(answer), e->name, *json_get_text(answer, "loss.text") ? ". That " : "",
+		json_get_text(answer, "loss.text"));
 }
 
 static void update_tried(struct apply_job *job, struct apply_entry *e, json_t *answer)
@@ -463,13 +466,15 @@ static void update_tried(struct apply_job *job, struct apply_entry *e, json_t *a
 		if (apply_entry_changes(e, limits[i].key) && json_object_get(e->lines, limits[i].key))
 			key = limits[i].key;
 	bool gets_group = reply_is_error(answer, JS_STATION_NO_GROUP) && e->group_count > 0;
+	const char *loss = reply_is_error(answer, JS_STATION_LOSS) ? json_get_text(answer, "loss.text") : "";
+	apply_loss_take(job, e, answer);
 	if (reply_is_error(answer, JS_STATION_LOSS) && json_get_flag(answer, "would_remove.dead_letters"))
 		dead_letter_loss_refuse(job, e, answer);
 	else if (reply_is_error(answer, JS_STATION_LOSS) || (gets_group && json_get_number(e->server, "messages")))
 		(void)apply_refuse(job, e, key,
 			"this retention would remove stored messages: keep the present one, or change it with `thebes "
-			"station set %s` first",
-			e->name);
+			"station set %s` first%s%s",
+			e->name, *loss ? ". It " : "", loss);
 	else if (gets_group)
 		e->waits = true;
 	else
@@ -483,6 +488,7 @@ static void station_verify(struct apply_job *job, struct apply_entry *e)
 	long long before = fields_partitions(e->current), after = fields_partitions(e->wanted);
 	if (e->action == APPLY_REMOVE) {
 		apply_note(e, "with its groups and %lld stored messages", json_get_number(e->server, "messages"));
+		apply_loss_preview(job, e, json_pack("{s:s}", "station", e->name), "THEBES.STATION.DELETE");
 		return;
 	}
 	if (job->node_count && apply_entry_changes(e, "replicas") &&
@@ -516,7 +522,7 @@ static void station_write(struct apply_job *job, struct apply_entry *e)
 		return;
 	}
 	json_t *body = station_update(job, e);
-	if (body) apply_send(job, e, body, NULL, "THEBES.STATION.UPDATE");
+	if (body) apply_send(job, e, apply_loss_confirm(e, body), NULL, "THEBES.STATION.UPDATE");
 	if (apply_entry_changes(e, "partitions"))
 		apply_send(job, e,
 			json_pack("{s:s,s:I}", "station", e->name, "partitions", fields_partitions(e->wanted)), NULL,
@@ -525,7 +531,8 @@ static void station_write(struct apply_job *job, struct apply_entry *e)
 
 static void station_remove(struct apply_job *job, struct apply_entry *e)
 {
-	apply_send(job, e, json_pack("{s:s}", "station", e->name), NULL, "THEBES.STATION.DELETE");
+	apply_send(
+		job, e, apply_loss_confirm(e, json_pack("{s:s}", "station", e->name)), NULL, "THEBES.STATION.DELETE");
 }
 
 const struct apply_kind apply_stations = { .word = "station",

@@ -365,7 +365,8 @@ static void named_group_deleted(struct station_job *job, unsigned part, json_t *
 
 static void named_group_delete(struct station_job *job, unsigned part)
 {
-	group_call(job, part, NULL, named_group_deleted, "CONSUMER.DELETE");
+	group_call(
+		job, part, json_incref(json_object_get(job->request, "body")), named_group_deleted, "CONSUMER.DELETE");
 }
 
 static void first_group_delete(struct station_job *job)

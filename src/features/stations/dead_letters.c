@@ -38,6 +38,8 @@ static const struct {
 	{ { "ignore_missing", JSON_TRUE, 0 }, IN_CHANGES },
 	{ { "to", JSON_STRING, 0 }, IN(RESEND) },
 	{ { "erase", JSON_TRUE, 0 }, IN(DROP) },
+	{ { "accept_loss", JSON_TRUE, 0 }, IN(DROP) },
+	{ { "dry_run", JSON_TRUE, 0 }, IN(DROP) },
 	{ { "target", JSON_STRING, 0 }, IN(COPY) },
 	{ { "target_exact", JSON_TRUE, 0 }, IN(COPY) },
 	{ { "again", JSON_TRUE, 0 }, IN(COPY) },
@@ -78,7 +80,7 @@ static void letters_call(struct station_job *job, unsigned item, unsigned part, 
 {
 	const char *verb = station_request_subject(job->kind) + strlen("STATION.DLS_");
 	if (json_get_field(job->request, "to")) (void)json_object_set(body, "to", json_get_field(job->request, "to"));
-	job_call(job, item, body, done, "DLS.%s.%s", verb, job->parts[part].stream);
+	job_call(job, item, part_confirm(job, part, body), done, "DLS.%s.%s", verb, job->parts[part].stream);
 }
 
 /* Sets "ref" from "partition" and "id". */
@@ -354,11 +356,13 @@ static void letter_changed(struct station_job *job, unsigned item, json_t *answe
 /* Deleting the message also removes its dead letters. */
 static void letter_erase(struct station_job *job, unsigned item, json_t *answer)
 {
+	const unsigned part = selection_at(job, item).part;
 	if (json_get_field(answer, "error"))
 		letter_changed(job, item, answer);
 	else
-		job_call(job, item, json_pack("{s:I}", "seq", json_get_number(answer, "dead_letter.seq")),
-			letter_changed, "STREAM.MSG.DELETE.%s", job->parts[selection_at(job, item).part].stream);
+		job_call(job, item,
+			part_confirm(job, part, json_pack("{s:I}", "seq", json_get_number(answer, "dead_letter.seq"))),
+			letter_changed, "STREAM.MSG.DELETE.%s", job->parts[part].stream);
 }
 
 /* A copy names the same partition of the target, as far as that has as many. The leader chooses another one for a key. */
@@ -402,6 +406,41 @@ static void letters_change(struct station_job *job)
 	job_each(job, 0, json_array_size(job->items), letter_change);
 }
 
+/* ---- the loss of a drop. Dead letters that are named by their ids need no confirmation ---- */
+
+static void drop_counted(struct station_job *job, unsigned part, json_t *page)
+{
+	(void)part;
+	loss_add(job_loss(job), "dead_letters",
+		json_get_field(page, "total") ? json_get_number(page, "total") : LOSS_UNKNOWN);
+}
+
+static void drop_count(struct station_job *job, unsigned part)
+{
+	json_t *body = json_copy(job->parts[part].config);
+	json_field_set(body, "limit", json_integer(1));
+	job_call(job, part, body, drop_counted, "DLS.LIST.%s", job->parts[part].stream);
+}
+
+static void drop_preview(struct station_job *job)
+{
+	if (!json_get_flag(job->request, "dry_run") && !(job_needs_counts(job) && job_is_protected(job))) return;
+	if (json_get_flag(job->request, "erase"))
+		loss_add_effect(job_loss(job), "erases the messages of these dead letters");
+	else if (selects_all(job) && job->search)
+		loss_add(job_loss(job), "dead_letters", LOSS_UNKNOWN);
+	else if (selects_all(job))
+		job_each(job, 0, job->part_count, drop_count);
+}
+
+/* A further dead letter may arrive before the drop. */
+static void drop_preview_end(struct station_job *job)
+{
+	const json_t *count = json_object_get(job_loss(job), "dead_letters");
+	if (json_is_integer(count) && json_integer_value(count) == 0)
+		loss_add_effect(job_loss(job), "removes all such dead letters, of which there are none now");
+}
+
 /* ---- the target of copies. The steps that find a station run for it first, with a request of its own ---- */
 
 static void target_find_begin(struct station_job *job)
@@ -439,8 +478,8 @@ job_step *const dls_list_steps[] = { STATION_FIND_STEPS(to_read), filters_make, 
 job_step *const dls_get_steps[] = { STATION_FIND_STEPS(to_read), selection_parse, letter_load, NULL };
 job_step *const dls_resend_steps[] = { selection_check, STATION_FIND_STEPS(to_change), filters_make, letters_select,
 	letters_change, NULL };
-job_step *const dls_drop_steps[] = { selection_check, STATION_FIND_STEPS(to_change), filters_make, letters_select,
-	letters_change, NULL };
+job_step *const dls_drop_steps[] = { selection_check, STATION_FIND_STEPS(to_change), filters_make, drop_preview,
+	drop_preview_end, job_refuse_protected, job_end_preview, letters_select, letters_change, NULL };
 job_step *const dls_copy_steps[] = { selection_check, target_find_begin, STATION_FIND_STEPS(to_change), target_find_end,
 	STATION_FIND_STEPS(to_read), filters_make, letters_select, letters_change, NULL };
 job_step *const dls_cancel_steps[] = { STATION_FIND_STEPS(to_change), parts_call, NULL };

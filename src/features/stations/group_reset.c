@@ -50,6 +50,7 @@ static void reset_check_request(struct station_job *job)
 
 static void reset_refuse_loss(struct station_job *job)
 {
+	preview_group_reset(job);
 	job_fail(job, JS_STATION_LOSS, "%s", json_get_text(job->result, "station"));
 }
 
@@ -126,6 +127,8 @@ static void part_reset(struct station_job *job, unsigned part)
 	const struct job_part *p = &job->parts[part];
 	json_t *start = json_object();
 	config_set_start(start, p->config);
+	if (config_is_protected(json_object_get(p->info, "config"))) /* reset_check_loss has passed */
+		json_field_set(start, JS_ACCEPT_LOSS, json_true());
 	if (p->group || p->conflict_count > 0)
 		group_call(job, part, json_incref(start), part_was_reset, "THEBES.CONSUMER.RESET");
 	else

@@ -74,6 +74,7 @@ void consumer_write(struct station_job *job, unsigned item, const char *stream, 
 	json_field_set(config, "durable_name", json_string(name));
 	json_t *body = json_pack("{s:s,s:o,s:s,s:O*}", "stream_name", stream, "config", config, "action",
 		expected ? "update" : "create", JS_EXPECTED_CONFIG, expected);
+	if (job->kind == REQUEST_GROUP_UPDATE) body = part_confirm(job, item, body);
 	job_call(job, item, body, done, "CONSUMER.DURABLE.CREATE.%s.%s", stream, name);
 }
 
@@ -313,13 +314,14 @@ static void group_deleted(struct station_job *job, unsigned part, json_t *answer
 	} else if (is_gone || job_check(job, answer, "remove")) {
 		job_count_change(job);
 		if (p->guard)
-			job_call(job, part, NULL, guard_deleted, "CONSUMER.DELETE.%s.%s" GUARD_SUFFIX, p->stream, name);
+			job_call(job, part, part_confirm(job, part, NULL), guard_deleted,
+				"CONSUMER.DELETE.%s.%s" GUARD_SUFFIX, p->stream, name);
 	}
 }
 
 static void part_delete(struct station_job *job, unsigned part)
 {
-	group_call(job, part, NULL, group_deleted, "CONSUMER.DELETE");
+	group_call(job, part, part_confirm(job, part, NULL), group_deleted, "CONSUMER.DELETE");
 }
 
 static void parts_delete(struct station_job *job) { job_each(job, 0, job->part_count, part_delete); }
@@ -335,7 +337,6 @@ static void removal_check(struct station_job *job)
 	bool is_last =
 		awaited <= (first->group && !json_get_flag(first->group, "thebes_local")) + (first->guard != NULL);
 	json_field_set(job->result, "is_last_group", json_boolean(is_last));
-	if (json_get_flag(job->request, "dry_run")) job_finish(job);
 }
 
 /* With known partitions the request needs no other right than that to delete. */
@@ -346,4 +347,5 @@ static void removal_choose(struct station_job *job)
 }
 
 job_step *const group_delete_steps[] = { STATION_FIND_STEPS(to_change), group_find_name, removal_choose, group_load,
-	group_demand, removal_check, parts_delete, NULL };
+	group_demand, removal_check, preview_group_deletion, job_refuse_protected, job_end_preview, parts_delete,
+	NULL };

@@ -313,15 +313,22 @@ struct station_job *job_new(job_step *const *steps, json_t *request)
 	return job;
 }
 
+static bool request_has_dry_run(enum station_request request)
+{
+	static const enum station_request with_loss[] = { REQUEST_STATION_UPDATE, REQUEST_STATION_PURGE,
+		REQUEST_STATION_DELETE, REQUEST_GROUP_RESET, REQUEST_GROUP_DELETE, REQUEST_DLS_DROP };
+	for (size_t i = 0; i < COUNT_OF(with_loss); i++)
+		if (with_loss[i] == request) return true;
+	return false;
+}
+
 struct station_job *station_job_new(enum station_request request, json_t *body)
 {
 	ASSERT(request < STATION_REQUEST_COUNT);
 	struct station_job *job = job_new(requests[request].steps, body);
 	job->kind = request;
 	job_check_request(job);
-	bool can_try =
-		request == REQUEST_GROUP_RESET || request == REQUEST_GROUP_DELETE || request == REQUEST_STATION_UPDATE;
-	if (json_get_flag(body, "dry_run") && !can_try)
+	if (json_get_flag(body, "dry_run") && !request_has_dry_run(request))
 		job_fail(job, JS_STATION_REQUEST, "this request has no dry run");
 	return job;
 }

@@ -6,6 +6,7 @@
 
 #include "thebes/js_json.h"
 #include "thebes/station.h"
+#include "thebes/station_loss.h"
 #include "thebes/station_page.h"
 #include "thebes/station_requests.h"
 
@@ -20,12 +21,13 @@ typedef void job_answer_fn(struct station_job *job, unsigned item, json_t *answe
 
 struct job_part { /* a partition, or a plain stream. All members are owned, and may be NULL except `stream` */
 	char *stream;
-	json_t *info;           /* of the stream */
-	json_t *group, *guard;  /* consumer information */
-	json_t *consumers;      /* an array of consumer information */
-	json_t *config;         /* that a later step writes */
-	json_t *stages;         /* counters of the publish pipeline */
-	json_t *unacknowledged; /* the first page of such messages of `group` */
+	json_t *info;              /* of the stream */
+	json_t *group, *guard;     /* consumer information */
+	json_t *consumers;         /* an array of consumer information */
+	json_t *config;            /* that a later step writes */
+	json_t *stages;            /* counters of the publish pipeline */
+	json_t *unacknowledged;    /* the first page of such messages of `group` */
+	json_int_t first_kept_seq; /* by a lower maximum age */
 	unsigned conflict_count;
 	bool is_unavailable; /* the result lacks it, and no further call goes to it */
 	struct {
@@ -127,6 +129,20 @@ bool partition_would_remove_messages(json_t *info, json_t *config);
 void loss_note(struct station_job *job, const char *kind); /* "messages" or "dead_letters" */
 job_step loss_check_dead_letters;                          /* compares `info` and `config` of the parts */
 job_step loss_refuse;                                      /* fails the job if a loss is noted */
+
+/* ---- station_preview.c ---- */
+
+json_t *job_loss(struct station_job *job); /* borrowed: the member "loss" of the result */
+bool job_is_protected(const struct station_job *job);
+bool job_needs_counts(const struct station_job *job); /* false if nobody will see the loss */
+/* These add to the loss. */
+job_step preview_purge, preview_deletion, preview_removed_messages, preview_group_deletion, preview_group_reset;
+job_item_step preview_settings; /* compares `info` and `config` of the part */
+job_step job_refuse_protected;  /* describes the loss, and fails the job if it lacks a confirmation */
+job_step job_end_preview;       /* ends a dry run; other results do not keep the loss */
+/* Returns the body of a call, with the confirmation if the request has one and the part needs it. `body` is taken, and
+ * may be NULL, like the result. */
+json_t *part_confirm(const struct station_job *job, unsigned part, json_t *body);
 
 /* ---- dead_letters.c ---- */
 

@@ -50,6 +50,19 @@ static json_t *partition_changed_config(const struct station_job *job, unsigned 
 	return config;
 }
 
+static void partition_check_loss(struct station_job *job, const struct job_part *p)
+{
+	const char *station = json_get_text(job->result, "station");
+	if (partition_would_remove_messages(p->info, p->config)) loss_note(job, "messages");
+	if (!json_get_field(p->config, "mirror") && mirror_is_behind(p->info))
+		promotion_refuse(job);
+	else if (!json_get_field(p->config, "mirror") && json_get_number(p->info, "mirror.origin_delayed"))
+		job_fail(job, JS_STATION_REQUEST,
+			"the origin of %s has delayed messages that are not due, and so not copied. To promote it all "
+			"the same, accept the loss (-y, or accept_loss)",
+			station);
+}
+
 /* Sets the partition's new configuration, and notes or refuses what it would lose. */
 static void partition_plan(struct station_job *job, unsigned part)
 {
@@ -57,20 +70,14 @@ static void partition_plan(struct station_job *job, unsigned part)
 	const char *station = json_get_text(job->result, "station");
 	json_decref(p->config);
 	p->config = partition_changed_config(job, part);
-	if (partition_turns_to_ack(p->info, p->config) &&
-		json_get_number(p->info, "state.consumer_count") <= json_get_number(p->info, "thebes_local_consumers"))
+	preview_settings(job, part);
+	if (partition_turns_to_ack(p->info, p->config) && json_get_number(p->info, "state.consumer_count") <=
+								  json_get_number(p->info, "thebes_local_consumers")) {
+		loss_describe(job_loss(job), job_is_protected(job)); /* apply creates a group first, and goes on */
 		job_fail(job, JS_STATION_NO_GROUP, "%s", station);
-	else if (!json_get_flag(job->request, "accept_loss") && partition_would_remove_messages(p->info, p->config))
-		loss_note(job, "messages");
-	else if (!json_get_flag(job->request, "accept_loss") && !json_get_field(p->config, "mirror") &&
-		 mirror_is_behind(p->info))
-		promotion_refuse(job);
-	else if (!json_get_flag(job->request, "accept_loss") && !json_get_field(p->config, "mirror") &&
-		 json_get_number(p->info, "mirror.origin_delayed"))
-		job_fail(job, JS_STATION_REQUEST,
-			"the origin of %s has delayed messages that are not due, and so not copied. To promote it all "
-			"the same, accept the loss (-y, or accept_loss)",
-			station);
+	} else if (!json_get_flag(job->request, "accept_loss")) {
+		partition_check_loss(job, p);
+	}
 }
 
 static void partition_read(struct station_job *job, unsigned part, json_t *answer)
@@ -94,7 +101,9 @@ static job_item_step partition_update;
 static void partition_read_again(struct station_job *job, unsigned part, json_t *answer)
 {
 	partition_read(job, part, answer);
+	job_refuse_protected(job);
 	loss_refuse(job);
+	job_end_preview(job);
 	partition_update(job, part); /* a failed job sends no call */
 }
 
@@ -116,7 +125,7 @@ static void partition_update(struct station_job *job, unsigned part)
 	json_t *body = json_copy(p->config);
 	json_field_set(body, JS_EXPECTED_CONFIG, json_incref(json_object_get(p->info, "config")));
 	if (json_get_flag(job->request, "take_over")) json_field_set(body, SOURCES_TAKE_OVER_KEY, json_true());
-	job_call(job, part, body, partition_updated, "STREAM.UPDATE.%s", p->stream);
+	job_call(job, part, part_confirm(job, part, body), partition_updated, "STREAM.UPDATE.%s", p->stream);
 }
 
 static void partitions_plan(struct station_job *job) { job_each(job, 0, job->part_count, partition_prepare); }
@@ -148,14 +157,11 @@ static void partitions_check_priorities(struct station_job *job)
 	job_each(job, 0, job->part_count, partition_check_priorities);
 }
 
-static void partitions_update(struct station_job *job)
-{
-	if (!json_get_flag(job->request, "dry_run")) job_each(job, 0, job->part_count, partition_update);
-}
+static void partitions_update(struct station_job *job) { job_each(job, 0, job->part_count, partition_update); }
 
 job_step *const station_update_steps[] = { STATION_FIND_STEPS(to_change), mirror_check_partitions, mirrors_confirm,
-	partitions_plan, loss_check_dead_letters, loss_refuse, name_check_consumers, partitions_check_priorities,
-	partitions_update, NULL };
+	partitions_plan, preview_removed_messages, loss_check_dead_letters, job_refuse_protected, loss_refuse,
+	name_check_consumers, partitions_check_priorities, job_end_preview, partitions_update, NULL };
 
 /* ---- purge and delete ---- */
 
@@ -169,22 +175,32 @@ static void partition_emptied(struct station_job *job, unsigned part, json_t *an
 	json_field_set(job->result, "partitions", json_incref(job->items));
 }
 
+/* Without a leader, the information does not show that a partition is protected. */
 static void partition_deleted(struct station_job *job, unsigned part, json_t *answer)
 {
-	if (!reply_is_error(answer, JS_STREAM_NOT_FOUND)) partition_emptied(job, part, answer);
+	struct job_part *p = &job->parts[part];
+	const bool lacks_confirmation =
+		reply_is_error(answer, JS_STATION_PROTECTED) && json_get_flag(job->request, "accept_loss");
+	if (lacks_confirmation && p->conflict_count++ == 0)
+		job_call(job, part, json_pack("{s:b}", JS_ACCEPT_LOSS, true), partition_deleted, "STREAM.DELETE.%s",
+			p->stream);
+	else if (!reply_is_error(answer, JS_STREAM_NOT_FOUND))
+		partition_emptied(job, part, answer);
 }
 
 /* Both count from the last partition. */
 static void partition_purge(struct station_job *job, unsigned item)
 {
 	unsigned part = job->part_count - 1 - item;
-	job_call(job, part, NULL, partition_emptied, "STREAM.PURGE.%s", job->parts[part].stream);
+	job_call(job, part, part_confirm(job, part, NULL), partition_emptied, "STREAM.PURGE.%s",
+		job->parts[part].stream);
 }
 
 static void partition_delete(struct station_job *job, unsigned item)
 {
 	unsigned part = job->part_count - 1 - item;
-	job_call(job, part, NULL, partition_deleted, "STREAM.DELETE.%s", job->parts[part].stream);
+	job_call(job, part, part_confirm(job, part, NULL), partition_deleted, "STREAM.DELETE.%s",
+		job->parts[part].stream);
 }
 
 static void partitions_purge(struct station_job *job) { job_each(job, 0, job->part_count, partition_purge); }
@@ -192,6 +208,7 @@ static void partitions_delete_rest(struct station_job *job) { job_each(job, 0, j
 /* After all others, so that the name still finds a station whose removal was interrupted. */
 static void partitions_delete_first(struct station_job *job) { partition_delete(job, job->part_count - 1); }
 
-job_step *const station_purge_steps[] = { STATION_FIND_STEPS(to_change), partitions_purge, NULL };
-job_step *const station_delete_steps[] = { STATION_FIND_STEPS(to_change), partitions_delete_rest,
-	partitions_delete_first, NULL };
+job_step *const station_purge_steps[] = { STATION_FIND_STEPS(to_change), preview_purge, job_refuse_protected,
+	job_end_preview, partitions_purge, NULL };
+job_step *const station_delete_steps[] = { STATION_FIND_STEPS(to_change), preview_deletion, job_refuse_protected,
+	job_end_preview, partitions_delete_rest, partitions_delete_first, NULL };

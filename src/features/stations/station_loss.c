@@ -112,14 +112,27 @@ static bool letter_change_discards(const struct letter_change *c, json_t *letter
 	       !policy_has_room_for(&c->after, count + held, bytes + held * (bytes / u64_max(count, 1)));
 }
 
+/* The number is known if only the maximum number discards, and only dead letters that exist. */
+static json_int_t letter_change_count(const struct letter_change *c, json_t *letters)
+{
+	const uint64_t count = json_get_count(letters, "count");
+	const bool has_others = !json_get_field(letters, "usage") || json_get_count(letters, "usage.held") ||
+				json_get_count(letters, "usage.local_count");
+	const bool is_by_number = !c->lowers_age && json_get_count(letters, "bytes") <= c->after.max_bytes;
+	return is_by_number && !has_others && count > c->after.max_count ? (json_int_t)(count - c->after.max_count)
+									 : LOSS_UNKNOWN;
+}
+
 /* A user who may not ask for the numbers has to confirm the change. */
 static void partition_letters_counted(struct station_job *job, unsigned part, json_t *letters)
 {
 	struct letter_change change;
 	const bool is_denied = reply_is_error(letters, JS_STATION_DENIED);
 	if (!is_denied && !job_check(job, letters, "update")) return;
-	if (is_denied || (letter_change_init(&change, &job->parts[part]) && letter_change_discards(&change, letters)))
-		loss_note(job, "dead_letters");
+	if (!letter_change_init(&change, &job->parts[part])) return;
+	if (!is_denied && !letter_change_discards(&change, letters)) return;
+	loss_add(job_loss(job), "dead_letters", is_denied ? LOSS_UNKNOWN : letter_change_count(&change, letters));
+	if (!json_get_flag(job->request, "accept_loss")) loss_note(job, "dead_letters");
 }
 
 static void partition_check_letters(struct station_job *job, unsigned part)
@@ -131,7 +144,7 @@ static void partition_check_letters(struct station_job *job, unsigned part)
 
 void loss_check_dead_letters(struct station_job *job)
 {
-	if (!json_get_flag(job->request, "accept_loss")) job_each(job, 0, job->part_count, partition_check_letters);
+	if (job_needs_counts(job)) job_each(job, 0, job->part_count, partition_check_letters);
 }
 
 /* ---- the refusal ---- */

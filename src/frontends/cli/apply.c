@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes apply` and `thebes export`. The job of thebes/apply.h runs here, where the files and the environment are. */
 #include "schemas/schemas.h"
+#include "stations/loss.h"
 
 #include <stdlib.h>
 
@@ -148,6 +149,9 @@ static void change_show(json_t *change, bool has_fields)
 		json_get_field(change, "note") ? ": " : "", json_get_text(change, "note"));
 	for (size_t i = 0; has_fields && i < json_array_size(fields); i++)
 		field_show(json_array_get(fields, i), w == action_words);
+	if (json_get_field(change, "loss"))
+		output_line("    ! %s%s", json_get_flag(change, "loss.is_protected") ? "protected: " : "",
+			json_get_text(change, "loss.text"));
 }
 
 static size_t changes_count(json_t *result, const char *action, const char *state)
@@ -205,12 +209,27 @@ static bool findings_show(const struct options *o, json_t *result)
 
 /* ---- the commands ---- */
 
+/* Released scripts go on without a question, unless a station is protected. */
+static int losses_confirm(const struct options *o, json_t *plan)
+{
+	json_t *protected = apply_plan_find_loss(plan, true);
+	const bool may_ask = cli_may_ask(o) && strcmp(o->file, "-") != 0;
+	if (o->yes || !(protected || (may_ask && apply_plan_find_loss(plan, false)))) return EXIT_DONE;
+	changes_show(o, o->json ? NULL : plan, "planned");
+	if (may_ask)
+		return cli_confirm(o, "make these changes, with the losses that are marked with '!'?") ? EXIT_DONE
+												       : EXIT_FAILED;
+	return cli_usage_error(o, "%s %s is protected, and the file %s. To confirm it, give -y; nothing was changed",
+		json_get_text(protected, "kind"), json_get_text(protected, "name"),
+		json_get_text(protected, "loss.text"));
+}
+
 /* Returns EXIT_DONE if the plan may be carried out. */
 static int removals_confirm(const struct options *o, json_t *plan)
 {
 	size_t count = changes_count(plan, "remove", "planned");
 	const char *plural = count == 1 ? "" : "s";
-	if (count == 0 || o->yes) return EXIT_DONE;
+	if (count == 0 || o->yes) return losses_confirm(o, plan);
 	changes_show(o, o->json ? NULL : plan, "planned");
 	if (!cli_can_confirm(o) || strcmp(o->file, "-") == 0 || o->json)
 		return cli_usage_error(o, "to remove %zu object%s for good, give -y: %s; nothing was changed", count,

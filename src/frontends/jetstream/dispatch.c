@@ -73,6 +73,11 @@ static bool must_be_postponed(const struct api_request *r)
 	return must_wait(r) || must_wait_for_turn(r) || must_wait_for_early_acks(r);
 }
 
+static void request_run(struct api_request *r)
+{
+	if (!api_region_refuses(r) && !api_protection_refuses(r)) r->row->handler(r);
+}
+
 static void dispatch(struct api_request *r)
 {
 	struct api *a = r->api;
@@ -84,7 +89,7 @@ static void dispatch(struct api_request *r)
 	if (is_postponed) r->session = NULL;
 	if (is_postponed) list_push_back(&a->postponed, &r->link_by_wait);
 	if (api_row_changes_catalogue(r->row)) list_push_back(&a->changes, &r->link_by_change);
-	if (!is_postponed && !api_region_refuses(r)) r->row->handler(r);
+	if (!is_postponed) request_run(r);
 }
 
 static void dispatch_postponed(struct api *a)
@@ -93,7 +98,7 @@ static void dispatch_postponed(struct api *a)
 		struct api_request *r = CONTAINER_OF(node, struct api_request, link_by_wait);
 		if (must_be_postponed(r)) continue;
 		list_remove(&r->link_by_wait);
-		if (!api_region_refuses(r)) r->row->handler(r);
+		request_run(r);
 	}
 }
 
@@ -333,7 +338,7 @@ static void request_start(
 	/* An audit must not repeat the body of a misspelt request, which may have a password. */
 	if (row != &api_row_unknown) buf_append_slice(&r->body, q->msg->payload);
 	if (row->body == API_BODY_EMPTY && js_json_is_empty_request(buf_slice(&r->body))) buf_clear(&r->body);
-	if (row->body == API_BODY_EMPTY && r->body.n)
+	if (row->body == API_BODY_EMPTY && r->body.n && !api_body_only_confirms(r))
 		api_refuse(r, JS_NOT_EMPTY_REQUEST, NULL);
 	else if (!api_members_are_known(r))
 		api_fail(r);

@@ -53,6 +53,10 @@ must_check bool api_check_new_stream(struct api_request *r);
 void api_stream_info_print(struct buf *b, struct station *s, const struct stations *stations);
 /* Returns true if `from` may publish to all subjects to which a stream with this configuration republishes. */
 bool api_may_republish(const struct api_account *a, struct slice config, struct sink *from);
+/* protection.c. These two return true if they have refused the request, because its stream is protected. */
+must_check bool api_protection_refuses(struct api_request *r);
+must_check bool api_protection_refuses_update(struct api_request *r, const struct station *s); /* to r->config */
+bool api_body_only_confirms(const struct api_request *r); /* of a deletion, which takes no other body */
 bool api_stream_ready(struct api_request *r);
 void api_stream_answer(struct api_request *r);
 /* Handle a message that has reached its leader, or relay it again. They return false for "no responders". */

@@ -605,7 +605,7 @@ void api_stream_update(struct api_request *r)
 		api_fail(r);
 		return;
 	}
-	if (overlaps(r) || !may_have(r, false)) return;
+	if (overlaps(r) || !may_have(r, false) || api_protection_refuses_update(r, s)) return;
 	const bool gains_priorities =
 		r->config.stages.has_priorities && !station_listed_config(s)->stages.has_priorities;
 	if (!consumers_fit_limits(station_consumers(s), &r->config, &r->error) ||

@@ -109,6 +109,10 @@ void sdk_group_remove(struct sdk_request *r)
 {
 	const struct memphis *m = r->tenant->memphis;
 	const char *station = buf_str(&r->station), *group = buf_str(&r->group);
+	const struct stream_config *config = sdk_partition(r->tenant, buf_slice(&r->station), 1);
+	if (config && config->stages.is_protected && config->retention != STREAM_LIMITS)
+		return; /* it keeps the group */
+
 	uint64_t until_ns = io_now_ns(m->io) + REMOVAL_WAIT_NS;
 	json_field_set(r->notes, "until_ns", json_integer((json_int_t)until_ns));
 	if (nodes_recent_start_ns(m) && nodes_are_connected(m) &&

@@ -50,7 +50,8 @@ unsigned web_status_of(unsigned err_code, unsigned js_status, struct slice descr
 	return js_status == 500 || js_status < 400 || js_status > 599 ? 400 : js_status;
 }
 
-static void error_print(struct web_call *c, struct buf *body, unsigned *status, unsigned code, struct slice message)
+static void error_print(struct web_call *c, struct buf *body, unsigned *status, unsigned code, struct slice message,
+	const json_t *loss /* may be NULL */)
 {
 	if (c->print_error) {
 		c->print_error(c, body, status, message);
@@ -65,6 +66,8 @@ static void error_print(struct web_call *c, struct buf *body, unsigned *status, 
 		if (code) json_put_u64(body, "code", code);
 		json_put_text(body, "message", message);
 		json_end_object(body);
+		if (loss) json_key(body, "loss");
+		(void)json_dump_append(body, loss, JSON_COMPACT);
 	}
 	json_end_object(body);
 }
@@ -84,13 +87,13 @@ static void error_add_headers(struct web_call *c, unsigned status)
 	web_reply_header(c, "WWW-Authenticate", SLICE("Bearer realm=\"Thebes\""));
 }
 
-static void error_send(struct web_call *c, unsigned status, unsigned code, struct slice message)
+static void error_send(struct web_call *c, unsigned status, unsigned code, struct slice message, const json_t *loss)
 {
 	struct call *k = call_of(c);
 	struct http_exchange *x = c->exchange;
 	struct buf body = { 0 };
 	if (status == 403 && c->client.authority == LOCAL_ENDED) status = 401;
-	if (x) error_print(c, &body, &status, code, message);
+	if (x) error_print(c, &body, &status, code, message, loss);
 	if (k->state == CALL_WAITING) {
 		error_add_headers(c, status);
 		web_reply_text(c, status, buf_slice(&body));
@@ -110,14 +113,15 @@ void web_fail(struct web_call *c, unsigned status, const char *format, ...)
 	va_start(ap, format);
 	buf_vprintf(&message, format, ap);
 	va_end(ap);
-	error_send(c, status, 0, buf_slice(&message));
+	error_send(c, status, 0, buf_slice(&message), NULL);
 	buf_deinit(&message);
 }
 
 void web_fail_js(struct web_call *c, const struct js_error *e)
 {
 	struct slice text = slice_of_str(e->text);
-	error_send(c, web_status_of(js_error_code(e->id), js_error_http(e->id), text), js_error_code(e->id), text);
+	error_send(
+		c, web_status_of(js_error_code(e->id), js_error_http(e->id), text), js_error_code(e->id), text, NULL);
 }
 
 bool web_fail_answer(struct web_call *c, json_t *answer)
@@ -126,7 +130,10 @@ bool web_fail_answer(struct web_call *c, json_t *answer)
 	if (!json_is_object(error)) return false;
 	unsigned code = (unsigned)json_get_number(error, "err_code");
 	struct slice text = slice_of_str(json_get_text(error, "description"));
-	error_send(c, web_status_of(code, (unsigned)json_get_number(error, "code"), text), code, text);
+	const bool is_about_loss =
+		reply_is_error(answer, JS_STATION_LOSS) || reply_is_error(answer, JS_STATION_PROTECTED);
+	const json_t *loss = is_about_loss ? json_object_get(answer, "loss") : NULL;
+	error_send(c, web_status_of(code, (unsigned)json_get_number(error, "code"), text), code, text, loss);
 	return true;
 }
 
@@ -168,6 +175,6 @@ void web_fail_local(struct web_call *c, enum err e, struct slice subject)
 {
 	struct buf message = { 0 };
 	unsigned status = local_error_describe(c, e, subject, &message);
-	error_send(c, status, 0, buf_slice(&message));
+	error_send(c, status, 0, buf_slice(&message), NULL);
 	buf_deinit(&message);
 }

@@ -235,6 +235,9 @@ static enum admit_verdict check_rollup(struct station *s, const struct msg *m, s
 	if (slice_eq_nocase(a->rollup, SLICE("sub"))) {
 		a->publish.rollup = STREAM_ROLLUP_SUBJECT;
 	} else if (slice_eq_nocase(a->rollup, SLICE("all"))) {
+		if (stream_config(s->stream)->stages.is_protected)
+			return reject(
+				js_error_set(e, JS_ROLLUP, "the stream is protected from a rollup of all messages"));
 		a->publish.rollup = STREAM_ROLLUP_ALL;
 	} else {
 		return reject(js_error_set(

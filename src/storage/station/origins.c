@@ -93,7 +93,8 @@ static enum admit_verdict copy_admit(
 	};
 	bool is_rollup_valid;
 	admission_init(a, m);
-	is_rollup_valid = slice_eq_nocase(a->rollup, SLICE("sub")) || slice_eq_nocase(a->rollup, SLICE("all"));
+	is_rollup_valid = slice_eq_nocase(a->rollup, SLICE("sub")) ||
+			  (slice_eq_nocase(a->rollup, SLICE("all")) && !stream_config(s->stream)->stages.is_protected);
 	/* Expectations, times to live and features are not checked again. */
 	*a = (struct admission) { .publish = a->publish,
 		.rollup = is_rollup_valid && stream_config(s->stream)->allow_rollup_hdrs ? a->rollup : SLICE_NULL };

@@ -7,6 +7,7 @@
 #include "thebes/conf.h"
 #include "thebes/local.h"
 #include "thebes/requests/stations.h"
+#include "thebes/station_loss.h"
 #include "thebes/station_requests.h"
 
 #define CALL_DEFAULT_NS SECONDS(5)
@@ -46,6 +47,7 @@ static void run_answer(struct station_run *run, json_t *result)
 	struct api_request *r = run->request;
 	struct buf fields = { 0 };
 	char *members = json_dumps(result, JSON_COMPACT | JSON_EMBED);
+	if (station_result_is_own_refusal(result)) diag_count(r->api->diag, COUNTER_protection_refusals);
 	if (members && *members) buf_printf(&fields, ",%s", members);
 	free(members);
 	api_answer_message(r, &fields); /* its calls were counted and audited */

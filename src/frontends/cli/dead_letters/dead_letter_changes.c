@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "flow_warnings.h"
+#include "stations/loss.h"
 
 enum { DLS_POLL_MS = 50, DLS_OUTAGE_S = 30 };
 
@@ -152,6 +153,8 @@ static int dls_change(struct dls_run *t, enum station_request request, const cha
 {
 	json_t *body = dls_selection_body(t, 1);
 	if (!body) return EXIT_USAGE;
+	if (request == REQUEST_DLS_DROP && station_found_is_protected(&t->station)) /* dls_remove has asked */
+		json_field_set(body, "accept_loss", json_true());
 	if (t->o->all && !dls_has_search(t->o)) return dls_jobs_run(t, request, body);
 	if (t->o->all) json_field_set(body, "keep_going", json_true());
 	t->outcome = outcome;
@@ -210,12 +213,33 @@ int cli_dls_copy(struct nats_conn *conn, const struct options *o)
 	return code;
 }
 
+static bool dls_confirm_all(struct dls_run *t)
+{
+	struct buf line = { 0 };
+	if (t->o->yes) return true;
+	json_t *body = dls_selection_body(t, 1);
+	(void)json_object_del(body, "known_partitions"); /* the lookup shows whether they are protected */
+	json_field_set(body, "dry_run", json_true());
+	json_t *plan = dls_request(t, REQUEST_DLS_DROP, body);
+	loss_print_line(&line, t->station.label, json_object_get(plan, "loss"));
+	const bool is_confirmed = cli_confirm(t->o, "%sremove all %sdead letters of %s for good?", buf_str(&line),
+		dls_has_filter(t->o) ? "such " : "", t->station.label);
+	json_decref(plan);
+	buf_deinit(&line);
+	return is_confirmed;
+}
+
 static int dls_remove(struct dls_run *t)
 {
 	const struct options *o = t->o;
-	if (o->all && !cli_confirm(o, "remove all %sdead letters of %s for good?", dls_has_filter(o) ? "such " : "",
-			      t->station.label))
+	const bool erases_protected = o->erase && station_found_is_protected(&t->station);
+	if (erases_protected && !cli_can_confirm(o))
+		return cli_usage_error(o,
+			"%s is protected. To erase its messages, give -y: standard input is not a terminal",
+			t->station.label);
+	if (erases_protected && !cli_confirm(o, "%s is protected; erase these messages for good?", t->station.label))
 		return EXIT_FAILED;
+	if (o->all && !dls_confirm_all(t)) return EXIT_FAILED;
 	return dls_change(t, REQUEST_DLS_DROP, o->erase ? "is removed, and its message is being erased" : "is removed");
 }
 

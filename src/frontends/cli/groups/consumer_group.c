@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The names of one group, requests about it and its consumers, and the messages for their failures. */
 #include "groups/consumer_group.h"
+#include "stations/loss.h"
 
 #include "thebes/base/command_words.h"
 #include "thebes/station.h"
@@ -68,7 +69,9 @@ json_t *consumer_group_put(const struct consumer_group *g, unsigned part, const 
 
 bool consumer_group_delete(const struct consumer_group *g, unsigned part, const char *consumer, struct api_failure *f)
 {
-	json_decref(api_try(g->conn, g->o, NULL, f, "CONSUMER.DELETE.%s.%s", g->parts[part].stream, consumer));
+	const bool is_protected = config_is_protected(json_object_get(g->parts[part].stream_info, "config"));
+	json_t *body = is_protected && g->conn->info.thebes.n ? json_pack("{s:b}", JS_ACCEPT_LOSS, true) : NULL;
+	json_decref(api_try(g->conn, g->o, body, f, "CONSUMER.DELETE.%s.%s", g->parts[part].stream, consumer));
 	return f->code == 0 || f->code == API_CONSUMER_NOT_FOUND;
 }
 

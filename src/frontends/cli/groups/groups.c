@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes group add`, `set`, `pause`, `resume`, `rm` and `reset`. */
 #include "groups/consumer_group.h"
+#include "stations/loss.h"
 
 #include "thebes/station_queue.h"
 
@@ -67,6 +68,7 @@ static int group_configure(struct consumer_group *g, enum station_request reques
 	if (!changes) return EXIT_USAGE;
 	json_t *body = consumer_group_body(g, g->o->args[1], position);
 	json_field_set(body, "changes", changes);
+	if (g->o->yes) json_field_set(body, "accept_loss", json_true());
 	json_t *result = consumer_group_request(g, request, body, &f);
 	int code = EXIT_DONE;
 	if (f.code)
@@ -172,32 +174,57 @@ static void group_print_removed(const struct consumer_group *g, bool is_last)
 	}
 }
 
-static int group_remove(struct consumer_group *g, bool is_dry_run)
+/* Sets *result, which the caller releases. */
+static int group_remove(struct consumer_group *g, bool is_dry_run, json_t **result)
 {
 	struct api_failure f;
 	json_t *body = consumer_group_body(g, g->o->args[1], NULL);
-	json_field_set(body, "dry_run", json_boolean(is_dry_run));
-	json_t *result = consumer_group_request(g, REQUEST_GROUP_DELETE, body, &f);
-	int code = f.code ? consumer_group_fail(g, "removed", result, &f) : EXIT_DONE;
-	if (code == EXIT_DONE && !is_dry_run) group_print_removed(g, json_get_flag(result, "is_last_group"));
-	json_decref(result);
+	json_field_set(body, is_dry_run ? "dry_run" : "accept_loss", json_true());
+	json_decref(*result);
+	*result = consumer_group_request(g, REQUEST_GROUP_DELETE, body, &f);
+	int code = f.code ? consumer_group_fail(g, "removed", *result, &f) : EXIT_DONE;
+	if (code == EXIT_DONE && !is_dry_run) group_print_removed(g, json_get_flag(*result, "is_last_group"));
 	return code;
+}
+
+static int group_preview_removal(struct consumer_group *g)
+{
+	struct api_failure f;
+	json_t *body = consumer_group_body(g, g->o->args[1], NULL);
+	json_t *loss = loss_preview(g->conn, g->o, REQUEST_GROUP_DELETE, body, &f);
+	const int code = loss_show_dry_run(g->o, &g->station, loss, &f);
+	json_decref(loss);
+	json_decref(body);
+	return code;
+}
+
+static bool group_confirm_removal(const struct consumer_group *g, json_t *plan)
+{
+	struct buf line = { 0 };
+	loss_print_line(&line, g->station.label, json_object_get(plan, "loss"));
+	const bool is_confirmed = cli_confirm(g->o, "%sremove %s%s for good?", buf_str(&line), g->label,
+		group_keeps_messages(g) && !stream_is_queue(g->parts[0].stream_info)
+			? ", and the messages that no other group needs,"
+			: "");
+	buf_deinit(&line);
+	return is_confirmed;
 }
 
 int cli_group_rm(struct nats_conn *conn, const struct options *o)
 {
 	struct consumer_group g;
-	if (!cli_can_confirm(o))
+	json_t *result = NULL;
+	if (!cli_can_confirm(o) && !o->dry_run)
 		return cli_usage_error(o,
 			"to remove group %s of %s for good, give -y: standard input is not a terminal", o->args[1],
 			o->args[0]);
-	int code = consumer_group_init(&g, conn, o, STATION_FIND_TO_CHANGE) ? group_remove(&g, true) : EXIT_FAILED;
-	if (code == EXIT_DONE && !cli_confirm(o, "remove %s%s for good?", g.label,
-					 group_keeps_messages(&g) && !stream_is_queue(g.parts[0].stream_info)
-						 ? ", and the messages that no other group needs,"
-						 : ""))
-		code = EXIT_FAILED;
-	if (code == EXIT_DONE) code = group_remove(&g, false);
+	int code = consumer_group_init(&g, conn, o, STATION_FIND_TO_CHANGE) ? group_remove(&g, true, &result)
+									    : EXIT_FAILED;
+	if (code == EXIT_DONE && o->dry_run)
+		code = group_preview_removal(&g);
+	else if (code == EXIT_DONE)
+		code = group_confirm_removal(&g, result) ? group_remove(&g, false, &result) : EXIT_FAILED;
+	json_decref(result);
 	consumer_group_deinit(&g);
 	return code;
 }
@@ -225,13 +252,14 @@ static int reset_fail(const struct reset *r, json_t *result)
 {
 	const struct consumer_group *g = &r->group;
 	if (!reply_is_error(result, JS_STATION_LOSS)) return consumer_group_fail(g, "reset", result, &r->failure);
+	const char *loss = json_get_text(result, "loss.text");
 	struct buf options = { 0 };
 	buf_printf(&options, "%.*s --accept-loss", SLICE_FMT(buf_slice(&r->options)));
 	const int code = cli_fail(g->o,
 		"%s was not reset: it would skip messages without acknowledging them, and the station removes those "
 		"that no "
-		"other group needs. To drop them, run `thebes group reset %s %s`",
-		g->label, WORDS_AND(g->words, buf_str(&options)));
+		"other group needs. %s%s%sTo drop them, run `thebes group reset %s %s`",
+		g->label, *loss ? "The reset " : "", loss, *loss ? ". " : "", WORDS_AND(g->words, buf_str(&options)));
 	buf_deinit(&options);
 	return code;
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes schedule add`, `ls` and `rm`, and the headers with which `thebes produce` delays a message or gives it a priority. */
-#include "cli_internal.h"
+#include "stations/loss.h"
 
 #include "thebes/js_error.h"
 #include "thebes/own_headers.h"
@@ -230,6 +230,8 @@ static int schedule_cancel(struct schedule_run *t, struct station_ref id, json_t
 	schedule_id_print(&name, t, id, entry);
 	int code = is_done ? EXIT_DONE : cli_fail(t->o, "%s is not cancelled: %s", buf_str(&name), f.text);
 	t->count += reply != NULL;
+	if (reply && t->o->all && json_get_field(body, "name"))
+		cli_warn(t->o, "--all has also removed the recurring job %s", buf_str(&name));
 	if (reply && t->o->json) schedule_print_json(t, id, body);
 	buf_deinit(&name);
 	json_decref(body);
@@ -256,12 +258,36 @@ static int schedules_cancel_named(struct schedule_run *t)
 	return code;
 }
 
+/* Released scripts go on without a question, unless the station is protected. */
+static int schedules_confirm_all(const struct options *o, const struct station_found *f)
+{
+	json_t *loss = json_object();
+	struct buf line = { 0 };
+	int code = EXIT_DONE;
+	for (size_t i = 0; i < json_array_size(f->infos); i++) loss_add_schedules(loss, json_array_get(f->infos, i));
+	loss_describe(loss, station_found_is_protected(f));
+	loss_print_line(&line, f->label, loss);
+
+	if (loss_needs_confirmation(loss) ? cli_can_confirm(o) : line.n && cli_may_ask(o))
+		code = cli_confirm(o, "%sremove them from %s for good?", buf_str(&line), f->label) ? EXIT_DONE
+												   : EXIT_FAILED;
+	else if (loss_needs_confirmation(loss))
+		code = cli_usage_error(o,
+			"%s is protected, and --all %s. To confirm it, give -y: standard input is not a terminal",
+			f->label, json_get_text(loss, "text"));
+	buf_deinit(&line);
+	json_decref(loss);
+	return code;
+}
+
 int cli_schedule_rm(struct nats_conn *conn, const struct options *o)
 {
 	struct schedule_run t = { .conn = conn, .o = o };
 	int code = EXIT_FAILED;
 	if (o->all == (o->arg_count > 1)) return cli_usage_error(o, "give either ids or --all");
-	if (station_find(&t.station, conn, o, STATION_FIND_TO_CHANGE)) {
+	if (station_find(&t.station, conn, o, STATION_FIND_TO_CHANGE))
+		code = o->all ? schedules_confirm_all(o, &t.station) : EXIT_DONE;
+	if (code == EXIT_DONE) {
 		code = o->all ? schedules_each(&t, schedule_cancel) : schedules_cancel_named(&t);
 		if (!o->json && (code == EXIT_DONE || t.count))
 			output_line("%llu cancelled", (unsigned long long)t.count);

@@ -5,6 +5,8 @@
 
 #include <poll.h>
 
+#include "thebes/station_loss.h"
+
 json_t *station_body(const struct options *o)
 {
 	return json_pack("{s:o*,s:b}", "station", json_string(o->args[0]), "exact", o->exact);
@@ -68,6 +70,7 @@ json_t *job_call_send(struct nats_conn *conn, const struct options *o, struct st
 	struct api_failure f;
 	if (call->delay_ns) (void)poll(NULL, 0, (int)(call->delay_ns / NS_PER_MS));
 	if (!conn->info.thebes.n) (void)json_object_del(call->body, JS_EXPECTED_CONFIG);
+	if (!conn->info.thebes.n) (void)json_object_del(call->body, JS_ACCEPT_LOSS);
 	json_t *answer = api_exchange(conn, o, json_incref(call->body), &f, buf_str(&call->subject));
 	if (answer) return answer;
 	answer = station_error_new(f.code == API_DENIED ? JS_STATION_DENIED : JS_STATION_NO_ANSWER, "");

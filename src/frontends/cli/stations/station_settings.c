@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes station add` and `set`. thebes/station_settings.h turns their options into requests. */
 #include "groups/consumer_group.h"
+#include "stations/loss.h"
 
 #include "thebes/station_queue.h"
 
@@ -253,14 +254,30 @@ int cli_station_add(struct nats_conn *conn, const struct options *given)
 
 /* ---- set ---- */
 
-static int station_set_confirm(const struct options *o, const struct station_found *f, const char *loss)
+static int station_set_confirm(const struct options *o, const struct station_found *f, json_t *answer)
 {
-	if (!cli_can_confirm(o))
-		return cli_usage_error(o,
-			"these settings remove %s of %s for good, so give -y: standard input is not a terminal", loss,
-			f->label);
-	return cli_confirm(o, "these settings remove %s of %s for good; change them?", loss, f->label) ? EXIT_DONE
-												       : EXIT_FAILED;
+	const bool removes = json_object_get(answer, "would_remove") != NULL;
+	struct buf line = { 0 };
+	int code = EXIT_DONE;
+	loss_print_line(&line, f->label, json_object_get(answer, "loss"));
+	if (cli_can_confirm(o) && removes)
+		code = cli_confirm(o, "%sthese settings remove %s of %s for good; change them?", buf_str(&line),
+			       station_loss_words(answer), f->label)
+			       ? EXIT_DONE
+			       : EXIT_FAILED;
+	else if (cli_can_confirm(o))
+		code = cli_confirm(o, "%schange %s?", buf_str(&line), f->label) ? EXIT_DONE : EXIT_FAILED;
+	else if (reply_is_error(answer, JS_STATION_PROTECTED))
+		code = cli_usage_error(o,
+			"%s is protected, and this change %s. To confirm it, give -y: standard input is not a terminal",
+			f->label, json_get_text(answer, "loss.text"));
+	else
+		code = cli_usage_error(o,
+			"these settings remove %s of %s for good, so give -y: standard input is not a terminal%s%s",
+			station_loss_words(answer), f->label, line.n ? ". The change " : "",
+			json_get_text(answer, "loss.text"));
+	buf_deinit(&line);
+	return code;
 }
 
 static int station_set_print(
@@ -287,21 +304,47 @@ static int station_set_print(
 	return EXIT_DONE;
 }
 
-/* Asks before messages or dead letters are removed. */
-static int station_set_run(struct nats_conn *conn, const struct options *o, const struct station_found *f, json_t *body)
+/* Returns the dry run's answer if there is a loss to ask about; else NULL. An error of the change itself comes later. */
+static json_t *station_set_try(struct nats_conn *conn, const struct options *o, json_t *body)
 {
 	struct api_failure failure;
+	json_t *trial = json_copy(body);
+	json_field_set(trial, "dry_run", json_true());
+	json_t *answer = station_request(conn, o, REQUEST_STATION_UPDATE, trial, &failure);
+	if (!failure.code && !loss_is_empty(json_object_get(answer, "loss"))) return answer;
+	json_decref(answer);
+	return NULL;
+}
+
+/* The server refuses the losses that a script must confirm. On a terminal, the others get a question too. */
+static int station_set_run(struct nats_conn *conn, const struct options *o, const struct station_found *f, json_t *body)
+{
+	struct api_failure failure = { 0 };
 	int code = EXIT_DONE;
-	json_t *answer = station_request(conn, o, REQUEST_STATION_UPDATE, json_incref(body), &failure);
-	bool removes = reply_is_error(answer, JS_STATION_LOSS);
-	if (removes) code = station_set_confirm(o, f, station_loss_words(answer));
-	if (removes && code == EXIT_DONE) {
+	json_t *answer = cli_may_ask(o) ? station_set_try(conn, o, body) : NULL;
+	bool needs_confirmation = answer != NULL;
+	if (!answer) {
+		answer = station_request(conn, o, REQUEST_STATION_UPDATE, json_incref(body), &failure);
+		needs_confirmation = reply_is_error(answer, JS_STATION_LOSS) || station_result_is_own_refusal(answer);
+	}
+	if (needs_confirmation) code = station_set_confirm(o, f, answer);
+	if (needs_confirmation && code == EXIT_DONE) {
 		json_decref(answer);
 		json_field_set(body, "accept_loss", json_true());
 		answer = station_request(conn, o, REQUEST_STATION_UPDATE, json_incref(body), &failure);
 	}
 	if (code == EXIT_DONE) code = station_set_print(o, f, answer, &failure);
 	json_decref(answer);
+	return code;
+}
+
+static int station_set_preview(
+	struct nats_conn *conn, const struct options *o, const struct station_found *f, json_t *body)
+{
+	struct api_failure failure;
+	json_t *loss = loss_preview(conn, o, REQUEST_STATION_UPDATE, body, &failure);
+	const int code = loss_show_dry_run(o, f, loss, &failure);
+	json_decref(loss);
 	return code;
 }
 
@@ -313,10 +356,10 @@ static int station_set(struct nats_conn *conn, const struct options *o, struct s
 	if (s->problem.n || !station_settings_check_change(s)) return cli_usage_error(o, "%s", buf_str(&s->problem));
 	json_t *body = station_body(o);
 	int code = EXIT_FAILED;
-	if (o->promote && o->yes) json_field_set(body, "accept_loss", json_true());
+	if (o->yes) json_field_set(body, "accept_loss", json_true());
 	if (station_find(&f, conn, o, STATION_FIND_TO_CHANGE))
 		code = station_settings_to_update(s, f.is_station ? f.infos : NULL, f.label, body)
-			       ? station_set_run(conn, o, &f, body)
+			       ? (o->dry_run ? station_set_preview : station_set_run)(conn, o, &f, body)
 			       : cli_usage_error(o, "%s", buf_str(&s->problem));
 	json_decref(body);
 	station_found_deinit(&f);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes station ls`, `info`, `purge` and `rm`. */
 #include "dead_letters/dead_letters.h"
+#include "stations/loss.h"
 #include "flow_warnings.h"
 #include "schemas/schemas.h"
 
@@ -372,7 +373,9 @@ static int change_run(const struct station_found *f, struct nats_conn *conn, con
 	enum station_request request, station_show_fn *show)
 {
 	struct api_failure failure;
-	json_t *result = station_request(conn, o, request, station_body(o), &failure);
+	json_t *body = station_body(o);
+	json_field_set(body, "accept_loss", json_true());
+	json_t *result = station_request(conn, o, request, body, &failure);
 	json_t *answers = json_object_get(result, "partitions");
 	for (size_t i = 0; i < json_array_size(answers); i++)
 		(void)show(o, f, json_get_text(json_array_get(answers, i), "stream"), json_array_get(answers, i));
@@ -467,12 +470,25 @@ static void station_print_content(
 	json_decref(result);
 }
 
+/* Appends the server's preview to `line`, or prints it as the outcome of --dry-run. */
+static int change_preview(struct buf *line, struct nats_conn *conn, const struct options *o,
+	const struct station_found *f, enum station_request request)
+{
+	struct api_failure failure;
+	json_t *body = station_body(o), *loss = loss_preview(conn, o, request, body, &failure);
+	const int code = o->dry_run ? loss_show_dry_run(o, f, loss, &failure) : EXIT_FAILED;
+	loss_print_line(line, f->label, loss);
+	json_decref(loss);
+	json_decref(body);
+	return code;
+}
+
 static int change(struct nats_conn *conn, const struct options *o, const char *verb, enum station_request request,
 	station_show_fn *show)
 {
 	struct station_found f;
 	int code = EXIT_FAILED;
-	if (!cli_can_confirm(o))
+	if (!cli_can_confirm(o) && !o->dry_run)
 		return cli_usage_error(
 			o, "to %s %s for good, give -y: standard input is not a terminal", verb, o->args[0]);
 	const bool removes = request == REQUEST_STATION_DELETE;
@@ -481,9 +497,11 @@ static int change(struct nats_conn *conn, const struct options *o, const char *v
 	if (is_found && removes) station_warn_of_leaderless(o, &f);
 	const bool moves_keys = is_found && removes && station_warn_of_last_partition(conn, o, &f);
 	struct buf content = { 0 };
-	if (is_found && !o->yes) station_print_content(&content, conn, o, &f, removes);
-	if (is_found && cli_confirm(o, "%s%s%s %s for good?", buf_str(&content),
-				moves_keys ? "if the producers are stopped: " : "", verb, f.label))
+	if (is_found && (o->dry_run || !o->yes)) code = change_preview(&content, conn, o, &f, request);
+	if (is_found && !o->dry_run && !o->yes) station_print_content(&content, conn, o, &f, removes);
+	if (is_found && !o->dry_run &&
+		cli_confirm(o, "%s%s%s %s for good?", buf_str(&content),
+			moves_keys ? "if the producers are stopped: " : "", verb, f.label))
 		code = change_run(&f, conn, o, request, show);
 	buf_deinit(&content);
 	station_found_deinit(&f);

@@ -67,6 +67,22 @@ static bool removals_are_confirmed(struct web_call *c, json_t *plan)
 	return is_confirmed;
 }
 
+static bool losses_are_confirmed(struct web_call *c, json_t *plan)
+{
+	json_t *change = json_get_flag(c->json, "accept_loss") ? NULL : apply_plan_find_loss(plan, true);
+	if (!change) return true;
+	json_t *answer = json_copy(plan);
+	json_t *message = json_sprintf(
+		"%s %s is protected, and the file %s. To confirm it, give accept_loss; nothing was changed",
+		json_get_text(change, "kind"), json_get_text(change, "name"), json_get_text(change, "loss.text"));
+	json_field_set(answer, "error",
+		json_pack("{s:i,s:i,s:o}", "status", 409, "code", (int)js_error_code(JS_STATION_PROTECTED), "message",
+			message));
+	diag_count(c->parts->diag, COUNTER_protection_refusals);
+	web_reply_status(c, 409, answer);
+	return false;
+}
+
 static web_handler_fn job_continue;
 
 static void job_finish(struct web_call *c, json_t *result)
@@ -78,7 +94,7 @@ static void job_finish(struct web_call *c, json_t *result)
 				     json_get_field(result, "warnings")));
 	} else if (json_get_flag(c->json, "dry_run") || json_get_flag(result, "applied")) {
 		web_reply(c, json_incref(result));
-	} else if (removals_are_confirmed(c, result)) {
+	} else if (removals_are_confirmed(c, result) && losses_are_confirmed(c, result)) {
 		apply_job_proceed(job_of(c));
 		web_after(c, 0, job_continue);
 	}

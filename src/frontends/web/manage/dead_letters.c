@@ -101,7 +101,9 @@ static void changes_show(struct web_call *c, json_t *result)
 		failed += json_get_field(json_array_get(changes, i), "error") != NULL;
 		(void)json_array_append_new(reports, change_report(json_array_get(changes, i)));
 	}
-	if (!changes)
+	if (json_get_field(result, "loss"))
+		web_reply(c, json_pack("{s:O}", "loss", json_get_field(result, "loss")));
+	else if (!changes)
 		job_show(c, result);
 	else if (count && failed == count && !json_get_field(result, "examined"))
 		web_fail_answer(c, json_array_get(changes, 0));

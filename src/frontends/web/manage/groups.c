@@ -26,8 +26,9 @@ void group_show_page(struct web_call *c, json_t *answer)
 
 void group_show_removed(struct web_call *c, json_t *answer)
 {
-	web_reply(c, json_pack("{s:s,s:s,s:b}", "station", json_get_text(answer, "station"), "group",
-			     web_text(c, "group"), "success", true));
+	json_t *loss = json_object_get(answer, "loss"); /* of a dry run */
+	web_reply(c, json_pack("{s:s,s:s,s:b,s:O*}", "station", json_get_text(answer, "station"), "group",
+			     web_text(c, "group"), "success", !loss, "loss", loss));
 }
 
 static void group_show_added(struct web_call *c, json_t *answer)
@@ -90,6 +91,7 @@ void rest_group_add(struct web_call *c)
 void rest_group_change(struct web_call *c)
 {
 	json_t *body = group_body(c, web_text(c, "group"));
+	if (json_get_flag(c->json, "accept_loss")) json_field_set(body, "accept_loss", json_true());
 	if (json_object_size(c->json) == 0)
 		web_fail(c, 400, "the body has no setting to change");
 	else if (body_add_changes(c, body))

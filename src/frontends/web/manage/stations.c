@@ -12,9 +12,12 @@ static void station_refuse_settings(struct web_call *c)
 	web_fail(c, 400, "%s", buf_str(&work_of(c)->settings.problem));
 }
 
+/* Only a dry run has a loss. */
 void station_show_success(struct web_call *c, json_t *answer)
 {
-	web_reply(c, json_pack("{s:s,s:b}", "station", json_get_text(answer, "station"), "success", true));
+	json_t *loss = json_object_get(answer, "loss");
+	web_reply(c, json_pack("{s:s,s:b,s:O*}", "station", json_get_text(answer, "station"), "success", !loss, "loss",
+			     loss));
 }
 
 void station_show_purged(struct web_call *c, json_t *answer)
@@ -23,7 +26,8 @@ void station_show_purged(struct web_call *c, json_t *answer)
 	json_int_t count = 0;
 	for (size_t i = 0; i < json_array_size(partitions); i++)
 		count += json_get_number(json_array_get(partitions, i), "purged");
-	web_reply(c, json_pack("{s:s,s:I}", "station", json_get_text(answer, "station"), "purged", count));
+	web_reply(c, json_pack("{s:s,s:I,s:O*}", "station", json_get_text(answer, "station"), "purged", count, "loss",
+			     json_object_get(answer, "loss")));
 }
 
 /* ---- info ---- */
@@ -79,10 +83,17 @@ void rest_station_add(struct web_call *c)
 
 /* ---- change ---- */
 
+static void station_show_changed(struct web_call *c, json_t *found)
+{
+	json_t *report = station_report_new(c, found), *loss = json_array_get(work_of(c)->results, 0);
+	if (loss) json_field_set(report, "loss", json_incref(loss));
+	web_reply(c, report);
+}
+
 static void station_changed(struct web_call *c, json_t *answer)
 {
-	(void)answer;
-	rest_station_info(c);
+	(void)json_array_append(work_of(c)->results, json_object_get(answer, "loss"));
+	station_read(c, work_station_body(c), station_show_changed);
 }
 
 static void station_change_found(struct web_call *c)
@@ -90,7 +101,9 @@ static void station_change_found(struct web_call *c)
 	struct station_work *w = c->state;
 	bool is_station = json_get_flag(w->found, "is_station");
 	w->body = work_station_body(c);
-	json_field_set(w->body, "accept_loss", json_boolean(json_get_flag(c->json, "accept_loss")));
+	const bool is_dry_run = json_get_flag(c->json, "dry_run"); /* it answers with any loss, and refuses none */
+	json_field_set(w->body, "accept_loss", json_boolean(is_dry_run || json_get_flag(c->json, "accept_loss")));
+	if (is_dry_run) json_field_set(w->body, "dry_run", json_true());
 	c->timeout_ns = MANAGE_TIMEOUT_NS;
 	if (station_settings_to_update(&w->settings, is_station ? work_infos(w) : NULL, "the station", w->body))
 		web_api(c, station_changed, json_incref(w->body), "THEBES.STATION.UPDATE");

@@ -2,6 +2,8 @@
 /* Finds the partitions of a station, and sends a request to each. */
 #include "manage.h"
 
+#include "thebes/station_loss.h"
+
 static void work_deinit(void *state)
 {
 	struct station_work *w = state;
@@ -148,6 +150,8 @@ static void work_run_continue(struct web_call *c)
 {
 	struct work_run *run = &work_of(c)->run;
 	run->call = station_job_next(run->job);
+	if (!run->call && station_result_is_own_refusal(station_job_result(run->job)))
+		diag_count(c->parts->diag, COUNTER_protection_refusals);
 	if (run->call)
 		web_api_try(c, work_run_answered, 0, json_incref(run->call->body), "%s", buf_str(&run->call->subject));
 	else if (!web_fail_answer(c, station_job_result(run->job)))

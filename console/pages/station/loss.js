@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+// Shows the server's preview of what a change removes, and asks for the confirmation that a protected station needs.
+
+import { ApiError } from "../../lib/api.js";
+import { h } from "../../lib/dom.js";
+import { confirm } from "../../ui/dialog.js";
+import { badge, notice } from "../../ui/layout.js";
+
+const ERROR_PROTECTED = 15630;
+
+/** @param {Api.Station} station */
+export const protectedBadge = ({ settings }) => settings.protect && badge("Protected", "good");
+
+/** @param {Api.Loss} [loss] */
+export function lossNotice(loss) {
+	if (!loss?.text) return undefined;
+	return notice(loss.is_protected ? "bad" : "warn", loss.is_protected ? "The station is protected" : "", `This ${loss.text}.`);
+}
+
+/** @param {Api.Loss} [loss] */
+export const needsConfirmation = (loss) => Boolean(loss?.is_protected && loss.text);
+
+/**
+ * Returns the loss of a dry run. After an error it returns nothing, and the change itself then reports that error.
+ * @param {Promise<{ loss?: Api.Loss }>} dryRun
+ */
+export const lossOf = (dryRun) => dryRun.then(({ loss }) => loss, () => undefined);
+
+/** Returns the kinds of stored data that a loss has, or may have. @param {Api.Loss} loss */
+function removedWords({ messages = 0, dead_letters = 0 }) {
+	return [messages !== 0 && "stored messages", dead_letters !== 0 && "dead letters"].filter(Boolean).join(" and ");
+}
+
+/**
+ * Asks in a further dialog, and throws if the user declines.
+ * @param {string} name to type for a protected station @param {Api.Loss} loss @param {string | undefined} command @param {() => unknown} run
+ */
+export async function confirmLoss(name, loss, command, run) {
+	const removed = removedWords(loss);
+	const isAccepted = await confirm({
+		title: removed ? `Remove ${removed}?` : `Change ${name} all the same?`,
+		text: h("div.stack", lossNotice(loss), removed && h("p", `With this change, ${name} loses ${removed}. They cannot be brought back.`)),
+		typed: loss.is_protected ? name : undefined,
+		submit: removed ? "Change and remove" : "Change",
+		danger: true,
+		command,
+		run,
+	});
+	if (!isAccepted) throw new Error("Nothing was changed.");
+}
+
+/**
+ * Runs a change. If a protected station refuses it, asks and runs it again with the confirmation.
+ * @param {string} name @param {string | undefined} command @param {(confirmation: { accept_loss?: boolean }) => Promise<unknown>} run
+ */
+export async function unlessProtected(name, command, run) {
+	try {
+		await run({});
+	} catch (error) {
+		if (!(error instanceof ApiError) || error.code !== ERROR_PROTECTED) throw error;
+		const { loss } = /** @type {{ loss?: Api.Loss }} */ (error.answer);
+		const reason = /and this change (.*)\. To confirm it/.exec(error.message)?.[1] ?? "removes data";
+		await confirmLoss(name, loss ?? { text: reason, is_protected: true }, command, () => run({ accept_loss: true }));
+	}
+}

@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* station_loss — describes what a change removes or stops protecting (docs/operate/protection.md). Previews, questions
+ * and refusals all use it. Part of the module stations; pure functions.
+ *
+ * A loss is a JSON object, the schema "Loss" of the REST API. It has a count for each kind of thing that the change
+ * concerns, and null for a count that is not known. The losses of partitions add up. */
+#ifndef THEBES_STATION_LOSS_H
+#define THEBES_STATION_LOSS_H
+
+#include "thebes/js_error.h"
+#include "thebes/json.h"
+
+struct stream_config;
+
+#define JS_ACCEPT_LOSS "thebes_accept_loss" /* confirms a JetStream request about a protected stream */
+#define LOSS_UNKNOWN (-1)
+#define LOSS_BY_FILTER "drops the messages that a group's new filter skips" /* an effect */
+
+bool config_is_protected(json_t *config); /* of a stream; accepts NULL */
+
+void loss_add(json_t *loss, const char *key, json_int_t count /* or LOSS_UNKNOWN */);
+/* Adds a phrase that continues "the change …", unless the loss has it. */
+void loss_add_effect(json_t *loss, const char *format, ...) printf_like(2, 3);
+/* For these three, `info` is the information of a stream. Without its "state", the counts are not known. */
+void loss_add_deletion(json_t *loss, json_t *info);
+void loss_add_purge(json_t *loss, json_t *info);
+void loss_add_schedules(json_t *loss, json_t *info); /* with the delayed messages and recurring jobs */
+/* Compares only the settings, so the result is the same on every node, and whatever the stream stores. */
+void loss_add_settings(json_t *loss, const struct stream_config *now, const struct stream_config *next);
+
+/* Sets "is_protected", and "text": such as "removes 7 messages; releases the name", or empty if nothing is lost. */
+void loss_describe(json_t *loss, bool is_protected);
+static inline bool loss_is_empty(json_t *loss) { return !*json_get_text(loss, "text"); }
+static inline bool loss_needs_confirmation(json_t *loss)
+{
+	return json_get_flag(loss, "is_protected") && !loss_is_empty(loss);
+}
+/* Sets the error that refuses a described loss. `label` is such as "station jobs". */
+void loss_set_refusal(struct js_error *e, const char *label, json_t *loss);
+/* Returns true if a station request was refused before any of its calls was, so that nobody has counted that. */
+bool station_result_is_own_refusal(json_t *result);
+
+#endif

@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Puts what a change removes or stops protecting (thebes/station_loss.h) into its row of the plan. The owner of a job lets
+ * it proceed only if each such loss of a protected station is confirmed. */
+#include "job.h"
+
+#include "thebes/station_loss.h"
+
+void apply_loss_take(struct apply_job *job, struct apply_entry *e, json_t *answer)
+{
+	json_t *loss = json_object_get(answer, "loss");
+	(void)job;
+	if (!loss_is_empty(loss)) json_field_set(e->change, "loss", json_incref(loss));
+}
+
+void apply_loss_preview(struct apply_job *job, struct apply_entry *e, json_t *body, const char *subject)
+{
+	json_field_set(body, "dry_run", json_true());
+	apply_send(job, e, body, apply_loss_take, "%s", subject);
+}
+
+void apply_loss_note(struct apply_entry *e, json_t *loss)
+{
+	const bool is_protected = json_get_flag(e->station->current, "protect");
+	loss_describe(loss, is_protected);
+	if (is_protected) json_field_set(e->change, "loss", json_incref(loss));
+	json_decref(loss);
+}
+
+/* A station that this file protects is changed before its groups are. */
+json_t *apply_loss_confirm(const struct apply_entry *e, json_t *body)
+{
+	const struct apply_entry *station = e->station;
+	const bool gets_protection =
+		station && json_get_flag(station->wanted, "protect") && !json_get_flag(station->current, "protect");
+	if (gets_protection || loss_needs_confirmation(json_object_get(e->change, "loss")))
+		json_field_set(body, "accept_loss", json_true());
+	return body;
+}
+
+json_t *apply_plan_find_loss(json_t *plan, bool only_protected)
+{
+	json_t *changes = json_object_get(plan, "changes");
+	for (size_t i = 0; i < json_array_size(changes); i++) {
+		json_t *change = json_array_get(changes, i), *loss = json_object_get(change, "loss");
+		if (only_protected ? loss_needs_confirmation(loss) : !loss_is_empty(loss)) return change;
+	}
+	return NULL;
+}

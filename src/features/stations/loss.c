@@ -1,0 +1,263 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What a change removes or stops protecting, as counts and as a sentence. */
+#include "thebes/station_loss.h"
+
+#include "thebes/base/values.h"
+#include "thebes/dead_letters.h"
+#include "thebes/js_reply.h"
+#include "thebes/station_by_name.h"
+#include "thebes/station_requests.h"
+#include "thebes/wire.h"
+
+enum { SUBJECTS_NAMED_MAX = 3, REFUSAL_TEXT_BYTES_MAX = 170 };
+
+bool config_is_protected(json_t *config) { return slice_eq_str(SLICE("on"), config_metadata(config, PROTECT_KEY)); }
+
+/* ---- counts and effects ---- */
+
+void loss_add(json_t *loss, const char *key, json_int_t count)
+{
+	const json_t *before = json_object_get(loss, key);
+	const bool is_known = count != LOSS_UNKNOWN && !json_is_null(before);
+	json_field_set(loss, key, is_known ? json_integer(json_integer_value(before) + count) : json_null());
+}
+
+static void loss_append_once(json_t *loss, const char *key, json_t *item /* taken; may be NULL */)
+{
+	if (!json_object_get(loss, key)) json_field_set(loss, key, json_array());
+	json_t *list = json_object_get(loss, key);
+	bool is_listed = false;
+	for (size_t i = 0; i < json_array_size(list) && !is_listed; i++)
+		is_listed = json_equal(json_array_get(list, i), item);
+	if (!is_listed) (void)json_array_append(list, item);
+	json_decref(item);
+}
+
+void loss_add_effect(json_t *loss, const char *format, ...)
+{
+	va_list ap;
+	va_start(ap, format);
+	loss_append_once(loss, "effects", json_vsprintf(format, ap));
+	va_end(ap);
+}
+
+/* ---- removals ---- */
+
+static json_int_t state_count(json_t *info, const char *key)
+{
+	json_t *state = json_object_get(info, "state");
+	return state ? json_get_number(state, key) : LOSS_UNKNOWN;
+}
+
+static json_int_t state_schedule_count(json_t *info)
+{
+	const json_int_t with_delayed = state_count(info, "scheduled");
+	return with_delayed == LOSS_UNKNOWN ? LOSS_UNKNOWN : with_delayed - state_count(info, "delayed");
+}
+
+void loss_add_schedules(json_t *loss, json_t *info)
+{
+	loss_add(loss, "delayed_messages", state_count(info, "delayed"));
+	loss_add(loss, "schedules", state_schedule_count(info));
+	loss_add(loss, "recurring_jobs", state_count(info, "recurring"));
+}
+
+void loss_add_deletion(json_t *loss, json_t *info)
+{
+	loss_add(loss, "messages", state_count(info, "messages"));
+	loss_add(loss, "dead_letters", state_count(info, "num_dead_letters"));
+	loss_add_schedules(loss, info);
+	if (slice_eq_str(SLICE("on"), config_metadata(json_object_get(info, "config"), BY_NAME_KEY)))
+		json_field_set(loss, "name", json_true());
+}
+
+void loss_add_purge(json_t *loss, json_t *info)
+{
+	loss_add(loss, "messages", state_count(info, "messages"));
+	loss_add(loss, "schedules", state_schedule_count(info));
+	if (state_count(info, "num_dead_letters") > 0)
+		loss_add_effect(loss, "removes any dead letter that was resent and is not finished");
+}
+
+/* ---- settings ---- */
+
+static bool limit_is_lowered(int64_t now, int64_t next) { return next > 0 && (now <= 0 || next < now); }
+
+static void loss_add_age_limit(json_t *loss, const char *things, int64_t now_ns, int64_t next_ns)
+{
+	struct buf age = { 0 };
+	if (!limit_is_lowered(now_ns, next_ns)) return;
+	value_print_duration(&age, (uint64_t)next_ns);
+	loss_add_effect(loss, "keeps %s only for %s", things, buf_str(&age));
+	buf_deinit(&age);
+}
+
+static void loss_add_limit(json_t *loss, const char *things, int64_t now, int64_t next)
+{
+	if (limit_is_lowered(now, next)) loss_add_effect(loss, "keeps only %lld %s", (long long)next, things);
+}
+
+static void loss_add_retention(json_t *loss, const struct stream_config *now, const struct stream_config *next)
+{
+	loss_add_age_limit(loss, "messages", now->max_age_ns, next->max_age_ns);
+	loss_add_limit(loss, "messages in a partition", now->max_msgs, next->max_msgs);
+	loss_add_limit(loss, "bytes in a partition", now->max_bytes, next->max_bytes);
+	loss_add_limit(loss, "messages of a subject", now->max_msgs_per_subject, next->max_msgs_per_subject);
+
+	const bool has_limit = next->max_msgs > 0 || next->max_bytes > 0;
+	if (has_limit && now->discard == STREAM_DISCARD_NEW && next->discard == STREAM_DISCARD_OLD)
+		loss_add_effect(loss, "discards old messages at its limits");
+	if (now->retention != next->retention)
+		loss_add_effect(loss, next->retention == STREAM_LIMITS ? "ends the retention ack"
+								       : "drops the messages that no group needs");
+	else if (now->retention == STREAM_INTEREST && now->stages.needs_group && !next->stages.needs_group)
+		loss_add_effect(loss, "drops the messages that no group would get");
+	if (!now->allow_rollup_hdrs && next->allow_rollup_hdrs)
+		loss_add_effect(loss, "lets a publisher remove messages with a roll-up");
+}
+
+/* The limits also apply to the dead letters that remain from before they were switched off. */
+static void loss_add_letter_limits(json_t *loss, const struct stream_config *now, const struct stream_config *next)
+{
+	const struct dead_letters_config *from = &now->stages.dead_letters, *to = &next->stages.dead_letters;
+	if (!from->is_on && to->is_on) return;
+	if (from->is_on && !to->is_on) loss_add_effect(loss, "keeps no further dead letters");
+	if (to->is_on && !from->ignores_expired && to->ignores_expired)
+		loss_add_effect(loss, "keeps no dead letters of expired messages");
+	loss_add_age_limit(loss, "dead letters", from->max_age_ns, to->max_age_ns);
+	loss_add_limit(loss, "dead letters in a partition", from->max_count, to->max_count);
+	loss_add_limit(loss, "bytes of dead letters in a partition", from->max_bytes, to->max_bytes);
+	if (from->holds && !to->holds) loss_add_effect(loss, "discards dead letters at their limits");
+}
+
+static bool config_stores_all(const struct stream_config *c, struct slice pattern)
+{
+	for (size_t i = 0; i < c->subject_count; i++)
+		if (subject_is_subset(pattern, slice_of_str(c->subjects[i]))) return true;
+	return false;
+}
+
+static void loss_add_names(json_t *loss, const struct stream_config *now, const struct stream_config *next)
+{
+	const bool releases_name = now->stages.by_name.is_on && !next->stages.by_name.is_on;
+	struct buf name = { 0 };
+	station_name_external(&name, slice_of_str(now->name), NULL);
+	if (releases_name) json_field_set(loss, "name", json_true());
+	for (size_t i = 0; i < now->subject_count; i++) {
+		const struct slice subject = slice_of_str(now->subjects[i]);
+		if (releases_name && slice_eq(subject, buf_slice(&name))) continue;
+		if (!config_stores_all(next, subject)) loss_append_once(loss, "subjects", json_text_new(subject));
+	}
+	buf_deinit(&name);
+}
+
+void loss_add_settings(json_t *loss, const struct stream_config *now, const struct stream_config *next)
+{
+	const int replicas = now->num_replicas - next->num_replicas; /* of each partition, so they do not add up */
+	if (replicas > json_get_number(loss, "replicas")) json_field_set(loss, "replicas", json_integer(replicas));
+	if (now->stages.is_protected && !next->stages.is_protected) loss_add_effect(loss, "turns the protection off");
+	loss_add_retention(loss, now, next);
+	loss_add_letter_limits(loss, now, next);
+	loss_add_names(loss, now, next);
+	if (now->stages.acks == STREAM_ACKS_SYNCED && next->stages.acks == STREAM_ACKS_EARLY)
+		loss_add_effect(loss, "acknowledges messages before they are on disk");
+	if (!now->sealed && next->sealed) loss_add_effect(loss, "seals the stream for good");
+}
+
+/* ---- the text ---- */
+
+static const struct counted {
+	const char *key, *noun;
+} counted[] = { { "messages", "message" }, { "dead_letters", "dead letter" }, { "delayed_messages", "delayed message" },
+	{ "schedules", "schedule" }, { "recurring_jobs", "recurring job" }, { "replicas", "replica" } };
+
+static void phrase_begin(struct buf *text) { buf_append_str(text, text->n ? "; " : ""); }
+
+static void item_begin(struct buf *text, size_t index, size_t count)
+{
+	buf_append_str(text, index == 0 ? "" : index + 1 < count ? ", " : " and ");
+}
+
+/* The unknown counts come last, and share their words. */
+static void loss_print_counts(struct buf *text, json_t *loss)
+{
+	const struct counted *shown[COUNT_OF(counted)];
+	size_t count = 0;
+	for (size_t i = 0; i < COUNT_OF(counted); i++)
+		if (json_get_number(loss, counted[i].key) > 0) shown[count++] = &counted[i];
+	const size_t known_count = count;
+	for (size_t i = 0; i < COUNT_OF(counted); i++)
+		if (json_is_null(json_object_get(loss, counted[i].key))) shown[count++] = &counted[i];
+
+	if (count == 0 && json_object_get(loss, "messages")) buf_append_str(text, "removes no stored message");
+	if (count > 0) buf_append_str(text, "removes ");
+	for (size_t i = 0; i < count; i++) {
+		const long long number = json_get_number(loss, shown[i]->key);
+		item_begin(text, i, count);
+		if (i < known_count) buf_printf(text, "%lld ", number);
+		if (i == known_count) buf_append_str(text, "an unknown number of ");
+		buf_printf(text, "%s%s", shown[i]->noun, number == 1 ? "" : "s");
+	}
+}
+
+static void loss_print_jobs(struct buf *text, const json_t *jobs /* may be NULL */)
+{
+	if (!jobs) return;
+	phrase_begin(text);
+	if (json_is_null(jobs))
+		buf_append_str(text, "drops a group's progress, with an unknown number of unfinished jobs");
+	else
+		buf_printf(text, "drops a group's progress, with %lld unfinished job%s", json_integer_value(jobs),
+			json_integer_value(jobs) == 1 ? "" : "s");
+}
+
+static void loss_print_subjects(struct buf *text, const json_t *subjects)
+{
+	const size_t count = json_array_size(subjects), named = size_min(count, SUBJECTS_NAMED_MAX);
+	if (count == 0) return;
+	phrase_begin(text);
+	buf_printf(text, "stops storing the subject%s ", count == 1 ? "" : "s");
+	for (size_t i = 0; i < named; i++) {
+		item_begin(text, i, named + (count > named));
+		buf_append_slice(text, json_slice(json_array_get(subjects, i)));
+	}
+	if (count > named) buf_printf(text, " and %zu more", count - named);
+}
+
+void loss_describe(json_t *loss, bool is_protected)
+{
+	json_t *effects = json_object_get(loss, "effects");
+	struct buf text = { 0 };
+	loss_print_counts(&text, loss);
+	loss_print_jobs(&text, json_object_get(loss, "unfinished_jobs"));
+	for (size_t i = 0; i < json_array_size(effects); i++) {
+		phrase_begin(&text);
+		buf_append_slice(&text, json_slice(json_array_get(effects, i)));
+	}
+	if (json_get_flag(loss, "name")) {
+		phrase_begin(&text);
+		buf_append_str(&text, "releases the name");
+	}
+	loss_print_subjects(&text, json_object_get(loss, "subjects"));
+
+	json_field_set(loss, "text", json_string(buf_str(&text)));
+	json_field_set(loss, "is_protected", json_boolean(is_protected));
+	buf_deinit(&text);
+}
+
+/* The text of an error is short, and must end with the way to confirm. So a long loss is cut between two words. */
+void loss_set_refusal(struct js_error *e, const char *label, json_t *loss)
+{
+	const struct slice text = json_get_slice(loss, "text");
+	size_t n = size_min(text.n, REFUSAL_TEXT_BYTES_MAX);
+	while (n > 0 && n < text.n && text.p[n] != ' ') n--;
+	(void)js_error_set(e, JS_STATION_PROTECTED,
+		"%s is protected, and this change %.*s%s. To confirm it, use `thebes` with -y, accept_loss over REST, "
+		"or \"" JS_ACCEPT_LOSS "\":true in a JetStream request",
+		strlen(label) <= 70 ? label : "the station", (int)n, (const char *)text.p, n < text.n ? " ..." : "");
+}
+
+bool station_result_is_own_refusal(json_t *result)
+{
+	return reply_is_error(result, JS_STATION_PROTECTED) && json_object_get(result, "loss");
+}

@@ -1,0 +1,228 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Puts the loss of a request (thebes/station_loss.h) into the member "loss" of its result, for all partitions and before
+ * the first one changes. A dry run ends there, and so does an unconfirmed request about a protected station. */
+#include "job.h"
+
+#include <stdlib.h>
+
+#include "thebes/station_queue.h"
+#include "thebes/stream/clock.h"
+
+/* ---- the loss of a job ---- */
+
+json_t *job_loss(struct station_job *job)
+{
+	if (!json_object_get(job->result, "loss")) json_field_set(job->result, "loss", json_object());
+	return json_object_get(job->result, "loss");
+}
+
+static json_t *part_config(const struct job_part *p) { return json_object_get(p->info, "config"); }
+
+/* An interrupted change may have protected only some partitions. */
+bool job_is_protected(const struct station_job *job)
+{
+	for (unsigned i = 0; i < job->part_count; i++)
+		if (config_is_protected(part_config(&job->parts[i]))) return true;
+	return false;
+}
+
+bool job_needs_counts(const struct station_job *job)
+{
+	return json_get_flag(job->request, "dry_run") || !json_get_flag(job->request, "accept_loss");
+}
+
+void job_refuse_protected(struct station_job *job)
+{
+	struct buf label = { 0 };
+	struct js_error e;
+	loss_describe(job_loss(job), job_is_protected(job));
+	if (json_get_flag(job->request, "dry_run") || json_get_flag(job->request, "accept_loss")) return;
+	if (!loss_needs_confirmation(job_loss(job))) return;
+
+	buf_printf(&label, "%s %s", job->is_station ? "station" : "stream", json_get_text(job->result, "station"));
+	loss_set_refusal(&e, buf_str(&label), job_loss(job));
+	job_fail(job, e.id, "%s", e.text);
+	buf_deinit(&label);
+}
+
+void job_end_preview(struct station_job *job)
+{
+	if (json_get_flag(job->request, "dry_run"))
+		job_finish(job);
+	else
+		(void)json_object_del(job->result, "loss");
+}
+
+/* Other streams get no confirmation, because servers of earlier versions refuse a body in a deletion. */
+json_t *part_confirm(const struct station_job *job, unsigned part, json_t *body)
+{
+	const struct job_part *p = &job->parts[part];
+	if (!json_get_flag(job->request, "accept_loss") || (p->info && !config_is_protected(part_config(p))))
+		return body;
+	if (!body) body = json_object();
+	json_field_set(body, JS_ACCEPT_LOSS, json_true());
+	return body;
+}
+
+/* ---- purge and delete ---- */
+
+void preview_purge(struct station_job *job)
+{
+	for (unsigned i = 0; i < job->part_count; i++) loss_add_purge(job_loss(job), job->parts[i].info);
+}
+
+void preview_deletion(struct station_job *job)
+{
+	for (unsigned i = 0; i < job->part_count; i++) loss_add_deletion(job_loss(job), job->parts[i].info);
+}
+
+/* ---- update ---- */
+
+static bool config_parse_json(struct stream_config *out, json_t *config)
+{
+	char *text = json_dumps(config, JSON_COMPACT);
+	const bool is_valid = stream_config_parse(out, slice_of_str(text), &(struct js_error) { 0 });
+	free(text);
+	return is_valid;
+}
+
+/* An invalid configuration loses nothing, because the stream refuses it. */
+void preview_settings(struct station_job *job, unsigned part)
+{
+	const struct job_part *p = &job->parts[part];
+	struct stream_config now, next;
+	if (!config_parse_json(&now, part_config(p))) return;
+	if (config_parse_json(&next, p->config)) {
+		loss_add_settings(job_loss(job), &now, &next);
+		stream_config_deinit(&next);
+	}
+	stream_config_deinit(&now);
+}
+
+/* Returns the new value of a limit; 0 if it stays as it is, or ends. */
+static json_int_t part_new_limit(const struct job_part *p, const char *key)
+{
+	const json_int_t limit = json_get_number(p->config, key);
+	return limit > 0 && limit != json_get_number(part_config(p), key) ? limit : 0;
+}
+
+/* All limits remove the oldest messages, so the one that removes the most decides. */
+static void part_add_removed(struct station_job *job, unsigned part, json_int_t expired /* or LOSS_UNKNOWN */)
+{
+	const struct job_part *p = &job->parts[part];
+	const json_int_t stored = json_get_number(p->info, "state.messages");
+	const json_int_t most = part_new_limit(p, "max_msgs"), bytes_max = part_new_limit(p, "max_bytes");
+	const json_int_t excess = most && stored > most ? stored - most : 0;
+	const bool exceeds_size = bytes_max && json_get_number(p->info, "state.bytes") > bytes_max;
+	const bool depends_on_content =
+		exceeds_size || part_new_limit(p, "max_msgs_per_subject") || partition_turns_to_ack(p->info, p->config);
+	const bool is_known = expired == stored || (expired != LOSS_UNKNOWN && !depends_on_content);
+	loss_add(job_loss(job), "messages", !is_known ? LOSS_UNKNOWN : expired > excess ? expired : excess);
+}
+
+/* Returns the number of messages below `seq`; LOSS_UNKNOWN unless the state lists all of its gaps. */
+static json_int_t state_count_below(json_t *state, json_int_t seq)
+{
+	json_t *deleted = json_object_get(state, "deleted");
+	const json_int_t first = json_get_number(state, "first_seq");
+	const json_int_t gaps = json_get_number(state, "last_seq") - first + 1 - json_get_number(state, "messages");
+	json_int_t count = seq > first ? seq - first : 0;
+	if (!state || gaps != (json_int_t)json_array_size(deleted)) return LOSS_UNKNOWN;
+	for (size_t i = 0; i < json_array_size(deleted); i++)
+		count -= json_integer_value(json_array_get(deleted, i)) < seq;
+	return count;
+}
+
+static void part_gaps_listed(struct station_job *job, unsigned part, json_t *info)
+{
+	part_add_removed(job, part, state_count_below(json_object_get(info, "state"), job->parts[part].first_kept_seq));
+}
+
+/* A user who may not read messages gets no count, and can still change the station. */
+static void part_first_kept_found(struct station_job *job, unsigned part, json_t *answer)
+{
+	struct job_part *p = &job->parts[part];
+	p->first_kept_seq = json_get_number(answer, "message.seq");
+	const json_int_t count = state_count_below(json_object_get(p->info, "state"), p->first_kept_seq);
+	if (reply_is_error(answer, JS_NO_MESSAGE))
+		part_add_removed(job, part, json_get_number(p->info, "state.messages"));
+	else if (!p->first_kept_seq)
+		part_add_removed(job, part, LOSS_UNKNOWN);
+	else if (count != LOSS_UNKNOWN)
+		part_add_removed(job, part, count);
+	else
+		job_call(job, part, json_pack("{s:b}", "deleted_details", true), part_gaps_listed, "STREAM.INFO.%s",
+			p->stream);
+}
+
+static void part_count_removed(struct station_job *job, unsigned part)
+{
+	const struct job_part *p = &job->parts[part];
+	const int64_t age_ns = part_new_limit(p, "max_age"), now_ns = json_get_time_ns(p->info, "ts");
+	const int64_t first_ns = json_get_time_ns(p->info, "state.first_ts");
+	const bool has_ages = now_ns && !time_is_ahead(first_ns, now_ns);
+	if (!age_ns || json_get_number(p->info, "state.messages") == 0 || (has_ages && now_ns - first_ns <= age_ns))
+		part_add_removed(job, part, 0);
+	else if (!has_ages || json_get_flag(p->config, "allow_msg_ttl")) /* a message may have its own time */
+		part_add_removed(job, part, LOSS_UNKNOWN);
+	else
+		job_call(job, part, json_pack("{s:o}", "start_time", json_time_new(now_ns - age_ns)),
+			part_first_kept_found, "STREAM.MSG.GET.%s", p->stream);
+}
+
+void preview_removed_messages(struct station_job *job)
+{
+	const bool has_loss = json_object_size(job_loss(job)) > 0 || json_object_get(job->result, "would_remove");
+	if (has_loss && job_needs_counts(job)) job_each(job, 0, job->part_count, part_count_removed);
+}
+
+/* ---- groups ---- */
+
+static bool part_keeps_for_group(const struct job_part *p)
+{
+	return p->info && !json_field_is(p->info, "config.retention", "limits") &&
+	       json_get_field(p->group, "config.durable_name") && !json_get_flag(p->group, "thebes_local");
+}
+
+static json_int_t part_unfinished_count(const struct job_part *p)
+{
+	if (config_metadata(json_object_get(p->group, "config"), GROUP_WHERE_KEY)) return LOSS_UNKNOWN;
+	return json_get_number(p->group, "num_pending") + json_get_number(p->group, "num_ack_pending");
+}
+
+/* Which messages another group still needs is not known here. A queue keeps the jobs of its last group. */
+static json_int_t part_orphan_count(const struct job_part *p, bool is_last_group)
+{
+	const json_int_t unfinished = part_unfinished_count(p), stored = json_get_number(p->info, "state.messages");
+	if (stored == 0 || json_field_is(p->info, "config.retention", "workqueue")) return 0;
+	if (!is_last_group) return LOSS_UNKNOWN;
+	if (stream_is_queue(p->info)) return 0;
+	return unfinished == stored ? stored : LOSS_UNKNOWN;
+}
+
+void preview_group_deletion(struct station_job *job)
+{
+	const bool is_last = json_get_flag(job->result, "is_last_group");
+	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++) {
+		if (!part_keeps_for_group(p)) continue;
+		loss_add(job_loss(job), "messages", part_orphan_count(p, is_last));
+		loss_add(job_loss(job), "unfinished_jobs", part_unfinished_count(p));
+		if (is_last && stream_is_queue(p->info))
+			loss_add_effect(job_loss(job), "refuses new jobs until there is a group again");
+	}
+}
+
+/* For a reset that skips messages. It skips all of them only with the policy new. */
+void preview_group_reset(struct station_job *job)
+{
+	const bool skips_all = json_field_is(job->request, "start.deliver_policy", "new");
+	(void)json_object_del(job->result, "loss");
+	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++) {
+		const json_int_t unfinished = p->group ? part_unfinished_count(p) : LOSS_UNKNOWN;
+		const bool is_sole = json_get_number(p->info, "state.consumer_count") == 1;
+		const bool loses_all = skips_all && is_sole && unfinished == json_get_number(p->info, "state.messages");
+		loss_add(job_loss(job), "messages", loses_all ? unfinished : LOSS_UNKNOWN);
+		loss_add(job_loss(job), "unfinished_jobs", unfinished);
+	}
+	loss_describe(job_loss(job), job_is_protected(job));
+}

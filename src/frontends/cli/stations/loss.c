@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Previews of changes that remove data. */
+#include "stations/loss.h"
+
+json_t *loss_preview(struct nats_conn *conn, const struct options *o, enum station_request request, json_t *body,
+	struct api_failure *failure)
+{
+	json_t *trial = json_copy(body);
+	json_field_set(trial, "dry_run", json_true());
+	json_t *result = station_request(conn, o, request, json_incref(trial), failure);
+	const bool is_of_earlier_version =
+		!json_object_get(result, "loss") && (!failure->code || reply_is_error(result, JS_STATION_REQUEST) ||
+							    reply_is_error(result, JS_STATION_LOSS));
+	if (is_of_earlier_version) {
+		json_decref(result);
+		result = station_request_here(conn, o, request, json_incref(trial), failure);
+	}
+
+	const bool has_loss = !failure->code || reply_is_error(result, JS_STATION_LOSS);
+	json_t *loss = has_loss ? json_incref(json_object_get(result, "loss")) : NULL;
+	json_decref(result);
+	json_decref(trial);
+	return loss;
+}
+
+void loss_print_line(struct buf *to, const char *label, json_t *loss)
+{
+	if (loss_is_empty(loss)) return;
+	if (json_get_flag(loss, "is_protected")) buf_printf(to, "%s is protected. ", label);
+	buf_printf(to, "This %s.\n", json_get_text(loss, "text"));
+}
+
+int loss_show_dry_run(
+	const struct options *o, const struct station_found *f, json_t *loss, const struct api_failure *failure)
+{
+	struct buf text = { 0 };
+	if (!loss) return cli_fail(o, "%s", failure->text);
+	json_t *result = json_pack("{s:s,s:O}", "station", f->name, "loss", loss);
+	loss_print_line(&text, f->label, loss);
+	if (o->json)
+		(void)output_json(result);
+	else
+		(void)printf("%snothing was changed\n", text.n ? buf_str(&text) : "This removes no data.\n");
+	buf_deinit(&text);
+	json_decref(result);
+	return EXIT_DONE;
+}
+
+bool cli_may_ask(const struct options *o) { return !o->yes && !o->json && cli_can_confirm(o); }
+
+bool station_found_is_protected(const struct station_found *f)
+{
+	for (size_t i = 0; i < json_array_size(f->infos); i++)
+		if (config_is_protected(json_object_get(json_array_get(f->infos, i), "config"))) return true;
+	return false;
+}

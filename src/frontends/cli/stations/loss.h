@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* loss — shows what a change would remove (thebes/station_loss.h), for --dry-run and before a question. */
+#ifndef THEBES_CLI_STATIONS_LOSS_H
+#define THEBES_CLI_STATIONS_LOSS_H
+
+#include "cli_internal.h"
+
+#include "thebes/station_loss.h"
+
+/* Sends the request as a dry run, and returns its loss. Returns NULL with *failure set if the server gives none. */
+json_t *loss_preview(struct nats_conn *conn, const struct options *o, enum station_request request,
+	json_t *body /* borrowed */, struct api_failure *failure);
+/* Appends a line to put before a question; nothing if `loss` is NULL or empty. `label` is such as "station jobs". */
+void loss_print_line(struct buf *to, const char *label, json_t *loss);
+/* Prints the outcome of --dry-run, or the failure if `loss` is NULL. Returns the exit code. */
+int loss_show_dry_run(
+	const struct options *o, const struct station_found *f, json_t *loss, const struct api_failure *failure);
+bool cli_may_ask(const struct options *o); /* on a terminal, and without -y or --json */
+bool station_found_is_protected(const struct station_found *f);
+
+#endif

@@ -215,6 +215,14 @@ apply_entry_fn apply_queue_settle; /* gives an entry with `is_queue`, and its wo
 /* Shortens the export of the station at this position, if it is a queue. Its groups must follow it. */
 void apply_queue_abbreviate(struct apply_job *job, size_t at);
 
+/* ---- losses.c ---- */
+
+apply_answer_fn apply_loss_take; /* of the answer to a dry run */
+void apply_loss_preview(struct apply_job *job, struct apply_entry *e, json_t *body /* taken */, const char *subject);
+void apply_loss_note(
+	struct apply_entry *e, json_t *loss /* taken */); /* of a group or recurring job, if it is protected */
+json_t *apply_loss_confirm(const struct apply_entry *e, json_t *body); /* returns the body of the change */
+
 /* ---- plan.c ---- */
 
 void apply_entry_compare(struct apply_job *job, struct apply_entry *e);

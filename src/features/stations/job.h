@@ -176,6 +176,10 @@ job_step streams_list_all, permitted_streams_find;
 #define STREAMS_LIST_STEPS                                                                                             \
 	streams_list_all, permitted_streams_find /* make a part of each stream that the user may see */
 
+/* ---- station_change.c ---- */
+
+job_step partitions_purge; /* `items` gets the answers */
+
 /* ---- queue_report.c ---- */
 
 job_step queue_demand; /* fails the job unless its station is a queue */

@@ -203,7 +203,7 @@ static void partition_delete(struct station_job *job, unsigned item)
 		job->parts[part].stream);
 }
 
-static void partitions_purge(struct station_job *job) { job_each(job, 0, job->part_count, partition_purge); }
+void partitions_purge(struct station_job *job) { job_each(job, 0, job->part_count, partition_purge); }
 static void partitions_delete_rest(struct station_job *job) { job_each(job, 0, job->part_count - 1, partition_delete); }
 /* After all others, so that the name still finds a station whose removal was interrupted. */
 static void partitions_delete_first(struct station_job *job) { partition_delete(job, job->part_count - 1); }

@@ -368,6 +368,26 @@ int cli_station_info(struct nats_conn *conn, const struct options *o)
 
 typedef int station_show_fn(const struct options *o, const struct station_found *f, const char *stream, json_t *answer);
 
+/* A queue gets one line, whatever its number of partitions. */
+static void queue_show_change(const struct options *o, const struct station_found *f, json_t *result)
+{
+	json_t *purge = json_object_get(result, "queue");
+	json_t *report = purge ? json_incref(purge) : json_pack("{s:s,s:b}", "queue", f->name, "success", true);
+	const long long jobs = json_get_number(purge, "purged"), dead = json_get_number(purge, "kept.dead");
+	const long long recurring = json_get_number(purge, "kept.recurring");
+	if (o->json)
+		(void)output_json(report);
+	else if (!purge)
+		output_line("removed %s", f->label);
+	else if (dead || recurring)
+		output_line("removed %lld job%s from %s; %lld dead letter%s and %lld recurring job%s stay", jobs,
+			jobs == 1 ? "" : "s", f->label, dead, dead == 1 ? "" : "s", recurring,
+			recurring == 1 ? "" : "s");
+	else
+		output_line("removed %lld job%s from %s", jobs, jobs == 1 ? "" : "s", f->label);
+	json_decref(report);
+}
+
 /* Shows the partitions that were changed, also after a failure. */
 static int change_run(const struct station_found *f, struct nats_conn *conn, const struct options *o,
 	enum station_request request, station_show_fn *show)
@@ -376,7 +396,9 @@ static int change_run(const struct station_found *f, struct nats_conn *conn, con
 	json_t *body = station_body(o);
 	json_field_set(body, "accept_loss", json_true());
 	json_t *result = station_request(conn, o, request, body, &failure);
-	json_t *answers = json_object_get(result, "partitions");
+	const bool is_summed = o->voice == VOICE_QUEUE && !failure.code;
+	json_t *answers = is_summed ? NULL : json_object_get(result, "partitions");
+	if (is_summed) queue_show_change(o, f, result);
 	for (size_t i = 0; i < json_array_size(answers); i++)
 		(void)show(o, f, json_get_text(json_array_get(answers, i), "stream"), json_array_get(answers, i));
 	json_decref(result);
@@ -455,10 +477,13 @@ static void station_print_content(
 		is_partial |= json_get_flag(json_array_get(infos, i), "no_leader");
 	}
 	job_counts_print(&jobs, counts);
+	if (o->voice == VOICE_QUEUE && jobs.n) messages = 0; /* they are its jobs */
 	if (messages || jobs.n) buf_printf(to, "%s has %s", f->label, is_partial ? "at least " : "");
 	if (messages) buf_printf(to, "%lld message%s%s", messages, messages == 1 ? "" : "s", jobs.n ? ", and " : "");
 	if (jobs.n) buf_printf(to, "these jobs: %s", buf_str(&jobs));
-	if (!removes && (json_get_number(counts, "delayed") || json_get_number(counts, "dead")))
+	if (!removes && o->voice == VOICE_QUEUE && to->n)
+		buf_append_str(to, ". Dead letters and recurring jobs stay, and a worker that has a job goes on");
+	else if (!removes && (json_get_number(counts, "delayed") || json_get_number(counts, "dead")))
 		buf_append_str(to, ". Delayed jobs and dead letters stay");
 	const long long recurring = removes ? json_get_number(json_array_get(infos, 0), "state.recurring") : 0;
 	if (recurring)
@@ -510,7 +535,8 @@ static int change(struct nats_conn *conn, const struct options *o, const char *v
 
 int cli_station_purge(struct nats_conn *conn, const struct options *o)
 {
-	return change(conn, o, "empty", REQUEST_STATION_PURGE, show_purged);
+	return change(
+		conn, o, "empty", o->voice == VOICE_QUEUE ? REQUEST_QUEUE_PURGE : REQUEST_STATION_PURGE, show_purged);
 }
 
 int cli_station_rm(struct nats_conn *conn, const struct options *o)

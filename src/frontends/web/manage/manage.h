@@ -77,7 +77,7 @@ json_t *station_report_new(struct web_call *c, json_t *found /* with groups and 
 /* ---- answers of forwarded routes ---- */
 
 web_answer_fn station_show_purged, station_show_success, group_show, group_show_page, group_show_removed, queue_show,
-	queues_show_page, schemas_show_page, schema_show, accounts_show_page, alerts_show_page, alert_show_one,
-	backup_show_last;
+	queue_show_purged, queues_show_page, schemas_show_page, schema_show, accounts_show_page, alerts_show_page,
+	alert_show_one, backup_show_last;
 
 #endif

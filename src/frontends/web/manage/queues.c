@@ -6,6 +6,16 @@
 
 void queue_show(struct web_call *c, json_t *answer) { web_reply(c, json_incref(json_object_get(answer, "queue"))); }
 
+void queue_show_purged(struct web_call *c, json_t *answer)
+{
+	json_t *loss = json_object_get(answer, "loss"); /* of a dry run */
+	if (loss)
+		web_reply(c, json_pack("{s:s,s:i,s:O}", "queue", json_get_text(answer, "station"), "purged", 0, "loss",
+				     loss));
+	else
+		queue_show(c, answer);
+}
+
 void queues_show_page(struct web_call *c, json_t *answer)
 {
 	json_t *page = call_page_new(c, "queues", json_object_get(answer, "queues"));

@@ -21,8 +21,6 @@ json_t *queue_settings_to_create(struct settings *s, const char *name, json_t *d
  * STATION.QUEUE_INFO, and `defaults` the answer to STATION.QUEUE_DEFAULTS. */
 json_t *queue_warnings_new(json_t *report, json_t *given, json_t *defaults);
 unsigned queue_replicas_of_nodes(size_t node_count);
-/* Returns false for a setting that would make a queue another kind of station, or that misses its workers. */
-bool setting_is_for_queues(const struct setting *row);
 
 /* Both take the information about a partition, which may be NULL. */
 bool stream_is_queue(json_t *info);

@@ -19,6 +19,8 @@ enum station_request {
 };
 const char *station_request_subject(enum station_request request); /* such as "STATION.INFO" */
 
+enum { CANCEL_SEQS_MAX = 500 }; /* delayed messages in one THEBES.SCHEDULE.CANCEL */
+
 struct station_job;
 struct station_call {
 	struct buf subject; /* after `$JS.API.` */

@@ -27,20 +27,21 @@ json_t *queue_defaults_new(unsigned format_level)
 /* Two replicas stop when either node does, so two nodes get one. */
 unsigned queue_replicas_of_nodes(size_t node_count) { return node_count >= QUEUE_REPLICAS ? QUEUE_REPLICAS : 1; }
 
-bool setting_is_for_queues(const struct setting *row)
+/* The group would refuse this, but only after the station has been created. */
+static bool backoff_check(struct settings *s)
 {
-	static const char *const others[] = { "retention", "by_name", "counters", "mirror", "sources", "origin_",
-		"default_" };
-	for (size_t i = 0; i < COUNT_OF(others); i++)
-		if (slice_has_prefix(slice_of_str(row->key), slice_of_str(others[i]))) return false;
-	return !slice_eq_str(SLICE("retention"), row->needs);
+	const uint64_t deliveries = settings_number(s, "max_deliveries");
+	return deliveries == 0 || json_array_size(json_object_get(s->given, "backoff")) <= deliveries ||
+	       settings_refuse(s, "%s has more delays than %s", settings_name(s, "backoff"),
+		       settings_name(s, "max_deliveries"));
 }
 
 json_t *queue_settings_to_create(struct settings *s, const char *name, json_t *defaults)
 {
 	json_field_set(s->given, "queue", json_true());
 	(void)json_object_update_missing(s->given, defaults);
-	json_t *station = station_settings_to_create(s, name), *changes = station ? group_settings_changes(s) : NULL;
+	json_t *station = station_settings_to_create(s, name);
+	json_t *changes = station && backoff_check(s) ? group_settings_changes(s) : NULL;
 	if (changes)
 		return json_pack("{s:o,s:{s:s,s:s,s:o}}", "station", station, "group", "station", name, "group",
 			QUEUE_GROUP, "changes", changes);

@@ -3,44 +3,71 @@
  * becomes due meanwhile is purged with the others. Dead letters and recurring jobs stay. */
 #include "job.h"
 
-enum { DELAYED_PAGE_ENTRIES = 1000 };
-
 static void preview_delayed(struct station_job *job)
 {
 	for (unsigned i = 0; i < job->part_count; i++)
 		loss_add(job_loss(job), "delayed_messages", json_get_number(job->parts[i].info, "state.delayed"));
 }
 
-static void delayed_cancelled(struct station_job *job, unsigned part, json_t *answer)
+static void delayed_count(struct station_job *job, json_int_t count)
 {
-	(void)part;
-	if (!reply_is_error(answer, JS_SCHEDULE_NOT_FOUND) && job_check(job, answer, "delayed"))
-		json_field_set(job->result, "delayed", json_integer(json_get_number(job->result, "delayed") + 1));
+	json_field_set(job->result, "delayed", json_integer(json_get_number(job->result, "delayed") + count));
 }
 
 static job_answer_fn delayed_listed;
 
 static void delayed_list(struct station_job *job, unsigned part, json_int_t from)
 {
-	job_call(job, part, json_pack("{s:I,s:i}", "from", from, "limit", DELAYED_PAGE_ENTRIES), delayed_listed,
+	if (from > json_get_number(job->parts[part].info, "state.last_seq")) return;
+	job_call(job, part, json_pack("{s:I,s:i}", "from", from, "limit", CANCEL_SEQS_MAX), delayed_listed,
 		"THEBES.SCHEDULE.LIST.%s", job->parts[part].stream);
+}
+
+static void delayed_cancelled(struct station_job *job, unsigned part, json_t *answer)
+{
+	(void)part;
+	if (!reply_is_error(answer, JS_SCHEDULE_NOT_FOUND) && job_check(job, answer, "delayed")) delayed_count(job, 1);
+}
+
+/* The list begins at the same place again, which confirms that the page is gone. A leader of an earlier version ignores
+ * the sequences, and gets them one by one. */
+static void delayed_page_cancelled(struct station_job *job, unsigned part, json_t *answer)
+{
+	const struct job_part *p = &job->parts[part];
+	json_t *seqs = json_object_get(p->config, "seqs");
+	const size_t count = json_array_size(seqs);
+	if (reply_is_error(answer, JS_SCHEDULE_NOT_FOUND)) {
+		for (size_t i = 0; i < count; i++)
+			job_call(job, part, json_pack("{s:O}", "seq", json_array_get(seqs, i)), delayed_cancelled,
+				"THEBES.SCHEDULE.CANCEL.%s", p->stream);
+		delayed_list(job, part, json_integer_value(json_array_get(seqs, count - 1)) + 1);
+	} else if (job_check(job, answer, "delayed")) {
+		delayed_count(job, json_get_number(answer, "cancelled"));
+		delayed_list(job, part, json_integer_value(json_array_get(seqs, 0)));
+	}
 }
 
 /* Jobs that were added after the lookup stay, so the request ends while producers go on. */
 static void delayed_listed(struct station_job *job, unsigned part, json_t *answer)
 {
-	const struct job_part *p = &job->parts[part];
-	const json_int_t last = json_get_number(p->info, "state.last_seq"), next = json_get_number(answer, "next");
-	json_t *entries = json_object_get(answer, "schedules");
+	struct job_part *p = &job->parts[part];
 	if (!job_check(job, answer, "delayed")) return;
 
+	json_t *entries = json_object_get(answer, "schedules"), *seqs = json_array();
 	for (size_t i = 0; i < json_array_size(entries); i++) {
-		const json_int_t seq = json_get_number(json_array_get(entries, i), "seq");
-		if (json_field_is(json_array_get(entries, i), "kind", "delayed") && seq <= last)
-			job_call(job, part, json_pack("{s:I}", "seq", seq), delayed_cancelled,
-				"THEBES.SCHEDULE.CANCEL.%s", p->stream);
+		json_t *entry = json_array_get(entries, i);
+		const bool is_earlier = json_get_number(entry, "seq") <= json_get_number(p->info, "state.last_seq");
+		if (is_earlier && json_field_is(entry, "kind", "delayed"))
+			(void)json_array_append(seqs, json_object_get(entry, "seq"));
 	}
-	if (next && next <= last) delayed_list(job, part, next);
+	json_decref(p->config);
+	p->config = json_pack("{s:o}", "seqs", seqs);
+
+	if (json_array_size(seqs))
+		job_call(job, part, json_incref(p->config), delayed_page_cancelled, "THEBES.SCHEDULE.CANCEL.%s",
+			p->stream);
+	else if (json_get_number(answer, "next"))
+		delayed_list(job, part, json_get_number(answer, "next"));
 }
 
 static void part_cancel_delayed(struct station_job *job, unsigned part)

@@ -4,7 +4,6 @@
 
 #include "thebes/js_reply.h"
 #include "thebes/setting_table.h"
-#include "thebes/station_queue.h"
 
 enum body_kind { BODY_OF_CREATION, BODY_OF_CHANGE, BODY_OF_ANSWER };
 enum { QUANTITY_BYTES_MAX = 64 };

@@ -116,6 +116,16 @@ async def test_ls_counts_each_state_and_purge_keeps_dead_and_recurring_jobs(serv
     assert not [word for word in ("station", "group", "partition", "stream") if word in said]
 
 
+def test_purge_takes_more_delayed_jobs_than_one_request_holds(run):
+    good(run("queue", "add", "mails", "--partitions", 2))
+    good(run("job", "add", "mails", "later", "--delay", "1h", "-n", 1200))
+    good(run("schedule", "add", "mails", "report", "--cron", "@yearly"))
+    good(run("job", "add", "mails", "later", "--delay", "1h", "-n", 1200))
+    assert lines(run("queue", "purge", "mails", "-y", "--json")) == [
+        {"queue": "mails", "purged": 2400, "delayed": 2400, "kept": {"dead": 0, "recurring": 1}}]
+    assert (info(run)["jobs"]["delayed"], info(run)["recurring"]) == (0, 1)
+
+
 def test_users_get_as_far_as_their_permissions_reach(make_server):
     server = make_server(config="authorization { users: [{user: root, password: secret}] }", jetstream=True)
     root = runner(server, "--user", "root", "--password", "secret")
@@ -189,6 +199,8 @@ def test_three_nodes_give_three_replicas_while_one_is_down(make_server):
     assert Web(nodes[1]).post("queues", json={"name": "b"}).status == 201
     good(run("apply", "-f", "-", input="queues: {c: {}}"))
     assert [safety(run, name) for name in "abc"] == [(3, True, 30 * MINUTE)] * 3
+    good(run("job", "add", "a", "later", "--delay", "1h", "-n", 600))
+    assert "removed 600 jobs" in good(run("queue", "purge", "a", "-y"))
 
 
 @pytest.mark.release

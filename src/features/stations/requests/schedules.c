@@ -5,6 +5,7 @@
 #include "requests/recurring.h"
 #include "thebes/api_handlers.h"
 #include "thebes/recurring.h"
+#include "thebes/station_requests.h"
 #include "thebes/stream/cancel.h"
 #include "thebes/stream/schedules.h"
 
@@ -201,24 +202,53 @@ static void schedule_cancel_read_done(struct stream_read *read)
 
 static void schedule_cancel_found(struct api_request *r) { schedule_cancel_propose(r, SLICE_NULL); }
 
-/* The removal of a schedule needs its subject. */
-void api_schedule_cancel(struct api_request *r)
+/* Cancels several delayed messages with one sync. r->seq counts them. */
+static void delayed_cancel_synced(struct stream_req *q)
 {
-	struct slice name = SLICE_NULL;
-	const struct js_param params[] = { { "seq", JS_U64, &r->seq }, { "name", JS_TEXT, &name } };
-	struct stream_schedule found;
-	json_t *root;
-	if (!api_body(r, params, COUNT_OF(params), &root)) return;
-	if (name.n) {
-		api_recurring_find(r, json_pack("{s:s%}", "name", (const char *)name.p, name.n), schedule_cancel_found);
-		json_decref(root);
-		return;
+	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
+	struct buf b = { 0 };
+	if (q->result != OK) {
+		api_refuse_err(r, q->result);
+	} else if (r->seq == 0) {
+		api_refuse(r, JS_SCHEDULE_NOT_FOUND, NULL);
+	} else {
+		json_put_u64(&b, "cancelled", r->seq);
+		api_answer(r, &b);
 	}
-	json_decref(root);
+}
+
+static void delayed_cancel_listed(struct api_request *r, struct station *s, const json_t *seqs)
+{
+	struct stream *stream = station_stream(s);
+	enum err e = OK;
+	r->seq = 0;
+	for (size_t i = 0; i < json_array_size(seqs) && e == OK; i++) {
+		const uint64_t seq = (uint64_t)json_integer_value(json_array_get(seqs, i));
+		struct stream_schedule found;
+		if (!stream_schedule_find(stream, seq, &found) || !found.is_delayed) continue;
+		if (found.at_ns == RECURRING_AT_NS || stream_schedule_is_ending(stream, seq)) continue;
+		e = stream_cancel_schedule(stream, seq, SLICE_NULL, NULL);
+		r->seq++;
+	}
+	station_mark_dirty(s);
+	if (e == OK)
+		api_after_sync(r, s, delayed_cancel_synced);
+	else
+		api_refuse_err(r, e);
+}
+
+/* The removal of a schedule needs its subject. */
+static void schedule_cancel_start(struct api_request *r, const json_t *seqs /* may be NULL */)
+{
+	struct stream_schedule found;
 	struct station *s = api_station(r);
 	if (!s || !api_may_change(r, s)) return;
 	if (stream_config(station_stream(s))->deny_delete) {
 		api_refuse(r, JS_STREAM_MSG_DELETE, "message delete not permitted");
+	} else if (seqs && (!json_is_array(seqs) || json_array_size(seqs) > CANCEL_SEQS_MAX)) {
+		api_refuse(r, JS_BAD_REQUEST, NULL);
+	} else if (seqs) {
+		delayed_cancel_listed(r, s, seqs);
 	} else if (stream_schedule_find(station_stream(s), r->seq, &found) && !found.is_delayed) {
 		r->read = (struct stream_read) {
 			.done = schedule_cancel_read_done, .from = r->seq, .is_exact = true, .max_msgs = 1
@@ -227,4 +257,17 @@ void api_schedule_cancel(struct api_request *r)
 	} else {
 		schedule_cancel_propose(r, SLICE_NULL);
 	}
+}
+
+void api_schedule_cancel(struct api_request *r)
+{
+	struct slice name = SLICE_NULL;
+	const struct js_param params[] = { { "seq", JS_U64, &r->seq }, { "name", JS_TEXT, &name } };
+	json_t *root;
+	if (!api_body(r, params, COUNT_OF(params), &root)) return;
+	if (name.n)
+		api_recurring_find(r, json_pack("{s:s%}", "name", (const char *)name.p, name.n), schedule_cancel_found);
+	else
+		schedule_cancel_start(r, js_json_get(root, "seqs"));
+	json_decref(root);
 }

@@ -2,8 +2,6 @@
 /* The commands for queues and jobs run those for stations, groups and messages, so they take the options of these. */
 #include "cli_internal.h"
 
-#include "thebes/station_queue.h"
-
 static const struct {
 	uint16_t command, station_command, group_command;
 } bases[] = {

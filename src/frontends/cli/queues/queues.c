@@ -2,6 +2,7 @@
 /* The commands that change a queue, and `thebes job add` and `cancel`. Each runs the commands for its station and its
  * group, which then speak of a queue. */
 #include "queues/queues.h"
+#include "stations/loss.h"
 
 #include "thebes/station.h"
 #include "thebes/station_queue.h"
@@ -162,6 +163,18 @@ static int queue_grow(struct nats_conn *conn, const struct options *given)
 	return code;
 }
 
+/* Neither the settings of its workers nor further partitions cost a queue a job. */
+static int queue_show_harmless(const struct options *o, json_t *report)
+{
+	char *name = mem_strdup(json_get_text(report, "queue"));
+	json_t *loss = json_object();
+	loss_describe(loss, json_get_flag(report, "settings.protect"));
+	const int code = loss_show_dry_run(o, &(struct station_found) { .name = name, .label = name }, loss, NULL);
+	json_decref(loss);
+	mem_free(name);
+	return code;
+}
+
 /* The station comes first, because its question may end the command. New partitions copy the result. */
 static int queue_change(struct nats_conn *conn, const struct options *o, json_t *report)
 {
@@ -174,6 +187,7 @@ static int queue_change(struct nats_conn *conn, const struct options *o, json_t 
 			json_get_text(report, "queue"), json_get_number(report, "partitions"));
 
 	int code = changes_station ? cli_station_set(conn, &of_station) : EXIT_DONE;
+	if (o->dry_run && !changes_station) return queue_show_harmless(o, report);
 	if (code != EXIT_DONE || o->dry_run) return code;
 	if (changes_group) code = queue_run_for_group(conn, &of_group, report, cli_group_set, "set");
 	if (code == EXIT_DONE && grows) code = queue_grow(conn, o);

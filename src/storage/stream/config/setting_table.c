@@ -80,3 +80,12 @@ bool setting_next_word(struct slice *words, struct slice *word)
 	*words = slice_from(*words, word->n + 1);
 	return true;
 }
+
+bool setting_is_for_queues(const struct setting *row)
+{
+	static const char *const others[] = { "retention", "by_name", "counters", "mirror", "sources", "origin_",
+		"default_" };
+	for (size_t i = 0; i < COUNT_OF(others); i++)
+		if (slice_has_prefix(slice_of_str(row->key), slice_of_str(others[i]))) return false;
+	return !slice_eq_str(SLICE("retention"), row->needs);
+}

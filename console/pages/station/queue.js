@@ -15,7 +15,7 @@ import { NAME_FIELD } from "./actions.js";
 /** @type {Field[]} */
 const SETTINGS = [
 	{ name: "max_deliveries", label: "Attempts", type: "number", half: true, placeholder: "10", hint: "Then the job becomes a dead letter." },
-	{ name: "auto_renew", label: "Job timeout", type: "duration", half: true, placeholder: "30m", hint: "How long a connected worker may keep a job." },
+	{ name: "auto_renew", label: "Job timeout", type: "duration", half: true, placeholder: "30m", hint: "For a worker that stays connected." },
 	{ name: "rate", label: "Rate", half: true, placeholder: "No limit", hint: "For all workers together, such as 100/s." },
 	{ name: "retry_delay", label: "Retry delays", half: true, placeholder: "From 3s to 1h", hint: "Such as 10s,1m,10m. The last one repeats." },
 	{ name: "priorities", label: "Priorities", type: "checkbox", value: false, hint: "Urgent jobs overtake the others." },

@@ -143,8 +143,9 @@ def test_users_get_as_far_as_their_permissions_reach(make_server):
     good(producer("job", "add", "mails", "one"))
     assert good(producer("queue", "ls")).splitlines()[1].split() == ["mails", "?", "?", "?", "0", "0", "?"]
     assert "permission to read" in good(producer("queue", "info", "mails"))
-    for run in worker, viewer:
-        assert [(row["queue"], row["jobs"]["waiting"]) for row in lines(run("queue", "ls", "--json"))] == [("mails", 1)]
+    for reader in worker, viewer:
+        [row] = lines(reader("queue", "ls", "--json"))
+        assert (row["queue"], row["jobs"]["waiting"]) == ("mails", 1)
     good(worker("queue", "set", "mails", "--rate", "1/s"))
     good(worker("queue", "pause", "mails"))
     assert viewer("queue", "resume", "mails")[0] == 1 and worker("queue", "purge", "mails", "-y")[0] == 1
@@ -201,6 +202,23 @@ def test_three_nodes_give_three_replicas_while_one_is_down(make_server):
     assert [safety(run, name) for name in "abc"] == [(3, True, 30 * MINUTE)] * 3
     good(run("job", "add", "a", "later", "--delay", "1h", "-n", 600))
     assert "removed 600 jobs" in good(run("queue", "purge", "a", "-y"))
+
+
+def test_a_queue_without_a_leader_is_listed_and_can_be_removed(make_server):
+    nodes = Nodes(make_server).start()
+    good(runner(nodes[0])("queue", "add", "mails", "--replicas", 1))
+    leader = lines(runner(nodes[0])("station", "info", "mails", "--json"))[0]["cluster"]["leader"]
+    run = runner(nodes.others(nodes[leader])[0])
+    for number in range(30):
+        good(run("station", "add", f"log{number}"))
+        if lines(run("station", "info", f"log{number}", "--json"))[0]["cluster"]["leader"] == leader:
+            break
+
+    nodes[leader].stop()
+    until(lambda: run("queue", "ls")[0] == 3, "a partial list", seconds=60, pause=0.1)
+    assert run("queue", "ls")[1].splitlines()[1].endswith("no leader")
+    bad(run("queue", "rm", f"log{number}", "-y"), 1, "not a queue")
+    until(lambda: run("queue", "rm", "mails", "-y")[0] == 0, "the removal", seconds=60, pause=0.1)
 
 
 @pytest.mark.release

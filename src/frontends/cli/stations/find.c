@@ -104,6 +104,28 @@ static void station_find_narrow_right(struct api_failure *failure, const char *r
 	buf_deinit(&text);
 }
 
+/* Without any leader, only the list of all streams shows whether a station is a queue. */
+static bool station_confirm_queue(const struct station_found *f, struct nats_conn *conn, const struct options *o)
+{
+	struct api_failure failure;
+	if (o->voice != VOICE_QUEUE || !json_get_flag(infos_first_led(f->infos), "no_leader")) return true;
+	json_t *list = station_request(conn, o, REQUEST_QUEUE_LIST, json_pack("{s:b}", "partial", true), &failure);
+	json_t *queues = json_object_get(list, "queues");
+	bool is_listed = false;
+	for (size_t i = 0; i < json_array_size(queues); i++)
+		is_listed |= json_field_is(json_array_get(queues, i), "queue", f->name);
+
+	if (!is_listed && (failure.code || json_get_flag(list, "restricted")))
+		(void)cli_fail(o,
+			"%s has no leader, so it is not known to be a queue: `thebes station rm %s` removes it in any "
+			"case",
+			f->name, f->word);
+	else if (!is_listed)
+		station_fail_as_queue(o);
+	json_decref(list);
+	return is_listed;
+}
+
 /* Producers and consumers have the shortest allow lists, and the server logs each denied request. So this process runs
  * the job. */
 bool station_find(struct station_found *f, struct nats_conn *conn, const struct options *o, enum station_find_to to)
@@ -117,7 +139,7 @@ bool station_find(struct station_found *f, struct nats_conn *conn, const struct 
 	json_t *result = station_request_here(conn, o, REQUEST_STATION_INFO, body, &failure);
 	if (failure.code && !is_change)
 		station_find_narrow_right(&failure, to == STATION_FIND_TO_WRITE ? "write" : "read");
-	return station_found_init(f, o, result, &failure);
+	return station_found_init(f, o, result, &failure) && station_confirm_queue(f, conn, o);
 }
 
 void station_found_deinit(struct station_found *f)

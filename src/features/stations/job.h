@@ -139,7 +139,7 @@ bool job_needs_counts(const struct station_job *job); /* false if nobody will se
 job_step preview_purge, preview_deletion, preview_removed_messages, preview_group_deletion, preview_group_reset;
 job_item_step preview_settings; /* compares `info` and `config` of the part */
 job_step job_refuse_protected;  /* describes the loss, and fails the job if it lacks a confirmation */
-job_step job_end_preview;       /* ends a dry run; other results do not keep the loss */
+job_step job_end_preview;       /* ends a dry run; else keeps only an update's loss that nobody has confirmed */
 /* Returns the body of a call, with the confirmation if the request has one and the part needs it. `body` is taken, and
  * may be NULL, like the result. */
 json_t *part_confirm(const struct station_job *job, unsigned part, json_t *body);

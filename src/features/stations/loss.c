@@ -67,7 +67,8 @@ void loss_add_deletion(json_t *loss, json_t *info)
 	loss_add(loss, "messages", state_count(info, "messages"));
 	loss_add(loss, "dead_letters", state_count(info, "num_dead_letters"));
 	loss_add_schedules(loss, info);
-	if (slice_eq_str(SLICE("on"), config_metadata(json_object_get(info, "config"), BY_NAME_KEY)))
+	if (slice_eq_str(SLICE("on"), config_metadata(json_object_get(info, "config"), BY_NAME_KEY)) &&
+		stream_partition_number(json_get_text(info, "config.name")) == 1)
 		json_field_set(loss, "name", json_true());
 }
 
@@ -189,7 +190,6 @@ static void loss_print_counts(struct buf *text, json_t *loss)
 	for (size_t i = 0; i < COUNT_OF(counted); i++)
 		if (json_is_null(json_object_get(loss, counted[i].key))) shown[count++] = &counted[i];
 
-	if (count == 0 && json_object_get(loss, "messages")) buf_append_str(text, "removes no stored message");
 	if (count > 0) buf_append_str(text, "removes ");
 	for (size_t i = 0; i < count; i++) {
 		const long long number = json_get_number(loss, shown[i]->key);
@@ -229,6 +229,7 @@ void loss_describe(json_t *loss, bool is_protected)
 	json_t *effects = json_object_get(loss, "effects");
 	struct buf text = { 0 };
 	loss_print_counts(&text, loss);
+	const bool has_counts = text.n > 0;
 	loss_print_jobs(&text, json_object_get(loss, "unfinished_jobs"));
 	for (size_t i = 0; i < json_array_size(effects); i++) {
 		phrase_begin(&text);
@@ -239,6 +240,10 @@ void loss_describe(json_t *loss, bool is_protected)
 		buf_append_str(&text, "releases the name");
 	}
 	loss_print_subjects(&text, json_object_get(loss, "subjects"));
+	if (!has_counts && json_object_get(loss, "messages")) {
+		phrase_begin(&text);
+		buf_append_str(&text, "removes no stored message now");
+	}
 
 	json_field_set(loss, "text", json_string(buf_str(&text)));
 	json_field_set(loss, "is_protected", json_boolean(is_protected));

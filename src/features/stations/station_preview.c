@@ -47,9 +47,11 @@ void job_refuse_protected(struct station_job *job)
 
 void job_end_preview(struct station_job *job)
 {
+	const bool is_unasked =
+		job->kind == REQUEST_STATION_UPDATE && job_needs_counts(job) && !loss_is_empty(job_loss(job));
 	if (json_get_flag(job->request, "dry_run"))
 		job_finish(job);
-	else
+	else if (!is_unasked)
 		(void)json_object_del(job->result, "loss");
 }
 

@@ -111,6 +111,19 @@ def test_an_account_that_left_the_file_is_purged_after_a_restart(make_server):
     until(lambda: not any(b"x" * 1000 in path.read_bytes() for path in server.store.rglob("*.seg")), "the deletion of the segments")
 
 
+def test_an_account_with_a_protected_station_is_purged_only_with_a_confirmation(make_server):
+    server = make_server(config=with_system() + WEB + JOURNAL, jetstream=True)
+    for account in "first", "second":
+        good(run(server, "sys", "account", "add", account))
+        good(run(server, "sys", "user", "add", account, "--account", account, "--management", input="long-enough"))
+        good(run(server, account, "station", "add", "jobs", "--protect"))
+        good(run(server, "sys", "account", "rm", account, "-y"))
+    web = Web(server, "sys", "pw")
+    assert "1 of them protected" in web.post("accounts/first/purge").message
+    assert web.post("accounts/first/purge", params={"accept_loss": "true"}).json["streams"] == 1
+    assert "streams deleted: 1" in good(run(server, "sys", "account", "purge", "second", "-y"))
+
+
 def test_an_account_is_not_purged_while_the_file_of_one_node_has_it(make_server):
     cluster = Nodes(make_server, config=with_system(OLD="jetstream: enabled") + WEB).start()
     fill(cluster[0])

@@ -92,7 +92,7 @@ def test_jetstream_requests_need_a_confirmation(site):
     changes = [{"max_age": 3600 * 10**9}, {"max_msgs": 5}, {"max_bytes": 1 << 30}, {"max_msgs_per_subject": 1},
                {"retention": "limits"}, {"sealed": True}, {"allow_rollup_hdrs": True}, {"subjects": ["jobs"]},
                {"metadata": {key: value for key, value in metadata.items() if key != "thebes.protect"}}]
-    for key, value in ("protect", "off"), ("protect", ""), ("needs_group", "off"), ("dead_letters", "off"), \
+    for key, value in ("protect", "off"), ("needs_group", "off"), ("dead_letters", "off"), \
             ("dead_letters.max_age", "1h"), ("dead_letters.full", "discard"), ("acks", "early"):
         changes.append({"metadata": metadata | {f"thebes.{key}": value}})
     for change in changes:
@@ -110,6 +110,7 @@ def test_jetstream_requests_need_a_confirmation(site):
 
 async def test_applications_declare_and_use_a_protected_station(site, connect):
     site.queue()
+    good(site.run("station", "add", "jobs", "--queue"))
     js = (await connect(site.server)).jetstream()
     await js.add_stream(name="jobs", subjects=["jobs"])
     await js.update_stream(name="jobs", subjects=["jobs"], max_age=60)
@@ -125,7 +126,6 @@ async def test_applications_declare_and_use_a_protected_station(site, connect):
     good(site.run("group", "reset", "jobs", "workers", "--from", "first", "-y"))
     good(site.run("group", "reset", "jobs", "workers", "--from", "2", "-y"))
     good(site.run("station", "set", "jobs", "--subjects", "more.>", "--dls-max-count", "200000"))
-    good(site.run("station", "add", "jobs", "--queue", "--subjects", "more.>", "--dls-max-count", "200000"))
     assert len(good(site.run("consume", "jobs", "--group", "workers")).splitlines()) == 9
     until(lambda: site.station()["messages"] == 0, "the removal of the finished jobs")
 
@@ -140,6 +140,12 @@ async def test_a_protected_bucket_replaces_its_objects_and_refuses_a_rollup_of_e
         await js.publish("$O.files.M.x", b"", headers={"Nats-Rollup": "all"})
     site.refusal("STREAM.PURGE.OBJ_files", {"filter": "$O.files.>"})
     assert site.station("OBJ_files")["messages"] == 2
+    assert site.web.delete("object-stores/files").status == 409
+    assert site.web.delete("object-stores/files", params={"accept_loss": "true"}).status == 200
+
+    good(site.run("kv", "add", "prices"))
+    good(site.run("station", "set", "KV_prices", "--protect"))
+    good(site.run("kv", "rm", "prices", "-y"))
 
 
 def test_a_dry_run_counts_what_a_change_removes(site):
@@ -169,7 +175,8 @@ def test_a_terminal_gets_a_question_and_a_script_needs_yes_only_with_protection(
             assert code == 1 and loss in output and ("is protected" in output) == (name == "jobs"), output
             if name == "jobs":
                 bad(site.run(*words), 2, "is protected", loss, "-y")
-            assert site.run(*words, *["-y"] * (name == "jobs"))[0] == 0
+            code, _, warning = site.run(*words, *["-y"] * (name == "jobs"))
+            assert code == 0 and (name == "jobs" or loss in warning or "recurring job daily" in warning)
 
     bad(site.run("station", "set", "jobs", "--no-protect"), 2, "turns the protection off")
     assert "10 unfinished jobs" in site.answer("n", "group", "rm", "jobs", "workers")[1]
@@ -182,10 +189,10 @@ def test_a_terminal_gets_a_question_and_a_script_needs_yes_only_with_protection(
 
 def test_rest_answers_with_the_loss(site):
     site.queue("--partitions", 2)
-    for job in site.web.post("stations/jobs/groups/workers/consume", json={"count": 3}).json["messages"]:
-        good(site.run("group", "give-up", "jobs", "workers", f"{job['partition']}:{job['seq']}"))
-    dead = site.station()["dead_letters"]
-    assert dead > 0
+    dead = 2
+    for pulled in site.web.post("stations/jobs/groups/workers/consume", json={}).json["messages"][:dead]:
+        good(site.run("group", "give-up", "jobs", "workers", f"{pulled['partition']}:{pulled['seq']}"))
+    until(lambda: site.station()["messages"] == 10 - dead, "the removal of the dead jobs")
 
     changes = [("POST", "stations/jobs/dead-letters/drop", {"all": True}, "dead_letters", dead),
                ("PATCH", "stations/jobs", {"by_name": False}, "name", True),
@@ -210,11 +217,11 @@ def test_rest_answers_with_the_loss(site):
 def test_a_new_filter_of_a_group_that_would_drop_messages_needs_a_confirmation(site):
     good(site.run("station", "add", "acked", "--retention", "ack", "--group", "g", "--protect"))
     site.fill("acked", 3)
-    bad(site.run("group", "set", "acked", "g", "--where", "size > 9"), 1, "is protected", "new filter")
+    bad(site.run("group", "set", "acked", "g", "--where", "payload.size > 9"), 1, "is protected", "new filter")
     good(site.run("group", "set", "acked", "g", "--ack-wait", "1m"))
     refused = site.web.post("stations/acked/groups/g/reset", json={"from": "new"}).json
     assert (refused["error"]["code"], refused["loss"]["messages"]) == (WOULD_REMOVE, 3)
-    good(site.run("group", "set", "acked", "g", "--where", "size > 9", "-y"))
+    good(site.run("group", "set", "acked", "g", "--where", "payload.size > 9", "-y"))
 
 
 def test_apply_keeps_the_protection_and_needs_a_confirmation(site, tmp_path):

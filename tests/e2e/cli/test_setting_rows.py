@@ -153,7 +153,7 @@ def test_each_changeable_flag_can_be_switched_off(node):
         option = key.replace("_", "-")
         good(cli(node, "station", "add", key, *options(sample(ROWS[key], key))))
         bad(cli(node, "station", "set", key, f"--{option}", f"--no-{option}"), 2, f"give either --{option} or --no-{option}")
-        good(cli(node, "station", "set", key, f"--no-{option}"))
+        good(cli(node, "station", "set", key, f"--no-{option}", *["-y"] * (key == "protect")))
         assert not Web(node).get(f"stations/{key}").json["settings"].get(key)
 
 

@@ -48,7 +48,7 @@ async def test_the_life_of_a_station_through_every_node(make_server, connect):
     assert [p["purged"] for p in (await done(a, "STATION.PURGE"))["partitions"]] == [10] * 3
     await request(a, "STREAM.DELETE.jobs$2")
     assert (await done(b, "STATION.INFO"))["missing_partition"] == 2
-    assert await refusal(a, "STATION.DELETE", dry_run=True) == INVALID
+    assert await refusal(a, "STATION.GROW", dry_run=True) == INVALID
     assert (await done(c, "STATION.DELETE"))["changed_partitions"] == 2
     assert await refusal(c, "STATION.INFO") == NO_STATION
 

@@ -38,8 +38,8 @@ def test_dialogs_show_the_loss_and_a_protected_station_needs_its_name(make_site,
     site.cli("produce", "jobs", "job")
 
     page = visit(site, "/apply")
-    page.get_by_role("textbox").first.fill("stations:\n  jobs: {}\n")
-    click(page, "Preview")
+    page.get_by_label("File", exact=True).fill("stations:\n  jobs: {}\n")
+    click(page, "Show the changes")
     click(page, "Apply")
     confirm(page, "keeps messages only for 1h", "apply", "Apply")
 

@@ -199,6 +199,8 @@ def test_a_station_has_several_limits_or_none_and_shows_early_acks(demo, visit):
     dialog.get_by_label("Maximum number").fill("500")
     expect(dialog.locator(".command")).to_have_text("thebes station set taps --max-msgs 500 --max-bytes 0")
     click(dialog, "Save")
+    expect(dialog).to_contain_text("keeps only 500 messages in a partition")
+    click(dialog, "Change")
     expect(header).to_contain_text("retention: 1h, at most 500 messages")
 
     click(page, "Change")

@@ -4,6 +4,7 @@
 #include "buckets/buckets.h"
 
 #include "thebes/base/command_words.h"
+#include "thebes/station_loss.h"
 
 bool kv_init(struct kv *kv, struct nats_conn *conn, const struct options *o)
 {
@@ -158,6 +159,10 @@ int kv_remove_bucket(struct kv *kv)
 	if (!cli_confirm(o, "remove the bucket %s with all its keys for good?", kv->name)) return EXIT_FAILED;
 
 	json_decref(api_try(kv->conn, o, NULL, &kv->failure, "STREAM.DELETE.%s", kv->stream));
+	if (kv->failure.code == js_error_code(JS_STATION_PROTECTED) &&
+		cli_confirm(o, "the bucket %s is protected; remove it all the same?", kv->name))
+		json_decref(api_try(kv->conn, o, json_pack("{s:b}", JS_ACCEPT_LOSS, true), &kv->failure,
+			"STREAM.DELETE.%s", kv->stream));
 	if (kv->failure.code) return kv_fail(kv);
 
 	json_t *result = json_pack("{s:s,s:b}", "name", kv->name, "removed", true);

@@ -294,6 +294,7 @@ static int station_set_print(
 			failure->text);
 	json_t *first = json_object_get(answer, "config"), *result = station_result(f->name, f->count, first);
 	struct buf kept = { 0 };
+	if (json_get_field(answer, "loss")) cli_warn(o, "this change %s", json_get_text(answer, "loss.text"));
 	retention_print(&kept, first, f->count);
 	if (o->json)
 		(void)output_json(result);

@@ -2,6 +2,7 @@
 /* Buckets and object stores as a whole: their names, and the routes that list, create, show and remove them. */
 #include "store.h"
 
+#include "thebes/station_loss.h"
 #include "thebes/station_requests.h"
 
 static const struct {
@@ -84,7 +85,10 @@ static void store_answered(struct web_call *c, json_t *answer, size_t tag)
 static void store_ask(struct web_call *c, enum store_kind kind, const char *request)
 {
 	struct store *s = store_open(c, kind, sizeof *s, store_deinit);
-	if (s) web_api_try(c, store_answered, 0, NULL, "STREAM.%s.%s", request, buf_str(&s->stream));
+	if (!s) return;
+	const bool is_confirmed = strcmp(request, "DELETE") == 0 && web_flag(c, "accept_loss");
+	json_t *body = is_confirmed ? json_pack("{s:b}", JS_ACCEPT_LOSS, true) : NULL;
+	web_api_try(c, store_answered, 0, body, "STREAM.%s.%s", request, buf_str(&s->stream));
 }
 
 void rest_bucket_info(struct web_call *c) { store_ask(c, STORE_BUCKET, "INFO"); }

@@ -245,6 +245,47 @@ static void the_exact_name_of_a_consumer_wins_where_it_has_dead_letters(void **s
 		"'state':'running','total':3");
 }
 
+#define PROTECTED ",'metadata':{'thebes.protect':'on'}"
+#define AGED(state)                                                                                                    \
+	"{'ts':'2030-01-01T10:00:00Z','config':{'name':'s'},'state':{'first_ts':'2030-01-01T01:00:00Z'," state "}}"
+#define HOURLY "{'station':'s','exact':true,'changes':{'max_age':3600000000000}}"
+
+static void a_lower_age_counts_the_older_messages_exactly_or_not_at_all(void **state)
+{
+	const struct exchange first_kept = { "STREAM.MSG.GET.s", "{'message':{'seq':8}}", "2030-01-01T09:00:00" };
+	(void)state;
+	job_expect(REQUEST_STATION_UPDATE, HOURLY,
+		SCRIPT(CALL("STREAM.INFO.s", AGED("'messages':8,'first_seq':3,'last_seq':10")), first_kept),
+		"'text':'removes 5 messages; keeps messages only for 1h'");
+	job_expect(REQUEST_STATION_UPDATE, HOURLY,
+		SCRIPT(CALL("STREAM.INFO.s", AGED("'messages':6,'first_seq':3,'last_seq':10")), first_kept,
+			CALL("STREAM.INFO.s", AGED("'messages':6,'first_seq':3,'last_seq':10,'deleted':[4,9]"))),
+		"'messages':4");
+	job_expect(REQUEST_STATION_UPDATE, HOURLY,
+		SCRIPT(CALL("STREAM.INFO.s", AGED("'messages':6,'first_seq':3,'last_seq':10")), first_kept,
+			CALL("STREAM.INFO.s", AGED("'messages':6,'first_seq':3,'last_seq':10,'deleted':[4]"))),
+		"'messages':null");
+	job_expect(REQUEST_STATION_UPDATE, HOURLY,
+		SCRIPT(CALL("STREAM.INFO.s", AGED("'messages':8,'first_seq':3,'last_seq':10")),
+			CALL("STREAM.MSG.GET.s", DENIED)),
+		"removes an unknown number of messages");
+}
+
+static void a_protected_stream_is_deleted_only_with_a_confirmation(void **state)
+{
+	const struct exchange found = CALL("STREAM.INFO.s", STREAM("s", PROTECTED, "'messages':2"));
+	const struct exchange deleted = { "STREAM.DELETE.s", "{'success':true}", "'thebes_accept_loss':true" };
+	(void)state;
+	job_expect(REQUEST_STATION_DELETE, "{'station':'s','exact':true}", SCRIPT(found), "'err_code':15630");
+	job_expect(REQUEST_STATION_DELETE, "{'station':'s','exact':true,'accept_loss':true,'dry_run':true}",
+		SCRIPT(found), "removes 2 messages");
+	job_expect(REQUEST_STATION_DELETE, "{'station':'s','exact':true,'accept_loss':true}", SCRIPT(found, deleted),
+		"'changed_partitions':1");
+	job_expect(REQUEST_STATION_DELETE, "{'station':'s','exact':true,'accept_loss':true}",
+		SCRIPT(CALL("STREAM.INFO.s", ERROR(15607)), CALL("STREAM.DELETE.s", ERROR(15630)), deleted),
+		"'changed_partitions':1");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -262,6 +303,8 @@ int main(void)
 		cmocka_unit_test(an_invalid_selection_removes_no_dead_letter),
 		cmocka_unit_test(no_dead_letter_is_tried_after_an_outage),
 		cmocka_unit_test(the_exact_name_of_a_consumer_wins_where_it_has_dead_letters),
+		cmocka_unit_test(a_lower_age_counts_the_older_messages_exactly_or_not_at_all),
+		cmocka_unit_test(a_protected_stream_is_deleted_only_with_a_confirmation),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes station ls`, `info`, `purge` and `rm`. */
 #include "dead_letters/dead_letters.h"
+#include "stations/loss.h"
 #include "flow_warnings.h"
 #include "schemas/schemas.h"
 #include "stations/partitions.h"
@@ -477,13 +478,37 @@ int cli_station_info(struct nats_conn *conn, const struct options *o)
 
 typedef int station_show_fn(const struct options *o, const struct station_found *f, const char *stream, json_t *answer);
 
+/* A queue gets one line, whatever its number of partitions. */
+static void queue_show_change(const struct options *o, const struct station_found *f, json_t *result)
+{
+	json_t *purge = json_object_get(result, "queue");
+	json_t *report = purge ? json_incref(purge) : json_pack("{s:s,s:b}", "queue", f->name, "success", true);
+	const long long jobs = json_get_number(purge, "purged"), dead = json_get_number(purge, "kept.dead");
+	const long long recurring = json_get_number(purge, "kept.recurring");
+	if (o->json)
+		(void)output_json(report);
+	else if (!purge)
+		output_line("removed %s", f->label);
+	else if (dead || recurring)
+		output_line("removed %lld job%s from %s; %lld dead letter%s and %lld recurring job%s stay", jobs,
+			jobs == 1 ? "" : "s", f->label, dead, dead == 1 ? "" : "s", recurring,
+			recurring == 1 ? "" : "s");
+	else
+		output_line("removed %lld job%s from %s", jobs, jobs == 1 ? "" : "s", f->label);
+	json_decref(report);
+}
+
 /* Shows the partitions that were changed, also after a failure. */
 static int change_run(const struct station_found *f, struct nats_conn *conn, const struct options *o,
 	enum station_request request, station_show_fn *show)
 {
 	struct api_failure failure;
-	json_t *result = station_request(conn, o, request, station_body(o), &failure);
-	json_t *answers = json_object_get(result, "partitions");
+	json_t *body = station_body(o);
+	json_field_set(body, "accept_loss", json_true());
+	json_t *result = station_request(conn, o, request, body, &failure);
+	const bool is_summed = o->voice == VOICE_QUEUE && !failure.code;
+	json_t *answers = is_summed ? NULL : json_object_get(result, "partitions");
+	if (is_summed) queue_show_change(o, f, result);
 	for (size_t i = 0; i < json_array_size(answers); i++)
 		(void)show(o, f, json_get_text(json_array_get(answers, i), "stream"), json_array_get(answers, i));
 	json_decref(result);
@@ -562,10 +587,13 @@ static void station_print_content(
 		is_partial |= json_get_flag(json_array_get(infos, i), "no_leader");
 	}
 	job_counts_print(&jobs, counts);
+	if (o->voice == VOICE_QUEUE && jobs.n) messages = 0; /* they are its jobs */
 	if (messages || jobs.n) buf_printf(to, "%s has %s", f->label, is_partial ? "at least " : "");
 	if (messages) buf_printf(to, "%lld message%s%s", messages, messages == 1 ? "" : "s", jobs.n ? ", and " : "");
 	if (jobs.n) buf_printf(to, "these jobs: %s", buf_str(&jobs));
-	if (!removes && (json_get_number(counts, "delayed") || json_get_number(counts, "dead")))
+	if (!removes && o->voice == VOICE_QUEUE && to->n)
+		buf_append_str(to, ". Dead letters and recurring jobs stay, and a worker that has a job goes on");
+	else if (!removes && (json_get_number(counts, "delayed") || json_get_number(counts, "dead")))
 		buf_append_str(to, ". Delayed jobs and dead letters stay");
 	const long long recurring = removes ? json_get_number(json_array_get(infos, 0), "state.recurring") : 0;
 	if (recurring)
@@ -577,12 +605,25 @@ static void station_print_content(
 	json_decref(result);
 }
 
+/* Appends the server's preview to `line`, or prints it as the outcome of --dry-run. */
+static int change_preview(struct buf *line, struct nats_conn *conn, const struct options *o,
+	const struct station_found *f, enum station_request request)
+{
+	struct api_failure failure;
+	json_t *body = station_body(o), *loss = loss_preview(conn, o, request, body, &failure);
+	const int code = o->dry_run ? loss_show_dry_run(o, f, loss, &failure) : EXIT_FAILED;
+	loss_print_line(line, f->label, loss);
+	json_decref(loss);
+	json_decref(body);
+	return code;
+}
+
 static int change(struct nats_conn *conn, const struct options *o, const char *verb, enum station_request request,
 	station_show_fn *show)
 {
 	struct station_found f;
 	int code = EXIT_FAILED;
-	if (!cli_can_confirm(o))
+	if (!cli_can_confirm(o) && !o->dry_run)
 		return cli_usage_error(
 			o, "to %s %s for good, give -y: standard input is not a terminal", verb, o->args[0]);
 	const bool removes = request == REQUEST_STATION_DELETE;
@@ -591,9 +632,11 @@ static int change(struct nats_conn *conn, const struct options *o, const char *v
 	if (is_found && removes) station_warn_of_leaderless(o, &f);
 	const bool moves_keys = is_found && removes && station_warn_of_last_partition(conn, o, &f);
 	struct buf content = { 0 };
-	if (is_found && !o->yes) station_print_content(&content, conn, o, &f, removes);
-	if (is_found && cli_confirm(o, "%s%s%s %s for good?", buf_str(&content),
-				moves_keys ? "if the producers are stopped: " : "", verb, f.label))
+	if (is_found && (o->dry_run || !o->yes)) code = change_preview(&content, conn, o, &f, request);
+	if (is_found && !o->dry_run && !o->yes) station_print_content(&content, conn, o, &f, removes);
+	if (is_found && !o->dry_run &&
+		cli_confirm(o, "%s%s%s %s for good?", buf_str(&content),
+			moves_keys ? "if the producers are stopped: " : "", verb, f.label))
 		code = change_run(&f, conn, o, request, show);
 	buf_deinit(&content);
 	station_found_deinit(&f);
@@ -602,7 +645,8 @@ static int change(struct nats_conn *conn, const struct options *o, const char *v
 
 int cli_station_purge(struct nats_conn *conn, const struct options *o)
 {
-	return change(conn, o, "empty", REQUEST_STATION_PURGE, show_purged);
+	return change(
+		conn, o, "empty", o->voice == VOICE_QUEUE ? REQUEST_QUEUE_PURGE : REQUEST_STATION_PURGE, show_purged);
 }
 
 int cli_station_rm(struct nats_conn *conn, const struct options *o)

@@ -266,12 +266,16 @@ static const struct job_member *job_member_find(enum station_request request, co
 	static const struct job_member of_jobs[] = { { "state", JSON_STRING, 0 }, { "cursor", JSON_STRING, 0 },
 		{ "limit", JSON_INTEGER, 1000 } };
 	static const struct job_member of_cancel[] = { { "job", JSON_STRING, 0 }, { "id", JSON_STRING, 0 } };
+	static const struct job_member of_retry[] = { { "jobs", JSON_ARRAY, 0 }, { "id", JSON_STRING, 0 },
+		{ "all", JSON_TRUE, 0 }, { "state", JSON_STRING, 0 } };
 	if (strcmp(key, partial.key) == 0) return request_may_be_partial(request) ? &partial : NULL;
 	if (request >= REQUEST_DLS_INFO && request <= REQUEST_DLS_CANCEL) return letters_member_find(request, key);
 	for (size_t i = 0; request == REQUEST_STATION_JOBS && i < COUNT_OF(of_jobs); i++)
 		if (strcmp(of_jobs[i].key, key) == 0) return &of_jobs[i];
 	for (size_t i = 0; request == REQUEST_STATION_CANCEL && i < COUNT_OF(of_cancel); i++)
 		if (strcmp(of_cancel[i].key, key) == 0) return &of_cancel[i];
+	for (size_t i = 0; request == REQUEST_STATION_JOB_RETRY && i < COUNT_OF(of_retry); i++)
+		if (strcmp(of_retry[i].key, key) == 0) return &of_retry[i];
 	for (size_t i = 0; i < COUNT_OF(members); i++)
 		if (strcmp(members[i].key, key) == 0) return &members[i];
 	return NULL;
@@ -313,15 +317,23 @@ struct station_job *job_new(job_step *const *steps, json_t *request)
 	return job;
 }
 
+static bool request_has_dry_run(enum station_request request)
+{
+	static const enum station_request with_loss[] = { REQUEST_STATION_UPDATE, REQUEST_STATION_PURGE,
+		REQUEST_STATION_DELETE, REQUEST_GROUP_RESET, REQUEST_GROUP_DELETE, REQUEST_DLS_DROP,
+		REQUEST_QUEUE_PURGE };
+	for (size_t i = 0; i < COUNT_OF(with_loss); i++)
+		if (with_loss[i] == request) return true;
+	return false;
+}
+
 struct station_job *station_job_new(enum station_request request, json_t *body)
 {
 	ASSERT(request < STATION_REQUEST_COUNT);
 	struct station_job *job = job_new(requests[request].steps, body);
 	job->kind = request;
 	job_check_request(job);
-	bool can_try =
-		request == REQUEST_GROUP_RESET || request == REQUEST_GROUP_DELETE || request == REQUEST_STATION_UPDATE;
-	if (json_get_flag(body, "dry_run") && !can_try)
+	if (json_get_flag(body, "dry_run") && !request_has_dry_run(request))
 		job_fail(job, JS_STATION_REQUEST, "this request has no dry run");
 	return job;
 }
@@ -333,6 +345,8 @@ void station_job_set_default_replicas(struct station_job *job, unsigned replicas
 	if (job->kind == REQUEST_STATION_LIST && replicas > 1)
 		json_field_set(job->result, "default_replicas", json_integer(replicas));
 }
+
+void station_job_set_cluster(struct station_job *job, struct station_cluster cluster) { job->cluster = cluster; }
 
 void station_job_free(struct station_job *job)
 {

@@ -5,8 +5,10 @@
 
 #include <assert.h>
 #include <jansson.h>
+#include <locale.h>
 #include <stdio.h>
 
+#include "text_table.h"
 #include "thebes/base.h"
 #include "thebes/base/values.h"
 #include "thebes/js_json.h"
@@ -50,12 +52,20 @@ enum {
 	OPTION_COUNT
 };
 
+/* The words of a command that runs for another one (queues/queues.c). */
+enum voice {
+	VOICE_STATION,
+	VOICE_JOB,   /* calls a queue a queue, and also accepts other stations */
+	VOICE_QUEUE, /* accepts only a queue. The caller reports the success of a change of settings */
+};
+
 struct options {
 #define OPTION(name, letter, field, kind, value, fallback, env, uses, help) CLI_##kind field;
 #include "options.def"
 #undef OPTION
 	const char *args[1024]; /* arguments without options; borrowed from argv */
 	unsigned arg_count;
+	enum voice voice;
 	bool is_terminal;         /* standard output is one */
 	bool is_server_named;     /* by --server or the environment */
 	struct json_t *saved;     /* owned: the saved connection, into which options point; NULL: none */
@@ -71,7 +81,21 @@ must_check bool fields_read_file(
 	struct json_t *fields, const char *key, bool is_line, const struct options *o, const char *path);
 void tier_state_show(const char *label, struct json_t *state); /* the member "tier" of a stream's information */
 
-/* ---- values.c: points in time and lists ---- */
+/* ---- values.c: points in time, sizes and durations ---- */
+
+struct value_text {
+	char text[48];
+};
+struct value_text size_rounded(uint64_t bytes); /* "512B", "1.4MiB" */
+struct value_text size_exact(uint64_t bytes);   /* "10GB", "64KiB"; rounded if no unit makes it short */
+struct value_text age_rounded(int64_t ns);      /* the two largest units, "412d17h"; "0s" if it is negative */
+/* The same for standard output: short on a terminal, and in a pipe in the form that scripts parse. */
+struct value_text size_shown(long long bytes);  /* a measured size: "1.4MiB", or "1468006 bytes" */
+struct value_text limit_shown(long long bytes); /* a configured size: "10GB", or "10000000000 bytes" */
+struct value_text duration_shown(int64_t ns);   /* a configured duration: "30d", or "720h0m0s" */
+struct value_text age_shown(int64_t ns);        /* a measured one: "412d17h", or "412d17h37m48s" */
+/* Appends the line of a worker's error that names the exception. A terminal gets only the ends of a long line. */
+void error_print_shown(struct buf *to, const char *error);
 
 /* Parses a duration before now_ns, an RFC 3339 time, or a local date with an optional time. */
 must_check bool value_parse_time(const char *text, int64_t now_ns, int64_t *unix_ns);
@@ -246,6 +270,14 @@ extern const struct option cli_options[OPTION_COUNT];
 struct option cli_option_of_command(size_t option, unsigned command);
 bool cli_option_is_common(size_t option);
 bool cli_option_is_for(size_t option, unsigned command);
+bool cli_option_is_listed(size_t option, unsigned command); /* by the tables, and not by queue_option_base */
+/* Lists a command's own options, or with COMMAND_ANY the common ones, in the order of the help and the manual. An option
+ * that begins a group has its heading. Those that are no settings come first, without one. Returns the count. */
+struct listed_option {
+	struct option option;
+	const char *heading;
+};
+size_t cli_options_list(unsigned command, struct listed_option list[OPTION_COUNT]);
 extern const struct command cli_commands[];
 extern const size_t cli_command_count;
 /* Returns the command that the words begin with, also by an alias of its verb; NULL if there is none. */
@@ -255,16 +287,24 @@ const char *cli_command_verb(const struct command *c);  /* its second word, or N
 const char *cli_command_alias(const struct command *c); /* the second name of that word, or NULL */
 unsigned cli_command_word_count(const struct command *c);
 bool cli_command_is_first_of_noun(const struct command *c);
+const char *cli_noun_alias(const struct command *c);          /* the second name of its first word, or NULL */
+const char *cli_noun_resolve(const char *word);               /* "dls" for "dlq"; any other word is returned */
 const char *cli_verb_of_alias(const char *word);              /* "ls" for "list"; NULL if the word is no alias */
 bool cli_word_is_listed(const char *list, struct slice word); /* the list is separated by | */
 struct topic {
-	const char *name, *summary, *sections;
+	const char *name, *summary /* NULL: the overview leaves it out */, *sections;
 };
 extern const struct topic cli_topics[];
 extern const size_t cli_topic_count;
 bool cli_topic_has(const struct topic *topic, const struct command *c);
 /* Descriptions of the kinds of values, for messages. */
 extern const char *const cli_value_descriptions[];
+
+/* ---- queue_options.c ---- */
+
+/* Returns the command from which `command` would inherit the option; `command` itself if there is none. */
+unsigned queue_option_base(size_t option, unsigned command);
+const struct setting *cli_option_setting(size_t option, const struct setting *table); /* NULL: it sets none of them */
 
 /* ---- help.c ---- */
 
@@ -340,6 +380,14 @@ json_t *job_call_send(struct nats_conn *conn, const struct options *o, struct st
 /* Sets *f from the member "error" of a result, or of a part of it. */
 void station_failure_of(struct nats_conn *conn, json_t *result, struct api_failure *f);
 
+/* ---- station_settings.c ---- */
+
+/* Sends STATION.CREATE or GROW, and prints its warnings and errors. Sets o->partitions to their number, and *info (owned)
+ * to the information of the last one. Returns an exit code. */
+int station_provide(struct nats_conn *conn, struct options *o, enum station_request request, json_t *body /* taken */,
+	json_t **info);
+int station_fail_existing(const struct options *o); /* it has other settings */
+
 /* ---- schedules.c ---- */
 
 /* Adds the header for --delay or --at, if one is given. Returns false after an error message. */
@@ -357,6 +405,7 @@ struct station_found {
 	unsigned count;
 	unsigned missing;   /* the first partition that is missing before an existing one; 0: none */
 	bool is_station;    /* else a single stream, created through the JetStream API */
+	const char *noun;   /* of the commands that hints name: "station" or "queue" */
 	char *name;         /* owned: the name of the station or stream on the server */
 	char *label, *word; /* owned: "station orders" or "stream ORDERS"; the name as a word of a shell command */
 };
@@ -374,6 +423,7 @@ must_check bool station_find(
 /* The same from the result (taken) of a STATION.INFO. */
 must_check bool station_found_init(
 	struct station_found *f, const struct options *o, json_t *result, const struct api_failure *failure);
+void station_find_fail(const struct options *o, json_t *result, const struct api_failure *failure);
 void station_found_deinit(struct station_found *f);
 /* Appends "station orders (stream orders$1)" or "stream ORDERS". */
 void station_found_print(struct buf *to, const struct station_found *f, const char *stream);
@@ -393,17 +443,18 @@ const char *history_copied_until(const json_t *answer, const char *node);
 
 /* ---- clients.c ---- */
 
-/* Prints `label` with the number of connected clients, and a line for each. `list` is the member "clients" of the answer about a
+/* Prints a field with the number of connected clients, and a line for each. `list` is the member "clients" of the answer about a
  * station or group; NULL prints nothing. */
-void clients_show(const struct nats_conn *conn, const char *label, json_t *list);
+void clients_show(const struct nats_conn *conn, int width, const char *label, json_t *list);
 
-/* ---- terminal.c: shows control characters as text ---- */
+/* ---- terminal.c: shows control characters as text, and measures text ---- */
 
 /* Replaces stdout or stderr by a stream that escapes control characters, if it is a terminal. */
 struct terminal {
 	FILE **stream, *original; /* borrowed; NULL: it is no terminal */
 	int fd;
 	bool is_json;
+	locale_t locale; /* owned: UTF-8, for the widths of characters; may be 0 */
 	struct buf held; /* the start of a character whose other bytes follow */
 };
 void terminal_open(struct terminal *t, FILE **stream, bool is_json);
@@ -413,6 +464,14 @@ void terminal_close(struct terminal *t);
 size_t terminal_escape(struct buf *to, struct slice text, bool is_json, bool has_more);
 /* Clears the current line of standard error, which is a terminal, and writes the text there. */
 void terminal_replace_line(struct slice text);
+/* Returns the columns of standard output: 0 if it is no terminal, and a large number if its size is unknown. */
+size_t terminal_width(void);
+/* Appends the text as a terminal shows it within one line: all control characters and invalid bytes are escaped. */
+void terminal_append_inert(struct buf *to, struct slice text);
+size_t terminal_text_width(struct slice inert); /* in columns: a wide character has two, a combining one has none */
+/* Appends inert text to a line that has `indent` columns, and wraps it with that indent. A word or a command stays
+ * on one line, so that it can be copied. */
+void terminal_wrap(struct buf *line, struct slice inert, size_t indent, size_t width);
 
 /* ---- output.c: payloads to standard output, and signals ---- */
 
@@ -429,6 +488,8 @@ void output_message(struct buf *to, const struct options *o, const struct wire_o
 	const struct delivery *delivery /* NULL: not from a station */);
 /* Prints a line through stdio. Control characters are escaped, because other clients choose names. */
 void output_line(const char *fmt, ...) printf_like(1, 2);
+/* Prints a line of a report: an indented label, padded to `width`, and its value, which a terminal wraps. */
+void output_field(int width, const char *label, const char *fmt, ...) printf_like(3, 4);
 /* Prints a line of JSON through stdio. Returns EXIT_DONE. */
 int output_json(const json_t *value);
 

@@ -47,8 +47,8 @@ async def test_a_job_is_retried_and_becomes_a_dead_letter_that_stays(server, run
         assert (job.data, job.metadata.num_delivered) == (b"resize 7", attempt)
         await job.nak()
     until(lambda: len(lines(run("dls", "ls", "jobs", "--json"))) == 1, "the dead letter")
-    settings = good(run("export"))
-    assert "dls_max_age: 0s" in settings and "dls_full: hold" in settings and "queue" not in settings
+    settings = lines(run("queue", "info", "jobs", "--json"))[0]["settings"]
+    assert (settings["dls_max_age"], settings["dls_full"]) == (0, "hold")
 
 
 @pytest.mark.parametrize("failure", ["nak", "term"])
@@ -93,7 +93,7 @@ def test_a_file_with_a_queue_equals_the_command(run, tmp_path):
     (tmp_path / "thebes.yaml").write_text("stations:\n  jobs:\n    queue: true\n")
     good(run("apply", "-f", tmp_path / "thebes.yaml", "-y"))
     exported = good(run("export"))
-    assert "workers:" in exported
+    assert "  jobs:\n    queue: true\n" in exported and "workers" in good(run("group", "ls", "jobs"))
     for text in "stations:\n  jobs:\n    queue: true\n", exported:
         (tmp_path / "thebes.yaml").write_text(text)
         assert "matches the file" in good(run("apply", "-f", tmp_path / "thebes.yaml", "-y"))

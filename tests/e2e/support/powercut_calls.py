@@ -13,12 +13,13 @@ from support.powercut import Rig, build_library
 # Functions of libc that cannot change a file of the store, by purpose, without the prefix "__" and the suffixes "_chk" and "64".
 HARMLESS_FUNCTIONS = {
     "memory": "aligned_alloc bcmp calloc explicit_bzero free madvise mallinfo2 malloc malloc_trim mallopt mem* posix_memalign realloc",
-    "text": "asprintf ctype_* fnmatch isoc*_str* isoc*_sscanf qsort* bsearch snprintf sprintf stpcpy str* tolower toupper vsnprintf",
+    "text": "asprintf ctype_* fnmatch isoc*_str* isoc*_sscanf qsort* bsearch snprintf sprintf stpcpy str* tolower toupper vsnprintf "
+            "freelocale newlocale uselocale wcwidth",
     "arithmetic": "exp fmod log pow sqrt",
     "time": "clock_gettime gmtime_r localtime_r mktime time timegm tzset",
     "process": "_exit abort chdir cxa_finalize dlclose dlerror dlopen dlsym errno_location fork getenv getegid geteuid getpid getppid getrandom "
                "getpwuid_r getrlimit getrusage kill libc_start_main posix_spawn* prctl pthread_* raise sched_* setrlimit sig* stack_chk_fail sysconf tls_get_addr "
-               "uname waitpid",
+               "execvpe setsid uname waitpid",
     "network": "accept4 bind connect epoll_* eventfd* freeaddrinfo gai_strerror getaddrinfo getnameinfo getsock* hton? inet_* listen ntoh? "
                "openlog poll recv send sendmsg sendto setsockopt shutdown socket socketpair syslog",
     "descriptors": "close dup2 fcntl flock isatty lseek pipe2 tcgetattr tcsetattr",

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The names of one group, requests about it and its consumers, and the messages for their failures. */
 #include "groups/consumer_group.h"
+#include "stations/loss.h"
 
 #include "thebes/base/command_words.h"
 #include "thebes/station.h"
@@ -33,7 +34,8 @@ static void consumer_group_set_consumer(struct consumer_group *g, const char *co
 	name_replace(&g->guard, &text);
 	consumer_group_print_name(&text, slice_of_str(consumer));
 	name_replace(&g->name, &text);
-	buf_printf(&text, "group %s of %s", g->name, g->station.label);
+	if (g->o->voice == VOICE_STATION) buf_printf(&text, "group %s of ", g->name);
+	buf_append_str(&text, g->station.label);
 	name_replace(&g->label, &text);
 	buf_printf(&text, "%s ", g->station.word);
 	words_append_name(&text, g->name);
@@ -68,7 +70,9 @@ json_t *consumer_group_put(const struct consumer_group *g, unsigned part, const 
 
 bool consumer_group_delete(const struct consumer_group *g, unsigned part, const char *consumer, struct api_failure *f)
 {
-	json_decref(api_try(g->conn, g->o, NULL, f, "CONSUMER.DELETE.%s.%s", g->parts[part].stream, consumer));
+	const bool is_protected = config_is_protected(json_object_get(g->parts[part].stream_info, "config"));
+	json_t *body = is_protected && g->conn->info.thebes.n ? json_pack("{s:b}", JS_ACCEPT_LOSS, true) : NULL;
+	json_decref(api_try(g->conn, g->o, body, f, "CONSUMER.DELETE.%s.%s", g->parts[part].stream, consumer));
 	return f->code == 0 || f->code == API_CONSUMER_NOT_FOUND;
 }
 

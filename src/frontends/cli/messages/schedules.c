@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes schedule add`, `ls` and `rm`, and the headers with which `thebes produce` delays a message or gives it a priority. */
-#include "cli_internal.h"
+#include "stations/loss.h"
 
 #include "thebes/js_error.h"
 #include "thebes/own_headers.h"
@@ -41,8 +41,8 @@ bool priority_check_station(const struct options *o, const struct station_found 
 	if (!option_is_given(o, OPTION_priority) ||
 		config_has_priorities(json_object_get(json_array_get(f->infos, 0), "config")))
 		return true;
-	(void)cli_fail(o, "nothing was stored: %s has no priorities: run `thebes station set %s %s` first", f->label,
-		WORDS_AND(f->word, "--priorities"));
+	(void)cli_fail(o, "nothing was stored: %s has no priorities: run `thebes %s set %s %s` first", f->label,
+		f->noun, WORDS_AND(f->word, "--priorities"));
 	return false;
 }
 
@@ -50,7 +50,8 @@ struct schedule_run {
 	struct nats_conn *conn;  /* borrowed */
 	const struct options *o; /* borrowed */
 	struct station_found station;
-	uint64_t count; /* that were printed or cancelled */
+	uint64_t count;     /* that were printed or cancelled */
+	struct table table; /* of `ls` */
 };
 typedef int schedule_each_fn(struct schedule_run *t, struct station_ref id, json_t *entry);
 
@@ -184,20 +185,25 @@ int cli_schedule_add(struct nats_conn *conn, const struct options *o)
 static int schedule_print_row(struct schedule_run *t, struct station_ref id, json_t *entry)
 {
 	struct buf name = { 0 }, due = { 0 }, pattern = { 0 };
-	if (t->count++ == 0 && !t->o->json)
-		output_line("%-10s %-20s %8s %-24s %s", "ID", "DUE", "BYTES", "SUBJECT", "SCHEDULE");
+	t->count++;
 	schedule_id_print(&name, t, id, entry);
 	if (*json_get_text(entry, "due")) buf_printf(&due, "%.19sZ", json_get_text(entry, "due"));
 	buf_append_str(&pattern, json_get_text(entry, "schedule"));
 	if (*json_get_text(entry, "time_zone")) buf_printf(&pattern, " in %s", json_get_text(entry, "time_zone"));
 	if (*json_get_text(entry, "target")) buf_printf(&pattern, " to %s", json_get_text(entry, "target"));
 	if (*json_get_text(entry, "problem")) buf_printf(&pattern, "; REFUSED: %s", json_get_text(entry, "problem"));
-	if (t->o->json)
+
+	if (t->o->json) {
 		schedule_print_json(t, id, entry);
-	else
-		output_line("%-10s %-20s %8lld %-24s %s", buf_str(&name), due.n ? buf_str(&due) : "-",
-			json_get_number(entry, "bytes"), json_get_text(entry, "subject"),
-			pattern.n ? buf_str(&pattern) : "once");
+	} else {
+		table_add_buf(&t->table, &name);
+		table_add_optional(&t->table, buf_str(&due));
+		table_add_size(&t->table, json_get_number(entry, "bytes"));
+		table_add_text(&t->table, json_get_text(entry, "subject"));
+		table_add_text(&t->table, pattern.n ? buf_str(&pattern) : "once");
+		table_end_row(&t->table, "");
+	}
+
 	buf_deinit(&name);
 	buf_deinit(&due);
 	buf_deinit(&pattern);
@@ -206,9 +212,14 @@ static int schedule_print_row(struct schedule_run *t, struct station_ref id, jso
 
 int cli_schedule_ls(struct nats_conn *conn, const struct options *o)
 {
+	static const struct column columns[] = { { "ID", -10, 0 }, { "DUE", -20, 0 }, { "BYTES", 8, 0 },
+		{ "SUBJECT", -24, 0 }, { "SCHEDULE", 0, COLUMN_PROSE } };
 	struct schedule_run t = { .conn = conn, .o = o };
+	table_init(&t.table, columns, COUNT_OF(columns));
 	int code = station_find(&t.station, conn, o, STATION_FIND_TO_READ) ? schedules_each(&t, schedule_print_row)
 									   : EXIT_FAILED;
+	table_finish(&t.table);
+
 	if (code == EXIT_DONE && t.count == 0 && !o->json)
 		output_line("%s has no delayed messages or schedules", t.station.label);
 	station_found_deinit(&t.station);
@@ -230,6 +241,8 @@ static int schedule_cancel(struct schedule_run *t, struct station_ref id, json_t
 	schedule_id_print(&name, t, id, entry);
 	int code = is_done ? EXIT_DONE : cli_fail(t->o, "%s is not cancelled: %s", buf_str(&name), f.text);
 	t->count += reply != NULL;
+	if (reply && t->o->all && json_get_field(body, "name"))
+		cli_warn(t->o, "--all has also removed the recurring job %s", buf_str(&name));
 	if (reply && t->o->json) schedule_print_json(t, id, body);
 	buf_deinit(&name);
 	json_decref(body);
@@ -256,12 +269,36 @@ static int schedules_cancel_named(struct schedule_run *t)
 	return code;
 }
 
+/* Released scripts go on without a question, unless the station is protected. */
+static int schedules_confirm_all(const struct options *o, const struct station_found *f)
+{
+	json_t *loss = json_object();
+	struct buf line = { 0 };
+	int code = EXIT_DONE;
+	for (size_t i = 0; i < json_array_size(f->infos); i++) loss_add_schedules(loss, json_array_get(f->infos, i));
+	loss_describe(loss, station_found_is_protected(f));
+	loss_print_line(&line, f->label, loss);
+
+	if (loss_needs_confirmation(loss) ? cli_can_confirm(o) : line.n && cli_may_ask(o))
+		code = cli_confirm(o, "%sremove them from %s for good?", buf_str(&line), f->label) ? EXIT_DONE
+												   : EXIT_FAILED;
+	else if (loss_needs_confirmation(loss))
+		code = cli_usage_error(o,
+			"%s is protected, and --all %s. To confirm it, give -y: standard input is not a terminal",
+			f->label, json_get_text(loss, "text"));
+	buf_deinit(&line);
+	json_decref(loss);
+	return code;
+}
+
 int cli_schedule_rm(struct nats_conn *conn, const struct options *o)
 {
 	struct schedule_run t = { .conn = conn, .o = o };
 	int code = EXIT_FAILED;
 	if (o->all == (o->arg_count > 1)) return cli_usage_error(o, "give either ids or --all");
-	if (station_find(&t.station, conn, o, STATION_FIND_TO_CHANGE)) {
+	if (station_find(&t.station, conn, o, STATION_FIND_TO_CHANGE))
+		code = o->all ? schedules_confirm_all(o, &t.station) : EXIT_DONE;
+	if (code == EXIT_DONE) {
 		code = o->all ? schedules_each(&t, schedule_cancel) : schedules_cancel_named(&t);
 		if (!o->json && (code == EXIT_DONE || t.count))
 			output_line("%llu cancelled", (unsigned long long)t.count);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes station add` and `set`. thebes/station_settings.h turns their options into requests. */
 #include "groups/consumer_group.h"
+#include "stations/loss.h"
 
 #include "thebes/station_queue.h"
 
@@ -23,11 +24,11 @@ static void retention_print(struct buf *to, json_t *config, uint64_t partition_c
 	long long age_ns = json_get_number(config, "max_age");
 	const char *each = partition_count > 1 ? " of each partition" : "";
 	if (msgs > 0 && bytes > 0)
-		buf_printf(to, "the newest %lld messages%s, up to %lld bytes,", msgs, each, bytes);
+		buf_printf(to, "the newest %lld messages%s, up to %s,", msgs, each, limit_shown(bytes).text);
 	else if (msgs > 0)
 		buf_printf(to, "the newest %lld messages%s", msgs, each);
 	else if (bytes > 0)
-		buf_printf(to, "the newest %lld bytes of messages%s", bytes, each);
+		buf_printf(to, "the newest %s of messages%s", limit_shown(bytes).text, each);
 	else
 		buf_append_str(to, "messages");
 	if (json_field_is(config, "retention", "interest"))
@@ -143,6 +144,15 @@ static void station_print_lacking(struct nats_conn *conn, const struct options *
 	}
 }
 
+int station_fail_existing(const struct options *o)
+{
+	const char *name = o->args[0], *noun = o->voice == VOICE_STATION ? "station" : "queue";
+	return cli_fail(o,
+		"%s already exists with other settings: `thebes %s info %s` shows them, `thebes %s set %s` changes "
+		"them",
+		name, noun, name, noun, name);
+}
+
 static int station_add_fail(const struct options *o, json_t *result, const struct api_failure *f)
 {
 	const char *name = o->args[0];
@@ -151,10 +161,7 @@ static int station_add_fail(const struct options *o, json_t *result, const struc
 	if (json_field_is(result, "failed_step", "grow"))
 		return cli_fail(o, "the partition %s was not added: %s", json_get_text(result, "stream"), f->text);
 	if (!reply_is_error(result, JS_STREAM_NAME_EXISTS)) return cli_fail(o, "%s", f->text);
-	return cli_fail(o,
-		"%s already exists with other settings: `thebes station info %s` shows them, `thebes station set %s` "
-		"changes them",
-		name, name, name);
+	return station_fail_existing(o);
 }
 
 static void station_warn_of_login(const struct options *o, json_t *info)
@@ -213,11 +220,11 @@ static void station_add_warn(const struct options *o, json_t *result)
 		cli_warn(o, "%s keeps its %llu partitions: their number cannot be lowered", name, before);
 }
 
-/* Gives the station at least o->partitions partitions, and sets that to their number. */
-static int station_provide(struct nats_conn *conn, struct options *o, json_t *body /* taken */, json_t **info)
+int station_provide(
+	struct nats_conn *conn, struct options *o, enum station_request request, json_t *body, json_t **info)
 {
 	struct api_failure f;
-	json_t *result = station_request(conn, o, REQUEST_STATION_CREATE, body, &f);
+	json_t *result = station_request(conn, o, request, body, &f);
 	station_print_lacking(conn, o, json_object_get(result, "lacking_groups"));
 	int code = f.code ? station_add_fail(o, result, &f) : EXIT_DONE;
 	if (code == EXIT_DONE) station_add_warn(o, result);
@@ -242,7 +249,7 @@ int cli_station_add(struct nats_conn *conn, const struct options *given)
 		return EXIT_USAGE;
 	}
 	json_t *info = NULL, *groups = json_array();
-	int code = station_provide(conn, o, body, &info);
+	int code = station_provide(conn, o, REQUEST_STATION_CREATE, body, &info);
 	if (code == EXIT_DONE && has_groups) code = consumer_groups_add(conn, o, changes, groups);
 	if (code == EXIT_DONE) station_print_added(o, info, groups);
 	json_decref(info);
@@ -253,14 +260,30 @@ int cli_station_add(struct nats_conn *conn, const struct options *given)
 
 /* ---- set ---- */
 
-static int station_set_confirm(const struct options *o, const struct station_found *f, const char *loss)
+static int station_set_confirm(const struct options *o, const struct station_found *f, json_t *answer)
 {
-	if (!cli_can_confirm(o))
-		return cli_usage_error(o,
-			"these settings remove %s of %s for good, so give -y: standard input is not a terminal", loss,
-			f->label);
-	return cli_confirm(o, "these settings remove %s of %s for good; change them?", loss, f->label) ? EXIT_DONE
-												       : EXIT_FAILED;
+	const bool removes = json_object_get(answer, "would_remove") != NULL;
+	struct buf line = { 0 };
+	int code = EXIT_DONE;
+	loss_print_line(&line, f->label, json_object_get(answer, "loss"));
+	if (cli_can_confirm(o) && removes)
+		code = cli_confirm(o, "%sthese settings remove %s of %s for good; change them?", buf_str(&line),
+			       station_loss_words(answer), f->label)
+			       ? EXIT_DONE
+			       : EXIT_FAILED;
+	else if (cli_can_confirm(o))
+		code = cli_confirm(o, "%schange %s?", buf_str(&line), f->label) ? EXIT_DONE : EXIT_FAILED;
+	else if (reply_is_error(answer, JS_STATION_PROTECTED))
+		code = cli_usage_error(o,
+			"%s is protected, and this change %s. To confirm it, give -y: standard input is not a terminal",
+			f->label, json_get_text(answer, "loss.text"));
+	else
+		code = cli_usage_error(o,
+			"these settings remove %s of %s for good, so give -y: standard input is not a terminal%s%s",
+			station_loss_words(answer), f->label, line.n ? ". The change " : "",
+			json_get_text(answer, "loss.text"));
+	buf_deinit(&line);
+	return code;
 }
 
 static int station_set_print(
@@ -275,8 +298,10 @@ static int station_set_print(
 		return cli_fail(o, "%s was not changed%s: %s", f->label,
 			json_get_number(answer, "changed_partitions") ? " on every partition (repeat the command)" : "",
 			failure->text);
+	if (o->voice == VOICE_QUEUE) return EXIT_DONE;
 	json_t *first = json_object_get(answer, "config"), *result = station_result(f->name, f->count, first);
 	struct buf kept = { 0 };
+	if (json_get_field(answer, "loss")) cli_warn(o, "this change %s", json_get_text(answer, "loss.text"));
 	retention_print(&kept, first, f->count);
 	if (o->json)
 		(void)output_json(result);
@@ -287,21 +312,47 @@ static int station_set_print(
 	return EXIT_DONE;
 }
 
-/* Asks before messages or dead letters are removed. */
-static int station_set_run(struct nats_conn *conn, const struct options *o, const struct station_found *f, json_t *body)
+/* Returns the dry run's answer if there is a loss to ask about; else NULL. An error of the change itself comes later. */
+static json_t *station_set_try(struct nats_conn *conn, const struct options *o, json_t *body)
 {
 	struct api_failure failure;
+	json_t *trial = json_copy(body);
+	json_field_set(trial, "dry_run", json_true());
+	json_t *answer = station_request(conn, o, REQUEST_STATION_UPDATE, trial, &failure);
+	if (!failure.code && !loss_is_empty(json_object_get(answer, "loss"))) return answer;
+	json_decref(answer);
+	return NULL;
+}
+
+/* The server refuses the losses that a script must confirm. On a terminal, the others get a question too. */
+static int station_set_run(struct nats_conn *conn, const struct options *o, const struct station_found *f, json_t *body)
+{
+	struct api_failure failure = { 0 };
 	int code = EXIT_DONE;
-	json_t *answer = station_request(conn, o, REQUEST_STATION_UPDATE, json_incref(body), &failure);
-	bool removes = reply_is_error(answer, JS_STATION_LOSS);
-	if (removes) code = station_set_confirm(o, f, station_loss_words(answer));
-	if (removes && code == EXIT_DONE) {
+	json_t *answer = cli_may_ask(o) ? station_set_try(conn, o, body) : NULL;
+	bool needs_confirmation = answer != NULL;
+	if (!answer) {
+		answer = station_request(conn, o, REQUEST_STATION_UPDATE, json_incref(body), &failure);
+		needs_confirmation = reply_is_error(answer, JS_STATION_LOSS) || station_result_is_own_refusal(answer);
+	}
+	if (needs_confirmation) code = station_set_confirm(o, f, answer);
+	if (needs_confirmation && code == EXIT_DONE) {
 		json_decref(answer);
 		json_field_set(body, "accept_loss", json_true());
 		answer = station_request(conn, o, REQUEST_STATION_UPDATE, json_incref(body), &failure);
 	}
 	if (code == EXIT_DONE) code = station_set_print(o, f, answer, &failure);
 	json_decref(answer);
+	return code;
+}
+
+static int station_set_preview(
+	struct nats_conn *conn, const struct options *o, const struct station_found *f, json_t *body)
+{
+	struct api_failure failure;
+	json_t *loss = loss_preview(conn, o, REQUEST_STATION_UPDATE, body, &failure);
+	const int code = loss_show_dry_run(o, f, loss, &failure);
+	json_decref(loss);
 	return code;
 }
 
@@ -313,10 +364,10 @@ static int station_set(struct nats_conn *conn, const struct options *o, struct s
 	if (s->problem.n || !station_settings_check_change(s)) return cli_usage_error(o, "%s", buf_str(&s->problem));
 	json_t *body = station_body(o);
 	int code = EXIT_FAILED;
-	if (o->promote && o->yes) json_field_set(body, "accept_loss", json_true());
+	if (o->yes) json_field_set(body, "accept_loss", json_true());
 	if (station_find(&f, conn, o, STATION_FIND_TO_CHANGE))
 		code = station_settings_to_update(s, f.is_station ? f.infos : NULL, f.label, body)
-			       ? station_set_run(conn, o, &f, body)
+			       ? (o->dry_run ? station_set_preview : station_set_run)(conn, o, &f, body)
 			       : cli_usage_error(o, "%s", buf_str(&s->problem));
 	json_decref(body);
 	station_found_deinit(&f);

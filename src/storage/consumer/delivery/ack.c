@@ -386,7 +386,7 @@ static void nak(struct consumer *c, struct pending *p, struct slice rest, struct
 	}
 	p->has_nak = true;
 	pending_on_nak(p, delay_ns > 0);
-	if (reason.n) pending_set_reason(p, pending_fit_reason(p, reason));
+	if (reason.n) pending_fit_reason(p, reason);
 	if (pending_is_parked(p) || p->phase == PENDING_REFUSED)
 		pending_log_change(p);
 	else
@@ -542,7 +542,11 @@ static void apply_kind(struct consumer *c, const struct delivery *d, struct slic
 	if (is_term && p->sseq == d->sseq && !is_parked) (void)pending_fail(p, DEAD_REFUSED, reason);
 	if (is_ack || (is_term && !is_parked)) ack_one(c, p); /* with ack policy `all` also the messages before it */
 	if (has_failed || (may_be_late && ack_after_max_deliver(c, d))) sseq = d->sseq; /* p may be an earlier one */
-	if (is_nak) nak(c, p, rest, reason);
+	if (is_nak) {
+		struct buf text = { 0 };
+		nak(c, p, rest, nak_reason_of_body(&text, rest, reason));
+		buf_deinit(&text);
+	}
 	if (open && slice_has_prefix(payload, SLICE("+WPI")) && pending_takes_progress(p))
 		report_progress(c, p, 0, from);
 	/* other payloads have no effect; a double ack of them is answered */

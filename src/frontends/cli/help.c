@@ -156,7 +156,7 @@ static void help_print_command(FILE *to, const struct command *c)
 {
 	const char *alias = cli_command_alias(c);
 	(void)fprintf(to, "usage: thebes %s%s%s%s\n", c->words, *c->arguments ? " " : "", c->arguments,
-		c->run ? " [OPTIONS]" : "");
+		c->run && !strstr(c->arguments, "[OPTIONS]") ? " [OPTIONS]" : "");
 	if (alias) (void)fprintf(to, "alias: thebes %.*s %s\n", SLICE_FMT(cli_command_noun(c)), alias);
 	(void)fprintf(to, "\n%s\n", c->help);
 

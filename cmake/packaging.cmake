@@ -45,10 +45,12 @@ add_dependencies(generate_reloadable thebes_generate)
 add_dependencies(generate generate_reloadable)
 add_test(NAME reference_reloadable COMMAND ${run} check ${keys})
 
-# So is the version of the Helm chart, which is also the tag of its image.
-add_custom_target(generate_chart VERBATIM
-	COMMAND sed -i -E "s/^(version|appVersion): .*/\\1: ${THEBES_VERSION}/" ${CMAKE_SOURCE_DIR}/helm/thebes/Chart.yaml)
-add_dependencies(generate generate_chart)
+# So is the version of the Helm chart, which is also the tag of its image, and that of the libraries.
+add_custom_target(generate_versions VERBATIM
+	COMMAND sed -i -E "s/^(version|appVersion): .*/\\1: ${THEBES_VERSION}/" ${CMAKE_SOURCE_DIR}/helm/thebes/Chart.yaml
+	COMMAND sed -i -E "s/^version = .*/version = \"${THEBES_VERSION}\"/" ${CMAKE_SOURCE_DIR}/libraries/python/pyproject.toml
+	COMMAND sed -i -E "s/^(.\"version\": ).*/\\1\"${THEBES_VERSION}\",/" ${CMAKE_SOURCE_DIR}/libraries/javascript/package.json)
+add_dependencies(generate generate_versions)
 
 install(TARGETS thebes RUNTIME DESTINATION bin)
 install(CODE "set(SOURCE \"${CMAKE_SOURCE_DIR}\")\nset(GENERATED \"${CMAKE_BINARY_DIR}/packaging\")")

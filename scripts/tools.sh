@@ -188,6 +188,12 @@ tool_node() {
 		npm_config_ignore_scripts=true npm_install tests/e2e/stan
 }
 
+# The tools that build and check the packages of libraries/.
+tool_libraries() {
+	packages_install python3-venv nodejs:node npm:npm &&
+		venv_make libraries/python/requirements.txt "$BUILD/libraries-venv" && npm_install libraries/javascript
+}
+
 tool_further_node() { npm_install tests/e2e/sign_in && npm_install tests/e2e/mqtt; }
 
 tool_go() {
@@ -290,6 +296,7 @@ tools_table() {
 	cat <<'TABLE'
 python             smoke
 node               smoke
+libraries          smoke
 memphis            smoke
 prometheus         smoke
 further_node       -

@@ -112,6 +112,7 @@ def main(folder: str, version: str, commit: str) -> None:
         (describe_file(tarball, "application", version), everywhere + static),
         (describe_file(chart, "application", version), []),
         (describe_file(image, "container", version), everywhere + packages),
+        *((describe_file(path, "library", version), []) for path in sorted(Path(folder).glob("libraries/*"))),
     ]
     thebes = {"type": "application", "bom-ref": "thebes", "name": "thebes", "version": version, "licenses": OWN_LICENCE}
     graph = [(thebes, [file for file, _ in files]), *files]

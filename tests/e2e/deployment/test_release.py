@@ -90,7 +90,7 @@ def test_changes_other_versions_and_an_existing_folder_are_refused(tmp_path):
     assert " M CMakeLists.txt" in refusal()
     commit(clone)
     assert f"has version 9.8.7, but version in helm/thebes/Chart.yaml has {VERSION}: run the CMake target generate" in refusal()
-    script("preset_build", "release", "generate_chart", cwd=clone)
+    script("preset_build", "release", "generate_versions", cwd=clone)
     commit(clone)
     assert f"has version 9.8.7, but the first section of CHANGELOG.md has {VERSION}" in refusal()
     edit(clone / "CHANGELOG.md", f"## {VERSION}", "## 9.8.7")
@@ -114,7 +114,8 @@ def test_an_instruction_that_would_have_another_effect_than_in_docker_is_refused
 
 def test_checksums_cover_all_files(release):
     verified = re.findall(r"(?m)^(\S+): OK$", run("sha256sum", "--check", "--strict", "SHA256SUMS", cwd=release))
-    assert len(verified) == 5 and {*verified, "SHA256SUMS"} == {path.name for path in release.iterdir()}
+    files = {str(path.relative_to(release)) for path in release.rglob("*") if path.is_file()}
+    assert len(verified) == 7 and {*verified, "SHA256SUMS"} == files
 
 
 def test_archives_have_the_time_of_the_commit(release):
@@ -173,9 +174,9 @@ def test_components_are_valid_and_match_the_files(release, image, tmp_path):
     document = json.loads(path.read_text())
     components = {c["bom-ref"]: c for c in document["components"]}
     parts = {row["ref"]: {components[ref]["name"]: components[ref] for ref in row["dependsOn"]} for row in document["dependencies"]}
-    assert len(parts["thebes"]) == 4
+    assert len(parts["thebes"]) == 6
     for name, file in parts["thebes"].items():
-        assert file["hashes"][0]["content"] == hashlib.sha256((release / name).read_bytes()).hexdigest()
+        assert file["hashes"][0]["content"] == hashlib.sha256(only(release, f"**/{name}").read_bytes()).hexdigest()
         assert all(part["licenses"] for part in parts[name].values())
 
     # tzdata is both compiled into the executable and installed in the image, so names alone do not tell the two kinds apart.

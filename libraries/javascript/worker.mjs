@@ -1,0 +1,289 @@
+// SPDX-License-Identifier: Apache-2.0
+// The worker: pulls jobs for its free slots, keeps their leases, and reports their outcomes.
+import { setTimeout as sleep } from "node:timers/promises";
+import { Condition, Connection, QueueError, RETRY_MS, statusOf } from "./connection.mjs";
+import { Cancelled, durationText, errorText, Job, Permanent, Snooze } from "./job.mjs";
+import { refuseOptions } from "./queue.mjs";
+
+/**
+ * @typedef {import("@nats-io/transport-node").Msg} Msg
+ * @typedef {import("./queue.mjs").QueueOptions &
+ *     { concurrency?: number, group?: string, drainTimeout?: number, signals?: boolean }} WorkerOptions
+ */
+
+const PULL_MS = 1000; // short, because a worker that stops must wait for the end of its pull
+const BATCH_MAX = 32;
+const CLEANUP_MS = 1000; // after the drain, for the cancelled handlers
+const SETTLE_MS = 4000; // after the drain, for those and the releases
+const RELEASE = "-NAK thebes_return";
+const CHECK_LEASE = { "Thebes-Lease": "check" };
+const ORDINARY_END = /^(404|408|409 (Batch Completed|Leadership Change|Server Shutdown))/;
+
+let runningCount = 0; // the workers of this process
+let mustExit = false; // a signal has stopped a worker, and one of its handlers has not returned
+
+/**
+ * Calls handler(job) for up to `concurrency` jobs at a time. `timeout` defaults to the queue's job timeout.
+ * @template [Data=unknown]
+ */
+export class Worker {
+	#connection;
+	#consumer;
+	#handler;
+	#options;
+	#freeSlots;
+	/** @type {{ ack_wait: number, backoff?: number[], max_batch?: number, max_expires?: number } | undefined} */
+	#config;
+	#credit = 0; // the jobs that the open pull may still bring
+	#taskCount = 0;
+	#changed = new Condition();
+	/** @type {Set<Condition>} one for each handler that may still run */
+	#jobs = new Set();
+	#stopCount = 0;
+	/** @type {"new" | "running" | "releasing" | "ended"} */
+	#phase = "new";
+	/** @type {unknown} */
+	#failure;
+
+	/** @param {string} name @param {(job: Job<Data>) => unknown} handler @param {WorkerOptions} [options] */
+	constructor(name, handler, options = {}) {
+		const { concurrency = 1, group = "workers", timeout, drainTimeout = 25_000, signals = true, ...rest } = options;
+		const { connection, logger, ...unknown } = rest;
+		refuseOptions(unknown);
+		if (!Number.isInteger(concurrency) || concurrency < 1 || !((timeout ?? 1) > 0)) {
+			throw new RangeError("concurrency must be an integer from 1, and timeout above 0");
+		}
+		if (typeof handler !== "function" || !/^[^\s*>]+$/.test(group)) {
+			throw new TypeError("a worker needs a function as its handler, and the name of a group");
+		}
+
+		this.#connection = new Connection(name, { ...connection, logger }, (delivery) => this.#onDelivery(delivery));
+		this.#consumer = `${this.#connection.stream}.${group.toLowerCase().replaceAll(".", "#")}`;
+		this.#handler = handler;
+		this.#options = { timeout, drainTimeout, signals: signals ? ["SIGTERM", "SIGINT"] : [] };
+		this.#freeSlots = concurrency;
+	}
+
+	/** Works until stop(), SIGTERM or SIGINT. Throws a QueueError if the queue is missing or not allowed. */
+	async run() {
+		if (this.#phase !== "new") throw new Error("a worker runs only once");
+		this.#phase = "running";
+		runningCount++;
+		let isSignalled = false;
+		const onSignal = () => {
+			isSignalled = true;
+			this.stop();
+		};
+		for (const signal of this.#options.signals) process.on(signal, onSignal);
+
+		this.#spawn(this.#pullJobs());
+		await this.#changed.until(() => this.#stopCount);
+		await this.#changed.until(() => !this.#taskCount || this.#stopCount > 1, this.#options.drainTimeout);
+		this.#phase = "releasing";
+		for (const job of this.#jobs) job.notify();
+		await this.#changed.until(() => !this.#taskCount, SETTLE_MS);
+		this.#phase = "ended";
+		await this.#connection.close();
+
+		for (const signal of this.#options.signals) process.off(signal, onSignal);
+		mustExit ||= isSignalled && this.#jobs.size > 0;
+		if (--runningCount === 0 && mustExit) setImmediate(() => process.exit()); // or it would finish a released job
+		if (this.#failure) throw this.#failure;
+	}
+
+	/** Takes no further jobs, and lets run() drain. A second call releases the running jobs at once. */
+	stop() {
+		this.#stopCount++;
+		this.#changed.notify();
+	}
+
+	/** @param {Promise<void>} task */
+	#spawn(task) {
+		this.#taskCount++;
+		void task.catch((error) => this.#fail(error)).then(() => {
+			this.#taskCount--;
+			this.#changed.notify();
+		});
+	}
+
+	/** @param {unknown} error */
+	#fail(error) {
+		this.#failure ??= error;
+		if (!this.#stopCount) this.stop();
+	}
+
+	// ---- pulling ----
+
+	/** Returns true if all partitions have answered. @param {number} timeout */
+	async #readGroup(timeout) {
+		try {
+			const answer = await this.#connection.call(`$JS.API.CONSUMER.INFO.${this.#consumer}`, "", { timeout });
+			const info = JSON.parse(answer.string());
+			this.#config = info.config;
+			return !info.unavailable;
+		} catch (error) {
+			if (!isUnavailable(error)) throw error;
+			if (this.#phase !== "ended") this.#connection.warn(error.reason);
+			return false;
+		}
+	}
+
+	async #pullJobs() {
+		for (let freshUntil = 0; ; ) {
+			await this.#changed.until(() => this.#freeSlots || this.#stopCount);
+			if (this.#stopCount) return;
+
+			if (performance.now() >= freshUntil) {
+				await this.#readGroup(4000);
+				freshUntil = this.#config ? performance.now() + 10_000 : 0;
+				continue;
+			}
+			const problem = await this.#pull();
+			if (!problem || this.#stopCount) continue;
+			this.#connection.warn(problem);
+			freshUntil = 0;
+		}
+	}
+
+	/** Waits for the end of one pull, even at shutdown: a job on its way to a closed inbox would lose an attempt. */
+	#pull() {
+		const batch = (this.#credit = Math.min(this.#freeSlots, this.#config?.max_batch || BATCH_MAX, BATCH_MAX));
+		const expires = Math.min(PULL_MS * 1e6, this.#config?.max_expires || Infinity);
+		const earliestEnd = performance.now() + RETRY_MS;
+
+		return this.#connection.expect(`$JS.API.CONSUMER.MSG.NEXT.${this.#consumer}`, async (request) => {
+			if (!this.#connection.send(request, JSON.stringify({ batch, expires }))) return "not connected";
+			await this.#changed.until(() => this.#credit <= 0 || request.answers.length, PULL_MS + 3000);
+			const pause = this.#credit === batch ? earliestEnd - performance.now() : 0;
+			if (pause > 0) await sleep(pause); // a leader with a full disk may end each pull at once
+
+			const [answer] = request.answers;
+			if (!answer) return this.#credit > 0 ? "a pull got no answer" : undefined;
+			if (answer instanceof QueueError) {
+				if (this.#connection.isFinal(answer)) throw answer;
+				return answer.reason;
+			}
+			return ORDINARY_END.test(statusOf(answer)) ? undefined : `a pull has ended with ${statusOf(answer)}`;
+		}, this.#changed);
+	}
+
+	/** @param {Msg} delivery */
+	#onDelivery(delivery) {
+		this.#credit--;
+		const isWanted = !this.#stopCount && this.#freeSlots > 0; // a pull that seemed lost can still deliver
+		this.#spawn(isWanted ? this.#process(delivery) : this.#settle(delivery, RELEASE));
+		this.#changed.notify();
+	}
+
+	// ---- one job ----
+
+	/** Returns the time between heartbeats, and the job's timeout. @param {Msg} delivery */
+	#leaseOf(delivery) {
+		const [ackWait, timeout] = (delivery.headers?.get("Thebes-Lease") ?? "").split(" ").map(Number);
+		const configured = Math.min(...(this.#config?.backoff ?? [this.#config?.ack_wait ?? 0])) / 1e6;
+		const interval = Math.min(Math.max((ackWait || configured) / 3, 10), 10_000);
+		return { interval, timeout: this.#options.timeout ?? (timeout || Infinity) };
+	}
+
+	/** @param {Msg} delivery */
+	async #process(delivery) {
+		const [controller, changed] = [new AbortController(), new Condition()];
+		const { interval, timeout } = this.#leaseOf(delivery);
+		/** @type {{ thrown?: [unknown] } & { [flag in "hasReturned" | "isLeaseLost" | "isOver" | "isWatched"]?: true }} */
+		const state = {};
+		/** @type {Job<Data>} */
+		const job = new Job(delivery, () => {
+			state.isWatched = true;
+			return controller.signal;
+		});
+		const update = (/** @type {typeof state} */ change) => {
+			Object.assign(state, change);
+			changed.notify();
+		};
+
+		this.#freeSlots--;
+		this.#jobs.add(changed);
+		try {
+			void Promise.resolve(job).then(this.#handler).then(
+				() => update({ hasReturned: true }),
+				(error) => update({ hasReturned: true, thrown: [error] }),
+			);
+			const hasEnded = () => state.hasReturned || state.isLeaseLost || this.#phase !== "running";
+			void this.#keepLease(delivery, interval, changed, () => !state.isOver).then(() => {
+				update({ isLeaseLost: true });
+			});
+			await changed.until(hasEnded, timeout);
+
+			const code = state.isLeaseLost ? "lease_lost" : this.#phase === "running" ? "timeout" : "shutdown";
+			update({ isOver: true });
+			if (state.hasReturned) return await this.#report(job, delivery, state.thrown);
+
+			this.#connection.logger.warn(`queue ${this.#connection.queue}: job ${job.ref} is cancelled: ${code}`);
+			controller.abort(new Cancelled(code));
+			if (code === "timeout") {
+				await this.#settle(delivery, "-NAK", `TimeoutError: the job ran for longer than ${timeout / 1000}s`);
+			}
+
+			// The handler keeps its slot for as long as it runs. One that cannot have noticed may still succeed.
+			await changed.until(() => state.hasReturned || this.#phase !== "running");
+			await changed.until(() => state.hasReturned, CLEANUP_MS);
+			if (state.hasReturned && !state.thrown && !state.isWatched) await this.#settle(delivery, "+ACK");
+			else if (code === "shutdown") await this.#settle(delivery, RELEASE);
+		} finally {
+			if (state.hasReturned) this.#jobs.delete(changed);
+			this.#freeSlots++;
+		}
+	}
+
+	/**
+	 * Sends heartbeats while they are needed. Returns early if the lease is lost.
+	 * @param {Msg} delivery @param {number} interval @param {Condition} changed @param {() => boolean} isNeeded
+	 */
+	async #keepLease({ reply = "" }, interval, changed, isNeeded) {
+		const options = { headers: CHECK_LEASE, timeout: Infinity, checksQueue: false, isNeeded };
+		try {
+			while (!(await changed.until(() => !isNeeded(), interval))) {
+				const answer = await this.#connection.call(reply, "+WPI", { ...options, interval: Math.min(interval, 2000) });
+				if (answer.headers?.code === 409) return;
+			}
+		} catch (error) {
+			if (isNeeded()) this.#fail(error);
+		}
+	}
+
+	/** @param {Job<Data>} job @param {Msg} delivery @param {[unknown]} [thrown] */
+	#report({ ref, attempt }, delivery, thrown) {
+		if (!thrown) return this.#settle(delivery, "+ACK");
+		const [error] = thrown;
+		if (error instanceof Snooze) return this.#settle(delivery, `${RELEASE} ${durationText(error.delay)}`);
+
+		const { logger, queue } = this.#connection;
+		logger.error(`queue ${queue}: job ${ref} failed in attempt ${attempt}`, error);
+		return this.#settle(delivery, error instanceof Permanent ? "+TERM" : "-NAK", errorText(error));
+	}
+
+	/**
+	 * Repeats the verdict through any outage. Gives up if a healthy group ignores it, as after a reset.
+	 * @param {Msg} delivery @param {string} verdict
+	 */
+	async #settle(delivery, verdict, reason = "") {
+		const headers = verdict === "+ACK" ? undefined : { ...CHECK_LEASE, ...(reason && { "Thebes-Reason": reason }) };
+		const interval = Math.min(this.#leaseOf(delivery).interval, 2000);
+		const options = { headers, timeout: 10_000, interval, checksQueue: false };
+		const hasEnded = () => this.#phase === "ended";
+
+		for (let ignoredCount = 0; ignoredCount < 3 && !hasEnded(); ) {
+			try {
+				return void (await this.#connection.call(delivery.reply ?? "", verdict, options));
+			} catch (error) {
+				if (!isUnavailable(error)) throw error;
+			}
+			ignoredCount = !hasEnded() && (await this.#readGroup(interval)) ? ignoredCount + 1 : 0;
+		}
+		const { logger, queue } = this.#connection;
+		logger.warn(`queue ${queue}: the outcome of job ${new Job(delivery, AbortSignal.abort).ref} is not confirmed`);
+	}
+}
+
+/** @param {unknown} error @returns {error is QueueError} */
+const isUnavailable = (error) => error instanceof QueueError && error.code === "unavailable";

@@ -1,0 +1,77 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What a handler receives and raises."""
+
+import json
+import math
+import os
+import threading
+import traceback
+from typing import Any, Literal
+
+from nats.aio.msg import Msg
+
+ERROR_BYTES_MAX = 512  # the server keeps no more
+CancelReason = Literal["lease_lost", "timeout", "shutdown"]
+
+
+class Permanent(Exception):
+    """Makes the job a dead letter, without further attempts."""
+
+
+class Snooze(Exception):
+    """Runs the job again after `delay` seconds. This costs no attempt."""
+
+    def __init__(self, delay: float = 0) -> None:
+        super().__init__(delay)
+        self.delay = duration_text(delay)
+
+
+class Job:
+    def __init__(self, delivery: Msg) -> None:
+        self.data: bytes = delivery.data
+        self.headers: dict[str, str] = delivery.headers or {}
+        self.id: str | None = self.headers.get("Nats-Msg-Id")
+        self.key: str | None = self.headers.get("Thebes-Key")
+        self.attempt: int = delivery.metadata.num_delivered  # from 1
+        self.ref: str = f"{delivery.metadata.stream.partition('$')[2] or 1}:{delivery.metadata.sequence.stream}"
+        self._cancelled, self._is_watched = threading.Event(), False
+        self._cancel_reason: CancelReason | None = None
+
+    @property
+    def cancelled(self) -> threading.Event:
+        """Is set when the handler should stop. It may then simply return, which does not count as a success."""
+        self._is_watched = True
+        return self._cancelled
+
+    @property
+    def cancel_reason(self) -> CancelReason | None:
+        self._is_watched = True
+        return self._cancel_reason
+
+    def text(self) -> str:
+        return self.data.decode()
+
+    def json(self) -> Any:
+        return json.loads(self.data)
+
+
+def duration_text(seconds: float) -> str:
+    if not 0 <= seconds < math.inf:
+        raise ValueError(f"a delay must be a number of seconds from 0, not {seconds}")
+    return f"{math.ceil(seconds * 1000)}ms"
+
+
+def error_text(error: BaseException) -> str:
+    """Returns one line with the innermost frames that fit, and then the exception."""
+    summary = traceback.TracebackException.from_exception(error, lookup_lines=False)
+    words = f"{type(error).__name__}: {summary}".removesuffix(": ").split()
+    text = " ".join(words).encode(errors="replace")[:300].decode(errors="ignore")
+
+    for frame in reversed(summary.stack):
+        longer = f"{os.path.basename(frame.filename)}:{frame.lineno} in {frame.name} > {text}"
+        if os.path.dirname(frame.filename) == os.path.dirname(__file__):
+            break
+        if len(encoded := longer.encode(errors="replace")) > ERROR_BYTES_MAX:
+            break
+        text = encoded.decode()
+    return text

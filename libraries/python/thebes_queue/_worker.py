@@ -1,0 +1,300 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The worker: pulls jobs for its free slots, keeps their leases, and reports their outcomes."""
+
+import asyncio
+import contextvars
+import inspect
+import json
+import re
+import signal
+import threading
+import time
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any
+
+from nats.aio.msg import Msg
+
+from ._connection import RETRY_S, Connection, QueueError, log, status_of
+from ._job import Job, Permanent, Snooze, error_text
+
+PULL_S = 1  # short, because a worker that stops must wait for the end of its pull
+BATCH_MAX = 32
+CLEANUP_S = 1  # after the drain, for the cancelled handlers
+SETTLE_S = 4  # after the drain, for those and the releases
+RELEASE = "-NAK thebes_return"
+CHECK_LEASE = {"Thebes-Lease": "check"}
+ORDINARY_END = re.compile("404|408|409 (Batch Completed|Leadership Change|Server Shutdown)")
+
+_signalled: list[Callable[[], object]] = []  # stop the workers of this process
+_earlier_handlers: dict[int, Any] = {}
+
+
+class Worker:
+    """Calls handler(job) for up to `concurrency` jobs at a time. Unknown options go to nats.connect().
+
+    A coroutine runs in a task, and any other function in a thread. `timeout` defaults to the queue's job timeout."""
+
+    def __init__(self, name: str, handler: Callable[[Job], object], *, concurrency: int = 1, group: str = "workers",
+                 timeout: float | None = None, drain_timeout: float = 25, signals: bool = True, **options: Any) -> None:
+        if not isinstance(concurrency, int) or concurrency < 1 or (timeout is not None and not timeout > 0):
+            raise ValueError("concurrency must be an integer from 1, and timeout above 0")
+        if not callable(handler) or not re.fullmatch(r"[^\s*>]+", group):
+            raise ValueError("a worker needs a function as its handler, and the name of a group")
+        self._connection = Connection(name, options, self._on_delivery)
+        self._consumer = f"{self._connection.stream}.{group.lower().replace('.', '#')}"
+        self._handler, self._free_slots, self._timeout = handler, concurrency, timeout
+        self._drain_timeout, self._has_signals = drain_timeout, signals
+        self._config: dict[str, Any] = {}
+        self._credit = 0  # the jobs that the open pull may still bring
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._changed = asyncio.Event()
+        self._stop_count = 0
+        self._drain_ended: asyncio.Future[None] | None = None
+        self._failure: Exception | None = None
+
+    async def run(self) -> None:
+        """Works until stop(), SIGTERM or SIGINT. Raises QueueError if the queue is missing or not allowed."""
+        if self._drain_ended:
+            raise RuntimeError("a worker runs only once")
+        self._drain_ended = asyncio.get_running_loop().create_future()
+
+        with self._stop_on_signals():
+            self._spawn(self._pull_jobs())
+            try:
+                await self._until(lambda: self._stop_count > 0)
+                await self._until(lambda: not self._tasks or self._stop_count > 1, self._drain_timeout)
+            finally:
+                self.stop()
+                self._drain_ended.set_result(None)
+                await self._until(lambda: not self._tasks, SETTLE_S)
+                for task in self._tasks:
+                    task.cancel()
+                await self._connection.close()
+        if self._failure:
+            raise self._failure
+
+    def stop(self) -> None:
+        """Takes no further jobs, and lets run() drain. A second call releases the running jobs at once."""
+        self._stop_count += 1
+        self._changed.set()
+
+    @contextmanager
+    def _stop_on_signals(self) -> Iterator[None]:
+        if not self._has_signals or threading.current_thread() is not threading.main_thread():
+            yield
+            return
+
+        loop = asyncio.get_running_loop()
+        if not _signalled:
+            for number in (signal.SIGTERM, signal.SIGINT):
+                _earlier_handlers[number] = signal.signal(number, lambda *_: [stop() for stop in _signalled])
+        _signalled.append(stop := lambda: loop.call_soon_threadsafe(self.stop))
+        try:
+            yield
+        finally:
+            _signalled.remove(stop)
+            while not _signalled and _earlier_handlers:
+                signal.signal(*_earlier_handlers.popitem())
+
+    async def _until(self, is_done: Callable[[], bool], timeout: float | None = None) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout):
+                while not is_done():
+                    self._changed.clear()
+                    await self._changed.wait()
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        def on_done(task: asyncio.Task[None]) -> None:
+            self._tasks.remove(task)
+            if not task.cancelled() and isinstance(error := task.exception(), Exception):
+                self._fail(error)
+            self._changed.set()
+
+        self._tasks.add(task := asyncio.create_task(work))
+        task.add_done_callback(on_done)
+
+    def _fail(self, error: Exception) -> None:
+        self._failure = self._failure or error
+        if not self._stop_count:
+            self.stop()
+
+    # ---- pulling ----
+
+    async def _read_group(self, timeout: float) -> bool:
+        """Returns True if all partitions have answered."""
+        try:
+            answer = await self._connection.call(f"$JS.API.CONSUMER.INFO.{self._consumer}", timeout=timeout)
+        except QueueError as error:
+            if error.code != "unavailable":
+                raise
+            self._connection.warn(error.reason)
+            return False
+        info = json.loads(answer.data)
+        self._config = info["config"]
+        return not info.get("unavailable")
+
+    async def _pull_jobs(self) -> None:
+        fresh_until = 0.0
+        while True:
+            await self._until(lambda: self._free_slots > 0 or self._stop_count > 0)
+            if self._stop_count:
+                return
+
+            if time.monotonic() >= fresh_until:
+                await self._read_group(timeout=4)
+                fresh_until = time.monotonic() + 10 if self._config else 0
+            elif problem := await self._pull():
+                self._connection.warn(problem)
+                fresh_until = 0
+
+    async def _pull(self) -> str | None:
+        """Waits for the end of one pull, even at shutdown: a job on its way to a closed inbox would lose an attempt."""
+        batch = self._credit = min(self._free_slots, self._config.get("max_batch") or BATCH_MAX, BATCH_MAX)
+        expires_ns = min(PULL_S * 10**9, self._config.get("max_expires") or 10**18)
+        body = json.dumps({"batch": batch, "expires": expires_ns}).encode()
+        earliest_end = time.monotonic() + RETRY_S
+
+        with self._connection.expect(f"$JS.API.CONSUMER.MSG.NEXT.{self._consumer}") as (token, answers):
+            if not await self._connection.send(token, body):
+                return "not connected"
+            end = asyncio.create_task(answers.get())
+            end.add_done_callback(lambda _: self._changed.set())
+            try:
+                await self._until(lambda: self._credit <= 0 or end.done(), PULL_S + 3)
+            finally:
+                end.cancel()
+
+        if self._credit == batch:  # a leader with a full disk may end each pull at once
+            await asyncio.sleep(earliest_end - time.monotonic())
+        if end.cancelled() or not end.done():
+            return "a pull got no answer" if self._credit > 0 else None
+        if isinstance(answer := end.result(), QueueError):
+            if self._connection.is_final(answer):
+                raise answer
+            return answer.reason
+        return None if ORDINARY_END.match(status_of(answer)) else f"a pull has ended with {status_of(answer)}"
+
+    def _on_delivery(self, delivery: Msg) -> None:
+        self._credit -= 1
+        self._changed.set()
+        if self._stop_count or not self._free_slots:  # a pull that seemed lost can still deliver
+            self._spawn(self._settle(delivery, RELEASE))
+        else:
+            self._free_slots -= 1
+            self._spawn(self._process(delivery))
+
+    # ---- one job ----
+
+    def _lease_of(self, delivery: Msg) -> tuple[float, float | None]:
+        """Returns the time between heartbeats, and the job's timeout."""
+        ack_wait, timeout = min(self._config.get("backoff") or [self._config["ack_wait"]]) / 1e9, None
+        if lease := re.match(r"(\d+) (\d+)", (delivery.headers or {}).get("Thebes-Lease", "")):
+            ack_wait, timeout = int(lease[1]) / 1e3, int(lease[2]) / 1e3 or None
+        return min(max(ack_wait / 3, 0.01), 10), self._timeout or timeout
+
+    async def _process(self, delivery: Msg) -> None:
+        assert self._drain_ended
+        job, (interval, timeout) = Job(delivery), self._lease_of(delivery)
+        handler = asyncio.create_task(self._call_handler(job))
+        lease = asyncio.create_task(self._keep_lease(delivery, interval))
+        ends: list[asyncio.Future[Any]] = [handler, lease, self._drain_ended]
+        try:
+            await asyncio.wait(ends, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
+            lease.cancel()
+            if handler.done():
+                await self._report(job, delivery, handler.result())
+                return
+
+            reason = job._cancel_reason = (
+                "lease_lost" if lease.done() else "shutdown" if self._drain_ended.done() else "timeout")
+            log.warning("queue %s: job %s is cancelled: %s", self._connection.queue, job.ref, reason)
+            job._cancelled.set()
+            handler.cancel()
+            if reason == "timeout":
+                await self._settle(delivery, "-NAK", f"TimeoutError: the job ran for longer than {timeout:g}s")
+
+            # The handler keeps its slot for as long as it runs. One that cannot have noticed may still succeed.
+            await asyncio.wait([handler, self._drain_ended], return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait([handler], timeout=CLEANUP_S)
+            if handler.done() and not (handler.cancelled() or job._is_watched) and handler.result() is None:
+                await self._settle(delivery, "+ACK")
+            elif reason == "shutdown":
+                await self._settle(delivery, RELEASE)
+        finally:
+            lease.cancel()
+            handler.cancel()
+            self._free_slots += 1
+
+    async def _call_handler(self, job: Job) -> BaseException | None:
+        """Returns what the handler has raised."""
+        try:
+            is_async = inspect.iscoroutinefunction(self._handler)
+            result, error = (self._handler(job), None) if is_async else await _call_in_thread(self._handler, job)
+            if inspect.isawaitable(result):
+                job._is_watched = True  # a coroutine can catch its cancellation, and return
+                await result
+            return error
+        except (Exception, asyncio.CancelledError) as raised:
+            return raised
+
+    async def _keep_lease(self, delivery: Msg, interval: float) -> None:
+        """Sends heartbeats, and returns when the lease is lost."""
+        while True:
+            await asyncio.sleep(interval)
+            try:
+                answer = await self._connection.call(delivery.reply, b"+WPI", CHECK_LEASE, timeout=None,
+                                                     interval=min(interval, 2), checks_queue=False)
+            except QueueError as error:
+                return self._fail(error)
+            if status_of(answer).startswith("409"):
+                return
+
+    async def _report(self, job: Job, delivery: Msg, error: BaseException | None) -> None:
+        if error is None:
+            await self._settle(delivery, "+ACK")
+        elif isinstance(error, Snooze):
+            await self._settle(delivery, f"{RELEASE} {error.delay}")
+        else:
+            log.error("queue %s: job %s failed in attempt %d", self._connection.queue, job.ref, job.attempt,
+                      exc_info=error)
+            await self._settle(delivery, "+TERM" if isinstance(error, Permanent) else "-NAK", error_text(error))
+
+    async def _settle(self, delivery: Msg, verdict: str, reason: str = "") -> None:
+        """Repeats the verdict through any outage. Gives up if a healthy group ignores it, as after a reset."""
+        headers = None if verdict == "+ACK" else CHECK_LEASE | ({"Thebes-Reason": reason} if reason else {})
+        interval, ignored_count = min(self._lease_of(delivery)[0], 2), 0
+        while ignored_count < 3:
+            try:
+                await self._connection.call(delivery.reply, verdict.encode(), headers, timeout=10, interval=interval,
+                                            checks_queue=False)
+                return
+            except QueueError as error:
+                if error.code != "unavailable":
+                    raise
+            ignored_count = ignored_count + 1 if await self._read_group(timeout=interval) else 0
+        log.warning("queue %s: the outcome of job %s is not confirmed", self._connection.queue, Job(delivery).ref)
+
+
+async def _call_in_thread(handler: Callable[[Job], object], job: Job) -> tuple[object, BaseException | None]:
+    """Uses a daemon thread, because the process would wait for a thread of an executor at its exit."""
+    loop = asyncio.get_running_loop()
+    ended: asyncio.Future[tuple[object, BaseException | None]] = loop.create_future()
+
+    def work() -> None:
+        result, error = None, None
+        try:
+            result = handler(job)
+        except BaseException as raised:
+            error = raised
+        with suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(ended.set_result, (result, error))
+
+    threading.Thread(target=contextvars.copy_context().run, args=[work], name=f"job {job.ref}", daemon=True).start()
+    try:
+        return await asyncio.shield(ended)
+    except asyncio.CancelledError:  # a thread cannot be interrupted
+        result, error = await asyncio.shield(ended)
+        if inspect.isawaitable(result):
+            raise
+        return result, error

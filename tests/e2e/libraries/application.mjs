@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+// An application of the JavaScript library, with the usage of application.py. So its input has seconds and snake case.
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Permanent, Queue, Snooze, Worker } from "thebes-queue";
+
+const snoozed = new Set();
+const report = (event, fields) => console.log(JSON.stringify({ event, ...fields }));
+const milliseconds = (seconds) => seconds && seconds * 1000;
+
+function fail_deeply(depth, text) {
+	if (depth) fail_deeply(depth - 1, text);
+	throw new TypeError(text);
+}
+
+async function handle(job) {
+	const { name, seconds = 0, snooze, permanent, failures = 0, error, is_deaf } = job.json();
+	report("start", { name, attempt: job.attempt, id: job.id ?? null, key: job.key ?? null, ref: job.ref });
+	if (snooze !== undefined && !snoozed.has(name)) {
+		snoozed.add(name);
+		throw new Snooze(milliseconds(snooze));
+	}
+	if (permanent) throw new Permanent(permanent);
+	if (job.attempt <= failures) fail_deeply(100, error);
+
+	try {
+		await sleep(milliseconds(seconds), null, is_deaf ? {} : { signal: job.signal });
+	} catch {
+		return report("cancelled", { name, reason: job.signal.reason.code });
+	}
+	report("done", { name, attempt: job.attempt });
+}
+
+async function call(queue, method, [first], options) {
+	if (method === "cancel" && first.ref) first = { ...first, isDelayed: first.is_delayed };
+	try {
+		const result = await queue[method](first, { ...options, delay: milliseconds(options.delay) });
+		const { id, ref, isDelayed, isDuplicate } = result;
+		return method === "add" ? { id, ref, is_delayed: isDelayed, is_duplicate: isDuplicate } : result;
+	} catch (error) {
+		return { error: error.code ?? "invalid", message: error.message };
+	}
+}
+
+const { queue: name, servers, user, password, ca, timeout, concurrency, drain_timeout } = JSON.parse(process.argv[3]);
+const connection = { servers, ...(user && { user, pass: password }), ...(ca && { tls: { caFile: ca } }) };
+const options = { connection, timeout: milliseconds(timeout) };
+if (process.argv[2] === "work") {
+	await new Worker(name, handle, { ...options, concurrency, drainTimeout: milliseconds(drain_timeout) }).run();
+} else {
+	const queue = new Queue(name, options);
+	for await (const line of createInterface({ input: process.stdin })) {
+		report("result", { value: await call(queue, ...JSON.parse(line)) });
+	}
+	await queue.close();
+}

@@ -1,0 +1,83 @@
+# SPDX-License-Identifier: Apache-2.0
+"""An application of the Python library. application.mjs does the same, and installed.py runs both.
+
+usage: application.py work OPTIONS     runs jobs, whose JSON says what the handler does
+       application.py call OPTIONS     calls the methods of a Queue that the lines of the input name"""
+import asyncio
+import dataclasses
+import json
+import os
+import ssl
+import sys
+import time
+
+from thebes_queue import AddedJob, Permanent, Queue, QueueError, Snooze, Worker
+
+snoozed = set()
+
+
+def report(event, **fields):
+    os.write(1, json.dumps({"event": event, **fields}).encode() + b"\n")
+
+
+def begin(job):
+    task = job.json()
+    report("start", name=task["name"], attempt=job.attempt, id=job.id, key=job.key, ref=job.ref)
+    if "snooze" in task and task["name"] not in snoozed:
+        snoozed.add(task["name"])
+        raise Snooze(task["snooze"])
+    if "permanent" in task:
+        raise Permanent(task["permanent"])
+    if job.attempt <= task.get("failures", 0):
+        fail_deeply(100, task["error"])
+    return task
+
+
+def fail_deeply(depth, text):
+    if depth:
+        fail_deeply(depth - 1, text)
+    raise TypeError(text)
+
+
+def in_thread(job):
+    task = begin(job)
+    if task.get("is_deaf"):
+        time.sleep(task["seconds"])
+    elif job.cancelled.wait(task.get("seconds", 0)):
+        return report("cancelled", name=task["name"], reason=job.cancel_reason)
+    report("done", name=task["name"], attempt=job.attempt)
+
+
+async def in_task(job):
+    task = begin(job)
+    try:
+        await asyncio.sleep(task.get("seconds", 0))
+    except asyncio.CancelledError:
+        return report("cancelled", name=task["name"], reason=job.cancel_reason)
+    report("done", name=task["name"], attempt=job.attempt)
+
+
+async def call(queue, method, arguments, options):
+    if method == "cancel" and isinstance(arguments[0], dict):
+        arguments = [AddedJob(**arguments[0])]
+    try:
+        result = await getattr(queue, method)(*arguments, **options)
+        report("result", value=dataclasses.asdict(result) if method == "add" else result)
+    except (QueueError, ValueError) as error:
+        report("result", value={"error": getattr(error, "code", "invalid"), "message": str(error)})
+
+
+async def main(verb, options):
+    name = options.pop("queue")
+    if "ca" in options:
+        options["tls"] = ssl.create_default_context(cafile=options.pop("ca"))
+    if verb == "work":
+        handler = in_thread if options.pop("threads", False) else in_task
+        return await Worker(name, handler, **options).run()
+
+    async with Queue(name, **options) as queue:
+        while line := await asyncio.to_thread(sys.stdin.readline):
+            await call(queue, *json.loads(line))
+
+
+asyncio.run(main(sys.argv[1], json.loads(sys.argv[2])))

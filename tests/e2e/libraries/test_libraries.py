@@ -148,7 +148,7 @@ def test_mistakes_are_errors_that_name_their_cause(site):
 
 @pytest.mark.parametrize("language", LANGUAGES)
 def test_options_for_tls_reach_the_client(make_server, start, tmp_path, language):
-    Authority(tmp_path).issue("server")
+    Authority(tmp_path).issue("server", subject="localhost")  # the name that nats.js checks for an address
     Authority(tmp_path, "other")
     tls = f'tls {{ cert_file: "{tmp_path}/server.pem", key_file: "{tmp_path}/server.key" }}'
     url, ca = make_server(config=f"{SMALL}\n{tls}", jetstream=True).url(), str(tmp_path / "ca.pem")

@@ -11,7 +11,7 @@ import * as nats from "@nats-io/transport-node";
  */
 
 export const RETRY_MS = 250;
-const STARTUP_MS = 10_000; // after a reconnect: a node that is catching up may not know the queue yet
+const STARTUP_MS = 10_000; // after an outage: a server that has just started may not have the queue yet
 /** @type {Record<number, ErrorCode | undefined>} */
 const ERROR_CODES = {
 	403: "denied", 404: "not_found", 429: "unavailable", 503: "unavailable", 504: "unavailable",
@@ -130,11 +130,12 @@ export class Connection {
 	/** nats.js reconnects by itself, but closes for good after errors such as an expired token. */
 	async #keepConnected() {
 		const session = (this.#session ??= {});
-		while (!session.failure) {
+		for (let isFirstTry = true; !session.failure; isFirstTry = false) {
 			try {
 				const client = (session.client = await nats.connect(this.#options));
 				if (session.failure) return await client.close();
 				client.subscribe(`${this.#inbox}.*`, { callback: (error, message) => this.#onMessage(error, message) });
+				if (!isFirstTry) this.#startingUntil = performance.now() + STARTUP_MS;
 				session.isConnected = true;
 				this.#changed.notify();
 
@@ -244,6 +245,7 @@ export class Connection {
 					error = this.error("not_found", `there is no such queue: run \`thebes queue add ${this.queue}\``);
 				}
 				if (this.isFinal(error)) break;
+				if (checksQueue) interval = Math.min(2 * interval, 8000); // a lease cannot wait
 				await sleep(RETRY_MS);
 			}
 			throw session.failure ?? error;

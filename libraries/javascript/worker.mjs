@@ -189,7 +189,7 @@ export class Worker {
 	async #process(delivery) {
 		const [controller, changed] = [new AbortController(), new Condition()];
 		const { interval, timeout } = this.#leaseOf(delivery);
-		/** @type {{ thrown?: [unknown] } & { [flag in "hasReturned" | "isLeaseLost" | "isOver" | "isWatched"]?: true }} */
+		/** @type {{ thrown?: [unknown], hasReturned?: true, isLeaseLost?: true, isOver?: true, isWatched?: true }} */
 		const state = {};
 		/** @type {Job<Data>} */
 		const job = new Job(delivery, () => {
@@ -226,7 +226,7 @@ export class Worker {
 
 			// The handler keeps its slot for as long as it runs. One that cannot have noticed may still succeed.
 			await changed.until(() => state.hasReturned || this.#phase !== "running");
-			await changed.until(() => state.hasReturned, CLEANUP_MS);
+			await changed.until(() => state.hasReturned, Math.min(CLEANUP_MS, interval));
 			if (state.hasReturned && !state.thrown && !state.isWatched) await this.#settle(delivery, "+ACK");
 			else if (code === "shutdown") await this.#settle(delivery, RELEASE);
 		} finally {
@@ -241,10 +241,10 @@ export class Worker {
 	 */
 	async #keepLease({ reply = "" }, interval, changed, isNeeded) {
 		const options = { headers: CHECK_LEASE, timeout: Infinity, checksQueue: false, isNeeded };
+		const beat = () => this.#connection.call(reply, "+WPI", { ...options, interval: Math.min(interval, 2000) });
 		try {
 			while (!(await changed.until(() => !isNeeded(), interval))) {
-				const answer = await this.#connection.call(reply, "+WPI", { ...options, interval: Math.min(interval, 2000) });
-				if (answer.headers?.code === 409) return;
+				if ((await beat()).headers?.code === 409) return;
 			}
 		} catch (error) {
 			if (isNeeded()) this.#fail(error);

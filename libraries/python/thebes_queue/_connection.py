@@ -21,7 +21,7 @@ from nats.aio.msg import Msg
 log = logging.getLogger("thebes_queue")
 
 RETRY_S = 0.25
-STARTUP_S = 10  # after a reconnect: a node that is catching up may not know the queue yet
+STARTUP_S = 10  # after an outage: a server that has just started may not have the queue yet
 ErrorCode = Literal["not_found", "denied", "unavailable", "refused"]
 ERROR_CODES: dict[int, ErrorCode] = {
     403: "denied", 404: "not_found", 429: "unavailable", 503: "unavailable", 504: "unavailable",
@@ -106,11 +106,13 @@ class Connection:
             callbacks: dict[str, Any] = {"error_cb": self._on_error, "reconnected_cb": self._on_reconnect}
             try:
                 await client.connect(**self._options | callbacks)
+                self._starting_until = time.monotonic() + STARTUP_S if self._last_error else 0
                 self._inbox = self._inbox or client.new_inbox()
                 await client.subscribe(f"{self._inbox}.*", cb=self._on_message)
-                while not client.is_closed:
+                while not client.is_closed and not self._failure:
                     await asyncio.sleep(RETRY_S)
-                self.warn(client.last_error or "the connection was closed")
+                if not self._failure:
+                    await self._on_error(client.last_error or nats.errors.ConnectionClosedError())
             except Exception as error:
                 if not self._inbox:
                     self._fail(self.error("refused", f"cannot connect: {error!r}"))
@@ -152,7 +154,7 @@ class Connection:
     def expect(self, subject: str) -> Iterator[tuple[str, asyncio.Queue[Msg | QueueError]]]:
         """Yields the token for send(), and the queue of its answers."""
         if not self._keeper or self._keeper.done():
-            self._failure, self._inbox = None, ""
+            self._failure, self._inbox, self._last_error = None, "", ""
             self._keeper = asyncio.create_task(self._keep_connected())
         token = str(next(self._tokens))
         self._requests[token] = (subject, asyncio.Queue())
@@ -202,6 +204,7 @@ class Connection:
                         error = self.error("not_found", f"there is no such queue: run `thebes queue add {self.queue}`")
                     if self.is_final(error):
                         break
+                    interval = min(2 * interval, 8) if checks_queue else interval  # a lease cannot wait
                     await asyncio.sleep(RETRY_S)
         raise error
 

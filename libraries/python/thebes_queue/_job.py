@@ -26,6 +26,21 @@ class Snooze(Exception):
         self.delay = duration_text(delay)
 
 
+class Cancellation(threading.Event):
+    """Is set when the handler should stop. A handler that has seen this may simply return: that is no success."""
+
+    reason: CancelReason | None = None
+    was_seen = False
+
+    def is_set(self) -> bool:
+        return self.wait(0)
+
+    def wait(self, timeout: float | None = None) -> bool:
+        if is_set := super().wait(timeout):
+            self.was_seen = True
+        return is_set
+
+
 class Job:
     def __init__(self, delivery: Msg) -> None:
         self.data: bytes = delivery.data
@@ -34,19 +49,11 @@ class Job:
         self.key: str | None = self.headers.get("Thebes-Key")
         self.attempt: int = delivery.metadata.num_delivered  # from 1
         self.ref: str = f"{delivery.metadata.stream.partition('$')[2] or 1}:{delivery.metadata.sequence.stream}"
-        self._cancelled, self._is_watched = threading.Event(), False
-        self._cancel_reason: CancelReason | None = None
-
-    @property
-    def cancelled(self) -> threading.Event:
-        """Is set when the handler should stop. It may then simply return, which does not count as a success."""
-        self._is_watched = True
-        return self._cancelled
+        self.cancelled = Cancellation()
 
     @property
     def cancel_reason(self) -> CancelReason | None:
-        self._is_watched = True
-        return self._cancel_reason
+        return self.cancelled.reason if self.cancelled.is_set() else None
 
     def text(self) -> str:
         return self.data.decode()

@@ -198,26 +198,26 @@ class Worker:
         job, (interval, timeout) = Job(delivery), self._lease_of(delivery)
         handler = asyncio.create_task(self._call_handler(job))
         lease = asyncio.create_task(self._keep_lease(delivery, interval))
-        ends: list[asyncio.Future[Any]] = [handler, lease, self._drain_ended]
+        ends: list[asyncio.Future[Any]] = [handler, self._drain_ended]
         try:
-            await asyncio.wait(ends, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait([*ends, lease], timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
             lease.cancel()
             if handler.done():
                 await self._report(job, delivery, handler.result())
                 return
 
-            reason = job._cancel_reason = (
+            reason = job.cancelled.reason = (
                 "lease_lost" if lease.done() else "shutdown" if self._drain_ended.done() else "timeout")
             log.warning("queue %s: job %s is cancelled: %s", self._connection.queue, job.ref, reason)
-            job._cancelled.set()
+            job.cancelled.set()
             handler.cancel()
             if reason == "timeout":
                 await self._settle(delivery, "-NAK", f"TimeoutError: the job ran for longer than {timeout:g}s")
 
-            # The handler keeps its slot for as long as it runs. One that cannot have noticed may still succeed.
-            await asyncio.wait([handler, self._drain_ended], return_when=asyncio.FIRST_COMPLETED)
-            await asyncio.wait([handler], timeout=CLEANUP_S)
-            if handler.done() and not (handler.cancelled() or job._is_watched) and handler.result() is None:
+            # The handler keeps its slot for as long as it runs. One that has not noticed may still succeed.
+            await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait([handler], timeout=min(CLEANUP_S, interval))
+            if handler.done() and not (handler.cancelled() or job.cancelled.was_seen) and handler.result() is None:
                 await self._settle(delivery, "+ACK")
             elif reason == "shutdown":
                 await self._settle(delivery, RELEASE)
@@ -232,7 +232,7 @@ class Worker:
             is_async = inspect.iscoroutinefunction(self._handler)
             result, error = (self._handler(job), None) if is_async else await _call_in_thread(self._handler, job)
             if inspect.isawaitable(result):
-                job._is_watched = True  # a coroutine can catch its cancellation, and return
+                job.cancelled.was_seen = True  # a coroutine can catch its cancellation, and return
                 await result
             return error
         except (Exception, asyncio.CancelledError) as raised:

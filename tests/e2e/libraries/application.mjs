@@ -46,6 +46,7 @@ const { queue: name, servers, user, password, ca, timeout, concurrency, drain_ti
 const connection = { servers, ...(user && { user, pass: password }), ...(ca && { tls: { caFile: ca } }) };
 const options = { connection, timeout: milliseconds(timeout) };
 if (process.argv[2] === "work") {
+	setImmediate(report, "ready"); // for signals
 	await new Worker(name, handle, { ...options, concurrency, drainTimeout: milliseconds(drain_timeout) }).run();
 } else {
 	const queue = new Queue(name, options);

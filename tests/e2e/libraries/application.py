@@ -73,6 +73,7 @@ async def main(verb, options):
         options["tls"] = ssl.create_default_context(cafile=options.pop("ca"))
     if verb == "work":
         handler = in_thread if options.pop("threads", False) else in_task
+        asyncio.get_running_loop().call_soon(report, "ready")  # for signals
         return await Worker(name, handler, **options).run()
 
     async with Queue(name, **options) as queue:

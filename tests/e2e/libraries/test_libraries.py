@@ -136,7 +136,8 @@ def test_mistakes_are_errors_that_name_their_cause(site):
         assert result["error"] == code and words in result["message"], result
     assert "ref" in producer.call("add", {"name": "valid"})
 
-    for worker, words in [(site.worker("producer"), "read station jobs"), (site.worker(queue="jobs2"), "no such queue")]:
+    refused = {"read station jobs": site.worker("producer"), "no such queue": site.worker(queue="jobs2")}
+    for words, worker in refused.items():
         assert worker.exit_code() == 1 and words in worker.log.read_text()
 
     worker = site.worker()
@@ -166,11 +167,12 @@ def test_options_for_tls_reach_the_client(make_server, start, tmp_path, language
 def test_a_worker_takes_jobs_only_for_its_free_slots(site):
     site.add_queue("--partitions", 2)
     producer = site.client("admin")
-    jobs = {name: producer.call("add", {"name": name, "seconds": 600}) for name in "abcdefg"}
+    for name in "abcdefg":
+        producer.call("add", {"name": name, "seconds": 600})
 
     worker = site.worker(concurrency=3, threads=True)
     worker.awaits("start", 3)
-    assert producer.call("add", {"name": "h"})["ref"] not in {job["ref"] for job in jobs.values()}
+    producer.call("add", {"name": "h"})  # for a pull that should not exist
     counts = producer.call("counts")
     assert (counts["running"], counts["waiting"], len(worker.events("start"))) == (3, 5, 3)
 
@@ -281,7 +283,6 @@ def test_workers_that_stop_among_arriving_jobs_cost_none_an_attempt(site, partit
 
 
 def test_applications_start_before_the_server_and_repeat_an_ack_after_an_outage(site):
-    site.add_queue()
     site.server.stop()
     producer, worker, impatient = site.client(), site.worker(), site.client(timeout=0.3)
     producer.send("add", {"name": "first", "seconds": 1})
@@ -289,6 +290,7 @@ def test_applications_start_before_the_server_and_repeat_an_ack_after_an_outage(
     until(lambda: "trying again" in worker.log.read_text(), "a warning")
 
     site.server.start()
+    site.add_queue()
     worker.awaits("start")
     site.server.stop()
     worker.awaits("done")

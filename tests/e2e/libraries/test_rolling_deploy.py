@@ -48,11 +48,13 @@ def test_each_job_completes_once(make_server, start):
     for application in producers:
         application.results()
     for worker in workers:
-        worker.awaits("start")
+        worker.awaits("ready")
+    until(lambda: len(events("start")) >= JOB_COUNT // 5, "running jobs")
 
     # Each step replaces a worker. Meanwhile jobs are added, and a node restarts.
     for index in range(len(KINDS)):
         workers.append(start_worker(index))
+        workers[-1].awaits("ready")
         workers[index].terminate()
         add_jobs(index + 1)
         if index < 3:
@@ -70,7 +72,8 @@ def test_each_job_completes_once(make_server, start):
     completions = Counter(event["name"] for event in events("done"))
     cancellations = Counter(event["reason"] for event in events("cancelled"))
     attempts = Counter(event["attempt"] for event in events("done"))
-    print(f"{JOB_COUNT} jobs of 0.1 to {LONGEST_S} s in {time.monotonic() - began:.0f} s: {len(events('start'))} starts,",
-          f"{completions.total()} completions, cancelled {dict(cancellations)}, completed in attempt {dict(attempts)}")
+    print(f"{JOB_COUNT} jobs of 0.1 to {LONGEST_S} s in {time.monotonic() - began:.0f} s:",
+          f"{len(events('start'))} starts, {completions.total()} completions,",
+          f"cancelled {dict(cancellations)}, completed in attempt {dict(attempts)}")
     assert completions == Counter(range(JOB_COUNT))
     assert set(cancellations) <= {"shutdown"}

@@ -34,6 +34,9 @@ struct consumers *consumers_open(struct io *io, struct diag *diag, struct stream
 /* Begins the shutdown: ends pull requests and proposes the deliveries that no record contains yet. Returns true if
  * the caller must wait for the stream (stream_turn_end, stream_sync) before consumers_stop. */
 bool consumers_finish(struct consumers *consumers);
+/* Call it before leadership moves on purpose: proposes the deliveries that no record contains yet, and makes no more
+ * while it is on. The successor would repeat them. */
+void consumers_yield(struct consumers *consumers, bool on);
 /* Answers waiting requests: 409 Consumer Deleted if the stream is deleted, else 409 Server Shutdown. Call
  * consumers_free once the stream is closed. */
 void consumers_stop(struct consumers *consumers, bool is_deleted);

@@ -57,6 +57,16 @@ bool consumers_finish(struct consumers *consumers)
 	return true;
 }
 
+void consumers_yield(struct consumers *consumers, bool on)
+{
+	consumers->is_yielding = on;
+	if (!consumers->leading) return;
+
+	if (on) consumers_log_now(consumers);
+	LIST_EACH (node, &consumers->by_id) consumer_mark_dirty(CONTAINER_OF(node, struct consumer, link_by_id));
+	consumers->wake(consumers->wake_arg);
+}
+
 void consumers_stop(struct consumers *consumers, bool is_deleted)
 {
 	if (!is_deleted) consumers_end_pulls(consumers, NULL);

@@ -186,6 +186,7 @@ struct station *stations_find_group(const struct stations *t, uint64_t group)
 void station_yield(struct station *s, bool on)
 {
 	s->is_yielding = on;
+	consumers_yield(s->consumers, on);
 	station_announce(s);
 }
 

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A pull that waits at a lost leader is ended with a status, on which clients pull again. These pulls never expire, so no case depends on time."""
 import asyncio
+import itertools
 import json
 import os
 import shutil
@@ -219,3 +220,34 @@ async def test_a_pull_of_a_stream_with_one_replica_is_ended_when_its_node_is_bac
     assert await answer(inbox) == "409 Server Shutdown"
     home.start()
     assert await answer(inbox) == "409 Leadership Change"
+
+
+async def test_a_leader_that_hands_over_stores_its_deliveries_first(make_server, connect):
+    nc = await connect(Nodes(make_server).start()[0])
+    js = nc.jetstream()
+    await js.add_stream(name="S", subjects=["s.*"], num_replicas=3)
+    await js.add_consumer("S", durable_name="C", ack_wait=3600)
+    delivered = []
+
+    async def on_message(message):
+        delivered.extend([message.data] if message.reply else [])
+
+    async def produce_and_pull():
+        for number in itertools.count():
+            await publish(js, "s.a", str(number))
+            await nc.publish("$JS.API.CONSUMER.MSG.NEXT.S.C", b'{"batch": 5, "no_wait": true}', reply="inbox")
+
+    async def count():
+        return len(delivered)
+
+    await nc.subscribe("inbox", cb=on_message)
+    load = asyncio.create_task(produce_and_pull())
+    try:
+        for successor in ("n1", "n2", "n0", "n1"):
+            await lead_at(nc, successor)
+            wanted = len(delivered) + 5
+            await eventually(count, lambda n: n >= wanted, "deliveries of the successor")
+    finally:
+        load.cancel()
+
+    assert len(delivered) == len(set(delivered))

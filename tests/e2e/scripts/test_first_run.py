@@ -87,7 +87,7 @@ def test_the_default_run_needs_no_repository_and_installs_no_compiler(checkout):
 
     calls = [line.split() for line in (checkout / "calls").read_text().splitlines()]
     assert {words[0] for words in calls if words[0].startswith("tool_")} == {
-        "tool_python", "tool_node", "tool_memphis", "tool_prometheus"}
+        "tool_python", "tool_node", "tool_libraries", "tool_memphis", "tool_prometheus"}
     assert {words[1] for words in calls if words[0] in ("preset_build", "run_ctest", "run_pytest")} == {"release"}
     assert not [word for words in calls for word in words if re.search("jre|maven|golang|clang|cargo", word)]
 

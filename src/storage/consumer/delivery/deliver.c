@@ -198,7 +198,7 @@ static void consumer_on_stop(struct consumer *c, enum delivery_stop stop)
 
 bool consumer_deliver(struct consumer *c, uint64_t *work)
 {
-	if (!consumer_is_serving(c)) return false;
+	if (!consumer_is_serving(c) || c->set->is_yielding) return false;
 	consumer_push_update(c);
 	lanes_configure(c);
 	if (c->order) keys_drop_copies_under_pressure(c);

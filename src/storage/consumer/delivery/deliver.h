@@ -26,7 +26,7 @@ static inline void consumer_spend(struct consumer *c, uint64_t work)
 static inline bool consumer_can_deliver(const struct consumer *c)
 {
 	return c->set->leading && !c->leader.deleting && !c->reader.is_reading && c->leader.waiting_count > 0 &&
-	       !consumer_is_paused(c);
+	       !consumer_is_paused(c) && !c->set->is_yielding;
 }
 
 static inline uint64_t heap_first_due(const struct heap *h)

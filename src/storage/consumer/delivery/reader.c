@@ -181,7 +181,8 @@ static void delivery_read_done(struct stream_read *r)
 	c->reader.is_reading = false;
 	if (r->result == ERR_CLOSED) return;
 	struct pending *again = again_seq ? pending_find(c, again_seq) : NULL;
-	if (c->set->leading && (again_seq ? again && !again->acking : reader_still_has_turn(c)) && where_is_ready(c)) {
+	const bool may_send = c->set->leading && !c->set->is_yielding;
+	if (may_send && (again_seq ? again && !again->acking : reader_still_has_turn(c)) && where_is_ready(c)) {
 		if (r->result == OK || (again && r->result == ERR_NOT_FOUND)) deliver_read(c, r, again);
 		consumer_arm_due(c);
 	}

@@ -420,7 +420,7 @@ struct consumers {
 	bool awaits_room; /* a consumer waits for room among the dead letters */
 	bool leading, stopped;
 	bool is_yielding; /* set by consumers_yield */
-	bool is_deleted; /* with `stopped`: the stream is deleted, so the consumers never lead again */
+	bool is_deleted;  /* with `stopped`: the stream is deleted, so the consumers never lead again */
 };
 
 #endif

@@ -231,10 +231,10 @@ def test_a_handler_is_cancelled_when_its_job_has_gone_to_another_worker(site):
     assert len(site.jobs()) == 1  # the handler's return is no success
 
 
-@pytest.mark.parametrize("queue_options, options", [((), {"timeout": 0.5}), (("--auto-renew", "1s"), {})],
-                         ids=["own", "queue"])
-def test_a_timeout_fails_the_job_but_a_late_success_counts(site, queue_options, options):
-    site.add_queue("--retry-delay", "1h", *queue_options)
+@pytest.mark.parametrize("auto_renew, options", [("0s", {"timeout": 0.5}), ("1s", {})], ids=["own", "queue"])
+def test_a_timeout_fails_the_job_but_a_late_success_counts(site, auto_renew, options):
+    site.add_queue("--retry-delay", "1h")
+    good(site.admin("group", "set", "jobs", "workers", "--auto-renew", auto_renew))
     producer, worker = site.client(), site.worker(concurrency=2, threads=True, **options)
     producer.call("add", {"name": "endless", "seconds": 600})
     producer.call("add", {"name": "late", "seconds": 1.5, "is_deaf": True})

@@ -67,12 +67,17 @@ class Worker:
             finally:
                 self.stop()
                 self._drain_ended.set_result(None)
-                await self._until(lambda: not self._tasks, SETTLE_S)
-                for task in self._tasks:
-                    task.cancel()
-                await self._connection.close()
+                await self._close()
         if self._failure:
             raise self._failure
+
+    async def _close(self) -> None:
+        try:
+            await self._until(lambda: not self._tasks, SETTLE_S)
+        finally:
+            for task in self._tasks:
+                task.cancel()
+            await self._connection.close()
 
     def stop(self) -> None:
         """Takes no further jobs, and lets run() drain. A second call releases the running jobs at once."""

@@ -53,7 +53,7 @@ struct pending {
 	struct consumer *consumer;
 	struct receiver *receiver; /* shared (ref): of the last delivery; NULL: not known */
 	uint64_t sseq;
-	uint64_t cseq;         /* of the first delivery, or of the first one after a release (leases.c) */
+	uint64_t cseq;         /* of the first delivery; with auto_renew, of the latest one in an applied record */
 	uint64_t lease_cseq;   /* leases.c: of the last delivery, if this leader has sent it; else 0 */
 	int64_t time_ns;       /* of the last delivery */
 	int64_t first_time_ns; /* of the first one that this replica knows */
@@ -63,6 +63,7 @@ struct pending {
 	enum pending_ending ending;
 	bool logged, acking;
 	bool has_nak;              /* leader: the worker of the last delivery has given it up */
+	bool is_released;          /* leader: by a release or snooze, which has taken the delivery back */
 	bool has_slot, is_blocked; /* per_key.c: as it is counted */
 	enum pending_queue queue;  /* that has link_by_due */
 	enum pending_phase phase;

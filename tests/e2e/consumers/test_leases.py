@@ -177,6 +177,12 @@ async def test_a_worker_at_a_follower_learns_that_its_lease_is_lost(make_server,
         assert await status_of(nc, first, word, headers=None) is None  # released clients take any answer for success
     assert await status_of(nc, second, b"+WPI") is None
 
+    assert await status_of(nc, second, b"-NAK thebes_return 1h") is None
+    for leader in ("n1", "n2"):
+        await lead_at(nc, leader, "jobs$1")
+        for job, word in ((first, b"+TERM"), (first, b"-NAK"), (second, b"-NAK"), (second, b"+TERM")):
+            assert await status_of(nc, job, word) == "409"
+    assert counts(run)["retrying"] == 1
     assert run("cancel", "jobs", "--id", "seven")[1].startswith("already_delivered")
     assert await status_of(nc, second, b"+WPI") == "409"
 

@@ -258,6 +258,7 @@ static void renewal_with_lower_ack_wait(struct renewal_world *r)
 {
 	renewal_fetch(&r->worker);
 	renewal_write_group(r->world, SECONDS(1));
+	lease_report(&r->worker, &r->worker.reply, "+WPI");
 	if (lease_pull(&r->other, RENEWED_LEASE_NS))
 		world_violated(r->world, "LEASE NOT RENEWED: with a lower ack wait");
 }

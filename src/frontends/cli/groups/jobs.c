@@ -103,8 +103,11 @@ static void job_show_line(json_t *job, enum job_state state, int width, bool has
 	struct buf text = { 0 }, details = { 0 };
 	job_print_id(&text, job, has_partitions);
 	if (has_group) buf_printf(&text, " in group %s", json_get_text(job, "group"));
-	buf_printf(
-		&text, ", attempt %lld%s, ", json_get_number(job, "deliveries"), state == JOB_RUNNING ? "" : " failed");
+	const long long attempt = json_get_number(job, "deliveries");
+	if (attempt == 0)
+		buf_append_str(&text, ", snoozed, ");
+	else
+		buf_printf(&text, ", attempt %lld%s, ", attempt, state == JOB_RUNNING ? "" : " failed");
 	job_print_time(&text, job, state);
 	job_print_details(&details, job, state);
 	output_field(

@@ -407,6 +407,7 @@ static bool pending_takes_progress(const struct pending *p)
 /* Workers are not replicated, so a new leader learns of one by its report. */
 static void report_progress(struct consumer *c, struct pending *p, uint64_t least_ns, struct sink *from)
 {
+	if (p->phase == PENDING_RUNNING) least_ns = u64_max(least_ns, pending_renewed_lease_ns(p));
 	const uint64_t wait_ns = u64_max(consumer_ack_wait_ns(c, p->count), least_ns);
 	const struct slice actor = p->receiver ? SLICE_NULL : sink_origin(from).actor;
 	if (actor.n) p->receiver = receiver_new(actor);

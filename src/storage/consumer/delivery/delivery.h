@@ -40,7 +40,8 @@ bool pending_ack_is_made_up(const struct pending *p, int64_t time_ns);
 /* leases.c */
 /* Returns true if the delivery with this count and consumer sequence is superseded. */
 bool pending_is_leased_to_other(const struct pending *p, uint64_t count, uint64_t cseq);
-void pending_begin_lease(struct pending *p, uint64_t cseq); /* before any other change for its delivery */
+uint64_t pending_replicated_cseq(const struct pending *p);  /* for its row in a record */
+uint64_t pending_renewed_lease_ns(const struct pending *p); /* what is left of it, with auto_renew */
 /* Returns true if that delivery still runs, or has only outlasted its ack wait. */
 bool pending_is_held_by(const struct pending *p, uint64_t count, uint64_t cseq);
 void pending_release(struct pending *p, uint64_t delay_ns);

@@ -61,24 +61,25 @@ static bool consumer_has_leases(const struct consumer *c)
 	       stream_config_is_of_station(stream_config(c->set->stream));
 }
 
-/* The consumer sequence identifies a delivery. Only the leader that has sent it knows that sequence, so a later leader
- * compares the counts. A higher count is that of a delivery whose record was lost, except after a resend, which counts
- * from 1 again. A release repeats a count, so the delivery after it replaces the replicated sequence. */
+/* The consumer sequence identifies a delivery, and the leader that has sent it knows that sequence. A later leader has
+ * the replicated one, and compares the counts. A higher count is that of a delivery whose record was lost, except after
+ * a resend, which counts from 1 again, and after a release. */
 bool pending_is_leased_to_other(const struct pending *p, uint64_t count, uint64_t cseq)
 {
 	const bool is_earlier = cseq < p->cseq || (p->is_resent ? count != p->count : count < p->count);
-	const bool is_other = p->lease_cseq ? cseq != p->lease_cseq : is_earlier;
+	const bool was_released = cseq == p->cseq && count > p->count;
+	const bool is_other = p->lease_cseq ? cseq != p->lease_cseq || p->is_released : is_earlier || was_released;
 	return is_other && consumer_has_leases(p->consumer) &&
 	       !diag_fault(p->consumer->set->diag, FAULT_bug_late_failure_counts);
 }
 
-/* Any other redelivery keeps the sequence, as in nats-server, because the ack floor reports it. */
-void pending_begin_lease(struct pending *p, uint64_t cseq)
+/* Counts repeat after a release, so a group with auto_renew replicates the latest sequence. Other groups keep the
+ * first one, as nats-server does, because the ack floor reports it. */
+uint64_t pending_replicated_cseq(const struct pending *p)
 {
-	const bool may_be_released = p->lease_cseq == 0 && (p->count == 0 || p->phase == PENDING_FAILED);
-	const bool is_fenced = may_be_released && consumer_has_leases(p->consumer) &&
-			       !diag_fault(p->consumer->set->diag, FAULT_bug_release_fenced_by_count);
-	if (is_fenced || cseq < p->cseq) p->cseq = cseq; /* a lower one follows a delivery whose record was lost */
+	const struct consumer *c = p->consumer;
+	if (c->lease_header.n == 0 || p->lease_cseq == 0) return p->cseq;
+	return diag_fault(c->set->diag, FAULT_bug_release_fenced_by_count) ? p->cseq : p->lease_cseq;
 }
 
 /* Only the leader that has sent the delivery knows that no nak has ended it. */
@@ -86,6 +87,14 @@ bool pending_is_held_by(const struct pending *p, uint64_t count, uint64_t cseq)
 {
 	if (p->acking || p->phase == PENDING_REFUSED || p->count == 0 || p->count != count) return false;
 	return p->phase == PENDING_RUNNING || (!p->has_nak && p->lease_cseq && p->lease_cseq == cseq);
+}
+
+/* The worker's node renews by the ack wait of the delivery, so a lower one must not shorten the lease. */
+uint64_t pending_renewed_lease_ns(const struct pending *p)
+{
+	const uint64_t now_ns = io_now_ns(p->consumer->set->io);
+	const bool is_renewed = p->consumer->lease_header.n && p->queue == QUEUE_DEADLINES;
+	return is_renewed && p->link_by_due.key > now_ns ? p->link_by_due.key - now_ns : 0;
 }
 
 /* ---- release and snooze ---- */
@@ -99,8 +108,7 @@ void pending_release(struct pending *p, uint64_t delay_ns)
 	if (delay_ns) p->excused_count = p->count;
 	receiver_unref(p->receiver);
 	p->receiver = NULL;
-	p->lease_cseq = 0;
-	p->has_nak = true;
+	p->has_nak = p->is_released = true;
 	list_remove_if_linked(&p->link_by_silence);
 
 	consumer_unschedule(p); /* it may be parked by now */
@@ -126,10 +134,7 @@ uint64_t pending_granted_lease_ns(const struct pending *p)
 
 	const uint64_t now_ns = io_now_ns(c->set->io), wait_ns = consumer_ack_wait_ns(c, p->count);
 	const uint64_t left_ns = wait_ns - u64_min(wait_ns, now_ns - c->leader.leases_granted_ns);
-
-	/* The worker's node renews by the ack wait of the delivery, so a lower one must not shorten the lease. */
-	const bool is_renewed = c->lease_header.n && p->queue == QUEUE_DEADLINES && p->link_by_due.key > now_ns;
-	return is_renewed ? u64_max(left_ns, p->link_by_due.key - now_ns) : left_ns;
+	return u64_max(left_ns, pending_renewed_lease_ns(p));
 }
 
 void consumer_grant_leases(struct consumer *c)

@@ -105,7 +105,6 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 	if (!p) {
 		p = pending_add(c, m->seq, c->leader.sent_cseq, 1, c->leader.active_ns);
 	} else {
-		pending_begin_lease(p, c->leader.sent_cseq);
 		if (p->count == 1) c->pending.redelivered_count++;
 		p->count += p->count < UINT32_MAX; /* 0 would mean that it was never delivered */
 		p->time_ns = c->leader.active_ns;
@@ -123,7 +122,7 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 	p->place = m->place;
 	p->stored_ns = m->time_ns;
 	p->lease_cseq = c->leader.sent_cseq;
-	p->has_nak = false;
+	p->has_nak = p->is_released = false;
 	if (pending_lacks_priority(p)) pending_set_priority(p, m->subject);
 	pending_set_msg_meta(p, m);
 	if (!list_is_linked(&p->link_by_log)) list_push_back(&c->log.unlogged, &p->link_by_log);

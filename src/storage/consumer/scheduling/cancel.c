@@ -4,6 +4,7 @@
 #include "thebes/consumer_cancel.h"
 
 #include "delivery/delivery.h"
+#include "state/state.h"
 #include "thebes/consumer_message.h"
 
 static bool consumer_only_watches(const struct consumer *c)
@@ -15,7 +16,9 @@ static struct job_progress consumer_job_progress(struct consumer *c, const struc
 {
 	const struct message_progress at = consumer_message_progress(c, m->seq, m);
 	uint64_t work = 0;
-	struct job_progress job = { .is_delivered = at.deliveries > 0 };
+	const struct pending *p = pending_find(c, m->seq);
+	const bool is_snoozed = p && p->state == JOB_RETRYING; /* perhaps without an attempt */
+	struct job_progress job = { .is_delivered = at.deliveries > 0 || is_snoozed };
 	switch (at.state) {
 	case MESSAGE_WAITING: job.is_open = where_may_match(c, m, &work); break;
 	case MESSAGE_PENDING: job.is_open = consumer_job(c, m->seq, m).state < JOB_DEAD; break;

@@ -163,7 +163,7 @@ void consumer_each_unacknowledged(const struct consumer *c, uint64_t from, job_s
 {
 	for (struct list *at = pending_seek(c, from); at != &c->pending.by_seq; at = at->next) {
 		const struct pending *p = CONTAINER_OF(at, struct pending, link_by_seq);
-		if (p->acking || p->count == 0) continue;
+		if (p->acking || p->state == JOB_WAITING) continue;
 		const struct job_status job = pending_job(p);
 		if (!each(arg, &job)) return;
 	}

@@ -42,7 +42,7 @@ static void pendings_step_down(struct consumer *c)
 		if (p->acking) c->pending.acking_count--;
 		p->acking = p->changed = false;
 		p->lease_cseq = 0;
-		p->has_nak = false;
+		p->has_nak = p->is_released = false;
 		p->queue = QUEUE_DUE;
 		pending_release_room(p);
 		p->ending = ENDING_ACKED;

@@ -122,7 +122,7 @@ void record_new_head(struct buf *b, uint32_t id) { record_head(b, NEW_HEAD, id);
 static uint32_t append_delivery(struct buf *b, const struct pending *p, int64_t now_ns)
 {
 	buf_append_le64(b, p->sseq);
-	buf_append_le64(b, p->cseq);
+	buf_append_le64(b, pending_replicated_cseq(p));
 	buf_append_le32(b, p->count);
 	return pending_note_append(b, p->consumer->set, pending_note_of(p), now_ns, DELIVERY_BYTES);
 }
@@ -217,7 +217,7 @@ void record_state(struct buf *b, struct consumer *c)
 		if (p->failure) bytes += FAILURE_BYTES + (size_t)p->reason_n;
 		if (!p->acking && (p->phase || p->reason_n || p->excused_count))
 			bytes += (size_t)2 * DELIVERY_BYTES + p->reason_n;
-		cseq = u64_max(cseq, p->cseq);
+		cseq = u64_max(cseq, pending_replicated_cseq(p));
 		if (!p->is_resent) sseq = u64_max(sseq, p->sseq);
 		list_push_back(&part, node);
 	}
@@ -413,11 +413,11 @@ static void consumer_apply_delivery(
 		else
 			old->time_ns = time_ns;
 		old->count = count;
-		old->cseq = le64_get(p + 8);
 		pending_set_note(old, note);
 	} else if (old->count == count && !list_is_linked(&old->link_by_log)) {
 		old->changed = false;
 	}
+	if (c->lease_header.n) old->cseq = le64_get(p + 8);
 	old->logged = true;
 }
 

@@ -30,7 +30,9 @@ bool consumer_ack_is_stale(const struct consumer *c, const struct pending *p, ui
 	if (p && p->sseq != sseq) p = NULL;
 	if ((p && p->stored_ns == time_ns) || ack_time_is_made_up(c, time_ns)) return false;
 	if (p && p->stored_ns) return true;
-	if (p && p->time_ns && time_is_ahead(time_ns, p->time_ns)) return true; /* stored after that delivery */
+	/* A leader whose clock is behind moves time_ns back at the first heartbeat. */
+	const int64_t delivered_ns = !p ? 0 : p->first_time_ns > p->time_ns ? p->first_time_ns : p->time_ns;
+	if (delivered_ns && time_is_ahead(time_ns, delivered_ns)) return true; /* stored after that delivery */
 
 	stream_epochs(c->set->stream, &epochs);
 	const struct epoch *epoch = epochs_find(&epochs, sseq);

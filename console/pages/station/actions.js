@@ -13,7 +13,7 @@ import { confirm, formDialog } from "../../ui/dialog.js";
 import { facts } from "../../ui/layout.js";
 import { act } from "../../ui/toast.js";
 import { jobsText } from "../group/job-states.js";
-import { confirmLoss, lossNotice, lossOf, needsConfirmation } from "./loss.js";
+import { confirmLoss, lossNotice, lossOf, needsConfirmation, unlessProtected } from "./loss.js";
 
 /** @typedef {import("../../ui/form.js").Field} Field */
 /** @typedef {import("../../ui/form.js").Values} Values */
@@ -192,7 +192,8 @@ export async function removeStation({ station: name, messages, groups, jobs }) {
 		typed: messages || jobsText(jobs) || needsConfirmation(loss) ? name : undefined,
 		command: command("station rm", [name], { yes: true }),
 		async run() {
-			await send("DELETE", route, { query: { accept_loss: needsConfirmation(loss) || undefined } });
+			// The preview does not know that a station without leaders is protected.
+			await unlessProtected(name, undefined, (query) => send("DELETE", route, { query: needsConfirmation(loss) ? { accept_loss: true } : query }));
 			go("#/stations");
 		},
 		done: `Removed ${name}`,

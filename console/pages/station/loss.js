@@ -14,7 +14,8 @@ export const protectedBadge = ({ settings }) => settings.protect && badge("Prote
 /** @param {Api.Loss} [loss] */
 export function lossNotice(loss) {
 	if (!loss?.text) return undefined;
-	return notice(loss.is_protected ? "bad" : "warn", loss.is_protected ? "The station is protected" : "", `This ${loss.text}.`);
+	const text = `This ${loss.text}.`;
+	return loss.is_protected ? notice("bad", "The station is protected", text) : notice("warn", "", text);
 }
 
 /** @param {Api.Loss} [loss] */
@@ -28,18 +29,21 @@ export const lossOf = (dryRun) => dryRun.then(({ loss }) => loss, () => undefine
 
 /** Returns the kinds of stored data that a loss has, or may have. @param {Api.Loss} loss */
 function removedWords({ messages = 0, dead_letters = 0 }) {
-	return [messages !== 0 && "stored messages", dead_letters !== 0 && "dead letters"].filter(Boolean).join(" and ");
+	const kinds = [messages !== 0 && "stored messages", dead_letters !== 0 && "dead letters"];
+	return kinds.filter(Boolean).join(" and ");
 }
 
 /**
  * Asks in a further dialog, and throws if the user declines.
- * @param {string} name to type for a protected station @param {Api.Loss} loss @param {string | undefined} command @param {() => unknown} run
+ * @param {string} name to type for a protected station @param {Api.Loss} loss
+ * @param {string | undefined} command @param {() => unknown} run
  */
 export async function confirmLoss(name, loss, command, run) {
 	const removed = removedWords(loss);
+	const warning = `With this change, ${name} loses ${removed}. They cannot be brought back.`;
 	const isAccepted = await confirm({
 		title: removed ? `Remove ${removed}?` : `Change ${name} all the same?`,
-		text: h("div.stack", lossNotice(loss), removed && h("p", `With this change, ${name} loses ${removed}. They cannot be brought back.`)),
+		text: h("div.stack", lossNotice(loss), removed && h("p", warning)),
 		typed: loss.is_protected ? name : undefined,
 		submit: removed ? "Change and remove" : "Change",
 		danger: true,
@@ -51,7 +55,8 @@ export async function confirmLoss(name, loss, command, run) {
 
 /**
  * Runs a change. If a protected station refuses it, asks and runs it again with the confirmation.
- * @param {string} name @param {string | undefined} command @param {(confirmation: { accept_loss?: boolean }) => Promise<unknown>} run
+ * @param {string} name @param {string | undefined} command
+ * @param {(confirmation: { accept_loss?: boolean }) => Promise<unknown>} run
  */
 export async function unlessProtected(name, command, run) {
 	try {
@@ -60,6 +65,7 @@ export async function unlessProtected(name, command, run) {
 		if (!(error instanceof ApiError) || error.code !== ERROR_PROTECTED) throw error;
 		const { loss } = /** @type {{ loss?: Api.Loss }} */ (error.answer);
 		const reason = /and this change (.*)\. To confirm it/.exec(error.message)?.[1] ?? "removes data";
-		await confirmLoss(name, loss ?? { text: reason, is_protected: true }, command, () => run({ accept_loss: true }));
+		const runConfirmed = () => run({ accept_loss: true });
+		await confirmLoss(name, { text: reason, ...loss, is_protected: true }, command, runConfirmed);
 	}
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* station_loss — describes what a change removes or stops protecting (docs/operate/protection.md). Previews, questions
- * and refusals all use it. Part of the module stations; pure functions.
+/* station_loss — describes what a change removes or stops protecting (docs/operate/protection.md). Previews,
+ * questions and refusals all use it. Part of the module stations; pure functions.
  *
  * A loss is a JSON object, the schema "Loss" of the REST API. It has a count for each kind of thing that the change
  * concerns, and null for a count that is not known. The losses of partitions add up. */

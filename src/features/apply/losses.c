@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Puts what a change removes or stops protecting (thebes/station_loss.h) into its row of the plan. The owner of a job lets
- * it proceed only if each such loss of a protected station is confirmed. */
+/* Puts what a change removes or stops protecting (thebes/station_loss.h) into its row of the plan. The owner of a job
+ * lets it proceed only if each such loss of a protected station is confirmed. */
 #include "job.h"
 
 #include "thebes/station_loss.h"

@@ -93,17 +93,18 @@ static void loss_add_age_limit(json_t *loss, const char *things, int64_t now_ns,
 	buf_deinit(&age);
 }
 
-static void loss_add_limit(json_t *loss, const char *things, int64_t now, int64_t next)
+static void loss_add_limit(json_t *loss, const char *noun, const char *scope, int64_t now, int64_t next)
 {
-	if (limit_is_lowered(now, next)) loss_add_effect(loss, "keeps only %lld %s", (long long)next, things);
+	if (limit_is_lowered(now, next))
+		loss_add_effect(loss, "keeps only %lld %s%s %s", (long long)next, noun, next == 1 ? "" : "s", scope);
 }
 
 static void loss_add_retention(json_t *loss, const struct stream_config *now, const struct stream_config *next)
 {
 	loss_add_age_limit(loss, "messages", now->max_age_ns, next->max_age_ns);
-	loss_add_limit(loss, "messages in a partition", now->max_msgs, next->max_msgs);
-	loss_add_limit(loss, "bytes in a partition", now->max_bytes, next->max_bytes);
-	loss_add_limit(loss, "messages of a subject", now->max_msgs_per_subject, next->max_msgs_per_subject);
+	loss_add_limit(loss, "message", "in a partition", now->max_msgs, next->max_msgs);
+	loss_add_limit(loss, "byte", "in a partition", now->max_bytes, next->max_bytes);
+	loss_add_limit(loss, "message", "of a subject", now->max_msgs_per_subject, next->max_msgs_per_subject);
 
 	const bool has_limit = next->max_msgs > 0 || next->max_bytes > 0;
 	if (has_limit && now->discard == STREAM_DISCARD_NEW && next->discard == STREAM_DISCARD_OLD)
@@ -126,8 +127,8 @@ static void loss_add_letter_limits(json_t *loss, const struct stream_config *now
 	if (to->is_on && !from->ignores_expired && to->ignores_expired)
 		loss_add_effect(loss, "keeps no dead letters of expired messages");
 	loss_add_age_limit(loss, "dead letters", from->max_age_ns, to->max_age_ns);
-	loss_add_limit(loss, "dead letters in a partition", from->max_count, to->max_count);
-	loss_add_limit(loss, "bytes of dead letters in a partition", from->max_bytes, to->max_bytes);
+	loss_add_limit(loss, "dead letter", "in a partition", from->max_count, to->max_count);
+	loss_add_limit(loss, "byte", "of dead letters in a partition", from->max_bytes, to->max_bytes);
 	if (from->holds && !to->holds) loss_add_effect(loss, "discards dead letters at their limits");
 }
 

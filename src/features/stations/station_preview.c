@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Puts the loss of a request (thebes/station_loss.h) into the member "loss" of its result, for all partitions and before
- * the first one changes. A dry run ends there, and so does an unconfirmed request about a protected station. */
+/* Puts the loss of a request (thebes/station_loss.h) into the member "loss" of its result, for all partitions and
+ * before the first one changes. A dry run ends there, and so does an unconfirmed request about a protected station.
+ * */
 #include "job.h"
 
 #include <stdlib.h>

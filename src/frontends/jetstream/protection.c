@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Deletion protection (docs/operate/protection.md). The command line, apply, REST, Memphis and NATS clients all change a
- * stream with the requests of the table below, so they are checked here, on the node that runs them. The server's own
- * work, such as retention, regions and balancing, sends no such request.
+/* Deletion protection (docs/operate/protection.md). The command line, apply, REST, Memphis and NATS clients all
+ * change a stream with the requests of the table below, so they are checked here, on the node that runs them. The
+ * server's own work, such as retention, regions and balancing, sends no such request.
  *
  * A verdict depends on the settings, and not on what a stream stores. So all partitions of a station give the same one,
  * and no publish can overtake it. */

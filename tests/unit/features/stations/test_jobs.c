@@ -73,7 +73,7 @@ static void job_expect(
 static void invalid_requests_make_no_call(void **state)
 {
 	static const char *const bodies[] = { "[]", "{'station':7}", "{'station':'s','dryrun':true}",
-		"{'station':'s','dry_run':true}", "{'station':'s','known_partitions':10001}",
+		"{'station':'s','dry_run':1}", "{'station':'s','known_partitions':10001}",
 		"{'station':'s','known_partitions':-1}" };
 	(void)state;
 	for (size_t i = 0; i < COUNT_OF(bodies); i++)
@@ -219,7 +219,7 @@ static void a_restricted_user_lists_the_streams_that_it_may_see(void **state)
 static void an_invalid_selection_removes_no_dead_letter(void **state)
 {
 	static const char *const bodies[] = { TWO_PARTITIONS "'all':false}", TWO_PARTITIONS "'all':true,'ids':[]}",
-		TWO_PARTITIONS "'all':true,'limit':1}", TWO_PARTITIONS "'all':true,'dry_run':true}",
+		TWO_PARTITIONS "'all':true,'limit':1}", TWO_PARTITIONS "'all':true,'dryrun':true}",
 		TWO_PARTITIONS "'all':true,'erase':true}", TWO_PARTITIONS "'all':true,'group':'A','consumer':'b'}",
 		TWO_PARTITIONS "'ids':['1:1'],'group':'g'}", TWO_PARTITIONS "'ids':['1:1','3:1']}",
 		TWO_PARTITIONS "'ids':['1:1',null]}", TWO_PARTITIONS "'ids':['']}", TWO_PARTITIONS "'ids':[1]}" };

@@ -108,7 +108,7 @@ static void station_abbreviate(struct apply_entry *e)
 	settings_deinit(&s);
 }
 
-/* Only a queue that needs format level 9 goes into the section `queues`, which earlier versions cannot read. */
+/* Earlier versions cannot read the section `queues`. So it gets only queues with lease renewal, which they lack too. */
 static void queue_abbreviate(const struct apply_job *job, struct apply_entry *e, struct apply_entry *workers)
 {
 	json_t *implied = queue_defaults_new(UINT_MAX);
@@ -135,7 +135,7 @@ void apply_queue_abbreviate(struct apply_job *job, size_t at)
 	if (group_count == 0) return; /* both short forms would add one */
 
 	station_abbreviate(e);
-	if (workers && (json_get_flag(e->current, "protect") || json_get_number(workers->current, "auto_renew")))
+	if (workers && json_get_number(workers->current, "auto_renew"))
 		queue_abbreviate(job, e, workers);
 	else
 		json_field_set(e->current, "queue", json_true());

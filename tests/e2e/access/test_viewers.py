@@ -36,7 +36,8 @@ accounts {
 # A request belongs here only if no body makes it change anything.
 FIGURES = {"INFO", "STREAM.NAMES", "STREAM.INFO", "CONSUMER.INFO", "CONSUMER.NAMES", "CONSUMER.LIST", "DLS.INFO", "SCHEMA.INFO"} | {
     f"THEBES.{name}" for name in """DOCTOR CLIENTS.LIST CLUSTER.INVENTORY HISTORY.SERIES HISTORY.EVENTS STATION.LIST STATION.INFO STATION.DLS_INFO
-    GROUP.LIST GROUP.INFO FLOW.LIST FLOW.INFO FLOW.STATUS CONSUMER.UNACKNOWLEDGED SCHEDULE.LIST""".split()}
+    GROUP.LIST GROUP.INFO FLOW.LIST FLOW.INFO FLOW.STATUS CONSUMER.UNACKNOWLEDGED SCHEDULE.LIST
+    STATION.QUEUE_DEFAULTS STATION.QUEUE_LIST STATION.QUEUE_INFO""".split()}
 PAYLOADS = {"STREAM.MSG.GET", "DIRECT.GET", "DLS.LIST", "DLS.GET"} | {
     f"THEBES.{name}" for name in "STATION.DLS_LIST STATION.DLS_GET STATION.JOBS JOB.LIST SCHEDULE.DEFINITIONS TRACE.JOURNEY TRACE.MESSAGE TRACE.SEARCH".split()}
 
@@ -210,7 +211,7 @@ def walk_routes(server, user):
         "dead-letters/(resend|copy|drop)": {"all": True},
         "PATCH stations/{station}$": {"max_age": "1h"},
         "PATCH .*{group}$": {"ack_wait": "1s"},
-        "POST stations$": {"name": "new"},
+        "POST (stations|queues)$": {"name": "new"},
         "reset$": {"from": "first"},
         "give-up$": {"message": "2"},
         "POST apply": {"text": "stations: {new: {}}"},

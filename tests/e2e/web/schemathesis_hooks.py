@@ -6,7 +6,7 @@ import schemathesis
 
 NAMES = {"station": ["orders", "parts", "parts$2", "checked"], "group": ["workers"], "schema": ["order"], "seq": [1, 2], "id": [1], "user": ["bob"],
          "bucket": ["settings"], "key": ["a"], "store": ["files"], "name": ["a"], "alert": ["local"], "subject": ["echo", "orders$1.final"],
-         "target": ["parts"]}
+         "target": ["parts"], "queue": ["mails"]}
 choices = random.Random(1)
 
 

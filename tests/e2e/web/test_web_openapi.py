@@ -74,6 +74,7 @@ def fill(web):
             must(web.post(f"stations/{station}/messages", json={"number": number}, params={"key": number, "header": "a:b"}))
         first, *_ = must(web.post(f"stations/{station}/groups/workers/consume", json={"limit": 3, "wait": "30s"}))["messages"]
         must(web.post(f"stations/{station}/groups/workers/refuse", json={"handles": [first["handle"]], "reason": "bad"}))
+    must(web.post("queues", json={"name": "mails"}))
     must(web.post("users", json={"name": "bob", "password": "a long password"}))
     must(web.post("buckets", json={"name": "settings"}))
     must(web.put("buckets/settings/keys/a", data=b"\xff"))

@@ -44,7 +44,7 @@ void apply_queue_read(struct apply_job *job, struct apply_entry *e)
 	apply_send(job, e, json_object(), defaults_read, "THEBES.STATION.QUEUE_DEFAULTS");
 }
 
-/* Returns false if the entry is left without the setting. Where the server has no default, the entry keeps its value. */
+/* Returns false if the entry is left without the setting. If the server has no default, the entry keeps its value. */
 static bool entry_take_default(const struct apply_job *job, struct apply_entry *e, const char *key)
 {
 	json_t *value = json_object_get(job->queue_defaults, key);

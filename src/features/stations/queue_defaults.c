@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* STATION.QUEUE_DEFAULTS: the safe defaults of a queue depend on the cluster, the account and the format level. Every way
- * to create a queue asks for them here. They are for what is new, so an existing queue keeps its settings. */
+/* STATION.QUEUE_DEFAULTS: the safe defaults of a queue depend on the cluster, the account and the format level. Every
+ * way to create a queue requests them here. They are for what is new, so an existing queue keeps its settings. */
 #include "job.h"
 #include "settings.h"
 

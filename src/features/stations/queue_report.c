@@ -44,8 +44,8 @@ static bool consumer_runs_jobs(json_t *info)
 	       !slice_has_prefix(json_get_slice(info, "name"), SLICE(INBOX_NAME_PREFIX));
 }
 
-/* Returns the name of the consumer whose jobs are counted, borrowed from the parts; NULL if none is known. Adds the names
- * of all groups to `all`. */
+/* Returns the name of the consumer whose jobs are counted, borrowed from the parts; NULL if none is known. Adds the
+ * names of all groups to `all`. */
 static const char *queue_choose_group(const struct job_part *parts, size_t count, json_t *all)
 {
 	const char *chosen = NULL;

@@ -207,7 +207,7 @@ def walk_routes(server, user):
     names = {"station": "orders", "group": "billing", "flow": "route", "schema": "order", "bucket": "b", "store": "b", "user": "stored",
              "seq": "1", "id": "1", "ref": "4", "version": "1", "subject": "orders$1.final"}
     members = {
-        "(ack|nak|progress|refuse)$": {"handles": [server.handle]},
+        "(ack|nak|progress|refuse|release)$": {"handles": [server.handle]},
         "dead-letters/(resend|copy|drop)": {"all": True},
         "PATCH stations/{station}$": {"max_age": "1h"},
         "PATCH .*{group}$": {"ack_wait": "1s"},

@@ -172,7 +172,7 @@ def test_rest_and_apply_create_the_same_queue_and_export_is_brief(make_server):
     good(run("station", "add", "released", "--queue"))
     good(run("station", "add", "log"))
     exported = good(run("export"))
-    assert "  plain: {}\n" in exported and "  released:\n    queue: true\nf" in exported
+    assert "  plain: {}\n" in exported and "  released:\n    queue: true\n  unrenewed:" in exported
     assert "matches the file" in good(run("apply", "-f", "-", "--prune", "--dry-run", input=exported))
     empty = runner(make_server(jetstream=True))
     good(empty("apply", "-f", "-", input=exported))

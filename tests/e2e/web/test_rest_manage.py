@@ -424,12 +424,12 @@ async def test_a_user_with_one_station_learns_nothing_of_the_others_by_any_route
     reader = Admin(web.server, "reader")
 
     def get(path, station):
-        values = {"station": station, "schema": f"{station}-form", "group": "g", "id": 1, "seq": 1}
+        values = {"station": station, "queue": station, "schema": f"{station}-form", "group": "g", "id": 1, "seq": 1}
         others = ("account", "alert", "connector", "function", "flow", "bucket", "store", "key", "name", "tier", "node")
         return reader.get(path.format_map({**dict.fromkeys(others, "x"), **values}))
     for path in paths:
         assert b"payroll" not in get(path, "mine").body, path
-        if "{station}" in path or "{schema}" in path:
+        if "{station}" in path or "{queue}" in path or "{schema}" in path:
             hidden, missing = get(path, "payroll"), get(path, "nowhere")
             assert hidden.status == 403 and hidden.body.replace(b"payroll", b"nowhere") == missing.body, path
     hidden, missing = (reader.get(f"stations/{name}/groups/g/channel") for name in ("payroll", "nowhere"))  # with the right it does not end

@@ -240,6 +240,18 @@ static void renewal_repeat_release(struct renewal_world *r)
 	buf_deinit(&second);
 }
 
+/* A new leader takes the end of a lease or a snooze from the wall clock, which the faults have moved. */
+static void clocks_align(struct world *w)
+{
+	int64_t latest_ns = 0;
+	for (unsigned pass = 0; pass < 2; pass++)
+		for (struct machine *m = w->machines; m < w->machines + w->machine_count; m++) {
+			const int64_t wall_ns = machine_node(m) ? io_wall_ns(sim_node_io(m->sim)) : latest_ns;
+			if (wall_ns > latest_ns) latest_ns = wall_ns;
+			if (pass) sim_node_wall_jump(m->sim, latest_ns - wall_ns);
+		}
+}
+
 static void renewal_snooze(struct renewal_world *r)
 {
 	renewal_fetch(&r->worker);
@@ -273,6 +285,7 @@ static void renewals_run(struct world *w, struct peer *peer)
 	struct renewal_world r = { .world = w,
 		.worker = { .world = w, .peer = peer, .pull_subject = subject },
 		.other = { .world = w, .peer = &other, .pull_subject = subject } };
+	clocks_align(w);
 	renewal_write_group(w, RENEWED_LEASE_NS);
 
 	for (size_t i = 0; i < COUNT_OF(histories) && !w->violation[0]; i++) {

@@ -58,6 +58,9 @@ void reference_print_commands(struct buf *out)
 	for (size_t i = 0; i < cli_command_count; i++) {
 		const struct command *c = &cli_commands[i];
 		if (*c->section) buf_printf(out, "\n## %.*s\n", (int)strcspn(c->section, ":"), c->section);
+		if (cli_noun_alias(c) && cli_command_is_first_of_noun(c))
+			buf_printf(out, "\n`%s` is an alias of `%.*s`.\n", cli_noun_alias(c),
+				SLICE_FMT(cli_command_noun(c)));
 		buf_printf(out, "\n### %s\n\n`thebes %s%s%s`:\n", c->words, c->words, *c->arguments ? " " : "",
 			c->arguments);
 		reference_print_text(out, c->help);

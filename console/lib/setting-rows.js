@@ -39,6 +39,7 @@ export const STATION_SETTINGS = [
 /** @type {import("./settings.js").Setting[]} */
 export const GROUP_SETTINGS = [
 	{ name: "ack_wait", type: "duration", fallback: "30s", label: "Ack wait", hint: "A message without an ack is then delivered again." },
+	{ name: "auto_renew", type: "duration", fallback: "0s", label: "Job timeout", hint: "The server renews a job's lease for so long while its worker is connected. 0s is off.", example: "30m" },
 	{ name: "retry_delay", type: "durations", fallback: "", label: "Retry delays", hint: "The wait after each nak or missed ack. The last one repeats.", example: "10s,1m,10m" },
 	{ name: "backoff", type: "durations", fallback: "", label: "Backoff", hint: "An ack wait for each delivery, as in JetStream. A nak skips it.", example: "10s,1m,10m" },
 	{ name: "max_deliveries", type: "number", fallback: "0", label: "Maximum deliveries", hint: "The message then becomes a dead letter.", example: "No limit" },

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The stored users of the account. Those of the configuration file are not listed.
-import { path, send } from "../lib/api.js";
+import { get, path, send } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { can, isCopy, session } from "../lib/session.js";
@@ -169,16 +169,23 @@ const changePassword = (name) =>
 	});
 
 /** @param {string} name */
-const removeUser = (name) =>
-	confirm({
+async function removeUser(name) {
+	const found = await get(path("users/{user}/work", name)).catch(() => undefined);
+	const work = (found?.work ?? []).map((each) => h("li", each.text));
+	return confirm({
 		title: `Remove user ${name}?`,
-		text: `The user's connections and logins end.${ownLogin(name)}`,
+		text: [
+			`The user's connections and logins end.${ownLogin(name)}`,
+			work.length > 0 && [h("p", "This work runs with the user's rights, and will stop:"), h("ul", work)],
+			(!found || found.partial) && h("p", "Not all of the user's stored work could be listed."),
+		],
 		submit: "Remove",
 		danger: true,
 		command: command("user rm", [name], { yes: true }),
 		run: () => send("DELETE", path("users/{user}", name)),
 		done: `Removed ${name}`,
 	});
+}
 
 /** @type {(user: Api.User, right: "read" | "write" | "view") => import("../lib/dom.js").View} */
 function stationsOf(user, right) {

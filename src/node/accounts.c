@@ -3,6 +3,7 @@
 
 #include "thebes/log_scrub.h"
 #include "thebes/auth_accounts.h"
+#include "thebes/hidden_streams.h"
 #include "thebes/jwt.h"
 
 static struct slice account_key(const void *item) { return slice_of_str(((const struct conf_account *)item)->name); }
@@ -124,6 +125,17 @@ void jetstream_update_account(struct jetstream *js, struct account *account, con
 	jetstream_limit_account(js, account, conf, NULL);
 }
 
+static void jetstream_warn_of_hidden_streams(struct jetstream *js)
+{
+	const uint64_t count = hidden_streams_count(&js->stations, js->catalogue);
+	struct buf text = { 0 };
+	if (count == 0) return;
+	hidden_streams_describe(&text, count);
+	diag_line(js->diag, DIAG_WARN, "JetStream: %s", buf_str(&text));
+	diag_line(js->diag, DIAG_WARN, "JetStream: to get them back, " HIDDEN_STREAMS_REMEDY);
+	buf_deinit(&text);
+}
+
 void jetstream_open_accounts(struct jetstream *js, struct auth *auth, const struct conf *conf)
 {
 	struct map by_name = accounts_by_name(conf);
@@ -134,6 +146,7 @@ void jetstream_open_accounts(struct jetstream *js, struct auth *auth, const stru
 		jetstream_enable_account(js, a, conf, a->settings ? a->settings->storage.is_enabled : stores);
 	}
 	map_deinit(&by_name);
+	jetstream_warn_of_hidden_streams(js);
 }
 
 void jetstream_set_scrub(struct jetstream *js, const struct conf *conf)

@@ -7,7 +7,7 @@ import { go } from "../../lib/router.js";
 import { GROUP_SETTINGS } from "../../lib/setting-rows.js";
 import { settingField } from "../../lib/settings.js";
 import { confirm, formDialog } from "../../ui/dialog.js";
-import { act } from "../../ui/toast.js";
+import { act, toast } from "../../ui/toast.js";
 import { commaList, groupHref, optional, stationHref, stationNames } from "../common.js";
 
 const WOULD_LOSE_MESSAGES = 15605;
@@ -183,15 +183,16 @@ export function resetGroup(station, group) {
 			command("group reset", [target(values), group.group], { ...position(values), "accept-loss": values.accept_loss, yes: true }),
 		run: async (values) => {
 			try {
-				await send("POST", path("stations/{station}/groups/{group}/reset", target(values), group.group), {
+				const { previous = [] } = await send("POST", path("stations/{station}/groups/{group}/reset", target(values), group.group), {
 					body: { ...position(values), accept_loss: values.accept_loss },
 				});
+				const back = previous.map((each) => each.command).join(" && ");
+				toast(`Reset ${group.group}${back && ". This command goes back:"}`, { command: back });
 			} catch (error) {
 				wouldLoseMessages ||= error instanceof ApiError && error.code === WOULD_LOSE_MESSAGES;
 				throw error;
 			}
 		},
-		done: `Reset ${group.group}`,
 	});
 }
 

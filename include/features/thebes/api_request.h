@@ -86,6 +86,7 @@ struct api_request {
 	struct catalogue_req catalogue_req;
 	struct stream_req stream_req;
 	struct consumer_req consumer_req;
+	uint64_t previous_seq; /* of a consumer that is reset; 0: none */
 	struct num_pending_waiter num_pending_waiter;
 	struct stream_read read;
 	struct stream_subject_scan walk;

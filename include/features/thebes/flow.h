@@ -5,6 +5,7 @@
 #ifndef THEBES_FLOW_H
 #define THEBES_FLOW_H
 
+#include "thebes/auth_principal.h"
 #include "thebes/task.h"
 
 #define FLOW_KIND "flow"
@@ -99,6 +100,11 @@ must_check bool flow_allows(struct flows *flows, struct local_client *client, st
 	const struct json_t *fields, enum flow_access access, struct js_error *e);
 must_check bool flow_object_allows(struct flows *flows, struct local_client *client, const struct object *object,
 	enum flow_access access, struct js_error *e);
+
+/* Checks the rights of the flow's owner, without waiting for a message. With OWNER_DENIED, *e names the missing one. */
+enum owner_state flow_owner_state(struct flows *flows, const struct object *object, struct js_error *e);
+bool flows_have_on_standby(const struct flows *flows, const struct object *object); /* of any kind of task */
+void flow_connectors_print(struct buf *b, const struct object *object); /* their names, with " and " between them */
 
 /* Returns true if the stream is the inbox of this flow, and not of an earlier one with its name. */
 bool flow_inbox_is_of(const struct station *s, const struct object *o);

@@ -30,6 +30,7 @@ const char *group_state_name(enum group_health state);
 enum group_health group_state_of_name(const char *name);                          /* GROUP_UNKNOWN for any other text */
 void group_state_raise(struct json_t *object, const char *key, const char *name); /* sets it, unless it is higher */
 #define GROUP_STATE_KEY "thebes_state" /* in the information of a consumer, if the server itself requests it */
+#define GROUP_PREVIOUS_KEY "thebes_previous_seq" /* in the answer to THEBES.CONSUMER.RESET */
 
 enum { GROUP_EXAMINED_MAX = 100 /* of the oldest unacknowledged messages */ };
 #define GROUP_GRACE_NS SECONDS(10) /* for the next pull of a member */

@@ -8,6 +8,7 @@
 #ifndef THEBES_MIRROR_H
 #define THEBES_MIRROR_H
 
+#include "thebes/auth_principal.h"
 #include "thebes/station.h"
 #include "thebes/stream/sources.h"
 
@@ -23,16 +24,18 @@ struct source_status {
 	uint64_t recreations;
 	bool has_caught_up; /* at some time */
 	/* known on the leader */
-	uint64_t lag;            /* messages that are not stored yet */
-	int64_t lag_age_ns;      /* `lag` includes all that the origin had so long ago; -1: not known */
-	bool is_up_to_date;      /* no lag and no error, as of the last seconds */
-	uint64_t origin_delayed; /* delayed messages that wait in the origin */
-	int64_t silent_ns;       /* since the origin was last heard; -1: never */
-	uint64_t failing_ns;     /* since `error` was set */
-	struct js_error error;   /* why nothing is copied now */
+	uint64_t lag;              /* messages that are not stored yet */
+	int64_t lag_age_ns;        /* `lag` includes all that the origin had so long ago; -1: not known */
+	bool is_up_to_date;        /* no lag and no error, as of the last seconds */
+	uint64_t origin_delayed;   /* delayed messages that wait in the origin */
+	int64_t silent_ns;         /* since the origin was last heard; -1: never */
+	uint64_t failing_ns;       /* since `error` was set */
+	struct js_error error;     /* why nothing is copied now */
+	struct slice denied_owner; /* borrowed: its owner, if that may not read the origin */
 };
 void source_status_get(const struct stations *t, const struct station *s, const struct stream_source *source,
 	struct source_status *out);
+enum owner_state source_owner_state(struct account *account, const struct stream_source *source);
 /* Appends the members `mirror`, `sources` and `alternates` of a stream's information, where it has them. */
 void mirror_info_print(struct buf *b, const struct stations *t, const struct station *s);
 

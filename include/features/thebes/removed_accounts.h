@@ -9,7 +9,8 @@
 struct stations;
 
 /* Returns true if this node's file and the catalogue lack the account. An account of an operator counts only if its deletion is
- * stored: its JWT may have expired, or its resolver may be out of reach. */
+ * stored: its JWT may have expired, or its resolver may be out of reach. The default account counts while its streams are
+ * hidden (thebes/hidden_streams.h). */
 bool account_is_removed(const struct stations *t, const struct catalogue *catalogue, struct slice name);
 
 struct removed_account {

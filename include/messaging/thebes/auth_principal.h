@@ -46,6 +46,11 @@ bool auth_needs_principal(const struct account *account, struct slice name);
 must_check bool auth_session_of_owner(struct auth_session *s, struct account *account, struct slice owner);
 bool auth_owner_may_create(struct account *account, struct slice owner, const struct auth_consumer *c);
 
+bool auth_owner_exists(struct account *account, struct slice owner);
+enum owner_state { OWNER_HAS_RIGHTS, OWNER_GONE, OWNER_DENIED /* it lacks a right that its work needs */ };
+void owner_problem_print(struct buf *to, struct slice owner, enum owner_state state);
+#define OWNER_PROBLEM_KEY "owner_problem" /* that text, in the lists of stored work */
+
 /* Returns true for a JWT's grant that has expired, but still limits the work of a user who has a later one. */
 bool auth_grant_limits_work(struct auth *a, struct slice grant);
 

@@ -64,6 +64,11 @@ struct archive {
 /* Reads the next item and advances *in past it. ERR_AGAIN: more bytes are needed. ERR_CORRUPT. ERR_TOO_LARGE. */
 must_check enum err archive_next(struct archive *a, struct slice *in, struct archive_item *out);
 
+/* Appends an entry of the format NATSARC1. Its name is the subject. An entry that is no message has the sequence 0. */
+void archive_entry_append(struct buf *b, const struct stream_msg *m);
+#define ARCHIVE_STATE_NAME "state.json"
+#define ARCHIVE_CONSUMER_PREFIX "consumers/" /* the consumer's name follows */
+
 /* Decodes the text of ARCHIVE_CONSUMER_STATE. */
 struct consumer_backup;
 must_check bool archive_consumer_state(struct slice text, struct consumer_backup *out);

@@ -48,6 +48,9 @@ void consumer_counts(struct consumer *c, struct consumer_status *out); /* the sa
 uint64_t consumer_runnable_count(const struct consumer *c, const struct consumer_status *s);
 static inline uint64_t consumer_status_lag(const struct consumer_status *s) { return s->unread + s->unacknowledged; }
 
+/* Returns the user with whose rights a push consumer delivers; empty if there is none. */
+struct slice consumer_push_owner(const struct consumer *c, bool *is_suspended);
+
 /* Returns true if a worker asks for messages of a consumer that has no unread ones. For the leader. */
 bool consumers_have_idle_worker(const struct consumers *consumers);
 

@@ -4,6 +4,7 @@
 #ifndef THEBES_RECURRING_H
 #define THEBES_RECURRING_H
 
+#include "thebes/auth_principal.h"
 #include "thebes/js_error.h"
 
 struct json_t; /* jansson's */
@@ -37,8 +38,13 @@ must_check enum err recurring_set(struct station *s, const struct json_t *defini
 	struct stream_req *r, struct json_t *outcome, struct js_error *e);
 /* Sets the sequence of the job's record, by which the caller can remove it in the same turn. ERR_AGAIN, ERR_NOT_FOUND. */
 must_check enum err recurring_find(struct station *s, struct slice name, uint64_t *seq);
-/* Returns why the job with this record cannot store its firing; NULL if nothing is wrong. Borrowed until the turn ends. */
+/* Returns why the job with this record cannot store its firing, or its next one; NULL if nothing is wrong. Borrowed until the turn ends. */
 const char *recurring_problem(const struct station *s, uint64_t seq);
+
+/* Returns the state of that job's owner, and sets *owner, which is borrowed like the problem. */
+enum owner_state recurring_owner(const struct station *s, uint64_t seq, struct slice *owner);
+typedef void recurring_owner_fn(void *arg, const char *name, struct slice owner, enum owner_state state);
+void recurring_each_owner(const struct station *s, recurring_owner_fn *each, void *arg);
 
 struct recurring_refusals {
 	unsigned count;

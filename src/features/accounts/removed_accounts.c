@@ -5,6 +5,7 @@
 
 #include "resolver/resolver_internal.h"
 #include "thebes/auth_accounts.h"
+#include "thebes/hidden_streams.h"
 #include "thebes/log.h"
 #include "thebes/station_status.h"
 #include "thebes/stored_accounts.h"
@@ -13,6 +14,7 @@
 bool account_is_removed(const struct stations *t, const struct catalogue *catalogue, struct slice name)
 {
 	const struct account *account = auth_account(t->auth, name);
+	if (slice_eq(name, AUTH_ACCOUNT_GLOBAL)) return hidden_streams_count(t, catalogue) > 0;
 	if (account && account->is_configured) return false;
 	if (!auth_has_operator(t->auth))
 		return !object_find(catalogue, SLICE(STORED_ACCOUNT_KIND), t->auth->system->name, name);

@@ -11,9 +11,11 @@
 #include "thebes/api_secrets.h"
 #include "thebes/auth_accounts.h"
 #include "thebes/catalogue_users.h"
+#include "thebes/json.h"
 #include "thebes/objects.h"
 #include "thebes/api_handlers.h"
 #include "thebes/station_schema.h"
+#include "user_work.h"
 
 enum { USERS_PAGE_MAX = 100, USER_BODY_BYTES_MAX = 16 * 1024 };
 
@@ -213,6 +215,20 @@ void api_user_list(struct api_request *r)
 		diag_line(r->api->diag, DIAG_INFO, "The password hashes of account %.*s are read for a backup",
 			SLICE_FMT(account->name));
 	api_answer(r, &b);
+}
+
+/* The user need not be a stored one, nor exist any more. */
+void api_user_work(struct api_request *r)
+{
+	const struct account *account;
+	json_t *root = user_request_open(r, CATALOGUE_USERS_FORMAT_LEVEL, &account);
+	if (!root) return;
+	const struct slice name = json_get_slice(root, "name");
+	if (name.n)
+		user_work_answer(r, account->name, stored_user_name_is_valid(name) ? stored_user_name(name) : name);
+	else
+		api_refuse(r, JS_USER_REQUEST, "name is missing");
+	json_decref(root);
 }
 
 /* ---- parsing a change ---- */

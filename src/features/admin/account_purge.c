@@ -91,7 +91,9 @@ static void purge_gathered(struct api_request *r, json_t *nodes, json_t *missing
 		const json_t *node = json_array_get(nodes, i);
 		const json_t *part = json_object_get(json_get_field(node, "data"), r->stream);
 		if (json_get_field(node, "error")) (void)json_array_append(missing, json_object_get(node, "node"));
-		if (!json_get_flag(part, "is_in_file") && json_get_number(part, "connections") == 0) continue;
+		const bool has_users = json_get_number(part, "connections") > 0 &&
+				       !slice_eq_str(AUTH_ACCOUNT_GLOBAL, r->stream); /* those have no storage */
+		if (!json_get_flag(part, "is_in_file") && !has_users) continue;
 		purge_refuse(r, "node %s still has account %s: remove it from that node's file too, and reload it",
 			json_get_text(node, "node"), r->stream);
 		return;

@@ -41,6 +41,11 @@ static bool run_may_see(struct doctor_run *run, const json_t *entry)
 	if (slice_has_prefix(slice_of_str(doctor_member(entry, "check")), SLICE("quota_")))
 		return requester_may_request(&run->requester, "THEBES.QUOTA", "LIST", NULL) &&
 		       auth_session_is_management(&run->requester.client.session);
+	const bool is_for_management =
+		json_field_is(entry, "check", "stations_hidden") ||
+		(json_field_is(entry, "check", "owner_lacks_rights") && json_field_is(details, "kind", "alert"));
+	if (is_for_management && !run->requester.request->account->is_system)
+		return auth_session_is_management(&run->requester.client.session);
 	if (json_object_get(details, "member") && !requester_may_see_members(&run->requester, stream)) return false;
 	const char *account = doctor_member(json_object_get(entry, "account") ? entry : details, "account");
 	return requester_may_see(

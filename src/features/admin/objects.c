@@ -141,6 +141,17 @@ static void objects_print_removed_accounts(struct buf *b, const struct api_reque
 	json_end_array(b);
 }
 
+/* For `thebes apply`, which takes such an alert over. */
+static void alert_print_owner_problem(struct buf *b, const struct api_request *r, const struct object *alert)
+{
+	struct flows *flows = flows_of_api(r->api);
+	struct buf text = { 0 };
+	if (api_owner_exists(r, alert) || !flows || flows_have_on_standby(flows, alert)) return;
+	owner_problem_print(&text, alert->changed_by, OWNER_GONE);
+	json_put_text(b, OWNER_PROBLEM_KEY, buf_slice(&text));
+	buf_deinit(&text);
+}
+
 void api_object_list(struct api_request *r)
 {
 	uint64_t offset = 0;
@@ -168,6 +179,7 @@ void api_object_list(struct api_request *r)
 		if (is_for_backup && principal_tag(objects[i]->changed_by).n)
 			json_put_text(&b, "principal", objects[i]->changed_by);
 		if (is_for_backup) api_sealed_secrets_print(&b, r->api, objects[i]);
+		if (!is_for_backup && strcmp(r->stream, ALERT_KIND) == 0) alert_print_owner_problem(&b, r, objects[i]);
 		json_end_object(&b);
 	}
 	json_end_array(&b);

@@ -18,10 +18,7 @@ bool api_fields_differ(const json_t *a, const json_t *b, const char *const *keys
 
 bool api_owner_exists(const struct api_request *r, const struct object *o)
 {
-	struct auth_session session;
-	if (!auth_session_of_owner(&session, r->account, o->changed_by)) return false;
-	auth_session_release(&session);
-	return true;
+	return auth_owner_exists(r->account, o->changed_by);
 }
 
 struct slice api_object_owner(

@@ -67,6 +67,7 @@ static void flow_take(struct apply_job *job, json_t *item)
 {
 	struct apply_entry *e = apply_entry_of(job, APPLY_FLOW, NULL, json_get_text(item, "name"));
 	apply_entry_found(e, json_incref(json_get_field(item, "definition")), item);
+	apply_entry_set_owner_problem(e, json_get_slice(item, "changed_by"), json_get_text(item, OWNER_PROBLEM_KEY));
 	json_t *escaped = job->is_export ? flow_escaped_target(json_get_field(item, "definition")) : NULL;
 	if (escaped) json_field_set(e->current, "to", escaped);
 }
@@ -152,14 +153,17 @@ static void flow_verify(struct apply_job *job, struct apply_entry *e)
 static void flow_written(struct apply_job *job, struct apply_entry *e, json_t *answer)
 {
 	const json_t *warnings = json_object_get(answer, "warnings");
-	if (apply_check(job, e, answer) && json_field_is(answer, "state", "waiting"))
+	const bool awaits_owner = json_get_field(answer, OWNER_PROBLEM_KEY) &&
+				  apply_entry_changes(e, APPLY_OWNER_KEY) &&
+				  json_get_field(apply_call_body(job), "expected_revision");
+	if (apply_check(job, e, answer) && json_field_is(answer, "state", "waiting") && !awaits_owner)
 		apply_warn(job, e, "it waits: %s", json_get_text(answer, "trouble"));
 	for (size_t i = 0; i < json_array_size(warnings); i++)
 		apply_warn(job, e, "%s", json_string_value(json_array_get(warnings, i)));
 	apply_owner_warn(job, e, answer);
 }
 
-static void flow_write(struct apply_job *job, struct apply_entry *e)
+static void flow_write_fields(struct apply_job *job, struct apply_entry *e)
 {
 	bool is_new = e->action == APPLY_CREATE;
 	if (apply_pin_is_open(json_get_text(e->wanted, "function"))) apply_flow_pin(job, e);
@@ -174,6 +178,16 @@ static void flow_write(struct apply_job *job, struct apply_entry *e)
 		json_field_set(body, "start", apply_field_value(apply_field_find(flow_fields, "start"), e->wanted));
 	apply_send(job, e, body, flow_written, "THEBES.FLOW.%s.%s", is_new ? "ADD" : "SET", e->name)->wait_ns =
 		FLOW_WAIT_NS;
+}
+
+/* Resuming a flow that is not paused takes it over. */
+static void flow_write(struct apply_job *job, struct apply_entry *e)
+{
+	const bool takes_over = apply_entry_changes(e, APPLY_OWNER_KEY);
+	if (!takes_over || json_object_size(e->changed) > 1) flow_write_fields(job, e);
+	if (takes_over)
+		apply_send(job, e, json_pack("{s:b}", "paused", false), flow_written, "THEBES.FLOW.SET.%s", e->name)
+			->wait_ns = FLOW_WAIT_NS;
 }
 
 static void flow_remove(struct apply_job *job, struct apply_entry *e)

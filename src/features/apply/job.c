@@ -53,7 +53,7 @@ struct apply_entry *apply_entry_of(
 static void entry_free(struct apply_entry *e)
 {
 	json_t *const owned[] = { e->wanted, e->current, e->server, e->references, e->secrets, e->lines, e->changed,
-		e->change, e->numbers };
+		e->change, e->numbers, e->owner };
 	for (size_t i = 0; i < COUNT_OF(owned); i++) json_decref(owned[i]);
 	mem_free(e->name);
 	mem_free(e);

@@ -91,6 +91,7 @@ struct apply_entry {
 	json_t *lines;      /* of each field in the file */
 	json_t *changed;    /* a row of the plan for each field that differs, by its key */
 	json_t *change;     /* its row in the plan */
+	json_t *owner;      /* {user, problem} if the object cannot run with the rights of its owner */
 	unsigned line;
 	unsigned group_count; /* that the file gives the station */
 	unsigned rank;        /* orders the changes of one kind */
@@ -201,6 +202,13 @@ void apply_versions_send(struct apply_job *job, struct apply_entry *function, co
 void apply_flow_pin(struct apply_job *job, struct apply_entry *flow);
 bool apply_pin_is_open(const char *function);
 void apply_version_added(struct apply_job *job, struct apply_entry *function, json_t *answer);
+
+/* ---- owners.c ---- */
+
+#define APPLY_OWNER_KEY "owner" /* in `changed`: the change takes the work over */
+void apply_entry_set_owner_problem(struct apply_entry *e, struct slice owner, const char *problem /* may be empty */);
+apply_entry_fn apply_owner_compare;     /* after the fields */
+apply_entry_fn apply_user_warn_of_work; /* for a user who is pruned */
 
 /* ---- plan.c ---- */
 

@@ -3,6 +3,7 @@
 #include "job.h"
 
 #include "thebes/alert.h"
+#include "thebes/auth_principal.h"
 #include "thebes/connector.h"
 #include "thebes/tag.h"
 #include "thebes/tier.h"
@@ -15,8 +16,10 @@ static void object_take(struct apply_job *job, enum apply_kind_id kind, json_t *
 {
 	json_t *fields = json_object_get(item, "fields");
 	if (fields) {
-		apply_entry_found(
-			apply_entry_of(job, kind, NULL, json_get_text(item, "name")), json_incref(fields), item);
+		struct apply_entry *e = apply_entry_of(job, kind, NULL, json_get_text(item, "name"));
+		apply_entry_found(e, json_incref(fields), item);
+		apply_entry_set_owner_problem(
+			e, json_get_slice(item, "changed_by"), json_get_text(item, OWNER_PROBLEM_KEY));
 		return;
 	}
 	json_t *refusal =
@@ -69,13 +72,23 @@ static void object_written(struct apply_job *job, struct apply_entry *e, json_t 
 	if (apply_check(job, e, answer)) apply_owner_warn(job, e, answer);
 }
 
+static void object_send_put(struct apply_job *job, struct apply_entry *e, json_t *fields /* taken */, bool is_first)
+{
+	json_t *body = json_pack("{s:o}", "fields", fields);
+	if (is_first) json_field_set(body, "expected_revision", json_integer(json_get_number(e->server, "revision")));
+	apply_send(job, e, body, object_written, "THEBES.OBJECT.PUT.%s.%s", apply_kinds[e->kind]->word, e->name);
+}
+
+/* Saving an alert as it is takes it over from a removed owner. */
 static void object_write(struct apply_job *job, struct apply_entry *e)
 {
+	const bool takes_over = apply_entry_changes(e, APPLY_OWNER_KEY);
+	if (takes_over) object_send_put(job, e, json_incref(json_get_field(e->server, "fields")), true);
+	if (takes_over && json_object_size(e->changed) == 1) return;
+
 	json_t *fields = json_copy(e->wanted);
 	(void)json_object_update(fields, e->secrets);
-	apply_send(job, e,
-		json_pack("{s:o,s:I}", "fields", fields, "expected_revision", json_get_number(e->server, "revision")),
-		object_written, "THEBES.OBJECT.PUT.%s.%s", apply_kinds[e->kind]->word, e->name);
+	object_send_put(job, e, fields, !takes_over);
 }
 
 static void object_remove(struct apply_job *job, struct apply_entry *e)

@@ -153,6 +153,7 @@ static void entry_compare_fields(struct apply_job *job, struct apply_entry *e)
 		if (f->type != APPLY_SECRET) field_compare(job, e, f);
 	for (const struct apply_field *f = k->fields; f->key; f++)
 		if (f->type == APPLY_SECRET) secret_compare(job, e, f);
+	apply_owner_compare(job, e);
 	if (!e->current)
 		e->action = APPLY_CREATE;
 	else if (json_object_size(e->changed) || e->is_partial)
@@ -177,6 +178,7 @@ void apply_entry_compare(struct apply_job *job, struct apply_entry *e)
 	struct buf name = { 0 };
 	const char *key;
 	json_t *row;
+	if (e->changed) return; /* an owner is compared before its work */
 	if (e->wanted)
 		entry_compare_fields(job, e);
 	else if (entry_is_pruned(job, e))

@@ -64,8 +64,10 @@ static void schedules_listed(struct apply_job *job, struct apply_entry *station,
 		json_t *definition = json_object_get(json_array_get(entries, i), "definition");
 		if (recurring_name_problem(json_get_text(definition, "name"))) continue;
 		schedule_headers_join(json_object_get(definition, "headers"));
-		apply_entry_found(apply_entry_of(job, APPLY_SCHEDULE, station, json_get_text(definition, "name")),
-			json_incref(definition), NULL);
+		struct apply_entry *e = apply_entry_of(job, APPLY_SCHEDULE, station, json_get_text(definition, "name"));
+		apply_entry_found(e, json_incref(definition), NULL);
+		apply_entry_set_owner_problem(e, json_get_slice(json_array_get(entries, i), "owner"),
+			json_get_text(json_array_get(entries, i), OWNER_PROBLEM_KEY));
 		station->has_schedules = true;
 	}
 	if (json_get_number(answer, "next"))

@@ -8,6 +8,7 @@
 #include "thebes/station_requests.h"
 #include "thebes/station_settings.h"
 #include "thebes/wire.h"
+#include "thebes/stream/sources.h"
 
 enum { ORIGINS_DEPTH_MAX = 16, SOURCES_MAX = 1000, OVERLAP_PAIRS_MAX = 200000 };
 
@@ -116,6 +117,13 @@ static json_t *partition_fields(json_t *config, bool shows_all_limits, bool *has
 	return fields;
 }
 
+static void station_take_source_owner(struct apply_entry *e, json_t *source)
+{
+	if (json_get_field(source, SOURCE_DENIED_OWNER_KEY))
+		apply_entry_set_owner_problem(
+			e, json_get_slice(source, SOURCE_DENIED_OWNER_KEY), json_get_text(source, "error.description"));
+}
+
 /* e->server has the fields of each partition by its number, the origins, and sums. */
 static void station_take(struct apply_job *job, json_t *info)
 {
@@ -152,6 +160,9 @@ static void station_take(struct apply_job *job, json_t *info)
 	if (partition == 1 && (json_get_number(info, "state.recurring") ||
 				      (json_get_field(info, "cluster") && !json_get_field(info, "cluster.leader"))))
 		json_field_set(e->server, "may_have_schedules", json_true());
+	station_take_source_owner(e, json_get_field(info, "mirror"));
+	for (size_t i = 0; i < json_array_size(json_get_field(info, "sources")); i++)
+		station_take_source_owner(e, json_array_get(json_get_field(info, "sources"), i));
 	json_t *first = json_object_get(partitions, "1");
 	json_t *fields = json_copy(first ? first : json_object_iter_value(json_object_iter(partitions)));
 	(void)json_object_update(fields, origins);
@@ -423,6 +434,7 @@ static json_t *station_update(struct apply_job *job, struct apply_entry *e)
 		if (apply_entry_changes(e, f->key) || (is_retention && changes_retention) || is_schema)
 			settings_give(&s, e, f);
 	}
+	if (apply_entry_changes(e, APPLY_OWNER_KEY)) json_field_set(s.given, "take_over", json_true());
 	json_t *body = station_settings_are_given(&s) ? json_pack("{s:s}", "station", e->name) : NULL;
 	json_t *infos =
 		json_pack("[{s:{}}]", "config"); /* a limit comes with its retention, so only ack and key count */

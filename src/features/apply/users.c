@@ -128,6 +128,7 @@ static bool user_has_station_list(json_t *fields)
 static void user_verify(struct apply_job *job, struct apply_entry *e)
 {
 	const char *password = json_string_value(json_object_get(e->secrets, "password"));
+	if (e->action == APPLY_REMOVE) apply_user_warn_of_work(job, e);
 	if (slice_eq_str(job->options.caller, e->name))
 		(void)apply_refuse(job, e, NULL, "it applies the file, so it must stay a management user");
 	else if (password && !stored_user_password_is_valid(slice_of_str(password)))

@@ -2,9 +2,11 @@
 /* A flow runs with the rights of its owner, so a change by another user must not gain those rights. This file
  * decides as which user a flow runs after a change. */
 #include "definition.h"
+#include "flow_internal.h"
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_requests.h"
 #include "thebes/flow.h"
+#include "thebes/flow_call.h"
 #include "thebes/js_reply.h"
 #include "thebes/local_owner.h"
 #include "thebes/requests/flow.h"
@@ -17,6 +19,39 @@ static bool owner_may_save_flow(const struct api_request *r, const struct object
 		   flow_allows(flows_of_api(r->api), &owner, old->name, fields, FLOW_SAVE, &(struct js_error) { 0 });
 	local_close(&owner);
 	return may;
+}
+
+enum owner_state flow_owner_state(struct flows *flows, const struct object *object, struct js_error *e)
+{
+	struct account *account = auth_account(flows->stations->auth, object->account);
+	struct local_client owner = { 0 };
+	if (!account || !local_open_as_owner(&owner, flows->stations->locals, account, object->changed_by))
+		return OWNER_GONE;
+	const bool is_denied = !flow_object_allows(flows, &owner, object, FLOW_TEST, e) &&
+			       (e->id == JS_STATION_DENIED || e->id == JS_CONNECTOR_DENIED);
+	local_close(&owner);
+	return is_denied ? OWNER_DENIED : OWNER_HAS_RIGHTS;
+}
+
+bool flows_have_on_standby(const struct flows *flows, const struct object *object)
+{
+	return object_is_on_standby(flows->tasks, object);
+}
+
+static void place_print_connector(struct buf *b, const json_t *place)
+{
+	const struct slice connector = flow_place_of(json_slice(place)).connector;
+	if (connector.n && !slice_eq(connector, SLICE(FLOW_CALL_NATS)))
+		buf_printf(b, "%s%.*s", b->n ? " and " : "", SLICE_FMT(connector));
+}
+
+void flow_connectors_print(struct buf *b, const struct object *object)
+{
+	json_t *fields = flow_object_fields(object), *from = json_object_get(fields, "from");
+	for (size_t i = 0; i < json_array_size(from); i++) place_print_connector(b, json_array_get(from, i));
+	place_print_connector(b, json_object_get(fields, "call"));
+	place_print_connector(b, json_object_get(fields, "to"));
+	json_decref(fields);
 }
 
 enum flow_edit { FLOW_KEEPS_WORK, FLOW_HAS_OTHER_STEPS, FLOW_MOVES };

@@ -39,6 +39,22 @@ static json_t *text_new(struct slice text) { return json_stringn_nocheck(text.n 
 
 /* ---- before the calls ---- */
 
+/* Only a user who controls the flow learns which right is missing, because that may name its target. */
+static void flow_outline_check_owner(
+	json_t *flow, struct flows *all, struct local_client *viewer, const struct object *o)
+{
+	struct js_error denial = { 0 }, ignored;
+	struct buf text = { 0 };
+	const enum owner_state state = flow_owner_state(all, o, &denial);
+	if (state == OWNER_HAS_RIGHTS) return;
+	if (state == OWNER_DENIED && flow_object_allows(all, viewer, o, FLOW_RUN, &ignored))
+		buf_append_str(&text, denial.text);
+	else
+		owner_problem_print(&text, o->changed_by, state);
+	json_field_set(flow, OWNER_PROBLEM_KEY, text_new(buf_slice(&text)));
+	buf_deinit(&text);
+}
+
 static json_t *flow_outline_new(struct flows *all, struct local_client *viewer, const struct object *o)
 {
 	json_t *fields = flow_object_fields(o), *partitions = json_array();
@@ -73,6 +89,8 @@ static json_t *flow_outline_new(struct flows *all, struct local_client *viewer, 
 	if (object_is_on_standby(all->tasks, o)) {
 		json_field_set(flow, "standby", json_true());
 		json_field_set(flow, "trouble", json_string(STANDBY_TEXT));
+	} else if (!json_get_flag(fields, "paused")) {
+		flow_outline_check_owner(flow, all, viewer, o);
 	}
 	buf_deinit(&names);
 	buf_deinit(&inbox);
@@ -169,6 +187,9 @@ static void flow_add_up(json_t *flow)
 		if (json_get_time_ns(p, "last_error.time") > json_get_time_ns(flow, "last_error.time"))
 			json_field_set(flow, "last_error", json_incref(json_get_field(p, "last_error")));
 	}
+	if (json_get_field(flow, OWNER_PROBLEM_KEY)) state = "waiting";
+	if (!json_get_field(flow, "trouble"))
+		(void)json_object_set(flow, "trouble", json_get_field(flow, OWNER_PROBLEM_KEY));
 	if (json_get_flag(flow, "definition.paused") || json_get_flag(flow, "standby")) state = "paused";
 	json_field_set(flow, "state", json_string(state));
 	for (size_t i = 0; i < COUNT_OF(counts); i++) flow_add_count(flow, counts[i]);

@@ -106,18 +106,19 @@ static bool source_is_denied_to_owner(struct account *account, const struct stre
 }
 
 /* No right on a station covers the name `*`, which stands for an origin elsewhere. */
+enum owner_state source_owner_state(struct account *account, const struct stream_source *s)
+{
+	if (!s->owner) return OWNER_HAS_RIGHTS;
+	const struct auth_consumer reader = { .stream = s->is_external ? SLICE("*") : slice_of_str(s->name) };
+	if (auth_owner_may_create(account, slice_of_str(s->owner), &reader) && !source_is_denied_to_owner(account, s))
+		return OWNER_HAS_RIGHTS;
+	return auth_owner_exists(account, slice_of_str(s->owner)) ? OWNER_DENIED : OWNER_GONE;
+}
+
 bool feed_check_right(struct feed *f)
 {
-	const struct stream_source *s = f->source;
-	if (!s->owner) return true;
-	const struct auth_consumer reader = { .stream = s->is_external ? SLICE("*") : slice_of_str(s->name) };
-	struct account *account = f->task->client.account;
-	if (auth_owner_may_create(account, slice_of_str(s->owner), &reader) && !source_is_denied_to_owner(account, s))
-		return true;
-	feed_fail(f, JS_SOURCE_DENIED,
-		"user \"%.*s\" may no longer read the origin: give the right back, or run `thebes station set "
-		"--take-over`",
-		SLICE_FMT(principal_name(slice_of_str(s->owner))));
+	if (source_owner_state(f->task->client.account, f->source) == OWNER_HAS_RIGHTS) return true;
+	feed_fail(f, JS_SOURCE_DENIED, SOURCE_DENIED_FORMAT, SLICE_FMT(principal_name(slice_of_str(f->source->owner))));
 	feed_restart(f);
 	return false;
 }

@@ -121,6 +121,11 @@ void source_status_get(const struct stations *t, const struct station *s, const 
 		out->error = f->error;
 		out->failing_ns = f->error.id == JS_OK ? 0 : now - f->failed_at_ns;
 	}
+	if (f &&
+		source_owner_state(station_account(s), source) != OWNER_HAS_RIGHTS) { /* an idle feed has not noticed */
+		out->denied_owner = principal_name(slice_of_str(source->owner));
+		(void)js_error_set(&out->error, JS_SOURCE_DENIED, SOURCE_DENIED_FORMAT, SLICE_FMT(out->denied_owner));
+	}
 	if (origin.recreated_ns && stream_catalogue_config(station_stream(s))->is_mirror)
 		(void)js_error_set(&out->error, JS_MIRROR_DIVERGED, "%llu", (unsigned long long)place.position);
 	out->is_up_to_date = out->lag == 0 && out->error.id == JS_OK && out->lag_age_ns >= 0 &&
@@ -141,6 +146,7 @@ static void source_print_status(struct buf *b, const struct source_status *statu
 		json_put_str(b, "description", status->error.text);
 		json_end_object(b);
 	}
+	if (status->denied_owner.n) json_put_text(b, SOURCE_DENIED_OWNER_KEY, status->denied_owner);
 	if (status->missed) {
 		json_put_u64(b, "missed", status->missed);
 		json_begin_object(b, "last_gap");

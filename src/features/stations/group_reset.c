@@ -3,6 +3,41 @@
  * group is never missing, and its settings and messages need no protection. A repeat completes an interrupted reset. */
 #include "job.h"
 
+#include "thebes/base/command_words.h"
+#include "thebes/consumer_message.h"
+#include "thebes/group_state.h"
+
+/* ---- the way back ---- */
+
+static json_t *part_undo_new(const struct station_job *job, const struct job_part *p, json_int_t seq)
+{
+	const bool is_whole = job->is_station && job->part_count == 1;
+	struct buf words = { 0 }, group = { 0 }, options = { 0 };
+	consumer_group_print_name(&group, buf_slice(&job->consumer));
+	words_append_name(&words, is_whole ? json_get_text(job->result, "station") : p->stream);
+	words_append_name(&words, buf_str(&group));
+	buf_printf(&options, "--from %lld%s", seq, json_get_flag(job->request, "exact") ? " --exact" : "");
+	json_t *command = json_sprintf("thebes group reset %s %s", WORDS_AND(buf_str(&words), buf_str(&options)));
+	buf_deinit(&words);
+	buf_deinit(&group);
+	buf_deinit(&options);
+	return command;
+}
+
+/* Adds the position that the group has on the partition before the reset to "previous". */
+static void part_note_previous(struct station_job *job, const struct job_part *p, json_int_t seq)
+{
+	if (!json_get_field(job->result, "previous")) json_field_set(job->result, "previous", json_array());
+	(void)json_array_append_new(json_get_field(job->result, "previous"),
+		json_pack("{s:i,s:s,s:I,s:o}", "partition", (int)stream_partition_number(p->stream), "stream",
+			p->stream, "from", seq, "command", part_undo_new(job, p, seq)));
+}
+
+static json_int_t part_position(const struct job_part *p)
+{
+	return p->group ? json_get_number(p->group, "ack_floor.stream_seq") + 1 : 0;
+}
+
 /* ---- checks ---- */
 
 /* Returns the settings of the group on a partition; NULL if it has none there. Those in a guard come first, because an
@@ -92,9 +127,11 @@ static void reset_end_dry_run(struct station_job *job)
 {
 	if (!json_get_flag(job->request, "dry_run")) return;
 	json_t *plan = json_array();
-	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++)
+	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++) {
 		(void)json_array_append_new(plan, json_pack("{s:s,s:O,s:O*,s:O*}", "stream", p->stream, "config",
 							  p->config, "group", p->group, "guard", p->guard));
+		if (p->group && !p->guard) part_note_previous(job, p, part_position(p));
+	}
 	json_field_set(job->result, "partitions", plan);
 	job_finish(job);
 }
@@ -113,6 +150,10 @@ static void part_was_reset(struct station_job *job, unsigned part, json_t *answe
 {
 	struct job_part *p = &job->parts[part];
 	bool is_conflict = reply_is_error(answer, JS_CONFIG_CHANGED) || reply_is_error(answer, JS_CONSUMER_EXISTS);
+	const json_int_t previous = json_get_field(answer, GROUP_PREVIOUS_KEY)
+					    ? json_get_number(answer, GROUP_PREVIOUS_KEY)
+					    : part_position(p);
+	if (previous && json_get_field(answer, "config")) part_note_previous(job, p, previous);
 	if (is_conflict && ++p->conflict_count < JOB_CONFLICTS_MAX)
 		job_call_again(job, part, part_reset_again, "CONSUMER.INFO.%s.%s", p->stream, buf_str(&job->consumer));
 	else if (reply_is_error(answer, JS_BAD_REQUEST) || reply_is_error(answer, JS_STATION_DENIED))

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes account add`, `ls`, `set` and `rm`. An account is an object of the system account. */
 #include "forward.h"
+#include "thebes/auth.h"
 
 static const struct limit_option {
 	const char *key, *title;
@@ -125,6 +126,10 @@ void account_warn_of_removed(const struct options *o, json_t *answer)
 	for (size_t i = 0; i < json_array_size(removed); i++) {
 		const char *name = json_string_value(json_array_get(removed, i));
 		if (!name) continue;
+		if (slice_eq_str(AUTH_ACCOUNT_GLOBAL, name)) {
+			cli_warn(o, "the stations from before the first accounts are hidden: see `thebes doctor`");
+			continue;
+		}
 		cli_warn(o,
 			"the removed account %s still has streams: `thebes cluster accounts` shows their space, and "
 			"`thebes account purge %s` deletes them",

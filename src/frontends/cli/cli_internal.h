@@ -210,7 +210,8 @@ void cli_warn(const struct options *o, const char *fmt, ...) printf_like(2, 3);
 int cli_warn_partial(const struct options *o, json_t *result);
 /* The same for the answer to STATION.LIST, or to GROUP.LIST about all stations. */
 void station_warn_unavailable(const struct options *o, json_t *list);
-bool cli_can_confirm(const struct options *o); /* -y is given, or standard input is a terminal */
+void station_warn_of_hidden(const struct options *o, json_t *result); /* thebes/hidden_streams.h */
+bool cli_can_confirm(const struct options *o);                        /* -y is given, or standard input is a terminal */
 /* Asks the question unless -y is given. Returns true for yes. */
 must_check bool cli_confirm(const struct options *o, const char *fmt, ...) printf_like(2, 3);
 

@@ -205,18 +205,50 @@ int cli_user_passwd(struct nats_conn *conn, const struct options *o)
 	return user_finish(o, reply, "changed the password of");
 }
 
-int cli_user_rm(struct nats_conn *conn, const struct options *o)
+/* Warns of the stored work that runs as the user, and returns it. NULL: the server is too old to list it. */
+static json_t *user_warn_of_work(struct nats_conn *conn, const struct options *o, bool is_removal)
 {
-	if (!cli_can_confirm(o))
-		return cli_usage_error(o, "to remove user %s, give -y: standard input is not a terminal", o->args[0]);
-	if (!cli_confirm(o, "remove user %s and close its connections?", o->args[0])) return EXIT_FAILED;
+	struct api_failure failure;
+	json_t *reply = api_try(conn, o, user_body(o, json_pack("{s:s}", "name", o->args[0])), &failure, "USER.WORK");
+	json_t *work = json_incref(json_get_field(reply, "work"));
+	bool has_warned = false;
+	for (size_t i = 0; i < json_array_size(work); i++) {
+		json_t *row = json_array_get(work, i);
+		if (!is_removal && !json_get_flag(row, "lacks_rights")) continue;
+		cli_warn(o, "the %s runs as %s, and %s", json_get_text(row, "text"), o->args[0],
+			is_removal ? "will stop" : "stops for lack of a right");
+		has_warned = true;
+	}
+	if (json_get_flag(reply, "partial") && is_removal)
+		cli_warn(o, "more work may run as %s: a node or a leader is missing, or the list is too long",
+			o->args[0]);
+	if (has_warned) cli_warn(o, "`thebes doctor` shows how another user takes stopped work over");
+	json_decref(reply);
+	return work;
+}
+
+static int user_remove(struct nats_conn *conn, const struct options *o, json_t *work)
+{
 	struct api_failure failure;
 	json_t *reply = api_try(conn, o, user_body(o, json_pack("{s:s}", "name", o->args[0])), &failure, "USER.DELETE");
 	if (!reply && login_was_ended(conn))
 		return cli_fail(o, "your login has ended, as when you remove your own user: check `thebes user ls` as "
 				   "another user");
 	if (!reply) (void)cli_fail(o, "%s", failure.text);
+	if (reply && json_array_size(work)) (void)json_object_set(reply, "work", work);
 	return user_finish(o, reply, "removed");
+}
+
+int cli_user_rm(struct nats_conn *conn, const struct options *o)
+{
+	if (!cli_can_confirm(o))
+		return cli_usage_error(o, "to remove user %s, give -y: standard input is not a terminal", o->args[0]);
+	json_t *work = user_warn_of_work(conn, o, true);
+	const bool is_confirmed = cli_confirm(o, "remove user %s%s and close its connections?", o->args[0],
+		json_array_size(work) ? ", stop its work," : "");
+	const int code = is_confirmed ? user_remove(conn, o, work) : EXIT_FAILED;
+	json_decref(work);
+	return code;
 }
 
 /* ---- ls and set ---- */
@@ -276,6 +308,7 @@ int cli_user_set(struct nats_conn *conn, const struct options *o)
 	if (!user) return EXIT_FAILED;
 	user_show_changed(o, user);
 	json_decref(user);
+	json_decref(user_warn_of_work(conn, o, false));
 	return EXIT_DONE;
 }
 

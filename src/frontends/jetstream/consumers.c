@@ -38,6 +38,7 @@ static void num_pending_counted(struct num_pending_waiter *w, struct consumer *c
 	if (s) station_cluster_print(&b, s);
 	if (s) api_identity_answer(r, s, c);
 	if (r->consumer_req.reset_seq) json_put_u64(&b, "reset_seq", r->consumer_req.reset_seq);
+	if (r->previous_seq && !r->consumer_req.reset_seq) json_put_u64(&b, GROUP_PREVIOUS_KEY, r->previous_seq);
 	api_answer(r, &b);
 }
 
@@ -102,11 +103,24 @@ void api_consumer_create(struct api_request *r)
 }
 void api_consumer_durable_create(struct api_request *r) { create_consumer(r, CONSUMER_VIA_DURABLE); }
 
+/* A reset forgets the position, so the answer and the audit log keep it: the first message that was not acknowledged. */
+static void request_note_position(struct api_request *r, struct station *s)
+{
+	struct consumer *c = consumers_find(station_consumers(s), slice_of_str(r->consumer));
+	struct consumer_status status;
+	if (!c) return;
+	consumer_counts(c, &status);
+	r->previous_seq = status.floor_sseq + 1;
+	buf_clear(&r->change.details);
+	buf_printf(&r->change.details, "previous_seq %llu", (unsigned long long)r->previous_seq);
+}
+
 void api_consumer_reset(struct api_request *r)
 {
 	struct station *s = api_station(r);
 	if (!s || !api_may_change(r, s)) return;
 	r->consumer_req = (struct consumer_req) { .done = consumer_created, .owner = buf_slice(&r->sender) };
+	request_note_position(r, s);
 	consumers_reset(station_consumers(s), slice_of_str(r->consumer), buf_slice(&r->body), &r->consumer_req);
 	station_mark_dirty(s);
 }
@@ -127,6 +141,7 @@ void api_consumer_rewind(struct api_request *r)
 	struct station *s = api_station(r);
 	if (!s || !api_may_change(r, s)) return;
 	r->consumer_req = (struct consumer_req) { .done = consumer_created, .owner = buf_slice(&r->sender) };
+	request_note_position(r, s);
 	consumers_rewind(station_consumers(s), slice_of_str(r->consumer), r->seq, &r->consumer_req);
 	station_mark_dirty(s);
 }

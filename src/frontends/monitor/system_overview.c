@@ -49,6 +49,7 @@ static void tenant_add_removed(void *rows, const struct removed_account *a)
 	json_t *row = json_object_getn(rows, (const char *)a->name.p, a->name.n);
 	if (!row) return;
 	put_u64(row, "reserved_bytes", a->reserved_bytes);
+	if (slice_eq(a->name, AUTH_ACCOUNT_GLOBAL)) json_field_set(row, "is_in_file", json_false());
 	if (json_object_get(row, "streams")) return;
 	put_u64(row, "streams", a->stream_count);
 	put_u64(row, "bytes", a->stored_bytes);

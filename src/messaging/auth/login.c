@@ -155,6 +155,24 @@ bool auth_session_of_owner(struct auth_session *s, struct account *account, stru
 	return session_of_principal(s, account, owner, true);
 }
 
+bool auth_owner_exists(struct account *account, struct slice owner)
+{
+	struct auth_session session;
+	if (!auth_session_of_owner(&session, account, owner)) return false;
+	auth_session_release(&session);
+	return true;
+}
+
+void owner_problem_print(struct buf *to, struct slice owner, enum owner_state state)
+{
+	ASSERT(state != OWNER_HAS_RIGHTS);
+	if (owner.n == 0)
+		buf_append_str(to, "it was added without a user, and the server now requires one");
+	else
+		buf_printf(to, "its user \"%.*s\" %s", SLICE_FMT(principal_name(owner)),
+			state == OWNER_GONE ? "can no longer log in" : "lacks a right that it needs");
+}
+
 enum auth_verdict auth_session_resume(struct auth *a, enum auth_how how, struct slice name, struct auth_session *copy)
 {
 	const struct guard *g = policy_guard(a->policy, AUTH_CONNECTION_STANDARD);

@@ -5,6 +5,18 @@
 enum { NAME_MAX_BYTES = UINT16_MAX }; /* the name of a message is its subject */
 static const char magic[] = "NATSARC1";
 
+void archive_entry_append(struct buf *b, const struct stream_msg *m)
+{
+	uvarint_append(b, m->subject.n);
+	uvarint_append(b, (uint64_t)m->time_ns << 1 ^ (uint64_t)(m->time_ns >> 63));
+	uvarint_append(b, m->seq);
+	uvarint_append(b, m->header.n);
+	uvarint_append(b, m->payload.n);
+	buf_append_slice(b, m->subject);
+	buf_append_slice(b, m->header);
+	buf_append_slice(b, m->payload);
+}
+
 void archive_kept_append(struct buf *b, uint64_t first, uint64_t last)
 {
 	const struct slice name = SLICE(ARCHIVE_KEPT_NAME);
@@ -18,7 +30,7 @@ void archive_kept_append(struct buf *b, uint64_t first, uint64_t last)
 
 static void item_of_entry(struct archive_item *out, struct slice name, struct slice header, struct slice payload)
 {
-	const struct slice consumers = SLICE("consumers/");
+	const struct slice consumers = SLICE(ARCHIVE_CONSUMER_PREFIX);
 	out->text = payload;
 	if (out->msg.seq) {
 		out->kind = ARCHIVE_MSG;
@@ -27,7 +39,7 @@ static void item_of_entry(struct archive_item *out, struct slice name, struct sl
 		out->msg.payload = payload;
 	} else if (name.n == 0) {
 		out->kind = ARCHIVE_END;
-	} else if (slice_eq(name, SLICE("state.json"))) {
+	} else if (slice_eq(name, SLICE(ARCHIVE_STATE_NAME))) {
 		out->kind = ARCHIVE_STATE;
 	} else if (slice_eq(name, SLICE(ARCHIVE_DEAD_COUNTERS_NAME))) {
 		out->kind = ARCHIVE_DEAD_COUNTERS;

@@ -70,6 +70,8 @@ struct stream_tier {                               /* thebes/stream/tier.h */
 #define ACKS_KEY "thebes.acks"               /* in the metadata (thebes/station_acks.h) */
 enum stream_acks { STREAM_ACKS_SYNCED, STREAM_ACKS_EARLY };
 
+#define PAUSE_SCHEDULES_KEY "thebes.pause_schedules" /* in the metadata */
+
 /* The keys `thebes.*` of the metadata, or their defaults (thebes/station_settings.def). Plain values, which are copied with the struct. */
 #define HTTP_HEADERS_KEY "thebes.http_headers"
 enum { STREAM_HTTP_HEADERS_BYTES_MAX = 255, HTTP_HEADERS_FORMAT_LEVEL = 8 };
@@ -85,6 +87,7 @@ struct stream_stages {
 	struct retry_delays default_retry_delay;
 	int needs_group;       /* boolean: thebes/consumer_queue.h */
 	int has_priorities;    /* boolean: thebes/priorities.h */
+	int pauses_schedules;  /* boolean: no delayed message, schedule or recurring job fires */
 	int has_lineage;       /* boolean: each message is stored with its producer */
 	enum stream_acks acks; /* as requested; station_acks_early has the mode in effect */
 	bool has_acks;         /* the metadata has that key */

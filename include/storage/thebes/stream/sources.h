@@ -20,6 +20,8 @@ enum { FORMER_SOURCES_MAX = 256, SOURCE_NOTE_LAST_TIME = 5 };
 #define MOVING_KEY "moving.from"
 
 /* A member of STREAM.UPDATE: the sender becomes the owner of the stream's mirror or sources. */
+#define SOURCE_DENIED_OWNER_KEY                                                                                        \
+	"thebes_denied_owner" /* in the information about a source that its owner may not read */
 #define SOURCES_TAKE_OVER_KEY "thebes_take_over"
 
 /* A header of requests for a consumer, and of their answers. It differs for a stream that was created again. */

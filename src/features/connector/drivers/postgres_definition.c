@@ -247,6 +247,39 @@ static const char label_differences[] =
 	"      WHEN own_type LIKE '%[]' THEN format('%L = ANY (%I::text[])', former, col) ELSE format('%I::text = %L', col, former) END)"
 	"    FROM labelled, unnest(theirs, formers) u(l, former) WHERE former <> l AND (former = ANY (theirs) OR ARRAY[l, former] <@ ours)";
 
+/* A copy may have its own spelling of a formula, so only a change in the origin is a reason to compare the two. The record
+ * of version 0.5 has only the numbers of the generated columns. The statement is shown and never run; it is left out if
+ * the expression could end it. */
+static const char formula_differences[] =
+	"  UNION ALL SELECT s.oid, 4, CASE WHEN is_sent THEN 'rows' ELSE 'wait' END, false,"
+	"    format('the origin now generates its column %I as %s', f.key, formula) || CASE WHEN is_sent THEN"
+	"      ', and PostgreSQL does not publish the new values of the older rows' ELSE '' END,"
+	"    CASE WHEN is_sent OR formula ~ ';|--|/[*]' THEN NULL"
+	"      WHEN attgenerated <> '' AND type = own_type AND current_setting('server_version_num')::int >= 170000 THEN"
+	"        format('ALTER TABLE %s ALTER %I SET EXPRESSION AS (%s)', root, f.key, formula)"
+	"      ELSE format('ALTER TABLE %s DROP %2$I, ADD %2$I ', root, f.key) || type ||"
+	"        format(' GENERATED ALWAYS AS (%s) STORED', formula) END, format('SELECT EXISTS (SELECT FROM %s)', target)"
+	"    FROM sides s CROSS JOIN jsonb_each(origin->'formulas') f JOIN pg_attribute a ON attrelid = s.oid AND attname = f.key::name"
+	"      LEFT JOIN pg_attrdef ON adrelid = s.oid AND adnum = attnum AND attgenerated <> '', LATERAL (SELECT f.value->>2,"
+	"      earlier->'formulas'->f.key, attgenerated = '' AND origin->'columns' ? f.key, format_type(atttypid, atttypmod),"
+	"      (SELECT format_type(t.oid, (f.value->>1)::int) FROM pg_type t WHERE " DEFINITION_TYPE_SQL " = f.value->>0)"
+	"    ) x(formula, former, is_sent, own_type, type)"
+	"    WHERE CASE WHEN earlier ? 'formulas' THEN former IS DISTINCT FROM f.value"
+	"      ELSE earlier IS NOT NULL AND earlier->'generated' IS DISTINCT FROM origin->'generated' END AND"
+	"      (pg_get_expr(adbin, adrelid) IS DISTINCT FROM formula OR (former - 2 <> f.value - 2 AND type <> own_type))";
+
+/* A new type, column or formula explains a new file. Without one, a transaction that has written both the table's
+ * definition and its rows is an ALTER TABLE whose effect on the values is not known. */
+static const char rewrite_differences[] =
+	"  UNION ALL SELECT s.oid, 9, CASE WHEN is_altered THEN 'rows' ELSE 'note' END, false, CASE WHEN is_altered THEN"
+	"      'the origin has rewritten the table, and no known migration explains that. Changes are missing if it was unlogged"
+	" for a time, or if ALTER COLUMN has computed new values' ELSE 'the origin has rewritten the table. VACUUM FULL, CLUSTER"
+	" and a new tablespace do no harm. If it was unlogged for a time, or has got new values, copy it afresh with thebes flow"
+	" recopy' END, NULL, format('SELECT EXISTS (SELECT FROM %s)', target)"
+	"    FROM sides s, jsonb_each(origin->'storage') n, LATERAL (SELECT earlier->'storage'->n.key) e(former),"
+	"      LATERAL (SELECT NOT former->'writers' @> (n.value->'fillers')) r(is_altered)"
+	"    WHERE former->'file' <> n.value->'file' AND former->'shape' = n.value->'shape'";
+
 static const char key_differences[] =
 	"  UNION ALL SELECT oid, 5, CASE WHEN is_unique THEN 'hint' WHEN wanted @> to_jsonb(key) OR"
 	"      (was_unique AND (wanted IS NOT NULL OR origin->'keys' = '[]')) THEN 'wait' ELSE 'key' END, false,"
@@ -269,5 +302,5 @@ void difference_views_print(struct buf *sql)
 {
 	buf_printf(sql, "%s%s%s", column_views, type_views, label_views);
 	buf_printf(sql, "%s%s%s", name_differences, column_differences, type_differences);
-	buf_printf(sql, "%s%s", label_differences, key_differences);
+	buf_printf(sql, "%s%s%s%s", label_differences, formula_differences, rewrite_differences, key_differences);
 }

@@ -10,6 +10,10 @@
  *   keys      the lists of columns that are unique; the replica identity comes first
  *   enums     the labels of each enum type that a column has, unless they are too long; `oids` has their OIDs
  *   composites   the name, type and modifier of the attributes of each composite type, likewise
+ *   formulas  for the name of each generated column: its type, the type's modifier, and its expression
+ *   storage   for the OID of the table, or of its oldest partition: `file`; `shape`, a hash of the columns' types and
+ *             formulas; `writers`, the transactions that have written its rows in the catalog; and `fillers`, those of
+ *             them that have also written rows of the table (postgres_rewrites.c)
  *   columns   for each name: its number, its type, the type's modifier, and the value that it got in the older rows when it
  *             was added, as a letter and a text. `k`: known. `p`: holds unless `file` has changed. `u`: unknown
  *
@@ -56,7 +60,8 @@ void definition_views_print(struct buf *sql);
  * | hint | may refuse a change, and `statement` would mend that |
  * | index | the same, because of a unique index |
  * | fits | may round or cut the values of the column `finding`. `detail` is the argument of rounding_parse |
- * | key  | has a key that need not be unique in the origin | */
+ * | key  | has a key that need not be unique in the origin |
+ * | note | takes the change, and the flow's log gets the finding | */
 void difference_views_print(struct buf *sql);
 
 /* ---- postgres_rounding.c ---- */

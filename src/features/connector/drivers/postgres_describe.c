@@ -49,11 +49,8 @@ static void definition_compact(struct buf *to, const char *json)
 	}
 }
 
-static void definition_take(struct driver *d, const PGresult *found, struct pgoutput_table *table)
+static void definition_finish(struct driver *d, const char *enums, struct pgoutput_table *table)
 {
-	const struct libpq *lib = libpq_of(d);
-	const char *enums = lib->PQgetvalue(found, 0, DESCRIBED_ENUMS);
-	definition_compact(&table->definition, lib->PQgetvalue(found, 0, DESCRIBED_DEFINITION));
 	if (table->definition.n > DEFINITION_BYTES_MAX) {
 		driver_log(d,
 			"the definition of table %s.%s is too long for a header, so a copy cannot compare its types",
@@ -67,7 +64,7 @@ static void definition_take(struct driver *d, const PGresult *found, struct pgou
 	}
 }
 
-bool definition_query(struct driver *d, PGconn *connection, struct pgoutput_table *table)
+bool definition_query(struct driver *d, PGconn *connection, struct pgoutput_table *table, uint32_t xid)
 {
 	struct buf sql = { 0 }, oid = { 0 }, columns = { 0 };
 	buf_append_str(&sql, described_sql);
@@ -81,10 +78,17 @@ bool definition_query(struct driver *d, PGconn *connection, struct pgoutput_tabl
 	buf_deinit(&oid);
 	buf_deinit(&columns);
 	if (!found) return false;
+
+	const struct libpq *lib = libpq_of(d);
+	bool is_read = true;
 	buf_clear(&table->definition);
-	if (libpq_of(d)->PQntuples(found) == 1) definition_take(d, found, table);
-	libpq_of(d)->PQclear(found);
-	return true;
+	if (lib->PQntuples(found) == 1) {
+		definition_compact(&table->definition, lib->PQgetvalue(found, 0, DESCRIBED_DEFINITION));
+		is_read = definition_add_rewrites(d, connection, table, xid);
+		definition_finish(d, lib->PQgetvalue(found, 0, DESCRIBED_ENUMS), table);
+	}
+	lib->PQclear(found);
+	return is_read;
 }
 
 /* A commit is sent before other sessions see its migration, by as long as it waits for a synchronous standby. If that may be
@@ -215,7 +219,7 @@ bool definition_complete(struct driver *d, const struct pgoutput_event *event)
 	table->labels_digest = s->labels_digest;
 	definition_await_commit(d, s->reselection.connection);
 	table->has_definition = true;
-	if (!definition_query(d, s->reselection.connection, table)) return false;
+	if (!definition_query(d, s->reselection.connection, table, s->decoder.xid)) return false;
 	definition_confirm_old_rows(d, s->reselection.connection, table);
 	return true;
 }

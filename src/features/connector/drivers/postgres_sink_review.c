@@ -84,15 +84,21 @@ static bool record_read(struct sink_write *w, const struct postgres_table *table
 
 /* Commits at once: no row of the part is written yet. The record has only the columns that the copy has, and keeps the
  * numbers that the catalog of the origin has lost, and the `file` from before a column that is still to come. `own` has the
- * numbers of the copy's columns. `labels` has the label of each OID, by its old name until the copy has the new one. */
+ * numbers of the copy's columns. `labels` has the label of each OID, by its old name until the copy has the new one.
+ * `storage` is collected from all partitions. A truncate resets it, and keeps the `formulas`, because emptying a copy
+ * does not give it new ones. */
 static bool record_store(struct sink_write *w, const struct postgres_table *table, struct table_record *record,
-	int64_t lsn, const char *definition)
+	int64_t lsn, const char *definition, bool is_truncate)
 {
 	/* clang-format off */
 	static const char sql[] =
 		"INSERT INTO " POSTGRES_PROGRESS_TABLE " SELECT $1, $2::bigint, pg_catalog.convert_to(($3::jsonb ||"
 		"  CASE WHEN $3::jsonb ? 'ahead' AND $3::jsonb->'id' = $4::jsonb->'id' AND $3::jsonb->'leaf' IS NOT DISTINCT FROM"
 		"    $4::jsonb->'leaf' THEN pg_catalog.jsonb_build_object('file', $4::jsonb->'file') ELSE '{}' END ||"
+		"  CASE WHEN $3::jsonb->'id' = $4::jsonb->'id' THEN pg_catalog.jsonb_strip_nulls(pg_catalog.jsonb_build_object("
+		"    'formulas', CASE WHEN $6::bool OR NOT $3::jsonb ? 'formulas' THEN $4::jsonb->'formulas' END,"
+		"    'storage', CASE WHEN NOT $6::bool AND pg_catalog.length($4::jsonb->>'storage') < 200000 THEN"
+		"      ($4::jsonb->'storage') || COALESCE($3::jsonb->'storage', '{}') END)) ELSE '{}' END ||"
 		"  (SELECT pg_catalog.jsonb_build_object('own', pg_catalog.jsonb_object_agg(key, attnum), 'columns',"
 		"    COALESCE(pg_catalog.jsonb_object_agg(key, pg_catalog.jsonb_set(value, '{0}',"
 		"      COALESCE(NULLIF(value->0, '0'), $4::jsonb->'columns'->key->0, '0'))), '{}'))"
@@ -110,7 +116,7 @@ static bool record_store(struct sink_write *w, const struct postgres_table *tabl
 	char number[24];
 	(void)snprintf(number, sizeof number, "%" PRId64, lsn);
 	const char *const values[] = { buf_str(&record->key), number, definition,
-		record->definition.n ? buf_str(&record->definition) : NULL, table->oid };
+		record->definition.n ? buf_str(&record->definition) : NULL, table->oid, is_truncate ? "t" : "f" };
 	PGresult *stored = postgres_query_with(w->driver, sql, COUNT_OF(values), values, 1);
 	w->postgres->lib.PQclear(stored);
 	return stored && sink_commit(w) && sink_begin(w);
@@ -246,6 +252,9 @@ static void differences_note(const struct comparison *c)
 		struct column_limit limit = { 0 };
 		review->has_loose_key |= difference_is(c, row, "key");
 		review->has_own_index |= difference_is(c, row, "index");
+		if (difference_is(c, row, "note"))
+			driver_log(c->write->driver, "table %s: %s", c->table->quoted,
+				difference_text(c, row, DIFFERENCE_TEXT));
 		if (difference_is(c, row, "hint") || difference_is(c, row, "key") || difference_is(c, row, "index"))
 			advice_add(&hints, c, row);
 		if (!difference_is(c, row, "fits") ||
@@ -343,7 +352,7 @@ static enum review_result comparison_run(struct comparison *c, struct table_reco
 	}
 	if (!is_truncate) differences_note(c);
 	if (!is_latest || !(definition || is_truncate)) return REVIEW_PASSED;
-	return record_store(w, c->table, record, lsn, definition) ? REVIEW_PASSED : REVIEW_FAILED;
+	return record_store(w, c->table, record, lsn, definition, is_truncate) ? REVIEW_PASSED : REVIEW_FAILED;
 }
 
 enum review_result sink_review(struct sink_write *w, const struct postgres_table *table, size_t at)

@@ -169,7 +169,7 @@ bool snapshot_table_open(struct driver *d)
 	table_choose_order(d, t);
 	source_note_table(d, table);
 	if (progress->copy == COPY_PARTIAL && progress->order_digest != t->order_digest) progress->copy = COPY_STALE;
-	return definition_query(d, source_of(d)->snapshot.reader, table);
+	return definition_query(d, source_of(d)->snapshot.reader, table, 0);
 }
 
 void snapshot_table_free(struct driver *d)

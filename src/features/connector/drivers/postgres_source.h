@@ -128,10 +128,15 @@ void partitions_find_whole_tables(void *driver, struct slice oids, struct buf *t
 
 /* ---- postgres_describe.c ---- */
 
-/* Sets the table's definition from the catalog that this connection sees. */
-must_check bool definition_query(struct driver *d, PGconn *connection, struct pgoutput_table *table);
+/* Sets the table's definition from the catalog that this connection sees. `xid` is that of the change; 0 in a snapshot. */
+must_check bool definition_query(struct driver *d, PGconn *connection, struct pgoutput_table *table, uint32_t xid);
 /* The same for the table of a change, unless its definition is still valid. */
 must_check bool definition_complete(struct driver *d, const struct pgoutput_event *event);
+
+/* ---- postgres_rewrites.c ---- */
+
+must_check bool definition_add_rewrites(
+	struct driver *d, PGconn *connection, struct pgoutput_table *table, uint32_t xid);
 
 /* ---- postgres_publication.c ---- */
 

@@ -8,4 +8,4 @@ list(APPEND DRIVER_SOURCES drivers/postgres_catch_up.c drivers/postgres_lag.c dr
 	drivers/postgres_publication.c drivers/postgres_recopy.c drivers/postgres_sink_recopy.c drivers/postgres_slot.c
 	drivers/postgres_snapshot.c drivers/postgres_snapshot_table.c)
 list(APPEND DRIVER_SOURCES drivers/pgoutput_identity.c drivers/postgres_inspect.c drivers/postgres_inspect_sink.c
-	drivers/postgres_inspect_source.c drivers/postgres_reselect.c drivers/postgres_sink_sequences.c drivers/postgres_status.c)
+	drivers/postgres_inspect_source.c drivers/postgres_reselect.c drivers/postgres_rewrites.c drivers/postgres_sink_sequences.c drivers/postgres_status.c)

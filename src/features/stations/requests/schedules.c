@@ -55,6 +55,18 @@ static void schedule_print(struct buf *b, const struct stream_schedule *schedule
 	json_end_object(b);
 }
 
+static void recurring_print_owner_problem(struct buf *b, const struct station *s, uint64_t seq)
+{
+	struct slice owner;
+	struct buf text = { 0 };
+	const enum owner_state state = recurring_owner(s, seq, &owner);
+	if (state == OWNER_HAS_RIGHTS) return;
+	owner_problem_print(&text, owner, state);
+	json_put_text(b, "owner", principal_name(owner));
+	json_put_text(b, OWNER_PROBLEM_KEY, buf_slice(&text));
+	buf_deinit(&text);
+}
+
 static void recurring_print(struct schedule_page *p, const struct api_request *r, const struct stream_msg *m)
 {
 	const struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
@@ -68,6 +80,7 @@ static void recurring_print(struct schedule_page *p, const struct api_request *r
 	json_put_text(b, "subject", buf_slice(&station));
 	recurring_record_print(b, m->payload, p->has_definitions);
 	if (problem) json_put_text(b, "problem", slice_of_str(problem));
+	if (problem && p->has_definitions) recurring_print_owner_problem(b, s, m->seq);
 	json_end_object(b);
 	buf_deinit(&station);
 }

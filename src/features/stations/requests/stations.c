@@ -5,9 +5,12 @@
 
 #include "thebes/auth_requests.h"
 #include "thebes/conf.h"
+#include "thebes/hidden_streams.h"
+#include "thebes/js_reply.h"
 #include "thebes/local.h"
 #include "thebes/requests/stations.h"
 #include "thebes/station_requests.h"
+#include "thebes/stored_user.h"
 
 #define CALL_DEFAULT_NS SECONDS(5)
 #define CALL_MAX_NS SECONDS(60)
@@ -41,10 +44,31 @@ void api_station_runs_end(struct api_account *a)
 		api_drop(CONTAINER_OF(a->station_runs.next, struct station_run, link)->request);
 }
 
+static enum station_request request_of_row(const struct api_row *row)
+{
+	for (enum station_request kind = 0; kind < STATION_REQUEST_COUNT; kind++)
+		if (strcmp(row->subject + strlen("THEBES."), station_request_subject(kind)) == 0) return kind;
+	UNREACHABLE();
+}
+
+/* An administrator who finds no station may be looking for those from before the first accounts. */
+static void run_note_hidden_streams(const struct station_run *run, json_t *result)
+{
+	const struct api_request *r = run->request;
+	const bool has_found_none = reply_is_error(result, JS_STATION_NOT_FOUND) ||
+				    (request_of_row(r->row) == REQUEST_STATION_LIST &&
+					    json_array_size(json_get_field(result, "partitions")) == 0);
+	if (!has_found_none || !hidden_streams_concern(r->account) || !auth_session_is_management(&run->client.session))
+		return;
+	const uint64_t count = hidden_streams_count(r->api->stations, r->api->catalogue);
+	if (count) json_field_set(result, HIDDEN_STREAMS_KEY, json_integer((json_int_t)count));
+}
+
 static void run_answer(struct station_run *run, json_t *result)
 {
 	struct api_request *r = run->request;
 	struct buf fields = { 0 };
+	run_note_hidden_streams(run, result);
 	char *members = json_dumps(result, JSON_COMPACT | JSON_EMBED);
 	if (members && *members) buf_printf(&fields, ",%s", members);
 	free(members);
@@ -101,13 +125,6 @@ static bool account_has_room_for_run(const struct api_account *a)
 	unsigned count = 0;
 	LIST_EACH (node, &a->station_runs) count++;
 	return count < JOBS_MAX;
-}
-
-static enum station_request request_of_row(const struct api_row *row)
-{
-	for (enum station_request kind = 0; kind < STATION_REQUEST_COUNT; kind++)
-		if (strcmp(row->subject + strlen("THEBES."), station_request_subject(kind)) == 0) return kind;
-	UNREACHABLE();
 }
 
 /* The requests for streams ignore batches below their format level, because clients ask for them by default. A station

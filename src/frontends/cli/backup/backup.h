@@ -176,6 +176,23 @@ void removal_loss_print(struct buf *to, struct transfer *t, json_t *streams);
 /* Restores the partitions of a station, or a single stream. */
 enum outcome station_restore(struct transfer *t, json_t *streams);
 
+/* ---- restore_copy.c: restore --as ---- */
+
+/* Turns the saved partitions of a station into those of its copy, which have the member `original`. false: t->failure. */
+must_check bool copy_prepare(struct transfer *t, json_t *streams, json_t *manifest);
+bool stream_is_copy_of(json_t *info, json_t *saved); /* an earlier run has made it from the same backup */
+bool copy_fail_taken(struct transfer *t);            /* sets t->failure; returns false */
+void copy_print_advice(const char *name, const char *original);
+
+struct renaming { /* of the entries of one stream */
+	bool is_on;
+	struct buf from, to; /* the beginnings of the subjects; empty: they stay */
+	struct buf text;
+};
+void renaming_init(struct renaming *r, json_t *saved);
+void renaming_deinit(struct renaming *r);
+void renaming_append(struct renaming *r, struct buf *to, const struct backup_entry *entry);
+
 /* ---- restore_mqtt.c: `saved` is the store of MQTT in the manifest, `info` the StreamInfo of the server's ---- */
 
 void mqtt_store_describe(json_t *saved); /* before the next two */

@@ -44,6 +44,11 @@ static void run_note(struct restore_run *r, enum outcome outcome, const char *ki
 
 static bool run_goes_on(const struct restore_run *r) { return !r->transfer.conn->is_broken; }
 
+static bool run_is_of_one_station(const struct restore_run *r)
+{
+	return *r->transfer.options->station || *r->transfer.options->restore_as;
+}
+
 /* ---- choosing ---- */
 
 /* Appends "station orders" or "stream ORDERS". Returns true if --station does not exclude it. */
@@ -86,7 +91,7 @@ static void run_choose_stations(struct restore_run *r)
 /* Returns true if everything is restored, or a chosen station has the name under this key of its metadata. */
 static bool run_needs(const struct restore_run *r, const char *key, const char *name)
 {
-	if (!*r->transfer.options->station) return true;
+	if (!run_is_of_one_station(r)) return true;
 	for (void *at = json_object_iter(r->stations); at; at = json_object_iter_next(r->stations, at)) {
 		json_t *config = json_object_get(json_array_get(json_object_iter_value(at), 0), "config");
 		if (slice_eq_str(slice_of_str(config_metadata(config, key)), name)) return true;
@@ -140,7 +145,7 @@ static void run_restore_objects(struct restore_run *r)
 		bool lacks_secrets = false;
 		bool is_needed = json_field_is(object, "kind", "tier") &&
 				 run_needs(r, "thebes.tier", json_get_text(object, "name"));
-		if (*r->transfer.options->station && !is_needed) continue;
+		if (run_is_of_one_station(r) && !is_needed) continue;
 		enum outcome outcome =
 			object_restore(&r->transfer, object, json_object_get(r->manifest, "streams"), &lacks_secrets);
 		bool is_part = json_field_is(object, "kind", "function_source") && outcome != OUTCOME_FAILED;
@@ -261,7 +266,8 @@ static void run_restore_stations(struct restore_run *r)
 		json_int_t replicas = streams_set_replicas(streams, r->transfer.options, node_count);
 		enum outcome outcome = station_restore(&r->transfer, streams);
 		if (outcome == OUTCOME_RESTORED && replicas > 1) (void)json_array_extend(r->replicated, streams);
-		run_note(r, outcome, name == label + strlen("station ") ? "station" : "stream", name);
+		run_note(r, outcome, name == label + strlen("station ") ? "station" : "stream",
+			*r->transfer.options->restore_as ? r->transfer.options->restore_as : name);
 	}
 }
 
@@ -300,6 +306,20 @@ static void run_wait_for_replicas(struct restore_run *r)
 
 /* ---- the command ---- */
 
+static int run_prepare_copy(struct restore_run *r)
+{
+	const struct options *o = r->transfer.options;
+	if (json_object_size(r->stations) + run_count(r, OUTCOME_FAILED) != 1)
+		return *o->station && json_object_size(r->stations) > 1
+			       ? cli_fail(o, "the backup has both a station and a stream %s, and --as names one",
+					 o->station)
+			       : cli_usage_error(o, "--as restores one station: name it with --station");
+	json_t *streams = json_object_iter_value(json_object_iter(r->stations));
+	if (!streams) return EXIT_FAILED; /* the backup lacks it, which is reported */
+	return copy_prepare(&r->transfer, streams, r->manifest) ? EXIT_DONE
+								: cli_fail(o, "%s", r->transfer.failure.text);
+}
+
 static int run_report(struct restore_run *r)
 {
 	const struct options *o = r->transfer.options;
@@ -311,6 +331,8 @@ static int run_report(struct restore_run *r)
 			json_get_number(r->manifest, "number"), json_get_text(r->manifest, "started"),
 			run_count(r, OUTCOME_RESTORED), run_count(r, OUTCOME_PRESENT), failed);
 	if (r->flow_count && !o->json) output_line("the flows are paused: `thebes flow resume NAME` starts one");
+	if (*o->restore_as && !failed && run_goes_on(r) && !o->json)
+		copy_print_advice(o->restore_as, strchr(json_object_iter_key(json_object_iter(r->stations)), ' ') + 1);
 	if (!run_goes_on(r)) return cli_fail(o, "%s: run the command again to continue", r->transfer.conn->why);
 	return failed ? cli_fail(o, "the restore is incomplete: correct the errors above and run the command again, or "
 				    "choose an earlier backup with --number")
@@ -329,19 +351,21 @@ static int run_restore(struct restore_run *r)
 	if (*o->station && json_object_size(r->stations) + run_count(r, OUTCOME_FAILED) == 0)
 		return cli_fail(o, "backup %lld has no station or stream %s", json_get_number(r->manifest, "number"),
 			o->station);
+	const int code = *o->restore_as ? run_prepare_copy(r) : EXIT_DONE;
+	if (code != EXIT_DONE) return code;
 	r->definitions = definitions_load(l, r->manifest);
-	if (!r->definitions && !*o->station)
+	if (!r->definitions && !run_is_of_one_station(r))
 		return cli_fail(
 			o, "%s; --station restores a station without it, --number an earlier backup", buf_str(&l->why));
 	if (!r->definitions) cli_warn(o, "%s; no schema is restored", buf_str(&l->why));
 	run_restore_schemas(r);
 	run_restore_objects(r);
-	run_match_origins_to_mirrors(r);
+	if (!*o->restore_as) run_match_origins_to_mirrors(r);
 	run_restore_stations(r);
-	if (*o->station)
-		run_warn_of_missing_copies(r);
-	else
+	if (!run_is_of_one_station(r))
 		run_restore_users(r);
+	else if (!*o->restore_as)
+		run_warn_of_missing_copies(r);
 	run_wait_for_replicas(r);
 	return run_report(r);
 }
@@ -352,6 +376,7 @@ int cli_restore(struct nats_conn *conn, const struct options *o)
 	if (!option_skip_count(o, &skip_count)) return EXIT_USAGE;
 	if (o->replicas == 0) return cli_usage_error(o, "--replicas must be at least 1");
 	if (option_is_given(o, OPTION_station) && !*o->station) return cli_usage_error(o, "--station needs a name");
+	if (option_is_given(o, OPTION_restore_as) && !*o->restore_as) return cli_usage_error(o, "--as needs a name");
 	struct restore_run r = { .transfer = { .conn = conn,
 					 .options = o,
 					 .skip_count = skip_count,

@@ -166,7 +166,9 @@ static bool sending_send_archive(struct sending *s, size_t index)
 	struct transfer *t = s->transfer;
 	struct backup_walk walk;
 	struct backup_entry entry = { 0 };
+	struct renaming renaming;
 	enum err e = OK;
+	renaming_init(&renaming, s->partitions[index].stream);
 	backup_walk_init(&walk, s->partitions[index].stream, data_load, &t->location);
 	progress_begin(&t->progress, s->partitions[index].stream);
 	const uint64_t timeout_ns = t->conn->timeout_ns;
@@ -174,7 +176,7 @@ static bool sending_send_archive(struct sending *s, size_t index)
 	sending_publish(s, index, FIRST_FRAME, true);
 	buf_append_str(&s->raw, "NATSARC1");
 	while (entry.item.kind != ARCHIVE_END && !s->has_failed && (e = backup_walk_next(&walk, &entry)) == OK) {
-		buf_append_slice(&s->raw, entry.bytes);
+		renaming_append(&renaming, &s->raw, &entry);
 		progress_add(&t->progress, entry.item.kind == ARCHIVE_MSG);
 		(void)sending_flush(s, index, entry.item.kind == ARCHIVE_END);
 	}
@@ -183,6 +185,7 @@ static bool sending_send_archive(struct sending *s, size_t index)
 		s->has_failed = s->has_reason = !transfer_fail(t, "%s", buf_str(&t->location.why));
 	}
 	backup_walk_deinit(&walk);
+	renaming_deinit(&renaming);
 	bool is_sent = sending_wait(s, 0);
 	t->conn->timeout_ns = timeout_ns;
 	progress_end(&t->progress);
@@ -271,8 +274,15 @@ static bool partition_look_up(struct sending *s, struct restored_partition *p)
 	struct transfer *t = s->transfer;
 	const char *name = json_get_text(p->stream, "name");
 	json_t *info = transfer_request(t, NULL, "STREAM.INFO.%s", name);
-	if (!info && stream_lacks_leader(t, name)) return stream_fail_leaderless(t, name);
+	const bool is_copy = *t->options->restore_as;
+	if (!info && stream_lacks_leader(t, name))
+		return is_copy ? copy_fail_taken(t) : stream_fail_leaderless(t, name);
 	if (!info) return t->failure.code == API_STREAM_NOT_FOUND;
+	if (is_copy) {
+		p->is_present = stream_is_copy_of(info, p->stream);
+		json_decref(info);
+		return p->is_present || copy_fail_taken(t);
+	}
 	if (partition_is_of_mqtt(p)) {
 		const bool may_continue = partition_look_up_mqtt(t, p, info);
 		json_decref(info);
@@ -297,7 +307,7 @@ static bool sending_begin(struct sending *s, size_t index)
 	struct transfer *t = s->transfer;
 	struct restored_partition *p = &s->partitions[index];
 	json_t *body = json_pack("{s:O,s:O,s:b,s:O*,s:O*}", "config", json_object_get(p->stream, "config"), "state",
-		json_object_get(p->stream, "state"), "thebes_resume_flows", true, "thebes_created",
+		json_object_get(p->stream, "state"), "thebes_resume_flows", !*t->options->restore_as, "thebes_created",
 		json_object_get(p->stream, "created"), "thebes_last_seq", json_object_get(p->stream, "mirrored_seq"));
 	if (t->skip_count) json_field_set(body, "thebes_skip_sequences", json_integer(t->skip_count));
 	json_t *answer = NULL;

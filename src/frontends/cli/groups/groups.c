@@ -209,6 +209,7 @@ struct reset {
 	struct position position;
 	struct buf options;    /* those that repeat this reset */
 	json_t *plan, *result; /* owned: the results of the dry run, and of the last request */
+	json_t *previous;      /* owned: the old position on each partition that may have been reset */
 	struct api_failure failure;
 };
 
@@ -256,11 +257,14 @@ static int reset_run(struct reset *r)
 	struct consumer_group *g = &r->group;
 	if (g->conn->info.thebes.n) {
 		r->result = reset_request(r, false);
+		r->previous = json_incref(json_get_field(r->result, "previous"));
 		if (!r->failure.code) return EXIT_DONE;
 		if (!reply_is_error(r->result, JS_GROUP_GUARDED) &&
 			!json_field_is(r->result, "failed_step", "unsupported"))
 			return reset_fail(r, r->result);
 	}
+	json_decref(r->previous);
+	r->previous = json_incref(json_get_field(r->plan, "previous"));
 	if (json_get_number(
 		    r->result, "changed_partitions")) { /* the plan describes the consumers that were replaced */
 		json_decref(r->plan);
@@ -275,11 +279,30 @@ static int reset_run(struct reset *r)
 	return r->failure.code ? cli_fail(g->o, "%s is reset, but: %s", g->label, r->failure.text) : EXIT_DONE;
 }
 
+/* Also after a failure, because the next attempt finds the new position on the partitions that were reset. */
+static void reset_print_previous(const struct reset *r)
+{
+	const size_t count = json_array_size(r->previous);
+	if (count == 0 || r->group.o->json) return;
+	if (count == 1)
+		output_line("it was at message %lld before; to go back:",
+			json_get_number(json_array_get(r->previous, 0), "from"));
+	else
+		output_line("to go back to the positions from before:");
+	for (size_t i = 0; i < count; i++)
+		output_line("  %s", json_get_text(json_array_get(r->previous, i), "command"));
+	if (group_keeps_messages(&r->group))
+		output_line(
+			"with retention ack, going back restores no message that the station has removed, and going "
+			"forward needs --accept-loss");
+}
+
 static void reset_print(struct reset *r)
 {
 	json_t *report = consumer_group_report(r->result);
 	struct buf position = { 0 };
 	position_print(&position, &r->position);
+	if (r->previous) json_field_set(report, "previous", json_incref(r->previous));
 	if (r->group.o->json)
 		(void)output_json(report);
 	else
@@ -302,8 +325,10 @@ int cli_group_reset(struct nats_conn *conn, const struct options *o)
 		stop_catch_signals(); /* the first Ctrl-C lets the reset complete */
 		code = reset_run(&r);
 		if (code == EXIT_DONE) reset_print(&r);
+		reset_print_previous(&r);
 		if (code == EXIT_DONE && stop_signal()) code = EXIT_SIGNAL + stop_signal();
 	}
+	json_decref(r.previous);
 	json_decref(r.plan);
 	json_decref(r.result);
 	buf_deinit(&r.options);

@@ -4,6 +4,16 @@
 #include "cli_internal.h"
 
 #include "thebes/base/command_words.h"
+#include "thebes/hidden_streams.h"
+
+void station_warn_of_hidden(const struct options *o, json_t *result)
+{
+	struct buf text = { 0 };
+	if (!json_get_count(result, HIDDEN_STREAMS_KEY)) return;
+	hidden_streams_describe(&text, json_get_count(result, HIDDEN_STREAMS_KEY));
+	cli_warn(o, "%s. To get them back, " HIDDEN_STREAMS_REMEDY, buf_str(&text));
+	buf_deinit(&text);
+}
 
 static void station_find_fail(const struct options *o, json_t *result, const struct api_failure *failure)
 {
@@ -20,6 +30,7 @@ static void station_find_fail(const struct options *o, json_t *result, const str
 			name, name);
 	else
 		(void)cli_fail(o, "%s", failure->text);
+	station_warn_of_hidden(o, result);
 }
 
 static void station_found_take(struct station_found *f, json_t *result)

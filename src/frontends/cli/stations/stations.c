@@ -129,6 +129,7 @@ int cli_station_ls(struct nats_conn *conn, const struct options *o)
 		output_line("no stations on which this user has a right");
 	else if (json_array_size(streams) == 0 && !o->json)
 		output_line("no stations yet: thebes station add NAME");
+	station_warn_of_hidden(o, list);
 	json_decref(list);
 	return code;
 }

@@ -29,14 +29,9 @@ enum { CONSUMER_TEXT_BYTES_MAX = ARCHIVE_TEXT_MAX - 64 * 1024 }; /* leaves room 
 static void append_entry(
 	struct buf *b, struct slice name, int64_t time_ns, uint64_t seq, struct slice header, struct slice payload)
 {
-	uvarint_append(b, name.n);
-	uvarint_append(b, (uint64_t)time_ns << 1 ^ (uint64_t)(time_ns >> 63));
-	uvarint_append(b, seq);
-	uvarint_append(b, header.n);
-	uvarint_append(b, payload.n);
-	buf_append_slice(b, name);
-	buf_append_slice(b, header);
-	buf_append_slice(b, payload);
+	archive_entry_append(
+		b, &(struct stream_msg) {
+			   .seq = seq, .time_ns = time_ns, .subject = name, .header = header, .payload = payload });
 }
 
 /* Moves complete frames from `raw` to `frames`; with `flushes` also the last, shorter one. */

@@ -3,6 +3,7 @@
  * account, and the command that frees the space. */
 #include "checkup.h"
 
+#include "thebes/hidden_streams.h"
 #include "thebes/removed_accounts.h"
 
 static void finding_describe_removed(struct finding *f, const struct removed_account *a, const char *node)
@@ -30,6 +31,7 @@ static void checkup_check_removed(void *arg, const struct removed_account *a)
 	struct checkup *k = arg;
 	const struct monitor *m = k->walk.monitor;
 	struct finding f;
+	if (slice_eq(a->name, AUTH_ACCOUNT_GLOBAL)) return; /* stations_hidden */
 	if (m->store.membership && a->replica_count == 0) return;
 	if (!finding_init(&f, k, CHECK_account_removed, NULL)) return;
 	f.account = a->name;
@@ -38,10 +40,27 @@ static void checkup_check_removed(void *arg, const struct removed_account *a)
 	checkup_add(k, &f);
 }
 
+static void checkup_check_hidden(struct checkup *k)
+{
+	const struct monitor *m = k->walk.monitor;
+	const uint64_t count = hidden_streams_count(m->store.stations, m->store.catalogue);
+	struct finding f;
+	if (count == 0 || (k->account.n && !hidden_streams_concern(auth_account(m->auth, buf_slice(&k->account)))))
+		return;
+	if (!finding_init(&f, k, CHECK_stations_hidden, NULL)) return;
+
+	f.account = AUTH_ACCOUNT_GLOBAL;
+	hidden_streams_describe(&f.summary, count);
+	buf_append_str(&f.remedy, HIDDEN_STREAMS_REMEDY);
+	json_put_u64(&f.details, "streams", count);
+	checkup_add(k, &f);
+}
+
 /* A checkup of one account names no others, unless the server has no users. */
 void checkup_check_accounts(struct checkup *k)
 {
 	const struct monitor *m = k->walk.monitor;
+	if (m->store.api) checkup_check_hidden(k);
 	if (m->store.api && (k->account.n == 0 || auth_is_operator(m->auth, m->auth->global)))
 		removed_accounts_each(m->store.stations, m->store.catalogue, checkup_check_removed, k);
 }

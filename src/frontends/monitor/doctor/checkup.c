@@ -214,6 +214,7 @@ static bool checkup_on_station(struct station_walk *w, const struct walk_item *i
 	if (!checkup_covers(k, item->station)) return false;
 	if (!k->first_stream.n) buf_append_slice(&k->first_stream, station_stream_name(item->station));
 	checkup_check_stream(k, item);
+	checkup_check_stream_owners(k, item);
 	checkup_check_stream_memory(k, item);
 	checkup_check_dead_letter_space(k, item);
 	if (item->stream->is_leader) checkup_add_stream_values(k, item);
@@ -270,6 +271,7 @@ static bool checkup_step(struct report_rest *rest, const struct monitor *m, stru
 	rest->is_waiting = progress == WALK_WAITS;
 	if (progress != WALK_DONE) return true;
 	if (k->station.n == 0) checkup_check_accounts(k);
+	if (k->station.n == 0) checkup_check_object_owners(k);
 	if (k->station.n == 0) checkup_check_node(k);
 	if (k->station.n == 0) checkup_check_quotas(k);
 	if (k->station.n == 0) checkup_check_memory_shares(k);

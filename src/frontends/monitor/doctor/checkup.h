@@ -98,6 +98,10 @@ void checkup_check_aggregate(struct checkup *k, const struct walk_item *item, st
 /* account_checks.c */
 void checkup_check_accounts(struct checkup *k);
 
+/* owner_checks.c */
+void checkup_check_stream_owners(struct checkup *k, const struct walk_item *item);
+void checkup_check_object_owners(struct checkup *k);
+
 /* link_checks.c */
 void checkup_check_links(struct checkup *k);
 /* Afterwards: appends both ends to the summary, if the region link of its account is down. */

@@ -10,6 +10,8 @@ static json_t *group_report_of(const struct web_call *c, json_t *answer)
 	if (json_get_field(answer, "clients"))
 		(void)json_object_set(report, "connections", json_get_field(answer, "clients"));
 	if (findings) json_field_set(report, "findings", findings);
+	if (json_get_field(answer, "previous"))
+		(void)json_object_set(report, "previous", json_get_field(answer, "previous"));
 	if (!json_get_flag(report, "local"))
 		web_mark_read_only(
 			c, report, json_get_text(json_array_get(json_get_field(report, "partitions"), 0), "stream"));

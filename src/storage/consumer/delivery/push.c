@@ -18,6 +18,7 @@
 #include "thebes/stream/epochs.h"
 #include "thebes/stream/schedules.h"
 #include "thebes/stream/sources.h"
+#include "thebes/consumer_status.h"
 
 enum { WINDOW_BYTES = 2 * 1024 * 1024, WINDOW_BYTES_MAX = 32 * 1024 * 1024 };
 #define PROMPT_ANSWER_NS SECONDS(1)
@@ -136,6 +137,12 @@ bool consumer_is_allowed_to(const struct consumer *c, struct slice user)
 {
 	const struct auth_consumer asked = consumer_for_auth(c);
 	return user.n == 0 || auth_user_may_create(c->set->account, user, &asked);
+}
+
+struct slice consumer_push_owner(const struct consumer *c, bool *is_suspended)
+{
+	*is_suspended = consumer_push_is_suspended(c);
+	return c->push ? slice_of_str(c->config.owner) : SLICE_NULL;
 }
 
 /* The consumer is kept: it may be the only holder of unacknowledged messages, and the right may return. */

@@ -525,7 +525,7 @@ void station_schedules_turn_end(struct station *s)
 	int64_t next_ns = stream_schedules_next_ns(s->stream);
 	if (next_ns == SCHEDULE_NEVER || s->is_closing || !stream_is_leader(s->stream)) return;
 	if (stream_config(s->stream)->is_restoring || stream_config(s->stream)->sealed) return;
-	if (stream_config(s->stream)->frozen_settings) return;
+	if (stream_config(s->stream)->frozen_settings || stream_config(s->stream)->stages.pauses_schedules) return;
 	if (!s->scheduler) {
 		s->scheduler = NEW(struct station_scheduler);
 		*s->scheduler = (struct station_scheduler) { .station = s, .timer.fire = scheduler_timer_fire };

@@ -56,8 +56,7 @@ static void recurring_job_refuse_with(struct recurring_job *j, const struct js_e
 	const char *problem = e->text;
 	if (e->id == JS_SCHEMA_VIOLATION) problem = "its payload does not match the station's schema";
 	if (e->id == JS_STATION_NO_GROUP) problem = "the station has no group, so it would not keep the job";
-	if (e->id == JS_ORIGIN_DENIED)
-		problem = "the user who added it may no longer write to the station: add it again as another user";
+	if (e->id == JS_ORIGIN_DENIED) problem = RECURRING_OWNER_DENIED;
 	recurring_job_refuse(j, problem);
 }
 
@@ -229,7 +228,7 @@ static void recurring_job_write(struct recurring_job *j)
 		recurring_job_refuse(j, "its account or user has reached a quota (`thebes quota ls`)");
 	} else if (!local_open_as_owner(
 			   &j->client, s->stations->locals, s->account, json_get_slice(j->record, "owner"))) {
-		recurring_job_refuse(j, "the user who added it can no longer log in: add it again as another user");
+		recurring_job_refuse(j, RECURRING_OWNER_GONE);
 	} else {
 		j->table->writing_count++;
 		recurring_job_send(j, target,
@@ -254,6 +253,8 @@ void recurring_job_visit(struct recurring_job *j, int64_t now_ns)
 		recurring_job_advance(j, now_ns);
 	else if (due_ns > now_ns)
 		recurring_job_review(j, now_ns);
+	else if (stream_config(j->table->station->stream)->stages.pauses_schedules)
+		buf_clear(&j->problem);
 	else if (json_get_field(j->record, "definition.key") && !json_get_field(j->record, "partition"))
 		recurring_job_choose_partition(j);
 	else if (j->table->writing_count < RECURRING_WRITES_MAX)

@@ -40,12 +40,15 @@ struct recurring_table {
 	size_t count, writing_count;
 	struct io_timer timer;
 	int64_t next_due_ns;
-	bool needs_visit;
+	bool needs_visit, is_paused;
 	bool has_proposed, is_syncing, is_reading; /* with one of these, the jobs may differ from the applied state */
 	uint64_t read_at_ns;                       /* after a failed read */
 	struct stream_req sync;
 	struct stream_read read;
 };
+
+#define RECURRING_OWNER_GONE "the user who added it can no longer log in: add it again as another user"
+#define RECURRING_OWNER_DENIED "the user who added it may no longer write to the station: add it again as another user"
 
 static inline const char *recurring_job_name(const struct recurring_job *j)
 {

@@ -8,6 +8,8 @@
 #include "schedules/recurring_internal.h"
 
 #include "publishing_internal.h"
+#include "thebes/local_owner.h"
+#include "thebes/station_partitions.h"
 #include "thebes/js_refusals.h"
 
 #define RECURRING_READ_RETRY_NS SECONDS(1)
@@ -188,6 +190,8 @@ void station_recurring_turn_end(struct station *s)
 		return;
 	}
 	if (!recurring_table_is_settled(k)) recurring_table_settle(k);
+	k->needs_visit |= k->is_paused && !c->stages.pauses_schedules;
+	k->is_paused = c->stages.pauses_schedules;
 	if (recurring_table_is_settled(k) && (k->needs_visit || io_wall_ns(s->stations->io) >= k->next_due_ns))
 		recurring_table_visit(k);
 	if (k->has_proposed) recurring_table_settle(k);
@@ -367,14 +371,57 @@ enum err recurring_set(struct station *s, const json_t *definition, struct slice
 
 /* ---- reports ---- */
 
-const char *recurring_problem(const struct station *s, uint64_t seq)
+static struct recurring_job *recurring_job_of_seq(const struct station *s, uint64_t seq)
 {
 	if (!s->recurring) return NULL;
-	LIST_EACH (node, &s->recurring->jobs) {
-		struct recurring_job *j = recurring_job_at(node);
-		if (j->seq == seq && j->problem.n) return buf_str(&j->problem);
-	}
+	LIST_EACH (node, &s->recurring->jobs)
+		if (recurring_job_at(node)->seq == seq) return recurring_job_at(node);
 	return NULL;
+}
+
+/* Only a job with a key goes to other partitions than the first. */
+static enum owner_state recurring_job_owner_state(const struct recurring_job *j)
+{
+	const struct station *s = j->table->station;
+	struct local_client owner = { 0 };
+	struct buf subject = { 0 };
+	if (!local_open_as_owner(&owner, s->stations->locals, s->account, json_get_slice(j->record, "owner")))
+		return OWNER_GONE;
+
+	buf_printf(&subject, "%.*s.final", SLICE_FMT(station_stream_name(s)));
+	const bool may_write =
+		json_get_field(j->record, "definition.key")
+			? stations_may_copy_to(s->stations, s->account->name, buf_slice(&subject), &owner.sink)
+			: sink_audience(&owner.sink, buf_slice(&subject)) == MSG_FOR_ALL;
+	buf_deinit(&subject);
+	local_close(&owner);
+	return may_write ? OWNER_HAS_RIGHTS : OWNER_DENIED;
+}
+
+enum owner_state recurring_owner(const struct station *s, uint64_t seq, struct slice *owner)
+{
+	const struct recurring_job *j = recurring_job_of_seq(s, seq);
+	*owner = j ? json_get_slice(j->record, "owner") : SLICE_NULL;
+	return j ? recurring_job_owner_state(j) : OWNER_HAS_RIGHTS;
+}
+
+void recurring_each_owner(const struct station *s, recurring_owner_fn *each, void *arg)
+{
+	if (!s->recurring) return;
+	LIST_EACH (node, &s->recurring->jobs) {
+		const struct recurring_job *j = recurring_job_at(node);
+		if (!j->is_invalid && !j->is_superseded)
+			each(arg, recurring_job_name(j), json_get_slice(j->record, "owner"),
+				recurring_job_owner_state(j));
+	}
+}
+
+const char *recurring_problem(const struct station *s, uint64_t seq)
+{
+	struct recurring_job *j = recurring_job_of_seq(s, seq);
+	if (!j || j->problem.n) return j ? buf_str(&j->problem) : NULL;
+	const enum owner_state state = recurring_job_owner_state(j);
+	return state == OWNER_GONE ? RECURRING_OWNER_GONE : state == OWNER_DENIED ? RECURRING_OWNER_DENIED : NULL;
 }
 
 struct recurring_refusals recurring_refusals_of(const struct station *s)

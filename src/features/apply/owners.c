@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Stored work whose owner is removed, or has lost a right, equals its definition and does not run. That is a difference
+ * too, and the change takes the work over. */
+#include "job.h"
+
+void apply_entry_set_owner_problem(struct apply_entry *e, struct slice owner, const char *problem)
+{
+	if (!*problem) return;
+	json_decref(e->owner);
+	e->owner = json_pack("{s:o,s:s}", "user", json_text_new(owner), "problem", problem);
+}
+
+/* Returns true if the file itself creates or changes the owner. */
+static bool owner_is_repaired(struct apply_job *job, const struct apply_entry *e)
+{
+	struct apply_entry *user = apply_find(job, APPLY_USER, json_get_text(e->owner, "user"));
+	if (!user || !user->wanted) return false;
+	apply_entry_compare(job, user);
+	return user->action != APPLY_KEEP;
+}
+
+void apply_owner_compare(struct apply_job *job, struct apply_entry *e)
+{
+	const char *problem = json_get_text(e->owner, "problem"), *user = json_get_text(e->owner, "user");
+	if (!e->owner || apply_entry_changes(e, "run_as") || json_get_flag(e->wanted, "paused")) return;
+	if (owner_is_repaired(job, e)) return;
+	if (json_get_field(e->wanted, "run_as")) {
+		apply_warn(job, e, "it cannot run: %s. Correct that, or name another user in run_as", problem);
+		return;
+	}
+	json_field_set(e->changed, APPLY_OWNER_KEY,
+		json_pack("{s:s,s:o,s:s}", "field", APPLY_OWNER_KEY, "before",
+			json_sprintf("%s (cannot run it)", *user ? user : "nobody"), "after", "you"));
+}
+
+static void user_work_listed(struct apply_job *job, struct apply_entry *e, json_t *answer)
+{
+	json_t *work = json_object_get(answer, "work"); /* an earlier version refuses the request */
+	for (size_t i = 0; i < json_array_size(work); i++)
+		apply_warn(job, e, "its removal stops the %s", json_get_text(json_array_get(work, i), "text"));
+}
+
+void apply_user_warn_of_work(struct apply_job *job, struct apply_entry *e)
+{
+	apply_send(job, e, json_pack("{s:s}", "name", e->name), user_work_listed, "USER.WORK");
+}

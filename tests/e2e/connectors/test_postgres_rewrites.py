@@ -65,6 +65,7 @@ def test_a_copy_may_spell_a_formula_differently_or_get_it_first(copy):
 @pytest.mark.parametrize("migration", [
     pytest.param(UNLOGGED, id="unlogged"),
     bulk(f"UPDATE t SET total = 4; {UNLOGGED}", id="behind_other_changes"),
+    bulk(f"BEGIN; {UNLOGGED}; {TOUCH}; COMMIT", id="in_one_transaction"),
     bulk(f"{UNLOGGED}; GRANT INSERT ON t TO shop", id="and_granted"),
     bulk("ALTER TABLE t ALTER total TYPE numeric(8,2) USING total * 2", id="using"),
 ])

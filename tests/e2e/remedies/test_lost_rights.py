@@ -20,43 +20,48 @@ accounts {
 ROOT = 'outbound_allow: ["127.0.0.1"]\nauthorization { users: [{user: root, password: p}%s] }\n'
 
 
-def reload(site, config, url):
+def reload(site, config):
     site.reconfigure(config)
     site.nodes[0].reload()
-    site.url = url
-    until(lambda: site.attempt("thebes station ls")[0] == 0, "the reload", 60)
+
+
+def restart(site, config, *login):
+    site.nodes[0].stop()
+    site.reconfigure(config)
+    site.nodes[0].start()
+    site.url = site.nodes[0].url(*login)
 
 
 @remedy("stations_hidden")
 def test_the_stations_from_before_the_first_accounts_come_back_and_move(make_site):
-    site = make_site()
+    site = make_site(1, ACCOUNTS.replace("shop {", "# shop {"))
     node, orders = site.nodes[0], site.station("orders")
-    reload(site, ACCOUNTS, node.url("ann", "p"))
-    assert node.log_text().count("first accounts are hidden") == 1
-    node.stop()
-    node.start()
-    site.url, admin = node.url("ann", "p"), Operator(site.directory, node.url("admin", "p"))
+    reload(site, ACCOUNTS)
+    until(lambda: "first accounts are hidden" in node.log_text(), "the warning of the reload", 60)
+    restart(site, ACCOUNTS, "ann", "p")
+    admin = Operator(site.directory, node.url("admin", "p"))
     assert "first accounts are hidden" in site.run("thebes station ls")
     assert "first accounts are hidden" in site.run("thebes station info orders", code=1)
-    assert "first accounts are hidden" in node.log_text().rpartition("is ready")[0]
+    assert node.log_text().count("first accounts are hidden") == 2
 
     admin.run(f"thebes account add tenant && echo {PASSWORD} | thebes user add tom --account tenant --management")
     assert "hidden" not in site.run("thebes station ls && thebes doctor --json; true", url=node.url("tom", PASSWORD))
     advice = site.awaits_finding("stations_hidden", "warning")["remedy"]
     assert admin.awaits_finding("stations_hidden", "warning")["remedy"] == advice
     with site.obeys(advice, {"DIR": "backup"}) as step:
-        reload(site, "", node.url())
+        restart(site, "")
         assert site.read("orders") == orders
         assert "not removed" in step("thebes account purge '$G'", code=1)
         step("thebes backup DIR")
-        reload(site, ACCOUNTS, node.url("ann", "p"))
+        restart(site, ACCOUNTS, "ann", "p")
+        admin.url = node.url("admin", "p")
         step("thebes restore DIR")
         step("thebes account purge '$G'", url=admin.url)
     site.serves("orders", orders)
     admin.awaits_clean_doctor()
 
 
-def with_work(make_site, count=1, config=""):
+def with_work(make_site, count=1, *flags):
     """The user etl owns a recurring job, a flow and a mirror, and the user ops an alert."""
     site = make_site(count, ROOT % "" + config)
     node = site.nodes[0]
@@ -80,7 +85,7 @@ def stopped(site):
 def test_the_work_of_a_removed_user_is_named_and_taken_over(make_site, count):
     site = with_work(make_site, count)
     assert stopped(site) == {}
-    warnings = site.run("thebes user rm etl && thebes user rm ops")
+    warnings = site.run("thebes user rm etl && thebes user rm ops -y")
     for work in ("recurring job yearly in station jobs", "flow f", "mirror of jobs in station copy", "alert a"):
         assert warnings.count(f"the {work} runs as") == 1
     assert "can no longer log in" in site.run("thebes schedule ls jobs")
@@ -115,7 +120,7 @@ def test_apply_takes_over_the_work_of_a_user_who_has_lost_its_rights(make_site):
 
 
 def test_a_file_that_adds_the_owner_again_leaves_it_the_work(make_site):
-    site = with_work(make_site, config=WEB)
+    site = with_work(make_site, 1, *WEB)
     site.run("thebes export >now.yaml")
     web = Web(site.nodes[0], user="root", password="p")
     assert len(web.get("/users/etl/work").json["work"]) == len(web.delete("/users/etl").json["work"]) == 3
@@ -134,9 +139,9 @@ def test_work_whose_user_has_left_the_file_or_was_named(make_site):
     site.run("thebes schedule add jobs yearly --cron @yearly", url=node.url("bob", "p"))
     site.run(f"for user in old new; do echo {PASSWORD} | thebes user add $user; done")
     site.run("thebes flow add f --from jobs --to done --run-as old && thebes user rm old")
-    reload(site, ROOT % "", site.url)
+    reload(site, ROOT % "")
     site.awaits_finding("owner_lacks_rights", "warning", having='"bob"')
     with site.obeys(stopped(site)["flow"], {"USER": "new"}) as step:
         step("thebes flow set f --run-as USER")
-    reload(site, ROOT % ", {user: bob, password: p}", site.url)
+    reload(site, ROOT % ", {user: bob, password: p}")
     site.awaits_clean_doctor()

@@ -210,6 +210,7 @@ bool definition_complete(struct driver *d, const struct pgoutput_event *event)
 	struct postgres_source *s = source_of(d);
 	struct pgoutput_table *table = pgoutput_table_find(&s->decoder, event->table->oid);
 	ASSERT(table == event->table);
+	if (strcmp(event->operation, "truncate") == 0) s->truncating_xid = s->decoder.xid;
 	const bool has_labels = table_has_labels(table);
 	if (has_labels && !labels_read(d)) return false;
 	if (table->has_definition && !row_has_new_label(table, event->new_row, &s->key) &&

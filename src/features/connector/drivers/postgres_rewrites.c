@@ -13,8 +13,9 @@
 
 enum { REWRITES_FORMULAS, REWRITES_LEAF, REWRITES_STORAGE, REWRITES_SAMPLE, REWRITES_COUNT };
 
-/* $2 is the transaction of the change, or NULL. If the file is newer, the changes that explain it are still to come. A
- * transaction that has changed no column may have truncated and filled the table, so its own rows prove nothing. */
+/* $2 is the transaction of the change, or NULL. If the file is newer, the changes that explain it are still to come. The
+ * rows of a transaction that has truncated and filled the table prove nothing: $3 is true if the source has seen that,
+ * and the publication $4 may hide it. */
 /* clang-format off */
 static const char rewrites_sql[] =
 	"WITH RECURSIVE tree(oid) AS (SELECT $1::oid UNION ALL SELECT inhrelid FROM tree JOIN pg_class USING (oid)"
@@ -40,10 +41,11 @@ static const char rewrites_sql[] =
 	"      ORDER BY attnum)) FROM attributes)) END,"
 	"  CASE WHEN has_table_privilege($1::oid, 'SELECT') AND NOT row_security_active($1::oid) AND"
 	"      (SELECT has_schema_privilege(relnamespace, 'USAGE') FROM pg_class WHERE oid = $1::oid) THEN"
-	"    format('SELECT COALESCE(jsonb_agg(DISTINCT x), ''[]'') FROM (SELECT xmin::text::bigint AS x FROM %s%s'"
+	"    format('SELECT COALESCE(jsonb_agg(DISTINCT x), ''[]'') FROM (SELECT xmin::text::bigint AS x FROM %s%s' ||"
 	"      ' LIMIT 1000) s WHERE x = ANY (%L::bigint[])', CASE WHEN oid = $1::oid THEN 'ONLY ' END,"
 	"      $1::oid::regclass, ARRAY(SELECT writer FROM writers"
-	"        WHERE is_of_column OR writer IS DISTINCT FROM $2::xid::text)) END "
+	"        WHERE is_of_column OR writer IS DISTINCT FROM $2::xid::text OR"
+	"          (NOT $3::bool AND (SELECT pubtruncate FROM pg_publication WHERE pubname = $4::name)))) END "
 	"FROM leaf";
 /* clang-format on */
 
@@ -102,7 +104,8 @@ bool definition_add_rewrites(struct driver *d, PGconn *connection, struct pgoutp
 	struct buf oid = { 0 }, transaction = { 0 };
 	buf_append_u64(&oid, table->oid);
 	buf_append_u64(&transaction, xid);
-	const char *const values[] = { buf_str(&oid), xid ? buf_str(&transaction) : NULL };
+	const char *const values[] = { buf_str(&oid), xid ? buf_str(&transaction) : NULL,
+		xid == source_of(d)->truncating_xid ? "t" : "f", d->definition->resource };
 	PGresult *found = postgres_query_catalog(d, connection, rewrites_sql, COUNT_OF(values), values, REWRITES_COUNT);
 	buf_deinit(&oid);
 	buf_deinit(&transaction);

@@ -75,6 +75,7 @@ struct postgres_source {
 	struct pgoutput decoder;
 	struct snapshot snapshot;
 	struct reselection reselection;
+	uint32_t truncating_xid;            /* the last transaction with a truncate */
 	uint64_t labels_digest, labels_lsn; /* of all enum labels, and the end of the log just before they were read */
 	bool has_failed;                    /* a callback of the decoder has called driver_fail */
 	enum standby_listing listing;

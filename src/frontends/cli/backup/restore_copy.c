@@ -68,10 +68,9 @@ static void consumer_make_passive(struct renaming *r, json_t *saved)
 	static const char *const of_push[] = { "deliver_subject", "deliver_group", "flow_control", "idle_heartbeat",
 		"rate_limit_bps", "direct", "sourcing", NULL };
 	json_t *config = json_object_get(saved, "config"), *filters = json_object_get(config, "filter_subjects");
+	if (json_get_field(config, "deliver_subject")) json_field_set(config, "ack_policy", json_string("explicit"));
 	members_remove(config, of_push);
 	members_remove(saved, (const char *const[]) { "thebes_owner", "thebes_flow", NULL });
-	if (json_field_is(config, "ack_policy", "flow_control"))
-		json_field_set(config, "ack_policy", json_string("explicit"));
 	if (json_get_field(config, "durable_name")) (void)json_object_del(config, "inactive_threshold");
 
 	renaming_map_json(r, json_object_get(config, "filter_subject"));

@@ -96,6 +96,15 @@ static void status_add_local_origin(const struct feed *f, const struct station *
 		out->lag = u64_max(out->lag, 1);
 }
 
+/* An idle feed has not noticed that its owner has lost the right. Only the catalogue has the present owner. */
+static void status_check_owner(const struct station *s, uint64_t source_id, struct source_status *out)
+{
+	const struct stream_source *listed = stream_source_find(stream_catalogue_config(station_stream(s)), source_id);
+	if (!listed || source_owner_state(station_account(s), listed) == OWNER_HAS_RIGHTS) return;
+	out->denied_owner = principal_name(slice_of_str(listed->owner));
+	(void)js_error_set(&out->error, JS_SOURCE_DENIED, SOURCE_DENIED_FORMAT, SLICE_FMT(out->denied_owner));
+}
+
 void source_status_get(const struct stations *t, const struct station *s, const struct stream_source *source,
 	struct source_status *out)
 {
@@ -121,11 +130,7 @@ void source_status_get(const struct stations *t, const struct station *s, const 
 		out->error = f->error;
 		out->failing_ns = f->error.id == JS_OK ? 0 : now - f->failed_at_ns;
 	}
-	if (f &&
-		source_owner_state(station_account(s), source) != OWNER_HAS_RIGHTS) { /* an idle feed has not noticed */
-		out->denied_owner = principal_name(slice_of_str(source->owner));
-		(void)js_error_set(&out->error, JS_SOURCE_DENIED, SOURCE_DENIED_FORMAT, SLICE_FMT(out->denied_owner));
-	}
+	if (f) status_check_owner(s, source->id, out);
 	if (origin.recreated_ns && stream_catalogue_config(station_stream(s))->is_mirror)
 		(void)js_error_set(&out->error, JS_MIRROR_DIVERGED, "%llu", (unsigned long long)place.position);
 	out->is_up_to_date = out->lag == 0 && out->error.id == JS_OK && out->lag_age_ns >= 0 &&

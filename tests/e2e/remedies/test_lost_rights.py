@@ -8,7 +8,7 @@ from connectors.connector_tools import PASSWORD
 from remedies.printed import Operator
 from remedies.remedy_sites import remedy
 from support.harness import free_port, until
-from support.web_client import WEB, Web
+from support.web_client import Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 ACCOUNTS = """system_account: SYS
@@ -61,7 +61,7 @@ def test_the_stations_from_before_the_first_accounts_come_back_and_move(make_sit
     admin.awaits_clean_doctor()
 
 
-def with_work(make_site, count=1, *flags):
+def with_work(make_site, count=1, config=""):
     """The user etl owns a recurring job, a flow and a mirror, and the user ops an alert."""
     site = make_site(count, ROOT % "" + config)
     node = site.nodes[0]
@@ -120,7 +120,7 @@ def test_apply_takes_over_the_work_of_a_user_who_has_lost_its_rights(make_site):
 
 
 def test_a_file_that_adds_the_owner_again_leaves_it_the_work(make_site):
-    site = with_work(make_site, 1, *WEB)
+    site = with_work(make_site, config='web { listen: "127.0.0.1:-1" }')
     site.run("thebes export >now.yaml")
     web = Web(site.nodes[0], user="root", password="p")
     assert len(web.get("/users/etl/work").json["work"]) == len(web.delete("/users/etl").json["work"]) == 3

@@ -153,17 +153,14 @@ static void flow_verify(struct apply_job *job, struct apply_entry *e)
 static void flow_written(struct apply_job *job, struct apply_entry *e, json_t *answer)
 {
 	const json_t *warnings = json_object_get(answer, "warnings");
-	const bool awaits_owner = json_get_field(answer, OWNER_PROBLEM_KEY) &&
-				  apply_entry_changes(e, APPLY_OWNER_KEY) &&
-				  json_get_field(apply_call_body(job), "expected_revision");
-	if (apply_check(job, e, answer) && json_field_is(answer, "state", "waiting") && !awaits_owner)
+	if (apply_check(job, e, answer) && json_field_is(answer, "state", "waiting"))
 		apply_warn(job, e, "it waits: %s", json_get_text(answer, "trouble"));
 	for (size_t i = 0; i < json_array_size(warnings); i++)
 		apply_warn(job, e, "%s", json_string_value(json_array_get(warnings, i)));
 	apply_owner_warn(job, e, answer);
 }
 
-static void flow_write_fields(struct apply_job *job, struct apply_entry *e)
+static void flow_write(struct apply_job *job, struct apply_entry *e)
 {
 	bool is_new = e->action == APPLY_CREATE;
 	if (apply_pin_is_open(json_get_text(e->wanted, "function"))) apply_flow_pin(job, e);
@@ -176,18 +173,10 @@ static void flow_write_fields(struct apply_job *job, struct apply_entry *e)
 	}
 	if (!is_new && flow_state_difference(e->current, e->wanted))
 		json_field_set(body, "start", apply_field_value(apply_field_find(flow_fields, "start"), e->wanted));
+	if (apply_entry_changes(e, APPLY_OWNER_KEY)) /* resuming a flow that is not paused takes it over */
+		json_field_set(body, "paused", json_false());
 	apply_send(job, e, body, flow_written, "THEBES.FLOW.%s.%s", is_new ? "ADD" : "SET", e->name)->wait_ns =
 		FLOW_WAIT_NS;
-}
-
-/* Resuming a flow that is not paused takes it over. */
-static void flow_write(struct apply_job *job, struct apply_entry *e)
-{
-	const bool takes_over = apply_entry_changes(e, APPLY_OWNER_KEY);
-	if (!takes_over || json_object_size(e->changed) > 1) flow_write_fields(job, e);
-	if (takes_over)
-		apply_send(job, e, json_pack("{s:b}", "paused", false), flow_written, "THEBES.FLOW.SET.%s", e->name)
-			->wait_ns = FLOW_WAIT_NS;
 }
 
 static void flow_remove(struct apply_job *job, struct apply_entry *e)

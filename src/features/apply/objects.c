@@ -72,23 +72,15 @@ static void object_written(struct apply_job *job, struct apply_entry *e, json_t 
 	if (apply_check(job, e, answer)) apply_owner_warn(job, e, answer);
 }
 
-static void object_send_put(struct apply_job *job, struct apply_entry *e, json_t *fields /* taken */, bool is_first)
-{
-	json_t *body = json_pack("{s:o}", "fields", fields);
-	if (is_first) json_field_set(body, "expected_revision", json_integer(json_get_number(e->server, "revision")));
-	apply_send(job, e, body, object_written, "THEBES.OBJECT.PUT.%s.%s", apply_kinds[e->kind]->word, e->name);
-}
-
-/* Saving an alert as it is takes it over from a removed owner. */
+/* Saving an alert exactly as it is takes it over from a removed owner. */
 static void object_write(struct apply_job *job, struct apply_entry *e)
 {
-	const bool takes_over = apply_entry_changes(e, APPLY_OWNER_KEY);
-	if (takes_over) object_send_put(job, e, json_incref(json_get_field(e->server, "fields")), true);
-	if (takes_over && json_object_size(e->changed) == 1) return;
-
-	json_t *fields = json_copy(e->wanted);
+	json_t *fields =
+		json_copy(apply_entry_changes(e, APPLY_OWNER_KEY) ? json_get_field(e->server, "fields") : e->wanted);
 	(void)json_object_update(fields, e->secrets);
-	object_send_put(job, e, fields, !takes_over);
+	apply_send(job, e,
+		json_pack("{s:o,s:I}", "fields", fields, "expected_revision", json_get_number(e->server, "revision")),
+		object_written, "THEBES.OBJECT.PUT.%s.%s", apply_kinds[e->kind]->word, e->name);
 }
 
 static void object_remove(struct apply_job *job, struct apply_entry *e)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Stored work whose owner is removed, or has lost a right, equals its definition and does not run. That is a difference
- * too, and the change takes the work over. */
+ * too, and the change takes the work over. As with the other commands, an edit of the work does not: it must not undo the
+ * removal of a right by the way. A recurring job always belongs to the user who has added it last. */
 #include "job.h"
 
 void apply_entry_set_owner_problem(struct apply_entry *e, struct slice owner, const char *problem)
@@ -26,6 +27,11 @@ void apply_owner_compare(struct apply_job *job, struct apply_entry *e)
 	if (owner_is_repaired(job, e)) return;
 	if (json_get_field(e->wanted, "run_as")) {
 		apply_warn(job, e, "it cannot run: %s. Correct that, or name another user in run_as", problem);
+		return;
+	}
+	if (json_object_size(e->changed) && e->kind != APPLY_SCHEDULE) {
+		apply_warn(job, e, "it cannot run: %s. This change keeps that user; the next apply takes it over",
+			problem);
 		return;
 	}
 	json_field_set(e->changed, APPLY_OWNER_KEY,

@@ -123,9 +123,9 @@ def test_a_file_that_adds_the_owner_again_leaves_it_the_work(make_site):
     site = with_work(make_site, config='web { listen: "127.0.0.1:-1" }')
     site.run("thebes export >now.yaml")
     web = Web(site.nodes[0], user="root", password="p")
-    assert len(web.get("/users/etl/work").json["work"]) == len(web.delete("/users/etl").json["work"]) == 3
+    assert len(web.get("/api/v1/users/etl/work").json["work"]) == len(web.delete("/api/v1/users/etl").json["work"]) == 3
     site.run(f"sed -i -E 's/\\{{ *env: [A-Z_]+ *\\}}/{{env: P}}/' now.yaml && P={PASSWORD} thebes apply -f now.yaml")
-    assert stopped(site) == {} and len(web.get("/users/etl/work").json["work"]) == 3
+    assert stopped(site) == {} and len(web.get("/api/v1/users/etl/work").json["work"]) == 3
     (site.directory / "few.yaml").write_text("users: {}\n")
     assert "its removal stops the flow f" in "".join(site.attempt("thebes apply -f few.yaml --prune --dry-run")[1:])
 

@@ -425,7 +425,7 @@ async def test_a_user_with_one_station_learns_nothing_of_the_others_by_any_route
 
     def get(path, station):
         values = {"station": station, "schema": f"{station}-form", "group": "g", "id": 1, "seq": 1}
-        others = ("account", "alert", "connector", "function", "flow", "bucket", "store", "key", "name", "tier", "node")
+        others = ("account", "alert", "connector", "function", "flow", "bucket", "store", "key", "name", "tier", "node", "user")
         return reader.get(path.format_map({**dict.fromkeys(others, "x"), **values}))
     for path in paths:
         assert b"payroll" not in get(path, "mine").body, path

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Stored work whose owner is removed, or has lost a right, equals its definition and does not run. That is a difference
- * too, and the change takes the work over. As with the other commands, an edit of the work does not: it must not undo the
- * removal of a right by the way. A recurring job always belongs to the user who has added it last. */
+ * too, and the change takes the work over. As with the other commands, an edit of the work does not: it must not undo
+ * the removal of a right by the way. A recurring job always belongs to the user who has added it last. */
 #include "job.h"
 
 void apply_entry_set_owner_problem(struct apply_entry *e, struct slice owner, const char *problem)

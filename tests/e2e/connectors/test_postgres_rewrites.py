@@ -53,7 +53,7 @@ def test_a_fresh_copy_does_not_settle_a_new_formula(copy):
 
 @pytest.mark.bulk
 def test_a_copy_may_spell_a_formula_differently_or_get_it_first(copy):
-    copy.start(both=f"ALTER TABLE t ADD {OLD}", own="ALTER TABLE t DROP g, ADD g int GENERATED ALWAYS AS (119 * id) STORED")
+    copy.start(both=f"ALTER TABLE t ADD {OLD}", own=f"ALTER TABLE t DROP g, ADD {OLD.replace('id * 119', '119 * id')}")
     copy.await_equal()
     copy.origin(f"ALTER TABLE t ALTER tenant SET DEFAULT 2; {TOUCH}")
     copy.await_equal()

@@ -43,7 +43,8 @@ def test_a_copy_gives_purged_messages_back(make_site, count):
 
     names = {"/mnt/backups": "backups", "--number 12": ""}
     with site.obeys(section("backup.md", "Restoring beside live data"), names) as step:
-        assert "orders-monday is a copy" in step("thebes restore /mnt/backups/shop --station orders --number 12 --as orders-monday")
+        printed = step("thebes restore /mnt/backups/shop --station orders --number 12 --as orders-monday")
+        assert "orders-monday is a copy" in printed and "`thebes flow add put-back --from orders-monday" in printed
         for stream in ("orders-monday$1", "orders-monday$2"):
             config = site.info(stream)["config"]
             assert config["subjects"] == [f"{stream}.>"] and len(site.holders(stream)) == count

@@ -13,9 +13,9 @@
 
 enum { REWRITES_FORMULAS, REWRITES_LEAF, REWRITES_STORAGE, REWRITES_SAMPLE, REWRITES_COUNT };
 
-/* $2 is the transaction of the change, or NULL. If the file is newer, the changes that explain it are still to come. The
- * rows of a transaction that has truncated and filled the table prove nothing: $3 is true if the source has seen that,
- * and the publication $4 may hide it. */
+/* $2 is the transaction of the change, or NULL. If the file is newer, the changes that explain it are still to come.
+ * The rows of a transaction that has truncated and filled the table prove nothing: $3 is true if the source has seen
+ * that, and the publication $4 may hide it. */
 /* clang-format off */
 static const char rewrites_sql[] =
 	"WITH RECURSIVE tree(oid) AS (SELECT $1::oid UNION ALL SELECT inhrelid FROM tree JOIN pg_class USING (oid)"
@@ -66,7 +66,8 @@ static bool storage_add_sample(struct driver *d, PGconn *connection, json_t *sto
 	return true;
 }
 
-/* A formula has the names of the catalog. They are not those of the change if it has a column that the catalog lacks. */
+/* A formula has the names of the catalog. They are not those of the change if it has a column that the catalog lacks.
+ * */
 static bool definition_is_behind_catalog(json_t *definition)
 {
 	const char *name;

@@ -106,7 +106,11 @@ static void tenant_names_add(struct tenant_names *names, struct slice name)
 	names->at[names->count++] = name;
 }
 
-static void tenant_names_add_removed(void *names, const struct removed_account *a) { tenant_names_add(names, a->name); }
+/* The default account stays configured while its streams are hidden. */
+static void tenant_names_add_removed(void *names, const struct removed_account *a)
+{
+	if (!slice_eq(a->name, AUTH_ACCOUNT_GLOBAL)) tenant_names_add(names, a->name);
+}
 
 /* Returns the names of the requested page, and sets r->list_total. */
 static json_t *tenants_page_new(struct api_request *r)

@@ -44,6 +44,8 @@ def test_the_stations_from_before_the_first_accounts_come_back_and_move(make_sit
     assert "first accounts are hidden" in site.run("thebes station info orders", code=1)
     assert node.log_text().count("first accounts are hidden") == 2
 
+    listed = [line.split()[0] for line in admin.run("thebes cluster accounts").splitlines()[1:]]
+    assert listed == ["$G", "SYS", "shop"]
     admin.run(f"thebes account add tenant && echo {PASSWORD} | thebes user add tom --account tenant --management")
     assert "hidden" not in site.run("thebes station ls && thebes doctor --json; true", url=node.url("tom", PASSWORD))
     advice = site.awaits_finding("stations_hidden", "warning")["remedy"]

@@ -34,10 +34,12 @@ def test_a_copy_gives_purged_messages_back(make_site, count):
     site.attempt("thebes consume orders --group billing -n 1 --exec false")
     site.run("thebes station add failed && thebes produce orders late --delay 1h")
     site.run("thebes schedule add orders nightly tick --cron @daily")
+    for stream in ("orders$1", "orders$2"):
+        update(site, stream, republish={"src": ">", "dest": "seen.>"},
+               metadata={"thebes.dead_letters.copy_to": "failed$1.final"})
     site.run("thebes group give-up orders billing $(thebes job ls orders --json --state retrying -n 1 | "
              "grep -o '\"ref\": *\"[0-9:]*' | grep -o '[0-9]*:[0-9]*$')")
-    update(site, "orders$1", republish={"src": ">", "dest": "seen.>"},
-           metadata={"thebes.dead_letters.copy_to": "failed$1.final"})
+    failed = until(lambda: site.read("failed"), "the copy of the dead letter", 60)
     backlog = lag(site, "orders", "billing")
     site.run("mkdir backups && thebes backup backups/shop && thebes station purge orders -y")
 
@@ -62,7 +64,7 @@ def test_a_copy_gives_purged_messages_back(make_site, count):
         step("thebes station set orders-monday --no-pause-schedules")
         step("thebes flow rm put-back")
         step("thebes station rm orders-monday")
-    assert len(site.read("orders")) == len(orders) + 1 and site.read("failed") == []
+    assert len(site.read("orders")) == len(orders) + 1 and site.read("failed") == failed
 
 
 def test_a_copy_fires_nothing_until_its_schedules_are_released(make_site):

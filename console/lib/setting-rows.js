@@ -16,6 +16,7 @@ export const STATION_SETTINGS = [
 	{ name: "tombstone_age", type: "duration", fallback: "24h", label: "Keep tombstones for", hint: "A message with an empty payload deletes its key.", needs: "retention", needsWord: "key" },
 	{ name: "by_name", type: "flag", fallback: "", label: "One stream for NATS clients", hint: "They use the station by name, as a subject and as a stream." },
 	{ name: "priorities", type: "flag", fallback: "", label: "Priorities", hint: "Urgent messages overtake the others. There are five levels." },
+	{ name: "pause_schedules", type: "flag", fallback: "", label: "Pause schedules", hint: "Delayed messages, recurring jobs and schedules wait." },
 	{ name: "subjects", type: "texts", fallback: "", label: "Additional subjects", hint: "Separated by commas.", example: "shop.orders.>" },
 	{ name: "dedup", type: "duration", fallback: "2m", label: "Remember ids for" },
 	{ name: "dedup_content", type: "duration", fallback: "0s", label: "Remember payloads for" },

@@ -67,6 +67,7 @@ static void flow_take(struct apply_job *job, json_t *item)
 {
 	struct apply_entry *e = apply_entry_of(job, APPLY_FLOW, NULL, json_get_text(item, "name"));
 	apply_entry_found(e, json_incref(json_get_field(item, "definition")), item);
+	apply_entry_set_owner_problem(e, json_get_slice(item, "changed_by"), json_get_text(item, OWNER_PROBLEM_KEY));
 	json_t *escaped = job->is_export ? flow_escaped_target(json_get_field(item, "definition")) : NULL;
 	if (escaped) json_field_set(e->current, "to", escaped);
 }
@@ -172,6 +173,8 @@ static void flow_write(struct apply_job *job, struct apply_entry *e)
 	}
 	if (!is_new && flow_state_difference(e->current, e->wanted))
 		json_field_set(body, "start", apply_field_value(apply_field_find(flow_fields, "start"), e->wanted));
+	if (apply_entry_changes(e, APPLY_OWNER_KEY)) /* resuming a flow that is not paused takes it over */
+		json_field_set(body, "paused", json_false());
 	apply_send(job, e, body, flow_written, "THEBES.FLOW.%s.%s", is_new ? "ADD" : "SET", e->name)->wait_ns =
 		FLOW_WAIT_NS;
 }

@@ -58,8 +58,8 @@ config:
 
   # Several pods with replicated streams (docs/operate/kubernetes.md).
   cluster:
-    enabled: false
-    replicas: 3 # pods; before you lower it, remove the last ones from the cluster
+    enabled: null  # true starts a cluster; otherwise there is one pod
+    replicas: null # pods of a cluster, 3 if not set; before you lower it, remove the last ones from the cluster
     defaultReplicas: 0 # of new stations; 0: 3 in a new release, and unchanged by an upgrade
     port: 6222
     name: ""          # <name of the StatefulSet>

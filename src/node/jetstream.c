@@ -564,6 +564,7 @@ enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, 
 	js->state = JETSTREAM_OPEN;
 	jetstream_set_limits(js, auth, conf);
 	jetstream_set_scrub(js, conf);
+	log_watch_files(js->log);
 	js->opened_ns = io_now_ns(io);
 	if (e == OK && is_catalogue_unstored(js)) store_catalogue_soon(js);
 	diag_line(diag, DIAG_INFO, "Starting JetStream");

@@ -54,6 +54,7 @@ target_link_libraries(node_sim PRIVATE thebes_sim_batch thebes_node_sim thebes_w
 thebes_test(sim_node_stories SOURCES test_node.c node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(sim_compaction SOURCES test_compaction.c node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(sim_full_disk SOURCES test_full_disk.c node/node_fixture.c LIBS thebes_node_sim)
+thebes_test(sim_deleted_files SOURCES test_deleted_files.c node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(sim_removals SOURCES test_removals.c node/node_fixture.c LIBS thebes_node_sim)
 
 thebes_test(sim_cluster SOURCES test_cluster.c LIBS thebes_sim thebes_node)

@@ -298,6 +298,22 @@ bool sim_call_is_last_reference(struct io_file *file)
 	return inode->links == 0 && inode->opens == 1;
 }
 
+/* These two take no time and are not counted: the kernel answers from its cache, and a crash in them changes nothing. */
+enum err sim_call_file_inode(struct io_file *file, struct io_inode *out)
+{
+	const struct sim_inode *inode = file_of(file)->inode;
+	*out = (struct io_inode) { .number = inode->id, .is_unlinked = inode->links == 0 };
+	return file->io->is_dead ? ERR_CRASHED : OK;
+}
+
+enum err sim_call_path_inode(struct io *io, const char *path, struct io_inode *out)
+{
+	struct sim_inode *inode;
+	const enum err e = io->is_dead ? ERR_CRASHED : sim_tree_get(sim_io_of(io)->node, path, &inode);
+	if (e == OK) *out = (struct io_inode) { .number = inode->id };
+	return e;
+}
+
 enum err sim_call_truncate(struct io_file *file, uint64_t bytes)
 {
 	struct sim_file *f = file_of(file);

@@ -331,6 +331,8 @@ enum err sim_call_read(struct io_file *f, uint64_t at, void *p, size_t n, size_t
 enum err sim_call_sync(struct io_file *f);
 enum err sim_call_size(struct io_file *f, uint64_t *bytes);
 bool sim_call_is_last_reference(struct io_file *f);
+enum err sim_call_file_inode(struct io_file *f, struct io_inode *out);
+enum err sim_call_path_inode(struct io *io, const char *path, struct io_inode *out);
 enum err sim_call_truncate(struct io_file *f, uint64_t bytes);
 enum err sim_call_allocate(struct io_file *f, uint64_t at, uint64_t n);
 enum err sim_call_drop_cache(struct io_file *f);

@@ -144,7 +144,7 @@ name: {{ $cluster.name | default $set | quote }}
 port: {{ $cluster.port }}
 no_advertise: {{ $cluster.noAdvertise }}
 routes:
-  {{- range until (int $cluster.replicas) }}
+  {{- range until (int (include "thebes.podCount" $)) }}
   - {{ printf "nats://%s-%d.%s:%d" $set . $service (int $cluster.port) | quote }}
   {{- end }}
 {{- with $cluster.tls }}

@@ -21,6 +21,23 @@
 {{- if (.Values.config.cluster | default dict).enabled }}true{{ end -}}
 {{- end }}
 
+{{- define "thebes.podCount" -}}
+{{- $replicas := (.Values.config.cluster | default dict).replicas -}}
+{{- if not (include "thebes.clustered" .) }}1{{ else if kindIs "invalid" $replicas }}3{{ else }}{{ int $replicas }}{{ end -}}
+{{- end }}
+
+{{- /* A warning if config.cluster.replicas has no effect. It is no error, because released values files have it.
+       `enabled: false` with `replicas: 3` is a copy of the defaults of earlier charts, and of the chart `nats`. */}}
+{{- define "thebes.replicasWarning" -}}
+{{- $cluster := .Values.config.cluster | default dict -}}
+{{- $replicas := int $cluster.replicas -}}
+{{- $isDefault := and (kindIs "bool" $cluster.enabled) (eq $replicas 3) -}}
+{{- if and (not $cluster.enabled) (gt $replicas 1) (not $isDefault) -}}
+Warning: config.cluster.replicas is {{ $replicas }}, but config.cluster.enabled is not true.
+{{- print " This release has ONE pod, and no message is replicated. Set config.cluster.enabled=true." -}}
+{{- end -}}
+{{- end }}
+
 {{- define "thebes.selectorLabels" -}}
 app.kubernetes.io/name: {{ include "thebes.name" . }}
 app.kubernetes.io/instance: {{ .Release.Name }}

@@ -96,8 +96,9 @@
 {{- end -}}
 {{- if include "thebes.clustered" . -}}
   {{- with $values.config.cluster -}}
-    {{- if lt (int .replicas) 3 }}{{ $found = append $found "config.cluster.replicas: a cluster has at least 3 nodes." }}{{ end -}}
-    {{- if gt (int .defaultReplicas) (int .replicas) }}{{ $found = append $found "config.cluster.defaultReplicas: each replica needs a pod." }}{{ end -}}
+    {{- $pods := int (include "thebes.podCount" $) -}}
+    {{- if lt $pods 3 }}{{ $found = append $found "config.cluster.replicas: a cluster has at least 3 nodes." }}{{ end -}}
+    {{- if gt (int .defaultReplicas) $pods }}{{ $found = append $found "config.cluster.defaultReplicas: each replica needs a pod." }}{{ end -}}
     {{- if or .routeURLs .tls.merge .tls.patch -}}
       {{- $found = append $found "config.cluster.routeURLs, tls.merge, tls.patch: set authorization, routes and tls in config.cluster.merge." -}}
     {{- end -}}

@@ -1,10 +1,14 @@
 {{- include "thebes.reject" . }}
+{{- /* `helm template` prints no notes. */}}
+{{- with include "thebes.replicasWarning" . }}
+# {{ . }}
+{{- end }}
 {{- define "thebes.statefulSet" -}}
 apiVersion: apps/v1
 kind: StatefulSet
 {{ include "thebes.metadata" (list . (include "thebes.objectName" (list . .Values.statefulSet ""))) }}
 spec:
-  replicas: {{ if include "thebes.clustered" . }}{{ .Values.config.cluster.replicas }}{{ else }}1{{ end }}
+  replicas: {{ include "thebes.podCount" . }}
   serviceName: {{ include "thebes.objectName" (list . .Values.headlessService "-headless") | quote }}
   {{- /* Cannot be changed later. Nodes of a cluster have to start together. */}}
   podManagementPolicy: Parallel

@@ -10,6 +10,10 @@ enum io_file_system {
 	IO_FILE_SYSTEM_TMPFS, /* also ramfs */
 	IO_FILE_SYSTEM_FUSE,  /* also virtiofs */
 	IO_FILE_SYSTEM_NFS,
+	IO_FILE_SYSTEM_OVERLAY, /* also aufs */
+	IO_FILE_SYSTEM_SMB,
+	IO_FILE_SYSTEM_9P,
+	IO_FILE_SYSTEM_SHARED_FOLDER, /* of a hypervisor with a driver of its own */
 };
 /* Blocking. */
 enum io_file_system io_file_system(struct io *io, const char *path);

@@ -9,6 +9,7 @@
 #include "thebes/io_access.h"
 #include "thebes/io_background.h"
 #include "thebes/io_file_system.h"
+#include "thebes/io_inode.h"
 #include "thebes/io_layer.h"
 #include "thebes/io_threads.h"
 
@@ -65,6 +66,8 @@ struct io_ops {
 	enum err (*file_allocate)(struct io_file *f, uint64_t at, uint64_t n);
 	enum err (*file_drop_cache)(struct io_file *f);
 	bool (*file_is_last_reference)(struct io_file *f); /* NULL: not known */
+	enum err (*file_inode)(struct io_file *f, struct io_inode *out);
+	enum err (*path_inode)(struct io *io, const char *path, struct io_inode *out);
 	enum err (*path_unlink)(struct io *io, const char *path);
 	enum err (*path_rename)(struct io *io, const char *from, const char *to);
 	enum err (*dir_make)(struct io *io, const char *path);

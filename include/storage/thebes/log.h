@@ -83,6 +83,7 @@ void log_free(struct log *l);
  * level is written, and a store above log_format_level_max is refused. log_open raises a store below
  * LOG_FORMAT_LEVEL_MIN to that level (docs/internals/decisions/0006-format-levels.md). */
 enum { LOG_FORMAT_LEVEL_MIN = 2, LOG_FORMAT_LEVEL = 9 };
+enum { OLDER_COPY_FORMAT_LEVEL = 9 }; /* of what tables and peers record about the sole voters of an older copy (S22) */
 unsigned log_format_level_max(void);
 /* Begins to store a higher level; log_identity has it when it is durable. No effect while the identity is being
  * written: call it again. */
@@ -264,6 +265,9 @@ void log_group_info(const struct log_group *g, struct log_group_info *out);
 const char *log_group_doubt(const struct log_group *g);
 /* Puts the group in doubt, because it may have forgotten votes and acknowledgements (S22). The owner is not notified. */
 void log_doubt_begin(struct log_group *g, const char *why);
+/* Does the same for a group without another voter, whose log may have gone on in so many blocks that the store lacks. */
+void log_doubt_lost_end(struct log_group *g, uint64_t lost_blocks);
+bool log_group_is_older_copy(const struct log_group *g); /* that is the reason of its doubt */
 /* Ends the doubt (S7). Call it when a leader of `term`, elected without this replica, has brought the replica to
  * that leader's commit index. The vote for that leader is recorded with it. Durable, then done. */
 void log_doubt_end(struct log_group *g, uint64_t term, uint64_t leader, struct log_req *req);

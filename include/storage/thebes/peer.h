@@ -90,9 +90,10 @@ struct peers {
 	struct witness *witness; /* owned */
 	uint64_t run;            /* random: tells this process from earlier ones */
 	uint64_t start_block;
+	uint64_t original_block; /* as in struct durable_position */
 	uint32_t label_digest;
 	struct log_req doubt_req;
-	bool is_restored, is_recording_doubt, is_closing;
+	bool is_restored, is_recording_doubt, has_unrecorded_doubt, is_closing;
 	unsigned current_ticks; /* in a row, in which no peer saw this node lag; stays at CURRENT_TICKS */
 	struct io_timer tick, reap;
 };

@@ -129,6 +129,10 @@ struct raft_groups {
 	} recent;                                                      /* applied entries in memory */
 	uint64_t refused_frame_logged_ms;
 	unsigned group_count, snapshot_send_count, salvage_count;
+	struct {
+		uint64_t lost_blocks;   /* of raft_doubt_sole_voters; 0: not called */
+		bool has_accepted_loss; /* in any group, since then or since the start */
+	} older_copy;
 	uint64_t caught_up_ms;        /* when a replica last caught up */
 	unsigned lacking_space_count; /* replicas with group_status.lacks_space */
 	unsigned unsaved_count;       /* replicas of another history that wait for group_on_set_aside */
@@ -162,8 +166,11 @@ void raft_peer_down(struct raft_groups *r, uint64_t peer);
 /* Lets groups vote and campaign (S22). */
 void raft_unmute(struct raft_groups *r);
 /* The store is an older copy of itself (S22): puts every replica in doubt that has other voters, also those that are
- * not open or missing. `req` completes when that is durable. */
-void raft_doubt_all(struct raft_groups *r, const char *why, struct log_req *req);
+ * not open. */
+void raft_doubt_replicated(struct raft_groups *r, const char *why);
+/* The store also lacks blocks in which sole voters may have acknowledged entries: makes these read-only. */
+void raft_doubt_sole_voters(struct raft_groups *r, uint64_t lost_blocks);
+bool raft_has_older_sole_voter(const struct raft_groups *r); /* one of them is left, also from an earlier process */
 /* Wakes the group if it is here and quiesced, so that it notices a missing leader. */
 void raft_wake(struct raft_groups *r, uint64_t group);
 /* The same after a peer has announced that it leads the group no longer: a slow link does not explain its silence. */

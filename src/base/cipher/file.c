@@ -164,6 +164,11 @@ static enum err cipher_file_data_end(struct io_file *f, uint64_t *bytes)
 static enum err cipher_file_sync(struct io_file *f) { return io_file_sync(cipher_file_of(f)->stored); }
 static enum err cipher_file_drop_cache(struct io_file *f) { return io_file_drop_cache(cipher_file_of(f)->stored); }
 
+static enum err cipher_file_inode(struct io_file *f, struct io_inode *out)
+{
+	return io_file_inode(cipher_file_of(f)->stored, out);
+}
+
 struct io_file *cipher_file_new(struct io_file *stored, const struct cipher_xts_key *key, enum cipher_layout layout)
 {
 	static const struct io_ops ops = {
@@ -176,6 +181,7 @@ struct io_file *cipher_file_new(struct io_file *stored, const struct cipher_xts_
 		.file_truncate = cipher_file_truncate,
 		.file_allocate = cipher_file_allocate,
 		.file_drop_cache = cipher_file_drop_cache,
+		.file_inode = cipher_file_inode,
 	};
 	struct cipher_file *f = NEW(struct cipher_file);
 	*f = (struct cipher_file) {

@@ -295,6 +295,13 @@ bool io_file_is_last_reference(struct io_file *f)
 	return f->io->ops->file_is_last_reference && f->io->ops->file_is_last_reference(f);
 }
 
+enum err io_file_inode(struct io_file *f, struct io_inode *out) { return f->io->ops->file_inode(f, out); }
+
+enum err io_path_inode(struct io *io, const char *path, struct io_inode *out)
+{
+	return io->ops->path_inode(io, path, out);
+}
+
 enum err io_path_unlink(struct io *io, const char *path) { return io->ops->path_unlink(io, path); }
 enum err io_path_rename(struct io *io, const char *from, const char *to) { return io->ops->path_rename(io, from, to); }
 enum err io_dir_make(struct io *io, const char *path) { return io->ops->dir_make(io, path); }

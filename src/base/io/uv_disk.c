@@ -250,6 +250,28 @@ bool uv_disk_is_last_reference(struct io_file *f)
 
 /* ---- names ---- */
 
+static struct io_inode inode_of(const struct stat *st)
+{
+	return (struct io_inode) { .device = st->st_dev, .number = st->st_ino, .is_unlinked = st->st_nlink == 0 };
+}
+
+enum err uv_disk_file_inode(struct io_file *f, struct io_inode *out)
+{
+	struct stat st;
+	if (fstat(file_fd(f), &st) != 0) return uv_err(errno);
+	*out = inode_of(&st);
+	return OK;
+}
+
+enum err uv_disk_path_inode(struct io *io, const char *path, struct io_inode *out)
+{
+	struct stat st;
+	(void)io;
+	if (stat(path, &st) != 0) return uv_err(errno);
+	*out = inode_of(&st);
+	return OK;
+}
+
 static enum err name_result(int r) { return r == 0 ? OK : uv_err(errno); }
 
 enum err uv_disk_unlink(struct io *io, const char *path)
@@ -329,18 +351,29 @@ enum err uv_disk_tree_sync(struct io *io, const char *path)
 	return e;
 }
 
+/* The numbers are those of statfs(2). The headers of Linux lack several of them. */
 enum io_file_system uv_disk_file_system(struct io *io, const char *path)
 {
-	enum { FUSE_MAGIC = 0x65735546 }; /* not in the headers of Linux before 5.17 */
+	static const struct {
+		uint32_t magic;
+		enum io_file_system kind;
+	} rows[] = {
+		{ TMPFS_MAGIC, IO_FILE_SYSTEM_TMPFS }, { RAMFS_MAGIC, IO_FILE_SYSTEM_TMPFS },
+		{ 0x65735546, IO_FILE_SYSTEM_FUSE }, { NFS_SUPER_MAGIC, IO_FILE_SYSTEM_NFS },
+		{ OVERLAYFS_SUPER_MAGIC, IO_FILE_SYSTEM_OVERLAY }, { 0x61756673, IO_FILE_SYSTEM_OVERLAY }, /* aufs */
+		{ SMB_SUPER_MAGIC, IO_FILE_SYSTEM_SMB }, { 0xff534d42, IO_FILE_SYSTEM_SMB },               /* CIFS */
+		{ 0xfe534d42, IO_FILE_SYSTEM_SMB },                                              /* SMB 2 and 3 */
+		{ V9FS_MAGIC, IO_FILE_SYSTEM_9P }, { 0x786f4256, IO_FILE_SYSTEM_SHARED_FOLDER }, /* VirtualBox */
+		{ 0xbacbacbc, IO_FILE_SYSTEM_SHARED_FOLDER },                                    /* VMware */
+		{ 0x7c7c6673, IO_FILE_SYSTEM_SHARED_FOLDER },                                    /* Parallels */
+	};
 	struct statfs fs;
 	(void)io;
-	switch (statfs(path, &fs) == 0 ? (uint32_t)fs.f_type : 0) {
-	case TMPFS_MAGIC:
-	case RAMFS_MAGIC: return IO_FILE_SYSTEM_TMPFS;
-	case FUSE_MAGIC: return IO_FILE_SYSTEM_FUSE;
-	case NFS_SUPER_MAGIC: return IO_FILE_SYSTEM_NFS;
-	default: return IO_FILE_SYSTEM_OTHER;
-	}
+	if (statfs(path, &fs) != 0) return IO_FILE_SYSTEM_OTHER;
+
+	for (size_t i = 0; i < COUNT_OF(rows); i++)
+		if (rows[i].magic == (uint32_t)fs.f_type) return rows[i].kind;
+	return IO_FILE_SYSTEM_OTHER;
 }
 
 /* ---- listing ---- */

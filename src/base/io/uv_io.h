@@ -176,6 +176,8 @@ enum err uv_disk_tree_watch(struct io *io, const char *path);
 bool uv_disk_syncfs_reports_errors(const char *release);
 /* Returns true if syncfs is known to do all that the syncs of single files do, on the file system with this f_type. */
 bool uv_disk_syncfs_is_complete(uint32_t magic);
+enum err uv_disk_file_inode(struct io_file *f, struct io_inode *out);
+enum err uv_disk_path_inode(struct io *io, const char *path, struct io_inode *out);
 enum io_file_system uv_disk_file_system(struct io *io, const char *path);
 enum err uv_access_check(struct io *io, const char *path, enum io_access_need need);
 enum err uv_access_ownership(struct io *io, const char *path, struct io_ownership *out);

@@ -1,5 +1,5 @@
 thebes_module(log
-	SOURCES log.c log_group.c record.c identity.c format_level.c encode.c entry_locations.c admission.c read.c missing.c loss.c install.c kept_segments.c disk_watch.c space_trend.c store_file.c other_history.c obstacle.c
+	SOURCES log.c log_group.c record.c identity.c format_level.c encode.c entry_locations.c admission.c read.c missing.c loss.c install.c kept_segments.c disk_watch.c file_watch.c space_trend.c store_file.c other_history.c obstacle.c
 		journal/journal.c journal/block.c journal/slot_summary.c journal/ring.c journal/zero.c journal/journal_read.c
 		journal/journal_capacity.c journal/journal_write.c journal/block_cache.c journal/place.c
 		checkpoint/checkpoints.c checkpoint/examine.c checkpoint/capture_spool.c checkpoint/checkpoint.c checkpoint/compact.c checkpoint/rewrite.c

@@ -73,6 +73,7 @@ enum {
 	TABLE_IN_DOUBT = 1,
 	TABLE_ENDLESS = 2,      /* as DOUBT_ENDLESS */
 	TABLE_APPLIED_ONLY = 4, /* as DOUBT_APPLIED_ONLY */
+	TABLE_OLDER_COPY = 8,   /* log_group_is_older_copy */
 };
 void table_head_encode(const struct table_head *h, uint8_t out[TABLE_HEAD_BYTES]);
 void table_row_encode(const struct table_row *r, uint8_t out[TABLE_ROW_BYTES]);

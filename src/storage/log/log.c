@@ -151,6 +151,25 @@ void log_doubt_begin(struct log_group *g, const char *why)
 	log_group_record_doubt(g);
 }
 
+/* The peers learn of blocks late, so the bound allows for a whole journal more. */
+void log_doubt_lost_end(struct log_group *g, uint64_t lost_blocks)
+{
+	const struct journal *j = &g->log->journal;
+	const uint64_t lost_bytes =
+		u64_min(lost_blocks, UINT32_MAX) * j->block_bytes_target + j->slot_count * j->slot_bytes;
+	log_group_set_in_doubt(g, DOUBT_VOTE | DOUBT_ENTRIES, g->last_index + 1, DOUBT_OLDER_COPY_REASON);
+	mem_free(g->doubt_reason);
+	g->doubt_reason = mem_strdup(DOUBT_OLDER_COPY_REASON);
+	g->is_end_lost = true;
+	g->seq_bound = u64_max(g->seq_bound, g->last_seq) + lost_bytes / RECORD_HEAD_BYTES;
+	log_group_record_doubt(g);
+}
+
+bool log_group_is_older_copy(const struct log_group *g)
+{
+	return g->doubt && g->doubt_reason && strcmp(g->doubt_reason, DOUBT_OLDER_COPY_REASON) == 0;
+}
+
 /* ---- rewriting the identity: a cluster uuid, a higher format level ---- */
 
 struct adopt_job {
@@ -304,6 +323,7 @@ void log_close(struct log *l, void (*closed)(void *arg), void *arg)
 	l->closing_ns = io_now_ns(l->io);
 	erase_deinit(l);
 	scrub_stop(l);
+	file_watch_stop(l);
 	l->closed = closed;
 	l->closed_arg = arg;
 	log_turn_end(l);
@@ -315,6 +335,7 @@ void log_free(struct log *l)
 	disk_watch_stop(l);
 	pacer_deinit(l);
 	scrub_free(l);
+	file_watch_free(l);
 	install_deinit(l);
 	read_deinit(l);
 	checkpoints_deinit(l);

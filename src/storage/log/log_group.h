@@ -20,6 +20,9 @@ enum {                           /* reasons why a group is in doubt (S7) */
 
 enum { DOUBT_APPLIED_FORMAT_LEVEL = 5 }; /* of DOUBT_APPLIED_ONLY and TABLE_APPLIED_ONLY */
 
+/* The reason of log_doubt_lost_end. A DOUBT record has the text, and a table the flag TABLE_OLDER_COPY. */
+#define DOUBT_OLDER_COPY_REASON "the store is an older copy, and lacks what was stored after the copy was made"
+
 /* Facts about a group that only the replay of the journal uses, at start (recovery/replay_entries.c). */
 struct group_replay {
 	bool is_in_journal; /* the journal mentions the group */

@@ -14,6 +14,7 @@
 
 #include "checkpoint/checkpoints.h"
 #include "encryption/encryption.h"
+#include "file_watch.h"
 #include "identity.h"
 #include "journal/journal.h"
 #include "obstacle.h"
@@ -82,6 +83,7 @@ struct log {
 	struct checkpoints checkpoints;
 	struct space space;
 	struct disk_watch disk_watch;
+	struct file_watch *file_watch; /* owned; NULL until log_watch_files */
 	struct obstacle_watch obstacle;
 	struct pacer pacer;
 	struct delays delays;

@@ -128,7 +128,7 @@ static void founders_add(struct founders *f, uint64_t id, bool is_used)
 	if (is_used) f->used_id = id;
 }
 
-static bool is_founder(const struct membership *m, const char *name)
+bool node_is_listed(const struct membership *m, const char *name)
 {
 	const struct conf_strings *names = &m->conf->cluster.members;
 	for (size_t i = 0; i < names->count; i++)
@@ -174,7 +174,7 @@ static bool founders_collect(const struct membership *m, struct founders *f, str
 		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
 		if (peer_has_other_purpose(m, p))
 			stranger = p->name;
-		else if (p->id && is_founder(m, p->name))
+		else if (p->id && node_is_listed(m, p->name))
 			founders_add(f, p->id, p->claims.has_catalogue);
 	}
 	if (stranger && birth_purpose(m) == PEER_PURPOSE_RESOLVER)
@@ -182,7 +182,7 @@ static bool founders_collect(const struct membership *m, struct founders *f, str
 			"node %s has JetStream, and this one only the full resolver. Enable JetStream here, or give "
 			"the resolver the type cache",
 			stranger);
-	else if (!is_founder(m, m->conf->server_name))
+	else if (!node_is_listed(m, m->conf->server_name))
 		buf_append_str(
 			why, "it is not in cluster.members, and waits until these nodes have founded the cluster");
 	else if (f->count < CLUSTER_NODES_MIN)
@@ -200,7 +200,8 @@ static bool founders_agree(const struct membership *m, struct buf *why)
 {
 	LIST_EACH (at, &m->peers->nodes) {
 		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
-		if (!is_founder(m, p->name) || peer_has_other_purpose(m, p) || p->claims.founders == m->birth.founders)
+		if (!node_is_listed(m, p->name) || peer_has_other_purpose(m, p) ||
+			p->claims.founders == m->birth.founders)
 			continue;
 		buf_printf(why, "node %s sees other founders than this one; its log says which are missing", p->name);
 		return false;

@@ -129,6 +129,7 @@ void departure_enter(struct membership *m, enum departure to); /* the only funct
 /* ---- birth.c ---- */
 
 enum peer_purpose birth_purpose(const struct membership *m);
+bool node_is_listed(const struct membership *m, const char *name); /* in cluster.members, or that is not set */
 void birth_init(struct membership *m);
 bool birth_is_over(const struct membership *m); /* the store belongs to a cluster, and has the catalogue's group */
 void birth_step(struct membership *m);

@@ -71,6 +71,7 @@ static struct plan_node model_node(const struct membership *m, unsigned number)
 			.tags = buf_slice(&m->balance->members[number].stored_tags) };
 	return (struct plan_node) { .state = member_state(m, number),
 		.is_removed = member->is_removed,
+		.is_unlisted = !node_is_listed(m, member->name),
 		.is_drained = nodes_have(m->balance->drained, (int)number),
 		.is_full = is_disk_full || raft_memory_shortage(m->groups, member->id).pressure != MEMORY_NORMAL,
 		.has_known_tags = is_known || p.tags.n,
@@ -138,7 +139,8 @@ uint16_t place_without(struct membership *m, const struct catalogue_stream *row,
 	records_read(m);
 	model_make(m, &c, false);
 	const struct plan_need need = place_need(&c, row->account, config ? config : &(struct stream_config) { 0 });
-	const struct plan_choice choice = { .kept = placed & (uint16_t)~leaving, .excluded = leaving };
+	struct plan_choice choice = { .kept = placed & (uint16_t)~leaving, .excluded = leaving };
+	if (!choice.kept) choice.preferred = (uint16_t)~plan_strays(&c, &need);
 	return place_choose(m, &c, &need, choice, nodes_count(placed), &why);
 }
 

@@ -53,8 +53,8 @@ static void peer_send_status(struct peers *peers, struct peer_node *p)
 	p->sent_block = log_durable_block(peers->log);
 	p->sent_level = peers_level(peers);
 	struct peer_status s = {
-		.own = { peers_self(peers), peers->run,
-			p->is_greeted && !peers->is_recording_doubt ? p->sent_block : 0 },
+		.own = { peers_self(peers), peers->run, p->is_greeted && !peers->is_recording_doubt ? p->sent_block : 0,
+			p->sent_level >= OLDER_COPY_FORMAT_LEVEL ? peers->original_block : 0 },
 		.claims = peers->claims,
 		.label_digest = peers->label_digest,
 		.receiver_lags = p->id && raft_peer_lags(peers->groups, p->id),
@@ -169,10 +169,21 @@ static bool peer_claims_differ(const struct peer_claims *a, const struct peer_cl
 	       a->memory != b->memory;
 }
 
+/* Returns true if the original of this older copy has just ceased to be the store to go back to. */
+static bool peers_forget_original(struct peers *peers, bool searches_groups)
+{
+	if (!peers->original_block) return false;
+	const bool is_settled =
+		searches_groups && !log_may_miss_groups(peers->log) && !raft_has_older_sole_voter(peers->groups);
+	if (is_settled || peers->groups->older_copy.has_accepted_loss) peers->original_block = 0;
+	return peers->original_block == 0;
+}
+
 void peers_claim(struct peers *peers, const struct peer_claims *claims)
 {
-	if (!peer_claims_differ(&peers->claims, claims) && peers->claims.catalogue_index == claims->catalogue_index)
-		return;
+	const bool has_changed =
+		peer_claims_differ(&peers->claims, claims) || peers->claims.catalogue_index != claims->catalogue_index;
+	if (!peers_forget_original(peers, has_changed) && !has_changed) return;
 	peers->claims = *claims;
 	peers_send_status_to_all(peers);
 }
@@ -279,6 +290,7 @@ static void peers_tick(struct io_timer *t)
 	}
 	if (peers->current_ticks < CURRENT_TICKS)
 		peers->current_ticks = has_peer && !peers_see_us_catch_up(peers) ? peers->current_ticks + 1 : 0;
+	(void)peers_forget_original(peers, true);
 	peers_send_status_to_all(peers);
 	io_timer_start(peers->io, t, TICK_NS);
 }
@@ -312,25 +324,59 @@ static void peers_doubt_recorded(struct log_req *req)
 {
 	struct peers *peers = CONTAINER_OF(req, struct peers, doubt_req);
 	ASSERT(peers->is_restored && peers->is_recording_doubt);
-	peers->is_recording_doubt = false;
+	peers->is_recording_doubt = peers->has_unrecorded_doubt;
+	peers->has_unrecorded_doubt = false;
+	if (peers->is_recording_doubt && !peers->is_closing) log_suspect_missing_groups(peers->log, req);
 }
 
-/* S22 */
-static void peers_check_own_store(
-	struct peers *peers, const struct peer_node *p, const struct durable_position *remembered)
+static void peers_record_doubt(struct peers *peers)
 {
-	if (peers->is_restored || remembered->run == peers->run || remembered->block <= peers->start_block) return;
-	if (diag_fault(peers->diag, FAULT_bug_s22_restored_votes)) return;
+	peers->has_unrecorded_doubt = peers->is_recording_doubt;
+	if (peers->is_recording_doubt) return;
+	peers->is_recording_doubt = true;
+	peers->doubt_req = (struct log_req) { .done = peers_doubt_recorded };
+	log_suspect_missing_groups(peers->log, &peers->doubt_req);
+}
+
+static void peers_log_older_copy(const struct peers *peers, const struct peer_node *p, uint64_t seen_block)
+{
 	diag_line(peers->diag, DIAG_ERROR,
 		"JetStream: the store of this node is an older copy, or has lost the end of its journal: it began with "
 		"block %llu, and node %s has seen block %llu. Its replicas do not vote until other nodes have brought "
-		"them up to date. Streams with one replica on this node lack what was stored after the copy. If the "
-		"stores "
-		"of all nodes were put back, put them back again, and start them with a new jetstream.restored",
-		(unsigned long long)peers->start_block, p->name, (unsigned long long)remembered->block);
-	peers->is_restored = peers->is_recording_doubt = true;
-	peers->doubt_req = (struct log_req) { .done = peers_doubt_recorded };
-	raft_doubt_all(peers->groups, "the store is an older copy", &peers->doubt_req);
+		"them up to date. Streams with one replica on this node may lack messages, and are read-only until you "
+		"put the newest store back or accept the loss: see `thebes doctor`. If the stores of all nodes were "
+		"put "
+		"back, put them back again, and start them with a new jetstream.restored",
+		(unsigned long long)peers->start_block, p->name, (unsigned long long)seen_block);
+}
+
+/* S22. The original of an older copy lacks the votes that the copy has given, whichever has the higher block. But its
+ * sole voters are complete. */
+static void peers_check_own_store(struct peers *peers, const struct peer_node *p, const struct durable_position *seen)
+{
+	if (seen->run == peers->run || diag_fault(peers->diag, FAULT_bug_s22_restored_votes)) return;
+	const bool is_known_copy = seen->original_block && raft_has_older_sole_voter(peers->groups);
+	if (is_known_copy) peers->original_block = u64_max(peers->original_block, seen->original_block);
+	if (seen->block <= peers->start_block && (is_known_copy || !seen->original_block)) return;
+
+	const uint64_t needed_block = seen->original_block ? seen->original_block : seen->block;
+	const bool lacks_messages = needed_block > peers->start_block;
+	const bool has_doubted_sole_voters = peers->groups->older_copy.lost_blocks != 0;
+	if (peers->is_restored && (!lacks_messages || has_doubted_sole_voters)) return;
+
+	if (lacks_messages) {
+		peers_log_older_copy(peers, p, needed_block);
+		peers->original_block = u64_max(peers->original_block, needed_block);
+		raft_doubt_sole_voters(peers->groups, needed_block - peers->start_block);
+	} else {
+		diag_line(peers->diag, DIAG_WARN,
+			"JetStream: this node has last run with an older copy of this store. Its replicas do not vote "
+			"until "
+			"other nodes have brought them up to date");
+	}
+	if (!peers->is_restored) raft_doubt_replicated(peers->groups, "the store is an older copy");
+	peers->is_restored = true;
+	peers_record_doubt(peers);
 }
 
 static bool peers_have_store(const struct peers *peers, uint64_t id)

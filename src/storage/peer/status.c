@@ -3,6 +3,7 @@
 
 enum { AT_FLAGS = 1, AT_OWN = 8, AT_CLUSTER = 32, AT_FOUNDERS = 48, AT_INDEX = 56, AT_REMEMBERED = 64 };
 enum { AT_STORE_LEVEL = 2, AT_BINARY_LEVEL = 3, AT_PURPOSE = 4, AT_MEMORY = 88, AT_LAGS = 89 };
+enum { AT_OWN_ORIGINAL = 90, AT_REMEMBERED_ORIGINAL = 98 };
 enum { FLAG_CATALOGUE = 1, FLAG_READY = 2, FLAG_LEAVING = 4 };
 enum { FLAG_FIRINGS = 16, FLAG_STUCK = 32, FLAG_HANGING = 64, FLAG_FULL = 128 };
 
@@ -15,7 +16,7 @@ static void durable_position_put(uint8_t *to, const struct durable_position *m)
 
 static struct durable_position durable_position_get(const uint8_t *from)
 {
-	return (struct durable_position) { le64_get(from), le64_get(from + 8), le64_get(from + 16) };
+	return (struct durable_position) { le64_get(from), le64_get(from + 8), le64_get(from + 16), 0 };
 }
 
 void peer_status_encode(uint8_t out[STATUS_BYTES], const struct peer_status *s)
@@ -39,6 +40,8 @@ void peer_status_encode(uint8_t out[STATUS_BYTES], const struct peer_status *s)
 	durable_position_put(out + AT_REMEMBERED, &s->remembered);
 	out[AT_MEMORY] = (uint8_t)c->memory;
 	out[AT_LAGS] = s->receiver_lags;
+	le64_put(out + AT_OWN_ORIGINAL, s->own.original_block);
+	le64_put(out + AT_REMEMBERED_ORIGINAL, s->remembered.original_block);
 }
 
 bool peer_status_decode(struct slice in, struct peer_status *out)
@@ -62,6 +65,10 @@ bool peer_status_decode(struct slice in, struct peer_status *out)
 	};
 	if (in.p[AT_PURPOSE] <= PEER_PURPOSE_RESOLVER) out->claims.purpose = (enum peer_purpose)in.p[AT_PURPOSE];
 	if (in.n > AT_MEMORY) out->claims.memory = (enum memory_pressure)u64_min(in.p[AT_MEMORY], MEMORY_EXHAUSTED);
+	if (in.n >= STATUS_BYTES) {
+		out->own.original_block = le64_get(in.p + AT_OWN_ORIGINAL);
+		out->remembered.original_block = le64_get(in.p + AT_REMEMBERED_ORIGINAL);
+	}
 	memcpy(out->cluster, in.p + AT_CLUSTER, sizeof out->cluster);
 	return out->own.id != 0;
 }

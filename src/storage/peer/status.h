@@ -4,7 +4,7 @@
  *    0 u8 PEER_STATUS, u8 flags, u8 format level of the store, u8 of the binary, u8 purpose, u24 label
  *    8 u64 raft id     16 u64 run                24 u64 block    32 cluster (16)
  *   48 u64 founders    56 u64 catalogue index    64 u64 id, 72 u64 run, 80 u64 block of the receiver
- *   88 u8 memory pressure, since format level 9
+ *   88 u8 memory pressure, 89 u8 the receiver lags, 90 u64 original block, 98 u64 that of the receiver: since level 9
  *
  * A later version may append fields. */
 #ifndef THEBES_PEER_STATUS_H
@@ -12,12 +12,15 @@
 
 #include "thebes/peer.h"
 
-enum { STATUS_BYTES_MIN = 88, STATUS_BYTES = 90, STATUS_LABEL_MASK = 0xffffff };
+enum { STATUS_BYTES_MIN = 88, STATUS_BYTES = 106, STATUS_LABEL_MASK = 0xffffff };
 
 /* How far the journal of a store was durable, and in which of its processes. */
 struct durable_position {
 	uint64_t id, run;
 	uint64_t block; /* 0: unknown */
+	/* Not 0: the store is an older copy of one that had reached this block, and its sole voters have been read-only
+	 * ever since. So the original still has all that they have acknowledged. */
+	uint64_t original_block;
 };
 
 struct peer_status {

@@ -4,7 +4,7 @@
 #include "thebes/io_access.h"
 
 #define WRITE_INTERVAL_NS SECONDS(1)
-enum { TABLE_HEAD_BYTES = 16, POSITION_BYTES = 24, COPIES = 2, AT_LABEL = WITNESS_COPY_BYTES - 8 };
+enum { TABLE_HEAD_BYTES = 16, POSITION_BYTES = 24, COPIES = 2, AT_ORIGINALS = 2048, AT_LABEL = WITNESS_COPY_BYTES - 8 };
 
 struct witness {
 	struct io *io;     /* borrowed */
@@ -37,6 +37,7 @@ void witness_table_encode(uint8_t out[WITNESS_COPY_BYTES], const struct witness_
 		le64_put(to, t->positions[i].id);
 		le64_put(to + 8, t->positions[i].run);
 		le64_put(to + 16, t->positions[i].block);
+		le64_put(out + AT_ORIGINALS + i * 8, t->positions[i].original_block);
 	}
 	le32_put(out, crc32c(0, out + 4, WITNESS_COPY_BYTES - 4));
 }
@@ -49,8 +50,8 @@ bool witness_table_decode(struct slice in, struct witness_table *out)
 	out->label = le64_get(in.p + AT_LABEL);
 	for (size_t i = 0; i < out->count; i++) {
 		const uint8_t *from = in.p + TABLE_HEAD_BYTES + i * POSITION_BYTES;
-		out->positions[i] =
-			(struct durable_position) { le64_get(from), le64_get(from + 8), le64_get(from + 16) };
+		out->positions[i] = (struct durable_position) { le64_get(from), le64_get(from + 8), le64_get(from + 16),
+			le64_get(in.p + AT_ORIGINALS + i * 8) };
 	}
 	return true;
 }
@@ -175,7 +176,9 @@ void witness_note(struct witness *w, const struct durable_position *position)
 {
 	struct witness_table *t = &w->table;
 	unsigned at = witness_find(t, position->id);
-	if (at < t->count && t->positions[at].run == position->run && t->positions[at].block >= position->block) return;
+	const struct durable_position *known = at < t->count ? &t->positions[at] : NULL;
+	const bool is_same_run = known && known->run == position->run;
+	if (is_same_run && known->block >= position->block && known->original_block == position->original_block) return;
 	if (at == WITNESS_POSITIONS_MAX) at = 0; /* the table is full: forgets the peer that was met longest ago */
 	if (at < t->count) memmove(&t->positions[at], &t->positions[at + 1], (--t->count - at) * sizeof *t->positions);
 	ASSERT(t->count < WITNESS_POSITIONS_MAX);

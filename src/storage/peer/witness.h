@@ -3,7 +3,7 @@
  * The file is written at most once a second. It has two copies, written by turns, so that a crash leaves one:
  *
  *   0 u32 crc over 4..   4 u32 count   8 u64 number of the write   16 count × { u64 raft id, u64 run, u64 block }
- *   4088 u64 the label of the last put-back, or 0
+ *   2048 count × u64 original block (format level 9)   4088 u64 the label of the last put-back, or 0
  *
  * Without a valid copy nothing is remembered. That loses no data: it only hides an older copy of a peer's store. */
 #ifndef THEBES_PEER_WITNESS_H

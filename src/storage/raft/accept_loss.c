@@ -271,6 +271,7 @@ static void accept_loss_committed(struct log_install_req *put)
 	g->problem[0] = '\0';
 	g->term = u64_max(g->term + 1, a->alone_term);
 	g->is_recovered |= a->alone_term != 0;
+	g->set->older_copy.has_accepted_loss = true;
 	struct log_write *w = log_write_new(g, WRITE_DOUBT_END);
 	w->seq = g->term;
 	w->last = g->set->options.self;

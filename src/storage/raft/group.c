@@ -139,12 +139,17 @@ void group_erase(struct group *g)
 	if (g->log && g->state == GROUP_RUNNING) log_erase(g->log);
 }
 
-bool group_is_sole_voter_in(const struct group *g, struct slice conf)
+bool conf_has_sole_voter(struct slice conf, uint64_t id)
 {
 	struct members m;
 	if (members_decode(conf, &m) != OK) return false;
-	const struct raft_member *self = members_find(&m, g->set->options.self);
-	return self && self->role == RAFT_VOTER && members_voters(&m) == 1;
+	const struct raft_member *member = members_find(&m, id);
+	return member && member->role == RAFT_VOTER && members_voters(&m) == 1;
+}
+
+bool group_is_sole_voter_in(const struct group *g, struct slice conf)
+{
+	return conf_has_sole_voter(conf, g->set->options.self);
 }
 
 bool group_is_sole_voter(const struct group *g)
@@ -735,7 +740,10 @@ enum err group_make(struct raft_groups *r, uint64_t id, const struct group_membe
 		/* A store that lost records of groups puts new groups in doubt: this group may have existed here
 		 * before (S7, S18). */
 		doubt_open(g);
-		if (g->in_doubt && group_is_sole_voter(g)) group_set_read_only(g);
+		if (g->in_doubt && group_is_sole_voter(g)) {
+			if (r->older_copy.lost_blocks) log_doubt_lost_end(g->log, r->older_copy.lost_blocks);
+			group_set_read_only(g);
+		}
 	} else {
 		group_release(g);
 	}

@@ -424,6 +424,7 @@ static inline uint64_t group_leader(const struct group *g)
 }
 const struct raft_server *group_server(const struct group *g, uint64_t id); /* NULL: not a member */
 unsigned group_voters(const struct group *g);
+bool conf_has_sole_voter(struct slice conf, uint64_t id);
 bool group_is_sole_voter(const struct group *g); /* in the committed configuration */
 bool group_is_sole_voter_in(const struct group *g, struct slice conf);
 

@@ -189,7 +189,10 @@ void rebuild_capture(struct stream *s, uint64_t index, uint64_t seq_bound, struc
 		s->machine.consumers->gap_end(s->machine.consumers_arg);
 	s->rebuild.has_gap = false;
 	if (s->machine.config.is_restoring) rebuild_end_restore(s, index);
-	lost_ranges_skip_to(&s->machine, seq_bound);
+	/* A mirror or a region's copy fetches what an older store lacks from its origin, under the same sequences. */
+	const bool is_refilled =
+		log_group_is_older_copy(group_log(s->group)) && !stream_config_can_skip(&s->machine.config);
+	if (!is_refilled) lost_ranges_skip_to(&s->machine, seq_bound);
 	rebuild_skip(s);
 	s->machine.index = index;
 	erasure_history_begin_after(&s->machine.erasure_history, index);

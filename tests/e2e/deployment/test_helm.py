@@ -261,6 +261,16 @@ def test_notes(tmp_path):
     assert "tls://x-thebes.prod.svc:4222" in text and "Warning: every client" not in text and "no volume claim" in text and "Add --server" in text
 
 
+@pytest.mark.parametrize("cluster, pods, warns", [
+    ({}, 1, False), ({"replicas": 3}, 1, True), ({"enabled": False, "replicas": 5}, 1, True),
+    ({"enabled": False, "replicas": 3}, 1, False), ({"replicas": 1}, 1, False),
+    ({"enabled": True}, 3, False), ({"enabled": True, "replicas": 5}, 5, False)])
+def test_replicas_without_a_cluster_render_with_a_warning(tmp_path, cluster, pods, warns):
+    values, warning = {"config": {"cluster": cluster}}, "but config.cluster.enabled is not true"
+    assert one(render(values=values), "StatefulSet")["spec"]["replicas"] == pods
+    assert (warning in template(values=values)[1]) == (warning in notes(tmp_path, values)) == warns
+
+
 USERS = {"users": [{"user": "a", "password": "b"}]}
 
 

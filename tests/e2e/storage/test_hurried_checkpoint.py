@@ -131,12 +131,12 @@ async def test_only_the_syncfs_keeps_messages_that_have_left_the_journal(start, 
     assert await streams.with_loss(await connect(streams.server.start())) == (OLD + NEW if does_nothing else [])
 
 
-@pytest.mark.parametrize("file_system", ["FUSE", "NFS", "overlayfs"])
+@pytest.mark.parametrize("file_system", ["FUSE", "NFS", "overlayfs", "SMB", "9p"])
 async def test_each_file_is_synced_where_syncfs_is_not_known_to_work(start, connect, rig, file_system):
     streams = await start(ignore_syncfs=True, file_system=file_system)
     findings = json.loads(thebes("doctor", "--json", "--server", streams.server.url())[1])["findings"]
     named = [(found["severity"], found["details"]["file_system"]) for found in findings if found["check"] == "unsafe_file_system"]
-    assert named == ([] if file_system == "overlayfs" else [("warning", file_system)])
+    assert named == [("warning", file_system)]
     await streams.complete_hurried_checkpoint()
     await streams.fill_slots(4)
     streams.server.kill()

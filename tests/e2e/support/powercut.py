@@ -19,7 +19,7 @@ LIBRARY = Path(__file__).resolve().parents[3] / "build" / "tools" / "powercut.so
 WRITE, TRUNCATE, SYNC, SYNC_ONE, SYNC_DIR, CREATE, UNLINK, RENAME, MKDIR, RMDIR, VOID, SYNC_FS, SYNC_RANGE = range(1, 14)
 RECORD = struct.Struct("<IIQQQQQIIII")
 MAGIC = 0x43575031
-FILE_SYSTEMS = {"ext4": "ef53", "FUSE": "65735546", "NFS": "6969", "overlayfs": "794c7630"}  # f_type of statfs(2)
+FILE_SYSTEMS = {"ext4": "ef53", "FUSE": "65735546", "NFS": "6969", "overlayfs": "794c7630", "SMB": "fe534d42", "9p": "1021997"}  # f_type of statfs(2)
 
 
 def build_library():

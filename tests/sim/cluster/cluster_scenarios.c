@@ -146,6 +146,57 @@ static void older_copy_precedes_sole_voter(struct world *w)
 	w->is_ending = false;
 }
 
+static void late_stream_await_read_only(struct world *w, struct machine *m)
+{
+	faults_heal(w);
+	for (unsigned waits = 0; !w->violation[0]; waits++) {
+		const struct stream *s = replica_of(m, "LATE");
+		if (s && stream_doubt(s) && log_group_is_older_copy(group_log(stream_group(s)))) return;
+		if (waits == 1200) world_violated(w, "SHORTENED: an older copy serves the stream LATE");
+		world_run(w, MILLIS(50), false);
+	}
+}
+
+/* S22: a copy lacks a message of a stream with one replica. The stream is read-only, until the original comes back or an
+ * operator accepts the loss. */
+static void older_copy_lacks_messages(struct world *w)
+{
+	world_recover(w);
+	late_stream_set(w, "$JS.API.STREAM.CREATE.LATE", 1);
+	world_request(w, "late", "before", "seq");
+	struct machine *m = queue_leader(w, &(struct queue) { .name = "LATE" });
+	if (!m || w->violation[0]) return;
+	struct sim_image *copy = machine_copy(m);
+	world_request(w, "late", "after", "seq");
+	world_run(w, SECONDS(2), false);
+	const bool is_still_there = m == queue_leader(w, &(struct queue) { .name = "LATE" }); /* not balanced */
+	machine_switch_off(m);
+	struct sim_image *original = sim_disk_save(m->sim);
+	machine_restore_copy(m, copy);
+
+	for (unsigned starts = 0; is_still_there && starts < 2; starts++) {
+		late_stream_await_read_only(w, m);
+		world_run(w, SECONDS(8), false);
+		machine_switch_off(m);
+	}
+	if (is_still_there && sim_chance(w->sim, PPM / 2)) {
+		machine_restore_copy(m, original);
+		faults_heal(w);
+		late_stream_await(w, 1, 2);
+		sim_count(w->sim, "original store is back");
+	} else if (is_still_there) {
+		sim_image_free(original);
+		late_stream_await_read_only(w, m);
+		world_request(w, "$JS.API.THEBES.STREAM.RECOVER.LATE", "{\"accept_loss\":true}", "unknown_after");
+		sim_count(w->sim, "loss of an older copy accepted");
+	} else {
+		sim_image_free(original);
+	}
+	world_recover(w);
+	world_request(w, "late", "again", "seq");
+	world_request(w, "$JS.API.STREAM.DELETE.LATE", "", "success");
+}
+
 /* S22: a copy from the time when its node had the only replica comes back, and is started several times. */
 static void older_copy_is_sole_voter(struct world *w)
 {
@@ -161,6 +212,7 @@ static void older_copy_is_sole_voter(struct world *w)
 		machine_switch_off(m);
 	}
 	older_copy_precedes_sole_voter(w);
+	older_copy_lacks_messages(w);
 }
 
 /* S21a: a stream goes to one replica and back while a member is cut off, and believes in the old members. */

@@ -120,6 +120,18 @@ void log_suspect_missing_groups(struct log *l, struct log_req *req)
 	UNREACHABLE();
 }
 
+void log_doubt_lost_end(struct log_group *g, uint64_t lost_blocks)
+{
+	(void)g, (void)lost_blocks;
+	UNREACHABLE();
+}
+
+bool log_group_is_older_copy(const struct log_group *g)
+{
+	(void)g;
+	return false;
+}
+
 void log_doubt_begin(struct log_group *g, const char *why)
 {
 	(void)g, (void)why;

@@ -326,6 +326,9 @@ static void check_journal_device(struct checkup *k, const struct monitor *m)
 	checkup_add(k, &f);
 }
 
+#define RISK_OF_NETWORK "a failure of its server or the network can lose acknowledged messages, or the store's lock"
+#define RISK_OF_HOST "a crash of the host can lose acknowledged messages, and the store's lock may not hold there"
+
 /* Only a warning: such a store works, and may be meant for a trial. */
 static void check_file_system(struct checkup *k, const char *part, const char *dir, enum io_file_system kind)
 {
@@ -335,15 +338,21 @@ static void check_file_system(struct checkup *k, const char *part, const char *d
 		[IO_FILE_SYSTEM_TMPFS] = { "tmpfs", "it is lost when the machine restarts" },
 		[IO_FILE_SYSTEM_FUSE] = { "FUSE",
 			"a power cut loses acknowledged messages unless that file system obeys each sync" },
-		[IO_FILE_SYSTEM_NFS] = { "NFS",
-			"a failure of its server or the network can lose acknowledged messages, or the store's lock" },
+		[IO_FILE_SYSTEM_NFS] = { "NFS", RISK_OF_NETWORK },
+		[IO_FILE_SYSTEM_OVERLAY] = { "overlayfs", "a container's own layer is deleted with the container" },
+		[IO_FILE_SYSTEM_SMB] = { "SMB", RISK_OF_NETWORK },
+		[IO_FILE_SYSTEM_9P] = { "9p", RISK_OF_HOST },
+		[IO_FILE_SYSTEM_SHARED_FOLDER] = { "a shared folder", RISK_OF_HOST },
 	};
 	struct finding f;
 	if (kind == IO_FILE_SYSTEM_OTHER || !finding_init(&f, k, CHECK_unsafe_file_system, NULL)) return;
 	f.part = part;
 	buf_printf(&f.summary, "the %s of node %s is on %s: %s", part, k->walk.monitor->server_name, rows[kind].name,
 		rows[kind].risk);
-	buf_printf(&f.remedy, "unless the data may be lost, stop the node and move %s to a disk with ext4 or XFS", dir);
+	buf_printf(&f.remedy, "unless the data may be lost, stop the node and move %s to %s", dir,
+		kind == IO_FILE_SYSTEM_OVERLAY
+			? "a volume, before the container is removed. Mount the volume at that path"
+			: "a disk with ext4 or XFS");
 	json_put_str(&f.details, "file_system", rows[kind].name);
 	json_put_str(&f.details, "dir", dir);
 	checkup_add(k, &f);
@@ -353,7 +362,9 @@ static void check_file_systems(struct checkup *k, const struct monitor *m)
 {
 	const struct log *l = m->store.log;
 	check_file_system(k, "store", m->conf->jetstream.store_dir, log_store_file_system(l));
-	if (log_journal_is_apart(l)) check_file_system(k, "journal", log_journal_dir(l), log_journal_file_system(l));
+	/* The store's own folder for the journal may be a link, or a mount point. */
+	if (log_journal_is_apart(l) || log_journal_file_system(l) != log_store_file_system(l))
+		check_file_system(k, "journal", log_journal_dir(l), log_journal_file_system(l));
 }
 
 /* ---- limits ---- */

@@ -295,16 +295,34 @@ static bool print_missing(struct finding *f, const struct walk_item *item, const
 	return true;
 }
 
+static void print_older_copy(struct finding *f, const char *node)
+{
+	buf_printf(&f->summary,
+		" may lack messages, and can only be read: its only replica is on node %s, whose store is an older "
+		"copy",
+		node);
+	buf_printf(&f->remedy, "if the newest store of %s still exists, stop the node and put that back. Otherwise ",
+		node);
+	print_command(f, "station recover", "");
+	buf_append_str(&f->remedy, " shows what is left, and ");
+	print_command(f, "station recover", "--accept-loss");
+	buf_append_str(&f->remedy, " continues with that");
+}
+
 static void check_damage(struct checkup *k, const struct walk_item *item)
 {
 	struct finding f;
 	if (!item->stream->doubt || !finding_init(&f, k, CHECK_stream_damaged, item)) return;
 	f.is_critical = true;
 	finding_print_place(&f.summary, &f);
-	buf_append_str(&f.summary, " is damaged, and can only be read");
-	(void)print_missing(&f, item, "it");
-	print_command(&f, "station recover", "");
-	buf_append_str(&f.remedy, " shows what is lost, and changes nothing");
+	if (log_group_is_older_copy(group_log(stream_group(station_stream(item->station))))) {
+		print_older_copy(&f, k->walk.monitor->server_name);
+	} else {
+		buf_append_str(&f.summary, " is damaged, and can only be read");
+		(void)print_missing(&f, item, "it");
+		print_command(&f, "station recover", "");
+		buf_append_str(&f.remedy, " shows what is lost, and changes nothing");
+	}
 	json_put_str(&f.details, "reason", item->stream->doubt);
 	checkup_add(k, &f);
 }

@@ -75,6 +75,8 @@ static void table_row_of(const struct log_group *g, struct table_row *row)
 			 (log_group_records_applied_only(g) ? TABLE_APPLIED_ONLY : 0u),
 		.doubt_from = g->doubt_from,
 	};
+	if (log_group_is_older_copy(g) && g->log->identity.id.format_level >= OLDER_COPY_FORMAT_LEVEL)
+		row->flags |= TABLE_OLDER_COPY;
 }
 
 /* Adds the first frame of a use: the table of the groups as of the previous block (S4, S7, S8). */

@@ -7,6 +7,7 @@
  * without a pause, and its thread would compete with the loop. So their blocks begin LOG_LINGER_MS apart, and after the
  * turn that sends the replies. Another timer writes the closing block when the journal has been idle for a while. */
 #include "log_internal.h"
+#include "thebes/io_inode.h"
 
 enum { CLOSING_MS = 50, AGAIN_MS = 500 };
 
@@ -61,6 +62,19 @@ bool journal_is_busy(const struct log *l)
 	return journal_last(j) || j->zero.is_running || !list_is_empty(&j->ready);
 }
 
+/* The folder is made again only if the slot was deleted with it. One that was moved or hidden may come back. */
+static enum err slot_create_file(struct io *io, const struct journal_job *w, const char *path, struct io_file **out)
+{
+	const struct journal_place *place = &w->log->place;
+	struct io_inode old;
+	enum err e = OK;
+	if (io_file_inode(w->file, &old) == OK && old.is_unlinked) {
+		e = io_dir_make(io, place->dir);
+		if (e == OK || e == ERR_EXISTS) e = io_dir_sync(io, place->root);
+	}
+	return e == OK ? io_file_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, out) : e;
+}
+
 /* Restores the file of a slot before a new use begins. The file may have been truncated or unlinked while the slot was
  * free. Nothing was lost with it, but the blocks of the new use would be. */
 static enum err slot_restore_file(struct io *io, struct journal_job *w)
@@ -72,7 +86,7 @@ static enum err slot_restore_file(struct io *io, struct journal_job *w)
 	(void)journal_slot_path(l, (uint32_t)((w->block->use - 1) % l->identity.slot_count), &path);
 	enum err e = io_file_open(io, buf_str(&path), IO_OPEN_READ | IO_OPEN_WRITE, &f);
 	bool is_gone = e == ERR_NOT_FOUND;
-	if (is_gone) e = io_file_open(io, buf_str(&path), IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &f);
+	if (is_gone) e = slot_create_file(io, w, buf_str(&path), &f);
 	if (e == OK) e = io_file_size(f, &bytes);
 	/* If the disk is full, slot_extend reports it. */
 	w->is_short |= e == OK && bytes < whole;

@@ -573,7 +573,8 @@ static void apply_row(const struct applied *a, const struct table_row *row)
 	if (a->proves) replay_clear_doubt(g, DOUBT_VOTE | (has_ended ? DOUBT_RECORDED : 0));
 	if (row->flags & TABLE_IN_DOUBT && !(g->doubt & DOUBT_RECORDED)) {
 		bool has_new_doubt = g->replay.has_new_doubt;
-		replay_add_doubt(g, DOUBT_RECORDED | DOUBT_VOTE | DOUBT_ENTRIES, "it was damaged before");
+		replay_add_doubt(g, DOUBT_RECORDED | DOUBT_VOTE | DOUBT_ENTRIES,
+			row->flags & TABLE_OLDER_COPY ? DOUBT_OLDER_COPY_REASON : "it was damaged before");
 		g->replay.has_new_doubt = has_new_doubt;
 		g->doubt_from = row->doubt_from;
 		note_recorded_doubt(g, row->doubt_from);

@@ -317,6 +317,29 @@ void state_copy_verify(struct log *l, bool repairs, void (*done)(struct log *l))
 	log_job(l, IO_POOL_CHECKPOINT, &c->job);
 }
 
+static void replacement_run(struct io_job *job)
+{
+	struct state_copy *c = CONTAINER_OF(job, struct state_copy, job);
+	copy_drop(c);
+}
+
+static void replacement_done(struct io_job *job)
+{
+	struct state_copy *c = CONTAINER_OF(job, struct state_copy, job);
+	c->is_busy = c->is_there = false;
+	c->retry_ns = 0;
+	log_job_done(c->log);
+}
+
+void state_copy_replace(struct log *l)
+{
+	struct state_copy *c = &l->state_copy;
+	if (c->is_busy || !c->path) return;
+	c->is_busy = true;
+	c->job = (struct io_job) { .run = replacement_run, .done = replacement_done };
+	log_job(l, IO_POOL_CHECKPOINT, &c->job);
+}
+
 unsigned log_state_files(const struct log *l)
 {
 	const struct state_copy *c = &l->state_copy;

@@ -75,6 +75,8 @@ bool state_copy_can_verify(const struct log *l); /* false while a worker uses th
 /* Verifies both files on the checkpoint pool. With `repairs`, a damaged one is given up if the other is intact, and a later
  * step writes it again. `done` finds the results in `verification`. */
 void state_copy_verify(struct log *l, bool repairs, void (*done)(struct log *l));
+/* Gives the copy up, so that a later step writes it again from the open file in use. Does nothing during another job. */
+void state_copy_replace(struct log *l);
 /* A checkpoint's changes. head.checkpoint is its number; the commit sets head.sum. */
 struct state_commit {
 	const struct state_change *changes; /* borrowed for the call */

@@ -40,6 +40,16 @@ bool plan_has_space(const struct plan_node *n, const struct plan_need *need)
 	return limit == UINT64_MAX || need->reserved_bytes <= limit - u64_min(limit, reserved);
 }
 
+uint16_t plan_strays(const struct plan_cluster *c, const struct plan_need *need)
+{
+	uint16_t unlisted = 0, usable = 0;
+	for (int i = 0; i < (int)c->node_count; i++) {
+		if (c->nodes[i].is_unlisted) unlisted |= node_bit(i);
+		if (!c->nodes[i].is_removed && !c->nodes[i].is_drained) usable |= node_bit(i);
+	}
+	return usable & need->allowed & ~unlisted ? unlisted : 0;
+}
+
 static enum plan_obstacle node_obstacle(
 	const struct plan_cluster *c, int number, const struct plan_need *need, struct plan_choice choice)
 {

@@ -122,6 +122,8 @@ static struct plan_choice choice_without(const struct planning *p, const struct 
 	struct plan_choice choice = {
 		.kept = s->placed & (uint16_t)~node_bit(from), .excluded = s->placed, .needs_ready = true
 	};
+	/* A stalled move may return to the node that still has the replica. */
+	if (!choice.kept) choice.excluded |= plan_strays(p->cluster, &s->need) & (uint16_t)~s->voters;
 	if (p->options->has_bug_zones) choice.kept = 0;
 	return choice;
 }

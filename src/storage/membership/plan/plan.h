@@ -22,6 +22,7 @@ enum plan_state {
 struct plan_node {
 	enum plan_state state;
 	bool is_removed, is_drained, is_full;
+	bool is_unlisted; /* cluster.members is set, and omits it */
 	bool has_known_tags;
 	struct slice tags;                      /* borrowed; each is followed by a NUL */
 	uint64_t capacity_bytes;                /* for files; 0: not known */
@@ -79,6 +80,10 @@ void plan_match_tags(const struct plan_cluster *c, struct slice account, struct 
 unsigned plan_fill(const struct plan_node *n, int64_t more_bytes);
 /* Returns true if the node has the limits and the free space for a replica. */
 bool plan_has_space(const struct plan_node *n, const struct plan_need *need);
+
+/* Returns the nodes to which no sole replica is moved unasked: the unlisted ones, which may have joined by mistake and
+ * vanish again. Returns none if the operator's tags, drains and removals leave the stream no listed node. */
+uint16_t plan_strays(const struct plan_cluster *c, const struct plan_need *need);
 
 struct plan_choice {
 	uint16_t kept;      /* have a replica, and keep it */

@@ -299,6 +299,33 @@ static void a_drain_overrides_holds_and_switches(void **state)
 	mem_free(b);
 }
 
+static void sole_replicas_avoid_an_unlisted_node_while_a_listed_one_is_left(void **state)
+{
+	struct bench *b = bench_new(4, NULL, "");
+	struct plan_node *nodes = b->cluster.nodes;
+	(void)state;
+	nodes[3].is_unlisted = true;
+	for (int i = 0; i < 3; i++) bench_add(b, 6, node_bit(i), i, 100);
+	bench_settle(b);
+	assert_int_equal(b->replica_moves, 0);
+
+	nodes[0].is_drained = true;
+	nodes[1].state = nodes[2].state = PLAN_UNREADY;
+	assert_int_equal(bench_plan(b).action_count, 0);
+	nodes[1].state = nodes[2].state = PLAN_READY;
+	bench_settle(b);
+	assert_true(nodes[0].replica_count == 0 && nodes[3].replica_count == 0);
+
+	const struct plan_stream *replicated = bench_add(b, 1, 0x07, 1, 100);
+	bench_settle(b);
+	assert_true(replicated->placed == 0x0e && nodes[3].replica_count == 1);
+
+	nodes[1].is_drained = nodes[2].is_drained = true;
+	bench_settle(b);
+	assert_int_equal(nodes[3].replica_count, 19);
+	mem_free(b);
+}
+
 static void replicas_leave_a_shared_zone_and_the_machines_of_others(void **state)
 {
 	struct bench *b = bench_new(5, (const char *const[]) { "z:a", "z:a", "z:b", "z:c", "z:c dedicated:T" }, "z:");
@@ -365,6 +392,7 @@ int main(void)
 		cmocka_unit_test(moves_in_progress_count_and_a_stalled_one_returns),
 		cmocka_unit_test(only_streams_with_a_majority_are_rebuilt),
 		cmocka_unit_test(a_drain_overrides_holds_and_switches),
+		cmocka_unit_test(sole_replicas_avoid_an_unlisted_node_while_a_listed_one_is_left),
 		cmocka_unit_test(replicas_leave_a_shared_zone_and_the_machines_of_others),
 		cmocka_unit_test(a_crowded_node_gives_replicas_and_gets_none_back),
 		cmocka_unit_test(every_cluster_comes_to_rest),

@@ -3,6 +3,8 @@
  * no effect. */
 #include "sim_state.h"
 
+#include "thebes/io_inode.h"
+
 enum { HEAD_BYTES = 56, ROW_HEAD_BYTES = 8, PREFIX_BYTES = 9, TAG_META = 0, TAG_OWNER = 1 };
 #define IMAGE_MAGIC ((uint32_t)0x474d4953) /* "SIMG" */
 
@@ -334,6 +336,16 @@ static enum err twin_remove(struct io *io, const char *path)
 	return e;
 }
 
+static enum err twin_probe(struct io *io, const char *path)
+{
+	struct buf name = { 0 };
+	struct io_inode unused;
+	enum err e = io_path_inode(io, image_path(path, 0, &name), &unused);
+	if (e == ERR_NOT_FOUND) e = io_path_inode(io, image_path(path, 1, &name), &unused);
+	buf_deinit(&name);
+	return e;
+}
+
 /* Like LMDB's file, it is complete under another name before it gets its own. The second image exists from then on, so
  * that a crash in the first commit leaves one. */
 static enum err twin_create(struct io *io, const char *path)
@@ -552,6 +564,7 @@ const struct state_ops state_sim = {
 	.exchange = twin_exchange,
 	.set_aside = twin_set_aside,
 	.remove = twin_remove,
+	.probe = twin_probe,
 	.commit = twin_commit,
 	.head = twin_head,
 	.size = twin_size,

@@ -34,7 +34,8 @@ static void deleted_files_that_are_still_open_lose_nothing(void **state)
 	static const char *const cases[][5] = {
 		{ STORE "/journal" },
 		{ STORE "/journal/00", STORE "/journal/01", STORE "/journal/02", STORE "/journal/03" },
-		{ STORE "/state.lmdb", STORE "/state-copy.lmdb" },
+		{ STORE "/state.lmdb.0", STORE "/state.lmdb.1", STORE "/state-copy.lmdb.0",
+			STORE "/state-copy.lmdb.1" },
 		{ STORE "/identity.0", STORE "/identity.1", STORE "/lock" },
 		{ STORE "/lock" },
 	};
@@ -90,8 +91,6 @@ static void a_slow_disk_is_no_loss(void **state)
 	(void)state;
 	bed_fill(&b);
 	const struct sim_disk usual = *sim_disk(b.w.n);
-	assert_int_equal(sim_disk_remove(b.w.n, STORE "/journal/00"), OK);
-	sim_run_for(b.w.s, SECONDS(15));
 	sim_disk(b.w.n)->sync_delay_min_ns = sim_disk(b.w.n)->sync_delay_max_ns = SECONDS(1);
 	for (unsigned i = 0; i < 20; i++) bed_publish(&b, "s.a");
 

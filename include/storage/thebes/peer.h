@@ -91,6 +91,7 @@ struct peers {
 	uint64_t run;            /* random: tells this process from earlier ones */
 	uint64_t start_block;
 	uint64_t original_block; /* as in struct durable_position */
+	uint64_t original_run;   /* in which a peer has seen that block; 0: not found by this process */
 	uint32_t label_digest;
 	struct log_req doubt_req;
 	bool is_restored, is_recording_doubt, has_unrecorded_doubt, is_closing;

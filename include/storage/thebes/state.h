@@ -114,6 +114,8 @@ struct state_ops {
 	enum err (*set_aside)(struct io *io, const char *path);
 	/* Deletes a closed store. A missing file is not an error. */
 	enum err (*remove)(struct io *io, const char *path);
+	/* Returns OK if a store has this path, or the error of io_path_inode. Opens nothing. */
+	enum err (*probe)(struct io *io, const char *path);
 	/* Commits all changes and head->checkpoint in one transaction, and syncs it. Returns the new sum in
 	 * head->sum. ERR_CORRUPT: the file is damaged, and the commit had no effect. ERR_CANCELLED: a source cannot be
 	 * read, and the commit had no effect. */

@@ -4,7 +4,7 @@
  * that, and a check that is slow or fails proves nothing.
  *
  *   the store is deleted; it or its journal is moved, hidden or replaced   the process ends
- *   needed slots, both state files or both identities are deleted          they are written again; else it ends
+ *   slots, both state files or both identities are deleted                 they are written again; else it ends
  *   a segment with live messages is missing                                its group is in doubt, as after a read
  *
  * Only the second check in a row counts, so that a link can be replaced, and a deletion has shown its extent. */
@@ -12,13 +12,14 @@
 #include "thebes/io_inode.h"
 
 #define CHECK_INTERVAL_NS SECONDS(1)
+#define HURRIED_INTERVAL_NS MILLIS(100)
 enum {
 	CHECKS_TO_ACT = 2,
 	CHECKS_TO_STOP = 9,
 	SEGMENTS_PER_CHECK = 128,
 };
 
-/* Where the path of an open file leads. */
+/* Where the path of an open file leads, from the best case to the worst. */
 enum file_fate {
 	FATE_PRESENT,  /* to that file, or it is not known */
 	FATE_DELETED,  /* nowhere, and the file has no name */
@@ -39,6 +40,7 @@ struct file_watch {
 	unsigned unsafe_count;     /* checks in a row after which a start would not find a new message */
 	bool has_missed_segment;   /* in the last check */
 	bool is_saving_journal;    /* this was logged */
+	uint64_t use;              /* of the journal, at the last check */
 	uint64_t group, seg_index; /* where the next check of segments begins */
 
 	/* the job's own while it runs */
@@ -53,49 +55,57 @@ struct file_watch {
 
 /* ---- the job ---- */
 
-static bool watch_finds_no_file(struct file_watch *w, enum err e)
+static bool is_no_such_file(enum err e) { return e == ERR_NOT_FOUND || e == ERR_INVALID; }
+
+static const char *store_file_path(const struct log *l, const char *name, struct buf *out)
 {
-	if (io_is_obstacle(e)) w->obstacle = e;
-	return e == ERR_NOT_FOUND || e == ERR_INVALID;
+	buf_clear(out);
+	buf_printf(out, "%s/%s", l->options.dir, name);
+	return buf_str(out);
+}
+
+static enum file_fate file_fate_of(const struct log *l, struct io_file *file, const char *path)
+{
+	struct io_inode named, opened;
+	const enum err e = io_path_inode(l->io, path, &named);
+	if ((e != OK && !is_no_such_file(e)) || !file || io_file_inode(file, &opened) != OK) return FATE_PRESENT;
+	if (e != OK) return opened.is_unlinked ? FATE_DELETED : FATE_MOVED;
+
+	const bool is_same = named.device == opened.device && named.number == opened.number;
+	if (is_same || !l->file_watch->compares_inodes) return FATE_PRESENT;
+	return opened.is_unlinked ? FATE_REPLACED : FATE_MOVED;
+}
+
+bool file_watch_finds_store(const struct log *l)
+{
+	if (!l->file_watch) return true;
+	struct buf path = { 0 };
+	const enum file_fate fate = file_fate_of(l, l->lock, store_file_path(l, "lock", &path));
+	buf_deinit(&path);
+	return fate == FATE_PRESENT || fate == FATE_DELETED;
 }
 
 static bool watch_misses_path(struct file_watch *w, const char *path)
 {
 	struct io_inode unused;
-	return watch_finds_no_file(w, io_path_inode(w->log->io, path, &unused));
+	const enum err e = io_path_inode(w->log->io, path, &unused);
+	if (io_is_obstacle(e)) w->obstacle = e;
+	return is_no_such_file(e);
 }
 
-static const char *watch_store_path(struct file_watch *w, const char *name)
-{
-	buf_clear(&w->path);
-	buf_printf(&w->path, "%s/%s", w->log->options.dir, name);
-	return buf_str(&w->path);
-}
-
-static bool watch_misses_both(struct file_watch *w, const char *first, const char *second)
-{
-	return watch_misses_path(w, watch_store_path(w, first)) && watch_misses_path(w, watch_store_path(w, second));
-}
-
-static enum file_fate watch_fate_of(struct file_watch *w, struct io_file *file, const char *path)
-{
-	struct io_inode named, opened;
-	const enum err e = io_path_inode(w->log->io, path, &named);
-	const bool is_missing = watch_finds_no_file(w, e);
-	if ((e != OK && !is_missing) || !file || io_file_inode(file, &opened) != OK) return FATE_PRESENT;
-	if (is_missing) return opened.is_unlinked ? FATE_DELETED : FATE_MOVED;
-
-	if (!w->compares_inodes || (named.device == opened.device && named.number == opened.number))
-		return FATE_PRESENT;
-	return opened.is_unlinked ? FATE_REPLACED : FATE_MOVED;
-}
-
-static void watch_examine_open_files(struct file_watch *w)
+static void watch_examine_store(struct file_watch *w)
 {
 	const struct log *l = w->log;
+	w->lacks_identity = watch_misses_path(w, store_file_path(l, "identity.0", &w->path)) &&
+			    watch_misses_path(w, store_file_path(l, "identity.1", &w->path));
+	w->lacks_state = true;
+	for (unsigned i = 0; i < STATE_FILES && w->lacks_state; i++)
+		w->lacks_state = is_no_such_file(
+			l->options.state->probe(l->io, store_file_path(l, state_file_names[i], &w->path)));
+
 	for (uint32_t k = 0; k < l->journal.slot_count; k++)
-		w->slot_fates[k] = watch_fate_of(w, w->slots[k], journal_slot_path(l, k, &w->path));
-	w->lock_fate = watch_fate_of(w, l->lock, watch_store_path(w, "lock"));
+		w->slot_fates[k] = file_fate_of(l, w->slots[k], journal_slot_path(l, k, &w->path));
+	w->lock_fate = file_fate_of(l, l->lock, store_file_path(l, "lock", &w->path));
 }
 
 static void watch_run(struct io_job *job)
@@ -107,10 +117,7 @@ static void watch_run(struct io_job *job)
 		struct watched_segment *s = &segments[i];
 		s->is_missing = watch_misses_path(w, segment_path(&s->place, &s->info, SEGMENT_FILE_SEG, &w->path));
 	}
-
-	w->lacks_identity = watch_misses_both(w, "identity.0", "identity.1");
-	w->lacks_state = watch_misses_both(w, state_file_names[0], state_file_names[1]);
-	watch_examine_open_files(w);
+	watch_examine_store(w);
 }
 
 /* ---- the store and its journal ---- */
@@ -152,33 +159,25 @@ static enum file_fate watch_slot_fate(const struct file_watch *w, uint32_t k)
 	return is_beginning || j->slots[k].file != w->slots[k] ? FATE_PRESENT : w->slot_fates[k];
 }
 
-static enum file_fate watch_use_fate(const struct file_watch *w, uint64_t use)
-{
-	return watch_slot_fate(w, (uint32_t)((use - 1) % w->log->journal.slot_count));
-}
-
 static bool watch_lacks_written_slot(const struct file_watch *w)
 {
 	const struct journal *j = &w->log->journal;
-	return j->durable_pos && watch_use_fate(w, (j->durable_pos - 1) / j->slot_bytes) != FATE_PRESENT;
+	const uint64_t use = saturating_sub(j->durable_pos, 1) / j->slot_bytes;
+	return use && watch_slot_fate(w, (uint32_t)((use - 1) % j->slot_count)) != FATE_PRESENT;
 }
 
-/* Returns the fate of the slots that a start would read, or that will be written. A free slot that is missing gets a
- * new file with its next use. */
+/* Returns the worst fate of a slot. Free ones count too: without `current`, a start takes one for the newest. */
 static enum file_fate watch_journal_fate(const struct file_watch *w)
 {
-	const struct journal *j = &w->log->journal;
-	enum file_fate fate = FATE_PRESENT;
-	for (uint32_t k = 0; k < j->slot_count; k++)
-		if (watch_slot_fate(w, k) == FATE_REPLACED) return FATE_REPLACED;
-	for (uint64_t use = u64_max(j->oldest_use, 1); use <= j->use && fate != FATE_MOVED; use++)
-		if (watch_use_fate(w, use) != FATE_PRESENT) fate = watch_use_fate(w, use);
-	return fate;
+	enum file_fate worst = FATE_PRESENT;
+	for (uint32_t k = 0; k < w->log->journal.slot_count; k++)
+		if (watch_slot_fate(w, k) > worst) worst = watch_slot_fate(w, k);
+	return worst;
 }
 
 /* ---- saving what is deleted, but still open ---- */
 
-/* Each checkpoint begins a use, which gets a new file, and frees older slots. */
+/* Each checkpoint begins a use, whose slot gets a new file, and frees older slots. */
 static void watch_save_journal(struct file_watch *w)
 {
 	struct log *l = w->log;
@@ -294,7 +293,7 @@ static bool watch_judge_segments(struct file_watch *w)
 
 /* ---- life ---- */
 
-/* One deletion often takes many segments, so the next ones are checked at once. */
+/* One deletion often takes many files. While they are dealt with one after the other, the next check comes sooner. */
 static void watch_done(struct io_job *job)
 {
 	struct file_watch *w = CONTAINER_OF(job, struct file_watch, job);
@@ -302,7 +301,10 @@ static void watch_done(struct io_job *job)
 	if (!l->is_closing && !l->is_dead) {
 		obstacle_note(l, w->obstacle);
 		const bool has_doubted = watch_judge_store(w) && watch_judge_segments(w);
-		io_timer_start(l->io, &w->timer, has_doubted ? 0 : CHECK_INTERVAL_NS);
+		const bool has_saved_slot = w->is_saving_journal && !w->unsafe_count && w->use != l->journal.use;
+		w->use = l->journal.use;
+		io_timer_start(
+			l->io, &w->timer, has_doubted || has_saved_slot ? HURRIED_INTERVAL_NS : CHECK_INTERVAL_NS);
 	}
 	log_job_done(l);
 }
@@ -326,7 +328,7 @@ void log_watch_files(struct log *l)
 		.log = l, .timer.fire = watch_begin, .compares_inodes = true, .slots = fetch_files(l)
 	};
 
-	watch_examine_open_files(w);
+	watch_examine_store(w);
 	w->compares_inodes = w->lock_fate == FATE_PRESENT && w->slot_fates[0] == FATE_PRESENT;
 	io_timer_start(l->io, &w->timer, CHECK_INTERVAL_NS);
 }

@@ -6,6 +6,8 @@
 #include "thebes/log_place.h"
 
 struct file_watch;
+/* Returns false if the store was moved, hidden or replaced. Blocking, on any worker. */
+bool file_watch_finds_store(const struct log *l);
 void file_watch_stop(struct log *l); /* the log closes */
 void file_watch_free(struct log *l);
 

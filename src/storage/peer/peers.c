@@ -326,7 +326,14 @@ static void peers_doubt_recorded(struct log_req *req)
 	ASSERT(peers->is_restored && peers->is_recording_doubt);
 	peers->is_recording_doubt = peers->has_unrecorded_doubt;
 	peers->has_unrecorded_doubt = false;
-	if (peers->is_recording_doubt && !peers->is_closing) log_suspect_missing_groups(peers->log, req);
+	if (peers->is_closing) return;
+
+	/* The store records what it was found to lack, because a peer that is down now will report that again. */
+	const struct durable_position found = { peers_self(peers), peers->original_run, peers->original_block, 0 };
+	if (peers->is_recording_doubt)
+		log_suspect_missing_groups(peers->log, req);
+	else if (found.run && found.block)
+		witness_note(peers->witness, &found);
 }
 
 static void peers_record_doubt(struct peers *peers)
@@ -354,10 +361,14 @@ static void peers_log_older_copy(const struct peers *peers, const struct peer_no
  * sole voters are complete. */
 static void peers_check_own_store(struct peers *peers, const struct peer_node *p, const struct durable_position *seen)
 {
+	const struct durable_position found = witness_recall(peers->witness, peers_self(peers));
 	if (seen->run == peers->run || diag_fault(peers->diag, FAULT_bug_s22_restored_votes)) return;
-	const bool is_known_copy = seen->original_block && raft_has_older_sole_voter(peers->groups);
-	if (is_known_copy) peers->original_block = u64_max(peers->original_block, seen->original_block);
-	if (seen->block <= peers->start_block && (is_known_copy || !seen->original_block)) return;
+	if (found.block && seen->run == found.run) return;
+
+	const bool is_unsettled = seen->original_block && raft_has_older_sole_voter(peers->groups);
+	const bool is_same_store = !seen->original_block || is_unsettled || seen->original_block == found.block;
+	if (is_unsettled) peers->original_block = u64_max(peers->original_block, seen->original_block);
+	if (is_same_store && seen->block <= peers->start_block) return;
 
 	const uint64_t needed_block = seen->original_block ? seen->original_block : seen->block;
 	const bool lacks_messages = needed_block > peers->start_block;
@@ -367,6 +378,7 @@ static void peers_check_own_store(struct peers *peers, const struct peer_node *p
 	if (lacks_messages) {
 		peers_log_older_copy(peers, p, needed_block);
 		peers->original_block = u64_max(peers->original_block, needed_block);
+		peers->original_run = seen->run;
 		raft_doubt_sole_voters(peers->groups, needed_block - peers->start_block);
 	} else {
 		diag_line(peers->diag, DIAG_WARN,

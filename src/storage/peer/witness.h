@@ -5,6 +5,8 @@
  *   0 u32 crc over 4..   4 u32 count   8 u64 number of the write   16 count × { u64 raft id, u64 run, u64 block }
  *   2048 count × u64 original block (format level 9)   4088 u64 the label of the last put-back, or 0
  *
+ * The row of the store's own id has the position that it was last found to lack.
+ *
  * Without a valid copy nothing is remembered. That loses no data: it only hides an older copy of a peer's store. */
 #ifndef THEBES_PEER_WITNESS_H
 #define THEBES_PEER_WITNESS_H

@@ -193,7 +193,12 @@ void checkpoint_run(struct io_job *job)
 {
 	struct checkpoint *r = CONTAINER_OF(job, struct checkpoint, job);
 	pace_work(&r->pace, LOG_WORK_CHECKPOINT);
-	r->result = checkpoint_write_segments(r);
+	r->result = file_watch_finds_store(r->log) ? checkpoint_write_segments(r) : ERR_NOT_FOUND;
+	/* S32: segments are written by path. The open state store must not refer to files in another folder. */
+	if (r->result == OK && !file_watch_finds_store(r->log)) {
+		r->result = ERR_NOT_FOUND;
+		r->has_found_damage = false;
+	}
 	if (r->result == OK && !r->has_found_damage) {
 		r->result = checkpoint_commit(r);
 		r->is_state_failure = r->result != OK;

@@ -121,6 +121,7 @@ static void state_job_run(struct io_job *job)
 	struct state_copy *c = CONTAINER_OF(job, struct state_copy, job);
 	struct state *used = c->log->state;
 	pace_work(&c->pace, LOG_WORK_STATE);
+	if (c->kind == STATE_JOB_ATTACH) copy_drop(c);
 	c->result.error =
 		c->kind == STATE_JOB_ATTACH ? state_copy_attach(c, job->io, used) : state_copy_shrink(c, job->io, used);
 	c->result.copy = !c->used;
@@ -219,7 +220,7 @@ void state_copy_step(struct log *l)
 	struct state_copy *c = &l->state_copy;
 	/* While a checkpoint or a job runs, the worker owns the files. */
 	if (c->is_busy || l->is_closing || l->is_dead || l->checkpoints.phase == CHECKPOINT_WORK) return;
-	c->kind = state_space_next_job(l);
+	c->kind = c->is_copy_deleted ? STATE_JOB_ATTACH : state_space_next_job(l);
 	if (c->kind == STATE_JOB_NONE || c->is_lost || c->retry_ns > io_now_ns(l->io)) return;
 	if (!c->path) {
 		c->path = state_file_path(l, !c->used);
@@ -227,10 +228,17 @@ void state_copy_step(struct log *l)
 	}
 	c->log = l;
 	c->is_busy = true;
+	c->is_copy_deleted = false;
 	c->result = (struct state_job_result) { 0 };
 	c->job = (struct io_job) { .run = state_job_run, .done = state_job_done };
 	pace_init(&c->pace, l);
 	log_job(l, IO_POOL_CHECKPOINT, &c->job);
+}
+
+void state_copy_replace(struct log *l)
+{
+	l->state_copy.is_copy_deleted = true;
+	l->state_copy.retry_ns = 0;
 }
 
 /* ---- checkpoints ---- */
@@ -314,29 +322,6 @@ void state_copy_verify(struct log *l, bool repairs, void (*done)(struct log *l))
 	c->verification = (struct state_verification) { .repairs = repairs, .done = done };
 	c->job = (struct io_job) { .run = verification_run, .done = verification_done };
 	pace_init(&c->pace, l);
-	log_job(l, IO_POOL_CHECKPOINT, &c->job);
-}
-
-static void replacement_run(struct io_job *job)
-{
-	struct state_copy *c = CONTAINER_OF(job, struct state_copy, job);
-	copy_drop(c);
-}
-
-static void replacement_done(struct io_job *job)
-{
-	struct state_copy *c = CONTAINER_OF(job, struct state_copy, job);
-	c->is_busy = c->is_there = false;
-	c->retry_ns = 0;
-	log_job_done(c->log);
-}
-
-void state_copy_replace(struct log *l)
-{
-	struct state_copy *c = &l->state_copy;
-	if (c->is_busy || !c->path) return;
-	c->is_busy = true;
-	c->job = (struct io_job) { .run = replacement_run, .done = replacement_done };
 	log_job(l, IO_POOL_CHECKPOINT, &c->job);
 }
 

@@ -52,14 +52,15 @@ struct state_job_result {
 };
 
 struct state_copy {
-	unsigned used;       /* index of the file in use; the other one is the copy */
-	struct state *store; /* owned; NULL: the copy is missing, outdated or not checked yet */
-	bool has_replaced;   /* by the last commit: the copy took the place of the damaged file */
-	bool is_busy;        /* a job checks or writes the copy */
-	bool is_there;       /* the loop's view of `store` */
-	bool is_lost;        /* both files are damaged */
-	bool was_reported;   /* the failure was logged */
-	uint64_t retry_ns;   /* no new attempt before this time */
+	unsigned used;        /* index of the file in use; the other one is the copy */
+	struct state *store;  /* owned; NULL: the copy is missing, outdated or not checked yet */
+	bool has_replaced;    /* by the last commit: the copy took the place of the damaged file */
+	bool is_busy;         /* a job checks or writes the copy */
+	bool is_there;        /* the loop's view of `store` */
+	bool is_copy_deleted; /* state_copy_replace */
+	bool is_lost;         /* both files are damaged */
+	bool was_reported;    /* the failure was logged */
+	uint64_t retry_ns;    /* no new attempt before this time */
 	struct io_job job;
 	struct pace pace;
 	struct log *log;
@@ -75,7 +76,7 @@ bool state_copy_can_verify(const struct log *l); /* false while a worker uses th
 /* Verifies both files on the checkpoint pool. With `repairs`, a damaged one is given up if the other is intact, and a later
  * step writes it again. `done` finds the results in `verification`. */
 void state_copy_verify(struct log *l, bool repairs, void (*done)(struct log *l));
-/* Gives the copy up, so that a later step writes it again from the open file in use. Does nothing during another job. */
+/* Makes the next step write the copy again, from the open file in use, if its path has no equal file. */
 void state_copy_replace(struct log *l);
 /* A checkpoint's changes. head.checkpoint is its number; the commit sets head.sum. */
 struct state_commit {

@@ -25,6 +25,7 @@
 #include <unistd.h>
 
 #include "state/state_lmdb.h"
+#include "thebes/io_inode.h"
 
 enum { MAP_BYTES_MIN = 1 << 30, REOPEN_AFTER_BYTES = 4 << 20, RESERVE_BYTES = 1 << 20 };
 /* Of the blocks behind the last page, a file keeps enough for small commits, and returns the others if they are many. */
@@ -339,6 +340,12 @@ static enum err lmdb_remove(struct io *io, const char *path)
 	if (e == OK) e = io_dir_sync(io, buf_str(&dir));
 	buf_deinit(&dir);
 	return e == ERR_NOT_FOUND ? OK : e;
+}
+
+static enum err lmdb_probe(struct io *io, const char *path)
+{
+	struct io_inode unused;
+	return io_path_inode(io, path, &unused);
 }
 
 /* ---- committing ---- */
@@ -791,6 +798,7 @@ const struct state_ops state_lmdb = {
 	.exchange = lmdb_exchange,
 	.set_aside = lmdb_set_aside,
 	.remove = lmdb_remove,
+	.probe = lmdb_probe,
 	.commit = lmdb_commit,
 	.head = lmdb_head,
 	.size = lmdb_size,

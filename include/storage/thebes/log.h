@@ -265,8 +265,8 @@ void log_group_info(const struct log_group *g, struct log_group_info *out);
 const char *log_group_doubt(const struct log_group *g);
 /* Puts the group in doubt, because it may have forgotten votes and acknowledgements (S22). The owner is not notified. */
 void log_doubt_begin(struct log_group *g, const char *why);
-/* Does the same for a group without another voter, whose log may have gone on in so many blocks that the store lacks. */
-void log_doubt_lost_end(struct log_group *g, uint64_t lost_blocks);
+/* Does the same for a group without another voter, whose log may have gone on after the store was copied. */
+void log_doubt_lost_end(struct log_group *g);
 bool log_group_is_older_copy(const struct log_group *g); /* that is the reason of its doubt */
 /* Ends the doubt (S7). Call it when a leader of `term`, elected without this replica, has brought the replica to
  * that leader's commit index. The vote for that leader is recorded with it. Durable, then done. */

@@ -130,7 +130,7 @@ struct raft_groups {
 	uint64_t refused_frame_logged_ms;
 	unsigned group_count, snapshot_send_count, salvage_count;
 	struct {
-		uint64_t lost_blocks;   /* of raft_doubt_sole_voters; 0: not called */
+		bool lacks_messages;    /* this process has called raft_doubt_sole_voters */
 		bool has_accepted_loss; /* in any group, since then or since the start */
 	} older_copy;
 	uint64_t caught_up_ms;        /* when a replica last caught up */
@@ -169,7 +169,7 @@ void raft_unmute(struct raft_groups *r);
  * not open. */
 void raft_doubt_replicated(struct raft_groups *r, const char *why);
 /* The store also lacks blocks in which sole voters may have acknowledged entries: makes these read-only. */
-void raft_doubt_sole_voters(struct raft_groups *r, uint64_t lost_blocks);
+void raft_doubt_sole_voters(struct raft_groups *r);
 bool raft_has_older_sole_voter(const struct raft_groups *r); /* one of them is left, also from an earlier process */
 /* Wakes the group if it is here and quiesced, so that it notices a missing leader. */
 void raft_wake(struct raft_groups *r, uint64_t group);

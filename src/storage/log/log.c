@@ -151,17 +151,15 @@ void log_doubt_begin(struct log_group *g, const char *why)
 	log_group_record_doubt(g);
 }
 
-/* The peers learn of blocks late, so the bound allows for a whole journal more. */
-void log_doubt_lost_end(struct log_group *g, uint64_t lost_blocks)
+/* The bound of the sequences is that of a lost journal. The stream may have gone further. */
+void log_doubt_lost_end(struct log_group *g)
 {
 	const struct journal *j = &g->log->journal;
-	const uint64_t lost_bytes =
-		u64_min(lost_blocks, UINT32_MAX) * j->block_bytes_target + j->slot_count * j->slot_bytes;
 	log_group_set_in_doubt(g, DOUBT_VOTE | DOUBT_ENTRIES, g->last_index + 1, DOUBT_OLDER_COPY_REASON);
 	mem_free(g->doubt_reason);
 	g->doubt_reason = mem_strdup(DOUBT_OLDER_COPY_REASON);
 	g->is_end_lost = true;
-	g->seq_bound = u64_max(g->seq_bound, g->last_seq) + lost_bytes / RECORD_HEAD_BYTES;
+	g->seq_bound = u64_max(g->seq_bound, g->last_seq + j->slot_count * j->slot_bytes / RECORD_HEAD_BYTES);
 	log_group_record_doubt(g);
 }
 

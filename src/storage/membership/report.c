@@ -28,6 +28,8 @@ static const char *replica_problem(const struct membership *m, uint64_t group, b
 	if (s.is_repairing) return "is damaged on this node, and is being repaired";
 	if (s.is_incomplete)
 		return "lacks messages that no other replica has; to see the loss, run: thebes station recover";
+	if (s.state == GROUP_READ_ONLY && log_group_is_older_copy(group_log(g)))
+		return "may lack messages, because the store of this node is an older copy; run: thebes doctor";
 	if (s.in_doubt)
 		return "is damaged on this node, and waits for the data of the other replicas; if that lasts, run: "
 		       "thebes cluster recover";

@@ -372,14 +372,13 @@ static void peers_check_own_store(struct peers *peers, const struct peer_node *p
 
 	const uint64_t needed_block = seen->original_block ? seen->original_block : seen->block;
 	const bool lacks_messages = needed_block > peers->start_block;
-	const bool has_doubted_sole_voters = peers->groups->older_copy.lost_blocks != 0;
-	if (peers->is_restored && (!lacks_messages || has_doubted_sole_voters)) return;
+	if (peers->is_restored && (!lacks_messages || peers->groups->older_copy.lacks_messages)) return;
 
 	if (lacks_messages) {
 		peers_log_older_copy(peers, p, needed_block);
 		peers->original_block = u64_max(peers->original_block, needed_block);
 		peers->original_run = seen->run;
-		raft_doubt_sole_voters(peers->groups, needed_block - peers->start_block);
+		raft_doubt_sole_voters(peers->groups);
 	} else {
 		diag_line(peers->diag, DIAG_WARN,
 			"JetStream: this node has last run with an older copy of this store. Its replicas do not vote "

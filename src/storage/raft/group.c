@@ -741,7 +741,7 @@ enum err group_make(struct raft_groups *r, uint64_t id, const struct group_membe
 		 * before (S7, S18). */
 		doubt_open(g);
 		if (g->in_doubt && group_is_sole_voter(g)) {
-			if (r->older_copy.lost_blocks) log_doubt_lost_end(g->log, r->older_copy.lost_blocks);
+			if (r->older_copy.lacks_messages) log_doubt_lost_end(g->log);
 			group_set_read_only(g);
 		}
 	} else {

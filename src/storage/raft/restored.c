@@ -28,14 +28,14 @@ void raft_doubt_replicated(struct raft_groups *r, const char *why)
 }
 
 /* The catalogue is left out: a cluster has given it other voters before it took a request. */
-void raft_doubt_sole_voters(struct raft_groups *r, uint64_t lost_blocks)
+void raft_doubt_sole_voters(struct raft_groups *r)
 {
-	r->older_copy.lost_blocks = lost_blocks;
+	r->older_copy.lacks_messages = true;
 	r->older_copy.has_accepted_loss = false;
 	for (struct log_group *lg = log_group_after(r->log, 0); lg; lg = log_group_after(r->log, log_group_id(lg))) {
 		struct group *g = raft_group_find(r, log_group_id(lg));
 		if (!replica_is_sole_voter(r, lg) || (g && !g->ops->joins_by_snapshot)) continue;
-		log_doubt_lost_end(lg, lost_blocks);
+		log_doubt_lost_end(lg);
 		if (!g) continue;
 		doubt_open(g);
 		/* A late open and a recovery look at the doubt when they end. */

@@ -183,17 +183,26 @@ static void rebuild_end_restore(struct stream *s, uint64_t index)
 	buf_deinit(&json);
 }
 
+/* An older copy skips as after a put-back, so that readers notice where the stream went back, and a mirror fetches the
+ * missing sequences again. */
+static void rebuild_pass_lost_seqs(struct stream *s, uint64_t seq_bound)
+{
+	const bool is_older_copy = log_group_is_older_copy(group_log(s->group));
+	const bool has_skips = stream_format_level(s) >= SKIPS_FORMAT_LEVEL;
+	if (!is_older_copy || (!has_skips && stream_config_can_skip(&s->machine.config)))
+		lost_ranges_skip_to(&s->machine, seq_bound);
+	else if (!s->rebuild.skip_count)
+		stream_skip_in_recovery(s, SKIP_BY_AGE);
+	rebuild_skip(s);
+}
+
 void rebuild_capture(struct stream *s, uint64_t index, uint64_t seq_bound, struct state_batch *batch)
 {
 	if (s->rebuild.has_gap && s->machine.consumers && s->machine.consumers->gap_end)
 		s->machine.consumers->gap_end(s->machine.consumers_arg);
 	s->rebuild.has_gap = false;
 	if (s->machine.config.is_restoring) rebuild_end_restore(s, index);
-	/* A mirror or a region's copy fetches what an older store lacks from its origin, under the same sequences. */
-	const bool is_refilled =
-		log_group_is_older_copy(group_log(s->group)) && !stream_config_can_skip(&s->machine.config);
-	if (!is_refilled) lost_ranges_skip_to(&s->machine, seq_bound);
-	rebuild_skip(s);
+	rebuild_pass_lost_seqs(s, seq_bound);
 	s->machine.index = index;
 	erasure_history_begin_after(&s->machine.erasure_history, index);
 	s->rebuild.is_past_gap = false;

@@ -271,11 +271,31 @@ static void cluster_restore(struct world *w, struct machine *oldest)
 	faults_heal(w);
 }
 
-static void node_restore(struct world *w)
+static bool station_note_older(void *arg, struct station *s)
+{
+	const struct group *g = stream_group(station_stream(s));
+	if (!g || !group_is_read_only(g)) return true;
+	buf_printf(arg, "$JS.API.THEBES.STREAM.RECOVER.%.*s", SLICE_FMT(station_stream_name(s)));
+	return false;
+}
+
+static void machine_accept_losses(struct machine *m)
+{
+	struct buf subject = { 0 };
+	do {
+		buf_clear(&subject);
+		stations_each(&machine_node(m)->jetstream.stations, SLICE_NULL, station_note_older, &subject);
+		if (subject.n) world_request(m->world, buf_str(&subject), "{\"accept_loss\":true}", "next_seq");
+	} while (subject.n && !m->world->violation[0]);
+	buf_deinit(&subject);
+}
+
+static void node_restore(struct world *w, struct machine *m)
 {
 	faults_heal(w);
 	world_pass(w, SECONDS(5));
 	world_request(w, "$JS.API.THEBES.CLUSTER.RECOVER", "{\"accept_loss\":true}", "\"groups\":[]");
+	machine_accept_losses(m);
 }
 
 static void copy_put_back(struct restore_world *rw)
@@ -288,7 +308,7 @@ static void copy_put_back(struct restore_world *rw)
 	machine_switch_off(m);
 	sim_disk_restore(m->sim, rw->disk);
 	if (is_alone)
-		node_restore(w);
+		node_restore(w, m);
 	else
 		cluster_restore(w, m);
 	world_await(w, false, lacks_readiness);

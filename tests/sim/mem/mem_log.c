@@ -120,9 +120,9 @@ void log_suspect_missing_groups(struct log *l, struct log_req *req)
 	UNREACHABLE();
 }
 
-void log_doubt_lost_end(struct log_group *g, uint64_t lost_blocks)
+void log_doubt_lost_end(struct log_group *g)
 {
-	(void)g, (void)lost_blocks;
+	(void)g;
 	UNREACHABLE();
 }
 

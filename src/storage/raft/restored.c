@@ -30,6 +30,8 @@ void raft_doubt_replicated(struct raft_groups *r, const char *why)
 /* The catalogue is left out: a cluster has given it other voters before it took a request. */
 void raft_doubt_sole_voters(struct raft_groups *r)
 {
+	if (diag_fault(r->diag, FAULT_bug_s22_served_shortened) || diag_fault(r->diag, FAULT_bug_s22_copy_forgotten))
+		return;
 	r->older_copy.lacks_messages = true;
 	r->older_copy.has_accepted_loss = false;
 	for (struct log_group *lg = log_group_after(r->log, 0); lg; lg = log_group_after(r->log, log_group_id(lg))) {

@@ -212,7 +212,7 @@ static void older_copy_is_sole_voter(struct world *w)
 		machine_switch_off(m);
 	}
 	older_copy_precedes_sole_voter(w);
-	older_copy_lacks_messages(w);
+	if (!w->bug || strcmp(w->bug, "bug_s22_served_shortened") == 0) older_copy_lacks_messages(w);
 }
 
 /* S21a: a stream goes to one replica and back while a member is cut off, and believes in the old members. */

@@ -298,7 +298,7 @@ bool sim_call_is_last_reference(struct io_file *file)
 	return inode->links == 0 && inode->opens == 1;
 }
 
-/* These two take no time and are not counted: the kernel answers from its cache, and a crash in them changes nothing. */
+/* These two take no time and are not counted: the kernel answers from its cache, and they change nothing. */
 enum err sim_call_file_inode(struct io_file *file, struct io_inode *out)
 {
 	const struct sim_inode *inode = file_of(file)->inode;

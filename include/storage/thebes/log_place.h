@@ -18,8 +18,8 @@ unsigned log_journal_added_blocks(const struct log *l);
 /* Returns the directory whose device hangs, while log_disk_hang reports one. */
 const char *log_disk_hang_dir(const struct log *l);
 
-/* From now on, files that are deleted, moved or replaced are noticed within seconds (S32). Call it once, before the loop
- * runs. Blocking. */
+/* From now on, files that are deleted, moved or replaced are noticed within seconds (S32). Call it once, before the
+ * loop runs. Blocking. */
 void log_watch_files(struct log *l);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* file_watch — writes and syncs of an open file succeed after its name is gone, and the next start would not find them
+/* file_watch — writes and syncs of an open file succeed after its name is gone, and no start would find them
  * (S32). So once a second a worker compares the paths of the store with the files that are open. No commit waits for
  * that, and a check that is slow or fails proves nothing.
  *
@@ -184,8 +184,7 @@ static void watch_save_journal(struct file_watch *w)
 	if (!w->is_saving_journal)
 		diag_line(l->diag, DIAG_ERROR,
 			"JetStream: files of the journal in %s were deleted while the server ran. It still has them "
-			"open, "
-			"and copies their messages: do not stop it until it logs that the journal is complete",
+			"open, and copies their messages: do not stop it until it logs that the journal is complete",
 			l->place.dir);
 	w->is_saving_journal = true;
 	log_checkpoint_now(l, NULL);

@@ -352,8 +352,7 @@ static void peers_log_older_copy(const struct peers *peers, const struct peer_no
 		"block %llu, and node %s has seen block %llu. Its replicas do not vote until other nodes have brought "
 		"them up to date. Streams with one replica on this node may lack messages, and are read-only until you "
 		"put the newest store back or accept the loss: see `thebes doctor`. If the stores of all nodes were "
-		"put "
-		"back, put them back again, and start them with a new jetstream.restored",
+		"put back, put them back again, and start them with a new jetstream.restored",
 		(unsigned long long)peers->start_block, p->name, (unsigned long long)seen_block);
 }
 
@@ -382,8 +381,7 @@ static void peers_check_own_store(struct peers *peers, const struct peer_node *p
 	} else {
 		diag_line(peers->diag, DIAG_WARN,
 			"JetStream: this node has last run with an older copy of this store. Its replicas do not vote "
-			"until "
-			"other nodes have brought them up to date");
+			"until other nodes have brought them up to date");
 	}
 	if (!peers->is_restored) raft_doubt_replicated(peers->groups, "the store is an older copy");
 	peers->is_restored = true;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* restored — a store that is an older copy of itself has forgotten votes and acknowledgements in all groups (S22). A
- * leader brings a replica up to date. A sole voter has no leader, and is read-only until an operator accepts the loss. */
+ * leader brings a replica up to date. A sole voter has no leader, and is read-only until the loss is accepted. */
 #include "group.h"
 
 static bool replica_is_sole_voter(const struct raft_groups *r, const struct log_group *lg)

@@ -25,7 +25,8 @@ async def test_sole_replicas_avoid_an_unlisted_node_until_it_is_listed(make_serv
 
     async def on_new_node():
         infos = {name: (await request(nc, f"STREAM.INFO.{name}")).get("cluster", {}) for name in replicas}
-        return {name for name, c in infos.items() if "n3" in [c.get("leader"), *(r["name"] for r in c.get("replicas", []))]}
+        return {name for name, c in infos.items()
+                if "n3" in [c.get("leader"), *(r["name"] for r in c.get("replicas", []))]}
 
     nodes.ports.append(free_port())
     nodes.start()

@@ -81,7 +81,7 @@ def test_the_only_replica_on_an_older_copy_is_read_only(make_site, tmp_path, way
     node.start()
     site.info("jobs$1")
     advice = site.awaits_finding("stream_damaged", having="older copy")["remedy"]
-    assert "jobs$1" in until(lambda: "older copy" in (text := trouble(node) or "") and "jobs" in text and text, "/healthz")
+    until(lambda: all(words in (trouble(node) or "") for words in ("jobs$1", "older copy")), "the stream in /healthz")
     site.run("thebes produce jobs refused", code=1)
 
     if way == "newest store":

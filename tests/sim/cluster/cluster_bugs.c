@@ -6,7 +6,7 @@
 static const struct batch_bug bugs[] = {
 	{ "bug_ack_before_durable", 10, 0 },
 	{ "bug_s22_restored_votes", 20, SCENARIO_OLDER_COPY },
-	{ "bug_s22_sole_voter_again", 20, SCENARIO_OLDER_SOLE_VOTER },
+	{ "bug_s22_sole_voter_again", 60, SCENARIO_OLDER_SOLE_VOTER },
 	{ "bug_s22_served_shortened", 5, SCENARIO_OLDER_SOLE_VOTER },
 	{ "bug_s22_copy_forgotten", 20, SCENARIO_OLDER_SOLE_VOTER },
 	{ "bug_s21a_unconfirmed", 10, SCENARIO_MOVED },

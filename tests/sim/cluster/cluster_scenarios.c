@@ -157,8 +157,8 @@ static void late_stream_await_read_only(struct world *w, struct machine *m)
 	}
 }
 
-/* S22: a copy lacks a message of a stream with one replica. The stream is read-only, until the original comes back or an
- * operator accepts the loss. */
+/* S22: a copy lacks a message of a stream with one replica. The stream is read-only, until the original comes back or
+ * an operator accepts the loss. */
 static void older_copy_lacks_messages(struct world *w)
 {
 	world_recover(w);

@@ -120,6 +120,12 @@ void log_suspect_missing_groups(struct log *l, struct log_req *req)
 	UNREACHABLE();
 }
 
+bool log_may_miss_groups(const struct log *l)
+{
+	(void)l;
+	return false;
+}
+
 void log_doubt_lost_end(struct log_group *g)
 {
 	(void)g;

@@ -192,12 +192,10 @@ def test_a_node_that_returns_with_its_disk_leaves_the_restored_station_alone(mak
 def test_the_disk_of_a_lost_station_is_brought_back(make_site, tmp_path):
     site = make_site(3)
     orders = site.station("orders")
-    (node,) = site.holders("orders$1")
-    assert node.stop() == 0
+    node = lose(site, replaces=False)
     shutil.copytree(node.store, tmp_path / "disk")
-    node.start()
-    lose(site)
-    assert "bring that store back" in trouble(node)
+    site.replace_disks(node)
+    until(lambda: "bring that store back" in (trouble(node) or ""), "the lost stream in /healthz", 180)
     node.kill()
     wipe(node)
     shutil.copytree(tmp_path / "disk", node.store)

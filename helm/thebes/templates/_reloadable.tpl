@@ -278,6 +278,7 @@ ocsp_cache: true
 cluster:
   $optional: true
   routes: true
+  members: true
   authorization: true
   tls: true
   no_advertise: true

@@ -376,10 +376,17 @@ void pending_retry_after(struct pending *p, uint64_t delay_ns)
 	delay_redelivery(p->consumer, p, delay_ns);
 }
 
+/* No attempt follows the last one, so a job need not wait for it. Plain consumers do wait, as in nats-server. */
+static bool pending_ignores_nak_delay(const struct pending *p)
+{
+	return (p->consumer->retry_delays || p->consumer->lease_header.n) && pending_is_on_last_delivery(p);
+}
+
 static void nak(struct consumer *c, struct pending *p, struct slice rest, struct slice reason)
 {
 	uint64_t delay_ns;
 	if (!nak_parse_delay(rest, &delay_ns)) delay_ns = pending_retry_delay_ns(p);
+	if (pending_ignores_nak_delay(p)) delay_ns = 0;
 	if (diag_fault(c->set->diag, FAULT_bug_nak_drops)) {
 		consumer_unschedule(p);
 		return;

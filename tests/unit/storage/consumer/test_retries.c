@@ -67,6 +67,29 @@ static void delays_follow_naks_and_ack_waits_and_survive_restarts(void **state)
 	bed_close(&b);
 }
 
+static void only_a_plain_consumer_waits_for_a_nak_delay_after_the_last_delivery(void **state)
+{
+	static const struct {
+		const char *consumer;
+		unsigned dead_count;
+	} cases[] = { { ",\"max_deliver\":1", 0 }, { ",\"max_deliver\":1" DELAYS("10s"), 1 },
+		{ ",\"max_deliver\":1,\"metadata\":{\"thebes.auto_renew\":\"1h\"}", 1 } };
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		struct bed b;
+		bed_open(&b);
+		bed_make(&b, LETTERS "}", cases[i].consumer);
+		bed_publish(&b, "s.a");
+		pull(&b, 1);
+		bed_ask_for(&b, b.got[0].reply, "-NAK 60s", "");
+		sim_run_for(b.w.s, SECONDS(1));
+		assert_int_equal(bed_number(&b, LETTERS_INFO, "count"), cases[i].dead_count);
+		sim_run_for(b.w.s, SECONDS(60));
+		assert_int_equal(bed_number(&b, LETTERS_INFO, "count"), 1);
+		bed_close(&b);
+	}
+}
+
 static void progress_extends_the_ack_wait_and_not_the_delay(void **state)
 {
 	struct bed b;
@@ -205,6 +228,7 @@ static void dead_letters_without_an_age_limit_stay(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(delays_follow_naks_and_ack_waits_and_survive_restarts),
+		cmocka_unit_test(only_a_plain_consumer_waits_for_a_nak_delay_after_the_last_delivery),
 		cmocka_unit_test(progress_extends_the_ack_wait_and_not_the_delay),
 		cmocka_unit_test(retries_leave_their_places_to_other_messages_and_wait_for_one),
 		cmocka_unit_test(long_reasons_of_many_messages_survive_a_checkpoint),

@@ -17,6 +17,7 @@ struct retry_batch {
 /* Consumers by rising id, and in each the sequences up to `last`. So a walk ends although jobs fail again. */
 struct retry_walk {
 	uint64_t consumer_id, from, last;
+	uint64_t resent_ns; /* leaves out the dead letters that were resent from this time on; 0: none */
 };
 /* Makes a limited number of retrying jobs due, and advances the walk. Returns false after its last job. */
 bool consumers_retry_next(

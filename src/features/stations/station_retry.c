@@ -131,17 +131,30 @@ static void retry_named(struct station_job *job)
 
 /* ---- all jobs: job->model has the state whose turn it is ---- */
 
+/* A retried job may fail again during the request, and must not be retried twice. So dead jobs come first, and the
+ * walk of the retrying ones leaves out what was resent. job->items has the time of the first resend of each stream. */
+static json_t *walk_body_new(const struct station_job *job, unsigned part)
+{
+	json_t *body = json_copy(job->model);
+	(void)json_object_set(body, "resent_ns", json_object_get(job->items, job->parts[part].stream));
+	return body;
+}
+
 static void walk_answered(struct station_job *job, unsigned part, json_t *answer)
 {
+	const char *stream = job->parts[part].stream;
+	if (!json_object_get(job->items, stream))
+		(void)json_object_set(job->items, stream, json_object_get(answer, "resent_ns"));
 	if (!retry_add_counts(job, answer) || !json_get_field(answer, "next")) return;
-	json_t *body = json_copy(job->model);
+
+	json_t *body = walk_body_new(job, part);
 	(void)json_object_update(body, json_get_field(answer, "next"));
 	retry_call(job, part, body, walk_answered);
 }
 
 static void walk_begin(struct station_job *job, unsigned part)
 {
-	retry_call(job, part, json_copy(job->model), walk_answered);
+	retry_call(job, part, walk_body_new(job, part), walk_answered);
 }
 
 static void retry_all_in_state(struct station_job *job, enum job_state state)
@@ -155,10 +168,16 @@ static void retry_all_in_state(struct station_job *job, enum job_state state)
 	job_each(job, 0, job->part_count, walk_begin);
 }
 
-static void retry_all_dead(struct station_job *job) { retry_all_in_state(job, JOB_DEAD); }
+static void retry_all_dead(struct station_job *job)
+{
+	json_decref(job->items);
+	job->items = json_object();
+	retry_all_in_state(job, JOB_DEAD);
+}
+
 static void retry_all_retrying(struct station_job *job) { retry_all_in_state(job, JOB_RETRYING); }
 static void retry_all_delayed(struct station_job *job) { retry_all_in_state(job, JOB_DELAYED); }
 
 job_step *const station_retry_steps[] = { retry_check_request, STATION_FIND_STEPS(to_change), retry_find_group,
-	retry_load_group, retry_demand_group, retry_resolve_names, retry_named, retry_all_retrying, retry_all_dead,
+	retry_load_group, retry_demand_group, retry_resolve_names, retry_named, retry_all_dead, retry_all_retrying,
 	retry_all_delayed, NULL };

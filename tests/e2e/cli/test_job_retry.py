@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """`thebes job retry` runs retrying, delayed and dead jobs now, and their errors keep the line that matters."""
 import json
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -103,6 +104,19 @@ def test_many_jobs_are_counted_exactly(node):
     client.run("jobs", 5000, b"-NAK")
     client.run("jobs", 3000, b"+TERM")
     assert retry(queue, "--all") == [5000, 3000, 0, 0] and len(queue.take()) == 8000
+
+
+def test_all_retries_each_job_once_although_it_fails_again_at_once(node):
+    queue = JobQueue(node).create("--partitions", 2, group=("--max-deliveries", 2))
+    client = QueueClient(node.port)
+    queue.add("x", "--count", 2000)
+    client.run("jobs", 1000, b"+TERM")
+    client.run("jobs", 1000, b"-NAK")
+
+    with ThreadPoolExecutor() as pool:
+        failing = pool.submit(client.run, "jobs", 2000, b"-NAK")
+        assert retry(queue, "--all") == [1000, 1000, 0, 0]
+        failing.result()
 
 
 async def test_a_retried_job_still_precedes_the_later_jobs_of_its_key(node, connect):

@@ -28,6 +28,7 @@ struct retry_run {
 	uint64_t group, term, began_ns;
 	uint64_t counts[JOB_GONE], skipped_count;
 	enum job_state other_state; /* of one job that was not retried */
+	int64_t first_resent_ns;    /* 0: it has resent no dead letter */
 	bool has_more;
 	/* the step */
 	struct consumers *consumers; /* borrowed while dead letters are selected */
@@ -81,6 +82,7 @@ static void retry_answer(struct retry_run *run, const char *problem /* NULL: non
 	json_put_u64(&b, "skipped", run->skipped_count);
 	if (r->seq) json_put_u64(&b, "seq", r->seq);
 	if (run->other_state != JOB_GONE) json_put_str(&b, "other_state", job_state_name(run->other_state));
+	if (run->state == JOB_DEAD && run->first_resent_ns) json_put_i64(&b, "resent_ns", run->first_resent_ns);
 	if (problem) json_put_str(&b, "problem", problem);
 	if (!problem && run->has_more) {
 		json_begin_object(&b, "next");
@@ -205,6 +207,7 @@ static void dead_resent(struct stream_req *q)
 	struct retry_run *run = retry_of(q);
 	struct station *s = retry_resume(run, q->result);
 	if (!s) return;
+	if (!run->first_resent_ns) run->first_resent_ns = q->time_ns;
 	for (size_t i = 0; i < run->letter_count; i++) {
 		const struct dead_letter *l =
 			dead_letters_get(stream_dead_letters(station_stream(s)), run->letter_ids[i]);
@@ -307,7 +310,7 @@ static bool retry_read_body(struct retry_run *run)
 	const struct js_param params[] = { { "seq", JS_U64, &r->seq }, { "id", JS_TEXT, &id },
 		{ "group", JS_TEXT, &group }, { "state", JS_TEXT, &state },
 		{ "consumer_id", JS_U64, &run->walk.consumer_id }, { "from", JS_U64, &run->walk.from },
-		{ "last", JS_U64, &run->walk.last } };
+		{ "last", JS_U64, &run->walk.last }, { "resent_ns", JS_U64, &run->walk.resent_ns } };
 	json_t *root;
 	if (!api_body(r, params, COUNT_OF(params), &root)) return false;
 	buf_append_slice(&run->id, id);

@@ -4,6 +4,7 @@
 #include "thebes/consumer_retry.h"
 
 #include "delivery/delivery.h"
+#include "retention/retention.h"
 #include "scheduling/scheduling.h"
 #include "state/state.h"
 
@@ -52,14 +53,17 @@ static void pending_retry_now(struct pending *p, struct retry_batch *b)
 struct retry_visit {
 	struct consumer *consumer;
 	struct retry_batch *batch;
-	uint64_t last;
+	const struct retry_walk *walk;
 };
 
 static bool retry_visit_job(void *arg, const struct job_status *job)
 {
 	const struct retry_visit *v = arg;
-	if (job->seq > v->last) return false;
-	pending_retry_now(pending_find(v->consumer, job->seq), v->batch);
+	if (job->seq > v->walk->last) return false;
+
+	const struct dead_letter *l = v->walk->resent_ns ? consumer_dead_letter(v->consumer, job->seq) : NULL;
+	const bool was_retried = l && (uint64_t)l->resent_ns >= v->walk->resent_ns;
+	if (!was_retried) pending_retry_now(pending_find(v->consumer, job->seq), v->batch);
 	return true;
 }
 
@@ -81,7 +85,7 @@ bool consumers_retry_next(
 	struct consumer *c = consumers_next_retrying(consumers, group, walk->consumer_id);
 	if (!c) return false;
 
-	struct retry_visit visit = { .consumer = c, .batch = b, .last = walk->last };
+	struct retry_visit visit = { .consumer = c, .batch = b, .walk = walk };
 	const uint64_t from = c->id == walk->consumer_id ? walk->from : 0;
 	const uint64_t next = consumer_each_job(c, JOB_RETRYING, from, BATCH_JOBS_MAX, retry_visit_job, &visit);
 	const bool has_more = next && next <= walk->last;

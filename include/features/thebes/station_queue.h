@@ -20,6 +20,7 @@ json_t *queue_settings_to_create(struct settings *s, const char *name, json_t *d
 /* Returns sentences about the safe defaults that a queue lacks, unless `given` names them. `report` is the "queue" of
  * STATION.QUEUE_INFO, and `defaults` the answer to STATION.QUEUE_DEFAULTS. */
 json_t *queue_warnings_new(json_t *report, json_t *given, json_t *defaults);
+json_t *queue_warning_of_timeout(json_t *report); /* one of these: a job timeout below the ack wait; else NULL */
 unsigned queue_replicas_of_nodes(size_t node_count);
 
 /* Both take the information about a partition, which may be NULL. */

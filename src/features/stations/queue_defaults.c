@@ -4,6 +4,7 @@
 #include "job.h"
 #include "settings.h"
 
+#include "thebes/base/values.h"
 #include "thebes/station_queue.h"
 
 enum { QUEUE_REPLICAS = 3, QUEUE_AUTO_RENEW_MINUTES = 30 };
@@ -166,10 +167,31 @@ static json_t *queue_warning_of_replicas(json_t *report, json_t *given, json_t *
 		name, QUEUE_REPLICAS);
 }
 
+json_t *queue_warning_of_timeout(json_t *report)
+{
+	const uint64_t timeout_ns = json_get_count(report, "settings.auto_renew");
+	const uint64_t wait_ns = json_get_count(report, "settings.ack_wait");
+	const char *name = json_get_text(report, "queue");
+	struct buf text = { 0 };
+	if (timeout_ns == 0 || timeout_ns >= wait_ns) return NULL;
+
+	buf_printf(&text, "queue %s stops each job after ", name);
+	value_print_duration(&text, timeout_ns);
+	buf_append_str(&text, ", which is less than its ack wait of ");
+	value_print_duration(&text, wait_ns);
+	json_t *warning =
+		json_sprintf("%s: --auto-renew is the job timeout, not an interval. To allow longer jobs, run "
+			     "`thebes queue set %s --auto-renew TIME`",
+			buf_str(&text), name);
+	buf_deinit(&text);
+	return warning;
+}
+
 json_t *queue_warnings_new(json_t *report, json_t *given, json_t *defaults)
 {
 	json_t *warnings = json_array();
 	(void)json_array_append_new(warnings, queue_warning_of_settings(report, given, defaults));
 	(void)json_array_append_new(warnings, queue_warning_of_replicas(report, given, defaults));
+	(void)json_array_append_new(warnings, queue_warning_of_timeout(report));
 	return warnings;
 }

@@ -218,7 +218,8 @@ static json_t *queue_settings_of(const struct station_job *job, json_t *group)
 static void queue_report(struct station_job *job)
 {
 	json_t *report = queue_report_new(job->parts, job->part_count), *group = json_object_get(job->result, "group");
-	json_t *clients = json_get_field(job->result, "clients.clients");
+	/* A user who may not see the group is not shown its members either. */
+	json_t *clients = json_object_get(report, "group") ? json_get_field(job->result, "clients.clients") : NULL;
 	json_field_set(report, "settings", queue_settings_of(job, group));
 	(void)json_object_set(report, "oldest_age", json_get_field(group, "oldest_unacknowledged.age"));
 	if (clients) queue_report_count(report, "workers", 0);

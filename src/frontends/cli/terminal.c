@@ -11,7 +11,7 @@
 #include <wchar.h>
 
 enum { CHARACTER_INVALID = 0, CHARACTER_INCOMPLETE = -1 };
-enum { TERMINAL_WIDTH_UNKNOWN = 1000000, TERMINAL_WIDTH_MIN = 20, LONG_WORD_INDENT = 4 };
+enum { TERMINAL_WIDTH_UNKNOWN = 1000000, TERMINAL_WIDTH_MIN = 20, LONG_WORD_INDENT = 4, WORD_PART_WIDTH_MIN = 8 };
 
 /* Returns the length of the UTF-8 character at the start, or CHARACTER_*. Overlong forms and surrogates are invalid. */
 static int character_length(struct slice s)
@@ -187,6 +187,28 @@ static size_t word_length(struct slice text)
 	return text.n - rest.n;
 }
 
+/* Appends a word from the position `at` on, and continues it at `indent` on further lines. Returns the new position. */
+static size_t word_append_in_parts(struct buf *line, struct slice word, size_t at, size_t indent, size_t width)
+{
+	for (struct slice rest = word; word.n; word = rest) {
+		const size_t character_width = character_take(&rest);
+		if (at + character_width > width) {
+			while (line->n && line->p[line->n - 1] == ' ') line->n--;
+			at = indent + WORD_PART_WIDTH_MIN <= width ? indent : LONG_WORD_INDENT;
+			buf_printf(line, "\n%*s", (int)at, "");
+		}
+		buf_append(line, word.p, word.n - rest.n);
+		at += character_width;
+	}
+	return at;
+}
+
+/* A command stays whole, so that it can be copied. */
+static bool word_is_command(struct slice word)
+{
+	return slice_has_prefix(word, SLICE("thebes ")) || slice_has_prefix(word, SLICE("`thebes "));
+}
+
 void terminal_wrap(struct buf *line, struct slice inert, size_t indent, size_t width)
 {
 	for (size_t at = indent; inert.n;) {
@@ -196,6 +218,13 @@ void terminal_wrap(struct buf *line, struct slice inert, size_t indent, size_t w
 		const struct slice word = slice_first(inert, word_length(inert));
 		const size_t word_width = terminal_text_width(word);
 		if (word.n == 0) break;
+		inert = slice_from(inert, word.n);
+
+		if (size_min(indent, LONG_WORD_INDENT) + word_width > width && !word_is_command(word)) {
+			buf_printf(line, "%*s", (int)blank_count, "");
+			at = word_append_in_parts(line, word, at + blank_count, indent, width);
+			continue;
+		}
 
 		/* A word that is too long for the indent may still fit further left. */
 		const bool moves_left = indent + word_width > width && LONG_WORD_INDENT + word_width <= width;
@@ -206,6 +235,5 @@ void terminal_wrap(struct buf *line, struct slice inert, size_t indent, size_t w
 		buf_printf(line, "%s%*s%.*s", is_full ? "\n" : "", (int)blank_count, "", SLICE_FMT(word));
 		at = (is_full ? 0 : at) + blank_count + word_width;
 		if (moves_left) at = width;
-		inert = slice_from(inert, word.n);
 	}
 }

@@ -200,6 +200,10 @@ static void table_print_page(struct table *t)
 	struct layout l;
 	json_t *heading = table_heading_new(t);
 	layout_init(&l, t);
+	if (heading && l.count < t->column_count) { /* the title of the prose does not get a line of its own */
+		const size_t end = layout_width(&l, t) + TABLE_GAP + terminal_text_width(row_text_at(heading, l.count));
+		if (end > t->screen_width) (void)json_array_remove(heading, l.count);
+	}
 	if (heading) table_print_row(t, &l, heading);
 
 	for (size_t i = 0; i < json_array_size(t->lines); i++) {

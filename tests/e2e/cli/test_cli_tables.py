@@ -35,7 +35,7 @@ def test_long_names_and_many_partitions_fit_the_terminal(server, run):
     assert [row.index("workers") for row in rows] == [heading.index("GROUP")] * 2
 
     report = on_terminal(server, "station", "info", "mails", columns=80)
-    assert report.count("needs a group  a message") == 1 and re.search(r"messages +32\n", report)
+    assert report.count("needs a group  yes: a message") == 1 and re.search(r"messages +32\n", report)
     assert re.findall(r"^  mails\$(\d+) ", report, re.M) == [str(number) for number in range(1, 17)]
     assert good(run("station", "info", "mails")).count("needs a group  a message") == 16
 

@@ -7,6 +7,7 @@ import pytest
 from support.cli_run import bad, good, lines, thebes
 from support.cli_run import run as run  # fixture
 from support.harness import binary_under_test, until
+from support.job_queue import JobQueue
 from support.releases import earlier_releases
 from support.replicas import Nodes
 from support.web_client import Web
@@ -60,14 +61,33 @@ def test_add_has_safe_defaults_and_can_be_repeated(run):
     bad(run("queue", "add", "a b"), 2, "not a queue name")
 
 
-def test_other_stations_and_missing_queues_are_refused(run):
+def test_other_stations_and_missing_queues_are_refused(server, run):
     good(run("station", "add", "log"))
     for words in (("queue", "info"), ("queue", "set", "--rate", "1/s"), ("queue", "pause"), ("queue", "resume"),
                   ("queue", "purge", "-y"), ("queue", "rm", "-y"), ("job", "add")):
         bad(run(*words, "log", input="job"), 1, "not a queue")
         bad(run(*words, "nothing", input="job"), 1, "there is no queue nothing", "thebes queue add nothing")
+    for words in ("work nothing -- cat", "job ls nothing", "job retry nothing --all"):
+        bad(JobQueue(server).run(*words.split()), 1, "thebes queue add nothing")
     bad(run("queue", "add", "log"), 1, "not a queue")
     assert good(run("queue", "ls")) == "no queues yet: thebes queue add NAME\n"
+
+
+def test_a_job_timeout_below_the_ack_wait_gets_a_warning(run):
+    assert "stops each job after 1s" in run("queue", "add", "mails", "--auto-renew", "1s", "--ack-wait", "30s")[2]
+    assert run("queue", "set", "mails", "--auto-renew", "1m")[::2] == (0, "")
+    assert "less than its ack wait of 2m" in run("queue", "set", "mails", "--ack-wait", "2m")[2]
+
+
+def test_a_loss_is_told_in_the_words_of_a_queue(run):
+    good(run("queue", "add", "mails"))
+    good(run("job", "add", "mails", "now"))
+    good(run("job", "add", "mails", "later", "--delay", "1h"))
+    for words in ("rm --dry-run", "purge --dry-run", "set --acks early --dry-run", "set --acks early"):
+        verb, *options = words.split()
+        text = "".join(run("queue", verb, "mails", *options)[1:])
+        assert "queue mails is protected" in text and "job" in text, text
+        assert "station" not in text and "message" not in text, text
 
 
 def test_set_changes_the_station_and_its_workers_or_nothing(run):
@@ -142,7 +162,9 @@ def test_users_get_as_far_as_their_permissions_reach(make_server):
 
     good(producer("job", "add", "mails", "one"))
     assert good(producer("queue", "ls")).splitlines()[1].split() == ["mails", "?", "?", "?", "0", "0", "?"]
-    assert "permission to read" in good(producer("queue", "info", "mails"))
+    shown = good(producer("queue", "info", "mails"))
+    assert "permission to read" in shown and "connected" not in shown
+    assert "0 connected" in good(worker("queue", "info", "mails"))
     for reader in worker, viewer:
         [row] = lines(reader("queue", "ls", "--json"))
         assert (row["queue"], row["jobs"]["waiting"]) == ("mails", 1)

@@ -36,7 +36,7 @@ static json_t *dls_selection_body(const struct dls_run *t, unsigned first)
 	json_t *body = dls_body(t);
 	json_field_set(body, o->all ? "all" : "ids", o->all ? json_true() : json_array());
 	for (unsigned i = first; i < o->arg_count; i++)
-		(void)json_array_append_new(json_object_get(body, "ids"), json_string(o->args[i]));
+		(void)json_array_append_new(json_object_get(body, "ids"), json_string(dls_id_bare(o->args[i])));
 	if (o->to_station) json_field_set(body, "to", json_string("station"));
 	if (o->erase) json_field_set(body, "erase", json_true());
 	return body;
@@ -51,12 +51,13 @@ static void dls_print_change(struct dls_run *t, json_t *change)
 	if (t->o->json)
 		dls_print_json(t, change, change);
 	else if (json_get_field(change, "error"))
-		output_line("dead letter %s: %s", dls_id_of(t, change), json_get_text(change, "error.description"));
+		output_line(
+			"dead letter %s: %s", dls_id_of(t, change).text, json_get_text(change, "error.description"));
 	else if (json_get_number(change, "seq"))
-		output_line("dead letter %s %s as sequence %lld", dls_id_of(t, change), outcome,
+		output_line("dead letter %s %s as sequence %lld", dls_id_of(t, change).text, outcome,
 			json_get_number(change, "seq"));
 	else
-		output_line("dead letter %s %s", dls_id_of(t, change), outcome);
+		output_line("dead letter %s %s", dls_id_of(t, change).text, outcome);
 }
 
 /* ---- jobs ---- */
@@ -221,7 +222,7 @@ static bool dls_confirm_all(struct dls_run *t)
 	(void)json_object_del(body, "known_partitions"); /* the lookup shows whether they are protected */
 	json_field_set(body, "dry_run", json_true());
 	json_t *plan = dls_request(t, REQUEST_DLS_DROP, body);
-	loss_print_line(&line, t->station.label, json_object_get(plan, "loss"));
+	loss_print_line(&line, &t->station, json_object_get(plan, "loss"));
 	const bool is_confirmed = cli_confirm(t->o, "%sremove all %sdead letters of %s for good?", buf_str(&line),
 		dls_has_filter(t->o) ? "such " : "", t->station.label);
 	json_decref(plan);

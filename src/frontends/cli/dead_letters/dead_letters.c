@@ -41,18 +41,26 @@ bool dls_open(struct dls_run *t, struct nats_conn *conn, const struct options *o
 	return true;
 }
 
+const char *dls_id_bare(const char *text)
+{
+	return text + (slice_has_prefix(slice_of_str(text), SLICE(DLS_ID_PREFIX)) ? strlen(DLS_ID_PREFIX) : 0);
+}
+
 bool dls_id_check(const struct dls_run *t, const char *text)
 {
-	if (station_ref_parse(t->station.infos, text, &(struct station_ref) { 0 })) return true;
+	if (station_ref_parse(t->station.infos, dls_id_bare(text), &(struct station_ref) { 0 })) return true;
 	(void)cli_usage_error(t->o, "\"%s\" is not an id%s: `thebes dls ls %s` shows them", text,
 		t->station.count > 1 ? " of the form PARTITION:NUMBER" : "", t->station.word);
 	return false;
 }
 
-const char *dls_id_of(const struct dls_run *t, json_t *letter)
+struct value_text dls_id_of(const struct dls_run *t, json_t *letter)
 {
 	const char *ref = json_get_text(letter, "ref"), *colon = strchr(ref, ':');
-	return t->station.count == 1 && colon ? colon + 1 : ref;
+	struct value_text id;
+	(void)snprintf(id.text, sizeof id.text, "%s%s", t->o->is_terminal ? DLS_ID_PREFIX : "",
+		t->station.count == 1 && colon ? colon + 1 : ref);
+	return id;
 }
 
 /* A text that is not UTF-8 must select nothing instead of everything. */
@@ -131,6 +139,15 @@ void dls_print_json(const struct dls_run *t, json_t *entry, json_t *members)
 
 /* ---- ls ---- */
 
+/* A message that the schema has refused was never stored, so it is no job. */
+static void dls_add_job_cell(struct dls_run *t, json_t *row)
+{
+	struct buf name = { 0 };
+	if (json_get_number(row, "seq")) job_print_name(&name, row, t->station.count > 1);
+	table_add_optional(&t->table, buf_str(&name));
+	buf_deinit(&name);
+}
+
 static void dls_print_row(struct dls_run *t, json_t *row)
 {
 	(void)json_object_del(row, "stream");
@@ -142,11 +159,16 @@ static void dls_print_row(struct dls_run *t, json_t *row)
 
 	struct buf reason = { 0 };
 	error_print_shown(&reason, json_get_text(row, "reason"));
-	table_add_text(&t->table, dls_id_of(t, row));
-	table_add_format(&t->table, "%.19sZ", json_get_text(row, "time"));
+	table_add_text(&t->table, dls_id_of(t, row).text);
+	if (t->o->is_terminal) {
+		dls_add_job_cell(t, row);
+		table_add_format(&t->table, "%s ago", age_rounded(t->now_ns - json_get_time_ns(row, "time")).text);
+	} else {
+		table_add_format(&t->table, "%.19sZ", json_get_text(row, "time"));
+	}
 	table_add_text(&t->table, json_get_text(row, "cause"));
 	table_add_optional(&t->table, json_get_text(row, "group"));
-	table_add_number(&t->table, json_get_number(row, "seq"));
+	if (!t->o->is_terminal) table_add_number(&t->table, json_get_number(row, "seq"));
 	table_add_number(&t->table, json_get_number(row, "deliveries"));
 	table_add_text(&t->table, json_object_get(row, "resent") ? "resent" : "dead");
 	table_add_optional(&t->table, buf_str(&reason));
@@ -160,10 +182,13 @@ int cli_dls_ls(struct nats_conn *conn, const struct options *o)
 	if (!dls_search_check(conn, o)) return EXIT_USAGE;
 	int code = dls_open(&t, conn, o, STATION_FIND_TO_READ_PART) ? EXIT_DONE : EXIT_FAILED;
 
-	static const struct column columns[] = { { "ID", -10, 0 }, { "TIME", -20, 0 }, { "CAUSE", -11, 0 },
-		{ "GROUP", -16, 0 }, { "SEQ", 10, COLUMN_OPTIONAL }, { "DELIVERIES", 10, COLUMN_OPTIONAL },
-		{ "STATE", -6, 0 }, { "REASON", 0, COLUMN_PROSE } };
-	table_init(&t.table, columns, COUNT_OF(columns));
+	static const struct column piped[] = { { "ID", -10, 0 }, { "TIME", -20, 0 }, { "CAUSE", -11, 0 },
+		{ "GROUP", -16, 0 }, { "SEQ", 10, 0 }, { "DELIVERIES", 10, 0 }, { "STATE", -6, 0 },
+		{ "REASON", 0, COLUMN_PROSE } };
+	static const struct column shown[] = { { "LETTER", -1, 0 }, { "JOB", -1, 0 }, { "TIME", -1, 0 },
+		{ "CAUSE", -1, 0 }, { "GROUP", -1, 0 }, { "DELIVERIES", 1, COLUMN_OPTIONAL }, { "STATE", -1, 0 },
+		{ "REASON", 0, COLUMN_PROSE } };
+	table_init(&t.table, o->is_terminal ? shown : piped, o->is_terminal ? COUNT_OF(shown) : COUNT_OF(piped));
 	const bool has_failed =
 		code == EXIT_DONE && !dls_print_all(&t, REQUEST_DLS_LIST, dls_body(&t), "dead_letters", dls_print_row);
 	table_finish(&t.table);
@@ -223,7 +248,7 @@ static void dls_show_json(const struct dls_run *t, json_t *row, const struct wir
 static int dls_show(struct dls_run *t)
 {
 	json_t *body = dls_body(t);
-	json_field_set(body, "id", json_string(t->o->args[1]));
+	json_field_set(body, "id", json_string(dls_id_bare(t->o->args[1])));
 	json_t *reply = dls_request(t, REQUEST_DLS_GET, body), *row = json_object_get(reply, "dead_letter");
 	if (t->failure.code) {
 		json_decref(reply);

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* dead_letters — shared by the commands `thebes dls`. Each partition numbers its own dead letters, so with several
- * partitions users name one as PARTITION:ID. */
+ * partitions users name one as PARTITION:ID. A terminal shows that after a prefix, because it looks like a job's sequence. */
 #ifndef THEBES_CLI_DEAD_LETTERS_H
 #define THEBES_CLI_DEAD_LETTERS_H
 
 #include "groups/consumer_group.h"
+
+#define DLS_ID_PREFIX "dl-"
 
 struct dls_run {
 	struct nats_conn *conn;  /* borrowed */
@@ -25,8 +27,9 @@ must_check bool dls_search_check(
 /* Both return false after an error message. Call station_found_deinit in any case. */
 must_check bool dls_open(struct dls_run *t, struct nats_conn *conn, const struct options *o, enum station_find_to to);
 must_check bool dls_id_check(const struct dls_run *t, const char *text);
-const char *dls_id_of(const struct dls_run *t, json_t *letter); /* as users write it; borrowed from `letter` */
-json_t *dls_body(const struct dls_run *t);                      /* returns one with the station and the filters */
+const char *dls_id_bare(const char *text); /* returns the rest after the prefix "dl-", which is optional */
+struct value_text dls_id_of(const struct dls_run *t, json_t *letter); /* as users write it */
+json_t *dls_body(const struct dls_run *t);                            /* returns one with the station and the filters */
 /* Returns the result, owned by the caller, also after a failure. Prints nothing. */
 json_t *dls_request(struct dls_run *t, enum station_request request, json_t *body /* taken */);
 int dls_exit_code(const struct dls_run *t); /* of the last request; prints its failure */

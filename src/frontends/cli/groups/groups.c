@@ -202,7 +202,7 @@ static int group_preview_removal(struct consumer_group *g)
 static bool group_confirm_removal(const struct consumer_group *g, json_t *plan)
 {
 	struct buf line = { 0 };
-	loss_print_line(&line, g->station.label, json_object_get(plan, "loss"));
+	loss_print_line(&line, &g->station, json_object_get(plan, "loss"));
 	const bool is_confirmed = cli_confirm(g->o, "%sremove %s%s for good?", buf_str(&line), g->label,
 		group_keeps_messages(g) && !stream_is_queue(g->parts[0].stream_info)
 			? ", and the messages that no other group needs,"

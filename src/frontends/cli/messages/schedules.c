@@ -277,7 +277,7 @@ static int schedules_confirm_all(const struct options *o, const struct station_f
 	int code = EXIT_DONE;
 	for (size_t i = 0; i < json_array_size(f->infos); i++) loss_add_schedules(loss, json_array_get(f->infos, i));
 	loss_describe(loss, station_found_is_protected(f));
-	loss_print_line(&line, f->label, loss);
+	loss_print_line(&line, f, loss);
 
 	if (loss_needs_confirmation(loss) ? cli_can_confirm(o) : line.n && cli_may_ask(o))
 		code = cli_confirm(o, "%sremove them from %s for good?", buf_str(&line), f->label) ? EXIT_DONE

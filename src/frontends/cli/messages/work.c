@@ -528,6 +528,7 @@ int cli_work(struct nats_conn *conn, const struct options *given)
 	memcpy(command, o.args + 1, (o.arg_count - 1) * sizeof *command);
 	o.arg_count = 1;
 	o.follow = true;
+	o.voice = VOICE_JOB;
 	if (!option_is_given(&o, OPTION_group)) o.group = QUEUE_GROUP;
 	o.given[OPTION_group] = true;
 

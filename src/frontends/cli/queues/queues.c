@@ -209,12 +209,22 @@ static int queue_print_changed(struct nats_conn *conn, const struct options *o, 
 	return code;
 }
 
+static void queue_warn_of_timeout(struct nats_conn *conn, const struct options *o)
+{
+	if (!option_is_given(o, OPTION_auto_renew) && !option_is_given(o, OPTION_ack_wait)) return;
+	json_t *report = queue_read(conn, o, false), *warning = queue_warning_of_timeout(report);
+	if (warning) cli_warn(o, "%s", json_string_value(warning));
+	json_decref(warning);
+	json_decref(report);
+}
+
 int cli_queue_set(struct nats_conn *conn, const struct options *o)
 {
 	if (!queue_check_change(o)) return EXIT_USAGE;
 	json_t *report = queue_read(conn, o, false);
 	int code = report ? queue_change(conn, o, report) : EXIT_FAILED;
 	if (code == EXIT_DONE && !o->dry_run) code = queue_print_changed(conn, o, report);
+	if (code == EXIT_DONE && !o->dry_run) queue_warn_of_timeout(conn, o);
 	json_decref(report);
 	return code;
 }

@@ -23,11 +23,25 @@ json_t *loss_preview(struct nats_conn *conn, const struct options *o, enum stati
 	return loss;
 }
 
-void loss_print_line(struct buf *to, const char *label, json_t *loss)
+/* The server describes every loss in the words of a station. The subjects, which come last, are names. */
+void loss_print_words(struct buf *to, const struct station_found *f, const char *text)
+{
+	const bool is_queue = f->noun && strcmp(f->noun, "queue") == 0;
+	const char *subjects = strstr(text, "stops storing the subject");
+	for (const char *at; is_queue && (at = strstr(text, "message")) != NULL; text = at + strlen("message")) {
+		if (subjects && at > subjects) break;
+		buf_printf(to, "%.*sjob", (int)(at - text), text);
+	}
+	buf_append_str(to, text);
+}
+
+void loss_print_line(struct buf *to, const struct station_found *f, json_t *loss)
 {
 	if (loss_is_empty(loss)) return;
-	if (json_get_flag(loss, "is_protected")) buf_printf(to, "%s is protected. ", label);
-	buf_printf(to, "This %s.\n", json_get_text(loss, "text"));
+	if (json_get_flag(loss, "is_protected")) buf_printf(to, "%s is protected. ", f->label);
+	buf_append_str(to, "This ");
+	loss_print_words(to, f, json_get_text(loss, "text"));
+	buf_append_str(to, ".\n");
 }
 
 int loss_show_dry_run(
@@ -36,7 +50,7 @@ int loss_show_dry_run(
 	struct buf text = { 0 };
 	if (!loss) return cli_fail(o, "%s", failure->text);
 	json_t *result = json_pack("{s:s,s:O}", "station", f->name, "loss", loss);
-	loss_print_line(&text, f->label, loss);
+	loss_print_line(&text, f, loss);
 	if (o->json)
 		(void)output_json(result);
 	else

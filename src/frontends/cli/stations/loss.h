@@ -10,8 +10,10 @@
 /* Sends the request as a dry run, and returns its loss. Returns NULL with *failure set if the server gives none. */
 json_t *loss_preview(struct nats_conn *conn, const struct options *o, enum station_request request,
 	json_t *body /* borrowed */, struct api_failure *failure);
-/* Appends a line to put before a question; nothing if `loss` is NULL or empty. `label` is such as "station jobs". */
-void loss_print_line(struct buf *to, const char *label, json_t *loss);
+/* Appends a text about a loss. For a queue it calls the messages jobs. */
+void loss_print_words(struct buf *to, const struct station_found *f, const char *text);
+/* Appends a line to put before a question; nothing if `loss` is NULL or empty. */
+void loss_print_line(struct buf *to, const struct station_found *f, json_t *loss);
 /* Prints the outcome of --dry-run, or the failure if `loss` is NULL. Returns the exit code. */
 int loss_show_dry_run(
 	const struct options *o, const struct station_found *f, json_t *loss, const struct api_failure *failure);

@@ -263,12 +263,14 @@ int cli_station_add(struct nats_conn *conn, const struct options *given)
 static int station_set_confirm(const struct options *o, const struct station_found *f, json_t *answer)
 {
 	const bool removes = json_object_get(answer, "would_remove") != NULL;
-	struct buf line = { 0 };
+	struct buf line = { 0 }, removed = { 0 }, loss = { 0 };
 	int code = EXIT_DONE;
-	loss_print_line(&line, f->label, json_object_get(answer, "loss"));
+	loss_print_words(&removed, f, station_loss_words(answer));
+	loss_print_words(&loss, f, json_get_text(answer, "loss.text"));
+	loss_print_line(&line, f, json_object_get(answer, "loss"));
 	if (cli_can_confirm(o) && removes)
 		code = cli_confirm(o, "%sthese settings remove %s of %s for good; change them?", buf_str(&line),
-			       station_loss_words(answer), f->label)
+			       buf_str(&removed), f->label)
 			       ? EXIT_DONE
 			       : EXIT_FAILED;
 	else if (cli_can_confirm(o))
@@ -276,12 +278,13 @@ static int station_set_confirm(const struct options *o, const struct station_fou
 	else if (reply_is_error(answer, JS_STATION_PROTECTED))
 		code = cli_usage_error(o,
 			"%s is protected, and this change %s. To confirm it, give -y: standard input is not a terminal",
-			f->label, json_get_text(answer, "loss.text"));
+			f->label, buf_str(&loss));
 	else
 		code = cli_usage_error(o,
 			"these settings remove %s of %s for good, so give -y: standard input is not a terminal%s%s",
-			station_loss_words(answer), f->label, line.n ? ". The change " : "",
-			json_get_text(answer, "loss.text"));
+			buf_str(&removed), f->label, line.n ? ". The change " : "", buf_str(&loss));
+	buf_deinit(&removed);
+	buf_deinit(&loss);
 	buf_deinit(&line);
 	return code;
 }

@@ -237,7 +237,8 @@ static void show_setting(const struct setting *row, json_t *value, json_t *confi
 	json_int_t number = json_integer_value(value);
 	struct buf text = { 0 };
 	if (row->type == SETTING_FLAG) {
-		if (json_is_true(value)) output_field(12, row->info.label, "%s", row->info.text);
+		if (json_is_true(value))
+			output_field(12, row->info.label, "%s%s", terminal_width() ? "yes: " : "", row->info.text);
 		return;
 	}
 	if (!written && number <= 0) return;
@@ -270,6 +271,19 @@ static void show_settings(json_t *config, bool of_retention)
 	json_decref(settings);
 }
 
+static void show_stage_in_words(const char *name, long long count)
+{
+	static const struct {
+		const char *name, *label, *text;
+	} stages[] = { { "duplicate_id", "duplicates", "dropped for a repeated id" },
+		{ "duplicate_content", "duplicates", "dropped for a repeated payload" },
+		{ "expectations", "refused", "for a failed precondition" }, { "limits", "refused", "at a limit" },
+		{ "schema", "refused", "by the schema" }, { NULL, "refused", "as invalid or not possible" } };
+	size_t i = 0;
+	while (stages[i].name && strcmp(stages[i].name, name) != 0) i++;
+	output_field(12, stages[i].label, "%lld %s, since the last restart or failover", count, stages[i].text);
+}
+
 /* Prints the stages of the publish pipeline that have stopped messages since the leader started. */
 static void show_stages(json_t *stages)
 {
@@ -279,7 +293,9 @@ static void show_stages(json_t *stages)
 	{
 		long long stopped = json_get_number(stage, "duplicate") + json_get_number(stage, "rejected") +
 				    json_get_number(stage, "dead_letter");
-		if (stopped)
+		if (stopped && terminal_width())
+			show_stage_in_words(name, stopped);
+		else if (stopped)
 			output_field(12, "not stored", "%lld by the stage %s, as counted by the present leader",
 				stopped, name);
 	}
@@ -613,7 +629,7 @@ static int change_preview(struct buf *line, struct nats_conn *conn, const struct
 	struct api_failure failure;
 	json_t *body = station_body(o), *loss = loss_preview(conn, o, request, body, &failure);
 	const int code = o->dry_run ? loss_show_dry_run(o, f, loss, &failure) : EXIT_FAILED;
-	loss_print_line(line, f->label, loss);
+	loss_print_line(line, f, loss);
 	json_decref(loss);
 	json_decref(body);
 	return code;

@@ -84,6 +84,28 @@ static void prose_wraps_in_its_column_but_not_within_a_command(void **state)
 			   "                  read it\n");
 }
 
+static void a_word_that_fits_no_line_is_continued_in_its_column(void **state)
+{
+	struct printed p;
+	(void)state;
+	printed_begin(&p, 44);
+	printed_add(&p, "a", 1, "bad 0123456789012345678901234567890123456789012345678é9 end");
+	printed_expect(&p, "NAME  SEQ  BYTES  ERROR\n"
+			   "a       7     1B  bad 0123456789012345678901\n"
+			   "                  23456789012345678901234567\n"
+			   "                  8é9 end\n");
+}
+
+static void a_heading_has_one_line(void **state)
+{
+	struct printed p;
+	(void)state;
+	printed_begin(&p, 20);
+	printed_add(&p, "a", 1, NULL);
+	printed_expect(&p, "NAME  SEQ  BYTES\n"
+			   "a       7     1B\n");
+}
+
 static void a_narrow_terminal_loses_only_optional_columns(void **state)
 {
 	struct printed p;
@@ -144,6 +166,8 @@ int main(void)
 		cmocka_unit_test(a_pipe_has_fixed_widths_and_never_joins_columns),
 		cmocka_unit_test(a_terminal_counts_wide_and_escaped_characters),
 		cmocka_unit_test(prose_wraps_in_its_column_but_not_within_a_command),
+		cmocka_unit_test(a_word_that_fits_no_line_is_continued_in_its_column),
+		cmocka_unit_test(a_heading_has_one_line),
 		cmocka_unit_test(a_narrow_terminal_loses_only_optional_columns),
 		cmocka_unit_test(a_long_list_is_printed_in_pages),
 		cmocka_unit_test(values_are_short),

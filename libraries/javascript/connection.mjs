@@ -4,7 +4,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import * as nats from "@nats-io/transport-node";
 
 /**
- * @typedef {"not_found" | "denied" | "unavailable" | "refused"} ErrorCode
+ * @typedef {"not_found" | "denied" | "unavailable" | "refused" | "taken" |
+ *     "dead" | "cancelled" | "replaced" | "dropped" | "unknown" | "timeout"} ErrorCode
  * @typedef {Pick<Console, "warn" | "error">} Logger
  * @typedef {nats.NodeConnectionOptions & { logger?: Logger }} ConnectionOptions
  * @typedef {{ token: string, subject: string, answers: (nats.Msg | QueueError)[], changed: Condition }} Request
@@ -15,8 +16,10 @@ const STARTUP_MS = 10_000; // after an outage: a server that has just started ma
 /** @type {Record<number, ErrorCode | undefined>} */
 const ERROR_CODES = {
 	403: "denied", 404: "not_found", 429: "unavailable", 503: "unavailable", 504: "unavailable",
-	10077: "refused", // a 503 of a full queue
+	10077: "refused", 15652: "refused", // the 503 of a full queue, and of full memory for ids
+	15650: "taken",
 };
+const REFUSALS = ["refused", "taken"];
 
 /** A request has failed. After the code "unavailable" its outcome is unknown. */
 export class QueueError extends Error {
@@ -30,6 +33,9 @@ export class QueueError extends Error {
 		this.reason = reason;
 	}
 }
+
+/** @param {unknown} error @returns {error is QueueError} */
+export const isUnavailable = (error) => error instanceof QueueError && error.code === "unavailable";
 
 export class Condition {
 	/** @type {Set<() => void>} */
@@ -105,9 +111,13 @@ export class Connection {
 		return new QueueError(this.queue, code, reason);
 	}
 
+	get isClosed() {
+		return !this.#session;
+	}
+
 	/** @param {QueueError} error */
 	isFinal({ code }) {
-		return code === "refused" || (code !== "unavailable" && performance.now() >= this.#startingUntil);
+		return REFUSALS.includes(code) || (code !== "unavailable" && performance.now() >= this.#startingUntil);
 	}
 
 	/** Logs at most one problem in ten seconds. @param {string} problem */
@@ -203,7 +213,7 @@ export class Connection {
 	send({ subject, token }, data, fields) {
 		const client = this.#session?.isConnected ? this.#session.client : undefined;
 		if (!client || client.isClosed()) return false;
-		const headers = fields && nats.headers();
+		const headers = Object.keys(fields ?? {}).length ? nats.headers() : undefined;
 		for (const [name, value] of Object.entries(fields ?? {})) headers?.set(name, value);
 		try {
 			client.publish(subject, data, { reply: `${this.#inbox}.${token}`, headers });
@@ -240,7 +250,7 @@ export class Connection {
 				if (!found) return /** @type {nats.Msg} */ (answer);
 
 				error = found;
-				const mayBeMissing = checksQueue && error.code !== "refused" && !session.failure && left() > 0;
+				const mayBeMissing = checksQueue && !REFUSALS.includes(error.code) && !session.failure && left() > 0;
 				if (mayBeMissing && (await this.#isMissing())) {
 					error = this.error("not_found", `there is no such queue: run \`thebes queue add ${this.queue}\``);
 				}
@@ -256,7 +266,8 @@ export class Connection {
 	#errorIn(answer) {
 		if (answer.headers?.code === 503) return this.error("unavailable", "no leader answers");
 		try {
-			const { error } = JSON.parse(answer.string() || "{}");
+			const { error, outcome } = JSON.parse(answer.string() || "{}");
+			if (outcome === "unavailable") return this.error("unavailable", "a partition has no leader");
 			if (!error) return undefined;
 			return this.error(ERROR_CODES[error.err_code] ?? ERROR_CODES[error.code] ?? "refused", error.description);
 		} catch {

@@ -2,11 +2,14 @@
 // What a handler receives and throws.
 import { inspect } from "node:util";
 
-const ERROR_BYTES_MAX = 512; // the server keeps no more
+const ERROR_END_LENGTH = 2048; // more than the server keeps of each end
+const RESULT_BYTES_MAX = 32 * 1024;
 
 /** Makes the job a dead letter, without further attempts. */
 export class Permanent extends Error {
-	name = "Permanent";
+	static {
+		this.prototype.name = "Permanent"; // the stack is written before the fields are set
+	}
 }
 
 /** Runs the job again after `delay` milliseconds. This costs no attempt. */
@@ -43,7 +46,7 @@ export class Job {
 		this.data = data;
 		/** @type {Record<string, string | undefined>} */
 		this.headers = Object.fromEntries([...(headers ?? [])].map(([name, values]) => [name, values[0]]));
-		this.id = this.headers["Nats-Msg-Id"];
+		this.id = this.headers["Thebes-Job-Id"];
 		this.key = this.headers["Thebes-Key"];
 		/** From 1. */
 		this.attempt = Number(attempt);
@@ -76,17 +79,16 @@ export function durationText(ms) {
 	return `${Math.ceil(ms)}ms`;
 }
 
-/** Returns one line with the innermost frames that fit, and then the exception. @param {unknown} error */
+/** Returns the stack and the causes, or both ends of a long text. @param {unknown} error */
 export function errorText(error) {
-	const isError = error instanceof Error;
-	const name = isError && error.name === "Error" ? error.constructor.name : isError && error.name;
-	const summary = (isError ? `${name}: ${error.message}` : inspect(error)).replace(/\s+/g, " ");
-	let text = Buffer.from(summary).toString("utf8", 0, 300);
+	const text = inspect(error);
+	const ends = `${text.slice(0, ERROR_END_LENGTH)}…${text.slice(-ERROR_END_LENGTH)}`;
+	return Buffer.from(ends.length < text.length ? ends : text).toString(); // replaces half a surrogate pair
+}
 
-	for (const [, frame] of isError ? String(error.stack).matchAll(/^ {4}at (.*)$/gm) : []) {
-		const longer = `${frame.replace(/[^\s(]*[/\\]/, "")} > ${text}`;
-		if (frame.includes(new URL(".", import.meta.url).href) || Buffer.byteLength(longer) > ERROR_BYTES_MAX) break;
-		text = longer;
-	}
+/** Throws if the server would not keep the result. @param {unknown} result */
+export function resultText(result) {
+	const text = JSON.stringify(result);
+	if (Buffer.byteLength(text) > RESULT_BYTES_MAX) throw new RangeError(`its JSON exceeds ${RESULT_BYTES_MAX} bytes`);
 	return text;
 }

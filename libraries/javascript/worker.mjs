@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // The worker: pulls jobs for its free slots, keeps their leases, and reports their outcomes.
 import { setTimeout as sleep } from "node:timers/promises";
-import { Condition, Connection, QueueError, RETRY_MS, statusOf } from "./connection.mjs";
-import { Cancelled, durationText, errorText, Job, Permanent, Snooze } from "./job.mjs";
+import { Condition, Connection, isUnavailable, QueueError, RETRY_MS, statusOf } from "./connection.mjs";
+import { Cancelled, durationText, errorText, Job, Permanent, resultText, Snooze } from "./job.mjs";
 import { refuseOptions } from "./queue.mjs";
 
 /**
@@ -17,6 +17,7 @@ const CLEANUP_MS = 1000; // after the drain, for the cancelled handlers
 const SETTLE_MS = 4000; // after the drain, for those and the releases
 const RELEASE = "-NAK thebes_return";
 const CHECK_LEASE = { "Thebes-Lease": "check" };
+const DROPPED_RESULT = { "Thebes-Result": "dropped" }; // no JSON, so the server records a dropped result
 const ORDINARY_END = /^(404|408|409 (Batch Completed|Leadership Change|Server Shutdown))/;
 
 let runningCount = 0; // the workers of this process
@@ -189,7 +190,10 @@ export class Worker {
 	async #process(delivery) {
 		const [controller, changed] = [new AbortController(), new Condition()];
 		const { interval, timeout } = this.#leaseOf(delivery);
-		/** @type {{ thrown?: [unknown], hasReturned?: true, isLeaseLost?: true, isOver?: true, isWatched?: true }} */
+		/**
+		 * @type {{ result?: unknown, thrown?: [unknown], hasReturned?: true, isLeaseLost?: true, isOver?: true,
+		 *     isWatched?: true }}
+		 */
 		const state = {};
 		/** @type {Job<Data>} */
 		const job = new Job(delivery, () => {
@@ -205,7 +209,7 @@ export class Worker {
 		this.#jobs.add(changed);
 		try {
 			void Promise.resolve(job).then(this.#handler).then(
-				() => update({ hasReturned: true }),
+				(result) => update({ hasReturned: true, result }),
 				(error) => update({ hasReturned: true, thrown: [error] }),
 			);
 			const hasEnded = () => state.hasReturned || state.isLeaseLost || this.#phase !== "running";
@@ -216,18 +220,18 @@ export class Worker {
 
 			const code = state.isLeaseLost ? "lease_lost" : this.#phase === "running" ? "timeout" : "shutdown";
 			update({ isOver: true });
-			if (state.hasReturned) return await this.#report(job, delivery, state.thrown);
+			if (state.hasReturned) return await this.#report(job, delivery, state);
 
 			this.#connection.logger.warn(`queue ${this.#connection.queue}: job ${job.ref} is cancelled: ${code}`);
 			controller.abort(new Cancelled(code));
 			if (code === "timeout") {
-				await this.#settle(delivery, "-NAK", `TimeoutError: the job ran for longer than ${timeout / 1000}s`);
+				await this.#settle(delivery, nak(`TimeoutError: the job ran for longer than ${timeout / 1000}s`));
 			}
 
 			// The handler keeps its slot for as long as it runs. One that cannot have noticed may still succeed.
 			await changed.until(() => state.hasReturned || this.#phase !== "running");
 			await changed.until(() => state.hasReturned, Math.min(CLEANUP_MS, interval));
-			if (state.hasReturned && !state.thrown && !state.isWatched) await this.#settle(delivery, "+ACK");
+			if (state.hasReturned && !state.thrown && !state.isWatched) await this.#report(job, delivery, state);
 			else if (code === "shutdown") await this.#settle(delivery, RELEASE);
 		} finally {
 			if (state.hasReturned) this.#jobs.delete(changed);
@@ -251,23 +255,37 @@ export class Worker {
 		}
 	}
 
-	/** @param {Job<Data>} job @param {Msg} delivery @param {[unknown]} [thrown] */
-	#report({ ref, attempt }, delivery, thrown) {
-		if (!thrown) return this.#settle(delivery, "+ACK");
+	/** @param {Job<Data>} job @param {Msg} delivery @param {{ result?: unknown, thrown?: [unknown] }} outcome */
+	#report({ ref, attempt }, delivery, { result, thrown }) {
+		if (!thrown) return this.#complete(ref, delivery, result);
 		const [error] = thrown;
 		if (error instanceof Snooze) return this.#settle(delivery, `${RELEASE} ${durationText(error.delay)}`);
 
 		const { logger, queue } = this.#connection;
 		logger.error(`queue ${queue}: job ${ref} failed in attempt ${attempt}`, error);
-		return this.#settle(delivery, error instanceof Permanent ? "+TERM" : "-NAK", errorText(error));
+		return this.#settle(delivery, error instanceof Permanent ? `+TERM ${errorText(error)}` : nak(errorText(error)));
+	}
+
+	/**
+	 * A result that cannot be sent must not make the job run again.
+	 * @param {string} ref @param {Msg} delivery @param {unknown} result
+	 */
+	async #complete(ref, delivery, result) {
+		try {
+			await this.#settle(delivery, "+ACK", result === undefined ? {} : { "Thebes-Result": resultText(result) });
+		} catch (error) {
+			if (error instanceof QueueError && error.code !== "refused") throw error;
+			const { logger, queue } = this.#connection;
+			logger.warn(`queue ${queue}: the result of job ${ref} is dropped: ${error}`);
+			await this.#settle(delivery, "+ACK", DROPPED_RESULT);
+		}
 	}
 
 	/**
 	 * Repeats the verdict through any outage. Gives up if a healthy group ignores it, as after a reset.
-	 * @param {Msg} delivery @param {string} verdict
+	 * @param {Msg} delivery @param {string} verdict @param {Record<string, string>} headers
 	 */
-	async #settle(delivery, verdict, reason = "") {
-		const headers = verdict === "+ACK" ? undefined : { ...CHECK_LEASE, ...(reason && { "Thebes-Reason": reason }) };
+	async #settle(delivery, verdict, headers = CHECK_LEASE) {
 		const interval = Math.min(this.#leaseOf(delivery).interval, 2000);
 		const options = { headers, timeout: 10_000, interval, checksQueue: false };
 		const hasEnded = () => this.#phase === "ended";
@@ -285,5 +303,5 @@ export class Worker {
 	}
 }
 
-/** @param {unknown} error @returns {error is QueueError} */
-const isUnavailable = (error) => error instanceof QueueError && error.code === "unavailable";
+/** @param {string} reason */
+const nak = (reason) => `-NAK ${JSON.stringify({ reason })}`;

@@ -3,7 +3,7 @@
 
 from ._connection import QueueError
 from ._job import Job, Permanent, Snooze
-from ._queue import AddedJob, Queue
+from ._queue import AddedJob, JobStatus, Queue
 from ._worker import Worker
 
-__all__ = ["AddedJob", "Job", "Permanent", "Queue", "QueueError", "Snooze", "Worker"]
+__all__ = ["AddedJob", "Job", "JobStatus", "Permanent", "Queue", "QueueError", "Snooze", "Worker"]

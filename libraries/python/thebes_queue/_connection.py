@@ -22,10 +22,13 @@ log = logging.getLogger("thebes_queue")
 
 RETRY_S = 0.25
 STARTUP_S = 10  # after an outage: a server that has just started may not have the queue yet
-ErrorCode = Literal["not_found", "denied", "unavailable", "refused"]
+ErrorCode = Literal["not_found", "denied", "unavailable", "refused", "taken",
+                    "dead", "cancelled", "replaced", "dropped", "unknown", "timeout"]  # these are of result()
+REFUSALS = ("refused", "taken")
 ERROR_CODES: dict[int, ErrorCode] = {
     403: "denied", 404: "not_found", 429: "unavailable", 503: "unavailable", 504: "unavailable",
-    10077: "refused",  # a 503 of a full queue
+    10077: "refused", 15652: "refused",  # the 503 of a full queue, and of full memory for ids
+    15650: "taken",
 }
 
 
@@ -77,9 +80,13 @@ class Connection:
     def error(self, code: ErrorCode, reason: str) -> QueueError:
         return QueueError(self.queue, code, reason)
 
+    @property
+    def is_closed(self) -> bool:
+        return self._failure is not None
+
     def is_final(self, error: QueueError) -> bool:
         is_starting = time.monotonic() < self._starting_until
-        return error.code == "refused" or (error.code != "unavailable" and not is_starting)
+        return error.code in REFUSALS or (error.code != "unavailable" and not is_starting)
 
     def warn(self, problem: object) -> None:
         """Logs at most one problem in ten seconds."""
@@ -200,7 +207,7 @@ class Connection:
                     else:
                         return answer
 
-                    if checks_queue and error.code != "refused" and not self._failure and await self._is_missing():
+                    if checks_queue and error.code not in REFUSALS and not self._failure and await self._is_missing():
                         error = self.error("not_found", f"there is no such queue: run `thebes queue add {self.queue}`")
                     if self.is_final(error):
                         break
@@ -212,8 +219,10 @@ class Connection:
         if status_of(answer).startswith("503"):
             return self.error("unavailable", "no leader answers")
         try:
-            error = json.loads(answer.data or "{}").get("error")
-            if not error:
+            body = json.loads(answer.data or "{}")
+            if body.get("outcome") == "unavailable":
+                return self.error("unavailable", "a partition has no leader")
+            if not (error := body.get("error")):
                 return None
             code = ERROR_CODES.get(error.get("err_code")) or ERROR_CODES.get(error["code"], "refused")
             return self.error(code, error["description"])

@@ -3,7 +3,6 @@
 
 import json
 import math
-import os
 import threading
 import traceback
 from typing import Any, Literal
@@ -11,6 +10,7 @@ from typing import Any, Literal
 from nats.aio.msg import Msg
 
 ERROR_BYTES_MAX = 512  # the server keeps no more
+RESULT_BYTES_MAX = 32 * 1024
 CancelReason = Literal["lease_lost", "timeout", "shutdown"]
 
 
@@ -45,7 +45,7 @@ class Job:
     def __init__(self, delivery: Msg) -> None:
         self.data: bytes = delivery.data
         self.headers: dict[str, str] = delivery.headers or {}
-        self.id: str | None = self.headers.get("Nats-Msg-Id")
+        self.id: str | None = self.headers.get("Thebes-Job-Id")
         self.key: str | None = self.headers.get("Thebes-Key")
         self.attempt: int = delivery.metadata.num_delivered  # from 1
         self.ref: str = f"{delivery.metadata.stream.partition('$')[2] or 1}:{delivery.metadata.sequence.stream}"
@@ -69,16 +69,16 @@ def duration_text(seconds: float) -> str:
 
 
 def error_text(error: BaseException) -> str:
-    """Returns one line with the innermost frames that fit, and then the exception."""
-    summary = traceback.TracebackException.from_exception(error, lookup_lines=False)
-    words = f"{type(error).__name__}: {summary}".removesuffix(": ").split()
-    text = " ".join(words).encode(errors="replace")[:300].decode(errors="ignore")
+    """Returns the traceback from the handler on. Of a long one it omits parts that the server would not keep."""
+    parts = traceback.format_exception(type(error), error, error.__traceback__ and error.__traceback__.tb_next)
+    del parts[1:-8]
+    text = "".join(part if len(part) <= ERROR_BYTES_MAX else f"{part[:ERROR_BYTES_MAX]}…\n" for part in parts)
+    return text.rstrip().encode(errors="replace").decode()
 
-    for frame in reversed(summary.stack):
-        longer = f"{os.path.basename(frame.filename)}:{frame.lineno} in {frame.name} > {text}"
-        if os.path.dirname(frame.filename) == os.path.dirname(__file__):
-            break
-        if len(encoded := longer.encode(errors="replace")) > ERROR_BYTES_MAX:
-            break
-        text = encoded.decode()
+
+def result_text(result: object) -> str:
+    """Raises an exception if the server would not keep the result."""
+    text = json.dumps(result, allow_nan=False, ensure_ascii=False, separators=(",", ":"))
+    if len(text.encode()) > RESULT_BYTES_MAX:
+        raise ValueError(f"its JSON exceeds {RESULT_BYTES_MAX} bytes")
     return text

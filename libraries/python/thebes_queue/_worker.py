@@ -16,7 +16,7 @@ from typing import Any
 from nats.aio.msg import Msg
 
 from ._connection import RETRY_S, Connection, QueueError, log, status_of
-from ._job import Job, Permanent, Snooze, error_text
+from ._job import Job, Permanent, Snooze, error_text, result_text
 
 PULL_S = 1  # short, because a worker that stops must wait for the end of its pull
 BATCH_MAX = 32
@@ -24,7 +24,10 @@ CLEANUP_S = 1  # after the drain, for the cancelled handlers
 SETTLE_S = 4  # after the drain, for those and the releases
 RELEASE = "-NAK thebes_return"
 CHECK_LEASE = {"Thebes-Lease": "check"}
+DROPPED_RESULT = {"Thebes-Result": "dropped"}  # no JSON, so the server records a dropped result
 ORDINARY_END = re.compile("404|408|409 (Batch Completed|Leadership Change|Server Shutdown)")
+
+Outcome = tuple[object, BaseException | None]  # what a handler has returned, or raised
 
 _signalled: list[Callable[[], object]] = []  # stop the workers of this process
 _earlier_handlers: dict[int, Any] = {}
@@ -208,7 +211,7 @@ class Worker:
             await asyncio.wait([*ends, lease], timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
             lease.cancel()
             if handler.done():
-                await self._report(job, delivery, handler.result())
+                await self._report(job, delivery, *handler.result())
                 return
 
             reason = job.cancelled.reason = (
@@ -217,13 +220,13 @@ class Worker:
             job.cancelled.set()
             handler.cancel()
             if reason == "timeout":
-                await self._settle(delivery, "-NAK", f"TimeoutError: the job ran for longer than {timeout:g}s")
+                await self._settle(delivery, _nak(f"TimeoutError: the job ran for longer than {timeout:g}s"))
 
             # The handler keeps its slot for as long as it runs. One that has not noticed may still succeed.
             await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
             await asyncio.wait([handler], timeout=min(CLEANUP_S, interval))
-            if handler.done() and not (handler.cancelled() or job.cancelled.was_seen) and handler.result() is None:
-                await self._settle(delivery, "+ACK")
+            if handler.done() and not (handler.cancelled() or job.cancelled.was_seen) and handler.result()[1] is None:
+                await self._complete(job, delivery, handler.result()[0])
             elif reason == "shutdown":
                 await self._settle(delivery, RELEASE)
         finally:
@@ -231,17 +234,16 @@ class Worker:
             handler.cancel()
             self._free_slots += 1
 
-    async def _call_handler(self, job: Job) -> BaseException | None:
-        """Returns what the handler has raised."""
+    async def _call_handler(self, job: Job) -> Outcome:
         try:
             is_async = inspect.iscoroutinefunction(self._handler)
             result, error = (self._handler(job), None) if is_async else await _call_in_thread(self._handler, job)
             if inspect.isawaitable(result):
                 job.cancelled.was_seen = True  # a coroutine can catch its cancellation, and return
-                await result
-            return error
+                result = await result
+            return result, error
         except (Exception, asyncio.CancelledError) as raised:
-            return raised
+            return None, raised
 
     async def _keep_lease(self, delivery: Msg, interval: float) -> None:
         """Sends heartbeats, and returns when the lease is lost."""
@@ -255,19 +257,29 @@ class Worker:
             if status_of(answer).startswith("409"):
                 return
 
-    async def _report(self, job: Job, delivery: Msg, error: BaseException | None) -> None:
+    async def _report(self, job: Job, delivery: Msg, result: object, error: BaseException | None) -> None:
         if error is None:
-            await self._settle(delivery, "+ACK")
+            await self._complete(job, delivery, result)
         elif isinstance(error, Snooze):
             await self._settle(delivery, f"{RELEASE} {error.delay}")
         else:
             log.error("queue %s: job %s failed in attempt %d", self._connection.queue, job.ref, job.attempt,
                       exc_info=error)
-            await self._settle(delivery, "+TERM" if isinstance(error, Permanent) else "-NAK", error_text(error))
+            reason = error_text(error)
+            await self._settle(delivery, f"+TERM {reason}" if isinstance(error, Permanent) else _nak(reason))
 
-    async def _settle(self, delivery: Msg, verdict: str, reason: str = "") -> None:
+    async def _complete(self, job: Job, delivery: Msg, result: object) -> None:
+        """A result that cannot be sent must not make the job run again."""
+        try:
+            await self._settle(delivery, "+ACK", None if result is None else {"Thebes-Result": result_text(result)})
+        except Exception as error:
+            if isinstance(error, QueueError) and error.code != "refused":
+                raise
+            log.warning("queue %s: the result of job %s is dropped: %s", self._connection.queue, job.ref, error)
+            await self._settle(delivery, "+ACK", DROPPED_RESULT)
+
+    async def _settle(self, delivery: Msg, verdict: str, headers: dict[str, str] | None = CHECK_LEASE) -> None:
         """Repeats the verdict through any outage. Gives up if a healthy group ignores it, as after a reset."""
-        headers = None if verdict == "+ACK" else CHECK_LEASE | ({"Thebes-Reason": reason} if reason else {})
         interval, ignored_count = min(self._lease_of(delivery)[0], 2), 0
         while ignored_count < 3:
             try:
@@ -281,10 +293,14 @@ class Worker:
         log.warning("queue %s: the outcome of job %s is not confirmed", self._connection.queue, Job(delivery).ref)
 
 
-async def _call_in_thread(handler: Callable[[Job], object], job: Job) -> tuple[object, BaseException | None]:
+def _nak(reason: str) -> str:
+    return f"-NAK {json.dumps({'reason': reason}, ensure_ascii=False)}"
+
+
+async def _call_in_thread(handler: Callable[[Job], object], job: Job) -> Outcome:
     """Uses a daemon thread, because the process would wait for a thread of an executor at its exit."""
     loop = asyncio.get_running_loop()
-    ended: asyncio.Future[tuple[object, BaseException | None]] = loop.create_future()
+    ended: asyncio.Future[Outcome] = loop.create_future()
 
     def work() -> None:
         result, error = None, None

@@ -4,7 +4,7 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Permanent, Queue, Snooze, Worker } from "thebes-queue";
 
-const snoozed = new Set();
+const [snoozed, added] = [new Set(), new Map()];
 const report = (event, fields) => console.log(JSON.stringify({ event, ...fields }));
 const milliseconds = (seconds) => seconds && seconds * 1000;
 
@@ -14,7 +14,7 @@ function fail_deeply(depth, text) {
 }
 
 async function handle(job) {
-	const { name, seconds = 0, snooze, permanent, failures = 0, error, is_deaf } = job.json();
+	const { name, seconds = 0, snooze, permanent, failures = 0, error, is_deaf, ...task } = job.json();
 	report("start", { name, attempt: job.attempt, id: job.id ?? null, key: job.key ?? null, ref: job.ref });
 	if (snooze !== undefined && !snoozed.has(name)) {
 		snoozed.add(name);
@@ -29,14 +29,24 @@ async function handle(job) {
 		return report("cancelled", { name, reason: job.signal.reason.code });
 	}
 	report("done", { name, attempt: job.attempt });
+	return task.is_no_json ? 1n : task.repeats ? "é".repeat(task.repeats) : task.returns;
 }
 
 async function call(queue, method, [first], options) {
-	if (method === "cancel" && first.ref) first = { ...first, isDelayed: first.is_delayed };
+	if (method !== "add" && first?.ref) first = added.get(first.ref);
 	try {
-		const result = await queue[method](first, { ...options, delay: milliseconds(options.delay) });
-		const { id, ref, isDelayed, isDuplicate } = result;
-		return method === "add" ? { id, ref, is_delayed: isDelayed, is_duplicate: isDuplicate } : result;
+		if (method === "result") {
+			const timeout = milliseconds(options.timeout);
+			return (await (first.ref ? first.result(timeout) : queue.result(first, timeout))) ?? null;
+		}
+		const { delay, wants_result: wantsResult, ...rest } = options;
+		const value = await queue[method](first, { ...rest, wantsResult, delay: milliseconds(delay) });
+		if (!value?.ref) return value ?? null;
+
+		const { id = null, ref, isDuplicate, state, attempts, lastError = null, result = null, isResultDropped } = value;
+		if (state) return { id, ref, state, attempts, last_error: lastError, result, is_result_dropped: isResultDropped };
+		added.set(ref, value);
+		return { id, ref, is_duplicate: isDuplicate };
 	} catch (error) {
 		return { error: error.code ?? "invalid", message: error.message };
 	}

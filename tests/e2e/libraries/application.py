@@ -11,9 +11,9 @@ import ssl
 import sys
 import time
 
-from thebes_queue import AddedJob, Permanent, Queue, QueueError, Snooze, Worker
+from thebes_queue import AddedJob, JobStatus, Permanent, Queue, QueueError, Snooze, Worker
 
-snoozed = set()
+snoozed, added = set(), {}
 
 
 def report(event, **fields):
@@ -33,6 +33,11 @@ def begin(job):
     return task
 
 
+def finish(job, task):
+    report("done", name=task["name"], attempt=job.attempt)
+    return job if task.get("is_no_json") else task["repeats"] * "é" if "repeats" in task else task.get("returns")
+
+
 def fail_deeply(depth, text):
     if depth:
         fail_deeply(depth - 1, text)
@@ -45,7 +50,7 @@ def in_thread(job):
         time.sleep(task["seconds"])
     elif job.cancelled.wait(task.get("seconds", 0)):
         return report("cancelled", name=task["name"], reason=job.cancel_reason)
-    report("done", name=task["name"], attempt=job.attempt)
+    return finish(job, task)
 
 
 async def in_task(job):
@@ -54,15 +59,21 @@ async def in_task(job):
         await asyncio.sleep(task.get("seconds", 0))
     except asyncio.CancelledError:
         return report("cancelled", name=task["name"], reason=job.cancel_reason)
-    report("done", name=task["name"], attempt=job.attempt)
+    return finish(job, task)
 
 
 async def call(queue, method, arguments, options):
-    if method == "cancel" and isinstance(arguments[0], dict):
-        arguments = [AddedJob(**arguments[0])]
+    if method != "add" and arguments and isinstance(arguments[0], dict):
+        arguments = [added[arguments[0]["ref"]]]
     try:
-        result = await getattr(queue, method)(*arguments, **options)
-        report("result", value=dataclasses.asdict(result) if method == "add" else result)
+        if method == "result" and isinstance(arguments[0], AddedJob):
+            result = await arguments[0].result(**options)
+        else:
+            result = await getattr(queue, method)(*arguments, **options)
+        if isinstance(result, AddedJob):
+            added[result.ref] = result
+            result = {"id": result.id, "ref": result.ref, "is_duplicate": result.is_duplicate}
+        report("result", value=dataclasses.asdict(result) if isinstance(result, JobStatus) else result)
     except (QueueError, ValueError) as error:
         report("result", value={"error": getattr(error, "code", "invalid"), "message": str(error)})
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Queue and Worker of both libraries, as installed from their packages, with the fewest rights."""
+import json
 import re
 import signal
 import subprocess
@@ -10,6 +11,7 @@ from libraries.installed import LANGUAGES, check, interpreter
 from support.authority import Authority
 from support.cli_run import environment, good, lines, thebes
 from support.harness import BUILD, ROOT, until
+from support.replicas import Nodes
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.xdist_group("libraries")]
 USERS = """authorization { users: [
@@ -30,7 +32,7 @@ class Site:
         return thebes(*words, "--server", self.server.url("admin", "secret"))
 
     def add_queue(self, *options, name="jobs"):
-        good(self.admin("station", "add", name, "--queue", *options))
+        good(self.admin("queue", "add", name, *options))
 
     def client(self, user="producer", **options):
         return self.start(self.language, "call", **{"servers": self.server.url(user, "secret"), **options})
@@ -67,6 +69,7 @@ def test_packages_have_the_version_of_the_product_and_their_types(installed):
         import { Queue, Worker, type AddedJob } from "thebes-queue";
         const queue = new Queue<{ to: string }>("mails", { connection: { tls: { caFile: "ca.pem" } } });
         export const added: AddedJob = await queue.add({ to: "ada" }, { delay: 5, priority: 1 });
+        export const done: [unknown, string | undefined] = [await added.result(5), (await queue.get("id"))?.state];
         // @ts-expect-error
         await queue.add({ from: "ada" });
         await new Worker<{ to: string }>("mails", (job) => job.json().to.length + job.attempt, { timeout: 1 }).run();
@@ -79,13 +82,15 @@ def test_packages_have_the_version_of_the_product_and_their_types(installed):
 @pytest.mark.parametrize("language, suffix", [("python", "py"), ("javascript", "mjs")])
 def test_the_program_of_the_manual_runs(installed, make_server, language, suffix):
     server, program = make_server(config=SMALL, jetstream=True), installed / f"manual.{suffix}"
-    good(thebes("station", "add", "mails", "--queue", "--server", server.url()))
+    good(thebes("queue", "add", "mails", "--server", server.url()))
     program.write_text(re.search(f"(?s)```{language}\n(.*?)```", (ROOT / "docs/use/libraries.md").read_text())[1])
 
     env = environment({"THEBES_URL": server.url(), "PYTHONUNBUFFERED": "1"})
     with subprocess.Popen([interpreter(installed, language), program], env=env, stdout=subprocess.PIPE) as process:
         try:
             assert process.stdout.readline() == b"sending to ada@example.com\n"
+            assert json.loads(good(thebes("job", "get", "mails", "welcome-7", "--wait", "1m", "--json", "--server",
+                                          server.url())))["result"] == {"sent": True}
             process.terminate()
             assert process.wait(60) == 0
         finally:
@@ -101,11 +106,13 @@ def test_jobs_are_added_counted_and_cancelled(site):
 
     slow = producer.call("add", {"name": "slow"}, key="ada", priority=5)
     urgent = producer.call("add", {"name": "urgent"}, key="ada", priority=1, id="u-1")
-    assert producer.call("add", {"name": "again"}, key="ada", id="u-1") == urgent | {"is_duplicate": True}
+    taken = producer.call("add", {"name": "again"}, key="ada", id="u-1")
+    assert taken["error"] == "taken" and "waiting" in taken["message"] and slow["id"] is None
     later = producer.call("add", {"name": "later"}, delay=3600)
     producer.call("add", "text", id="unwanted")
-    assert producer.call("counts") == {"delayed": 1, "dead": 0}
-    assert reader.call("counts") == {"delayed": 1, "waiting": 3, "running": 0, "retrying": 0, "dead": 0}
+    counts = {"delayed": 1, "dead": 0, "completed": 0, "cancelled": 0}
+    assert producer.call("counts") == counts
+    assert reader.call("counts") == counts | {"waiting": 3, "running": 0, "retrying": 0}
 
     assert [producer.call("cancel", job) for job in (later, later, "unwanted")] == ["cancelled", "unknown", "cancelled"]
     due = producer.call("add", {"name": "due"}, delay=0.01)
@@ -125,6 +132,8 @@ def test_mistakes_are_errors_that_name_their_cause(site):
         (producer.call("add", "x", priority=9), "refused", "Thebes-Priority"),
         (producer.call("add", "x" * (64 * 1024 - 8)), "refused", "max_payload"),
         (producer.call("add", "x", key="a\r\nThebes-Delay: 1h"), "invalid", "line break"),
+        (producer.call("add", "x", id=""), "invalid", "must not be empty"),
+        (producer.call("add", "x", id="@1"), "refused", "a job id"),
         (producer.call("add", "x", delay=-1), "invalid", "a delay must be"),
         (site.client("worker").call("add", "x"), "denied", "write station jobs"),
         (site.client(queue="jobs2").call("add", "x"), "not_found", "thebes queue add jobs2"),
@@ -143,7 +152,7 @@ def test_mistakes_are_errors_that_name_their_cause(site):
     worker = site.worker()
     worker.awaits("done")
     site.awaits_no_jobs()
-    good(site.admin("station", "rm", "jobs", "-y"))
+    good(site.admin("queue", "rm", "jobs", "-y"))
     assert worker.exit_code() == 1 and "no such queue" in worker.log.read_text()
 
 
@@ -153,12 +162,74 @@ def test_options_for_tls_reach_the_client(make_server, start, tmp_path, language
     Authority(tmp_path, "other")
     tls = f'tls {{ cert_file: "{tmp_path}/server.pem", key_file: "{tmp_path}/server.key" }}'
     url, ca = make_server(config=f"{SMALL}\n{tls}", jetstream=True).url(), str(tmp_path / "ca.pem")
-    good(thebes("station", "add", "jobs", "--queue", "--server", url, "--tlscacert", ca))
+    good(thebes("queue", "add", "jobs", "--server", url, "--tlscacert", ca))
 
     assert "ref" in start(language, "call", servers=url, ca=ca).call("add", {"name": "secret"})
     start(language, "work", servers=url, ca=ca).awaits("done")
     distrustful = start(language, "work", servers=url, ca=str(tmp_path / "other.pem"))
     assert distrustful.exit_code() == 1 and "certificate" in distrustful.log.read_text()
+
+
+# ---- status and results ----
+
+
+@pytest.mark.parametrize("threads", [False, True])
+def test_a_producer_gets_what_the_handler_returns(site, threads):
+    site.add_queue("--partitions", 3)
+    producer, values = site.client(), [{"text": "é\r\n", "list": [1, None]}, "", 0, False, None]
+    jobs = [producer.call("add", {"name": "a", "returns": value}, wants_result=True) for value in values]
+    delayed = producer.call("add", {"name": "b", "returns": 7}, delay=0.01)
+    assert producer.call("result", jobs[0], timeout=0.05)["error"] == "timeout"
+    assert producer.call("get", jobs[0]["id"]) == {
+        "id": jobs[0]["id"], "ref": jobs[0]["ref"], "state": "waiting", "attempts": 0, "last_error": None,
+        "result": None, "is_result_dropped": False}
+
+    site.worker(threads=threads)
+    assert [producer.call("result", job) for job in [*jobs, delayed, delayed["id"]]] == [*values, 7, 7]
+    assert fields([producer.call("get", delayed)], "state", "attempts", "result") == [("completed", 1, 7)]
+    assert producer.call("get", "other") is None and producer.call("result", "other")["error"] == "unknown"
+
+    reader = site.client("admin")
+    assert reader.call("result", reader.call("add", {"name": "c", "returns": 8})) == 8
+    refused = producer.call("result", producer.call("add", {"name": "d", "returns": 9}))
+    assert refused["error"] == "denied" and "id" in refused["message"]
+
+
+def test_a_job_without_a_result_raises_the_reason(site):
+    site.add_queue()
+    producer, worker = site.client(), site.worker()
+    dead = producer.call("add", {"name": "dead", "permanent": "no such user"}, id="dead")
+    large = producer.call("add", {"name": "large", "repeats": 100_000}, id="large")
+    odd = producer.call("add", {"name": "odd", "is_no_json": True}, id="odd")
+    cancelled = producer.call("add", {"name": "cancelled"}, delay=3600)
+    assert producer.call("cancel", cancelled["id"]) == "cancelled"
+    first = producer.call("add", {"name": "first", "repeats": 16_383}, id="reused")
+    assert producer.call("result", first) == "é" * 16_383
+    second = producer.call("add", {"name": "second", "returns": 2}, id="reused", delay=3600)
+
+    errors = [producer.call("result", job)["error"] for job in (dead, large, odd, cancelled, first)]
+    assert errors == ["dead", "dropped", "dropped", "cancelled", "replaced"]
+    assert "no such user" in site.client("worker").call("result", "dead")["message"]
+    assert worker.log.read_text().count("is dropped") == 2
+
+    assert [producer.call(method, first) for method in ("get", "cancel", "retry")] == [None, "unknown", False]
+    assert producer.call("retry", second) and producer.call("result", second) == 2
+    assert producer.call("retry", "dead") and len(worker.awaits("start", 6)) == 6
+
+
+@pytest.mark.parametrize("language", LANGUAGES)
+def test_a_producer_waits_through_the_loss_of_the_leader(make_server, start, language):
+    nodes = Nodes(make_server, config=USERS).start()
+    site = Site(nodes[0], start, language)
+    site.add_queue()
+    info = json.loads(good(site.admin("queue", "info", "jobs", "--json")))
+    leader = nodes[re.search(r'"leader": "(n.)"', json.dumps(info))[1]]
+    producer = Site(leader, start, language).client()
+    producer.send("result", producer.call("add", {"name": "a", "returns": 7}, wants_result=True))
+
+    leader.kill()
+    Site(nodes.others(leader)[0], start, language).worker()
+    assert producer.results()[-1] == 7
 
 
 # ---- workers ----
@@ -189,8 +260,9 @@ def test_errors_are_retried_and_kept_but_a_snooze_costs_no_attempt(site):
     assert fields(worker.awaits("done", 2), "name", "attempt") == [("flaky", 2), ("sleepy", 1)]
     until(lambda: len(site.jobs("--state", "dead")) == 2, "two dead letters")
     broken, invalid = sorted(site.jobs("--state", "dead"), key=lambda job: job["seq"])
-    assert re.search(r"fail_deeply[^>]* > TypeError: no good é+.?$", broken["last_error"]), broken
-    assert invalid["last_error"].endswith("> Permanent: no such user")
+    assert broken["last_error_line"] == "TypeError: no", broken
+    assert invalid["last_error_line"].endswith("Permanent: no such user"), invalid
+    assert re.search(r"\n +(File|at) .*application\.(py|mjs)", invalid["last_error"]), invalid
     assert [name for name, in fields(worker.events("start"), "name")].count("invalid") == 1
 
 
@@ -206,7 +278,7 @@ def test_a_snoozed_job_waits_for_its_delay(site):
 
 
 def test_heartbeats_keep_a_job_until_it_is_cancelled(site):
-    site.add_queue("--ack-wait", "3s")
+    site.add_queue("--ack-wait", "3s", "--auto-renew", "0s")
     producer, worker = site.client(), site.worker(concurrency=3)
     endless = producer.call("add", {"name": "endless", "seconds": 600})
     producer.call("add", {"name": "slow", "seconds": 4})
@@ -218,7 +290,7 @@ def test_heartbeats_keep_a_job_until_it_is_cancelled(site):
 
 
 def test_a_handler_is_cancelled_when_its_job_has_gone_to_another_worker(site):
-    site.add_queue("--ack-wait", "1s", "--retry-delay", "10ms")
+    site.add_queue("--ack-wait", "1s", "--auto-renew", "0s", "--retry-delay", "10ms")
     site.client().call("add", {"name": "moved", "seconds": 600})
     paused = site.worker(threads=True)
     paused.awaits("start")
@@ -233,8 +305,7 @@ def test_a_handler_is_cancelled_when_its_job_has_gone_to_another_worker(site):
 
 @pytest.mark.parametrize("auto_renew, options", [("0s", {"timeout": 0.5}), ("1s", {})], ids=["own", "queue"])
 def test_a_timeout_fails_the_job_but_a_late_success_counts(site, auto_renew, options):
-    site.add_queue("--retry-delay", "1h")
-    good(site.admin("group", "set", "jobs", "workers", "--auto-renew", auto_renew))
+    site.add_queue("--retry-delay", "1h", "--auto-renew", auto_renew)
     producer, worker = site.client(), site.worker(concurrency=2, threads=True, **options)
     producer.call("add", {"name": "endless", "seconds": 600})
     producer.call("add", {"name": "late", "seconds": 1.5, "is_deaf": True})

@@ -40,8 +40,7 @@ def test_each_job_completes_once(make_server, start):
     def events(kind):
         return [event for worker in workers for event in worker.events(kind)]
 
-    good(admin("station", "add", "jobs", "--queue", "--replicas", 3, "--partitions", 3))
-    good(admin("group", "set", "jobs", "workers", "--auto-renew", "30m"))
+    good(admin("queue", "add", "jobs", "--replicas", 3, "--partitions", 3))
     producers = [start(language, "call", servers=nodes[index].url("producer", "secret"), timeout=100)
                  for index, language in enumerate(LANGUAGES)]
     workers = [start_worker(index) for index in range(len(KINDS))]

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """`thebes work` runs a command for each job, and loses neither jobs nor attempts when it is stopped."""
+import json
 import signal
 import subprocess
 import sys
@@ -91,6 +92,25 @@ def test_exit_codes_retry_dead_letter_and_snooze(server, work):
     assert (failed["deliveries"], failed["last_error"]) == (1, "exit code 3: first\nlast")
     assert "deliveries" not in snoozed and dead["last_error"] == "exit code 65: first\nlast"
     stop(worker)
+
+
+def test_the_result_file_becomes_the_result(server, work, tmp_path):
+    queue = JobQueue(server)
+    good(queue.run("queue", "add", "jobs"))
+    results = {'{\n\t"sum": 12345678901234567890123\r\n}\n': {"sum": 12345678901234567890123}, "": None,
+               'two\n"lines" é\n': 'two\n"lines" é', "x" * 32_766: "x" * 32_766, "x" * 32_767: "dropped",
+               "1" * 100_000: "dropped", "\udcff": "dropped"}
+    for number, text in enumerate(results):
+        (tmp_path / f"job {number}").write_text(text, errors="surrogateescape")
+        good(queue.run("job", "add", "jobs", "x", "--id", f"job {number}"))
+    worker = work(queue, 'echo "$THEBES_RESULT_FILE" >>log; cat "$THEBES_JOB_ID" >>"$THEBES_RESULT_FILE"')
+
+    for number, result in enumerate(results.values()):
+        job = json.loads(queue.run("job", "get", "jobs", f"job {number}", "--wait", "1m", "--json")[1])
+        assert (job["state"], "dropped" if job.get("result_dropped") else job.get("result")) == ("completed", result)
+    assert not any(Path(path).exists() for path in logged(tmp_path, len(results)))
+    stop(worker)
+    assert worker.stderr.read().count("its result is dropped") == 3
 
 
 def test_a_long_traceback_keeps_its_exception(server, work):

@@ -14,6 +14,7 @@
 #include "thebes/dead_letters.h"
 #include "thebes/lineage_cause.h"
 #include "thebes/nak_reason.h"
+#include "thebes/own_headers.h"
 #include "thebes/stream/config.h"
 
 enum { RETRY_S_FIRST = 1, RETRY_S_MAX = 600, PROGRESS_MS_MIN = 5, PROGRESS_MS_MAX = 5000 };
@@ -48,6 +49,7 @@ void held_deinit(struct held_message *m)
 	buf_deinit(&m->reply);
 	buf_deinit(&m->header);
 	buf_deinit(&m->payload);
+	buf_deinit(&m->result_path);
 }
 
 void held_print(struct buf *to, const struct consume_run *t, const struct held_message *m)
@@ -142,6 +144,16 @@ static bool environment_add_headers(struct buf *variables, struct slice header)
 	return has_all;
 }
 
+static void environment_describe_job(struct buf *variables, const struct consume_run *t, const struct held_message *m)
+{
+	const struct slice id = header_get_in_any_case(buf_slice(&m->header), SLICE("Thebes-Job-Id"));
+	const struct slice path = m->result_path.n ? buf_slice(&m->result_path) : SLICE("/dev/null");
+	environment_add(variables, "THEBES_JOB=%u:%llu", stream_partition_number(t->group.parts[m->part].stream),
+		(unsigned long long)m->delivery.seq);
+	environment_add(variables, "THEBES_JOB_ID=%.*s", SLICE_FMT(id));
+	environment_add(variables, "THEBES_RESULT_FILE=%.*s", SLICE_FMT(path));
+}
+
 static void environment_describe(struct buf *variables, const struct consume_run *t, const struct held_message *m)
 {
 	struct buf text = { 0 };
@@ -152,9 +164,7 @@ static void environment_describe(struct buf *variables, const struct consume_run
 	environment_add(variables, "THEBES_SUBJECT=%.*s", SLICE_FMT(buf_slice(&m->subject)));
 	environment_add(variables, "THEBES_SEQUENCE=%llu", (unsigned long long)m->delivery.seq);
 	environment_add(variables, "THEBES_DELIVERY=%llu", (unsigned long long)m->delivery.count);
-	if (t->command)
-		environment_add(variables, "THEBES_JOB=%u:%llu",
-			stream_partition_number(t->group.parts[m->part].stream), (unsigned long long)m->delivery.seq);
+	if (t->command) environment_describe_job(variables, t, m);
 	environment_add(variables, "THEBES_TIME=%s", buf_str(&text));
 	buf_clear(&text);
 	cause_print(&text, slice_of_str(t->group.parts[m->part].stream), m->delivery.seq);

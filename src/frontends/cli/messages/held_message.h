@@ -10,6 +10,7 @@ struct held_message {
 	struct list link;
 	unsigned part;
 	struct buf subject, reply, header, payload;
+	struct buf result_path;   /* of a running job of `work`; empty: there is no such file */
 	struct delivery delivery; /* borrows from `reply` */
 	uint64_t progress_due_ns;
 	bool is_stale; /* its consumer was replaced: it gets no reply */

@@ -19,6 +19,7 @@
 #include <sysexits.h>
 #include <unistd.h>
 
+#include "messages/result_file.h"
 #include "thebes/consumer_pull.h"
 #include "thebes/lease_header.h"
 #include "thebes/nak_reason.h"
@@ -55,7 +56,7 @@ struct worker_state {
 	uint64_t drain_since_ns, drain_until_ns; /* 0: it takes jobs */
 	uint64_t paused_until_ns;
 	int signal_fd;
-	bool has_succeeded;
+	bool has_succeeded, lacks_result_files;
 	struct buf problem; /* ends the worker with an error once it has drained */
 };
 
@@ -79,6 +80,7 @@ static void job_close_errors(struct work_job *j)
 static void job_free(struct work_job *j)
 {
 	job_close_errors(j);
+	result_file_remove(&j->m.result_path);
 	held_deinit(&j->m);
 	buf_deinit(&j->errors);
 	buf_deinit(&j->answer);
@@ -116,6 +118,7 @@ static void job_answer(struct consume_run *t, struct work_job *j, const char *ve
 {
 	buf_append_str(&j->answer, verb);
 	buf_deinit(&j->m.payload);
+	result_file_remove(&j->m.result_path);
 	j->phase = WORK_ANSWERING;
 	j->number = ++t->work->last_number;
 	j->deadline_ns = 0;
@@ -149,6 +152,17 @@ static void job_fail(struct consume_run *t, struct work_job *j, const char *caus
 	buf_deinit(&text);
 }
 
+static void job_complete(struct consume_run *t, struct work_job *j)
+{
+	const uint64_t payload_max = t->conn->info.max_payload > 0 ? (uint64_t)t->conn->info.max_payload : 0;
+	const char *problem = j->m.result_path.n
+				      ? result_file_read(buf_str(&j->m.result_path), payload_max, &j->answer_header)
+				      : NULL;
+	if (problem) job_warn(t, j, "it is done, but its result is dropped: %s", problem);
+	t->work->has_succeeded = true;
+	job_answer(t, j, "+ACK");
+}
+
 static void job_on_exit(struct consume_run *t, struct work_job *j)
 {
 	const int code = WIFEXITED(j->status) ? WEXITSTATUS(j->status) : -1;
@@ -156,8 +170,7 @@ static void job_on_exit(struct consume_run *t, struct work_job *j)
 	const bool is_interrupted = t->work->drain_since_ns &&
 				    (code == EXIT_SIGNAL + SIGTERM || (code < 0 && WTERMSIG(j->status) == SIGTERM));
 	if (code == 0) {
-		t->work->has_succeeded = true;
-		job_answer(t, j, "+ACK");
+		job_complete(t, j);
 	} else if (is_interrupted) {
 		job_answer(t, j, ACK_RETURN);
 	} else if (code == EX_TEMPFAIL) {
@@ -217,8 +230,20 @@ static bool error_is_transient(int error)
 	return error == EAGAIN || error == ENOMEM || error == EMFILE || error == ENFILE || error == ETXTBSY;
 }
 
+/* Many commands have no result, so they run without the file too. */
+static void job_create_result_file(struct consume_run *t, struct work_job *j)
+{
+	const int error = result_file_create(&j->m.result_path);
+	if (error && !t->work->lacks_result_files)
+		cli_warn(t->o,
+			"cannot create a temporary file (%s), so results are lost: set TMPDIR to a writable folder",
+			strerror(error));
+	t->work->lacks_result_files = error != 0;
+}
+
 static void job_start(struct consume_run *t, struct work_job *j)
 {
+	job_create_result_file(t, j);
 	const int error = job_spawn(t, j);
 	if (error_is_transient(error)) {
 		job_warn(t, j, "the command cannot be started now (%s), so the job is released", strerror(error));

@@ -23,5 +23,7 @@ void job_counts_print(struct buf *to, json_t *counts);
 /* Adds the members that describe the deliveries of a job. */
 void job_status_put(struct buf *b, const struct job_status *job);
 void job_status_put_error(struct buf *b, const struct job_status *job); /* only for users who may read messages */
+/* Returns true if a job of an answer is completed, cancelled or dead. */
+bool job_row_has_ended(json_t *row);
 
 #endif

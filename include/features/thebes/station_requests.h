@@ -20,12 +20,14 @@ enum station_request {
 const char *station_request_subject(enum station_request request); /* such as "STATION.INFO" */
 
 enum { CANCEL_SEQS_MAX = 500 }; /* delayed messages in one THEBES.SCHEDULE.CANCEL */
+#define JOB_WAIT_NS_MAX SECONDS(30) /* of one request for a job */
 
 struct station_job;
 struct station_call {
 	struct buf subject; /* after `$JS.API.` */
 	json_t *body;       /* owned by the call; NULL: empty */
 	uint64_t delay_ns;  /* the owner should wait so long before it sends the call */
+	uint64_t wait_ns;   /* the call is a long poll: the owner adds this to its timeout */
 };
 /* Takes over `body`. An invalid one becomes the job's result. */
 struct station_job *station_job_new(enum station_request request, json_t *body);

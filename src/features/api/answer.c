@@ -25,7 +25,7 @@ static bool audit_is_confidential(struct slice request)
 		"THEBES.CLUSTER.SCRUB_", "THEBES.CLUSTER.ACCOUNTS", "THEBES.CLUSTER.SETTINGS",
 		"THEBES.CLUSTER.GATEWAYS", "THEBES.CLUSTER.LINKS", "THEBES.DOCTOR", "THEBES.FLOW.", "THEBES.HISTORY.",
 		"THEBES.LEAF.", "THEBES.MQTT.", "THEBES.TRACE.", "DLS.GET.", "DLS.LIST.", "THEBES.STATION.DLS_",
-		"THEBES.STATION.JOBS", "THEBES.JOB.", "SCHEMA.INFO." };
+		"THEBES.STATION.JOB", "THEBES.JOB.", "SCHEMA.INFO." };
 	for (size_t i = 0; i < COUNT_OF(prefixes); i++)
 		if (slice_has_prefix(request, slice_of_str(prefixes[i]))) return true;
 	return request_is_private(request);

@@ -28,6 +28,15 @@ bool api_answer_charge(struct api_request *r, size_t bytes)
 	return true;
 }
 
+bool api_wait_charge(struct api_request *r, size_t bytes)
+{
+	const struct mem_quota *node = r->account->memory.parent;
+	const uint64_t share_bytes = node && node->limit_bytes ? mem_quota_used_bytes_max(node) / 4 : UINT64_MAX;
+	if (bytes <= r->memory.bytes) return true;
+	if (r->account->answer_bytes + bytes > share_bytes) return false;
+	return api_answer_charge(r, bytes);
+}
+
 void api_answer_release(struct api_request *r)
 {
 	if (r->memory.bytes == 0) return;

@@ -71,13 +71,15 @@ static void partition_find(struct station_job *job, unsigned number)
 	buf_deinit(&stream);
 }
 
-/* Permissions for the name of a station by name end with its last partition, and partition 1 has their number. A change
- * must still know whether a further partition exists. */
+/* Permissions for the name of a station by name end with its last partition, and partition 1 has their number. A change of
+ * the station must still know whether a further partition exists. */
 static bool lookup_ends_with_name(const struct station_job *job, unsigned number, json_t *answer)
 {
 	const bool is_for_use = job->kind == REQUEST_STATION_INFO || job->kind == REQUEST_GROUP_INFO ||
 				job->kind == REQUEST_GROUP_JOIN || job->kind == REQUEST_QUEUE_INFO;
-	if (!is_for_use || job->part_count == 0 || !reply_is_error(answer, JS_STATION_DENIED)) return false;
+	const bool is_about_jobs = job->kind == REQUEST_STATION_JOB_GET || job->kind == REQUEST_STATION_CANCEL ||
+				   job->kind == REQUEST_STATION_JOB_RETRY || job->kind == REQUEST_STATION_JOB_REMOVE;
+	if (!(is_for_use || is_about_jobs) || job->part_count == 0 || !reply_is_error(answer, JS_STATION_DENIED)) return false;
 	json_t *config = json_object_get(job->parts[0].info, "config");
 	return config_is_by_name(config) && number > config_ready_partitions(config);
 }

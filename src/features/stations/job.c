@@ -154,6 +154,12 @@ void job_delay_last_call(struct station_job *job)
 	CONTAINER_OF(job->queued.prev, struct job_call, link)->call.delay_ns = CONFLICT_PAUSE_NS;
 }
 
+void job_prolong_last_call(struct station_job *job, uint64_t wait_ns)
+{
+	ASSERT(!list_is_empty(&job->queued));
+	CONTAINER_OF(job->queued.prev, struct job_call, link)->call.wait_ns = wait_ns;
+}
+
 void job_call_pages(
 	struct station_job *job, unsigned item, const char *key, job_answer_fn *done, const char *format, ...)
 {
@@ -222,6 +228,12 @@ void job_finish(struct station_job *job)
 	while (*job->steps) job->steps++;
 }
 
+static void job_end(struct station_job *job)
+{
+	if (job->last_step) job->last_step(job);
+	job->has_ended = true;
+}
+
 struct station_call *station_job_next(struct station_job *job)
 {
 	while (!job->has_ended) {
@@ -239,7 +251,7 @@ struct station_call *station_job_next(struct station_job *job)
 		else if (!has_failed && *job->steps)
 			(*job->steps++)(job);
 		else
-			job->has_ended = true;
+			job_end(job);
 	}
 	return NULL;
 }
@@ -260,22 +272,32 @@ static const struct job_member members[] = { { "station", JSON_STRING, 0 }, { "g
 	{ "promote", JSON_TRUE, 0 }, { "take_over", JSON_TRUE, 0 }, { "message", JSON_STRING, 0 },
 	{ "reason", JSON_STRING, 0 }, { "leaderless", JSON_TRUE, 0 } };
 
+static const struct {
+	enum station_request request;
+	struct job_member members[7]; /* until one without a key */
+} own_members[] = {
+	{ REQUEST_STATION_JOBS,
+		{ { "state", JSON_STRING, 0 }, { "cursor", JSON_STRING, 0 }, { "limit", JSON_INTEGER, 1000 } } },
+	{ REQUEST_STATION_JOB_GET,
+		{ { "job", JSON_STRING, 0 }, { "job_id", JSON_STRING, 0 }, { "without_id", JSON_TRUE, 0 },
+			{ "seq", JSON_STRING, 0 }, { "wait", JSON_INTEGER, JOB_WAIT_NS_MAX } } },
+	{ REQUEST_STATION_CANCEL, { { "job", JSON_STRING, 0 }, { "job_id", JSON_STRING, 0 },
+					  { "without_id", JSON_TRUE, 0 }, { "id", JSON_STRING, 0 } } },
+	{ REQUEST_STATION_JOB_REMOVE,
+		{ { "job", JSON_STRING, 0 }, { "job_id", JSON_STRING, 0 }, { "without_id", JSON_TRUE, 0 } } },
+	{ REQUEST_STATION_JOB_RETRY,
+		{ { "jobs", JSON_ARRAY, 0 }, { "job_id", JSON_STRING, 0 }, { "without_id", JSON_TRUE, 0 },
+			{ "id", JSON_STRING, 0 }, { "all", JSON_TRUE, 0 }, { "state", JSON_STRING, 0 } } },
+};
+
 static const struct job_member *job_member_find(enum station_request request, const char *key)
 {
 	static const struct job_member partial = { "partial", JSON_TRUE, 0 };
-	static const struct job_member of_jobs[] = { { "state", JSON_STRING, 0 }, { "cursor", JSON_STRING, 0 },
-		{ "limit", JSON_INTEGER, 1000 } };
-	static const struct job_member of_cancel[] = { { "job", JSON_STRING, 0 }, { "id", JSON_STRING, 0 } };
-	static const struct job_member of_retry[] = { { "jobs", JSON_ARRAY, 0 }, { "id", JSON_STRING, 0 },
-		{ "all", JSON_TRUE, 0 }, { "state", JSON_STRING, 0 } };
 	if (strcmp(key, partial.key) == 0) return request_may_be_partial(request) ? &partial : NULL;
 	if (request >= REQUEST_DLS_INFO && request <= REQUEST_DLS_CANCEL) return letters_member_find(request, key);
-	for (size_t i = 0; request == REQUEST_STATION_JOBS && i < COUNT_OF(of_jobs); i++)
-		if (strcmp(of_jobs[i].key, key) == 0) return &of_jobs[i];
-	for (size_t i = 0; request == REQUEST_STATION_CANCEL && i < COUNT_OF(of_cancel); i++)
-		if (strcmp(of_cancel[i].key, key) == 0) return &of_cancel[i];
-	for (size_t i = 0; request == REQUEST_STATION_JOB_RETRY && i < COUNT_OF(of_retry); i++)
-		if (strcmp(of_retry[i].key, key) == 0) return &of_retry[i];
+	for (size_t i = 0; i < COUNT_OF(own_members); i++)
+		for (const struct job_member *m = own_members[i].members; own_members[i].request == request && m->key; m++)
+			if (strcmp(m->key, key) == 0) return m;
 	for (size_t i = 0; i < COUNT_OF(members); i++)
 		if (strcmp(members[i].key, key) == 0) return &members[i];
 	return NULL;

@@ -6,6 +6,7 @@
 
 #include "thebes/js_json.h"
 #include "thebes/station.h"
+#include "thebes/station_dead_letters.h"
 #include "thebes/station_loss.h"
 #include "thebes/station_page.h"
 #include "thebes/station_requests.h"
@@ -51,6 +52,7 @@ struct station_job {
 	json_t *items;               /* owned: an array for the steps */
 	json_t *model;               /* owned: the configuration of new partitions or consumers, or NULL */
 	job_step *const *steps;      /* those that remain, until NULL */
+	job_step *last_step;         /* makes no calls, and also runs after a failure; may be NULL */
 	struct station_page page;
 	unsigned page_call_count;
 	struct {                         /* owned; each may be NULL */
@@ -58,6 +60,12 @@ struct station_job {
 		json_t *target_subjects; /* one for each partition */
 		json_t *outage;          /* the answer after which no further dead letter is tried */
 	} letters;
+	struct {
+		uint64_t wait_ns;   /* that remains */
+		bool is_by_writer;  /* the sender may not read the jobs */
+		bool is_incomplete; /* a partition that may have the job has not answered */
+		bool is_replaced;
+	} lookup;
 	struct letter_search *search; /* owned; NULL unless dead letters are selected by a condition or by time */
 	/* private to job.c */
 	job_item_step *each;
@@ -82,6 +90,7 @@ void job_call(struct station_job *job, unsigned item, json_t *body, job_answer_f
 void job_call_again(struct station_job *job, unsigned item, job_answer_fn *done, const char *format, ...)
 	printf_like(4, 5);
 void job_delay_last_call(struct station_job *job); /* by the pause of job_call_again */
+void job_prolong_last_call(struct station_job *job, uint64_t wait_ns);
 /* Requests all pages of a list. `done` gets the last answer, with all items in its member `key`. */
 void job_call_pages(struct station_job *job, unsigned item, const char *key, job_answer_fn *done, const char *format,
 	...) printf_like(5, 6);
@@ -165,6 +174,13 @@ void letter_search_free(struct letter_search *search);          /* accepts NULL 
 /* Returns the configuration of a consumer for another partition `stream`, where it begins with the first message; NULL if
  * the consumer is no group. */
 json_t *group_config_for_partition(json_t *consumer, const char *stream);
+
+/* ---- station_cancel.c ---- */
+
+json_t *job_name_body_new(const struct station_job *job); /* the members that name a job, except its sequence */
+/* Parses PARTITION:SEQUENCE, which may begin with '@'. Returns false after failing the job. */
+must_check bool job_name_parse(struct station_job *job, const char *text, struct station_ref *ref);
+
 /* ---- job_report.c ---- */
 
 bool consumer_has_jobs_of_station(json_t *info); /* a temporary consumer only reads, so its jobs do not count */

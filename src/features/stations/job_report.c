@@ -127,3 +127,8 @@ void job_status_put_error(struct buf *b, const struct job_status *job)
 	if (job->last_error.n) json_put_text(b, "last_error", job->last_error);
 	nak_reason_put_line(b, "last_error_line", job->last_error);
 }
+
+bool job_row_has_ended(json_t *row)
+{
+	return json_get_field(row, "finished") || json_field_is(row, "state", job_state_name(JOB_DEAD));
+}

@@ -69,7 +69,7 @@ bool request_may_be_partial(enum station_request request)
 	return request == REQUEST_STATION_INFO || request == REQUEST_STATION_LIST || request == REQUEST_GROUP_INFO ||
 	       request == REQUEST_GROUP_LIST || request == REQUEST_DLS_INFO || request == REQUEST_DLS_LIST ||
 	       request == REQUEST_DLS_GET || request == REQUEST_STATION_JOBS || request == REQUEST_QUEUE_LIST ||
-	       request == REQUEST_QUEUE_INFO;
+	       request == REQUEST_QUEUE_INFO || request == REQUEST_STATION_JOB_GET;
 }
 
 json_t *leaderless_info_new(const char *stream)

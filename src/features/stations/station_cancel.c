@@ -1,17 +1,43 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* STATION.CANCEL: cancels a job of a station. A key, a client or a growth may have put an id into any partition, and into
- * several, so all of them are asked. */
+/* STATION.CANCEL and STATION.JOB_REMOVE: remove an unfinished or a finished job of a station. A key, a client or a growth
+ * may have put an id into any partition, and into several, so all of them are asked. */
 #include "job.h"
 
-#include "thebes/station_dead_letters.h"
+/* ---- the name of a job ---- */
 
-static void cancel_check_request(struct station_job *job)
+json_t *job_name_body_new(const struct station_job *job)
 {
-	if (!*json_get_text(job->request, "id") == !*json_get_text(job->request, "job"))
-		job_fail(job, JS_STATION_REQUEST, "give either job or id");
+	json_t *body = json_object();
+	members_copy(body, job->request, (const char *const[]) { "id", "job_id", "without_id", NULL });
+	return body;
 }
 
-static void cancel_answered(struct station_job *job, unsigned part, json_t *answer)
+bool job_name_parse(struct station_job *job, const char *text, struct station_ref *ref)
+{
+	json_t *infos = job_part_names_new(job);
+	const bool is_valid = station_ref_parse(infos, text + (*text == '@'), ref);
+	json_decref(infos);
+	if (!is_valid)
+		job_fail(job, JS_STATION_REQUEST,
+			"\"%.100s\" is not one of its sequences; with several partitions give PARTITION:SEQUENCE",
+			text);
+	return is_valid;
+}
+
+/* ---- both requests ---- */
+
+static bool request_is_cancel(const struct station_job *job) { return job->kind == REQUEST_STATION_CANCEL; }
+
+static void removal_check_request(struct station_job *job)
+{
+	const int name_count = (*json_get_text(job->request, "job_id") != 0) +
+			       (*json_get_text(job->request, "id") != 0) + (*json_get_text(job->request, "job") != 0);
+	if (name_count != 1)
+		job_fail(job, JS_STATION_REQUEST, "give either %s",
+			request_is_cancel(job) ? "job or id, or job_id" : "job_id or job");
+}
+
+static void removal_answered(struct station_job *job, unsigned part, json_t *answer)
 {
 	if (!job_check(job, answer, "write") || !json_get_field(answer, "seq")) return;
 	json_t *jobs = json_get_field(job->result, "jobs"), *entry = json_copy(answer);
@@ -24,47 +50,59 @@ static void cancel_answered(struct station_job *job, unsigned part, json_t *answ
 	if (json_get_flag(answer, "removed")) job_count_change(job);
 }
 
-static void cancel_call(struct station_job *job, unsigned part, json_t *body)
+static void removal_call(struct station_job *job, unsigned part)
 {
-	job_call(job, part, body, cancel_answered, "THEBES.JOB.CANCEL.%s", job->parts[part].stream);
+	job_call(job, part, json_copy(job->model), removal_answered, "THEBES.JOB.%s.%s",
+		request_is_cancel(job) ? "CANCEL" : "REMOVE", job->parts[part].stream);
 }
 
-static void cancel_by_id(struct station_job *job, unsigned part)
-{
-	cancel_call(job, part, json_pack("{s:O}", "id", json_get_field(job->request, "id")));
-}
-
-static void cancel_begin(struct station_job *job)
+static void removal_begin(struct station_job *job)
 {
 	const char *name = json_get_text(job->request, "job");
-	json_t *infos = job_part_names_new(job);
 	struct station_ref ref;
+	job->model = job_name_body_new(job);
 	json_field_set(job->result, "jobs", json_array());
-	if (!*name)
-		job_each(job, 0, job->part_count, cancel_by_id);
-	else if (station_ref_parse(infos, name, &ref))
-		cancel_call(job, ref.part, json_pack("{s:I}", "seq", (json_int_t)ref.id));
-	else
-		job_fail(job, JS_STATION_REQUEST,
-			"\"%.100s\" is not one of its sequences; with several partitions give PARTITION:SEQUENCE",
-			name);
-	json_decref(infos);
+	if (!*name) {
+		job_each(job, 0, job->part_count, removal_call);
+	} else if (job_name_parse(job, name, &ref)) {
+		json_field_set(job->model, "seq", json_integer((json_int_t)ref.id));
+		removal_call(job, ref.part);
+	}
 }
 
-/* "cancelled" promises that the id is free, so it must hold for each partition that knows the id. */
-static void cancel_set_outcome(struct station_job *job)
+static size_t removal_count(const struct station_job *job, const char *key, const char *value)
 {
 	json_t *jobs = json_get_field(job->result, "jobs");
-	bool is_delivered = false, is_cancelled = json_array_size(jobs) > 0;
-	for (size_t i = 0; i < json_array_size(jobs); i++) {
-		is_delivered |= json_field_is(json_array_get(jobs, i), "outcome", "already_delivered");
-		is_cancelled &= json_field_is(json_array_get(jobs, i), "outcome", "cancelled");
-	}
-	json_field_set(job->result, "outcome",
-		json_string(is_delivered   ? "already_delivered"
-			    : is_cancelled ? "cancelled"
-					   : "unknown"));
+	size_t count = 0;
+	for (size_t i = 0; i < json_array_size(jobs); i++) count += json_field_is(json_array_get(jobs, i), key, value);
+	return count;
 }
 
-job_step *const station_cancel_steps[] = { cancel_check_request, STATION_FIND_STEPS(to_change), cancel_begin,
+/* ---- outcomes ---- */
+
+/* "cancelled" promises that the id is free, so it must hold for each partition that knows the id. A finished job has
+ * freed it already. */
+static void cancel_set_outcome(struct station_job *job)
+{
+	const size_t completed_count = removal_count(job, "state", "completed");
+	const size_t open_count = json_array_size(json_get_field(job->result, "jobs")) - completed_count -
+				  removal_count(job, "state", "cancelled");
+	const bool is_cancelled = open_count > 0 && removal_count(job, "outcome", "cancelled") == open_count;
+	json_field_set(job->result, "outcome",
+		json_string(is_cancelled                                         ? "cancelled"
+			    : removal_count(job, "outcome", "already_delivered") ? "already_delivered"
+										 : "unknown"));
+}
+
+static void remove_set_outcome(struct station_job *job)
+{
+	json_field_set(job->result, "outcome",
+		json_string(removal_count(job, "outcome", "removed")      ? "removed"
+			    : removal_count(job, "outcome", "unfinished") ? "unfinished"
+									  : "unknown"));
+}
+
+job_step *const station_cancel_steps[] = { removal_check_request, STATION_FIND_STEPS(to_change), removal_begin,
 	cancel_set_outcome, NULL };
+job_step *const station_remove_steps[] = { removal_check_request, STATION_FIND_STEPS(to_change), removal_begin,
+	remove_set_outcome, NULL };

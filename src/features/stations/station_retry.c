@@ -4,7 +4,6 @@
 #include "job.h"
 
 #include "thebes/job_state.h"
-#include "thebes/station_dead_letters.h"
 
 enum { NAMED_JOBS_MAX = 1024 };
 
@@ -16,8 +15,9 @@ static void retry_check_request(struct station_job *job)
 	const bool is_all = json_get_flag(job->request, "all");
 	const bool has_state = json_get_field(job->request, "state") != NULL;
 	const enum job_state state = job_state_of_name(json_get_slice(job->request, "state"));
-	if ((json_array_size(names) > 0) + (*json_get_text(job->request, "id") != 0) + is_all != 1)
-		job_fail(job, JS_STATION_REQUEST, "give either jobs, id or all");
+	const int id_count = (*json_get_text(job->request, "id") != 0) + (*json_get_text(job->request, "job_id") != 0);
+	if ((json_array_size(names) > 0) + id_count + is_all != 1)
+		job_fail(job, JS_STATION_REQUEST, "give either jobs, job_id, id or all");
 	else if (json_array_size(names) > NAMED_JOBS_MAX)
 		job_fail(job, JS_STATION_REQUEST, "it names more than %d jobs", NAMED_JOBS_MAX);
 	else if (has_state && (!is_all || (state != JOB_RETRYING && state != JOB_DELAYED && state != JOB_DEAD)))
@@ -44,27 +44,20 @@ static void retry_demand_group(struct station_job *job)
 /* Sets job->items to the partition and sequence of each named job, once. A wrong name fails before any job runs. */
 static void retry_resolve_names(struct station_job *job)
 {
-	json_t *names = json_get_field(job->request, "jobs"), *infos = job_part_names_new(job), *seen = json_object();
+	json_t *names = json_get_field(job->request, "jobs"), *seen = json_object();
 	json_decref(job->items);
 	job->items = json_array();
 	for (size_t i = 0; i < json_array_size(names); i++) {
 		const char *name = json_string_value(json_array_get(names, i));
 		struct station_ref ref;
 		char key[48];
-		if (!name || !station_ref_parse(infos, name, &ref)) {
-			job_fail(job, JS_STATION_REQUEST,
-				"\"%.100s\" is not one of its sequences; with several partitions give "
-				"PARTITION:SEQUENCE",
-				name ? name : "");
-			break;
-		}
+		if (!job_name_parse(job, name ? name : "", &ref)) break;
 		(void)snprintf(key, sizeof key, "%u:%llu", ref.part, (unsigned long long)ref.id);
 		if (json_object_get(seen, key)) continue;
 		json_field_set(seen, key, json_true());
 		(void)json_array_append_new(
 			job->items, json_pack("{s:I,s:I}", "part", (json_int_t)ref.part, "seq", (json_int_t)ref.id));
 	}
-	json_decref(infos);
 	json_decref(seen);
 }
 
@@ -108,14 +101,14 @@ static void named_answered(struct station_job *job, unsigned part, json_t *answe
 
 static void named_retry(struct station_job *job, unsigned item)
 {
-	json_t *ref = json_array_get(job->items, item);
-	retry_call(job, (unsigned)json_get_number(ref, "part"), json_pack("{s:I}", "seq", json_get_number(ref, "seq")),
-		named_answered);
+	json_t *ref = json_array_get(job->items, item), *body = job_name_body_new(job);
+	json_field_set(body, "seq", json_integer(json_get_number(ref, "seq")));
+	retry_call(job, (unsigned)json_get_number(ref, "part"), body, named_answered);
 }
 
 static void named_retry_id(struct station_job *job, unsigned part)
 {
-	retry_call(job, part, json_pack("{s:O}", "id", json_get_field(job->request, "id")), named_answered);
+	retry_call(job, part, job_name_body_new(job), named_answered);
 }
 
 static void retry_named(struct station_job *job)

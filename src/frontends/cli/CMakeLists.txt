@@ -5,7 +5,7 @@ thebes_module(cli SOURCES cli.c command_line.c completion.c table.c forward.c lo
 	messages/held_message.c messages/work.c groups/retry.c
 	messages/tail.c buckets/buckets.c buckets/keys.c
 	cluster/upgrade.c cluster/balance.c cluster/scrub.c cluster/cluster_members.c cluster/cluster_recover.c cluster/cluster_leave.c
-	queues/queues.c queues/queue_options.c queues/queue_report.c
+	queues/queues.c queues/queue_options.c queues/queue_report.c queues/job_get.c queues/job_name.c
 	move/move.c move/move_consumers.c move/move_messages.c move/move_requests.c
 	backup/backups.c backup/files.c backup/location.c backup/location_s3.c backup/progress.c backup/request.c backup/restore.c
 	backup/restore_definitions.c backup/restore_existing.c backup/restore_mqtt.c backup/restore_station.c backup/save.c backup/save_cut.c backup/save_definitions.c backup/save_group.c backup/save_order.c backup/save_stream.c

@@ -66,12 +66,15 @@ struct options {
 	const char *args[1024]; /* arguments without options; borrowed from argv */
 	unsigned arg_count;
 	enum voice voice;
+	bool has_job_ids;         /* --id and --id-prefix give job ids */
 	bool is_terminal;         /* standard output is one */
 	bool is_server_named;     /* by --server or the environment */
 	struct json_t *saved;     /* owned: the saved connection, into which options point; NULL: none */
 	bool given[OPTION_COUNT]; /* by OPTION_*: set on the command line, not by the environment */
 };
 static inline bool option_is_given(const struct options *o, unsigned option) { return o->given[option]; }
+
+struct options options_with_voice(const struct options *o, enum voice voice);
 
 /* ---- connectors.c and tiers.c ---- */
 
@@ -216,6 +219,8 @@ enum {
 	EXIT_FAILED = 1,
 	EXIT_USAGE = 2,
 	EXIT_PARTIAL = 3,
+	EXIT_JOB_FAILED = 4,     /* after --wait: it is dead or cancelled */
+	EXIT_JOB_UNFINISHED = 5, /* after --wait */
 	EXIT_SIGNAL = 128 /* plus the signal's number */
 };
 
@@ -380,6 +385,21 @@ json_t *job_call_send(struct nats_conn *conn, const struct options *o, struct st
 /* Sets *f from the member "error" of a result, or of a part of it. */
 void station_failure_of(struct nats_conn *conn, json_t *result, struct api_failure *f);
 
+/* ---- job_name.c: an argument JOB is an id, or `@` and a sequence ---- */
+
+/* Sends a request about the job, and returns like station_request. A word that is no job's id may be the sequence of a job
+ * without an id. `body` is taken. */
+json_t *job_request(struct nats_conn *conn, const struct options *o, enum station_request request, const char *word,
+	json_t *body, struct api_failure *failure);
+void job_print_sequence(struct buf *to, json_t *job, bool has_partitions); /* of a job in an answer: 42, or 2:42 */
+void job_print_name(struct buf *to, json_t *job, bool has_partitions);     /* as the argument JOB takes it */
+void job_print_unknown(const struct station_found *station, const char *word); /* a line on standard output */
+
+/* ---- job_get.c ---- */
+
+/* Waits for the job with this id and PubAck as --wait says, and prints it. Returns the exit code. */
+int job_await_added(struct nats_conn *conn, const struct options *o, json_t *ack);
+
 /* ---- station_settings.c ---- */
 
 /* Sends STATION.CREATE or GROW, and prints its warnings and errors. Sets o->partitions to their number, and *info (owned)
@@ -424,12 +444,16 @@ must_check bool station_find(
 must_check bool station_found_init(
 	struct station_found *f, const struct options *o, json_t *result, const struct api_failure *failure);
 void station_find_fail(const struct options *o, json_t *result, const struct api_failure *failure);
+void station_found_describe(struct station_found *f, const struct options *o, enum voice voice); /* sets its words */
 void station_found_deinit(struct station_found *f);
 /* Appends "station orders (stream orders$1)" or "stream ORDERS". */
 void station_found_print(struct buf *to, const struct station_found *f, const char *stream);
 
 /* ---- jobs.c: lines of a report, whose labels have `width` characters ---- */
 
+void job_print_time(struct buf *to, json_t *job);
+void job_print_worker(struct buf *to, json_t *job);
+bool job_print_result(struct buf *to, json_t *job); /* as JSON. Returns false if the answer has none */
 void jobs_print_remark(struct buf *row, json_t *counts); /* ends a row of a list, unless all jobs are waiting */
 void jobs_show_counts(json_t *counts, int width);
 /* Prints the first running and retrying jobs of the station in the first argument. `group` may be NULL. */

@@ -71,7 +71,7 @@ static struct slice token_at(struct slice subject, size_t at)
 	return token;
 }
 
-/* Returns the token with the stream of a JetStream request to this cluster; empty for other subjects. */
+/* Returns the token with the stream of a request about messages, consumers or jobs to this cluster; empty for other subjects. */
 static struct slice request_stream(const struct auth *a, struct slice subject)
 {
 	if (!subject_is_of_own_api(a->policy->domain_prefix, subject)) return SLICE_NULL;
@@ -79,7 +79,7 @@ static struct slice request_stream(const struct auth *a, struct slice subject)
 	const bool is_of_jetstream = slice_has_prefix(q.request, SLICE("CONSUMER.")) ||
 				     slice_has_prefix(q.request, SLICE("STREAM.")) ||
 				     slice_has_prefix(q.request, SLICE("DIRECT."));
-	return is_of_jetstream ? q.stream : SLICE_NULL;
+	return is_of_jetstream || slice_has_prefix(q.request, SLICE("THEBES.JOB.")) ? q.stream : SLICE_NULL;
 }
 
 struct slice subject_stream(const struct account *account, struct slice subject)

@@ -3,6 +3,7 @@
  * have. They reach each leader as requests that every version knows. */
 #include <stdlib.h>
 
+#include "thebes/api_answer_memory.h"
 #include "thebes/auth_requests.h"
 #include "thebes/catalogue.h"
 #include "thebes/conf.h"
@@ -15,7 +16,7 @@
 #define CALL_DEFAULT_NS SECONDS(5)
 #define CALL_MAX_NS SECONDS(60)
 enum { JOBS_MAX = 256 }; /* of one account on one node */
-enum { BODY_BYTES_MAX = 256 * 1024 };
+enum { BODY_BYTES_MAX = 256 * 1024, LOOKUP_BYTES = 8 * 1024 };
 
 struct station_run {
 	struct api_extension extension;
@@ -26,6 +27,8 @@ struct station_run {
 	struct local_client client;
 	struct local_call pending;
 	struct io_timer timer; /* sends `call` */
+	uint64_t call_timeout_ns;
+	bool is_lookup; /* STATION.JOB_GET. These follow the other runs in their list */
 };
 
 static void run_free(struct api_extension *x)
@@ -94,6 +97,7 @@ static void run_send(struct io_timer *t)
 	char *body = run->call->body ? json_dumps(run->call->body, JSON_COMPACT) : NULL;
 	buf_printf(&subject, "$JS.API.%s", buf_str(&run->call->subject));
 	const struct local_msg m = { .subject = buf_slice(&subject), .payload = slice_of_str(body) };
+	run->pending.timeout_ns = run->call_timeout_ns + run->call->wait_ns;
 	enum err e = local_request(&run->client, &run->pending, &m);
 	free(body);
 	buf_deinit(&subject);
@@ -103,7 +107,10 @@ static void run_send(struct io_timer *t)
 static bool account_has_room_for_run(const struct api_account *a)
 {
 	unsigned count = 0;
-	LIST_EACH (node, &a->station_runs) count++;
+	LIST_EACH (node, &a->station_runs) {
+		if (CONTAINER_OF(node, struct station_run, link)->is_lookup) break;
+		count++;
+	}
 	return count < JOBS_MAX;
 }
 
@@ -164,7 +171,9 @@ void api_station_request(struct api_request *r)
 		api_refuse(r, JS_STATION_DENIED, "this request needs the session of a user");
 		return;
 	}
-	if (!account_has_room_for_run(r->home)) {
+	/* Producers that wait for their jobs must not lock out operators, so they have a limit of their own. */
+	const bool is_lookup = request_of_row(r->row) == REQUEST_STATION_JOB_GET;
+	if (is_lookup ? !api_wait_charge(r, LOOKUP_BYTES + 3 * r->body.n) : !account_has_room_for_run(r->home)) {
 		api_refuse(r, JS_INSUFFICIENT_RESOURCES, NULL);
 		return;
 	}
@@ -181,13 +190,14 @@ void api_station_request(struct api_request *r)
 	run->request = r;
 	run->timer.fire = run_send;
 	run->pending.done = run_call_done;
-	run->pending.timeout_ns = timeout_ns > 0 ? u64_min((uint64_t)timeout_ns, CALL_MAX_NS) : CALL_DEFAULT_NS;
+	run->call_timeout_ns = timeout_ns > 0 ? u64_min((uint64_t)timeout_ns, CALL_MAX_NS) : CALL_DEFAULT_NS;
 	run->job = station_job_new(request_of_row(r->row), body ? body : json_object());
 	station_job_set_default_replicas(
 		run->job, stations_default_replicas(r->api->stations, r->session->account, r->api->conf));
 	if (request_of_row(r->row) == REQUEST_QUEUE_DEFAULTS) station_job_set_cluster(run->job, cluster_of_request(r));
 	r->extension = &run->extension;
-	list_push_back(&r->home->station_runs, &run->link);
+	run->is_lookup = is_lookup;
+	(is_lookup ? list_push_back : list_push_front)(&r->home->station_runs, &run->link);
 	local_open(&run->client, r->api->stations->locals, r->session);
 	run_continue(run);
 }

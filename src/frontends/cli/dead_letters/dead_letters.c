@@ -37,6 +37,7 @@ bool dls_open(struct dls_run *t, struct nats_conn *conn, const struct options *o
 {
 	*t = (struct dls_run) { .conn = conn, .o = o };
 	if (!station_find(&t->station, conn, o, to)) return false;
+	station_found_describe(&t->station, o, VOICE_JOB);
 	t->now_ns = reply_now_ns(infos_first_led(t->station.infos));
 	return true;
 }

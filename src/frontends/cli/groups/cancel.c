@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `thebes cancel`. */
+/* `thebes cancel` and `thebes job cancel`. */
 #include "cli_internal.h"
 
 static const char *cancel_explanation(json_t *job)
 {
+	if (json_field_is(job, "state", "cancelled")) return "was cancelled before";
 	if (json_get_flag(job, "earlier_leader"))
 		return "will not be delivered. A delivery just before a crash or a change of leader would not be known";
 	if (json_field_is(job, "outcome", "cancelled")) return "was not delivered, and will not be";
@@ -17,29 +18,30 @@ static const char *cancel_explanation(json_t *job)
 static void cancel_print(const struct options *o, const struct station_found *station, json_t *result)
 {
 	json_t *jobs = json_object_get(result, "jobs");
+	const char *word = *o->id ? o->id : o->args[1];
 	for (size_t i = 0; i < json_array_size(jobs); i++) {
 		json_t *job = json_array_get(jobs, i);
 		struct buf ref = { 0 };
-		if (station->count > 1) buf_printf(&ref, "%lld:", (long long)json_get_number(job, "partition"));
-		buf_printf(&ref, "%lld", (long long)json_get_number(job, "seq"));
-		output_line("%s: job %s of %s %s", json_get_text(job, "outcome"), buf_str(&ref), station->label,
-			cancel_explanation(job));
+		if (o->voice == VOICE_JOB)
+			buf_append_str(&ref, word);
+		else
+			job_print_sequence(&ref, job, station->count > 1);
+		output_line("%s: job %s of %s %s", json_get_text(job, "outcome"), buf_str(&ref), station->label, cancel_explanation(job));
 		buf_deinit(&ref);
 	}
-	if (json_array_size(jobs) == 0 && json_field_is(result, "outcome", "unknown"))
-		output_line("unknown: %s does not remember the id %s. Ids work only within --dedup; `thebes job ls %s` "
-			    "shows the sequences",
-			station->label, o->id, station->word);
+	if (json_array_size(jobs) == 0 && json_field_is(result, "outcome", "unknown")) job_print_unknown(station, word);
 }
 
 static int cancel_run(struct nats_conn *conn, const struct options *o, const struct station_found *station)
 {
 	struct api_failure f;
-	json_t *name = json_string(*o->id ? o->id : o->args[1]);
-	if (!name) return cli_usage_error(o, "the sequence and --id must be UTF-8");
+	const char *word = *o->id ? o->id : o->args[1];
+	if (!utf8_is_valid(slice_of_str(word))) return cli_usage_error(o, "the job and --id must be UTF-8");
+	const bool may_be_job_id = o->voice == VOICE_JOB && !*o->id;
 	json_t *body = station_body(o);
-	json_field_set(body, *o->id ? "id" : "job", name);
-	json_t *result = station_request(conn, o, REQUEST_STATION_CANCEL, body, &f);
+	if (!may_be_job_id) json_field_set(body, *o->id ? "id" : "job", json_string(word));
+	json_t *result = may_be_job_id ? job_request(conn, o, REQUEST_STATION_CANCEL, word, body, &f)
+				       : station_request(conn, o, REQUEST_STATION_CANCEL, body, &f);
 	(void)json_object_del(result, "type");
 	if (!o->json)
 		cancel_print(o, station, result); /* also those before an error */
@@ -55,7 +57,8 @@ static int cancel_run(struct nats_conn *conn, const struct options *o, const str
 int cli_cancel(struct nats_conn *conn, const struct options *o)
 {
 	struct station_found f;
-	if ((*o->id != 0) == (o->arg_count > 1)) return cli_usage_error(o, "give either a sequence or --id");
+	if ((*o->id != 0) == (o->arg_count > 1))
+		return cli_usage_error(o, "give either %s or --id", o->voice == VOICE_JOB ? "a job" : "a sequence");
 	if (!conn->info.thebes.n) return cli_fail(o, "this server cannot cancel jobs: it is not Thebes");
 	const int code = station_find(&f, conn, o, STATION_FIND_TO_CHANGE) ? cancel_run(conn, o, &f) : EXIT_FAILED;
 	station_found_deinit(&f);

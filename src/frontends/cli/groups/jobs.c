@@ -2,16 +2,22 @@
 /* `thebes job ls`, and the jobs in the output of `station info` and `group info`. */
 #include "cli_internal.h"
 
-#include "thebes/job_report.h"
+#include <stdlib.h>
 
-enum { JOBS_PAGE_ENTRIES = 250, JOBS_SHOWN = 5 /* of each state, in a report */ };
+#include "thebes/job_report.h"
+#include "thebes/message_json.h"
+
+enum { JOBS_PAGE_ENTRIES = 250, JOBS_SHOWN = 5 /* of each state, in a report */, VALUE_SHOWN_BYTES = 60 };
 
 /* ---- one job ---- */
 
-static void job_print_time(struct buf *to, json_t *job, enum job_state state)
+void job_print_time(struct buf *to, json_t *job)
 {
 	const int64_t now_ns = reply_now_ns(job), due_ns = json_get_time_ns(job, "due");
-	if (state == JOB_RUNNING) {
+	if (json_get_field(job, "finished")) {
+		buf_printf(to, "at %.19sZ (%s ago)", json_get_text(job, "finished"),
+			age_shown(now_ns - json_get_time_ns(job, "finished")).text);
+	} else if (json_field_is(job, "state", job_state_name(JOB_RUNNING))) {
 		buf_printf(to, "since %.19sZ (%s)", json_get_text(job, "last_delivery"),
 			age_shown(now_ns - json_get_time_ns(job, "last_delivery")).text);
 	} else if (due_ns > now_ns) {
@@ -24,12 +30,10 @@ static void job_print_time(struct buf *to, json_t *job, enum job_state state)
 		buf_printf(to, "since %.19sZ", json_get_text(job, "stored"));
 		if (json_get_field(job, "priority"))
 			buf_printf(to, ", priority %lld", json_get_number(job, "priority"));
-	} else {
-		buf_append_byte(to, '-');
 	}
 }
 
-static void job_print_worker(struct buf *to, json_t *job)
+void job_print_worker(struct buf *to, json_t *job)
 {
 	const char *client = json_get_text(job, "member.client"), *user = json_get_text(job, "member.user");
 	if (!json_get_field(job, "member")) return;
@@ -38,13 +42,46 @@ static void job_print_worker(struct buf *to, json_t *job)
 	if (*json_get_text(job, "member.address")) buf_printf(to, " at %s", json_get_text(job, "member.address"));
 }
 
+bool job_print_result(struct buf *to, json_t *job)
+{
+	json_t *result = json_object_get(job, "result");
+	char *text = result ? json_dumps(result, JSON_COMPACT | JSON_ENCODE_ANY) : NULL;
+	buf_append_str(to, text ? text : json_get_text(job, "result_text"));
+	free(text);
+	return result || json_get_field(job, "result_text");
+}
+
+static void job_print_value(struct buf *to, const char *label, struct slice text)
+{
+	const struct slice shown = utf8_cut(text, VALUE_SHOWN_BYTES);
+	buf_printf(to, "%s%s %.*s%s", to->n ? "; " : "", label, SLICE_FMT(shown), shown.n < text.n ? "..." : "");
+}
+
+/* Appends the beginning of the payload or of the result. */
+static void job_print_content(struct buf *to, json_t *job)
+{
+	struct buf result = { 0 };
+	if (json_field_is(job, "encoding", "base64"))
+		job_print_value(to, "binary payload of", slice_of_str(size_shown(json_get_number(job, "size")).text));
+	else if (json_get_number(job, "size"))
+		job_print_value(to, "payload:", json_get_slice(job, "payload"));
+	else if (job_print_result(&result, job))
+		job_print_value(to, "result:", buf_slice(&result));
+	else if (json_get_field(job, "result_size"))
+		job_print_value(to, "result of", slice_of_str(size_shown(json_get_number(job, "result_size")).text));
+	else if (json_get_flag(job, "result_dropped"))
+		job_print_value(to, "result", SLICE("dropped"));
+	buf_deinit(&result);
+}
+
 /* Appends the worker of a running job, and the error of any. */
 static void job_print_details(struct buf *to, json_t *job, enum job_state state)
 {
 	const size_t start = to->n;
 	if (state == JOB_RUNNING) job_print_worker(to, job);
-	if (json_get_field(job, "id")) buf_printf(to, "id %s", json_get_text(job, "id"));
-	if (json_get_field(job, "key"))
+	if (state == JOB_WAITING && json_get_field(job, "id") && !json_get_field(job, "job_id"))
+		buf_printf(to, "id %s", json_get_text(job, "id"));
+	if (state == JOB_WAITING && json_get_field(job, "key"))
 		buf_printf(to, "%skey %s", to->n > start ? ", " : "", json_get_text(job, "key"));
 	if (json_get_field(job, "dead_letter"))
 		buf_printf(to, "dead letter %lld (%s)", json_get_number(job, "dead_letter.id"),
@@ -54,19 +91,15 @@ static void job_print_details(struct buf *to, json_t *job, enum job_state state)
 	error_print_shown(to, json_get_text(job, "last_error"));
 }
 
-static void job_print_id(struct buf *to, json_t *job, bool has_partitions)
-{
-	if (has_partitions) buf_printf(to, "%lld:", json_get_number(job, "partition"));
-	buf_printf(to, "%lld", json_get_number(job, "seq"));
-}
-
 static void job_add_row(struct table *table, json_t *job, bool has_partitions)
 {
 	const enum job_state state = job_state_of_name(json_get_slice(job, "state"));
 	struct buf id = { 0 }, when = { 0 }, details = { 0 };
-	job_print_id(&id, job, has_partitions);
-	job_print_time(&when, job, state);
+	job_print_name(&id, job, has_partitions);
+	job_print_time(&when, job);
+	if (when.n == 0) buf_append_byte(&when, '-');
 	job_print_details(&details, job, state);
+	job_print_content(&details, job);
 
 	table_add_buf(table, &id);
 	table_add_text(table, json_get_text(job, "state"));
@@ -101,14 +134,14 @@ static struct value_text job_state_label(enum job_state state)
 static void job_show_line(json_t *job, enum job_state state, int width, bool has_partitions, bool has_group)
 {
 	struct buf text = { 0 }, details = { 0 };
-	job_print_id(&text, job, has_partitions);
+	job_print_sequence(&text, job, has_partitions);
 	if (has_group) buf_printf(&text, " in group %s", json_get_text(job, "group"));
 	const long long attempt = json_get_number(job, "deliveries");
 	if (attempt == 0)
 		buf_append_str(&text, ", snoozed, ");
 	else
 		buf_printf(&text, ", attempt %lld%s, ", attempt, state == JOB_RUNNING ? "" : " failed");
-	job_print_time(&text, job, state);
+	job_print_time(&text, job);
 	job_print_details(&details, job, state);
 	output_field(
 		width, job_state_label(state).text, "%s%s%s", buf_str(&text), details.n ? ": " : "", buf_str(&details));
@@ -130,7 +163,9 @@ void jobs_show_counts(json_t *counts, int width)
 {
 	struct buf text = { 0 };
 	job_counts_print(&text, counts);
-	const bool is_whole = json_object_size(counts) == JOB_GONE;
+	bool is_whole = true;
+	for (enum job_state state = 0; state < JOB_GONE; state++)
+		is_whole &= json_get_field(counts, job_state_name(state)) != NULL;
 	if (text.n || is_whole)
 		output_field(width, "jobs", "%s%s", text.n ? buf_str(&text) : "none",
 			is_whole ? "" : "; other states are not known");
@@ -169,7 +204,7 @@ static int jobs_list(struct nats_conn *conn, const struct options *o, const stru
 
 	static const struct column columns[] = { { "ID", -10, 0 }, { "STATE", -9, 0 }, { "GROUP", -20, 0 },
 		{ "ATTEMPTS", 8, 0 }, { "TIME", -40, COLUMN_SPACED },
-		{ "WORKER, ERROR", 0, COLUMN_PROSE | COLUMN_SPACED } };
+		{ "DETAILS", 0, COLUMN_PROSE | COLUMN_SPACED } };
 	struct table table;
 	table_init(&table, columns, COUNT_OF(columns));
 	do {
@@ -199,8 +234,9 @@ static int jobs_list(struct nats_conn *conn, const struct options *o, const stru
 	return code;
 }
 
-int cli_job_ls(struct nats_conn *conn, const struct options *o)
+int cli_job_ls(struct nats_conn *conn, const struct options *given)
 {
+	const struct options spoken = options_with_voice(given, VOICE_JOB), *o = &spoken;
 	struct station_found f;
 	if (!conn->info.thebes.n) return cli_fail(o, "this server has no states of jobs: it is not Thebes");
 	int code = station_find(&f, conn, o, STATION_FIND_TO_READ_PART) ? jobs_list(conn, o, &f) : EXIT_FAILED;

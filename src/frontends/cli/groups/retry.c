@@ -14,22 +14,15 @@ static const char *retry_explanation(json_t *job)
 	       "ended";
 }
 
-static void retry_print_named(const struct options *o, const struct station_found *station, json_t *result)
+static void retry_print_named(const struct station_found *station, const char *word, json_t *result)
 {
 	json_t *jobs = json_object_get(result, "jobs");
 	for (size_t i = 0; i < json_array_size(jobs); i++) {
 		json_t *job = json_array_get(jobs, i);
-		struct buf ref = { 0 };
-		if (station->count > 1) buf_printf(&ref, "%lld:", json_get_number(job, "partition"));
-		buf_printf(&ref, "%lld", json_get_number(job, "seq"));
-		output_line("%s: job %s of %s %s", json_get_text(job, "outcome"), buf_str(&ref), station->name,
+		output_line("%s: job %s of %s %s", json_get_text(job, "outcome"), word, station->name,
 			retry_explanation(job));
-		buf_deinit(&ref);
 	}
-	if (*o->id && json_array_size(jobs) == 0 && !json_get_field(result, "error"))
-		output_line("unknown: %s does not remember the id %s. Ids work only within --dedup; `thebes job ls %s` "
-			    "shows the sequences",
-			station->name, o->id, station->word);
+	if (json_array_size(jobs) == 0 && !json_get_field(result, "error")) job_print_unknown(station, word);
 }
 
 static void retry_print_counts(const struct options *o, const struct station_found *station, json_t *result)
@@ -44,24 +37,14 @@ static void retry_print_counts(const struct options *o, const struct station_fou
 	if (skipped) output_line("skipped %lld (" SKIP_REASONS ")", skipped);
 }
 
-/* Returns NULL if an argument is not UTF-8. */
 static json_t *retry_body(const struct options *o)
 {
-	json_t *body = station_body(o), *names = json_array();
-	bool is_valid = true;
-	for (unsigned i = 1; i < o->arg_count; i++)
-		is_valid &= json_array_append_new(names, json_string(o->args[i])) == 0;
-	if (o->arg_count > 1) (void)json_object_set(body, "jobs", names);
-	if (*o->id) is_valid &= json_object_set_new(body, "id", json_string(o->id)) == 0;
-	if (option_is_given(o, OPTION_group))
-		is_valid &= json_object_set_new(body, "group", json_string(o->group)) == 0;
+	json_t *body = station_body(o);
+	if (*o->id) json_field_set(body, "id", json_string(o->id));
+	if (option_is_given(o, OPTION_group)) json_field_set(body, "group", json_string(o->group));
 	if (option_is_given(o, OPTION_job_state)) json_field_set(body, "state", json_string(o->job_state));
 	if (o->all) json_field_set(body, "all", json_true());
-	json_decref(names);
-
-	if (is_valid) return body;
-	json_decref(body);
-	return NULL;
+	return body;
 }
 
 static bool retry_has_succeeded(const struct options *o, json_t *result)
@@ -72,27 +55,66 @@ static bool retry_has_succeeded(const struct options *o, json_t *result)
 	return o->all || json_array_size(jobs) > 0;
 }
 
+/* Returns the sum of two results, and takes both. `sum` may be NULL. */
+static json_t *retry_results_add(json_t *sum, json_t *result)
+{
+	const char *key;
+	json_t *value;
+	if (!sum) return result;
+	json_object_foreach(result, key, value)
+	{
+		if (json_is_integer(value))
+			json_field_set(sum, key, json_integer(json_get_number(sum, key) + json_integer_value(value)));
+		else if (json_array_extend(json_object_get(sum, key), value) != 0)
+			(void)json_object_set(sum, key, value);
+	}
+	json_decref(result);
+	return sum;
+}
+
+static bool argument_is_repeated(const struct options *o, unsigned at)
+{
+	for (unsigned i = 1; i < at; i++)
+		if (strcmp(o->args[i], o->args[at]) == 0) return true;
+	return false;
+}
+
+/* Sends one request for each named job, or a single one for --id and --all. */
 static int retry_run(struct nats_conn *conn, const struct options *o, const struct station_found *station)
 {
-	struct api_failure f;
-	json_t *body = retry_body(o);
-	if (!body) return cli_usage_error(o, "the jobs, --id and --group must be UTF-8");
-	json_t *result = station_request(conn, o, REQUEST_STATION_JOB_RETRY, body, &f);
-	(void)json_object_del(result, "type");
+	struct api_failure f = { 0 };
+	json_t *sum = NULL;
+	bool has_succeeded = true;
+	for (unsigned i = o->arg_count > 1; i < o->arg_count && !f.code; i++) {
+		if (argument_is_repeated(o, i)) continue;
+		json_t *result = i ? job_request(conn, o, REQUEST_STATION_JOB_RETRY, o->args[i], retry_body(o), &f)
+				   : station_request(conn, o, REQUEST_STATION_JOB_RETRY, retry_body(o), &f);
+		if (!o->json && !o->all && !f.code) retry_print_named(station, i ? o->args[i] : o->id, result);
+		has_succeeded &= retry_has_succeeded(o, result);
+		sum = retry_results_add(sum, result);
+	}
 
-	const bool has_news = !f.code || json_get_number(result, "retried") || json_get_number(result, "skipped");
+	const bool has_news = !f.code || json_get_number(sum, "retried") || json_get_number(sum, "skipped");
+	(void)json_object_del(sum, "type");
 	if (has_news && o->json)
-		(void)output_json(result);
-	else if (has_news)
-		(o->all ? retry_print_counts : retry_print_named)(o, station, result);
-	const int code = f.code ? cli_fail(o, "%s", f.text) : retry_has_succeeded(o, result) ? EXIT_DONE : EXIT_FAILED;
-	json_decref(result);
-	return code;
+		(void)output_json(sum);
+	else if (has_news && o->all)
+		retry_print_counts(o, station, sum);
+	json_decref(sum);
+	return f.code ? cli_fail(o, "%s", f.text) : has_succeeded ? EXIT_DONE : EXIT_FAILED;
+}
+
+static bool retry_words_are_utf8(const struct options *o)
+{
+	for (unsigned i = 1; i < o->arg_count; i++)
+		if (!utf8_is_valid(slice_of_str(o->args[i]))) return false;
+	return utf8_is_valid(slice_of_str(o->id)) && utf8_is_valid(slice_of_str(o->group));
 }
 
 static const char *retry_options_problem(const struct options *o)
 {
 	if ((o->arg_count > 1) + (*o->id != 0) + o->all != 1) return "give either jobs, --id or --all";
+	if (!retry_words_are_utf8(o)) return "the jobs, --id and --group must be UTF-8";
 	if (!option_is_given(o, OPTION_job_state)) return NULL;
 	if (!o->all) return "--state selects the jobs of --all";
 	if (!cli_word_is_listed("retrying|delayed|dead", slice_of_str(o->job_state)))
@@ -102,8 +124,9 @@ static const char *retry_options_problem(const struct options *o)
 							      : NULL;
 }
 
-int cli_job_retry(struct nats_conn *conn, const struct options *o)
+int cli_job_retry(struct nats_conn *conn, const struct options *given)
 {
+	const struct options spoken = options_with_voice(given, VOICE_JOB), *o = &spoken;
 	struct station_found f;
 	const char *problem = retry_options_problem(o);
 	if (problem) return cli_usage_error(o, "%s", problem);

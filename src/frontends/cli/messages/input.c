@@ -29,7 +29,10 @@ static bool add_header(const struct options *o, struct buf *to, const char *text
 static bool add_id(const struct options *o, struct buf *to, struct slice id)
 {
 	if (!to->n) header_start(to, 0, NULL);
-	if (header_append(to, SLICE("Nats-Msg-Id"), id)) return true;
+	const bool is_message_id = !o->has_job_ids || *o->id_prefix; /* a prefix lets a second run skip stored ones */
+	if ((!is_message_id || header_append(to, SLICE("Nats-Msg-Id"), id)) &&
+		(!o->has_job_ids || header_append(to, SLICE(JOB_ID_HEADER), id)))
+		return true;
 	(void)cli_usage_error(o, "--id and --id-prefix must not contain line breaks");
 	return false;
 }

@@ -49,6 +49,7 @@ struct producer {
 	uint64_t reply_count, denied_count; /* messages with a reply; those that got a permissions violation instead */
 	uint64_t first_refused, stored_behind; /* numbers begin with 1; messages stored after a refused one */
 	uint64_t seq_last, last_answer_ns;     /* last reply of the server, or last time without an open message */
+	json_t *awaited_ack; /* owned: of the job for which --wait waits */
 	char inbox[INBOX_PREFIX_BYTES_MAX + 24];
 	char reason[300];  /* of the first refused message */
 	char denial[300];  /* the text of the permissions violation */
@@ -120,10 +121,21 @@ static bool station_keeps_jobs(const struct options *o, const struct station_fou
 	return false;
 }
 
+/* A plain stream would store the id like any header. */
+static bool station_takes_job_ids(const struct producer *p, const struct station_found *f)
+{
+	if (!p->o->has_job_ids || !(*p->o->id || *p->o->id_prefix) || (f->is_station && p->conn->info.thebes.n))
+		return true;
+	(void)cli_fail(p->o, "nothing was stored: only a queue of Thebes has job ids. `thebes produce %s --id` sets a "
+			     "message id",
+		f->word);
+	return false;
+}
+
 static bool find_subjects(struct producer *p)
 {
 	struct station_found f;
-	bool good = station_find(&f, p->conn, p->o, STATION_FIND_TO_WRITE) && station_keeps_jobs(p->o, &f) &&
+	bool good = station_find(&f, p->conn, p->o, STATION_FIND_TO_WRITE) && station_keeps_jobs(p->o, &f) && station_takes_job_ids(p, &f) &&
 		    priority_check_station(p->o, &f);
 	if (good && f.missing) {
 		good = false;
@@ -165,6 +177,11 @@ static const char *message_noun(const struct producer *p) { return p->source == 
 /* With one id for many messages, the server would store the first and drop the rest as duplicates. */
 static const char one_id[] =
 	"--id names one message, but there are several: --id-prefix gives each its own (PREFIX-1, PREFIX-2, …)";
+
+static const char *one_id_problem(const struct options *o)
+{
+	return option_is_given(o, OPTION_wait_ns) ? "--wait is for one job, but there are several" : one_id;
+}
 
 static int choose_source(struct producer *p)
 {
@@ -241,7 +258,7 @@ static enum line_next next_only_message(struct producer *p, struct slice *payloa
 	r = lines_next(&look, &second);
 	if (r == LINE_OVER) return next_message(p, payload);
 	if (r == LINE_LATER) return r;
-	(void)snprintf(p->problem, sizeof p->problem, "%s", one_id);
+	(void)snprintf(p->problem, sizeof p->problem, "%s", one_id_problem(p->o));
 	p->problem_code = EXIT_USAGE;
 	return LINE_FAILED;
 }
@@ -319,7 +336,10 @@ static void on_answer(struct producer *p, uint64_t number, const struct wire_op 
 		f->state = STORED;
 		p->known += json_is_true(json_object_get(ack, "duplicate"));
 		p->seq_last = (uint64_t)json_integer_value(seq);
-		if (p->o->json) f->ack = json_incref(ack);
+		if (option_is_given(p->o, OPTION_wait_ns))
+			p->awaited_ack = json_incref(ack);
+		else if (p->o->json)
+			f->ack = json_incref(ack);
 	}
 	json_decref(ack);
 }
@@ -445,6 +465,7 @@ static int produce_finish(struct producer *p, int stopped_by)
 		return EXIT_SIGNAL + stopped_by;
 	}
 	if (p->invalid_count) return report_partial(p, NULL);
+	if (p->awaited_ack) return job_await_added(p->conn, p->o, p->awaited_ack);
 	if (!p->o->json) print_summary(p);
 	return EXIT_DONE;
 }
@@ -587,12 +608,13 @@ int cli_produce(struct nats_conn *conn, const struct options *o)
 		(void)snprintf(pattern, sizeof pattern, "%s.*", p.inbox);
 		(void)nats_conn_subscribe(conn, slice_of_str(pattern), SLICE_NULL);
 		if (find_subjects(&p)) {
-			if (!o->atomic) stop_catch_signals();
+			if (!o->atomic && !option_is_given(o, OPTION_wait_ns)) stop_catch_signals();
 			code = o->atomic ? produce_atomic(&p) : produce_loop(&p);
 		}
 	}
 	for (unsigned i = 0; i < p.subject_count; i++) buf_deinit(&p.subjects[i]);
 	for (uint64_t i = 0; p.ring && i < p.window; i++) json_decref(p.ring[i].ack);
+	json_decref(p.awaited_ack);
 	mem_free(p.ring);
 	mem_free(p.subjects);
 	buf_deinit(&p.header);

@@ -36,6 +36,7 @@ static bool option_suits_queues(size_t option)
 unsigned queue_option_base(size_t option, unsigned command)
 {
 	if (command == COMMAND_queue_add && option == OPTION_no_protect) return COMMAND_station_set;
+	if (command == COMMAND_job_add && option == OPTION_wait_ns) return command;
 	if (command == COMMAND_queue_set && option == OPTION_partitions) return COMMAND_station_add;
 	for (size_t i = 0; i < COUNT_OF(bases); i++) {
 		if (bases[i].command != command || !option_suits_queues(option)) continue;

@@ -6,8 +6,9 @@
 
 #include "thebes/station.h"
 #include "thebes/station_queue.h"
+#include "thebes/stream/job_ids.h"
 
-static struct options options_with_voice(const struct options *o, enum voice voice)
+struct options options_with_voice(const struct options *o, enum voice voice)
 {
 	struct options spoken = *o;
 	spoken.voice = voice;
@@ -275,9 +276,21 @@ int cli_queue_rm(struct nats_conn *conn, const struct options *o)
 	return command_run_as(conn, o, cli_station_rm, VOICE_QUEUE);
 }
 
-int cli_job_add(struct nats_conn *conn, const struct options *o)
+/* A producer needs the id of its job to get the result. */
+int cli_job_add(struct nats_conn *conn, const struct options *given)
 {
-	return command_run_as(conn, o, cli_produce, VOICE_JOB);
+	struct options o = options_with_voice(given, VOICE_JOB);
+	char id[2 * sizeof conn->id];
+	const bool waits = option_is_given(&o, OPTION_wait_ns);
+	if (waits && (*o.id_prefix || o.atomic || o.count > 1))
+		return cli_usage_error(&o, "--wait is for one job, so omit --id-prefix, --atomic and --count");
+	if (option_is_given(&o, OPTION_id) && !job_id_is_valid(slice_of_str(o.id)))
+		return cli_usage_error(&o, "--id must be 1 to %d bytes of text, and not begin with @", JOB_ID_BYTES_MAX);
+
+	(void)snprintf(id, sizeof id, "job-%s", conn->id);
+	if (waits && !*o.id) o.id = id;
+	o.has_job_ids = true;
+	return cli_produce(conn, &o);
 }
 
 int cli_job_cancel(struct nats_conn *conn, const struct options *o)

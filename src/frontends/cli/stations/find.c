@@ -53,10 +53,12 @@ static bool station_may_be_queue(const struct station_found *f)
 	return f->is_station && (json_get_flag(info, "no_leader") || stream_is_queue(info));
 }
 
-static void station_found_describe(struct station_found *f, const struct options *o)
+void station_found_describe(struct station_found *f, const struct options *o, enum voice voice)
 {
 	struct buf text = { 0 };
-	f->noun = o->voice != VOICE_STATION && station_may_be_queue(f) ? "queue" : "station";
+	mem_free(f->label);
+	mem_free(f->word);
+	f->noun = voice != VOICE_STATION && station_may_be_queue(f) ? "queue" : "station";
 	buf_printf(&text, "%s %s", f->is_station ? f->noun : "stream", f->name);
 	f->label = mem_strdup(buf_str(&text));
 	buf_clear(&text);
@@ -73,7 +75,7 @@ bool station_found_init(
 	*f = (struct station_found) { 0 };
 	if (good) {
 		station_found_take(f, result);
-		station_found_describe(f, o);
+		station_found_describe(f, o, o->voice);
 	} else {
 		station_find_fail(o, result, failure);
 	}

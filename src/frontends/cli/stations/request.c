@@ -71,7 +71,9 @@ json_t *job_call_send(struct nats_conn *conn, const struct options *o, struct st
 	if (call->delay_ns) (void)poll(NULL, 0, (int)(call->delay_ns / NS_PER_MS));
 	if (!conn->info.thebes.n) (void)json_object_del(call->body, JS_EXPECTED_CONFIG);
 	if (!conn->info.thebes.n) (void)json_object_del(call->body, JS_ACCEPT_LOSS);
-	json_t *answer = api_exchange(conn, o, json_incref(call->body), &f, buf_str(&call->subject));
+	struct options patient = *o;
+	patient.timeout_ns += call->wait_ns;
+	json_t *answer = api_exchange(conn, &patient, json_incref(call->body), &f, buf_str(&call->subject));
 	if (answer) return answer;
 	answer = station_error_new(f.code == API_DENIED ? JS_STATION_DENIED : JS_STATION_NO_ANSWER, "");
 	json_field_set(json_object_get(answer, "error"), "text", json_string_nocheck(f.text));

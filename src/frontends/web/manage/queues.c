@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes of queues. A creation is four requests: the defaults, the station, its group, and the report. */
+/* The routes of queues and their jobs. A creation is four requests: the defaults, the station, its group, and the report. */
 #include "manage.h"
 
+#include "messages/acks.h"
 #include "thebes/station_queue.h"
 
 void queue_show(struct web_call *c, json_t *answer) { web_reply(c, json_incref(json_object_get(answer, "queue"))); }
@@ -68,4 +69,16 @@ void rest_queue_add(struct web_call *c)
 {
 	(void)work_of(c);
 	web_api(c, queue_defaults_read, queue_body(c), "THEBES.STATION.QUEUE_DEFAULTS");
+}
+
+/* ---- jobs ---- */
+
+void rest_job_get(struct web_call *c)
+{
+	const uint64_t wait_ns = member_duration_ns(c, "wait", JOB_WAIT_NS_MAX);
+	if (web_has_ended(c)) return;
+	json_t *body = call_members(c);
+	json_field_set(body, "wait", json_integer((json_int_t)wait_ns));
+	c->timeout_ns = MANAGE_TIMEOUT_NS;
+	web_api(c, NULL, body, "THEBES.STATION.JOB_GET");
 }

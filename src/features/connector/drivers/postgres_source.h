@@ -75,6 +75,7 @@ struct postgres_source {
 	struct pgoutput decoder;
 	struct snapshot snapshot;
 	struct reselection reselection;
+	uint32_t truncating_xid;            /* the last transaction with a truncate */
 	uint64_t labels_digest, labels_lsn; /* of all enum labels, and the end of the log just before they were read */
 	bool has_failed;                    /* a callback of the decoder has called driver_fail */
 	enum standby_listing listing;
@@ -128,10 +129,15 @@ void partitions_find_whole_tables(void *driver, struct slice oids, struct buf *t
 
 /* ---- postgres_describe.c ---- */
 
-/* Sets the table's definition from the catalog that this connection sees. */
-must_check bool definition_query(struct driver *d, PGconn *connection, struct pgoutput_table *table);
+/* Sets the table's definition from the catalog that this connection sees. `xid` is that of the change; 0 in a snapshot. */
+must_check bool definition_query(struct driver *d, PGconn *connection, struct pgoutput_table *table, uint32_t xid);
 /* The same for the table of a change, unless its definition is still valid. */
 must_check bool definition_complete(struct driver *d, const struct pgoutput_event *event);
+
+/* ---- postgres_rewrites.c ---- */
+
+must_check bool definition_add_rewrites(
+	struct driver *d, PGconn *connection, struct pgoutput_table *table, uint32_t xid);
 
 /* ---- postgres_publication.c ---- */
 

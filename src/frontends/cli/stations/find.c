@@ -5,6 +5,16 @@
 
 #include "thebes/base/command_words.h"
 #include "thebes/station_queue.h"
+#include "thebes/hidden_streams.h"
+
+void station_warn_of_hidden(const struct options *o, json_t *result)
+{
+	struct buf text = { 0 };
+	if (!json_get_count(result, HIDDEN_STREAMS_KEY)) return;
+	hidden_streams_describe(&text, json_get_count(result, HIDDEN_STREAMS_KEY));
+	cli_warn(o, "%s. To get them back, " HIDDEN_STREAMS_REMEDY, buf_str(&text));
+	buf_deinit(&text);
+}
 
 static void station_fail_as_queue(const struct options *o)
 {
@@ -30,6 +40,7 @@ void station_find_fail(const struct options *o, json_t *result, const struct api
 		station_fail_as_queue(o);
 	else
 		(void)cli_fail(o, "%s", failure->text);
+	station_warn_of_hidden(o, result);
 }
 
 static void station_found_take(struct station_found *f, json_t *result)

@@ -527,11 +527,18 @@ bool station_may_fire(const struct station *s)
 	return !c->is_restoring && !c->sealed && !c->frozen_settings;
 }
 
+/* With paused schedules, `job retry` still fires the jobs that it names. */
+static bool station_fires_when_due(const struct station *s)
+{
+	return station_may_fire(s) && !stream_config(s->stream)->stages.pauses_schedules;
+}
+
 bool scheduler_run_start_if_due(struct station_scheduler *k)
 {
 	struct station *s = k->station;
 	struct io *io = s->stations->io;
-	if (!station_may_fire(s) || s->store_account->is_disabled || k->not_before_ns > io_now_ns(io)) return false;
+	if (!station_fires_when_due(s) || s->store_account->is_disabled || k->not_before_ns > io_now_ns(io))
+		return false;
 	if (stream_schedules_next_ns(s->stream) <= io_wall_ns(io) && !station_awaits_worker(s))
 		run_start(k, io_wall_ns(io), true);
 	return k->due != NULL;
@@ -540,7 +547,7 @@ bool scheduler_run_start_if_due(struct station_scheduler *k)
 void station_schedules_turn_end(struct station *s)
 {
 	int64_t next_ns = stream_schedules_next_ns(s->stream);
-	if (next_ns == SCHEDULE_NEVER || !station_may_fire(s)) return;
+	if (next_ns == SCHEDULE_NEVER || !station_fires_when_due(s)) return;
 	struct station_scheduler *k = station_scheduler(s);
 	struct io *io = s->stations->io;
 	int64_t now = io_wall_ns(io);

@@ -12,6 +12,8 @@
 #define DELIVER_AT_HEADER "Thebes-Deliver-At"
 #define PRIORITY_HEADER "Thebes-Priority"
 #define CAUSE_HEADER "Thebes-Cause"
+#define JOB_ID_HEADER "Thebes-Job-Id"
+#define ORIGINAL_JOB_ID_HEADER "Thebes-Original-Job-Id" /* set by the server: the job id in a copy of a message */
 #define DELAYED_HEADER "Thebes-Delayed" /* set by the server: the sequence that a delayed message had before it fired */
 
 /* Below it no name is changed: a leader of an earlier version may filter or order by the publisher's spelling. */
@@ -34,5 +36,10 @@ struct slice header_normalize(struct slice block, unsigned format_level, struct 
 /* Like header_get, for a name that a user has chosen: also finds it in the spelling of the table. */
 struct slice header_get_stored(struct slice block, struct slice name);
 struct slice header_get_in_any_case(struct slice block, struct slice name);
+
+enum { JOB_ID_BYTES_MAX = 256 };
+struct slice header_job_id(struct slice block); /* of a normalized block; empty: it has none */
+/* Returns why the text is no job id, as the end of a sentence about the id; NULL if it is one. */
+const char *job_id_problem(struct slice id);
 
 #endif

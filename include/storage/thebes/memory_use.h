@@ -13,6 +13,13 @@ enum memory_pressure {
 	MEMORY_EXHAUSTED, /* no message is stored */
 };
 
+/* How much of its memory for job ids and finished jobs a node uses. The values are sent in a STATUS. */
+enum job_share {
+	JOB_SHARE_FREE,
+	JOB_SHARE_TIGHT, /* finished jobs are evicted */
+	JOB_SHARE_FULL,  /* new ids are refused */
+};
+
 struct memory_use {
 	const char *node_name;     /* borrowed */
 	uint64_t limit_bytes;      /* 0: unknown, so nothing is measured */

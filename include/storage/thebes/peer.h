@@ -38,6 +38,7 @@ struct peer_claims {
 	bool is_hanging;             /* its disk does not answer */
 	bool is_stuck;               /* a replica cannot catch up, because its disk has no space for that */
 	enum memory_pressure memory; /* as measured; MEMORY_NORMAL from a version that does not claim it */
+	enum job_share job_share;    /* JOB_SHARE_FREE from such a version */
 	uint64_t founders;           /* hash of the nodes with which it would found a cluster (S23); 0: none */
 	uint64_t catalogue_index;    /* applied */
 };

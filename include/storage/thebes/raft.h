@@ -41,6 +41,7 @@ struct raft_room {
 	bool is_available;              /* it can help to commit entries now; if not, its disk is ignored */
 	enum log_admission disk_admits; /* this kind of proposal, and those after it in the enum */
 	enum memory_pressure memory;    /* as it has measured; also valid if it is connected, but not available */
+	enum job_share job_share;       /* likewise */
 	const char *name;               /* of its node, while it is connected; borrowed until the turn ends */
 };
 /* The links to other nodes, set by the node. A raft id names a peer. */
@@ -120,6 +121,7 @@ struct raft_groups {
 	struct io_task task;
 	struct raft_index_of applying; /* the entry being applied; group 0: none */
 	size_t in_flight_bytes;
+	uint64_t job_bytes;    /* of job ids and finished jobs, as the owners of all groups estimate them */
 	size_t received_bytes; /* entries from leaders that are not durable yet */
 	struct {
 		struct list groups; /* the one that has held entries longest first */

@@ -35,4 +35,16 @@ struct memory_shortage raft_memory_shortage(const struct raft_groups *r, uint64_
 /* Returns the worst one among the voters. */
 struct memory_shortage group_memory_shortage(const struct group *g);
 
+/* ---- the share for job ids and finished jobs (docs/internals/job-ids.md) ---- */
+
+struct job_shortage {
+	enum job_share share;
+	const char *node_name; /* borrowed until the turn ends; may be NULL with JOB_SHARE_FREE */
+};
+uint64_t raft_job_bytes_max(const struct raft_groups *r); /* of this node; 0: it has no limit */
+/* Returns the state of this node's share, if it had `added_bytes` more. */
+enum job_share raft_own_job_share(const struct raft_groups *r, uint64_t added_bytes);
+/* Returns the worst one among the voters. `added_bytes` counts only for this node. */
+struct job_shortage group_job_shortage(const struct group *g, uint64_t added_bytes);
+
 #endif

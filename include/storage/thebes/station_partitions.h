@@ -12,7 +12,7 @@ struct partition_choice {
 };
 /* What decides about a message, in this order. Each may be empty. */
 struct partition_msg {
-	struct slice key, payload, id;
+	struct slice key, job_id, payload, id;
 };
 struct partition_msg partition_msg_of(struct slice header, struct slice payload);
 /* Returns the partition of a message, from 0. If nothing in it decides, `turn` does. */
@@ -34,7 +34,7 @@ bool stations_may_copy_to(const struct stations *t, struct slice account, struct
 /* Returns true if neither the order of a key nor the search for duplicates depends on the partition. */
 static inline bool partition_may_be_any(struct partition_choice choice, struct partition_msg m)
 {
-	return !(m.key.n || m.id.n || choice.dedups_content);
+	return !(m.key.n || m.job_id.n || m.id.n || choice.dedups_content);
 }
 
 #endif

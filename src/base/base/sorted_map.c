@@ -135,6 +135,15 @@ void *sorted_map_next(const struct sorted_map *m, uint64_t from)
 	return found ? found->item : NULL;
 }
 
+void *sorted_map_previous(const struct sorted_map *m, uint64_t upto)
+{
+	const struct sorted_position p = sorted_map_seek(m, upto);
+	const struct sorted_item *found = sorted_map_at(m, p);
+	if (found && found->key == upto) return found->item;
+	if (p.at) return m->pages[p.page]->items[p.at - 1].item;
+	return p.page ? m->pages[p.page - 1]->items[m->pages[p.page - 1]->count - 1].item : NULL;
+}
+
 uint64_t sorted_map_count_in(const struct sorted_map *m, uint64_t first, uint64_t last)
 {
 	if (first > last) return 0;

@@ -9,6 +9,7 @@ const struct own_header own_headers[] = {
 	{ .name = DELAY_HEADER, .field = "delay", .is_timing = true },
 	{ .name = DELIVER_AT_HEADER, .field = "at", .is_timing = true },
 	{ .name = PRIORITY_HEADER, .field = "priority" },
+	{ .name = JOB_ID_HEADER, .field = "job_id", .is_for_one_only = true },
 	{ .name = CAUSE_HEADER },
 	{ 0 },
 };
@@ -70,4 +71,19 @@ struct slice header_get_in_any_case(struct slice block, struct slice name)
 	for (size_t at = 0; header_next(block, &at, &key, &value);)
 		if (slice_eq_nocase(key, name)) return value;
 	return SLICE_NULL;
+}
+
+struct slice header_job_id(struct slice block)
+{
+	return block.n ? header_get(block, SLICE(JOB_ID_HEADER)) : SLICE_NULL;
+}
+
+const char *job_id_problem(struct slice id)
+{
+	if (id.n == 0 || id.n > JOB_ID_BYTES_MAX) return "must have 1 to 256 bytes";
+	if (id.p[0] == '@') return "must not begin with @, which marks a sequence";
+	if (id.p[0] == ' ' || id.p[id.n - 1] == ' ') return "must not begin or end with a blank";
+	for (size_t i = 0; i < id.n; i++)
+		if (id.p[i] < ' ' || id.p[i] == 0x7f) return "must not contain control characters";
+	return utf8_is_valid(id) ? NULL : "must be UTF-8 text";
 }

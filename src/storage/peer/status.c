@@ -2,7 +2,7 @@
 #include "status.h"
 
 enum { AT_FLAGS = 1, AT_OWN = 8, AT_CLUSTER = 32, AT_FOUNDERS = 48, AT_INDEX = 56, AT_REMEMBERED = 64 };
-enum { AT_STORE_LEVEL = 2, AT_BINARY_LEVEL = 3, AT_PURPOSE = 4, AT_MEMORY = 88, AT_LAGS = 89 };
+enum { AT_STORE_LEVEL = 2, AT_BINARY_LEVEL = 3, AT_PURPOSE = 4, AT_MEMORY = 88, AT_LAGS = 89, AT_JOBS = 90 };
 enum { FLAG_CATALOGUE = 1, FLAG_READY = 2, FLAG_LEAVING = 4 };
 enum { FLAG_FIRINGS = 16, FLAG_STUCK = 32, FLAG_HANGING = 64, FLAG_FULL = 128 };
 
@@ -39,6 +39,7 @@ void peer_status_encode(uint8_t out[STATUS_BYTES], const struct peer_status *s)
 	durable_position_put(out + AT_REMEMBERED, &s->remembered);
 	out[AT_MEMORY] = (uint8_t)c->memory;
 	out[AT_LAGS] = s->receiver_lags;
+	out[AT_JOBS] = (uint8_t)c->job_share;
 }
 
 bool peer_status_decode(struct slice in, struct peer_status *out)
@@ -62,6 +63,7 @@ bool peer_status_decode(struct slice in, struct peer_status *out)
 	};
 	if (in.p[AT_PURPOSE] <= PEER_PURPOSE_RESOLVER) out->claims.purpose = (enum peer_purpose)in.p[AT_PURPOSE];
 	if (in.n > AT_MEMORY) out->claims.memory = (enum memory_pressure)u64_min(in.p[AT_MEMORY], MEMORY_EXHAUSTED);
+	if (in.n > AT_JOBS) out->claims.job_share = (enum job_share)u64_min(in.p[AT_JOBS], JOB_SHARE_FULL);
 	memcpy(out->cluster, in.p + AT_CLUSTER, sizeof out->cluster);
 	return out->own.id != 0;
 }

@@ -12,7 +12,7 @@
 
 #include "thebes/peer.h"
 
-enum { STATUS_BYTES_MIN = 88, STATUS_BYTES = 90, STATUS_LABEL_MASK = 0xffffff };
+enum { STATUS_BYTES_MIN = 88, STATUS_BYTES = 91, STATUS_LABEL_MASK = 0xffffff };
 
 /* How far the journal of a store was durable, and in which of its processes. */
 struct durable_position {

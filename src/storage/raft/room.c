@@ -10,6 +10,7 @@
 #define SMALL_STATE_BYTES (4 * MIB)
 enum { STATE_RETRY_MS = 60 * 1000 }; /* the leader's state may have shrunk */
 enum { SHORT_LAG_ENTRIES = 8 };
+enum { JOB_SHARE_BUDGET_PARTS = 4, JOB_SHARE_TIGHT_PARTS = 8 };
 
 struct room_tally {
 	unsigned voters;
@@ -81,6 +82,33 @@ struct memory_shortage group_memory_shortage(const struct group *g)
 		if (c->servers[i].role != RAFT_VOTER) continue;
 		const struct memory_shortage shortage = raft_memory_shortage(g->set, c->servers[i].id);
 		if (shortage.pressure > worst.pressure) worst = shortage;
+	}
+	return worst;
+}
+
+uint64_t raft_job_bytes_max(const struct raft_groups *r)
+{
+	return r->options.memory ? r->options.memory->budget_bytes_max / JOB_SHARE_BUDGET_PARTS : 0;
+}
+
+enum job_share raft_own_job_share(const struct raft_groups *r, uint64_t added_bytes)
+{
+	const uint64_t bytes = r->job_bytes + added_bytes, bytes_max = raft_job_bytes_max(r);
+	if (bytes_max == 0 || bytes < bytes_max - bytes_max / JOB_SHARE_TIGHT_PARTS) return JOB_SHARE_FREE;
+	return bytes < bytes_max ? JOB_SHARE_TIGHT : JOB_SHARE_FULL;
+}
+
+struct job_shortage group_job_shortage(const struct group *g, uint64_t added_bytes)
+{
+	const struct raft_groups *r = g->set;
+	const struct raft_configuration *c = &g->raft.configuration;
+	struct job_shortage worst = { raft_own_job_share(r, added_bytes),
+		r->options.memory ? r->options.memory->node_name : NULL };
+
+	for (unsigned i = 0; r->links.room && lib_is_running(g) && i < c->n; i++) {
+		if (c->servers[i].role != RAFT_VOTER || c->servers[i].id == r->options.self) continue;
+		const struct raft_room room = r->links.room(r->links.arg, c->servers[i].id);
+		if (room.job_share > worst.share) worst = (struct job_shortage) { room.job_share, room.name };
 	}
 	return worst;
 }

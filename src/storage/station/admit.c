@@ -5,6 +5,7 @@
 #include "station_internal.h"
 #include "thebes/consumer_queue.h"
 #include "thebes/mqtt_store_name.h"
+#include "thebes/own_headers.h"
 #include "thebes/raft_memory.h"
 #include "thebes/stream/schedules.h"
 
@@ -82,6 +83,8 @@ static void read_headers(struct admission *a, struct slice block)
 			read_header(a, key, value);
 		else if (slice_has_prefix(key, SLICE("Thebes-Del")))
 			a->has_schedule_header = true;
+		else if (!a->job_id.p && slice_eq(key, SLICE(JOB_ID_HEADER)))
+			a->job_id = value;
 	}
 }
 
@@ -367,6 +370,8 @@ enum admit_verdict stage_expectations(struct station *s, const struct msg *m, st
 	if (check_last_seq(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
 	if (check_last_msg_id(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
 	if (check_rollup(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
+	const enum admit_verdict of_job_id = a->job_id.n ? station_admit_job_id(s, a, e) : ADMIT_PASS;
+	if (of_job_id != ADMIT_PASS) return of_job_id;
 	bool concerns_schedule = a->has_schedule_header || (a->has_last_subject_seq && s->scheduler);
 	return concerns_schedule ? station_check_schedule(s, m, a, e) : ADMIT_PASS;
 }

@@ -32,14 +32,18 @@ static uint32_t murmur_hash(struct slice bytes)
 struct partition_msg partition_msg_of(struct slice header, struct slice payload)
 {
 	if (header.n == 0) return (struct partition_msg) { .payload = payload };
-	return (struct partition_msg) { header_get(header, SLICE(KEY_HEADER)), payload, stream_msg_id(header) };
+	return (struct partition_msg) { .key = header_get(header, SLICE(KEY_HEADER)),
+		.job_id = header_job_id(header),
+		.payload = payload,
+		.id = stream_msg_id(header) };
 }
 
 unsigned partition_choose(struct partition_choice station, struct partition_msg m, uint64_t turn)
 {
 	ASSERT(station.partition_count > 0);
 	if (station.partition_count == 1) return 0;
-	const struct slice decisive = m.key.n ? m.key : station.dedups_content && m.payload.n ? m.payload : m.id;
+	struct slice decisive = m.key.n ? m.key : m.job_id;
+	if (decisive.n == 0) decisive = station.dedups_content && m.payload.n ? m.payload : m.id;
 	return (unsigned)((decisive.n ? murmur_hash(decisive) : turn) % station.partition_count);
 }
 

@@ -273,10 +273,10 @@ static void answer_unexpected(struct station *s, struct reply_to to, const struc
 }
 
 /* A deposed leader may have checked the message against a version of the schema that is no longer active. And a
- * publisher takes a duplicate in its batch as proof that the first message is stored. */
+ * publisher takes a duplicate in its batch, or a taken job id, as proof that the first message is stored. */
 void station_reject(struct station *s, struct reply_to to, const struct js_error *e)
 {
-	bool needs_barrier = e->id == JS_ATOMIC_DUPLICATE ||
+	bool needs_barrier = e->id == JS_ATOMIC_DUPLICATE || e->id == JS_JOB_ID_TAKEN ||
 			     (e->id == JS_SCHEMA_VIOLATION && stream_config(s->stream)->num_replicas > 1);
 	diag_count(s->stations->diag, COUNTER_publishes_rejected);
 	station_mark_dirty(s);
@@ -370,7 +370,8 @@ enum admit_verdict station_admit_prepared(
 	const bool counts = stream_config(s->stream)->allow_msg_counter;
 	for (;;) {
 		enum admit_verdict v = counts ? admit_increment(s, p, a, e) : station_admit(s, &p->msg, a, e);
-		if (v == ADMIT_REJECT || v == ADMIT_DEAD_LETTER || v == ADMIT_WAIT) return v;
+		const bool is_rejected = v == ADMIT_REJECT && e->id != JS_JOB_ID_TAKEN;
+		if (is_rejected || v == ADMIT_DEAD_LETTER || v == ADMIT_WAIT) return v;
 		if (stream_reserve_for_publish(s->stream, v == ADMIT_PASS ? &a->publish : NULL)) return v;
 	}
 }

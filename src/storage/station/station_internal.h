@@ -138,6 +138,7 @@ struct admission {
 	bool has_id_header;
 	bool has_schedule_header; /* of a schedule, a cancellation or a delay */
 	struct slice expected_stream, expected_last_msg_id, expected_last_subject, rollup, ttl;
+	struct slice job_id; /* empty: none */
 	uint64_t expected_last_seq, expected_last_subject_seq;
 	bool has_last_seq, has_last_subject_seq;
 	uint8_t features;              /* a bit for each row of the table in admit.c */
@@ -154,6 +155,9 @@ typedef enum admit_verdict stage_fn(struct station *s, const struct msg *m, stru
 #undef STAGE
 /* admit.c */
 void admission_init(struct admission *a, const struct msg *m);
+/* job_ids.c */
+/* Checks a->job_id. With ADMIT_PASS, a->publish claims it if the stream has job ids. */
+enum admit_verdict station_admit_job_id(struct station *s, struct admission *a, struct js_error *e);
 /* memory.c */
 must_check bool station_check_memory(const struct station *s, const struct admission *a, struct js_error *e);
 void stations_watch_memory(struct stations *t); /* at the end of each turn */

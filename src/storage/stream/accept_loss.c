@@ -85,6 +85,7 @@ uint64_t machine_rebuilt(struct machine *m, struct machine_rebuild *v)
 	ASSERT(has_all_subjects);
 	m->expiries = v->expiries;
 	m->first_time_ns = 0;
+	job_ids_release_range(m, 0, UINT64_MAX);
 	manifest_count_released(m);
 	sorted_map_deinit(&v->held);
 	*v = (struct machine_rebuild) { 0 };
@@ -191,6 +192,7 @@ void rebuild_capture(struct stream *s, uint64_t index, uint64_t seq_bound, struc
 	if (s->machine.config.is_restoring) rebuild_end_restore(s, index);
 	lost_ranges_skip_to(&s->machine, seq_bound);
 	rebuild_skip(s);
+	job_ids_count_bytes(s, machine_job_bytes(&s->machine));
 	s->machine.index = index;
 	erasure_history_begin_after(&s->machine.erasure_history, index);
 	s->rebuild.is_past_gap = false;

@@ -48,6 +48,7 @@ void inflight_clear(struct stream *s)
 	dedup_inflight_take_back(&s->machine.ids, 0);
 	dedup_inflight_take_back(&s->machine.payloads, 0);
 	duplicates_release_idle(s);
+	job_ids_take_back(s, 0);
 	buf_clear(&s->inflight.last_id);
 }
 
@@ -194,6 +195,7 @@ void stream_inflight_record_applied(struct stream *s, const struct record *r)
 void stream_inflight_batch_applied(struct stream *s, uint64_t index)
 {
 	duplicates_release_idle(s);
+	if (!list_is_empty(&s->inflight.jobs.by_seq)) job_ids_forget_applied(s);
 	LIST_EACH (node, &s->inflight.batches) {
 		struct stream_batch *b = CONTAINER_OF(node, struct stream_batch, link_by_inflight);
 		if (b->proposal.index != index) continue;

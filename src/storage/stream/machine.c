@@ -18,6 +18,7 @@ void machine_init(struct machine *m, const struct stream_config *config, uint64_
 	dedup_init(&m->ids, 'i', seed ^ 0x9e3779b97f4a7c15u);
 	dedup_init(&m->payloads, 'p', seed ^ 0x9e3779b97f4a7c15u);
 	dead_letters_init(&m->dead_letters, seed);
+	job_table_init(&m->job_ids, seed);
 	m->config_dirty = true;
 }
 
@@ -35,6 +36,7 @@ void machine_deinit(struct machine *m)
 	expiries_deinit(&m->freed);
 	buf_deinit(&m->recurring);
 	dead_letters_deinit(&m->dead_letters);
+	job_table_deinit(&m->job_ids);
 	origin_table_deinit(&m->origins);
 	skip_list_deinit(&m->skips);
 	manifest_deinit(&m->manifest);
@@ -104,6 +106,7 @@ static void note_removed_below(struct machine *m, uint64_t seq)
 /* Removes everything, and skips the sequences up to `to`. */
 static void apply_clear(struct machine *m, uint64_t to, uint64_t *removed)
 {
+	const uint64_t first_seq = m->seqs.first_seq;
 	*removed = m->seqs.live;
 	if (m->consumers) m->consumers->purged(m->consumers_arg, to + 1);
 	note_removed_below(m, to + 1);
@@ -113,6 +116,7 @@ static void apply_clear(struct machine *m, uint64_t to, uint64_t *removed)
 	m->manifest.released_bytes = 0;
 	if (m->expiries.count) expiries_clear(&m->expiries);
 	if (m->schedules.count) expiries_clear(&m->schedules);
+	if (*removed) job_ids_release_range(m, first_seq, to);
 	m->first_time_ns = 0;
 }
 
@@ -197,6 +201,7 @@ static enum err apply_msg(struct machine *m, const struct record *r, struct mach
 	if (was_empty) m->first_time_ns = r->time_ns;
 	remember_id(m, r);
 	remember_payload(m, r);
+	if (r->flags & MACHINE_JOB_ID) job_ids_apply(m, r);
 	if (m->consumers) m->consumers->stored(m->consumers_arg, r->seq, r->subject);
 	int64_t limit = m->config.max_msgs_per_subject;
 	if (r->flags & MACHINE_ROLLUP_SUBJECT) limit = 1;
@@ -213,6 +218,7 @@ static enum err apply_delayed(struct machine *m, const struct record *r)
 	remember_payload(m, r);
 	note_unused_from(m, r->seq);
 	schedules_apply_delayed(m, r);
+	if (r->flags & MACHINE_JOB_ID) job_ids_apply(m, r);
 	return OK;
 }
 
@@ -231,6 +237,7 @@ void machine_remove(struct machine *m, uint64_t seq, struct slice subject, uint6
 	manifest_note_removal(&m->manifest, seq, bytes);
 	if (m->expiries.count) expiries_remove(&m->expiries, seq);
 	if (m->schedules.count) expiries_remove(&m->schedules, seq);
+	if (m->job_ids.count) job_ids_release(m, seq);
 	if (was_first) m->first_time_ns = 0; /* the leader sets it when it next reads the oldest messages */
 }
 
@@ -321,12 +328,14 @@ static enum err apply_drop(struct machine *m, uint64_t index, const struct recor
 	if (number > (m->seqs.last_seq >> SEQ_BLOCK_SHIFT)) return ERR_CORRUPT;
 	if (number > m->seqs.base) {
 		struct dropping d = { m, number << SEQ_BLOCK_SHIFT };
+		const uint64_t first_seq = m->seqs.first_seq;
 		if (m->consumers) m->consumers->purged(m->consumers_arg, d.below);
 		note_removed_below(m, d.below);
 		seq_index_drop_blocks(&m->seqs, number, subject_dropped, &d);
 		manifest_count_released(m);
 		expiries_remove_below(&m->expiries, d.below);
 		expiries_remove_below(&m->schedules, d.below);
+		if (m->seqs.live < live) job_ids_release_range(m, first_seq, d.below - 1);
 		m->first_time_ns = 0;
 	}
 	for (in = slice_from(in, DROP_HEAD_BYTES); in.n;) {
@@ -443,6 +452,7 @@ enum err machine_apply(struct machine *m, uint64_t index, const struct record *r
 		note_unused_from(m, r->seq);
 		if (m->config.frozen_settings) note_held(m, r);
 		dead_letters_apply_rejected(m, r);
+		if (r->flags & MACHINE_JOB_ID && machine_holds(m, r->seq)) job_ids_apply(m, r);
 		break;
 	case RECORD_DEAD_LETTERS: dead_letters_apply(m, r); break;
 	case RECORD_ORIGIN: origin_table_apply(&m->origins, r->payload); break;

@@ -7,7 +7,8 @@
  * latter · 'd' + sequence (8): a message id of format level 1, only read · 'e' messages to erase on this
  * replica · 'eh' their history · 'g' epochs · 'gs' skips · 't' + block number (8): messages with a time to live · 'k' + …: the consumer module's ·
  * 'j', 'l' + id (8): dead letters · 'o' positions of origins · 'u', 'v' + block number (8): schedules, delayed messages ·
- * 'm' the head of the manifest · 'n' + first sequence (8): an object in the tier · 'w' + block number (8): freed sequences. */
+ * 'm' the head of the manifest · 'n' + first sequence (8): an object in the tier · 'w' + block number (8): freed sequences ·
+ * 'x' + block number (8): job ids. */
 #ifndef THEBES_STREAM_MACHINE_H
 #define THEBES_STREAM_MACHINE_H
 
@@ -18,6 +19,7 @@
 #include "erasure_history.h"
 #include "lost_ranges.h"
 #include "expiries.h"
+#include "job_ids.h"
 #include "origin_table.h"
 #include "removal_log.h"
 #include "seq_index.h"
@@ -62,6 +64,7 @@ enum machine_msg_flags {            /* record.flags of RECORD_MSG; bits 0 and 1 
 	MACHINE_ROLLUP_SUBJECT = 4, /* removes older messages of its subject */
 	MACHINE_ROLLUP_ALL = 8,     /* removes everything before it */
 	MACHINE_FIRED = 16,         /* a delayed message that is due; also of RECORD_SKIP */
+	MACHINE_JOB_ID = 32,        /* claims the id in its headers; also of RECORD_DELAYED and RECORD_REJECTED */
 };
 enum { FIRED_FORMAT_LEVEL = 9 };
 
@@ -118,6 +121,7 @@ struct machine {
 	struct expiries expiries, schedules, delayed;
 	struct buf recurring; /* owned: the sequences of `delayed` that are recurring jobs, as rising u64; derived */
 	struct dead_letters dead_letters;
+	struct job_table job_ids;
 	struct origin_table origins;
 	struct epochs epochs; /* without their end */
 	bool epochs_dirty, epochs_captured;

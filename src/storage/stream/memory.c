@@ -36,13 +36,14 @@ struct stream_memory stream_memory(const struct stream *s)
 		.consumers =
 			m->consumers && m->consumers->memory_bytes ? m->consumers->memory_bytes(m->consumers_arg) : 0,
 		.timers = (m->expiries.count + m->schedules.count + m->delayed.count) * sizeof(struct expiry),
+		.jobs = machine_job_bytes(m),
 	};
 }
 
 uint64_t stream_memory_bytes(const struct stream *s)
 {
 	const struct stream_memory m = stream_memory(s);
-	return m.subjects + m.duplicates + m.dead_letters + m.consumers + m.timers;
+	return m.subjects + m.duplicates + m.dead_letters + m.consumers + m.timers + m.jobs;
 }
 
 bool stream_is_unloaded(const struct stream *s) { return s->is_unloaded; }

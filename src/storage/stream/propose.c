@@ -43,6 +43,7 @@ static void batch_free(struct stream_batch *b)
 	buf_deinit(&b->last_id);
 	buf_deinit(&b->origins);
 	buf_deinit(&b->ended);
+	buf_deinit(&b->resent);
 	mem_free(b);
 }
 
@@ -73,6 +74,7 @@ void stream_inflight_reset(struct stream *s)
 		f->new_origins = 0;
 		buf_clear(&f->origins);
 		buf_clear(&f->ended);
+		buf_clear(&f->resent);
 		f->ends_below = 0;
 	}
 	inflight_clear(s);
@@ -272,6 +274,7 @@ static void batches_refuse(struct stream *s, struct list *refused, enum err e)
 		if (seq > s->inflight.last_seq) s->inflight.last_seq = seq;
 	}
 	duplicates_take_back(s);
+	job_ids_take_back(s, s->inflight.last_seq);
 	limits_reset(s);
 	for (struct list *node; (node = list_pop_front(refused)) != NULL;) {
 		struct stream_batch *b = CONTAINER_OF(node, struct stream_batch, link_by_deferred);
@@ -425,6 +428,7 @@ enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, st
 		r.subject = m->subject;
 		r.payload = m->payload;
 		r.lineage = m->lineage;
+		if (fingerprint_is_set(m->job_fingerprint)) r.flags = MACHINE_JOB_ID;
 	}
 	if (stores && m->rollup == STREAM_ROLLUP_SUBJECT) r.flags |= MACHINE_ROLLUP_SUBJECT;
 	if (stores && m->rollup == STREAM_ROLLUP_ALL) r.flags |= MACHINE_ROLLUP_ALL;
@@ -452,6 +456,7 @@ enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, st
 		req->time_ns = r.time_ns;
 	}
 	duplicates_add_proposed(s, m, &r);
+	if (r.flags & MACHINE_JOB_ID) job_ids_add_proposed(s, &r, m->job_fingerprint);
 	if (m->rollup != STREAM_ROLLUP_NONE) s->inflight.rollup_seq = r.seq;
 	if (clears) return stream_propose_clear(s, req);
 	if (!stores || m->is_delayed) return OK;

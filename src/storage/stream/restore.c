@@ -69,6 +69,7 @@ enum err stream_restore_msg(struct stream *s, uint64_t *last_seq, const struct s
 	struct stream_publish publish = { .subject = m->subject, .header = m->header, .payload = m->payload };
 	uint8_t trailer[RECORD_TRAILER_MAX];
 	if (restored_msg_is_fired(s, m)) r.flags |= MACHINE_FIRED;
+	job_ids_flag_restored(s, &r, m->header);
 	duplicates_fingerprint_payload(s, &publish);
 	r.trailer = duplicates_trailer(s, &publish, trailer);
 	struct buf compressed = { 0 };
@@ -135,6 +136,7 @@ enum err dead_letters_restore_message(
 		.subject = m->subject,
 		.headers = buf_slice(&headers),
 		.payload = m->payload };
+	job_ids_flag_restored(s, &r, m->header);
 	e = add_in_order(s, *last_seq, &r, req);
 	buf_deinit(&headers);
 	if (e != OK) return e;
@@ -153,6 +155,7 @@ enum err stream_restore_delayed(
 		.subject = m->subject,
 		.headers = m->header,
 		.payload = m->payload };
+	job_ids_flag_restored(s, &r, m->header);
 	if (e == OK) e = add_in_order(s, *last_seq, &r, req);
 	if (e != OK) return e;
 	*last_seq = m->seq;

@@ -119,6 +119,7 @@ static void delayed_remove(struct machine *m, uint64_t seq)
 {
 	const size_t at = recurring_offset(m, seq);
 	expiries_remove(&m->delayed, seq);
+	job_ids_release(m, seq);
 	if (at == m->recurring.n || le64_get(m->recurring.p + at) != seq) return;
 	m->recurring.n -= sizeof seq;
 	memmove(m->recurring.p + at, m->recurring.p + at + sizeof seq, m->recurring.n - at);

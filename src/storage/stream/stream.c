@@ -93,6 +93,8 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 	if (diag_fault(s->options.diag, FAULT_bug_freed_ids_forgotten)) expiries_deinit(&s->machine.freed);
 	if (diag_fault(s->options.diag, FAULT_bug_origins_forgotten)) origin_table_deinit(&s->machine.origins);
 	if (diag_fault(s->options.diag, FAULT_bug_tier_manifest_forgotten)) s->machine.manifest.count = 0;
+	if (diag_fault(s->options.diag, FAULT_bug_job_ids_forgotten)) job_table_deinit(&s->machine.job_ids);
+	job_ids_count_bytes(s, machine_job_bytes(&s->machine));
 	erasures_deinit(&s->erasing);
 	secure_erase_count(s);
 	if (diag_fault(s->options.diag, FAULT_bug_dedup_forgotten)) dedup_expire(&s->machine.ids, INT64_MAX, SIZE_MAX);
@@ -250,6 +252,8 @@ static bool stream_on_apply(void *owner, uint64_t index, uint64_t term, struct s
 	s->machine.index = index;
 	if (!s->options.groups || !raft_is_memory_short(s->options.groups))
 		s->dead_letters_before_shortage = s->machine.dead_letters.state.count;
+	if (machine_job_bytes(&s->machine) != s->counted_job_bytes)
+		job_ids_count_bytes(s, machine_job_bytes(&s->machine));
 	if (head.record_count > 1 || index % NOTED_ENTRIES == 0) stream_note_state_size(s);
 	if (s->machine.seqs.last_seq != seq_before) reads_note_entry(s, index, seq_before, s->machine.seqs.last_seq);
 	if (s->leading) stream_inflight_batch_applied(s, index);
@@ -478,6 +482,7 @@ enum err stream_open(const struct stream_options *o, const struct stream_config 
 	forget_revision(s);
 	list_init(&s->inflight.batches);
 	map_init(&s->inflight.subjects, io_random_u64(o->io), inflight_subject_key);
+	job_ids_inflight_init(&s->inflight.jobs, s->inflight.subjects.seed);
 	list_init(&s->finds);
 	list_init(&s->subject_scans);
 	list_init(&s->views);
@@ -562,6 +567,8 @@ void stream_free(struct stream *s)
 	expire_deinit(s);
 	reads_deinit(s);
 	map_deinit(&s->inflight.subjects);
+	job_ids_inflight_deinit(&s->inflight.jobs);
+	if (s->counted_job_bytes) job_ids_count_bytes(s, 0);
 	payload_hasher_deinit(&s->hasher);
 	buf_deinit(&s->inflight.last_id);
 	mem_free(s->tier_problem);
@@ -606,7 +613,7 @@ const char *stream_doubt_about(const struct stream *s, uint64_t seq)
 uint64_t stream_hash(const struct stream *s)
 {
 	const struct machine *m = &s->machine;
-	uint64_t hash = m->hash ^ m->dead_letters.hash;
+	uint64_t hash = m->hash ^ m->dead_letters.hash ^ m->job_ids.hash;
 	return m->consumers ? hash ^ m->consumers->hash(m->consumers_arg) : hash;
 }
 

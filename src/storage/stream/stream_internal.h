@@ -29,6 +29,7 @@ struct stream_batch {
 	struct buf origins;           /* rows of origin_table.h: the positions that it stores */
 	uint32_t new_origins;         /* of which the stream had none */
 	struct buf ended;             /* u64: the schedules, delayed messages and cancelled jobs that it removes */
+	struct buf resent;            /* u64: the jobs with an id whose dead letters it resends */
 	uint64_t ends_below;          /* and all schedules below this sequence */
 	size_t charged;               /* to stream.memory */
 	enum log_admission admission; /* that of its most demanding record */
@@ -121,6 +122,7 @@ struct stream_inflight {
 	struct inflight_subject *recent; /* borrowed of `subjects`, or NULL: that of the last proposed message */
 	size_t batch_bytes;              /* of the last batch, which the next one probably needs too */
 	struct buf last_id;
+	struct job_ids_inflight jobs;
 	uint64_t rollup_seq; /* of the last roll-up, in flight or not */
 	uint64_t epoch_id;   /* the newest; 0: none. EPOCH_ID_UNKNOWN after the log has refused one */
 	bool has_own_epoch;  /* this leader has begun it */
@@ -170,6 +172,7 @@ struct stream {
 	bool is_unloaded;                      /* the machine is empty, until that of a snapshot is loaded */
 	uint64_t dead_letters_before_shortage; /* their count when no node was short of memory, or at the load */
 	uint64_t noted_state_bytes;            /* as last given to log_note_state_size, or as loaded */
+	uint64_t counted_job_bytes;            /* its part of raft_groups.job_bytes */
 	struct stream_config catalogue_config; /* may be newer than machine.config */
 	struct mem_quota memory;               /* of batches, until they are applied */
 	struct group *group;

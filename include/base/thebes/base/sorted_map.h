@@ -12,11 +12,12 @@ struct sorted_map {
 	uint64_t count;
 };
 
-void sorted_map_deinit(struct sorted_map *m);                        /* does not free the items */
-void sorted_map_put(struct sorted_map *m, uint64_t key, void *item); /* inserts or replaces; item is not NULL */
-void sorted_map_del(struct sorted_map *m, uint64_t key);             /* no effect if it is absent */
-void *sorted_map_get(const struct sorted_map *m, uint64_t key);      /* NULL */
-void *sorted_map_next(const struct sorted_map *m, uint64_t from);    /* with the lowest key >= from; NULL */
+void sorted_map_deinit(struct sorted_map *m);                         /* does not free the items */
+void sorted_map_put(struct sorted_map *m, uint64_t key, void *item);  /* inserts or replaces; item is not NULL */
+void sorted_map_del(struct sorted_map *m, uint64_t key);              /* no effect if it is absent */
+void *sorted_map_get(const struct sorted_map *m, uint64_t key);       /* NULL */
+void *sorted_map_next(const struct sorted_map *m, uint64_t from);     /* with the lowest key >= from; NULL */
+void *sorted_map_previous(const struct sorted_map *m, uint64_t upto); /* with the highest key <= upto; NULL */
 uint64_t sorted_map_count_in(const struct sorted_map *m, uint64_t first, uint64_t last);
 
 #endif

@@ -35,6 +35,9 @@ struct stream_consumer_ops {
 	/* A limit or a time to live is about to remove the message: adds `l` for each consumer that still needs it. */
 	void (*expiring)(void *arg, const struct dead_letter *l);
 	uint64_t (*expiring_count)(void *arg, uint64_t seq, struct slice subject); /* of these consumers */
+	/* Returns true if a group has given up the live message, and no other one still needs it. `subject` is empty if it is
+	 * not known. May be NULL. */
+	bool (*is_given_up)(void *arg, uint64_t seq, struct slice subject);
 	/* The dead letter is about to be resent. Returns false if its group cannot receive it. */
 	bool (*resend)(void *arg, const struct dead_letter *l);
 	void (*resend_ended)(void *arg, const struct dead_letter *l); /* a resent one is about to be removed */

@@ -14,6 +14,7 @@ struct stream_memory {
 	uint64_t dead_letters;
 	uint64_t consumers; /* without their pending messages, which the memory budget limits */
 	uint64_t timers;    /* delayed messages, schedules and times to live */
+	uint64_t jobs;      /* ids and finished jobs */
 };
 struct stream_memory stream_memory(const struct stream *s);
 uint64_t stream_memory_bytes(const struct stream *s); /* their sum */

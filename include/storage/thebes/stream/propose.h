@@ -34,6 +34,8 @@ struct stream_publish {
 	bool is_fired;   /* a delayed message that is due: its id and payload count from when it was sent */
 	/* Set by stream_duplicate_by_id and stream_duplicate_by_payload. Without the second the payload is not remembered. */
 	struct fingerprint id_fingerprint, payload_fingerprint;
+	struct fingerprint
+		job_fingerprint; /* of the job id in its header, if it claims that (thebes/stream/job_ids.h) */
 	const struct stream_preview *preview; /* borrowed; may be NULL */
 	/* Only between stream_origin_begin and stream_origin_end, for a mirror. 0: the next sequence, the current time. */
 	uint64_t seq;

@@ -216,6 +216,35 @@ bool consumer_needs(const struct consumer *c, uint64_t seq)
 	return p && p->logged && !diag_fault(c->set->diag, FAULT_bug_interest_early);
 }
 
+struct given_up_search {
+	uint64_t seq;
+	bool is_given_up, is_needed;
+};
+
+static bool given_up_search_visit(struct consumer *c, void *arg)
+{
+	struct given_up_search *search = arg;
+	if (c->config.is_local || c->config.direct) return true;
+	if (seq_set_has(&c->applied.given_up, search->seq) || consumer_dead_letter(c, search->seq))
+		search->is_given_up = true;
+	else
+		search->is_needed = consumer_needs(c, search->seq);
+	return !search->is_needed;
+}
+
+static bool given_up_search_visit_any(void *arg, struct consumer *c) { return given_up_search_visit(c, arg); }
+
+/* Without the subject, a group counts although its filter may exclude the message. */
+static bool consumers_on_is_given_up(void *arg, uint64_t seq, struct slice subject)
+{
+	struct given_up_search search = { .seq = seq };
+	if (subject.n)
+		(void)interest_each(arg, subject, given_up_search_visit, &search);
+	else
+		consumers_each(arg, given_up_search_visit_any, &search);
+	return search.is_given_up && !search.is_needed;
+}
+
 static bool has_no_need(struct consumer *c, void *arg)
 {
 	return !consumer_needs(c, ((const struct stream_event *)arg)->seq);
@@ -326,6 +355,7 @@ const struct stream_consumer_ops consumer_stream_ops = {
 	.memory_bytes = consumers_on_memory_bytes,
 	.expiring = consumers_on_expiring,
 	.expiring_count = consumers_expiring_count,
+	.is_given_up = consumers_on_is_given_up,
 	.resend = consumers_on_resend,
 	.resend_ended = consumers_on_resend_ended,
 	.skipped = locals_on_skipped,

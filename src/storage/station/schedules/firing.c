@@ -23,6 +23,7 @@
 #include "thebes/own_headers.h"
 #include "thebes/quota_payer.h"
 #include "thebes/stream/clock.h"
+#include "thebes/stream/job_ids.h"
 #include "thebes/stream/memory.h"
 
 enum { RUN_BYTES = 4 * 1024 * 1024, SOURCE_READS_MAX = 4 };
@@ -146,6 +147,8 @@ static enum err firing_propose(struct station_resend *q, const struct msg *m)
 		e = stream_schedule_begin(s->stream, &a.publish, k->subject.n, k->uses_reserve);
 	} while (e == ERR_AGAIN);
 	a.publish.is_fired = k->due[k->at].is_delayed;
+	if (a.publish.is_fired && !diag_fault(s->stations->diag, FAULT_bug_job_id_not_moved))
+		a.publish.job_fingerprint = stream_job_fingerprint(s->stream, k->due[k->at].seq);
 	if (e == OK) e = firing_store(k, &a, verdict);
 	if (e == ERR_TOO_LARGE) firing_warn(k, "is discarded", "it is too large with its headers");
 	if (e != OK && e != ERR_TOO_LARGE) {
@@ -182,7 +185,7 @@ static bool header_is_spent(struct slice key, bool is_delayed)
 {
 	static const char *const prefixes[] = { "Nats-Schedule", "Nats-Expected-", "Nats-Batch-", DELAY_HEADER,
 		DELIVER_AT_HEADER };
-	static const char *const of_schedules[] = { "Nats-Msg-Id", "msg-id", "Nats-TTL", "Nats-Rollup" };
+	static const char *const of_schedules[] = { "Nats-Msg-Id", "msg-id", "Nats-TTL", "Nats-Rollup", JOB_ID_HEADER };
 	for (size_t i = 0; i < COUNT_OF(prefixes); i++)
 		if (slice_has_prefix(key, slice_of_str(prefixes[i]))) return true;
 	for (size_t i = 0; !is_delayed && i < COUNT_OF(of_schedules); i++)

@@ -94,7 +94,7 @@ void dead_letters_apply_rejected(struct machine *m, const struct record *r)
 /* ---- one dead letter ---- */
 
 /* An interest stream keeps a message that reached max_deliver for as long as its dead letter exists (consumer_needs). */
-static void dead_entry_drop(struct machine *m, struct dead_entry *e)
+static void dead_entry_remove(struct machine *m, struct dead_entry *e)
 {
 	const struct dead_letter l = e->letter;
 	struct buf subject = { 0 };
@@ -109,21 +109,30 @@ static void dead_entry_drop(struct machine *m, struct dead_entry *e)
 	buf_deinit(&subject);
 }
 
+static void dead_entry_drop(struct machine *m, struct dead_entry *e)
+{
+	const uint64_t seq = e->letter.seq;
+	dead_entry_remove(m, e);
+	job_ids_release(m, seq);
+}
+
 void dead_letters_apply_ack(struct dead_letters *d, struct slice group, uint64_t seq)
 {
 	struct dead_entry *e = dead_entry_find(d, group, seq);
 	if (e) dead_entry_drop(CONTAINER_OF(d, struct machine, dead_letters), e);
 }
 
-/* Returns false if its group cannot receive it. */
+/* Returns false if its group cannot receive it, or another job has taken its id. */
 static bool dead_entry_resend(struct machine *m, const struct dead_entry *e, int64_t time_ns)
 {
 	struct dead_letter l = e->letter;
+	if (!l.resent_ns && !dead_id_is_local(l.id) && job_ids_rival(m, l.seq)) return false;
 	if (l.group.n == 0 || !m->consumers || !m->consumers->resend(m->consumers_arg, &l)) return false;
 	if (l.resent_ns) return true;
 	l.resent_ns = time_ns;
 	l.resends++;
 	dead_letters_put(&m->dead_letters, &l, dead_letters_take_order(&m->dead_letters, dead_id_is_local(l.id)));
+	job_ids_note_resent(m, l.seq);
 	return true;
 }
 
@@ -213,7 +222,13 @@ static void dead_op_restore(struct machine *m, const struct dead_record *r)
 		d->state.last_id = u64_max(d->state.last_id, id);
 		d->last_order = u64_max(d->last_order, order);
 	}
-	(void)!dead_letters_restore(d, id, r->text);
+	if (dead_letters_restore(d, id, r->text) == OK) job_ids_note_resent(m, dead_letters_get(d, id)->seq);
+}
+
+/* The message of the new dead letter keeps its job id, although nothing holds it for a moment. */
+static void dead_entry_displace(struct machine *m, struct dead_entry *e, uint64_t new_seq)
+{
+	if (e) (e->letter.seq == new_seq ? dead_entry_remove : dead_entry_drop)(m, e);
 }
 
 /* A region's copy may have other dead letters with this id, this order, or this group and message. */
@@ -221,17 +236,16 @@ static void dead_op_replace(struct machine *m, const struct dead_record *r)
 {
 	struct dead_letters *d = &m->dead_letters;
 	struct dead_record restore = *r;
-	struct dead_entry *e;
-	uint64_t group_n = dead_record_number(r, 3);
+	const uint64_t seq = dead_record_number(r, 2), group_n = dead_record_number(r, 3);
 	if (group_n > r->text.n || dead_id_is_local(dead_record_number(r, 0))) return;
 	if (m->consumers && m->consumers->vacate) m->consumers->vacate(m->consumers_arg, slice_first(r->text, group_n));
-	if ((e = sorted_map_get(&d->by_id, dead_record_number(r, 0))) != NULL) dead_entry_drop(m, e);
+	dead_entry_displace(m, sorted_map_get(&d->by_id, dead_record_number(r, 0)), seq);
 	for (size_t rank = 0; rank < RANK_COUNT; rank++)
-		if ((e = sorted_map_get(&d->by_order[rank], dead_record_number(r, 1))) != NULL) dead_entry_drop(m, e);
-	if ((e = dead_entry_find(d, slice_first(r->text, group_n), dead_record_number(r, 2))) != NULL)
-		dead_entry_drop(m, e);
+		dead_entry_displace(m, sorted_map_get(&d->by_order[rank], dead_record_number(r, 1)), seq);
+	dead_entry_displace(m, dead_entry_find(d, slice_first(r->text, group_n), seq), seq);
 	restore.text = slice_from(r->text, group_n);
 	dead_op_restore(m, &restore);
+	job_ids_release(m, seq);
 }
 
 static void dead_op_restore_counters(struct machine *m, const struct dead_record *r)

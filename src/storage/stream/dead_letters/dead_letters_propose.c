@@ -92,7 +92,9 @@ enum err dead_letters_drop(struct stream *s, const uint64_t *ids, size_t count, 
 enum err dead_letters_resend(struct stream *s, const uint64_t *ids, size_t count, struct stream_req *r)
 {
 	if (count > DEAD_LETTER_IDS_MAX) return ERR_TOO_LARGE;
-	return dead_op_propose(s, DEAD_OP_RESEND, ids, count, SLICE_NULL, r);
+	const enum err e = dead_op_propose(s, DEAD_OP_RESEND, ids, count, SLICE_NULL, r);
+	if (e == OK) job_ids_note_resends(s, ids, count);
+	return e;
 }
 
 enum err dead_letters_propose_reason(struct stream *s, struct slice group, uint64_t seq, struct slice reason)
@@ -162,6 +164,7 @@ enum err dead_letters_propose_rejected(
 	};
 	(void)!stream_reserve_for_publish(s, &stored); /* before the sequence: a refused flush takes sequences back */
 	struct record r = { .kind = RECORD_REJECTED,
+		.flags = fingerprint_is_set(m->job_fingerprint) ? MACHINE_JOB_ID : 0,
 		.seq = s->inflight.last_seq + 1,
 		.time_ns = stream_next_time(s),
 		.subject = stored.subject,

@@ -31,6 +31,10 @@ struct job_status {
 };
 /* `m` is NULL if the message is no longer stored. */
 struct job_status consumer_job(const struct consumer *c, uint64_t seq, const struct stream_msg *m);
+/* Returns the job as the group `preferred` has it, or else the oldest group that has it, whose name it sets. An ack or a
+ * failure that ends the job counts only when it is applied. A job that no group has reached is waiting. */
+struct job_status consumers_job(
+	const struct consumers *consumers, struct slice preferred, const struct stream_msg *m, struct slice *group);
 
 typedef bool job_status_fn(void *arg, const struct job_status *job); /* false ends the walk */
 /* Visits the jobs that were delivered and await their ack, by rising sequence. */

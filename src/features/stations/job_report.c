@@ -7,12 +7,35 @@
 #include "thebes/json_writer.h"
 #include "thebes/lineage.h"
 
+const char *job_outcome_name(enum job_outcome outcome)
+{
+	ASSERT(outcome < OUTCOME_COUNT);
+	return outcome == OUTCOME_COMPLETED ? "completed" : "cancelled";
+}
+
+enum job_outcome job_outcome_of_name(struct slice name)
+{
+	enum job_outcome outcome = 0;
+	while (outcome < OUTCOME_COUNT && !slice_eq_str(name, job_outcome_name(outcome))) outcome++;
+	return outcome;
+}
+
 /* ---- numbers ---- */
 
 void job_counts_put(struct buf *b, const char *key, const uint64_t counts[JOB_GONE])
 {
 	json_begin_object(b, key);
 	for (enum job_state state = 0; state < JOB_GONE; state++) json_put_u64(b, job_state_name(state), counts[state]);
+	json_end_object(b);
+}
+
+void job_counts_put_finished(struct buf *b, const struct stream *s)
+{
+	const struct finished_totals totals = stream_finished_totals(s);
+	if (stream_config(s)->stages.keep_finished_ns == 0 && totals.bytes == 0) return;
+	json_begin_object(b, "finished_jobs");
+	for (enum job_outcome outcome = 0; outcome < OUTCOME_COUNT; outcome++)
+		json_put_u64(b, job_outcome_name(outcome), totals.counts[outcome]);
 	json_end_object(b);
 }
 
@@ -45,6 +68,19 @@ static void counts_add(json_t *sum, json_t *counts, enum job_state first)
 		else
 			(void)json_object_del(sum, key);
 	}
+	for (enum job_outcome outcome = 0; outcome < OUTCOME_COUNT; outcome++) {
+		const char *key = job_outcome_name(outcome);
+		if (json_object_get(counts, key))
+			json_field_set(sum, key, json_integer(json_get_number(sum, key) + json_get_number(counts, key)));
+	}
+}
+
+void job_counts_set_finished(json_t *counts, json_t *stream_info)
+{
+	json_t *finished = json_get_field(stream_info, "state.finished_jobs");
+	for (enum job_outcome outcome = 0; finished && outcome < OUTCOME_COUNT; outcome++)
+		json_field_set(counts, job_outcome_name(outcome),
+			json_integer(json_get_number(finished, job_outcome_name(outcome))));
 }
 
 void job_counts_add(json_t *object, const char *key, json_t *counts)
@@ -91,6 +127,7 @@ json_t *job_counts_of_stream(json_t *info, json_t *consumers)
 				(json_get_field(info, "state.delayed") ? schedules : 0));
 	}
 	counts_set(counts, JOB_DEAD, json_get_number(counts, job_state_name(JOB_DEAD)) + other_letters);
+	job_counts_set_finished(counts, info);
 	return counts;
 }
 

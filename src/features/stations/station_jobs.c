@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* STATION.JOBS: a page of the jobs of a station. The list consists of sections, one for each state, consumer and partition
  * that has such jobs, in this order. Delayed jobs and dead letters belong to the stream, so their sections have no consumer.
+ * So do finished jobs, which are listed only on request.
  *
  * job->items has the sections from the cursor on. A cursor is STATE:PARTITION:FROM:CONSUMER. */
 #include "job.h"
@@ -13,10 +14,26 @@ enum { JOBS_PAGE_DEFAULT = 100, JOBS_CALLS_MAX = 64 };
 
 /* The few jobs that an operator looks for come before the many. */
 static const enum job_state listed_states[] = { JOB_RUNNING, JOB_RETRYING, JOB_WAITING, JOB_DELAYED, JOB_DEAD };
+/* The rank of a state is its index there. The outcomes of finished jobs follow. */
+enum { FINISHED_RANK = COUNT_OF(listed_states), RANK_COUNT = FINISHED_RANK + OUTCOME_COUNT };
 
-static bool state_is_wanted(const struct station_job *job, enum job_state state)
+static const char *rank_name(size_t rank)
 {
-	return !json_get_field(job->request, "state") || json_field_is(job->request, "state", job_state_name(state));
+	return rank < FINISHED_RANK ? job_state_name(listed_states[rank])
+				    : job_outcome_name((enum job_outcome)(rank - FINISHED_RANK));
+}
+
+static size_t rank_of_name(struct slice name)
+{
+	size_t rank = 0;
+	while (rank < RANK_COUNT && !slice_eq_str(name, rank_name(rank))) rank++;
+	return rank;
+}
+
+static bool rank_is_wanted(const struct station_job *job, size_t rank)
+{
+	return json_get_field(job->request, "state") ? json_field_is(job->request, "state", rank_name(rank))
+						     : rank < FINISHED_RANK;
 }
 
 /* ---- the request ---- */
@@ -27,13 +44,11 @@ static bool jobs_parse_cursor(struct station_job *job, const char *text)
 	const char *place = strchr(text, ':'), *from = place ? strchr(place + 1, ':') : NULL;
 	const char *consumer = from ? strchr(from + 1, ':') : NULL;
 	if (!consumer) return false;
-	const enum job_state state = job_state_of_name(slice_of(text, (size_t)(place - text)));
+	const size_t rank = rank_of_name(slice_of(text, (size_t)(place - text)));
 	struct buf position = { 0 };
 	buf_append(&position, place + 1, (size_t)(consumer - place - 1));
-	const bool is_valid = state != JOB_GONE && page_parse_cursor(&job->page, buf_str(&position));
+	const bool is_valid = rank < RANK_COUNT && page_parse_cursor(&job->page, buf_str(&position));
 	buf_deinit(&position);
-	size_t rank = 0;
-	while (is_valid && listed_states[rank] != state) rank++;
 	job->model = json_pack("{s:i,s:s,s:I}", "rank", (int)rank, "consumer", consumer + 1, "partition",
 		(json_int_t)u64_min(job->page.partition, INT32_MAX));
 	return is_valid;
@@ -43,8 +58,8 @@ static void jobs_check_request(struct station_job *job)
 {
 	const char *cursor = json_get_text(job->request, "cursor");
 	if (json_get_field(job->request, "state") &&
-		job_state_of_name(json_get_slice(job->request, "state")) == JOB_GONE)
-		job_fail(job, JS_STATION_REQUEST, "state must be delayed, waiting, running, retrying or dead");
+		rank_of_name(json_get_slice(job->request, "state")) == RANK_COUNT)
+		job_fail(job, JS_STATION_REQUEST, "state must be delayed, waiting, running, retrying, dead, completed or cancelled");
 	if (*cursor && !jobs_parse_cursor(job, cursor)) job_fail(job, JS_STATION_REQUEST, PAGE_CURSOR_PROBLEM);
 	job->page.limit =
 		json_get_count(job->request, "limit") ? json_get_count(job->request, "limit") : JOBS_PAGE_DEFAULT;
@@ -118,7 +133,7 @@ static void consumer_add_sections(struct station_job *job, unsigned part, json_t
 	const long long letters = json_get_number(info, "num_dead_letters") - json_get_number(info, "num_resent");
 	for (size_t rank = 0; rank < COUNT_OF(listed_states); rank++) {
 		const enum job_state state = listed_states[rank];
-		if (state != JOB_DELAYED && state_is_wanted(job, state) &&
+		if (state != JOB_DELAYED && rank_is_wanted(job, rank) &&
 			counts_may_have(counts, state, state == JOB_DEAD ? letters : 0))
 			section_add(job, rank, part, json_get_text(info, "name"));
 	}
@@ -147,9 +162,13 @@ static json_t *part_add_sections(struct station_job *job, unsigned part)
 		const bool is_of_stream = (state == JOB_DELAYED && json_get_field(p->info, "state.scheduled")) ||
 					  (state == JOB_DEAD && json_get_field(p->info, "state.num_dead_letters")) ||
 					  (state == JOB_WAITING && !has_group);
-		if (is_of_stream && state_is_wanted(job, state) && counts_may_have(counts, state, 0))
+		if (is_of_stream && rank_is_wanted(job, rank) && counts_may_have(counts, state, 0))
 			section_add(job, rank, part, "");
 	}
+
+	if (counts) job_counts_set_finished(counts, p->info);
+	for (size_t rank = FINISHED_RANK; rank < RANK_COUNT; rank++)
+		if (rank_is_wanted(job, rank) && json_get_number(counts, rank_name(rank))) section_add(job, rank, part, "");
 	return counts;
 }
 
@@ -176,8 +195,8 @@ static void jobs_find_sections(struct station_job *job)
 	}
 	sections_sort(job);
 	json_t *counts = json_object_get(sum, "jobs");
-	for (enum job_state state = 0; state < JOB_GONE; state++)
-		if (state_is_wanted(job, state)) job->page.total += json_get_count(counts, job_state_name(state));
+	for (size_t rank = 0; rank < RANK_COUNT; rank++)
+		if (rank_is_wanted(job, rank)) job->page.total += json_get_count(counts, rank_name(rank));
 	json_field_set(job->result, "total", json_integer((json_int_t)job->page.total));
 	json_field_set(job->result, "counts", counts ? json_incref(counts) : json_object());
 	json_field_set(job->result, "jobs", json_array());
@@ -186,12 +205,12 @@ static void jobs_find_sections(struct station_job *job)
 
 /* ---- the page ---- */
 
-static enum job_state section_state(json_t *section) { return listed_states[json_get_number(section, "rank")]; }
+static const char *section_state(json_t *section) { return rank_name((size_t)json_get_number(section, "rank")); }
 
 /* Appends a job with its state and place, and returns it. */
 static json_t *section_add_job(struct station_job *job, json_t *section, json_t *entry, const char *consumer)
 {
-	json_t *row = json_pack("{s:s,s:o,s:I}", "state", job_state_name(section_state(section)), "ref",
+	json_t *row = json_pack("{s:s,s:o,s:I}", "state", section_state(section), "ref",
 		json_sprintf("%lld:%lld", json_get_number(section, "partition"), json_get_number(entry, "seq")), "seq",
 		(json_int_t)json_get_number(entry, "seq"));
 	struct buf group = { 0 };
@@ -243,7 +262,7 @@ static job_answer_fn section_answered;
 static void section_call(struct station_job *job, unsigned item)
 {
 	json_t *section = json_array_get(job->items, item);
-	const enum job_state state = section_state(section);
+	const enum job_state state = job_state_of_name(slice_of_str(section_state(section)));
 	const char *stream = job->parts[json_get_number(section, "part")].stream;
 	const char *consumer = json_get_text(section, "consumer");
 	json_t *body = json_pack("{s:I,s:I}", "from", (json_int_t)json_get_number(section, "from"), "limit",
@@ -254,7 +273,7 @@ static void section_call(struct station_job *job, unsigned item)
 		if (job->consumer.n) json_field_set(body, "group", json_string(buf_str(&job->consumer)));
 		job_call(job, item, body, section_answered, "DLS.LIST.%s", stream);
 	} else {
-		json_field_set(body, "state", json_string(job_state_name(state)));
+		json_field_set(body, "state", json_string(section_state(section)));
 		json_field_set(body, "consumer", json_string(consumer));
 		job_call(job, item, body, section_answered, "THEBES.JOB.LIST.%s", stream);
 	}
@@ -272,7 +291,7 @@ static void jobs_continue(struct station_job *job, unsigned item)
 		return;
 	}
 	if (section)
-		buf_printf(&job->page.next, "%s:%lld:%lld:%s", job_state_name(section_state(section)),
+		buf_printf(&job->page.next, "%s:%lld:%lld:%s", section_state(section),
 			json_get_number(section, "partition"), json_get_number(section, "from"),
 			json_get_text(section, "consumer"));
 	json_field_set(job->result, "next", page_next_new(&job->page));
@@ -297,5 +316,51 @@ static void section_answered(struct station_job *job, unsigned item, json_t *ans
 
 static void jobs_read_page(struct station_job *job) { jobs_continue(job, 0); }
 
+/* ---- ids and payloads: job->items has the rows that lack them, by call ---- */
+
+static job_answer_fn contents_answered;
+
+static void contents_call(struct station_job *job, unsigned item)
+{
+	json_t *rows = json_array_get(job->items, item), *seqs = json_array();
+	for (size_t i = 0; i < json_array_size(rows); i++)
+		(void)json_array_append(seqs, json_object_get(json_array_get(rows, i), "seq"));
+	job_call(job, item, json_pack("{s:o}", "seqs", seqs), contents_answered, "THEBES.JOB.LIST.%s",
+		json_get_text(json_array_get(rows, 0), "stream"));
+}
+
+/* The list is valid without them: a writer may list delayed jobs, and a leader of an earlier version has none. */
+static void contents_answered(struct station_job *job, unsigned item, json_t *answer)
+{
+	json_t *rows = json_array_get(job->items, item), *contents = json_object_get(answer, "jobs");
+	for (size_t i = 0, found = 0; i < json_array_size(rows) && found < json_array_size(contents); i++) {
+		json_t *row = json_array_get(rows, i), *content = json_array_get(contents, found);
+		if (json_get_number(row, "seq") != json_get_number(content, "seq")) continue;
+		(void)json_object_update_missing(row, content);
+		found++;
+	}
+
+	const uint64_t done_count = u64_min(json_get_count(answer, "next"), json_array_size(rows));
+	for (uint64_t i = 0; i < done_count; i++) (void)json_array_remove(rows, 0);
+	if (done_count && json_array_size(rows)) contents_call(job, item);
+}
+
+static void jobs_read_contents(struct station_job *job)
+{
+	json_t *jobs = json_object_get(job->result, "jobs"), *rows = NULL;
+	(void)json_array_clear(job->items);
+	for (size_t i = 0; i < json_array_size(jobs); i++) {
+		json_t *row = json_array_get(jobs, i);
+		if (json_get_field(row, "payload") || json_get_field(row, "finished")) continue;
+		if (!rows || json_array_size(rows) == JOB_PAGE_MAX ||
+			!json_field_is(json_array_get(rows, 0), "stream", json_get_text(row, "stream"))) {
+			rows = json_array();
+			(void)json_array_append_new(job->items, rows);
+		}
+		(void)json_array_append(rows, row);
+	}
+	job_each(job, 0, json_array_size(job->items), contents_call);
+}
+
 job_step *const station_jobs_steps[] = { jobs_check_request, STATION_FIND_STEPS(to_read), jobs_list_groups,
-	jobs_find_group, jobs_find_sections, jobs_read_page, NULL };
+	jobs_find_group, jobs_find_sections, jobs_read_page, jobs_read_contents, NULL };

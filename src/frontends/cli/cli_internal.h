@@ -394,6 +394,7 @@ json_t *job_request(struct nats_conn *conn, const struct options *o, enum statio
 	json_t *body, struct api_failure *failure);
 void job_print_sequence(struct buf *to, json_t *job, bool has_partitions); /* of a job in an answer: 42, or 2:42 */
 void job_print_name(struct buf *to, json_t *job, bool has_partitions);     /* as the argument JOB takes it */
+struct station_found;
 void job_print_unknown(const struct station_found *station, const char *word); /* a line on standard output */
 
 /* ---- job_get.c ---- */

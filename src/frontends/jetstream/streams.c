@@ -115,6 +115,7 @@ static void print_state(struct buf *b, struct stream *s, const struct info_reque
 	if (st.scheduled_count) json_put_u64(b, "scheduled", st.scheduled_count);
 	if (st.scheduled_count) json_put_u64(b, "delayed", st.delayed_count);
 	if (st.recurring_count) json_put_u64(b, "recurring", st.recurring_count);
+	job_counts_put_finished(b, s);
 	if (request->deleted_details) print_deleted(b, s, &st);
 	if (request->shown) {
 		json_key(b, "subjects");

@@ -6,19 +6,18 @@
  *     ^──── a record in flight stores, fires or cancels it ────┘ */
 #include <jansson.h>
 
+#include "requests/jobs.h"
 #include "thebes/api_handlers.h"
-#include "thebes/api_request.h"
 #include "thebes/auth_requests.h"
 #include "thebes/consumer_cancel.h"
 #include "thebes/stream/cancel.h"
 #include "thebes/stream/schedules.h"
-#include "thebes/stream/sources.h"
 
 enum { CANCEL_SYNCS_MAX = 16 };
 
 struct cancellation {
 	struct api_extension extension;
-	struct buf id;        /* empty: the request names the sequence */
+	struct job_name name;
 	uint64_t group, term; /* of the stream, at the first sync */
 	struct consumers
 		*consumers; /* borrowed while the record is in flight, which ends before the stream has closed */
@@ -29,7 +28,7 @@ struct cancellation {
 static void cancellation_free(struct api_extension *x)
 {
 	struct cancellation *c = CONTAINER_OF(x, struct cancellation, extension);
-	buf_deinit(&c->id);
+	job_name_deinit(&c->name);
 	mem_free(c);
 }
 
@@ -55,6 +54,17 @@ static void cancellation_answer(struct api_request *r, bool is_removed)
 	if (r->seq) json_put_u64(&b, "seq", r->seq);
 	json_put_bool(&b, "removed", is_removed);
 	if (c->is_inherited) json_put_bool(&b, "earlier_leader", true);
+	api_answer(r, &b);
+}
+
+/* A second cancellation is "unknown", with and without a record of the first. */
+static void cancellation_answer_finished(struct api_request *r, const struct finished_entry *job)
+{
+	struct buf b = { 0 };
+	json_put_str(&b, "outcome", job->outcome == OUTCOME_COMPLETED ? "already_delivered" : "unknown");
+	json_put_u64(&b, "seq", job->last_seq);
+	json_put_bool(&b, "removed", false);
+	json_put_str(&b, "state", job_outcome_name(job->outcome));
 	api_answer(r, &b);
 }
 
@@ -102,36 +112,15 @@ static enum err cancellation_propose(struct api_request *r, struct station *s, c
 
 	c->is_inherited = !c->is_delivered && progress.is_open && stream_job_is_inherited(stream, m->seq);
 	r->stream_req = (struct stream_req) { .done = cancellation_applied };
-	const enum err e = stream_cancel_job(stream, m, !c->is_delivered, &r->stream_req);
+	const enum err e = stream_cancel_attempted_job(stream, m, !c->is_delivered, progress.attempts, &r->stream_req);
 	if (e == OK) consumers_withhold(c->consumers, m->seq);
 	station_mark_dirty(s);
 	return e;
 }
 
-/* Returns false after refusing the request. */
-static bool cancellation_is_allowed(struct api_request *r, const struct station *s)
-{
-	const struct stream_config *config = stream_config(station_stream(s));
-	const char *refusal = stream_level_refusal(station_stream(s), CANCEL_FORMAT_LEVEL);
-	if (refusal)
-		api_refuse(r, JS_FORMAT_LEVEL, refusal);
-	else if (config->sealed)
-		api_refuse(r, JS_STREAM_SEALED, NULL);
-	else if (config->deny_delete)
-		api_refuse(r, JS_STREAM_MSG_DELETE, "message delete not permitted");
-	else if (config->frozen_settings)
-		api_refuse(r, JS_REGION_READ_ONLY, NULL);
-	else if (config->is_restoring)
-		api_refuse(r, JS_UNAVAILABLE, NULL);
-	else
-		return api_may_change(r, s);
-	return false;
-}
-
 static uint64_t cancellation_find(const struct api_request *r, const struct stream *s)
 {
-	const struct slice id = buf_slice(&cancellation_of(r)->id);
-	return id.n ? stream_find_job(s, id) : r->seq;
+	return job_name_find(&cancellation_of(r)->name, s);
 }
 
 static void cancellation_synced(struct stream_req *q);
@@ -140,7 +129,7 @@ static void cancellation_sync(struct api_request *r, struct station *s)
 {
 	if (cancellation_of(r)->sync_count++ == CANCEL_SYNCS_MAX)
 		api_refuse(r, JS_UNAVAILABLE, NULL);
-	else if (cancellation_is_allowed(r, s))
+	else if (job_may_be_removed(r, s, CANCEL_FORMAT_LEVEL))
 		api_after_sync(r, s, cancellation_synced);
 }
 
@@ -180,8 +169,12 @@ static void cancellation_synced(struct stream_req *q)
 	r->seq = cancellation_find(r, stream);
 	if (r->seq && stream_job_is_changing(stream, r->seq)) {
 		cancellation_sync(r, s);
-	} else if (r->seq == 0 || stream_next_stored(stream, r->seq) != r->seq) {
-		cancellation_answer(r, false);
+	} else if (!job_is_stored(stream, r->seq)) {
+		const struct finished_entry *finished = stream_finished_find(stream, r->seq);
+		if (finished && finished->seq != cancellation_of(r)->name.seq)
+			cancellation_answer_finished(r, finished);
+		else
+			cancellation_answer(r, false);
 	} else {
 		r->read = (struct stream_read) {
 			.done = cancellation_read_done, .from = r->seq, .is_exact = true, .is_lone = true, .max_msgs = 1
@@ -205,17 +198,14 @@ bool api_rights_cancel(const struct api_arrival *q, struct api_rights *rights, s
 
 void api_job_cancel(struct api_request *r)
 {
-	struct slice id = SLICE_NULL;
-	const struct js_param params[] = { { "seq", JS_U64, &r->seq }, { "id", JS_TEXT, &id } };
-	json_t *root;
-	if (!api_body(r, params, COUNT_OF(params), &root)) return;
 	struct cancellation *c = NEW(struct cancellation);
+	json_t *root;
 	c->extension.free = cancellation_free;
 	r->extension = &c->extension;
-	buf_append_slice(&c->id, id);
+	if (!job_name_read(r, &c->name, NULL, 0, &root)) return;
 	json_decref(root);
-	if ((c->id.n == 0) == (r->seq == 0)) {
-		api_refuse(r, JS_STATION_REQUEST, "give either seq or id");
+	if (job_name_count(&c->name) != 1) {
+		api_refuse(r, JS_STATION_REQUEST, "give either seq or id, or job_id");
 		return;
 	}
 	struct station *s = api_station(r);

@@ -1,24 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* THEBES.JOB.LIST: a page of the jobs that one consumer has in one state. The consumer has those that it has reached in
- * memory; the waiting ones behind them are read from the stream. Without a consumer, all messages wait. */
+ * memory; the waiting ones behind them are read from the stream. Without a consumer, all messages wait.
+ *
+ * Two further forms read one record after the other: a page of finished jobs, and the contents of the jobs in `seqs`. */
 #include <jansson.h>
 
-#include "thebes/api_request.h"
+#include "requests/jobs.h"
 #include "thebes/api_handlers.h"
 #include "thebes/job_report.h"
 #include "thebes/json_writer.h"
-#include "thebes/priorities.h"
-#include "thebes/station_partitions.h"
+#include "thebes/station_requests.h"
 #include "thebes/stream/schedules.h"
 
-enum { JOB_PAGE_DEFAULT = 100, JOB_PAGE_MAX = 256, JOB_PAGE_READ_BYTES = 4 * 1024 * 1024 };
+enum { JOB_PAGE_DEFAULT = 100, JOB_PAGE_READ_BYTES = 4 * 1024 * 1024 };
 
-enum { JOB_NAME_BYTES_MAX = 128 }; /* a list leaves out a longer id or key */
+enum { LISTED_PAYLOAD_BYTES = 256, LISTED_RESULT_BYTES = 1024, FINISHED_EXAMINED_MAX = 20000 };
 
 struct job_page {
 	struct api_extension extension;
 	enum job_state state;
-	uint64_t from, left;
+	enum job_outcome outcome; /* OUTCOME_COUNT unless it lists finished jobs */
+	json_t *seqs; /* owned; may be NULL. With it, `from` is an index */
+	uint64_t from, left, read_bytes;
 	struct buf consumer, entries; /* entries: the beginning of a JSON array */
 	struct slice *filters;        /* owned, into filter_texts: the consumer may change during the read */
 	struct buf filter_texts;
@@ -30,6 +33,7 @@ static void job_page_free(struct api_extension *x)
 	buf_deinit(&p->consumer);
 	buf_deinit(&p->entries);
 	buf_deinit(&p->filter_texts);
+	json_decref(p->seqs);
 	mem_free(p->filters);
 	mem_free(p);
 }
@@ -66,21 +70,22 @@ static struct consumer *job_page_consumer(const struct job_page *p, const struct
 	return p->consumer.n ? consumers_find(station_consumers(s), buf_slice(&p->consumer)) : NULL;
 }
 
+static void job_page_add_message(struct job_page *p, const struct stream *s, const struct stream_msg *m)
+{
+	json_begin_object(&p->entries, NULL);
+	job_put_origin(&p->entries, s, m);
+	job_put_content(&p->entries, s, m, LISTED_PAYLOAD_BYTES);
+	json_end_object(&p->entries);
+}
+
+/* ---- unread jobs ---- */
+
 static void job_page_add_unread(struct job_page *p, const struct station *s, const struct stream_msg *m)
 {
 	const struct consumer *c = job_page_consumer(p, s);
-	if (c ? consumer_job(c, m->seq, m).state != JOB_WAITING : stream_schedule_find(station_stream(s), m->seq, NULL))
-		return;
-	json_begin_object(&p->entries, NULL);
-	json_put_u64(&p->entries, "seq", m->seq);
-	json_put_time(&p->entries, "stored", m->time_ns);
-	const struct partition_msg named = partition_msg_of(m->header, SLICE_NULL);
-	if (named.id.n && named.id.n <= JOB_NAME_BYTES_MAX) json_put_text(&p->entries, "id", named.id);
-	if (named.key.n && named.key.n <= JOB_NAME_BYTES_MAX) json_put_text(&p->entries, "key", named.key);
-	const struct stream_config *config = stream_config(station_stream(s));
-	if (config->stages.has_priorities)
-		json_put_u64(&p->entries, "priority", priority_of_subject(config->name, m->subject));
-	json_end_object(&p->entries);
+	const struct stream *stream = station_stream(s);
+	if (c ? consumer_job(c, m->seq, m).state == JOB_WAITING : !stream_schedule_find(stream, m->seq, NULL))
+		job_page_add_message(p, stream, m);
 }
 
 static void job_page_read_done(struct stream_read *read)
@@ -120,6 +125,75 @@ static void job_page_read_unread(struct api_request *r, const struct station *s,
 	stream_read_start(station_stream(s), &r->read);
 }
 
+/* ---- single records ---- */
+
+static void job_page_read_next(struct api_request *r, const struct station *s);
+
+static void job_page_add_finished(struct job_page *p, const struct stream_msg *m)
+{
+	struct finished_job job;
+	if (!finished_job_parse(m, &job)) return;
+	json_begin_object(&p->entries, NULL);
+	job_put_outcome(&p->entries, &job);
+	job_put_result(&p->entries, &job, LISTED_RESULT_BYTES);
+	json_end_object(&p->entries);
+}
+
+static void job_page_record_done(struct stream_read *read)
+{
+	struct api_request *r = CONTAINER_OF(read, struct api_request, read);
+	struct job_page *p = job_page_of(r);
+	struct stream_read done = *read; /* an answer frees the request */
+	const struct station *s = done.result == ERR_CLOSED ? NULL : api_station(r);
+	if (done.result == ERR_CLOSED) api_refuse_closed(r);
+	if (s && done.result == OK) {
+		p->read_bytes += done.msgs[0].header.n + done.msgs[0].payload.n;
+		if (p->seqs)
+			job_page_add_message(p, station_stream(s), &done.msgs[0]);
+		else
+			job_page_add_finished(p, &done.msgs[0]);
+	}
+	stream_read_release(&done);
+	if (s) job_page_read_next(r, s);
+}
+
+/* Each of these two returns the next record to read, and sets p->from to its place; 0: there is none. */
+static uint64_t job_page_next_named(struct job_page *p, const struct stream *s)
+{
+	for (; p->from < json_array_size(p->seqs); p->from++) {
+		const uint64_t seq = (uint64_t)json_integer_value(json_array_get(p->seqs, (size_t)p->from));
+		if (job_is_stored(s, seq)) return seq;
+	}
+	return 0;
+}
+
+static uint64_t job_page_next_finished(struct job_page *p, const struct stream *s)
+{
+	const struct finished_entry *e = p->from ? stream_finished_before(s, p->from + 1) : NULL;
+	for (size_t examined = 0; e && e->outcome != p->outcome && p->left; e = stream_finished_before(s, e->seq))
+		if (++examined == FINISHED_EXAMINED_MAX) p->left = 0;
+	p->from = e ? e->seq : 0;
+	return p->from;
+}
+
+static void job_page_read_next(struct api_request *r, const struct station *s)
+{
+	struct job_page *p = job_page_of(r);
+	const uint64_t seq = (p->seqs ? job_page_next_named : job_page_next_finished)(p, station_stream(s));
+	if (seq == 0 || p->left == 0 || p->read_bytes >= JOB_PAGE_READ_BYTES) {
+		job_page_answer(r, seq ? p->from : 0);
+		return;
+	}
+	p->left--;
+	p->from = p->seqs ? p->from + 1 : p->from - 1;
+	r->read = (struct stream_read) {
+		.done = job_page_record_done, .from = seq, .is_exact = true, .is_lone = true, .max_msgs = 1
+	};
+	stream_read_start(station_stream(s), &r->read);
+}
+
+/* ---- the request ---- */
+
 static void job_page_synced(struct stream_req *q)
 {
 	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
@@ -130,6 +204,11 @@ static void job_page_synced(struct stream_req *q)
 	}
 	const struct station *s = api_station(r);
 	if (!s) return;
+	if (p->seqs || p->outcome != OUTCOME_COUNT) {
+		job_page_read_next(r, s);
+		return;
+	}
+
 	struct consumer *c = job_page_consumer(p, s);
 	if (p->consumer.n && !c) {
 		api_refuse(r, JS_CONSUMER_NOT_FOUND, NULL);
@@ -153,13 +232,19 @@ void api_job_list(struct api_request *r)
 	r->extension = &p->extension;
 	if (!api_body(r, params, COUNT_OF(params), &root)) return;
 	p->state = job_state_of_name(state);
+	p->outcome = job_outcome_of_name(state);
+	p->seqs = json_incref(json_object_get(root, "seqs"));
 	buf_append_slice(&p->consumer, consumer);
 	json_decref(root);
-	if (p->state == JOB_DELAYED || p->state == JOB_GONE) {
-		api_refuse(r, JS_STATION_REQUEST, "state must be waiting, running, retrying or dead");
+	const bool has_state = (p->state != JOB_DELAYED && p->state != JOB_GONE) || p->outcome != OUTCOME_COUNT;
+	if (p->seqs ? has_state || json_array_size(p->seqs) > JOB_PAGE_MAX : !has_state) {
+		api_refuse(r, JS_STATION_REQUEST,
+			"state must be waiting, running, retrying, dead, completed or cancelled; or give up to 256 seqs");
 		return;
 	}
-	p->left = p->left ? u64_min(p->left, JOB_PAGE_MAX) : JOB_PAGE_DEFAULT;
+
+	p->left = p->left ? u64_min(p->left, JOB_PAGE_MAX) : p->seqs ? JOB_PAGE_MAX : JOB_PAGE_DEFAULT;
+	if (p->outcome != OUTCOME_COUNT) p->from = p->from ? u64_min(p->from, INT64_MAX) : INT64_MAX;
 	buf_append_byte(&p->entries, '[');
 	struct station *s = api_station(r);
 	if (s) api_after_sync(r, s, job_page_synced);

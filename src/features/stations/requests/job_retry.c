@@ -6,8 +6,8 @@
  *                   └─ dead: resend ─> retrying: confirm ──────┘ */
 #include <jansson.h>
 
+#include "requests/jobs.h"
 #include "thebes/api_handlers.h"
-#include "thebes/api_request.h"
 #include "thebes/auth_requests.h"
 #include "thebes/consumer_retry.h"
 #include "thebes/dead_letters.h"
@@ -22,7 +22,8 @@ enum { RETRY_FORMAT_LEVEL = 9, CONFIRM_SYNCS_MAX = 16 };
 struct retry_run {
 	struct api_extension extension;
 	struct api_request *request; /* owns this */
-	struct buf id, consumer;     /* empty: the request names a sequence or a state; all groups */
+	struct job_name name;
+	struct buf consumer; /* empty: all groups */
 	enum job_state state;        /* JOB_GONE: one job, in any state */
 	struct retry_walk walk;      /* `from` and `last` are ids for dead jobs, and else sequences */
 	uint64_t group, term, began_ns;
@@ -41,7 +42,7 @@ struct retry_run {
 static void retry_free(struct api_extension *x)
 {
 	struct retry_run *run = CONTAINER_OF(x, struct retry_run, extension);
-	buf_deinit(&run->id);
+	job_name_deinit(&run->name);
 	buf_deinit(&run->consumer);
 	buf_deinit(&run->batch.marks);
 	mem_free(run);
@@ -233,8 +234,10 @@ static void retry_one(struct retry_run *run, struct station *s)
 	struct api_request *r = run->request;
 	struct stream *stream = station_stream(s);
 	struct stream_schedule schedule;
-	if (run->id.n) r->seq = stream_find_job(stream, buf_slice(&run->id));
-	if (r->seq == 0) {
+	r->seq = job_name_find(&run->name, stream);
+	const struct finished_entry *finished = job_is_stored(stream, r->seq) ? NULL : stream_finished_find(stream, r->seq);
+	if (r->seq == 0 || finished) {
+		if (finished) r->seq = finished->last_seq;
 		retry_answer(run, NULL);
 	} else if (stream_schedule_find(stream, r->seq, &schedule)) {
 		delayed_fire(run, s, r->seq, r->seq);
@@ -303,14 +306,12 @@ bool api_rights_retry(const struct api_arrival *q, struct api_rights *rights, st
 static bool retry_read_body(struct retry_run *run)
 {
 	struct api_request *r = run->request;
-	struct slice id = SLICE_NULL, group = SLICE_NULL, state = SLICE_NULL;
-	const struct js_param params[] = { { "seq", JS_U64, &r->seq }, { "id", JS_TEXT, &id },
-		{ "group", JS_TEXT, &group }, { "state", JS_TEXT, &state },
+	struct slice group = SLICE_NULL, state = SLICE_NULL;
+	const struct js_param params[] = { { "group", JS_TEXT, &group }, { "state", JS_TEXT, &state },
 		{ "consumer_id", JS_U64, &run->walk.consumer_id }, { "from", JS_U64, &run->walk.from },
 		{ "last", JS_U64, &run->walk.last } };
 	json_t *root;
-	if (!api_body(r, params, COUNT_OF(params), &root)) return false;
-	buf_append_slice(&run->id, id);
+	if (!job_name_read(r, &run->name, params, COUNT_OF(params), &root)) return false;
 	buf_append_slice(&run->consumer, group);
 	run->state = job_state_of_name(state);
 	run->walk.last = u64_min(run->walk.last, INT64_MAX);
@@ -318,8 +319,8 @@ static bool retry_read_body(struct retry_run *run)
 
 	const bool is_one = run->state == JOB_GONE && state.n == 0;
 	const bool has_state = run->state == JOB_RETRYING || run->state == JOB_DELAYED || run->state == JOB_DEAD;
-	if ((r->seq != 0) + (id.n != 0) == is_one && (is_one || has_state)) return true;
-	api_refuse(r, JS_STATION_REQUEST, "give either seq, id, or the state retrying, delayed or dead");
+	if (job_name_count(&run->name) == is_one && (is_one || has_state)) return true;
+	api_refuse(r, JS_STATION_REQUEST, "give either seq, job_id, id, or the state retrying, delayed or dead");
 	return false;
 }
 

@@ -179,6 +179,9 @@ static void queue_show_jobs(json_t *report)
 		json_object_get(report, "group") ? "" : "; the other counts need the permission to read the queue");
 	buf_deinit(&text);
 
+	if (json_get_field(report, "jobs.completed"))
+		output_field(LABEL_WIDTH, "finished jobs", "%lld completed, %lld cancelled",
+			json_get_number(report, "jobs.completed"), json_get_number(report, "jobs.cancelled"));
 	if (json_get_field(report, "oldest_age"))
 		output_field(LABEL_WIDTH, "oldest job", "added %s ago",
 			age_shown(json_get_number(report, "oldest_age")).text);

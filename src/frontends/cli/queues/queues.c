@@ -4,9 +4,9 @@
 #include "queues/queues.h"
 #include "stations/loss.h"
 
+#include "thebes/own_headers.h"
 #include "thebes/station.h"
 #include "thebes/station_queue.h"
-#include "thebes/stream/job_ids.h"
 
 struct options options_with_voice(const struct options *o, enum voice voice)
 {
@@ -284,8 +284,8 @@ int cli_job_add(struct nats_conn *conn, const struct options *given)
 	const bool waits = option_is_given(&o, OPTION_wait_ns);
 	if (waits && (*o.id_prefix || o.atomic || o.count > 1))
 		return cli_usage_error(&o, "--wait is for one job, so omit --id-prefix, --atomic and --count");
-	if (option_is_given(&o, OPTION_id) && !job_id_is_valid(slice_of_str(o.id)))
-		return cli_usage_error(&o, "--id must be 1 to %d bytes of text, and not begin with @", JOB_ID_BYTES_MAX);
+	const char *problem = option_is_given(&o, OPTION_id) ? job_id_problem(slice_of_str(o.id)) : NULL;
+	if (problem) return cli_usage_error(&o, "--id %s", problem);
 
 	(void)snprintf(id, sizeof id, "job-%s", conn->id);
 	if (waits && !*o.id) o.id = id;

@@ -3,6 +3,8 @@
  * leader again. */
 #include "messages/acks.h"
 
+#include <stdlib.h>
+
 #include "messages/message.h"
 #include "thebes/base/error_text.h"
 #include "thebes/base/values.h"
@@ -11,6 +13,7 @@
 #include "thebes/nak_reason.h"
 #include "thebes/stale_acks.h"
 #include "thebes/station_requests.h"
+#include "thebes/stream/finished.h"
 
 enum { DELIVERY_NUMBERS = 5, FIRST_ATTEMPT_S = 3, SECOND_ATTEMPT_S = 7 };
 #define ACK_PREFIX "$JS.ACK."
@@ -257,7 +260,25 @@ static void acks_run(struct web_call *c, const char *word, const char *argument)
 	acks_start(a, c);
 }
 
-void rest_messages_ack(struct web_call *c) { acks_run(c, "+ACK", ""); }
+/* A result above the limit need not travel: the leader also drops one that is no JSON. */
+static void result_header_print(struct buf *header, json_t *result)
+{
+	char *text = json_dumps(result, JSON_COMPACT | JSON_ENCODE_ANY);
+	struct slice value = slice_of_str(text);
+	if (value.n > RESULT_BYTES_MAX) value = SLICE("too large");
+	header_start(header, 0, NULL);
+	(void)header_append(header, SLICE(RESULT_HEADER), value);
+	free(text);
+}
+
+void rest_messages_ack(struct web_call *c)
+{
+	struct acks *a = web_state(c, sizeof *a, acks_state_deinit);
+	if (json_object_get(c->json, "result")) result_header_print(&a->header, json_object_get(c->json, "result"));
+	buf_append_str(&a->payload, "+ACK");
+	acks_start(a, c);
+}
+
 void rest_messages_progress(struct web_call *c) { acks_run(c, "+WPI", ""); }
 
 void rest_messages_refuse(struct web_call *c)

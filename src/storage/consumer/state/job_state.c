@@ -6,6 +6,7 @@
 #include "state/state.h"
 
 #include "thebes/consumer_message.h"
+#include "thebes/consumer_queue.h"
 #include "thebes/stream/schedules.h"
 
 enum { LIST_EXAMINED_MAX = 20000, NEIGHBOURS_TRIED = 64 };
@@ -89,6 +90,27 @@ struct job_status consumer_job(const struct consumer *c, uint64_t seq, const str
 	}
 	if (letter) job.last_error = letter->reason;
 	return job;
+}
+
+struct job_status consumers_job(
+	const struct consumers *consumers, struct slice preferred, const struct stream_msg *m, struct slice *group)
+{
+	struct job_status found = { .state = JOB_GONE, .seq = m->seq };
+	bool is_ended = !stream_is_live(consumers->stream, m->seq);
+	LIST_EACH (node, &consumers->by_id) {
+		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		if (!consumer_is_group(c) || (found.state != JOB_GONE && !slice_eq(c->name, preferred))) continue;
+		const struct pending *p = pending_find(c, m->seq);
+		const enum message_state at = consumer_message_progress(c, m->seq, m).state;
+		struct job_status job = consumer_job(c, m->seq, m);
+		if (p && p->acking) job.state = JOB_RUNNING;
+		is_ended |= at == MESSAGE_ACKNOWLEDGED || at == MESSAGE_FINISHED || at == MESSAGE_DELIVERED;
+		if (job.state == JOB_GONE) continue;
+		found = job;
+		*group = c->name;
+	}
+	if (found.state == JOB_GONE && !is_ended) found.state = JOB_WAITING;
+	return found;
 }
 
 /* ---- numbers ---- */

@@ -21,6 +21,7 @@ enum archive_kind {
 	ARCHIVE_MSG,
 	ARCHIVE_DEAD_COUNTERS, /* text: what archive_dead_counters_decode reads */
 	ARCHIVE_DEAD_LETTER,   /* text: what archive_dead_letter_take reads */
+	ARCHIVE_FINISHED, /* the next message is the record of a finished job */
 	ARCHIVE_DELAYED,       /* the next message is a delayed one that is not due yet */
 	ARCHIVE_KEPT,          /* stands for the messages from `first` to `last`, which the reader has elsewhere */
 	/* Sequences that hold no message, although the archive may contain it: */
@@ -71,6 +72,7 @@ must_check bool archive_consumer_state(struct slice text, struct consumer_backup
 /* archive_dead_letters.c: the texts of the two entries about dead letters */
 #define ARCHIVE_DEAD_COUNTERS_NAME "thebes/dead-letters"
 #define ARCHIVE_DEAD_LETTER_NAME "thebes/dead-letter"
+#define ARCHIVE_FINISHED_NAME "thebes/finished"
 #define ARCHIVE_DELAYED_NAME "thebes/delayed"
 struct archive_dead_letter {
 	struct dead_letter letter; /* without subject, bytes and copy */

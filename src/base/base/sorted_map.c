@@ -135,6 +135,14 @@ void *sorted_map_next(const struct sorted_map *m, uint64_t from)
 	return found ? found->item : NULL;
 }
 
+void *sorted_map_before(const struct sorted_map *m, uint64_t key)
+{
+	const struct sorted_position p = sorted_map_seek(m, key);
+	if (p.at) return m->pages[p.page]->items[p.at - 1].item;
+	const struct sorted_page *page = p.page ? m->pages[p.page - 1] : NULL;
+	return page ? page->items[page->count - 1].item : NULL;
+}
+
 uint64_t sorted_map_count_in(const struct sorted_map *m, uint64_t first, uint64_t last)
 {
 	if (first > last) return 0;

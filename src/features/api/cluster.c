@@ -9,6 +9,7 @@
 #include "thebes/lease_header.h"
 #include "thebes/local.h"
 #include "thebes/nak_reason.h"
+#include "thebes/stream/finished.h"
 #include "thebes/stream/sources.h"
 
 #define SPREAD_WAIT_NS SECONDS(1)
@@ -119,6 +120,7 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 	if (route->what == API_RELAYED_ACK) nak_reason_print_relayed(&client, nak_reason_of(m->header));
 	if (route->what == API_RELAYED_ACK && header_asks_for_lease_check(m->header))
 		(void)header_append(&client, SLICE(LEASE_HEADER), SLICE(LEASE_CHECK));
+	if (route->what == API_RELAYED_ACK && m->header.n) result_header_relay(&client, m->header);
 	const struct relay_msg out = { .kind = RELAY_API,
 		.what = (uint8_t)route->what,
 		.hops = m->from == &relay->sink ? a->api->hops : 0,

@@ -6,6 +6,7 @@
 
 #include <stdlib.h>
 
+#include "thebes/stream/finished.h"
 #include "thebes/stream/schedules.h"
 
 enum { LAYOUT_PLAIN = 1, LAYOUT_DEDUPS = 2, LAYOUT_PARTITION = 4, UNUSED_SKIPS_MAX = 1024 };
@@ -140,12 +141,12 @@ static void note_rejected(void *arg, const struct dead_letter *l, uint64_t order
 	*(bool *)arg |= l->cause == DEAD_SCHEMA;
 }
 
-/* A delayed message, and one that the schema has refused, takes a sequence and never is a message under it. */
+/* A delayed message, a finished job, and a message that the schema has refused, takes a sequence and never is a message under it. */
 static bool seq_is_unused(struct stream *s, uint64_t seq)
 {
 	bool is_rejected = false;
 	dead_letters_each_of_message(stream_dead_letters(s), seq, note_rejected, &is_rejected);
-	return is_rejected || stream_schedule_find(s, seq, NULL);
+	return is_rejected || stream_schedule_find(s, seq, NULL) || stream_finished_next(s, seq) == seq;
 }
 
 /* Returns the lowest sequence from `seq` on that the stream has not skipped after a put-back. */

@@ -12,6 +12,7 @@
 #include "thebes/consumer_parts.h"
 #include "thebes/mirror_backup.h"
 #include "thebes/old_keys.h"
+#include "thebes/stream/finished.h"
 #include "thebes/stream/frozen.h"
 
 /* Up to `copied_through` the stream has the messages of the writer `copied`, and up to `last` those of `own`. */
@@ -33,6 +34,7 @@ enum read_flag {
 		256, /* the copy knows the retries and last errors of pending messages; not in version 0.4 */
 	READ_TAKES_LARGE_GROUPS = 512, /* asks for ITEM_LARGE_GROUP, and implies the last one; not in version 0.5 */
 	READ_TAKES_PARTS = 1024,       /* the copy can store ITEM_GROUP_PARTS: it has format level 9 */
+	READ_TAKES_FINISHED = 2048, /* finished jobs are ITEM_DELAYED, and members of SET_DELAYED; likewise */
 };
 struct read_head {
 	uint64_t id, epoch, flags;

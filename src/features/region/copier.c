@@ -313,7 +313,8 @@ static void copier_print_request(struct buf *b, struct copier *c, struct stream 
 			       READ_TAKES_LARGE_GROUPS | (probe_omits_failures(c->probe) ? 0 : READ_TAKES_FAILURES) |
 			       (stream_level_refusal(s, COPIED_POSITIONS_FORMAT_LEVEL) ? 0 : READ_TAKES_MISSED) |
 			       (stream_level_refusal(s, CANCEL_FORMAT_LEVEL) ? 0 : READ_TAKES_FREED) |
-			       (takes_parts ? READ_TAKES_PARTS : 0);
+			       (takes_parts ? READ_TAKES_PARTS : 0) |
+ (stream_level_refusal(s, FINISHED_FORMAT_LEVEL) ? 0 : READ_TAKES_FINISHED);
 	const struct read_head head = { .id = c->state.id,
 		.epoch = c->state.epoch,
 		.flags = saves ? READ_SAVES : flags,

@@ -195,6 +195,7 @@ struct set_view {
 	uint64_t last;                         /* bounds sequences */
 	uint64_t first;                        /* of live messages; 0: no bound */
 	const struct number_set *added, *gone; /* borrowed; both may be NULL */
+	bool omits_finished; /* of SET_DELAYED, for a copy that cannot store them */
 };
 uint64_t set_count(const struct set_view *v); /* `last` bounds only the live messages of the stream itself */
 bool set_has(const struct set_view *v, uint64_t member);

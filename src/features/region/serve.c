@@ -242,7 +242,8 @@ static void reading_append_state(struct region_reading *r, struct station *stati
 	if (!has_letters || (!collects && !is_at_end)) return;
 	r->head.flags |= CHUNK_HAS_LETTERS;
 	for (struct slice rest = r->asked_items; item_next(&rest, &item);) {
-		const struct set_view view = { .stream = s, .set = item.set, .last = r->asked.after };
+		const struct set_view view = { .stream = s, .set = item.set, .last = r->asked.after,
+ .omits_finished = !(r->asked.flags & READ_TAKES_FINISHED) };
 		if (item.kind == ITEM_KNOWN) consumers.known = item.bytes;
 		if (item.kind == ITEM_WINDOW) set_differences_append(&r->items, &view, &item);
 	}
@@ -290,7 +291,8 @@ static void reading_finish(struct region_reading *r, struct station *station)
 	h->end_seq = state.last_seq;
 	h->lag = stream_live_count_after(s, h->through);
 	for (enum copy_set set = 0; set < SET_COUNT; set++)
-		h->counts[set] = set_count(&(struct set_view) { .stream = s, .set = set, .last = h->through });
+		h->counts[set] = set_count(&(struct set_view) { .stream = s, .set = set, .last = h->through,
+ .omits_finished = !(r->asked.flags & READ_TAKES_FINISHED) });
 	h->letters_last_id = letters->last_id;
 	h->letters_discarded = letters->discarded;
 	h->letters_copied_id = letters->copied_id;
@@ -328,13 +330,13 @@ static bool reading_pass_removed(struct region_reading *r, const struct stream *
 static void reading_append_message(struct region_reading *r, struct stream *s, const struct stream_msg *m)
 {
 	const struct dead_letters *letters = stream_dead_letters(s);
-	enum item_kind kind = stream_is_live(s, m->seq)                  ? ITEM_LIVE
-			      : stream_next_delayed(s, m->seq) == m->seq ? ITEM_DELAYED
-									 : ITEM_HELD;
+	const struct set_view delayed = { .stream = s, .set = SET_DELAYED, .last = m->seq,
+		.omits_finished = !(r->asked.flags & READ_TAKES_FINISHED) };
+	enum item_kind kind = stream_is_live(s, m->seq) ? ITEM_LIVE : set_has(&delayed, m->seq) ? ITEM_DELAYED : ITEM_HELD;
 	ASSERT(m->seq > r->head.through);
 	const size_t before = r->items.n;
 	dead_letters_each_of_message(letters, m->seq, reading_append_letter, &r->items);
-	if (kind == ITEM_HELD && r->items.n == before) { /* removed during the read, or kept for a local group */
+	if (kind == ITEM_HELD && r->items.n == before) { /* removed during the read, or not for this copy */
 		(void)reading_pass_removed(r, s, m->seq);
 		return;
 	}

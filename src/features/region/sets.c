@@ -13,6 +13,10 @@ uint64_t set_count(const struct set_view *v)
 	struct stream *s = v->stream;
 	const struct dead_letters_state *letters = dead_letters_state(stream_dead_letters(s));
 	uint64_t count = v->set == SET_DELAYED ? stream_delayed_count(s) : letters->count - letters->local.count;
+	if (v->set == SET_DELAYED && !v->omits_finished) {
+		const struct finished_totals finished = stream_finished_totals(s);
+		count += finished.counts[OUTCOME_COMPLETED] + finished.counts[OUTCOME_CANCELLED];
+	}
 	if (v->set == SET_LIVE) {
 		struct stream_state state;
 		stream_state(s, &state);
@@ -23,10 +27,17 @@ uint64_t set_count(const struct set_view *v)
 			: count;
 }
 
+static uint64_t set_next_delayed(const struct set_view *v, uint64_t from)
+{
+	const uint64_t delayed = stream_next_delayed(v->stream, from);
+	const uint64_t finished = v->omits_finished ? 0 : stream_finished_next(v->stream, from);
+	return delayed && finished ? u64_min(delayed, finished) : u64_max(delayed, finished);
+}
+
 static uint64_t set_next_stored(const struct set_view *v, uint64_t from)
 {
 	return v->set == SET_LIVE      ? stream_next_live(v->stream, from)
-	       : v->set == SET_DELAYED ? stream_next_delayed(v->stream, from)
+	       : v->set == SET_DELAYED ? set_next_delayed(v, from)
 				       : dead_letters_next_id(stream_dead_letters(v->stream), from);
 }
 

@@ -180,7 +180,7 @@ static bool update_only_trims(const struct update *u, struct stream *s, const st
 bool update_is_divisible(const struct update *u, struct stream *s)
 {
 	struct stream_config c;
-	if (!u->has_only_live || u->ends_in_batch || stream_delayed_count(s) || u->gone[SET_LIVE].count ||
+	if (!u->has_only_live || u->ends_in_batch || stream_delayed_count(s) || stream_finished_next(s, 1) || u->gone[SET_LIVE].count ||
 		u->gone[SET_LETTERS].count || u->freed.count || !update_has_set(u, s, SET_LIVE))
 		return false;
 	if (!settings_parse_frozen(&c, s)) return false;

@@ -201,7 +201,10 @@ static enum err item_propose(struct stream *s, const struct item *item, uint64_t
 {
 	switch (item->kind) {
 	case ITEM_LIVE: return stream_restore_msg(s, last_seq, &item->msg, NULL);
-	case ITEM_DELAYED: return stream_restore_delayed(s, last_seq, &item->msg, NULL);
+	case ITEM_DELAYED:
+		if (finished_job_parse(&item->msg, &(struct finished_job) { 0 }))
+			return stream_restore_finished(s, last_seq, &item->msg, NULL);
+		return stream_restore_delayed(s, last_seq, &item->msg, NULL);
 	case ITEM_HELD: return dead_letters_restore_message(s, last_seq, &item->msg, NULL);
 	case ITEM_ID: return stream_restore_id(s, last_seq, &item->id);
 	default:

@@ -6,14 +6,15 @@
 
 #include "thebes/station_queue.h"
 
-enum { QUEUE_REPLICAS = 3, QUEUE_AUTO_RENEW_MINUTES = 30 };
+enum { QUEUE_REPLICAS = 3, QUEUE_AUTO_RENEW_MINUTES = 30, QUEUE_KEEP_FINISHED_DAYS = 1 };
 
 /* ---- the settings ---- */
 
 json_t *queue_defaults_new(unsigned format_level)
 {
 	json_t *defaults = json_pack(
-		"{s:b,s:I}", "protect", true, "auto_renew", (json_int_t)SECONDS(QUEUE_AUTO_RENEW_MINUTES * 60));
+		"{s:b,s:I,s:I}", "protect", true, "auto_renew", (json_int_t)SECONDS(QUEUE_AUTO_RENEW_MINUTES * 60),
+ "keep_finished", (json_int_t)DAYS(QUEUE_KEEP_FINISHED_DAYS));
 	const char *key;
 	json_t *value;
 	void *next;

@@ -346,7 +346,8 @@ static void delete_synced(struct stream_req *sync)
 	stream_state(station_stream(s), &st);
 	/* for a memory store, nats-server reports a sequence that was not found instead */
 	bool has_ends = stream_config(station_stream(s))->storage == STREAM_FILE;
-	bool is_held = !r->no_erase && dead_letters_hold(stream_dead_letters(station_stream(s)), r->seq);
+	bool is_held = !r->no_erase && (dead_letters_hold(stream_dead_letters(station_stream(s)), r->seq) ||
+ stream_finished_find(station_stream(s), r->seq));
 	if (has_ends && !is_held && (r->seq < u64_max(st.first_seq, 1) || r->seq > st.last_seq)) {
 		api_refuse(r, JS_STREAM_MSG_DELETE, r->seq > st.last_seq ? "stream store EOF" : "no message found");
 		return;

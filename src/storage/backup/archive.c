@@ -35,6 +35,8 @@ static void item_of_entry(struct archive_item *out, struct slice name, struct sl
 		out->kind = ARCHIVE_DEAD_LETTER;
 	} else if (slice_eq(name, SLICE(ARCHIVE_DELAYED_NAME))) {
 		out->kind = ARCHIVE_DELAYED;
+	} else if (slice_eq(name, SLICE(ARCHIVE_FINISHED_NAME))) {
+		out->kind = ARCHIVE_FINISHED;
 	} else if (slice_eq(name, SLICE(ARCHIVE_KEPT_NAME)) && payload.n == 2 * sizeof(uint64_t)) {
 		out->first = le64_get(payload.p);
 		out->last = le64_get(payload.p + sizeof(uint64_t));

@@ -148,6 +148,7 @@ bool archive_check_item(struct archive_check *c, const struct archive_item *item
 	case ARCHIVE_END: return (c->dead_seq == 0 && c->awaited_count == 0) || archive_refuse(c, DAMAGED);
 	case ARCHIVE_NOTHING:
 	case ARCHIVE_DELAYED:
+	case ARCHIVE_FINISHED:
 	case ARCHIVE_REMOVED:
 	case ARCHIVE_REMOVED_BEFORE:
 	case ARCHIVE_REMOVED_BITS:

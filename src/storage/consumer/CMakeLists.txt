@@ -6,7 +6,7 @@ thebes_module(consumer
 		state/seq_set.c state/state.c state/status.c state/trash.c
 		state/capture_blocks.c state/delta.c state/parts.c state/view.c
 		delivery/ack.c delivery/ack_lookup.c delivery/confirm.c delivery/deliver.c delivery/new_msgs.c
-		delivery/leases.c
+		delivery/completions.c delivery/leases.c
 		delivery/num_pending.c delivery/pause.c delivery/priority_groups.c delivery/pull.c
 		delivery/pull_request.c delivery/push.c delivery/reader.c delivery/send.c delivery/spans.c
 		delivery/stale_acks.c delivery/where.c

@@ -42,6 +42,13 @@ struct delivery_trace { /* spans.c: the last delivery of a message with a sample
 	int64_t sent_ns, ended_ns; /* ended_ns 0: a client has the message */
 	uint32_t count;
 };
+struct completion { /* completions.c: what the record of a finished job has beyond its struct pending */
+	uint64_t first_seq;
+	uint32_t attempts, result_n;
+	uint16_t id_n;
+	bool is_result_dropped;
+	uint8_t text[]; /* the id, then the result */
+};
 /* The heaps of a consumer with these names, and the heap `blocked` of a key. */
 enum pending_queue { QUEUE_DUE, QUEUE_DEADLINES, QUEUE_PARKED, QUEUE_BLOCKED };
 struct pending {
@@ -73,6 +80,8 @@ struct pending {
 	uint32_t bytes;
 	uint16_t subject_n;
 	uint8_t priority;             /* 0: there are none, or this replica has not read the message */
+	bool knows_job : 1; /* completions.c: its message was read for the record of the finished job */
+	bool completes : 1; /* with `acking`: the job gets that record */
 	uint8_t *subject;             /* owned; only where an ack removes the message from the stream */
 	struct delivery_trace *trace; /* owned; may be NULL */
 	enum job_state state;         /* job_state.c: as it is counted */
@@ -80,6 +89,7 @@ struct pending {
 	uint32_t excused_count;      /* `count` at the last nak with a delay */
 	struct list link_by_silence; /* leader */
 	int64_t silent_since_ns;
+	struct completion *completion; /* owned; NULL: the job has no id and no result, and was not delayed */
 	/* failures.c */
 	uint8_t *reason; /* owned: the last error */
 	uint16_t reason_n;

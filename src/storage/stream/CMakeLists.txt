@@ -4,6 +4,7 @@ thebes_module(stream
 		skip_list.c skips.c erasure_history.c lost_ranges.c snapshot_summary.c prefix_index.c subject_search.c selection.c candidate.c cancel.c memory.c
 		dead_letters/dead_letters.c dead_letters/dead_letters_apply.c dead_letters/dead_letters_capture.c dead_letters/dead_letters_propose.c
 		dead_letters/dead_letters_purge.c
+		finished.c finished_evict.c finished_record.c finished_table.c job_waiters.c
 	DEPS base io diag wire log raft
 	PRIVATE_DEPS PkgConfig::JANSSON PkgConfig::LZ4 PkgConfig::OPENSSL
 	APART first_seq.c)

@@ -74,6 +74,7 @@ uint64_t machine_rebuilt(struct machine *m, struct machine_rebuild *v)
 	lost_ranges_add_unreadable(m, v);
 	uint64_t lost = remove_lost(m, v);
 	schedules_remove_lost(m, v);
+	finished_remove_lost(m, v);
 	/* a lost payload that is published again is no duplicate */
 	if (lost) dedup_forget(&m->payloads, is_seq_lost, &(struct index_pair) { &m->seqs, &v->seqs });
 	seq_index_deinit(&m->seqs);

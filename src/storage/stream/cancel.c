@@ -65,11 +65,36 @@ static enum err cancel_propose(
 	return e;
 }
 
-enum err stream_cancel_job(struct stream *s, const struct stream_msg *m, bool frees, struct stream_req *req)
+/* Adds the record of the cancelled job, and holds its batch. */
+static enum err cancel_begin_entry(struct stream *s, const struct stream_msg *m, uint32_t attempts)
+{
+	enum { DROP_BYTES_MAX = 64 }; /* without the subject */
+	struct buf list = { 0 };
+	struct finished_job job = finished_job_of_msg(s, m);
+	job.outcome = OUTCOME_CANCELLED;
+	job.attempts = attempts;
+	finished_job_append(&list, &job);
+	const enum err e = finished_entry_begin(s, buf_slice(&list), DROP_BYTES_MAX + m->subject.n);
+	buf_deinit(&list);
+	return e;
+}
+
+enum err stream_cancel_attempted_job(
+	struct stream *s, const struct stream_msg *m, bool frees, uint32_t attempts, struct stream_req *req)
 {
 	const uint64_t bytes = stream_msg_bytes(&s->machine.config, m->subject.n, m->header.n, m->payload.n);
-	return cancel_propose(s, &(struct dropped) { m->seq, (uint32_t)bytes, m->subject },
+	const bool is_recorded = stream_keeps_finished(s);
+	enum err e = is_recorded ? cancel_begin_entry(s, m, attempts) : OK;
+	if (e != OK) return e;
+	e = cancel_propose(s, &(struct dropped) { m->seq, (uint32_t)bytes, m->subject },
 		machine_waiting_seq(&s->machine, m), frees, req);
+	if (is_recorded) stream_entry_end(s);
+	return e;
+}
+
+enum err stream_cancel_job(struct stream *s, const struct stream_msg *m, bool frees, struct stream_req *req)
+{
+	return stream_cancel_attempted_job(s, m, frees, 0, req);
 }
 
 enum err stream_cancel_schedule(struct stream *s, uint64_t seq, struct slice subject, struct stream_req *req)

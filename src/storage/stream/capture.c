@@ -72,6 +72,7 @@ static void note_all(struct machine *m)
 	expiries_mark_all(&m->schedules);
 	expiries_mark_all(&m->delayed);
 	expiries_mark_all(&m->freed);
+	finished_table_mark_all(&m->finished);
 	dedup_mark_all(&m->ids);
 	dedup_mark_all(&m->payloads);
 }
@@ -118,6 +119,7 @@ void machine_capture(struct machine *m, struct state_batch *batch, bool all, uns
 	(void)dirty_set_begin_capture(&m->schedules.dirty);
 	(void)dirty_set_begin_capture(&m->delayed.dirty);
 	(void)dirty_set_begin_capture(&m->freed.dirty);
+	(void)dirty_set_begin_capture(&m->finished.dirty);
 	dead_letters_capture(&m->dead_letters, batch, all);
 	if (m->consumers) m->consumers->capture(m->consumers_arg, batch, all);
 }
@@ -189,6 +191,18 @@ static bool expiries_more(struct expiries *x, struct state_batch *batch, uint64_
 	return false;
 }
 
+static bool finished_more(struct finished_table *t, struct state_batch *batch, uint64_t *work)
+{
+	uint64_t number;
+	state_changes_join(batch, &t->dirty.early);
+	for (size_t before; *work; capture_spend(work, batch, before)) {
+		before = batch->ops.n;
+		if (!dirty_set_next(&t->dirty, &number)) return true;
+		finished_table_write(t, number, batch);
+	}
+	return false;
+}
+
 static bool dead_letters_more(struct dead_letters *d, struct state_batch *batch, uint64_t *work)
 {
 	uint64_t id;
@@ -223,9 +237,10 @@ bool machine_capture_more(struct machine *m, struct state_batch *batch, uint64_t
 	     expiries = expiries_more(&m->expiries, batch, work), schedules = expiries_more(&m->schedules, batch, work),
 	     delayed = expiries_more(&m->delayed, batch, work), freed = expiries_more(&m->freed, batch, work),
 	     manifest = manifest_more(&m->manifest, batch, work);
+	const bool finished = finished_more(&m->finished, batch, work);
 	const bool consumers = !m->consumers || !m->consumers->capture_more ||
 			       m->consumers->capture_more(m->consumers_arg, batch, work);
-	return dead_letters_more(&m->dead_letters, batch, work) && consumers && blocks && subjects && ids && payloads &&
+	return dead_letters_more(&m->dead_letters, batch, work) && finished && consumers && blocks && subjects && ids && payloads &&
 	       level1_ids && expiries && schedules && delayed && freed && manifest;
 }
 
@@ -245,6 +260,7 @@ void machine_checkpointed(struct machine *m)
 	dirty_set_captured(&m->freed.dirty);
 	dirty_set_captured(&m->dead_letters.dirty);
 	dirty_set_captured(&m->manifest.dirty);
+	dirty_set_captured(&m->finished.dirty);
 	dirty_set_captured(&m->ids.dirty);
 	dirty_set_captured(&m->payloads.dirty);
 	dirty_set_captured(&m->level1_ids);
@@ -357,6 +373,8 @@ enum err machine_restore(struct machine *m, struct slice key, struct slice value
 		if (slice_eq(key, SLICE("vi"))) return restore_intact_from(m, value);
 		return key.n == 9 ? schedules_restore_delayed(m, state_key_number(key), value) : ERR_CORRUPT;
 	case 'w': return key.n == 9 ? expiries_restore(&m->freed, state_key_number(key), value) : ERR_CORRUPT;
+	case FINISHED_KEY:
+		return key.n == 9 ? finished_table_restore(&m->finished, state_key_number(key), value) : ERR_CORRUPT;
 	default: return ERR_CORRUPT;
 	}
 }
@@ -369,6 +387,7 @@ enum err machine_restored(struct machine *m)
 	dirty_set_deinit(&m->delayed.dirty);
 	dirty_set_deinit(&m->freed.dirty);
 	dirty_set_deinit(&m->dead_letters.dirty);
+	dirty_set_deinit(&m->finished.dirty);
 	if (subjects_restored(&m->subjects) != OK) return ERR_CORRUPT;
 	manifest_count_released(m);
 	dedup_index_build(&m->ids);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* kept — answers the log's questions about the messages that it has to keep: live ones, dead letters, delayed messages and
- * those that a view pins, unless a tier has released them.
+/* kept — answers the log's questions about the messages that it has to keep: live ones, dead letters, delayed messages,
+ * finished jobs and those that a view pins, unless a tier has released them.
  *
  * Whether something is kept is answered exactly, because the log deletes by it. Sizes are estimates, which only schedule
  * rewrites (S25). */
@@ -115,6 +115,16 @@ static uint64_t kept_dead_letter_bytes(const struct stream *s, const struct log_
 	return held ? kept_stored_bytes(s, span, held, held * (d->state.bytes / d->state.count)) : 0;
 }
 
+/* Finished jobs count with their average size. */
+static uint64_t kept_finished_bytes(const struct stream *s, const struct log_span *span, uint64_t before)
+{
+	const struct finished_table *t = &s->machine.finished;
+	const uint64_t count = sorted_map_count_in(&t->by_seq, before + 1, span->seq_last);
+	if (count == 0) return 0;
+	return count * (t->totals.bytes / t->by_seq.count) +
+	       u64_min(count, span->entries) * (ENTRY_HEAD_BYTES + BATCH_HEAD_BYTES);
+}
+
 /* The planted bug: the estimate of version 0.4.0, whose division gives 0 once a segment has fewer bytes than sequences. */
 static bool kept_estimate_is_zero(const struct stream *s, const struct log_span *span, uint64_t msgs, uint64_t bytes)
 {
@@ -136,7 +146,8 @@ void kept_in_span(void *owner, const struct log_span *span, struct log_live *out
 	}
 	const uint64_t before = kept_on_disk_from(s, span->seq_before + 1) - 1;
 	uint64_t bytes, msgs = seq_index_live_in(ix, before, span->seq_last, &bytes);
-	const uint64_t held_bytes = kept_delayed_bytes(s, span, before) + kept_dead_letter_bytes(s, span, before);
+	const uint64_t held_bytes = kept_delayed_bytes(s, span, before) + kept_dead_letter_bytes(s, span, before) +
+ kept_finished_bytes(s, span, before);
 	out->bytes = u64_min(kept_stored_bytes(s, span, msgs, bytes) + held_bytes, span->bytes);
 	if (diag_fault(s->options.diag, FAULT_bug_s29_estimate_drops))
 		out->is_dead = held_bytes == 0 && kept_estimate_is_zero(s, span, msgs, bytes);

@@ -34,6 +34,9 @@ void machine_deinit(struct machine *m)
 	expiries_deinit(&m->delayed);
 	expiries_deinit(&m->freed);
 	buf_deinit(&m->recurring);
+	finished_table_deinit(&m->finished);
+	job_waiters_wake_in(&m->waiters, 0, UINT64_MAX);
+	sorted_map_deinit(&m->waiters);
 	dead_letters_deinit(&m->dead_letters);
 	origin_table_deinit(&m->origins);
 	skip_list_deinit(&m->skips);
@@ -107,6 +110,7 @@ static void apply_clear(struct machine *m, uint64_t to, uint64_t *removed)
 	*removed = m->seqs.live;
 	if (m->consumers) m->consumers->purged(m->consumers_arg, to + 1);
 	note_removed_below(m, to + 1);
+	job_waiters_wake_in(&m->waiters, 0, to);
 	seq_index_clear(&m->seqs);
 	seq_index_skip_to(&m->seqs, to);
 	subjects_clear(&m->subjects);
@@ -226,6 +230,7 @@ void machine_remove(struct machine *m, uint64_t seq, struct slice subject, uint6
 	bool was_first = seq == m->seqs.first_seq;
 	if (!was_first) removal_log_note(&m->removals, SET_LIVE, seq, m->time_ns);
 	note_removed_below(m, seq + 1);
+	job_waiters_wake(&m->waiters, seq);
 	seq_index_remove(&m->seqs, seq, subjects_id(&m->subjects, e), bytes);
 	subjects_removed(&m->subjects, e, seq, 0, 1);
 	manifest_note_removal(&m->manifest, seq, bytes);
@@ -276,7 +281,7 @@ static void subject_dropped(void *arg, uint32_t id, uint32_t count)
 
 /* Includes messages that were removed before this record is applied, because the client received the reply that the
  * message existed. */
-static void erase_later(struct machine *m, uint64_t index, uint64_t seq)
+static void erase_one_later(struct machine *m, uint64_t index, uint64_t seq)
 {
 	if (seq == 0 || seq > m->seqs.last_seq) return;
 	dead_letters_forget_message(m, seq);
@@ -286,6 +291,29 @@ static void erase_later(struct machine *m, uint64_t index, uint64_t seq)
 	manifest_note_erasure(&m->manifest, seq);
 	m->erasures_dirty = true;
 	m->erasures_captured = false;
+}
+
+/* Each sequence of a finished job stands for all three. */
+static void erase_later(struct machine *m, uint64_t index, uint64_t seq)
+{
+	const struct finished_entry *found = finished_table_find(&m->finished, seq);
+	const struct finished_entry job = found ? *found : (struct finished_entry) { 0 };
+	const uint64_t others[] = { job.first_seq, job.first_seq == job.last_seq ? 0 : job.last_seq, job.seq };
+	erase_one_later(m, index, seq);
+	for (size_t i = 0; found && i < COUNT_OF(others); i++)
+		if (others[i] != seq && !seq_index_is_live(&m->seqs, others[i])) erase_one_later(m, index, others[i]);
+}
+
+/* An ack may have been in flight behind the secure delete of its job. */
+static enum err apply_finished(struct machine *m, uint64_t index, const struct record *r)
+{
+	uint64_t job_seq;
+	if (r->seq != m->seqs.last_seq + 1) return ERR_CORRUPT;
+	seq_index_skip(&m->seqs, r->seq);
+	note_unused_from(m, r->seq);
+	if (!finished_apply(m, r, &job_seq) && job_seq && erasures_next(&m->erasures, job_seq) == job_seq)
+		erase_one_later(m, index, r->seq);
+	return OK;
 }
 
 uint64_t machine_erase_next(const struct machine *m, uint64_t from, uint64_t to)
@@ -323,6 +351,7 @@ static enum err apply_drop(struct machine *m, uint64_t index, const struct recor
 		struct dropping d = { m, number << SEQ_BLOCK_SHIFT };
 		if (m->consumers) m->consumers->purged(m->consumers_arg, d.below);
 		note_removed_below(m, d.below);
+		job_waiters_wake_in(&m->waiters, 0, d.below - 1);
 		seq_index_drop_blocks(&m->seqs, number, subject_dropped, &d);
 		manifest_count_released(m);
 		expiries_remove_below(&m->expiries, d.below);
@@ -434,8 +463,8 @@ enum err machine_apply(struct machine *m, uint64_t index, const struct record *r
 		m->last_time_ns = r->time_ns;
 		if (m->schedules.count) schedules_apply_cancellation(m, r);
 		break;
-	case RECORD_DELAYED: e = apply_delayed(m, r); break;
-	case RECORD_SCHEDULE: schedules_apply(m, r->payload); break;
+	case RECORD_DELAYED: e = r->flags & MACHINE_FINISHED ? apply_finished(m, index, r) : apply_delayed(m, r); break;
+	case RECORD_SCHEDULE: schedules_apply(m, r); break;
 	case RECORD_REJECTED:
 		if (r->seq != m->seqs.last_seq + 1) return ERR_CORRUPT;
 		seq_index_skip(&m->seqs, r->seq);

@@ -7,7 +7,8 @@
  * latter · 'd' + sequence (8): a message id of format level 1, only read · 'e' messages to erase on this
  * replica · 'eh' their history · 'g' epochs · 'gs' skips · 't' + block number (8): messages with a time to live · 'k' + …: the consumer module's ·
  * 'j', 'l' + id (8): dead letters · 'o' positions of origins · 'u', 'v' + block number (8): schedules, delayed messages ·
- * 'm' the head of the manifest · 'n' + first sequence (8): an object in the tier · 'w' + block number (8): freed sequences. */
+ * 'm' the head of the manifest · 'n' + first sequence (8): an object in the tier · 'w' + block number (8): freed sequences ·
+ * 'z' + block number (8): finished jobs. */
 #ifndef THEBES_STREAM_MACHINE_H
 #define THEBES_STREAM_MACHINE_H
 
@@ -18,6 +19,7 @@
 #include "erasure_history.h"
 #include "lost_ranges.h"
 #include "expiries.h"
+#include "finished_table.h"
 #include "origin_table.h"
 #include "removal_log.h"
 #include "seq_index.h"
@@ -71,6 +73,11 @@ static inline struct fingerprint record_id_fingerprint(const struct record *r, s
 	return r->flags & MACHINE_FIRED ? fingerprint_of_fired(of_id) : of_id;
 }
 
+enum machine_finished_flags {      /* record.flags of RECORD_DELAYED (finished.c) */
+	MACHINE_FINISHED_COPY = 4, /* from a backup or a region, which lack its job */
+	MACHINE_FINISHED = 64,     /* also of RECORD_SCHEDULE */
+};
+
 enum machine_drop_flags {          /* record.flags of RECORD_DROP */
 	MACHINE_DROP_ERASES = 4,   /* erase the messages that it names (S15) */
 	MACHINE_DROP_EXPIRES = 8,  /* they become dead letters of the consumers that have not acknowledged them */
@@ -117,6 +124,8 @@ struct machine {
 	struct dirty_set level1_ids;
 	struct expiries expiries, schedules, delayed;
 	struct buf recurring; /* owned: the sequences of `delayed` that are recurring jobs, as rising u64; derived */
+	struct finished_table finished;
+	struct sorted_map waiters; /* by sequence: of struct job_waiter (borrowed); neither stored nor in the hash */
 	struct dead_letters dead_letters;
 	struct origin_table origins;
 	struct epochs epochs; /* without their end */
@@ -205,6 +214,7 @@ void machine_capture_epochs(struct machine *m, struct state_batch *batch, bool a
 
 /* ---- schedules.c ---- */
 
+enum { SCHEDULE_RECORD_HEAD_BYTES = 16 };
 void schedules_apply_msg(struct machine *m, const struct record *r); /* before the index has the message */
 void schedules_apply_cancellation(struct machine *m, const struct record *r);
 void schedules_apply_config(struct machine *m);
@@ -213,9 +223,10 @@ void schedules_remove_delayed(struct machine *m, uint64_t seq); /* if there is o
 must_check enum err schedules_restore_delayed(struct machine *m, uint64_t number, struct slice value); /* a block */
 bool schedule_needs_no_interest(const struct stream_config *c, struct slice headers); /* of a message to be stored */
 bool schedule_record_is_whole(struct slice payload);
-void schedules_apply(struct machine *m, struct slice payload);
+void schedules_apply(struct machine *m, const struct record *r);
 void schedules_remove_lost(struct machine *m, const struct machine_rebuild *v);
-/* Returns true if the log has to keep the message although it may not be live: for a dead letter, or until it is due. */
+/* Returns true if the log has to keep the message although it may not be live: for a dead letter, until it is due,
+ * or as a finished job. */
 bool machine_holds(const struct machine *m, uint64_t seq);
 uint64_t machine_next_held(const struct machine *m, uint64_t from); /* 0: none */
 /* Both return the sequence that a delayed message had before it fired; 0: it is none. */
@@ -226,6 +237,22 @@ uint64_t machine_waiting_seq(const struct machine *m, const struct stream_msg *f
 
 void cancel_apply(struct machine *m, uint64_t seq, uint8_t flags); /* after a RECORD_DROP has removed the message */
 void cancel_trim_freed(struct machine *m); /* forgets the sequences that have left both duplicate windows */
+
+/* ---- finished.c, finished_record.c, job_waiters.c ---- */
+
+#define FINISHED_SUBJECT SLICE("$THEBES.FINISHED")
+must_check bool finished_payload_parse(struct slice payload, struct finished_job *out);
+struct slice finished_list_take(struct slice *list); /* the next payload of finished_job_append */
+/* Returns false if the record does not count. Sets *job_seq in any case. */
+must_check bool finished_apply(struct machine *m, const struct record *r, uint64_t *job_seq);
+void finished_remove(struct machine *m, uint64_t seq); /* of the record, if there is one */
+void finished_remove_through(struct machine *m, uint64_t seq);
+void finished_remove_lost(struct machine *m, const struct machine_rebuild *v);
+void job_waiters_wake_in(struct sorted_map *waiters, uint64_t first, uint64_t last);
+static inline void job_waiters_wake(struct sorted_map *waiters, uint64_t seq)
+{
+	if (waiters->count) job_waiters_wake_in(waiters, seq, seq);
+}
 
 /* ---- captures ---- */
 

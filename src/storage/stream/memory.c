@@ -35,7 +35,8 @@ struct stream_memory stream_memory(const struct stream *s)
 		.dead_letters = m->dead_letters.state.count * DEAD_LETTER_COST_BYTES + m->dead_letters.text_bytes,
 		.consumers =
 			m->consumers && m->consumers->memory_bytes ? m->consumers->memory_bytes(m->consumers_arg) : 0,
-		.timers = (m->expiries.count + m->schedules.count + m->delayed.count) * sizeof(struct expiry),
+		.timers = (m->expiries.count + m->schedules.count + m->delayed.count) * sizeof(struct expiry) +
+ m->finished.by_seq.count * FINISHED_COST_BYTES,
 	};
 }
 

@@ -128,7 +128,7 @@ enum err stream_batch_hold(struct stream *s, size_t count, uint64_t bytes, enum 
 	const struct stream_batch *b = s->open;
 	if (b && (b->records + count * OUTPUT_RECORDS_MAX + 4 > BATCH_RECORDS_MAX ||
 			 b->body.n + bytes > u64_min(BATCH_BYTES_MAX, entry_bytes_max) ||
-			 (s->is_out_of_space && b->admission != growth)))
+			 b->has_finished || (s->is_out_of_space && b->admission != growth)))
 		stream_flush(s);
 	if (!s->leading) return ERR_NOT_LEADER;
 	if (s->refusals != refusals) return ERR_AGAIN;

@@ -306,6 +306,7 @@ static inline void batch_reserve(struct stream *s, uint64_t bytes, bool grows)
 	if (!s->inflight.has_own_epoch) bytes += EPOCHS_RECORD_BYTES_MAX;
 	if (b && (b->records >= BATCH_RECORDS_MAX || b->body.n + bytes > most || batch_is_large_for_early_acks(b)))
 		stream_flush(s);
+	if (grows && s->open && s->open->has_finished) stream_flush(s); /* finished.c */
 	if (s->is_out_of_space && s->open && s->open->admission != (grows ? LOG_ADMIT_GROWS : LOG_ADMIT_FREES))
 		stream_flush(s);
 }

@@ -22,6 +22,18 @@ void stream_delete_msg(struct stream *s, uint64_t seq, bool erase, struct stream
 		sweep_propose_first(w, false);
 		return;
 	}
+	const struct finished_entry *job = erase ? stream_finished_find(s, seq) : NULL;
+	if (job && stream_is_live(s, job->last_seq)) { /* another group has not finished it */
+		w->next = job->last_seq;
+		w->end = job->last_seq + 1;
+	} else if (job) {
+		drop_begin(&w->drop, 0);
+		drop_add(&w->drop, seq, 0, SLICE(""));
+		w->removed = 1;
+		w->next = w->end;
+		sweep_propose_first(w, false);
+		return;
+	}
 	sweep_step(w);
 }
 

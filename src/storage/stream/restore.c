@@ -143,11 +143,12 @@ enum err dead_letters_restore_message(
 	return OK;
 }
 
-enum err stream_restore_delayed(
-	struct stream *s, uint64_t *last_seq, const struct stream_msg *m, struct stream_req *req)
+static enum err restore_held(
+	struct stream *s, uint64_t *last_seq, const struct stream_msg *m, uint8_t flags, struct stream_req *req)
 {
 	enum err e = restore_prepare(s, last_seq, m);
 	struct record r = { .kind = RECORD_DELAYED,
+		.flags = flags,
 		.seq = m->seq,
 		.time_ns = m->time_ns,
 		.subject = m->subject,
@@ -158,6 +159,19 @@ enum err stream_restore_delayed(
 	*last_seq = m->seq;
 	if (m->time_ns > s->inflight.time_ns) s->inflight.time_ns = m->time_ns;
 	return OK;
+}
+
+enum err stream_restore_delayed(
+	struct stream *s, uint64_t *last_seq, const struct stream_msg *m, struct stream_req *req)
+{
+	return restore_held(s, last_seq, m, 0, req);
+}
+
+enum err stream_restore_finished(
+	struct stream *s, uint64_t *last_seq, const struct stream_msg *m, struct stream_req *req)
+{
+	if (stream_format_level(s) < FINISHED_FORMAT_LEVEL || !finished_job_is_restorable(m)) return ERR_INVALID;
+	return restore_held(s, last_seq, m, MACHINE_FINISHED | MACHINE_FINISHED_COPY, req);
 }
 
 /* ---- removed messages that the backup contains ---- */

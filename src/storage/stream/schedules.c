@@ -13,7 +13,7 @@
 #include "thebes/stream/schedules.h"
 #include "thebes/wire.h"
 
-enum { SCHEDULE_RECORD_HEAD_BYTES = 16, UNUSED_LOOKUPS_MAX = 4096 };
+enum { UNUSED_LOOKUPS_MAX = 4096 };
 #define DELIVER_AT_KEY SLICE(DELIVER_AT_HEADER)
 
 /* ---- headers ---- */
@@ -144,19 +144,27 @@ void schedules_apply_delayed(struct machine *m, const struct record *r)
 
 void schedules_remove_delayed(struct machine *m, uint64_t seq)
 {
+	if (finished_table_get(&m->finished, seq)) {
+		finished_remove(m, seq);
+		return;
+	}
 	removal_log_note(&m->removals, SET_DELAYED, seq, m->time_ns);
+	job_waiters_wake(&m->waiters, seq);
 	delayed_remove(m, seq);
 }
 
 bool schedule_record_is_whole(struct slice payload) { return payload.n >= SCHEDULE_RECORD_HEAD_BYTES; }
 
-void schedules_apply(struct machine *m, struct slice payload)
+void schedules_apply(struct machine *m, const struct record *r)
 {
+	const struct slice payload = r->payload;
 	if (!schedule_record_is_whole(payload)) return;
 	uint64_t seq = le64_get(payload.p);
 	int64_t next_ns = (int64_t)le64_get(payload.p + 8);
 	const struct expiry *e = expiries_find(&m->schedules, seq);
-	if (!e)
+	if (r->flags & MACHINE_FINISHED)
+		finished_remove_through(m, seq);
+	else if (!e)
 		schedules_remove_delayed(m, seq);
 	else if (next_ns)
 		expiries_move(&m->schedules, seq, next_ns);
@@ -180,7 +188,8 @@ void schedules_remove_lost(struct machine *m, const struct machine_rebuild *v)
 
 bool machine_holds(const struct machine *m, uint64_t seq)
 {
-	return dead_letters_hold(&m->dead_letters, seq) || expiries_find(&m->delayed, seq);
+	return dead_letters_hold(&m->dead_letters, seq) || expiries_find(&m->delayed, seq) ||
+ finished_table_get(&m->finished, seq);
 }
 
 /* Earlier versions stored the header of a client too, so it can name only what has left the stream. */
@@ -194,7 +203,9 @@ uint64_t machine_next_held(const struct machine *m, uint64_t from)
 {
 	uint64_t dead = dead_letters_next_seq(&m->dead_letters, from);
 	const struct expiry *delayed = expiries_next(&m->delayed, from);
-	return delayed && (dead == 0 || delayed->seq < dead) ? delayed->seq : dead;
+	const struct finished_entry *finished = finished_table_next(&m->finished, from);
+	const uint64_t held = delayed && (dead == 0 || delayed->seq < dead) ? delayed->seq : dead;
+	return finished && (held == 0 || finished->seq < held) ? finished->seq : held;
 }
 
 /* ---- queries ---- */
@@ -297,11 +308,16 @@ bool schedule_needs_no_interest(const struct stream_config *c, struct slice head
 	return c->allow_msg_schedules && header_get(headers, SCHEDULE_KEY).n && stream_config_is_of_station(c);
 }
 
+static bool seq_is_never_live(const struct machine *m, uint64_t seq)
+{
+	return expiries_find(&m->delayed, seq) || finished_table_get(&m->finished, seq);
+}
+
 uint64_t stream_unused_from(const struct stream *s, uint64_t first, uint64_t last)
 {
 	const struct machine *m = &s->machine;
 	uint64_t from = m->intact_from ? u64_min(u64_max(m->intact_from, first), last + 1) : last + 1;
-	for (unsigned i = 0; i < UNUSED_LOOKUPS_MAX && from > first && expiries_find(&m->delayed, from - 1); i++)
+	for (unsigned i = 0; i < UNUSED_LOOKUPS_MAX && from > first && seq_is_never_live(m, from - 1); i++)
 		from--;
 	return from;
 }

@@ -91,6 +91,7 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 	if (diag_fault(s->options.diag, FAULT_bug_ttl_forgotten)) expiries_deinit(&s->machine.expiries);
 	if (diag_fault(s->options.diag, FAULT_bug_schedules_forgotten)) expiries_deinit(&s->machine.delayed);
 	if (diag_fault(s->options.diag, FAULT_bug_freed_ids_forgotten)) expiries_deinit(&s->machine.freed);
+	if (diag_fault(s->options.diag, FAULT_bug_finished_forgotten)) finished_table_deinit(&s->machine.finished);
 	if (diag_fault(s->options.diag, FAULT_bug_origins_forgotten)) origin_table_deinit(&s->machine.origins);
 	if (diag_fault(s->options.diag, FAULT_bug_tier_manifest_forgotten)) s->machine.manifest.count = 0;
 	erasures_deinit(&s->erasing);
@@ -182,12 +183,11 @@ static void apply_record(struct stream *s, uint64_t index, const struct record *
 	struct machine_event ev;
 	if (is_left_out(s, r)) return;
 	crash_if_armed(s, r);
+	const bool erases = r->kind == RECORD_DROP && r->flags & MACHINE_DROP_ERASES;
+	if (erases) views_note_erasures(s, r->payload);
 	enum err e = machine_apply(&s->machine, index, r, &ev);
 	ASSERT(e == OK); /* machine_check accepted it */
-	if (ev.kind == RECORD_DROP && r->flags & MACHINE_DROP_ERASES) {
-		views_note_erasures(s, r->payload);
-		secure_erase_added(s);
-	}
+	if (erases) secure_erase_added(s);
 	if (!s->leading) return;
 	if (r->time_ns > s->clock.highest_ns) s->clock.highest_ns = r->time_ns;
 	if (ev.kind == RECORD_MSG || ev.kind == RECORD_SKIP) stream_inflight_record_applied(s, r);
@@ -292,6 +292,8 @@ void stream_set_leading(struct stream *s, bool leading)
 	stream_inflight_reset(s);
 	subject_limit_reset(s);
 	holds_end_all(s);
+	finished_evict_stop(s);
+	job_waiters_wake_in(&s->machine.waiters, 0, UINT64_MAX);
 	if (s->machine.consumers) s->machine.consumers->lead(s->machine.consumers_arg, s->leading);
 	if (s->leading) {
 		limits_reset(s);
@@ -556,6 +558,7 @@ void stream_free(struct stream *s)
 	io_timer_stop(s->options.io, &s->config_timer);
 	io_timer_stop(s->options.io, &s->skip.timer);
 	io_timer_stop(s->options.io, &s->dead_leader.timer);
+	finished_evict_stop(s);
 	age_search_reset(&s->clock.oldest);
 	clock_review_reset(s);
 	limits_deinit(s);
@@ -653,6 +656,7 @@ void stream_turn_end(struct stream *s)
 	if (s->leading) limits_enforce(s);
 	expire_run(s);
 	dead_letters_turn_end(s);
+	if (s->machine.finished.by_seq.count && s->leading) finished_evict(s);
 	subject_limit_enforce(s);
 	syncs_run(s);
 	stream_propose_deferred(s);
@@ -662,6 +666,7 @@ void stream_turn_end(struct stream *s)
 	if (s->machine.erasures.count) group_erase(s->group);
 	/* At the end of the turn, not while applying: the log then gets one report for many entries. */
 	if (s->machine.seqs.live == 0 && s->machine.dead_letters.state.count == 0 && s->machine.delayed.count == 0 &&
+ s->machine.finished.by_seq.count == 0 &&
 		views_next_pinned(s, 1) == 0)
 		group_trim(s->group, s->machine.index);
 }

@@ -32,7 +32,7 @@ struct stream_batch {
 	uint64_t ends_below;          /* and all schedules below this sequence */
 	size_t charged;               /* to stream.memory */
 	enum log_admission admission; /* that of its most demanding record */
-	bool has_epochs, has_skips;
+	bool has_epochs, has_skips, has_finished;
 	bool has_early_reqs, has_synced_reqs; /* with and without a `received` callback */
 };
 
@@ -146,6 +146,15 @@ struct stream_expire {
 	int64_t timer_at_ns; /* the expiry for which it is armed */
 };
 
+/* The eviction of finished jobs (finished_evict.c). */
+struct stream_eviction {
+	struct stream_req req;
+	struct io_timer timer;
+	bool is_due; /* the timer has fired */
+	bool is_in_flight, has_more;
+	bool is_refused; /* the next one waits for the timer */
+};
+
 /* While an operator accepts the loss of damaged data (accept_loss.c). */
 struct stream_rebuild {
 	struct machine_rebuild *index; /* owned; NULL: none */
@@ -201,6 +210,7 @@ struct stream {
 	struct stream_oldest oldest;
 	struct stream_subject_limit subject_limit;
 	struct stream_expire expire;
+	struct stream_eviction eviction;
 	struct dead_letters_leader dead_leader;
 	enum err (*store_marker)(void *arg, const struct stream_publish *m); /* NULL: stream_propose_msg */
 	void *store_marker_arg;
@@ -341,10 +351,16 @@ void expire_propose(struct stream *s); /* proposes the removal of the added mess
 /* Notes which schedules a record removes that is added to the batch. */
 void schedules_note_record(struct stream_batch *b, const struct record *r);
 
+/* finished.c, finished_evict.c */
+/* Adds the records of a list, and holds their batch for one more record of `other_bytes`, until stream_entry_end. */
+must_check enum err finished_entry_begin(struct stream *s, struct slice list, size_t other_bytes);
+void finished_evict(struct stream *s); /* at the end of a turn, on a leader with finished jobs */
+void finished_evict_stop(struct stream *s);
+
 /* view.c */
 uint64_t views_next_pinned(const struct stream *s, uint64_t from); /* 0: none */
 bool views_pin_in(const struct stream *s, uint64_t first, uint64_t last);
-void views_note_erasures(struct stream *s, struct slice drop); /* the payload of a record with MACHINE_DROP_ERASES */
+void views_note_erasures(struct stream *s, struct slice drop); /* before a DROP that erases is applied */
 void views_lose_all(struct stream *s);
 
 /* hold.c */

@@ -15,7 +15,7 @@ struct view_block {
 
 struct view_held { /* a message that is not live */
 	uint64_t seq;
-	bool is_delayed;
+	bool is_delayed, is_finished;
 };
 
 struct saved_letter {
@@ -100,6 +100,12 @@ bool stream_view_is_delayed(const struct stream_view *v, uint64_t seq)
 	return held && held->seq == seq && held->is_delayed;
 }
 
+bool stream_view_is_finished(const struct stream_view *v, uint64_t seq)
+{
+	const struct view_held *held = view_find_held(v, seq);
+	return held && held->seq == seq && held->is_finished;
+}
+
 bool stream_view_is_erased(const struct stream_view *v, uint64_t seq) { return erasures_next(&v->erased, seq) == seq; }
 
 static bool view_covers(const struct stream_view *v, uint64_t seq)
@@ -146,13 +152,24 @@ uint64_t stream_view_removed_bytes(const struct stream_view *v)
 	return bytes;
 }
 
+static void view_note_erasure(struct stream_view *v, uint64_t seq)
+{
+	if (view_covers(v, seq)) erasures_add(&v->erased, seq, seq);
+}
+
 void views_note_erasures(struct stream *s, struct slice drop)
 {
 	struct dropped msg;
 	LIST_EACH (node, &s->views) {
 		struct stream_view *v = CONTAINER_OF(node, struct stream_view, link);
-		for (struct slice in = slice_from(drop, DROP_HEAD_BYTES); drop_next(&in, &msg);)
-			if (view_covers(v, msg.seq)) erasures_add(&v->erased, msg.seq, msg.seq);
+		for (struct slice in = slice_from(drop, DROP_HEAD_BYTES); drop_next(&in, &msg);) {
+			const struct finished_entry *job = finished_table_find(&s->machine.finished, msg.seq);
+			view_note_erasure(v, msg.seq);
+			if (!job) continue;
+			view_note_erasure(v, job->first_seq);
+			view_note_erasure(v, job->last_seq);
+			view_note_erasure(v, job->seq);
+		}
 	}
 }
 
@@ -222,12 +239,17 @@ void stream_view_advance(struct stream_view *v, uint64_t seq)
 
 /* ---- life ---- */
 
+static uint64_t machine_held_count(const struct machine *m)
+{
+	return m->dead_letters.by_seq.count + m->delayed.count + m->finished.by_seq.count;
+}
+
 /* Returns the most memory that the sequences of a view take. */
 static uint64_t view_bytes_max(const struct machine *m)
 {
 	uint64_t unused = m->seqs.count * SEQ_BLOCK_SEQS - m->seqs.live;
 	return m->seqs.count * sizeof(struct view_block) + u64_min(m->seqs.count, unused) * (SEQ_BLOCK_SEQS / 8) +
-	       (m->dead_letters.by_seq.count + m->delayed.count) * sizeof(struct view_held);
+	       machine_held_count(m) * sizeof(struct view_held);
 }
 
 static void view_copy_live(struct stream_view *v, const struct seq_index *ix)
@@ -245,10 +267,11 @@ static void view_copy_live(struct stream_view *v, const struct seq_index *ix)
 
 static void view_copy_held(struct stream_view *v, const struct machine *m)
 {
-	v->held = mem_alloc((m->dead_letters.by_seq.count + m->delayed.count + 1) * sizeof *v->held);
+	v->held = mem_alloc((machine_held_count(m) + 1) * sizeof *v->held);
 	for (uint64_t seq = 0; (seq = machine_next_held(m, seq + 1)) != 0 && seq <= m->seqs.last_seq;)
 		if (!seq_index_is_live(&m->seqs, seq))
-			v->held[v->held_count++] = (struct view_held) { seq, expiries_find(&m->delayed, seq) != NULL };
+			v->held[v->held_count++] = (struct view_held) { seq, expiries_find(&m->delayed, seq) != NULL,
+ finished_table_get(&m->finished, seq) != NULL };
 }
 
 struct stream_view *stream_view_open(struct stream *s)

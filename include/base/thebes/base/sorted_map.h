@@ -17,6 +17,7 @@ void sorted_map_put(struct sorted_map *m, uint64_t key, void *item); /* inserts 
 void sorted_map_del(struct sorted_map *m, uint64_t key);             /* no effect if it is absent */
 void *sorted_map_get(const struct sorted_map *m, uint64_t key);      /* NULL */
 void *sorted_map_next(const struct sorted_map *m, uint64_t from);    /* with the lowest key >= from; NULL */
+void *sorted_map_before(const struct sorted_map *m, uint64_t key); /* with the highest key below it; NULL */
 uint64_t sorted_map_count_in(const struct sorted_map *m, uint64_t first, uint64_t last);
 
 #endif

@@ -83,6 +83,7 @@ struct stream_stages {
 	struct stream_by_name by_name;
 	int64_t dedup_content_ns;       /* window in which a payload is stored only once; 0: off */
 	int64_t default_max_deliveries; /* of new groups; 0: none */
+	int64_t keep_finished_ns; /* thebes/stream/finished.h; 0: off */
 	struct retry_delays default_retry_delay;
 	int is_protected;      /* boolean: deletion protection */
 	int needs_group;       /* boolean: thebes/consumer_queue.h */

@@ -36,6 +36,24 @@ void finished_job_append(struct buf *list, const struct finished_job *job);
 /* Returns the id, the sequences and the stored time of a job from its message. The id points into it. */
 struct finished_job finished_job_of_msg(const struct stream *s, const struct stream_msg *m);
 
+/* Returns the most that its record adds to an entry. The id may be in its header too. */
+static inline size_t finished_job_bytes_max(size_t id_n, size_t result_n)
+{
+	enum { FIXED_BYTES = 112, ID_HEADER_BYTES = 32 };
+	return FIXED_BYTES + (id_n ? ID_HEADER_BYTES + 2 * id_n : 0) + result_n;
+}
+
+bool result_is_valid(struct slice result); /* JSON of at most RESULT_BYTES_MAX */
+/* Appends the result in the header of an ack, if there is one, to the header block for the leader. */
+void result_header_relay(struct buf *to, struct slice header);
+
+/* ---- backups and regions ---- */
+
+bool finished_job_is_restorable(const struct stream_msg *m);
+/* As stream_restore_delayed. Needs FINISHED_FORMAT_LEVEL. */
+must_check enum err stream_restore_finished(
+	struct stream *s, uint64_t *last_seq, const struct stream_msg *m, struct stream_req *r);
+
 /* ---- the applied state ---- */
 
 /* Entries are borrowed until the next record is applied. */
@@ -69,7 +87,8 @@ must_check enum err stream_cancel_attempted_job(
 /* Proposes the records of `list` and the consumer's record with their acks, in one entry. */
 must_check enum err stream_propose_completions(
 	struct stream *s, struct slice list, struct slice consumer_record, struct stream_req *r);
-/* Removes the finished job whose record has this sequence. Does nothing if it is gone by then. */
+/* Removes the finished job whose record has this sequence. Does nothing if it is gone by then. ERR_NOT_FOUND: it
+ * is the sequence of a message. */
 must_check enum err stream_remove_finished(struct stream *s, uint64_t seq, struct stream_req *r);
 
 /* ---- waiting for a job ---- */

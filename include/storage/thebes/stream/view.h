@@ -20,6 +20,7 @@ struct stream *stream_view_stream(const struct stream_view *v);
 uint64_t stream_view_next(const struct stream_view *v, uint64_t from);
 bool stream_view_is_live(const struct stream_view *v, uint64_t seq);
 bool stream_view_is_delayed(const struct stream_view *v, uint64_t seq);
+bool stream_view_is_finished(const struct stream_view *v, uint64_t seq); /* thebes/stream/finished.h */
 bool stream_view_is_erased(const struct stream_view *v, uint64_t seq); /* since it was opened: it cannot be read */
 /* Passes each dead letter that the message had to `each`, without its subject. Needs the stream. */
 void stream_view_each_dead_letter(const struct stream_view *v, uint64_t seq, dead_backup_fn *each, void *arg);

@@ -11,6 +11,7 @@
 #include "thebes/auth_requests.h"
 #include "thebes/consumer_cancel.h"
 #include "thebes/stream/cancel.h"
+#include "thebes/stream/finished.h"
 #include "thebes/stream/schedules.h"
 #include "thebes/stream/sources.h"
 
@@ -102,7 +103,7 @@ static enum err cancellation_propose(struct api_request *r, struct station *s, c
 
 	c->is_inherited = !c->is_delivered && progress.is_open && stream_job_is_inherited(stream, m->seq);
 	r->stream_req = (struct stream_req) { .done = cancellation_applied };
-	const enum err e = stream_cancel_job(stream, m, !c->is_delivered, &r->stream_req);
+	const enum err e = stream_cancel_attempted_job(stream, m, !c->is_delivered, progress.attempts, &r->stream_req);
 	if (e == OK) consumers_withhold(c->consumers, m->seq);
 	station_mark_dirty(s);
 	return e;

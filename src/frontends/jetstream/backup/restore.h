@@ -81,7 +81,7 @@ struct restore {
 	uint64_t last_seq, end_seq; /* proposed; last sequence that was ever assigned */
 	struct removals removals;
 	struct restore_dead_letters dead;
-	bool is_next_delayed;    /* the next message */
+	bool is_next_delayed, is_next_finished;    /* the next message */
 	struct list consumers;   /* of struct consumer_backup */
 	char consumer_name[256]; /* of the last one */
 	size_t parts_at;         /* the bytes of the current entry of parts that are proposed */

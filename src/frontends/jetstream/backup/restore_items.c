@@ -3,6 +3,7 @@
  * message. So a message is proposed at once, and the other items are collected for the later stages (restore.c). */
 #include "backup/restore.h"
 #include "thebes/flow.h"
+#include "thebes/stream/finished.h"
 #include "thebes/stream/memory.h"
 
 #include <jansson.h>
@@ -86,6 +87,19 @@ static void restore_strip_status(struct restore *w, struct stream_msg *m)
 	m->header = slice_of(to, header_strip(to, m->header, HEADER_EDGE_STORE));
 }
 
+/* Finished jobs are left out if the format level or the memory does not allow them. */
+static enum err take_finished(struct restore *w, struct stream *stream, const struct stream_msg *m)
+{
+	const bool is_allowed = !log_format_level_refusal(w->api->stations->groups->log, FINISHED_FORMAT_LEVEL) &&
+		stream_may_grow(stream, NULL);
+	w->step_bytes += finished_job_bytes_max(0, m->payload.n);
+	struct stream_req *req = is_allowed && w->step_bytes >= RESTORE_STEP_BYTES ? &w->stream_req : NULL;
+	const enum err e = is_allowed ? stream_restore_finished(stream, &w->last_seq, m, req) : OK;
+	if (e == OK) w->is_next_finished = false;
+	w->in_progress = e == OK && req;
+	return e;
+}
+
 static enum err take_msg(struct restore *w, struct station *s, const struct archive_item *item)
 {
 	struct stream_msg checked = item->msg, *m = &checked;
@@ -94,6 +108,7 @@ static enum err take_msg(struct restore *w, struct station *s, const struct arch
 	restore_strip_status(w, m);
 	/* the older servers keep records of messages that they have replaced */
 	if (w->archive.format == ARCHIVE_IS_TAR && m->seq <= w->last_seq) return OK;
+	if (w->is_next_finished) return take_finished(w, stream, m);
 	uint64_t bytes = stream_msg_bytes(&w->config, m->subject.n, m->header.n, m->payload.n);
 	if (!station_can_store(s, bytes, &full)) {
 		if (restore_waits_for_tier(w, stream)) return ERR_FULL;
@@ -148,6 +163,7 @@ static enum err restore_take_checked(struct restore *w, struct station *s, const
 	case ARCHIVE_STATE: return take_state(w, item->text);
 	case ARCHIVE_MSG: return take_msg(w, s, item);
 	case ARCHIVE_DELAYED: return take_delayed(w);
+	case ARCHIVE_FINISHED: w->is_next_finished = true; return OK;
 	case ARCHIVE_KEPT: return ERR_CORRUPT; /* its messages are missing */
 	case ARCHIVE_DEAD_COUNTERS: return restore_take_dead_counters(w, station_stream(s), item->text);
 	case ARCHIVE_DEAD_LETTER: return restore_take_dead_letter(w, item->text);

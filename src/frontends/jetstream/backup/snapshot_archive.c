@@ -109,6 +109,8 @@ static void append_message_marks(struct message_entry *to, uint64_t seq)
 	if (!to->is_live) append_kept_range(to);
 	if (!to->is_live && stream_view_is_delayed(view, seq))
 		append_private(to->w, SLICE(ARCHIVE_DELAYED_NAME), &(struct buf) { 0 });
+	if (!to->is_live && stream_view_is_finished(view, seq))
+		append_private(to->w, SLICE(ARCHIVE_FINISHED_NAME), &(struct buf) { 0 });
 	stream_view_each_dead_letter(view, seq, append_dead_letter, to);
 }
 

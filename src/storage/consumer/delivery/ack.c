@@ -119,12 +119,14 @@ static void log_done(struct stream_req *r)
 /* Returns true if `unlogged` has more for another record. */
 static bool log_part(struct consumer *c)
 {
-	struct buf b = { 0 };
+	struct buf b = { 0 }, outcomes = { 0 };
 	struct state_log *q = NEW(struct state_log);
 	*q = (struct state_log) { .req = { .done = log_done }, .set = c->set, .id = c->id };
-	record_state(&b, c);
+	record_state(&b, &outcomes, c);
 	c->log.is_requeued = false;
-	enum err e = stream_propose_consumer(c->set->stream, buf_slice(&b), &q->req);
+	enum err e = outcomes.n ? stream_propose_completions(c->set->stream, buf_slice(&outcomes), buf_slice(&b), &q->req)
+	: stream_propose_consumer(c->set->stream, buf_slice(&b), &q->req);
+	if (outcomes.p) buf_deinit(&outcomes);
 	buf_deinit(&b);
 	if (e == OK) return !list_is_empty(&c->log.unlogged);
 	mem_free(q);
@@ -301,7 +303,9 @@ static void ack_one(struct consumer *c, struct pending *p)
 	for (struct list *node = first_to_end(c, p), *end = p->link_by_seq.next; node != end; node = node->next) {
 		struct pending *at = CONTAINER_OF(node, struct pending, link_by_seq);
 		const bool has_failed = at != p && (pending_is_parked(at) || at->phase == PENDING_REFUSED);
-		if (!consumer_is_resent(c, at->sseq) && !has_failed) consumer_end_pending(at);
+		if (consumer_is_resent(c, at->sseq) || has_failed) continue;
+		if (at != p && !at->acking && consumer_completes_jobs(c)) pending_complete(at, SLICE_NULL);
+		consumer_end_pending(at);
 	}
 }
 
@@ -449,7 +453,7 @@ void consumer_ack_through(struct consumer *c, uint64_t sseq)
 /* Handles an ack after the last delivery (max_deliver), while the stream still has the message: it counts like an
  * ack in time. Subject and size are read again, which also shows whether the message belongs to this consumer
  * (ack_lookup.c). Returns false if the ack is not of this kind. */
-static bool ack_after_max_deliver(struct consumer *c, const struct delivery *d)
+static bool ack_after_max_deliver(struct consumer *c, const struct delivery *d, bool completes, struct slice header)
 {
 	bool was_delivered = consumer_has_taken(c, d->sseq) && d->cseq > 0 && d->cseq <= c->leader.sent_cseq;
 	bool may_matter = consumers_need_msg_meta(c->set) || seq_set_has(&c->applied.given_up, d->sseq);
@@ -464,7 +468,9 @@ static bool ack_after_max_deliver(struct consumer *c, const struct delivery *d)
 		p->acking = false;
 		c->pending.acking_count--;
 	}
-	ack_one(c, p ? p : pending_add(c, d->sseq, d->cseq, 1, 0));
+	if (!p) p = pending_add(c, d->sseq, d->cseq, 1, 0);
+	if (completes) pending_complete(p, header);
+	ack_one(c, p);
 	return true;
 }
 
@@ -525,6 +531,13 @@ static void apply_kind(struct consumer *c, const struct delivery *d, struct slic
 
 	if (!is_ack && apply_lease_report(c, p, d, payload, header, reply, from)) return;
 
+	const bool completes = is_ack && consumer_completes_jobs(c);
+	if (completes && consumer_has_failed(c, d->sseq)) {
+		struct pending *reopened = consumer_reopen_failed(c, d->sseq, d->cseq);
+		if (reopened) p = reopened;
+	}
+	if (completes && p && !p->acking) pending_complete(p, p->sseq == d->sseq ? header : SLICE_NULL);
+
 	struct slice reason = is_ack ? SLICE_NULL : nak_reason_of(header);
 	uint64_t sseq = p ? p->sseq : d->sseq;
 	bool open = p && !p->acking;
@@ -542,7 +555,7 @@ static void apply_kind(struct consumer *c, const struct delivery *d, struct slic
 	const bool is_parked = is_term && p->sseq == d->sseq && pending_park_refused(p, reason);
 	if (is_term && p->sseq == d->sseq && !is_parked) (void)pending_fail(p, DEAD_REFUSED, reason);
 	if (is_ack || (is_term && !is_parked)) ack_one(c, p); /* with ack policy `all` also the messages before it */
-	if (has_failed || (may_be_late && ack_after_max_deliver(c, d))) sseq = d->sseq; /* p may be an earlier one */
+	if (has_failed || (may_be_late && ack_after_max_deliver(c, d, completes, header))) sseq = d->sseq; /* p may be an earlier one */
 	if (is_nak) {
 		struct buf text = { 0 };
 		nak(c, p, rest, nak_reason_of_body(&text, rest, reason));

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* If an ack removes the message from its stream, the record must contain the subject and size of the message. They
  * are not known if the delivery was restored from the state store, or made by another leader. Then the message is
- * read first, and the ack waits.
+ * read first, and the ack waits. The record of a finished job needs the id from the same read.
  *
  *   consumer_end_pending ─> awaiting_meta ─read─> pending_set_msg_meta ─> unlogged ─> record
  *   a double ack of it ───> awaiting_meta_answers ─────────────────────────> answered when that is applied */
@@ -13,12 +13,14 @@ enum { META_READ_BYTES = 64 * 1024, LOOKUP_RETRY_MS = 1000 };
 bool pending_lacks_msg_meta(const struct pending *p)
 {
 	if (diag_fault(p->consumer->set->diag, FAULT_bug_ack_leaves_message)) return false;
+	if (p->completes && !p->knows_job) return true;
 	return !p->subject && p->ending == ENDING_ACKED && (p->failure || consumers_need_msg_meta(p->consumer->set));
 }
 
 void pending_set_msg_meta(struct pending *p, const struct stream_msg *m)
 {
 	struct consumer *c = p->consumer;
+	if (p->completes || stream_config(c->set->stream)->stages.keep_finished_ns) pending_note_job(p, m);
 	if ((!p->failure && !consumers_need_msg_meta(c->set)) || p->subject) return;
 	ASSERT(m->seq == p->sseq);
 	p->bytes = (uint32_t)stream_msg_bytes(stream_config(c->set->stream), m->subject.n, m->header.n, m->payload.n);
@@ -40,10 +42,11 @@ static void ack_meta_found(struct consumer *c, const struct stream_read *r)
 	list_remove(&p->link_by_log);
 	bool is_there = r->result == OK && r->msgs[0].seq == p->sseq;
 	/* without a logged delivery the ack may be for a message that the consumer never delivered */
-	if (is_there && (p->logged || consumer_matches(c, r->msgs[0].subject)))
+	if (is_there && (p->logged || p->subject || consumer_matches(c, r->msgs[0].subject)))
 		pending_set_msg_meta(p, &r->msgs[0]);
-	else
+	else if (!p->subject)
 		p->ending = ENDING_VOID;
+	p->completes = p->completes && p->knows_job;
 	list_push_back(&c->log.unlogged, &p->link_by_log);
 	c->log.is_due = true;
 }
@@ -74,7 +77,7 @@ void consumer_lookup_meta(struct consumer *c)
 		const struct pending *p = CONTAINER_OF(c->log.awaiting_meta.next, struct pending, link_by_log);
 		struct stream_read *r = &c->log.meta_read;
 		*r = (struct stream_read) {
-			.done = ack_meta_read_done, .from = p->sseq, .max_msgs = 1, .max_bytes = META_READ_BYTES
+			.done = ack_meta_read_done, .from = p->sseq, .is_exact = p->completes, .max_msgs = 1, .max_bytes = META_READ_BYTES
 		};
 		r->result = stream_read_now(c->set->stream, r);
 		if (r->result == ERR_AGAIN) {

@@ -4,6 +4,7 @@
 #define THEBES_CONSUMER_DELIVERY_H
 
 #include "consumer_internal.h"
+#include "thebes/stream/finished.h"
 
 /* Moves past a new message, which is sent, held or skipped. */
 static inline void consumer_take(struct consumer *c, uint64_t seq, uint64_t num_pending)
@@ -202,5 +203,19 @@ bool pending_lacks_msg_meta(const struct pending *p);
 void pending_set_msg_meta(struct pending *p, const struct stream_msg *m);
 void consumer_lookup_meta(struct consumer *c); /* at the end of the turn: reads the messages of awaiting_meta */
 void consumer_stop_lookup(struct consumer *c);
+
+/* completions.c */
+bool consumer_records_outcomes(const struct consumer *c); /* its acks complete the jobs of the station */
+static inline bool consumer_completes_jobs(const struct consumer *c)
+{
+	return stream_config(c->set->stream)->stages.keep_finished_ns && consumer_records_outcomes(c);
+}
+void pending_note_job(struct pending *p, const struct stream_msg *m);
+void pending_complete(struct pending *p, struct slice header); /* of the ack; call consumer_end_pending next */
+/* For the late ack of a message that consumer_has_failed: returns it as an open pending message, or NULL. */
+struct pending *consumer_reopen_failed(struct consumer *c, uint64_t sseq, uint64_t cseq);
+size_t pending_completion_bytes(const struct pending *p); /* of memory */
+size_t pending_outcome_bytes(const struct pending *p);    /* in an entry, at most */
+void pending_append_outcome(struct buf *list, const struct pending *p); /* if it has one */
 
 #endif

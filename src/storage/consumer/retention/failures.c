@@ -113,6 +113,7 @@ void consumer_apply_outcome(struct consumer *c, const struct dead_letter *outcom
 			dead_letters_apply_ack(d, c->name, outcome->seq);
 		return;
 	}
+	stream_wake_job(c->set->stream, outcome->seq);
 	bool is_kept = stream_is_live(c->set->stream, outcome->seq) || dead_letters_hold(d, outcome->seq);
 	if (!c->set->leading && diag_fault(c->set->diag, FAULT_bug_dead_letter_not_replayed)) return;
 	if (is_kept && outcome->subject.n)

@@ -18,7 +18,8 @@ static struct job_progress consumer_job_progress(struct consumer *c, const struc
 	uint64_t work = 0;
 	const struct pending *p = pending_find(c, m->seq);
 	const bool is_snoozed = p && p->state == JOB_RETRYING; /* perhaps without an attempt */
-	struct job_progress job = { .is_delivered = at.deliveries > 0 || is_snoozed };
+	struct job_progress job = { .is_delivered = at.deliveries > 0 || is_snoozed,
+ .attempts = (uint32_t)u64_min(at.deliveries, UINT32_MAX) };
 	switch (at.state) {
 	case MESSAGE_WAITING: job.is_open = where_may_match(c, m, &work); break;
 	case MESSAGE_PENDING: job.is_open = consumer_job(c, m->seq, m).state < JOB_DEAD; break;
@@ -50,6 +51,7 @@ struct job_progress consumers_job_progress(struct consumers *consumers, const st
 		const struct job_progress job = consumer_job_progress(c, m);
 		all.is_delivered |= job.is_delivered;
 		all.is_open |= job.is_open;
+		if (job.attempts > all.attempts) all.attempts = job.attempts;
 	}
 	return all;
 }

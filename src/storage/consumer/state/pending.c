@@ -140,7 +140,8 @@ void pending_free(struct pending *p)
 	pending_release_room(p);
 	if (p->count > 1) c->pending.redelivered_count--;
 	c->pending.resent_count -= p->is_resent;
-	consumer_release(c, (size_t)PENDING_MEMORY_BYTES + p->subject_n + p->reason_n);
+	consumer_release(c, (size_t)PENDING_MEMORY_BYTES + p->subject_n + p->reason_n +
+ (p->completion ? pending_completion_bytes(p) : 0));
 	if (c->leader.awaits_memory) consumer_mark_if_waiting(c);
 	pending_free_unlinked(p);
 }
@@ -150,6 +151,7 @@ void pending_free_unlinked(struct pending *p)
 	receiver_unref(p->receiver);
 	mem_free(p->reason);
 	if (p->trace) mem_free(p->trace);
+	if (p->completion) mem_free(p->completion);
 	mem_free(p->subject);
 	mem_free(p);
 }

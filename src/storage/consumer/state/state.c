@@ -200,7 +200,7 @@ static struct slice record_take_ahead(struct slice *in)
 /* Appends as many unlogged deliveries and ends as fit into a record. New deliveries ascend in `unlogged`. So a
  * record that is not the last one sets the delivered sequences only as far as it goes, and another leader would
  * deliver the rest. With lanes they do not ascend, so only the last record moves the position. */
-void record_state(struct buf *b, struct consumer *c)
+void record_state(struct buf *b, struct buf *outcomes, struct consumer *c)
 {
 	struct list part;
 	uint32_t deliveries = 0, acks = 0;
@@ -211,8 +211,11 @@ void record_state(struct buf *b, struct consumer *c)
 	const size_t bytes_max =
 		c->lanes ? STATE_BYTES_MAX * 2 / 3 : STATE_BYTES_MAX; /* leaves room for append_ahead */
 	while (bytes < bytes_max && !list_is_empty(&c->log.unlogged)) {
-		struct list *node = list_pop_front(&c->log.unlogged);
+		struct list *node = c->log.unlogged.next;
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_log);
+		if (p->completes) bytes += pending_outcome_bytes(p);
+		if (bytes >= bytes_max && !list_is_empty(&part)) break;
+		list_remove(node);
 		bytes += p->acking ? ACK_BYTES + p->subject_n : DELIVERY_BYTES;
 		if (p->failure) bytes += FAILURE_BYTES + (size_t)p->reason_n;
 		if (!p->acking && (p->phase || p->reason_n || p->excused_count))
@@ -241,6 +244,7 @@ void record_state(struct buf *b, struct consumer *c)
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_log);
 		if (!p->acking) continue;
 		append_ack(b, p);
+		if (p->completes) pending_append_outcome(outcomes, p);
 		acks++;
 	}
 	le32_put(b->p + counts, deliveries);

@@ -60,7 +60,8 @@ struct record_message {
 /* Reads the next message that a STATE record names. Returns false after the last one. */
 must_check bool record_summary_next(struct record_summary *l, struct record_message *out);
 /* Moves entries from `unlogged` into a record, up to its maximum size. */
-void record_state(struct buf *b, struct consumer *c);
+/* Appends the jobs that its acks complete to `outcomes`, for stream_propose_completions. */
+void record_state(struct buf *b, struct buf *outcomes, struct consumer *c);
 
 /* pending.c */
 map_key_fn pending_key;

@@ -47,7 +47,8 @@ uint64_t stream_stored_bound_in(const struct stream *s, uint64_t first, uint64_t
 	uint64_t bytes, count = stream_live_in(s, first, last, &bytes);
 	const struct expiry *delayed = expiries_next(&m->delayed, first);
 	if ((delayed && delayed->seq <= last) || views_pin_in(s, first, last)) return last - first + 1;
-	return count + sorted_map_count_in(&m->dead_letters.by_seq, first, last);
+	return count + sorted_map_count_in(&m->dead_letters.by_seq, first, last) +
+ sorted_map_count_in(&m->finished.by_seq, first, last);
 }
 
 void stream_tier_set_problem(struct stream *s, const char *why)

@@ -1,0 +1,153 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The replicated state of finished jobs, and the leader's proposals.
+ *
+ * A finished job is a RECORD_DELAYED with MACHINE_FINISHED. It precedes the ack or the cancellation in their entry, and
+ * counts only if its job still exists then and has no record. So the first outcome in the log stays.
+ *
+ * A RECORD_SCHEDULE removes one, and with MACHINE_FINISHED also all older ones. */
+#include "stream_internal.h"
+
+#include "thebes/stream/schedules.h"
+#include "thebes/wire.h"
+
+/* ---- applying ---- */
+
+static bool finished_record_counts(const struct machine *m, const struct record *r, const struct finished_job *job)
+{
+	return (r->flags & MACHINE_FINISHED_COPY) || seq_index_is_live(&m->seqs, job->last_seq) ||
+	       machine_holds(m, job->last_seq);
+}
+
+bool finished_apply(struct machine *m, const struct record *r, uint64_t *job_seq)
+{
+	struct finished_job job = { 0 };
+	const bool is_valid = finished_payload_parse(r->payload, &job);
+	m->finished.totals.taken_seqs++;
+	*job_seq = job.last_seq;
+	if (!is_valid || !finished_record_counts(m, r, &job)) return false;
+
+	const struct finished_entry entry = { .seq = r->seq,
+		.first_seq = job.first_seq,
+		.last_seq = job.last_seq,
+		.finished_ns = r->time_ns,
+		.bytes = (uint32_t)record_bytes(r),
+		.outcome = job.outcome };
+	if (!finished_table_add(&m->finished, &entry)) return false;
+	job_waiters_wake(&m->waiters, job.last_seq);
+	return true;
+}
+
+void finished_remove(struct machine *m, uint64_t seq)
+{
+	const struct finished_entry *e = finished_table_get(&m->finished, seq);
+	if (!e) return;
+	removal_log_note(&m->removals, SET_DELAYED, seq, m->time_ns);
+	finished_table_remove(&m->finished, e);
+}
+
+void finished_remove_through(struct machine *m, uint64_t seq)
+{
+	for (const struct finished_entry *e; (e = finished_table_next(&m->finished, 1)) != NULL && e->seq <= seq;)
+		finished_remove(m, e->seq);
+}
+
+void finished_remove_lost(struct machine *m, const struct machine_rebuild *v)
+{
+	const struct finished_entry *e;
+	for (uint64_t seq = 0; (e = finished_table_next(&m->finished, seq + 1)) != NULL;) {
+		seq = e->seq;
+		if (!sorted_map_get(&v->held, seq)) finished_remove(m, seq);
+	}
+}
+
+/* ---- queries ---- */
+
+/* The sequences of a mirror, a region's copy and a restore are those of another stream. */
+bool stream_keeps_finished(const struct stream *s)
+{
+	const struct stream_config *c = &s->machine.config;
+	if (c->stages.keep_finished_ns == 0 || c->retention == STREAM_LIMITS) return false;
+	if (c->is_mirror || c->frozen_settings || c->is_restoring || c->sealed) return false;
+	return s->options.groups && stream_format_level(s) >= FINISHED_FORMAT_LEVEL;
+}
+
+const struct finished_entry *stream_finished_find(const struct stream *s, uint64_t seq)
+{
+	return finished_table_find(&s->machine.finished, seq);
+}
+
+const struct finished_entry *stream_finished_before(const struct stream *s, uint64_t seq)
+{
+	return sorted_map_before(&s->machine.finished.by_seq, seq);
+}
+
+uint64_t stream_finished_next(const struct stream *s, uint64_t from)
+{
+	const struct finished_entry *e = finished_table_next(&s->machine.finished, from);
+	return e ? e->seq : 0;
+}
+
+struct finished_totals stream_finished_totals(const struct stream *s) { return s->machine.finished.totals; }
+
+/* ---- proposing ---- */
+
+/* The log keeps an entry whole until it rewrites its segment, so a record must not share one with payloads. */
+static bool batch_takes_finished(const struct stream_batch *b, size_t bytes)
+{
+	return b->admission == LOG_ADMIT_FREES && b->records < BATCH_RECORDS_MAX && b->body.n + bytes <= BATCH_BYTES_MAX;
+}
+
+enum err finished_entry_begin(struct stream *s, struct slice list, size_t other_bytes)
+{
+	size_t bytes = EPOCHS_RECORD_BYTES_MAX + RECORD_HEAD_BYTES + other_bytes;
+	ASSERT(!s->is_batch_held && list.n > 0);
+	for (struct slice rest = list; rest.n;) {
+		struct finished_job job;
+		const bool is_valid = finished_payload_parse(finished_list_take(&rest), &job);
+		ASSERT(is_valid);
+		bytes += finished_job_bytes_max(job.id.n, job.result.n);
+	}
+	if (s->leading && s->open && !batch_takes_finished(s->open, bytes)) stream_flush(s);
+	if (!s->leading) return ERR_NOT_LEADER;
+
+	s->is_batch_held = true;
+	s->held_growth = LOG_ADMIT_FREES;
+	s->held_after_seq = s->inflight.last_seq;
+	while (list.n) {
+		struct record r = { .kind = RECORD_DELAYED,
+			.flags = MACHINE_FINISHED,
+			.seq = s->inflight.last_seq + 1,
+			.time_ns = stream_next_time(s),
+			.subject = FINISHED_SUBJECT,
+			.payload = finished_list_take(&list) };
+		const enum err e = stream_add_record(s, &r, NULL, false);
+		ASSERT(e == OK);
+		s->inflight.last_seq = s->open->seq_last = r.seq;
+	}
+	s->open->has_finished = true;
+	return OK;
+}
+
+enum err stream_propose_completions(
+	struct stream *s, struct slice list, struct slice consumer_record, struct stream_req *r)
+{
+	const bool is_apart = diag_fault(s->options.diag, FAULT_bug_result_apart);
+	enum err e = is_apart ? stream_propose_consumer(s, consumer_record, r) : OK;
+	if (e == OK) e = finished_entry_begin(s, list, consumer_record.n);
+	if (e != OK) return e;
+	if (!is_apart) e = stream_propose_consumer(s, consumer_record, r);
+	stream_entry_end(s);
+	return e;
+}
+
+enum err stream_remove_finished(struct stream *s, uint64_t seq, struct stream_req *r)
+{
+	if (expiries_find(&s->machine.delayed, seq) || stream_is_live(s, seq)) return ERR_NOT_FOUND;
+	return stream_propose_schedule(s, seq, SLICE_NULL, 0, r);
+}
+
+bool finished_job_is_restorable(const struct stream_msg *m)
+{
+	struct finished_job job;
+	return finished_job_parse(m, &job) && (job.result.n == 0 || result_is_valid(job.result));
+}

@@ -1,0 +1,103 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A block in the state store: {first sequence u64 | last sequence u64 | time i64 | bytes u32 | place in the block u16 |
+ * outcome u16}… */
+#include "finished_table.h"
+
+enum { BLOCK_SHIFT = 8, STORED_ENTRY_BYTES = 32 };
+
+void finished_table_deinit(struct finished_table *t)
+{
+	struct finished_entry *e;
+	for (uint64_t seq = 0; (e = sorted_map_next(&t->by_seq, seq + 1)) != NULL; mem_free(e)) seq = e->seq;
+	sorted_map_deinit(&t->by_seq);
+	sorted_map_deinit(&t->by_job);
+	dirty_set_deinit(&t->dirty);
+	*t = (struct finished_table) { 0 };
+}
+
+static void finished_table_touch(struct finished_table *t, uint64_t seq)
+{
+	if (dirty_set_mark(&t->dirty, seq >> BLOCK_SHIFT)) finished_table_write(t, seq >> BLOCK_SHIFT, &t->dirty.early);
+}
+
+bool finished_table_add(struct finished_table *t, const struct finished_entry *entry)
+{
+	const bool has_fired = entry->first_seq != entry->last_seq;
+	if (entry->first_seq == 0 || entry->first_seq > entry->last_seq || entry->last_seq >= entry->seq) return false;
+	if (sorted_map_get(&t->by_job, entry->last_seq)) return false;
+	if (has_fired && sorted_map_get(&t->by_job, entry->first_seq)) return false;
+
+	struct finished_entry *e = mem_dup(entry, sizeof *entry);
+	finished_table_touch(t, e->seq);
+	sorted_map_put(&t->by_seq, e->seq, e);
+	sorted_map_put(&t->by_job, e->last_seq, e);
+	if (has_fired) sorted_map_put(&t->by_job, e->first_seq, e);
+	t->totals.counts[e->outcome]++;
+	t->totals.bytes += e->bytes;
+	return true;
+}
+
+void finished_table_remove(struct finished_table *t, const struct finished_entry *entry)
+{
+	ASSERT(t->totals.counts[entry->outcome] > 0 && t->totals.bytes >= entry->bytes);
+	finished_table_touch(t, entry->seq);
+	t->totals.counts[entry->outcome]--;
+	t->totals.bytes -= entry->bytes;
+	sorted_map_del(&t->by_seq, entry->seq);
+	sorted_map_del(&t->by_job, entry->last_seq);
+	if (entry->first_seq != entry->last_seq) sorted_map_del(&t->by_job, entry->first_seq);
+	mem_free((void *)(uintptr_t)entry);
+}
+
+const struct finished_entry *finished_table_find(const struct finished_table *t, uint64_t seq)
+{
+	if (t->by_seq.count == 0) return NULL;
+	const struct finished_entry *e = sorted_map_get(&t->by_job, seq);
+	return e ? e : sorted_map_get(&t->by_seq, seq);
+}
+
+/* ---- captures ---- */
+
+void finished_table_mark_all(struct finished_table *t)
+{
+	for (const struct finished_entry *e = finished_table_next(t, 1); e; e = finished_table_next(t, e->seq + 1))
+		(void)dirty_set_mark(&t->dirty, e->seq >> BLOCK_SHIFT);
+}
+
+void finished_table_write(const struct finished_table *t, uint64_t number, struct state_batch *batch)
+{
+	struct buf value = { 0 };
+	const uint64_t first = number << BLOCK_SHIFT;
+	for (const struct finished_entry *e = finished_table_next(t, first); e && e->seq >> BLOCK_SHIFT == number;
+		e = finished_table_next(t, e->seq + 1)) {
+		uint8_t *p = buf_reserve(&value, STORED_ENTRY_BYTES);
+		le64_put(p, e->first_seq);
+		le64_put(p + 8, e->last_seq);
+		le64_put(p + 16, (uint64_t)e->finished_ns);
+		le32_put(p + 24, e->bytes);
+		le16_put(p + 28, (uint16_t)(e->seq - first));
+		le16_put(p + 30, (uint16_t)e->outcome);
+		value.n += STORED_ENTRY_BYTES;
+	}
+	state_change_write(batch, FINISHED_KEY, number, value.n ? buf_slice(&value) : SLICE_NULL);
+	buf_deinit(&value);
+}
+
+enum err finished_table_restore(struct finished_table *t, uint64_t number, struct slice value)
+{
+	if (value.n == 0 || value.n % STORED_ENTRY_BYTES || number > UINT64_MAX >> BLOCK_SHIFT) return ERR_CORRUPT;
+	for (; value.n; value = slice_from(value, STORED_ENTRY_BYTES)) {
+		const uint16_t place = le16_get(value.p + 28), outcome = le16_get(value.p + 30);
+		if (place >> BLOCK_SHIFT || outcome >= OUTCOME_COUNT) return ERR_CORRUPT;
+
+		const struct finished_entry e = { .seq = (number << BLOCK_SHIFT) + place,
+			.first_seq = le64_get(value.p),
+			.last_seq = le64_get(value.p + 8),
+			.finished_ns = (int64_t)le64_get(value.p + 16),
+			.bytes = le32_get(value.p + 24),
+			.outcome = (enum job_outcome)outcome };
+		if (e.seq == UINT64_MAX || finished_table_next(t, e.seq) || !finished_table_add(t, &e))
+			return ERR_CORRUPT;
+	}
+	return OK;
+}

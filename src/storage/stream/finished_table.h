@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* finished_table — the finished jobs of a stream, by the sequences of their records and of their jobs. Ids and results
+ * stay in the log. The state store has the entries in blocks of 256 sequences, so a checkpoint writes only both ends. */
+#ifndef THEBES_STREAM_FINISHED_TABLE_H
+#define THEBES_STREAM_FINISHED_TABLE_H
+
+#include "dirty_set.h"
+#include "thebes/base/sorted_map.h"
+#include "thebes/stream/finished.h"
+
+enum { FINISHED_KEY = 'z' };
+enum { FINISHED_COST_BYTES = 96 }; /* of memory for an entry, with its places in both maps */
+
+/* Zeroed, it is empty. */
+struct finished_table {
+	struct sorted_map by_seq; /* of struct finished_entry (owned) */
+	struct sorted_map by_job; /* the same, under first_seq and last_seq */
+	struct finished_totals totals;
+	struct dirty_set dirty; /* by block number */
+};
+
+void finished_table_deinit(struct finished_table *t);
+/* Returns false, and adds nothing, if the sequences of the entry do not rise, or its job has an entry. */
+must_check bool finished_table_add(struct finished_table *t, const struct finished_entry *entry);
+void finished_table_remove(struct finished_table *t, const struct finished_entry *entry); /* frees it */
+/* Takes the sequence of the record, or one of its job. NULL: there is none. */
+const struct finished_entry *finished_table_find(const struct finished_table *t, uint64_t seq);
+
+static inline const struct finished_entry *finished_table_next(const struct finished_table *t, uint64_t from)
+{
+	return t->by_seq.count ? sorted_map_next(&t->by_seq, from) : NULL;
+}
+
+static inline const struct finished_entry *finished_table_get(const struct finished_table *t, uint64_t seq)
+{
+	return t->by_seq.count ? sorted_map_get(&t->by_seq, seq) : NULL;
+}
+
+/* For captures, as in expiries.h. */
+void finished_table_mark_all(struct finished_table *t);
+void finished_table_write(const struct finished_table *t, uint64_t number, struct state_batch *batch);
+must_check enum err finished_table_restore(struct finished_table *t, uint64_t number, struct slice value);
+
+#endif

@@ -21,7 +21,7 @@ enum archive_kind {
 	ARCHIVE_MSG,
 	ARCHIVE_DEAD_COUNTERS, /* text: what archive_dead_counters_decode reads */
 	ARCHIVE_DEAD_LETTER,   /* text: what archive_dead_letter_take reads */
-	ARCHIVE_FINISHED, /* the next message is the record of a finished job */
+	ARCHIVE_FINISHED,      /* the next message is the record of a finished job */
 	ARCHIVE_DELAYED,       /* the next message is a delayed one that is not due yet */
 	ARCHIVE_KEPT,          /* stands for the messages from `first` to `last`, which the reader has elsewhere */
 	/* Sequences that hold no message, although the archive may contain it: */

@@ -34,7 +34,7 @@ enum read_flag {
 		256, /* the copy knows the retries and last errors of pending messages; not in version 0.4 */
 	READ_TAKES_LARGE_GROUPS = 512, /* asks for ITEM_LARGE_GROUP, and implies the last one; not in version 0.5 */
 	READ_TAKES_PARTS = 1024,       /* the copy can store ITEM_GROUP_PARTS: it has format level 9 */
-	READ_TAKES_FINISHED = 2048, /* finished jobs are ITEM_DELAYED, and members of SET_DELAYED; likewise */
+	READ_TAKES_FINISHED = 2048,    /* finished jobs are ITEM_DELAYED, and members of SET_DELAYED; likewise */
 };
 struct read_head {
 	uint64_t id, epoch, flags;

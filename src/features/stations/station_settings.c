@@ -47,11 +47,14 @@ static bool key_settings_check(struct settings *s, bool has_keys)
 	return true;
 }
 
-static bool needs_group_check(struct settings *s, bool has_acks)
+/* Refuses the settings of the retention ack for other stations. */
+static bool ack_settings_check(struct settings *s, bool has_acks)
 {
-	return has_acks || !json_get_flag(s->given, "needs_group") ||
-	       settings_refuse(
-		       s, "%s goes with %s ack", settings_name(s, "needs_group"), settings_name(s, "retention"));
+	const char *key = json_get_flag(s->given, "needs_group")       ? "needs_group"
+			  : json_get_number(s->given, "keep_finished") ? "keep_finished"
+								       : NULL;
+	return has_acks || !key ||
+	       settings_refuse(s, "%s goes with %s ack", settings_name(s, key), settings_name(s, "retention"));
 }
 
 static void config_set_keys(json_t *config, const struct settings *s)
@@ -280,7 +283,7 @@ json_t *station_settings_to_create(struct settings *s, const char *station)
 {
 	uint64_t partitions = settings_number(s, "partitions");
 	bool good = settings_expand_queue(s) && settings_parse(s, station_settings) && bounds_check(s) &&
-		    retention_check(s) && needs_group_check(s, json_field_is(s->given, "retention", "ack")) &&
+		    retention_check(s) && ack_settings_check(s, json_field_is(s->given, "retention", "ack")) &&
 		    subjects_check(s) && key_settings_check(s, is_by_key(s));
 	json_t *config = good ? station_new_config(s, station) : NULL,
 	       *subjects = json_object_get(s->given, "subjects");
@@ -352,7 +355,7 @@ bool station_settings_to_update(struct settings *s, json_t *infos, const char *l
 	const bool has_acks = settings_have(s, "retention") ? json_field_is(s->given, "retention", "ack")
 							    : !infos || json_field_is(json_array_get(infos, 0),
 										"config.retention", "interest");
-	if (!key_settings_check(s, has_keys) || !needs_group_check(s, has_acks)) return false;
+	if (!key_settings_check(s, has_keys) || !ack_settings_check(s, has_acks)) return false;
 	if (settings_have(s, "retention"))
 		config_set_retention(changes, s);
 	else if (!changes_set_limits(changes, s, infos, label))

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The report "inventory" (thebes/inventory.h): the metrics of this node, and of one bucket of an account's streams. It leaves
  * out the streams whose information the user may not request, and the groups that the user may not list. */
+#include "thebes/stream/finished.h"
 #include "thebes/inventory.h"
 
 #include "report.h"
@@ -83,7 +84,9 @@ static bool inventory_scan_on_station(struct station_walk *w, const struct walk_
 		if (!s->followers[i].is_up) metrics[METRIC_FLAGS] |= INVENTORY_REPLICA_DOWN;
 	metrics[METRIC_MESSAGES] = s->state.msgs;
 	metrics[METRIC_BYTES] = s->state.bytes;
-	metrics[METRIC_STORED] = s->state.last_seq - s->state.skipped_count;
+	const uint64_t unused =
+		s->state.skipped_count + stream_finished_totals(station_stream(item->station)).taken_seqs;
+	metrics[METRIC_STORED] = s->state.last_seq - u64_min(s->state.last_seq, unused);
 	metrics[METRIC_LAST_MESSAGE_NS] = s->state.last_time_ns > 0 ? (uint64_t)s->state.last_time_ns : 0;
 	metrics[METRIC_RATE] = station_sample_rate(item->station, metrics[METRIC_STORED]);
 	metrics[METRIC_DEAD_LETTERS] = s->dead_letters->count;

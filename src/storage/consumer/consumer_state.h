@@ -80,8 +80,8 @@ struct pending {
 	uint32_t bytes;
 	uint16_t subject_n;
 	uint8_t priority;             /* 0: there are none, or this replica has not read the message */
-	bool knows_job : 1; /* completions.c: its message was read for the record of the finished job */
-	bool completes : 1; /* with `acking`: the job gets that record */
+	bool knows_job : 1;           /* completions.c: its message was read for the record of the finished job */
+	bool completes : 1;           /* with `acking`: the job gets that record */
 	uint8_t *subject;             /* owned; only where an ack removes the message from the stream */
 	struct delivery_trace *trace; /* owned; may be NULL */
 	enum job_state state;         /* job_state.c: as it is counted */

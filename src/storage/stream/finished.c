@@ -18,6 +18,16 @@ static bool finished_record_counts(const struct machine *m, const struct record 
 	       machine_holds(m, job->last_seq);
 }
 
+/* A copy gets its removals after its records, so the states of its older jobs may be outdated. */
+static bool finished_record_inherits(
+	const struct machine *m, const struct record *r, struct fingerprint id, uint64_t job_seq)
+{
+	if (!(r->flags & MACHINE_FINISHED_COPY)) return job_ids_may_inherit(m, id, job_seq);
+	const uint64_t newest_seq = job_table_newest(&m->job_ids, id);
+	const struct finished_entry *other = finished_table_get(&m->finished, newest_seq);
+	return (other ? other->last_seq : newest_seq) <= job_seq;
+}
+
 bool finished_apply(struct machine *m, const struct record *r, uint64_t *job_seq)
 {
 	struct finished_job job = { 0 };
@@ -34,6 +44,10 @@ bool finished_apply(struct machine *m, const struct record *r, uint64_t *job_seq
 		.outcome = job.outcome };
 	if (!finished_table_add(&m->finished, &entry)) return false;
 	job_waiters_wake(&m->waiters, job.last_seq);
+	if (job.id.n == 0) return true;
+
+	const struct fingerprint id = fingerprint_of_id(job.id);
+	if (finished_record_inherits(m, r, id, job.last_seq)) job_ids_claim(m, r->seq, id);
 	return true;
 }
 
@@ -43,6 +57,7 @@ void finished_remove(struct machine *m, uint64_t seq)
 	if (!e) return;
 	removal_log_note(&m->removals, SET_DELAYED, seq, m->time_ns);
 	finished_table_remove(&m->finished, e);
+	job_ids_release(m, seq);
 }
 
 void finished_remove_through(struct machine *m, uint64_t seq)
@@ -78,7 +93,7 @@ const struct finished_entry *stream_finished_find(const struct stream *s, uint64
 
 const struct finished_entry *stream_finished_before(const struct stream *s, uint64_t seq)
 {
-	return sorted_map_before(&s->machine.finished.by_seq, seq);
+	return seq ? sorted_map_previous(&s->machine.finished.by_seq, seq - 1) : NULL;
 }
 
 uint64_t stream_finished_next(const struct stream *s, uint64_t from)
@@ -94,7 +109,8 @@ struct finished_totals stream_finished_totals(const struct stream *s) { return s
 /* The log keeps an entry whole until it rewrites its segment, so a record must not share one with payloads. */
 static bool batch_takes_finished(const struct stream_batch *b, size_t bytes)
 {
-	return b->admission == LOG_ADMIT_FREES && b->records < BATCH_RECORDS_MAX && b->body.n + bytes <= BATCH_BYTES_MAX;
+	return b->admission == LOG_ADMIT_FREES && b->records < BATCH_RECORDS_MAX &&
+	       b->body.n + bytes <= BATCH_BYTES_MAX;
 }
 
 enum err finished_entry_begin(struct stream *s, struct slice list, size_t other_bytes)

@@ -10,7 +10,10 @@ enum { SLACK_JOBS = 256, SLACK_BYTES = 1024 * 1024 };
 enum { SHORTAGE_AGE_S = 5 };
 enum { CHECK_MS_MIN = 200, CHECK_MS_MAX = 2000 };
 
-static bool stream_is_short_of_room(const struct stream *s) { return group_lacks_space(s->group); }
+static bool stream_is_short_of_room(const struct stream *s)
+{
+	return group_lacks_space(s->group) || stream_job_share(s) >= JOB_SHARE_TIGHT;
+}
 
 static int64_t finished_age_max_ns(const struct stream *s)
 {
@@ -88,8 +91,8 @@ void finished_evict(struct stream *s)
 	v->is_due = false;
 	if (seq) eviction_propose(s, seq);
 	if (io_timer_is_armed(&v->timer)) return;
-	eviction_check_after(
-		s, u64_min(u64_max((uint64_t)c->stages.keep_finished_ns / 4, MILLIS(CHECK_MS_MIN)), MILLIS(CHECK_MS_MAX)));
+	eviction_check_after(s,
+		u64_min(u64_max((uint64_t)c->stages.keep_finished_ns / 4, MILLIS(CHECK_MS_MIN)), MILLIS(CHECK_MS_MAX)));
 }
 
 void finished_evict_stop(struct stream *s)

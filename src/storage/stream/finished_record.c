@@ -73,7 +73,7 @@ struct finished_job finished_job_of_msg(const struct stream *s, const struct str
 	if (m->header.n == 0) return job;
 
 	const uint64_t waiting_seq = machine_waiting_seq(&s->machine, m);
-	const struct slice id = header_get(m->header, SLICE(JOB_ID_HEADER));
+	const struct slice id = stream_has_job_id(s, m->seq) ? header_job_id(m->header) : SLICE_NULL;
 	if (waiting_seq) job.first_seq = waiting_seq;
 	if (id.n <= JOB_ID_BYTES_MAX) job.id = id;
 	return job;
@@ -94,6 +94,6 @@ void result_header_relay(struct buf *to, struct slice header)
 {
 	const struct slice result = header.n ? header_get_in_any_case(header, SLICE(RESULT_HEADER)) : SLICE_NULL;
 	if (result.n == 0) return;
-	if (result.n > RESULT_BYTES_MAX || header_append(to, SLICE(RESULT_HEADER), result) != OK)
-		(void)!header_append(to, SLICE(RESULT_HEADER), SLICE("dropped"));
+	if (result.n > RESULT_BYTES_MAX || !header_append(to, SLICE(RESULT_HEADER), result))
+		(void)header_append(to, SLICE(RESULT_HEADER), SLICE("dropped"));
 }

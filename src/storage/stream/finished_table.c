@@ -64,6 +64,21 @@ void finished_table_mark_all(struct finished_table *t)
 		(void)dirty_set_mark(&t->dirty, e->seq >> BLOCK_SHIFT);
 }
 
+void finished_table_begin_capture(struct finished_table *t, struct state_batch *batch)
+{
+	uint8_t value[sizeof t->totals.taken_seqs];
+	le64_put(value, t->totals.taken_seqs);
+	if (t->totals.taken_seqs) state_batch_put(batch, FINISHED_TAKEN_KEY, slice_of(value, sizeof value));
+	(void)dirty_set_begin_capture(&t->dirty);
+}
+
+enum err finished_table_restore_taken(struct finished_table *t, struct slice value)
+{
+	if (value.n != sizeof t->totals.taken_seqs) return ERR_CORRUPT;
+	t->totals.taken_seqs = le64_get(value.p);
+	return OK;
+}
+
 void finished_table_write(const struct finished_table *t, uint64_t number, struct state_batch *batch)
 {
 	struct buf value = { 0 };

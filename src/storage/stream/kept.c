@@ -147,7 +147,7 @@ void kept_in_span(void *owner, const struct log_span *span, struct log_live *out
 	const uint64_t before = kept_on_disk_from(s, span->seq_before + 1) - 1;
 	uint64_t bytes, msgs = seq_index_live_in(ix, before, span->seq_last, &bytes);
 	const uint64_t held_bytes = kept_delayed_bytes(s, span, before) + kept_dead_letter_bytes(s, span, before) +
- kept_finished_bytes(s, span, before);
+				    kept_finished_bytes(s, span, before);
 	out->bytes = u64_min(kept_stored_bytes(s, span, msgs, bytes) + held_bytes, span->bytes);
 	if (diag_fault(s->options.diag, FAULT_bug_s29_estimate_drops))
 		out->is_dead = held_bytes == 0 && kept_estimate_is_zero(s, span, msgs, bytes);

@@ -8,7 +8,7 @@
  * replica · 'eh' their history · 'g' epochs · 'gs' skips · 't' + block number (8): messages with a time to live · 'k' + …: the consumer module's ·
  * 'j', 'l' + id (8): dead letters · 'o' positions of origins · 'u', 'v' + block number (8): schedules, delayed messages ·
  * 'm' the head of the manifest · 'n' + first sequence (8): an object in the tier · 'w' + block number (8): freed sequences ·
- * 'z' + block number (8): finished jobs. */
+ * 'x' + block number (8): job ids · 'z' + block number (8): finished jobs · 'zt' the sequences that they have taken. */
 #ifndef THEBES_STREAM_MACHINE_H
 #define THEBES_STREAM_MACHINE_H
 
@@ -20,6 +20,7 @@
 #include "lost_ranges.h"
 #include "expiries.h"
 #include "finished_table.h"
+#include "job_ids.h"
 #include "origin_table.h"
 #include "removal_log.h"
 #include "seq_index.h"
@@ -64,6 +65,7 @@ enum machine_msg_flags {            /* record.flags of RECORD_MSG; bits 0 and 1 
 	MACHINE_ROLLUP_SUBJECT = 4, /* removes older messages of its subject */
 	MACHINE_ROLLUP_ALL = 8,     /* removes everything before it */
 	MACHINE_FIRED = 16,         /* a delayed message that is due; also of RECORD_SKIP */
+	MACHINE_JOB_ID = 32,        /* claims the id in its headers; also of RECORD_DELAYED and RECORD_REJECTED */
 };
 enum { FIRED_FORMAT_LEVEL = 9 };
 
@@ -127,6 +129,7 @@ struct machine {
 	struct finished_table finished;
 	struct sorted_map waiters; /* by sequence: of struct job_waiter (borrowed); neither stored nor in the hash */
 	struct dead_letters dead_letters;
+	struct job_table job_ids;
 	struct origin_table origins;
 	struct epochs epochs; /* without their end */
 	bool epochs_dirty, epochs_captured;

@@ -119,6 +119,7 @@ static void delayed_remove(struct machine *m, uint64_t seq)
 {
 	const size_t at = recurring_offset(m, seq);
 	expiries_remove(&m->delayed, seq);
+	job_ids_release(m, seq);
 	if (at == m->recurring.n || le64_get(m->recurring.p + at) != seq) return;
 	m->recurring.n -= sizeof seq;
 	memmove(m->recurring.p + at, m->recurring.p + at + sizeof seq, m->recurring.n - at);
@@ -189,7 +190,7 @@ void schedules_remove_lost(struct machine *m, const struct machine_rebuild *v)
 bool machine_holds(const struct machine *m, uint64_t seq)
 {
 	return dead_letters_hold(&m->dead_letters, seq) || expiries_find(&m->delayed, seq) ||
- finished_table_get(&m->finished, seq);
+	       finished_table_get(&m->finished, seq);
 }
 
 /* Earlier versions stored the header of a client too, so it can name only what has left the stream. */
@@ -317,8 +318,7 @@ uint64_t stream_unused_from(const struct stream *s, uint64_t first, uint64_t las
 {
 	const struct machine *m = &s->machine;
 	uint64_t from = m->intact_from ? u64_min(u64_max(m->intact_from, first), last + 1) : last + 1;
-	for (unsigned i = 0; i < UNUSED_LOOKUPS_MAX && from > first && seq_is_never_live(m, from - 1); i++)
-		from--;
+	for (unsigned i = 0; i < UNUSED_LOOKUPS_MAX && from > first && seq_is_never_live(m, from - 1); i++) from--;
 	return from;
 }
 

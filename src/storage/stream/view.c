@@ -271,7 +271,7 @@ static void view_copy_held(struct stream_view *v, const struct machine *m)
 	for (uint64_t seq = 0; (seq = machine_next_held(m, seq + 1)) != 0 && seq <= m->seqs.last_seq;)
 		if (!seq_index_is_live(&m->seqs, seq))
 			v->held[v->held_count++] = (struct view_held) { seq, expiries_find(&m->delayed, seq) != NULL,
- finished_table_get(&m->finished, seq) != NULL };
+				finished_table_get(&m->finished, seq) != NULL };
 }
 
 struct stream_view *stream_view_open(struct stream *s)

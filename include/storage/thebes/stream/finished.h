@@ -36,11 +36,11 @@ void finished_job_append(struct buf *list, const struct finished_job *job);
 /* Returns the id, the sequences and the stored time of a job from its message. The id points into it. */
 struct finished_job finished_job_of_msg(const struct stream *s, const struct stream_msg *m);
 
-/* Returns the most that its record adds to an entry. The id may be in its header too. */
+/* Returns the most that its record adds to an entry. */
 static inline size_t finished_job_bytes_max(size_t id_n, size_t result_n)
 {
-	enum { FIXED_BYTES = 112, ID_HEADER_BYTES = 32 };
-	return FIXED_BYTES + (id_n ? ID_HEADER_BYTES + 2 * id_n : 0) + result_n;
+	enum { FIXED_BYTES = 112 }; /* both heads, the subject and the padding */
+	return FIXED_BYTES + id_n + result_n;
 }
 
 bool result_is_valid(struct slice result); /* JSON of at most RESULT_BYTES_MAX */
@@ -74,7 +74,7 @@ uint64_t stream_finished_next(const struct stream *s, uint64_t from); /* the seq
 struct finished_totals {
 	uint64_t counts[OUTCOME_COUNT];
 	uint64_t bytes;
-	uint64_t taken_seqs; /* by the records that this replica has applied since it loaded its state */
+	uint64_t taken_seqs; /* by all records so far, also by removed ones */
 };
 struct finished_totals stream_finished_totals(const struct stream *s);
 

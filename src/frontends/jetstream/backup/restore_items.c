@@ -91,7 +91,7 @@ static void restore_strip_status(struct restore *w, struct stream_msg *m)
 static enum err take_finished(struct restore *w, struct stream *stream, const struct stream_msg *m)
 {
 	const bool is_allowed = !log_format_level_refusal(w->api->stations->groups->log, FINISHED_FORMAT_LEVEL) &&
-		stream_may_grow(stream, NULL);
+				stream_may_grow(stream, NULL);
 	w->step_bytes += finished_job_bytes_max(0, m->payload.n);
 	struct stream_req *req = is_allowed && w->step_bytes >= RESTORE_STEP_BYTES ? &w->stream_req : NULL;
 	const enum err e = is_allowed ? stream_restore_finished(stream, &w->last_seq, m, req) : OK;

@@ -124,8 +124,9 @@ static bool log_part(struct consumer *c)
 	*q = (struct state_log) { .req = { .done = log_done }, .set = c->set, .id = c->id };
 	record_state(&b, &outcomes, c);
 	c->log.is_requeued = false;
-	enum err e = outcomes.n ? stream_propose_completions(c->set->stream, buf_slice(&outcomes), buf_slice(&b), &q->req)
-	: stream_propose_consumer(c->set->stream, buf_slice(&b), &q->req);
+	enum err e = outcomes.n
+			     ? stream_propose_completions(c->set->stream, buf_slice(&outcomes), buf_slice(&b), &q->req)
+			     : stream_propose_consumer(c->set->stream, buf_slice(&b), &q->req);
 	if (outcomes.p) buf_deinit(&outcomes);
 	buf_deinit(&b);
 	if (e == OK) return !list_is_empty(&c->log.unlogged);
@@ -555,7 +556,8 @@ static void apply_kind(struct consumer *c, const struct delivery *d, struct slic
 	const bool is_parked = is_term && p->sseq == d->sseq && pending_park_refused(p, reason);
 	if (is_term && p->sseq == d->sseq && !is_parked) (void)pending_fail(p, DEAD_REFUSED, reason);
 	if (is_ack || (is_term && !is_parked)) ack_one(c, p); /* with ack policy `all` also the messages before it */
-	if (has_failed || (may_be_late && ack_after_max_deliver(c, d, completes, header))) sseq = d->sseq; /* p may be an earlier one */
+	if (has_failed || (may_be_late && ack_after_max_deliver(c, d, completes, header)))
+		sseq = d->sseq; /* p may be an earlier one */
 	if (is_nak) {
 		struct buf text = { 0 };
 		nak(c, p, rest, nak_reason_of_body(&text, rest, reason));

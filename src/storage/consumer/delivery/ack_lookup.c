@@ -76,9 +76,11 @@ void consumer_lookup_meta(struct consumer *c)
 		!io_timer_is_armed(&c->log.meta_timer)) {
 		const struct pending *p = CONTAINER_OF(c->log.awaiting_meta.next, struct pending, link_by_log);
 		struct stream_read *r = &c->log.meta_read;
-		*r = (struct stream_read) {
-			.done = ack_meta_read_done, .from = p->sseq, .is_exact = p->completes, .max_msgs = 1, .max_bytes = META_READ_BYTES
-		};
+		*r = (struct stream_read) { .done = ack_meta_read_done,
+			.from = p->sseq,
+			.is_exact = p->completes,
+			.max_msgs = 1,
+			.max_bytes = META_READ_BYTES };
 		r->result = stream_read_now(c->set->stream, r);
 		if (r->result == ERR_AGAIN) {
 			c->log.is_reading_meta = true;

@@ -214,8 +214,8 @@ void pending_note_job(struct pending *p, const struct stream_msg *m);
 void pending_complete(struct pending *p, struct slice header); /* of the ack; call consumer_end_pending next */
 /* For the late ack of a message that consumer_has_failed: returns it as an open pending message, or NULL. */
 struct pending *consumer_reopen_failed(struct consumer *c, uint64_t sseq, uint64_t cseq);
-size_t pending_completion_bytes(const struct pending *p); /* of memory */
-size_t pending_outcome_bytes(const struct pending *p);    /* in an entry, at most */
+size_t pending_completion_bytes(const struct pending *p);               /* of memory */
+size_t pending_outcome_bytes(const struct pending *p);                  /* in an entry, at most */
 void pending_append_outcome(struct buf *list, const struct pending *p); /* if it has one */
 
 #endif

@@ -19,7 +19,7 @@ static struct job_progress consumer_job_progress(struct consumer *c, const struc
 	const struct pending *p = pending_find(c, m->seq);
 	const bool is_snoozed = p && p->state == JOB_RETRYING; /* perhaps without an attempt */
 	struct job_progress job = { .is_delivered = at.deliveries > 0 || is_snoozed,
- .attempts = (uint32_t)u64_min(at.deliveries, UINT32_MAX) };
+		.attempts = (uint32_t)u64_min(at.deliveries, UINT32_MAX) };
 	switch (at.state) {
 	case MESSAGE_WAITING: job.is_open = where_may_match(c, m, &work); break;
 	case MESSAGE_PENDING: job.is_open = consumer_job(c, m->seq, m).state < JOB_DEAD; break;

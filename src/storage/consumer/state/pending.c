@@ -141,7 +141,7 @@ void pending_free(struct pending *p)
 	if (p->count > 1) c->pending.redelivered_count--;
 	c->pending.resent_count -= p->is_resent;
 	consumer_release(c, (size_t)PENDING_MEMORY_BYTES + p->subject_n + p->reason_n +
- (p->completion ? pending_completion_bytes(p) : 0));
+				    (p->completion ? pending_completion_bytes(p) : 0));
 	if (c->leader.awaits_memory) consumer_mark_if_waiting(c);
 	pending_free_unlinked(p);
 }

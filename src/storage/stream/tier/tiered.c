@@ -48,7 +48,7 @@ uint64_t stream_stored_bound_in(const struct stream *s, uint64_t first, uint64_t
 	const struct expiry *delayed = expiries_next(&m->delayed, first);
 	if ((delayed && delayed->seq <= last) || views_pin_in(s, first, last)) return last - first + 1;
 	return count + sorted_map_count_in(&m->dead_letters.by_seq, first, last) +
- sorted_map_count_in(&m->finished.by_seq, first, last);
+	       sorted_map_count_in(&m->finished.by_seq, first, last);
 }
 
 void stream_tier_set_problem(struct stream *s, const char *why)

@@ -160,6 +160,15 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 		b->floor_count = COUNT_OF(priority_floors);
 		return true;
 	}
+	if (strcmp(name, "--results") == 0 && value == 1) {
+		static const struct batch_floor result_floors[] = { { "results: stored", 100 },
+			{ "results: job cancelled", 5 }, { "results: id reused", 10 },
+			{ "results: ack of a dead job", 10 } };
+		b->variant = SCENARIO_RESULTS;
+		b->floors = result_floors;
+		b->floor_count = COUNT_OF(result_floors);
+		return true;
+	}
 	if (strcmp(name, "--cancel") == 0 && value == 1) {
 		static const struct batch_floor cancel_floors[] = { { "cancel: in time", 30 },
 			{ "cancel: after a delivery", 5 }, { "cancel: id used again", 20 } };

@@ -87,5 +87,5 @@ bool setting_is_for_queues(const struct setting *row)
 		"default_" };
 	for (size_t i = 0; i < COUNT_OF(others); i++)
 		if (slice_has_prefix(slice_of_str(row->key), slice_of_str(others[i]))) return false;
-	return !slice_eq_str(SLICE("retention"), row->needs);
+	return !slice_eq_str(SLICE("retention"), row->needs) || strcmp(row->key, "keep_finished") == 0;
 }

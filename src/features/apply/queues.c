@@ -56,6 +56,7 @@ void apply_queue_settle(struct apply_job *job, struct apply_entry *e)
 {
 	const bool has_protection = entry_take_default(job, e, "protect");
 	const bool has_renewal = entry_take_default(job, e->workers, "auto_renew");
+	(void)entry_take_default(job, e, "keep_finished");
 	if (!has_protection || !has_renewal)
 		apply_warn(job, e,
 			"it gets no deletion protection or lease renewal from a server that is not fully upgraded: "

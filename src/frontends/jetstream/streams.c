@@ -11,6 +11,7 @@
 #include "thebes/api_cluster.h"
 #include "thebes/consumer_local.h"
 #include "thebes/consumer_queue.h"
+#include "thebes/job_report.h"
 #include "thebes/js_settings.h"
 #include "thebes/mirror.h"
 #include "thebes/mqtt_store_name.h"

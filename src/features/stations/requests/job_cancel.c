@@ -11,6 +11,7 @@
 #include "thebes/auth_requests.h"
 #include "thebes/consumer_cancel.h"
 #include "thebes/stream/cancel.h"
+#include "thebes/stream/finished.h"
 #include "thebes/stream/schedules.h"
 
 enum { CANCEL_SYNCS_MAX = 16 };

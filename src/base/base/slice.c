@@ -185,7 +185,7 @@ static bool is_reordering(struct slice s)
 void buf_append_clean(struct buf *b, struct slice text)
 {
 	for (size_t n; text.n; text = slice_from(text, n)) {
-		n = is_reordering(text) ? 3 : 1;
+		n = is_reordering(text) ? 3 : is_control(text) && text.p[0] == 0xc2 ? 2 : 1;
 		if (n == 1 && !is_control(text))
 			buf_append_byte(b, text.p[0]);
 		else

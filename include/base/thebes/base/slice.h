@@ -80,7 +80,7 @@ static inline void buf_append_byte(struct buf *b, uint8_t c)
 }
 void buf_printf(struct buf *b, const char *fmt, ...) printf_like(2, 3);
 void buf_vprintf(struct buf *b, const char *fmt, va_list ap);
-/* Appends untrusted text for one line of output: control characters (C0, DEL, C1 in UTF-8) become "\x0a". */
+/* Appends untrusted text for one line of output: each byte of a control character (C0, DEL, C1) becomes "\x0a". */
 void buf_append_clean(struct buf *b, struct slice text);
 /* Appends one word of a shell command that users can copy, quoted if needed. */
 void buf_append_shell_word(struct buf *b, const char *word);

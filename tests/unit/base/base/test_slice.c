@@ -140,7 +140,8 @@ static void cleaned_text_stays_on_its_line(void **state)
 		{ "", "" },
 		{ "plain caf\xc3\xa9 \xe2\x82\xac", "plain caf\xc3\xa9 \xe2\x82\xac" },
 		{ "a\r\nb\x1b[m\x7f", "a\\x0d\\x0ab\\x1b[m\\x7f" },
-		{ "\xc2\x9b", "\\xc2\x9b" },
+		{ "\xc2\x9b", "\\xc2\\x9b" },
+		{ "\xc2\x80\xc2\x9f!", "\\xc2\\x80\\xc2\\x9f!" },
 		{ "\xc2", "\xc2" },
 		{ "\xc2\xa0", "\xc2\xa0" },
 	};

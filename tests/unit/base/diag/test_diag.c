@@ -47,7 +47,7 @@ static void client_text_cannot_forge_a_line(void **state)
 		{ "caf\xc3\xa9 \xe2\x82\xac", "caf\xc3\xa9 \xe2\x82\xac\n" },
 		{ "\xc2\x9b"
 		  "31m \xc2\xa9",
-			"\\xc2\x9b"
+			"\\xc2\\x9b"
 			"31m \xc2\xa9\n" },
 		{ "", "\n" },
 		{ "100%s", "100%s\n" },

@@ -193,12 +193,14 @@ static bool option_take_variant(struct option *d, size_t option, unsigned comman
 	return false;
 }
 
+/* These keep the settings that are not given, so their options have no default. */
+static const uint16_t changing_commands[] = { COMMAND_station_set, COMMAND_group_set, COMMAND_queue_set,
+	COMMAND_alert_set, COMMAND_flow_set, COMMAND_tier_set, COMMAND_account_set, COMMAND_COUNT };
+
 struct option cli_option_of_command(size_t option, unsigned command)
 {
 	struct option d = cli_options[option];
-	const bool keeps_settings =
-		command == COMMAND_station_set || command == COMMAND_group_set || command == COMMAND_queue_set;
-	if (keeps_settings && !cli_option_is_common(option)) d.fallback = "";
+	if (command_is_listed(changing_commands, command) && !cli_option_is_common(option)) d.fallback = "";
 	if (!option_take_variant(&d, option, command))
 		(void)option_take_variant(&d, option, queue_option_base(option, command));
 	return d;

@@ -62,6 +62,14 @@ def test_the_help_names_no_default_that_a_command_lacks():
         assert wrong not in good(thebes("help", *command.split()))
 
 
+def test_a_set_command_shows_no_default_of_its_add():
+    def defaults(*command):
+        return set(re.findall(r"(--\S+) .* (\(\S+\))(?: \[\$\w+\])*$", good(thebes("help", *command)), re.M))
+    nouns = [command.split()[0] for command in commands_in(good(thebes("help", "all"))) if command.endswith(" set")]
+    assert {"alert", "flow", "tier", "account"} <= set(nouns) and ("--lag", "(1000)") in defaults("alert", "add")
+    assert {noun: defaults(noun, "set") for noun in nouns} == dict.fromkeys(nouns, set())
+
+
 def test_the_help_of_a_command_has_only_its_own_options():
     for words in (("station", "--help"), ("help", "station"), ("-h", "station")):
         noun = good(thebes(*words))

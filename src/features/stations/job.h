@@ -171,7 +171,8 @@ bool consumer_has_jobs_of_station(json_t *info); /* a temporary consumer only re
 
 /* ---- station_report.c ---- */
 
-job_step parts_list_groups; /* sets `consumers` of the parts */
+job_step parts_list_groups;           /* sets `consumers` of the parts */
+job_step parts_list_permitted_groups; /* the same, but after a refusal `consumers` stays NULL */
 job_step streams_list_all, permitted_streams_find;
 #define STREAMS_LIST_STEPS                                                                                             \
 	streams_list_all, permitted_streams_find /* make a part of each stream that the user may see */

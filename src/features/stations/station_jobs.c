@@ -50,11 +50,13 @@ static void jobs_check_request(struct station_job *job)
 		json_get_count(job->request, "limit") ? json_get_count(job->request, "limit") : JOBS_PAGE_DEFAULT;
 }
 
-/* A user who may only write to the station can list its delayed jobs. */
+/* A user who may only write to the station can list its delayed jobs, but gets no numbers of the groups. */
 static void jobs_list_groups(struct station_job *job)
 {
 	if (json_get_field(job->request, "group") || !json_field_is(job->request, "state", job_state_name(JOB_DELAYED)))
 		parts_list_groups(job);
+	else
+		parts_list_permitted_groups(job);
 }
 
 static bool parts_have_consumer(const struct station_job *job, const char *name)

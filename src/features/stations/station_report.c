@@ -209,6 +209,16 @@ static void part_list_groups(struct station_job *job, unsigned part)
 }
 void parts_list_groups(struct station_job *job) { job_each(job, 0, job->part_count, part_list_groups); }
 
+static void part_list_permitted_groups(struct station_job *job, unsigned part)
+{
+	if (!job->parts[part].is_unavailable) consumers_list(job, part, consumers_listed);
+}
+
+void parts_list_permitted_groups(struct station_job *job)
+{
+	job_each(job, 0, job->part_count, part_list_permitted_groups);
+}
+
 void streams_list_all(struct station_job *job) { job_call_pages(job, true, "streams", streams_listed, "STREAM.LIST"); }
 
 static void group_list_choose(struct station_job *job)

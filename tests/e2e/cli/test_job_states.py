@@ -193,6 +193,8 @@ async def test_users_with_few_rights_see_what_they_may(site, connect):
         return json.loads(good(site.run("station", "info", "jobs", "--json", user=user)))["jobs"]
     assert known("reader") == known("viewer") == dict.fromkeys(STATES, 1) and len(site.jobs(user="reader")) == 5
     assert known("writer") == {"delayed": 1, "dead": 1} and len(site.jobs("--state", "delayed", user="writer")) == 1
+    for user, wanted in (("reader", known("reader")), ("writer", known("writer"))):
+        assert Web(site.server, user, "secret").get("stations/jobs/jobs?state=delayed").json["counts"] == wanted
     assert known("listed") == {"delayed": 1, "waiting": 1, "dead": 1}
     for user in ("writer", "viewer"):
         bad(site.run("job", "ls", "jobs", user=user), 1)

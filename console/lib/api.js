@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // The client of the REST API. URLs are relative, so that the console works under any path prefix.
 
+import { quoteValues } from "./json.js";
+
 /** @import { AnswerOf, BodyOf, Filled, Method, PathValues, Pattern, QueryOf, Route } from "./operations.js" */
 /** @typedef {Record<string, string | string[] | number | boolean | null | undefined>} Query a list repeats its parameter */
 
@@ -49,7 +51,8 @@ export function url(route, query) {
  * @template [Parameters=Query]
  * @template [Body=unknown]
  * @typedef {{ query?: Parameters, body?: Body, raw?: XMLHttpRequestBodyInit, headers?: Record<string, string>, signal?: AbortSignal,
- *   onProgress?: (sentBytes: number) => void, onEvent?: (name: string, data: string) => unknown }} Options
+ *   onProgress?: (sentBytes: number) => void, onEvent?: (name: string, data: string) => unknown,
+ *   verbatim?: string }} Options verbatim: the name of a member with a user's JSON, which is returned as its text
  */
 
 /**
@@ -91,7 +94,7 @@ async function readEvents(stream, onEvent) {
  * @template Answer
  * @param {Method} method @param {string} route @param {Options} options @returns {Promise<Answer>}
  */
-async function request(method, route, { query, body, raw, headers, signal, onProgress, onEvent }) {
+async function request(method, route, { query, body, raw, headers, signal, onProgress, onEvent, verbatim }) {
 	// A browser resolves these names, also when they are encoded, so the request would reach another object.
 	if (/(^|\/)\.\.?(\/|$)/.test(route)) throw new ApiError(400, 'A browser cannot use the names "." and "..": use the command line.');
 	let response, text;
@@ -110,6 +113,7 @@ async function request(method, route, { query, body, raw, headers, signal, onPro
 		throw new ApiError(0, "The server does not answer.");
 	}
 	// Payloads are strings in an answer, so parsing does not touch their numbers.
+	if (text && verbatim) text = quoteValues(text, verbatim);
 	const answer = text && response.headers.get("Content-Type")?.includes("json") ? JSON.parse(text) : null;
 	if (response.ok) return answer;
 	if (response.status === 401 && !route.startsWith("login")) activity.onUnauthorized();
@@ -124,6 +128,12 @@ async function request(method, route, { query, body, raw, headers, signal, onPro
 export function get(route, query, signal) {
 	return request("GET", route, { query, signal });
 }
+
+/**
+ * Sends a request that changes nothing: a POST if it has a body, else a GET.
+ * @param {string} route @param {Options} options @returns {Promise<unknown>}
+ */
+export const read = (route, options) => request(options.body ? "POST" : "GET", route, options);
 
 /** Returns the bytes of a download. @param {string} route @param {Query} query @param {AbortSignal} signal */
 export async function getBytes(route, query, signal) {
@@ -147,6 +157,17 @@ export async function send(method, route, options = {}) {
 	} finally {
 		activity.removals -= removals;
 		activity.changes++;
+		activity.onChange();
+	}
+}
+
+/** Runs a series of changes. The page loads its data again only after the last one. @param {() => Promise<void>} run */
+export async function inSeries(run) {
+	activity.removals++;
+	try {
+		await run();
+	} finally {
+		activity.removals--;
 		activity.onChange();
 	}
 }

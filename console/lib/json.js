@@ -71,3 +71,25 @@ export function formatJson(text, isCut = false) {
 	if (isEmpty) newLine();
 	return [...tokens, { kind: isInsideString ? "string" : "plain", text: rest }];
 }
+
+/**
+ * Replaces the value of each member `name` by a string with that value's text, which JSON.parse then leaves as it is.
+ * @param {string} text valid JSON @param {string} name
+ */
+export function quoteValues(text, name) {
+	let [quoted, copied, start, depth, previous] = ["", 0, 0, 0, ""];
+	for (const { 0: token, index } of text.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\],:]/g)) {
+		if (!start) {
+			if (token === ":" && previous === `"${name}"`) start = index + 1;
+			previous = token;
+		} else if (depth === 0 && (token === "," || token === "}")) {
+			quoted += text.slice(copied, start) + JSON.stringify(text.slice(start, index).trim());
+			[copied, start] = [index, 0];
+		} else if (token === "{" || token === "[") {
+			depth++;
+		} else if (token === "}" || token === "]") {
+			depth--;
+		}
+	}
+	return quoted + text.slice(copied);
+}

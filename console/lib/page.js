@@ -1,18 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 // What a page gets from the console: its parameters, its query, and data that is kept fresh for as long as its view asks for it.
 
-import { activity, ApiError, get, queryString } from "./api.js";
+import { activity, ApiError, queryString, read } from "./api.js";
 import { redraw } from "./dom.js";
 import { go } from "./router.js";
 
-/** @import { AnswerOf, QueryOf, Route } from "./operations.js" */
+/** @import { AnswerOf, BodyOf, QueryOf, Route } from "./operations.js" */
 
 const REFRESH_MS = 2000;
 const OVERDUE_MS = 5000;
 const ANSWER_TIMEOUT_MS = 60_000;
 
 /**
- * The latest answer to a GET request.
+ * The latest answer to a request that changes nothing.
  * @template Data
  */
 export class Resource {
@@ -33,10 +33,10 @@ export class Resource {
 	#pending;
 	#timer = 0;
 
-	/** @param {Route<"GET">} route @param {import("./api.js").Query | undefined} query @param {number} every */
-	constructor(route, query, every) {
+	/** @param {string} route @param {import("./api.js").Options} options @param {number} every */
+	constructor(route, options, every) {
 		this.route = route;
-		this.query = query;
+		this.options = options;
 		this.every = every;
 	}
 
@@ -69,7 +69,7 @@ export class Resource {
 		const overdue = setInterval(() => ((this.isStale = true), redraw()), OVERDUE_MS);
 		try {
 			const signal = AbortSignal.any([pending.signal, AbortSignal.timeout(ANSWER_TIMEOUT_MS)]);
-			this.data = /** @type {Data} */ (await get(this.route, this.query, signal));
+			this.data = /** @type {Data} */ (await read(this.route, { ...this.options, signal }));
 			this.error = undefined;
 			this.time = Date.now();
 		} catch (error) {
@@ -117,15 +117,16 @@ export class Page {
 	/**
 	 * Returns the data of a route. Call it in the view: a resource that a draw does not ask for is dropped.
 	 * @template {Route<"GET">} R
-	 * @param {R} route @param {QueryOf<"GET", R>} [query] @param {{ every?: number }} [options] `every` 0 loads it once
+	 * @param {R} route @param {QueryOf<"GET", R>} [query]
+	 * @param {{ every?: number, verbatim?: string }} [options] `every` 0 loads it once
 	 */
-	get(route, query, { every = REFRESH_MS } = {}) {
+	get(route, query, { every = REFRESH_MS, verbatim } = {}) {
 		const id = route + queryString(query);
 		let resource = this.#resources.get(id);
 		if (!resource) {
-			resource = new Resource(route, query, every);
+			resource = new Resource(route, { query, verbatim }, every);
 			const names = Object.keys(query ?? {}).join();
-			const isReplaced = (/** @type {Resource<unknown>} */ old) => !old.isUsed && old.route === route && Object.keys(old.query ?? {}).join() === names;
+			const isReplaced = (/** @type {Resource<unknown>} */ old) => !old.isUsed && old.route === route && Object.keys(old.options.query ?? {}).join() === names;
 			const replaced = [...this.#resources.values()].find(isReplaced);
 			if (replaced) Object.assign(resource, { data: replaced.data, time: replaced.time });
 			this.#resources.set(id, resource);
@@ -133,6 +134,20 @@ export class Page {
 		resource.isUsed = true;
 		resource.update();
 		return /** @type {Resource<AnswerOf<"GET", R>>} */ (resource);
+	}
+
+	/**
+	 * Does the same for a POST that changes nothing. It never returns the answer to another body.
+	 * @template {Route<"POST">} R
+	 * @param {R} route @param {NoInfer<BodyOf<"POST", R>>} body @param {{ verbatim?: string }} [options]
+	 */
+	lookUp(route, body, { verbatim } = {}) {
+		const id = route + JSON.stringify(body);
+		const resource = this.#resources.get(id) ?? new Resource(route, { body, verbatim }, REFRESH_MS);
+		this.#resources.set(id, resource);
+		resource.isUsed = true;
+		resource.update();
+		return /** @type {Resource<AnswerOf<"POST", R>>} */ (resource);
 	}
 
 	/** Returns the time of the oldest data that the page shows and cannot refresh. */

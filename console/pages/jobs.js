@@ -1,155 +1,200 @@
 // SPDX-License-Identifier: Apache-2.0
-// The jobs of a station by their state: who runs them, and when and why they are retried.
-import { path, send } from "../lib/api.js";
+// The jobs of a station: by their state, or by their id. The URL has state, group and after for the list, id for the
+// search, and job and of (its group) for the details.
+import { path } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
-import { count } from "../lib/format.js";
+import { bytes, count } from "../lib/format.js";
 import { commandLine } from "../ui/code.js";
-import { button, querySelect } from "../ui/controls.js";
-import { formDialog } from "../ui/dialog.js";
-import { card, status, timeAgo } from "../ui/layout.js";
-import { empty, loaded } from "../ui/states.js";
+import { button, querySelect, searchBox } from "../ui/controls.js";
+import { card, notice, status, tiles, timeAgo } from "../ui/layout.js";
+import { payloadPreview } from "../ui/payload.js";
+import { empty, loaded, noRight } from "../ui/states.js";
 import { table } from "../ui/table.js";
-import { clientName, createCursorPager, deadLettersHref, groupHref, journeyHref, none, qualified } from "./common.js";
-import { JOB_STATES, jobState, jobTiles } from "./group/job-states.js";
+import { clientName, createCursorPager, groupHref, none } from "./common.js";
+import { isFinished, JOB_STATES, jobState, jobTile, statesOf } from "./group/job-states.js";
+import { jobButtons, mayRetry, retryAll, selectionButtons } from "./jobs/actions.js";
+import { addJob } from "./jobs/add.js";
+import { jobKey, jobName, jobPlace, RESULT_AS_TEXT, resultOf } from "./jobs/describe.js";
+import { jobDetail, jobPane, lookUpJob, noJob } from "./jobs/detail.js";
 import { mayWrite } from "./station/describe.js";
 import { stationHeader, stationOf } from "./station/header.js";
 
+/** @typedef {import("../lib/dom.js").View} View */
+
+const PAGE_JOBS = 50;
+const NEW_LIST = { after: null, id: null, job: null, of: null };
+const PLACE = /^@?((?:\d{1,5}:)?[1-9]\d{0,18})$/;
+
 /** @param {Api.Job} job */
-function jobTime({ due, dead_letter, last_delivery, last_progress, stored, state }) {
+function jobTime({ due, dead_letter, finished, last_delivery, stored, state }) {
+	if (finished) return h("span", "Finished ", timeAgo(finished));
 	if (due) return h("span", "Due ", timeAgo(due));
 	if (dead_letter) return h("span", "Failed ", timeAgo(dead_letter.time));
-	if (state === "running")
-		return h("span", "Started ", timeAgo(last_delivery), last_progress && h("span.muted", ", progress ", timeAgo(last_progress)));
+	if (state === "running") return h("span", "Started ", timeAgo(last_delivery));
 	return stored ? h("span", "Stored ", timeAgo(stored)) : none();
 }
 
-/** @param {string} station @param {Api.Job} job */
-function jobDetails(station, { state, member, last_error, last_error_line, dead_letter, partition, priority, id, key }) {
-	const names = [priority && `priority ${priority}`, id && `id ${id}`, key && `key ${key}`].filter(Boolean).join(", ");
-	const parts = [
-		names && h("div.small.wraps", names),
-		state === "running" && member && h("div.row", clientName(member), h("span.muted.mono", member.address)),
-		dead_letter && h("a", { href: deadLettersHref(station, { id: qualified(partition, dead_letter.id) }) }, `Dead letter ${dead_letter.id}`),
-		last_error && h("div.small.wraps", { title: last_error }, last_error_line ?? last_error),
+/** The payload or the result, and below it what matters most in the job's state. @param {Api.Job} job */
+function jobContent(job) {
+	const { state, member, last_progress, last_error, last_error_line, priority, key } = job;
+	const content = job.payload === undefined ? resultOf(job) : job;
+	const progress = last_progress && [", progress ", timeAgo(last_progress)];
+	const notes = [
+		priority && `priority ${priority}`,
+		key && `key ${key}`,
+		state === "running" && member && ["on ", clientName(member), progress],
+		!content && job.result_size && `a result of ${bytes(job.result_size)}`,
+		job.result_dropped && "the result was dropped",
+		last_error && h("span.toned.bad", { title: last_error }, last_error_line ?? last_error),
+	].filter(Boolean);
+	if (!content && !notes.length) return none();
+	return [
+		content && payloadPreview(content),
+		notes.length > 0 && h("div.small.muted.truncate", notes.map((note, index) => [index > 0 && " · ", note])),
 	];
-	return parts.some(Boolean) ? parts : none();
-}
-
-/** @param {Api.JobCancelled} answer */
-function cancelOutcome({ outcome, jobs }) {
-	if (outcome === "unknown") return "Not cancelled: the job has finished, was removed, or its delay has ended";
-	if (outcome === "cancelled") return jobs[0].earlier_leader ? "Cancelled; no delivery is recorded" : "Cancelled before any delivery";
-	return jobs[0].removed ? "Already delivered; it will not be delivered again" : "Not cancelled: the job has finished";
-}
-
-/** @param {string} station @param {string} job */
-function cancel(station, job) {
-	return formDialog({
-		title: `Remove job ${job}?`,
-		description: "It is removed for all groups. A worker that has it already goes on.",
-		fields: [],
-		submit: "Remove the job",
-		danger: true,
-		command: command("cancel", [station, job]),
-		run: () => send("POST", path("stations/{station}/jobs/cancel", station), { body: { job } }),
-		done: (_, answer) => cancelOutcome(answer),
-	});
-}
-
-const RETRY_EFFECTS = {
-	retrying: "Its retry delay ends now.",
-	delayed: "Its delay ends now, for all groups.",
-	dead: "It is resent to its group, and gets all attempts again.",
-};
-
-/** @param {string} station @param {string} name @param {Api.Job} job */
-function retry(station, name, { state, group }) {
-	return formDialog({
-		title: `Run job ${name} now?`,
-		description: RETRY_EFFECTS[/** @type {keyof typeof RETRY_EFFECTS} */ (state)],
-		fields: [],
-		submit: "Run the job",
-		command: command("job retry", [station, name], { group }),
-		run: () => send("POST", path("stations/{station}/jobs/retry", station), { body: { jobs: [name], group } }),
-		done: (_, answer) => (answer.retried ? "The job is due now" : "The job was not retried"),
-	});
-}
-
-/** @param {string} station @param {string} state @param {string} [group] */
-function retryAll(station, state, group) {
-	const only = state === "delayed" ? undefined : group || undefined;
-	return formDialog({
-		title: `Run all ${state} jobs now?`,
-		description: "This includes those on other pages. The group's pause and rate still apply.",
-		fields: [],
-		submit: "Run the jobs",
-		danger: state === "delayed",
-		command: command("job retry", [station], { all: true, state, group: only }),
-		run: () => send("POST", path("stations/{station}/jobs/retry", station), { body: { all: true, state, group: only } }),
-		done: (_, answer) => `Retried: ${count(answer.retried)}${answer.skipped ? `, skipped: ${count(answer.skipped)}` : ""}`,
-	});
-}
-
-/** @param {string} station @param {string} name @param {Api.Job} job */
-function jobActions(station, name, job) {
-	return h(
-		"div.row",
-		job.state in RETRY_EFFECTS && button("Run now…", { small: true, onclick: () => retry(station, name, job) }),
-		job.state !== "dead" && button("Cancel…", { small: true, onclick: () => cancel(station, name) }),
-	);
 }
 
 /** @param {import("../lib/page.js").Page} page */
 export default function jobsPage(page) {
-	const { station } = page.params;
 	const pager = createCursorPager(page);
+	/** @type {Set<string>} */
+	const selection = new Set();
+	let selectionView = "";
 
-	/** @param {Api.JobList} data */
-	function content({ jobs, counts, next }) {
-		const { state, group } = page.query;
-		const report = stationOf(page).data;
-		const hasPartitions = (report?.partitions.length ?? 1) > 1;
-		const nameOf = (/** @type {Api.Job} */ job) => qualified(hasPartitions ? job.partition : 0, job.seq);
-		const states = [["", "All states"], ...Object.entries(JOB_STATES).map(([name, [label]]) => [name, label])];
-		const groups = [["", "All groups"], ...(report?.groups ?? []).map((each) => [each.group, each.group])];
-		/** @type {import("../ui/table.js").Column<Api.Job>[]} */
-		const columns = [
-			{ title: "Job", cell: (job) => h("a.name", { href: journeyHref({ ...job, station }) }, nameOf(job)) },
-			{ title: "State", cell: (job) => status(...jobState(job.state)) },
-			{ title: "Group", cell: (job) => (job.group ? h("a", { href: groupHref(station, job.group) }, job.group) : none()), wide: true },
-			{ title: "Attempts", cell: (job) => (job.deliveries ? count(job.deliveries) : none()), numeric: true, wide: true },
-			{ title: "Time", cell: jobTime },
-			{ title: "Details", cell: (job) => jobDetails(station, job), grow: true },
+	/** @param {Api.Job} job */
+	const link = (job) => page.link({ job: job.ref, of: job.group });
+
+	/** @param {Api.Job} job */
+	const isShown = (job) => job.ref === page.query.job && job.group === page.query.of;
+
+	/** Takes the text as an id first, and then as a sequence, as the commands do. @param {Api.Station} station @param {string} text */
+	function search(station, text) {
+		const place = PLACE.exec(text)?.[1];
+		const isPlace = place !== undefined && (place.includes(":") || station.partitions.length === 1);
+		if (text.startsWith("@")) return isPlace ? lookUpJob(page, { job: place }) : undefined;
+		const byId = lookUpJob(page, { job_id: text });
+		return isPlace && byId.data?.outcome === "unknown" ? lookUpJob(page, { job: place }) : byId;
+	}
+
+	/** @param {Api.Station} station @param {Api.Job[]} jobs @param {boolean} isNarrow @param {View} nothing */
+	function jobTable(station, jobs, isNarrow, nothing) {
+		/** @param {Api.Job} job */
+		const nameCell = (job) => [
+			h("a.name.job-name", { href: link(job), title: job.job_id }, jobName(job, station)),
+			job.job_id && h("div.small.muted", `@${jobPlace(job, station)}`),
 		];
-		const mayAct = report && mayWrite(report);
-		const mayRetryAll = mayAct && jobs.length > 0 && state in RETRY_EFFECTS;
-		if (mayAct) columns.push({ title: "Action", cell: (job) => jobActions(station, nameOf(job), job) });
+		/** @param {Api.Job} job */
+		const groupCell = ({ group }) => (group ? h("a", { href: groupHref(station.station, group) }, group) : none());
+		const hasGroups = station.rights.read && jobs.some((job) => job.group) && station.groups.length > 1;
+		const title = jobs.every((job) => isFinished(job.state)) ? "Result" : "Payload";
+		return table({
+			label: "Jobs",
+			rows: jobs,
+			key: jobKey,
+			href: link,
+			current: isShown,
+			selection: mayWrite(station) ? selection : undefined,
+			columns: [
+				{ title: "Job", cell: nameCell },
+				{ title: "State", cell: (job) => status(...jobState(job.state)) },
+				{ title, cell: jobContent, grow: true },
+				hasGroups && { title: "Group", cell: groupCell, wide: true },
+				!isNarrow && { title: "Attempts", cell: (job) => count(job.deliveries), numeric: true, wide: true },
+				!isNarrow && { title: "Time", cell: jobTime, wide: true },
+				!isNarrow &&
+					mayWrite(station) && { title: "", cell: (job) => h("div.row", jobButtons(station, job)), wide: true },
+			],
+			empty: nothing,
+		});
+	}
+
+	/** @param {Api.Station} station @param {Api.JobCounts} counts */
+	function filters(station, counts) {
+		const states = statesOf(counts).map((name) => [name, JOB_STATES[name][0]]);
+		const all = "completed" in counts ? "All unfinished" : "All states";
+		const groups = station.groups.map((each) => [each.group, each.group]);
 		return [
-			jobTiles(station, counts, group),
-			card(
-				{ flush: true },
-				h(
-					"div.toolbar",
-					querySelect(page, "state", "State", states, { after: null }),
-					querySelect(page, "group", "Group", groups, { after: null }),
-					mayRetryAll && button("Run all now…", { onclick: () => retryAll(station, state, group) }),
-					h("div.push", commandLine(command("job ls", [station], { state, group }))),
-				),
-				table({
-					label: "Jobs",
-					rows: jobs,
-					key: (job) => `${job.state} ${job.group} ${job.ref}`,
-					columns,
-					empty: empty({ icon: "check", title: state ? `No ${state} jobs` : "No jobs" }),
-				}),
-				pager(next),
-			),
+			querySelect(page, "state", "State", [["", all], ...states], NEW_LIST),
+			querySelect(page, "group", "Group", [["", "All groups"], ...groups], NEW_LIST),
 		];
 	}
 
-	return () => {
-		const { state, group, after } = page.query;
-		return [stationHeader(page, "jobs"), loaded(page.get(path("stations/{station}/jobs", station), { state, group, cursor: after, limit: 50 }), content)];
-	};
+	/** @param {Api.Station} station @param {Api.Job[]} jobs @param {string | undefined} state of a list */
+	function actions(station, jobs, state) {
+		const selected = jobs.filter((job) => selection.has(jobKey(job)));
+		if (selected.length) return selectionButtons(station, selected, selection);
+		const onRetryAll = () => retryAll(station.station, state ?? "", page.query.group);
+		const isQueue = station.is_station && station.settings.retention === "ack";
+		return [
+			state && mayRetry(state) && jobs.length > 0 && button("Retry all…", { onclick: onRetryAll }),
+			isQueue && button("Add job", { icon: "plus", onclick: () => addJob(station) }),
+		];
+	}
+
+	/** @param {Api.Station} station @param {Api.JobCounts} counts @param {string | undefined} current */
+	function counters(station, counts, current) {
+		if (!station.rights.read) {
+			const text = "You see its delayed jobs, and can find any other job by its id. Payloads and errors are hidden.";
+			return notice("info", "You may write to this station, but not read it", text);
+		}
+		/** @param {string} name */
+		const filter = (name) => page.link({ ...NEW_LIST, state: name === current ? null : name });
+		return tiles(statesOf(counts).map((name) => jobTile(counts, name, filter(name), name === current)));
+	}
+
+	/** A search returns whole jobs, and its only match opens by itself. @param {Api.Station} station @param {Api.Job[]} jobs @param {string} id */
+	function paneOf(station, jobs, id) {
+		const close = () => page.setQuery({ job: null, of: null });
+		const row = jobs.find(isShown);
+		if (id && jobs.length === 1) return jobPane(station, id, jobs[0]);
+		if (id && row) return jobPane(station, row.ref, row, null, close);
+		return page.query.job && jobDetail(page, station, row, close);
+	}
+
+	/** @param {Api.Station} station */
+	function content(station) {
+		if (!station.rights.read && !station.rights.write) return card({}, noRight("see the jobs of this station"));
+		const { state, group } = station.rights.read ? page.query : { state: "delayed", group: undefined };
+		const { after } = page.query;
+		const id = page.query.id?.trim();
+		const query = { state, group, cursor: after, limit: PAGE_JOBS };
+		const list = page.get(path("stations/{station}/jobs", station.station), query, RESULT_AS_TEXT);
+		const lookup = id ? search(station, id) : undefined;
+		const counts = list.data?.counts ?? station.jobs ?? {};
+
+		// A job that changes its state while the server reads the page is listed twice.
+		const listed = (id ? lookup : list)?.data?.jobs ?? [];
+		const jobs = [...new Map(listed.map((job) => [jobKey(job), job])).values()];
+
+		// An action must not reach selected rows that a new filter hides.
+		if (selectionView !== JSON.stringify([query, id])) selection.clear();
+		selectionView = JSON.stringify([query, id]);
+
+		const pane = paneOf(station, jobs, id);
+		/** @param {View} ifEmpty */
+		const rows = (ifEmpty) => jobTable(station, jobs, Boolean(pane), ifEmpty);
+		/** @param {{ outcome: string }} answer */
+		const matches = ({ outcome }) => rows(noJob(outcome));
+		const nothing = state ? `No ${state} jobs` : "No jobs";
+		/** @param {Api.JobList} answer */
+		const listPage = ({ next }) => [
+			rows(empty({ icon: "check", title: next || after ? `${nothing} on this page` : nothing })),
+			pager(next),
+		];
+		const toolbar = h(
+			"div.toolbar",
+			searchBox(page, "Find a job by its id", "id", { job: null, of: null }),
+			station.rights.read && filters(station, counts),
+			mayWrite(station) && h("span.row.push", actions(station, jobs, id ? undefined : state)),
+		);
+		const body = !id ? loaded(list, listPage) : lookup ? loaded(lookup, matches) : noJob("unknown");
+		return [
+			counters(station, counts, id ? undefined : state),
+			h("div", { key: "jobs", class: pane ? "split" : undefined }, card({ flush: true }, toolbar, body), pane),
+			!id && commandLine(command("job ls", [station.station], { state, group })),
+		];
+	}
+
+	return () => [stationHeader(page, "jobs"), loaded(stationOf(page), content)];
 }

@@ -76,8 +76,12 @@ function createMenu(label) {
 	];
 }
 
-/** An input for the parameter `name` of the URL. @param {Page} page @param {string} label @param {string} [name] */
-export function searchBox(page, label, name = "search") {
+/**
+ * An input for the parameter `name` of the URL.
+ * @param {Page} page @param {string} label @param {string} [name]
+ * @param {import("../lib/api.js").Query} [alsoChanged] the parameters that a new text makes invalid
+ */
+export function searchBox(page, label, name = "search", alsoChanged = FIRST_PAGE) {
 	return widget(`search ${name}`, () => {
 		let timer = 0;
 		/** @type {string | undefined} text that is not yet in the URL */
@@ -87,7 +91,7 @@ export function searchBox(page, label, name = "search") {
 			typed = target.value;
 			clearTimeout(timer);
 			timer = setTimeout(() => {
-				page.setQuery({ [name]: typed, ...FIRST_PAGE }, { replace: true });
+				page.setQuery({ [name]: typed, ...alsoChanged }, { replace: true });
 				typed = undefined;
 			}, SEARCH_DELAY_MS);
 		}

@@ -54,11 +54,14 @@ export function tabs(label, items) {
 /** @param {View} children */
 export const tiles = (children) => h("div.tiles", children);
 
-/** @param {{ label: string, value: View, unit?: string, hint?: View, tone?: Tone, href?: string, points?: import("../lib/series.js").Point[] }} options */
-export function tile({ label, value, unit, hint, tone, href, points }) {
+/**
+ * @param {{ label: string, value: View, unit?: string, hint?: View, tone?: Tone, href?: string, current?: boolean,
+ *   points?: import("../lib/series.js").Point[] }} options
+ */
+export function tile({ label, value, unit, hint, tone, href, current, points }) {
 	return h(
 		href ? "a.tile" : "div.tile",
-		{ href, class: tone },
+		{ href, class: tone, "aria-current": current },
 		h("span.tile-label", label),
 		h("span.tile-figure", h("span.tile-value", value, unit && h("span.tile-unit", unit)), points && sparkline(points)),
 		hint && h("span.tile-hint", hint),

@@ -10,7 +10,7 @@ import { facts, notice } from "./layout.js";
 
 /** @typedef {import("../lib/dom.js").View} View */
 /** @typedef {{ payload?: string, encoding?: string, size?: number, truncated?: boolean, decoded?: string, decode_error?: string }} Payload */
-/** @typedef {{ download?: string, format?: string, onFormat?: (format: string) => void }} Options */
+/** @typedef {{ name?: string, download?: string, format?: string, onFormat?: (format: string) => void }} Options */
 
 export const SHOWN_BYTES = 32 * 1024;
 const HEX_BYTES = 8 * 1024;
@@ -86,26 +86,26 @@ function createViewer() {
 	/** @type {ReturnType<typeof formatsOf>} */
 	let prepared;
 	let chosen = "";
-	return (/** @type {Options & { message: Payload }} */ { message, download, format = chosen, onFormat }) => {
+	return (/** @type {Options & { message: Payload }} */ { message, name = "Payload", download, format = chosen, onFormat }) => {
 		if (!known || known.payload !== message.payload || known.decoded !== message.decoded) prepared = formatsOf(message);
 		known = message;
 		const { size, formats } = prepared;
-		const current = formats.find(({ name }) => name === format) ?? formats[0];
+		const current = formats.find((each) => each.name === format) ?? formats[0];
 		const copied = current.name === "decoded" ? message.decoded : !message.truncated && message.encoding !== "base64" && message.payload;
 		return h(
 			"div.payload",
 			h(
 				"div.payload-bar",
-				segmented("Format", formats.map(({ name, label }) => [name, label]), current.name, onFormat ?? ((name) => (chosen = name))),
+				segmented("Format", formats.map((each) => [each.name, each.label]), current.name, onFormat ?? ((value) => (chosen = value))),
 				h(
 					"div.row",
 					h("span.muted.small", bytes(size)),
-					copied && copyButton(copied, "Copy the payload"),
+					copied && copyButton(copied, `Copy the ${name.toLowerCase()}`),
 					download && button("Download", { icon: "download", iconOnly: true, kind: "quiet", small: true, href: download, download: true }),
 				),
 			),
 			message.decode_error && notice("warn", "The schema cannot decode this payload", message.decode_error),
-			h("pre", { key: current.name, class: current.name, tabindex: 0, role: "group", "aria-label": "Payload" }, size ? current.view() : h("span.muted", "empty")),
+			h("pre", { key: current.name, class: current.name, tabindex: 0, role: "group", "aria-label": name }, size ? current.view() : h("span.muted", "empty")),
 			current.note && h("p.payload-note", current.note, download && [" ", h("a", { href: download, download: true }, "Download all of it")]),
 		);
 	};

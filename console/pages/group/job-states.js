@@ -14,6 +14,8 @@ export const JOB_STATES = {
 	running: ["Running", "good", "a worker has them"],
 	retrying: ["Retrying", "warn", "await another attempt"],
 	dead: ["Dead", "bad", "given up"],
+	completed: ["Completed", "good", "done, and still kept"],
+	cancelled: ["Cancelled", undefined, "still kept"],
 };
 const NAMES = /** @type {(keyof Api.JobCounts)[]} */ (Object.keys(JOB_STATES));
 
@@ -23,22 +25,35 @@ export function jobState(state) {
 	return name ? [JOB_STATES[name][0], JOB_STATES[name][1]] : [state];
 }
 
-/** Returns "3 waiting, 1 running", without the states that have no job. @param {Api.JobCounts} [counts] */
-export const jobsText = (counts = {}) => NAMES.flatMap((name) => (counts[name] ? [`${count(counts[name])} ${name}`] : [])).join(", ");
+/** @param {string} state */
+export const isFinished = (state) => state === "completed" || state === "cancelled";
+
+/** Returns "3 waiting, 1 running": the unfinished states that have a job. @param {Api.JobCounts} [counts] */
+export const jobsText = (counts = {}) =>
+	NAMES.flatMap((name) => (counts[name] && !isFinished(name) ? [`${count(counts[name])} ${name}`] : [])).join(", ");
+
+/** Returns the states of a station, which has the finished ones only if it keeps such jobs. @param {Api.JobCounts} counts */
+export const statesOf = (counts) => NAMES.filter((name) => !isFinished(name) || name in counts);
+
+/**
+ * @param {Api.JobCounts} counts @param {keyof Api.JobCounts} name @param {string} [link] @param {boolean} [current]
+ */
+export function jobTile(counts, name, link, current) {
+	const [label, tone, hint] = JOB_STATES[name];
+	const number = counts[name];
+	return tile({
+		label,
+		hint,
+		value: number === undefined ? "Unknown" : count(number),
+		tone: number && (tone === "warn" || tone === "bad") ? tone : undefined,
+		href: link,
+		current,
+	});
+}
 
 /** @param {string} station @param {Api.JobCounts} [counts] @param {string} [group] @param {boolean} [mayList] */
 export function jobTiles(station, counts = {}, group = undefined, mayList = true) {
-	return tiles(
-		NAMES.map((name) => {
-			const [label, tone, hint] = JOB_STATES[name];
-			const number = counts[name];
-			return tile({
-				label,
-				hint,
-				value: number === undefined ? "Unknown" : count(number),
-				tone: number && (tone === "warn" || tone === "bad") ? tone : undefined,
-				href: mayList && can("payloads") ? withQuery(href`/stations/${station}/jobs`, { state: name, group }) : undefined,
-			});
-		}),
-	);
+	const link = (/** @type {string} */ state) =>
+		mayList && can("payloads") ? withQuery(href`/stations/${station}/jobs`, { state, group }) : undefined;
+	return tiles(statesOf(counts).map((name) => jobTile(counts, name, link(name))));
 }

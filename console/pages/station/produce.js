@@ -29,6 +29,19 @@ export function checkSize(payload) {
 	return new Blob([payload ?? ""]).size > session.max_payload && `A message has at most ${bytes(session.max_payload)}.`;
 }
 
+/** @type {import("../../ui/form.js").Field} */
+export const PAYLOAD_FIELD =
+	{ name: "payload", label: "Payload", type: "textarea", mono: true, placeholder: '{"id": 1}', when: ({ file }) => !file, check: checkSize };
+
+/** @type {import("../../ui/form.js").Field} */
+export const KEY_FIELD = { name: "key", label: "Key", half: true, hint: "Chooses the partition." };
+
+/** @type {(station: Api.Station) => import("../../ui/form.js").Field} */
+export const priorityField = ({ settings }) => ({
+	name: "priority", label: "Priority", type: "select", value: "", when: () => !!settings.priorities,
+	options: [["1", "1, first"], ["2", "2"], ["", "3, the default"], ["4", "4"], ["5", "5, last"]],
+});
+
 /** @param {Api.Station} station */
 export function produce(station) {
 	const name = station.station;
@@ -44,12 +57,11 @@ export function produce(station) {
 		description: station.schema && `The message is checked against the schema ${station.schema.name}.`,
 		fields: [
 			!station.is_station && { name: "subject", label: "Subject", value: subjectOf(station), mono: true, required: true },
-			{ name: "payload", label: "Payload", type: "textarea", mono: true, placeholder: '{"id": 1}', when: ({ file }) => !file, check: checkSize },
-			{ name: "key", label: "Key", half: true, hint: "Chooses the partition." },
+			PAYLOAD_FIELD,
+			KEY_FIELD,
 			{ name: "id", label: "Id", half: true, hint: "An id is stored only once." },
 			HEADERS_FIELD,
-			{ name: "priority", label: "Priority", type: "select", value: "", when: () => !!station.settings.priorities,
-				options: [["1", "1, first"], ["2", "2"], ["", "3, the default"], ["4", "4"], ["5", "5, last"]] },
+			priorityField(station),
 			{ name: "delay", label: "Delay", placeholder: "10m", advanced: true, hint: "Groups receive the message only after this time." },
 			{ name: "file", label: "Send a file instead", type: "file", advanced: true, check: (_, { file = null }) => checkSize(file) },
 		],

@@ -1,32 +1,163 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Cancelling on a station's tab Jobs."""
+"""A station's tab Jobs."""
+import re
+
 import pytest
 from playwright.sync_api import expect
 
 from console_site import check_accessibility
-from steps import press, rows, submit
+from shop import PASSWORD
+from steps import MARKUP, MARKUP_NAME, answer, expect_text_only, fill, press, rows, run_instead, submit, take, tile
 from support.harness import nth_seq
 
+TAB = "/stations/mails/jobs"
+ERROR = f"Traceback (most recent call last):\n  in send\nValueError: {MARKUP}"
+RESULT = '{"sent":9007199254740993,"result":["}",{"a":"\\","}]}'
 
-@pytest.mark.bulk
-def test_a_job_is_cancelled_and_the_outcome_is_shown(make_site, visit, tmp_path):
-    site = make_site(users=False)
-    site.api("POST", "stations", {"name": "jobs", "retention": "ack", "groups": ["workers"]})
-    for query in ("", "", "?delay=1h"):
-        site.api("POST", f"stations/jobs/messages{query}", {"to": "ada"})
-    page = visit(site, "/stations/jobs/jobs")
-    press(rows(page, "Jobs").first, "Cancel…")
-    submit(page, "Remove the job", command=f"thebes cancel jobs {nth_seq(1)}")
-    expect(page.get_by_text("Cancelled before any delivery")).to_be_visible()
-    expect(rows(page, "Jobs")).to_have_count(2)
-    page.screenshot(path=tmp_path / "jobs.png")
+
+@pytest.fixture
+def site(make_site):
+    site = make_site()
+    site.cli("queue", "add", "mails")
+    return site
+
+
+def add(site, name, *options):
+    site.cli("job", "add", "mails", f"for {name}", "--id", name, *options)
+
+
+def complete(site, result):
+    handle = take(site, "mails", "workers", 1)[0]["handle"]
+    site.api("POST", "stations/mails/groups/workers/ack", {"handles": [handle], "result": result})
+
+
+def one_in_each_state(site):
+    """Each job has its state as its id."""
+    for name in ("completed", "dead", "retrying", "running", "cancelled", "waiting"):
+        add(site, name)
+    add(site, "delayed", "--delay", "3d")
+    complete(site, {"sent": 9007199254740993, "result": ["}", {"a": '",'}]})
+    answer(site, "mails", "workers", "term", take(site, "mails", "workers", 1), reason=ERROR)
+    answer(site, "mails", "workers", "nak", take(site, "mails", "workers", 1), delay="1h", reason="no route")
+    take(site, "mails", "workers", 1)
+    site.cli("cancel", "mails", nth_seq(5))
+
+
+def search(page, text):
+    page.get_by_role("searchbox", name="Find a job by its id").fill(text)
+
+
+def details(page):
+    return page.locator(".detail-pane")
+
+
+def test_counters_filter_and_every_state_shows_id_and_payload(site, visit):
+    one_in_each_state(site)
+    page = visit(site, TAB)
+    states = ("Delayed", "Waiting", "Running", "Retrying", "Dead", "Completed", "Cancelled")
+    for state in states:
+        tile(page, state).click()
+        expect(page.locator(".tile[aria-current]")).to_contain_text(state)
+        expect(rows(page, "Jobs").locator("a.name")).to_have_text([state.lower()])
+        expect(page.locator(".tile-value")).to_have_text(["1"] * len(states))
+        if state not in ("Completed", "Cancelled"):
+            expect(rows(page, "Jobs")).to_contain_text(f"for {state.lower()}")
+
+    tile(page, "Dead").click()
+    page.get_by_role("link", name="dead", exact=True).press("Enter")
+    expect(details(page).get_by_role("group", name="Last error")).to_have_text(ERROR)
+    expect(details(page).get_by_role("group", name="Payload")).to_have_text("for dead")
+    expect_text_only(page, MARKUP)
     check_accessibility(page)
 
-    press(rows(page, "Jobs").last, "Run now…")
-    submit(page, "Run the job", command=f"thebes job retry jobs {nth_seq(3)}")
-    expect(page.get_by_text("The job is due now")).to_be_visible()
-    site.api("POST", "stations/jobs/messages?delay=1h", {"to": "bob"})
-    page = visit(site, "/stations/jobs/jobs?state=delayed")
-    press(page, "Run all now…")
-    submit(page, "Run the jobs", command="thebes job retry jobs --all --state delayed")
+    search(page, "completed")
+    expect(rows(page, "Jobs")).to_contain_text(RESULT)
+    expect(details(page).get_by_role("group", name="Result")).to_contain_text("9007199254740993")
+    shared = visit(site, page.url.split("#")[1], narrow=True)
+    expect(details(shared)).to_contain_text("Job completed")
+    assert shared.evaluate("document.documentElement.scrollWidth <= innerWidth")
+    search(page, str(nth_seq(7)))
+    expect(details(page)).to_contain_text("Job delayed")
+    search(page, "nobody")
+    expect(page.get_by_text("No such job")).to_be_visible()
+    page.route("**/jobs/get", lambda route: route.fulfill(json={"outcome": "unavailable", "jobs": []}))
+    expect(page.get_by_role("alert")).to_contain_text("Unavailable")
+
+
+def test_a_selection_is_retried_cancelled_and_removed(site, visit):
+    one_in_each_state(site)
+    page = visit(site, TAB)
+    page.allowed.append("status of 4.* at .*/dead-letters/drop")  # the queue is protected
+    expect(rows(page, "Jobs")).to_have_count(5)
+    page.get_by_role("checkbox", name="Select all").check()
+    press(page, "Remove 1 selected…")
+    press(page, "Remove the job")
+    fill(page, {"Type mails to confirm": "mails"})
+    press(page, "Change and remove")
+    expect(page.get_by_text("Job dead: removed")).to_be_visible()
+
+    press(page, "Retry 2 selected…")
+    expect(page.get_by_role("dialog")).to_contain_text("This leaves out 2 selected jobs in another state.")
+    site.cli("cancel", "mails", nth_seq(7))
+    submit(page, "Retry the jobs")
+    expect(page.get_by_role("dialog", name="Retried 1 of 2 jobs")).to_be_visible()
+    expect(rows(page, "Outcomes")).to_have_text([re.compile("^delayedNot retried"), "retryingDue now"])
+    check_accessibility(page)
+    press(page, "Done")
+
+    press(page, "Cancel 2 selected…")
+    submit(page, "Cancel the jobs", command=f"thebes cancel mails {nth_seq(4)}; thebes cancel mails {nth_seq(6)}")
+    expect(page.get_by_role("dialog", name="Cancelled 2 of 2 jobs")).to_contain_text("Already delivered")
+    press(page, "Done")
+    expect(rows(page, "Jobs").locator("a.name")).to_have_text(["retrying"])
+
+    tile(page, "Cancelled").click()
+    expect(rows(page, "Jobs")).to_have_count(4)
+    press(rows(page, "Jobs").first, "Remove…")
+    run_instead(site, page, {}, "thebes job rm mails @")
+    expect(rows(page, "Jobs")).to_have_count(3)
+    page.get_by_role("checkbox", name="Select all").check()
+    press(page, "Remove 3 selected…")
+    submit(page, "Remove the jobs")
+    expect(page.get_by_text("3 jobs: removed")).to_be_visible()
+    expect(tile(page, "Cancelled")).to_have_text("0")
+
+
+def test_a_job_is_added_with_an_id_that_is_free(site, visit):
+    page = visit(site, f"{TAB}?state=delayed")
+    page.allowed.append("status of 4.* at .*/messages")
+    fields = {"Payload": MARKUP, "Job id": MARKUP_NAME, "Delay": "3d"}
+    press(page, "Add job")
+    submit(page, "Add the job", fields)
+    expect(rows(page, "Jobs")).to_have_count(1)
+    expect_text_only(page, MARKUP, MARKUP_NAME)
+
+    press(page, "Add job")
+    fill(page.get_by_role("dialog"), fields)
+    press(page, "Add the job")
+    expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text("delayed")
+    run_instead(site, page, {"Job id": "second"}, "--id second")
+    expect(rows(page, "Jobs")).to_have_count(2)
+
+    press(rows(page, "Jobs").last, "Retry…")
+    run_instead(site, page, {}, f"thebes job retry mails @{nth_seq(2)}")
+    expect(rows(page, "Jobs")).to_have_count(1)
+    press(page, "Retry all…")
+    submit(page, "Retry the jobs", command="thebes job retry mails --all --state delayed")
     expect(page.get_by_text("Retried: 1")).to_be_visible()
+
+
+def test_users_with_few_permissions_get_what_they_may_use(site, visit):
+    one_in_each_state(site)
+    site.cli("user", "add", "writer", "--write", "mails", input=PASSWORD)
+    site.cli("user", "add", "auditor", "--view", "mails", "--payloads", input=PASSWORD)
+    page = visit(site, TAB, user="writer")
+    expect(rows(page, "Jobs").locator("a.name")).to_have_text(["delayed"])
+    search(page, "retrying")
+    expect(details(page)).to_contain_text("Only readers see payloads and errors.")
+    expect(page.get_by_role("main")).not_to_contain_text(re.compile("for retrying|no route|Unknown"))
+
+    page = visit(site, f"{TAB}?id=retrying", user="auditor")
+    expect(details(page).get_by_role("group", name="Payload")).to_have_text("for retrying")
+    expect(page.get_by_role("main").get_by_role("button", name=re.compile("Retry|Cancel|Add"))).to_have_count(0)
+    expect(page.get_by_role("checkbox")).to_have_count(0)

@@ -1,0 +1,257 @@
+// SPDX-License-Identifier: Apache-2.0
+// Retries, cancels and removes jobs, and reports the outcome for each one.
+import { ApiError, inSeries, path, send } from "../../lib/api.js";
+import { command } from "../../lib/command.js";
+import { h } from "../../lib/dom.js";
+import { count, plural } from "../../lib/format.js";
+import { button } from "../../ui/controls.js";
+import { formDialog, openDialog } from "../../ui/dialog.js";
+import { status } from "../../ui/layout.js";
+import { table } from "../../ui/table.js";
+import { errorText, toast } from "../../ui/toast.js";
+import { capitalised } from "../common.js";
+import { isFinished } from "../group/job-states.js";
+import { unlessProtected } from "../station/loss.js";
+import { jobKey, jobName, jobPlace, letterRef } from "./describe.js";
+
+/** @typedef {{ text: string, isDone?: boolean, isInDoubt?: boolean }} Outcome */
+/** @typedef {Map<Api.Job, Outcome>} Outcomes */
+/**
+ * @typedef {object} Action
+ * @property {string} verb
+ * @property {string} past
+ * @property {string} icon
+ * @property {boolean} [danger]
+ * @property {(job: Api.Job) => boolean} suits
+ * @property {(job: Api.Job) => string} target is the same for rows that one request covers
+ * @property {(job: Api.Job) => string} effect
+ * @property {(station: Api.Station, jobs: Api.Job[]) => string[]} commands
+ * @property {(station: Api.Station, jobs: Api.Job[], outcomes: Outcomes) => Promise<void>} run
+ */
+
+/** @type {Record<string, string>} */
+const RETRY_EFFECTS = {
+	retrying: "A retry delay ends now.",
+	delayed: "A delayed job becomes due now, for all groups.",
+	dead: "A dead job is resent to its group, and gets all attempts again.",
+};
+
+/** @type {Record<string, Outcome>} */
+const RETRY_OUTCOMES = {
+	retried: { text: "due now", isDone: true },
+	skipped: { text: "skipped: it has no attempt left, no dead letter or no group, or the station refuses it" },
+	running: { text: "not retried: it is running" },
+	waiting: { text: "not retried: it is waiting already" },
+	unchanged: { text: "not retried: it has finished, was removed, or its delay has ended" },
+};
+
+/** @type {Record<string, Outcome>} */
+const REMOVE_OUTCOMES = {
+	removed: { text: "removed", isDone: true },
+	unfinished: { text: "not removed: it has not finished" },
+	unknown: { text: "not removed: it is no longer kept" },
+};
+
+/** @param {Api.JobCancelled} answer @returns {Outcome} */
+function cancelOutcome({ outcome, jobs: [job] }) {
+	if (!job?.removed) return { text: "not cancelled: it has finished, was removed, or its delay has ended" };
+	if (outcome !== "cancelled") return { text: "already delivered, but will not be delivered again", isDone: true };
+	const text = job.earlier_leader ? "cancelled; no delivery is recorded" : "cancelled before any delivery";
+	return { text, isDone: true };
+}
+
+/**
+ * Sends one request for each job. After a request whose effect is not known, the others are not tried: each would
+ * wait as long.
+ * @param {Api.Job[]} jobs @param {Outcomes} outcomes @param {(job: Api.Job) => Promise<Outcome>} request
+ */
+const forEachJob = (jobs, outcomes, request) =>
+	inSeries(async () => {
+		for (const job of jobs) {
+			try {
+				outcomes.set(job, await request(job));
+			} catch (error) {
+				const isInDoubt = !(error instanceof ApiError) || error.status < 400 || error.status >= 500;
+				outcomes.set(job, { text: `${isInDoubt ? "not confirmed" : "refused"}: ${errorText(error)}`, isInDoubt });
+				if (isInDoubt) return;
+			}
+		}
+	});
+
+/** @type {Action} */
+const RETRY = {
+	verb: "Retry",
+	past: "Retried",
+	icon: "refresh",
+	suits: ({ state }) => mayRetry(state),
+	target: jobKey,
+	effect: ({ state }) => RETRY_EFFECTS[state],
+	commands: (station, jobs) =>
+		[...new Set(jobs.map((job) => job.group))].map((group) => {
+			const names = jobs.filter((job) => job.group === group).map((job) => `@${jobPlace(job, station)}`);
+			return command("job retry", [station.station, ...names], { group });
+		}),
+	run: ({ station }, jobs, outcomes) =>
+		forEachJob(jobs, outcomes, async ({ ref, group }) => {
+			const body = { jobs: [ref], group };
+			const answer = await send("POST", path("stations/{station}/jobs/retry", station), { body });
+			return RETRY_OUTCOMES[answer.jobs?.[0]?.outcome ?? "unchanged"];
+		}),
+};
+
+/** @type {Action} */
+const CANCEL = {
+	verb: "Cancel",
+	past: "Cancelled",
+	icon: "close",
+	danger: true,
+	suits: ({ state }) => state !== "dead" && !isFinished(state),
+	target: ({ ref }) => ref,
+	effect: () => "A job is cancelled for all groups. A worker that has it already goes on.",
+	commands: (station, jobs) => jobs.map((job) => command("cancel", [station.station, jobPlace(job, station)])),
+	run: ({ station }, jobs, outcomes) =>
+		forEachJob(jobs, outcomes, async ({ ref }) =>
+			cancelOutcome(await send("POST", path("stations/{station}/jobs/cancel", station), { body: { job: ref } })),
+		),
+};
+
+/** @param {Api.Job[]} jobs */
+const lettersOf = (jobs) => jobs.flatMap((job) => letterRef(job) ?? []);
+
+/** @param {string} station @param {string[]} ids */
+const dropCommand = (station, ids) => command("dls rm", [station, ...ids], { yes: true });
+
+/**
+ * Drops the dead letters in one request, so that a protected station asks only once.
+ * @param {string} station @param {Api.Job[]} jobs @param {Outcomes} outcomes
+ */
+async function dropLetters(station, jobs, outcomes) {
+	const ids = lettersOf(jobs);
+	if (!ids.length) return;
+	await unlessProtected(station, dropCommand(station, ids), async (confirmation) => {
+		const body = { ids, ...confirmation };
+		const { results = [] } = await send("POST", path("stations/{station}/dead-letters/drop", station), { body });
+		for (const { ref, error } of results) {
+			const job = jobs.find((each) => letterRef(each) === ref);
+			if (job) outcomes.set(job, { text: error ? `not removed: ${error.message}` : "removed", isDone: !error });
+		}
+	});
+}
+
+/** @type {Action} */
+const REMOVE = {
+	verb: "Remove",
+	past: "Removed",
+	icon: "trash",
+	danger: true,
+	suits: (job) => isFinished(job.state) || Boolean(job.dead_letter),
+	target: jobKey,
+	effect: ({ dead_letter }) =>
+		dead_letter
+			? "The dead letter is dropped, so the job can no longer be retried."
+			: "The record of a finished job is deleted, with its result.",
+	commands: (station, jobs) => [
+		...(lettersOf(jobs).length ? [dropCommand(station.station, lettersOf(jobs))] : []),
+		...jobs
+			.filter((job) => !job.dead_letter)
+			.map((job) => command("job rm", [station.station, `@${jobPlace(job, station)}`])),
+	],
+	async run({ station }, jobs, outcomes) {
+		await dropLetters(station, jobs, outcomes);
+		await forEachJob(jobs.filter((job) => !job.dead_letter), outcomes, async ({ ref }) => {
+			const answer = await send("POST", path("stations/{station}/jobs/remove", station), { body: { job: ref } });
+			return REMOVE_OUTCOMES[answer.outcome];
+		});
+	},
+};
+
+const ACTIONS = [RETRY, CANCEL, REMOVE];
+
+/** @param {string} state */
+export const mayRetry = (state) => Object.hasOwn(RETRY_EFFECTS, state);
+
+/** @param {Action} action @param {Api.Station} station @param {Outcomes} outcomes */
+function report({ past }, station, outcomes) {
+	const rows = [...outcomes];
+	const [[job, { text }]] = rows;
+	const doneCount = rows.filter(([, outcome]) => outcome.isDone).length;
+	if (doneCount === rows.length && rows.every(([, outcome]) => outcome.text === text)) {
+		toast(`${rows.length > 1 ? plural(rows.length, "job") : `Job ${jobName(job, station)}`}: ${text}`);
+		return;
+	}
+
+	/** @param {Outcome} outcome */
+	const outcomeCell = ({ text, isDone, isInDoubt }) =>
+		status(h("span.wraps", capitalised(text)), isDone ? "good" : isInDoubt ? "warn" : "bad");
+	const list = () =>
+		table({
+			label: "Outcomes",
+			rows: rows.toSorted(([, a], [, b]) => Number(a.isDone ?? false) - Number(b.isDone ?? false)),
+			key: ([each]) => jobKey(each),
+			columns: [
+				{ title: "Job", cell: ([each]) => h("span.job-name", jobName(each, station)) },
+				{ title: "Outcome", cell: ([, outcome]) => outcomeCell(outcome), grow: true },
+			],
+		});
+	void openDialog({ title: `${past} ${count(doneCount)} of ${plural(rows.length, "job")}`, wide: true }, (close) => [
+		h("div.dialog-content", list()),
+		h("div.dialog-footer", h("div.row", button("Done", { onclick: close, "data-first": true }))),
+	]);
+}
+
+/**
+ * Asks, runs the action for the rows that it suits, and reports.
+ * @param {Action} action @param {Api.Station} station @param {Api.Job[]} rows
+ * @param {Set<string>} [selection] loses the jobs for which the action has succeeded
+ */
+async function confirmAndRun(action, station, rows, selection) {
+	const suited = rows.filter(action.suits);
+	const jobs = [...new Map(suited.map((job) => [action.target(job), job])).values()];
+	const others = rows.length - suited.length;
+	/** @type {Outcomes} */
+	const outcomes = new Map(jobs.map((job) => [job, { text: "not tried" }]));
+	const isRun = await formDialog({
+		title: `${action.verb} ${jobs.length > 1 ? plural(jobs.length, "job") : `job ${jobName(jobs[0], station)}`}?`,
+		description: [
+			[...new Set(jobs.map(action.effect))].join(" "),
+			others > 0 && ` This leaves out ${plural(others, "selected job")} in another state.`,
+		],
+		submit: `${action.verb} the ${jobs.length > 1 ? "jobs" : "job"}`,
+		danger: action.danger,
+		command: action.commands(station, jobs).join("; "),
+		run: () => action.run(station, jobs, outcomes),
+	});
+	if (!isRun) return;
+
+	for (const [job, { isDone }] of outcomes) if (isDone) selection?.delete(jobKey(job));
+	report(action, station, outcomes);
+}
+
+/** Returns the buttons for one job. @param {Api.Station} station @param {Api.Job} job */
+export const jobButtons = (station, job) =>
+	ACTIONS.map((action) => {
+		const onclick = () => confirmAndRun(action, station, [job]);
+		return action.suits(job) && button(`${action.verb}…`, { small: true, onclick });
+	});
+
+/** @param {Api.Station} station @param {Api.Job[]} jobs the selected rows @param {Set<string>} selection */
+export const selectionButtons = (station, jobs, selection) =>
+	ACTIONS.map((action) => {
+		const suited = jobs.filter(action.suits).length;
+		const onclick = () => confirmAndRun(action, station, jobs, selection);
+		return suited > 0 && button(`${action.verb} ${count(suited)} selected…`, { icon: action.icon, onclick });
+	});
+
+/** @param {string} station @param {string} state @param {string} [group] */
+export function retryAll(station, state, group) {
+	const body = { all: true, state, group: state === "delayed" ? undefined : group || undefined };
+	return formDialog({
+		title: `Retry all ${state} jobs now?`,
+		description: "This includes those on other pages. The group's pause and rate still apply.",
+		submit: "Retry the jobs",
+		danger: state === "delayed",
+		command: command("job retry", [station], body),
+		run: () => send("POST", path("stations/{station}/jobs/retry", station), { body }),
+		done: (_, { retried, skipped }) => `Retried: ${count(retried)}${skipped ? `, skipped: ${count(skipped)}` : ""}`,
+	});
+}

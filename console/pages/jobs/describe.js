@@ -1,0 +1,30 @@
+// SPDX-License-Identifier: Apache-2.0
+// The names of a job, and the parts that its row and its details share.
+import { h } from "../../lib/dom.js";
+import { deadLettersHref, qualified } from "../common.js";
+
+/** JSON.parse would round the long integers of a result. */
+export const RESULT_AS_TEXT = { verbatim: "result" };
+
+/** Returns "42", or "2:42" if there are several partitions. @param {Api.Job} job @param {Api.Station} station */
+export const jobPlace = ({ ref }, station) => (station.partitions.length > 1 ? ref : ref.replace(/^\d+:/, ""));
+
+/** Returns the job's id, or else its place as the commands take it. @param {Api.Job} job @param {Api.Station} station */
+export const jobName = (job, station) => job.job_id ?? `@${jobPlace(job, station)}`;
+
+/** Stays the same while the job is delivered and retried. @param {Api.Job} job */
+export const jobKey = ({ job_id, ref, group }) => [job_id, `@${ref}`, group && `of ${group}`].filter(Boolean).join(" ");
+
+/** @param {Api.Job} job */
+export function resultOf({ result, result_text }) {
+	const payload = result_text ?? result;
+	return typeof payload === "string" ? { payload } : undefined;
+}
+
+/** @param {Api.Job} job */
+export const letterRef = ({ partition, dead_letter }) => dead_letter && qualified(partition, dead_letter.id);
+
+/** @param {Api.Job} job @param {Api.Station} station */
+export const letterLink = (job, { station }) =>
+	job.dead_letter &&
+	h("a", { href: deadLettersHref(station, { id: letterRef(job) }) }, `Dead letter ${job.dead_letter.id}`);

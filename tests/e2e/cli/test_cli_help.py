@@ -64,7 +64,8 @@ def test_the_help_names_no_default_that_a_command_lacks():
 
 def test_a_set_command_shows_no_default_of_its_add():
     def defaults(*command):
-        return set(re.findall(r"(--\S+) .* (\(\S+\))(?: \[\$\w+\])*$", good(thebes("help", *command)), re.M))
+        found = re.findall(r"(--\S+) .* (\(\S+\))(?: \[\$\w+\])*$", good(thebes("help", *command)), re.M)
+        return set(found) - {("--dead-letters", "(all)")}  # the end of its sentence, which names a choice
     nouns = [command.split()[0] for command in commands_in(good(thebes("help", "all"))) if command.endswith(" set")]
     assert {"alert", "flow", "tier", "account"} <= set(nouns) and ("--lag", "(1000)") in defaults("alert", "add")
     assert {noun: defaults(noun, "set") for noun in nouns} == dict.fromkeys(nouns, set())

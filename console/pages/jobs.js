@@ -68,7 +68,10 @@ export default function jobsPage(page) {
 	/** @param {Api.Job} job */
 	const isShown = (job) => job.ref === page.query.job && job.group === page.query.of;
 
-	/** Takes the text as an id first, and then as a sequence, as the commands do. @param {Api.Station} station @param {string} text */
+	/**
+	 * Takes the text as an id first, and then as a sequence, as the commands do.
+	 * @param {Api.Station} station @param {string} text
+	 */
 	function search(station, text) {
 		const place = PLACE.exec(text)?.[1];
 		const isPlace = place !== undefined && (place.includes(":") || station.partitions.length === 1);
@@ -86,6 +89,8 @@ export default function jobsPage(page) {
 		];
 		/** @param {Api.Job} job */
 		const groupCell = ({ group }) => (group ? h("a", { href: groupHref(station.station, group) }, group) : none());
+		/** @param {Api.Job} job */
+		const buttonsCell = (job) => h("div.row", jobButtons(station, job));
 		const hasGroups = station.rights.read && jobs.some((job) => job.group) && station.groups.length > 1;
 		const title = jobs.every((job) => isFinished(job.state)) ? "Result" : "Payload";
 		return table({
@@ -102,8 +107,7 @@ export default function jobsPage(page) {
 				hasGroups && { title: "Group", cell: groupCell, wide: true },
 				!isNarrow && { title: "Attempts", cell: (job) => count(job.deliveries), numeric: true, wide: true },
 				!isNarrow && { title: "Time", cell: jobTime, wide: true },
-				!isNarrow &&
-					mayWrite(station) && { title: "", cell: (job) => h("div.row", jobButtons(station, job)), wide: true },
+				!isNarrow && mayWrite(station) && { title: "", cell: buttonsCell, wide: true },
 			],
 			empty: nothing,
 		});
@@ -135,7 +139,7 @@ export default function jobsPage(page) {
 	/** @param {Api.Station} station @param {Api.JobCounts} counts @param {string | undefined} current */
 	function counters(station, counts, current) {
 		if (!station.rights.read) {
-			const text = "You see its delayed jobs, and can find any other job by its id. Payloads and errors are hidden.";
+			const text = "You see its delayed jobs, and can find other jobs by id. Payloads and errors are hidden.";
 			return notice("info", "You may write to this station, but not read it", text);
 		}
 		/** @param {string} name */
@@ -143,7 +147,10 @@ export default function jobsPage(page) {
 		return tiles(statesOf(counts).map((name) => jobTile(counts, name, filter(name), name === current)));
 	}
 
-	/** A search returns whole jobs, and its only match opens by itself. @param {Api.Station} station @param {Api.Job[]} jobs @param {string} id */
+	/**
+	 * A search returns whole jobs, and its only match opens by itself.
+	 * @param {Api.Station} station @param {Api.Job[]} jobs @param {string} id
+	 */
 	function paneOf(station, jobs, id) {
 		const close = () => page.setQuery({ job: null, of: null });
 		const row = jobs.find(isShown);

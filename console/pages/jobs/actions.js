@@ -72,7 +72,8 @@ const forEachJob = (jobs, outcomes, request) =>
 				outcomes.set(job, await request(job));
 			} catch (error) {
 				const isInDoubt = !(error instanceof ApiError) || error.status < 400 || error.status >= 500;
-				outcomes.set(job, { text: `${isInDoubt ? "not confirmed" : "refused"}: ${errorText(error)}`, isInDoubt });
+				const text = `${isInDoubt ? "not confirmed" : "refused"}: ${errorText(error)}`;
+				outcomes.set(job, { text, isInDoubt });
 				if (isInDoubt) return;
 			}
 		}

@@ -9,7 +9,7 @@ export const RESULT_AS_TEXT = { verbatim: "result" };
 /** Returns "42", or "2:42" if there are several partitions. @param {Api.Job} job @param {Api.Station} station */
 export const jobPlace = ({ ref }, station) => (station.partitions.length > 1 ? ref : ref.replace(/^\d+:/, ""));
 
-/** Returns the job's id, or else its place as the commands take it. @param {Api.Job} job @param {Api.Station} station */
+/** Names a job as the commands do: by its id, or as "@42". @param {Api.Job} job @param {Api.Station} station */
 export const jobName = (job, station) => job.job_id ?? `@${jobPlace(job, station)}`;
 
 /** Stays the same while the job is delivered and retried. @param {Api.Job} job */

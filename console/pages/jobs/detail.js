@@ -69,9 +69,10 @@ function payloadPart(job, { station, rights }) {
 		return h("p.muted", rights.read ? "The message is no longer stored." : "Only readers see payloads and errors.");
 	}
 	const letter = letterRef(job);
+	const query = { partition: job.partition || null };
 	const download = letter
 		? url(path("stations/{station}/dead-letters/{id}/payload", station, letter))
-		: url(path("stations/{station}/messages/{seq}/payload", station, job.seq), { partition: job.partition || null });
+		: url(path("stations/{station}/messages/{seq}/payload", station, job.seq), query);
 	return payloadViewer(job.ref, job, { download });
 }
 
@@ -102,7 +103,8 @@ function jobView(job, station) {
  * @param {() => void} [close]
  */
 export function jobPane(station, key, job, otherwise, close) {
-	const actions = close && button("Close", { icon: "close", iconOnly: true, kind: "quiet", small: true, onclick: close });
+	const actions = close &&
+		button("Close", { icon: "close", iconOnly: true, kind: "quiet", small: true, onclick: close });
 	const title = h("span.wraps", job ? `Job ${jobName(job, station)}` : "Job");
 	return detailPane(key, card({ title, actions }, job ? jobView(job, station) : otherwise));
 }

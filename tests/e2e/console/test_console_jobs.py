@@ -37,7 +37,7 @@ def one_in_each_state(site):
         add(site, name)
     add(site, "delayed", "--delay", "3d")
     complete(site, {"sent": 9007199254740993, "result": ["}", {"a": '",'}]})
-    answer(site, "mails", "workers", "term", take(site, "mails", "workers", 1), reason=ERROR)
+    answer(site, "mails", "workers", "refuse", take(site, "mails", "workers", 1), reason=ERROR)
     answer(site, "mails", "workers", "nak", take(site, "mails", "workers", 1), delay="1h", reason="no route")
     take(site, "mails", "workers", 1)
     site.cli("cancel", "mails", nth_seq(5))

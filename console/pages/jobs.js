@@ -181,8 +181,11 @@ export default function jobsPage(page) {
 		const pane = paneOf(station, jobs, id);
 		/** @param {View} ifEmpty */
 		const rows = (ifEmpty) => jobTable(station, jobs, Boolean(pane), ifEmpty);
-		/** @param {{ outcome: string }} answer */
-		const matches = ({ outcome }) => rows(noJob(outcome));
+		/** @param {Api.JobFound} answer */
+		const matches = ({ outcome, partial }) => [
+			rows(noJob(outcome)),
+			partial && jobs.length > 0 && h("p.all-clear", "A partition is unavailable, and may have this id too."),
+		];
 		const nothing = state ? `No ${state} jobs` : "No jobs";
 		/** @param {Api.JobList} answer */
 		const listPage = ({ next }) => [

@@ -110,15 +110,23 @@ export function jobPane(station, key, job, otherwise, close) {
 }
 
 /**
+ * A lookup has the state in only one group, so a row of another group takes only the longer payload from it.
+ * @param {Api.Job} row @param {Api.Job} found
+ */
+function wholeRow(row, found) {
+	const { payload, encoding, size, truncated } = found;
+	if (!row.group || row.group === found.group) return { ...found, job_id: found.job_id ?? row.job_id };
+	return payload === undefined ? row : { ...row, payload, encoding, size, truncated };
+}
+
+/**
  * Shows the job that the URL names, also after it has left the list.
  * @param {Page} page @param {Api.Station} station @param {Api.Job | undefined} row the job as the list has it
  * @param {() => void} close
  */
 export function jobDetail(page, station, row, close) {
-	const { job: ref, of: group } = page.query;
-	const lookup = lookUpJob(page, { job: ref });
-	const jobs = lookup.data?.jobs ?? [];
-	const found = jobs.find((each) => each.group === group) ?? jobs.find((each) => !group || !each.group);
+	const lookup = lookUpJob(page, { job: page.query.job });
+	const found = lookup.data?.jobs[0];
 	const otherwise = loaded(lookup, ({ outcome }) => noJob(outcome));
-	return jobPane(station, ref, found ?? row, otherwise, close);
+	return jobPane(station, page.query.job, row && found ? wholeRow(row, found) : (found ?? row), otherwise, close);
 }

@@ -74,6 +74,7 @@ uint64_t machine_rebuilt(struct machine *m, struct machine_rebuild *v)
 	lost_ranges_add_unreadable(m, v);
 	uint64_t lost = remove_lost(m, v);
 	schedules_remove_lost(m, v);
+	finished_remove_lost(m, v);
 	/* a lost payload that is published again is no duplicate */
 	if (lost) dedup_forget(&m->payloads, is_seq_lost, &(struct index_pair) { &m->seqs, &v->seqs });
 	seq_index_deinit(&m->seqs);
@@ -85,6 +86,7 @@ uint64_t machine_rebuilt(struct machine *m, struct machine_rebuild *v)
 	ASSERT(has_all_subjects);
 	m->expiries = v->expiries;
 	m->first_time_ns = 0;
+	job_ids_release_range(m, 0, UINT64_MAX);
 	manifest_count_released(m);
 	sorted_map_deinit(&v->held);
 	*v = (struct machine_rebuild) { 0 };
@@ -183,14 +185,27 @@ static void rebuild_end_restore(struct stream *s, uint64_t index)
 	buf_deinit(&json);
 }
 
+/* An older copy skips as after a put-back, so that readers notice where the stream went back, and a mirror fetches the
+ * missing sequences again. */
+static void rebuild_pass_lost_seqs(struct stream *s, uint64_t seq_bound)
+{
+	const bool is_older_copy = log_group_is_older_copy(group_log(s->group));
+	const bool has_skips = stream_format_level(s) >= SKIPS_FORMAT_LEVEL;
+	if (!is_older_copy || (!has_skips && stream_config_can_skip(&s->machine.config)))
+		lost_ranges_skip_to(&s->machine, seq_bound);
+	else if (!s->rebuild.skip_count)
+		stream_skip_in_recovery(s, SKIP_BY_AGE);
+	rebuild_skip(s);
+}
+
 void rebuild_capture(struct stream *s, uint64_t index, uint64_t seq_bound, struct state_batch *batch)
 {
 	if (s->rebuild.has_gap && s->machine.consumers && s->machine.consumers->gap_end)
 		s->machine.consumers->gap_end(s->machine.consumers_arg);
 	s->rebuild.has_gap = false;
 	if (s->machine.config.is_restoring) rebuild_end_restore(s, index);
-	lost_ranges_skip_to(&s->machine, seq_bound);
-	rebuild_skip(s);
+	rebuild_pass_lost_seqs(s, seq_bound);
+	job_ids_count_bytes(s, machine_job_bytes(&s->machine));
 	s->machine.index = index;
 	erasure_history_begin_after(&s->machine.erasure_history, index);
 	s->rebuild.is_past_gap = false;

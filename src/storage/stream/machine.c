@@ -18,6 +18,7 @@ void machine_init(struct machine *m, const struct stream_config *config, uint64_
 	dedup_init(&m->ids, 'i', seed ^ 0x9e3779b97f4a7c15u);
 	dedup_init(&m->payloads, 'p', seed ^ 0x9e3779b97f4a7c15u);
 	dead_letters_init(&m->dead_letters, seed);
+	job_table_init(&m->job_ids, seed);
 	m->config_dirty = true;
 }
 
@@ -34,7 +35,11 @@ void machine_deinit(struct machine *m)
 	expiries_deinit(&m->delayed);
 	expiries_deinit(&m->freed);
 	buf_deinit(&m->recurring);
+	finished_table_deinit(&m->finished);
+	job_waiters_wake_in(&m->waiters, 0, UINT64_MAX);
+	sorted_map_deinit(&m->waiters);
 	dead_letters_deinit(&m->dead_letters);
+	job_table_deinit(&m->job_ids);
 	origin_table_deinit(&m->origins);
 	skip_list_deinit(&m->skips);
 	manifest_deinit(&m->manifest);
@@ -104,15 +109,18 @@ static void note_removed_below(struct machine *m, uint64_t seq)
 /* Removes everything, and skips the sequences up to `to`. */
 static void apply_clear(struct machine *m, uint64_t to, uint64_t *removed)
 {
+	const uint64_t first_seq = m->seqs.first_seq;
 	*removed = m->seqs.live;
 	if (m->consumers) m->consumers->purged(m->consumers_arg, to + 1);
 	note_removed_below(m, to + 1);
+	job_waiters_wake_in(&m->waiters, 0, to);
 	seq_index_clear(&m->seqs);
 	seq_index_skip_to(&m->seqs, to);
 	subjects_clear(&m->subjects);
 	m->manifest.released_bytes = 0;
 	if (m->expiries.count) expiries_clear(&m->expiries);
 	if (m->schedules.count) expiries_clear(&m->schedules);
+	if (*removed) job_ids_release_range(m, first_seq, to);
 	m->first_time_ns = 0;
 }
 
@@ -197,6 +205,7 @@ static enum err apply_msg(struct machine *m, const struct record *r, struct mach
 	if (was_empty) m->first_time_ns = r->time_ns;
 	remember_id(m, r);
 	remember_payload(m, r);
+	if (r->flags & MACHINE_JOB_ID) job_ids_apply(m, r);
 	if (m->consumers) m->consumers->stored(m->consumers_arg, r->seq, r->subject);
 	int64_t limit = m->config.max_msgs_per_subject;
 	if (r->flags & MACHINE_ROLLUP_SUBJECT) limit = 1;
@@ -213,6 +222,7 @@ static enum err apply_delayed(struct machine *m, const struct record *r)
 	remember_payload(m, r);
 	note_unused_from(m, r->seq);
 	schedules_apply_delayed(m, r);
+	if (r->flags & MACHINE_JOB_ID) job_ids_apply(m, r);
 	return OK;
 }
 
@@ -226,11 +236,13 @@ void machine_remove(struct machine *m, uint64_t seq, struct slice subject, uint6
 	bool was_first = seq == m->seqs.first_seq;
 	if (!was_first) removal_log_note(&m->removals, SET_LIVE, seq, m->time_ns);
 	note_removed_below(m, seq + 1);
+	job_waiters_wake(&m->waiters, seq);
 	seq_index_remove(&m->seqs, seq, subjects_id(&m->subjects, e), bytes);
 	subjects_removed(&m->subjects, e, seq, 0, 1);
 	manifest_note_removal(&m->manifest, seq, bytes);
 	if (m->expiries.count) expiries_remove(&m->expiries, seq);
 	if (m->schedules.count) expiries_remove(&m->schedules, seq);
+	if (m->job_ids.count) job_ids_release(m, seq);
 	if (was_first) m->first_time_ns = 0; /* the leader sets it when it next reads the oldest messages */
 }
 
@@ -276,7 +288,7 @@ static void subject_dropped(void *arg, uint32_t id, uint32_t count)
 
 /* Includes messages that were removed before this record is applied, because the client received the reply that the
  * message existed. */
-static void erase_later(struct machine *m, uint64_t index, uint64_t seq)
+static void erase_one_later(struct machine *m, uint64_t index, uint64_t seq)
 {
 	if (seq == 0 || seq > m->seqs.last_seq) return;
 	dead_letters_forget_message(m, seq);
@@ -286,6 +298,29 @@ static void erase_later(struct machine *m, uint64_t index, uint64_t seq)
 	manifest_note_erasure(&m->manifest, seq);
 	m->erasures_dirty = true;
 	m->erasures_captured = false;
+}
+
+/* Each sequence of a finished job stands for all three. */
+static void erase_later(struct machine *m, uint64_t index, uint64_t seq)
+{
+	const struct finished_entry *found = finished_table_find(&m->finished, seq);
+	const struct finished_entry job = found ? *found : (struct finished_entry) { 0 };
+	const uint64_t others[] = { job.first_seq, job.first_seq == job.last_seq ? 0 : job.last_seq, job.seq };
+	erase_one_later(m, index, seq);
+	for (size_t i = 0; found && i < COUNT_OF(others); i++)
+		if (others[i] != seq && !seq_index_is_live(&m->seqs, others[i])) erase_one_later(m, index, others[i]);
+}
+
+/* An ack may have been in flight behind the secure delete of its job. */
+static enum err apply_finished(struct machine *m, uint64_t index, const struct record *r)
+{
+	uint64_t job_seq;
+	if (r->seq != m->seqs.last_seq + 1) return ERR_CORRUPT;
+	seq_index_skip(&m->seqs, r->seq);
+	note_unused_from(m, r->seq);
+	if (!finished_apply(m, r, &job_seq) && job_seq && erasures_next(&m->erasures, job_seq) == job_seq)
+		erase_one_later(m, index, r->seq);
+	return OK;
 }
 
 uint64_t machine_erase_next(const struct machine *m, uint64_t from, uint64_t to)
@@ -321,12 +356,15 @@ static enum err apply_drop(struct machine *m, uint64_t index, const struct recor
 	if (number > (m->seqs.last_seq >> SEQ_BLOCK_SHIFT)) return ERR_CORRUPT;
 	if (number > m->seqs.base) {
 		struct dropping d = { m, number << SEQ_BLOCK_SHIFT };
+		const uint64_t first_seq = m->seqs.first_seq;
 		if (m->consumers) m->consumers->purged(m->consumers_arg, d.below);
 		note_removed_below(m, d.below);
+		job_waiters_wake_in(&m->waiters, 0, d.below - 1);
 		seq_index_drop_blocks(&m->seqs, number, subject_dropped, &d);
 		manifest_count_released(m);
 		expiries_remove_below(&m->expiries, d.below);
 		expiries_remove_below(&m->schedules, d.below);
+		if (m->seqs.live < live) job_ids_release_range(m, first_seq, d.below - 1);
 		m->first_time_ns = 0;
 	}
 	for (in = slice_from(in, DROP_HEAD_BYTES); in.n;) {
@@ -434,8 +472,8 @@ enum err machine_apply(struct machine *m, uint64_t index, const struct record *r
 		m->last_time_ns = r->time_ns;
 		if (m->schedules.count) schedules_apply_cancellation(m, r);
 		break;
-	case RECORD_DELAYED: e = apply_delayed(m, r); break;
-	case RECORD_SCHEDULE: schedules_apply(m, r->payload); break;
+	case RECORD_DELAYED: e = r->flags & MACHINE_FINISHED ? apply_finished(m, index, r) : apply_delayed(m, r); break;
+	case RECORD_SCHEDULE: schedules_apply(m, r); break;
 	case RECORD_REJECTED:
 		if (r->seq != m->seqs.last_seq + 1) return ERR_CORRUPT;
 		seq_index_skip(&m->seqs, r->seq);
@@ -443,6 +481,7 @@ enum err machine_apply(struct machine *m, uint64_t index, const struct record *r
 		note_unused_from(m, r->seq);
 		if (m->config.frozen_settings) note_held(m, r);
 		dead_letters_apply_rejected(m, r);
+		if (r->flags & MACHINE_JOB_ID && machine_holds(m, r->seq)) job_ids_apply(m, r);
 		break;
 	case RECORD_DEAD_LETTERS: dead_letters_apply(m, r); break;
 	case RECORD_ORIGIN: origin_table_apply(&m->origins, r->payload); break;

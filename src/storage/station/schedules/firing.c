@@ -23,6 +23,7 @@
 #include "thebes/own_headers.h"
 #include "thebes/quota_payer.h"
 #include "thebes/stream/clock.h"
+#include "thebes/stream/job_ids.h"
 #include "thebes/stream/memory.h"
 
 enum { RUN_BYTES = 4 * 1024 * 1024, SOURCE_READS_MAX = 4 };
@@ -146,6 +147,8 @@ static enum err firing_propose(struct station_resend *q, const struct msg *m)
 		e = stream_schedule_begin(s->stream, &a.publish, k->subject.n, k->uses_reserve);
 	} while (e == ERR_AGAIN);
 	a.publish.is_fired = k->due[k->at].is_delayed;
+	if (a.publish.is_fired && !diag_fault(s->stations->diag, FAULT_bug_job_id_not_moved))
+		a.publish.job_fingerprint = stream_job_fingerprint(s->stream, k->due[k->at].seq);
 	if (e == OK) e = firing_store(k, &a, verdict);
 	if (e == ERR_TOO_LARGE) firing_warn(k, "is discarded", "it is too large with its headers");
 	if (e != OK && e != ERR_TOO_LARGE) {
@@ -182,7 +185,7 @@ static bool header_is_spent(struct slice key, bool is_delayed)
 {
 	static const char *const prefixes[] = { "Nats-Schedule", "Nats-Expected-", "Nats-Batch-", DELAY_HEADER,
 		DELIVER_AT_HEADER };
-	static const char *const of_schedules[] = { "Nats-Msg-Id", "msg-id", "Nats-TTL", "Nats-Rollup" };
+	static const char *const of_schedules[] = { "Nats-Msg-Id", "msg-id", "Nats-TTL", "Nats-Rollup", JOB_ID_HEADER };
 	for (size_t i = 0; i < COUNT_OF(prefixes); i++)
 		if (slice_has_prefix(key, slice_of_str(prefixes[i]))) return true;
 	for (size_t i = 0; !is_delayed && i < COUNT_OF(of_schedules); i++)
@@ -527,11 +530,18 @@ bool station_may_fire(const struct station *s)
 	return !c->is_restoring && !c->sealed && !c->frozen_settings;
 }
 
+/* With paused schedules, `job retry` still fires the jobs that it names. */
+static bool station_fires_when_due(const struct station *s)
+{
+	return station_may_fire(s) && !stream_config(s->stream)->stages.pauses_schedules;
+}
+
 bool scheduler_run_start_if_due(struct station_scheduler *k)
 {
 	struct station *s = k->station;
 	struct io *io = s->stations->io;
-	if (!station_may_fire(s) || s->store_account->is_disabled || k->not_before_ns > io_now_ns(io)) return false;
+	if (!station_fires_when_due(s) || s->store_account->is_disabled || k->not_before_ns > io_now_ns(io))
+		return false;
 	if (stream_schedules_next_ns(s->stream) <= io_wall_ns(io) && !station_awaits_worker(s))
 		run_start(k, io_wall_ns(io), true);
 	return k->due != NULL;
@@ -540,7 +550,7 @@ bool scheduler_run_start_if_due(struct station_scheduler *k)
 void station_schedules_turn_end(struct station *s)
 {
 	int64_t next_ns = stream_schedules_next_ns(s->stream);
-	if (next_ns == SCHEDULE_NEVER || !station_may_fire(s)) return;
+	if (next_ns == SCHEDULE_NEVER || !station_fires_when_due(s)) return;
 	struct station_scheduler *k = station_scheduler(s);
 	struct io *io = s->stations->io;
 	int64_t now = io_wall_ns(io);

@@ -101,7 +101,7 @@ export class Queue {
 			if (status.state === "dead") throw error("dead", `is dead${reason}`);
 			if (status.state === "cancelled") throw error("cancelled", "was cancelled");
 			if (status.isResultDropped) throw error("dropped", "is completed, but its result was not kept");
-			if (answer.jobs[0].result_size && status.result === undefined) {
+			if (answer.jobs[0].result_hidden) {
 				throw error("denied", "is completed, but its result needs an id or the read permission");
 			}
 			if (status.state === "completed") return status.result;

@@ -98,7 +98,7 @@ class Queue:
                 raise error("cancelled", f"{label} was cancelled")
             if status.is_result_dropped:
                 raise error("dropped", f"{label} is completed, but its result was not kept")
-            if answer["jobs"][0].get("result_size") and not {"result", "result_text"} & set(answer["jobs"][0]):
+            if answer["jobs"][0].get("result_hidden"):
                 raise error("denied", f"{label} is completed, but its result needs an id or the read permission")
             if status.state == "completed":
                 return status.result

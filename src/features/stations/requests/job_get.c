@@ -93,7 +93,10 @@ static void job_lookup_answer_finished(struct job_lookup *l, const struct finish
 	struct buf b = { 0 };
 	json_begin(&b);
 	job_put_outcome(&b, job);
-	if (l->is_by_reader || l->name.job_id.n) job_put_result(&b, job, RESULT_BYTES_MAX);
+	if (l->is_by_reader || l->name.job_id.n)
+		job_put_result(&b, job, RESULT_BYTES_MAX);
+	else if (job->result.n || job->is_result_dropped)
+		json_put_bool(&b, "result_hidden", true);
 	job_lookup_answer(l, "found", &b);
 }
 

@@ -146,7 +146,7 @@ static bool environment_add_headers(struct buf *variables, struct slice header)
 
 static void environment_describe_job(struct buf *variables, const struct consume_run *t, const struct held_message *m)
 {
-	const struct slice id = header_get_in_any_case(buf_slice(&m->header), SLICE("Thebes-Job-Id"));
+	const struct slice id = header_get_in_any_case(buf_slice(&m->header), SLICE(JOB_ID_HEADER));
 	const struct slice path = m->result_path.n ? buf_slice(&m->result_path) : SLICE("/dev/null");
 	environment_add(variables, "THEBES_JOB=%u:%llu", stream_partition_number(t->group.parts[m->part].stream),
 		(unsigned long long)m->delivery.seq);

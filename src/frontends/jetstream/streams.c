@@ -11,6 +11,7 @@
 #include "thebes/api_cluster.h"
 #include "thebes/consumer_local.h"
 #include "thebes/consumer_queue.h"
+#include "thebes/job_report.h"
 #include "thebes/js_settings.h"
 #include "thebes/mirror.h"
 #include "thebes/mqtt_store_name.h"
@@ -115,6 +116,7 @@ static void print_state(struct buf *b, struct stream *s, const struct info_reque
 	if (st.scheduled_count) json_put_u64(b, "scheduled", st.scheduled_count);
 	if (st.scheduled_count) json_put_u64(b, "delayed", st.delayed_count);
 	if (st.recurring_count) json_put_u64(b, "recurring", st.recurring_count);
+	job_counts_put_finished(b, s);
 	if (request->deleted_details) print_deleted(b, s, &st);
 	if (request->shown) {
 		json_key(b, "subjects");

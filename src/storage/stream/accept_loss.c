@@ -74,6 +74,7 @@ uint64_t machine_rebuilt(struct machine *m, struct machine_rebuild *v)
 	lost_ranges_add_unreadable(m, v);
 	uint64_t lost = remove_lost(m, v);
 	schedules_remove_lost(m, v);
+	finished_remove_lost(m, v);
 	/* a lost payload that is published again is no duplicate */
 	if (lost) dedup_forget(&m->payloads, is_seq_lost, &(struct index_pair) { &m->seqs, &v->seqs });
 	seq_index_deinit(&m->seqs);
@@ -85,6 +86,7 @@ uint64_t machine_rebuilt(struct machine *m, struct machine_rebuild *v)
 	ASSERT(has_all_subjects);
 	m->expiries = v->expiries;
 	m->first_time_ns = 0;
+	job_ids_release_range(m, 0, UINT64_MAX);
 	manifest_count_released(m);
 	sorted_map_deinit(&v->held);
 	*v = (struct machine_rebuild) { 0 };
@@ -203,6 +205,7 @@ void rebuild_capture(struct stream *s, uint64_t index, uint64_t seq_bound, struc
 	s->rebuild.has_gap = false;
 	if (s->machine.config.is_restoring) rebuild_end_restore(s, index);
 	rebuild_pass_lost_seqs(s, seq_bound);
+	job_ids_count_bytes(s, machine_job_bytes(&s->machine));
 	s->machine.index = index;
 	erasure_history_begin_after(&s->machine.erasure_history, index);
 	s->rebuild.is_past_gap = false;

@@ -69,6 +69,7 @@ enum err stream_restore_msg(struct stream *s, uint64_t *last_seq, const struct s
 	struct stream_publish publish = { .subject = m->subject, .header = m->header, .payload = m->payload };
 	uint8_t trailer[RECORD_TRAILER_MAX];
 	if (restored_msg_is_fired(s, m)) r.flags |= MACHINE_FIRED;
+	job_ids_flag_restored(s, &r, m->header);
 	duplicates_fingerprint_payload(s, &publish);
 	r.trailer = duplicates_trailer(s, &publish, trailer);
 	struct buf compressed = { 0 };
@@ -135,8 +136,28 @@ enum err dead_letters_restore_message(
 		.subject = m->subject,
 		.headers = buf_slice(&headers),
 		.payload = m->payload };
+	job_ids_flag_restored(s, &r, m->header);
 	e = add_in_order(s, *last_seq, &r, req);
 	buf_deinit(&headers);
+	if (e != OK) return e;
+	*last_seq = m->seq;
+	if (m->time_ns > s->inflight.time_ns) s->inflight.time_ns = m->time_ns;
+	return OK;
+}
+
+static enum err restore_held(
+	struct stream *s, uint64_t *last_seq, const struct stream_msg *m, uint8_t flags, struct stream_req *req)
+{
+	enum err e = restore_prepare(s, last_seq, m);
+	struct record r = { .kind = RECORD_DELAYED,
+		.flags = flags,
+		.seq = m->seq,
+		.time_ns = m->time_ns,
+		.subject = m->subject,
+		.headers = m->header,
+		.payload = m->payload };
+	job_ids_flag_restored(s, &r, m->header);
+	if (e == OK) e = add_in_order(s, *last_seq, &r, req);
 	if (e != OK) return e;
 	*last_seq = m->seq;
 	if (m->time_ns > s->inflight.time_ns) s->inflight.time_ns = m->time_ns;
@@ -146,18 +167,14 @@ enum err dead_letters_restore_message(
 enum err stream_restore_delayed(
 	struct stream *s, uint64_t *last_seq, const struct stream_msg *m, struct stream_req *req)
 {
-	enum err e = restore_prepare(s, last_seq, m);
-	struct record r = { .kind = RECORD_DELAYED,
-		.seq = m->seq,
-		.time_ns = m->time_ns,
-		.subject = m->subject,
-		.headers = m->header,
-		.payload = m->payload };
-	if (e == OK) e = add_in_order(s, *last_seq, &r, req);
-	if (e != OK) return e;
-	*last_seq = m->seq;
-	if (m->time_ns > s->inflight.time_ns) s->inflight.time_ns = m->time_ns;
-	return OK;
+	return restore_held(s, last_seq, m, 0, req);
+}
+
+enum err stream_restore_finished(
+	struct stream *s, uint64_t *last_seq, const struct stream_msg *m, struct stream_req *req)
+{
+	if (stream_format_level(s) < FINISHED_FORMAT_LEVEL || !finished_job_is_restorable(m)) return ERR_INVALID;
+	return restore_held(s, last_seq, m, MACHINE_FINISHED | MACHINE_FINISHED_COPY, req);
 }
 
 /* ---- removed messages that the backup contains ---- */

@@ -120,7 +120,8 @@ static bool setting_is_usual(const struct setting *row, json_t *value)
 static void settings_print_others(struct buf *to, const struct setting *table, json_t *settings)
 {
 	static const char shown[] =
-		"partitions|replicas|protect|ack_wait|auto_renew|max_deliveries|retry_delay|rate|dls_max_age|dls_full";
+		"partitions|replicas|protect|ack_wait|auto_renew|max_deliveries|retry_delay|rate|dls_max_age|dls_full|"
+		"keep_finished";
 	for (const struct setting *row = table; row->key; row++) {
 		json_t *value = json_object_get(settings, row->key);
 		if (cli_word_is_listed(shown, slice_of_str(row->key)) || setting_is_usual(row, value)) continue;
@@ -155,6 +156,7 @@ static void queue_show_settings(json_t *report)
 	}
 	if (!json_field_is(settings, "dead_letters", "off"))
 		queue_show_setting(settings, "dead letters", "dls_max_age", " until they expire", "kept until removed");
+	queue_show_setting(settings, "finished jobs", "keep_finished", " (--keep-finished)", "not kept");
 	output_field(LABEL_WIDTH, "protected", "%s", json_get_flag(settings, "protect") ? "yes" : "no");
 
 	const long long partitions = json_get_number(report, "partitions");
@@ -179,6 +181,9 @@ static void queue_show_jobs(json_t *report)
 		json_object_get(report, "group") ? "" : "; the other counts need the permission to read the queue");
 	buf_deinit(&text);
 
+	if (json_get_field(report, "jobs.completed"))
+		output_field(LABEL_WIDTH, "finished jobs", "%lld completed, %lld cancelled",
+			json_get_number(report, "jobs.completed"), json_get_number(report, "jobs.cancelled"));
 	if (json_get_field(report, "oldest_age"))
 		output_field(LABEL_WIDTH, "oldest job", "added %s ago",
 			age_shown(json_get_number(report, "oldest_age")).text);

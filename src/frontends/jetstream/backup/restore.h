@@ -81,10 +81,10 @@ struct restore {
 	uint64_t last_seq, end_seq; /* proposed; last sequence that was ever assigned */
 	struct removals removals;
 	struct restore_dead_letters dead;
-	bool is_next_delayed;    /* the next message */
-	struct list consumers;   /* of struct consumer_backup */
-	char consumer_name[256]; /* of the last one */
-	size_t parts_at;         /* the bytes of the current entry of parts that are proposed */
+	bool is_next_delayed, is_next_finished; /* the next message */
+	struct list consumers;                  /* of struct consumer_backup */
+	char consumer_name[256];                /* of the last one */
+	size_t parts_at;                        /* the bytes of the current entry of parts that are proposed */
 	size_t step_bytes;
 	uint64_t tier_progress, tier_moved_ns; /* of the uploads that it waits for, and when that last changed */
 	bool in_progress;                      /* catalogue_req or stream_req */

@@ -2,7 +2,10 @@
 // What a handler receives and throws.
 import { inspect } from "node:util";
 
-const ERROR_END_LENGTH = 2048; // more than the server keeps of each end
+const ERROR_BYTES_MAX = 512; // the server keeps no more
+const MESSAGES_BYTES_MAX = 360; // of an error and its causes, which leaves room for a frame
+const FRAME_BYTES_MAX = 120;
+const CAUSES_MAX = 16;
 const RESULT_BYTES_MAX = 32 * 1024;
 
 /** Makes the job a dead letter, without further attempts. */
@@ -79,11 +82,36 @@ export function durationText(ms) {
 	return `${Math.ceil(ms)}ms`;
 }
 
-/** Returns the stack and the causes, or both ends of a long text. @param {unknown} error */
+/** Returns both ends of a long text. @param {string} text @param {number} bytesMax */
+function shorten(text, bytesMax) {
+	const [bytes, half] = [Buffer.from(text), Math.floor((bytesMax - 3) / 2)];
+	if (bytes.length <= bytesMax) return bytes.toString(); // replaces half a surrogate pair
+	return `${bytes.subarray(0, half)}…${bytes.subarray(-half)}`.replace(/\uFFFD*…\uFFFD*/g, "…");
+}
+
+/**
+ * Returns the message, the application's innermost frames and the deepest causes. The message precedes the frames, so
+ * the server would cut its end from a text that is too long.
+ * @param {unknown} error
+ */
 export function errorText(error) {
-	const text = inspect(error);
-	const ends = `${text.slice(0, ERROR_END_LENGTH)}…${text.slice(-ERROR_END_LENGTH)}`;
-	return Buffer.from(ends.length < text.length ? ends : text).toString(); // replaces half a surrogate pair
+	const chain = [error];
+	for (let at = error; at instanceof Error && chain.length < CAUSES_MAX; chain.push(at)) {
+		at = at.cause ?? (at instanceof AggregateError ? at.errors[0] : undefined);
+		if (at === undefined || chain.includes(at)) break;
+	}
+	const texts = [error, ...chain.slice(1).slice(-2)].map((one) => (one instanceof Error ? `${one}` : inspect(one)));
+	const [message, ...causes] = texts.map((text) => shorten(text, MESSAGES_BYTES_MAX / texts.length));
+	const end = causes.map((cause) => `\nCaused by: ${cause}`).join("");
+
+	let start = message;
+	for (const frame of (error instanceof Error && error.stack?.match(/^ +at .*/gm)) || []) {
+		if (/[ (]node:/.test(frame)) continue;
+		const longer = `${start}\n${shorten(frame, FRAME_BYTES_MAX)}`;
+		if (Buffer.byteLength(longer + end) > ERROR_BYTES_MAX) break;
+		start = longer;
+	}
+	return start + end;
 }
 
 /** Throws if the server would not keep the result. @param {unknown} result */

@@ -15,6 +15,7 @@ const PULL_MS = 1000; // short, because a worker that stops must wait for the en
 const BATCH_MAX = 32;
 const CLEANUP_MS = 1000; // after the drain, for the cancelled handlers
 const SETTLE_MS = 4000; // after the drain, for those and the releases
+const STUCK_MS = 5000; // after its cancellation, a handler that still runs is logged
 const RELEASE = "-NAK thebes_return";
 const CHECK_LEASE = { "Thebes-Lease": "check" };
 const DROPPED_RESULT = { "Thebes-Result": "dropped" }; // no JSON, so the server records a dropped result
@@ -36,6 +37,7 @@ export class Worker {
 	/** @type {{ ack_wait: number, backoff?: number[], max_batch?: number, max_expires?: number } | undefined} */
 	#config;
 	#credit = 0; // the jobs that the open pull may still bring
+	#pulledAt = 0; // no lease of that pull has begun earlier
 	#taskCount = 0;
 	#changed = new Condition();
 	/** @type {Set<Condition>} one for each handler that may still run */
@@ -150,12 +152,12 @@ export class Worker {
 	#pull() {
 		const batch = (this.#credit = Math.min(this.#freeSlots, this.#config?.max_batch || BATCH_MAX, BATCH_MAX));
 		const expires = Math.min(PULL_MS * 1e6, this.#config?.max_expires || Infinity);
-		const earliestEnd = performance.now() + RETRY_MS;
+		this.#pulledAt = performance.now();
 
 		return this.#connection.expect(`$JS.API.CONSUMER.MSG.NEXT.${this.#consumer}`, async (request) => {
 			if (!this.#connection.send(request, JSON.stringify({ batch, expires }))) return "not connected";
 			await this.#changed.until(() => this.#credit <= 0 || request.answers.length, PULL_MS + 3000);
-			const pause = this.#credit === batch ? earliestEnd - performance.now() : 0;
+			const pause = this.#credit === batch ? this.#pulledAt + RETRY_MS - performance.now() : 0;
 			if (pause > 0) await sleep(pause); // a leader with a full disk may end each pull at once
 
 			const [answer] = request.answers;
@@ -172,7 +174,7 @@ export class Worker {
 	#onDelivery(delivery) {
 		this.#credit--;
 		const isWanted = !this.#stopCount && this.#freeSlots > 0; // a pull that seemed lost can still deliver
-		this.#spawn(isWanted ? this.#process(delivery) : this.#settle(delivery, RELEASE));
+		this.#spawn(isWanted ? this.#start(delivery) : this.#settle(delivery, RELEASE));
 		this.#changed.notify();
 	}
 
@@ -184,6 +186,26 @@ export class Worker {
 		const configured = Math.min(...(this.#config?.backoff ?? [this.#config?.ack_wait ?? 0])) / 1e6;
 		const interval = Math.min(Math.max((ackWait || configured) / 3, 10), 10_000);
 		return { interval, timeout: this.#options.timeout ?? (timeout || Infinity) };
+	}
+
+	/**
+	 * A delivery may have waited in the socket while the process was frozen, and be another worker's by now.
+	 * @param {Msg} delivery
+	 */
+	async #start(delivery) {
+		const { interval } = this.#leaseOf(delivery);
+		const isLate = performance.now() - this.#pulledAt > interval;
+		this.#freeSlots--;
+		try {
+			if (isLate && !(await this.#renew(delivery, interval, () => !this.#stopCount))) {
+				const { ref } = new Job(delivery, AbortSignal.abort);
+				this.#connection.logger.warn(`queue ${this.#connection.queue}: job ${ref} is not started: lease_lost`);
+			} else {
+				await (this.#stopCount ? this.#settle(delivery, RELEASE) : this.#process(delivery));
+			}
+		} finally {
+			this.#freeSlots++;
+		}
 	}
 
 	/** @param {Msg} delivery */
@@ -205,7 +227,6 @@ export class Worker {
 			changed.notify();
 		};
 
-		this.#freeSlots--;
 		this.#jobs.add(changed);
 		try {
 			void Promise.resolve(job).then(this.#handler).then(
@@ -229,13 +250,36 @@ export class Worker {
 			}
 
 			// The handler keeps its slot for as long as it runs. One that cannot have noticed may still succeed.
-			await changed.until(() => state.hasReturned || this.#phase !== "running");
+			const isWaitOver = () => state.hasReturned || this.#phase !== "running";
+			if (!(await changed.until(isWaitOver, STUCK_MS))) {
+				const { logger, queue } = this.#connection;
+				logger.error(
+					`queue ${queue}: the handler of job ${job.ref} ignores its cancellation, and blocks a slot until ` +
+						`it returns. Free slots: ${this.#freeSlots}; without one, this worker takes no jobs`,
+				);
+			}
+			await changed.until(isWaitOver);
 			await changed.until(() => state.hasReturned, Math.min(CLEANUP_MS, interval));
 			if (state.hasReturned && !state.thrown && !state.isWatched) await this.#report(job, delivery, state);
 			else if (code === "shutdown") await this.#settle(delivery, RELEASE);
 		} finally {
 			if (state.hasReturned) this.#jobs.delete(changed);
-			this.#freeSlots++;
+		}
+	}
+
+	/**
+	 * Repeats a heartbeat until it is answered, or no longer needed. Returns false if the lease is lost.
+	 * @param {Msg} delivery @param {number} interval @param {() => boolean} isNeeded
+	 */
+	async #renew({ reply = "" }, interval, isNeeded) {
+		const options = { headers: CHECK_LEASE, timeout: Infinity, interval: Math.min(interval, 2000), isNeeded };
+		try {
+			const answer = await this.#connection.call(reply, "+WPI", { ...options, checksQueue: false });
+			return answer.headers?.code !== 409;
+		} catch (error) {
+			if (!isNeeded()) return true;
+			this.#fail(error);
+			return false;
 		}
 	}
 
@@ -243,15 +287,9 @@ export class Worker {
 	 * Sends heartbeats while they are needed. Returns early if the lease is lost.
 	 * @param {Msg} delivery @param {number} interval @param {Condition} changed @param {() => boolean} isNeeded
 	 */
-	async #keepLease({ reply = "" }, interval, changed, isNeeded) {
-		const options = { headers: CHECK_LEASE, timeout: Infinity, checksQueue: false, isNeeded };
-		const beat = () => this.#connection.call(reply, "+WPI", { ...options, interval: Math.min(interval, 2000) });
-		try {
-			while (!(await changed.until(() => !isNeeded(), interval))) {
-				if ((await beat()).headers?.code === 409) return;
-			}
-		} catch (error) {
-			if (isNeeded()) this.#fail(error);
+	async #keepLease(delivery, interval, changed, isNeeded) {
+		while (!(await changed.until(() => !isNeeded(), interval))) {
+			if (!(await this.#renew(delivery, interval, isNeeded))) return;
 		}
 	}
 

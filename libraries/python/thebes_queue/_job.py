@@ -72,7 +72,8 @@ def error_text(error: BaseException) -> str:
     """Returns the traceback from the handler on. Of a long one it omits parts that the server would not keep."""
     parts = traceback.format_exception(type(error), error, error.__traceback__ and error.__traceback__.tb_next)
     del parts[1:-8]
-    text = "".join(part if len(part) <= ERROR_BYTES_MAX else f"{part[:ERROR_BYTES_MAX]}…\n" for part in parts)
+    end = ERROR_BYTES_MAX
+    text = "".join(part if len(part) <= 2 * end else f"{part[:end]}…{part[-end:]}" for part in parts)
     return text.rstrip().encode(errors="replace").decode()
 
 

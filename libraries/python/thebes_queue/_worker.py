@@ -22,6 +22,7 @@ PULL_S = 1  # short, because a worker that stops must wait for the end of its pu
 BATCH_MAX = 32
 CLEANUP_S = 1  # after the drain, for the cancelled handlers
 SETTLE_S = 4  # after the drain, for those and the releases
+STUCK_S = 5  # after its cancellation, a handler that still runs is logged
 RELEASE = "-NAK thebes_return"
 CHECK_LEASE = {"Thebes-Lease": "check"}
 DROPPED_RESULT = {"Thebes-Result": "dropped"}  # no JSON, so the server records a dropped result
@@ -50,6 +51,7 @@ class Worker:
         self._drain_timeout, self._has_signals = drain_timeout, signals
         self._config: dict[str, Any] = {}
         self._credit = 0  # the jobs that the open pull may still bring
+        self._pulled_at = 0.0  # no lease of that pull has begun earlier
         self._tasks: set[asyncio.Task[None]] = set()
         self._changed = asyncio.Event()
         self._stop_count = 0
@@ -161,7 +163,7 @@ class Worker:
         batch = self._credit = min(self._free_slots, self._config.get("max_batch") or BATCH_MAX, BATCH_MAX)
         expires_ns = min(PULL_S * 10**9, self._config.get("max_expires") or 10**18)
         body = json.dumps({"batch": batch, "expires": expires_ns}).encode()
-        earliest_end = time.monotonic() + RETRY_S
+        self._pulled_at = time.monotonic()
 
         with self._connection.expect(f"$JS.API.CONSUMER.MSG.NEXT.{self._consumer}") as (token, answers):
             if not await self._connection.send(token, body):
@@ -174,7 +176,7 @@ class Worker:
                 end.cancel()
 
         if self._credit == batch:  # a leader with a full disk may end each pull at once
-            await asyncio.sleep(earliest_end - time.monotonic())
+            await asyncio.sleep(self._pulled_at + RETRY_S - time.monotonic())
         if end.cancelled() or not end.done():
             return "a pull got no answer" if self._credit > 0 else None
         if isinstance(answer := end.result(), QueueError):
@@ -190,7 +192,7 @@ class Worker:
             self._spawn(self._settle(delivery, RELEASE))
         else:
             self._free_slots -= 1
-            self._spawn(self._process(delivery))
+            self._spawn(self._start(delivery, self._pulled_at))
 
     # ---- one job ----
 
@@ -200,6 +202,19 @@ class Worker:
         if lease := re.match(r"(\d+) (\d+)", (delivery.headers or {}).get("Thebes-Lease", "")):
             ack_wait, timeout = int(lease[1]) / 1e3, int(lease[2]) / 1e3 or None
         return min(max(ack_wait / 3, 0.01), 10), self._timeout or timeout
+
+    async def _start(self, delivery: Msg, pulled_at: float) -> None:
+        """A delivery may have waited in the socket while the process was frozen, and be another worker's by now."""
+        interval = self._lease_of(delivery)[0]
+        try:
+            if time.monotonic() - pulled_at > interval and not await self._renew(delivery, interval):
+                log.warning("queue %s: job %s is not started: lease_lost", self._connection.queue, Job(delivery).ref)
+            elif self._stop_count:
+                await self._settle(delivery, RELEASE)
+            else:
+                await self._process(delivery)
+        finally:
+            self._free_slots += 1
 
     async def _process(self, delivery: Msg) -> None:
         assert self._drain_ended
@@ -223,6 +238,10 @@ class Worker:
                 await self._settle(delivery, _nak(f"TimeoutError: the job ran for longer than {timeout:g}s"))
 
             # The handler keeps its slot for as long as it runs. One that has not noticed may still succeed.
+            if not (await asyncio.wait(ends, timeout=STUCK_S, return_when=asyncio.FIRST_COMPLETED))[0]:
+                log.error("queue %s: the handler of job %s ignores its cancellation, and blocks a slot until it "
+                          "returns. Free slots: %d; without one, this worker takes no jobs",
+                          self._connection.queue, job.ref, self._free_slots)
             await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
             await asyncio.wait([handler], timeout=min(CLEANUP_S, interval))
             if handler.done() and not (handler.cancelled() or job.cancelled.was_seen) and handler.result()[1] is None:
@@ -232,7 +251,6 @@ class Worker:
         finally:
             lease.cancel()
             handler.cancel()
-            self._free_slots += 1
 
     async def _call_handler(self, job: Job) -> Outcome:
         try:
@@ -242,20 +260,24 @@ class Worker:
                 job.cancelled.was_seen = True  # a coroutine can catch its cancellation, and return
                 result = await result
             return result, error
-        except (Exception, asyncio.CancelledError) as raised:
+        except (Exception, SystemExit, asyncio.CancelledError) as raised:
             return None, raised
+
+    async def _renew(self, delivery: Msg, interval: float) -> bool:
+        """Repeats a heartbeat until it is answered. Returns False if the lease is lost."""
+        answer = await self._connection.call(delivery.reply, b"+WPI", CHECK_LEASE, timeout=None,
+                                             interval=min(interval, 2), checks_queue=False)
+        return not status_of(answer).startswith("409")
 
     async def _keep_lease(self, delivery: Msg, interval: float) -> None:
         """Sends heartbeats, and returns when the lease is lost."""
         while True:
             await asyncio.sleep(interval)
             try:
-                answer = await self._connection.call(delivery.reply, b"+WPI", CHECK_LEASE, timeout=None,
-                                                     interval=min(interval, 2), checks_queue=False)
+                if not await self._renew(delivery, interval):
+                    return
             except QueueError as error:
                 return self._fail(error)
-            if status_of(answer).startswith("409"):
-                return
 
     async def _report(self, job: Job, delivery: Msg, result: object, error: BaseException | None) -> None:
         if error is None:

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from support.cli_run import good, on_terminal
+from support.cli_run import good, lines, on_terminal
 from support.cli_run import run as run  # fixture
 from support.harness import until
 
@@ -47,4 +47,28 @@ def test_a_far_retry_does_not_run_into_its_error(server, run):
     until(lambda: "no disk" in good(run("job", "ls", "mails")), "the error of the job")
 
     assert re.search(r"\(in \d+d\w*\)  +last error", good(run("job", "ls", "mails")))
-    assert re.search(r"\(in \d+d(\d+h)?\)  last error", on_terminal(server, "job", "ls", "mails"))
+    assert re.search(r"  in \d+d(\d+h)?  last error", on_terminal(server, "job", "ls", "mails"))
+
+
+def test_a_terminal_tells_dead_letters_from_jobs_and_wraps_their_errors(server, run):
+    good(run("queue", "add", "mails", "--partitions", 2, "--max-deliveries", 1))
+    good(run("job", "add", "mails", "--key", "a", input="good\nbad\n"))
+    run("consume", "mails", "--group", "workers", "--exec", "grep -q good || { printf %0300d 7 >&2; false; }")
+    [letter] = until(lambda: lines(run("dlq", "ls", "mails", "--json")), "a dead letter")
+    letter_id, job = f"dl-{letter['partition']}:{letter['id']}", f"@{letter['partition']}:{letter['seq']}"
+
+    letters, jobs = (on_terminal(server, noun, "ls", "mails", columns=80) for noun in ("dlq", "job"))
+    assert re.match(rf"LETTER +JOB .*\n{letter_id} +{job} +\w+ ago ", letters), letters
+    assert re.match(rf"ID .* DETAILS\n{job} +dead .* \w+ ago ", jobs) and letter_id in jobs, jobs
+    assert max(map(len, (letters + jobs).splitlines())) <= 80, letters + jobs
+
+    assert run("job", "retry", "mails", letter_id)[0] == 1 and run("dlq", "rm", "mails", job, "-y")[0] == 2
+    assert good(run("dlq", "show", "mails", letter_id, "--raw")) == "bad"
+    good(run("dlq", "resend", "mails", letter_id))
+
+
+def test_a_terminal_names_the_reason_of_dropped_messages(server, run):
+    good(run("station", "add", "logs"))
+    for _ in range(2):
+        good(run("produce", "logs", "x", "--id", "same"))
+    assert re.search(r"duplicates +1 dropped for a repeated id", on_terminal(server, "station", "info", "logs"))

@@ -10,7 +10,7 @@ import pytest
 
 from support.cli_run import bad, good
 from support.harness import until
-from support.job_queue import JobQueue
+from support.job_queue import JobQueue, finish_a_job_of_frozen_worker
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -195,3 +195,14 @@ def test_a_killed_worker_takes_its_command_along(server, work, tmp_path):
     (pid,) = logged(tmp_path, 1)
     worker.kill()
     until(lambda: is_gone(pid), "the end of the command")
+
+
+def test_a_frozen_worker_does_not_start_a_job_that_another_has_finished(server, work, tmp_path):
+    queue = JobQueue(server).create(group=("--ack-wait", "1s", "--auto-renew", "1s", "--retry-delay", "10ms"))
+    worker = work(queue, "cat >>log; echo >>log")
+    finish_a_job_of_frozen_worker(queue, worker, "stale")
+
+    queue.add("next")
+    queue.reaches()
+    stop(worker)
+    assert logged(tmp_path, 1) == ["next"] and b"it is not started" in worker.stderr.read()

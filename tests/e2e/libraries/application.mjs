@@ -21,6 +21,7 @@ async function handle(job) {
 		throw new Snooze(milliseconds(snooze));
 	}
 	if (permanent) throw new Permanent(permanent);
+	if (task.cause) throw new Error("outer", { cause: new Error(task.cause) });
 	if (job.attempt <= failures) fail_deeply(100, error);
 
 	try {

@@ -28,6 +28,10 @@ def begin(job):
         raise Snooze(task["snooze"])
     if "permanent" in task:
         raise Permanent(task["permanent"])
+    if "exit" in task:
+        sys.exit(task["exit"])
+    if "cause" in task:
+        raise RuntimeError("outer") from OSError(task["cause"])
     if job.attempt <= task.get("failures", 0):
         fail_deeply(100, task["error"])
     return task

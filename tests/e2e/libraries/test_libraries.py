@@ -11,6 +11,7 @@ from libraries.installed import LANGUAGES, check, interpreter
 from support.authority import Authority
 from support.cli_run import environment, good, lines, thebes
 from support.harness import BUILD, ROOT, until
+from support.job_queue import JobQueue, finish_a_job_of_frozen_worker
 from support.replicas import Nodes
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.xdist_group("libraries")]
@@ -264,6 +265,49 @@ def test_errors_are_retried_and_kept_but_a_snooze_costs_no_attempt(site):
     assert invalid["last_error_line"].endswith("Permanent: no such user"), invalid
     assert re.search(r"\n +(File|at) .*application\.(py|mjs)", invalid["last_error"]), invalid
     assert [name for name, in fields(worker.events("start"), "name")].count("invalid") == 1
+
+
+def test_an_error_keeps_its_end_and_its_cause(site):
+    site.add_queue("--max-deliveries", 1)
+    producer = site.client()
+    producer.call("add", {"name": "long", "failures": 1, "error": "x" * 5000 + " THE END"})
+    producer.call("add", {"name": "wrapped", "cause": "no disk"})
+
+    site.worker()
+    until(lambda: len(site.jobs("--state", "dead")) == 2, "two dead letters")
+    long, wrapped = site.jobs("--state", "dead")
+    assert re.fullmatch("TypeError: x+….*x THE END", long["last_error_line"]), long
+    assert wrapped["last_error_line"].endswith("Error: outer") and "Error: no disk" in wrapped["last_error"], wrapped
+    assert "node:internal" not in wrapped["last_error"]
+
+
+@pytest.mark.parametrize("threads", [False, True])
+def test_an_exit_in_a_python_handler_fails_only_its_job(make_server, start, threads):
+    site = Site(make_server(config=f"{SMALL}\n{USERS}", jetstream=True), start, "python")
+    site.add_queue("--max-deliveries", 1)
+    producer = site.client()
+    producer.call("add", {"name": "exits", "exit": 3})
+    producer.call("add", {"name": "next"})
+
+    site.worker(threads=threads).awaits("done")
+    assert until(lambda: site.jobs("--state", "dead"), "a dead letter")[0]["last_error_line"] == "SystemExit: 3"
+
+
+def test_a_handler_that_ignores_its_cancellation_is_logged(site):
+    site.add_queue()
+    site.client().call("add", {"name": "deaf", "seconds": 600, "is_deaf": True})
+    worker = site.worker(threads=True, timeout=0.1)
+    until(lambda: re.search("ignores its cancellation.*Free slots: 0", worker.log.read_text()), "the log line")
+
+
+def test_a_frozen_worker_does_not_start_a_job_that_another_has_finished(site):
+    site.add_queue("--ack-wait", "1s", "--auto-renew", "1s", "--retry-delay", "10ms")
+    worker = site.worker()
+    finish_a_job_of_frozen_worker(JobQueue(site.server, "admin", "secret"), worker.process, '{"name": "stale"}')
+
+    site.client().call("add", {"name": "next"})
+    until(lambda: not site.jobs(), "the next job")
+    assert fields(worker.events("start"), "name") == [("next",)]
 
 
 def test_a_snoozed_job_waits_for_its_delay(site):

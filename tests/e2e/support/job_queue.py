@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The queue `jobs`, as its users see it through the command line."""
+import signal
+
 from support.cli_run import good, lines, spawn, thebes
 from support.harness import until
 
@@ -35,3 +37,20 @@ class JobQueue:
 
     def take(self, group="workers"):
         return good(self.run("consume", "jobs", "--group", group)).split()
+
+
+def finish_a_job_of_frozen_worker(queue, worker, payload):
+    """Lets a job go to the open pull of a stopped process, finishes that job elsewhere, and resumes the process."""
+    def is_delivered():
+        worker.send_signal(signal.SIGSTOP)
+        queue.add(payload)
+        if queue.states() != ["waiting"]:
+            return True
+        queue.take()  # it had no open pull
+        worker.send_signal(signal.SIGCONT)
+        return False
+
+    until(lambda: lines(queue.run("queue", "info", "jobs", "--json"))[0]["workers"], "a worker")
+    until(is_delivered, "a delivery to the frozen worker")
+    until(queue.take, "the end of its lease")
+    worker.send_signal(signal.SIGCONT)

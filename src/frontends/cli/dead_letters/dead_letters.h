@@ -43,4 +43,7 @@ void dls_print_json(const struct dls_run *t, json_t *entry, json_t *members);
 void dls_job_print(struct buf *to, json_t *job);
 void dls_settings_show(json_t *stream_info); /* for `station info` */
 
+/* groups/jobs.c: appends the id and the cause of the dead letter of a job. */
+void job_print_dead_letter(struct buf *to, json_t *job, bool has_partitions);
+
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes job ls`, and the jobs in the output of `station info` and `group info`. */
-#include "cli_internal.h"
+#include "dead_letters/dead_letters.h"
 
 #include <stdlib.h>
 
@@ -31,6 +31,34 @@ void job_print_time(struct buf *to, json_t *job)
 		if (json_get_field(job, "priority"))
 			buf_printf(to, ", priority %lld", json_get_number(job, "priority"));
 	}
+}
+
+/* The short form of job_print_time, for a table on a terminal. */
+static void job_print_age(struct buf *to, json_t *job)
+{
+	const bool is_running = json_field_is(job, "state", job_state_name(JOB_RUNNING));
+	const char *key = json_get_field(job, "finished")      ? "finished"
+			  : is_running                         ? "last_delivery"
+			  : json_get_time_ns(job, "due")       ? "due"
+			  : json_get_field(job, "dead_letter") ? "dead_letter.time"
+							       : "stored";
+	if (!json_get_field(job, key)) return;
+
+	const int64_t age_ns = reply_now_ns(job) - json_get_time_ns(job, key);
+	const bool is_due = strcmp(key, "due") == 0;
+	if (is_due && age_ns < 0)
+		buf_printf(to, "in %s", age_rounded(-age_ns).text);
+	else
+		buf_printf(to, "%s%s ago", is_due ? "due " : "", age_rounded(age_ns).text);
+	if (strcmp(key, "stored") == 0 && json_get_field(job, "priority"))
+		buf_printf(to, ", priority %lld", json_get_number(job, "priority"));
+}
+
+void job_print_dead_letter(struct buf *to, json_t *job, bool has_partitions)
+{
+	if (terminal_width()) buf_append_str(to, DLS_ID_PREFIX);
+	if (terminal_width() && has_partitions) buf_printf(to, "%lld:", json_get_number(job, "partition"));
+	buf_printf(to, "%lld (%s)", json_get_number(job, "dead_letter.id"), json_get_text(job, "dead_letter.cause"));
 }
 
 void job_print_worker(struct buf *to, json_t *job)
@@ -75,7 +103,7 @@ static void job_print_content(struct buf *to, json_t *job)
 }
 
 /* Appends the worker of a running job, and the error of any. */
-static void job_print_details(struct buf *to, json_t *job, enum job_state state)
+static void job_print_details(struct buf *to, json_t *job, enum job_state state, bool has_partitions)
 {
 	const size_t start = to->n;
 	if (state == JOB_RUNNING) job_print_worker(to, job);
@@ -83,9 +111,10 @@ static void job_print_details(struct buf *to, json_t *job, enum job_state state)
 		buf_printf(to, "id %s", json_get_text(job, "id"));
 	if (state == JOB_WAITING && json_get_field(job, "key"))
 		buf_printf(to, "%skey %s", to->n > start ? ", " : "", json_get_text(job, "key"));
-	if (json_get_field(job, "dead_letter"))
-		buf_printf(to, "dead letter %lld (%s)", json_get_number(job, "dead_letter.id"),
-			json_get_text(job, "dead_letter.cause"));
+	if (json_get_field(job, "dead_letter")) {
+		buf_append_str(to, "dead letter ");
+		job_print_dead_letter(to, job, has_partitions);
+	}
 	if (!json_get_field(job, "last_error")) return;
 	buf_printf(to, "%slast error: ", to->n > start ? "; " : "");
 	error_print_shown(to, json_get_text(job, "last_error"));
@@ -96,9 +125,12 @@ static void job_add_row(struct table *table, json_t *job, bool has_partitions)
 	const enum job_state state = job_state_of_name(json_get_slice(job, "state"));
 	struct buf id = { 0 }, when = { 0 }, details = { 0 };
 	job_print_name(&id, job, has_partitions);
-	job_print_time(&when, job);
+	if (table->screen_width)
+		job_print_age(&when, job);
+	else
+		job_print_time(&when, job);
 	if (when.n == 0) buf_append_byte(&when, '-');
-	job_print_details(&details, job, state);
+	job_print_details(&details, job, state, has_partitions);
 	job_print_content(&details, job);
 
 	table_add_buf(table, &id);
@@ -142,7 +174,7 @@ static void job_show_line(json_t *job, enum job_state state, int width, bool has
 	else
 		buf_printf(&text, ", attempt %lld%s, ", attempt, state == JOB_RUNNING ? "" : " failed");
 	job_print_time(&text, job);
-	job_print_details(&details, job, state);
+	job_print_details(&details, job, state, has_partitions);
 	output_field(
 		width, job_state_label(state).text, "%s%s%s", buf_str(&text), details.n ? ": " : "", buf_str(&details));
 	buf_deinit(&text);

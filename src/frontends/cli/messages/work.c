@@ -43,6 +43,7 @@ struct work_job {
 	uint64_t number;      /* in the reply subjects of its heartbeats, or of its answer */
 	uint64_t deadline_ns; /* running: the job timeout; stopping: SIGKILL; answering: the next send */
 	uint64_t timeout_ns;  /* 0: none */
+	uint64_t start_by_ns; /* held: a later start needs a lease check; 0: it awaits that */
 	pid_t pid;            /* also of its process group */
 	bool has_exited;
 	int status, error_fd;
@@ -271,6 +272,7 @@ static void job_stop(struct work_job *j, enum work_stop why)
 static void job_lose(struct consume_run *t, struct work_job *j)
 {
 	j->m.is_stale = true;
+	if (j->phase == WORK_HELD) job_warn(t, j, "its lease has ended meanwhile, so it is not started");
 	if (j->phase != WORK_RUNNING) return;
 	job_warn(t, j, "the lease is lost, because the job was cancelled or went to another worker; stopping it");
 	job_stop(j, STOP_LEASE_LOST);
@@ -423,7 +425,10 @@ bool work_hold(struct consume_run *t, unsigned part, const struct wire_op *op)
 		list_push_back(&t->work->jobs, &j->m.link);
 	}
 
+	/* The delivery may have waited in the socket since its pull, for example while this process was frozen. */
+	const uint64_t pull_age_ns = clock_ns() - t->sources[t->source_count > 1 ? part : 0].opened_ns;
 	held_set(&j->m, t, part, op);
+	j->start_by_ns = j->m.progress_due_ns - pull_age_ns;
 	j->number = ++t->work->last_number;
 	if (j->phase == WORK_ANSWERING) j->deadline_ns = 0;
 	return true;
@@ -433,6 +438,12 @@ void work_forget(struct consume_run *t, unsigned part)
 {
 	LIST_EACH (node, &t->work->jobs)
 		if (job_of(node)->m.part == part) job_lose(t, job_of(node));
+}
+
+static void job_on_lease_confirmed(const struct consume_run *t, struct work_job *j)
+{
+	held_schedule_progress(t, &j->m);
+	j->start_by_ns = j->m.progress_due_ns;
 }
 
 /* Any other status means that the server cannot store the answer now. */
@@ -447,6 +458,8 @@ void work_on_reply(struct consume_run *t, uint64_t number, struct slice header)
 			job_free(j);
 		else if (is_lost)
 			job_lose(t, j);
+		else if (j->phase == WORK_HELD && status == 0)
+			job_on_lease_confirmed(t, j);
 		return;
 	}
 }
@@ -471,6 +484,14 @@ static void job_send(struct consume_run *t, struct work_job *j)
 	}
 }
 
+/* Returns true if another worker cannot have the job yet. Otherwise makes a heartbeat due, whose reply decides. */
+static bool job_check_lease(struct work_job *j)
+{
+	if (clock_ns() < j->start_by_ns) return true;
+	if (j->start_by_ns) j->start_by_ns = j->m.progress_due_ns = 0;
+	return false;
+}
+
 void work_advance(struct consume_run *t, bool is_online)
 {
 	struct worker_state *w = t->work;
@@ -484,7 +505,7 @@ void work_advance(struct consume_run *t, bool is_online)
 	LIST_EACH_SAFE (node, &w->jobs) {
 		struct work_job *j = job_of(node);
 		if (j->phase == WORK_HELD && (w->drain_since_ns || j->m.is_stale)) job_answer(t, j, ACK_RETURN);
-		if (j->phase == WORK_HELD && is_online && busy_count < t->o->concurrency) {
+		if (j->phase == WORK_HELD && is_online && busy_count < t->o->concurrency && job_check_lease(j)) {
 			job_start(t, j);
 			busy_count += j->phase == WORK_RUNNING;
 		}

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes job get` and `job rm`, and the wait of `job add`. A wait repeats its request, also through outages, and names the
  * sequence of its job, so that it never reports the end of a later job with the same id. */
-#include "cli_internal.h"
+#include "dead_letters/dead_letters.h"
 
 #include <poll.h>
 
@@ -35,7 +35,7 @@ static void job_show_payload(json_t *job)
 
 static void job_show(json_t *job, json_t *result)
 {
-	struct buf name = { 0 }, time = { 0 }, worker = { 0 }, value = { 0 };
+	struct buf name = { 0 }, time = { 0 }, worker = { 0 }, letter = { 0 }, value = { 0 };
 	job_print_name(&name, job, true);
 	job_print_time(&time, job);
 	job_print_worker(&worker, job);
@@ -46,9 +46,8 @@ static void job_show(json_t *job, json_t *result)
 	if (json_get_field(job, "stored")) output_field(LABEL_WIDTH, "added", "%.19sZ", json_get_text(job, "stored"));
 	if (json_get_field(job, "key")) output_field(LABEL_WIDTH, "key", "%s", json_get_text(job, "key"));
 	if (worker.n) output_field(LABEL_WIDTH, "worker", "%s", buf_str(&worker));
-	if (json_get_field(job, "dead_letter"))
-		output_field(LABEL_WIDTH, "dead letter", "%lld (%s)", json_get_number(job, "dead_letter.id"),
-			json_get_text(job, "dead_letter.cause"));
+	if (json_get_field(job, "dead_letter")) job_print_dead_letter(&letter, job, true);
+	if (letter.n) output_field(LABEL_WIDTH, "dead letter", "%s", buf_str(&letter));
 	if (json_get_field(job, "last_error")) job_show_lines("last error", json_get_slice(job, "last_error"));
 	job_show_payload(job);
 	if (job_print_result(&value, job))
@@ -59,6 +58,7 @@ static void job_show(json_t *job, json_t *result)
 	buf_deinit(&name);
 	buf_deinit(&time);
 	buf_deinit(&worker);
+	buf_deinit(&letter);
 	buf_deinit(&value);
 }
 

@@ -101,6 +101,7 @@ void man_print_commands(struct buf *out)
 	buf_append_str(out, ".SH EXIT STATUS\n0 success, 1 failure, 2 invalid command line, 3 partial result; standard "
 			    "error has the reason.\n"
 			    "\\fBthebes doctor\\fR exits with 3 after warnings, and with 4 after critical findings.\n"
+			    "With \fB--wait\fR, a dead or cancelled job gives 4, and an unfinished one 5.\n"
 			    ".SH FILES\n"
 			    ".TP\n\\fI@THEBES_CONF_DIR@/thebes.conf\\fR\nthe configuration of the service\n"
 			    ".TP\n\\fI@THEBES_STATE_DIR@\\fR\nits stored messages\n"

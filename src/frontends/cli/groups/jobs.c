@@ -91,11 +91,13 @@ static void job_print_details(struct buf *to, json_t *job, enum job_state state)
 	error_print_shown(to, json_get_text(job, "last_error"));
 }
 
-static void job_add_row(struct table *table, json_t *job, bool has_partitions)
+/* Scripts read a sequence without its `@`. */
+static void job_add_row(struct table *table, const struct options *o, json_t *job, bool has_partitions)
 {
 	const enum job_state state = job_state_of_name(json_get_slice(job, "state"));
 	struct buf id = { 0 }, when = { 0 }, details = { 0 };
-	job_print_name(&id, job, has_partitions);
+	(o->is_terminal || json_get_field(job, "job_id") ? job_print_name : job_print_sequence)(
+		&id, job, has_partitions);
 	job_print_time(&when, job);
 	if (when.n == 0) buf_append_byte(&when, '-');
 	job_print_details(&details, job, state);
@@ -219,7 +221,7 @@ static int jobs_list(struct nats_conn *conn, const struct options *o, const stru
 			if (o->json)
 				(void)output_json(job);
 			else
-				job_add_row(&table, job, station->count > 1);
+				job_add_row(&table, o, job, station->count > 1);
 		}
 	} while (!f.code && count < most && *json_get_text(page, "next"));
 	table_finish(&table);

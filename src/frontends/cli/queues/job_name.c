@@ -65,4 +65,6 @@ void job_print_unknown(const struct station_found *station, const char *word)
 	output_line(
 		"unknown: %s has no job %s. It may have finished or been removed; `thebes job ls %s` lists the jobs",
 		station->label, word, station->word);
+	if (word_is_like_sequence(word))
+		output_line("If %s is the sequence of a job with an id, write @%s", word, word);
 }

@@ -5,6 +5,16 @@
 
 #include "thebes/base/command_words.h"
 #include "thebes/station_queue.h"
+#include "thebes/hidden_streams.h"
+
+void station_warn_of_hidden(const struct options *o, json_t *result)
+{
+	struct buf text = { 0 };
+	if (!json_get_count(result, HIDDEN_STREAMS_KEY)) return;
+	hidden_streams_describe(&text, json_get_count(result, HIDDEN_STREAMS_KEY));
+	cli_warn(o, "%s. To get them back, " HIDDEN_STREAMS_REMEDY, buf_str(&text));
+	buf_deinit(&text);
+}
 
 static void station_fail_as_queue(const struct options *o)
 {
@@ -30,6 +40,7 @@ void station_find_fail(const struct options *o, json_t *result, const struct api
 		station_fail_as_queue(o);
 	else
 		(void)cli_fail(o, "%s", failure->text);
+	station_warn_of_hidden(o, result);
 }
 
 static void station_found_take(struct station_found *f, json_t *result)
@@ -53,10 +64,12 @@ static bool station_may_be_queue(const struct station_found *f)
 	return f->is_station && (json_get_flag(info, "no_leader") || stream_is_queue(info));
 }
 
-static void station_found_describe(struct station_found *f, const struct options *o)
+void station_found_describe(struct station_found *f, const struct options *o, enum voice voice)
 {
 	struct buf text = { 0 };
-	f->noun = o->voice != VOICE_STATION && station_may_be_queue(f) ? "queue" : "station";
+	mem_free(f->label);
+	mem_free(f->word);
+	f->noun = voice != VOICE_STATION && station_may_be_queue(f) ? "queue" : "station";
 	buf_printf(&text, "%s %s", f->is_station ? f->noun : "stream", f->name);
 	f->label = mem_strdup(buf_str(&text));
 	buf_clear(&text);
@@ -73,7 +86,7 @@ bool station_found_init(
 	*f = (struct station_found) { 0 };
 	if (good) {
 		station_found_take(f, result);
-		station_found_describe(f, o);
+		station_found_describe(f, o, o->voice);
 	} else {
 		station_find_fail(o, result, failure);
 	}

@@ -19,8 +19,8 @@ enum station_request {
 };
 const char *station_request_subject(enum station_request request); /* such as "STATION.INFO" */
 
-enum { CANCEL_SEQS_MAX = 500 }; /* delayed messages in one THEBES.SCHEDULE.CANCEL */
-enum { JOB_PAGE_MAX = 256 }; /* jobs in one THEBES.JOB.LIST */
+enum { CANCEL_SEQS_MAX = 500 };     /* delayed messages in one THEBES.SCHEDULE.CANCEL */
+enum { JOB_PAGE_MAX = 256 };        /* jobs in one THEBES.JOB.LIST */
 #define JOB_WAIT_NS_MAX SECONDS(30) /* of one request for a job */
 
 struct station_job;

@@ -79,7 +79,8 @@ static bool lookup_ends_with_name(const struct station_job *job, unsigned number
 				job->kind == REQUEST_GROUP_JOIN || job->kind == REQUEST_QUEUE_INFO;
 	const bool is_about_jobs = job->kind == REQUEST_STATION_JOB_GET || job->kind == REQUEST_STATION_CANCEL ||
 				   job->kind == REQUEST_STATION_JOB_RETRY || job->kind == REQUEST_STATION_JOB_REMOVE;
-	if (!(is_for_use || is_about_jobs) || job->part_count == 0 || !reply_is_error(answer, JS_STATION_DENIED)) return false;
+	if (!(is_for_use || is_about_jobs) || job->part_count == 0 || !reply_is_error(answer, JS_STATION_DENIED))
+		return false;
 	json_t *config = json_object_get(job->parts[0].info, "config");
 	return config_is_by_name(config) && number > config_ready_partitions(config);
 }

@@ -296,7 +296,8 @@ static const struct job_member *job_member_find(enum station_request request, co
 	if (strcmp(key, partial.key) == 0) return request_may_be_partial(request) ? &partial : NULL;
 	if (request >= REQUEST_DLS_INFO && request <= REQUEST_DLS_CANCEL) return letters_member_find(request, key);
 	for (size_t i = 0; i < COUNT_OF(own_members); i++)
-		for (const struct job_member *m = own_members[i].members; own_members[i].request == request && m->key; m++)
+		for (const struct job_member *m = own_members[i].members; own_members[i].request == request && m->key;
+			m++)
 			if (strcmp(m->key, key) == 0) return m;
 	for (size_t i = 0; i < COUNT_OF(members); i++)
 		if (strcmp(members[i].key, key) == 0) return &members[i];

@@ -71,7 +71,8 @@ static void counts_add(json_t *sum, json_t *counts, enum job_state first)
 	for (enum job_outcome outcome = 0; outcome < OUTCOME_COUNT; outcome++) {
 		const char *key = job_outcome_name(outcome);
 		if (json_object_get(counts, key))
-			json_field_set(sum, key, json_integer(json_get_number(sum, key) + json_get_number(counts, key)));
+			json_field_set(
+				sum, key, json_integer(json_get_number(sum, key) + json_get_number(counts, key)));
 	}
 }
 

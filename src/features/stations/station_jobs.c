@@ -57,9 +57,9 @@ static bool jobs_parse_cursor(struct station_job *job, const char *text)
 static void jobs_check_request(struct station_job *job)
 {
 	const char *cursor = json_get_text(job->request, "cursor");
-	if (json_get_field(job->request, "state") &&
-		rank_of_name(json_get_slice(job->request, "state")) == RANK_COUNT)
-		job_fail(job, JS_STATION_REQUEST, "state must be delayed, waiting, running, retrying, dead, completed or cancelled");
+	if (json_get_field(job->request, "state") && rank_of_name(json_get_slice(job->request, "state")) == RANK_COUNT)
+		job_fail(job, JS_STATION_REQUEST,
+			"state must be delayed, waiting, running, retrying, dead, completed or cancelled");
 	if (*cursor && !jobs_parse_cursor(job, cursor)) job_fail(job, JS_STATION_REQUEST, PAGE_CURSOR_PROBLEM);
 	job->page.limit =
 		json_get_count(job->request, "limit") ? json_get_count(job->request, "limit") : JOBS_PAGE_DEFAULT;
@@ -170,7 +170,8 @@ static json_t *part_add_sections(struct station_job *job, unsigned part)
 
 	if (counts) job_counts_set_finished(counts, p->info);
 	for (size_t rank = FINISHED_RANK; rank < RANK_COUNT; rank++)
-		if (rank_is_wanted(job, rank) && json_get_number(counts, rank_name(rank))) section_add(job, rank, part, "");
+		if (rank_is_wanted(job, rank) && json_get_number(counts, rank_name(rank)))
+			section_add(job, rank, part, "");
 	return counts;
 }
 

@@ -31,8 +31,8 @@ static void lookup_set_outcome(struct station_job *job)
 		(void)json_object_del(job->result, "jobs");
 	else
 		json_field_set(job->result, "outcome",
-			json_string(json_array_size(lookup_jobs(job)) ? "found"
-				    : job->lookup.is_replaced         ? "replaced"
+			json_string(json_array_size(lookup_jobs(job))        ? "found"
+				    : job->lookup.is_replaced                ? "replaced"
 				    : is_outage || job->lookup.is_incomplete ? "unavailable"
 									     : "unknown"));
 }

@@ -221,7 +221,7 @@ enum {
 	EXIT_PARTIAL = 3,
 	EXIT_JOB_FAILED = 4,     /* after --wait: it is dead or cancelled */
 	EXIT_JOB_UNFINISHED = 5, /* after --wait */
-	EXIT_SIGNAL = 128 /* plus the signal's number */
+	EXIT_SIGNAL = 128        /* plus the signal's number */
 };
 
 typedef int command_fn(struct nats_conn *conn /* not connected for an offline command */, const struct options *o);
@@ -455,7 +455,7 @@ void station_found_print(struct buf *to, const struct station_found *f, const ch
 
 void job_print_time(struct buf *to, json_t *job);
 void job_print_worker(struct buf *to, json_t *job);
-bool job_print_result(struct buf *to, json_t *job); /* as JSON. Returns false if the answer has none */
+bool job_print_result(struct buf *to, json_t *job);      /* as JSON. Returns false if the answer has none */
 void jobs_print_remark(struct buf *row, json_t *counts); /* ends a row of a list, unless all jobs are waiting */
 void jobs_show_counts(json_t *counts, int width);
 /* Prints the first running and retrying jobs of the station in the first argument. `group` may be NULL. */

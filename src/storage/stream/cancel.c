@@ -68,13 +68,13 @@ static enum err cancel_propose(
 /* Adds the record of the cancelled job, and holds its batch. */
 static enum err cancel_begin_entry(struct stream *s, const struct stream_msg *m, uint32_t attempts)
 {
-	enum { DROP_BYTES_MAX = 64 }; /* without the subject */
+	enum { CANCEL_DROP_BYTES_MAX = 64 }; /* without the subject */
 	struct buf list = { 0 };
 	struct finished_job job = finished_job_of_msg(s, m);
 	job.outcome = OUTCOME_CANCELLED;
 	job.attempts = attempts;
 	finished_job_append(&list, &job);
-	const enum err e = finished_entry_begin(s, buf_slice(&list), DROP_BYTES_MAX + m->subject.n);
+	const enum err e = finished_entry_begin(s, buf_slice(&list), CANCEL_DROP_BYTES_MAX + m->subject.n);
 	buf_deinit(&list);
 	return e;
 }

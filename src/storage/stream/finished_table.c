@@ -3,7 +3,7 @@
  * outcome u16}… */
 #include "finished_table.h"
 
-enum { BLOCK_SHIFT = 8, STORED_ENTRY_BYTES = 32 };
+enum { FINISHED_BLOCK_SHIFT = 8, FINISHED_ROW_BYTES = 32 };
 
 void finished_table_deinit(struct finished_table *t)
 {
@@ -17,7 +17,8 @@ void finished_table_deinit(struct finished_table *t)
 
 static void finished_table_touch(struct finished_table *t, uint64_t seq)
 {
-	if (dirty_set_mark(&t->dirty, seq >> BLOCK_SHIFT)) finished_table_write(t, seq >> BLOCK_SHIFT, &t->dirty.early);
+	if (dirty_set_mark(&t->dirty, seq >> FINISHED_BLOCK_SHIFT))
+		finished_table_write(t, seq >> FINISHED_BLOCK_SHIFT, &t->dirty.early);
 }
 
 bool finished_table_add(struct finished_table *t, const struct finished_entry *entry)
@@ -61,7 +62,7 @@ const struct finished_entry *finished_table_find(const struct finished_table *t,
 void finished_table_mark_all(struct finished_table *t)
 {
 	for (const struct finished_entry *e = finished_table_next(t, 1); e; e = finished_table_next(t, e->seq + 1))
-		(void)dirty_set_mark(&t->dirty, e->seq >> BLOCK_SHIFT);
+		(void)dirty_set_mark(&t->dirty, e->seq >> FINISHED_BLOCK_SHIFT);
 }
 
 void finished_table_begin_capture(struct finished_table *t, struct state_batch *batch)
@@ -82,17 +83,17 @@ enum err finished_table_restore_taken(struct finished_table *t, struct slice val
 void finished_table_write(const struct finished_table *t, uint64_t number, struct state_batch *batch)
 {
 	struct buf value = { 0 };
-	const uint64_t first = number << BLOCK_SHIFT;
-	for (const struct finished_entry *e = finished_table_next(t, first); e && e->seq >> BLOCK_SHIFT == number;
-		e = finished_table_next(t, e->seq + 1)) {
-		uint8_t *p = buf_reserve(&value, STORED_ENTRY_BYTES);
+	const uint64_t first = number << FINISHED_BLOCK_SHIFT;
+	for (const struct finished_entry *e = finished_table_next(t, first);
+		e && e->seq >> FINISHED_BLOCK_SHIFT == number; e = finished_table_next(t, e->seq + 1)) {
+		uint8_t *p = buf_reserve(&value, FINISHED_ROW_BYTES);
 		le64_put(p, e->first_seq);
 		le64_put(p + 8, e->last_seq);
 		le64_put(p + 16, (uint64_t)e->finished_ns);
 		le32_put(p + 24, e->bytes);
 		le16_put(p + 28, (uint16_t)(e->seq - first));
 		le16_put(p + 30, (uint16_t)e->outcome);
-		value.n += STORED_ENTRY_BYTES;
+		value.n += FINISHED_ROW_BYTES;
 	}
 	state_change_write(batch, FINISHED_KEY, number, value.n ? buf_slice(&value) : SLICE_NULL);
 	buf_deinit(&value);
@@ -100,12 +101,13 @@ void finished_table_write(const struct finished_table *t, uint64_t number, struc
 
 enum err finished_table_restore(struct finished_table *t, uint64_t number, struct slice value)
 {
-	if (value.n == 0 || value.n % STORED_ENTRY_BYTES || number > UINT64_MAX >> BLOCK_SHIFT) return ERR_CORRUPT;
-	for (; value.n; value = slice_from(value, STORED_ENTRY_BYTES)) {
+	if (value.n == 0 || value.n % FINISHED_ROW_BYTES || number > UINT64_MAX >> FINISHED_BLOCK_SHIFT)
+		return ERR_CORRUPT;
+	for (; value.n; value = slice_from(value, FINISHED_ROW_BYTES)) {
 		const uint16_t place = le16_get(value.p + 28), outcome = le16_get(value.p + 30);
-		if (place >> BLOCK_SHIFT || outcome >= OUTCOME_COUNT) return ERR_CORRUPT;
+		if (place >> FINISHED_BLOCK_SHIFT || outcome >= OUTCOME_COUNT) return ERR_CORRUPT;
 
-		const struct finished_entry e = { .seq = (number << BLOCK_SHIFT) + place,
+		const struct finished_entry e = { .seq = (number << FINISHED_BLOCK_SHIFT) + place,
 			.first_seq = le64_get(value.p),
 			.last_seq = le64_get(value.p + 8),
 			.finished_ns = (int64_t)le64_get(value.p + 16),

@@ -158,7 +158,8 @@ static struct open_job open_job_of(struct station *s, const struct stream_msg *m
 	}
 	job.status = consumers_job(station_consumers(s), SLICE(QUEUE_GROUP), m, &job.consumer);
 	if (job.status.state >= JOB_DEAD)
-		dead_letters_each_of_message(stream_dead_letters(station_stream(s)), m->seq, open_job_take_letter, &job);
+		dead_letters_each_of_message(
+			stream_dead_letters(station_stream(s)), m->seq, open_job_take_letter, &job);
 	return job;
 }
 
@@ -315,5 +316,6 @@ bool api_rights_job_status(const struct api_arrival *q, struct api_rights *right
 bool api_rights_job_get(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	if (api_rights_read(q, rights, e)) return api_rights_job_status(q, rights, e);
-	return js_error_set(e, JS_STATION_DENIED, "the user is not allowed to read the jobs of %.*s", SLICE_FMT(q->names));
+	return js_error_set(
+		e, JS_STATION_DENIED, "the user is not allowed to read the jobs of %.*s", SLICE_FMT(q->names));
 }

@@ -20,7 +20,7 @@ struct job_page {
 	struct api_extension extension;
 	enum job_state state;
 	enum job_outcome outcome; /* OUTCOME_COUNT unless it lists finished jobs */
-	json_t *seqs; /* owned; may be NULL. With it, `from` is an index */
+	json_t *seqs;             /* owned; may be NULL. With it, `from` is an index */
 	uint64_t from, left, read_bytes;
 	struct buf consumer, entries; /* entries: the beginning of a JSON array */
 	struct slice *filters;        /* owned, into filter_texts: the consumer may change during the read */
@@ -239,7 +239,8 @@ void api_job_list(struct api_request *r)
 	const bool has_state = (p->state != JOB_DELAYED && p->state != JOB_GONE) || p->outcome != OUTCOME_COUNT;
 	if (p->seqs ? has_state || json_array_size(p->seqs) > JOB_PAGE_MAX : !has_state) {
 		api_refuse(r, JS_STATION_REQUEST,
-			"state must be waiting, running, retrying, dead, completed or cancelled; or give up to 256 seqs");
+			"state must be waiting, running, retrying, dead, completed or cancelled; or give up to 256 "
+			"seqs");
 		return;
 	}
 

@@ -23,9 +23,9 @@ struct retry_run {
 	struct api_extension extension;
 	struct api_request *request; /* owns this */
 	struct job_name name;
-	struct buf consumer; /* empty: all groups */
-	enum job_state state;        /* JOB_GONE: one job, in any state */
-	struct retry_walk walk;      /* `from` and `last` are ids for dead jobs, and else sequences */
+	struct buf consumer;    /* empty: all groups */
+	enum job_state state;   /* JOB_GONE: one job, in any state */
+	struct retry_walk walk; /* `from` and `last` are ids for dead jobs, and else sequences */
 	uint64_t group, term, began_ns;
 	uint64_t counts[JOB_GONE], skipped_count;
 	enum job_state other_state; /* of one job that was not retried */
@@ -235,7 +235,8 @@ static void retry_one(struct retry_run *run, struct station *s)
 	struct stream *stream = station_stream(s);
 	struct stream_schedule schedule;
 	r->seq = job_name_find(&run->name, stream);
-	const struct finished_entry *finished = job_is_stored(stream, r->seq) ? NULL : stream_finished_find(stream, r->seq);
+	const struct finished_entry *finished =
+		job_is_stored(stream, r->seq) ? NULL : stream_finished_find(stream, r->seq);
 	if (r->seq == 0 || finished) {
 		if (finished) r->seq = finished->last_seq;
 		retry_answer(run, NULL);

@@ -30,7 +30,8 @@ void job_put_origin(struct buf *b, const struct stream *s, const struct stream_m
 
 void job_put_content(struct buf *b, const struct stream *s, const struct stream_msg *m, size_t payload_bytes_max)
 {
-	const struct slice job_id = job_id_of_msg(s, m), message_id = m->header.n ? stream_msg_id(m->header) : SLICE_NULL;
+	const struct slice job_id = job_id_of_msg(s, m),
+			   message_id = m->header.n ? stream_msg_id(m->header) : SLICE_NULL;
 	const struct slice key = partition_msg_of(m->header, SLICE_NULL).key;
 	if (job_id.n) json_put_text(b, "job_id", job_id);
 	if (message_id.n && message_id.n <= NAME_BYTES_MAX) json_put_text(b, "id", message_id);

@@ -15,8 +15,8 @@ struct job_name {
 	bool is_without_id; /* `seq` does not name a job that has an id */
 };
 /* Like api_body, and also fills the zeroed `name`. */
-must_check bool job_name_read(
-	struct api_request *r, struct job_name *name, const struct js_param *params, size_t count, struct json_t **root);
+must_check bool job_name_read(struct api_request *r, struct job_name *name, const struct js_param *params, size_t count,
+	struct json_t **root);
 void job_name_deinit(struct job_name *name);
 unsigned job_name_count(const struct job_name *name); /* of the three that are given */
 /* Returns the sequence of the job, which may be in flight or gone, or that of its finished record; 0: none. */

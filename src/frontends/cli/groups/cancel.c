@@ -26,7 +26,8 @@ static void cancel_print(const struct options *o, const struct station_found *st
 			buf_append_str(&ref, word);
 		else
 			job_print_sequence(&ref, job, station->count > 1);
-		output_line("%s: job %s of %s %s", json_get_text(job, "outcome"), buf_str(&ref), station->label, cancel_explanation(job));
+		output_line("%s: job %s of %s %s", json_get_text(job, "outcome"), buf_str(&ref), station->label,
+			cancel_explanation(job));
 		buf_deinit(&ref);
 	}
 	if (json_array_size(jobs) == 0 && json_field_is(result, "outcome", "unknown")) job_print_unknown(station, word);

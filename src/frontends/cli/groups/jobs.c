@@ -203,8 +203,7 @@ static int jobs_list(struct nats_conn *conn, const struct options *o, const stru
 	uint64_t count = 0;
 
 	static const struct column columns[] = { { "ID", -10, 0 }, { "STATE", -9, 0 }, { "GROUP", -20, 0 },
-		{ "ATTEMPTS", 8, 0 }, { "TIME", -40, COLUMN_SPACED },
-		{ "DETAILS", 0, COLUMN_PROSE | COLUMN_SPACED } };
+		{ "ATTEMPTS", 8, 0 }, { "TIME", -40, COLUMN_SPACED }, { "DETAILS", 0, COLUMN_PROSE | COLUMN_SPACED } };
 	struct table table;
 	table_init(&table, columns, COUNT_OF(columns));
 	do {

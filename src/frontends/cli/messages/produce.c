@@ -49,7 +49,7 @@ struct producer {
 	uint64_t reply_count, denied_count; /* messages with a reply; those that got a permissions violation instead */
 	uint64_t first_refused, stored_behind; /* numbers begin with 1; messages stored after a refused one */
 	uint64_t seq_last, last_answer_ns;     /* last reply of the server, or last time without an open message */
-	json_t *awaited_ack; /* owned: of the job for which --wait waits */
+	json_t *awaited_ack;                   /* owned: of the job for which --wait waits */
 	char inbox[INBOX_PREFIX_BYTES_MAX + 24];
 	char reason[300];  /* of the first refused message */
 	char denial[300];  /* the text of the permissions violation */
@@ -126,8 +126,9 @@ static bool station_takes_job_ids(const struct producer *p, const struct station
 {
 	if (!p->o->has_job_ids || !(*p->o->id || *p->o->id_prefix) || (f->is_station && p->conn->info.thebes.n))
 		return true;
-	(void)cli_fail(p->o, "nothing was stored: only a queue of Thebes has job ids. `thebes produce %s --id` sets a "
-			     "message id",
+	(void)cli_fail(p->o,
+		"nothing was stored: only a queue of Thebes has job ids. `thebes produce %s --id` sets a "
+		"message id",
 		f->word);
 	return false;
 }
@@ -135,8 +136,8 @@ static bool station_takes_job_ids(const struct producer *p, const struct station
 static bool find_subjects(struct producer *p)
 {
 	struct station_found f;
-	bool good = station_find(&f, p->conn, p->o, STATION_FIND_TO_WRITE) && station_keeps_jobs(p->o, &f) && station_takes_job_ids(p, &f) &&
-		    priority_check_station(p->o, &f);
+	bool good = station_find(&f, p->conn, p->o, STATION_FIND_TO_WRITE) && station_keeps_jobs(p->o, &f) &&
+		    station_takes_job_ids(p, &f) && priority_check_station(p->o, &f);
 	if (good && f.missing) {
 		good = false;
 		(void)cli_fail(p->o,

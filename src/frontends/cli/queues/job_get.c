@@ -54,7 +54,8 @@ static void job_show(json_t *job, json_t *result)
 	if (job_print_result(&value, job))
 		output_field(LABEL_WIDTH, "result", "%s", buf_str(&value));
 	else if (json_get_flag(job, "result_dropped"))
-		output_field(LABEL_WIDTH, "result", "dropped: it was above 32 KiB or no JSON, or there was no room for it");
+		output_field(
+			LABEL_WIDTH, "result", "dropped: it was above 32 KiB or no JSON, or there was no room for it");
 	buf_deinit(&name);
 	buf_deinit(&time);
 	buf_deinit(&worker);
@@ -109,7 +110,8 @@ static int lookup_run(struct nats_conn *conn, const struct options *o, const cha
 	do {
 		const uint64_t left_ns = wait_ns - u64_min(wait_ns, clock_ns() - began_ns);
 		json_decref(result);
-		if (wait_body) json_field_set(wait_body, "wait", json_integer((json_int_t)u64_min(left_ns, JOB_WAIT_NS_MAX)));
+		if (wait_body)
+			json_field_set(wait_body, "wait", json_integer((json_int_t)u64_min(left_ns, JOB_WAIT_NS_MAX)));
 		result = wait_body ? station_request(conn, o, REQUEST_STATION_JOB_GET, json_copy(wait_body), &f)
 				   : job_request(conn, o, REQUEST_STATION_JOB_GET, word, station_body(o), &f);
 		json_t *job = json_array_get(json_object_get(result, "jobs"), 0);
@@ -136,8 +138,7 @@ int job_await_added(struct nats_conn *conn, const struct options *o, json_t *ack
 	struct buf ref = { 0 };
 	buf_printf(&ref, "%u:%lld", stream_partition_number(json_get_text(ack, "stream")), json_get_number(ack, "seq"));
 	const int code = lookup_run(conn, o, o->id, wait_body_new(o, o->id, buf_str(&ref)));
-	if (code == EXIT_FAILED)
-		cli_warn(o, "the job was added with the id %s, so do not add it again", o->id);
+	if (code == EXIT_FAILED) cli_warn(o, "the job was added with the id %s, so do not add it again", o->id);
 	buf_deinit(&ref);
 	return code;
 }

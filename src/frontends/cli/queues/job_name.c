@@ -62,6 +62,7 @@ void job_print_name(struct buf *to, json_t *job, bool has_partitions)
 
 void job_print_unknown(const struct station_found *station, const char *word)
 {
-	output_line("unknown: %s has no job %s. It may have finished or been removed; `thebes job ls %s` lists the jobs",
+	output_line(
+		"unknown: %s has no job %s. It may have finished or been removed; `thebes job ls %s` lists the jobs",
 		station->label, word, station->word);
 }

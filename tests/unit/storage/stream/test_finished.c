@@ -17,7 +17,8 @@ static int machine_setup(void **state)
 {
 	struct stream_config config;
 	struct machine *m = *state = NEW(struct machine);
-	assert_true(stream_config_parse(&config, SLICE("{\"name\":\"S\",\"retention\":\"interest\"}"), &(struct js_error) { 0 }));
+	assert_true(stream_config_parse(
+		&config, SLICE("{\"name\":\"S\",\"retention\":\"interest\"}"), &(struct js_error) { 0 }));
 	machine_init(m, &config, 1);
 	stream_config_deinit(&config);
 	seq_index_skip_to(&m->seqs, (uint64_t)1 << 40);
@@ -33,8 +34,10 @@ static int machine_teardown(void **state)
 
 static uint64_t job_add(struct machine *m)
 {
-	apply(m, (struct record) { .kind = RECORD_MSG, .flags = MACHINE_JOB_ID, .subject = SLICE("s"),
-		.headers = SLICE("NATS/1.0\r\n" JOB_ID_HEADER ": welcome-7\r\n\r\n") });
+	apply(m, (struct record) { .kind = RECORD_MSG,
+			 .flags = MACHINE_JOB_ID,
+			 .subject = SLICE("s"),
+			 .headers = SLICE("NATS/1.0\r\n" JOB_ID_HEADER ": welcome-7\r\n\r\n") });
 	return m->seqs.last_seq;
 }
 
@@ -54,8 +57,10 @@ static uint64_t record_add(struct machine *m, struct finished_job job, uint8_t f
 	if (job.first_seq == 0) job.first_seq = job.last_seq;
 	finished_job_append(&list, &job);
 	struct slice rest = buf_slice(&list);
-	apply(m, (struct record) { .kind = RECORD_DELAYED, .flags = MACHINE_FINISHED | flags, .subject = FINISHED_SUBJECT,
-		.payload = finished_list_take(&rest) });
+	apply(m, (struct record) { .kind = RECORD_DELAYED,
+			 .flags = MACHINE_FINISHED | flags,
+			 .subject = FINISHED_SUBJECT,
+			 .payload = finished_list_take(&rest) });
 	buf_deinit(&list);
 	return m->seqs.last_seq;
 }
@@ -106,7 +111,8 @@ static void late_ack_of_dead_job_claims_no_reused_id(void **state)
 	struct machine *m = *state;
 	const uint64_t dead = job_add(m);
 	dead_letters_apply_failure(&m->dead_letters,
-		&(struct dead_letter) { .seq = dead, .cause = DEAD_REFUSED, .group = SLICE("g"), .subject = SLICE("s") });
+		&(struct dead_letter) {
+			.seq = dead, .cause = DEAD_REFUSED, .group = SLICE("g"), .subject = SLICE("s") });
 	job_drop(m, dead, 0);
 	const uint64_t record = job_finish(m, job_add(m), OUTCOME_COMPLETED);
 	(void)job_finish(m, dead, OUTCOME_COMPLETED);
@@ -132,7 +138,9 @@ static void purge_leaves_finished_job_and_eviction_frees_its_id(void **state)
 	assert_int_equal(id_holder(m), record);
 
 	le64_put(payload, record);
-	apply(m, (struct record) { .kind = RECORD_SCHEDULE, .flags = MACHINE_FINISHED, .payload = slice_of(payload, sizeof payload) });
+	apply(m, (struct record) { .kind = RECORD_SCHEDULE,
+			 .flags = MACHINE_FINISHED,
+			 .payload = slice_of(payload, sizeof payload) });
 	assert_int_equal(id_holder(m) + m->finished.totals.bytes + machine_next_held(m, 1), 0);
 }
 
@@ -142,7 +150,8 @@ static void secure_delete_of_any_sequence_erases_all_three(void **state)
 	for (size_t i = 0; i < 3; i++) {
 		apply(m, (struct record) { .kind = RECORD_SKIP });
 		const uint64_t first = m->seqs.last_seq, last = job_add(m);
-		const uint64_t seqs[] = { first, last, record_add(m, (struct finished_job) { .first_seq = first, .last_seq = last }, 0) };
+		const uint64_t seqs[] = { first, last,
+			record_add(m, (struct finished_job) { .first_seq = first, .last_seq = last }, 0) };
 		job_drop(m, last, 0);
 		job_drop(m, seqs[i], MACHINE_DROP_ERASES);
 		for (size_t k = 0; k < 3; k++) assert_int_equal(machine_erase_next(m, seqs[k], seqs[k]), seqs[k]);
@@ -175,10 +184,12 @@ static void result_is_any_json_value(void **state)
 	static const struct {
 		const char *text;
 		bool is_valid;
-	} cases[] = { { "{\"a\":[1]}", true }, { "null", true }, { "\"\\u0000\"", true }, { "123456789012345678901234", true },
-		{ "", false }, { "done", false }, { "{} {}", false }, { "\"\xff\"", false } };
+	} cases[] = { { "{\"a\":[1]}", true }, { "null", true }, { "\"\\u0000\"", true },
+		{ "123456789012345678901234", true }, { "", false }, { "done", false }, { "{} {}", false },
+		{ "\"\xff\"", false } };
 	(void)state;
-	for (size_t i = 0; i < COUNT_OF(cases); i++) assert_int_equal(result_is_valid(slice_of_str(cases[i].text)), cases[i].is_valid);
+	for (size_t i = 0; i < COUNT_OF(cases); i++)
+		assert_int_equal(result_is_valid(slice_of_str(cases[i].text)), cases[i].is_valid);
 }
 
 #define MACHINE_TEST(name) cmocka_unit_test_setup_teardown(name, machine_setup, machine_teardown)
@@ -187,8 +198,10 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = { MACHINE_TEST(first_outcome_stays), MACHINE_TEST(removed_job_gets_no_record),
 		MACHINE_TEST(reused_id_replaces_finished_job), MACHINE_TEST(late_ack_of_dead_job_claims_no_reused_id),
-		MACHINE_TEST(copy_gives_id_to_newest_job), MACHINE_TEST(purge_leaves_finished_job_and_eviction_frees_its_id),
-		MACHINE_TEST(secure_delete_of_any_sequence_erases_all_three), MACHINE_TEST(result_behind_secure_delete_is_erased),
+		MACHINE_TEST(copy_gives_id_to_newest_job),
+		MACHINE_TEST(purge_leaves_finished_job_and_eviction_frees_its_id),
+		MACHINE_TEST(secure_delete_of_any_sequence_erases_all_three),
+		MACHINE_TEST(result_behind_secure_delete_is_erased),
 		MACHINE_TEST(accepted_loss_frees_id_of_unreadable_record), cmocka_unit_test(result_is_any_json_value) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,6 +9,7 @@ import pytest
 from support.cli_run import bad, good
 from support.harness import eventually, nth_seq
 from support.region_sites import READ_ONLY, become_equal, content_of, messages_of
+from support.replicas import request
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -127,6 +128,26 @@ async def test_a_planned_switch_carries_positions_duplicates_and_delayed_message
     assert status["saved"] == [] and (await east.status())["epoch"] == 3
     assert texts(await messages_of(east.nc, "few")) == ["3", "4", "delayed"]
     assert (await east.send("jobs.a", "again"))["seq"] == nth_seq(7)
+
+
+async def test_a_switch_carries_finished_jobs_and_their_removal(east, west):
+    await east.add("jobs", retention="interest", metadata={"thebes.keep_finished": "1h"})
+    await east.add_group("jobs", "g")
+
+    async def complete(job_id, result):
+        await east.send("jobs.a", "payload", **{"Thebes-Job-Id": job_id})
+        (job,) = await east.fetch("jobs", "g", 1)
+        await east.nc.request(job.reply, b"+ACK", headers={"Thebes-Result": str(result)})
+
+    await complete("kept", 1)
+    await complete("reused", 2)
+    await west.follow(east)
+    await complete("reused", 3)
+    assert "nothing is missing" in good(west.run("region", "promote"))
+    names = {"job_id": "kept"}, {"job_id": "reused"}, {"seq": nth_seq(3)}
+    answers = [await request(west.nc, "THEBES.JOB.GET.jobs", name) for name in names]
+    assert [answer.get("job", {}).get("result") for answer in answers] == [1, 3, None]
+    assert (await east.follow(west))["saved"] == []
 
 
 @pytest.mark.bulk

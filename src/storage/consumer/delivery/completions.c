@@ -72,6 +72,14 @@ static void pending_set_completion(struct pending *p, const struct finished_job 
 	consumer_charge(p->consumer, pending_completion_bytes(p));
 }
 
+void pending_forget_completion(struct pending *p)
+{
+	consumer_release(p->consumer, pending_completion_bytes(p));
+	mem_free(p->completion);
+	p->completion = NULL;
+	p->knows_job = p->completes = false;
+}
+
 void pending_note_job(struct pending *p, const struct stream_msg *m)
 {
 	if (p->knows_job || !(p->completes || consumer_records_outcomes(p->consumer))) return;

@@ -211,6 +211,7 @@ static inline bool consumer_completes_jobs(const struct consumer *c)
 	return stream_config(c->set->stream)->stages.keep_finished_ns && consumer_records_outcomes(c);
 }
 void pending_note_job(struct pending *p, const struct stream_msg *m);
+void pending_forget_completion(struct pending *p);             /* when the leadership ends */
 void pending_complete(struct pending *p, struct slice header); /* of the ack; call consumer_end_pending next */
 /* For the late ack of a message that consumer_has_failed: returns it as an open pending message, or NULL. */
 struct pending *consumer_reopen_failed(struct consumer *c, uint64_t sseq, uint64_t cseq);

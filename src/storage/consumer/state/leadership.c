@@ -47,6 +47,7 @@ static void pendings_step_down(struct consumer *c)
 		pending_release_room(p);
 		p->ending = ENDING_ACKED;
 		p->failure = DEAD_NONE;
+		pending_forget_completion(p);
 		list_remove_if_linked(&p->link_by_silence);
 		pending_recount(p);
 		if (!p->logged) pending_free(p);

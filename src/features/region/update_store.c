@@ -10,7 +10,9 @@
 #include "thebes/consumer_copy.h"
 #include "thebes/flow.h"
 #include "thebes/stream/cancel.h"
+#include "thebes/stream/job_ids.h"
 #include "thebes/stream/memory.h"
+#include "thebes/stream/schedules.h"
 #include "thebes/stream/schedules.h"
 #include "thebes/stream/sources.h"
 
@@ -534,6 +536,9 @@ static bool update_fits_memory(const struct update *u, const struct stream *s)
 	stream_state(s, &state);
 	const bool grows =
 		u->storing.plan.has_state ? u->head.counts[SET_LIVE] > state.msgs : u->added[SET_LIVE].count > 0;
+	const bool delays_more = u->storing.plan.has_state ? u->head.counts[SET_DELAYED] > stream_delayed_count(s)
+							   : u->added[SET_DELAYED].count > 0;
+	if ((grows || delays_more) && stream_job_id_count(s) && !stream_job_ids_may_grow(s, NULL)) return false;
 	return !grows || stream_may_grow(s, NULL);
 }
 

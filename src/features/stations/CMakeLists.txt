@@ -4,7 +4,7 @@ thebes_module(stations
 		group_pause.c group_findings.c group_state.c settings.c station_settings.c station_origins.c station_promotion.c dead_letters.c
 		dead_letter_search.c group_give_up.c page.c partition.c delivery.c republication.c
 		by_name_declarations.c by_name_groups.c by_name_reports.c requests/by_name.c
-		station_retry.c requests/job_retry.c
+		station_retry.c requests/job_retry.c requests/job_id_pause.c
 		partial.c partition_scan.c queue.c queue_defaults.c queue_purge.c queue_report.c bucket_format.c
 		requests/stations.c requests/schedules.c requests/recurring.c requests/dead_letters.c requests/dead_letter_copy.c
 		requests/dead_letter_reports.c requests/unacknowledged.c

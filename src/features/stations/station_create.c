@@ -272,6 +272,59 @@ static void groups_list(struct station_job *job)
 		job_call_pages(job, 0, "consumers", groups_listed, "CONSUMER.LIST.%s", job->parts[0].stream);
 }
 
+/* ---- job ids: more partitions move them, so none may be taken, and none may be added meanwhile ---- */
+
+static unsigned partitions_to_pause(const struct station_job *job)
+{
+	json_t *config = first_config(job);
+	const bool raises_ready_count = ready_count_is_stale(job) && config_ready_partitions(config) < job->part_count;
+	const bool has_ids = json_field_is(config, "retention", "interest") && !json_get_field(config, "mirror");
+	return has_ids && (station_grows(job) || raises_ready_count) ? partitions_before(job) : 0;
+}
+
+/* An older server lacks the request, and a user may lack the permission. That matters only for a partition with ids. */
+static void job_ids_paused(struct station_job *job, unsigned part, json_t *answer)
+{
+	const bool is_unknown =
+		json_get_field(answer, "error") && json_get_number(job->parts[part].info, "state.job_ids");
+	if (json_get_flag(answer, "taken") || is_unknown) json_field_set(job->result, "has_job_ids", json_true());
+}
+
+static void partition_pause_job_ids(struct station_job *job, unsigned part)
+{
+	job_call(job, part, json_pack("{s:i}", "partitions", (int)job->part_count), job_ids_paused,
+		"THEBES.JOB.PAUSE_IDS.%s", job->parts[part].stream);
+}
+
+static void partition_resume_job_ids(struct station_job *job, unsigned part)
+{
+	job_call(job, part, json_pack("{s:i}", "partitions", 0), job_ids_paused, "THEBES.JOB.PAUSE_IDS.%s",
+		job->parts[part].stream);
+}
+
+static bool job_ids_block_growth(const struct station_job *job)
+{
+	return json_get_flag(job->result, "has_job_ids") && !json_get_flag(job->request, "force");
+}
+
+static void job_ids_pause(struct station_job *job)
+{
+	job_each(job, 0, partitions_to_pause(job), partition_pause_job_ids);
+}
+
+static void job_ids_resume(struct station_job *job)
+{
+	if (job_ids_block_growth(job)) job_each(job, 0, partitions_to_pause(job), partition_resume_job_ids);
+}
+
+static void job_ids_refuse(struct station_job *job)
+{
+	if (job_ids_block_growth(job))
+		job_fail(job, JS_JOB_IDS_BLOCK_GROWTH, "%s", json_get_text(job->result, "station"));
+}
+
+#define JOB_ID_STEPS job_ids_pause, job_ids_resume, job_ids_refuse
+
 /* ---- further partitions ---- */
 
 /* With known partitions, the sender has not looked behind a gap, so a partition may exist with other settings. */
@@ -398,6 +451,7 @@ static void growth_check(struct station_job *job)
 }
 
 job_step *const station_create_steps[] = { origins_find, origins_set_partitions, extent_begin, extent_end,
-	partitions_create, groups_list, partitions_add, READY_COUNT_STEPS, copies_find, copies_extend, NULL };
-job_step *const station_grow_steps[] = { extent_begin, extent_end, growth_check, groups_list, partitions_complete,
-	partitions_add, READY_COUNT_STEPS, copies_find, copies_extend, NULL };
+	partitions_create, JOB_ID_STEPS, groups_list, partitions_add, READY_COUNT_STEPS, copies_find, copies_extend,
+	NULL };
+job_step *const station_grow_steps[] = { extent_begin, extent_end, growth_check, JOB_ID_STEPS, groups_list,
+	partitions_complete, partitions_add, READY_COUNT_STEPS, copies_find, copies_extend, NULL };

@@ -332,10 +332,10 @@ static json_t *region_await_status(
 int cli_region_promote(struct nats_conn *conn, const struct options *o)
 {
 	json_t *before = region_ask_status(conn, o);
-	if (!o->region_force) before = region_await_status(conn, o, before, region_allows_switch, RECHECK_NS);
+	if (!o->force) before = region_await_status(conn, o, before, region_allows_switch, RECHECK_NS);
 	if (!before) return EXIT_FAILED;
 	bool lacks_sources = json_get_flag(before, "sources_missing");
-	json_t *body = json_pack("{s:b,s:b,s:I}", "force", o->region_force, "planned", o->region_planned, "wait_ms",
+	json_t *body = json_pack("{s:b,s:b,s:I}", "force", o->force, "planned", o->region_planned, "wait_ms",
 		(json_int_t)u64_max(o->region_wait_ns / NS_PER_MS, 1));
 	json_t *status = cluster_request(conn, o, "THEBES.REGION.PROMOTE", body);
 	uint64_t note_ns = clock_ns() + NOTE_NS;

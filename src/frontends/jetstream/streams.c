@@ -28,6 +28,7 @@
 #include "thebes/station_partitions.h"
 #include "thebes/station_schema.h"
 #include "thebes/station_status.h"
+#include "thebes/stream/job_ids.h"
 #include "thebes/tier.h"
 
 /* ---- StreamInfo ---- */
@@ -115,6 +116,7 @@ static void print_state(struct buf *b, struct stream *s, const struct info_reque
 	if (st.scheduled_count) json_put_u64(b, "scheduled", st.scheduled_count);
 	if (st.scheduled_count) json_put_u64(b, "delayed", st.delayed_count);
 	if (st.recurring_count) json_put_u64(b, "recurring", st.recurring_count);
+	if (stream_job_id_count(s)) json_put_u64(b, "job_ids", stream_job_id_count(s));
 	if (request->deleted_details) print_deleted(b, s, &st);
 	if (request->shown) {
 		json_key(b, "subjects");

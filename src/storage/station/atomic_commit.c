@@ -16,7 +16,7 @@ struct commit {
 	struct station *station;
 	struct admitted_msg *msgs; /* owned */
 	size_t count;              /* admitted so far */
-	struct map by_subject, by_id, by_payload;
+	struct map by_subject, by_id, by_payload, by_job_id;
 	uint64_t stored, stored_bytes; /* without the messages that interest retention skips */
 };
 
@@ -36,6 +36,8 @@ static struct slice admitted_payload(const void *item)
 	return slice_of(f, sizeof *f);
 }
 
+static struct slice admitted_job_id(const void *item) { return ((const struct admitted_msg *)item)->admission.job_id; }
+
 /* ---- what the stages cannot see: the earlier messages of the batch ---- */
 
 static bool commit_is_new(struct commit *c, struct admitted_msg *m, struct js_error *e)
@@ -43,6 +45,13 @@ static bool commit_is_new(struct commit *c, struct admitted_msg *m, struct js_er
 	bool is_repeated = (admitted_id(m).n && map_put(&c->by_id, m)) ||
 			   (!slice_is_zero(admitted_payload(m)) && map_put(&c->by_payload, m));
 	return !is_repeated || js_error_set(e, JS_ATOMIC_DUPLICATE, NULL);
+}
+
+static bool commit_has_own_job_id(struct commit *c, struct admitted_msg *m, struct js_error *e)
+{
+	const bool claims = m->admission.publish.job_fingerprint.low || m->admission.publish.job_fingerprint.high;
+	return !claims || !map_put(&c->by_job_id, m) ||
+	       js_error_set(e, JS_JOB_ID_INVALID, "must not be given twice in an atomic batch");
 }
 
 /* An expectation is about the state before the batch, so no earlier message may have changed its subject. */
@@ -92,7 +101,8 @@ static bool commit_fits(struct commit *c, const struct admitted_msg *m, struct j
 static bool commit_check_before(struct commit *c, struct admitted_msg *m, struct js_error *e)
 {
 	if (m->admission.stage == STAGE_expectations) return commit_is_new(c, m, e) && commit_can_expect(c, m, e);
-	return m->admission.stage != STAGE_limits || (commit_can_roll_up(c, m, e) && commit_fits(c, m, e));
+	return m->admission.stage != STAGE_limits ||
+	       (commit_has_own_job_id(c, m, e) && commit_can_roll_up(c, m, e) && commit_fits(c, m, e));
 }
 
 /* ---- admission ---- */
@@ -191,6 +201,7 @@ static enum err commit_try(const struct atomic_batch *b, struct reply_to to, boo
 	map_init(&c.by_subject, seed, admitted_subject);
 	map_init(&c.by_id, seed, admitted_id);
 	map_init(&c.by_payload, seed, admitted_payload);
+	map_init(&c.by_job_id, seed, admitted_job_id);
 	for (size_t i = 0; i < b->count; i++) c.msgs[i].prepared.msg = b->msgs[i]->msg;
 	enum admit_verdict verdict = commit_admit(&c, b->count, e);
 	enum err result = verdict == ADMIT_WAIT ? ERR_BUSY : ERR_INVALID;
@@ -198,6 +209,7 @@ static enum err commit_try(const struct atomic_batch *b, struct reply_to to, boo
 	map_deinit(&c.by_subject);
 	map_deinit(&c.by_id);
 	map_deinit(&c.by_payload);
+	map_deinit(&c.by_job_id);
 	for (size_t i = 0; i < b->count; i++) prepared_msg_deinit(&c.msgs[i].prepared);
 	mem_free(c.msgs);
 	return result;

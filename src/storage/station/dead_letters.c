@@ -73,6 +73,7 @@ static const struct {
 } instructions[] = {
 	{ "Nats-Msg-Id", false, "Thebes-Original-Msg-Id" },
 	{ "msg-id", false, "Thebes-Original-Msg-Id" },
+	{ JOB_ID_HEADER, false, ORIGINAL_JOB_ID_HEADER },
 	{ "Nats-TTL", false, "Thebes-Original-TTL" },
 	{ "Nats-Incr", false, "Thebes-Original-Incr" },
 	{ "Nats-Expected-", true, NULL },
@@ -94,15 +95,17 @@ static struct slice dead_letter_header_key(struct slice key)
 	return key;
 }
 
-void dead_letter_header(struct buf *out, struct slice original)
+static void dead_letter_header_print(struct buf *out, struct slice original, bool keeps_job_id)
 {
 	struct slice key, value;
 	for (size_t at = 0; header_next(original, &at, &key, &value);) {
-		key = dead_letter_header_key(key);
+		if (!keeps_job_id || !slice_eq(key, SLICE(JOB_ID_HEADER))) key = dead_letter_header_key(key);
 		if (key.n && out->n == 0) (void)buf_reserve(out, original.n);
 		if (key.n) (void)header_append(out, key, value);
 	}
 }
+
+void dead_letter_header(struct buf *out, struct slice original) { dead_letter_header_print(out, original, false); }
 
 static struct slice resend_key(const void *item) { return map_key_u64(&((const struct station_resend *)item)->id); }
 
@@ -183,7 +186,7 @@ static void resend_read_done(struct stream_read *r)
 	struct stream_read read = *r; /* the completion may free q */
 	struct buf header = { 0 };
 	if (read.result == OK) {
-		dead_letter_header(&header, read.msgs[0].header);
+		dead_letter_header_print(&header, read.msgs[0].header, true);
 		struct lineage_bytes bytes;
 		const struct slice lineage = station_lineage(q->station, LINEAGE_DLS_RESEND, read.msgs[0].seq, &bytes);
 		const struct msg m = { .subject = read.msgs[0].subject,

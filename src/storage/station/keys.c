@@ -7,8 +7,7 @@
 #include "thebes/station_keys.h"
 #include "thebes/station_partitions.h"
 
-/* Returns the number of the stream's partition; 1 for a stream that is none. */
-static unsigned config_partition(const struct stream_config *c)
+unsigned config_partition(const struct stream_config *c)
 {
 	const char *dollar = strrchr(c->name, '$');
 	uint64_t number;

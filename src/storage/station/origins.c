@@ -8,6 +8,8 @@
 #include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/consumer_local.h"
+#include "thebes/own_headers.h"
+#include "thebes/stream/schedules.h"
 #include "thebes/stream/sources.h"
 
 /* ---- answers ---- */
@@ -124,6 +126,15 @@ static enum admit_verdict output_count(struct station *s, const struct admitted_
 	return counter_apply(s, &out->prepared, earlier, is_copy, e);
 }
 
+/* A copy claims no job id, because a refusal would lose it or stop its writer. */
+static void output_disclaim_job_id(const struct station *s, struct prepared_msg *p)
+{
+	struct buf header = { 0 };
+	if (header_job_id(p->msg.header).n == 0 || !stream_config_is_of_station(stream_config(s->stream))) return;
+	header_disclaim_job_id(&header, p->msg.header);
+	prepared_msg_set_header(p, &header);
+}
+
 /* If a worker has validated the request, the schema stage gets the result for this output. */
 static enum admit_verdict output_admit(struct station *s, const struct origin_request *request, size_t index,
 	struct admitted_output *out, struct js_error *e)
@@ -135,6 +146,7 @@ static enum admit_verdict output_admit(struct station *s, const struct origin_re
 		.subject = in->subject, .header = in->header, .payload = in->payload, .account = s->account
 	};
 	prepared_msg_init(&out->prepared, s, &raw);
+	if (raw.header.n && request->mode != ORIGIN_MIRRORS) output_disclaim_job_id(s, &out->prepared);
 	if (stream_config(s->stream)->allow_msg_counter) {
 		out->verdict = output_count(s, out - index, out, request->mode != ORIGIN_PUBLISHES, e);
 		if (out->verdict != ADMIT_PASS) return out->verdict;

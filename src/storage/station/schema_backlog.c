@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The backlog of a station: messages that wait for the schema, for a worker, for the value of a counter or for earlier
+/* The backlog of a station: messages that wait for the schema, for a worker, for the value of a counter, for the end of the
+ * job that has their id, or for earlier
  * messages that were acknowledged early, and all that arrive behind them. They enter the stages again in order of arrival, so nothing is reordered, and each sees the
  * version that is attached then. */
 #include "origin_request.h"
@@ -103,7 +104,7 @@ static void backlog_add(
 	checks->waiting_bytes += bytes;
 	if (stream_has_early_acks(s->stream, UINT64_MAX))
 		stream_hurry_early_acks(s->stream);
-	else if (!backlog_is_for_counters(s))
+	else if (!backlog_is_for_counters(s) && !s->job_ids.awaits_job_end)
 		diag_count(s->stations->diag, COUNTER_schema_waits);
 	if (!checks->job && !io_timer_is_armed(&checks->timer)) io_timer_start(s->stations->io, &checks->timer, 0);
 }
@@ -255,12 +256,13 @@ static bool backlog_release_one(struct station_checks *checks, const struct wait
 		return false;
 	}
 	checks->released = w;
+	s->job_ids.awaits_job_end = false;
 	bool is_decided = w->is_origin ? station_try_origin(s, w->msg.payload, w->to)
 			  : w->resend  ? station_try_resend(w->resend, &w->msg)
 				       : station_try_accept(s, &w->msg, w->to);
 	checks->released = NULL;
 	if (is_decided) return true;
-	if (stream_has_early_acks(s->stream, UINT64_MAX)) {
+	if (s->job_ids.awaits_job_end || stream_has_early_acks(s->stream, UINT64_MAX)) {
 		io_timer_start(io, &checks->timer, POLL_NS);
 		return false;
 	}

@@ -116,6 +116,12 @@ struct station {
 	struct station_batches *batches;       /* owned; NULL: it never had a batch */
 	struct counter_loader *counter_loader; /* owned; NULL: no value of a counter is read from disk */
 	struct station_dead_letters dead_letters;
+	struct {
+		unsigned partition_count;    /* as last counted */
+		unsigned awaited_partitions; /* station_pause_job_ids */
+		uint64_t paused_until_ns;
+		bool awaits_job_end; /* the reason of the last ADMIT_WAIT; the backlog resets it */
+	} job_ids;
 	struct station_scheduler *scheduler; /* owned; NULL until it has led with a schedule or a delayed message */
 	struct recurring_table *recurring;   /* owned; NULL until it has had a recurring job */
 	struct rate_sample {
@@ -158,6 +164,10 @@ void admission_init(struct admission *a, const struct msg *m);
 /* job_ids.c */
 /* Checks a->job_id. With ADMIT_PASS, a->publish claims it if the stream has job ids. */
 enum admit_verdict station_admit_job_id(struct station *s, struct admission *a, struct js_error *e);
+/* Appends the block with ORIGINAL_JOB_ID_HEADER in place of the job id, for a copy. Appends nothing if it has no job id. */
+void header_disclaim_job_id(struct buf *out, struct slice header);
+/* keys.c */
+unsigned config_partition(const struct stream_config *c); /* its number; 1 for a stream that is no partition */
 /* memory.c */
 must_check bool station_check_memory(const struct station *s, const struct admission *a, struct js_error *e);
 void stations_watch_memory(struct stations *t); /* at the end of each turn */

@@ -140,8 +140,10 @@ void republish_free(struct station *s, struct republish *r)
 
 void republish_send(struct station *s, const struct republish *r, uint64_t seq, int64_t time_ns)
 {
-	struct buf header = { 0 }, time = { 0 };
-	header_resume(&header, r->header);
+	struct buf header = { 0 }, time = { 0 }, disclaimed = { 0 };
+	header_disclaim_job_id(&disclaimed, r->header);
+	header_resume(&header, disclaimed.n ? buf_slice(&disclaimed) : r->header);
+	buf_deinit(&disclaimed);
 	time_print(&time, time_ns);
 	(void)header_append(&header, SLICE("Nats-Stream"), station_stream_name(s));
 	(void)header_append(&header, SLICE("Nats-Subject"), r->subject);

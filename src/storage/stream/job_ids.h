@@ -47,7 +47,7 @@ void job_ids_forget_applied(struct stream *s);
 void job_ids_take_back(struct stream *s, uint64_t last_seq);                           /* forgets the jobs after it */
 void job_ids_note_resends(struct stream *s, const uint64_t *letter_ids, size_t count); /* of the open batch */
 /* Sets MACHINE_JOB_ID if the restored message, which has these headers, claims an id. */
-void job_ids_flag_restored(const struct stream *s, struct record *r, struct slice headers);
+void job_ids_flag_restored(struct stream *s, struct record *r, struct slice headers);
 void job_ids_count_bytes(struct stream *s, uint64_t bytes); /* replaces the stream's part of the node's share */
 
 #endif

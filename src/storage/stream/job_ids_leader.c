@@ -3,6 +3,7 @@
  * the voters have left for ids. */
 #include "stream_internal.h"
 
+#include "thebes/js_settings.h"
 #include "thebes/stream/schedules.h"
 
 struct inflight_job {
@@ -164,12 +165,12 @@ struct fingerprint stream_job_fingerprint(const struct stream *s, uint64_t seq)
 
 bool stream_has_job_id(const struct stream *s, uint64_t seq) { return job_table_get(&s->machine.job_ids, seq) != NULL; }
 
-uint64_t stream_job_id_rival(const struct stream *s, uint64_t seq)
+struct job_id_holder stream_job_id_rival(const struct stream *s, uint64_t seq)
 {
 	const struct job_entry *e = job_table_get(&s->machine.job_ids, seq);
-	if (!e) return 0;
-	const struct job_id_holder holder = job_ids_find_latest(s, e->id);
-	return job_id_is_taken(holder) && holder.seq != seq ? holder.seq : 0;
+	const struct job_id_holder none = { .state = JOB_ID_UNKNOWN },
+				   holder = e ? job_ids_find_latest(s, e->id) : none;
+	return job_id_is_taken(holder) && holder.seq != seq ? holder : none;
 }
 
 uint64_t stream_job_id_count(const struct stream *s) { return s->machine.job_ids.count; }
@@ -181,11 +182,37 @@ bool stream_has_taken_job_ids(const struct stream *s)
 
 /* ---- restores ---- */
 
-/* Copies carry the id under another name, so the header alone decides. */
-void job_ids_flag_restored(const struct stream *s, struct record *r, struct slice headers)
+/* A region's copy has neither the retention nor the mirror of its origin, except in its frozen settings. */
+static bool stream_restores_job_ids(struct stream *s)
 {
-	if (job_id_problem(header_job_id(headers)) || stream_format_level(s) < JOB_IDS_FORMAT_LEVEL) return;
-	if (stream_config_has_job_ids(&s->machine.config)) r->flags |= MACHINE_JOB_ID;
+	const struct stream_config *c = &s->machine.config;
+	if (!c->frozen_settings) return stream_config_has_job_ids(c);
+
+	const uint64_t hash = hash_bytes(c->frozen_settings, strlen(c->frozen_settings), 0);
+	if (hash != s->thawed.settings_hash) {
+		struct stream_config thawed = { 0 };
+		s->thawed.settings_hash = hash;
+		s->thawed.has_job_ids = stream_config_has_job_ids(stream_config_shown(c, &thawed));
+		stream_config_deinit(&thawed);
+	}
+	return s->thawed.has_job_ids;
+}
+
+/* Copies carry the id under another name, so the header alone decides. */
+static bool restored_msg_claims_id(struct stream *s, struct slice headers)
+{
+	return !job_id_problem(header_job_id(headers)) && stream_format_level(s) >= JOB_IDS_FORMAT_LEVEL &&
+	       stream_restores_job_ids(s);
+}
+
+void job_ids_flag_restored(struct stream *s, struct record *r, struct slice headers)
+{
+	if (restored_msg_claims_id(s, headers)) r->flags |= MACHINE_JOB_ID;
+}
+
+bool stream_may_restore_job_id(struct stream *s, struct slice headers, struct js_error *e)
+{
+	return !restored_msg_claims_id(s, headers) || stream_job_ids_may_grow(s, e);
 }
 
 /* ---- memory ---- */

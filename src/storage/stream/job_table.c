@@ -3,7 +3,7 @@
 
 enum { PAGE_ENTRIES_MIN = 4, PAGE_ENTRIES_MAX = 128, BLOCK_SHIFT = 8 };
 enum { SHARD_BITS = 6, SHARD_COUNT = 1 << SHARD_BITS, SHARD_SLOTS_MIN = 4 };
-enum { LOAD_MIN_PERCENT = 45, LOAD_NEW_PERCENT = 60, LOAD_MAX_PERCENT = 85 };
+enum { SHARD_LOAD_MIN_PERCENT = 45, SHARD_LOAD_NEW_PERCENT = 60, SHARD_LOAD_MAX_PERCENT = 85 };
 
 struct job_page {
 	uint64_t bound;            /* its key: UINT64_MAX for the page that takes new entries */
@@ -156,7 +156,7 @@ static void job_shard_put(struct job_shard *shard, struct job_slot slot)
 static void job_shard_resize(struct job_shard *shard, uint64_t count)
 {
 	const struct job_shard old = *shard;
-	const uint32_t cap = (uint32_t)u64_max(SHARD_SLOTS_MIN, count * 100 / LOAD_NEW_PERCENT);
+	const uint32_t cap = (uint32_t)u64_max(SHARD_SLOTS_MIN, count * 100 / SHARD_LOAD_NEW_PERCENT);
 	*shard = (struct job_shard) { .slots = mem_zalloc(cap * sizeof *shard->slots), .cap = cap };
 	for (uint32_t i = 0; i < old.cap; i++)
 		if (old.slots[i].seq) job_shard_put(shard, old.slots[i]);
@@ -166,7 +166,7 @@ static void job_shard_resize(struct job_shard *shard, uint64_t count)
 static void job_shard_add(struct job_shard *shard, struct job_slot slot)
 {
 	const uint64_t count = shard->count + 1ull;
-	if (count * 100 > (uint64_t)shard->cap * LOAD_MAX_PERCENT) job_shard_resize(shard, count);
+	if (count * 100 > (uint64_t)shard->cap * SHARD_LOAD_MAX_PERCENT) job_shard_resize(shard, count);
 	job_shard_put(shard, slot);
 }
 
@@ -184,7 +184,7 @@ static void job_shard_remove(struct job_shard *shard, const struct job_slot *slo
 	shard->slots[gap].seq = 0;
 
 	shard->count--;
-	if (shard->cap > SHARD_SLOTS_MIN && shard->count * 100ull < (uint64_t)shard->cap * LOAD_MIN_PERCENT)
+	if (shard->cap > SHARD_SLOTS_MIN && shard->count * 100ull < (uint64_t)shard->cap * SHARD_LOAD_MIN_PERCENT)
 		job_shard_resize(shard, shard->count);
 }
 

@@ -200,6 +200,11 @@ struct stream {
 	struct io_timer config_timer;
 	uint64_t forgotten_seq; /* no message is a duplicate of one up to this sequence */
 
+	struct {
+		uint64_t settings_hash;
+		bool has_job_ids;
+	} thawed; /* of the frozen settings that were last parsed (job_ids_leader.c) */
+
 	struct stream_clock clock;
 	struct stream_oldest oldest;
 	struct stream_subject_limit subject_limit;

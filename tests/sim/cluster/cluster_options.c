@@ -160,6 +160,14 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 		b->floor_count = COUNT_OF(priority_floors);
 		return true;
 	}
+	if (strcmp(name, "--job-ids") == 0 && value == 1) {
+		static const struct batch_floor id_floors[] = { { "ids: stored", 100 }, { "ids: refused", 100 },
+			{ "ids: cancelled", 1 }, { "ids: resent", 5 }, { "ids: resend refused", 5 } };
+		b->variant = SCENARIO_JOB_IDS;
+		b->floors = id_floors;
+		b->floor_count = COUNT_OF(id_floors);
+		return true;
+	}
 	if (strcmp(name, "--cancel") == 0 && value == 1) {
 		static const struct batch_floor cancel_floors[] = { { "cancel: in time", 30 },
 			{ "cancel: after a delivery", 5 }, { "cancel: id used again", 20 } };

@@ -35,6 +35,7 @@
  *   retries    with --retries 1: retry delays, refusals and reasons outlive leaders; full dead letters lose nothing (cluster_retries.c)
  *   leases     likewise: a late failure and an outage take no job from its worker (cluster_leases.c)
  *   priorities with --priorities 1: levels, limits for keys and rates agree with a model (cluster_priorities.c)
+ *   job ids    with --job-ids 1: an id is unique while its job is unfinished, and free afterwards (cluster_job_ids.c)
  *   cancel     with --cancel 1: a cancelled job never runs, and its id can be used again (cluster_cancel.c)
  *   histories  with --histories 1: copies of three moments are put back; new messages stay, lost ones are set aside (cluster_histories.c)
  *   large      with --large-groups 1: a group goes in parts through a backup and two switches (cluster_large_groups.c)
@@ -102,6 +103,7 @@ void world_step(struct world *w, bool with_load)
 	sim_run_for(w->sim, STEP_NS);
 	if (w->watches_segments) world_age_step(w);
 	if (with_load && w->retries) retry_world_step(w->retries);
+	if (with_load && w->job_ids) id_world_step(w->job_ids);
 	if (with_load && w->cancels) cancel_world_step(w->cancels);
 	if (with_load && w->dead) dead_world_step(w->dead);
 	clients_step(w, with_load && (!w->tier || w->is_ending)); /* it has a load of its own */
@@ -359,6 +361,7 @@ static void audit(struct world *w)
 	if (w->recurring) recurring_world_end(w->recurring);
 	if (w->batches) world_await(w, true, batch_world_lacks);
 	if (w->backups) world_await(w, true, backup_world_lacks);
+	if (w->job_ids) world_await(w, true, id_world_lacks);
 	if (w->cancels) world_await(w, true, cancel_world_lacks);
 	if (w->audit) world_await(w, true, audit_world_lacks);
 	world_await(w, true, lacks_equality);
@@ -546,8 +549,9 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	grow_old(w, scenario_of(b, seed));
 	if (b->variant == SCENARIO_RETRIES) w->retries = retry_world_new(w);
 	if (b->variant == SCENARIO_CANCEL) w->cancels = cancel_world_new(w);
-	if ((seed % 4 == 2 && !w->retries && !w->cancels && !has_tier && !w->age.shape &&
-		    b->variant != SCENARIO_EARLY) ||
+	if (b->variant == SCENARIO_JOB_IDS) w->job_ids = id_world_new(w);
+	const bool has_jobs = w->retries || w->cancels || w->job_ids;
+	if ((seed % 4 == 2 && !has_jobs && !has_tier && !w->age.shape && b->variant != SCENARIO_EARLY) ||
 		b->variant == SCENARIO_DEAD_LETTERS)
 		w->dead = dead_world_new(w);
 	if (seed % 2 && !b->variant) links_break(w);
@@ -565,8 +569,8 @@ static bool seed_run(struct batch *b, uint64_t seed)
 		early_world_run(w);
 	else if (w->has_mqtt)
 		w->devices = device_world_new(w);
-	else if (w->age.shape || w->retries || w->cancels)
-		world_run(w, w->retries || w->cancels ? FAULTS_NS : FAULTS_NS / 3, true);
+	else if (w->age.shape || has_jobs)
+		world_run(w, has_jobs ? FAULTS_NS : FAULTS_NS / 3, true);
 	else
 		scenario_run(w, scenario_of(b, seed));
 	if (w->pump && (!w->bug || strstr(w->bug, "_flow_"))) w->flows = flow_world_new(w);

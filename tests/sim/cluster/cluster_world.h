@@ -115,6 +115,7 @@ struct world {
 	bool has_zones, counts_moves; /* of cluster_balance.c */
 	struct machine *watched;      /* the one that a condition of that file is about */
 	struct retry_world *retries;  /* owned; NULL in other scenarios */
+	struct id_world *job_ids;     /* owned; NULL in other scenarios */
 	struct cancel_world *cancels; /* owned; NULL in other scenarios */
 	struct dead_world *dead;      /* owned; NULL in seeds without dead letters */
 };
@@ -168,6 +169,7 @@ enum scenario {
 	SCENARIO_HISTORIES,       /* cluster_histories.c alone */
 	SCENARIO_RECURRING,       /* only random faults, with cluster_recurring.c */
 	SCENARIO_PRIORITIES,      /* cluster_priorities.c alone */
+	SCENARIO_JOB_IDS,         /* only random faults, with cluster_job_ids.c */
 	SCENARIO_CANCEL,          /* only random faults, with cluster_cancel.c */
 	SCENARIO_DENSE, /* this and the next two: only random faults for a third of the time, with one age_shape */
 	SCENARIO_KEYS,
@@ -258,6 +260,12 @@ void leases_run(struct world *w, struct peer *peer);
 /* ---- cluster_priorities.c ---- */
 
 void priorities_run(struct world *w); /* no audit may follow */
+
+/* ---- cluster_job_ids.c ---- */
+
+struct id_world *id_world_new(struct world *w);
+void id_world_step(struct id_world *iw);
+bool id_world_lacks(struct world *w, struct buf *what);
 
 /* ---- cluster_cancel.c ---- */
 

@@ -38,9 +38,9 @@ struct job_id_holder stream_request_job_id(const struct stream *s, struct stream
 /* Returns the fingerprint of the id that the stored record has claimed; zeroed: none. */
 struct fingerprint stream_job_fingerprint(const struct stream *s, uint64_t seq);
 bool stream_has_job_id(const struct stream *s, uint64_t seq);
-/* Returns the sequence of another unfinished job, stored or in flight, that has the id of this one; 0: none. A dead
+/* Returns another unfinished job, stored or in flight, that has the id of this one; zeroed: none. A dead
  * letter is not resent while there is one. */
-uint64_t stream_job_id_rival(const struct stream *s, uint64_t seq);
+struct job_id_holder stream_job_id_rival(const struct stream *s, uint64_t seq);
 uint64_t stream_job_id_count(const struct stream *s); /* including dead and finished jobs */
 /* Returns true if a job with an id may be unfinished, stored or in flight. */
 bool stream_has_taken_job_ids(const struct stream *s);
@@ -49,5 +49,7 @@ bool stream_has_taken_job_ids(const struct stream *s);
 enum job_share stream_job_share(const struct stream *s);
 /* Returns true if the voters have memory for further ids. Otherwise sets *e, unless it is NULL. */
 bool stream_job_ids_may_grow(const struct stream *s, struct js_error *e);
+/* The same for a message that is restored: true if it claims no id. */
+bool stream_may_restore_job_id(struct stream *s, struct slice headers, struct js_error *e);
 
 #endif

@@ -4,6 +4,7 @@
 #include <jansson.h>
 #include <stdio.h>
 
+#include "thebes/station_job_ids.h"
 #include "thebes/consumer_local.h"
 #include "thebes/consumer_status.h"
 #include "thebes/nak_reason.h"
@@ -460,6 +461,25 @@ static void dls_resent_to_station(struct station_resend *q)
 	}
 }
 
+/* Returns true after refusing the request, because another job has taken the id of the dead one. */
+static bool dls_refuses_taken_id(struct api_request *r, struct station *s, const struct dead_letter *l)
+{
+	if (!l || l->resent_ns || dead_id_is_local(l->id)) return false;
+	const struct job_id_holder rival = stream_job_id_rival(station_stream(s), l->seq);
+	if (rival.seq == 0) return false;
+	(void)station_refuse_job_id(s, rival, &r->error);
+	api_fail(r);
+	return true;
+}
+
+/* Applying the resend checks the id again: another dead letter with it may have been resent just before. */
+static void dls_resent_to_group(struct stream_req *q)
+{
+	struct station *s;
+	struct api_request *r = dls_resume(q, &s);
+	if (r && !dls_refuses_taken_id(r, s, dead_letters_get(dls_of(s), r->dls.id))) dls_succeeded(q);
+}
+
 static void dls_resend_one(struct api_request *r, struct station *s, const struct dead_letter *l)
 {
 	const struct consumer *c = l->group.n ? consumers_find(station_consumers(s), l->group) : NULL;
@@ -470,8 +490,8 @@ static void dls_resend_one(struct api_request *r, struct station *s, const struc
 		api_refuse(r, JS_DEAD_LETTER_UNSENT, "it has no group, so it can only be resent to the station");
 	} else if (!c || !consumer_takes_resends(c)) {
 		api_refuse(r, JS_DEAD_LETTER_UNSENT, "its group does not exist, or does not acknowledge messages");
-	} else {
-		r->stream_req = (struct stream_req) { .done = dls_succeeded };
+	} else if (!dls_refuses_taken_id(r, s, l)) {
+		r->stream_req = (struct stream_req) { .done = dls_resent_to_group };
 		dls_proposed(r, s, dead_letters_resend(station_stream(s), &r->dls.id, 1, &r->stream_req));
 	}
 }

@@ -198,6 +198,7 @@ static const struct buf *choose_subject(const struct producer *p, struct slice p
 {
 	struct partition_msg m = partition_msg_of(buf_slice(&p->header), payload);
 	if (!m.key.n && p->header.n) m.key = header_get_in_any_case(buf_slice(&p->header), SLICE(KEY_HEADER));
+	if (!m.job_id.n && p->header.n) m.job_id = header_get_in_any_case(buf_slice(&p->header), SLICE(JOB_ID_HEADER));
 	if (*p->o->key) m.key = slice_of_str(p->o->key);
 	return &p->subjects[partition_choose(
 		(struct partition_choice) { p->subject_count, p->dedups_content }, m, turn)];

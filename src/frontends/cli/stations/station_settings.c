@@ -224,6 +224,7 @@ int station_provide(
 	struct nats_conn *conn, struct options *o, enum station_request request, json_t *body, json_t **info)
 {
 	struct api_failure f;
+	if (o->force) json_field_set(body, "force", json_true());
 	json_t *result = station_request(conn, o, request, body, &f);
 	station_print_lacking(conn, o, json_object_get(result, "lacking_groups"));
 	int code = f.code ? station_add_fail(o, result, &f) : EXIT_DONE;

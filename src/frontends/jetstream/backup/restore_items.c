@@ -3,6 +3,7 @@
  * message. So a message is proposed at once, and the other items are collected for the later stages (restore.c). */
 #include "backup/restore.h"
 #include "thebes/flow.h"
+#include "thebes/stream/job_ids.h"
 #include "thebes/stream/memory.h"
 
 #include <jansson.h>
@@ -101,7 +102,7 @@ static enum err take_msg(struct restore *w, struct station *s, const struct arch
 		return ERR_CLOSED;
 	}
 	struct js_error why;
-	if (!stream_may_grow(stream, &why)) {
+	if (!stream_may_grow(stream, &why) || !stream_may_restore_job_id(stream, m->header, &why)) {
 		restore_fail(w, JS_STREAM_RESTORE, why.text);
 		return ERR_CLOSED;
 	}

@@ -185,7 +185,7 @@ static uint64_t checkup_large_stream_bytes(struct checkup *k)
 static void finding_describe_stream_memory(struct finding *f, const struct stream_memory *memory)
 {
 	const uint64_t most = u64_max(u64_max(u64_max(memory->subjects, memory->duplicates), memory->consumers),
-		u64_max(memory->dead_letters, memory->timers));
+		u64_max(u64_max(memory->dead_letters, memory->timers), memory->jobs));
 	if (most == memory->subjects) {
 		buf_append_str(&f->summary, ", mostly for its subjects or keys");
 		buf_append_str(&f->remedy, "shorten its retention, or delete all its messages with ");
@@ -198,6 +198,9 @@ static void finding_describe_stream_memory(struct finding *f, const struct strea
 		buf_append_str(&f->remedy, "resend or remove the dead letters that ");
 		finding_print_command(f, "dls ls", "");
 		buf_append_str(&f->remedy, " shows");
+	} else if (most == memory->jobs) {
+		buf_append_str(&f->summary, ", mostly for job ids and finished jobs");
+		buf_append_str(&f->remedy, "let its jobs finish, and give an id only to jobs that need one");
 	} else if (most == memory->consumers) {
 		buf_append_str(&f->summary, ", mostly for its consumer groups");
 		buf_append_str(&f->remedy, "remove the unused ones among those that ");
@@ -229,6 +232,7 @@ void checkup_check_stream_memory(struct checkup *k, const struct walk_item *item
 	json_put_u64(&f.details, "subjects_bytes", memory.subjects);
 	json_put_u64(&f.details, "duplicates_bytes", memory.duplicates);
 	json_put_u64(&f.details, "dead_letters_bytes", memory.dead_letters);
+	json_put_u64(&f.details, "jobs_bytes", memory.jobs);
 	json_put_u64(&f.details, "consumers_bytes", memory.consumers);
 	json_put_u64(&f.details, "timers_bytes", memory.timers);
 	checkup_add(k, &f);

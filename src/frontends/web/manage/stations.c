@@ -75,6 +75,7 @@ void rest_station_add(struct web_call *c)
 	for (size_t i = 0; good && i < json_array_size(groups); i++)
 		good = group_settings_check_name(s, "groups: ", json_string_value(json_array_get(groups, i)));
 	json_t *body = good ? station_settings_to_create(s, json_get_text(c->json, "name")) : NULL;
+	if (body && json_get_flag(c->json, "force")) json_field_set(body, "force", json_true());
 	if (body)
 		web_api(c, station_add_next_group, body, "THEBES.STATION.CREATE");
 	else

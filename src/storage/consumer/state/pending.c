@@ -56,6 +56,28 @@ struct pending *pending_find(const struct consumer *c, uint64_t sseq)
 size_t consumer_pending_count(const struct consumer *c) { return c->pending.map.count; }
 bool consumer_is_pending(const struct consumer *c, uint64_t seq) { return pending_find(c, seq) != NULL; }
 
+enum job_state consumers_unfinished_state(struct consumers *consumers, uint64_t seq)
+{
+	enum job_state state = JOB_WAITING;
+	LIST_EACH (node, &consumers->by_id) {
+		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		const enum job_state of_group =
+			consumer_is_pending(c, seq) ? consumer_job(c, seq, NULL).state : JOB_GONE;
+		if (of_group == JOB_RUNNING) return of_group;
+		if (of_group == JOB_RETRYING) state = of_group;
+	}
+	return state;
+}
+
+bool consumers_are_ending_job(struct consumers *consumers, uint64_t seq)
+{
+	LIST_EACH (node, &consumers->by_id) {
+		const struct pending *p = pending_find(CONTAINER_OF(node, struct consumer, link_by_id), seq);
+		if (p && p->acking) return true;
+	}
+	return false;
+}
+
 static uint64_t pending_seq_at(struct list *node) { return CONTAINER_OF(node, struct pending, link_by_seq)->sseq; }
 
 const struct seq_set *pending_index(struct consumer *c)

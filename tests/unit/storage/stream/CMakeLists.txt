@@ -16,3 +16,4 @@ thebes_test(unit_stream_prefixes SOURCES test_prefixes.c MODULES stream PRIVATE_
 thebes_test(unit_stream_dedup SOURCES test_dedup.c MODULES stream PRIVATE_OF stream)
 thebes_test(unit_stream_dedup_block SOURCES test_dedup_block.c MODULES stream PRIVATE_OF stream)
 thebes_test(unit_stream_dirty_set SOURCES test_dirty_set.c MODULES stream PRIVATE_OF stream)
+thebes_test(unit_stream_job_table SOURCES test_job_table.c MODULES stream PRIVATE_OF stream)

@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* THEBES.JOB.PAUSE_IDS: a growth moves job ids to other partitions, so it first stops new ones, and asks whether any is
+ * taken. {"partitions": N} pauses them until the station has N partitions, and 0 ends the pause. The answer has "taken". */
+#include <jansson.h>
+
+#include "thebes/api_handlers.h"
+#include "thebes/api_request.h"
+#include "thebes/js_json.h"
+#include "thebes/station_job_ids.h"
+
+/* A leader of an earlier version would not know the request. */
+bool api_rights_pause_ids(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
+{
+	const char *refusal = log_format_level_refusal(q->home->api->stations->groups->log, JOB_IDS_FORMAT_LEVEL);
+	(void)rights;
+	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
+}
+
+static void pause_synced(struct stream_req *q)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
+	struct buf fields = { 0 };
+	if (q->result != OK) {
+		api_refuse_err(r, q->result);
+		return;
+	}
+	struct station *s = api_station(r);
+	if (!s) return;
+
+	json_put_bool(&fields, "taken", stream_has_taken_job_ids(station_stream(s)));
+	api_answer(r, &fields);
+}
+
+void api_job_pause_ids(struct api_request *r)
+{
+	uint64_t partition_count = 0;
+	json_t *root;
+	if (!api_body(r, &(struct js_param) { "partitions", JS_U64, &partition_count }, 1, &root)) return;
+	json_decref(root);
+	struct station *s = api_station(r);
+	if (!s) return;
+
+	station_pause_job_ids(s, (unsigned)u64_min(partition_count, STATION_PARTITIONS_MAX));
+	api_after_sync(r, s, pause_synced);
+}

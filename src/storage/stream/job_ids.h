@@ -7,7 +7,8 @@
 #include "job_table.h"
 #include "thebes/stream/job_ids.h"
 
-enum { JOB_ID_COST_BYTES = 48 }; /* in a table without gaps, on average */
+enum { JOB_IDS_PER_STEP = 16 * 1024 }; /* that one step of a purge frees */
+enum { JOB_ID_COST_BYTES = 48 };       /* in a table without gaps, on average */
 
 struct machine;
 struct record;

@@ -131,6 +131,13 @@ const struct job_entry *job_table_get(const struct job_table *t, uint64_t seq)
 	return e && e->seq == seq ? e : NULL;
 }
 
+uint64_t job_table_skip(const struct job_table *t, uint64_t from, uint64_t count)
+{
+	const struct job_page *page = sorted_map_next(&t->pages, from);
+	for (; page && count > page->count; page = job_page_after(t, page)) count -= page->count;
+	return page ? page->bound : UINT64_MAX;
+}
+
 /* ---- shards ---- */
 
 static struct job_shard *job_shard_of(const struct job_table *t, uint64_t hash)

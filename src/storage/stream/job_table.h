@@ -46,6 +46,8 @@ void job_table_remove(struct job_table *t, uint64_t seq); /* if it has an entry 
 /* Return the entry of a sequence, or the first one from it on; NULL: none. Borrowed until the next change. */
 const struct job_entry *job_table_get(const struct job_table *t, uint64_t seq);
 const struct job_entry *job_table_next(const struct job_table *t, uint64_t from);
+/* Returns a sequence that follows about `count` entries from `from` on; UINT64_MAX if there are fewer. */
+uint64_t job_table_skip(const struct job_table *t, uint64_t from, uint64_t count);
 uint64_t job_table_newest(const struct job_table *t, struct fingerprint id);          /* 0: none */
 struct reused_id *job_table_reused(const struct job_table *t, struct fingerprint id); /* NULL: at most one entry */
 static inline uint64_t reused_id_previous_seq(const struct reused_id *r)

@@ -222,7 +222,8 @@ static uint64_t purge_step_bound(const struct stream *s, uint64_t bound)
 	/* While other records are in flight, the last block stays until its messages are read. */
 	const bool may_clear = purge_may_clear(s, bound);
 	const uint64_t at_once = may_clear ? bound : u64_min(bound, m->seqs.last_seq) / SEQ_BLOCK_SEQS * SEQ_BLOCK_SEQS;
-	const uint64_t quick = m->consumers->purge_bound(m->consumers_arg, at_once);
+	const uint64_t quick = u64_min(m->consumers->purge_bound(m->consumers_arg, at_once),
+		job_table_skip(&m->job_ids, m->seqs.first_seq, JOB_IDS_PER_STEP));
 	const uint64_t block_end = (u64_max(quick, m->seqs.first_seq) | (SEQ_BLOCK_SEQS - 1)) + 1;
 	return quick < at_once && block_end < at_once ? block_end : bound;
 }

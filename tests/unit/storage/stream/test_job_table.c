@@ -43,10 +43,11 @@ static void restore_from(struct job_table *copy, struct job_table *t)
 	while (dirty_set_next(&t->dirty, &number)) {
 		struct state_batch batch = { 0 };
 		struct slice ops, key, value;
+		bool is_put;
 		job_table_write(t, number, &batch);
 		ops = buf_slice(&batch.ops);
-		assert_true(state_batch_next(&ops, &key, &value));
-		if (value.p) assert_int_equal(job_table_restore(copy, number, value), OK);
+		assert_int_equal(state_batch_next(&ops, &is_put, &key, &value), OK);
+		if (is_put) assert_int_equal(job_table_restore(copy, number, value), OK);
 		state_batch_deinit(&batch);
 	}
 	dirty_set_captured(&t->dirty);

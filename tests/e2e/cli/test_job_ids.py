@@ -152,7 +152,9 @@ async def test_waiters_get_the_end_of_their_own_job_and_do_not_block_other_reque
     assert (await queue.ask(job_id="a", seq=first, wait=WAIT_NS))["outcome"] == "replaced"
     waiter = asyncio.create_task(queue.ask(job_id="a", wait=WAIT_NS))
     await queue.take(b"+TERM")
-    assert (await waiter)["jobs"][0]["state"] == "dead"
+    [dead] = (await waiter)["jobs"]
+    queue.add("a", "--delay", "1h")
+    assert dead["state"] == "dead" and "its id taken" in queue.job("retry", "@" + dead["ref"])[1]
 
     producer = asyncio.create_task(asyncio.to_thread(Queue(node, "writer").job, "add", "sum", "--wait", "1m"))
     await queue.take(b"+ACK", '"done"')

@@ -13,6 +13,7 @@
 #include "thebes/dead_letters.h"
 #include "thebes/station_firing.h"
 #include "thebes/stream/cancel.h"
+#include "thebes/stream/job_ids.h"
 #include "thebes/stream/schedules.h"
 #include "thebes/stream/sources.h"
 
@@ -210,6 +211,7 @@ static void dead_resent(struct stream_req *q)
 		const struct dead_letter *l =
 			dead_letters_get(stream_dead_letters(station_stream(s)), run->letter_ids[i]);
 		retry_count(run, JOB_DEAD, l && l->resent_ns == q->time_ns);
+		run->skipped_count += l && !l->resent_ns && stream_job_id_rival(station_stream(s), l->seq).seq;
 	}
 	retrying_confirm(run, s);
 }

@@ -2,7 +2,7 @@
 /* `thebes job retry`. */
 #include "cli_internal.h"
 
-#define SKIP_REASONS "no attempt left, no dead letter, no group, or refused by the station"
+#define SKIP_REASONS "no attempt left, no dead letter, no group, its id taken, or refused by the station"
 
 static const char *retry_explanation(json_t *job)
 {

@@ -29,7 +29,8 @@ static void job_show_payload(json_t *job)
 		output_field(JOB_LABEL_WIDTH, "payload", "binary, %s: --json has it in base64", size.text);
 	} else if (json_get_field(job, "payload")) {
 		job_show_lines("payload", json_get_slice(job, "payload"));
-		if (json_get_flag(job, "truncated")) output_field(JOB_LABEL_WIDTH, "", "(the beginning of %s)", size.text);
+		if (json_get_flag(job, "truncated"))
+			output_field(JOB_LABEL_WIDTH, "", "(the beginning of %s)", size.text);
 	}
 }
 
@@ -40,10 +41,12 @@ static void job_show(json_t *job, json_t *result)
 	job_print_time(&time, job);
 	job_print_worker(&worker, job);
 	output_line("job %s of queue %s", buf_str(&name), json_get_text(result, "station"));
-	output_field(JOB_LABEL_WIDTH, "state", "%s%s%s", json_get_text(job, "state"), time.n ? ", " : "", buf_str(&time));
+	output_field(
+		JOB_LABEL_WIDTH, "state", "%s%s%s", json_get_text(job, "state"), time.n ? ", " : "", buf_str(&time));
 	output_field(JOB_LABEL_WIDTH, "attempts", "%lld", json_get_number(job, "deliveries"));
 	output_field(JOB_LABEL_WIDTH, "sequence", "@%s", json_get_text(job, "ref"));
-	if (json_get_field(job, "stored")) output_field(JOB_LABEL_WIDTH, "added", "%.19sZ", json_get_text(job, "stored"));
+	if (json_get_field(job, "stored"))
+		output_field(JOB_LABEL_WIDTH, "added", "%.19sZ", json_get_text(job, "stored"));
 	if (json_get_field(job, "key")) output_field(JOB_LABEL_WIDTH, "key", "%s", json_get_text(job, "key"));
 	if (worker.n) output_field(JOB_LABEL_WIDTH, "worker", "%s", buf_str(&worker));
 	if (json_get_field(job, "dead_letter"))
@@ -54,8 +57,8 @@ static void job_show(json_t *job, json_t *result)
 	if (job_print_result(&value, job))
 		output_field(JOB_LABEL_WIDTH, "result", "%s", buf_str(&value));
 	else if (json_get_flag(job, "result_dropped"))
-		output_field(
-			JOB_LABEL_WIDTH, "result", "dropped: it was above 32 KiB or no JSON, or there was no room for it");
+		output_field(JOB_LABEL_WIDTH, "result",
+			"dropped: it was above 32 KiB or no JSON, or there was no room for it");
 	buf_deinit(&name);
 	buf_deinit(&time);
 	buf_deinit(&worker);

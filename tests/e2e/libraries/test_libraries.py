@@ -89,8 +89,8 @@ def test_the_program_of_the_manual_runs(installed, make_server, language, suffix
     with subprocess.Popen([interpreter(installed, language), program], env=env, stdout=subprocess.PIPE) as process:
         try:
             assert process.stdout.readline() == b"sending to ada@example.com\n"
-            assert json.loads(good(thebes("job", "get", "mails", "welcome-7", "--wait", "1m", "--json", "--server",
-                                          server.url())))["result"] == {"sent": True}
+            found = good(thebes("job", "get", "mails", "welcome-7", "--wait", "1m", "--json", "--server", server.url()))
+            assert json.loads(found)["jobs"][0]["result"] == {"sent": True}
             process.terminate()
             assert process.wait(60) == 0
         finally:

@@ -128,11 +128,11 @@ class Ledger:
 
     async def check(self, nc):
         """Only reads, apart from publishes that must be refused."""
-        jobs, found = Jobs(nc), {}
-        for name, fields in self.expected.items():
-            job = await jobs.get(name)
-            found[name] = {field: job.get(field) for field in fields}
-        assert found == self.expected
+        jobs = Jobs(nc)
+        found = {name: await jobs.get(name) for name in self.expected}
+        wrong = {name: (fields, found[name]) for name, fields in self.expected.items()
+                 if fields != {field: found[name].get(field) for field in fields}}
+        assert not wrong, wrong
         assert (await jobs.lookup("reused", seq=self.refs["reused"]))["outcome"] == "replaced"
 
         for name, fields in self.expected.items():

@@ -7,7 +7,7 @@
 
 #include "thebes/job_report.h"
 
-enum { LABEL_WIDTH = 12, OUTAGE_PAUSE_MS = 250 };
+enum { JOB_LABEL_WIDTH = 12, OUTAGE_PAUSE_MS = 250 };
 
 /* ---- output ---- */
 
@@ -16,7 +16,7 @@ static void job_show_lines(const char *label, struct slice text)
 	do {
 		const ptrdiff_t end = slice_find(text, '\n');
 		const struct slice line = slice_first(text, end < 0 ? text.n : (size_t)end);
-		output_field(LABEL_WIDTH, label, "%.*s", SLICE_FMT(line));
+		output_field(JOB_LABEL_WIDTH, label, "%.*s", SLICE_FMT(line));
 		text = slice_from(text, line.n + 1);
 		label = "";
 	} while (text.n);
@@ -26,10 +26,10 @@ static void job_show_payload(json_t *job)
 {
 	const struct value_text size = size_shown(json_get_number(job, "size"));
 	if (json_field_is(job, "encoding", "base64")) {
-		output_field(LABEL_WIDTH, "payload", "binary, %s: --json has it in base64", size.text);
+		output_field(JOB_LABEL_WIDTH, "payload", "binary, %s: --json has it in base64", size.text);
 	} else if (json_get_field(job, "payload")) {
 		job_show_lines("payload", json_get_slice(job, "payload"));
-		if (json_get_flag(job, "truncated")) output_field(LABEL_WIDTH, "", "(the beginning of %s)", size.text);
+		if (json_get_flag(job, "truncated")) output_field(JOB_LABEL_WIDTH, "", "(the beginning of %s)", size.text);
 	}
 }
 
@@ -40,22 +40,22 @@ static void job_show(json_t *job, json_t *result)
 	job_print_time(&time, job);
 	job_print_worker(&worker, job);
 	output_line("job %s of queue %s", buf_str(&name), json_get_text(result, "station"));
-	output_field(LABEL_WIDTH, "state", "%s%s%s", json_get_text(job, "state"), time.n ? ", " : "", buf_str(&time));
-	output_field(LABEL_WIDTH, "attempts", "%lld", json_get_number(job, "deliveries"));
-	output_field(LABEL_WIDTH, "sequence", "@%s", json_get_text(job, "ref"));
-	if (json_get_field(job, "stored")) output_field(LABEL_WIDTH, "added", "%.19sZ", json_get_text(job, "stored"));
-	if (json_get_field(job, "key")) output_field(LABEL_WIDTH, "key", "%s", json_get_text(job, "key"));
-	if (worker.n) output_field(LABEL_WIDTH, "worker", "%s", buf_str(&worker));
+	output_field(JOB_LABEL_WIDTH, "state", "%s%s%s", json_get_text(job, "state"), time.n ? ", " : "", buf_str(&time));
+	output_field(JOB_LABEL_WIDTH, "attempts", "%lld", json_get_number(job, "deliveries"));
+	output_field(JOB_LABEL_WIDTH, "sequence", "@%s", json_get_text(job, "ref"));
+	if (json_get_field(job, "stored")) output_field(JOB_LABEL_WIDTH, "added", "%.19sZ", json_get_text(job, "stored"));
+	if (json_get_field(job, "key")) output_field(JOB_LABEL_WIDTH, "key", "%s", json_get_text(job, "key"));
+	if (worker.n) output_field(JOB_LABEL_WIDTH, "worker", "%s", buf_str(&worker));
 	if (json_get_field(job, "dead_letter"))
-		output_field(LABEL_WIDTH, "dead letter", "%lld (%s)", json_get_number(job, "dead_letter.id"),
+		output_field(JOB_LABEL_WIDTH, "dead letter", "%lld (%s)", json_get_number(job, "dead_letter.id"),
 			json_get_text(job, "dead_letter.cause"));
 	if (json_get_field(job, "last_error")) job_show_lines("last error", json_get_slice(job, "last_error"));
 	job_show_payload(job);
 	if (job_print_result(&value, job))
-		output_field(LABEL_WIDTH, "result", "%s", buf_str(&value));
+		output_field(JOB_LABEL_WIDTH, "result", "%s", buf_str(&value));
 	else if (json_get_flag(job, "result_dropped"))
 		output_field(
-			LABEL_WIDTH, "result", "dropped: it was above 32 KiB or no JSON, or there was no room for it");
+			JOB_LABEL_WIDTH, "result", "dropped: it was above 32 KiB or no JSON, or there was no room for it");
 	buf_deinit(&name);
 	buf_deinit(&time);
 	buf_deinit(&worker);

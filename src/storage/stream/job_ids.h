@@ -7,7 +7,8 @@
 #include "job_table.h"
 #include "thebes/stream/job_ids.h"
 
-enum { JOB_ID_COST_BYTES = 48 }; /* in a table without gaps, on average */
+enum { JOB_IDS_PER_STEP = 16 * 1024 }; /* that one step of a purge frees */
+enum { JOB_ID_COST_BYTES = 48 };       /* in a table without gaps, on average */
 
 struct machine;
 struct record;
@@ -47,7 +48,7 @@ void job_ids_forget_applied(struct stream *s);
 void job_ids_take_back(struct stream *s, uint64_t last_seq);                           /* forgets the jobs after it */
 void job_ids_note_resends(struct stream *s, const uint64_t *letter_ids, size_t count); /* of the open batch */
 /* Sets MACHINE_JOB_ID if the restored message, which has these headers, claims an id. */
-void job_ids_flag_restored(const struct stream *s, struct record *r, struct slice headers);
+void job_ids_flag_restored(struct stream *s, struct record *r, struct slice headers);
 void job_ids_count_bytes(struct stream *s, uint64_t bytes); /* replaces the stream's part of the node's share */
 
 #endif

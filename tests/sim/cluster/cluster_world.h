@@ -116,6 +116,7 @@ struct world {
 	struct machine *watched;      /* the one that a condition of that file is about */
 	struct retry_world *retries;  /* owned; NULL in other scenarios */
 	struct result_world *results; /* owned; NULL in other scenarios */
+	struct id_world *job_ids;     /* owned; NULL in other scenarios */
 	struct cancel_world *cancels; /* owned; NULL in other scenarios */
 	struct dead_world *dead;      /* owned; NULL in seeds without dead letters */
 };
@@ -170,6 +171,7 @@ enum scenario {
 	SCENARIO_RECURRING,       /* only random faults, with cluster_recurring.c */
 	SCENARIO_PRIORITIES,      /* cluster_priorities.c alone */
 	SCENARIO_RESULTS,         /* only random faults, with cluster_results.c */
+	SCENARIO_JOB_IDS,         /* only random faults, with cluster_job_ids.c */
 	SCENARIO_CANCEL,          /* only random faults, with cluster_cancel.c */
 	SCENARIO_DENSE, /* this and the next two: only random faults for a third of the time, with one age_shape */
 	SCENARIO_KEYS,
@@ -266,6 +268,12 @@ void priorities_run(struct world *w); /* no audit may follow */
 struct result_world *result_world_new(struct world *w);
 void result_world_step(struct result_world *rw);
 bool result_world_lacks(struct world *w, struct buf *what);
+
+/* ---- cluster_job_ids.c ---- */
+
+struct id_world *id_world_new(struct world *w);
+void id_world_step(struct id_world *iw);
+bool id_world_lacks(struct world *w, struct buf *what);
 
 /* ---- cluster_cancel.c ---- */
 

@@ -3,6 +3,7 @@
 #include "thebes/alert.h"
 #include "thebes/backup_record.h"
 #include "thebes/internal_streams.h"
+#include "thebes/raft_memory.h"
 #include "thebes/region.h"
 #include "thebes/balance.h"
 #include "thebes/connector.h"

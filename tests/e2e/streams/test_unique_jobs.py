@@ -105,7 +105,7 @@ async def test_ids_choose_the_partition_and_hold_back_a_growth(make_server, conn
 
 async def test_an_id_needs_a_queue_and_copies_claim_none(server, connect):
     run, nc = cli(server), await connect(server)
-    good(run("station", "add", "jobs", "--queue", "--batches"))
+    good(run("station", "add", "jobs", "--queue", "--batches", "atomic"))
     good(run("station", "add", "log"))
     assert [await refusal(nc, job_id) for job_id in ("@1", "x" * 257)] == [INVALID] * 2
     assert await refusal(nc, "a", "log$1.final") == INVALID

@@ -11,6 +11,7 @@
 #include "thebes/lineage_cause.h"
 #include "thebes/nak_reason.h"
 #include "thebes/station_requests.h"
+#include "thebes/stream/finished.h"
 #include "thebes/stream/schedules.h"
 #include "thebes/tracing.h"
 
@@ -115,6 +116,7 @@ static void trace_answer(struct api_request *r, const struct station *s, const s
 {
 	struct stream *stream = station_stream(s);
 	struct buf b = { 0 };
+	if (stream_finished_next(stream, r->seq) == r->seq) m = NULL; /* the record of a finished job is no message */
 	struct group_list groups = { &b, stream_dead_letters(stream), r->seq, m, 0 };
 	const struct dead_letter *rejection = dead_letters_find(groups.dead_letters, SLICE_NULL, r->seq);
 	struct stream_schedule schedule;

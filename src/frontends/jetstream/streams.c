@@ -5,6 +5,7 @@
 #include <jansson.h>
 #include <stdlib.h>
 
+#include "thebes/stream/finished.h"
 #include "thebes/api_answer_memory.h"
 #include "thebes/base/header_names.h"
 #include "thebes/base/values.h"
@@ -119,6 +120,8 @@ static void print_state(struct buf *b, struct stream *s, const struct info_reque
 	if (st.recurring_count) json_put_u64(b, "recurring", st.recurring_count);
 	job_counts_put_finished(b, s);
 	if (stream_job_id_count(s)) json_put_u64(b, "job_ids", stream_job_id_count(s));
+	const uint64_t finished_seqs = stream_finished_totals(s).taken_seqs;
+	if (finished_seqs) json_put_u64(b, "finished_seqs", finished_seqs);
 	if (request->deleted_details) print_deleted(b, s, &st);
 	if (request->shown) {
 		json_key(b, "subjects");

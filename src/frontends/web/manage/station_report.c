@@ -101,8 +101,8 @@ static void report_add_partition(json_t *report, json_t *info)
 	json_t *row = partition_row(info);
 	members_add_up(report, row, counts);
 	if (!json_get_flag(info, "no_leader")) job_counts_add(report, "jobs", json_object_get(info, "jobs"));
-	const json_int_t stored =
-		json_get_number(row, "last_seq") - (json_int_t)state_json_skipped_count(json_object_get(info, "state"));
+	const json_int_t stored = json_get_number(row, "last_seq") - json_get_number(info, "state.finished_seqs") -
+				  (json_int_t)state_json_skipped_count(json_object_get(info, "state"));
 	json_field_set(report, "stored", json_integer(json_get_number(report, "stored") + stored));
 	if (json_get_time_ns(info, "state.last_ts") > json_get_time_ns(report, "last_message"))
 		(void)json_object_set(report, "last_message", json_get_field(info, "state.last_ts"));

@@ -21,6 +21,7 @@ enum archive_kind {
 	ARCHIVE_MSG,
 	ARCHIVE_DEAD_COUNTERS, /* text: what archive_dead_counters_decode reads */
 	ARCHIVE_DEAD_LETTER,   /* text: what archive_dead_letter_take reads */
+	ARCHIVE_FINISHED,      /* the next message is the record of a finished job */
 	ARCHIVE_DELAYED,       /* the next message is a delayed one that is not due yet */
 	ARCHIVE_KEPT,          /* stands for the messages from `first` to `last`, which the reader has elsewhere */
 	/* Sequences that hold no message, although the archive may contain it: */
@@ -64,6 +65,11 @@ struct archive {
 /* Reads the next item and advances *in past it. ERR_AGAIN: more bytes are needed. ERR_CORRUPT. ERR_TOO_LARGE. */
 must_check enum err archive_next(struct archive *a, struct slice *in, struct archive_item *out);
 
+/* Appends an entry of the format NATSARC1. Its name is the subject. An entry that is no message has the sequence 0. */
+void archive_entry_append(struct buf *b, const struct stream_msg *m);
+#define ARCHIVE_STATE_NAME "state.json"
+#define ARCHIVE_CONSUMER_PREFIX "consumers/" /* the consumer's name follows */
+
 /* Decodes the text of ARCHIVE_CONSUMER_STATE. */
 struct consumer_backup;
 must_check bool archive_consumer_state(struct slice text, struct consumer_backup *out);
@@ -71,6 +77,7 @@ must_check bool archive_consumer_state(struct slice text, struct consumer_backup
 /* archive_dead_letters.c: the texts of the two entries about dead letters */
 #define ARCHIVE_DEAD_COUNTERS_NAME "thebes/dead-letters"
 #define ARCHIVE_DEAD_LETTER_NAME "thebes/dead-letter"
+#define ARCHIVE_FINISHED_NAME "thebes/finished"
 #define ARCHIVE_DELAYED_NAME "thebes/delayed"
 struct archive_dead_letter {
 	struct dead_letter letter; /* without subject, bytes and copy */

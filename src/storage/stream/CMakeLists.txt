@@ -5,6 +5,7 @@ thebes_module(stream
 		job_table.c job_ids.c job_ids_leader.c
 		dead_letters/dead_letters.c dead_letters/dead_letters_apply.c dead_letters/dead_letters_capture.c dead_letters/dead_letters_propose.c
 		dead_letters/dead_letters_purge.c
+		finished.c finished_evict.c finished_record.c finished_table.c job_waiters.c
 	DEPS base io diag wire log raft
 	PRIVATE_DEPS PkgConfig::JANSSON PkgConfig::LZ4 PkgConfig::OPENSSL
 	APART first_seq.c)

@@ -77,7 +77,12 @@ void job_ids_note_resent(struct machine *m, uint64_t seq)
 
 void job_ids_claim(struct machine *m, uint64_t seq, struct fingerprint id)
 {
-	const uint64_t previous_seq = job_table_newest(&m->job_ids, id);
+	uint64_t previous_seq = job_table_newest(&m->job_ids, id);
+	/* The finished job that had the id is replaced. A region's copy leaves that to its origin. */
+	if (previous_seq && !m->config.frozen_settings && finished_table_get(&m->finished, previous_seq)) {
+		finished_remove(m, previous_seq);
+		previous_seq = job_table_newest(&m->job_ids, id);
+	}
 	job_table_add(&m->job_ids, seq, id);
 	if (previous_seq == 0) return;
 
@@ -120,4 +125,7 @@ enum err job_ids_restored(struct machine *m)
 	return OK;
 }
 
-uint64_t machine_job_bytes(const struct machine *m) { return m->job_ids.count * JOB_ID_COST_BYTES; }
+uint64_t machine_job_bytes(const struct machine *m)
+{
+	return m->job_ids.count * JOB_ID_COST_BYTES + m->finished.by_seq.count * FINISHED_COST_BYTES;
+}

@@ -240,7 +240,7 @@ static void apply_delivery(struct bed *b, uint32_t count)
 	c->leader.sent_cseq = c->leader.sent_sseq = 1;
 	c->pending.redelivered_count = count > 1;
 	list_push_back(&c->log.unlogged, &pending_add(c, 1, 1, count, 0)->link_by_log);
-	record_state(&record, c);
+	record_state(&record, &(struct buf) { 0 }, c);
 	bed_end(&leader);
 	consumers_apply(&b->set, 1, 0, buf_slice(&record));
 	buf_deinit(&record);

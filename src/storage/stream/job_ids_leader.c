@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The leader's view of job ids: the replicated table together with the claims and resends in flight, and the memory that
- * the voters have left for ids. */
+/* The leader's view of job ids: the replicated table together with the claims and resends in flight, and the memory
+ * that the voters have left for ids. */
 #include "stream_internal.h"
 
 #include "thebes/js_settings.h"

@@ -109,8 +109,10 @@ async def test_an_id_needs_a_queue_and_copies_claim_none(server, connect):
     good(run("station", "add", "log"))
     assert [await refusal(nc, job_id) for job_id in ("@1", "x" * 257)] == [INVALID] * 2
     assert await refusal(nc, "a", "log$1.final") == INVALID
-    await nc.publish("jobs$1.final", b"x", headers={"Thebes-Job-Id": "b", "Nats-Batch-Id": "1", "Nats-Batch-Sequence": "1"})
-    assert await refusal(nc, "b", "jobs$1.final", Nats_Batch_Id="1", Nats_Batch_Sequence="2", Nats_Batch_Commit="1") == INVALID
+    batch = {"Nats-Batch-Id": "1", "Nats-Batch-Sequence": "1"}
+    await nc.publish("jobs$1.final", b"x", headers={"Thebes-Job-Id": "b", **batch})
+    batch |= {"Nats-Batch-Sequence": "2", "Nats-Batch-Commit": "1"}
+    assert await refusal(nc, "b", "jobs$1.final", **batch) == INVALID
 
     await request(nc, "STREAM.CREATE.PLAIN", {"name": "PLAIN", "republish": {"src": "PLAIN", "dest": "jobs"}})
     assert [await refusal(nc, "b", "PLAIN") for _ in range(2)] == [None] * 2
@@ -134,7 +136,8 @@ async def test_ids_are_taken_after_a_restore_and_a_switch_of_regions(make_server
     good(cli(restored)("restore", tmp_path / "backup"))
 
     for nc in (west.nc, await connect(restored)):
-        assert [await refusal(nc, job_id) for job_id in ("done", "dead", "waiting", "delayed")] == [None, None, TAKEN, TAKEN]
+        refusals = [await refusal(nc, job_id) for job_id in ("done", "dead", "waiting", "delayed")]
+        assert refusals == [None, None, TAKEN, TAKEN]
         assert (await request(nc, "DLS.RESEND.jobs$1", {"id": 1}))["error"]["err_code"] == TAKEN
 
 

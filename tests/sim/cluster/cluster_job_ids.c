@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Job ids in cluster_sim. Producers add jobs with a few ids to the queue Q, some delayed and some twice at once. A worker
- * acks them, gives them up or keeps them. Jobs are cancelled, purged and deleted, and dead ones are resent, often together
- * with a new job that has their id.
+/* Job ids in cluster_sim. Producers add jobs with a few ids to the queue Q, some delayed and some twice at once. A
+ * worker acks them, gives them up or keeps them. Jobs are cancelled, purged and deleted, and dead ones are resent,
+ * often together with a new job that has their id.
  *
  *   ID DOUBLED  two jobs with one id are never known to be unfinished at the same time
  *   ID KEPT     an id is not refused when each job that had it is known to have ended

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* THEBES.JOB.PAUSE_IDS: a growth moves job ids to other partitions, so it first stops new ones, and asks whether any is
- * taken. {"partitions": N} pauses them until the station has N partitions, and 0 ends the pause. The answer has "taken". */
+ * taken. {"partitions": N} pauses them until the station has N partitions, and 0 ends the pause. The answer has
+ * "taken". */
 #include <jansson.h>
 
 #include "thebes/api_handlers.h"

@@ -124,7 +124,7 @@ async def test_an_answer_that_needs_a_lost_partition_is_unavailable(make_server,
     (code, *texts), job, *answers = await asyncio.gather(
         command, jobs.get(kept), *changes, *(jobs.ask("JOB_GET", **name) for name in names))
 
-    assert code == 1 and "unknown" not in "".join(texts) and job["state"] == "completed", texts
+    assert code == 3 and "unknown" not in "".join(texts) and job["state"] == "completed", texts
     assert [answer.get("outcome") for answer in answers[len(changes):]] == ["unavailable"] * len(names), answers
     for answer in answers[:len(changes)]:
         assert answer.get("outcome") == "unavailable" or answer["error"]["code"] in (503, 504), answer
@@ -211,7 +211,8 @@ async def test_a_secure_delete_erases_the_payload_the_id_and_the_result(make_ser
     jobs = Jobs(await connect(server))
     await jobs.run("secret-id-1", result={"card": "secret-result"}, payload="secret-payload-1", delay=delay)
     ledger = await Ledger().fill(jobs.nc)
-    await jobs.add("secret-id-2", "secret-payload-2", delay and "3d")
+    await jobs.add("secret-id-2", "secret-payload-2", delay)
+    await eventually(lambda: jobs.get("secret-id-2"), lambda job: job["state"] == "waiting", "a due job")
     secrets = [b"secret-id-1", b"secret-id-2", b"secret-payload-1", b"secret-payload-2", b"secret-result"]
     assert len(files_with(server, secrets)) == len(secrets)
 

@@ -11,6 +11,7 @@ from libraries.installed import LANGUAGES, check, interpreter
 from support.authority import Authority
 from support.cli_run import environment, good, lines, thebes
 from support.harness import BUILD, ROOT, until
+from support.plain_client import Client
 from support.replicas import Nodes
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.xdist_group("libraries")]
@@ -222,8 +223,8 @@ def test_a_producer_waits_through_the_loss_of_the_leader(make_server, start, lan
     nodes = Nodes(make_server, config=USERS).start()
     site = Site(nodes[0], start, language)
     site.add_queue()
-    info = json.loads(good(site.admin("queue", "info", "jobs", "--json")))
-    leader = nodes[re.search(r'"leader": "(n.)"', json.dumps(info))[1]]
+    info = Client(nodes[0].port, {"user": "admin", "pass": "secret"}).request("$JS.API.STREAM.INFO.jobs$1")
+    leader = nodes[info["cluster"]["leader"]]
     producer = Site(leader, start, language).client()
     producer.send("result", producer.call("add", {"name": "a", "returns": 7}, wants_result=True))
 

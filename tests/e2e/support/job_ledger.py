@@ -90,6 +90,10 @@ class Ledger:
 
     async def fill(self, nc):
         jobs = Jobs(nc)
+        await jobs.add("running")
+        await jobs.take()  # first, because a delivery is durable only with a later ack
+        self.expect("running", "running", payload="running", deliveries=1)
+
         for name, result, delay in [("done é", {"sum": 7}, None), ("large", ["x" * 30_000], None),
                                     ("plain", None, None), ("fired", {"late": True}, "1ms"),
                                     ("reused", {"old": 1}, None), ("removed", {"gone": 1}, None)]:
@@ -100,9 +104,6 @@ class Ledger:
         await jobs.run("dropped", result="no JSON")
         self.expect("dropped", "completed", result=None, result_dropped=True)
 
-        await jobs.add("running")
-        await jobs.take()
-        self.expect("running", "running", payload="running", deliveries=1)
         await jobs.run("retrying", '-NAK {"reason": "busy"}')
         self.expect("retrying", "retrying", payload="retrying", deliveries=1, last_error="busy")
         await jobs.run("dead", "+TERM invalid")

@@ -12,6 +12,7 @@ from support.authority import Authority
 from support.cli_run import environment, good, lines, thebes
 from support.harness import BUILD, ROOT, until
 from support.job_queue import JobQueue, finish_a_job_of_frozen_worker
+from support.plain_client import Client
 from support.replicas import Nodes
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.xdist_group("libraries")]
@@ -90,8 +91,8 @@ def test_the_program_of_the_manual_runs(installed, make_server, language, suffix
     with subprocess.Popen([interpreter(installed, language), program], env=env, stdout=subprocess.PIPE) as process:
         try:
             assert process.stdout.readline() == b"sending to ada@example.com\n"
-            assert json.loads(good(thebes("job", "get", "mails", "welcome-7", "--wait", "1m", "--json", "--server",
-                                          server.url())))["result"] == {"sent": True}
+            found = good(thebes("job", "get", "mails", "welcome-7", "--wait", "1m", "--json", "--server", server.url()))
+            assert json.loads(found)["jobs"][0]["result"] == {"sent": True}
             process.terminate()
             assert process.wait(60) == 0
         finally:
@@ -223,8 +224,8 @@ def test_a_producer_waits_through_the_loss_of_the_leader(make_server, start, lan
     nodes = Nodes(make_server, config=USERS).start()
     site = Site(nodes[0], start, language)
     site.add_queue()
-    info = json.loads(good(site.admin("queue", "info", "jobs", "--json")))
-    leader = nodes[re.search(r'"leader": "(n.)"', json.dumps(info))[1]]
+    info = Client(nodes[0].port, {"user": "admin", "pass": "secret"}).request("$JS.API.STREAM.INFO.jobs$1")
+    leader = nodes[info["cluster"]["leader"]]
     producer = Site(leader, start, language).client()
     producer.send("result", producer.call("add", {"name": "a", "returns": 7}, wants_result=True))
 

@@ -90,6 +90,10 @@ class Ledger:
 
     async def fill(self, nc):
         jobs = Jobs(nc)
+        await jobs.add("running")
+        await jobs.take()  # first, because a delivery is durable only with a later ack
+        self.expect("running", "running", payload="running", deliveries=1)
+
         for name, result, delay in [("done é", {"sum": 7}, None), ("large", ["x" * 30_000], None),
                                     ("plain", None, None), ("fired", {"late": True}, "1ms"),
                                     ("reused", {"old": 1}, None), ("removed", {"gone": 1}, None)]:
@@ -100,9 +104,6 @@ class Ledger:
         await jobs.run("dropped", result="no JSON")
         self.expect("dropped", "completed", result=None, result_dropped=True)
 
-        await jobs.add("running")
-        await jobs.take()
-        self.expect("running", "running", payload="running", deliveries=1)
         await jobs.run("retrying", '-NAK {"reason": "busy"}')
         self.expect("retrying", "retrying", payload="retrying", deliveries=1, last_error="busy")
         await jobs.run("dead", "+TERM invalid")
@@ -128,11 +129,11 @@ class Ledger:
 
     async def check(self, nc):
         """Only reads, apart from publishes that must be refused."""
-        jobs, found = Jobs(nc), {}
-        for name, fields in self.expected.items():
-            job = await jobs.get(name)
-            found[name] = {field: job.get(field) for field in fields}
-        assert found == self.expected
+        jobs = Jobs(nc)
+        found = {name: await jobs.get(name) for name in self.expected}
+        wrong = {name: (fields, found[name]) for name, fields in self.expected.items()
+                 if fields != {field: found[name].get(field) for field in fields}}
+        assert not wrong, wrong
         assert (await jobs.lookup("reused", seq=self.refs["reused"]))["outcome"] == "replaced"
 
         for name, fields in self.expected.items():

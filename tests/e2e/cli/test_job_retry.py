@@ -109,13 +109,16 @@ def test_many_jobs_are_counted_exactly(node):
 def test_all_retries_each_job_once_although_it_fails_again_at_once(node):
     queue = JobQueue(node).create("--partitions", 2, group=("--max-deliveries", 2))
     client = QueueClient(node.port)
-    queue.add("x", "--count", 2000)
-    client.run("jobs", 1000, b"+TERM")
-    client.run("jobs", 1000, b"-NAK")
+    client.run("jobs", 3000, b"+TERM")
+    client.run("jobs", 3000, b"-NAK")
+
+    def fail_each_once():
+        for _ in range(60):
+            client.answer(client.fetch("jobs", 100), b"-NAK")
 
     with ThreadPoolExecutor() as pool:
-        failing = pool.submit(client.run, "jobs", 2000, b"-NAK")
-        assert retry(queue, "--all") == [1000, 1000, 0, 0]
+        failing = pool.submit(fail_each_once)
+        assert retry(queue, "--all") == [3000, 3000, 0, 0]
         failing.result()
 
 

@@ -198,7 +198,8 @@ def test_a_killed_worker_takes_its_command_along(server, work, tmp_path):
 
 
 def test_a_frozen_worker_does_not_start_a_job_that_another_has_finished(server, work, tmp_path):
-    queue = JobQueue(server).create(group=("--ack-wait", "1s", "--auto-renew", "1s", "--retry-delay", "10ms"))
+    queue = JobQueue(server)
+    good(queue.run("queue", "add", "jobs", "--ack-wait", "1s", "--auto-renew", "1s", "--retry-delay", "10ms"))
     worker = work(queue, "cat >>log; echo >>log")
     finish_a_job_of_frozen_worker(queue, worker, "stale")
 

@@ -206,4 +206,4 @@ def test_a_frozen_worker_does_not_start_a_job_that_another_has_finished(server, 
     queue.add("next")
     queue.reaches()
     stop(worker)
-    assert logged(tmp_path, 1) == ["next"] and b"it is not started" in worker.stderr.read()
+    assert logged(tmp_path, 1) == ["next"] and "it is not started" in worker.stderr.read()

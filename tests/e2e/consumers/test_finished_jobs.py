@@ -9,6 +9,7 @@ from support.harness import eventually, nth_seq, until
 from support.job_queue import JobQueue
 from support.replicas import Nodes, all_current, lead_at, request
 from support.retry_storm import QueueClient
+from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -139,3 +140,14 @@ async def test_oldest_finished_jobs_go_beyond_the_count(node, connect):
     QueueClient(node.port).run("jobs", 102_000)
     await eventually(lambda: get(nc, seq=nth_seq(2000)), lambda job: job["state"] == "unknown", "the eviction")
     assert 99_000 < lines(queue.run("queue", "info", "jobs", "--json"))[0]["jobs"]["completed"] <= 100_000
+
+
+async def test_full_disk_completes_jobs_without_results_and_evicts_finished_ones(on_tmpfs, connect):
+    queue, nc = queue_at(on_tmpfs), await connect(on_tmpfs)
+    for job_id in ("before", "during"):
+        await add(nc, job_id)
+    await complete(nc, await take(nc), "1")
+    on_tmpfs.leave_free(128 << 20)  # messages are refused, acks are not
+    await eventually(lambda: get(nc, job_id="before"), lambda job: job["state"] == "unknown", "the eviction")
+    await complete(nc, await take(nc), "2")
+    assert "result" not in await get(nc, job_id="during") and queue.list() == []

@@ -131,12 +131,11 @@ async def test_a_planned_switch_carries_positions_duplicates_and_delayed_message
 
 
 async def test_a_switch_carries_finished_jobs_and_their_removal(east, west):
-    await east.add("jobs", retention="interest", metadata={"thebes.keep_finished": "1h"})
-    await east.add_group("jobs", "g")
+    good(east.run("queue", "add", "jobs"))
 
     async def complete(job_id, result):
-        await east.send("jobs.a", "payload", **{"Thebes-Job-Id": job_id})
-        (job,) = await east.fetch("jobs", "g", 1)
+        await east.send("jobs", "payload", **{"Thebes-Job-Id": job_id})
+        (job,) = await east.fetch("jobs$1", "workers", 1)
         await east.nc.request(job.reply, b"+ACK", headers={"Thebes-Result": str(result)})
 
     await complete("kept", 1)
@@ -145,7 +144,7 @@ async def test_a_switch_carries_finished_jobs_and_their_removal(east, west):
     await complete("reused", 3)
     assert "nothing is missing" in good(west.run("region", "promote"))
     names = {"job_id": "kept"}, {"job_id": "reused"}, {"seq": nth_seq(3)}
-    answers = [await request(west.nc, "THEBES.JOB.GET.jobs", name) for name in names]
+    answers = [await request(west.nc, "THEBES.JOB.GET.jobs$1", name) for name in names]
     assert [answer.get("job", {}).get("result") for answer in answers] == [1, 3, None]
     assert (await east.follow(west))["saved"] == []
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finished jobs in cluster_sim. Producers send jobs to the stream RES, some with an id or a delay, cancel some, and reuse
+/* Finished jobs in cluster_sim. Producers send jobs to a station, some with an id or a delay, cancel some, and reuse
  * ids. A worker acknowledges with results: at once, twice, with an invalid result, or after the job has died. Each ack of
  * a job has a result of another size, by which the audit knows it.
  *
@@ -13,6 +13,7 @@
 #include "thebes/stream/finished.h"
 #include "thebes/stream/job_ids.h"
 
+#define RESULT_STREAM "RES$1" /* only a station has job ids */
 #define RESULT_CALL_NS SECONDS(3)
 enum { PRODUCERS = 24, RESULT_JOBS_MAX = 4096, RESULT_BATCH = 16, ID_BYTES = 8, RESULT_STEP_BYTES = 64 };
 enum { BARE_RECORD_BYTES = 104, ACKS_MAX = 60 };
@@ -52,13 +53,13 @@ struct result_world *result_world_new(struct world *w)
 	for (unsigned i = 0; i < PRODUCERS; i++) rw->producers[i].owner = rw;
 	peer_init(&rw->peer, w->sim, PUBLISHERS + STREAMS + 8, NULL); /* the place of the dead letters' client */
 	buf_append_str(&body,
-		"{\"name\":\"RES\",\"subjects\":[\"RES.*\"],\"num_replicas\":3,\"retention\":\"interest\","
+		"{\"name\":\"RES$1\",\"subjects\":[\"RES$1.>\"],\"num_replicas\":3,\"retention\":\"interest\","
 		"\"metadata\":{\"thebes.keep_finished\":\"24h\",\"thebes.dead_letters\":\"on\"}");
 	age_config_print(&body, age_draw_base(&w->age), false);
 	buf_append_byte(&body, '}');
-	world_request(w, "$JS.API.STREAM.CREATE.RES", buf_str(&body), "config");
-	world_request(w, "$JS.API.CONSUMER.DURABLE.CREATE.RES.C",
-		"{\"stream_name\":\"RES\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"explicit\","
+	world_request(w, "$JS.API.STREAM.CREATE.RES$1", buf_str(&body), "config");
+	world_request(w, "$JS.API.CONSUMER.DURABLE.CREATE.RES$1.C",
+		"{\"stream_name\":\"RES$1\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"explicit\","
 		"\"ack_wait\":300000000,\"max_deliver\":2}}",
 		"config");
 	buf_deinit(&body);
@@ -101,7 +102,7 @@ static void producer_send(struct producer *p)
 	if (p->job->id) buf_printf(&header, JOB_ID_HEADER ": %0*u\r\n", ID_BYTES, p->job->id);
 	if (sim_chance(sim, PPM / 4)) buf_printf(&header, "Thebes-Delay: %ums\r\n", 1 + (unsigned)sim_below(sim, 200));
 	buf_append_str(&header, "\r\n");
-	peer_call(&rw->peer, SLICE("RES.a"), buf_slice(&header), SLICE("job"), RESULT_CALL_NS, producer_on_puback, 0)
+	peer_call(&rw->peer, SLICE("RES$1.a"), buf_slice(&header), SLICE("job"), RESULT_CALL_NS, producer_on_puback, 0)
 		->a = p;
 	buf_deinit(&header);
 }
@@ -121,8 +122,8 @@ static void producer_cancel(struct producer *p)
 	struct buf body = { 0 };
 	buf_printf(&body, "{\"seq\":%llu}", (unsigned long long)p->job->seq);
 	p->job->may_be_cancelled = true;
-	peer_call(&p->owner->peer, SLICE("$JS.API.THEBES.JOB.CANCEL.RES"), SLICE_NULL, buf_slice(&body), RESULT_CALL_NS,
-		producer_on_cancelled, 0)
+	peer_call(&p->owner->peer, SLICE("$JS.API.THEBES.JOB.CANCEL.RES$1"), SLICE_NULL, buf_slice(&body),
+		RESULT_CALL_NS, producer_on_cancelled, 0)
 		->a = p;
 	buf_deinit(&body);
 }
@@ -199,8 +200,8 @@ static const struct finished_entry *result_entry_of(const struct stream *s, cons
 static void result_watch(struct result_world *rw)
 {
 	enum { WATCHED_JOBS = 32 };
-	const struct machine *leader = stream_leader_machine(rw->world, "RES");
-	struct stream *s = leader ? replica_of(leader, "RES") : NULL;
+	const struct machine *leader = stream_leader_machine(rw->world, RESULT_STREAM);
+	struct stream *s = leader ? replica_of(leader, RESULT_STREAM) : NULL;
 	for (unsigned i = 0; i < WATCHED_JOBS && rw->job_count; i++) {
 		struct result_job *job = &rw->jobs[rw->watched++ % rw->job_count];
 		const struct finished_entry *e = s ? result_entry_of(s, job) : NULL;
@@ -226,7 +227,7 @@ void result_world_step(struct result_world *rw)
 			p);
 	}
 	if (rw->is_pulling || !sim_chance(w->sim, PPM / 12)) return;
-	struct peer_call *c = peer_pull(&rw->peer, SLICE("$JS.API.CONSUMER.MSG.NEXT.RES.C"),
+	struct peer_call *c = peer_pull(&rw->peer, SLICE("$JS.API.CONSUMER.MSG.NEXT.RES$1.C"),
 		SLICE("{\"batch\":16,\"expires\":20000000}"), RESULT_CALL_NS, result_on_delivery);
 	c->a = rw;
 	c->n = RESULT_BATCH;
@@ -258,8 +259,8 @@ static const char *result_job_problem(struct stream *s, const struct result_job 
 bool result_world_lacks(struct world *w, struct buf *what)
 {
 	struct result_world *rw = w->results;
-	const struct machine *leader = stream_leader_machine(w, "RES");
-	struct stream *s = leader ? replica_of(leader, "RES") : NULL;
+	const struct machine *leader = stream_leader_machine(w, RESULT_STREAM);
+	struct stream *s = leader ? replica_of(leader, RESULT_STREAM) : NULL;
 	if (!s) buf_append_str(what, "STUCK: RES has no leader");
 	for (unsigned i = 0; i < rw->job_count && !what->n; i++) {
 		const char *problem = result_job_problem(s, &rw->jobs[i]);

@@ -20,7 +20,7 @@ WAIT_NS = 30 * 10**9
 USERS = """authorization { users: [{user: root, password: p},
     {user: reader, password: p, permissions: {read_stations: jobs}},
     {user: writer, password: p, permissions: {write_stations: jobs}},
-    {user: viewer, password: p, permissions: {view_stations: jobs}},
+    {user: viewer, password: p, permissions: {view_stations: jobs, view_payloads: true}},
     {user: counter, password: p, permissions: {view_stations: jobs, view_payloads: false}},
     {user: stranger, password: p, permissions: {write_stations: other, read_stations: other}},
     {user: listed, password: p, permissions: {publish: [jobs, "$JS.API.STREAM.INFO.jobs",
@@ -156,6 +156,17 @@ async def test_waiters_get_the_end_of_their_own_job_and_do_not_block_other_reque
     queue.add("a", "--delay", "1h")
     assert dead["state"] == "dead" and "its id taken" in queue.job("retry", "@" + dead["ref"])[1]
 
+    queue.add("late", "--delay", "1h", "--key", "k")
+    late, writer = queue.get("late")[2], await Queue(node, "writer").open(connect)
+    body = {"seq": late["seq"], "wait": WAIT_NS}
+    waiter = asyncio.create_task(request(writer.nc, f"THEBES.JOB.STATUS.{late['stream']}", body, timeout=60))
+    await asyncio.sleep(0)
+    await writer.ask(job_id="late")  # follows the request that waits
+    good(queue.job("retry", "late"))
+    await queue.take(b"+ACK", '"secret"')
+    job = (await waiter)["job"]
+    assert (job["state"], job["first_seq"]) == ("completed", late["seq"]) and not {"job_id", "result"} & set(job)
+
     producer = asyncio.create_task(asyncio.to_thread(Queue(node, "writer").job, "add", "sum", "--wait", "1m"))
     await queue.take(b"+ACK", '"done"')
     assert re.search(r'result +"done"', good(await producer))
@@ -169,7 +180,7 @@ async def test_rest_adds_completes_gets_and_removes_a_job(node, connect):
         return web.post(f"stations/jobs/{path}", json=body)
     for name, result in (("a/é", {"lines": "1\n2"}), ("large", "x" * 300_000)):
         added = [web.post("stations/jobs/messages", params={"job_id": name}, data=b"x").status for _ in range(2)]
-        [message] = post("groups/workers/consume", wait="30s", batch=1).json["messages"]
+        [message] = post("groups/workers/consume", wait="30s").json["messages"]
         assert added == [200, 409] and post("groups/workers/ack", handles=[message["handle"]], result=result).status == 200
     assert post("jobs/get", job_id="a/é", wait="30s").json["jobs"][0]["result"] == {"lines": "1\n2"}
     assert post("jobs/get", job_id="large").json["jobs"][0]["result_dropped"]

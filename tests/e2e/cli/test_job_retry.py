@@ -45,7 +45,7 @@ def retry(queue, *words):
 async def test_named_jobs_run_now_and_others_are_explained(node, connect):
     queue, nc = JobQueue(node).create("--partitions", 2), await connect(node)
     refs = await one_in_each_state(queue, nc)
-    bad(queue.run("job", "retry", "jobs", refs["dead"], "9:1"), 1, "9:1")
+    bad(queue.run("job", "retry", "jobs", "@9:1", refs["dead"]), 1, "9:1")
     assert retry(queue, *refs.values(), refs["retrying"]) == [1, 1, 1, 0]
     code, out, _ = queue.run("job", "retry", "jobs", refs["dead"], refs["delayed"])
     assert code == 1 and [line.split(":")[0] for line in out.splitlines()] == ["waiting", "unchanged"]

@@ -55,6 +55,7 @@ static void cancellation_answer(struct api_request *r, bool is_removed)
 	if (r->seq) json_put_u64(&b, "seq", r->seq);
 	json_put_bool(&b, "removed", is_removed);
 	if (c->is_inherited) json_put_bool(&b, "earlier_leader", true);
+	job_name_settle_miss(r, &c->name);
 	api_answer(r, &b);
 }
 

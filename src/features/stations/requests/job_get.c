@@ -24,9 +24,9 @@ struct job_lookup {
 	struct api_extension extension;
 	struct api_request *request; /* owns this */
 	struct job_name name;        /* with an id, its sequence tells the job from later ones with that id */
-	bool is_by_reader;
-	bool has_other_at_seq; /* name.seq is the sequence of a job with another id */
-	unsigned sync_count;   /* since the last wait */
+	bool is_by_reader, is_by_id; /* of the request: a wait may add the id to `name` */
+	bool has_other_at_seq;       /* name.seq is the sequence of a job with another id */
+	unsigned sync_count;         /* since the last wait */
 	uint64_t until_ns;
 	struct io_timer timer;
 	struct job_waiter waiter;
@@ -93,7 +93,7 @@ static void job_lookup_answer_finished(struct job_lookup *l, const struct finish
 	struct buf b = { 0 };
 	json_begin(&b);
 	job_put_outcome(&b, job);
-	if (l->is_by_reader || l->name.job_id.n) job_put_result(&b, job, RESULT_BYTES_MAX);
+	if (l->is_by_reader || l->is_by_id) job_put_result(&b, job, RESULT_BYTES_MAX);
 	job_lookup_answer(l, "found", &b);
 }
 
@@ -126,7 +126,7 @@ static void job_lookup_answer_open(
 		if (group.n) json_put_text(&b, "group", buf_slice(&group));
 		job_status_put_error(&b, &job->status);
 		job_put_content(&b, s, m, LOOKUP_PAYLOAD_BYTES);
-	} else if (l->name.job_id.n) {
+	} else if (l->is_by_id) {
 		json_put_text(&b, "job_id", buf_slice(&l->name.job_id));
 	}
 	buf_deinit(&group);
@@ -196,7 +196,10 @@ static void job_lookup_decide_open(struct job_lookup *l, struct station *s, cons
 	} else if (job.status.state == JOB_DEAD || io_now_ns(io) >= l->until_ns) {
 		job_lookup_answer_open(l, station_stream(s), m, &job);
 	} else {
-		l->name.seq = m->seq; /* a later job may get its id */
+		/* A delayed job may get a new sequence, and a later job may get its id. So the next pass has both. */
+		if (!l->name.job_id.n && stream_has_job_id(station_stream(s), m->seq))
+			buf_append_slice(&l->name.job_id, job_id_of_msg(station_stream(s), m));
+		l->name.seq = m->seq;
 		l->has_other_at_seq = false;
 		stream_await_job(station_stream(s), m->seq, &l->waiter);
 		io_timer_start(io, &l->timer, l->until_ns - u64_min(l->until_ns, io_now_ns(io)));
@@ -293,6 +296,7 @@ static void job_lookup_start(struct api_request *r, bool is_by_reader)
 	if (!job_name_read(r, &l->name, params, COUNT_OF(params), &root)) return;
 	json_decref(root);
 
+	l->is_by_id = l->name.job_id.n != 0;
 	l->until_ns = io_now_ns(r->api->io) + u64_min(wait_ns, JOB_WAIT_NS_MAX);
 	if (l->name.message_id.n || job_name_count(&l->name) == 0)
 		api_refuse(r, JS_STATION_REQUEST, "give job_id, seq or both");

@@ -61,6 +61,11 @@ uint64_t job_name_find(const struct job_name *name, const struct stream *s)
 	return !has_id && (finished || job_is_stored(s, name->seq)) ? name->seq : 0;
 }
 
+void job_name_settle_miss(struct api_request *r, const struct job_name *name)
+{
+	if (name->job_id.n && r->seq == 0) r->change.is_settled = true;
+}
+
 const char *job_absence_doubt(const struct stream *s)
 {
 	if (stream_config(s)->is_restoring) return "the partition is being restored";

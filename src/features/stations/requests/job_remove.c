@@ -59,6 +59,7 @@ static void job_removal_synced(struct stream_req *q)
 		if (e != OK) api_refuse_err(r, e);
 	} else {
 		r->seq = job_is_stored(stream, seq) || (seq && stream_job_is_changing(stream, seq)) ? seq : 0;
+		job_name_settle_miss(r, name);
 		job_removal_answer(r, r->seq ? "unfinished" : "unknown", false);
 	}
 }

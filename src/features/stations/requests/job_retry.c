@@ -91,6 +91,7 @@ static void retry_answer(struct retry_run *run, const char *problem /* NULL: non
 		json_put_u64(&b, "last", run->walk.last);
 		json_end_object(&b);
 	}
+	job_name_settle_miss(r, &run->name);
 	api_answer(r, &b);
 }
 

@@ -21,6 +21,8 @@ void job_name_deinit(struct job_name *name);
 unsigned job_name_count(const struct job_name *name); /* of the three that are given */
 /* Returns the sequence of the job, which may be in flight or gone, or that of its finished record; 0: none. */
 uint64_t job_name_find(const struct job_name *name, const struct stream *s);
+/* An id goes to all partitions. Keeps those that lack it (r->seq is 0) out of the audit log. */
+void job_name_settle_miss(struct api_request *r, const struct job_name *name);
 
 bool job_is_stored(const struct stream *s, uint64_t seq); /* as a message: live, delayed or dead */
 /* Returns the reason why the lack of a job proves nothing in this stream; NULL: it does. */

@@ -96,16 +96,18 @@ async def test_a_job_is_found_and_listed_with_its_id_in_every_state(node, connec
         payload = None if state in ("completed", "cancelled") else f"text of {state}"
         assert (code, outcome) == (0, "found") and queue.get("@" + job["ref"])[2] == job
         for seen in (job, row):
-            assert (seen["state"], seen["job_id"], seen.get("payload"), seen["ref"]) == (state, state, payload, job["ref"])
+            assert [*map(seen.get, ("state", "job_id", "payload", "ref"))] == [state, state, payload, job["ref"]]
 
     assert queue.get("completed")[2]["result"] == {"sum": 3} and queue.get("dead")[2]["last_error"] == "no disk"
-    assert [queue.get(name, "--wait", "1ms")[0] for name in ("completed", "dead", "cancelled", "waiting", "x")] == [0, 4, 4, 5, 1]
+    codes = {"completed": 0, "dead": 4, "cancelled": 4, "waiting": 5, "x": 1}
+    assert {name: queue.get(name, "--wait", "1ms")[0] for name in codes} == codes
     assert len(lines(queue.job("ls", "--json"))) == 5 and "payload: text of delayed" in good(queue.job("ls"))
     assert re.search(r"finished jobs +1 completed, 1 cancelled", good(queue.run("queue", "info", "jobs")))
     assert "of queue jobs" in good(queue.run("dlq", "show", "jobs", "{partition}:1".format(**queue.get("dead")[2])))
     bad(queue.job("add", "again", "--id", "running"), 1, "taken")
 
-    assert [queue.job("rm", name)[1].split(":")[0] for name in ("completed", "completed", "dead")] == ["removed", "unknown", "unfinished"]
+    outcomes = [queue.job("rm", name)[1].split(":")[0] for name in ("completed", "completed", "dead")]
+    assert outcomes == ["removed", "unknown", "unfinished"]
     assert queue.get("completed")[:2] == (1, "unknown")
     assert good(queue.job("retry", "delayed", "dead", "retrying")).count("retried: ") == 3
     until(lambda: queue.get("delayed")[2]["state"] == "waiting", "the retried job")
@@ -181,7 +183,8 @@ async def test_rest_adds_completes_gets_and_removes_a_job(node, connect):
     for name, result in (("a/é", {"lines": "1\n2"}), ("large", "x" * 300_000)):
         added = [web.post("stations/jobs/messages", params={"job_id": name}, data=b"x").status for _ in range(2)]
         [message] = post("groups/workers/consume", wait="30s").json["messages"]
-        assert added == [200, 409] and post("groups/workers/ack", handles=[message["handle"]], result=result).status == 200
+        assert added == [200, 409]
+        assert post("groups/workers/ack", handles=[message["handle"]], result=result).status == 200
     assert post("jobs/get", job_id="a/é", wait="30s").json["jobs"][0]["result"] == {"lines": "1\n2"}
     assert post("jobs/get", job_id="large").json["jobs"][0]["result_dropped"]
     assert post("jobs/cancel", job_id="large").json["outcome"] == "already_delivered"

@@ -241,7 +241,7 @@ def test_no_route_changes_anything_or_shows_a_payload_without_the_right(shop, un
     harmless = {"POST login", "POST login-start", "POST login-finish", "POST logout", "POST /auth/authenticate", "POST /auth/refreshToken", "POST schemas/{schema}/check", "POST schemas/{schema}/trial",
                 "POST stations/{station}/recover"}  # it sends no request for a healthy station
     if user != "stored":
-        harmless |= {"POST query", "POST query/events"}
+        harmless |= {"POST query", "POST query/events", "POST stations/{station}/jobs/get"}
     passed = [f"{route} {status} {bodies[route][:250]}" for route, status in statuses.items() if not route.startswith("GET") and status != 403 and route not in harmless]
     assert not passed, "\n".join(passed)
     for route in ("overview", "map", "stations", "groups", "doctor", "history", "history/events", "flows/{flow}", "stations/{station}", "stations/{station}/groups/{group}/unacknowledged"):

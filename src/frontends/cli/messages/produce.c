@@ -503,7 +503,7 @@ static int produce_loop(struct producer *p)
 			return report_partial(p, p->denied_count ? p->denial : NO_ACK_IN_TIME);
 		if (is_sending && window_has_space(p) && !p->is_idle) continue;
 		if (!wait_for_something(p, is_sending && p->is_idle)) return report_partial(p, p->conn->why);
-		if (!stopped_by) stopped_by = stop_signal();
+		if (!stopped_by && !option_is_given(p->o, OPTION_wait_ns)) stopped_by = stop_signal();
 	}
 }
 

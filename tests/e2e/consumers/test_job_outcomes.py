@@ -167,6 +167,7 @@ async def test_a_planned_switch_and_the_way_back_keep_every_job(make_server, con
     if not follows_first:
         await west.follow(east)
 
+    assert (await Jobs(west.nc).ask("JOB_GET", job_id="never added"))["outcome"] == "unavailable"  # a copy may lag
     await west.promote()
     await ledger.check(west.nc)
     await east.follow(west)

@@ -43,8 +43,8 @@ async function call(queue, method, [first], options) {
 		const value = await queue[method](first, { ...rest, wantsResult, delay: milliseconds(delay) });
 		if (!value?.ref) return value ?? null;
 
-		const { id = null, ref, isDuplicate, state, attempts, lastError = null, result = null, isResultDropped } = value;
-		if (state) return { id, ref, state, attempts, last_error: lastError, result, is_result_dropped: isResultDropped };
+		const { id = null, ref, isDuplicate, state, attempts, lastError: last_error = null, result = null } = value;
+		if (state) return { id, ref, state, attempts, last_error, result, is_result_dropped: value.isResultDropped };
 		added.set(ref, value);
 		return { id, ref, is_duplicate: isDuplicate };
 	} catch (error) {

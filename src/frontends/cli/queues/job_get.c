@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */ /* `thebes job get` and `job rm`, and the wait of `job add`. A wait repeats
-its request, also through outages, and names the
- * sequence of its job, so that it never reports the end of a later job with the same id. */
+/* `thebes job get` and `job rm`, and the wait of `job add`. A wait repeats its request, also through outages, and names
+ * the sequence of its job, so that it never reports the end of a later job with the same id. */
 #include "dead_letters/dead_letters.h"
 
 #include <poll.h>

@@ -67,7 +67,7 @@ async def test_an_id_is_taken_in_each_unfinished_state_and_after_a_crash(make_se
 
 async def test_a_dead_job_frees_its_id_and_is_not_resent_while_that_is_taken(server, connect):
     run, nc = cli(server), await connect(server)
-    good(run("station", "add", "jobs", "--queue", "--max-deliver", 1))
+    good(run("station", "add", "jobs", "--queue", "--max-deliveries", 1))
     good(run("group", "add", "jobs", "audit"))
     await add(nc, "a")
     await pull(nc, b"-NAK")
@@ -155,7 +155,8 @@ async def test_a_full_share_refuses_new_ids_and_a_restore_but_no_firing(make_ser
     assert "is waiting" in await holder(nc, "delayed")
 
     good(run("backup", tmp_path / "backup"))
-    bad(cli(small)("restore", tmp_path / "backup"), 1, "memory for job ids is full")
+    code, _, err = cli(small)("restore", tmp_path / "backup")
+    assert code == 1 and "memory for job ids is full" in err
     await pull(nc, b"+ACK")
     good(run("queue", "purge", "jobs", "-y"))
     assert await refusal(nc, "later") is None

@@ -58,7 +58,7 @@ static const struct batch_bug bugs[] = {
 	{ "bug_finished_forgotten", 3, SCENARIO_RESULTS },
 	{ "bug_result_apart", 1, SCENARIO_RESULTS },
 	{ "bug_job_ids_in_flight_unseen", 2, SCENARIO_JOB_IDS },
-	{ "bug_job_resends_unseen", 3, SCENARIO_JOB_IDS },
+	{ "bug_job_resends_unseen", 8, SCENARIO_JOB_IDS },
 	{ "bug_job_ids_forgotten", 6, SCENARIO_JOB_IDS },
 	{ "bug_job_id_not_moved", 2, SCENARIO_JOB_IDS },
 	{ "bug_cancel_not_withheld", 3, SCENARIO_CANCEL },

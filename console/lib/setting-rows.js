@@ -11,6 +11,7 @@ export const STATION_SETTINGS = [
 	{ name: "protect", type: "flag", fallback: "", label: "Deletion protection", hint: "A change that removes data is refused unless it is confirmed, also from NATS clients." },
 	{ name: "retention", type: "word", fallback: "age", label: "Keep messages", words: "age|messages|bytes|ack|key|forever", choices: "For a time|Up to a number|Up to a size|Until all groups acknowledge|The last one of each key|For ever" },
 	{ name: "needs_group", type: "flag", fallback: "", label: "Refuse messages that no group would get", hint: "Otherwise they are confirmed, and dropped.", needs: "retention", needsWord: "ack" },
+	{ name: "keep_finished", type: "duration", fallback: "0s", label: "Keep finished jobs for", hint: "With their results, and without their payloads. 0s is off.", example: "24h", needs: "retention", needsWord: "ack" },
 	{ name: "max_age", type: "duration", fallback: "1h", label: "Maximum age", needs: "retention", needsWord: "age" },
 	{ name: "max_msgs", type: "number", fallback: "0", label: "Maximum number", needs: "retention", needsWord: "messages" },
 	{ name: "max_bytes", type: "size", fallback: "0", label: "Maximum size", example: "10GiB", needs: "retention", needsWord: "bytes" },

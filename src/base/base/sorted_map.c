@@ -26,6 +26,10 @@ void sorted_map_deinit(struct sorted_map *m)
 static struct sorted_position sorted_map_seek(const struct sorted_map *m, uint64_t key)
 {
 	struct sorted_position p = { 0 };
+	if (m->page_count == 0 || key <= m->pages[0]->items[0].key) return p; /* many maps are used as queues */
+	const struct sorted_page *last = m->pages[m->page_count - 1];
+	if (key > last->items[last->count - 1].key) return (struct sorted_position) { m->page_count, 0 };
+
 	for (size_t high = m->page_count; p.page < high;) {
 		size_t mid = p.page + (high - p.page) / 2;
 		if (m->pages[mid]->items[m->pages[mid]->count - 1].key < key)

@@ -5,10 +5,42 @@
 
 enum { FINISHED_BLOCK_SHIFT = 8, FINISHED_ROW_BYTES = 32 };
 
+enum { SPARE_SLOTS_MAX = 4096 };
+
+/* Entries that come and go in their hundreds would fragment the heap, and slow down every other allocation. */
+union finished_slot {
+	struct finished_entry entry;
+	union finished_slot *next;
+};
+
+static struct finished_entry *finished_slot_take(struct finished_table *t)
+{
+	union finished_slot *slot = t->spare;
+	if (!slot) return mem_alloc(sizeof *slot);
+	t->spare = slot->next;
+	t->spare_count--;
+	return &slot->entry;
+}
+
+static void finished_slots_trim(struct finished_table *t, size_t count_max)
+{
+	while (t->spare_count > count_max) mem_free(finished_slot_take(t));
+}
+
+static void finished_slot_release(struct finished_table *t, const struct finished_entry *entry)
+{
+	union finished_slot *slot = (union finished_slot *)(uintptr_t)entry;
+	slot->next = t->spare;
+	t->spare = slot;
+	t->spare_count++;
+	finished_slots_trim(t, size_min(SPARE_SLOTS_MAX, t->by_seq.count / 16));
+}
+
 void finished_table_deinit(struct finished_table *t)
 {
 	struct finished_entry *e;
 	for (uint64_t seq = 0; (e = sorted_map_next(&t->by_seq, seq + 1)) != NULL; mem_free(e)) seq = e->seq;
+	finished_slots_trim(t, 0);
 	sorted_map_deinit(&t->by_seq);
 	sorted_map_deinit(&t->by_job);
 	dirty_set_deinit(&t->dirty);
@@ -28,7 +60,8 @@ bool finished_table_add(struct finished_table *t, const struct finished_entry *e
 	if (sorted_map_get(&t->by_job, entry->last_seq)) return false;
 	if (has_fired && sorted_map_get(&t->by_job, entry->first_seq)) return false;
 
-	struct finished_entry *e = mem_dup(entry, sizeof *entry);
+	struct finished_entry *e = finished_slot_take(t);
+	*e = *entry;
 	finished_table_touch(t, e->seq);
 	sorted_map_put(&t->by_seq, e->seq, e);
 	sorted_map_put(&t->by_job, e->last_seq, e);
@@ -47,7 +80,7 @@ void finished_table_remove(struct finished_table *t, const struct finished_entry
 	sorted_map_del(&t->by_seq, entry->seq);
 	sorted_map_del(&t->by_job, entry->last_seq);
 	if (entry->first_seq != entry->last_seq) sorted_map_del(&t->by_job, entry->first_seq);
-	mem_free((void *)(uintptr_t)entry);
+	finished_slot_release(t, entry);
 }
 
 const struct finished_entry *finished_table_find(const struct finished_table *t, uint64_t seq)

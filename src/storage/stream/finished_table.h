@@ -17,6 +17,8 @@ struct finished_table {
 	struct sorted_map by_seq; /* of struct finished_entry (owned) */
 	struct sorted_map by_job; /* the same, under first_seq and last_seq */
 	struct finished_totals totals;
+	union finished_slot *spare; /* owned list: the memory of evicted entries, for the next ones */
+	size_t spare_count;
 	struct dirty_set dirty; /* by block number */
 };
 

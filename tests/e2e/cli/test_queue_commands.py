@@ -40,7 +40,7 @@ async def with_a_job_in_each_state(run, nc):
     for verb in b"+TERM", b"-NAK", b"+WPI":
         [job] = await workers.fetch(1, timeout=30)
         await nc.request(job.reply, verb, timeout=30)
-    wanted = {"waiting": 1, "running": 1, "retrying": 1, "delayed": 4, "dead": 1}
+    wanted = {"waiting": 1, "running": 1, "retrying": 1, "delayed": 4, "dead": 1, "completed": 0, "cancelled": 0}
     until(lambda: info(run)["jobs"] == wanted, "the counts")
 
 
@@ -109,7 +109,7 @@ async def test_ls_counts_each_state_and_purge_keeps_dead_and_recurring_jobs(serv
     assert "removed 7 jobs" in said and "1 dead letter and 1 recurring job stay" in said
     report = info(run)
     assert (report["jobs"], report["recurring"]) == (
-        {"waiting": 0, "running": 0, "retrying": 0, "delayed": 0, "dead": 1}, 1)
+        {"waiting": 0, "running": 0, "retrying": 0, "delayed": 0, "dead": 1, "completed": 0, "cancelled": 1}, 1)
 
     said += good(run("queue", "rm", "mails", "-y"))
     assert said.endswith("removed queue mails\n") and good(run("queue", "ls", "--json")) == ""

@@ -151,3 +151,19 @@ async def test_full_disk_completes_jobs_without_results_and_evicts_finished_ones
     await eventually(lambda: get(nc, job_id="before"), lambda job: job["state"] == "unknown", "the eviction")
     await complete(nc, await take(nc), "2")
     assert "result" not in await get(nc, job_id="during") and queue.list() == []
+
+
+async def test_mirrors_and_flows_miss_nothing_between_finished_jobs(node, connect):
+    queue, nc = queue_at(node), await connect(node)
+    good(queue.run("station", "add", "copy", "--mirror", "jobs"))
+    good(queue.run("station", "add", "log"))
+    good(queue.run("flow", "add", "logger", "--from", "jobs", "--to", "log"))
+    for number in range(5):
+        await add(nc, str(number))
+        await complete(nc, await take(nc), "1")
+    for name, count in (("copy", 5), ("log", 5), ("jobs", 0)):
+        await eventually(lambda name=name: request(nc, f"STREAM.INFO.{name}$1"),
+                         lambda info, count=count: info["state"]["messages"] == count, f"the messages of {name}")
+    mirror = (await request(nc, "STREAM.INFO.copy$1"))["mirror"]
+    assert mirror["lag"] == 0 and "missed" not in mirror
+    assert not lines(queue.run("flow", "info", "logger", "--json"))[0].get("missed")

@@ -158,6 +158,8 @@ async def test_mirrors_and_flows_miss_nothing_between_finished_jobs(node, connec
     good(queue.run("station", "add", "copy", "--mirror", "jobs"))
     good(queue.run("station", "add", "log"))
     good(queue.run("flow", "add", "logger", "--from", "jobs", "--to", "log"))
+    await eventually(lambda: request(nc, "STREAM.INFO.jobs$1"), lambda info: info["state"]["consumer_count"] == 3,
+                     "the consumers of the mirror and the flow")
     for number in range(5):
         await add(nc, str(number))
         await complete(nc, await take(nc), "1")

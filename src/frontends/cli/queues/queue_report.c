@@ -156,7 +156,7 @@ static void queue_show_settings(json_t *report)
 	}
 	if (!json_field_is(settings, "dead_letters", "off"))
 		queue_show_setting(settings, "dead letters", "dls_max_age", " until they expire", "kept until removed");
-	queue_show_setting(settings, "finished jobs", "keep_finished", " (--keep-finished)", "not kept");
+	queue_show_setting(settings, "keep finished", "keep_finished", "", "off");
 	output_field(LABEL_WIDTH, "protected", "%s", json_get_flag(settings, "protect") ? "yes" : "no");
 
 	const long long partitions = json_get_number(report, "partitions");

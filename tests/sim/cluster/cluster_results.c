@@ -12,6 +12,7 @@
 #include "thebes/dead_letters.h"
 #include "thebes/stream/finished.h"
 #include "thebes/stream/job_ids.h"
+#include "thebes/stream/reserve.h"
 
 #define RESULT_STREAM "RES$1" /* only a station has job ids */
 #define RESULT_CALL_NS SECONDS(3)
@@ -42,6 +43,7 @@ struct result_world {
 	struct producer producers[PRODUCERS];
 	struct result_job jobs[RESULT_JOBS_MAX];
 	unsigned job_count, watched;
+	unsigned exposed_count; /* the jobs before it have met a full disk, which drops results and evicts records */
 	bool is_pulling;
 };
 
@@ -54,7 +56,7 @@ struct result_world *result_world_new(struct world *w)
 	peer_init(&rw->peer, w->sim, PUBLISHERS + STREAMS + 8, NULL); /* the place of the dead letters' client */
 	buf_append_str(&body,
 		"{\"name\":\"RES$1\",\"subjects\":[\"RES$1.>\"],\"num_replicas\":3,\"retention\":\"interest\","
-		"\"metadata\":{\"thebes.keep_finished\":\"24h\",\"thebes.dead_letters\":\"on\"}");
+		"\"metadata\":{\"thebes.keep_finished\":\"87840h\",\"thebes.dead_letters\":\"on\"}");
 	age_config_print(&body, age_draw_base(&w->age), false);
 	buf_append_byte(&body, '}');
 	world_request(w, "$JS.API.STREAM.CREATE.RES$1", buf_str(&body), "config");
@@ -182,7 +184,7 @@ static void result_check_entry(struct result_world *rw, struct result_job *job, 
 	const uint32_t result_bytes = e->bytes - BARE_RECORD_BYTES - (job->id ? ID_BYTES : 0);
 	const bool is_of_ack = result_bytes ? result_bytes % RESULT_STEP_BYTES == 0 &&
 						      result_bytes / RESULT_STEP_BYTES <= job->ack_count
-					    : job->has_bare_ack;
+					    : job->has_bare_ack || number < rw->exposed_count;
 	const bool is_possible =
 		e->outcome == OUTCOME_CANCELLED ? job->may_be_cancelled : is_of_ack && !job->is_cancelled;
 	if (job->record_seq && job->record_seq != e->seq) world_violated(rw->world, "RESULT CHANGED: job %u", number);
@@ -202,11 +204,12 @@ static void result_watch(struct result_world *rw)
 	enum { WATCHED_JOBS = 32 };
 	const struct machine *leader = stream_leader_machine(rw->world, RESULT_STREAM);
 	struct stream *s = leader ? replica_of(leader, RESULT_STREAM) : NULL;
+	if (s && stream_needs_reserve(s)) rw->exposed_count = rw->job_count;
 	for (unsigned i = 0; i < WATCHED_JOBS && rw->job_count; i++) {
 		struct result_job *job = &rw->jobs[rw->watched++ % rw->job_count];
 		const struct finished_entry *e = s ? result_entry_of(s, job) : NULL;
 		if (e) result_check_entry(rw, job, e);
-		if (job->late_ns == 0 || job->late_ns > sim_now_ns(rw->world->sim)) continue;
+		if (!rw->peer.has_greeted || job->late_ns == 0 || job->late_ns > sim_now_ns(rw->world->sim)) continue;
 		if (s && dead_letters_hold(stream_dead_letters(s), job->seq))
 			sim_count(rw->world->sim, "results: ack of a dead job");
 		job->late_ns = 0;
@@ -218,8 +221,8 @@ void result_world_step(struct result_world *rw)
 {
 	struct world *w = rw->world;
 	client_step(w, &rw->peer);
-	if (!rw->peer.has_greeted) return;
 	result_watch(rw);
+	if (!rw->peer.has_greeted) return;
 	for (struct producer *p = rw->producers; p < rw->producers + PRODUCERS; p++) {
 		if (w->is_ending || rw->job_count == RESULT_JOBS_MAX || sim_now_ns(w->sim) < p->next_ns) continue;
 		p->next_ns = UINT64_MAX;
@@ -262,7 +265,7 @@ bool result_world_lacks(struct world *w, struct buf *what)
 	const struct machine *leader = stream_leader_machine(w, RESULT_STREAM);
 	struct stream *s = leader ? replica_of(leader, RESULT_STREAM) : NULL;
 	if (!s) buf_append_str(what, "STUCK: RES has no leader");
-	for (unsigned i = 0; i < rw->job_count && !what->n; i++) {
+	for (unsigned i = rw->exposed_count; i < rw->job_count && !what->n; i++) {
 		const char *problem = result_job_problem(s, &rw->jobs[i]);
 		if (problem)
 			buf_printf(what, "%s: job %u, sequence %llu", problem, i, (unsigned long long)rw->jobs[i].seq);

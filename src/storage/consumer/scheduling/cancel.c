@@ -23,7 +23,10 @@ static struct job_progress consumer_job_progress(struct consumer *c, const struc
 	switch (at.state) {
 	case MESSAGE_WAITING: job.is_open = where_may_match(c, m, &work); break;
 	case MESSAGE_PENDING: job.is_open = consumer_job(c, m->seq, m).state < JOB_DEAD; break;
-	case MESSAGE_RESENT: job.is_delivered = job.is_open = true; break;
+	case MESSAGE_RESENT: /* also a dead job whose late ack is in flight */
+		job.is_delivered = true;
+		job.is_open = !p || !p->acking;
+		break;
 	case MESSAGE_GIVEN_UP: job.is_delivered = true; break;
 	case MESSAGE_DELIVERED:
 	case MESSAGE_ACKNOWLEDGED:

@@ -84,7 +84,7 @@ export default function jobsPage(page) {
 	function jobTable(station, jobs, isNarrow, nothing) {
 		/** @param {Api.Job} job */
 		const nameCell = (job) => [
-			h("a.name.job-name", { href: link(job), title: job.job_id }, jobName(job, station)),
+			h("a.name.job-name", { href: link(job) }, jobName(job, station)),
 			job.job_id && h("div.small.muted", `@${jobPlace(job, station)}`),
 		];
 		/** @param {Api.Job} job */
@@ -92,6 +92,7 @@ export default function jobsPage(page) {
 		/** @param {Api.Job} job */
 		const buttonsCell = (job) => h("div.row", jobButtons(station, job));
 		const hasGroups = station.rights.read && jobs.some((job) => job.group) && station.groups.length > 1;
+		const isOneState = Boolean(page.query.state) && !page.query.id;
 		const title = jobs.every((job) => isFinished(job.state)) ? "Result" : "Payload";
 		return table({
 			label: "Jobs",
@@ -102,7 +103,7 @@ export default function jobsPage(page) {
 			selection: mayWrite(station) ? selection : undefined,
 			columns: [
 				{ title: "Job", cell: nameCell },
-				{ title: "State", cell: (job) => status(...jobState(job.state)) },
+				{ title: "State", cell: (job) => status(...jobState(job.state)), wide: isOneState },
 				{ title, cell: jobContent, grow: true },
 				hasGroups && { title: "Group", cell: groupCell, wide: true },
 				!isNarrow && { title: "Attempts", cell: (job) => count(job.deliveries), numeric: true, wide: true },
@@ -139,12 +140,13 @@ export default function jobsPage(page) {
 	/** @param {Api.Station} station @param {Api.JobCounts} counts @param {string | undefined} current */
 	function counters(station, counts, current) {
 		if (!station.rights.read) {
-			const text = "You see its delayed jobs, and can find other jobs by id. Payloads and errors are hidden.";
+			const text = "You can find any job by its id. The list has only the delayed jobs, without ids or payloads.";
 			return notice("info", "You may write to this station, but not read it", text);
 		}
 		/** @param {string} name */
 		const filter = (name) => page.link({ ...NEW_LIST, state: name === current ? null : name });
-		return tiles(statesOf(counts).map((name) => jobTile(counts, name, filter(name), name === current)));
+		const all = statesOf(counts).map((name) => jobTile(counts, name, filter(name), name === current));
+		return h("div.job-counters", tiles(all));
 	}
 
 	/**

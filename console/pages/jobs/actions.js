@@ -11,7 +11,6 @@ import { table } from "../../ui/table.js";
 import { errorText, toast } from "../../ui/toast.js";
 import { capitalised } from "../common.js";
 import { isFinished } from "../group/job-states.js";
-import { unlessProtected } from "../station/loss.js";
 import { jobKey, jobName, jobPlace, letterRef } from "./describe.js";
 
 /** @typedef {{ text: string, isDone?: boolean, isInDoubt?: boolean }} Outcome */
@@ -26,7 +25,7 @@ import { jobKey, jobName, jobPlace, letterRef } from "./describe.js";
  * @property {(job: Api.Job) => string} target is the same for rows that one request covers
  * @property {(job: Api.Job) => string} effect
  * @property {(station: Api.Station, jobs: Api.Job[]) => string[]} commands
- * @property {(station: Api.Station, jobs: Api.Job[], outcomes: Outcomes) => Promise<void>} run
+ * @property {(station: string, job: Api.Job) => Promise<Outcome>} request
  */
 
 /** @type {Record<string, string>} */
@@ -39,7 +38,7 @@ const RETRY_EFFECTS = {
 /** @type {Record<string, Outcome>} */
 const RETRY_OUTCOMES = {
 	retried: { text: "due now", isDone: true },
-	skipped: { text: "skipped: it has no attempt left, no dead letter or no group, or the station refuses it" },
+	skipped: { text: "skipped: it has no attempt, dead letter or group, its id is taken, or the station refuses it" },
 	running: { text: "not retried: it is running" },
 	waiting: { text: "not retried: it is waiting already" },
 	unchanged: { text: "not retried: it has finished, was removed, or its delay has ended" },
@@ -61,24 +60,28 @@ function cancelOutcome({ outcome, jobs: [job] }) {
 	return { text, isDone: true };
 }
 
+/** Only a refusal proves that nothing has changed. @param {number} code of HTTP @param {string} text */
+function failureOutcome(code, text) {
+	const isInDoubt = code < 400 || code >= 500;
+	return { text: `${isInDoubt ? "not confirmed" : "refused"}: ${text}`, isInDoubt };
+}
+
 /**
- * Sends one request for each job. After a request whose effect is not known, the others are not tried: each would
- * wait as long.
- * @param {Api.Job[]} jobs @param {Outcomes} outcomes @param {(job: Api.Job) => Promise<Outcome>} request
+ * Sends one request for each job. After one whose effect is not known, the others of its partition are not tried: each
+ * would wait as long.
+ * @param {Action} action @param {string} station @param {Outcomes} outcomes
  */
-const forEachJob = (jobs, outcomes, request) =>
-	inSeries(async () => {
-		for (const job of jobs) {
-			try {
-				outcomes.set(job, await request(job));
-			} catch (error) {
-				const isInDoubt = !(error instanceof ApiError) || error.status < 400 || error.status >= 500;
-				const text = `${isInDoubt ? "not confirmed" : "refused"}: ${errorText(error)}`;
-				outcomes.set(job, { text, isInDoubt });
-				if (isInDoubt) return;
-			}
-		}
-	});
+async function runForEach({ request }, station, outcomes) {
+	const failedPartitions = new Set();
+	for (const job of outcomes.keys()) {
+		if (failedPartitions.has(job.partition)) continue;
+		const outcome = await request(station, job).catch((error) =>
+			failureOutcome(error instanceof ApiError ? error.status : 0, errorText(error)),
+		);
+		outcomes.set(job, outcome);
+		if (outcome.isInDoubt) failedPartitions.add(job.partition);
+	}
+}
 
 /** @type {Action} */
 const RETRY = {
@@ -93,12 +96,11 @@ const RETRY = {
 			const names = jobs.filter((job) => job.group === group).map((job) => `@${jobPlace(job, station)}`);
 			return command("job retry", [station.station, ...names], { group });
 		}),
-	run: ({ station }, jobs, outcomes) =>
-		forEachJob(jobs, outcomes, async ({ ref, group }) => {
-			const body = { jobs: [ref], group };
-			const answer = await send("POST", path("stations/{station}/jobs/retry", station), { body });
-			return RETRY_OUTCOMES[answer.jobs?.[0]?.outcome ?? "unchanged"];
-		}),
+	async request(station, { ref, group }) {
+		const body = { jobs: [ref], group };
+		const answer = await send("POST", path("stations/{station}/jobs/retry", station), { body });
+		return RETRY_OUTCOMES[answer.jobs?.[0]?.outcome ?? "unchanged"];
+	},
 };
 
 /** @type {Action} */
@@ -111,33 +113,21 @@ const CANCEL = {
 	target: ({ ref }) => ref,
 	effect: () => "A job is cancelled for all groups. A worker that has it already goes on.",
 	commands: (station, jobs) => jobs.map((job) => command("cancel", [station.station, jobPlace(job, station)])),
-	run: ({ station }, jobs, outcomes) =>
-		forEachJob(jobs, outcomes, async ({ ref }) =>
-			cancelOutcome(await send("POST", path("stations/{station}/jobs/cancel", station), { body: { job: ref } })),
-		),
+	request: (station, { ref }) =>
+		send("POST", path("stations/{station}/jobs/cancel", station), { body: { job: ref } }).then(cancelOutcome),
 };
 
-/** @param {Api.Job[]} jobs */
-const lettersOf = (jobs) => jobs.flatMap((job) => letterRef(job) ?? []);
-
-/** @param {string} station @param {string[]} ids */
-const dropCommand = (station, ids) => command("dls rm", [station, ...ids], { yes: true });
-
-/**
- * Drops the dead letters in one request, so that a protected station asks only once.
- * @param {string} station @param {Api.Job[]} jobs @param {Outcomes} outcomes
- */
-async function dropLetters(station, jobs, outcomes) {
-	const ids = lettersOf(jobs);
-	if (!ids.length) return;
-	await unlessProtected(station, dropCommand(station, ids), async (confirmation) => {
-		const body = { ids, ...confirmation };
-		const { results = [] } = await send("POST", path("stations/{station}/dead-letters/drop", station), { body });
-		for (const { ref, error } of results) {
-			const job = jobs.find((each) => letterRef(each) === ref);
-			if (job) outcomes.set(job, { text: error ? `not removed: ${error.message}` : "removed", isDone: !error });
-		}
-	});
+/** @param {string} station @param {Api.Job} job @returns {Promise<Outcome>} */
+async function remove(station, job) {
+	const letter = letterRef(job);
+	if (!letter) {
+		const answer = await send("POST", path("stations/{station}/jobs/remove", station), { body: { job: job.ref } });
+		return REMOVE_OUTCOMES[answer.outcome];
+	}
+	const body = { ids: [letter] };
+	const { results } = await send("POST", path("stations/{station}/dead-letters/drop", station), { body });
+	const error = results?.[0]?.error;
+	return error ? failureOutcome(error.status, error.message) : REMOVE_OUTCOMES.removed;
 }
 
 /** @type {Action} */
@@ -152,19 +142,13 @@ const REMOVE = {
 		dead_letter
 			? "The dead letter is dropped, so the job can no longer be retried."
 			: "The record of a finished job is deleted, with its result.",
-	commands: (station, jobs) => [
-		...(lettersOf(jobs).length ? [dropCommand(station.station, lettersOf(jobs))] : []),
-		...jobs
-			.filter((job) => !job.dead_letter)
-			.map((job) => command("job rm", [station.station, `@${jobPlace(job, station)}`])),
-	],
-	async run({ station }, jobs, outcomes) {
-		await dropLetters(station, jobs, outcomes);
-		await forEachJob(jobs.filter((job) => !job.dead_letter), outcomes, async ({ ref }) => {
-			const answer = await send("POST", path("stations/{station}/jobs/remove", station), { body: { job: ref } });
-			return REMOVE_OUTCOMES[answer.outcome];
-		});
-	},
+	commands: (station, jobs) =>
+		jobs.map((job) =>
+			job.dead_letter
+				? command("dls rm", [station.station, letterRef(job)], { yes: true })
+				: command("job rm", [station.station, `@${jobPlace(job, station)}`]),
+		),
+	request: remove,
 };
 
 const ACTIONS = [RETRY, CANCEL, REMOVE];
@@ -221,7 +205,7 @@ async function confirmAndRun(action, station, rows, selection) {
 		submit: `${action.verb} the ${jobs.length > 1 ? "jobs" : "job"}`,
 		danger: action.danger,
 		command: action.commands(station, jobs).join("; "),
-		run: () => action.run(station, jobs, outcomes),
+		run: () => inSeries(() => runForEach(action, station.station, outcomes)),
 	});
 	if (!isRun) return;
 

@@ -87,13 +87,10 @@ def test_counters_filter_and_every_state_shows_id_and_payload(site, visit):
 def test_a_selection_is_retried_cancelled_and_removed(site, visit):
     one_in_each_state(site)
     page = visit(site, TAB)
-    page.allowed.append("status of 4.* at .*/dead-letters/drop")  # the queue is protected
     expect(rows(page, "Jobs")).to_have_count(5)
     page.get_by_role("checkbox", name="Select all").check()
     press(page, "Remove 1 selected…")
-    press(page, "Remove the job")
-    fill(page, {"Type mails to confirm": "mails"})
-    press(page, "Change and remove")
+    submit(page, "Remove the job")
     expect(page.get_by_text("Job dead: removed")).to_be_visible()
 
     press(page, "Retry 2 selected…")
@@ -121,6 +118,21 @@ def test_a_selection_is_retried_cancelled_and_removed(site, visit):
     submit(page, "Remove the jobs")
     expect(page.get_by_text("3 jobs: removed")).to_be_visible()
     expect(tile(page, "Cancelled")).to_have_text("0")
+
+
+def test_a_change_without_an_answer_is_not_reported_as_done_or_failed(site, visit):
+    for name in "abc":
+        add(site, name)
+    page = visit(site, TAB)
+    page.allowed.append("ERR_FAILED at .*/jobs/cancel")
+    lost = {"job": f"1:{nth_seq(2)}"}
+    page.route("**/jobs/cancel", lambda call: call.abort() if call.request.post_data_json == lost else call.continue_())
+    page.get_by_role("checkbox", name="Select all").check()
+    press(page, "Cancel 3 selected…")
+    submit(page, "Cancel the jobs")
+    expect(rows(page, "Outcomes")).to_contain_text(["bNot confirmed", "cNot tried", "aCancelled before any delivery"])
+    press(page, "Done")
+    expect(page.get_by_role("button", name="Cancel 2 selected…")).to_be_visible()
 
 
 def test_a_job_is_added_with_an_id_that_is_free(site, visit):
@@ -152,7 +164,7 @@ def test_users_with_few_permissions_get_what_they_may_use(site, visit):
     site.cli("user", "add", "writer", "--write", "mails", input=PASSWORD)
     site.cli("user", "add", "auditor", "--view", "mails", "--payloads", input=PASSWORD)
     page = visit(site, TAB, user="writer")
-    expect(rows(page, "Jobs").locator("a.name")).to_have_text(["delayed"])
+    expect(rows(page, "Jobs").locator("a.name")).to_have_text([f"@{nth_seq(7)}"])
     search(page, "retrying")
     expect(details(page)).to_contain_text("Only readers see payloads and errors.")
     expect(page.get_by_role("main")).not_to_contain_text(re.compile("for retrying|no route|Unknown"))

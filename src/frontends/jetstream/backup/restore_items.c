@@ -4,6 +4,7 @@
 #include "backup/restore.h"
 #include "thebes/flow.h"
 #include "thebes/stream/finished.h"
+#include "thebes/stream/job_ids.h"
 #include "thebes/stream/memory.h"
 
 #include <jansson.h>
@@ -116,7 +117,7 @@ static enum err take_msg(struct restore *w, struct station *s, const struct arch
 		return ERR_CLOSED;
 	}
 	struct js_error why;
-	if (!stream_may_grow(stream, &why)) {
+	if (!stream_may_grow(stream, &why) || !stream_may_restore_job_id(stream, m->header, &why)) {
 		restore_fail(w, JS_STREAM_RESTORE, why.text);
 		return ERR_CLOSED;
 	}

@@ -125,9 +125,9 @@ async function remove(station, job) {
 		return REMOVE_OUTCOMES[answer.outcome];
 	}
 	const body = { ids: [letter] };
-	const { results } = await send("POST", path("stations/{station}/dead-letters/drop", station), { body });
+	const { done, results } = await send("POST", path("stations/{station}/dead-letters/drop", station), { body });
 	const error = results?.[0]?.error;
-	return error ? failureOutcome(error.status, error.message) : REMOVE_OUTCOMES.removed;
+	return done ? REMOVE_OUTCOMES.removed : failureOutcome(error?.status ?? 0, error?.message ?? "no reason is given");
 }
 
 /** @type {Action} */

@@ -25,6 +25,7 @@ import { stationHeader, stationOf } from "./station/header.js";
 const PAGE_JOBS = 50;
 const NEW_LIST = { after: null, id: null, job: null, of: null };
 const PLACE = /^@?((?:\d{1,5}:)?[1-9]\d{0,18})$/;
+const NO_PLACE = { title: "This names no job", text: "Write a sequence as @42, or with several partitions as @2:42." };
 
 /** @param {Api.Job} job */
 function jobTime({ due, dead_letter, finished, last_delivery, stored, state }) {
@@ -200,7 +201,7 @@ export default function jobsPage(page) {
 			station.rights.read && filters(station, counts),
 			mayWrite(station) && h("span.row.push", actions(station, jobs, id ? undefined : state)),
 		);
-		const body = !id ? loaded(list, listPage) : lookup ? loaded(lookup, matches) : noJob("unknown");
+		const body = !id ? loaded(list, listPage) : lookup ? loaded(lookup, matches) : empty(NO_PLACE);
 		return [
 			counters(station, counts, id ? undefined : state),
 			h("div", { key: "jobs", class: pane ? "split" : undefined }, card({ flush: true }, toolbar, body), pane),

@@ -68,6 +68,7 @@ function payloadPart(job, { station, rights }) {
 		if (isFinished(job.state)) return h("p.muted", "The payload of a finished job is not kept.");
 		return h("p.muted", rights.read ? "The message is no longer stored." : "Only readers see payloads and errors.");
 	}
+	if (job.state === "delayed") return payloadViewer(job.ref, job); // no route downloads a held message
 	const letter = letterRef(job);
 	const query = { partition: job.partition || null };
 	const download = letter
@@ -91,6 +92,7 @@ function jobView(job, station) {
 		jobFacts(job, station),
 		job.last_error && part("Last error", codeBlock(job.last_error, { label: "Last error" })),
 		result && part("Result", payloadViewer(`result ${job.ref}`, result, { name: "Result" })),
+		job.result_hidden && part("Result", h("p.muted", "Search for the job's id to see its result.")),
 		job.result_dropped &&
 			notice("warn", "The result was dropped", "It was too large or not JSON, or the node had no room for it."),
 		part("Payload", payloadPart(job, station)),

@@ -81,6 +81,7 @@ function payloadPart(job, { station, rights }) {
 function jobView(job, station) {
 	const result = resultOf(job);
 	const journey = journeyHref({ station: station.station, partition: job.partition, seq: job.seq });
+	const isResultHidden = job.state === "completed" && !job.job_id && !station.rights.read;
 	const hasJourney = station.rights.read && !isFinished(job.state);
 	return h(
 		"div.stack",
@@ -92,7 +93,7 @@ function jobView(job, station) {
 		jobFacts(job, station),
 		job.last_error && part("Last error", codeBlock(job.last_error, { label: "Last error" })),
 		result && part("Result", payloadViewer(`result ${job.ref}`, result, { name: "Result" })),
-		job.result_hidden && part("Result", h("p.muted", "Search for the job's id to see its result.")),
+		isResultHidden && part("Result", h("p.muted", "Search for the job's id to see its result.")),
 		job.result_dropped &&
 			notice("warn", "The result was dropped", "It was too large or not JSON, or the node had no room for it."),
 		part("Payload", payloadPart(job, station)),

@@ -14,7 +14,7 @@ struct stream_config;
 
 #define JS_ACCEPT_LOSS "thebes_accept_loss" /* confirms a JetStream request about a protected stream */
 #define LOSS_UNKNOWN (-1)
-#define LOSS_BY_FILTER "drops the messages that a group's new filter skips" /* an effect */
+#define LOSS_BY_EXPIRY "lets a group expire, so that no messages are kept for it" /* an effect */
 
 bool config_is_protected(json_t *config); /* of a stream; accepts NULL */
 
@@ -27,6 +27,13 @@ void loss_add_purge(json_t *loss, json_t *info);
 void loss_add_schedules(json_t *loss, json_t *info); /* with the delayed messages and recurring jobs */
 /* Compares only the settings, so the result is the same on every node, and whatever the stream stores. */
 void loss_add_settings(json_t *loss, const struct stream_config *now, const struct stream_config *next);
+
+struct filter_setting { /* what decides the fate of the messages that a group skips, with retention ack */
+	bool is_queue, has_other_group;
+	bool discards_letters; /* dead letters are on, and expire or give way to newer ones */
+};
+struct filter_setting filter_setting_of(const struct stream_config *config, bool has_other_group);
+void loss_add_filter(json_t *loss, struct filter_setting setting); /* for a group that gets a new filter */
 
 /* Sets "is_protected", and "text": such as "removes 7 messages; releases the name", or empty if nothing is lost. */
 void loss_describe(json_t *loss, bool is_protected);

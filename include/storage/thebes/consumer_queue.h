@@ -10,6 +10,10 @@
 bool consumers_would_take(const struct consumers *consumers, const struct stream_msg *m, uint64_t *work);
 /* On the leader: returns the sequence of the oldest message of a queue if no group will get it; else 0. */
 uint64_t consumers_first_unclaimed(const struct consumers *consumers);
+/* Returns true if a queue stores jobs that the subject filters of all its groups exclude. Puts one such subject into the
+ * empty `subject`. */
+bool consumers_find_hidden_subject(const struct consumers *consumers, struct buf *subject);
+uint64_t consumers_group_count(const struct consumers *consumers);
 const struct consumer *consumers_first_group(const struct consumers *consumers); /* the oldest; NULL: none */
 /* Returns the number of flows and mirrors that read a queue; 0 for other streams. They are no groups. */
 uint64_t consumers_internal_reader_count(const struct consumers *consumers);

@@ -60,6 +60,7 @@ static void groups_listed(struct apply_job *job, struct apply_entry *station, js
 	for (size_t i = 0; i < json_array_size(reports); i++) {
 		json_t *report = json_array_get(reports, i);
 		const char *name = json_get_text(report, "group");
+		station->durable_count += !json_get_flag(report, "temporary");
 		if (json_get_flag(report, "temporary") || apply_station_name_problem(name) ||
 			strpbrk(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ"))
 			continue;
@@ -120,23 +121,47 @@ static json_t *group_body(const struct apply_entry *e)
 	return json_pack("{s:s,s:s}", "station", e->station->name, "group", e->name);
 }
 
+static bool station_discards_letters(json_t *fields)
+{
+	const bool has_age = !json_get_field(fields, "dls_max_age") || json_get_number(fields, "dls_max_age") > 0;
+	return !json_field_is(fields, "dead_letters", "off") && (has_age || !json_field_is(fields, "dls_full", "hold"));
+}
+
+/* The file may change the station, and add groups, before it changes this one. */
+static struct filter_setting group_filter_setting(const struct apply_entry *e)
+{
+	const struct apply_entry *station = e->station;
+	json_t *now = station->current, *next = station->wanted;
+	const bool is_queue = json_get_flag(now, "needs_group") && json_get_flag(next, "needs_group");
+	return (struct filter_setting) { .is_queue = is_queue,
+		.has_other_group = station->durable_count > 1 || station->group_count > 1,
+		.discards_letters = station_discards_letters(now) || station_discards_letters(next) };
+}
+
 static void group_preview_loss(struct apply_job *job, struct apply_entry *e)
 {
 	if (!json_field_is(e->station->current, "retention", "ack")) return;
 	if (e->action == APPLY_REMOVE) apply_loss_preview(job, e, group_body(e), "THEBES.GROUP.DELETE");
 	const bool has_new_filter =
 		e->action == APPLY_UPDATE && apply_entry_changes(e, "where") && json_get_field(e->wanted, "where");
-	if (has_new_filter && !json_get_flag(e->station->current, "needs_group"))
-		apply_loss_note(e, json_pack("{s:[s]}", "effects", LOSS_BY_FILTER));
+	if (!has_new_filter) return;
+
+	const struct filter_setting setting = group_filter_setting(e);
+	json_t *loss = json_object();
+	loss_add_filter(loss, setting);
+	apply_loss_note(e, loss);
+	if (!setting.is_queue)
+		apply_note(e, "stored messages that it now skips are removed, unless another group needs them");
+	else if (json_field_is(e->station->wanted, "dead_letters", "off"))
+		apply_note(e, "stored jobs that it now skips stay and count as dead, unless another group takes them");
+	else
+		apply_note(e, "stored jobs that it now skips become dead letters, unless another group takes them");
 }
 
 static void group_verify(struct apply_job *job, struct apply_entry *e)
 {
-	group_preview_loss(job, e);
 	if (e->action == APPLY_UPDATE && e->is_partial) apply_note(e, "some partitions lack it");
-	if (e->action == APPLY_UPDATE && apply_entry_changes(e, "where") && json_get_field(e->wanted, "where") &&
-		json_field_is(e->station->current, "retention", "ack"))
-		apply_note(e, "stored messages that it now skips are removed, unless another group needs them");
+	group_preview_loss(job, e);
 	if (e->action == APPLY_REMOVE && json_field_is(e->station->current, "retention", "ack"))
 		apply_note(e, "with its position, and the messages that only it still needs");
 	else if (e->action == APPLY_REMOVE)

@@ -94,16 +94,17 @@ struct apply_entry {
 	json_t *change;     /* its row in the plan */
 	json_t *owner;      /* {user, problem} if the object cannot run with the rights of its owner */
 	unsigned line;
-	unsigned group_count; /* that the file gives the station */
-	unsigned rank;        /* orders the changes of one kind */
-	bool is_queue;        /* the station is in the section `queues` */
-	bool has_groups;      /* the file lists the groups of the station */
-	bool has_schedules;   /* likewise its recurring jobs; in an export, it has some */
-	bool has_read_url;    /* its `url` comes from a reference, so it may have a password */
-	bool is_partial;      /* some partitions lack the group */
-	bool waits;           /* the station changes after its groups */
-	bool is_owner;        /* the user changes before the flows and alerts that run as it */
-	bool is_left_out;     /* of an export */
+	unsigned group_count;   /* that the file gives the station */
+	unsigned rank;          /* orders the changes of one kind */
+	unsigned durable_count; /* of a station: its durable groups on the server */
+	bool is_queue;          /* the station is in the section `queues` */
+	bool has_groups;        /* the file lists the groups of the station */
+	bool has_schedules;     /* likewise its recurring jobs; in an export, it has some */
+	bool has_read_url;      /* its `url` comes from a reference, so it may have a password */
+	bool is_partial;        /* some partitions lack the group */
+	bool waits;             /* the station changes after its groups */
+	bool is_owner;          /* the user changes before the flows and alerts that run as it */
+	bool is_left_out;       /* of an export */
 	bool has_problems;
 };
 

@@ -22,7 +22,7 @@ void apply_loss_note(struct apply_entry *e, json_t *loss)
 {
 	const bool is_protected = json_get_flag(e->station->current, "protect");
 	loss_describe(loss, is_protected);
-	if (is_protected) json_field_set(e->change, "loss", json_incref(loss));
+	if (is_protected && !loss_is_empty(loss)) json_field_set(e->change, "loss", json_incref(loss));
 	json_decref(loss);
 }
 

@@ -4,6 +4,7 @@
 
 #include "thebes/recurring.h"
 #include "thebes/station.h"
+#include "thebes/station_loss.h"
 
 static const struct apply_field schedule_fields[] = {
 	{ .key = "cron" },
@@ -116,7 +117,8 @@ static void schedule_write(struct apply_job *job, struct apply_entry *e)
 
 static void schedule_remove(struct apply_job *job, struct apply_entry *e)
 {
-	schedule_send(job, e, json_pack("{s:s}", "name", e->name), NULL, "CANCEL");
+	/* With protection, the loss of schedule_verify has been confirmed. */
+	schedule_send(job, e, json_pack("{s:s,s:b}", "name", e->name, JS_ACCEPT_LOSS, true), NULL, "CANCEL");
 }
 
 const struct apply_kind apply_schedules = { .word = "schedule",

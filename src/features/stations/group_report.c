@@ -92,15 +92,24 @@ static json_t *report_new(const char *station, struct slice consumer, unsigned p
 	return report;
 }
 
-/* Returns true if a NATS client has made the consumer in a way that the settings of a group cannot describe. */
-static bool consumer_is_custom(json_t *info)
+/* Returns NULL if the consumer has no subject filter, or that of the Memphis SDKs. */
+static json_t *consumer_subject_filters_new(json_t *info)
 {
 	struct slice stream = slice_of_str(json_get_text(info, "stream_name"));
 	struct slice filter = slice_of_str(json_get_text(info, "config.filter_subject"));
 	bool is_of_sdk = slice_has_prefix(filter, stream) && slice_eq(slice_from(filter, stream.n), SLICE(".final"));
-	return json_get_field(info, "config.deliver_subject") ||
-	       !json_field_is(info, "config.ack_policy", "explicit") ||
-	       json_get_field(info, "config.filter_subjects") || (filter.n && !is_of_sdk);
+	if (filter.n && !is_of_sdk) return json_pack("[O]", json_get_field(info, "config.filter_subject"));
+	return json_copy(json_get_field(info, "config.filter_subjects"));
+}
+
+/* Returns true if a NATS client has made the consumer in a way that the settings of a group cannot describe. */
+static bool consumer_is_custom(json_t *info)
+{
+	json_t *filters = consumer_subject_filters_new(info);
+	const bool has_filters = filters != NULL;
+	json_decref(filters);
+	return has_filters || json_get_field(info, "config.deliver_subject") ||
+	       !json_field_is(info, "config.ack_policy", "explicit");
 }
 
 static void report_add_settings(json_t *report, json_t *info)
@@ -118,6 +127,15 @@ static void report_add_settings(json_t *report, json_t *info)
 	if (json_get_flag(info, "suspended")) json_field_set(report, "suspended", json_true());
 }
 
+void report_add_subject_filters(json_t *report, json_t *info)
+{
+	json_t *filters = consumer_subject_filters_new(info);
+	if (filters && !json_object_get(report, "filter_subjects"))
+		json_field_set(report, "filter_subjects", json_array());
+	if (filters) (void)json_array_extend(json_object_get(report, "filter_subjects"), filters);
+	json_decref(filters);
+}
+
 static void report_add_runnable(json_t *report, long long count)
 {
 	json_field_set(report, "runnable", json_integer(json_get_number(report, "runnable") + count));
@@ -128,6 +146,7 @@ static void report_add_partition(json_t *report, json_t *info)
 	const char *stream = json_get_text(info, "stream_name");
 	unsigned partition = stream_partition_number(stream);
 	json_t *row = json_pack("{s:i,s:s}", "partition", (int)partition, "stream", stream);
+	report_add_subject_filters(report, info);
 	for (size_t i = 0; i < COUNT_OF(report_counters); i++) {
 		const char *key = report_counters[i].key;
 		long long count = json_get_number(info, report_counters[i].source);

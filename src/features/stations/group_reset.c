@@ -16,7 +16,7 @@ static json_t *part_undo_new(const struct station_job *job, const struct job_par
 	consumer_group_print_name(&group, buf_slice(&job->consumer));
 	words_append_name(&words, is_whole ? json_get_text(job->result, "station") : p->stream);
 	words_append_name(&words, buf_str(&group));
-	buf_printf(&options, "--from %lld%s", seq, json_get_flag(job->request, "exact") ? " --exact" : "");
+	buf_printf(&options, "--from %lld%s -y", seq, json_get_flag(job->request, "exact") ? " --exact" : "");
 	json_t *command = json_sprintf("thebes group reset %s %s", WORDS_AND(buf_str(&words), buf_str(&options)));
 	buf_deinit(&words);
 	buf_deinit(&group);
@@ -86,7 +86,11 @@ static void reset_check_request(struct station_job *job)
 static void reset_refuse_loss(struct station_job *job)
 {
 	preview_group_reset(job);
-	job_fail(job, JS_STATION_LOSS, "%s", json_get_text(job->result, "station"));
+	const char *station = json_get_text(job->result, "station");
+	job_fail(job, JS_STATION_LOSS, "%s", station);
+	if (reply_is_error(job->result, JS_STATION_LOSS) && !json_object_get(job_loss(job), "messages"))
+		json_field_set(json_get_field(job->result, "error"), "description",
+			json_sprintf("the request would skip jobs of %s, and lacks accept_loss", station));
 }
 
 /* With retention ack, a message that the group skips is removed unless another group needs it. */

@@ -286,7 +286,8 @@ static void part_update(struct station_job *job, unsigned part)
 static void parts_update(struct station_job *job) { job_each(job, 0, job->part_count, part_update); }
 
 job_step *const group_update_steps[] = { STATION_FIND_STEPS(to_change), group_find_name, group_load, group_demand,
-	group_refuse_guard, parts_update, group_report_begin, group_report_end, NULL };
+	group_refuse_guard, preview_group_update, job_end_preview, parts_update, group_report_begin, group_report_end,
+	NULL };
 
 /* ---- delete ---- */
 

@@ -137,7 +137,8 @@ json_t *job_loss(struct station_job *job); /* borrowed: the member "loss" of the
 bool job_is_protected(const struct station_job *job);
 bool job_needs_counts(const struct station_job *job); /* false if nobody will see the loss */
 /* These add to the loss. */
-job_step preview_purge, preview_deletion, preview_removed_messages, preview_group_deletion, preview_group_reset;
+job_step preview_purge, preview_deletion, preview_removed_messages, preview_group_update, preview_group_deletion,
+	preview_group_reset;
 job_item_step preview_settings; /* compares `info` and `config` of the part */
 job_step job_refuse_protected;  /* describes the loss, and fails the job if it lacks a confirmation */
 job_step job_end_preview;       /* ends a dry run; else keeps only an update's loss that nobody has confirmed */
@@ -232,5 +233,8 @@ job_step group_reports_begin, group_reports_end;   /* "groups", from the consume
 
 #define STATION_REQUEST(name, subject, type, steps, links) extern job_step *const steps[];
 #include "thebes/operations.def"
+
+/* Adds the subject filters that a NATS client has given the consumer to "filter_subjects" (group_report.c). */
+void report_add_subject_filters(json_t *report, json_t *info);
 
 #endif

@@ -109,6 +109,8 @@ static void loss_add_retention(json_t *loss, const struct stream_config *now, co
 	const bool has_limit = next->max_msgs > 0 || next->max_bytes > 0;
 	if (has_limit && now->discard == STREAM_DISCARD_NEW && next->discard == STREAM_DISCARD_OLD)
 		loss_add_effect(loss, "discards old messages at its limits");
+	if (next->max_msgs_per_subject > 0 && now->discard_new_per_subject && !next->discard_new_per_subject)
+		loss_add_effect(loss, "discards old messages at its limits");
 	if (now->retention != next->retention)
 		loss_add_effect(loss, next->retention == STREAM_LIMITS ? "ends the retention ack"
 								       : "drops the messages that no group needs");
@@ -116,6 +118,20 @@ static void loss_add_retention(json_t *loss, const struct stream_config *now, co
 		loss_add_effect(loss, "drops the messages that no group would get");
 	if (!now->allow_rollup_hdrs && next->allow_rollup_hdrs)
 		loss_add_effect(loss, "lets a publisher remove messages with a roll-up");
+}
+
+/* These limits remove nothing at once. A group inherits the threshold with its next update. */
+static void loss_add_later_limits(json_t *loss, const struct stream_config *now, const struct stream_config *next)
+{
+	if (limit_is_lowered(now->max_msg_size, next->max_msg_size))
+		loss_add_effect(loss, "discards the messages of schedules and recurring jobs above %lld bytes",
+			(long long)next->max_msg_size);
+	if (next->retention == STREAM_INTEREST &&
+		limit_is_lowered(now->consumer_inactive_threshold_ns, next->consumer_inactive_threshold_ns))
+		loss_add_effect(loss, LOSS_BY_EXPIRY);
+	if (now->stages.keys.is_on && next->stages.keys.is_on)
+		loss_add_age_limit(
+			loss, "tombstones", now->stages.keys.tombstone_age_ns, next->stages.keys.tombstone_age_ns);
 }
 
 /* The limits also apply to the dead letters that remain from before they were switched off. */
@@ -159,11 +175,34 @@ void loss_add_settings(json_t *loss, const struct stream_config *now, const stru
 	if (replicas > json_get_number(loss, "replicas")) json_field_set(loss, "replicas", json_integer(replicas));
 	if (now->stages.is_protected && !next->stages.is_protected) loss_add_effect(loss, "turns the protection off");
 	loss_add_retention(loss, now, next);
+	loss_add_later_limits(loss, now, next);
 	loss_add_letter_limits(loss, now, next);
 	loss_add_names(loss, now, next);
 	if (now->stages.acks == STREAM_ACKS_SYNCED && next->stages.acks == STREAM_ACKS_EARLY)
 		loss_add_effect(loss, "acknowledges messages before they are on disk");
 	if (!now->sealed && next->sealed) loss_add_effect(loss, "seals the stream for good");
+}
+
+/* ---- groups ---- */
+
+struct filter_setting filter_setting_of(const struct stream_config *config, bool has_other_group)
+{
+	const struct dead_letters_config *letters = &config->stages.dead_letters;
+	return (struct filter_setting) { .is_queue = config->stages.needs_group,
+		.has_other_group = has_other_group,
+		.discards_letters = letters->is_on && (!letters->holds || letters->max_age_ns > 0) };
+}
+
+/* A queue makes a dead letter of a job that all of its groups skip, or keeps the job if dead letters are off. */
+void loss_add_filter(json_t *loss, struct filter_setting setting)
+{
+	if (!setting.is_queue)
+		loss_add_effect(loss, "drops the messages that a group's new filter skips");
+	else if (setting.discards_letters)
+		loss_add_effect(loss, "turns the jobs that a new filter skips into dead letters, which limits discard");
+	else if (setting.has_other_group)
+		loss_add_effect(
+			loss, "drops the jobs that a group's new filter skips, once another group has run them");
 }
 
 /* ---- the text ---- */

@@ -38,8 +38,8 @@ static void delayed_page_cancelled(struct station_job *job, unsigned part, json_
 	const size_t count = json_array_size(seqs);
 	if (reply_is_error(answer, JS_SCHEDULE_NOT_FOUND)) {
 		for (size_t i = 0; i < count; i++)
-			job_call(job, part, json_pack("{s:O}", "seq", json_array_get(seqs, i)), delayed_cancelled,
-				"THEBES.SCHEDULE.CANCEL.%s", p->stream);
+			job_call(job, part, part_confirm(job, part, json_pack("{s:O}", "seq", json_array_get(seqs, i))),
+				delayed_cancelled, "THEBES.SCHEDULE.CANCEL.%s", p->stream);
 		delayed_list(job, part, json_integer_value(json_array_get(seqs, count - 1)) + 1);
 	} else if (job_check(job, answer, "delayed")) {
 		delayed_count(job, json_get_number(answer, "cancelled"));
@@ -64,8 +64,8 @@ static void delayed_listed(struct station_job *job, unsigned part, json_t *answe
 	p->config = json_pack("{s:o}", "seqs", seqs);
 
 	if (json_array_size(seqs))
-		job_call(job, part, json_incref(p->config), delayed_page_cancelled, "THEBES.SCHEDULE.CANCEL.%s",
-			p->stream);
+		job_call(job, part, part_confirm(job, part, json_copy(p->config)), delayed_page_cancelled,
+			"THEBES.SCHEDULE.CANCEL.%s", p->stream);
 	else if (json_get_number(answer, "next"))
 		delayed_list(job, part, json_get_number(answer, "next"));
 }

@@ -99,6 +99,7 @@ static void queue_report_add_partition(json_t *report, const struct job_part *p,
 	queue_report_count(report, "recurring", json_get_number(p->info, "state.recurring"));
 	queue_report_count(report, "bytes", json_get_number(p->info, "state.bytes"));
 	if (json_get_field(p->info, "doubt")) json_field_set(report, "damaged", json_true());
+	if (consumer) report_add_subject_filters(report, consumer);
 	if (!json_get_flag(consumer, "paused")) return;
 	json_field_set(report, "paused", json_true());
 	if (!json_field_is(consumer, "config.pause_until", GROUP_PAUSED_FOR_EVER))

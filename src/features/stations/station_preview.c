@@ -215,6 +215,24 @@ void preview_group_deletion(struct station_job *job)
 	}
 }
 
+/* Only a new filter is previewed. Each partition refuses for itself what protection forbids. */
+void preview_group_update(struct station_job *job)
+{
+	const char *where = config_metadata(json_object_get(job->request, "changes"), GROUP_WHERE_KEY);
+	for (const struct job_part *p = job->parts; where && *where && p < job->parts + job->part_count; p++) {
+		const char *before = config_metadata(json_object_get(p->group, "config"), GROUP_WHERE_KEY);
+		const json_int_t consumers = json_get_number(p->info, "state.consumer_count") -
+					     json_get_number(p->info, "thebes_local_consumers");
+		struct stream_config config;
+		if (!part_keeps_for_group(p) || (before && strcmp(before, where) == 0)) continue;
+		if (!config_parse_json(&config, part_config(p))) continue;
+		if (config.retention == STREAM_INTEREST)
+			loss_add_filter(job_loss(job), filter_setting_of(&config, consumers > 1));
+		stream_config_deinit(&config);
+	}
+	loss_describe(job_loss(job), job_is_protected(job));
+}
+
 /* For a reset that skips messages. It skips all of them only with the policy new. */
 void preview_group_reset(struct station_job *job)
 {
@@ -224,7 +242,11 @@ void preview_group_reset(struct station_job *job)
 		const json_int_t unfinished = p->group ? part_unfinished_count(p) : LOSS_UNKNOWN;
 		const bool is_sole = json_get_number(p->info, "state.consumer_count") == 1;
 		const bool loses_all = skips_all && is_sole && unfinished == json_get_number(p->info, "state.messages");
-		loss_add(job_loss(job), "messages", loses_all ? unfinished : LOSS_UNKNOWN);
+		if (is_sole && stream_is_queue(p->info))
+			loss_add_effect(
+				job_loss(job), "leaves the skipped jobs in the queue, where no group runs them");
+		else
+			loss_add(job_loss(job), "messages", loses_all ? unfinished : LOSS_UNKNOWN);
 		loss_add(job_loss(job), "unfinished_jobs", unfinished);
 	}
 	loss_describe(job_loss(job), job_is_protected(job));

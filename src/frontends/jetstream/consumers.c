@@ -111,8 +111,15 @@ static void request_note_position(struct api_request *r, struct station *s)
 	if (!c) return;
 	consumer_counts(c, &status);
 	r->previous_seq = status.floor_sseq + 1;
-	buf_clear(&r->change.details);
-	buf_printf(&r->change.details, "previous_seq %llu", (unsigned long long)r->previous_seq);
+
+	struct buf *details =
+		&r->change.details; /* may have the confirmation of a loss, and the note of an earlier run */
+	const char *text = buf_str(details), *earlier = strstr(text, "previous_seq");
+	if (earlier)
+		details->n = (size_t)(earlier - text);
+	else if (details->n)
+		buf_append_str(details, ", ");
+	buf_printf(details, "previous_seq %llu", (unsigned long long)r->previous_seq);
 }
 
 void api_consumer_reset(struct api_request *r)

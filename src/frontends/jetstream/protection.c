@@ -3,8 +3,8 @@
  * change a stream with the requests of the table below, so they are checked here, on the node that runs them. The
  * server's own work, such as retention, regions and balancing, sends no such request.
  *
- * A verdict depends on the settings, and not on what a stream stores. So all partitions of a station give the same one,
- * and no publish can overtake it. */
+ * A verdict about a station depends on the settings, and not on what a stream stores. So all partitions give the same
+ * one, and no publish can overtake it. */
 #include "jetstream_internal.h"
 
 #include <jansson.h>
@@ -16,6 +16,7 @@
 #include "thebes/removed_accounts.h"
 #include "thebes/station_loss.h"
 #include "thebes/station_requests.h"
+#include "thebes/stream/schedules.h"
 
 /* ---- the verdict ---- */
 
@@ -128,6 +129,22 @@ static void protect_dead_letters(const struct protected_request *q)
 	if (count == 0) loss_add_effect(q->loss, "removes all dead letters");
 }
 
+/* The server cannot tell a single cancellation from one of a series that removes them all. So each needs a confirmation,
+ * which the command line and REST add for one that the user names. */
+static void protect_schedules(const struct protected_request *q)
+{
+	const json_t *seqs = js_json_get(q->body, "seqs");
+	const uint64_t seq = (uint64_t)json_integer_value(js_json_get(q->body, "seq"));
+	struct stream_schedule found;
+	const bool is_found = stream_schedule_find(station_stream(q->station), seq, &found);
+	if (json_string_length(js_json_get(q->body, "name")) || (!seqs && is_found && found.at_ns == RECURRING_AT_NS))
+		loss_add(q->loss, "recurring_jobs", 1);
+	else if (seqs)
+		loss_add(q->loss, "delayed_messages", (json_int_t)json_array_size(seqs));
+	else
+		loss_add(q->loss, is_found && !found.is_delayed ? "schedules" : "delayed_messages", 1);
+}
+
 /* ---- groups ---- */
 
 /* Returns the request's consumer if it is a group for which the stream keeps messages; else NULL. */
@@ -170,7 +187,46 @@ static bool member_is_new(const json_t *now, const json_t *next, const char *key
 	return is_set && !json_equal(value, js_json_get(now, key));
 }
 
-/* A queue loses no job by these settings (queue_groups.c), so its workers may declare their group as they like. */
+static bool config_takes_subject(const json_t *config, struct slice subject)
+{
+	const json_t *filters = js_json_get(config, "filter_subjects");
+	const struct slice filter = json_slice(js_json_get(config, "filter_subject"));
+	bool takes = filter.n ? subject_is_valid(filter) && subject_is_subset(subject, filter)
+			      : json_array_size(filters) == 0;
+	for (size_t i = 0; i < json_array_size(filters) && !takes; i++) {
+		const struct slice listed = json_slice(json_array_get(filters, i));
+		takes = subject_is_valid(listed) && subject_is_subset(subject, listed);
+	}
+	return takes;
+}
+
+struct filter_change {
+	const json_t *now, *next;
+	bool hides;
+};
+
+static bool filter_change_check(void *arg, struct slice subject, uint64_t count, uint64_t first_hint, uint64_t last_seq)
+{
+	struct filter_change *f = arg;
+	(void)count, (void)first_hint, (void)last_seq;
+	f->hides |= config_takes_subject(f->now, subject) && !config_takes_subject(f->next, subject);
+	return !f->hides;
+}
+
+/* Workers may declare a filter that takes the queue's own subject and all stored jobs, as the Memphis SDKs do. */
+static bool filter_hides_jobs(const struct protected_request *q, const json_t *now, const json_t *next)
+{
+	struct filter_change change = { .now = now, .next = next };
+	const struct slice all = SLICE(">");
+	struct buf own = { 0 };
+	buf_printf(&own, "%s.final", q->request->stream);
+	if (filter_change_check(&change, buf_slice(&own), 0, 0, 0))
+		stream_subjects(station_stream(q->station), &all, 1, filter_change_check, &change);
+	buf_deinit(&own);
+	return change.hides;
+}
+
+/* The sole group of a queue loses no job when it expires (queue_groups.c), so its workers may declare a threshold. */
 static void protect_from_group_change(const struct protected_request *q)
 {
 	const json_t *next = js_json_get(q->body, "config");
@@ -179,15 +235,26 @@ static void protect_from_group_change(const struct protected_request *q)
 							: json_slice(js_json_get(next, "durable_name")));
 	const struct stream_config *config = station_listed_config(q->station);
 	struct buf settings = { 0 };
-	if (!c || config->retention != STREAM_INTEREST || config->stages.needs_group) return;
+	if (!c) return;
 
 	consumer_settings_print(&settings, c);
 	json_t *now = js_json_load_reply(buf_slice(&settings));
-	if (member_is_new(now, next, "filter_subject") || member_is_new(now, next, "filter_subjects") ||
-		member_is_new(js_json_get(now, "metadata"), js_json_get(next, "metadata"), GROUP_WHERE_KEY))
-		loss_add_effect(q->loss, LOSS_BY_FILTER);
-	if (member_is_new(now, next, "inactive_threshold"))
-		loss_add_effect(q->loss, "lets a group expire, with the messages that only it needs");
+	const struct filter_setting setting =
+		filter_setting_of(config, consumers_group_count(station_consumers(q->station)) > 1);
+	const bool has_new_subjects =
+		member_is_new(now, next, "filter_subject") || member_is_new(now, next, "filter_subjects");
+	const bool has_new_where =
+		member_is_new(js_json_get(now, "metadata"), js_json_get(next, "metadata"), GROUP_WHERE_KEY);
+
+	if (json_is_true(js_json_get(next, "headers_only")) && !json_is_true(js_json_get(now, "headers_only")))
+		loss_add_effect(q->loss, "lets a group finish messages without getting their payloads");
+	if (config->retention == STREAM_INTEREST) {
+		if (has_new_where || (has_new_subjects && !setting.is_queue)) loss_add_filter(q->loss, setting);
+		if (has_new_subjects && setting.is_queue && filter_hides_jobs(q, now, next))
+			loss_add_effect(q->loss, "hides jobs from a group, by a new subject filter");
+		if (member_is_new(now, next, "inactive_threshold") && (!setting.is_queue || setting.has_other_group))
+			loss_add_effect(q->loss, LOSS_BY_EXPIRY);
+	}
 	json_decref(now);
 	buf_deinit(&settings);
 }
@@ -236,6 +303,7 @@ static const struct {
 	{ "STREAM.MSG.DELETE", protect_message },
 	{ "STREAM.PEER.REMOVE", protect_replica },
 	{ "DLS.DROP", protect_dead_letters },
+	{ "THEBES.SCHEDULE.CANCEL", protect_schedules },
 	{ "CONSUMER.DELETE", protect_group },
 	{ "CONSUMER.RESET", protect_from_rewind },
 	{ "THEBES.CONSUMER.RESET", protect_from_reset },
@@ -257,6 +325,7 @@ bool api_protection_refuses(struct api_request *r)
 		.request = r, .station = s, .body = request_load(r), .loss = json_object()
 	};
 	protected_requests[i].add_loss(&q);
+	buf_clear(&r->change.details); /* a request may run twice */
 	const bool is_refused = protection_judge(r, "stream", q.body, q.loss);
 	json_decref(q.body);
 	return is_refused;

@@ -206,8 +206,10 @@ uint16_t membership_place(struct membership *m, const struct place_request *q, s
 	}
 	if (why == OBSTACLE_NONE && has_new_tags)
 		(void)plan_choose(&c, &need, (struct plan_choice) { 0 }, replicas, &why);
+	const struct plan_choice choice = { .kept = q->placed,
+		.preferred = replicas == 1 ? (uint16_t)~plan_strays(&c, &need) : 0 };
 	if (why == OBSTACLE_NONE && nodes_count(q->placed) < replicas)
-		chosen = place_choose(m, &c, &need, (struct plan_choice) { .kept = q->placed }, replicas, &why);
+		chosen = place_choose(m, &c, &need, choice, replicas, &why);
 	if (why == OBSTACLE_NONE && !q->placed && !place_check_memory(m, chosen, e)) return 0;
 	if (why == OBSTACLE_NONE && !q->placed && place_lacks_disk_majority(&c, chosen)) {
 		(void)js_error_set(e, JS_STORAGE_RESOURCES, NULL);

@@ -246,12 +246,13 @@ static enum admit_verdict check_rollup(struct station *s, const struct msg *m, s
 	return ADMIT_PASS;
 }
 
+/* A delayed message was confirmed under the limit of its time. */
 static enum admit_verdict check_msg_size(
 	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
 	int64_t max = stream_config(s->stream)->max_msg_size;
 	(void)a;
-	if (max >= 0 && (int64_t)(m->header.n + m->payload.n) > max)
+	if (max >= 0 && (int64_t)(m->header.n + m->payload.n) > max && !station_is_firing_delayed(s))
 		return reject(js_error_set(e, JS_MESSAGE_TOO_LARGE, NULL));
 	if (m->header.n > HEADER_BYTES_MAX) return reject(js_error_set(e, JS_HEADER_TOO_LARGE, NULL));
 	return ADMIT_PASS;

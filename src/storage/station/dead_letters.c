@@ -43,9 +43,8 @@ enum err station_store_dead_letter(
 	enum js_error_id id;
 	uint64_t bytes = stream_msg_bytes(c, m->subject.n, m->header.n, m->payload.n);
 	if (!subject_is_valid(m->subject) || c->sealed || c->is_restoring || c->frozen_settings) return ERR_INVALID;
-	if (m->header.n > UINT16_MAX ||
-		(c->max_msg_size >= 0 && m->header.n + m->payload.n > (uint64_t)c->max_msg_size))
-		return ERR_TOO_LARGE;
+	const bool exceeds_limit = c->max_msg_size >= 0 && m->header.n + m->payload.n > (uint64_t)c->max_msg_size;
+	if (m->header.n > UINT16_MAX || (exceeds_limit && !m->is_fired)) return ERR_TOO_LARGE;
 	if (r && dead_letters_are_full(s->stream, 0)) return ERR_FULL; /* its sender learns that it is not stored */
 	if (!station_can_grow(s, bytes, &id)) return ERR_NO_SPACE;
 	struct rejected *q = NEW(struct rejected);

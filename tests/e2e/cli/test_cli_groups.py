@@ -188,7 +188,7 @@ def test_an_interrupted_reset_keeps_messages_and_settings(run, server, started):
         gate.cut()
         assert process.wait(60) == 1 and "group g of station jobs" in process.stderr.read()
         good(run("produce", "jobs", input=f"{number}a\n{number}b\n"))
-        until(lambda: "interrupted; complete it with `thebes group reset jobs g --from first`" in good(run("group", "ls")), "the remark")
+        until(lambda: "interrupted; complete it with `thebes group reset jobs g --from first -y`" in good(run("group", "ls")), "the remark")
         if step == ("CONSUMER.DURABLE.CREATE", 3):  # partition 1 has no group
             server.again()
             bad(run("consume", "jobs", "-g", "g"), 1, "thebes group reset jobs g --from first")
@@ -233,7 +233,7 @@ def test_members_end_when_a_reset_is_killed(run, server, started):
     process, gate = reset_until(server, started, "CONSUMER.DURABLE.CREATE", 2)
     process.kill()
     gate.cut()
-    assert member.wait(60) == 1 and "interrupted; complete it with `thebes group reset jobs g --from first`" in member.stderr.read()
+    assert member.wait(60) == 1 and "interrupted; complete it with `thebes group reset jobs g --from first -y`" in member.stderr.read()
     good(run("group", "rm", "jobs", "g", "-y"))
     assert lines(run("station", "info", "jobs", "-j"))[0]["state"]["consumer_count"] == 0
 

@@ -91,6 +91,7 @@ def test_jetstream_requests_need_a_confirmation(site):
     site.refusal("THEBES.CONSUMER.RESET.jobs$1.workers", {"deliver_policy": "new"})
     changes = [{"max_age": 3600 * 10**9}, {"max_msgs": 5}, {"max_bytes": 1 << 30}, {"max_msgs_per_subject": 1},
                {"retention": "limits"}, {"sealed": True}, {"allow_rollup_hdrs": True}, {"subjects": ["jobs"]},
+               {"max_msg_size": 1024}, {"consumer_limits": {"inactive_threshold": 10**9}},
                {"metadata": {key: value for key, value in metadata.items() if key != "thebes.protect"}}]
     for key, value in ("protect", "off"), ("needs_group", "off"), ("dead_letters", "off"), \
             ("dead_letters.max_age", "1h"), ("dead_letters.full", "discard"), ("acks", "early"):
@@ -222,6 +223,109 @@ def test_a_new_filter_of_a_group_that_would_drop_messages_needs_a_confirmation(s
     refused = site.web.post("stations/acked/groups/g/reset", json={"from": "new"}).json
     assert (refused["error"]["code"], refused["loss"]["messages"]) == (WOULD_REMOVE, 3)
     good(site.run("group", "set", "acked", "g", "--where", "payload.size > 9", "-y"))
+
+
+def group_edit(site, name="jobs", group="workers", **changes):
+    """Returns the subject and the body of a request that changes a group."""
+    config = site.api(f"CONSUMER.INFO.{name}$1.{group}")["config"]
+    return f"CONSUMER.DURABLE.CREATE.{name}$1.{group}", {"stream_name": f"{name}$1", "config": config | changes}
+
+
+def test_a_delayed_job_outlives_a_lower_size_limit(site):
+    good(site.run("queue", "add", "jobs"))
+    good(site.run("station", "set", "jobs", "--pause-schedules"))
+    good(site.run("job", "add", "jobs", "x" * 2000, "--delay", "1s"))
+    config = site.api("STREAM.INFO.jobs$1")["config"]
+    assert "error" not in site.api("STREAM.UPDATE.jobs$1", config | {"max_msg_size": 1024} | CONFIRMED)
+    good(site.run("station", "set", "jobs", "--no-pause-schedules"))
+    until(lambda: site.web.get("queues/jobs").json["jobs"]["waiting"] == 1, "the job")
+
+
+def test_a_group_keeps_its_jobs_despite_filters_and_thresholds(site):
+    site.queue()
+    assert "hides jobs" in site.refusal(*group_edit(site, filter_subject="jobs$1.typo"))
+    site.refusal(*group_edit(site, headers_only=True))
+    assert "error" not in site.api(*group_edit(site, filter_subject="jobs$1.final"))
+    assert "error" not in site.api(*group_edit(site, inactive_threshold=10**8))
+
+    good(site.run("group", "add", "jobs", "second"))
+    assert "lets a group expire" in site.refusal(*group_edit(site, group="second", inactive_threshold=10**8))
+    bad(site.run("group", "set", "jobs", "second", "--where", "payload.a > 5"), 1, "another group has run them")
+    site.api("CONSUMER.CREATE.jobs$1.clock", {"stream_name": "jobs$1", "config": {"inactive_threshold": 3 * 10**8}})
+    until(lambda: "error" in site.api("CONSUMER.INFO.jobs$1.clock"), "the expiry of a temporary consumer")
+    assert len(good(site.run("consume", "jobs", "--group", "workers", "-n", 10)).splitlines()) == 10
+    until(lambda: "error" in site.api("CONSUMER.INFO.jobs$1.workers"), "the expiry of the finished group")
+
+
+def test_a_subject_filter_that_hides_jobs_is_shown(site):
+    good(site.run("station", "add", "jobs", "--queue"))
+    site.fill("jobs", 3)
+    assert "error" not in site.api(*group_edit(site, filter_subject="jobs$1.typo"))
+    assert "subject filter" in good(site.run("queue", "ls"))
+    assert "jobs$1.typo" in good(site.run("group", "info", "jobs", "workers"))
+    until(lambda: "subject filters of its groups exclude" in site.run("doctor")[1], "the finding")
+
+
+def test_a_cancellation_is_confirmed_by_naming_it(site):
+    site.queue(count=1)
+    for name in "daily", "other":
+        good(site.run("schedule", "add", "jobs", name, "--cron", "@daily"))
+    for _ in range(4):
+        good(site.run("job", "add", "jobs", "later", "--delay", "1h"))
+    seqs = [row["seq"] for row in site.api("THEBES.SCHEDULE.LIST.jobs$1", {})["schedules"] if row["kind"] == "delayed"]
+    for body, loss in ({"name": "daily"}, "1 recurring job"), ({"seq": seqs[0]}, "1 delayed"), ({"seqs": seqs}, "4 del"):
+        assert loss in site.refusal("THEBES.SCHEDULE.CANCEL.jobs$1", body)
+
+    good(site.run("schedule", "rm", "jobs", "daily", seqs[0]))
+    good(site.run("job", "cancel", "jobs", seqs[1]))
+    for ref in "other", seqs[2]:
+        assert site.web.delete(f"stations/jobs/schedules/{ref}").status == 200
+    good(site.run("queue", "purge", "jobs", "-y"))
+    until(lambda: good(site.run("audit")).count("protection (removes 1 delayed message)") == 3, "the audit log")
+
+
+def test_a_new_filter_of_a_queue_needs_dead_letters_that_stay(site):
+    where = "--where", "payload.a > 5"
+    good(site.run("queue", "add", "safe"))
+    good(site.run("queue", "add", "small", "--dls-max-count", 3, "--dls-full", "discard"))
+    for name, needs_yes in ("safe", False), ("small", True):
+        file = good(site.run("export")).replace(f"  {name}:\n", f"  {name}:\n    where: payload.a > 5\n")
+        file = file.replace(f"  {name}: {{}}", f"  {name}: {{where: payload.a > 5}}")
+        plan = good(site.run("apply", "-f", "-", "--dry-run", input=file))
+        assert "become dead letters" in plan and ("! protected" in plan) == needs_yes, (file, plan)
+    good(site.run("queue", "set", "safe", *where))
+    assert "limits discard" in site.loss("queue", "set", "small", *where)["text"]
+    bad(site.run("queue", "set", "small", *where), 1, "is protected")
+    assert site.answer("n", "queue", "set", "small", *where)[0] == 1
+    assert site.answer("y", "queue", "set", "small", *where)[0] == 0
+
+
+def test_a_new_filter_of_an_unprotected_group_is_asked_or_reported(site):
+    good(site.run("station", "add", "acked", "--retention", "ack", "--group", "g"))
+    words = "group", "set", "acked", "g", "--where", "payload.a > 5"
+    code, output = site.answer("n", *words)
+    assert code == 1 and "new filter skips" in output
+    code, _, warning = site.run(*words)
+    assert code == 0 and "new filter skips" in warning
+    assert site.run(*words)[2] == ""
+
+
+def test_the_printed_resets_of_a_queue_are_true_and_run_in_a_script(site):
+    def run_printed(text):
+        return good(site.run(*re.search(r"thebes (group reset [^`\n]*)", text)[1].split()))
+
+    site.queue("--dead-letters", "off")
+    code, _, refusal = site.run("group", "reset", "jobs", "workers", "--from", "new", "-y")
+    assert code == 1 and "remove" not in refusal and "leaves the skipped jobs" in refusal
+    run_printed(run_printed(refusal))
+    until(lambda: re.search(r"despite protection .*, previous_seq 1\b", good(site.run("audit"))), "the audit log")
+
+    good(site.run("queue", "set", "jobs", "--where", "subject = 'typo'"))
+    site.web.post("stations/jobs/groups/workers/consume", json={})
+    until(lambda: "10 dead" in good(site.run("queue", "info", "jobs")), "the dead jobs")
+    good(site.run("queue", "set", "jobs", "--where", ""))
+    run_printed(good(site.run("queue", "info", "jobs")))
+    assert len(good(site.run("consume", "jobs", "--group", "workers", "-n", 10)).splitlines()) == 10
 
 
 def test_apply_keeps_the_protection_and_needs_a_confirmation(site, tmp_path):

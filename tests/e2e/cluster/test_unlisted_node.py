@@ -32,6 +32,8 @@ async def test_sole_replicas_avoid_an_unlisted_node_until_it_is_listed(make_serv
     nodes.start()
     code, out, error = thebes("cluster", "drain", "n0", "--server", nodes[1].url())
     assert code == 0, out + error
+    replicas["NEW"] = 1
+    assert "error" not in await request(nc, "STREAM.CREATE.NEW", {"name": "NEW"})
     assert await on_new_node() == {"SAFE"}
 
     nodes.members += ", n3"

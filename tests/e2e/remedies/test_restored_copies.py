@@ -146,7 +146,7 @@ def test_a_reset_prints_and_audits_the_way_back(make_site, count):
     assert len(back) == 2 and lag(site, "orders", "billing") == 0
     until(lambda: sorted(re.findall(r"previous_seq (\d+)", site.run("thebes audit"))) == sorted(back), "the audit", 60)
 
-    site.run(" && ".join(f"{command} -y" for command in re.findall(r"thebes group reset .*", printed)))
+    site.run(" && ".join(re.findall(r"thebes group reset .*", printed)))
     assert lag(site, "orders", "billing") == 7
     previous = json.loads(site.run("thebes group reset orders billing --from first -y --json"))["previous"]
     assert [str(row["from"]) for row in previous] == back

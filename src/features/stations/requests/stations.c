@@ -58,9 +58,11 @@ static enum station_request request_of_row(const struct api_row *row)
 static void run_note_hidden_streams(const struct station_run *run, json_t *result)
 {
 	const struct api_request *r = run->request;
-	const bool has_found_none = reply_is_error(result, JS_STATION_NOT_FOUND) ||
-				    (request_of_row(r->row) == REQUEST_STATION_LIST &&
-					    json_array_size(json_get_field(result, "partitions")) == 0);
+	const enum station_request kind = request_of_row(r->row);
+	const bool is_list = kind == REQUEST_STATION_LIST || kind == REQUEST_QUEUE_LIST;
+	json_t *listed = json_get_field(result, kind == REQUEST_QUEUE_LIST ? "queues" : "partitions");
+	const bool has_found_none =
+		reply_is_error(result, JS_STATION_NOT_FOUND) || (is_list && json_array_size(listed) == 0);
 	if (!has_found_none || !hidden_streams_concern(r->account) || !auth_session_is_management(&run->client.session))
 		return;
 	const uint64_t count = hidden_streams_count(r->api->stations, r->api->catalogue);

@@ -157,11 +157,14 @@ bool consumer_group_check_position(const struct consumer_group *g, const struct 
 
 void consumer_group_print_reset(struct buf *to, const char *words, bool is_running, const char *position)
 {
+	struct buf options = { 0 };
+	buf_printf(&options, "%s -y", position);
 	if (is_running)
 		buf_append_str(to, "a reset is running");
 	else
 		buf_printf(to, "a reset was interrupted; complete it with `thebes group reset %s %s`",
-			WORDS_AND(words, position));
+			WORDS_AND(words, buf_str(&options)));
+	buf_deinit(&options);
 }
 
 static int consumer_group_fail_guarded(const struct consumer_group *g, bool is_running, const char *position)

@@ -158,6 +158,9 @@ static void report_print_settings(json_t *report)
 	if (json_get_number(report, "waiting_for_key"))
 		output_field(22, "waiting for their key", "%lld", json_get_number(report, "waiting_for_key"));
 	if (json_get_field(report, "rate")) output_field(22, "rate", "%s", json_get_text(report, "rate"));
+	json_t *filters = json_object_get(report, "filter_subjects");
+	for (size_t i = 0; i < json_array_size(filters); i++)
+		output_field(22, i ? "" : "subject filter", "%s", json_string_value(json_array_get(filters, i)));
 	if (json_get_field(report, "where")) output_field(22, "where", "%s", json_get_text(report, "where"));
 	if (json_get_number(report, "unevaluated"))
 		output_field(22, "not evaluated", "%lld, skipped: not JSON, of a wrong type, or beyond a limit",

@@ -60,6 +60,47 @@ static int group_print_added(const struct consumer_group *g, json_t *result)
 	return EXIT_DONE;
 }
 
+/* Returns the loss of a new filter; NULL with *f set if it is not known. The job runs here, because a server of an
+ * earlier version would ignore the dry run, and make the change. */
+static json_t *group_preview_change(const struct consumer_group *g, json_t *body, struct api_failure *f)
+{
+	json_t *trial = json_copy(body);
+	json_field_set(trial, "dry_run", json_true());
+	json_t *result = station_request_here(g->conn, g->o, REQUEST_GROUP_UPDATE, trial, f);
+	json_t *loss = f->code ? NULL : json_incref(json_object_get(result, "loss"));
+	json_decref(result);
+	return loss;
+}
+
+/* On a terminal it asks, and the answer confirms the change. Otherwise it sets *unasked, which the caller releases.
+ * Returns false if the user declines. */
+static bool group_confirm_change(const struct consumer_group *g, json_t *body, json_t **unasked)
+{
+	struct api_failure f;
+	struct buf line = { 0 };
+	if (g->o->yes || !option_is_given(g->o, OPTION_where)) return true;
+	*unasked = group_preview_change(g, body, &f);
+	if (loss_is_empty(*unasked) || !cli_may_ask(g->o)) return true;
+
+	loss_print_line(&line, g->station.label, *unasked);
+	const bool is_confirmed = cli_confirm(g->o, "%schange %s?", buf_str(&line), g->label);
+	json_field_set(body, "accept_loss", json_true());
+	json_decref(*unasked);
+	*unasked = NULL;
+	buf_deinit(&line);
+	return is_confirmed;
+}
+
+static int group_show_dry_run(const struct consumer_group *g, json_t *body /* taken */)
+{
+	struct api_failure f;
+	json_t *loss = group_preview_change(g, body, &f);
+	const int code = loss_show_dry_run(g->o, &g->station, loss, &f);
+	json_decref(loss);
+	json_decref(body);
+	return code;
+}
+
 /* Sends the settings of the options, and shows the group. Returns an exit code. */
 static int group_configure(struct consumer_group *g, enum station_request request, const struct position *position)
 {
@@ -69,8 +110,17 @@ static int group_configure(struct consumer_group *g, enum station_request reques
 	json_t *body = consumer_group_body(g, g->o->args[1], position);
 	json_field_set(body, "changes", changes);
 	if (g->o->yes) json_field_set(body, "accept_loss", json_true());
+	if (request == REQUEST_GROUP_UPDATE && g->o->dry_run) return group_show_dry_run(g, body);
+	json_t *unasked = NULL;
+	if (request == REQUEST_GROUP_UPDATE && !group_confirm_change(g, body, &unasked)) {
+		json_decref(body);
+		return EXIT_FAILED;
+	}
+
 	json_t *result = consumer_group_request(g, request, body, &f);
 	int code = EXIT_DONE;
+	if (!f.code && !loss_is_empty(unasked)) cli_warn(g->o, "this change %s", json_get_text(unasked, "text"));
+	json_decref(unasked);
 	if (f.code)
 		code = consumer_group_fail(g, request == REQUEST_GROUP_CREATE ? "created" : "changed", result, &f);
 	else if (request == REQUEST_GROUP_CREATE)
@@ -256,12 +306,14 @@ static int reset_fail(const struct reset *r, json_t *result)
 	if (!reply_is_error(result, JS_STATION_LOSS)) return consumer_group_fail(g, "reset", result, &r->failure);
 	const char *loss = json_get_text(result, "loss.text");
 	struct buf options = { 0 };
-	buf_printf(&options, "%.*s --accept-loss", SLICE_FMT(buf_slice(&r->options)));
+	const bool removes = !*loss || json_object_get(json_object_get(result, "loss"), "messages");
+	buf_printf(&options, "%.*s --accept-loss -y", SLICE_FMT(buf_slice(&r->options)));
 	const int code = cli_fail(g->o,
-		"%s was not reset: it would skip messages without acknowledging them, and the station removes those "
-		"that no "
-		"other group needs. %s%s%sTo drop them, run `thebes group reset %s %s`",
-		g->label, *loss ? "The reset " : "", loss, *loss ? ". " : "", WORDS_AND(g->words, buf_str(&options)));
+		"%s was not reset: it would skip messages without acknowledging them%s. %s%s%sTo %s them, run "
+		"`thebes group reset %s %s`",
+		g->label, removes ? ", and the station removes those that no other group needs" : "",
+		*loss ? "The reset " : "", loss, *loss ? ". " : "", removes ? "drop" : "skip",
+		WORDS_AND(g->words, buf_str(&options)));
 	buf_deinit(&options);
 	return code;
 }

@@ -383,6 +383,7 @@ bool consume_join(struct consume_run *t)
 	if (!t->is_temporary && !j.has_created && position_is_given(t->o)) {
 		struct buf position = { 0 };
 		position_print(&position, &t->position);
+		buf_append_str(&position, " -y");
 		cli_warn(t->o, "%s exists, so it continues where it stopped; `thebes group reset %s %s` moves it",
 			g->label, WORDS_AND(g->words, buf_str(&position)));
 		buf_deinit(&position);

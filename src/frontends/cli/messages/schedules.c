@@ -235,8 +235,9 @@ static int schedule_cancel(struct schedule_run *t, struct station_ref id, json_t
 	struct buf name = { 0 };
 	json_t *body = *json_get_text(entry, "name") ? json_pack("{s:s}", "name", json_get_text(entry, "name"))
 						     : json_pack("{s:I}", "seq", (json_int_t)id.id);
-	json_t *reply =
-		api_try(t->conn, t->o, json_incref(body), &f, "THEBES.SCHEDULE.CANCEL.%s", t->station.streams[id.part]);
+	json_t *confirmed = json_copy(body); /* by naming it, or by schedules_confirm_all */
+	json_field_set(confirmed, JS_ACCEPT_LOSS, json_true());
+	json_t *reply = api_try(t->conn, t->o, confirmed, &f, "THEBES.SCHEDULE.CANCEL.%s", t->station.streams[id.part]);
 	bool is_done = reply || (t->o->all && f.code == js_error_code(JS_SCHEDULE_NOT_FOUND));
 	schedule_id_print(&name, t, id, entry);
 	int code = is_done ? EXIT_DONE : cli_fail(t->o, "%s is not cancelled: %s", buf_str(&name), f.text);

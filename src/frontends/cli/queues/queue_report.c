@@ -33,6 +33,7 @@ static void queue_print_state(struct buf *to, json_t *report)
 	state_append(to, json_get_flag(report, "paused"), "paused");
 	state_append(to, json_get_flag(report, "partial"), "no leader");
 	state_append(to, json_get_flag(report, "damaged"), "damaged");
+	state_append(to, json_object_get(report, "filter_subjects") != NULL, "subject filter");
 	state_append(to, json_is_null(json_object_get(report, "group")), "no group");
 	if (!to->n) buf_append_str(to, is_known ? "active" : "?");
 }
@@ -76,6 +77,7 @@ int cli_queue_ls(struct nats_conn *conn, const struct options *o)
 	for (size_t i = 0; o->json && i < json_array_size(reports); i++) (void)output_json(json_array_get(reports, i));
 	if (!o->json) queues_print(reports);
 
+	station_warn_of_hidden(o, result);
 	int code = f.code ? cli_fail(o, "%s", f.text) : cli_warn_partial(o, result);
 	if (!f.code && json_object_get(result, "doubt"))
 		code = cli_fail(o, "queues may be missing here: %s", json_get_text(result, "doubt.reason"));
@@ -182,7 +184,19 @@ static void queue_show_jobs(json_t *report)
 	if (json_get_field(report, "oldest_age"))
 		output_field(LABEL_WIDTH, "oldest job", "added %s ago",
 			age_shown(json_get_number(report, "oldest_age")).text);
-	if (json_get_number(report, "jobs.dead"))
+	if (json_get_field(report, "filter_subjects"))
+		output_field(LABEL_WIDTH, "subject filter",
+			"the counts omit the jobs that it excludes: `thebes group info %s %s`", name,
+			json_get_text(report, "group"));
+	const bool lacks_letters =
+		json_field_is(report, "settings.dead_letters", "off") && json_get_field(report, "group");
+	if (json_get_number(report, "jobs.dead") && lacks_letters)
+		output_field(LABEL_WIDTH, "dead jobs",
+			"dead letters are off, so they stay in the queue. Fix the cause, and run all stored jobs "
+			"again: "
+			"`thebes group reset %s %s --from first -y`",
+			name, json_get_text(report, "group"));
+	else if (json_get_number(report, "jobs.dead"))
 		output_field(LABEL_WIDTH, "dead jobs", "`thebes dlq ls %s` shows their errors", name);
 	if (json_get_number(report, "recurring"))
 		output_field(LABEL_WIDTH, "recurring jobs", "%lld: `thebes schedule ls %s`",

@@ -163,7 +163,7 @@ static int queue_grow(struct nats_conn *conn, const struct options *given)
 	return code;
 }
 
-/* Neither the settings of its workers nor further partitions cost a queue a job. */
+/* Apart from a filter, neither the settings of its workers nor further partitions cost a queue a job. */
 static int queue_show_harmless(const struct options *o, json_t *report)
 {
 	char *name = mem_strdup(json_get_text(report, "queue"));
@@ -187,6 +187,8 @@ static int queue_change(struct nats_conn *conn, const struct options *o, json_t 
 			json_get_text(report, "queue"), json_get_number(report, "partitions"));
 
 	int code = changes_station ? cli_station_set(conn, &of_station) : EXIT_DONE;
+	if (code == EXIT_DONE && o->dry_run && option_is_given(o, OPTION_where))
+		return queue_run_for_group(conn, &of_group, report, cli_group_set, "set");
 	if (o->dry_run && !changes_station) return queue_show_harmless(o, report);
 	if (code != EXIT_DONE || o->dry_run) return code;
 	if (changes_group) code = queue_run_for_group(conn, &of_group, report, cli_group_set, "set");

@@ -588,6 +588,29 @@ static void report_only_readers(struct checkup *k, const struct walk_item *item)
 	checkup_add(k, &f);
 }
 
+/* Returns true if the queue has such jobs. */
+static bool check_hidden_jobs(struct checkup *k, const struct walk_item *item)
+{
+	struct buf subject = { 0 };
+	struct finding f;
+	const bool has_hidden = consumers_find_hidden_subject(station_consumers(item->station), &subject);
+	if (has_hidden && finding_init(&f, k, CHECK_jobs_without_group, item)) {
+		f.is_about_station = true;
+		finding_print_place(&f.summary, &f);
+		buf_printf(&f.summary,
+			" keeps jobs of the subject %.200s, which the subject filters of its groups exclude",
+			buf_str(&subject));
+		buf_append_str(
+			&f.remedy, "correct the filter_subject that a NATS client has given the group. Otherwise ");
+		print_command(&f, "group add", "NAME");
+		buf_append_str(&f.remedy, " runs all stored jobs");
+		json_put_text(&f.details, "subject", buf_slice(&subject));
+		checkup_add(k, &f);
+	}
+	buf_deinit(&subject);
+	return has_hidden;
+}
+
 static void check_unclaimed(struct checkup *k, const struct walk_item *item)
 {
 	const struct consumers *consumers = station_consumers(item->station);
@@ -595,6 +618,8 @@ static void check_unclaimed(struct checkup *k, const struct walk_item *item)
 		report_only_readers(k, item);
 		return;
 	}
+
+	if (check_hidden_jobs(k, item)) return;
 
 	const uint64_t seq = consumers_first_unclaimed(consumers);
 	struct finding f;

@@ -3,6 +3,7 @@
 #include "manage.h"
 
 #include "thebes/recurring.h"
+#include "thebes/station_loss.h"
 
 static void schedule_show_set(struct web_call *c, json_t *answer)
 {
@@ -52,14 +53,17 @@ static void schedule_show_cancelled(struct web_call *c, json_t *answer)
 	web_reply(c, json_pack("{s:b}", "success", json_get_flag(answer, "success")));
 }
 
+/* Naming a single one confirms its removal from a protected station. */
 static void schedule_cancel_found(struct web_call *c)
 {
 	struct station_ref ref;
 	if (!recurring_name_problem(web_text(c, "ref")))
-		web_api(c, schedule_show_cancelled, json_pack("{s:s}", "name", web_text(c, "ref")),
+		web_api(c, schedule_show_cancelled,
+			json_pack("{s:s,s:b}", "name", web_text(c, "ref"), JS_ACCEPT_LOSS, true),
 			"THEBES.SCHEDULE.CANCEL.%s", work_stream(c->state, 0));
 	else if (station_ref_parse(work_infos(c->state), web_text(c, "ref"), &ref))
-		web_api(c, schedule_show_cancelled, json_pack("{s:I}", "seq", (json_int_t)ref.id),
+		web_api(c, schedule_show_cancelled,
+			json_pack("{s:I,s:b}", "seq", (json_int_t)ref.id, JS_ACCEPT_LOSS, true),
 			"THEBES.SCHEDULE.CANCEL.%s", work_stream(c->state, ref.part));
 	else
 		web_fail(c, 400, "\"%s\" is not a sequence; with several partitions it is PARTITION:SEQUENCE",

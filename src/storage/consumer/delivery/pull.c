@@ -5,6 +5,9 @@
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
 
+#include "thebes/consumer_queue.h"
+#include "thebes/consumer_status.h"
+
 #include <stdio.h>
 
 #include "thebes/auth_requests.h"
@@ -292,6 +295,17 @@ static bool consumer_owes_answer(const struct consumer *c)
 	return (c->count.is_unannounced && is_counting) || consumer_is_requested(c);
 }
 
+/* Nobody confirms an expiry, and the threshold may be older than the protection or than another group. */
+static bool consumer_has_protected_jobs(struct consumer *c)
+{
+	const struct stream_config *config = stream_config(c->set->stream);
+	struct consumer_status status;
+	if (!config->stages.is_protected || config->retention != STREAM_INTEREST || !consumer_is_group(c)) return false;
+	const bool is_counted = consumer_is_counted(c);
+	consumer_counts(c, &status);
+	return !is_counted || status.unread + status.unacknowledged > 0;
+}
+
 static void idle_timer_fire(struct io_timer *t)
 {
 	struct consumer *c = CONTAINER_OF(t, struct consumer, leader.idle_timer);
@@ -303,6 +317,8 @@ static void idle_timer_fire(struct io_timer *t)
 	} else if (!c->push && end > now - u64_min(now, threshold)) {
 		io_timer_start(
 			c->set->io, &c->leader.idle_timer, end > now ? end - now + threshold : threshold - (now - end));
+	} else if (consumer_has_protected_jobs(c)) {
+		io_timer_start(c->set->io, &c->leader.idle_timer, u64_max(threshold, SECONDS(1)));
 	} else {
 		consumer_expire(c);
 	}

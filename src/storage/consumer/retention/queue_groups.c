@@ -37,6 +37,13 @@ bool consumer_is_group(const struct consumer *c)
 	return c->config.durable && !c->config.is_local && !consumer_is_internal_reader(c);
 }
 
+uint64_t consumers_group_count(const struct consumers *consumers)
+{
+	uint64_t count = 0;
+	LIST_EACH (node, &consumers->by_id) count += consumer_is_group(CONTAINER_OF(node, struct consumer, link_by_id));
+	return count;
+}
+
 uint64_t consumers_internal_reader_count(const struct consumers *consumers)
 {
 	uint64_t count = 0;
@@ -197,6 +204,40 @@ uint64_t consumers_first_unclaimed(const struct consumers *consumers)
 		if (!c->config.durable || consumer_needs(c, stream.first_seq)) return 0;
 	}
 	return stream.first_seq;
+}
+
+struct subject_search {
+	const struct consumers *consumers;
+	struct buf *subject;
+};
+
+static bool is_other_than_group(struct consumer *c, void *arg)
+{
+	(void)arg;
+	return !consumer_is_group(c);
+}
+
+static bool subject_has_group(void *arg, struct slice subject, uint64_t count, uint64_t first_hint, uint64_t last_seq)
+{
+	const struct subject_search *s = arg;
+	struct stream_schedule schedule;
+	(void)count, (void)first_hint;
+	if (!interest_each(s->consumers, subject, is_other_than_group, NULL)) return true;
+	if (stream_schedule_find(s->consumers->stream, last_seq, &schedule)) return true; /* it is no job yet */
+	buf_append_slice(s->subject, subject);
+	return false;
+}
+
+bool consumers_find_hidden_subject(const struct consumers *consumers, struct buf *subject)
+{
+	const struct slice all = SLICE(">");
+	if (!consumers_need_group(consumers) || !consumers_first_group(consumers)) return false;
+	LIST_EACH (node, &consumers->by_id) {
+		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		if (consumer_is_group(c) && c->config.filter_count == 0) return false;
+	}
+	stream_subjects(consumers->stream, &all, 1, subject_has_group, &(struct subject_search) { consumers, subject });
+	return subject->n > 0;
 }
 
 /* ---- a further group ---- */

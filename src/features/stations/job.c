@@ -320,8 +320,8 @@ struct station_job *job_new(job_step *const *steps, json_t *request)
 static bool request_has_dry_run(enum station_request request)
 {
 	static const enum station_request with_loss[] = { REQUEST_STATION_UPDATE, REQUEST_STATION_PURGE,
-		REQUEST_STATION_DELETE, REQUEST_GROUP_RESET, REQUEST_GROUP_DELETE, REQUEST_DLS_DROP,
-		REQUEST_QUEUE_PURGE };
+		REQUEST_STATION_DELETE, REQUEST_GROUP_UPDATE, REQUEST_GROUP_RESET, REQUEST_GROUP_DELETE,
+		REQUEST_DLS_DROP, REQUEST_QUEUE_PURGE };
 	for (size_t i = 0; i < COUNT_OF(with_loss); i++)
 		if (with_loss[i] == request) return true;
 	return false;

@@ -129,7 +129,7 @@ static void protect_dead_letters(const struct protected_request *q)
 	if (count == 0) loss_add_effect(q->loss, "removes all dead letters");
 }
 
-/* The server cannot tell a single cancellation from one of a series that removes them all. So each needs a confirmation,
+/* A single cancellation looks like one of a series that removes them all. So each needs a confirmation,
  * which the command line and REST add for one that the user names. */
 static void protect_schedules(const struct protected_request *q)
 {

@@ -273,7 +273,8 @@ def test_a_cancellation_is_confirmed_by_naming_it(site):
     for _ in range(4):
         good(site.run("job", "add", "jobs", "later", "--delay", "1h"))
     seqs = [row["seq"] for row in site.api("THEBES.SCHEDULE.LIST.jobs$1", {})["schedules"] if row["kind"] == "delayed"]
-    for body, loss in ({"name": "daily"}, "1 recurring job"), ({"seq": seqs[0]}, "1 delayed"), ({"seqs": seqs}, "4 del"):
+    for body, loss in ({"name": "daily"}, "1 recurring job"), ({"seq": seqs[0]}, "1 delayed message"), \
+            ({"seqs": seqs}, "4 delayed messages"):
         assert loss in site.refusal("THEBES.SCHEDULE.CANCEL.jobs$1", body)
 
     good(site.run("schedule", "rm", "jobs", "daily", seqs[0]))

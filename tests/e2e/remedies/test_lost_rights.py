@@ -148,3 +148,14 @@ def test_work_whose_user_has_left_the_file_or_was_named(make_site):
         step("thebes flow set f --run-as USER")
     reload(site, ROOT % ", {user: bob, password: p}")
     site.awaits_clean_doctor()
+
+
+def test_a_recurring_job_that_moved_into_an_account_is_taken_over(make_site):
+    site = make_site(1)
+    site.run("thebes queue add jobs && thebes schedule add jobs daily --cron @daily && thebes backup backup")
+    restart(site, ACCOUNTS, "ann", "p")
+    assert "first accounts are hidden" in site.run("thebes queue ls")
+    site.run("thebes restore backup")
+    assert site.awaits_finding("owner_lacks_rights", "warning")["remedy"].startswith("`thebes export")
+    site.run("thebes export | thebes apply -f - --yes")
+    assert "REFUSED" not in site.run("thebes schedule ls jobs")

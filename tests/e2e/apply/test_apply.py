@@ -304,7 +304,7 @@ def test_station_gets_its_group_before_retention_ack_and_a_terminal_is_asked(emp
         ours, theirs = pty.openpty()
         os.write(ours, f"{reply}\n".encode())
         with spawn("apply", "-f", tmp_path / "f.yaml", "--prune", "-s", empty.url("root", "password"), stdin=theirs) as process:
-            assert "- station old: with its groups and 0 stored messages\nremove 1 object" in process.stdout.read()
+            assert "- station old: with its groups and 0 stored messages\n    ! removes no stored message now\nremove 1 object" in process.stdout.read()
         assert (process.returncode, len(lines(cli(empty, "station", "ls", "--json")))) == (code, stations)
         os.close(ours), os.close(theirs)
     assert "retention: ack" in good(cli(empty, "export"))

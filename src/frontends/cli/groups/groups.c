@@ -82,7 +82,7 @@ static bool group_confirm_change(const struct consumer_group *g, json_t *body, j
 	*unasked = group_preview_change(g, body, &f);
 	if (loss_is_empty(*unasked) || !cli_may_ask(g->o)) return true;
 
-	loss_print_line(&line, g->station.label, *unasked);
+	loss_print_line(&line, &g->station, *unasked);
 	const bool is_confirmed = cli_confirm(g->o, "%schange %s?", buf_str(&line), g->label);
 	json_field_set(body, "accept_loss", json_true());
 	json_decref(*unasked);

@@ -17,6 +17,8 @@ CORRECTED_RESULTS = [
     ("commands", "function add", "--language default python", "--language takes WORD"),
     ("commands", "function test", "--language default python", "--language takes WORD"),
 ]
+# The help of these commands showed the defaults of their `add`, although a `set` keeps what it is not given.
+COMMANDS_WITHOUT_DEFAULTS = ("account set", "alert set", "flow set", "tier set")
 
 
 def corrected(part):
@@ -26,6 +28,9 @@ def corrected(part):
         if its_part == part:
             recorded.remove((subject, wrong))
             recorded.add((subject, right))
+    if part == "commands":
+        recorded -= {(subject, line) for subject, line in recorded
+                     if subject in COMMANDS_WITHOUT_DEFAULTS and line.split()[1:2] == ["default"]}
     return recorded
 
 

@@ -51,12 +51,11 @@ uint64_t job_ids_rival(const struct machine *m, uint64_t seq)
 	return job_id_is_taken(holder) && holder.seq != seq ? holder.seq : 0;
 }
 
-/* Most tables have an unfinished job among their first entries. The others are as long as the dead letters and the
- * finished jobs, which are limited. */
+/* A dead job counts, because a retry takes its id again. The walk passes only finished jobs, which are limited. */
 bool job_ids_are_taken(const struct machine *m)
 {
 	for (const struct job_entry *e = job_table_next(&m->job_ids, 0); e; e = job_table_next(&m->job_ids, e->seq + 1))
-		if (job_id_is_taken(job_id_holder_at(m, e->seq))) return true;
+		if (job_id_state_of(m, e->seq) != JOB_ID_FINISHED) return true;
 	return false;
 }
 

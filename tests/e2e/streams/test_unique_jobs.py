@@ -160,3 +160,14 @@ async def test_a_full_share_refuses_new_ids_and_a_restore_but_no_firing(make_ser
     await pull(nc, b"+ACK")
     good(run("queue", "purge", "jobs", "-y"))
     assert await refusal(nc, "later") is None
+
+
+async def test_a_dead_job_with_an_id_holds_back_a_growth(server, connect):
+    run, nc = cli(server), await connect(server)
+    good(run("queue", "add", "jobs"))
+    await add(nc, "a")
+    await pull(nc, b"+TERM")
+    bad(run("queue", "add", "jobs", "--partitions", 3), 1, "dead or unfinished jobs with an id")
+    good(run("job", "retry", "jobs", "a"))
+    await pull(nc, b"+ACK")
+    good(run("queue", "add", "jobs", "--partitions", 3))

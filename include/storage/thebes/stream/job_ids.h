@@ -42,7 +42,7 @@ bool stream_has_job_id(const struct stream *s, uint64_t seq);
  * letter is not resent while there is one. */
 struct job_id_holder stream_job_id_rival(const struct stream *s, uint64_t seq);
 uint64_t stream_job_id_count(const struct stream *s); /* including dead and finished jobs */
-/* Returns true if a job with an id may be unfinished, stored or in flight. */
+/* Returns true if a job with an id may be unfinished or dead, stored or in flight. */
 bool stream_has_taken_job_ids(const struct stream *s);
 
 /* Returns how full the memory for ids and finished jobs is, on the worst of the stream's voters. */

@@ -126,7 +126,9 @@ static int command_run(const struct command *c, const struct options *o)
 {
 	struct nats_conn conn = { .channel.fd = -1 };
 	(void)signal(SIGPIPE, SIG_IGN);
-	int code = !c->connects || nats_conn_open(&conn, o) ? c->run(&conn, o) : cli_fail_conn(o, &conn);
+	const bool can_run = !c->connects || nats_conn_open(&conn, o);
+	int code = can_run ? c->run(&conn, o) : cli_fail_conn(o, &conn);
+	if (!can_run && code == EXIT_FAILED && c->id == COMMAND_job_get) code = EXIT_PARTIAL; /* 1 means "unknown" */
 	nats_conn_close(&conn);
 	if ((fflush(stdout) != 0 || ferror(stdout)) && code == EXIT_DONE) {
 		if (errno == EPIPE) return EXIT_SIGNAL + SIGPIPE; /* the reader closed the pipe: not an error */

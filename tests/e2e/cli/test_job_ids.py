@@ -211,7 +211,7 @@ async def test_each_user_sees_only_what_its_permissions_allow(node, connect):
     assert not {"job_id", "payload"} & set(lines(Queue(node, "writer").job("ls", "--state", "delayed", "--json"))[0])
 
     for user in ("counter", "stranger"):
-        bad(Queue(node, user).job("get", "completed"), 1)
+        bad(Queue(node, user).job("get", "completed"), 3)
     for user in ("reader", "viewer", "listed"):
         for verb, name in (("rm", "completed"), ("cancel", "waiting"), ("retry", "dead")):
             bad(Queue(node, user).job(verb, name), 1)
@@ -238,3 +238,10 @@ async def test_a_wait_outlasts_its_leader_and_an_outage_is_never_unknown(make_se
     three[2].kill()
     answers = await asyncio.gather(*(queue.ask(job_id=name, timeout=10**9) for name in "ax"))
     assert [(answer["outcome"], answer["jobs"]) for answer in answers] == [("unavailable", [])] * 2
+
+
+def test_a_lookup_that_fails_does_not_exit_like_unknown(node):
+    bad(Queue(node).job("get", "a"), 1, "no queue")
+    bad(Queue(node, "nobody").job("get", "a"), 3)
+    node.kill()
+    bad(Queue(node).job("get", "a"), 3)

@@ -107,6 +107,7 @@ static json_t *wait_body_new(const struct options *o, const char *job_id, const 
 static int lookup_run(struct nats_conn *conn, const struct options *o, const char *word, json_t *wait_body)
 {
 	const uint64_t began_ns = clock_ns(), wait_ns = option_is_given(o, OPTION_wait_ns) ? o->wait_ns : 0;
+	const bool is_get = wait_body == NULL;
 	struct api_failure f;
 	json_t *result = NULL;
 	int code;
@@ -124,6 +125,8 @@ static int lookup_run(struct nats_conn *conn, const struct options *o, const cha
 		if (code == EXIT_PARTIAL && left_ns) (void)poll(NULL, 0, OUTAGE_PAUSE_MS);
 	} while ((code == EXIT_PARTIAL || code == EXIT_JOB_UNFINISHED) && clock_ns() - began_ns < wait_ns);
 
+	/* The code of "unknown" needs certainty that there is no such job. */
+	if (f.code && is_get && !reply_is_error(result, JS_STATION_NOT_FOUND)) code = EXIT_PARTIAL;
 	(void)json_object_del(result, "type");
 	if (f.code)
 		station_find_fail(o, result, &f);

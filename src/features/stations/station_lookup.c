@@ -7,6 +7,7 @@
 #include "job.h"
 
 #include "thebes/job_report.h"
+#include "thebes/station_partitions.h"
 
 /* A crashed leader never answers. So a long wait consists of several calls, each with its own timeout. */
 #define WAIT_SLICE_NS SECONDS(5)
@@ -126,6 +127,19 @@ static void lookup_begin(struct station_job *job)
 	}
 }
 
+/* A growth leaves finished jobs in their partitions. So a partition that has not answered may have a later job with the
+ * id, unless the ended job is in the partition that the id chooses now. */
+static void lookup_drop_doubtful(struct station_job *job)
+{
+	json_t *row = json_array_get(lookup_jobs(job), 0);
+	if (!job->lookup.is_incomplete || !row || !job_row_has_ended(row)) return;
+
+	const struct partition_choice choice = { .partition_count = job->part_count };
+	const struct partition_msg m = { .job_id = json_get_slice(job->request, "job_id") };
+	if (json_get_number(row, "partition") != partition_choose(choice, m, 0) + 1)
+		(void)json_array_clear(lookup_jobs(job));
+}
+
 /* ---- waiting ---- */
 
 static job_step lookup_wait;
@@ -153,5 +167,5 @@ static void lookup_wait(struct station_job *job)
 	job_prolong_last_call(job, slice_ns);
 }
 
-job_step *const station_lookup_steps[] = { lookup_check_request, STATION_FIND_STEPS(to_read), lookup_begin, lookup_wait,
-	NULL };
+job_step *const station_lookup_steps[] = { lookup_check_request, STATION_FIND_STEPS(to_read), lookup_begin,
+	lookup_drop_doubtful, lookup_wait, NULL };

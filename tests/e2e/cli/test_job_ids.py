@@ -245,3 +245,24 @@ def test_a_lookup_that_fails_does_not_exit_like_unknown(node):
     bad(Queue(node, "nobody").job("get", "a"), 3)
     node.kill()
     bad(Queue(node).job("get", "a"), 3)
+
+
+async def test_a_result_from_before_a_growth_is_not_taken_for_that_of_a_later_job(make_server, connect):
+    three = Nodes(make_server, config=USERS).start()
+    queue = await Queue(three[0]).open(connect, "--replicas", 1)
+    for name in "abcdef":
+        queue.add(name)
+        await queue.take(b"+ACK", '"old"')
+    good(queue.run("queue", "add", "jobs", "--partitions", 3))
+    for name in "abcdef":
+        queue.add(name)
+    jobs = {name: queue.get(name, "--wait", "1ms")[2] for name in "abcdef"}
+    assert {job["state"] for job in jobs.values()} == {"waiting"}
+
+    leaders = {name: await leader_of(queue.nc, job["stream"]) for name, job in jobs.items()}
+    first = await leader_of(queue.nc, "jobs$1")
+    name = next(name for name in leaders if leaders[name] != first)
+    queue = await Queue(three[int(first[1:])]).open(connect)
+    three[int(leaders[name][1:])].kill()
+    answer = await queue.ask(job_id=name, timeout=10**9)
+    assert (answer["outcome"], answer["jobs"]) == ("unavailable", [])

@@ -61,7 +61,8 @@ bool station_refuse_job_id(struct station *s, struct job_id_holder holder, struc
 	const enum job_state state = holder.state == JOB_ID_DELAYED
 					     ? JOB_DELAYED
 					     : consumers_unfinished_state(station_consumers(s), holder.seq);
-	return js_error_set(e, JS_JOB_ID_TAKEN, "is %s: @%u:%llu", job_state_name(state),
+	const char *where = stream_finished_find(s->stream, holder.seq) ? " in another group" : "";
+	return js_error_set(e, JS_JOB_ID_TAKEN, "is %s%s: @%u:%llu", job_state_name(state), where,
 		config_partition(stream_config(s->stream)), (unsigned long long)holder.seq);
 }
 

@@ -266,3 +266,14 @@ async def test_a_result_from_before_a_growth_is_not_taken_for_that_of_a_later_jo
     three[int(leaders[name][1:])].kill()
     answer = await queue.ask(job_id=name, timeout=10**9)
     assert (answer["outcome"], answer["jobs"]) == ("unavailable", [])
+
+
+async def test_answers_tell_that_another_group_has_yet_to_finish_the_job(node, connect):
+    queue = await Queue(node).open(connect, "--partitions", 1)
+    good(queue.run("group", "add", "jobs", "audit"))
+    queue.add("a")
+    await queue.take(b"+ACK")
+    assert queue.get("a")[2]["state"] == "completed"
+    bad(queue.job("add", "again", "--id", "a"), 1, "is waiting in another group")
+    good(queue.job("rm", "a"))
+    assert re.search(r"state +waiting.*group +audit", good(queue.job("get", "a")), re.S)

@@ -6,6 +6,7 @@
 #include <poll.h>
 
 #include "thebes/job_report.h"
+#include "thebes/station_queue.h"
 
 enum { JOB_LABEL_WIDTH = 12, OUTAGE_PAUSE_MS = 250 };
 
@@ -43,6 +44,8 @@ static void job_show(json_t *job, json_t *result)
 	output_line("job %s of queue %s", buf_str(&name), json_get_text(result, "station"));
 	output_field(
 		JOB_LABEL_WIDTH, "state", "%s%s%s", json_get_text(job, "state"), time.n ? ", " : "", buf_str(&time));
+	if (json_get_field(job, "group") && !json_field_is(job, "group", QUEUE_GROUP))
+		output_field(JOB_LABEL_WIDTH, "group", "%s", json_get_text(job, "group"));
 	output_field(JOB_LABEL_WIDTH, "attempts", "%lld", json_get_number(job, "deliveries"));
 	output_field(JOB_LABEL_WIDTH, "sequence", "@%s", json_get_text(job, "ref"));
 	if (json_get_field(job, "stored"))

@@ -107,7 +107,7 @@ async def test_an_id_needs_a_queue_and_copies_claim_none(server, connect):
     run, nc = cli(server), await connect(server)
     good(run("station", "add", "jobs", "--queue", "--batches", "atomic"))
     good(run("station", "add", "log"))
-    assert [await refusal(nc, job_id) for job_id in ("@1", "x" * 257)] == [INVALID] * 2
+    assert [await refusal(nc, job_id) for job_id in ("@1", "x" * 257, "")] == [INVALID] * 3
     assert await refusal(nc, "a", "log$1.final") == INVALID
     batch = {"Nats-Batch-Id": "1", "Nats-Batch-Sequence": "1"}
     await nc.publish("jobs$1.final", b"x", headers={"Thebes-Job-Id": "b", **batch})

@@ -6,6 +6,7 @@
 #include "thebes/consumer_pending.h"
 #include "thebes/station_by_name.h"
 #include "thebes/station_partitions.h"
+#include "thebes/stream/finished.h"
 #include "thebes/stream/schedules.h"
 
 #define GROWTH_PAUSE_NS SECONDS(10) /* for a growth that has failed */

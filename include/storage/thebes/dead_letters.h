@@ -57,6 +57,7 @@ struct dead_letter {
 	uint32_t bytes;                      /* of the message, as stream_msg_bytes */
 	struct slice group, subject, reason; /* group: the consumer's name; empty with DEAD_SCHEMA */
 	struct dead_copy copy;
+	bool is_id_reused; /* a later job has claimed its job id (format level 9) */
 };
 
 struct dead_letter_filter { /* zeroed: all */

@@ -85,8 +85,11 @@ static uint64_t stream_applied_index(const struct stream *s)
 
 static void reading_append_letter(void *arg, const struct dead_letter *l, uint64_t order)
 {
+	struct region_reading *r = arg;
+	struct item item = { .kind = ITEM_LETTER, .letter = *l, .order = order };
 	if (dead_id_is_local(l->id)) return;
-	item_append(arg, &(struct item) { .kind = ITEM_LETTER, .letter = *l, .order = order });
+	if (!(r->asked.flags & READ_TAKES_FINISHED)) item.letter.is_id_reused = false; /* below format level 9 */
+	item_append(&r->items, &item);
 }
 
 /* Those of later messages are sent with them. */
@@ -96,7 +99,7 @@ static bool reading_append_changed_letters(struct region_reading *r, const struc
 	r->head.order = r->asked.after_order;
 	for (size_t i = 0; i < CHANGED_LETTERS_MAX; i++) {
 		if ((l = dead_letters_next_changed(letters, &r->head.order)) == NULL) return true;
-		if (l->seq <= r->head.through) reading_append_letter(&r->items, l, r->head.order);
+		if (l->seq <= r->head.through) reading_append_letter(r, l, r->head.order);
 	}
 	return false;
 }
@@ -343,7 +346,7 @@ static void reading_append_message(struct region_reading *r, struct stream *s, c
 							  : ITEM_HELD;
 	ASSERT(m->seq > r->head.through);
 	const size_t before = r->items.n;
-	dead_letters_each_of_message(letters, m->seq, reading_append_letter, &r->items);
+	dead_letters_each_of_message(letters, m->seq, reading_append_letter, r);
 	if (kind == ITEM_HELD && r->items.n == before) { /* removed during the read, or not for this copy */
 		(void)reading_pass_removed(r, s, m->seq);
 		return;

@@ -14,11 +14,12 @@ enum dead_field {
 	FIELD_RESENT_TIME,
 	FIELD_DELIVERIES,
 	FIELD_RESENDS,
-	FIELD_IS_MESSAGE_LIVE,
+	FIELD_FLAGS,
 	FIELD_GROUP_BYTES,
 	FIELD_REASON_BYTES,
 	FIELD_COUNT
 };
+enum { DEAD_FLAG_MESSAGE_LIVE = 1, DEAD_FLAG_ID_REUSED = 2 };
 
 void archive_dead_counters_encode(struct buf *b, const struct dead_letters_state *state)
 {
@@ -37,8 +38,10 @@ bool archive_dead_counters_decode(struct slice text, struct dead_letters_state *
 void archive_dead_letter_encode(struct buf *b, const struct archive_dead_letter *a)
 {
 	const struct dead_letter *l = &a->letter;
+	const uint64_t flags =
+		(a->is_message_live ? DEAD_FLAG_MESSAGE_LIVE : 0u) | (l->is_id_reused ? DEAD_FLAG_ID_REUSED : 0u);
 	const uint64_t fields[FIELD_COUNT] = { l->id, l->seq, a->order, l->cause, (uint64_t)l->time_ns,
-		(uint64_t)l->resent_ns, l->deliveries, l->resends, a->is_message_live, l->group.n, l->reason.n };
+		(uint64_t)l->resent_ns, l->deliveries, l->resends, flags, l->group.n, l->reason.n };
 	for (size_t i = 0; i < FIELD_COUNT; i++) uvarint_append(b, fields[i]);
 	buf_append_slice(b, l->group);
 	buf_append_slice(b, l->reason);
@@ -57,7 +60,7 @@ bool archive_dead_letter_take(struct slice *in, struct archive_dead_letter *out)
 		[FIELD_RESENT_TIME] = { 0, INT64_MAX },
 		[FIELD_DELIVERIES] = { 0, UINT32_MAX },
 		[FIELD_RESENDS] = { 0, UINT32_MAX },
-		[FIELD_IS_MESSAGE_LIVE] = { 0, 1 },
+		[FIELD_FLAGS] = { 0, DEAD_FLAG_MESSAGE_LIVE | DEAD_FLAG_ID_REUSED },
 		[FIELD_GROUP_BYTES] = { 0, UINT8_MAX },
 		[FIELD_REASON_BYTES] = { 0, DEAD_REASON_BYTES_MAX },
 	};
@@ -66,7 +69,8 @@ bool archive_dead_letter_take(struct slice *in, struct archive_dead_letter *out)
 		if (uvarint_take(in, &f[i]) != OK || f[i] < bounds[i].min || f[i] > bounds[i].max) return false;
 	size_t group_n = f[FIELD_GROUP_BYTES], reason_n = f[FIELD_REASON_BYTES];
 	if (in->n < group_n + reason_n) return false;
-	*out = (struct archive_dead_letter) { .order = f[FIELD_ORDER], .is_message_live = f[FIELD_IS_MESSAGE_LIVE] };
+	*out = (struct archive_dead_letter) { .order = f[FIELD_ORDER],
+		.is_message_live = (f[FIELD_FLAGS] & DEAD_FLAG_MESSAGE_LIVE) != 0 };
 	out->letter = (struct dead_letter) { .id = f[FIELD_ID],
 		.seq = f[FIELD_SEQ],
 		.cause = (enum dead_cause)f[FIELD_CAUSE],
@@ -75,7 +79,8 @@ bool archive_dead_letter_take(struct slice *in, struct archive_dead_letter *out)
 		.deliveries = (uint32_t)f[FIELD_DELIVERIES],
 		.resends = (uint32_t)f[FIELD_RESENDS],
 		.group = slice_first(*in, group_n),
-		.reason = slice_of(in->p + group_n, reason_n) };
+		.reason = slice_of(in->p + group_n, reason_n),
+		.is_id_reused = (f[FIELD_FLAGS] & DEAD_FLAG_ID_REUSED) != 0 };
 	*in = slice_from(*in, group_n + reason_n);
 	if (out->letter.cause == DEAD_SCHEMA) return group_n == 0 && !out->letter.resent_ns && !out->is_message_live;
 	return group_n > 0 && slice_find(out->letter.group, '\0') < 0;

@@ -74,6 +74,18 @@ void job_ids_note_resent(struct machine *m, uint64_t seq)
 	if (reused && job_is_resent(m, seq)) reused->resent_seq = seq;
 }
 
+/* The mark outlasts the later job, which may leave no record. */
+static void job_mark_id_reused(struct machine *m, uint64_t seq)
+{
+	for (const struct dead_entry *e = sorted_map_get(&m->dead_letters.by_seq, seq), *next; e; e = next) {
+		struct dead_letter l = e->letter;
+		next = e->next_of_seq;
+		if (l.is_id_reused) continue;
+		l.is_id_reused = true;
+		dead_letters_put(&m->dead_letters, &l, e->order);
+	}
+}
+
 void job_ids_claim(struct machine *m, uint64_t seq, struct fingerprint id)
 {
 	uint64_t previous_seq = job_table_newest(&m->job_ids, id);
@@ -85,6 +97,8 @@ void job_ids_claim(struct machine *m, uint64_t seq, struct fingerprint id)
 	job_table_add(&m->job_ids, seq, id);
 	if (previous_seq == 0) return;
 
+	const struct finished_entry *record = finished_table_get(&m->finished, seq);
+	if (!record || previous_seq < record->first_seq) job_mark_id_reused(m, previous_seq);
 	job_ids_note_resent(m, previous_seq);
 	job_ids_note_resent(m, seq); /* a restore stores a dead letter before its message */
 }

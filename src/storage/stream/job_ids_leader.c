@@ -139,9 +139,19 @@ static struct job_id_holder job_ids_find_latest(const struct stream *s, struct f
 	return (struct job_id_holder) { job->is_delayed ? JOB_ID_DELAYED : JOB_ID_QUEUED, job->seq, true };
 }
 
+static bool dead_job_has_lost_id(const struct dead_letters *d, uint64_t seq)
+{
+	for (const struct dead_entry *e = sorted_map_get(&d->by_seq, seq); e; e = e->next_of_seq)
+		if (e->letter.is_id_reused) return true;
+	return false;
+}
+
 struct job_id_holder stream_find_job_id(const struct stream *s, struct slice id)
 {
-	return job_ids_find_latest(s, fingerprint_of_id(id));
+	const struct job_id_holder holder = job_ids_find_latest(s, fingerprint_of_id(id));
+	const bool is_former =
+		holder.state == JOB_ID_DEAD && dead_job_has_lost_id(&s->machine.dead_letters, holder.seq);
+	return is_former ? (struct job_id_holder) { .state = JOB_ID_UNKNOWN } : holder;
 }
 
 struct job_id_holder stream_request_job_id(const struct stream *s, struct stream_publish *m, struct slice id)

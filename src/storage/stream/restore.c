@@ -115,7 +115,9 @@ enum err dead_letters_restore_letter(struct stream *s, const struct dead_letter 
 	struct buf value = { 0 };
 	if (!stream_time_is_restorable(l->time_ns) || !stream_time_is_restorable(l->resent_ns)) return ERR_INVALID;
 	if (dead_id_is_local(l->id) && stream_level_refusal(s, LOCAL_GROUPS_FORMAT_LEVEL)) return ERR_INVALID;
-	dead_letter_encode(&value, l, order);
+	struct dead_letter letter = *l;
+	if (stream_level_refusal(s, JOB_IDS_FORMAT_LEVEL)) letter.is_id_reused = false;
+	dead_letter_encode(&value, &letter, order);
 	enum err e =
 		dead_restore_propose(s, DEAD_OP_RESTORE, (const uint64_t[]) { l->id, order }, 2, buf_slice(&value));
 	buf_deinit(&value);

@@ -171,3 +171,27 @@ async def test_a_dead_job_with_an_id_holds_back_a_growth(server, connect):
     good(run("job", "retry", "jobs", "a"))
     await pull(nc, b"+ACK")
     good(run("queue", "add", "jobs", "--partitions", 3))
+
+
+async def test_a_reused_id_never_names_the_earlier_dead_job_again(make_server, connect, tmp_path):
+    east, west = [await Region(make_server, connect, name).open() for name in ("east", "west")]
+    good(east.run("queue", "add", "jobs"))
+    old = (await add(east.nc, "x"))["seq"]
+    await pull(east.nc, b"+TERM")
+    assert "dead" in good(east.run("job", "get", "jobs", "x"))
+    await add(east.nc, "x")
+    await pull(east.nc, b"+ACK")
+    good(east.run("job", "rm", "jobs", "x"))
+    good(east.run("backup", tmp_path / "backup"))
+    await west.follow(east)
+    await become_equal(west, east, "jobs$1")
+    await west.promote()
+    restored = make_server(jetstream=True)
+    good(cli(restored)("restore", tmp_path / "backup"))
+    restored.stop()
+    restored.start()
+
+    for run in (west.run, cli(restored)):
+        assert [run("job", verb, "jobs", "x")[1].split(":")[0] for verb in ("get", "retry")] == ["unknown"] * 2
+        assert "dead" in good(run("job", "get", "jobs", f"@{old}"))
+        good(run("job", "retry", "jobs", f"@{old}"))

@@ -31,7 +31,7 @@ static inline bool job_id_is_taken(struct job_id_holder holder)
 /* Returns true if the header gives an id in a stream with this configuration. Elsewhere it has no effect. */
 bool stream_config_has_job_ids(const struct stream_config *c);
 /* Returns the unfinished job with the id, or else the newest dead or finished one. On a leader it includes jobs in
- * flight. Removals count when they are applied. */
+ * flight. Removals count when they are applied. A dead job whose id was reused is never returned. */
 struct job_id_holder stream_find_job_id(const struct stream *s, struct slice id);
 /* The same for admission: sets m->job_fingerprint, with which the proposed message claims the id. */
 struct job_id_holder stream_request_job_id(const struct stream *s, struct stream_publish *m, struct slice id);

@@ -56,6 +56,7 @@ static void dead_letters_add_failure(struct dead_letters *d, const struct dead_l
 	struct dead_letter next = *l;
 	next.resends = old ? old->letter.resends : 0;
 	next.resent_ns = 0;
+	next.is_id_reused = old && old->letter.is_id_reused;
 	if (old && dead_id_is_local(old->letter.id) != is_local) {
 		dead_letters_remove(d, old);
 		old = NULL;

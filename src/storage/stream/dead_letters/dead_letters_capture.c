@@ -7,15 +7,17 @@
  *   'jl'          u64 × 2, of local groups: last id or order above their base, discarded (format level 6)
  *   'l' + id (8)  u64 sequence | u64 order | i64 time | i64 time of the resend | u32 deliveries | u32 resends |
  *                 u32 bytes | u32 cause | u32 group n | u32 subject n | group | subject | reason
- *                 If the cause has the bit DEAD_HAS_COPY, u64 group | u64 sequence of the copy precede the texts. */
+ *                 If the cause has the bit DEAD_HAS_COPY, u64 group | u64 sequence of the copy precede the texts.
+ *                 The bit DEAD_ID_REUSED stands for is_id_reused. */
 #include "dead_letters/dead_letters_internal.h"
 
 enum { DEAD_HEAD_WORDS = 15, DEAD_HEAD_BYTES = DEAD_HEAD_WORDS * 8, DEAD_LETTER_BYTES = 56 };
 enum { DEAD_HAS_COPY = 0x100, DEAD_COPY_BYTES = 16 }; /* format level 3 */
+enum { DEAD_ID_REUSED = 0x200 };                      /* format level 9 */
 
 void dead_letter_encode(struct buf *b, const struct dead_letter *l, uint64_t order)
 {
-	uint32_t cause = l->cause | (l->copy.group ? DEAD_HAS_COPY : 0u);
+	uint32_t cause = l->cause | (l->copy.group ? DEAD_HAS_COPY : 0u) | (l->is_id_reused ? DEAD_ID_REUSED : 0u);
 	const uint64_t words[] = { l->seq, order, (uint64_t)l->time_ns, (uint64_t)l->resent_ns };
 	const uint32_t halves[] = { l->deliveries, l->resends, l->bytes, cause, (uint32_t)l->group.n,
 		(uint32_t)l->subject.n };
@@ -125,7 +127,7 @@ enum err dead_letters_restore(struct dead_letters *d, uint64_t id, struct slice 
 	if (dead_id_is_local(id) != dead_id_is_local(le64_get(value.p + 8))) return ERR_CORRUPT;
 	const uint8_t *p = value.p;
 	uint64_t order = le64_get(p + 8), group_n = le32_get(p + 48), subject_n = le32_get(p + 52);
-	uint32_t cause = le32_get(p + 44);
+	uint32_t cause = le32_get(p + 44) & ~(uint32_t)DEAD_ID_REUSED;
 	struct slice text = slice_from(value, DEAD_LETTER_BYTES);
 	struct dead_copy copy = { 0 };
 	if (cause & DEAD_HAS_COPY) {
@@ -146,7 +148,8 @@ enum err dead_letters_restore(struct dead_letters *d, uint64_t id, struct slice 
 		.group = slice_first(text, group_n),
 		.subject = slice_of(text.p + group_n, subject_n),
 		.reason = slice_from(text, group_n + subject_n),
-		.copy = copy };
+		.copy = copy,
+		.is_id_reused = (le32_get(p + 44) & DEAD_ID_REUSED) != 0 };
 	if (l.seq == 0 || l.seq == UINT64_MAX || !dead_order_is_free(d, order) || dead_entry_find(d, l.group, l.seq))
 		return ERR_CORRUPT;
 	dead_letters_put(d, &l, order);

@@ -195,3 +195,17 @@ async def test_a_reused_id_never_names_the_earlier_dead_job_again(make_server, c
         assert [run("job", verb, "jobs", "x")[1].split(":")[0] for verb in ("get", "retry")] == ["unknown"] * 2
         assert "dead" in good(run("job", "get", "jobs", f"@{old}"))
         good(run("job", "retry", "jobs", f"@{old}"))
+
+
+async def test_a_full_share_removes_the_finished_jobs_of_an_idle_queue(make_server, connect):
+    server = make_server(jetstream=True, config="memory_budget: 4MB")
+    run, nc = cli(server), await connect(server)
+    for name in ("idle", "jobs"):
+        good(run("queue", "add", name))
+    await add(nc, "done", "idle")
+    await pull(nc, b"+ACK", stream="idle$1")
+    count = 0
+    while FULL not in await asyncio.gather(*(refusal(nc, f"id-{count + n}") for n in range(500))):
+        count += 500
+        assert count < 30_000
+    until(lambda: run("job", "get", "idle", "done")[1].startswith("unknown"), "the eviction")

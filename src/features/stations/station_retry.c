@@ -94,9 +94,11 @@ static const char *named_outcome(json_t *answer)
 static void named_answered(struct station_job *job, unsigned part, json_t *answer)
 {
 	if (!retry_add_counts(job, answer) || !json_get_field(answer, "seq")) return;
-	(void)json_array_append_new(json_get_field(job->result, "jobs"),
+	json_t *row =
 		json_pack("{s:I,s:I,s:s}", "partition", (json_int_t)stream_partition_number(job->parts[part].stream),
-			"seq", json_get_number(answer, "seq"), "outcome", named_outcome(answer)));
+			"seq", json_get_number(answer, "seq"), "outcome", named_outcome(answer));
+	if (json_get_flag(answer, "id_taken")) json_field_set(row, "id_taken", json_true());
+	(void)json_array_append_new(json_get_field(job->result, "jobs"), row);
 }
 
 static void named_retry(struct station_job *job, unsigned item)

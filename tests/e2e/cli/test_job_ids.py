@@ -156,7 +156,7 @@ async def test_waiters_get_the_end_of_their_own_job_and_do_not_block_other_reque
     await queue.take(b"+TERM")
     [dead] = (await waiter)["jobs"]
     queue.add("a", "--delay", "1h")
-    assert dead["state"] == "dead" and "its id taken" in queue.job("retry", "@" + dead["ref"])[1]
+    assert dead["state"] == "dead" and "another unfinished job has its id" in queue.job("retry", "@" + dead["ref"])[1]
 
     queue.add("late", "--delay", "1h", "--key", "k")
     late, writer = queue.get("late")[2], await Queue(node, "writer").open(connect)

@@ -31,7 +31,7 @@ struct retry_run {
 	uint64_t counts[JOB_GONE], skipped_count;
 	enum job_state other_state; /* of one job that was not retried */
 	int64_t first_resent_ns;    /* 0: it has resent no dead letter */
-	bool has_more;
+	bool has_more, is_id_taken;
 	/* the step */
 	struct consumers *consumers; /* borrowed while dead letters are selected */
 	struct retry_batch batch;
@@ -83,6 +83,7 @@ static void retry_answer(struct retry_run *run, const char *problem /* NULL: non
 	json_put_u64(&b, "retried", retry_total(run));
 	json_put_u64(&b, "skipped", run->skipped_count);
 	if (r->seq) json_put_u64(&b, "seq", r->seq);
+	if (r->seq && run->is_id_taken) json_put_bool(&b, "id_taken", true);
 	if (run->other_state != JOB_GONE) json_put_str(&b, "other_state", job_state_name(run->other_state));
 	if (run->state == JOB_DEAD && run->first_resent_ns) json_put_i64(&b, "resent_ns", run->first_resent_ns);
 	if (problem) json_put_str(&b, "problem", problem);
@@ -215,7 +216,9 @@ static void dead_resent(struct stream_req *q)
 		const struct dead_letter *l =
 			dead_letters_get(stream_dead_letters(station_stream(s)), run->letter_ids[i]);
 		retry_count(run, JOB_DEAD, l && l->resent_ns == q->time_ns);
-		run->skipped_count += l && !l->resent_ns && stream_job_id_rival(station_stream(s), l->seq).seq;
+		const bool is_id_taken = l && !l->resent_ns && stream_job_id_rival(station_stream(s), l->seq).seq;
+		run->skipped_count += is_id_taken;
+		run->is_id_taken |= is_id_taken;
 	}
 	retrying_confirm(run, s);
 }

@@ -9,6 +9,7 @@ static const char *retry_explanation(json_t *job)
 	if (json_field_is(job, "outcome", "retried")) return "is due now";
 	if (json_field_is(job, "outcome", "running")) return "is running already";
 	if (json_field_is(job, "outcome", "waiting")) return "is waiting for a worker already";
+	if (json_get_flag(job, "id_taken")) return "cannot be retried while another unfinished job has its id";
 	if (json_field_is(job, "outcome", "skipped")) return "cannot be retried (" SKIP_REASONS ")";
 	return "is not retrying, delayed or dead: it is waiting, has finished, or got a new sequence when its delay "
 	       "ended";

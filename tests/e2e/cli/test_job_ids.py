@@ -156,7 +156,7 @@ async def test_waiters_get_the_end_of_their_own_job_and_do_not_block_other_reque
     await queue.take(b"+TERM")
     [dead] = (await waiter)["jobs"]
     queue.add("a", "--delay", "1h")
-    assert dead["state"] == "dead" and "its id taken" in queue.job("retry", "@" + dead["ref"])[1]
+    assert dead["state"] == "dead" and "another unfinished job has its id" in queue.job("retry", "@" + dead["ref"])[1]
 
     queue.add("late", "--delay", "1h", "--key", "k")
     late, writer = queue.get("late")[2], await Queue(node, "writer").open(connect)
@@ -211,7 +211,7 @@ async def test_each_user_sees_only_what_its_permissions_allow(node, connect):
     assert not {"job_id", "payload"} & set(lines(Queue(node, "writer").job("ls", "--state", "delayed", "--json"))[0])
 
     for user in ("counter", "stranger"):
-        bad(Queue(node, user).job("get", "completed"), 1)
+        bad(Queue(node, user).job("get", "completed"), 3)
     for user in ("reader", "viewer", "listed"):
         for verb, name in (("rm", "completed"), ("cancel", "waiting"), ("retry", "dead")):
             bad(Queue(node, user).job(verb, name), 1)
@@ -238,3 +238,42 @@ async def test_a_wait_outlasts_its_leader_and_an_outage_is_never_unknown(make_se
     three[2].kill()
     answers = await asyncio.gather(*(queue.ask(job_id=name, timeout=10**9) for name in "ax"))
     assert [(answer["outcome"], answer["jobs"]) for answer in answers] == [("unavailable", [])] * 2
+
+
+def test_a_lookup_that_fails_does_not_exit_like_unknown(node):
+    bad(Queue(node).job("get", "a"), 1, "no queue")
+    bad(Queue(node, "nobody").job("get", "a"), 3)
+    node.kill()
+    bad(Queue(node).job("get", "a"), 3)
+
+
+async def test_a_result_from_before_a_growth_is_not_taken_for_that_of_a_later_job(make_server, connect):
+    three = Nodes(make_server, config=USERS).start()
+    queue = await Queue(three[0]).open(connect, "--replicas", 1)
+    for name in "abcdef":
+        queue.add(name)
+        await queue.take(b"+ACK", '"old"')
+    good(queue.run("queue", "add", "jobs", "--partitions", 3))
+    for name in "abcdef":
+        queue.add(name)
+    jobs = {name: queue.get(name, "--wait", "1ms")[2] for name in "abcdef"}
+    assert {job["state"] for job in jobs.values()} == {"waiting"}
+
+    leaders = {name: await leader_of(queue.nc, job["stream"]) for name, job in jobs.items()}
+    first = await leader_of(queue.nc, "jobs$1")
+    name = next(name for name in leaders if leaders[name] != first)
+    queue = await Queue(three[int(first[1:])]).open(connect)
+    three[int(leaders[name][1:])].kill()
+    answer = await queue.ask(job_id=name, timeout=10**9)
+    assert (answer["outcome"], answer["jobs"]) == ("unavailable", [])
+
+
+async def test_answers_tell_that_another_group_has_yet_to_finish_the_job(node, connect):
+    queue = await Queue(node).open(connect, "--partitions", 1)
+    good(queue.run("group", "add", "jobs", "audit"))
+    queue.add("a")
+    await queue.take(b"+ACK")
+    assert queue.get("a")[2]["state"] == "completed"
+    bad(queue.job("add", "again", "--id", "a"), 1, "is waiting in another group")
+    good(queue.job("rm", "a"))
+    assert re.search(r"state +waiting.*group +audit", good(queue.job("get", "a")), re.S)

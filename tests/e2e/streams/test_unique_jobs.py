@@ -107,7 +107,7 @@ async def test_an_id_needs_a_queue_and_copies_claim_none(server, connect):
     run, nc = cli(server), await connect(server)
     good(run("station", "add", "jobs", "--queue", "--batches", "atomic"))
     good(run("station", "add", "log"))
-    assert [await refusal(nc, job_id) for job_id in ("@1", "x" * 257)] == [INVALID] * 2
+    assert [await refusal(nc, job_id) for job_id in ("@1", "x" * 257, "")] == [INVALID] * 3
     assert await refusal(nc, "a", "log$1.final") == INVALID
     batch = {"Nats-Batch-Id": "1", "Nats-Batch-Sequence": "1"}
     await nc.publish("jobs$1.final", b"x", headers={"Thebes-Job-Id": "b", **batch})
@@ -160,3 +160,52 @@ async def test_a_full_share_refuses_new_ids_and_a_restore_but_no_firing(make_ser
     await pull(nc, b"+ACK")
     good(run("queue", "purge", "jobs", "-y"))
     assert await refusal(nc, "later") is None
+
+
+async def test_a_dead_job_with_an_id_holds_back_a_growth(server, connect):
+    run, nc = cli(server), await connect(server)
+    good(run("queue", "add", "jobs"))
+    await add(nc, "a")
+    await pull(nc, b"+TERM")
+    bad(run("queue", "add", "jobs", "--partitions", 3), 1, "dead or unfinished jobs with an id")
+    good(run("job", "retry", "jobs", "a"))
+    await pull(nc, b"+ACK")
+    good(run("queue", "add", "jobs", "--partitions", 3))
+
+
+async def test_a_reused_id_never_names_the_earlier_dead_job_again(make_server, connect, tmp_path):
+    east, west = [await Region(make_server, connect, name).open() for name in ("east", "west")]
+    good(east.run("queue", "add", "jobs"))
+    old = (await add(east.nc, "x"))["seq"]
+    await pull(east.nc, b"+TERM")
+    assert "dead" in good(east.run("job", "get", "jobs", "x"))
+    await add(east.nc, "x")
+    await pull(east.nc, b"+ACK")
+    good(east.run("job", "rm", "jobs", "x"))
+    good(east.run("backup", tmp_path / "backup"))
+    await west.follow(east)
+    await become_equal(west, east, "jobs$1")
+    await west.promote()
+    restored = make_server(jetstream=True)
+    good(cli(restored)("restore", tmp_path / "backup"))
+    restored.stop()
+    restored.start()
+
+    for run in (west.run, cli(restored)):
+        assert [run("job", verb, "jobs", "x")[1].split(":")[0] for verb in ("get", "retry")] == ["unknown"] * 2
+        assert "dead" in good(run("job", "get", "jobs", f"@{old}"))
+        good(run("job", "retry", "jobs", f"@{old}"))
+
+
+async def test_a_full_share_removes_the_finished_jobs_of_an_idle_queue(make_server, connect):
+    server = make_server(jetstream=True, config="memory_budget: 4MB")
+    run, nc = cli(server), await connect(server)
+    for name in ("idle", "jobs"):
+        good(run("queue", "add", name))
+    await add(nc, "done", "idle")
+    await pull(nc, b"+ACK", stream="idle$1")
+    count = 0
+    while FULL not in await asyncio.gather(*(refusal(nc, f"id-{count + n}") for n in range(500))):
+        count += 500
+        assert count < 30_000
+    until(lambda: run("job", "get", "idle", "done")[1].startswith("unknown"), "the eviction")

@@ -31,7 +31,7 @@ static inline bool job_id_is_taken(struct job_id_holder holder)
 /* Returns true if the header gives an id in a stream with this configuration. Elsewhere it has no effect. */
 bool stream_config_has_job_ids(const struct stream_config *c);
 /* Returns the unfinished job with the id, or else the newest dead or finished one. On a leader it includes jobs in
- * flight. Removals count when they are applied. */
+ * flight. Removals count when they are applied. A dead job whose id was reused is never returned. */
 struct job_id_holder stream_find_job_id(const struct stream *s, struct slice id);
 /* The same for admission: sets m->job_fingerprint, with which the proposed message claims the id. */
 struct job_id_holder stream_request_job_id(const struct stream *s, struct stream_publish *m, struct slice id);
@@ -42,7 +42,7 @@ bool stream_has_job_id(const struct stream *s, uint64_t seq);
  * letter is not resent while there is one. */
 struct job_id_holder stream_job_id_rival(const struct stream *s, uint64_t seq);
 uint64_t stream_job_id_count(const struct stream *s); /* including dead and finished jobs */
-/* Returns true if a job with an id may be unfinished, stored or in flight. */
+/* Returns true if a job with an id may be unfinished or dead, stored or in flight. */
 bool stream_has_taken_job_ids(const struct stream *s);
 
 /* Returns how full the memory for ids and finished jobs is, on the worst of the stream's voters. */

@@ -6,6 +6,7 @@
 #include <poll.h>
 
 #include "thebes/job_report.h"
+#include "thebes/station_queue.h"
 
 enum { JOB_LABEL_WIDTH = 12, OUTAGE_PAUSE_MS = 250 };
 
@@ -43,6 +44,8 @@ static void job_show(json_t *job, json_t *result)
 	output_line("job %s of queue %s", buf_str(&name), json_get_text(result, "station"));
 	output_field(
 		JOB_LABEL_WIDTH, "state", "%s%s%s", json_get_text(job, "state"), time.n ? ", " : "", buf_str(&time));
+	if (json_get_field(job, "group") && !json_field_is(job, "group", QUEUE_GROUP))
+		output_field(JOB_LABEL_WIDTH, "group", "%s", json_get_text(job, "group"));
 	output_field(JOB_LABEL_WIDTH, "attempts", "%lld", json_get_number(job, "deliveries"));
 	output_field(JOB_LABEL_WIDTH, "sequence", "@%s", json_get_text(job, "ref"));
 	if (json_get_field(job, "stored"))
@@ -107,6 +110,7 @@ static json_t *wait_body_new(const struct options *o, const char *job_id, const 
 static int lookup_run(struct nats_conn *conn, const struct options *o, const char *word, json_t *wait_body)
 {
 	const uint64_t began_ns = clock_ns(), wait_ns = option_is_given(o, OPTION_wait_ns) ? o->wait_ns : 0;
+	const bool is_get = wait_body == NULL;
 	struct api_failure f;
 	json_t *result = NULL;
 	int code;
@@ -124,6 +128,8 @@ static int lookup_run(struct nats_conn *conn, const struct options *o, const cha
 		if (code == EXIT_PARTIAL && left_ns) (void)poll(NULL, 0, OUTAGE_PAUSE_MS);
 	} while ((code == EXIT_PARTIAL || code == EXIT_JOB_UNFINISHED) && clock_ns() - began_ns < wait_ns);
 
+	/* The code of "unknown" needs certainty that there is no such job. */
+	if (f.code && is_get && !reply_is_error(result, JS_STATION_NOT_FOUND)) code = EXIT_PARTIAL;
 	(void)json_object_del(result, "type");
 	if (f.code)
 		station_find_fail(o, result, &f);

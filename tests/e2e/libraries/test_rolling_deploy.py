@@ -8,7 +8,7 @@ from collections import Counter
 import pytest
 
 from libraries.installed import LANGUAGES
-from libraries.test_libraries import USERS
+from libraries.test_queue_libraries import USERS
 from support.cli_run import good, lines, thebes
 from support.harness import until
 from support.replicas import Nodes

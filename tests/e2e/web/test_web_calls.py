@@ -69,7 +69,7 @@ def test_a_large_body_is_read_only_after_the_login_and_up_to_its_limit(shop, ann
 
     for parts, status in ((3, 404), (5, 413)):  # of 60 kB each; the limit is 256 KiB
         body = [b'{"handles": ["x"]}', *[b" " * 60_000] * parts]
-        answer = ann.post("stations/nothing/groups/g/ack", data=iter(body), headers={"Content-Type": "application/json"})
+        answer = ann.post("stations/nothing/groups/g/nak", data=iter(body), headers={"Content-Type": "application/json"})
         assert answer.status == status, answer
 
     idle = gauge(shop, "memory_used")

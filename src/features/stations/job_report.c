@@ -128,7 +128,6 @@ json_t *job_counts_of_stream(json_t *info, json_t *consumers)
 				(json_get_field(info, "state.delayed") ? schedules : 0));
 	}
 	counts_set(counts, JOB_DEAD, json_get_number(counts, job_state_name(JOB_DEAD)) + other_letters);
-	job_counts_set_finished(counts, info);
 	return counts;
 }
 

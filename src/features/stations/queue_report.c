@@ -92,6 +92,7 @@ static void queue_report_add_partition(json_t *report, const struct job_part *p,
 	for (enum job_state state = JOB_WAITING; consumer && state < JOB_DEAD; state++)
 		if (json_object_set(counts, job_state_name(state), json_object_get(own, job_state_name(state))) != 0)
 			(void)json_object_del(counts, job_state_name(state));
+	job_counts_set_finished(counts, p->info);
 	job_counts_add(report, "jobs", counts);
 	json_decref(counts);
 	json_decref(own);

@@ -140,6 +140,7 @@ async def test_oldest_finished_jobs_go_beyond_the_count(node, connect):
     QueueClient(node.port).run("jobs", 102_000)
     await eventually(lambda: get(nc, seq=nth_seq(2000)), lambda job: job["state"] == "unknown", "the eviction")
     assert 99_000 < lines(queue.run("queue", "info", "jobs", "--json"))[0]["jobs"]["completed"] <= 100_000
+    assert not any(lines(queue.run("station", "info", "jobs", "--json"))[0]["jobs"].values())
 
 
 async def test_full_disk_completes_jobs_without_results_and_evicts_finished_ones(on_tmpfs, connect):

@@ -112,7 +112,7 @@ def test_jobs_are_added_counted_and_cancelled(site):
     assert taken["error"] == "taken" and "waiting" in taken["message"] and slow["id"] is None
     later = producer.call("add", {"name": "later"}, delay=3600)
     producer.call("add", "text", id="unwanted")
-    counts = {"delayed": 1, "dead": 0, "completed": 0, "cancelled": 0}
+    counts = {"delayed": 1, "dead": 0}
     assert producer.call("counts") == counts
     assert reader.call("counts") == counts | {"waiting": 3, "running": 0, "retrying": 0}
 

@@ -207,7 +207,7 @@ int cli_dls_ls(struct nats_conn *conn, const struct options *o)
 /* A terminal gets the lines of a traceback as lines. */
 static void dls_show_field(const char *label, struct slice text)
 {
-	for (; text.n; label = "") {
+	for (; text.p && text.n; label = "") {
 		const ptrdiff_t end = terminal_width() ? slice_find(text, '\n') : -1;
 		const struct slice line = end < 0 ? text : slice_first(text, (size_t)end);
 		const bool has_tab = terminal_width() && slice_has_prefix(line, SLICE("\t"));

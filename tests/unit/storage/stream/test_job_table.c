@@ -127,7 +127,7 @@ static void an_id_takes_at_most_64_bytes_also_as_a_rare_survivor(void **state)
 		job_table_add(&t, HIGH_SEQ + i * STEP, id_of(i));
 		if (t.count % SAMPLE_EVERY == 0) expect_small(&t, before_bytes, &growing_bytes);
 	}
-	for (uint64_t i = 0; t.count > 4 * SAMPLE_EVERY; i++) {
+	for (uint64_t i = 0; t.count > (size_t)4 * SAMPLE_EVERY; i++) {
 		job_table_remove(&t, HIGH_SEQ + i * STRIDE % COUNT * STEP);
 		if (t.count % SAMPLE_EVERY == 0) expect_small(&t, before_bytes, &shrinking_bytes);
 	}

@@ -106,7 +106,7 @@ const settings = (group) =>
 			"div.stack",
 			facts([
 				group.backoff.length ? ["Backoff", group.backoff.map(duration).join(", ")] : ["Ack wait", duration(group.ack_wait)],
-				group.auto_renew > 0 && ["Job timeout", duration(group.auto_renew)],
+				!!group.auto_renew && ["Job timeout", duration(group.auto_renew)],
 				["Retry delays", group.retry_delay?.map(duration).join(", ") ?? "None"],
 				["Maximum deliveries", group.max_deliveries > 0 ? count(group.max_deliveries) : "No limit"],
 				["Filter", group.where ? h("code", group.where) : "All messages"],

@@ -121,19 +121,21 @@ static enum err host_resolve(
 
 static uint64_t timeval_ns(struct timeval t) { return (uint64_t)t.tv_sec * NS_PER_S + (uint64_t)t.tv_usec * NS_PER_US; }
 
-/* Returns the resident memory of a process, or for pid 0 of this one. The kernel answers from counters, without waiting. */
+/* Returns the resident memory of a process, or for pid 0 of this one. The kernel answers from counters, without
+ * waiting. It allocates nothing, so a walk of the heap on another thread does not hold it up. */
 static uint64_t memory_resident(int pid, bool has_files)
 {
 	char text[128] = "/proc/self/statm", *at;
 	uint64_t pages = 0;
 	if (pid) (void)snprintf(text, sizeof text, "/proc/%d/statm", pid);
-	FILE *f = fopen(text, "re");
-	if (!f) return 0;
-	if (fgets(text, sizeof text, f) && (at = strchr(text, ' ')) != NULL) {
+	const int fd = open(text, O_RDONLY | O_CLOEXEC);
+	if (fd < 0) return 0;
+	memset(text, 0, sizeof text);
+	if (read(fd, text, sizeof text - 1) > 0 && (at = strchr(text, ' ')) != NULL) {
 		pages = strtoull(at, &at, 10);
 		if (!has_files) pages -= u64_min(pages, strtoull(at, NULL, 10));
 	}
-	(void)fclose(f);
+	(void)close(fd);
 	return pages * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 

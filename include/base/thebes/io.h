@@ -172,6 +172,18 @@ must_check enum err io_spawn(
 /* Kills the process if it still runs, and frees the handle. No callback follows. */
 void io_child_close(struct io_child *c);
 
+struct io_memory_limit {
+	uint64_t bytes; /* for this process and its children together */
+	/* Returns the memory of a process; pid 0 is this one. Called on any thread, and never replaced. */
+	uint64_t (*measure)(void *arg, int pid);
+	void *arg;
+};
+/* From now on, all children are suspended whenever the limit is exceeded, even while the loop is busy. Their owner must
+ * notice the excess by itself, and close some. */
+void io_children_limit(struct io *io, const struct io_memory_limit *limit);
+/* Returns a time in which this process and its children cannot take `free_bytes`: from 2 ms to a second. */
+uint64_t io_memory_check_ns(uint64_t free_bytes, uint64_t child_count);
+
 /* ---- workers ---- */
 
 enum io_pool {

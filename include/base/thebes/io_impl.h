@@ -52,6 +52,8 @@ struct io_ops {
 
 	enum err (*spawn)(struct io *io, const char *const *argv, struct io_spawned *out);
 	void (*child_close)(struct io_child *c);
+	/* NULL: children take no memory while the loop is busy. */
+	void (*children_limit)(struct io *io, const struct io_memory_limit *limit);
 
 	void (*job_submit)(struct io *io, enum io_pool pool, struct io_job *j);
 	/* NULL: jobs never pause. */

@@ -45,7 +45,8 @@ void worker_log_deinit(struct worker_log *log);
 /* ---- all workers of a node ---- */
 
 struct workers_memory {
-	/* Returns the resident memory of a process, without the pages of files. Pid 0 is the server. NULL: no limit applies. */
+	/* Returns the resident memory of a process, without the pages of files. Pid 0 is the server. Called on any
+	 * thread. NULL: no limit applies. */
 	uint64_t (*measure)(void *arg, int pid);
 	void *measure_arg;
 	uint64_t node_bytes;    /* what the server and its workers may use together; 0: unknown */

@@ -239,6 +239,19 @@ enum err io_spawn(struct io *io, const char *const *argv, io_exit_fn *on_exit, v
 
 void io_child_close(struct io_child *c) { c->io->ops->child_close(c); }
 
+void io_children_limit(struct io *io, const struct io_memory_limit *limit)
+{
+	if (io->ops->children_limit) io->ops->children_limit(io, limit);
+}
+
+uint64_t io_memory_check_ns(uint64_t free_bytes, uint64_t child_count)
+{
+	const uint64_t growth_bytes_per_ms = 2 * MIB; /* of a process that only touches new pages */
+	const uint64_t growing_max = 8;               /* children that are taken to grow at that rate at once */
+	const uint64_t ms = free_bytes / (growth_bytes_per_ms * (u64_min(child_count, growing_max) + 1));
+	return MILLIS(u64_max(2, u64_min(ms, 1000)));
+}
+
 /* ---- workers and files ---- */
 
 void io_job_submit(struct io *io, enum io_pool pool, struct io_job *j)

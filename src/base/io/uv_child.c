@@ -12,20 +12,25 @@
 
 #include "uv_io.h"
 
-struct uv_child {
-	struct io_child base;
-	struct list link; /* on uv_io.children until it is reaped and closed */
-	uv_signal_t signal;
-	pid_t pid; /* 0: reaped */
-	bool is_closed;
-};
-
 static void child_handle_closed(uv_handle_t *handle) { mem_free(handle->data); }
 
 static void child_release(struct uv_child *c)
 {
+	struct uv_children *all = &uv_io_of(c->base.io)->children;
+	uv_children_lock(all);
 	list_remove(&c->link);
+	uv_children_unlock(all);
 	uv_close((uv_handle_t *)&c->signal, child_handle_closed);
+}
+
+/* Returns false while the child runs. Under the lock, so that the thread never signals a pid that is free again. */
+static bool child_reap(struct uv_child *c, int *status)
+{
+	struct uv_children *all = &uv_io_of(c->base.io)->children;
+	uv_children_lock(all);
+	if (waitpid(c->pid, status, WNOHANG) != 0) c->pid = 0;
+	uv_children_unlock(all);
+	return c->pid == 0;
 }
 
 static void child_on_signal(uv_signal_t *handle, int signum)
@@ -33,8 +38,7 @@ static void child_on_signal(uv_signal_t *handle, int signum)
 	struct uv_child *c = handle->data;
 	int status = 0;
 	(void)signum;
-	if (c->pid == 0 || waitpid(c->pid, &status, WNOHANG) == 0) return;
-	c->pid = 0;
+	if (c->pid == 0 || !child_reap(c, &status)) return;
 	uv_io_enter(uv_io_of(c->base.io));
 	const struct io_exit how = { .code = WIFEXITED(status) ? WEXITSTATUS(status) : 0,
 		.signal = WIFSIGNALED(status) ? WTERMSIG(status) : 0 };
@@ -58,12 +62,14 @@ void uv_child_close(struct io_child *child)
 void uv_children_deinit(struct uv_io *u)
 {
 	struct list *node;
-	while ((node = list_first(&u->children)) != NULL) {
+	uv_children_stop_thread(&u->children);
+	while ((node = list_first(&u->children.list)) != NULL) {
 		struct uv_child *c = CONTAINER_OF(node, struct uv_child, link);
 		ASSERT(c->is_closed && c->pid != 0);
 		while (waitpid(c->pid, NULL, 0) < 0 && errno == EINTR) {}
 		child_release(c);
 	}
+	ASSERT(pthread_cond_destroy(&u->children.changed) == 0 && pthread_mutex_destroy(&u->children.mutex) == 0);
 }
 
 /* Returns 0 or an errno. /proc/self/exe is the running program, also after its file was replaced or removed. The
@@ -115,13 +121,16 @@ enum err uv_child_spawn(struct io *io, const char *const *argv, struct io_spawne
 	}
 	c->base.io = io;
 	c->signal.data = c;
-	list_push_back(&u->children, &c->link);
 	e = uv_err(uv_signal_start(&c->signal, child_on_signal, SIGCHLD));
 	if (e == OK) e = child_pair_open(u, &out->socket, &socket_fd);
 	if (e == OK) e = child_pair_open(u, &out->output, &output_fd);
 	if (e == OK) e = uv_err(child_exec(argv, socket_fd, output_fd, &c->pid));
 	if (socket_fd >= 0) (void)close(socket_fd);
 	if (output_fd >= 0) (void)close(output_fd);
+	if (e != OK) c->pid = 0;
+	uv_children_lock(&u->children);
+	list_push_back(&u->children.list, &c->link);
+	uv_children_unlock(&u->children);
 	if (e != OK) {
 		if (out->socket) uv_net_close(out->socket);
 		if (out->output) uv_net_close(out->output);

@@ -4,7 +4,7 @@
  *   uv_loop.c  the loop, turns, timers, randomness, signals    uv_net.c   streams and listeners
  *   uv_work.c  pools of worker threads                          uv_disk.c  files: blocking calls, no loop
  *   uv_child.c child processes                                  uv_load.c  the load of the loop
- *   uv_threads.h  I/O threads */
+ *   uv_child_memory.c  their memory limit                       uv_threads.h  I/O threads */
 #ifndef THEBES_SRC_IO_UV_IO_H
 #define THEBES_SRC_IO_UV_IO_H
 
@@ -60,6 +60,26 @@ struct uv_load {
 	struct io_load last;         /* of the previous window */
 };
 
+struct uv_child {
+	struct io_child base;
+	struct list link; /* on uv_children.list until it is reaped and closed */
+	uv_signal_t signal;
+	pid_t pid; /* 0: reaped */
+	bool is_closed;
+	bool is_suspended; /* belongs to uv_children.thread */
+};
+/* The loop changes the fields below the line, and the pid of a listed child, only under the mutex. */
+struct uv_children {
+	pthread_t thread; /* enforces the limit */
+	bool has_thread;
+	pthread_mutex_t mutex;
+	pthread_cond_t changed;
+	/* ---- */
+	struct list list; /* of uv_child.link */
+	struct io_memory_limit limit;
+	bool is_stopping;
+};
+
 struct uv_io {
 	struct io io;
 	uv_loop_t loop;
@@ -74,10 +94,10 @@ struct uv_io {
 	struct uv_spin spin;
 	_Atomic(pthread_t) loop_thread;
 	size_t stream_count, listener_count;
-	int tree_fd;          /* owned, or -1: opened before the writes whose errors syncfs reports */
-	uint8_t *scratch;     /* owned, allocated at the first read */
-	struct list signals;  /* of uv_signal_handler.link */
-	struct list children; /* of uv_child.link */
+	int tree_fd;         /* owned, or -1: opened before the writes whose errors syncfs reports */
+	uint8_t *scratch;    /* owned, allocated at the first read */
+	struct list signals; /* of uv_signal_handler.link */
+	struct uv_children children;
 	uint8_t random_bytes[UV_IO_RANDOM_BYTES];
 	size_t random_left;
 	bool is_stopped;   /* io_uv_stop: io_uv_run returns */
@@ -157,6 +177,11 @@ enum err uv_child_spawn(struct io *io, const char *const *argv, struct io_spawne
 void uv_child_close(struct io_child *c);
 /* Waits for the children that were killed; all must be closed. */
 void uv_children_deinit(struct uv_io *u);
+void uv_children_init(struct uv_children *all);
+void uv_children_limit(struct io *io, const struct io_memory_limit *limit);
+void uv_children_lock(struct uv_children *all);
+void uv_children_unlock(struct uv_children *all); /* and makes the thread check again */
+void uv_children_stop_thread(struct uv_children *all);
 
 enum err uv_disk_open(struct io *io, const char *path, unsigned flags, struct io_file **out);
 void uv_disk_close(struct io_file *f);

@@ -426,6 +426,7 @@ static const struct io_ops uv_io_ops = {
 	.listener_close = uv_net_listener_close,
 	.spawn = uv_child_spawn,
 	.child_close = uv_child_close,
+	.children_limit = uv_children_limit,
 	.job_submit = uv_work_submit,
 	.job_pause = uv_work_pause,
 	.job_resume = uv_work_resume,
@@ -463,7 +464,7 @@ enum err io_uv_new(struct io **out)
 	io_init(&u->io, &uv_io_ops);
 	u->tree_fd = -1;
 	list_init(&u->signals);
-	list_init(&u->children);
+	uv_children_init(&u->children);
 	u->loop_thread = pthread_self();
 	/* A write to a closed connection returns an error instead of raising a signal. */
 	(void)signal(SIGPIPE, SIG_IGN);

@@ -3,14 +3,11 @@
  * version 2 of control groups, Kubernetes has it kill all processes of a container together.
  *
  * Most workers use a small part of their own limit, so reserving the limits would leave room for very few. Their
- * memory is measured instead, so often that they cannot reach the node's limit between two measurements. */
+ * memory is measured instead, so often that they cannot reach the node's limit between two measurements. If
+ * the loop is late for one, `io` suspends them at that limit. */
 #include "process.h"
 
-#define CHECK_MIN_NS MILLIS(2)
-#define CHECK_MAX_NS SECONDS(1)
-#define GROWTH_BYTES_PER_MS (2 * MIB) /* of a process that only touches new pages */
-#define UNMEASURED_BYTES (32 * MIB)   /* for page tables, sockets and the code of programs */
-enum { GROWING_MAX = 8 };             /* processes that are taken to grow at that rate at once */
+#define UNMEASURED_BYTES (32 * MIB) /* for page tables, sockets and the code of programs */
 
 static struct worker *worker_at(struct list *link) { return CONTAINER_OF(link, struct worker_process, link)->worker; }
 
@@ -105,7 +102,10 @@ static void memory_check_fire(struct io_timer *t)
 {
 	struct workers *all = CONTAINER_OF(t, struct workers, memory.timer);
 	struct workers_memory *m = &all->memory;
-	const uint64_t left = bytes_left(m->node_bytes, m->measure(m->measure_arg, 0) + UNMEASURED_BYTES);
+	const struct io_memory_limit limit = { bytes_left(m->node_bytes, UNMEASURED_BYTES), m->measure,
+		m->measure_arg };
+	const uint64_t left = bytes_left(limit.bytes, m->measure(m->measure_arg, 0));
+	io_children_limit(all->io, &limit);
 	m->room_bytes = u64_min(m->allowed_bytes, left);
 	LIST_EACH (at, &all->processes) {
 		struct worker *w = worker_at(at);
@@ -113,10 +113,7 @@ static void memory_check_fire(struct io_timer *t)
 	}
 	while (!workers_have_room(all, 0)) workers_end_one(all);
 	if (all->count == 0) return;
-	/* The server is one more process that grows. */
-	uint64_t rate = GROWTH_BYTES_PER_MS * (u64_min(all->count, GROWING_MAX) + 1);
-	uint64_t ns = MILLIS(bytes_left(left, workers_resident_bytes(all)) / rate);
-	io_timer_start(all->io, t, u64_max(CHECK_MIN_NS, u64_min(ns, CHECK_MAX_NS)));
+	io_timer_start(all->io, t, io_memory_check_ns(bytes_left(left, workers_resident_bytes(all)), all->count));
 }
 
 void workers_watch_memory(struct workers *all)

@@ -2,6 +2,9 @@
 foreach(part io uv_loop uv_spin uv_net uv_threads uv_disk uv_work)
 	thebes_test(unit_io_${part} SOURCES test_${part}.c MODULES io base PRIVATE_OF io LIBS PkgConfig::UV Threads::Threads)
 endforeach()
+if(NOT CMAKE_CROSSCOMPILING) # under qemu, a program cannot start itself again
+	thebes_test(unit_io_uv_child SOURCES test_uv_child.c MODULES io base)
+endif()
 # The same server and clients as tests/sim/test_sim_echo.c.
 thebes_test(unit_io_echo SOURCES test_echo.c ${CMAKE_SOURCE_DIR}/tests/sim/echo_server.c MODULES io base)
 # In the simulator.

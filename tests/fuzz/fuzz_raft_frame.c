@@ -54,6 +54,14 @@ static void append_check(const struct frame *f, struct slice in)
 	frame_out_deinit(&out);
 }
 
+static void history_check(const struct frame *f)
+{
+	const struct history *log = &f->history.log;
+	struct term_start last = history_last_term_start(log->term_starts);
+	ASSERT(history_is_valid(log) && f->history.commit <= log->last);
+	ASSERT(last.index <= log->last && last.term <= f->term);
+}
+
 static void frame_take(struct slice in)
 {
 	struct frame f;
@@ -62,8 +70,13 @@ static void frame_take(struct slice in)
 		ASSERT(why && why[0]);
 		return;
 	}
-	ASSERT((f.term > 0) == (f.kind < FRAME_CONFIRM) && f.term < FRAME_NUMBER_MAX && f.from && f.to);
-	if (f.kind == FRAME_CONFIRM) ASSERT(f.confirm.rows.n % FRAME_CONFIRM_ROW_BYTES == 0);
+
+	bool is_round = f.kind == FRAME_CONFIRM || f.kind == FRAME_CONFIRM_RESULT;
+	bool has_term = !is_round && f.kind != FRAME_FETCH && f.kind != FRAME_FETCH_RESULT;
+	ASSERT((f.term > 0) == has_term && f.term < FRAME_NUMBER_MAX && f.from && f.to);
+	if (is_round) ASSERT(f.group == 0 && f.confirm.rows.n % FRAME_CONFIRM_ROW_BYTES == 0);
+	if (f.kind == FRAME_RECEIVED) ASSERT(f.received.last_index < FRAME_NUMBER_MAX);
+	if (f.kind == FRAME_HISTORY) history_check(&f);
 	if (f.kind == FRAME_FETCH) ASSERT((f.fetch.seq == 0) != (f.fetch.from == 0));
 	if (f.kind == FRAME_APPEND) append_check(&f, in);
 	if (frame_begins_install(&f)) ASSERT(f.install_begin.index > 0 && f.install_begin.index_term <= f.term);

@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Copies the disks of a site, and puts them back in the ways that backup.md, cluster.md and members.md describe."""
 import asyncio
+import json
 import signal
 import subprocess
 import uuid
 from pathlib import Path
 
+from model.ledger import Difference
 from model.restores.plan import TARGET_NODE
 from model.sites import Retry, patiently
 from support.harness import until
@@ -102,8 +104,19 @@ async def recover_until_ready(site):
     async def attempt():
         if reasons := [reason for each in site.nodes if (reason := await asyncio.to_thread(trouble, each))]:
             _, _, err = await site.run("cluster", "recover", "--accept-loss", user="operator")
+            await accept_older_copies(site)
             raise Retry(f"the cluster is not ready after thebes cluster recover: {reasons} {err.strip()}")
     await patiently(attempt)
+
+
+async def accept_older_copies(site):
+    """A stream whose only replica is on an older copy is read-only until the operator follows the doctor's advice."""
+    _, out, _ = await site.run("doctor", "--json")
+    for finding in json.loads(out or "{}").get("findings", []):
+        if finding["check"] == "stream_damaged" and "older copy" in finding["summary"]:
+            if (await site.api(f"STREAM.INFO.{finding['stream']}"))["config"]["num_replicas"] > 1:
+                raise Difference(f"the doctor advises to accept a loss in a replicated stream: {finding}")
+            await site.command("station", "recover", finding["station"], "--accept-loss")
 
 
 WAYS = {way.__name__: way for way in (disks, apart, newest_last, node, recover)}

@@ -1,13 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """Power cuts in a hurried checkpoint, which syncs the segments of more than eight streams with one syncfs. No other code makes that call.
 
-A checkpoint is hurried if at most one slot is free. With four slots that is true of the second one, whatever the speed of the machine:
-the first slot is kept until it ends (S13), it copies the second, and the third is being written."""
+A checkpoint is hurried if at most one slot is free. With four slots that is true of the second one: the first slot is
+kept until it ends (S13), it copies the second, and the third is being written. This needs an idle journal when the
+third slot begins. With a block of the second still in flight, a checkpoint without entries frees the first slot, and
+the one that copies the second is hurried late or never."""
 import asyncio
-import contextlib
 import json
 import signal
-import subprocess
+import struct
 import urllib.request
 
 import pytest
@@ -21,6 +22,12 @@ pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.durability,
 
 CONFIG = 'http: "127.0.0.1:-1"\nmax_payload: 64KB\njournal { slot_size: 1MB, slot_count: 4 }'
 OLD, NEW = [f"OLD{n}" for n in range(6)], [f"NEW{n}" for n in range(6)]
+FILLER_BYTES = 60_000
+
+# docs/internals/storage.md#block
+BLOCK_HEAD = struct.Struct("<6xH8xQ24xI12x")  # flags, block number, body_bytes
+BLOCK_MAGIC, BLOCK_CLOSING, SECTOR_BYTES = b"TBLK", 2, 4096
+START_BLOCKS = 1  # log_blocks does not count the block that the start writes
 
 
 class Streams:
@@ -28,6 +35,7 @@ class Streams:
 
     def __init__(self, server, nc):
         self.server, self.js, self.acked = server, nc.jetstream(timeout=60), {}
+        self.second_slot = server.store / "jetstream" / "journal" / "01"
 
     async def publish(self, names, count=5, size=1000):
         for name in names:
@@ -40,23 +48,48 @@ class Streams:
 
     async def fill_slots(self, count):
         """Writes a little more than so many slots. Uses a stream of its own, so that later checkpoints sync no segment of the others."""
-        await self.publish(["FILLER"], 20 * count, 60_000)
+        await self.publish(["FILLER"], 20 * count, FILLER_BYTES)
 
-    def checkpoint_count(self):
+    def counter(self, name):
         with urllib.request.urlopen(f"{self.server.monitoring}/varz", timeout=60) as page:
-            return json.load(page)["thebes"]["counters"]["log_rounds"]
+            return json.load(page)["thebes"]["counters"][name]
+
+    def second_slot_end(self):
+        """Returns the flags and the number of the last block in the second slot, and the free bytes behind it."""
+        slot = self.second_slot.read_bytes()
+        offset = max(at for at in range(0, len(slot), SECTOR_BYTES) if slot.startswith(BLOCK_MAGIC, at))
+        flags, number, body_bytes = BLOCK_HEAD.unpack_from(slot, offset)
+        return flags, number, (len(slot) - offset - BLOCK_HEAD.size - body_bytes) // SECTOR_BYTES * SECTOR_BYTES
+
+    def is_journal_idle(self):
+        """A closing block follows the last write after a pause, unless the slot is full."""
+        flags, number, free_bytes = self.second_slot_end()
+        return (flags & BLOCK_CLOSING or free_bytes == 0) and number == START_BLOCKS + self.counter("log_blocks")
+
+    def free_bytes_when_idle(self):
+        until(self.is_journal_idle, "an idle journal")
+        return self.second_slot_end()[-1]
 
     async def prepare(self):
-        """After this, filling a slot starts the hurried checkpoint. It appends to the segments of OLD, and creates those of NEW."""
+        """After this, the next filler message begins the third slot and starts the hurried checkpoint. That appends to
+        the segments of OLD, and creates those of NEW."""
         await self.publish(OLD)
-        await self.fill_slots(1)
-        assert until(self.checkpoint_count, "the first checkpoint") == 1
+        while self.counter("log_slots_begun") < 2:
+            await self.publish(["FILLER"], 1, FILLER_BYTES)
+        until(lambda: self.counter("log_rounds"), "the first checkpoint")
+
         await self.publish(OLD + NEW)
+        # The creation of a stream is written to the audit log, and so to the journal, after its reply.
+        until(lambda: self.counter("audit_entries") == len(self.acked), "the audit entries of all streams")
+
+        while self.free_bytes_when_idle() >= FILLER_BYTES:
+            await self.publish(["FILLER"], 1, FILLER_BYTES)
+        assert (self.counter("log_slots_begun"), self.counter("log_rounds")) == (2, 1)
 
     async def complete_hurried_checkpoint(self):
         await self.prepare()
         await self.fill_slots(1)
-        until(lambda: self.checkpoint_count() >= 2, "the second checkpoint")
+        until(lambda: self.counter("log_rounds") >= 2, "the second checkpoint")
 
     async def die_in_hurried_checkpoint(self):
         await self.prepare()
@@ -104,24 +137,13 @@ def unsynced_counts(rig):
 
 
 @pytest.mark.parametrize("keep", ["nothing", pytest.param(None, id="a part")])
-async def test_a_cut_before_the_syncfs_loses_nothing(make_server, connect, tmp_path, keep):
-    """On a busy machine a checkpoint may sync a few segments first. No cut may lose anything, and one must find the
-    segments of all streams unsynced."""
-    for attempt in range(4):
-        rig = Rig(tmp_path / f"server{attempt}" / "store", tmp_path / f"rig{attempt}")
-        server = make_server(jetstream=True, config=CONFIG, env=rig.env(kill="before syncfs"))
-        server.env = {}
-        streams = Streams(server, await connect(server))
-        with contextlib.suppress(subprocess.TimeoutExpired):  # it synced so many that it needed no syncfs
-            await streams.die_in_hurried_checkpoint()
-        segments, new_segments = unsynced_counts(rig)
-        assert syncfs_count(rig) == 0
-
-        rig.cut(1, keep)
-        assert await streams.with_loss(await connect(server.start())) == []
-        if segments >= len(OLD + NEW) and new_segments >= len(NEW):
-            return
-    pytest.fail(f"only {segments} segments were unsynced, {new_segments} of them new")
+async def test_a_cut_before_the_syncfs_loses_nothing(start, connect, rig, keep):
+    streams = await start(kill="before syncfs")
+    await streams.die_in_hurried_checkpoint()
+    segments, new_segments = unsynced_counts(rig)
+    assert segments >= len(OLD + NEW) and new_segments >= len(NEW) and syncfs_count(rig) == 0
+    rig.cut(1, keep)
+    assert await streams.with_loss(await connect(streams.server.start())) == []
 
 
 async def test_a_cut_after_the_syncfs_loses_nothing(start, connect, rig):

@@ -19,6 +19,9 @@ EXACT = re.compile(r"""(^export|\.config|\.settings|\.causes)\b|\.(
     max_age|max_msgs|max_bytes|max_count|tombstone_age|dedup\w*|dls_\w+|lineage|batches|counters|schema|schema_mode|
     ack_wait\w*|max_deliveries|backoff\w*|ordered_by|where|payload|subjects|failed_step|changed_partitions)(\[\])?$""", re.X)
 EXACT_OF_DEAD_LETTERS = re.compile(r"(?<!job)\.(id|seq|count|total|done|failed|copied|skipped|reason|deliveries|resends)$")
+EXACT_OF_JOBS = re.compile(r"""\.(
+    queue|created|paused|job_id|state|outcome|deliveries|last_error|result|removed|retried|skipped|purged|is_protected|
+    delayed|waiting|running|retrying|dead|completed|cancelled)\b""", re.X)
 # Members that come and go, or that depend on the machine or the version.
 OMITTED = re.compile(r"\.(_nats\.|(findings|clients|members|producers|connections|busiest)\[|http_req_stats\.|opt_start_time)")
 # Metrics that are absent while they are 0.
@@ -75,6 +78,8 @@ class Tour:
                 continue
             verb, _, rest = step.partition(" ")
             exact = [EXACT, EXACT_OF_DEAD_LETTERS] if re.search(r"^thebes dls|/dead-letters|DLS\.", step) else [EXACT]
+            if re.search(r"^thebes (queue|job) |^http \w+ (queues|\S+/jobs\b)|STATION\.(JOB_|CANCEL)", step):
+                exact.append(EXACT_OF_JOBS)
             statements = getattr(self, f"step_{verb}")(rest, exact) or ()
             seen[step] += 1
             yield from ((step + (f" #{seen[step]}" if seen[step] > 1 else ""), line) for line in statements)

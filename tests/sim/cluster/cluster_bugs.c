@@ -81,7 +81,7 @@ static const struct batch_bug bugs[] = {
 	{ "bug_tier_key_reused", 3, SCENARIO_TIER_BRIEF },
 	{ "bug_tier_manifest_forgotten", 5, SCENARIO_TIER_BRIEF },
 	{ "bug_tier_released_early", 5, SCENARIO_TIER_BRIEF },
-	{ "bug_tier_deletes_unknown", 10, SCENARIO_TIER_BRIEF },
+	{ "bug_tier_deletes_unknown", 40, SCENARIO_TIER_BRIEF },
 	{ "bug_tier_counted_twice", 5, SCENARIO_TIER_BRIEF },
 	{ "bug_tier_deletes_first", 3, SCENARIO_TIER_BRIEF },
 	{ "bug_tier_erase_skipped", 40, SCENARIO_TIER_BRIEF },

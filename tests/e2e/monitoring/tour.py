@@ -112,6 +112,13 @@ class Tour(Nodes):
         for kind in ("terminated", "max_deliver", "consumer_pause", "consumer_group_pinned", "consumer_group_unpinned", "stream_batch_abandoned"):
             await self.event(f"SHOP {kind}")
 
+    async def is_received(self, subject, data):
+        """In a cluster of nats-server, an answer can arrive before the subscription that it names."""
+        with contextlib.suppress(nats.errors.NoRespondersError):
+            await self.shop.request(subject, data, timeout=60)
+            return True
+        return False
+
     async def back_up_and_restore(self, stream):
         """Returns the bytes of the archive."""
         chunks, archive = await self.shop.subscribe(f"archive.{stream}"), []
@@ -123,7 +130,8 @@ class Tour(Nodes):
         await self.event("SHOP snapshot_complete", stream=stream)
         await self.api(f"STREAM.DELETE.{stream}")
         subject = (await self.api(f"STREAM.RESTORE.{stream}", config=saved["config"], state=saved["state"]))["deliver_subject"]
-        for data in [*archive, b""]:
+        await eventually(lambda: self.is_received(subject, archive[0]), bool, "the subscription of the restore", pause=0.1)
+        for data in [*archive[1:], b""]:
             answer = await self.shop.request(subject, data, timeout=60)
         assert "error" not in json.loads(answer.data)
         await self.event("SHOP restore_complete", stream=stream)

@@ -10,7 +10,7 @@ import pytest
 from nats.js.errors import APIError
 
 from support.cli_run import bad, good, lines, spawn, thebes
-from support.harness import until
+from support.harness import nth_seq, until
 from support.memphis_sdks import MEMPHIS
 from support.memphis_wire import log_in
 from support.region_sites import Region
@@ -83,11 +83,11 @@ def test_jetstream_requests_need_a_confirmation(site):
     assert "removes 10 messages" in site.refusal("STREAM.PURGE.jobs$1")
     site.refusal("STREAM.PURGE.jobs$1", {"keep": 1})
     site.refusal("STREAM.DELETE.jobs$1", {"thebes_accept_loss": False})
-    site.refusal("STREAM.MSG.DELETE.jobs$1", {"seq": 1})
+    site.refusal("STREAM.MSG.DELETE.jobs$1", {"seq": nth_seq(1)})
     site.refusal("DLS.DROP.jobs$1", {"all": True})
     assert "10 unfinished jobs" in site.refusal("CONSUMER.DELETE.jobs$1.workers")
     site.refusal("CONSUMER.DELETE.jobs.workers")
-    site.refusal("CONSUMER.RESET.jobs$1.workers", {"seq": 11})
+    site.refusal("CONSUMER.RESET.jobs$1.workers", {"seq": nth_seq(11)})
     site.refusal("THEBES.CONSUMER.RESET.jobs$1.workers", {"deliver_policy": "new"})
     changes = [{"max_age": 3600 * 10**9}, {"max_msgs": 5}, {"max_bytes": 1 << 30}, {"max_msgs_per_subject": 1},
                {"retention": "limits"}, {"sealed": True}, {"allow_rollup_hdrs": True}, {"subjects": ["jobs"]},
@@ -101,7 +101,7 @@ def test_jetstream_requests_need_a_confirmation(site):
     assert site.refusal_count() == 10 + len(changes)
     assert (site.api("STREAM.INFO.jobs$1")["config"], site.station()["messages"]) == (config, 10)
 
-    assert site.api("STREAM.MSG.DELETE.jobs$1", {"seq": 1} | CONFIRMED)["success"]
+    assert site.api("STREAM.MSG.DELETE.jobs$1", {"seq": nth_seq(1)} | CONFIRMED)["success"]
     assert site.api("STREAM.PURGE.jobs$1", CONFIRMED)["purged"] == 9
     assert site.api("CONSUMER.DELETE.jobs.workers", CONFIRMED)["success"]
     assert site.api("STREAM.DELETE.jobs$1", CONFIRMED)["success"]

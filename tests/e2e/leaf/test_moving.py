@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from support.cli_run import bad, environment, good, lines, thebes
-from support.harness import binary_under_test, eventually, until
+from support.harness import binary_under_test, eventually, nth_seq, until
 from support.leaf_sites import Sites, leafs, remotes, settle
 from support.mirroring import add, contents, fill, holds, info_when, numbers, reaches
 from support.replicas import Nodes, request, stream_info
@@ -73,6 +73,7 @@ async def settings(nc, name):
 async def test_the_page_moves_streams_queues_buckets_and_consumers(make_server, connect, kind):
     move = await Move().start(make_server, connect, kind)
     old, new = move.old, move.new
+    nth = nth_seq if kind == "thebes" else int
     await add(old, "ORDERS", subjects=["orders.*"], max_msgs=5000, republish={"src": "orders.>", "dest": "seen.>"})
     await add(old, "WORK", subjects=["work"], retention="workqueue")
     await add(old, "EVENTS", subjects=["events"], retention="interest")
@@ -92,13 +93,13 @@ async def test_the_page_moves_streams_queues_buckets_and_consumers(make_server, 
     before = {name: await settings(old, name) for name in ("ORDERS", "WORK", "EVENTS", "KV_cfg", "OBJ_files")}
     await move.shell(MIRROR)
 
-    await reaches(new, "ORDERS", 10)
-    await reaches(new, "OBJ_files", 4)
+    await reaches(new, "ORDERS", nth(10))
+    await reaches(new, "OBJ_files", nth(4))
     await fill(old, "orders.a", range(11, 21))
     for key, count in (("ORDERS", "half"), 5), (("ORDERS", "timed"), 2), (("WORK", "w"), 1), (("EVENTS", "fast"), 3), (("EVENTS", "slow"), 1):
         await take(old, *key, count)
     await take(old, "ORDERS", "unsure", 1, acks=False)
-    for seq in 1, 7, 20:
+    for seq in map(nth, (1, 7, 20)):
         assert (await request(old, "STREAM.MSG.DELETE.ORDERS", {"seq": seq, "no_erase": True}))["success"]
     await bucket.purge("gone")
     await files.delete("gone")
@@ -116,9 +117,9 @@ async def test_the_page_moves_streams_queues_buckets_and_consumers(make_server, 
     assert (await take(new, "EVENTS", "fast", 2), await take(new, "EVENTS", "slow", 4)) == ([4, 5], [2, 3, 4, 5])
     await holds(new, "WORK", 0)
     await holds(new, "EVENTS", 0)
-    assert (await new.jetstream().publish("orders.a", b"21", timeout=30)).seq == 21
+    assert (await new.jetstream().publish("orders.a", b"21", timeout=30)).seq == nth(21)
     bucket, files = await new.jetstream().key_value("cfg"), await new.jetstream().object_store("files")
-    assert (await bucket.update("kept", b"2", last=1), (await files.get("kept")).data) == (4, b"kept")
+    assert (await bucket.update("kept", b"2", last=nth(1)), (await files.get("kept")).data) == (nth(4), b"kept")
 
 
 @pytest.mark.bulk

@@ -41,7 +41,7 @@ def metrics(server):
         return dict(re.findall(r"^thebes_(config_\w+) (\d+)$", page.read().decode(), re.M))
 
 
-@pytest.mark.parametrize("line, error", [("max_paylod: 2MB", "max_paylod"), ("io_threads: 1", "not supported for io_threads"), ("tls {", ".conf:")])
+@pytest.mark.parametrize("line, error", [("max_paylod: 2MB", "max_paylod"), ('busy_poll: "10us"', "not supported for busy_poll"), ("tls {", ".conf:")])
 def test_a_rejected_file_is_reported_until_a_reload_succeeds(make_server, line, error):
     server = make_server(config=CONFIG, jetstream=True)
     good = (server.directory / "server.conf").read_text().replace(", {user: bob, password: p}", "")

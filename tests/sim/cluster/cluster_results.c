@@ -44,9 +44,6 @@ struct result_world {
 	struct result_job jobs[RESULT_JOBS_MAX];
 	unsigned job_count, watched;
 	unsigned exposed_count; /* the jobs before it have met a full disk, which drops results and evicts records */
-	/* Likewise for a full disk on any node. Once another node fails, the leader lacks a majority with space, and
-	 * drops results. That can be over before the next step. */
-	unsigned at_risk_count;
 	bool is_pulling;
 };
 
@@ -187,7 +184,7 @@ static void result_check_entry(struct result_world *rw, struct result_job *job, 
 	const uint32_t result_bytes = e->bytes - BARE_RECORD_BYTES - (job->id ? ID_BYTES : 0);
 	const bool is_of_ack = result_bytes ? result_bytes % RESULT_STEP_BYTES == 0 &&
 						      result_bytes / RESULT_STEP_BYTES <= job->ack_count
-					    : job->has_bare_ack || number < rw->at_risk_count;
+					    : job->has_bare_ack || number < rw->exposed_count;
 	const bool is_possible =
 		e->outcome == OUTCOME_CANCELLED ? job->may_be_cancelled : is_of_ack && !job->is_cancelled;
 	if (job->record_seq && job->record_seq != e->seq) world_violated(rw->world, "RESULT CHANGED: job %u", number);
@@ -201,11 +198,24 @@ static const struct finished_entry *result_entry_of(const struct stream *s, cons
 	return job->seq ? stream_finished_find(s, job->seq) : NULL;
 }
 
-static bool any_disk_is_full(const struct world *w)
+static bool result_watch_space(void *arg)
 {
-	for (unsigned i = 0; i < w->machine_count; i++)
-		if (sim_disk(w->machines[i].sim)->capacity_bytes < GIB) return true;
+	struct result_world *rw = arg;
+	struct world *w = rw->world;
+	for (const struct machine *m = w->machines; m < w->machines + w->machine_count; m++) {
+		const struct stream *s = replica_of(m, RESULT_STREAM);
+		if (s && stream_needs_reserve(s)) rw->exposed_count = rw->job_count;
+	}
 	return false;
+}
+
+/* A leader can lack space for less than a step, so this looks after every event. */
+void result_world_run_for(struct result_world *rw, uint64_t ns)
+{
+	struct sim *sim = rw->world->sim;
+	const uint64_t end_ns = sim_now_ns(sim) + ns;
+	(void)!sim_run_until(sim, result_watch_space, rw, ns);
+	sim_run_for(sim, end_ns - sim_now_ns(sim)); /* time must also pass if no event is left */
 }
 
 /* Looks at a few jobs in each step, and sends their late acks. */
@@ -214,8 +224,6 @@ static void result_watch(struct result_world *rw)
 	enum { WATCHED_JOBS = 32 };
 	const struct machine *leader = stream_leader_machine(rw->world, RESULT_STREAM);
 	struct stream *s = leader ? replica_of(leader, RESULT_STREAM) : NULL;
-	if (s && stream_needs_reserve(s)) rw->exposed_count = rw->at_risk_count = rw->job_count;
-	if (any_disk_is_full(rw->world)) rw->at_risk_count = rw->job_count;
 	for (unsigned i = 0; i < WATCHED_JOBS && rw->job_count; i++) {
 		struct result_job *job = &rw->jobs[rw->watched++ % rw->job_count];
 		const struct finished_entry *e = s ? result_entry_of(s, job) : NULL;

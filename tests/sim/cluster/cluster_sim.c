@@ -101,7 +101,10 @@ void world_violated(struct world *w, const char *fmt, ...)
 void world_step(struct world *w, bool with_load)
 {
 	machines_boot_due(w);
-	sim_run_for(w->sim, STEP_NS);
+	if (w->results)
+		result_world_run_for(w->results, STEP_NS);
+	else
+		sim_run_for(w->sim, STEP_NS);
 	if (w->watches_segments) world_age_step(w);
 	if (with_load && w->retries) retry_world_step(w->retries);
 	if (with_load && w->results) result_world_step(w->results);

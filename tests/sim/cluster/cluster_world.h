@@ -266,6 +266,7 @@ void priorities_run(struct world *w); /* no audit may follow */
 /* ---- cluster_results.c ---- */
 
 struct result_world *result_world_new(struct world *w);
+void result_world_run_for(struct result_world *rw, uint64_t ns);
 void result_world_step(struct result_world *rw);
 bool result_world_lacks(struct world *w, struct buf *what);
 

@@ -9,7 +9,7 @@ import urllib.request
 import pytest
 
 from support.cli_run import thebes
-from support.harness import until
+from support.harness import IO_THREADS, until
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 CONFIG = """http: "127.0.0.1:-1", journal { slot_size: 1MB, slot_count: 4 }, history { interval: "100ms" }, system_account: SYS
@@ -41,7 +41,12 @@ def metrics(server):
         return dict(re.findall(r"^thebes_(config_\w+) (\d+)$", page.read().decode(), re.M))
 
 
-@pytest.mark.parametrize("line, error", [("max_paylod: 2MB", "max_paylod"), ('busy_poll: "10us"', "not supported for busy_poll"), ("tls {", ".conf:")])
+@pytest.mark.parametrize("line, error", [
+    ("max_paylod: 2MB", "max_paylod"),
+    ('busy_poll: "10us"', "not supported for busy_poll"),
+    pytest.param("io_threads: 1", "not supported for io_threads", marks=pytest.mark.skipif(bool(IO_THREADS), reason="--io_threads overrides the file")),
+    ("tls {", ".conf:"),
+])
 def test_a_rejected_file_is_reported_until_a_reload_succeeds(make_server, line, error):
     server = make_server(config=CONFIG, jetstream=True)
     good = (server.directory / "server.conf").read_text().replace(", {user: bob, password: p}", "")

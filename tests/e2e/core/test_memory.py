@@ -19,6 +19,7 @@ import pytest
 
 from support import harness
 from support.replicas import Nodes, leader_of
+from support.small_disk import server_on_tmpfs
 from support.thread_reads import checkpoint_reads, process_reads
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.release]
@@ -212,15 +213,17 @@ def test_who_does_not_read_costs_no_more_than_the_budget(make_server):
         s.close()
 
 
-async def test_a_burst_of_large_messages_is_stored_within_the_budget(make_server, connect):
-    """Sixty publishers send a message at the same moment, together almost four times the budget."""
+async def test_a_burst_of_large_messages_is_stored_within_the_budget(tmp_path, connect):
+    """Sixty publishers send a message at the same moment, together almost four times the budget.
+
+    The store is on a tmpfs: with so small a budget, the server refuses large messages if a disk stalls for most of a second."""
     budget, count = 16 * MIB, 60
-    server = make_server("-m", "-1", jetstream=True, config=f"memory_budget: {budget}")
-    await (await connect(server)).jetstream(timeout=60).add_stream(name="S", subjects=["s"])
-    publishers = [(await connect(server)).jetstream(timeout=60) for _ in range(count)]
-    acks = await asyncio.gather(*(js.publish("s", bytes(1_000_000)) for js in publishers))
-    assert sorted(ack.seq for ack in acks) == list(range(1, count + 1))
-    assert message_memory(server)["memory_peak"] < 1.25 * budget
+    with server_on_tmpfs(tmp_path, f'http: "127.0.0.1:-1", memory_budget: {budget}') as server:
+        await (await connect(server)).jetstream(timeout=60).add_stream(name="S", subjects=["s"])
+        publishers = [(await connect(server)).jetstream(timeout=60) for _ in range(count)]
+        acks = await asyncio.gather(*(js.publish("s", bytes(1_000_000)) for js in publishers))
+        assert sorted(ack.seq for ack in acks) == list(range(1, count + 1))
+        assert message_memory(server)["memory_peak"] < 1.25 * budget
 
 
 async def test_publishers_wait_while_nothing_is_committed(make_server, connect):

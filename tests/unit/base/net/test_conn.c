@@ -427,6 +427,25 @@ static void a_burst_of_large_operations_stays_within_the_budget(void **state)
 	burst_close(x);
 }
 
+static void large_operations_are_paced_while_their_account_has_a_backlog(void **state)
+{
+	enum { BACKLOG_BYTES = BURST_BUDGET_BYTES / 2, SENDERS = 20 };
+	struct bed *b = *state;
+	struct burst *x = burst_open(b);
+	assert_true(mem_quota_charge(&x->accounts[0], BACKLOG_BYTES));
+	for (unsigned i = 0; i < SENDERS; i++) sim_client_send(x->at[i].peer, slice_of(burst_op, BURST_OP_BYTES));
+	sim_run_for(b->sim, MILLIS(550));
+
+	unsigned complete_count = 0;
+	for (unsigned i = 0; i < SENDERS; i++) complete_count += x->at[i].is_complete;
+	assert_in_range(complete_count, 1, 5); /* at most one in 100 ms */
+
+	mem_quota_release(&x->accounts[0], BACKLOG_BYTES);
+	sim_run_for(b->sim, MILLIS(500));
+	for (unsigned i = 0; i < SENDERS; i++) assert_true(x->at[i].is_complete);
+	burst_close(x);
+}
+
 static void stalled_operations_delay_only_their_account_and_not_forever(void **state)
 {
 	enum { PART_BYTES = 8000 };
@@ -721,6 +740,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(
 			a_conn_with_unread_output_is_closed_when_memory_is_short, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_burst_of_large_operations_stays_within_the_budget, setup, teardown),
+		cmocka_unit_test_setup_teardown(
+			large_operations_are_paced_while_their_account_has_a_backlog, setup, teardown),
 		cmocka_unit_test_setup_teardown(
 			stalled_operations_delay_only_their_account_and_not_forever, setup, teardown),
 		cmocka_unit_test_setup_teardown(one_write_a_turn, setup, teardown),

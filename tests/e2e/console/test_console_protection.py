@@ -2,7 +2,7 @@
 """The dialogs show the server's preview of a change, and confirm it for a protected station."""
 from playwright.sync_api import expect
 
-from console_site import check_accessibility
+from console_site import check_accessibility, unexpected
 
 
 def click(place, name):
@@ -36,6 +36,7 @@ def test_dialogs_show_the_loss_and_a_protected_station_needs_its_name(make_site,
     click(page, "Purge…")
     confirm(page, "removes 5 messages", "jobs", "Purge")
     site.cli("produce", "jobs", "job")
+    station_page = page
 
     page = visit(site, "/apply")
     page.get_by_label("File", exact=True).fill("stations:\n  jobs: {}\n")
@@ -46,5 +47,8 @@ def test_dialogs_show_the_loss_and_a_protected_station_needs_its_name(make_site,
     page = visit(site, "/stations/jobs")
     page.get_by_role("link", name="Settings").click()
     click(page, "Remove…")
+    for polling in (station_page, page):
+        assert not unexpected(polling)
+        polling.allowed.append(r"status of 404 .*/stations/jobs\b")  # a refresh can follow the removal
     confirm(page, "removes 1 message", "jobs", "Remove")
     assert site.api("GET", "stations")["total"] == 0

@@ -120,10 +120,12 @@ void put_backs_init(
 	if (p->own.label) put_backs_log(p, conf->jetstream.restored);
 }
 
+/* A refusal completes in the turn of its proposal, and a leader that is handing over still counts as one. Without a
+ * delay, that turn would never end. */
 static void put_back_stored(struct object_req *r)
 {
 	struct put_backs *p = CONTAINER_OF(r, struct put_backs, req);
-	const bool is_refused = r->result != OK && r->result != ERR_NOT_LEADER && r->result != ERR_UNKNOWN_OUTCOME;
+	const bool is_refused = r->result != OK && r->result != ERR_UNKNOWN_OUTCOME;
 	p->is_storing = false;
 	if (is_refused) p->retry_at_ns = io_now_ns(p->stations->io) + PUT_BACK_RETRY_NS;
 }

@@ -26,6 +26,10 @@ static void expire_done(struct stream_req *r)
 {
 	struct stream *s = CONTAINER_OF(r, struct stream, expire.req);
 	s->expire.is_running = false;
+	if (r->result != OK && s->leading) {
+		s->expire.not_before_ns = io_now_ns(s->options.io) + MILLIS(PAUSE_MS);
+		io_timer_start(s->options.io, &s->expire.timer, MILLIS(PAUSE_MS));
+	}
 	if (s->applied && s->leading) s->applied(s->applied_arg);
 }
 

@@ -205,7 +205,10 @@ static enum err commit_try(const struct atomic_batch *b, struct reply_to to, boo
 	for (size_t i = 0; i < b->count; i++) c.msgs[i].prepared.msg = b->msgs[i]->msg;
 	enum admit_verdict verdict = commit_admit(&c, b->count, e);
 	enum err result = verdict == ADMIT_WAIT ? ERR_BUSY : ERR_INVALID;
+	const bool is_repeated = verdict == ADMIT_REJECT && (e->id == JS_ATOMIC_DUPLICATE || e->id == JS_JOB_ID_TAKEN);
 	if (verdict == ADMIT_PASS) result = commit_propose(&c, open_batch_id(&b->open), to, marks_last);
+	if (is_repeated && !stream_reserve_for_publish(c.station->stream, NULL))
+		result = ERR_AGAIN; /* the log has refused the message that this one repeats */
 	map_deinit(&c.by_subject);
 	map_deinit(&c.by_id);
 	map_deinit(&c.by_payload);

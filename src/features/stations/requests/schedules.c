@@ -7,6 +7,7 @@
 #include "thebes/recurring.h"
 #include "thebes/station_requests.h"
 #include "thebes/stream/cancel.h"
+#include "thebes/stream/dependent.h"
 #include "thebes/stream/schedules.h"
 
 enum { PAGE_DEFAULT = 100, PAGE_MAX = 1000, PAGE_BYTES = 256 * 1024, PAGE_READ_BYTES = 16 * 1024 * 1024 };
@@ -215,15 +216,13 @@ static void schedule_cancel_read_done(struct stream_read *read)
 
 static void schedule_cancel_found(struct api_request *r) { schedule_cancel_propose(r, SLICE_NULL); }
 
-/* Cancels several delayed messages with one sync. r->seq counts them. */
-static void delayed_cancel_synced(struct stream_req *q)
+/* Cancels several delayed messages with one request, which follows their records. r->seq counts them. */
+static void delayed_cancel_applied(struct stream_req *q)
 {
 	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
 	struct buf b = { 0 };
 	if (q->result != OK) {
 		api_refuse_err(r, q->result);
-	} else if (r->seq == 0) {
-		api_refuse(r, JS_SCHEDULE_NOT_FOUND, NULL);
 	} else {
 		json_put_u64(&b, "cancelled", r->seq);
 		api_answer(r, &b);
@@ -232,6 +231,7 @@ static void delayed_cancel_synced(struct stream_req *q)
 
 static void delayed_cancel_listed(struct api_request *r, struct station *s, const json_t *seqs)
 {
+	enum { CANCEL_PAYLOAD_BYTES_MAX = 64 };
 	struct stream *stream = station_stream(s);
 	enum err e = OK;
 	r->seq = 0;
@@ -240,14 +240,19 @@ static void delayed_cancel_listed(struct api_request *r, struct station *s, cons
 		struct stream_schedule found;
 		if (!stream_schedule_find(stream, seq, &found) || !found.is_delayed) continue;
 		if (found.at_ns == RECURRING_AT_NS || stream_schedule_is_ending(stream, seq)) continue;
-		e = stream_cancel_schedule(stream, seq, SLICE_NULL, NULL);
-		r->seq++;
+		if (r->seq++) e = stream_reserve_for_dependent(stream, CANCEL_PAYLOAD_BYTES_MAX);
+		if (e == OK) e = stream_cancel_schedule(stream, seq, SLICE_NULL, NULL);
 	}
+	if (r->seq == 0) {
+		api_after_sync(r, s, schedule_missed);
+		return;
+	}
+
+	r->stream_req = (struct stream_req) { .done = delayed_cancel_applied };
+	if (e == OK) e = stream_reserve_for_dependent(stream, 0);
+	if (e == OK) e = stream_propose_barrier(stream, &r->stream_req);
 	station_mark_dirty(s);
-	if (e == OK)
-		api_after_sync(r, s, delayed_cancel_synced);
-	else
-		api_refuse_err(r, e);
+	if (e != OK) api_refuse_err(r, e);
 }
 
 /* The removal of a schedule needs its subject. */

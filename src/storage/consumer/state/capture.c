@@ -19,6 +19,7 @@
 #include "state/state.h"
 #include "retention/queue_groups.h"
 
+#include "thebes/stream/dependent.h"
 #include "thebes/stream/sources.h"
 
 enum {
@@ -368,6 +369,7 @@ static void propose_chunk(struct backup_writer *w, uint32_t chunk, struct slice 
 	const enum restore_step last = consumers_restore_resent(w->consumers) ? RESTORE_LAST_WITH_RESENT : RESTORE_LAST;
 	record_restore(&b, w->id, chunk, req ? last : RESTORE_MORE);
 	buf_append_slice(&b, value);
+	if (w->result == OK) w->result = stream_reserve_for_dependent(w->consumers->stream, b.n);
 	if (w->result == OK) w->result = stream_propose_consumer(w->consumers->stream, buf_slice(&b), req);
 	buf_deinit(&b);
 }

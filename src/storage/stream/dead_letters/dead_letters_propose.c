@@ -162,7 +162,8 @@ enum err dead_letters_propose_rejected(
 	struct stream_publish stored = {
 		.subject = m->subject, .header = buf_slice(&headers), .payload = m->payload, .lineage = m->lineage
 	};
-	(void)!stream_reserve_for_publish(s, &stored); /* before the sequence: a refused flush takes sequences back */
+	/* Before the sequence: a refused batch takes sequences back, and its replies may fill another one. */
+	while (!stream_reserve_for_publish(s, &stored)) continue;
 	struct record r = { .kind = RECORD_REJECTED,
 		.flags = fingerprint_is_set(m->job_fingerprint) ? MACHINE_JOB_ID : 0,
 		.seq = s->inflight.last_seq + 1,

@@ -62,6 +62,8 @@ void gateways_free(struct gateways *s);
 
 const struct io_addr *gateways_addr(const struct gateways *s);    /* that was bound; NULL: none */
 const struct tls_context *gateways_tls(const struct gateways *s); /* may be NULL */
+/* Returns true if the port asks for no login, and admits any host, because the server has no users. */
+bool gateways_admit_everybody(const struct gateways *s);
 
 struct gateway_traffic {
 	uint64_t in_msgs, in_bytes, out_msgs, out_bytes;

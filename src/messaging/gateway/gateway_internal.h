@@ -32,6 +32,8 @@ struct gateway_pick;
 
 /* ---- gateways.c ---- */
 
+enum gateway_admission { ADMITS_EVERYBODY, ADMITS_KNOWN_HOSTS, ADMITS_BY_LOGIN };
+
 struct gateways {
 	struct gateway_host host;
 	struct io *io;     /* borrowed */
@@ -41,6 +43,12 @@ struct gateways {
 	struct io_addr addr; /* of the listener */
 	struct auth users;   /* the one of gateway.authorization */
 	struct buf login;    /* the settings that `users` is made of */
+	struct gateway_hosts {
+		struct list lookups; /* of struct host_lookup (owned), the oldest first */
+		struct map by_host;  /* the same */
+		uint64_t last_serial;
+		enum gateway_admission admission; /* of the open connections */
+	} hosts;
 	struct auth_watch watch;
 	struct list all;     /* of struct gateway (owned), also those that are opening or closing */
 	struct list inbound; /* the open ones, by link_by_inbound */
@@ -151,6 +159,7 @@ struct gateway {
 	/* inbound */
 	struct auth_login login;
 	struct auth_session user;             /* in gateways.users, during the handshake */
+	uint64_t last_lookup_serial;          /* of the lookups that may admit its host; 0: none */
 	size_t first_interest_bytes;          /* may wait in addition to max_pending */
 	struct gateway_account *account_last; /* borrowed: of the last message */
 	struct leaf_queues further_queues;
@@ -193,6 +202,7 @@ void handshake_accept(struct listener *listener, struct io_stream *stream);
 void handshake_dialed(struct gateway_remote *r, struct io_stream *stream);
 void handshake_on_secure(struct gateway *g);
 void handshake_on_connect(struct gateway *g, struct slice json);
+void handshake_on_host_checked(struct gateway *g, bool is_known);
 void handshake_on_info(struct gateway *g, struct slice json); /* also after the handshake */
 void handshake_on_error(struct gateway *g, struct slice text);
 void handshake_send_info(struct gateway *g);
@@ -203,6 +213,14 @@ bool gateway_name_is_word(struct slice name);
 
 /* Returns the context of a cluster's own tls map, or NULL. */
 struct tls_context *handshake_own_tls(const struct gateway_remote *r);
+
+/* ---- hosts.c: the hosts that may connect without a login ---- */
+
+void hosts_init(struct gateways *s);
+enum gateway_admission hosts_admission(const struct gateways *s); /* by the current settings and users */
+/* After AUTH_LATER, handshake_on_host_checked follows, unless the connection closes. */
+enum auth_verdict hosts_check(struct gateway *g);
+void hosts_cancel_lookups(struct gateways *s); /* no connection may wait for them */
 
 /* ---- remotes.c: dials a cluster until a connection opens, and again when it ends ---- */
 
@@ -226,7 +244,9 @@ struct gateway_remote *remotes_find(const struct gateways *s, struct slice name)
 struct gateway *remotes_find_open(const struct gateways *s, struct slice name);
 /* Makes the remotes follow the configuration. */
 void remotes_follow_conf(struct gateways *s);
-void remotes_close(struct gateways *s);
+/* Returns true if the configuration no longer has one of the listed clusters as it was. Call it before the above. */
+bool remotes_have_lost_entry(const struct gateways *s);
+void remotes_close(struct gateways *s, const char *reason);
 bool remotes_reject(const struct gateways *s, struct slice name); /* by reject_unknown */
 /* Adds a cluster that another server has named, or addresses of a known one. `urls` is an array. */
 void remotes_discover(struct gateways *s, struct slice name, const struct json_t *urls, bool is_complete);

@@ -46,12 +46,32 @@ static void gateways_on_urls(struct io_timer *t)
 
 /* ---- start and reload ---- */
 
+/* Starts all connections again if the port may have admitted a server that it would refuse now. That server may have
+ * announced any address, so those that are not listed are forgotten. */
+static void gateways_follow_hosts(struct gateways *s, bool has_lost_entry)
+{
+	static const char reason[] = "the servers that may use the gateway port have changed";
+	const enum gateway_admission before = s->hosts.admission, now = hosts_admission(s);
+	const bool is_narrower = now == before ? now == ADMITS_KNOWN_HOSTS && has_lost_entry : now != ADMITS_EVERYBODY;
+	s->hosts.admission = now;
+	if (!is_narrower) return;
+
+	remotes_close(s, reason);
+	LIST_EACH (at, &s->all) {
+		struct gateway *g = CONTAINER_OF(at, struct gateway, link);
+		if (!g->is_outbound) gateway_close(g, reason);
+	}
+	hosts_cancel_lookups(s);
+	remotes_follow_conf(s);
+}
+
 /* Routes add accounts without a notification. */
 static void gateways_on_tick(struct io_timer *t)
 {
 	struct gateways *s = CONTAINER_OF(t, struct gateways, timer);
 	uint64_t now = io_now_ns(s->io);
 	announce_new_accounts(s);
+	gateways_follow_hosts(s, false); /* stored accounts appear without a reload */
 	gateways_post_url(s);
 	if (now >= s->gossip_due_ns) {
 		s->gossip_due_ns = now + GOSSIP_NS;
@@ -108,6 +128,7 @@ struct gateways *gateways_new(const struct gateway_host *host, struct gateway_fi
 	pull_tracker_init(&s->pulls, s->io, host->auth->seed, pull_can_serve_outside);
 	map_init(&s->accounts, host->auth->seed, gateway_account_key);
 	gateways_make_prefixes(s);
+	hosts_init(s);
 	auth_init(&s->users, s->io, host->auth->seed);
 	auth_watch_add(host->auth, &s->watch);
 	notices_init(&s->urls, s->io, &host->nodes->router, URL_PREFIX, gateways_on_urls);
@@ -124,10 +145,10 @@ enum err gateways_listen(struct gateways *s, const char *host, uint16_t port)
 	if (e != OK) return e;
 	listener_addr(&s->listener, &s->addr);
 	gateways_post_url(s);
-	if (!gateways_conf(s)->password && !s->files.tls && !auth_is_open(s->host.auth))
+	if (hosts_admission(s) == ADMITS_KNOWN_HOSTS)
 		diag_line(s->diag, DIAG_WARN,
-			"Everybody who reaches the gateway port can use all accounts: set gateway.authorization or "
-			"gateway.tls");
+			"Without gateway.authorization, only clusters on this machine, the hosts in gateway.gateways "
+			"and those that they announce can connect, and they can use all accounts");
 	return OK;
 }
 
@@ -138,6 +159,7 @@ void gateways_reload(struct gateways *s, struct gateway_files *files)
 	s->files = *files;
 	*files = (struct gateway_files) { 0 };
 	announce_check_accounts(s);
+	gateways_follow_hosts(s, remotes_have_lost_entry(s));
 	remotes_follow_conf(s);
 	/* The passwords of open connections are not kept, so each logs in again. */
 	const bool has_new_login = handshake_configure_user(s);
@@ -169,7 +191,8 @@ void gateways_close(struct gateways *s)
 	if (!s || s->is_closed) return;
 	s->is_closed = true;
 	gateways_lame_duck(s);
-	remotes_close(s);
+	hosts_cancel_lookups(s);
+	remotes_close(s, "this server stops");
 	LIST_EACH_SAFE (at, &s->inbound)
 		gateway_close(CONTAINER_OF(at, struct gateway, link_by_inbound), "this server stops");
 	notices_deinit(&s->urls);
@@ -192,6 +215,7 @@ void gateways_free(struct gateways *s)
 	auth_watch_remove(&s->watch);
 	pull_tracker_deinit(&s->pulls);
 	announce_free_accounts(s);
+	map_deinit(&s->hosts.by_host);
 	auth_deinit(&s->users);
 	gateway_files_deinit(&s->files);
 	explicit_bzero(s->login.p, s->login.n);

@@ -181,6 +181,13 @@ void handshake_accept(struct listener *listener, struct io_stream *stream)
 	}
 }
 
+static void accept_refuse_host(struct gateway *g)
+{
+	gateway_refuse(g,
+		"without gateway.authorization, a server with users accepts only clusters on its own machine, "
+		"the hosts in its gateway.gateways, and those that they announce");
+}
+
 static void accept_on_verdict(struct gateway *g, enum auth_verdict v)
 {
 	struct gateways *s = g->gateways;
@@ -208,6 +215,22 @@ static void accept_check_done(struct auth_login *login, enum auth_verdict v)
 	if (g->state != GATEWAY_CLOSED) conn_resume(&g->conn);
 }
 
+static void accept_on_login(struct gateway *g, enum auth_verdict v)
+{
+	if (v == AUTH_PASS && (v = hosts_check(g)) == AUTH_DENIED)
+		accept_refuse_host(g);
+	else
+		accept_on_verdict(g, v);
+}
+
+void handshake_on_host_checked(struct gateway *g, bool is_known)
+{
+	if (is_known)
+		accept_check_done(&g->login, AUTH_PASS);
+	else
+		accept_refuse_host(g);
+}
+
 void handshake_on_connect(struct gateway *g, struct slice text)
 {
 	json_t *json = handshake_load(g, text);
@@ -220,7 +243,7 @@ void handshake_on_connect(struct gateway *g, struct slice text)
 		buf_append_slice(&g->other.cluster, json_get_slice(json, "gateway"));
 		gateway_enter(g, GATEWAY_CHECKING);
 		g->login.done = accept_check_done;
-		accept_on_verdict(g, auth_login(&g->gateways->users, &g->login, &who, &g->user));
+		accept_on_login(g, auth_login(&g->gateways->users, &g->login, &who, &g->user));
 	} else {
 		gateway_refuse(g, "attempted to connect to gateway port");
 	}

@@ -292,6 +292,21 @@ static void remote_add_listed(struct gateways *s, const struct conf_gateway_remo
 	r->url_count = conf->url_count;
 }
 
+static bool remote_is_still_listed(const struct gateway_remote *r)
+{
+	const struct conf_gateway_remote *listed = remotes_find_listed(r->gateways, buf_slice(&r->name));
+	return listed && conf_gateway_remote_is_same(r->conf, listed);
+}
+
+bool remotes_have_lost_entry(const struct gateways *s)
+{
+	LIST_EACH (at, &s->remotes) {
+		const struct gateway_remote *r = CONTAINER_OF(at, struct gateway_remote, link);
+		if (r->conf && !remote_is_still_listed(r)) return true;
+	}
+	return false;
+}
+
 void remotes_follow_conf(struct gateways *s)
 {
 	const struct conf_gateway *c = gateways_conf(s);
@@ -299,7 +314,7 @@ void remotes_follow_conf(struct gateways *s)
 	LIST_EACH_SAFE (at, &s->remotes) {
 		struct gateway_remote *r = CONTAINER_OF(at, struct gateway_remote, link);
 		const struct conf_gateway_remote *listed = remotes_find_listed(s, buf_slice(&r->name));
-		if (r->conf ? listed && conf_gateway_remote_is_same(r->conf, listed) : !listed && !c->rejects_unknown)
+		if (r->conf ? remote_is_still_listed(r) : !listed && !c->rejects_unknown)
 			r->conf = listed;
 		else
 			remote_release(r, "its entry in gateway.gateways has changed");
@@ -313,8 +328,7 @@ void remotes_follow_conf(struct gateways *s)
 	}
 }
 
-void remotes_close(struct gateways *s)
+void remotes_close(struct gateways *s, const char *reason)
 {
-	LIST_EACH_SAFE (at, &s->remotes)
-		remote_release(CONTAINER_OF(at, struct gateway_remote, link), "this server stops");
+	LIST_EACH_SAFE (at, &s->remotes) remote_release(CONTAINER_OF(at, struct gateway_remote, link), reason);
 }

@@ -80,9 +80,7 @@ static void cluster_warn_open(const struct cluster *c)
 {
 	const struct conf *conf = c->host.conf;
 	const char *host = conf->cluster.listen.host;
-	if (conf->cluster.user || c->tls || strncmp(host, "127.", 4) == 0 || strcmp(host, "::1") == 0 ||
-		strcmp(host, "localhost") == 0)
-		return;
+	if (conf->cluster.user || c->tls || peer_host_is_local(host) || strcmp(host, "localhost") == 0) return;
 	diag_line(c->diag, DIAG_WARN,
 		"Without cluster.authorization and cluster.tls, only nodes on this machine and those in cluster.routes "
 		"can "

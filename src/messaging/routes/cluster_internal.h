@@ -7,6 +7,7 @@
 #include "thebes/cluster.h"
 #include "thebes/congestion.h"
 #include "thebes/dial.h"
+#include "thebes/peer_hosts.h"
 
 /* Returns an owned copy with a NUL. */
 static inline char *text_copy(struct slice s)
@@ -63,7 +64,7 @@ void dialers_retry_node(struct cluster *c, struct slice node_id); /* without a d
 /* Returns the names that the certificate of a node may have; borrowed. */
 size_t dialer_tls_names(const struct dialer *d, const char **names, size_t max);
 /* Returns true if `routes` contains this address. */
-bool dialers_have_host(const struct cluster *c, const char *host);
+bool dialers_have_host(const struct cluster *c, const struct io_addr *peer);
 
 /* ---- route.c: a connection to another node ---- */
 

@@ -110,12 +110,11 @@ void dialers_retry_node(struct cluster *c, struct slice node_id)
 	}
 }
 
-bool dialers_have_host(const struct cluster *c, const char *host)
+bool dialers_have_host(const struct cluster *c, const struct io_addr *peer)
 {
 	LIST_EACH (at, &c->dialers) {
 		const struct dialer *d = CONTAINER_OF(at, struct dialer, link);
-		for (unsigned i = 0; d->is_configured && i < d->addr_count; i++)
-			if (strcmp(d->addrs[i].host, host) == 0) return true;
+		if (d->is_configured && peer_host_is_among(peer, d->addrs, d->addr_count)) return true;
 	}
 	return false;
 }

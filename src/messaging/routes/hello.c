@@ -75,11 +75,6 @@ void route_refuse(struct route *r, enum refusal why, const char *text)
 
 /* ---- who may join ---- */
 
-static bool addr_is_loopback(const struct io_addr *a)
-{
-	return strncmp(a->host, "127.", 4) == 0 || strcmp(a->host, "::1") == 0;
-}
-
 static bool hello_login_is(const struct route *r, const char *user, const char *password)
 {
 	const bool is_user = auth_secret_equals(slice_of_str(r->user), slice_of_str(user));
@@ -112,7 +107,7 @@ static const char *hello_access_error(const struct route *r)
 	const char *error = hello_login_error(r);
 	if (error) return error;
 	if (!r->is_accepted || conf->cluster.user) return NULL;
-	if (c->tls || addr_is_loopback(&r->addr) || dialers_have_host(c, r->addr.host)) return NULL;
+	if (c->tls || peer_host_is_local(r->addr.host) || dialers_have_host(c, &r->addr)) return NULL;
 	return "without cluster.authorization and cluster.tls, a node accepts only nodes of its own machine and those "
 	       "in its "
 	       "cluster.routes";

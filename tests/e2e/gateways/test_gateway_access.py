@@ -83,7 +83,7 @@ def test_the_reason_of_a_refusal_is_shown(mesh):
     for cluster, reason in {"strict": "Authorization Violation", "other": 'found "strict"', "clients": "not a port for gateways",
                             "foreign": "TLS handshake error"}.items():
         error_of(here, cluster, reason)
-    assert "Everybody who reaches the gateway port" in here.log_text()
+    assert "Without gateway.authorization, only clusters on this machine" in here.log_text()
     reconfigure(here, listing(strict, login="mesh:secret@"))
     error_of(here, "strict", "reject_unknown")
     assert len(gatewayz(here)["clusters"]) == 1

@@ -648,18 +648,17 @@ static void check_encryption(struct checkup *k, const struct monitor *m)
 
 /* ---- gateways ---- */
 
-/* A cluster that connects has all accounts, whatever users they have. */
 static void check_gateway_password(struct checkup *k, const struct monitor *m)
 {
 	const struct io_addr *bound = gateways_addr(m->gateways);
 	struct finding f;
-	if (!bound || m->conf->gateway.password || m->conf->gateway.tls.is_on) return;
+	if (!bound || !gateways_admit_everybody(m->gateways)) return;
 	if (address_reach(bound->host) == REACH_MACHINE || !finding_init(&f, k, CHECK_no_password, NULL)) return;
 	f.part = "gateway";
 	f.is_critical = address_reach(bound->host) == REACH_PUBLIC;
 	buf_printf(&f.summary, "node %s accepts other clusters without a password on port %u, into all accounts",
 		m->server_name, bound->port);
-	buf_append_str(&f.remedy, "configure `gateway.authorization` or `gateway.tls`");
+	buf_append_str(&f.remedy, "configure `gateway.authorization`, or `gateway.tls` with a `ca_file`");
 	json_put_str(&f.details, "host", bound->host);
 	json_put_u64(&f.details, "port", bound->port);
 	checkup_add(k, &f);

@@ -17,6 +17,7 @@ const TITLES = {
 	no_members: "No member is reading",
 	limit_reached: "Too many messages are unacknowledged",
 	dead_letters_full: "The dead letters are full",
+	disk_full: "The disk is almost full",
 	memory_share_full: "The account has too many unacknowledged messages",
 	failing_message: "A message keeps failing",
 	hanging_member: "A member holds a message without answering",

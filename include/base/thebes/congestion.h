@@ -10,8 +10,8 @@
  * queue refuses or drops their messages. Those of a link resume at a limited rate, so that its queue outlasts a short
  * outage.
  *
- * Only wait for disk writes, replication and links. A queue that the waiting connection itself has to drain, as a
- * worker does with its acks, would deadlock. Loop thread only. */
+ * Only wait for disk writes, replication and links. A queue that the waiting connection itself has to drain, such as
+ * a worker's unacknowledged messages, would deadlock. Loop thread only. */
 #ifndef THEBES_CONGESTION_H
 #define THEBES_CONGESTION_H
 
@@ -22,6 +22,8 @@ struct congestion;
 
 #define CONGESTION_STALL_NS SECONDS(2)
 enum { CONGESTION_QUANTUM_BYTES = 16 * 1024, CONGESTION_MSG_BYTES = 256 /* counted besides those of a message */ };
+/* An ack whose header has this size, for a job's result, waits like a publish. Smaller ones never wait. */
+enum { CONGESTION_ACK_HEADER_BYTES = 1024 };
 
 struct congestion_ops {
 	/* Returns the distance to the mark; 0 or less while the queue is congested. */

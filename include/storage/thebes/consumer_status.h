@@ -30,6 +30,7 @@ struct consumer_status {
 	bool is_full;       /* max_ack_pending allows no further delivery */
 	bool is_stopped;    /* it delivers no new messages until the dead letters have room */
 	bool awaits_memory; /* it has unread messages, but the unacknowledged ones of its account take too much memory */
+	bool awaits_space;  /* the same, but the disk is full, and its messages fail or their acks are refused */
 	/* The lowest message that is unread or unacknowledged. */
 	struct consumer_oldest {
 		uint64_t seq;    /* 0: there is none, or it is not known */

@@ -330,6 +330,8 @@ struct proposal {
 must_check enum err group_propose(struct group *g, struct proposal *p, struct buf *body, enum log_admission what);
 /* Returns true if this replica leads, and a large proposal that grows the group would get ERR_NO_SPACE. */
 bool group_lacks_space(const struct group *g);
+/* Returns the first kind of large proposal for which the disks have space, and at most LOG_ADMIT_FREES. */
+enum log_admission group_disk_admits(const struct group *g);
 
 /* Returns the index of the last proposal whose `received` was called; 0 if it is applied, or there is none. */
 uint64_t group_early_ack_index(const struct group *g);

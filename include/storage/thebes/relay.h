@@ -97,7 +97,7 @@ bool relay_is_local(const struct relay *relay, uint64_t group);
 uint64_t relay_leader(const struct relay *relay, uint64_t group); /* raft id; 0: none is in reach */
 
 /* Sends the message to the leader of m->group, or holds it for up to hold_ns. May call `refuse` before it returns.
- * Returns the queue for which the publisher of a RELAY_PUBLISH should wait, or NULL. */
+ * Returns the queue for which the sender of a RELAY_PUBLISH or of a large ack should wait, or NULL. */
 struct congestion *relay_send(struct relay *relay, const struct relay_msg *m, uint64_t hold_ns);
 /* Sends the message to a node, whatever it leads. Returns false if it is lost. */
 bool relay_send_to(struct relay *relay, uint64_t id, const struct relay_msg *m);

@@ -253,6 +253,8 @@ void station_resend(struct station *s, struct station_resend *q);
 void dead_letter_header(struct buf *out, struct slice original);
 /* Offers a message to this station alone, on any node. The caller has checked the permission for its subject. */
 void station_publish(struct station *s, const struct msg *m, struct reply_to to);
+/* Pauses the sender of a large ack, which the consumer has taken, while the stream's proposals are backed up. */
+void station_slow_worker(struct station *s, struct slice consumer, const struct msg *ack);
 /* Returns the lineage for a message that the server makes out of this station's message `seq`, borrowed from `out`.
  * Empty below LINEAGE_FORMAT_LEVEL. */
 struct slice station_lineage(const struct station *s, enum lineage_kind kind, uint64_t seq, struct lineage_bytes *out);

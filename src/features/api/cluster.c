@@ -6,6 +6,7 @@
  *   a committed create or update ──all nodes have applied it──> the leader of the stream, which answers */
 #include "thebes/api_cluster.h"
 
+#include "thebes/congestion.h"
 #include "thebes/lease_header.h"
 #include "thebes/local.h"
 #include "thebes/nak_reason.h"
@@ -85,12 +86,12 @@ void api_on_refused(void *arg, const struct relay_msg *m, enum relay_refusal why
 }
 
 /* Nodes may disagree about a leader for a moment, and pass a request back and forth. */
-static void api_relay_send(struct api *a, const struct relay_msg *m, uint64_t hold_ns)
+/* Returns the queue for which the sender of a large ack should wait, or NULL. */
+static struct congestion *api_relay_send(struct api *a, const struct relay_msg *m, uint64_t hold_ns)
 {
-	if (m->hops < HOPS_MAX)
-		(void)relay_send(api_relay_of(a), m, hold_ns);
-	else
-		api_on_refused(a, m, RELAY_NO_LEADER);
+	if (m->hops < HOPS_MAX) return relay_send(api_relay_of(a), m, hold_ns);
+	api_on_refused(a, m, RELAY_NO_LEADER);
+	return NULL;
 }
 
 bool api_relayed_rights(const struct api *a, const struct msg *m, struct api_rights *rights)
@@ -135,8 +136,10 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 		.payload = m->payload,
 		.lineage = names_actor ? sink_origin(m->from).actor : SLICE_NULL,
 		.client = api_relayed_client(a->api, &client) };
-	if (!s || !route->may_use_replica || !api_replica_get_offer(a->api, s, &out))
-		api_relay_send(a->api, &out, RELAY_HOLD_NS);
+	const bool is_offered = s && route->may_use_replica && api_replica_get_offer(a->api, s, &out);
+	struct congestion *queue = is_offered ? NULL : api_relay_send(a->api, &out, RELAY_HOLD_NS);
+	if (queue && route->what == API_RELAYED_ACK && m->header.n >= CONGESTION_ACK_HEADER_BYTES)
+		msg_slow_publisher(m, queue);
 	if (client.p) buf_deinit(&client);
 	return true;
 }
@@ -175,7 +178,7 @@ void api_pass_to_node(struct api_request *r, uint64_t node)
 void api_change_on_relayed(struct api_account *a, const struct relay_msg *m)
 {
 	if (!relay_is_local(api_relay_of(a->api), m->group)) {
-		api_relay_send(a->api, m, RELAY_HOLD_NS);
+		(void)api_relay_send(a->api, m, RELAY_HOLD_NS);
 		return;
 	}
 	struct api_request *r = relayed_request_new(a, m);
@@ -238,6 +241,6 @@ void api_answer_change(struct api_request *r)
 		.reply = api_reply(r),
 		.payload = r->audited ? buf_slice(&r->body) : SLICE_NULL,
 		.client = api_relayed_client(a, &r->client) };
-	api_relay_send(a, &out, ELECTION_WAIT_NS);
+	(void)api_relay_send(a, &out, ELECTION_WAIT_NS);
 	api_drop(r);
 }

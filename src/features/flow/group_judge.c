@@ -136,7 +136,7 @@ struct group_verdict group_judge(const struct api *api, struct station *s, struc
 		!group_is_busy_elsewhere(api, s, c, u64_min(GROUP_GRACE_NS, j.stall_timeout_ns)))
 		return j.verdict;
 	const bool is_blocked = j.has_blocked_key || (status->is_full && status->unread) || status->awaits_memory ||
-				status->is_stopped || group_needs_failing_tier(status, stream);
+				status->awaits_space || status->is_stopped || group_needs_failing_tier(status, stream);
 	if (is_blocked) return (struct group_verdict) { .state = GROUP_BLOCKED };
 	return (struct group_verdict) { .state = is_stale ? GROUP_STALE : state_of_counts(status) };
 }

@@ -140,10 +140,11 @@ static uint64_t held_idle_ns(const struct congestion *q)
 
 static int64_t held_released_bytes(const struct congestion *q) { return proxy_of_held(q)->released_bytes; }
 
-/* Streams have windows by their subjects. Requests and acks only wait for a route that is almost full. */
+/* Streams have windows by their subjects. Requests and small acks only wait for a route that is almost full. */
 static struct congestion *upstreams_note_sent(struct proxy *p, const struct proxy_frame *f)
 {
-	const bool is_stored = !slice_has_prefix(f->subject, SLICE("$JS."));
+	const bool is_stored =
+		!slice_has_prefix(f->subject, SLICE("$JS.")) || f->header.n >= CONGESTION_ACK_HEADER_BYTES;
 	const uint64_t key = hash_bytes(f->pattern.p, f->pattern.n, hash_bytes(f->account.p, f->account.n, 0));
 	const size_t bytes = is_stored ? f->subject.n + f->reply.n + f->header.n + f->payload.n : 0;
 	return cluster_note_sent(p->cluster, buf_slice(&p->chosen->node_id), key, bytes);

@@ -215,6 +215,18 @@ static void check_memory(struct diagnosis *d)
 	}
 }
 
+static void check_space(struct diagnosis *d)
+{
+	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++) {
+		if (!json_get_flag(p->group, "thebes_awaits_space")) continue;
+		buf_append_str(&d->summary, "the disk is almost full, so the group gets new messages only while "
+					    "it acknowledges them, and while its acks can be stored");
+		buf_append_str(&d->remedy, "fix the cause of the failures, or free disk space: see `thebes doctor`");
+		diagnosis_add(d, "disk_full", true, NULL);
+		return;
+	}
+}
+
 static void check_dead_letters(struct diagnosis *d)
 {
 	long long count = 0;
@@ -336,6 +348,7 @@ void group_findings_end(struct station_job *job)
 		check_tier(&d);
 		check_limit(&d);
 		check_memory(&d);
+		check_space(&d);
 		check_keys(&d);
 		check_messages(&d);
 		check_no_members(&d);

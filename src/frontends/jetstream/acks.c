@@ -4,6 +4,7 @@
 
 #include "thebes/api_cluster.h"
 #include "thebes/auth_by_name.h"
+#include "thebes/congestion.h"
 
 enum { ACK_WORK = 10 }; /* estimated cost, in units of router_stats.work */
 
@@ -22,9 +23,12 @@ bool api_handle_ack(struct api_account *a, const struct msg *m)
 		return true;
 	struct station *s = stations_find(a->api->stations, a->account->name, stream);
 	/* a stream in doubt cannot store acks: a double ack gets "no responders" at once */
-	return s && !stream_doubt(station_stream(s)) &&
-	       consumers_ack_with_header(station_consumers(s), consumer, slice_from(rest, (size_t)dot + 1), m->payload,
-		       m->header, m->reply, m->from);
+	if (!s || stream_doubt(station_stream(s))) return false;
+
+	const bool is_taken = consumers_ack_with_header(station_consumers(s), consumer,
+		slice_from(rest, (size_t)dot + 1), m->payload, m->header, m->reply, m->from);
+	if (is_taken && m->header.n >= CONGESTION_ACK_HEADER_BYTES) station_slow_worker(s, consumer, m);
+	return is_taken;
 }
 
 bool api_deliver_named_ack(struct sink *sink, const struct msg *m)

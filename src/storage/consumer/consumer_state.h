@@ -204,6 +204,7 @@ struct pending_set {
 	struct map map; /* sseq -> struct pending (owned) */
 	struct list by_seq;
 	size_t bytes;         /* their memory, as charged to the account */
+	uint64_t row_bytes;   /* their size in the state store; an estimate */
 	struct seq_set index; /* their sequences; empty until pending_index is called */
 	uint64_t by_state[JOB_GONE + 1];
 	uint64_t acking_count, redelivered_count, resent_count;
@@ -247,24 +248,34 @@ struct consumer_leader {
 	unsigned retry_debt;  /* retry_turns.c: first deliveries that are owed for recent retries */
 	/* memory_share.c: first deliveries that have failed since the last ack, and the time of the last one */
 	uint64_t failures_in_a_row, failed_ns;
+	/* full_disk.c */
+	enum log_admission disk_admits; /* as of the last call of consumer_deliver */
+	uint64_t failure_debt, debt_raised_ns;
+	bool awaits_space; /* consumer_awaits_space, at the end of the last delivery */
 	/* confirm.c */
 	struct confirmation confirmation;
 	uint64_t confirmed_ns; /* this replica still led at that time */
 	bool was_blocked;      /* new messages had to wait, and no confirmation has followed */
 };
 
-/* The leader's changes that are in no record yet (ack.c). */
+/* The leader's changes that are in no record yet (state_log.c). */
+enum log_phase { LOG_OPEN, LOG_BACKING_OFF, LOG_RETRY_DUE };
 struct consumer_log {
 	struct list unlogged;
-	uint64_t proposed_cseq;     /* highest cseq in a proposed record */
-	struct io_timer timer;      /* runs while a delivery is not in a record */
-	bool is_due;                /* write `unlogged` into a record at the end of this turn */
-	bool has_unlogged_skips;    /* the position has advanced without a delivery */
-	bool has_unlogged_coverage; /* coverage.c */
-	bool is_requeued;           /* no record was built since log_retry has refilled `unlogged` */
-	struct buf late_acks;       /* failures.c: u64 sequences whose dead letters the next record removes */
+	enum log_phase phase;
+	uint32_t inflight_count, refusal_count; /* of its records */
+	uint64_t proposed_cseq;                 /* highest cseq in a proposed record */
+	struct io_timer timer;                  /* runs while a delivery is not in a record */
+	bool is_due;                            /* write `unlogged` into a record at the end of this turn */
+	bool has_unlogged_skips;                /* the position has advanced without a delivery */
+	bool has_unlogged_coverage;             /* coverage.c */
+	bool is_proposing;                      /* the callbacks of a refusal must not propose meanwhile */
+	bool is_congested;                      /* the last refusal was ERR_FULL */
+	struct buf late_acks; /* failures.c: u64 sequences whose dead letters the next record removes */
+	struct list answers;  /* double_ack.c: of struct ack_answer (owned) */
+	uint32_t answer_count;
 	/* ack_lookup.c: acks that wait until the subject and size of their message are read */
-	struct list awaiting_meta, awaiting_meta_answers; /* of pending; of ack_answer */
+	struct list awaiting_meta; /* of struct pending */
 	struct stream_read meta_read;
 	struct io_timer meta_timer;
 	bool is_reading_meta;
@@ -358,6 +369,7 @@ struct ack_answer { /* a double ack that waits for its record */
 	uint64_t lead;              /* value of consumers.lead */
 	uint64_t sseq;              /* the acknowledged message */
 	uint32_t id;                /* of the consumer */
+	uint32_t refusal_count;     /* that of the consumer before the record was proposed */
 	bool is_ack;                /* not a nak or term: it leaves no dead letter */
 	bool leaves_open;           /* a nak or a report of progress: a later end of the message is not its own */
 	bool is_lost;               /* the worker has asked about its lease, and no longer has it */
@@ -392,6 +404,7 @@ struct consumers {
 	struct list by_id;
 	uint64_t direct_count, owned_count, source_count, local_count; /* of by_name */
 	uint64_t memory_bytes;                                         /* the same; an estimate */
+	uint64_t row_bytes;                                            /* the sum of their pending sets */
 	uint64_t closed_to_local_until_ns;
 	struct {
 		uint64_t index, name_hash, missed_count;
@@ -411,7 +424,6 @@ struct consumers {
 	size_t deleted_count, deleted_cap, deleted_captured;
 	struct list capturing;            /* capture_blocks.c: of struct stored_blocks */
 	struct state_batch early_capture; /* blocks that were written before their turn */
-	struct io_timer retry_timer;      /* proposes refused records again */
 	/* interest_sweep.c, interest retention: number of times that interest ended, and the number that the last
 	 * complete sweep covered (replicated) */
 	uint64_t interest_version, interest_swept;

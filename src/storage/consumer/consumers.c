@@ -50,9 +50,7 @@ bool consumers_finish(struct consumers *consumers)
 	LIST_EACH (node, &consumers->by_id) {
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
 		consumer_push_end(c);
-		if (diag_fault(consumers->diag, FAULT_bug_deliveries_not_logged)) continue;
-		c->log.is_due = true;
-		consumer_log(c);
+		if (!diag_fault(consumers->diag, FAULT_bug_deliveries_not_logged)) consumer_log_at_once(c);
 	}
 	return true;
 }
@@ -74,7 +72,6 @@ void consumers_stop(struct consumers *consumers, bool is_deleted)
 		consumer_end_requests(CONTAINER_OF(node, struct consumer, link_by_id), "409 Consumer Deleted");
 	consumers->stopped = true;
 	consumers->is_deleted = is_deleted;
-	io_timer_stop(consumers->io, &consumers->retry_timer);
 	consumer_stream_ops.lead(consumers, false);
 }
 
@@ -86,7 +83,6 @@ void consumers_free(struct consumers *consumers)
 	ASSERT(list_is_empty(&consumers->creates)); /* the stream completed all requests before it closed */
 	ASSERT(consumers->direct_count == 0 && consumers->owned_count == 0 && consumers->source_count == 0);
 	ASSERT(list_is_empty(&consumers->dirty) && list_is_empty(&consumers->off_filter));
-	io_timer_stop(consumers->io, &consumers->retry_timer);
 	io_timer_stop(consumers->io, &consumers->sweep_timer);
 	io_timer_stop(consumers->io, &consumers->release.timer);
 	map_deinit(&consumers->by_name);
@@ -166,7 +162,7 @@ bool consumers_turn_end(struct consumers *consumers, uint64_t *work)
 		consumer_count_turn(c);
 		bool wants_more = is_served ? consumer_deliver(c, work) : true;
 		consumer_lookup_meta(c);
-		consumer_log(c);
+		consumer_log_and_answer(c);
 		more |= wants_more;
 		if (!is_served) {
 			list_remove_if_linked(&c->link_by_dirty); /* if it was marked again */
@@ -362,6 +358,7 @@ static void print_info(struct buf *b, struct consumer *c, bool with_config, bool
 	if (consumer_push_is_bound(c)) json_put_bool(b, "push_bound", true);
 	if (consumer_push_is_suspended(c)) json_put_bool(b, "suspended", true);
 	if (consumer_awaits_memory(c)) json_put_bool(b, "thebes_awaits_memory", true);
+	if (consumer_awaits_space(c)) json_put_bool(b, "thebes_awaits_space", true);
 	const uint64_t unacknowledged = c->pending.map.count - c->pending.acking_count - undelivered;
 	if (c->set->leading && consumer_occupied_count(c) < unacknowledged)
 		json_put_u64(b, "thebes_occupied", consumer_occupied_count(c));

@@ -96,11 +96,7 @@ void consumer_log_now(struct consumer *c)
 void consumers_log_now(struct consumers *consumers)
 {
 	if (!consumers->leading) return;
-	LIST_EACH (node, &consumers->by_id) {
-		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		c->log.is_due = true;
-		consumer_log(c);
-	}
+	LIST_EACH (node, &consumers->by_id) consumer_log_at_once(CONTAINER_OF(node, struct consumer, link_by_id));
 }
 
 void consumer_set_in_batch(struct consumer *c, bool is_in_batch) { c->leader.is_in_batch = is_in_batch; }

@@ -91,7 +91,8 @@ static enum err admit_space(const struct log *l, enum log_admission what, uint64
 	if (frees && what == LOG_ADMIT_DELETES && fits_ring) return OK;
 	uint64_t mark = frees ? l->options.space_none_bytes : space_low_mark(l);
 	/* Not from the raised first mark: a checkpoint that enlarges the state raises it, and also uses up free space. */
-	if (what == LOG_ADMIT_FIRES) mark = (l->options.space_none_bytes + l->options.space_low_bytes) / 2;
+	if (what == LOG_ADMIT_FIRES)
+		mark = (l->options.space_none_bytes + l->options.space_low_bytes) / 2 + state_space_growth_bytes(l);
 	return left >= mark + bytes ? OK : ERR_NO_SPACE;
 }
 

@@ -30,6 +30,9 @@ static enum err propose_admit(struct group *g, const struct proposal *p, size_t 
 	if (g->change.current && g->change.current->kind == GROUP_TRANSFER) return ERR_NOT_LEADER;
 	if (bytes == 0 || bytes > r->options.entry_bytes_max) return ERR_TOO_LARGE;
 
+	if (diag_fault(r->diag, FAULT_proposals_deferred)) return ERR_FULL;
+	if (diag_fault(r->diag, FAULT_proposals_refused)) return ERR_NO_SPACE;
+
 	/* Before the budgets: proposals in flight may never complete while the voters are full. */
 	enum err e = room_admit(g, what);
 	if (e != OK) return e;

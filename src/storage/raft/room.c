@@ -49,12 +49,21 @@ enum err room_admit(const struct group *g, enum log_admission what)
 	return OK;
 }
 
-bool group_lacks_space(const struct group *g)
+static bool room_lacks_space(const struct group *g, enum log_admission what, uint64_t bytes)
 {
 	if (!g->role.leader_announced || !g->role.lib_is_leader) return false;
-	const uint64_t bytes = entry_bytes(g->set->options.entry_bytes_max);
-	return room_admit(g, LOG_ADMIT_GROWS) == ERR_NO_SPACE ||
-	       log_admit(g->set->log, LOG_ADMIT_GROWS, bytes) == ERR_NO_SPACE;
+	return room_admit(g, what) == ERR_NO_SPACE || log_admit(g->set->log, what, bytes) == ERR_NO_SPACE;
+}
+
+bool group_lacks_space(const struct group *g)
+{
+	return room_lacks_space(g, LOG_ADMIT_GROWS, entry_bytes(g->set->options.entry_bytes_max));
+}
+
+enum log_admission group_disk_admits(const struct group *g)
+{
+	if (!room_lacks_space(g, LOG_ADMIT_GROWS, 0)) return LOG_ADMIT_GROWS;
+	return room_lacks_space(g, LOG_ADMIT_FIRES, 0) ? LOG_ADMIT_FREES : LOG_ADMIT_FIRES;
 }
 
 /* ---- memory ---- */

@@ -327,8 +327,8 @@ static bool relay_forward(
 static struct congestion *relay_note_sent(
 	struct relay *relay, const struct peer_node *leader, const struct relay_msg *m)
 {
-	if (m->kind != RELAY_PUBLISH) return NULL;
-	const size_t bytes = m->subject.n + m->reply.n + m->header.n + m->payload.n;
+	if (m->kind != RELAY_PUBLISH && m->client.n < CONGESTION_ACK_HEADER_BYTES) return NULL;
+	const size_t bytes = m->subject.n + m->reply.n + m->header.n + m->client.n + m->payload.n;
 	return cluster_note_sent(relay->peers->cluster, slice_of_str(leader->node_id), m->group, bytes);
 }
 

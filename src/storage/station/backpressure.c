@@ -32,12 +32,21 @@ void station_backpressure_init(struct station *s)
 	s->congestion.ops = &ops;
 }
 
-/* A relayed message has no sender here. */
+/* A relayed publish has no sender here, and a relayed ack has the relay. */
 void station_slow_publisher(struct station *s, const struct msg *m)
 {
 	struct congestion *queue = s->is_closing ? NULL : &s->congestion;
-	if (m->from)
+	const struct relay *relay = s->stations->relay;
+	if (relay && (!m->from || m->from == &relay->sink))
+		cluster_slow_sender(relay->peers->cluster, queue);
+	else
 		msg_slow_publisher(m, queue);
-	else if (s->stations->relay)
-		cluster_slow_sender(s->stations->relay->peers->cluster, queue);
+}
+
+/* The ack is proposed at once, so that it counts before the next one is read. */
+void station_slow_worker(struct station *s, struct slice consumer, const struct msg *ack)
+{
+	struct consumer *c = consumers_find(s->consumers, consumer);
+	if (c) consumer_log_acks(c);
+	if (stream_is_behind(s->stream)) station_slow_publisher(s, ack);
 }

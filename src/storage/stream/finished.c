@@ -113,7 +113,7 @@ static bool batch_takes_finished(const struct stream_batch *b, size_t bytes)
 	       b->body.n + bytes <= BATCH_BYTES_MAX;
 }
 
-enum err finished_entry_begin(struct stream *s, struct slice list, size_t other_bytes)
+static void finished_reserve(struct stream *s, struct slice list, size_t other_bytes)
 {
 	size_t bytes = EPOCHS_RECORD_BYTES_MAX + RECORD_HEAD_BYTES + other_bytes;
 	ASSERT(!s->is_batch_held && list.n > 0);
@@ -124,6 +124,19 @@ enum err finished_entry_begin(struct stream *s, struct slice list, size_t other_
 		bytes += finished_job_bytes_max(job.id.n, job.result.n);
 	}
 	if (s->leading && s->open && !batch_takes_finished(s->open, bytes)) stream_flush(s);
+}
+
+void stream_reserve_for_consumer(struct stream *s, struct slice list, size_t record_bytes)
+{
+	if (list.n)
+		finished_reserve(s, list, record_bytes);
+	else if (s->leading)
+		(void)!stream_reserve_for_drop(s, record_bytes); /* both records are only a payload */
+}
+
+enum err finished_entry_begin(struct stream *s, struct slice list, size_t other_bytes)
+{
+	finished_reserve(s, list, other_bytes);
 	if (!s->leading) return ERR_NOT_LEADER;
 
 	s->is_batch_held = true;

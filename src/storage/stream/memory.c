@@ -46,6 +46,13 @@ uint64_t stream_memory_bytes(const struct stream *s)
 	return m.subjects + m.duplicates + m.dead_letters + m.consumers + m.timers + m.jobs;
 }
 
+uint64_t stream_state_bytes(const struct stream *s)
+{
+	const struct machine *m = &s->machine;
+	return stream_memory_bytes(s) +
+	       (m->consumers && m->consumers->row_bytes ? m->consumers->row_bytes(m->consumers_arg) : 0);
+}
+
 bool stream_is_unloaded(const struct stream *s) { return s->is_unloaded; }
 
 /* ---- admission ---- */

@@ -147,6 +147,7 @@ enum err stream_origin_begin(struct stream *s, size_t count, uint64_t bytes)
 }
 
 bool stream_needs_reserve(const struct stream *s) { return group_lacks_space(s->group); }
+enum log_admission stream_disk_admits(const struct stream *s) { return group_disk_admits(s->group); }
 
 enum err stream_entry_begin_in_reserve(struct stream *s, uint64_t bytes)
 {

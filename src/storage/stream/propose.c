@@ -306,6 +306,7 @@ static inline void batch_reserve(struct stream *s, uint64_t bytes, bool grows)
 	const struct stream_batch *b = s->open;
 	uint64_t most = u64_min(BATCH_BYTES_MAX, s->options.groups->options.entry_bytes_max);
 	if (!s->inflight.has_own_epoch) bytes += EPOCHS_RECORD_BYTES_MAX;
+	if (diag_fault(s->options.diag, FAULT_small_batches)) most = 0;
 	if (b && (b->records >= BATCH_RECORDS_MAX || b->body.n + bytes > most || batch_is_large_for_early_acks(b)))
 		stream_flush(s);
 	if (grows && s->open && s->open->has_finished) stream_flush(s); /* finished.c */

@@ -85,7 +85,7 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 	reads_forget_entries(s);
 	chunks_invalidate(s); /* after a recovery, sequences may belong to other messages */
 	if (t) restore_consumers(s, buf_slice(&t->consumers.ops));
-	s->noted_state_bytes = stream_memory_bytes(s);
+	s->noted_state_bytes = stream_state_bytes(s);
 	s->dead_letters_before_shortage = s->machine.dead_letters.state.count;
 	if (diag_fault(s->options.diag, FAULT_bug_s15_list_forgotten)) erasures_deinit(&s->machine.erasures);
 	if (diag_fault(s->options.diag, FAULT_bug_ttl_forgotten)) expiries_deinit(&s->machine.expiries);
@@ -226,7 +226,7 @@ enum { NOTED_ENTRIES = 16 };
 static void stream_note_state_size(struct stream *s)
 {
 	const uint64_t before_bytes = s->noted_state_bytes;
-	s->noted_state_bytes = stream_memory_bytes(s);
+	s->noted_state_bytes = stream_state_bytes(s);
 	if (s->options.groups) log_note_state_size(s->options.groups->log, before_bytes, s->noted_state_bytes);
 }
 

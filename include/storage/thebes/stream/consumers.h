@@ -32,6 +32,7 @@ struct stream_consumer_ops {
 	uint64_t (*hash)(void *arg);
 	uint64_t (*count)(void *arg);
 	uint64_t (*memory_bytes)(void *arg); /* an estimate; may be NULL */
+	uint64_t (*row_bytes)(void *arg);    /* of their pending messages in the state store; the same */
 	/* A limit or a time to live is about to remove the message: adds `l` for each consumer that still needs it. */
 	void (*expiring)(void *arg, const struct dead_letter *l);
 	uint64_t (*expiring_count)(void *arg, uint64_t seq, struct slice subject); /* of these consumers */

@@ -18,6 +18,8 @@ struct stream_memory {
 };
 struct stream_memory stream_memory(const struct stream *s);
 uint64_t stream_memory_bytes(const struct stream *s); /* their sum */
+/* Estimates the stream's content of the state store. It includes pending messages, whose memory their account has. */
+uint64_t stream_state_bytes(const struct stream *s);
 /* Returns true while the replica has freed its state for that of a snapshot. It then looks empty. */
 bool stream_is_unloaded(const struct stream *s);
 

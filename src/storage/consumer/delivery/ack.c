@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Acks: the answers of clients to deliveries. The acks of a consumer in one turn become one record. A
- * double ack is answered when that record is applied. */
+/* Acks: the answers of clients to deliveries. They change pending messages at once. state_log.c stores these changes,
+ * and double_ack.c confirms them. */
 #include "delivery/delivery.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
@@ -30,198 +30,6 @@ void consumer_end_pending(struct pending *p)
 		c->log.is_due = true;
 	}
 	consumer_mark_dirty(c);
-}
-
-/* Acks are put into a record in the same turn. Deliveries and delays go with them. Without an ack they are logged
- * after LOG_AFTER_MS, or when UNLOGGED_MAX deliveries are not logged, because a crash would repeat them. A delivery
- * never waits for its record: docs/start/guarantees.md describes what a crash may repeat. */
-enum { UNLOGGED_MAX = 4096, LOG_AFTER_MS = 100, RETRY_MS = 20 };
-enum { RETRY_PENDINGS_PER_MS = 1000 }; /* a large group waits longer, because each attempt visits all its messages */
-
-bool consumer_is_behind(const struct consumer *c)
-{
-	return !list_is_empty(&c->log.unlogged) || c->leader.sent_cseq != c->log.proposed_cseq ||
-	       c->log.has_unlogged_skips;
-}
-
-static bool must_log(struct consumer *c)
-{
-	if (!consumer_is_behind(c)) c->log.is_due = false;
-	return c->log.is_due || c->leader.sent_cseq - c->log.proposed_cseq >= UNLOGGED_MAX;
-}
-
-static void log_fire(struct io_timer *t)
-{
-	struct consumer *c = CONTAINER_OF(t, struct consumer, log.timer);
-	c->log.is_due = true;
-	consumer_mark_dirty(c);
-	consumer_wake(c);
-}
-
-void consumer_log_soon(struct consumer *c)
-{
-	if (io_timer_is_armed(&c->log.timer) || diag_fault(c->set->diag, FAULT_bug_deliveries_not_logged)) return;
-	c->log.timer.fire = log_fire;
-	io_timer_start(c->set->io, &c->log.timer, MILLIS(LOG_AFTER_MS));
-}
-
-struct state_log {
-	struct stream_req req;
-	struct consumers *set;
-	uint32_t id;
-};
-
-static void retry_fire(struct io_timer *t)
-{
-	struct consumers *consumers = CONTAINER_OF(t, struct consumers, retry_timer);
-	LIST_EACH (node, &consumers->by_id) consumer_mark_dirty(CONTAINER_OF(node, struct consumer, link_by_id));
-	consumers->wake(consumers->wake_arg);
-}
-
-/* Puts the content of a refused record into `unlogged` again. Otherwise an ack would be lost, and its message never
- * be delivered again. Content that is also in a record in flight may be logged twice. */
-static void log_requeue(struct consumer *c)
-{
-	struct list again; /* all new deliveries: they must ascend in `unlogged` */
-	list_init(&again);
-	LIST_EACH (node, &c->pending.by_seq) {
-		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
-		bool is_there = list_is_linked(&p->link_by_log);
-		if (is_there ? p->acking || p->logged : !p->acking && p->logged && !p->changed) continue;
-		list_remove_if_linked(&p->link_by_log);
-		list_push_back(&again, &p->link_by_log);
-	}
-	list_splice_back(&again, &c->log.unlogged);
-	list_splice_back(&c->log.unlogged, &again);
-	c->log.is_requeued = true;
-}
-
-static void log_retry(struct consumer *c)
-{
-	if (diag_fault(c->set->diag, FAULT_bug_refused_ack_lost)) return;
-	if (!c->log.is_requeued) log_requeue(c);
-	c->log.proposed_cseq = c->applied.delivered_cseq;
-	c->log.has_unlogged_skips = c->where.condition != NULL || c->leader.sent_sseq > c->applied.delivered_sseq;
-	c->log.is_due = true;
-	c->set->retry_timer.fire = retry_fire;
-	io_timer_start(
-		c->set->io, &c->set->retry_timer, MILLIS(RETRY_MS + c->pending.map.count / RETRY_PENDINGS_PER_MS));
-}
-
-static void log_done(struct stream_req *r)
-{
-	struct state_log *q = CONTAINER_OF(r, struct state_log, req);
-	struct consumer *c = r->result != OK && q->set->leading ? consumer_by_id(q->set, q->id) : NULL;
-	if (c) log_retry(c);
-	mem_free(q);
-}
-
-/* Returns true if `unlogged` has more for another record. */
-static bool log_part(struct consumer *c)
-{
-	struct buf b = { 0 }, outcomes = { 0 };
-	struct state_log *q = NEW(struct state_log);
-	*q = (struct state_log) { .req = { .done = log_done }, .set = c->set, .id = c->id };
-	record_state(&b, &outcomes, c);
-	c->log.is_requeued = false;
-	enum err e = outcomes.n
-			     ? stream_propose_completions(c->set->stream, buf_slice(&outcomes), buf_slice(&b), &q->req)
-			     : stream_propose_consumer(c->set->stream, buf_slice(&b), &q->req);
-	if (outcomes.p) buf_deinit(&outcomes);
-	buf_deinit(&b);
-	if (e == OK) return !list_is_empty(&c->log.unlogged);
-	mem_free(q);
-	if (c->set->leading) log_retry(c);
-	return false;
-}
-
-void consumer_log(struct consumer *c)
-{
-	if (must_log(c) && !c->leader.deleting) {
-		c->log.is_due = false; /* log_retry sets it again */
-		while (log_part(c)) continue;
-	}
-	if (c->log.late_acks.n) consumer_log_late_acks(c);
-	if (c->log.has_unlogged_coverage) coverage_log(c);
-}
-
-void consumer_log_acks(struct consumer *c)
-{
-	if (c->set->leading && c->pending.acking_count) consumer_log(c);
-}
-
-/* ---- double acks ---- */
-
-/* Answers a double ack that cannot be logged: clients raise the same error as without a server, and need not wait
- * for their time-out. */
-static void double_ack_refuse(const struct ack_answer *a)
-{
-	struct msg m = { .subject = slice_of(a->reply, a->reply_n),
-		.header = SLICE("NATS/1.0 503\r\n\r\n"),
-		.account = a->set->account,
-		.audience = a->audience };
-	(void)router_publish(&a->set->account->router, &m);
-}
-
-static void double_ack_done(struct stream_req *r)
-{
-	struct ack_answer *a = CONTAINER_OF(r, struct ack_answer, req);
-	const struct consumer *c = consumer_by_id(a->set, a->id);
-	const struct pending *p = c ? pending_find(c, a->sseq) : NULL;
-	bool leads = a->set->leading && a->lead == a->set->lead; /* else the ack was discarded when leadership ended */
-	bool is_dead = c && a->is_ack && !p && consumer_dead_letter(c, a->sseq) &&
-		       !diag_fault(a->set->diag, FAULT_bug_dead_letter_outlives_ack);
-	bool is_unapplied = p && p->acking && !a->leaves_open;
-	if (leads && r->result == OK && !is_unapplied && !is_dead) { /* else its record was refused */
-		struct msg m = {
-			.subject = slice_of(a->reply, a->reply_n), .account = a->set->account, .audience = a->audience
-		};
-		if (a->is_lost) m.header = SLICE("NATS/1.0 " LEASE_LOST_STATUS "\r\n\r\n");
-		(void)router_publish(&a->set->account->router, &m);
-	} else if (leads || stream_doubt(a->set->stream)) {
-		double_ack_refuse(a);
-	}
-	mem_free(a);
-}
-
-static bool consumer_has_forgotten(const struct consumer *c, uint64_t sseq)
-{
-	return !consumer_has_taken(c, sseq) && stream_is_live(c->set->stream, sseq) && !pending_find(c, sseq);
-}
-
-enum answered { ANSWERED_ACK, ANSWERED_REPORT, ANSWERED_LOST_LEASE };
-
-static void answer_when_applied(
-	struct consumer *c, uint64_t sseq, enum answered what, struct slice reply, enum msg_audience audience)
-{
-	if (reply.n == 0) return;
-	/* Delivered before a restart, and not in a record: the message is delivered again, so its ack cannot be
-	 * confirmed. */
-	if (what != ANSWERED_LOST_LEASE && consumer_has_forgotten(c, sseq)) return;
-	struct ack_answer *a = mem_zalloc(sizeof *a + reply.n);
-	*a = (struct ack_answer) { .req = { .done = double_ack_done },
-		.set = c->set,
-		.lead = c->set->lead,
-		.sseq = sseq,
-		.id = c->id,
-		.is_ack = what == ANSWERED_ACK,
-		.is_lost = what == ANSWERED_LOST_LEASE,
-		.audience = audience,
-		.reply_n = (uint32_t)reply.n };
-	memcpy(a->reply, reply.p, reply.n);
-	if (diag_fault(c->set->diag, FAULT_bug_double_ack_early)) {
-		a->sseq = 0;
-		double_ack_done(&a->req);
-		return;
-	}
-	const struct pending *p = pending_find(c, sseq);
-	a->leaves_open = p && !p->acking;
-	if (p && p->acking && pending_lacks_msg_meta(p)) {
-		list_push_back(&c->log.awaiting_meta_answers, &a->req.link);
-		return;
-	}
-	consumer_log(c);
-	stream_sync(c->set->stream, &a->req);
 }
 
 /* ---- advisories ---- */
@@ -515,7 +323,7 @@ static bool apply_lease_report(struct consumer *c, struct pending *p, const stru
 		return false;
 	}
 
-	answer_when_applied(
+	double_ack_answer(
 		c, d->sseq, is_lost ? ANSWERED_LOST_LEASE : ANSWERED_REPORT, reply, sink_audience(from, reply));
 	return true;
 }
@@ -577,7 +385,7 @@ static void apply_kind(struct consumer *c, const struct delivery *d, struct slic
 	if (next) {
 		consumer_pull(c, slice_trimmed(rest), reply, from); /* the next message is the answer */
 	} else {
-		answer_when_applied(
+		double_ack_answer(
 			c, sseq, is_positive ? ANSWERED_ACK : ANSWERED_REPORT, reply, sink_audience(from, reply));
 	}
 	if (is_ack) sample_ack(c, d, delivered_ns);

@@ -3,8 +3,7 @@
  * are not known if the delivery was restored from the state store, or made by another leader. Then the message is
  * read first, and the ack waits. The record of a finished job needs the id from the same read.
  *
- *   consumer_end_pending ─> awaiting_meta ─read─> pending_set_msg_meta ─> unlogged ─> record
- *   a double ack of it ───> awaiting_meta_answers ─────────────────────────> answered when that is applied */
+ *   consumer_end_pending ─> awaiting_meta ─read─> pending_set_msg_meta ─> unlogged ─> record */
 #include "delivery/delivery.h"
 #include "state/state.h"
 
@@ -90,18 +89,12 @@ void consumer_lookup_meta(struct consumer *c)
 		ack_meta_found(c, r);
 		if (r->result == OK) stream_read_release(r);
 	}
-	if (!list_is_empty(&c->log.awaiting_meta)) return;
-	consumer_log(c);
-	for (struct list *node; (node = list_pop_front(&c->log.awaiting_meta_answers)) != NULL;)
-		stream_sync(c->set->stream, &CONTAINER_OF(node, struct ack_answer, req.link)->req);
 }
 
-/* Ends lookups without answers. Call it when leadership ends or the consumer is deleted. */
+/* Call it when leadership ends or the consumer is deleted. */
 void consumer_stop_lookup(struct consumer *c)
 {
 	if (c->log.is_reading_meta) stream_read_cancel(&c->log.meta_read);
 	c->log.is_reading_meta = false;
 	io_timer_stop(c->set->io, &c->log.meta_timer);
-	for (struct list *node; (node = list_pop_front(&c->log.awaiting_meta_answers)) != NULL;)
-		mem_free(CONTAINER_OF(node, struct ack_answer, req.link));
 }

@@ -175,6 +175,7 @@ static void end_requests_of_withholding_consumer(struct consumer *c)
 static void consumer_on_stop(struct consumer *c, enum delivery_stop stop)
 {
 	c->leader.awaits_memory = consumer_awaits_memory(c);
+	c->leader.awaits_space = consumer_awaits_space(c);
 	c->set->awaits_room |= c->leader.parked.count || consumer_is_stopped_by_failures(c);
 	if (stop == STOP_OUT_OF_WORK || stop == STOP_WAITING) return;
 
@@ -184,7 +185,7 @@ static void consumer_on_stop(struct consumer *c, enum delivery_stop stop)
 	if (stop == STOP_EMPTY) end_no_wait_requests(c);
 	if (stop == STOP_RATE) rate_end_requests(c);
 	/* A pump acknowledges nothing before its request ends, so at max_ack_pending it would wait for itself. */
-	if (stop == STOP_WITHHELD && c->config.annotation && !consumer_has_place(c))
+	if (stop == STOP_WITHHELD && c->config.annotation && (!consumer_has_place(c) || consumer_lacks_space(c)))
 		consumer_end_partly_filled_requests(c);
 	if (stop == STOP_WITHHELD || stop == STOP_RATE) end_requests_of_withholding_consumer(c);
 }
@@ -194,6 +195,7 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 	if (!consumer_is_serving(c) || c->set->is_yielding) return false;
 	consumer_push_update(c);
 	lanes_configure(c);
+	full_disk_update(c);
 	if (c->order) keys_drop_copies_under_pressure(c);
 	if (c->rate.interval_ns) rate_count_partitions(c->set);
 	const uint64_t given = u64_min(*work, CONSUMER_WORK);

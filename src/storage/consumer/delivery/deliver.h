@@ -56,7 +56,8 @@ static inline bool consumer_has_pending_capacity(const struct consumer *c)
 /* Resent dead letters pass a consumer that is stopped, because their acks make room. */
 static inline bool consumer_has_ack_capacity(const struct consumer *c)
 {
-	return !consumer_lacks_memory(c) && consumer_has_pending_capacity(c) && !consumer_is_stopped_by_failures(c);
+	if (consumer_lacks_memory(c) || consumer_lacks_space(c) || consumer_has_ack_backlog(c)) return false;
+	return consumer_has_pending_capacity(c) && !consumer_is_stopped_by_failures(c);
 }
 
 /* redelivery.c */

@@ -19,11 +19,6 @@ static inline void consumer_take(struct consumer *c, uint64_t seq, uint64_t num_
 
 /* ack.c: acknowledges the pending messages up to this sequence. */
 void consumer_ack_through(struct consumer *c, uint64_t sseq);
-/* Proposes the content of `unlogged` at the end of the turn, if it is due. */
-void consumer_log(struct consumer *c);
-/* Returns true if a delivery, delay or ack is in no record. */
-bool consumer_is_behind(const struct consumer *c);
-void consumer_log_soon(struct consumer *c); /* starts log.timer */
 void pending_log_change(struct pending *p); /* puts its state into a record soon */
 /* Sets the time of its delivery to now_ns if the two are from different clocks. */
 void pending_check_clock(struct pending *p, int64_t now_ns);
@@ -31,6 +26,26 @@ void pending_check_clock(struct pending *p, int64_t now_ns);
 void pending_retry_after(struct pending *p, uint64_t delay_ns);
 /* Ends a pending message, by an ack or after its last delivery. It is freed when its record is applied. */
 void consumer_end_pending(struct pending *p);
+
+/* state_log.c */
+/* Proposes the content of `unlogged` if it is due, unless consumer_log_is_waiting. */
+void consumer_log(struct consumer *c);
+void consumer_log_at_once(struct consumer *c);          /* also right after a refusal */
+void consumer_log_soon(struct consumer *c);             /* starts log.timer */
+bool consumer_log_is_waiting(const struct consumer *c); /* no record can be proposed now */
+/* Returns true if so many acks were refused that new messages have to wait. A restart would repeat all of them. */
+bool consumer_has_ack_backlog(const struct consumer *c);
+
+/* double_ack.c */
+enum answered { ANSWERED_ACK, ANSWERED_REPORT, ANSWERED_LOST_LEASE };
+/* Replies when everything that the consumer has changed so far is applied. `reply` may be empty. */
+void double_ack_answer(
+	struct consumer *c, uint64_t sseq, enum answered what, struct slice reply, enum msg_audience audience);
+void consumer_log_and_answer(
+	struct consumer *c);                 /* at the end of the turn: consumer_log, for the waiting answers too */
+void double_acks_refuse(struct consumer *c); /* the waiting ones, when leadership ends */
+/* Returns true if an earlier leader may have delivered the message without a record. */
+bool consumer_has_forgotten(const struct consumer *c, uint64_t sseq);
 
 /* stale_acks.c: returns true if the stored time in an ack is not that of the message. `p` may be NULL, or another one. */
 bool consumer_ack_is_stale(const struct consumer *c, const struct pending *p, uint64_t sseq, int64_t time_ns);

@@ -30,10 +30,12 @@ bool consumer_is_resent(const struct consumer *c, uint64_t sseq)
 
 /* ---- failures ---- */
 
-void pending_set_reason(struct pending *p, struct slice reason)
+void pending_set_reason(struct pending *p, struct slice reason, size_t bytes_max)
 {
 	struct buf kept = { 0 };
-	error_text_fit(&kept, reason, DEAD_REASON_BYTES_MAX);
+	ASSERT(bytes_max <= DEAD_REASON_BYTES_MAX);
+	error_text_fit(&kept, reason, bytes_max);
+	consumer_resize_rows(p->consumer, p->reason_n, kept.n);
 	mem_free(p->reason);
 	p->reason = kept.n ? mem_dup(kept.p, kept.n) : NULL;
 	consumer_release(p->consumer, p->reason_n);
@@ -50,7 +52,7 @@ bool pending_fail(struct pending *p, enum dead_cause cause, struct slice reason)
 	if (!is_on && !consumer_dead_letter(c, p->sseq)) return false;
 	p->failure = cause;
 	pending_take_room(p);
-	if (reason.n) pending_set_reason(p, reason);
+	if (reason.n) pending_set_reason(p, reason, pending_reason_bytes_max(p));
 	return true;
 }
 
@@ -129,7 +131,9 @@ bool consumer_refuse_message(struct consumer *c, uint64_t sseq, struct slice rea
 		if (!pending_fail(p, DEAD_REFUSED, reason)) return false;
 		consumer_end_pending(p);
 	} else if (consumer_has_failed(c, sseq)) {
-		if (p) pending_set_reason(p, reason); /* for a record that is built later */
+		if (p)
+			pending_set_reason(
+				p, reason, pending_reason_bytes_max(p)); /* for a record that is built later */
 		if (dead_letters_propose_reason(c->set->stream, c->name, sseq, reason) != OK) return false;
 	} else {
 		return false;

@@ -60,7 +60,7 @@ bool pending_park_refused(struct pending *p, struct slice reason)
 {
 	struct consumer *c = p->consumer;
 	if (!pending_lacks_room(p)) return false;
-	if (reason.n) pending_set_reason(p, reason);
+	if (reason.n) pending_set_reason(p, reason, pending_reason_bytes_max(p));
 	p->phase = PENDING_REFUSED;
 	pending_park(p);
 	pending_log_change(p);

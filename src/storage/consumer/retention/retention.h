@@ -49,7 +49,7 @@ bool consumer_is_resent(const struct consumer *c, uint64_t sseq);
 /* Makes the end of the pending message a dead letter; call consumer_end_pending next. Returns false if the stream keeps
  * no dead letters. An empty reason leaves the last error. */
 bool pending_fail(struct pending *p, enum dead_cause cause, struct slice reason);
-void pending_set_reason(struct pending *p, struct slice reason);
+void pending_set_reason(struct pending *p, struct slice reason, size_t bytes_max);
 static inline struct slice pending_last_error(const struct pending *p) { return slice_of(p->reason, p->reason_n); }
 void pending_meta_from_dead_letter(struct pending *p);
 /* Returns true if the message is not being delivered, and is a dead letter or is about to become one. */

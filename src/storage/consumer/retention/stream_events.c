@@ -328,6 +328,7 @@ static uint64_t consumers_on_hash(void *arg)
 }
 
 static uint64_t consumers_on_memory_bytes(void *arg) { return ((const struct consumers *)arg)->memory_bytes; }
+static uint64_t consumers_on_row_bytes(void *arg) { return ((const struct consumers *)arg)->row_bytes; }
 
 static uint64_t consumers_on_count(void *arg)
 {
@@ -353,6 +354,7 @@ const struct stream_consumer_ops consumer_stream_ops = {
 	.hash = consumers_on_hash,
 	.count = consumers_on_count,
 	.memory_bytes = consumers_on_memory_bytes,
+	.row_bytes = consumers_on_row_bytes,
 	.expiring = consumers_on_expiring,
 	.expiring_count = consumers_expiring_count,
 	.is_given_up = consumers_on_is_given_up,

@@ -11,8 +11,6 @@
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
 
-#include "thebes/base/error_text.h"
-
 enum { PROBE_COUNT = 8 };
 #define PROBE_PAUSE_NS SECONDS(15) /* after so many failures in a row; then one message tests for a recovery */
 /* The reserve is this part of the account's memory. Each further consumer gets less, so a thousand add a quarter. */
@@ -102,8 +100,5 @@ void pending_fit_reason(struct pending *p, struct slice reason)
 		consumer_is_under_pressure(c) && account_is_above(a, LARGE_CEILING) &&
 		c->pending.bytes >= a->memory.lasting_bytes / a->pending_consumer_count / RESERVE_PARTS;
 
-	struct buf kept = { 0 };
-	error_text_fit(&kept, reason, is_short_of_memory ? short_bytes : DEAD_REASON_BYTES_MAX);
-	pending_set_reason(p, buf_slice(&kept));
-	buf_deinit(&kept);
+	pending_set_reason(p, reason, is_short_of_memory ? short_bytes : pending_reason_bytes_max(p));
 }

@@ -11,8 +11,8 @@
 #include "thebes/advisory.h"
 #include "thebes/stream/clock.h"
 
-#define CONGESTED_NS MILLIS(10)     /* until a full link is checked again */
-#define MEMORY_CHECK_NS MILLIS(250) /* until memory that other consumers have freed is noticed */
+#define CONGESTED_NS MILLIS(10)       /* until a full link is checked again */
+#define SHORTAGE_CHECK_NS MILLIS(250) /* until memory or disk space that others have freed is noticed */
 
 static void due_fire(struct io_timer *t)
 {
@@ -46,7 +46,8 @@ void consumer_arm_due(struct consumer *c)
 	if (may_deliver && c->replay.due_ns) at = u64_min(at, c->replay.due_ns);
 	if ((c->leader.is_congested || c->where.awaits_schema) && consumer_can_deliver(c))
 		at = u64_min(at, now + CONGESTED_NS);
-	if (c->leader.awaits_memory && consumer_can_deliver(c)) at = u64_min(at, now + MEMORY_CHECK_NS);
+	if ((c->leader.awaits_memory || c->leader.awaits_space) && consumer_can_deliver(c))
+		at = u64_min(at, now + SHORTAGE_CHECK_NS);
 	if (at == UINT64_MAX) {
 		io_timer_stop(c->set->io, &c->leader.due_timer);
 		return;

@@ -100,7 +100,14 @@ bool consumer_is_under_pressure(const struct consumer *c);       /* its account 
 bool consumer_has_spare_memory(const struct consumer *c);        /* its account is far from that */
 size_t consumer_budget_bytes(const struct consumer *c);          /* of the node; SIZE_MAX: no limit */
 void memory_share_on_outcome(const struct pending *p);           /* it has been running, and has another state now */
-void pending_fit_reason(struct pending *p, struct slice reason); /* sets it, shortened if memory is short */
+void pending_fit_reason(struct pending *p, struct slice reason); /* sets it, shortened if memory or space is short */
+
+/* full_disk.c */
+void full_disk_update(struct consumer *c);           /* call it before deliveries */
+void full_disk_on_outcome(const struct pending *p);  /* it has been running, and has another state now */
+bool consumer_lacks_space(const struct consumer *c); /* for a new message that might fail */
+bool consumer_awaits_space(struct consumer *c);      /* it leads, and a full disk holds its new messages back */
+size_t pending_reason_bytes_max(const struct pending *p);
 
 /* priorities.c */
 bool filters_cover_lanes(const struct consumer_config *c, const char *stream);

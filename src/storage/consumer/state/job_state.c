@@ -126,7 +126,9 @@ static void pending_move_count(struct pending *p, enum job_state state, bool is_
 	p->consumer->pending.first_run_count -= p->is_first_run;
 	p->is_first_run = is_first_run;
 	p->consumer->pending.first_run_count += p->is_first_run;
-	if (was_running && p->state != JOB_RUNNING) memory_share_on_outcome(p);
+	if (!was_running || p->state == JOB_RUNNING) return;
+	memory_share_on_outcome(p);
+	full_disk_on_outcome(p);
 }
 
 void pending_recount(struct pending *p)

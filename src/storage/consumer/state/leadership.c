@@ -109,6 +109,7 @@ void consumer_lead(struct consumer *c, bool leading)
 		io_timer_stop(io, &c->leader.pause_timer);
 		pin_end(c, NULL);
 		c->log.is_due = c->log.has_unlogged_skips = c->log.has_unlogged_coverage = false;
+		c->log.phase = LOG_OPEN;
 		c->leader.was_frozen = false;
 		c->where.unevaluated_count = c->where.logged_unevaluated_count;
 		if (!c->set->is_deleted) pendings_step_down(c);
@@ -118,6 +119,7 @@ void consumer_lead(struct consumer *c, bool leading)
 		new_msgs_forget(c);
 		consumer_count_end(c, false);
 		consumer_stop_lookup(c);
+		double_acks_refuse(c);
 		return;
 	}
 	c->log.proposed_cseq = c->leader.sent_cseq;
@@ -129,7 +131,7 @@ void consumer_lead(struct consumer *c, bool leading)
 	if (c->applied.ahead.highest_sseq) consumer_mark_dirty(c); /* its position may advance */
 	consumer_begin_serving(c);
 	consumer_await_answers(c);
-	c->leader.failures_in_a_row = 0;
+	c->leader.failures_in_a_row = c->leader.failure_debt = 0;
 	consumer_push_begin(c);
 	consumer_resume_later(c);
 	consumer_restart_idle_timer(c);

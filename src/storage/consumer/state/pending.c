@@ -12,6 +12,7 @@
 enum {
 	/* With the allocator's header, the slot in the map, and the row in a capture. */
 	PENDING_MEMORY_BYTES = sizeof(struct pending) + 96,
+	PENDING_STORED_BYTES = 2 * PENDING_ROW_BYTES, /* with the row of a failure, but without its reason */
 };
 
 /* ---- memory ---- */
@@ -31,6 +32,13 @@ void consumer_release(struct consumer *c, size_t bytes)
 	c->pending.bytes -= bytes;
 	if (account) account->pending_consumer_count -= bytes && c->pending.bytes == 0;
 	if (account) mem_quota_release_lasting(&account->memory, bytes);
+}
+
+void consumer_resize_rows(struct consumer *c, uint64_t before_bytes, uint64_t after_bytes)
+{
+	ASSERT(before_bytes <= c->pending.row_bytes && c->pending.row_bytes <= c->set->row_bytes);
+	c->pending.row_bytes += after_bytes - before_bytes;
+	c->set->row_bytes += after_bytes - before_bytes;
 }
 
 void pending_set_subject(struct pending *p, struct slice subject)
@@ -121,6 +129,7 @@ struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, ui
 	ASSERT(old == NULL);
 	pending_insert(c, p);
 	consumer_charge(c, PENDING_MEMORY_BYTES);
+	consumer_resize_rows(c, 0, PENDING_STORED_BYTES);
 	consumer_watch(c);
 	order_add(p);
 	return p;
@@ -164,6 +173,7 @@ void pending_free(struct pending *p)
 	c->pending.resent_count -= p->is_resent;
 	consumer_release(c, (size_t)PENDING_MEMORY_BYTES + p->subject_n + p->reason_n +
 				    (p->completion ? pending_completion_bytes(p) : 0));
+	consumer_resize_rows(c, (uint64_t)PENDING_STORED_BYTES + p->reason_n, 0);
 	if (c->leader.awaits_memory) consumer_mark_if_waiting(c);
 	pending_free_unlinked(p);
 }
@@ -208,7 +218,7 @@ void pending_set_note(struct pending *p, const struct pending_note *note)
 {
 	p->due_ns = note->due_ns;
 	p->phase = diag_fault(p->consumer->set->diag, FAULT_bug_failure_not_replayed) ? PENDING_RUNNING : note->phase;
-	if (note->reason.n || p->reason) pending_set_reason(p, note->reason);
+	if (note->reason.n || p->reason) pending_set_reason(p, note->reason, DEAD_REASON_BYTES_MAX);
 	p->excused_count = note->excused_count;
 	pending_recount(p);
 }

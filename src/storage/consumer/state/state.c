@@ -208,8 +208,8 @@ void record_state(struct buf *b, struct buf *outcomes, struct consumer *c)
 	int64_t now_ns = io_wall_ns(c->set->io);
 	size_t bytes = 0;
 	list_init(&part);
-	const size_t bytes_max =
-		c->lanes ? STATE_BYTES_MAX * 2 / 3 : STATE_BYTES_MAX; /* leaves room for append_ahead */
+	size_t bytes_max = c->lanes ? STATE_BYTES_MAX * 2 / 3 : STATE_BYTES_MAX; /* leaves room for append_ahead */
+	if (diag_fault(c->set->diag, FAULT_small_batches)) bytes_max = 1;
 	while (bytes < bytes_max && !list_is_empty(&c->log.unlogged)) {
 		struct list *node = c->log.unlogged.next;
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_log);
@@ -418,8 +418,8 @@ static void consumer_apply_delivery(
 			old->time_ns = time_ns;
 		old->count = count;
 		pending_set_note(old, note);
-	} else if (old->count == count && !list_is_linked(&old->link_by_log)) {
-		old->changed = false;
+	} else if (old->count == count && old->phase == note->phase && !list_is_linked(&old->link_by_log)) {
+		old->changed = false; /* else a later record has the change, and may still be refused */
 	}
 	if (c->lease_header.n) old->cseq = le64_get(p + 8);
 	old->logged = true;

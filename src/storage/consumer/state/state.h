@@ -74,6 +74,8 @@ uint64_t consumer_pending_text_bytes(const struct consumer *c); /* of their subj
 void pending_free(struct pending *p);
 void pending_free_unlinked(struct pending *p);
 void pending_set_subject(struct pending *p, struct slice subject); /* once */
+/* Counts a change of the size that pending messages have in the state store. */
+void consumer_resize_rows(struct consumer *c, uint64_t before_bytes, uint64_t after_bytes);
 /* Charges the memory of pending messages to the account, and releases it. */
 void consumer_charge(struct consumer *c, size_t bytes);
 void consumer_release(struct consumer *c, size_t bytes);

@@ -152,6 +152,7 @@ void consumer_counts(struct consumer *c, struct consumer_status *out)
 	if (!c->set->leading) return;
 	consumer_drop_dead_requests(c);
 	out->awaits_memory = consumer_awaits_memory(c);
+	out->awaits_space = consumer_awaits_space(c);
 	out->waiting = c->push ? 0 : c->leader.waiting_count;
 	out->has_receiver = out->waiting || consumer_push_is_bound(c);
 	out->unread = consumer_num_pending(c) + undelivered + consumer_resent_waiting(c);

@@ -50,6 +50,7 @@ void consumer_discard_pending(struct consumer *c)
 	if (!t) trash_free_some(&c->pending.by_seq, SIZE_MAX);
 
 	consumer_release(c, c->pending.bytes);
+	consumer_resize_rows(c, c->pending.row_bytes, 0);
 	map_deinit(&c->pending.map);
 	map_init(&c->pending.map, seed, pending_key);
 	list_init(&c->log.unlogged);

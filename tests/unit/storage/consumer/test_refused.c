@@ -33,6 +33,8 @@ static struct bed *bed_of(const void *stream)
 /* NOLINTBEGIN(bugprone-reserved-identifier): the linker names them */
 enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, struct stream_req *r);
 void __wrap_stream_sync(struct stream *s, struct stream_req *r);
+void __wrap_stream_reserve_for_consumer(struct stream *s, struct slice list, size_t record_bytes);
+enum log_admission __wrap_stream_disk_admits(const struct stream *s);
 const char *__wrap_stream_doubt(const struct stream *s);
 bool __wrap_stream_is_live(const struct stream *s, uint64_t seq);
 const struct stream_config *__wrap_stream_config(const struct stream *s);
@@ -55,6 +57,17 @@ enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, str
 }
 
 void __wrap_stream_sync(struct stream *s, struct stream_req *r) { bed_of(s)->synced = r; }
+
+void __wrap_stream_reserve_for_consumer(struct stream *s, struct slice list, size_t record_bytes)
+{
+	(void)s, (void)list, (void)record_bytes;
+}
+
+enum log_admission __wrap_stream_disk_admits(const struct stream *s)
+{
+	(void)s;
+	return LOG_ADMIT_GROWS;
+}
 
 const char *__wrap_stream_doubt(const struct stream *s)
 {
@@ -135,7 +148,6 @@ static struct consumer *consumers_begin(struct bed *b, struct consumers *consume
 static void consumers_end(struct consumers *consumers)
 {
 	consumer_stream_ops.lead(consumers, false);
-	io_timer_stop(consumers->io, &consumers->retry_timer);
 	while (!list_is_empty(&consumers->by_id))
 		consumer_free(CONTAINER_OF(consumers->by_id.next, struct consumer, link_by_id));
 	map_deinit(&consumers->by_name);

@@ -41,6 +41,8 @@ static struct bed *bed_of(const void *stream)
 
 /* NOLINTBEGIN(bugprone-reserved-identifier): the linker names them */
 enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, struct stream_req *r);
+void __wrap_stream_reserve_for_consumer(struct stream *s, struct slice list, size_t record_bytes);
+enum log_admission __wrap_stream_disk_admits(const struct stream *s);
 const char *__wrap_stream_doubt(const struct stream *s);
 bool __wrap_group_needs_confirmation(const struct group *g);
 void __wrap_group_status(const struct group *g, struct group_status *out);
@@ -100,6 +102,17 @@ void __wrap_group_status(const struct group *g, struct group_status *out)
 	*out = (struct group_status) { .member_count = 1 };
 }
 bool __wrap_stream_has_early_acks(const struct stream *s, uint64_t up_to_ns) { return (void)s, (void)up_to_ns, false; }
+
+void __wrap_stream_reserve_for_consumer(struct stream *s, struct slice list, size_t record_bytes)
+{
+	(void)s, (void)list, (void)record_bytes;
+}
+
+enum log_admission __wrap_stream_disk_admits(const struct stream *s)
+{
+	(void)s;
+	return LOG_ADMIT_GROWS;
+}
 
 const char *__wrap_stream_doubt(const struct stream *s)
 {
@@ -251,7 +264,6 @@ static void bed_end(struct bed *b)
 {
 	struct consumers *consumers = &b->set;
 	consumer_stream_ops.lead(consumers, false);
-	io_timer_stop(consumers->io, &consumers->retry_timer);
 	while (!list_is_empty(&consumers->by_id))
 		consumer_free(CONTAINER_OF(consumers->by_id.next, struct consumer, link_by_id));
 	map_deinit(&consumers->by_name);

@@ -1,0 +1,138 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A double ack is confirmed when its record is applied. While that record cannot be built, because the message is being
+ * read (ack_lookup.c) or the log has just refused another one (state_log.c), the answer waits in `answers`. */
+#include "delivery/delivery.h"
+#include "retention/retention.h"
+#include "state/state.h"
+
+#include "thebes/lease_header.h"
+
+enum { ANSWERS_MAX = 64 * 1024 }; /* that wait for the record of one consumer */
+
+/* Answers a double ack that cannot be logged: clients raise the same error as without a server, and need not wait
+ * for their time-out. */
+static void double_ack_refuse(const struct ack_answer *a)
+{
+	struct msg m = { .subject = slice_of(a->reply, a->reply_n),
+		.header = SLICE("NATS/1.0 503\r\n\r\n"),
+		.account = a->set->account,
+		.audience = a->audience };
+	(void)router_publish(&a->set->account->router, &m);
+}
+
+/* The record may have been in an earlier batch than the request that waits for it. */
+static bool double_ack_is_applied(const struct ack_answer *a)
+{
+	const struct consumer *c = consumer_by_id(a->set, a->id);
+	const struct pending *p = c ? pending_find(c, a->sseq) : NULL;
+	if (p) return a->leaves_open ? !p->changed || a->refusal_count == c->log.refusal_count : !p->acking;
+
+	const bool is_dead = c && a->is_ack && consumer_dead_letter(c, a->sseq);
+	return !is_dead || diag_fault(a->set->diag, FAULT_bug_dead_letter_outlives_ack);
+}
+
+static void double_ack_done(struct stream_req *r)
+{
+	struct ack_answer *a = CONTAINER_OF(r, struct ack_answer, req);
+	bool leads = a->set->leading && a->lead == a->set->lead; /* else the ack was discarded when leadership ended */
+	if (leads && r->result == OK && double_ack_is_applied(a)) {
+		struct msg m = {
+			.subject = slice_of(a->reply, a->reply_n), .account = a->set->account, .audience = a->audience
+		};
+		if (a->is_lost) m.header = SLICE("NATS/1.0 " LEASE_LOST_STATUS "\r\n\r\n");
+		(void)router_publish(&a->set->account->router, &m);
+	} else if (leads || stream_doubt(a->set->stream)) {
+		double_ack_refuse(a);
+	}
+	mem_free(a);
+}
+
+bool consumer_has_forgotten(const struct consumer *c, uint64_t sseq)
+{
+	return !consumer_has_taken(c, sseq) && stream_is_live(c->set->stream, sseq) && !pending_find(c, sseq);
+}
+
+static void double_ack_postpone(struct consumer *c, struct ack_answer *a)
+{
+	if (c->log.answer_count == ANSWERS_MAX) {
+		double_ack_refuse(a);
+		mem_free(a);
+		return;
+	}
+	list_push_back(&c->log.answers, &a->req.link);
+	c->log.answer_count++;
+	consumer_mark_dirty(c);
+}
+
+void double_ack_answer(
+	struct consumer *c, uint64_t sseq, enum answered what, struct slice reply, enum msg_audience audience)
+{
+	if (reply.n == 0) return;
+	/* Delivered before a restart, and not in a record: the message is delivered again, so its ack cannot be
+	 * confirmed. */
+	if (what != ANSWERED_LOST_LEASE && consumer_has_forgotten(c, sseq)) return;
+
+	struct ack_answer *a = mem_zalloc(sizeof *a + reply.n);
+	*a = (struct ack_answer) { .req = { .done = double_ack_done },
+		.set = c->set,
+		.lead = c->set->lead,
+		.sseq = sseq,
+		.id = c->id,
+		.refusal_count = c->log.refusal_count,
+		.is_ack = what == ANSWERED_ACK,
+		.is_lost = what == ANSWERED_LOST_LEASE,
+		.audience = audience,
+		.reply_n = (uint32_t)reply.n };
+	memcpy(a->reply, reply.p, reply.n);
+	if (diag_fault(c->set->diag, FAULT_bug_double_ack_early)) {
+		a->sseq = 0;
+		double_ack_done(&a->req);
+		return;
+	}
+
+	const struct pending *p = pending_find(c, sseq);
+	a->leaves_open = p && !p->acking;
+	if (consumer_log_is_waiting(c) || (p && p->acking && pending_lacks_msg_meta(p))) {
+		double_ack_postpone(c, a);
+		return;
+	}
+	consumer_log(c);
+	stream_sync(c->set->stream, &a->req);
+}
+
+/* Moves the answers to `to`, because their receivers may add further ones. */
+static void double_acks_take(struct consumer *c, struct list *to)
+{
+	list_init(to);
+	list_splice_back(to, &c->log.answers);
+	c->log.answer_count = 0;
+}
+
+void consumer_log_and_answer(struct consumer *c)
+{
+	if (c->log.answer_count == 0 || consumer_log_is_waiting(c) || !list_is_empty(&c->log.awaiting_meta)) {
+		consumer_log(c);
+		return;
+	}
+
+	struct list answers;
+	const uint32_t refusal_count = c->log.refusal_count;
+	double_acks_take(c, &answers);
+	consumer_log(c);
+	for (struct list *node; (node = list_pop_front(&answers)) != NULL;) {
+		struct ack_answer *a = CONTAINER_OF(node, struct ack_answer, req.link);
+		a->refusal_count = refusal_count;
+		stream_sync(c->set->stream, &a->req);
+	}
+}
+
+void double_acks_refuse(struct consumer *c)
+{
+	struct list answers;
+	double_acks_take(c, &answers);
+	for (struct list *node; (node = list_pop_front(&answers)) != NULL;) {
+		struct ack_answer *a = CONTAINER_OF(node, struct ack_answer, req.link);
+		double_ack_refuse(a);
+		mem_free(a);
+	}
+}

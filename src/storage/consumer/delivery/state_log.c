@@ -1,0 +1,171 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Proposes the leader's deliveries, delays and acks as records. Acks are proposed in their turn, and the rest goes with
+ * them. Without an ack it is proposed after LOG_AFTER_MS, or when UNLOGGED_MAX deliveries are not logged, because a crash
+ * would repeat them. A delivery never waits for its record: docs/start/guarantees.md describes what a crash may repeat.
+ *
+ * The log may refuse a record, even while the next one is being proposed. Each record moves the position past the
+ * messages of those before it, so none may follow a refused one. The next attempt begins with all that is not applied:
+ *
+ *   LOG_OPEN ──a record is refused──> LOG_BACKING_OFF ──timer──> LOG_RETRY_DUE ──requeue──> LOG_OPEN */
+#include "delivery/delivery.h"
+#include "retention/retention.h"
+#include "state/state.h"
+
+enum { UNLOGGED_MAX = 4096, LOG_AFTER_MS = 100, RETRY_MS = 20 };
+enum { RETRY_PENDINGS_PER_MS = 1000 }; /* a large group waits longer, because each attempt visits all its messages */
+
+struct state_log {
+	struct stream_req req;
+	struct consumers *set;
+	uint32_t id;
+};
+
+/* Returns true if a delivery, delay or ack is in no record. */
+static bool consumer_is_behind(const struct consumer *c)
+{
+	return !list_is_empty(&c->log.unlogged) || c->leader.sent_cseq != c->log.proposed_cseq ||
+	       c->log.has_unlogged_skips;
+}
+
+bool consumer_has_ack_backlog(const struct consumer *c)
+{
+	return c->log.phase != LOG_OPEN && c->pending.acking_count >= UNLOGGED_MAX;
+}
+
+/* ---- the timer ---- */
+
+static void log_fire(struct io_timer *t)
+{
+	struct consumer *c = CONTAINER_OF(t, struct consumer, log.timer);
+	if (c->log.phase == LOG_BACKING_OFF) c->log.phase = LOG_RETRY_DUE;
+	c->log.is_due = true;
+	consumer_mark_dirty(c);
+	consumer_wake(c);
+}
+
+static void log_fire_after(struct consumer *c, uint64_t delay_ms)
+{
+	c->log.timer.fire = log_fire;
+	io_timer_start(c->set->io, &c->log.timer, MILLIS(delay_ms));
+}
+
+void consumer_log_soon(struct consumer *c)
+{
+	if (io_timer_is_armed(&c->log.timer) || diag_fault(c->set->diag, FAULT_bug_deliveries_not_logged)) return;
+	log_fire_after(c, LOG_AFTER_MS);
+}
+
+/* ---- refusals ---- */
+
+static void log_back_off(struct consumer *c, enum err refusal)
+{
+	if (!c->set->leading || diag_fault(c->set->diag, FAULT_bug_refused_ack_lost)) return;
+	c->log.phase = LOG_BACKING_OFF;
+	c->log.is_congested = refusal == ERR_FULL;
+	c->log.refusal_count++;
+	log_fire_after(c, RETRY_MS + c->pending.map.count / RETRY_PENDINGS_PER_MS);
+}
+
+/* A congested log first has to store the records in flight, or the next attempt would fill it with copies of them. */
+bool consumer_log_is_waiting(const struct consumer *c)
+{
+	if (c->log.is_proposing || c->log.phase == LOG_BACKING_OFF) return true;
+	return c->log.phase == LOG_RETRY_DUE && c->log.is_congested && c->log.inflight_count > 0;
+}
+
+/* Fills `unlogged` with every change that is not applied, in ascending order. Otherwise an ack would be lost, and its
+ * message never be delivered again. Content that is also in a record in flight is logged twice. */
+static void log_requeue(struct consumer *c)
+{
+	while (list_pop_front(&c->log.unlogged)) continue;
+	LIST_EACH (node, &c->pending.by_seq) {
+		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
+		const bool is_applied = p->logged && !p->acking && !p->changed;
+		if (!is_applied && !list_is_linked(&p->link_by_log)) list_push_back(&c->log.unlogged, &p->link_by_log);
+	}
+
+	c->log.proposed_cseq = c->applied.delivered_cseq;
+	c->log.has_unlogged_skips = c->where.condition != NULL || c->leader.sent_sseq > c->applied.delivered_sseq;
+	c->log.is_due = true;
+	c->log.phase = LOG_OPEN;
+}
+
+/* ---- proposing ---- */
+
+static void log_done(struct stream_req *r)
+{
+	struct state_log *q = CONTAINER_OF(r, struct state_log, req);
+	struct consumer *c = consumer_by_id(q->set, q->id);
+	const enum err result = r->result;
+	mem_free(q);
+	if (!c) return;
+
+	c->log.inflight_count -= c->log.inflight_count > 0; /* a snapshot may have replaced the consumer */
+	if (result != OK) {
+		log_back_off(c, result);
+	} else if (c->log.phase == LOG_RETRY_DUE) {
+		consumer_mark_dirty(c);
+		consumer_wake(c);
+	}
+}
+
+static void log_propose(struct consumer *c, struct slice record, struct slice outcomes)
+{
+	struct stream *s = c->set->stream;
+	if (c->log.inflight_count) stream_reserve_for_consumer(s, outcomes, record.n);
+	if (c->log.phase != LOG_OPEN) return; /* that has made the log refuse an earlier record */
+
+	struct state_log *q = NEW(struct state_log);
+	*q = (struct state_log) { .req = { .done = log_done }, .set = c->set, .id = c->id };
+	const enum err e = outcomes.n ? stream_propose_completions(s, outcomes, record, &q->req)
+				      : stream_propose_consumer(s, record, &q->req);
+	if (e == OK) {
+		c->log.inflight_count++;
+		return;
+	}
+	mem_free(q);
+	log_back_off(c, e);
+}
+
+/* Each record takes at least one message from `unlogged`, and only log_requeue puts any back. */
+static void log_propose_all(struct consumer *c)
+{
+	c->log.is_due = false;
+	c->log.is_proposing = true;
+	do {
+		struct buf record = { 0 }, outcomes = { 0 };
+		record_state(&record, &outcomes, c);
+		log_propose(c, buf_slice(&record), buf_slice(&outcomes));
+		if (outcomes.p) buf_deinit(&outcomes);
+		buf_deinit(&record);
+	} while (c->log.phase == LOG_OPEN && !list_is_empty(&c->log.unlogged));
+	c->log.is_proposing = false;
+}
+
+static bool must_log(struct consumer *c)
+{
+	if (!consumer_is_behind(c)) c->log.is_due = false;
+	return c->log.is_due || c->leader.sent_cseq - c->log.proposed_cseq >= UNLOGGED_MAX;
+}
+
+void consumer_log(struct consumer *c)
+{
+	if (!consumer_log_is_waiting(c) && !c->leader.deleting) {
+		if (c->log.phase == LOG_RETRY_DUE) log_requeue(c);
+		if (must_log(c)) log_propose_all(c);
+	}
+	if (c->log.late_acks.n) consumer_log_late_acks(c);
+	if (c->log.has_unlogged_coverage) coverage_log(c);
+}
+
+void consumer_log_at_once(struct consumer *c)
+{
+	if (c->log.phase != LOG_OPEN && !c->log.is_proposing) log_requeue(c);
+	c->log.is_due = true;
+	consumer_log(c);
+}
+
+void consumer_log_acks(struct consumer *c)
+{
+	if (c->set->leading && c->pending.acking_count) consumer_log(c);
+}

@@ -42,7 +42,7 @@ add_executable(log_sim log/log_sim.c)
 target_link_libraries(log_sim PRIVATE thebes_sim_batch thebes_log_sim thebes_warnings)
 
 # The client of whole nodes, and what makes their stores old.
-add_library(thebes_sim_age STATIC age/age.c age/age_streams.c age/kept_watch.c node/node_peer.c)
+add_library(thebes_sim_age STATIC age/age.c age/age_streams.c age/kept_watch.c node/node_peer.c refusals.c)
 target_include_directories(thebes_sim_age PRIVATE ${CMAKE_SOURCE_DIR}/src/storage/log)
 target_link_libraries(thebes_sim_age PUBLIC thebes_sim_store thebes_node PRIVATE thebes_warnings)
 
@@ -55,6 +55,7 @@ target_link_libraries(node_sim PRIVATE thebes_sim_batch thebes_node_sim thebes_w
 thebes_test(sim_node_stories SOURCES test_node.c node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(sim_compaction SOURCES test_compaction.c node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(sim_full_disk SOURCES test_full_disk.c node/node_fixture.c LIBS thebes_node_sim)
+thebes_test(sim_refused_acks SOURCES test_refused_acks.c node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(sim_deleted_files SOURCES test_deleted_files.c node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(sim_removals SOURCES test_removals.c node/node_fixture.c LIBS thebes_node_sim)
 

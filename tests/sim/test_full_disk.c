@@ -210,12 +210,104 @@ static void new_keys_count_with_their_space_in_the_state_store(void **state)
 	assert_in_range(fill_with_subjects(true), 25, 50);
 }
 
+/* ---- failing jobs ---- */
+
+enum { FAILING_JOBS = 12000, WINDOW_JOBS = 4096, FAILURE_BATCH = 60, REASON_BYTES = 400 };
+#define RETRY_LATER ",\"metadata\":{\"thebes.retry_delay\":\"10m\"}"
+
+static void open_with_small_jobs(unsigned count)
+{
+	open_with_reserve(32 * MIB);
+	bed_log()->options.state_large_bytes = 16 * KIB;
+	bed_make(&bed, QUEUE, RETRY_LATER);
+	for (unsigned i = 0; i < count; i++) {
+		peer_publish(&bed.p, SLICE("s.a"), SLICE("x"));
+		if (i % 2000 == 0) wait_seconds(1);
+	}
+	wait_seconds(2);
+	assert_int_equal(bed_number(&bed, "$JS.API.STREAM.INFO.S", "messages"), count);
+}
+
+/* Works until a pull is empty. One job in `period` fails with a long reason; 0: none. Returns the number of jobs. */
+static unsigned work_and_fail(unsigned period)
+{
+	char nak[REASON_BYTES + 30];
+	unsigned count = 0;
+	(void)snprintf(nak, sizeof nak, "-NAK {\"reason\":\"%.*s\"}", REASON_BYTES, job);
+	do {
+		bed_pull(&bed, "C", "{\"batch\":60,\"expires\":50000000}", FAILURE_BATCH);
+		for (const struct bed_got *got = bed.got; got < bed.got + bed.got_count && !got->status; got++) {
+			const bool fails = period && count % period == period - 1;
+			peer_publish(&bed.p, slice_of_str(got->reply), fails ? slice_of_str(nak) : SLICE("+ACK"));
+			count++;
+		}
+	} while (!bed.got[0].status);
+	return count;
+}
+
+static void outage_stops_new_jobs_until_a_probe_succeeds(void **state)
+{
+	(void)state;
+	open_with_small_jobs(FAILING_JOBS);
+	leave_above_first_mark(-(int64_t)MIB);
+
+	assert_int_equal(work_and_fail(1), WINDOW_JOBS);
+	bed_ask_for(&bed, "$JS.API.CONSUMER.INFO.S.C", "", "\"thebes_awaits_space\":true");
+	wait_seconds(1);
+	assert_int_equal(work_and_fail(1), 1);
+
+	wait_seconds(1);
+	assert_int_equal(work_and_fail(0), FAILING_JOBS - WINDOW_JOBS - 1);
+	bed_ask_for(&bed, "$JS.API.STREAM.PURGE.S", "", "\"purged\":4097");
+	bed_close(&bed);
+}
+
+static void queue_drains_although_a_third_of_its_jobs_fail(void **state)
+{
+	(void)state;
+	open_with_small_jobs(FAILING_JOBS);
+	leave_above_first_mark(-(int64_t)MIB);
+	assert_int_equal(work_and_fail(3), FAILING_JOBS);
+	bed_close(&bed);
+}
+
+static void lower_half_of_the_reserve_allows_only_rare_failures(void **state)
+{
+	(void)state;
+	open_with_small_jobs(FAILING_JOBS);
+	leave_above_first_mark(-(int64_t)(20 * MIB));
+	const unsigned count = work_and_fail(2);
+	assert_in_range(count, 1000, 2000);
+	wait_seconds(30);
+	assert_int_equal(work_and_fail(0), 0);
+
+	wait_seconds(31);
+	assert_int_equal(work_and_fail(20), FAILING_JOBS - count);
+	bed_close(&bed);
+}
+
+static void failures_count_with_their_space_in_the_state_store(void **state)
+{
+	enum { JOBS = 240 }; /* too few for a checkpoint */
+	(void)state;
+	open_with_small_jobs(JOBS);
+	const uint64_t before_bytes = space_low_mark(bed_log());
+	assert_int_equal(work_and_fail(1), JOBS);
+	for (unsigned i = 0; i < 16; i++) bed_publish(&bed, "s.a"); /* not every entry updates the estimate */
+	assert_true(space_low_mark(bed_log()) >= before_bytes + 4 * (uint64_t)JOBS * REASON_BYTES);
+	bed_close(&bed);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(delayed_jobs_fire_only_for_workers),
 		cmocka_unit_test(new_keys_count_with_their_space_in_the_state_store),
 		cmocka_unit_test(firings_leave_half_of_the_reserve_for_acks),
+		cmocka_unit_test(outage_stops_new_jobs_until_a_probe_succeeds),
+		cmocka_unit_test(queue_drains_although_a_third_of_its_jobs_fail),
+		cmocka_unit_test(lower_half_of_the_reserve_allows_only_rare_failures),
+		cmocka_unit_test(failures_count_with_their_space_in_the_state_store),
 		cmocka_unit_test(many_drained_queues_return_their_space),
 		cmocka_unit_test(a_few_queues_return_their_space_when_it_is_scarce),
 	};

@@ -2,6 +2,7 @@
 /* Starts the nodes of cluster_sim, and injects faults. Any number of nodes may crash or be cut off; only one at a time
  * has a disk that lost durable data. */
 #include "sim/cluster/cluster_world.h"
+#include "sim/refusals.h"
 #include "sim/sim_state.h"
 #include "sim/sim_store.h"
 
@@ -262,9 +263,16 @@ static bool fault_reset(struct world *w, struct machine *m)
 
 static bool fault_disk_full(struct world *w, struct machine *m)
 {
-	(void)w;
 	if (!machine_node(m)) return false;
-	sim_disk(m->sim)->capacity_bytes = sim_disk_used_bytes(m->sim);
+	if (w->bug || sim_seed(w->sim) % 2) {
+		sim_disk(m->sim)->capacity_bytes = sim_disk_used_bytes(m->sim);
+		return true;
+	}
+
+	/* On all nodes, so that it meets every leader. */
+	sim_count(w->sim, "fault: proposals refused");
+	for (struct machine *each = w->machines; each < w->machines + w->machine_count; each++)
+		if (machine_node(each)) refusals_begin(&machine_node(each)->diag, sim_now_ns(w->sim) / NS_PER_MS);
 	return true;
 }
 
@@ -272,7 +280,10 @@ static bool fault_heal(struct world *w, struct machine *m)
 {
 	(void)m;
 	sim_net_heal(w->sim);
-	for (unsigned i = 0; i < w->machine_count; i++) sim_disk(w->machines[i].sim)->capacity_bytes = GIB;
+	for (struct machine *each = w->machines; each < w->machines + w->machine_count; each++) {
+		sim_disk(each->sim)->capacity_bytes = GIB;
+		if (machine_node(each)) refusals_end(&machine_node(each)->diag);
+	}
 	return true;
 }
 

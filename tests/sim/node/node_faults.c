@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "log_internal.h"
+#include "sim/refusals.h"
 #include "sim/sim_store.h"
 
 /* ---- crashes ---- */
@@ -59,12 +60,18 @@ static void fault_full(struct world *w)
 	sim_disk(w->n)->capacity_bytes =
 		sim_disk_used_bytes(w->n) + sim_below(w->s, world_chance(w, 50) ? 64 * KIB : 256 * MIB);
 	w->full_until_ns = world_now(w) + MILLIS(world_between(w, 100, 2500));
+	if (w->bug || sim_seed(w->s) % 2 || !server_node(w)) return;
+
+	sim_count(w->s, "fault proposals refused");
+	sim_disk(w->n)->capacity_bytes = w->capacity_bytes;
+	refusals_begin(&server_node(w)->diag, w->full_until_ns / NS_PER_MS);
 }
 
 static void full_ends(struct world *w)
 {
 	if (!w->full_until_ns || world_now(w) < w->full_until_ns) return;
 	sim_disk(w->n)->capacity_bytes = w->capacity_bytes;
+	if (server_node(w)) refusals_end(&server_node(w)->diag);
 }
 
 static void fault_slow(struct world *w)
@@ -136,6 +143,7 @@ void faults_end(struct world *w)
 	struct sim_disk *d = sim_disk(w->n);
 	w->is_calm = true;
 	d->capacity_bytes = w->capacity_bytes;
+	if (server_node(w)) refusals_end(&server_node(w)->diag);
 	d->stall_ppm = 200;
 	d->stall_max_ns = MILLIS(20);
 	sim_disk_fail_clear(w->n);

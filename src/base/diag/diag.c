@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* diag — log lines, the ring for crashes, counters. diag_line formats a line if its level is on, escapes control
- * characters, and passes it to the node's sink. */
+/* diag — log lines, the ring for crashes, counters. diag_line formats a line if its level is on, hides the tokens
+ * of inboxes, escapes control characters, and passes it to the node's sink. */
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "thebes/base/inbox_tokens.h"
 #include "thebes/diag.h"
 
 void diag_init(struct diag *d, enum diag_level level, diag_sink_fn *sink, void *arg)
@@ -29,6 +30,7 @@ void diag_line(struct diag *d, enum diag_level level, const char *fmt, ...)
 	va_start(ap, fmt);
 	buf_vprintf(&raw, fmt, ap);
 	va_end(ap);
+	inbox_tokens_hide_from(&raw, 0);
 	/* The line may contain names and subjects of clients, which must not start another line or control a
 	 * terminal. */
 	buf_append_clean(&line, buf_slice(&raw));

@@ -3,6 +3,7 @@
  * for messaging where these have one. */
 #include "otlp.h"
 
+#include "thebes/base/inbox_tokens.h"
 #include "thebes/base/text.h"
 #include "thebes/json_writer.h"
 
@@ -91,6 +92,7 @@ void otlp_end(struct buf *b)
 
 static void otlp_put_attributes(struct buf *b, const struct span *span)
 {
+	struct buf room = { 0 };
 	json_begin_array(b, "attributes");
 	attribute_put_text(b, "messaging.system", SLICE("thebes"));
 	attribute_put_text(b, "messaging.operation.name", slice_of_str(span_kinds[span->kind].name));
@@ -98,11 +100,12 @@ static void otlp_put_attributes(struct buf *b, const struct span *span)
 	attribute_put_text(b, "messaging.consumer.group.name", span->group);
 	attribute_put_number(b, "messaging.message.body.size", span->payload_bytes);
 	attribute_put_text(b, "thebes.account", span->account);
-	attribute_put_text(b, "thebes.subject", span->subject);
+	attribute_put_text(b, "thebes.subject", inbox_tokens_hide(span->subject, &room));
 	attribute_put_number(b, "thebes.sequence", span->seq);
 	attribute_put_number(b, "thebes.deliveries", span->deliveries);
 	attribute_put_text(b, "thebes.outcome", slice_of_str(span->outcome));
 	json_end_array(b);
+	buf_deinit(&room);
 }
 
 /* A span may begin by the clock of another node, so its end is raised to its start. */

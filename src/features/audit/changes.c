@@ -6,6 +6,7 @@
 #include "thebes/audit.h"
 #include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
+#include "thebes/base/inbox_tokens.h"
 #include "thebes/consumer_message.h"
 #include "thebes/js_reply.h"
 #include "thebes/objects.h"
@@ -17,7 +18,9 @@
 static void details_add_value(struct buf *details, const json_t *value)
 {
 	char *text = value && !json_is_string(value) ? json_dumps(value, JSON_COMPACT | JSON_ENCODE_ANY) : NULL;
+	const size_t start = details->n;
 	buf_append_str(details, text ? text : value ? json_string_value(value) : "none");
+	inbox_tokens_hide_from(details, start);
 	free(text);
 }
 

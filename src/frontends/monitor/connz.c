@@ -7,6 +7,8 @@
 
 #include <stdlib.h>
 
+#include "thebes/base/inbox_tokens.h"
+
 enum { SUBS_EACH_STEP = 64 };
 
 struct ranked_client {
@@ -42,6 +44,15 @@ static const struct client_sub *sub_next(const struct monitor *m, uint64_t id, s
 {
 	const struct client *c = clients_find(m->clients, id);
 	return c && c->state == CLIENT_OPEN ? map_next(&c->subs, at) : NULL;
+}
+
+/* Filters see a subject as the report shows it. Otherwise their results would confirm guesses of an inbox's tokens. */
+static bool sub_passes(const struct client_sub *cs, bool (*matches)(struct slice, struct slice), struct slice filter)
+{
+	struct buf room = { 0 };
+	const bool passes = matches(inbox_tokens_hide(cs->sub.subject, &room), filter);
+	buf_deinit(&room);
+	return passes;
 }
 
 static json_t *sub_detail(const struct client_sub *cs, uint64_t id)
@@ -183,7 +194,7 @@ static void connz_select(struct connz *z, const struct monitor *m)
 	for (unsigned i = 0; is_selected && z->subject.n && f.reason == CLOSE_NONE; i++) {
 		if (i == SUBS_EACH_STEP) return;
 		const struct client_sub *cs = sub_next(m, f.id, &z->sub_at);
-		if (cs && subject_overlaps(cs->sub.subject, z->subject)) break;
+		if (cs && sub_passes(cs, subject_overlaps, z->subject)) break;
 		is_selected = cs != NULL;
 	}
 	if (is_selected) z->list.at[z->selected_count++] = (struct ranked_client) { connz_rank(z, &f), f.id };
@@ -332,7 +343,7 @@ static bool subsz_step(struct report_rest *rest, const struct monitor *m, struct
 			z->sub_at = 0;
 			break;
 		}
-		if (z->test.n && !subject_match(cs->sub.subject, z->test)) continue;
+		if (z->test.n && !sub_passes(cs, subject_match, z->test)) continue;
 		if (z->total >= z->offset && z->total - z->offset < z->limit) report_item(out, sub_detail(cs, id));
 		z->total++;
 	}

@@ -3,9 +3,10 @@
 #include <stdarg.h>
 
 #include "report_run.h"
+#include "thebes/base/inbox_tokens.h"
 
 static const struct report_row reports[] = {
-#define REPORT(name, function, layout, requesters) { #name, function, REPORT_##layout, REPORT_##requesters },
+#define REPORT(name, function, layout, requesters) { #name, function, REPORT_##layout, REPORT_##requesters, false },
 #include "reports.def"
 #undef REPORT
 };
@@ -36,6 +37,7 @@ void report_begin(const struct monitor *m, const struct report_row *row, const j
 	ASSERT(o ? !out->rest : out->rest || out->status != 200);
 	out->is_json = o || (out->rest && row->layout != REPORT_TEXT);
 	if (o) json_append(&out->body, o);
+	if (!row->shows_inboxes) inbox_tokens_hide_from(&out->body, 0);
 }
 
 static void report_free_rest(struct report *out)
@@ -46,7 +48,9 @@ static void report_free_rest(struct report *out)
 
 void report_step(const struct monitor *m, struct report *out)
 {
+	const size_t start = out->body.n;
 	if (!out->rest->step(out->rest, m, out)) report_free_rest(out);
+	inbox_tokens_hide_from(&out->body, start);
 }
 
 void report_abandon(struct report *out, unsigned status, const char *why)

@@ -16,7 +16,7 @@ typedef json_t *report_fn(const struct monitor *m, const json_t *params, struct 
 
 /* Between two steps anything may change, and JetStream may close: keep names and ids, not pointers. */
 struct report_rest {
-	/* Appends a small part to out->body. Returns false when the report is complete. */
+	/* Appends a small part to out->body, of whole strings. Returns false when the report is complete. */
 	bool (*step)(struct report_rest *rest, const struct monitor *m, struct report *out);
 	void (*free)(struct report_rest *rest);
 	bool is_waiting; /* set by a step that can do nothing now: the next one follows after a pause */
@@ -27,6 +27,7 @@ struct report_row {
 	report_fn *make;
 	enum { REPORT_COMPACT, REPORT_INDENTED, REPORT_TEXT } layout;
 	enum { REPORT_NODES, REPORT_PUBLIC } requesters;
+	bool shows_inboxes; /* it is about the requester; all other reports hide the tokens of inboxes */
 };
 const struct report_row *report_row_find(struct slice name); /* in any case; NULL */
 void report_begin(const struct monitor *m, const struct report_row *row, const json_t *params, struct report *out);

@@ -208,7 +208,8 @@ static json_t *request_user(const struct monitor *m, const json_t *params, struc
 static const struct report_row idz_row = { .make = request_idz }, unsupported_row = { .make = request_unsupported },
 			       profile_row = { .make = request_unsupported }, kick_row = { .make = request_kick },
 			       ldm_row = { .make = request_ldm }, reload_row = { .make = request_reload },
-			       user_row = { .make = request_user }, connections_row = { .make = request_connections };
+			       user_row = { .make = request_user, .shows_inboxes = true },
+			       connections_row = { .make = request_connections };
 
 /* ---- subjects ---- */
 

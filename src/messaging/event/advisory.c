@@ -5,6 +5,7 @@
 #include <stdarg.h>
 
 #include "thebes/auth_delegation.h"
+#include "thebes/base/inbox_tokens.h"
 #include "thebes/wire.h"
 
 bool advisory_begin(
@@ -30,7 +31,12 @@ bool advisory_begin(
 	return true;
 }
 
-void advisory_text(struct advisory *a, const char *key, struct slice v) { json_put_text(&a->body, key, v); }
+void advisory_text(struct advisory *a, const char *key, struct slice v)
+{
+	struct buf room = { 0 };
+	json_put_text(&a->body, key, inbox_tokens_hide(v, &room));
+	buf_deinit(&room);
+}
 
 void advisory_number(struct advisory *a, const char *key, uint64_t v) { json_put_u64(&a->body, key, v); }
 

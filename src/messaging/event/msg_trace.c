@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 
+#include "thebes/base/inbox_tokens.h"
 #include "thebes/json_writer.h"
 #include "thebes/wire.h"
 
@@ -70,6 +71,7 @@ static void request_put_headers(struct buf *b, struct slice header)
 		buf_clear(&name);
 		buf_append_slice(&name, keys[i]);
 		json_begin_array(b, buf_str(&name));
+		const size_t start = b->n;
 		for (size_t k = i; k < count; k++) {
 			if (!slice_eq(keys[k], keys[i])) continue;
 			json_put_text(
@@ -77,6 +79,7 @@ static void request_put_headers(struct buf *b, struct slice header)
 			values[k] = SLICE_NULL;
 		}
 		json_end_array(b);
+		if (!slice_eq(keys[i], DESTINATION_KEY)) inbox_tokens_hide_from(b, start); /* the report goes there */
 	}
 	json_end_object(b);
 	buf_deinit(&name);
@@ -285,7 +288,9 @@ static void trace_report(const struct msg_trace *t)
 	}
 	json_put_raw(&report, "request", buf_slice(&t->request));
 	if (t->hop_count) json_put_u64(&report, "hops", t->hop_count);
+	const size_t events_at = report.n;
 	json_put_raw(&report, "events", buf_slice(&t->events));
+	inbox_tokens_hide_from(&report, events_at);
 	json_end_array(&report);
 	json_end_object(&report);
 	const struct msg m = { .subject = t->destination, .payload = buf_slice(&report), .account = t->home };

@@ -298,13 +298,15 @@ async def test_the_finding_about_a_stuck_push_consumer_hides_its_inbox(make_serv
     good(run(server, "station", "add", "orders"))
     good(run(server, "produce", "orders", "poison"))
     admin, member = Wire(server, "admin"), await connect(server, user="admin", password=PASSWORD)
-    inbox = f'_INBOX.a,"{MARKER}'
+    inbox = f'deliver.a,"{MARKER}._INBOX.token'
     deliveries = await member.subscribe(inbox)
     admin.ask("CONSUMER.CREATE.orders$1.push",
               {"stream_name": "orders$1", "config": {"durable_name": "push", "deliver_subject": inbox, "ack_policy": "explicit"}})
     for _ in range(2):
         await (await deliveries.next_msg(timeout=30)).nak()
     until(lambda: has_marker(admin.ask("THEBES.HISTORY.EVENTS")), "the stall", pause=0.1)
+    for request in ("THEBES.DOCTOR", "THEBES.HISTORY.EVENTS"):
+        assert b"._INBOX.REDACTED, and not acknowledged" in admin.ask(request)
     for user in ("figures", "payloads"):
         wire, web = Wire(server, user), web_of(server, user)
         for answer in (wire.ask("THEBES.DOCTOR"), wire.ask("THEBES.HISTORY.EVENTS"), web.get("doctor").body, web.get("history/events").body):

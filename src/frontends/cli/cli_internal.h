@@ -154,8 +154,8 @@ struct nats_conn {
 	struct wire_parser parser;
 	struct wire_info info;
 	uint64_t timeout_ns;
-	char id[17];                             /* random */
-	char inbox[INBOX_PREFIX_BYTES_MAX + 18]; /* <--inbox-prefix>.<id> */
+	char id[17];                             /* random; for names that other users see */
+	char inbox[INBOX_PREFIX_BYTES_MAX + 18]; /* <--inbox-prefix>.<secret token> */
 	uint64_t sid_next, request_next;
 	uint64_t partial_since_ns; /* when the first part of an unfinished message arrived; 0: there is none */
 	uint64_t transfer_ns;      /* how long the last message took from its first part to its last */

@@ -372,15 +372,15 @@ static bool nats_conn_login(
 
 static bool try_target(struct nats_conn *conn, const struct options *o, const struct target *t, struct slice token)
 {
-	uint64_t random = 0, until = deadline(o->timeout_ns);
+	uint64_t random[2], until = deadline(o->timeout_ns);
 	*conn = (struct nats_conn) { .channel.fd = -1, .sid_next = 1, .timeout_ns = o->timeout_ns };
 	conn->parser = (struct wire_parser) { .verbs = WIRE_FROM_SERVER,
 		.forbidden = WIRE_ERROR_UNKNOWN_OP,
 		.control_line_max = 1 << 20,
 		.payload_max = UINT32_MAX };
-	if (getrandom(&random, sizeof random, 0) != (ssize_t)sizeof random) random = clock_ns();
-	(void)snprintf(conn->id, sizeof conn->id, "%016llx", (unsigned long long)random);
-	(void)snprintf(conn->inbox, sizeof conn->inbox, "%s.%016llx", o->inbox_prefix, (unsigned long long)random);
+	if (getrandom(random, sizeof random, 0) != (ssize_t)sizeof random) random[1] = ~(random[0] = clock_ns());
+	(void)snprintf(conn->id, sizeof conn->id, "%016llx", (unsigned long long)random[0]);
+	(void)snprintf(conn->inbox, sizeof conn->inbox, "%s.%016llx", o->inbox_prefix, (unsigned long long)random[1]);
 	return channel_dial(&conn->channel, t, until, conn->why) && nats_conn_login(conn, o, t, token, until);
 }
 

@@ -64,7 +64,8 @@ static void guards_roll_back(const struct consumer_group *g, unsigned count)
 static int guards_acquire(struct guarded_reset *r)
 {
 	const struct consumer_group *g = r->group;
-	(void)snprintf(r->inbox, sizeof r->inbox, "%s.reset.guard", g->conn->inbox);
+	/* The station's readers see this subject, so it must not have the token of the connection's replies. */
+	(void)snprintf(r->inbox, sizeof r->inbox, "%s.%s.reset.guard", g->o->inbox_prefix, g->conn->id);
 	(void)nats_conn_subscribe(g->conn, slice_of_str(r->inbox), SLICE_NULL);
 	for (unsigned i = 0; i < g->station.count; i++) {
 		if (guard_acquire(r, i)) continue;

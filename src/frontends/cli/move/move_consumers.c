@@ -49,8 +49,9 @@ bool move_check_consumers(struct move *m) { return old_consumers_each(m, consume
 bool move_check_queue(struct move *m)
 {
 	json_t *body = json_pack("{s:s,s:{s:o,s:o,s:s,s:i,s:b}}", "stream_name", m->name, "config", "deliver_subject",
-		json_sprintf("%s.trial", m->conn->inbox), "filter_subject", json_sprintf("%s.none", m->conn->inbox),
-		"ack_policy", "none", "max_ack_pending", -1, "direct", true);
+		json_sprintf("%s.%s.trial", m->o->inbox_prefix, m->conn->id), "filter_subject",
+		json_sprintf("%s.%s.none", m->o->inbox_prefix, m->conn->id), "ack_policy", "none", "max_ack_pending",
+		-1, "direct", true);
 	json_t *info =
 		move_request(m, m->old_api, body, js_error_code(JS_CONSUMERS_MAX), "CONSUMER.CREATE.%s", m->name);
 	if (!info) return m->failure.code == js_error_code(JS_CONSUMERS_MAX) && move_fail(m, CONSUMERS_MAX_ADVICE);

@@ -2,8 +2,21 @@
 /* Sends the answers to requests, and their advisories. */
 #include "thebes/advisory.h"
 #include "thebes/api_cluster.h"
+#include "thebes/base/inbox_tokens.h"
 
 struct slice api_reply(const struct api_request *r) { return slice_of_str(r->reply); }
+
+/* The receiver's node hides the token of a push consumer's inbox, unless its user may consume. A stream would store it. */
+static enum msg_audience answer_audience(const struct api_request *r, struct slice body)
+{
+	if (r->audience != MSG_FOR_ALL || !slice_has_prefix(slice_of_str(r->type), SLICE("consumer_")))
+		return r->audience;
+
+	struct buf room = { 0 };
+	const bool has_token = inbox_tokens_hide(body, &room).p != body.p;
+	buf_deinit(&room);
+	return has_token ? MSG_FOR_CLIENTS : MSG_FOR_ALL;
+}
 
 static void api_send(struct api_request *r, struct slice body)
 {
@@ -11,7 +24,7 @@ static void api_send(struct api_request *r, struct slice body)
 		.header = buf_slice(&r->answer_header),
 		.payload = body,
 		.account = r->account,
-		.audience = r->audience };
+		.audience = answer_audience(r, body) };
 	r->account->router.stats.work += body.n / 8; /* the cost of printing it */
 	if (!r->api->closing) (void)router_publish(&r->account->router, &m);
 }

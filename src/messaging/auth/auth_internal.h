@@ -88,6 +88,9 @@ bool permissions_allow_delivery_to(const struct permissions *p, struct slice sub
 
 /* ---- requests.c: the checks of auth_requests.h for the API under any prefix. `denied` may be NULL ---- */
 
+/* Returns true if a user with permissions may create the push consumer, acknowledge its messages, or subscribe to its
+ * deliver subject by the subscribe list. */
+bool session_may_consume_pushed(const struct auth_session *s, const struct auth_consumer *c);
 bool permissions_confine(const struct permissions *p, struct slice subject);
 bool permissions_allow_record(const struct permissions *p, struct slice stream, struct slice pattern);
 bool permissions_only_look_up(const struct permissions *p, struct slice subject, struct slice stream);
@@ -174,6 +177,12 @@ void station_rights_print_guard(const struct permissions *p, struct buf *to);
 /* ---- viewer.c ---- */
 
 bool viewer_accepts(const struct permissions *p, const struct msg *m);
+
+/* ---- push_inboxes.c ---- */
+
+bool msg_is_consumer_answer(const struct msg *m);
+/* Like auth_mask_answer, for a user with permissions who is no viewer. */
+bool push_inboxes_hide(const struct auth_session *s, struct slice answer, struct buf *masked);
 
 /* ---- policy.c ---- */
 

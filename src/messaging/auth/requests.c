@@ -406,8 +406,7 @@ bool auth_user_is_management(struct account *a, struct slice user)
 	return is_management;
 }
 
-/* Releases the session. */
-static bool session_may_create(struct auth_session *s, const struct auth_consumer *c)
+static bool session_may_create(const struct auth_session *s, const struct auth_consumer *c)
 {
 	struct buf b = { 0 }, denied = { 0 };
 	bool may = false;
@@ -419,18 +418,36 @@ static bool session_may_create(struct auth_session *s, const struct auth_consume
 	}
 	buf_deinit(&b);
 	buf_deinit(&denied);
-	auth_session_release(s);
+	return may;
+}
+
+bool session_may_consume_pushed(const struct auth_session *s, const struct auth_consumer *c)
+{
+	const struct permissions *p = s->permissions;
+	const bool is_listed = !p->subscribe_allow.is_set || list_matches(&p->subscribe_allow, c->deliver_subject);
+	if (is_listed && !list_matches(&p->subscribe_deny, c->deliver_subject)) return true;
+
+	struct buf ack = { 0 };
+	buf_printf(&ack, "$JS.ACK.%.*s.%.*s.1.1.1.1.0", SLICE_FMT(c->stream), SLICE_FMT(c->name));
+	const bool may = auth_may_write(s, buf_slice(&ack)) || session_may_create(s, c);
+	buf_deinit(&ack);
 	return may;
 }
 
 bool auth_user_may_create(struct account *a, struct slice user, const struct auth_consumer *c)
 {
 	struct auth_session s;
-	return auth_session_of_user(&s, a, user) && session_may_create(&s, c);
+	if (!auth_session_of_user(&s, a, user)) return false;
+	bool may = session_may_create(&s, c);
+	auth_session_release(&s);
+	return may;
 }
 
 bool auth_owner_may_create(struct account *account, struct slice owner, const struct auth_consumer *c)
 {
 	struct auth_session s;
-	return auth_session_of_owner(&s, account, owner) && session_may_create(&s, c);
+	if (!auth_session_of_owner(&s, account, owner)) return false;
+	bool may = session_may_create(&s, c);
+	auth_session_release(&s);
+	return may;
 }

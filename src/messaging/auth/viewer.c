@@ -85,11 +85,17 @@ static size_t mask_value_end(struct slice text, size_t at, uint8_t end)
 	return u64_min(at, text.n);
 }
 
+bool auth_may_mask(const struct auth_session *s, const struct msg *m)
+{
+	return s->permissions && (auth_is_viewer(s) || msg_is_consumer_answer(m));
+}
+
 bool auth_mask_answer(const struct auth_session *s, const struct msg *m, struct buf *masked)
 {
 	const struct slice text = m->payload;
 	size_t copied = 0;
-	if (!auth_is_viewer(s) || !slice_has_prefix(text, ANSWER_PREFIX)) return false;
+	if (!auth_may_mask(s, m) || !slice_has_prefix(text, ANSWER_PREFIX)) return false;
+	if (!auth_is_viewer(s)) return push_inboxes_hide(s, text, masked);
 	for (size_t at = 0; at < text.n; at++) {
 		const struct mask *mask =
 			text.p[at] == '"' || text.p[at] == ' ' ? mask_at(text, at, session_view(s)) : NULL;

@@ -245,7 +245,7 @@ static inline __attribute__((always_inline)) bool client_deliver_accepted(
 	return true;
 }
 
-static __attribute__((noinline)) bool client_deliver_to_viewer(
+static __attribute__((noinline)) bool client_deliver_masked(
 	struct client *c, struct client_sub *cs, const struct msg *m)
 {
 	struct msg shown = *m;
@@ -262,7 +262,7 @@ static __attribute__((noinline)) bool client_deliver_to_viewer(
 static inline __attribute__((always_inline)) bool client_deliver_shown(
 	struct client *c, struct client_sub *cs, const struct msg *m)
 {
-	if (c->session.permissions && auth_is_viewer(&c->session)) return client_deliver_to_viewer(c, cs, m);
+	if (c->session.permissions && auth_may_mask(&c->session, m)) return client_deliver_masked(c, cs, m);
 	return client_deliver_accepted(c, cs, m);
 }
 

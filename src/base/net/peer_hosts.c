@@ -7,9 +7,10 @@
 /* A link-local address with a zone does not parse, and is compared as text. */
 static bool peer_host_is_in(const char *host, const char *network)
 {
+	const struct slice text = slice_of_str(host);
 	struct ip_range address, range;
-	if (!ip_range_parse(slice_of_str(host), &address) || !ip_range_parse(slice_of_str(network), &range))
-		return *host && strcmp(host, network) == 0;
+	if (!ip_range_parse(text, &address) || !ip_range_parse(slice_of_str(network), &range))
+		return text.n > 0 && slice_eq(text, slice_of_str(network));
 	return ip_range_contains(&range, &address);
 }
 

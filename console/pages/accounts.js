@@ -57,15 +57,30 @@ const fieldsOf = (values) => ({
 /** @type {(values: Values) => Record<string, string>} */
 const limitOptions = (values) => Object.fromEntries(LIMITS.map(({ member }) => [optionOf(member), values[member]]));
 
+/** @param {Values} values */
+const addOptions = (values) => ({ jetstream: !values.jetstream && "off", ...limitOptions(values) });
+
 const addAccount = () =>
 	formDialog({
 		title: "New account",
 		description: "An account has its own subjects, stations and users. Add its first user afterwards.",
 		submit: "Create",
 		fields: [{ name: "name", label: "Name", required: true }, ...limitFields({})],
-		command: (values) => command("account add", [values.name || "NAME"], { jetstream: !values.jetstream && "off", ...limitOptions(values) }),
+		command: (values) => command("account add", [values.name || "NAME"], addOptions(values)),
 		run: (values) => send("PUT", path("accounts/{account}", values.name), { body: { fields: fieldsOf(values), expected_revision: 0 } }),
 		done: (values) => `Created ${values.name}`,
+	});
+
+/** @param {string} name */
+const reviveAccount = (name) =>
+	formDialog({
+		title: `Revive account ${name}`,
+		description: "Its stations and definitions come back, and its users can log in again. Give its limits again. For another tenant, purge it instead.",
+		submit: "Revive",
+		fields: limitFields({}),
+		command: (values) => command("account add", [name], { revive: true, ...addOptions(values) }),
+		run: (values) => send("PUT", path("accounts/{account}", name), { body: { fields: fieldsOf(values), expected_revision: 0, revive: true } }),
+		done: `Revived ${name}`,
 	});
 
 /** @param {Api.Account} account */
@@ -98,7 +113,7 @@ const addManager = (account) =>
 const removeAccount = (name) =>
 	confirm({
 		title: `Remove account ${name}?`,
-		text: "Its connections end. Its stations and users are kept, and come back if the name is added again. The stations keep their space until you purge the account.",
+		text: "Its connections end. Its stations and users are kept, so you can revive it. Its space and its name stay in use until you purge it.",
 		submit: "Remove",
 		danger: true,
 		command: command("account rm", [name], { yes: true }),
@@ -110,7 +125,7 @@ const removeAccount = (name) =>
 const purgeAccount = (name) =>
 	confirm({
 		title: `Purge account ${name}?`,
-		text: "All its stations and streams are deleted, with their messages. This cannot be undone.",
+		text: "All its stations and streams are deleted with their messages, and so are its users and definitions. This cannot be undone.",
 		submit: "Purge",
 		danger: true,
 		command: command("account purge", [name], { yes: true }),
@@ -122,9 +137,13 @@ const purgeAccount = (name) =>
 const removedNotice = (name) =>
 	notice(
 		"warn",
-		`The removed account ${name} still has streams`,
-		"They keep their space, which the overview shows. Add the name again to get them back.",
-		button(`Purge ${name}`, { small: true, icon: "trash", onclick: () => purgeAccount(name) }),
+		`The removed account ${name} still has streams, users or definitions`,
+		"Streams keep their space, which the overview shows. Revive the account to get everything back, or purge it to free its name.",
+		h(
+			"span.row",
+			name !== "$G" && button(`Revive ${name}`, { small: true, onclick: () => reviveAccount(name) }),
+			button(`Purge ${name}`, { small: true, icon: "trash", onclick: () => purgeAccount(name) }),
+		),
 	);
 
 /** @param {Api.Account} account */

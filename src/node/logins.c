@@ -9,6 +9,7 @@
 #include "thebes/stan.h"
 #include "thebes/stored_accounts.h"
 #include "thebes/stored_quotas.h"
+#include "thebes/timeline_recorder.h"
 
 static void node_on_account(struct auth_watch *w, struct account *account)
 {
@@ -18,6 +19,14 @@ static void node_on_account(struct auth_watch *w, struct account *account)
 	cluster_watch_account(&n->cluster, account);
 	if (n->memphis) memphis_open_accounts(n->memphis);
 	stan_open_accounts(n->stan);
+}
+
+static void node_on_fresh_account(void *arg, struct slice name, int64_t added_ns)
+{
+	struct node *n = arg;
+	const struct account *earlier = auth_account(&n->auth, name);
+	if (earlier) clients_forget_closed_of(&n->clients, earlier);
+	recorder_forget_account(&n->monitor, name, added_ns);
 }
 
 static void node_on_sessions(struct auth_watch *w)
@@ -63,7 +72,8 @@ enum err node_logins_open(struct node *n)
 	auth_watch_add(&n->auth, &n->auth_watch);
 	n->sharing = sharing_new(&(struct sharing_parts) { &n->conf, &n->auth, &n->diag, n->server_name });
 	if (n->jetstream.catalogue)
-		n->stored_accounts = stored_accounts_new(&n->auth, n->jetstream.catalogue, &n->diag);
+		n->stored_accounts =
+			stored_accounts_new(&n->auth, n->jetstream.catalogue, &n->diag, node_on_fresh_account, n);
 	if (n->jetstream.catalogue) n->stored_quotas = stored_quotas_new(&n->auth, n->jetstream.catalogue);
 	n->oidc = oidc_new(&n->auth, &n->net, &n->conf);
 	if (auth_has_oidc(&n->auth)) node_open_resolver(n);

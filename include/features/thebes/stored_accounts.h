@@ -13,8 +13,13 @@ object_check_fn stored_account_check;
 
 struct stored_accounts;
 
+/* Called when an account was added that inherits nothing, before it can be used. What this node remembers under its name
+ * from before `added_ns` belongs to another tenant. */
+typedef void stored_account_fresh_fn(void *arg, struct slice name, int64_t added_ns);
+
 /* The arguments are borrowed until stored_accounts_free. */
-struct stored_accounts *stored_accounts_new(struct auth *auth, struct catalogue *catalogue, struct diag *diag);
+struct stored_accounts *stored_accounts_new(struct auth *auth, struct catalogue *catalogue, struct diag *diag,
+	stored_account_fresh_fn *on_fresh, void *arg);
 /* Defines, changes and removes the accounts whose objects have changed. */
 void stored_accounts_turn_end(struct stored_accounts *s);
 /* The same for all, because the file may have taken over a name, or given it up. */

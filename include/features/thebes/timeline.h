@@ -46,6 +46,8 @@ void timeline_free(struct timeline *t);
  * `file`, which may be NULL. Returns the number of events that were dropped, including an invalid one. */
 unsigned timeline_add(struct timeline *t, const json_t *event, struct buf *file);
 void timeline_expire(struct timeline *t, int64_t wall_ns);
+/* Removes the events of an account up to a time. Returns true if there were any. */
+bool timeline_forget_account(struct timeline *t, struct slice account, int64_t until_ns);
 /* Calls `each` with the last event of every key. The event may be referenced. */
 void timeline_each_last(const struct timeline *t, void (*each)(void *arg, json_t *event), void *arg);
 

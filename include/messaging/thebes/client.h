@@ -266,6 +266,7 @@ struct client_closed {
 	struct client_roles roles;
 	char text[];
 };
+void clients_forget_closed_of(struct clients *s, const struct account *account);
 
 /* ---- connections of other protocols ---- */
 

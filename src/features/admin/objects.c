@@ -5,6 +5,7 @@
 #include <jansson.h>
 #include <stdlib.h>
 
+#include "thebes/account_leftovers.h"
 #include "thebes/alert.h"
 #include "thebes/api_cluster.h"
 #include "thebes/api_run_as.h"
@@ -21,7 +22,6 @@
 #include "thebes/flow_call.h"
 #include "thebes/objects.h"
 #include "thebes/api_handlers.h"
-#include "thebes/removed_accounts.h"
 #include "thebes/requests/alert.h"
 #include "thebes/requests/connector.h"
 #include "thebes/requests/flow.h"
@@ -128,17 +128,15 @@ static void objects_print_for_backup(struct buf *b, const struct api_request *r)
 	if (user_count) json_put_bool(b, "has_users", true);
 }
 
-static void removed_account_print_name(void *arg, const struct removed_account *a)
-{
-	struct buf *b = arg;
-	if (b->n < OBJECTS_PAGE_BYTES / 4) json_put_text(b, NULL, a->name);
-}
-
 static void objects_print_removed_accounts(struct buf *b, const struct api_request *r)
 {
+	json_t *removed = accounts_with_leftovers(r->api);
 	json_begin_array(b, "removed");
-	removed_accounts_each(r->api->stations, r->api->catalogue, removed_account_print_name, b);
+	for (void *at = json_object_iter(removed); at && b->n < OBJECTS_PAGE_BYTES / 4;
+		at = json_object_iter_next(removed, at))
+		json_put_str(b, NULL, json_object_iter_key(at));
 	json_end_array(b);
+	json_decref(removed);
 }
 
 /* For `thebes apply`, which takes such an alert over. */
@@ -193,7 +191,7 @@ struct object_call {
 	struct api_extension extension; /* of its request, which owns it */
 	struct api_request *request;    /* borrowed */
 	struct object_req req;
-	bool is_put;
+	bool is_put, revives; /* revives: a new account may take over what a removed one has left */
 	uint64_t expected_revision;
 	char *fields; /* owned */
 	struct buf owner;
@@ -223,6 +221,11 @@ static void object_call_free(struct api_extension *x)
 static bool object_runs_as_user(const struct api_request *r)
 {
 	return strcmp(r->stream, FLOW_KIND) == 0 || strcmp(r->stream, ALERT_KIND) == 0;
+}
+
+static bool object_call_puts_account(const struct object_call *c)
+{
+	return c->is_put && strcmp(c->request->stream, STORED_ACCOUNT_KIND) == 0;
 }
 
 static void object_call_answer(struct api_request *r)
@@ -256,27 +259,29 @@ static void object_call_done(struct object_req *q)
 }
 
 /* A misspelt expected revision must not give a change without a condition. The parser's own message is not passed on,
- * because it quotes the text. *fields: set for a put; the caller frees it. Only a put that creates the object has an owner. */
-static bool object_body_parse(
-	struct slice body, uint64_t *expected_revision, char **fields, struct buf *owner, struct js_error *e)
+ * because it quotes the text. Only a put that creates the object has an owner. */
+static bool object_body_parse(struct object_call *c, struct slice body, struct js_error *e)
 {
 	if (body.n > OBJECT_BODY_BYTES_MAX)
 		return js_error_set(e, JS_OBJECT_LIMIT, "an object has at most %d bytes", OBJECT_JSON_BYTES_MAX);
 	json_t *root = json_loadb((const char *)body.p, body.n, JSON_REJECT_DUPLICATES, NULL);
 	const json_t *revision = json_object_get(root, "expected_revision");
-	const json_t *given = fields ? json_object_get(root, "fields") : NULL;
-	bool creates = fields && json_is_integer(revision) && json_integer_value(revision) == 0;
+	const json_t *given = c->is_put ? json_object_get(root, "fields") : NULL;
+	const json_t *revive = object_call_puts_account(c) ? json_object_get(root, "revive") : NULL;
+	bool creates = c->is_put && json_is_integer(revision) && json_integer_value(revision) == 0;
 	const char *saved_owner = creates ? json_string_value(json_object_get(root, "restored_owner")) : NULL;
-	buf_append_slice(owner, slice_of_str(saved_owner));
-	bool is_good =
-		json_is_object(root) && owner->n <= PRINCIPAL_BYTES_MAX &&
-		json_object_size(root) == (size_t)(revision != NULL) + (fields != NULL) + (saved_owner != NULL) &&
-		(!fields || json_is_object(given)) &&
-		(!revision || (json_is_integer(revision) && js_json_u64(revision, expected_revision)));
-	if (is_good && fields) *fields = json_dumps(given, JSON_COMPACT);
+	const size_t known_count =
+		(size_t)(revision != NULL) + c->is_put + (saved_owner != NULL) + (json_is_boolean(revive) ? 1 : 0);
+	buf_append_slice(&c->owner, slice_of_str(saved_owner));
+	c->revives = json_is_true(revive);
+	bool is_good = json_is_object(root) && c->owner.n <= PRINCIPAL_BYTES_MAX &&
+		       json_object_size(root) == known_count && (!c->is_put || json_is_object(given)) &&
+		       (!revision || (json_is_integer(revision) && js_json_u64(revision, &c->expected_revision)));
+	if (is_good && c->is_put) c->fields = json_dumps(given, JSON_COMPACT);
 	json_decref(root);
-	return is_good || js_error_set(e, JS_OBJECT_INVALID, "the request must be a JSON object with only %s",
-				  fields ? "fields and an optional expected_revision" : "an expected_revision");
+	return is_good || js_error_set(e, JS_OBJECT_INVALID, "the request must be a JSON object with only %s%s",
+				  c->is_put ? "fields and an optional expected_revision" : "an expected_revision",
+				  object_call_puts_account(c) ? "; revive may be true or false" : "");
 }
 
 /* A management user may restore the work of another user. Without a login there are no users to run as. */
@@ -366,6 +371,9 @@ static void object_call_write(struct object_call *c)
 	const struct object *old = object_find(r->api->catalogue, change.kind, change.account, change.name);
 	if (is_put && strcmp(r->stream, FLOW_KIND) == 0) is_good = flow_fields_complete(r, old, &c->fields);
 	if (is_put && strcmp(r->stream, TIER_KIND) == 0) is_good = tier_fields_complete(c, old);
+	/* Earlier removals and purges have ended by now (must_wait in dispatch.c). */
+	if (object_call_puts_account(c) && !old && !c->revives)
+		is_good = account_name_is_free(r->api, change.name, &r->error);
 	if (is_good && is_put) is_good = object_settle_owner(r, old, &c->fields, &c->owner);
 	if (!is_good) {
 		api_fail(r);
@@ -421,8 +429,7 @@ static void object_call_start(struct api_request *r, bool is_put)
 		.refs = 1 };
 	r->extension = &c->extension;
 	const bool is_good = (!is_put || api_sealed_secrets_open(r)) &&
-			     object_body_parse(r->body.n ? buf_slice(&r->body) : SLICE("{}"), &c->expected_revision,
-				     is_put ? &c->fields : NULL, &c->owner, &r->error);
+			     object_body_parse(c, r->body.n ? buf_slice(&r->body) : SLICE("{}"), &r->error);
 	buf_deinit(&r->body); /* an audit must not repeat it */
 	if (!is_good)
 		api_fail(r);

@@ -130,6 +130,16 @@ void timeline_expire(struct timeline *t, int64_t wall_ns)
 	}
 }
 
+bool timeline_forget_account(struct timeline *t, struct slice account, int64_t until_ns)
+{
+	const size_t count = t->count;
+	LIST_EACH_SAFE (at, &t->events) {
+		struct timeline_event *e = CONTAINER_OF(at, struct timeline_event, link);
+		if (e->time_ns <= until_ns && slice_eq(buf_slice(&e->account->name), account)) timeline_remove(t, e);
+	}
+	return t->count < count;
+}
+
 /* ---- adding ---- */
 
 /* Ignores case, as the names of stations do. Returns 0 for an empty name. */

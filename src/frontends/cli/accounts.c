@@ -59,8 +59,9 @@ static int account_put(struct nats_conn *conn, const struct options *o, json_t *
 {
 	const char *name = o->args[0];
 	struct api_failure f;
-	json_t *reply = api_try(conn, o, json_pack("{s:O,s:I}", "fields", fields, "expected_revision", revision), &f,
-		"THEBES.OBJECT.PUT.account.%s", name);
+	json_t *body = json_pack("{s:O,s:I}", "fields", fields, "expected_revision", revision);
+	if (o->revive) json_field_set(body, "revive", json_true());
+	json_t *reply = api_try(conn, o, body, &f, "THEBES.OBJECT.PUT.account.%s", name);
 	if (!reply && revision == 0 && f.code == js_error_code(JS_OBJECT_REVISION))
 		return cli_fail(o, "account %s exists: `thebes account set` changes it", name);
 	if (!reply) return noun_fail(&account_noun, o, o->args[0], &f);
@@ -70,6 +71,8 @@ static int account_put(struct nats_conn *conn, const struct options *o, json_t *
 		(void)output_json(result);
 	else if (revision)
 		output_line("changed account %s", name);
+	else if (o->revive)
+		output_line("added account %s, with all that a removed account of that name has left", name);
 	else
 		output_line("added account %s; add its first user with: thebes user add NAME --account %s --management",
 			name, name);
@@ -145,8 +148,8 @@ void account_warn_of_removed(const struct options *o, json_t *answer)
 			continue;
 		}
 		cli_warn(o,
-			"the removed account %s still has streams: `thebes cluster accounts` shows their space, and "
-			"`thebes account purge %s` deletes them",
+			"the removed account %s still has streams, users or definitions: `thebes cluster accounts` "
+			"shows the space of streams, and `thebes account purge %s` deletes everything",
 			name, name);
 	}
 }

@@ -183,6 +183,13 @@ void history_copies_free(struct monitor *m)
 	m->history_copies = NULL;
 }
 
+void history_copies_forget_account(struct monitor *m, struct slice account, int64_t until_ns)
+{
+	if (!m->history_copies) return;
+	LIST_EACH (at, &m->history_copies->all)
+		(void)timeline_forget_account(CONTAINER_OF(at, struct history_copy, link)->events, account, until_ns);
+}
+
 /* ---- reading ---- */
 
 static bool history_copy_is_needed(const struct history_copies *c, const struct history_copy *copy)

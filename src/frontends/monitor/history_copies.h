@@ -15,6 +15,7 @@
 /* `own` is borrowed until history_copies_free. Does nothing outside a cluster. */
 void history_copies_open(struct monitor *m, struct api *api, const struct timeline *own);
 void history_copies_free(struct monitor *m); /* before JetStream closes. Idempotent */
+void history_copies_forget_account(struct monitor *m, struct slice account, int64_t until_ns);
 
 /* Both return the member "copies" of a report: for each node that is down, the time of its copy as "ns", and… */
 json_t *history_copies_metrics(const struct monitor *m, const char *node /* or "*" */); /* …its series as "figures" */

@@ -93,14 +93,24 @@ void clients_note_end(
 	closed_clients_add(s, f, roles);
 }
 
+static void closed_client_free(struct clients *s, struct client_closed *ended)
+{
+	list_remove(&ended->link);
+	(void)map_del(&s->closed_by_id, closed_client_key(ended));
+	client_roles_clear(&ended->roles);
+	mem_free(ended);
+	s->closed_count--;
+}
+
 void closed_clients_trim(struct clients *s, uint64_t keep)
 {
-	while (s->closed_count > keep) {
-		struct client_closed *oldest = CONTAINER_OF(s->closed.prev, struct client_closed, link);
-		list_remove(&oldest->link);
-		(void)map_del(&s->closed_by_id, closed_client_key(oldest));
-		client_roles_clear(&oldest->roles);
-		mem_free(oldest);
-		s->closed_count--;
+	while (s->closed_count > keep) closed_client_free(s, CONTAINER_OF(s->closed.prev, struct client_closed, link));
+}
+
+void clients_forget_closed_of(struct clients *s, const struct account *account)
+{
+	LIST_EACH_SAFE (at, &s->closed) {
+		struct client_closed *ended = CONTAINER_OF(at, struct client_closed, link);
+		if (ended->facts.account == account) closed_client_free(s, ended);
 	}
 }

@@ -388,6 +388,12 @@ static int schemas_by_name(const void *a, const void *b)
 		(*(const struct catalogue_schema *const *)a)->name, (*(const struct catalogue_schema *const *)b)->name);
 }
 
+const struct catalogue_schema *schema_table_next(const struct schema_table *table, size_t *at)
+{
+	const struct stored_schema *schema = map_next(&table->by_name, at);
+	return schema ? &schema->pub : NULL;
+}
+
 const struct catalogue_schema **catalogue_schemas(
 	const struct catalogue *catalogue, struct slice account, size_t *count)
 {

@@ -40,6 +40,8 @@ struct schema_table {
 };
 struct schema_table *schema_table_new(uint64_t seed);
 void schema_table_free(struct schema_table *table); /* NULL is allowed */
+/* Iterates in no particular order, from *at = 0. Returns NULL at the end. */
+const struct catalogue_schema *schema_table_next(const struct schema_table *table, size_t *at);
 /* Applies a record that schema_row_decode accepts. Returns the result for its request. */
 enum err schema_table_apply(struct schema_table *table, uint64_t index, const struct record *r);
 void schema_table_forget_store(struct schema_table *table); /* the next capture is for an empty state */

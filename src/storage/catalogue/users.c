@@ -98,6 +98,14 @@ const struct stored_user *user_table_find(const struct user_table *table, struct
 	return entry && !entry->is_deleted ? &entry->pub : NULL;
 }
 
+const struct stored_user *user_table_next(const struct user_table *table, size_t *at)
+{
+	const struct user_entry *entry;
+	while ((entry = map_next(&table->by_name, at)) != NULL)
+		if (!entry->is_deleted) return &entry->pub;
+	return NULL;
+}
+
 /* Replaces the entry of that name, from which `user` may borrow. Returns NULL if the row would be too large. */
 static struct user_entry *user_table_put(struct user_table *table, const struct stored_user *user, bool is_deleted)
 {
@@ -202,10 +210,10 @@ static int users_by_name(const void *a, const void *b)
 const struct stored_user **catalogue_users(const struct catalogue *catalogue, struct slice account, size_t *count)
 {
 	const struct stored_user **sorted = mem_alloc((catalogue->users->count + 1) * sizeof(struct stored_user *));
-	const struct user_entry *entry;
+	const struct stored_user *user;
 	*count = 0;
-	for (size_t i = 0; (entry = map_next(&catalogue->users->by_name, &i)) != NULL;)
-		if (!entry->is_deleted && slice_eq(entry->pub.account, account)) sorted[(*count)++] = &entry->pub;
+	for (size_t i = 0; (user = user_table_next(catalogue->users, &i)) != NULL;)
+		if (slice_eq(user->account, account)) sorted[(*count)++] = user;
 	ASSERT(*count <= catalogue->users->count);
 	qsort(sorted, *count, sizeof(struct stored_user *), users_by_name);
 	return sorted;

@@ -34,6 +34,8 @@ struct user_table {
 struct user_table *user_table_new(uint64_t seed);
 void user_table_free(struct user_table *table);                                               /* NULL is allowed */
 const struct stored_user *user_table_find(const struct user_table *table, struct slice name); /* NULL: none */
+/* Iterates in no particular order, from *at = 0. Returns NULL at the end. */
+const struct stored_user *user_table_next(const struct user_table *table, size_t *at);
 /* Applies a record that user_row_decode accepts. Returns the result for its request. */
 enum err user_table_apply(struct user_table *table, const struct record *r);
 void user_table_forget_store(struct user_table *table); /* the next capture is for an empty state */

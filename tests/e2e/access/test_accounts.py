@@ -51,7 +51,7 @@ def test_life_of_a_stored_account(make_server):
 
     web = Web(server.again(), "sys", "pw")
     assert web.put("/api/v1/accounts/acme", json={"fields": {"max_streams": 0}}).status == 400
-    assert web.put("/api/v1/accounts/acme", json={"fields": {}}).status == 200
+    assert web.put("/api/v1/accounts/acme", json={"fields": {}, "revive": True}).status == 200
     assert web.post("/api/v1/accounts/acme/users", json={"name": "bob", "password": "secret-of-bob"}).status == 201
     assert [account["name"] for account in web.get("/api/v1/accounts").json["accounts"]] == ["acme"]
     assert Web(server, "ann", ANN["pass"]).get("/api/v1/accounts").status == 403

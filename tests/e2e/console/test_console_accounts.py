@@ -30,6 +30,12 @@ def test_account_is_added_changed_given_a_user_and_removed(make_site, visit, tmp
     expect(page.get_by_text("No stored accounts yet")).to_be_visible()
     expect(page.get_by_text("The removed account acme still has streams")).to_be_visible()
     check_accessibility(page)
+    press(page, "Revive acme")
+    submit(page, "Revive", command="thebes account add acme --revive")
+    expect(rows(page, "Accounts")).to_contain_text(["acme"])
+    assert "logs" in thebes("station", "ls", "--server", site.server.url("ann", PASSWORD))[1]
+    choose(page, "Actions for acme", "Remove")
+    submit(page, "Remove", command="thebes account rm acme --yes")
     press(page, "Purge acme")
     submit(page, "Purge", command="thebes account purge acme --yes")
     expect(page.get_by_text("The removed account acme still has streams")).to_be_hidden()

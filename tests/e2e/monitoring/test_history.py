@@ -111,7 +111,7 @@ def test_history_follows_present_rights_and_ends_with_its_account(make_server):
 
     good(ann("station", "purge", "wages", "-y"))
     good(op("account", "rm", "acme", "-y"))
-    good(op("account", "add", "acme"))
+    good(op("account", "add", "acme", "--revive"))
     ann.sees("messages", 5)
     assert max(ann.points("messages").values()) == 5
 

@@ -145,7 +145,7 @@ async def test_a_delayed_message_counts_once_for_its_account_and_waits_while_tha
     removed_ns = time.time_ns()
     await asyncio.sleep(1.3)  # a firing becomes due
     added_ns = time.time_ns()
-    admin("account", "add", "small")
+    admin("account", "add", "small", "--revive")
     nc = await connect(server, user="ann", password="a long password")
     await info_when(nc, "S", lambda info: datetime.datetime.fromisoformat(info["state"]["last_ts"]).timestamp() * 10**9 > added_ns, "a firing")
     last = (await stream_info(nc))["state"]["last_seq"]

@@ -4,6 +4,7 @@
 
 #include <jansson.h>
 
+#include "thebes/account_leftovers.h"
 #include "thebes/auth_accounts.h"
 #include "thebes/js_json.h"
 
@@ -13,6 +14,14 @@ struct stored_accounts {
 	struct diag *diag;
 	struct object_watch watch;
 	struct buf changed; /* names, each followed by a NUL */
+	struct buf fresh;   /* of struct fresh_account */
+	stored_account_fresh_fn *on_fresh;
+	void *arg;
+};
+
+struct fresh_account {
+	char name[OBJECT_NAME_BYTES_MAX + 1];
+	int64_t added_ns;
 };
 
 /* ---- the fields ---- */
@@ -106,7 +115,25 @@ static void stored_accounts_note(struct stored_accounts *s, struct slice name)
 
 static void stored_account_changed(struct object_watch *w, const struct object *before, const struct object *after)
 {
-	stored_accounts_note(CONTAINER_OF(w, struct stored_accounts, watch), (after ? after : before)->name);
+	struct stored_accounts *s = CONTAINER_OF(w, struct stored_accounts, watch);
+	stored_accounts_note(s, (after ? after : before)->name);
+	/* An installed snapshot does not show what the name had when it was added. */
+	const bool is_being_added = !before && after->revision > catalogue_index(s->catalogue);
+	if (!is_being_added || account_leftovers_find(s->auth, s->catalogue, after->name).total) return;
+
+	struct fresh_account fresh = { .added_ns = after->changed_ns };
+	memcpy(fresh.name, after->name.p, size_min(after->name.n, OBJECT_NAME_BYTES_MAX));
+	buf_append(&s->fresh, &fresh, sizeof fresh);
+}
+
+static void stored_accounts_report_fresh(struct stored_accounts *s)
+{
+	struct fresh_account fresh;
+	for (size_t at = 0; at < s->fresh.n; at += sizeof fresh) {
+		memcpy(&fresh, s->fresh.p + at, sizeof fresh);
+		s->on_fresh(s->arg, slice_of_str(fresh.name), fresh.added_ns);
+	}
+	buf_deinit(&s->fresh);
 }
 
 void stored_accounts_turn_end(struct stored_accounts *s)
@@ -114,6 +141,7 @@ void stored_accounts_turn_end(struct stored_accounts *s)
 	struct buf names = s->changed;
 	if (names.n == 0) return;
 	s->changed = (struct buf) { 0 };
+	stored_accounts_report_fresh(s);
 	for (size_t at = 0; at < names.n; at += strlen((const char *)names.p + at) + 1)
 		stored_account_follow(s, slice_of_str((const char *)names.p + at));
 	buf_deinit(&names);
@@ -135,12 +163,15 @@ void stored_accounts_reload(struct stored_accounts *s)
 	stored_accounts_turn_end(s);
 }
 
-struct stored_accounts *stored_accounts_new(struct auth *auth, struct catalogue *catalogue, struct diag *diag)
+struct stored_accounts *stored_accounts_new(
+	struct auth *auth, struct catalogue *catalogue, struct diag *diag, stored_account_fresh_fn *on_fresh, void *arg)
 {
 	struct stored_accounts *s = NEW(struct stored_accounts);
 	*s = (struct stored_accounts) { .auth = auth,
 		.catalogue = catalogue,
 		.diag = diag,
+		.on_fresh = on_fresh,
+		.arg = arg,
 		.watch = { .kind = STORED_ACCOUNT_KIND, .changed = stored_account_changed } };
 	object_watch(catalogue, &s->watch);
 	stored_accounts_reload(s);
@@ -152,5 +183,6 @@ void stored_accounts_free(struct stored_accounts *s)
 	if (!s) return;
 	object_unwatch(&s->watch);
 	buf_deinit(&s->changed);
+	buf_deinit(&s->fresh);
 	mem_free(s);
 }

@@ -17,8 +17,8 @@ static void finding_describe_removed(struct finding *f, const struct removed_acc
 		finding_print_bytes(&f->summary, a->reserved_bytes);
 	}
 	buf_printf(&f->remedy,
-		"if the removal was a mistake, add the account again. Otherwise delete its streams and their messages, "
-		"as a user of the system account: `thebes account purge %.*s`",
+		"if the removal was a mistake, add the account again: to the file, or with --revive. Otherwise delete "
+		"its streams, users and definitions, as a user of the system account: `thebes account purge %.*s`",
 		SLICE_FMT(a->name));
 
 	json_put_u64(&f->details, "streams", a->stream_count);

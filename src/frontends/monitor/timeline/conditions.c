@@ -71,6 +71,15 @@ void conditions_restore(struct recorder *r, json_t *last_event)
 	c->is_unsure = json_get_field(last_event, "stream") != NULL;
 }
 
+void conditions_forget_account(struct recorder *r, struct slice account, int64_t until_ns)
+{
+	LIST_EACH_SAFE (at, &r->conditions) {
+		struct open_condition *c = CONTAINER_OF(at, struct open_condition, link);
+		const bool is_earlier = json_get_number(c->beginning, "ns") <= until_ns;
+		if (is_earlier && slice_eq(json_get_slice(c->beginning, "account"), account)) condition_close(r, c);
+	}
+}
+
 /* ---- beginnings ---- */
 
 static json_int_t conditions_count_one(struct recorder *r, struct slice account, const char *check)

@@ -31,7 +31,9 @@ void recorder_add(struct recorder *r, const json_t *event)
 static void recorder_write(struct recorder *r)
 {
 	struct recorder_file *f = &r->file;
-	if (f->is_busy || f->is_unread || (f->pending.n == 0 && !f->has_failed)) return;
+	if (f->is_busy || f->is_unread || (f->pending.n == 0 && !f->has_failed && !f->is_outdated)) return;
+	if (f->is_outdated) f->bytes = 0;
+	f->is_outdated = false;
 	if (f->pending.n > TIMELINE_PAGE_BYTES || f->bytes + f->pending.n > TIMELINE_FILE_BYTES_MAX) f->bytes = 0;
 	if (f->bytes)
 		buf_append_slice(&f->writing, buf_slice(&f->pending));
@@ -63,7 +65,7 @@ static void recorder_write_done(struct io_job *job)
 	f->bytes = f->has_failed ? 0 : f->bytes + f->writing.n;
 	f->is_busy = false;
 	buf_deinit(&f->writing);
-	if (f->pending.n) recorder_write(r);
+	if (f->pending.n || f->is_outdated) recorder_write(r);
 }
 
 static void recorder_restore_event(void *arg, json_t *event)
@@ -87,6 +89,16 @@ static void recorder_read(struct recorder *r)
 	timeline_decode(r->timeline, buf_slice(&content));
 	timeline_each_last(r->timeline, recorder_restore_event, r);
 	buf_deinit(&content);
+}
+
+void recorder_forget_account(struct monitor *m, struct slice account, int64_t until_ns)
+{
+	struct recorder *r = m->recorder;
+	if (!r || r->is_closing) return;
+	conditions_forget_account(r, account, until_ns);
+	history_copies_forget_account(m, account, until_ns);
+	r->file.is_outdated |= timeline_forget_account(r->timeline, account, until_ns);
+	if (r->file.is_outdated) recorder_write(r);
 }
 
 /* ---- a round ---- */

@@ -45,7 +45,8 @@ struct recorder {
 		uint64_t bytes; /* 0: the next write replaces the file */
 		enum err result;
 		bool is_busy, has_failed;
-		bool is_unread; /* it could not be opened at the start, so it must not be replaced */
+		bool is_outdated; /* it has events that must not be read again */
+		bool is_unread;   /* it could not be opened at the start, so it must not be replaced */
 	} file;
 };
 
@@ -69,6 +70,7 @@ json_t *event_of_end(const json_t *beginning, const char *outcome);
 void conditions_init(struct recorder *r);
 void conditions_deinit(struct recorder *r);
 void conditions_restore(struct recorder *r, json_t *last_event);
+void conditions_forget_account(struct recorder *r, struct slice account, int64_t until_ns); /* without their ends */
 void conditions_begin_round(struct recorder *r);
 bool conditions_touch(struct recorder *r, struct slice key); /* notes that it goes on; false if it is not known */
 void conditions_touch_alerts(struct recorder *r);            /* those of the previous round go on */

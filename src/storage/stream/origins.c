@@ -124,7 +124,6 @@ enum err stream_batch_hold(struct stream *s, size_t count, uint64_t bytes, enum 
 	bytes += count * OUTPUT_MORE_BYTES + ORIGIN_RECORD_BYTES_MAX;
 	if (!s->leading) return ERR_NOT_LEADER;
 	if (BATCH_HEAD_BYTES + bytes > entry_bytes_max) return ERR_TOO_LARGE;
-	stream_propose_first_seq(s);
 	const struct stream_batch *b = s->open;
 	if (b && (b->records + count * OUTPUT_RECORDS_MAX + 4 > BATCH_RECORDS_MAX ||
 			 b->body.n + bytes > u64_min(BATCH_BYTES_MAX, entry_bytes_max) || b->has_finished ||
@@ -136,6 +135,8 @@ enum err stream_batch_hold(struct stream *s, size_t count, uint64_t bytes, enum 
 	mem_quota_release(&s->memory, bytes); /* each record is charged when it is added */
 	s->is_batch_held = true;
 	s->held_growth = growth;
+	/* Not earlier: in a batch of its own, its refusal would make every attempt return ERR_AGAIN. */
+	stream_propose_first_seq(s);
 	s->held_after_seq = s->inflight.last_seq;
 	return OK;
 }

@@ -156,12 +156,36 @@ static void every_double_ack_is_answered_and_stored_when_refusals_end(void **sta
 	}
 }
 
+static void on_read(struct peer_call *c, const struct wire_op *op)
+{
+	*(bool *)c->a = op && json_text(op->payload, "data").p;
+}
+
+static void read_succeeds_in_the_turn_of_a_refused_publish(void **state)
+{
+	bool has_read = false;
+	(void)state;
+	open_with_jobs(1, "");
+	refusals_begin(bed_diag(), 0);
+	for (unsigned i = 0; i < 20; i++) {
+		peer_publish(&bed.p, SLICE("s.a"), SLICE("x"));
+		struct peer_call *get = peer_call(&bed.p, SLICE("$JS.API.STREAM.MSG.GET.S"), SLICE_NULL,
+			SLICE("{\"seq\":1}"), SECONDS(4), on_read, 0);
+		get->a = &has_read;
+		wait_for(MILLIS(100));
+		assert_true(has_read);
+	}
+	refusals_end(bed_diag());
+	bed_close(&bed);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(refused_acks_pause_deliveries_and_are_stored_later),
 		cmocka_unit_test(crash_after_refusals_loses_no_job_and_repeats_no_confirmed_one),
 		cmocka_unit_test(every_double_ack_is_answered_and_stored_when_refusals_end),
+		cmocka_unit_test(read_succeeds_in_the_turn_of_a_refused_publish),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

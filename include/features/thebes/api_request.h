@@ -85,6 +85,7 @@ struct api_request {
 	/* at most one of these is in progress */
 	struct catalogue_req catalogue_req;
 	struct stream_req stream_req;
+	void (*after_sync)(struct stream_req *q); /* api_read_after_sync */
 	struct consumer_req consumer_req;
 	uint64_t previous_seq; /* of a consumer that is reset; 0: none */
 	struct num_pending_waiter num_pending_waiter;
@@ -146,6 +147,8 @@ must_check bool api_may_change(struct api_request *r, const struct station *s);
 /* Calls `then` when everything in flight of the stream is applied. If the stream is in doubt, `then` runs at once
  * and can read only. */
 void api_after_sync(struct api_request *r, struct station *s, void (*then)(struct stream_req *q));
+/* The same for a request that only reads. It succeeds even if a full disk refuses what is in flight. */
+void api_read_after_sync(struct api_request *r, struct station *s, void (*then)(struct stream_req *q));
 /* Parses the body and extracts `params`. *root must be released by the caller; NULL if there is no body. Returns
  * false if the body is invalid; the request is answered then (10025). */
 must_check bool api_body(struct api_request *r, const struct js_param *params, size_t count, struct json_t **root);

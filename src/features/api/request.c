@@ -204,3 +204,20 @@ void api_after_sync(struct api_request *r, struct station *s, void (*then)(struc
 	stream_sync_confirmed(station_stream(s), &r->stream_req);
 	station_mark_dirty(s);
 }
+
+/* Every acknowledged message is applied, unless it was acknowledged early. */
+static void api_read_synced(struct stream_req *q)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
+	const struct station *s = q->result == ERR_NO_SPACE
+					  ? stations_find(r->api->stations, r->account->name, slice_of_str(r->stream))
+					  : NULL;
+	if (s && !stream_has_early_acks(station_stream(s), UINT64_MAX)) q->result = OK;
+	r->after_sync(q);
+}
+
+void api_read_after_sync(struct api_request *r, struct station *s, void (*then)(struct stream_req *q))
+{
+	r->after_sync = then;
+	api_after_sync(r, s, api_read_synced);
+}

@@ -177,5 +177,5 @@ void api_trace_message(struct api_request *r)
 	struct station *s = api_station(r);
 	if (!s || !api_body(r, &(struct js_param) { "seq", JS_U64, &r->seq }, 1, &root)) return;
 	json_decref(root);
-	api_after_sync(r, s, trace_synced);
+	api_read_after_sync(r, s, trace_synced);
 }

@@ -217,5 +217,5 @@ void api_trace_search(struct api_request *r)
 	if (t->via == LINEAGE_KIND_COUNT)
 		api_refuse(r, JS_BAD_REQUEST, NULL);
 	else
-		api_after_sync(r, s, search_synced);
+		api_read_after_sync(r, s, search_synced);
 }

@@ -303,7 +303,7 @@ void api_msg_get(struct api_request *r)
 	else if (r->replica_subject)
 		get_synced(&r->stream_req); /* the leader has confirmed that this replica is current */
 	else
-		api_after_sync(r, s, get_synced);
+		api_read_after_sync(r, s, get_synced);
 }
 
 /* ---- delete ---- */

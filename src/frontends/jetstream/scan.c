@@ -566,5 +566,5 @@ void api_scan(struct api_request *r, struct station *s, json_t *body)
 	t->msgs_max = u64_min(t->msgs_max, SCAN_MSGS_MAX);
 	t->bytes_max = u64_min(t->bytes_max, SCAN_ANSWER_BYTES_MAX);
 	t->wait_until_ns = io_now_ns(r->api->io) + u64_min(wait_ns, SECONDS(SCAN_WAIT_S_MAX));
-	api_after_sync(r, s, scan_synced);
+	api_read_after_sync(r, s, scan_synced);
 }

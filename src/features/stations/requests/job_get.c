@@ -175,7 +175,7 @@ static void job_lookup_sync(struct job_lookup *l, struct station *s)
 	if (l->sync_count++ == LOOKUP_SYNCS_MAX)
 		api_refuse(l->request, JS_UNAVAILABLE, NULL);
 	else
-		api_after_sync(l->request, s, job_lookup_synced);
+		api_read_after_sync(l->request, s, job_lookup_synced);
 }
 
 static void job_lookup_begin(struct job_lookup *l)

@@ -248,5 +248,5 @@ void api_job_list(struct api_request *r)
 	if (p->outcome != OUTCOME_COUNT) p->from = p->from ? u64_min(p->from, INT64_MAX) : INT64_MAX;
 	buf_append_byte(&p->entries, '[');
 	struct station *s = api_station(r);
-	if (s) api_after_sync(r, s, job_page_synced);
+	if (s) api_read_after_sync(r, s, job_page_synced);
 }

@@ -421,5 +421,5 @@ void api_direct_batch(struct api_request *r, struct station *s, json_t *body)
 	else if (r->replica_subject)
 		direct_resume(d, OK); /* the leader has confirmed that this replica is current */
 	else
-		api_after_sync(r, s, direct_synced);
+		api_read_after_sync(r, s, direct_synced);
 }

@@ -266,6 +266,58 @@ static void slow_disks_pause_a_publisher_of_small_messages(void **state)
 	expect_to_be_paced_by_the_leader(*state, FOLLOWER, 1, 2000);
 }
 
+static void worker_on_confirmation(struct peer_call *call, const struct wire_op *op)
+{
+	struct tally *t = call->a;
+	if (op) t->ok_count += op->header.n == 0;
+	if (op) t->no_responders_count += op->header.n > 0;
+}
+
+static void worker_on_job(struct peer_call *call, const struct wire_op *op)
+{
+	enum { RESULT_BYTES = 30 * 1000 };
+	struct buf header = { 0 };
+	if (!op || op->reply.n == 0) return;
+
+	buf_printf(&header, "NATS/1.0\r\nThebes-Result: \"%0*d\"\r\n\r\n", RESULT_BYTES, 0);
+	struct peer_call *ack = peer_call(
+		call->peer, op->reply, buf_slice(&header), SLICE("+ACK"), NEVER_NS, worker_on_confirmation, 0);
+	ack->a = call->a;
+	buf_deinit(&header);
+}
+
+/* Its results together exceed the leader's memory budget. */
+static void expect_worker_to_be_paced(struct bed *b, unsigned node)
+{
+	enum { JOB_COUNT = 1200 };
+	struct tally jobs = { 0 }, acks = { .sent_count = JOB_COUNT };
+	struct peer *client = boot_cluster(b, SMALL_BUDGET), *worker = bed_connect(b, node);
+	(void)bed_request(b, client, "$JS.API.CONSUMER.DURABLE.CREATE.bulk.workers",
+		"{\"stream_name\":\"bulk\",\"config\":{\"durable_name\":\"workers\",\"ack_policy\":\"explicit\","
+		"\"max_ack_pending\":-1,\"ack_wait\":600000000000}}");
+	const struct slice updated = bed_request(b, client, "$JS.API.STREAM.UPDATE.bulk",
+		"{\"name\":\"bulk\",\"num_replicas\":3,\"retention\":\"interest\","
+		"\"metadata\":{\"thebes.keep_finished\":\"1h\"}}");
+	assert_true(slice_eq(json_text(updated, "thebes.keep_finished"), SLICE("1h")));
+	upload(client, "bulk", &jobs, JOB_COUNT, 8);
+	await_answers(b, &jobs, 10);
+
+	slow_down_replication(b);
+	const struct slice next = SLICE("$JS.API.CONSUMER.MSG.NEXT.bulk.workers");
+	peer_pull(worker, next, SLICE("1200"), NEVER_NS, worker_on_job)->a = &acks;
+	await_answers(b, &acks, 60);
+	expect_all_in_order(&acks);
+	assert_int_equal(bed_counter_sum(b, COUNTER_job_results_dropped), 0);
+}
+
+static void large_results_pause_a_worker_at_the_leader(void **state) { expect_worker_to_be_paced(*state, LEADER); }
+static void large_results_pause_a_worker_at_a_follower(void **state) { expect_worker_to_be_paced(*state, FOLLOWER); }
+
+static void large_results_pause_a_worker_at_a_node_without_jetstream(void **state)
+{
+	expect_worker_to_be_paced(*state, WITHOUT_JETSTREAM);
+}
+
 static void publishers_at_the_leader_do_not_starve_those_at_a_follower(void **state)
 {
 	struct bed *b = *state;
@@ -728,6 +780,9 @@ int main(void)
 		CASE(slow_replication_pauses_a_publisher_at_a_node_without_jetstream),
 		CASE(slow_replication_pauses_many_publishers),
 		CASE(slow_disks_pause_a_publisher_of_small_messages),
+		CASE(large_results_pause_a_worker_at_the_leader),
+		CASE(large_results_pause_a_worker_at_a_follower),
+		CASE(large_results_pause_a_worker_at_a_node_without_jetstream),
 		CASE(publishers_at_the_leader_do_not_starve_those_at_a_follower),
 		CASE(a_frozen_leader_releases_the_publishers_that_wait_for_its_credit),
 		CASE(a_returning_node_stops_no_stream_and_gets_each_entry_once),

@@ -56,6 +56,29 @@ static bool restored_msg_is_fired(const struct stream *s, const struct stream_ms
 	return header_waiting_seq(m->header) != 0;
 }
 
+/* A recurring job is stored like a delayed message, but its definition is no payload of a publisher. */
+static bool record_is_recurring(const struct record *r)
+{
+	int64_t at_ns;
+	return r->kind == RECORD_DELAYED && delay_parse(r->headers, r->time_ns, &at_ns) && at_ns == RECURRING_AT_NS;
+}
+
+/* Adds a live or delayed message with the fingerprint and the compression that its publish had. */
+static enum err add_published(struct stream *s, uint64_t last_seq, struct record r, struct stream_req *req)
+{
+	struct stream_publish publish = { .subject = r.subject, .header = r.headers, .payload = r.payload };
+	uint8_t trailer[RECORD_TRAILER_MAX];
+	if (!record_is_recurring(&r)) duplicates_fingerprint_payload(s, &publish);
+	r.trailer = duplicates_trailer(s, &publish, trailer);
+
+	struct buf compressed = { 0 };
+	stream_compress(s, &r, &compressed);
+	const enum err e = add_in_order(s, last_seq, &r, req);
+	if (e == OK) duplicates_add_proposed(s, &publish, &r);
+	buf_deinit(&compressed);
+	return e;
+}
+
 enum err stream_restore_msg(struct stream *s, uint64_t *last_seq, const struct stream_msg *m, struct stream_req *req)
 {
 	enum err e = restore_prepare(s, last_seq, m);
@@ -66,19 +89,12 @@ enum err stream_restore_msg(struct stream *s, uint64_t *last_seq, const struct s
 		.subject = m->subject,
 		.headers = m->header,
 		.payload = m->payload };
-	struct stream_publish publish = { .subject = m->subject, .header = m->header, .payload = m->payload };
-	uint8_t trailer[RECORD_TRAILER_MAX];
+	const struct stream_publish publish = { .subject = m->subject, .header = m->header, .payload = m->payload };
 	if (restored_msg_is_fired(s, m)) r.flags |= MACHINE_FIRED;
 	job_ids_flag_restored(s, &r, m->header);
-	duplicates_fingerprint_payload(s, &publish);
-	r.trailer = duplicates_trailer(s, &publish, trailer);
-	struct buf compressed = { 0 };
-	stream_compress(s, &r, &compressed);
-	e = add_in_order(s, *last_seq, &r, req);
-	buf_deinit(&compressed);
+	e = add_published(s, *last_seq, r, req);
 	if (e != OK) return e;
 	*last_seq = m->seq;
-	duplicates_add_proposed(s, &publish, &r);
 	s->inflight.time_ns = s->inflight.time_ns > m->time_ns ? s->inflight.time_ns : m->time_ns;
 	uint64_t bytes = stream_msg_bytes(&s->machine.config, m->subject.n, m->header.n, m->payload.n);
 	s->open->msgs++;
@@ -159,7 +175,8 @@ static enum err restore_held(
 		.headers = m->header,
 		.payload = m->payload };
 	job_ids_flag_restored(s, &r, m->header);
-	if (e == OK) e = add_in_order(s, *last_seq, &r, req);
+	if (e != OK) return e;
+	e = flags & MACHINE_FINISHED ? add_in_order(s, *last_seq, &r, req) : add_published(s, *last_seq, r, req);
 	if (e != OK) return e;
 	*last_seq = m->seq;
 	if (m->time_ns > s->inflight.time_ns) s->inflight.time_ns = m->time_ns;

@@ -373,3 +373,20 @@ async def test_ids_in_a_store_of_level_1_are_honoured_before_and_after_their_con
 
 if __name__ == "__main__":
     asyncio.run(write_level1_store(Path(sys.argv[1]), sys.argv[2]))
+
+
+async def test_a_restored_delayed_job_is_compressed_and_its_payload_is_a_duplicate(make_server, connect, tmp_path):
+    origin, restored = make_server(jetstream=True), make_server(jetstream=True)
+    payload = "the same words " * 100
+    good(thebes("queue", "add", "jobs", "--compression", "s2", "--dedup-content", "1h", "--server", origin.url()))
+    good(thebes("job", "add", "jobs", payload, "--delay", "3d", "--server", origin.url()))
+    good(thebes("backup", tmp_path / "backup", "--server", origin.url()))
+    good(thebes("restore", tmp_path / "backup", "--server", restored.url()))
+
+    nc = await connect(restored)
+    assert json.loads((await nc.request("jobs", payload.encode(), timeout=30)).data).get("duplicate")
+    good(thebes("job", "retry", "jobs", "--all", "--state", "delayed", "--server", restored.url()))
+    job = await nc.request("$JS.API.CONSUMER.MSG.NEXT.jobs$1.workers", b"1", timeout=30, old_style=True)
+    assert job.data == payload.encode()
+    restored.stop()
+    assert not any(job.data in path.read_bytes() for path in restored.store.rglob("*") if path.is_file())

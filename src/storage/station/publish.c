@@ -455,7 +455,8 @@ bool station_try_accept(struct station *s, const struct msg *m, struct reply_to 
 {
 	const struct stream_config *c = stream_config(s->stream);
 	bool is_decided;
-	if (!stream_is_leader(s->stream)) {
+	/* In a cluster a station subscribes when its row ends the restore, before the stream has applied its limits. */
+	if (!stream_is_leader(s->stream) || c->is_restoring) {
 		answer_without_leader(s, to, true);
 		return true;
 	}

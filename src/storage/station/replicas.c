@@ -109,13 +109,11 @@ bool station_is_trusted(const struct station *s)
 }
 
 /* Returns the term in which this node answers for the stream, or 0. A stream that is read-only has no leader and no
- * other voter; it answers with its error. A leader serves only when its group has a configuration. */
+ * other voter; it answers with its error. */
 static uint64_t station_serving_term(const struct station *s)
 {
 	if (s->is_closing || !station_is_trusted(s)) return 0;
-	if (stream_doubt(s->stream)) return 1;
-	bool has_config = stream_config(s->stream)->revision || !stream_catalogue_config(s->stream)->revision;
-	return has_config ? stream_leader_term(s->stream) : 0;
+	return stream_doubt(s->stream) ? 1 : stream_leader_term(s->stream);
 }
 
 static void stations_on_relayed(void *arg, const struct relay_msg *m)

@@ -24,7 +24,7 @@ static enum err former_propose(struct stream *s, uint64_t id, struct origin_posi
 	struct buf row = { 0 };
 	origin_row_append(&row, (struct origin) { FORMER_SOURCE_ORIGIN_NAME, id }, at, note);
 	struct record r = { .kind = RECORD_ORIGIN, .time_ns = stream_next_time(s), .payload = buf_slice(&row) };
-	enum err e = stream_add_record(s, &r, NULL, false);
+	enum err e = stream_add_config_record(s, &r, NULL);
 	buf_deinit(&row);
 	return e;
 }

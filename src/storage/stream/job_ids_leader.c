@@ -192,8 +192,11 @@ bool stream_has_taken_job_ids(const struct stream *s)
 
 /* ---- restores ---- */
 
-/* A region's copy has neither the retention nor the mirror of its origin, except in its frozen settings. */
-static bool stream_restores_job_ids(struct stream *s)
+/* A region's copy has neither the retention nor the mirror of its origin, except in its frozen settings.
+ *
+ * After a change to retention ack, the first jobs may arrive before these settings. The origin refuses the header until
+ * then, so a job that is newer than the copy proves the change. An older one may date from when it was a mirror. */
+static bool stream_restores_job_ids(struct stream *s, int64_t time_ns)
 {
 	const struct stream_config *c = &s->machine.config;
 	if (!c->frozen_settings) return stream_config_has_job_ids(c);
@@ -201,28 +204,30 @@ static bool stream_restores_job_ids(struct stream *s)
 	const uint64_t hash = hash_bytes(c->frozen_settings, strlen(c->frozen_settings), 0);
 	if (hash != s->thawed.settings_hash) {
 		struct stream_config thawed = { 0 };
+		const struct stream_config *origin = stream_config_shown(c, &thawed);
 		s->thawed.settings_hash = hash;
-		s->thawed.has_job_ids = stream_config_has_job_ids(stream_config_shown(c, &thawed));
+		s->thawed.has_job_ids = stream_config_has_job_ids(origin);
+		s->thawed.checks_job_ids = !origin->is_mirror && stream_config_is_of_station(origin);
 		stream_config_deinit(&thawed);
 	}
-	return s->thawed.has_job_ids;
+	return s->thawed.has_job_ids || (s->thawed.checks_job_ids && time_ns > s->options.created_ns);
 }
 
 /* Copies carry the id under another name, so the header alone decides. */
-static bool restored_msg_claims_id(struct stream *s, struct slice headers)
+static bool restored_msg_claims_id(struct stream *s, struct slice headers, int64_t time_ns)
 {
 	return !job_id_problem(header_job_id(headers)) && stream_format_level(s) >= JOB_IDS_FORMAT_LEVEL &&
-	       stream_restores_job_ids(s);
+	       stream_restores_job_ids(s, time_ns);
 }
 
 void job_ids_flag_restored(struct stream *s, struct record *r, struct slice headers)
 {
-	if (restored_msg_claims_id(s, headers)) r->flags |= MACHINE_JOB_ID;
+	if (restored_msg_claims_id(s, headers, r->time_ns)) r->flags |= MACHINE_JOB_ID;
 }
 
 bool stream_may_restore_job_id(struct stream *s, struct slice headers, struct js_error *e)
 {
-	return !restored_msg_claims_id(s, headers) || stream_job_ids_may_grow(s, e);
+	return !restored_msg_claims_id(s, headers, 0) || stream_job_ids_may_grow(s, e);
 }
 
 /* ---- memory ---- */

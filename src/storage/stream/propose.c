@@ -306,7 +306,6 @@ static inline void batch_reserve(struct stream *s, uint64_t bytes, bool grows)
 	const struct stream_batch *b = s->open;
 	uint64_t most = u64_min(BATCH_BYTES_MAX, s->options.groups->options.entry_bytes_max);
 	if (!s->inflight.has_own_epoch) bytes += EPOCHS_RECORD_BYTES_MAX;
-	if (diag_fault(s->options.diag, FAULT_small_batches)) most = 0;
 	if (b && (b->records >= BATCH_RECORDS_MAX || b->body.n + bytes > most || batch_is_large_for_early_acks(b)))
 		stream_flush(s);
 	if (grows && s->open && s->open->has_finished) stream_flush(s); /* finished.c */
@@ -314,11 +313,17 @@ static inline void batch_reserve(struct stream *s, uint64_t bytes, bool grows)
 		stream_flush(s);
 }
 
+/* The failpoint ends a batch only here, because records may rely on the space that their caller has reserved. */
+static inline void batch_reserve_ahead(struct stream *s, uint64_t bytes, bool grows)
+{
+	batch_reserve(s, diag_fault(s->options.diag, FAULT_small_batches) ? BATCH_BYTES_MAX : bytes, grows);
+}
+
 bool stream_reserve_for_drop(struct stream *s, size_t bytes)
 {
 	uint64_t refusals = s->refusals;
 	struct record r = { .kind = RECORD_DROP, .payload = { NULL, bytes } };
-	batch_reserve(s, record_bytes(&r), false);
+	batch_reserve_ahead(s, record_bytes(&r), false);
 	return s->refusals == refusals;
 }
 
@@ -327,7 +332,7 @@ bool stream_reserve_for_publish(struct stream *s, const struct stream_publish *m
 	uint64_t refusals = s->refusals;
 	size_t content_bytes = m ? m->subject.n + m->header.n + m->payload.n + m->lineage.n : 0;
 	if (m && fingerprint_is_set(m->payload_fingerprint)) content_bytes += RECORD_TRAILER_MAX;
-	batch_reserve(s, record_bytes(&(struct record) { .payload.n = content_bytes }), m != NULL);
+	batch_reserve_ahead(s, record_bytes(&(struct record) { .payload.n = content_bytes }), m != NULL);
 	return s->refusals == refusals;
 }
 
@@ -347,10 +352,20 @@ static bool account_has_large_backlog(const struct stream *s)
 	return budget_bytes && s->options.memory->used_bytes > budget_bytes / 2;
 }
 
+/* The sequences of a restore are those of its backup. */
+static bool stream_lacks_first_seq(const struct stream *s)
+{
+	const struct stream_config *c = &s->machine.config;
+	return s->inflight.last_seq == 0 && stream_config_first_seq(c) > 1 && !c->is_restoring;
+}
+
 /* Adds a record for which batch_reserve has made space. */
 static enum err batch_add_reserved(struct stream *s, struct record *r, struct stream_req *req, bool grows)
 {
-	ASSERT(s->leading);
+	ASSERT(s->leading || r->kind == RECORD_CONFIG || r->kind == RECORD_ORIGIN);
+	if (r->seq == 1 && record_takes_seq(r) && !s->is_batch_held && stream_lacks_first_seq(s))
+		return s->is_out_of_space ? ERR_NO_SPACE : ERR_FULL; /* making space has made the log refuse the jump */
+
 	size_t cost = RECORD_COST + record_bytes(r) + 2 * r->subject.n;
 	if (!grows || s->is_batch_held)
 		mem_quota_charge_unchecked(&s->memory, cost); /* it frees more than it takes, or was admitted before */
@@ -377,6 +392,13 @@ enum err stream_add_record(struct stream *s, struct record *r, struct stream_req
 	if (!s->leading) return ERR_NOT_LEADER;
 	batch_reserve(s, record_bytes(r), grows);
 	return s->leading ? batch_add_reserved(s, r, req, grows) : ERR_NOT_LEADER;
+}
+
+enum err stream_add_config_record(struct stream *s, struct record *r, struct stream_req *req)
+{
+	if (!stream_awaits_config(s)) return stream_add_record(s, r, req, false);
+	batch_reserve(s, record_bytes(r), false);
+	return s->is_elected ? batch_add_reserved(s, r, req, false) : ERR_NOT_LEADER;
 }
 
 bool stream_is_behind(const struct stream *s)
@@ -416,6 +438,7 @@ void stream_compress(const struct stream *s, struct record *r, struct buf *compr
 enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, struct stream_req *req, uint64_t *seq)
 {
 	if (!s->leading) return ERR_NOT_LEADER;
+	ASSERT(!s->machine.config.is_restoring); /* that configuration has no limits, and begins no epoch */
 	stream_propose_first_seq(s);
 	if (m->seq) stream_origin_skip_to(s, m->seq - 1);
 	const struct machine *k = &s->machine;
@@ -523,10 +546,9 @@ enum err stream_propose_jump(struct stream *s, uint64_t next, struct stream_req 
 
 void stream_propose_first_seq(struct stream *s)
 {
+	if (!stream_lacks_first_seq(s)) return;
 	/* limit first_seq, so that later sequences cannot overflow */
-	uint64_t first = u64_min(stream_config_first_seq(&s->machine.config), STREAM_SEQ_JUMP_MAX);
-	if (s->machine.config.is_restoring) return; /* the backup has the sequences */
-	if (s->inflight.last_seq == 0 && first > 1) (void)!stream_propose_jump(s, first, NULL);
+	(void)!stream_propose_jump(s, u64_min(stream_config_first_seq(&s->machine.config), STREAM_SEQ_JUMP_MAX), NULL);
 }
 
 enum err stream_propose_config(struct stream *s, const struct stream_config *c, struct stream_req *req)
@@ -536,7 +558,7 @@ enum err stream_propose_config(struct stream *s, const struct stream_config *c, 
 	if (e != OK) return e;
 	stream_config_encode(&json, c);
 	struct record r = { .kind = RECORD_CONFIG, .time_ns = stream_next_time(s), .payload = buf_slice(&json) };
-	e = stream_add_record(s, &r, req, false);
+	e = stream_add_config_record(s, &r, req);
 	buf_deinit(&json);
 	if (e == OK && c != &s->catalogue_config) {
 		stream_config_deinit(&s->catalogue_config);

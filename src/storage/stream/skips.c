@@ -120,8 +120,8 @@ void stream_skip_timer_fired(struct io_timer *t)
 {
 	struct stream *s = CONTAINER_OF(t, struct stream, skip.timer);
 	if (!s->is_elected || s->skip.is_proposed) return;
-	if (!stream_is_skip_due(s)) {
-		if (!s->leading) stream_set_leading(s, true);
+	if (stream_awaits_config(s) || !stream_is_skip_due(s)) {
+		stream_prepare_leading(s);
 		return;
 	}
 	stream_flush(s);

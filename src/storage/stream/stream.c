@@ -286,8 +286,15 @@ static void stream_on_checkpointed(void *owner, uint64_t index)
 
 static void propose_catalogue_config(struct stream *s);
 
-void stream_set_leading(struct stream *s, bool leading)
+/* Until the first configuration of the log is applied, the machine has a placeholder (forget_revision). */
+bool stream_awaits_config(const struct stream *s)
 {
+	return s->is_elected && !s->leading && s->catalogue_config.revision && !s->machine.config.revision;
+}
+
+static void stream_set_leading(struct stream *s, bool leading)
+{
+	ASSERT(!leading || !stream_awaits_config(s));
 	s->leading = leading;
 	s->leader_since_ns = s->leading ? io_wall_ns(s->options.io) : 0;
 	s->inherited_seq = s->machine.seqs.last_seq;
@@ -309,13 +316,27 @@ void stream_set_leading(struct stream *s, bool leading)
 	if (s->applied) s->applied(s->applied_arg);
 }
 
+/* Every writer checks `leading`, so none builds or admits a record before these steps are applied:
+ *
+ *   elected ─> [the first configuration] ─> [the skip of a put-back] ─> leading */
+void stream_prepare_leading(struct stream *s)
+{
+	if (!s->is_elected || s->leading) return;
+	if (stream_awaits_config(s))
+		propose_catalogue_config(s);
+	else if (stream_is_skip_due(s))
+		stream_on_put_back(s);
+	else
+		stream_set_leading(s, true);
+}
+
 static void stream_on_lead(void *owner, bool leading, uint64_t term)
 {
 	struct stream *s = owner;
 	s->term = term;
 	s->is_elected = leading && !s->closing;
-	stream_set_leading(s, s->is_elected && !stream_is_skip_due(s));
-	stream_on_put_back(s);
+	stream_set_leading(s, s->is_elected && !stream_awaits_config(s) && !stream_is_skip_due(s));
+	stream_prepare_leading(s);
 }
 
 static uint64_t stream_on_state_hash(void *owner)
@@ -408,13 +429,15 @@ static void config_done(struct stream_req *r)
 	struct stream *s = CONTAINER_OF(r, struct stream, config_req);
 	s->config_proposed = false;
 	if (r->result == OK && s->leading) propose_catalogue_config(s);
-	if (r->result != OK && s->leading) io_timer_start(s->options.io, &s->config_timer, SECONDS(1));
+	if (r->result == OK) stream_prepare_leading(s);
+	if (r->result != OK && s->is_elected) io_timer_start(s->options.io, &s->config_timer, SECONDS(1));
 }
 
 /* The log has refused the configuration, as with a full disk. A stream without one gets no request that would end a turn. */
 static void config_timer_fire(struct io_timer *t)
 {
 	struct stream *s = CONTAINER_OF(t, struct stream, config_timer);
+	stream_prepare_leading(s);
 	if (s->leading && s->applied) s->applied(s->applied_arg);
 }
 

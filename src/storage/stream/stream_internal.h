@@ -188,7 +188,7 @@ struct stream {
 	uint64_t term;
 	int64_t leader_since_ns;
 	uint64_t inherited_seq; /* the last one that this leader has not assigned itself */
-	bool is_elected;        /* its group leads. `leading` follows when no skip is due */
+	bool is_elected;        /* its group leads. `leading` follows: stream_prepare_leading */
 	bool leading, closing, config_proposed;
 	bool is_batch_held;              /* the next records join the open batch, whatever its size (origins.c) */
 	bool is_journal_pressed;         /* the journal was filling up when the last batch was proposed */
@@ -211,7 +211,7 @@ struct stream {
 
 	struct {
 		uint64_t settings_hash;
-		bool has_job_ids;
+		bool has_job_ids, checks_job_ids;
 	} thawed; /* of the frozen settings that were last parsed (job_ids_leader.c) */
 
 	struct stream_clock clock;
@@ -267,7 +267,8 @@ bool stream_is_skip_due(const struct stream *s);
 void stream_skip_timer_fired(struct io_timer *t);
 void rebuild_skip(struct stream *s); /* changes the state that a recovery captures */
 /* stream.c */
-void stream_set_leading(struct stream *s, bool leading);
+bool stream_awaits_config(const struct stream *s); /* it is elected, and its log has no configuration yet */
+void stream_prepare_leading(struct stream *s);     /* takes the next step from the election to `leading` */
 /* former_sources.c: proposes the records that precede the configuration `next`. */
 must_check enum err stream_keep_former_sources(struct stream *s, const struct stream_config *next);
 
@@ -275,6 +276,8 @@ must_check enum err stream_keep_former_sources(struct stream *s, const struct st
 struct stream_batch *stream_batch_open(struct stream *s);
 /* Adds a record to the open batch, which is made if there is none. Proposes a full batch at once. */
 must_check enum err stream_add_record(struct stream *s, struct record *r, struct stream_req *req, bool grows);
+/* The same for a configuration and the records that precede it, which an elected replica may add before it leads. */
+must_check enum err stream_add_config_record(struct stream *s, struct record *r, struct stream_req *req);
 /* Keeps the next `count` messages, and a record of an origin, in one batch (origins.c). */
 must_check enum err stream_batch_hold(struct stream *s, size_t count, uint64_t bytes, enum log_admission growth);
 /* Proposes the open batch, if there is one. If the log refuses it, its requests complete with the error, and its

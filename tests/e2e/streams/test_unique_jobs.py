@@ -217,3 +217,17 @@ async def test_a_full_share_removes_the_finished_jobs_of_an_idle_queue(make_serv
         count += 500
         assert count < 30_000
     until(lambda: run("job", "get", "idle", "done")[1].startswith("unknown"), "the eviction")
+
+
+async def test_ids_are_taken_in_a_copy_that_has_not_seen_the_new_retention(make_server, connect):
+    east, west = [await Region(make_server, connect, name).open() for name in ("east", "west")]
+    good(east.run("station", "add", "jobs"))
+    good(east.run("group", "add", "jobs", "workers"))
+    await west.follow(east)
+    await become_equal(west, east, "jobs$1")
+    config = (await request(east.nc, "STREAM.INFO.jobs$1"))["config"]
+    assert "error" not in await request(east.nc, "STREAM.UPDATE.jobs$1", {**config, "retention": "interest"})
+    assert await refusal(east.nc, "a", "jobs$1.final") is None
+    await become_equal(west, east, "jobs$1")
+    await west.promote()
+    assert await refusal(west.nc, "a", "jobs$1.final") == TAKEN

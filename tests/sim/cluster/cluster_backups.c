@@ -1,19 +1,29 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The backups of cluster_sim. A client saves Q0 again and again, each time on top of its last backup, and restores its
- * first backup as the stream R. Any step may fail, and is repeated then.
+ * first backup as the stream R. Every second restore is that of the queue J instead, whose jobs have ids and fill it to
+ * its limit. They are sent at once, while the disks are slow and a producer publishes. Any step may fail, and is
+ * repeated then.
  *
  *   PAUSES ─> SAVES ─> RESTORES ─> SENDS ─> DELETES ─> PAUSES
  *
  * A backup that ends well must have each message that any client had seen when it began, or stand for a saved one.
- * No node may serve R with a part of its messages, and after the last fault a restore must succeed. */
+ * No node may serve R with a part of its messages, or J with other jobs or without their ids. After the last fault a
+ * restore must succeed. */
 #include "sim/cluster/cluster_world.h"
 #include "thebes/archive.h"
 #include "thebes/s2.h"
+#include "thebes/stream/job_ids.h"
 
-enum { PEER_INDEX = 141, CHUNK_BYTES = 1024, FIRST_MSGS_MIN = 20 };
+enum { PEER_INDEX = 141, CHUNK_BYTES = 1024, FIRST_MSGS_MIN = 20, QUEUE_JOBS = 8 };
 #define CALL_NS SECONDS(3)
 
 enum backup_state { BACKUP_PAUSES, BACKUP_SAVES, BACKUP_RESTORES, BACKUP_SENDS, BACKUP_DELETES };
+
+struct saved_stream {
+	const char *restore_subject, *restore_body, *delete_subject;
+	struct buf frames;
+	uint64_t msgs;
+};
 
 struct backup_world {
 	struct world *world;
@@ -21,11 +31,11 @@ struct backup_world {
 	enum backup_state state;
 	bool is_waiting; /* for the end of a call */
 	uint64_t pause_until_ns, backup_count;
-	uint64_t seen_seq;      /* of Q0, when this backup began */
-	uint64_t saved_through; /* the last sequence of the last backup */
-	struct buf received;    /* the frames of this backup */
-	struct buf first;       /* those of the first backup, which is whole */
-	uint64_t first_msgs;
+	uint64_t seen_seq;                 /* of Q0, when this backup began */
+	uint64_t saved_through;            /* the last sequence of the last backup */
+	struct buf received;               /* the frames of this backup */
+	struct saved_stream first, queue;  /* R: the first backup, which is whole; J */
+	const struct saved_stream *target; /* borrowed: one of them */
 	struct buf restore_subject;
 	size_t sent_bytes;
 	bool has_restored; /* after the last fault */
@@ -33,6 +43,8 @@ struct backup_world {
 
 static void backup_move(struct backup_world *bw, enum backup_state state)
 {
+	const bool is_slow = bw->target == &bw->queue && (state == BACKUP_RESTORES || state == BACKUP_SENDS);
+	disks_set_sync_delay(bw->world, MILLIS(is_slow ? 80 : 2));
 	bw->state = state;
 	bw->is_waiting = false;
 }
@@ -88,9 +100,9 @@ static void backup_check(struct backup_world *bw)
 		world_violated(bw->world, "BACKUP: it ends before the acknowledged sequence %llu",
 			(unsigned long long)bw->seen_seq);
 	sim_count(bw->world->sim, "backup complete");
-	if (!bw->first_msgs && last - base < FIRST_MSGS_MIN) return;
-	if (!bw->first_msgs) buf_append_slice(&bw->first, buf_slice(&bw->received));
-	if (!bw->first_msgs) bw->first_msgs = last - base;
+	if (!bw->first.msgs && last - base < FIRST_MSGS_MIN) return;
+	if (!bw->first.msgs) buf_append_slice(&bw->first.frames, buf_slice(&bw->received));
+	if (!bw->first.msgs) bw->first.msgs = last - base;
 	bw->saved_through = last;
 }
 
@@ -105,7 +117,8 @@ static void backup_on_chunk(struct peer_call *c, const struct wire_op *op)
 	}
 	if (op && slice_has_prefix(op->header, SLICE("NATS/1.0 204"))) backup_check(bw);
 	if (op) peer_call_end(c);
-	backup_move(bw, bw->first_msgs ? BACKUP_RESTORES : BACKUP_PAUSES);
+	bw->target = bw->target == &bw->first ? &bw->queue : &bw->first;
+	backup_move(bw, bw->target->msgs ? BACKUP_RESTORES : BACKUP_PAUSES);
 }
 
 static void backup_on_begun(struct peer_call *c, const struct wire_op *op) { (void)c, (void)op; }
@@ -125,7 +138,46 @@ static void backup_save(struct backup_world *bw)
 	buf_deinit(&body);
 }
 
+/* ---- the queue ---- */
+
+static void queue_archive_make(struct saved_stream *queue)
+{
+	const struct stream_msg group = { .subject = SLICE(ARCHIVE_CONSUMER_PREFIX "C"),
+		.payload = SLICE("{\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"explicit\"},\"state\":{"
+				 "\"delivered\":{\"consumer_seq\":0,\"stream_seq\":0},"
+				 "\"ack_floor\":{\"consumer_seq\":0,\"stream_seq\":0}}}") };
+	struct buf raw = { 0 }, header = { 0 };
+	buf_append_str(&raw, "NATSARC1");
+	archive_entry_append(&raw, &group);
+	while (queue->msgs < QUEUE_JOBS) {
+		buf_clear(&header);
+		buf_printf(&header, "NATS/1.0\r\nThebes-Job-Id: id-%llu\r\n\r\n", (unsigned long long)++queue->msgs);
+		archive_entry_append(&raw, &(struct stream_msg) { .seq = queue->msgs,
+						   .time_ns = 1,
+						   .subject = SLICE("J$1.final"),
+						   .header = buf_slice(&header) });
+	}
+	archive_entry_append(&raw, &(struct stream_msg) { 0 });
+	s2_frame_append(&queue->frames, buf_slice(&raw), false);
+	buf_deinit(&raw);
+	buf_deinit(&header);
+}
+
+static void restored_queue_check(struct backup_world *bw, const struct machine *m)
+{
+	const struct stream *s = replica_of(m, "J$1");
+	struct stream_state st;
+	if (!s || !stream_is_leader(s)) return;
+	stream_state(s, &st);
+	if (st.last_seq != QUEUE_JOBS || stream_job_id_count(s) != QUEUE_JOBS)
+		world_violated(bw->world, "RESTORE: n%u serves %llu job ids up to sequence %llu, not %d",
+			sim_node_index(m->sim), (unsigned long long)stream_job_id_count(s),
+			(unsigned long long)st.last_seq, QUEUE_JOBS);
+}
+
 /* ---- restoring ---- */
+
+static void restore_send(struct backup_world *bw);
 
 static void restore_on_begun(struct peer_call *c, const struct wire_op *op)
 {
@@ -135,6 +187,7 @@ static void restore_on_begun(struct peer_call *c, const struct wire_op *op)
 	if (is_begun) buf_append_slice(&bw->restore_subject, json_text(op->payload, "deliver_subject"));
 	bw->sent_bytes = 0;
 	backup_move(bw, is_begun ? BACKUP_SENDS : BACKUP_DELETES);
+	if (is_begun && bw->target == &bw->queue) restore_send(bw);
 }
 
 static void restore_on_chunk(struct peer_call *c, const struct wire_op *op)
@@ -142,19 +195,19 @@ static void restore_on_chunk(struct peer_call *c, const struct wire_op *op)
 	struct backup_world *bw = c->a;
 	uint64_t msgs = 0;
 	bool is_last = answer_is_good(op) && json_number(op->payload, "messages", &msgs);
-	if (is_last && msgs != bw->first_msgs)
+	if (is_last && msgs != bw->target->msgs)
 		world_violated(bw->world, "RESTORE: it ends with %llu messages", (unsigned long long)msgs);
 	if (is_last || !answer_is_good(op))
 		sim_count(bw->world->sim, is_last ? "restore complete" : "restore interrupted");
+	if (is_last && bw->target == &bw->queue) sim_count(bw->world->sim, "queue restored");
 	bw->has_restored |= is_last && bw->world->is_ending;
 	backup_move(bw, is_last || !answer_is_good(op) ? BACKUP_DELETES : BACKUP_SENDS);
 }
 
 static void restore_send(struct backup_world *bw)
 {
-	if (!sim_chance(bw->world->sim, PPM / 20)) return; /* leaves time for faults */
-	struct slice rest = slice_from(buf_slice(&bw->first), bw->sent_bytes);
-	struct slice chunk = slice_first(rest, size_min(rest.n, bw->first.n / 8 + 1));
+	const struct slice all = buf_slice(&bw->target->frames), rest = slice_from(all, bw->sent_bytes);
+	const struct slice chunk = bw->target == &bw->queue ? rest : slice_first(rest, all.n / 8 + 1);
 	bw->sent_bytes += chunk.n;
 	backup_call(bw, buf_str(&bw->restore_subject), chunk, restore_on_chunk);
 }
@@ -177,9 +230,9 @@ static void restored_check(struct backup_world *bw, const struct machine *m)
 	struct stream_state st;
 	if (!s || !stream_is_leader(s)) return;
 	stream_state(s, &st);
-	if (st.msgs != bw->first_msgs)
+	if (st.msgs != bw->first.msgs)
 		world_violated(bw->world, "RESTORE: n%u serves %llu of %llu messages", sim_node_index(m->sim),
-			(unsigned long long)st.msgs, (unsigned long long)bw->first_msgs);
+			(unsigned long long)st.msgs, (unsigned long long)bw->first.msgs);
 }
 
 /* ---- the world ---- */
@@ -188,18 +241,29 @@ struct backup_world *backup_world_new(struct world *w)
 {
 	struct backup_world *bw = NEW(struct backup_world);
 	bw->world = w;
+	bw->first = (struct saved_stream) { .restore_subject = "$JS.API.STREAM.RESTORE.R",
+		.restore_body = "{\"config\":{\"name\":\"R\",\"subjects\":[\"R.*\"],\"num_replicas\":3},\"state\":{}}",
+		.delete_subject = "$JS.API.STREAM.DELETE.R" };
+	bw->queue = (struct saved_stream) { .restore_subject = "$JS.API.STREAM.RESTORE.J$1",
+		.restore_body = "{\"config\":{\"name\":\"J$1\",\"subjects\":[\"J$1.>\"],\"num_replicas\":3,"
+				"\"retention\":\"interest\",\"discard\":\"new\",\"max_msgs\":8},\"state\":{}}",
+		.delete_subject = "$JS.API.STREAM.DELETE.J$1" };
+	queue_archive_make(&bw->queue);
 	peer_init(&bw->client, w->sim, PEER_INDEX, NULL);
 	return bw;
 }
 
 void backup_world_step(struct backup_world *bw)
 {
-	static const char config[] =
-		"{\"config\":{\"name\":\"R\",\"subjects\":[\"R.*\"],\"num_replicas\":3},\"state\":{}}";
 	struct world *w = bw->world;
 	client_step(w, &bw->client);
-	for (unsigned i = 0; i < w->machine_count; i++) restored_check(bw, &w->machines[i]);
-	/* R has one replica at first, so no disk may lose data. */
+	for (unsigned i = 0; i < w->machine_count; i++) {
+		restored_check(bw, &w->machines[i]);
+		restored_queue_check(bw, &w->machines[i]);
+	}
+	if (bw->state == BACKUP_SENDS && bw->target == &bw->queue && bw->client.has_greeted)
+		peer_publish(&bw->client, SLICE("J$1.final"), SLICE("beyond the limit"));
+	/* The stream has one replica at first, so no disk may lose data. */
 	if (bw->state >= BACKUP_RESTORES)
 		w->unreliable_until_ns = u64_max(w->unreliable_until_ns, sim_now_ns(w->sim) + SECONDS(1));
 	if (bw->is_waiting || !bw->client.has_greeted) return;
@@ -209,10 +273,12 @@ void backup_world_step(struct backup_world *bw)
 		break;
 	case BACKUP_SAVES: backup_save(bw); break;
 	case BACKUP_RESTORES:
-		backup_call(bw, "$JS.API.STREAM.RESTORE.R", slice_of_str(config), restore_on_begun);
+		backup_call(bw, bw->target->restore_subject, slice_of_str(bw->target->restore_body), restore_on_begun);
 		break;
-	case BACKUP_SENDS: restore_send(bw); break;
-	case BACKUP_DELETES: backup_call(bw, "$JS.API.STREAM.DELETE.R", SLICE_NULL, restore_on_deleted); break;
+	case BACKUP_SENDS:
+		if (sim_chance(w->sim, PPM / 20)) restore_send(bw); /* leaves time for faults */
+		break;
+	case BACKUP_DELETES: backup_call(bw, bw->target->delete_subject, SLICE_NULL, restore_on_deleted); break;
 	}
 }
 

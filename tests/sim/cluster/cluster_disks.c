@@ -3,6 +3,14 @@
 #include "sim/cluster/cluster_world.h"
 #include "sim/sim_store.h"
 
+void disks_set_sync_delay(struct world *w, uint64_t max_ns)
+{
+	for (unsigned i = 0; i < w->machine_count; i++) {
+		sim_disk(w->machines[i].sim)->sync_delay_min_ns = max_ns / 40;
+		sim_disk(w->machines[i].sim)->sync_delay_max_ns = max_ns;
+	}
+}
+
 /* ---- a disk that hangs ---- */
 
 #define HANG_NS SECONDS(25)

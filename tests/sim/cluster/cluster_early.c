@@ -169,14 +169,6 @@ static const struct early_message *early_find_lost(struct early_world *ew, struc
 	return first;
 }
 
-static void disks_set_sync_delay(struct world *w, uint64_t max_ns)
-{
-	for (unsigned i = 0; i < w->machine_count; i++) {
-		sim_disk(w->machines[i].sim)->sync_delay_min_ns = max_ns / 40;
-		sim_disk(w->machines[i].sim)->sync_delay_max_ns = max_ns;
-	}
-}
-
 static void early_settle(struct early_world *ew)
 {
 	struct world *w = ew->world;

@@ -50,8 +50,8 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 		{ "checked message stored", 10 }, { "message rejected by its schema", 20 }, { "user changed", 5 },
 		{ "object changed", 10 }, { "object changed meanwhile", 2 }, { "origin answered", 20 },
 		{ "origin refused", 20 }, { "single firing", 20 }, { "repeated firing", 5 }, { "batch committed", 10 },
-		{ "incremental backup", 1 }, { "restore complete", 1 }, { "station request done", 10 },
-		{ "station request repeated", 0.5 } };
+		{ "incremental backup", 1 }, { "restore complete", 1 }, { "queue restored", 0.5 },
+		{ "station request done", 10 }, { "station request repeated", 0.5 } };
 	if (strcmp(name, "--scenario") == 0 && value <= SCENARIO_BALANCE_FAULTS) { /* alone, by its number */
 		b->variant = (unsigned)value;
 		b->floor_count = 0;

@@ -208,6 +208,7 @@ void pages_step(struct world *w);
 
 /* ---- cluster_disks.c ---- */
 
+void disks_set_sync_delay(struct world *w, uint64_t max_ns); /* the default is 2 ms */
 void disk_of_leader_hangs(struct world *w);
 void damage_is_scattered(struct world *w);
 

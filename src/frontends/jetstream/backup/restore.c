@@ -591,8 +591,8 @@ static void restore_marked(struct stream_req *r)
 		restore_fail_err(w, r->result);
 }
 
-/* Logs the restoring configuration in the stream, as a cluster does anyway. Otherwise a start would take it from the
- * row, and a stream could go into service with no record of its own that the restore has ended. */
+/* Logs the restoring configuration in the stream, as it does in a cluster before it leads. Otherwise a start would take
+ * it from the row, and a stream could go into service with no record of its own that the restore has ended. */
 static void restore_mark(struct restore *w, struct stream *stream)
 {
 	w->in_progress = true;

@@ -18,8 +18,9 @@ const struct log_obstacle *log_obstacle(const struct log *l);
  * begins with this. Blocking. */
 must_check enum err log_access_check(struct io *io, const struct log_options *options, char *why, size_t why_bytes);
 
-/* Returns true if the group is in doubt only because of entries that now verify, and its log has every message that the
- * owner keeps. The owner must have applied all entries. Reads the segments in doubt: blocking, before the loop runs. */
+/* Returns true if the group is in doubt only because of applied entries, and its log has an intact record of every
+ * message that the owner keeps. The damaged range is then forgotten. The owner must have applied all entries. Reads the
+ * segments in doubt: blocking, before the loop runs. */
 bool log_doubt_is_disproved(struct log_group *g);
 
 #endif

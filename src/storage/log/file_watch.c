@@ -262,7 +262,8 @@ static struct log_group *watch_group_needing(struct log *l, const struct watched
 	if (!g || !scrub_can_judge(g) || log_group_is_in_doubt(g)) return NULL;
 
 	const struct segment_info *now = &g->segments.rows[at];
-	return scrub_is_dead(g, now->last_index, at ? g->segments.rows[at - 1].seq_last : 0, now->seq_last) ? NULL : g;
+	const struct segment_damage all = { .range = { now->first_index, now->last_index }, .seq_last = now->seq_last };
+	return damage_is_dead(g, at, &all, SLICE_NULL) ? NULL : g;
 }
 
 /* Returns true if a group was put in doubt. */

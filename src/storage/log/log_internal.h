@@ -13,6 +13,7 @@
 #define THEBES_LOG_INTERNAL_H
 
 #include "checkpoint/checkpoints.h"
+#include "dead_damage.h"
 #include "encryption/encryption.h"
 #include "file_watch.h"
 #include "identity.h"

@@ -7,7 +7,8 @@
  *
  * A plan may become outdated while the worker reads: a checkpoint copies the entries, frees the slot, drops the
  * segment. The bytes at the planned location have then changed, their checksums do not match, and the read is
- * planned again. A mismatch counts as damage only if the plan is still valid. */
+ * planned again. A mismatch counts as damage only if the plan is still valid. Damage to deleted messages is passed like a
+ * hole (dead_damage.c). */
 #include "log_internal.h"
 
 enum { SEGMENTS_MAX = 16, ITEMS_MAX = 4096 };
@@ -20,7 +21,8 @@ struct log_read {
 	struct log_group *g; /* borrowed; NULL: deleted */
 	struct log_read_req *req;
 	bool is_by_seq;
-	uint64_t seq;
+	uint64_t seq; /* the requested one, or the first one behind dead damage */
+	uint64_t seq_requested;
 	struct record_place record; /* of `seq` */
 	uint64_t at;                /* where the next part begins */
 	uint32_t epoch, cuts, repairs;
@@ -35,6 +37,7 @@ struct log_read {
 	uint32_t slot_count;
 	uint64_t to, bytes_max;
 	bool holes, allows_partial;
+	bool surveys; /* damage may be dead, so the worker determines its extent */
 	/* the results */
 	struct buf out; /* owned until moved to the request */
 	uint64_t next;
@@ -44,6 +47,8 @@ struct log_read {
 	bool is_record;                /* `out` contains only the records of `record` */
 	bool has_partial_entry;        /* this read found the damage of that entry: `bad` */
 	struct segment_info bad_index; /* a segment with a damaged .idx; entry_count 0: none */
+	struct segment_survey survey; /* owned: of the segment with `bad`. For an entry of the journal, only `intact` */
+	uint64_t damage_at;           /* the index at which a read by index has stopped */
 };
 
 /* ---- views ---- */
@@ -152,6 +157,8 @@ static void read_reset(struct log_read *w)
 	w->items.count = 0;
 	w->bad = (struct segment_range) { 0 };
 	w->has_partial_entry = w->is_partial = w->is_record = false;
+	segment_survey_deinit(&w->survey);
+	w->surveys = !log_group_is_in_doubt(w->g);
 	w->result = OK;
 	w->epoch = w->g->epoch;
 	w->cuts = w->g->cuts;
@@ -224,6 +231,11 @@ static enum err run_segment(struct log_read *w, struct io *io, const struct segm
 	}
 	note_index(w, &r, s);
 	w->bad = r.bad;
+	if (e == ERR_CORRUPT && w->surveys && w->out.n == 0) {
+		const enum err surveyed = segment_survey(io, &w->place, s, &w->survey);
+		if (surveyed != OK) e = surveyed;
+		w->damage_at = w->next;
+	}
 	if (e == ERR_CORRUPT && w->allows_partial && w->out.n == 0 && r.seg) {
 		uint64_t index = 0;
 		e = segment_copy_intact(&r, w->is_by_seq, w->is_by_seq ? w->seq : w->next, &w->out, &index);
@@ -277,9 +289,11 @@ static void run_items(struct log_read *w, struct io *io)
 			break;
 		}
 		w->result = fetch_entry(&f, w->place.group, item, w->items.count - i, &h, &entry);
-		const bool tries_partial = w->result == ERR_CORRUPT && w->allows_partial && w->out.n == 0;
-		if (tries_partial) w->result = fetch_copy_intact(&f, &w->place, item, &w->out);
-		if (tries_partial && w->result == OK) {
+		const bool is_damaged = w->result == ERR_CORRUPT && w->out.n == 0;
+		if (is_damaged) w->result = fetch_copy_intact(&f, &w->place, item, &w->survey.intact);
+		if (is_damaged && w->result == OK && !w->allows_partial) w->result = ERR_CORRUPT;
+		if (is_damaged && w->result == OK) {
+			buf_append_slice(&w->out, buf_slice(&w->survey.intact));
 			w->has_partial_entry = w->is_partial = true;
 			w->bad = (struct segment_range) { item->index, item->index };
 			next = item->index + 1;
@@ -324,6 +338,7 @@ struct index_job {
 	char *dir; /* owned */
 	struct segment_info segment;
 	struct segment_range bad;
+	struct segment_survey survey; /* owned: after damage */
 	enum err result;
 };
 
@@ -331,6 +346,16 @@ static void index_run(struct io_job *job)
 {
 	struct index_job *w = CONTAINER_OF(job, struct index_job, job);
 	w->result = segment_index_rebuild(job->io, &w->place, &w->segment, &w->bad);
+	const enum err e = w->result == ERR_CORRUPT ? segment_survey(job->io, &w->place, &w->segment, &w->survey) : OK;
+	if (e != OK) w->result = e;
+}
+
+static void index_job_free(struct index_job *w)
+{
+	if (!w) return;
+	segment_survey_deinit(&w->survey);
+	mem_free(w->dir);
+	mem_free(w);
 }
 
 static void index_done(struct io_job *job)
@@ -340,15 +365,14 @@ static void index_done(struct io_job *job)
 	struct log_group *g = log_group_find(l, w->place.group);
 	l->index_job = NULL;
 	bool is_same = g && g->generation == w->place.generation;
-	if (!l->is_dead && w->result == ERR_CORRUPT && is_same && w->bad.from)
+	if (!l->is_dead && w->result == ERR_CORRUPT && is_same && w->bad.from && !damage_excuse(g, &w->survey))
 		log_group_damaged(g, w->bad, "damaged in a segment");
 	if (!l->is_dead && w->result == OK && is_same)
 		diag_line(l->diag, DIAG_WARN,
 			"log %s: the index file of the segment at %llu was damaged and is rebuilt, nothing is lost",
 			g->label, (unsigned long long)w->segment.first_index);
 	if (is_same) g->epoch++; /* reads that began before the rebuild do not request another one */
-	mem_free(w->dir);
-	mem_free(w);
+	index_job_free(w);
 	log_job_done(l);
 }
 
@@ -371,6 +395,68 @@ bool read_rebuild_index(struct log *l, const struct log_group *g, const struct s
 	return true;
 }
 
+/* ---- passing dead damage (S27) ---- */
+
+/* Returns the damage of the survey that has stopped the read, or NULL. */
+static const struct segment_damage *read_damage_in_segment(const struct log_read *w)
+{
+	for (uint32_t i = 0; i < w->survey.count; i++) {
+		const struct segment_damage *d = &w->survey.damages[i];
+		const bool covers = w->is_by_seq ? d->seq_before < w->seq && w->seq <= d->seq_last
+						 : d->index_before < w->damage_at && w->damage_at <= d->range.to;
+		if (d->range.from && covers) return d;
+	}
+	return NULL;
+}
+
+/* Returns true if the damage that has stopped the read is dead, and sets its range and its last sequence in *out. */
+static bool read_damage_is_dead(struct log_read *w, struct segment_damage *out)
+{
+	struct log_group *g = w->g;
+	uint32_t at;
+	if (w->segments_count) {
+		const struct segment_damage *d = read_damage_in_segment(w);
+		if (!d || !damage_survey_is_dead(g, &w->survey, &at)) return false;
+		*out = *d;
+		return damage_excuse(g, &w->survey);
+	}
+
+	/* A slot may have been reused. */
+	if (w->epoch != g->epoch || !damage_in_journal_is_dead(g, w->bad.from, buf_slice(&w->survey.intact)))
+		return false;
+	*out = (struct segment_damage) { .range = w->bad, .seq_last = log_group_seq_at(g, w->bad.from) };
+	diag_count(w->log->diag, COUNTER_log_reads_damaged);
+	/* A start could not judge the entry, because it needs the entry to build the owner's state. */
+	if (!w->log->is_closing) log_checkpoint_now(w->log, NULL);
+	return true;
+}
+
+/* Returns the intact records of the damaged entry, or continues behind the damage. Returns true if another
+ * job is needed. */
+static bool read_pass_damage(struct log_read *w, const struct segment_damage *d)
+{
+	const struct slice intact = segment_entry_among(buf_slice(&w->survey.intact), d->range.to);
+	buf_clear(&w->out);
+	w->has_partial_entry = w->is_partial = false;
+	if (!w->is_by_seq && !w->holes) { /* an entry that lacks records cannot be applied */
+		w->result = ERR_COMPACTED;
+		w->next = w->at;
+		return false;
+	}
+
+	if (intact.n && (w->is_by_seq || d->range.to <= w->to)) {
+		buf_append_slice(&w->out, intact);
+		w->next = d->range.to + 1;
+		w->result = OK;
+		return false;
+	}
+
+	w->record = (struct record_place) { 0 };
+	w->seq = d->seq_last + 1;
+	w->at = w->is_by_seq ? 0 : u64_min(d->range.to, w->to) + 1;
+	return read_plan(w);
+}
+
 /* ---- starting and finishing a read ---- */
 
 static void read_free(struct log_read *w)
@@ -380,6 +466,7 @@ static void read_free(struct log_read *w)
 	mem_free(w->files);
 	mem_free(w->dir);
 	buf_deinit(&w->out);
+	segment_survey_deinit(&w->survey);
 	mem_free(w);
 }
 
@@ -387,19 +474,19 @@ static void read_free(struct log_read *w)
 static void read_find_missing(struct log_read *w)
 {
 	struct log_group *g = w->g;
-	uint64_t seq = w->seq - 1;
+	uint64_t seq = w->seq_requested - 1;
 	if (w->is_record) return;
 	if (w->is_partial || w->cuts != g->cuts || w->repairs != g->missing.repairs || !missing_can_judge(g)) return;
 	if (w->result == OK) (void)log_missing_compare(g, &seq, buf_slice(&w->out));
 	if (w->result == ERR_NOT_FOUND && g->applied_index <= w->last_index &&
-		missing_note(g, (struct group_seqs) { w->seq, UINT64_MAX }, NULL))
+		missing_note(g, (struct group_seqs) { w->seq_requested, UINT64_MAX }, NULL))
 		missing_doubt(g, g->checkpointed_index);
 }
 
 static void read_finish(struct log_read *w)
 {
 	struct log_read_req *req = w->req;
-	if (w->g && w->is_by_seq && w->seq && !w->log->is_closing) read_find_missing(w);
+	if (w->g && w->is_by_seq && w->seq_requested && !w->log->is_closing) read_find_missing(w);
 	req->result = w->g ? w->result : ERR_CLOSED;
 	if (req->result == OK) {
 		req->entries = w->out;
@@ -441,14 +528,17 @@ static bool read_again(struct log_read *w)
 	/* bad_index is about the segments of this job. The next plan may contain other segments of the same name. */
 	const struct segment_info bad_index = w->bad_index;
 	w->bad_index = (struct segment_info) { 0 };
-	if ((w->result != OK && is_overtaken) || w->cuts != g->cuts) {
+	const bool is_damage = w->result == ERR_CORRUPT || w->has_partial_entry;
+	struct segment_damage dead;
+	if (is_damage && w->cuts == g->cuts && read_damage_is_dead(w, &dead)) return read_pass_damage(w, &dead);
+	if (((w->result != OK || (is_damage && w->surveys)) && is_overtaken) || w->cuts != g->cuts) {
 		buf_clear(&w->out);
 		w->at = w->is_by_seq ? 0 : w->req->from;
+		w->seq = w->seq_requested;
 		w->to = w->req->to;
 		w->bad = (struct segment_range) { 0 };
 		return read_plan(w);
 	}
-	bool is_damage = w->result == ERR_CORRUPT || w->has_partial_entry;
 	if (bad_index.entry_count && !is_overtaken && w->log->is_started)
 		(void)read_rebuild_index(w->log, g, &bad_index);
 	if (is_damage) {
@@ -547,7 +637,7 @@ void log_read_seq(struct log_group *g, uint64_t seq, struct log_read_req *r)
 	ASSERT(!g->log->is_closing && r->done);
 	struct log_read *w = read_new(g, r);
 	w->is_by_seq = true;
-	w->seq = seq;
+	w->seq = w->seq_requested = seq;
 	w->record = r->place;
 	read_start(w);
 }
@@ -577,6 +667,5 @@ void read_cancel_group(struct log_group *g)
 void read_deinit(struct log *l)
 {
 	while (!list_is_empty(&l->reads)) read_free(CONTAINER_OF(list_first(&l->reads), struct log_read, link));
-	if (l->index_job) mem_free(l->index_job->dir);
-	mem_free(l->index_job);
+	index_job_free(l->index_job);
 }

@@ -137,6 +137,28 @@ async def test_a_single_node_reports_damage_as_after_a_read(make_server, connect
     assert await read_all(nc) == {seq: text(seq) for seq in MESSAGES if seq != 100}
 
 
+@pytest.mark.parametrize("finder", ["read", "secure delete"])
+async def test_damage_to_a_deleted_message_costs_nothing_before_the_scrub_finds_it(make_server, connect, finder):
+    server, nc, js = await single(make_server, connect)
+    assert (await request(nc, "STREAM.MSG.DELETE.S", {"seq": 110, "no_erase": True}))["success"]
+    await nc.close()
+    assert server.stop() == 0  # it completes the checkpoint that has written the segment
+    flip(server, 110)
+    server.start()
+    nc = await connect(server)
+    live = {seq: text(seq) for seq in MESSAGES if seq != 110}
+    if finder == "read":
+        assert await read_all(nc) == live
+    else:
+        assert (await request(nc, "STREAM.MSG.DELETE.S", {"seq": COUNT}))["success"]
+        del live[COUNT]
+        until(lambda: trouble(server) or not files_with(server, COUNT, ".seg"), "the rewrite", pause=0.05)
+
+    assert trouble(server) is None and counter(server, "log_reads_damaged") > 0
+    await nc.jetstream().publish("s.a", text(COUNT + 1).encode())
+    assert await read_all(nc) == live | {COUNT + 1: text(COUNT + 1)}
+
+
 async def test_a_single_node_repairs_what_it_needs_no_replica_for(make_server, connect):
     server, nc, js = await single(make_server, connect)
     assert (await request(nc, "STREAM.PURGE.S", {"seq": 41}))["purged"] == 40

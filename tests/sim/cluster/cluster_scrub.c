@@ -3,7 +3,6 @@
  * find the damage itself. */
 #include <stdio.h>
 
-#include "log_internal.h"
 #include "sim/cluster/cluster_world.h"
 #include "thebes/log_scrub.h"
 #include "thebes/raft_repair.h"
@@ -163,40 +162,7 @@ static void file_flip_if_spare(void *arg, const char *path, uint64_t bytes)
 	if (is_spare && bytes > 96) (void)!sim_disk_flip(m->sim, path, 64 + sim_below(m->world->sim, 24), 1);
 }
 
-/* Returns the machine on which DECAY is read-only, or NULL. */
-static struct machine *read_only_machine(struct world *w)
-{
-	for (struct machine *m = w->machines; m < w->machines + w->machine_count; m++)
-		if (replica_of(m, "DECAY") && stream_doubt(replica_of(m, "DECAY"))) return m;
-	return NULL;
-}
-
-static bool lacks_healing_or_doubt(struct world *w, struct buf *what)
-{
-	return !read_only_machine(w) && lacks_clean_passes(w, what);
-}
-
-/* Returns true if compaction has found the damage: it seals a sparse segment and then rewrites it, and both steps scan
- * it. Most seeds have a dense segment that stays unsealed, so a failure of the scrub's own rewrite is still noticed. */
-static bool is_doubted_by_compaction(struct stream *s)
-{
-	const struct segment_list *list = &group_log(stream_group(s))->segments;
-	bool is_sealed = list->count && list->rows[0].flags & SEGMENT_SEALED && list->rows[0].rewrite == 0;
-	return is_sealed && strstr(stream_doubt(s), "damaged in a segment");
-}
-
-static void recovery_loses_nothing(struct world *w, const struct machine *m)
-{
-	const char *advice = machine_trouble(m);
-	if (!advice || !strstr(advice, "thebes station recover"))
-		world_violated(w, "MISLED: a read-only stream is reported as: %s", advice ? advice : "ready");
-
-	world_request(w, "$JS.API.THEBES.STREAM.RECOVER.DECAY", "{\"accept_loss\":true}",
-		"\"next_seq\":9,\"lost\":0,\"lost_ranges\":[],\"kept\":7");
-	sim_count(w->sim, "decay found by compaction");
-}
-
-/* The only replica stays in service, unless compaction reads the segment before the scrub has replaced it. */
+/* The only replica stays in service. */
 static void deleted_message_decays(struct world *w)
 {
 	stream_fill(w, 1);
@@ -208,13 +174,7 @@ static void deleted_message_decays(struct world *w)
 		else
 			sim_disk_each(m->sim, "data/jetstream", file_flip_if_spare, m);
 	}
-
-	w->decayed_ns = sim_now_ns(w->sim);
-	world_await(w, true, lacks_healing_or_doubt);
-	const struct machine *read_only = read_only_machine(w);
-	if (read_only && is_doubted_by_compaction(replica_of(read_only, "DECAY"))) recovery_loses_nothing(w, read_only);
-	world_await(w, true, lacks_clean_passes);
-
+	world_await_healing(w);
 	world_request(w, "DECAY.x", "later", "seq");
 	for (unsigned seq = 1; seq <= DECAY_MESSAGES; seq++) {
 		char body[32];

@@ -36,6 +36,8 @@ static void judge_left_out(struct owner *o, uint64_t index, uint64_t seq)
 	const struct model_group *m = owner_model(o);
 	/* The doubt was ended although this entry is damaged. It may be missing, or have only its intact records. */
 	if (m->lost_from && index >= m->lost_from && index <= m->lost_to) return;
+	/* A message of a trimmed entry is not kept, so damage to it puts no group in doubt. */
+	if (index < m->trim_told && o->actor->world->was_hurt[o->at]) return;
 	bool is_state_known = !o->is_lost && !o->actor->world->is_doubted[o->at];
 	if (is_state_known && (index > o->machine.index || (seq && machine_is_live(&o->machine, seq))))
 		accuse(o->actor->world, VERDICT_LOST, "group %u: message %llu was left out of index %llu, and is alive",

@@ -70,6 +70,14 @@ static uint64_t owner_live_next(void *owner, uint64_t from, uint64_t to)
 	return from <= to ? from : 0;
 }
 
+/* This owner trims entries whether their messages are alive or not. */
+static bool owner_keeps(void *owner, uint64_t from, uint64_t to)
+{
+	const struct model_group *m = owner_model(owner);
+	const struct model_entry *trimmed = m->trim_told > 1 ? model_log_at(&m->truth, m->trim_told - 1) : NULL;
+	return owner_live_next(owner, trimmed ? u64_max(from, trimmed->seq_last + 1) : from, to) != 0;
+}
+
 static void owner_doubted(void *owner) { oracle_doubted(owner, "while running"); }
 
 const struct log_group_ops owner_ops = {
@@ -79,6 +87,7 @@ const struct log_group_ops owner_ops = {
 	.live = owner_live,
 	.backlog = owner_backlog,
 	.live_next = owner_live_next,
+	.keeps = owner_keeps,
 	.doubted = owner_doubted,
 };
 

@@ -5,10 +5,15 @@
 
 enum { SINGLE_SYNCS_MAX = 8 };
 
-static void checkpoint_group_add_damage(struct checkpoint_group *rg, uint64_t from, uint64_t to)
+struct segment_range checkpoint_range_join(struct segment_range a, struct segment_range b)
 {
-	rg->bad.from = rg->bad.from ? u64_min(rg->bad.from, from) : from;
-	rg->bad.to = u64_max(rg->bad.to, to);
+	if (!a.from || !b.from) return a.from ? a : b;
+	return (struct segment_range) { u64_min(a.from, b.from), u64_max(a.to, b.to) };
+}
+
+static void checkpoint_range_add(struct segment_range *range, uint64_t index)
+{
+	*range = checkpoint_range_join(*range, (struct segment_range) { index, index });
 }
 
 /* ---- one group ---- */
@@ -48,11 +53,12 @@ static enum err checkpoint_group_copy(struct checkpoint *r, struct checkpoint_gr
 			/* Only this entry is damaged. No state may count it as checkpointed before the doubt is durable
 			 * (S7). */
 			r->has_found_damage |= !rg->is_in_doubt;
-			checkpoint_group_add_damage(rg, item->index, item->index);
-			rg->has_bad_slot = true;
+			checkpoint_range_add(&rg->damage.in_copies, item->index);
+			fetch_items_add(&rg->damage.copies, item);
 			rg->meta.contiguous_from = u64_max(rg->meta.contiguous_from, item->index + 1);
 			e = entry_rescue(&f, rg, item, &rescued, &h);
 			entry = buf_slice(&rescued);
+			if (!rg->is_in_doubt) buf_append_slice(&rg->damage.intact, entry);
 		}
 		if (e == ERR_CORRUPT) {
 			e = OK;
@@ -78,8 +84,7 @@ static enum err checkpoint_group_fetch_unapplied(struct checkpoint *r, struct ch
 		const struct fetch_item *item = &rg->unapplied.p[i];
 		e = fetch_entry(&f, rg->id, item, rg->unapplied.count - i, &h, &entry);
 		if (e == ERR_CORRUPT) {
-			checkpoint_group_add_damage(rg, item->index, item->index);
-			rg->has_bad_slot = true;
+			checkpoint_range_add(&rg->damage.in_unapplied, item->index);
 			e = OK;
 			continue;
 		}
@@ -109,6 +114,15 @@ static enum err checkpoint_group_rewrite(struct checkpoint *r, struct checkpoint
 	return e;
 }
 
+/* Records the damage that the writer has found. Damage in more than one segment is reported without a survey. */
+static enum err checkpoint_group_survey(struct checkpoint_group *rg, const struct segment_writer *w)
+{
+	const uint32_t at = segment_list_find(&w->list, w->bad.to);
+	rg->damage.in_segment = w->bad;
+	if (rg->is_in_doubt || at == w->list.count || w->list.rows[at].first_index > w->bad.from) return OK;
+	return segment_survey(w->io, &rg->place, &w->list.rows[at], &rg->damage.survey);
+}
+
 static enum err checkpoint_group_run(struct checkpoint *r, struct checkpoint_group *rg)
 {
 	struct io *io = r->job.io;
@@ -128,10 +142,7 @@ static enum err checkpoint_group_run(struct checkpoint *r, struct checkpoint_gro
 	if (e == OK && rg->copies.count) e = checkpoint_group_copy(r, rg, &w);
 	if (e == OK && rg->copies.count) e = segment_writer_sync(&w);
 	if (e == OK && rg->seals_copies) e = segment_writer_seal(&w);
-	if (e == OK && w.bad.from) {
-		checkpoint_group_add_damage(rg, w.bad.from, w.bad.to);
-		rg->has_bad_segment = true;
-	}
+	if (e == OK && w.bad.from) e = checkpoint_group_survey(rg, &w);
 	if (e == OK) segment_list_copy(&rg->list, &w.list);
 	segment_writer_deinit(&w);
 	return e == OK ? checkpoint_group_fetch_unapplied(r, rg) : e;
@@ -189,23 +200,36 @@ static enum err checkpoint_write_segments(struct checkpoint *r)
 	return io_tree_sync(io, r->groups_dir);
 }
 
-void checkpoint_run(struct io_job *job)
+static void checkpoint_finish(struct checkpoint *r)
 {
-	struct checkpoint *r = CONTAINER_OF(job, struct checkpoint, job);
-	pace_work(&r->pace, LOG_WORK_CHECKPOINT);
-	r->result = file_watch_finds_store(r->log) ? checkpoint_write_segments(r) : ERR_NOT_FOUND;
 	/* S32: segments are written by path. The open state store must not refer to files in another folder. */
 	if (r->result == OK && !file_watch_finds_store(r->log)) {
 		r->result = ERR_NOT_FOUND;
 		r->has_found_damage = false;
 	}
-	if (r->result == OK && !r->has_found_damage) {
+	if (r->result == OK && r->has_found_damage) return; /* the loop judges it first */
+	if (r->result == OK) {
 		r->result = checkpoint_commit(r);
 		r->is_state_failure = r->result != OK;
 	}
 	/* Captures may be large and take time to free, so the worker frees them, not the loop. */
 	for (uint32_t i = 0; i < r->count; i++) state_batch_deinit(&r->groups[i]->batch);
 	state_spool_close(&r->spooling.spool);
+}
+
+void checkpoint_run(struct io_job *job)
+{
+	struct checkpoint *r = CONTAINER_OF(job, struct checkpoint, job);
+	pace_work(&r->pace, LOG_WORK_CHECKPOINT);
+	r->result = file_watch_finds_store(r->log) ? checkpoint_write_segments(r) : ERR_NOT_FOUND;
+	checkpoint_finish(r);
+}
+
+void checkpoint_run_commit(struct io_job *job)
+{
+	struct checkpoint *r = CONTAINER_OF(job, struct checkpoint, job);
+	pace_work(&r->pace, LOG_WORK_CHECKPOINT);
+	checkpoint_finish(r);
 }
 
 /* ---- memory ---- */
@@ -223,6 +247,9 @@ void checkpoint_group_free(struct checkpoint_group *rg)
 	batch_file_deinit(&rg->file);
 	rewrite_plan_free(rg->rewrite);
 	mem_free(rg->erase.p);
+	mem_free(rg->damage.copies.p);
+	buf_deinit(&rg->damage.intact);
+	segment_survey_deinit(&rg->damage.survey);
 	mem_free(rg);
 }
 

@@ -18,6 +18,14 @@ void seq_set_add_erasable(struct seq_set *set, const struct log_group *g, uint64
  * entry must have been verified. */
 struct slice entry_without(const struct seq_set *erase, struct entry_head *h, struct slice entry, struct buf *copy);
 
+/* The damage that the worker has found in one group. A range is cleared when its damage turns out to be dead. */
+struct checkpoint_damage {
+	struct segment_range in_copies, in_unapplied, in_segment;
+	struct fetch_items copies;    /* the damaged ones */
+	struct buf intact;            /* owned: these entries with only their intact records */
+	struct segment_survey survey; /* owned: of the segment with `in_segment` */
+};
+
 struct checkpoint_group {
 	struct log_group *g; /* borrowed, used only by the loop; NULL once the group was deleted or installed */
 	bool is_notified;    /* the same owner is still attached */
@@ -34,15 +42,14 @@ struct checkpoint_group {
 	bool is_state_bad;    /* set by the worker: the installed state is damaged */
 	uint64_t state_bytes; /* S19: of the state file of an install */
 	uint32_t state_crc;
-	struct state_batch batch;           /* owned: the captured state behind that in `file` */
-	struct batch_file file;             /* owned: the spooled part of the capture, or the installed state */
-	struct group_meta meta;             /* owned: the new metadata; the worker completes its segments */
-	struct segment_list dropped;        /* owned: segments that are no longer in `meta` */
-	struct segment_range bad;           /* damaged entries that the worker found; from 0 = none */
-	bool has_bad_slot, has_bad_segment; /* where it found them */
-	struct segment_list list;           /* owned, the worker's result: the new segments */
-	struct buf moved;                   /* owned, the worker's result: the entries of `unapplied` */
-	struct buf meta_bytes;              /* owned, used only by the worker */
+	struct state_batch batch;        /* owned: the captured state behind that in `file` */
+	struct batch_file file;          /* owned: the spooled part of the capture, or the installed state */
+	struct group_meta meta;          /* owned: the new metadata; the worker completes its segments */
+	struct segment_list dropped;     /* owned: segments that are no longer in `meta` */
+	struct checkpoint_damage damage; /* owned: found by the worker */
+	struct segment_list list;        /* owned, the worker's result: the new segments */
+	struct buf moved;                /* owned, the worker's result: the entries of `unapplied` */
+	struct buf meta_bytes;           /* owned, used only by the worker */
 	uint64_t checkpointed_count;
 	struct rewrite_plan *rewrite; /* owned, or NULL */
 	struct seq_set erase;         /* owned: sequences to erase from the entries in `copies` (S15) */
@@ -101,6 +108,9 @@ bool capture_spool_is_due(const struct checkpoint *r);
 void capture_spool_start(struct checkpoint *r);
 /* checkpoint.c */
 void checkpoint_run(struct io_job *job);
+/* Commits a checkpoint that has stopped at has_found_damage. Its segments have the intact records already. */
+void checkpoint_run_commit(struct io_job *job);
+struct segment_range checkpoint_range_join(struct segment_range a, struct segment_range b);
 void checkpoint_free(struct checkpoint *r);
 void checkpoint_group_free(struct checkpoint_group *rg);
 
@@ -145,9 +155,10 @@ struct rewrite_plan {
 	bool repairs;
 	struct log_span span;
 	struct buf repaired; /* owned */
-	/* S27: the plan was made to get rid of damage. It does not read the dead entries in `left_out` */
+	/* S27: the plan was made to get rid of damage. It does not read the dead damage in `left_out` */
 	bool drops_damage;
-	struct buf left_out; /* owned: for segment_each_around */
+	struct segment_survey left_out; /* owned */
+	struct segment_survey found;    /* owned: of the segment in which the worker has found `bad` */
 };
 void rewrite_plan_free(struct rewrite_plan *p);
 /* Returns a plan for `count` segments from position `at`, owned by the caller. */
@@ -161,8 +172,8 @@ bool repair_find_segments(struct rewrite_plan *p, const struct segment_list *lis
 struct rewrite_plan *rewrite_take(struct log *l, const struct log_group *g, const struct segment_list *list);
 /* Returns the index after the last entry that the plan leaves out or shortens, or 0. */
 uint64_t rewrite_hole_to(const struct rewrite_plan *p);
-/* Passes the result of a plan that erases records to secure_erase.c. Called after the worker's part of the
- * checkpoint. */
+/* Judges the damage that the worker has found, and passes the result of a plan that erases records to secure_erase.c. Called
+ * after the worker's part of the checkpoint. */
 void rewrite_outcome(struct log *l, const struct rewrite_plan *p);
 /* Writes the new segment and puts it in the place of the old ones in the list. Runs on the checkpoint worker. */
 must_check enum err rewrite_apply(struct io *io, struct rewrite_plan *p, struct segment_list *list);

@@ -304,11 +304,55 @@ static void checkpoint_abandon(struct log *l, struct checkpoint *r)
 	checkpoint_undo(l, r);
 }
 
-/* Returns the reason for the doubt about the entries in `bad`. */
-static const char *checkpoint_group_damage(const struct checkpoint_group *rg)
+/* Puts the group in doubt if the worker has found damage that is not excused. */
+static void checkpoint_group_report(const struct checkpoint_group *rg)
 {
-	if (!rg->has_bad_segment) return "damaged in the journal";
-	return rg->has_bad_slot ? "damaged in the journal and in a segment" : "damaged in a segment";
+	const struct checkpoint_damage *d = &rg->damage;
+	const struct segment_range in_slots = checkpoint_range_join(d->in_copies, d->in_unapplied),
+				   bad = checkpoint_range_join(in_slots, d->in_segment);
+	const char *what = !d->in_segment.from ? "damaged in the journal"
+			   : in_slots.from     ? "damaged in the journal and in a segment"
+					       : "damaged in a segment";
+	if (bad.from) log_group_damaged(rg->g, bad, what);
+}
+
+static bool checkpoint_group_is_current(const struct checkpoint_group *rg)
+{
+	return rg->g && rg->g->generation == rg->place.generation;
+}
+
+/* Clears the damage to the copied entries if it is dead (S27). */
+static void checkpoint_group_excuse_copies(struct checkpoint_group *rg)
+{
+	struct checkpoint_damage *d = &rg->damage;
+	if (!d->in_copies.from || rg->is_in_doubt || !checkpoint_group_is_current(rg)) return;
+	for (uint32_t i = 0; i < d->copies.count; i++)
+		if (!damage_in_journal_is_dead(rg->g, d->copies.p[i].index, buf_slice(&d->intact))) return;
+
+	diag_count(rg->g->log->diag, COUNTER_log_reads_damaged);
+	diag_line(rg->g->log->diag, DIAG_WARN,
+		"log %s: entries %llu..%llu are damaged in the journal, outside of the messages that are stored. "
+		"Nothing "
+		"is lost",
+		rg->g->label, (unsigned long long)d->in_copies.from, (unsigned long long)d->in_copies.to);
+	d->in_copies = (struct segment_range) { 0 };
+}
+
+/* Lets the worker commit if all damage that has stopped it is dead. Returns true then. */
+static bool checkpoint_resume(struct log *l, struct checkpoint *r)
+{
+	if (r->result != OK || !r->has_found_damage) return false;
+	r->has_found_damage = false;
+	for (uint32_t i = 0; i < r->count; i++) {
+		checkpoint_group_excuse_copies(r->groups[i]);
+		r->has_found_damage |= r->groups[i]->damage.in_copies.from && !r->groups[i]->is_in_doubt;
+	}
+	if (r->has_found_damage) return false;
+
+	pace_init(&r->pace, l);
+	r->job = (struct io_job) { .run = checkpoint_run_commit, .done = checkpoint_done };
+	log_job(l, IO_POOL_CHECKPOINT, &r->job);
+	return true;
 }
 
 /* S7: records the doubt about entries that can no longer be copied. The next checkpoint leaves them out, and begins
@@ -318,8 +362,9 @@ static void checkpoint_doubt(struct log *l, struct checkpoint *r)
 {
 	for (uint32_t i = 0; i < r->count && !l->is_dead; i++) {
 		struct checkpoint_group *rg = r->groups[i];
-		if (!rg->bad.from || !rg->g || rg->g->generation != rg->place.generation) continue;
-		if (rg->bad.from <= rg->g->last_index) log_group_damaged(rg->g, rg->bad, checkpoint_group_damage(rg));
+		/* Damage to a segment alone is judged by the next checkpoint, which finds it again. */
+		const uint64_t from = checkpoint_range_join(rg->damage.in_copies, rg->damage.in_unapplied).from;
+		if (from && checkpoint_group_is_current(rg) && from <= rg->g->last_index) checkpoint_group_report(rg);
 	}
 	if (!l->is_dead) checkpoint_undo(l, r);
 }
@@ -367,10 +412,10 @@ static void checkpoint_group_done(struct checkpoint *r, struct checkpoint_group 
 		diag_add(l->diag, COUNTER_log_segments_rewritten, old->count);
 	}
 	if (rg->rewrite) rewrite_outcome(l, rg->rewrite);
-	if (rg->rewrite && rg->rewrite->bad.from) log_group_damaged(g, rg->rewrite->bad, "damaged in a segment");
 	g->epoch++;
 	diag_add(l->diag, COUNTER_log_entries_settled, rg->checkpointed_count);
-	if (rg->bad.from) log_group_damaged(g, rg->bad, checkpoint_group_damage(rg));
+	if (damage_excuse(g, &rg->damage.survey)) rg->damage.in_segment = (struct segment_range) { 0 };
+	checkpoint_group_report(rg);
 	if (rg->is_state_bad) log_group_lost_state(g);
 	ASSERT(g->locations.first == g->checkpointed_index + 1 &&
 		g->locations.first + g->locations.count == g->last_index + 1);
@@ -479,7 +524,7 @@ static void checkpoint_done(struct io_job *job)
 	struct checkpoint *r = CONTAINER_OF(job, struct checkpoint, job);
 	struct log *l = r->log;
 	pace_end(&r->pace);
-	if (!l->is_dead) {
+	if (!l->is_dead && !checkpoint_resume(l, r)) {
 		ASSERT(l->checkpoints.phase == CHECKPOINT_WORK && l->checkpoints.checkpoint == r);
 		state_copy_committed(l, r->is_state_failure && r->result == ERR_CORRUPT);
 		const bool has_tried_commit = r->is_state_failure || (r->result == OK && !r->has_found_damage);

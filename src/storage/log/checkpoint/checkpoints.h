@@ -119,9 +119,8 @@ void rewrite_deinit(struct log *l);
 void rewrite_begin(struct log *l, struct log_group *g, uint32_t at, uint32_t count);
 /* Reads the first entries of a segment, for compact_take_sample. There must be no other plan. */
 void rewrite_sample(struct log *l, struct log_group *g, uint32_t at);
-/* Plans to rewrite one segment without the dead entries in `ranges` (segment_each_around), whose memory it takes. There must
- * be no other plan. */
-void rewrite_without_damage(struct log_group *g, uint32_t at, struct buf *ranges);
+/* Plans to rewrite one segment without the damage in its survey, which must be dead. There must be no other plan. */
+void rewrite_without_damage(struct log_group *g, uint32_t at, const struct segment_survey *s);
 /* Returns true if a plan for the group is complete and waits for a checkpoint; g NULL: for any group. */
 bool rewrite_is_ready(const struct log *l, const struct log_group *g);
 void rewrite_forget_group(struct log *l, const struct log_group *g);

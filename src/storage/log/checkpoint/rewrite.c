@@ -25,7 +25,8 @@ void rewrite_plan_free(struct rewrite_plan *p)
 	segment_list_deinit(&p->from);
 	buf_deinit(&p->entry);
 	buf_deinit(&p->repaired);
-	buf_deinit(&p->left_out);
+	segment_survey_deinit(&p->left_out);
+	segment_survey_deinit(&p->found);
 	mem_free(p);
 }
 
@@ -53,6 +54,25 @@ static bool plan_row(void *arg, const struct entry_head *h, struct slice entry)
 	return !p->is_sample || p->bytes < SAMPLE_BYTES;
 }
 
+/* Surveys the segment in which the worker has stopped. A plan that reads around damage counts only additional damage, or it
+ * would be repeated forever. */
+static enum err plan_survey(struct io *io, struct rewrite_plan *p)
+{
+	const uint32_t at = segment_list_find(&p->from, p->bad.to);
+	if (!p->bad.from || at == p->from.count) return OK;
+	const enum err e = segment_survey(io, &p->place, &p->from.rows[at], &p->found);
+	if (p->found.count <= p->left_out.count) segment_survey_deinit(&p->found);
+	return e;
+}
+
+/* Reports the damage that the worker has found, unless it is dead. An erasure tries again after the rewrite that removes it. */
+static void plan_judge_damage(struct log *l, const struct rewrite_plan *p)
+{
+	if (damage_excuse_rewrite(p->g, &p->found)) return;
+	if (p->erases) l->erase.is_failed = true;
+	if (p->bad.from) log_group_damaged(p->g, p->bad, "damaged in a segment");
+}
+
 static void plan_run(struct io_job *job)
 {
 	struct rewrite_plan *p = CONTAINER_OF(job, struct rewrite_plan, job);
@@ -60,10 +80,12 @@ static void plan_run(struct io_job *job)
 	for (uint32_t i = 0; p->result == OK && i < p->from.count; i++) {
 		struct segment_reader reader;
 		p->result = segment_open(&reader, job->io, &p->place, &p->from.rows[i]);
-		if (p->result == OK) p->result = segment_each_around(&reader, buf_slice(&p->left_out), plan_row, p);
+		if (p->result == OK) p->result = segment_each_around(&reader, &p->left_out, plan_row, p);
 		p->bad = reader.bad;
 		segment_close(&reader);
 	}
+	const enum err e = p->result == ERR_CORRUPT ? plan_survey(job->io, p) : OK;
+	if (e != OK) p->result = e;
 }
 
 static void plan_drop(struct log *l)
@@ -81,12 +103,13 @@ static void plan_done(struct io_job *job)
 	if (!l->is_dead) {
 		bool has_nothing = p->erases && p->result == OK && p->erase_count == 0;
 		if (p->erases && p->g && has_nothing) l->erase.is_passed = true;
-		if (p->erases && p->g && p->result == ERR_CORRUPT) l->erase.is_failed = true;
-		if (p->result == ERR_CORRUPT && p->g && p->bad.from)
-			log_group_damaged(p->g, p->bad, "damaged in a segment");
 		obstacle_note(l, p->result);
 		if (p->is_sample && p->g) compact_take_sample(p);
-		if (p->result != OK || !p->g || has_nothing || p->is_sample) plan_drop(l);
+		if (p->result != OK || !p->g || has_nothing || p->is_sample) {
+			l->checkpoints.rewrite = NULL; /* another plan may take its place */
+			if (p->result == ERR_CORRUPT && p->g) plan_judge_damage(l, p);
+			rewrite_plan_free(p);
+		}
 	}
 	log_job_done(l);
 }
@@ -135,26 +158,23 @@ void rewrite_sample(struct log *l, struct log_group *g, uint32_t at)
 	plan_begin(l, p);
 }
 
-static struct segment_range ranges_last(const struct buf *ranges)
+void rewrite_without_damage(struct log_group *g, uint32_t at, const struct segment_survey *s)
 {
-	struct segment_range last = { 0 };
-	if (ranges->n) memcpy(&last, ranges->p + ranges->n - sizeof last, sizeof last);
-	return last;
-}
-
-void rewrite_without_damage(struct log_group *g, uint32_t at, struct buf *ranges)
-{
-	const struct segment_info *s = &g->segments.rows[at];
-	const struct segment_range last = ranges_last(ranges);
-	if (last.from == s->first_index && last.to == s->last_index) { /* its file may be missing */
-		const struct log_span span = { .first = last.from, .last = last.to };
+	const struct segment_info *info = &g->segments.rows[at];
+	const struct segment_range last = s->damages[s->count - 1].range;
+	const bool is_all = last.from && last.from <= info->first_index && last.to == info->last_index;
+	if (is_all && s->intact.n == 0) { /* its file may be missing */
+		const struct log_span span = { .first = info->first_index, .last = info->last_index };
 		log_repair_begin(g, &span, &(struct buf) { 0 });
 		return;
 	}
+
 	struct rewrite_plan *p = rewrite_plan_new(g->log, g, at, 1);
 	p->drops_damage = true;
-	p->left_out = *ranges;
-	*ranges = (struct buf) { 0 };
+	p->left_out = (struct segment_survey) {
+		.info = s->info, .damages = mem_dup(s->damages, s->count * sizeof *s->damages), .count = s->count
+	};
+	buf_append_slice(&p->left_out.intact, buf_slice(&s->intact));
 	plan_begin(g->log, p);
 }
 
@@ -264,7 +284,7 @@ struct rewrite_plan *rewrite_take(struct log *l, const struct log_group *g, cons
 uint64_t rewrite_hole_to(const struct rewrite_plan *p)
 {
 	if (p->repairs) return p->span.last + 1;
-	uint64_t to = p->left_out.n ? ranges_last(&p->left_out).to + 1 : 0;
+	uint64_t to = segment_survey_hole_to(&p->left_out);
 	for (uint32_t i = p->count; i-- > 0;)
 		if (p->rows[i].is_dead || p->rows[i].is_thinned || p->rows[i].is_erased)
 			return u64_max(to, p->rows[i].index + 1);
@@ -285,9 +305,9 @@ void rewrite_outcome(struct log *l, const struct rewrite_plan *p)
 {
 	if (p->repairs) p->g->is_repair_stored = p->result == OK;
 	p->g->missing.repairs += p->repairs;
+	if (p->result == ERR_CORRUPT) plan_judge_damage(l, p);
 	if (!p->erases) return;
 	l->erase.is_passed = p->result == OK;
-	l->erase.is_failed = p->result != OK;
 	l->erase.segments_written += p->result == OK;
 }
 
@@ -328,11 +348,11 @@ enum err rewrite_apply(struct io *io, struct rewrite_plan *p, struct segment_lis
 		p->result = segment_replace(io, &p->place, old->rows, old->count, buf_slice(&p->repaired), &p->written);
 	else if (p->drops_damage)
 		p->result = segment_rewrite_around(
-			io, &p->place, old->rows, buf_slice(&p->left_out), plan_keep, p, &p->written, &p->bad);
+			io, &p->place, old->rows, &p->left_out, plan_keep, p, &p->written, &p->bad);
 	else
 		p->result = segment_rewrite(io, &p->place, old->rows, old->count, plan_keep, p, &p->written, &p->bad);
-	if (p->result == ERR_CORRUPT)
-		return OK; /* the old segments stay, and checkpoint_group_done reports the damage */
+	if (p->result == ERR_CORRUPT) /* the old segments stay, and rewrite_outcome judges the damage */
+		return p->repairs ? OK : plan_survey(io, p);
 	if (p->result == OK) plan_replace(p, list);
 	return p->result;
 }

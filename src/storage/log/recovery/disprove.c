@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* disprove — a doubt is recorded, so it outlasts its cause: a file may have been restored, and versions up to 0.5.0
  * took a file without permissions for a lost one. A sole voter has no replica that could end the doubt. So a start
- * applies the test of a repair (S26): only applied entries were in doubt, they verify, and no kept message is
- * missing. */
+ * applies the test of a repair (S26): only applied entries were in doubt, and every kept message has an intact
+ * record. Damage to the others does not count (S27). */
 #include "recovery/check_index.h"
 #include "recovery/recover.h"
 #include "segments/segment_file.h"
@@ -68,7 +68,8 @@ enum err recover_segments_set_aside(struct recovery *s, const struct log_group *
 /* Below format level 5 only the DOUBT record shows that the entries in doubt were checkpointed, and so applied. */
 bool recover_doubt_is_refutable(const struct log_group *g)
 {
-	const bool has_present_cause = g->replay.has_unrecorded_cause || g->damaged.from || g->after_gap.count;
+	const bool has_present_cause =
+		g->replay.has_unrecorded_cause || g->damaged.to > g->checkpointed_index || g->after_gap.count;
 	if (!(g->doubt & DOUBT_ENTRIES) || g->doubt & DOUBT_STATE || has_present_cause) return false;
 
 	const bool was_checkpointed = g->recorded_doubt_to && !g->is_end_lost && !(g->doubt & DOUBT_VOTE);
@@ -79,6 +80,7 @@ struct disproof {
 	const struct log_group *g;
 	uint64_t seq; /* the last sequence before the segment or entry that is being read */
 	bool has_failed;
+	struct segment_survey survey; /* of that segment */
 };
 
 static void disproof_on_gap(void *arg, const struct entry_gap *gap)
@@ -88,11 +90,9 @@ static void disproof_on_gap(void *arg, const struct entry_gap *gap)
 	d->has_failed |= first <= gap->seqs.last && d->g->ops->keeps(d->g->owner, first, gap->seqs.last);
 }
 
-/* Damage without a range costs no entry, and the scrub repairs it. */
-static void disproof_on_damage(void *arg, const struct segment_damage *damage)
+static void disproof_on_survey_gap(void *arg, const struct entry_gap *gap)
 {
-	struct disproof *d = arg;
-	d->has_failed |= damage->range.from != 0;
+	disproof_on_gap(CONTAINER_OF(arg, struct disproof, survey), gap);
 }
 
 static bool disproof_on_entry(void *arg, const struct entry_head *h, struct slice entry)
@@ -102,17 +102,26 @@ static bool disproof_on_entry(void *arg, const struct entry_head *h, struct slic
 	return !d->has_failed;
 }
 
+/* Damaged records make gaps like missing ones. If the owner keeps nothing in them, the scrub or the next reader removes them. */
 static void disproof_read_segment(struct disproof *d, const struct segment_info *info)
 {
-	struct segment_verification verification = { .each_gap = disproof_on_gap };
+	struct io *io = d->g->log->io;
+	struct segment_survey *survey = &d->survey;
+	struct segment_verification verification = { .each_gap = disproof_on_survey_gap };
 	struct segment_place place;
-	struct segment_reader r;
 	log_group_place(d->g, &place);
 
-	enum err e = segment_open(&r, d->g->log->io, &place, info);
-	if (e == OK) e = segment_drop_cache(&r);
-	if (e == OK) e = segment_verify_part(&r, &verification, UINT64_MAX, disproof_on_damage, d);
-	segment_close(&r);
+	survey->info = *info;
+	enum err e = segment_survey_part(io, &place, survey, &verification, UINT64_MAX, true);
+	if (e == OK && !d->has_failed && segment_survey_hole_to(survey)) {
+		struct segment_reader r;
+		e = segment_open(&r, io, &place, info);
+		if (e == OK) e = segment_each_around(&r, survey, disproof_on_entry, d);
+		if (!r.seg && (e == ERR_NOT_FOUND || e == ERR_CORRUPT)) e = OK; /* all of it is one gap */
+		segment_close(&r);
+		disproof_on_gap(d, &(struct entry_gap) { info->last_index, { 1, info->seq_last } });
+	}
+	segment_survey_deinit(survey);
 
 	d->has_failed |= e != OK;
 	d->seq = u64_max(d->seq, info->seq_last);
@@ -124,7 +133,8 @@ bool log_doubt_is_disproved(struct log_group *g)
 	ASSERT(g->ops && g->ops->keeps);
 	if (!recover_doubt_is_refutable(g)) return false;
 
-	uint32_t at = segment_list_find(list, g->doubt_from);
+	uint32_t at =
+		segment_list_find(list, g->damaged.from ? u64_min(g->damaged.from, g->doubt_from) : g->doubt_from);
 	struct disproof d = { .g = g, .seq = at ? list->rows[at - 1].seq_last : 0 };
 	diag_line(g->log->diag, DIAG_INFO, "%s was marked as damaged: verifying its files", g->label);
 	for (; !d.has_failed && at < list->count; at++) disproof_read_segment(&d, &list->rows[at]);
@@ -132,5 +142,7 @@ bool log_doubt_is_disproved(struct log_group *g)
 		return false;
 
 	disproof_on_gap(&d, &(struct entry_gap) { g->last_index, { 1, UINT64_MAX - 1 } });
-	return !d.has_failed && recover_doubt_is_refutable(g);
+	if (d.has_failed || !recover_doubt_is_refutable(g)) return false;
+	if (g->damaged.from) log_repaired(g);
+	return true;
 }

@@ -53,17 +53,6 @@ bool scrub_report(struct scrub *s, const char *remedy, const char *format, ...)
 
 bool scrub_can_judge(const struct log_group *g) { return g->ops && !g->install && !g->is_installed; }
 
-bool scrub_is_dead(const struct log_group *g, uint64_t last_index, uint64_t seq_before, uint64_t seq_last)
-{
-	if (log_has_bug(g->log, FAULT_bug_s27_live_dropped)) return true;
-	if (log_has_bug(g->log, FAULT_bug_s27_dead_doubted)) return false;
-	if (log_group_is_in_doubt(g) || last_index > g->applied_index || !g->ops->entry_is_dead) return false;
-	const struct entry_head all = {
-		.kind = ENTRY_COMMAND, .group = g->id, .index = last_index, .seq_last = seq_last
-	};
-	return g->ops->entry_is_dead(g->owner, &all, seq_before);
-}
-
 void scrub_doubt(struct scrub *s, struct log_group *g, struct segment_range range, const char *place)
 {
 	if (g->damaged.from && range.from >= g->damaged.from && range.to <= g->damaged.to) return; /* known */
@@ -112,8 +101,8 @@ static void pass_clear(struct scrub *s)
 {
 	mem_free(s->journal.files);
 	mem_free(s->journal.items.p);
-	buf_deinit(&s->segments.dead);
-	buf_deinit(&s->segments.damages);
+	buf_deinit(&s->journal.intact);
+	segment_survey_deinit(&s->segments.survey);
 	buf_deinit(&s->segments.gaps);
 	s->files = (struct scrub_files) { 0 };
 	s->journal = (struct scrub_journal) { 0 };

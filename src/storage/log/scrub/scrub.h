@@ -53,6 +53,7 @@ struct scrub_journal {
 	bool is_at_end, is_damaged;
 	bool lacks_blocks;        /* before the first one of this use */
 	struct fetch_items items; /* the job leaves the damaged ones */
+	struct buf intact;        /* owned: these entries with only their intact records */
 };
 
 struct scrub_segments {
@@ -62,15 +63,14 @@ struct scrub_segments {
 	uint64_t group_last;               /* the group's last checkpointed entry when its turn came; 0: not yet */
 	/* the current segment */
 	struct segment_place place;
-	struct segment_info info;
 	struct segment_verification verification;
-	struct buf dead; /* owned: struct segment_range, in order; damaged entries without a live message */
+	struct segment_survey survey; /* so far */
+	uint32_t judged_count;        /* of its damages */
 	bool needs_rewrite, needs_index;
 	struct group_loss missing;    /* so far */
 	struct segment_range lacking; /* the first and the last entry at which they were found */
 	/* of the job */
-	struct buf damages; /* owned: struct segment_damage */
-	struct buf gaps;    /* owned: struct entry_gap */
+	struct buf gaps; /* owned: struct entry_gap */
 };
 
 struct scrub {
@@ -119,8 +119,6 @@ void scrub_job_done(struct scrub *s);
 bool scrub_report(struct scrub *s, const char *remedy, const char *format, ...) printf_like(3, 4);
 /* Returns true if the group has an owner whose state describes its files. */
 bool scrub_can_judge(const struct log_group *g);
-/* Returns true if the entries, whose messages have sequences in (seq_before, seq_last], are not needed any more. */
-bool scrub_is_dead(const struct log_group *g, uint64_t last_index, uint64_t seq_before, uint64_t seq_last);
 /* Reports damage to entries that are needed, and puts the group in doubt. */
 void scrub_doubt(struct scrub *s, struct log_group *g, struct segment_range range, const char *place);
 

@@ -110,16 +110,19 @@ static void scrub_entries_run(struct io_job *job)
 	struct scrub *s = CONTAINER_OF(job, struct scrub, job);
 	struct scrub_journal *j = &s->journal;
 	struct fetch f = { .files = j->files, .slot_count = j->slot_count };
+	const struct segment_place place = { .group = j->group };
 	uint32_t damaged_count = 0;
+	buf_clear(&j->intact);
 	for (uint32_t i = 0; i < j->items.count && s->job_result == OK; i++) {
 		struct entry_head h;
 		struct slice entry;
 		enum err e = fetch_entry(&f, j->group, &j->items.p[i], j->items.count - i, &h, &entry);
 		s->job_bytes += entry_bytes(j->items.p[i].body_bytes);
-		if (e == ERR_CORRUPT)
+		if (e == ERR_CORRUPT) {
+			e = fetch_copy_intact(&f, &place, &j->items.p[i], &j->intact);
 			j->items.p[damaged_count++] = j->items.p[i];
-		else
-			s->job_result = e;
+		}
+		if (e != ERR_CORRUPT) s->job_result = e;
 	}
 	j->items.count = damaged_count;
 	buf_deinit(&f.bytes);
@@ -141,9 +144,7 @@ static void entries_take(struct scrub *s)
 		uint64_t index = j->items.p[i].index;
 		const struct entry_location *location =
 			g && scrub_can_judge(g) ? item_location(g, &j->items.p[i]) : NULL;
-		if (!location || (location->kind == ENTRY_COMMAND &&
-					 scrub_is_dead(g, index, log_group_seq_at(g, index - 1), location->seq_last)))
-			continue;
+		if (!location || damage_in_journal_is_dead(g, index, buf_slice(&j->intact))) continue;
 		j->has_damaged_entry = true;
 		scrub_doubt(s, g, (struct segment_range) { index, index }, "the journal");
 	}

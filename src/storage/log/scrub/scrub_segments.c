@@ -3,7 +3,7 @@
  *
  *   damage to a live message            the group is in doubt, and its owner repairs it (S26)
  *   a live message without a record     the same (S29)
- *   damage to dead entries, or a head   the segment is rewritten without it, and the group stays in service
+ *   damage to dead records, or a head   the segment is rewritten without it, and the group stays in service
  *   damage to the index file            it is built again
  *
  * The first pass of a process begins at a random segment and wraps around, so that a node that restarts more often than a pass
@@ -12,15 +12,9 @@
 
 /* ---- the job ---- */
 
-static void damage_collect(void *arg, const struct segment_damage *d)
-{
-	struct scrub_segments *w = arg;
-	buf_append(&w->damages, d, sizeof *d);
-}
-
 static void gap_collect(void *arg, const struct entry_gap *gap)
 {
-	struct scrub_segments *w = arg;
+	struct scrub_segments *w = CONTAINER_OF(arg, struct scrub_segments, survey);
 	buf_append(&w->gaps, gap, sizeof *gap);
 }
 
@@ -29,21 +23,9 @@ static void segment_verify_run(struct io_job *job)
 {
 	struct scrub *s = CONTAINER_OF(job, struct scrub, job);
 	struct scrub_segments *w = &s->segments;
-	struct segment_reader r;
 	uint64_t before = w->verification.at;
-	enum err e = segment_open(&r, job->io, &w->place, &w->info);
-	if (e == OK && before == 0) e = segment_drop_cache(&r);
-	if (e == OK) e = segment_verify_part(&r, &w->verification, s->slice_bytes, damage_collect, w);
-	if (e == OK && w->verification.is_done) e = segment_drop_cache(&r);
-	segment_close(&r);
+	s->job_result = segment_survey_part(job->io, &w->place, &w->survey, &w->verification, s->slice_bytes, true);
 	s->job_bytes = saturating_sub(w->verification.at, before);
-	if (e == ERR_CORRUPT || e == ERR_NOT_FOUND) {
-		damage_collect(w, &(struct segment_damage) { .range = { w->info.first_index, w->info.last_index },
-					  .seq_last = w->info.seq_last });
-		w->verification.is_done = true;
-	} else {
-		s->job_result = e;
-	}
 }
 
 /* ---- its findings ---- */
@@ -51,8 +33,8 @@ static void segment_verify_run(struct io_job *job)
 struct finding_place scrub_segment_place(const struct scrub *s)
 {
 	const struct scrub_segments *w = &s->segments;
-	return (struct finding_place) { PART_SEGMENT, w->info.rewrite, w->place.group, w->place.generation,
-		w->info.first_index };
+	return (struct finding_place) { PART_SEGMENT, w->survey.info.rewrite, w->place.group, w->place.generation,
+		w->survey.info.first_index };
 }
 
 /* Returns the group, and the position of the current segment in its list. Returns NULL if the segment was dropped or
@@ -69,15 +51,13 @@ static void entries_damaged(
 {
 	struct scrub_segments *w = &s->segments;
 	struct segment_range range = d->range;
-	if (range.from > range.to) range = (struct segment_range) { w->info.first_index, w->info.last_index };
-	uint64_t seq_before = u64_max(d->seq_before, at ? g->segments.rows[at - 1].seq_last : 0);
-	if (d->range.from > d->range.to || !scrub_is_dead(g, range.to, seq_before, d->seq_last)) {
+	if (range.from > range.to)
+		range = (struct segment_range) { w->survey.info.first_index, w->survey.info.last_index };
+	if (!damage_is_dead(g, at, d, buf_slice(&w->survey.intact))) {
 		scrub_doubt(s, g, range, file);
-	} else if (scrub_report(s, "The segment is written again without them, nothing is lost",
-			   "%s: entries %llu..%llu, which hold no stored message, are damaged in %s", g->label,
-			   (unsigned long long)range.from, (unsigned long long)range.to, file)) {
-		range.from = u64_max(d->index_before + 1, w->info.first_index);
-		buf_append(&w->dead, &range, sizeof range);
+	} else if (scrub_report(s, "The segment is written again, nothing is lost",
+			   "%s: entries %llu..%llu are damaged in %s, outside of the messages that are stored",
+			   g->label, (unsigned long long)range.from, (unsigned long long)range.to, file)) {
 		w->needs_rewrite = true;
 	}
 }
@@ -86,17 +66,13 @@ static void damage_take(struct scrub *s, struct log_group *g, uint32_t at, const
 {
 	struct scrub_segments *w = &s->segments;
 	struct buf path = { 0 };
-	const char *file = segment_path(&w->place, &w->info, d->file, &path) + strlen(w->place.dir) + 1;
+	const char *file = segment_path(&w->place, &w->survey.info, d->file, &path) + strlen(w->place.dir) + 1;
 	if (d->range.from) {
 		entries_damaged(s, g, at, d, file);
 	} else if (d->file == SEGMENT_FILE_SEG) {
-		bool repairs = scrub_report(
+		w->needs_rewrite |= scrub_report(
 			s, "The segment is written again, nothing is lost", "%s: %s, in %s", g->label, d->what, file);
-		w->needs_rewrite |= repairs;
-		/* A scan cannot pass damaged zeros: an empty range makes it look the next entry up. */
-		const struct segment_range none = { d->index_before + 1, d->index_before };
-		if (repairs && d->index_before) buf_append(&w->dead, &none, sizeof none);
-	} else if (w->info.flags & SEGMENT_SEALED && !w->needs_index) { /* else its rows were never synced */
+	} else if (w->survey.info.flags & SEGMENT_SEALED && !w->needs_index) { /* else its rows were never synced */
 		w->needs_index = scrub_report(
 			s, "The file is built again, nothing is lost", "%s: %s, in %s", g->label, d->what, file);
 	}
@@ -140,14 +116,10 @@ static void gaps_take(struct scrub *s)
 static void segment_verify_take(struct scrub *s)
 {
 	struct scrub_segments *w = &s->segments;
-	struct segment_damage d;
 	struct log_group *g;
 	uint32_t at;
-	for (size_t i = 0; i < w->damages.n && (g = segment_current(s, &at)) != NULL; i += sizeof d) {
-		memcpy(&d, w->damages.p + i, sizeof d);
-		damage_take(s, g, at, &d);
-	}
-	buf_clear(&w->damages);
+	while (w->judged_count < w->survey.count && (g = segment_current(s, &at)) != NULL)
+		damage_take(s, g, at, &w->survey.damages[w->judged_count++]);
 	gaps_take(s);
 }
 
@@ -159,7 +131,8 @@ static bool segment_repair_begin(struct scrub *s, struct log_group *g, uint32_t 
 	if (log_group_is_in_doubt(g)) return true;
 	if (!w->needs_rewrite) return !w->needs_index || read_rebuild_index(s->log, g, &g->segments.rows[at]);
 	if (!log_repair_can_begin(g)) return false;
-	rewrite_without_damage(g, at, &w->dead);
+	/* While scrub.repair was off, damage to a live message was only reported. */
+	if (damage_survey_is_dead(g, &w->survey, &at)) rewrite_without_damage(g, at, &w->survey);
 	return true;
 }
 
@@ -186,13 +159,14 @@ static void walk_begin_anywhere(struct scrub *s)
 static void walk_select(struct scrub_segments *w, const struct log_group *g, const struct segment_info *info)
 {
 	log_group_place(g, &w->place);
-	w->info = *info;
-	w->index = w->info.last_index;
+	segment_survey_deinit(&w->survey);
+	w->survey.info = *info;
+	w->judged_count = 0;
+	w->index = w->survey.info.last_index;
 	w->verification = (struct segment_verification) { .each_gap = gap_collect };
 	w->missing = (struct group_loss) { 0 };
 	w->lacking = (struct segment_range) { 0 };
 	w->needs_rewrite = w->needs_index = false;
-	buf_clear(&w->dead);
 }
 
 /* Segments that were begun after the group's turn came are left to the next pass: the group may grow faster than it is read. */

@@ -128,7 +128,7 @@ struct segment_writer {
 	uint64_t bytes_max;
 	bool defers_sync;         /* set after _init: the caller syncs everything at once, with io_tree_sync */
 	struct segment_list list; /* for the meta, once _sync has returned OK */
-	struct segment_range bad; /* damage found while writing: the segment is sealed anyway, the group is in doubt */
+	struct segment_range bad; /* damage found while writing: the segment is sealed anyway */
 	uint64_t written_bytes;   /* statistics */
 	/* private: */
 	struct io_file *seg, *idx;  /* of the last row, or NULL */
@@ -161,9 +161,11 @@ typedef bool segment_keep_fn(void *arg, struct entry_head *h, struct slice *entr
 must_check enum err segment_rewrite(struct io *io, const struct segment_place *p, const struct segment_info *s,
 	uint32_t count, segment_keep_fn *keep, void *arg, struct segment_info *out, struct segment_range *bad);
 
-/* Does the same for one segment, without reading the entries in `ranges` (segment_each_around). */
+/* Does the same for one segment, without reading its known damage (segment_each_around). */
+struct segment_survey;
 must_check enum err segment_rewrite_around(struct io *io, const struct segment_place *p, const struct segment_info *s,
-	struct slice ranges, segment_keep_fn *keep, void *arg, struct segment_info *out, struct segment_range *bad);
+	const struct segment_survey *known, segment_keep_fn *keep, void *arg, struct segment_info *out,
+	struct segment_range *bad);
 
 /* Does the same with other content, and reads nothing: `entries` are concatenated and in order. `count` may be 0. */
 must_check enum err segment_replace(struct io *io, const struct segment_place *p, const struct segment_info *s,
@@ -225,10 +227,6 @@ must_check enum err segment_copy_intact(
  * Stops at damage with ERR_CORRUPT. */
 typedef bool segment_each_fn(void *arg, const struct entry_head *h, struct slice entry);
 must_check enum err segment_each(struct segment_reader *r, uint64_t from, segment_each_fn *each, void *arg);
-/* Does the same from the first entry on, without reading the entries in `ranges`: an array of struct segment_range, in order.
- * Each begins directly behind an entry, or at the first one. */
-must_check enum err segment_each_around(
-	struct segment_reader *r, struct slice ranges, segment_each_fn *each, void *arg);
 /* One finding of segment_verify. */
 struct segment_damage {
 	struct segment_range range; /* from 0: no entry is lost */
@@ -261,5 +259,32 @@ struct segment_verification {
 /* Continues a verification by about bytes_max. The reader may be another one each time, with the same `info`. */
 must_check enum err segment_verify_part(struct segment_reader *r, struct segment_verification *state,
 	uint64_t bytes_max, segment_damage_fn *each, void *arg);
+
+/* ---- the extent of damage (segment_survey.c) ---- */
+
+/* All damage of one segment, and the records that it has spared. A zeroed survey has no damage. */
+struct segment_survey {
+	struct segment_info info;
+	struct segment_damage *damages; /* owned, in the order of the file */
+	uint32_t count;
+	struct buf intact; /* owned: the damaged entries with only their intact records, concatenated and in order */
+};
+void segment_survey_deinit(struct segment_survey *s);
+/* Surveys the whole segment into the zeroed `out`. After an error that is no damage, `out` has no damage. */
+must_check enum err segment_survey(
+	struct io *io, const struct segment_place *p, const struct segment_info *s, struct segment_survey *out);
+/* Continues the survey of s->info by about bytes_max, as segment_verify_part does. `each_gap` gets `s` as its argument. A file
+ * that cannot be opened is damage to all its entries. With `reads_device`, the page cache is dropped before the first part and
+ * after the last one. */
+must_check enum err segment_survey_part(struct io *io, const struct segment_place *p, struct segment_survey *s,
+	struct segment_verification *state, uint64_t bytes_max, bool reads_device);
+/* Returns the index after the last damaged entry of the survey, or 0. */
+uint64_t segment_survey_hole_to(const struct segment_survey *s);
+/* Returns the one of the concatenated entries that has this index, or nothing. */
+struct slice segment_entry_among(struct slice entries, uint64_t index);
+/* Does what segment_each does from the first entry on, without reading the known damage. In its place, `each` gets the
+ * entries with the intact records. */
+must_check enum err segment_each_around(
+	struct segment_reader *r, const struct segment_survey *known, segment_each_fn *each, void *arg);
 
 #endif

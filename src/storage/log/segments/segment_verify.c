@@ -219,34 +219,3 @@ enum err segment_verify(struct segment_reader *r, segment_damage_fn *each, void 
 {
 	return segment_verify_part(r, &(struct segment_verification) { 0 }, UINT64_MAX, each, arg);
 }
-
-/* ---- reading around known damage ---- */
-
-struct stretch {
-	segment_each_fn *each;
-	void *arg;
-	uint64_t last;
-	bool has_stopped;
-};
-
-static bool stretch_entry(void *arg, const struct entry_head *h, struct slice entry)
-{
-	struct stretch *s = arg;
-	s->has_stopped = !s->each(s->arg, h, entry);
-	return !s->has_stopped && h->index < s->last;
-}
-
-enum err segment_each_around(struct segment_reader *r, struct slice ranges, segment_each_fn *each, void *arg)
-{
-	struct stretch s = { .each = each, .arg = arg };
-	struct segment_range range;
-	uint64_t from = r->info.first_index;
-	for (size_t at = 0; at < ranges.n; at += sizeof range) {
-		memcpy(&range, ranges.p + at, sizeof range);
-		s.last = range.from - 1;
-		enum err e = from <= s.last ? segment_each(r, from, stretch_entry, &s) : OK;
-		if (e != OK || s.has_stopped) return e;
-		from = u64_max(from, range.to + 1);
-	}
-	return segment_each(r, from, each, arg);
-}

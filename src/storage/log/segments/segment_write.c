@@ -8,7 +8,7 @@
  *
  * Damage never stops a writer, because a group without checkpoints would occupy its journal slots for ever. If a
  * tail does not match the list, or cannot be scanned while it is sealed, it is sealed as it is and a new segment
- * begins. `bad` has the range that may be missing. */
+ * begins. `bad` has the range that may be missing, which the caller judges. */
 #include "segments/segment_file.h"
 
 /* Returns the bytes to buffer before a write. */
@@ -402,7 +402,7 @@ struct rewrite {
 	uint32_t number;
 	segment_keep_fn *keep;
 	void *arg;
-	struct slice left_out; /* for segment_each_around */
+	const struct segment_survey *known; /* borrowed: for segment_each_around */
 	enum err result;
 };
 
@@ -422,7 +422,7 @@ static enum err rewrite_one(struct io *io, const struct segment_place *p, const 
 {
 	struct segment_reader reader;
 	enum err e = segment_open(&reader, io, p, s);
-	if (e == OK) e = segment_each_around(&reader, r->left_out, rewrite_entry, r);
+	if (e == OK) e = segment_each_around(&reader, r->known, rewrite_entry, r);
 	if (e == OK) e = r->result;
 	if (e == ERR_NOT_FOUND) e = ERR_CORRUPT; /* the state refers to the segment, but it is missing */
 	if (e == ERR_CORRUPT) *bad = reader.bad;
@@ -461,7 +461,8 @@ enum err segment_rewrite(struct io *io, const struct segment_place *p, const str
 	segment_keep_fn *keep, void *arg, struct segment_info *out, struct segment_range *bad)
 {
 	struct segment_writer w;
-	struct rewrite r = { .w = &w, .number = rewrite_number(s, count), .keep = keep, .arg = arg, .result = OK };
+	const struct segment_survey none = { 0 };
+	struct rewrite r = { .w = &w, .number = rewrite_number(s, count), .keep = keep, .arg = arg, .known = &none };
 	enum err e = OK;
 	*bad = (struct segment_range) { 0 };
 	segment_writer_init(&w, io, p, UINT64_MAX, &(struct segment_list) { 0 });
@@ -470,10 +471,11 @@ enum err segment_rewrite(struct io *io, const struct segment_place *p, const str
 }
 
 enum err segment_rewrite_around(struct io *io, const struct segment_place *p, const struct segment_info *s,
-	struct slice ranges, segment_keep_fn *keep, void *arg, struct segment_info *out, struct segment_range *bad)
+	const struct segment_survey *known, segment_keep_fn *keep, void *arg, struct segment_info *out,
+	struct segment_range *bad)
 {
 	struct segment_writer w;
-	struct rewrite r = { .w = &w, .number = rewrite_number(s, 1), .keep = keep, .arg = arg, .left_out = ranges };
+	struct rewrite r = { .w = &w, .number = rewrite_number(s, 1), .keep = keep, .arg = arg, .known = known };
 	*bad = (struct segment_range) { 0 };
 	segment_writer_init(&w, io, p, UINT64_MAX, &(struct segment_list) { 0 });
 	return rewrite_end(&w, rewrite_one(io, p, s, &r, bad), out, bad);

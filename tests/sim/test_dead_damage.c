@@ -249,7 +249,7 @@ static void index_story(void)
 static void compaction_story(void)
 {
 	stream_fill_sealed();
-	bed_log()->log->options.segment_bytes_max = 4 * SMALL_SEGMENT_BYTES;
+	bed_log()->log->options.segment_bytes_max = 4 * (uint64_t)SMALL_SEGMENT_BYTES;
 	bed_ask_for(&bed, "$JS.API.STREAM.PURGE.S", "{\"filter\":\"s.filler\"}", "success");
 	victim_flip(".seg"); /* not earlier, because the purge reads the messages */
 	sim_run_for(bed.w.s, SECONDS(5));
@@ -424,7 +424,7 @@ static void a_start_passes_a_cut_through_deleted_messages(void **state)
 		if (!traits) bed_ask_for(&bed, "$JS.API.STREAM.PURGE.S", "{\"filter\":\"s.filler\"}", "success");
 		bed_stop(&bed);
 		const struct place p = place_of(MESSAGES, ".seg");
-		assert_int_equal(sim_disk_truncate(bed.w.n, p.path, p.at + 2 * MESSAGE_BYTES), OK);
+		assert_int_equal(sim_disk_truncate(bed.w.n, p.path, p.at + 2 * (uint64_t)MESSAGE_BYTES), OK);
 		bed_boot(&bed);
 		if (traits) {
 			assert_non_null(strstr(log_group_doubt(bed_log()), "is too short"));

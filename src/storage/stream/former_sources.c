@@ -58,6 +58,8 @@ enum err stream_keep_former_sources(struct stream *s, const struct stream_config
 		removed += !stream_source_find(next, now->sources[i].id);
 	if (removed == 0) return OK;
 	removed = u64_min(removed, FORMER_SOURCES_MAX);
+	stream_flush(s); /* a position of the open batch may still be refused */
+	const uint64_t refusals = s->refusals;
 	enum err e = formers_trim(s, FORMER_SOURCES_MAX - removed);
 	for (size_t i = 0; i < now->source_count && removed && e == OK; i++) {
 		const uint64_t id = now->sources[i].id;
@@ -68,5 +70,6 @@ enum err stream_keep_former_sources(struct stream *s, const struct stream_config
 		if (at.generation) e = former_propose(s, id, at, &note);
 		removed--;
 	}
-	return e;
+	stream_flush(s); /* the configuration must not follow records that the log refuses */
+	return e == OK && s->refusals != refusals ? ERR_AGAIN : e;
 }

@@ -65,6 +65,7 @@ static void inflight_subject_pop(struct stream *s, const struct record *r)
 /* Removes the messages of a batch that was not stored. */
 void inflight_remove_batch(struct stream *s, struct stream_batch *b)
 {
+	if (b->drops) limits_pause(s);
 	struct batch_head head;
 	struct slice records;
 	struct record r;

@@ -8,8 +8,21 @@
 
 enum { OLDEST_MAX = 4096, OLDEST_LOW = 128, OLDEST_READ_MSGS = 256, DROP_BYTES_MAX = 48 * 1024 };
 enum { DROPS_IN_FLIGHT_MAX = 16 * 1024 }; /* a DROP is applied at once, and must not delay other work noticeably */
+enum { REFUSED_PAUSE_MS = 100 };
 
-static void age_fire(struct io_timer *t) { limits_enforce(CONTAINER_OF(t, struct stream, oldest.age_timer)); }
+static void age_fire(struct io_timer *t)
+{
+	struct stream *s = CONTAINER_OF(t, struct stream, oldest.age_timer);
+	s->oldest.is_paused = false;
+	limits_enforce(s);
+}
+
+/* Other records end the pause, because new messages need the removals that make space for them. */
+void limits_pause(struct stream *s)
+{
+	s->oldest.is_paused = s->oldest.has_more = true;
+	io_timer_start(s->options.io, &s->oldest.age_timer, MILLIS(REFUSED_PAUSE_MS));
+}
 
 void limits_init(struct stream *s)
 {
@@ -257,7 +270,8 @@ static bool has_many_drops_in_flight(const struct stream *s, uint64_t more_dead_
 
 void limits_enforce(struct stream *s)
 {
-	if (!s->leading || !limits_are_set(&s->machine.config)) return;
+	if (!s->leading || !limits_are_set(&s->machine.config) || (s->oldest.is_paused && !s->open)) return;
+	s->oldest.is_paused = false;
 	int64_t now = io_wall_ns(s->options.io);
 	struct buf drop = { 0 };
 	uint64_t msgs = 0, bytes = 0, dead_letters = 0;
@@ -299,6 +313,7 @@ void limits_enforce(struct stream *s)
 		inflight_add_dead_letters(s, dead_letters);
 	buf_deinit(&drop);
 	expire_propose(s);
+	if (s->oldest.is_paused) return;
 	if (s->leading) arm_age(s, full || waits ? NULL : oldest_front(&s->oldest), now);
 	s->oldest.has_more = full;
 	if (full && s->leading)

@@ -449,6 +449,7 @@ static void propose_catalogue_config(struct stream *s)
 	if (s->config_proposed || stream_config_is_applied(s)) return;
 	s->config_req = (struct stream_req) { .done = config_done };
 	s->config_proposed = stream_propose_config(s, &s->catalogue_config, &s->config_req) == OK;
+	if (!s->config_proposed) io_timer_start(s->options.io, &s->config_timer, SECONDS(1));
 }
 
 void stream_set_catalogue_config(struct stream *s, const struct stream_config *c)
@@ -514,6 +515,7 @@ enum err stream_open(const struct stream_options *o, const struct stream_config 
 	list_init(&s->views);
 	list_init(&s->holds);
 	list_init(&s->subject_limit.queue);
+	list_init(&s->subject_limit.refused);
 	list_init(&s->syncs);
 	list_init(&s->unconfirmed);
 	s->free_step.run = stream_free_subjects;

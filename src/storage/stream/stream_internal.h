@@ -50,6 +50,7 @@ struct stream_oldest {
 	struct oldest_msg **msgs; /* owned ring of owned messages */
 	uint32_t at, count, cap;
 	bool has_more;             /* the last run stopped early; the next one follows soon */
+	bool is_paused;            /* the log has refused a removal: see limits_pause */
 	bool has_passed;           /* messages that max_age does not remove were passed over */
 	bool reaches_end;          /* it has every message up to inflight.last_seq */
 	uint64_t next_seq_to_drop; /* lower messages are removed, or a proposal removes them */
@@ -131,7 +132,10 @@ enum { EPOCH_ID_UNKNOWN = 2 }; /* ids are odd */
 
 /* Subjects with more messages than max_msgs_per_subject (subject_limits.c). */
 struct stream_subject_limit {
-	struct list queue; /* of struct subject_over_limit */
+	struct list queue;                  /* of struct subject_over_limit */
+	struct subject_over_limit *current; /* owned: the subject of the sweep in progress; NULL: all of them */
+	struct list refused;                /* of struct subject_over_limit: they wait for `retry_timer` */
+	struct io_timer retry_timer;
 	struct stream_req req;
 	bool is_running;
 	bool is_for_all; /* many subjects are over the limit: one sweep handles all */
@@ -327,6 +331,7 @@ void finds_cancel_all(struct stream *s); /* of stream_find_last: ERR_CLOSED */
 /* limits.c */
 void limits_init(struct stream *s);
 void limits_deinit(struct stream *s);
+void limits_pause(struct stream *s); /* after the log has refused a removal */
 void limits_reset(struct stream *s); /* forgets the oldest messages; they are read again when needed */
 void limits_continue_at(struct stream *s, uint64_t seq); /* a proposal removes everything below seq */
 /* A message was added to the open batch. */

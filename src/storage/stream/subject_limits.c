@@ -95,9 +95,11 @@ static void remove_excess(struct stream *s, struct slice filter, uint32_t first_
 }
 
 enum { QUEUED_FOR_LIMIT = 1 }; /* as queued_below: no message has a lower sequence */
+enum { SWEEP_RETRY_MS = 1000 };
 
 struct subject_over_limit {
 	struct list link;
+	uint64_t below; /* its queued_below, once its sweep has begun */
 	uint32_t n;
 	uint8_t name[];
 };
@@ -112,12 +114,39 @@ static uint64_t subject_take_queued(struct subject_entry *e)
 }
 
 static void subject_limit_next(struct stream *s);
+static void subject_limit_queue(struct stream *s, struct subject_entry *e, uint64_t below);
 
+static void subject_limit_retry(struct io_timer *timer)
+{
+	struct stream *s = CONTAINER_OF(timer, struct stream, subject_limit.retry_timer);
+	for (struct list *node; (node = list_pop_front(&s->subject_limit.refused)) != NULL;) {
+		struct subject_over_limit *t = CONTAINER_OF(node, struct subject_over_limit, link);
+		struct subject_entry *e = subjects_find(&s->machine.subjects, slice_of(t->name, t->n));
+		if (e && subject_msg_count(e) > 1) subject_limit_queue(s, e, t->below);
+		mem_free(t);
+	}
+	subject_limit_check_all(s);
+	if (s->applied) s->applied(s->applied_arg); /* the end of the turn calls subject_limit_enforce */
+}
+
+/* A refused sweep waits outside the queue, so that requests of stream_sync are answered meanwhile. */
 static void subject_limit_done(struct stream_req *r)
 {
 	struct stream *s = CONTAINER_OF(r, struct stream, subject_limit.req);
-	s->subject_limit.is_running = false;
+	struct stream_subject_limit *l = &s->subject_limit;
+	const bool is_refused = r->result == ERR_NO_SPACE || r->result == ERR_FULL || r->result == ERR_NOT_LEADER;
+	if (is_refused && s->leading) {
+		if (l->current) list_push_back(&l->refused, &l->current->link);
+		l->retry_timer.fire = subject_limit_retry;
+		if (!io_timer_is_armed(&l->retry_timer))
+			io_timer_start(s->options.io, &l->retry_timer, MILLIS(SWEEP_RETRY_MS));
+	} else {
+		mem_free(l->current);
+	}
+	l->current = NULL;
+	l->is_running = false;
 	if (s->leading) subject_limit_next(s);
+	if (is_refused) syncs_run(s); /* the end of this turn has passed them */
 }
 
 static void subject_limit_begin(struct stream *s)
@@ -142,10 +171,13 @@ static void subject_limit_next(struct stream *s)
 		struct subject_entry *e = subjects_find(subjects, slice_of(t->name, t->n));
 		uint64_t below = subject_take_queued(e), rollup_seq = below > QUEUED_FOR_LIMIT ? below : 0;
 		if (below && (rollup_seq || is_above_limit(s, e, 0))) {
+			t->below = below;
+			s->subject_limit.current = t;
 			subject_limit_begin(s);
 			remove_excess(s, subjects_name(subjects, e), subjects_id(subjects, e), 1, rollup_seq);
+		} else {
+			mem_free(t);
 		}
-		mem_free(t);
 	}
 }
 
@@ -197,6 +229,10 @@ bool subject_limit_holds(const struct stream *s)
 void subject_limit_reset(struct stream *s)
 {
 	s->subject_limit.is_for_all = false;
+	io_timer_stop(s->options.io, &s->subject_limit.retry_timer);
+	mem_free(s->subject_limit.current);
+	s->subject_limit.current = NULL;
+	list_splice_back(&s->subject_limit.queue, &s->subject_limit.refused);
 	for (struct list *node; (node = list_pop_front(&s->subject_limit.queue)) != NULL;) {
 		struct subject_over_limit *t = CONTAINER_OF(node, struct subject_over_limit, link);
 		(void)subject_take_queued(subjects_find(&s->machine.subjects, slice_of(t->name, t->n)));

@@ -14,7 +14,7 @@ static const struct batch_bug bugs[] = {
 	{ "bug_s26_no_donors", 5, SCENARIO_SCATTERED_DAMAGE },
 	{ "bug_s26_dead_taken", 3, SCENARIO_DECAY },
 	{ "bug_s27_journal_skipped", 10, SCENARIO_DECAY },
-	{ "bug_s27_live_dropped", 3, SCENARIO_DECAY },
+	{ "bug_s27_live_dropped", 12, SCENARIO_DECAY },
 	{ "bug_s27_dead_doubted", 3, SCENARIO_DECAY },
 	{ "bug_s27_finding_forgotten", 3, SCENARIO_DECAY },
 	{ "bug_s29_estimate_drops", 2, SCENARIO_DENSE },

@@ -371,6 +371,14 @@ static bool saved_search_add(void *arg, struct station *s)
 	return true;
 }
 
+/* A follower may not have a stream that was saved a moment ago. */
+static struct machine *side_most_current(struct world *w, const char *name)
+{
+	for (struct machine *m = w->machines; m < w->machines + w->machine_count; m++)
+		if (replica_of(m, name) && stream_is_leader(replica_of(m, name))) return m;
+	return w->machines;
+}
+
 void side_check_kept(struct region_world *rw, unsigned side, const char *name, uint32_t count)
 {
 	struct machine *m = &rw->sides[side].world->machines[0];
@@ -381,7 +389,8 @@ void side_check_kept(struct region_world *rw, unsigned side, const char *name, u
 	stations_each(&machine_node(m)->jetstream.stations, SLICE_NULL, saved_search_add, &search);
 	(void)replica_hash_messages(m, name, found);
 	for (size_t at = 0; at < search.names.n; at += strlen((const char *)search.names.p + at) + 1) {
-		(void)replica_hash_messages(m, (const char *)search.names.p + at, found);
+		const char *saved = (const char *)search.names.p + at;
+		(void)replica_hash_messages(side_most_current(rw->sides[side].world, saved), saved, found);
 		sim_count(rw->w->sim, "saved stream");
 	}
 	for (uint32_t number = 1; number < count; number++)

@@ -31,6 +31,9 @@ struct message_progress {
 /* `m` is NULL if the message with that sequence is no longer stored. */
 struct message_progress consumer_message_progress(const struct consumer *c, uint64_t seq, const struct stream_msg *m);
 
+/* Completes r like a double ack: when the consumer's last change of the message is applied, or has been refused. */
+void consumer_sync_message(struct consumer *c, uint64_t seq, struct stream_req *r);
+
 /* Ends one pending message as +TERM does, but no earlier one with the ack policy `all`. Returns NULL, or why it cannot. */
 const char *consumer_give_up_message(struct consumer *c, uint64_t seq, struct slice reason, bool accepts_loss);
 

@@ -365,6 +365,7 @@ struct consumer {
 
 struct ack_answer { /* a double ack that waits for its record */
 	struct stream_req req;
+	struct stream_req *waiter; /* borrowed: completes instead of a reply; may be NULL */
 	struct consumers *set;
 	uint64_t lead;              /* value of consumers.lead */
 	uint64_t sseq;              /* the acknowledged message */

@@ -461,7 +461,9 @@ enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, st
 	if (stores && !(r.flags & MACHINE_FIRED)) r.trailer = duplicates_trailer(s, m, trailer);
 	struct buf compressed = { 0 };
 	stream_compress(s, &r, &compressed);
-	batch_reserve(s, record_bytes(&r), true);
+	/* A roll-up of the whole stream takes effect even if its message is not stored. */
+	const bool clears = !stores && m->rollup == STREAM_ROLLUP_ALL && !m->seq;
+	batch_reserve(s, clears ? BATCH_BYTES_MAX : record_bytes(&r), true); /* two records get a new batch */
 	if (!s->leading) {
 		buf_deinit(&compressed);
 		return ERR_NOT_LEADER;
@@ -469,8 +471,6 @@ enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, st
 	r.seq = s->inflight.last_seq + 1; /* not earlier: a refused flush takes sequences back */
 	r.time_ns = m->time_ns ? m->time_ns : stream_next_time(s);
 	if (r.time_ns > s->inflight.time_ns) s->inflight.time_ns = r.time_ns;
-	/* A roll-up of the whole stream takes effect even if its message is not stored. */
-	bool clears = !stores && m->rollup == STREAM_ROLLUP_ALL && !m->seq;
 	enum err e = batch_add_reserved(s, &r, clears ? NULL : req, true);
 	if (compressed.p) buf_deinit(&compressed);
 	if (e != OK) return e;
@@ -482,7 +482,9 @@ enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, st
 	duplicates_add_proposed(s, m, &r);
 	if (r.flags & MACHINE_JOB_ID) job_ids_add_proposed(s, &r, m->job_fingerprint);
 	if (m->rollup != STREAM_ROLLUP_NONE) s->inflight.rollup_seq = r.seq;
-	if (clears) return stream_propose_clear(s, req);
+	if (clears) /* in the same batch, because the request reports on both records */
+		return batch_add_reserved(
+			s, &(struct record) { .kind = RECORD_CLEAR, .time_ns = stream_next_time(s) }, req, false);
 	if (!stores || m->is_delayed) return OK;
 	uint64_t bytes = stream_msg_bytes(&k->config, m->subject.n, m->header.n, m->payload.n);
 	s->open->msgs++;

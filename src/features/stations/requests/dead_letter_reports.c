@@ -20,6 +20,13 @@ static void report_stored(struct stream_req *q)
 	api_answer(r, &b);
 }
 
+static void refusal_answer_when_stored(struct api_request *r, struct station *s, struct consumer *c)
+{
+	r->stream_req = (struct stream_req) { .done = report_stored };
+	station_mark_dirty(s);
+	consumer_sync_message(c, r->seq, &r->stream_req);
+}
+
 /* The record of a refusal may wait for a read of the message, so the answer has the state that is applied by now. */
 static void give_up_synced(struct stream_req *q)
 {
@@ -58,7 +65,7 @@ void api_dls_refuse(struct api_request *r)
 	else if (gives_up || is_poll)
 		api_after_sync(r, s, give_up_synced);
 	else if (consumer_refuse_message(c, r->seq, reason))
-		api_after_sync(r, s, report_stored);
+		refusal_answer_when_stored(r, s, c);
 	else
 		api_refuse(r, JS_DEAD_LETTER_REQUEST, "dead letters are off, or the group does not hold this message");
 	json_decref(root);

@@ -5,19 +5,28 @@
 #include "retention/retention.h"
 #include "state/state.h"
 
+#include "thebes/consumer_message.h"
 #include "thebes/lease_header.h"
 
 enum { ANSWERS_MAX = 64 * 1024 }; /* that wait for the record of one consumer */
 
-/* Answers a double ack that cannot be logged: clients raise the same error as without a server, and need not wait
- * for their time-out. */
-static void double_ack_refuse(const struct ack_answer *a)
+/* A failure is answered with 503: clients raise the same error as without a server, and need not wait for their
+ * time-out. An unknown outcome is not answered. */
+static void double_ack_end(struct ack_answer *a, enum err result)
 {
-	struct msg m = { .subject = slice_of(a->reply, a->reply_n),
-		.header = SLICE("NATS/1.0 503\r\n\r\n"),
-		.account = a->set->account,
-		.audience = a->audience };
-	(void)router_publish(&a->set->account->router, &m);
+	struct msg m = {
+		.subject = slice_of(a->reply, a->reply_n), .account = a->set->account, .audience = a->audience
+	};
+	if (a->is_lost) m.header = SLICE("NATS/1.0 " LEASE_LOST_STATUS "\r\n\r\n");
+	if (result != OK) m.header = SLICE("NATS/1.0 503\r\n\r\n");
+
+	if (a->waiter) {
+		a->waiter->result = result;
+		a->waiter->done(a->waiter);
+	} else if (result != ERR_UNKNOWN_OUTCOME) {
+		(void)router_publish(&a->set->account->router, &m);
+	}
+	mem_free(a);
 }
 
 /* The record may have been in an earlier batch than the request that waits for it. */
@@ -35,16 +44,12 @@ static void double_ack_done(struct stream_req *r)
 {
 	struct ack_answer *a = CONTAINER_OF(r, struct ack_answer, req);
 	bool leads = a->set->leading && a->lead == a->set->lead; /* else the ack was discarded when leadership ended */
-	if (leads && r->result == OK && double_ack_is_applied(a)) {
-		struct msg m = {
-			.subject = slice_of(a->reply, a->reply_n), .account = a->set->account, .audience = a->audience
-		};
-		if (a->is_lost) m.header = SLICE("NATS/1.0 " LEASE_LOST_STATUS "\r\n\r\n");
-		(void)router_publish(&a->set->account->router, &m);
-	} else if (leads || stream_doubt(a->set->stream)) {
-		double_ack_refuse(a);
-	}
-	mem_free(a);
+	if (!leads)
+		double_ack_end(a, stream_doubt(a->set->stream) ? ERR_DOUBT : ERR_UNKNOWN_OUTCOME);
+	else if (r->result != OK)
+		double_ack_end(a, r->result == ERR_UNKNOWN_OUTCOME ? ERR_NOT_LEADER : r->result);
+	else
+		double_ack_end(a, double_ack_is_applied(a) ? OK : ERR_FULL);
 }
 
 bool consumer_has_forgotten(const struct consumer *c, uint64_t sseq)
@@ -55,13 +60,38 @@ bool consumer_has_forgotten(const struct consumer *c, uint64_t sseq)
 static void double_ack_postpone(struct consumer *c, struct ack_answer *a)
 {
 	if (c->log.answer_count == ANSWERS_MAX) {
-		double_ack_refuse(a);
-		mem_free(a);
+		double_ack_end(a, ERR_FULL);
 		return;
 	}
 	list_push_back(&c->log.answers, &a->req.link);
 	c->log.answer_count++;
 	consumer_mark_dirty(c);
+}
+
+static struct ack_answer *double_ack_new(struct consumer *c, uint64_t sseq, struct slice reply)
+{
+	struct ack_answer *a = mem_zalloc(sizeof *a + reply.n);
+	*a = (struct ack_answer) { .req = { .done = double_ack_done },
+		.set = c->set,
+		.lead = c->set->lead,
+		.sseq = sseq,
+		.id = c->id,
+		.refusal_count = c->log.refusal_count,
+		.reply_n = (uint32_t)reply.n };
+	if (reply.n) memcpy(a->reply, reply.p, reply.n);
+	return a;
+}
+
+static void double_ack_await_record(struct consumer *c, struct ack_answer *a)
+{
+	const struct pending *p = pending_find(c, a->sseq);
+	a->leaves_open = p && !p->acking;
+	if (consumer_log_is_waiting(c) || (p && p->acking && pending_lacks_msg_meta(p))) {
+		double_ack_postpone(c, a);
+		return;
+	}
+	consumer_log(c);
+	stream_sync(c->set->stream, &a->req);
 }
 
 void double_ack_answer(
@@ -72,32 +102,21 @@ void double_ack_answer(
 	 * confirmed. */
 	if (what != ANSWERED_LOST_LEASE && consumer_has_forgotten(c, sseq)) return;
 
-	struct ack_answer *a = mem_zalloc(sizeof *a + reply.n);
-	*a = (struct ack_answer) { .req = { .done = double_ack_done },
-		.set = c->set,
-		.lead = c->set->lead,
-		.sseq = sseq,
-		.id = c->id,
-		.refusal_count = c->log.refusal_count,
-		.is_ack = what == ANSWERED_ACK,
-		.is_lost = what == ANSWERED_LOST_LEASE,
-		.audience = audience,
-		.reply_n = (uint32_t)reply.n };
-	memcpy(a->reply, reply.p, reply.n);
-	if (diag_fault(c->set->diag, FAULT_bug_double_ack_early)) {
-		a->sseq = 0;
-		double_ack_done(&a->req);
-		return;
-	}
+	struct ack_answer *a = double_ack_new(c, sseq, reply);
+	a->is_ack = what == ANSWERED_ACK;
+	a->is_lost = what == ANSWERED_LOST_LEASE;
+	a->audience = audience;
+	if (diag_fault(c->set->diag, FAULT_bug_double_ack_early))
+		double_ack_end(a, OK);
+	else
+		double_ack_await_record(c, a);
+}
 
-	const struct pending *p = pending_find(c, sseq);
-	a->leaves_open = p && !p->acking;
-	if (consumer_log_is_waiting(c) || (p && p->acking && pending_lacks_msg_meta(p))) {
-		double_ack_postpone(c, a);
-		return;
-	}
-	consumer_log(c);
-	stream_sync(c->set->stream, &a->req);
+void consumer_sync_message(struct consumer *c, uint64_t seq, struct stream_req *r)
+{
+	struct ack_answer *a = double_ack_new(c, seq, SLICE_NULL);
+	a->waiter = r;
+	double_ack_await_record(c, a);
 }
 
 /* Moves the answers to `to`, because their receivers may add further ones. */
@@ -130,9 +149,6 @@ void double_acks_refuse(struct consumer *c)
 {
 	struct list answers;
 	double_acks_take(c, &answers);
-	for (struct list *node; (node = list_pop_front(&answers)) != NULL;) {
-		struct ack_answer *a = CONTAINER_OF(node, struct ack_answer, req.link);
-		double_ack_refuse(a);
-		mem_free(a);
-	}
+	for (struct list *node; (node = list_pop_front(&answers)) != NULL;)
+		double_ack_end(CONTAINER_OF(node, struct ack_answer, req.link), ERR_NOT_LEADER);
 }

@@ -345,6 +345,41 @@ static void removed_source_does_not_keep_a_refused_position(void **state)
 	assert_int_equal(stream_origin(s, (struct origin) { FORMER_SOURCE_ORIGIN_NAME, id }).position, 0);
 }
 
+static void rollup_without_interest_is_refused_as_a_whole(void **state)
+{
+	(void)state;
+	bed_make(&bed, ",\"retention\":\"interest\",\"allow_rollup_hdrs\":true", NULL);
+	pass_first_mark();
+	send_msg("s.a", "NATS/1.0\r\nNats-Rollup: all\r\n\r\n");
+	assert_non_null(strstr(await_answers(), "10047"));
+}
+
+static void message_does_not_precede_a_refused_first_sequence(void **state)
+{
+	static const char large[BATCH_BYTES_MAX];
+	const struct stream_publish m = { .subject = SLICE("s.a"), .payload = slice_of(large, sizeof large) };
+	uint64_t seq = 0;
+	(void)state;
+	refuse(LOG_ADMIT_FREES, ALWAYS);
+	(void)bed_ask(&bed, "$JS.API.STREAM.CREATE.S", "{\"name\":\"S\",\"subjects\":[\"s.>\"],\"first_seq\":100}");
+
+	refuse(LOG_ADMIT_FREES, 1);
+	assert_int_equal(stream_propose_msg(station_stream(bed_station()), &m, NULL, &seq), ERR_NO_SPACE);
+	bed_ask_for(&bed, "s.a", "x", "\"seq\":100");
+}
+
+static void refusal_of_a_message_fails_if_its_record_is_refused(void **state)
+{
+	(void)state;
+	bed_make(&bed, ",\"metadata\":{\"thebes.dead_letters\":\"on\"}", "");
+	bed_publish(&bed, "s.a");
+	bed_pull(&bed, "C", "1", 1);
+	wait_seconds(1);
+
+	refuse(LOG_ADMIT_FREES, ALWAYS);
+	bed_ask_for(&bed, "$JS.API.DLS.REFUSE.S.C", "{\"seq\":1}", "10047");
+}
+
 int main(void)
 {
 #define NODE_TEST(name) cmocka_unit_test_setup_teardown(name, open_node, close_node)
@@ -362,6 +397,9 @@ int main(void)
 		NODE_TEST(restore_of_a_consumer_fails_if_its_head_is_refused),
 		NODE_TEST(rejected_message_leaves_no_gap_after_two_refusals),
 		NODE_TEST(removed_source_does_not_keep_a_refused_position),
+		NODE_TEST(rollup_without_interest_is_refused_as_a_whole),
+		NODE_TEST(message_does_not_precede_a_refused_first_sequence),
+		NODE_TEST(refusal_of_a_message_fails_if_its_record_is_refused),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

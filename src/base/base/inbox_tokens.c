@@ -3,6 +3,8 @@
  * by their prefixes, in the finished text. Takes linear time for any input. */
 #include "thebes/base/inbox_tokens.h"
 
+#include "thebes/base.h"
+
 #define INBOX_WORD SLICE("_INBOX")
 #define INBOX_REPLACEMENT "REDACTED"
 

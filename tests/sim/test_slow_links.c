@@ -318,6 +318,39 @@ static void large_results_pause_a_worker_at_a_node_without_jetstream(void **stat
 	expect_worker_to_be_paced(*state, WITHOUT_JETSTREAM);
 }
 
+static void worker_on_job_to_ack(struct peer_call *call, const struct wire_op *op)
+{
+	if (!op || op->reply.n == 0) return;
+	((struct tally *)call->a)->ok_count++;
+	peer_publish(call->peer, op->reply, SLICE("+ACK"));
+}
+
+static void acks_that_full_followers_cannot_store_pause_deliveries(void **state)
+{
+	enum { JOB_COUNT = 8000, ACK_BACKLOG = 4096, MAX_ACK_PENDING = 1000 };
+	struct bed *b = *state;
+	struct tally jobs = { 0 }, delivered = { 0 };
+	struct peer *worker = boot_cluster(b, "");
+	(void)bed_request(b, worker, "$JS.API.CONSUMER.DURABLE.CREATE.bulk.workers",
+		"{\"stream_name\":\"bulk\",\"config\":{\"durable_name\":\"workers\",\"ack_policy\":\"explicit\"}}");
+	upload(worker, "bulk", &jobs, JOB_COUNT, 8);
+	await_answers(b, &jobs, 10);
+	const uint64_t capacity_bytes = sim_disk(b->nodes[FOLLOWER].machine)->capacity_bytes;
+	for (unsigned i = FOLLOWER; i <= OTHER_FOLLOWER; i++)
+		sim_disk(b->nodes[i].machine)->capacity_bytes = sim_disk_used_bytes(b->nodes[i].machine) + 16 * MIB;
+	bed_run_for(b, SECONDS(8));
+
+	const struct slice next = SLICE("$JS.API.CONSUMER.MSG.NEXT.bulk.workers");
+	peer_pull(worker, next, SLICE("8000"), NEVER_NS, worker_on_job_to_ack)->a = &delivered;
+	bed_run_for(b, SECONDS(5));
+	assert_in_range(delivered.ok_count, ACK_BACKLOG, ACK_BACKLOG + MAX_ACK_PENDING);
+
+	for (unsigned i = FOLLOWER; i <= OTHER_FOLLOWER; i++)
+		sim_disk(b->nodes[i].machine)->capacity_bytes = capacity_bytes;
+	bed_run_for(b, SECONDS(10));
+	assert_int_equal(delivered.ok_count, JOB_COUNT);
+}
+
 static void publishers_at_the_leader_do_not_starve_those_at_a_follower(void **state)
 {
 	struct bed *b = *state;
@@ -783,6 +816,7 @@ int main(void)
 		CASE(large_results_pause_a_worker_at_the_leader),
 		CASE(large_results_pause_a_worker_at_a_follower),
 		CASE(large_results_pause_a_worker_at_a_node_without_jetstream),
+		CASE(acks_that_full_followers_cannot_store_pause_deliveries),
 		CASE(publishers_at_the_leader_do_not_starve_those_at_a_follower),
 		CASE(a_frozen_leader_releases_the_publishers_that_wait_for_its_credit),
 		CASE(a_returning_node_stops_no_stream_and_gets_each_entry_once),

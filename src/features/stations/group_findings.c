@@ -219,9 +219,9 @@ static void check_space(struct diagnosis *d)
 {
 	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++) {
 		if (!json_get_flag(p->group, "thebes_awaits_space")) continue;
-		buf_append_str(&d->summary, "the disk is almost full, so the group gets new messages only while "
-					    "it acknowledges them, and while its acks can be stored");
-		buf_append_str(&d->remedy, "fix the cause of the failures, or free disk space: see `thebes doctor`");
+		buf_append_str(&d->summary, "the disk is almost full, so new messages wait while too many fail, "
+					    "or while acks cannot be stored");
+		buf_append_str(&d->remedy, "free disk space or purge a station, and fix the cause of any failures");
 		diagnosis_add(d, "disk_full", true, NULL);
 		return;
 	}

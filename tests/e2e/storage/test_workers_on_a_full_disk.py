@@ -43,12 +43,8 @@ async def test_an_outage_holds_new_jobs_back_until_one_succeeds(on_tmpfs, connec
     for _ in range(WINDOW // 512):
         worker.answer(worker.fetch("jobs", 512), b"-NAK", TRACEBACK)
 
-    async def findings():
-        worker.answer(worker.fetch("jobs", 1), b"-NAK", TRACEBACK)  # a probe
-        report = json.loads(queue.run("group", "info", "jobs", "workers", "--json")[1])
-        return [finding["check"] for finding in report["findings"]]
-
-    await eventually(findings, lambda checks: "disk_full" in checks, "the finding")
+    report = json.loads(queue.run("group", "info", "jobs", "workers", "--json")[1])
+    assert "disk_full" in [finding["check"] for finding in report["findings"]]
 
     for count in (1, 1, 2, 4, 8, 16, 32, 64, 128):  # each success opens the window
         worker.answer(worker.fetch("jobs", count), b"+ACK")

@@ -33,7 +33,7 @@ void consumer_log(struct consumer *c);
 void consumer_log_at_once(struct consumer *c);          /* also right after a refusal */
 void consumer_log_soon(struct consumer *c);             /* starts log.timer */
 bool consumer_log_is_waiting(const struct consumer *c); /* no record can be proposed now */
-/* Returns true if so many acks were refused that new messages have to wait. A restart would repeat all of them. */
+/* Returns true if so many acks are not stored that new messages have to wait. A restart would repeat all of them. */
 bool consumer_has_ack_backlog(const struct consumer *c);
 
 /* double_ack.c */

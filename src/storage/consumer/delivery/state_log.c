@@ -27,9 +27,11 @@ static bool consumer_is_behind(const struct consumer *c)
 	       c->log.has_unlogged_skips;
 }
 
+/* Followers without space refuse nothing to the consumer: its records stay in flight. */
 bool consumer_has_ack_backlog(const struct consumer *c)
 {
-	return c->log.phase != LOG_OPEN && c->pending.acking_count >= UNLOGGED_MAX;
+	if (c->pending.acking_count < UNLOGGED_MAX) return false;
+	return c->log.phase != LOG_OPEN || c->leader.disk_admits == LOG_ADMIT_FREES;
 }
 
 /* ---- the timer ---- */

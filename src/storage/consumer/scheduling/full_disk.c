@@ -43,20 +43,29 @@ void full_disk_on_outcome(const struct pending *p)
 	}
 }
 
-bool consumer_lacks_space(const struct consumer *c)
+static bool window_is_closed(const struct consumer *c)
 {
 	const struct consumer_leader *l = &c->leader;
-	const uint64_t running = c->pending.first_run_count;
 	const bool has_window = l->failure_debt > 0 || l->disk_admits == LOG_ADMIT_FREES;
-	if (!has_window || l->failure_debt + running < WINDOW_MSGS) return false;
-	return running > 0 || io_now_ns(c->set->io) - l->debt_raised_ns < window_terms[l->disk_admits].probe_pause_ns;
+	return has_window && l->failure_debt + c->pending.first_run_count >= WINDOW_MSGS;
 }
 
+bool consumer_lacks_space(const struct consumer *c)
+{
+	if (!window_is_closed(c)) return false;
+	const uint64_t paused_ns = io_now_ns(c->set->io) - c->leader.debt_raised_ns;
+	return c->pending.first_run_count > 0 || paused_ns < window_terms[c->leader.disk_admits].probe_pause_ns;
+}
+
+/* Workers that wait for the confirmation of their acks stop by themselves, before there is a backlog. */
 bool consumer_awaits_space(struct consumer *c)
 {
-	const bool is_held_back = consumer_lacks_space(c) || (consumer_has_ack_backlog(c) && !c->log.is_congested);
+	const bool is_held_back = window_is_closed(c) || consumer_has_ack_backlog(c) || c->log.phase != LOG_OPEN;
 	if (!c->set->leading || !is_held_back) return false;
-	return stream_disk_admits(c->set->stream) != LOG_ADMIT_GROWS && consumer_num_pending(c) > 0;
+
+	const enum log_admission admitted = stream_disk_admits(c->set->stream);
+	const bool is_short = window_is_closed(c) ? admitted != LOG_ADMIT_GROWS : admitted == LOG_ADMIT_FREES;
+	return is_short && consumer_num_pending(c) > 0;
 }
 
 size_t pending_reason_bytes_max(const struct pending *p)

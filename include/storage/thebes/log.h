@@ -209,6 +209,9 @@ struct log_group_ops {
 	/* Returns true if the owner keeps a message in [from, to]. The log asserts the opposite for each segment that it
 	 * drops. May be NULL. */
 	bool (*keeps)(void *owner, uint64_t from, uint64_t to);
+	/* Returns true if the owner keeps whole entries instead of messages. Only entry_is_dead then shows that damage
+	 * is harmless. May be NULL. */
+	bool (*keeps_entries)(void *owner);
 	/* Finds the first consecutive sequences in [from, to] that the owner's index has as live on this disk. Returns false
 	 * if there is none. NULL: missing messages are not searched (thebes/log_missing.h). */
 	bool (*indexed_run)(void *owner, uint64_t from, uint64_t to, struct group_seqs *run);

@@ -40,6 +40,10 @@ static bool entries_are_dead(
 	struct entry_head h;
 	if (log_has_bug(g->log, FAULT_bug_s27_live_dropped)) return true;
 	if (log_has_bug(g->log, FAULT_bug_s27_dead_doubted) || !damage_can_be_judged(g, index)) return false;
+	if (g->ops->keeps_entries && g->ops->keeps_entries(g->owner)) {
+		h = (struct entry_head) { .kind = ENTRY_COMMAND, .group = g->id, .index = index, .seq_last = seq_last };
+		return g->ops->entry_is_dead(g->owner, &h, seq);
+	}
 
 	intact = segment_entry_among(intact, index);
 	if (entry_head_decode(intact, &h) == OK) entry_each_gap(&h, intact, &seq, damage_on_gap, &v);

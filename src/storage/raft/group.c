@@ -107,6 +107,8 @@ static bool group_on_keeps(void *owner, uint64_t from, uint64_t to)
 	return g->ops->live_next && g->ops->live_next(g->owner, from, to) != 0;
 }
 
+static bool group_on_keeps_entries(void *owner) { return !((const struct group *)owner)->ops->live_next; }
+
 static bool group_on_indexed_run(void *owner, uint64_t from, uint64_t to, struct group_seqs *run)
 {
 	struct group *g = owner;
@@ -188,6 +190,7 @@ static const struct log_group_ops log_ops = {
 	.backlog = group_on_backlog,
 	.live_next = group_on_live_next,
 	.keeps = group_on_keeps,
+	.keeps_entries = group_on_keeps_entries,
 	.indexed_run = group_on_indexed_run,
 	.doubted = group_on_doubted,
 	.erase_next = group_on_erase_next,

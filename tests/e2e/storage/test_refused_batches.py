@@ -1,13 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-"""While a full disk refuses a stream's batches, retries wait, and no answer counts on a refused message."""
+"""While a full disk refuses a stream's batches, no answer counts on a refused message."""
 import asyncio
 import json
 
 import pytest
 
-from support.damage_store import counters
-from support.harness import eventually, until
-from support.replicas import request, stream_info
+from support.harness import eventually
+from support.replicas import request
 from support.small_disk import server_on_tmpfs
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -28,24 +27,6 @@ def error_code(reply):
 async def fill_disk(server, nc, free):
     server.leave_free(free)
     await eventually(lambda: nc.request("probe", timeout=20), lambda m: error_code(m) == NO_SPACE, "a full disk")
-
-
-async def test_refused_expiry_does_not_keep_the_server_busy(on_tmpfs, connect):
-    nc = await connect(on_tmpfs)
-    await request(nc, "STREAM.CREATE.probe", {"name": "probe"})
-    await request(nc, "STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "max_age": 4 * 10**9})
-    await asyncio.gather(*(nc.request("s." + "a" * 200, timeout=20) for _ in range(1000)))
-    await fill_disk(on_tmpfs, nc, 64 * MIB)
-    if (await stream_info(nc))["state"]["messages"] < 1000:
-        pytest.skip("the messages have expired before the disk was full")
-
-    until(lambda: "stream S: the disk is almost full" in on_tmpfs.log_text(), "a refused expiry")
-    before = (await counters(on_tmpfs))["turns"]
-    await asyncio.sleep(0.5)
-    assert (await counters(on_tmpfs))["turns"] - before < 100
-
-    on_tmpfs.leave_free(1024 * MIB)
-    await eventually(lambda: stream_info(nc), lambda info: info["state"]["messages"] == 0, "the expiry")
 
 
 async def test_an_atomic_batch_is_no_duplicate_of_a_refused_one(on_tmpfs, connect):

@@ -156,6 +156,25 @@ static void every_double_ack_is_answered_and_stored_when_refusals_end(void **sta
 	}
 }
 
+static void lasting_refusal_is_retried_twice_a_second(void **state)
+{
+	(void)state;
+	open_with_jobs(1, "");
+	refusals_begin(bed_diag(), 0);
+	assert_int_equal(work(), 1);
+	wait_for(SECONDS(2));
+
+	const struct failpoint *attempts = &bed_diag()->fault[FAULT_proposals_refused];
+	const uint64_t before = attempts->seen;
+	wait_for(SECONDS(10));
+	assert_in_range(attempts->seen - before, 15, 25);
+
+	refusals_end(bed_diag());
+	wait_for(MILLIS(600));
+	assert_int_equal(bed_number(&bed, "$JS.API.STREAM.INFO.S", "messages"), 0);
+	bed_close(&bed);
+}
+
 static void on_read(struct peer_call *c, const struct wire_op *op)
 {
 	*(bool *)c->a = op && json_text(op->payload, "data").p;
@@ -185,6 +204,7 @@ int main(void)
 		cmocka_unit_test(refused_acks_pause_deliveries_and_are_stored_later),
 		cmocka_unit_test(crash_after_refusals_loses_no_job_and_repeats_no_confirmed_one),
 		cmocka_unit_test(every_double_ack_is_answered_and_stored_when_refusals_end),
+		cmocka_unit_test(lasting_refusal_is_retried_twice_a_second),
 		cmocka_unit_test(read_succeeds_in_the_turn_of_a_refused_publish),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -109,6 +109,7 @@ void consumer_free(struct consumer *c)
 		!is_confirming(&c->leader.confirmation));
 	ASSERT(!io_timer_is_armed(&c->leader.due_timer) && !io_timer_is_armed(&c->leader.idle_timer));
 	ASSERT(!io_timer_is_armed(&c->log.timer) && !io_timer_is_armed(&c->leader.pause_timer));
+	ASSERT(c->pending.row_bytes == 0 && c->log.answer_count == 0 && !c->log.is_proposing);
 	map_deinit(&c->pending.map);
 	c->set->memory_bytes -= c->memory_bytes;
 	c->set->direct_count -= c->config.direct;

@@ -263,6 +263,7 @@ enum log_phase { LOG_OPEN, LOG_BACKING_OFF, LOG_RETRY_DUE };
 struct consumer_log {
 	struct list unlogged;
 	enum log_phase phase;
+	uint64_t retry_ms;                      /* the last delay after a refusal; 0: a record was applied since */
 	uint32_t inflight_count, refusal_count; /* of its records */
 	uint64_t proposed_cseq;                 /* highest cseq in a proposed record */
 	struct io_timer timer;                  /* runs while a delivery is not in a record */

@@ -122,6 +122,7 @@ void consumer_sync_message(struct consumer *c, uint64_t seq, struct stream_req *
 /* Moves the answers to `to`, because their receivers may add further ones. */
 static void double_acks_take(struct consumer *c, struct list *to)
 {
+	ASSERT(c->log.answer_count <= ANSWERS_MAX && (c->log.answer_count == 0) == list_is_empty(&c->log.answers));
 	list_init(to);
 	list_splice_back(to, &c->log.answers);
 	c->log.answer_count = 0;

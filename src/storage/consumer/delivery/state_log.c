@@ -11,7 +11,10 @@
 #include "retention/retention.h"
 #include "state/state.h"
 
-enum { UNLOGGED_MAX = 4096, LOG_AFTER_MS = 100, RETRY_MS = 20 };
+#include "thebes/backoff.h"
+
+enum { UNLOGGED_MAX = 4096, LOG_AFTER_MS = 100 };
+enum { RETRY_MS_MIN = 20, RETRY_MS_MAX = 500 }; /* a double ack waits for the next attempt */
 enum { RETRY_PENDINGS_PER_MS = 1000 }; /* a large group waits longer, because each attempt visits all its messages */
 
 struct state_log {
@@ -27,7 +30,7 @@ static bool consumer_is_behind(const struct consumer *c)
 	       c->log.has_unlogged_skips;
 }
 
-/* Followers without space refuse nothing to the consumer: its records stay in flight. */
+/* If only the followers are full, the log refuses no record, but none is committed either. */
 bool consumer_has_ack_backlog(const struct consumer *c)
 {
 	if (c->pending.acking_count < UNLOGGED_MAX) return false;
@@ -62,10 +65,12 @@ void consumer_log_soon(struct consumer *c)
 static void log_back_off(struct consumer *c, enum err refusal)
 {
 	if (!c->set->leading || diag_fault(c->set->diag, FAULT_bug_refused_ack_lost)) return;
+	ASSERT(refusal != OK);
+	if (c->log.phase == LOG_OPEN) c->log.retry_ms = backoff_next(c->log.retry_ms, RETRY_MS_MIN, RETRY_MS_MAX);
 	c->log.phase = LOG_BACKING_OFF;
 	c->log.is_congested = refusal == ERR_FULL;
 	c->log.refusal_count++;
-	log_fire_after(c, RETRY_MS + c->pending.map.count / RETRY_PENDINGS_PER_MS);
+	log_fire_after(c, c->log.retry_ms + c->pending.map.count / RETRY_PENDINGS_PER_MS);
 }
 
 /* A congested log first has to store the records in flight, or the next attempt would fill it with copies of them. */
@@ -79,6 +84,7 @@ bool consumer_log_is_waiting(const struct consumer *c)
  * message never be delivered again. Content that is also in a record in flight is logged twice. */
 static void log_requeue(struct consumer *c)
 {
+	ASSERT(c->log.phase != LOG_OPEN && !c->log.is_proposing);
 	while (list_pop_front(&c->log.unlogged)) continue;
 	LIST_EACH (node, &c->pending.by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
@@ -105,7 +111,11 @@ static void log_done(struct stream_req *r)
 	c->log.inflight_count -= c->log.inflight_count > 0; /* a snapshot may have replaced the consumer */
 	if (result != OK) {
 		log_back_off(c, result);
-	} else if (c->log.phase == LOG_RETRY_DUE) {
+		return;
+	}
+
+	c->log.retry_ms = 0;
+	if (c->log.phase == LOG_RETRY_DUE) {
 		consumer_mark_dirty(c);
 		consumer_wake(c);
 	}
@@ -122,6 +132,7 @@ static void log_propose(struct consumer *c, struct slice record, struct slice ou
 	const enum err e = outcomes.n ? stream_propose_completions(s, outcomes, record, &q->req)
 				      : stream_propose_consumer(s, record, &q->req);
 	if (e == OK) {
+		ASSERT(c->log.phase == LOG_OPEN); /* no record follows a refused one */
 		c->log.inflight_count++;
 		return;
 	}
@@ -132,6 +143,7 @@ static void log_propose(struct consumer *c, struct slice record, struct slice ou
 /* Each record takes at least one message from `unlogged`, and only log_requeue puts any back. */
 static void log_propose_all(struct consumer *c)
 {
+	ASSERT(c->log.phase == LOG_OPEN && !c->log.is_proposing);
 	c->log.is_due = false;
 	c->log.is_proposing = true;
 	do {

@@ -133,7 +133,7 @@ def test_a_callout_may_give_one_name_different_rights(make_server):
 
 @pytest.mark.bulk
 def test_work_of_an_older_format_level_continues_and_gains_nothing(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "stores" / "0.2.0.tar.xz", tmp_path)
+    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.2.0.tar.xz", tmp_path)
     issuer = Key("A")
 
     def config(denied):

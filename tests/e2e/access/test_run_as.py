@@ -207,7 +207,7 @@ async def test_a_region_is_copied_as_a_stored_management_user(make_server, conne
 
 @pytest.mark.bulk
 def test_naming_a_user_needs_format_level_6(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "stores" / "0.2.0.tar.xz", tmp_path)
+    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.2.0.tar.xz", tmp_path)
     admin = User(make_server(config=CONFIG + "\nauthorization { users: [{ user: admin, password: p }] }", jetstream=True), "admin").prepare()
     for words in FLOW, ALERT:
         bad(admin.run(*words, "--run-as", "etl"), 1, "finish-upgrade")

@@ -119,7 +119,7 @@ def test_a_single_server_with_a_damaged_catalogue_refuses_unknown_names(make_ser
 
 
 def test_a_member_with_format_level_2_refuses_unknown_names_without_a_majority(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "stores" / "0.1.0-level2.tar.xz", tmp_path)
+    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.1.0-level2.tar.xz", tmp_path)
     nodes = Nodes(make_server, config="authorization { user: root, password: memphis }").start()
     assert not any(f"has format level {level}" in nodes[1].log_text() for level in (3, 4, 5))
     assert nodes[1].stop() == 0

@@ -110,7 +110,7 @@ async def test_copy_to_continues_where_the_backup_was(nc, server, tmp_path):
 
 async def test_a_store_of_format_level_2_gets_no_new_records(make_server, connect, tmp_path):
     (tmp_path / "server0").mkdir()
-    subprocess.run(["tar", "--no-same-owner", "-xf", ROOT / "tests/e2e/stores/0.1.0-level1.tar.xz", "-C", tmp_path / "server0"], check=True)
+    subprocess.run(["tar", "--no-same-owner", "-xf", ROOT / "tests/e2e/upgrade/stores/0.1.0-level1.tar.xz", "-C", tmp_path / "server0"], check=True)
     server = make_server(jetstream=True, config=CONFIG)
     nc = await connect(server)
     js = await add_stream(nc)

@@ -139,7 +139,7 @@ async def test_a_region_copies_the_setting(make_server, connect):
 
 def test_the_metadata_needs_the_format_level(make_server, tmp_path):
     (tmp_path / "server0").mkdir()
-    subprocess.run(["tar", "--no-same-owner", "-xf", ROOT / "tests/e2e/stores/0.1.0-level1.tar.xz", "-C", tmp_path / "server0"], check=True)
+    subprocess.run(["tar", "--no-same-owner", "-xf", ROOT / "tests/e2e/upgrade/stores/0.1.0-level1.tar.xz", "-C", tmp_path / "server0"], check=True)
     site = Site(make_server(jetstream=True, config=CONFIG))
     good(site.run("station", "add", "clicks", "--acks", "synced"))
     bad(site.run("station", "set", "clicks", "--acks", "early"), 1, "finish-upgrade")

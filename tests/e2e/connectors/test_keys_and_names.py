@@ -24,7 +24,7 @@ from test_released_stores import unpack
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
 OLDER = os.environ.get("THEBES_OLDER_BIN")
-OLDER_BACKUPS = ROOT / "tests/e2e/stores/backups/0.2.0.tar.xz"
+OLDER_BACKUPS = ROOT / "tests/e2e/upgrade/stores/backups/0.2.0.tar.xz"
 OLD_KEY, TIMED_KEY = re.compile(r"f:\d+:\d+:0"), re.compile(r"f:\d+:\d+:\d{19}:0")
 SECRET = "k" * 32
 CONFIG = ARCHIVE_CONFIG + f'backup_key: "{SECRET}"'
@@ -35,7 +35,7 @@ SYSTEM = "accounts { SYS { users: [{user: operator, password: p}] } }\nsystem_ac
 def make_older(make_server, tmp_path):
     """Like make_server, for the first servers of a test."""
     if not OLDER:
-        unpack(ROOT / "tests/e2e/stores/0.2.0.tar.xz", tmp_path)
+        unpack(ROOT / "tests/e2e/upgrade/stores/0.2.0.tar.xz", tmp_path)
     return lambda *flags, **options: make_server(*flags, binary=OLDER and Path(OLDER), **options)
 
 

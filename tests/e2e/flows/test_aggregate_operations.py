@@ -238,7 +238,7 @@ def runner(server):
 
 
 def test_aggregates_need_format_level_6(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "stores" / "0.2.0.tar.xz", tmp_path)
+    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.2.0.tar.xz", tmp_path)
     run = runner(make_server(jetstream=True, config=CONFIG))
     for name in ("inputs", "counts"):
         good(run("station", "add", name))

@@ -179,7 +179,7 @@ def test_schemas_and_later_functions_need_format_level_6(make_server, tmp_path):
     def run(*words, **how):
         return thebes(*words, "--server", server.url(), **how)
 
-    unpack(Path(__file__).parents[1] / "stores" / "0.2.0.tar.xz", tmp_path)
+    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.2.0.tar.xz", tmp_path)
     server = make_server(jetstream=True, config=CONFIG)
     for name in ("inputs", "outputs"):
         good(run("station", "add", name))

@@ -313,7 +313,7 @@ async def test_a_restored_flow_repeats_an_open_call_with_its_key(open_site, tmp_
 
 @pytest.mark.bulk
 async def test_calls_need_format_level_6(open_site, tmp_path):
-    unpack(Path(__file__).parents[1] / "stores" / "0.2.0.tar.xz", tmp_path)
+    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.2.0.tar.xz", tmp_path)
     site = await open_site(CONFIG)
     bad(await site.run(*FLOW, "--call", "nats:svc"), 1, "finish-upgrade")
     await site("cluster", "finish-upgrade")

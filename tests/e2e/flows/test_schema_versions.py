@@ -153,7 +153,7 @@ def test_versions_from_before_an_upgrade_are_told_by_the_time_at_which_they_were
     def read(at=None):
         return [row["s"] for row in lines(thebes("query", "inputs", "--server", (at or server).url(), "--select", "s = payload.state", "--json"))]
 
-    unpack(Path(__file__).parents[1] / "stores" / "0.2.0.tar.xz", tmp_path)
+    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.2.0.tar.xz", tmp_path)
     server = make_server(jetstream=True, config=CONFIG)
     good(run("station", "add", "inputs"))
     for version, text in enumerate((FIRST, SECOND), 1):

@@ -187,7 +187,7 @@ async def test_the_log_of_a_cluster_outlives_any_node(make_server, connect):
 
 
 def test_the_log_and_lineage_wait_for_the_end_of_an_upgrade(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "stores" / "0.1.0-level4.tar.xz", tmp_path)
+    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.1.0-level4.tar.xz", tmp_path)
     server = make_server(config=CONFIG, jetstream=True)
 
     def run(*words):

@@ -247,7 +247,7 @@ def test_map_that_cannot_be_served_warns(make_server):
 
 @pytest.mark.bulk
 def test_clients_are_refused_until_the_upgrade_is_finished(make_server, dial, join, tmp_path):
-    unpack(ROOT / "tests/e2e/stores/0.2.0.tar.xz", tmp_path)
+    unpack(ROOT / "tests/e2e/upgrade/stores/0.2.0.tar.xz", tmp_path)
     server = make_server(jetstream=True, config=RELEASED_CONFIG + "\n" + port_config())
     assert dial(server).connect().connack.reason == 0x88 and "finish-upgrade" in server.log_text()
     good(thebes("cluster", "finish-upgrade", "--server", server.url()))

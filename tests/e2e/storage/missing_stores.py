@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Writes the stores in tests/e2e/stores/missing, in which version 0.4.0 has deleted live messages by itself. Run it in tests/e2e:
+"""Writes the stores in tests/e2e/upgrade/stores/missing, in which version 0.4.0 has deleted live messages by itself. Run it in tests/e2e:
 
     PYTHONPATH=. ../../build/venv/bin/python storage/missing_stores.py BINARY-OF-0.4.0
 
@@ -17,7 +17,7 @@ from support.harness import Server, until
 from support.plain_client import Client
 from support.replicas import Nodes
 
-FOLDER = Path(__file__).parents[1] / "stores" / "missing"
+FOLDER = Path(__file__).parents[1] / "upgrade/stores" / "missing"
 JOURNAL = "slot_size: 1MB, slot_count: 4"
 HIGH = 80_000_000
 LARGE = 30_000

@@ -4,7 +4,7 @@ tests/bench/limits measures the start with so many.
 
 The store with ids of format level 1 was written by the commit in its name:
 
-    build/venv/bin/python tests/e2e/streams/test_dedup.py PATH/TO/thebes tests/e2e/stores/ids/0.1.0-level1.tar.xz
+    build/venv/bin/python tests/e2e/streams/test_dedup.py PATH/TO/thebes tests/e2e/upgrade/stores/ids/0.1.0-level1.tar.xz
 """
 import asyncio
 import json
@@ -253,7 +253,7 @@ def has_block_with_runs(server, first_seq):
 
 async def test_a_store_of_level_3_gets_the_new_blocks_only_after_its_upgrade(make_server, connect, tmp_path):
     (tmp_path / "server0").mkdir()
-    subprocess.run(["tar", "--no-same-owner", "-xf", Path(__file__).parents[1] / "stores/0.1.0-level3.tar.xz", "-C", tmp_path / "server0"], check=True)
+    subprocess.run(["tar", "--no-same-owner", "-xf", Path(__file__).parents[1] / "upgrade/stores/0.1.0-level3.tar.xz", "-C", tmp_path / "server0"], check=True)
     server = make_server(jetstream=True, config=SMALL_JOURNAL)
     nc = await connect(server)
     await nc.jetstream(timeout=30).delete_stream("S")
@@ -359,7 +359,7 @@ async def write_level1_store(binary, archive):
 
 async def test_ids_in_a_store_of_level_1_are_honoured_before_and_after_their_conversion(make_server, connect, tmp_path):
     (tmp_path / "server0").mkdir()
-    subprocess.run(["tar", "--no-same-owner", "-xf", Path(__file__).parents[1] / "stores/ids/0.1.0-level1.tar.xz", "-C", tmp_path / "server0"], check=True)
+    subprocess.run(["tar", "--no-same-owner", "-xf", Path(__file__).parents[1] / "upgrade/stores/ids/0.1.0-level1.tar.xz", "-C", tmp_path / "server0"], check=True)
     server = make_server(jetstream=True, config=SMALL_JOURNAL)
     numbers = [*range(1, LEVEL1_IDS, 7), LEVEL1_IDS]
     for _ in range(2):

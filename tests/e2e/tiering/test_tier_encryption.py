@@ -128,7 +128,7 @@ def test_apply_and_rest_set_the_key_and_never_show_it(make_server, bucket, tmp_p
 
 @pytest.mark.bulk
 def test_a_key_needs_format_level_6(make_server, bucket, tmp_path):
-    unpack(ROOT / "tests/e2e/stores/0.2.0.tar.xz", tmp_path)
+    unpack(ROOT / "tests/e2e/upgrade/stores/0.2.0.tar.xz", tmp_path)
     admin = Admin(make_server(config=ARCHIVE_CONFIG, jetstream=True))
     admin.tier(bucket)
     bad(admin.run("tier", "set", "cold", "--key-file", "-", input=FIRST), 1, "finish-upgrade")

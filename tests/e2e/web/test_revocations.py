@@ -61,7 +61,7 @@ def test_a_logout_without_a_store_holds_on_its_node(make_server):
 
 @pytest.mark.bulk
 def test_a_revocation_needs_format_level_6(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "stores" / "0.2.0.tar.xz", tmp_path)
+    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.2.0.tar.xz", tmp_path)
     server = make_server(*WEB, config="journal { slot_size: 1MB, slot_count: 4 }, max_payload: 64KB, authorization { user: ann, password: secret }", jetstream=True)
     token = token_of(server, "ann", "secret")
     bad(thebes("token", "revoke", token, "--server", server.url("ann", "secret")), 1, "format level")

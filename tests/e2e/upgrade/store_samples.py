@@ -319,7 +319,7 @@ class Upgraded:
 
     async def write(self, site):
         (site.folder / "node").mkdir()
-        subprocess.run(["tar", "--no-same-owner", "-xf", ROOT / "tests/e2e/stores/0.2.0.tar.xz", "-C", site.folder / "node"], check=True)
+        subprocess.run(["tar", "--no-same-owner", "-xf", ROOT / "tests/e2e/upgrade/stores/0.2.0.tar.xz", "-C", site.folder / "node"], check=True)
         admin = site.start()
         for stream in ("LOG", "QUEUE"):
             admin.api(f"STREAM.DELETE.{stream}")

@@ -52,7 +52,7 @@ async def check_refusals(server, nc, tmp_path, commands):
 
 
 async def test_a_store_of_level_4_refuses_the_features_of_level_5_until_the_upgrade_is_finished(make_server, connect, tmp_path):
-    unpack(Path(__file__).parents[1] / "stores" / "0.1.0-level4.tar.xz", tmp_path)
+    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.1.0-level4.tar.xz", tmp_path)
     server = make_server("--web", "127.0.0.1:-1", jetstream=True, config=CONFIG)
     run = runner(server)
     good(run("station add orders"))
@@ -63,7 +63,7 @@ async def test_a_store_of_level_4_refuses_the_features_of_level_5_until_the_upgr
 
 
 def test_a_store_of_level_6_has_no_quota_until_the_upgrade_is_finished(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "stores" / "0.3.0.tar.xz", tmp_path)
+    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.3.0.tar.xz", tmp_path)
     run = runner(make_server(jetstream=True, config=CONFIG))
     bad(run("quota set --msgs-per-sec 1000"), 1, REASON)
     assert REASON in good(run('request $JS.API.THEBES.OBJECT.PUT.quota.any {"fields":{"msgs_per_sec":1000}} --raw'))
@@ -72,7 +72,7 @@ def test_a_store_of_level_6_has_no_quota_until_the_upgrade_is_finished(make_serv
 
 
 def test_a_store_of_level_7_delivers_nothing_ahead_until_the_upgrade_is_finished(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "stores" / "0.4.0.tar.xz", tmp_path)
+    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.4.0.tar.xz", tmp_path)
     run = runner(make_server(jetstream=True, config=CONFIG))
     for command in ("station add tasks", "group add tasks ordered --ordered-by key", "produce tasks a --key a -n 100", "produce tasks b --key b",
                     "produce tasks later --delay 1h", "schedule rm tasks 102"):
@@ -88,7 +88,7 @@ def test_a_store_of_level_7_delivers_nothing_ahead_until_the_upgrade_is_finished
 
 
 def test_a_store_of_level_7_has_no_refusing_quota_until_the_upgrade_is_finished(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "stores" / "0.4.0.tar.xz", tmp_path)
+    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.4.0.tar.xz", tmp_path)
     run = runner(make_server(jetstream=True, config=CONFIG))
     good(run("quota set --msgs-per-sec 1000 --no-refuse"))
     bad(run("quota set --refuse"), 1, REASON)
@@ -98,7 +98,7 @@ def test_a_store_of_level_7_has_no_refusing_quota_until_the_upgrade_is_finished(
 
 
 def test_a_store_of_level_7_has_no_overlapping_transforms_until_the_upgrade_is_finished(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "stores" / "0.4.0.tar.xz", tmp_path)
+    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.4.0.tar.xz", tmp_path)
     run = runner(make_server(jetstream=True, config=CONFIG))
     create = 'request $JS.API.STREAM.CREATE.X {"name":"X","sources":[{"name":"O","subject_transforms":[{"src":"a.*"},{"src":"*.b"}]}]} --raw'
     assert REASON in good(run(create))
@@ -107,7 +107,7 @@ def test_a_store_of_level_7_has_no_overlapping_transforms_until_the_upgrade_is_f
 
 
 def test_a_store_of_level_7_has_no_option_migrations_until_the_upgrade_is_finished(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "stores" / "0.4.0.tar.xz", tmp_path)
+    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.4.0.tar.xz", tmp_path)
     run = runner(make_server(jetstream=True, config=CONFIG))
     url = f"postgres://shop@127.0.0.1:{free_port()}/shop"
     good(run(f"connector add plain {url}"))

@@ -33,7 +33,7 @@ CONFIG = "max_payload: 100KB\njournal { slot_size: 1MB, slot_count: 4 }\n"
 COUNT, FETCHED, ACKED, DELETED = 500, 100, 90, 200
 STREAMS = {"LOG": "limits", "QUEUE": "workqueue"}
 GIVEN = os.environ.get("THEBES_STORE_ARCHIVE")
-ARCHIVES = [Path(GIVEN)] if GIVEN else sorted((Path(__file__).parents[1] / "stores").glob("*.tar.xz"))
+ARCHIVES = [Path(GIVEN)] if GIVEN else sorted((Path(__file__).parents[1] / "upgrade/stores").glob("*.tar.xz"))
 IDENTITY = "jetstream/identity.0"
 USERS = "authorization { users: [{user: root, password: p}] }\naccounts { SYS { users: [{user: admin, password: p}] } }\nsystem_account: SYS"
 
@@ -207,7 +207,7 @@ async def test_sample_of_this_version_continues(name, tmp_path):
 
 
 def test_store_of_level_2_gets_users_when_the_upgrade_is_finished(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "stores" / "0.1.0-level2.tar.xz", tmp_path)
+    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.1.0-level2.tar.xz", tmp_path)
     server = make_server(jetstream=True, config=CONFIG + USERS)
     add = ("user", "add", "ann", "--timeout", "30s", "--server", server.url("root", "p"))
     bad(thebes(*add, input="open sesame"), 1, "thebes cluster finish-upgrade")

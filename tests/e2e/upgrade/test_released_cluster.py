@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from nats.js.errors import APIError
 
+from cluster.test_mixed import USABLE, start_edge
 from connectors.connector_tools import WEED, Seaweed
 from support.cli_run import environment, good, thebes
 from support.harness import binary_under_test, eventually, read_files, until
@@ -22,7 +23,6 @@ from support.replicas import RETRIED, Load, Nodes, all_current, lead_at, publish
 from support.shifted_clock import Clock
 from support.web_client import Web
 from survivors import DAY, HIGH, KINDS
-from test_mixed import USABLE, start_edge
 from tiering.tier_tools import Admin
 
 PREVIOUS, LEVEL_5 = os.environ.get("THEBES_PREVIOUS_BIN"), os.environ.get("THEBES_LEVEL_5_BIN")

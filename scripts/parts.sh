@@ -24,7 +24,7 @@ counts          1; counts; instructions and system calls per message
 unit            4; unit; unit tests at full size and simulator stories, sanitized
 simulators     10; simulators; more seeds of each simulator, and all planted bugs
 faults          9; faults; power cuts, damaged files, network faults and 500 hostile schemas
-e2e-storage    13; e2e backup consumers core model schemas storage streams tiering
+e2e-storage    13; e2e backup consumers core model queues schemas storage streams tiering
 e2e-cluster    10; e2e cluster deployment gateways leaf regions remedies upgrade
 e2e-features    6; e2e expressions flows frameworks functions libraries memphis mqtt stan
 e2e-admin      10; e2e access apply cli interface monitoring scripts web

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The archive of a stream with a group that is too large for one entry. regions/test_retry_storm.py has `thebes backup`."""
+"""The archive of a stream with a group that is too large for one entry. queues/test_retry_storm.py has `thebes backup`."""
 import pytest
 
 from support.cli_run import good, thebes

@@ -20,8 +20,8 @@ from console_site import Site, check_accessibility, settled, web_config
 from shop import PASSWORD
 from support import harness
 from support.replicas import Nodes
+from support.small_disk import on_tmpfs as on_tmpfs  # a fixture
 from test_full_disk import MIB
-from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
 
 
 def click(place, name):

@@ -22,9 +22,9 @@ from support.dead_letters import (
     refuse,
     settings,
 )
+from support.erasure import files_with, wait_gone
 from support.harness import eventually, until
 from support.replicas import Nodes, all_current, lead_at, leader_of, read_all, request, wipe
-from test_erase import files_with, wait_gone
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

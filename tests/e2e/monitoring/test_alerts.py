@@ -11,9 +11,9 @@ import pytest
 from support.cli_run import bad, good, lines, thebes
 from support.harness import free_port, until
 from support.replicas import Nodes, request
+from support.small_disk import on_tmpfs as on_tmpfs  # a fixture
 from targets import TRUST, Hooks, Mailbox, tls
 from test_doubt import flip
-from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 CONFIG = 'http: "127.0.0.1:-1"\njournal { slot_size: 1MB, slot_count: 4 }\n'

@@ -18,7 +18,7 @@ from support.doctor import OF_THE_MACHINE
 from support.harness import ROOT, eventually, nth_seq, until
 from support.hostile_schemas import compiled
 from support.replicas import Nodes, lead_at, request
-from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
+from support.small_disk import on_tmpfs as on_tmpfs  # a fixture
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 CONFIG = 'http: "127.0.0.1:-1"\njournal { slot_size: 1MB, slot_count: 4 }\n'

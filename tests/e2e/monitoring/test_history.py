@@ -11,8 +11,8 @@ from support.harness import until
 from support.region_sites import Region
 from support.replicas import Nodes, all_current, lead_at
 from support.shifted_clock import YEAR, Clock
+from support.small_disk import on_tmpfs as on_tmpfs  # a fixture
 from support.web_client import WEB, Web
-from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
 from tiering.test_tiers import SMALL, events
 from tiering.tier_tools import Admin, Bucket
 

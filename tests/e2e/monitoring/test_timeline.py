@@ -7,8 +7,8 @@ import pytest
 from support.cli_run import bad, good, thebes
 from support.harness import free_port, nth_seq, until
 from support.replicas import Nodes, all_current, lead_at, request
+from support.small_disk import on_tmpfs as on_tmpfs  # a fixture
 from support.web_client import Web
-from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 HISTORY = 'history { interval: "100ms" }\nweb { listen: "127.0.0.1:-1", allow_anonymous: true }\n'

@@ -5,55 +5,18 @@ import asyncio
 import json
 import os
 import random
-import subprocess
 import time
 
 import pytest
 
-from support import harness
+from support.erasure import GONE_SECONDS, check_whole, delete, files_with, wait_gone
 from support.harness import nth_seq
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
-GONE_SECONDS = 180  # on a slow disk the server rests for up to 30 s between two passes
-
 
 def secret(i):
     return b"<secret %06d %s>" % (i, b"%08x" % (i * 2654435761 % 2**32))
-
-
-ZEROES = bytes(1 << 18)
-
-
-def written(path):
-    """Returns the content of a file without the zeroes that fill most of the journal in a test."""
-    parts = []
-    with open(path, "rb", buffering=0) as file:
-        while part := file.read(len(ZEROES)):
-            parts.append(b"\0" if part == ZEROES else part)
-    return b"".join(parts)
-
-
-def files_with(server, needles):
-    """Returns {needle: [file, ...]} for the whole store."""
-    found = {}
-    for path, data in sorted(harness.read_files(server.store, written).items()):
-        for needle in needles:
-            if needle in data:
-                found.setdefault(needle, []).append(str(path.relative_to(server.store)))
-    return found
-
-
-def wait_gone(server, needles, seconds=GONE_SECONDS):
-    deadline = time.monotonic() + seconds
-    while found := files_with(server, needles):
-        assert time.monotonic() < deadline, f"still there after {seconds} s: {found}"
-        time.sleep(0.2)
-
-
-async def delete(nc, stream, seq, **options):
-    answer = await nc.request(f"$JS.API.STREAM.MSG.DELETE.{stream}", json.dumps({"seq": seq, **options}).encode())
-    assert json.loads(answer.data).get("success") is True, answer.data
 
 
 async def fill(js, count, first=1):
@@ -71,12 +34,6 @@ async def check_neighbours(js, count, deleted):
         for m in await sub.fetch(200):
             seen[m.metadata.sequence.stream] = m.data
     assert seen == {nth_seq(i): secret(i) for i in range(1, count + 1) if i not in deleted}
-
-
-def check_whole(server):
-    done = subprocess.run([str(server.binary), "check", str(server.store), "--json"], capture_output=True, text=True, timeout=60)
-    rows = [json.loads(line) for line in done.stdout.splitlines()]
-    assert done.returncode == 0 and [r for r in rows if r["kind"] == "damage"] == [], done.stdout + done.stderr
 
 
 async def test_what_is_deleted_is_nowhere_in_the_store(server, connect):

@@ -16,17 +16,11 @@ from support.cli_run import thebes
 from support.dead_letters import add_group, add_stream, done, error_of, fetch, letters, payload, refuse, settings
 from support.harness import eventually, nth_seq, until
 from support.replicas import request, stream_info
-from support.small_disk import server_on_tmpfs
+from support.small_disk import on_tmpfs as on_tmpfs  # a fixture
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 NO_SPACE = 10047
 MIB = 1 << 20
-
-
-@pytest.fixture
-def on_tmpfs(tmp_path):
-    with server_on_tmpfs(tmp_path, "journal { slot_size: 1MB, slot_count: 4 }") as server:
-        yield server
 
 
 @pytest.mark.bulk

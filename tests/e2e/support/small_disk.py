@@ -49,6 +49,12 @@ def server_on_tmpfs(directory, config):
     assert "Sanitizer" not in server.log_text() and "runtime error" not in server.log_text(), server.log_text()
 
 
+@pytest.fixture
+def on_tmpfs(tmp_path):
+    with server_on_tmpfs(tmp_path, "journal { slot_size: 1MB, slot_count: 4 }") as server:
+        yield server
+
+
 def run_tool(*argv):
     done = subprocess.run(argv, capture_output=True, text=True)
     if done.returncode:

@@ -11,9 +11,9 @@ import pytest
 from support.cli_run import good, thebes
 from support.harness import Server, until
 from support.replicas import Nodes, request
+from support.small_disk import on_tmpfs as on_tmpfs  # a fixture
 from support.web_client import WEB, Web
 from test_doubt import flip
-from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 JOURNAL = "journal { slot_size: 1MB, slot_count: 4 }\n"

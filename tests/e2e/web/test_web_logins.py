@@ -9,8 +9,8 @@ from support.cli_run import thebes
 from support.harness import Server, until
 from support.releases import FORMAT_LEVEL
 from support.replicas import Nodes
+from support.small_disk import on_tmpfs as on_tmpfs  # a fixture
 from support.web_client import WEB, Answer, Web, basic
-from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
 from test_web_port import reload
 
 pytestmark = pytest.mark.thebes

@@ -9,7 +9,7 @@ from support.harness import eventually, nth_seq, until
 from support.job_queue import JobQueue
 from support.replicas import Nodes, all_current, lead_at, request
 from support.retry_storm import QueueClient
-from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
+from support.small_disk import on_tmpfs as on_tmpfs  # a fixture
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

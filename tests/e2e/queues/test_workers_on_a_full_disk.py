@@ -9,7 +9,7 @@ from support.harness import eventually
 from support.job_queue import JobQueue
 from support.replicas import request, stream_info
 from support.retry_storm import TRACEBACK, QueueClient
-from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
+from support.small_disk import on_tmpfs as on_tmpfs  # a fixture
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 MIB = 1 << 20

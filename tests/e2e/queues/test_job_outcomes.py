@@ -7,13 +7,13 @@ import subprocess
 import pytest
 
 from support.cli_run import good, thebes
+from support.erasure import check_whole, delete, files_with, wait_gone
 from support.harness import binary_under_test, eventually, until
 from support.job_ledger import ID_TAKEN, QUEUE_OPTIONS, Jobs, Ledger, add_many, many_id
 from support.memory_group import MIB, limited_server
 from support.region_sites import Region, become_equal
 from support.releases import earlier_releases
 from support.replicas import Nodes, all_current, lead_at, leader_of, wipe
-from test_erase import check_whole, delete, files_with, wait_gone
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 

@@ -7,36 +7,11 @@ from interface_record import observe
 
 pytestmark = pytest.mark.thebes
 
-# Results that a release got wrong: (part, subject, recorded statement, the statement that must hold instead).
-CORRECTED_RESULTS = [
-    # In 0.2, `version --json` ignored the option, and printed a line of text that was no JSON.
-    ("features", "thebes version", "out[] string", "out[].version string"),
-    # The help named defaults that these commands never had: all states are listed, and the file's ending decides.
-    ("commands", "job ls", "--state default running", "--state takes WORD"),
-    ("commands", "schema add", "--type default json", "--type takes WORD"),
-    ("commands", "function add", "--language default python", "--language takes WORD"),
-    ("commands", "function test", "--language default python", "--language takes WORD"),
-]
-# The help of these commands showed the defaults of their `add`, although a `set` keeps what it is not given.
-COMMANDS_WITHOUT_DEFAULTS = ("account set", "alert set", "flow set", "tier set")
-
-
-def corrected(part):
-    recorded = read(RECORD / f"{part}.facts")
-    assert recorded
-    for its_part, subject, wrong, right in CORRECTED_RESULTS:
-        if its_part == part:
-            recorded.remove((subject, wrong))
-            recorded.add((subject, right))
-    if part == "commands":
-        recorded -= {(subject, line) for subject, line in recorded
-                     if subject in COMMANDS_WITHOUT_DEFAULTS and line.split()[1:2] == ["default"]}
-    return recorded
-
 
 @pytest.mark.parametrize("part", sorted(path.stem for path in RECORD.glob("*.facts")))
 def test_recorded_facts_hold(part, tmp_path):
-    recorded = corrected(part)
+    recorded = read(RECORD / f"{part}.facts")
+    assert recorded
     observed = observe(part, tmp_path, recorded)
     if lost := broken(recorded, observed):
         names = {(subject, line.split()[0]) for subject, line in lost}

@@ -17,7 +17,7 @@ const ACCOUNTS_A_PAGE = 256;
 
 /** @param {string[]} missing */
 const missingNotice = (missing) =>
-	missing.length > 0 && notice("warn", `This leaves out ${missing.join(", ")}`, "Such a node is down, or runs an earlier version.");
+	missing.length > 0 && notice("warn", `This leaves out ${missing.join(", ")}`, "Such a node is down, or has not answered.");
 
 /** @param {Api.AccountUse} account */
 const accountName = ({ name, title, is_system, is_removed, reserved_bytes, streams, measured_streams }) =>

@@ -87,16 +87,13 @@ const rightsFields = (user) => [
 	},
 ];
 
-// A node of an earlier version refuses the member, so it is sent only if it matters.
+// The command names the option only if it matters.
 /** @type {(values: Values, user?: Api.User) => boolean} */
 const setsSubjects = (values, user) => values.role === "some" && Boolean(commaList(values.subscribe).length || user?.subscribe);
 
-/**
- * @param {Values} values
- * @param {Api.User} [user]
- */
-const rights = (values, user) => ({
-	...(setsSubjects(values, user) && { subscribe: commaList(values.subscribe) }),
+/** @param {Values} values */
+const rights = (values) => ({
+	...(values.role === "some" && { subscribe: commaList(values.subscribe) }),
 	user_type: values.role === "some" ? "application" : values.role,
 	...(values.role === "viewer" && { view_stations: commaList(values.view_stations), view_payloads: Boolean(values.view_payloads) }),
 	...(values.role === "some" && Object.fromEntries(LISTS.map(({ member }) => [member, commaList(values[member])]))),
@@ -149,7 +146,7 @@ const changeRights = (user) =>
 		},
 		run: (values) =>
 			send("PATCH", path("users/{user}", user.name), {
-				body: { ...rights(values, user), all_stations: values.role === "some" ? undefined : true },
+				body: { ...rights(values), all_stations: values.role === "some" ? undefined : true },
 			}),
 		done: `Changed the permissions of ${user.name}`,
 	});

@@ -46,7 +46,6 @@ static void node_open_resolver(struct node *n)
 		.locals = &n->locals,
 		.net = &n->net,
 		.catalogue = n->jetstream.catalogue,
-		.log = n->jetstream.log,
 		.cluster = n->conf.cluster.listen.is_on ? &n->cluster : NULL,
 		.server_id = n->server_id,
 		.server_name = n->server_name });

@@ -70,7 +70,6 @@ enum err node_observers_open(struct node *n)
 	n->audit = audit_new(&(struct audit_parts) { .io = n->io,
 		.diag = &n->diag,
 		.auth = &n->auth,
-		.log = js->log,
 		.catalogue = js->catalogue,
 		.relay = js->stations.relay,
 		.server_name = n->conf.server_name ? n->server_name : NULL });

@@ -174,20 +174,18 @@ static unsigned silent_spoke_lasts_s(const char *conf, const char *members, unsi
 
 static void silence_is_allowed_by_the_settings_and_behind_messages(void **state)
 {
-	static const char current[] = ",\"thebes\":\"0.6.0\",\"thebes_pings\":true", old[] = ",\"thebes\":\"0.5.0\"";
+	static const char thebes[] = ",\"thebes\":\"0.6.0\"";
 	static const struct {
 		const char *conf, *members;
 		unsigned message_count, expected_s;
 	} cases[] = {
-		{ HUB, current, 10, 10 },
-		{ HUB, old, 0, 10 },
-		{ HUB, old, 10, 240 },
+		{ HUB, thebes, 10, 10 },
 		{ HUB, "", 0, 10 }, /* a nats-server */
 		{ HUB, "", 10, 240 },
-		{ "ping_max: 1\n" HUB, current, 0, 10 },
-		{ "ping_interval: 0\n" HUB, current, 0, 10 },
-		{ "ping_interval: \"42s\"\n" HUB, current, 0, 84 },
-		{ "ping_interval: \"42s\"\nleafnodes { port: 7422, ping_interval: \"2s\" }\n", current, 0, 4 },
+		{ "ping_max: 1\n" HUB, thebes, 0, 10 },
+		{ "ping_interval: 0\n" HUB, thebes, 0, 10 },
+		{ "ping_interval: \"42s\"\n" HUB, thebes, 0, 84 },
+		{ "ping_interval: \"42s\"\nleafnodes { port: 7422, ping_interval: \"2s\" }\n", thebes, 0, 4 },
 	};
 	(void)state;
 	for (size_t i = 0; i < COUNT_OF(cases); i++)

@@ -53,7 +53,7 @@ function content({ links, total, missing }) {
 	const silent = missing.join(", ");
 	const leftOut = total - links.length;
 	return [
-		silent && notice("warn", `No links of ${silent}`, "Such a node is down, or runs an earlier version."),
+		silent && notice("warn", `No links of ${silent}`, "Such a node is down, or has not answered."),
 		leftOut > 0 && notice("info", `${plural(leftOut, "link")} not shown`, "Those in trouble come first."),
 		card(
 			{ flush: true },

@@ -7,7 +7,7 @@
 #include "thebes/api_request.h"
 #include "thebes/objects.h"
 
-api_rights_fn api_rights_none, api_rights_sender, api_rights_read, api_rights_known_to_leader;
+api_rights_fn api_rights_none, api_rights_sender, api_rights_read;
 /* Returns true if `from` may get the messages of a stream. `prefix` is `$JS.API.`, or that of the domain. */
 bool api_may_read(struct sink *from, struct slice prefix, struct slice stream);
 bool api_sender_may_read(const struct api_arrival *q); /* the stream that it names */

@@ -19,7 +19,7 @@ must_check bool api_run_as_name(struct api_request *r, const struct json_t *name
 must_check bool api_run_as_put(
 	struct api_request *r, const struct object *old, const struct json_t *fields, struct slice *owner);
 /* For a restore, whose users may be missing. Removes a `run_as` that is not the owner. */
-must_check bool api_run_as_restore(struct api_request *r, struct json_t *fields, struct slice owner);
+void api_run_as_restore(struct api_request *r, struct json_t *fields, struct slice owner);
 
 /* Returns when the owner's token or JWT expires, in nanoseconds since 1970. 0: never, or it has expired. */
 int64_t api_owner_expiry_ns(struct auth *auth, const struct object *o /* may be NULL */);

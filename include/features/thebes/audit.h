@@ -26,7 +26,6 @@ enum audit_section {
 };
 
 enum {
-	AUDIT_FORMAT_LEVEL = OBJECTS_FORMAT_LEVEL,
 	AUDIT_PAGE_BYTES = 8 * 1024,
 	AUDIT_SETUP_PAGES = 512,
 	AUDIT_USE_PAGES = 256,
@@ -49,7 +48,7 @@ struct audit_event {
 	uint64_t count;     /* of the events that the entry stands for; 0: it is not counted */
 	bool is_outcome_unknown;
 };
-/* Does nothing if `a` is NULL, or below AUDIT_FORMAT_LEVEL. */
+/* Does nothing if `a` is NULL. */
 void audit_record(struct audit *a, const struct audit_event *event);
 /* Sends what is held back to be combined. Returns true if nothing waits on this node. */
 bool audit_flush(struct audit *a);
@@ -72,7 +71,6 @@ struct audit_parts { /* borrowed */
 	struct io *io;
 	struct diag *diag;
 	struct auth *auth;
-	struct log *log;
 	struct catalogue *catalogue;
 	struct relay *relay; /* NULL on a single node */
 	const char *server_name;

@@ -5,7 +5,7 @@
  *      ^                  ^────────────OFFER────── every node with JetStream
  *      └──────────────── answers and deliveries, as ordinary messages over the routes
  *
- * Frames are data on CLUSTER_MESSAGES that begins with PEER_PROXY. A version without this module ignores them. Loop thread
+ * Frames are data on CLUSTER_MESSAGES that begins with PEER_PROXY. Loop thread
  * only. */
 #ifndef THEBES_PROXY_H
 #define THEBES_PROXY_H

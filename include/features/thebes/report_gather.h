@@ -18,7 +18,7 @@ struct json_t;
 /* The caller's memory until `done` or report_gather_cancel, zeroed except for the first fields. It can be used again. */
 struct report_gathering {
 	/* nodes: [{"node":NAME,"data":REPORT} or {"node":NAME,"error":{"code","description"}}], sorted by name.
-	 * missing: the names of the members that are down, silent, or of a version without reports. Both are borrowed. */
+	 * missing: the names of the members that are down or silent. Both are borrowed. */
 	void (*done)(struct report_gathering *g, struct json_t *nodes, struct json_t *missing);
 	uint64_t timeout_ns;        /* 0: two seconds */
 	struct gather_round *round; /* private; NULL: not in progress */

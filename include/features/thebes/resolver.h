@@ -19,7 +19,6 @@
 enum { RESOLVER_CHANGES_MAX = 4096, ACCOUNT_GRANTS_MAX = 65536, RESOLVER_UNKNOWN_MAX = 256 };
 
 struct cluster;
-struct log;
 struct net;
 struct resolver;
 struct tls_context;
@@ -31,7 +30,6 @@ struct resolver_parts {
 	struct local_clients *locals;
 	struct net *net;
 	struct catalogue *catalogue;   /* NULL without JetStream */
-	const struct log *log;         /* the same */
 	const struct cluster *cluster; /* NULL on a single node */
 	const char *server_id, *server_name;
 };

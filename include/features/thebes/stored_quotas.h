@@ -9,15 +9,12 @@
 #include "thebes/objects.h"
 
 #define QUOTA_KIND "quota"
-enum { QUOTAS_FORMAT_LEVEL = 7, QUOTA_NAME_BYTES_MAX = 255 }; /* of its account, and of its user */
-enum { REFUSING_QUOTAS_FORMAT_LEVEL = 8 };
+enum { QUOTA_NAME_BYTES_MAX = 255 }; /* of its account, and of its user */
 
 object_check_fn stored_quota_check;
 
-struct log;
 /* Returns false with *e set if the account may not store a quota with these fields, which are JSON. */
-must_check bool stored_quota_may_put(
-	const struct account *owner, struct log *log, struct slice fields, struct js_error *e);
+must_check bool stored_quota_may_put(const struct account *owner, struct slice fields, struct js_error *e);
 
 struct stored_quotas;
 

@@ -25,7 +25,7 @@ struct auth_resolver {
 	/* Is called for each login. Returns true if the account's JWT is too old to admit one. May be NULL. */
 	bool (*is_outdated)(struct auth_resolver *r, const struct account *account);
 	enum auth_resolver_state state;
-	bool stores_principals; /* the store has PRINCIPALS_FORMAT_LEVEL */
+	bool stores_principals; /* false on a node without JetStream */
 };
 /* Asks the resolver again for an account that is in use; for all of them if the name is empty. Continues the logins that
  * wait for it. */

@@ -13,7 +13,6 @@
 enum {
 	PRINCIPAL_SEPARATOR = 0x1f, /* no name of a token or JWT has it */
 	PRINCIPAL_BYTES_MAX = 512,
-	PRINCIPALS_FORMAT_LEVEL = 6, /* for JWTs, whose users older nodes look up by name */
 };
 
 /* Returns the name for people to read. */
@@ -29,7 +28,7 @@ static inline struct slice principal_tag(struct slice principal)
 	return name_bytes == principal.n ? SLICE_NULL : principal_name(slice_from(principal, name_bytes + 1));
 }
 
-/* An owner without a tag was stored below PRINCIPALS_FORMAT_LEVEL, or has only one set of rights. */
+/* An owner without a tag was stored by version 0.2 or before, or has only one set of rights. */
 static inline bool principal_is_owner(struct slice principal, struct slice owner)
 {
 	return slice_eq(principal_name(principal), principal_name(owner)) &&

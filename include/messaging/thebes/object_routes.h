@@ -5,7 +5,7 @@
  * without one. Each put and delete begins with a get of the object's description. So a connection's messages belong to the
  * domain through which it last looked into that store, and travel there under one of two prefixes:
  *
- *   $JS.DOMAIN.API.$O.STORE.…         if the domain subscribes to that, as Thebes does since version 0.4
+ *   $JS.DOMAIN.API.$O.STORE.…         if the domain subscribes to that, as Thebes does
  *   $JS.DOMAIN.API.$OBJ.$O.STORE.…    otherwise. It follows the interest in the domain's API, which nats-server has for
  *                                     `$OBJ.>` too, and the first leaf connection or gateway removes the prefix
  *

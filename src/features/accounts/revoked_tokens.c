@@ -51,10 +51,9 @@ bool revoked_token_check(struct slice name, const struct json_t *fields, struct 
 bool api_rights_revoke_token(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	const struct sink_origin origin = sink_origin(q->msg->from);
-	const char *refusal = log_format_level_refusal(q->home->api->upgrade->log, REVOKED_TOKENS_FORMAT_LEVEL);
 	if (!sender_is_management(origin)) return js_error_set(e, JS_OBJECT_DENIED, "a management user");
 	rights->sender.name = principal_name(origin.user);
-	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
+	return true;
 }
 
 struct revocation_call {

@@ -64,32 +64,17 @@ static struct user_change *change_of(const struct api_request *r)
 
 /* ---- all requests ---- */
 
-/* The client's node refuses a request itself, because the leader may be of a version without stored users. */
-static void users_grant(const struct api_arrival *q, struct api_rights *rights, unsigned format_level)
-{
-	struct sink *from = q->msg->from;
-	bool may = from->ops->manages_users && from->ops->manages_users(from, &rights->sender);
-	const struct auth_session *session = sink_origin(from).session;
-	if (q->home->account->is_system) { /* its users manage those of stored accounts */
-		may = session && (session->how == AUTH_BY_NAME || auth_session_is_oidc(session)) &&
-		      auth_session_is_management(session);
-		format_level = OBJECTS_FORMAT_LEVEL;
-	}
-	rights->granted = may ? RELAY_MAY_MANAGE_USERS : 0;
-	rights->is_refused_here = !may || log_format_level_refusal(q->home->api->upgrade->log, format_level);
-}
-
 bool api_rights_users(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	(void)e;
-	users_grant(q, rights, CATALOGUE_USERS_FORMAT_LEVEL);
-	return true;
-}
-
-bool api_rights_user_rights(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
-{
-	(void)e;
-	users_grant(q, rights, CATALOGUE_USER_RIGHTS_FORMAT_LEVEL);
+	struct sink *from = q->msg->from;
+	bool may = from->ops->manages_users && from->ops->manages_users(from, &rights->sender);
+	const struct auth_session *session = sink_origin(from).session;
+	if (q->home->account->is_system) /* its users manage those of stored accounts */
+		may = session && (session->how == AUTH_BY_NAME || auth_session_is_oidc(session)) &&
+		      auth_session_is_management(session);
+	rights->granted = may ? RELAY_MAY_MANAGE_USERS : 0;
+	rights->is_refused_here = !may;
 	return true;
 }
 
@@ -122,11 +107,10 @@ static const struct account *user_request_account(struct api_request *r, json_t 
 
 /* Returns the body, which the caller releases; NULL if the request is answered. Neither an audit advisory nor the
  * parser's error may repeat the body. */
-static json_t *user_request_open(struct api_request *r, unsigned format_level, const struct account **account)
+static json_t *user_request_open(struct api_request *r, const struct account **account)
 {
-	const char *refusal = log_format_level_refusal(r->api->upgrade->log, format_level);
 	struct slice text = r->body.n ? buf_slice(&r->body) : SLICE("{}");
-	bool is_allowed = sender_may_manage(r), is_parsed = is_allowed && !refusal && text.n <= USER_BODY_BYTES_MAX;
+	bool is_allowed = sender_may_manage(r), is_parsed = is_allowed && text.n <= USER_BODY_BYTES_MAX;
 	json_t *root = is_parsed ? json_loadb((const char *)text.p, text.n, JSON_REJECT_DUPLICATES, NULL) : NULL;
 	secret_deinit(&r->body);
 	bool is_object = json_is_object(root);
@@ -137,8 +121,6 @@ static json_t *user_request_open(struct api_request *r, unsigned format_level, c
 		api_fail(r);
 	else if (!is_allowed)
 		api_refuse(r, JS_USER_DENIED, NULL);
-	else if (refusal)
-		api_refuse(r, JS_USER_FORMAT_LEVEL, refusal);
 	else
 		api_refuse(r, JS_USER_REQUEST, "the request must be a JSON object of at most 16 KiB");
 	return NULL;
@@ -156,7 +138,7 @@ static void user_print_list(struct buf *b, const char *key, struct slice list)
 	json_end_array(b);
 }
 
-/* A viewer has its four empty lists too: without them, an earlier command would export it with all stations. */
+/* A viewer has its four empty lists too, since a user without lists has all stations. */
 static void user_print(struct buf *b, const struct api_request *r, const struct stored_user *user)
 {
 	json_put_text(b, "name", user->name);
@@ -179,7 +161,7 @@ void api_user_list(struct api_request *r)
 	struct buf key = { 0 };
 	const struct js_param params[] = { { "offset", JS_OFFSET, &offset }, { "hashes_for", JS_TEXT, &hashes_for } };
 	const struct account *account;
-	json_t *root = user_request_open(r, CATALOGUE_USERS_FORMAT_LEVEL, &account);
+	json_t *root = user_request_open(r, &account);
 	if (!root) return;
 	bool is_good = js_json_params(root, params, COUNT_OF(params), &r->error);
 	bool has_hashes = is_good && hashes_for.n > 0;
@@ -221,7 +203,7 @@ void api_user_list(struct api_request *r)
 void api_user_work(struct api_request *r)
 {
 	const struct account *account;
-	json_t *root = user_request_open(r, CATALOGUE_USERS_FORMAT_LEVEL, &account);
+	json_t *root = user_request_open(r, &account);
 	if (!root) return;
 	const struct slice name = json_get_slice(root, "name");
 	if (name.n)
@@ -283,11 +265,8 @@ static bool change_parse_stations(
 static bool change_parse_subjects(
 	struct user_change *c, const json_t *list, const struct stored_user *kept, struct js_error *e)
 {
-	const char *refusal =
-		log_format_level_refusal(c->request->api->upgrade->log, CATALOGUE_USER_SUBJECTS_FORMAT_LEVEL);
 	if (list && !json_is_array(list))
 		return js_error_set(e, JS_USER_REQUEST, "subscribe must be a list of subjects");
-	if (json_array_size(list) && refusal) return js_error_set(e, JS_USER_FORMAT_LEVEL, "%s", refusal);
 	if (c->kind != CATALOGUE_USER_ADD && c->user.is_application && !c->user.is_restricted)
 		return json_array_size(list) == 0 || js_error_set(e, JS_USER_REQUEST,
 							     "subscribe alone would take all stations from this user, "
@@ -309,14 +288,12 @@ static bool change_parse_subjects(
 		       STORED_USER_SUBJECTS_MAX, STORED_USER_SUBJECTS_BYTES_MAX);
 }
 
-/* `kept` is a viewer or NULL. The stations have no default, because the restore of an earlier command leaves them out. */
+/* `kept` is a viewer or NULL. The stations have no default, because an old backup may lack them. */
 static bool change_parse_viewer(struct user_change *c, json_t *root, const struct stored_user *kept, struct js_error *e)
 {
-	const char *refusal = log_format_level_refusal(c->request->api->upgrade->log, CATALOGUE_VIEWERS_FORMAT_LEVEL);
 	const json_t *list = json_object_get(root, "view_stations");
 	bool has_payloads = kept && kept->view == AUTH_VIEW_PAYLOADS;
 	const struct js_param params[] = { { "view_payloads", JS_BOOL, &has_payloads } };
-	if (refusal) return js_error_set(e, JS_USER_FORMAT_LEVEL, "%s", refusal);
 	if (!js_json_params(root, params, COUNT_OF(params), e)) return false;
 	for (size_t i = 0; i <= STATION_LISTS; i++) {
 		const char *key = i < STATION_LISTS ? list_keys[i] : "subscribe";
@@ -517,9 +494,7 @@ static void change_hash(struct user_change *c)
 static void change_start(struct api_request *r, enum catalogue_user_change kind)
 {
 	const struct account *account;
-	json_t *root = user_request_open(r,
-		kind == CATALOGUE_USER_RIGHTS ? CATALOGUE_USER_RIGHTS_FORMAT_LEVEL : CATALOGUE_USERS_FORMAT_LEVEL,
-		&account);
+	json_t *root = user_request_open(r, &account);
 	if (!root) return;
 	struct user_change *c = NEW(struct user_change);
 	*c = (struct user_change) { .extension.free = user_change_free,

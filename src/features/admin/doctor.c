@@ -95,7 +95,7 @@ static void advise_on_old_copies(const json_t *nodes, size_t node_count)
 	}
 }
 
-/* Adds a finding to the report of each node whose built-in rules of time zones are not the newest. Version 0.4 names none. */
+/* Adds a finding to the report of each node whose built-in rules of time zones are not the newest. */
 static void compare_zone_rules(json_t *nodes)
 {
 	json_t *newest = NULL;

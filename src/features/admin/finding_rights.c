@@ -77,7 +77,7 @@ bool requester_may_read(struct requester *requester, const char *stream, const c
 		if (!s || station_is_inbox(s))
 			return requester_may_see_flow(requester, stream + strlen(INBOX_NAME_PREFIX), s);
 		if (!auth_may_see_stream(&requester->client.session, name))
-			return false; /* a stream of an earlier version */
+			return false; /* an old stream of a user, named like an inbox */
 	}
 	if (group) return requester_may_request(requester, "CONSUMER.INFO", stream, group);
 	if (auth_is_viewer(&requester->client.session)) return auth_may_list_groups(&requester->client.session, name);

@@ -19,7 +19,6 @@
 #include "thebes/conf.h"
 #include "thebes/connector.h"
 #include "thebes/flow.h"
-#include "thebes/flow_call.h"
 #include "thebes/objects.h"
 #include "thebes/api_handlers.h"
 #include "thebes/requests/alert.h"
@@ -35,16 +34,13 @@ enum { OBJECTS_PAGE_MAX = 256, OBJECTS_PAGE_BYTES = 256 * 1024, OBJECT_BODY_BYTE
 
 /* ---- rights ---- */
 
-/* The client's node also checks the format level, because the leader may be of a version without objects. */
 static bool objects_grant(const struct api_arrival *q, struct api_rights *rights, bool changes, struct js_error *e)
 {
 	const struct api *a = q->home->api;
 	const struct sink_origin origin = sink_origin(q->msg->from);
-	const char *refusal = log_format_level_refusal(a->upgrade->log, OBJECTS_FORMAT_LEVEL);
 	struct slice name = SLICE_NULL;
 	(void)subject_next(q->names, &(size_t) { 0 }, &name);
 	const struct object_kind *kind = object_kind_find(a->catalogue, name);
-	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 	if (!kind) return js_error_set(e, JS_OBJECT_KIND, "%.*s", SLICE_FMT(slice_first(name, OBJECT_KIND_BYTES_MAX)));
 	enum object_right right = changes ? kind->to_change : kind->to_read;
 	if (right == OBJECT_SERVER) return js_error_set(e, JS_OBJECT_DENIED, "the permissions of the server itself");
@@ -296,7 +292,6 @@ static bool flow_fields_complete(struct api_request *r, const struct object *old
 {
 	json_t *parsed = json_loads(*fields, 0, NULL);
 	bool is_good = flow_aggregation_allows(parsed, old, r->api->stations, &r->error) &&
-		       flow_call_fits_level(parsed, r->api->stations, &r->error) &&
 		       flow_naming_complete(parsed, old, r->api->stations, &r->error);
 	free(*fields);
 	*fields = json_dumps(parsed, JSON_COMPACT);
@@ -316,12 +311,6 @@ static bool tier_fields_complete(struct object_call *c, const struct object *old
 	return is_good;
 }
 
-static bool alert_fits_format_level(struct api_request *r, const char *fields)
-{
-	const char *refusal = log_format_level_refusal(r->api->upgrade->log, alert_format_level(fields));
-	return !refusal || js_error_set(&r->error, JS_FORMAT_LEVEL, "%s", refusal);
-}
-
 static struct slice object_next_owner(const struct api_request *r, const struct object *old, const json_t *fields)
 {
 	api_owner_rule *rule = NULL;
@@ -339,7 +328,10 @@ static bool object_settle_owner(struct api_request *r, const struct object *old,
 	struct slice next = keeps_saved ? buf_slice(owner) : object_next_owner(r, old, parsed);
 	bool is_good = true;
 	if (object_runs_as_user(r)) {
-		is_good = is_restored ? api_run_as_restore(r, parsed, next) : api_run_as_put(r, old, parsed, &next);
+		if (is_restored)
+			api_run_as_restore(r, parsed, next);
+		else
+			is_good = api_run_as_put(r, old, parsed, &next);
 		free(*fields);
 		*fields = json_dumps(parsed, JSON_COMPACT);
 	}
@@ -361,11 +353,9 @@ static void object_call_write(struct object_call *c)
 		.changed_by = buf_slice(&r->sender),
 		.expected_revision = c->expected_revision };
 	bool is_good = true;
-	if (is_put && strcmp(r->stream, ALERT_KIND) == 0) is_good = alert_fits_format_level(r, c->fields);
 	if (is_put && strcmp(r->stream, QUOTA_KIND) == 0)
-		is_good = stored_quota_may_put(r->account, r->api->upgrade->log, slice_of_str(c->fields), &r->error);
-	if (strcmp(r->stream, CONNECTOR_KIND) == 0)
-		is_good = is_put ? api_connector_fits_level(r, c->fields) : api_connector_may_go(r);
+		is_good = stored_quota_may_put(r->account, slice_of_str(c->fields), &r->error);
+	if (!is_put && strcmp(r->stream, CONNECTOR_KIND) == 0) is_good = api_connector_may_go(r);
 	if (!is_put && strcmp(r->stream, TIER_KIND) == 0)
 		is_good = tier_may_go(tiers_of_api(r->api), change.account, change.name, &r->error);
 	const struct object *old = object_find(r->api->catalogue, change.kind, change.account, change.name);

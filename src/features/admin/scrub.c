@@ -12,7 +12,6 @@ static bool scrub_is_allowed(struct api_request *r)
 	return false;
 }
 
-/* A node of an older version answers with an error. */
 static void scrub_gathered(struct api_request *r, json_t *nodes, json_t *missing)
 {
 	json_t *rows = json_array();

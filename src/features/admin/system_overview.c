@@ -19,7 +19,7 @@ static bool system_overview_is_allowed(struct api_request *r)
 	return false;
 }
 
-/* Returns the report of a node. A node of an earlier version has none, and is added to `missing`. */
+/* Returns the report of a node. A node that has answered without one is added to `missing`. */
 static json_t *system_overview_part(json_t *node, json_t *missing)
 {
 	json_t *data = json_get_field(node, "data");

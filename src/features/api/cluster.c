@@ -29,12 +29,6 @@ bool api_is_clustered(struct api_request *r)
 
 /* ---- relaying ---- */
 
-static struct slice api_relayed_client(const struct api *a, const struct buf *client)
-{
-	bool can_send = client->n && !log_format_level_refusal(a->upgrade->log, RELAY_CLIENT_FORMAT_LEVEL);
-	return can_send ? buf_slice(client) : SLICE_NULL;
-}
-
 bool api_may_cross(const struct api_account *a, enum cluster_way way, struct slice subject, struct slice reply)
 {
 	bool is_own = slice_has_prefix(reply, SLICE(LOCAL_INBOX_PREFIX)) ||
@@ -114,8 +108,7 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 	if (relay_is_local(relay, group)) return false;
 	bool is_pull = route->what == API_RELAYED_ACK && slice_has_prefix(m->payload, SLICE("+NXT"));
 	bool is_progress = route->what == API_RELAYED_ACK && slice_has_prefix(m->payload, SLICE("+WPI"));
-	bool names_actor = (route->what <= API_RELAYED_READ || is_pull || is_progress) &&
-			   !log_format_level_refusal(a->api->upgrade->log, LINEAGE_FORMAT_LEVEL);
+	bool names_actor = route->what <= API_RELAYED_READ || is_pull || is_progress;
 	struct buf client = { 0 };
 	if (route->what == API_RELAYED_REQUEST) api_client_print(&client, a, m);
 	if (route->what == API_RELAYED_ACK) nak_reason_print_relayed(&client, nak_reason_of(m->header));
@@ -135,7 +128,7 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 		.reply = m->reply,
 		.payload = m->payload,
 		.lineage = names_actor ? sink_origin(m->from).actor : SLICE_NULL,
-		.client = api_relayed_client(a->api, &client) };
+		.client = buf_slice(&client) };
 	const bool is_offered = s && route->may_use_replica && api_replica_get_offer(a->api, s, &out);
 	struct congestion *queue = is_offered ? NULL : api_relay_send(a->api, &out, RELAY_HOLD_NS);
 	if (queue && route->what == API_RELAYED_ACK && m->header.n >= CONGESTION_ACK_HEADER_BYTES)
@@ -154,7 +147,6 @@ uint64_t api_replicated_group(const struct api_account *a, struct slice stream)
 void api_pass_to_node(struct api_request *r, uint64_t node)
 {
 	struct buf subject = { 0 };
-	bool names_actor = !log_format_level_refusal(r->api->upgrade->log, LINEAGE_FORMAT_LEVEL);
 	buf_printf(&subject, "$JS.API.%s.%s", r->row->subject, r->stream);
 	const struct relay_msg out = { .kind = RELAY_API,
 		.what = API_RELAYED_REQUEST,
@@ -166,8 +158,8 @@ void api_pass_to_node(struct api_request *r, uint64_t node)
 		.subject = buf_slice(&subject),
 		.reply = api_reply(r),
 		.payload = buf_slice(&r->body),
-		.lineage = names_actor ? buf_slice(&r->change.actor) : SLICE_NULL,
-		.client = api_relayed_client(r->api, &r->client) };
+		.lineage = buf_slice(&r->change.actor),
+		.client = buf_slice(&r->client) };
 	if (relay_send_to(api_relay_of(r->api), node, &out))
 		api_drop(r);
 	else
@@ -240,7 +232,7 @@ void api_answer_change(struct api_request *r)
 		.subject = slice_of_str(r->audited),
 		.reply = api_reply(r),
 		.payload = r->audited ? buf_slice(&r->body) : SLICE_NULL,
-		.client = api_relayed_client(a, &r->client) };
+		.client = buf_slice(&r->client) };
 	(void)api_relay_send(a, &out, ELECTION_WAIT_NS);
 	api_drop(r);
 }

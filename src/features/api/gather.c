@@ -4,7 +4,7 @@
  *
  *   question   the names of streams, each followed by a newline
  *   answer     u64 memory, u64 storage, u64 consumers; then for each name u32 bytes, and its StreamInfo or nothing;
- *              then the three numbers for each tier of limits, which a node before 0.3 neither sends nor reads */
+ *              then the three numbers for each tier of limits */
 #include "thebes/api_cluster.h"
 #include "thebes/inquiry.h"
 

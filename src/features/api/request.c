@@ -152,8 +152,7 @@ bool api_skip_count(struct api_request *r, const json_t *value, int64_t *count)
 	if (value && (!json_is_integer(value) || !skip_count_is_valid(*count)))
 		return js_error_set(&r->error, JS_BAD_REQUEST, "the sequences to skip must be a number from -1 to %lld",
 			(long long)SKIP_COUNT_MAX);
-	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, SKIPS_FORMAT_LEVEL);
-	return *count == 0 || !refusal || js_error_set(&r->error, JS_FORMAT_LEVEL, "%s", refusal);
+	return true;
 }
 
 /* In a cluster the leader may have changed while the request waited. If a sync could not confirm this leader, for example

@@ -51,23 +51,6 @@ bool api_rights_read(const struct api_arrival *q, struct api_rights *rights, str
 	return (!is_denied && api_sender_may_read(q)) || js_error_set(e, JS_TRACE_DENIED, NULL);
 }
 
-/* For requests that came with format level 5, and need no right. A leader of an earlier version would call them bad
- * requests, so the client's node gives the reason. */
-bool api_rights_known_to_leader(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
-{
-	const struct api *a = q->home->api;
-	const char *refusal = a->membership ? log_format_level_refusal(a->upgrade->log, PUBLISHING_FORMAT_LEVEL) : NULL;
-	(void)rights;
-	if (!refusal) return true;
-	LIST_EACH (at, &a->stations->relay->peers->nodes) {
-		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
-		if (p->is_up && p->levels.binary < PUBLISHING_FORMAT_LEVEL)
-			return js_error_set(
-				e, JS_FORMAT_LEVEL, "node %s runs an older version, and %s", p->name, refusal);
-	}
-	return true;
-}
-
 bool api_rights_none(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	(void)q;

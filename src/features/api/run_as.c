@@ -10,20 +10,12 @@
 #include "thebes/js_reply.h"
 #include "thebes/stored_user.h"
 
-enum { RUN_AS_FORMAT_LEVEL = 6 };
-
 void api_run_as_grant(const struct api_arrival *q, struct api_rights *rights)
 {
 	struct sink *from = q->msg->from;
 	struct sink_user ignored;
 	if (from && from->ops->manages_users && from->ops->manages_users(from, &ignored))
 		rights->granted |= RELAY_MAY_MANAGE_USERS;
-}
-
-static bool run_as_fits_level(struct api_request *r)
-{
-	const char *refusal = log_format_level_refusal(r->api->upgrade->log, RUN_AS_FORMAT_LEVEL);
-	return !refusal || js_error_set(&r->error, JS_FORMAT_LEVEL, "run_as: %s", refusal);
 }
 
 static bool account_has_stored_user(struct account *account, struct slice name)
@@ -43,7 +35,6 @@ static void run_as_audit(struct api_request *r, struct slice name)
 bool api_run_as_name(struct api_request *r, const json_t *name, struct slice *owner)
 {
 	const struct slice user = json_slice(name);
-	if (!run_as_fits_level(r)) return false;
 	if (!(r->rights & RELAY_MAY_MANAGE_USERS))
 		return js_error_set(&r->error, JS_STATION_DENIED,
 			"run_as needs a management user who may manage the stored users of this account");
@@ -84,14 +75,12 @@ bool api_run_as_put(struct api_request *r, const struct object *old, const json_
 	return true;
 }
 
-bool api_run_as_restore(struct api_request *r, json_t *fields, struct slice owner)
+void api_run_as_restore(struct api_request *r, json_t *fields, struct slice owner)
 {
-	if (owner.n == 0 || !slice_eq(json_get_slice(fields, RUN_AS_KEY), owner)) {
+	if (owner.n && slice_eq(json_get_slice(fields, RUN_AS_KEY), owner))
+		run_as_audit(r, owner);
+	else
 		(void)json_object_del(fields, RUN_AS_KEY);
-		return true;
-	}
-	run_as_audit(r, owner);
-	return run_as_fits_level(r);
 }
 
 /* ---- owners whose login expires ---- */

@@ -90,7 +90,7 @@ void audit_record(struct audit *a, const struct audit_event *event)
 		[AUDIT_SETUP] = 8, [AUDIT_USE] = 7, [AUDIT_OTHERS_SETUP] = 6, [AUDIT_OTHERS_USE] = 5, [AUDIT_LOGINS] = 4
 	};
 	ASSERT(event->section < AUDIT_SECTION_COUNT && event->account.n && event->action && event->kind);
-	if (!a || a->phase == AUDIT_CLOSED || log_format_level_refusal(a->parts.log, AUDIT_FORMAT_LEVEL)) return;
+	if (!a || a->phase == AUDIT_CLOSED) return;
 	if (a->queued_count < AUDIT_QUEUE_MAX / 8 * eighths[event->section])
 		(void)entry_queue(a, event);
 	else

@@ -18,14 +18,11 @@ struct audit_listing {
 	struct io_timer timer;
 };
 
-/* The client's node also checks the format level, because the leader may be of a version without the log. */
 bool api_rights_audit(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	const struct api *a = q->home->api;
-	const char *refusal = log_format_level_refusal(a->upgrade->log, AUDIT_FORMAT_LEVEL);
 	(void)rights;
 	if (!sender_is_management(sink_origin(q->msg->from))) return js_error_set(e, JS_AUDIT_DENIED, NULL);
-	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 	if (audit_of_api(a)) (void)audit_flush(audit_of_api(a));
 	return true;
 }

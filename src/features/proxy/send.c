@@ -20,8 +20,7 @@ static bool msg_needs_user(const struct msg *m)
 	return m->header.n || slice_has_prefix(m->subject, SLICE("$JS."));
 }
 
-/* The digest also tells for whom a link acts. A node of an earlier version refuses such a digest, so it is left out where
- * the request is the same for all users. */
+/* The digest also tells for whom a link acts, unless the request is the same for all users. */
 static uint64_t frame_digest(const struct auth_session *session, struct slice subject)
 {
 	struct auth_session login = *session;

@@ -224,9 +224,6 @@ static bool controller_follow_kind(struct controller *ctl, const char *kind)
 	const char *name;
 	json_t *listed;
 	bool is_done = true;
-	if (strcmp(kind, QUOTA_KIND) == 0 &&
-		log_format_level_refusal(ctl->regions->stations->groups->log, QUOTAS_FORMAT_LEVEL))
-		return true;
 	json_object_foreach(json_object_get(json_object_get(ctl->origin, "objects"), kind), name, listed)
 	{
 		const struct object id = {

@@ -14,10 +14,9 @@ enum { TAGS_PAGE_BYTES = 256 * 1024 };
 bool api_rights_tags(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	const struct sink_origin origin = sink_origin(q->msg->from);
-	const char *refusal = log_format_level_refusal(q->home->api->upgrade->log, OBJECTS_FORMAT_LEVEL);
 	if (!sender_is_management(origin)) return js_error_set(e, JS_OBJECT_DENIED, "a management user");
 	rights->sender.name = origin.user;
-	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
+	return true;
 }
 
 static struct tag_scope request_scope(const struct api_request *r)

@@ -13,7 +13,7 @@
 #include "thebes/requests/stations.h"
 
 /* NATS clients get no additional member. The reply subject identifies the server's own requests, because a relayed request
- * has no header, and older nodes refuse a body. */
+ * has no header. */
 static void consumer_put_state(struct buf *b, const struct api_request *r, struct station *s, struct consumer *c)
 {
 	struct consumer_status status;
@@ -90,7 +90,7 @@ static void create_consumer(struct api_request *r, enum consumer_via via)
 		api_fail(r);
 		return;
 	}
-	r->consumer_req = (struct consumer_req) { .done = consumer_created, .owner = api_stored_owner(r) };
+	r->consumer_req = (struct consumer_req) { .done = consumer_created, .owner = buf_slice(&r->sender) };
 	api_change_before_consumer(r, s);
 	consumers_create(station_consumers(s), via, slice_of_str(r->consumer), slice_of_str(r->tail),
 		buf_slice(&r->body), &r->consumer_req);

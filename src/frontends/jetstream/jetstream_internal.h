@@ -37,8 +37,6 @@ must_check bool api_optional_body(
 	struct api_request *r, const struct js_param *params, size_t count, struct json_t **root);
 /* Returns false, with r->error set, if the sender of a get may not see the messages of this subject. */
 bool api_may_get(struct api_request *r, struct slice subject);
-/* Returns the user with whose rights the push consumer of a request ends, if the store's format can keep it. */
-struct slice api_stored_owner(const struct api_request *r);
 void api_snapshots_check_owners(struct api *a);
 void api_snapshots_end(struct api *a, const struct account *account); /* ends the backups of the account */
 void api_restores_end(struct api *a, const struct account *account);  /* the same for restores */

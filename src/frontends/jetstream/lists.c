@@ -33,8 +33,7 @@ struct listing {
 /* Names the sender only if its lists may have to leave out internal streams. */
 bool api_rights_lister(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
-	const bool has_flows = !log_format_level_refusal(q->home->api->upgrade->log, OBJECTS_FORMAT_LEVEL);
-	if (!has_flows || !flow_inboxes_are_filtered(sink_origin(q->msg->from).session)) return true;
+	if (!flow_inboxes_are_filtered(sink_origin(q->msg->from).session)) return true;
 	return api_rights_sender(q, rights, e);
 }
 
@@ -267,8 +266,8 @@ static void print_tiers(struct buf *b, const struct api_request *r, const struct
 	json_end_object(b);
 }
 
-/* Clients in a strict mode reject a member that they do not know, so the level must be requested. Any other body is
- * ignored, as in nats-server. */
+/* The command line of 0.6.0 stretches the key of a backup only if it gets the level. Clients in a strict mode reject a
+ * field that they do not know, so the level must be requested. Any other body is ignored, as in nats-server. */
 static void print_format_level(struct buf *b, const struct api_request *r)
 {
 	struct js_error ignored = { 0 };

@@ -15,8 +15,6 @@
 #include "thebes/station_by_name.h"
 #include "thebes/stored_user.h"
 
-enum { OWNERS_FORMAT_LEVEL = 5 };
-
 /* Returns the token with this number, from 0; empty if there is none. */
 static struct slice names_token(struct slice names, unsigned number)
 {
@@ -227,12 +225,6 @@ bool api_ack_is_denied_pull(const struct msg *m)
 }
 
 /* ---- owners ---- */
-
-struct slice api_stored_owner(const struct api_request *r)
-{
-	bool can_store = !log_format_level_refusal(r->api->upgrade->log, OWNERS_FORMAT_LEVEL);
-	return can_store ? buf_slice(&r->sender) : SLICE_NULL;
-}
 
 static bool station_check_owners(void *arg, struct station *s)
 {

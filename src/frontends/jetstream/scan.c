@@ -217,7 +217,7 @@ static void scan_print_epochs(struct buf *answer, const struct stream *s)
 {
 	struct epochs epochs;
 	stream_epochs(s, &epochs);
-	if (epochs.count && !stream_level_refusal(s, EPOCH_STAMPS_FORMAT_LEVEL)) epochs_put(answer, "epochs", &epochs);
+	if (epochs.count) epochs_put(answer, "epochs", &epochs);
 }
 
 static void scan_answer(struct scan *t, const struct stream *s, uint64_t reached)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The identity of a stream, by which a source in nats-server 2.15 finds that its origin was created again. The source
  * sends the identity that it knows with each request for a consumer, and starts again if that is refused. The identity is
- * the stream's time of creation, as in the member `thebes_stream_created`, which earlier versions of Thebes read. */
+ * the stream's time of creation. */
 #include "source_identity.h"
 
 #include <jansson.h>

@@ -321,44 +321,6 @@ static bool check_republish(struct api_request *r)
 	return false;
 }
 
-/* Earlier versions do not serve a stream with a key that they lack, whatever its value is. Nor do they have dead letters
- * without a maximum age. */
-static bool check_settings_level(struct api_request *r, const struct station *s)
-{
-	const struct stream_config *now = s ? station_listed_config(s) : NULL;
-	unsigned level = settings_format_level(station_settings, r->config.metadata, now ? now->metadata : NULL);
-	if (r->config.stages.dead_letters.max_age_ns == 0 && (!now || now->stages.dead_letters.max_age_ns))
-		level = (unsigned)u64_max(level, RETRIES_FORMAT_LEVEL);
-	const char *refusal = level ? log_format_level_refusal(r->api->stations->groups->log, level) : NULL;
-	if (refusal) api_refuse(r, JS_FORMAT_LEVEL, refusal);
-	return !refusal;
-}
-
-/* Clients set allow_atomic and allow_batched by default, and versions with a lower format level ignore both. So they are
- * ignored while such a version may read the store, and the reply shows it. */
-static bool check_publishing_level(struct api_request *r)
-{
-	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, PUBLISHING_FORMAT_LEVEL);
-	if (!refusal) return true;
-	r->config.allow_atomic = r->config.allow_batched = false;
-	if (!r->config.allow_msg_counter && !r->config.allow_msg_schedules && !r->config.is_persist_async) return true;
-	api_refuse(r, JS_FORMAT_LEVEL, refusal);
-	return false;
-}
-
-/* Earlier versions do not serve a stream with any of these keys. */
-static bool check_retention_by_key(struct api_request *r, const struct station *s)
-{
-	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, KEYS_FORMAT_LEVEL);
-	if (refusal && r->config.metadata && strstr(r->config.metadata, "\"" RETENTION_KEY))
-		api_refuse(r, JS_FORMAT_LEVEL, refusal);
-	else if (!keys_config_check(&r->config, s ? station_listed_config(s) : NULL, &r->error))
-		api_fail(r);
-	else
-		return true;
-	return false;
-}
-
 /* A message that expires cannot wait for room among the dead letters. */
 static bool check_held_letters(struct api_request *r)
 {
@@ -417,11 +379,11 @@ static bool parse_stream_config(struct api_request *r)
 		!priorities_config_check(&r->config, &r->error) ||
 		!api_resolve_schema(r->api, r->account, &r->config, &r->error) || !api_check_sources(r, s) ||
 		!tier_config_check(tiers_of_api(r->api), r->account->name, &r->config,
-			s ? station_listed_config(s) : NULL, &r->error)) {
+			s ? station_listed_config(s) : NULL, &r->error) ||
+		!keys_config_check(&r->config, s ? station_listed_config(s) : NULL, &r->error)) {
 		api_fail(r);
 		return false;
 	}
-	if (!check_settings_level(r, s) || !check_publishing_level(r) || !check_retention_by_key(r, s)) return false;
 	if (!check_held_letters(r) || !check_http_headers(r)) return false;
 	if (r->config.num_replicas > 1 && !r->api->membership) {
 		api_refuse(r, JS_REPLICAS_STANDALONE, NULL);

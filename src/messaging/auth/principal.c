@@ -3,7 +3,7 @@
  *
  *   NAME|TAG      the longest login with these rights
  *   NAME|latest   the user's latest login by JWT
- *   NAME          the latest login by JWT below PRINCIPALS_FORMAT_LEVEL; from that level on it is only read
+ *   NAME          the same on a node without JetStream, and in stores of version 0.2 or before
  *
  * The session of an owner has the principal NAME|TAG|, so that its requests and renewals find an owner again. */
 #include "auth_internal.h"

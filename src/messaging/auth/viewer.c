@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* viewer — what a viewer receives. Its own node filters the answers, because the node that prints one may not know the
- * user: it may run an earlier version, or be behind an import or a leaf connection. */
+ * user: it may be behind an import or a leaf connection. */
 #include "auth_internal.h"
 
 #include "thebes/auth_viewer.h"

@@ -189,7 +189,7 @@ static void gateway_write_msg(struct gateway *g, struct slice account, const str
 static struct slice gateway_send_further_queues(
 	struct gateway *g, struct slice account, struct slice queues, struct slice subject)
 {
-	struct leaf_queues_split split = leaf_queues_split(queues, g->other.has_queue_lines);
+	struct leaf_queues_split split = leaf_queues_split(queues, g->other.is_thebes);
 	while (split.further.n)
 		gateway_write_msg(g, account,
 			&(struct leaf_msg) {

@@ -6,7 +6,7 @@
  *   messages of the other nodes     the other side moves to this node, or a worker to another node of that side
  *   the other side, if it is Thebes this node has restarted
  *
- * The last one uses two subjects in `LS+` lines, which earlier versions ignore: KEEP asks the other side to hold a route,
+ * The last one uses two subjects in `LS+` lines: KEEP asks the other side to hold a route,
  * and with RETURN it gives the route back on each new connection. */
 #include "leaf_internal.h"
 

@@ -248,15 +248,15 @@ static void leaf_on_pong(struct leaf *l)
 	l->ping.unanswered = 0;
 }
 
-/* A nats-server, or Thebes before 0.6, is silent while it slowly reads the messages ahead of a PING. It gets the time of
- * the top-level settings. The kernel of a nats-server must accept bytes meanwhile; a quota can prevent even that. */
+/* While it does not read, Thebes sends PINGs, but a nats-server is silent as it slowly reads the messages ahead of a
+ * PING. It gets the time of the top-level settings, if its kernel accepts bytes meanwhile; a quota can prevent that. */
 static bool leaf_may_be_reading(const struct leaf *l)
 {
 	const struct conf *conf = l->leafs->host.conf;
 	const uint64_t silent_ns = io_now_ns(l->leafs->io) - l->ping.input_ns;
-	if (l->other.pings_while_paused || l->is_private || l->traffic.out_msgs == l->ping.handled_msgs) return false;
+	if (l->other.is_thebes || l->traffic.out_msgs == l->ping.handled_msgs) return false;
 	if (silent_ns / conf->ping_interval_ns >= (uint64_t)conf->ping_max) return false;
-	return l->other.is_thebes || l->ping.unaccepted <= conf->leaf.pings.max;
+	return l->ping.unaccepted <= conf->leaf.pings.max;
 }
 
 /* Ends an interval. Returns false if too many have passed without a sign of life. */

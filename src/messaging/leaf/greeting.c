@@ -41,10 +41,7 @@ bool greeting_read(struct leaf_other *o, const json_t *json, bool is_info)
 	o->has_compression = json_get_slice(json, is_info ? "compression" : "compress_mode").n > 0;
 	o->has_traces =
 		json_integer_value(json_object_get(json, is_info ? "proto" : "protocol")) >= PROTOCOL_WITH_TRACES;
-	o->has_queue_lines = json_get_flag(json, "thebes_queues");
 	o->is_thebes = json_get_slice(json, "thebes").n > 0;
-	o->marks_senders = json_get_flag(json, "thebes_senders");
-	o->pings_while_paused = json_get_flag(json, "thebes_pings");
 	return o->cluster.n == 0 || slice_find(buf_slice(&o->cluster), ' ') < 0;
 }
 
@@ -69,6 +66,7 @@ static void greeting_begin(struct buf *b, const struct leaf *l, const char *verb
 	json_put_text(b, "server_id", own->server_id);
 	json_put_text(b, "version", own->version);
 	put_text_unless_empty(b, "thebes", own->thebes);
+	/* Version 0.6.0 reads these three. */
 	put_flag(b, "thebes_queues", true);
 	put_flag(b, "thebes_senders", true);
 	put_flag(b, "thebes_pings", true);

@@ -5,7 +5,7 @@
  *
  *   LS+ _GR_.guards.<in hexadecimal>
  *
- * An earlier version ignores that subject. The rights of the connection itself restrict the guards further. */
+ * The rights of the connection itself restrict the guards further. */
 #include "leaf_internal.h"
 
 #include "thebes/auth_receive.h"

@@ -128,9 +128,7 @@ enum leaf_state {
 struct leaf_other {
 	struct buf name, cluster, domain, account, version;
 	uint64_t payload_bytes_max; /* 0: not known */
-	bool has_headers, has_compression, has_traces, has_queue_lines, is_thebes;
-	bool pings_while_paused; /* it sends a PING every 5 s while it does not read */
-	bool marks_senders;      /* each request has a mark, in both directions (thebes/auth_sender.h) */
+	bool has_headers, has_compression, has_traces, is_thebes;
 };
 
 /* What only the handshake needs. */

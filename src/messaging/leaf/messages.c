@@ -187,7 +187,7 @@ static void leaf_mark_print(struct buf *to, const struct msg *m)
 
 static bool leaf_marks(const struct leaf *l, const struct msg *m)
 {
-	return msg_needs_sender_mark(m) && l->other.marks_senders;
+	return msg_needs_sender_mark(m) && l->other.is_thebes;
 }
 
 static struct slice picks_list_queues(const struct leaf *l, const struct leaf_pick *p, const struct msg *m)
@@ -225,7 +225,7 @@ void leaf_write_msg(struct leaf *l, const struct leaf_msg *out)
 /* Sends the queue groups that do not fit into the line of the message, and returns the others. */
 static struct slice leaf_send_queues(struct leaf *l, const struct leaf_pick *p, const struct msg *m)
 {
-	struct leaf_queues_split split = leaf_queues_split(picks_list_queues(l, p, m), l->other.has_queue_lines);
+	struct leaf_queues_split split = leaf_queues_split(picks_list_queues(l, p, m), l->other.is_thebes);
 	while (split.further.n) {
 		leaf_write_msg(l, &(struct leaf_msg) { .subject = LEAF_QUEUES_SUBJECT,
 					  .queues = leaf_queues_next_line(&split.further) });
@@ -518,9 +518,7 @@ static void leaf_receive(struct leaf *l, const struct leaf_op *op)
 		.from = &l->sink,
 		.account = account,
 		.flags = MSG_FROM_LEAF | (l->is_spoke ? MSG_FROM_HUB : 0) | l->publish_flags };
-	/* The users of nats-server are not known. For an earlier Thebes, the login of the connection counts. */
-	l->session.remote =
-		l->other.is_thebes && !l->other.marks_senders ? AUTH_REMOTE_MANAGEMENT : AUTH_REMOTE_UNKNOWN;
+	l->session.remote = AUTH_REMOTE_UNKNOWN; /* unless Thebes has marked the message (thebes/auth_sender.h) */
 	if (op->queues.n && leaf_marks(l, &m))
 		leaf_accept_marked(l, &m, op->queues);
 	else

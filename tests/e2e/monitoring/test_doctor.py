@@ -101,7 +101,7 @@ def test_retention_that_is_about_to_remove_unread_messages_is_reported(server):
     assert findings(server) == []
     good(cli(server, "produce", "by.count", "m"))
     found = finding(server, "retention_unread")
-    assert found["severity"] == "warning" and found["details"] == {"seq": nth_seq(1), "lag": 8, "backlog": 8, "limit": "max_msgs", "left": 2}
+    assert found["severity"] == "warning" and found["details"] == {"seq": nth_seq(1), "backlog": 8, "limit": "max_msgs", "left": 2}
     good(cli(server, "produce", "by.count", input="m\n" * 2))
     assert finding(server, "retention_unread")["severity"] == "critical"
     follow(server, found, N="100")

@@ -28,7 +28,7 @@ struct audit_world *audit_world_new(struct world *w)
 /* Returns 0 if the machine records nothing. */
 static unsigned process_of(struct audit_world *aw, unsigned machine, const struct node *n)
 {
-	if (!n || n->state != NODE_SERVING || log_format_level_refusal(n->jetstream.log, AUDIT_FORMAT_LEVEL)) return 0;
+	if (!n || n->state != NODE_SERVING) return 0;
 	if (strcmp(aw->server_ids[machine], n->server_id) == 0) return aw->processes[machine];
 	ASSERT(aw->process_count + 1 < PROCESSES_MAX);
 	memcpy(aw->server_ids[machine], n->server_id, sizeof n->server_id);

@@ -24,18 +24,11 @@ static const char *const quota_source_names[QUOTA_SOURCES] = {
 
 /* ---- rights ---- */
 
-bool api_rights_read_quotas(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
+bool api_rights_quotas(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	const struct sink_origin origin = sink_origin(q->msg->from);
 	rights->sender.name = origin.user;
 	return sender_is_management(origin) || js_error_set(e, JS_OBJECT_DENIED, "a management user");
-}
-
-/* The client's node checks the format level, because the leader may be of a version without quotas. */
-bool api_rights_change_quotas(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
-{
-	const char *refusal = log_format_level_refusal(q->home->api->upgrade->log, QUOTAS_FORMAT_LEVEL);
-	return api_rights_read_quotas(q, rights, e) && (!refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal));
 }
 
 /* Returns false with r->error set if the sender names an account that is not its business. */
@@ -304,8 +297,7 @@ void api_quota_set(struct api_request *r)
 
 	const struct object_change change = quota_object_change(c, old, buf_slice(&text));
 	if (!old) r->change.action = "create";
-	if (stored_quota_may_put(r->account, r->api->upgrade->log, change.json, &r->error) &&
-		(old || quota_change_names_exist(c, &r->error)))
+	if (stored_quota_may_put(r->account, change.json, &r->error) && (old || quota_change_names_exist(c, &r->error)))
 		object_put(r->api->catalogue, &change, &c->req);
 	else
 		api_fail(r);

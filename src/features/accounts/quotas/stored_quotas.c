@@ -4,7 +4,6 @@
 
 #include "quota_fields.h"
 #include "thebes/json.h"
-#include "thebes/log.h"
 
 struct stored_quotas {
 	struct auth *auth;
@@ -77,15 +76,12 @@ bool stored_quota_check(struct slice name, const json_t *fields, struct js_error
 	return is_named || js_error_set(e, JS_OBJECT_INVALID, "the server names a quota: use `thebes quota set`");
 }
 
-bool stored_quota_may_put(const struct account *owner, struct log *log, struct slice text, struct js_error *e)
+bool stored_quota_may_put(const struct account *owner, struct slice text, struct js_error *e)
 {
 	json_t *fields = js_json_load_reply(text);
-	const char *refusal = log_format_level_refusal(
-		log, json_object_get(fields, QUOTA_REFUSE_KEY) ? REFUSING_QUOTAS_FORMAT_LEVEL : QUOTAS_FORMAT_LEVEL);
 	const bool names_account = json_object_get(fields, "account"), names_user = json_object_get(fields, "user");
 	json_decref(fields);
 
-	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 	if (owner->is_system) return names_account || js_error_set(e, JS_OBJECT_INVALID, "the account is missing");
 	return (!names_account && (names_user || auth_is_operator(owner->auth, owner))) ||
 	       js_error_set(e, JS_OBJECT_DENIED, "a user of the system account");

@@ -104,11 +104,11 @@ void changes_step(struct resolver *r)
 		if (c->is_proposed) continue;
 		if (c->is_applied || c->is_dropped)
 			change_free(c, NULL);
-		else if (c->is_refused && (c->until_ns || c->req.error.id != JS_FORMAT_LEVEL))
+		else if (c->is_refused)
 			change_free(c, c->req.error.text);
 		else if (c->until_ns && io_now_ns(r->io) >= c->until_ns)
 			change_free(c, "this node has not stored it in time; see whether the cluster has a leader");
-		else if (leads && !c->is_refused && r->proposed_count < PROPOSALS_MAX)
+		else if (leads && r->proposed_count < PROPOSALS_MAX)
 			change_propose(c);
 	}
 }

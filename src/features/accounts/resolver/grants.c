@@ -10,7 +10,6 @@
 #include <stdlib.h>
 
 #include "thebes/auth_principal.h"
-#include "thebes/log.h"
 #include "thebes/report_gather.h"
 
 #define GRANT_SUBJECT SLICE("grant")
@@ -155,19 +154,13 @@ static void grants_sweep(struct io_timer *t)
 
 /* ---- life ---- */
 
-void grants_check_format_level(struct resolver *r)
-{
-	r->public.stores_principals =
-		r->parts.log && log_identity(r->parts.log)->format_level >= PRINCIPALS_FORMAT_LEVEL;
-}
-
 void grants_open(struct resolver *r)
 {
 	static const struct sink_ops ops = { .deliver = grants_deliver };
 	struct account *nodes = auth_account_get(r->auth, GATHER_ACCOUNT);
 	r->public.find_grant = grants_find;
 	r->public.store_grant = grants_store;
-	grants_check_format_level(r);
+	r->public.stores_principals = r->parts.catalogue != NULL;
 	local_open_as_server(&r->grants.nodes, r->parts.locals, nodes);
 	r->grants.sink.ops = &ops;
 	r->grants.sub.sink = &r->grants.sink;

@@ -197,7 +197,6 @@ static void resolver_step(struct io_timer *t)
 
 void resolver_turn_end(struct resolver *r, bool is_current)
 {
-	grants_check_format_level(r);
 	if (r->public.state != AUTH_RESOLVER_STARTING || !is_current || r->is_closed) return;
 	r->public.state = r->parts.cluster ? AUTH_RESOLVER_LAGGING : AUTH_RESOLVER_COMPLETE;
 	auth_accounts_refresh(r->auth, SLICE_NULL);

@@ -146,7 +146,6 @@ extern const char update_is_older[]; /* the reason for a JWT that has no other f
 
 void requests_open(struct resolver *r);
 void grants_open(struct resolver *r);
-void grants_check_format_level(struct resolver *r);
 void grants_close(struct resolver *r);
 void connections_open(struct resolver *r);
 void connections_close(struct resolver *r);

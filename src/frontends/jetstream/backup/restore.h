@@ -114,7 +114,7 @@ void restore_set_source_owners(struct restore *w);                              
 must_check enum err restore_take_parts(struct restore *w, struct station *s, const struct archive_item *item);
 
 /* restore_dead_letters.c; errors as with stream_restore_msg. ERR_CLOSED also if they have called restore_fail. */
-must_check enum err restore_take_dead_counters(struct restore *w, struct stream *s, struct slice text);
+must_check enum err restore_take_dead_counters(struct stream *s, struct slice text);
 must_check enum err restore_take_dead_letter(struct restore *w, struct slice text);
 /* Proposes the dead letters that wait for this message. After ERR_FULL, call it again for the rest. */
 must_check enum err restore_propose_dead_letters(struct restore *w, struct stream *s, const struct stream_msg *m);

@@ -6,25 +6,11 @@
 enum { LETTER_STEP_BYTES = 512 }; /* a dead letter takes about as long as so many bytes of a message */
 enum { STEP_BYTES_MAX = 2 * 1024 * 1024 };
 
-static const char *restore_level_refusal(const struct restore *w)
-{
-	return log_format_level_refusal(w->api->stations->groups->log, DEAD_RESTORE_LEVEL);
-}
-
-/* Counters alone are no reason to refuse a backup. */
-enum err restore_take_dead_counters(struct restore *w, struct stream *s, struct slice text)
+enum err restore_take_dead_counters(struct stream *s, struct slice text)
 {
 	struct dead_letters_state state;
 	if (!archive_dead_counters_decode(text, &state)) return ERR_CORRUPT;
-	return restore_level_refusal(w) ? OK : dead_letters_restore_counters(s, &state);
-}
-
-static void restore_refuse_level(struct restore *w)
-{
-	struct buf text = { 0 };
-	buf_printf(&text, "the backup has dead letters, and %s", restore_level_refusal(w));
-	restore_fail(w, JS_STREAM_RESTORE, buf_str(&text));
-	buf_deinit(&text);
+	return dead_letters_restore_counters(s, &state);
 }
 
 enum err restore_take_dead_letter(struct restore *w, struct slice text)
@@ -33,10 +19,6 @@ enum err restore_take_dead_letter(struct restore *w, struct slice text)
 	struct archive_dead_letter a;
 	struct slice rest = text;
 	if (!archive_dead_letter_take(&rest, &a)) return ERR_CORRUPT;
-	if (restore_level_refusal(w)) {
-		restore_refuse_level(w);
-		return ERR_CLOSED;
-	}
 	if (!d->seq) d->waiting.n = d->proposed_bytes = 0;
 	d->seq = a.letter.seq;
 	d->is_message_live = a.is_message_live;

@@ -88,11 +88,10 @@ static void restore_strip_status(struct restore *w, struct stream_msg *m)
 	m->header = slice_of(to, header_strip(to, m->header, HEADER_EDGE_STORE));
 }
 
-/* Finished jobs are left out if the format level or the memory does not allow them. */
+/* Finished jobs are left out if the memory does not allow them. */
 static enum err take_finished(struct restore *w, struct stream *stream, const struct stream_msg *m)
 {
-	const bool is_allowed = !log_format_level_refusal(w->api->stations->groups->log, FINISHED_FORMAT_LEVEL) &&
-				stream_may_grow(stream, NULL);
+	const bool is_allowed = stream_may_grow(stream, NULL);
 	w->step_bytes += finished_job_bytes_max(0, m->payload.n);
 	struct stream_req *req = is_allowed && w->step_bytes >= RESTORE_STEP_BYTES ? &w->stream_req : NULL;
 	const enum err e = is_allowed ? stream_restore_finished(stream, &w->last_seq, m, req) : OK;
@@ -133,14 +132,6 @@ static enum err take_msg(struct restore *w, struct station *s, const struct arch
 	return e;
 }
 
-static enum err take_delayed(struct restore *w)
-{
-	const char *refusal = log_format_level_refusal(w->api->stations->groups->log, PUBLISHING_FORMAT_LEVEL);
-	if (refusal) restore_fail(w, JS_FORMAT_LEVEL, refusal);
-	w->is_next_delayed = true;
-	return refusal ? ERR_CLOSED : OK;
-}
-
 /* Also reads the item of a consumer. */
 static bool restore_check_item(struct restore *w, const struct archive_item *item)
 {
@@ -163,10 +154,10 @@ static enum err restore_take_checked(struct restore *w, struct station *s, const
 	case ARCHIVE_CONSUMER_PARTS: return restore_take_parts(w, s, item);
 	case ARCHIVE_STATE: return take_state(w, item->text);
 	case ARCHIVE_MSG: return take_msg(w, s, item);
-	case ARCHIVE_DELAYED: return take_delayed(w);
+	case ARCHIVE_DELAYED: w->is_next_delayed = true; return OK;
 	case ARCHIVE_FINISHED: w->is_next_finished = true; return OK;
 	case ARCHIVE_KEPT: return ERR_CORRUPT; /* its messages are missing */
-	case ARCHIVE_DEAD_COUNTERS: return restore_take_dead_counters(w, station_stream(s), item->text);
+	case ARCHIVE_DEAD_COUNTERS: return restore_take_dead_counters(station_stream(s), item->text);
 	case ARCHIVE_DEAD_LETTER: return restore_take_dead_letter(w, item->text);
 	case ARCHIVE_REMOVED: w->end_seq = u64_max(w->end_seq, item->last); /* fall through */
 	case ARCHIVE_REMOVED_BEFORE: return removals_add(&w->removals, item->first, u64_min(item->last, w->last_seq));

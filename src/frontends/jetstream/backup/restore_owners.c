@@ -24,7 +24,7 @@ static bool sender_owns_sources(const struct api_request *r)
 
 void restore_owners_init(struct restore_owners *o, const struct api_request *r)
 {
-	buf_append_slice(&o->sender, api_stored_owner(r));
+	buf_append_slice(&o->sender, buf_slice(&r->sender));
 	o->sender_owns_sources = sender_owns_sources(r);
 	o->keeps_saved = !auth_is_operator(r->account->auth, r->account); /* everybody is where there are no users */
 }

@@ -25,24 +25,17 @@ static struct consumer_backup *restore_find_large_consumer(const struct restore 
 	return NULL;
 }
 
-static bool restore_admits_parts(struct restore *w, const struct stream *stream)
-{
-	const char *refusal = log_format_level_refusal(w->api->stations->groups->log, CONSUMER_PARTS_FORMAT_LEVEL);
-	struct js_error why;
-	if (refusal)
-		restore_fail(w, JS_FORMAT_LEVEL, refusal);
-	else if (!stream_may_grow(stream, &why))
-		restore_fail(w, JS_STREAM_RESTORE, why.text);
-	return w->stage != RESTORE_DELETES;
-}
-
 /* Each record waits for the one before it, so none is missing if the log refuses one. */
 enum err restore_take_parts(struct restore *w, struct station *s, const struct archive_item *item)
 {
 	struct consumer_backup *b = restore_find_large_consumer(w, item->name);
 	struct slice rest = slice_from(item->text, w->parts_at);
 	if (!b) return ERR_CORRUPT;
-	if (!restore_admits_parts(w, station_stream(s))) return ERR_CLOSED;
+	struct js_error why;
+	if (!stream_may_grow(station_stream(s), &why)) {
+		restore_fail(w, JS_STREAM_RESTORE, why.text);
+		return ERR_CLOSED;
+	}
 	if (b->id && rest.n == 0) {
 		w->parts_at = 0;
 		return OK;

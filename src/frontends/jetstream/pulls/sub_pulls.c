@@ -3,9 +3,7 @@
  * that comes late is never taken for that of a later request.
  *
  *   open ──all messages, or a status──> ended
- *     └──a silent second──> lapsed: its credit is free again ──> ended, or forgotten
- *
- * The requests also have the members with which a leader of an earlier version does nearly the same. */
+ *     └──a silent second──> lapsed: its credit is free again ──> ended, or forgotten */
 #include "pulls/dispatcher.h"
 
 #include <stdio.h>
@@ -90,7 +88,6 @@ bool sub_pulls_check(struct dispatcher *d)
 
 /* ---- statuses ---- */
 
-/* A leader of an earlier version reports no limits, and applies them to each sub-pull. */
 static void probe_note_limits(struct dispatcher *d, const struct sub_pull *s, struct slice header)
 {
 	struct slice rest = header_get(header, SLICE(PULL_LIMITS_HEADER));
@@ -114,8 +111,7 @@ static bool sub_pull_on_result(struct dispatcher *d, const struct sub_pull *s, s
 	const bool is_ready = status_is(status, PULL_STATUS_READY) || status_is(status, PULL_STATUS_TOO_LARGE);
 	struct client_pull *p = s->has_lapsed ? NULL : s->pull;
 	uint64_t pending;
-	if (slice_to_u64(header_get(header, SLICE(PULL_PENDING_HEADER)), &pending) != OK)
-		pending = is_ready || is_withholding; /* the leader is of an earlier version */
+	if (slice_to_u64(header_get(header, SLICE(PULL_PENDING_HEADER)), &pending) != OK) pending = 0;
 	part_set_pending(d, s, pending);
 
 	if (is_ready) {
@@ -296,9 +292,6 @@ static void sub_pull_send(struct dispatcher *d, struct sub_pull *s, const char *
 	dispatcher_wake(d);
 }
 
-#define AT_ONCE "\"thebes_now\":true,\"no_wait\":true,\"thebes_end_if_full\":true"
-#define PROBE "\"thebes_probe\":true,\"max_bytes\":1"
-
 void sub_pull_take(struct dispatcher *d, unsigned index, struct client_pull *p, uint64_t batch)
 {
 	char body[160];
@@ -313,9 +306,8 @@ void sub_pull_take(struct dispatcher *d, unsigned index, struct client_pull *p, 
 	client_pull_activate(p);
 	part->lent += batch;
 	part->ready -= u64_min(part->ready, batch);
-	/* Parsing is much of the cost of a pull for one message. A station by name has no leader of an earlier version. */
-	if (d->fixed_count || p->bytes_left)
-		(void)snprintf(body, sizeof body, "{\"batch\":%llu,\"max_bytes\":%llu," AT_ONCE "}",
+	if (p->bytes_left) /* parsing is much of the cost of a pull for one message */
+		(void)snprintf(body, sizeof body, "{\"batch\":%llu,\"max_bytes\":%llu,\"thebes_now\":true}",
 			(unsigned long long)batch, (unsigned long long)p->bytes_left);
 	else
 		(void)snprintf(body, sizeof body, "{\"batch\":%llu,\"thebes_now\":true}", (unsigned long long)batch);
@@ -325,22 +317,14 @@ void sub_pull_take(struct dispatcher *d, unsigned index, struct client_pull *p, 
 	d->actor = SLICE_NULL;
 }
 
-/* A leader of an earlier version refuses a probe that waits for longer than the group allows, and reports no limits. The
- * pull of a client is within them. */
-static uint64_t watch_wait_ns(const struct dispatcher *d)
-{
-	const int64_t client_ns = list_is_empty(&d->pulls) ? 0 : client_pull_at(d->pulls.next)->terms.expires_ns;
-	return d->limits.waiting == 0 && client_ns > 0 ? u64_min(WATCH_NS, (uint64_t)client_ns) : WATCH_NS;
-}
-
 void sub_pull_probe(struct dispatcher *d, unsigned index, enum sub_pull_kind kind)
 {
 	char body[160];
 	struct sub_pull *s = sub_pull_new(d, index, kind);
 	*(kind == SUB_PULL_WATCH ? &d->parts[index].watch : &d->parts[index].poll) = s->number;
-	(void)snprintf(body, sizeof body, "{" PROBE ",\"expires\":%llu}", (unsigned long long)watch_wait_ns(d));
+	(void)snprintf(body, sizeof body, "{\"thebes_probe\":true,\"expires\":%llu}", (unsigned long long)WATCH_NS);
 	diag_count(dispatcher_diag(d), COUNTER_dispatcher_probes);
-	sub_pull_send(d, s, kind == SUB_PULL_WATCH ? body : "{" PROBE "," AT_ONCE "}");
+	sub_pull_send(d, s, kind == SUB_PULL_WATCH ? body : "{\"thebes_probe\":true,\"thebes_now\":true}");
 }
 
 /* ---- life ---- */

@@ -157,7 +157,7 @@ static void checkup_add_group_values(struct checkup *k, const struct walk_item *
 	if ((consumer_status_lag(g) < k->lag_min && !g->dead_letters && !has_backlog) || !value_begin(k, b, item))
 		return;
 	backlog_put_metrics(b, &backlog);
-	json_put_u64(b, "lag", consumer_status_lag(g)); /* the earlier name of the next */
+	json_put_u64(b, "lag", consumer_status_lag(g)); /* for alerts */
 	json_put_u64(b, "backlog", consumer_status_lag(g));
 	json_put_u64(b, "unread", g->unread);
 	json_put_u64(b, "unacknowledged", g->unacknowledged);

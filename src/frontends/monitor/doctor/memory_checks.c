@@ -103,9 +103,6 @@ static void finding_describe_pressure(struct finding *f, const struct memory_use
 	} else if (f->is_critical) {
 		buf_append_str(
 			&f->summary, ", so streams with large indexes refuse messages, and no stream is created");
-	} else if (use->pressure == MEMORY_FULL) {
-		buf_append_str(&f->summary, ", so streams with large indexes will refuse messages once the upgrade is "
-					    "finished; it does not finish by itself until then");
 	} else {
 		buf_append_str(&f->summary, "; from ");
 		finding_print_bytes(&f->summary, use->full_bytes);
@@ -127,11 +124,10 @@ void checkup_check_memory_limit(struct checkup *k)
 {
 	const struct monitor *m = k->walk.monitor;
 	const struct memory_use *use = m->memory_use;
-	const struct stations *stations = m->store.stations;
 	struct finding f;
 	if (!memory_is_nearly_full(use) || !finding_init(&f, k, CHECK_memory_limit, NULL)) return;
 
-	f.is_critical = raft_memory_shortage(stations->groups, stations->self).pressure != MEMORY_NORMAL;
+	f.is_critical = use->pressure != MEMORY_NORMAL;
 	buf_printf(&f.summary, "the memory of node %s is %s: data takes ", m->server_name,
 		use->pressure == MEMORY_NORMAL ? "almost full" : "full");
 	finding_print_bytes(&f.summary, use->data_bytes);

@@ -111,12 +111,6 @@ static struct slice item_flow(const struct walk_item *item)
 
 static const char *plural(uint64_t count) { return count == 1 ? "" : "s"; }
 
-static void finding_put_backlog(struct finding *f, uint64_t count)
-{
-	json_put_u64(&f->details, "backlog", count);
-	json_put_u64(&f->details, "lag", count); /* its earlier name */
-}
-
 /* ---- retention ---- */
 
 /* The limit of a stream that is nearest to removing a message. */
@@ -195,7 +189,7 @@ static void check_retention(
 	buf_append_str(&f.remedy, ", or keep messages longer: ");
 	print_command(&f, "station set", options[nearest.limit]);
 	json_put_u64(&f.details, "seq", seq);
-	finding_put_backlog(&f, unread);
+	json_put_u64(&f.details, "backlog", unread);
 	json_put_str(&f.details, "limit", limits[nearest.limit]);
 	json_put_u64(&f.details, "left", nearest.left);
 	checkup_add(k, &f);
@@ -338,7 +332,6 @@ static void check_repair(struct checkup *k, const struct walk_item *item)
 		&f.summary, " is damaged on node %s, and no other replica can repair it", k->walk.monitor->server_name);
 	buf_append_str(&f.remedy, "start the nodes that are down; if all are up, ");
 	bool is_missing = print_missing(&f, item, "that node");
-	if (is_missing) buf_append_str(&f.remedy, "and none has a version before 0.4.1, ");
 	print_command(&f, "station recover", "");
 	buf_append_str(&f.remedy, " shows what is lost");
 	if (is_missing) buf_append_str(&f.remedy, ", which may be less");
@@ -720,7 +713,7 @@ static void report_stuck_group(struct checkup *k, const struct walk_item *item, 
 	json_put_u64(&f.details, "seq", m->seq);
 	json_put_u64(&f.details, "deliveries", m->deliveries);
 	json_put_time(&f.details, "last_delivery", m->last_delivery_ns);
-	finding_put_backlog(&f, consumer_status_lag(g));
+	json_put_u64(&f.details, "backlog", consumer_status_lag(g));
 	checkup_add(k, &f);
 }
 
@@ -737,7 +730,7 @@ static void report_unread_group(struct checkup *k, const struct walk_item *item,
 	buf_append_str(&f.remedy, "start a member, or remove a group that is no longer used: ");
 	print_command(&f, "group rm", "");
 	json_put_u64(&f.details, "seq", g->oldest.seq);
-	finding_put_backlog(&f, consumer_status_lag(g));
+	json_put_u64(&f.details, "backlog", consumer_status_lag(g));
 	checkup_add(k, &f);
 }
 
@@ -813,7 +806,7 @@ static void report_waiting_flow(struct checkup *k, const struct walk_item *item,
 	buf_printf(&f.remedy, "%s. `thebes flow info %s%.*s` shows the reason; the flow continues when that has ended",
 		cause, options_end(name), SLICE_FMT(name));
 	json_put_text(&f.details, "flow", name);
-	finding_put_backlog(&f, lag);
+	json_put_u64(&f.details, "backlog", lag);
 	json_put_str(&f.details, "cause", cause);
 	const struct flow_backlog backlog = checkup_backlog(k, item);
 	finding_add_backlog(&f, &backlog);

@@ -35,8 +35,8 @@ void node_tasks_open(struct node *n)
 		functions_new(&(struct functions_parts) { &n->conf, n->server_name, js->catalogue, &n->workers });
 	flows_set_step(n->flows, &function_step, n->functions);
 	n->role = s3_role_new(&(struct s3_role_parts) { &n->net, &n->conf, n->host->env, n->host->arg });
-	n->connectors = connectors_new(&(struct connectors_parts) {
-		&n->conf, &n->net, &n->memory, js->catalogue, &n->workers, js->stations.groups->log, n->role });
+	n->connectors = connectors_new(
+		&(struct connectors_parts) { &n->conf, &n->net, &n->memory, js->catalogue, &n->workers, n->role });
 	n->tiers = tiers_new(&(struct tiers_parts) { &n->conf, &n->net, &js->stations, js->catalogue, n->role });
 	flows_set_connectors(n->flows, &connector_source_ops, &connector_sink_ops, n->connectors);
 	flows_set_inspector(n->flows, &connector_inspector_ops);

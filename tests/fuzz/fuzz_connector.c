@@ -13,7 +13,9 @@ static void kafka_check_round_trips(struct slice bytes)
 	struct buf stored = { 0 }, scratch = { 0 };
 	if (kafka_position_decode(&position, bytes)) {
 		kafka_position_encode(&stored, &position);
-		ASSERT(slice_eq(buf_slice(&stored), bytes));
+		const bool is_plain = bytes.p[0] == 1; /* that version is only read */
+		ASSERT(is_plain ? kafka_position_decode(&position, buf_slice(&stored))
+				: slice_eq(buf_slice(&stored), bytes));
 		buf_clear(&stored);
 	}
 	kafka_key_to_header(&stored, bytes);

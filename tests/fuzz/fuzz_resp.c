@@ -20,7 +20,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		redis_position_check(&position, &info, &gap);
 		ASSERT(redis_position_lag(&position, &info) >= -1);
 	}
-	if (redis_position_parse(slice_of(data, size), &position)) redis_position_print(&gap.text, &position, true);
+	if (redis_position_parse(slice_of(data, size), &position)) redis_position_print(&gap.text, &position);
 	buf_deinit(&gap.text);
 	return 0;
 }

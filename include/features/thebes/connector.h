@@ -42,7 +42,6 @@ struct connectors_parts {
 	struct mem_quota *memory;
 	struct catalogue *catalogue;
 	struct workers *workers;
-	const struct log *log; /* has the format level */
 	struct s3_role *role;
 };
 struct connectors *connectors_new(const struct connectors_parts *parts);

@@ -19,7 +19,6 @@ enum {
 	FLOW_HOPS_MAX = 16,
 	FLOW_TEST_MSGS_MAX = 100,
 	FLOW_LOG_LINES_MAX = 200, /* of each partition */
-	FLOW_AGGREGATION_FORMAT_LEVEL = 6,
 	FLOW_GRACE_SECONDS_DEFAULT = 5,
 	FLOW_GRACE_DAYS_MAX = 3660,
 	FLOW_AHEAD_MINUTES_MAX = 60, /* of a message's own time, after it was stored */
@@ -69,14 +68,11 @@ must_check struct json_t *flow_fields_merge(const struct object *old, const stru
 bool flow_aggregates(const struct json_t *fields);
 /* Returns the key of a field whose change makes open windows and totals invalid; NULL if there is none. */
 const char *flow_state_difference(const struct json_t *before, const struct json_t *after);
-/* Returns false with *e set if the format level lacks aggregates, or if such a change of `old` (may be NULL) has no start. */
-must_check bool flow_aggregation_allows(
-	const struct json_t *fields, const struct object *old, const struct stations *stations, struct js_error *e);
+/* Returns false with *e set if such a change of `old` (may be NULL) has no start. */
+must_check bool flow_aggregation_allows(const struct json_t *fields, const struct object *old, struct js_error *e);
 
-/* Adds what the field `naming` lacks to fields that are to replace `old` (may be NULL). Returns false with *e set if the
- * format level does not allow theirs. */
-must_check bool flow_naming_complete(
-	struct json_t *fields, const struct object *old, const struct stations *stations, struct js_error *e);
+/* Adds what the field `naming` lacks to fields that are to replace `old` (may be NULL). */
+void flow_naming_complete(struct json_t *fields, const struct object *old, struct io *io);
 /* Adds the field `naming` to the fields of a flow that lacks it, so that its names stay the same in another region. */
 void flow_naming_pin(struct json_t *fields, const struct object *o);
 /* Appends its sources and targets that are no connectors, as it names them. A newline follows each. */
@@ -86,7 +82,7 @@ uint64_t flow_naming_seed(const struct object *o, struct slice connector, struct
 /* Appends the tables of `flow recopy` for a source, given without its options, or for the sink if `connector` is empty: a JSON
  * object with the time of each request. Appends nothing if there are none. */
 void flow_recopies_print(struct buf *to, const struct object *o, struct slice connector, struct slice resource);
-/* Returns false for a flow that keeps the keys of an earlier version, which different rows or groups may share. */
+/* Returns false for a flow that was added before format level 7 and keeps keys that different rows or groups may share. */
 bool flow_has_distinct_keys(const struct object *o);
 
 enum flow_access {

@@ -8,7 +8,7 @@
 
 #define FLOW_CALL_NATS "nats" /* in the place of a connector's name */
 
-enum { FLOW_CALL_PARALLEL_DEFAULT = 16, FLOW_CALL_PARALLEL_MAX = 256, FLOW_CALL_FORMAT_LEVEL = 6 };
+enum { FLOW_CALL_PARALLEL_DEFAULT = 16, FLOW_CALL_PARALLEL_MAX = 256 };
 
 struct conf;
 struct flow_request;
@@ -31,9 +31,6 @@ void flow_request_postpone(struct flow_request *q); /* it is sent again later */
 
 /* Returns true if a status of HTTP is about the message, and not about the service. `may_be_unknown`: so is "not found". */
 bool flow_status_refuses_message(unsigned status, bool may_be_unknown);
-
-/* Returns false with *e set if the fields have a call, and the format level lacks calls. */
-must_check bool flow_call_fits_level(const struct json_t *fields, const struct stations *stations, struct js_error *e);
 
 /* The operations get the context of the connectors. `conf` is borrowed, for max_payload. */
 void flows_set_caller(struct flows *flows, const struct flow_call_ops *ops, const struct conf *conf);

@@ -22,7 +22,6 @@ enum {
 	FLOW_SOURCE_MSGS_MAX = 99,           /* in one batch of a source */
 	FLOW_VALUES_MAX = 8,                 /* expressions in one text */
 	FLOW_POSITION_BYTES_MAX = 16 * 1024, /* of a source */
-	FLOW_COMPUTED_FORMAT_LEVEL = 6,      /* of a flow's field `computed` */
 };
 
 /* Names a field of the payload that the source could not determine. A `where` that depends on it makes a dead letter. */

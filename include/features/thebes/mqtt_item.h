@@ -65,7 +65,7 @@ enum mqtt_item_flag {
 	ITEM_NO_WILL = 0x80,            /* the client has ended the connection normally */
 	ITEM_REVOKED = 0x100,           /* the user may no longer be a member of the shared subscription */
 	ITEM_DEAD_LETTER = 0x200,       /* the refused message is stored as one */
-	ITEM_PACED = 0x400,             /* the edge sends WRITTEN, which those of version 0.3 do not */
+	ITEM_PACED = 0x400,             /* the edge sends WRITTEN. Always set, because a leader of 0.6.0 reads it */
 	ITEM_NO_RESPONSES = 0x800,      /* the client gets no response topics */
 	ITEM_HUNG_UP = 0x1000,          /* the client is gone, and its publishes still wait for a quota */
 	ITEM_OUTLIVES_SESSION = 0x2000, /* a publish that is accepted even after its connection has lost the session */

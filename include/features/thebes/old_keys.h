@@ -2,7 +2,7 @@
 /* old_keys — which messages of a stream have the key against repeats of format level 5 (docs/internals/flows.md#keys). That
  * key names the stream by its id, and has no time. Part of the task module.
  *
- *   a stream of this store   all messages at level 5; afterwards those before the end of that level (thebes/upgrade.h)
+ *   a stream of this store   the messages from before the end of level 5 (thebes/upgrade.h)
  *   a restored one, a copy   those that a row of its origin table describes, with the id of the first stream */
 #ifndef THEBES_OLD_KEYS_H
 #define THEBES_OLD_KEYS_H
@@ -13,7 +13,6 @@
 
 struct json_t; /* jansson's */
 
-enum { TIMED_KEYS_FORMAT_LEVEL = 6 };
 #define OLD_KEYS_ORIGIN ((struct origin) { SLICE(".keys"), 0 })
 #define OLD_KEYS_POSITION ((struct origin_position) { 1, 1 }) /* the content of the row is its note */
 
@@ -21,7 +20,7 @@ struct old_keys {
 	uint64_t source;   /* the id in the keys; 0: no message has an old key */
 	uint64_t last_seq; /* later messages have none */
 	int64_t end_ns;    /* nor have those that were stored from this time on */
-	bool is_growing;   /* the level has not ended, so the next messages may have old keys too */
+	bool is_growing;   /* the end of level 5 is not stored yet, so the next messages may precede it too */
 };
 struct old_keys old_keys_of(const struct log *log, const struct catalogue *catalogue, const struct station *s);
 
@@ -37,8 +36,7 @@ bool origin_is_of_old_keys(struct origin origin);
 void old_keys_print(struct buf *b, const struct log *log, const struct catalogue *catalogue, const struct station *s);
 /* Reads that member, which may come from anybody. ERR_NOT_FOUND: another version has made the backup. ERR_CORRUPT. */
 must_check enum err old_keys_parse(struct old_keys *out, const struct json_t *state);
-/* Proposes the row for a stream that is being restored, if it needs one and the format level allows it. Has the errors
- * of stream_origin_begin. */
+/* Proposes the row for a stream that is being restored, if it needs one. Has the errors of stream_origin_begin. */
 must_check enum err old_keys_restore(
 	const struct log *log, const struct catalogue *catalogue, struct station *s, const struct old_keys *k);
 

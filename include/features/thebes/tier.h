@@ -37,8 +37,8 @@ void tiers_free(struct tiers *t);
 /* ---- checks on the catalogue's leader; they return false with *e set ---- */
 
 object_check_fn tier_check;
-/* Returns the key in the fields of a put if the format level has it stretched; else nothing. */
-struct slice tier_text_to_stretch(const struct log *log, const struct json_t *fields);
+/* Returns the key in the fields of a put; nothing if they have no valid one. */
+struct slice tier_text_to_stretch(const struct json_t *fields);
 void tier_secret_derive(struct slice text, uint32_t rounds, struct cipher_key *out); /* any thread */
 struct tier_stretched {
 	struct cipher_key secret;
@@ -46,8 +46,8 @@ struct tier_stretched {
 };
 /* Adds the keys of `old` to the fields of a put: no change of a tier makes an object unreadable. Both `old` and
  * `stretched`, the result for tier_text_to_stretch, may be NULL. */
-must_check bool tier_keys_complete(const struct log *log, struct json_t *fields, const struct object *old,
-	const struct tier_stretched *stretched, struct js_error *e);
+must_check bool tier_keys_complete(
+	struct json_t *fields, const struct object *old, const struct tier_stretched *stretched, struct js_error *e);
 /* `now` is NULL for a new stream. */
 must_check bool tier_config_check(const struct tiers *t, struct slice account, const struct stream_config *c,
 	const struct stream_config *now, struct js_error *e);
@@ -64,7 +64,7 @@ struct tier_leftover { /* the folder of a removed stream; borrowed for the call 
 /* Only the catalogue's leader has any. */
 void tier_leftovers_each(const struct tiers *t, void (*each)(void *arg, const struct tier_leftover *l), void *arg);
 /* Begins to delete the kept objects of the streams that this node leads, and of the leftovers that it has. Returns the number
- * of these. Does nothing below TIER_TRACKING_FORMAT_LEVEL. */
+ * of these. */
 unsigned tier_claim(struct tiers *t, struct slice account, struct slice name);
 
 /* ---- the test of a bucket: writes, reads, lists and deletes a small object ---- */

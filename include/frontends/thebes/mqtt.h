@@ -17,8 +17,6 @@
 struct api;
 struct mqtt_server;
 
-enum { MQTT_FORMAT_LEVEL = 6 };
-
 /* All borrowed until mqtt_free. */
 struct mqtt_parts {
 	const struct conf *conf; /* read again after a reload */

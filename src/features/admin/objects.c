@@ -291,8 +291,8 @@ static bool sender_may_name_owner(const struct api_request *r)
 static bool flow_fields_complete(struct api_request *r, const struct object *old, char **fields)
 {
 	json_t *parsed = json_loads(*fields, 0, NULL);
-	bool is_good = flow_aggregation_allows(parsed, old, r->api->stations, &r->error) &&
-		       flow_naming_complete(parsed, old, r->api->stations, &r->error);
+	bool is_good = flow_aggregation_allows(parsed, old, &r->error);
+	if (is_good) flow_naming_complete(parsed, old, r->api->io);
 	free(*fields);
 	*fields = json_dumps(parsed, JSON_COMPACT);
 	json_decref(parsed);
@@ -303,8 +303,7 @@ static bool tier_fields_complete(struct object_call *c, const struct object *old
 {
 	struct api_request *r = c->request;
 	json_t *parsed = json_loads(c->fields, 0, NULL);
-	bool is_good =
-		tier_keys_complete(r->api->upgrade->log, parsed, old, c->key_text.n ? &c->stretched : NULL, &r->error);
+	bool is_good = tier_keys_complete(parsed, old, c->key_text.n ? &c->stretched : NULL, &r->error);
 	free(c->fields);
 	c->fields = json_dumps(parsed, JSON_COMPACT);
 	json_decref(parsed);
@@ -398,7 +397,7 @@ static bool object_call_stretches(struct object_call *c)
 	const struct api_request *r = c->request;
 	if (!c->is_put || strcmp(r->stream, TIER_KIND) != 0) return false;
 	json_t *parsed = json_loads(c->fields, 0, NULL);
-	buf_append_slice(&c->key_text, tier_text_to_stretch(r->api->upgrade->log, parsed));
+	buf_append_slice(&c->key_text, tier_text_to_stretch(parsed));
 	json_decref(parsed);
 	if (c->key_text.n == 0) return false;
 	c->stretched.rounds = cipher_rounds_for_new_keys();

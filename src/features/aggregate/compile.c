@@ -131,7 +131,7 @@ struct aggregate *aggregate_compile(const struct aggregate_spec *spec, struct ag
 {
 	struct aggregate *a = NEW(struct aggregate);
 	a->input = expr_input_new();
-	aggregate_set_typed(a, false);
+	aggregate_set_typed(a, true);
 	a->value_use = spec->allows_lookups ? EXPR_VALUE | EXPR_WITH_LOOKUPS : EXPR_VALUE;
 	a->filter_use = spec->allows_lookups ? EXPR_CONDITION | EXPR_WITH_LOOKUPS : EXPR_CONDITION;
 	if (compile_windows(a, spec, error) && compile_zone(a, spec, error) && compile_key(a, spec, error) &&

@@ -8,7 +8,6 @@
 #include "thebes/webhook.h"
 
 enum { NAME_BYTES_MAX = 255, ADDRESS_BYTES_MAX = 254, CREDENTIAL_BYTES_MAX = 2048, OAUTH_FIELD_BYTES_MAX = 8192 };
-enum { OFFICE_FORMAT_LEVEL = 6 }; /* of Teams, PagerDuty, XOAUTH2 and lag_bytes */
 #define PAGERDUTY_URL "https://events.pagerduty.com/v2/enqueue"
 #define DAY_NS SECONDS(24 * 3600)
 
@@ -354,16 +353,6 @@ bool alert_check(struct slice name, const struct json_t *fields, struct js_error
 	bool is_valid = alert_definition_parse(&d, json_deep_copy(fields), e);
 	alert_definition_deinit(&d);
 	return is_valid;
-}
-
-unsigned alert_format_level(const char *json)
-{
-	json_t *fields = json_loads(json, 0, NULL);
-	bool is_new = json_field_is(fields, "target", "teams") || json_field_is(fields, "target", "pagerduty");
-	static const char *const keys[] = { "token_url", "client_id", "scope", "lag_bytes" };
-	for (size_t i = 0; i < COUNT_OF(keys); i++) is_new |= json_object_get(fields, keys[i]) != NULL;
-	json_decref(fields);
-	return is_new ? OFFICE_FORMAT_LEVEL : OBJECTS_FORMAT_LEVEL;
 }
 
 bool alert_state_check(struct slice name, const struct json_t *fields, struct js_error *e)

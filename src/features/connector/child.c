@@ -214,10 +214,9 @@ static bool child_open(struct driver_child *c, struct slice body, const int file
 	struct connector_definition *definition = &c->definition;
 	struct driver *d = &c->driver;
 	struct slice texts[TEXT_COUNT];
-	uint32_t role, is_computed, format_level, msg_bytes_max, has_distinct_keys;
+	uint32_t role, is_computed, msg_bytes_max, has_distinct_keys;
 	bool is_valid = frame_take_number(&body, &role) && frame_take_number(&body, &is_computed) &&
-			frame_take_number(&body, &format_level) && frame_take_number(&body, &msg_bytes_max) &&
-			frame_take_number(&body, &has_distinct_keys);
+			frame_take_number(&body, &msg_bytes_max) && frame_take_number(&body, &has_distinct_keys);
 	for (size_t i = 0; i < TEXT_COUNT; i++) is_valid = is_valid && frame_take_text(&body, &texts[i]);
 	ASSERT(is_valid);
 	json_t *fields = js_json_load_reply(texts[FIELDS]);
@@ -235,7 +234,6 @@ static bool child_open(struct driver_child *c, struct slice body, const int file
 		.cert_file = pem_file_fill(c, files[1], definition->tls_cert),
 		.key_file = pem_file_fill(c, files[2], definition->tls_key),
 		.msg_bytes_max = msg_bytes_max,
-		.format_level = format_level,
 		.has_distinct_keys = has_distinct_keys,
 		.recopies = texts[RECOPIES].n ? js_json_load_reply(texts[RECOPIES]) : NULL };
 	c->batch.msg_bytes_max = msg_bytes_max;

@@ -34,8 +34,6 @@ struct driver {
 	/* The definition's PEM texts as paths that the library can open; NULL for an empty text. */
 	const char *ca_file, *cert_file, *key_file;
 	size_t msg_bytes_max; /* of header and payload of a source's message. See driver_emit */
-	/* Of the store when the process began: an older server must be able to read a position. */
-	unsigned format_level;
 	bool has_distinct_keys; /* the flow gives no KEY_HEADER that different rows could share; older flows keep theirs */
 	/* The requests of `flow recopy`: an object with the time of each table's last one, by the origin's clock. May be NULL. */
 	struct json_t *recopies;

@@ -9,7 +9,7 @@
 
 enum connector_frame {
 	/* to the worker */
-	/* role, is_computed, level, limit of a message, has_distinct_keys; fields, resource, account, flow, id, position, and
+	/* role, is_computed, limit of a message, has_distinct_keys; fields, resource, account, flow, id, position, and
 	 * the inspection of a test */
 	CONNECTOR_OPEN = WORKER_FRAME_FIRST,
 	CONNECTOR_WRITE, /* the members of each struct flow_msg */

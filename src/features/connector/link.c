@@ -22,8 +22,6 @@ bool connector_kind_can_answer(const struct connector_kind *kind) { return kind 
 
 static void link_count(struct link *l, enum counter counter, uint64_t n) { diag_add(l->parts->net->diag, counter, n); }
 
-unsigned link_format_level(const struct link *l) { return log_identity(l->parts->log)->format_level; }
-
 void link_schedule(struct link *l)
 {
 	if (!list_is_linked(&l->step.link)) io_defer(l->io, &l->step);

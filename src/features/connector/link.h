@@ -85,7 +85,6 @@ must_check bool link_add_sample(struct link *l, struct slice payload);
 struct flow_port *link_first_port(const struct link *l);
 /* Fills an empty buffer with a text that is short, and has no secrets. */
 void link_print(const struct link *l, struct buf *to, const char *format, ...) printf_like(3, 4);
-unsigned link_format_level(const struct link *l); /* of the store: an older server must be able to read a position */
 
 void link_reject(struct link *l, size_t index, const char *format, ...) printf_like(3, 4); /* makes a dead letter */
 void link_written(struct link *l, size_t count); /* at least one; the others come again */

@@ -161,7 +161,6 @@ static void process_on_ready(struct worker *w)
 	struct buf body = { 0 };
 	buf_append_le32(&body, l->definition.role);
 	buf_append_le32(&body, l->definition.is_computed);
-	buf_append_le32(&body, link_format_level(l));
 	buf_append_le32(&body, (uint32_t)size_min(l->batch.msg_bytes_max, UINT32_MAX));
 	buf_append_le32(&body, l->has_distinct_keys);
 	for (size_t i = 0; i < COUNT_OF(texts); i++) frame_put_text(&body, texts[i]);

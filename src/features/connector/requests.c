@@ -12,19 +12,11 @@
 
 enum { CONNECTORS_PAGE_BYTES = 128 * 1024, CONNECTORS_PAGE_MAX = 100 };
 
-/* The client's node also checks the format level, because the leader may be of a version without objects. */
-bool api_rights_list_connectors(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
-{
-	const char *refusal = log_format_level_refusal(q->home->api->upgrade->log, OBJECTS_FORMAT_LEVEL);
-	rights->sender.name = sink_origin(q->msg->from).user;
-	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
-}
-
 bool api_rights_connectors(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	if (!sender_is_management(sink_origin(q->msg->from)))
 		return js_error_set(e, JS_OBJECT_DENIED, "a management user");
-	return api_rights_list_connectors(q, rights, e);
+	return api_rights_sender(q, rights, e);
 }
 
 /* NULL: the request is answered. */
@@ -78,22 +70,6 @@ void api_connector_info(struct api_request *r)
 				info, "kind_options", json_incref(json_get_field(json_array_get(kinds, i), "options")));
 	json_decref(kinds);
 	api_answer_report(r, info);
-}
-
-bool api_connector_fits_level(struct api_request *r, const char *fields)
-{
-	enum { HEADERS_FORMAT_LEVEL = 8 };
-	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, HEADERS_FORMAT_LEVEL);
-	json_t *parsed = refusal ? json_loads(fields, 0, NULL) : NULL;
-	const bool has_headers =
-		json_object_get(parsed, "headers") || json_is_string(json_object_get(parsed, "secret_headers"));
-	const char *url = json_get_text(parsed, "url"); /* the query of a webhook's URL has no options */
-	const bool has_migrations = json_object_get(json_object_get(parsed, "options"), "migrations") ||
-				    (!slice_eq_nocase(slice_first(slice_of_str(url), 4), SLICE("http")) &&
-					    (strstr(url, "?migrations=") || strstr(url, "&migrations=")));
-	json_decref(parsed);
-	if (has_migrations) return js_error_set(&r->error, JS_FORMAT_LEVEL, "the option migrations: %s", refusal);
-	return !has_headers || js_error_set(&r->error, JS_FORMAT_LEVEL, "headers of a connector: %s", refusal);
 }
 
 bool api_connector_may_go(struct api_request *r)

@@ -206,12 +206,8 @@ uint64_t flow_state_hash(const json_t *fields)
 	return hash;
 }
 
-bool flow_aggregation_allows(
-	const json_t *fields, const struct object *old, const struct stations *stations, struct js_error *e)
+bool flow_aggregation_allows(const json_t *fields, const struct object *old, struct js_error *e)
 {
-	const char *refusal = log_format_level_refusal(stations->groups->log, FLOW_AGGREGATION_FORMAT_LEVEL);
-	if (refusal && flow_aggregates(fields)) return js_error_set(e, JS_FORMAT_LEVEL, "select: %s", refusal);
-	if (!flow_expressions_fit_level(fields, stations, e)) return false; /* a restore checks them only here */
 	if (!old) return true;
 	json_t *before = flow_object_fields(old);
 	const bool starts_again = !slice_eq(json_get_slice(before, "since"), json_get_slice(fields, "since"));

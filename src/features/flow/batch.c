@@ -359,7 +359,7 @@ static struct slice output_header(
 	buf_clear(kept);
 	buf_clear(out);
 	for (size_t at = 0; header_next(given, &at, &name, &value);) {
-		if (!b->context.keeps_header_names) name = output_header_name(item, name);
+		name = output_header_name(item, name);
 		if (slice_eq(name, SLICE(FLOW_HOPS_HEADER)) || (has_own_key && slice_eq(name, SLICE(KEY_HEADER))))
 			continue;
 		if (slice_eq(name, SLICE(FLOW_BINARY_KEY_HEADER)) &&

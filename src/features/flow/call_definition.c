@@ -88,9 +88,3 @@ bool call_definition_parse(struct flow_definition *d, struct js_error *e)
 		return js_error_set(e, JS_FLOW_INVALID, "parallel must be 1 to %d", FLOW_CALL_PARALLEL_MAX);
 	return call_service_parse(c, json_slice(call), e) && (!into || call_into_parse(c, json_slice(into), e));
 }
-
-bool flow_call_fits_level(const json_t *fields, const struct stations *stations, struct js_error *e)
-{
-	const char *refusal = log_format_level_refusal(stations->groups->log, FLOW_CALL_FORMAT_LEVEL);
-	return !refusal || !json_object_get(fields, "call") || js_error_set(e, JS_FORMAT_LEVEL, "call: %s", refusal);
-}

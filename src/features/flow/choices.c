@@ -108,8 +108,7 @@ static void choices_store(struct choices *c, struct flow_run *r)
 bool choices_begin(struct flow_run *r)
 {
 	const unsigned needs = flow_expressions_needs(&r->definition, EXPRESSIONS_ROUTE);
-	const bool may_differ = needs & EXPR_NEEDS_LOOKUPS ||
-				(needs & EXPR_NEEDS_PLATFORM && expr_dialect_has_doubles(r->plan.dialect)) ||
+	const bool may_differ = needs & (EXPR_NEEDS_LOOKUPS | EXPR_NEEDS_PLATFORM) ||
 				(needs & EXPR_NEEDS_FIELDS && r->batch.context.has_schema);
 	if (r->is_settling || r->plan.choices || !may_differ) return true;
 	if (json_object_size(r->plan.targets) > 0) return false;

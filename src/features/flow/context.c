@@ -4,7 +4,6 @@
  * keys of the following items are read too. */
 #include "batch.h"
 
-#include "thebes/own_headers.h"
 #include "thebes/station_input.h"
 
 enum { SCHEMA_WAIT_MS = 10, SCHEMA_QUIET_WAITS = 200, AHEAD_WORK = 300 * 1000, DRY_RUN_WORK = 100 };
@@ -37,12 +36,7 @@ void flow_context_enter(struct flow_batch *b, const struct flow_definition *d)
 	c->source = (struct expr_source) { 0 };
 	if (c->needs & EXPR_NEEDS_LOOKUPS && c->client && !c->lookups) c->lookups = flow_lookups_new(c);
 	if (!b->input) b->input = expr_input_new();
-	if (c->stations && flow_dialect(c->stations) > c->dialect) c->dialect = flow_dialect(c->stations);
 	expr_input_set_dialect(b->input, c->dialect);
-	c->keeps_header_names =
-		c->stations && log_format_level_refusal(c->stations->groups->log, NORMAL_HEADERS_FORMAT_LEVEL);
-	expr_input_keep_header_names(b->input, c->keeps_header_names);
-	if (d->aggregation.aggregate) aggregate_set_typed(d->aggregation.aggregate, c->dialect == EXPR_DIALECT_TYPED);
 	expr_input_set_source(b->input, &c->source);
 	expr_input_set_lookup(b->input, c->lookups ? flow_lookups_get : NULL, c->lookups);
 }

@@ -22,10 +22,8 @@ typedef bool flow_expression_fn(void *arg, const struct expr *x);
 /* Returns false as soon as `each` does. */
 bool flow_expressions_each(const struct flow_definition *d, unsigned which, flow_expression_fn *each, void *arg);
 unsigned flow_expressions_needs(const struct flow_definition *d, unsigned which); /* see expr_needs */
-/* Both return false with *e set: the client may not read a bucket; a node may lack a function. */
+/* Returns false with *e set if the client may not read a bucket. */
 must_check bool flow_buckets_check(const struct flow_definition *d, struct local_client *client, struct js_error *e);
-must_check bool flow_expressions_fit_level(const json_t *fields, const struct stations *stations, struct js_error *e);
-enum expr_dialect flow_dialect(const struct stations *stations); /* the newest one that the format level allows */
 
 /* ---- context.c ---- */
 
@@ -38,13 +36,12 @@ struct flow_context {
 	struct local_client *client; /* NULL: each lookup fails its message */
 	struct io_timer *timer;      /* is started when the routing can go on */
 	/* until flow_batch_reset */
-	enum expr_dialect dialect; /* that of the format level, or an earlier one that the owner has set */
+	enum expr_dialect dialect; /* set by the owner while it settles an old plan */
 	bool ignores_schema;       /* set by the owner */
 	bool has_schema;           /* an item was routed with one */
 	bool is_waiting;           /* for the timer */
 	struct buf problem;        /* why the routing cannot go on; the batch has to be reset */
 	/* private */
-	bool keeps_header_names; /* below NORMAL_HEADERS_FORMAT_LEVEL */
 	unsigned needs, schema_wait_count;
 	struct slice bound; /* the stream of `source`, during one flow_batch_route */
 	struct expr_source source;

@@ -256,7 +256,7 @@ json_t *flow_fields_merge(const struct object *old, const json_t *change, int64_
 		slice_find(flow_place_of(json_get_slice(fields, "to")).resource, '{') < 0)
 		(void)json_object_del(fields, "computed");
 	const json_t *start = json_object_get(copy, "start");
-	if (start && slice_eq(json_slice(start), SLICE("first"))) /* earlier versions read only "all" */
+	if (start && slice_eq(json_slice(start), SLICE("first"))) /* the stored form is "all" */
 		(void)json_object_set_new(fields, "start", json_string("all"));
 	if (start && !value_is_nothing(start)) {
 		struct buf time = { 0 };

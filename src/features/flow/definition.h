@@ -101,7 +101,7 @@ bool flow_text_is_line(struct slice text);          /* of 1 to FLOW_TEXT_BYTES_M
 json_t *flow_object_fields(const struct object *o); /* the caller releases them */
 
 /* naming.c: for the fields of a flow that is added, not of one that is restored or copied. */
-void flow_naming_mark_new(json_t *fields, const struct stations *stations);
+void flow_naming_mark_new(json_t *fields);
 
 /* ---- names.c ---- */
 

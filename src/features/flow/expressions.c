@@ -63,24 +63,3 @@ bool flow_buckets_check(const struct flow_definition *d, struct local_client *cl
 	return flow_expressions_each(
 		d, EXPRESSIONS_ALL, expression_check_buckets, &(struct buckets_check) { client, e });
 }
-
-enum expr_dialect flow_dialect(const struct stations *stations)
-{
-	if (!log_format_level_refusal(stations->groups->log, EXPR_TYPED_FORMAT_LEVEL)) return EXPR_DIALECT_TYPED;
-	return log_format_level_refusal(stations->groups->log, EXPR_DOUBLES_FORMAT_LEVEL) ? EXPR_DIALECT_EXACT
-											  : EXPR_DIALECT_DOUBLES;
-}
-
-bool flow_expressions_fit_level(const json_t *fields, const struct stations *stations, struct js_error *e)
-{
-	struct flow_definition d;
-	if (flow_dialect(stations) == EXPR_DIALECT_TYPED) return true; /* no expression needs a higher level */
-	const bool is_valid = flow_definition_init(&d, fields, e);
-	const unsigned needs =
-		is_valid ? flow_expressions_needs(&d, EXPRESSIONS_ALL) | aggregate_needs(d.aggregation.aggregate) : 0;
-	flow_definition_deinit(&d);
-
-	const char *refusal = log_format_level_refusal(stations->groups->log, expr_format_level(needs));
-	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "a function or value in an expression: %s", refusal);
-	return is_valid;
-}

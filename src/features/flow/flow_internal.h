@@ -76,7 +76,6 @@ bool flow_passes_samples(const struct flow_definition *d);
 
 /* recopy.c */
 #define RECOPIES_KEY "recopies" /* in the field `naming` */
-enum { RECOPY_FORMAT_LEVEL = 8 };
 /* Returns the flow that reads the tables for `o`: that one itself, or the one that fills its station. NULL with *e set. */
 const struct object *flow_recopy_reader(const struct flows *flows, const struct object *o, struct js_error *e);
 /* Looks for the table, and then starts `done`. It is freed before `flows`. */
@@ -131,7 +130,6 @@ void flow_activity_print(struct buf *b, struct flow_activity *activity, enum flo
 
 /* ---- plan.c: what must be the same in a retry. It is the annotation of the pump ---- */
 
-enum { PLAN_TOTALS_FORMAT_LEVEL = 7 };
 enum { PLAN_TARGETS_MAX = 128, PLAN_RESENT_MAX = 128, PLAN_RANGES_MAX = 8 };
 
 struct flow_plan {
@@ -146,7 +144,7 @@ struct flow_plan {
 	uint64_t missed_count, missed_through;
 	int64_t missed_ns;         /* when the last range was added; 0: unknown */
 	json_t *totals;            /* flow_activity_totals_new; may be NULL */
-	enum expr_dialect dialect; /* in which its route is evaluated */
+	enum expr_dialect dialect; /* of its route. A plan with an old one is only settled */
 	bool is_changed;
 };
 void plan_init(struct flow_plan *p, struct slice annotation);

@@ -12,16 +12,14 @@
 #include "thebes/expr_value.h"
 #include "thebes/json_tape.h"
 #include "thebes/station_messages.h"
-#include "thebes/upgrade.h"
 #include "thebes/wire.h"
 
 bool sink_keys_init(struct sink_keys *k, const struct flows *flows, const struct station *s)
 {
-	const struct log *log = flows->stations->groups->log;
 	const struct slice name = station_stream_name(s);
 	k->source = hash_bytes(name.p, name.n, 0) >> 1;
-	k->old = old_keys_of(log, flows->catalogue, s);
-	return !k->old.is_growing || !level_end_is_due(log, flows->catalogue);
+	k->old = old_keys_of(flows->stations->groups->log, flows->catalogue, s);
+	return !k->old.is_growing;
 }
 
 static void key_append_number(struct buf *key, uint64_t number)

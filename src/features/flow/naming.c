@@ -16,8 +16,6 @@
 
 #include "thebes/js_reply.h"
 
-enum { NAMING_FORMAT_LEVEL = 6, DISTINCT_KEYS_FORMAT_LEVEL = 7 };
-
 static json_t *outside_sources_new(const json_t *fields)
 {
 	const json_t *from = json_object_get(fields, "from");
@@ -42,44 +40,28 @@ static json_t *naming_of_stored_new(const struct object *o)
 	return naming;
 }
 
-void flow_naming_mark_new(json_t *fields, const struct stations *stations)
+void flow_naming_mark_new(json_t *fields)
 {
 	ASSERT(!json_object_get(fields, FLOW_NAMING_KEY));
-	const bool makes_keys = flow_aggregates(fields) || flow_has_outside_source(fields);
-	if (makes_keys && !log_format_level_refusal(stations->groups->log, DISTINCT_KEYS_FORMAT_LEVEL))
+	if (flow_aggregates(fields) || flow_has_outside_source(fields))
 		json_field_set(fields, FLOW_NAMING_KEY, json_pack("{s:b}", FLOW_DISTINCT_KEYS_KEY, true));
 }
 
-bool flow_naming_complete(json_t *fields, const struct object *old, const struct stations *stations, struct js_error *e)
+void flow_naming_complete(json_t *fields, const struct object *old, struct io *io)
 {
-	const char *refusal = log_format_level_refusal(stations->groups->log, NAMING_FORMAT_LEVEL);
 	json_t *naming = json_object_get(fields, FLOW_NAMING_KEY);
-	if (refusal && json_object_get(naming, "seed")) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
-	if (refusal) {
-		(void)json_object_del(fields, FLOW_NAMING_KEY);
-		return true;
-	}
-
-	refusal = log_format_level_refusal(stations->groups->log, DISTINCT_KEYS_FORMAT_LEVEL);
-	if (refusal && !old && json_object_get(naming, FLOW_DISTINCT_KEYS_KEY)) /* it comes from a backup */
-		return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
-
-	refusal = log_format_level_refusal(stations->groups->log, RECOPY_FORMAT_LEVEL);
-	if (refusal && json_object_get(naming, RECOPIES_KEY)) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
-
 	if (!naming) {
 		naming = old ? naming_of_stored_new(old) : NULL;
 		const bool has_sink = flow_place_of(json_get_slice(fields, "to")).connector.n > 0;
-		if (!naming && !flow_has_outside_source(fields) && (old || !has_sink)) return true;
+		if (!naming && !flow_has_outside_source(fields) && (old || !has_sink)) return;
 		if (!naming) naming = json_object();
 		json_field_set(fields, FLOW_NAMING_KEY, naming);
 	}
-	if (!json_is_object(naming)) return true; /* flow_check refuses it */
+	if (!json_is_object(naming)) return; /* flow_check refuses it */
 	if (json_object_get(naming, "old_seed") && !json_object_get(naming, "old_sources"))
 		json_field_set(naming, "old_sources", outside_sources_new(fields));
 	if (!json_object_get(naming, "seed")) /* JavaScript and jq keep 53 bits */
-		json_field_set(naming, "seed", json_integer((json_int_t)(io_random_u64(stations->io) >> 11)));
-	return true;
+		json_field_set(naming, "seed", json_integer((json_int_t)(io_random_u64(io) >> 11)));
 }
 
 void flow_naming_pin(json_t *fields, const struct object *o)

@@ -85,6 +85,7 @@ void plan_renew(struct flow_plan *p, const struct flow_definition *d, uint64_t g
 	p->choices = NULL;
 	(void)json_array_clear(p->resent);
 	p->resent_base = 0;
+	p->dialect = EXPR_DIALECT_TYPED;
 	p->is_changed = true;
 }
 

@@ -89,18 +89,10 @@ static void flow_call_answer(struct flow_query *q)
 	api_answer_message(r, &fields); /* an audit's receivers may lack the rights */
 }
 
-/* The client's node also checks the format level, because the leader may be of a version without flows. */
 bool api_rights_flows(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
-	const char *refusal = log_format_level_refusal(q->home->api->upgrade->log, OBJECTS_FORMAT_LEVEL);
 	api_run_as_grant(q, rights);
-	return refusal ? js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal) : api_rights_sender(q, rights, e);
-}
-
-bool api_rights_flow_recopy(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
-{
-	const char *refusal = log_format_level_refusal(q->home->api->upgrade->log, RECOPY_FORMAT_LEVEL);
-	return refusal ? js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal) : api_rights_flows(q, rights, e);
+	return api_rights_sender(q, rights, e);
 }
 
 static void flow_call_retry(struct io_timer *timer)
@@ -340,29 +332,6 @@ static struct object_change flow_change_of(struct api_request *r, const struct o
 		.expected_revision = old ? old->revision : 0 };
 }
 
-enum { FLOW_MIGRATIONS_FORMAT_LEVEL = 8 };
-
-static bool place_sets_migrations(const json_t *place)
-{
-	const char *options = json_is_string(place) ? strchr(json_string_value(place), '?') : NULL;
-	return options && (strstr(options, "?migrations=") || strstr(options, "&migrations="));
-}
-
-static bool flow_fits_format_level(struct api_request *r, const json_t *fields)
-{
-	const char *refusal = log_format_level_refusal(r->api->upgrade->log, FLOW_MIGRATIONS_FORMAT_LEVEL);
-	const json_t *from = json_object_get(fields, "from");
-	bool has_migrations = place_sets_migrations(json_object_get(fields, "to"));
-	for (size_t i = 0; i < json_array_size(from); i++)
-		has_migrations |= place_sets_migrations(json_array_get(from, i));
-	if (refusal && has_migrations)
-		return js_error_set(&r->error, JS_FORMAT_LEVEL, "the option migrations: %s", refusal);
-
-	refusal = log_format_level_refusal(r->api->upgrade->log, FLOW_COMPUTED_FORMAT_LEVEL);
-	return !refusal || !json_object_get(fields, "computed") ||
-	       js_error_set(&r->error, JS_FORMAT_LEVEL, "braces in the resource of a connector: %s", refusal);
-}
-
 static bool change_only_pauses(const struct object *old, const json_t *change)
 {
 	return old && json_object_size(change) == 1 && json_object_get(change, "paused");
@@ -374,8 +343,6 @@ static bool flow_may_change(struct api_request *r, const struct object *old, jso
 	struct local_client *client = &flow_call_of(r)->query.client;
 	const bool only_pauses = change_only_pauses(old, change);
 	return flow_check(slice_of_str(r->stream), fields, &r->error) &&
-	       flow_call_fits_level(fields, r->api->stations, &r->error) && flow_fits_format_level(r, fields) &&
-	       flow_expressions_fit_level(fields, r->api->stations, &r->error) &&
 	       (!old || flow_object_allows(flows_of_api(r->api), client, old, FLOW_RUN, &r->error)) &&
 	       (only_pauses || flow_allows(flows_of_api(r->api), client, slice_of_str(r->stream), fields, FLOW_SAVE,
 				       &r->error));
@@ -444,12 +411,11 @@ static void flow_put(struct api_request *r, const struct object *old)
 	(void)json_object_del(change, "accept_loss");
 	json_t *fields = is_good ? flow_fields_merge(old, change, io_wall_ns(r->api->io)) : NULL;
 	struct slice owner = SLICE_NULL;
-	if (fields && !old) flow_naming_mark_new(fields, r->api->stations);
+	if (fields && !old) flow_naming_mark_new(fields);
 	is_good = is_good && flow_may_change(r, old, change, fields) &&
-		  flow_settle_owner(r, old, change, fields, &owner) &&
-		  flow_aggregation_allows(fields, old, r->api->stations, &r->error) &&
-		  flow_naming_complete(fields, old, r->api->stations, &r->error) &&
-		  (change_only_pauses(old, change) || flow_could_run(r, fields));
+		  flow_settle_owner(r, old, change, fields, &owner) && flow_aggregation_allows(fields, old, &r->error);
+	if (is_good) flow_naming_complete(fields, old, r->api->io);
+	is_good = is_good && (change_only_pauses(old, change) || flow_could_run(r, fields));
 	struct flow_call *c = flow_call_of(r);
 	if (!is_good) {
 		api_fail(r);

@@ -86,11 +86,9 @@ static void run_on_committed(struct task *t)
 /* Gives the pump the plan, with the present counts. */
 static void run_set_annotation(struct flow_run *r)
 {
-	const bool has_totals = !log_format_level_refusal(r->task->stations->groups->log, PLAN_TOTALS_FORMAT_LEVEL);
 	struct buf annotation = { 0 };
-	if (!has_totals && !r->plan.is_changed) return;
 	json_decref(r->plan.totals);
-	r->plan.totals = has_totals ? flow_activity_totals_new(r->activity) : NULL;
+	r->plan.totals = flow_activity_totals_new(r->activity);
 	plan_print(&annotation, &r->plan);
 	pump_set_annotation(r->pump, buf_slice(&annotation));
 	buf_deinit(&annotation);
@@ -231,7 +229,6 @@ static void run_renew_plan(struct flow_run *r)
 	destinations_clear(r);
 	plan_renew(&r->plan, &r->definition,
 		u64_max(r->generation_min, (uint64_t)io_wall_ns(r->task->stations->io) / 1000));
-	r->plan.dialect = flow_dialect(r->task->stations);
 	r->needs_settling = r->is_settling = false;
 }
 
@@ -249,18 +246,6 @@ static void run_finish(struct flow_run *r)
 	flow_batch_reset(&r->batch);
 	if (!r->plan.is_changed) run_set_annotation(r); /* a changed plan needs a commit */
 	pump_next(r->pump);
-}
-
-/* Returns false if the keys are not known yet. */
-static bool run_update_keys(struct flow_run *r, const struct station *s)
-{
-	const bool is_logged = r->keys.old.is_growing;
-	if (!sink_keys_init(&r->keys, r->flows, s)) return false;
-	if (r->keys.old.is_growing && !is_logged)
-		run_log(r, DIAG_WARN, "sends keys of format level 5, ",
-			SLICE("which another server may have used: its target may drop new messages as repeats. "
-			      "Run `thebes cluster finish-upgrade`"));
-	return true;
 }
 
 static void run_check(struct flow_run *r)
@@ -287,15 +272,15 @@ static void run_check(struct flow_run *r)
 		run_wait(r, slice_of_str(e.text));
 		return;
 	}
-	if (r->sink.port.name.n && !run_update_keys(r, s)) {
+	if (r->sink.port.name.n && !sink_keys_init(&r->keys, r->flows, s)) {
 		run_wait(r, SLICE("the catalogue has not yet stored the end of the upgrade"));
 		return;
 	}
 	bool skips_settling =
 		r->needs_settling && diag_fault(r->task->stations->diag, FAULT_bug_flow_replans_unsettled);
 	if (r->plan.generation == 0 || skips_settling) run_renew_plan(r);
-	const bool gains_dialect = !r->feeder && flow_dialect(r->task->stations) < r->plan.dialect;
-	if ((r->given_up_seq || gains_dialect) && !r->needs_settling) {
+	const bool has_old_dialect = !r->feeder && r->plan.dialect != EXPR_DIALECT_TYPED;
+	if ((r->given_up_seq || has_old_dialect) && !r->needs_settling) {
 		run_settle_next(r);
 		return;
 	}
@@ -308,7 +293,7 @@ static void run_check(struct flow_run *r)
 	r->round++;
 	stream_epochs(station_stream(s), &r->epochs);
 	run_choose_items(r);
-	if (!r->feeder) r->batch.context.dialect = r->plan.dialect;
+	if (r->is_settling) r->batch.context.dialect = r->plan.dialect;
 	if (!r->is_settling) port_find_rules(&r->sink, &r->batch);
 	if (r->is_settling) choices_replay(r);
 	if (r->feeder) feeder_begin(r->feeder);
@@ -400,8 +385,7 @@ static bool item_is_false_repeat(const struct flow_run *r, const struct flow_ite
 {
 	const int64_t unproven_ns = item_writer(item)->unproven_ns;
 	if (unproven_ns > 1) return item->time_ns > unproven_ns;
-	const bool lacks_epochs =
-		unproven_ns ? r->epochs.count == EPOCHS_MAX : stream_level_refusal(source, EPOCHS_FORMAT_LEVEL) != NULL;
+	const bool lacks_epochs = unproven_ns && r->epochs.count == EPOCHS_MAX;
 	return lacks_epochs && !stream_config(source)->is_mirror && r->msgs[item->index].is_new &&
 	       item->seq > r->queued_seq;
 }
@@ -669,7 +653,6 @@ static void run_open_pump(struct flow_run *r, const struct object *o)
 static bool run_open_aggregate(struct flow_run *r, const struct object *o, struct js_error *e)
 {
 	if (!r->definition.aggregation.aggregate) return true;
-	if (!flow_aggregation_allows(r->definition.fields, NULL, r->task->stations, e)) return false;
 	json_t *half = (r->is_inbox ? flow_fields_of_results : flow_fields_of_inputs)(r->definition.fields);
 	if (r->is_inbox) r->keys.windows = flow_windows_id(&r->definition);
 	if (r->is_inbox) r->aggregator = aggregator_new(r, &r->definition);

@@ -10,7 +10,7 @@
 /* These bounds, and the reaches, grow with a search limit above the default. */
 #define SCANS_NS SECONDS(5)
 enum { SCALE_MAX = 1000, TIME_SCALE_MAX = 10 };
-enum { REQUEST_COST = 50, SCAN_FORMAT_LEVEL = 6 };
+enum { REQUEST_COST = 50 };
 
 static struct stations *journey_stations(const struct journey *j) { return j->request->api->stations; }
 static int64_t journey_skew_ns(const struct journey *j)
@@ -112,13 +112,10 @@ static bool message_begins_trace(const struct journey *j, json_t *message)
 
 void applications_follow(struct journey *j, json_t *step)
 {
-	const struct api *a = j->request->api;
 	json_t *message = json_object_get(step, "message");
 	if (json_get_field(message, "cause")) cause_follow(j, message, json_get_flag(step, "goes_back"));
 	(void)json_object_del(message, "cause");
-	if (json_get_field(message, "error") ||
-		(a->membership && log_format_level_refusal(a->upgrade->log, SCAN_FORMAT_LEVEL)))
-		return;
+	if (json_get_field(message, "error")) return;
 	if (json_get_flag(step, "goes_forward")) scan_add_effects(j, message);
 	if (message_begins_trace(j, message))
 		scan_add(j, message,

@@ -299,11 +299,8 @@ static bool account_has_room_for_journey(const struct api_request *r)
 	return count <= TRACE_JOURNEYS_MAX;
 }
 
-/* Nodes of an earlier version do not know the calls. */
 static bool journey_check(struct api_request *r)
 {
-	const char *refusal = log_format_level_refusal(r->api->upgrade->log, LINEAGE_FORMAT_LEVEL);
-	if (refusal && r->api->membership) return js_error_set(&r->error, JS_FORMAT_LEVEL, "%s", refusal);
 	if (!r->session) return js_error_set(&r->error, JS_TRACE_DENIED, NULL);
 	if (!stations_find(r->api->stations, r->account->name, slice_of_str(r->stream)))
 		return js_error_set(&r->error, JS_STREAM_NOT_FOUND, NULL);

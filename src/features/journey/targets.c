@@ -91,7 +91,7 @@ static void targets_of_copy_to(struct target_list *t)
 	const char *name = stations_overlap(t->stations, account, subject, station_stream_name(t->source));
 	struct station *named = name ? stations_find(t->stations, account, slice_of_str(name)) : NULL;
 	if (!named) return;
-	target_add_since(t, named); /* earlier versions sent all copies there */
+	target_add_since(t, named); /* old copies were all stored there */
 	struct buf unused = { 0 };
 	const struct station *chosen =
 		t->msg ? station_choose_for_copy(named, subject, t->msg->header, t->msg->payload, &unused) : named;

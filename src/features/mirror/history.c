@@ -100,13 +100,6 @@ static struct epochs_match feed_match_epochs(const struct feed *f, const struct 
 	return match;
 }
 
-static void feed_set_epochs(struct feed *f, const struct epochs *theirs)
-{
-	const struct station *s = task_station(f->task);
-	const bool can_store = s && !stream_level_refusal(station_stream(s), EPOCHS_FORMAT_LEVEL);
-	f->session.epochs = can_store ? *theirs : (struct epochs) { 0 };
-}
-
 void feed_adopt_epochs(struct feed *f)
 {
 	f->session.is_proven = f->session.epochs.count > 0;
@@ -136,7 +129,7 @@ static bool feed_origin_is_emptied(const struct feed *f, const struct source_ans
 /* An origin that is only shorter may get the same messages again: it is a mirror, or is put back to a later copy. */
 bool feed_accept_epochs(struct feed *f, const struct source_answer *answer)
 {
-	feed_set_epochs(f, &answer->epochs);
+	f->session.epochs = answer->epochs;
 	const struct epochs_match match = feed_match_epochs(f, &f->session.epochs);
 	if (match.has_diverged) {
 		if (match.is_proven || f->session.identity == f->origin.identity)
@@ -163,7 +156,7 @@ bool feed_accept_epochs(struct feed *f, const struct source_answer *answer)
 bool feed_follow_epochs(struct feed *f, const struct epochs *theirs)
 {
 	const uint64_t known_seq = f->session.epochs.last_seq;
-	feed_set_epochs(f, theirs);
+	f->session.epochs = *theirs;
 	const struct epochs_match match = feed_match_epochs(f, &f->session.epochs);
 	if (f->session.epochs.last_seq < known_seq || match.has_diverged ||
 		(match.is_proven && match.shared_seq < f->received.position))

@@ -82,27 +82,9 @@ static bool request_check_take_over(struct api_request *r)
 	return true;
 }
 
-/* Earlier versions cannot read the configuration of such a source. */
-enum { CROSSING_TRANSFORMS_FORMAT_LEVEL = 8 };
-
-static bool source_has_crossing_transforms(const struct stream_source *s)
-{
-	struct slice filters[SOURCE_TRANSFORMS_MAX];
-	size_t pair[2];
-	for (size_t i = 0; i < s->transform_count; i++)
-		filters[i] = slice_of_str(s->transforms[i].src ? s->transforms[i].src : ">");
-	return s->transform_count > 1 && subjects_overlap(filters, s->transform_count, pair);
-}
-
 bool api_check_sources(struct api_request *r, const struct station *s)
 {
 	const struct source_lookup lookup = { source_find_config, r, r->api->stations->domain };
-	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, SOURCES_FORMAT_LEVEL);
-	if (r->config.source_count && refusal) return js_error_set(&r->error, JS_FORMAT_LEVEL, "%s", refusal);
-	refusal = log_format_level_refusal(r->api->stations->groups->log, CROSSING_TRANSFORMS_FORMAT_LEVEL);
-	for (size_t i = 0; refusal && i < r->config.source_count; i++)
-		if (source_has_crossing_transforms(&r->config.sources[i]))
-			return js_error_set(&r->error, JS_FORMAT_LEVEL, "%s", refusal);
 	for (size_t i = 0; i < r->config.source_count; i++)
 		if (stream_name_is_of_inbox(slice_of_str(r->config.sources[i].name)))
 			return js_error_set(&r->error, JS_SOURCE_DENIED, "the inbox of a flow cannot be copied");

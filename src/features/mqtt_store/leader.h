@@ -130,7 +130,6 @@ struct mqtt_session {
 	struct mqtt_node *node; /* borrowed; NULL: offline */
 	bool is_resumed, was_present, has_overflowed;
 	bool has_hung_up;  /* its connection only publishes: shared subscriptions pass it over */
-	bool is_paced;     /* its edge reports what the socket has taken */
 	bool is_responder; /* it has a connection that gets response topics */
 	uint16_t window;
 	uint32_t expiry_s;
@@ -405,9 +404,6 @@ void mqtt_suspect_ids_tick(struct mqtt_leader *l);
 
 /* ---- roles.c ---- */
 
-bool mqtt_has_level_7(const struct mqtt_leader *l); /* the store may have the fields of that format level */
-struct slice mqtt_login_role(
-	const struct mqtt_leader *l, const struct mqtt_item *connect); /* borrowed from `connect` */
 /* Returns the session that a FRAME_MQTT_CONNECT continues, or NULL. The empty `name` gets its name, or that for a new one. */
 struct mqtt_session *mqtt_session_of_login(struct mqtt_leader *l, const struct mqtt_item *connect, struct buf *name);
 void mqtt_session_set_role(struct mqtt_leader *l, struct mqtt_session *s, struct slice role);

@@ -388,7 +388,7 @@ void mqtt_publish_will(struct mqtt_leader *l, struct mqtt_session *s)
 	if (is_valid && will_is_allowed(l, s->will->owner, frame.subject)) {
 		diag_count(l->stores->diag, COUNTER_mqtt_wills);
 		will_apply_limits(l, &frame);
-		frame.session = mqtt_has_level_7(l) ? s->number : 0; /* No Local holds for a will too (MQTT-3.8.3-3) */
+		frame.session = s->number; /* No Local holds for a will too (MQTT-3.8.3-3) */
 		mqtt_publish_accept(l, NULL, &frame, (struct mqtt_requester) { 0 });
 	} else {
 		diag_count(l->stores->diag, COUNTER_mqtt_refused);

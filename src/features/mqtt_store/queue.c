@@ -337,7 +337,7 @@ static void queue_send(struct mqtt_leader *l, struct mqtt_session *s, struct mqt
 {
 	const struct mqtt_session *group = mqtt_session_find(l, e->group);
 	const bool is_repeated = e->qos && e->position <= s->queue.sent_position;
-	const uint64_t passed_bytes = s->queue.passed_bytes + (e->qos && s->is_paced ? entry_weight(e) : 0);
+	const uint64_t passed_bytes = s->queue.passed_bytes + (e->qos ? entry_weight(e) : 0);
 	const bool needs_report = passed_bytes / REPORT_EVERY_BYTES > s->queue.passed_bytes / REPORT_EVERY_BYTES;
 	ASSERT(s->is_resumed && !e->is_sent && e->batch <= l->store.committed);
 	mqtt_suspect_ids_on_sent(s, e);

@@ -3,6 +3,8 @@
  * packets over a new connection, so each request may come twice. */
 #include "leader.h"
 
+#include "thebes/auth_principal.h"
+
 static void request_close(struct mqtt_node *node, const struct mqtt_item *frame, enum mqtt_reason why)
 {
 	mqtt_link_put(&node->connection,
@@ -31,7 +33,6 @@ static void request_resume(struct mqtt_leader *l, struct mqtt_session *s, const 
 	s->is_resumed = true;
 	s->batch = mqtt_store_batch(l)->number;
 	s->window = request_window(frame);
-	s->is_paced = frame->flags & ITEM_PACED;
 	mqtt_session_set_responder(s, !(frame->flags & ITEM_NO_RESPONSES));
 	request_note_hangup(s, frame);
 	s->queue.unknown_position = 0;
@@ -63,7 +64,7 @@ static struct mqtt_session *request_take_session(
 	if (!s && frame->expiry_s && !mqtt_leader_has_room(l, frame->name.n + frame->payload.n)) return NULL;
 	const bool was_present = s != NULL;
 	if (!s) s = mqtt_session_new(l, ++l->store.last_id, name);
-	mqtt_session_set_role(l, s, mqtt_login_role(l, frame));
+	mqtt_session_set_role(l, s, principal_tag(frame->user));
 	s->was_present = was_present;
 	s->expiry_s = (uint32_t)frame->expiry_s;
 	s->window = request_window(frame);

@@ -1,23 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tokens and JWTs with one name can have different rights, and one login must not get the queue of another. So a
  * session also has a role: the tag of its principal (thebes/auth_principal.h). The first session of a user and
- * client id has the plain name, as in earlier versions. Those of further roles have the principal in the place of
+ * client id has the plain name. Those of further roles have the principal in the place of
  * the user. */
 #include "leader.h"
 
 #include "thebes/auth_jwt.h"
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_principal.h"
-
-bool mqtt_has_level_7(const struct mqtt_leader *l)
-{
-	return !log_format_level_refusal(l->stores->stations->groups->log, 7);
-}
-
-struct slice mqtt_login_role(const struct mqtt_leader *l, const struct mqtt_item *connect)
-{
-	return mqtt_has_level_7(l) ? principal_tag(connect->user) : SLICE_NULL;
-}
 
 void mqtt_session_set_role(struct mqtt_leader *l, struct mqtt_session *s, struct slice role)
 {
@@ -44,7 +34,7 @@ static bool session_filters_are_allowed(const struct mqtt_session *s, const stru
 	return are_allowed;
 }
 
-/* A session of an earlier version has no role, and the tag of a JWT changes with each of its permissions. Such a session
+/* A session from before format level 7 has no role, and the tag of a JWT changes with each of its permissions. Such a session
  * passes to a login that may receive all that it has subscribed to. That of a provider's role never does. */
 static bool session_may_pass_to(const struct mqtt_leader *l, const struct mqtt_session *s, struct slice grant)
 {
@@ -59,7 +49,7 @@ static bool session_may_pass_to(const struct mqtt_leader *l, const struct mqtt_s
 
 struct mqtt_session *mqtt_session_of_login(struct mqtt_leader *l, const struct mqtt_item *connect, struct buf *name)
 {
-	const struct slice role = mqtt_login_role(l, connect);
+	const struct slice role = principal_tag(connect->user);
 	const ptrdiff_t user_bytes = slice_find(connect->name, 0);
 	ASSERT(user_bytes >= 0 && name->n == 0);
 	buf_append_slice(name, slice_first(connect->name, (size_t)user_bytes));

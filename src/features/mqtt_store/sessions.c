@@ -61,7 +61,6 @@ void mqtt_session_free(struct mqtt_leader *l, struct mqtt_session *s)
 void mqtt_session_record(struct mqtt_leader *l, const struct mqtt_session *s, unsigned flags)
 {
 	const struct mqtt_will *will = s->will ? s->will : &(const struct mqtt_will) { 0 };
-	const bool has_level_7 = mqtt_has_level_7(l);
 	(void)mqtt_store_put(
 		l, &(struct mqtt_item) { RECORD_MQTT_SESSION, .session = s->number, .name = s->name,
 			   .node = s->node ? s->node->id : 0, .connection = s->connection, .expiry_s = s->expiry_s,
@@ -69,8 +68,7 @@ void mqtt_session_record(struct mqtt_leader *l, const struct mqtt_session *s, un
 			   .flags = flags | (s->was_present ? ITEM_PRESENT : 0), .user = will->owner,
 			   .subject = buf_slice(&s->role), .payload = will->frame, .delay_s = will->delay_s,
 			   .message = s->suspect_ids.count ? s->suspect_ids.after : 0, .id = s->suspect_ids.count,
-			   .window = has_level_7 ? s->window : 0,
-			   .request = has_level_7 ? s->queue.sent_position - s->queue.begun_position : 0 });
+			   .window = s->window, .request = s->queue.sent_position - s->queue.begun_position });
 }
 
 void mqtt_session_bind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t node, uint64_t connection)

@@ -45,8 +45,7 @@ struct old_keys old_keys_of(const struct log *log, const struct catalogue *catal
 			.source = station_group(s), .last_seq = ORIGIN_SEQ_MAX, .end_ns = end.time_ns
 		};
 	}
-	if (log_identity(log)->format_level != TIMED_KEYS_FORMAT_LEVEL - 1 && !level_end_is_due(log, catalogue))
-		return (struct old_keys) { 0 };
+	if (!level_end_is_due(log, catalogue)) return (struct old_keys) { 0 };
 	return (struct old_keys) {
 		.source = station_group(s), .last_seq = station_applied_seq(s), .end_ns = INT64_MAX, .is_growing = true
 	};
@@ -82,7 +81,6 @@ enum err old_keys_restore(
 	const struct origin_request request = {
 		.origin = OLD_KEYS_ORIGIN, .to = OLD_KEYS_POSITION, .mode = ORIGIN_COPIES, .note = old_keys_note(k)
 	};
-	if (log_format_level_refusal(log, ORIGINS_FORMAT_LEVEL)) return OK;
 	if (!k->source && !old_keys_of(log, catalogue, s).source) return OK;
 	enum err e = stream_origin_begin(stream, 0, 0);
 	if (e == OK) stream_origin_end(stream, &request, NULL);

@@ -465,13 +465,10 @@ static void pump_create(struct pump *p, struct station *s)
 static void pump_open(struct pump *p, struct station *s)
 {
 	struct consumer *c = consumers_find(station_consumers(s), p->options.consumer);
-	const char *refusal = log_format_level_refusal(p->task->stations->groups->log, ORIGINS_FORMAT_LEVEL);
 	struct pump_record stored;
 	bool is_owned = c && pump_record_parse(consumer_annotation(c), &stored);
 	if (!pump_check_rights(p)) return;
-	if (refusal) {
-		task_pause(p->task, "%s", refusal);
-	} else if (is_owned && tasks_are_behind(p->task->tasks, stored.catalogue_index)) {
+	if (is_owned && tasks_are_behind(p->task->tasks, stored.catalogue_index)) {
 		pump_resume(p, RETRY_NS);
 	} else if (is_owned ? stored.epoch == p->options.epoch : c && consumer_awaits_pump(c)) {
 		pump_set_annotation(p, pump_annotation_of(c));

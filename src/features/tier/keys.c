@@ -131,25 +131,22 @@ static void tier_fields_set_keys(json_t *fields, const struct tier_keys *k)
 	buf_deinit(&text);
 }
 
-struct slice tier_text_to_stretch(const struct log *log, const json_t *fields)
+struct slice tier_text_to_stretch(const json_t *fields)
 {
 	const struct slice text = json_slice(json_object_get(fields, "encryption_key"));
-	return tier_text_is_key(text) && !log_format_level_refusal(log, CIPHER_ROUNDS_FORMAT_LEVEL) ? text : SLICE_NULL;
+	return tier_text_is_key(text) ? text : SLICE_NULL;
 }
 
-/* A stretched key is also kept with one round, for the objects that an earlier level has encrypted with it. */
-bool tier_keys_complete(const struct log *log, json_t *fields, const struct object *old,
-	const struct tier_stretched *stretched, struct js_error *e)
+/* A stretched key is also kept with one round, for the objects that were encrypted with it before it was stretched. */
+bool tier_keys_complete(
+	json_t *fields, const struct object *old, const struct tier_stretched *stretched, struct js_error *e)
 {
 	struct tier_keys keys = { 0 };
 	tier_fields_keep_keys(fields, old);
 	if (stretched) tier_keys_add(&keys, stretched->secret.bytes);
 	const char *problem = tier_keys_add_fields(&keys, fields);
-	const unsigned level = keys.count > TIER_KEYS_MAX / 2 ? CIPHER_ROUNDS_FORMAT_LEVEL : TIER_KEYS_FORMAT_LEVEL;
-	const char *refusal = keys.count ? log_format_level_refusal(log, level) : NULL;
 	tier_fields_set_keys(fields, &keys);
 	if (stretched) json_field_set(fields, "key_rounds", json_integer(stretched->rounds));
 	tier_keys_deinit(&keys);
-	if (problem) return js_error_set(e, JS_OBJECT_INVALID, "%s", problem);
-	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
+	return !problem || js_error_set(e, JS_OBJECT_INVALID, "%s", problem);
 }

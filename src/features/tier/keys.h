@@ -7,7 +7,7 @@
 
 #include "thebes/cipher.h"
 
-enum { TIER_KEYS_FORMAT_LEVEL = 6, TIER_KEY_ID_BYTES = 8 };
+enum { TIER_KEY_ID_BYTES = 8 };
 enum { TIER_KEYS_MAX = 512 }; /* a stretched key counts twice */
 
 struct tier_key {

@@ -155,7 +155,6 @@ static void mover_committed(struct stream_req *r)
 static void mover_propose(
 	struct mover *m, struct stream *s, enum tier_op op, const struct tier_object *o, struct slice more)
 {
-	ASSERT(op < TIER_TRACK || tiers_can_track(m->tiers));
 	m->req = (struct stream_req) { .done = mover_committed };
 	m->op = op;
 	mover_enter(m, op == TIER_ANNOUNCE ? MOVER_ANNOUNCING : MOVER_COMMITTING);
@@ -168,21 +167,9 @@ static void mover_propose_term(struct mover *m, struct stream *s, enum tier_op o
 	mover_propose(m, s, op, &(struct tier_object) { .first = 1, .last = 1, .term = m->term }, SLICE_NULL);
 }
 
-static bool mover_tracks(const struct mover *m, const struct tier_state *state)
-{
-	return state->tracked_term && tiers_can_track(m->tiers);
-}
-
 void mover_announce(struct mover *m, struct stream *s)
 {
-	struct tier_state state;
-	stream_tier_state(s, &state);
-	if (mover_tracks(m, &state)) {
-		mover_propose(m, s, TIER_ANNOUNCE, &m->upload.object, SLICE_NULL);
-		return;
-	}
-	mover_enter(m, MOVER_ANNOUNCING);
-	m->upload.is_announced = true;
+	mover_propose(m, s, TIER_ANNOUNCE, &m->upload.object, SLICE_NULL);
 }
 
 void mover_commit(struct mover *m, enum tier_op op, const struct tier_object *o)
@@ -370,13 +357,12 @@ static bool mover_end_announced(struct mover *m, struct stream *s, const struct 
 	return m->phase != MOVER_IDLE;
 }
 
-static bool mover_forget(struct mover *m, struct stream *s, const struct tier_state *state, size_t count_min)
+static bool mover_forget(struct mover *m, struct stream *s, size_t count_min)
 {
 	struct tier_object done[TIER_FORGOTTEN_MAX];
 	struct buf more = { 0 };
 	if (disposal_done_count(&m->disposal) < count_min) return false;
 	size_t count = disposal_take_done(&m->disposal, done);
-	if (!mover_tracks(m, state)) return false;
 	for (size_t i = 1; i < count; i++) tier_object_encode(&more, &done[i]);
 	mover_propose(m, s, TIER_FORGET, &done[0], buf_slice(&more));
 	buf_deinit(&more);
@@ -386,7 +372,6 @@ static bool mover_forget(struct mover *m, struct stream *s, const struct tier_st
 /* Proposes the next record about which objects are this stream's. */
 static bool mover_track(struct mover *m, struct stream *s, const struct tier_state *state)
 {
-	if (!tiers_can_track(m->tiers)) return mover_forget(m, s, state, 1);
 	if (!state->tracked_term) {
 		mover_propose_term(m, s, TIER_TRACK);
 	} else if (m->disposal.claimed.n) {
@@ -396,7 +381,7 @@ static bool mover_track(struct mover *m, struct stream *s, const struct tier_sta
 		m->is_claim_requested = false;
 		mover_propose_term(m, s, TIER_CLAIM);
 	} else {
-		return mover_end_announced(m, s, state) || mover_forget(m, s, state, TIER_FORGOTTEN_MAX);
+		return mover_end_announced(m, s, state) || mover_forget(m, s, TIER_FORGOTTEN_MAX);
 	}
 	return true;
 }
@@ -409,7 +394,7 @@ static void mover_choose(struct mover *m, struct stream *s, const struct tier_st
 	m->examines_first = !m->examines_first;
 	if (m->examines_first && mover_examine(m, s, state)) return;
 	if (!mover_add(m, s, state) && !m->examines_first) (void)mover_examine(m, s, state);
-	if (m->phase == MOVER_IDLE) (void)mover_forget(m, s, state, 1);
+	if (m->phase == MOVER_IDLE) (void)mover_forget(m, s, 1);
 }
 
 static void mover_step(struct mover *m)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Deletes the objects of a removed stream. Only its replicas have their names, so each node with a replica does that. From
- * format level 6 on it keeps the names in a file of the store until it has finished.
+/* Deletes the objects of a removed stream. Only its replicas have their names, so each node with a replica does that. It
+ * keeps the names in a file of the store until it has finished.
  *
  * The first listing of the folder looks for a rival. The later ones delete, and are repeated for uploads that arrive late. */
 #include "remains.h"
@@ -22,7 +22,7 @@ struct removal {
 	struct cleaner cleaner;
 	unsigned listings; /* that have ended */
 	uint64_t list_at_ns;
-	bool has_file, has_problem;
+	bool has_problem;
 	struct tier_job *write; /* borrowed */
 };
 
@@ -143,7 +143,7 @@ static void removal_step(struct tiers *t, struct removal *r)
 	bool has_tier = object_find(t->parts.catalogue, SLICE(TIER_KIND), r->remains.account, r->remains.tier);
 	if (!has_tier || (is_idle && r->listings > COUNT_OF(pause_after_listing_ns))) {
 		if (r->write) return;
-		if (r->has_file) file_change_start(t, r->group, NULL);
+		file_change_start(t, r->group, NULL);
 		removal_free(r);
 		return;
 	}
@@ -191,10 +191,7 @@ void tier_removals_add(struct tiers *t, const struct station *station)
 	stream_list_objects(s, map_get(&t->movers, map_key_u64(&group)), &objects);
 	remains_encode(&bytes, &remains, (void *)objects.p, objects.n / sizeof(struct tier_object));
 	struct removal *r = objects.n ? removal_new(t, group, &bytes) : NULL;
-	if (r && tiers_can_track(t)) {
-		r->has_file = true;
-		file_change_start(t, group, r);
-	}
+	if (r) file_change_start(t, group, r);
 	buf_deinit(&objects);
 	buf_deinit(&bytes);
 }
@@ -214,10 +211,7 @@ static void removal_load(struct tiers *t, uint64_t group)
 	struct buf name = { 0 }, bytes = { 0 };
 	buf_printf(&name, FILE_PREFIX "%llu", (unsigned long long)group);
 	enum err e = store_file_read(t->io, log_dir(tiers_log(t)), buf_str(&name), &bytes);
-	struct removal *r = e == OK ? removal_new(t, group, &bytes) : NULL;
-	if (r) {
-		r->has_file = true;
-	} else {
+	if (e != OK || !removal_new(t, group, &bytes)) {
 		diag_line(t->diag, DIAG_WARN,
 			"%s/%s cannot be read: the objects of a removed stream may be kept; see `thebes doctor`",
 			log_dir(tiers_log(t)), buf_str(&name));

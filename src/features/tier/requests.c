@@ -122,12 +122,7 @@ static void tier_claim_gathered(struct api_request *r, json_t *nodes, json_t *mi
 
 void api_tier_claim(struct api_request *r)
 {
-	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, TIER_TRACKING_FORMAT_LEVEL);
 	if (!request_tier(r)) return;
-	if (refusal) {
-		api_refuse(r, JS_FORMAT_LEVEL, refusal);
-		return;
-	}
 	json_t *account = json_stringn_nocheck((const char *)r->account->name.p, r->account->name.n);
 	api_gather_report(
 		r, "tier_claim", json_pack("{s:o,s:s}", "account", account, "name", r->stream), tier_claim_gathered);

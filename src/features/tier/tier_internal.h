@@ -52,7 +52,6 @@ struct tier_job {
 };
 void tier_job_submit(struct tiers *t, struct tier_job *j);
 static inline struct log *tiers_log(const struct tiers *t) { return t->parts.stations->groups->log; }
-bool tiers_can_track(const struct tiers *t); /* the store has TIER_TRACKING_FORMAT_LEVEL */
 struct ownership tier_ownership(const struct tiers *t, const struct stream *s); /* of a replica, before an inventory */
 void tiers_on_stream_removed(void *tiers, void *station);
 /* Appends "BUCKET/PREFIX/CLUSTER/". */

@@ -31,11 +31,6 @@ void tier_job_submit(struct tiers *t, struct tier_job *j)
 
 /* ---- ownership ---- */
 
-bool tiers_can_track(const struct tiers *t)
-{
-	return !log_format_level_refusal(tiers_log(t), TIER_TRACKING_FORMAT_LEVEL);
-}
-
 struct ownership tier_ownership(const struct tiers *t, const struct stream *s)
 {
 	struct group_status group;
@@ -52,7 +47,7 @@ struct ownership tier_ownership(const struct tiers *t, const struct stream *s)
 
 unsigned tier_claim(struct tiers *t, struct slice account, struct slice name)
 {
-	if (t->is_closed || !tiers_can_track(t)) return 0;
+	if (t->is_closed) return 0;
 	return movers_claim(t, account, name) + folders_claim(t, account, name);
 }
 
@@ -185,10 +180,6 @@ static const char *tier_config_problem(const struct stream_config *c, const stru
 bool tier_config_check(const struct tiers *t, struct slice account, const struct stream_config *c,
 	const struct stream_config *now, struct js_error *e)
 {
-	/* Earlier versions do not serve a stream with any of the keys, whatever its value is. */
-	const char *refusal = log_format_level_refusal(tiers_log(t), TIER_FORMAT_LEVEL);
-	if (refusal && c->metadata && strstr(c->metadata, "\"" TIER_KEY))
-		return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 	const char *problem = tier_config_problem(c, now), *name = c->stages.tier.name;
 	if (problem) return js_error_set(e, JS_STREAM_CONFIG, "%s", problem);
 	return !*name || (now && stream_config_is_tiered(now)) ||

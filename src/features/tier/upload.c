@@ -130,7 +130,6 @@ static void pack_job_done(struct tier_job *base)
 	m->upload.bytes = j->bytes;
 	j->bytes = (struct buf) { 0 };
 	mover_announce(m, s);
-	upload_step(m, s);
 }
 
 static void pack_job_deinit(struct tier_job *base)

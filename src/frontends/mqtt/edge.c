@@ -162,7 +162,7 @@ static void edge_repeat(struct mqtt_edge *e, struct mqtt_request *q)
 	mqtt_link_put(&e->link, &frame);
 }
 
-/* The counts are totals, so a lost report or a new leader loses nothing. A leader of version 0.3 ignores the frame. */
+/* The counts are totals, so a lost report or a new leader loses nothing. */
 static void edge_report_traffic(struct mqtt_edge *e)
 {
 	const uint64_t packets = e->traffic[TRAFFIC_PACKETS_IN] + e->traffic[TRAFFIC_PACKETS_OUT];
@@ -268,14 +268,10 @@ static bool edge_has_stale_link(const struct mqtt_edge *e)
 
 static void edge_connect(struct mqtt_edge *e)
 {
-	const struct stations *stations = e->account->stores->stations;
-	const char *refusal = log_format_level_refusal(stations->groups->log, MQTT_FORMAT_LEVEL);
 	const struct station *store = mqtt_account_store(e->account);
 	const uint64_t leader = edge_find_leader(e, store);
-	if (!refusal && store && station_listed_config(store)->frozen_settings)
-		refusal = "it is a read-only copy of a region";
-	if (refusal) {
-		mqtt_account_warn(e->account, "clients are refused: %s", refusal);
+	if (store && station_listed_config(store)->frozen_settings) {
+		mqtt_account_warn(e->account, "clients are refused: it is a read-only copy of a region");
 		edge_drop_all(e, MQTT_UNAVAILABLE);
 	} else if (leader) {
 		e->store_group = station_group(store);

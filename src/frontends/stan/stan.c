@@ -8,7 +8,6 @@
 #include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/js_json.h"
-#include "thebes/log.h"
 #include "thebes/membership.h"
 
 #define TICK_NS MILLIS(100)
@@ -164,12 +163,8 @@ static void request_check(struct stan_account *a, const struct msg *m, enum stan
 	const struct stan_request *q, struct buf *error)
 {
 	const struct auth_session *user = sink_origin(m->from).session;
-	struct stations *stations = a->stan->parts.stations;
-	const char *refusal = log_format_level_refusal(stations->groups->log, OBJECTS_FORMAT_LEVEL);
 	if (m->payload.n > REQUEST_BYTES_MAX) {
 		buf_append_str(error, verb == STAN_PING ? STAN_UNKNOWN_CLIENT : stan_malformed_text(verb));
-	} else if (verb == STAN_CONNECT && refusal) {
-		buf_printf(error, "stan: %s", refusal);
 	} else if (verb == STAN_SUBSCRIBE && !auth_may_read_channel(user, &channel_get(a, q->channel)->rights)) {
 		stan_denial_print(error, user, "read", q->channel);
 	} else if (verb == STAN_CONNECT || verb == STAN_SUBSCRIBE) {

@@ -8,7 +8,5 @@
 
 /* Returns false, with r->error set, if a flow uses the connector that the request deletes. */
 bool api_connector_may_go(struct api_request *r);
-/* Returns false with r->error set if the format level lacks one of these fields, which are JSON. */
-bool api_connector_fits_level(struct api_request *r, const char *fields);
 
 #endif

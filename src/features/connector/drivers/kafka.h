@@ -27,7 +27,7 @@ struct rdkafka {
 	RDKAFKA_FUNCTIONS(LIBRARY_POINTER)
 };
 
-enum { KAFKA_PARTITIONS_MAX = 2000, KAFKA_DELIVERY_S = 30, KAFKA_FINGERPRINTS_FORMAT_LEVEL = 6 };
+enum { KAFKA_PARTITIONS_MAX = 2000, KAFKA_DELIVERY_S = 30 };
 
 /* The last record that was read from a partition. A topic that is created again has the same offsets, but another record. */
 struct kafka_fingerprint {
@@ -38,7 +38,6 @@ struct kafka_fingerprint {
 struct kafka_position {
 	uint32_t cluster; /* a checksum of the cluster's id */
 	size_t count;
-	bool stores_fingerprints; /* of as many partitions as fit */
 	int64_t offsets[KAFKA_PARTITIONS_MAX];
 	struct kafka_fingerprint fingerprints[KAFKA_PARTITIONS_MAX];
 };

@@ -17,7 +17,6 @@ static bool position_take(struct driver *d, struct slice stored, bool *is_foreig
 	*is_foreign = stored.n && k->position.cluster != cluster;
 	if (*is_foreign) k->position.count = 0;
 	k->position.cluster = cluster;
-	k->position.stores_fingerprints = d->format_level >= KAFKA_FINGERPRINTS_FORMAT_LEVEL;
 	return true;
 }
 

@@ -6,7 +6,7 @@
 
 /* ---- the position ---- */
 
-/* Version 1: the version, the cluster's checksum, and an offset for each partition.
+/* Version 1, which is only read: the version, the cluster's checksum, and an offset for each partition.
  * Version 2: the number of partitions comes before the offsets. Behind them, each of the first partitions has the distance
  * from its fingerprint's record to its offset (0: no fingerprint), and the fingerprint's digest. */
 enum {
@@ -23,14 +23,14 @@ _Static_assert(HEAD_BYTES + COUNT_BYTES + OFFSET_BYTES * KAFKA_PARTITIONS_MAX <=
 static size_t position_fingerprint_count(const struct kafka_position *position)
 {
 	const size_t room = FLOW_POSITION_BYTES_MAX - HEAD_BYTES - COUNT_BYTES - OFFSET_BYTES * position->count;
-	return position->stores_fingerprints ? size_min(position->count, room / FINGERPRINT_BYTES) : 0;
+	return size_min(position->count, room / FINGERPRINT_BYTES);
 }
 
 void kafka_position_encode(struct buf *to, const struct kafka_position *position)
 {
-	buf_append_byte(to, position->stores_fingerprints ? FINGERPRINTS_VERSION : PLAIN_VERSION);
+	buf_append_byte(to, FINGERPRINTS_VERSION);
 	buf_append_le32(to, position->cluster);
-	if (position->stores_fingerprints) buf_append_le32(to, (uint32_t)position->count);
+	buf_append_le32(to, (uint32_t)position->count);
 	for (size_t i = 0; i < position->count; i++) buf_append_le64(to, (uint64_t)position->offsets[i]);
 	for (size_t i = 0; i < position_fingerprint_count(position); i++) {
 		const struct kafka_fingerprint *fingerprint = &position->fingerprints[i];
@@ -44,15 +44,15 @@ void kafka_position_encode(struct buf *to, const struct kafka_position *position
 bool kafka_position_decode(struct kafka_position *position, struct slice bytes)
 {
 	if (bytes.n < HEAD_BYTES || (bytes.p[0] != PLAIN_VERSION && bytes.p[0] != FINGERPRINTS_VERSION)) return false;
-	position->stores_fingerprints = bytes.p[0] == FINGERPRINTS_VERSION;
-	const size_t head_bytes = HEAD_BYTES + (position->stores_fingerprints ? COUNT_BYTES : 0);
+	const bool has_fingerprints = bytes.p[0] == FINGERPRINTS_VERSION;
+	const size_t head_bytes = HEAD_BYTES + (has_fingerprints ? COUNT_BYTES : 0);
 	if (bytes.n < head_bytes) return false;
 	const struct slice rest = slice_from(bytes, head_bytes);
-	const size_t count = position->stores_fingerprints ? le32_get(bytes.p + HEAD_BYTES) : rest.n / OFFSET_BYTES;
+	const size_t count = has_fingerprints ? le32_get(bytes.p + HEAD_BYTES) : rest.n / OFFSET_BYTES;
 	if (count > KAFKA_PARTITIONS_MAX) return false;
 	position->cluster = le32_get(bytes.p + 1);
 	position->count = count;
-	const size_t fingerprint_count = position_fingerprint_count(position);
+	const size_t fingerprint_count = has_fingerprints ? position_fingerprint_count(position) : 0;
 	if (rest.n != OFFSET_BYTES * count + FINGERPRINT_BYTES * fingerprint_count) return false;
 	for (size_t i = 0; i < count; i++) {
 		const int64_t offset = (int64_t)le64_get(rest.p + OFFSET_BYTES * i);

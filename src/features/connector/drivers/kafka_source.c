@@ -123,7 +123,7 @@ static bool record_compare(struct driver *d, size_t partition)
 	struct kafka_fingerprint *fingerprint = &k->position.fingerprints[partition];
 	if (fingerprint->end == 0) {
 		*fingerprint = found;
-		k->has_moved |= k->position.stores_fingerprints;
+		k->has_moved = true;
 	}
 	if (found.end < fingerprint->end || (found.end == fingerprint->end && found.digest == fingerprint->digest))
 		return true;

@@ -130,7 +130,7 @@ static void user_property_put(struct buf *to, struct slice name, struct slice va
 }
 
 /* A step of the flow may have replaced the payload, and a broker may refuse one that is wrongly marked as text. The
- * content type is a user property too, because receivers of earlier versions read it there. */
+ * content type is a user property too, because subscribers may rely on finding it there. */
 static void header_put_as_property(
 	struct buf *to, uint64_t *present, struct slice name, struct slice value, struct slice payload)
 {

@@ -34,7 +34,7 @@ static void source_report(struct driver *d)
 
 static bool position_is_marked(struct slice position) { return position.n && position.p[0] == LOGIN_MARK; }
 
-/* Older servers store the word `begun` as the position, and read none. That counts as 0. */
+/* An old position is the word `begun`, which counts as 0. */
 static uint64_t position_number(struct slice position)
 {
 	uint64_t number = 0;

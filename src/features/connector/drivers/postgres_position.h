@@ -1,17 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* postgres_position — the stored position of a PostgreSQL source. No I/O.
  *
- *   system, timeline, LSN, rows                        8 bytes each; all that is stored before format level 6
+ *   system, timeline, LSN, rows                        8 bytes each; the rest is left out while it is empty
  *   states, table, digest of its order, ties, label    8 bytes each
  *   number of entries, entries                         4 bytes, and 12 bytes each
- *   time of the request, flag, two counts, tables      8 bytes, and 4 each; only with a bit in the state, from format level 8
+ *   time of the request, flag, two counts, tables      8 bytes, and 4 each; only with a bit in the state
  *   cursor                                             the rest */
 #ifndef THEBES_CONNECTOR_POSTGRES_POSITION_H
 #define THEBES_CONNECTOR_POSTGRES_POSITION_H
 
 #include "pgoutput.h"
 
-enum { POSITION_FORMAT_LEVEL = 6, PUBLICATION_ENTRIES_MAX = 1000, RECOPY_TABLES_MAX = 64 };
+enum { PUBLICATION_ENTRIES_MAX = 1000, RECOPY_TABLES_MAX = 64 };
 
 enum snapshot_state {
 	SNAPSHOT_NONE,

@@ -143,7 +143,6 @@ void publication_record(struct driver *d, const PGresult *entries)
 	const struct libpq *lib = libpq_of(d);
 	struct postgres_source *s = source_of(d);
 	const size_t count = (size_t)lib->PQntuples(entries);
-	if (d->format_level < POSITION_FORMAT_LEVEL) return;
 	if (count > PUBLICATION_ENTRIES_MAX && !s->has_warned_of_size) {
 		driver_log(d,
 			"the publication has more than %d entries: no gap is reported when one of its newer tables "

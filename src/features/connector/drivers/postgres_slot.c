@@ -268,9 +268,6 @@ static bool position_settle(struct driver *d, struct opening *o, bool is_first)
 	if (!is_first && (o->gap.n || publication_has_joined(d, o->entries) || own->timeline != o->timeline))
 		return driver_fail(d, "PostgreSQL, the publication or the replication slot has changed");
 	const bool begins_snapshot = snapshot_decide(d, o);
-	if (begins_snapshot && d->format_level < POSITION_FORMAT_LEVEL)
-		return driver_fail(d, "a snapshot needs format level %d: run thebes cluster finish-upgrade",
-			POSITION_FORMAT_LEVEL);
 	if (o->slot_state != SLOT_READY && s->has_position && !begins_snapshot) return slot_refuse(d, o);
 	if (!recopy_take_requests(d)) return false;
 	if (o->slot_state != SLOT_READY) {

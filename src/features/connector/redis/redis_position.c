@@ -35,12 +35,11 @@ bool redis_position_parse(struct slice text, struct redis_position *out)
 	return !out->has_count || slice_to_u64(count, &out->count) == OK;
 }
 
-void redis_position_print(struct buf *to, const struct redis_position *p, bool with_checksum)
+void redis_position_print(struct buf *to, const struct redis_position *p)
 {
 	redis_id_print(to, p->id);
 	if (p->has_count) buf_printf(to, " %llu", (unsigned long long)p->count);
-	if (p->has_checksum && with_checksum)
-		buf_printf(to, "%s %lu", p->has_count ? "" : " -", (unsigned long)p->checksum);
+	if (p->has_checksum) buf_printf(to, "%s %lu", p->has_count ? "" : " -", (unsigned long)p->checksum);
 }
 
 /* ---- XINFO STREAM ---- */

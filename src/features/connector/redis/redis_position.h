@@ -11,8 +11,6 @@ struct redis_id {
 must_check bool redis_id_parse(struct slice text, struct redis_id *out);
 void redis_id_print(struct buf *to, struct redis_id id);
 
-enum { REDIS_CHECKSUM_FORMAT_LEVEL = 6 };
-
 /* As text: `ID`, `ID COUNT` or `ID COUNT CHECKSUM`; in the last, a count that is not known is `-`. */
 struct redis_position {
 	struct redis_id id;
@@ -25,7 +23,7 @@ struct redis_position {
 	uint64_t checkpoint_count;
 };
 must_check bool redis_position_parse(struct slice text, struct redis_position *out); /* empty: the beginning */
-void redis_position_print(struct buf *to, const struct redis_position *p, bool with_checksum);
+void redis_position_print(struct buf *to, const struct redis_position *p);
 
 struct redis_stream_info {
 	bool exists, has_added; /* `added` needs Redis 7 */

@@ -86,7 +86,7 @@ static void source_end_batch(struct redis *r)
 {
 	struct buf text = { 0 };
 	source_report_lag(r);
-	redis_position_print(&text, &r->position, link_format_level(r->link) >= REDIS_CHECKSUM_FORMAT_LEVEL);
+	redis_position_print(&text, &r->position);
 	link_batch_done(r->link, buf_slice(&text));
 	buf_deinit(&text);
 }

@@ -43,7 +43,7 @@ void read_set_encode(struct buf *to, const struct read_set *h);
 /* `h` has only `scope` and `is_by_name`. It stays unknown if the bytes are empty, or of another scope. */
 must_check bool read_set_decode(struct read_set *h, struct slice bytes);
 
-/* The source begins to read the object, or has reported it as missed. */
+/* The source begins to read the object. */
 void read_set_add(struct read_set *h, const struct s3_object *o);
 
 /* Returns true if read_set_add must wait for a listing, which makes the set exact and bounds its memory. */

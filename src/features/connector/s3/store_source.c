@@ -20,7 +20,7 @@
 #define LAG_REPORTS_APART_NS SECONDS(2)
 #define LAG_AGE_NS_MAX SECONDS(10) /* beyond the interval between listings; then a probe measures it */
 enum { RANGE_BYTES = 1024 * 1024, QUEUE_MAX = 4096 };
-enum { POSITION_MAGIC = 0x31335323, READ_SET_POSITION_MAGIC = 0x32335323, READ_SET_FORMAT_LEVEL = 6 };
+enum { PLAIN_POSITION_MAGIC = 0x31335323, READ_SET_POSITION_MAGIC = 0x32335323 };
 
 struct listed {
 	struct s3_object object;
@@ -89,30 +89,21 @@ static bool reader_is_past(const struct store_reader *r, const struct s3_object 
 	return (r->is_by_time ? object_compare(o, &r->newest->object) : slice_cmp(o->key, r->newest->object.key)) <= 0;
 }
 
-/* ---- the position: magic, time, offset, tag and key; with the second magic also the newest's time and key, and the read set ---- */
-
-static bool reader_can_store_read_set(const struct store *s)
-{
-	return link_format_level(s->link) >= READ_SET_FORMAT_LEVEL;
-}
+/* ---- the position: magic, time, offset, tag, key, the newest's key and time, and the read set ----
+ * One with PLAIN_POSITION_MAGIC ends with the first key, and is only read. */
 
 static void reader_end_batch(struct store *s)
 {
 	const struct store_reader *r = s->reader;
-	const bool has_read_set = reader_can_store_read_set(s);
 	struct buf position = { 0 };
-	buf_append_le32(&position, has_read_set ? READ_SET_POSITION_MAGIC : POSITION_MAGIC);
+	buf_append_le32(&position, READ_SET_POSITION_MAGIC);
 	buf_append_le64(&position, (uint64_t)r->current->object.changed_ns);
 	buf_append_le64(&position, r->offset);
 	frame_put_text(&position, r->current->object.etag);
-	if (has_read_set) {
-		frame_put_text(&position, r->current->object.key);
-		frame_put_text(&position, r->newest->object.key);
-		buf_append_le64(&position, (uint64_t)r->newest->object.changed_ns);
-		read_set_encode(&position, &r->read_set);
-	} else {
-		buf_append_slice(&position, r->current->object.key);
-	}
+	frame_put_text(&position, r->current->object.key);
+	frame_put_text(&position, r->newest->object.key);
+	buf_append_le64(&position, (uint64_t)r->newest->object.changed_ns);
+	read_set_encode(&position, &r->read_set);
 	link_batch_done(s->link, buf_slice(&position));
 	buf_deinit(&position);
 }
@@ -134,7 +125,7 @@ static bool reader_seek(struct store_reader *r, struct slice position)
 			!read_set_decode(&r->read_set, slice_from(left, TIME_BYTES)))
 			return false;
 		newest.changed_ns = (int64_t)le64_get(left.p);
-	} else if (le32_get(position.p) != POSITION_MAGIC) {
+	} else if (le32_get(position.p) != PLAIN_POSITION_MAGIC) {
 		return false;
 	}
 	if (!key_is_valid(o.key) || !key_is_valid(newest.key)) return false;
@@ -233,7 +224,7 @@ static void reader_end_listing(struct store *s, bool is_complete)
 		return;
 	}
 	if (found.has_gap) reader_report_gap(s, &found);
-	if (found.has_changed && r->current && reader_can_store_read_set(s))
+	if (found.has_changed && r->current)
 		reader_end_batch(s);
 	else if (r->queue_count || !link_note_recovery(s->link))
 		reader_continue(s);
@@ -386,23 +377,12 @@ static enum link_emitted reader_emit_range(struct store *s)
 	return LINK_TAKEN;
 }
 
-/* Below its format level, a position cannot name an object that has appeared late. */
 static void reader_begin_object(struct store *s, struct listed *next /* taken */)
 {
 	struct store_reader *r = s->reader;
-	const bool is_late = reader_is_past(r, &next->object);
 	r->unread_bytes -= next->object.bytes;
 	read_set_add(&r->read_set, &next->object);
-	if (is_late && !reader_can_store_read_set(s)) {
-		link_missed(s->link, 0,
-			"the object %.*s appeared after newer ones were read: copy it %s to have it read, and "
-			"run `thebes cluster finish-upgrade`",
-			SLICE_FMT(next->object.key), r->is_by_time ? "onto itself" : "to a later name");
-		mem_free(next);
-		reader_end_batch(s);
-		return;
-	}
-	if (!is_late) {
+	if (!reader_is_past(r, &next->object)) { /* else it has appeared late */
 		mem_free(r->newest);
 		r->newest = listed_new(&next->object);
 	}

@@ -5,24 +5,17 @@
 #include <stdlib.h>
 
 #include "thebes/api_handlers.h"
+#include "thebes/api_rights.h"
 #include "thebes/auth_sender.h"
 #include "thebes/stored_user.h"
 
 enum { FUNCTIONS_PAGE_MAX = 100 };
 
-/* The client's node also checks the format level, because the leader may be of a version without objects. */
-bool api_rights_list_functions(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
-{
-	const char *refusal = log_format_level_refusal(q->home->api->upgrade->log, OBJECTS_FORMAT_LEVEL);
-	rights->sender.name = sink_origin(q->msg->from).user;
-	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
-}
-
 bool api_rights_functions(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	if (!sender_is_management(sink_origin(q->msg->from)))
 		return js_error_set(e, JS_OBJECT_DENIED, "a management user");
-	return api_rights_list_functions(q, rights, e);
+	return api_rights_sender(q, rights, e);
 }
 
 json_t *api_function_report_params(const struct api_request *r, bool has_lines)

@@ -94,7 +94,7 @@ static void position_in_redis_follows_a_trimmed_or_replaced_stream(void **state)
 		struct buf text = { 0 };
 		assert_true(redis_position_parse(slice_of_str(cases[i].before), &p));
 		redis_position_check(&p, &cases[i].info, &gap);
-		redis_position_print(&text, &p, true);
+		redis_position_print(&text, &p);
 		assert_string_equal(buf_str(&text), cases[i].after);
 		assert_true(*cases[i].finding ? strstr(buf_str(&gap.text), cases[i].finding) != NULL : gap.text.n == 0);
 		buf_deinit(&gap.text);

@@ -239,7 +239,7 @@ static void a_key_that_is_too_long_to_store_restarts_its_table(void **state)
 	struct buf bytes = { 0 };
 	(void)state;
 	postgres_position_encode(&at, &bytes);
-	assert_int_equal(bytes.n, 32); /* without a snapshot, as at format level 5 */
+	assert_int_equal(bytes.n, 32); /* without a snapshot */
 	at.snapshot = (struct snapshot_progress) { .state = SNAPSHOT_FIRST, .table_oid = ORDERS, .copy = COPY_PARTIAL };
 	while (at.snapshot.cursor.n < FLOW_POSITION_BYTES_MAX) buf_append_byte(&at.snapshot.cursor, 'x');
 	at.snapshot.cursor.n /= 2; /* it would fit without the entries */

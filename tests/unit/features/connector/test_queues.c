@@ -89,9 +89,7 @@ static void control_characters_of_mqtt_keep_their_bytes_in_headers(void **state)
 
 static void a_kafka_position_keeps_as_many_marks_as_fit(void **state)
 {
-	struct kafka_position position = {
-		.count = 2, .stores_fingerprints = true, .offsets = { 9, 3 }, .fingerprints = { { 7, 42 } }
-	};
+	struct kafka_position position = { .count = 2, .offsets = { 9, 3 }, .fingerprints = { { 7, 42 } } };
 	struct kafka_position read = { 0 };
 	struct buf stored = { 0 };
 	(void)state;

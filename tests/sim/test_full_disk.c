@@ -6,12 +6,6 @@
 #include "log_internal.h"
 #include "sim/node/node_fixture.h"
 
-/* NOLINTBEGIN(bugprone-reserved-identifier): the sanitizer names it */
-/* Memory of a killed process is not freed (node_server.c). */
-int __lsan_is_turned_off(void);
-int __lsan_is_turned_off(void) { return 1; }
-/* NOLINTEND(bugprone-reserved-identifier) */
-
 enum { JOB_BYTES = 20000, BATCH = 20 };
 #define QUEUE ",\"retention\":\"workqueue\""
 #define DELAY "NATS/1.0\r\nThebes-Delay: 1m\r\n\r\n"

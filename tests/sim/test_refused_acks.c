@@ -4,12 +4,6 @@
 #include "sim/node/node_fixture.h"
 #include "sim/refusals.h"
 
-/* NOLINTBEGIN(bugprone-reserved-identifier): the sanitizer names it */
-/* Memory of a killed process is not freed (node_server.c). */
-int __lsan_is_turned_off(void);
-int __lsan_is_turned_off(void) { return 1; }
-/* NOLINTEND(bugprone-reserved-identifier) */
-
 enum { JOBS_MAX = 6000, BATCH = 60 };
 #define QUEUE ",\"retention\":\"workqueue\""
 #define PULL "{\"batch\":60,\"no_wait\":true}"

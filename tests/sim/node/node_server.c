@@ -8,6 +8,9 @@
 #include "sim/sim_state.h"
 #include "sim/sim_store.h"
 
+/* NOLINTNEXTLINE(bugprone-reserved-identifier): the sanitizer names it. NULL in a build without it. */
+__attribute__((weak)) void __lsan_ignore_object(const void *p);
+
 struct server {
 	struct world *w;
 	struct node node;
@@ -163,11 +166,15 @@ void server_compare(struct world *w)
 
 /* ---- start and end ---- */
 
-/* A process that ends in an orderly way frees everything. A killed one frees nothing, as in reality; its memory is lost
- * to the process of this seed (node_sim.c), which ends soon. */
+/* A process that ends in an orderly way frees everything. A killed one frees nothing, as in reality. LeakSanitizer
+ * ignores the memory that its node can still reach, and reports what the node had leaked before. */
 static void server_free(struct server *v)
 {
-	if (!v->w->was_stopped) return;
+	if (!v->w->was_stopped) {
+		if (__lsan_ignore_object) __lsan_ignore_object(v);
+		return;
+	}
+
 	node_deinit(&v->node);
 	conf_report_deinit(&v->report);
 	mem_free(v);

@@ -5,12 +5,6 @@
 
 #include "thebes/wire.h"
 
-/* NOLINTBEGIN(bugprone-reserved-identifier): the sanitizer names it */
-/* Memory of a killed process is not freed (node_server.c). */
-int __lsan_is_turned_off(void);
-int __lsan_is_turned_off(void) { return 1; }
-/* NOLINTEND(bugprone-reserved-identifier) */
-
 struct bed bed;
 
 int flow_bed_open(void **state)

@@ -3,10 +3,7 @@
 #include "sim/node/node_fixture.h"
 #include "thebes/consumer.h"
 
-/* NOLINTBEGIN(bugprone-reserved-identifier): the sanitizer names it */
-/* Memory of a killed process is not freed (node_server.c). */
-int __lsan_is_turned_off(void);
-int __lsan_is_turned_off(void) { return 1; }
+/* NOLINTBEGIN(bugprone-reserved-identifier): the linker names them */
 void __wrap_consumers_each(const struct consumers *c, consumer_each_fn *each, void *arg);
 void __real_consumers_each(const struct consumers *c, consumer_each_fn *each, void *arg);
 /* NOLINTEND(bugprone-reserved-identifier) */

@@ -5,12 +5,6 @@
 
 enum { MESSAGES = 20, FETCHED = 10 };
 
-/* NOLINTBEGIN(bugprone-reserved-identifier): the sanitizer names it */
-/* Memory of a killed process is not freed (node_server.c). */
-int __lsan_is_turned_off(void);
-int __lsan_is_turned_off(void) { return 1; }
-/* NOLINTEND(bugprone-reserved-identifier) */
-
 #define INFO "$JS.API.CONSUMER.INFO.S.C"
 #define A_MOMENT MILLIS(200) /* everything is logged after this time */
 

@@ -2,12 +2,6 @@
 /* Dead letters where the order of events matters: resent messages outside the consumer's position, and expiry. */
 #include "sim/node/node_fixture.h"
 
-/* NOLINTBEGIN(bugprone-reserved-identifier): the sanitizer names it */
-/* Memory of a killed process is not freed (node_server.c). */
-int __lsan_is_turned_off(void);
-int __lsan_is_turned_off(void) { return 1; }
-/* NOLINTEND(bugprone-reserved-identifier) */
-
 #define ON ",\"metadata\":{\"thebes.dead_letters\":\"on\"}"
 #define CONSUMER_INFO "$JS.API.CONSUMER.INFO.S.C"
 

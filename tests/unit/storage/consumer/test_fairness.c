@@ -5,12 +5,6 @@
 #include "thebes/nak_reason.h"
 #include "thebes/priorities.h"
 
-/* NOLINTBEGIN(bugprone-reserved-identifier): the sanitizer names it */
-/* Memory of a killed process is not freed (node_server.c). */
-int __lsan_is_turned_off(void);
-int __lsan_is_turned_off(void) { return 1; }
-/* NOLINTEND(bugprone-reserved-identifier) */
-
 #define PER_KEY "\"thebes.per_key\":\"1\""
 #define HOURLY "\"thebes.retry_delay\":\"1h\""
 enum { WINDOW = 500, BATCH = 50, BUDGET_BYTES = 8 << 20 };

@@ -3,12 +3,6 @@
  * be examined. It is removed when it is acknowledged late or deleted, or when the consumer is deleted. */
 #include "sim/node/node_fixture.h"
 
-/* NOLINTBEGIN(bugprone-reserved-identifier): the sanitizer names it */
-/* Memory of a killed process is not freed (node_server.c). */
-int __lsan_is_turned_off(void);
-int __lsan_is_turned_off(void) { return 1; }
-/* NOLINTEND(bugprone-reserved-identifier) */
-
 #define CREATE "$JS.API.CONSUMER.DURABLE.CREATE.S."
 #define CONFIG(name, more)                                                                                             \
 	"{\"stream_name\":\"S\",\"config\":{\"durable_name\":\"" name "\",\"ack_policy\":\"explicit\"" more "}}"

@@ -4,12 +4,6 @@
 
 #include "thebes/priorities.h"
 
-/* NOLINTBEGIN(bugprone-reserved-identifier): the sanitizer names it */
-/* Memory of a killed process is not freed (node_server.c). */
-int __lsan_is_turned_off(void);
-int __lsan_is_turned_off(void) { return 1; }
-/* NOLINTEND(bugprone-reserved-identifier) */
-
 #define BASE_SEQ UINT64_C(8589934590) /* the jobs of a test cross 2^33 */
 #define NEXT "$JS.API.CONSUMER.MSG.NEXT.q$1.C"
 #define INFO "$JS.API.CONSUMER.INFO.q$1.C"

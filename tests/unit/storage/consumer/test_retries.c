@@ -4,12 +4,6 @@
 
 #include "thebes/nak_reason.h"
 
-/* NOLINTBEGIN(bugprone-reserved-identifier): the sanitizer names it */
-/* Memory of a killed process is not freed (node_server.c). */
-int __lsan_is_turned_off(void);
-int __lsan_is_turned_off(void) { return 1; }
-/* NOLINTEND(bugprone-reserved-identifier) */
-
 #define LETTERS ",\"metadata\":{\"thebes.dead_letters\":\"on\",\"thebes.dead_letters.expired\":\"off\""
 #define HOLDS_ONE LETTERS ",\"thebes.dead_letters.full\":\"hold\",\"thebes.dead_letters.max_count\":\"1\"}"
 #define DELAYS(list) ",\"metadata\":{\"thebes.retry_delay\":\"" list "\"}"

@@ -3,12 +3,6 @@
 #include "sim/node/node_fixture.h"
 #include "thebes/origins.h"
 
-/* NOLINTBEGIN(bugprone-reserved-identifier): the sanitizer names it */
-/* Memory of a killed process is not freed (node_server.c). */
-int __lsan_is_turned_off(void);
-int __lsan_is_turned_off(void) { return 1; }
-/* NOLINTEND(bugprone-reserved-identifier) */
-
 struct writer {
 	struct bed bed;
 	struct sink sink;

@@ -58,6 +58,7 @@ thebes_test(sim_dead_damage SOURCES test_dead_damage.c node/node_fixture.c LIBS 
 thebes_test(sim_full_disk SOURCES test_full_disk.c node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(sim_refused_acks SOURCES test_refused_acks.c node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(sim_deleted_files SOURCES test_deleted_files.c node/node_fixture.c LIBS thebes_node_sim)
+thebes_test(sim_early_acks SOURCES test_early_acks.c node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(sim_removals SOURCES test_removals.c node/node_fixture.c LIBS thebes_node_sim)
 
 thebes_test(sim_cluster SOURCES test_cluster.c LIBS thebes_sim thebes_node)

@@ -2,11 +2,7 @@
 /* Files of the store are deleted under a running node (S32). */
 #include "sim/node/node_fixture.h"
 
-/* NOLINTBEGIN(bugprone-reserved-identifier): the sanitizer names it */
-/* Memory of a killed process is not freed (node_server.c). */
-int __lsan_is_turned_off(void);
-int __lsan_is_turned_off(void) { return 1; }
-/* NOLINTEND(bugprone-reserved-identifier) */
+#include "thebes/log_scrub.h"
 
 #define STORE "data/jetstream"
 enum { MESSAGE_COUNT = 60 }; /* so many that some are in segments */
@@ -63,6 +59,39 @@ static void deleted_files_that_are_still_open_lose_nothing(void **state)
 	}
 }
 
+static bool has_scrubbed(void *log) { return log_scrub_status(log).last.ended_wall_ns != 0; }
+
+/* The node is killed before the watch of its files acts, so only the scrub can have saved the messages. */
+static void the_scrub_finds_and_replaces_a_deleted_journal(void **state)
+{
+	static const char *const cases[][5] = {
+		{ STORE "/journal" },
+		{ STORE "/journal/00", STORE "/journal/01", STORE "/journal/02", STORE "/journal/03" },
+	};
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		struct bed b;
+		bed_fill(&b);
+		struct log *log = server_node(&b.w)->jetstream.log;
+		log_scrub_configure(log, &(struct log_scrub_options) { .repairs = true, .rate_bytes = GIB });
+		for (const char *const *path = cases[i]; *path; path++)
+			assert_int_equal(sim_disk_remove(b.w.n, *path), OK);
+
+		assert_true(log_scrub_start(log));
+		bed_publish(&b, "s.a");
+		assert_true(sim_run_until(b.w.s, has_scrubbed, log, SECONDS(1)));
+		assert_true(log_scrub_status(log).last.findings > 0);
+		assert_non_null(strstr(b.w.words, "of the journal is missing, but the server still has it open"));
+		bed_publish(&b, "s.a");
+		assert_null(strstr(b.w.words, "were deleted while the server ran"));
+
+		bed_kill(&b);
+		bed_publish(&b, "s.a");
+		assert_int_equal(bed_number(&b, "$JS.API.STREAM.INFO.S", "messages"), MESSAGE_COUNT + 3);
+		bed_close(&b);
+	}
+}
+
 static void a_node_stops_if_it_cannot_write_its_journal_again(void **state)
 {
 	struct bed b;
@@ -110,6 +139,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_node_without_its_store_stops_within_seconds),
 		cmocka_unit_test(deleted_files_that_are_still_open_lose_nothing),
+		cmocka_unit_test(the_scrub_finds_and_replaces_a_deleted_journal),
 		cmocka_unit_test(a_node_stops_if_it_cannot_write_its_journal_again),
 		cmocka_unit_test(a_stream_without_its_segments_refuses_messages),
 		cmocka_unit_test(a_slow_disk_is_no_loss),

@@ -185,6 +185,7 @@ async def test_a_single_node_repairs_what_it_needs_no_replica_for(make_server, c
 
 @pytest.mark.parametrize("name", ["journal", pytest.param("slots", marks=pytest.mark.bulk)])
 async def test_a_journal_that_is_deleted_under_a_running_server_loses_nothing(make_server, connect, name):
+    """The server notices that within a second. In tests/sim/test_deleted_files.c the scrub finds it first."""
     server = make_server(config=SINGLE + ON_REQUEST, jetstream=True)
     js = (await connect(server)).jetstream(timeout=60)
     await js.add_stream(name="S", subjects=["s.*"])
@@ -194,7 +195,8 @@ async def test_a_journal_that_is_deleted_under_a_running_server_loses_nothing(ma
     for slot in server.store.glob("jetstream/journal/[0-9]*"):
         slot.unlink()
     await js.publish("s.a", text(2).encode())
-    assert one_pass(server)["findings"] > 0 or "the journal is complete again" in server.log_text()
+    until(lambda: "the journal is complete again" in server.log_text(), "the new journal")
+    assert one_pass(server)["findings"] == (1 if name == "journal" else 0)  # only the scrub misses journal/current
     assert one_pass(server)["findings"] == 0
     await js.publish("s.a", text(3).encode())
     server.kill()

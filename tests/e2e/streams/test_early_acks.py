@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import json
 import socket
-import time
 import urllib.request
 from pathlib import Path
 
@@ -275,24 +274,6 @@ async def test_three_replicas_reply_early_at_every_node_and_survive_the_leaders_
     nodes[0].kill()
     assert await leader_of(nc) != "n0"
     assert await read_all(nc) == acked
-
-
-async def test_the_bound_counts_the_bytes_before_compression(make_server, connect, disk):
-    server = make_server(jetstream=True, config=MONITORED, env=disk.env)
-    nc = await connect(server)
-    await nc.jetstream(timeout=30).add_stream(name="S", subjects=["s"], metadata=EARLY, compression="s2")
-    answers, size, count = await nc.subscribe(nc.new_inbox()), 64 << 10, 200
-
-    with disk.hanging():
-        began = time.monotonic()
-        for _ in range(count):
-            await nc.publish("s", bytes(size), reply=answers.subject)
-        await nc.flush()
-        until(lambda: counter(server, "early_acks_paused"), "the limit")
-        may_be_too_old = time.monotonic() - began > 1  # early acks also end when the oldest one is a second old
-        await has_no_answer(nc)
-        assert (0 if may_be_too_old else 3 << 20) < answers.pending_msgs * size <= 4 << 20
-    assert sorted([(await answer_of(answers))["seq"] for _ in range(count)]) == list(range(1, count + 1))
 
 
 async def test_a_backup_and_a_switch_of_regions_have_every_acknowledged_message(make_server, connect, tmp_path):

@@ -26,7 +26,8 @@ def environment(more=None):
     because a busy machine exceeds the command's five seconds. A test that expects a timeout passes its own."""
     ours = {k: v for k, v in os.environ.items() if not k.startswith(("THEBES_", "NATS_"))}
     # The search for leaks takes longer than most commands. Servers always make it.
-    if "THEBES_TEST_FULL" not in os.environ and "cli/" not in ours.get("PYTEST_CURRENT_TEST", "cli/"):
+    tests_commands = any(folder in ours.get("PYTEST_CURRENT_TEST", "cli/") for folder in ("cli/", "queues/"))
+    if "THEBES_TEST_FULL" not in os.environ and not tests_commands:
         ours["ASAN_OPTIONS"] = ours.get("ASAN_OPTIONS", "") + ":detect_leaks=0"
     return {**ours, "THEBES_TIMEOUT": f"{ANSWER_SECONDS}s", **(more or {})}
 

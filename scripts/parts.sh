@@ -104,7 +104,7 @@ builds_make() { release_make && dev_make; }
 # Builds the earlier releases, and exports the variables that name them for the tests. A variable that is set stays.
 earlier_releases_make() {
 	local pair variable version
-	for pair in PREVIOUS=$PREVIOUS_RELEASE LEVEL_4=0.1.0-level4 LEVEL_5=0.2.0 LEVEL_6=0.3.0 LEVEL_7=0.4.1; do
+	for pair in PREVIOUS=$PREVIOUS_RELEASE UNSUPPORTED=$UNSUPPORTED_RELEASE; do
 		variable=THEBES_${pair%=*}_BIN version=${pair#*=}
 		if [ -n "${!variable:-}" ]; then continue; fi
 		export "$variable=$BUILD/previous/$version/thebes"

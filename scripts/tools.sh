@@ -15,7 +15,9 @@ ACTIONLINT_VERSION=1.7.12
 KUBECONFORM_VERSION=${KUBECONFORM_VERSION:-v0.8.0}
 KUBERNETES_VERSION=${KUBERNETES_VERSION:-v1.35.0} # whose objects the Helm chart is checked against
 # shellcheck disable=SC2034
-PREVIOUS_RELEASE=0.5.0 # the version from which tests/e2e/upgrade/test_released_cluster.py upgrades
+PREVIOUS_RELEASE=0.6.0    # the version from which tests/e2e/upgrade upgrades node by node
+# shellcheck disable=SC2034
+UNSUPPORTED_RELEASE=0.5.0 # the newest version from which a rolling upgrade is refused
 GO_VERSION_MIN=1.21 # the first that fetches the toolchain a module asks for
 RUST_VERSION_MIN=1.85 # as in tests/e2e/mqtt/rumqttc/Cargo.toml
 

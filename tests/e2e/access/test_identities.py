@@ -7,11 +7,10 @@ import pytest
 from mqtt.mqtt_wire import Client, port_config
 from support.cli_run import good, thebes
 from support.gateway_sites import JOURNAL, Mesh, joined, listing
-from support.harness import binary_under_test, until
+from support.harness import until
 from support.identity_provider import Provider, role
 from support.jwt_tools import JETSTREAM, Account, Operator, User
 from support.leaf_sites import Sites
-from support.releases import earlier_releases
 from support.tenants import Tenant
 from support.web_client import WEB, Web
 
@@ -77,22 +76,6 @@ def test_the_session_of_a_jwt_passes_only_to_one_that_may_receive_as_much(make_s
     shop, first, narrow, wider = (user.edit(bearer_token=True, sub={"allow": ["mark.>", *allow]}).jwt for allow in ([], ["orders.>"], ["news.>"], [">"]))
     leave_with_queue(server, first, join(server, shop, "shop"))
     assert visit(server, narrow) == (False, []) and visit(server, wider) == (True, ["waits"])
-
-
-@pytest.mark.bulk
-@pytest.mark.parametrize("release", earlier_releases("THEBES_LEVEL_6_BIN"))
-def test_a_session_of_the_previous_release_keeps_its_queue(make_server, provider, release):
-    config = JOURNAL + USERS + "accounts { SYS { users: [{ user: sys, password: pw }] } }\nsystem_account: SYS\n" + port_config() + provider.config(ROLES)
-    server = make_server(config=config, jetstream=True, binary=release)
-    deploy, preview, ops = (provider.token(groups=[group]) for group in ("deploy", "preview", "ops"))
-    provider.wait_for_keys(server)
-    leave_with_queue(server, deploy, join(server, ops, "shop"))
-    assert server.stop() == 0
-    server.binary = binary_under_test()
-    server.start()
-    provider.wait_for_keys(server)
-    good(thebes("cluster", "finish-upgrade", "--server", server.url("sys", "pw"), "--timeout", "30s"))
-    assert visit(server, preview) == (False, []) and visit(server, deploy) == (True, ["waits"])
 
 
 # ---- logins of the web port ----

@@ -2,20 +2,17 @@
 """Tokens and JWTs with one name and different rights: each request and all stored work have those of their own login."""
 import json
 import time
-from pathlib import Path
 
 import pytest
 
-from support.cli_run import good, thebes
+from support.cli_run import good
 from support.harness import until
 from support.identity_provider import Provider, role
 from support.jwt_tools import JETSTREAM, Account, Key, Operator, Raw, User
-from support.releases import FORMAT_LEVEL
 from support.replicas import Nodes
 from test_callout import Service
 from test_jwt import FULL, SMALL, push
 from test_oidc import command, login, reload
-from test_released_stores import CONFIG, unpack
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -129,34 +126,6 @@ def test_a_callout_may_give_one_name_different_rights(make_server):
     assert ann(NO_CONSUMERS).error is None
     until(lambda: is_suspended(admin), "the loss of the right")
     assert ann({}, "ann\x1flatest").error == "Authorization Violation"
-
-
-@pytest.mark.bulk
-def test_work_of_an_older_format_level_continues_and_gains_nothing(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.2.0.tar.xz", tmp_path)
-    issuer = Key("A")
-
-    def config(denied):
-        return CONFIG + f"""
-            accounts {{ $SYS {{ users: [{{user: system, password: p}}] }} }}
-            authorization {{ timeout: 30, default_permissions {{ publish {{ deny: "{denied}" }} }}
-                users: [{{user: service, password: p, permissions {{ publish: ">" }} }}]
-                auth_callout {{ issuer: {issuer.public}, auth_users: [service, system] }} }}"""
-
-    server = make_server(jetstream=True, config=config("nothing"))
-    service, admin = Service(server, issuer, user="service", **{"pass": "p"}), Raw(server, user="service", **{"pass": "p"})
-
-    def ann(rights):
-        return service.login(server, user={"aud": "$G"}, nats=rights)
-
-    add_secret(admin)
-    add_push_consumer(ann({}))
-    assert f"format level {FORMAT_LEVEL} is in use" in good(thebes("cluster", "finish-upgrade", "--server", server.url("system", "p")))
-    use(ann(NO_SECRETS), admin)
-    assert not is_suspended(admin)
-    reload(server, config("$JS.API.CONSUMER.>"))
-    use(ann(NO_SECRETS), admin)
-    assert is_suspended(admin)
 
 
 @pytest.mark.bulk

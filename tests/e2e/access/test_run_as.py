@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Stored work runs as a stored user, outlasts the token of the person who set it up, and gives nobody more rights."""
 import json
-from pathlib import Path
 
 import pytest
 
@@ -11,7 +10,6 @@ from support.identity_provider import Provider, role
 from support.region_sites import PASSWORD, Region
 from support.replicas import Nodes, request
 from support.web_client import WEB, Web
-from test_released_stores import CONFIG, unpack
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -203,11 +201,3 @@ async def test_a_region_is_copied_as_a_stored_management_user(make_server, conne
     assert ann.run(*follow, "--run-as", "copier", input=PASSWORD)[::2] == (0, "")
     ann("region", "promote", "--planned")
     assert "owner_expires" not in await west.status()
-
-
-@pytest.mark.bulk
-def test_naming_a_user_needs_format_level_6(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.2.0.tar.xz", tmp_path)
-    admin = User(make_server(config=CONFIG + "\nauthorization { users: [{ user: admin, password: p }] }", jetstream=True), "admin").prepare()
-    for words in FLOW, ALERT:
-        bad(admin.run(*words, "--run-as", "etl"), 1, "finish-upgrade")

@@ -5,10 +5,9 @@ import json
 import pytest
 
 from support.cli_run import bad, good, lines, thebes
-from support.harness import binary_under_test, eventually
+from support.harness import eventually
 from support.jwt_tools import Raw
 from support.region_sites import Region
-from support.releases import earlier_releases
 from support.replicas import Nodes
 from support.web_client import WEB, Web
 from test_jwt import SMALL
@@ -136,16 +135,3 @@ async def test_the_list_is_exported_applied_restored_and_copied(make_server, con
     assert await users(west) == [ANN]
     good(east.run("user", "set", "ann", "--subscribe", "jobs"))
     await eventually(lambda: users(west), lambda found: found == [ANN | {"subscribe": ["jobs"]}], "the new list")
-
-
-@pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))
-def test_the_list_waits_for_the_end_of_an_upgrade(make_server, previous):
-    system = f'accounts {{ SYS {{ users: [{{ user: sys, password: "{SECRET}" }}] }} }}\nsystem_account: SYS\n'
-    server = make_server(jetstream=True, config=SMALL + ROOT + system, binary=previous)
-    good(run(server, "user", "add", "ann", "--read", "jobs"))
-    assert server.stop() == 0
-    server.binary = binary_under_test()
-    server.start()
-    bad(run(server, "user", "set", "ann", "--subscribe", "jobs"), 1, "format level")
-    good(run(server, "cluster", "finish-upgrade", user="sys"))
-    good(run(server, "user", "set", "ann", "--subscribe", "jobs"))

@@ -4,7 +4,6 @@ import contextlib
 import json
 import socket
 import subprocess
-from pathlib import Path
 
 import pytest
 
@@ -15,7 +14,6 @@ from support.memphis_sdks import broker as broker  # fixture
 from support.memphis_wire import Web
 from support.replicas import Nodes, request
 from test_doubt import flip
-from test_released_stores import unpack
 from test_users import ACCEPTED, OTHER, REFUSED, SECRET, Login, add, catalogue_leader, user_command, verdict
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
@@ -116,16 +114,6 @@ def test_a_single_server_with_a_damaged_catalogue_refuses_unknown_names(make_ser
     server.start()
     assert [verdict(server, *login) for login in (("nobody",), ("ann",), ("root", "memphis"))] == [REFUSED, REFUSED, ACCEPTED]
     assert "thebes catalogue recover" in server.log_text()
-
-
-def test_a_member_with_format_level_2_refuses_unknown_names_without_a_majority(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.1.0-level2.tar.xz", tmp_path)
-    nodes = Nodes(make_server, config="authorization { user: root, password: memphis }").start()
-    assert not any(f"has format level {level}" in nodes[1].log_text() for level in (3, 4, 5))
-    assert nodes[1].stop() == 0
-    for node in nodes.others(nodes[1]):
-        node.kill()
-    assert verdict(nodes[1].start(), "nobody") == REFUSED
 
 
 def test_a_node_without_a_majority_refuses_unknown_names_if_no_account_can_have_stored_users(make_server):

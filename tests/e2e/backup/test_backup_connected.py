@@ -104,7 +104,7 @@ def test_lagging_mirror_finds_its_consumer_after_two_restores(start, tmp_path):
 
 
 @pytest.mark.bulk
-@pytest.mark.parametrize("release", earlier_releases("THEBES_PREVIOUS_BIN", "THEBES_LEVEL_5_BIN"))
+@pytest.mark.parametrize("release", earlier_releases("THEBES_PREVIOUS_BIN"))
 def test_backup_of_an_earlier_release_is_restored_and_continued(start, tmp_path, release):
     old, place = start(binary=release), tmp_path / "place"
     names = fill_lagging_mirror(old)

@@ -2,17 +2,14 @@
 """A backup carries the dead letters of its stream, and nats-server restores the same backup without them."""
 import asyncio
 import json
-import subprocess
 
 import pytest
 from nats.js.errors import APIError
 
-from support.cli_run import good, thebes
 from support.dead_letters import add_group, add_stream, count_is, done, fetch, fill, letters, refuse, settings
-from support.harness import ROOT, eventually
+from support.harness import eventually
 from support.replicas import Nodes, all_current, lead_at, leader_of, request
 from test_backup import backup as snapshot
-from test_released_stores import CONFIG
 from test_restore import PEERS, backup, content, restore
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -106,25 +103,6 @@ async def test_copy_to_continues_where_the_backup_was(nc, server, tmp_path):
     restore(server, tmp_path / "backup")
     await eventually(lambda: js.stream_info("T"), lambda info: info.state.messages, "the third copy")
     assert (await js.get_msg("T", 3)).data == b"m2"
-
-
-async def test_a_store_of_format_level_2_gets_no_new_records(make_server, connect, tmp_path):
-    (tmp_path / "server0").mkdir()
-    subprocess.run(["tar", "--no-same-owner", "-xf", ROOT / "tests/e2e/upgrade/stores/0.1.0-level1.tar.xz", "-C", tmp_path / "server0"], check=True)
-    server = make_server(jetstream=True, config=CONFIG)
-    nc = await connect(server)
-    js = await add_stream(nc)
-    await js.add_stream(name="T", subjects=["t.a"], duplicate_window=0.1)
-    group = await add_group(js, "g")
-    await fill(js, 1)
-    await refuse(nc, await fetch(group, 1))
-    await eventually(lambda: done(nc, "COPY", id=1, subject="t.a", once=True), lambda ack: ack["seq"] > 1, "a second copy")
-    backup(server, "S", tmp_path / "backup")
-    await js.delete_stream("S")
-    assert "thebes cluster finish-upgrade" in restore(server, tmp_path / "backup", fails=True)
-    good(thebes("cluster", "finish-upgrade", "--server", server.url()))
-    restore(server, tmp_path / "backup")
-    assert len(await letters(nc)) == 1
 
 
 def frames(archive):

@@ -1,10 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Backups with --key-file. With THEBES_LEVEL_5_BIN, version 0.2 must leave them alone."""
+"""Backups with --key-file."""
 import hashlib
-import os
 import re
 import shutil
-import subprocess
 
 import pytest
 
@@ -47,7 +45,7 @@ def test_no_file_has_the_text_and_only_the_key_restores(start, tmp_path, key):
     assert second["encrypted"] and second["removed_backups"] == 1 and second["written_bytes"] < second["bytes"] / 4
     assert "the store is encrypted, but this backup is not" in old.run("backup", tmp_path / "plain")[2]
     saved = files(place)
-    assert not any(re.fullmatch(r"\d{8}|[0-9a-f]{64}", path.name) for path in saved), "version 0.2 removes files with such names"
+    assert not any(re.fullmatch(r"\d{8}|[0-9a-f]{64}", path.name) for path in saved), "these are the names of a plain backup"
     for text in (lines[0][60:100], lines[-1][60:100], STATION, "h3yq8ncu5t"):
         assert text.encode() in b"".join(files(tmp_path / "plain").values()) and text.encode() not in b"".join(saved.values())
 
@@ -113,19 +111,12 @@ def test_a_cut_swapped_or_changed_file_is_noticed(start, tmp_path, key):
 
 
 @pytest.mark.bulk
-@pytest.mark.parametrize("writer", ["copy", "version 0.2"])
-def test_plain_backups_beside_encrypted_ones_harm_neither(start, tmp_path, key, writer):
-    if writer != "copy" and "THEBES_LEVEL_5_BIN" not in os.environ:
-        pytest.skip("needs a binary of format level 5 in THEBES_LEVEL_5_BIN")
+def test_plain_backups_beside_encrypted_ones_harm_neither(start, tmp_path, key):
     admin, place = start(), tmp_path / "backup"
     save(admin, place, *key)
     encrypted = files(place)
-    if writer == "copy":
-        admin("backup", tmp_path / "plain")
-        shutil.copytree(tmp_path / "plain", place, dirs_exist_ok=True)
-    else:
-        argv = [os.environ["THEBES_LEVEL_5_BIN"], "backup", place, "--keep", "1", "--server", admin.server.url(*admin.login)]
-        subprocess.run(argv, timeout=60, check=True)
+    admin("backup", tmp_path / "plain")
+    shutil.copytree(tmp_path / "plain", place, dirs_exist_ok=True)
     assert encrypted.items() < files(place).items()
     plain = files(place).items() - encrypted.items()
     bad(admin.run("backup", place, "--keep", 1), 1, "is encrypted")

@@ -8,13 +8,12 @@ import os
 import shutil
 import signal
 import subprocess
-from pathlib import Path
 
 import pytest
 
 from backup.test_put_back import AT_EDGE, saved_messages, start, went_back
 from support.cli_run import good, thebes
-from support.harness import BUILD, binary_under_test, eventually, nth_seq, until
+from support.harness import BUILD, eventually, nth_seq, until
 from support.leaf_sites import Sites
 from support.mirroring import add, fill, holds, info_when, numbers, publish_once, reaches
 from support.region_sites import Region, become_equal
@@ -24,7 +23,6 @@ from support.store_copies import label, save
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
 GO_WATCHER = os.environ.get("THEBES_GO_WATCHER", BUILD / "tools/bin/nats_go_watcher")
-LEVEL_7 = os.environ.get("THEBES_LEVEL_7_BIN")
 SMALL = "journal { slot_size: 1MB, slot_count: 4 }\nmax_payload: 64KB\n"
 FAR = 10**14  # nothing could visit so many sequences
 
@@ -218,22 +216,6 @@ async def test_a_flow_misses_only_the_messages_around_a_skip(single, connect):
     run(single, "flow", "resume", "copy")
     await holds(nc, "T", 2)
     assert run(single, "flow", "info", "copy")[0]["missed"] == 3
-
-
-@pytest.mark.release
-@pytest.mark.skipif(not LEVEL_7, reason="needs version 0.4.1 in THEBES_LEVEL_7_BIN")
-async def test_a_store_of_level_7_skips_when_the_upgrade_is_finished(make_server, connect):
-    server = make_server(jetstream=True, config=SMALL, binary=Path(LEVEL_7))
-    await add(nc := await connect(server), "S", subjects=["s"])
-    await fill(nc, "s", range(2))
-    for binary, text in (binary_under_test(), "a"), (Path(LEVEL_7), None), (binary_under_test(), "a"):
-        assert server.stop() == 0
-        server.binary = binary
-        assert (await state_of(nc := await connect(label(server, text, 1000).start())))["last_seq"] == 2
-    assert "cannot skip sequences at the format level" in server.log_text()
-    run(server, "cluster", "finish-upgrade")
-    await eventually(lambda: skips_of(nc), lambda skips: skips == [[3, 1002]], "the skip")
-    assert (await nc.jetstream().publish("s", b"")).seq == 1003
 
 
 # ---- readers in other places ----

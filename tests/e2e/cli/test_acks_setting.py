@@ -1,16 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """Which streams have early acknowledgements, how the operator forbids them, and what the lists show."""
-import subprocess
 
 import pytest
 
 from support.cli_run import bad, good, lines, thebes
-from support.harness import ROOT, until
+from support.harness import until
 from support.plain_client import Client
 from support.region_sites import Region
 from support.replicas import Nodes
 from support.web_client import WEB, Web
-from test_released_stores import CONFIG
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -135,17 +133,3 @@ async def test_a_region_copies_the_setting(make_server, connect):
     await west.follow(east)
     await west.promote()
     assert (await west.do("STREAM.INFO.E"))["thebes_acks"] == "early"
-
-
-def test_the_metadata_needs_the_format_level(make_server, tmp_path):
-    (tmp_path / "server0").mkdir()
-    subprocess.run(["tar", "--no-same-owner", "-xf", ROOT / "tests/e2e/upgrade/stores/0.1.0-level1.tar.xz", "-C", tmp_path / "server0"], check=True)
-    site = Site(make_server(jetstream=True, config=CONFIG))
-    good(site.run("station", "add", "clicks", "--acks", "synced"))
-    bad(site.run("station", "set", "clicks", "--acks", "early"), 1, "finish-upgrade")
-    with pytest.raises(RuntimeError, match="finish-upgrade"):
-        site.create("S", metadata={"thebes.acks": "synced"})
-
-    good(site.run("cluster", "finish-upgrade"))
-    good(site.run("station", "set", "clicks", "--acks", "early"))
-    assert "clicks$1" in site.early_streams()

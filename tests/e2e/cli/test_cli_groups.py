@@ -38,7 +38,7 @@ def started():
 
 class Gate:
     """Forwards one connection to the server, and stops before the client sends `word` for the time number `count`.
-    It hides the server's own requests, which a node of the previous release lacks, so the command line uses guards."""
+    It hides the server's own requests, which nats-server lacks, so the command line uses guards."""
 
     def __init__(self, server, word, count=1):
         self.listener = socket.create_server(("127.0.0.1", 0))

@@ -3,8 +3,6 @@
 import asyncio
 import base64
 import json
-import os
-from pathlib import Path
 
 import pytest
 
@@ -15,7 +13,6 @@ from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
-LEVEL_5 = os.environ.get("THEBES_LEVEL_5_BIN")
 NOT_FOUND, NO_PUBLISH, DENIED = 15201, 15204, 15601
 USERS = """authorization { users: [
     { user: admin, password: x }
@@ -149,12 +146,3 @@ async def test_a_leaf_connection_does_not_lend_its_rights(make_server, connect):
     await settle(nc, await connect(hub))
     answer = await nc.request("$JS.hub.API.THEBES.STATION.DLS_LIST", b'{"station":"jobs"}', timeout=30)
     assert json.loads(answer.data)["error"]["err_code"] == DENIED
-
-
-@pytest.mark.release
-@pytest.mark.skipif(not LEVEL_5, reason="needs a binary of format level 5 in THEBES_LEVEL_5_BIN")
-def test_commands_work_with_version_0_2(make_server):
-    server = make_server(config=USERS, jetstream=True, binary=Path(LEVEL_5))
-    fill(server)
-    assert len(lines(command_of(server, "reader")("dls", "ls", "jobs", "-j"))) == 6
-    use_every_command(command_of(server, "admin"))

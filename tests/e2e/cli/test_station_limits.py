@@ -1,13 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """A station with several limits, or with none: what it keeps, and how commands, REST and apply set and show that."""
-import json
 
 import pytest
 
 from support.cli_run import bad, good, lines, thebes
-from support.harness import binary_under_test, until
+from support.harness import until
 from support.region_sites import Region
-from support.releases import earlier_releases
 from support.replicas import Nodes
 from support.shifted_clock import YEAR, Clock
 from support.web_client import WEB, Web
@@ -139,19 +137,3 @@ async def test_a_promoted_region_has_the_limits(make_server, connect):
     await west.follow(east)
     await west.promote()
     assert (limits(west.run, "logs"), limits(west.run, "ledger")) == ((7 * DAY, -1, 10**6), NONE)
-
-
-@pytest.mark.parametrize("release", earlier_releases("THEBES_LEVEL_6_BIN"))
-def test_a_cluster_of_mixed_versions_takes_the_limits_but_no_early_acks(make_server, release):
-    nodes = Nodes(lambda **options: make_server(binary=release, **options)).start()
-    assert nodes[0].stop() == 0
-    nodes[0].binary = binary_under_test()
-    nodes[0].start()
-    nodes.ready()
-    for name, run in (("new", command_of(nodes[0])), ("old", command_of(nodes[1]))):
-        good(run("station", "add", name, "--max-age", "7d", "--max-bytes", "1M", "--replicas", "3"))
-        assert limits(run, name) == (7 * DAY, -1, 10**6)
-        assert json.loads(good(run("station", "set", name, "--retention", "forever", "--json")))["retention"] is None
-        assert limits(run, name) == NONE
-        assert run("station", "set", name, "--acks", "early")[0] == 1
-        assert lines(run("station", "info", name, "--json"))[0]["acks"] == "synced"

@@ -98,7 +98,7 @@ async def test_a_request_has_the_rights_of_its_sender(make_server, connect):
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("release", earlier_releases("THEBES_PREVIOUS_BIN", "THEBES_LEVEL_5_BIN"))
+@pytest.mark.parametrize("release", earlier_releases("THEBES_PREVIOUS_BIN"))
 def test_commands_work_in_the_middle_of_an_upgrade(make_server, release):
     binaries = iter([release, release, binary_under_test()])
     nodes = Nodes(lambda **how: make_server(binary=next(binaries), **how)).start()

@@ -1,8 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Giving up one message, and selecting dead letters by a condition and by time."""
 import json
-import os
-from pathlib import Path
 
 import pytest
 
@@ -13,7 +11,6 @@ from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
-LEVEL_5 = os.environ.get("THEBES_LEVEL_5_BIN")
 USERS = """authorization { users: [{ user: admin, password: x }, { user: writer, password: x, permissions: { write_stations: jobs } }] }\n"""
 
 
@@ -112,14 +109,3 @@ def test_both_work_with_three_replicas(make_server):
     assert len(found(run, station="held")) == 1
     expire(run, 8, "--replicas", 3)
     change_by_filter(run)
-
-
-@pytest.mark.release
-@pytest.mark.skipif(not LEVEL_5, reason="needs a binary of format level 5 in THEBES_LEVEL_5_BIN")
-def test_a_leader_of_version_0_2_changes_only_what_is_selected(make_server):
-    run = command_of(make_server(config=USERS, jetstream=True, binary=Path(LEVEL_5)))
-    expire(run, 8)
-    change_by_filter(run)
-    hold(run)
-    assert lines(run("group", "give-up", "held", "g", 1, "-j"))[0]["outcome"] == "unconfirmed"
-    until(lambda: found(run, station="held"), "the dead letter")

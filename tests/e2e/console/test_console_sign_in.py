@@ -15,7 +15,6 @@ from playwright.sync_api import expect
 from console_site import check_accessibility
 from support.cli_run import bad, good, spawn, thebes
 from support.harness import BUILD, free_port, until
-from support.releases import FORMAT_LEVEL
 from support.replicas import Nodes
 from support.web_client import Web
 from test_console_frame import click, https_proxy
@@ -155,7 +154,6 @@ def test_each_step_may_reach_another_node_behind_a_proxy(background, make_server
     with https_proxy(Balancer(), "/tools/broker/", tmp_path) as proxy:
         nodes = Nodes(make_server, config=settings(start_provider(background, proxy, 60), more='session_lifetime: "20h"')).start()
         turns = itertools.cycle([with_discovery(node) for node in nodes.nodes])
-        until(lambda: all(f"has format level {FORMAT_LEVEL} now" in node.log_text() for node in nodes.nodes), "the format level")
         page = open_console(visit, proxy, "/users", ignore_https_errors=True)
         sign_in(page, "ann")
         click(page, "Revoke a token")

@@ -3,7 +3,6 @@
 import io
 import json
 import shutil
-import subprocess
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -13,12 +12,9 @@ import pytest
 from support.cli_run import bad, good, lines, thebes
 from support.harness import binary_under_test, free_port, until
 from support.plain_client import Client
-from support.releases import earlier_releases
 from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
-
-MONTH = "CAST(truncate_time(payload.t, 'month') AS DATE)"
 
 
 @pytest.fixture
@@ -120,38 +116,6 @@ def test_the_results_of_an_aggregate_keep_their_times(server, run):
              "--select", "last = max(payload.t::timestamp)", "--set", "payload.days = [payload.key::date, payload.last::date]"))
     assert until(lambda: stored(run, "months"), "the result", pause=0.05) == [{"key": 253399622400, "last": 253402214400, "days": ["9999-12-01", "9999-12-31"]}]
     assert "Marks" not in good(run("tail", "months", "--json"))
-
-
-@pytest.mark.bulk
-@pytest.mark.parametrize("previous", earlier_releases("THEBES_LEVEL_7_BIN"))
-def test_a_flow_gets_the_new_results_when_the_upgrade_is_finished(make_server, previous):
-    """The old version stores a message in `past`, and then waits for `future`. So the next version finds it unacknowledged."""
-    server = make_server(binary=previous, jetstream=True)
-
-    def run(*words, **how):
-        return thebes(*words, "--server", server.url(), "--timeout", "30s", **how)
-
-    for name in ("people", "past"):
-        good(run("station", "add", name))
-    good(run("station", "add", "future", "--retention", "ack"))  # refuses outputs until it has a group
-    produce(run, "people", {"t": "9999-12-31"}, {"t": "2999-01-01"})
-    good(run("flow", "add", "f", "--from", "people", "--where", f"{MONTH} > '2100'", "--to", "future", "--else", "past"))
-    until(lambda: stored(run, "past"), "the output of the old version", pause=0.05)
-    assert server.stop() == 0
-    server.binary = binary_under_test()
-    server.start()
-
-    bad(run("flow", "add", "newer", "--from", "people", "--to", "past", "--where", "payload.t::date > '2100'"), 1, "finish-upgrade")
-    bad(run("group", "add", "people", "newer", "--where", "payload.t IS DISTINCT FROM 1"), 1, "finish-upgrade")
-    words = ("query", "people", "--select", "last = max(parse_time(payload.t))", "--csv", "--server", server.url())
-    assert subprocess.check_output([previous, *words], text=True) == good(thebes(*words)) == "last\n253402214400\n"
-    good(run("flow", "pause", "f"))
-    good(run("cluster", "finish-upgrade"))
-    good(run("group", "add", "future", "g"))
-    good(run("flow", "resume", "f"))
-    produce(run, "people", {"t": "9999-01-01"})
-    await_flow(run, "f", 1)
-    assert (stored(run, "past"), stored(run, "future")) == ([{"t": "9999-12-31"}], [{"t": "2999-01-01"}, {"t": "9999-01-01"}])
 
 
 def zone_findings(server):

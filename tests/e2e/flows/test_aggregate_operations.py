@@ -2,24 +2,18 @@
 """Open windows through backups, switches of regions, tiers, more partitions, a full memory and an upgrade."""
 import asyncio
 import contextlib
-import os
 from collections import Counter
-from pathlib import Path
 
 import pytest
 
 from flows.aggregate_bed import brief, sale
 from model.changes import use_node
 from model.sites import PASSWORD
-from support.cli_run import bad, good, thebes
-from support.harness import binary_under_test, until
-from support.replicas import Nodes, all_current
-from test_released_stores import CONFIG, unpack
+from support.cli_run import bad, good
+from support.replicas import all_current
 from tiering.tier_tools import Bucket
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.bulk]
-LEVEL_5 = os.environ.get("THEBES_LEVEL_5_BIN")  # built from version 0.2.0
-COUNTING = ("flow", "add", "counting", "--from", "inputs", "--to", "counts", "--window", "none", "--select", "n = count(*)")
 
 
 @contextlib.asynccontextmanager
@@ -231,33 +225,3 @@ async def test_state_counts_against_the_memory_budget(make_shop):
     reasons = await site.reasons(flow["failed"])
     assert reasons and all("memory" in reason for reason in reasons.values())
     assert sorted([r["key"] for r in await site.results_at(1)] + [seq - 1 for seq in reasons]) == list(range(count))
-
-
-def runner(server):
-    return lambda *words: thebes(*words, "--server", server.url(), "--timeout", "30s")
-
-
-def test_aggregates_need_format_level_6(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.2.0.tar.xz", tmp_path)
-    run = runner(make_server(jetstream=True, config=CONFIG))
-    for name in ("inputs", "counts"):
-        good(run("station", "add", name))
-    good(run("produce", "inputs", "{}"))
-    bad(run(*COUNTING), 1, "finish-upgrade")
-    good(run("cluster", "finish-upgrade"))
-    good(run(*COUNTING))
-    until(lambda: '{"n":1}' in good(run("consume", "counts")), "the total", 60, 0.2)
-
-
-@pytest.mark.skipif(not LEVEL_5, reason="needs a binary of format level 5 in THEBES_LEVEL_5_BIN")
-def test_no_aggregate_is_added_beside_older_nodes(make_server):
-    nodes = Nodes(lambda **options: make_server(binary=Path(LEVEL_5), **options)).start()
-    for name in ("inputs", "counts"):
-        good(runner(nodes[0])("station", "add", name, "--replicas", 3))
-    for node in nodes.nodes[:2]:
-        assert node.stop() == 0
-        node.binary = binary_under_test()
-        node.start()
-        for entry in nodes.ready().nodes:
-            bad(runner(entry)(*COUNTING), 1)
-    assert "counting" not in good(runner(nodes[0])("flow", "ls"))

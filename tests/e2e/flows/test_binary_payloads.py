@@ -6,16 +6,13 @@ import json
 import random
 import struct
 from decimal import Decimal
-from pathlib import Path
 
 import fastavro
 import pytest
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, text_format, timestamp_pb2, wrappers_pb2
 
 from model.views import messages_of
-from support.cli_run import bad, good, thebes
-from support.harness import until
-from test_released_stores import CONFIG, unpack
+from support.cli_run import good
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
@@ -172,25 +169,3 @@ async def test_change_of_the_schema_in_the_middle_of_a_batch_stores_nothing_twic
     await shop.change(paused=False)
     await shop.flow(lambda flow: flow["state"] == "running" and flow["lag"] == 0)
     assert [len(await payloads(shop, name)) for name in (first, second, "held")] == [1, 0, 1]
-
-
-@pytest.mark.bulk
-def test_schemas_and_later_functions_need_format_level_6(make_server, tmp_path):
-    def run(*words, **how):
-        return thebes(*words, "--server", server.url(), **how)
-
-    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.2.0.tar.xz", tmp_path)
-    server = make_server(jetstream=True, config=CONFIG)
-    for name in ("inputs", "outputs"):
-        good(run("station", "add", name))
-    good(run("schema", "add", "binary", "-", "--type", "protobuf", input=PROTO))
-    good(run("schema", "attach", "binary", "inputs"))
-    good(run("produce", "inputs", Order(id=65).SerializeToString().decode()))
-    later = [("group", "add", "inputs", "g", "--where", "md5(payload) > ''"), ("flow", "add", "later", "--from", "inputs", "--to", "outputs", "--set", "payload.s = source")]
-    for command in later:
-        bad(run(*command), 1, "finish-upgrade")
-    assert good(run("consume", "inputs", "--where", "payload.id = 65")) == ""
-    good(run("cluster", "finish-upgrade"))
-    for command in later:
-        good(run(*command))
-    until(lambda: '"id":65' in good(run("consume", "outputs")), "the output", 60, 0.2)

@@ -6,7 +6,6 @@ import hmac
 import json
 import threading
 from collections import Counter, defaultdict
-from pathlib import Path
 
 import pytest
 
@@ -18,7 +17,6 @@ from monitoring.exposition import Scrape, promtool
 from support.cli_run import bad, good, lines, thebes
 from support.harness import nth_seq
 from support.replicas import Nodes, leader_of, request
-from test_released_stores import CONFIG, unpack
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 KEY = "0123456789abcdef"
@@ -309,15 +307,6 @@ async def test_a_restored_flow_repeats_an_open_call_with_its_key(open_site, tmp_
     await restored("flow", "resume", "f")
     assert await restored.outputs() == ["1", "2"]
     assert restored.asked[-1].headers == site.asked[-1].headers
-
-
-@pytest.mark.bulk
-async def test_calls_need_format_level_6(open_site, tmp_path):
-    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.2.0.tar.xz", tmp_path)
-    site = await open_site(CONFIG)
-    bad(await site.run(*FLOW, "--call", "nats:svc"), 1, "finish-upgrade")
-    await site("cluster", "finish-upgrade")
-    await site(*FLOW, "--call", "nats:svc")
 
 
 @pytest.mark.bulk

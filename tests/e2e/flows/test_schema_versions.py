@@ -3,15 +3,13 @@
 import io
 import json
 from decimal import Decimal
-from pathlib import Path
 
 import fastavro
 import pytest
 
 from model.sites import PASSWORD
-from support.cli_run import good, lines, thebes
+from support.cli_run import good, lines
 from support.web_client import Web
-from test_released_stores import CONFIG, unpack
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
@@ -143,33 +141,3 @@ async def test_protobuf_whose_bytes_are_json_is_read_as_protobuf(shop):
     await shop.command("schema", "attach", "order", "orders")
     await shop.produce(message)
     assert [row["n"] for row in lines(await shop.run("query", "orders", "--select", "n = payload.note", "--json"))] == ["unchecked", note]
-
-
-@pytest.mark.bulk
-def test_versions_from_before_an_upgrade_are_told_by_the_time_at_which_they_were_added(make_server, tmp_path):
-    def run(*words, **how):
-        return thebes(*words, "--server", server.url(), **how)
-
-    def read(at=None):
-        return [row["s"] for row in lines(thebes("query", "inputs", "--server", (at or server).url(), "--select", "s = payload.state", "--json"))]
-
-    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.2.0.tar.xz", tmp_path)
-    server = make_server(jetstream=True, config=CONFIG)
-    good(run("station", "add", "inputs"))
-    for version, text in enumerate((FIRST, SECOND), 1):
-        good(run("schema", "add", "state", "-", "--type", "avro", input=text))
-        good(run("schema", "activate", "state", version))
-        good(run("schema", "attach", "state", "inputs"))
-        good(run("produce", "inputs", SYMBOL_1.decode()))
-    assert "schema_history" not in good(run("request", "$JS.API.STREAM.INFO.inputs$1", "", "--raw"))
-
-    good(run("cluster", "finish-upgrade"))
-    assert read() == HISTORY[:2]
-    good(run("backup", str(tmp_path / "backup")))
-    restored = make_server(jetstream=True, config=CONFIG)
-    good(thebes("restore", str(tmp_path / "backup"), "--station", "inputs", "--server", restored.url()))
-    assert read(restored) == HISTORY[:2]
-
-    good(run("schema", "activate", "state", 1))
-    good(run("produce", "inputs", SYMBOL_1.decode()))
-    assert read() == HISTORY[:3]

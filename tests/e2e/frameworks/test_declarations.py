@@ -8,8 +8,6 @@ import pytest
 
 from consumers.test_dispatcher import HOUR, SECOND, Jobs, counter, read
 from support.cli_run import good
-from support.harness import binary_under_test
-from support.releases import earlier_releases
 from support.replicas import Nodes, request
 from support.web_client import WEB
 
@@ -167,15 +165,3 @@ async def test_a_backlog_of_retries_is_pulled_without_polls(make_server, connect
     for _ in range(count - 1):
         await jobs.take(batch=1, expires=HOUR)
     assert counter(jobs.server, "dispatcher_probes") - before < 2 * count  # a round for each pull would be 3 * count
-
-
-@pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))
-async def test_max_waiting_is_fixed_until_the_end_of_an_upgrade(make_server, connect, previous):
-    server = make_server(jetstream=True, binary=previous)
-    good(Jobs(server, None).run("station", "add", "jobs", "--queue", "--partitions", 2))
-    assert server.stop() == 0
-    server.binary = binary_under_test()
-    server.start()
-    jobs = Jobs(server, await connect(server))
-    assert "can not be updated" in (await declare(jobs, max_waiting=9))["error"]["description"]
-    assert "error" not in await declare(jobs)

@@ -2,7 +2,7 @@
 """Puts a node, a cluster or a region back to an earlier copy of its disks. A message that is acknowledged afterwards must reach every reader once, or
 that reader must stop and say why (docs/internals/model-test.md).
 
-THEBES_MODEL_SEED=N runs one seed. THEBES_MODEL_SECONDS=S runs the seeds from N on for so long. Seeds with an upgrade need THEBES_LEVEL_7_BIN.
+THEBES_MODEL_SEED=N runs one seed. THEBES_MODEL_SECONDS=S runs the seeds from N on for so long.
 """
 import pytest
 

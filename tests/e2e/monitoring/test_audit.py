@@ -3,7 +3,6 @@
 import asyncio
 import json
 import socket
-from pathlib import Path
 
 import pytest
 
@@ -12,7 +11,6 @@ from support.harness import until
 from support.memphis_sdks import CONFIG
 from support.memphis_wire import Web
 from support.replicas import Nodes, request
-from test_released_stores import unpack
 from test_users import catalogue_leader
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
@@ -184,18 +182,3 @@ async def test_the_log_of_a_cluster_outlives_any_node(make_server, connect):
     fail_login(survivor, **{"user": "ann", "pass": "while there is no leader"})
     later = until(lambda: len(log := log_at(survivor)) > 7 and log, "the entry from the election")
     assert later[:7] == entries and summary(later[7:]) == [("ann", "fail", "login", None, None)]
-
-
-def test_the_log_and_lineage_wait_for_the_end_of_an_upgrade(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.1.0-level4.tar.xz", tmp_path)
-    server = make_server(config=CONFIG, jetstream=True)
-
-    def run(*words):
-        return thebes(*words, "--server", server.url())
-
-    good(run("station", "add", "before"))
-    bad(run("audit"), 1, "finish-upgrade")
-    bad(run("station", "add", "traced", "--lineage"), 1, "finish-upgrade")
-    good(run("cluster", "finish-upgrade"))
-    good(run("station", "add", "traced", "--lineage"))
-    assert [e["name"] for e in lines(run("audit", "--json"))] == ["traced"]

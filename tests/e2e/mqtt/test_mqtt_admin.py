@@ -11,7 +11,6 @@ import pytest
 from mqtt_wire import NO_LOCAL, PUBACK, PUBLISH, PUBREC, PUBREL, port_config
 from support.cli_run import bad, good, lines, thebes
 from support.harness import until
-from support.releases import earlier_releases
 from support.replicas import Nodes, request
 
 pytestmark = pytest.mark.thebes
@@ -200,9 +199,3 @@ def test_devices_are_producers_of_the_stations_that_take_their_topics(serve, joi
     device.disconnect()
     producers = lines(thebes("clients", "ls", "readings", "--json", "--server", server.url()))
     assert [(p["name"], p["role"], p["connected"]) for p in producers] == [("sure", "producer", True), ("quick", "producer", False)]
-
-
-@pytest.mark.parametrize("previous", earlier_releases("THEBES_LEVEL_6_BIN"))
-def test_a_command_that_an_older_server_lacks_names_the_cause(make_server, previous):
-    code, _, err = mqtt(make_server(binary=previous, jetstream=True), "retained")
-    assert code == 1 and "does not know this request. If it runs an older version" in err

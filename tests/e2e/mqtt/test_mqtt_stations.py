@@ -9,11 +9,9 @@ import pytest
 
 from mqtt_wire import CONFIG, PUBACK, PUBLISH, PUBREC, PUBREL, port_config
 from support.cli_run import bad, good, lines, thebes
-from support.harness import ROOT, eventually, free_port, until
+from support.harness import eventually, free_port, until
 from support.region_sites import PASSWORD, Region
 from support.replicas import request
-from test_released_stores import CONFIG as RELEASED_CONFIG
-from test_released_stores import unpack
 
 pytestmark = pytest.mark.thebes
 
@@ -243,15 +241,6 @@ def test_map_that_cannot_be_served_warns(make_server):
             server = make_server(jetstream=jetstream, config=(CONFIG if jetstream else "") + config)
             assert server.mqtt is None and any("MQTT is not served" in line and words in line for line in server.log_text().splitlines()), server.log_text()
             server.end()
-
-
-@pytest.mark.bulk
-def test_clients_are_refused_until_the_upgrade_is_finished(make_server, dial, join, tmp_path):
-    unpack(ROOT / "tests/e2e/upgrade/stores/0.2.0.tar.xz", tmp_path)
-    server = make_server(jetstream=True, config=RELEASED_CONFIG + "\n" + port_config())
-    assert dial(server).connect().connack.reason == 0x88 and "finish-upgrade" in server.log_text()
-    good(thebes("cluster", "finish-upgrade", "--server", server.url()))
-    assert join(server).publish("t").reason == 0x10
 
 
 @pytest.mark.bulk

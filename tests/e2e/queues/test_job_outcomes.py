@@ -2,17 +2,15 @@
 """The ids, states and results of jobs hold through crashes, failovers, restores, regions, erasures and upgrades."""
 import asyncio
 import json
-import subprocess
 
 import pytest
 
 from support.cli_run import good, thebes
 from support.erasure import check_whole, delete, files_with, wait_gone
-from support.harness import binary_under_test, eventually, until
+from support.harness import eventually
 from support.job_ledger import ID_TAKEN, QUEUE_OPTIONS, Jobs, Ledger, add_many, many_id
 from support.memory_group import MIB, limited_server
 from support.region_sites import Region, become_equal
-from support.releases import earlier_releases
 from support.replicas import Nodes, all_current, lead_at, leader_of, wipe
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -266,43 +264,6 @@ async def test_each_user_sees_and_changes_only_what_its_permission_allows(make_s
 
 
 # ---- upgrades ----
-
-
-@pytest.mark.bulk
-@pytest.mark.parametrize("old", earlier_releases("THEBES_PREVIOUS_BIN"))
-async def test_ids_begin_when_a_rolling_upgrade_is_finished(make_server, connect, old):
-    """The earlier release stores the header like any other, so those jobs claim no id."""
-    nodes = Nodes(lambda **options: make_server(binary=old, **options)).start()
-    subprocess.run([old, "station", "add", "jobs", "--queue", "--replicas", "3", *QUEUE_OPTIONS, "--timeout", "30s",
-                    "--server", nodes[0].url()], check=True)
-    jobs = Jobs(await connect(nodes[0]))
-    await asyncio.gather(*(jobs.add("shared", "old") for _ in range(5)))
-
-    for index, node in enumerate(nodes):
-        assert node.stop() == 0
-        node.binary = binary_under_test()
-        nodes.ready([node.start()])
-        jobs = Jobs(await connect(node))
-        await all_current(jobs.nc, "jobs$1")
-        await lead_at(jobs.nc, f"n{index}", "jobs$1")
-        assert "finish-upgrade" in (await jobs.publish("early"))["error"]["description"]
-        await jobs.settle(*await jobs.take(), result=["ignored"])
-
-    finish = ["cluster", "finish-upgrade", "--server", nodes[0].url()]
-    await asyncio.to_thread(until, lambda: thebes(*finish)[0] == 0, "the end of the upgrade")
-    await eventually(lambda: jobs.publish("shared", "new", "3d"), lambda ack: "error" not in ack, "a job with an id")
-    good(thebes("queue", "set", "jobs", "--keep-finished", "24h", "--server", nodes[0].url()))
-    for job in await jobs.take(2):
-        await jobs.settle(job, result=["old"])
-    assert [(await jobs.get("shared"))[field] for field in ("state", "payload")] == ["delayed", "new"]
-    assert (await jobs.ask("CANCEL", job_id="shared"))["outcome"] == "cancelled"
-
-    ledger = await Ledger().fill(jobs.nc)
-    for name in ("n0", "n1"):
-        await all_current(jobs.nc, "jobs$1")
-        await lead_at(jobs.nc, name, "jobs$1")
-        await ledger.check(jobs.nc)
-    await ledger.finish(jobs.nc)
 
 
 # ---- memory ----

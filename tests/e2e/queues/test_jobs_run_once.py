@@ -5,9 +5,8 @@ import json
 import pytest
 
 from support.cli_run import bad, good, lines, thebes
-from support.harness import binary_under_test, nth_seq, until
+from support.harness import nth_seq, until
 from support.region_sites import Region, become_equal
-from support.releases import earlier_releases
 from support.replicas import Nodes, all_current, lead_at, request
 from support.web_client import WEB, Web
 
@@ -177,42 +176,6 @@ def test_finished_jobs_of_a_station_that_became_a_queue_stay_finished(node, make
     restored = Queue.at(make_server(jetstream=True))
     good(restored.run("restore", tmp_path / "backup"))
     assert restored.take("video") == [] and restored.count("dead", "video") == 0
-
-
-@pytest.mark.release
-@pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))
-async def test_an_upgrade_keeps_the_meaning_of_names_and_of_finished_jobs(make_server, connect, tmp_path, previous):
-    system = 'accounts { SYS { users: [{ user: sys, password: pw }] } }\nsystem_account: SYS\n'
-    server = make_server(jetstream=True, config=system, binary=previous)
-    queue = Queue.at(server).add()
-    good(queue.run("group", "set", "jobs", "workers", "--where", "header['thebes-key'] = 'ann'"))
-    queue.select("video", "video", verb="add")
-    good(queue.run("produce", "jobs", '{"kind": "video"}', "--key", "ann"))
-    good(queue.run("produce", "jobs", "finished", "-H", "thebes-key: ann"))
-    assert queue.take() == ["finished"]
-    queue.select("video", "film")
-
-    assert server.stop() == 0
-    server.binary = binary_under_test()
-    server.start()
-    nc = await connect(server)
-    good(queue.run("station", "add", "names"))
-
-    async def stored_name():
-        good(queue.run("produce", "names", "job", "-H", "thebes-key: ann"))
-        return list((await nc.jetstream().get_last_msg("names$1", "names$1.final")).headers)
-
-    assert await stored_name() == ["thebes-key"]
-    good(thebes("cluster", "finish-upgrade", "--server", server.url("sys", "pw"), "--timeout", "30s"))
-    good(queue.run("backup", tmp_path / "backup"))
-    assert await stored_name() == ["Thebes-Key"]
-
-    restored = Queue.at(make_server(jetstream=True))
-    good(restored.run("restore", tmp_path / "backup"))
-    for each in (queue, restored):
-        assert each.take("video") == []
-        assert [letter["seq"] for letter in until(lambda e=each: lines(e.run("dls", "ls", "jobs", "--json")),
-                                                  "the dead letter")] == [1]
 
 
 def test_late_reports_over_rest_leave_the_job_to_its_next_worker(node):

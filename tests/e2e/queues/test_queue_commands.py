@@ -6,9 +6,8 @@ import pytest
 
 from support.cli_run import bad, good, lines, thebes
 from support.cli_run import run as run  # fixture
-from support.harness import binary_under_test, until
+from support.harness import until
 from support.job_queue import JobQueue
-from support.releases import earlier_releases
 from support.replicas import Nodes
 from support.web_client import Web
 
@@ -251,19 +250,3 @@ def test_a_queue_without_a_leader_is_listed_and_can_be_removed(make_server):
     assert run("queue", "ls")[1].splitlines()[1].endswith("no leader")
     bad(run("queue", "rm", f"log{number}", "-y"), 1, "not a queue")
     until(lambda: run("queue", "rm", "mails", "-y")[0] == 0, "the removal", seconds=60, pause=0.1)
-
-
-@pytest.mark.release
-@pytest.mark.parametrize("release", earlier_releases("THEBES_PREVIOUS_BIN"))
-def test_a_queue_is_added_in_the_middle_of_an_upgrade(make_server, release):
-    binaries = iter([release, release, binary_under_test()])
-    nodes = Nodes(lambda **how: make_server(binary=next(binaries), **how)).start()
-    for name, node in ("old", nodes[1]), ("new", nodes[2]):
-        run = runner(node)
-        code, _, warning = run("queue", "add", name)
-        assert code == 0 and f"finish-upgrade`, run `thebes queue set {name} --protect --auto-renew 30m`" in warning
-        assert "finish-upgrade" in "".join(run("apply", "-f", "-", input=f"queues: {{{name}-2: {{}}}}")[1:])
-        assert safety(run, name) == safety(run, f"{name}-2") == (3, False, 0)
-        good(run("job", "add", name, "later", "--delay", "1h"))
-        assert "removed 1 job " in good(run("queue", "purge", name, "-y"))
-        assert "queues:" not in good(run("export"))

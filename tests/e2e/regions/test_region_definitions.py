@@ -1,10 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Flows, connectors and alerts in a copy; accounts of an operator; a region of the previous release."""
+"""Flows, connectors and alerts in a copy; accounts of an operator."""
 import asyncio
 import base64
 import json
-import os
-from pathlib import Path
 
 import pytest
 
@@ -19,7 +17,6 @@ from support.region_sites import READ_ONLY, become_equal, messages_of
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
 KEY = f'backup_key: "{"k" * 32}"'
-LEVEL_5 = os.environ.get("THEBES_LEVEL_5_BIN")
 
 
 async def definitions(side, **wanted):
@@ -180,27 +177,6 @@ async def test_the_account_of_an_operator_is_followed(make_server, tmp_path):
     west.start()
     assert "nothing is missing" in good(await asyncio.to_thread(run, west, "region", "promote", "--planned"))
     assert good(run(west, "consume", "orders", "--group", "g")).split() == ["first", "second"]
-
-
-@pytest.mark.bulk
-@pytest.mark.skipif(not LEVEL_5, reason="needs a binary of format level 5 in THEBES_LEVEL_5_BIN")
-async def test_version_0_2_switches_in_both_directions(make_region, west):
-    east = await make_region("east", binary=Path(LEVEL_5))
-    for name in "in", "out":
-        await east.add(name, metadata={"thebes.dead_letters": "on"})
-    await east.do("THEBES.FLOW.ADD.f", {"from": ["in"], "to": "out", "subject": "out.a"})
-    await east.fill("in.a", range(3))
-    assert (await west.follow(east))["definitions_missing"]
-    await west.add_group("in", "v")
-    for message in await west.fetch("in", "v", 3):
-        await message.term()
-    await west.promote()
-    good(west.run("flow", "add", "g", "--from", "in", "--to", "out", "--subject", "out.b", "--paused"))
-    await west.do("STREAM.PURGE.in")
-    await east.follow(west)
-    await east.promote()
-    assert (await east.do("DLS.LIST.in"))["total"] == 0 and (await west.do("DLS.LIST.in"))["total"] == 3
-    assert [row["name"] for row in (await east.do("THEBES.FLOW.LIST"))["flows"]] == ["f"]
 
 
 async def test_the_quotas_of_users_are_copied_and_change_in_the_writable_region_alone(make_region):

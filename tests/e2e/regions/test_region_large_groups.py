@@ -9,7 +9,6 @@ import pytest
 from support.cli_run import good
 from support.harness import eventually, until
 from support.region_sites import SlowLink
-from support.releases import earlier_releases
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -145,36 +144,3 @@ async def test_a_group_that_grows_behind_the_check_ends_the_switch_with_a_way_ba
     await expect_orders_are_copied(east, west)
     assert await progress(east) == (TOO_MANY, 0)
     link.close()
-
-
-@pytest.mark.release
-@pytest.mark.parametrize("old", earlier_releases("THEBES_PREVIOUS_BIN"))
-@pytest.mark.parametrize("count, reason", [(TOO_MANY, None), (15000, "e" * 500)], ids=["rewound", "beyond_max_pending"])
-async def test_an_origin_of_the_previous_release_is_not_fenced(make_region, old, count, reason):
-    east = await make_region("east", more="max_pending: 512KB", binary=old)
-    west = await make_region("west", more="max_pending: 512KB")
-    jobs = await take_jobs(east, count)
-    await west.follow(east)
-    await answer(east, jobs, LATER, reason)
-    await expect_refusal(east, west)
-
-    await answer(east, jobs[100:], b"+ACK")
-    await west.status(lambda s: s["up_to_date"] and "incomplete_groups" not in s)
-    assert "nothing is missing" in good(west.run("region", "promote"))
-    assert await progress(west) == (100, 0)
-
-
-@pytest.mark.release
-@pytest.mark.parametrize("old", earlier_releases("THEBES_PREVIOUS_BIN"))
-async def test_a_copy_of_the_previous_release_waits_with_its_fence(make_region, east, old):
-    west = await make_region("west", binary=old)
-    jobs = await take_jobs(east, TOO_MANY)
-    await west.follow(east)
-    await answer(east, jobs, LATER)
-    await west.do("THEBES.REGION.PROMOTE", {})
-    await eventually(lambda: asyncio.to_thread(east.server.log_text), lambda log: "switch waits" in log, "the reason")
-    await expect_orders_are_copied(east, west)
-
-    await answer(east, jobs[100:], b"+ACK")
-    assert not (await west.status(lambda s: s["role"] == "primary" and s["settled"]))["unplanned"]
-    assert await progress(west) == (100, 0)

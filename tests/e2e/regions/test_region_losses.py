@@ -91,7 +91,7 @@ async def test_a_deletion_waits_for_each_copy_through_restarts_and_reaches_the_o
 
 
 @pytest.mark.bulk
-@pytest.mark.parametrize("earlier", earlier_releases("THEBES_LEVEL_7_BIN"))
+@pytest.mark.parametrize("earlier", earlier_releases("THEBES_PREVIOUS_BIN"))
 async def test_deletions_pass_from_and_to_an_earlier_release(make_region, west, earlier):
     east = await make_region("east", binary=earlier)
     for name in "a", "b", "c":
@@ -190,16 +190,8 @@ class NodesWithLeafPorts(Nodes):
 
 
 @pytest.mark.bulk
-@pytest.mark.parametrize("created_by", [pytest.param(None, id="this version"), *earlier_releases("THEBES_LEVEL_7_BIN")])
-async def test_a_copy_saves_a_stream_that_a_recovered_cluster_lacks(make_server, connect, west, created_by):
-    """The cluster of an earlier release keeps its format level."""
-    three = NodesWithLeafPorts(lambda **options: make_server(binary=created_by, **options)).start()
-    if created_by:
-        for node in three.nodes:
-            assert node.stop() == 0
-            node.binary = west.server.binary
-            node.start()
-        three.ready()
+async def test_a_copy_saves_a_stream_that_a_recovered_cluster_lacks(make_server, connect, west):
+    three = NodesWithLeafPorts(make_server).start()
     await west.do("THEBES.REGION.FOLLOW", {"url": ",".join(f"nats-leaf://127.0.0.1:{port}" for port in three.leaf_ports)})
     await west.status(lambda s: s.get("up_to_date"))
     nc = await connect(three[2])

@@ -203,7 +203,7 @@ async def test_a_stalled_copy_is_not_up_to_date(east, west, link):
 
 
 @pytest.mark.bulk
-@pytest.mark.parametrize("release", earlier_releases("THEBES_PREVIOUS_BIN", "THEBES_LEVEL_5_BIN"))
+@pytest.mark.parametrize("release", earlier_releases("THEBES_PREVIOUS_BIN"))
 @pytest.mark.parametrize("old", ["east", "west"])
 async def test_a_region_of_an_earlier_release_copies_and_is_copied(make_region, old, release):
     east, west = [await make_region(name, **({"binary": release} if name == old else {})) for name in ("east", "west")]

@@ -9,7 +9,6 @@ import os
 import shutil
 import subprocess
 import urllib.request
-from pathlib import Path
 
 import pytest
 
@@ -22,7 +21,6 @@ from support.web_client import WEB, Web
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
 KEY, NEW_KEY = "first-key-" + "1" * 32, "second-key-" + "2" * 32
-LEVEL_5 = os.environ.get("THEBES_LEVEL_5_BIN")
 OPEN = 'http: "127.0.0.1:-1", max_payload: 16KB, journal { slot_size: 256KB, slot_count: 4 }, history { interval: "100ms" }'
 SMALL = OPEN + ", functions { enabled: true }, authorization { user: root, password: root-password }"
 PLANTED = "payload header subject station group schema function secret connector user".split()
@@ -294,14 +292,6 @@ def test_a_key_file_that_an_editor_has_saved_again_opens_the_store(make_server, 
         good(offline("check", server.store, key=text))
     bad(offline("check", server.store, key=KEY), 2, "another key")
     configure(server, key=KEY + NEW_KEY).start()
-
-
-@pytest.mark.skipif(not LEVEL_5, reason="needs a binary of format level 5 in THEBES_LEVEL_5_BIN")
-def test_version_0_2_refuses_an_encrypted_store_of_its_own_level(make_server):
-    server = make_server(jetstream=True, config=config("journal { slot_size: 8MB }"), binary=Path(LEVEL_5))
-    server.stop()
-    convert(server)
-    assert "start a newer version" in refusal(server)
 
 
 @pytest.mark.parametrize("settings, error", [

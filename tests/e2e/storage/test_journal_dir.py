@@ -14,13 +14,12 @@ import nats.js.errors
 import pytest
 
 from support.cli_run import thebes
-from support.harness import binary_under_test, nth_seq, read_files, until
+from support.harness import nth_seq, read_files, until
 from support.powercut import Rig
 from support.replicas import Nodes, all_current, lead_at, publish, read_all, wipe
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
-LEVEL_5 = os.environ.get("THEBES_LEVEL_5_BIN")
 SLOTS = "slot_size: 256KB, slot_count: 4"
 KEY, NEW_KEY = "1" * 32, "2" * 32
 
@@ -239,23 +238,3 @@ async def test_a_cluster_refills_a_node_whose_journal_is_lost(make_server, conne
     code, _, error = thebes("cluster", "leave", three[2].store, "--accept-loss", "--journal-dir", three.dirs[2])
     assert code == 0, error
     assert await read_all(await connect(configure(three[2], three.dirs[2]).start())) == texts(410)
-
-
-@pytest.mark.bulk
-@pytest.mark.skipif(not LEVEL_5, reason="needs a binary of format level 5 in THEBES_LEVEL_5_BIN")
-async def test_version_0_2_refuses_the_store_until_the_journal_is_back(make_server, connect, fast):
-    plain = f"max_payload: 16KB, journal {{ {SLOTS} }}"
-    server = make_server(jetstream=True, config=plain, binary=Path(LEVEL_5))
-    await fill(await connect(server), 5)
-    assert server.stop() == 0
-    for journal_dir in (fast, None):
-        inside = server.store / "jetstream/journal"
-        shutil.move(*((inside, fast) if journal_dir else (fast / "journal", inside)))
-        server.binary = binary_under_test()
-        assert await read_all(await connect(configure(server, journal_dir).start())) == texts(5)
-        assert server.stop() == 0
-        (server.directory / "server.conf").write_text(plain)
-        server.binary = Path(LEVEL_5)
-        if journal_dir:
-            assert "higher format level" in refusal(server, fast)
-    assert await read_all(await connect(server.start())) == texts(5)

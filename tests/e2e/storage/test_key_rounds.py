@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Keys of any length are stretched from format level 7 on, and what was encrypted before still opens."""
+"""Keys of any length are stretched, for stores, tiers and backups."""
 import hashlib
 import hmac
 
 import pytest
 
 from support.cli_run import good, thebes
-from support.harness import binary_under_test, until
-from support.releases import FORMAT_LEVEL, earlier_releases
+from support.harness import until
+from support.releases import FORMAT_LEVEL
 from support.replicas import Nodes
 from tiering import test_tiers
 from tiering.test_tier_encryption import key_ids
@@ -67,9 +67,9 @@ def test_a_long_passphrase_is_stretched_for_the_store_a_tier_and_a_backup(make_s
     assert "variable" not in admin.server.log_text()
 
 
-def test_the_stores_of_a_new_cluster_are_stretched_when_their_level_rises(make_server):
+def test_the_stores_of_a_new_cluster_are_stretched(make_server):
     for node in Nodes(make_server, config=STORE).start():
-        until(lambda node=node: store_rounds(node) == {ROUNDS}, "the rounds", pause=0.05)
+        assert store_rounds(node) == {ROUNDS}
     node.kill()
     node.again()
 
@@ -82,38 +82,6 @@ def test_each_node_of_a_cluster_gives_its_level_only_to_a_backup(make_server, tm
         assert "thebes_format_level" not in admin.api("INFO") and "memory" in admin.api("INFO", "no object")
         with_key(admin, "backup", tmp_path / str(index))
         assert backup_rounds(tmp_path / str(index)) == {ROUNDS}
-
-
-@pytest.mark.parametrize("previous", earlier_releases("THEBES_LEVEL_6_BIN"))
-def test_nothing_changes_before_the_upgrade_is_finished_and_everything_opens_after_it(make_server, bucket, tmp_path, previous):
-    server = make_server(config=SMALL + STORE, jetstream=True, binary=previous)
-    admin, old, new = Admin(server), tmp_path / "old", tmp_path / "new"
-
-    def restart(binary):
-        assert server.stop() == 0
-        server.binary = binary
-        server.again()
-
-    lines = tiered_events(admin, bucket)
-    with_key(admin, "backup", old)
-    restart(binary_under_test())
-    with_key(admin, "tier", "set", "cold")
-    with_key(admin, "backup", tmp_path / "between")
-    assert (store_rounds(server), backup_rounds(old), backup_rounds(tmp_path / "between")) == ({0}, {1}, {1})
-    restart(previous)
-    assert admin.all("back") == lines
-    restart(binary_under_test())
-    admin("cluster", "finish-upgrade")
-    until(lambda: store_rounds(server) == {ROUNDS}, "the rounds", pause=0.05)
-    with_key(admin, "tier", "set", "cold")
-    lines += fill(admin, 2000, 2001)
-    admin.tiered(2500)
-    restart(binary_under_test())
-    assert admin.all("all") == lines and key_ids(bucket) == {tier_key_id(1), tier_key_id(ROUNDS)}
-    for place, rounds in (old, 1), (new, ROUNDS):
-        with_key(admin, "backup", place)
-        with_key(admin, "backups", "verify", place)
-        assert backup_rounds(place) == {rounds}
 
 
 @pytest.mark.parametrize("setting", ["jetstream.key", "jetstream.key_file", "backup_key"])

@@ -12,7 +12,6 @@ import os
 import random
 import re
 import socket
-import struct
 import subprocess
 import sys
 import tarfile
@@ -243,31 +242,6 @@ async def test_a_large_window_survives_a_failed_start_and_a_stop(make_server, co
     for _ in range(2):
         stored = Publisher(server.start()).check(with_duplicates(chance, stored, 20_000) + chance.sample(range(1, stored + 1), 10_000), stored)
         assert server.stop() == 0
-
-
-def has_block_with_runs(server, first_seq):
-    """Searches the state store for the head of a full block of format level 4."""
-    head = re.escape(struct.pack("<QQ", 0, first_seq)) + b".{8}" + re.escape(struct.pack("<Q", 1000))
-    return any(re.search(head, data, re.DOTALL) for data in harness.read_files(server.store, Path.read_bytes, "state.lmdb").values())
-
-
-async def test_a_store_of_level_3_gets_the_new_blocks_only_after_its_upgrade(make_server, connect, tmp_path):
-    (tmp_path / "server0").mkdir()
-    subprocess.run(["tar", "--no-same-owner", "-xf", Path(__file__).parents[1] / "upgrade/stores/0.1.0-level3.tar.xz", "-C", tmp_path / "server0"], check=True)
-    server = make_server(jetstream=True, config=SMALL_JOURNAL)
-    nc = await connect(server)
-    await nc.jetstream(timeout=30).delete_stream("S")
-    await add_stream(nc)
-    await nc.close()
-    chance, stored = random.Random(1), 0
-    for is_upgraded in (False, True):
-        if is_upgraded:
-            good(thebes("cluster", "finish-upgrade", "--timeout", "30s", "--server", server.url()))
-        first_seq = stored + 1001
-        stored = Publisher(server).check(with_duplicates(chance, stored, 40_000), stored)  # more than the journal holds
-        server.kill()
-        assert (has_block_with_runs(server, 1001), has_block_with_runs(server, first_seq)) == (False, is_upgraded)
-        Publisher(server.start()).check(range(1, stored + 1), stored)
 
 
 async def publish_until_acknowledged(js, payload):

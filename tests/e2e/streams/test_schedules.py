@@ -10,6 +10,7 @@ import pytest
 
 from support.cli_run import bad, good, lines, thebes
 from support.harness import BUILD, eventually, nth_seq, run_client
+from support.leaf_sites import BINARIES
 from support.mirroring import add, contents, holds, info_when, reaches, update
 from support.replicas import Nodes, leader_of, request, stream_info
 from support.web_client import Web
@@ -253,3 +254,16 @@ async def test_each_fires_once_while_leaders_are_killed(make_server, connect):
     assert sorted(int(m[4]) for m in await contents(nc, "S")) == list(range(count))
     await none_pending(nc, "FEW")
     assert [m[4] for m in await contents(nc, "FEW")] == [b"kept"]
+
+
+@pytest.mark.thebes
+def test_produce_sends_no_delayed_message_to_a_nats_server(make_server):
+    server = make_server(binary=BINARIES["nats"], jetstream=True)
+
+    def run(*words):
+        return thebes(*words, "--server", server.url())
+
+    good(run("station", "add", "orders"))
+    for delay in ("--delay", "1h"), ("--at", "2126-01-01T00:00:00Z"), ("-H", "Thebes-Delay:1h"):
+        bad(run("produce", "orders", "x", *delay), 1, "nothing was stored", "does not know delayed messages")
+    assert [station["state"]["messages"] for station in lines(run("station", "ls", "--json"))] == [0]

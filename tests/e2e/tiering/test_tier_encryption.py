@@ -7,13 +7,11 @@ import pytest
 
 from connectors.connector_tools import PASSWORD, WEED, Seaweed
 from support.cli_run import bad
-from support.harness import ROOT, until
+from support.harness import until
 from support.region_sites import PASSWORD as REGION_PASSWORD
 from support.region_sites import Region
 from support.replicas import Nodes, wipe
 from support.web_client import WEB, Web
-from test_released_stores import CONFIG as ARCHIVE_CONFIG
-from test_released_stores import unpack
 from tiering import test_tiers
 from tiering.test_tiers import KEY, SMALL, USERS, events, fill, get
 from tiering.tier_tools import Admin
@@ -124,16 +122,6 @@ def test_apply_and_rest_set_the_key_and_never_show_it(make_server, bucket, tmp_p
     assert web.put("/api/v1/tiers/cold", json={"fields": {**made["fields"], "encryption_key": FIRST}}).status == 200
     shown = web.get("/api/v1/tiers/cold").json
     assert shown["fields"] == made["fields"] and FIRST not in json.dumps(shown) + exported + admin.server.log_text() + admin("audit", "--json")
-
-
-@pytest.mark.bulk
-def test_a_key_needs_format_level_6(make_server, bucket, tmp_path):
-    unpack(ROOT / "tests/e2e/upgrade/stores/0.2.0.tar.xz", tmp_path)
-    admin = Admin(make_server(config=ARCHIVE_CONFIG, jetstream=True))
-    admin.tier(bucket)
-    bad(admin.run("tier", "set", "cold", "--key-file", "-", input=FIRST), 1, "finish-upgrade")
-    admin("cluster", "finish-upgrade")
-    set_key(admin, FIRST)
 
 
 @pytest.mark.bulk

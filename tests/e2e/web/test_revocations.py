@@ -4,19 +4,16 @@ import struct
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
-from pathlib import Path
 
 import pytest
 
 from support.cli_run import bad, good, thebes
 from support.harness import free_port, until
 from support.jwt_tools import Account, Key, Operator, User
-from support.releases import FORMAT_LEVEL
 from support.replicas import Nodes
 from support.web_client import WEB, Web
 from test_callout import Service
 from test_jwt import JETSTREAM, SMALL, hours
-from test_released_stores import unpack
 from test_web_logins import USERS, as_ann, status, token_of
 
 pytestmark = pytest.mark.thebes
@@ -60,15 +57,6 @@ def test_a_logout_without_a_store_holds_on_its_node(make_server):
 
 
 @pytest.mark.bulk
-def test_a_revocation_needs_format_level_6(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.2.0.tar.xz", tmp_path)
-    server = make_server(*WEB, config="journal { slot_size: 1MB, slot_count: 4 }, max_payload: 64KB, authorization { user: ann, password: secret }", jetstream=True)
-    token = token_of(server, "ann", "secret")
-    bad(thebes("token", "revoke", token, "--server", server.url("ann", "secret")), 1, "format level")
-    assert log_out(server, token) == "node"
-
-
-@pytest.mark.bulk
 def test_a_restored_backup_does_not_revive_a_token(make_server, tmp_path):
     old, new = (make_server(*WEB, config=USERS + 'web { secret: "the same long secret on both of the servers" }', jetstream=True) for _ in range(2))
     as_ann(old, "station", "add", "orders")
@@ -94,7 +82,6 @@ def test_logouts_of_one_user_leave_room_for_others(make_server):
 @pytest.mark.bulk
 def test_a_revocation_reaches_nodes_that_were_down(make_server):
     nodes = Nodes(make_server, config='web { listen: "127.0.0.1:-1" }\nauthorization { users: [{ user: ann, password: secret }] }').start()
-    until(lambda: all(f"has format level {FORMAT_LEVEL} now" in node.log_text() for node in nodes.nodes), "the format level")
     kept, first, second = (token_of(nodes[0], "ann", "secret") for _ in range(3))
     as_ann(nodes[0], "station", "add", "orders", "--replicas", "3")
     with Web(nodes[1], token=first).open("stations/orders/events") as events:

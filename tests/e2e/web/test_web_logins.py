@@ -7,7 +7,6 @@ import pytest
 
 from support.cli_run import thebes
 from support.harness import Server, until
-from support.releases import FORMAT_LEVEL
 from support.replicas import Nodes
 from support.small_disk import on_tmpfs as on_tmpfs  # a fixture
 from support.web_client import WEB, Answer, Web, basic
@@ -111,7 +110,6 @@ def test_a_login_of_a_stored_user_holds_on_every_node_and_follows_the_user(make_
     def everywhere(what, is_so):
         for node in nodes.nodes:
             until(lambda node=node: is_so(Web(node, token=token).get("session")), what, pause=0.05)
-    until(lambda: f"has format level {FORMAT_LEVEL} now" in nodes[0].log_text(), "the format level")
     as_ann(nodes[0], "user", "add", "bob", "--management", "--new-password-file", "/dev/stdin", input="first password")
     until(lambda: Web(nodes[0], "bob", "first password").get("session").status == 200, "the user", pause=0.2)
     token = token_of(nodes[0], "bob", "first password")

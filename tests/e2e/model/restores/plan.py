@@ -47,7 +47,6 @@ class Restore:
 @dataclass(frozen=True)
 class RestorePlan(Plan):
     restores: tuple
-    upgrade: str | None  # the first copy is of format level 7. Its upgrade is finished again "at once", "later" than the new writes, or "never"
     switch: str | None  # planned switches: "there" after the restores, "back" too, or there and back "before" them
 
     @property
@@ -59,17 +58,17 @@ class RestorePlan(Plan):
     @property
     def has_late_acks(self):
         """Returns true if workers hold messages through each restore, and answer them afterwards."""
-        return not self.upgrade and self.random("late acks").random() < 0.5
+        return self.random("late acks").random() < 0.5
 
     @property
     def has_labels(self):
-        """Returns true if the operator names each put-back of all disks in jetstream.restored. Earlier releases refuse the setting."""
-        return not self.upgrade and self.random("labels").random() < 0.4
+        """Returns true if the operator names each put-back of all disks in jetstream.restored."""
+        return self.random("labels").random() < 0.4
 
     @property
     def is_plain(self):
         """Returns true for a single restore of the origin, without other changes."""
-        return len(self.restores) == 1 and self.restores[0].site == "east" and not (self.upgrade or self.switch or self.restarts)
+        return len(self.restores) == 1 and self.restores[0].site == "east" and not (self.switch or self.restarts)
 
     @property
     def late_readers(self):
@@ -90,7 +89,7 @@ class RestorePlan(Plan):
     @property
     def may_lack_proof(self):
         """Returns true if a region may have no epoch and no message in common with its origin. It then takes more for lost than is."""
-        return bool(self.restarts or self.upgrade) and self.retention != "age"
+        return bool(self.restarts) and self.retention != "age"
 
     @property
     def is_spread(self):
@@ -99,7 +98,7 @@ class RestorePlan(Plan):
 
     def __str__(self):
         facts = [*(f"[{restore}]" for restore in self.restores), f"nodes {self.nodes}, replicas {self.replicas}", self.other_nodes > 1 and "west is a cluster",
-                 f"retention {self.retention}", self.upgrade and f"upgrade, finished again {self.upgrade}", self.switch and f"switch {self.switch}",
+                 f"retention {self.retention}", self.switch and f"switch {self.switch}",
                  self.restarts and f"many restarts at the {self.restarts}", self.has_labels and "labels", self.has_late_acks and "late acks",
                  *self.late_readers,
                  self.has_late_stream and "late stream", " ".join(sorted(self.features))]
@@ -119,20 +118,16 @@ def draw(seed):
     if rng.random() < 0.45:
         restores.append(draw_second_restore(rng, features, restores[0], is_spread=nodes > replicas))
     switch = draw_switch(rng, features)
-    has_upgrade = rng.random() < 0.2 and way != "newest_last"  # format level 7 cannot tell its two histories apart
+    rng.random()  # the seeds that tests name depend on the number of draws
     last = restores[-1]
     if switch in ("there", "back") and last.site == "east" and last.way != "failover" and not last.absences:  # west has had no time to notice
         restores[-1] = replace(last, absences=(("west", "restore"),))
     # A purge or a limit deletes objects that the copy of the disks still lists, and readers wait for those.
     has_tier = retention == "age" and not any(each.has_purge or each.way in ("failover", "backup") for each in restores) and rng.random() < 0.4
-    plan = RestorePlan(seed=seed, operations=tuple(f"{each.site}-{each.way}" for each in restores), nodes=nodes, replicas=replicas,
+    return RestorePlan(seed=seed, operations=tuple(f"{each.site}-{each.way}" for each in restores), nodes=nodes, replicas=replicas,
                        other_nodes=3 if "west" in features and nodes == 1 and rng.random() < 0.12 else 1, is_station=False, partitions=1,
                        retention=retention, limit=rng.choice((25, 100)), size=6000 if has_tier else rng.choice((60, 60, 1500)),
-                       features=features | {"tier"} if has_tier else features, restores=tuple(restores),
-                       upgrade=rng.choice(("at once", "later", "never")) if has_upgrade else None,
-                       switch=switch)
-    # Below format level 7 a third region takes its messages for unmerged after two switches.
-    return replace(plan, switch=None) if (has_upgrade and switch == "before") or (plan.upgrade == "never" and plan.has("north")) else plan
+                       features=features | {"tier"} if has_tier else features, restores=tuple(restores), switch=switch)
 
 
 def draw_features(rng, site, way, retention, is_spread):

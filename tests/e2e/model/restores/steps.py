@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The steps of a plan: copies, losses, restores, the upgrade and switches of regions, each with its effect on the model."""
+"""The steps of a plan: copies, losses, restores and switches of regions, each with its effect on the model."""
 import asyncio
 import json
 from dataclasses import dataclass
@@ -15,7 +15,6 @@ from model.restores.readers import content_differences, content_of
 from model.restores.targets import Aggregate, DeadLetters, Flow, Mirror, doctor_finds, writes_in
 from model.sites import Retry, patiently
 from model.trial import ORIGIN, TIER_LOCAL_BYTES
-from support.harness import binary_under_test
 
 RESTARTS = 18  # more than the epochs that a stream keeps
 
@@ -41,8 +40,6 @@ async def run_plan(trial):
         is_last = restore is plan.restores[-1]
         trial.phase = f"the time before restore {plan.restores.index(restore) + 1}"
         copy = await keep(trial, restore, copies.get(restore.copy))
-        if plan.upgrade and not copies:
-            await upgrade(trial)
         await lose(trial, restore)
         copies = {"same": copy}
         if not is_last and plan.restores[-1].copy == "abandoned":
@@ -54,7 +51,7 @@ async def run_plan(trial):
         if is_last and plan.switch in ("there", "back"):
             await switch_regions(trial)
         await trial.compare()
-        if len(plan.restores) == 1 and restore.way != "backup" and not (plan.upgrade or plan.switch or plan.restarts):
+        if len(plan.restores) == 1 and restore.way != "backup" and not (plan.switch or plan.restarts):
             await losses_are_reported(trial)
         await late_stream_is_kept(trial)
         await trial.compare_backup()
@@ -108,23 +105,6 @@ async def take_copy(trial, restore):
         _, copy.stores = await asyncio.gather(trial.write(6 if restore.lost else 0), asyncio.to_thread(snapshot, nodes, directory))
     copy.ended = trial.ledger.tick()
     return copy
-
-
-async def upgrade(trial):
-    if trial.plan.restores[0].way == "failover":
-        await trial.bring_back(["west"])
-    for site in trial.rng.sample(trial.sites, len(trial.sites)):
-        await trial.stop(site)
-        for node in site.nodes:
-            node.binary = binary_under_test()
-        await trial.start(site)
-        await finish_upgrade(site)
-    if trial.plan.restores[0].way == "failover":
-        await trial.send_away(["west"])
-
-
-async def finish_upgrade(site):
-    await site.command("cluster", "finish-upgrade", user="operator")
 
 
 async def lose(trial, restore):
@@ -272,7 +252,7 @@ def rewind_targets(trial, restore, copy, restored):
         is_refilled = not isinstance(target, Flow) and not plan.waits_for_acks
         if has_removed or isinstance(target, Aggregate) or (has_gone_back and not is_refilled):  # the inbox of an aggregate may be on any node
             excuse(trial, [target])
-        begins_again = target not in copy.begun or may_have_missed or plan.upgrade
+        begins_again = target not in copy.begun or may_have_missed
         for write in writes if isinstance(target, DeadLetters) or target.name == "late-flow" or (target.name == "flow" and begins_again) else ():
             write.may_repeat.add(target.name)
         for write in trial.revived:
@@ -282,8 +262,6 @@ def rewind_targets(trial, restore, copy, restored):
 async def go_on(trial, restore):
     """Writes the new messages, and brings all readers back."""
     site = trial.origin if restore.way == "failover" else trial.site(restore.site)
-    if trial.plan.upgrade == "at once" and trial.is_present(site):
-        await finish_upgrade(site)
     if trial.rng.random() < 0.3:
         await trial.back_up()
     if trial.workers.held:
@@ -300,8 +278,6 @@ async def go_on(trial, restore):
     await trial.bring_back(returning)
     for name in returning if restore.way == "failover" else ():
         await trial.follow(trial.site(name))
-    if trial.plan.upgrade in ("at once", "later"):
-        await finish_upgrade(site)
 
 
 async def losses_are_reported(trial):

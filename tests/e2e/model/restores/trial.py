@@ -2,10 +2,6 @@
 """The run of one plan: creates its sites and readers, writes, and compares the readers with the model."""
 import asyncio
 import contextlib
-import os
-from pathlib import Path
-
-import pytest
 
 from model.aggregates import aggregate_options
 from model.compare import summary
@@ -21,14 +17,11 @@ from model.trial import ORIGIN, add_tier, stream_config
 from model.writer import Writer
 from support.harness import free_port
 
-LEVEL_7 = os.environ.get("THEBES_LEVEL_7_BIN")
 FAILED = "failed"  # the target of `copy_to`
 
 
 class RestoreTrial:
     def __init__(self, plan, directory):
-        if plan.upgrade and not LEVEL_7:
-            pytest.skip("needs version 0.4.1 in THEBES_LEVEL_7_BIN, which scripts/test --full builds")
         self.plan, self.directory = plan, directory
         self.rng = plan.random("restores")
         self.resources = contextlib.AsyncExitStack()
@@ -59,7 +52,7 @@ class RestoreTrial:
     # ---- Set-up
 
     async def add_site(self, name, nodes=1, **options):
-        site = Site(self.directory / name, **{"binary": Path(LEVEL_7) if self.plan.upgrade else None, **options})
+        site = Site(self.directory / name, **options)
         self.sites.append(site)
         self.resources.push_async_callback(site.end)
         return await site.start(nodes)

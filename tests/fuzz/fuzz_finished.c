@@ -44,7 +44,7 @@ static void capture_check(struct machine *m)
 	struct slice key, value;
 	uint64_t work = UINT64_MAX;
 	bool put;
-	machine_capture(m, &batch, true, LOG_FORMAT_LEVEL);
+	machine_capture(m, &batch, true);
 	const bool is_whole = machine_capture_more(m, &batch, &work);
 	ASSERT(is_whole);
 	machine_init(&again, &m->config, 2);

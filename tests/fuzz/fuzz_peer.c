@@ -14,10 +14,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 static void check_status(struct slice in)
 {
 	struct peer_status s;
+	enum { EXACT_BYTES = 80 }; /* the decoder clamps the later fields */
 	uint8_t again[STATUS_BYTES];
 	if (!peer_status_decode(in, &s)) return;
 	peer_status_encode(again, &s);
-	ASSERT(memcmp(again + 8, in.p + 8, STATUS_BYTES_MIN - 8) == 0);
+	ASSERT(memcmp(again + 8, in.p + 8, EXACT_BYTES) == 0);
 }
 
 static void check_relayed(struct slice in)
@@ -29,8 +30,6 @@ static void check_relayed(struct slice in)
 	if (!envelope_decode(in, &m)) return;
 	envelope_encode(&e, &m);
 	for (size_t i = 0; i < ENVELOPE_PARTS; i++) buf_append_slice(&b, e.parts[i]);
-	if (m.rights == (in.p[3] | RELAY_MAY_PUBLISH | RELAY_MAY_MANAGE_USERS))
-		b.p[3] = in.p[3]; /* not named in level 4 */
 	ASSERT(slice_eq(buf_slice(&b), in));
 	buf_deinit(&b);
 }

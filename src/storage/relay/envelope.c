@@ -69,7 +69,7 @@ bool envelope_decode(struct slice in, struct relay_msg *out)
 		.number = le64_get(p + AT_NUMBER) };
 	bool is_forwarded = envelope_is_forwarded(out);
 	if (is_forwarded)
-		out->rights = p[6] && !(p[3] & RIGHTS_GRANTED) ? p[3] | RIGHTS_GRANTED : p[3];
+		out->rights = p[3];
 	else
 		out->flags = p[3];
 	if (p[6] != ((out->rights & RIGHTS_GRANTED) != 0)) return false;

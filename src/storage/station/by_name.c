@@ -121,9 +121,6 @@ static bool config_check_switch(
 bool stations_check_by_name(
 	const struct stations *t, struct slice account, const struct stream_config *c, struct js_error *e)
 {
-	const char *refusal = log_format_level_refusal(t->groups->log, BY_NAME_FORMAT_LEVEL);
-	if (refusal && c->metadata && strstr(c->metadata, "\"" BY_NAME_KEY))
-		return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 	for (size_t i = 0; i < c->subject_count; i++)
 		if (slice_has_prefix(slice_of_str(c->subjects[i]), SLICE(BY_NAME_MARKER_PREFIX)))
 			return js_error_set(

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Copies each new dead letter to another station (thebes.dead_letters.copy_to; `dls_station` of Memphis). The leader
  * copies one at a time, in order, and logs its progress. A copy that is repeated after a crash has the same message id.
- * A stream that was put back uses the ids of dead letters again, so from format level 7 on that names the message too.
+ * A stream that was put back uses the ids of dead letters again, so that id names the message too.
  *
  *   IDLE ──a dead letter──> READING ──> SENT ──PubAck──> IDLE
  *                              └──────────┴──no answer, or the target is missing or full──> IDLE after a pause */
@@ -10,8 +10,6 @@
 #include "thebes/js_refusals.h"
 #include "thebes/local.h"
 #include "thebes/station_partitions.h"
-#include "thebes/stream/epochs.h"
-#include "thebes/stream/sources.h"
 #include "thebes/wire.h"
 
 #define COPY_RETRY_NS SECONDS(2)
@@ -23,7 +21,6 @@ struct dead_letter_copier {
 	uint64_t id;                 /* of the dead letter in progress */
 	uint64_t done_id, logged_id; /* may be ahead of the applied state */
 	bool is_reading, is_stuck;
-	bool names_message; /* in the message id; the same for all attempts */
 	struct stream_read read;
 	struct io_timer timer; /* armed while a PubAck is awaited, and during a pause */
 	struct local_client client;
@@ -100,9 +97,7 @@ static void copy_header(
 	buf_append_u64(&text, l->id);
 	(void)header_append(out, SLICE(COPY_ID_HEADER), buf_slice(&text));
 	buf_printf(&text, ":%llu:%.*s", (unsigned long long)s->group, SLICE_FMT(station_stream_name(s)));
-	if (c->names_message)
-		buf_printf(&text, ":%llu:%lld:%.*s", (unsigned long long)m->seq, (long long)m->time_ns,
-			SLICE_FMT(l->group));
+	buf_printf(&text, ":%llu:%lld:%.*s", (unsigned long long)m->seq, (long long)m->time_ns, SLICE_FMT(l->group));
 	(void)header_append(out, SLICE("Nats-Msg-Id"), buf_slice(&text));
 	dead_letter_header(out, m->header);
 	buf_deinit(&text);
@@ -174,10 +169,7 @@ static void copier_take(void *arg, const struct dead_letter *l)
 {
 	struct dead_letter_copier *c = arg;
 	if (dead_id_is_local(l->id)) return;
-	if (c->id != l->id) {
-		local_call_cancel(&c->call);
-		c->names_message = !stream_level_refusal(c->station->stream, EPOCHS_FORMAT_LEVEL);
-	}
+	if (c->id != l->id) local_call_cancel(&c->call);
 	c->id = l->id;
 	c->is_reading = true;
 	c->read = (struct stream_read) { .done = copier_read_done, .from = l->seq, .is_exact = true, .max_msgs = 1 };

@@ -18,9 +18,7 @@ bool station_acks_early(const struct station *s)
 {
 	const struct stations *t = s->stations;
 	if (s->early_acks == EARLY_ACKS_NONE || t->forbids_early_acks) return false;
-	if (s->early_acks == EARLY_ACKS_MEMORY) return true;
-	if (s->early_acks == EARLY_ACKS_ASYNC && !t->acks_async_early) return false;
-	return !log_format_level_refusal(t->groups->log, EARLY_ACKS_FORMAT_LEVEL);
+	return s->early_acks != EARLY_ACKS_ASYNC || t->acks_async_early;
 }
 
 /* ---- requests ---- */

@@ -49,12 +49,10 @@ static bool job_id_check_partition(struct station *s, const struct admission *a,
 
 static bool station_allows_job_id(const struct station *s, struct slice id, struct js_error *e)
 {
-	const char *refusal = log_format_level_refusal(s->stations->groups->log, JOB_IDS_FORMAT_LEVEL);
 	const char *problem = job_id_problem(id);
 	if (!stream_config_has_job_ids(stream_config(s->stream)))
 		return js_error_set(e, JS_JOB_ID_INVALID, "needs a queue, or another station with retention ack");
-	if (problem) return js_error_set(e, JS_JOB_ID_INVALID, "%s", problem);
-	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
+	return !problem || js_error_set(e, JS_JOB_ID_INVALID, "%s", problem);
 }
 
 bool station_refuse_job_id(struct station *s, struct job_id_holder holder, struct js_error *e)

@@ -335,11 +335,8 @@ static enum err origin_change(const struct origin_request *request, struct origi
 	return e;
 }
 
-static bool station_takes_origins(const struct station *s, const struct origin_request *request, struct js_error *e)
+static bool station_takes_origins(const struct station *s, struct js_error *e)
 {
-	const unsigned level = request->note.epochs.count ? EPOCHS_FORMAT_LEVEL : ORIGINS_FORMAT_LEVEL;
-	const char *refusal = log_format_level_refusal(s->stations->groups->log, level);
-	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 	if (stream_config(s->stream)->frozen_settings) return js_error_set(e, JS_REGION_READ_ONLY, NULL);
 	return (!s->store_account->is_disabled && !station_is_restoring(s)) ||
 	       js_error_set(e, JS_STREAM_NOT_FOUND, NULL);
@@ -350,7 +347,7 @@ bool station_try_origin(struct station *s, struct slice encoded, struct reply_to
 	struct origin_decoded in;
 	struct js_error why = { 0 };
 	if (!origin_request_decode(encoded, &in)) (void)js_error_set(&why, JS_ORIGIN_INVALID, "it is malformed");
-	if (why.id != JS_OK || !station_takes_origins(s, &in.request, &why) || !stream_is_leader(s->stream)) {
+	if (why.id != JS_OK || !station_takes_origins(s, &why) || !stream_is_leader(s->stream)) {
 		station_refuse(s, to, why.id == JS_OK ? NULL : &why);
 		return true;
 	}
@@ -398,7 +395,7 @@ bool station_origin_send(struct station *s, struct sink *from, const struct orig
 {
 	struct buf encoded = { 0 };
 	ASSERT(from && reply.n > 0 && reply.n <= SUBJECT_BYTES_MAX);
-	if (!station_takes_origins(s, request, e) || !origin_request_is_allowed(s, from, request, e)) return false;
+	if (!station_takes_origins(s, e) || !origin_request_is_allowed(s, from, request, e)) return false;
 	const struct reply_to to = { reply, MSG_FOR_CLIENTS };
 	const struct relay *relay = s->stations->relay;
 	origin_request_encode(&encoded, request);

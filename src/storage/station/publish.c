@@ -478,19 +478,14 @@ void station_accept(struct station *s, const struct msg *m, struct reply_to to)
 	if ((s->checks && station_has_backlog(s)) || !station_try_accept(s, m, to)) station_backlog_add(s, m, to, NULL);
 }
 
-static bool station_can_store_lineage(const struct station *s)
-{
-	return log_identity(s->stations->groups->log)->format_level >= LINEAGE_FORMAT_LEVEL;
-}
-
 struct slice station_lineage(const struct station *s, enum lineage_kind kind, uint64_t seq, struct lineage_bytes *out)
 {
-	return station_can_store_lineage(s) ? lineage_encode_message(out, kind, s->group, seq) : SLICE_NULL;
+	return lineage_encode_message(out, kind, s->group, seq);
 }
 
 static void station_publish_with_producer(struct station *s, const struct msg *m, struct reply_to to)
 {
-	const struct slice producer = station_can_store_lineage(s) ? sink_origin(m->from).actor : SLICE_NULL;
+	const struct slice producer = sink_origin(m->from).actor;
 	struct msg with_producer = *m;
 	with_producer.lineage = &producer;
 	station_publish(s, &with_producer, to);

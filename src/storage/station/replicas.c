@@ -6,13 +6,12 @@
 #include "station_internal.h"
 
 #include "thebes/js_json.h"
-#include "thebes/stream/schedules.h"
 
 /* ---- messages ---- */
 
-/* relay_msg.what. A request about an origin has only a payload, and is sent from format level 5 on. */
+/* relay_msg.what. A request about an origin has only a payload. */
 enum { RELAYED_MESSAGE, RELAYED_ORIGIN };
-enum { RELAYED_MAY_ACK_EARLY = 1 }; /* relay_msg.flags; earlier versions ignore it */
+enum { RELAYED_MAY_ACK_EARLY = 1 }; /* relay_msg.flags */
 
 static void station_relay_as(struct station *s, uint8_t what, const struct msg *m, struct reply_to to)
 {
@@ -34,16 +33,6 @@ static void station_relay_as(struct station *s, uint8_t what, const struct msg *
 
 void station_relay(struct station *s, const struct msg *m, struct reply_to to)
 {
-	/* Below this level the leader may run a version that ignores the headers of a delay or a cancellation, and
-	 * stores the message at once. */
-	const char *refusal = log_format_level_refusal(s->stations->groups->log, PUBLISHING_FORMAT_LEVEL);
-	struct js_error e;
-	if (refusal && m->header.n &&
-		(header_has_delay(m->header) || slice_eq(header_get(m->header, SCHEDULE_NEXT_KEY), SLICE("purge")))) {
-		(void)js_error_set(&e, JS_FORMAT_LEVEL, "%s", refusal);
-		station_refuse(s, to, &e);
-		return;
-	}
 	station_relay_as(s, RELAYED_MESSAGE, m, to);
 }
 

@@ -58,7 +58,7 @@ static void periods_append(json_t *periods, int64_t since_ns, const struct catal
 	if (json_array_size(periods) > SCHEMA_PERIODS_MAX) (void)json_array_remove(periods, 0);
 }
 
-/* Without a list, as below its format level, only this is known: no message is of a version that was added after it. */
+/* Without a list, only this is known: no message is of a version that was added after it. */
 static void periods_estimate(json_t *periods, const struct station_schema *attached)
 {
 	const struct catalogue_schema *schema = attached->schema;
@@ -117,8 +117,6 @@ static void config_set_periods(struct stream_config *c, const json_t *periods /*
 bool stations_attach_schema(const struct stations *t, struct slice account, struct stream_config *c,
 	const struct stream_schema *wanted, int64_t now_ns, struct js_error *e)
 {
-	if (log_format_level_refusal(t->groups->log, SCHEMA_HISTORY_FORMAT_LEVEL))
-		return stream_config_set_schema(c, wanted, e);
 	const struct station *s = stations_find(t, account, slice_of_str(c->name));
 	const struct stream_config *before = s ? stream_catalogue_config(s->stream) : NULL;
 	const bool stays = before && stream_schema_equal(&before->stages.schema, wanted);
@@ -137,9 +135,7 @@ bool stations_attach_schema(const struct stations *t, struct slice account, stru
 void station_config_export(struct stream_config *out, const struct station *s, const struct stream_config *c)
 {
 	stream_config_copy(out, c);
-	if (!c->stages.schema.name[0] || stream_config_has_schema_history(c) ||
-		log_format_level_refusal(s->stations->groups->log, SCHEMA_HISTORY_FORMAT_LEVEL))
-		return;
+	if (!c->stages.schema.name[0] || stream_config_has_schema_history(c)) return;
 
 	json_t *periods = periods_new(s->stations, s->account->name, c, s);
 	if (json_array_size(periods) > 1) config_set_periods(out, periods);

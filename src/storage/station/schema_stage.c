@@ -5,7 +5,6 @@
 #include "schema_internal.h"
 #include "thebes/station_inbox.h"
 #include "thebes/station_input.h"
-#include "thebes/stream/sources.h"
 
 /* Validation counts twice as work of the publisher's connection, in units of 100 ns. So the clients' share of a turn
  * ends before SCHEMA_TURN_WORK is used up, and their small messages are not copied into the backlog. */
@@ -137,7 +136,6 @@ static const struct compiled_schema *checks_resolve_reader(
 	return checks->reader;
 }
 
-/* Below EXPR_SCHEMA_FORMAT_LEVEL no node reads by the schema, because the next leader may be unable to. */
 const char *station_input_source(struct station *s, struct buf *name, struct expr_source *out)
 {
 	const struct stream_config *config = station_next_config(s);
@@ -146,7 +144,7 @@ const char *station_input_source(struct station *s, struct buf *name, struct exp
 	if (!station_is_inbox(s)) station_name_external(name, station_stream_name(s), NULL);
 	*out = (struct expr_source) { .name = buf_slice(name),
 		.has_tombstones = config->stages.keys.is_on || slice_has_prefix(station_stream_name(s), SLICE("KV_")) };
-	if (!config->stages.schema.name[0] || stream_level_refusal(s->stream, EXPR_SCHEMA_FORMAT_LEVEL)) return NULL;
+	if (!config->stages.schema.name[0]) return NULL;
 	if (s->is_closing || !checks_resolve(station_checks_get(s), config))
 		return "this node does not have the station's schema yet";
 	if (!attachment_find(s->stations, s->account->name, &config->stages.schema, &found) ||

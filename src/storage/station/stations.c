@@ -419,22 +419,6 @@ static uint64_t *station_reserve_work(const struct station *s)
 	return &a->reserve_work;
 }
 
-/* A higher level may let an idle station store more, such as the coverage of its groups. */
-static void stations_watch_level(struct stations *t)
-{
-	if (list_is_empty(&t->all)) return;
-	const unsigned before = t->format_level;
-	t->format_level = log_identity(t->groups->log)->format_level;
-	if (before == 0 || before == t->format_level) return;
-
-	LIST_EACH (node, &t->all) {
-		struct station *s = CONTAINER_OF(node, struct station, link_by_age);
-		if (s->is_closing) continue;
-		s->has_new_config = true;
-		station_mark_dirty(s);
-	}
-}
-
 void stations_turn_end(struct stations *t)
 {
 	struct list now, unserved;
@@ -443,7 +427,6 @@ void stations_turn_end(struct stations *t)
 	if (t->relay) stations_advise(t);
 	read_cache_trim(&t->read_cache);
 	stations_watch_memory(t);
-	stations_watch_level(t);
 	list_splice_back(&now, &t->dirty);
 	uint64_t work = TURN_WORK;
 	bool more = false;

@@ -52,7 +52,7 @@ static struct slice header_days_in(const struct stream_config *c, struct slice k
 	return duration_has_days(value) ? value : SLICE_NULL;
 }
 
-/* Replicas of earlier versions parse these headers too, and nats-server does in a backup. They have no unit above hours. */
+/* nats-server parses these headers too, in a backup, and has no unit above hours. */
 static struct slice header_with_hours(const struct stream_config *c, struct slice header, struct buf *out)
 {
 	struct buf converted = { 0 };

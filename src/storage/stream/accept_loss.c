@@ -189,9 +189,7 @@ static void rebuild_end_restore(struct stream *s, uint64_t index)
  * missing sequences again. */
 static void rebuild_pass_lost_seqs(struct stream *s, uint64_t seq_bound)
 {
-	const bool is_older_copy = log_group_is_older_copy(group_log(s->group));
-	const bool has_skips = stream_format_level(s) >= SKIPS_FORMAT_LEVEL;
-	if (!is_older_copy || (!has_skips && stream_config_can_skip(&s->machine.config)))
+	if (!log_group_is_older_copy(group_log(s->group)))
 		lost_ranges_skip_to(&s->machine, seq_bound);
 	else if (!s->rebuild.skip_count)
 		stream_skip_in_recovery(s, SKIP_BY_AGE);
@@ -211,7 +209,7 @@ void rebuild_capture(struct stream *s, uint64_t index, uint64_t seq_bound, struc
 	s->rebuild.is_past_gap = false;
 	chunks_invalidate(s);
 	uint64_t work = UINT64_MAX;
-	machine_capture(&s->machine, batch, true, stream_format_level(s));
+	machine_capture(&s->machine, batch, true);
 	bool is_whole = machine_capture_more(&s->machine, batch, &work);
 	ASSERT(is_whole);
 	if (s->applied) s->applied(s->applied_arg);

@@ -55,7 +55,7 @@ static enum err cancel_propose(
 	const bool is_live = stream_is_live(s, job->seq);
 	const uint8_t flags = MACHINE_DROP_CANCELS | (frees ? MACHINE_DROP_FREES : 0);
 	struct buf drop = { 0 };
-	ASSERT(stream_format_level(s) >= CANCEL_FORMAT_LEVEL && !stream_job_is_changing(s, job->seq));
+	ASSERT(!stream_job_is_changing(s, job->seq));
 	drop_begin(&drop, 0);
 	drop_add(&drop, job->seq, job->bytes, is_live ? job->subject : SLICE(""));
 	if (frees && waiting_seq) drop_add(&drop, waiting_seq, 0, SLICE(""));
@@ -100,8 +100,7 @@ enum err stream_cancel_job(struct stream *s, const struct stream_msg *m, bool fr
 enum err stream_cancel_schedule(struct stream *s, uint64_t seq, struct slice subject, struct stream_req *req)
 {
 	const struct expiry *live = expiries_find(&s->machine.schedules, seq);
-	if (stream_format_level(s) < CANCEL_FORMAT_LEVEL || stream_recurring_next(s, seq) == seq)
-		return stream_propose_schedule(s, seq, subject, 0, req);
+	if (stream_recurring_next(s, seq) == seq) return stream_propose_schedule(s, seq, subject, 0, req);
 	return cancel_propose(s, &(struct dropped) { seq, live ? live->bytes : 0, subject }, 0, true, req);
 }
 
@@ -128,7 +127,6 @@ bool stream_can_free(const struct stream *s, uint64_t seq) { return machine_can_
 enum err stream_restore_freed(struct stream *s, const uint64_t *seqs, size_t count)
 {
 	struct buf drop = { 0 };
-	if (stream_format_level(s) < CANCEL_FORMAT_LEVEL) return ERR_INVALID;
 	drop_begin(&drop, 0);
 	for (size_t i = 0; i < count; i++) drop_add(&drop, seqs[i], 0, SLICE(""));
 	const enum err e = stream_propose_drop(s, buf_slice(&drop), MACHINE_DROP_FREES, 0, 0, NULL);

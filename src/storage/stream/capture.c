@@ -34,10 +34,10 @@ uint64_t machine_header_last_seq(struct slice value)
 	return value.n >= HEADER_BYTES && le32_get(value.p) == HEADER_VERSION ? le64_get(value.p + 16) : 0;
 }
 
-static void capture_erasures(struct machine *m, struct state_batch *batch, unsigned format_level)
+static void capture_erasures(struct machine *m, struct state_batch *batch)
 {
-	erasure_history_capture(&m->erasure_history, batch, format_level);
-	lost_ranges_capture(m, batch, format_level);
+	erasure_history_capture(&m->erasure_history, batch);
+	lost_ranges_capture(m, batch);
 	if (!m->erasures_dirty) return;
 	erasures_capture(&m->erasures, batch);
 	m->erasures_captured = true;
@@ -51,10 +51,9 @@ static void capture_payload_key(const struct machine *m, struct state_batch *bat
 }
 
 /* Begins the capture of a duplicate window, and returns an upper estimate of its size. */
-static size_t fingerprints_begin_capture(struct dedup *d, unsigned format_level)
+static size_t fingerprints_begin_capture(struct dedup *d)
 {
 	size_t blocks = dirty_set_begin_capture(&d->dirty);
-	d->format_level = format_level;
 	return u64_min(d->count, blocks * DEDUP_BLOCK_ENTRIES) * (FINGERPRINT_BYTES + 8) + blocks * 64;
 }
 
@@ -78,21 +77,20 @@ static void note_all(struct machine *m)
 	dedup_mark_all(&m->payloads);
 }
 
-enum { INTACT_FROM_FORMAT_LEVEL = 7 };
 enum { DELETION_BYTES = 16, BLOCK_BYTES = 100, SUBJECT_BYTES = 100 }; /* a subject is counted in a block, too */
 
 /* Without it, a restart would make the sequences of delivered delayed messages look like those of removed messages. */
-static void capture_intact_from(struct machine *m, struct state_batch *batch, unsigned format_level)
+static void capture_intact_from(struct machine *m, struct state_batch *batch)
 {
 	uint8_t value[sizeof m->intact_from];
-	m->stores_intact_from |= m->intact_from && format_level >= INTACT_FROM_FORMAT_LEVEL;
+	m->stores_intact_from |= m->intact_from != 0;
 	if (!m->stores_intact_from) return;
 	le64_put(value, m->intact_from);
 	state_batch_put(batch, SLICE("vi"), slice_of(value, sizeof value));
 }
 
 /* Small parts are written at once. */
-void machine_capture(struct machine *m, struct state_batch *batch, bool all, unsigned format_level)
+void machine_capture(struct machine *m, struct state_batch *batch, bool all)
 {
 	struct buf value = { 0 };
 	cancel_trim_freed(m);
@@ -104,16 +102,15 @@ void machine_capture(struct machine *m, struct state_batch *batch, bool all, uns
 	}
 	capture_header(m, batch);
 	capture_payload_key(m, batch);
-	capture_erasures(m, batch, format_level);
+	capture_erasures(m, batch);
 	origin_table_capture(&m->origins, batch, all);
 	machine_capture_epochs(m, batch, all);
-	capture_intact_from(m, batch, format_level);
+	capture_intact_from(m, batch);
 	manifest_capture(&m->manifest, batch, all);
 	buf_deinit(&value);
 	/* Reserve about the size of the batch: a batch that grows to many MiB would be copied each time it doubles. */
 	size_t blocks = dirty_set_begin_capture(&m->seqs.dirty), subjects = dirty_set_begin_capture(&m->subjects.dirty);
-	size_t dedup_bytes = fingerprints_begin_capture(&m->ids, format_level) +
-			     fingerprints_begin_capture(&m->payloads, format_level) +
+	size_t dedup_bytes = fingerprints_begin_capture(&m->ids) + fingerprints_begin_capture(&m->payloads) +
 			     dirty_set_begin_capture(&m->level1_ids) * DELETION_BYTES;
 	(void)buf_reserve(&batch->ops, blocks * BLOCK_BYTES + subjects * SUBJECT_BYTES + dedup_bytes);
 	(void)dirty_set_begin_capture(&m->expiries.dirty);

@@ -43,7 +43,7 @@ static void machine_capture_skips(const struct machine *m, struct state_batch *b
 	buf_deinit(&value);
 }
 
-/* Writes nothing for a stream that never had an epoch, whose state thus needs no higher format level. */
+/* Writes nothing for a stream that never had an epoch. */
 void machine_capture_epochs(struct machine *m, struct state_batch *batch, bool all)
 {
 	struct buf value = { 0 };
@@ -77,8 +77,6 @@ void stream_print_epochs_header(struct buf *b, const struct stream *s)
 
 /* ---- proposing ---- */
 
-bool stream_has_epochs(const struct stream *s) { return stream_format_level(s) >= EPOCHS_FORMAT_LEVEL; }
-
 void stream_add_epochs(struct stream *s, const struct epochs *added, uint8_t flags)
 {
 	struct buf payload = { 0 };
@@ -93,7 +91,6 @@ void stream_add_epochs(struct stream *s, const struct epochs *added, uint8_t fla
 
 void stream_begin_epoch(struct stream *s, int64_t time_ns)
 {
-	if (!stream_has_epochs(s)) return;
 	const struct epochs own = { .count = 1,
 		.at = { { io_random_u64(s->options.io) | 1, s->inflight.last_seq + 1, time_ns } } };
 	stream_add_epochs(s, &own, 0);
@@ -107,7 +104,7 @@ void stream_copy_epochs(struct stream *s, const struct epochs *of_origin, uint64
 	const uint64_t first_seq = s->held_after_seq + 1;
 	struct epochs added = { 0 };
 	ASSERT(s->is_batch_held);
-	if (last_seq < first_seq || !stream_has_epochs(s)) return;
+	if (last_seq < first_seq) return;
 	stream_copy_skips(s, of_origin, last_seq);
 	for (const struct epoch *e = of_origin->at; e < of_origin->at + of_origin->count; e++)
 		if (e->first_seq <= last_seq)
@@ -123,7 +120,7 @@ enum err stream_restore_epochs(struct stream *s, const struct epochs *saved, uin
 {
 	struct epochs kept = *saved;
 	epochs_cut(&kept, last_seq);
-	if (kept.count == 0 || !stream_has_epochs(s)) return OK;
+	if (kept.count == 0) return OK;
 	enum err e = stream_entry_begin(s, 0, 0);
 	if (e != OK) return e;
 	stream_add_epochs(s, &kept, MACHINE_EPOCHS_REPLACE);

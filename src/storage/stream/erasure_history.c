@@ -33,10 +33,10 @@ bool erasure_history_since(const struct erasure_history *h, uint64_t index, stru
 	return index >= h->after_index;
 }
 
-void erasure_history_capture(struct erasure_history *h, struct state_batch *batch, unsigned format_level)
+void erasure_history_capture(struct erasure_history *h, struct state_batch *batch)
 {
 	struct buf value = { 0 };
-	if (h->is_stored || format_level < ERASURE_HISTORY_FORMAT_LEVEL) return;
+	if (h->is_stored) return;
 	buf_append_le64(&value, h->after_index);
 	buf_append_slice(&value, buf_slice(&h->rows));
 	state_batch_put(batch, ERASURE_HISTORY_KEY, buf_slice(&value));

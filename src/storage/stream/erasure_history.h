@@ -6,7 +6,7 @@
 
 #include "thebes/state.h"
 
-enum { ERASURE_HISTORY_FORMAT_LEVEL = 8, ERASURE_HISTORY_MIN = 4096 /* so many of the latest are kept */ };
+enum { ERASURE_HISTORY_MIN = 4096 /* so many of the latest are kept */ };
 #define ERASURE_HISTORY_KEY SLICE("eh")
 
 /* Zeroed, it is that of a new stream. */
@@ -23,7 +23,7 @@ struct erasures;
 /* Adds the sequences that entries behind `index` have deleted. Returns false if the history may lack some. */
 bool erasure_history_since(const struct erasure_history *h, uint64_t index, struct erasures *out);
 
-void erasure_history_capture(struct erasure_history *h, struct state_batch *batch, unsigned format_level);
+void erasure_history_capture(struct erasure_history *h, struct state_batch *batch);
 void erasure_history_checkpointed(struct erasure_history *h);
 must_check enum err erasure_history_restore(struct erasure_history *h, struct slice value);
 

@@ -82,8 +82,7 @@ bool stream_keeps_finished(const struct stream *s)
 {
 	const struct stream_config *c = &s->machine.config;
 	if (c->stages.keep_finished_ns == 0 || c->retention == STREAM_LIMITS) return false;
-	if (c->is_mirror || c->frozen_settings || c->is_restoring || c->sealed) return false;
-	return s->options.groups && stream_format_level(s) >= FINISHED_FORMAT_LEVEL;
+	return !c->is_mirror && !c->frozen_settings && !c->is_restoring && !c->sealed;
 }
 
 const struct finished_entry *stream_finished_find(const struct stream *s, uint64_t seq)

@@ -216,8 +216,7 @@ static bool stream_restores_job_ids(struct stream *s, int64_t time_ns)
 /* Copies carry the id under another name, so the header alone decides. */
 static bool restored_msg_claims_id(struct stream *s, struct slice headers, int64_t time_ns)
 {
-	return !job_id_problem(header_job_id(headers)) && stream_format_level(s) >= JOB_IDS_FORMAT_LEVEL &&
-	       stream_restores_job_ids(s, time_ns);
+	return !job_id_problem(header_job_id(headers)) && stream_restores_job_ids(s, time_ns);
 }
 
 void job_ids_flag_restored(struct stream *s, struct record *r, struct slice headers)

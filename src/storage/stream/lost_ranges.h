@@ -6,7 +6,7 @@
 
 #include "thebes/state.h"
 
-enum { LOST_RANGES_FORMAT_LEVEL = 8, LOST_RANGES_MAX = 256 /* the latest are kept */ };
+enum { LOST_RANGES_MAX = 256 /* the latest are kept */ };
 #define LOST_RANGES_KEY SLICE("el")
 
 struct machine;
@@ -15,7 +15,7 @@ struct machine_rebuild;
 void lost_ranges_add_unreadable(struct machine *m, const struct machine_rebuild *v);
 /* Skips the sequences up to `last`, whose entries are missing, and records them. */
 void lost_ranges_skip_to(struct machine *m, uint64_t last);
-void lost_ranges_capture(const struct machine *m, struct state_batch *batch, unsigned format_level);
+void lost_ranges_capture(const struct machine *m, struct state_batch *batch);
 must_check enum err lost_ranges_restore(struct machine *m, struct slice value);
 
 #endif

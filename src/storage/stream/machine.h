@@ -67,7 +67,6 @@ enum machine_msg_flags {            /* record.flags of RECORD_MSG; bits 0 and 1 
 	MACHINE_FIRED = 16,         /* a delayed message that is due; also of RECORD_SKIP */
 	MACHINE_JOB_ID = 32,        /* claims the id in its headers; also of RECORD_DELAYED and RECORD_REJECTED */
 };
-enum { FIRED_FORMAT_LEVEL = 9 };
 
 /* Returns the fingerprint under which the record's id is remembered, from that of the id. */
 static inline struct fingerprint record_id_fingerprint(const struct record *r, struct fingerprint of_id)
@@ -137,7 +136,7 @@ struct machine {
 	struct manifest manifest;
 	struct erasures erasures; /* in the state store, not in the hash: each replica finishes at its own time */
 	bool erasures_dirty, erasures_captured;
-	struct erasure_history erasure_history; /* not in the hash: it begins when the replica has format level 8 */
+	struct erasure_history erasure_history; /* not in the hash: replicas begin it at different entries */
 	struct buf lost_ranges;                 /* owned; not in the hash either */
 	/* No message from this sequence on has been removed; 0: not known. Not in the hash. */
 	uint64_t intact_from;
@@ -260,8 +259,8 @@ static inline void job_waiters_wake(struct sorted_map *waiters, uint64_t seq)
 /* ---- captures ---- */
 
 /* Begins a capture of the current state: of all changes since the last durable capture, or of everything. Records
- * may be applied before it is complete. Its values need no higher format level than the given one. */
-void machine_capture(struct machine *m, struct state_batch *batch, bool all, unsigned format_level);
+ * may be applied before it is complete. */
+void machine_capture(struct machine *m, struct state_batch *batch, bool all);
 /* Continues the capture within the budget *work (about nanoseconds), and subtracts its cost. Returns true if the
  * batch is complete. */
 must_check bool machine_capture_more(struct machine *m, struct state_batch *batch, uint64_t *work);

@@ -38,7 +38,7 @@ void origin_table_keep_sources(struct origin_table *t, const struct stream_confi
 void origin_table_forget_epochs(struct origin_table *t);
 /* Applies a whole record. The leader has compared the predecessor, so a record behind a gap of the log counts too. */
 void origin_table_apply(struct origin_table *t, struct slice payload);
-/* Writes nothing for a stream that never had an origin, whose state thus needs no higher format level. */
+/* Writes nothing for a stream that never had an origin. */
 void origin_table_capture(struct origin_table *t, struct state_batch *batch, bool all);
 void origin_table_checkpointed(struct origin_table *t);
 must_check enum err origin_table_restore(struct origin_table *t, struct slice value); /* ERR_CORRUPT */

@@ -184,7 +184,7 @@ enum err stream_add_origin(struct stream *s, struct origin origin, struct origin
 	struct origin_note before, next = *note;
 	struct buf row = { 0 };
 	(void)stream_origin_inflight(s, origin, &before);
-	epochs_cut(&next.epochs, stream_has_epochs(s) ? at.position & ~ORIGIN_SEALED : 0);
+	epochs_cut(&next.epochs, at.position & ~ORIGIN_SEALED);
 	next.epochs.last_seq = 0; /* the position is their end */
 	next.epochs.last_ns = 0;
 	/* Outside a held entry the log may refuse the earlier row while this one is added. */

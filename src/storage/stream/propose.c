@@ -457,7 +457,7 @@ enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, st
 	if (stores && m->rollup == STREAM_ROLLUP_SUBJECT) r.flags |= MACHINE_ROLLUP_SUBJECT;
 	if (stores && m->rollup == STREAM_ROLLUP_ALL) r.flags |= MACHINE_ROLLUP_ALL;
 	uint8_t trailer[RECORD_TRAILER_MAX];
-	if (m->is_fired && stream_format_level(s) >= FIRED_FORMAT_LEVEL) r.flags |= MACHINE_FIRED;
+	if (m->is_fired) r.flags |= MACHINE_FIRED;
 	if (stores && !(r.flags & MACHINE_FIRED)) r.trailer = duplicates_trailer(s, m, trailer);
 	struct buf compressed = { 0 };
 	stream_compress(s, &r, &compressed);

@@ -3,7 +3,6 @@
  * the records follow each other without a gap that a refused batch could leave. */
 #include "sweep.h"
 #include "thebes/stream/schedules.h"
-#include "thebes/stream/sources.h"
 
 /* Checks that nothing was refused since the caller's last message. `refusals`: value of stream.refusals before the call
  * reserved space. */
@@ -52,8 +51,7 @@ static enum err restore_prepare(struct stream *s, uint64_t *last_seq, const stru
 /* A region also gets the id with its first sequence and time. A backup does not, so there the id counts from the firing. */
 static bool restored_msg_is_fired(const struct stream *s, const struct stream_msg *m)
 {
-	if (!s->machine.config.frozen_settings || stream_format_level(s) < FIRED_FORMAT_LEVEL) return false;
-	return header_waiting_seq(m->header) != 0;
+	return s->machine.config.frozen_settings && header_waiting_seq(m->header) != 0;
 }
 
 /* A recurring job is stored like a delayed message, but its definition is no payload of a publisher. */
@@ -130,10 +128,7 @@ enum err dead_letters_restore_letter(struct stream *s, const struct dead_letter 
 {
 	struct buf value = { 0 };
 	if (!stream_time_is_restorable(l->time_ns) || !stream_time_is_restorable(l->resent_ns)) return ERR_INVALID;
-	if (dead_id_is_local(l->id) && stream_level_refusal(s, LOCAL_GROUPS_FORMAT_LEVEL)) return ERR_INVALID;
-	struct dead_letter letter = *l;
-	if (stream_level_refusal(s, JOB_IDS_FORMAT_LEVEL)) letter.is_id_reused = false;
-	dead_letter_encode(&value, &letter, order);
+	dead_letter_encode(&value, l, order);
 	enum err e =
 		dead_restore_propose(s, DEAD_OP_RESTORE, (const uint64_t[]) { l->id, order }, 2, buf_slice(&value));
 	buf_deinit(&value);
@@ -192,7 +187,7 @@ enum err stream_restore_delayed(
 enum err stream_restore_finished(
 	struct stream *s, uint64_t *last_seq, const struct stream_msg *m, struct stream_req *req)
 {
-	if (stream_format_level(s) < FINISHED_FORMAT_LEVEL || !finished_job_is_restorable(m)) return ERR_INVALID;
+	if (!finished_job_is_restorable(m)) return ERR_INVALID;
 	return restore_held(s, last_seq, m, MACHINE_FINISHED | MACHINE_FINISHED_COPY, req);
 }
 

@@ -104,8 +104,7 @@ static void skip_propose(struct stream *s, uint64_t label, struct stream_range r
 bool stream_is_skip_due(const struct stream *s)
 {
 	const struct put_back *p = s->options.put_back;
-	return p && p->label && s->options.group < p->next_group && stream_format_level(s) >= SKIPS_FORMAT_LEVEL &&
-	       !skip_list_has_label(&s->machine.skips, p->label);
+	return p && p->label && s->options.group < p->next_group && !skip_list_has_label(&s->machine.skips, p->label);
 }
 
 static void skip_done(struct stream_req *r)
@@ -144,7 +143,6 @@ void stream_on_put_back(struct stream *s)
 uint64_t stream_put_back_label(const struct stream *s)
 {
 	const struct skip_list *l = &s->machine.skips;
-	if (stream_format_level(s) < SKIPS_FORMAT_LEVEL) return s->options.put_back ? s->options.put_back->label : 0;
 	return l->label_count ? l->labels[l->label_count - 1] : 0;
 }
 
@@ -152,7 +150,6 @@ uint64_t stream_put_back_label(const struct stream *s)
 
 enum err stream_restore_skip_ahead(struct stream *s, int64_t count, int64_t saved_ns, struct stream_req *r)
 {
-	ASSERT(stream_format_level(s) >= SKIPS_FORMAT_LEVEL);
 	stream_flush(s);
 	if (!s->leading || s->open) return ERR_NOT_LEADER;
 	skip_propose(s, 0, skip_range(s, s->inflight.last_seq, count, saved_ns), r);
@@ -167,7 +164,7 @@ void rebuild_skip(struct stream *s)
 	const int64_t count = stream_can_skip(s) ? s->rebuild.skip_count : 0;
 	const struct stream_range range = skip_range(s, m->seqs.last_seq, count, stream_last_assigned_ns(s));
 	s->rebuild.skip_count = 0;
-	if (range.first > range.last || stream_format_level(s) < SKIPS_FORMAT_LEVEL) return;
+	if (range.first > range.last) return;
 	m->skips.skipped_ns = io_wall_ns(s->options.io);
 	skip_list_add_range(&m->skips, range);
 	epochs_add(&m->epochs, skip_epoch(s, range, m->skips.skipped_ns).at[0]);
@@ -181,7 +178,7 @@ void stream_copy_skips(struct stream *s, const struct epochs *of_origin, uint64_
 {
 	struct skip_list added = { 0 };
 	ASSERT(s->is_batch_held);
-	if (stream_format_level(s) < SKIPS_FORMAT_LEVEL || (s->open && s->open->has_skips)) return;
+	if (s->open && s->open->has_skips) return;
 	for (uint64_t i = 0; i < of_origin->count; i++) {
 		struct stream_range range = { of_origin->at[i].first_seq, u64_min(last_seq, ORIGIN_SEQ_MAX) };
 		if (i + 1 < of_origin->count) range.last = u64_min(range.last, of_origin->at[i + 1].first_seq - 1);
@@ -209,7 +206,7 @@ enum err stream_restore_skips(struct stream *s, const json_t *state)
 {
 	struct skip_list saved = { 0 };
 	enum err e = skip_list_parse(&saved, json_object_get(state, SKIPS_STATE_KEY)) ? OK : ERR_CORRUPT;
-	if (e == OK && saved.range_count && stream_format_level(s) >= SKIPS_FORMAT_LEVEL) {
+	if (e == OK && saved.range_count) {
 		e = stream_entry_begin(s, 0, (uint64_t)saved.range_count * SKIP_RANGE_BYTES);
 		if (e == OK) skips_add_record(s, &saved);
 		if (e == OK) stream_entry_end(s);

@@ -267,7 +267,7 @@ enum { CAPTURE_WORK = 500 * 1000 }; /* per turn, about nanoseconds */
 static void stream_on_capture(void *owner, struct state_batch *batch)
 {
 	struct stream *s = owner;
-	machine_capture(&s->machine, batch, false, stream_format_level(s));
+	machine_capture(&s->machine, batch, false);
 }
 
 static bool stream_on_capture_more(void *owner, struct state_batch *batch)

@@ -260,7 +260,6 @@ must_check enum err stream_add_origin(struct stream *s, struct origin origin, st
 	const struct origin_note *note, struct stream_req *req);
 /* epochs.c */
 enum { EPOCHS_RECORD_BYTES_MAX = RECORD_HEAD_BYTES + EPOCHS_BYTES_MAX + 8 };
-bool stream_has_epochs(const struct stream *s); /* the store has their format level */
 /* Adds an epoch of this leader to the open batch, from the next sequence on. */
 void stream_begin_epoch(struct stream *s, int64_t time_ns);
 void stream_add_epochs(struct stream *s, const struct epochs *added, uint8_t flags); /* the open batch has space */
@@ -471,11 +470,6 @@ bool rebuild_apply_after_gap(struct stream *s, uint64_t index, struct slice body
 void rebuild_capture(struct stream *s, uint64_t index, uint64_t seq_bound, struct state_batch *batch);
 void rebuild_free(struct stream *s);
 void rebuild_gap(struct stream *s); /* entries are missing before the next one */
-
-static inline unsigned stream_format_level(const struct stream *s)
-{
-	return log_identity(s->options.groups->log)->format_level;
-}
 
 /* read.c */
 bool filters_match(const struct slice *filters, size_t count, struct slice subject); /* count 0: true */

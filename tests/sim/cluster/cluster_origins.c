@@ -54,8 +54,7 @@ static void writer_send(struct origin_world *ow, unsigned machine, struct statio
 	}
 	buf_printf(&reply, "answer.%u.%llu", machine, (unsigned long long)ow->known);
 	bool is_lost = sim_chance(ow->world->sim, PPM / 20);
-	if (!is_lost && !station_origin_send(s, &ow->writer, &request, buf_slice(&reply), &e) &&
-		e.id != JS_FORMAT_LEVEL)
+	if (!is_lost && !station_origin_send(s, &ow->writer, &request, buf_slice(&reply), &e))
 		world_violated(ow->world, "ORIGINS: %s", e.text);
 	buf_deinit(&reply);
 }

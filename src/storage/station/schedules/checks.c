@@ -44,7 +44,7 @@ struct slice schedule_header(struct slice header, struct buf *out)
 	return buf_slice(out);
 }
 
-/* The rules are those of expressions. NATS takes only names of zones; earlier versions also found them below posix/. */
+/* The rules are those of expressions. NATS takes only names of zones; stored schedules may have posix/ before them. */
 bool schedule_timing_read(struct slice header, struct schedule_timing *out, struct js_error *e)
 {
 	struct slice zone = header_get(header, SLICE("Nats-Schedule-Time-Zone"));
@@ -102,12 +102,10 @@ static enum js_error_id cancellation_problem(const struct station *s, const stru
 static bool delay_check(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
 	const struct stream_config *c = stream_config(s->stream);
-	const char *refusal = log_format_level_refusal(s->stations->groups->log, PUBLISHING_FORMAT_LEVEL);
 	struct stream_state state;
 	enum js_error_id full;
 	int64_t at_ns;
 	stream_state(s->stream, &state);
-	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 	if (!delay_parse(m->header, io_wall_ns(s->stations->io), &at_ns) || at_ns == RECURRING_AT_NS)
 		return js_error_set(e, JS_DELAY_INVALID,
 			"give either Thebes-Delay, such as 10m, or Thebes-Deliver-At, such as 2030-01-31T08:00:00Z");

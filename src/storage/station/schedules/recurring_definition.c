@@ -131,7 +131,7 @@ static bool recurring_members_check(const json_t *given, struct js_error *e)
 	return !problem || js_error_set(e, JS_RECURRING_INVALID, "%s", problem);
 }
 
-/* Earlier versions have no unit above hours, and may lead the station or copy it. The duration follows `prefix`. */
+/* A definition is stored in the units of Go, which has none above hours. The duration follows `prefix`. */
 static void recurring_days_to_hours(json_t *object, const char *key, const char *prefix)
 {
 	const struct slice text = json_get_slice(object, key);

@@ -184,8 +184,7 @@ void station_recurring_turn_end(struct station *s)
 	if (!s->recurring && (stream_recurring_count(s->stream) == 0 || !station_is_first_partition(s))) return;
 	const struct stream_config *c = stream_config(s->stream);
 	struct recurring_table *k = recurring_table_of(s);
-	if (s->is_closing || !stream_is_leader(s->stream) || c->is_restoring || c->sealed || c->frozen_settings ||
-		log_format_level_refusal(s->stations->groups->log, RECURRING_FORMAT_LEVEL)) {
+	if (s->is_closing || !stream_is_leader(s->stream) || c->is_restoring || c->sealed || c->frozen_settings) {
 		recurring_table_clear(k);
 		return;
 	}
@@ -330,13 +329,11 @@ static json_t *recurring_record_new(
 static bool station_takes_recurring(const struct station *s, struct js_error *e)
 {
 	const struct stream_config *c = stream_config(s->stream);
-	const char *refusal = log_format_level_refusal(s->stations->groups->log, RECURRING_FORMAT_LEVEL);
 	struct buf subject = { 0 };
 	buf_printf(&subject, "%.*s.final", SLICE_FMT(station_stream_name(s)));
 	const bool is_writable =
 		station_is_first_partition(s) && !c->is_mirror && stream_config_overlaps(c, buf_slice(&subject));
 	buf_deinit(&subject);
-	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 	if (c->frozen_settings) return js_error_set(e, JS_REGION_READ_ONLY, NULL);
 	if (c->sealed) return js_error_set(e, JS_STREAM_SEALED, NULL);
 	return is_writable || js_error_set(e, JS_RECURRING_INVALID,

@@ -6,7 +6,7 @@
  *   DROP, RESEND  ids                            text of a DROP or TRIM: DEAD_POLICY_MARK, or nothing
  *   MOVED         id, job (0: none)              follows the new message, in the same entry
  *   REASON        sequence, bytes of the group   text: group, reason
- *   TRIM          oldest time to keep, max_count, max_bytes; with a further number it concerns the local ones (level 6)
+ *   TRIM          oldest time to keep, max_count, max_bytes; with a further number it concerns the local ones
  *   JOB_START     action, cause; likewise        text: group
  *   JOB_STEP      job, next id, skipped          the last two only for DEAD_JOB_TO_STATION
  *   JOB_CANCEL    job

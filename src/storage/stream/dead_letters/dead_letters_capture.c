@@ -3,8 +3,8 @@
  *
  *   'j'           u64 × 15: last id, last order, discarded; of the job: number, state, action, cause, next id, last id,
  *                 total, done, skipped, start, end; last copied id | the job's group
- *   'jd'          i64 time at which the policy last discarded one (format level 8)
- *   'jl'          u64 × 2, of local groups: last id or order above their base, discarded (format level 6)
+ *   'jd'          i64 time at which the policy last discarded one
+ *   'jl'          u64 × 2, of local groups: last id or order above their base, discarded
  *   'l' + id (8)  u64 sequence | u64 order | i64 time | i64 time of the resend | u32 deliveries | u32 resends |
  *                 u32 bytes | u32 cause | u32 group n | u32 subject n | group | subject | reason
  *                 If the cause has the bit DEAD_HAS_COPY, u64 group | u64 sequence of the copy precede the texts.
@@ -12,8 +12,8 @@
 #include "dead_letters/dead_letters_internal.h"
 
 enum { DEAD_HEAD_WORDS = 15, DEAD_HEAD_BYTES = DEAD_HEAD_WORDS * 8, DEAD_LETTER_BYTES = 56 };
-enum { DEAD_HAS_COPY = 0x100, DEAD_COPY_BYTES = 16 }; /* format level 3 */
-enum { DEAD_ID_REUSED = 0x200 };                      /* format level 9 */
+enum { DEAD_HAS_COPY = 0x100, DEAD_COPY_BYTES = 16 };
+enum { DEAD_ID_REUSED = 0x200 };
 
 void dead_letter_encode(struct buf *b, const struct dead_letter *l, uint64_t order)
 {

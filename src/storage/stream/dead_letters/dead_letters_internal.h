@@ -77,16 +77,16 @@ enum dead_op { /* the values are stored */
 	DEAD_OP_JOB_STEP,
 	DEAD_OP_JOB_CANCEL,
 	DEAD_OP_COPIED,
-	DEAD_OP_RESTORE, /* from here on: format level 3 */
+	DEAD_OP_RESTORE,
 	DEAD_OP_RESTORE_COUNTERS,
 	DEAD_OP_COPY_STORED,
-	DEAD_OP_REPLACE, /* format level 5 */
+	DEAD_OP_REPLACE,
 	DEAD_OP_END
 };
 enum { DEAD_STEP_MAX = 1024 }; /* dead letters that one record examines */
 /* Builds the payload of a RECORD_DEAD_LETTERS. */
 void dead_record_encode(struct buf *b, enum dead_op op, const uint64_t *numbers, size_t count, struct slice text);
-#define DEAD_POLICY_MARK "p" /* the text of a TRIM or DROP of the policy, from format level 8 on */
+#define DEAD_POLICY_MARK "p" /* the text of a TRIM or DROP of the policy; old entries lack it */
 bool dead_record_is_whole(struct slice payload);
 void dead_letters_apply(struct machine *m, const struct record *r);
 /* Splits the headers of a RECORD_REJECTED. Returns false if they are invalid. */

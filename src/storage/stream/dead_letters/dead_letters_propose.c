@@ -5,7 +5,6 @@
 #include "thebes/base/error_text.h"
 #include "thebes/stream/frozen.h"
 #include "thebes/stream/memory.h"
-#include "thebes/stream/sources.h"
 
 enum {
 	DEAD_TRIMS_MAX = 16,           /* records in flight: they may be applied in one turn */
@@ -209,11 +208,6 @@ void dead_letters_propose_moved(struct stream *s, uint64_t id, uint64_t job, str
 
 /* ---- the policy and the job ---- */
 
-static struct slice dead_policy_mark(const struct stream *s)
-{
-	return stream_level_refusal(s, RETRIES_FORMAT_LEVEL) ? SLICE_NULL : SLICE(DEAD_POLICY_MARK);
-}
-
 static void dead_timer_fire(struct io_timer *t)
 {
 	struct stream *s = CONTAINER_OF(t, struct stream, dead_leader.timer);
@@ -274,7 +268,7 @@ static enum err dead_letters_drop_bounded(struct stream *s, struct stream_req *r
 	while (count < COUNT_OF(ids) && (l = dead_letters_next_changed(&s->machine.dead_letters, &order)) != NULL &&
 		order <= s->clock.dead_letters.last)
 		ids[count++] = l->id;
-	return dead_op_propose(s, DEAD_OP_DROP, ids, count, dead_policy_mark(s), req);
+	return dead_op_propose(s, DEAD_OP_DROP, ids, count, SLICE(DEAD_POLICY_MARK), req);
 }
 
 /* Returns about how many dead letters the policy discards now. Arms the timer if the age of the oldest is not over. */
@@ -307,7 +301,7 @@ static int64_t dead_letters_trim_local(struct stream *s, const struct dead_lette
 	if (dead_letters_local_excess(d, kept_from_ns, policy->max_count, policy->max_bytes)) {
 		const uint64_t limits[] = { (uint64_t)kept_from_ns, policy->max_count, policy->max_bytes, 1 };
 		s->dead_leader.is_in_flight = dead_op_propose(s, DEAD_OP_TRIM, limits, COUNT_OF(limits),
-						      dead_policy_mark(s), &s->dead_leader.req) == OK;
+						      SLICE(DEAD_POLICY_MARK), &s->dead_leader.req) == OK;
 		return -1;
 	}
 	if (policy->max_age_ns == 0) return INT64_MAX;
@@ -350,7 +344,7 @@ void dead_letters_turn_end(struct stream *s)
 	enum err e = OK;
 	for (; trims && e == OK; trims--) {
 		struct stream_req *last = trims == 1 && !has_step ? &l->req : NULL;
-		e = dead_op_propose(s, DEAD_OP_TRIM, limits, COUNT_OF(limits), dead_policy_mark(s), last);
+		e = dead_op_propose(s, DEAD_OP_TRIM, limits, COUNT_OF(limits), SLICE(DEAD_POLICY_MARK), last);
 	}
 	if (has_step && e == OK) e = dead_job_advance(s, 0, 0, &l->req);
 	l->is_in_flight = e == OK;

@@ -132,7 +132,7 @@ void dedup_write(const struct dedup *d, uint64_t number, struct state_batch *bat
 {
 	const struct dedup_block *b = dedup_block_at(d, number);
 	uint8_t value[DEDUP_VALUE_BYTES_MAX];
-	state_change_write(batch, d->key_kind, number, b ? dedup_block_encode(b, d->format_level, value) : SLICE_NULL);
+	state_change_write(batch, d->key_kind, number, b ? dedup_block_encode(b, value) : SLICE_NULL);
 }
 
 enum err dedup_restore(struct dedup *d, uint64_t number, struct slice value)

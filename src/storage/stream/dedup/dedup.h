@@ -34,7 +34,6 @@ struct dedup {
 	struct dedup_table table;
 	uint64_t seed;
 	struct dirty_set dirty; /* by block number */
-	unsigned format_level;  /* of the values that it writes; set when a capture begins */
 	uint8_t key_kind;       /* first byte of its keys in the state store */
 };
 

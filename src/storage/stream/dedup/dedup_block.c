@@ -130,8 +130,9 @@ uint64_t dedup_block_ticks(const struct dedup_block *b, uint32_t index)
  * The zero tells it from the older format: no message has sequence 0. */
 enum { HEAD_BYTES = 32, RUN_BYTES = 8 };
 
-static size_t block_encode_runs(const struct dedup_block *b, uint8_t *out)
+struct slice dedup_block_encode(const struct dedup_block *b, uint8_t out[DEDUP_VALUE_BYTES_MAX])
 {
+	ASSERT(b->applied > 0);
 	size_t n = HEAD_BYTES + (size_t)b->applied * FINGERPRINT_BYTES;
 	le64_put(out, 0);
 	le64_put(out + 8, b->first_seq);
@@ -140,7 +141,7 @@ static size_t block_encode_runs(const struct dedup_block *b, uint8_t *out)
 	memcpy(out + HEAD_BYTES, b->fingerprints, n - HEAD_BYTES);
 	for (uint32_t i = 0; i < b->run_count && run_index(b->runs[i]) < b->applied; i++, n += RUN_BYTES)
 		le64_put(out + n, b->runs[i]);
-	return n;
+	return slice_of(out, n);
 }
 
 static bool block_can_restore_run(const struct dedup_block *b, uint64_t run)
@@ -171,25 +172,9 @@ static enum err block_decode_runs(struct dedup_block *b, struct slice value)
 	return OK;
 }
 
-/* Levels 2 and 3:
+/* Only read; format levels 2 and 3 stored it:
  * first sequence u64 | first time i64 | last time i64 | { fingerprint | u64: microseconds << 24 | sequence distance }… */
 enum { LEVEL2_HEAD_BYTES = 24, LEVEL2_ENTRY_BYTES = FINGERPRINT_BYTES + 8 };
-
-static size_t block_encode_level2(const struct dedup_block *b, uint8_t *out)
-{
-	const uint64_t *run = b->runs, *last_run = run + b->run_count - 1;
-	uint8_t *entry = out + LEVEL2_HEAD_BYTES;
-	for (uint32_t i = 0; i < b->applied; i++, entry += LEVEL2_ENTRY_BYTES) {
-		run += run < last_run && run_index(run[1]) == i;
-		uint64_t us = run_ticks(*run) * DEDUP_TICK_NS / NS_PER_US;
-		memcpy(entry, dedup_block_fingerprint(b, i), FINGERPRINT_BYTES);
-		le64_put(entry + FINGERPRINT_BYTES, us << SEQ_BITS | (i + run_skipped(*run)));
-	}
-	le64_put(out, b->first_seq);
-	le64_put(out + 8, (uint64_t)b->first_time_ns);
-	le64_put(out + 16, (uint64_t)b->first_time_ns + (uint64_t)b->ticks_max * DEDUP_TICK_NS);
-	return (size_t)(entry - out);
-}
 
 static enum err block_decode_level2(struct dedup_block *b, struct slice value)
 {
@@ -205,13 +190,6 @@ static enum err block_decode_level2(struct dedup_block *b, struct slice value)
 	}
 	b->applied = b->count;
 	return OK;
-}
-
-struct slice dedup_block_encode(const struct dedup_block *b, unsigned format_level, uint8_t out[DEDUP_VALUE_BYTES_MAX])
-{
-	ASSERT(b->applied > 0);
-	return slice_of(
-		out, format_level >= DEDUP_RUNS_FORMAT_LEVEL ? block_encode_runs(b, out) : block_encode_level2(b, out));
 }
 
 enum err dedup_block_decode(struct dedup_block *b, struct slice value)

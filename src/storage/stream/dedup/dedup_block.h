@@ -18,7 +18,6 @@ enum {
 	DEDUP_INDEX_BITS = 10,
 	DEDUP_TICK_NS = 1024 * 1000,
 	DEDUP_VALUE_BYTES_MAX = 32 + DEDUP_BLOCK_ENTRIES_MAX * (FINGERPRINT_BYTES + 8),
-	DEDUP_RUNS_FORMAT_LEVEL = 4, /* below it, values have a sequence and a time for each entry */
 };
 
 struct dedup_block {
@@ -84,8 +83,8 @@ static inline bool dedup_block_has_ended(const struct dedup_block *b, int64_t ti
 }
 
 /* Writes the applied entries as a value of the state store, and returns it. At least one must be applied. */
-struct slice dedup_block_encode(const struct dedup_block *b, unsigned format_level, uint8_t out[DEDUP_VALUE_BYTES_MAX]);
-/* Fills a block without entries from a value of any level. ERR_CORRUPT; call dedup_block_deinit then, too. */
+struct slice dedup_block_encode(const struct dedup_block *b, uint8_t out[DEDUP_VALUE_BYTES_MAX]);
+/* Fills a block without entries from a value of either format. ERR_CORRUPT; call dedup_block_deinit then, too. */
 must_check enum err dedup_block_decode(struct dedup_block *b, struct slice value);
 
 #endif

@@ -40,7 +40,7 @@ const struct tier_object *manifest_object_from(const struct manifest *t, uint64_
 
 /* ---- encoding ---- */
 
-#define PARTS_ENCRYPTED 0x80000000u /* a bit of the stored part_count, from format level 6 on */
+#define PARTS_ENCRYPTED 0x80000000u /* a bit of the stored part_count */
 
 void tier_object_encode(struct buf *b, const struct tier_object *o)
 {

@@ -73,7 +73,7 @@ static void requests_wait_for_the_changes_that_concern_them(void **state)
 	}
 }
 
-static void rights_and_sender_are_where_level_4_has_them(void **state)
+static void rights_and_sender_take_the_place_of_flags_stream_and_header(void **state)
 {
 	enum { AT_FLAGS = 3, AT_HAS_RIGHT = 6, STREAM_PART = 2, HEADER_PART = 5 };
 	struct relay_msg m = {
@@ -84,16 +84,15 @@ static void rights_and_sender_are_where_level_4_has_them(void **state)
 	(void)state;
 	envelope_encode(&e, &m);
 	assert_int_equal(e.head[AT_HAS_RIGHT], 1);
-	assert_int_equal(e.head[AT_FLAGS] & 1, 0); /* there it means that reading is denied */
+	assert_int_equal(e.head[AT_FLAGS], RELAY_MAY_MANAGE_USERS);
 	assert_true(slice_eq(e.parts[STREAM_PART], SLICE("ann")) && slice_eq(e.parts[HEADER_PART], SLICE("v")));
 	for (size_t i = 0; i < ENVELOPE_PARTS; i++) buf_append_slice(&frame, e.parts[i]);
 	assert_true(envelope_decode(buf_slice(&frame), &m));
 	assert_int_equal(m.rights, RELAY_MAY_MANAGE_USERS);
 	assert_true(slice_eq(m.sender.name, SLICE("ann")) && m.stream.n == 0);
 
-	frame.p[AT_FLAGS] = 0; /* as level 4 grants the right that the request needs */
-	assert_true(envelope_decode(buf_slice(&frame), &m));
-	assert_int_equal(m.rights, RELAY_MAY_MANAGE_USERS | RELAY_MAY_PUBLISH);
+	frame.p[AT_FLAGS] = 0;
+	assert_false(envelope_decode(buf_slice(&frame), &m));
 	frame.p[AT_FLAGS] = 1;
 	frame.p[AT_HAS_RIGHT] = 0;
 	assert_true(envelope_decode(buf_slice(&frame), &m));
@@ -127,7 +126,7 @@ int main(void)
 		cmocka_unit_test(no_row_hides_another),
 		cmocka_unit_test(a_request_has_the_rule_of_its_row_before_it_crosses_a_link),
 		cmocka_unit_test(requests_wait_for_the_changes_that_concern_them),
-		cmocka_unit_test(rights_and_sender_are_where_level_4_has_them),
+		cmocka_unit_test(rights_and_sender_take_the_place_of_flags_stream_and_header),
 		cmocka_unit_test(only_a_request_has_a_client_behind_its_lineage),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

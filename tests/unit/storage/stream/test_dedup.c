@@ -298,7 +298,6 @@ static void messages_in_flight_agree_with_a_search_of_the_log(void **state)
 			dedup_expire(&d, (int64_t)TICKS(applied - u64_min(applied, WINDOW)), 1);
 		}
 		assert_int_equal(d.inflight.count, last - applied);
-		d.format_level = DEDUP_RUNS_FORMAT_LEVEL - step / 1000 % 2;
 		if (step % 1000 == 999)
 			assert_capture_has_applied(&d, keys, applied - u64_min(applied, WINDOW) + 1, applied, last);
 	}

@@ -29,6 +29,21 @@ static void assert_value_has_entries(struct slice value, const struct entry *ent
 	dedup_block_deinit(&b);
 }
 
+/* Writes the applied entries as format levels 2 and 3 stored them. */
+static struct slice encode_level2(const struct dedup_block *b, uint8_t out[DEDUP_VALUE_BYTES_MAX])
+{
+	uint8_t *entry = out + 24;
+	le64_put(out, b->first_seq);
+	le64_put(out + 8, (uint64_t)b->first_time_ns);
+	le64_put(out + 16, (uint64_t)b->first_time_ns + (uint64_t)b->ticks_max * DEDUP_TICK_NS);
+	for (uint32_t i = 0; i < b->applied; i++, entry += FINGERPRINT_BYTES + 8) {
+		const uint64_t us = dedup_block_ticks(b, i) * DEDUP_TICK_NS / NS_PER_US;
+		memcpy(entry, dedup_block_fingerprint(b, i), FINGERPRINT_BYTES);
+		le64_put(entry + FINGERPRINT_BYTES, us << 24 | (dedup_block_seq(b, i) - b->first_seq));
+	}
+	return slice_of(out, (size_t)(entry - out));
+}
+
 static void entries_survive_appends_removals_and_both_formats(void **state)
 {
 	struct entry entries[DEDUP_BLOCK_ENTRIES];
@@ -51,8 +66,8 @@ static void entries_survive_appends_removals_and_both_formats(void **state)
 			next.time_ns += (int64_t)prng_below(&random, (uint64_t)1 << seed % 48);
 		}
 		assert_entries(&b, entries, b.count);
-		for (unsigned level = 2; level <= DEDUP_RUNS_FORMAT_LEVEL; level++)
-			assert_value_has_entries(dedup_block_encode(&b, level, value), entries, b.applied);
+		assert_value_has_entries(dedup_block_encode(&b, value), entries, b.applied);
+		assert_value_has_entries(encode_level2(&b, value), entries, b.applied);
 		dedup_block_deinit(&b);
 	}
 }
@@ -66,8 +81,7 @@ static void busy_block_fits_into_four_pages(void **state)
 	for (; b.count < DEDUP_BLOCK_ENTRIES; b.applied++)
 		dedup_block_append(
 			&b, (struct fingerprint) { 0 }, 1 + b.count, (int64_t)SECONDS(b.count) / MESSAGES_PER_S);
-	assert_in_range(dedup_block_encode(&b, DEDUP_RUNS_FORMAT_LEVEL, value).n, 3 * PAGE_BYTES,
-		4 * PAGE_BYTES - PAGE_HEAD_AND_CRC_BYTES);
+	assert_in_range(dedup_block_encode(&b, value).n, 3 * PAGE_BYTES, 4 * PAGE_BYTES - PAGE_HEAD_AND_CRC_BYTES);
 	dedup_block_deinit(&b);
 }
 
@@ -81,9 +95,10 @@ static void times_may_fall(void **state)
 	(void)state;
 	for (const struct entry *e = entries; b.applied < COUNT_OF(entries); e++, b.applied++)
 		dedup_block_append(&b, (struct fingerprint) { e->seq, 1 }, e->seq, e->time_ns);
-	for (unsigned level = 3; level <= DEDUP_RUNS_FORMAT_LEVEL; level++) {
+	for (unsigned is_old = 0; is_old <= 1; is_old++) {
 		struct dedup_block again = { 0 };
-		assert_int_equal(dedup_block_decode(&again, dedup_block_encode(&b, level, value)), OK);
+		const struct slice stored = is_old ? encode_level2(&b, value) : dedup_block_encode(&b, value);
+		assert_int_equal(dedup_block_decode(&again, stored), OK);
 		assert_entries(&again, entries, COUNT_OF(entries));
 		assert_false(dedup_block_has_ended(&again, late));
 		assert_true(dedup_block_has_ended(&again, late + DEDUP_TICK_NS));
@@ -115,8 +130,8 @@ static void formats_are_as_documented(void **state)
 		struct dedup_block b = { 0 };
 		assert_int_equal(dedup_block_decode(&b, values[i]), OK);
 		assert_entries(&b, three, COUNT_OF(three));
-		assert_true(slice_eq(dedup_block_encode(&b, 3, written), values[0]));
-		assert_true(slice_eq(dedup_block_encode(&b, 4, written), values[1]));
+		assert_true(slice_eq(encode_level2(&b, written), values[0]));
+		assert_true(slice_eq(dedup_block_encode(&b, written), values[1]));
 		dedup_block_deinit(&b);
 	}
 }

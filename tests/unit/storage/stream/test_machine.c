@@ -295,7 +295,7 @@ static void check_equal(struct machine *a, struct machine *b)
 static void capture_whole(struct machine *m, struct state_batch *batch, bool all)
 {
 	uint64_t work = UINT64_MAX;
-	machine_capture(m, batch, all, LOG_FORMAT_LEVEL);
+	machine_capture(m, batch, all);
 	assert_true(machine_capture_more(m, batch, &work));
 }
 
@@ -313,7 +313,7 @@ static unsigned capture_slowly(struct history *h)
 {
 	struct state_batch batch = { 0 };
 	unsigned slices = 0;
-	machine_capture(&h->m, &batch, false, DEDUP_RUNS_FORMAT_LEVEL - (unsigned)below(h, 2));
+	machine_capture(&h->m, &batch, false);
 	h->is_capturing = true;
 	for (bool is_whole = false; !is_whole; slices++) {
 		uint64_t work = below(h, 1500);
@@ -322,7 +322,7 @@ static unsigned capture_slowly(struct history *h)
 		if (is_whole || below(h, 100)) continue;
 		state_batch_deinit(&batch);
 		catch_up(h);
-		machine_capture(&h->m, &batch, false, DEDUP_RUNS_FORMAT_LEVEL - (unsigned)below(h, 2));
+		machine_capture(&h->m, &batch, false);
 		h->is_capturing = true;
 	}
 	store_take(&h->store, &batch);
@@ -652,7 +652,7 @@ static void ids_go_by_and_by(void **state)
 static void history_restart(struct history *h)
 {
 	struct state_batch batch = { 0 };
-	machine_capture(&h->m, &batch, false, CANCEL_FORMAT_LEVEL);
+	machine_capture(&h->m, &batch, false);
 	assert_true(machine_capture_more(&h->m, &batch, &(uint64_t) { UINT64_MAX }));
 	store_take(&h->store, &batch);
 	state_batch_deinit(&batch);

@@ -108,7 +108,7 @@ static void capture_shows_the_manifest_of_its_begin(void **state)
 	fill(&m, 30);
 	change(&m, TIER_ADD, 1, 10, 0);
 	change(&m, TIER_RELEASE, 1, 10, 0);
-	machine_capture(&m, &batch, false, LOG_FORMAT_LEVEL);
+	machine_capture(&m, &batch, false);
 	drop(&m, 3, MACHINE_DROP_ERASES);
 	change(&m, TIER_ADD, 11, 20, 0);
 	assert_true(machine_capture_more(&m, &batch, &work));

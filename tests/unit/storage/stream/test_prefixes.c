@@ -164,7 +164,7 @@ static void reload(struct bed *b)
 	uint64_t work = UINT64_MAX;
 	bool is_put;
 	m->consumers = NULL;
-	machine_capture(m, &batch, true, LOG_FORMAT_LEVEL);
+	machine_capture(m, &batch, true);
 	assert_true(machine_capture_more(m, &batch, &work));
 	for (struct slice in = buf_slice(&batch.ops);
 		state_batch_next(&in, &is_put, &values[count].key, &values[count].value) == OK;)

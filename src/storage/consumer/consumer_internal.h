@@ -21,7 +21,7 @@ static inline bool consumer_config_is_copied(const struct consumer_config *c)
 /* Completes the request of a server for a mirror or source, whose names are checked. */
 void sourcing_config_adapt(struct consumer_config *c, const struct consumers *consumers);
 /* Sets the defaults of ACK_FLOW_CONTROL, and checks it. */
-must_check bool flow_acks_config_check(struct consumer_config *c, const struct stream *s, struct js_error *e);
+must_check bool flow_acks_config_check(struct consumer_config *c, struct js_error *e);
 
 /* local.c */
 #define LOCAL_KEY "thebes_local" /* in the stored configuration */
@@ -96,8 +96,8 @@ uint64_t consumer_config_memory_bytes(const struct consumer_config *config); /* 
 struct json_t *consumer_setting_new(const struct consumer_config *c, const char *key); /* NULL: it is absent */
 bool consumer_setting_is_set(const struct consumer_config *c, const char *key);
 must_check bool consumer_settings_check_keys(const struct consumer_config *c, struct js_error *e);
-/* Checks a request against the format level and the stream's priorities. `old` may be NULL. */
+/* Checks a request against the stream's priorities. */
 must_check bool consumer_settings_check_stream(
-	const struct consumer_config *c, const struct stream *s, const struct consumer *old, struct js_error *e);
+	const struct consumer_config *c, const struct stream *s, struct js_error *e);
 
 #endif

@@ -582,9 +582,6 @@ static struct create *create_new(struct consumers *consumers, struct consumer_re
 	return w;
 }
 
-/* An earlier leader of another partition would refuse the change, and leave the partitions of a group unequal. */
-enum { MAX_WAITING_FORMAT_LEVEL = 9 };
-
 void consumers_create(struct consumers *consumers, enum consumer_via via, struct slice name, struct slice filter,
 	struct slice json, struct consumer_req *r)
 {
@@ -599,7 +596,7 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 		good = js_error_set(e, JS_PEDANTIC, "max_request_batch must be set if it's JetStream limits are set");
 	good = good && check_names(w, via, name, filter, e);
 	if (good) sourcing_config_adapt(config, consumers);
-	good = good && flow_acks_config_check(config, consumers->stream, e);
+	good = good && flow_acks_config_check(config, e);
 	struct consumer *old = good ? consumers_find(consumers, slice_of_str(config->name)) : NULL;
 	if (old && w->request.is_conditional && consumers_are_resetting(consumers, old))
 		good = js_error_set(e, JS_CONFIG_CHANGED, NULL);
@@ -608,8 +605,7 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	good = good && local_config_adapt(config, consumers, old, r->annotation.n > 0, e);
 	if (good) js_settings_keep(&config->metadata, old ? old->config.metadata : NULL, json, "config");
 	if (good && r->annotation.n == 0) retry_config_adapt(config, consumers, old, json);
-	good = good && where_level_check(config, consumers->stream, e);
-	good = good && consumer_settings_check_stream(config, consumers->stream, old, e);
+	good = good && consumer_settings_check_stream(config, consumers->stream, e);
 	good = good && check_deliver_subject(consumers, config, e) &&
 	       consumer_config_check(config, stream_config(consumers->stream), e) &&
 	       check_ack_pending(consumers, config, requested, e) && check_request_batch(consumers, config, e) &&
@@ -624,8 +620,7 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	good = good && (old || check_limits(consumers, config, e)) && check_unique(consumers, config, e);
 	if (good && old && w->request.action == ACTION_CREATE && !is_unchanged(old, config))
 		good = js_error_set(e, JS_CONSUMER_EXISTS, NULL);
-	const bool may_change_waiting = stream_config(consumers->stream)->stages.by_name.is_on &&
-					!stream_level_refusal(consumers->stream, MAX_WAITING_FORMAT_LEVEL);
+	const bool may_change_waiting = stream_config(consumers->stream)->stages.by_name.is_on;
 	if (good && old)
 		good = consumer_config_can_update(&old->config, config, may_change_waiting, e) &&
 		       check_unbound(old, config, e);

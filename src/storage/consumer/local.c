@@ -8,7 +8,6 @@
 #include "state/state.h"
 #include "thebes/js_reply.h"
 #include "thebes/stream/frozen.h"
-#include "thebes/stream/sources.h"
 
 #define CLOSED_NS SECONDS(10)
 #define DISPLACED_SUFFIX "-local"
@@ -55,8 +54,7 @@ bool local_config_adapt(struct consumer_config *config, const struct consumers *
 	if (!now->frozen_settings) return true;
 	if (!is_of_source && frozen_stream_is_queue(now)) return js_error_set(e, JS_REGION_READ_ONLY, NULL);
 	if (!consumer_config_is_copied(config)) return true;
-	if (old || is_of_pump || is_of_source || now->frozen_saves || !stream_catalogue_config(s)->frozen_settings ||
-		stream_level_refusal(s, LOCAL_GROUPS_FORMAT_LEVEL))
+	if (old || is_of_pump || is_of_source || now->frozen_saves || !stream_catalogue_config(s)->frozen_settings)
 		return js_error_set(e, JS_REGION_READ_ONLY, NULL);
 	if (io_now_ns(consumers->io) < consumers->closed_to_local_until_ns)
 		return js_error_set(e, JS_UNAVAILABLE, NULL);

@@ -5,7 +5,6 @@
 
 #include "thebes/json.h"
 #include "thebes/setting_table.h"
-#include "thebes/stream/sources.h"
 
 json_t *consumer_setting_new(const struct consumer_config *c, const char *key)
 {
@@ -48,12 +47,8 @@ bool consumer_settings_check_keys(const struct consumer_config *c, struct js_err
 	return is_valid;
 }
 
-bool consumer_settings_check_stream(
-	const struct consumer_config *c, const struct stream *s, const struct consumer *old, struct js_error *e)
+bool consumer_settings_check_stream(const struct consumer_config *c, const struct stream *s, struct js_error *e)
 {
-	const unsigned level = settings_format_level(group_settings, c->metadata, old ? old->config.metadata : NULL);
-	const char *refusal = level ? stream_level_refusal(s, level) : NULL;
-	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 	return !(stream_config(s)->stages.has_priorities || stream_catalogue_config(s)->stages.has_priorities) ||
 	       consumer_config_allows_priorities(c, stream_config(s)->name, JS_CONSUMER_CREATE, e);
 }

@@ -4,17 +4,13 @@
  * stream it gets one durable consumer, whose messages it acknowledges with its answers to flow control. */
 #include "consumer_internal.h"
 
-#include "thebes/stream/sources.h"
-
 #define FLOW_ACKS_HEARTBEAT_NS ((int64_t)SECONDS(1))
 enum { SUFFIX_BYTES = 8, NAME_BYTES_MAX = 255 };
 
 void sourcing_config_adapt(struct consumer_config *c, const struct consumers *consumers)
 {
-	bool is_requested = c->sourcing && c->direct;
-	if (c->sourcing && stream_sources_refusal(consumers->stream)) c->sourcing = false;
-	if (!is_requested || c->durable) return;
-	if (c->sourcing && stream_config(consumers->stream)->retention != STREAM_LIMITS) {
+	if (!c->sourcing || !c->direct || c->durable) return;
+	if (stream_config(consumers->stream)->retention != STREAM_LIMITS) {
 		c->durable = mem_strdup(c->name);
 		c->direct = false;
 		c->ack_policy = ACK_FLOW_CONTROL;
@@ -32,11 +28,9 @@ bool consumer_feeds_source(const struct consumer *c)
 	return consumer_serves_source(&c->config) || c->config.ack_policy == ACK_FLOW_CONTROL;
 }
 
-bool flow_acks_config_check(struct consumer_config *c, const struct stream *s, struct js_error *e)
+bool flow_acks_config_check(struct consumer_config *c, struct js_error *e)
 {
 	if (c->ack_policy != ACK_FLOW_CONTROL) return true;
-	const char *refusal = stream_sources_refusal(s);
-	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 	c->flow_control = true;
 	c->idle_heartbeat_ns = FLOW_ACKS_HEARTBEAT_NS;
 	if (!c->deliver_subject) return js_error_set(e, JS_FLOW_ACKS_PUSH, NULL);

@@ -164,7 +164,6 @@ void priority_print(struct buf *b, const struct consumer *c);
 
 /* where.c */
 must_check bool where_config_check(const struct consumer_config *c, const struct stream_config *s, struct js_error *e);
-must_check bool where_level_check(const struct consumer_config *c, const struct stream *s, struct js_error *e);
 void where_configure(struct consumer *c); /* sets c->where from the configuration */
 void where_free(struct consumer *c);
 /* These need a filter, and add their cost to *work. They return true if the message does not match, and is finished: the

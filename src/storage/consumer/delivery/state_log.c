@@ -164,12 +164,12 @@ static bool must_log(struct consumer *c)
 
 void consumer_log(struct consumer *c)
 {
+	if (c->log.has_unlogged_coverage) coverage_log(c); /* first, so that followers get the bounds of the leader */
 	if (!consumer_log_is_waiting(c) && !c->leader.deleting) {
 		if (c->log.phase == LOG_RETRY_DUE) log_requeue(c);
 		if (must_log(c)) log_propose_all(c);
 	}
 	if (c->log.late_acks.n) consumer_log_late_acks(c);
-	if (c->log.has_unlogged_coverage) coverage_log(c);
 }
 
 void consumer_log_at_once(struct consumer *c)

@@ -14,7 +14,6 @@
 #include "thebes/consumer_filter.h"
 #include "thebes/json.h"
 #include "thebes/stream/schedules.h"
-#include "thebes/stream/sources.h"
 
 enum {
 	SKIP_WORK = 60,
@@ -58,18 +57,6 @@ bool where_config_check(const struct consumer_config *c, const struct stream_con
 		return js_error_set(e, JS_CONSUMER_CREATE,
 			"metadata " WHERE_KEY ": work-queue retention would remove the messages that the filter skips");
 	return true;
-}
-
-/* Filters came with the same format level as sources. An older node would ignore one with a later function. */
-bool where_level_check(const struct consumer_config *c, const struct stream *s, struct js_error *e)
-{
-	bool has_filter = c->metadata && strstr(c->metadata, "\"" WHERE_KEY "\"");
-	const char *refusal = has_filter ? stream_sources_refusal(s) : NULL;
-	struct expr_error error;
-	struct expr *x = where_compile(c, &error);
-	if (!refusal && x) refusal = stream_level_refusal(s, expr_format_level(expr_needs(x)));
-	expr_free(x);
-	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 }
 
 void where_free(struct consumer *c)

@@ -14,7 +14,11 @@
  *
  * Only the leader knows how far it has skipped. So a follower assumes the end of the stream, until a COVERED record
  * lowers that. An `end` that is too high can only make a finished job look unfinished. A `passed` that is too high
- * would delete jobs, so each replica lowers it by itself (coverage_fit_position). */
+ * would delete jobs, so each replica lowers it by itself (coverage_fit_position).
+ *
+ * The records that create and update a group look the same in every version, and old ones are replayed. So `aliased` has
+ * no bound at first. It gets one when this replica leads or applies a COVERED record, which no earlier version has
+ * written. A bound that is too high can only make a finished job look unfinished, too. */
 #include "delivery/delivery.h"
 #include "retention/queue_groups.h"
 #include "retention/retention.h"
@@ -22,9 +26,9 @@
 
 #include "thebes/expr.h"
 #include "thebes/json.h"
-#include "thebes/stream/sources.h"
 
-enum { COVERAGE_FORMAT_LEVEL = 9, EARLIER_FILTERS_MAX = 16, COVERAGE_BYTES_MAX = 16 * 1024 };
+enum { EARLIER_FILTERS_MAX = 16, COVERAGE_BYTES_MAX = 16 * 1024 };
+#define ALIASED_UNBOUNDED ((uint64_t)INT64_MAX)
 
 struct coverage {
 	json_t *fields;                               /* owned */
@@ -103,16 +107,17 @@ static void coverage_store(struct consumer *c, json_t *fields)
 	c->config.coverage = mem_zalloc(bytes + 1);
 	(void)json_dumpb(fields, c->config.coverage, bytes, JSON_COMPACT);
 	coverage_configure(c);
+	ASSERT(c->coverage); /* a restart reads the same text */
 	consumer_mark_changed(c);
 }
 
 void coverage_begin(struct consumer *c)
 {
 	if (c->coverage || !consumers_need_group(c->set) || !consumer_is_group(c)) return;
-	if (stream_level_refusal(c->set->stream, COVERAGE_FORMAT_LEVEL)) return;
+
 	json_t *fields = json_pack("{s:[]}", "earlier");
 	coverage_set_number(fields, "from", c->applied.covered_from_sseq);
-	coverage_set_number(fields, "aliased", coverage_first_aliased_seq(c));
+	coverage_set_number(fields, "aliased", ALIASED_UNBOUNDED);
 	coverage_store(c, fields);
 	json_decref(fields);
 }
@@ -149,6 +154,15 @@ static void coverage_log_soon(struct consumer *c)
 	consumer_mark_dirty(c);
 }
 
+/* Records that filters which find a header in either spelling take all further jobs. Returns true if that was not known. */
+static bool coverage_bound_aliased(struct consumer *c)
+{
+	if (coverage_first_aliased_seq(c) != ALIASED_UNBOUNDED) return false;
+	coverage_set_number(c->coverage->fields, "aliased", consumer_highest_taken(c) + 1);
+	coverage_store(c, c->coverage->fields);
+	return true;
+}
+
 void consumer_on_filter_change(struct consumer *c, uint64_t index)
 {
 	struct stream_state stream;
@@ -163,7 +177,9 @@ void consumer_on_filter_change(struct consumer *c, uint64_t index)
 	(void)json_array_append_new(coverage_filters(c->coverage), earlier_filter_new(c, end));
 	coverage_set_number(c->coverage->fields, "index", index);
 	coverage_store(c, c->coverage->fields);
-	if (c->set->leading) coverage_log_soon(c);
+	if (!c->set->leading) return;
+	(void)coverage_bound_aliased(c);
+	coverage_log_soon(c);
 }
 
 /* Records that only the present filter takes the jobs from `end` on. Returns true if that was not known. */
@@ -196,21 +212,28 @@ void coverage_fit_position(struct consumer *c)
 		coverage_set_number(filter, "passed", u64_min(json_get_count(filter, "passed"), passed));
 	}
 	coverage_store(c, c->coverage->fields);
+	ASSERT(c->coverage->passed_max <= passed);
 }
 
 void coverage_lead(struct consumer *c)
 {
 	coverage_begin(c);
+	if (!c->coverage) return;
+	ASSERT(c->set->leading);
+
 	coverage_fit_position(c);
-	if (c->coverage && coverage_limit(c, consumer_highest_taken(c) + 1)) coverage_log_soon(c);
+	if (coverage_bound_aliased(c)) coverage_log_soon(c);
+	if (coverage_limit(c, consumer_highest_taken(c) + 1)) coverage_log_soon(c);
+	/* No earlier filter is credited with a job that this leader will take. */
+	ASSERT(c->coverage->passed_max <= c->applied.delivered_sseq + 1);
 }
 
-/* If the record is refused, the followers keep their higher bound. */
+/* If the record is refused, the followers keep their higher bounds. */
 void coverage_log(struct consumer *c)
 {
 	struct buf record = { 0 };
 	c->log.has_unlogged_coverage = false;
-	if (!c->coverage || stream_level_refusal(c->set->stream, COVERAGE_FORMAT_LEVEL)) return;
+	if (!c->coverage) return;
 	record_covered(&record, c->id, json_get_count(c->coverage->fields, "index"), c->applied.covered_from_sseq);
 	(void)!stream_propose_consumer(c->set->stream, buf_slice(&record), NULL);
 	buf_deinit(&record);
@@ -218,7 +241,9 @@ void coverage_log(struct consumer *c)
 
 void coverage_apply(struct consumer *c, uint64_t index, uint64_t end)
 {
-	if (c->coverage && json_get_count(c->coverage->fields, "index") == index) (void)coverage_limit(c, end);
+	if (!c->coverage) return;
+	(void)coverage_bound_aliased(c);
+	if (json_get_count(c->coverage->fields, "index") == index) (void)coverage_limit(c, end);
 }
 
 /* ---- jobs ---- */
@@ -248,6 +273,7 @@ static bool earlier_filter_matches(
 {
 	const struct coverage *v = c->coverage;
 	const json_t *filter = json_array_get(coverage_filters(v), number);
+	ASSERT(number < COUNT_OF(v->conditions) && (v->input || !v->conditions[number]));
 	if (!earlier_filter_has_subject(filter, m->subject)) return false;
 	if (!v->conditions[number]) return json_get_slice(filter, "where").n == 0;
 	if (!condition_bind(c->set, v->conditions[number], v->input)) return if_unknown;

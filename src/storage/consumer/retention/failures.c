@@ -13,7 +13,6 @@
 #include "state/state.h"
 #include "thebes/base/error_text.h"
 #include "thebes/consumer_message.h"
-#include "thebes/stream/sources.h"
 
 #include <stdlib.h>
 
@@ -275,12 +274,6 @@ struct pending *consumer_take_resent(struct consumer *c, const struct dead_lette
 	pending_mark_off_filter(c, p->sseq);
 	pending_reschedule(p); /* due in this turn: an ordered group first reads only its key */
 	return p;
-}
-
-bool consumers_restore_resent(const struct consumers *consumers)
-{
-	enum { RESTORED_RESENT_FORMAT_LEVEL = 9 };
-	return consumers->dead_letters && !stream_level_refusal(consumers->stream, RESTORED_RESENT_FORMAT_LEVEL);
 }
 
 void consumer_fit_resent(struct consumer *c)

@@ -147,11 +147,13 @@ static bool consumer_covers(const struct consumer *c, uint64_t seq)
 static bool may_have_left_out(struct consumer *c, void *arg)
 {
 	const struct stream_msg *m = ((const struct taker_search *)arg)->msg;
+	ASSERT(!consumer_needs(c, m->seq)); /* otherwise a position would not show that the job is finished */
 	return !consumer_covers(c, m->seq) || (!consumer_dead_letter(c, m->seq) && !where_surely_matches(c, m));
 }
 
 bool consumers_have_finished(const struct consumers *consumers, const struct stream_msg *m)
 {
+	ASSERT(consumers_need_group(consumers));
 	if (!interest_each(consumers, m->subject, may_have_left_out, &(struct taker_search) { .msg = m })) return true;
 	LIST_EACH (node, &consumers->by_id) {
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
@@ -185,6 +187,7 @@ bool queue_keeps(const struct pending *p)
 	const struct consumers *consumers = p->consumer->set;
 	uint64_t seq = p->sseq;
 	if (!consumers_need_group(consumers) || !consumer_is_internal_reader(p->consumer)) return false;
+	ASSERT(p->acking);
 	if (p->ending != ENDING_ACKED || !p->subject_n) return false;
 
 	return !list_is_empty(&consumers->creates) ||

@@ -63,9 +63,8 @@ const struct dead_letter *consumer_next_resent(struct consumer *c); /* that is n
 /* Returns true if the consumer will read the message as a new one, as after a reset. That delivery is also the resend. */
 bool consumer_will_reach(const struct consumer *c, const struct dead_letter *l);
 struct pending *consumer_take_resent(struct consumer *c, const struct dead_letter *l); /* makes it pending and due */
-/* Returns true if a restored consumer may get pending messages that the stream lacks. Whether they are resent is known only
- * when its last record is applied; consumer_fit_resent then frees the others. */
-bool consumers_restore_resent(const struct consumers *consumers);
+/* Frees the restored pending messages that the stream lacks, unless they are resent dead letters. That is known only
+ * when the last record of the consumer is applied. */
 void consumer_fit_resent(struct consumer *c);
 uint64_t consumer_resent_waiting(const struct consumer *c); /* number of those that are not pending yet */
 void consumer_dead_letters_print(struct buf *b, const struct consumer *c);
@@ -88,7 +87,6 @@ void pending_take_room(struct pending *p);
 void pending_release_room(struct pending *p);
 
 /* work_queue.c */
-enum { KEPT_FAILURES_FORMAT_LEVEL = 6 };
 /* Returns true if the job stays in its work queue after this ack, because another consumer has not finished it. */
 bool work_queue_keeps(const struct pending *p);
 bool consumer_awaits_job(const struct consumer *c, uint64_t seq); /* of a matching subject */

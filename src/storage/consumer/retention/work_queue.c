@@ -61,7 +61,6 @@ bool work_queue_keeps(const struct pending *p)
 		!consumers_are_of_queue(consumers) || !stream_is_live(consumers->stream, p->sseq) ||
 		diag_fault(consumers->diag, FAULT_bug_copy_takes_job))
 		return false;
-	if (p->failure && stream_level_refusal(consumers->stream, KEPT_FAILURES_FORMAT_LEVEL)) return false;
 	struct job_search q = { .seq = p->sseq, .acking = p->consumer };
 	return job_is_awaited(consumers, &q, slice_of(p->subject, p->subject_n));
 }
@@ -71,6 +70,7 @@ bool work_queue_keeps(const struct pending *p)
 bool work_queue_may_release(const struct consumers *consumers, uint64_t seq, struct slice subject)
 {
 	struct job_search q = { .seq = seq };
+	ASSERT(consumers_are_of_queue(consumers));
 	return !job_is_awaited(consumers, &q, subject) && q.is_taken;
 }
 

@@ -6,8 +6,6 @@
 #include "delivery/deliver.h"
 #include "scheduling/keys.h"
 
-#include "thebes/stream/sources.h"
-
 enum { MASK_WORK = 100, LETTER_WORK = 100 };
 /* The search has its turn for so many bytes of deferred messages, each of which counts with a minimum. */
 enum { SEARCH_TURN_BYTES = 32 << 20, PASSED_BYTES_MIN = 256 };
@@ -29,8 +27,7 @@ static bool consumer_may_take_ahead(const struct consumer *c)
 	const struct consumer_config *config = &c->config;
 	if (config->ack_policy != ACK_EXPLICIT || config->replay_policy || consumer_serves_source(config)) return false;
 	if (config->annotation && !diag_fault(c->set->diag, FAULT_bug_pump_uses_lanes)) return false;
-	return !seq_set_next(&c->applied.last_per_subject, c->applied.delivered_sseq + 1) &&
-	       !stream_level_refusal(c->set->stream, AHEAD_FORMAT_LEVEL);
+	return !seq_set_next(&c->applied.last_per_subject, c->applied.delivered_sseq + 1);
 }
 
 static bool consumer_follows_priorities(const struct consumer *c)

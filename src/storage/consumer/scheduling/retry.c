@@ -10,7 +10,6 @@
 #include "thebes/js_fields.h"
 #include "thebes/js_settings.h"
 #include "thebes/json.h"
-#include "thebes/stream/sources.h"
 
 enum { JITTER_DIVISOR = 5 }; /* up to a fifth of the delay is added */
 
@@ -61,7 +60,7 @@ void retry_configure(struct consumer *c)
 	c->retry_delays = has_delays && !c->config.annotation ? mem_dup(&delays, sizeof delays) : NULL;
 }
 
-/* A region that runs an earlier version refuses a group whose delays have days. */
+/* Days are stored in hours, so a repeated request has to be converted before it is compared. */
 static void retry_write_in_hours(struct consumer_config *c)
 {
 	struct retry_delays delays;
@@ -87,7 +86,7 @@ void retry_config_adapt(
 		c->max_deliver = (int64_t)u64_max((uint64_t)max_deliver, c->backoff_count);
 	const struct retry_delays *delays = old ? old->retry_delays : &station->default_retry_delay;
 	if (!has_defaults || !delays || delays->count == 0 || retry_is_mentioned(c)) return;
-	if (!old && (c->backoff_count || stream_level_refusal(consumers->stream, RETRIES_FORMAT_LEVEL))) return;
+	if (!old && c->backoff_count) return;
 	if (!js_settings_are_named(request, RETRY_DELAY_KEY)) retry_write(c, delays);
 }
 

@@ -16,7 +16,7 @@
 #include "thebes/priorities.h"
 
 enum { LANE_COUNT = PRIORITY_LAST, LANE_LAST = LANE_COUNT - 1 }; /* a lane is its priority - 1 */
-enum { AHEAD_FORMAT_LEVEL = 8, AHEAD_HEAD_BYTES = 8 * (2 + LANE_LAST) };
+enum { AHEAD_HEAD_BYTES = 8 * (2 + LANE_LAST) };
 
 /* Zeroed, it is empty. */
 struct ahead {

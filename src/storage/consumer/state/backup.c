@@ -116,10 +116,9 @@ bool consumer_backup_print_whole(
 {
 	const uint64_t rows = c->pending.map.count + c->applied.given_up.count, before = b->n;
 	const bool is_total_full = total->rows + rows > TOTAL_ROWS_MAX || total->bytes > TOTAL_BYTES_MAX;
-	const bool restores_parts = !stream_level_refusal(c->set->stream, CONSUMER_PARTS_FORMAT_LEVEL);
-	if (restores_parts && is_total_full && rows > TOTAL_EXEMPT_ROWS) return false;
+	if (is_total_full && rows > TOTAL_EXEMPT_ROWS) return false;
 	if (rows * PRINTED_ROW_BYTES_MIN + consumer_pending_text_bytes(c) / 2 > bytes_max) return false;
-	if (restores_parts && rows > 1 && diag_fault(c->set->diag, FAULT_small_groups_in_parts)) return false;
+	if (rows > 1 && diag_fault(c->set->diag, FAULT_small_groups_in_parts)) return false;
 
 	consumer_backup_print(b, c);
 	if (b->n - before > bytes_max) {

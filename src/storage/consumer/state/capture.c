@@ -8,9 +8,9 @@
  *     last word    of a local group u64 missed messages; in a queue u64 covered_from_sseq; else none
  *     extra        with an annotation the ended sseq; else the number of messages that the filter could not evaluate
  *   chunk 1, 2, …  pending …: those beyond PENDING_CHUNK. If chunk 0 has none, each chunk has those of one block, in
- *                  any order and with gaps (capture_blocks.c; format level 9)
+ *                  any order and with gaps (capture_blocks.c)
  *   from LAST_PER_SUBJECT on, from GIVEN_UP on: the consumer's sets of these names, in parts (seq_set.h)
- *   from AHEAD on  the parts of ahead.h (format level 8)
+ *   from AHEAD on  the parts of ahead.h
  *     pending      the rows of parts.c */
 #include "delivery/delivery.h"
 #include "retention/retention.h"
@@ -20,7 +20,6 @@
 #include "retention/queue_groups.h"
 
 #include "thebes/stream/dependent.h"
-#include "thebes/stream/sources.h"
 
 enum {
 	KEY_BYTES = 9,
@@ -366,7 +365,7 @@ struct backup_writer {
 static void propose_chunk(struct backup_writer *w, uint32_t chunk, struct slice value, struct stream_req *req)
 {
 	struct buf b = { 0 };
-	const enum restore_step last = consumers_restore_resent(w->consumers) ? RESTORE_LAST_WITH_RESENT : RESTORE_LAST;
+	const enum restore_step last = w->consumers->dead_letters ? RESTORE_LAST_WITH_RESENT : RESTORE_LAST;
 	record_restore(&b, w->id, chunk, req ? last : RESTORE_MORE);
 	buf_append_slice(&b, value);
 	if (w->result == OK) w->result = stream_reserve_for_dependent(w->consumers->stream, b.n);
@@ -381,18 +380,17 @@ static void append_backup_pending(struct buf *b, const struct backup_writer *w, 
 	buf_append_le64(b, m->cseq);
 	buf_append_le64(b, (uint64_t)m->time_ns);
 	buf_append_le32(b, m->redelivered + (m->time_ns != 0)); /* time 0: it was never delivered */
-	(void)pending_note_append(b, w->consumers,
+	(void)pending_note_append(b,
 		(struct pending_note) {
 			m->due_ns, m->phase, dead_reason_cut(reason), m->phase ? m->redelivered + 1 : 0 },
 		m->time_ns, PENDING_BYTES);
 }
 
-static void head_append(struct buf *b, const struct consumers *consumers, const struct consumer_backup *from)
+static void head_append(struct buf *b, const struct consumer_backup *from)
 {
 	const uint64_t words[6] = { (uint64_t)from->created_ns, from->delivered_cseq, from->delivered_sseq,
 		from->floor_cseq, from->floor_sseq, 0 };
-	const bool is_local = from->is_local && !from->is_owned &&
-			      !stream_level_refusal(consumers->stream, LOCAL_GROUPS_FORMAT_LEVEL);
+	const bool is_local = from->is_local && !from->is_owned;
 	struct buf config = { 0 };
 	buf_append_str(&config, from->config);
 	if (is_local) {
@@ -413,7 +411,7 @@ static void propose_head(struct backup_writer *w, struct stream_req *req)
 {
 	struct buf b = { 0 };
 	record_restore(&b, w->id, 0, RESTORE_MORE);
-	head_append(&b, w->consumers, w->from);
+	head_append(&b, w->from);
 	w->result = stream_propose_consumer(w->consumers->stream, buf_slice(&b), req);
 	buf_deinit(&b);
 }
@@ -430,11 +428,10 @@ enum err consumers_restore_head(struct consumers *consumers, struct consumer_bac
 enum err consumers_replace_head(struct consumers *consumers, const struct consumer_backup *from, bool has_positions)
 {
 	struct buf b = { 0 };
-	ASSERT(!stream_level_refusal(consumers->stream, CONSUMER_PARTS_FORMAT_LEVEL));
 	record_new_head(&b, from->id);
 	buf_append_le64(&b, has_positions);
 	ahead_encode_head(from->ahead ? from->ahead : &(struct ahead) { 0 }, &b);
-	head_append(&b, consumers, from);
+	head_append(&b, from);
 
 	const enum err e = stream_propose_consumer(consumers->stream, buf_slice(&b), NULL);
 	buf_deinit(&b);
@@ -448,12 +445,11 @@ static bool message_is_live_or_in_flight(const struct stream *s, uint64_t seq)
 	return seq > state.last_seq ? seq <= stream_inflight_last_seq(s) : stream_is_live(s, seq);
 }
 
-/* Below its format level, the consumer gets these messages again. */
 static void propose_ahead(struct backup_writer *w)
 {
 	struct buf b = { 0 };
 	uint32_t part = 0;
-	if (!w->from->ahead || stream_level_refusal(w->consumers->stream, AHEAD_FORMAT_LEVEL)) return;
+	if (!w->from->ahead) return;
 	for (uint64_t at = 0; ahead_encode(w->from->ahead, &b, &at, (size_t)PENDING_CHUNK * PENDING_BYTES);
 		buf_clear(&b))
 		propose_chunk(w, AHEAD | part++, buf_slice(&b), NULL);
@@ -473,7 +469,7 @@ enum err consumers_restore_backup(
 	if (!from->has_parts) propose_head(&w, NULL);
 	for (size_t i = 0; i < from->msg_count; i++) {
 		const struct consumer_backup_msg *m = &from->msgs[i];
-		const bool may_be_resent = m->cseq && consumers_restore_resent(consumers);
+		const bool may_be_resent = m->cseq && consumers->dead_letters;
 		if (!may_be_resent && !message_is_live_or_in_flight(consumers->stream, m->sseq)) continue;
 		if (m->cseq)
 			append_backup_pending(&b, &w, m);

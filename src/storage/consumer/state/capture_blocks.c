@@ -128,10 +128,8 @@ void capture_blocks_end(struct consumer *c)
 	capture_blocks_free(c);
 }
 
-/* Older versions may expect the chunks in the order of their sequences. */
 static bool consumer_needs_blocks(const struct consumer *c)
 {
-	if (!c->set->stream || stream_level_refusal(c->set->stream, CONSUMER_PARTS_FORMAT_LEVEL)) return false;
 	if (diag_fault(c->set->diag, FAULT_small_groups_in_parts)) return c->pending.map.count > 1;
 	return c->pending.map.count >= (c->capture.blocks ? BLOCKS_UNTIL_COUNT : BLOCKS_FROM_COUNT);
 }
@@ -197,6 +195,7 @@ void capture_blocks_checkpointed(struct consumer *c)
 	c->capture.is_converting = false;
 	for (struct list *at; all && (at = list_pop_front(&all->written)) != NULL;) {
 		struct stored_block *k = CONTAINER_OF(at, struct stored_block, link);
+		ASSERT(!k->is_due && (k->is_empty || k->chunk));
 		if (!k->is_empty) continue;
 		if (k->chunk) buf_append_le32(&all->free_chunks, k->chunk);
 		sorted_map_del(&all->by_number, k->number);

@@ -2,9 +2,9 @@
 /* A consumer for another region:
  *
  *   i64 created | u64 delivered cseq, sseq | u64 floor cseq, sseq | u64 config n | config JSON | ahead | message …
- *   ahead     u64 0 | u64 n | the encoding of ahead.h (format level 8); or nothing
+ *   ahead     u64 0 | u64 n | the encoding of ahead.h; or nothing
  *   message   u64 sseq | u64 cseq (0: given up) | i64 time of the delivery | u64 redeliveries | failure, or nothing
- *   failure   u64 0 | i64 time of the retry | u64 phase | u64 reason n | reason (format level 8)
+ *   failure   u64 0 | i64 time of the retry | u64 phase | u64 reason n | reason
  *
  * Only applied records count. An ack in flight may still become a dead letter, or remove its message. */
 #include "thebes/consumer_copy.h"

@@ -9,6 +9,8 @@
 #include "state/parts.h"
 #include "state/state.h"
 
+#include "thebes/stream/frozen.h"
+
 enum { CHANGES_KEPT_MIN = 4096, CHANGE_SEQS_MAX = 64, DIGEST_PAIR_BYTES = 16, DIGESTS_MAX = 1024 };
 
 struct change {
@@ -94,6 +96,7 @@ struct delta_writer {
 /* Returns true if no change is left. */
 static bool delta_append_changes(struct delta_writer *w, struct change_log *log)
 {
+	ASSERT(log->first_number <= w->cursor.number && w->cursor.number <= change_log_end(log));
 	for (; w->cursor.number < change_log_end(log) && w->parts->n < w->end; w->cursor.number++) {
 		const struct change *change = &log->changes[w->cursor.number - log->first_number];
 		if (change->first > w->cursor.frontier) continue;

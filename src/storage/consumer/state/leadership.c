@@ -80,8 +80,8 @@ bool consumer_is_serving(struct consumer *c)
 		c->leader.was_frozen = true;
 	else if (c->leader.was_frozen)
 		consumer_begin_serving(c);
-	else
-		coverage_begin(c); /* the station may have become a queue, or the format level have risen */
+	else if (!c->coverage)
+		coverage_lead(c); /* the station may have become a queue */
 	if (c->leader.has_taken_parts && !c->leader.was_frozen) consumer_settle_parts(c);
 	return !c->leader.was_frozen;
 }

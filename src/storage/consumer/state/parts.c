@@ -30,7 +30,7 @@ uint32_t pending_row_append(struct buf *b, const struct pending *p)
 	buf_append_le64(b, p->cseq);
 	buf_append_le64(b, (uint64_t)p->time_ns);
 	buf_append_le32(b, p->count);
-	return pending_note_append(b, p->consumer->set, pending_note_of(p), p->time_ns, PENDING_ROW_BYTES);
+	return pending_note_append(b, pending_note_of(p), p->time_ns, PENDING_ROW_BYTES);
 }
 
 uint64_t pending_row_seq(struct slice rows) { return le64_get(rows.p); }
@@ -266,7 +266,6 @@ enum err consumers_propose_parts(
 {
 	struct buf b = { 0 };
 	ASSERT(record->parts.n <= CONSUMER_PART_BYTES_MAX);
-	ASSERT(!stream_level_refusal(consumers->stream, CONSUMER_PARTS_FORMAT_LEVEL));
 	record_parts(&b, record->id);
 	buf_append_le64(&b, record->position);
 	buf_append_le64(&b, u64_min(record->reached, record->position));

@@ -10,8 +10,6 @@
 
 #include "consumer_internal.h"
 #include "thebes/consumer_parts.h"
-#include "thebes/stream/frozen.h"
-#include "thebes/stream/sources.h"
 
 /* parts.c */
 enum { PENDING_ROW_BYTES = 32 };

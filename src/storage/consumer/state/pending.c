@@ -7,7 +7,6 @@
 #include "state/parts.h"
 #include "state/state.h"
 #include "thebes/consumer_pending.h"
-#include "thebes/stream/sources.h"
 
 enum {
 	/* With the allocator's header, the slot in the map, and the row in a capture. */
@@ -223,8 +222,7 @@ void pending_set_note(struct pending *p, const struct pending_note *note)
 	pending_recount(p);
 }
 
-uint32_t pending_note_append(
-	struct buf *b, const struct consumers *consumers, struct pending_note note, int64_t since_ns, size_t row_bytes)
+uint32_t pending_note_append(struct buf *b, struct pending_note note, int64_t since_ns, size_t row_bytes)
 {
 	const uint64_t left_ns = note.due_ns > since_ns ? (uint64_t)note.due_ns - (uint64_t)since_ns : 0;
 	const uint64_t ms = note.due_ns ? u64_max(left_ns / NS_PER_MS + (left_ns % NS_PER_MS != 0), 1) : 0;
@@ -232,7 +230,7 @@ uint32_t pending_note_append(
 		ms <= UINT32_MAX && note.phase == PENDING_RUNNING && note.reason.n == 0 && !note.excused_count;
 	ASSERT(note.reason.n <= DEAD_REASON_BYTES_MAX);
 	buf_append_le32(b, (uint32_t)u64_min(ms, UINT32_MAX));
-	if (is_plain || stream_level_refusal(consumers->stream, RETRIES_FORMAT_LEVEL)) return 1;
+	if (is_plain) return 1;
 
 	const size_t added = 1 + (note.reason.n + row_bytes - 1) / row_bytes;
 	uint8_t *row = memset(buf_reserve(b, added * row_bytes), 0, added * row_bytes);

@@ -11,9 +11,9 @@
  *   RESTORE u32 chunk | u32 enum restore_step | a value of the state store for this chunk (capture.c): a consumer of a
  *           backup
  *   PARTS   u64 position of their origin | u64 sequence up to which the state is then complete | part … (parts.c):
- *           replaces the state of some messages (format level 9)
+ *           replaces the state of some messages
  *   NEW_HEAD u64 has positions | the head of ahead.h | the value of chunk 0: replaces the configuration, and perhaps the
- *           positions (format level 9)
+ *           positions
  *   STATE   u64 delivered cseq | u64 delivered sseq | u32 rows of deliveries | u32 acks | delivery … | ack … |
  *           u64 messages that the filter could not evaluate, or nothing
  *     delivery  u64 sseq | u64 cseq | u32 count | u32 delay of the redelivery
@@ -21,12 +21,12 @@
  *     failure   u32 deliveries | u16 reason n | reason: the message becomes a dead letter (enum dead_cause)
  *   LATE_ACKS u64 sseq …: removes the dead letters of these messages
  *   STATE_AHEAD the head of ahead.h | u64 count | u64 sseq … | the content of STATE: it also takes these messages, which
- *           are ahead of its delivered sseq (format level 8)
- *   COVERED u64 index | u64 sseq: the filters that this entry has set take all jobs from sseq on (format level 9)
+ *           are ahead of its delivered sseq
+ *   COVERED u64 index | u64 sseq: the filters that this entry has set take all jobs from sseq on
  *
  * The delay counts from the record's time; further rows may follow (pending_note_append). ending: enum
  * pending_ending. An ack that leaves its job in the stream (work_queue.c, queue_groups.c) has no subject; with a
- * failure, which needs the subject, it has the ending ACKED_AND_KEPT instead (format level 6). The format in the state
+ * failure, which needs the subject, it has the ending ACKED_AND_KEPT instead. The format in the state
  * store is in capture.c. */
 #include "delivery/delivery.h"
 #include "retention/retention.h"
@@ -124,7 +124,7 @@ static uint32_t append_delivery(struct buf *b, const struct pending *p, int64_t 
 	buf_append_le64(b, p->sseq);
 	buf_append_le64(b, pending_replicated_cseq(p));
 	buf_append_le32(b, p->count);
-	return pending_note_append(b, p->consumer->set, pending_note_of(p), now_ns, DELIVERY_BYTES);
+	return pending_note_append(b, pending_note_of(p), now_ns, DELIVERY_BYTES);
 }
 
 static void append_ack(struct buf *b, const struct pending *p)

@@ -37,7 +37,7 @@ void record_swept(struct buf *b, uint64_t interest_version);
 void record_late_acks(struct buf *b, uint32_t id, struct slice acks);
 void record_covered(struct buf *b, uint32_t id, uint64_t index, uint64_t sseq);
 /* Append the chunk's value next (capture.c). */
-enum restore_step { RESTORE_MORE, RESTORE_LAST, RESTORE_LAST_WITH_RESENT /* consumers_restore_resent */ };
+enum restore_step { RESTORE_MORE, RESTORE_LAST, RESTORE_LAST_WITH_RESENT /* consumer_fit_resent */ };
 void record_restore(struct buf *b, uint32_t id, uint32_t chunk, enum restore_step step);
 void record_parts(struct buf *b, uint32_t id);    /* append the rest next (parts.c) */
 void record_new_head(struct buf *b, uint32_t id); /* the same (capture.c) */
@@ -87,7 +87,7 @@ void consumer_update_floor(struct consumer *c);
  * message then. */
 bool consumers_need_msg_meta(const struct consumers *consumers);
 /* A row of a pending message, in a record or in the state store, ends with the delay of its redelivery: u32 milliseconds
- * after a time, or 0 for the ordinary ack wait. These end after 49 days. From format level 8 on, a row of the same size
+ * after a time, or 0 for the ordinary ack wait. These end after 49 days. A row of the same size
  * follows for a longer delay, a phase or a reason: u64 0 (no sequence) | u64 milliseconds | u16 reason n | u8 phase | u8 0 |
  * u32 excused count | zeros.
  * The reason fills further rows. */
@@ -101,8 +101,7 @@ struct pending_note pending_note_of(const struct pending *p);
 void pending_set_note(struct pending *p, const struct pending_note *note); /* does not schedule it */
 void consumer_backup_set_note(struct consumer_backup *b, struct consumer_backup_msg *m, struct pending_note note);
 /* Ends the row with the delay after since_ns. Returns the number of rows, with the first one. */
-uint32_t pending_note_append(
-	struct buf *b, const struct consumers *consumers, struct pending_note note, int64_t since_ns, size_t row_bytes);
+uint32_t pending_note_append(struct buf *b, struct pending_note note, int64_t since_ns, size_t row_bytes);
 /* Advances *rows, at most `count` of them, past those of one message. Returns their number. */
 uint32_t pending_note_take(
 	struct slice *rows, size_t count, size_t row_bytes, int64_t since_ns, struct pending_note *out);

@@ -11,7 +11,7 @@ thebes_test(unit_consumer_lanes SOURCES test_lanes.c ${CMAKE_SOURCE_DIR}/tests/s
 thebes_test(unit_consumer_fairness SOURCES test_fairness.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c
 	LIBS thebes_node_sim)
 thebes_test(unit_consumer_failures SOURCES test_failures.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim)
-thebes_test(unit_consumer_record SOURCES test_record.c MODULES consumer PRIVATE_OF consumer LIBS thebes_sim -Wl,--wrap=stream_level_refusal)
+thebes_test(unit_consumer_record SOURCES test_record.c MODULES consumer PRIVATE_OF consumer LIBS thebes_sim)
 # The tests replace functions of the stream and the router.
 thebes_test(unit_consumer_refused SOURCES test_refused.c MODULES consumer PRIVATE_OF consumer LIBS thebes_sim
 	PkgConfig::JANSSON

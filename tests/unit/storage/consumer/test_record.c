@@ -150,7 +150,7 @@ static void unused_chunks_are_deleted(void **state)
 	(void)state;
 	bed_begin(&b, &n);
 	struct consumer *c = make(&b);
-	pend(c, 1, 20000);
+	pend(c, 1, 4000);
 	capture(&b, true);
 	assert_true(b.count > 3);
 	settle_all(c);
@@ -167,12 +167,12 @@ static void restored_chunks_are_deleted_later(void **state)
 	struct sim_node *n;
 	(void)state;
 	bed_begin(&b, &n);
-	pend(make(&b), 1, 20000);
+	pend(make(&b), 1, 4000);
 	capture(&b, true);
-	restored_again(&b, n, 20000);
+	restored_again(&b, n, 4000);
 	struct consumer *c = consumer_by_id(&b.set, 1);
 	settle_all(c);
-	pend(c, 20001, 20600);
+	pend(c, 4001, 4600);
 	capture(&b, true);
 	restored_again(&b, n, 600);
 	bed_end(&b);
@@ -283,37 +283,25 @@ static void unlogged_last_delivery_becomes_due_again(void **state)
 	bed_end(&b);
 }
 
-/* NOLINTBEGIN(bugprone-reserved-identifier): the linker names it */
-const char *__wrap_stream_level_refusal(const struct stream *s, unsigned level);
-const char *__wrap_stream_level_refusal(const struct stream *s, unsigned level)
-{
-	return *(const unsigned *)(const void *)s < level ? "too low" : NULL;
-}
-/* NOLINTEND(bugprone-reserved-identifier) */
-
-/* Every third delay is long, so the rows of the chunks differ in number. An older level has only the first row. */
-static void long_delays_are_stored_from_their_level_on(void **state)
+/* Every third delay is long, so the rows of the chunks differ in number. */
+static void long_delays_are_stored(void **state)
 {
 	enum { PENDINGS = 1200 };
 	const int64_t long_ns = (int64_t)SECONDS((uint64_t)90 * 86400), short_ns = (int64_t)SECONDS(5);
+	struct bed b;
+	struct sim_node *n;
 	(void)state;
-	for (unsigned level = RETRIES_FORMAT_LEVEL - 1; level <= RETRIES_FORMAT_LEVEL; level++) {
-		const int64_t kept_ns = level < RETRIES_FORMAT_LEVEL ? (int64_t)MILLIS(UINT32_MAX) : long_ns;
-		struct bed b;
-		struct sim_node *n;
-		bed_begin(&b, &n);
-		b.set.stream = (struct stream *)(void *)&level;
-		struct consumer *c = make(&b);
-		pend(c, 1, PENDINGS);
-		for (uint64_t seq = 1; seq <= PENDINGS; seq++)
-			pending_find(c, seq)->due_ns = seq % 3 == 2 ? long_ns : short_ns;
-		capture(&b, true);
-		restored_again(&b, n, PENDINGS);
-		for (uint64_t seq = 1; seq <= PENDINGS; seq++)
-			assert_int_equal(pending_find(consumer_by_id(&b.set, 1), seq)->due_ns,
-				seq % 3 == 2 ? kept_ns : short_ns);
-		bed_end(&b);
-	}
+	bed_begin(&b, &n);
+	struct consumer *c = make(&b);
+	pend(c, 1, PENDINGS);
+	for (uint64_t seq = 1; seq <= PENDINGS; seq++) pending_find(c, seq)->due_ns = seq % 3 == 2 ? long_ns : short_ns;
+
+	capture(&b, true);
+	restored_again(&b, n, PENDINGS);
+	for (uint64_t seq = 1; seq <= PENDINGS; seq++)
+		assert_int_equal(
+			pending_find(consumer_by_id(&b.set, 1), seq)->due_ns, seq % 3 == 2 ? long_ns : short_ns);
+	bed_end(&b);
 }
 
 static size_t trash_count(const struct consumer_trash *t)
@@ -406,7 +394,7 @@ int main(void)
 		cmocka_unit_test(interest_version_is_stored),
 		cmocka_unit_test(lower_delivery_count_is_no_redelivery),
 		cmocka_unit_test(unlogged_last_delivery_becomes_due_again),
-		cmocka_unit_test(long_delays_are_stored_from_their_level_on),
+		cmocka_unit_test(long_delays_are_stored),
 		cmocka_unit_test(purge_and_deletion_free_their_messages_in_later_turns),
 		cmocka_unit_test(purged_messages_hold_no_key),
 		cmocka_unit_test(ids_begin_again_behind_those_in_use),

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Refused records, many records, and the end of leadership. Functions of the stream and the router are wrapped, so
- * that the test controls their results. */
+/* Refused records, many records, replayed ones, and the end of leadership. Functions of the stream and the router are
+ * wrapped, so that the test controls their results. */
 #include "check.h"
 
 #include "delivery/delivery.h"
+#include "retention/queue_groups.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
 #include "state/state.h"
@@ -138,6 +139,7 @@ static struct consumer *consumers_begin(struct bed *b, struct consumers *consume
 	list_init(&consumers->by_id);
 	list_init(&consumers->dirty);
 	list_init(&consumers->creates);
+	list_init(&consumers->handed_over);
 	interest_init(consumers, 1);
 	assert_true(consumer_config_parse_stored(&config, SLICE("{\"name\":\"C\",\"ack_policy\":\"explicit\"}")));
 	struct consumer *c = consumer_make(consumers, 1);
@@ -437,6 +439,108 @@ static void rewound_copy_does_not_credit_an_earlier_filter_with_skipped_jobs(voi
 	bed_end(&b);
 }
 
+/* ---- records of a queue's group, byte for byte as every version writes them ---- */
+
+enum { GROUP_ID = 2, KIND_CREATE = 1, KIND_UPDATE = 2, KIND_STATE = 4 };
+#define GROUP_WITH(where)                                                                                              \
+	"{\"name\":\"G\",\"durable_name\":\"G\",\"ack_policy\":\"explicit\",\"metadata\":{\"thebes.where\":\"" where   \
+	"\"}}"
+/* Before 0.6, this filter did not find the header `Thebes-Key`, and skipped the job. */
+#define GROUP_WITH_ALIAS GROUP_WITH("header['thebes-key'] = 'a'")
+
+static void queue_begin(struct bed *b)
+{
+	(void)bed_begin(b);
+	b->config.retention = STREAM_INTEREST;
+	b->config.stages.needs_group = true;
+	consumer_free(consumer_by_id(&b->set, 1));
+	consumer_free(consumer_by_id(&b->other, 1));
+}
+
+static void replay(struct consumers *consumers, uint32_t kind, const uint64_t *words, size_t count, const char *config)
+{
+	struct buf record = { 0 };
+	buf_append_le32(&record, kind);
+	buf_append_le32(&record, GROUP_ID);
+	for (size_t i = 0; i < count; i++) buf_append_le64(&record, words[i]);
+	buf_append_str(&record, config);
+	consumer_stream_ops.apply(consumers, 1, 1, buf_slice(&record));
+	buf_deinit(&record);
+}
+
+static struct consumer *replay_create(struct consumers *consumers, const char *config)
+{
+	replay(consumers, KIND_CREATE, (const uint64_t[]) { 1, 1, 1, strlen(config) }, 4, config);
+	return consumer_by_id(consumers, GROUP_ID);
+}
+
+static void replay_position(struct consumers *consumers, uint64_t sseq)
+{
+	replay(consumers, KIND_STATE, (const uint64_t[]) { 0, sseq, 0 }, 3, "");
+}
+
+static bool is_finished(const struct consumers *consumers, uint64_t seq, struct slice header)
+{
+	return consumers_have_finished(
+		consumers, &(struct stream_msg) { .seq = seq, .subject = SLICE("job"), .header = header });
+}
+
+static bool is_finished_with_key(const struct consumers *consumers, uint64_t seq)
+{
+	return is_finished(consumers, seq, SLICE("NATS/1.0\r\nThebes-Key: a\r\n\r\n"));
+}
+
+static void job_that_an_old_version_may_have_skipped_is_not_finished(void **state)
+{
+	struct bed b;
+	(void)state;
+	queue_begin(&b);
+	(void)replay_create(&b.other, GROUP_WITH_ALIAS);
+	replay_position(&b.other, 5);
+
+	consumer_stream_ops.lead(&b.other, true);
+	replay_position(&b.other, 7);
+	for (uint64_t seq = 1; seq <= 7; seq++) assert_int_equal(is_finished_with_key(&b.other, seq), seq > 5);
+	bed_end(&b);
+}
+
+static void replayed_earlier_filter_proves_only_what_every_version_matches(void **state)
+{
+	struct bed b;
+	(void)state;
+	queue_begin(&b);
+	(void)replay_create(&b.other, GROUP_WITH_ALIAS);
+	replay_position(&b.other, 5);
+	replay(&b.other, KIND_UPDATE, NULL, 0, GROUP_WITH("false"));
+
+	consumer_stream_ops.lead(&b.other, true);
+	assert_false(is_finished_with_key(&b.other, 3));
+	assert_true(is_finished(&b.other, 4, SLICE("NATS/1.0\r\nthebes-key: a\r\n\r\n")));
+	bed_end(&b);
+}
+
+/* The text is the one that 0.6.0 stores for the same records. */
+static void replicas_of_a_new_group_have_the_same_coverage(void **state)
+{
+	struct bed b;
+	(void)state;
+	queue_begin(&b);
+	struct consumer *c = replay_create(&b.set, GROUP_WITH_ALIAS), *copy = replay_create(&b.other, GROUP_WITH_ALIAS);
+	deliver(c, 3);
+	c->log.is_due = true;
+	consumer_log(c);
+	for (unsigned i = 0; i < b.body_count; i++) {
+		apply(&b.set, &b, i);
+		apply(&b.other, &b, i);
+		if (b.proposed[i]) complete(b.proposed[i], OK);
+	}
+
+	assert_string_equal(c->config.coverage, "{\"earlier\":[],\"from\":1,\"aliased\":1}");
+	assert_string_equal(copy->config.coverage, c->config.coverage);
+	assert_true(is_finished_with_key(&b.other, 2));
+	bed_end(&b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -450,6 +554,9 @@ int main(void)
 		cmocka_unit_test(next_leader_repeats_the_sweep),
 		cmocka_unit_test(held_job_stays_held_when_leases_are_granted_again),
 		cmocka_unit_test(rewound_copy_does_not_credit_an_earlier_filter_with_skipped_jobs),
+		cmocka_unit_test(job_that_an_old_version_may_have_skipped_is_not_finished),
+		cmocka_unit_test(replayed_earlier_filter_proves_only_what_every_version_matches),
+		cmocka_unit_test(replicas_of_a_new_group_have_the_same_coverage),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

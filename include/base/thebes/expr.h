@@ -23,10 +23,7 @@ enum {
 	/* Work for all expressions of one message. A unit is about a nanosecond. */
 	EXPR_WORK_MAX = 10 * 1000 * 1000,
 	EXPR_REASON_BYTES = 160,
-	EXPR_LOOKUPS_MAX = 100,        /* different keys for one message */
-	EXPR_SCHEMA_FORMAT_LEVEL = 6,  /* of reading by a schema */
-	EXPR_DOUBLES_FORMAT_LEVEL = 7, /* of EXPR_DIALECT_DOUBLES in flows */
-	EXPR_TYPED_FORMAT_LEVEL = 8,   /* of EXPR_DIALECT_TYPED in flows */
+	EXPR_LOOKUPS_MAX = 100, /* different keys for one message */
 };
 
 struct expr_error {
@@ -51,19 +48,9 @@ void expr_free(struct expr *x); /* accepts NULL */
 enum {
 	EXPR_NEEDS_FIELDS = 1,
 	EXPR_NEEDS_LOOKUPS = 2,
-	EXPR_NEEDS_LEVEL_6 = 4,
-	EXPR_NEEDS_LEVEL_7 = 8,
-	EXPR_NEEDS_PLATFORM = 16, /* libm or the rules of time zones, so another node may have another result */
-	EXPR_NEEDS_LEVEL_8 = 32,
-	EXPR_NEEDS_LEVEL_9 = 64,
+	EXPR_NEEDS_PLATFORM = 4, /* libm or the rules of time zones, so another node may have another result */
 };
 unsigned expr_needs(const struct expr *x); /* 0 for NULL */
-/* Returns the format level from which an expression with these needs may be stored. */
-static inline unsigned expr_format_level(unsigned needs)
-{
-	if (needs & EXPR_NEEDS_LEVEL_9) return 9;
-	return needs & EXPR_NEEDS_LEVEL_8 ? 8 : needs & EXPR_NEEDS_LEVEL_7 ? 7 : needs & EXPR_NEEDS_LEVEL_6 ? 6 : 1;
-}
 /* Returns the bucket of a call of lookup(), borrowed from the expression; empty after the last one. */
 struct slice expr_bucket(const struct expr *x, size_t index);
 
@@ -74,22 +61,18 @@ void expr_input_free(struct expr_input *in); /* accepts NULL */
 /* Borrows the slices until the next call, and renews the budget. `header` is a whole block, or empty. */
 void expr_input_set(struct expr_input *in, struct slice subject, struct slice header, struct slice payload);
 void expr_input_take_texts_as_arrays(struct expr_input *in); /* from now on ANY and ALL take a text as one item */
-/* Whether edits set a header in the given spelling instead of that of own_headers.h; for the following messages too. */
-void expr_input_keep_header_names(struct expr_input *in, bool keeps);
 void expr_input_set_time(struct expr_input *in, int64_t stored_ns); /* after expr_input_set; 0: unknown */
 /* After expr_input_set: copies the hints of a payload that is JSON (thebes/json_hints.h). */
 void expr_input_set_hints(struct expr_input *in, struct slice hints);
 
-/* A retry must not choose another target than an attempt on a node of an earlier format level. */
+/* The old ones are for the stored plan of a flow, whose messages must be looked for where that plan has sent them. */
 enum expr_dialect {
 	EXPR_DIALECT_TYPED,   /* the default */
-	EXPR_DIALECT_DOUBLES, /* level 7: no value has a hint, so a time is a plain number or text */
-	EXPR_DIALECT_EXACT,   /* level 6: what needs doubles or a named time zone is a failure */
-	EXPR_DIALECT_LENIENT, /* it is NULL, as on such a node: only the end of the budget is a failure */
+	EXPR_DIALECT_DOUBLES, /* no value has a hint, so a time is a plain number or text */
+	EXPR_DIALECT_EXACT, /* no doubles and no named time zones either. Each failure but the end of the budget is NULL */
 };
-static inline bool expr_dialect_has_doubles(enum expr_dialect dialect) { return dialect <= EXPR_DIALECT_DOUBLES; }
+static inline bool expr_dialect_has_doubles(enum expr_dialect dialect) { return dialect != EXPR_DIALECT_EXACT; }
 void expr_input_set_dialect(struct expr_input *in, enum expr_dialect dialect); /* for the following messages too */
-enum expr_dialect expr_input_dialect(const struct expr_input *in);
 
 /* Where the following messages come from. Zeroed: unknown. */
 struct schema;

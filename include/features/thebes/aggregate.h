@@ -57,7 +57,6 @@ void aggregate_free(struct aggregate *a); /* accepts NULL */
 /* Return the name of a select (empty after the last), and an expression that reads messages (NULL after the last). */
 struct slice aggregate_name(const struct aggregate *a, size_t index);
 const struct expr *aggregate_expression(const struct aggregate *a, size_t index);
-unsigned aggregate_needs(const struct aggregate *a); /* of all its parts, as from expr_needs; 0 for NULL */
 /* Returns true for count(DISTINCT …). A table keeps such values beside its entries, and only a walk returns them. */
 bool aggregate_has_distinct(const struct aggregate *a);
 
@@ -112,8 +111,6 @@ const char *aggregate_result_problem(const struct aggregate *a);
  * (thebes/json_hints.h), borrowed until the next one. */
 const char *aggregate_result_warning(const struct aggregate *a);
 struct slice aggregate_result_hints(const struct aggregate *a);
-/* From now on rows and results have hints, which a node or a caller of format level 7 cannot read; or have none. */
-void aggregate_set_typed(struct aggregate *a, bool is_typed);
 
 /* ---- the table: an entry for each window and key ----
  * Rows that it returns are borrowed until the next fold, load or remove. Each call takes a short time, except

@@ -12,7 +12,6 @@ struct cast_type {
 	unsigned parameter_count; /* at most, in parentheses */
 	const char *least, *most; /* of an integer */
 	enum json_hint hint;      /* of its values */
-	unsigned needs;
 };
 
 static struct slice cast_trim(struct slice text)
@@ -132,24 +131,24 @@ static struct expr_value cast_to_interval(const struct expr_cast *c, struct expr
 		name, more, types, convert, "a value cannot be cast to " name, __VA_ARGS__                             \
 	}
 static const struct cast_type cast_types[] = {
-	CAST_TYPE("SMALLINT", "", TYPES_NUMBER, cast_to_integer, 0, "-32768", "32767", HINT_NONE, 0),
-	CAST_TYPE("INT", "", TYPES_NUMBER, cast_to_integer, 0, "-2147483648", "2147483647", HINT_NONE, 0),
-	CAST_TYPE("INTEGER", "", TYPES_NUMBER, cast_to_integer, 0, "-2147483648", "2147483647", HINT_NONE, 0),
+	CAST_TYPE("SMALLINT", "", TYPES_NUMBER, cast_to_integer, 0, "-32768", "32767", HINT_NONE),
+	CAST_TYPE("INT", "", TYPES_NUMBER, cast_to_integer, 0, "-2147483648", "2147483647", HINT_NONE),
+	CAST_TYPE("INTEGER", "", TYPES_NUMBER, cast_to_integer, 0, "-2147483648", "2147483647", HINT_NONE),
 	CAST_TYPE("BIGINT", "", TYPES_NUMBER, cast_to_integer, 0, "-9223372036854775808", "9223372036854775807",
-		HINT_NONE, 0),
-	CAST_TYPE("DECIMAL", "", TYPES_NUMBER, cast_to_decimal, 2, NULL, NULL, HINT_NONE, 0),
-	CAST_TYPE("NUMERIC", "", TYPES_NUMBER, cast_to_decimal, 2, NULL, NULL, HINT_NONE, 0),
-	CAST_TYPE("DOUBLE", "PRECISION", TYPES_NUMBER, cast_to_double, 0, NULL, NULL, HINT_NONE, 0),
-	CAST_TYPE("FLOAT", "", TYPES_NUMBER, cast_to_double, 0, NULL, NULL, HINT_NONE, 0),
-	CAST_TYPE("REAL", "", TYPES_NUMBER, cast_to_double, 0, NULL, NULL, HINT_NONE, 0),
-	CAST_TYPE("TEXT", "", TYPES_STRING, cast_to_text, 0, NULL, NULL, HINT_NONE, 0),
-	CAST_TYPE("VARCHAR", "", TYPES_STRING, cast_to_text, 1, NULL, NULL, HINT_NONE, 0),
-	CAST_TYPE("BOOLEAN", "", TYPES_BOOLEAN, cast_to_boolean, 0, NULL, NULL, HINT_NONE, 0),
-	CAST_TYPE("BOOL", "", TYPES_BOOLEAN, cast_to_boolean, 0, NULL, NULL, HINT_NONE, 0),
-	CAST_TYPE("TIMESTAMP", "", TYPES_NUMBER, cast_to_time, 0, NULL, NULL, HINT_TIME_S, 0),
-	CAST_TYPE("TIMESTAMPTZ", "", TYPES_NUMBER, cast_to_time, 0, NULL, NULL, HINT_TIME_S, 0),
-	CAST_TYPE("DATE", "", TYPES_STRING, cast_to_date, 0, NULL, NULL, HINT_DATE_TEXT, 0),
-	CAST_TYPE("INTERVAL", "", TYPES_NUMBER, cast_to_interval, 0, NULL, NULL, HINT_INTERVAL, EXPR_NEEDS_LEVEL_8),
+		HINT_NONE),
+	CAST_TYPE("DECIMAL", "", TYPES_NUMBER, cast_to_decimal, 2, NULL, NULL, HINT_NONE),
+	CAST_TYPE("NUMERIC", "", TYPES_NUMBER, cast_to_decimal, 2, NULL, NULL, HINT_NONE),
+	CAST_TYPE("DOUBLE", "PRECISION", TYPES_NUMBER, cast_to_double, 0, NULL, NULL, HINT_NONE),
+	CAST_TYPE("FLOAT", "", TYPES_NUMBER, cast_to_double, 0, NULL, NULL, HINT_NONE),
+	CAST_TYPE("REAL", "", TYPES_NUMBER, cast_to_double, 0, NULL, NULL, HINT_NONE),
+	CAST_TYPE("TEXT", "", TYPES_STRING, cast_to_text, 0, NULL, NULL, HINT_NONE),
+	CAST_TYPE("VARCHAR", "", TYPES_STRING, cast_to_text, 1, NULL, NULL, HINT_NONE),
+	CAST_TYPE("BOOLEAN", "", TYPES_BOOLEAN, cast_to_boolean, 0, NULL, NULL, HINT_NONE),
+	CAST_TYPE("BOOL", "", TYPES_BOOLEAN, cast_to_boolean, 0, NULL, NULL, HINT_NONE),
+	CAST_TYPE("TIMESTAMP", "", TYPES_NUMBER, cast_to_time, 0, NULL, NULL, HINT_TIME_S),
+	CAST_TYPE("TIMESTAMPTZ", "", TYPES_NUMBER, cast_to_time, 0, NULL, NULL, HINT_TIME_S),
+	CAST_TYPE("DATE", "", TYPES_STRING, cast_to_date, 0, NULL, NULL, HINT_DATE_TEXT),
+	CAST_TYPE("INTERVAL", "", TYPES_NUMBER, cast_to_interval, 0, NULL, NULL, HINT_INTERVAL),
 };
 
 static int32_t cast_parse_parameter(struct expr_lexer *l, int32_t least, int32_t most)
@@ -167,11 +166,8 @@ static const struct cast_type *cast_take_type(struct expr_lexer *l)
 	static const char *const aliases[][2] = { { "INT2", "SMALLINT" }, { "INT4", "INTEGER" }, { "INT8", "BIGINT" },
 		{ "FLOAT4", "REAL" }, { "FLOAT8", "DOUBLE" } };
 	struct slice name = l->kind == TOKEN_WORD ? l->text : SLICE_NULL;
-	for (size_t i = 0; i < COUNT_OF(aliases); i++) {
-		if (!lexer_is(l, aliases[i][0])) continue;
-		name = slice_of_str(aliases[i][1]);
-		l->x->needs |= EXPR_NEEDS_LEVEL_8;
-	}
+	for (size_t i = 0; i < COUNT_OF(aliases); i++)
+		if (lexer_is(l, aliases[i][0])) name = slice_of_str(aliases[i][1]);
 	for (size_t i = 0; i < COUNT_OF(cast_types); i++) {
 		if (!slice_eq_nocase(name, slice_of_str(cast_types[i].name))) continue;
 		lexer_next(l);
@@ -193,12 +189,10 @@ void cast_parse_type(struct expr_lexer *l, struct expr_node *n)
 	n->types = out->type->types;
 	n->hint = out->type->hint;
 	n->is_time = hint_is_time(n->hint);
-	l->x->needs |= out->type->needs;
 
 	if (n->hint == HINT_TIME_S && (lexer_take(l, "WITH") || lexer_take(l, "WITHOUT"))) {
 		lexer_expect(l, "TIME");
 		lexer_expect(l, "ZONE");
-		l->x->needs |= EXPR_NEEDS_LEVEL_8;
 	}
 	(void)lexer_take(l, out->type->more);
 	if (out->type->parameter_count > 0 && lexer_take(l, "(")) {

@@ -35,21 +35,14 @@ static struct expr_value number_of_double(double value, struct expr_input *in)
 	return number;
 }
 
-static bool input_allows_doubles(struct expr_input *in)
-{
-	if (expr_dialect_has_doubles(in->dialect)) return true;
-	(void)input_fail(in, "a number is too long for exact arithmetic, and doubles need a finished upgrade");
-	return false;
-}
-
 struct expr_value number_to_double(struct slice number, struct expr_input *in)
 {
-	return input_allows_doubles(in) ? number_of_double(double_of_number(number, in), in) : VALUE_NULL;
+	return expr_dialect_has_doubles(in->dialect) ? number_of_double(double_of_number(number, in), in) : VALUE_NULL;
 }
 
 struct expr_value doubles_calculate(struct slice a, uint8_t symbol, struct slice b, struct expr_input *in)
 {
-	if (!input_allows_doubles(in)) return VALUE_NULL;
+	if (!expr_dialect_has_doubles(in->dialect)) return VALUE_NULL;
 	if ((symbol == '/' || symbol == '%') && json_decimal_of(b).sign == 0) return VALUE_NULL;
 
 	const double x = double_of_number(a, in), y = double_of_number(b, in);
@@ -99,9 +92,9 @@ static struct expr_value call_power(const struct expr_value *a, struct expr_inpu
 
 /* IEEE 754 defines the result of sqrt, but not those of the others. */
 const struct expr_function expr_double_functions[] = {
-	{ "exp", "n", TYPES_NUMBER, call_exp, EXPR_NEEDS_LEVEL_7 | EXPR_NEEDS_PLATFORM },
-	{ "ln", "n", TYPES_NUMBER, call_ln, EXPR_NEEDS_LEVEL_7 | EXPR_NEEDS_PLATFORM },
-	{ "power", "nn", TYPES_NUMBER, call_power, EXPR_NEEDS_LEVEL_7 | EXPR_NEEDS_PLATFORM },
-	{ "sqrt", "n", TYPES_NUMBER, call_sqrt, EXPR_NEEDS_LEVEL_7 },
+	{ "exp", "n", TYPES_NUMBER, call_exp, EXPR_NEEDS_PLATFORM },
+	{ "ln", "n", TYPES_NUMBER, call_ln, EXPR_NEEDS_PLATFORM },
+	{ "power", "nn", TYPES_NUMBER, call_power, EXPR_NEEDS_PLATFORM },
+	{ "sqrt", "n", TYPES_NUMBER, call_sqrt, 0 },
 	{ 0 },
 };

@@ -252,7 +252,7 @@ static struct slice editor_print_bare(struct editor *ed, struct expr_value v)
 static bool editor_edit_header(struct editor *ed, struct slice name, struct expr_value v)
 {
 	struct slice block = ed->out->header, key, value;
-	const struct slice normal = ed->in->keeps_header_names ? name : header_name_normal(name);
+	const struct slice normal = header_name_normal(name);
 	if (!input_spend(ed->in, SCAN_WORK * (uint64_t)block.n)) return false;
 	if (v.type == TYPE_NULL && !header_get_stored(block, name).p) return true;
 	if (block.n && !header_is_valid(block)) return editor_fail(ed, "the headers are malformed");

@@ -201,7 +201,7 @@ struct expr_input {
 		unsigned load_count;
 		struct time_zone fixed; /* the last offset */
 	} zones;
-	bool takes_texts_as_arrays, keeps_header_names, has_read_alias;
+	bool takes_texts_as_arrays, has_read_alias;
 	enum expr_dialect dialect;
 	struct schema_budget budget;
 	const char *problem, *failure; /* why the payload has no fields; why a value could not be computed */

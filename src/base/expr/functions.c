@@ -204,7 +204,7 @@ static const struct expr_function functions[] = {
 	{ "octet_length", "t", TYPES_NUMBER, call_octet_length, 0 },
 	{ "replace", "ttt", TYPES_STRING, call_replace, 0 },
 	{ "round", "nN", TYPES_NUMBER, call_round, 0 },
-	{ "split_part", "ttn", TYPES_SCALAR, call_split_part, EXPR_NEEDS_LEVEL_8 },
+	{ "split_part", "ttn", TYPES_SCALAR, call_split_part, 0 },
 	{ "substr", "tnN", TYPES_STRING, call_substr, 0 },
 	{ "text", "v", TYPES_STRING, call_text, 0 },
 	{ "token", "tn", TYPES_SCALAR, call_token, 0 },

@@ -53,10 +53,10 @@ static struct expr_value call_hash(const struct expr_value *a, struct expr_input
 }
 
 const struct expr_function expr_hash_functions[] = {
-	{ "hash", "s", TYPES_NUMBER, call_hash, EXPR_NEEDS_LEVEL_6 },
-	{ "hmac_sha256", "ss", TYPES_STRING, call_hmac_sha256, EXPR_NEEDS_LEVEL_6 },
-	{ "md5", "s", TYPES_STRING, call_md5, EXPR_NEEDS_LEVEL_6 },
-	{ "sha1", "s", TYPES_STRING, call_sha1, EXPR_NEEDS_LEVEL_6 },
-	{ "sha256", "s", TYPES_STRING, call_sha256, EXPR_NEEDS_LEVEL_6 },
+	{ "hash", "s", TYPES_NUMBER, call_hash, 0 },
+	{ "hmac_sha256", "ss", TYPES_STRING, call_hmac_sha256, 0 },
+	{ "md5", "s", TYPES_STRING, call_md5, 0 },
+	{ "sha1", "s", TYPES_STRING, call_sha1, 0 },
+	{ "sha256", "s", TYPES_STRING, call_sha256, 0 },
 	{ 0 },
 };

@@ -45,9 +45,6 @@ void expr_input_take_texts_as_arrays(struct expr_input *in) { in->takes_texts_as
 
 void expr_input_set_dialect(struct expr_input *in, enum expr_dialect dialect) { in->dialect = dialect; }
 
-enum expr_dialect expr_input_dialect(const struct expr_input *in) { return in->dialect; }
-
-void expr_input_keep_header_names(struct expr_input *in, bool keeps) { in->keeps_header_names = keeps; }
 bool expr_input_has_read_alias(const struct expr_input *in) { return in->has_read_alias; }
 
 void expr_input_set(struct expr_input *in, struct slice subject, struct slice header, struct slice payload)
@@ -93,7 +90,7 @@ uint64_t expr_input_work(const struct expr_input *in)
 
 struct expr_value input_fail(struct expr_input *in, const char *reason)
 {
-	if (!in->failure && in->dialect != EXPR_DIALECT_LENIENT) in->failure = reason;
+	if (!in->failure && in->dialect != EXPR_DIALECT_EXACT) in->failure = reason;
 	return VALUE_NULL;
 }
 
@@ -121,7 +118,7 @@ const char *expr_input_warning(const struct expr_input *in)
 }
 
 /* A dense document could use up the budget before any of its fields is read. So a parse has an allowance by its size, and
- * costs the expressions at most half of their work. A node of format level 6 has none, and must choose the same target. */
+ * costs the expressions at most half of their work. EXPR_DIALECT_EXACT has no allowance. */
 static bool input_parse_json(struct expr_input *in, struct slice json)
 {
 	struct schema_error error;

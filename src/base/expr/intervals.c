@@ -292,8 +292,8 @@ static struct expr_value call_date_diff(const struct expr_value *a, struct expr_
 }
 
 const struct expr_function expr_interval_functions[] = {
-	{ "date_diff", "dvv", TYPES_NUMBER, call_date_diff, EXPR_NEEDS_LEVEL_8 },
-	{ "datediff", "dvv", TYPES_NUMBER, call_date_diff, EXPR_NEEDS_LEVEL_8 },
-	{ "epoch", "v", TYPES_NUMBER, call_epoch, EXPR_NEEDS_LEVEL_8 },
+	{ "date_diff", "dvv", TYPES_NUMBER, call_date_diff, 0 },
+	{ "datediff", "dvv", TYPES_NUMBER, call_date_diff, 0 },
+	{ "epoch", "v", TYPES_NUMBER, call_epoch, 0 },
 	{ 0 },
 };

@@ -65,9 +65,7 @@ static struct expr_node *node_add_compared(
 {
 	const bool are_times = (left->is_time && (operand->is_time || operand->value.is_constant_time)) ||
 			       (operand->is_time && left->value.is_constant_time);
-	if (!are_times || left->types & operand->types) return node_add(p, parent, operand, left->types);
-	p->lexer.x->needs |= EXPR_NEEDS_LEVEL_8;
-	return node_add(p, parent, operand, TYPES_ALL);
+	return node_add(p, parent, operand, are_times && !(left->types & operand->types) ? TYPES_ALL : left->types);
 }
 
 /* Appends one of the values that the parent chooses from, before the parent's types include it. */
@@ -205,10 +203,7 @@ static struct expr_node *parse_case(struct expr_parser *p, uint32_t offset)
 	struct expr_lexer *l = &p->lexer;
 	struct expr_node *n = node_make(p, lexer_is(l, "WHEN") ? OP_CASE : OP_CASE_OF, 0, offset), *value;
 	bool has_choice = false;
-	if (n->op == OP_CASE_OF) {
-		l->x->needs |= EXPR_NEEDS_LEVEL_8;
-		node_add(p, n, parse_nested(p, parse_or), TYPES_ALL);
-	}
+	if (n->op == OP_CASE_OF) node_add(p, n, parse_nested(p, parse_or), TYPES_ALL);
 	lexer_expect(l, "WHEN");
 	do {
 		if (n->op == OP_CASE)
@@ -240,7 +235,6 @@ static struct expr_node *parse_nullif(struct expr_parser *p, uint32_t offset)
 {
 	struct expr_node *value = parse_nested(p, parse_or);
 	struct expr_node *n = node_add(p, node_make(p, OP_NULLIF, value->types, offset), value, TYPES_ALL);
-	p->lexer.x->needs |= EXPR_NEEDS_LEVEL_7;
 	if (!lexer_take(&p->lexer, ",")) lexer_fail_expected(&p->lexer, "a comma and another argument");
 	n->hint = value->hint;
 	n->is_time = value->is_time;
@@ -253,7 +247,6 @@ static struct expr_node *parse_extreme(struct expr_parser *p, uint8_t order, uin
 	struct expr_node *n = node_make(p, OP_EXTREME, TYPES_SCALAR, offset);
 	bool has_choice = false;
 	n->orders = order;
-	p->lexer.x->needs |= EXPR_NEEDS_LEVEL_7;
 	do {
 		struct expr_node *value = parse_nested(p, parse_or);
 		node_add_choice(p, n, value, n->types, &has_choice);
@@ -266,7 +259,6 @@ static struct expr_node *parse_extreme(struct expr_parser *p, uint8_t order, uin
 static struct expr_node *parse_cast(struct expr_parser *p, bool is_attempt, uint32_t offset)
 {
 	struct expr_node *n = node_add(p, node_make(p, OP_CAST, 0, offset), parse_nested(p, parse_or), TYPES_ALL);
-	p->lexer.x->needs |= EXPR_NEEDS_LEVEL_7;
 	lexer_expect(&p->lexer, "AS");
 	n->cast.is_attempt = is_attempt;
 	cast_parse_type(&p->lexer, n);
@@ -278,7 +270,6 @@ static struct expr_node *parse_extract(struct expr_parser *p, uint32_t offset)
 {
 	struct expr_node *n = node_make(p, OP_CALL, TYPES_NUMBER, offset);
 	n->function = expr_function_find(SLICE("epoch"));
-	p->lexer.x->needs |= EXPR_NEEDS_LEVEL_8;
 	if (!lexer_take(&p->lexer, "EPOCH"))
 		lexer_fail(&p->lexer, offset, "only EPOCH can be extracted; write format_time(time, '%%H')");
 	lexer_expect(&p->lexer, "FROM");
@@ -291,7 +282,6 @@ static struct expr_node *parse_built(struct expr_parser *p, uint8_t symbol, cons
 	struct expr_lexer *l = &p->lexer;
 	struct expr_node *n = node_make(p, OP_BUILD, 1 << TYPE_CONTAINER, offset);
 	n->symbol = symbol;
-	l->x->needs |= EXPR_NEEDS_LEVEL_8;
 	if (lexer_is(l, end)) return n;
 	do {
 		if (symbol == '{' && *end == '}' && (l->kind == TOKEN_WORD || l->kind == TOKEN_NAME))
@@ -331,7 +321,7 @@ static struct expr_node *parse_exists(struct expr_parser *p, uint32_t offset)
 static struct expr_node *parse_document(struct expr_parser *p, uint32_t offset)
 {
 	lexer_expect(&p->lexer, "payload");
-	p->lexer.x->needs |= EXPR_NEEDS_FIELDS | EXPR_NEEDS_LEVEL_6;
+	p->lexer.x->needs |= EXPR_NEEDS_FIELDS;
 	return node_make(p, OP_FIELD, TYPES_ALL, offset);
 }
 
@@ -345,7 +335,7 @@ static struct expr_node *parse_lookup(struct expr_parser *p, uint32_t offset)
 	n->value.text = l->text;
 	n->next_listed = l->x->lookups;
 	l->x->lookups = n;
-	l->x->needs |= EXPR_NEEDS_LOOKUPS | EXPR_NEEDS_LEVEL_6;
+	l->x->needs |= EXPR_NEEDS_LOOKUPS;
 	lexer_next(l);
 	if (!lexer_take(l, ",")) lexer_fail_expected(l, "a comma and the key");
 	node_add(p, n, parse_nested(p, parse_or), TYPES_STRING | TYPES_NUMBER);
@@ -381,10 +371,7 @@ static void parse_argument(struct expr_parser *p, struct expr_node *call, char k
 	const bool may_be_zone = kind == 'z' || (kind == 'f' && !lexer_is(&p->lexer, ","));
 	if (may_be_zone && !is_constant) p->lexer.x->needs |= EXPR_NEEDS_PLATFORM;
 	if (!is_constant || p->lexer.has_failed) return;
-	if (may_be_zone && zone_kind_of(n->value.text) == ZONE_NAMED)
-		p->lexer.x->needs |= EXPR_NEEDS_PLATFORM | EXPR_NEEDS_LEVEL_7;
-	if (kind == 'u' && duration_has_days(n->value.text) && duration_parse(n->value.text, &(int64_t) { 0 }) == OK)
-		p->lexer.x->needs |= EXPR_NEEDS_LEVEL_9;
+	if (may_be_zone && zone_kind_of(n->value.text) == ZONE_NAMED) p->lexer.x->needs |= EXPR_NEEDS_PLATFORM;
 	if (kind == 'p') node_compile_pattern(p, n);
 	const char *expected = time_argument_problem(kind, n->value.text);
 	if (expected) lexer_fail(&p->lexer, n->offset, "expected %s", expected);
@@ -514,7 +501,6 @@ static struct expr_node *parse_interval(struct expr_parser *p, uint32_t offset)
 	const bool is_text = amount->op == OP_LITERAL && amount->value.type == TYPE_STRING;
 	const struct interval *unit = l->kind == TOKEN_WORD ? interval_unit_find(l->text) : NULL;
 	struct interval length;
-	l->x->needs |= EXPR_NEEDS_LEVEL_8;
 	if (!unit && is_text && interval_parse(amount->value.text, &length))
 		return node_make_interval(p, length, offset);
 	if (!unit || (is_text && !expr_is_number(amount->value.text))) {
@@ -532,7 +518,6 @@ static struct expr_node *parse_typed_time(struct expr_parser *p, uint32_t offset
 {
 	struct expr_lexer *l = &p->lexer;
 	struct expr_node *n = node_make(p, OP_CAST, 0, offset);
-	l->x->needs |= EXPR_NEEDS_LEVEL_8;
 	cast_parse_type(l, n);
 	struct expr_node *text = parse_nested(p, parse_primary);
 	if (!text->value.is_constant_time) lexer_fail(l, text->offset, "expected a time such as '2026-03-01 14:30'");
@@ -596,7 +581,6 @@ static struct expr_node *parse_word(struct expr_parser *p)
 	struct slice whole = hyphenated_name(l->x->source, offset);
 	const bool is_source = slice_eq_nocase(word, SLICE("source"));
 	if (!whole.n && (is_source || slice_eq_nocase(word, SLICE("stored_time")))) { /* an item may have these names */
-		l->x->needs |= EXPR_NEEDS_LEVEL_6;
 		if (is_source) return node_make(p, OP_SOURCE, TYPES_STRING, offset);
 		struct expr_node *n = node_make(p, OP_STORED_TIME, TYPES_NUMBER, offset);
 		n->hint = HINT_TIME_S;
@@ -640,7 +624,6 @@ static struct expr_node *parse_postfix(struct expr_parser *p)
 {
 	struct expr_node *n = parse_primary(p);
 	while (lexer_take(&p->lexer, "::")) {
-		p->lexer.x->needs |= EXPR_NEEDS_LEVEL_8;
 		n = node_wrap(p, OP_CAST, 0, n, TYPES_ALL);
 		cast_parse_type(&p->lexer, n);
 	}
@@ -664,24 +647,22 @@ static void node_infer_sum(struct expr_node *n, const struct expr_node *left, co
 }
 
 /* Returns the types that an operand must be able to have. */
-static unsigned node_operand_types(struct expr_parser *p, const struct expr_node *operand, bool is_sum)
+static unsigned node_operand_types(const struct expr_node *operand, bool is_sum)
 {
-	if (!is_sum || !operand->is_time || operand->types & TYPES_NUMBER) return TYPES_NUMBER;
-	p->lexer.x->needs |= EXPR_NEEDS_LEVEL_8;
-	return TYPES_STRING;
+	return !is_sum || !operand->is_time || operand->types & TYPES_NUMBER ? TYPES_NUMBER : TYPES_STRING;
 }
 
 static struct expr_node *node_make_arithmetic(
 	struct expr_parser *p, struct expr_node *left, uint8_t symbol, struct expr_node *right)
 {
 	const bool is_sum = symbol == '+' || symbol == '-';
-	struct expr_node *n = node_wrap(p, OP_ARITHMETIC, TYPES_NUMBER, left, node_operand_types(p, left, is_sum));
+	struct expr_node *n = node_wrap(p, OP_ARITHMETIC, TYPES_NUMBER, left, node_operand_types(left, is_sum));
 	n->symbol = symbol;
 	if (is_sum)
 		node_infer_sum(n, left, right);
 	else if (symbol == '*' && (left->hint == HINT_INTERVAL || right->hint == HINT_INTERVAL))
 		n->hint = HINT_INTERVAL;
-	return node_add(p, n, right, node_operand_types(p, right, is_sum));
+	return node_add(p, n, right, node_operand_types(right, is_sum));
 }
 
 static struct expr_node *parse_sign(struct expr_parser *p)
@@ -811,7 +792,6 @@ static struct expr_node *parse_is(struct expr_parser *p, struct expr_node *left)
 		return node_negate_if(p, is_negated, node_wrap(p, OP_IS_NULL, TYPES_BOOLEAN, left, TYPES_ALL));
 	if (lexer_take(l, "DISTINCT")) {
 		lexer_expect(l, "FROM");
-		l->x->needs |= EXPR_NEEDS_LEVEL_8;
 		struct expr_node *distinct = node_wrap(p, OP_DISTINCT, TYPES_BOOLEAN, left, TYPES_ALL);
 		return node_negate_if(p, is_negated, node_add_compared(p, distinct, left, parse_concat(p)));
 	}

@@ -71,8 +71,8 @@ static struct expr_value call_regexp_replace(const struct expr_value *a, struct 
 }
 
 const struct expr_function expr_pattern_functions[] = {
-	{ "regexp_extract", "tpN", TYPES_SCALAR, call_regexp_extract, EXPR_NEEDS_LEVEL_6 },
-	{ "regexp_like", "tp", TYPES_BOOLEAN, call_regexp_like, EXPR_NEEDS_LEVEL_6 },
-	{ "regexp_replace", "tpt", TYPES_STRING, call_regexp_replace, EXPR_NEEDS_LEVEL_6 },
+	{ "regexp_extract", "tpN", TYPES_SCALAR, call_regexp_extract, 0 },
+	{ "regexp_like", "tp", TYPES_BOOLEAN, call_regexp_like, 0 },
+	{ "regexp_replace", "tpt", TYPES_STRING, call_regexp_replace, 0 },
 	{ 0 },
 };

@@ -472,8 +472,8 @@ static struct expr_value call_truncate_time(const struct expr_value *a, struct e
 }
 
 const struct expr_function expr_time_functions[] = {
-	{ "format_time", "vFZ", TYPES_SCALAR, call_format_time, EXPR_NEEDS_LEVEL_6 },
-	{ "parse_time", "sFZ", TYPES_NUMBER, call_parse_time, EXPR_NEEDS_LEVEL_6 },
-	{ "truncate_time", "vuZ", TYPES_NUMBER, call_truncate_time, EXPR_NEEDS_LEVEL_6 },
+	{ "format_time", "vFZ", TYPES_SCALAR, call_format_time, 0 },
+	{ "parse_time", "sFZ", TYPES_NUMBER, call_parse_time, 0 },
+	{ "truncate_time", "vuZ", TYPES_NUMBER, call_truncate_time, 0 },
 	{ 0 },
 };

@@ -70,13 +70,10 @@ const struct time_zone *input_zone(struct expr_input *in, struct expr_value text
 	if (text.type == TYPE_NULL || zone_parse_offset(text.text, &in->zones.fixed.first_offset_s))
 		return &in->zones.fixed;
 
-	const bool has_names = expr_dialect_has_doubles(in->dialect);
-	if (has_names && !input_spend(in, ZONE_WORK)) return NULL;
-	const struct zone_file *file = has_names ? zone_file_find(text.text) : NULL;
+	if (!expr_dialect_has_doubles(in->dialect) || !input_spend(in, ZONE_WORK)) return NULL;
+	const struct zone_file *file = zone_file_find(text.text);
 	const struct time_zone *zone = file ? input_load_zone(in, file) : NULL;
-	if (!zone)
-		(void)input_fail(in, has_names ? "a time zone is unknown"
-					       : "a time zone must be an offset until the upgrade is finished");
+	if (!zone) (void)input_fail(in, "a time zone is unknown");
 	return zone;
 }
 

@@ -53,8 +53,7 @@ struct aggregate {
 	size_t select_count, call_count, key_part_count, value_bytes_max;
 	int64_t window_ns, every_ns;
 	struct time_zone zone;
-	bool is_plain, has_zone, has_distinct, is_typed;
-	bool compares_with_call;                         /* as in 1 < count(*), which format level 6 cannot compile */
+	bool is_plain, has_zone, has_distinct;
 	enum expr_use value_use, filter_use;             /* of the expressions that read messages */
 	struct slice key_texts[AGGREGATE_KEY_PARTS_MAX]; /* borrowed from the spec, while it is compiled */
 	uint64_t result_work;
@@ -87,9 +86,8 @@ enum { SUM_LIMBS = 5 };
 struct sum {
 	int64_t limbs[SUM_LIMBS];
 };
-/* SUM_CUT: the digits behind the 36th decimal place are dropped. SUM_TOO_LARGE: it is at least 10^36, and *out is 0. */
-enum sum_fit { SUM_EXACT, SUM_CUT, SUM_TOO_LARGE };
-must_check enum sum_fit sum_parse(struct slice number, struct sum *out);
+/* Returns false, with *out 0, if the number has more than 36 digits before or behind its point. */
+must_check bool sum_parse(struct slice number, struct sum *out);
 void sum_add(struct sum *to, const struct sum *other);
 void sum_print_quotient(const struct sum *s, uint64_t divisor, struct buf *to);
 /* Prints equal numbers alike: 1.0 and 1e0 as 1. */

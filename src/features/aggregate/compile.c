@@ -131,7 +131,6 @@ struct aggregate *aggregate_compile(const struct aggregate_spec *spec, struct ag
 {
 	struct aggregate *a = NEW(struct aggregate);
 	a->input = expr_input_new();
-	aggregate_set_typed(a, true);
 	a->value_use = spec->allows_lookups ? EXPR_VALUE | EXPR_WITH_LOOKUPS : EXPR_VALUE;
 	a->filter_use = spec->allows_lookups ? EXPR_CONDITION | EXPR_WITH_LOOKUPS : EXPR_CONDITION;
 	if (compile_windows(a, spec, error) && compile_zone(a, spec, error) && compile_key(a, spec, error) &&
@@ -171,29 +170,9 @@ void aggregate_free(struct aggregate *a)
 	mem_free(a);
 }
 
-void aggregate_set_typed(struct aggregate *a, bool is_typed)
-{
-	a->is_typed = is_typed;
-	expr_input_set_dialect(a->input, is_typed ? EXPR_DIALECT_TYPED : EXPR_DIALECT_DOUBLES);
-}
-
 bool aggregate_is_plain(const struct aggregate *a) { return a->is_plain; }
 
 bool aggregate_has_distinct(const struct aggregate *a) { return a->has_distinct; }
-
-unsigned aggregate_needs(const struct aggregate *a)
-{
-	if (!a) return 0;
-	unsigned needs = expr_needs(a->time) | expr_needs(a->having);
-	if (a->has_zone || a->compares_with_call) needs |= EXPR_NEEDS_LEVEL_7;
-	for (size_t i = 0; i < a->key_part_count; i++) needs |= expr_needs(a->key_parts[i]);
-	for (size_t i = 0; i < a->select_count; i++) needs |= expr_needs(a->selects[i].value);
-	for (const struct aggregate_call *call = a->calls; call < a->calls + a->call_count; call++) {
-		needs |= expr_needs(call->argument) | expr_needs(call->filter);
-		if (call->function == FOLD_DISTINCT || call->function == FOLD_STDDEV) needs |= EXPR_NEEDS_LEVEL_7;
-	}
-	return needs;
-}
 
 struct slice aggregate_name(const struct aggregate *a, size_t index)
 {

@@ -64,8 +64,7 @@ static void result_hint_key(struct aggregate *a, struct slice key, size_t start,
 {
 	struct schema_error error;
 	bool has_hints = false;
-	for (size_t i = 0; a->is_typed && i < a->key_part_count; i++)
-		has_hints |= expr_hint(a->key_parts[i]) != HINT_NONE;
+	for (size_t i = 0; i < a->key_part_count; i++) has_hints |= expr_hint(a->key_parts[i]) != HINT_NONE;
 	if (!has_hints || !json_tape_parse(&a->tape, key, &(struct schema_budget) { INT64_MAX }, &error)) return;
 
 	const size_t first = a->key_part_count > 1;
@@ -94,7 +93,7 @@ static void result_print_calls(struct aggregate *a, const struct aggregate_row *
 		accumulator_read(function, &r, &c);
 		bounds[i] = to->n;
 		buf_append_byte(to, ',');
-		if (a->is_typed) json_hints_add(&a->value_hints, to->n, c.hint);
+		json_hints_add(&a->value_hints, to->n, c.hint);
 		result_print_call(function, &c, to);
 	}
 	ASSERT(!r.has_failed);

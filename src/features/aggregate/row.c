@@ -89,17 +89,9 @@ union row_space {
 	uint8_t fingerprint[FINGERPRINT_BYTES];
 };
 
-/* A node of format level 6 cannot read wide sums. */
-static const char *row_make_term(
-	enum fold_function function, const struct expr_input *in, struct accumulator *c, union row_space *space)
+static const char *row_make_term(enum fold_function function, struct accumulator *c, union row_space *space)
 {
-	if (function != FOLD_STDDEV) {
-		const enum sum_fit fit = sum_parse(c->text, &c->sum);
-		if (fit == SUM_EXACT) return NULL;
-		if (!expr_dialect_has_doubles(expr_input_dialect(in)))
-			return fit == SUM_CUT ? NULL : "a number to add has more than 36 digits before its point";
-		c->sum = (struct sum) { 0 };
-	}
+	if (function != FOLD_STDDEV && sum_parse(c->text, &c->sum)) return NULL;
 	const bool fits =
 		wide_encode_number(c->text, space->wides, &c->wide, function == FOLD_STDDEV ? &c->squares : NULL);
 	return fits ? NULL : "a number to add is too large: it is beyond the range of doubles";
@@ -134,13 +126,13 @@ static const char *row_make_accumulator(
 	c->text = buf_slice(&a->text);
 	const bool keeps_unit = call->function == FOLD_AVG ? hint_is_span(typing.hint) || hint_is_time(typing.hint)
 							   : call->function == FOLD_SUM && hint_is_span(typing.hint);
-	if (keeps_unit && a->is_typed) c->hint = typing.hint;
-	if (is_sum) return row_make_term(call->function, in, c, space);
+	if (keeps_unit) c->hint = typing.hint;
+	if (is_sum) return row_make_term(call->function, c, space);
 	if (call->function == FOLD_DISTINCT) row_make_fingerprint(a, index, kind, c, space);
 	if (call->function < FOLD_MIN || (call->function < FOLD_FIRST && kind == EXPR_KIND_CONTAINER)) return NULL;
 
 	c->kind = kind;
-	c->hint = a->is_typed ? typing.hint : HINT_NONE;
+	c->hint = typing.hint;
 	return c->text.n > a->value_bytes_max ? "a value of min, max, first or last exceeds its share of 256 KiB"
 					      : NULL;
 }

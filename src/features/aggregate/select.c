@@ -164,8 +164,6 @@ static bool select_compile_outer(struct aggregate_select *s, struct slice masked
 	return s->value || aggregate_fail(error, start, "%s", inner.reason);
 }
 
-static bool word_ends_comparison(struct word w) { return word_is(w, "=") || word_is(w, "<") || word_is(w, ">"); }
-
 static bool select_compile_calls(
 	struct aggregate *a, struct aggregate_select *s, struct word first, struct aggregate_error *error)
 {
@@ -183,7 +181,6 @@ static bool select_compile_calls(
 			return aggregate_fail(error, start, "the name comes first, as in n = count(*)");
 		if (word_is(w, "*") && start > 0 && w.source.p[start - 1] == '(')
 			return aggregate_fail(error, first.start, "unknown function; only count takes *");
-		a->compares_with_call |= word_ends_comparison(w) && word_function(word_after(w)) >= 0;
 		if (word_function(w) < 0) continue;
 		if (!select_add_call(a, &w, error)) return false;
 		if (start == first.start && word_is_end(word_after(w))) return true;

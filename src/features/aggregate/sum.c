@@ -54,14 +54,14 @@ void sum_add(struct sum *to, const struct sum *other)
 	}
 }
 
-enum sum_fit sum_parse(struct slice number, struct sum *out)
+bool sum_parse(struct slice number, struct sum *out)
 {
 	char digits[JSON_NUMBER_BYTES_MAX];
 	struct json_decimal d = json_decimal_of(number);
 	struct sum term = { 0 };
 	*out = term;
-	if (d.sign == 0) return SUM_EXACT;
-	if (d.exponent > EXACT_DIGITS) return SUM_TOO_LARGE;
+	if (d.sign == 0) return true;
+	if (d.exponent > EXACT_DIGITS || d.digit_count - d.exponent > SUM_PLACES) return false;
 	ASSERT(d.digit_count <= JSON_NUMBER_BYTES_MAX);
 	digits_of_number(number, &d, digits);
 	for (int i = 0, left = d.exponent + SUM_PLACES; left > 0 && (i < d.digit_count || left % LIMB_DIGITS);
@@ -70,7 +70,7 @@ enum sum_fit sum_parse(struct slice number, struct sum *out)
 		*limb = *limb * 10 + (i < d.digit_count ? d.sign * (digits[i] - '0') : 0);
 	}
 	sum_add(out, &term);
-	return d.digit_count - d.exponent > SUM_PLACES ? SUM_CUT : SUM_EXACT;
+	return true;
 }
 
 /* Writes the digits of the magnitude over SUM_DIGITS zeros. Returns true if the sum is negative. */

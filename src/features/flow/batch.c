@@ -142,9 +142,7 @@ void flow_result_describe(struct buf *header, const struct aggregate *a)
 /* Fails the item if the evaluation of this part of the flow has failed. */
 static void item_note_evaluation(struct flow_batch *b, struct flow_item *item, const char *part, const char *failure)
 {
-	if (!failure) return;
-	flow_item_fail(b, item, "its %s cannot be computed: %s", part, failure);
-	item->has_failed_expression = true;
+	if (failure) flow_item_fail(b, item, "its %s cannot be computed: %s", part, failure);
 }
 
 /* Returns the text of a template, borrowed from the batch or the definition; empty if it has a NULL or is too long. */
@@ -255,21 +253,6 @@ static void item_choose_way(struct flow_batch *b, struct flow_item *item, const 
 	if ((matches || place->text.n) && !item->failure.n) item->way = matches ? WAY_TO : WAY_ELSE;
 }
 
-/* A node of format level 6 takes the failure for NULL, and may have stored the message where that leads. So the item
- * gets that way, on which the run looks for it, and stays failed. */
-static void item_find_earlier_way(struct flow_batch *b, struct flow_item *item, const struct flow_definition *d)
-{
-	const struct slice failure = item->failure;
-	item->failure = item->target = SLICE_NULL;
-	expr_input_set(b->input, item->in.subject, item->in.header, item->in.payload);
-	expr_input_set_time(b->input, item->time_ns);
-
-	expr_input_set_dialect(b->input, EXPR_DIALECT_LENIENT);
-	item_choose_way(b, item, d);
-	expr_input_set_dialect(b->input, EXPR_DIALECT_EXACT);
-	item->failure = failure;
-}
-
 /* A failure leaves the way, because an earlier definition may have stored the message there. */
 static void item_edit(struct flow_batch *b, struct flow_item *item, const struct flow_definition *d)
 {
@@ -319,8 +302,6 @@ bool flow_batch_route(struct flow_batch *b, const struct flow_definition *d)
 		struct flow_item *item = &b->items[b->routed_count];
 		if (!flow_context_prepare(b, d, &work)) return false;
 		if (item_read_headers(b, item)) item_choose_way(b, item, d);
-		if (item->has_failed_expression && b->context.dialect == EXPR_DIALECT_EXACT && !b->order)
-			item_find_earlier_way(b, item, d);
 		if (item->way == WAY_TO) item_edit(b, item, d);
 		if (item->way == WAY_TO) call_prepare_item(b, item, d);
 		if (item->way == WAY_TO && b->order) item_make_row(b, item, &d->aggregation);

@@ -24,7 +24,7 @@ struct flow_item {
 	unsigned hops;
 	bool is_tombstone; /* it has no fields to test or edit */
 	bool is_null;      /* it is a tombstone by its source alone, also for a sink */
-	bool is_unreadable, has_failed_expression;
+	bool is_unreadable;
 	bool is_refused_by_sink; /* the connector's rule accepts no such resource */
 	struct slice row;        /* encoded, for an aggregate; empty: it has none */
 	bool is_late;            /* for one of its windows, or more */

@@ -285,6 +285,7 @@ static void run_check(struct flow_run *r)
 		return;
 	}
 	r->is_settling = r->needs_settling;
+	ASSERT(r->is_settling || !has_old_dialect); /* nothing is written in an old dialect */
 	flow_definition_deinit(&r->settled_route);
 	if (r->is_settling && !flow_definition_init(&r->settled_route, r->plan.route, &e)) {
 		task_pause(r->task, "its earlier definition cannot be read: %s", e.text);

@@ -95,14 +95,13 @@ static void no_operator_hides_a_failure(void **state)
 	assert_outcomes(cases, COUNT_OF(cases));
 }
 
-static void format_level_6_has_neither_doubles_nor_named_zones(void **state)
+static void the_exact_dialect_has_neither_doubles_nor_named_zones(void **state)
 {
 	const char *in_zone = "coalesce(format_time(0, '%H', payload.zone), 'none')";
 	(void)state;
-	assert_outcome(EXPR_DIALECT_EXACT, "coalesce(" CUBE ", 7)", "FAILS finished upgrade");
-	assert_outcome(EXPR_DIALECT_LENIENT, "coalesce(" CUBE ", 7)", "7");
-	assert_outcome(EXPR_DIALECT_EXACT, in_zone, "FAILS upgrade is finished");
-	assert_outcome(EXPR_DIALECT_LENIENT, in_zone, "none");
+	assert_outcome(EXPR_DIALECT_EXACT, "coalesce(" CUBE ", 7)", "7");
+	assert_outcome(EXPR_DIALECT_EXACT, in_zone, "none");
+	assert_outcome(EXPR_DIALECT_EXACT, "coalesce(sqrt(-1), 7)", "7");
 	assert_outcome(EXPR_DIALECT_EXACT, "format_time(0, '%H', '+' || '02') || 0.1 * 3", "020.3");
 }
 
@@ -186,23 +185,20 @@ static void zones_follow_their_changes(void **state)
 	assert_outcomes(cases, COUNT_OF(cases));
 }
 
-static void needs_name_the_level_and_the_platform(void **state)
+static void needs_name_the_platform(void **state)
 {
 	static const struct {
 		const char *text;
-		unsigned level;
 		bool needs_platform;
-	} cases[] = { { "abs(1) * 2", 1, false }, { "truncate_time(0, 'day', '+01:00')", 6, false },
-		{ "truncate_time(0, 'day', subject)", 6, true }, { "truncate_time(0, 'day', 'CET')", 7, true },
-		{ "parse_time(0, 'Europe/Rome')", 7, true }, { "parse_time(0, 'CET')", 7, true },
-		{ "parse_time(0, subject)", 6, true }, { "parse_time(0, subject, 'UTC')", 6, false },
-		{ "sqrt(1)", 7, false }, { "ln(1)", 7, true }, { "exp(1)", 7, true }, { "power(1, 1)", 7, true },
-		{ "nullif(1, 2)", 7, false }, { "least(1)", 7, false }, { "CAST(1 AS INT)", 7, false } };
+	} cases[] = { { "abs(1) * 2", false }, { "truncate_time(0, 'day', '+01:00')", false },
+		{ "truncate_time(0, 'day', subject)", true }, { "truncate_time(0, 'day', 'CET')", true },
+		{ "parse_time(0, 'Europe/Rome')", true }, { "parse_time(0, 'CET')", true },
+		{ "parse_time(0, subject)", true }, { "parse_time(0, subject, 'UTC')", false }, { "sqrt(1)", false },
+		{ "ln(1)", true }, { "exp(1)", true }, { "power(1, 1)", true } };
 	(void)state;
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
 		struct expr *x = expr_compile(slice_of_str(cases[i].text), EXPR_VALUE, &(struct expr_error) { 0 });
 		assert_non_null(x);
-		assert_int_equal(expr_format_level(expr_needs(x)), cases[i].level);
 		assert_int_equal((expr_needs(x) & EXPR_NEEDS_PLATFORM) != 0, cases[i].needs_platform);
 		expr_free(x);
 	}
@@ -212,8 +208,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(arithmetic_continues_in_doubles),
 		cmocka_unit_test(no_operator_hides_a_failure),
-		cmocka_unit_test(format_level_6_has_neither_doubles_nor_named_zones),
+		cmocka_unit_test(the_exact_dialect_has_neither_doubles_nor_named_zones),
 		cmocka_unit_test(casts_round_and_check), cmocka_unit_test(choices_skip_null_and_keep_types),
-		cmocka_unit_test(zones_follow_their_changes), cmocka_unit_test(needs_name_the_level_and_the_platform) };
+		cmocka_unit_test(zones_follow_their_changes), cmocka_unit_test(needs_name_the_platform) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Times with their units, intervals, operands of the wrong type, and the forms of format level 8. */
+/* Times with their units, intervals, operands of the wrong type, and the forms of PostgreSQL and DuckDB. */
 #include "check.h"
 #include "thebes/expr_value.h"
 
@@ -93,7 +93,7 @@ static void no_unit_is_guessed_twice(void **state)
 	assert_outcomes(EXPR_DIALECT_TYPED, cases, COUNT_OF(cases));
 }
 
-static void format_level_7_keeps_its_results(void **state)
+static void the_dialect_without_hints_keeps_its_results(void **state)
 {
 	static const char *const cases[][2] = {
 		{ "CAST(truncate_time('9999-12-31', 'month') AS DATE)", "1978-01-11" },
@@ -188,21 +188,6 @@ static void forms_are_those_of_postgresql_and_duckdb(void **state)
 	assert_outcomes(EXPR_DIALECT_TYPED, cases, COUNT_OF(cases));
 }
 
-static void the_new_forms_need_format_level_8(void **state)
-{
-	static const char *const texts[] = { "CASE 1 WHEN 1 THEN 1 END", "1::int", "CAST(1 AS INT8)",
-		"CAST(1 AS INTERVAL)", "CAST(1 AS TIMESTAMP WITH TIME ZONE)", "1 IS DISTINCT FROM 2", "INTERVAL 1 DAY",
-		"DATE '2026-03-01'", "CAST(1 AS DATE) + 1", "stored_time > '2026-03-01'",
-		"CAST(1 AS DATE) = stored_time", "epoch(1)", "EXTRACT(EPOCH FROM 1)", "date_diff('day', 1, 2)",
-		"split_part('a', 'b', 1)", "[]", "{}", "json_array()" };
-	(void)state;
-	for (size_t i = 0; i < COUNT_OF(texts); i++) {
-		struct expr *x = expr_compile(slice_of_str(texts[i]), EXPR_VALUE, &(struct expr_error) { 0 });
-		if (!x || expr_format_level(expr_needs(x)) != 8) fail_msg("%s", texts[i]);
-		expr_free(x);
-	}
-}
-
 static enum json_hint mark_after(const struct expr_edited *edited, const char *text)
 {
 	const uint8_t *found = memmem(edited->payload.p, edited->payload.n, text, strlen(text));
@@ -235,10 +220,9 @@ static void edits_keep_the_marks_at_their_values(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(no_unit_is_guessed_twice),
-		cmocka_unit_test(format_level_7_keeps_its_results), cmocka_unit_test(intervals_move_times),
+		cmocka_unit_test(the_dialect_without_hints_keeps_its_results), cmocka_unit_test(intervals_move_times),
 		cmocka_unit_test(a_wrong_type_is_null_and_reported),
 		cmocka_unit_test(forms_are_those_of_postgresql_and_duckdb),
-		cmocka_unit_test(the_new_forms_need_format_level_8),
 		cmocka_unit_test(edits_keep_the_marks_at_their_values) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -105,10 +105,8 @@ static bool answer_parse_consumer(
 		return false;
 	memcpy(out->consumer, name.p, name.n);
 	out->start_seq = delivered + 1;
-	struct slice created = json_get_slice(root, "thebes_stream_created");
 	out->is_unused =
 		epochs_parse(header_get(header, SLICE(SOURCE_EPOCHS_KEY)), &out->epochs) && out->epochs.count == 0;
-	if (identity.n == 0) identity = created;
 	out->identity = identity.n ? hash_bytes(identity.p, identity.n, 0) | 1 : 0;
 	out->has_acks = slice_eq(json_get_slice(config, "ack_policy"), SLICE("flow_control"));
 	out->is_sourcing = json_is_true(json_object_get(config, "sourcing"));

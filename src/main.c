@@ -23,6 +23,7 @@
 #include "thebes/io_uv.h"
 #include "thebes/expr_time.h"
 #include "thebes/node.h"
+#include "thebes/peer_check.h"
 #include "main_fatal.h"
 #include "main_notify.h"
 #include "main_reload.h"
@@ -335,6 +336,24 @@ static void unblock_signals(void)
 
 /* ---- the server ---- */
 
+static void loop_stop(void *io) { io_uv_stop(io); }
+
+/* Signals wait meanwhile, because the server's loop handles them. */
+static enum err check_peers(const struct process *p, const struct conf *conf, struct buf *refusal)
+{
+	struct io *io;
+	const enum err e = io_uv_new(&io);
+	if (e != OK) return e;
+
+	struct peer_check *check = peer_check_start(io, &p->host, conf, loop_stop, io);
+	if (check) {
+		io_uv_run(io);
+		peer_check_free(check, refusal);
+	}
+	io_uv_free(io);
+	return OK;
+}
+
 static int serve(struct process *p, const struct conf_command *cmd, struct conf *conf, const struct conf_report *report)
 {
 	io_uv_busy_poll(p->io, conf->busy_poll_ns);
@@ -349,12 +368,16 @@ static int serve(struct process *p, const struct conf_command *cmd, struct conf 
 	e = process_watch_signals(p);
 	main_fatal_watch(&p->fatal);
 	main_reload_open(&p->reload);
+	struct buf refusal = { 0 };
+	if (e == OK) e = check_peers(p, conf, &refusal);
+	if (refusal.n) p->host.refusal = buf_str(&refusal);
 	if (e == OK) e = node_start(&p->node, p->io, &p->host, cmd, conf, report);
 	if (e == OK)
 		io_uv_run(p->io);
 	else
 		p->exit_code = 1;
 	node_deinit(&p->node);
+	buf_deinit(&refusal);
 	main_reload_close(&p->reload);
 	main_fatal_end(&p->fatal);
 	return p->exit_code;

@@ -308,7 +308,7 @@ static bool send_to_no_peer(
 /* ---- opening ---- */
 
 /* Appends the directory of the store. */
-static void store_dir(struct buf *to, const struct conf *conf)
+void store_dir_print(struct buf *to, const struct conf *conf)
 {
 	buf_printf(to, "%s/jetstream", conf->jetstream.store_dir);
 }
@@ -370,7 +370,7 @@ static enum err open_log(struct jetstream *js, const struct conf *conf, bool is_
 {
 	enum { JOURNAL_CACHE_LIMIT_PARTS = 32 };
 	struct buf dir = { 0 }, history = { 0 };
-	store_dir(&dir, conf);
+	store_dir_print(&dir, conf);
 	buf_printf(&history, "%s/history", conf->jetstream.store_dir);
 	struct log_options o = {
 		.dir = buf_str(&dir),
@@ -378,6 +378,7 @@ static enum err open_log(struct jetstream *js, const struct conf *conf, bool is_
 		.slot_count = (uint32_t)conf->journal.slot_count,
 		.cache_bytes_max = u64_min(memory_bytes / JOURNAL_CACHE_LIMIT_PARTS, 16 * MIB),
 		.format_level = is_single ? log_format_level_max() : LOG_FORMAT_LEVEL_MIN,
+		.may_raise_member = !is_single, /* after peer_check.h */
 		.state = state,
 		.fatal = fatal,
 		.fatal_arg = fatal_arg,
@@ -430,7 +431,7 @@ static enum err check_left(struct jetstream *js, char *why, size_t why_bytes)
 static void open_peers(struct jetstream *js, struct auth *auth, const struct conf *conf, struct cluster *cluster)
 {
 	struct buf dir = { 0 };
-	store_dir(&dir, conf);
+	store_dir_print(&dir, conf);
 	peers_open(&js->peers, js->io, js->diag, cluster, js->log, &js->groups, buf_str(&dir), put_back_label_of(conf));
 	relay_init(&js->relay, &js->peers, auth);
 	buf_deinit(&dir);
@@ -441,7 +442,7 @@ static void open_peers(struct jetstream *js, struct auth *auth, const struct con
 static struct poison *open_poison(struct jetstream *js, const struct conf *conf)
 {
 	struct buf dir = { 0 };
-	store_dir(&dir, conf);
+	store_dir_print(&dir, conf);
 	struct poison *p = poison_open(js->io, js->diag, buf_str(&dir), log_identity(js->log)->store_uuid);
 	buf_deinit(&dir);
 	return p;
@@ -496,7 +497,6 @@ static enum err open_catalogue(
 	api_init(&js->api, js->io, js->diag, &js->stations, js->catalogue);
 	js->api.table = &node_requests;
 	upgrade_init(&js->upgrade, js->io, js->diag, js->log, js->catalogue, is_single ? NULL : &js->peers);
-	js->upgrade.memory = js->groups.options.memory;
 	js->api.upgrade = &js->upgrade;
 	if (js->membership) api_join(&js->api, js->membership);
 	jetstream_open_accounts(js, auth, conf);
@@ -551,7 +551,7 @@ enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, 
 		.memory = use };
 	options.poison = poison_entries(js->poison, &options.poison_count);
 	struct raft_links links = { .send = cluster ? peers_send_raft : send_to_no_peer, .arg = &js->peers };
-	if (cluster) links.has_level = peers_have_level;
+	if (cluster) links.is_connected = peers_is_connected;
 	if (cluster) links.is_saturated = peers_is_saturated;
 	if (cluster) links.room = peers_room;
 	if (cluster) open_peers(js, auth, conf, cluster);

@@ -29,8 +29,6 @@ void memory_limit_subscriptions(struct node *n)
 	const uint64_t near_bytes = use->full_bytes / 100 * HUGE_FROM_PERCENT;
 	if (node_enforces_shortage(n))
 		n->auth.sub_bytes_max = use->limit_bytes / SMALL_LIMIT_PARTS;
-	else if (n->jetstream.log && log_identity(n->jetstream.log)->format_level < MEMORY_FULL_FORMAT_LEVEL)
-		n->auth.sub_bytes_max = use->exhausted_bytes;
 	else
 		n->auth.sub_bytes_max =
 			use->data_bytes >= near_bytes ? use->limit_bytes / HUGE_LIMIT_PARTS : near_bytes;

@@ -115,8 +115,6 @@ static void memory_log_pressure(struct node *n)
 	}
 
 	const char *effect = "streams with large indexes refuse messages, and no stream is created";
-	if (log_identity(n->jetstream.log)->format_level < MEMORY_FULL_FORMAT_LEVEL)
-		effect = "streams with large indexes will refuse messages once the upgrade is finished";
 	if (use->pressure == MEMORY_EXHAUSTED) effect = "all streams with a replica on this node refuse messages";
 	diag_line(&n->diag, DIAG_WARN,
 		"Memory is full: data takes %llu of %llu MiB, so %s. Purge or delete streams (`thebes doctor` lists "

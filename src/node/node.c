@@ -286,6 +286,10 @@ enum err node_start(struct node *n, struct io *io, const struct node_host *host,
 	assert_context_set(diag_trace_print, &n->diag);
 	node_log_banner(n);
 	if (report) node_log_lines(n, DIAG_WARN, &report->warnings);
+	if (host->refusal) {
+		diag_line(&n->diag, DIAG_FATAL, "Can't start JetStream: %s", host->refusal);
+		return ERR_INVALID;
+	}
 	if (n->conf.max_payload_bytes > PAYLOAD_ADVISABLE_BYTES)
 		diag_line(&n->diag, DIAG_WARN,
 			"Maximum payloads over %d bytes make every client wait for large messages",

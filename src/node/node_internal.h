@@ -36,6 +36,12 @@ uint64_t settings_workers_memory(const struct conf *c, uint64_t memory_bytes); /
 struct net_outbound settings_outbound(const struct conf *c, const struct auth *a);
 void node_set_outbound(struct node *n); /* applies outbound_allow and the settings for proxies */
 
+/* ---- services.c, for peer_check.c ---- */
+
+/* Listens on the configured address. "0.0.0.0" means all addresses, also IPv6 if the machine has it. */
+typedef enum err listen_fn(void *arg, const char *host, uint16_t port);
+must_check enum err host_listen(const struct node_host *h, const struct conf_listen *l, listen_fn *open, void *arg);
+
 /* ---- leaf_files.c ---- */
 
 /* Blocking, like settings_tls. On an error *out is empty, and *why gets the reason. */

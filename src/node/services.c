@@ -25,13 +25,13 @@ static void node_on_refuse(struct listener *l, struct io_stream *s)
 }
 
 /* Resolves a configured host to a numeric address. Prefers IPv4, as nats-server does: "localhost" is 127.0.0.1. */
-static enum err node_resolve(struct node *n, const struct conf_listen *l, struct io_addr *out)
+static enum err host_resolve_listen(const struct node_host *h, const struct conf_listen *l, struct io_addr *out)
 {
 	enum { ADDRS_MAX = 16 };
-	if (n->host->resolve) {
+	if (h->resolve) {
 		struct io_addr found[ADDRS_MAX];
 		unsigned count = 0, first = 0;
-		enum err e = n->host->resolve(n->host->arg, l->host, l->port, found, ADDRS_MAX, &count);
+		enum err e = h->resolve(h->arg, l->host, l->port, found, ADDRS_MAX, &count);
 		if (e != OK || count == 0) return e != OK ? e : ERR_RESOLVE;
 		while (first < count && strchr(found[first].host, ':')) first++;
 		*out = found[first < count ? first : 0];
@@ -64,31 +64,37 @@ static void node_log_listening(struct node *n, const char *what, const char *hos
 	buf_deinit(&addr);
 }
 
-static enum err node_open_http(struct node *n, const char *host, uint16_t port)
+static enum err node_open_http(void *node, const char *host, uint16_t port)
 {
+	struct node *n = node;
 	return http_open(&n->monitor.http, host, port);
 }
-static enum err node_open_plain_http(struct node *n, const char *host, uint16_t port)
+static enum err node_open_plain_http(void *node, const char *host, uint16_t port)
 {
+	struct node *n = node;
 	return http_open_plain(&n->monitor.http, host, port);
 }
-static enum err node_open_clients(struct node *n, const char *host, uint16_t port)
+static enum err node_open_clients(void *node, const char *host, uint16_t port)
 {
+	struct node *n = node;
 	return listener_open(&n->listener, &n->net, host, port);
 }
 
-/* Listens on the configured address. "0.0.0.0" means all addresses, also IPv6 if the machine has it. */
-static enum err node_listen(
-	struct node *n, const struct conf_listen *l, enum err (*open)(struct node *n, const char *host, uint16_t port))
+enum err host_listen(const struct node_host *h, const struct conf_listen *l, listen_fn *open, void *arg)
 {
 	struct io_addr addr;
-	enum err e = node_resolve(n, l, &addr);
+	enum err e = host_resolve_listen(h, l, &addr);
 	if (e != OK) return e;
 	if (strcmp(addr.host, "0.0.0.0") == 0) {
-		e = open(n, "::", addr.port);
+		e = open(arg, "::", addr.port);
 		if (e == OK || e == ERR_ADDR_IN_USE) return e;
 	}
-	return open(n, addr.host, addr.port);
+	return open(arg, addr.host, addr.port);
+}
+
+static enum err node_listen(struct node *n, const struct conf_listen *l, listen_fn *open)
+{
+	return host_listen(n->host, l, open, n);
 }
 
 static enum err node_listen_http(struct node *n)
@@ -131,8 +137,9 @@ static enum err node_listen_clients(struct node *n)
 	return OK;
 }
 
-static enum err node_open_websocket_port(struct node *n, const char *host, uint16_t port)
+static enum err node_open_websocket_port(void *node, const char *host, uint16_t port)
 {
+	struct node *n = node;
 	return http_open(&n->websocket.http, host, port);
 }
 
@@ -163,8 +170,9 @@ static enum err node_listen_websocket(struct node *n)
 
 /* ---- the cluster ---- */
 
-static enum err node_open_routes(struct node *n, const char *host, uint16_t port)
+static enum err node_open_routes(void *node, const char *host, uint16_t port)
 {
+	struct node *n = node;
 	return listener_open(&n->cluster.listener, &n->net, host, port);
 }
 
@@ -276,8 +284,9 @@ static enum err node_open_cluster(struct node *n)
 
 /* ---- leaf nodes ---- */
 
-static enum err node_open_leaf_port(struct node *n, const char *host, uint16_t port)
+static enum err node_open_leaf_port(void *node, const char *host, uint16_t port)
 {
+	struct node *n = node;
 	return leafs_listen(n->leafs, host, port);
 }
 
@@ -333,8 +342,9 @@ static bool leafs_have_closed(const struct node *n) { return leafs_are_closed(n-
 
 /* ---- gateways ---- */
 
-static enum err node_open_gateway_port(struct node *n, const char *host, uint16_t port)
+static enum err node_open_gateway_port(void *node, const char *host, uint16_t port)
 {
+	struct node *n = node;
 	return gateways_listen(n->gateways, host, port);
 }
 
@@ -426,8 +436,9 @@ static void tasks_on_reload(struct node *n, const struct node_reloaded *r)
 
 /* ---- the console and the REST API ---- */
 
-static enum err node_open_web_port(struct node *n, const char *host, uint16_t port)
+static enum err node_open_web_port(void *node, const char *host, uint16_t port)
 {
+	struct node *n = node;
 	return http_open(web_port(n->web), host, port);
 }
 
@@ -480,8 +491,9 @@ static enum err node_open_web(struct node *n)
 
 /* ---- Memphis ---- */
 
-static enum err node_open_memphis_http(struct node *n, const char *host, uint16_t port)
+static enum err node_open_memphis_http(void *node, const char *host, uint16_t port)
 {
+	struct node *n = node;
 	return memphis_listen(n->memphis, host, port);
 }
 
@@ -528,8 +540,9 @@ static void stan_on_close(struct node *n)
 
 /* ---- MQTT ---- */
 
-static enum err node_open_mqtt_port(struct node *n, const char *host, uint16_t port)
+static enum err node_open_mqtt_port(void *node, const char *host, uint16_t port)
 {
+	struct node *n = node;
 	return mqtt_listen(n->mqtt, host, port);
 }
 

@@ -32,21 +32,10 @@ void node_users_open(struct node *n)
 	n->auth.uses_schema_arg = &n->jetstream.stations;
 }
 
-/* A new or replaced disk has the lowest level too, but takes on that of the cluster before it receives the catalogue. */
-static bool node_knows_format_level(const struct jetstream *js)
-{
-	const struct catalogue_members *members = catalogue_members(js->catalogue);
-	for (unsigned i = 0; i < members->count; i++)
-		if (members->at[i].id == log_identity(js->log)->raft_id) return true;
-	return !js->membership;
-}
-
 /* A damaged catalogue may have lost a removal, and that of a removed member receives none. In a cluster, the client can
  * still log in at another node. */
 static enum stored_users_state node_users_state(const struct jetstream *js)
 {
-	if (log_identity(js->log)->format_level < CATALOGUE_USERS_FORMAT_LEVEL && node_knows_format_level(js))
-		return STORED_USERS_NONE;
 	if (catalogue_doubt(js->catalogue)) return js->membership ? STORED_USERS_UNKNOWN : STORED_USERS_NONE;
 	bool is_current = js->membership
 				  ? membership_is_current(js->membership) && !membership_is_removed(js->membership)

@@ -5,7 +5,6 @@
 
 #include "check.h"
 #include "sim/slow_links_bed.h"
-#include "status.h"
 #include "thebes/station_status.h"
 #include "thebes/stream/memory.h"
 
@@ -220,59 +219,6 @@ static void the_message_budget_takes_what_is_left_below_85_percent(void **state)
 	assert_int_equal(budget->limit_bytes, GIB / 32);
 	set_memory(b, 0, ROOMY);
 	assert_int_equal(budget->limit_bytes, GIB / 2);
-}
-
-/* ---- upgrades ---- */
-
-static void a_status_of_an_earlier_version_has_no_pressure(void **state)
-{
-	struct peer_status status = { .own.id = 1, .claims.memory = MEMORY_FULL };
-	uint8_t bytes[STATUS_BYTES];
-	(void)state;
-	peer_status_encode(bytes, &status);
-
-	assert_true(peer_status_decode(slice_of(bytes, STATUS_BYTES), &status));
-	assert_int_equal(status.claims.memory, MEMORY_FULL);
-	assert_true(peer_status_decode(slice_of(bytes, STATUS_BYTES_MIN), &status));
-	assert_int_equal(status.claims.memory, MEMORY_NORMAL);
-}
-
-/* As if the binaries had just replaced those of the previous level. */
-static void lower_format_level(struct bed *b)
-{
-	for (unsigned i = 0; i < b->node_count; i++) {
-		struct node *n = &b->nodes[i].node;
-		((struct log_identity *)(uintptr_t)log_identity(n->jetstream.log))->format_level =
-			MEMORY_FULL_FORMAT_LEVEL - 1;
-		assert_int_equal(diag_fault_set(&n->diag, SLICE("rollback_time_short"), SLICE("always")), OK);
-		io_timer_start(n->io, &n->jetstream.upgrade.timer, 0);
-	}
-}
-
-static void a_full_node_postpones_the_end_of_an_upgrade(void **state)
-{
-	struct bed *b = *state;
-	boot(b, NODES);
-	const struct log_identity *identity = log_identity(b->nodes[0].node.jetstream.log);
-	add_large_and_small(b);
-	set_memory(b, FOLLOWER, FULL);
-	lower_format_level(b);
-
-	bed_run_for(b, SECONDS(10));
-	assert_int_equal(identity->format_level, MEMORY_FULL_FORMAT_LEVEL - 1);
-	expect_answer(b, "kv.new", "x", STORED);
-	struct buf report = { 0 };
-	json_begin(&report);
-	upgrade_print(&report, &b->nodes[0].node.jetstream.upgrade);
-	assert_non_null(strstr(buf_str(&report), "the memory of node n2 is full"));
-	buf_deinit(&report);
-
-	set_memory(b, FOLLOWER, EXHAUSTED);
-	expect_answer(b, "kv.newer", "x", REFUSED);
-
-	set_memory(b, FOLLOWER, ROOMY);
-	bed_run_for(b, SECONDS(5));
-	assert_int_equal(identity->format_level, LOG_FORMAT_LEVEL);
 }
 
 /* ---- state that grows without a publisher, or shrinks only with one ---- */
@@ -575,8 +521,6 @@ int main(void)
 		CASE(a_new_stream_avoids_a_full_node),
 		CASE(pressure_follows_the_lower_of_two_measurements),
 		CASE(the_message_budget_takes_what_is_left_below_85_percent),
-		cmocka_unit_test(a_status_of_an_earlier_version_has_no_pressure),
-		CASE(a_full_node_postpones_the_end_of_an_upgrade),
 		CASE(message_ids_expire_while_their_stream_is_refused),
 		CASE(failed_jobs_wait_for_memory_while_others_are_drained),
 		CASE(expiry_waits_for_the_memory_of_its_dead_letters),

@@ -22,6 +22,7 @@
 #include "thebes/auth.h"
 #include "thebes/base.h"
 #include "thebes/cluster_affiliation.h"
+#include "thebes/cluster_contact.h"
 #include "thebes/conf.h"
 #include "thebes/diag.h"
 #include "thebes/link_sample.h"
@@ -58,6 +59,8 @@ struct cluster_host {
 	/* A route has opened or closed. It may close inside any call that sends. May be NULL. */
 	void (*on_route)(struct cluster *c, struct slice node_id, struct slice node_name, enum cluster_channel channel,
 		bool is_open);
+	/* Another node has introduced itself; borrowed for the call. Returns false to close the connection. May be NULL. */
+	bool (*on_contact)(struct cluster *c, const struct cluster_contact *contact, enum cluster_channel channel);
 	/* A route has closed with a backlog, of about loss->dropped_msgs messages. May be NULL. */
 	void (*on_loss)(struct cluster *c, const struct link_sample *loss);
 };
@@ -151,6 +154,8 @@ bool cluster_sample_saturation(struct cluster *c, struct slice node_id);
 
 /* Returns a host of `routes` at which neither this node nor a connected one was found, and its port; NULL: none. */
 const char *cluster_missing_route(const struct cluster *c, uint16_t *port);
+/* Returns true if the first attempt at each address has opened a route or has failed. */
+bool cluster_has_tried_routes(const struct cluster *c);
 
 /* Records that a connected node has no JetStream, so that only CLUSTER_MESSAGES is opened to it. Returns true if that is
  * new for the current route. */

@@ -23,7 +23,7 @@ struct affiliation {
 /* Sets the id in the store of this node, and closes the routes to other clusters. Both ignore a zero id. */
 void cluster_set_store(struct cluster *c, const uint8_t id[CLUSTER_ID_BYTES], bool is_for_resolver);
 /* Records the id in the store of a connected node, and closes the routes to it if that is another cluster. Needed for
- * bridged routes, and for versions up to 0.5, which send no id in their handshake. */
+ * bridged routes, whose handshake has no id. */
 void cluster_note_store(
 	struct cluster *c, struct slice node_id, const uint8_t id[CLUSTER_ID_BYTES], bool is_for_resolver);
 /* Returns true while the first attempt at an address in `routes` may still show that the connected nodes are not those

@@ -42,6 +42,7 @@ struct jetstream {
 	struct io_timer store_timer;
 	uint64_t stored_ns; /* the time of the last such copy */
 };
+void store_dir_print(struct buf *to, const struct conf *conf); /* appends the directory of the log */
 /* Opens or creates the store in conf->jetstream.store_dir, and everything in it. Blocking: call it before the loop
  * runs. On failure `why` is one sentence for the log. Proposals in flight are charged to `memory`. `fatal` ends the
  * process (S17). state_ops: LMDB, or a simulated store. `cluster` is borrowed, and started later; NULL on a single

@@ -73,6 +73,7 @@ struct node_host {
 	void (*die)(void *arg, const char *why);
 	const struct state_ops *state; /* storage of the applied state; NULL: LMDB */
 	const char *failpoint;         /* for simulations: always active, from the start on; NULL: none */
+	const char *refusal;           /* of thebes/peer_check.h: node_start logs it and fails; NULL: none */
 	void *arg;
 };
 

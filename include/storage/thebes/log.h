@@ -34,6 +34,8 @@ struct log_options {
 	uint64_t slot_bytes;   /* multiple of 4096; used at creation, later read from the identity. Default 64 MiB */
 	uint32_t slot_count;   /* 4..64, used at creation. Default 6 */
 	unsigned format_level; /* used at creation. Default and least value LOG_FORMAT_LEVEL_MIN */
+	/* The other nodes have been asked, or no longer count, so the store of a cluster's member may be raised. */
+	bool may_raise_member;
 	uint64_t segment_bytes_max; /* a segment is sealed when it reaches this. Default 64 MiB */
 	uint64_t cache_bytes_max;   /* recent blocks kept in memory for log_view. Default 16 MiB */
 	uint64_t ask_max;           /* entries that a checkpoint checks with their owners in one turn. Default 4000 */
@@ -82,8 +84,7 @@ void log_free(struct log *l);
 /* The format level (S20) is the version of all that a store contains. It is a field of the store: nothing of a higher
  * level is written, and a store above log_format_level_max is refused. log_open raises a store below
  * LOG_FORMAT_LEVEL_MIN to that level (docs/internals/decisions/0006-format-levels.md). */
-enum { LOG_FORMAT_LEVEL_MIN = 2, LOG_FORMAT_LEVEL = 9 };
-enum { OLDER_COPY_FORMAT_LEVEL = 9 }; /* of what tables and peers record about the sole voters of an older copy (S22) */
+enum { LOG_FORMAT_LEVEL_MIN = 9, LOG_FORMAT_LEVEL = 9 };
 unsigned log_format_level_max(void);
 /* Begins to store a higher level; log_identity has it when it is durable. No effect while the identity is being
  * written: call it again. */
@@ -96,7 +97,8 @@ struct log_identity {
 	uint64_t raft_id; /* > 0, random at creation: a wiped node gets a new id (S21) */
 };
 const struct log_identity *log_identity(const struct log *l);
-/* Returns NULL if the store has this format level, else the sentence with which a feature of that level is refused. */
+/* Returns NULL if the store has this format level, else the sentence with which a feature of that level is refused. Only
+ * for levels above LOG_FORMAT_LEVEL_MIN. */
 static inline const char *log_format_level_refusal(const struct log *l, unsigned level)
 {
 	if (log_identity(l)->format_level >= level) return NULL;

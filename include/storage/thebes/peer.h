@@ -28,7 +28,7 @@ enum peer_frame_kind {
 
 /* What the owner of `struct peers` announces about its node. */
 struct peer_claims {
-	/* What its store is for. A version that does not claim it has PEER_PURPOSE_UNKNOWN. */
+	/* What its store is for; unknown until its owner has claimed it. */
 	enum peer_purpose { PEER_PURPOSE_UNKNOWN, PEER_PURPOSE_STREAMS, PEER_PURPOSE_RESOLVER } purpose;
 	bool has_catalogue;          /* without a cluster: the store was used by a single node */
 	bool is_ready;               /* it votes, and its catalogue is current */
@@ -37,8 +37,8 @@ struct peer_claims {
 	bool admits_firings;         /* it is full, but has space for due jobs (LOG_ADMIT_FIRES) */
 	bool is_hanging;             /* its disk does not answer */
 	bool is_stuck;               /* a replica cannot catch up, because its disk has no space for that */
-	enum memory_pressure memory; /* as measured; MEMORY_NORMAL from a version that does not claim it */
-	enum job_share job_share;    /* JOB_SHARE_FREE from such a version */
+	enum memory_pressure memory; /* as measured */
+	enum job_share job_share;    /* of its memory, which job ids take */
 	uint64_t founders;           /* hash of the nodes with which it would found a cluster (S23); 0: none */
 	uint64_t catalogue_index;    /* applied */
 };
@@ -47,6 +47,10 @@ struct peer_claims {
 struct peer_levels {
 	uint8_t store, binary;
 };
+/* Returns false if the data of a route is no STATUS. */
+must_check bool peer_levels_read(struct slice data, struct peer_levels *out);
+/* Returns true for a node of 0.6.0 whose upgrade is not finished. */
+bool peer_levels_are_unfinished(struct peer_levels levels);
 
 struct peer_node {
 	struct list link;     /* in peers.nodes */
@@ -58,7 +62,7 @@ struct peer_node {
 	bool is_up; /* greeted, and not silent */
 	uint64_t heard_ns;
 	/* private */
-	bool has_checked_us, is_greeted, is_refused, is_closed;
+	bool has_checked_us, is_greeted, is_refused, is_closed, has_logged_level;
 	unsigned silent_ticks;
 	bool sees_us_lag;
 	uint64_t sent_block;
@@ -114,8 +118,8 @@ void peers_on_route(
 void peers_on_data(struct peers *peers, struct slice node_id, struct slice data);
 /* raft_links.send; arg is the struct peers. */
 bool peers_send_raft(void *arg, uint64_t id, const struct slice *parts, unsigned count, enum raft_traffic traffic);
-/* raft_links.has_level */
-bool peers_have_level(void *arg, uint64_t id, unsigned level);
+/* raft_links.is_connected */
+bool peers_is_connected(void *arg, uint64_t id);
 /* raft_links.is_saturated */
 bool peers_is_saturated(void *arg, uint64_t id, enum raft_traffic traffic);
 /* Returns true if a leader sees this node lag, and it has never been current since its start. */

@@ -19,7 +19,7 @@ struct put_backs {
 	struct object_watch watch;
 	struct object_req req;
 	uint64_t retry_at_ns;
-	bool has_level, is_stored, is_storing;
+	bool is_stored, is_storing;
 };
 
 uint64_t put_back_label_of(const struct conf *conf); /* 0: it has none */

@@ -51,8 +51,8 @@ struct raft_links {
 	 * after the link broke, not at all. Never calls back. */
 	bool (*send)(void *arg, uint64_t peer, const struct slice *parts, unsigned count, enum raft_traffic traffic);
 	void *arg;
-	/* Returns true if there is a link to the peer, and its binary has this format level. NULL: all have it. */
-	bool (*has_level)(void *arg, uint64_t peer, unsigned level);
+	/* Returns true if there is a link to the peer. NULL: there always is one. */
+	bool (*is_connected)(void *arg, uint64_t peer);
 	/* Returns true if this traffic to or from the peer queues up on a link that is still moving. NULL: timeouts make
 	 * no allowance for slow links. */
 	bool (*is_saturated)(void *arg, uint64_t peer, enum raft_traffic traffic);

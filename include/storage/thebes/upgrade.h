@@ -19,10 +19,10 @@ struct upgrade {
 	struct diag *diag;
 	struct log *log;
 	struct catalogue *catalogue;
-	const struct peers *peers;       /* NULL on a single node */
-	const struct memory_use *memory; /* set by the owner after upgrade_init; NULL: it is not measured */
+	const struct peers *peers; /* NULL on a single node */
 	struct io_timer timer;
 	uint64_t possible_since_ns; /* 0: a member has not shown a newer binary yet */
+	struct io_timer end_timer;
 	struct object_req end_req;
 	bool is_storing_end;
 };
@@ -37,7 +37,7 @@ must_check bool upgrade_finish(struct upgrade *u, struct buf *why);
 /* Appends `,"format":{…}` with the level of this node's store, the highest one of any binary, and the obstacles. */
 void upgrade_print(struct buf *b, const struct upgrade *u);
 
-/* ---- the end of level 5, which the catalogue's leader stores when the connected nodes have left that level ---- */
+/* ---- the end of level 5, which the catalogue's leader stores after the raise ---- */
 
 struct level_end {
 	int64_t time_ns;
@@ -46,6 +46,6 @@ struct level_end {
 must_check bool level_end_find(const struct catalogue *catalogue, struct level_end *out);
 /* Returns true if the store has left level 5, and this node's catalogue does not have the end yet. */
 bool level_end_is_due(const struct log *log, const struct catalogue *catalogue);
-void level_end_propose(struct upgrade *u); /* if this node is the one to do so, and it is time */
+void level_end_start(struct upgrade *u); /* called by upgrade_init */
 
 #endif

@@ -58,6 +58,7 @@ static size_t claim_missing_bytes(const struct input_claim *claim)
 static void claim_set_reserved(struct input_claim *claim, size_t bytes)
 {
 	struct net *n = claim->conn->net;
+	ASSERT(n->input.reserved_bytes >= claim->reserved_bytes && (claim->is_granted || bytes == 0));
 	n->input.reserved_bytes = n->input.reserved_bytes - claim->reserved_bytes + bytes;
 	claim->reserved_bytes = bytes;
 }
@@ -65,6 +66,7 @@ static void claim_set_reserved(struct input_claim *claim, size_t bytes)
 void admission_on_resize(struct conn *c, size_t old_cap)
 {
 	if (c->ops->is_always_read) return;
+	ASSERT(c->net->input.saved_bytes >= old_cap);
 	c->net->input.saved_bytes = c->net->input.saved_bytes - old_cap + c->in_cap;
 	if (c->claim && c->claim->is_granted) claim_set_reserved(c->claim, claim_missing_bytes(c->claim));
 }
@@ -126,6 +128,7 @@ static void account_grant_waiting(struct input_account *account)
 		struct conn *c = claim->conn;
 		if (!claim_can_be_granted(claim)) return;
 
+		ASSERT(!claim->is_granted && c->net->input.waiting_count > 0);
 		list_remove(first);
 		list_push_back(&account->granted, first);
 		c->net->input.waiting_count--;

@@ -26,13 +26,12 @@ static bool affiliation_is_stored(const struct affiliation *a)
 	return a->kind == AFFILIATION_STREAMS || a->kind == AFFILIATION_RESOLVER;
 }
 
-/* The node that carries a bridged route may not know the frame. It has compared both ids with its own. */
+/* The node that carries a bridged route has compared both ids with its own. */
 void affiliation_write(struct route *r)
 {
 	uint8_t bytes[AFFILIATION_BYTES];
 	const struct slice body = route_affiliation_encode(bytes, &r->cluster->affiliation);
-	if (r->version >= PROTOCOL_VERSION_AFFILIATION && !route_is_bridged(r))
-		route_write(r, ROUTE_AFFILIATION, &body, 1);
+	if (!route_is_bridged(r)) route_write(r, ROUTE_AFFILIATION, &body, 1);
 }
 
 /* ---- nodes of other clusters ---- */

@@ -91,7 +91,7 @@ static void bridge_forward(struct route *from, const struct route_bridge *b)
 {
 	struct cluster *c = from->cluster;
 	struct route *to = route_find_direct(c, b->node_id, from->channel);
-	if (!to || to == from || to->version < PROTOCOL_VERSION_BRIDGE) {
+	if (!to || to == from) {
 		bridge_reject(from, b);
 		return;
 	}

@@ -124,7 +124,6 @@ struct route {
 	struct io_addr listens; /* where other nodes can connect to it */
 	bool is_lame, has_no_jetstream;
 	bool has_good_status; /* it has sent a good OCSP status of its certificate */
-	uint16_t version;     /* 0: not known yet */
 	struct affiliation affiliation;
 	bool has_links;         /* CLUSTER_RAFT: it has sent ROUTE_LINKS */
 	struct far_link *links; /* owned */
@@ -158,6 +157,7 @@ void route_accept(struct cluster *c, struct io_stream *s);
 void route_connect(struct dialer *d, const struct io_addr *addr);
 void route_close(struct route *r, const char *why);
 void route_close_flushed(struct route *r, const char *why); /* after pending output is written */
+bool route_is_wanted(const struct route *r, const struct cluster_contact *contact); /* by cluster_host.on_contact */
 /* Closes the route soon unless the other side answers: it may be the rest of a connection that the node has lost. */
 void route_probe(struct route *r);
 /* Returns the open route to a node, or NULL. */
@@ -297,7 +297,6 @@ void unsent_count_as_dropped(struct route *r); /* when an open route closes, bef
 
 /* Counts a message that was just written. Returns the queue for which its publisher should wait, or NULL. */
 struct congestion *credits_use(struct route *r, unsigned window, size_t bytes);
-bool credits_are_understood(const struct route *r);
 void credits_write(struct route *r, enum route_frame_kind kind, unsigned window, uint64_t bytes);
 void credits_on_data(struct route *r); /* before the owner gets the frame */
 void credits_on_frame(struct route *r, const struct route_frame *f);

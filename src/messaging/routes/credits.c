@@ -41,15 +41,9 @@ struct route_credits {
 	uint64_t sent_ns, received_ns; /* of the last CREDIT */
 };
 
-bool credits_are_understood(const struct route *r)
-{
-	/* A node in between would close its route at a frame that it does not know. */
-	if (route_is_bridged(r) && r->bridge.carrier->version < PROTOCOL_VERSION_CREDITS) return false;
-	return r->version >= PROTOCOL_VERSION_CREDITS;
-}
-
 void credits_write(struct route *r, enum route_frame_kind kind, unsigned window, uint64_t bytes)
 {
+	ASSERT(window < ROUTE_WINDOW_COUNT + (kind == ROUTE_CREDIT ? ROUTE_HOLD_COUNT : 0));
 	buf_clear(&r->cluster->body);
 	route_credit_append(&r->cluster->body, &(struct route_credit) { (uint8_t)window, bytes });
 	route_write_body(r, kind);
@@ -101,8 +95,9 @@ static struct route_credits *credits_get(struct route *r)
 
 struct congestion *credits_use(struct route *r, unsigned window, size_t bytes)
 {
-	if (!credits_are_understood(r)) return NULL;
+	ASSERT(window < ROUTE_WINDOW_COUNT);
 	struct credit_out *out = &credits_get(r)->out[window];
+	ASSERT(out->used_bytes - out->reported_bytes < USED_STEP_BYTES); /* else the receiver may never grant more */
 	const bool had_room = out->used_bytes < out->limit_bytes;
 	out->used_bytes += MESSAGE_COST_BYTES + bytes;
 	if (had_room && out->used_bytes >= out->limit_bytes) out->exhausted_ns = io_now_ns(r->cluster->io);
@@ -130,8 +125,13 @@ void cluster_slow_sender(struct cluster *c, struct congestion *queue)
 
 static void credit_send(struct route_credits *credits, unsigned window)
 {
+	const struct credit_in *in = &credits->in[window];
+	ASSERT(in->grant_bytes >= GRANT_BYTES_MIN && in->grant_bytes <= GRANT_BYTES_MAX);
+	ASSERT(in->is_withheld ? io_timer_is_armed(&credits->poll)
+			       : !in->watch.queue); /* a withheld one is granted later */
+
 	credits->sent_ns = io_now_ns(credits->route->cluster->io);
-	credits_write(credits->route, ROUTE_CREDIT, window, credits->in[window].limit_bytes);
+	credits_write(credits->route, ROUTE_CREDIT, window, in->limit_bytes);
 }
 
 static void credits_poll(struct io_timer *t)

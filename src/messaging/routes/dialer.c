@@ -209,6 +209,13 @@ const char *cluster_missing_route(const struct cluster *c, uint16_t *port)
 	return NULL;
 }
 
+bool cluster_has_tried_routes(const struct cluster *c)
+{
+	LIST_EACH (at, &c->dialers)
+		if (!CONTAINER_OF(at, struct dialer, link)->has_tried) return false;
+	return true;
+}
+
 void dialer_found_self(struct dialer *d)
 {
 	struct cluster *c = d->cluster;

@@ -144,12 +144,10 @@ static struct msg_trace_peer route_trace_peer(const struct route *r)
 	return (struct msg_trace_peer) { MSG_TRACE_ROUTE, 0, slice_of_str(r->node_name) };
 }
 
-static bool route_can_trace(const struct route *r) { return r->version >= PROTOCOL_VERSION_LEAF; }
-
 static bool forward_deliver_traced(struct sink *sink, struct sub *s, const struct msg *m)
 {
 	const struct route *r = CONTAINER_OF(sink, struct route, sink);
-	return msg_trace_may_hop(m, route_trace_peer(r), route_can_trace(r)) && forward_deliver(sink, s, m);
+	return msg_trace_may_hop(m, route_trace_peer(r), true) && forward_deliver(sink, s, m);
 }
 
 /* Sends the message to the node of the first pick, with the queues of all later picks of that node. */
@@ -164,7 +162,7 @@ static void forward_send(struct cluster *c, const struct forward_pick *first, co
 		.header = m->header,
 		.payload = m->payload,
 		.audience = m->audience,
-		.leaf_cluster = r->version >= PROTOCOL_VERSION_LEAF ? message_leaf_cluster(m) : SLICE_NULL,
+		.leaf_cluster = message_leaf_cluster(m),
 	};
 	struct buf mark = { 0 }; /* for the leaf connections of that node */
 	buf_clear(&c->queues);
@@ -193,8 +191,8 @@ static void forward_send(struct cluster *c, const struct forward_pick *first, co
 	}
 	struct buf traced_header = { 0 };
 	if (m->trace) {
-		out.header = msg_trace_hop(m, route_trace_peer(r), route_can_trace(r), &traced_header);
-		if (route_can_trace(r)) out.trace_account = m->trace->home->name;
+		out.header = msg_trace_hop(m, route_trace_peer(r), true, &traced_header);
+		out.trace_account = m->trace->home->name;
 	}
 	buf_clear(&c->body);
 	route_message_append(&c->body, &out);

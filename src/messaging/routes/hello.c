@@ -37,8 +37,8 @@ void hello_write(struct route *r)
 	struct cluster *c = r->cluster;
 	const struct conf *conf = c->host.conf;
 	const struct dialer *d = r->dialer;
-	struct io_addr bound;
-	listener_addr(&c->listener, &bound);
+	struct io_addr bound = { 0 };
+	if (c->listener.inner) listener_addr(&c->listener, &bound);
 	struct route_hello h = {
 		.channel = (uint16_t)r->channel,
 		.cluster = slice_of_str(conf->cluster.name),
@@ -167,12 +167,21 @@ static bool hello_is_admitted(const struct route *r, const struct route_hello *h
 	return why->n == 0;
 }
 
+static bool hello_is_wanted(const struct route *r, const struct route_hello *h)
+{
+	return !r->is_accepted ||
+	       route_is_wanted(r, &(struct cluster_contact) { h->node_name, h->version, SLICE_NULL });
+}
+
 /* Returns false, with the reason in `why`, if the other node cannot be in a cluster with this one. */
 static bool hello_is_acceptable(struct route *r, const struct route_hello *h, struct buf *why)
 {
 	struct cluster *c = r->cluster;
 	struct route *same_name = hello_same_name(c, h);
-	if (same_name || slice_eq(h->node_name, c->host.info.server_name))
+	if (h->version < PROTOCOL_VERSION)
+		buf_printf(
+			why, "node %.*s runs a version before 0.6.0. " CLUSTER_UPGRADE_WAYS, SLICE_FMT(h->node_name));
+	else if (same_name || slice_eq(h->node_name, c->host.info.server_name))
 		buf_printf(why, "the cluster has another node with the name \"%.*s\" (server_name)",
 			SLICE_FMT(h->node_name));
 	else if (h->channel >= CLUSTER_CHANNELS)
@@ -233,7 +242,6 @@ static void hello_keep(struct route *r, const struct route_hello *h)
 	mem_free(r->node_id);
 	r->node_id = text_copy(h->node_id);
 	r->node_name = text_copy(h->node_name);
-	r->version = h->version;
 	r->listens = (struct io_addr) { .port = h->port };
 	struct slice host = h->host.n ? h->host : slice_of_str(r->addr.host);
 	memcpy(r->listens.host, host.p, size_min(host.n, sizeof r->listens.host - 1));
@@ -273,12 +281,13 @@ void hello_on_frame(struct route *r, struct slice body)
 	if (r->is_accepted && !route_is_bridged(r) && h.channel < CLUSTER_CHANNELS)
 		r->channel = (enum cluster_channel)h.channel;
 	if (!is_compatible) {
-		buf_printf(&why,
-			"incompatible versions: one node speaks %u to %u, the other %u to %u; upgrade the older one",
-			h.version_oldest, h.version, PROTOCOL_VERSION_OLDEST, PROTOCOL_VERSION);
+		buf_printf(&why, "incompatible versions: one node speaks %u to %u, the other %u; upgrade the older one",
+			h.version_oldest, h.version, PROTOCOL_VERSION);
 		route_refuse(r, REFUSED_OTHER, buf_str(&why));
 	} else if (hello_is_admitted(r, &h, &why) && affiliation_is_foreign(r, h.node_id)) {
 		affiliation_refuse_hello(r, &h);
+	} else if (why.n == 0 && !hello_is_wanted(r, &h)) {
+		route_close(r, "it is not needed");
 	} else if (why.n || !hello_is_acceptable(r, &h, &why)) {
 		route_refuse(r, REFUSED_OTHER, buf_str(&why));
 	} else if (hello_is_duplicate(r, &h)) {

@@ -17,6 +17,8 @@ enum {
 	ALLOWANCE_BITS = 38, /* it counts in SHARE_BYTES */
 	TAG_BITS = 24,
 };
+_Static_assert(ROUTE_HOLD_COUNT % HOLDS_EACH_ACCOUNT == 0, "each account has a whole group of holds");
+_Static_assert((uint64_t)1 << (ALLOWANCE_BITS + TAG_BITS) <= ROUTE_CREDIT_BYTES_MAX, "both fit into a CREDIT");
 #define ALLOWANCE_MASK (((uint64_t)1 << ALLOWANCE_BITS) - 1)
 #define POLL_NS MILLIS(2)
 #define REPEAT_NS MILLIS(500)
@@ -107,8 +109,11 @@ void holds_route_closed(struct route *r)
 
 void holds_on_credit(struct route *r, const struct route_credit *credit)
 {
+	ASSERT(credit->window >= ROUTE_WINDOW_COUNT);
 	struct route_holds *holds = holds_get(r);
 	struct hold_out *out = &holds->out[credit->window - ROUTE_WINDOW_COUNT];
+	ASSERT(holds->held_out_count >= out->is_held && holds->held_out_count <= ROUTE_HOLD_COUNT);
+
 	holds->held_out_count -= out->is_held;
 	out->is_held = credit->bytes > 0;
 	holds->held_out_count += out->is_held;
@@ -130,6 +135,9 @@ void holds_slow_publisher(struct route *r, struct slice account, const struct ms
 static void hold_send(struct route *r, unsigned number)
 {
 	struct hold_in *in = &r->holds->in[number];
+	ASSERT(in->tag >> TAG_BITS == 0);
+	ASSERT(in->is_held || !in->watch.queue); /* a released hold takes no share of a queue */
+
 	in->sent_ns = io_now_ns(r->cluster->io);
 	const uint64_t value = (uint64_t)in->tag << ALLOWANCE_BITS | u64_min(1 + in->allowance, ALLOWANCE_MASK);
 	credits_write(r, ROUTE_CREDIT, ROUTE_WINDOW_COUNT + number, in->is_held ? value : 0);
@@ -169,7 +177,7 @@ void holds_on_congestion(struct route *r, const struct route_message *m, struct 
 {
 	/* Holds that wait for each other would never stall. */
 	if (queue->kind != CONGESTION_OF_SITE || queue->ops == &hold_ops) return;
-	if (!credits_are_understood(r) || !congestion_needs_wait(queue)) return;
+	if (!congestion_needs_wait(queue)) return;
 
 	struct route_holds *holds = holds_get(r);
 	const unsigned number = hold_number(m->account, m->to.n ? m->to : m->subject);

@@ -24,7 +24,6 @@ static void interest_send(struct cluster_account *a, const struct route_interest
 {
 	struct cluster *c = a->cluster;
 	struct route_interest sent = *i;
-	const unsigned guards_version = i->leaf == SUB_NO_LEAF ? PROTOCOL_VERSION_GUARDS : PROTOCOL_VERSION_LEAF_GUARDS;
 	if (i->account.n > UINT16_MAX || i->subject.n > UINT16_MAX || i->queue.n > UINT16_MAX) {
 		diag_warn_seldom(c->diag,
 			"The subscription to \"%.*s\" gets no messages from other nodes: its subject, queue or account "
@@ -34,12 +33,11 @@ static void interest_send(struct cluster_account *a, const struct route_interest
 		return;
 	}
 	if (!interest_may_pass(a, CLUSTER_IMPORT, i->subject)) sent.count = 0;
+	if (i->guards.n > UINT16_MAX) sent.guards = SLICE_NULL;
 	LIST_EACH (at, &c->routes) {
 		struct route *r = CONTAINER_OF(at, struct route, link);
 		if (r->state != ROUTE_OPEN || r->channel != CLUSTER_MESSAGES) continue;
-		if (i->leaf != SUB_NO_LEAF && r->version < PROTOCOL_VERSION_LEAF) continue;
 		if (c->replay_to && c->replay_to != r) continue;
-		sent.guards = r->version >= guards_version && i->guards.n <= UINT16_MAX ? i->guards : SLICE_NULL;
 		buf_clear(&c->body);
 		route_interest_append(&c->body, &sent);
 		route_write_body(r, ROUTE_INTEREST);

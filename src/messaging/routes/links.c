@@ -31,10 +31,7 @@ bool links_is_heard(const struct cluster *c, struct slice node_id)
 	return r && r->silent_ticks < LATE_TICKS;
 }
 
-static bool route_carries_links(const struct route *r)
-{
-	return r->state == ROUTE_OPEN && r->channel == CLUSTER_RAFT && r->version >= PROTOCOL_VERSION_BRIDGE;
-}
+static bool route_carries_links(const struct route *r) { return r->state == ROUTE_OPEN && r->channel == CLUSTER_RAFT; }
 
 static void links_send(struct route *r)
 {
@@ -103,9 +100,8 @@ void links_route_opened(struct route *r)
 static bool link_is_missed_by(const struct cluster *c, struct slice node_id, struct slice other_id)
 {
 	if (slice_eq(node_id, c->host.info.server_id)) return !link_works(c, other_id, SILENT_TICKS);
-	const struct route *r = route_find(c, node_id, CLUSTER_RAFT), *other = route_find(c, other_id, CLUSTER_RAFT);
-	bool is_announced = !other || route_carries_links(other); /* links to older versions are not */
-	return r && r->has_links && is_announced && !far_link_find(r, other_id);
+	const struct route *r = route_find(c, node_id, CLUSTER_RAFT);
+	return r && r->has_links && !far_link_find(r, other_id);
 }
 
 bool cluster_link_is_broken(const struct cluster *c, struct slice node_id, struct slice other_id)

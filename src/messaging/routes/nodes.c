@@ -127,8 +127,7 @@ void nodes_update_urls(struct cluster *c)
 static void nodes_announce_websocket(struct route *to)
 {
 	struct cluster *c = to->cluster;
-	if (c->host.websocket.port == 0 || c->host.conf->cluster.no_advertise || to->version < PROTOCOL_VERSION_LEAF)
-		return;
+	if (c->host.websocket.port == 0 || c->host.conf->cluster.no_advertise) return;
 	buf_clear(&c->body);
 	route_node_append(&c->body, &(struct route_node) { .node_id = c->host.info.server_id,
 					    .host = slice_of_str(c->host.websocket.host),

@@ -98,7 +98,7 @@ static bool is_node_id(struct slice s) { return s.n && s.n <= NODE_ID_BYTES_MAX 
 void route_hello_append(struct buf *to, const struct route_hello *h)
 {
 	put_u16(to, PROTOCOL_VERSION);
-	put_u16(to, PROTOCOL_VERSION_OLDEST);
+	put_u16(to, PROTOCOL_VERSION); /* the oldest one that it speaks */
 	put_u16(to, h->channel);
 	put_text(to, h->cluster);
 	put_text(to, h->node_id);
@@ -116,7 +116,7 @@ bool route_hello_decode(struct slice body, struct route_hello *h, bool *is_compa
 	struct fields f = { .left = body };
 	*h = (struct route_hello) { .version = take_u16(&f) };
 	h->version_oldest = take_u16(&f);
-	*is_compatible = h->version >= PROTOCOL_VERSION_OLDEST && h->version_oldest <= PROTOCOL_VERSION;
+	*is_compatible = h->version_oldest <= PROTOCOL_VERSION;
 	if (f.is_bad || !*is_compatible) return !f.is_bad;
 	h->channel = take_u16(&f);
 	h->cluster = take_text(&f);

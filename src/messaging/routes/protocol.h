@@ -15,17 +15,11 @@
 
 #include "thebes/base.h"
 #include "thebes/cluster_affiliation.h"
+#include "thebes/cluster_contact.h"
 #include "thebes/router.h"
 
 enum {
-	PROTOCOL_VERSION = 6,             /* of this program */
-	PROTOCOL_VERSION_AFFILIATION = 6, /* the first one with ROUTE_AFFILIATION */
-	PROTOCOL_VERSION_CREDITS = 6,     /* the first one with ROUTE_USED and ROUTE_CREDIT */
-	PROTOCOL_VERSION_LEAF_GUARDS = 5, /* the first one with guards of the interest of leaf connections */
-	PROTOCOL_VERSION_GUARDS = 4,      /* the first one with the guards of interest */
-	PROTOCOL_VERSION_LEAF = 3,        /* the first one with leaf connections, traces and ROUTE_WEBSOCKET */
-	PROTOCOL_VERSION_BRIDGE = 2,      /* the first one with ROUTE_LINKS and ROUTE_BRIDGE */
-	PROTOCOL_VERSION_OLDEST = 1,      /* the oldest one that it can speak */
+	PROTOCOL_VERSION = CLUSTER_PROTOCOL_VERSION,
 	FRAME_HEADER_BYTES = 12,
 	FRAME_BODY_BYTES_MAX = INT32_MAX,
 	HELLO_BODY_BYTES_MAX = 16 * 1024, /* for frames before the route is open */
@@ -93,7 +87,7 @@ struct route_hello {
 	uint16_t client_port; /* 0: clients are not told */
 };
 void route_hello_append(struct buf *to, const struct route_hello *h);
-/* Decodes only the versions if the sender speaks no version of this program: then *is_compatible is false. */
+/* Decodes only the versions if the sender speaks only later ones: then *is_compatible is false. */
 must_check bool route_hello_decode(struct slice body, struct route_hello *h, bool *is_compatible);
 
 enum refusal {

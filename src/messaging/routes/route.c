@@ -303,6 +303,12 @@ static size_t route_read_preamble(struct route *r, struct slice in)
 	return PREAMBLE_BYTES;
 }
 
+bool route_is_wanted(const struct route *r, const struct cluster_contact *contact)
+{
+	struct cluster *c = r->cluster;
+	return !c->host.on_contact || c->host.on_contact(c, contact, r->channel);
+}
+
 /* Returns the reason why the greeting is not one of a node that this one can connect to, or NULL. */
 static const char *greeting_error(const struct route *r, const struct wire_info *info, struct buf *why)
 {
@@ -312,6 +318,8 @@ static const char *greeting_error(const struct route *r, const struct wire_info 
 			SLICE_FMT(info->version));
 	else if (info->route_version == 0)
 		buf_append_str(why, "it is a port for clients, not for other nodes (cluster.listen)");
+	else if (info->route_version < PROTOCOL_VERSION)
+		buf_printf(why, "it runs version %.*s. " CLUSTER_UPGRADE_WAYS, SLICE_FMT(info->thebes));
 	else if (info->tls_required != has_tls)
 		buf_printf(why, "cluster.tls is configured only on %s", has_tls ? "this node" : "the other node");
 	return why->n ? buf_str(why) : NULL;
@@ -322,7 +330,10 @@ static void route_on_greeting(struct route *r, const struct wire_info *info)
 	struct cluster *c = r->cluster;
 	struct buf why = { 0 };
 	const char *error = greeting_error(r, info, &why);
-	if (error) {
+	const struct cluster_contact contact = { info->server_name, info->route_version, info->thebes };
+	if (info->route_version && !route_is_wanted(r, &contact)) {
+		route_close(r, "it is not needed");
+	} else if (error) {
 		route_close(r, error);
 	} else if (slice_eq(info->server_id, c->host.info.server_id)) {
 		dialer_found_self(r->dialer);
@@ -339,7 +350,6 @@ static void route_on_greeting(struct route *r, const struct wire_info *info)
 			dialers_forget_node(c, info->server_id);
 		} else {
 			r->node_id = text_copy(info->server_id);
-			r->version = (uint16_t)u64_min((uint64_t)info->route_version, UINT16_MAX);
 			route_enter(r, ROUTE_HELLO_WAIT);
 			const char *names[NET_ADDRS_MAX];
 			if (c->tls)

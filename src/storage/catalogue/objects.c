@@ -198,8 +198,6 @@ static void secrets_split(const struct object_kind *kind, json_t *fields, struct
 
 static bool object_change_check(const struct catalogue *catalogue, const struct object_change *c, struct js_error *e)
 {
-	const char *refusal = log_format_level_refusal(catalogue->groups->log, OBJECTS_FORMAT_LEVEL);
-	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 	if (!object_kind_find(catalogue, c->kind))
 		return js_error_set(e, JS_OBJECT_KIND, "%.*s", SLICE_FMT(slice_first(c->kind, OBJECT_KIND_BYTES_MAX)));
 	return object_name_is_valid(c->name, OBJECT_NAME_BYTES_MAX) ||

@@ -4,8 +4,7 @@
  *   created u64 | request id u64 | is restricted u8 | is application u8 | 7 × length u16 |
  *   name | account | hash | the four lists of stations
  *
- * From format level 6, `is application` is 1 + enum auth_view for a viewer, and the first list has its stations. Earlier
- * versions refuse such a row.
+ * For a viewer, `is application` is 1 + enum auth_view, and the first list has its stations.
  *
  * Each user is one value, under the key 'u' + name. The kinds of records are enum catalogue_user_change. */
 #ifndef THEBES_CATALOGUE_USERS_INTERNAL_H

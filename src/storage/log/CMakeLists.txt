@@ -11,7 +11,7 @@ thebes_module(log
 		state/state_lmdb_child.c state/state_repair.c state/state_spool.c state/batch_file.c
 		encryption/keys.c encryption/files.c encryption/values.c encryption/convert.c
 		recovery/recover.c recovery/recover_slots.c recovery/recover_state.c recovery/recover_installs.c
-		recovery/create_store.c recovery/replay.c recovery/replay_entries.c recovery/partial.c
+		recovery/create_store.c recovery/raise.c recovery/replay.c recovery/replay_entries.c recovery/partial.c
 		recovery/recover_place.c recovery/orphans.c recovery/check.c recovery/check_index.c recovery/disprove.c
 	DEPS base io cipher diag
 	PRIVATE_DEPS PkgConfig::LMDB

@@ -90,7 +90,6 @@ void identity_file_encode(const struct identity *i, uint8_t out[IDENTITY_FILE_BY
 	identity_encode(i, out);
 	if (!i->is_encrypted) return;
 	memcpy(out + AT_WRAPPED_KEY, i->wrapped_key, sizeof i->wrapped_key);
-	ASSERT(i->key_rounds == 0 || i->id.format_level >= CIPHER_ROUNDS_FORMAT_LEVEL);
 	le32_put(out + AT_ROUNDS, i->key_rounds);
 	le32_put(out + AT_KEY_CRC, identity_key_crc(out));
 }
@@ -102,8 +101,7 @@ enum err identity_file_decode(struct slice in, struct identity *out)
 	if (in.n < AT_END || le32_get(in.p + AT_KEY_CRC) != identity_key_crc(in.p)) return ERR_CORRUPT;
 	memcpy(out->wrapped_key, in.p + AT_WRAPPED_KEY, sizeof out->wrapped_key);
 	out->key_rounds = identity_file_has_rounds(in.p) ? le32_get(in.p + AT_ROUNDS) : 0;
-	const uint32_t rounds_max = out->id.format_level >= CIPHER_ROUNDS_FORMAT_LEVEL ? CIPHER_ROUNDS_MAX : 0;
-	return out->key_rounds <= rounds_max ? OK : ERR_CORRUPT;
+	return out->key_rounds <= CIPHER_ROUNDS_MAX ? OK : ERR_CORRUPT;
 }
 
 uint64_t identity_store_low(const struct identity *i) { return le64_get(i->id.store_uuid); }

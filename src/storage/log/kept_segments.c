@@ -15,7 +15,7 @@ bool kept_segments_are_worth_it(const struct log_group *g)
 	const struct log *l = g->log;
 	struct log_group_info info;
 	log_group_info(g, &info);
-	return log_identity(l)->format_level >= LOG_KEEP_FORMAT_LEVEL && !g->doubt && g->generation <= UINT32_MAX &&
+	return !g->doubt && g->generation <= UINT32_MAX &&
 	       info.stored_bytes >= l->options.segment_bytes_max / PART_WORTH_KEEPING;
 }
 

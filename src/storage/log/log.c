@@ -204,7 +204,6 @@ static void adopt_done(struct io_job *job)
 			diag_line(l->diag, DIAG_INFO, "log store %s has format level %u now", a->dir,
 				a->identity.id.format_level);
 		l->identity = a->identity;
-		scrub_level_raised(l);
 		for (struct list *node; (node = list_pop_front(&a->reqs)) != NULL;) {
 			struct log_req *req = CONTAINER_OF(node, struct log_req, link);
 			req->done(req);
@@ -224,9 +223,7 @@ static void identity_rewrite(struct log *l, const struct log_identity *id, unsig
 	a->identity = l->identity;
 	a->identity.counter += !repaired_copies;
 	a->repaired_copies = repaired_copies;
-	a->identity.has_left_level_5 |= l->identity.id.format_level == 5 && id->format_level > 5;
 	a->identity.id = *id;
-	if (!repaired_copies) (void)encryption_stretch(l->encryption, &a->identity);
 	list_init(&a->reqs);
 	l->adopting = a;
 	log_job(l, IO_POOL_DISK, &a->job);
@@ -246,8 +243,6 @@ void log_raise_format_level(struct log *l, unsigned level)
 	id.format_level = level;
 	identity_rewrite(l, &id, 0);
 }
-
-bool log_has_left_level_5(const struct log *l) { return l->identity.has_left_level_5; }
 
 enum err log_adopt_cluster(struct log *l, const uint8_t uuid[16], struct log_req *req)
 {

@@ -445,14 +445,9 @@ static struct segment_range lost_range(const struct log_group *g)
 	return lost;
 }
 
-static bool is_only_applied_damaged(const struct log_group *g)
+bool log_group_has_only_applied_damage(const struct log_group *g)
 {
 	return g->doubt && g->is_only_applied_damaged && !(g->doubt & DOUBT_STATE);
-}
-
-bool log_group_records_applied_only(const struct log_group *g)
-{
-	return is_only_applied_damaged(g) && g->log->identity.id.format_level >= DOUBT_APPLIED_FORMAT_LEVEL;
 }
 
 void log_group_info(const struct log_group *g, struct log_group_info *out)
@@ -479,7 +474,7 @@ void log_group_info(const struct log_group *g, struct log_group_info *out)
 		.doubt_votes_only = g->doubt && !(g->doubt & DOUBT_ENTRIES),
 		.damaged_from = g->damaged.from,
 		.damaged_to = g->damaged.to,
-		.is_only_applied_damaged = is_only_applied_damaged(g),
+		.is_only_applied_damaged = log_group_has_only_applied_damage(g),
 		.has_missing = g->missing.count > 0,
 		.checkpointed_index = g->checkpointed_index,
 		.applied_seq = log_group_seq_at(g, u64_min(g->applied_index, g->last_index)),
@@ -529,7 +524,7 @@ void log_group_record_doubt(struct log_group *g)
 		.index = g->doubt_from,
 		.term = (g->doubt & (DOUBT_VOTE | DOUBT_ENTRIES)) | (is_checkpointed ? DOUBT_CHECKPOINTED : 0u) |
 			(g->is_end_lost ? DOUBT_ENDLESS : 0u) |
-			(log_group_records_applied_only(g) ? DOUBT_APPLIED_ONLY : 0u),
+			(log_group_has_only_applied_damage(g) ? DOUBT_APPLIED_ONLY : 0u),
 		.commit = g->commit_index,
 		.seq_last = g->seq_bound = u64_max(g->seq_bound, g->last_seq),
 	};
@@ -539,7 +534,7 @@ void log_group_record_doubt(struct log_group *g)
 
 bool log_group_has_unrecorded_doubt(const struct log_group *g)
 {
-	if (g->replay.is_recorded_applied_only && !is_only_applied_damaged(g)) return true;
+	if (g->replay.is_recorded_applied_only && !log_group_has_only_applied_damage(g)) return true;
 	return !(g->doubt & DOUBT_RECORDED) || (g->recorded_doubt_to && lost_range(g).to == 0);
 }
 

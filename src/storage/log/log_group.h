@@ -18,8 +18,6 @@ enum {                           /* reasons why a group is in doubt (S7) */
 	DOUBT_APPLIED_ONLY = 64, /* only in a DOUBT record: see is_only_applied_damaged */
 };
 
-enum { DOUBT_APPLIED_FORMAT_LEVEL = 5 }; /* of DOUBT_APPLIED_ONLY and TABLE_APPLIED_ONLY */
-
 /* The reason of log_doubt_lost_end. A DOUBT record has the text, and a table the flag TABLE_OLDER_COPY. */
 #define DOUBT_OLDER_COPY_REASON "the store is an older copy, and lacks what was stored after the copy was made"
 
@@ -122,8 +120,8 @@ void log_group_record_doubt(struct log_group *g);
 /* Returns true if the doubt is not recorded yet, or if its record covers only checkpointed entries and more is in
  * doubt. */
 bool log_group_has_unrecorded_doubt(const struct log_group *g);
-/* Returns true if records and tables may say that only applied entries of the group are damaged. */
-bool log_group_records_applied_only(const struct log_group *g);
+/* Returns true if only applied entries of the group are damaged. */
+bool log_group_has_only_applied_damage(const struct log_group *g);
 /* Records that groups with unknown ids may be missing (log_may_miss_groups). */
 void log_record_missing_groups(struct log *l);
 /* Puts the group in doubt after a read or a copy found that checkpointed entries are damaged. */

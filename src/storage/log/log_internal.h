@@ -128,7 +128,6 @@ void log_note_deleted_group(struct log *l, uint64_t id, uint64_t use); /* `use` 
 /* Writes these copies of the identity again (bits 0 and 1). It must not be being written. */
 void log_repair_identity(struct log *l, unsigned copies);
 void scrub_stop(struct log *l); /* the log closes */
-void scrub_level_raised(struct log *l);
 void scrub_free(struct log *l);
 struct log_group *log_group_new(struct log *l, uint64_t id);
 void log_group_free(struct log_group *g);

@@ -287,6 +287,7 @@ void operator_leave(struct io *io, struct diag *diag, const struct leave_options
 	struct leave *l = NEW(struct leave);
 	*l = (struct leave) { .io = io, .diag = diag, .options = options, .timer.fire = leave_step };
 	const struct log_options log_options = { .dir = options->dir,
+		.may_raise_member = options->accepts_loss,
 		.state = options->state,
 		.fatal = leave_on_fatal,
 		.fatal_arg = l,

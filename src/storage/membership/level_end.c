@@ -12,6 +12,7 @@
 #define END_KIND SLICE("level_end")
 #define END_ACCOUNT SLICE("$SYS")
 #define END_NAME SLICE("5")
+#define END_CHECK_INTERVAL_NS MILLIS(20) /* sinks wait for the end */
 
 object_check_fn level_end_check;
 bool level_end_check(struct slice name, const json_t *fields, struct js_error *e)
@@ -36,27 +37,15 @@ bool level_end_is_due(const struct log *log, const struct catalogue *catalogue)
 	return log_has_left_level_5(log) && !object_find(catalogue, END_KIND, END_ACCOUNT, END_NAME);
 }
 
-static bool peers_have_left_level_5(const struct peers *peers)
-{
-	LIST_EACH (at, &peers->nodes) {
-		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
-		if (p->is_up && p->levels.store == 5) return false;
-	}
-	return true;
-}
-
 /* After a failure the next check proposes it again. */
 static void level_end_on_stored(struct object_req *r)
 {
 	CONTAINER_OF(r, struct upgrade, end_req)->is_storing_end = false;
 }
 
-/* A node at level 5 still sends old keys, so the end must be later than its messages. */
-void level_end_propose(struct upgrade *u)
+static void level_end_propose(struct upgrade *u)
 {
 	struct buf json = { 0 };
-	if (u->is_storing_end || !catalogue_is_leader(u->catalogue) || (u->peers && !peers_have_left_level_5(u->peers)))
-		return;
 	buf_printf(&json, "{\"next_group\":%llu}", (unsigned long long)catalogue_next_group(u->catalogue));
 	const struct object_change change = {
 		.kind = END_KIND, .account = END_ACCOUNT, .name = END_NAME, .json = buf_slice(&json)
@@ -65,4 +54,18 @@ void level_end_propose(struct upgrade *u)
 	u->end_req.done = level_end_on_stored;
 	object_put(u->catalogue, &change, &u->end_req);
 	buf_deinit(&json);
+}
+
+static void level_end_poll(struct io_timer *t)
+{
+	struct upgrade *u = CONTAINER_OF(t, struct upgrade, end_timer);
+	if (!level_end_is_due(u->log, u->catalogue)) return;
+	if (!u->is_storing_end && catalogue_is_leader(u->catalogue)) level_end_propose(u);
+	io_timer_start(u->io, t, END_CHECK_INTERVAL_NS);
+}
+
+void level_end_start(struct upgrade *u)
+{
+	u->end_timer.fire = level_end_poll;
+	if (level_end_is_due(u->log, u->catalogue)) io_timer_start(u->io, &u->end_timer, 0);
 }

@@ -23,7 +23,7 @@ enum member_message {
 	MESSAGE_SURVEY_ANSWER,    /* the same number; payloads: survey_answer.h */
 	MESSAGE_RECOVER,          /* number: the highest term of any replica */
 	MESSAGE_INSPECT,          /* only for a replica with REPLICA_UNINSPECTED */
-	/* The rest only to binaries of format level 5 or later; payloads: balance/load.h. */
+	/* Payloads of the rest: balance/load.h. */
 	MESSAGE_PROFILE, /* flags: the sender lacks the receiver's */
 	MESSAGE_HOLDS,
 	MESSAGE_LOAD_QUESTION, /* number: of the round */

@@ -76,11 +76,6 @@ static void put_backs_on_object(struct object_watch *w, const struct object *bef
 	put_backs_refresh(CONTAINER_OF(w, struct put_backs, watch));
 }
 
-static bool put_backs_have_level(const struct put_backs *p)
-{
-	return log_identity(p->stations->groups->log)->format_level >= SKIPS_FORMAT_LEVEL;
-}
-
 static void put_backs_log(const struct put_backs *p, const char *label)
 {
 	struct diag *diag = p->stations->diag;
@@ -93,17 +88,9 @@ static void put_backs_log(const struct put_backs *p, const char *label)
 			"sequences "
 			"for it again. If the store was put back since, restart with a new label",
 			label);
-	else if (p->has_level)
+	else
 		diag_line(diag, DIAG_INFO,
 			"JetStream: jetstream.restored \"%s\" is new: the streams that exist skip sequences once",
-			label);
-	else
-		diag_line(diag, DIAG_WARN,
-			"JetStream: jetstream.restored \"%s\" cannot skip sequences at the format level of this store, "
-			"so "
-			"watchers and ordered consumers may miss messages. The streams skip when you run `thebes "
-			"cluster "
-			"finish-upgrade`",
 			label);
 }
 
@@ -114,7 +101,6 @@ void put_backs_init(
 		.catalogue = catalogue,
 		.own = { put_back_label_of(conf), conf->jetstream.restored_skip, UINT64_MAX },
 		.watch = { .kind = PUT_BACK_KIND, .changed = put_backs_on_object } };
-	p->has_level = put_backs_have_level(p);
 	object_watch(catalogue, &p->watch);
 	put_backs_refresh(p);
 	if (p->own.label) put_backs_log(p, conf->jetstream.restored);
@@ -148,11 +134,7 @@ static void put_back_store(struct put_backs *p)
 
 void put_backs_turn_end(struct put_backs *p)
 {
-	if (!p->has_level && put_backs_have_level(p)) {
-		p->has_level = true;
-		put_backs_refresh(p);
-	}
-	if (!p->is_stored && p->has_level && !p->is_storing && catalogue_is_leader(p->catalogue) &&
+	if (!p->is_stored && !p->is_storing && catalogue_is_leader(p->catalogue) &&
 		io_now_ns(p->stations->io) >= p->retry_at_ns)
 		put_back_store(p);
 }

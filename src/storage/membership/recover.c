@@ -388,9 +388,7 @@ static void service_describe(
 	if (damaged->flags & REPLICA_REPAIRING)
 		buf_append_str(text, "is being repaired from the others");
 	else
-		buf_printf(text,
-			"waits for the others. If that lasts, its leader %s may run an older version, and lack the "
-			"messages too: finish upgrading the nodes first",
+		buf_printf(text, "waits for the others. If that lasts, its leader %s may lack the messages too",
 			replica_node_name(m, leader));
 }
 

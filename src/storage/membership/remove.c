@@ -9,8 +9,6 @@
 #include "thebes/js_json.h"
 
 enum { MOVING_ROWS_MAX = 16 };
-/* A leader of an earlier version would leave the catalogue with two voters, and so take no requests. */
-enum { VACANCY_FORMAT_LEVEL = 7 };
 
 /* ---- rows ---- */
 
@@ -155,8 +153,7 @@ static bool member_can_be_removed(const struct membership *m, unsigned number, e
 	const struct catalogue_members *members = catalogue_members(m->catalogue);
 	ASSERT(number < members->count && !members->at[number].is_removed);
 	unsigned others = members->count - (unsigned)__builtin_popcount(members_removed(m)) - 1;
-	const bool may_leave_vacancy = kind == REMOVE_LOST && !member_is_up(m, members->at[number].id) &&
-				       log_identity(m->log)->format_level >= VACANCY_FORMAT_LEVEL;
+	const bool may_leave_vacancy = kind == REMOVE_LOST && !member_is_up(m, members->at[number].id);
 	struct removal_check check = { m, &members->at[number], number, others, may_leave_vacancy, why };
 	if (others + may_leave_vacancy < CLUSTER_NODES_MIN)
 		buf_printf(why, "a cluster needs %d nodes: start a new node first", CLUSTER_NODES_MIN);

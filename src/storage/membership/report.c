@@ -107,7 +107,7 @@ bool membership_stream_is_catching_up(const struct membership *m, const struct c
 	if (g) group_status(g, &s);
 	if (g && (s.state == GROUP_QUARANTINED || s.state == GROUP_BROKEN)) return false;
 	uint64_t leader = relay_leader(m->relay, row->group);
-	/* A leader of an earlier version does not notice missing messages (S29), and is upgraded only when this node is ready. */
+	/* Missing messages (S29) may never come back, if the leader lacks them too. */
 	if (leader) return leader != m->self && !(s.is_incomplete && s.has_caught_up);
 	bool is_behind = !s.has_caught_up || s.in_doubt || s.installing || !status_has_voter(&s, m->self);
 	bool is_only_replica = __builtin_popcount(catalogue_placed_on(&row->placement)) == 1;

@@ -76,8 +76,7 @@ static bool catalogue_commit_is_recorded(struct membership *m)
 	struct log_group *lg = log_group_find(m->log, CATALOGUE_GROUP);
 	struct log_group_info info;
 	log_group_info(lg, &info);
-	if (log_identity(m->log)->format_level < RAFT_HISTORY_FORMAT_LEVEL || info.commit_index == m->recorded_commit)
-		return true;
+	if (info.commit_index == m->recorded_commit) return true;
 	if (info.in_doubt || log_record_commit(lg) != OK) return false;
 	m->recorded_commit = info.commit_index;
 	return true;

@@ -4,7 +4,6 @@
 #include <stdlib.h>
 
 #define SURVEY_WAIT_NS SECONDS(3)
-enum { INSPECTION_FORMAT_LEVEL = 5 };
 
 /* ---- the answer of this node ---- */
 
@@ -40,8 +39,7 @@ static uint64_t replica_flags(const struct membership *m, const struct catalogue
 struct reporting {
 	const struct membership *membership;
 	struct buf *answer;
-	bool names_losses; /* the node that asks can read them */
-	uint64_t group;    /* 0: all */
+	uint64_t group; /* 0: all */
 };
 
 /* `row` is NULL for the catalogue. */
@@ -71,7 +69,7 @@ static bool replica_report_add(void *arg, const struct catalogue_stream *row)
 		r.voters |= (uint64_t)(s.member[i].role == GROUP_VOTER) << i;
 	}
 	struct buf loss = { 0 };
-	if (s.loss && to->names_losses) {
+	if (s.loss) {
 		survey_loss_encode(&loss, s.loss);
 		r.flags |= REPLICA_INSPECTED;
 		r.loss = buf_slice(&loss);
@@ -99,13 +97,10 @@ static bool names_contain(struct slice names, struct slice name)
 
 /* The question has the names of the nodes in the survey. The node that asks may know no members, and this one may still count
  * a node as up that has just failed: so a member is missing unless it is among them. */
-static void survey_answer_make(
-	const struct membership *m, uint64_t requester, const struct relay_msg *question, struct buf *answer)
+static void survey_answer_make(const struct membership *m, const struct relay_msg *question, struct buf *answer)
 {
 	const struct catalogue_members *members = catalogue_members(m->catalogue);
-	struct reporting to = { m, answer,
-		requester == m->self || peers_have_level(m->peers, requester, INSPECTION_FORMAT_LEVEL),
-		question->group };
+	struct reporting to = { m, answer, question->group };
 	struct slice offline = SLICE_NULL;
 	struct buf removed = { 0 };
 	for (unsigned i = 0; i < members->count; i++) {
@@ -127,7 +122,7 @@ static void survey_answer_make(
 void survey_on_question(struct membership *m, const struct relay_msg *in)
 {
 	struct buf answer = { 0 };
-	survey_answer_make(m, in->from, in, &answer);
+	survey_answer_make(m, in, &answer);
 	(void)relay_send_to(m->relay, in->from,
 		&(struct relay_msg) { .kind = RELAY_MEMBERSHIP,
 			.what = MESSAGE_SURVEY_ANSWER,
@@ -234,7 +229,7 @@ static void survey_ask(
 		.number = s->inquiry.number,
 		.payload = buf_slice(&names) };
 	for (unsigned i = 1; i < s->node_count; i++) (void)relay_send_to(m->relay, s->nodes[i].id, &question);
-	survey_answer_make(m, m->self, &question, &s->nodes[0].answer);
+	survey_answer_make(m, &question, &s->nodes[0].answer);
 	buf_deinit(&names);
 	inquiry_expect(&s->inquiry, s->node_count, SURVEY_WAIT_NS);
 	inquiry_count_answer(&s->inquiry); /* of this node */

@@ -36,7 +36,7 @@ struct survey {
 
 /* Completes `req` with the result of `conclude`, or with ERR_TIMEOUT if a node does not answer. */
 void survey_start(struct membership *m, survey_fn *conclude, uint64_t argument, struct operator_req *req);
-/* The same with questions about one stream. Nodes of earlier versions report the other groups too. */
+/* The same with questions about one stream. */
 void survey_start_for_group(struct membership *m, survey_fn *conclude, uint64_t group, struct operator_req *req);
 /* Moves *group, zeroed at first, to the next group. Returns false at the end. */
 bool survey_next(const struct survey *s, struct surveyed_group *group);

@@ -22,8 +22,7 @@ enum replica_flag {
 	REPLICA_BUSY = 1 << 6,       /* it is being opened or recovered, or its node does not vote yet */
 	REPLICA_STOPPED = 1 << 7,    /* broken or quarantined */
 	REPLICA_RECOVERING = 1 << 8,
-	REPLICA_UNOPENED = 1 << 9, /* nothing but the group is known */
-	/* The rest only between binaries of format level 5 or later. */
+	REPLICA_UNOPENED = 1 << 9,      /* nothing but the group is known */
 	REPLICA_NO_CANDIDATE = 1 << 10, /* it may grant votes, and may not campaign */
 	REPLICA_REPAIRING = 1 << 11,
 	REPLICA_UNINSPECTED = 1 << 12, /* it can find out what a recovery would lose, and has not yet */

@@ -2,11 +2,9 @@
 #include "thebes/upgrade.h"
 
 #include "thebes/js_json.h"
-#include "thebes/raft_memory.h"
 
 #define ROLLBACK_TIME_NS SECONDS(24 * 3600)
 #define CHECK_INTERVAL_NS MILLIS(250)
-#define END_CHECK_INTERVAL_NS MILLIS(20) /* sinks wait for the end of level 5 */
 
 static unsigned upgrade_level(const struct upgrade *u) { return log_identity(u->log)->format_level; }
 
@@ -47,19 +45,6 @@ static enum obstacle upgrade_obstacles(const struct upgrade *u, struct buf *why)
 	return worst;
 }
 
-/* Returns the name of a node that would begin to refuse messages at the next level; NULL: there is none. */
-static const char *upgrade_full_node(const struct upgrade *u)
-{
-	if (upgrade_level(u) >= MEMORY_FULL_FORMAT_LEVEL) return NULL;
-	if (u->memory && u->memory->pressure != MEMORY_NORMAL) return u->memory->node_name;
-	if (!u->peers) return NULL;
-	LIST_EACH (at, &u->peers->nodes) {
-		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
-		if (p->is_up && p->claims.memory != MEMORY_NORMAL) return p->name;
-	}
-	return NULL;
-}
-
 bool upgrade_finish(struct upgrade *u, struct buf *why)
 {
 	if (upgrade_level(u) == upgrade_target(u)) return true;
@@ -77,11 +62,6 @@ static uint64_t upgrade_deadline_ns(const struct upgrade *u)
 static void upgrade_check(struct io_timer *t)
 {
 	struct upgrade *u = CONTAINER_OF(t, struct upgrade, timer);
-	if (level_end_is_due(u->log, u->catalogue)) {
-		level_end_propose(u);
-		io_timer_start(u->io, t, END_CHECK_INTERVAL_NS);
-		return;
-	}
 	if (upgrade_level(u) == log_format_level_max()) return;
 	struct buf why = { 0 };
 	enum obstacle obstacle = upgrade_obstacles(u, &why);
@@ -92,7 +72,7 @@ static void upgrade_check(struct io_timer *t)
 	if (is_first) u->possible_since_ns = now;
 	/* Only the leader's catalogue is known to have all members. */
 	bool decides = obstacle == UPGRADE_OBSTACLE_NONE && catalogue_is_leader(u->catalogue);
-	if (decides && now >= upgrade_deadline_ns(u) && !upgrade_full_node(u))
+	if (decides && now >= upgrade_deadline_ns(u))
 		log_raise_format_level(u->log, log_format_level_max());
 	else if (is_first)
 		diag_line(u->diag, DIAG_INFO,
@@ -102,16 +82,13 @@ static void upgrade_check(struct io_timer *t)
 	io_timer_start(u->io, t, CHECK_INTERVAL_NS);
 }
 
-/* The level counts as risen when the end of level 5 is stored too. */
 void upgrade_print(struct buf *b, const struct upgrade *u)
 {
 	struct buf why = { 0 };
 	json_begin_object(b, "format");
-	json_put_u64(b, "level", level_end_is_due(u->log, u->catalogue) ? 5 : upgrade_level(u));
+	json_put_u64(b, "level", upgrade_level(u));
 	json_put_u64(b, "level_max", upgrade_target(u));
-	if (upgrade_level(u) < upgrade_target(u) && upgrade_obstacles(u, &why) == UPGRADE_OBSTACLE_NONE &&
-		upgrade_full_node(u))
-		buf_printf(&why, "the memory of node %s is full (see `thebes doctor`)", upgrade_full_node(u));
+	if (upgrade_level(u) < upgrade_target(u)) (void)upgrade_obstacles(u, &why);
 	if (why.n) json_put_text(b, "waits_because", buf_slice(&why));
 	json_end_object(b);
 	buf_deinit(&why);
@@ -123,11 +100,13 @@ void upgrade_init(struct upgrade *u, struct io *io, struct diag *diag, struct lo
 	*u = (struct upgrade) {
 		.io = io, .diag = diag, .log = log, .catalogue = catalogue, .peers = peers, .timer.fire = upgrade_check
 	};
-	if (upgrade_level(u) < log_format_level_max() || level_end_is_due(log, catalogue))
-		io_timer_start(io, &u->timer, 0);
+	if (upgrade_level(u) < log_format_level_max()) io_timer_start(io, &u->timer, 0);
+	level_end_start(u);
 }
 
 void upgrade_deinit(struct upgrade *u)
 {
-	if (u->io) io_timer_stop(u->io, &u->timer);
+	if (!u->io) return;
+	io_timer_stop(u->io, &u->timer);
+	io_timer_stop(u->io, &u->end_timer);
 }

@@ -54,7 +54,7 @@ static void peer_send_status(struct peers *peers, struct peer_node *p)
 	p->sent_level = peers_level(peers);
 	struct peer_status s = {
 		.own = { peers_self(peers), peers->run, p->is_greeted && !peers->is_recording_doubt ? p->sent_block : 0,
-			p->sent_level >= OLDER_COPY_FORMAT_LEVEL ? peers->original_block : 0 },
+			peers->original_block },
 		.claims = peers->claims,
 		.label_digest = peers->label_digest,
 		.receiver_lags = p->id && raft_peer_lags(peers->groups, p->id),
@@ -96,11 +96,7 @@ bool peers_send_raft(void *arg, uint64_t id, const struct slice *parts, unsigned
 		count, is_bulk ? BULK_PENDING_BYTES_MAX : RAFT_PENDING_BYTES_MAX);
 }
 
-bool peers_have_level(void *arg, uint64_t id, unsigned level)
-{
-	const struct peer_node *p = peer_by_id(arg, id);
-	return p && p->levels.binary >= level;
-}
+bool peers_is_connected(void *arg, uint64_t id) { return peer_by_id(arg, id) != NULL; }
 
 /* All false without a route. */
 static struct cluster_backlog peer_backlog(
@@ -398,6 +394,21 @@ static bool peers_have_store(const struct peers *peers, uint64_t id)
 	return id == peers_self(peers);
 }
 
+/* A greeting would make the peer raise its store, and so end its time for a rollback. It is not refused for good, because
+ * another node of its version may still raise it. */
+static bool peer_holds_level_back(struct peers *peers, struct peer_node *p)
+{
+	if (!peer_levels_are_unfinished(p->levels)) return false;
+	if (!p->has_logged_level)
+		diag_line(peers->diag, DIAG_ERROR,
+			"JetStream: node %s is refused: it runs 0.6.0 with format level %u, and this node has level "
+			"%u. "
+			"Stop all such nodes, and then start them with this version",
+			p->name, p->levels.store, peers_level(peers));
+	p->has_logged_level = true;
+	return true;
+}
+
 /* S20. Returns false after refusing the peer. */
 static bool peer_has_usable_level(struct peers *peers, struct peer_node *p)
 {
@@ -406,7 +417,7 @@ static bool peer_has_usable_level(struct peers *peers, struct peer_node *p)
 			peers, p, "its store has a higher format level than this binary supports. Upgrade this node");
 	else if (p->levels.binary < peers_level(peers))
 		peer_refuse(peers, p, "its binary does not support the format level of this store. Upgrade that node");
-	return !p->is_refused;
+	return !p->is_refused && (p->is_greeted || !peer_holds_level_back(peers, p));
 }
 
 static bool peer_on_status(struct peers *peers, struct peer_node *p, struct slice data)

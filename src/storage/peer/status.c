@@ -47,7 +47,7 @@ void peer_status_encode(uint8_t out[STATUS_BYTES], const struct peer_status *s)
 
 bool peer_status_decode(struct slice in, struct peer_status *out)
 {
-	if (in.n < STATUS_BYTES_MIN || in.p[0] != PEER_STATUS) return false;
+	if (in.n < STATUS_BYTES || in.p[0] != PEER_STATUS) return false;
 	*out = (struct peer_status) {
 		.own = durable_position_get(in.p + AT_OWN),
 		.claims = { .has_catalogue = in.p[AT_FLAGS] & FLAG_CATALOGUE,
@@ -61,16 +61,28 @@ bool peer_status_decode(struct slice in, struct peer_status *out)
 			.catalogue_index = le64_get(in.p + AT_INDEX) },
 		.levels = { in.p[AT_STORE_LEVEL], in.p[AT_BINARY_LEVEL] },
 		.label_digest = le32_get(in.p + AT_PURPOSE) >> 8,
-		.receiver_lags = in.n > AT_LAGS && in.p[AT_LAGS],
+		.receiver_lags = in.p[AT_LAGS],
 		.remembered = durable_position_get(in.p + AT_REMEMBERED),
 	};
 	if (in.p[AT_PURPOSE] <= PEER_PURPOSE_RESOLVER) out->claims.purpose = (enum peer_purpose)in.p[AT_PURPOSE];
-	if (in.n > AT_MEMORY) out->claims.memory = (enum memory_pressure)u64_min(in.p[AT_MEMORY], MEMORY_EXHAUSTED);
-	if (in.n >= AT_JOBS) {
-		out->own.original_block = le64_get(in.p + AT_OWN_ORIGINAL);
-		out->remembered.original_block = le64_get(in.p + AT_REMEMBERED_ORIGINAL);
-	}
-	if (in.n > AT_JOBS) out->claims.job_share = (enum job_share)u64_min(in.p[AT_JOBS], JOB_SHARE_FULL);
+	out->claims.memory = (enum memory_pressure)u64_min(in.p[AT_MEMORY], MEMORY_EXHAUSTED);
+	out->own.original_block = le64_get(in.p + AT_OWN_ORIGINAL);
+	out->remembered.original_block = le64_get(in.p + AT_REMEMBERED_ORIGINAL);
+	out->claims.job_share = (enum job_share)u64_min(in.p[AT_JOBS], JOB_SHARE_FULL);
 	memcpy(out->cluster, in.p + AT_CLUSTER, sizeof out->cluster);
 	return out->own.id != 0;
+}
+
+bool peer_levels_read(struct slice data, struct peer_levels *out)
+{
+	struct peer_status s;
+	if (!peer_status_decode(data, &s)) return false;
+	*out = s.levels;
+	return true;
+}
+
+bool peer_levels_are_unfinished(struct peer_levels levels)
+{
+	enum { NEW_DISK_LEVEL = 2 }; /* 0.6.0 begins with it, and then follows its cluster */
+	return levels.store > NEW_DISK_LEVEL && levels.store < LOG_FORMAT_LEVEL_MIN;
 }

@@ -7,7 +7,7 @@
  *
  * A later leader needs a majority with a higher term, so none had been elected when the round began. A round writes
  * nothing and wakes no group, and the next one does not wait for it. The commit of an entry that was appended after the
- * request proves the same. So a barrier replaces a round that cannot get a majority, for example during an upgrade. */
+ * request proves the same. So a barrier replaces a round that cannot get a majority. */
 #include "group.h"
 
 enum { PEERS_MAX = 4 * GROUP_MEMBERS_MAX }; /* in one round; further ones count as out of reach */

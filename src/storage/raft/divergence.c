@@ -16,9 +16,7 @@ static const struct slice history_key = { history_key_bytes, sizeof history_key_
 
 static bool group_compares_histories(const struct group *g)
 {
-	return g->set->options.compares_histories &&
-	       log_identity(g->set->log)->format_level >= RAFT_HISTORY_FORMAT_LEVEL &&
-	       !group_has_bug(g, FAULT_bug_s31_terms_trusted);
+	return g->set->options.compares_histories && !group_has_bug(g, FAULT_bug_s31_terms_trusted);
 }
 
 /* ---- this replica's history ---- */

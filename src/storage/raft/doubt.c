@@ -10,8 +10,8 @@
 #include "group.h"
 
 /* Damaged entries that were applied come back with a repair, or else with a snapshot from the leader. Missing messages
- * (S29) wait for the repair: a leader of an earlier version does not notice that it lacks them too, and its snapshot may
- * lack more. */
+ * (S29) wait for the repair: the leader may not have noticed yet that it lacks them too, and its snapshot may lack
+ * more. */
 void doubt_refresh(struct group *g)
 {
 	struct log_group_info info;

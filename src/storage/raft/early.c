@@ -52,8 +52,7 @@ bool early_awaits(const struct group *g, uint64_t peer)
 	const struct raft_links *links = &g->set->links;
 	if (list_is_empty(&g->early.waiting)) return false;
 	const struct raft_server *server = group_server(g, peer);
-	return server && server->role == RAFT_VOTER &&
-	       (!links->has_level || links->has_level(links->arg, peer, FRAME_EARLY_FORMAT_LEVEL));
+	return server && server->role == RAFT_VOTER && (!links->is_connected || links->is_connected(links->arg, peer));
 }
 
 /* During a change of members it is not known which configuration the next leader needs a majority of (G16). */

@@ -23,7 +23,7 @@ enum frame_kind {
 	FRAME_INSTALL_CHUNK,
 	FRAME_INSTALL_COMMIT,
 	FRAME_INSTALL_ANSWER,
-	/* The next four need a binary of FRAME_FORMAT_LEVEL, and have no term of the sender. */
+	/* The next four have no term of the sender. */
 	FRAME_CONFIRM, /* about many groups: its own group is 0 */
 	FRAME_CONFIRM_RESULT,
 	FRAME_FETCH, /* entries for a damaged replica (S26) */
@@ -35,8 +35,7 @@ enum frame_kind {
 	FRAME_KIND_END,
 };
 
-enum { FRAME_HEAD_BYTES = 40, FRAME_VERSION = 1, FRAME_ENTRY_BYTES = 16, FRAME_FORMAT_LEVEL = 5 };
-enum { FRAME_EARLY_FORMAT_LEVEL = 7 }; /* of FRAME_RECEIVED, and of the flag that asks for it */
+enum { FRAME_HEAD_BYTES = 40, FRAME_VERSION = 1, FRAME_ENTRY_BYTES = 16 };
 #define FRAME_BYTES_MAX (64 * MIB)
 /* No index or term comes near this; above it, arithmetic on them could wrap. */
 #define FRAME_NUMBER_MAX ((uint64_t)1 << 62)
@@ -62,7 +61,7 @@ struct frame_history {
 	uint64_t commit;
 	struct history log;
 };
-enum { FRAME_VOTE_HAS_HISTORY = 4 }; /* a flag, from format level 8 on: term starts follow */
+enum { FRAME_VOTE_HAS_HISTORY = 4 }; /* a flag: term starts follow */
 struct frame_vote {
 	uint64_t term, last_index, last_term;
 	bool disrupt, pre_vote;

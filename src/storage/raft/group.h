@@ -364,7 +364,7 @@ static inline uint64_t set_now_ms(const struct raft_groups *r) { return io_now_n
 void group_dirty(struct group *g);
 void group_wake(struct group *g);
 bool set_peer_is_down(const struct raft_groups *r, uint64_t peer);
-/* Returns true if the peer is up, and knows the frames of FRAME_FORMAT_LEVEL. */
+/* Returns true if the peer is connected, and not known to be down. */
 bool set_peer_is_in_reach(const struct raft_groups *r, uint64_t peer);
 /* Returns true if the peer is up, and this traffic to or from it queues up on a link that is still moving. */
 bool set_link_is_saturated(const struct raft_groups *r, uint64_t peer, enum raft_traffic traffic);

@@ -297,7 +297,7 @@ bool set_peer_is_down(const struct raft_groups *r, uint64_t peer) { return peer_
 bool set_peer_is_in_reach(const struct raft_groups *r, uint64_t peer)
 {
 	if (set_peer_is_down(r, peer)) return false;
-	return !r->links.has_level || r->links.has_level(r->links.arg, peer, FRAME_FORMAT_LEVEL);
+	return !r->links.is_connected || r->links.is_connected(r->links.arg, peer);
 }
 
 bool set_link_is_saturated(const struct raft_groups *r, uint64_t peer, enum raft_traffic traffic)

@@ -23,6 +23,7 @@ static struct room_tally room_count(const struct group *g, enum log_admission wh
 	const struct raft_links *links = &g->set->links;
 	const struct raft_configuration *c = &g->raft.configuration;
 	struct room_tally tally = { 0 };
+	ASSERT(what < LOG_ADMIT_FREES); /* what frees space is never refused for a follower */
 
 	for (unsigned i = 0; i < c->n; i++) {
 		if (c->servers[i].role != RAFT_VOTER) continue;
@@ -36,6 +37,7 @@ static struct room_tally room_count(const struct group *g, enum log_admission wh
 		else
 			tally.without_space++;
 	}
+	ASSERT(tally.with_space + tally.without_space <= tally.voters);
 	return tally;
 }
 
@@ -78,9 +80,7 @@ struct memory_shortage raft_memory_shortage(const struct raft_groups *r, uint64_
 		shortage = (struct memory_shortage) { room.memory, room.name };
 	}
 
-	const enum memory_pressure least =
-		log_identity(r->log)->format_level >= MEMORY_FULL_FORMAT_LEVEL ? MEMORY_FULL : MEMORY_EXHAUSTED;
-	return shortage.pressure >= least ? shortage : (struct memory_shortage) { MEMORY_NORMAL, NULL };
+	return shortage.pressure >= MEMORY_FULL ? shortage : (struct memory_shortage) { MEMORY_NORMAL, NULL };
 }
 
 struct memory_shortage group_memory_shortage(const struct group *g)
@@ -102,6 +102,7 @@ uint64_t raft_job_bytes_max(const struct raft_groups *r)
 
 enum job_share raft_own_job_share(const struct raft_groups *r, uint64_t added_bytes)
 {
+	ASSERT(r->job_bytes <= INT64_MAX); /* no stream has subtracted more than it had added */
 	const uint64_t bytes = r->job_bytes + added_bytes, bytes_max = raft_job_bytes_max(r);
 	if (bytes_max == 0 || bytes < bytes_max - bytes_max / JOB_SHARE_TIGHT_PARTS) return JOB_SHARE_FREE;
 	return bytes < bytes_max ? JOB_SHARE_TIGHT : JOB_SHARE_FULL;
@@ -154,6 +155,7 @@ bool room_postpones_snapshot(const struct group *g)
  * does not end the doubt, because the entries before it would still be applied. */
 bool room_admit_backfill(struct group *g, struct follower *p)
 {
+	ASSERT(p->id != g->set->options.self);
 	if (p->fit == FIT_PROVEN || g->reported <= u64_max(p->match, p->hint) + SHORT_LAG_ENTRIES) return true;
 
 	if (raft_memory_shortage(g->set, p->id).pressure != MEMORY_EXHAUSTED)

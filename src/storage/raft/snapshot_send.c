@@ -5,7 +5,7 @@
  *   a worker reads the stored state and its index S → BEGIN(S) → all entries up to S, then the state, in numbered
  *   chunks, some of them in flight → COMMIT → the replica answers DONE → AppendEntries from S + 1 (backfill)
  *
- * From format level 8 on BEGIN is an offer: it has a summary of the state. The replica may then answer that it keeps its
+ * BEGIN is an offer: it has a summary of the state. The replica may then answer that it keeps its
  * entries up to an index, and gets only those behind it (S30).
  *
  * One job reads the whole state, because the next commit may reuse its pages. A large state is kept in a spool.
@@ -263,8 +263,7 @@ void snapshot_send_start(struct group *g, struct follower *p)
 	f->received_ms = set_now_ms(g->set);
 	f->store = log_state(g->set->log);
 	f->group = g->id;
-	if (log_identity(g->set->log)->format_level >= LOG_KEEP_FORMAT_LEVEL)
-		f->is_summary_key = g->ops->is_summary_key;
+	f->is_summary_key = g->ops->is_summary_key;
 	f->spool = log_spool(g->set->log);
 	f->chunk_bytes = g->set->options.chunk_bytes_max;
 	f->unspooled_bytes_max = g->set->options.received_bytes_max;

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* log_refill — replaces a group with the content of a peer that has more entries (S19): state and entries in chunks,
  * then the commit. The peer has all committed entries and some that this log never had. Below a random index it has
- * only live entries. It sometimes aborts, pauses, or sends a damaged chunk. At format level 8 most installs keep the
- * segments of the group (S30). */
+ * only live entries. It sometimes aborts, pauses, or sends a damaged chunk. Most installs keep the segments
+ * of the group (S30). */
 #include "sim/log/log_sim.h"
 #include "thebes/log_keep.h"
 

@@ -70,7 +70,6 @@ static void world_shape(struct world *w)
 		.fatal_arg = w,
 	};
 	w->log.slot_count = 4 + (uint32_t)world_below(w, 4);
-	if (!w->options.bug && w->options.seed % 2) w->log.format_level = LOG_FORMAT_LEVEL;
 	w->log.segment_bytes_max = segments_kib[world_below(w, COUNT_OF(segments_kib))] * KIB;
 	w->log.cache_bytes_max = world_below(w, 3) * 16 * KIB + 4096;
 	w->log.entry_bytes_max = slot_bytes / (world_chance(w, 50) ? 4 : 12);

@@ -17,7 +17,6 @@ struct encryption {
 	struct state view;                 /* decrypts `*stored`; it has only `each` and `get` */
 	struct state *const *stored;       /* borrowed */
 	uint8_t nonce[CIPHER_NONCE_BYTES]; /* the last one used; belongs to the checkpoint pool */
-	struct identity stretched;         /* has the wrapped key for a later format level, or is zeroed */
 };
 
 /* ---- keys.c ---- */
@@ -27,11 +26,6 @@ void identity_wrap_key(struct identity *i, struct io *io, const char *text, cons
 must_check bool identity_unwrap_key(const struct identity *i, const char *text, struct cipher_key *out);
 /* Makes a new store key, and wraps it into the identity. */
 struct encryption *encryption_create(struct io *io, const struct log_options *o, struct identity *i);
-/* Wraps the store key for the format level that records the rounds, unless the identity has them. That is too slow for the
- * moment at which the level rises. */
-void encryption_prepare_stretch(struct encryption *c, struct io *io, const struct identity *i, const char *text);
-/* Puts that key into an identity that has reached the level. Returns true if it has changed. `c` may be NULL. */
-bool encryption_stretch(const struct encryption *c, struct identity *i);
 void encryption_free(struct encryption *c); /* NULL allowed */
 /* Gives `c` to the log. The files that are opened from now on are encrypted. */
 void log_take_encryption(struct log *l, struct encryption *c);

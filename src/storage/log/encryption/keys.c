@@ -30,7 +30,7 @@ void identity_wrap_key(struct identity *i, struct io *io, const char *text, cons
 	uint8_t nonce[CIPHER_NONCE_BYTES];
 	struct buf sealed = { 0 };
 	ASSERT(text && *text);
-	i->key_rounds = i->id.format_level >= CIPHER_ROUNDS_FORMAT_LEVEL ? cipher_rounds_for_new_keys() : 0;
+	i->key_rounds = cipher_rounds_for_new_keys();
 	io_random(io, i->wrapped_key, CIPHER_SALT_BYTES);
 	io_random(io, nonce, sizeof nonce);
 	struct cipher_gcm *gcm = identity_gcm_new(i, text);
@@ -73,23 +73,6 @@ struct encryption *encryption_create(struct io *io, const struct log_options *o,
 	io_random(io, &c->key, sizeof c->key);
 	identity_wrap_key(i, io, o->key, &c->key);
 	return c;
-}
-
-void encryption_prepare_stretch(struct encryption *c, struct io *io, const struct identity *i, const char *text)
-{
-	if (i->key_rounds) return;
-	c->stretched = *i;
-	c->stretched.id.format_level = CIPHER_ROUNDS_FORMAT_LEVEL;
-	identity_wrap_key(&c->stretched, io, text, &c->key);
-}
-
-bool encryption_stretch(const struct encryption *c, struct identity *i)
-{
-	if (!c || !c->stretched.key_rounds || i->key_rounds || i->id.format_level < CIPHER_ROUNDS_FORMAT_LEVEL)
-		return false;
-	memcpy(i->wrapped_key, c->stretched.wrapped_key, sizeof i->wrapped_key);
-	i->key_rounds = c->stretched.key_rounds;
-	return true;
 }
 
 void encryption_free(struct encryption *c)

@@ -72,11 +72,10 @@ static void table_row_of(const struct log_group *g, struct table_row *row)
 		.conf_index = g->applied_conf_index,
 		.seq_last = g->doubt ? u64_max(g->seq_bound, g->last_seq) : g->last_seq,
 		.flags = (g->doubt ? TABLE_IN_DOUBT : 0u) | (g->doubt && g->is_end_lost ? TABLE_ENDLESS : 0u) |
-			 (log_group_records_applied_only(g) ? TABLE_APPLIED_ONLY : 0u),
+			 (log_group_has_only_applied_damage(g) ? TABLE_APPLIED_ONLY : 0u),
 		.doubt_from = g->doubt_from,
 	};
-	if (log_group_is_older_copy(g) && g->log->identity.id.format_level >= OLDER_COPY_FORMAT_LEVEL)
-		row->flags |= TABLE_OLDER_COPY;
+	if (log_group_is_older_copy(g)) row->flags |= TABLE_OLDER_COPY;
 }
 
 /* Adds the first frame of a use: the table of the groups as of the previous block (S4, S7, S8). */

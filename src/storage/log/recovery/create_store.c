@@ -142,20 +142,6 @@ static enum err create_store(struct recovery *s)
 	return recovery_fail(s, e, "cannot be made: %s", err_text(e));
 }
 
-/* Raises the level before anything else is written, so that the older binary refuses the store instead of misreading
- * it. */
-static enum err raise_old_level(struct recovery *s)
-{
-	struct identity *i = &s->log->identity;
-	diag_line(s->log->diag, DIAG_INFO,
-		"log store %s: format level %u becomes %u; the older version cannot open it any more", s->dir,
-		i->id.format_level, LOG_FORMAT_LEVEL_MIN);
-	i->counter++;
-	i->id.format_level = LOG_FORMAT_LEVEL_MIN;
-	enum err e = identity_store(s->io, s->dir, i);
-	return recovery_fail(s, e, "the identity cannot be written: %s", err_text(e));
-}
-
 /* Without the right key everything would look damaged, so this comes before the first write. */
 static enum err recover_key(struct recovery *s, bool *has_previous_key)
 {
@@ -188,24 +174,13 @@ static enum err recover_rotate_key(struct recovery *s)
 	return recovery_fail(s, e, "the new key cannot be stored; keep both keys: %s", err_text(e));
 }
 
-/* A store that an earlier version or level has made gets the rounds of a new key. */
-static enum err recover_stretch_key(struct recovery *s)
-{
-	struct log *l = s->log;
-	if (!l->encryption) return OK;
-	encryption_prepare_stretch(l->encryption, s->io, &l->identity, l->options.key);
-	if (!encryption_stretch(l->encryption, &l->identity)) return OK;
-	l->identity.counter++;
-	enum err e = identity_store(s->io, s->dir, &l->identity);
-	return recovery_fail(s, e, "the identity cannot be written: %s", err_text(e));
-}
-
 static enum err recover_load_identity(struct recovery *s)
 {
 	struct log *l = s->log;
 	bool has_previous_key = false, is_repaired = false;
 	int stale;
 	enum err e = identity_find(s->io, s->dir, &l->identity, &stale);
+	if (e == OK) e = raise_check(s);
 	if (e == OK) e = recover_key(s, &has_previous_key);
 	if (e == OK) e = recover_place(s);
 	if (e == OK && stale >= 0) {
@@ -215,6 +190,7 @@ static enum err recover_load_identity(struct recovery *s)
 	if (is_repaired)
 		diag_line(l->diag, DIAG_WARN, "log store %s: one copy of the identity was bad and has been rewritten",
 			s->dir);
+	if (e == OK) e = raise_store(s);
 	return e == OK && has_previous_key ? recover_rotate_key(s) : e;
 }
 
@@ -250,8 +226,7 @@ enum err recover_identity(struct recovery *s)
 			"let its peers refill it");
 	memcpy(l->key.secret, l->identity.secret, sizeof l->key.secret);
 	l->key.is_unseeded = log_has_bug(l, FAULT_bug_s3_unseeded);
-	if (e == OK && l->identity.id.format_level < LOG_FORMAT_LEVEL_MIN) return raise_old_level(s);
-	return e == OK ? recover_stretch_key(s) : recovery_fail(s, e, "the identity cannot be read: %s", err_text(e));
+	return recovery_fail(s, e, "the identity cannot be read: %s", err_text(e));
 }
 
 enum err recover_lock(struct recovery *s)

@@ -2,6 +2,7 @@
 /* recover — the steps that open a store. They are in these files:
  *
  *   create_store.c      the lock, a new store, the identity
+ *   raise.c             the store of an earlier version
  *   recover_place.c     the folder of the journal
  *   recover_slots.c     the files of the journal
  *   recover_state.c     the state store
@@ -78,6 +79,10 @@ static inline enum err ok_if(enum err e, enum err also) { return e == also ? OK 
  * the identity (S4). */
 must_check enum err recover_lock(struct recovery *s);
 must_check enum err recover_identity(struct recovery *s);
+/* raise.c, with the identity loaded. raise_check changes nothing, and fails if the store may not be raised. raise_store
+ * needs the store key. */
+must_check enum err raise_check(struct recovery *s);
+must_check enum err raise_store(struct recovery *s);
 /* recover_place.c (S28), in the order of their calls. recover_place_create claims the folder for a new store.
  * recover_place finds, locks and verifies it, and changes nothing. recover_place_replace begins an empty journal if the
  * operator has given up the old one. */

@@ -8,7 +8,7 @@
 
 #include "thebes/base.h"
 
-enum { FINDINGS_FORMAT_LEVEL = 6, STORED_FINDINGS_MAX = 256, FINDING_TEXT_BYTES_MAX = 511 };
+enum { STORED_FINDINGS_MAX = 256, FINDING_TEXT_BYTES_MAX = 511 };
 
 /* The numbers are stored. PART_ANY stands for the findings beyond the limit. */
 enum store_part { PART_IDENTITY = 1, PART_STATE, PART_JOURNAL, PART_SEGMENT, PART_ANY };

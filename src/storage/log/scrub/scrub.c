@@ -330,11 +330,6 @@ void scrub_stop(struct log *l)
 	scrub_findings_save(l->scrub);
 }
 
-void scrub_level_raised(struct log *l)
-{
-	if (l->scrub) scrub_findings_save(l->scrub);
-}
-
 void scrub_free(struct log *l)
 {
 	if (!l->scrub) return;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* scrub_findings — keeps each finding until its place is verified again without damage, or does not exist any more. From
- * format level 6 on the findings are also in a file, which exists only while there are any (S26). */
+/* scrub_findings — keeps each finding until its place is verified again without damage, or does not exist any more. The
+ * findings are also in a file, which exists only while there are any (S26). */
 #include <stdio.h>
 
 #include "scrub/scrub.h"
@@ -55,9 +55,7 @@ void scrub_findings_save(struct scrub *s)
 {
 	struct findings_file *f = &s->file;
 	struct log *l = s->log;
-	if (!(f->is_stale || f->has_failed) || f->is_writing || l->is_dead ||
-		log_format_level_refusal(l, FINDINGS_FORMAT_LEVEL))
-		return;
+	if (!(f->is_stale || f->has_failed) || f->is_writing || l->is_dead) return;
 	f->is_stale = false;
 	f->is_writing = true;
 	buf_clear(&f->bytes);

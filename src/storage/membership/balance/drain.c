@@ -107,16 +107,12 @@ void balance_drain(struct membership *m, const char *name, enum drain_request re
 {
 	bool undoes = request == DRAIN_UNDO;
 	int number = member_by_name(m, name);
-	const char *refusal = log_format_level_refusal(m->log, OBJECTS_FORMAT_LEVEL);
 	struct buf why = { 0 };
 	records_read(m);
 	if (!catalogue_is_leader(m->catalogue) || m->balance->is_writing_record) {
 		operator_answer(r, ERR_BUSY, &why);
 	} else if (number < 0 || nodes_have(members_removed(m), number)) {
 		operator_answer(r, ERR_NOT_FOUND, &why);
-	} else if (refusal) {
-		buf_append_str(&why, refusal);
-		operator_answer(r, ERR_INVALID, &why);
 	} else if (request != DRAIN_POLL && nodes_have(m->balance->drained, number) == undoes) {
 		drain_record(m, (unsigned)number, undoes, r);
 	} else {

@@ -8,14 +8,13 @@
 #define MEASURE_INTERVAL_NS SECONDS(1)
 #define REPEAT_INTERVAL_NS SECONDS(30)
 #define STEP_MAX_NS SECONDS(1) /* a longer time between two steps was a pause of this node */
-enum { PROFILE_FORMAT_LEVEL = 5, FREE_SPACE_STEPS = 200 };
+enum { FREE_SPACE_STEPS = 200 };
 
 bool balance_send(struct membership *m, unsigned number, struct relay_msg message)
 {
 	uint64_t id = catalogue_members(m->catalogue)->at[number].id;
 	message.kind = RELAY_MEMBERSHIP;
-	return peers_is_up(m->peers, id) && peers_have_level(m->peers, id, PROFILE_FORMAT_LEVEL) &&
-	       relay_send_to(m->relay, id, &message);
+	return peers_is_up(m->peers, id) && relay_send_to(m->relay, id, &message);
 }
 
 /* ---- this node ---- */
@@ -101,9 +100,7 @@ bool member_profile(const struct membership *m, unsigned number, struct node_pro
 	const struct balance_member *entry = &m->balance->members[number];
 	uint64_t id = catalogue_members(m->catalogue)->at[number].id;
 	if (id == m->self) return node_profile_decode(buf_slice(&m->balance->profile), out);
-	/* After a rollback the node runs a version that sends none. */
-	bool is_rolled_back = peers_is_up(m->peers, id) && !peers_have_level(m->peers, id, PROFILE_FORMAT_LEVEL);
-	return entry->id == id && !is_rolled_back && node_profile_decode(buf_slice(&entry->profile), out);
+	return entry->id == id && node_profile_decode(buf_slice(&entry->profile), out);
 }
 
 /* A node that does not list the sender yet drops its profile. So a node that lacks the receiver's profile says so (flags),

@@ -151,7 +151,6 @@ void records_step(struct membership *m)
 {
 	struct balance *b = m->balance;
 	if (b->is_writing_record || io_now_ns(m->io) < b->record_at_ns) return;
-	if (log_format_level_refusal(m->log, OBJECTS_FORMAT_LEVEL)) return;
 	if (b->record_req.result == ERR_INVALID && !b->has_logged_record_error) {
 		diag_line(m->diag, DIAG_WARN, "JetStream: the server_tags of a node are too long for the catalogue");
 		b->has_logged_record_error = true;

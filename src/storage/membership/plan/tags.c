@@ -43,8 +43,8 @@ static bool tags_name_account(struct slice tags, struct slice account)
 	return false;
 }
 
-/* A node whose tags are not known runs an older version. It is a zone of its own, so that streams can be created during an
- * upgrade. */
+/* A node whose tags are not known has not announced them yet. It is a zone of its own, so that streams can be created
+ * meanwhile. */
 void plan_read_tags(struct plan_cluster *c)
 {
 	struct slice zones[PLAN_NODES_MAX];

@@ -302,10 +302,26 @@ static void incompatible_version_gets_the_reason(void **state)
 	struct sim_client *c = join(&b, "N5", PROTOCOL_VERSION + 1);
 	assert_int_equal(first_frame(c, &body), ROUTE_REFUSE);
 	assert_true(route_refuse_decode(body, &refused));
-	assert_true(slice_has_prefix(
-		refused.text, SLICE("incompatible versions: one node speaks 7 to 7, the other 1 to 6")));
+	assert_true(
+		slice_has_prefix(refused.text, SLICE("incompatible versions: one node speaks 7 to 7, the other 6")));
 	assert_int_equal(sim_client_status(c), ERR_EOF);
 	assert_true(has_logged(&b.side[0], "to the cluster port is closed: incompatible versions"));
+	sim_client_free(c);
+	bed_close(&b);
+}
+
+static void an_earlier_version_learns_both_ways_to_upgrade(void **state)
+{
+	struct bed b;
+	struct slice body;
+	struct route_refuse refused;
+	(void)state;
+	bed_open(&b, 1, 1);
+	struct sim_client *c = join(&b, "N5", PROTOCOL_VERSION - 1);
+	assert_int_equal(first_frame(c, &body), ROUTE_REFUSE);
+	assert_true(route_refuse_decode(body, &refused));
+	assert_true(slice_eq_str(refused.text, "node N5 runs a version before 0.6.0. " CLUSTER_UPGRADE_WAYS));
+	assert_true(has_logged(&b.side[0], "runs a version before 0.6.0"));
 	sim_client_free(c);
 	bed_close(&b);
 }
@@ -422,6 +438,7 @@ int main(void)
 		cmocka_unit_test(borrowed_id_ends_with_the_routes_to_its_stores),
 		cmocka_unit_test(store_of_a_resolver_shares_routes_with_one_for_streams),
 		cmocka_unit_test(incompatible_version_gets_the_reason),
+		cmocka_unit_test(an_earlier_version_learns_both_ways_to_upgrade),
 		cmocka_unit_test(malformed_frames_close_the_route),
 		cmocka_unit_test(client_cannot_reach_a_route),
 		cmocka_unit_test(dead_route_gives_way_to_a_new_one),

@@ -128,8 +128,6 @@ static void invalid_objects_are_refused(void **state)
 	uint64_t hash = catalogue_hash(b.catalogue);
 	for (size_t i = 0; i < COUNT_OF(cases); i++)
 		assert_int_equal(object_ask(&b, cases[i].kind, cases[i].name, cases[i].json, 0), cases[i].error);
-	log_raise_format_level(b.log, OBJECTS_FORMAT_LEVEL - 1); /* the log in memory also lowers it */
-	assert_int_equal(object_ask(&b, "hook", "h", "{}", 0), JS_FORMAT_LEVEL);
 	assert_int_equal(catalogue_hash(b.catalogue), hash);
 	close_bed(&b);
 }

@@ -97,13 +97,13 @@ static void test_a_commit_counts_as_a_round(void **state)
 	fixture_close(&f);
 }
 
-static bool has_no_level(void *arg, uint64_t peer, unsigned level)
+static bool is_never_connected(void *arg, uint64_t peer)
 {
-	(void)arg, (void)peer, (void)level;
+	(void)arg, (void)peer;
 	return false;
 }
 
-static void test_older_binaries_get_a_barrier(void **state)
+static void test_a_barrier_replaces_a_round_that_reaches_nobody(void **state)
 {
 	struct fixture f;
 	struct read r;
@@ -111,7 +111,7 @@ static void test_older_binaries_get_a_barrier(void **state)
 	fixture_open(&f, 3, 3, NULL);
 	struct replica *l = fixture_elect(&f);
 	uint64_t last = fixture_status(l).last;
-	l->groups.links.has_level = has_no_level;
+	l->groups.links.is_connected = is_never_connected;
 	read_begin(&r, l);
 	fixture_run(&f, 50);
 	assert_true(r.is_done);
@@ -162,7 +162,7 @@ int main(void)
 		cmocka_unit_test(test_one_round_writes_nothing_and_wakes_nobody),
 		cmocka_unit_test(test_a_replaced_leader_is_not_confirmed),
 		cmocka_unit_test(test_a_commit_counts_as_a_round),
-		cmocka_unit_test(test_older_binaries_get_a_barrier),
+		cmocka_unit_test(test_a_barrier_replaces_a_round_that_reaches_nobody),
 		cmocka_unit_test(test_frames_without_a_term),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -158,13 +158,6 @@ static void test_no_reply_is_early_during_a_change_of_members(void **state)
 	group_release_disks_and_close(&f, &e);
 }
 
-static bool has_level_6(void *arg, uint64_t peer, unsigned level)
-{
-	(void)arg;
-	(void)peer;
-	return level <= 6;
-}
-
 static bool forbids_marks(struct fixture *f, const struct frame *frame, unsigned from, unsigned to)
 {
 	(void)f;
@@ -175,7 +168,7 @@ static bool forbids_marks(struct fixture *f, const struct frame *frame, unsigned
 	return false;
 }
 
-static void test_synced_proposals_and_earlier_versions_get_no_new_frames(void **state)
+static void test_synced_proposals_ask_for_no_receipt(void **state)
 {
 	struct fixture f;
 	struct early e;
@@ -185,9 +178,9 @@ static void test_synced_proposals_and_earlier_versions_get_no_new_frames(void **
 	assert_int_equal(fixture_propose(&f, leader, NULL), OK);
 	fixture_run(&f, 20);
 
-	leader->groups.links.has_level = has_level_6;
+	f.drop = NULL;
 	early_propose(&f, leader, &e);
-	assert_int_equal(e.received_count, 0);
+	assert_int_equal(e.received_count, 1);
 	group_release_disks_and_close(&f, &e);
 }
 
@@ -256,7 +249,7 @@ int main(void)
 		cmocka_unit_test(test_replies_wait_beyond_the_limit_of_bytes),
 		cmocka_unit_test(test_replies_wait_beyond_the_limit_of_age_and_then_resume),
 		cmocka_unit_test(test_no_reply_is_early_during_a_change_of_members),
-		cmocka_unit_test(test_synced_proposals_and_earlier_versions_get_no_new_frames),
+		cmocka_unit_test(test_synced_proposals_ask_for_no_receipt),
 		cmocka_unit_test(test_a_confirmation_can_wait_for_early_acknowledgements),
 		cmocka_unit_test(test_a_report_of_entries_that_do_not_exist_is_dropped),
 	};

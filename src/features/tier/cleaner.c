@@ -50,6 +50,7 @@ static void cleaner_add(struct cleaner *c, struct slice key, const struct tier_o
 void cleaner_delete(struct cleaner *c, const struct tier_object *o)
 {
 	struct buf key = { 0 };
+	ASSERT(c->place->folder.n > 0);
 	tier_key_print(&key, c->place, o);
 	cleaner_add(c, buf_slice(&key), o);
 	buf_deinit(&key);
@@ -85,6 +86,7 @@ static void cleaner_request_done(struct cleaner *c, const struct s3_result *r)
 static void cleaner_deleted(void *arg, const struct s3_result *r)
 {
 	struct cleaner *c = arg;
+	ASSERT(c->doomed_count > 0);
 	struct doomed *d = CONTAINER_OF(list_pop_front(&c->doomed), struct doomed, link);
 	c->lists_first = r->error != OK;
 	if (r->error == OK) {

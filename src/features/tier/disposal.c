@@ -175,6 +175,7 @@ void disposal_begin_claim(struct disposal *d)
 void disposal_delete_claimed(struct mover *m, const struct stream *s)
 {
 	struct disposal *d = &m->disposal;
+	ASSERT(d->cleaner.is_listing_paused); /* so all of them were listed before the barrier */
 	for (size_t at = 0; at < d->claimed.n; at += sizeof(struct tier_object)) {
 		struct tier_object o;
 		memcpy(&o, d->claimed.p + at, sizeof o);
@@ -210,6 +211,7 @@ void disposal_step(struct mover *m, const struct stream *s)
 		if (x->state != DISCARD_WAITS || now < x->due_ns) continue;
 		enum ownership_verdict verdict = ownership_judge(&w, &x->object);
 		if (verdict == OBJECT_IS_OURS) {
+			ASSERT(!stream_names(s, &x->object) || diag_fault(m->tiers->diag, FAULT_bug_tier_key_reused));
 			x->state = DISCARD_QUEUED;
 			cleaner_delete(&d->cleaner, &x->object);
 		} else if (verdict == OBJECT_IS_SHARED && d->has_inventory) {

@@ -96,6 +96,7 @@ static void folders_change(
 		.name = name,
 		.json = slice_of_str(json),
 		.expected_revision = json ? 0 : OBJECT_ANY_REVISION };
+	ASSERT(!all->is_changing);
 	all->is_changing = true;
 	all->req = (struct object_req) { .done = folders_changed };
 	(json ? object_put : object_delete)(t->parts.catalogue, &change, &all->req);

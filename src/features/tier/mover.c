@@ -363,6 +363,7 @@ static bool mover_forget(struct mover *m, struct stream *s, size_t count_min)
 	struct buf more = { 0 };
 	if (disposal_done_count(&m->disposal) < count_min) return false;
 	size_t count = disposal_take_done(&m->disposal, done);
+	ASSERT(count > 0);
 	for (size_t i = 1; i < count; i++) tier_object_encode(&more, &done[i]);
 	mover_propose(m, s, TIER_FORGET, &done[0], buf_slice(&more));
 	buf_deinit(&more);

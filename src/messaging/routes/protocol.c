@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "protocol.h"
 
+#include "thebes/base/byte_reader.h"
 #include "thebes/wire.h"
 
 /* ---- frames ---- */
@@ -53,35 +54,7 @@ static void put_text(struct buf *to, struct slice s)
 	if (s.n) buf_append_slice(to, s);
 }
 
-/* The unread part of a body. After a field that is incomplete, is_bad is set and every later field is zero. */
-struct fields {
-	struct slice left;
-	bool is_bad;
-};
-
-static struct slice take(struct fields *f, size_t n)
-{
-	if (f->is_bad || f->left.n < n) {
-		f->is_bad = true;
-		return SLICE_NULL;
-	}
-	struct slice s = slice_first(f->left, n);
-	f->left = slice_from(f->left, n);
-	return s;
-}
-static uint16_t take_u16(struct fields *f)
-{
-	struct slice s = take(f, 2);
-	return s.n ? le16_get(s.p) : 0;
-}
-static uint32_t take_u32(struct fields *f)
-{
-	struct slice s = take(f, 4);
-	return s.n ? le32_get(s.p) : 0;
-}
-static struct slice take_text(struct fields *f) { return take(f, take_u16(f)); }
-
-static bool fields_are_over(const struct fields *f) { return !f->is_bad && f->left.n == 0; }
+static struct slice take_text(struct byte_reader *f) { return byte_reader_take(f, byte_reader_le16(f)); }
 
 /* Returns true if the text can stand between blanks in a protocol line to a client. */
 static bool is_word(struct slice s)
@@ -113,22 +86,22 @@ void route_hello_append(struct buf *to, const struct route_hello *h)
 
 bool route_hello_decode(struct slice body, struct route_hello *h, bool *is_compatible)
 {
-	struct fields f = { .left = body };
-	*h = (struct route_hello) { .version = take_u16(&f) };
-	h->version_oldest = take_u16(&f);
+	struct byte_reader f = { .rest = body };
+	*h = (struct route_hello) { .version = byte_reader_le16(&f) };
+	h->version_oldest = byte_reader_le16(&f);
 	*is_compatible = h->version_oldest <= PROTOCOL_VERSION;
-	if (f.is_bad || !*is_compatible) return !f.is_bad;
-	h->channel = take_u16(&f);
+	if (f.has_failed || !*is_compatible) return !f.has_failed;
+	h->channel = byte_reader_le16(&f);
 	h->cluster = take_text(&f);
 	h->node_id = take_text(&f);
 	h->node_name = take_text(&f);
 	h->user = take_text(&f);
 	h->password = take_text(&f);
 	h->host = take_text(&f);
-	h->port = take_u16(&f);
+	h->port = byte_reader_le16(&f);
 	h->client_host = take_text(&f);
-	h->client_port = take_u16(&f);
-	return fields_are_over(&f) && is_node_id(h->node_id) && h->node_name.n &&
+	h->client_port = byte_reader_le16(&f);
+	return byte_reader_is_complete(&f) && is_node_id(h->node_id) && h->node_name.n &&
 	       h->node_name.n <= NODE_NAME_BYTES_MAX && is_word(h->host) && is_word(h->client_host);
 }
 
@@ -140,11 +113,11 @@ void route_refuse_append(struct buf *to, const struct route_refuse *r)
 
 bool route_refuse_decode(struct slice body, struct route_refuse *r)
 {
-	struct fields f = { .left = body };
-	const uint16_t why = take_u16(&f);
+	struct byte_reader f = { .rest = body };
+	const uint16_t why = byte_reader_le16(&f);
 	r->why = why == REFUSED_DUPLICATE || why == REFUSED_FOREIGN ? (enum refusal)why : REFUSED_OTHER;
 	r->text = take_text(&f);
-	return fields_are_over(&f);
+	return byte_reader_is_complete(&f);
 }
 
 struct slice route_affiliation_encode(uint8_t to[AFFILIATION_BYTES], const struct affiliation *a)
@@ -171,11 +144,11 @@ void route_node_append(struct buf *to, const struct route_node *n)
 
 bool route_node_decode(struct slice body, struct route_node *n)
 {
-	struct fields f = { .left = body };
+	struct byte_reader f = { .rest = body };
 	n->node_id = take_text(&f);
 	n->host = take_text(&f);
-	n->port = take_u16(&f);
-	return fields_are_over(&f) && n->node_id.n && n->node_id.n <= NODE_ID_BYTES_MAX && n->host.n && n->port;
+	n->port = byte_reader_le16(&f);
+	return byte_reader_is_complete(&f) && n->node_id.n && n->node_id.n <= NODE_ID_BYTES_MAX && n->host.n && n->port;
 }
 
 enum { INTEREST_HAS_GUARDS = 2 }; /* differs from the byte that tells a hub from a spoke */
@@ -198,28 +171,28 @@ void route_interest_append(struct buf *to, const struct route_interest *i)
 
 bool route_interest_decode(struct slice body, struct route_interest *i)
 {
-	struct fields f = { .left = body };
-	i->count = take_u32(&f);
-	i->key = f.left;
+	struct byte_reader f = { .rest = body };
+	i->count = byte_reader_le32(&f);
+	i->key = f.rest;
 	i->account = take_text(&f);
 	i->subject = take_text(&f);
 	i->queue = take_text(&f);
 	i->leaf = SUB_NO_LEAF;
 	i->source = (struct sink_leaf) { 0 };
 	i->guards = SLICE_NULL;
-	if (f.left.n && f.left.p[0] != INTEREST_HAS_GUARDS) {
-		struct slice head = take(&f, 1 + sizeof(uint64_t));
-		if (f.is_bad || head.p[0] > 1) return false;
+	if (f.rest.n && f.rest.p[0] != INTEREST_HAS_GUARDS) {
+		struct slice head = byte_reader_take(&f, 1 + sizeof(uint64_t));
+		if (f.has_failed || head.p[0] > 1) return false;
 		i->leaf = head.p[0] ? SUB_PEER_HUB : SUB_PEER_SPOKE;
 		i->source = (struct sink_leaf) { take_text(&f), le64_get(head.p + 1) };
 	}
-	if (f.left.n && f.left.p[0] == INTEREST_HAS_GUARDS) {
-		i->key.n -= f.left.n;
-		(void)take(&f, 1);
+	if (f.rest.n && f.rest.p[0] == INTEREST_HAS_GUARDS) {
+		i->key.n -= f.rest.n;
+		(void)byte_reader_take(&f, 1);
 		i->guards = take_text(&f);
 		if (i->guards.n == 0) return false;
 	}
-	return fields_are_over(&f) && i->account.n && subject_is_valid(i->subject) && is_word(i->queue);
+	return byte_reader_is_complete(&f) && i->account.n && subject_is_valid(i->subject) && is_word(i->queue);
 }
 
 /* Bits beside the audience. */
@@ -244,29 +217,29 @@ void route_message_append(struct buf *to, const struct route_message *m)
 
 bool route_message_decode(struct slice body, struct route_message *m, struct buf *queues)
 {
-	struct fields f = { .left = body };
-	struct slice audience = take(&f, 1);
-	*m = (struct route_message) { .queue_count = take_u16(&f) };
-	size_t header_bytes = take_u32(&f);
+	struct byte_reader f = { .rest = body };
+	struct slice audience = byte_reader_take(&f, 1);
+	*m = (struct route_message) { .queue_count = byte_reader_le16(&f) };
+	size_t header_bytes = byte_reader_le32(&f);
 	m->account = take_text(&f);
 	m->subject = take_text(&f);
 	m->to = take_text(&f);
 	m->reply = take_text(&f);
 	buf_clear(queues);
-	for (size_t i = 0; i < m->queue_count && !f.is_bad; i++) {
+	for (size_t i = 0; i < m->queue_count && !f.has_failed; i++) {
 		struct slice queue = take_text(&f);
 		buf_append(queues, &queue, sizeof queue);
 	}
 	m->queues = (const struct slice *)(const void *)queues->p;
-	unsigned bits = f.is_bad ? 0 : audience.p[0] & (MESSAGE_IS_TRACED | MESSAGE_FOR_HUB | MESSAGE_HAS_LEAF);
+	unsigned bits = f.has_failed ? 0 : audience.p[0] & (MESSAGE_IS_TRACED | MESSAGE_FOR_HUB | MESSAGE_HAS_LEAF);
 	if (bits & MESSAGE_HAS_LEAF) m->leaf_cluster = take_text(&f);
 	if (bits & MESSAGE_HAS_LEAF && m->leaf_cluster.n == 0) return false;
 	if (bits & MESSAGE_IS_TRACED) m->trace_account = take_text(&f);
 	if (bits & MESSAGE_IS_TRACED && m->trace_account.n == 0) return false;
 	m->is_for_hub = bits & MESSAGE_FOR_HUB;
-	m->header = take(&f, header_bytes);
-	m->payload = f.left;
-	if (f.is_bad || (audience.p[0] ^ bits) > MSG_FOR_NOBODY) return false;
+	m->header = byte_reader_take(&f, header_bytes);
+	m->payload = f.rest;
+	if (f.has_failed || (audience.p[0] ^ bits) > MSG_FOR_NOBODY) return false;
 	m->audience = (enum msg_audience)(audience.p[0] ^ bits);
 	return m->account.n && m->subject.n && is_word(m->subject) && is_word(m->to) && is_word(m->reply);
 }
@@ -275,12 +248,12 @@ void route_link_append(struct buf *to, struct slice node_id) { put_text(to, node
 
 bool route_links_decode(struct slice body, struct slice node_ids[LINKS_MAX], size_t *count)
 {
-	struct fields f = { .left = body };
-	for (*count = 0; f.left.n && *count < LINKS_MAX; ++*count) {
+	struct byte_reader f = { .rest = body };
+	for (*count = 0; f.rest.n && *count < LINKS_MAX; ++*count) {
 		node_ids[*count] = take_text(&f);
 		if (!is_node_id(node_ids[*count])) return false;
 	}
-	return fields_are_over(&f);
+	return byte_reader_is_complete(&f);
 }
 
 enum { BRIDGE_AT_SESSION = 3, BRIDGE_AT_OFFSET = 11, BRIDGE_AT_NODE = 19 };
@@ -302,7 +275,7 @@ bool route_bridge_decode(struct slice body, struct route_bridge *b)
 {
 	if (body.n < BRIDGE_AT_NODE) return false;
 	const uint8_t *p = body.p;
-	struct fields f = { .left = slice_from(body, BRIDGE_AT_NODE) };
+	struct byte_reader f = { .rest = slice_from(body, BRIDGE_AT_NODE) };
 	bool is_known = p[0] == BRIDGE_FRAME || p[0] == BRIDGE_OPEN
 				? p[2] && p[2] < ROUTE_FRAME_KIND_END && p[2] != ROUTE_BRIDGE
 				: (p[0] == BRIDGE_RECEIVED || p[0] == BRIDGE_CLOSE) && p[2] == 0;
@@ -313,7 +286,7 @@ bool route_bridge_decode(struct slice body, struct route_bridge *b)
 		.session = le64_get(p + BRIDGE_AT_SESSION),
 		.offset = le64_get(p + BRIDGE_AT_OFFSET),
 		.node_id = take_text(&f) };
-	b->body = f.left;
+	b->body = f.rest;
 	return is_node_id(b->node_id);
 }
 

@@ -2,6 +2,7 @@
 /* The formats are in PostgreSQL's manual: "Streaming Replication Protocol" and "Logical Replication Message Formats". */
 #include "pgoutput.h"
 
+#include "thebes/base/byte_reader.h"
 #include "thebes/json_writer.h"
 
 #define POSTGRES_EPOCH_US INT64_C(946684800000000) /* 2000-01-01 */
@@ -21,37 +22,12 @@ enum {
 
 /* ---- fields ---- */
 
-/* After a read beyond the end, all fields are zero or empty. */
-struct fields {
-	struct slice rest;
-	bool is_bad;
-};
-
-static struct slice fields_bytes(struct fields *f, size_t n)
-{
-	f->is_bad |= n > f->rest.n;
-	if (f->is_bad) return SLICE_NULL;
-	struct slice bytes = slice_first(f->rest, n);
-	f->rest = slice_from(f->rest, n);
-	return bytes;
-}
-
-static uint64_t fields_number(struct fields *f, size_t size)
-{
-	struct slice bytes = fields_bytes(f, size);
-	uint64_t value = 0;
-	for (size_t i = 0; i < bytes.n; i++) value = value << 8 | bytes.p[i];
-	return value;
-}
-
-static const char *fields_string(struct fields *f)
+static const char *pgoutput_take_string(struct byte_reader *f)
 {
 	ptrdiff_t end = slice_find(f->rest, 0);
-	struct slice bytes = fields_bytes(f, end < 0 ? SIZE_MAX : (size_t)end + 1);
+	struct slice bytes = byte_reader_take(f, end < 0 ? SIZE_MAX : (size_t)end + 1);
 	return bytes.n ? (const char *)bytes.p : "";
 }
-
-static bool fields_are_complete(const struct fields *f) { return !f->is_bad && f->rest.n == 0; }
 
 bool lsn_parse(struct slice text, uint64_t *lsn)
 {
@@ -126,23 +102,23 @@ static struct pgoutput_table *pgoutput_table_new(struct slice message)
 {
 	if (message.n == 0) return NULL;
 	struct pgoutput_table head = { .description = mem_dup(message.p, message.n) };
-	struct fields f = { slice_of(head.description, message.n), false };
-	head.oid = (uint32_t)fields_number(&f, 4);
-	head.schema = fields_string(&f);
-	head.name = fields_string(&f);
-	head.is_identified_by_row = fields_number(&f, 1) == 'f'; /* all columns then have the flag of keys */
-	head.column_count = fields_number(&f, 2);
-	if (head.column_count > PGOUTPUT_COLUMNS_MAX) f.is_bad = true, head.column_count = 0;
+	struct byte_reader f = { slice_of(head.description, message.n), false };
+	head.oid = (uint32_t)byte_reader_be(&f, 4);
+	head.schema = pgoutput_take_string(&f);
+	head.name = pgoutput_take_string(&f);
+	head.is_identified_by_row = byte_reader_be(&f, 1) == 'f'; /* all columns then have the flag of keys */
+	head.column_count = byte_reader_be(&f, 2);
+	if (head.column_count > PGOUTPUT_COLUMNS_MAX) f.has_failed = true, head.column_count = 0;
 	struct pgoutput_table *table = mem_alloc(sizeof head + head.column_count * sizeof head.columns[0]);
 	*table = head;
 	for (size_t i = 0; i < head.column_count; i++) {
-		table->columns[i] = (struct pgoutput_column) { .is_key = fields_number(&f, 1) & 1 };
+		table->columns[i] = (struct pgoutput_column) { .is_key = byte_reader_be(&f, 1) & 1 };
 		table->has_key |= table->columns[i].is_key && !head.is_identified_by_row;
-		table->columns[i].name = fields_string(&f);
-		table->columns[i].type = (uint32_t)fields_number(&f, 4);
-		table->columns[i].modifier = (int32_t)(uint32_t)fields_number(&f, 4);
+		table->columns[i].name = pgoutput_take_string(&f);
+		table->columns[i].type = (uint32_t)byte_reader_be(&f, 4);
+		table->columns[i].modifier = (int32_t)(uint32_t)byte_reader_be(&f, 4);
 	}
-	if (fields_are_complete(&f)) return table;
+	if (byte_reader_is_complete(&f)) return table;
 	pgoutput_table_free(table);
 	return NULL;
 }
@@ -181,16 +157,16 @@ static void pgoutput_find_partition(struct pgoutput *d, struct pgoutput_table *c
 /* ---- rows ---- */
 
 /* Returns a value for each column, in `memory`. */
-static struct column_value *tuple_read(struct fields *f, const struct pgoutput_table *table, struct buf *memory)
+static struct column_value *tuple_read(struct byte_reader *f, const struct pgoutput_table *table, struct buf *memory)
 {
 	struct column_value *values = (void *)buf_reserve(memory, (table->column_count + 1) * sizeof *values);
-	if (fields_number(f, 2) != table->column_count) f->is_bad = true;
+	if (byte_reader_be(f, 2) != table->column_count) f->has_failed = true;
 	for (size_t i = 0; i < table->column_count; i++) {
-		values[i] = (struct column_value) { .state = (enum column_state)fields_number(f, 1) };
+		values[i] = (struct column_value) { .state = (enum column_state)byte_reader_be(f, 1) };
 		if (values[i].state == COLUMN_TEXT)
-			values[i].text = fields_bytes(f, fields_number(f, 4));
+			values[i].text = byte_reader_take(f, byte_reader_be(f, 4));
 		else if (values[i].state != COLUMN_NULL && values[i].state != COLUMN_UNCHANGED)
-			f->is_bad = true;
+			f->has_failed = true;
 	}
 	return values;
 }
@@ -366,18 +342,18 @@ static void pgoutput_report(struct pgoutput *d, struct pgoutput_event event)
 }
 
 static bool pgoutput_on_row(
-	struct pgoutput *d, struct fields *f, const char *operation, bool may_have_old, bool has_new)
+	struct pgoutput *d, struct byte_reader *f, const char *operation, bool may_have_old, bool has_new)
 {
-	struct pgoutput_table *table = pgoutput_table_find(d, (uint32_t)fields_number(f, 4));
+	struct pgoutput_table *table = pgoutput_table_find(d, (uint32_t)byte_reader_be(f, 4));
 	struct column_value *old_row = NULL, *new_row = NULL;
 	if (!table || !d->is_in_transaction) return false;
-	uint64_t part = fields_number(f, 1);
+	uint64_t part = byte_reader_be(f, 1);
 	if (may_have_old && (part == 'K' || part == 'O')) {
 		old_row = tuple_read(f, table, &d->old_values);
-		if (has_new) part = fields_number(f, 1);
+		if (has_new) part = byte_reader_be(f, 1);
 	}
 	if (has_new && part == 'N') new_row = tuple_read(f, table, &d->new_values);
-	if (!fields_are_complete(f) || !(has_new ? new_row : old_row)) return false;
+	if (!byte_reader_is_complete(f) || !(has_new ? new_row : old_row)) return false;
 	/* A large value that an update left alone is not sent again, but the old row may have it. */
 	for (size_t i = 0; old_row && new_row && i < table->column_count; i++)
 		if (new_row[i].state == COLUMN_UNCHANGED && old_row[i].state == COLUMN_TEXT) new_row[i] = old_row[i];
@@ -391,17 +367,17 @@ static bool pgoutput_on_row(
 	return true;
 }
 
-static bool pgoutput_on_truncate(struct pgoutput *d, struct fields *f)
+static bool pgoutput_on_truncate(struct pgoutput *d, struct byte_reader *f)
 {
-	uint64_t count = fields_number(f, 4);
-	(void)fields_number(f, 1); /* CASCADE, RESTART IDENTITY */
-	if (!d->is_in_transaction || f->is_bad || count > d->table_count || f->rest.n != 4 * count) return false;
+	uint64_t count = byte_reader_be(f, 4);
+	(void)byte_reader_be(f, 1); /* CASCADE, RESTART IDENTITY */
+	if (!d->is_in_transaction || f->has_failed || count > d->table_count || f->rest.n != 4 * count) return false;
 	struct buf whole = { 0 };
 	bool is_valid = true;
 	d->described_oids[0] = d->described_oids[1] = 0;
 	if (d->find_whole_tables) d->find_whole_tables(d->context, f->rest, &whole);
 	for (size_t i = 0; i < count && is_valid; i++) {
-		const struct pgoutput_table *table = pgoutput_table_find(d, (uint32_t)fields_number(f, 4));
+		const struct pgoutput_table *table = pgoutput_table_find(d, (uint32_t)byte_reader_be(f, 4));
 		is_valid = table != NULL;
 		if (table)
 			pgoutput_report(d, (struct pgoutput_event) { .operation = "truncate",
@@ -412,50 +388,51 @@ static bool pgoutput_on_truncate(struct pgoutput *d, struct fields *f)
 	return is_valid;
 }
 
-static bool pgoutput_on_begin(struct pgoutput *d, struct fields *f)
+static bool pgoutput_on_begin(struct pgoutput *d, struct byte_reader *f)
 {
 	const uint64_t limit_us = INT64_MAX / 1000 - POSTGRES_EPOCH_US;
 	if (d->is_in_transaction) return false;
 	d->is_in_transaction = true;
-	d->current = (struct pgoutput_position) { fields_number(f, 8), 0 };
-	uint64_t time_us = fields_number(f, 8);
+	d->current = (struct pgoutput_position) { byte_reader_be(f, 8), 0 };
+	uint64_t time_us = byte_reader_be(f, 8);
 	d->commit_wall_ns = time_us > limit_us ? 0 : ((int64_t)time_us + POSTGRES_EPOCH_US) * 1000;
-	d->xid = (uint32_t)fields_number(f, 4);
-	if (!fields_are_complete(f)) return false;
+	d->xid = (uint32_t)byte_reader_be(f, 4);
+	if (!byte_reader_is_complete(f)) return false;
 	if (pgoutput_is_beyond_stop(d)) pgoutput_advance(d, d->stop_lsn);
 	return true;
 }
 
-static bool pgoutput_on_commit(struct pgoutput *d, struct fields *f)
+static bool pgoutput_on_commit(struct pgoutput *d, struct byte_reader *f)
 {
-	(void)fields_number(f, 1); /* flags */
-	uint64_t lsn = fields_number(f, 8), end_lsn = fields_number(f, 8);
-	(void)fields_number(f, 8); /* the time again */
-	if (!fields_are_complete(f) || !d->is_in_transaction || lsn != d->current.lsn || end_lsn <= lsn) return false;
+	(void)byte_reader_be(f, 1); /* flags */
+	uint64_t lsn = byte_reader_be(f, 8), end_lsn = byte_reader_be(f, 8);
+	(void)byte_reader_be(f, 8); /* the time again */
+	if (!byte_reader_is_complete(f) || !d->is_in_transaction || lsn != d->current.lsn || end_lsn <= lsn)
+		return false;
 	d->is_in_transaction = false;
 	pgoutput_advance(d, end_lsn);
 	return true;
 }
 
 /* Between transactions, a keepalive shows how far the server has read its log without finding a change for us. */
-static bool pgoutput_on_keepalive(struct pgoutput *d, struct fields *f)
+static bool pgoutput_on_keepalive(struct pgoutput *d, struct byte_reader *f)
 {
-	uint64_t lsn = fields_number(f, 8);
-	(void)fields_number(f, 8); /* the server's clock */
-	d->is_reply_requested |= fields_number(f, 1) != 0;
-	if (!fields_are_complete(f)) return false;
+	uint64_t lsn = byte_reader_be(f, 8);
+	(void)byte_reader_be(f, 8); /* the server's clock */
+	d->is_reply_requested |= byte_reader_be(f, 1) != 0;
+	if (!byte_reader_is_complete(f)) return false;
 	if (!d->is_in_transaction) pgoutput_advance(d, lsn);
 	return true;
 }
 
 bool pgoutput_decode(struct pgoutput *d, struct slice message)
 {
-	struct fields f = { message, false };
-	uint64_t kind = fields_number(&f, 1);
+	struct byte_reader f = { message, false };
+	uint64_t kind = byte_reader_be(&f, 1);
 	if (kind == 'k') return pgoutput_on_keepalive(d, &f);
 	if (kind != 'w') return false;
-	(void)fields_bytes(&f, 24); /* two LSNs and the server's clock */
-	switch (fields_number(&f, 1)) {
+	(void)byte_reader_take(&f, 24); /* two LSNs and the server's clock */
+	switch (byte_reader_be(&f, 1)) {
 	case 'B': return pgoutput_on_begin(d, &f);
 	case 'C': return pgoutput_on_commit(d, &f);
 	case 'R': return pgoutput_on_relation(d, f.rest);

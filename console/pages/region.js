@@ -124,28 +124,6 @@ function sidesCard(region) {
 }
 
 /** @type {Record<string, string>} */
-const GROUP_LOSSES = {
-	progress: "It repeats an unknown number of finished jobs",
-	last_errors: "Its unfinished jobs have no last errors",
-};
-
-/** @param {Api.Region} region */
-const incompleteGroupsCard = (region) =>
-	card(
-		{ title: "Groups that are too large to be copied completely", flush: true },
-		table({
-			label: "Incomplete groups",
-			rows: region.incomplete_groups ?? [],
-			key: (row) => `${row.stream} ${row.group}`,
-			columns: [
-				{ title: "Group", cell: (row) => h("span.name", row.group) },
-				{ title: "Stream", cell: (row) => row.stream },
-				{ title: "In this region", cell: (row) => GROUP_LOSSES[row.lacks] },
-			],
-		}),
-	);
-
-/** @type {Record<string, string>} */
 const DEFINITION_STATES = { copied: "Copied", own: "Only in this region", lacks_secrets: "Lacks its secrets", outdated: "Outdated", missing: "Not copied" };
 
 /** @param {Api.Region} region */
@@ -179,7 +157,6 @@ function details(region) {
 			region.lag_messages !== undefined && tile({ label: "Messages behind", value: lagCount(region.lag_messages, region.lag_unknown), hint: region.up_to_date ? "up to date" : "at the last contact" }),
 			region.lag_seconds !== undefined && tile({ label: "Lag", value: lagTime(region.lag_seconds) }),
 		]),
-		region.definitions_missing && notice("warn", "Flows, connectors and alerts are not copied", "Finish the upgrade of both regions."),
 		sidesCard(region),
 		(region.url || region.last_contact) &&
 			card(
@@ -191,7 +168,6 @@ function details(region) {
 				]),
 			),
 		Boolean(region.streams?.length) && streamsCard(region),
-		Boolean(region.incomplete_groups?.length) && incompleteGroupsCard(region),
 		Boolean(region.definitions?.length) && definitionsCard(region),
 		region.saved.length > 0 &&
 			card(

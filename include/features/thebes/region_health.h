@@ -10,6 +10,11 @@
  * 0 if it has one, and on other nodes. */
 uint64_t region_cut_off_ns(const struct stations *t, const struct catalogue *catalogue, struct slice account);
 
+#define REGION_OUTDATED_CAUSE "runs a version before 0.6.0, or has not finished its upgrade"
+#define REGION_OUTDATED_REMEDY "upgrade it, and run `thebes cluster finish-upgrade` there"
+/* Returns true if this node has lately paused the copying from or to such a region. */
+bool region_has_outdated_peer(const struct regions *all, struct slice account);
+
 /* Zeroed for an account that follows or has no role, and on other nodes than the catalogue's leader. */
 struct role_health {
 	uint64_t unfollowed_ns; /* it is writable, and no copy has called for so long */

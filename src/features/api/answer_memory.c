@@ -40,6 +40,7 @@ bool api_wait_charge(struct api_request *r, size_t bytes)
 void api_answer_release(struct api_request *r)
 {
 	if (r->memory.bytes == 0) return;
+	ASSERT(r->account->answer_bytes >= r->memory.bytes);
 	mem_quota_release(&r->account->memory, r->memory.bytes);
 	r->account->answer_bytes -= r->memory.bytes;
 	r->memory.bytes = 0;

@@ -25,16 +25,9 @@ struct history {
 enum read_flag {
 	READ_CHECKS_TIME = 1, /* asks for the time of the message `after` */
 	READ_SAVES = 2,       /* of this account, for messages that only it has */
-	READ_COLLECTS = 4,    /* the copy collects updates, and knows the items behind ITEM_KNOWN; not in version 0.2 */
-	READ_TAKES_MISSED = 8,  /* the copy can store the missed messages of flows with their groups */
-	READ_TAKES_EPOCHS = 16, /* the copy knows the items behind ITEM_CURSOR; not in version 0.3 */
-	READ_TAKES_LOST = 32,   /* asks for ITEM_LOST; not in version 0.4 */
-	READ_TAKES_FREED = 64,  /* asks for ITEM_FREED; not in version 0.4 */
-	READ_TAKES_FAILURES =
-		256, /* the copy knows the retries and last errors of pending messages; not in version 0.4 */
-	READ_TAKES_LARGE_GROUPS = 512, /* asks for ITEM_LARGE_GROUP, and implies the last one; not in version 0.5 */
-	READ_TAKES_PARTS = 1024,       /* the copy can store ITEM_GROUP_PARTS: it has format level 9 */
-	READ_TAKES_FINISHED = 2048,    /* finished jobs are ITEM_DELAYED, and members of SET_DELAYED; likewise */
+	READ_ASKS_LOST = 32,  /* for ITEM_LOST */
+	/* All requests of a copy have all these bits, unless it is outdated. Version 0.6.0 reads each as a capability. */
+	READ_IS_SUPPORTED = 4 | 8 | 16 | 64 | 512 | 1024 | 2048,
 };
 struct read_head {
 	uint64_t id, epoch, flags;
@@ -45,15 +38,15 @@ struct read_head {
 };
 
 enum chunk_flag {
-	CHUNK_IS_FINAL = 1,           /* the origin is fenced, and nothing is in flight */
-	CHUNK_HAS_LETTERS = 2,        /* all that have changed. Without it a chunk has no removals and no consumers */
-	CHUNK_NAMES_LARGE_GROUPS = 4, /* the origin has followed READ_TAKES_LARGE_GROUPS */
+	CHUNK_IS_FINAL = 1,     /* the origin is fenced, and nothing is in flight */
+	CHUNK_HAS_LETTERS = 2,  /* all that have changed. Without it a chunk has no removals and no consumers */
+	CHUNK_IS_SUPPORTED = 4, /* in each answer to READ_IS_SUPPORTED, unless the origin is outdated */
 };
 struct chunk_head {
 	uint64_t flags, index;
 	uint64_t after, through;     /* the chunk has the sequences above the first, up to the second */
 	uint64_t after_time_ns;      /* 0: not known */
-	uint64_t first_seq, end_seq; /* of the origin, after the read. In version 0.2 history.last is from before it */
+	uint64_t first_seq, end_seq; /* of the origin, after the read */
 	uint64_t lag, order;
 	struct history history;
 	uint64_t counts[SET_COUNT];
@@ -82,7 +75,7 @@ enum item_kind {
 	ITEM_SOURCE_WITH_EPOCHS, /* only in bytes: it is read and written as ITEM_SOURCE */
 	ITEM_LOST,               /* ranges of sequences that the origin has given up as lost */
 	ITEM_FREED,              /* sequences of cancelled jobs, whose ids may be used again */
-	ITEM_LARGE_GROUP,        /* a consumer whose state is not sent completely */
+	ITEM_LARGE_GROUP,        /* only from version 0.6.0: a flow's group that is not sent completely */
 	ITEM_GROUP_PARTS,        /* in place of ITEM_CONSUMER: the head of a large one, and its next parts */
 	ITEM_GROUP_CURSOR,       /* of a request, after a chunk had such an item: what the copy has of that consumer */
 	ITEM_KIND_END
@@ -92,9 +85,8 @@ struct removals_cursor {
 	uint64_t term, number;
 	uint64_t waited_ns; /* of a chunk: from the arrival of the request to this place */
 };
-/* Zeroed: the other side has sent none. */
 struct chunk_history {
-	uint64_t group;          /* region_stream_id of the origin; below level 8 the id of its group */
+	uint64_t group;          /* region_stream_id of the origin */
 	int64_t leader_since_ns; /* differs after a start or an election */
 	/* On request: the origin's first message that is later than the copy's last one, or its next sequence; and the message
 	 * before that, or 0. */

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The requests that change the role of an account. They only change its state; the controller does the rest. */
 #include "controller.h"
-#include "large_groups.h"
 
 #include "thebes/nkey.h"
 
@@ -46,12 +45,10 @@ static bool follow_take_text(struct buf *to, json_t *body, const char *key, size
 
 static bool follow_take_credentials(const struct region_request *q, struct region_state *s, struct js_error *e)
 {
-	const char *refusal = regions_level_refusal(q->regions);
 	struct slice jwt, seed;
 	struct nkey_pair key;
 	const bool fits = follow_take_text(&s->credentials, q->body, "credentials", CREDENTIALS_BYTES_MAX);
 	if (s->credentials.n == 0) return true;
-	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "credentials: %s", refusal);
 	if (s->user.n || s->password.n)
 		return js_error_set(e, JS_REGION_REFUSED, "credentials exclude user and password");
 	creds_parse(buf_slice(&s->credentials), &jwt, &seed);
@@ -112,17 +109,6 @@ void region_drop_address(struct region_state *s)
 	s->url.n = s->user.n = s->password.n = s->credentials.n = s->ca.n = 0;
 }
 
-/* Returns false with *e set if a planned switch is known to fail. The controller checks again before it fences. */
-static bool promotion_may_begin(const struct controller *ctl, struct js_error *e)
-{
-	struct buf why = { 0 };
-	const bool is_refused =
-		ctl && ctl->origin && controller_is_connected(ctl) && controller_refuses_switch(ctl, false, &why);
-	if (is_refused) (void)js_error_set(e, JS_REGION_REFUSED, "%s", buf_str(&why));
-	buf_deinit(&why);
-	return !is_refused;
-}
-
 bool region_promote(const struct region_request *q, struct region_state *s, struct js_error *e)
 {
 	static const char *const keys[] = { "force", "planned", "wait_ms" };
@@ -142,7 +128,7 @@ bool region_promote(const struct region_request *q, struct region_state *s, stru
 	} else if (is_forced) {
 		region_take_over(s, true, ctl ? ctl->contact_wall_ns : 0);
 	} else {
-		if (!promotion_may_begin(ctl, e)) return false;
+		if (controller_has_outdated_origin(ctl)) return js_error_set(e, JS_REGION_REFUSED, SWITCH_REFUSAL_TEXT);
 		s->role = REGION_PROMOTING;
 		s->patience_ms = is_planned ? 0 : wait_ms ? wait_ms : PROMOTION_WAIT_MS;
 		if (ctl && ctl->contact_wall_ns) s->contact_ns = (uint64_t)ctl->contact_wall_ns;
@@ -223,10 +209,11 @@ bool region_fence(const struct region_request *q, struct region_state *s, struct
 	if (!region_check_id(q, s, e)) return false;
 	if (epoch <= s->epoch || region_role_copies(s->role)) return true;
 
-	/* A copy of version 0.5 does not check. It would take an error for silence, and switch unplanned. */
-	const bool is_unchecked =
-		json_get_flag(q->body, "awaits_drain") && !json_get_flag(q->body, "has_checked_groups");
-	if (is_unchecked && s->role == REGION_PRIMARY && large_groups_forbid_fence(q)) return true;
+	/* An outdated copy would never drain this region. It would take an error for silence, and switch unplanned. */
+	if (json_get_flag(q->body, "awaits_drain") && !json_get_flag(q->body, "has_checked_groups")) {
+		regions_note_outdated_copy(q->regions, q->account);
+		return true;
+	}
 
 	if (epoch > EPOCH_MAX || !globs_add(&s->stations, json_object_get(q->body, "stations")))
 		return js_error_set(e, JS_REGION_REFUSED, "the epoch or the stations are invalid");

@@ -90,6 +90,7 @@ void controller_delete_object(struct controller *ctl, const struct object *o, st
 	const struct object_change change = {
 		.kind = o->kind, .account = o->account, .name = o->name, .expected_revision = o->revision
 	};
+	ASSERT(slice_eq(o->account, ctl->task->account) && !slice_eq(o->kind, SLICE(REGION_KIND)));
 	object_delete(ctl->regions->catalogue, &change, controller_object_change(req));
 }
 
@@ -217,6 +218,9 @@ static void controller_on_description(struct controller *ctl, json_t *origin)
 				       "promote this one with --force and let that one follow it");
 	} else if (is_fenced_by_other) {
 		controller_refuse_origin(ctl, "a third region has taken over from the other one: follow that");
+	} else if (controller_finds_outdated(ctl, origin)) {
+		ctl->is_origin_outdated = true;
+		controller_refuse_origin(ctl, REGION_OUTDATED_TEXT);
 	} else if (s->is_joining) {
 		controller_join(ctl, origin);
 	} else if (role == REGION_PRIMARY && epoch > s->epoch) {
@@ -233,6 +237,7 @@ static void controller_on_answer(struct region_call *q, struct slice answer)
 	struct controller *ctl = CONTAINER_OF(q, struct controller, call);
 	json_t *origin = region_json_load(answer);
 	uint64_t id = json_get_count(origin, "id");
+	ctl->is_origin_outdated = false;
 	if (id && (!ctl->state.id || id == ctl->state.id) && json_get_count(origin, "epoch") < INT64_MAX / 2) {
 		buf_clear(&ctl->link_problem);
 		ctl->is_refused = false;
@@ -265,7 +270,7 @@ json_t *controller_request_new(const struct controller *ctl, uint64_t digest, bo
 	json_t *body = json_pack("{s:I,s:I,s:I,s:I,s:o}", "id", (json_int_t)s->id, "side", (json_int_t)s->side, "epoch",
 		(json_int_t)s->epoch + (s->role == REGION_PROMOTING), "digest", (json_int_t)digest, "stations",
 		globs_to_json(buf_slice(&s->stations)));
-	if (!regions_level_refusal(ctl->regions)) json_field_set(body, "takes_objects", json_true());
+	json_field_set(body, "takes_objects", json_true()); /* version 0.6.0 reads it */
 	if (s->role == REGION_PROMOTING) json_field_set(body, "awaits_drain", json_true());
 	if (ctl->may_fence) json_field_set(body, "has_checked_groups", json_true());
 	if (s->role == REGION_PRIMARY) json_field_set(body, "writable", json_true());
@@ -422,28 +427,35 @@ static bool controller_is_drained(const struct controller *ctl)
 	return is_drained;
 }
 
-/* Returns true if a rewound group forbids a planned switch. Without the old side, an unplanned one may still follow. */
-static bool controller_gives_switch_up(struct controller *ctl)
+/* A fence that no drain can follow leaves both regions read-only. */
+static bool controller_may_fence(const struct controller *ctl)
 {
-	struct buf why = { 0 };
-	struct region_state next;
-	const bool is_refused = controller_refuses_switch(ctl, true, &why);
-	ctl->may_fence = !is_refused && (ctl->may_fence || controller_has_checked_groups(ctl));
-
-	const bool gives_up = is_refused && ctl->origin && controller_is_connected(ctl);
-	if (gives_up && controller_begin_role(ctl, &next)) {
-		controller_log(ctl, DIAG_WARN, buf_slice(&why));
-		next.role = REGION_FOLLOWING;
-		controller_store_role(ctl, &next, "the planned switch is refused");
+	size_t count;
+	struct station **all = region_stations(ctl->task->stations, ctl->task->account, &count);
+	bool may_fence = ctl->origin && ctl->change_count == 0;
+	for (size_t i = 0; i < count && may_fence; i++) {
+		const json_t *report = controller_report(ctl, all[i]);
+		if (station_is_copy(all[i]))
+			may_fence = json_get_count(report, "revision") == ctl->state.revision &&
+				    !json_get_flag(report, "lag_unknown");
 	}
-	buf_deinit(&why);
-	return gives_up;
+	mem_free(all);
+	return may_fence;
+}
+
+static void controller_give_switch_up(struct controller *ctl)
+{
+	struct region_state next;
+	if (!controller_begin_role(ctl, &next)) return;
+	next.role = REGION_FOLLOWING;
+	controller_store_role(ctl, &next, "the planned switch is refused");
 }
 
 static void controller_try_promotion(struct controller *ctl)
 {
 	const struct region_state *s = &ctl->state;
 	uint64_t silent_ns = io_now_ns(controller_io(ctl)) - u64_max(ctl->started_ns, ctl->heard_ns);
+	ctl->may_fence = ctl->may_fence || controller_may_fence(ctl);
 	bool is_drained = ctl->may_fence && controller_is_drained(ctl);
 	struct region_state next;
 	ASSERT(s->role == REGION_PROMOTING);
@@ -452,9 +464,7 @@ static void controller_try_promotion(struct controller *ctl)
 	if (!controller_begin_role(ctl, &next)) return;
 	region_take_over(&next, !is_drained, ctl->contact_wall_ns ? ctl->contact_wall_ns : (int64_t)s->contact_ns);
 	controller_store_role(ctl, &next,
-		is_drained ? (controller_copies_positions(ctl) && !controller_has_large_groups(ctl)
-					     ? "the old side is fenced, and nothing is missing"
-					     : "the old side is fenced, and all its messages are here")
+		is_drained ? "the old side is fenced, and nothing is missing"
 			   : "the old side does not answer; `thebes region status` names what may be missing");
 }
 
@@ -476,6 +486,7 @@ static void controller_pass(struct io_timer *t)
 	const struct object *o =
 		object_find(ctl->regions->catalogue, SLICE(REGION_KIND), ctl->task->account, ctl->task->name);
 	ASSERT((ctl->change_count == 0) == list_is_empty(&ctl->changes));
+	ASSERT(!ctl->is_origin_outdated || !ctl->origin); /* so the pass deletes nothing of the copy */
 	if (ctl->change_count || ctl->is_ending || !o || o->revision != ctl->state.revision) return;
 	if (!catalogue_is_leader(ctl->regions->catalogue)) return;
 	if (ctl->state.role == REGION_NONE) {
@@ -500,7 +511,10 @@ static void controller_pass(struct io_timer *t)
 		ctl->equal_ns = ctl->contact_ns;
 		ctl->deletions.confirmed_id = json_get_count(ctl->origin, "last_deleted");
 	}
-	if (ctl->state.role == REGION_PROMOTING && !controller_gives_switch_up(ctl)) controller_try_promotion(ctl);
+	if (ctl->state.role == REGION_PROMOTING && controller_has_outdated_origin(ctl))
+		controller_give_switch_up(ctl);
+	else if (ctl->state.role == REGION_PROMOTING)
+		controller_try_promotion(ctl);
 	controller_log_problem(ctl);
 }
 

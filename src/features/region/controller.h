@@ -42,7 +42,7 @@ struct former_origin {
 	struct region_state address;   /* with the login */
 	struct region_link *link;      /* shared (ref); NULL while it is not called */
 	struct region_call call;
-	uint64_t side;   /* 0: its version has not named it */
+	uint64_t side;   /* 0: not known */
 	uint64_t digest; /* of its last description */
 	uint64_t next_ns;
 	enum region_role role; /* NONE: not known */
@@ -74,14 +74,15 @@ struct controller {
 	struct list changes; /* of struct controller_change (owned) */
 	size_t change_count;
 	bool awaits_flows; /* fenced for a planned switch: the streams stay writable while flows finish their batches */
-	bool may_fence;    /* promoting: all groups were checked, and none was rewound */
+	bool may_fence;    /* promoting: each copier has had a chunk since the role has changed */
 	bool is_ending;    /* the role is being changed, which restarts the task */
 	struct map reports; /* name -> struct stream_report (owned) */
 	json_t *origin;     /* owned: the last description; NULL: there is none that may be followed */
 	json_t *missing;    /* owned: the origin's ids of the copies that this description lacks */
 	uint64_t started_ns, contact_ns, stale_since_ns; /* contact_ns 0: none yet */
-	uint64_t heard_ns; /* the last contact, or progress of the link while an answer was awaited */
-	bool is_refused;   /* the last answer was an error */
+	uint64_t heard_ns;       /* the last contact, or progress of the link while an answer was awaited */
+	bool is_refused;         /* the last answer was an error */
+	bool is_origin_outdated; /* as the last answer shows */
 	int64_t contact_wall_ns;
 	struct buf link_problem, problem, logged; /* `problem`: the first of the last pass */
 	bool is_equal;                            /* the last pass has found nothing to do */
@@ -107,7 +108,6 @@ void controller_set_request(
 /* Records that this pass has found a difference. Returns false if the change must wait, because many are in flight. */
 bool controller_request_change(struct controller *ctl);
 void controller_note_problem(struct controller *ctl, const char *format, ...) printf_like(2, 3);
-bool controller_copies_positions(const struct controller *ctl);                   /* of mirrors and sources */
 json_t *controller_report(const struct controller *ctl, const struct station *s); /* borrowed; NULL: there is none */
 /* Returns true while the stream's leader may still store an update, which must not be cut short. */
 bool controller_awaits_copier(const struct controller *ctl, const struct station *s);
@@ -124,18 +124,13 @@ must_check bool region_check_empty(const struct regions *all, struct slice accou
 	struct slice user, struct js_error *e);
 
 /* controller_objects.c */
-bool controller_copies_objects(const struct controller *ctl); /* both regions have the format level */
 void controller_adjust_objects(struct controller *ctl);
 void controller_on_object(struct region_call *q, struct slice text);
 void controller_objects_print(struct buf *b, const struct controller *ctl);
 
-/* controller_groups.c */
-bool controller_has_checked_groups(const struct controller *ctl); /* in each copy, since the role has changed */
-/* Returns true, with the reason and the advice in the empty `why`, if a group is rewound. With `needs_check` that
- * counts only if it was found since the role has changed. */
-bool controller_refuses_switch(const struct controller *ctl, bool needs_check, struct buf *why);
-bool controller_has_large_groups(const struct controller *ctl);
-void controller_groups_print(struct buf *b, const struct controller *ctl, struct station **all, size_t count);
+/* outdated.c */
+bool controller_finds_outdated(const struct controller *ctl, const json_t *description);
+bool controller_has_outdated_origin(const struct controller *ctl); /* that still answers; `ctl` may be NULL */
 
 /* deletions.c */
 void controller_adjust_deletions(struct controller *ctl);
@@ -160,6 +155,7 @@ void controller_adjust_kept_groups(struct controller *ctl);
 
 /* status.c */
 void controller_report_self(const struct controller *ctl, json_t *body); /* adds this copy's name and lag */
+bool controller_has_heard_lately(const struct controller *ctl, uint64_t heard_ns);
 bool controller_is_connected(const struct controller *ctl);
 void stream_names_print(struct buf *b, const struct station *s); /* the fields stream, station and partition */
 

@@ -48,16 +48,9 @@ static bool user_parse(struct stored_user *out, const struct controller *ctl, co
 	return is_valid;
 }
 
-/* Below the format level of viewers the user stays as user_parse has read it, and cannot log in. */
-static bool user_parse_viewer(struct stored_user *user, struct controller *ctl, json_t *viewer)
+static bool user_parse_viewer(struct stored_user *user, json_t *viewer)
 {
-	const char *refusal =
-		log_format_level_refusal(ctl->task->stations->groups->log, CATALOGUE_VIEWERS_FORMAT_LEVEL);
 	if (!viewer) return true;
-	if (refusal) {
-		controller_note_problem(ctl, "viewer %.*s cannot log in here: %s", SLICE_FMT(user->name), refusal);
-		return true;
-	}
 	*user = (struct stored_user) { .name = user->name,
 		.account = user->account,
 		.hash = json_get_slice(viewer, "hash"),
@@ -69,18 +62,10 @@ static bool user_parse_viewer(struct stored_user *user, struct controller *ctl, 
 	       user->view_stations.n <= 2 * (size_t)STORED_USER_GLOBS_BYTES_MAX && globs_are_valid(user->view_stations);
 }
 
-/* Below the format level of subjects the user has only its stations. */
-static bool user_parse_subjects(struct stored_user *user, struct controller *ctl, struct slice subjects)
+static bool user_parse_subjects(struct stored_user *user, struct slice subjects)
 {
-	const char *refusal =
-		log_format_level_refusal(ctl->task->stations->groups->log, CATALOGUE_USER_SUBJECTS_FORMAT_LEVEL);
-	if (subjects.n == 0) return true;
-	if (!user->is_restricted || user->view || !stored_user_subjects_are_valid(subjects)) return false;
-	if (refusal)
-		controller_note_problem(ctl, "user %.*s cannot subscribe here: %s", SLICE_FMT(user->name), refusal);
-	else
-		user->subscribe = subjects;
-	return true;
+	user->subscribe = subjects;
+	return subjects.n == 0 || (user->is_restricted && !user->view && stored_user_subjects_are_valid(subjects));
 }
 
 static bool user_rights_are_equal(const struct stored_user *a, const struct stored_user *b)
@@ -106,9 +91,8 @@ static void controller_follow_user(struct controller *ctl, const char *name, jso
 	const struct stored_user *own = catalogue_user_find(ctl->regions->catalogue, slice_of_str(name));
 	const struct account *in_file = auth_file_user_account(auth, slice_of_str(name));
 	struct stored_user user;
-	if (!user_parse(&user, ctl, name, fields) ||
-		!user_parse_viewer(&user, ctl, json_object_get(fields, "viewer")) ||
-		!user_parse_subjects(&user, ctl, json_get_slice(fields, "subscribe")))
+	if (!user_parse(&user, ctl, name, fields) || !user_parse_viewer(&user, json_object_get(fields, "viewer")) ||
+		!user_parse_subjects(&user, json_get_slice(fields, "subscribe")))
 		controller_note_problem(ctl, "user %.80s of the other region is invalid", name);
 	else if ((own && !slice_eq(own->account, user.account)) || (in_file && in_file != ctl->task->client.account))
 		controller_note_problem(ctl, "user %s is not copied, because another account has that name here", name);

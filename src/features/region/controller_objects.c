@@ -244,6 +244,7 @@ static void controller_review_kind(struct controller *ctl, const char *kind)
 	size_t count;
 	const struct object **all =
 		objects_list(ctl->regions->catalogue, slice_of_str(kind), ctl->task->account, &count);
+	ASSERT(json_is_object(json_object_get(ctl->origin, "objects"))); /* or all would count as unlisted */
 	for (const struct object **o = all; o < all + count; o++) {
 		const enum definition_sharing sharing =
 			sharing_record_get(ctl->regions->catalogue, ctl->state.side, *o).sharing;
@@ -288,15 +289,10 @@ static void controller_forget_unlisted(struct controller *ctl)
 	}
 }
 
-bool controller_copies_objects(const struct controller *ctl)
-{
-	return json_is_object(json_object_get(ctl->origin, "objects")) && !regions_level_refusal(ctl->regions);
-}
-
 void controller_adjust_objects(struct controller *ctl)
 {
 	const uint64_t index = catalogue_index(ctl->regions->catalogue), digest = json_get_count(ctl->origin, "digest");
-	const bool was_equal = ctl->is_equal, copies = controller_copies_objects(ctl);
+	const bool was_equal = ctl->is_equal, copies = json_is_object(json_object_get(ctl->origin, "objects"));
 	if (ctl->objects.equal_index == index && ctl->objects.equal_digest == digest) return;
 	ctl->is_equal = true;
 	if (copies) controller_forget_unlisted(ctl);

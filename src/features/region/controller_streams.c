@@ -156,19 +156,18 @@ static void controller_replace_stream(struct controller *ctl, const struct stati
 		controller_remove_stream(ctl, s, report, !has_diverged, why);
 }
 
-/* Asks the origin whether it has deleted the stream, or may have lost it. Version 0.3 cannot tell. */
+/* Asks the origin whether it has deleted the stream, or may have lost it. A stream without an id is saved. */
 static void controller_follow_missing_stream(struct controller *ctl, const struct station *s, json_t *report)
 {
 	const uint64_t id = json_get_count(report, "origin_group");
-	const json_t *verdicts = json_object_get(ctl->origin, "missing");
 	char key[U64_TEXT_MAX];
-	const json_t *is_lost = json_object_getn(verdicts, key, u64_text(key, id));
+	const json_t *is_lost = json_object_getn(json_object_get(ctl->origin, "missing"), key, u64_text(key, id));
+	ASSERT(ctl->origin && station_is_frozen(s));
 	ctl->is_equal = false;
 	if (id && json_array_size(ctl->missing) < CHANGES_MAX)
 		(void)json_array_append_new(ctl->missing, json_integer((json_int_t)id));
-	if (id && verdicts && !is_lost) return;
-	const bool is_kept = id ? json_is_true(is_lost) : json_get_field(ctl->origin, "last_deleted") != NULL;
-	controller_remove_stream(ctl, s, report, is_kept, "the other region does not have it");
+	if (id && !is_lost) return;
+	controller_remove_stream(ctl, s, report, !json_is_false(is_lost), "the other region does not have it");
 }
 
 static void controller_follow_stream(struct controller *ctl, const struct station *s)

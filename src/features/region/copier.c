@@ -5,9 +5,6 @@
 #include "copier.h"
 #include "group_parts.h"
 
-#include "thebes/stream/cancel.h"
-#include "thebes/stream/sources.h"
-
 #include "thebes/backoff.h"
 #include "thebes/setbacks.h"
 #include "thebes/stored_user.h"
@@ -19,7 +16,6 @@
 #define RETRY_MAX_NS SECONDS(1)
 #define LOCAL_READ_NS SECONDS(10)
 #define SLOW_CHUNK_NS SECONDS(2)
-#define GROUP_CHECK_NS SECONDS(10)
 enum { BYTES_MIN = 64 * 1024, BYTES_MAX = 4 * 1024 * 1024, FAILURES_UNLOGGED = 8 };
 
 /* A stream_sync, which may outlive its task. */
@@ -64,7 +60,7 @@ static void copier_discard_update(struct copier *c)
 	c->seen_index = 0;
 }
 
-/* c->problem has the reason. The next leader of the origin may be of a version that refuses a cursor. */
+/* c->problem has the reason. */
 static void copier_retry(struct copier *c)
 {
 	const struct task *t = c->task;
@@ -115,7 +111,6 @@ static void copier_store(struct copier *c, struct station *s, const struct updat
 	c->plan = *plan;
 	c->plan.position.origin_group = c->origin.group;
 	c->plan.position.epochs = c->origin.epochs;
-	c->update->is_rewound = plan->has_state && large_groups_have_rewound(regions_of(c->task), s);
 	copier_order_begin(c, station_stream(s));
 	io_timer_start(copier_io(c), &c->timer, 0);
 }
@@ -220,22 +215,6 @@ static bool copier_check_history(
 	return false;
 }
 
-/* Version 0.5 shows its groups only at the stream's end, which a slow link may not reach until the origin is fenced.
- * So the check also ends after a while. Returns false if the chunk must be requested again. */
-static bool copier_check_groups(
-	struct copier *c, const struct station *s, const struct chunk_head *h, struct slice items)
-{
-	if (!large_groups_note(regions_of(c->task), s, h, items, &c->probe)) {
-		copier_forget_consumers(c);
-		return false;
-	}
-
-	if (!c->first_chunk_ns) c->first_chunk_ns = c->answered_ns;
-	c->has_checked_groups |= (h->flags & CHUNK_NAMES_LARGE_GROUPS) || chunk_lists_consumers(h) ||
-				 c->answered_ns - c->first_chunk_ns > GROUP_CHECK_NS;
-	return true;
-}
-
 /* All other answers wait behind a chunk, so it must not occupy a slow link for long. */
 static void copier_adapt_size(struct copier *c, uint64_t bytes, uint64_t took_ns)
 {
@@ -253,10 +232,6 @@ static void copier_take_chunk(struct copier *c, struct station *station, const s
 	bool saves = stream_config(s)->frozen_saves != NULL;
 	c->answered_ns = io_now_ns(copier_io(c));
 	c->origin_last = h->end_seq;
-	if (!saves && !copier_check_groups(c, station, h, items)) {
-		copier_rest(c, 0);
-		return;
-	}
 	if (!saves && !copier_check_history(c, station, h, items)) return;
 	c->has_checked_time = true;
 	c->cursor = chunk_cursor(items);
@@ -280,11 +255,18 @@ static void copier_on_answer(struct copier *c, struct slice answer)
 	struct slice items = answer;
 	struct chunk_head head;
 	ASSERT(c->phase == COPIER_ASKING && c->update);
+	const bool is_chunk = chunk_open(&items, &head) && head.after == c->update->head.through;
+	c->is_origin_outdated =
+		s && is_chunk && !stream_config(station_stream(s))->frozen_saves && chunk_is_outdated(&head, items);
+
 	if (!s) {
 		copier_rest(c, RETRY_NS);
-	} else if (!chunk_open(&items, &head) || head.after != c->update->head.through) {
-		if (answer.n == 0) c->probe = probe_after_failure(c->probe);
+	} else if (!is_chunk) {
 		region_failure_print(&c->problem, c->link, answer);
+		copier_retry(c);
+	} else if (c->is_origin_outdated) {
+		buf_clear(&c->problem);
+		buf_append_str(&c->problem, REGION_OUTDATED_TEXT);
 		copier_retry(c);
 	} else {
 		copier_take_chunk(c, s, &head, items);
@@ -306,15 +288,7 @@ static void copier_local_call_done(struct local_call *q, enum err result, const 
 static void copier_print_request(struct buf *b, struct copier *c, struct stream *s)
 {
 	bool saves = stream_config(s)->frozen_saves != NULL;
-	const bool takes_parts = !stream_level_refusal(s, CONSUMER_PARTS_FORMAT_LEVEL) &&
-				 !diag_fault(c->task->stations->diag, FAULT_region_takes_whole_groups);
-	const uint64_t flags = READ_COLLECTS | READ_TAKES_EPOCHS |
-			       (c->has_checked_time ? 0 : READ_CHECKS_TIME | READ_TAKES_LOST) |
-			       READ_TAKES_LARGE_GROUPS | (probe_omits_failures(c->probe) ? 0 : READ_TAKES_FAILURES) |
-			       (stream_level_refusal(s, COPIED_POSITIONS_FORMAT_LEVEL) ? 0 : READ_TAKES_MISSED) |
-			       (stream_level_refusal(s, CANCEL_FORMAT_LEVEL) ? 0 : READ_TAKES_FREED) |
-			       (takes_parts ? READ_TAKES_PARTS : 0) |
-			       (stream_level_refusal(s, FINISHED_FORMAT_LEVEL) ? 0 : READ_TAKES_FINISHED);
+	const uint64_t flags = READ_IS_SUPPORTED | (c->has_checked_time ? 0 : READ_CHECKS_TIME | READ_ASKS_LOST);
 	const struct read_head head = { .id = c->state.id,
 		.epoch = c->state.epoch,
 		.flags = saves ? READ_SAVES : flags,
@@ -427,7 +401,6 @@ static void copier_end_storing(struct copier *c)
 		copier_forget_consumers(c);
 		buf_append_slice(&c->known, buf_slice(&u->known));
 		buf_append_slice(&c->group_cursors, buf_slice(&u->group_cursors));
-		c->near_end_since_ns = 0;
 		c->has_letters = true;
 	} else if (!plan->is_divisible) {
 		memset(c->searches, 0, sizeof c->searches); /* their results are not stored */
@@ -484,7 +457,6 @@ void copier_start(struct task *t, const struct object *object)
 		.call.done = copier_call_done,
 		.local_call = { .done = copier_local_call_done, .timeout_ns = LOCAL_READ_NS },
 		.bytes_max = BYTES_MIN };
-	c->probe = probe_resume(regions_of(t), task_station(t));
 	region_state_load(&c->state, regions_of(t)->catalogue, object->account);
 	io_timer_start(copier_io(c), &c->timer, 0);
 }

@@ -9,7 +9,6 @@
 #ifndef THEBES_REGION_COPIER_H
 #define THEBES_REGION_COPIER_H
 
-#include "large_groups.h"
 #include "update.h"
 
 enum copier_phase { COPIER_IDLE, COPIER_SYNCING, COPIER_ASKING, COPIER_ORDERING, COPIER_STORING, COPIER_DIVERGED };
@@ -40,16 +39,12 @@ struct copier {
 	} order;
 	struct copy_position position;
 	struct copier_search searches[SET_COUNT];
-	struct removals_cursor cursor; /* zeroed: the origin has sent none */
+	struct removals_cursor cursor; /* zeroed: before the first chunk, and after a failure */
 	struct buf known;              /* the digests of the consumers that equal the origin's */
 	struct buf group_cursors;      /* ITEM_GROUP_CURSOR for those that come in parts */
 	uint64_t seen_index, bytes_max;
 	int64_t asked_wall_ns;
-	uint64_t near_end_since_ns;  /* chunks have reached history.last since, and no state was stored; 0: none has */
 	struct chunk_history origin; /* of the last answer */
-	enum group_probe probe;
-	uint64_t first_chunk_ns; /* 0: it has got none */
-	bool has_checked_groups; /* the list of large groups is from this copier */
 	bool has_checked_time;
 	bool asks_for_times; /* see copier_match */
 	bool has_letters;    /* of this leader of the origin: it may have given their orders to others */
@@ -59,9 +54,10 @@ struct copier {
 	uint64_t end_stored_ns; /* when origin_last was last stored without an update */
 	uint64_t common;        /* with DIVERGED: the last sequence that the origin has too */
 	uint64_t failures, answered_ns;
-	bool is_current; /* the copy has the state of the last answer */
-	bool is_drained; /* and the origin is fenced */
-	bool is_outrun;  /* the origin has replaced its messages faster than they came */
+	bool is_current;         /* the copy has the state of the last answer */
+	bool is_drained;         /* and the origin is fenced */
+	bool is_outrun;          /* the origin has replaced its messages faster than they came */
+	bool is_origin_outdated; /* as its last answer shows */
 	struct buf problem;
 };
 

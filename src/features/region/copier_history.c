@@ -19,7 +19,7 @@ static struct copier_match match_by_times(
 		.is_same_stream = writers.copied == h->history.own || writers.own == h->history.copied };
 	if (can_compare && !has_other_time) return (struct copier_match) { .shared_seq = own->last_seq };
 	if (match.shared_seq == 0) return match;
-	match.needs_times = !c->has_checked_time && theirs->leader_since_ns && !theirs->newer_seq;
+	match.needs_times = !c->has_checked_time && !theirs->newer_seq;
 	const bool is_shorter = writers.copied == h->history.own && h->history.last < writers.copied_through;
 	const bool has_newer = own->last_ns && theirs->newer_seq && theirs->newer_seq <= match.shared_seq;
 	if (has_newer || is_shorter)

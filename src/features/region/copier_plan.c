@@ -4,8 +4,6 @@
  * it otherwise could not, and the position records them. */
 #include "copier.h"
 
-#define OLD_ORIGIN_WAIT_NS SECONDS(2)
-
 /* After one pass the copy's sets are known to include the origin's, so equal counts show equal sets. Returns true if all are. */
 static bool copier_note_sets(struct copier *c, struct stream *s)
 {
@@ -17,18 +15,14 @@ static bool copier_note_sets(struct copier *c, struct stream *s)
 		search->differs = !update_has_set(c->update, s, set);
 		are_equal &= !search->differs;
 		have_ended &= search->has_ended;
-		/* More removals are likely, and an origin of version 0.2 does not list them. */
-		search->differs |= !c->cursor.term && c->update->gone[set].count > 0;
 	}
 	return are_equal && have_ended;
 }
 
-/* Returns the time at which the origin has made the last chunk, or an earlier one: the link may be slow. Version 0.2
- * leaves a second of doubt. */
+/* Returns the time at which the origin has made the last chunk, or an earlier one: the link may be slow. */
 static int64_t copier_chunk_time_ns(const struct copier *c)
 {
-	uint64_t waited_ns = c->cursor.term ? c->cursor.waited_ns : c->seen_index ? READ_WAIT_MAX_NS : 0;
-	int64_t latest_ns = c->asked_wall_ns + (int64_t)u64_min(waited_ns, SECONDS(3600));
+	int64_t latest_ns = c->asked_wall_ns + (int64_t)u64_min(c->cursor.waited_ns, SECONDS(3600));
 	int64_t now_ns = io_wall_ns(c->task->stations->io);
 	return now_ns < latest_ns ? now_ns : latest_ns;
 }
@@ -40,10 +34,7 @@ static bool copier_gives_up_waiting(const struct copier *c)
 	struct diag *diag = c->task->stations->diag;
 	bool is_large_first_copy =
 		c->position.current_ns == 0 && (!c->position.is_whole || u->bytes > REGION_UPDATE_BYTES_LARGE);
-	/* Under steady writes, a chunk of version 0.2 may never end with the origin's last message. */
-	bool has_old_origin = !c->cursor.term && c->near_end_since_ns &&
-			      io_now_ns(c->task->stations->io) - c->near_end_since_ns > OLD_ORIGIN_WAIT_NS;
-	return is_large_first_copy || has_old_origin || diag_fault(diag, FAULT_bug_region_floor_unbounded);
+	return is_large_first_copy || diag_fault(diag, FAULT_bug_region_floor_unbounded);
 }
 
 enum copier_choice copier_plan(struct copier *c, struct stream *s, struct update_plan *plan)
@@ -57,15 +48,11 @@ enum copier_choice copier_plan(struct copier *c, struct stream *s, struct update
 	p->through = h->through;
 	p->order = h->order;
 	p->origin_last = h->end_seq;
-	plan->has_consumers = is_at_end || !c->cursor.term || u->state.n;
+	plan->has_consumers = is_at_end || u->state.n;
 	if (stream_config(s)->frozen_saves) {
 		c->reaches_origin = is_at_end;
 		return COPIER_STORES;
 	}
-	if (h->through < h->history.last)
-		c->near_end_since_ns = 0;
-	else if (!c->near_end_since_ns)
-		c->near_end_since_ns = io_now_ns(c->task->stations->io);
 	c->reaches_origin = has_state && copier_note_sets(c, s) && is_at_end;
 	plan->is_divisible = c->position.is_whole && update_is_divisible(u, s);
 	if (c->reaches_origin) {

@@ -22,8 +22,7 @@ uint64_t region_stream_id(const struct catalogue_stream *row)
 	uint8_t identity[16];
 	le64_put(identity, row->group);
 	le64_put(identity + 8, (uint64_t)row->created_ns);
-	return region_json_digest(hash_bytes(identity, sizeof identity, 0)) | (uint64_t)1
-										      << 52; /* no group is so high */
+	return region_json_digest(hash_bytes(identity, sizeof identity, 0)) | STREAM_ID_BIT;
 }
 
 static const struct object *record_find(
@@ -53,8 +52,7 @@ void region_delete_stream(const struct api *api, struct slice account, struct sl
 	const struct catalogue_stream *row = catalogue_find(api->catalogue, account, name);
 	struct region_state s;
 	region_state_load(&s, api->catalogue, account);
-	if (row && s.role == REGION_PRIMARY && regions_keep_records(api->stations) &&
-		!stream_may_be_lost(api->stations, row->group)) {
+	if (row && s.role == REGION_PRIMARY && !stream_may_be_lost(api->stations, row->group)) {
 		char id[U64_TEXT_MAX];
 		struct buf json = { 0 };
 		record_print(&json, s.side);
@@ -72,16 +70,10 @@ void region_delete_stream(const struct api *api, struct slice account, struct sl
 
 /* ---- the origin's answer ---- */
 
-/* Below the format level of the records the id is that of the stream's group. A catalogue that was put back has not
- * assigned it yet, or has given it to another stream. One that was recovered cannot tell. */
 static bool stream_is_known_deleted(const struct region_request *q, uint64_t id)
 {
-	const struct catalogue *catalogue = q->regions->catalogue;
-	if (diag_fault(q->regions->stations->diag, FAULT_bug_region_deletes_on_absence)) return true;
-	if (regions_keep_records(q->regions->stations))
-		return record_find(catalogue, SLICE(DELETION_KIND), q->account, id) != NULL;
-	return id < catalogue_next_group(catalogue) && !stations_find_group(q->regions->stations, id) &&
-	       !catalogue_lost_rows(catalogue);
+	return record_find(q->regions->catalogue, SLICE(DELETION_KIND), q->account, id) ||
+	       diag_fault(q->regions->stations->diag, FAULT_bug_region_deletes_on_absence);
 }
 
 /* `missing` is true for each stream that may be lost. */
@@ -90,8 +82,7 @@ void deletions_describe(struct buf *b, const struct region_request *q)
 	const struct controller *ctl = region_task_state(q->regions->stations, q->account, SLICE_NULL);
 	const json_t *ids = json_object_get(q->body, "missing");
 	char key[U64_TEXT_MAX + 1];
-	if (regions_keep_records(q->regions->stations))
-		json_put_u64(b, "last_deleted", ctl ? ctl->deletions.last_id : 0);
+	json_put_u64(b, "last_deleted", ctl ? ctl->deletions.last_id : 0);
 	json_begin_object(b, "missing");
 	for (size_t i = 0; i < size_min(json_array_size(ids), CHANGES_MAX); i++) {
 		const uint64_t id = (uint64_t)json_integer_value(json_array_get(ids, i));
@@ -134,6 +125,7 @@ static uint64_t controller_confirmed_revision(struct controller *ctl)
 	size_t count;
 	const struct object **copies = objects_list(catalogue, SLICE(COPY_KIND), ctl->task->account, &count);
 	uint64_t revision = count ? UINT64_MAX : 0;
+	ASSERT(ctl->state.role == REGION_PRIMARY);
 	for (size_t i = 0; i < count; i++) {
 		const json_t *peer = json_object_getn(peers, (const char *)copies[i]->name.p, copies[i]->name.n);
 		const struct object *last = record_find(
@@ -181,10 +173,11 @@ static uint64_t controller_last_deleted(const struct controller *ctl)
 /* A fenced region still answers the copy that takes over. */
 void controller_adjust_deletions(struct controller *ctl)
 {
-	if (ctl->state.role == REGION_FENCED || !regions_keep_records(ctl->task->stations)) return;
+	if (ctl->state.role == REGION_FENCED) return;
 	const bool is_origin = ctl->state.role == REGION_PRIMARY, was_equal = ctl->is_equal;
 	const uint64_t index = catalogue_index(ctl->regions->catalogue);
 	const uint64_t confirmed = is_origin ? controller_confirmed_revision(ctl) : UINT64_MAX;
+	ASSERT(is_origin == (confirmed != UINT64_MAX)); /* an origin keeps each record that a copy may need */
 	if (ctl->deletions.seen_index != index || ctl->deletions.confirmed_revision != confirmed) {
 		ctl->deletions.last_id = controller_last_deleted(ctl);
 		controller_remove_records(ctl, DELETION_KIND, confirmed, REGION_DELETIONS_MAX);

@@ -6,16 +6,12 @@
 #include "thebes/conf.h"
 #include "thebes/flow.h"
 
-void region_view_load(struct region_state *view, const struct region_request *q)
+/* Loads the state of this side, with the stations that the request names. */
+static void region_view_load(struct region_state *view, const struct region_request *q)
 {
 	region_state_load(view, q->regions->catalogue, q->account);
 	buf_clear(&view->stations);
 	(void)!globs_add(&view->stations, json_object_get(q->body, "stations"));
-}
-
-static bool request_takes_objects(const struct region_request *q)
-{
-	return json_get_flag(q->body, "takes_objects") && !regions_level_refusal(q->regions);
 }
 
 static void streams_describe(struct buf *b, const struct region_request *q, const struct region_state *view)
@@ -26,7 +22,6 @@ static void streams_describe(struct buf *b, const struct region_request *q, cons
 	json_begin_object(b, "streams");
 	for (size_t i = 0; i < count; i++, buf_clear(&settings)) {
 		if (!station_is_in_region(q->regions, all[i], view)) continue;
-		if (station_is_plain_inbox(all[i]) && !request_takes_objects(q)) continue;
 		station_settings_print(&settings, all[i]);
 		json_put_text(b, station_settings_now(all[i])->name, buf_slice(&settings));
 	}
@@ -150,8 +145,7 @@ const struct object *region_offered_object(const struct region_request *q, uint6
 	region_view_load(&view, q);
 	*side = view.side;
 	const bool is_offered = region_check_id(q, &view, e) &&
-				((o && !regions_level_refusal(q->regions) && !region_role_copies(view.role) &&
-					 object_is_offered(q->regions, o, &view)) ||
+				((o && !region_role_copies(view.role) && object_is_offered(q->regions, o, &view)) ||
 					js_error_set(e, JS_REGION_REFUSED, "this region shares no such definition"));
 	region_state_deinit(&view);
 	return is_offered ? o : NULL;
@@ -194,12 +188,12 @@ void region_description_print(struct buf *b, const struct region_request *q, boo
 	json_put_u64(b, "fenced_by", s.fenced_by);
 	json_put_u64(b, "index", catalogue_index(q->regions->catalogue));
 	json_put_bool(b, "settled", is_settled);
-	json_put_bool(b, "sends_sources", true);
+	json_put_bool(b, "sends_sources", true); /* version 0.6.0 reads it */
 	deletions_describe(b, q);
 	streams_describe(&content, q, &s);
 	schemas_describe(&content, q);
 	users_describe(&content, q);
-	if (request_takes_objects(q)) objects_describe(&content, q, &s);
+	objects_describe(&content, q, &s);
 	uint64_t digest = region_json_digest(hash_bytes(content.p, content.n, 0));
 	json_put_u64(b, "digest", digest);
 	if (digest != json_get_count(q->body, "digest")) buf_append_slice(b, buf_slice(&content));

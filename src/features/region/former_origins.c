@@ -47,7 +47,7 @@ void controller_remember_origin(struct controller *ctl, uint64_t side)
 	const struct slice name = slice_of(digits, u64_text(digits, side));
 	bool is_stored = false;
 	size_t count;
-	if (!ctl->state.id || ctl->is_ending || !regions_keep_records(ctl->task->stations)) return;
+	if (!ctl->state.id || ctl->is_ending) return;
 	const struct object **all =
 		objects_list(ctl->regions->catalogue, SLICE(ORIGIN_KIND), ctl->task->account, &count);
 	for (size_t i = 0; i < count; i++) {

@@ -12,12 +12,6 @@ enum { REQUEST_DIGESTS = 512, GROUP_DIGESTS_MIN = 4 }; /* each for up to 64 pend
 
 /* ---- the origin ---- */
 
-/* The group of a flow has only its batch in progress, and its position must agree with its plan. */
-bool group_may_go_in_parts(const struct read_head *asked, const struct consumer *c)
-{
-	return (asked->flags & READ_TAKES_PARTS) && consumer_annotation(c).n == 0;
-}
-
 /* Returns a zeroed item if the request has none for the group. */
 static struct item parts_answer_take_cursor(struct parts_answer *a, struct slice name)
 {
@@ -41,7 +35,8 @@ static size_t parts_answer_room(const struct parts_answer *a)
 
 bool parts_answer_append(struct parts_answer *a, struct buf *items, struct consumer *c)
 {
-	if (!group_may_go_in_parts(a->asked, c)) return false;
+	/* The group of a flow has only its batch in progress, and its position must agree with its plan. */
+	if (consumer_annotation(c).n) return false;
 	const struct item known = parts_answer_take_cursor(a, consumer_name(c));
 	const uint64_t whole_max =
 		diag_fault(a->regions->stations->diag, FAULT_small_groups_in_parts) ? 0 : WHOLE_BYTES_MAX;
@@ -61,6 +56,7 @@ bool parts_answer_append(struct parts_answer *a, struct buf *items, struct consu
 		if (parts.n || !item.digest || item.digest != known.digest) item.bytes = buf_slice(&head);
 	}
 
+	ASSERT(parts.n == 0 || item.bytes.n > 0); /* the copy ignores an item without a head */
 	a->bytes += parts.n + item.bytes.n;
 	item_append(items, &item);
 	buf_deinit(&parts);

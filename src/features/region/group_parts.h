@@ -14,8 +14,6 @@ struct parts_answer {
 	struct slice cursors;          /* the items of the request that follow the last group */
 	size_t bytes;                  /* of the parts and heads so far */
 };
-/* Returns true if the copy takes this group in parts, whatever its size. */
-bool group_may_go_in_parts(const struct read_head *asked, const struct consumer *c);
 /* Appends an ITEM_GROUP_PARTS. Returns false instead if the group is sent whole. */
 must_check bool parts_answer_append(struct parts_answer *a, struct buf *items, struct consumer *c);
 

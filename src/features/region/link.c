@@ -37,6 +37,11 @@ uint64_t region_link_spare_bytes(const struct region_link *k)
 
 bool region_link_is_open(const struct region_link *k) { return k && leaf_link_connection(k->leaf); }
 
+bool region_link_is_older(const struct region_link *k, const char *version)
+{
+	return leaf_link_is_older(k->leaf, version);
+}
+
 uint64_t region_link_progress_ns(const struct region_link *k)
 {
 	return leaf_link_is_receiving(k->leaf) ? leaf_link_input_ns(k->leaf) : k->answered_ns;

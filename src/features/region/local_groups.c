@@ -142,9 +142,7 @@ bool controller_has_kept_groups(struct controller *ctl, const struct station *s,
 	const char *stream = station_settings_now(s)->name;
 	json_t *groups = json_object_get(report, "groups");
 	bool has_all = groups != NULL;
-	if (regions_level_refusal(ctl->regions) ||
-		diag_fault(ctl->task->stations->diag, FAULT_bug_region_local_group_dropped))
-		return true;
+	if (diag_fault(ctl->task->stations->diag, FAULT_bug_region_local_group_dropped)) return true;
 	controller_set_request(ctl, s, ASK_TO_CLOSE);
 	if (!json_get_flag(report, "closed")) return false;
 	for (size_t i = 0; i < json_array_size(groups); i++) {
@@ -205,7 +203,7 @@ bool controller_has_groups_for_partition(struct controller *ctl, const char *str
 
 void controller_remind_of_partition(struct controller *ctl, const char *stream)
 {
-	if (controller_first_partition(ctl, stream) && !regions_level_refusal(ctl->regions))
+	if (controller_first_partition(ctl, stream))
 		controller_put_kept(ctl, stream, json_object(), controller_change(ctl, "%s", ""));
 }
 

@@ -9,20 +9,11 @@
 #include "thebes/json_writer.h"
 #include "thebes/leaf_link.h"
 #include "thebes/origins.h"
-#include "thebes/region.h"
+#include "thebes/region_health.h"
 #include "thebes/stored_quotas.h"
 
 #define REGION_API "$JS.API.THEBES.REGION."
 #define SAVED_DESCRIPTION "messages that only this region had, of stream " /* and its name */
-
-/* Of the positions of sources in a copy. Version 0.2 would copy on without advancing them, and trust them later. */
-enum { COPIED_POSITIONS_FORMAT_LEVEL = 6 };
-
-/* Of copied flows and alerts, which version 0.2 would run in both regions, and of logins with credentials. */
-enum { SHARING_FORMAT_LEVEL = 6 };
-
-/* Of the records of deletions, copies and former origins, and of the ids of streams that these use. */
-enum { RECORDS_FORMAT_LEVEL = 8 };
 
 #define SAVED_SCHEMA_KEY "unmerged.schema" /* in the metadata of a saved stream: the schema of its messages */
 
@@ -40,7 +31,7 @@ struct regions {
 	struct list updates; /* of struct update (borrowed from its copier, or owned): those that are being stored */
 	struct list spools;  /* of struct spool (borrowed from its update, or owned until its file is closed) */
 	uint64_t spool_memory_bytes;
-	struct list large_groups; /* of struct large_groups (owned) */
+	json_t *outdated_copies; /* owned: account -> the time until which the doctor reports one */
 };
 
 /* ---- state.c ---- */
@@ -82,16 +73,22 @@ bool inbox_is_shared(
 
 /* ---- describe.c: the answer to OBJECT ---- */
 
-/* Loads the state of this side, with the stations that the request names. */
-void region_view_load(struct region_state *view, const struct region_request *q);
 /* Returns the definition that the request names; NULL with *e set unless the description lists it. */
 const struct object *region_offered_object(const struct region_request *q, uint64_t *side, struct js_error *e);
 void region_object_print(struct buf *b, const struct regions *all, const struct object *o, uint64_t side);
 
 /* ---- deletions.c ---- */
 
+#define STREAM_ID_BIT ((uint64_t)1 << 52)                      /* in each id, and in no number of a group */
 uint64_t region_stream_id(const struct catalogue_stream *row); /* no other history of the catalogue repeats it */
 void deletions_describe(struct buf *b, const struct region_request *q);
+
+/* ---- outdated.c ---- */
+
+#define REGION_OUTDATED_TEXT "the other region " REGION_OUTDATED_CAUSE ": " REGION_OUTDATED_REMEDY
+#define SWITCH_REFUSAL_TEXT REGION_OUTDATED_TEXT ". Until then only `thebes region promote --force` switches"
+bool chunk_is_outdated(const struct chunk_head *h, struct slice items);
+void regions_note_outdated_copy(const struct regions *all, struct slice account);
 
 /* ---- peers.c: the regions that call this one, in the memory of the catalogue's leader ---- */
 
@@ -158,9 +155,10 @@ void region_links_free(struct regions *all);
 /* `request` follows `THEBES.REGION.LINK.`. Returns false if there is no connection; `done` is then not called. */
 must_check bool region_call(struct region_link *k, struct region_call *q, struct slice request, struct slice body);
 /* Returns how much further answers may have. Many copies that are behind must not fill the origin's memory. */
-uint64_t region_link_spare_bytes(const struct region_link *k); /* NULL allowed */
-uint64_t region_link_progress_ns(const struct region_link *k); /* when bytes of any answer last arrived */
-bool region_link_is_open(const struct region_link *k);         /* NULL allowed */
+uint64_t region_link_spare_bytes(const struct region_link *k);               /* NULL allowed */
+uint64_t region_link_progress_ns(const struct region_link *k);               /* when bytes of any answer last arrived */
+bool region_link_is_open(const struct region_link *k);                       /* NULL allowed */
+bool region_link_is_older(const struct region_link *k, const char *version); /* of the connected node */
 void region_call_cancel(struct region_call *q);
 /* Replaces the text with the reason why a call has failed. `answer` may be empty. */
 void region_failure_print(struct buf *b, const struct region_link *k, struct slice answer);
@@ -195,7 +193,6 @@ struct set_view {
 	uint64_t last;                         /* bounds sequences */
 	uint64_t first;                        /* of live messages; 0: no bound */
 	const struct number_set *added, *gone; /* borrowed; both may be NULL */
-	bool omits_finished;                   /* of SET_DELAYED, for a copy that cannot store them */
 };
 uint64_t set_count(const struct set_view *v); /* `last` bounds only the live messages of the stream itself */
 bool set_has(const struct set_view *v, uint64_t member);
@@ -218,8 +215,6 @@ static inline struct regions *regions_of(const struct task *t)
 	size_t offset = t->stream.n ? offsetof(struct regions, copier_kind) : offsetof(struct regions, controller_kind);
 	return (struct regions *)((uintptr_t)t->kind - offset);
 }
-bool regions_keep_records(const struct stations *t);          /* the store has RECORDS_FORMAT_LEVEL */
-const char *regions_level_refusal(const struct regions *all); /* for SHARING_FORMAT_LEVEL */
 /* Returns the state of the running controller (no stream) or copier; NULL if there is none on this node. */
 void *region_task_state(const struct stations *t, struct slice account, struct slice stream);
 /* Returns the stations of the account in order of name. The caller frees the array. */

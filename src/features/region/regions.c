@@ -51,16 +51,6 @@ static void regions_list_copied(const struct stations *stations, const struct ob
 	json_decref(fields);
 }
 
-const char *regions_level_refusal(const struct regions *all)
-{
-	return log_format_level_refusal(all->stations->groups->log, SHARING_FORMAT_LEVEL);
-}
-
-bool regions_keep_records(const struct stations *t)
-{
-	return !log_format_level_refusal(t->groups->log, RECORDS_FORMAT_LEVEL);
-}
-
 struct regions *regions_new(
 	const struct api *api, const char *server_name, struct membership *membership, struct tasks *tasks)
 {
@@ -79,12 +69,12 @@ struct regions *regions_new(
 		.stations = api->stations,
 		.catalogue = api->catalogue,
 		.peers = json_object(),
+		.outdated_copies = json_object(),
 		.membership = membership,
 		.service = region_link_service };
 	list_init(&all->links);
 	list_init(&all->updates);
 	list_init(&all->spools);
-	list_init(&all->large_groups);
 	tasks_add_kind(tasks, &all->controller_kind);
 	tasks_add_kind(tasks, &all->copier_kind);
 	tasks_set_standby(tasks, definition_is_on_standby);
@@ -112,7 +102,7 @@ void regions_free(struct regions *all)
 	if (!all) return;
 	ASSERT(list_is_empty(&all->links) && list_is_empty(&all->updates));
 	spools_free(all);
-	large_groups_free(all);
+	json_decref(all->outdated_copies);
 	json_decref(all->peers);
 	mem_free(all);
 }

@@ -18,10 +18,9 @@ enum { REGION_BODY_BYTES_MAX = 64 * 1024 };
 
 static bool region_grant(const struct api_arrival *q, struct api_rights *rights, bool is_allowed, struct js_error *e)
 {
-	const char *refusal = log_format_level_refusal(q->home->api->upgrade->log, OBJECTS_FORMAT_LEVEL);
 	if (!is_allowed) return js_error_set(e, JS_REGION_DENIED, NULL);
 	rights->sender.name = sink_origin(q->msg->from).user;
-	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
+	return true;
 }
 
 /* An ordinary leaf connection may have all permissions without being a user. */

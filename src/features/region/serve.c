@@ -6,7 +6,6 @@
  *   WAITING ──the stream changes, or a second passes──> SYNCING ──> READING ──> the rest of the state, at one moment
  *                                                          └─> SEARCHING ─┘ on request, for a time */
 #include "group_parts.h"
-#include "large_groups.h"
 
 #include "thebes/consumer_copy.h"
 #include "thebes/flow.h"
@@ -39,6 +38,9 @@ struct region_reading {
 	region_reading_fn *done; /* NULL: cancelled during the sync */
 	void *arg;
 };
+
+/* A stream of saved messages gets them and their dead letters, but no other state and no finished jobs. */
+static bool reading_saves(const struct region_reading *r) { return (r->asked.flags & READ_SAVES) != 0; }
 
 static void reading_free(struct region_reading *r)
 {
@@ -88,7 +90,7 @@ static void reading_append_letter(void *arg, const struct dead_letter *l, uint64
 	struct region_reading *r = arg;
 	struct item item = { .kind = ITEM_LETTER, .letter = *l, .order = order };
 	if (dead_id_is_local(l->id)) return;
-	if (!(r->asked.flags & READ_TAKES_FINISHED)) item.letter.is_id_reused = false; /* below format level 9 */
+	if (reading_saves(r)) item.letter.is_id_reused = false;
 	item_append(&r->items, &item);
 }
 
@@ -125,54 +127,26 @@ static bool digests_have(struct slice digests, uint64_t digest)
 	return false;
 }
 
-static bool reading_append_large_group(void *arg, struct consumer *c)
-{
-	struct region_reading *r = arg;
-	const bool is_measured = consumer_is_copied(c) && !group_may_go_in_parts(&r->asked, c);
-	const enum consumer_extent extent = is_measured ? group_extent(r->regions, c) : EXTENT_WHOLE;
-	if (extent != EXTENT_WHOLE)
-		item_append(&r->items,
-			&(struct item) { .kind = ITEM_LARGE_GROUP, .name = consumer_name(c), .extent = extent });
-	return true;
-}
-
-/* A copy of version 0.5 would take a rewound group for complete. It ends no switch while an item has no digest. */
-static void reading_mark_rewound(struct region_reading *r, const struct consumer *c)
-{
-	item_append(&r->items, &(struct item) { .kind = ITEM_CONSUMER, .name = consumer_name(c) });
-	if (r->head.flags & CHUNK_IS_FINAL)
-		diag_warn_seldom(r->regions->stations->diag,
-			"region of account %.*s: the switch cannot end: group %.*s of stream %s has more unfinished "
-			"jobs than can be copied. To go back, run `thebes region follow` in the other region, and then "
-			"`thebes region promote --force` here",
-			SLICE_FMT(r->account->name), SLICE_FMT(consumer_name(c)), buf_str(&r->name));
-}
-
 static bool reading_append_consumer(void *arg, struct consumer *c)
 {
 	struct consumers_part *part = arg;
 	struct buf bytes = { 0 };
 	struct item item = { .kind = ITEM_CONSUMER, .name = consumer_name(c) };
 	if (!consumer_is_copied(c)) return true;
-	if (consumer_belongs_to_source(c) && !(part->reading->asked.flags & READ_COLLECTS)) return true;
 	if (consumer_has_acks_in_flight(c)) part->reading->head.flags &= ~(uint64_t)CHUNK_IS_FINAL;
 	if (parts_answer_append(&part->parts, &part->reading->items, c)) return true;
 
-	const uint64_t flags = part->reading->asked.flags;
-	const enum consumer_extent extent = group_extent(part->reading->regions, c);
 	if (part->bytes < CONSUMERS_BYTES_MAX) {
 		struct buf missed = { 0 };
 		const struct slice annotation = pump_annotation_of(c);
-		if (annotation.n && (flags & READ_TAKES_MISSED)) flow_annotation_print_missed(&missed, annotation);
-		consumer_copy_encode(
-			&bytes, c, buf_slice(&missed), flags & (READ_TAKES_FAILURES | READ_TAKES_LARGE_GROUPS), extent);
+		if (annotation.n) flow_annotation_print_missed(&missed, annotation);
+		consumer_copy_encode(&bytes, c, buf_slice(&missed), true, EXTENT_WHOLE);
 		buf_deinit(&missed);
 		item.digest = hash_bytes(bytes.p, bytes.n, 0) | 1;
 		if (!digests_have(part->known, item.digest)) item.bytes = buf_slice(&bytes);
 	}
 	part->bytes += item.bytes.n;
 	item_append(&part->reading->items, &item);
-	if (extent == EXTENT_REWOUND && !(flags & READ_TAKES_LARGE_GROUPS)) reading_mark_rewound(part->reading, c);
 	buf_deinit(&bytes);
 	return true;
 }
@@ -180,9 +154,7 @@ static bool reading_append_consumer(void *arg, struct consumer *c)
 static void reading_append_source(void *arg, const struct mirror_row *row)
 {
 	struct region_reading *r = arg;
-	struct item item = { .kind = ITEM_SOURCE, .source = *row };
-	if (!(r->asked.flags & READ_TAKES_EPOCHS)) item.source.note.epochs = (struct epochs) { 0 };
-	item_append(&r->items, &item);
+	item_append(&r->items, &(struct item) { .kind = ITEM_SOURCE, .source = *row });
 }
 
 static void reading_append_sources(struct region_reading *r, const struct station *s)
@@ -231,30 +203,26 @@ static void reading_append_freed(struct region_reading *r, const struct stream *
 	buf_deinit(&seqs);
 }
 
-/* A message that a dead letter has kept must not leave the copy before that dead letter is there. A copy of version 0.2
- * applies each removal at once, so it gets them only with the last message. */
+/* A message that a dead letter has kept must not leave the copy before that dead letter is there. */
 static void reading_append_state(struct region_reading *r, struct station *station)
 {
 	struct stream *s = station_stream(station);
 	struct consumers_part consumers = { .reading = r, .parts = { r->regions, &r->asked, r->asked_items, 0 } };
 	struct item item;
-	bool collects = (r->asked.flags & READ_COLLECTS) != 0, is_at_end = r->head.through >= r->head.history.last;
-	bool has_letters = reading_append_changed_letters(r, stream_dead_letters(s));
-	if (r->asked.flags & READ_TAKES_FREED) reading_append_freed(r, s);
-	if (collects) reading_append_removals(r, s);
-	if (!has_letters || (!collects && !is_at_end)) return;
+	const bool is_at_end = r->head.through >= r->head.history.last;
+	const bool has_letters = reading_append_changed_letters(r, stream_dead_letters(s));
+	reading_append_freed(r, s);
+	reading_append_removals(r, s);
+	if (!has_letters) return;
+
 	r->head.flags |= CHUNK_HAS_LETTERS;
 	for (struct slice rest = r->asked_items; item_next(&rest, &item);) {
-		const struct set_view view = { .stream = s,
-			.set = item.set,
-			.last = r->asked.after,
-			.omits_finished = !(r->asked.flags & READ_TAKES_FINISHED) };
+		const struct set_view view = { .stream = s, .set = item.set, .last = r->asked.after };
 		if (item.kind == ITEM_KNOWN) consumers.known = item.bytes;
 		if (item.kind == ITEM_WINDOW) set_differences_append(&r->items, &view, &item);
 	}
 	if (!is_at_end && !diag_fault(r->regions->stations->diag, FAULT_bug_region_floor_unbounded)) return;
 	consumers_each(station_consumers(station), reading_append_consumer, &consumers);
-	if (!collects) return;
 	reading_append_sources(r, station);
 	reading_append_old_keys(r, station);
 }
@@ -263,7 +231,7 @@ static void reading_append_history(struct region_reading *r, const struct stream
 {
 	const struct catalogue_stream *row =
 		catalogue_find(r->regions->catalogue, r->account->name, buf_slice(&r->name));
-	const bool has_id = row && row->group == r->group && regions_keep_records(r->regions->stations);
+	const bool has_id = row && row->group == r->group;
 	struct chunk_history history = { .group = has_id ? region_stream_id(row) : r->group,
 		.leader_since_ns = stream_leader_since_ns(s),
 		.newer_seq = r->search.seq,
@@ -284,22 +252,18 @@ static void reading_finish(struct region_reading *r, struct station *station)
 	stream_state(s, &state);
 	h->index = stream_applied_index(s);
 	h->history = history_get(s);
-	if (!(r->asked.flags & READ_SAVES)) reading_append_state(r, station);
-	if (r->asked.flags & READ_TAKES_LARGE_GROUPS) {
-		h->flags |= CHUNK_NAMES_LARGE_GROUPS;
-		consumers_each(station_consumers(station), reading_append_large_group, r);
+	if (!reading_saves(r)) {
+		h->flags |= CHUNK_IS_SUPPORTED;
+		reading_append_state(r, station);
+		reading_append_history(r, s);
 	}
-	if (r->asked.flags & READ_TAKES_EPOCHS) reading_append_history(r, s);
-	if ((r->asked.flags & READ_TAKES_LOST) && stream_lost_ranges(s).n)
+	if ((r->asked.flags & READ_ASKS_LOST) && stream_lost_ranges(s).n)
 		item_append(&r->items, &(struct item) { .kind = ITEM_LOST, .bytes = stream_lost_ranges(s) });
 	h->first_seq = state.msgs ? state.first_seq : state.last_seq + 1;
 	h->end_seq = state.last_seq;
 	h->lag = stream_live_count_after(s, h->through);
 	for (enum copy_set set = 0; set < SET_COUNT; set++)
-		h->counts[set] = set_count(&(struct set_view) { .stream = s,
-			.set = set,
-			.last = h->through,
-			.omits_finished = !(r->asked.flags & READ_TAKES_FINISHED) });
+		h->counts[set] = set_count(&(struct set_view) { .stream = s, .set = set, .last = h->through });
 	h->letters_last_id = letters->last_id;
 	h->letters_discarded = letters->discarded;
 	h->letters_copied_id = letters->copied_id;
@@ -337,13 +301,9 @@ static bool reading_pass_removed(struct region_reading *r, const struct stream *
 static void reading_append_message(struct region_reading *r, struct stream *s, const struct stream_msg *m)
 {
 	const struct dead_letters *letters = stream_dead_letters(s);
-	const struct set_view delayed = { .stream = s,
-		.set = SET_DELAYED,
-		.last = m->seq,
-		.omits_finished = !(r->asked.flags & READ_TAKES_FINISHED) };
-	enum item_kind kind = stream_is_live(s, m->seq)   ? ITEM_LIVE
-			      : set_has(&delayed, m->seq) ? ITEM_DELAYED
-							  : ITEM_HELD;
+	const struct set_view delayed = { .stream = s, .set = SET_DELAYED, .last = m->seq };
+	const bool is_delayed = reading_saves(r) ? stream_next_delayed(s, m->seq) == m->seq : set_has(&delayed, m->seq);
+	enum item_kind kind = stream_is_live(s, m->seq) ? ITEM_LIVE : is_delayed ? ITEM_DELAYED : ITEM_HELD;
 	ASSERT(m->seq > r->head.through);
 	const size_t before = r->items.n;
 	dead_letters_each_of_message(letters, m->seq, reading_append_letter, r);
@@ -422,7 +382,7 @@ static void reading_begin(struct region_reading *r, struct station *s)
 {
 	struct stream *stream = station_stream(s);
 	const struct removals_cursor cursor = chunk_cursor(r->asked_items);
-	if (r->asked.flags & READ_COLLECTS) r->removals_from = stream_removals_watch(stream);
+	if (!reading_saves(r)) r->removals_from = stream_removals_watch(stream);
 	if (cursor.term == r->term) r->removals_from = cursor.number;
 	r->head.after = r->head.through = r->asked.after;
 	bool checks_time = (r->asked.flags & READ_CHECKS_TIME) && r->asked.after &&
@@ -468,7 +428,7 @@ static bool reading_may_be_final(const struct region_reading *r, const struct st
 	region_state_load(&state, r->regions->catalogue, r->account->name);
 	bool is_fenced = state.role == REGION_FENCED;
 	region_state_deinit(&state);
-	return is_fenced || (r->asked.flags & READ_SAVES);
+	return is_fenced || reading_saves(r);
 }
 
 static void reading_on_timer(struct io_timer *t)
@@ -495,9 +455,14 @@ static bool reading_is_allowed(const struct region_reading *r, const struct stat
 	struct region_state state;
 	region_state_load(&state, r->regions->catalogue, r->account->name);
 	bool is_origin = state.id && state.id == r->asked.id && state.epoch >= r->asked.epoch &&
-			 (!region_role_copies(state.role) || (r->asked.flags & READ_SAVES));
+			 (!region_role_copies(state.role) || reading_saves(r));
 	region_state_deinit(&state);
 	if (!is_origin) return js_error_set(e, JS_REGION_REFUSED, "the other region is not the origin of this account");
+	if (!reading_saves(r) && (r->asked.flags & READ_IS_SUPPORTED) != READ_IS_SUPPORTED) {
+		regions_note_outdated_copy(r->regions, r->account->name);
+		return js_error_set(
+			e, JS_REGION_REFUSED, "this region " REGION_OUTDATED_CAUSE ": " REGION_OUTDATED_REMEDY);
+	}
 	return r->term || js_error_set(e, JS_REGION_REFUSED, "the origin %s",
 				  stream_doubt(station_stream(s)) ? "is damaged" : "has no leader");
 }

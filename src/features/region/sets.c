@@ -13,7 +13,7 @@ uint64_t set_count(const struct set_view *v)
 	struct stream *s = v->stream;
 	const struct dead_letters_state *letters = dead_letters_state(stream_dead_letters(s));
 	uint64_t count = v->set == SET_DELAYED ? stream_delayed_count(s) : letters->count - letters->local.count;
-	if (v->set == SET_DELAYED && !v->omits_finished) {
+	if (v->set == SET_DELAYED) {
 		const struct finished_totals finished = stream_finished_totals(s);
 		count += finished.counts[OUTCOME_COMPLETED] + finished.counts[OUTCOME_CANCELLED];
 	}
@@ -30,7 +30,7 @@ uint64_t set_count(const struct set_view *v)
 static uint64_t set_next_delayed(const struct set_view *v, uint64_t from)
 {
 	const uint64_t delayed = stream_next_delayed(v->stream, from);
-	const uint64_t finished = v->omits_finished ? 0 : stream_finished_next(v->stream, from);
+	const uint64_t finished = stream_finished_next(v->stream, from);
 	return delayed && finished ? u64_min(delayed, finished) : u64_max(delayed, finished);
 }
 

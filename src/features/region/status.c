@@ -58,11 +58,10 @@ void region_stream_status_print(
 	json_put_bool(b, "runs_flows", station_may_run_shared_flows(all, station));
 	json_put_bool(b, "storing", regions_are_storing(all, station));
 	json_put_bool(b, "drained", c && c->is_drained);
-	json_put_bool(b, "checks_groups", c && !c->has_checked_groups);
 	json_put_bool(b, "lag_unknown", !c || !c->answered_ns || c->failures);
-	large_groups_report(b, all, station);
 	local_groups_report(b, all, station, request, common);
 	json_put_u64(b, "revision", c ? c->state.revision : 0);
+	if (c && c->failures > FAILURES_UNREPORTED && c->is_origin_outdated) json_put_bool(b, "origin_outdated", true);
 	if (c && c->failures > FAILURES_UNREPORTED)
 		json_put_text(b, "trouble", buf_slice(&c->problem));
 	else if (c && c->is_outrun)
@@ -83,12 +82,10 @@ static uint64_t copy_lag_ns(const struct controller *ctl, const struct station *
 	bool has_all = current_ns && json_get_count(report, "lag") == 0 && !json_get_flag(report, "behind") &&
 		       json_get_count(report, "copied") >= json_get_count(report, "origin_last");
 	if (!has_all && time_is_ahead(since_ns, now_ns)) return io_now_ns(io) - ctl->started_ns + 1; /* it is unknown */
-	const uint64_t rewound_ns = json_get_count(report, "rewound_ns");
-	if (rewound_ns) return u64_max(u64_max(ns, rewound_ns), NS_PER_S); /* the metric has whole seconds */
 	return has_all && ns < CURRENT_NS ? 0 : ns;
 }
 
-static bool controller_has_heard_lately(const struct controller *ctl, uint64_t heard_ns)
+bool controller_has_heard_lately(const struct controller *ctl, uint64_t heard_ns)
 {
 	return heard_ns &&
 	       io_now_ns(ctl->task->stations->io) - heard_ns < CONNECTED_NS + ctl->reports.count * NS_PER_MS;
@@ -237,8 +234,6 @@ static void copy_status_print(struct buf *b, const struct controller *ctl, const
 {
 	json_t *report = controller_report(ctl, s);
 	const char *error = !report ? "its leader has not answered yet" : json_get_text(report, "trouble");
-	if (!*error && json_get_count(report, "rewound_ns"))
-		error = "a group has more unfinished jobs than can be copied";
 	if (json_get_flag(report, "diverged"))
 		error = "the other region has other messages: it is saved and copied again";
 	json_begin_object(b, NULL);
@@ -318,24 +313,6 @@ static bool controller_is_settled(const struct controller *ctl, struct station *
 	return ctl->is_equal || ctl->state.role == REGION_NONE;
 }
 
-/* Version 0.2 sends neither the positions of mirrors and sources nor their consumers. */
-bool controller_copies_positions(const struct controller *ctl)
-{
-	return json_get_flag(ctl->origin, "sends_sources") &&
-	       !log_format_level_refusal(ctl->task->stations->groups->log, COPIED_POSITIONS_FORMAT_LEVEL);
-}
-
-static bool controller_lacks_sources(const struct controller *ctl, struct station **all, size_t count)
-{
-	bool has_sources = false;
-	for (size_t i = 0; ctl->origin && !controller_copies_positions(ctl) && i < count && !has_sources; i++) {
-		json_t *settings = region_json_load(slice_of_str(station_settings_now(all[i])->frozen_settings));
-		has_sources = json_object_get(settings, "mirror") || json_object_get(settings, "sources");
-		json_decref(settings);
-	}
-	return has_sources;
-}
-
 static void controller_status_print(struct buf *b, const struct controller *ctl, struct station **all, size_t count)
 {
 	struct region_lag lag;
@@ -349,15 +326,13 @@ static void controller_status_print(struct buf *b, const struct controller *ctl,
 		if (lag.is_unknown) json_put_bool(b, "lag_unknown", true);
 		json_put_double(b, "lag_seconds", lag_seconds(lag.ns));
 		json_put_bool(b, "up_to_date", lag.ns == 0);
-		if (controller_lacks_sources(ctl, all, count)) json_put_bool(b, "sources_missing", true);
 		json_put_bool(b, "origin_fenced", json_field_is(ctl->origin, "role", "fenced"));
 		if (json_get_field(ctl->origin, "name"))
 			json_put_text(b, "origin_name", slice_first(json_get_slice(ctl->origin, "name"), 128));
-		if (ctl->origin && !controller_copies_objects(ctl)) json_put_bool(b, "definitions_missing", true);
+		if (controller_has_outdated_origin(ctl)) json_put_str(b, "switch_refusal", SWITCH_REFUSAL_TEXT);
 		controller_objects_print(b, ctl);
 	}
 	if (ctl->former_count) controller_former_print(b, ctl);
-	if (ctl->state.role != REGION_FENCED) controller_groups_print(b, ctl, all, count);
 	copies_print(b, ctl, all, count);
 }
 

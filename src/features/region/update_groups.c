@@ -19,6 +19,7 @@ static bool group_begin(
 	struct consumer_backup rewound = *head;
 	size_t count;
 	uint64_t bytes;
+	ASSERT(!u->storing.group.id && head->msg_count == 0);
 	rewound.ahead = NULL;
 	consumer_copy_limit(&rewound, item->delta.finished_seq);
 	(void)!consumer_copy_fit(&rewound, station_stream(station), &count, &bytes);
@@ -47,6 +48,7 @@ static bool group_store_parts(
 	struct update *u, struct station *s, struct consumer_parts_record record, struct slice parts, size_t *at)
 {
 	const uint64_t frontier = record.reached;
+	ASSERT(record.id && *at <= parts.n);
 	for (struct slice rest = slice_from(parts, *at); rest.n; *at = parts.n - rest.n) {
 		record.parts = consumer_parts_cut(&rest, &record.reached);
 		record.reached = u64_min(record.reached, frontier);
@@ -65,6 +67,7 @@ static bool group_store_delta(
 	record.reached = d->flags & DELTA_HAS_ALL_CHANGES ? d->cursor.frontier : 0;
 	if (!group_store_parts(u, s, record, d->scanned, &w->group.scanned_at)) return false;
 
+	ASSERT(w->group.changed_at == d->changed.n && w->group.scanned_at == d->scanned.n);
 	if (!(d->flags & DELTA_IS_COMPLETE) && !diag_fault(u->regions->stations->diag, FAULT_bug_region_head_first))
 		return record.reached == 0 || group_store_record(u, s, &record);
 	head->id = w->group.id;
@@ -86,8 +89,7 @@ static enum err group_check(struct station *station, const struct item *item, st
 	const struct stream *s = station_stream(station);
 	const struct consumer *own = consumers_find(station_consumers(station), item->name);
 	const struct consumer_delta *d = &item->delta;
-	if (stream_level_refusal(s, CONSUMER_PARTS_FORMAT_LEVEL) ||
-		!consumer_copy_decode(head, item->name, item->bytes, stream_config(s), flow_annotation_print_missed))
+	if (!consumer_copy_decode(head, item->name, item->bytes, stream_config(s), flow_annotation_print_missed))
 		return ERR_INVALID;
 	if (head->is_owned || head->msg_count) return ERR_INVALID;
 	if (!consumer_parts_are_valid(d->changed) || !consumer_parts_are_valid(d->scanned)) return ERR_INVALID;
@@ -123,6 +125,8 @@ static bool group_store(struct update *u, struct station *s, const struct item *
 bool update_store_group(struct update *u, struct station *s, const struct item *item)
 {
 	struct consumer_backup head = { 0 };
+	ASSERT(item->kind == ITEM_GROUP_PARTS && u->storing.step == STEP_STATE);
+	ASSERT(spool_is_empty(u->spool)); /* the messages of its parts are stored */
 	if (item->bytes.n == 0) {
 		update_keep_cursor(u, item);
 		return true;

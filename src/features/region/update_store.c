@@ -13,7 +13,6 @@
 #include "thebes/stream/job_ids.h"
 #include "thebes/stream/memory.h"
 #include "thebes/stream/schedules.h"
-#include "thebes/stream/schedules.h"
 #include "thebes/stream/sources.h"
 
 #define MEMORY_RETRY_NS MILLIS(10)
@@ -360,16 +359,11 @@ static bool store_consumer(struct update *u, struct station *station, const stru
 /* Generation 0 removes the position. */
 static bool store_source(struct update *u, struct stream *s, const struct mirror_row *row)
 {
-	const struct mirror_row none = { .origin = row->origin };
-	bool is_position =
-		slice_eq(row->origin.name, SOURCE_ORIGIN_NAME) || slice_eq(row->origin.name, FORMER_SOURCE_ORIGIN_NAME);
-	if (is_position && stream_level_refusal(s, COPIED_POSITIONS_FORMAT_LEVEL)) row = &none;
 	const struct origin_position at = stream_origin(s, row->origin);
 	const struct origin_note note = stream_origin_note(s, row->origin);
 	if (at.generation == row->at.generation && at.position == row->at.position &&
 		memcmp(note.words, row->note.words, sizeof note.words) == 0 &&
-		(epochs_have_same_list(&note.epochs, &row->note.epochs) ||
-			stream_level_refusal(s, EPOCHS_FORMAT_LEVEL)))
+		epochs_have_same_list(&note.epochs, &row->note.epochs))
 		return true;
 	return update_reserve(u, s, 1, SOURCE_RECORD_BYTES) &&
 	       update_note(u, stream_restore_origin(s, row->origin, row->at, &row->note));
@@ -412,6 +406,7 @@ static bool store_unlisted(struct update *u, struct station *station)
 	struct stream *s = station_stream(station);
 	struct consumer_names names = { u, s, buf_slice(&u->state), true };
 	struct origin own;
+	ASSERT(u->storing.plan.has_state && u->storing.plan.has_consumers);
 	for (size_t i = 0; stream_origin_at(s, i, &own); i++)
 		if (origin_is_of_mirror(own) && !state_has_source(buf_slice(&u->state), own) &&
 			!store_source(u, s, &(struct mirror_row) { .origin = own }))
@@ -551,6 +546,7 @@ void update_store(struct update *u, struct station *station, const struct update
 	const struct stream *s = station_stream(station);
 	ASSERT(!list_is_linked(&w->link) && w->step == STEP_PREPARE && plan->position.through == u->head.through);
 	ASSERT(u->error == OK && !spool_is_busy(u->spool));
+	ASSERT(!plan->has_state || (u->head.flags & CHUNK_HAS_LETTERS)); /* dead letters precede all removals */
 	w->plan = *plan;
 	w->between = copy_position_get(s);
 	w->between.origin_last = plan->position.origin_last;

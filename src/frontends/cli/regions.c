@@ -56,11 +56,6 @@ static void region_print_role(json_t *s)
 		output_line("this region is read-only, because another has taken over (epoch %lld): see `thebes region "
 			    "follow`",
 			epoch);
-	if (json_get_flag(s, "sources_missing"))
-		output_line("the positions of mirrors and sources are not copied: finish the upgrade of both regions "
-			    "first");
-	if (json_get_flag(s, "definitions_missing"))
-		output_line("flows, connectors and alerts are not copied: finish the upgrade of both regions first");
 	if (json_get_flag(s, "joining")) output_line("it follows %s as soon as that answers", url);
 	if (json_field_is(s, "role", "following") && json_get_flag(s, "origin_fenced") &&
 		!json_get_field(s, "switch_refusal"))
@@ -91,21 +86,6 @@ static void region_print_copies(json_t *s)
 		table_end_row(&table, json_get_text(row, "trouble"));
 	}
 	table_finish(&table);
-}
-
-static void region_print_incomplete_groups(json_t *s)
-{
-	json_t *rows = json_object_get(s, "incomplete_groups");
-	for (size_t i = 0; i < json_array_size(rows); i++) {
-		json_t *row = json_array_get(rows, i);
-		output_line("group %s of %s was too large to be copied completely: %s", json_get_text(row, "group"),
-			json_get_text(row, "stream"),
-			json_field_is(row, "lacks", "progress")
-				? "in this region it repeats an unknown number of finished jobs"
-				: "its unfinished jobs have no last errors here");
-	}
-	if (json_get_field(s, "switch_refusal"))
-		output_line("no planned switch: %s", json_get_text(s, "switch_refusal"));
 }
 
 static void region_print_local_groups(json_t *s)
@@ -218,7 +198,8 @@ void region_show(const struct options *o, json_t *s)
 	region_print_peers(s);
 	region_print_former_origins(s);
 	region_print_missing(s);
-	region_print_incomplete_groups(s);
+	if (json_get_field(s, "switch_refusal"))
+		output_line("no planned switch: %s", json_get_text(s, "switch_refusal"));
 	if (more > 0) output_line("and %lld more streams", more);
 	for (size_t i = 0; i < json_array_size(saved); i++) {
 		json_t *row = json_array_get(saved, i);
@@ -334,7 +315,6 @@ int cli_region_promote(struct nats_conn *conn, const struct options *o)
 	json_t *before = region_ask_status(conn, o);
 	if (!o->force) before = region_await_status(conn, o, before, region_allows_switch, RECHECK_NS);
 	if (!before) return EXIT_FAILED;
-	bool lacks_sources = json_get_flag(before, "sources_missing");
 	json_t *body = json_pack("{s:b,s:b,s:I}", "force", o->force, "planned", o->region_planned, "wait_ms",
 		(json_int_t)u64_max(o->wait_ns / NS_PER_MS, 1));
 	json_t *status = cluster_request(conn, o, "THEBES.REGION.PROMOTE", body);
@@ -349,7 +329,6 @@ int cli_region_promote(struct nats_conn *conn, const struct options *o)
 			region_note_progress(o, status);
 			note_ns = clock_ns() + NOTE_NS;
 		}
-		lacks_sources |= json_get_flag(status, "sources_missing");
 		json_decref(status);
 		cluster_pause(conn);
 		status = region_ask_status(conn, o);
@@ -362,17 +341,12 @@ int cli_region_promote(struct nats_conn *conn, const struct options *o)
 		return refused;
 	}
 
-	const bool lacks_more = region_lacks_definitions(before) || json_get_field(before, "incomplete_groups") ||
-				json_get_field(status, "incomplete_groups");
 	bool is_done = json_field_is(status, "role", "primary"),
 	     is_planned = is_done && !json_get_flag(status, "unplanned");
 	int code = answer_print(o, status, region_show);
 	if (was_copy && is_planned && !o->json)
 		output_line("the old side is fenced, and %s",
-			lacks_sources ? "all its messages are here. This region lacks the positions of mirrors and "
-					"sources, which may lack or repeat messages"
-			: lacks_more  ? "all its messages are here"
-				      : "nothing is missing");
+			region_lacks_definitions(before) ? "all its messages are here" : "nothing is missing");
 	if (is_done && !o->json) region_print_definitions(before, true);
 	json_decref(before);
 	return code != EXIT_DONE || is_done || o->no_wait ? code : cli_fail(o, "the role has changed meanwhile");

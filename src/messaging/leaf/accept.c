@@ -198,7 +198,7 @@ static void accept_derive_rules(struct leaf *l)
 	leaf_permissions_each(&l->session, receives_add, l);
 }
 
-static bool version_is_older(const char *version, const char *minimum)
+bool version_is_older(const char *version, const char *minimum)
 {
 	for (int part = 0; part < 3; part++) {
 		char *version_end, *minimum_end;

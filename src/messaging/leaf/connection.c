@@ -80,7 +80,8 @@ void leaf_enter(struct leaf *l, enum leaf_state to)
 static void leaf_free(struct leaf *l)
 {
 	struct buf *texts[] = { &l->other.name, &l->other.cluster, &l->other.domain, &l->other.account,
-		&l->other.version, &l->opening.nonce, &l->further_queues.names, &l->next_guards };
+		&l->other.version, &l->other.thebes_version, &l->opening.nonce, &l->further_queues.names,
+		&l->next_guards };
 	for (size_t i = 0; i < COUNT_OF(texts); i++) buf_deinit(texts[i]);
 	leaf_rules_deinit(&l->sends);
 	leaf_rules_deinit(&l->receives);

@@ -29,7 +29,8 @@ bool greeting_read(struct leaf_other *o, const json_t *json, bool is_info)
 	} texts[] = { { &o->name, name.n ? name : json_get_slice(json, "server_id") },
 		{ &o->cluster, json_get_slice(json, "cluster") }, { &o->domain, json_get_slice(json, "domain") },
 		{ &o->account, json_get_slice(json, "remote_account") },
-		{ &o->version, json_get_slice(json, "version") } };
+		{ &o->version, json_get_slice(json, "version") },
+		{ &o->thebes_version, json_get_slice(json, "thebes") } };
 	for (size_t i = 0; i < COUNT_OF(texts); i++) {
 		if (texts[i].text.n > LEAF_NAME_BYTES_MAX) return false;
 		buf_clear(texts[i].to);
@@ -41,7 +42,7 @@ bool greeting_read(struct leaf_other *o, const json_t *json, bool is_info)
 	o->has_compression = json_get_slice(json, is_info ? "compression" : "compress_mode").n > 0;
 	o->has_traces =
 		json_integer_value(json_object_get(json, is_info ? "proto" : "protocol")) >= PROTOCOL_WITH_TRACES;
-	o->is_thebes = json_get_slice(json, "thebes").n > 0;
+	o->is_thebes = o->thebes_version.n > 0;
 	return o->cluster.n == 0 || slice_find(buf_slice(&o->cluster), ' ') < 0;
 }
 

@@ -126,7 +126,7 @@ enum leaf_state {
 
 /* The other server, from its INFO or CONNECT. */
 struct leaf_other {
-	struct buf name, cluster, domain, account, version;
+	struct buf name, cluster, domain, account, version, thebes_version;
 	uint64_t payload_bytes_max; /* 0: not known */
 	bool has_headers, has_compression, has_traces, is_thebes;
 };
@@ -250,6 +250,7 @@ bool accept_detect_tls(struct leaf *l);
 void accept_on_secure(struct leaf *l);
 void accept_on_timeout(struct leaf *l);
 void accept_on_connect(struct leaf *l, struct slice json);
+bool version_is_older(const char *version, const char *minimum);
 /* Returns false if the login is no longer valid. */
 must_check bool accept_renew(struct leaf *l);
 

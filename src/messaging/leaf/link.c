@@ -145,6 +145,12 @@ struct leaf *leaf_link_connection(const struct leaf_link *k)
 struct slice leaf_link_error(const struct leaf_link *k) { return buf_slice(&k->remote->redial.error); }
 uint64_t leaf_link_input_ns(const struct leaf_link *k) { return k->remote->leaf->ping.input_ns; }
 
+bool leaf_link_is_older(const struct leaf_link *k, const char *version)
+{
+	struct leaf *l = leaf_link_connection(k);
+	return l && version_is_older(buf_str(&l->other.thebes_version), version);
+}
+
 bool leaf_link_is_receiving(const struct leaf_link *k)
 {
 	const struct leaf *l = leaf_link_connection(k);

@@ -31,6 +31,7 @@ ELSEWHERE = {
     "store_inaccessible": "storage/test_inaccessible.py",
     "region_cut_off": "regions",
     "copy_stopped": "regions",
+    "region_outdated": "regions",
     "region_two_writers": "regions",
 }
 # Names of commands, in sentences that prescribe nothing.

@@ -11,6 +11,7 @@ from support.replicas import request
 
 PASSWORD = "admin-secret"
 READ_ONLY = 15950
+OUTDATED = "runs a version before 0.6.0, or has not finished its upgrade"
 
 
 class Region:
@@ -166,3 +167,11 @@ async def become_equal(copy, origin, *streams):
         async def both():
             return await content_of(copy.nc, stream), await content_of(origin.nc, stream)
         await eventually(both, lambda pair: pair[0] == pair[1], f"equal content of {stream}")
+
+
+async def expect_outdated_finding(region):
+    async def findings():
+        report = json.loads((await asyncio.to_thread(region.run, "doctor", "--json"))[1])
+        return [each for each in report["findings"] if each["check"] == "region_outdated"]
+    [finding] = await eventually(findings, bool, "the finding region_outdated")
+    assert OUTDATED in finding["summary"] and "thebes cluster finish-upgrade" in finding["remedy"]

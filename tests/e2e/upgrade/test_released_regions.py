@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A site of the previous release is upgraded while it works: three nodes with MQTT devices and flows, and a second region that copies them.
-THEBES_PREVIOUS_BIN names the binary of that release."""
+THEBES_PREVIOUS_BIN names the binary of that release, and THEBES_UNSUPPORTED_BIN that of the one before it."""
 import asyncio
 import json
 import subprocess
@@ -11,7 +11,7 @@ import pytest
 from mqtt.mqtt_load import MqttNodes, Sender, paho_client
 from support.cli_run import environment, good
 from support.harness import binary_under_test, eventually, free_port, until
-from support.region_sites import PASSWORD
+from support.region_sites import OUTDATED, PASSWORD, Region, become_equal, expect_outdated_finding, messages_of
 from support.releases import FORMAT_LEVEL, earlier_releases
 from support.replicas import Load, all_current, lead_at, publish, read_all, stream_info
 from test_released_cluster import unless_unavailable
@@ -205,3 +205,68 @@ async def test_mqtt_flows_and_a_region_go_on_through_an_upgrade_under_load(make_
     await check_flows(far, [*events.values(), "west:0"])
     devices.join("traveller", west_mqtt_port)
     await asyncio.to_thread(devices.check, "traveller")
+
+
+async def open_regions(make_server, connect, east_binary, west_binary):
+    return [await Region(make_server, connect, name, binary=binary).open() for name, binary in (("east", east_binary), ("west", west_binary))]
+
+
+async def upgrade_region(region):
+    await asyncio.to_thread(restart, region.server, binary_under_test())
+    await region.open()
+
+
+async def add_waiting_retries(region, count):
+    """The group `workers` gets more state than an entry holds."""
+    await region.add("jobs")
+    await region.add_group("jobs", "workers", max_ack_pending=-1, ack_wait=3600 * 10**9)
+    for _ in range(count - 1):
+        await region.nc.publish("jobs.mail", b"x")
+    await region.send("jobs.mail", "x")
+    *jobs, last = await region.fetch("jobs", "workers", count)
+    for job in jobs:
+        await job.nak(3600)
+    await last.ack_sync(timeout=30)
+
+
+@pytest.mark.parametrize("old", earlier_releases("THEBES_PREVIOUS_BIN"))
+async def test_a_region_of_the_previous_release_is_origin_and_copy_in_turn(make_server, connect, old):
+    east, west = await open_regions(make_server, connect, old, binary_under_test())
+    await add_waiting_retries(east, 3500)
+
+    for origin, copy in (east, west), (west, east):
+        await origin.add("brief")
+        await origin.send("brief.a", "x")
+        await copy.follow(origin)
+        await become_equal(copy, origin, "brief")
+        await origin.do("STREAM.DELETE.brief")
+        await become_equal(copy, origin, "brief")
+
+        status = await copy.promote()
+        assert not status["unplanned"] and not status["saved"]
+        assert (await copy.do("CONSUMER.INFO.jobs.workers"))["num_ack_pending"] == 3499
+
+
+@pytest.mark.parametrize("old", earlier_releases("THEBES_UNSUPPORTED_BIN"))
+@pytest.mark.parametrize("upgraded", ["origin", "copy"])
+async def test_copying_pauses_beside_an_unsupported_region_until_that_is_upgraded(make_server, connect, old, upgraded):
+    east, west = await open_regions(make_server, connect, old, old)
+    await east.add("orders")
+    await east.send("orders.new", "first")
+    await west.follow(east)
+    await become_equal(west, east, "orders")
+
+    first, second = (east, west) if upgraded == "origin" else (west, east)
+    await upgrade_region(first)
+    await expect_outdated_finding(first)
+    await east.send("orders.new", "second")
+    await west.status(lambda s: OUTDATED in s["streams"][0].get("trouble", ""))
+    assert len(await messages_of(west.nc, "orders")) == 1
+    assert ("error" in await west.ask("THEBES.REGION.PROMOTE", {"planned": True})) == (upgraded == "copy")
+
+    await west.promote(force=True)
+    await east.status(lambda s: s["role"] == "fenced")
+    await upgrade_region(second)
+    status = await east.follow(west)
+    assert [row["from"] for row in status["saved"]] == ["orders"]
+    await become_equal(east, west, "orders")

@@ -57,6 +57,21 @@ static void check_role(struct checkup *k, struct slice account)
 	checkup_add(k, &f);
 }
 
+/* Returns true if the other region is outdated. That is then the reason why the account is cut off. */
+static bool check_outdated(struct checkup *k, struct slice account)
+{
+	const struct regions *regions = regions_of_api(k->walk.monitor->store.api);
+	struct finding f;
+	if (!regions || !region_has_outdated_peer(regions, account)) return false;
+	if (!finding_init_of_account(&f, k, CHECK_region_outdated, account)) return true;
+
+	f.is_critical = true;
+	buf_append_str(&f.summary, "is not copied, because the other region " REGION_OUTDATED_CAUSE);
+	buf_append_str(&f.remedy, REGION_OUTDATED_REMEDY "; the copying then continues");
+	checkup_add(k, &f);
+	return true;
+}
+
 void checkup_check_regions(struct checkup *k)
 {
 	const struct monitor *m = k->walk.monitor;
@@ -66,6 +81,7 @@ void checkup_check_regions(struct checkup *k)
 		objects_list(m->store.catalogue, SLICE(REGION_KIND), buf_slice(&k->account), &count);
 	for (size_t i = 0; i < count; i++) {
 		check_role(k, all[i]->account);
+		if (check_outdated(k, all[i]->account)) continue;
 		const uint64_t ns = region_cut_off_ns(m->store.stations, m->store.catalogue, all[i]->account);
 		if (ns < COPY_STALL_TIMEOUT_NS || !finding_init(&f, k, CHECK_region_cut_off, NULL)) continue;
 		f.account = all[i]->account;

@@ -15,7 +15,7 @@
  *
  * A station by name counts as a single partition here, because the server's dispatcher does all that, and also finds added
  * partitions. Only a run that ends must name the partitions that are down or full, and so asks them itself then. */
-#include "messages/consume.h"
+#include "messages/supervisor.h"
 
 #include <signal.h>
 
@@ -42,6 +42,10 @@ void consume_fail(struct consume_run *t, const char *fmt, ...)
 }
 
 bool consume_is_stopped(const struct consume_run *t) { return t->work ? work_has_ended(t) : stop_signal() != 0; }
+
+static bool exec_holds_messages(const struct consume_run *t) { return !t->work && !list_is_empty(&t->supervisor.held); }
+
+static bool consume_waits_for_commands(const struct consume_run *t) { return t->work || t->exec.is_running; }
 
 static const char *consume_label(const struct consume_run *t)
 {
@@ -125,7 +129,7 @@ static void leaders_check(struct consume_run *t)
 {
 	for (unsigned i = 0; i < t->count; i++) {
 		struct partition *p = &t->parts[i];
-		if (p->leader == PARTITION_BACK && list_is_empty(&t->exec.held)) rejoin_request(t, REJOIN_TO_CHECK, "");
+		if (p->leader == PARTITION_BACK && !exec_holds_messages(t)) rejoin_request(t, REJOIN_TO_CHECK, "");
 		if (p->leader != PARTITION_DOWN || clock_ns() - p->asked_ns < LEADER_CHECK) continue;
 		struct buf subject = { 0 };
 		char inbox[INBOX_SUBJECT_BYTES];
@@ -220,9 +224,9 @@ static bool partition_may_get_room(const struct consume_run *t, const struct par
 static bool pull_all(struct consume_run *t)
 {
 	bool any = false;
-	if (t->exec.child || (t->work && work_free_slots(t) == 0)) return true;
+	if (t->exec.is_running || (t->work && work_free_slots(t) == 0)) return true;
 	if (has_enough(t)) return false;
-	if (!list_is_empty(&t->exec.held)) return true;
+	if (exec_holds_messages(t)) return true;
 	any = t->is_serial && pull_next(t);
 	for (unsigned i = 0; i < t->source_count; i++) {
 		struct partition *p = &t->sources[i];
@@ -404,7 +408,7 @@ static bool message_take(struct consume_run *t, unsigned part, const struct wire
 	if (t->command) return t->work && work_hold(t, part, op);
 	if (t->has_failed || t->is_leaving || t->is_unread || has_enough(t) || stop_signal()) return false;
 	if (*t->o->exec) {
-		exec_hold(t, part, op);
+		held_set(held_new(t), t, part, op);
 		return true;
 	}
 	/* A reader that was slower than the ack wait gets messages again. */
@@ -523,10 +527,8 @@ static void on_idle(struct consume_run *t, bool waits)
 	if (pull_is_late(t)) on_pull_late(t);
 	if (t->acks_sent != t->acks_confirmed && nats_conn_waited_ns(t->conn, t->ack_progress_ns) > t->o->timeout_ns)
 		rejoin_request(t, REJOIN_TO_CHECK, "");
-	if (t->work)
-		work_wait(t, true, CONSUME_POLL_MS);
-	else if (t->exec.child)
-		exec_wait(t);
+	if (consume_waits_for_commands(t))
+		supervisor_wait(t, true, CONSUME_POLL_MS);
 	else if (!*t->o->exec)
 		t->is_unread = waits && t->o->follow && output_is_unread();
 }
@@ -539,14 +541,14 @@ static void consume_loop(struct consume_run *t)
 		if (t->rejoin != REJOIN_NO && !consume_resume(t)) return;
 		if (*t->o->exec) exec_advance(t, !has_enough(t) && !stop_signal());
 		if (t->work) work_advance(t, true);
-		if (t->has_failed || t->is_unread || (!t->exec.child && consume_is_stopped(t))) return;
+		if (t->has_failed || t->is_unread || (!t->exec.is_running && consume_is_stopped(t))) return;
 		leaders_check(t);
 		if (t->rejoin != REJOIN_NO) continue;
 		bool waits = pull_all(t);
 		if (!waits && t->acks_sent == t->acks_confirmed) return;
 		bool ponged;
 		pulls_ping_if_overdue(t);
-		const uint64_t wait_ns = t->exec.child || t->work ? 0 : MILLIS(CONSUME_POLL_MS);
+		const uint64_t wait_ns = consume_waits_for_commands(t) ? 0 : MILLIS(CONSUME_POLL_MS);
 		switch (nats_conn_next_or_pong(t->conn, wait_ns, &op, &ponged)) {
 		case NATS_MSG: on_message(t, &op); break;
 		case NATS_TIMEOUT:
@@ -660,7 +662,7 @@ int consume_main(struct nats_conn *conn, const struct options *o, const char *co
 	if (problem) return cli_usage_error(o, "%s", problem);
 	if (!consumer_group_check_name(o, "--group: ", o->group)) return EXIT_USAGE;
 	if (!where_option_check(conn, o)) return EXIT_USAGE;
-	list_init(&t.exec.held);
+	list_init(&t.supervisor.held);
 	t.is_temporary = (position_is_given(o) || *o->where) && !option_is_given(o, OPTION_group);
 	int code = consumer_group_init(&t.group, conn, o, STATION_FIND_TO_READ_PART) ? EXIT_DONE : EXIT_FAILED;
 	t.began_ns = reply_now_ns(infos_first_led(t.group.station.infos));

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* consume — the state of `thebes consume`, shared by its parts: consume.c pulls and prints messages, consume_join.c
- * joins the group and reconnects, consume_exec.c runs the command of --exec, and work.c those of `thebes work`. */
+ * joins the group and reconnects, and supervisor.c runs the commands of --exec (consume_exec.c) and of `thebes work`
+ * (work.c). */
 #ifndef THEBES_CLI_CONSUME_H
 #define THEBES_CLI_CONSUME_H
 
@@ -37,14 +38,19 @@ enum rejoin {
 	REJOIN_CONNECT,    /* the connection is lost */
 };
 
+struct supervisor {
+	const struct supervisor_policy *policy; /* NULL: the run has no commands */
+	struct list held;                       /* struct held_message (owned), in the order of arrival */
+	int signal_fd;
+	/* The standard error of all commands that are not detached, so that the processes which they leave behind can still
+	 * write. -1: each command has its own pipe. */
+	int error_fds[2];
+	bool has_succeeded;
+};
+
 struct exec_state {
-	struct list held;  /* struct held_message (owned); the command runs for the first one */
-	pid_t child;       /* 0: none */
-	int signal_fd;     /* readable after SIGCHLD */
-	int error_fds[2];  /* the pipe that is the standard error of all commands */
-	struct buf errors; /* the end of what the last one has written there */
-	json_t *failed;    /* owned: its keys name the messages whose last command failed; NULL in an endless run */
-	bool has_succeeded, is_stop_announced;
+	json_t *failed; /* owned: its keys name the messages whose last command failed; NULL in an endless run */
+	bool is_running, is_stop_announced;
 };
 
 struct consume_run {
@@ -66,6 +72,7 @@ struct consume_run {
 	uint64_t ping_ns; /* when the unanswered PING for overdue pull requests was sent; 0: there is none */
 	enum rejoin rejoin;
 	char rejoin_reason[WHY_BYTES];
+	struct supervisor supervisor;
 	struct exec_state exec;
 	struct worker_state *work;  /* owned; NULL unless `thebes work` has joined its group */
 	const char *const *command; /* borrowed: that of `thebes work`, until NULL; NULL for `consume` */
@@ -117,13 +124,10 @@ void consume_leave(struct consume_run *t);             /* deletes temporary cons
 must_check bool exec_open(struct consume_run *t); /* returns false after an error message */
 /* Waits for the running command, returns the other messages, and frees everything but `failed`. */
 void exec_close(struct consume_run *t);
-void exec_hold(struct consume_run *t, unsigned part, const struct wire_op *op);
 /* Forgets the messages of a partition whose consumer was replaced. A running command continues. */
 void exec_forget(struct consume_run *t, unsigned part);
 /* Handles the end of the command, starts the next one if `may_start`, and keeps the held messages in progress. */
 void exec_advance(struct consume_run *t, bool may_start);
-/* Waits until the command ends, the server sends data, or exec_advance has work. */
-void exec_wait(struct consume_run *t);
 
 /* ---- work.c ---- */
 
@@ -136,8 +140,6 @@ void work_on_reply(struct consume_run *t, uint64_t number, struct slice header);
 void work_on_rejoin(struct consume_run *t);
 /* Handles signals, deadlines and the ends of commands. Uses the connection only if `is_online`. */
 void work_advance(struct consume_run *t, bool is_online);
-/* Waits until work_advance has work, or if `is_online` until the server sends data. */
-void work_wait(struct consume_run *t, bool is_online, uint64_t ms_max);
 bool work_has_ended(const struct consume_run *t);
 
 #endif

@@ -2,7 +2,7 @@
 /* Finds the consumers that `thebes consume` pulls from: at the start, after a reset of the group, and after a lost
  * connection. A missing group is created at the start only, because later it means that somebody removed it. A
  * partition that has no leader at the start gets its consumer when it is back. */
-#include "messages/consume.h"
+#include "messages/supervisor.h"
 
 #include <poll.h>
 
@@ -53,7 +53,7 @@ static bool join_pause(struct consume_run *t, uint64_t ms)
 {
 	uint64_t until = clock_ns() + MILLIS(ms);
 	while (t->work && !work_has_ended(t) && clock_ns() < until) {
-		work_wait(t, false, u64_min(ms, CONSUME_POLL_MS));
+		supervisor_wait(t, false, u64_min(ms, CONSUME_POLL_MS));
 		work_advance(t, false);
 	}
 	while (!consume_is_stopped(t) && !t->is_unread && clock_ns() < until) {
@@ -410,7 +410,7 @@ struct slice consume_station_stream(const struct consume_run *t)
 	return slice_of(first, strcspn(first, "$"));
 }
 
-/* The trial takes no message. It fails with an older server, and for a user who is allowed only the partitions. */
+/* The trial takes no message. It fails for a user who is allowed only the partitions. */
 bool consume_can_pull_by_name(struct consume_run *t)
 {
 	const struct consumer_group *g = &t->group;

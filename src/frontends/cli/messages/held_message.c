@@ -1,17 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "messages/held_message.h"
 
-#include <errno.h>
-#include <fcntl.h>
-#include <signal.h>
-#include <sys/mman.h>
-#include <sys/prctl.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
+#include "messages/result_file.h"
 #include "thebes/backoff.h"
-#include "thebes/base/error_text.h"
-#include "thebes/dead_letters.h"
 #include "thebes/lineage_cause.h"
 #include "thebes/nak_reason.h"
 #include "thebes/own_headers.h"
@@ -19,11 +12,16 @@
 #include "thebes/stream/config.h"
 
 enum { RETRY_S_FIRST = 1, RETRY_S_MAX = 600, PROGRESS_MS_MIN = 5, PROGRESS_MS_MAX = 5000 };
-enum { SHELL_CANNOT_EXECUTE = 126, SHELL_NOT_FOUND = 127 };
-enum { ERROR_TAIL_BYTES = 16 * 1024 /* a whole stack trace, whose first line may name the exception */ };
-enum { ERROR_READS_MAX = 64 };
 #define HEADER_BYTES_MAX (64 * KIB) /* in the environment, whose size the system limits */
 #define HEADER_PREFIX "THEBES_HEADER_"
+
+struct held_message *held_new(struct consume_run *t)
+{
+	struct held_message *m = NEW(struct held_message);
+	m->error_fd = -1;
+	list_push_back(&t->supervisor.held, &m->link);
+	return m;
+}
 
 void held_set(struct held_message *m, const struct consume_run *t, unsigned part, const struct wire_op *op)
 {
@@ -43,14 +41,22 @@ json_t *held_config(const struct consume_run *t, const struct held_message *m)
 	return json_object_get(t->group.parts[m->part].info, "config");
 }
 
-void held_deinit(struct held_message *m)
+void held_free(struct held_message *m)
 {
+	ASSERT(m->error_fd < 0);
+	result_file_remove(&m->result_path);
+	struct buf *const owned[] = { &m->subject, &m->reply, &m->header, &m->payload, &m->result_path, &m->errors,
+		&m->answer, &m->answer_header };
+	for (size_t i = 0; i < COUNT_OF(owned); i++) buf_deinit(owned[i]);
 	list_remove(&m->link);
-	buf_deinit(&m->subject);
-	buf_deinit(&m->reply);
-	buf_deinit(&m->header);
-	buf_deinit(&m->payload);
-	buf_deinit(&m->result_path);
+	mem_free(m);
+}
+
+uint64_t held_count(const struct consume_run *t, enum held_phase first, enum held_phase last)
+{
+	uint64_t count = 0;
+	LIST_EACH (node, &t->supervisor.held) count += held_of(node)->phase >= first && held_of(node)->phase <= last;
+	return count;
 }
 
 void held_print(struct buf *to, const struct consume_run *t, const struct held_message *m)
@@ -69,7 +75,7 @@ void held_schedule_progress(const struct consume_run *t, struct held_message *m)
 }
 
 /* Returns the group's backoff, or without one a delay that doubles with each delivery. */
-static uint64_t exec_retry_delay_ns(json_t *config, uint64_t count)
+static uint64_t held_retry_delay_ns(json_t *config, uint64_t count)
 {
 	if (json_array_size(json_object_get(config, "backoff"))) return consumer_group_wait_ns(config, count);
 	return SECONDS(backoff_delay(u64_max(count, 1) - 1, RETRY_S_FIRST, RETRY_S_MAX));
@@ -92,7 +98,7 @@ uint64_t held_plan_retry(const struct consume_run *t, const struct held_message 
 		return NAK_NO_DELAY;
 	}
 
-	const uint64_t delay_ns = exec_retry_delay_ns(config, m->delivery.count);
+	const uint64_t delay_ns = held_retry_delay_ns(config, m->delivery.count);
 	buf_append_str(text, "; next delivery in ");
 	value_print_duration(text, delay_ns);
 	return delay_ns;
@@ -179,9 +185,10 @@ static void environment_describe(struct buf *variables, const struct consume_run
 	buf_deinit(&text);
 }
 
-/* Returns the variables and those of this process, except headers of another message. The caller frees the array. */
-static char **environment_list(const struct buf *variables)
+/* The variables of this process are inherited, except the headers of another message. */
+char **held_environment_new(const struct consume_run *t, const struct held_message *m, struct buf *variables)
 {
+	environment_describe(variables, t, m);
 	size_t count = 0, capacity = variables->n + 1;
 	for (char **inherited = environ; *inherited; inherited++) capacity++;
 	char **list = mem_alloc(capacity * sizeof *list);
@@ -193,132 +200,4 @@ static char **environment_list(const struct buf *variables)
 	}
 	list[count] = NULL;
 	return list;
-}
-
-/* ---- standard error ---- */
-
-static void tail_drop_start(struct buf *tail)
-{
-	const struct slice mark = SLICE(ERROR_CUT_MARK);
-	size_t at = tail->n - ERROR_TAIL_BYTES + mark.n;
-	for (unsigned i = 0; i < 3 && (tail->p[at] & 0xc0) == 0x80; i++) at++; /* not inside a character of UTF-8 */
-	buf_consume(tail, at - mark.n);
-	memcpy(tail->p, mark.p, mark.n);
-}
-
-/* A process that a command leaves behind may write for ever, so the number of reads is limited. */
-bool command_forward_errors(int fd, struct buf *tail)
-{
-	uint8_t part[16 * KIB];
-	ssize_t n = -1;
-	for (unsigned i = 0; i < ERROR_READS_MAX && (n = read(fd, part, sizeof part)) > 0; i++) {
-		(void)!fwrite(part, 1, (size_t)n, stderr);
-		buf_append(tail, part, (size_t)n);
-		if (tail->n > ERROR_TAIL_BYTES) tail_drop_start(tail);
-	}
-	return n != 0;
-}
-
-void command_print_error(struct buf *to, int status, const char *cause, struct slice tail)
-{
-	const size_t start = to->n;
-	while (tail.n && tail.p[0] <= ' ') tail = slice_from(tail, 1);
-	while (tail.n && tail.p[tail.n - 1] <= ' ') tail.n--;
-	if (cause)
-		buf_append_str(to, cause);
-	else if (WIFEXITED(status))
-		buf_printf(to, "exit code %d", WEXITSTATUS(status));
-	else
-		buf_printf(to, "signal %d", WTERMSIG(status));
-
-	if (tail.n) buf_append_str(to, ": ");
-	error_text_fit(to, tail, DEAD_REASON_BYTES_MAX - (to->n - start));
-}
-
-bool command_was_not_run(int status)
-{
-	return WIFEXITED(status) &&
-	       (WEXITSTATUS(status) == SHELL_CANNOT_EXECUTE || WEXITSTATUS(status) == SHELL_NOT_FOUND);
-}
-
-/* ---- starting the command ---- */
-
-/* Returns a file in memory with the payload, or -1 with errno. Unlike a pipe, it needs no writer. */
-static int exec_input_open(struct slice payload)
-{
-	int fd = memfd_create("message", MFD_CLOEXEC);
-	for (size_t at = 0; fd >= 0 && at < payload.n;) {
-		ssize_t n = pwrite(fd, payload.p + at, payload.n - at, (off_t)at);
-		if (n > 0) at += (size_t)n;
-		if (n > 0 || errno == EINTR) continue;
-		int error = errno;
-		(void)close(fd);
-		errno = error;
-		return -1;
-	}
-	return fd;
-}
-
-struct launch {
-	char **argv, **environment;
-	int input_fd, error_fd;
-	pid_t parent; /* 0: the command is not detached */
-};
-
-/* Runs in the child. Returns an errno. */
-static int launch_exec(const struct launch *l)
-{
-	sigset_t none;
-	if (l->parent && (setsid() < 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) != 0)) return errno;
-	if (l->parent && getppid() != l->parent) return ESRCH;
-	if (dup2(l->input_fd, STDIN_FILENO) < 0 || dup2(l->error_fd, STDERR_FILENO) < 0) return errno;
-
-	(void)signal(SIGPIPE, SIG_DFL);
-	if (l->parent) (void)signal(SIGTERM, SIG_DFL);
-	(void)sigemptyset(&none);
-	(void)sigprocmask(SIG_SETMASK, &none, NULL);
-	(void)execvpe(l->argv[0], l->argv, l->environment);
-	return errno;
-}
-
-/* posix_spawn cannot tie the life of a child to its parent. The pipe closes without data if the command has started. */
-static int launch_fork(const struct launch *l, pid_t *child)
-{
-	int report[2], error = 0;
-	if (pipe2(report, O_CLOEXEC) != 0) return errno;
-	const pid_t pid = fork();
-	if (pid == 0) {
-		error = launch_exec(l);
-		(void)!write(report[1], &error, sizeof error);
-		_exit(SHELL_NOT_FOUND);
-	}
-	if (pid < 0) error = errno;
-	(void)close(report[1]);
-
-	while (pid > 0 && read(report[0], &error, sizeof error) < 0 && errno == EINTR) continue;
-	while (pid > 0 && error && waitpid(pid, NULL, 0) < 0 && errno == EINTR) continue;
-	(void)close(report[0]);
-	if (!error) *child = pid;
-	return error;
-}
-
-int held_start_command(const struct consume_run *t, const struct held_message *m, const char *const *argv, int error_fd,
-	bool is_detached, pid_t *child)
-{
-	struct buf variables = { 0 };
-	size_t count = 0;
-	while (argv[count]) count++;
-	environment_describe(&variables, t, m);
-	struct launch l = { .argv = mem_dup(argv, (count + 1) * sizeof *argv), /* exec wants them without const */
-		.environment = environment_list(&variables),
-		.error_fd = error_fd,
-		.parent = is_detached ? getpid() : 0 };
-
-	l.input_fd = exec_input_open(buf_slice(&m->payload));
-	const int error = l.input_fd < 0 ? errno : launch_fork(&l, child);
-	if (l.input_fd >= 0) (void)close(l.input_fd);
-	mem_free(l.argv);
-	mem_free(l.environment);
-	buf_deinit(&variables);
-	return error;
 }

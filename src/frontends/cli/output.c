@@ -125,24 +125,20 @@ static void output_add_delivery(json_t *message, const struct delivery *d)
 	buf_deinit(&stream);
 }
 
-/* Formats {"subject":…,"payload":…} as the REST API does. Scripts for earlier versions read "data" or "data_hex". */
+/* Formats {"subject":…,"payload":…} as the REST API does. */
 static void print_json(struct buf *to, const struct wire_op *op, const struct delivery *delivery)
 {
 	json_t *v = json_object(), *data = json_text_new(op->payload), *headers = json_object();
 	struct slice key, value;
 	(void)json_object_set_new(v, "subject", json_stringn((const char *)op->subject.p, op->subject.n));
 	if (data) {
-		(void)json_object_set_new(v, "data", data);
-		(void)json_object_set(v, "payload", data);
+		json_field_set(v, "payload", data);
 	} else {
-		struct buf hex = { 0 }, base64 = { 0 };
-		for (size_t i = 0; i < op->payload.n; i++) buf_printf(&hex, "%02x", op->payload.p[i]);
-		(void)json_object_set_new(v, "data_hex", json_string(buf_str(&hex)));
+		struct buf base64 = { 0 };
 		base64_encode(&base64, op->payload);
 		json_field_set(v, "payload", json_string(buf_str(&base64)));
 		json_field_set(v, "encoding", json_string("base64"));
 		buf_deinit(&base64);
-		buf_deinit(&hex);
 	}
 	for (size_t at = 0; header_next(op->header, &at, &key, &value);) {
 		struct buf name = { 0 };

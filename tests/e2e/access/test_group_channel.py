@@ -33,7 +33,7 @@ async def test_only_readers_of_the_station_send_and_listen(make_server, connect)
     reader, other = Web(server, "reader", "secret"), Web(server, "other", "secret")
     listener = spawn("group", "listen", "Orders.EU", "billing", "-n", "1", "--json", "--server", server.url("reader", "secret"))
     until(lambda: reader.post(PATH, data=b"by REST").status == 202 and listener.poll() is not None, "a listener that has received a message")
-    assert json.loads(listener.communicate()[0])["data"] == "by REST"
+    assert json.loads(listener.communicate()[0])["payload"] == "by REST"
 
     member = await connect(server, url=server.url("reader", "secret"))
     heard = await member.subscribe(CHANNEL)

@@ -39,7 +39,7 @@ def test_json_everywhere(run):
     info = lines(run("station", "info", "j.s", "--json"))
     assert [(i["station"], i["config"]["name"]) for i in info] == [("j.s", "j#s$1"), ("j.s", "j#s$2")]
     got = lines(run("consume", "j.s", "--json"))
-    assert sorted(m["data"] for m in got) == ["1", "2", "3"] and {m["subject"] for m in got} == {"j#s$1.final", "j#s$2.final"}
+    assert sorted(m["payload"] for m in got) == ["1", "2", "3"] and {m["subject"] for m in got} == {"j#s$1.final", "j#s$2.final"}
     assert sum(a["purged"] for a in lines(run("station", "purge", "j.s", "--json", "-y"))) == 3
     assert all(a["success"] for a in lines(run("station", "rm", "j.s", "--json", "-y")))
     assert lines(run("station", "ls", "--json")) == []
@@ -211,7 +211,7 @@ async def test_one_model_two_doors(run, connect, server):
     (ack,) = lines(run("produce", "shop.orders", "3", "--id", "one", "--json"))
     assert ack["duplicate"] is True and ack["seq"] == 1
     got = lines(run("consume", "shop.orders", "--json"))
-    assert [(m["subject"], m["data"]) for m in got] == [("shop.new", "1"), ("extra", "2")]
+    assert [(m["subject"], m["payload"]) for m in got] == [("shop.new", "1"), ("extra", "2")]
     assert got[0]["headers"] == {"Nats-Msg-Id": "one"}
     bad(run("station", "add", "thief", "--subjects", "shop.new"), 1, "10065")
 
@@ -226,7 +226,7 @@ async def test_follow_sub_and_request(run, connect, server):
     while subscriber.poll() is None:
         await nc.publish("s.x", b"seen", headers={"K": "v"})
         await nc.flush()
-    assert json.loads(subscriber.stdout.read()) == {"subject": "s.x", "data": "seen", "payload": "seen", "headers": {"K": "v"}}
+    assert json.loads(subscriber.stdout.read()) == {"subject": "s.x", "payload": "seen", "headers": {"K": "v"}}
     subscriber.stdout.close()
 
     async def answer(msg):

@@ -29,7 +29,7 @@ def test_reading_from_a_position_leaves_groups_and_messages(run):
     for text in "abc":
         good(run("produce", "s", text))
     messages = lines(run("consume", "s", "--since", "24h", "--json"))
-    assert [(m["data"], m["partition"], m["seq"], m["delivery"]) for m in messages] == [("a", 1, 1, 1), ("b", 1, 2, 1), ("c", 1, 3, 1)]
+    assert [(m["payload"], m["partition"], m["seq"], m["delivery"]) for m in messages] == [("a", 1, 1, 1), ("b", 1, 2, 1), ("c", 1, 3, 1)]
     assert good(run("consume", "s", "--since", messages[1]["time"], "-n", "1")) == "b\n"
     assert good(run("consume", "s", "--from", "3")) == "c\n"
     assert good(run("consume", "s", "--from", "9")) == ""

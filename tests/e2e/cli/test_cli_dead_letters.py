@@ -29,7 +29,7 @@ def test_failed_messages_of_a_station_with_partitions_are_listed_copied_and_rese
     assert "no such dead letters" in good(run("dls", "ls", "orders", "--group", ""))
     (shown,) = lines(run("dls", "show", "orders", "2:1", "-j"))
     assert (shown["partition"], shown["id"], shown["headers"]) == (2, 1, {"Trace": "7"})
-    assert good(run("dls", "show", "orders", "2:1", "--raw")) == shown["data"]
+    assert good(run("dls", "show", "orders", "2:1", "--raw")) == shown["payload"]
     assert "header      Trace: 7" in good(run("dls", "show", "orders", "2:1"))
 
     good(run("dls", "copy", "orders", "failed", "--all"))
@@ -41,7 +41,7 @@ def test_failed_messages_of_a_station_with_partitions_are_listed_copied_and_rese
     good(run("dls", "rm", "orders", "2:1"))
     assert [(job["partition"], job["state"], job["done"]) for job in lines(run("dls", "resend", "orders", "--all", "-j"))] == [(1, "done", 2), (2, "done", 1)]
     assert lines(run("group", "info", "orders", "mail.eu", "-j"))[0]["lag"] == 3
-    assert sorted(good(run("consume", "orders", "--group", "mail.eu")).split() + [shown["data"]]) == list("abcd")
+    assert sorted(good(run("consume", "orders", "--group", "mail.eu")).split() + [shown["payload"]]) == list("abcd")
     assert "has no dead letters" in good(run("dls", "ls", "orders"))
     assert [info["state"]["messages"] for info in lines(run("station", "info", "orders", "-j"))] == [0, 0]
 

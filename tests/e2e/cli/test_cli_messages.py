@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Messages through the command line: many at a time, with any content, and the errors."""
+import base64
 import json
 import os
 import select
@@ -188,7 +189,8 @@ def test_bytes_go_through_as_they_are(run, tmp_path):
     good(run("produce", "b", "--null", input=ALL_BYTES + b"\0", text=False))
     assert good(run("consume", "b", "--null", text=False)) == ALL_BYTES + b"\0"
     assert b"%d stored" % len(pieces) in good(run("produce", "b", "-0", input=ALL_BYTES, text=False))
-    assert [json.loads(m).get("data_hex") or json.loads(m)["data"].encode().hex() for m in good(run("consume", "b", "-j", text=False)).splitlines()] == [p.hex() for p in pieces]
+    printed = [json.loads(line) for line in good(run("consume", "b", "-j", text=False)).splitlines()]
+    assert [base64.b64decode(m["payload"]) if "encoding" in m else m["payload"].encode() for m in printed] == pieces
     with run.spawn("sub", "raw.x", "--raw", "-n", "2", text=False) as subscriber:
         while subscriber.poll() is None:
             good(run("pub", "raw.x", "--file", path))
@@ -200,7 +202,7 @@ def test_empty_messages(run, tmp_path):
     (tmp_path / "empty").touch()
     for words, text in (((""), ""), (("--file", tmp_path / "empty"), ""), (("--raw",), ""), ((), "\n")):
         assert "1 stored" in good(run("produce", "e", *([words] if words == "" else words), input=text))
-    assert [m["data"] for m in lines(run("consume", "e", "--json", "--group", "g"))] == [""] * 4
+    assert [m["payload"] for m in lines(run("consume", "e", "--json", "--group", "g"))] == [""] * 4
     assert good(run("consume", "e")) == "\n" * 4
     assert "published 1" in good(run("pub", "e", ""))
 

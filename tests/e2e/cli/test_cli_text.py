@@ -27,7 +27,7 @@ async def test_a_terminal_shows_control_characters_as_text(server, run, nc):
         assert f"é€😀\t{SHOWN}\\x0db" in shown and r"\x9b\xc0\x9b\xe2\x82" in shown
     assert payload in good(run("consume", "S", "--from", "first", input=b"", text=False))
     message = json.loads(on_terminal(server, "consume", "S", "--from", "first", "-n", "1", "--json"))
-    assert (message["subject"], message["data"], message["headers"]) == (f"s.{CONTROLS}", payload.decode(), {"Key": CONTROLS})
+    assert (message["subject"], message["payload"], message["headers"]) == (f"s.{CONTROLS}", payload.decode(), {"Key": CONTROLS})
 
     assert SHOWN in on_terminal(server, "station", "info", "S")
     assert CONTROLS in good(run("station", "info", "S"))

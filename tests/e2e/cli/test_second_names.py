@@ -16,7 +16,7 @@ def test_both_names_of_the_start_and_of_the_payload_work(make_server):
     assert web.post("stations/a/messages/batch", json={"messages": [{"payload": "one"}, {"data": "/w==", "encoding": "base64"}]}).status < 300
     for start in (["--from", "all"], ["--start", "first"], ["--start", "24h"]):
         text, binary = lines(thebes("consume", "a", "-j", *start, "-s", server.url()))
-        assert text["payload"] == text["data"] == "one"
-        assert (binary["payload"], binary["encoding"], binary["data_hex"]) == ("/w==", "base64", "ff")
+        assert text["payload"] == "one"
+        assert (binary["payload"], binary["encoding"]) == ("/w==", "base64")
     good(thebes("flow", "add", "f", "--from", "a", "--to", "b", "--start", "first", "-s", server.url()))
     assert web.get("flows/f").json["definition"]["start"] == "all"

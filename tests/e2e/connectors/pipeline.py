@@ -111,7 +111,7 @@ class Pipeline:
     def await_all(self, payloads):
         """For sources that may repeat messages."""
         wanted = {str(payload) for payload in payloads}
-        self.until(lambda: wanted <= {m["data"] for m in self.messages(len(wanted))}, "all messages")
+        self.until(lambda: wanted <= {m["payload"] for m in self.messages(len(wanted))}, "all messages")
 
     def freeze(self):
         """Stops the server but not its workers, which go on receiving while nothing is synced."""

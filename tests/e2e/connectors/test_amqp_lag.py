@@ -35,7 +35,7 @@ def test_a_full_store_costs_a_quorum_queue_no_deliveries(rabbit, make_server):
     p.until(lambda: times.add(p.info()["sources"][0].get("measured")) or len(times - {None}) >= 3, "three measurements")
     good(p.run("station", "rm", "filler", "-y"))
     messages = p.messages(100)
-    assert [int(m["data"]) for m in messages] == list(range(100))
+    assert [int(m["payload"]) for m in messages] == list(range(100))
     assert max(int(m["headers"].get("x-delivery-count", 0)) for m in messages) == 0
 
 

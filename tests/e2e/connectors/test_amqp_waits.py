@@ -63,7 +63,7 @@ def encoded(data):
 
 
 def payloads(pipeline, count):
-    return [m["data"] for m in pipeline.messages(count)]
+    return [m["payload"] for m in pipeline.messages(count)]
 
 
 def test_a_source_that_waits_at_a_large_message_spends_no_deliveries(rabbit, small):
@@ -78,7 +78,7 @@ def test_a_source_that_waits_at_a_large_message_spends_no_deliveries(rabbit, sma
     small.until(lambda: rabbit.declare("orders", **QUORUM) == (401, 0), "the return of the large message")
     good(small.run("connector", "set", "c", "--option", "oversize=skip"))
     messages = small.messages(500)
-    assert [m["data"] for m in messages] == [str(n) for n in range(500)]
+    assert [m["payload"] for m in messages] == [str(n) for n in range(500)]
     assert max(int(m["headers"].get("x-delivery-count", 0)) for m in messages) == 1
 
 
@@ -147,7 +147,7 @@ def test_a_stream_that_is_truncated_or_created_again_is_a_gap(rabbit, pipeline):
     pipeline.await_text("removed the offsets 1 to")
     pipeline.await_all([f"{29:3000}"])
     kept = pipeline.messages()[1:]
-    assert [int(m["data"]) for m in kept] == list(range(30 - len(kept), 30))
+    assert [int(m["payload"]) for m in kept] == list(range(30 - len(kept), 30))
     end = kept[-1]["headers"]["x-stream-offset"]
     for count in (2, 40):  # it ends before the position, and then behind it
         pipeline.pause()

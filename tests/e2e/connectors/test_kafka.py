@@ -73,7 +73,7 @@ def kafka(cluster):
 
 
 def numbers(messages):
-    return [int(m["data"]) for m in messages]
+    return [int(m["payload"]) for m in messages]
 
 
 def test_tls_and_logins(kafka, pipeline):

@@ -88,4 +88,4 @@ def test_gaps_and_lag_are_reported(kafka, pipeline):
     kafka.send_numbers("gaps", range(100, 110))  # beyond the position
     pipeline.resume()
     pipeline.await_missed(4, "it has other records now")
-    assert [int(m["data"]) for m in pipeline.messages(14)] == [0, 1, 5, 6, *range(100, 110)]
+    assert [int(m["payload"]) for m in pipeline.messages(14)] == [0, 1, 5, 6, *range(100, 110)]

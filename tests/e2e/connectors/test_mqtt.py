@@ -78,7 +78,7 @@ def test_topic_and_properties_become_headers(broker, pipeline):
     subscribe(broker, pipeline, "sensors/+/heat")
     publish(broker, "sensors/b/heat", ["new"], qos=2, properties=properties)
     kept, new = pipeline.messages(2)
-    assert (kept["data"], kept["headers"]["Mqtt-Retained"], new["data"]) == ("kept", "true", "new")
+    assert (kept["payload"], kept["headers"]["Mqtt-Retained"], new["payload"]) == ("kept", "true", "new")
     assert {"Mqtt-Topic": "sensors/b/heat", "Content-Type": "text/plain", "Unit": "K", "Room": "7"}.items() <= new["headers"].items()
 
 

@@ -36,7 +36,7 @@ def stored_after(pipeline, device, last_topic, *topics):
         device.publish(topic, payload)
     device.publish(last_topic, mark)
     pipeline.await_all([mark])
-    return [m["headers"]["Mqtt-Topic"] for m in pipeline.messages() if m["data"] == payload]
+    return [m["headers"]["Mqtt-Topic"] for m in pipeline.messages() if m["payload"] == payload]
 
 
 @pytest.mark.parametrize("version, old, new", [("5", "plant/#", "plant/heat"), ("3.1.1", "+/+", "plant/heat"),
@@ -66,7 +66,7 @@ def test_a_new_flow_keeps_the_waiting_messages_that_its_filter_matches(device, p
         device.publish(topic, topic)
     pipeline.read_from("plant/heat?client_id=line-1")
     assert stored_after(pipeline, device, "plant/heat", "plant/badges") == []
-    assert [m["data"] for m in pipeline.messages() if "/" in m["data"]] == ["plant/heat"]
+    assert [m["payload"] for m in pipeline.messages() if "/" in m["payload"]] == ["plant/heat"]
 
 
 def test_standard_properties_pass_a_source_and_a_sink(device, pipeline):

@@ -91,7 +91,7 @@ def test_a_source_keeps_control_characters_of_topics_and_properties(pipeline):
         publish(rabbit, "in/a\tb", ["topic"])
         publish(rabbit, "in/a", ["last"])
         pipeline.await_all(["property", "topic", "last"])
-    headers = {m["data"]: m["headers"] for m in pipeline.messages()}
+    headers = {m["payload"]: m["headers"] for m in pipeline.messages()}
     assert (headers["property"]["Note"], headers["property"][encoded(b"two words")]) == (encoded(b"a\tb"), "ä")
     assert headers["topic"]["Mqtt-Topic"] == encoded(b"in/a\tb")
 
@@ -179,7 +179,7 @@ def test_a_kill_during_the_login_hides_no_lost_session(broker, relay, pipeline, 
     relay.is_mute = False
     pipeline.server.start()
     await_second_subscription(broker, pipeline)
-    assert ("meanwhile" not in [m["data"] for m in pipeline.messages()], pipeline.info()["missed"]) == (is_lost, is_lost)
+    assert ("meanwhile" not in [m["payload"] for m in pipeline.messages()], pipeline.info()["missed"]) == (is_lost, is_lost)
 
 
 @pytest.mark.parametrize("greeting, reason", [(b"\x20\3\0\x87\0", "Not authorized"), (b"", "the connection has ended")], ids=["refused", "closed"])
@@ -204,4 +204,4 @@ def test_a_source_that_waits_keeps_its_connection(make_server):
         pipeline.until(lambda: broker.output().count("PINGREQ from thebes_") >= pings + 4, "20 seconds of pings")
         assert broker.output().count("Sending CONNACK to thebes_") == 1
         good(pipeline.run("flow", "set", "f", "--from", "c:in?oversize=skip"))
-        assert [m["data"] for m in pipeline.messages(2)] == ["first", "last"]
+        assert [m["payload"] for m in pipeline.messages(2)] == ["first", "last"]

@@ -118,7 +118,7 @@ def test_postgres_begins_when_the_flow_is_added(db, pipeline, paused):
     assert db.sql(f"SELECT count(*) FROM pg_replication_slots WHERE slot_name = '{table}'") == "1"
     db.sql(f"INSERT INTO {table} VALUES (1)")
     pipeline.resume()
-    assert json.loads(pipeline.messages()[0]["data"])["new"] == {"id": 1}
+    assert json.loads(pipeline.messages()[0]["payload"])["new"] == {"id": 1}
 
 
 def test_mqtt_begins_when_a_paused_flow_is_added(pipeline):

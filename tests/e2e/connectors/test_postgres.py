@@ -30,7 +30,7 @@ def follow(db, pipeline, table, columns):
 
 
 def changes(pipeline, count):
-    return [json.loads(m["data"], parse_float=Decimal) for m in pipeline.messages(count)]
+    return [json.loads(m["payload"], parse_float=Decimal) for m in pipeline.messages(count)]
 
 
 def test_tls_and_logins(db, pipeline, make_server):

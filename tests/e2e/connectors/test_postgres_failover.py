@@ -19,7 +19,7 @@ def connect(pipeline, *servers):
 
 
 def summary(pipeline, count):
-    return [(change["op"], change.get("new", {}).get("id")) for change in (json.loads(m["data"]) for m in pipeline.messages(count))]
+    return [(change["op"], change.get("new", {}).get("id")) for change in (json.loads(m["payload"]) for m in pipeline.messages(count))]
 
 
 def await_streaming(db, pipeline):
@@ -123,5 +123,5 @@ def test_a_long_wait_ends_the_transaction_of_a_snapshot(pipeline):
         db.sql("DELETE FROM t WHERE id IN (1, 899)")
         good(pipeline.run("station", "add", "s"))
         pipeline.await_count(900)
-        last = [json.loads(json.loads(line)["data"]) for line in good(pipeline.run("consume", "s", "--from", "899", "--json")).splitlines()]
+        last = [json.loads(json.loads(line)["payload"]) for line in good(pipeline.run("consume", "s", "--from", "899", "--json")).splitlines()]
         assert [(change["op"], change["new"]["id"]) for change in last] == [("read", 898), ("read", 900)]

@@ -303,7 +303,7 @@ def test_changes_make_equal_tables_also_when_they_are_repeated(db, pipeline):
     good(pipeline.run("flow", "add", "changes", "--from", "c:everything", "--to", "s"))
     pipeline.until(lambda: db.sql("SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'") == "1", "replication")
     db.sql(f"SET search_path = origin; {CHANGES} INSERT INTO parents VALUES (99)")
-    pipeline.until(lambda: any('"table":"parents"' in m["data"] and '"id":99' in m["data"] for m in pipeline.messages()), "the last change")
+    pipeline.until(lambda: any('"table":"parents"' in m["payload"] and '"id":99' in m["payload"] for m in pipeline.messages()), "the last change")
     good(pipeline.run("flow", "rm", "changes", "-y"))
     # The last transaction commits after the server has stopped, so its messages come again.
     db.sql(trigger("parents", "IF NEW.id = 99 THEN PERFORM pg_advisory_xact_lock(1); END IF"))

@@ -35,7 +35,7 @@ def set_snapshot(pipeline, name, value):
 
 
 def changes(pipeline, count=1):
-    return [json.loads(m["data"]) for m in pipeline.messages(count)]
+    return [json.loads(m["payload"]) for m in pipeline.messages(count)]
 
 
 def summary(pipeline, count):

@@ -56,7 +56,7 @@ def test_braces_of_an_older_flow_stay_literal(redis, pipeline):
 def test_bytes_of_fields_come_back(redis, pipeline):
     redis.cli(input='XADD in * payload "\\xff\\x00" "a b" "M\\xfcller" Note " x\\r\\n"\nXADD in * data "\\x08\\x96\\x01" text "a\\tb"\n')
     pipeline.read_from("in")
-    assert json.loads(pipeline.messages(2)[1]["data"]) == {"data": encoded(b"\x08\x96\x01"), "text": "a\tb"}
+    assert json.loads(pipeline.messages(2)[1]["payload"]) == {"data": encoded(b"\x08\x96\x01"), "text": "a\tb"}
     good(pipeline.run("flow", "add", "back", "--from", "s", "--to", "c:out"))
     pipeline.until(lambda: int(redis.cli("XLEN", "out")) >= 2, "both entries")
     first = redis.cli("--csv", "XRANGE", "out", "-", "+", "COUNT", 1)
@@ -96,4 +96,4 @@ def test_gaps_and_lag_are_reported_with_three_replicas(redis, make_server):
     pipeline.resume()
     pipeline.await_missed(4, "3 of its entries are missing")
     pipeline.await_source_lag(0)
-    assert [m["data"] for m in pipeline.messages(5)] == ["old", "new 1", "new 2", "3", "4"]
+    assert [m["payload"] for m in pipeline.messages(5)] == ["old", "new 1", "new 2", "3", "4"]

@@ -204,7 +204,7 @@ async def test_a_returned_message_has_no_delay_and_costs_no_attempt(jobs):
     await jobs.nc.close()
     jobs.server.stop()
     jobs.server.start()
-    assert [(m["data"], m["delivery"]) for m in lines(jobs.run("consume", "jobs", "--group", "workers", "--json"))] == [("job", 1)]
+    assert [(m["payload"], m["delivery"]) for m in lines(jobs.run("consume", "jobs", "--group", "workers", "--json"))] == [("job", 1)]
 
 
 async def test_the_command_line_pulls_by_name_and_follows_added_partitions(jobs):
@@ -228,7 +228,7 @@ async def test_names_with_dots_work_in_each_front_end(jobs):
     taken = texts(await (await js.pull_subscribe("shop.orders", "billing#eu")).fetch(2, timeout=60))
     taken += [m["payload"] for m in Web(jobs.server).post("stations/shop.orders/groups/billing.eu/consume", json={"limit": 2}).json["messages"]]
     pulls = counter(jobs.server, "dispatcher_sub_pulls")
-    taken += [m["data"] for m in lines(jobs.run("consume", "shop.orders", "--group", "billing.eu", "--json"))]
+    taken += [m["payload"] for m in lines(jobs.run("consume", "shop.orders", "--group", "billing.eu", "--json"))]
     assert sorted(taken) == list("abcdef") and counter(jobs.server, "dispatcher_sub_pulls") > pulls
 
 

@@ -19,7 +19,7 @@ def server(make_server):
 
 
 def places(run, station):
-    return {m["data"]: m["partition"] for m in lines(run("consume", station, "--from", "first", "--json"))}
+    return {m["payload"]: m["partition"] for m in lines(run("consume", station, "--from", "first", "--json"))}
 
 
 def test_a_repeated_id_meets_its_original(server, run):
@@ -46,7 +46,7 @@ def test_a_repeated_atomic_batch_meets_its_original(run):
     good(run(*words, input="a\nb\n"))
     for _ in range(4):
         run(*words, input="a\nb\n")
-    assert [(m["data"], m["partition"]) for m in lines(run("consume", "orders", "--from", "first", "--json"))] == [(d, PARTITIONS["job-1"]) for d in "ab"]
+    assert [(m["payload"], m["partition"]) for m in lines(run("consume", "orders", "--from", "first", "--json"))] == [(d, PARTITIONS["job-1"]) for d in "ab"]
 
 
 def fail_keyed_messages(run):

@@ -143,8 +143,7 @@ static inline const char *stream_job_name(const struct stream_job *j) { return j
 
 /* save_cut.c. Failures set t->failure. */
 must_check bool stream_cut(struct transfer *t, struct stream_job *j); /* sets j->snapshot: the server fixes the state */
-/* Cuts the streams that are not given up, so that their states fit together. Returns the one that has failed, or NULL.
- * With a server that cannot do that it cuts none. */
+/* Cuts the streams that are not given up, so that their states fit together. Returns the one that has failed, or NULL. */
 struct stream_job *streams_cut(struct transfer *t, struct stream_job *jobs, size_t count);
 void stream_job_release(struct transfer *t, struct stream_job *j);            /* ends its hold and its snapshot */
 void control_send(struct transfer *t, const char *subject, const char *verb); /* thebes/backup_control.h */

@@ -5,7 +5,6 @@
 #include <stdlib.h>
 
 enum { NUMBER_DIGITS = 8 };
-/* Version 0.2 ignores names with this end. It would take the files for damaged ones, and remove them. */
 #define ENCRYPTED_SUFFIX ".encrypted"
 
 struct file_name {

@@ -24,7 +24,7 @@
 enum { FIRST_ATTEMPTS_MAX = 5, QUIET_ATTEMPTS = 2 };
 enum { PREFIX_BYTES_MAX = 800, RANGE_BYTES = 16 * 1024 * 1024, S3_CA_BYTES_MAX = 4 * 1024 * 1024 };
 
-enum operation { OPERATION_PUT, OPERATION_GET, OPERATION_LIST, OPERATION_DELETE };
+enum bucket_verb { BUCKET_PUT, BUCKET_GET, BUCKET_LIST, BUCKET_DELETE };
 
 struct location_bucket {
 	struct location *location; /* borrowed */
@@ -37,7 +37,7 @@ struct location_bucket {
 	struct s3_bucket bucket;
 	struct buf prefix;
 	/* the request in progress */
-	enum operation operation;
+	enum bucket_verb operation;
 	unsigned attempts;
 	uint64_t failing_since_ns, warned_ns; /* 0: not yet */
 	struct buf key, page, why;
@@ -103,8 +103,8 @@ static void bucket_request_done(void *arg, const struct s3_result *r)
 	b->result = r->error;
 	buf_clear(&b->why);
 	buf_append_str(&b->why, r->why);
-	if (r->error == OK && b->operation == OPERATION_LIST) bucket_take_listing(b, r);
-	if (r->error == OK && b->operation == OPERATION_GET) {
+	if (r->error == OK && b->operation == BUCKET_LIST) bucket_take_listing(b, r);
+	if (r->error == OK && b->operation == BUCKET_GET) {
 		buf_append_slice(b->content, r->body);
 		b->object_bytes = r->body.n ? r->object.bytes : b->content->n;
 	}
@@ -116,19 +116,19 @@ static void bucket_request_start(struct io_timer *timer)
 	struct location_bucket *b = CONTAINER_OF(timer, struct location_bucket, start_timer);
 	struct slice key = buf_slice(&b->key);
 	switch (b->operation) {
-	case OPERATION_PUT:
+	case BUCKET_PUT:
 		(void)s3_put(&b->bucket, key, "application/octet-stream", b->body, bucket_request_done, b);
 		break;
-	case OPERATION_GET:
+	case BUCKET_GET:
 		(void)s3_get(&b->bucket,
 			&(struct s3_range) { .key = key, .offset = b->content->n, .bytes = RANGE_BYTES },
 			bucket_request_done, b);
 		break;
-	case OPERATION_LIST:
+	case BUCKET_LIST:
 		(void)s3_list(&b->bucket, &(struct s3_page) { .prefix = key, .token = buf_slice(&b->page) },
 			bucket_request_done, b);
 		break;
-	case OPERATION_DELETE: (void)s3_delete(&b->bucket, key, bucket_request_done, b); break;
+	case BUCKET_DELETE: (void)s3_delete(&b->bucket, key, bucket_request_done, b); break;
 	}
 }
 
@@ -140,12 +140,12 @@ static void bucket_on_wait(struct io_timer *timer)
 	io_timer_start(b->io, timer, SECONDS(1));
 }
 
-static enum err bucket_run(struct location *l, enum operation operation, const char *folder, const char *name)
+static enum err bucket_run(struct location *l, enum bucket_verb operation, const char *folder, const char *name)
 {
-	static const char *const failures[] = { [OPERATION_PUT] = "cannot be written",
-		[OPERATION_GET] = "cannot be read",
-		[OPERATION_LIST] = "cannot be listed",
-		[OPERATION_DELETE] = "cannot be removed" };
+	static const char *const failures[] = { [BUCKET_PUT] = "cannot be written",
+		[BUCKET_GET] = "cannot be read",
+		[BUCKET_LIST] = "cannot be listed",
+		[BUCKET_DELETE] = "cannot be removed" };
 	struct location_bucket *b = l->bucket;
 	b->operation = operation;
 	b->attempts = 0;
@@ -165,14 +165,14 @@ static enum err bucket_run(struct location *l, enum operation operation, const c
 bool location_bucket_put(struct location *l, const char *folder, const char *name, struct slice bytes)
 {
 	l->bucket->body = bytes;
-	return bucket_run(l, OPERATION_PUT, folder, name) == OK;
+	return bucket_run(l, BUCKET_PUT, folder, name) == OK;
 }
 
 enum err location_bucket_get(struct location *l, const char *folder, const char *name, struct buf *to)
 {
 	l->bucket->content = to;
 	do {
-		enum err e = bucket_run(l, OPERATION_GET, folder, name);
+		enum err e = bucket_run(l, BUCKET_GET, folder, name);
 		if (e != OK) return e == ERR_NOT_FOUND ? e : ERR_IO;
 		if (l->bucket->object_bytes > BACKUP_FILE_BYTES_MAX) {
 			(void)location_fail_file(l, folder, name, "cannot be read", strerror(EFBIG));
@@ -186,7 +186,7 @@ json_t *location_bucket_list(struct location *l, const char *folder)
 {
 	json_t *files = l->bucket->files = json_object();
 	buf_clear(&l->bucket->page);
-	while (bucket_run(l, OPERATION_LIST, folder, "") == OK)
+	while (bucket_run(l, BUCKET_LIST, folder, "") == OK)
 		if (l->bucket->page.n == 0) return files;
 	json_decref(files);
 	return NULL;
@@ -194,7 +194,7 @@ json_t *location_bucket_list(struct location *l, const char *folder)
 
 bool location_bucket_remove(struct location *l, const char *folder, const char *name)
 {
-	return bucket_run(l, OPERATION_DELETE, folder, name) == OK;
+	return bucket_run(l, BUCKET_DELETE, folder, name) == OK;
 }
 
 /* ---- opening ---- */

@@ -101,8 +101,9 @@ enum outcome user_restore(struct transfer *t, json_t *user)
 
 /* ---- objects ---- */
 
-static bool object_send(struct transfer *t, json_t *object, json_t *fields, json_t *sealed_secrets, const char *owner)
+static bool object_create(struct transfer *t, json_t *object, json_t *fields, json_t *sealed_secrets)
 {
+	const char *owner = json_get_text(object, *json_get_text(object, "principal") ? "principal" : "changed_by");
 	json_t *body = json_pack("{s:O,s:i,s:O*,s:s*}", "fields", fields, "expected_revision", 0, "sealed_secrets",
 		sealed_secrets, "restored_owner", *owner ? owner : NULL);
 	json_t *answer = transfer_request(
@@ -110,20 +111,6 @@ static bool object_send(struct transfer *t, json_t *object, json_t *fields, json
 	bool is_created = answer != NULL;
 	json_decref(answer);
 	return is_created;
-}
-
-/* A server before 0.3 refuses the request for its owner. */
-static bool object_create(struct transfer *t, json_t *object, json_t *fields, json_t *sealed_secrets)
-{
-	const char *owner = json_get_text(object, "changed_by"), *principal = json_get_text(object, "principal");
-	if (object_send(t, object, fields, sealed_secrets, *principal ? principal : owner)) return true;
-	if (!*owner || !transfer_has_failed_with(t, JS_OBJECT_INVALID) ||
-		!strstr(t->failure.text, "only fields and an optional expected_revision") ||
-		!object_send(t, object, fields, sealed_secrets, ""))
-		return false;
-	cli_warn(t->options, "%s %s now runs as you, not as %s: this server's version cannot restore its user",
-		json_get_text(object, "kind"), json_get_text(object, "name"), owner);
-	return true;
 }
 
 static enum outcome object_add(struct transfer *t, json_t *object, json_t *fields, bool *lacks_secrets)
@@ -156,15 +143,13 @@ static uint64_t flow_first_revision(json_t *flow, json_t *streams)
 	return 0;
 }
 
-/* A flow from before format level 6 has named its slots after its first revision, which a restore changes. A server of
- * version 0.2 cannot keep those names. */
+/* A flow from before format level 6 has named its slots after its first revision, which a restore changes. */
 static bool flow_create_with_old_names(struct transfer *t, json_t *flow, json_t *fields, uint64_t first_revision)
 {
 	json_field_set(fields, FLOW_NAMING_KEY, json_pack("{s:I}", "old_seed", (json_int_t)first_revision));
 	bool is_created = object_create(t, flow, fields, NULL);
 	(void)json_object_del(fields, FLOW_NAMING_KEY);
-	return is_created ||
-	       (strstr(t->failure.text, "no field " FLOW_NAMING_KEY) && object_create(t, flow, fields, NULL));
+	return is_created;
 }
 
 /* A flow comes back paused, because a trial restore must not write to the systems of production. */

@@ -36,17 +36,6 @@ static json_t *manifest_load_intact(struct location *l, json_t *numbers)
 	return intact;
 }
 
-/* Version 0.3 must be able to read a backup for as long as the server can be rolled back to it. If the server's level is
- * unknown, the key is stretched. */
-static void run_choose_rounds(struct transfer *t)
-{
-	struct api_failure failure = { 0 };
-	json_t *info = api_try(t->conn, t->options, json_pack("{s:b}", "format_level", true), &failure, "INFO");
-	if (!info || json_get_count(info, "thebes_format_level") >= CIPHER_ROUNDS_FORMAT_LEVEL)
-		backup_key_stretch(t->location.key);
-	json_decref(info);
-}
-
 static bool run_open(struct backup_run *r)
 {
 	struct location *l = &r->transfer.location;
@@ -65,7 +54,7 @@ static bool run_open(struct backup_run *r)
 		json_time_new(reply_now_ns(NULL)), "written_by", "thebes " THEBES_VERSION, "account", "", "streams",
 		"missing", "omitted");
 	if (l->key) json_field_set(r->manifest, "encrypted", json_true());
-	if (l->key && !before) run_choose_rounds(&r->transfer);
+	if (l->key && !before) backup_key_stretch(l->key);
 	json_decref(before);
 	r->present = o->quick ? data_list(l) : NULL;
 	return !o->quick || r->present || run_fail_location(r);

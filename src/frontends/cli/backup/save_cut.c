@@ -88,13 +88,6 @@ static bool hold_release(struct transfer *t, struct stream_job *j)
 
 /* ---- a group ---- */
 
-/* A server before 0.3 begins to send at once. It takes a hold for a snapshot without a subject. */
-static bool server_cannot_defer(const struct transfer *t, const struct stream_job *j)
-{
-	return j->snapshot ? !*json_get_text(j->snapshot, BACKUP_CONTROL_KEY)
-			   : transfer_has_failed_with(t, JS_SNAPSHOT_DELIVER_SUBJECT);
-}
-
 struct stream_job *streams_cut(struct transfer *t, struct stream_job *jobs, size_t count)
 {
 	static bool (*const steps[])(
@@ -104,10 +97,9 @@ struct stream_job *streams_cut(struct transfer *t, struct stream_job *jobs, size
 			if (j->is_given_up) continue;
 			transfer_keep_alive(t);
 			t->failure.code = 0;
-			bool is_done = steps[step](t, j), is_old = server_cannot_defer(t, j);
-			if (is_done && !is_old) continue;
+			if (steps[step](t, j)) continue;
 			for (size_t i = 0; i < count; i++) stream_job_release(t, &jobs[i]);
-			return is_old ? NULL : j;
+			return j;
 		}
 	}
 	return NULL;

@@ -28,12 +28,10 @@ static void reading_omit(const struct reading *r, const char *what)
 		(void)json_array_append_new(omitted, json_string(what));
 }
 
-/* Returns true if the last request has failed because the store or the account cannot have such things. */
+/* Returns true if the last request has failed because the account cannot have such things. */
 static bool reading_finds_none(const struct reading *r)
 {
-	return transfer_has_failed_with(r->transfer, JS_FORMAT_LEVEL) ||
-	       transfer_has_failed_with(r->transfer, JS_USER_FORMAT_LEVEL) ||
-	       transfer_has_failed_with(r->transfer, JS_OBJECT_KIND) ||
+	return transfer_has_failed_with(r->transfer, JS_OBJECT_KIND) ||
 	       transfer_has_failed_with(r->transfer, JS_NOT_ENABLED_FOR_ACCOUNT);
 }
 
@@ -48,8 +46,7 @@ static bool objects_read(const struct reading *r, const char *kind)
 	json_t *objects = transfer_list(t, json_pack("{s:b}", "for_backup", true), subject, "objects", &page);
 	bool is_denied = t->failure.code == API_DENIED || transfer_has_failed_with(t, JS_OBJECT_DENIED);
 	if (is_denied && strcmp(kind, "account") != 0) reading_omit(r, "objects");
-	/* A version without objects does not know the request. */
-	if (!objects) return is_denied || reading_finds_none(r) || transfer_has_failed_with(t, JS_BAD_REQUEST);
+	if (!objects) return is_denied || reading_finds_none(r);
 	json_field_set(r->manifest, "account", json_string(json_get_text(page, "account")));
 	if (json_get_flag(page, "store_encrypted")) t->is_store_encrypted = true;
 	if (json_get_flag(page, "has_users")) t->has_users = true;
@@ -103,7 +100,8 @@ static bool users_read(const struct reading *r, const char *account)
 	for (size_t i = 0; is_good && i < json_array_size(users); i++) {
 		json_t *user = json_array_get(users, i);
 		if (account) json_field_set(user, "account", json_string(account));
-		is_good = user_open_hash(user, &keys) || transfer_fail(t, "the server's version cannot save users");
+		is_good = user_open_hash(user, &keys) ||
+			  transfer_fail(t, "the server has sent no password hashes that can be opened");
 		reading_add(r, "users", user);
 	}
 	json_decref(users);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds the streams between which messages are carried, and their order. The order counts where a hold does not: for
- * copies of dead letters, for a flow that is stuck in a batch, and with an older server. The stream that has a position
- * goes first, so what it counts as done is in the other one's backup.
+ * copies of dead letters, and for a flow that is stuck in a batch. The stream that has a position goes first, so
+ * what it counts as done is in the other one's backup.
  *
  *   the source of a flow, and its inbox  before the flow's targets
  *   the sources of an aggregate          before its inbox

@@ -194,12 +194,11 @@ static void saving_acknowledge_one(struct saving *s)
 	buf_consume(&s->acks, subject.n + 1);
 }
 
-/* The server closes a connection that does not read. One without a control subject gives up without acks. */
+/* The server closes a connection that does not read. */
 static void saving_on_wait(void *arg)
 {
 	struct saving *s = arg;
 	while (!s->has_failed && saving_receive(s, MILLIS(1))) continue;
-	if (s->acks.n && !*json_get_text(s->job->snapshot, BACKUP_CONTROL_KEY)) saving_acknowledge_one(s);
 	transfer_keep_alive(s->transfer);
 	(void)nats_conn_write(s->transfer->conn); /* the next wait reports a failure */
 }

@@ -94,17 +94,6 @@ json_t *api_exchange(
 	return reply;
 }
 
-/* A node answers a request that it does not know with this type, and gives no reason. */
-static void failure_explain_unknown_request(struct api_failure *failure, json_t *reply)
-{
-	const size_t bytes = strlen(failure->text);
-	if (failure->code != js_error_code(JS_BAD_REQUEST) ||
-		!json_field_is(reply, "type", "io.nats.jetstream.api.v1.system_response"))
-		return;
-	(void)snprintf(failure->text + bytes, sizeof failure->text - bytes,
-		": the node that answers does not know this request. If it runs an older version, upgrade it");
-}
-
 json_t *api_try(struct nats_conn *conn, const struct options *o, json_t *body, struct api_failure *failure,
 	const char *subject_fmt, ...)
 {
@@ -117,7 +106,6 @@ json_t *api_try(struct nats_conn *conn, const struct options *o, json_t *body, s
 	buf_deinit(&subject);
 	if (!json_object_get(reply, "error")) return reply;
 	api_failure_of(failure, json_object_get(reply, "error"));
-	failure_explain_unknown_request(failure, reply);
 	json_decref(reply);
 	return NULL;
 }

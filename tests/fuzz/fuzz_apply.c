@@ -9,10 +9,17 @@ static bool reference_read(void *owner, const struct apply_reference *r, struct 
 	return !r->is_file;
 }
 
+static struct apply_job *job_new(struct slice text, const struct apply_options *options)
+{
+	return CONTAINER_OF(apply_operation_new(text, options), struct apply_job, operation);
+}
+
 static bool job_succeeds(struct apply_job *job, json_t *answer)
 {
-	while (!apply_job_result(job))
-		if (apply_job_next(job)) apply_job_answer(job, answer);
+	while (!operation_result(&job->operation)) {
+		struct operation_call *call = operation_next(&job->operation);
+		if (call) operation_answer(&job->operation, call, json_incref(answer), 0);
+	}
 	return !apply_has_problems(job);
 }
 
@@ -24,11 +31,11 @@ static void export_check(struct apply_job *job)
 		apply_entry_found(e, json_incref(e->wanted), NULL);
 	}
 	apply_export(job, &text);
-	struct apply_job *again = apply_job_new(buf_slice(&text), &job->options);
+	struct apply_job *again = job_new(buf_slice(&text), &job->options);
 	ASSERT(!apply_has_problems(again) && again->entry_count == job->entry_count);
 	for (size_t i = 0; i < job->entry_count; i++)
 		ASSERT(json_equal(job->entries[i]->wanted, again->entries[i]->wanted));
-	apply_job_free(again);
+	operation_free(&again->operation);
 	buf_deinit(&text);
 }
 
@@ -38,14 +45,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	json_t *nothing = json_object();
 	for (size_t i = 0; i < APPLY_KIND_COUNT; i++)
 		if (apply_kinds[i]->list_key) json_field_set(nothing, apply_kinds[i]->list_key, json_array());
-	struct apply_job *job = apply_job_new(slice_of(data, size), &(struct apply_options) { .read = reference_read });
+	struct apply_job *job = job_new(slice_of(data, size), &(struct apply_options) { .read = reference_read });
 	if (job_succeeds(job, nothing)) {
-		apply_job_proceed(job);
+		apply_proceed(&job->operation);
 		bool is_applied = job_succeeds(job, nothing);
 		ASSERT(is_applied);
 		export_check(job);
 	}
-	apply_job_free(job);
+	operation_free(&job->operation);
 	json_decref(nothing);
 	return 0;
 }

@@ -1,11 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* query — selects and aggregates over stored messages (docs/use/queries.md, docs/internals/queries.md).
  *
- * A query does no I/O. Its owner sends its calls with the rights of the user, one at a time:
- *
- *   query_new ─> query_step ─call─> a scan on the leader, with a query_part ─> query_answer
- *                  │  ^─────────────────────────────────────────────────────────────┘
- *                  └─> query_error, or the rows */
+ * A query is an operation (thebes/operation.h). Its calls are scans, each of which a leader runs with a query_part. */
 #ifndef THEBES_QUERY_H
 #define THEBES_QUERY_H
 
@@ -29,10 +25,8 @@ struct query;
 struct query *query_new(json_t *request, uint64_t memory_bytes_max, uint64_t hash_seed);
 void query_free(struct query *q); /* accepts NULL */
 
-/* Works for about a millisecond. Returns a call, borrowed until its answer; NULL if this step needs none. */
-struct station_call *query_step(struct query *q);
-/* Takes over `answer`, as station_job_answer does. `now_ns` is monotonic, and bounds the repeats of a failed scan. */
-void query_answer(struct query *q, json_t *answer, uint64_t now_ns);
+/* Returns the query as an operation, whose steps take about a millisecond. Its result is the error, or else `lack`. */
+struct operation *query_operation(struct query *q);
 json_t *query_error(const struct query *q); /* {"error":{…}}, borrowed; NULL unless the query has failed */
 
 struct query_progress {

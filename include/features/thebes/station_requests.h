@@ -1,16 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* station_requests — requests about stations and groups, over all partitions (docs/internals/station-requests.md).
  *
- * A job turns one request into calls of the JetStream API, and their answers into one result. It does no I/O: its owner
- * sends the calls with the rights of the request's sender, so a request can do exactly what its sender can do by hand.
- *
- *   station_job_new ─> station_job_next ─call─> the owner sends it ─> station_job_answer ─> station_job_result
- *                             ^─────────────────────────────────────────────┘ */
+ * An operation (thebes/operation.h) turns one request into calls of the JetStream API, and their answers into one result.
+ * With one call in flight at a time, partitions change in order, and a failure leaves no gap between them. */
 #ifndef THEBES_STATION_REQUESTS_H
 #define THEBES_STATION_REQUESTS_H
 
 #include "thebes/js_error.h"
-#include "thebes/js_reply.h"
+#include "thebes/operation.h"
 
 enum station_request {
 #define STATION_REQUEST(name, subject, type, steps, links) REQUEST_##name,
@@ -23,39 +20,24 @@ enum { CANCEL_SEQS_MAX = 500 };     /* delayed messages in one THEBES.SCHEDULE.C
 enum { JOB_PAGE_MAX = 256 };        /* jobs in one THEBES.JOB.LIST */
 #define JOB_WAIT_NS_MAX SECONDS(30) /* of one request for a job */
 
-struct station_job;
-struct station_call {
-	struct buf subject; /* after `$JS.API.` */
-	json_t *body;       /* owned by the call; NULL: empty */
-	uint64_t delay_ns;  /* the owner should wait so long before it sends the call */
-	uint64_t wait_ns;   /* the call is a long poll: the owner adds this to its timeout */
-};
-/* Takes over `body`. An invalid one becomes the job's result. */
-struct station_job *station_job_new(enum station_request request, json_t *body);
+/* Takes over `body`; an invalid one fails the operation. The result is the answer to the request. After a failure it has
+ * the member "error", and what was done until then. */
+struct operation *station_operation_new(enum station_request request, json_t *body);
 /* Sets the replicas of a new station whose request has no number. Without this call it gets one. */
-void station_job_set_default_replicas(struct station_job *job, unsigned replicas);
+void station_operation_set_default_replicas(struct operation *op, unsigned replicas);
 struct station_cluster {
 	unsigned node_count;     /* members, whether they are up or down */
 	unsigned queue_replicas; /* that they and the account's limits allow */
 	unsigned format_level;   /* 0: not known */
 };
 /* Without this call, STATION.QUEUE_DEFAULTS requests CLUSTER.INFO. */
-void station_job_set_cluster(struct station_job *job, struct station_cluster cluster);
+void station_operation_set_cluster(struct operation *op, struct station_cluster cluster);
 struct account;
 struct conf;
 struct stations;
 /* Returns stations.default_replicas; 1 on a single node, or if the account may have no stream with so many. `t` is
  * NULL on a node without JetStream. */
 unsigned stations_default_replicas(struct stations *t, const struct account *account, const struct conf *conf);
-void station_job_free(struct station_job *job); /* also its open calls; accepts NULL */
-/* Returns a call to send, borrowed until its answer. Returns NULL if the job has ended or waits for answers. With one call
- * in flight at a time, partitions change in order, and a failure leaves no gap between them. */
-struct station_call *station_job_next(struct station_job *job);
-/* Takes over `answer`. A call that was denied or not answered gets a station_error_new. */
-void station_job_answer(struct station_job *job, struct station_call *call, json_t *answer);
-/* Returns the answer to the request, borrowed from the job; NULL until station_job_next has found its end. After a failure
- * it has the member "error", and what the job had done until then. */
-json_t *station_job_result(const struct station_job *job);
 json_t *station_error_new(enum js_error_id id, const char *text /* may be NULL */); /* returns {"error":{…}} */
 
 /* ---- partial results: they have "partial": true, and the streams that they lack in "unavailable" ---- */

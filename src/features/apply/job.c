@@ -170,7 +170,7 @@ void apply_note(struct apply_entry *e, const char *format, ...)
 
 struct queued_call {
 	struct list link;
-	struct apply_call call;
+	struct operation_call call;
 	struct apply_entry *entry; /* borrowed; may be NULL */
 	apply_answer_fn *done;
 };
@@ -196,7 +196,7 @@ static void job_drop_calls(struct apply_job *job)
 	LIST_EACH_SAFE (at, &job->calls) call_free(CONTAINER_OF(at, struct queued_call, link));
 }
 
-struct apply_call *apply_send(struct apply_job *job, struct apply_entry *e, json_t *body, apply_answer_fn *done,
+struct operation_call *apply_send(struct apply_job *job, struct apply_entry *e, json_t *body, apply_answer_fn *done,
 	const char *subject_format, ...)
 {
 	struct queued_call *c = NEW(struct queued_call);
@@ -347,17 +347,29 @@ static void job_step(struct apply_job *job)
 		list_send(job, 0);
 }
 
-struct apply_call *apply_job_next(struct apply_job *job)
+static struct apply_job *apply_of(struct operation *op) { return CONTAINER_OF(op, struct apply_job, operation); }
+
+static json_t *apply_result(struct operation *op)
 {
-	for (unsigned i = 0; i < ENTRIES_PER_STEP && list_is_empty(&job->calls) && !apply_job_result(job); i++)
+	const struct apply_job *job = apply_of(op);
+	return job->phase == APPLY_PLANNED || job->phase == APPLY_ENDED ? job->result : NULL;
+}
+
+static struct operation_call *apply_next(struct operation *op)
+{
+	struct apply_job *job = apply_of(op);
+	for (unsigned i = 0; i < ENTRIES_PER_STEP && list_is_empty(&job->calls) && !apply_result(op); i++)
 		job_step(job);
 	return list_is_empty(&job->calls) ? NULL : &job_first_call(job)->call;
 }
 
-void apply_job_answer(struct apply_job *job, json_t *answer)
+static void apply_answer(struct operation *op, struct operation_call *call, json_t *answer, uint64_t now_ns)
 {
+	(void)now_ns;
+	struct apply_job *job = apply_of(op);
 	struct queued_call *c = job_first_call(job);
 	struct apply_entry *e = c->entry;
+	ASSERT(call == &c->call);
 	if (c->done)
 		c->done(job, e, answer);
 	else
@@ -372,48 +384,12 @@ void apply_job_answer(struct apply_job *job, json_t *answer)
 	} else if (is_changing && list_is_empty(&job->calls)) {
 		json_field_set(e->change, "state", json_string("done"));
 	}
+	json_decref(answer);
 }
 
-json_t *apply_job_result(const struct apply_job *job)
+static void apply_free(struct operation *op)
 {
-	return job->phase == APPLY_PLANNED || job->phase == APPLY_ENDED ? job->result : NULL;
-}
-
-void apply_job_proceed(struct apply_job *job)
-{
-	ASSERT(job->phase == APPLY_PLANNED && !apply_has_problems(job));
-	job_enter(job, APPLY_CHANGING);
-}
-
-static struct apply_job *job_new(const struct apply_options *options, json_t *result /* taken */)
-{
-	struct apply_job *job = NEW(struct apply_job);
-	*job = (struct apply_job) { .options = *options, .streams = json_object(), .result = result };
-	buf_append_slice(&job->caller, options->caller);
-	job->options.caller = buf_slice(&job->caller);
-	list_init(&job->calls);
-	for (size_t i = 0; i < APPLY_KIND_COUNT; i++) job->sections[i].index = json_object();
-	return job;
-}
-
-struct apply_job *apply_job_new(struct slice text, const struct apply_options *options)
-{
-	struct apply_job *job = job_new(options, json_pack("{s:b,s:[],s:i,s:[],s:[],s:[]}", "applied", false, "changes",
-							 "unchanged", 0, "problems", "warnings", "missing"));
-	apply_parse(job, text);
-	return job;
-}
-
-struct apply_job *apply_job_new_export(const struct apply_options *options)
-{
-	struct apply_job *job = job_new(options, json_pack("{s:[],s:[]}", "problems", "warnings"));
-	job->is_export = true;
-	return job;
-}
-
-void apply_job_free(struct apply_job *job)
-{
-	if (!job) return;
+	struct apply_job *job = apply_of(op);
 	job_drop_calls(job);
 	for (size_t i = 0; i < job->entry_count; i++) entry_free(job->entries[i]);
 	for (size_t i = 0; i < APPLY_KIND_COUNT; i++) json_decref(job->sections[i].index);
@@ -423,4 +399,41 @@ void apply_job_free(struct apply_job *job)
 	json_decref(job->streams);
 	json_decref(job->result);
 	mem_free(job);
+}
+
+static const struct operation_ops apply_ops = { apply_next, apply_answer, apply_result, apply_free };
+
+void apply_proceed(struct operation *op)
+{
+	struct apply_job *job = apply_of(op);
+	ASSERT(op->ops == &apply_ops && job->phase == APPLY_PLANNED && !apply_has_problems(job));
+	job_enter(job, APPLY_CHANGING);
+}
+
+static struct apply_job *job_new(const struct apply_options *options, json_t *result /* taken */)
+{
+	struct apply_job *job = NEW(struct apply_job);
+	*job = (struct apply_job) {
+		.operation.ops = &apply_ops, .options = *options, .streams = json_object(), .result = result
+	};
+	buf_append_slice(&job->caller, options->caller);
+	job->options.caller = buf_slice(&job->caller);
+	list_init(&job->calls);
+	for (size_t i = 0; i < APPLY_KIND_COUNT; i++) job->sections[i].index = json_object();
+	return job;
+}
+
+struct operation *apply_operation_new(struct slice text, const struct apply_options *options)
+{
+	struct apply_job *job = job_new(options, json_pack("{s:b,s:[],s:i,s:[],s:[],s:[]}", "applied", false, "changes",
+							 "unchanged", 0, "problems", "warnings", "missing"));
+	apply_parse(job, text);
+	return &job->operation;
+}
+
+struct operation *apply_operation_new_export(const struct apply_options *options)
+{
+	struct apply_job *job = job_new(options, json_pack("{s:[],s:[]}", "problems", "warnings"));
+	job->is_export = true;
+	return &job->operation;
 }

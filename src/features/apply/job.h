@@ -75,6 +75,7 @@ static inline bool apply_kind_is_nested(enum apply_kind_id kind)
 }
 enum apply_action { APPLY_KEEP, APPLY_CREATE, APPLY_UPDATE, APPLY_REMOVE };
 
+struct apply_job;
 struct apply_entry {
 	enum apply_kind_id kind;
 	enum apply_action action;
@@ -138,6 +139,7 @@ bool apply_connector_accepts(
 
 typedef void apply_answer_fn(struct apply_job *job, struct apply_entry *e, json_t *answer);
 struct apply_job {
+	struct operation operation;
 	struct apply_options options; /* borrows `caller` */
 	struct buf caller;
 	bool is_export;
@@ -190,7 +192,7 @@ bool apply_refuse_text(struct apply_job *job, struct apply_entry *e, const char 
 void apply_warn(struct apply_job *job, const struct apply_entry *e, const char *format, ...) printf_like(3, 4);
 void apply_note(struct apply_entry *e, const char *format, ...) printf_like(2, 3); /* in its row of the plan */
 /* Queues a call. Without `done`, an error is a problem of the entry. Returns the call, for its wait_ns. */
-struct apply_call *apply_send(struct apply_job *job, struct apply_entry *e, json_t *body /* taken */,
+struct operation_call *apply_send(struct apply_job *job, struct apply_entry *e, json_t *body /* taken */,
 	apply_answer_fn *done, const char *subject_format, ...) printf_like(5, 6);
 bool apply_check(struct apply_job *job, struct apply_entry *e, json_t *answer); /* false after a problem */
 /* The same for a request that reads: an export leaves out a kind that the user may not read. */

@@ -59,13 +59,13 @@ void query_find_step(struct query *q)
 		return;
 	}
 	if (!q->finder)
-		q->finder = station_job_new(
+		q->finder = station_operation_new(
 			REQUEST_STATION_INFO, json_pack("{s:O,s:b,s:b}", "station", name, "exact",
 						      json_get_flag(q->request, "exact"), "partial", true));
-	q->call = station_job_next(q->finder);
+	q->call = operation_next(q->finder);
 	if (q->call) return;
-	query_add_station(q, station_job_result(q->finder));
-	station_job_free(q->finder);
+	query_add_station(q, operation_result(q->finder));
+	operation_free(q->finder);
 	q->finder = NULL;
 	q->at++;
 }
@@ -229,13 +229,13 @@ static void query_on_failed_scan(struct query *q, json_t *answer, uint64_t now_n
 	query_restart(q);
 }
 
-void query_answer(struct query *q, json_t *answer, uint64_t now_ns)
+void query_take_answer(struct query *q, json_t *answer, uint64_t now_ns)
 {
-	struct station_call *call = q->call;
+	struct operation_call *call = q->call;
 	ASSERT(call && q->phase <= QUERY_SCAN);
 	q->call = NULL;
 	if (q->phase == QUERY_FIND) {
-		station_job_answer(q->finder, call, answer);
+		operation_answer(q->finder, call, answer, now_ns);
 		return;
 	}
 	if (json_get_field(answer, "error") &&

@@ -110,7 +110,7 @@ void query_free(struct query *q)
 	for (size_t i = 0; i < COUNT_OF(buffers); i++) buf_deinit(buffers[i]);
 	for (size_t i = 0; i < q->partition_count; i++) mem_free(q->partitions[i].stream);
 	mem_free(q->partitions);
-	station_job_free(q->finder);
+	operation_free(q->finder);
 	aggregate_table_free(q->table);
 	query_rows_deinit(&q->rows);
 	query_plan_deinit(&q->plan);
@@ -186,8 +186,11 @@ static void query_collect_step(struct query *q)
 	}
 }
 
-struct station_call *query_step(struct query *q)
+static struct query *query_of(struct operation *op) { return CONTAINER_OF(op, struct query, operation); }
+
+static struct operation_call *query_step(struct operation *op)
 {
+	struct query *q = query_of(op);
 	ASSERT(!q->call);
 	if (query_progress(q).memory_bytes > q->memory_bytes_max)
 		query_fail(q, 422,
@@ -208,6 +211,27 @@ struct station_call *query_step(struct query *q)
 	case QUERY_ENDED: break;
 	}
 	return q->call;
+}
+
+static void query_answer(struct operation *op, struct operation_call *call, json_t *answer, uint64_t now_ns)
+{
+	ASSERT(call == query_of(op)->call);
+	query_take_answer(query_of(op), answer, now_ns);
+}
+
+static json_t *query_result(struct operation *op)
+{
+	const struct query *q = query_of(op);
+	return q->phase != QUERY_ENDED ? NULL : q->error ? q->error : q->lack;
+}
+
+static void query_free_operation(struct operation *op) { query_free(query_of(op)); }
+
+struct operation *query_operation(struct query *q)
+{
+	static const struct operation_ops ops = { query_step, query_answer, query_result, query_free_operation };
+	q->operation.ops = &ops;
+	return &q->operation;
 }
 
 struct query_progress query_progress(const struct query *q)

@@ -69,13 +69,14 @@ struct query_partition {
 };
 
 struct query {
+	struct operation operation;
 	enum query_phase phase;
 	json_t *request, *fields, *columns, *error, *lack; /* owned */
 	struct query_plan plan;
 	struct query_partition *partitions; /* owned */
 	size_t partition_count, at;         /* at: the station or partition in progress */
-	struct station_job *finder;         /* owned; may be NULL */
-	struct station_call scan, *call;    /* call: borrowed, in flight */
+	struct operation *finder;           /* owned; may be NULL */
+	struct operation_call scan, *call;  /* call: borrowed, in flight */
 	uint64_t give_up_ns;                /* 0 unless the last scan has failed */
 	struct buf received, result, first_incomplete;
 	struct slice unfolded;         /* the rest of `received` */
@@ -97,5 +98,7 @@ void query_fail(struct query *q, unsigned status, const char *format, ...) print
 void query_find_step(struct query *q);
 void query_locate_step(struct query *q);
 void query_scan_step(struct query *q);
+/* Takes over the answer to q->call. `now_ns` bounds the repeats of a failed scan. */
+void query_take_answer(struct query *q, json_t *answer, uint64_t now_ns);
 
 #endif

@@ -18,10 +18,8 @@ static json_t *give_up_body_new(const struct station_job *job, const char *flag)
 		flag, true);
 }
 
-/* A leader of an earlier version takes the request for a plain refusal, and reports no state. */
 static const char *give_up_outcome(const struct station_job *job, json_t *answer)
 {
-	if (!json_get_field(answer, "state")) return "unconfirmed";
 	if (json_field_is(answer, "state", "dead_letter")) return "dead_letter";
 	return json_get_flag(job->result, "keeps_dead_letters") ? "finished" : "dropped";
 }

@@ -5,7 +5,7 @@
 #define CONFLICT_PAUSE_NS MILLIS(50)
 
 struct job_call {
-	struct station_call call;
+	struct operation_call call;
 	struct list link; /* in station_job.queued or sent */
 	unsigned item;
 	job_answer_fn *done;
@@ -195,8 +195,15 @@ static bool call_take_page(struct job_call *c, json_t *answer)
 	return has_more;
 }
 
-void station_job_answer(struct station_job *job, struct station_call *call, json_t *answer)
+static struct station_job *station_operation_of(struct operation *op)
 {
+	return CONTAINER_OF(op, struct station_job, operation);
+}
+
+static void station_operation_answer(struct operation *op, struct operation_call *call, json_t *answer, uint64_t now_ns)
+{
+	(void)now_ns;
+	struct station_job *job = station_operation_of(op);
 	struct job_call *c = CONTAINER_OF(call, struct job_call, call);
 	struct list answered;
 	ASSERT(!job->has_ended && list_is_linked(&c->link));
@@ -234,8 +241,9 @@ static void job_end(struct station_job *job)
 	job->has_ended = true;
 }
 
-struct station_call *station_job_next(struct station_job *job)
+static struct operation_call *station_operation_next(struct operation *op)
 {
+	struct station_job *job = station_operation_of(op);
 	while (!job->has_ended) {
 		bool has_failed = job_has_failed(job);
 		if (has_failed) calls_free(&job->queued);
@@ -256,7 +264,30 @@ struct station_call *station_job_next(struct station_job *job)
 	return NULL;
 }
 
-json_t *station_job_result(const struct station_job *job) { return job->has_ended ? job->result : NULL; }
+static json_t *station_operation_result(struct operation *op)
+{
+	const struct station_job *job = station_operation_of(op);
+	return job->has_ended ? job->result : NULL;
+}
+
+static void station_operation_free(struct operation *op)
+{
+	struct station_job *job = station_operation_of(op);
+	calls_free(&job->queued);
+	calls_free(&job->sent);
+	job_drop_parts(job);
+	mem_free(job->parts);
+	buf_deinit(&job->consumer);
+	buf_deinit(&job->page.next);
+	letter_search_free(job->search);
+	json_t *owned[] = { job->request, job->result, job->items, job->model, job->letters.request,
+		job->letters.target_subjects, job->letters.outage };
+	for (size_t i = 0; i < COUNT_OF(owned); i++) json_decref(owned[i]);
+	mem_free(job);
+}
+
+static const struct operation_ops station_operation_ops = { station_operation_next, station_operation_answer,
+	station_operation_result, station_operation_free };
 
 /* ---- the request ---- */
 
@@ -329,6 +360,7 @@ static void job_check_request(struct station_job *job)
 struct station_job *job_new(job_step *const *steps, json_t *request)
 {
 	struct station_job *job = NEW(struct station_job);
+	job->operation.ops = &station_operation_ops;
 	job->kind = STATION_REQUEST_COUNT;
 	job->request = request;
 	job->default_replicas = 1;
@@ -350,7 +382,7 @@ static bool request_has_dry_run(enum station_request request)
 	return false;
 }
 
-struct station_job *station_job_new(enum station_request request, json_t *body)
+struct operation *station_operation_new(enum station_request request, json_t *body)
 {
 	ASSERT(request < STATION_REQUEST_COUNT);
 	struct station_job *job = job_new(requests[request].steps, body);
@@ -358,31 +390,20 @@ struct station_job *station_job_new(enum station_request request, json_t *body)
 	job_check_request(job);
 	if (json_get_flag(body, "dry_run") && !request_has_dry_run(request))
 		job_fail(job, JS_STATION_REQUEST, "this request has no dry run");
-	return job;
+	return &job->operation;
 }
 
-void station_job_set_default_replicas(struct station_job *job, unsigned replicas)
+void station_operation_set_default_replicas(struct operation *op, unsigned replicas)
 {
-	ASSERT(replicas >= 1);
+	struct station_job *job = station_operation_of(op);
+	ASSERT(op->ops == &station_operation_ops && replicas >= 1);
 	job->default_replicas = replicas;
 	if (job->kind == REQUEST_STATION_LIST && replicas > 1)
 		json_field_set(job->result, "default_replicas", json_integer(replicas));
 }
 
-void station_job_set_cluster(struct station_job *job, struct station_cluster cluster) { job->cluster = cluster; }
-
-void station_job_free(struct station_job *job)
+void station_operation_set_cluster(struct operation *op, struct station_cluster cluster)
 {
-	if (!job) return;
-	calls_free(&job->queued);
-	calls_free(&job->sent);
-	job_drop_parts(job);
-	mem_free(job->parts);
-	buf_deinit(&job->consumer);
-	buf_deinit(&job->page.next);
-	letter_search_free(job->search);
-	json_t *owned[] = { job->request, job->result, job->items, job->model, job->letters.request,
-		job->letters.target_subjects, job->letters.outage };
-	for (size_t i = 0; i < COUNT_OF(owned); i++) json_decref(owned[i]);
-	mem_free(job);
+	ASSERT(op->ops == &station_operation_ops);
+	station_operation_of(op)->cluster = cluster;
 }

@@ -15,6 +15,7 @@
 
 enum { JOB_CONFLICTS_MAX = 10 }; /* changes of one partition by other requests, before a job gives up */
 
+struct station_job;
 typedef void job_step(struct station_job *job);
 typedef void job_item_step(struct station_job *job, unsigned item);
 /* `answer` is borrowed for the call, and may be an error. */
@@ -38,6 +39,7 @@ struct job_part { /* a partition, or a plain stream. All members are owned, and 
 };
 
 struct station_job {
+	struct operation operation;
 	enum station_request kind; /* STATION_REQUEST_COUNT for a request by name */
 	json_t *request, *result;  /* owned */
 	struct job_part *parts;    /* owned */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `thebes apply` and `thebes export`. The job of thebes/apply.h runs here, where the files and the environment are. */
+/* `thebes apply` and `thebes export`. The operation of thebes/apply.h runs here, where the files and the environment are. */
 #include "schemas/schemas.h"
 #include "stations/loss.h"
 
@@ -41,44 +41,11 @@ static bool reference_read(void *owner, const struct apply_reference *r, struct 
 	return value != NULL;
 }
 
-/* ---- calls ---- */
-
-static json_t *call_exchange(
-	struct nats_conn *conn, const struct options *o, struct apply_call *call, struct api_failure *f)
+static json_t *apply_run(struct nats_conn *conn, const struct options *o, struct operation *op)
 {
-	const char *subject = buf_str(&call->subject);
-	struct options patient = *o;
-	for (enum station_request r = 0; r < STATION_REQUEST_COUNT && strncmp(subject, "THEBES.", 7) == 0; r++)
-		if (strcmp(subject + 7, station_request_subject(r)) == 0)
-			return station_request(conn, o, r, json_incref(call->body), f);
-	patient.timeout_ns += call->wait_ns;
-	return api_exchange(conn, &patient, json_incref(call->body), f, subject);
-}
-
-static json_t *call_send(struct nats_conn *conn, const struct options *o, struct apply_call *call)
-{
-	struct api_failure f;
-	json_t *answer = call_exchange(conn, o, call, &f);
-	if (f.code == API_DENIED || f.code == API_NO_REPLY || f.code == API_INVALID_REPLY) {
-		json_decref(answer);
-		answer = station_error_new(f.code == API_DENIED ? JS_STATION_DENIED : JS_STATION_NO_ANSWER, "");
-		json_field_set(json_object_get(answer, "error"), "description", json_string_nocheck(f.text));
-	}
-	if (f.code == API_DENIED) nats_conn_forget_error(conn);
-	return answer;
-}
-
-static json_t *job_run(struct nats_conn *conn, const struct options *o, struct apply_job *job)
-{
-	while (!apply_job_result(job)) {
-		struct apply_call *call = apply_job_next(job);
-		if (!call) continue;
-		json_t *answer = call_send(conn, o, call);
-		apply_job_answer(job, answer);
-		json_decref(answer);
-	}
-	(void)json_object_del(apply_job_result(job), "cause");
-	return apply_job_result(job);
+	json_t *result = operation_run(conn, o, op, NULL, NULL);
+	(void)json_object_del(result, "cause");
+	return result;
 }
 
 /* ---- the plan as text ---- */
@@ -273,15 +240,15 @@ int cli_apply(struct nats_conn *conn, const struct options *given)
 	if (!*o->file) return cli_usage_error(o, "name the file with -f FILE, or standard input with -f -");
 	if (o->exit_code && !o->dry_run) return cli_usage_error(o, "--exit-code goes with --dry-run");
 	int code = schema_file_load(o->file, &text, &problem) ? EXIT_DONE : cli_fail(o, "%s", buf_str(&problem));
-	struct apply_job *job = code == EXIT_DONE ? apply_job_new(buf_slice(&text), &options) : NULL;
-	json_t *result = job ? job_run(conn, o, job) : NULL;
-	if (job && !o->dry_run && json_array_size(json_get_field(result, "problems")) == 0) {
+	struct operation *op = code == EXIT_DONE ? apply_operation_new(buf_slice(&text), &options) : NULL;
+	json_t *result = op ? apply_run(conn, o, op) : NULL;
+	if (op && !o->dry_run && json_array_size(json_get_field(result, "problems")) == 0) {
 		code = removals_confirm(o, result);
-		if (code == EXIT_DONE) apply_job_proceed(job);
-		result = job_run(conn, o, job);
+		if (code == EXIT_DONE) apply_proceed(op);
+		result = apply_run(conn, o, op);
 	}
 	if (code == EXIT_DONE) code = outcome_show(o, result);
-	apply_job_free(job);
+	operation_free(op);
 	buf_deinit(&text);
 	buf_deinit(&problem);
 	return code;
@@ -289,14 +256,14 @@ int cli_apply(struct nats_conn *conn, const struct options *given)
 
 int cli_export(struct nats_conn *conn, const struct options *o)
 {
-	struct apply_job *job = apply_job_new_export(&(struct apply_options) { .caller = caller_name(o) });
-	json_t *result = job_run(conn, o, job);
+	struct operation *op = apply_operation_new_export(&(struct apply_options) { .caller = caller_name(o) });
+	json_t *result = apply_run(conn, o, op);
 	int code = findings_show(o, result) ? EXIT_FAILED : EXIT_DONE;
 	(void)json_object_del(result, "problems");
 	if (code == EXIT_DONE && o->json)
 		(void)output_json(result);
 	else if (code == EXIT_DONE)
 		(void)fputs(json_get_text(result, "text"), stdout);
-	apply_job_free(job);
+	operation_free(op);
 	return code;
 }

@@ -384,8 +384,11 @@ json_t *station_request(struct nats_conn *conn, const struct options *o, enum st
 /* The same without asking the server to run it. */
 json_t *station_request_here(struct nats_conn *conn, const struct options *o, enum station_request request,
 	json_t *body /* taken */, struct api_failure *failure);
-/* Returns the answer of the server, or an error whose "text" is the message of the connection. */
-json_t *job_call_send(struct nats_conn *conn, const struct options *o, struct station_call *call);
+/* Sees each step of an operation, with the answer to its call if it had one. Returns false to leave it unfinished. */
+typedef bool operation_watch_fn(void *arg, json_t *answer /* borrowed, and may be changed */);
+/* Sends the calls, one at a time. Returns the result, borrowed from the operation; NULL if `watch` has stopped it. */
+json_t *operation_run(struct nats_conn *conn, const struct options *o, struct operation *op,
+	operation_watch_fn *watch /* may be NULL */, void *arg);
 /* Sets *f from the member "error" of a result, or of a part of it. */
 void station_failure_of(struct nats_conn *conn, json_t *result, struct api_failure *f);
 

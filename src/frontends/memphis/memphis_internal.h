@@ -105,7 +105,7 @@ struct sdk_request {
 	sdk_step *first;     /* runs after that body is parsed */
 	struct list calls;
 	unsigned call_count;
-	struct station_job *job; /* owned; NULL: none */
+	struct operation *job; /* owned; NULL: none */
 	sdk_answer_fn *job_done;
 	sdk_item_step *each;
 	unsigned each_next, each_last;

@@ -17,7 +17,7 @@ struct sdk_call {
 	unsigned item;
 	sdk_answer_fn *done;
 	struct buf subject;
-	struct station_call *of_job; /* borrowed from request->job, which gets the answer; NULL: `done` does */
+	struct operation_call *of_job; /* borrowed from request->job, which gets the answer; NULL: `done` does */
 	struct local_call call;
 };
 
@@ -73,7 +73,7 @@ static void call_end(struct sdk_call *c, enum err result, json_t *answer)
 		json_field_set(json_object_get(answer, "error"), "description", sdk_json_text(buf_slice(&why)));
 	}
 	if (c->of_job)
-		station_job_answer(r->job, c->of_job, json_incref(answer));
+		operation_answer(r->job, c->of_job, json_incref(answer), io_now_ns(request_io(r)));
 	else if (why.n)
 		sdk_fail(r, "%s", buf_str(&why));
 	else if (c->done)
@@ -159,7 +159,7 @@ void sdk_job(struct sdk_request *r, enum station_request request, json_t *body, 
 		json_field_set(body, "known_partitions", json_integer(r->partitions));
 	r->job_done = done;
 	if (!sdk_has_failed(r) || r->is_undoing)
-		r->job = station_job_new(request, body);
+		r->job = station_operation_new(request, body);
 	else
 		json_decref(body);
 }
@@ -167,9 +167,9 @@ void sdk_job(struct sdk_request *r, enum station_request request, json_t *body, 
 /* Sends the next call of the job, or ends the job. Returns false if the job waits for answers. */
 static bool request_continue_job(struct sdk_request *r)
 {
-	struct station_job *job = r->job;
-	struct station_call *call = station_job_next(job);
-	json_t *result = station_job_result(job);
+	struct operation *job = r->job;
+	struct operation_call *call = operation_next(job);
+	json_t *result = operation_result(job);
 	if (call) {
 		struct sdk_call *c = call_new(r);
 		c->of_job = call;
@@ -181,7 +181,7 @@ static bool request_continue_job(struct sdk_request *r)
 			r->job_done(r, 0, result);
 		else
 			(void)sdk_answer_check(r, result);
-		station_job_free(job);
+		operation_free(job);
 	}
 	return call || result;
 }
@@ -349,7 +349,7 @@ void sdk_request_free(struct sdk_request *r)
 {
 	sdk_roll_call_end(r);
 	LIST_EACH_SAFE (at, &r->calls) call_free(CONTAINER_OF(at, struct sdk_call, link));
-	station_job_free(r->job);
+	operation_free(r->job);
 	io_timer_stop(request_io(r), &r->timer);
 	list_remove(&r->link);
 	r->tenant->request_count--;

@@ -46,14 +46,14 @@ static const struct named_request {
 struct named_call {
 	struct local_call pending;
 	struct named_run *run;
-	struct station_call *call; /* borrowed from the job; NULL: this one is free */
+	struct operation_call *call; /* borrowed from the job; NULL: this one is free */
 };
 
 struct named_run {
 	struct api_extension extension;
 	struct list link;            /* in api_account.named_runs */
 	struct api_request *request; /* owns this */
-	struct station_job *job;     /* owned */
+	struct operation *job;       /* owned */
 	struct local_client client;
 	unsigned call_count;
 	struct named_call calls[];
@@ -113,7 +113,7 @@ static void named_run_free(struct api_extension *x)
 {
 	struct named_run *run = CONTAINER_OF(x, struct named_run, extension);
 	local_close(&run->client);
-	station_job_free(run->job);
+	operation_free(run->job);
 	list_remove(&run->link);
 	run->request->home->named_run_count--;
 	mem_free(run);
@@ -137,7 +137,7 @@ static void named_run_answer(struct named_run *run, json_t *result)
 	api_answer_message(run->request, &fields); /* its calls were counted and audited */
 }
 
-static void named_call_send(struct named_call *c, struct station_call *call)
+static void named_call_send(struct named_call *c, struct operation_call *call)
 {
 	struct buf subject = { 0 };
 	char *body = call->body ? json_dumps(call->body, JSON_COMPACT) : NULL;
@@ -147,29 +147,31 @@ static void named_call_send(struct named_call *c, struct station_call *call)
 	if (e == OK)
 		c->call = call;
 	else
-		station_job_answer(c->run->job, call, station_error_new(JS_BAD_REQUEST, NULL));
+		operation_answer(c->run->job, call, station_error_new(JS_BAD_REQUEST, NULL),
+			io_now_ns(c->run->request->api->io));
 	free(body);
 	buf_deinit(&subject);
 }
 
 static void named_run_continue(struct named_run *run)
 {
-	struct station_call *call;
+	struct operation_call *call;
 	for (struct named_call *c = run->calls; c < run->calls + run->call_count; c++)
-		while (!c->call && (call = station_job_next(run->job)) != NULL) named_call_send(c, call);
-	if (station_job_result(run->job)) named_run_answer(run, station_job_result(run->job));
+		while (!c->call && (call = operation_next(run->job)) != NULL) named_call_send(c, call);
+	if (operation_result(run->job)) named_run_answer(run, operation_result(run->job));
 }
 
 static void named_call_done(struct local_call *q, enum err result, const struct local_msg *m)
 {
 	struct named_call *c = CONTAINER_OF(q, struct named_call, pending);
-	struct station_call *call = c->call;
+	struct operation_call *call = c->call;
 	c->call = NULL;
-	station_job_answer(c->run->job, call,
+	operation_answer(c->run->job, call,
 		result == ERR_DENIED
 			? station_error_new(JS_STATION_DENIED, "the user was removed, or has a new password")
 		: m ? js_json_load_reply(m->payload)
-		    : NULL);
+		    : NULL,
+		io_now_ns(c->run->request->api->io));
 	named_run_continue(c->run);
 }
 
@@ -212,7 +214,7 @@ void api_by_name(struct api_request *r)
 	struct named_run *run = mem_zalloc(sizeof *run + call_count * sizeof *run->calls);
 	run->extension.free = named_run_free;
 	run->request = r;
-	run->job = job;
+	run->job = &job->operation;
 	run->call_count = call_count;
 	for (unsigned i = 0; i < call_count; i++)
 		run->calls[i] =

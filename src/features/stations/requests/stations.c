@@ -25,8 +25,8 @@ struct station_run {
 	struct api_extension extension;
 	struct list link;            /* in api_account.station_runs */
 	struct api_request *request; /* owns this */
-	struct station_job *job;     /* owned */
-	struct station_call *call;   /* borrowed from the job; one at a time, so partitions change in order */
+	struct operation *job;       /* owned */
+	struct operation_call *call; /* borrowed from the job; one at a time, so partitions change in order */
 	struct local_client client;
 	struct local_call pending;
 	struct io_timer timer; /* sends `call` */
@@ -39,7 +39,7 @@ static void run_free(struct api_extension *x)
 	struct station_run *run = CONTAINER_OF(x, struct station_run, extension);
 	io_timer_stop(run->request->api->io, &run->timer);
 	local_close(&run->client);
-	station_job_free(run->job);
+	operation_free(run->job);
 	list_remove(&run->link);
 	mem_free(run);
 }
@@ -86,11 +86,11 @@ static void run_answer(struct station_run *run, json_t *result)
 
 static void run_continue(struct station_run *run)
 {
-	run->call = station_job_next(run->job);
+	run->call = operation_next(run->job);
 	if (run->call)
 		io_timer_start(run->request->api->io, &run->timer, run->call->delay_ns);
 	else
-		run_answer(run, station_job_result(run->job));
+		run_answer(run, operation_result(run->job));
 }
 
 /* Has the words of the error that the user's own connection would get. */
@@ -112,7 +112,7 @@ static void run_call_done(struct local_call *q, enum err result, const struct lo
 {
 	struct station_run *run = CONTAINER_OF(q, struct station_run, pending);
 	json_t *answer = result == ERR_DENIED ? run_denial(run) : m ? js_json_load_reply(m->payload) : NULL;
-	station_job_answer(run->job, run->call, answer);
+	operation_answer(run->job, run->call, answer, io_now_ns(run->request->api->io));
 	run_continue(run);
 }
 
@@ -210,10 +210,11 @@ void api_station_request(struct api_request *r)
 	run->timer.fire = run_send;
 	run->pending.done = run_call_done;
 	run->call_timeout_ns = timeout_ns > 0 ? u64_min((uint64_t)timeout_ns, CALL_MAX_NS) : CALL_DEFAULT_NS;
-	run->job = station_job_new(request_of_row(r->row), body ? body : json_object());
-	station_job_set_default_replicas(
+	run->job = station_operation_new(request_of_row(r->row), body ? body : json_object());
+	station_operation_set_default_replicas(
 		run->job, stations_default_replicas(r->api->stations, r->session->account, r->api->conf));
-	if (request_of_row(r->row) == REQUEST_QUEUE_DEFAULTS) station_job_set_cluster(run->job, cluster_of_request(r));
+	if (request_of_row(r->row) == REQUEST_QUEUE_DEFAULTS)
+		station_operation_set_cluster(run->job, cluster_of_request(r));
 	r->extension = &run->extension;
 	run->is_lookup = is_lookup;
 	(is_lookup ? list_push_back : list_push_front)(&r->home->station_runs, &run->link);

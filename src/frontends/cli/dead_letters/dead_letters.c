@@ -94,7 +94,7 @@ json_t *dls_body(const struct dls_run *t)
 	return body;
 }
 
-/* The job runs in this process, so that Ctrl-C stops it, and an import of the requests DLS.* is enough. */
+/* The operation runs in this process, so that Ctrl-C stops it, and an import of the requests DLS.* is enough. */
 json_t *dls_request(struct dls_run *t, enum station_request request, json_t *body)
 {
 	return station_request_here(t->conn, t->o, request, body, &t->failure);

@@ -15,12 +15,8 @@ static void give_up_print(const struct consumer_group *g, json_t *result)
 			g->station.word);
 	else if (json_field_is(result, "outcome", "dropped"))
 		output_line("%s has given up message %s, without a dead letter", g->label, message);
-	else if (json_field_is(result, "outcome", "finished"))
-		output_line("message %s was acknowledged or removed meanwhile, and has no dead letter", message);
 	else
-		output_line(
-			"a leader of an earlier version has accepted the request: `thebes dlq ls %s` shows the outcome",
-			g->station.word);
+		output_line("message %s was acknowledged or removed meanwhile, and has no dead letter", message);
 }
 
 static int give_up_run(struct consumer_group *g)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `thebes group reset` where the server cannot do it: with nats-server, with a leader of an earlier version, and for a
- * user whose allow list lacks THEBES.CONSUMER.RESET. The consumer is deleted and created again. Meanwhile a second
- * consumer, the guard, exists on each partition:
+/* `thebes group reset` where the server cannot do it: with nats-server, and for a user whose allow list lacks
+ * THEBES.CONSUMER.RESET. The consumer is deleted and created again. Meanwhile a second consumer, the guard,
+ * exists on each partition:
  *
  *   create every guard ──> delete and create the group, partition by partition ──> delete every guard
  *

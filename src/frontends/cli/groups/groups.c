@@ -60,18 +60,6 @@ static int group_print_added(const struct consumer_group *g, json_t *result)
 	return EXIT_DONE;
 }
 
-/* Returns the loss of a new filter; NULL with *f set if it is not known. The job runs here, because a server of an
- * earlier version would ignore the dry run, and make the change. */
-static json_t *group_preview_change(const struct consumer_group *g, json_t *body, struct api_failure *f)
-{
-	json_t *trial = json_copy(body);
-	json_field_set(trial, "dry_run", json_true());
-	json_t *result = station_request_here(g->conn, g->o, REQUEST_GROUP_UPDATE, trial, f);
-	json_t *loss = f->code ? NULL : json_incref(json_object_get(result, "loss"));
-	json_decref(result);
-	return loss;
-}
-
 /* On a terminal it asks, and the answer confirms the change. Otherwise it sets *unasked, which the caller releases.
  * Returns false if the user declines. */
 static bool group_confirm_change(const struct consumer_group *g, json_t *body, json_t **unasked)
@@ -79,7 +67,7 @@ static bool group_confirm_change(const struct consumer_group *g, json_t *body, j
 	struct api_failure f;
 	struct buf line = { 0 };
 	if (g->o->yes || !option_is_given(g->o, OPTION_where)) return true;
-	*unasked = group_preview_change(g, body, &f);
+	*unasked = loss_preview(g->conn, g->o, REQUEST_GROUP_UPDATE, body, &f);
 	if (loss_is_empty(*unasked) || !cli_may_ask(g->o)) return true;
 
 	loss_print_line(&line, &g->station, *unasked);
@@ -94,7 +82,7 @@ static bool group_confirm_change(const struct consumer_group *g, json_t *body, j
 static int group_show_dry_run(const struct consumer_group *g, json_t *body /* taken */)
 {
 	struct api_failure f;
-	json_t *loss = group_preview_change(g, body, &f);
+	json_t *loss = loss_preview(g->conn, g->o, REQUEST_GROUP_UPDATE, body, &f);
 	const int code = loss_show_dry_run(g->o, &g->station, loss, &f);
 	json_decref(loss);
 	json_decref(body);
@@ -332,7 +320,7 @@ static int reset_prepare(struct reset *r, struct nats_conn *conn, const struct o
 	return is_confirmed ? EXIT_DONE : EXIT_FAILED;
 }
 
-/* Guards complete a reset that they began, and do one that a leader or the user's permissions do not support. */
+/* Guards complete a reset that they began, and do one that nats-server or the user's permissions do not support. */
 static int reset_run(struct reset *r)
 {
 	struct consumer_group *g = &r->group;

@@ -59,29 +59,37 @@ static json_t *query_request_new(const struct options *o)
 
 /* ---- running ---- */
 
-static void query_show_progress(const struct query *q)
+struct query_watch {
+	const struct query *query;
+	const struct nats_conn *conn;
+	bool shows_progress;
+	uint64_t show_ns;
+};
+
+static bool query_watch_step(void *arg, json_t *answer)
 {
-	struct query_progress p = query_progress(q);
-	char line[128];
-	(void)snprintf(line, sizeof line, "read %" PRIu64 " of %" PRIu64 " messages (%" PRIu64 "%%), %" PRIu64 " match",
-		p.examined, p.total, 100 * p.examined / u64_max(p.total, 1), p.matched);
-	terminal_replace_line(slice_of_str(line));
+	struct query_watch *w = arg;
+	const struct query_progress p = query_progress(w->query);
+	(void)answer;
+	if (w->shows_progress && clock_ns() >= w->show_ns && p.examined) {
+		char line[128];
+		(void)snprintf(line, sizeof line,
+			"read %" PRIu64 " of %" PRIu64 " messages (%" PRIu64 "%%), %" PRIu64 " match", p.examined,
+			p.total, 100 * p.examined / u64_max(p.total, 1), p.matched);
+		terminal_replace_line(slice_of_str(line));
+		w->show_ns = clock_ns() + PROGRESS_INTERVAL_NS;
+	}
+	return !w->conn->is_broken;
 }
 
 static int query_run_here(struct query *q, struct nats_conn *conn, const struct options *o)
 {
-	bool shows_progress = isatty(STDERR_FILENO) && !o->json;
+	struct query_watch watch = { .query = q, .conn = conn, .shows_progress = isatty(STDERR_FILENO) && !o->json };
 	struct api_failure failure;
-	for (uint64_t show_ns = 0; !query_progress(q).has_ended && !conn->is_broken;) {
-		struct station_call *call = query_step(q);
-		json_t *answer = call ? job_call_send(conn, o, call) : NULL;
-		if (call) query_answer(q, answer, clock_ns());
-		if (!shows_progress || clock_ns() < show_ns || !query_progress(q).examined) continue;
-		query_show_progress(q);
-		show_ns = clock_ns() + PROGRESS_INTERVAL_NS;
-	}
-	if (shows_progress) terminal_replace_line(SLICE(""));
-	if (!query_progress(q).has_ended) return cli_fail_conn(o, conn);
+	const bool has_ended = operation_run(conn, o, query_operation(q), query_watch_step, &watch) != NULL;
+	if (watch.shows_progress) terminal_replace_line(SLICE(""));
+	if (!has_ended) return cli_fail_conn(o, conn);
+
 	json_t *error = query_error(q);
 	if (!error) return EXIT_DONE;
 	if (!json_get_field(error, "error.err_code"))

@@ -140,7 +140,7 @@ static bool station_confirm_queue(const struct station_found *f, struct nats_con
 }
 
 /* Producers and consumers have the shortest allow lists, and the server logs each denied request. So this process runs
- * the job. */
+ * the operation. */
 bool station_find(struct station_found *f, struct nats_conn *conn, const struct options *o, enum station_find_to to)
 {
 	struct api_failure failure;

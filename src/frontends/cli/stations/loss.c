@@ -7,19 +7,11 @@ json_t *loss_preview(struct nats_conn *conn, const struct options *o, enum stati
 {
 	json_t *trial = json_copy(body);
 	json_field_set(trial, "dry_run", json_true());
-	json_t *result = station_request(conn, o, request, json_incref(trial), failure);
-	const bool is_of_earlier_version =
-		!json_object_get(result, "loss") && (!failure->code || reply_is_error(result, JS_STATION_REQUEST) ||
-							    reply_is_error(result, JS_STATION_LOSS));
-	if (is_of_earlier_version) {
-		json_decref(result);
-		result = station_request_here(conn, o, request, json_incref(trial), failure);
-	}
+	json_t *result = station_request(conn, o, request, trial, failure);
 
 	const bool has_loss = !failure->code || reply_is_error(result, JS_STATION_LOSS);
 	json_t *loss = has_loss ? json_incref(json_object_get(result, "loss")) : NULL;
 	json_decref(result);
-	json_decref(trial);
 	return loss;
 }
 

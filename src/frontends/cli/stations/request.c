@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends requests about stations and groups. Where the server does not take one, this process runs the same job over its
- * connection: with nats-server, with a node of an earlier version, and for a user whose allow list lacks the subject. */
+/* Runs operations, and sends requests about stations and groups. Where the server does not take one, this process runs the
+ * same operation over its connection: with nats-server, and for a user whose allow list lacks the subject. */
 #include "cli_internal.h"
 
 #include <poll.h>
@@ -65,30 +65,60 @@ struct settings settings_of_options(const struct options *o)
 	return s;
 }
 
-json_t *job_call_send(struct nats_conn *conn, const struct options *o, struct station_call *call)
+static json_t *call_exchange(
+	struct nats_conn *conn, const struct options *o, struct operation_call *call, struct api_failure *f)
+{
+	const char *subject = buf_str(&call->subject);
+	for (enum station_request r = 0; r < STATION_REQUEST_COUNT && strncmp(subject, "THEBES.", 7) == 0; r++)
+		if (strcmp(subject + 7, station_request_subject(r)) == 0)
+			return station_request(conn, o, r, json_incref(call->body), f);
+
+	struct options patient = *o;
+	patient.timeout_ns += call->wait_ns;
+	if (!conn->info.thebes.n) (void)json_object_del(call->body, JS_EXPECTED_CONFIG);
+	if (!conn->info.thebes.n) (void)json_object_del(call->body, JS_ACCEPT_LOSS);
+	return api_exchange(conn, &patient, json_incref(call->body), f, subject);
+}
+
+/* Returns the answer of the server, or an error whose "text" is the message of the connection. */
+static json_t *call_send(struct nats_conn *conn, const struct options *o, struct operation_call *call)
 {
 	struct api_failure f;
 	if (call->delay_ns) (void)poll(NULL, 0, (int)(call->delay_ns / NS_PER_MS));
-	if (!conn->info.thebes.n) (void)json_object_del(call->body, JS_EXPECTED_CONFIG);
-	if (!conn->info.thebes.n) (void)json_object_del(call->body, JS_ACCEPT_LOSS);
-	struct options patient = *o;
-	patient.timeout_ns += call->wait_ns;
-	json_t *answer = api_exchange(conn, &patient, json_incref(call->body), &f, buf_str(&call->subject));
-	if (answer) return answer;
+	json_t *answer = call_exchange(conn, o, call, &f);
+	if (f.code != API_DENIED && f.code != API_NO_REPLY && f.code != API_INVALID_REPLY) return answer;
+
+	json_decref(answer);
 	answer = station_error_new(f.code == API_DENIED ? JS_STATION_DENIED : JS_STATION_NO_ANSWER, "");
 	json_field_set(json_object_get(answer, "error"), "text", json_string_nocheck(f.text));
+	json_field_set(json_object_get(answer, "error"), "description", json_string_nocheck(f.text));
+	if (f.code == API_DENIED) nats_conn_forget_error(conn);
 	return answer;
 }
 
-/* Old versions of nats-server do not report their time, from which ages are computed. */
-static void answer_add_time(json_t *answer)
+json_t *operation_run(
+	struct nats_conn *conn, const struct options *o, struct operation *op, operation_watch_fn *watch, void *arg)
 {
+	for (bool goes_on = true; goes_on && !operation_result(op);) {
+		struct operation_call *call = operation_next(op);
+		json_t *answer = call ? call_send(conn, o, call) : NULL;
+		goes_on = !watch || watch(arg, answer);
+		if (call) operation_answer(op, call, answer, clock_ns());
+	}
+	return operation_result(op);
+}
+
+/* Old versions of nats-server do not report their time, from which ages are computed. */
+static bool answer_add_time(void *arg, json_t *answer)
+{
+	(void)arg;
 	json_t *consumers = json_object_get(answer, "consumers");
 	for (size_t i = 0; i <= json_array_size(consumers); i++) {
 		json_t *info = i ? json_array_get(consumers, i - 1) : answer;
 		if (json_get_field(info, "config") && !json_get_field(info, "ts"))
 			json_field_set(info, "ts", json_time_new(reply_now_ns(info)));
 	}
+	return true;
 }
 
 void station_failure_of(struct nats_conn *conn, json_t *result, struct api_failure *f)
@@ -112,15 +142,10 @@ json_t *station_request_here(struct nats_conn *conn, const struct options *o, en
 {
 	(void)json_object_del(body, "clients"); /* needs a request that this server or user lacks too */
 	if (!conn->info.thebes.n) (void)json_object_del(body, "partial");
-	struct station_job *job = station_job_new(request, body);
-	bool shows_streams = request == REQUEST_STATION_INFO || request == REQUEST_STATION_LIST;
-	for (struct station_call *call; (call = station_job_next(job)) != NULL;) {
-		json_t *answer = job_call_send(conn, o, call);
-		if (!shows_streams) answer_add_time(answer);
-		station_job_answer(job, call, answer);
-	}
-	json_t *result = json_incref(station_job_result(job));
-	station_job_free(job);
+	struct operation *op = station_operation_new(request, body);
+	const bool shows_streams = request == REQUEST_STATION_INFO || request == REQUEST_STATION_LIST;
+	json_t *result = json_incref(operation_run(conn, o, op, shows_streams ? NULL : answer_add_time, NULL));
+	operation_free(op);
 	station_failure_of(conn, result, failure);
 	return result;
 }
@@ -134,12 +159,8 @@ json_t *station_request(struct nats_conn *conn, const struct options *o, enum st
 	json_field_set(body, "timeout", json_integer((json_int_t)u64_min(o->timeout_ns, INT64_MAX)));
 	conn->is_patient = true; /* the server limits the time of each call, not that of the request */
 	json_t *result = api_exchange(conn, o, json_incref(body), failure, subject);
-	if (json_get_field(body, "partial") && reply_is_error(result, JS_STATION_REQUEST)) { /* an earlier version */
-		json_decref(result);
-		(void)json_object_del(body, "partial");
-		result = api_exchange(conn, o, json_incref(body), failure, subject);
-	}
 	conn->is_patient = false;
+	/* An import, a leaf connection or a node without JetStream refuses with this type, and may still pass the calls. */
 	if (failure->code == API_DENIED || json_field_is(result, "type", "io.nats.jetstream.api.v1.system_response")) {
 		json_decref(result);
 		return station_request_here(conn, o, request, body, failure);

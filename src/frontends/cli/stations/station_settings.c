@@ -51,7 +51,7 @@ static json_t *station_result(const char *name, uint64_t partition_count, json_t
 	for (size_t i = 0; i < COUNT_OF(limits); i++)
 		if (json_get_field(settings, limits[i]))
 			(void)json_object_set(result, limits[i], json_get_field(settings, limits[i]));
-	/* Scripts of version 0.3 expect null for no limit. */
+	/* Without a limit it is null, unlike in the REST API (docs/reference/formats.md). */
 	json_field_set(result, "retention",
 		json_field_is(settings, "retention", "forever") ? json_null() : json_incref(retention));
 	json_decref(settings);

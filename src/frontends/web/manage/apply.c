@@ -20,8 +20,13 @@ static bool reference_read(void *owner, const struct apply_reference *r, struct 
 	return true;
 }
 
-static struct apply_job *job_of(const struct web_call *c) { return *(struct apply_job **)c->state; }
-static void job_state_deinit(void *state) { apply_job_free(*(struct apply_job **)state); }
+struct web_apply {
+	struct operation *op;
+	struct operation_call *call;
+};
+
+static struct operation *job_of(const struct web_call *c) { return *(struct operation **)c->state; }
+static void job_state_deinit(void *state) { operation_free(*(struct operation **)state); }
 
 /* The answer has the usual error beside the plan. */
 static void result_refuse(struct web_call *c, json_t *result, unsigned status, json_t *message /* taken */)
@@ -95,7 +100,7 @@ static void job_finish(struct web_call *c, json_t *result)
 	} else if (json_get_flag(c->json, "dry_run") || json_get_flag(result, "applied")) {
 		web_reply(c, json_incref(result));
 	} else if (removals_are_confirmed(c, result) && losses_are_confirmed(c, result)) {
-		apply_job_proceed(job_of(c));
+		apply_proceed(job_of(c));
 		web_after(c, 0, job_continue);
 	}
 }
@@ -103,27 +108,28 @@ static void job_finish(struct web_call *c, json_t *result)
 static void job_answered(struct web_call *c, json_t *answer, size_t tag)
 {
 	(void)tag;
-	apply_job_answer(job_of(c), answer);
+	operation_answer(job_of(c), ((struct web_apply *)c->state)->call, json_incref(answer), io_now_ns(c->parts->io));
 	job_continue(c);
 }
 
 static void job_continue(struct web_call *c)
 {
-	struct apply_job *job = job_of(c);
-	struct apply_call *call = apply_job_next(job);
+	struct operation *job = job_of(c);
+	struct operation_call *call = operation_next(job);
 	if (call) {
+		((struct web_apply *)c->state)->call = call;
 		c->timeout_ns = MANAGE_TIMEOUT_NS + call->wait_ns;
 		web_api_try(c, job_answered, 0, json_incref(call->body), "%s", buf_str(&call->subject));
-	} else if (apply_job_result(job)) {
-		job_finish(c, apply_job_result(job));
+	} else if (operation_result(job)) {
+		job_finish(c, operation_result(job));
 	} else {
 		web_after(c, 0, job_continue);
 	}
 }
 
-static void job_begin(struct web_call *c, struct apply_job *job)
+static void job_begin(struct web_call *c, struct operation *job)
 {
-	*(struct apply_job **)web_state(c, sizeof(struct apply_job *), job_state_deinit) = job;
+	*(struct operation **)web_state(c, sizeof(struct web_apply), job_state_deinit) = job;
 	job_continue(c);
 }
 
@@ -134,10 +140,11 @@ void rest_apply(struct web_call *c)
 		.caller = auth_session_name(&c->client.session),
 		.read = reference_read,
 		.owner = c };
-	job_begin(c, apply_job_new(slice_of_str(json_get_text(c->json, "text")), &options));
+	job_begin(c, apply_operation_new(slice_of_str(json_get_text(c->json, "text")), &options));
 }
 
 void rest_export(struct web_call *c)
 {
-	job_begin(c, apply_job_new_export(&(struct apply_options) { .caller = auth_session_name(&c->client.session) }));
+	job_begin(c, apply_operation_new_export(
+			     &(struct apply_options) { .caller = auth_session_name(&c->client.session) }));
 }

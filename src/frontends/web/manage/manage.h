@@ -43,8 +43,8 @@ struct station_work {
 	web_handler_fn *then;
 	struct station_page page;
 	struct work_run {
-		struct station_job *job;
-		struct station_call *call; /* borrowed from the job */
+		struct operation *job;
+		struct operation_call *call; /* borrowed from the job */
 		web_answer_fn *then;
 	} run;
 };

@@ -9,7 +9,7 @@ static void work_deinit(void *state)
 	struct station_work *w = state;
 	json_t *owned[] = { w->found, w->body, w->results, w->items, w->target };
 	for (size_t i = 0; i < COUNT_OF(owned); i++) json_decref(owned[i]);
-	station_job_free(w->run.job);
+	operation_free(w->run.job);
 	settings_deinit(&w->settings);
 	web_decoder_close(&w->decoder);
 	buf_deinit(&w->request);
@@ -149,13 +149,13 @@ static web_outcome_fn work_run_answered;
 static void work_run_continue(struct web_call *c)
 {
 	struct work_run *run = &work_of(c)->run;
-	run->call = station_job_next(run->job);
-	if (!run->call && station_result_is_own_refusal(station_job_result(run->job)))
+	run->call = operation_next(run->job);
+	if (!run->call && station_result_is_own_refusal(operation_result(run->job)))
 		diag_count(c->parts->diag, COUNTER_protection_refusals);
 	if (run->call)
 		web_api_try(c, work_run_answered, 0, json_incref(run->call->body), "%s", buf_str(&run->call->subject));
-	else if (!web_fail_answer(c, station_job_result(run->job)))
-		run->then(c, station_job_result(run->job));
+	else if (!web_fail_answer(c, operation_result(run->job)))
+		run->then(c, operation_result(run->job));
 }
 
 static void work_run_answered(struct web_call *c, json_t *answer, size_t tag)
@@ -173,13 +173,13 @@ static void work_run_answered(struct web_call *c, json_t *answer, size_t tag)
 			json_field_set(error, "err_code",
 				json_integer(js_error_code(status == 403 ? JS_STATION_DENIED : JS_STATION_NO_ANSWER)));
 	}
-	station_job_answer(run->job, run->call, json_incref(answer));
+	operation_answer(run->job, run->call, json_incref(answer), io_now_ns(c->parts->io));
 	work_run_continue(c);
 }
 
 void work_run(struct web_call *c, enum station_request request, json_t *body, web_answer_fn *then)
 {
-	work_of(c)->run = (struct work_run) { .job = station_job_new(request, body), .then = then };
+	work_of(c)->run = (struct work_run) { .job = station_operation_new(request, body), .then = then };
 	c->timeout_ns = WEB_TIMEOUT_NS;
 	work_run_continue(c);
 }

@@ -7,8 +7,8 @@
 #define PROGRESS_INTERVAL_NS MILLIS(250)
 
 struct web_query {
-	struct query *query;       /* owned */
-	struct station_call *call; /* borrowed from the query */
+	struct query *query;         /* owned */
+	struct operation_call *call; /* borrowed from the query */
 	uint64_t held_bytes, report_ns;
 	struct buf text;
 };
@@ -95,7 +95,7 @@ static void web_query_answered(struct web_call *c, json_t *answer, size_t tag)
 {
 	struct web_query *w = c->state;
 	(void)tag;
-	query_answer(w->query, json_incref(answer), io_now_ns(c->parts->io));
+	operation_answer(query_operation(w->query), w->call, json_incref(answer), io_now_ns(c->parts->io));
 	web_after(c, 0, web_query_continue);
 }
 
@@ -108,7 +108,7 @@ static void web_query_send(struct web_call *c)
 static void web_query_continue(struct web_call *c)
 {
 	struct web_query *w = c->state;
-	w->call = query_step(w->query);
+	w->call = operation_next(query_operation(w->query));
 	if (web_fail_answer(c, query_error(w->query))) return;
 	struct query_progress progress = query_progress(w->query);
 	if (progress.memory_bytes > w->held_bytes && !web_hold_memory(c, progress.memory_bytes - w->held_bytes)) {

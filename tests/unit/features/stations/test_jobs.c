@@ -45,17 +45,17 @@ static void assert_contains(json_t *value, const char *part)
 static void job_expect(
 	enum station_request request, const char *body, const struct exchange *script, const char *in_result)
 {
-	struct station_job *job = station_job_new(request, json_of(body));
+	struct operation *job = station_operation_new(request, json_of(body));
 	for (; script->subject; script++) {
-		struct station_call *call = station_job_next(job);
+		struct operation_call *call = operation_next(job);
 		assert_string_equal(call ? buf_str(&call->subject) : "no call", script->subject);
 		if (script->in_body) assert_contains(call->body, script->in_body);
-		assert_null(station_job_result(job));
-		station_job_answer(job, call, script->answer ? json_of(script->answer) : NULL);
+		assert_null(operation_result(job));
+		operation_answer(job, call, script->answer ? json_of(script->answer) : NULL, 0);
 	}
-	assert_null(station_job_next(job));
-	assert_contains(station_job_result(job), in_result);
-	station_job_free(job);
+	assert_null(operation_next(job));
+	assert_contains(operation_result(job), in_result);
+	operation_free(job);
 }
 
 #define SCRIPT(...) ((const struct exchange[]) { __VA_ARGS__, { 0 } })
@@ -101,17 +101,17 @@ static void a_name_with_two_meanings_changes_nothing(void **state)
 
 static void partition_one_is_deleted_after_all_others(void **state)
 {
-	struct station_job *job =
-		station_job_new(REQUEST_STATION_DELETE, json_of("{'station':'s','known_partitions':3}"));
-	struct station_call *third = station_job_next(job), *second = station_job_next(job);
+	struct operation *job =
+		station_operation_new(REQUEST_STATION_DELETE, json_of("{'station':'s','known_partitions':3}"));
+	struct operation_call *third = operation_next(job), *second = operation_next(job);
 	(void)state;
 	assert_string_equal(buf_str(&third->subject), "STREAM.DELETE.s$3");
-	assert_null(station_job_next(job));
-	station_job_answer(job, second, json_of(NO_STREAM));
-	assert_null(station_job_next(job));
-	station_job_answer(job, third, json_of("{}"));
-	assert_string_equal(buf_str(&station_job_next(job)->subject), "STREAM.DELETE.s$1");
-	station_job_free(job); /* with a call in flight */
+	assert_null(operation_next(job));
+	operation_answer(job, second, json_of(NO_STREAM), 0);
+	assert_null(operation_next(job));
+	operation_answer(job, third, json_of("{}"), 0);
+	assert_string_equal(buf_str(&operation_next(job)->subject), "STREAM.DELETE.s$1");
+	operation_free(job); /* with a call in flight */
 	job_expect(REQUEST_STATION_DELETE, "{'station':'s','known_partitions':3}",
 		SCRIPT(CALL("STREAM.DELETE.s$3", "{}"), CALL("STREAM.DELETE.s$2", NULL)),
 		"'changed_partitions':1,'error':{'code':504");

@@ -105,6 +105,15 @@ static void a_kafka_position_keeps_as_many_marks_as_fit(void **state)
 	buf_deinit(&stored);
 }
 
+static void a_kafka_position_without_marks_is_read(void **state)
+{
+	struct kafka_position read = { 0 };
+	(void)state;
+	assert_true(kafka_position_decode(&read, SLICE("\1\5\0\0\0\7\0\0\0\0\0\0\0\3\0\0\0\0\0\0\0")));
+	assert_true(read.cluster == 5 && read.count == 2 && read.offsets[0] == 7 && read.offsets[1] == 3);
+	assert_true(read.fingerprints[0].end == 0 && read.fingerprints[1].end == 0);
+}
+
 static void a_kafka_source_reads_further_ahead_only_while_that_takes_little_memory(void **state)
 {
 	const struct kafka_load starved = { 1000, 100000, 100000, 80, true, 1000000 };
@@ -140,6 +149,7 @@ int main(void)
 		cmocka_unit_test(an_mqtt_source_keeps_each_topic_that_its_filter_may_match),
 		cmocka_unit_test(control_characters_of_mqtt_keep_their_bytes_in_headers),
 		cmocka_unit_test(a_kafka_position_keeps_as_many_marks_as_fit),
+		cmocka_unit_test(a_kafka_position_without_marks_is_read),
 		cmocka_unit_test(a_kafka_source_reads_further_ahead_only_while_that_takes_little_memory),
 		cmocka_unit_test(entries_that_redis_deletes_ahead_of_a_busy_source_are_counted),
 	};

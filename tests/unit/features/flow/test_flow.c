@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 
+#include "thebes/consumer_owned.h"
 #include "thebes/origins.h"
 
 #define ADD "THEBES.FLOW.ADD.f"
@@ -137,6 +138,66 @@ static void a_full_target_makes_it_wait_and_a_change_neither_loses_nor_doubles(v
 	ask(INFO, "", "'state':'running','lag':0");
 }
 
+/* Replaces a text in the stored plan of the paused flow. */
+static void plan_replace(const char *text, const char *replacement)
+{
+	struct station *s = stations_find(&server_node(&bed.w)->jetstream.stations, SLICE("$G"), SLICE("S"));
+	struct consumer *c = consumers_find(station_consumers(s), SLICE("flow~f"));
+	const struct slice plan = consumer_annotation(c);
+	const uint8_t *found = memmem(plan.p, plan.n, text, strlen(text));
+	assert_non_null(found);
+
+	struct buf changed = { 0 };
+	const size_t at = (size_t)(found - plan.p);
+	buf_printf(&changed, "%.*s%s%.*s", SLICE_FMT(slice_first(plan, at)), replacement,
+		SLICE_FMT(slice_from(plan, at + strlen(text))));
+	assert_int_equal(consumer_propose_annotation(c, buf_slice(&changed)), OK);
+	station_mark_dirty(s);
+	settle();
+	buf_deinit(&changed);
+}
+
+/* The condition is true today, but not in a plan without the `marks`. That plan has stored message 1 in B, and waits
+ * with message 2 for C. */
+static void expect_old_plan_to_settle(const char *marks, const char *condition)
+{
+	struct buf where = { 0 }, change = { 0 };
+	target_make("C", ",'max_msgs':1,'discard':'new'");
+	bed_ask_for(&bed, "to.C", "full", "\"seq\":1");
+	send_numbers(1, 2);
+	ask(ADD, "{'from':['S'],'where':'payload.n = 2','to':'C','else':'B'}", "'name':'f'");
+	settle();
+	ask(SET, "{'paused':true}", "'state':'paused'");
+	buf_printf(&where, "payload.n = 2 OR %s", condition);
+	plan_replace("payload.n = 2", buf_str(&where));
+	plan_replace(marks, "");
+	ask(INFO, "", "'lag':2");
+
+	ask("STREAM.UPDATE.C", "{'name':'C','subjects':['to.C']}", "'max_msgs':-1");
+	buf_printf(&change, "{\"paused\":false,\"where\":\"%s\"}", buf_str(&where));
+	bed_ask_for(&bed, "$JS.API." SET, buf_str(&change), "\"name\":\"f\"");
+	send_numbers(3, 3);
+	settle();
+	expect_payloads("B", "{'n':1} ");
+	expect_payloads("C", "full {'n':2} {'n':3} ");
+	ask(INFO, "", "'lag':0,'dead_letters':0");
+	buf_deinit(&where);
+	buf_deinit(&change);
+}
+
+static void a_plan_without_doubles_is_settled_in_its_dialect(void **state)
+{
+	(void)state;
+	expect_old_plan_to_settle(
+		",\"doubles\":true,\"types\":true", "1.2345678901234567 * 1.2345678901234567 * 1.2345678901234567 > 1");
+}
+
+static void a_plan_without_type_hints_is_settled_in_its_dialect(void **state)
+{
+	(void)state;
+	expect_old_plan_to_settle(",\"types\":true", "CAST(truncate_time('9999-12-31', 'month') AS DATE) > '2100'");
+}
+
 static void waiting_flows_hold_a_share_of_the_memory_budget(void **state)
 {
 	enum { FLOWS = 8, MSGS = 100, MSG_BYTES = 10000, LARGE_BYTES = 50000 };
@@ -261,6 +322,8 @@ int main(void)
 		STORY(a_flow_starts_where_it_is_told_and_again_with_a_new_start),
 		STORY(a_field_chooses_the_target_and_dead_letters_are_resent_once),
 		STORY(a_full_target_makes_it_wait_and_a_change_neither_loses_nor_doubles),
+		STORY(a_plan_without_doubles_is_settled_in_its_dialect),
+		STORY(a_plan_without_type_hints_is_settled_in_its_dialect),
 		STORY(waiting_flows_hold_a_share_of_the_memory_budget),
 		STORY(a_target_that_is_gone_makes_it_wait),
 		STORY(retention_that_overtakes_it_is_reported),

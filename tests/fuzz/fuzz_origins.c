@@ -43,9 +43,10 @@ static void fuzz_records(struct slice in)
 		origin_table_apply(&table, slice_first(row, row.n - rest.n));
 		ASSERT(origin_table_get(&table, origin).position == (at.generation ? at.position : 0));
 	}
-	origin_table_capture(&table, &first, false);
+	origin_table_capture(&table, &first);
 	origin_table_checkpointed(&table);
-	origin_table_capture(&table, &all, true);
+	origin_table_mark_all(&table);
+	origin_table_capture(&table, &all);
 	struct slice ops = buf_slice(&all.ops);
 	enum err e = state_batch_next(&ops, &is_put, &key, &value) == OK ? origin_table_restore(&restored, value) : OK;
 	ASSERT(e == OK && restored.count == table.count);

@@ -33,29 +33,6 @@ void machine_apply_epochs(struct machine *m, const struct record *r)
 	m->epochs_captured = false;
 }
 
-/* The list is short, and most streams have none. */
-static void machine_capture_skips(const struct machine *m, struct state_batch *batch)
-{
-	struct buf value = { 0 };
-	if (!m->skips.labels && !m->skips.ranges) return;
-	skip_list_encode(&value, &m->skips);
-	state_batch_put(batch, SKIP_LIST_KEY, buf_slice(&value));
-	buf_deinit(&value);
-}
-
-/* Writes nothing for a stream that never had an epoch. */
-void machine_capture_epochs(struct machine *m, struct state_batch *batch, bool all)
-{
-	struct buf value = { 0 };
-	machine_capture_skips(m, batch);
-	m->epochs_dirty |= all && m->epochs.count > 0;
-	if (!m->epochs_dirty) return;
-	epochs_encode(&value, &m->epochs);
-	state_batch_put(batch, SLICE("g"), buf_slice(&value));
-	m->epochs_captured = true;
-	buf_deinit(&value);
-}
-
 void stream_epochs(const struct stream *s, struct epochs *out)
 {
 	*out = s->machine.epochs;

@@ -39,7 +39,7 @@ void erasure_history_capture(struct erasure_history *h, struct state_batch *batc
 	if (h->is_stored) return;
 	buf_append_le64(&value, h->after_index);
 	buf_append_slice(&value, buf_slice(&h->rows));
-	state_batch_put(batch, ERASURE_HISTORY_KEY, buf_slice(&value));
+	state_batch_put(batch, SLICE(ERASURE_HISTORY_KEY), buf_slice(&value));
 	h->is_captured = true;
 	buf_deinit(&value);
 }

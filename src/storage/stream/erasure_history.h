@@ -7,7 +7,7 @@
 #include "thebes/state.h"
 
 enum { ERASURE_HISTORY_MIN = 4096 /* so many of the latest are kept */ };
-#define ERASURE_HISTORY_KEY SLICE("eh")
+#define ERASURE_HISTORY_KEY "eh"
 
 /* Zeroed, it is that of a new stream. */
 struct erasure_history {

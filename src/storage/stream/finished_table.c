@@ -81,6 +81,7 @@ void finished_table_remove(struct finished_table *t, const struct finished_entry
 	sorted_map_del(&t->by_job, entry->last_seq);
 	if (entry->first_seq != entry->last_seq) sorted_map_del(&t->by_job, entry->first_seq);
 	finished_slot_release(t, entry);
+	ASSERT(t->by_seq.count <= t->by_job.count && t->by_job.count <= 2 * t->by_seq.count);
 }
 
 const struct finished_entry *finished_table_find(const struct finished_table *t, uint64_t seq)
@@ -98,12 +99,11 @@ void finished_table_mark_all(struct finished_table *t)
 		(void)dirty_set_mark(&t->dirty, e->seq >> FINISHED_BLOCK_SHIFT);
 }
 
-void finished_table_begin_capture(struct finished_table *t, struct state_batch *batch)
+void finished_table_capture(const struct finished_table *t, struct state_batch *batch)
 {
 	uint8_t value[sizeof t->totals.taken_seqs];
 	le64_put(value, t->totals.taken_seqs);
-	if (t->totals.taken_seqs) state_batch_put(batch, FINISHED_TAKEN_KEY, slice_of(value, sizeof value));
-	(void)dirty_set_begin_capture(&t->dirty);
+	if (t->totals.taken_seqs) state_batch_put(batch, SLICE(FINISHED_TAKEN_KEY), slice_of(value, sizeof value));
 }
 
 enum err finished_table_restore_taken(struct finished_table *t, struct slice value)

@@ -9,8 +9,8 @@
 #include "thebes/stream/finished.h"
 
 enum { FINISHED_KEY = 'z' };
-#define FINISHED_TAKEN_KEY SLICE("zt") /* totals.taken_seqs */
-enum { FINISHED_COST_BYTES = 96 };     /* of memory for an entry, with its places in both maps */
+#define FINISHED_TAKEN_KEY "zt"    /* totals.taken_seqs */
+enum { FINISHED_COST_BYTES = 96 }; /* of memory for an entry, with its places in both maps */
 
 /* Zeroed, it is empty. */
 struct finished_table {
@@ -41,7 +41,7 @@ static inline const struct finished_entry *finished_table_get(const struct finis
 
 /* For captures, as in expiries.h. */
 void finished_table_mark_all(struct finished_table *t);
-void finished_table_begin_capture(struct finished_table *t, struct state_batch *batch);
+void finished_table_capture(const struct finished_table *t, struct state_batch *batch); /* the value `zt` */
 must_check enum err finished_table_restore_taken(struct finished_table *t, struct slice value);
 void finished_table_write(const struct finished_table *t, uint64_t number, struct state_batch *batch);
 must_check enum err finished_table_restore(struct finished_table *t, uint64_t number, struct slice value);

@@ -41,7 +41,7 @@ void lost_ranges_skip_to(struct machine *m, uint64_t last)
 
 void lost_ranges_capture(const struct machine *m, struct state_batch *batch)
 {
-	if (m->lost_ranges.n) state_batch_put(batch, LOST_RANGES_KEY, buf_slice(&m->lost_ranges));
+	if (m->lost_ranges.n) state_batch_put(batch, SLICE(LOST_RANGES_KEY), buf_slice(&m->lost_ranges));
 }
 
 enum err lost_ranges_restore(struct machine *m, struct slice value)

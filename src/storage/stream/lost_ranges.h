@@ -7,7 +7,7 @@
 #include "thebes/state.h"
 
 enum { LOST_RANGES_MAX = 256 /* the latest are kept */ };
-#define LOST_RANGES_KEY SLICE("el")
+#define LOST_RANGES_KEY "el"
 
 struct machine;
 struct machine_rebuild;

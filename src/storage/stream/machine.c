@@ -11,43 +11,18 @@ enum { BLOCKS_EXPIRED_MAX = 1 };
 
 void machine_init(struct machine *m, const struct stream_config *config, uint64_t seed)
 {
-	*m = (struct machine) { .schedules.key = 'u', .delayed.key = 'v', .freed.key = 'w' };
+	*m = (struct machine) { .config_dirty = true };
 	stream_config_copy(&m->config, config);
-	seq_index_init(&m->seqs);
-	subjects_init(&m->subjects, seed);
-	dedup_init(&m->ids, 'i', seed ^ 0x9e3779b97f4a7c15u);
-	dedup_init(&m->payloads, 'p', seed ^ 0x9e3779b97f4a7c15u);
-	dead_letters_init(&m->dead_letters, seed);
-	job_table_init(&m->job_ids, seed);
-	m->config_dirty = true;
+	machine_tables_init(m, seed);
 }
 
 void machine_deinit(struct machine *m)
 {
-	stream_config_deinit(&m->config);
-	seq_index_deinit(&m->seqs);
-	subjects_deinit(&m->subjects);
-	dedup_deinit(&m->ids);
-	dedup_deinit(&m->payloads);
-	dirty_set_deinit(&m->level1_ids);
-	expiries_deinit(&m->expiries);
-	expiries_deinit(&m->schedules);
-	expiries_deinit(&m->delayed);
-	expiries_deinit(&m->freed);
+	machine_tables_deinit(m);
 	buf_deinit(&m->recurring);
-	finished_table_deinit(&m->finished);
 	job_waiters_wake_in(&m->waiters, 0, UINT64_MAX);
 	sorted_map_deinit(&m->waiters);
-	dead_letters_deinit(&m->dead_letters);
-	job_table_deinit(&m->job_ids);
-	origin_table_deinit(&m->origins);
-	skip_list_deinit(&m->skips);
-	manifest_deinit(&m->manifest);
-	erasures_deinit(&m->erasures);
-	erasure_history_deinit(&m->erasure_history);
-	buf_deinit(&m->lost_ranges);
 	removal_log_deinit(&m->removals);
-	buf_deinit(&m->last_msg_id);
 }
 
 void machine_move(struct machine *to, struct machine *from)

@@ -2,13 +2,7 @@
 /* machine — the replicated state of a stream as plain data: records change it, a capture writes the changes, a
  * restore reads them. It uses no I/O, no clock and no raft: every function has the same result on every replica.
  *
- * Keys in the state store (after the group): 'c' configuration · 'h' header · 'b' + block number (8, big-endian) ·
- * 's' + subject id (4) · 'i', 'p' + block number (8): fingerprints of message ids, of payloads · 'f' the key of the
- * latter · 'd' + sequence (8): a message id of format level 1, only read · 'e' messages to erase on this
- * replica · 'eh' their history · 'g' epochs · 'gs' skips · 't' + block number (8): messages with a time to live · 'k' + …: the consumer module's ·
- * 'j', 'l' + id (8): dead letters · 'o' positions of origins · 'u', 'v' + block number (8): schedules, delayed messages ·
- * 'm' the head of the manifest · 'n' + first sequence (8): an object in the tier · 'w' + block number (8): freed sequences ·
- * 'x' + block number (8): job ids · 'z' + block number (8): finished jobs · 'zt' the sequences that they have taken. */
+ * Its stored parts, and their keys in the state store, are the rows of state_tables.c. */
 #ifndef THEBES_STREAM_MACHINE_H
 #define THEBES_STREAM_MACHINE_H
 
@@ -212,7 +206,6 @@ uint64_t machine_rebuilt(struct machine *m, struct machine_rebuild *v);
 bool epochs_record_is_whole(struct slice payload);
 void machine_apply_epochs(struct machine *m, const struct record *r);
 void machine_forget_epochs(struct machine *m);
-void machine_capture_epochs(struct machine *m, struct state_batch *batch, bool all);
 
 /* ---- schedules.c ---- */
 
@@ -256,8 +249,10 @@ static inline void job_waiters_wake(struct sorted_map *waiters, uint64_t seq)
 	if (waiters->count) job_waiters_wake_in(waiters, seq, seq);
 }
 
-/* ---- captures ---- */
+/* ---- capture.c ---- */
 
+void machine_tables_init(struct machine *m /* zeroed */, uint64_t seed);
+void machine_tables_deinit(struct machine *m);
 /* Begins a capture of the current state: of all changes since the last durable capture, or of everything. Records
  * may be applied before it is complete. */
 void machine_capture(struct machine *m, struct state_batch *batch, bool all);

@@ -191,10 +191,11 @@ void origin_table_apply(struct origin_table *t, struct slice payload)
 
 /* ---- state ---- */
 
-void origin_table_capture(struct origin_table *t, struct state_batch *batch, bool all)
+void origin_table_mark_all(struct origin_table *t) { t->is_dirty |= t->count > 0; }
+
+void origin_table_capture(struct origin_table *t, struct state_batch *batch)
 {
 	struct buf value = { 0 };
-	t->is_dirty |= all && t->count > 0;
 	if (!t->is_dirty) return;
 	for (uint32_t i = 0; i < t->count; i++)
 		origin_row_append(&value, origin_of_entry(&t->entries[i]), t->entries[i].at, &t->entries[i].note);

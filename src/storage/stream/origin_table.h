@@ -39,7 +39,8 @@ void origin_table_forget_epochs(struct origin_table *t);
 /* Applies a whole record. The leader has compared the predecessor, so a record behind a gap of the log counts too. */
 void origin_table_apply(struct origin_table *t, struct slice payload);
 /* Writes nothing for a stream that never had an origin. */
-void origin_table_capture(struct origin_table *t, struct state_batch *batch, bool all);
+void origin_table_capture(struct origin_table *t, struct state_batch *batch);
+void origin_table_mark_all(struct origin_table *t);
 void origin_table_checkpointed(struct origin_table *t);
 must_check enum err origin_table_restore(struct origin_table *t, struct slice value); /* ERR_CORRUPT */
 

@@ -10,7 +10,6 @@
 
 enum { SKIP_LIST_MAX = 64 }; /* of labels, and of ranges. The oldest ones are dropped */
 enum { SKIP_LIST_HEAD_BYTES = 16, SKIP_RANGE_BYTES = 16 };
-#define SKIP_LIST_KEY SLICE("gs")
 
 /* Zeroed: empty. */
 struct skip_list {

@@ -15,7 +15,7 @@ struct snapshot_summary {
 
 bool snapshot_summary_has_key(struct slice key)
 {
-	return slice_eq(key, SLICE("e")) || slice_eq(key, ERASURE_HISTORY_KEY) || slice_eq(key, SLICE("g")) ||
+	return slice_eq(key, SLICE("e")) || slice_eq(key, SLICE(ERASURE_HISTORY_KEY)) || slice_eq(key, SLICE("g")) ||
 	       slice_eq(key, SLICE("h"));
 }
 
@@ -23,7 +23,7 @@ bool snapshot_summary_has_key(struct slice key)
 static bool snapshot_summary_take(struct snapshot_summary *s, struct slice key, struct slice value)
 {
 	if (slice_eq(key, SLICE("e"))) return erasures_restore(&s->erasures, value) == OK;
-	if (slice_eq(key, ERASURE_HISTORY_KEY)) return erasure_history_restore(&s->history, value) == OK;
+	if (slice_eq(key, SLICE(ERASURE_HISTORY_KEY))) return erasure_history_restore(&s->history, value) == OK;
 	if (slice_eq(key, SLICE("g"))) return epochs_take(&value, &s->epochs);
 	if (slice_eq(key, SLICE("h"))) s->epochs.last_seq = machine_header_last_seq(value);
 	return true;

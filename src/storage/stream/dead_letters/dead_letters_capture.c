@@ -41,15 +41,18 @@ void dead_letters_write(const struct dead_letters *d, uint64_t id, struct state_
 	buf_deinit(&value);
 }
 
-void dead_letters_capture(struct dead_letters *d, struct state_batch *batch, bool all)
+void dead_letters_mark_all(struct dead_letters *d)
 {
-	const struct dead_job *job = &d->state.job;
 	const struct dead_entry *e;
-	for (uint64_t id = 0; all && (e = sorted_map_next(&d->by_id, id + 1)) != NULL;) {
+	for (uint64_t id = 0; (e = sorted_map_next(&d->by_id, id + 1)) != NULL;) {
 		id = e->letter.id;
 		(void)dirty_set_mark(&d->dirty, id);
 	}
-	(void)dirty_set_begin_capture(&d->dirty);
+}
+
+void dead_letters_capture(const struct dead_letters *d, struct state_batch *batch)
+{
+	const struct dead_job *job = &d->state.job;
 	if (d->state.last_id == 0 && job->number == 0 && d->state.local.last == 0) return;
 	const uint64_t words[DEAD_HEAD_WORDS] = { d->state.last_id, d->last_order, d->state.discarded, job->number,
 		job->state, job->action, job->filter.cause, job->next_id, job->last_id, job->total, job->done,

@@ -99,7 +99,8 @@ void dead_letters_forget_resent(struct machine *m, uint64_t seq); /* only those 
 /* dead_letters_capture.c */
 void dead_letter_encode(struct buf *b, const struct dead_letter *l, uint64_t order);           /* its value */
 void dead_letters_write(const struct dead_letters *d, uint64_t id, struct state_batch *batch); /* also if it is gone */
-void dead_letters_capture(struct dead_letters *d, struct state_batch *batch, bool all);
+void dead_letters_mark_all(struct dead_letters *d);
+void dead_letters_capture(const struct dead_letters *d, struct state_batch *batch); /* the values `j`, `jd` and `jl` */
 must_check enum err dead_letters_restore_head(struct dead_letters *d, struct slice value);
 must_check enum err dead_letters_restore_discard_time(struct dead_letters *d, struct slice value);
 must_check enum err dead_letters_restore_local_head(struct dead_letters *d, struct slice value);

@@ -241,7 +241,12 @@ static void manifest_capture_tracking(const struct manifest *t, struct state_bat
 	buf_deinit(&value);
 }
 
-void manifest_capture(struct manifest *t, struct state_batch *batch, bool all)
+void manifest_mark_all(struct manifest *t)
+{
+	for (size_t i = 0; i < t->count; i++) (void)dirty_set_mark(&t->dirty, t->objects[i].first);
+}
+
+void manifest_capture(const struct manifest *t, struct state_batch *batch)
 {
 	struct buf head = { 0 };
 	if (t->folder.n == 0) return;
@@ -253,8 +258,6 @@ void manifest_capture(struct manifest *t, struct state_batch *batch, bool all)
 	state_batch_put(batch, SLICE("m"), buf_slice(&head));
 	buf_deinit(&head);
 	if (t->tracked_term) manifest_capture_tracking(t, batch);
-	for (size_t i = 0; all && i < t->count; i++) (void)dirty_set_mark(&t->dirty, t->objects[i].first);
-	(void)dirty_set_begin_capture(&t->dirty);
 }
 
 void manifest_write(const struct manifest *t, uint64_t first, struct state_batch *batch)

@@ -39,7 +39,8 @@ void manifest_note_removal(struct manifest *t, uint64_t seq, uint64_t bytes);
 void manifest_count_released(struct machine *m); /* after many messages were removed at once */
 
 /* Writes the keys 'm' and 'mt', and begins the capture of the keys 'n'. */
-void manifest_capture(struct manifest *t, struct state_batch *batch, bool all);
+void manifest_mark_all(struct manifest *t);
+void manifest_capture(const struct manifest *t, struct state_batch *batch); /* the values `m` and `mt` */
 void manifest_write(const struct manifest *t, uint64_t first, struct state_batch *batch);
 must_check enum err manifest_restore_head(struct manifest *t, struct slice value);
 must_check enum err manifest_restore_tracking(struct manifest *t, struct slice value);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "machine.h"
+#include "state_table.h"
 #include "thebes/stream/cancel.h"
 
 /* ---- a state store in memory ---- */
@@ -699,6 +700,24 @@ static void freed_sequences_are_stored_until_their_ids_expire(void **state)
 	stream_config_deinit(&c);
 }
 
+static void tables_have_distinct_keys(void **state)
+{
+	bool has_items[UINT8_MAX + 1] = { [0] = true, ['k'] = true };
+	struct buf keys = { 0 };
+	(void)state;
+	for (const struct state_table *t = state_tables; t < state_tables_end; t++) {
+		assert_false(t->items.key && has_items[t->items.key]);
+		has_items[t->items.key] = true;
+		for (size_t i = 0; i < COUNT_OF(t->values) && t->values[i].key; i++) {
+			const size_t start = keys.n;
+			buf_printf(&keys, "<%s>", t->values[i].key);
+			assert_ptr_equal(memmem(keys.p, keys.n, keys.p + start, keys.n - start), keys.p + start);
+			assert_true(t->values[i].key[0] != 'k' && strlen(t->values[i].key) < 9);
+		}
+	}
+	buf_deinit(&keys);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -710,6 +729,7 @@ int main(void)
 		cmocka_unit_test(one_subject_has_most),
 		cmocka_unit_test(ids_go_by_and_by),
 		cmocka_unit_test(freed_sequences_are_stored_until_their_ids_expire),
+		cmocka_unit_test(tables_have_distinct_keys),
 		cmocka_unit_test(poison_is_refused),
 		cmocka_unit_test(rebuild_keeps_readable_messages),
 	};

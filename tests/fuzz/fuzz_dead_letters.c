@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Records and stored values about dead letters, from a malicious peer or a damaged disk. The input is a list of
  * u8 kind | u8 n | n bytes. Whatever the state is afterwards, a capture of it must restore to the same dead letters. */
-#include "state/state.h"
+#include "state/records.h"
 #include "machine.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

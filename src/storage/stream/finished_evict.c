@@ -34,10 +34,12 @@ static uint64_t finished_last_evicted(const struct stream *s, bool is_over_limit
 
 	for (unsigned i = 0; i < EVICTED_MAX && count; i++, count--) {
 		const struct finished_entry *e = finished_table_next(t, seq + 1);
+		ASSERT(e && e->bytes <= bytes);
 		if (count <= count_max && bytes <= bytes_max && e->finished_ns > expired_ns) break;
 		seq = e->seq;
 		bytes -= e->bytes;
 	}
+	ASSERT(count > 0 || bytes == 0);
 	return seq;
 }
 
@@ -68,6 +70,7 @@ static void eviction_check_after(struct stream *s, uint64_t delay_ns)
 static void eviction_propose(struct stream *s, uint64_t seq)
 {
 	uint8_t payload[SCHEDULE_RECORD_HEAD_BYTES] = { 0 };
+	ASSERT(!s->eviction.is_in_flight && finished_table_get(&s->machine.finished, seq));
 	le64_put(payload, seq);
 	struct record r = { .kind = RECORD_SCHEDULE,
 		.flags = MACHINE_FINISHED,

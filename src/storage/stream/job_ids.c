@@ -89,6 +89,7 @@ static void job_mark_id_reused(struct machine *m, uint64_t seq)
 void job_ids_claim(struct machine *m, uint64_t seq, struct fingerprint id)
 {
 	uint64_t previous_seq = job_table_newest(&m->job_ids, id);
+	ASSERT(seq == m->seqs.last_seq && previous_seq < seq);
 	/* The finished job that had the id is replaced. A region's copy leaves that to its origin. */
 	if (previous_seq && !m->config.frozen_settings && finished_table_get(&m->finished, previous_seq)) {
 		finished_remove(m, previous_seq);

@@ -31,6 +31,7 @@ static void inflight_job_free(struct job_ids_inflight *jobs, struct inflight_job
 	if (map_get(&jobs->by_id, inflight_job_key(job)) == job) (void)map_del(&jobs->by_id, inflight_job_key(job));
 	list_remove(&job->link);
 	mem_free(job);
+	ASSERT(!list_is_empty(&jobs->by_seq) || jobs->by_id.count == 0);
 }
 
 void job_ids_inflight_init(struct job_ids_inflight *jobs, uint64_t seed)
@@ -47,10 +48,16 @@ void job_ids_inflight_deinit(struct job_ids_inflight *jobs)
 
 void job_ids_add_proposed(struct stream *s, const struct record *r, struct fingerprint id)
 {
+	struct job_ids_inflight *jobs = &s->inflight.jobs;
+	ASSERT(r->flags & MACHINE_JOB_ID && fingerprint_is_set(id));
+	/* Claims are forgotten from both ends, by their sequence. */
+	ASSERT(list_is_empty(&jobs->by_seq) ||
+		CONTAINER_OF(jobs->by_seq.prev, struct inflight_job, link)->seq < r->seq);
+
 	struct inflight_job *job = NEW(struct inflight_job);
 	*job = (struct inflight_job) { .id = id, .seq = r->seq, .is_delayed = r->kind == RECORD_DELAYED };
-	list_push_back(&s->inflight.jobs.by_seq, &job->link);
-	(void)map_put(&s->inflight.jobs.by_id, job);
+	list_push_back(&jobs->by_seq, &job->link);
+	(void)map_put(&jobs->by_id, job);
 }
 
 void job_ids_forget_applied(struct stream *s)

@@ -40,6 +40,7 @@ static void job_purge_list(struct job_purge *p, struct slice filter)
 		for (const struct dead_entry *e = sorted_map_next(&g->resent, 0); e;
 			e = sorted_map_next(&g->resent, e->letter.seq + 1)) {
 			const struct dead_letter *l = &e->letter;
+			ASSERT(l->resent_ns && p->count < count); /* other dead letters must stay */
 			if (filter.n && !subject_match(filter, l->subject)) continue;
 			p->letters[p->count++] = (struct purged_letter) { l->id, l->seq,
 				stream_is_live(p->stream, l->seq) || !dead_entry_is_first_resent(e) };

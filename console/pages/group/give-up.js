@@ -19,7 +19,6 @@ const OUTCOMES = {
 	dead_letter: "The message is a dead letter now",
 	dropped: "The message is given up, without a dead letter",
 	finished: "The message was acknowledged or removed meanwhile",
-	unconfirmed: "A node of an earlier version has accepted the request; check the dead letters",
 };
 
 /** @param {Place} place @param {string} group */

@@ -32,7 +32,6 @@ void group_state_raise(struct json_t *object, const char *key, const char *name)
 #define GROUP_STATE_KEY "thebes_state" /* in the information of a consumer, if the server itself requests it */
 #define GROUP_PREVIOUS_KEY "thebes_previous_seq" /* in the answer to THEBES.CONSUMER.RESET */
 
-enum { GROUP_EXAMINED_MAX = 100 /* of the oldest unacknowledged messages */ };
 #define GROUP_GRACE_NS SECONDS(10) /* for the next pull of a member */
 #define GROUP_STALL_TIMEOUT_NS JOB_STALL_TIMEOUT_NS
 

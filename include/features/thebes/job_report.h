@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* job_report — jobs and their numbers as JSON (docs/use/job-states.md). Part of the module stations.
  *
- * The numbers are an object with a member for each state but "gone". It lacks those that are not known: a leader of an
- * earlier version does not tell running jobs from retrying ones, and a user may lack the right to see the groups. A
- * stream that keeps finished jobs also has a member for each outcome. */
+ * The numbers are an object with a member for each state but "gone". It lacks those that are not known: nats-server does
+ * not tell running jobs from retrying ones, and a user may lack the right to see the groups. A stream that keeps
+ * finished jobs also has a member for each outcome. */
 #ifndef THEBES_JOB_REPORT_H
 #define THEBES_JOB_REPORT_H
 

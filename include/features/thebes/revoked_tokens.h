@@ -8,7 +8,6 @@
 
 #define REVOKED_TOKEN_KIND "revoked_token"
 enum {
-	REVOKED_TOKENS_FORMAT_LEVEL = 6, /* earlier versions would go on accepting the tokens */
 	TOKEN_ID_DIGITS = 32,
 	ACCOUNT_REVOKED_TOKENS_MAX = 20000,
 	ACCOUNT_LOGOUTS_MAX = 16000, /* the rest is reserved for management users */

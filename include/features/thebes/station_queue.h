@@ -11,9 +11,9 @@
 /* Replaces the member "queue" of s->given by the settings that are not given. Returns false with s->problem set. */
 must_check bool settings_expand_queue(struct settings *s);
 
-/* Returns the defaults that `thebes queue add` has beyond those of --queue, and that a store of this format level
- * can hold: settings of the station and of its group. STATION.QUEUE_DEFAULTS adds the replicas. */
-json_t *queue_defaults_new(unsigned format_level);
+/* Returns the defaults that `thebes queue add` has beyond those of --queue: settings of the station and of its group.
+ * STATION.QUEUE_DEFAULTS adds the replicas. */
+json_t *queue_defaults_new(void);
 /* Returns the bodies of STATION.CREATE ("station") and GROUP.CREATE ("group") for a queue. `defaults` are the
  * "settings" of STATION.QUEUE_DEFAULTS. Returns NULL with s->problem set. */
 json_t *queue_settings_to_create(struct settings *s, const char *name, json_t *defaults);

@@ -28,7 +28,7 @@ void station_operation_set_default_replicas(struct operation *op, unsigned repli
 struct station_cluster {
 	unsigned node_count;     /* members, whether they are up or down */
 	unsigned queue_replicas; /* that they and the account's limits allow */
-	unsigned format_level;   /* 0: not known */
+	unsigned format_level;   /* 0: the server is not known to be Thebes */
 };
 /* Without this call, STATION.QUEUE_DEFAULTS requests CLUSTER.INFO. */
 void station_operation_set_cluster(struct operation *op, struct station_cluster cluster);

@@ -200,7 +200,7 @@ static bool queues_abbreviate(struct apply_job *job)
 	return has_queues;
 }
 
-/* Without tags or quotas their section is left out, so that earlier versions can apply the file. */
+/* Without tags or quotas their section is left out. */
 static bool section_is_exported(const struct apply_job *job, enum apply_kind_id kind)
 {
 	if (kind != APPLY_TAG && kind != APPLY_QUOTA)

@@ -217,12 +217,8 @@ bool apply_check(struct apply_job *job, struct apply_entry *e, json_t *answer)
 	return apply_refuse(job, e, NULL, "%s", json_get_text(answer, "error.description"));
 }
 
-/* The kind is not there for this user or this server, as opposed to a request that has failed. */
-static bool answer_is_refusal(json_t *answer)
-{
-	return json_get_number(answer, "error.code") == STATUS_DENIED || reply_is_error(answer, JS_FORMAT_LEVEL) ||
-	       reply_is_error(answer, JS_USER_FORMAT_LEVEL);
-}
+/* The kind is not there for this user, as opposed to a request that has failed. */
+static bool answer_is_refusal(json_t *answer) { return json_get_number(answer, "error.code") == STATUS_DENIED; }
 
 bool apply_check_read(struct apply_job *job, enum apply_kind_id kind, struct apply_entry *e, json_t *answer)
 {
@@ -259,10 +255,6 @@ static void list_answered(struct apply_job *job, struct apply_entry *e, json_t *
 {
 	enum apply_kind_id kind = (enum apply_kind_id)(job->at - 1);
 	json_t *items = json_object_get(answer, apply_kinds[kind]->list_key);
-	if (reply_is_error(answer, JS_OBJECT_KIND) && !job->sections[kind].is_given) { /* an earlier version */
-		job->sections[kind].is_unknown = true;
-		return;
-	}
 	if (!apply_check_read(job, kind, e, answer)) return;
 	if (!json_is_array(items)) {
 		(void)apply_refuse(job, NULL, NULL, "this server has no %s", apply_kinds[kind]->section);

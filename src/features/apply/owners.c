@@ -41,7 +41,7 @@ void apply_owner_compare(struct apply_job *job, struct apply_entry *e)
 
 static void user_work_listed(struct apply_job *job, struct apply_entry *e, json_t *answer)
 {
-	json_t *work = json_object_get(answer, "work"); /* an earlier version refuses the request */
+	json_t *work = json_object_get(answer, "work");
 	for (size_t i = 0; i < json_array_size(work); i++)
 		apply_warn(job, e, "its removal stops the %s", json_get_text(json_array_get(work, i), "text"));
 }

@@ -3,8 +3,6 @@
  * defaults of `thebes queue add`. An export leaves out what that section, or `queue: true`, implies. */
 #include "job.h"
 
-#include <limits.h>
-
 #include "thebes/station_queue.h"
 #include "thebes/station_requests.h"
 
@@ -19,13 +17,12 @@ static void cluster_read(struct apply_job *job, struct apply_entry *e, json_t *a
 {
 	const unsigned replicas = queue_replicas_of_nodes(json_array_size(json_get_field(answer, "cluster.members")));
 	(void)e;
-	(void)json_object_update_new(
-		job->queue_defaults, queue_defaults_new((unsigned)json_get_number(answer, "format.level")));
+	if (json_get_field(answer, "format")) (void)json_object_update_new(job->queue_defaults, queue_defaults_new());
 	json_field_set(
 		job->queue_defaults, "replicas", json_integer((json_int_t)u64_max(replicas, job->default_replicas)));
 }
 
-/* A node of an earlier version lacks the request. */
+/* The user's allow list may lack the request. */
 static void defaults_read(struct apply_job *job, struct apply_entry *e, json_t *answer)
 {
 	if (json_is_object(json_object_get(answer, "settings")))
@@ -59,9 +56,9 @@ void apply_queue_settle(struct apply_job *job, struct apply_entry *e)
 	(void)entry_take_default(job, e, "keep_finished");
 	if (!has_protection || !has_renewal)
 		apply_warn(job, e,
-			"it gets no deletion protection or lease renewal from a server that is not fully upgraded: "
-			"apply "
-			"the file again after `thebes cluster finish-upgrade`");
+			"it gets no deletion protection or lease renewal, because the server is not Thebes, or this "
+			"user may "
+			"not request $JS.API.THEBES.STATION.QUEUE_DEFAULTS");
 
 	/* The default is for a new queue: the cluster may have grown or shrunk since. */
 	if (!e->current) (void)entry_take_default(job, e, "replicas");
@@ -109,10 +106,9 @@ static void station_abbreviate(struct apply_entry *e)
 	settings_deinit(&s);
 }
 
-/* Earlier versions cannot read the section `queues`. So it gets only queues with lease renewal, which they lack too. */
 static void queue_abbreviate(const struct apply_job *job, struct apply_entry *e, struct apply_entry *workers)
 {
-	json_t *implied = queue_defaults_new(UINT_MAX);
+	json_t *implied = queue_defaults_new();
 	(void)json_object_set(implied, "replicas", json_object_get(job->queue_defaults, "replicas"));
 	entry_abbreviate(e, implied);
 	entry_abbreviate(workers, implied);

@@ -72,9 +72,7 @@ static void quota_write(struct apply_job *job, struct apply_entry *e)
 	for (const struct apply_field *f = quota_fields; f->key; f++)
 		if (f->type != APPLY_FLAG)
 			json_field_set(body, f->key, json_integer(json_get_number(e->wanted, f->key)));
-	if (json_get_flag(e->wanted, "refuse") ||
-		json_get_flag(e->current, "refuse")) /* earlier versions lack the field */
-		json_field_set(body, "refuse", json_boolean(json_get_flag(e->wanted, "refuse")));
+	json_field_set(body, "refuse", json_boolean(json_get_flag(e->wanted, "refuse")));
 	apply_send(job, e, body, NULL, "THEBES.QUOTA.SET");
 }
 

@@ -59,7 +59,6 @@ static void schedule_headers_split(json_t *headers)
 static void schedules_listed(struct apply_job *job, struct apply_entry *station, json_t *answer)
 {
 	json_t *entries = json_object_get(answer, "schedules");
-	if (reply_is_error(answer, JS_BAD_REQUEST)) return; /* an earlier version has none */
 	if (!apply_check_read(job, APPLY_SCHEDULE, station, answer)) return;
 	for (size_t i = 0; i < json_array_size(entries); i++) {
 		json_t *definition = json_object_get(json_array_get(entries, i), "definition");

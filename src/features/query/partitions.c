@@ -175,11 +175,7 @@ static void query_take_rows(struct query *q, struct query_partition *p, json_t *
 
 	buf_clear(&q->received);
 	if (!part)
-		query_fail(
-			q, 503, "the leader of %s cannot run queries: upgrade it to this version of Thebes", p->stream);
-	else if (q->plan.has_zone && !json_get_flag(part, "has_zone"))
-		query_fail(
-			q, 503, "the leader of %s has no time zones: upgrade it to this version of Thebes", p->stream);
+		query_fail(q, 503, "the leader of %s cannot run queries, because it is not Thebes", p->stream);
 	else if (json_get_field(part, "failure"))
 		query_fail(q, 422, "%s; leave such messages out with where",
 			query_print_problem(q, json_get_field(part, "failure"), &q->result));
@@ -197,12 +193,6 @@ static void query_take_rows(struct query *q, struct query_partition *p, json_t *
 	p->next = next;
 	p->is_read = next >= p->end || p->wanted == 0;
 	query_check_work(q, q->progress.examined);
-}
-
-/* A leader of version 0.3 has no views, and answers with the messages that it has now. */
-static bool answer_lacks_view(const struct query_partition *p, json_t *answer)
-{
-	return json_get_flag(answer, "view_lost") || (p->view && json_get_count(answer, "view") != p->view);
 }
 
 static void query_on_lost_view(struct query *q)
@@ -238,13 +228,12 @@ void query_take_answer(struct query *q, json_t *answer, uint64_t now_ns)
 		operation_answer(q->finder, call, answer, now_ns);
 		return;
 	}
-	if (json_get_field(answer, "error") &&
-		!reply_is_error(answer, JS_BAD_REQUEST)) { /* that one: a server without scans */
+	if (json_get_field(answer, "error") && !reply_is_error(answer, JS_BAD_REQUEST)) { /* that one: nats-server */
 		query_on_failed_scan(q, answer, now_ns);
 	} else if (q->phase == QUERY_LOCATE && json_get_field(answer, "start")) {
 		q->give_up_ns = 0;
 		query_take_position(&q->partitions[q->at], answer);
-	} else if (answer_lacks_view(&q->partitions[q->at], answer)) {
+	} else if (json_get_flag(answer, "view_lost")) {
 		q->give_up_ns = 0;
 		query_on_lost_view(q);
 	} else {

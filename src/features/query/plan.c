@@ -14,8 +14,7 @@ json_t *query_plan_fields_new(json_t *request)
 		if (json_array_size(value) || json_string_length(value))
 			json_field_set(fields, keys[i], json_incref(value));
 	}
-	json_field_set(
-		fields, "takes_marks", json_true()); /* a caller of an earlier version cannot read rows with them */
+	json_field_set(fields, "takes_marks", json_true()); /* a leader of 0.6.0 demands it */
 	bool groups = json_get_field(fields, "group_by") || json_get_field(fields, "window");
 	if (!json_get_field(fields, "select"))
 		json_field_set(fields, "select",

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Selects dead letters by a condition and by time. The job reads one candidate after the other with the rights of its
- * sender, and changes name ids, so a leader of an earlier version cannot ignore a filter. A leader that has the schema of its
- * station tests the condition itself. */
+/* Selects dead letters by a condition and by time. The operation reads one candidate after the other with the rights
+ * of its sender, and changes name ids. A leader that has the schema of its station tests the condition itself. */
 #include "job.h"
 
 #include "thebes/expr.h"

@@ -29,7 +29,7 @@ static void unacknowledged_listed(struct station_job *job, unsigned part, json_t
 static void part_list_unacknowledged(struct station_job *job, unsigned part)
 {
 	if (json_get_number(job->parts[part].group, "num_ack_pending") > 0)
-		group_call(job, part, json_pack("{s:i}", "limit", GROUP_EXAMINED_MAX), unacknowledged_listed,
+		group_call(job, part, json_pack("{s:i}", "limit", 1), unacknowledged_listed,
 			"THEBES.CONSUMER.UNACKNOWLEDGED");
 }
 
@@ -100,23 +100,15 @@ static void suspect_print(struct diagnosis *d, const struct suspect *s)
 		buf_printf(b, " at %s", json_get_text(s->message, "member.address"));
 }
 
-/* Returns the message with the highest weight among those that the leaders name as this problem (thebes/job_state.h). A leader
- * of an earlier version names none, so all of its messages with a weight count. */
+/* Returns the message with the highest weight among those that the leaders name as this problem (thebes/job_state.h). */
 static struct suspect suspect_find(
 	const struct station_job *job, const char *problem, long long (*weigh)(const struct job_part *, json_t *))
 {
 	struct suspect worst = { 0 };
 	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++) {
-		json_t *problems = json_object_get(p->unacknowledged, "troubles"),
-		       *named = json_object_get(problems, problem);
-		json_t *messages = problems ? NULL : json_object_get(p->unacknowledged, "messages");
+		json_t *named = json_object_get(json_object_get(p->unacknowledged, "troubles"), problem);
 		if (named && (!worst.message || weigh(p, named) > worst.weight))
 			worst = (struct suspect) { p, named, weigh(p, named) };
-		for (size_t i = 0; i < json_array_size(messages); i++) {
-			json_t *message = json_array_get(messages, i);
-			long long weight = weigh(p, message);
-			if (weight > worst.weight) worst = (struct suspect) { p, message, weight };
-		}
 	}
 	return worst;
 }
@@ -266,21 +258,18 @@ static void check_tier(struct diagnosis *d)
 static long long weight_of_failure(const struct job_part *p, json_t *message)
 {
 	(void)p;
-	return json_get_number(message, "deliveries") >= JOB_FAILING_DELIVERIES ? json_get_number(message, "deliveries")
-										: 0;
+	return json_get_number(message, "deliveries");
 }
 
 static long long weight_of_hang(const struct job_part *p, json_t *message)
 {
-	uint64_t age_ns = part_age_ns(p, message, "first_delivery");
-	return age_ns >= GROUP_STALL_TIMEOUT_NS ? (long long)(age_ns / NS_PER_S) : 0;
+	return (long long)(part_age_ns(p, message, "first_delivery") / NS_PER_S);
 }
 
 static long long weight_of_blockage(const struct job_part *p, json_t *message)
 {
-	bool is_late = json_get_number(message, "deliveries") > 1 ||
-		       part_age_ns(p, message, "first_delivery") >= JOB_BLOCKING_NS;
-	return is_late ? json_get_number(message, "blocks") : 0;
+	(void)p;
+	return json_get_number(message, "blocks");
 }
 
 static void check_messages(struct diagnosis *d)

@@ -150,7 +150,7 @@ static void part_reset_again(struct station_job *job, unsigned part, json_t *ans
 	if (job_check(job, answer, "write")) part_reset(job, part);
 }
 
-/* A node of an earlier version takes the subject for a bad request, and earlier allow lists do not have it. */
+/* The user's allow list may lack the subject. */
 static void part_was_reset(struct station_job *job, unsigned part, json_t *answer)
 {
 	struct job_part *p = &job->parts[part];
@@ -161,7 +161,7 @@ static void part_was_reset(struct station_job *job, unsigned part, json_t *answe
 	if (previous && json_get_field(answer, "config")) part_note_previous(job, p, previous);
 	if (is_conflict && ++p->conflict_count < JOB_CONFLICTS_MAX)
 		job_call_again(job, part, part_reset_again, "CONSUMER.INFO.%s.%s", p->stream, buf_str(&job->consumer));
-	else if (reply_is_error(answer, JS_BAD_REQUEST) || reply_is_error(answer, JS_STATION_DENIED))
+	else if (reply_is_error(answer, JS_STATION_DENIED))
 		(void)job_check(job, answer, "unsupported");
 	else
 		group_written(job, part, answer);

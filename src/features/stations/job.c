@@ -63,8 +63,8 @@ void job_check_batches(struct station_job *job, json_t *wanted, json_t *answer)
 	if ((json_get_flag(wanted, "allow_atomic") && !json_get_flag(answer, "config.allow_atomic")) ||
 		(json_get_flag(wanted, "allow_batched") && !json_get_flag(answer, "config.allow_batched")))
 		job_fail(job, JS_STATION_REQUEST,
-			"stream %s has the other settings, but no batches: it existed without them, or the server "
-			"needs an upgrade and `thebes cluster finish-upgrade`",
+			"stream %s has the other settings, but no batches: it existed without them, or the server has "
+			"none",
 			json_get_text(answer, "config.name"));
 }
 

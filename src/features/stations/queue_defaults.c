@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* STATION.QUEUE_DEFAULTS: the safe defaults of a queue depend on the cluster, the account and the format level. Every
- * way to create a queue requests them here. They are for what is new, so an existing queue keeps its settings. */
+/* STATION.QUEUE_DEFAULTS: the safe defaults of a queue depend on the cluster and the account. Every way to create a
+ * queue requests them here. They are for what is new, so an existing queue keeps its settings. */
 #include "job.h"
 #include "settings.h"
 
@@ -11,19 +11,11 @@ enum { QUEUE_REPLICAS = 3, QUEUE_AUTO_RENEW_MINUTES = 30, QUEUE_KEEP_FINISHED_HO
 
 /* ---- the settings ---- */
 
-json_t *queue_defaults_new(unsigned format_level)
+json_t *queue_defaults_new(void)
 {
-	json_t *defaults = json_pack("{s:b,s:I,s:I}", "protect", true, "auto_renew",
+	return json_pack("{s:b,s:I,s:I}", "protect", true, "auto_renew",
 		(json_int_t)SECONDS(QUEUE_AUTO_RENEW_MINUTES * 60), "keep_finished",
 		(json_int_t)SECONDS(QUEUE_KEEP_FINISHED_HOURS * 3600));
-	const char *key;
-	json_t *value;
-	void *next;
-	json_object_foreach_safe(defaults, next, key, value)
-	{
-		if (setting_find(key)->format_level > format_level) (void)json_object_del(defaults, key);
-	}
-	return defaults;
 }
 
 /* Two replicas stop when either node does, so two nodes get one. */
@@ -61,7 +53,7 @@ static void cluster_read(struct station_job *job, unsigned item, json_t *answer)
 	job->cluster.format_level = (unsigned)json_get_number(answer, "format.level");
 }
 
-/* The command line runs the job itself with a node of an earlier version, or for a user who lacks its subject. */
+/* The command line runs the operation itself with nats-server, or for a user who lacks its subject. */
 static void cluster_find(struct station_job *job)
 {
 	if (!job->cluster.format_level) job_call(job, 0, NULL, cluster_read, "THEBES.CLUSTER.INFO");
@@ -70,7 +62,7 @@ static void cluster_find(struct station_job *job)
 static void defaults_choose(struct station_job *job)
 {
 	const unsigned replicas = (unsigned)u64_max(job->cluster.queue_replicas, job->default_replicas);
-	json_t *defaults = queue_defaults_new(job->cluster.format_level);
+	json_t *defaults = job->cluster.format_level ? queue_defaults_new() : json_object();
 	json_field_set(defaults, "replicas", json_integer(replicas));
 	json_field_set(job->result, "settings", defaults);
 	json_field_set(job->result, "nodes", json_integer(job->cluster.node_count));
@@ -135,19 +127,17 @@ static json_t *queue_warning_of_settings(json_t *report, json_t *given, json_t *
 {
 	const bool lacks_protection = queue_lacks(report, given, "protect");
 	const bool lacks_renewal = queue_lacks(report, given, "auto_renew");
-	const unsigned level = (unsigned)json_get_number(defaults, "format_level");
 	const char *name = json_get_text(report, "queue");
 	struct buf text = { 0 };
 	if (!lacks_protection && !lacks_renewal) return NULL;
 
 	buf_printf(&text, "queue %s has no %s%s%s", name, lacks_protection ? "deletion protection" : "",
 		lacks_protection && lacks_renewal ? " and no " : "", lacks_renewal ? "lease renewal" : "");
-	if (level >= setting_find("protect")->format_level)
+	if (json_get_number(defaults, "format_level"))
 		buf_append_str(&text, ": run");
 	else
-		buf_printf(&text,
-			", because the server is not fully upgraded%s. After `thebes cluster finish-upgrade`, run",
-			level ? "" : ", or this user may not request $JS.API.THEBES.STATION.QUEUE_DEFAULTS");
+		buf_append_str(&text, ", because the server is not Thebes, or this user may not request "
+				      "$JS.API.THEBES.STATION.QUEUE_DEFAULTS. With Thebes, run");
 	buf_printf(&text, " `thebes queue set %s%s", name, lacks_protection ? " --protect" : "");
 	if (lacks_renewal) buf_printf(&text, " --auto-renew %dm", QUEUE_AUTO_RENEW_MINUTES);
 	json_t *warning = json_sprintf("%s`", buf_str(&text));

@@ -23,23 +23,14 @@ static void delayed_list(struct station_job *job, unsigned part, json_int_t from
 		"THEBES.SCHEDULE.LIST.%s", job->parts[part].stream);
 }
 
-static void delayed_cancelled(struct station_job *job, unsigned part, json_t *answer)
-{
-	(void)part;
-	if (!reply_is_error(answer, JS_SCHEDULE_NOT_FOUND) && job_check(job, answer, "delayed")) delayed_count(job, 1);
-}
-
-/* The list begins at the same place again, which confirms that the page is gone. A leader of an earlier version ignores
- * the sequences, and gets them one by one. */
+/* The list begins at the same place again, which confirms that the page is gone.
+ * If none of them could be cancelled, they are all about to fire. */
 static void delayed_page_cancelled(struct station_job *job, unsigned part, json_t *answer)
 {
 	const struct job_part *p = &job->parts[part];
 	json_t *seqs = json_object_get(p->config, "seqs");
 	const size_t count = json_array_size(seqs);
 	if (reply_is_error(answer, JS_SCHEDULE_NOT_FOUND)) {
-		for (size_t i = 0; i < count; i++)
-			job_call(job, part, part_confirm(job, part, json_pack("{s:O}", "seq", json_array_get(seqs, i))),
-				delayed_cancelled, "THEBES.SCHEDULE.CANCEL.%s", p->stream);
 		delayed_list(job, part, json_integer_value(json_array_get(seqs, count - 1)) + 1);
 	} else if (job_check(job, answer, "delayed")) {
 		delayed_count(job, json_get_number(answer, "cancelled"));

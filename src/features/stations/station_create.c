@@ -282,7 +282,7 @@ static unsigned partitions_to_pause(const struct station_job *job)
 	return has_ids && (station_grows(job) || raises_ready_count) ? partitions_before(job) : 0;
 }
 
-/* An older server lacks the request, and a user may lack the permission. That matters only for a partition with ids. */
+/* nats-server lacks the request, and a user may lack the permission. That matters only for a partition with ids. */
 static void job_ids_paused(struct station_job *job, unsigned part, json_t *answer)
 {
 	const bool is_unknown =

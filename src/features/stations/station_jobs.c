@@ -305,12 +305,6 @@ static void section_answered(struct station_job *job, unsigned item, json_t *ans
 	json_t *section = json_array_get(job->items, item);
 	const unsigned part = (unsigned)json_get_number(section, "part");
 	const bool is_gone = reply_is_error(answer, JS_CONSUMER_NOT_FOUND);
-	if (json_field_is(answer, "type", "io.nats.jetstream.api.v1.system_response") && !answer_is_outage(answer)) {
-		job_fail(job, JS_STATION_REQUEST,
-			"the leader of stream %s needs a later version of Thebes to list jobs",
-			job->parts[part].stream);
-		return;
-	}
 	if (!is_gone && !job_tolerate_outage(job, part, answer) && !job_check(job, answer, "jobs")) return;
 	section_add_answer(job, section, answer);
 	json_field_set(section, "from", json_integer(json_get_number(answer, "next")));
@@ -332,7 +326,7 @@ static void contents_call(struct station_job *job, unsigned item)
 		json_get_text(json_array_get(rows, 0), "stream"));
 }
 
-/* The list is valid without them: a writer may list delayed jobs, and a leader of an earlier version has none. */
+/* The list is valid without them: a writer may list delayed jobs. */
 static void contents_answered(struct station_job *job, unsigned item, json_t *answer)
 {
 	json_t *rows = json_array_get(job->items, item), *contents = json_object_get(answer, "jobs");

@@ -88,7 +88,7 @@ static bool policy_has_room_for(const struct dead_letters_policy *policy, uint64
 	return count <= policy->max_count && bytes <= policy->max_bytes;
 }
 
-/* `letters` is the answer to DLS.INFO. That of version 0.5 lacks `usage`, so the worst is assumed. */
+/* `letters` is the answer to DLS.INFO. */
 static bool letter_change_discards(const struct letter_change *c, json_t *letters)
 {
 	const uint64_t local_count = json_get_count(letters, "usage.local_count");
@@ -101,9 +101,7 @@ static bool letter_change_discards(const struct letter_change *c, json_t *letter
 
 	/* Held messages become dead letters when `hold` ends, and push the oldest ones out. They are taken to have the
 	 * average size. With dead letters off, they end without one. */
-	const bool is_full = c->before.holds && !policy_has_room_for(&c->before, count + 1, bytes + 1);
-	const uint64_t unknown_held = is_full ? UINT32_MAX : 0;
-	const uint64_t held = json_get_field(letters, "usage") ? json_get_count(letters, "usage.held") : unknown_held;
+	const uint64_t held = json_get_count(letters, "usage.held");
 	if (c->switches_off && held > 0) return true;
 	if (!c->lowers_room) return false;
 
@@ -116,8 +114,7 @@ static bool letter_change_discards(const struct letter_change *c, json_t *letter
 static json_int_t letter_change_count(const struct letter_change *c, json_t *letters)
 {
 	const uint64_t count = json_get_count(letters, "count");
-	const bool has_others = !json_get_field(letters, "usage") || json_get_count(letters, "usage.held") ||
-				json_get_count(letters, "usage.local_count");
+	const bool has_others = json_get_count(letters, "usage.held") || json_get_count(letters, "usage.local_count");
 	const bool is_by_number = !c->lowers_age && json_get_count(letters, "bytes") <= c->after.max_bytes;
 	return is_by_number && !has_others && count > c->after.max_count ? (json_int_t)(count - c->after.max_count)
 									 : LOSS_UNKNOWN;

@@ -56,7 +56,7 @@ void job_end_preview(struct station_job *job)
 		(void)json_object_del(job->result, "loss");
 }
 
-/* Other streams get no confirmation, because servers of earlier versions refuse a body in a deletion. */
+/* Other streams get no confirmation, because nats-server refuses a body in a deletion. */
 json_t *part_confirm(const struct station_job *job, unsigned part, json_t *body)
 {
 	const struct job_part *p = &job->parts[part];

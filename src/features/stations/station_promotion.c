@@ -20,7 +20,7 @@ void promotion_refuse(struct station_job *job)
 		json_get_text(job->result, "station"));
 }
 
-/* A server of an earlier version does not report the age. */
+/* nats-server does not report the age. */
 static bool mirror_is_confirmed(const struct job_part *p)
 {
 	long long age_ns = json_get_number(p->info, "mirror.lag_age");

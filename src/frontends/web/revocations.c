@@ -88,11 +88,7 @@ static void revocations_on_object(struct object_watch *watch, const struct objec
 		revocations_add(CONTAINER_OF(watch, struct web, revocations.watch), &id, after != NULL);
 }
 
-static bool revocations_can_be_stored(const struct web *w)
-{
-	const struct log *log = w->parts.monitor->store.log;
-	return log && log_identity(log)->format_level >= REVOKED_TOKENS_FORMAT_LEVEL;
-}
+static bool revocations_can_be_stored(const struct web *w) { return w->parts.monitor->store.log != NULL; }
 
 /* The wait is bounded, because operators need the console most when the cluster has no majority. */
 bool revocations_are_known(struct web *w)

@@ -9,7 +9,7 @@
 
 enum { AT_KIND, AT_HOW, AT_FLAGS, AT_EXPIRY, AT_RANDOM = AT_EXPIRY + 8, AT_USER = AT_RANDOM + 8, MAC_BYTES = 32 };
 
-/* Earlier versions read no further field. So the tag of a key takes a part of the random number, behind this pattern. */
+/* A token has no field for it, so the tag of a key takes a part of the random number, behind this pattern. */
 enum { HAS_KEY_TAG = 0x6b6579, PATTERN_SHIFT = 40, KEY_TAG_SHIFT = PATTERN_SHIFT - OIDC_KEY_TAG_BITS };
 
 static uint64_t token_random_field(const struct token *t)

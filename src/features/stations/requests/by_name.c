@@ -68,8 +68,8 @@ static const struct named_request *named_request_find(const struct api_row *row)
 	return NULL;
 }
 
-/* The server and the command line ask for the name to learn whether a stream has it too. Command lines of earlier versions
- * would take any answer for such a stream, and refuse the name as ambiguous. */
+/* The server and the command line ask for the name to learn whether a stream has it too. They would take any answer for
+ * such a stream, and refuse the name as ambiguous. */
 static bool sender_knows_partitions(struct slice reply, struct sink *from)
 {
 	return slice_has_prefix(reply, SLICE(LOCAL_INBOX_PREFIX)) ||

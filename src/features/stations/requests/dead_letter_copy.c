@@ -73,8 +73,7 @@ static void copying_done(struct local_call *q, enum err result, const struct loc
 	c->letter.copy.seq = puback_seq(buf_slice(&c->puback));
 	if (c->letter.copy.seq) api_change_record(r, SLICE_NULL, false);
 	r->stream_req = (struct stream_req) { .done = copying_recorded };
-	bool records = s && station_group(s) == c->source_group && c->letter.copy.seq &&
-		       !log_format_level_refusal(r->api->stations->groups->log, DEAD_COPY_LEVEL);
+	bool records = s && station_group(s) == c->source_group && c->letter.copy.seq;
 	if (records && dead_letters_propose_copy(station_stream(s), &c->letter, &r->stream_req) == OK)
 		station_mark_dirty(s);
 	else

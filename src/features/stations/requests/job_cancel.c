@@ -131,7 +131,7 @@ static void cancellation_sync(struct api_request *r, struct station *s)
 {
 	if (cancellation_of(r)->sync_count++ == CANCEL_SYNCS_MAX)
 		api_refuse(r, JS_UNAVAILABLE, NULL);
-	else if (job_may_be_removed(r, s, CANCEL_FORMAT_LEVEL))
+	else if (job_may_be_removed(r, s))
 		api_after_sync(r, s, cancellation_synced);
 }
 
@@ -185,17 +185,15 @@ static void cancellation_synced(struct stream_req *q)
 	}
 }
 
-/* A cancellation deletes a message, so an entry that denies that applies too. A leader of an earlier version would not know
- * the request. */
+/* A cancellation deletes a message, so an entry that denies that applies too. */
 bool api_rights_cancel(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
-	const char *refusal = log_format_level_refusal(q->home->api->stations->groups->log, CANCEL_FORMAT_LEVEL);
 	const struct auth_session *session = sink_origin(q->msg->from).session;
 	(void)rights;
 	if (session && auth_denies_request(session, "STREAM.MSG.DELETE", q->names, SLICE_NULL))
 		return js_error_set(e, JS_STATION_DENIED, "the user is not allowed to delete messages of %.*s",
 			SLICE_FMT(q->names));
-	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
+	return true;
 }
 
 void api_job_cancel(struct api_request *r)

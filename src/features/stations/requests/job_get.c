@@ -312,17 +312,9 @@ static void job_lookup_start(struct api_request *r, bool is_by_reader)
 void api_job_get(struct api_request *r) { job_lookup_start(r, true); }
 void api_job_status(struct api_request *r) { job_lookup_start(r, false); }
 
-/* A leader of an earlier version would not know the request. */
-bool api_rights_job_status(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
-{
-	const char *refusal = log_format_level_refusal(q->home->api->stations->groups->log, JOB_IDS_FORMAT_LEVEL);
-	(void)rights;
-	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
-}
-
 bool api_rights_job_get(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
-	if (api_rights_read(q, rights, e)) return api_rights_job_status(q, rights, e);
+	if (api_rights_read(q, rights, e)) return true;
 	return js_error_set(
 		e, JS_STATION_DENIED, "the user is not allowed to read the jobs of %.*s", SLICE_FMT(q->names));
 }

@@ -9,14 +9,6 @@
 #include "thebes/js_json.h"
 #include "thebes/station_job_ids.h"
 
-/* A leader of an earlier version would not know the request. */
-bool api_rights_pause_ids(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
-{
-	const char *refusal = log_format_level_refusal(q->home->api->stations->groups->log, JOB_IDS_FORMAT_LEVEL);
-	(void)rights;
-	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
-}
-
 static void pause_synced(struct stream_req *q)
 {
 	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);

@@ -73,13 +73,10 @@ const char *job_absence_doubt(const struct stream *s)
 	return stream_doubt(s);
 }
 
-bool job_may_be_removed(struct api_request *r, const struct station *s, unsigned format_level)
+bool job_may_be_removed(struct api_request *r, const struct station *s)
 {
 	const struct stream_config *config = stream_config(station_stream(s));
-	const char *refusal = stream_level_refusal(station_stream(s), format_level);
-	if (refusal)
-		api_refuse(r, JS_FORMAT_LEVEL, refusal);
-	else if (config->sealed)
+	if (config->sealed)
 		api_refuse(r, JS_STREAM_SEALED, NULL);
 	else if (config->deny_delete)
 		api_refuse(r, JS_STREAM_MSG_DELETE, "message delete not permitted");

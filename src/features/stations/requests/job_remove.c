@@ -45,7 +45,7 @@ static void job_removal_synced(struct stream_req *q)
 		return;
 	}
 	struct station *s = api_station(r);
-	if (!s || !job_may_be_removed(r, s, FINISHED_FORMAT_LEVEL)) return;
+	if (!s || !job_may_be_removed(r, s)) return;
 
 	struct stream *stream = station_stream(s);
 	const struct job_name *name = &CONTAINER_OF(r->extension, struct job_removal, extension)->name;
@@ -78,9 +78,4 @@ void api_job_remove(struct api_request *r)
 	}
 	struct station *s = api_station(r);
 	if (s) api_after_sync(r, s, job_removal_synced);
-}
-
-bool api_rights_job_remove(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
-{
-	return api_rights_cancel(q, rights, e) && api_rights_job_status(q, rights, e);
 }

@@ -17,7 +17,7 @@
 #include "thebes/stream/schedules.h"
 #include "thebes/stream/sources.h"
 
-enum { RETRY_FORMAT_LEVEL = 9, CONFIRM_SYNCS_MAX = 16 };
+enum { CONFIRM_SYNCS_MAX = 16 };
 #define SLICE_NS MILLIS(500)
 
 struct retry_run {
@@ -299,17 +299,15 @@ static void retry_step(struct stream_req *q)
 
 /* ---- the request ---- */
 
-/* It resends dead letters, so an entry that denies that applies too. A leader of an earlier version would not know the
- * request. */
+/* It resends dead letters, so an entry that denies that applies too. */
 bool api_rights_retry(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
-	const char *refusal = log_format_level_refusal(q->home->api->stations->groups->log, RETRY_FORMAT_LEVEL);
 	const struct auth_session *session = sink_origin(q->msg->from).session;
 	(void)rights;
 	if (session && auth_denies_request(session, "DLS.RESEND", q->names, SLICE_NULL))
 		return js_error_set(
 			e, JS_STATION_DENIED, "the user is not allowed to resend jobs of %.*s", SLICE_FMT(q->names));
-	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
+	return true;
 }
 
 /* Returns false after refusing the request. */

@@ -28,7 +28,7 @@ bool job_is_stored(const struct stream *s, uint64_t seq); /* as a message: live,
 /* Returns the reason why the lack of a job proves nothing in this stream; NULL: it does. */
 const char *job_absence_doubt(const struct stream *s);
 /* Returns false after refusing a request that removes a job. */
-must_check bool job_may_be_removed(struct api_request *r, const struct station *s, unsigned format_level);
+must_check bool job_may_be_removed(struct api_request *r, const struct station *s);
 
 /* ---- job_rows.c: the members of a job in an answer ---- */
 

@@ -99,9 +99,7 @@ void api_recurring_find(struct api_request *r, json_t *body, void (*found)(struc
 bool api_rights_recurring(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	const struct stations *stations = q->home->api->stations;
-	const char *refusal = log_format_level_refusal(stations->groups->log, RECURRING_FORMAT_LEVEL);
 	struct buf subject = { 0 };
-	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 	rights->sender.name = sink_origin(q->msg->from).user;
 	buf_printf(&subject, "%.*s.final", SLICE_FMT(q->names));
 	const bool may_write =

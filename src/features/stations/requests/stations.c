@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests about stations and groups (station_requests.h). A job runs on the node of its client, whose session its calls
- * have. They reach each leader as requests that every version knows. */
+ * have. */
 #include <stdlib.h>
 
 #include "thebes/api_answer_memory.h"
@@ -140,17 +140,8 @@ static bool account_has_room_for_run(const struct api_account *a)
 	return count < JOBS_MAX;
 }
 
-/* The requests for streams ignore batches below their format level, because clients ask for them by default. A station
- * gets them only if its user has asked. */
-static const char *batches_refusal(const struct api_request *r, json_t *body)
-{
-	json_t *config = json_get_field(body, json_get_field(body, "changes") ? "changes" : "config");
-	const bool has_batches = json_get_flag(config, "allow_atomic") || json_get_flag(config, "allow_batched");
-	return has_batches ? log_format_level_refusal(r->api->upgrade->log, PUBLISHING_FORMAT_LEVEL) : NULL;
-}
-
 /* Behind a leaf connection or an import, the session is not that of the sender. The sender's server checks for that
- * (auth_delegation.h), unless it is nats-server or an earlier version. */
+ * (auth_delegation.h), unless it is nats-server. */
 bool api_rights_station_request(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	bool is_about_letters =
@@ -197,12 +188,6 @@ void api_station_request(struct api_request *r)
 		return;
 	}
 	if (!api_body(r, NULL, 0, &body)) return;
-	const char *refusal = batches_refusal(r, body);
-	if (refusal) {
-		json_decref(body);
-		api_refuse(r, JS_FORMAT_LEVEL, refusal);
-		return;
-	}
 	long long timeout_ns = json_get_number(body, "timeout");
 	struct station_run *run = NEW(struct station_run);
 	run->extension.free = run_free;

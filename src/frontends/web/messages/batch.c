@@ -33,23 +33,11 @@ void web_batch_add(struct web_batch *b, const struct batch_item *item)
 	b->items[b->count++] = *item;
 }
 
-/* The leader may run an earlier version, which has no units above hours. */
-static bool message_delay_add(struct buf *block, struct slice name, struct slice value)
-{
-	struct buf hours = { 0 };
-	int64_t ns;
-	if (duration_parse(value, &ns) == OK) duration_print(&hours, ns);
-	const bool is_added = header_append(block, name, hours.n ? buf_slice(&hours) : value);
-	buf_deinit(&hours);
-	return is_added;
-}
-
 bool message_header_add(struct buf *block, struct slice name, struct slice value)
 {
 	for (size_t i = 0; i < value.n; i++)
 		if (value.p[i] < ' ' && value.p[i] != '\t') return false;
 	const struct slice normal = header_name_normal(name);
-	if (slice_eq(normal, SLICE(DELAY_HEADER))) return message_delay_add(block, name, value);
 	return (!slice_eq(normal, SLICE(KEY_HEADER)) || message_key_is_valid(value)) &&
 	       header_append(block, name, value);
 }

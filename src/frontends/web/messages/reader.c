@@ -188,9 +188,6 @@ static void part_scanned(struct web_call *c, json_t *answer, size_t tag)
 	} else if (lacks_leader && reader_has_other_part(r, p)) {
 		part_leave_out(r, p);
 		reader_advance(r);
-	} else if (reply_is_error(answer, JS_BAD_REQUEST)) {
-		web_fail(c, 503, "the leader of %s runs an earlier version, which cannot browse: finish the upgrade",
-			partitions_stream(&r->station, p->index));
 	} else if (!web_fail_answer(c, answer) && part_is_still_readable(r, p)) {
 		r->has_other_lack |= p->is_unavailable;
 		if (r->unevaluated_count == 0)

@@ -183,12 +183,12 @@ static void messages_are_lost_only_with_consent(void **state)
 		"'err_code':15605");
 }
 
-static void a_reset_reports_a_leader_that_cannot_do_it(void **state)
+static void a_reset_reports_that_its_request_is_denied(void **state)
 {
 	(void)state;
 	job_expect(REQUEST_GROUP_RESET, "{'station':'s','group':'g','start':{'deliver_policy':'new'}}",
 		SCRIPT(FIND_S("", ""), LOAD_G(""),
-			{ "THEBES.CONSUMER.RESET.s$1.g", ERROR(10003), "{'deliver_policy':'new'}" }),
+			{ "THEBES.CONSUMER.RESET.s$1.g", DENIED, "{'deliver_policy':'new'}" }),
 		"'failed_step':'unsupported'");
 }
 
@@ -297,7 +297,7 @@ int main(void)
 		cmocka_unit_test(only_copies_of_all_partitions_are_extended),
 		cmocka_unit_test(an_update_keeps_a_concurrent_change),
 		cmocka_unit_test(messages_are_lost_only_with_consent),
-		cmocka_unit_test(a_reset_reports_a_leader_that_cannot_do_it),
+		cmocka_unit_test(a_reset_reports_that_its_request_is_denied),
 		cmocka_unit_test(a_member_joins_a_group_that_it_may_not_change),
 		cmocka_unit_test(a_restricted_user_lists_the_streams_that_it_may_see),
 		cmocka_unit_test(an_invalid_selection_removes_no_dead_letter),

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The configuration of a consumer: parses, checks and prints its JSON. */
-#include "delivery/delivery.h"
+#include "delivery/lifecycle.h"
+#include "delivery/where.h"
 #include "scheduling/scheduling.h"
 
 #include <jansson.h>

@@ -1,23 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One consumer: creates and frees it, sets its configuration, and marks it for later work. */
 #include "delivery/delivery.h"
+#include "delivery/lifecycle.h"
+#include "delivery/where.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
 #include "state/parts.h"
-#include "state/state.h"
+#include "status/status.h"
 
 void consumer_random_name(struct io *io, char *name, size_t size)
 {
 	static const char digits[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 	for (size_t i = 0; i + 1 < size; i++) name[i] = digits[io_random_u64(io) % 62];
 	name[size - 1] = '\0';
-}
-
-/* Each watch and each ordered consumer takes an id, so a busy stream may use up all of them. They begin again then. */
-uint32_t consumers_new_id(struct consumers *consumers)
-{
-	while (consumers->id_next == 0 || consumer_by_id(consumers, consumers->id_next)) consumers->id_next++;
-	return consumers->id_next++;
 }
 
 struct consumer *consumer_make(struct consumers *consumers, uint32_t id)
@@ -132,12 +127,6 @@ void consumer_free(struct consumer *c)
 	buf_deinit(&c->ack_prefix);
 	buf_deinit(&c->log.late_acks);
 	mem_free(c);
-}
-
-void consumer_mark_changed(struct consumer *c)
-{
-	c->capture.dirty = true;
-	c->capture.captured = false;
 }
 
 /* Visits the consumer at the end of the turn if requests wait: there may be a new message, or capacity for more

@@ -18,6 +18,9 @@ enum ack_policy { ACK_NONE, ACK_ALL, ACK_EXPLICIT, ACK_FLOW_CONTROL /* like ACK_
 enum priority_policy { PRIORITY_NONE, PRIORITY_OVERFLOW, PRIORITY_PINNED, PRIORITY_ORDERED };
 
 #define COVERAGE_KEY "thebes_coverage" /* in a stored configuration, and in a backup */
+#define LOCAL_KEY "thebes_local"       /* the same */
+#define OWNED_COPY_ANNOTATION "copied" /* replaces the annotation, which has meaning only in its own region */
+enum { COVERAGE_BYTES_MAX = 16 * 1024 };
 
 struct consumer_config {
 	char *name, *durable, *description, *sample_freq, *metadata; /* owned, NULL when absent */
@@ -82,6 +85,15 @@ bool consumer_config_equal(const struct consumer_config *a, const struct consume
 void consumer_config_print(struct buf *b, const struct consumer_config *c);
 /* Returns the configuration with no more replicas than the stream has now. Its pointers are borrowed. */
 struct consumer_config consumer_config_in_effect(const struct consumer *c);
+
+static inline bool consumer_serves_source(const struct consumer_config *c) { return c->direct || c->sourcing; }
+
+/* Returns true for the consumers that a region copies. Readers create the others again. */
+static inline bool consumer_config_is_copied(const struct consumer_config *c)
+{
+	if (c->is_local) return false;
+	return consumer_serves_source(c) ? c->sourcing && c->durable : c->durable || c->ack_policy != ACK_NONE;
+}
 
 /* config_priority.c */
 extern const struct js_field_ops priority_groups_ops;

@@ -1,21 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* consumer_internal — the life cycle and the configuration of consumers, by file. Each of the folders state, delivery,
- * scheduling and retention declares its functions in a header of its name. */
+/* consumer_internal — the files at the module's root, which coordinate its folders: the life cycle and the configuration
+ * of consumers, their leadership, and the applying of records. Each of the folders state, delivery, scheduling, retention
+ * and status declares its interface in a header of its name. */
 #ifndef THEBES_CONSUMER_INTERNAL_H
 #define THEBES_CONSUMER_INTERNAL_H
 
 #include "scheduling/lanes.h"
 #include "thebes/consumer_pull.h"
 #include "thebes/wire.h"
-
-static inline bool consumer_serves_source(const struct consumer_config *c) { return c->direct || c->sourcing; }
-
-/* Returns true for the consumers that a region copies. Readers create the others again. */
-static inline bool consumer_config_is_copied(const struct consumer_config *c)
-{
-	if (c->is_local) return false;
-	return consumer_serves_source(c) ? c->sourcing && c->durable : c->durable || c->ack_policy != ACK_NONE;
-}
 
 /* sourcing.c */
 /* Completes the request of a server for a mirror or source, whose names are checked. */
@@ -24,7 +16,6 @@ void sourcing_config_adapt(struct consumer_config *c, const struct consumers *co
 must_check bool flow_acks_config_check(struct consumer_config *c, struct js_error *e);
 
 /* local.c */
-#define LOCAL_KEY "thebes_local" /* in the stored configuration */
 #define CONSUMER_FROZEN_STATUS "409 Consumer is read-only in this region"
 /* Decides whether the requested consumer is local, and whether a frozen stream takes it. `old` may be NULL. */
 must_check bool local_config_adapt(struct consumer_config *config, const struct consumers *consumers,
@@ -42,7 +33,6 @@ void local_on_created(struct consumer *c /* may be NULL */, uint64_t index);
 void locals_vacate(void *arg, struct slice name);
 
 /* owned.c */
-#define OWNED_COPY_ANNOTATION "copied" /* replaces the annotation, which has meaning only in its own region */
 bool owned_refuses(const struct consumer *c, struct js_error *e); /* for a pump's, or a frozen one; NULL allowed */
 void owned_config_adapt(struct consumer_config *c, const struct consumers *consumers, struct slice annotation);
 
@@ -58,12 +48,6 @@ static inline bool consumer_is_frozen(const struct consumer *c)
 /* consumers.c */
 /* Publishes an advisory about a consumer. event: CREATED or DELETED. */
 void consumers_advise_action(struct consumers *consumers, const char *event, const char *action, struct slice name);
-struct consumer *consumer_by_id(const struct consumers *consumers, uint32_t id);
-bool consumer_matches(const struct consumer *c, struct slice subject);
-/* Returns true if the consumer delivers this message, now or later. */
-bool consumer_will_deliver(const struct consumer *c, uint64_t seq, struct slice subject);
-/* Below this sequence only the messages in `last_per_subject` are delivered. 0: all that match. */
-uint64_t consumer_first_new_seq(const struct consumer *c);
 void consumer_mark_dirty(struct consumer *c); /* consumers_turn_end visits it */
 void consumer_wake(struct consumer *c);       /* requests consumers_turn_end */
 void consumer_expire(struct consumer *c);     /* deletes a consumer that was inactive for too long */
@@ -79,10 +63,7 @@ bool consumers_are_changing_subjects(const struct consumers *consumers); /* such
 bool consumers_defer_delete(struct consumers *consumers, struct slice name, struct consumer_req *r);
 
 /* consumer.c */
-/* Marks the consumer for the next capture of the state store. */
-void consumer_mark_changed(struct consumer *c);
 void consumer_mark_if_waiting(struct consumer *c);
-uint32_t consumers_new_id(struct consumers *consumers);
 /* Creates a consumer without configuration and name. Call consumer_set_config next. */
 struct consumer *consumer_make(struct consumers *consumers, uint32_t id);
 void consumer_free(struct consumer *c);
@@ -91,6 +72,40 @@ void consumer_random_name(struct io *io, char *name, size_t size);
 /* Takes over `taken` and leaves it empty. */
 void consumer_set_config(struct consumer *c, struct consumer_config *taken);
 uint64_t consumer_config_memory_bytes(const struct consumer_config *config); /* an estimate, with its consumer */
+
+/* stream_events.c */
+extern const struct stream_consumer_ops consumer_stream_ops;
+
+/* apply.c: applies a record of the stream's group. For struct stream_consumer_ops. */
+void consumers_apply(void *arg, uint64_t index, int64_t time_ns, struct slice body);
+
+/* restore.c: a value of the state store, and the records RESTORE, PARTS and NEW_HEAD */
+void consumers_restore(struct consumers *consumers, struct slice key, struct slice value);
+void consumer_apply_restore(struct consumers *consumers, uint32_t id, struct slice record);
+void consumer_apply_parts(struct consumer *c, struct slice record);
+void consumer_apply_head(struct consumer *c, struct slice record);
+
+/* leadership.c: begins or ends leadership. At its end, state that no record contains is discarded, and requests are dropped
+ * without an answer. */
+void consumer_lead(struct consumer *c, bool leading);
+/* On the leader: returns false in a region's copy. After its promotion, begins as a new leader does. */
+bool consumer_is_serving(struct consumer *c);
+
+/* trash.c: has the effect of pending_free for all pending messages, in a constant time. */
+void consumer_discard_pending(struct consumer *c);
+
+/* gap.c */
+void consumers_gap(void *arg, bool is_first);
+void consumers_gap_inspect(
+	void *arg, struct slice body, void (*removed)(void *removed_arg, uint64_t seq), void *removed_arg);
+/* Returns true if a lost record may contain the delivery of the message, so that it is delivered again. */
+bool gap_keeps(const struct consumer *c, uint64_t seq);
+void consumers_gap_range(void *arg, uint64_t *first, uint64_t *last);
+void consumers_gap_end(void *arg);
+/* Call it before a record is applied, while an operator accepts the loss of records before it. */
+void consumers_gap_record(struct consumers *consumers, struct slice body);
+void gaps_init(struct consumers *consumers);
+void gaps_deinit(struct consumers *consumers);
 
 /* settings.c. `key` is that of a row of group_settings.def. */
 struct json_t *consumer_setting_new(const struct consumer_config *c, const char *key); /* NULL: it is absent */

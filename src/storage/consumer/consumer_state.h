@@ -75,7 +75,7 @@ struct pending {
 	enum pending_queue queue;  /* that has link_by_due */
 	enum pending_phase phase;
 	bool changed;              /* delivered or delayed since the last applied record */
-	bool is_first_run;         /* job_state.c: as it is counted */
+	bool is_first_run;         /* pending_recount: as it is counted */
 	struct record_place place; /* leader: of its message at the last delivery, for the read of the next one */
 	uint32_t bytes;
 	uint16_t subject_n;
@@ -84,7 +84,7 @@ struct pending {
 	bool completes : 1;           /* with `acking`: the job gets that record */
 	uint8_t *subject;             /* owned; only where an ack removes the message from the stream */
 	struct delivery_trace *trace; /* owned; may be NULL */
-	enum job_state state;         /* job_state.c: as it is counted */
+	enum job_state state;         /* pending_recount: as it is counted */
 	/* job_problems.c */
 	uint32_t excused_count;      /* `count` at the last nak with a delay */
 	struct list link_by_silence; /* leader */

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* All consumers of a stream: finds and deletes them, and visits them at the end of a turn. */
 #include "delivery/delivery.h"
+#include "delivery/lifecycle.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
-#include "state/state.h"
+#include "state/records.h"
 
 #include "thebes/consumer_ordered.h"
 #include "thebes/consumer_owned.h"
@@ -95,34 +96,7 @@ void consumers_free(struct consumers *consumers)
 	mem_free(consumers);
 }
 
-struct consumer *consumers_find(const struct consumers *consumers, struct slice name)
-{
-	return map_get(&consumers->by_name, name);
-}
 struct slice consumer_name(const struct consumer *c) { return c->name; }
-
-struct consumer *consumer_by_id(const struct consumers *consumers, uint32_t id)
-{
-	return map_get(&consumers->by_number, slice_of(&id, sizeof id));
-}
-
-bool consumer_matches(const struct consumer *c, struct slice subject)
-{
-	for (size_t i = 0; i < c->config.filter_count; i++)
-		if (subject_match(c->filters[i], subject)) return true;
-	return c->config.filter_count == 0;
-}
-
-uint64_t consumer_first_new_seq(const struct consumer *c)
-{
-	return c->config.deliver_policy == DELIVER_LAST_PER_SUBJECT ? c->applied.last_per_subject_bound : 0;
-}
-
-bool consumer_will_deliver(const struct consumer *c, uint64_t seq, struct slice subject)
-{
-	return seq < consumer_first_new_seq(c) ? seq_set_has(&c->applied.last_per_subject, seq)
-					       : consumer_matches(c, subject);
-}
 
 static int by_name(const void *a, const void *b)
 {
@@ -300,19 +274,6 @@ static void print_position(struct buf *b, const char *key, uint64_t cseq, uint64
 	json_put_u64(b, "stream_seq", sseq);
 	if (last_ns) json_put_time(b, "last_active", last_ns);
 	json_end_object(b);
-}
-
-/* Deliveries are logged later than they are sent, so the logged floor may be too low. Everything below the first
- * pending message is finished. */
-void consumer_ack_floor(const struct consumer *c, uint64_t *cseq, uint64_t *sseq)
-{
-	*cseq = c->leader.sent_cseq;
-	*sseq = c->leader.sent_sseq;
-	if (list_is_empty(&c->pending.by_seq)) return;
-	const struct pending *first = CONTAINER_OF(c->pending.by_seq.next, struct pending, link_by_seq);
-	*cseq = u64_max(
-		c->applied.floor_cseq, first->cseq - u64_min(first->cseq, 1)); /* a skipped message may have 0 */
-	*sseq = u64_max(c->applied.floor_sseq, u64_min(first->sseq - 1, c->leader.sent_sseq));
 }
 
 static void print_floor(struct buf *b, const struct consumer *c)

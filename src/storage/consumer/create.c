@@ -2,10 +2,11 @@
 /* Requests to create, update or reset a consumer: checks the configuration, finds the first sequence to
  * deliver, and proposes the record. */
 #include "delivery/delivery.h"
+#include "delivery/lifecycle.h"
+#include "retention/queue_groups.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
-#include "state/state.h"
-#include "retention/queue_groups.h"
+#include "state/records.h"
 
 #include <jansson.h>
 

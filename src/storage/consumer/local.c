@@ -2,10 +2,9 @@
 /* Local groups. Every replica counts their missed messages, and renames them, while it applies records. */
 #include "thebes/consumer_local.h"
 
-#include "delivery/delivery.h"
+#include "delivery/lifecycle.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
-#include "state/state.h"
 #include "thebes/js_reply.h"
 #include "thebes/stream/frozen.h"
 

@@ -3,9 +3,10 @@
 #include "thebes/consumer_owned.h"
 
 #include "delivery/delivery.h"
+#include "delivery/lifecycle.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
-#include "state/state.h"
+#include "state/records.h"
 
 #define OWNED_ACK_WAIT_NS ((int64_t)SECONDS(3600)) /* the pump asks for redeliveries itself */
 
@@ -58,8 +59,7 @@ void consumer_claim(struct consumer *c, const struct sink *from)
 {
 	ASSERT(c->config.annotation);
 	c->leader.claimed_by = from;
-	while (!list_is_empty(&c->leader.waiting))
-		request_free(CONTAINER_OF(c->leader.waiting.next, struct request, link_by_turn));
+	consumer_drop_requests(c);
 }
 
 void consumer_end_owned(struct consumer *c, uint64_t seq, struct slice refusal)

@@ -2,9 +2,14 @@
 /* The consumers through which a mirror or source, here or in a nats-server, reads a stream. It always asks for
  * the same name. Where messages stay without acks it gets a new ephemeral consumer each time; in a work queue or an interest
  * stream it gets one durable consumer, whose messages it acknowledges with its answers to flow control. */
-#include "consumer_internal.h"
+#include "delivery/delivery.h"
+
+#include "thebes/consumer_copy.h"
+#include "thebes/consumer_owned.h"
+#include "thebes/stream/sources.h"
 
 #define FLOW_ACKS_HEARTBEAT_NS ((int64_t)SECONDS(1))
+#define NEW_CONSUMER_NS ((int64_t)SECONDS(3)) /* its mirror subscribes, and reaches the catalogue of this node */
 enum { SUFFIX_BYTES = 8, NAME_BYTES_MAX = 255 };
 
 void sourcing_config_adapt(struct consumer_config *c, const struct consumers *consumers)
@@ -37,4 +42,21 @@ bool flow_acks_config_check(struct consumer_config *c, struct js_error *e)
 	if (c->max_ack_pending < 0) return js_error_set(e, JS_FLOW_ACKS_PENDING, NULL);
 	if (c->ack_wait_ns || c->backoff_count) return js_error_set(e, JS_FLOW_ACKS_WAIT, NULL);
 	return c->max_deliver <= 0 || js_error_set(e, JS_FLOW_ACKS_MAX_DELIVER, NULL);
+}
+
+struct source_consumers consumers_review_sources(struct consumers *consumers, bool removes_unused)
+{
+	struct source_consumers found = { 0 };
+	LIST_EACH (node, &consumers->by_id) {
+		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		if (!c->config.sourcing || c->leader.deleting) continue;
+		bool is_local =
+			slice_has_prefix(slice_of_str(c->config.deliver_subject), SLICE(SOURCE_LOCAL_INBOX "."));
+		bool is_counted = is_local && c->config.durable, is_unused = is_counted && !consumer_push_is_bound(c);
+		bool is_old = io_wall_ns(consumers->io) - c->created_ns > NEW_CONSUMER_NS;
+		found.used += is_counted && !is_unused;
+		found.unused += is_unused;
+		if (!c->config.durable || (removes_unused && is_unused && is_old)) consumer_propose_removal(c);
+	}
+	return found;
 }

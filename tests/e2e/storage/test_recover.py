@@ -11,7 +11,7 @@ from test_doubt import ask, flip, run
 
 pytestmark = [pytest.mark.costly, pytest.mark.jetstream, pytest.mark.thebes]
 
-STATE, ACKS_AT = 4, 32  # of a consumer's record: its kind, and the offset of the acknowledged sequences (src/storage/consumer/state/state.c)
+STATE, ACKS_AT = 4, 32  # of a consumer's record: its kind, and the offset of the acknowledged sequences (src/storage/consumer/state/records.c)
 
 
 def flip_ack(server, seq):

@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Acks: the answers of clients to deliveries. They change pending messages at once. state_log.c stores these changes,
  * and double_ack.c confirms them. */
+#include "delivery/acks.h"
 #include "delivery/delivery.h"
+#include "delivery/lifecycle.h"
+#include "delivery/requests.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
-#include "state/state.h"
-#include "delivery/deliver.h"
+#include "status/status.h"
 #include "thebes/advisory.h"
 #include "thebes/lease_header.h"
 #include "thebes/nak_reason.h"

@@ -4,8 +4,8 @@
  * read first, and the ack waits. The record of a finished job needs the id from the same read.
  *
  *   consumer_end_pending ─> awaiting_meta ─read─> pending_set_msg_meta ─> unlogged ─> record */
-#include "delivery/delivery.h"
-#include "state/state.h"
+#include "delivery/acks.h"
+#include "delivery/lifecycle.h"
 
 enum { META_READ_BYTES = 64 * 1024, LOOKUP_RETRY_MS = 1000 };
 

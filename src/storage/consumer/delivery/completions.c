@@ -2,11 +2,10 @@
 /* The consumers' part of finished jobs (thebes/stream/finished.h). A pending message collects its record: the id at the
  * delivery or by ack_lookup.c, the result at the ack. It keeps both until the ack is applied, so that a refused proposal
  * is repeated with them. */
-#include "delivery/delivery.h"
-#include "retention/queue_groups.h"
-#include "retention/retention.h"
-#include "state/state.h"
+#include "delivery/acks.h"
+#include "delivery/lifecycle.h"
 
+#include "thebes/consumer_queue.h"
 #include "thebes/own_headers.h"
 #include "thebes/stream/reserve.h"
 
@@ -35,11 +34,6 @@ bool consumer_records_outcomes(const struct consumer *c)
 }
 
 /* ---- collecting ---- */
-
-size_t pending_completion_bytes(const struct pending *p)
-{
-	return p->completion ? sizeof *p->completion + p->completion->id_n + p->completion->result_n : 0;
-}
 
 static struct finished_job pending_finished_job(const struct pending *p)
 {

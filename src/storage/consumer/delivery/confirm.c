@@ -10,6 +10,7 @@
  * A request with no_wait must not miss a message that was acknowledged early. So it gets the available messages, and
  * waits for that one before it ends, also on a single node. */
 #include "delivery/delivery.h"
+#include "delivery/requests.h"
 #include "scheduling/scheduling.h"
 
 bool consumer_needs_confirmation(const struct consumer *c)

@@ -3,12 +3,13 @@
  * redelivery, then resent dead letters, then new messages. With priorities, that order holds within a level, and
  * retry_turns.c limits the share of redeliveries. When no message can be sent, the reason decides which
  * requests end. */
-#include "delivery/delivery.h"
-#include "retention/retention.h"
-#include "scheduling/scheduling.h"
-#include "state/state.h"
 #include "delivery/deliver.h"
+#include "delivery/delivery.h"
+#include "delivery/lifecycle.h"
+#include "delivery/requests.h"
+#include "retention/retention.h"
 #include "scheduling/keys.h"
+#include "scheduling/scheduling.h"
 
 enum delivery_stop {
 	STOP_OUT_OF_WORK, /* it continues in the next turn */

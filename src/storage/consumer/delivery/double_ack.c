@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A double ack is confirmed when its record is applied. While that record cannot be built, because the message is being
  * read (ack_lookup.c) or the log has just refused another one (state_log.c), the answer waits in `answers`. */
+#include "delivery/acks.h"
 #include "delivery/delivery.h"
-#include "retention/retention.h"
-#include "state/state.h"
+#include "delivery/lifecycle.h"
 
 #include "thebes/consumer_message.h"
 #include "thebes/lease_header.h"

@@ -8,10 +8,10 @@
  * - Workers cannot report progress without a leader, so each leader begins with a full lease for every running job.
  *
  * Consumers of plain streams behave as in nats-server, unless they have retry delays or keys. */
+#include "delivery/acks.h"
 #include "delivery/delivery.h"
-#include "retention/queue_groups.h"
+#include "delivery/lifecycle.h"
 #include "scheduling/scheduling.h"
-#include "state/state.h"
 
 #include "thebes/json.h"
 #include "thebes/lease_header.h"

@@ -4,7 +4,9 @@
  *
  *   reached the end ─> complete ─stored─> seqs ─delivered─> …
  *                        └─ NEW_MSGS_MAX are known, and one more is stored ─> search from that one on */
+#include "delivery/deliver.h"
 #include "delivery/delivery.h"
+#include "delivery/lifecycle.h"
 
 enum { NEAR_SEQS = 32 }; /* reads messages at most so far apart together, which passes those between them */
 

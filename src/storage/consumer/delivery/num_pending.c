@@ -5,7 +5,9 @@
  *
  *   total = last_per_subject (besides) + read in the first block (found) + by the index (counter.n)
  *   num_pending = total - messages that were taken ahead of the position, or taken or removed since the count began */
+#include "delivery/deliver.h"
 #include "delivery/delivery.h"
+#include "delivery/lifecycle.h"
 #include "retention/retention.h"
 
 enum { COUNT_MSGS = 256, COUNT_BYTES = 256 * 1024 };

@@ -2,7 +2,8 @@
 /* Paused consumers: no message is delivered until pause_until, and heartbeats continue. The time is part of
  * the configuration, but only PAUSE records change it after the creation, so that an update does not end a pause. */
 #include "delivery/delivery.h"
-#include "state/state.h"
+#include "delivery/lifecycle.h"
+#include "state/records.h"
 
 #include "thebes/advisory.h"
 

@@ -9,6 +9,8 @@
  * A pin is state of the leader: after a restart or a change of leader, the next request gets a new one, as in
  * nats-server. */
 #include "delivery/delivery.h"
+#include "delivery/lifecycle.h"
+#include "delivery/requests.h"
 
 #include "thebes/advisory.h"
 

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Pull requests: checks them, queues them for delivery, and ends them with a status. Deletes
  * a consumer that has been inactive for too long. */
+#include "delivery/deliver.h"
 #include "delivery/delivery.h"
+#include "delivery/lifecycle.h"
+#include "delivery/requests.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
 
@@ -154,6 +157,33 @@ static void requests_end_for_repeat(struct consumer *c, bool only_by_name)
 void consumer_end_requests_for_successor(struct consumer *c)
 {
 	while (!list_is_empty(&c->leader.waiting)) requests_end_for_repeat(c, false);
+}
+
+void consumer_drop_requests(struct consumer *c)
+{
+	while (!list_is_empty(&c->leader.waiting))
+		request_free(CONTAINER_OF(c->leader.waiting.next, struct request, link_by_turn));
+}
+
+/* A stream with one replica has a second member while it moves. */
+static bool consumer_has_successor(const struct consumer *c)
+{
+	struct group_status status;
+	if (stream_config(c->set->stream)->num_replicas > 1) return true;
+	group_status(stream_group(c->set->stream), &status);
+	return status.member_count > 1;
+}
+
+/* Ends the waiting requests with a status if the stream is read-only from now on, or if another replica can serve
+ * them. Else drops them. */
+void consumer_end_requests_without_leader(struct consumer *c)
+{
+	char status[512];
+	const char *doubt = c->leader.waiting_count ? stream_doubt(c->set->stream) : NULL;
+	if (doubt) (void)snprintf(status, sizeof status, "409 %s", doubt);
+	if (doubt) consumer_end_requests(c, status);
+	if (c->leader.waiting_count && consumer_has_successor(c)) consumer_end_requests_for_successor(c);
+	consumer_drop_requests(c);
 }
 
 void consumer_end_requests_by_name(struct consumer *c)

@@ -9,7 +9,10 @@
  * when the window is full. A prompt answer doubles the window and a late one halves it, so that a slow link does not
  * queue much in front of its other traffic. Where the answers are the acks, a request is outstanding as long as a
  * message is. */
+#include "delivery/acks.h"
 #include "delivery/delivery.h"
+#include "delivery/lifecycle.h"
+#include "delivery/requests.h"
 #include "scheduling/scheduling.h"
 
 #include "thebes/auth_principal.h"

@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds and reads the messages to deliver. Those in memory are sent at once. A read from the disk ends in a later turn, and
  * the consumer delivers nothing else meanwhile. */
-#include "delivery/delivery.h"
-#include "scheduling/scheduling.h"
-#include "state/state.h"
 #include "delivery/deliver.h"
+#include "delivery/delivery.h"
 #include "scheduling/keys.h"
+#include "scheduling/scheduling.h"
 
 enum { READ_MSGS = 256, READ_MSGS_SHORT_OF_MEMORY = 16, READ_BYTES = 256 * 1024 };
 enum { NEAR_BYTES = 8 * 1024, NEAR_RETRIES_MIN = 4 };

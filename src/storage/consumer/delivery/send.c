@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Sends a message to the next waiting request that accepts it, and makes it pending. */
+#include "delivery/acks.h"
+#include "delivery/deliver.h"
 #include "delivery/delivery.h"
+#include "delivery/requests.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
-#include "state/state.h"
-#include "delivery/deliver.h"
+#include "status/status.h"
 
 #include "thebes/lease_header.h"
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The spans `deliver` and `ack` of a message with a sampled traceparent. The first lasts while the message waits for
  * the consumer, the second while a client has it. A new leader has no `ack` span for the deliveries of the old one. */
+#include "delivery/deliver.h"
 #include "delivery/delivery.h"
-#include "state/state.h"
 
 #include "thebes/tracing.h"
 

@@ -6,7 +6,8 @@
  * because the leader knows the stored time by then. */
 #include "thebes/stale_acks.h"
 
-#include "delivery/delivery.h"
+#include "delivery/acks.h"
+#include "delivery/requests.h"
 #include "thebes/stream/clock.h"
 #include "thebes/stream/epochs.h"
 

@@ -7,9 +7,10 @@
  * messages of those before it, so none may follow a refused one. The next attempt begins with all that is not applied:
  *
  *   LOG_OPEN ──a record is refused──> LOG_BACKING_OFF ──timer──> LOG_RETRY_DUE ──requeue──> LOG_OPEN */
+#include "delivery/acks.h"
 #include "delivery/delivery.h"
+#include "delivery/lifecycle.h"
 #include "retention/retention.h"
-#include "state/state.h"
 
 #include "thebes/backoff.h"
 

@@ -5,11 +5,13 @@
  * remove messages from the stream does that record also name each skipped message.
  *
  * A message for which the filter fails might have matched, so it becomes a dead letter where the group can have one. */
+#include "delivery/acks.h"
+#include "delivery/deliver.h"
 #include "delivery/delivery.h"
+#include "delivery/where.h"
+#include "retention/queue_groups.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
-#include "state/state.h"
-#include "retention/queue_groups.h"
 
 #include "thebes/consumer_filter.h"
 #include "thebes/json.h"
@@ -87,7 +89,8 @@ bool condition_bind(const struct consumers *consumers, const struct expr *condit
 	       !(expr_needs(condition) & EXPR_NEEDS_FIELDS);
 }
 
-bool where_bind(struct consumer *c)
+/* Prepares the filter for the current callback. Returns false while it cannot read the fields of messages. */
+static bool where_bind(struct consumer *c)
 {
 	struct where *w = &c->where;
 	w->awaits_schema = w->condition && !condition_bind(c->set, w->condition, w->input);

@@ -19,15 +19,15 @@
  * The records that create and update a group look the same in every version, and old ones are replayed. So `aliased` has
  * no bound at first. It gets one when this replica leads or applies a COVERED record, which no earlier version has
  * written. A bound that is too high can only make a finished job look unfinished, too. */
-#include "delivery/delivery.h"
+#include "delivery/where.h"
 #include "retention/queue_groups.h"
 #include "retention/retention.h"
-#include "state/state.h"
+#include "state/records.h"
 
 #include "thebes/expr.h"
 #include "thebes/json.h"
 
-enum { EARLIER_FILTERS_MAX = 16, COVERAGE_BYTES_MAX = 16 * 1024 };
+enum { EARLIER_FILTERS_MAX = 16 };
 #define ALIASED_UNBOUNDED ((uint64_t)INT64_MAX)
 
 struct coverage {
@@ -120,18 +120,6 @@ void coverage_begin(struct consumer *c)
 	coverage_set_number(fields, "aliased", ALIASED_UNBOUNDED);
 	coverage_store(c, fields);
 	json_decref(fields);
-}
-
-void consumer_backup_set_coverage(struct consumer_backup *b, struct slice coverage)
-{
-	struct buf text = { 0 };
-	if (coverage.n == 0 || coverage.n > COVERAGE_BYTES_MAX) return;
-	buf_append(&text, b->config, strlen(b->config) - 1); /* without the closing brace */
-	json_put_text(&text, COVERAGE_KEY, coverage);
-	json_end_object(&text);
-	mem_free(b->config);
-	b->config = mem_strdup(buf_str(&text));
-	buf_deinit(&text);
 }
 
 /* ---- changes ---- */

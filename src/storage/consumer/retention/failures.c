@@ -10,38 +10,13 @@
 #include "delivery/delivery.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
-#include "state/state.h"
-#include "thebes/base/error_text.h"
+#include "state/records.h"
 #include "thebes/consumer_message.h"
+#include "thebes/stream/finished.h"
 
 #include <stdlib.h>
 
-const struct dead_letter *consumer_dead_letter(const struct consumer *c, uint64_t sseq)
-{
-	return c->set->dead_letters ? dead_letters_find(c->set->dead_letters, c->name, sseq) : NULL;
-}
-
-bool consumer_is_resent(const struct consumer *c, uint64_t sseq)
-{
-	const struct dead_letter *l = consumer_dead_letter(c, sseq);
-	return l && l->resent_ns;
-}
-
 /* ---- failures ---- */
-
-void pending_set_reason(struct pending *p, struct slice reason, size_t bytes_max)
-{
-	struct buf kept = { 0 };
-	ASSERT(bytes_max <= DEAD_REASON_BYTES_MAX);
-	error_text_fit(&kept, reason, bytes_max);
-	consumer_resize_rows(p->consumer, p->reason_n, kept.n);
-	mem_free(p->reason);
-	p->reason = kept.n ? mem_dup(kept.p, kept.n) : NULL;
-	consumer_release(p->consumer, p->reason_n);
-	p->reason_n = (uint16_t)kept.n;
-	buf_deinit(&kept);
-	consumer_charge(p->consumer, p->reason_n);
-}
 
 bool pending_fail(struct pending *p, enum dead_cause cause, struct slice reason)
 {

@@ -10,9 +10,9 @@
  *   DELETE, UPDATE ─> interest_version++ ─> sweep ─> stream_sweep_without_interest ─OK─> SWEPT ─applied─> interest_swept
  *                                            ^──── SWEEP_RETRY_MS ────┴── failed ────────────────┘ */
 #include "retention/retention.h"
-#include "state/state.h"
+#include "state/records.h"
 
-enum { SWEEP_RETRY_MS = 1000, INTEREST_BYTES_MIN = 16, INTEREST_BYTES = 24 };
+enum { SWEEP_RETRY_MS = 1000 };
 
 static void sweep_fire(struct io_timer *t) { consumers_sweep(CONTAINER_OF(t, struct consumers, sweep_timer)); }
 
@@ -94,29 +94,4 @@ void consumers_apply_swept(struct consumers *consumers, struct slice body)
 		u64_max(consumers->interest_swept, u64_min(le64_get(body.p), consumers->interest_version));
 	consumers->interest_dirty = true;
 	consumers->interest_captured = false;
-}
-
-void interest_capture(struct consumers *consumers, struct state_batch *batch, struct slice key, bool all)
-{
-	struct buf b = { 0 };
-	if (!consumers->interest_dirty && !(all && consumers->interest_version)) return;
-	buf_append_le64(&b, consumers->interest_version);
-	buf_append_le64(&b, consumers->interest_swept);
-	buf_append_le64(&b, consumers->only_finished);
-	state_batch_put(batch, key, buf_slice(&b));
-	buf_deinit(&b);
-	consumers->interest_captured = true;
-}
-
-void interest_checkpointed(struct consumers *consumers)
-{
-	if (consumers->interest_captured) consumers->interest_dirty = consumers->interest_captured = false;
-}
-
-void interest_restore(struct consumers *consumers, struct slice v)
-{
-	if (v.n < INTEREST_BYTES_MIN) return;
-	consumers->interest_version = le64_get(v.p);
-	consumers->interest_swept = le64_get(v.p + 8);
-	consumers->only_finished = v.n >= INTEREST_BYTES && le64_get(v.p + 16) != 0;
 }

@@ -7,7 +7,6 @@
 #include "delivery/delivery.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
-#include "state/state.h"
 
 enum { PARKED_MAX = 1000 }; /* from so many on, a consumer delivers no new messages */
 
@@ -22,25 +21,6 @@ bool pending_lacks_room(const struct pending *p)
 {
 	const struct consumer *c = p->consumer;
 	return consumer_lacks_room(c) && !consumer_dead_letter(c, p->sseq);
-}
-
-void pending_take_room(struct pending *p)
-{
-	struct consumer *c = p->consumer;
-	if (p->takes_room || c->config.is_local || consumer_dead_letter(c, p->sseq)) return;
-	p->takes_room = true;
-	c->pending.failing_count++;
-	c->set->failing_count++;
-}
-
-void pending_release_room(struct pending *p)
-{
-	struct consumer *c = p->consumer;
-	if (!p->takes_room) return;
-	ASSERT(c->pending.failing_count > 0 && c->set->failing_count >= c->pending.failing_count);
-	p->takes_room = false;
-	c->pending.failing_count--;
-	c->set->failing_count--;
 }
 
 void pending_park(struct pending *p)

@@ -11,19 +11,12 @@
  * are no groups. Applying an ack does not know that difference, and must stay the same in every version. So the leader
  * decides: unless it is sure of a group, it logs the ack of a reader in the form that removes nothing and starts a
  * sweep. The sweep reads the job, and removes it if a group has finished it. */
-#include "delivery/delivery.h"
-#include "retention/retention.h"
+#include "delivery/where.h"
 #include "retention/queue_groups.h"
-#include "state/state.h"
+#include "retention/retention.h"
 
 #include "thebes/station_inbox.h"
 #include "thebes/stream/schedules.h"
-
-bool consumers_need_group(const struct consumers *consumers)
-{
-	const struct stream_config *config = consumers->stream ? stream_config(consumers->stream) : NULL;
-	return config && config->stages.needs_group && config->retention == STREAM_INTEREST;
-}
 
 /* The name also identifies the consumer of a flow that a restore has left without its flow. */
 static bool consumer_is_internal_reader(const struct consumer *c)

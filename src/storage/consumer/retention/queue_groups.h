@@ -6,7 +6,6 @@
 #include "consumer_state.h"
 #include "thebes/consumer_queue.h"
 
-bool consumers_need_group(const struct consumers *consumers);
 bool consumer_starts_behind(const struct consumer *c, const struct stream_msg *m); /* message.c: by its settings */
 /* On the leader: returns true if a group other than `except`, which may be NULL, would get the message. */
 bool consumers_find_taker(

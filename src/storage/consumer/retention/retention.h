@@ -20,10 +20,13 @@ bool interest_each_set(const struct consumers *consumers, struct slice subject, 
 /* From now on the consumer is visited for each matching message that is stored or removed. */
 void interest_watch(struct consumer *c, enum watched_event event);
 
-/* stream_events.c */
-extern const struct stream_consumer_ops consumer_stream_ops;
+/* needs.c */
 /* Returns true if the consumer has not finished this message of a matching subject, as of the applied records. */
 bool consumer_needs(const struct consumer *c, uint64_t seq);
+/* For struct stream_consumer_ops. */
+bool consumers_on_has_interest(void *arg, uint64_t seq, struct slice subject);
+bool consumers_on_may_remove(void *arg, const struct stream_msg *m);
+bool consumers_on_is_given_up(void *arg, uint64_t seq, struct slice subject);
 
 /* coverage.c */
 void coverage_configure(struct consumer *c); /* sets c->coverage and covered_from_sseq from the configuration */
@@ -41,16 +44,11 @@ uint64_t coverage_first_seq(const struct consumer *c);                 /* of whi
 uint64_t coverage_first_aliased_seq(const struct consumer *c);
 /* Returns true if the group has taken this job before covered_from_sseq, and with a filter that matches it. */
 bool coverage_has_matched(struct consumer *c, const struct stream_msg *m, bool if_unknown, uint64_t *work);
-void consumer_backup_set_coverage(struct consumer_backup *b, struct slice coverage); /* after `config` is set */
 
 /* failures.c */
-const struct dead_letter *consumer_dead_letter(const struct consumer *c, uint64_t sseq); /* NULL */
-bool consumer_is_resent(const struct consumer *c, uint64_t sseq);
 /* Makes the end of the pending message a dead letter; call consumer_end_pending next. Returns false if the stream keeps
  * no dead letters. An empty reason leaves the last error. */
 bool pending_fail(struct pending *p, enum dead_cause cause, struct slice reason);
-void pending_set_reason(struct pending *p, struct slice reason, size_t bytes_max);
-static inline struct slice pending_last_error(const struct pending *p) { return slice_of(p->reason, p->reason_n); }
 void pending_meta_from_dead_letter(struct pending *p);
 /* Returns true if the message is not being delivered, and is a dead letter or is about to become one. */
 bool consumer_has_failed(const struct consumer *c, uint64_t sseq);
@@ -79,12 +77,9 @@ bool pending_lacks_room(const struct pending *p); /* among the dead letters, for
 void pending_park(struct pending *p);
 /* Returns true if the refused message has to wait for room. Otherwise call pending_fail. */
 must_check bool pending_park_refused(struct pending *p, struct slice reason);
-static inline bool pending_is_parked(const struct pending *p) { return p->queue == QUEUE_PARKED; }
 struct pending *consumer_next_parked(struct consumer *c);       /* for which there is room; NULL */
 bool consumer_is_stopped_by_failures(const struct consumer *c); /* it delivers no new messages until there is room */
 void consumers_check_room(struct consumers *consumers);         /* marks the consumers that have waited for it */
-void pending_take_room(struct pending *p);
-void pending_release_room(struct pending *p);
 
 /* work_queue.c */
 /* Returns true if the job stays in its work queue after this ack, because another consumer has not finished it. */
@@ -105,9 +100,5 @@ void consumers_sweep_finished(struct consumers *consumers);                 /* f
 void consumers_apply_swept(struct consumers *consumers, struct slice body); /* applies a SWEPT record */
 void consumers_sweep(struct consumers *consumers);                          /* starts a sweep if one is needed */
 void consumers_stop_sweep(struct consumers *consumers);
-/* The value of interest_version and interest_swept in the state store. */
-void interest_capture(struct consumers *consumers, struct state_batch *batch, struct slice key, bool all);
-void interest_checkpointed(struct consumers *consumers);
-void interest_restore(struct consumers *consumers, struct slice v);
 
 #endif

@@ -8,9 +8,8 @@
  *   - A queue keeps the jobs that no group has reached.
  *
  * This only spares reads. Whether a message is removed is decided when it has been read (consumers_on_may_remove). */
-#include "retention/retention.h"
-#include "state/state.h"
 #include "retention/queue_groups.h"
+#include "retention/retention.h"
 
 #include "thebes/stream/sweeps.h"
 

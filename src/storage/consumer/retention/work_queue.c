@@ -7,7 +7,6 @@
  *
  *   DELETE ─> release.deleted ─not replaced in the same entry─> release.due ─leader─> sweep ─failed─> release.due */
 #include "retention/retention.h"
-#include "state/state.h"
 
 #include "thebes/stream/sources.h"
 

@@ -3,8 +3,7 @@
  * waits for that record, which takes one commit. */
 #include "thebes/consumer_cancel.h"
 
-#include "delivery/delivery.h"
-#include "state/state.h"
+#include "delivery/where.h"
 #include "thebes/consumer_message.h"
 
 static bool consumer_only_watches(const struct consumer *c)

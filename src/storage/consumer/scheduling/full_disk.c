@@ -4,7 +4,6 @@
  * a window: each failure closes it a little, and each success opens it. While it is closed, single messages probe for a
  * recovery. Retries and resent dead letters add nothing to the state, and always continue. */
 #include "delivery/delivery.h"
-#include "retention/retention.h"
 #include "scheduling/scheduling.h"
 
 #include "thebes/stream/reserve.h"

@@ -3,8 +3,9 @@
  * their sequences, each as a varint of the distance from the previous one, which mostly is one byte.
  *
  * A sequence counts only while it is also in lanes.deferred. So the removal of a message does not need its key. */
-#include "delivery/deliver.h"
+#include "delivery/delivery.h"
 #include "scheduling/key_backlog.h"
+#include "scheduling/scheduling.h"
 
 enum { DEFERRED_MAX = 20 * 1000 * 1000, BACKLOG_BUDGET_PARTS = 4 };
 enum { BACKLOG_GUARANTEED_BYTES = 1 << 20 }; /* even if the account lacks memory */

@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "delivery/delivery.h"
 #include "retention/retention.h"
-#include "scheduling/scheduling.h"
-#include "state/state.h"
-#include "delivery/deliver.h"
 #include "scheduling/keys.h"
+#include "scheduling/scheduling.h"
 
 enum { MASK_WORK = 100, LETTER_WORK = 100 };
 /* The search has its turn for so many bytes of deferred messages, each of which counts with a minimum. */

@@ -10,7 +10,7 @@
 #ifndef THEBES_CONSUMER_LANES_H
 #define THEBES_CONSUMER_LANES_H
 
-#include "consumer_state.h"
+#include "state/state.h"
 
 struct lane {
 	struct buf subject;   /* empty for the last lane */
@@ -38,12 +38,7 @@ static inline uint64_t consumer_deferred_count(const struct consumer *c)
 	return c->lanes ? c->lanes->deferred.count : 0;
 }
 
-/* Return true if a live message of a matching subject is pending or finished: by the applied records; by the leader. */
-static inline bool consumer_has_applied(const struct consumer *c, uint64_t seq)
-{
-	return seq <= c->applied.delivered_sseq || ahead_has(&c->applied.ahead, seq);
-}
-
+/* Like consumer_has_applied, but with what the leader has not logged yet. */
 static inline bool consumer_has_taken(const struct consumer *c, uint64_t seq)
 {
 	return seq <= c->leader.sent_sseq || ahead_has(&c->applied.ahead, seq) ||

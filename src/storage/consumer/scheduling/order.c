@@ -13,10 +13,8 @@
  * The next message follows when the end of the first one is applied, not when its ack arrives. Otherwise a new leader
  * could deliver the first one again after the second. */
 #include "delivery/delivery.h"
-#include "retention/retention.h"
-#include "scheduling/scheduling.h"
-#include "state/state.h"
 #include "scheduling/keys.h"
+#include "scheduling/scheduling.h"
 
 #include "thebes/json.h"
 #include "thebes/own_headers.h"

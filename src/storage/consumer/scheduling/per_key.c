@@ -3,10 +3,8 @@
  * that waits for its retry holds up no other.
  *
  *   running ── nak, end of the ack wait ──> due ──> blocked ── the key has a free slot, and its turn ──> running */
-#include "scheduling/scheduling.h"
-#include "state/state.h"
-#include "delivery/deliver.h"
 #include "scheduling/keys.h"
+#include "scheduling/scheduling.h"
 
 /* With so many more unfinished messages than slots, a key gets no new ones of their priority or a less urgent one. The
  * whole backlog of a failing key would otherwise become pending, and take the memory of all keys. */

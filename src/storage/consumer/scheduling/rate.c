@@ -5,7 +5,6 @@
 
 #include "delivery/delivery.h"
 #include "scheduling/scheduling.h"
-#include "delivery/deliver.h"
 #include "thebes/json.h"
 
 enum { RATE_MAX = 1000 * 1000 };

@@ -3,16 +3,20 @@
  * and a failed one in `due` for its next delivery. One timer wakes the consumer for both. */
 #include "delivery/delivery.h"
 #include "retention/retention.h"
-#include "scheduling/scheduling.h"
-#include "state/state.h"
-#include "delivery/deliver.h"
 #include "scheduling/keys.h"
+#include "scheduling/scheduling.h"
 
 #include "thebes/advisory.h"
 #include "thebes/stream/clock.h"
 
 #define CONGESTED_NS MILLIS(10)       /* until a full link is checked again */
 #define SHORTAGE_CHECK_NS MILLIS(250) /* until memory or disk space that others have freed is noticed */
+
+static uint64_t heap_first_due(const struct heap *h)
+{
+	const struct heap_node *first = heap_min(h);
+	return first ? first->key : UINT64_MAX;
+}
 
 static void due_fire(struct io_timer *t)
 {

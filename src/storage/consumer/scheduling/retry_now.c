@@ -4,9 +4,7 @@
 #include "thebes/consumer_retry.h"
 
 #include "delivery/delivery.h"
-#include "retention/retention.h"
 #include "scheduling/scheduling.h"
-#include "state/state.h"
 
 enum { BATCH_JOBS_MAX = 2048 };
 

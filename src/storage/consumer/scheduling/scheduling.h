@@ -35,8 +35,26 @@ uint64_t pending_retry_delay_ns(const struct pending *p); /* after its last deli
 int64_t pending_retry_ns(const struct pending *p);
 uint64_t consumer_occupied_count(const struct consumer *c); /* pending messages that count towards max_ack_pending */
 
+/* With retry delays only running messages count towards max_ack_pending, so a retry needs a place too. */
+static inline bool consumer_has_place(const struct consumer *c)
+{
+	return c->config.ack_policy == ACK_NONE || c->config.max_ack_pending < 0 ||
+	       diag_fault(c->set->diag, FAULT_bug_max_ack_pending_ignored) ||
+	       consumer_occupied_count(c) < (uint64_t)c->config.max_ack_pending;
+}
+
+static inline bool consumer_has_place_for_retry(const struct consumer *c)
+{
+	return !c->retry_delays || consumer_has_place(c);
+}
+
 /* redelivery.c */
-void consumer_retry_later(struct consumer *c); /* delivers again in a few seconds */
+enum { RETRY_S = 5 };
+void consumer_arm_due(struct consumer *c);
+bool pending_set_due(struct pending *p, uint64_t delay_ns, bool is_ack_wait);
+void consumer_end_ack_waits(struct consumer *c);
+struct pending *consumer_next_due(struct consumer *c);
+void consumer_retry_later(struct consumer *c); /* delivers again in RETRY_S seconds */
 /* Schedules the redelivery after delay_ns; 0: after the ack wait. */
 void consumer_schedule(struct pending *p, uint64_t delay_ns);
 void pending_set_priority(struct pending *p, struct slice subject); /* of one that lacks it */

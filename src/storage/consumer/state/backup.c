@@ -1,15 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A consumer in a backup of its stream: its configuration, and its pending and given up messages. Only applied records
  * count, as for the messages: an ack in flight may still remove its message, or become a dead letter. */
-#include "retention/retention.h"
 #include "state/parts.h"
-#include "state/state.h"
 
 #include <jansson.h>
 #include <stdlib.h>
 
 #include "thebes/consumer_owned.h"
 #include "thebes/json.h"
+#include "thebes/json_writer.h"
 
 #define PARTS_KEY "thebes_parts" /* beside `state`: the positions that hold with the parts */
 enum { PRINTED_ROW_BYTES_MIN = 32 };
@@ -195,6 +194,18 @@ void consumer_backup_set_owner(struct consumer_backup *b, struct slice owner)
 	mem_free(b->config);
 	b->config = mem_strdup(buf_str(&text));
 	consumer_config_deinit(&config);
+	buf_deinit(&text);
+}
+
+static void consumer_backup_set_coverage(struct consumer_backup *b, struct slice coverage)
+{
+	struct buf text = { 0 };
+	if (coverage.n == 0 || coverage.n > COVERAGE_BYTES_MAX) return;
+	buf_append(&text, b->config, strlen(b->config) - 1); /* without the closing brace */
+	json_put_text(&text, COVERAGE_KEY, coverage);
+	json_end_object(&text);
+	mem_free(b->config);
+	b->config = mem_strdup(buf_str(&text));
 	buf_deinit(&text);
 }
 

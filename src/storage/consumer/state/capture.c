@@ -9,29 +9,15 @@
  *     extra        with an annotation the ended sseq; else the number of messages that the filter could not evaluate
  *   chunk 1, 2, …  pending …: those beyond PENDING_CHUNK. If chunk 0 has none, each chunk has those of one block, in
  *                  any order and with gaps (capture_blocks.c)
- *   from LAST_PER_SUBJECT on, from GIVEN_UP on: the consumer's sets of these names, in parts (seq_set.h)
- *   from AHEAD on  the parts of ahead.h
+ *   from CHUNK_LAST_PER_SUBJECT on, from CHUNK_GIVEN_UP on: the consumer's sets of these names, in parts (seq_set.h)
+ *   from CHUNK_AHEAD on: the parts of ahead.h
  *     pending      the rows of parts.c */
-#include "delivery/delivery.h"
-#include "retention/retention.h"
-#include "scheduling/scheduling.h"
+#include "state/capture.h"
 #include "state/parts.h"
-#include "state/state.h"
-#include "retention/queue_groups.h"
 
-#include "thebes/stream/dependent.h"
-
-enum {
-	KEY_BYTES = 9,
-	CHUNK_HEAD = 64,
-	PENDING_CHUNK = 512,
-	PENDING_BYTES = PENDING_ROW_BYTES,
-	PART_BYTES = 256 * 1024
-};
+enum { KEY_BYTES = 9, CHUNK_HEAD = 64, PART_BYTES = 256 * 1024 };
+enum { INTEREST_BYTES_MIN = 16, INTEREST_BYTES = 24 };
 enum { CHUNK_ROWS_MAX = 4096 }; /* so that reasons fit into one value beside the largest configuration */
-#define LAST_PER_SUBJECT ((uint32_t)1 << 31)
-#define GIVEN_UP (LAST_PER_SUBJECT | (uint32_t)1 << 30)
-#define AHEAD (GIVEN_UP | (uint32_t)1 << 29)
 
 static uint32_t consumer_key_u32(const uint8_t *p)
 {
@@ -98,16 +84,14 @@ static void capture_set(const struct consumer *c, const struct seq_set *set, uin
 	buf_deinit(&b);
 }
 
-uint64_t live_mask_of(const void *stream, uint64_t first) { return stream_live_mask(stream, first); }
-
 static void capture_ahead(struct consumer *c, struct state_batch *batch)
 {
 	uint8_t key[KEY_BYTES];
 	struct buf b = { 0 };
 	uint32_t part = 0;
 	for (uint64_t at = 0; ahead_encode(&c->applied.ahead, &b, &at, PART_BYTES); part++, buf_clear(&b))
-		state_batch_put(batch, state_key(key, c->id, AHEAD | part), buf_slice(&b));
-	capture_end_parts(c, AHEAD, part, &c->capture.ahead_parts, batch);
+		state_batch_put(batch, state_key(key, c->id, CHUNK_AHEAD | part), buf_slice(&b));
+	capture_end_parts(c, CHUNK_AHEAD, part, &c->capture.ahead_parts, batch);
 	buf_deinit(&b);
 }
 
@@ -142,11 +126,11 @@ static void capture_one(struct consumer *c, struct state_batch *batch, bool all)
 	if (is_whole) capture_end_parts(c, 0, chunk, &c->capture.chunks, batch);
 	buf_deinit(&b);
 	buf_deinit(&json);
-	capture_set(c, &c->applied.last_per_subject, LAST_PER_SUBJECT, &c->capture.last_per_subject_parts, batch);
+	capture_set(c, &c->applied.last_per_subject, CHUNK_LAST_PER_SUBJECT, &c->capture.last_per_subject_parts, batch);
 	/* Messages whose subject no longer matches the filters are not removed from the set when they leave the
 	 * stream. This removes them. */
 	seq_set_keep(&c->applied.given_up, live_mask_of, c->set->stream);
-	capture_set(c, &c->applied.given_up, GIVEN_UP, &c->capture.given_up_parts, batch);
+	capture_set(c, &c->applied.given_up, CHUNK_GIVEN_UP, &c->capture.given_up_parts, batch);
 	capture_ahead(c, batch);
 	c->capture.captured = true;
 }
@@ -157,6 +141,23 @@ static void delete_keys(struct state_batch *batch, uint32_t id, uint32_t first, 
 	for (uint32_t i = 0; i < count; i++) state_batch_del(batch, state_key(key, id, first | i));
 }
 
+static void interest_capture(struct consumers *consumers, struct state_batch *batch, struct slice key, bool all)
+{
+	struct buf b = { 0 };
+	if (!consumers->interest_dirty && !(all && consumers->interest_version)) return;
+	buf_append_le64(&b, consumers->interest_version);
+	buf_append_le64(&b, consumers->interest_swept);
+	buf_append_le64(&b, consumers->only_finished);
+	state_batch_put(batch, key, buf_slice(&b));
+	buf_deinit(&b);
+	consumers->interest_captured = true;
+}
+
+static void interest_checkpointed(struct consumers *consumers)
+{
+	if (consumers->interest_captured) consumers->interest_dirty = consumers->interest_captured = false;
+}
+
 void consumers_capture(struct consumers *consumers, struct state_batch *batch, bool all)
 {
 	uint8_t key[KEY_BYTES];
@@ -164,9 +165,9 @@ void consumers_capture(struct consumers *consumers, struct state_batch *batch, b
 	for (size_t i = 0; i < consumers->deleted_count; i++) {
 		const struct deleted_consumer *g = &consumers->deleted[i];
 		delete_keys(batch, g->id, 0, g->chunks);
-		delete_keys(batch, g->id, LAST_PER_SUBJECT, g->last_per_subject_parts);
-		delete_keys(batch, g->id, GIVEN_UP, g->given_up_parts);
-		delete_keys(batch, g->id, AHEAD, g->ahead_parts);
+		delete_keys(batch, g->id, CHUNK_LAST_PER_SUBJECT, g->last_per_subject_parts);
+		delete_keys(batch, g->id, CHUNK_GIVEN_UP, g->given_up_parts);
+		delete_keys(batch, g->id, CHUNK_AHEAD, g->ahead_parts);
 	}
 	consumers->deleted_captured = consumers->deleted_count;
 	interest_capture(consumers, batch, state_key(key, 0, 0), all);
@@ -198,11 +199,29 @@ void consumers_checkpointed(struct consumers *consumers)
 	}
 }
 
+/* ---- restoring ---- */
+
+bool capture_key_parse(struct slice key, uint32_t *id, uint32_t *chunk)
+{
+	if (key.n != KEY_BYTES) return false;
+	*id = consumer_key_u32(key.p + 1);
+	*chunk = consumer_key_u32(key.p + 5);
+	return true;
+}
+
+void interest_restore(struct consumers *consumers, struct slice v)
+{
+	if (v.n < INTEREST_BYTES_MIN) return;
+	consumers->interest_version = le64_get(v.p);
+	consumers->interest_swept = le64_get(v.p + 8);
+	consumers->only_finished = v.n >= INTEREST_BYTES && le64_get(v.p + 16) != 0;
+}
+
 /* A checkpoint may fall between two records of a restore. */
 static void restore_pendings(struct consumer *c, struct slice in, bool is_record)
 {
 	if (diag_fault(c->set->diag, FAULT_bug_pending_forgotten)) return;
-	while (in.n >= PENDING_BYTES) {
+	while (in.n >= PENDING_ROW_BYTES) {
 		if (is_record) consumer_note_change(c, pending_row_seq(in));
 		(void)pending_row_take(&in, c);
 	}
@@ -219,21 +238,14 @@ static void restore_ahead(struct consumer *c, struct slice v, bool is_record)
 	if (ahead_decode(a, v) != OK) return;
 	if (is_record || !consumers_need_group(c->set))
 		c->applied.covered_from_sseq = u64_max(c->applied.covered_from_sseq, a->highest_sseq + 1);
-	consumer_watch(c);
 }
 
-/* The first chunk, which has everything but further pending messages and sets. */
-struct head {
-	struct slice value, json, rows, last_word;
-	struct consumer_config config; /* owned */
-};
-
-static bool head_parse(struct head *h, struct slice v)
+bool stored_head_parse(struct stored_head *h, struct slice v)
 {
 	if (v.n < CHUNK_HEAD) return false;
-	const uint64_t config_n = le32_get(v.p + 48), rows_n = (uint64_t)le32_get(v.p + 52) * PENDING_BYTES;
+	const uint64_t config_n = le32_get(v.p + 48), rows_n = (uint64_t)le32_get(v.p + 52) * PENDING_ROW_BYTES;
 	if (v.n < CHUNK_HEAD + config_n + rows_n) return false;
-	*h = (struct head) { .value = v,
+	*h = (struct stored_head) { .value = v,
 		.json = slice_of(v.p + CHUNK_HEAD, config_n),
 		.rows = slice_of(v.p + CHUNK_HEAD + config_n, rows_n),
 		.last_word = slice_from(v, CHUNK_HEAD + config_n + rows_n) };
@@ -245,7 +257,7 @@ static bool head_parse(struct head *h, struct slice v)
 	return false;
 }
 
-static void consumer_take_positions(struct consumer *c, const struct head *h)
+static void consumer_take_positions(struct consumer *c, const struct stored_head *h)
 {
 	const uint8_t *words = h->value.p;
 	c->created_ns = (int64_t)le64_get(words);
@@ -266,24 +278,6 @@ static void consumer_take_positions(struct consumer *c, const struct head *h)
 		c->where.unevaluated_count = c->where.logged_unevaluated_count = le64_get(words + 56);
 }
 
-static struct consumer *restore_head(struct consumers *consumers, uint32_t id, struct slice v, bool is_record)
-{
-	struct head h;
-	if (!head_parse(&h, v)) return NULL;
-	if (is_record && !h.config.is_local) locals_vacate(consumers, slice_of_str(h.config.name));
-	if (consumers_find(consumers, slice_of_str(h.config.name))) {
-		consumer_config_deinit(&h.config);
-		return NULL;
-	}
-
-	struct consumer *c = consumer_make(consumers, id);
-	c->capture.chunks.stored = 1;
-	consumer_take_positions(c, &h);
-	restore_pendings(c, h.rows, is_record);
-	consumer_set_config(c, &h.config);
-	return c;
-}
-
 bool consumer_has_config_text(const struct consumer *c, struct slice json)
 {
 	struct buf own = { 0 };
@@ -293,201 +287,42 @@ bool consumer_has_config_text(const struct consumer *c, struct slice json)
 	return is_same;
 }
 
-static void consumer_take_config(struct consumer *c, struct head *h)
+void consumer_restore_head(struct consumer *c, const struct stored_head *h, bool is_record)
 {
-	if (consumer_has_config_text(c, h->json)) return;
-	pending_mark_off_filter(c, consumer_top_seq(c));
-	consumer_push_end(c);
-	consumer_set_config(c, &h->config);
-	if (c->set->leading) consumer_lead(c, true);
+	c->capture.chunks.stored = 1;
+	consumer_take_positions(c, h);
+	restore_pendings(c, h->rows, is_record);
 }
 
-void consumer_apply_head(struct consumer *c, struct slice record)
+void consumer_restore_chunk(struct consumer *c, uint32_t chunk, struct slice v, bool is_record)
 {
-	const size_t head_at = sizeof(uint64_t) + AHEAD_HEAD_BYTES;
-	struct head h;
-	if (record.n < head_at || !head_parse(&h, slice_from(record, head_at))) return;
-
-	if (slice_eq_str(c->name, h.config.name) && !c->config.is_local && !h.config.is_local) {
-		lanes_free(c);
-		if (le64_get(record.p)) {
-			consumer_take_positions(c, &h);
-			restore_ahead(c, slice_of(record.p + sizeof(uint64_t), AHEAD_HEAD_BYTES), true);
-			ahead_advance(&c->applied.ahead, c->applied.delivered_sseq);
-		}
-		consumer_take_config(c, &h);
-		consumer_adopt_position(c);
-	}
-	consumer_config_deinit(&h.config);
-}
-
-struct consumer *consumers_restore_chunk(
-	struct consumers *consumers, uint32_t id, uint32_t chunk, struct slice v, bool is_record)
-{
-	struct consumer *c = consumer_by_id(consumers, id);
-	if (chunk == 0) return c ? NULL : restore_head(consumers, id, v, is_record);
-	if (!c) return NULL;
-	if (chunk >= AHEAD) {
-		c->capture.ahead_parts.stored = (chunk & ~AHEAD) + 1;
+	if (chunk >= CHUNK_AHEAD) {
+		c->capture.ahead_parts.stored = (chunk & ~CHUNK_AHEAD) + 1;
 		restore_ahead(c, v, is_record);
-	} else if (chunk >= GIVEN_UP) {
-		restore_set(&c->applied.given_up, &c->capture.given_up_parts, chunk & ~GIVEN_UP, v);
-	} else if (chunk >= LAST_PER_SUBJECT) {
-		restore_set(
-			&c->applied.last_per_subject, &c->capture.last_per_subject_parts, chunk & ~LAST_PER_SUBJECT, v);
+	} else if (chunk >= CHUNK_GIVEN_UP) {
+		restore_set(&c->applied.given_up, &c->capture.given_up_parts, chunk & ~CHUNK_GIVEN_UP, v);
+	} else if (chunk >= CHUNK_LAST_PER_SUBJECT) {
+		restore_set(&c->applied.last_per_subject, &c->capture.last_per_subject_parts,
+			chunk & ~CHUNK_LAST_PER_SUBJECT, v);
 	} else {
 		if (!is_record) capture_blocks_restore(c, chunk, v);
 		restore_pendings(c, v, is_record);
 		c->capture.chunks.stored = (uint32_t)u64_max(c->capture.chunks.stored, (uint64_t)chunk + 1);
 	}
-	return c;
 }
 
-void consumers_restore(struct consumers *consumers, struct slice key, struct slice v)
+bool stored_head_parse_record(struct stored_head *h, struct slice record)
 {
-	if (key.n != KEY_BYTES) return;
-	uint32_t id = consumer_key_u32(key.p + 1);
-	if (id == 0)
-		interest_restore(consumers, v);
-	else
-		(void)consumers_restore_chunk(consumers, id, consumer_key_u32(key.p + 5), v, false);
+	const size_t head_at = sizeof(uint64_t) + AHEAD_HEAD_BYTES;
+	if (record.n < head_at || !stored_head_parse(h, slice_from(record, head_at))) return false;
+	if (le64_get(record.p)) h->ahead = slice_of(record.p + sizeof(uint64_t), AHEAD_HEAD_BYTES);
+	return true;
 }
 
-/* ---- consumers of a backup ---- */
-
-struct backup_writer {
-	struct consumers *consumers;
-	const struct consumer_backup *from;
-	uint32_t id;
-	enum err result;
-};
-
-static void propose_chunk(struct backup_writer *w, uint32_t chunk, struct slice value, struct stream_req *req)
+void consumer_replace_positions(struct consumer *c, const struct stored_head *h)
 {
-	struct buf b = { 0 };
-	const enum restore_step last = w->consumers->dead_letters ? RESTORE_LAST_WITH_RESENT : RESTORE_LAST;
-	record_restore(&b, w->id, chunk, req ? last : RESTORE_MORE);
-	buf_append_slice(&b, value);
-	if (w->result == OK) w->result = stream_reserve_for_dependent(w->consumers->stream, b.n);
-	if (w->result == OK) w->result = stream_propose_consumer(w->consumers->stream, buf_slice(&b), req);
-	buf_deinit(&b);
-}
-
-static void append_backup_pending(struct buf *b, const struct backup_writer *w, const struct consumer_backup_msg *m)
-{
-	const struct slice reason = slice_first(slice_from(buf_slice(&w->from->reasons), m->reason_at), m->reason_n);
-	buf_append_le64(b, m->sseq);
-	buf_append_le64(b, m->cseq);
-	buf_append_le64(b, (uint64_t)m->time_ns);
-	buf_append_le32(b, m->redelivered + (m->time_ns != 0)); /* time 0: it was never delivered */
-	(void)pending_note_append(b,
-		(struct pending_note) {
-			m->due_ns, m->phase, dead_reason_cut(reason), m->phase ? m->redelivered + 1 : 0 },
-		m->time_ns, PENDING_BYTES);
-}
-
-static void head_append(struct buf *b, const struct consumer_backup *from)
-{
-	const uint64_t words[6] = { (uint64_t)from->created_ns, from->delivered_cseq, from->delivered_sseq,
-		from->floor_cseq, from->floor_sseq, 0 };
-	const bool is_local = from->is_local && !from->is_owned;
-	struct buf config = { 0 };
-	buf_append_str(&config, from->config);
-	if (is_local) {
-		config.n--; /* the closing brace */
-		json_put_bool(&config, LOCAL_KEY, true);
-		json_end_object(&config);
-	}
-	for (size_t i = 0; i < COUNT_OF(words); i++) buf_append_le64(b, words[i]);
-	buf_append_le32(b, (uint32_t)config.n);
-	buf_append_le32(b, 0);
-	buf_append_le64(b, from->is_owned ? from->floor_sseq : 0);
-	buf_append_slice(b, buf_slice(&config));
-	if (is_local) buf_append_le64(b, from->missed_count);
-	buf_deinit(&config);
-}
-
-static void propose_head(struct backup_writer *w, struct stream_req *req)
-{
-	struct buf b = { 0 };
-	record_restore(&b, w->id, 0, RESTORE_MORE);
-	head_append(&b, w->from);
-	w->result = stream_propose_consumer(w->consumers->stream, buf_slice(&b), req);
-	buf_deinit(&b);
-}
-
-enum err consumers_restore_head(struct consumers *consumers, struct consumer_backup *b, struct stream_req *r)
-{
-	struct backup_writer w = { .consumers = consumers, .from = b, .id = consumers_new_id(consumers) };
-	ASSERT(b->has_parts && !b->id);
-	propose_head(&w, r);
-	if (w.result == OK) b->id = w.id;
-	return w.result;
-}
-
-enum err consumers_replace_head(struct consumers *consumers, const struct consumer_backup *from, bool has_positions)
-{
-	struct buf b = { 0 };
-	record_new_head(&b, from->id);
-	buf_append_le64(&b, has_positions);
-	ahead_encode_head(from->ahead ? from->ahead : &(struct ahead) { 0 }, &b);
-	head_append(&b, from);
-
-	const enum err e = stream_propose_consumer(consumers->stream, buf_slice(&b), NULL);
-	buf_deinit(&b);
-	return e;
-}
-
-static bool message_is_live_or_in_flight(const struct stream *s, uint64_t seq)
-{
-	struct stream_state state;
-	stream_state(s, &state);
-	return seq > state.last_seq ? seq <= stream_inflight_last_seq(s) : stream_is_live(s, seq);
-}
-
-static void propose_ahead(struct backup_writer *w)
-{
-	struct buf b = { 0 };
-	uint32_t part = 0;
-	if (!w->from->ahead) return;
-	for (uint64_t at = 0; ahead_encode(w->from->ahead, &b, &at, (size_t)PENDING_CHUNK * PENDING_BYTES);
-		buf_clear(&b))
-		propose_chunk(w, AHEAD | part++, buf_slice(&b), NULL);
-	buf_deinit(&b);
-}
-
-/* A message that is redelivered and not pending reached max_deliver. */
-enum err consumers_restore_backup(
-	struct consumers *consumers, const struct consumer_backup *from, struct stream_req *req)
-{
-	struct backup_writer w = {
-		.consumers = consumers, .from = from, .id = from->id ? from->id : consumers_new_id(consumers)
-	};
-	struct seq_set given_up = { 0 };
-	struct buf b = { 0 };
-	uint32_t chunk = 1;
-	if (!from->has_parts) propose_head(&w, NULL);
-	for (size_t i = 0; i < from->msg_count; i++) {
-		const struct consumer_backup_msg *m = &from->msgs[i];
-		const bool may_be_resent = m->cseq && consumers->dead_letters;
-		if (!may_be_resent && !message_is_live_or_in_flight(consumers->stream, m->sseq)) continue;
-		if (m->cseq)
-			append_backup_pending(&b, &w, m);
-		else
-			seq_set_add(&given_up, m->sseq);
-		if (b.n < (size_t)PENDING_CHUNK * PENDING_BYTES) continue;
-		propose_chunk(&w, chunk++, buf_slice(&b), NULL);
-		buf_clear(&b);
-	}
-	if (b.n) propose_chunk(&w, chunk, buf_slice(&b), NULL);
-	buf_clear(&b);
-	uint32_t part = 0;
-	for (uint64_t at = 0; seq_set_encode(&given_up, &b, &at, (size_t)PENDING_CHUNK * PENDING_BYTES);
-		part++, buf_clear(&b))
-		propose_chunk(&w, GIVEN_UP | part, buf_slice(&b), NULL);
-	propose_ahead(&w);
-	propose_chunk(&w, GIVEN_UP | part, SLICE_NULL, req); /* the last record */
-	seq_set_deinit(&given_up);
-	buf_deinit(&b);
-	return w.result;
+	if (h->ahead.n == 0) return;
+	consumer_take_positions(c, h);
+	restore_ahead(c, h->ahead, true);
+	ahead_advance(&c->applied.ahead, c->applied.delivered_sseq);
 }

@@ -7,8 +7,8 @@
  * A capture runs over many turns and shows the state at its begin. So a due block is written before it changes, into
  * `early_capture`. A key has no room for the number of a block, so each block takes a free chunk, and keeps it until its
  * deletion is durable. */
+#include "state/capture.h"
 #include "state/parts.h"
-#include "state/state.h"
 
 enum { BLOCK_SEQS = 64 };
 enum { BLOCKS_FROM_COUNT = 4096, BLOCKS_UNTIL_COUNT = 1024 };      /* of pending messages; fewer are written whole */

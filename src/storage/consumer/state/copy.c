@@ -9,14 +9,11 @@
  * Only applied records count. An ack in flight may still become a dead letter, or remove its message. */
 #include "thebes/consumer_copy.h"
 
-#include "delivery/delivery.h"
-#include "retention/retention.h"
 #include "state/parts.h"
-#include "state/state.h"
+#include "state/records.h"
 #include "thebes/consumer_owned.h"
-#include "thebes/stream/sources.h"
+#include "thebes/wire.h"
 
-#define NEW_CONSUMER_NS ((int64_t)SECONDS(3)) /* its mirror subscribes, and reaches the catalogue of this node */
 enum { COPY_HEAD_BYTES = 48, COPY_MSG_BYTES = 32, COPY_RECORDS_MIN = 4, COPY_RECORD_MSGS = 256, COPY_MORE_BYTES = 512 };
 enum { COPY_ROWS_BYTES_MAX = STREAM_ENTRY_MSGS_MAX * COPY_RECORD_MSGS * COPY_MSG_BYTES }; /* in any entry */
 
@@ -36,11 +33,15 @@ static bool annotation_is_of_copy(struct slice annotation)
 {
 	return slice_has_prefix(annotation, SLICE(OWNED_COPY_ANNOTATION));
 }
-bool consumer_awaits_pump(const struct consumer *c) { return annotation_is_of_copy(consumer_annotation(c)); }
+bool consumer_awaits_pump(const struct consumer *c)
+{
+	return annotation_is_of_copy(slice_of_str(c->config.annotation));
+}
 
 struct slice consumer_copy_note(const struct consumer *c)
 {
-	return consumer_awaits_pump(c) ? slice_from(consumer_annotation(c), strlen(OWNED_COPY_ANNOTATION)) : SLICE_NULL;
+	return consumer_awaits_pump(c) ? slice_from(slice_of_str(c->config.annotation), strlen(OWNED_COPY_ANNOTATION))
+				       : SLICE_NULL;
 }
 
 static void copy_print_config(struct buf *b, const struct consumer_config *config, struct slice note)
@@ -300,21 +301,4 @@ enum err consumers_replace(
 	b->id = old ? old->id : consumers_new_id(consumers);
 	enum err e = old ? consumer_copy_delete(old) : OK;
 	return e == OK ? consumers_restore_backup(consumers, b, r) : e;
-}
-
-struct source_consumers consumers_review_sources(struct consumers *consumers, bool removes_unused)
-{
-	struct source_consumers found = { 0 };
-	LIST_EACH (node, &consumers->by_id) {
-		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		if (!c->config.sourcing || c->leader.deleting) continue;
-		bool is_local =
-			slice_has_prefix(slice_of_str(c->config.deliver_subject), SLICE(SOURCE_LOCAL_INBOX "."));
-		bool is_counted = is_local && c->config.durable, is_unused = is_counted && !consumer_push_is_bound(c);
-		bool is_old = io_wall_ns(consumers->io) - c->created_ns > NEW_CONSUMER_NS;
-		found.used += is_counted && !is_unused;
-		found.unused += is_unused;
-		if (!c->config.durable || (removes_unused && is_unused && is_old)) consumer_propose_removal(c);
-	}
-	return found;
 }

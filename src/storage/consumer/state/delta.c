@@ -7,7 +7,6 @@
  * New deliveries are beyond the frontier, so a first copy, a comparison after a lost cursor and steady work are the same
  * thing. The log is only in the leader's memory. */
 #include "state/parts.h"
-#include "state/state.h"
 
 #include "thebes/stream/frozen.h"
 

@@ -6,12 +6,9 @@
  *   row    u64 sseq | u64 cseq | i64 time | u32 count | u32 delay of the redelivery
  *
  * The delay counts from `time`; further rows may follow (pending_note_append). Words and messages rise. */
+#include "state/events.h"
 #include "state/parts.h"
-
-#include "delivery/delivery.h"
-#include "retention/retention.h"
-#include "scheduling/scheduling.h"
-#include "state/state.h"
+#include "state/records.h"
 
 enum { PART_HEAD_BYTES = 24, PART_WORD_BYTES = 24, PART_MSGS_MAX = 64, PART_WORDS_MAX = 256 };
 enum { PARTS_RECORD_HEAD_BYTES = 16 };
@@ -315,10 +312,9 @@ static void consumer_apply_words(struct consumer *c, struct slice words)
 }
 
 /* While the position of a copy lags, its pending messages beyond it count as taken ahead. Otherwise a promotion would
- * deliver them twice at once. The timers of a stream that is being restored begin with the consumer's last record. */
+ * deliver them twice at once. */
 static void consumer_apply_rows(struct consumer *c, struct slice rows, uint64_t position)
 {
-	const bool is_scheduled = c->set->leading && !stream_config(c->set->stream)->is_restoring;
 	while (rows.n) {
 		const uint64_t seq = pending_row_seq(rows);
 		const bool exists = stream_is_live(c->set->stream, seq) || consumer_is_resent(c, seq);
@@ -328,15 +324,14 @@ static void consumer_apply_rows(struct consumer *c, struct slice rows, uint64_t 
 
 		c->applied.delivered_cseq = u64_max(c->applied.delivered_cseq, p->cseq);
 		if (seq <= position) consumer_take_ahead(c, seq);
-		if (is_scheduled) pending_reschedule(p);
+		pending_on_restored(p);
 	}
 }
 
-void consumer_apply_parts(struct consumer *c, struct slice record)
+bool consumer_take_parts(struct consumer *c, struct slice record)
 {
-	if (record.n < PARTS_RECORD_HEAD_BYTES || le64_get(record.p) == UINT64_MAX) return;
+	if (record.n < PARTS_RECORD_HEAD_BYTES || le64_get(record.p) == UINT64_MAX) return false;
 	const uint64_t position = le64_get(record.p), reached = u64_min(le64_get(record.p + 8), position);
-	lanes_free(c);
 	c->applied.delivered_sseq = u64_max(c->applied.delivered_sseq, reached);
 	ahead_advance(&c->applied.ahead, c->applied.delivered_sseq);
 
@@ -349,15 +344,5 @@ void consumer_apply_parts(struct consumer *c, struct slice record)
 
 	/* Without its earlier filters, nothing shows which of the passed jobs it has run. */
 	if (!c->coverage) c->applied.covered_from_sseq = u64_max(c->applied.covered_from_sseq, consumer_top_seq(c) + 1);
-	consumer_adopt_position(c);
-}
-
-void consumer_settle_parts(struct consumer *c)
-{
-	ASSERT(c->set->leading && c->leader.has_taken_parts);
-	c->leader.has_taken_parts = false;
-	consumer_fit_ahead(c);
-	order_lead(c, true); /* a key's queue is in the order of the sequences, and parts come in any order */
-	consumer_reschedule(c);
-	consumer_await_answers(c);
+	return true;
 }

@@ -8,7 +8,7 @@
 #ifndef THEBES_CONSUMER_PARTS_INTERNAL_H
 #define THEBES_CONSUMER_PARTS_INTERNAL_H
 
-#include "consumer_internal.h"
+#include "state/state.h"
 #include "thebes/consumer_parts.h"
 
 /* parts.c */
@@ -32,9 +32,8 @@ uint64_t part_append(struct buf *b, const struct part_source *s, uint64_t first,
 /* For a range that fits into a part. Replicas have the same digest, although their times differ a little. */
 uint64_t part_digest(const struct part_source *s, uint64_t first, uint64_t last);
 uint64_t consumer_finished_seq(const struct consumer *c); /* see struct consumer_delta */
-void consumer_apply_parts(struct consumer *c, struct slice record);
-/* Call it on the leader before deliveries resume, if `has_taken_parts` is set. */
-void consumer_settle_parts(struct consumer *c);
+/* Applies a PARTS record. Returns false if it is invalid. */
+must_check bool consumer_take_parts(struct consumer *c, struct slice record);
 
 /* capture_blocks.c */
 /* Begins a capture of the pending messages in blocks. Returns false if they are captured whole instead. */
@@ -46,7 +45,6 @@ void capture_blocks_end(struct consumer *c); /* finishes its capture; the next o
 void capture_blocks_free(struct consumer *c);
 /* capture.c */
 void capture_chunk_write(struct state_batch *batch, const struct consumer *c, uint32_t chunk, struct slice value);
-void consumer_apply_head(struct consumer *c, struct slice record);
 
 /* view.c */
 void views_note(struct consumer *c, uint64_t seq);

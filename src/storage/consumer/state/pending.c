@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Pending messages of a consumer: delivered, and not acknowledged yet. Every replica charges their memory to the
  * account. Only a leader can limit it: it delivers no new messages while the account holds too much. */
-#include "delivery/delivery.h"
-#include "retention/retention.h"
-#include "scheduling/scheduling.h"
+#include "state/events.h"
 #include "state/parts.h"
 #include "state/state.h"
+
+#include "thebes/base/error_text.h"
 #include "thebes/consumer_pending.h"
 
 enum {
@@ -40,12 +40,77 @@ void consumer_resize_rows(struct consumer *c, uint64_t before_bytes, uint64_t af
 	c->set->row_bytes += after_bytes - before_bytes;
 }
 
+size_t pending_completion_bytes(const struct pending *p)
+{
+	return p->completion ? sizeof *p->completion + p->completion->id_n + p->completion->result_n : 0;
+}
+
 void pending_set_subject(struct pending *p, struct slice subject)
 {
 	ASSERT(!p->subject);
 	p->subject_n = (uint16_t)subject.n;
 	p->subject = mem_dup(subject.p, subject.n);
 	consumer_charge(p->consumer, p->subject_n);
+}
+
+void pending_set_reason(struct pending *p, struct slice reason, size_t bytes_max)
+{
+	struct buf kept = { 0 };
+	ASSERT(bytes_max <= DEAD_REASON_BYTES_MAX);
+	error_text_fit(&kept, reason, bytes_max);
+	consumer_resize_rows(p->consumer, p->reason_n, kept.n);
+	mem_free(p->reason);
+	p->reason = kept.n ? mem_dup(kept.p, kept.n) : NULL;
+	consumer_release(p->consumer, p->reason_n);
+	p->reason_n = (uint16_t)kept.n;
+	buf_deinit(&kept);
+	consumer_charge(p->consumer, p->reason_n);
+}
+
+/* ---- counters ---- */
+
+static void pending_move_count(struct pending *p, enum job_state state, bool is_first_run)
+{
+	uint64_t *counts = p->consumer->pending.by_state;
+	const bool was_running = p->state == JOB_RUNNING;
+	ASSERT(counts[p->state] > 0);
+	counts[p->state]--;
+	p->state = state;
+	counts[p->state]++;
+	p->consumer->pending.first_run_count -= p->is_first_run;
+	p->is_first_run = is_first_run;
+	p->consumer->pending.first_run_count += p->is_first_run;
+	if (was_running && p->state != JOB_RUNNING) pending_on_outcome(p);
+}
+
+/* The state of a pending message changes only by events, also at the end of its ack wait. Each event calls this, so the
+ * numbers of all states are known without a walk. */
+void pending_recount(struct pending *p)
+{
+	const enum job_state state = pending_state(p);
+	const bool is_first_run = state == JOB_RUNNING && p->count == 1;
+	if (state != p->state || is_first_run != p->is_first_run) pending_move_count(p, state, is_first_run);
+	if (p->state >= JOB_DEAD) list_remove_if_linked(&p->link_by_silence);
+	if (p->key) pending_on_recounted(p);
+}
+
+void pending_take_room(struct pending *p)
+{
+	struct consumer *c = p->consumer;
+	if (p->takes_room || c->config.is_local || consumer_dead_letter(c, p->sseq)) return;
+	p->takes_room = true;
+	c->pending.failing_count++;
+	c->set->failing_count++;
+}
+
+void pending_release_room(struct pending *p)
+{
+	struct consumer *c = p->consumer;
+	if (!p->takes_room) return;
+	ASSERT(c->pending.failing_count > 0 && c->set->failing_count >= c->pending.failing_count);
+	p->takes_room = false;
+	c->pending.failing_count--;
+	c->set->failing_count--;
 }
 
 /* ---- the set of pending messages ---- */
@@ -62,19 +127,6 @@ struct pending *pending_find(const struct consumer *c, uint64_t sseq)
 
 size_t consumer_pending_count(const struct consumer *c) { return c->pending.map.count; }
 bool consumer_is_pending(const struct consumer *c, uint64_t seq) { return pending_find(c, seq) != NULL; }
-
-enum job_state consumers_unfinished_state(struct consumers *consumers, uint64_t seq)
-{
-	enum job_state state = JOB_WAITING;
-	LIST_EACH (node, &consumers->by_id) {
-		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		const enum job_state of_group =
-			consumer_is_pending(c, seq) ? consumer_job(c, seq, NULL).state : JOB_GONE;
-		if (of_group == JOB_RUNNING) return of_group;
-		if (of_group == JOB_RETRYING) state = of_group;
-	}
-	return state;
-}
 
 bool consumers_are_ending_job(struct consumers *consumers, uint64_t seq)
 {
@@ -129,8 +181,7 @@ struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, ui
 	pending_insert(c, p);
 	consumer_charge(c, PENDING_MEMORY_BYTES);
 	consumer_resize_rows(c, 0, PENDING_STORED_BYTES);
-	consumer_watch(c);
-	order_add(p);
+	pending_on_added(p);
 	return p;
 }
 
@@ -158,11 +209,10 @@ void pending_free(struct pending *p)
 	list_remove(&p->link_by_seq);
 	if (list_is_linked(&c->link_by_off_filter) && !has_off_filter(c)) list_remove(&c->link_by_off_filter);
 	list_remove_if_linked(&p->link_by_log);
-	consumer_unschedule(p);
+	pending_on_removed(p);
 	c->pending.by_state[p->state]--;
 	c->pending.first_run_count -= p->is_first_run;
 	list_remove_if_linked(&p->link_by_silence);
-	if (c->order) order_remove(p);
 	ASSERT(!p->acking || c->pending.acking_count > 0);
 	ASSERT(p->count <= 1 || c->pending.redelivered_count > 0);
 	ASSERT(!p->is_resent || c->pending.resent_count > 0);
@@ -173,7 +223,6 @@ void pending_free(struct pending *p)
 	consumer_release(c, (size_t)PENDING_MEMORY_BYTES + p->subject_n + p->reason_n +
 				    (p->completion ? pending_completion_bytes(p) : 0));
 	consumer_resize_rows(c, (uint64_t)PENDING_STORED_BYTES + p->reason_n, 0);
-	if (c->leader.awaits_memory) consumer_mark_if_waiting(c);
 	pending_free_unlinked(p);
 }
 
@@ -185,25 +234,6 @@ void pending_free_unlinked(struct pending *p)
 	if (p->completion) mem_free(p->completion);
 	mem_free(p->subject);
 	mem_free(p);
-}
-
-void consumer_update_floor(struct consumer *c)
-{
-	LIST_EACH (node, &c->pending.by_seq) {
-		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
-		if (!p->logged || diag_fault(c->set->diag, FAULT_bug_floor_ahead)) continue;
-		c->applied.floor_sseq = u64_max(c->applied.floor_sseq,
-			u64_min(p->sseq - 1, c->applied.delivered_sseq)); /* resent ones may be ahead */
-		c->applied.floor_cseq = u64_max(c->applied.floor_cseq, p->cseq - 1);
-		return;
-	}
-	c->applied.floor_sseq = c->applied.delivered_sseq;
-	c->applied.floor_cseq = c->applied.delivered_cseq;
-}
-
-bool consumers_need_msg_meta(const struct consumers *consumers)
-{
-	return stream_config(consumers->stream)->retention != STREAM_LIMITS;
 }
 
 /* ---- the end of a row ---- */

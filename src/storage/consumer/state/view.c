@@ -3,7 +3,6 @@
  * state then, and saves a message's state before its first change. The saved parts come last, so they replace what was
  * read too late. They are charged to the account, like pending messages. */
 #include "state/parts.h"
-#include "state/state.h"
 
 enum { CONSUMER_VIEWS_MAX = 8 };
 

@@ -7,7 +7,6 @@
 
 #include "delivery/delivery.h"
 #include "retention/retention.h"
-#include "state/state.h"
 #include "sim/sim.h"
 
 enum { SEQS_MAX = 6000, READ_MAX = 256, CONSUMERS = 14, SEEDS = 60, STEPS = 400, TURNS_MAX = 10000 };

@@ -3,9 +3,9 @@
  * deleted. An array replaces the store and receives the changes of each capture. */
 #include "check.h"
 
+#include "delivery/acks.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
-#include "state/state.h"
 #include "sim/sim.h"
 #include "thebes/consumer_trash.h"
 

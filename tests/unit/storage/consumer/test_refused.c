@@ -4,10 +4,10 @@
 #include "check.h"
 
 #include "delivery/delivery.h"
+#include "delivery/lifecycle.h"
 #include "retention/queue_groups.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
-#include "state/state.h"
 #include "sim/sim.h"
 #include "thebes/json.h"
 

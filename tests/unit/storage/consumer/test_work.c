@@ -7,7 +7,6 @@
 #include "delivery/delivery.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
-#include "state/state.h"
 #include "sim/sim.h"
 
 #include <time.h>

@@ -14,7 +14,7 @@
 #include "delivery/delivery.h"
 #include "retention/retention.h"
 #include "state/parts.h"
-#include "state/state.h"
+#include "state/records.h"
 
 struct gap { /* of one consumer, as of its last record that is readable */
 	uint32_t id;
@@ -98,9 +98,9 @@ void consumers_gap(void *arg, bool is_first)
 
 static void gap_apply_state(struct gap *gap, const struct record_summary *l, uint64_t named, bool passes_msgs)
 {
-	bool is_missing = !gap->is_unlogged && l->cseq > gap->cseq && l->cseq - gap->cseq != named;
+	bool is_missing = !gap->is_unlogged && l->state.cseq > gap->cseq && l->state.cseq - gap->cseq != named;
 	/* No record counts the messages that are held (order.c) or skipped (where.c). */
-	is_missing = is_missing || (passes_msgs && l->sseq > gap->sseq);
+	is_missing = is_missing || (passes_msgs && l->state.sseq > gap->sseq);
 	/* A later record may move the position over messages that lost records have taken ahead of it. */
 	gap->highest_sseq = u64_max(gap->highest_sseq, l->highest_sseq);
 	is_missing = is_missing || gap->highest_sseq > gap->sseq;
@@ -109,8 +109,8 @@ static void gap_apply_state(struct gap *gap, const struct record_summary *l, uin
 		gap->rewind_to = gap->sseq;
 	}
 	gap->is_open = false;
-	gap->cseq = u64_max(gap->cseq, l->cseq);
-	gap->sseq = u64_max(gap->sseq, l->sseq);
+	gap->cseq = u64_max(gap->cseq, l->state.cseq);
+	gap->sseq = u64_max(gap->sseq, l->state.sseq);
 }
 
 /* ---- interest retention ---- */
@@ -166,7 +166,7 @@ void consumers_gap_inspect(
 	if (l.kind == SUMMARY_DELETED && gap) gap_free(map_del(&consumers->gaps, gap_key(gap)));
 	if (l.kind == SUMMARY_CREATED && !gap) {
 		gap = gap_add(consumers, l.id);
-		gap->sseq = l.sseq;
+		gap->sseq = l.state.sseq;
 		gap->is_unlogged = l.is_unlogged;
 	}
 	if (l.kind == SUMMARY_COPIED && gap && gap->is_open && !gap->rewinds) { /* it may pass lost parts */

@@ -1,34 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Begins and ends the leadership of a consumer. */
 #include "delivery/delivery.h"
+#include "delivery/lifecycle.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
 #include "state/parts.h"
-#include "state/state.h"
-
-#include <stdio.h>
-
-/* A stream with one replica has a second member while it moves. */
-static bool consumer_has_successor(const struct consumer *c)
-{
-	struct group_status status;
-	if (stream_config(c->set->stream)->num_replicas > 1) return true;
-	group_status(stream_group(c->set->stream), &status);
-	return status.member_count > 1;
-}
-
-/* Ends the waiting requests with a status if the stream is read-only from now on, or if another replica can serve
- * them. Else drops them. */
-static void end_requests_without_leader(struct consumer *c)
-{
-	char status[512];
-	const char *doubt = c->leader.waiting_count ? stream_doubt(c->set->stream) : NULL;
-	if (doubt) (void)snprintf(status, sizeof status, "409 %s", doubt);
-	if (doubt) consumer_end_requests(c, status);
-	if (c->leader.waiting_count && consumer_has_successor(c)) consumer_end_requests_for_successor(c);
-	while (!list_is_empty(&c->leader.waiting))
-		request_free(CONTAINER_OF(c->leader.waiting.next, struct request, link_by_turn));
-}
+#include "status/status.h"
 
 /* Discards what no applied record contains. */
 static void pendings_step_down(struct consumer *c)
@@ -74,6 +51,17 @@ static void consumer_begin_serving(struct consumer *c)
 	consumer_grant_leases(c);
 }
 
+/* Call it before deliveries resume. */
+static void consumer_settle_parts(struct consumer *c)
+{
+	ASSERT(c->set->leading && c->leader.has_taken_parts);
+	c->leader.has_taken_parts = false;
+	consumer_fit_ahead(c);
+	order_lead(c, true); /* a key's queue is in the order of the sequences, and parts come in any order */
+	consumer_reschedule(c);
+	consumer_await_answers(c);
+}
+
 bool consumer_is_serving(struct consumer *c)
 {
 	if (consumer_is_frozen(c))
@@ -102,7 +90,7 @@ void consumer_lead(struct consumer *c, bool leading)
 	if (!leading) {
 		group_confirmation_cancel(&c->leader.confirmation.group);
 		consumer_push_end(c);
-		end_requests_without_leader(c);
+		consumer_end_requests_without_leader(c);
 		io_timer_stop(io, &c->leader.due_timer);
 		io_timer_stop(io, &c->leader.idle_timer);
 		io_timer_stop(io, &c->log.timer);
@@ -135,16 +123,4 @@ void consumer_lead(struct consumer *c, bool leading)
 	consumer_push_begin(c);
 	consumer_resume_later(c);
 	consumer_restart_idle_timer(c);
-}
-
-void consumer_adopt_position(struct consumer *c)
-{
-	c->log.proposed_cseq = c->leader.sent_cseq = c->applied.delivered_cseq;
-	c->leader.sent_sseq = c->applied.delivered_sseq;
-	c->leader.resent_from = 0;
-	c->leader.has_taken_parts = c->set->leading;
-	new_msgs_forget(c);
-	consumer_pending_changed(c);
-	consumer_watch(c);
-	consumer_mark_changed(c);
 }

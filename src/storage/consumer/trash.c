@@ -4,7 +4,6 @@
 
 #include "scheduling/scheduling.h"
 #include "state/parts.h"
-#include "state/state.h"
 
 enum { TURN_PENDINGS = 8192 };
 

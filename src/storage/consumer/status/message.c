@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Derives the state of one message for a consumer. Nothing is recorded for this. */
-#include "retention/retention.h"
-#include "state/state.h"
+#include "consumer_internal.h"
 #include "retention/queue_groups.h"
 #include "thebes/consumer_message.h"
 #include "thebes/stream/schedules.h"

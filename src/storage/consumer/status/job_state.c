@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The state of a job. That of a pending message changes only by events, also at the end of its ack wait. Each event
- * calls pending_recount, so the numbers of all states are known without a walk. */
-#include "retention/retention.h"
+/* The states of jobs: of one job, their numbers, and lists. */
 #include "scheduling/scheduling.h"
-#include "state/state.h"
+#include "status/status.h"
 
 #include "thebes/consumer_message.h"
+#include "thebes/consumer_pending.h"
 #include "thebes/consumer_queue.h"
 #include "thebes/stream/schedules.h"
 
@@ -26,15 +25,6 @@ enum job_state job_state_of_name(struct slice name)
 }
 
 /* ---- one job ---- */
-
-static inline enum job_state pending_state(const struct pending *p)
-{
-	if (p->acking) return p->failure || p->ending == ENDING_GIVEN_UP ? JOB_DEAD : JOB_GONE;
-	if (pending_is_parked(p) || p->phase == PENDING_REFUSED) return JOB_DEAD;
-	if (p->count == 0) return p->phase == PENDING_FAILED ? JOB_RETRYING : JOB_WAITING; /* snoozed, or not */
-	const bool is_due = heap_is_linked(&p->link_by_due) && p->queue != QUEUE_DEADLINES;
-	return is_due || p->phase == PENDING_FAILED ? JOB_RETRYING : JOB_RUNNING;
-}
 
 /* A report of progress has moved the end of the ack wait, which is replicated. */
 int64_t pending_progress_ns(const struct pending *p)
@@ -113,32 +103,20 @@ struct job_status consumers_job(
 	return found;
 }
 
+enum job_state consumers_unfinished_state(struct consumers *consumers, uint64_t seq)
+{
+	enum job_state state = JOB_WAITING;
+	LIST_EACH (node, &consumers->by_id) {
+		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		const enum job_state of_group =
+			consumer_is_pending(c, seq) ? consumer_job(c, seq, NULL).state : JOB_GONE;
+		if (of_group == JOB_RUNNING) return of_group;
+		if (of_group == JOB_RETRYING) state = of_group;
+	}
+	return state;
+}
+
 /* ---- numbers ---- */
-
-static void pending_move_count(struct pending *p, enum job_state state, bool is_first_run)
-{
-	uint64_t *counts = p->consumer->pending.by_state;
-	const bool was_running = p->state == JOB_RUNNING;
-	ASSERT(counts[p->state] > 0);
-	counts[p->state]--;
-	p->state = state;
-	counts[p->state]++;
-	p->consumer->pending.first_run_count -= p->is_first_run;
-	p->is_first_run = is_first_run;
-	p->consumer->pending.first_run_count += p->is_first_run;
-	if (!was_running || p->state == JOB_RUNNING) return;
-	memory_share_on_outcome(p);
-	full_disk_on_outcome(p);
-}
-
-void pending_recount(struct pending *p)
-{
-	const enum job_state state = pending_state(p);
-	const bool is_first_run = state == JOB_RUNNING && p->count == 1;
-	if (state != p->state || is_first_run != p->is_first_run) pending_move_count(p, state, is_first_run);
-	if (p->state >= JOB_DEAD) list_remove_if_linked(&p->link_by_silence);
-	if (p->key) per_key_recount(p);
-}
 
 void consumer_count_jobs(const struct consumer *c, struct consumer_status *s)
 {

@@ -4,7 +4,7 @@
 #include "delivery/delivery.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
-#include "state/state.h"
+#include "status/status.h"
 #include "thebes/consumer_status.h"
 
 /* A consumer may move faster than its oldest message is read from the disk. A result counts as current for so long. */

@@ -3,7 +3,7 @@
  * which it awaits an answer, the longest wait first. A report of progress moves a job to the back, and a job that waits for
  * a delayed retry is not in the list. So a few at the front show whether any job has a problem. */
 #include "scheduling/scheduling.h"
-#include "state/state.h"
+#include "status/status.h"
 
 enum { SILENT_EXAMINED_MAX = 100, LONG_EXAMINED_MAX = 1000 };
 

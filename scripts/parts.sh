@@ -22,7 +22,7 @@ setup          13; setup; builds, clients, servers and earlier releases
 package         8; package; scripts/release, its files, and the cases of all features with its binary
 counts          1; counts; instructions and system calls per message
 unit            4; unit; unit tests at full size and simulator stories, sanitized
-simulators     10; simulators; more seeds of each simulator, and all planted bugs
+simulators     12; simulators; more seeds of each simulator, and all planted bugs
 faults          9; faults; power cuts, damaged files, network faults and 500 hostile schemas
 e2e-storage    13; e2e backup consumers core model queues schemas storage streams tiering
 e2e-cluster    10; e2e cluster deployment gateways leaf regions remedies upgrade

@@ -75,7 +75,7 @@ static void removal_decide(struct sdk_request *r)
 	bool is_older_than_a_node = nodes_recent_start_ns(m) > sdk_number(r, r->notes, "created_ns", 0);
 	if (presence == SDK_PRESENT) return;
 	if (presence == SDK_ABSENT && !is_older_than_a_node && r->roll_call.inquiry.missing_count == 0) {
-		sdk_job(r, REQUEST_GROUP_DELETE, json_object(), NULL);
+		sdk_operation(r, REQUEST_GROUP_DELETE, json_object(), NULL);
 	} else if (io_now_ns(m->io) < (uint64_t)sdk_number(r, r->notes, "until_ns", 0)) {
 		sdk_roll_call_end(r);
 		sdk_pause(r, RETRY_NS, removal_ask);

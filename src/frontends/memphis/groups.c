@@ -57,7 +57,7 @@ static void group_join(struct sdk_request *r)
 		json_field_set(body, "start",
 			json_pack("{s:s,s:I}", "deliver_policy", "by_start_sequence", "opt_start_seq",
 				(json_int_t)group_start(r)));
-	sdk_job(r, REQUEST_GROUP_JOIN, body, NULL);
+	sdk_operation(r, REQUEST_GROUP_JOIN, body, NULL);
 }
 
 /* ---- creation ---- */

@@ -14,6 +14,7 @@
 #include "thebes/json.h"
 #include "thebes/local.h"
 #include "thebes/memphis.h"
+#include "thebes/operation_runner.h"
 #include "thebes/station_requests.h"
 #include "thebes/stored_user.h"
 
@@ -105,8 +106,9 @@ struct sdk_request {
 	sdk_step *first;     /* runs after that body is parsed */
 	struct list calls;
 	unsigned call_count;
-	struct operation *job; /* owned; NULL: none */
-	sdk_answer_fn *job_done;
+	struct operation *op; /* owned; NULL: none */
+	struct operation_runner runner;
+	sdk_answer_fn *op_done;
 	sdk_item_step *each;
 	unsigned each_next, each_last;
 	struct io_timer timer;
@@ -144,9 +146,9 @@ bool sdk_may(struct sdk_request *r, const char *format, ...) printf_like(2, 3);
 void sdk_call(struct sdk_request *r, unsigned item, json_t *body, sdk_answer_fn *done, const char *format, ...)
 	printf_like(5, 6);
 /* Runs a request about the r->partitions partitions of r->station, and r->group if that is set, before the next step.
- * The job runs here, because the allow lists of SDKs have only the subjects of its calls. Takes over `body`, which has
+ * The operation runs here, because the allow lists of SDKs have only the subjects of its calls. Takes over `body`, which has
  * the other members. `done` gets the result; if it is NULL, any error fails the request. */
-void sdk_job(struct sdk_request *r, enum station_request request, json_t *body, sdk_answer_fn *done);
+void sdk_operation(struct sdk_request *r, enum station_request request, json_t *body, sdk_answer_fn *done);
 bool sdk_answer_is(const json_t *answer, enum js_error_id id);
 /* Returns true if the answer is no error; otherwise fails the request with its description. */
 bool sdk_answer_check(struct sdk_request *r, const json_t *answer);

@@ -17,7 +17,6 @@ struct sdk_call {
 	unsigned item;
 	sdk_answer_fn *done;
 	struct buf subject;
-	struct operation_call *of_job; /* borrowed from request->job, which gets the answer; NULL: `done` does */
 	struct local_call call;
 };
 
@@ -56,25 +55,24 @@ static bool call_has_room(struct local_client *client, size_t bytes)
 	return true;
 }
 
+static void call_print_failure(struct buf *to, struct sdk_request *r, struct slice subject, enum err result)
+{
+	if (result == ERR_DENIED) {
+		buf_printf(to, "user %.*s ", SLICE_FMT(sdk_user_name(r)));
+		local_denial_print(to, &r->client, subject);
+	} else {
+		buf_printf(
+			to, "no leader answered %.*s: try again when a majority of the nodes runs", SLICE_FMT(subject));
+	}
+}
+
 /* Takes over `answer`, which is NULL unless the result is OK. */
 static void call_end(struct sdk_call *c, enum err result, json_t *answer)
 {
 	struct sdk_request *r = c->request;
 	struct buf why = { 0 };
-	if (result == ERR_DENIED) {
-		buf_printf(&why, "user %.*s ", SLICE_FMT(sdk_user_name(r)));
-		local_denial_print(&why, &r->client, buf_slice(&c->subject));
-	} else if (!answer) {
-		buf_printf(&why, "no leader answered %s: try again when a majority of the nodes runs",
-			buf_str(&c->subject));
-	}
-	if (c->of_job && why.n) {
-		answer = station_error_new(result == ERR_DENIED ? JS_STATION_DENIED : JS_STATION_NO_ANSWER, "");
-		json_field_set(json_object_get(answer, "error"), "description", sdk_json_text(buf_slice(&why)));
-	}
-	if (c->of_job)
-		operation_answer(r->job, c->of_job, json_incref(answer), io_now_ns(request_io(r)));
-	else if (why.n)
+	if (!answer) call_print_failure(&why, r, buf_slice(&c->subject), result);
+	if (why.n)
 		sdk_fail(r, "%s", buf_str(&why));
 	else if (c->done)
 		c->done(r, c->item, answer);
@@ -150,40 +148,59 @@ static json_t *name_as_external(const struct buf *internal)
 	return text;
 }
 
-void sdk_job(struct sdk_request *r, enum station_request request, json_t *body, sdk_answer_fn *done)
+static json_t *request_read_answer(
+	struct operation_runner *runner, struct slice subject, enum err result, const struct local_msg *m)
 {
-	ASSERT(!r->job && r->partitions > 0);
+	json_t *answer = m ? js_json_load_reply(m->payload) : NULL;
+	if (answer) return answer;
+
+	struct buf why = { 0 };
+	const bool is_denied = result == ERR_DENIED || result == ERR_INVALID;
+	call_print_failure(
+		&why, CONTAINER_OF(runner, struct sdk_request, runner), subject, is_denied ? ERR_DENIED : result);
+	answer = station_error_new(is_denied ? JS_STATION_DENIED : JS_STATION_NO_ANSWER, "");
+	json_field_set(json_object_get(answer, "error"), "description", sdk_json_text(buf_slice(&why)));
+	buf_deinit(&why);
+	return answer;
+}
+
+static void request_operation_done(struct operation_runner *runner, json_t *result)
+{
+	struct sdk_request *r = CONTAINER_OF(runner, struct sdk_request, runner);
+	struct operation *op = r->op;
+	r->op = NULL;
+	if (r->op_done)
+		r->op_done(r, 0, result);
+	else
+		(void)sdk_answer_check(r, result);
+	operation_free(op);
+	request_run(r);
+}
+
+static const struct operation_runner_ops request_runner_ops = {
+	.calls_max = CALLS_IN_FLIGHT_MAX, .read_answer = request_read_answer, .done = request_operation_done
+};
+
+void sdk_operation(struct sdk_request *r, enum station_request request, json_t *body, sdk_answer_fn *done)
+{
+	ASSERT(!r->op && r->partitions > 0);
 	json_field_set(body, "station", name_as_external(&r->station));
 	if (r->group.n) json_field_set(body, "group", name_as_external(&r->group));
 	if (!json_object_get(body, "known_partitions"))
 		json_field_set(body, "known_partitions", json_integer(r->partitions));
-	r->job_done = done;
-	if (!sdk_has_failed(r) || r->is_undoing)
-		r->job = station_operation_new(request, body);
-	else
+	if (sdk_has_failed(r) && !r->is_undoing) {
 		json_decref(body);
-}
-
-/* Sends the next call of the job, or ends the job. Returns false if the job waits for answers. */
-static bool request_continue_job(struct sdk_request *r)
-{
-	struct operation *job = r->job;
-	struct operation_call *call = operation_next(job);
-	json_t *result = operation_result(job);
-	if (call) {
-		struct sdk_call *c = call_new(r);
-		c->of_job = call;
-		buf_append_slice(&c->subject, buf_slice(&call->subject));
-		call_send(c, json_incref(call->body));
-	} else if (result) {
-		r->job = NULL;
-		if (r->job_done)
-			r->job_done(r, 0, result);
-		else
-			(void)sdk_answer_check(r, result);
-		operation_free(job);
+		return;
 	}
-	return call || result;
+
+	r->op = station_operation_new(request, body);
+	r->op_done = done;
+	r->runner = (struct operation_runner) { .ops = &request_runner_ops,
+		.io = request_io(r),
+		.client = &r->client,
+		.timeout_ns = CALL_ATTEMPT_NS,
+		.repeat_for_ns = CALL_TOTAL_NS };
+	operation_runner_start(&r->runner, r->op);
 }
 
 bool sdk_answer_is(const json_t *answer, enum js_error_id id)
@@ -271,14 +288,13 @@ static sdk_step *request_take_step(struct sdk_request *r)
 static void request_run(struct sdk_request *r)
 {
 	for (unsigned items = 0; !io_timer_is_armed(&r->timer);) {
-		if (r->job && r->call_count < CALLS_IN_FLIGHT_MAX && request_continue_job(r)) continue;
 		bool has_item = r->each && r->each_next <= r->each_last && (!sdk_has_failed(r) || r->is_undoing);
 		if (has_item && r->call_count < CALLS_IN_FLIGHT_MAX) {
 			r->each(r, r->each_next++);
 			if (++items == ITEMS_PER_TURN) io_timer_start(request_io(r), &r->timer, 0);
 			continue;
 		}
-		if (r->call_count) return;
+		if (r->call_count || r->op) return;
 		sdk_step *step = request_take_step(r);
 		if (!step) {
 			r->reply(r);
@@ -349,7 +365,8 @@ void sdk_request_free(struct sdk_request *r)
 {
 	sdk_roll_call_end(r);
 	LIST_EACH_SAFE (at, &r->calls) call_free(CONTAINER_OF(at, struct sdk_call, link));
-	operation_free(r->job);
+	operation_runner_stop(&r->runner);
+	operation_free(r->op);
 	io_timer_stop(request_io(r), &r->timer);
 	list_remove(&r->link);
 	r->tenant->request_count--;

@@ -103,7 +103,7 @@ static void station_announce_removal(struct sdk_request *r)
 
 static void station_delete(struct sdk_request *r)
 {
-	sdk_job(r, REQUEST_STATION_DELETE, json_object(), NULL);
+	sdk_operation(r, REQUEST_STATION_DELETE, json_object(), NULL);
 	r->next = station_announce_removal;
 }
 
@@ -150,7 +150,7 @@ static void station_grow(struct sdk_request *r)
 	json_t *body = json_pack("{s:i,s:i,s:o,s:[o]}", "known_partitions", (int)partitions_existing(r), "partitions",
 		(int)r->partitions, "config", config_as_json(partition_of(r, 1)), "subjects",
 		json_sprintf("%s$0.final", buf_str(&r->station)));
-	sdk_job(r, REQUEST_STATION_GROW, body, partition_created);
+	sdk_operation(r, REQUEST_STATION_GROW, body, partition_created);
 }
 
 static void station_await_all(struct sdk_request *r)

@@ -221,7 +221,7 @@ static void letters_change_listed(struct sdk_request *r, enum station_request re
 		if (id_is_valid(r, id))
 			(void)json_array_append_new(refs, json_sprintf("%lld:%lld", id % ID_FACTOR, id / ID_FACTOR));
 	}
-	sdk_job(r, request, json_pack("{s:o,s:b}", "ids", refs, "ignore_missing", true), NULL);
+	sdk_operation(r, request, json_pack("{s:o,s:b}", "ids", refs, "ignore_missing", true), NULL);
 }
 
 void web_dead_letters_resend(struct sdk_request *r)
@@ -229,7 +229,7 @@ void web_dead_letters_resend(struct sdk_request *r)
 	json_t *ids = js_json_get(r->body, "poison_message_ids");
 	if (!web_station_open(r, "DLS.RESEND")) return;
 	if (json_is_array(ids) && json_array_size(ids) == 0)
-		sdk_job(r, REQUEST_DLS_RESEND, json_pack("{s:b}", "all", true), NULL);
+		sdk_operation(r, REQUEST_DLS_RESEND, json_pack("{s:b}", "all", true), NULL);
 	else
 		letters_change_listed(r, REQUEST_DLS_RESEND, "poison_message_ids");
 }

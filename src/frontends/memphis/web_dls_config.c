@@ -12,7 +12,7 @@ static void dls_config_change(struct sdk_request *r)
 		config_set_metadata(changes, SDK_VIOLATIONS_KEY, json_is_true(violations) ? "on" : "off");
 		json_field_set(body, "schema_mode", json_string(sdk_schema_mode(json_is_true(violations))));
 	}
-	sdk_job(r, REQUEST_STATION_UPDATE, body, NULL);
+	sdk_operation(r, REQUEST_STATION_UPDATE, body, NULL);
 }
 
 static void dls_config_answer(struct sdk_request *r)

@@ -206,7 +206,7 @@ static void groups_ask(struct sdk_request *r)
 {
 	producers_convert(r, json_object_get(r->notes, "clients"));
 	if (sdk_may(r, "$JS.API.CONSUMER.LIST.%s$1", buf_str(&r->station)))
-		sdk_job(r, REQUEST_GROUP_LIST, json_object(), groups_listed);
+		sdk_operation(r, REQUEST_GROUP_LIST, json_object(), groups_listed);
 	r->next = messages_ask;
 }
 

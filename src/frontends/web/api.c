@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests of the JetStream API that a handler sends as the caller. */
+/* Requests of the JetStream API that a handler sends, and operations that it runs, as the caller. */
 #include "web_internal.h"
 
 struct api_call {
@@ -26,14 +26,15 @@ static void api_call_free(struct api_call *q)
 void call_requests_free(struct call *k)
 {
 	LIST_EACH_SAFE (at, &k->requests) api_call_free(CONTAINER_OF(at, struct api_call, link));
+	operation_runner_stop(&k->runner);
 }
 
-static json_t *api_call_failure(struct api_call *q, enum err e)
+static json_t *api_call_failure(struct web_call *c, struct slice subject, enum err e)
 {
 	struct buf message = { 0 }, text = { 0 };
 	json_begin(&text);
 	json_begin_object(&text, "error");
-	json_put_u64(&text, "code", local_error_describe(&q->call->public, e, buf_slice(&q->subject), &message));
+	json_put_u64(&text, "code", local_error_describe(c, e, subject, &message));
 	json_put_u64(&text, "err_code", 0);
 	json_put_text(&text, "description", buf_slice(&message));
 	buf_append_str(&text, "}}");
@@ -43,16 +44,22 @@ static json_t *api_call_failure(struct api_call *q, enum err e)
 	return answer;
 }
 
+static json_t *api_call_answer_new(struct web_call *c, struct slice subject, enum err result, const struct local_msg *m)
+{
+	json_t *answer = m ? js_json_load_reply(m->payload) : NULL;
+	if (!json_is_object(answer)) {
+		json_decref(answer);
+		answer = api_call_failure(c, subject, !m ? result : m->status == 503 ? ERR_NOT_FOUND : ERR_PARSE);
+	}
+	(void)json_object_del(answer, "type");
+	return answer;
+}
+
 static void api_call_done(struct local_call *local, enum err result, const struct local_msg *m)
 {
 	struct api_call *q = CONTAINER_OF(local, struct api_call, local);
 	struct web_call *c = &q->call->public;
-	json_t *answer = m ? js_json_load_reply(m->payload) : NULL;
-	if (!json_is_object(answer)) {
-		json_decref(answer);
-		answer = api_call_failure(q, !m ? result : m->status == 503 ? ERR_NOT_FOUND : ERR_PARSE);
-	}
-	(void)json_object_del(answer, "type");
+	json_t *answer = api_call_answer_new(c, buf_slice(&q->subject), result, m);
 	if (q->call->state == CALL_OVER) {
 		/* It has ended in this turn. */
 	} else if (q->on_outcome) {
@@ -113,4 +120,46 @@ void web_api_try(struct web_call *c, web_outcome_fn *then, size_t tag, json_t *b
 	va_end(ap);
 	q->on_outcome = then;
 	q->tag = tag;
+}
+
+/* ---- operations ---- */
+
+static json_t *web_run_read_answer(
+	struct operation_runner *runner, struct slice subject, enum err result, const struct local_msg *m)
+{
+	struct call *k = CONTAINER_OF(runner, struct call, runner);
+	json_t *answer = api_call_answer_new(&k->public, subject, result, m);
+	if (k->run_ops->on_answer) k->run_ops->on_answer(subject, answer);
+	return answer;
+}
+
+static bool web_run_on_step(struct operation_runner *runner)
+{
+	struct call *k = CONTAINER_OF(runner, struct call, runner);
+	if (k->state != CALL_OVER && k->run_ops->on_step) k->run_ops->on_step(&k->public);
+	return k->state != CALL_OVER;
+}
+
+static void web_run_done(struct operation_runner *runner, json_t *result)
+{
+	struct call *k = CONTAINER_OF(runner, struct call, runner);
+	k->run_ops->done(&k->public, result);
+}
+
+void web_run(struct web_call *c, struct operation *op, const struct web_operation_ops *ops)
+{
+	static const struct operation_runner_ops runner_ops = { .calls_max = 1,
+		.subject_bytes_max = WEB_SUBJECT_BYTES_MAX,
+		.read_answer = web_run_read_answer,
+		.on_step = web_run_on_step,
+		.done = web_run_done };
+	struct call *k = call_of(c);
+	ASSERT(!k->runner.op);
+	k->run_ops = ops;
+	k->runner = (struct operation_runner) { .ops = &runner_ops,
+		.io = c->parts->io,
+		.client = &c->client,
+		.timeout_ns = c->timeout_ns,
+		.repeat_for_ns = c->repeat_for_ns };
+	operation_runner_start(&k->runner, op);
 }

@@ -14,6 +14,7 @@
 #include "thebes/js_reply.h"
 #include "thebes/json_writer.h"
 #include "thebes/local.h"
+#include "thebes/operation.h"
 #include "thebes/web.h"
 #include "web_route.h"
 
@@ -83,6 +84,15 @@ void web_api(struct web_call *c, web_answer_fn *then, json_t *body, const char *
 typedef void web_outcome_fn(struct web_call *c, json_t *answer, size_t tag);
 void web_api_try(struct web_call *c, web_outcome_fn *then, size_t tag, json_t *body, const char *subject_format, ...)
 	printf_like(5, 6);
+
+struct web_operation_ops {
+	/* May change the answer to a call, which has the form of web_api_try. May be NULL. */
+	void (*on_answer)(struct slice subject, json_t *answer);
+	web_handler_fn *on_step; /* may end the call; may be NULL */
+	web_answer_fn *done;     /* gets the result, also of a failure */
+};
+/* Runs an operation as the caller, one call at a time. `op` is borrowed until `done`, or the end of the call. */
+void web_run(struct web_call *c, struct operation *op, const struct web_operation_ops *ops);
 
 /* ---- replies: each ends the call ---- */
 

@@ -7,6 +7,7 @@
 
 #include "headers.h"
 #include "thebes/objects.h"
+#include "thebes/operation_runner.h"
 #include "thebes/revoked_tokens.h"
 #include "thebes/throttle.h"
 #include "token.h"
@@ -136,7 +137,9 @@ struct call {
 	void (*state_deinit)(void *state);
 	struct call_timer after, room, watch;
 	web_handler_fn *on_room;
-	struct list requests;   /* of api.c (owned) */
+	struct list requests; /* of api.c (owned) */
+	struct operation_runner runner;
+	const struct web_operation_ops *run_ops;
 	bool has_written;       /* since the last keep-alive */
 	uint64_t retry_after_s; /* of a 429; 0: WEB_RETRY_AFTER_S */
 	/* the login */

@@ -1,13 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs the JetStream requests that name a station instead of a stream, on the node of the client. The calls of a job run
- * side by side, because a client waits only a few seconds, and a partition without a leader takes two of them. */
+/* Runs the JetStream requests that name a station instead of a stream, on the node of the client. The calls of an operation
+ * run side by side, because a client waits only a few seconds, and a partition without a leader takes two of them. */
 #include "../by_name.h"
-
-#include <stdlib.h>
 
 #include "thebes/client.h"
 #include "thebes/lineage.h"
-#include "thebes/local.h"
+#include "thebes/operation_runner.h"
 #include "thebes/requests/stations.h"
 #include "thebes/station_by_name.h"
 
@@ -43,20 +41,13 @@ static const struct named_request {
 	{ "DIRECT.GET", NULL, NULL },
 };
 
-struct named_call {
-	struct local_call pending;
-	struct named_run *run;
-	struct operation_call *call; /* borrowed from the job; NULL: this one is free */
-};
-
 struct named_run {
 	struct api_extension extension;
 	struct list link;            /* in api_account.named_runs */
 	struct api_request *request; /* owns this */
-	struct operation *job;       /* owned */
+	struct operation *op;        /* owned */
 	struct local_client client;
-	unsigned call_count;
-	struct named_call calls[];
+	struct operation_runner runner;
 };
 
 /* ---- which requests ---- */
@@ -112,8 +103,9 @@ static void named_request_refuse(struct api_request *r, const struct named_reque
 static void named_run_free(struct api_extension *x)
 {
 	struct named_run *run = CONTAINER_OF(x, struct named_run, extension);
+	operation_runner_stop(&run->runner);
 	local_close(&run->client);
-	operation_free(run->job);
+	operation_free(run->op);
 	list_remove(&run->link);
 	run->request->home->named_run_count--;
 	mem_free(run);
@@ -125,8 +117,9 @@ void api_named_runs_end(struct api_account *a)
 		api_drop(CONTAINER_OF(a->named_runs.next, struct named_run, link)->request);
 }
 
-static void named_run_answer(struct named_run *run, json_t *result)
+static void named_run_answer(struct operation_runner *runner, json_t *result)
 {
+	struct named_run *run = CONTAINER_OF(runner, struct named_run, runner);
 	json_t *error = json_object_get(result, "error");
 	json_t *answer = error ? json_pack("{s:O}", "error", error) : json_incref(json_object_get(result, "answer"));
 	struct buf fields = { 0 };
@@ -137,46 +130,23 @@ static void named_run_answer(struct named_run *run, json_t *result)
 	api_answer_message(run->request, &fields); /* its calls were counted and audited */
 }
 
-static void named_call_send(struct named_call *c, struct operation_call *call)
+static json_t *named_run_read_answer(
+	struct operation_runner *runner, struct slice subject, enum err result, const struct local_msg *m)
 {
-	struct buf subject = { 0 };
-	char *body = call->body ? json_dumps(call->body, JSON_COMPACT) : NULL;
-	buf_printf(&subject, "$JS.API.%s", buf_str(&call->subject));
-	const struct local_msg m = { .subject = buf_slice(&subject), .payload = slice_of_str(body) };
-	const enum err e = local_request(&c->run->client, &c->pending, &m);
-	if (e == OK)
-		c->call = call;
-	else
-		operation_answer(c->run->job, call, station_error_new(JS_BAD_REQUEST, NULL),
-			io_now_ns(c->run->request->api->io));
-	free(body);
-	buf_deinit(&subject);
+	(void)runner;
+	(void)subject;
+	if (result == ERR_DENIED)
+		return station_error_new(JS_STATION_DENIED, "the user was removed, or has a new password");
+	if (result == ERR_INVALID) return station_error_new(JS_BAD_REQUEST, NULL);
+	return m ? js_json_load_reply(m->payload) : NULL;
 }
 
-static void named_run_continue(struct named_run *run)
-{
-	struct operation_call *call;
-	for (struct named_call *c = run->calls; c < run->calls + run->call_count; c++)
-		while (!c->call && (call = operation_next(run->job)) != NULL) named_call_send(c, call);
-	if (operation_result(run->job)) named_run_answer(run, operation_result(run->job));
-}
-
-static void named_call_done(struct local_call *q, enum err result, const struct local_msg *m)
-{
-	struct named_call *c = CONTAINER_OF(q, struct named_call, pending);
-	struct operation_call *call = c->call;
-	c->call = NULL;
-	operation_answer(c->run->job, call,
-		result == ERR_DENIED
-			? station_error_new(JS_STATION_DENIED, "the user was removed, or has a new password")
-		: m ? js_json_load_reply(m->payload)
-		    : NULL,
-		io_now_ns(c->run->request->api->io));
-	named_run_continue(c->run);
-}
+static const struct operation_runner_ops named_run_ops = {
+	.calls_max = NAMED_CALLS_MAX, .read_answer = named_run_read_answer, .done = named_run_answer
+};
 
 /* Takes over `body`, which may be NULL. */
-static struct station_job *named_job_new(const struct api_request *r, job_step *const *steps, json_t *body)
+static struct operation *named_operation_new(const struct api_request *r, job_step *const *steps, json_t *body)
 {
 	const unsigned count = stations_by_name(r->api->stations, r->account->name, slice_of_str(r->stream));
 	struct station_job *job =
@@ -186,7 +156,7 @@ static struct station_job *named_job_new(const struct api_request *r, job_step *
 	json_field_set(job->request, "shows_filter", json_boolean(sender_needs_filter(r->from)));
 	if (r->consumer) buf_append_str(&job->consumer, r->consumer);
 	for (unsigned number = 1; number <= count; number++) job_add_partition(job, number, NULL);
-	return job;
+	return &job->operation;
 }
 
 void api_by_name(struct api_request *r)
@@ -209,20 +179,17 @@ void api_by_name(struct api_request *r)
 	}
 	if (!api_body(r, NULL, 0, &body)) return;
 
-	struct station_job *job = named_job_new(r, kind->steps, body);
-	const unsigned call_count = (unsigned)u64_min(job->part_count, NAMED_CALLS_MAX);
-	struct named_run *run = mem_zalloc(sizeof *run + call_count * sizeof *run->calls);
+	struct named_run *run = NEW(struct named_run);
 	run->extension.free = named_run_free;
 	run->request = r;
-	run->job = &job->operation;
-	run->call_count = call_count;
-	for (unsigned i = 0; i < call_count; i++)
-		run->calls[i] =
-			(struct named_call) { { .done = named_call_done, .timeout_ns = NAMED_CALL_NS }, run, NULL };
+	run->op = named_operation_new(r, kind->steps, body);
+	run->runner = (struct operation_runner) {
+		.ops = &named_run_ops, .io = r->api->io, .client = &run->client, .timeout_ns = NAMED_CALL_NS
+	};
 	r->extension = &run->extension;
 	list_push_back(&r->home->named_runs, &run->link);
 	r->home->named_run_count++;
 	run->client.is_request_checked = true;
 	local_open(&run->client, r->api->stations->locals, r->session);
-	named_run_continue(run);
+	operation_runner_start(&run->runner, run->op);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests about stations and groups (station_requests.h). A job runs on the node of its client, whose session its calls
+/* Requests about stations and groups (station_requests.h). An operation runs on the node of its client, whose session its calls
  * have. */
 #include <stdlib.h>
 
@@ -9,7 +9,7 @@
 #include "thebes/conf.h"
 #include "thebes/hidden_streams.h"
 #include "thebes/js_reply.h"
-#include "thebes/local.h"
+#include "thebes/operation_runner.h"
 #include "thebes/requests/stations.h"
 #include "thebes/station_loss.h"
 #include "thebes/station_queue.h"
@@ -18,28 +18,25 @@
 
 #define CALL_DEFAULT_NS SECONDS(5)
 #define CALL_MAX_NS SECONDS(60)
-enum { JOBS_MAX = 256 }; /* of one account on one node */
+enum { RUNS_MAX = 256 }; /* of one account on one node */
 enum { BODY_BYTES_MAX = 256 * 1024, LOOKUP_BYTES = 8 * 1024 };
 
 struct station_run {
 	struct api_extension extension;
 	struct list link;            /* in api_account.station_runs */
 	struct api_request *request; /* owns this */
-	struct operation *job;       /* owned */
-	struct operation_call *call; /* borrowed from the job; one at a time, so partitions change in order */
+	struct operation *op;        /* owned */
 	struct local_client client;
-	struct local_call pending;
-	struct io_timer timer; /* sends `call` */
-	uint64_t call_timeout_ns;
+	struct operation_runner runner;
 	bool is_lookup; /* STATION.JOB_GET. These follow the other runs in their list */
 };
 
 static void run_free(struct api_extension *x)
 {
 	struct station_run *run = CONTAINER_OF(x, struct station_run, extension);
-	io_timer_stop(run->request->api->io, &run->timer);
+	operation_runner_stop(&run->runner);
 	local_close(&run->client);
-	operation_free(run->job);
+	operation_free(run->op);
 	list_remove(&run->link);
 	mem_free(run);
 }
@@ -72,8 +69,9 @@ static void run_note_hidden_streams(const struct station_run *run, json_t *resul
 	if (count) json_field_set(result, HIDDEN_STREAMS_KEY, json_integer((json_int_t)count));
 }
 
-static void run_answer(struct station_run *run, json_t *result)
+static void run_answer(struct operation_runner *runner, json_t *result)
 {
+	struct station_run *run = CONTAINER_OF(runner, struct station_run, runner);
 	struct api_request *r = run->request;
 	struct buf fields = { 0 };
 	run_note_hidden_streams(run, result);
@@ -84,51 +82,30 @@ static void run_answer(struct station_run *run, json_t *result)
 	api_answer_message(r, &fields); /* its calls were counted and audited */
 }
 
-static void run_continue(struct station_run *run)
-{
-	run->call = operation_next(run->job);
-	if (run->call)
-		io_timer_start(run->request->api->io, &run->timer, run->call->delay_ns);
-	else
-		run_answer(run, operation_result(run->job));
-}
-
 /* Has the words of the error that the user's own connection would get. */
-static json_t *run_denial(struct station_run *run)
+static json_t *run_denial(const struct auth_session *session, struct slice subject)
 {
-	struct buf subject = { 0 }, right = { 0 }, text = { 0 };
-	buf_printf(&subject, "$JS.API.%s", buf_str(&run->call->subject));
-	buf_printf(&text, "Permissions Violation for Publish to \"%s\"", buf_str(&subject));
-	if (auth_missing_right(&run->client.session, buf_slice(&subject), &right))
+	struct buf right = { 0 }, text = { 0 };
+	buf_printf(&text, "Permissions Violation for Publish to \"%.*s\"", SLICE_FMT(subject));
+	if (auth_missing_right(session, subject, &right))
 		buf_printf(&text, " (missing right: \"%s\")", buf_str(&right));
 	json_t *answer = station_error_new(JS_STATION_DENIED, buf_str(&text));
-	buf_deinit(&subject);
 	buf_deinit(&right);
 	buf_deinit(&text);
 	return answer;
 }
 
-static void run_call_done(struct local_call *q, enum err result, const struct local_msg *m)
+static json_t *run_read_answer(
+	struct operation_runner *runner, struct slice subject, enum err result, const struct local_msg *m)
 {
-	struct station_run *run = CONTAINER_OF(q, struct station_run, pending);
-	json_t *answer = result == ERR_DENIED ? run_denial(run) : m ? js_json_load_reply(m->payload) : NULL;
-	operation_answer(run->job, run->call, answer, io_now_ns(run->request->api->io));
-	run_continue(run);
+	if (result == ERR_DENIED) return run_denial(&runner->client->session, subject);
+	return m ? js_json_load_reply(m->payload) : NULL;
 }
 
-static void run_send(struct io_timer *t)
-{
-	struct station_run *run = CONTAINER_OF(t, struct station_run, timer);
-	struct buf subject = { 0 };
-	char *body = run->call->body ? json_dumps(run->call->body, JSON_COMPACT) : NULL;
-	buf_printf(&subject, "$JS.API.%s", buf_str(&run->call->subject));
-	const struct local_msg m = { .subject = buf_slice(&subject), .payload = slice_of_str(body) };
-	run->pending.timeout_ns = run->call_timeout_ns + run->call->wait_ns;
-	enum err e = local_request(&run->client, &run->pending, &m);
-	free(body);
-	buf_deinit(&subject);
-	if (e != OK) run_call_done(&run->pending, e, NULL);
-}
+/* One call at a time, so partitions change in order. */
+static const struct operation_runner_ops run_ops = {
+	.calls_max = 1, .read_answer = run_read_answer, .done = run_answer
+};
 
 static bool account_has_room_for_run(const struct api_account *a)
 {
@@ -137,7 +114,7 @@ static bool account_has_room_for_run(const struct api_account *a)
 		if (CONTAINER_OF(node, struct station_run, link)->is_lookup) break;
 		count++;
 	}
-	return count < JOBS_MAX;
+	return count < RUNS_MAX;
 }
 
 /* Behind a leaf connection or an import, the session is not that of the sender. The sender's server checks for that
@@ -192,19 +169,20 @@ void api_station_request(struct api_request *r)
 	struct station_run *run = NEW(struct station_run);
 	run->extension.free = run_free;
 	run->request = r;
-	run->timer.fire = run_send;
-	run->pending.done = run_call_done;
-	run->call_timeout_ns = timeout_ns > 0 ? u64_min((uint64_t)timeout_ns, CALL_MAX_NS) : CALL_DEFAULT_NS;
-	run->job = station_operation_new(request_of_row(r->row), body ? body : json_object());
+	run->runner = (struct operation_runner) { .ops = &run_ops,
+		.io = r->api->io,
+		.client = &run->client,
+		.timeout_ns = timeout_ns > 0 ? u64_min((uint64_t)timeout_ns, CALL_MAX_NS) : CALL_DEFAULT_NS };
+	run->op = station_operation_new(request_of_row(r->row), body ? body : json_object());
 	station_operation_set_default_replicas(
-		run->job, stations_default_replicas(r->api->stations, r->session->account, r->api->conf));
+		run->op, stations_default_replicas(r->api->stations, r->session->account, r->api->conf));
 	if (request_of_row(r->row) == REQUEST_QUEUE_DEFAULTS)
-		station_operation_set_cluster(run->job, cluster_of_request(r));
+		station_operation_set_cluster(run->op, cluster_of_request(r));
 	r->extension = &run->extension;
 	run->is_lookup = is_lookup;
 	(is_lookup ? list_push_back : list_push_front)(&r->home->station_runs, &run->link);
 	local_open(&run->client, r->api->stations->locals, r->session);
-	run_continue(run);
+	operation_runner_start(&run->runner, run->op);
 }
 
 /* ---- the reset of one consumer ---- */

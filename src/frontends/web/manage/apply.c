@@ -20,13 +20,8 @@ static bool reference_read(void *owner, const struct apply_reference *r, struct 
 	return true;
 }
 
-struct web_apply {
-	struct operation *op;
-	struct operation_call *call;
-};
-
-static struct operation *job_of(const struct web_call *c) { return *(struct operation **)c->state; }
-static void job_state_deinit(void *state) { operation_free(*(struct operation **)state); }
+static struct operation *apply_operation_of(const struct web_call *c) { return *(struct operation **)c->state; }
+static void apply_state_deinit(void *state) { operation_free(*(struct operation **)state); }
 
 /* The answer has the usual error beside the plan. */
 static void result_refuse(struct web_call *c, json_t *result, unsigned status, json_t *message /* taken */)
@@ -88,9 +83,10 @@ static bool losses_are_confirmed(struct web_call *c, json_t *plan)
 	return false;
 }
 
-static web_handler_fn job_continue;
+static web_answer_fn apply_done;
+static const struct web_operation_ops web_apply_ops = { .done = apply_done };
 
-static void job_finish(struct web_call *c, json_t *result)
+static void apply_done(struct web_call *c, json_t *result)
 {
 	if (json_array_size(json_get_field(result, "problems"))) {
 		problems_reply(c, result);
@@ -100,37 +96,16 @@ static void job_finish(struct web_call *c, json_t *result)
 	} else if (json_get_flag(c->json, "dry_run") || json_get_flag(result, "applied")) {
 		web_reply(c, json_incref(result));
 	} else if (removals_are_confirmed(c, result) && losses_are_confirmed(c, result)) {
-		apply_proceed(job_of(c));
-		web_after(c, 0, job_continue);
+		apply_proceed(apply_operation_of(c));
+		web_run(c, apply_operation_of(c), &web_apply_ops);
 	}
 }
 
-static void job_answered(struct web_call *c, json_t *answer, size_t tag)
+static void apply_begin(struct web_call *c, struct operation *op)
 {
-	(void)tag;
-	operation_answer(job_of(c), ((struct web_apply *)c->state)->call, json_incref(answer), io_now_ns(c->parts->io));
-	job_continue(c);
-}
-
-static void job_continue(struct web_call *c)
-{
-	struct operation *job = job_of(c);
-	struct operation_call *call = operation_next(job);
-	if (call) {
-		((struct web_apply *)c->state)->call = call;
-		c->timeout_ns = MANAGE_TIMEOUT_NS + call->wait_ns;
-		web_api_try(c, job_answered, 0, json_incref(call->body), "%s", buf_str(&call->subject));
-	} else if (operation_result(job)) {
-		job_finish(c, operation_result(job));
-	} else {
-		web_after(c, 0, job_continue);
-	}
-}
-
-static void job_begin(struct web_call *c, struct operation *job)
-{
-	*(struct operation **)web_state(c, sizeof(struct web_apply), job_state_deinit) = job;
-	job_continue(c);
+	*(struct operation **)web_state(c, sizeof(struct operation *), apply_state_deinit) = op;
+	c->timeout_ns = MANAGE_TIMEOUT_NS;
+	web_run(c, op, &web_apply_ops);
 }
 
 void rest_apply(struct web_call *c)
@@ -140,11 +115,11 @@ void rest_apply(struct web_call *c)
 		.caller = auth_session_name(&c->client.session),
 		.read = reference_read,
 		.owner = c };
-	job_begin(c, apply_operation_new(slice_of_str(json_get_text(c->json, "text")), &options));
+	apply_begin(c, apply_operation_new(slice_of_str(json_get_text(c->json, "text")), &options));
 }
 
 void rest_export(struct web_call *c)
 {
-	job_begin(c, apply_operation_new_export(
-			     &(struct apply_options) { .caller = auth_session_name(&c->client.session) }));
+	apply_begin(c, apply_operation_new_export(
+			       &(struct apply_options) { .caller = auth_session_name(&c->client.session) }));
 }

@@ -42,11 +42,8 @@ struct station_work {
 	struct buf request, consumer; /* the subject is REQUEST.STREAM, or REQUEST.STREAM.CONSUMER */
 	web_handler_fn *then;
 	struct station_page page;
-	struct work_run {
-		struct operation *job;
-		struct operation_call *call; /* borrowed from the job */
-		web_answer_fn *then;
-	} run;
+	struct operation *op;
+	web_answer_fn *op_done;
 };
 struct station_work *work_of(struct web_call *c); /* creates it at the first call */
 static inline json_t *work_infos(const struct station_work *w) { return json_object_get(w->found, "partitions"); }
@@ -66,7 +63,7 @@ void work_on_each(struct web_call *c, const char *request, web_handler_fn *then)
 void work_choose(struct station_work *w, const char *member);
 /* Collects one page of the lists of the streams in `items` in `results`. Set page.key and page.limit before. */
 void work_read_page(struct web_call *c, const char *request, const char *cursor, web_handler_fn *then);
-/* Runs the job of a request here, so the user's allow list needs only the subjects of its calls. The "code" of each error
+/* Runs the operation of a request here, so the user's allow list needs only the subjects of its calls. The "code" of each error
  * in the result is a status of HTTP. A failure ends the call. */
 void work_run(struct web_call *c, enum station_request request, json_t *body /* taken */, web_answer_fn *then);
 

@@ -9,7 +9,7 @@ static void work_deinit(void *state)
 	struct station_work *w = state;
 	json_t *owned[] = { w->found, w->body, w->results, w->items, w->target };
 	for (size_t i = 0; i < COUNT_OF(owned); i++) json_decref(owned[i]);
-	operation_free(w->run.job);
+	operation_free(w->op);
 	settings_deinit(&w->settings);
 	web_decoder_close(&w->decoder);
 	buf_deinit(&w->request);
@@ -144,42 +144,34 @@ void work_read_page(struct web_call *c, const char *request, const char *cursor,
 
 /* ---- a request about a station, run here ---- */
 
-static web_outcome_fn work_run_answered;
-
-static void work_run_continue(struct web_call *c)
+static void work_run_on_answer(struct slice subject, json_t *answer)
 {
-	struct work_run *run = &work_of(c)->run;
-	run->call = operation_next(run->job);
-	if (!run->call && station_result_is_own_refusal(operation_result(run->job)))
-		diag_count(c->parts->diag, COUNTER_protection_refusals);
-	if (run->call)
-		web_api_try(c, work_run_answered, 0, json_incref(run->call->body), "%s", buf_str(&run->call->subject));
-	else if (!web_fail_answer(c, operation_result(run->job)))
-		run->then(c, operation_result(run->job));
+	json_t *error = json_get_field(answer, "error");
+	if (!error) return;
+	const unsigned code = (unsigned)json_get_number(error, "err_code");
+	const unsigned status = web_status_of(
+		code, (unsigned)json_get_number(error, "code"), slice_of_str(json_get_text(error, "description")));
+	json_field_set(error, "code", json_integer(status));
+
+	const bool is_lookup = slice_has_prefix(subject, SLICE("$JS.API.STREAM.INFO."));
+	if (is_lookup && !code && (status == 403 || status == 504)) /* as from work_find */
+		json_field_set(error, "err_code",
+			json_integer(js_error_code(status == 403 ? JS_STATION_DENIED : JS_STATION_NO_ANSWER)));
 }
 
-static void work_run_answered(struct web_call *c, json_t *answer, size_t tag)
+static void work_run_done(struct web_call *c, json_t *result)
 {
-	struct work_run *run = &work_of(c)->run;
-	json_t *error = json_get_field(answer, "error");
-	(void)tag;
-	if (error) {
-		unsigned code = (unsigned)json_get_number(error, "err_code");
-		unsigned status = web_status_of(code, (unsigned)json_get_number(error, "code"),
-			slice_of_str(json_get_text(error, "description")));
-		json_field_set(error, "code", json_integer(status));
-		bool is_lookup = slice_has_prefix(buf_slice(&run->call->subject), SLICE("STREAM.INFO."));
-		if (is_lookup && !code && (status == 403 || status == 504)) /* as from work_find */
-			json_field_set(error, "err_code",
-				json_integer(js_error_code(status == 403 ? JS_STATION_DENIED : JS_STATION_NO_ANSWER)));
-	}
-	operation_answer(run->job, run->call, json_incref(answer), io_now_ns(c->parts->io));
-	work_run_continue(c);
+	if (station_result_is_own_refusal(result)) diag_count(c->parts->diag, COUNTER_protection_refusals);
+	if (!web_fail_answer(c, result)) work_of(c)->op_done(c, result);
 }
 
 void work_run(struct web_call *c, enum station_request request, json_t *body, web_answer_fn *then)
 {
-	work_of(c)->run = (struct work_run) { .job = station_operation_new(request, body), .then = then };
+	static const struct web_operation_ops ops = { .on_answer = work_run_on_answer, .done = work_run_done };
+	struct station_work *w = work_of(c);
+	ASSERT(!w->op);
+	w->op = station_operation_new(request, body);
+	w->op_done = then;
 	c->timeout_ns = WEB_TIMEOUT_NS;
-	work_run_continue(c);
+	web_run(c, w->op, &ops);
 }

@@ -7,8 +7,7 @@
 #define PROGRESS_INTERVAL_NS MILLIS(250)
 
 struct web_query {
-	struct query *query;         /* owned */
-	struct operation_call *call; /* borrowed from the query */
+	struct query *query; /* owned */
 	uint64_t held_bytes, report_ns;
 	struct buf text;
 };
@@ -89,26 +88,9 @@ static void web_query_report(struct web_call *c, const struct query_progress *pr
 	(void)!web_event(c, "progress", SLICE_NULL, buf_slice(&w->text));
 }
 
-static web_handler_fn web_query_continue;
-
-static void web_query_answered(struct web_call *c, json_t *answer, size_t tag)
+static void web_query_on_step(struct web_call *c)
 {
 	struct web_query *w = c->state;
-	(void)tag;
-	operation_answer(query_operation(w->query), w->call, json_incref(answer), io_now_ns(c->parts->io));
-	web_after(c, 0, web_query_continue);
-}
-
-static void web_query_send(struct web_call *c)
-{
-	struct web_query *w = c->state;
-	web_api_try(c, web_query_answered, 0, json_incref(w->call->body), "%s", buf_str(&w->call->subject));
-}
-
-static void web_query_continue(struct web_call *c)
-{
-	struct web_query *w = c->state;
-	w->call = operation_next(query_operation(w->query));
 	if (web_fail_answer(c, query_error(w->query))) return;
 	struct query_progress progress = query_progress(w->query);
 	if (progress.memory_bytes > w->held_bytes && !web_hold_memory(c, progress.memory_bytes - w->held_bytes)) {
@@ -117,24 +99,24 @@ static void web_query_continue(struct web_call *c)
 	}
 	w->held_bytes = u64_max(w->held_bytes, progress.memory_bytes);
 	if (web_query_has_events(c)) web_query_report(c, &progress);
-	if (progress.has_ended) {
-		web_query_print_result(w, json_get_flag(c->json, "as_text"));
-		web_query_reply(c);
-	} else if (w->call) {
-		web_after(c, w->call->delay_ns, web_query_send);
-	} else {
-		web_after(c, 0, web_query_continue);
-	}
+}
+
+static void web_query_done(struct web_call *c, json_t *result)
+{
+	(void)result;
+	web_query_print_result(c->state, json_get_flag(c->json, "as_text"));
+	web_query_reply(c);
 }
 
 void rest_query_run(struct web_call *c)
 {
+	static const struct web_operation_ops ops = { .on_step = web_query_on_step, .done = web_query_done };
 	struct web_query *w = web_state(c, sizeof *w, web_query_deinit);
 	uint64_t share = web_memory_share(c);
 	if (!json_get_field(c->json, "limit")) json_field_set(c->json, "limit", json_integer(QUERY_REST_ROWS_DEFAULT));
 	w->query =
 		query_new(json_incref(c->json), u64_min(share, QUERY_REST_MEMORY_BYTES), io_random_u64(c->parts->io));
-	web_query_continue(c);
+	web_run(c, query_operation(w->query), &ops);
 }
 
 void rest_query_events(struct web_call *c) { rest_query_run(c); }

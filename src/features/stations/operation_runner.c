@@ -1,0 +1,109 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "thebes/operation_runner.h"
+
+struct runner_call {
+	struct list link; /* in runner->calls */
+	struct operation_runner *runner;
+	struct operation_call *call; /* borrowed from the operation */
+	struct buf subject;
+	struct local_call pending;
+	struct io_timer delay;
+};
+
+static void runner_call_free(struct runner_call *c)
+{
+	ASSERT(c->runner->call_count > 0);
+	local_call_cancel(&c->pending);
+	io_timer_stop(c->runner->io, &c->delay);
+	list_remove(&c->link);
+	c->runner->call_count--;
+	buf_deinit(&c->subject);
+	mem_free(c);
+}
+
+static void runner_schedule_step(struct operation_runner *r)
+{
+	if (!io_timer_is_armed(&r->timer)) io_timer_start(r->io, &r->timer, 0);
+}
+
+static void runner_call_done(struct local_call *q, enum err result, const struct local_msg *m)
+{
+	struct runner_call *c = CONTAINER_OF(q, struct runner_call, pending);
+	struct operation_runner *r = c->runner;
+	operation_answer(r->op, c->call, r->ops->read_answer(r, buf_slice(&c->subject), result, m), io_now_ns(r->io));
+	runner_call_free(c);
+	runner_schedule_step(r);
+}
+
+static void runner_call_send(struct io_timer *t)
+{
+	struct runner_call *c = CONTAINER_OF(t, struct runner_call, delay);
+	const size_t subject_bytes_max = c->runner->ops->subject_bytes_max;
+	struct buf body = { 0 };
+	if (c->call->body && !json_dump_append(&body, c->call->body, JSON_COMPACT)) buf_clear(&body);
+
+	const struct local_msg m = { .subject = buf_slice(&c->subject), .payload = buf_slice(&body) };
+	const bool is_too_long = subject_bytes_max && m.subject.n > subject_bytes_max;
+	const enum err e = is_too_long ? ERR_INVALID : local_request(c->runner->client, &c->pending, &m);
+	buf_deinit(&body);
+	if (e != OK) runner_call_done(&c->pending, e, NULL);
+}
+
+static void runner_call_start(struct operation_runner *r, struct operation_call *call)
+{
+	struct runner_call *c = NEW(struct runner_call);
+	*c = (struct runner_call) { .runner = r,
+		.call = call,
+		.pending = { .done = runner_call_done,
+			.timeout_ns = r->timeout_ns + call->wait_ns,
+			.repeat_for_ns = r->repeat_for_ns },
+		.delay.fire = runner_call_send };
+	buf_printf(&c->subject, "$JS.API.%s", buf_str(&call->subject));
+	list_push_back(&r->calls, &c->link);
+	r->call_count++;
+
+	if (call->delay_ns)
+		io_timer_start(r->io, &c->delay, call->delay_ns);
+	else
+		runner_call_send(&c->delay);
+}
+
+static void runner_step(struct io_timer *t)
+{
+	struct operation_runner *r = CONTAINER_OF(t, struct operation_runner, timer);
+	for (unsigned count = r->call_count; count < r->ops->calls_max; count++) {
+		struct operation_call *call = operation_next(r->op);
+		if (r->ops->on_step && !r->ops->on_step(r)) {
+			operation_runner_stop(r);
+			return;
+		}
+		if (!call) break;
+		runner_call_start(r, call);
+	}
+	if (r->call_count || io_timer_is_armed(&r->timer)) return; /* an answer leads to the next step */
+
+	json_t *result = operation_result(r->op);
+	if (result) {
+		operation_runner_stop(r);
+		r->ops->done(r, result);
+	} else {
+		runner_schedule_step(r);
+	}
+}
+
+void operation_runner_start(struct operation_runner *r, struct operation *op)
+{
+	ASSERT(!r->op && r->ops->calls_max > 0);
+	r->op = op;
+	r->timer.fire = runner_step;
+	list_init(&r->calls);
+	runner_schedule_step(r);
+}
+
+void operation_runner_stop(struct operation_runner *r)
+{
+	if (!r->op) return;
+	LIST_EACH_SAFE (node, &r->calls) runner_call_free(CONTAINER_OF(node, struct runner_call, link));
+	io_timer_stop(r->io, &r->timer);
+	r->op = NULL;
+}

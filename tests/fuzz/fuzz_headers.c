@@ -61,7 +61,7 @@ static void check_normalize(struct slice block)
 {
 	struct buf out = { 0 };
 	struct slice key, value;
-	const struct slice normal = header_normalize(block, NORMAL_HEADERS_FORMAT_LEVEL, &out);
+	const struct slice normal = header_normalize(block, &out);
 	ASSERT(normal.n <= block.n && (header_is_valid(normal) || !header_is_valid(block)));
 	for (size_t at = 0; header_next(normal, &at, &key, &value);)
 		ASSERT(slice_eq(key, header_name_normal(key)) && !slice_eq_nocase(key, SLICE(DELAYED_HEADER)));

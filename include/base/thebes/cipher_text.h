@@ -27,8 +27,8 @@ static inline size_t cipher_text_bare_bytes(struct slice text)
 /* Returns true for a key such as `$KEY`, `${KEY}` or `{{ .key }}`, which a shell or a template should have replaced. */
 bool cipher_text_is_like_variable(struct slice text);
 
-/* From this format level on, each new key of a store, a backup or a tier is stretched, and its rounds are recorded. */
-enum { CIPHER_ROUNDS_FORMAT_LEVEL = 7, CIPHER_ROUNDS = 600000, CIPHER_ROUNDS_MAX = 10000000 };
+/* Each new key of a store, a backup or a tier is stretched, and its rounds are recorded. */
+enum { CIPHER_ROUNDS = 600000, CIPHER_ROUNDS_MAX = 10000000 };
 uint32_t cipher_rounds_for_new_keys(void); /* CIPHER_ROUNDS, which take too long for the loop */
 /* PBKDF2-HMAC-SHA-256. 0 rounds mean that none are recorded: a text below CIPHER_TEXT_BYTES_STRONG bytes then has
  * CIPHER_ROUNDS, and a longer one has one round. */

@@ -10,7 +10,6 @@
 
 #include "thebes/base.h"
 
-enum { LINEAGE_FORMAT_LEVEL = 5 };
 enum {
 	LINEAGE_USER_BYTES_MAX = 72, /* longer texts are cut */
 	LINEAGE_CLIENT_BYTES_MAX = 64,

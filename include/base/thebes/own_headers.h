@@ -16,9 +16,6 @@
 #define ORIGINAL_JOB_ID_HEADER "Thebes-Original-Job-Id" /* set by the server: the job id in a copy of a message */
 #define DELAYED_HEADER "Thebes-Delayed" /* set by the server: the sequence that a delayed message had before it fired */
 
-/* Below it no name is changed: a leader of an earlier version may filter or order by the publisher's spelling. */
-enum { NORMAL_HEADERS_FORMAT_LEVEL = 9 };
-
 struct own_header {
 	const char *name;
 	const char *field;    /* the REST parameter, and the member of a message in a batch; NULL: there is none */
@@ -30,9 +27,9 @@ extern const struct own_header own_headers[]; /* ends with a NULL name */
 const struct own_header *own_header_find(struct slice name); /* in any case; NULL */
 /* Returns the spelling of the table, or else `name`. */
 struct slice header_name_normal(struct slice name);
-/* Returns a publisher's block without the headers that only the server sets, and from NORMAL_HEADERS_FORMAT_LEVEL on
- * with the spelling of the table. If that differs from `block`, it is built in the empty `out`. */
-struct slice header_normalize(struct slice block, unsigned format_level, struct buf *out);
+/* Returns a publisher's block without the headers that only the server sets, and with the spelling of the table.
+ * If that differs from `block`, it is built in the empty `out`. */
+struct slice header_normalize(struct slice block, struct buf *out);
 /* Like header_get, for a name that a user has chosen: also finds it in the spelling of the table. */
 struct slice header_get_stored(struct slice block, struct slice name);
 struct slice header_get_in_any_case(struct slice block, struct slice name);

@@ -1,14 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* catalogue_users — the catalogue's table of stored users. Its records belong to format level 3: the caller checks the
- * level before it makes a request. Loop thread only. */
+/* catalogue_users — the catalogue's table of stored users. Loop thread only. */
 #ifndef THEBES_CATALOGUE_USERS_H
 #define THEBES_CATALOGUE_USERS_H
 
 #include "thebes/catalogue.h"
 #include "thebes/stored_user.h"
-
-enum { CATALOGUE_USERS_FORMAT_LEVEL = 3, CATALOGUE_USER_RIGHTS_FORMAT_LEVEL = 5, CATALOGUE_VIEWERS_FORMAT_LEVEL = 6 };
-enum { CATALOGUE_USER_SUBJECTS_FORMAT_LEVEL = 9 }; /* of a user with stored_user.subscribe */
 
 /* Users are borrowed until the catalogue changes. NULL: there is none. */
 const struct stored_user *catalogue_user_find(const struct catalogue *catalogue, struct slice name);
@@ -22,7 +18,7 @@ enum catalogue_user_change {
 	CATALOGUE_USER_ADD = 48, /* ERR_EXISTS: some account has a user of that name */
 	CATALOGUE_USER_PASSWORD, /* takes name, account and hash. ERR_NOT_FOUND: the account has no such user */
 	CATALOGUE_USER_DELETE,   /* takes name and account. ERR_NOT_FOUND likewise */
-	CATALOGUE_USER_RIGHTS,   /* takes name, account, type and lists. ERR_NOT_FOUND likewise. Format level 5 */
+	CATALOGUE_USER_RIGHTS,   /* takes name, account, type and lists. ERR_NOT_FOUND likewise */
 };
 /* Other results: those of struct catalogue_req, and ERR_TOO_LARGE. */
 void catalogue_user_change(struct catalogue *catalogue, enum catalogue_user_change change,

@@ -27,9 +27,6 @@ enum {
 	DEAD_LETTER_IDS_MAX = 1024,  /* in one request */
 };
 
-enum { DEAD_RESTORE_LEVEL = 3, DEAD_COPY_LEVEL = 3 }; /* format levels (log.h) of the two kinds of records */
-enum { LOCAL_GROUPS_FORMAT_LEVEL = 6 };
-
 /* The dead letters of local groups (thebes/consumer_local.h) have ids and orders above this number, which JavaScript keeps
  * exact. They have a policy of their own, and no region copies them. */
 #define DEAD_LOCAL_BASE UINT64_C(1000000000000000)
@@ -57,7 +54,7 @@ struct dead_letter {
 	uint32_t bytes;                      /* of the message, as stream_msg_bytes */
 	struct slice group, subject, reason; /* group: the consumer's name; empty with DEAD_SCHEMA */
 	struct dead_copy copy;
-	bool is_id_reused; /* a later job has claimed its job id (format level 9) */
+	bool is_id_reused; /* a later job has claimed its job id */
 };
 
 struct dead_letter_filter { /* zeroed: all */
@@ -138,10 +135,10 @@ must_check enum err dead_job_cancel(struct stream *s, struct stream_req *r);
 /* Like stream_purge, and also drops and counts the resent dead letters whose sequence and subject the purge names. */
 void stream_purge_with_resent(struct stream *s, struct slice filter, uint64_t seq, uint64_t keep, struct stream_req *r);
 
-/* Sets l->copy, unless the dead letter is gone or has failed again by then. Needs DEAD_COPY_LEVEL. */
+/* Sets l->copy, unless the dead letter is gone or has failed again by then. */
 must_check enum err dead_letters_propose_copy(struct stream *s, const struct dead_letter *l, struct stream_req *r);
 
-/* ---- backups; errors as with stream_restore_msg; restoring needs DEAD_RESTORE_LEVEL ---- */
+/* ---- backups; errors as with stream_restore_msg ---- */
 
 /* Passes each dead letter of a message to `each`. order: its place in the order in which the policy discards. */
 typedef void dead_backup_fn(void *arg, const struct dead_letter *l, uint64_t order);

@@ -6,8 +6,6 @@
 
 #include "thebes/log.h"
 
-enum { LOG_KEEP_FORMAT_LEVEL = 8 };
-
 /* Begins to keep the entries up to the applied index, which the caller knows to be of the installed history. Call it before any
  * other request of the install. Returns false if too little can be kept; `r` is not used then. Otherwise `r` completes like
  * the other requests, after a checkpoint. The commit fails with ERR_AGAIN if the kept entries are in doubt by then. */

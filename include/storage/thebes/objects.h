@@ -14,7 +14,6 @@
 struct json_t; /* jansson's */
 
 enum {
-	OBJECTS_FORMAT_LEVEL = 5,
 	OBJECT_KIND_BYTES_MAX = 32,
 	OBJECT_NAME_BYTES_MAX = 128,
 	OBJECT_JSON_BYTES_MAX = 64 * 1024, /* with the secrets */

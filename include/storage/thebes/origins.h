@@ -14,7 +14,7 @@
 #include "thebes/stream.h"
 #include "thebes/stream/epochs.h"
 
-enum { ORIGINS_FORMAT_LEVEL = 5, ORIGIN_NAME_BYTES_MAX = 200, ORIGIN_OUTPUTS_MAX = 100, STREAM_ORIGINS_MAX = 1024 };
+enum { ORIGIN_NAME_BYTES_MAX = 200, ORIGIN_OUTPUTS_MAX = 100, STREAM_ORIGINS_MAX = 1024 };
 
 struct origin {
 	struct slice name; /* of the flow or mirror. Input that is numbered separately needs a name of its own */

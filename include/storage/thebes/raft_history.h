@@ -8,8 +8,6 @@
 
 #include "thebes/raft.h"
 
-enum { RAFT_HISTORY_FORMAT_LEVEL = 8 };
-
 /* Returns true if the replica is of another history, and waits for group_on_set_aside. Its entries up to *shared_index are
  * known to be those of the leader too. */
 bool group_awaits_set_aside(const struct group *g, uint64_t *shared_index);

@@ -6,9 +6,6 @@
 
 #include "thebes/raft.h"
 
-/* Below this level MEMORY_FULL refuses nothing, because a node may have reached it with an earlier version. */
-enum { MEMORY_FULL_FORMAT_LEVEL = 9 };
-
 struct memory_shortage {
 	enum memory_pressure pressure;
 	const char *node_name; /* borrowed until the turn ends; NULL with MEMORY_NORMAL */
@@ -29,8 +26,7 @@ static inline void raft_set_peer_memory_short(struct raft_groups *r, bool is_sho
 	r->is_peer_memory_short = is_short;
 }
 
-/* Returns the shortage of a node by raft id, as it is enforced at the store's format level. A node that is down or runs
- * an earlier version has none. */
+/* Returns the shortage of a node by raft id. A node that is down has none. */
 struct memory_shortage raft_memory_shortage(const struct raft_groups *r, uint64_t node);
 /* Returns the worst one among the voters. */
 struct memory_shortage group_memory_shortage(const struct group *g);

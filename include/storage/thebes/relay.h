@@ -26,7 +26,7 @@ enum relay_right {
 	RELAY_READ_DENIED = 1,            /* RELAY_MAY_PUBLISH is withheld, because it may not read the stream */
 	RELAY_MAY_PUBLISH = 2,            /* to the subjects to which its request makes the server publish */
 	RELAY_MAY_MANAGE_USERS = 4,       /* of its account */
-	RELAY_MAY_PUBLISH_TO_STATION = 8, /* also to the other partitions of that station; older nodes ignore it */
+	RELAY_MAY_PUBLISH_TO_STATION = 8, /* also to the other partitions of that station */
 	RELAY_BY_MANAGEMENT = 16,         /* its token or JWT is that of a management user; for the audit log */
 	RELAY_FOR_REMOTE_USER = 32,       /* it is a link, and its remote user is no management user */
 	RELAY_FOR_UNKNOWN_USER = 64,      /* with that: AUTH_REMOTE_UNKNOWN */
@@ -47,11 +47,9 @@ struct relay_msg {
 	uint64_t term; /* set by the relay: of the leader that it was sent to */
 	uint64_t from; /* set by the relay: raft id of the sender; 0: this node */
 	struct slice account, stream, subject, reply, header, payload;
-	struct slice lineage; /* thebes/lineage.h. Must be empty below LINEAGE_FORMAT_LEVEL */
-	struct slice
-		client; /* api_request.client, or the header of an ack. Must be empty below RELAY_CLIENT_FORMAT_LEVEL */
+	struct slice lineage; /* thebes/lineage.h */
+	struct slice client;  /* api_request.client, or the header of an ack */
 };
-enum { RELAY_CLIENT_FORMAT_LEVEL = 8 };
 
 enum relay_refusal {
 	RELAY_NO_LEADER,

@@ -79,9 +79,6 @@ struct setting {
 
 extern const struct setting station_settings[], group_settings[]; /* each ends with a NULL key */
 const struct setting *setting_find(const char *key);              /* one of the two has it */
-/* Returns the highest format level of the keys that `metadata` adds to `before`; 0: none. Both are JSON, or NULL. A restored
- * or copied configuration may have a key at any level, so only new keys count. */
-unsigned settings_format_level(const struct setting *table, const char *metadata, const char *before);
 /* Returns false for a setting that would make a queue another kind of station, or that misses its workers. */
 bool setting_is_for_queues(const struct setting *row);
 bool setting_is_numeric(const struct setting *row);

@@ -105,7 +105,6 @@ struct stations {
 	struct put_back put_back;          /* stations_set_put_back */
 	struct map by_name;                /* account NUL name -> struct station (owned) */
 	uint64_t change_count;             /* stations that have opened or closed, or applied a configuration */
-	unsigned format_level;             /* in the last turn; 0 before the first */
 	struct list all, dirty;            /* by age; and those with an open batch or messages to deliver */
 	struct map copying;                /* the part of by_name that has a mirror or sources in the catalogue */
 	void (*on_copying)(struct stations *t); /* that part, or one of its configurations, has changed; may be NULL */
@@ -255,8 +254,7 @@ void dead_letter_header(struct buf *out, struct slice original);
 void station_publish(struct station *s, const struct msg *m, struct reply_to to);
 /* Pauses the sender of a large ack, which the consumer has taken, while the stream's proposals are backed up. */
 void station_slow_worker(struct station *s, struct slice consumer, const struct msg *ack);
-/* Returns the lineage for a message that the server makes out of this station's message `seq`, borrowed from `out`.
- * Empty below LINEAGE_FORMAT_LEVEL. */
+/* Returns the lineage for a message that the server makes out of this station's message `seq`, borrowed from `out`. */
 struct slice station_lineage(const struct station *s, enum lineage_kind kind, uint64_t seq, struct lineage_bytes *out);
 
 /* ---- in a cluster ---- */

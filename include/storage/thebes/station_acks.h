@@ -6,11 +6,9 @@
 
 #include "thebes/station.h"
 
-enum { EARLY_ACKS_FORMAT_LEVEL = 7 };
-
 /* Returns true if publishes to the stream may be acknowledged early now. That needs jetstream.early_acks, and one of:
- *   - the metadata `thebes.acks: early`, and the format level;
- *   - `persist_mode: async` without that metadata, jetstream.early_acks_for_async, and the format level;
+ *   - the metadata `thebes.acks: early`;
+ *   - `persist_mode: async` without that metadata, and jetstream.early_acks_for_async;
  *   - storage in memory on a single node, which a start empties.
  * It is false for internal streams. An update or a reload can change the result between two publishes. */
 bool station_acks_early(const struct station *s);

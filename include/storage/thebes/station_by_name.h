@@ -12,7 +12,6 @@
 #define BY_NAME_KEY "thebes.by_name"
 #define BY_NAME_PARTITIONS_KEY "thebes.by_name.partitions" /* without it: one */
 #define BY_NAME_TAKEN_FORMAT "%s is a station that clients use by its name: `thebes station set` changes it"
-enum { BY_NAME_FORMAT_LEVEL = 8 };
 
 /* Returns the number of partitions of the station that has this stream name (`orders#eu`), or 0 if the account has no
  * such station by name. One of the partitions may be missing, as during the station's removal. */

@@ -12,7 +12,7 @@
 #define RETENTION_KEY "thebes.retention" /* with the value "key" */
 #define KEY_PARTITIONS_KEY "thebes.retention.partitions"
 
-enum { KEYS_FORMAT_LEVEL = 5, KEY_BYTES_MAX = 1024 };
+enum { KEY_BYTES_MAX = 1024 };
 
 struct stream_config;
 /* Checks retention by key against the other settings, and against those that the stream has `now` (NULL: it is new). */

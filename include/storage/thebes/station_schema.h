@@ -28,9 +28,9 @@ uint64_t station_schema_violations(const struct station *s); /* in any mode, whi
 
 /* ---- the versions that a stream has had ---- */
 
-/* In the metadata. Earlier versions of the server refuse unknown keys that begin with `thebes.`. */
+/* In the metadata, outside the settings, whose keys begin with `thebes.`. */
 #define SCHEMA_HISTORY_KEY "_thebes.schema_history"
-enum { SCHEMA_HISTORY_FORMAT_LEVEL = 7, SCHEMA_PERIODS_MAX = 32 };
+enum { SCHEMA_PERIODS_MAX = 32 };
 
 bool stream_config_has_schema_history(const struct stream_config *c);
 /* Does stream_config_set_schema for the next configuration of a stream, or for that of a new one, and records that the

@@ -35,15 +35,14 @@ struct slice header_name_normal(struct slice name)
 }
 
 /* Copies all other bytes as they are, because a block need not be well-formed. */
-struct slice header_normalize(struct slice block, unsigned format_level, struct buf *out)
+struct slice header_normalize(struct slice block, struct buf *out)
 {
 	struct slice name, value;
 	size_t copied = 0;
 	ASSERT(out->n == 0);
 	for (size_t at = 0; header_next(block, &at, &name, &value);) {
 		if (!name_has_own_prefix(name)) continue;
-		const struct slice normal =
-			format_level >= NORMAL_HEADERS_FORMAT_LEVEL ? header_name_normal(name) : name;
+		const struct slice normal = header_name_normal(name);
 		const bool is_left_out =
 			slice_eq_nocase(name, SLICE(DELAYED_HEADER)) || slice_eq_nocase(name, SLICE(LEASE_HEADER));
 		if (!is_left_out && slice_eq(name, normal)) continue;

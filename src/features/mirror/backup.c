@@ -190,7 +190,6 @@ static enum err former_sources_restore(struct stream *s, const json_t *state)
 {
 	const json_t *list = json_object_get(json_object_get(state, SOURCES_KEY), "former");
 	enum err e = OK;
-	if (stream_sources_refusal(s)) return OK;
 	for (size_t i = 0; e == OK && i < size_min(json_array_size(list), FORMER_SOURCES_MAX); i++) {
 		struct saved_source v;
 		e = saved_source_parse(&v, json_array_get(list, i)) ? position_restore(s, FORMER_SOURCE_ORIGIN_NAME, &v)

@@ -127,8 +127,7 @@ void mqtt_publish_header(const struct mqtt_leader *l, struct buf *to, const stru
 		record->time_ms ? (int64_t)((left_ms + 999) / 1000) : -1);
 
 	struct buf normal = { 0 };
-	const unsigned level = log_identity(l->stores->stations->groups->log)->format_level;
-	if (to->n == 0 || header_normalize(buf_slice(to), level, &normal).p == to->p) return;
+	if (to->n == 0 || header_normalize(buf_slice(to), &normal).p == to->p) return;
 	buf_deinit(to);
 	*to = normal;
 }

@@ -556,9 +556,7 @@ bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	struct station *s = CONTAINER_OF(sink, struct station, sink);
 	struct buf header = { 0 };
-	if (m->header.n == 0 ||
-		header_normalize(m->header, log_identity(s->stations->groups->log)->format_level, &header).p ==
-			m->header.p)
+	if (m->header.n == 0 || header_normalize(m->header, &header).p == m->header.p)
 		return station_receive(s, sub, m);
 
 	struct msg normal = *m;

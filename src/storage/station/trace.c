@@ -17,8 +17,7 @@ static void station_add_to_trace(struct station *s, const struct msg *m)
 	struct js_error e = { 0 };
 	struct msg clean = *m;
 	clean.subject = station_transform(s, m->subject, &subject);
-	const unsigned level = log_identity(s->stations->groups->log)->format_level;
-	clean.header = station_header(s, header_normalize(m->header, level, &normal), &header);
+	clean.header = station_header(s, header_normalize(m->header, &normal), &header);
 	if (stream_config(s->stream)->stages.keys.is_on) station_apply_key(s, &clean, &subject, &header);
 	if (stream_config(s->stream)->stages.has_priorities) station_apply_priority(s, &clean, &subject);
 	enum admit_verdict verdict = station_admit(s, &clean, &a, &e);

@@ -28,13 +28,6 @@ bool stream_origin_at(const struct stream *s, size_t index, struct origin *out)
 	return true;
 }
 
-const char *stream_level_refusal(const struct stream *s, unsigned level)
-{
-	return log_format_level_refusal(s->options.groups->log, level);
-}
-
-const char *stream_sources_refusal(const struct stream *s) { return stream_level_refusal(s, SOURCES_FORMAT_LEVEL); }
-
 struct origin_note stream_origin_note(const struct stream *s, struct origin origin)
 {
 	return origin_table_note(&s->machine.origins, origin);

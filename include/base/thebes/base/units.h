@@ -23,9 +23,8 @@ static inline uint64_t round_up(uint64_t n, uint64_t to /* power of two */) { re
 /* Go's duration syntax ("1h30m", "100ms", "2.5s", "-1s") with days and weeks ("3d", "1w"), in nanoseconds. ERR_PARSE,
  * ERR_TOO_LARGE. */
 must_check enum err duration_parse(struct slice text, int64_t *ns);
-/* Returns true for a valid duration that Go rejects, as do nodes below DAYS_FORMAT_LEVEL where it is stored. */
+/* Returns true for a valid duration that Go rejects. */
 bool duration_has_days(struct slice text);
-enum { DAYS_FORMAT_LEVEL = 9 };
 /* Go's Duration.String() ("1m30s", "1.5ms", "0s"). Appends. */
 void duration_print(struct buf *b, int64_t ns);
 /* RFC 3339 with up to nine fractional digits, UTC, as Go prints time.Time; ns since 1970. Appends. */

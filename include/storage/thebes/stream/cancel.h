@@ -6,16 +6,14 @@
 
 #include "thebes/stream/read.h"
 
-enum { CANCEL_FORMAT_LEVEL = 8 };
-
 /* ---- the leader; errors and r as with stream_propose_msg ---- */
 
 /* Returns the sequence of the job with this id that was stored or became due last, within the duplicate window; 0: none. */
 uint64_t stream_find_job(const struct stream *s, struct slice id);
 /* Removes the message, its delay and its resent dead letters. With `frees`, also removes its other dead letters, and
- * frees its sequence. Needs CANCEL_FORMAT_LEVEL. */
+ * frees its sequence. */
 must_check enum err stream_cancel_job(struct stream *s, const struct stream_msg *m, bool frees, struct stream_req *r);
-/* Removes a delayed message, or the schedule with this subject. From CANCEL_FORMAT_LEVEL on, frees its sequence. */
+/* Removes a delayed message, or the schedule with this subject, and frees its sequence. */
 must_check enum err stream_cancel_schedule(struct stream *s, uint64_t seq, struct slice subject, struct stream_req *r);
 /* Returns true if a record in flight stores, fires or cancels the message. */
 bool stream_job_is_changing(const struct stream *s, uint64_t seq);

@@ -24,7 +24,7 @@ struct stream_mapping {                     /* of subjects */
 #define RETRY_DELAY_KEY "thebes.retry_delay" /* in the metadata of a consumer */
 #define RETRY_DELAY_MAX_NS SECONDS(UINT64_C(366) * 86400)
 #define RETRY_DELAYS_FORM "up to 32 durations of at most 8784h, such as 10s,1m,10m"
-enum { RETRY_DELAYS_MAX = 32, RETRIES_FORMAT_LEVEL = 8 };
+enum { RETRY_DELAYS_MAX = 32 };
 struct retry_delays {
 	size_t count;
 	int64_t ns[RETRY_DELAYS_MAX];
@@ -75,7 +75,7 @@ enum stream_acks { STREAM_ACKS_SYNCED, STREAM_ACKS_EARLY };
 
 /* The keys `thebes.*` of the metadata, or their defaults (thebes/station_settings.def). Plain values, which are copied with the struct. */
 #define HTTP_HEADERS_KEY "thebes.http_headers"
-enum { STREAM_HTTP_HEADERS_BYTES_MAX = 255, HTTP_HEADERS_FORMAT_LEVEL = 8 };
+enum { STREAM_HTTP_HEADERS_BYTES_MAX = 255 };
 
 struct stream_stages {
 	struct stream_schema schema;
@@ -96,8 +96,6 @@ struct stream_stages {
 	bool has_acks;         /* the metadata has that key */
 	char http_headers[STREAM_HTTP_HEADERS_BYTES_MAX + 1]; /* that REST keeps: names, with commas */
 };
-
-enum { PUBLISHING_FORMAT_LEVEL = 5 }; /* of batches, counters, schedules and persist_mode */
 
 struct stream_source; /* thebes/stream/sources.h */
 

@@ -7,7 +7,7 @@
 
 #include "thebes/base.h"
 
-enum { EPOCHS_FORMAT_LEVEL = 7, EPOCHS_MAX = 16 };
+enum { EPOCHS_MAX = 16 };
 
 struct epoch {
 	uint64_t id; /* random, and never 0. It is odd, except for skipped sequences (thebes/stream/skips.h) */
@@ -42,7 +42,6 @@ uint64_t epochs_first_seq_after(const struct epochs *e, int64_t time_ns);
 
 /* A cursor has no room for a list. So it has a stamp beside each position: the millisecond in which the epoch of the
  * preceding sequence began, or 0. A position is the place before the message with that sequence. */
-enum { EPOCH_STAMPS_FORMAT_LEVEL = 8 }; /* earlier versions refuse such a cursor */
 uint64_t epochs_stamp_of(const struct epochs *e, uint64_t position);
 /* Returns the position, or an earlier one from which on the reader has had the messages of another history. */
 uint64_t epochs_check_position(const struct epochs *e, uint64_t position, uint64_t stamp);

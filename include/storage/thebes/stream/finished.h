@@ -6,7 +6,6 @@
 
 #include "thebes/stream/read.h"
 
-enum { FINISHED_FORMAT_LEVEL = 9 };
 /* Of a partition. */
 enum { FINISHED_COUNT_MAX = 100 * 1000, FINISHED_BYTES_MAX = 256 * 1024 * 1024 };
 
@@ -50,7 +49,7 @@ void result_header_relay(struct buf *to, struct slice header);
 /* ---- backups and regions ---- */
 
 bool finished_job_is_restorable(const struct stream_msg *m);
-/* As stream_restore_delayed. Needs FINISHED_FORMAT_LEVEL. */
+/* As stream_restore_delayed. */
 must_check enum err stream_restore_finished(
 	struct stream *s, uint64_t *last_seq, const struct stream_msg *m, struct stream_req *r);
 

@@ -9,8 +9,6 @@
 #include "thebes/raft_memory.h"
 #include "thebes/stream.h"
 
-enum { JOB_IDS_FORMAT_LEVEL = 9 };
-
 enum job_id_state {
 	JOB_ID_UNKNOWN,
 	JOB_ID_DELAYED,

@@ -16,7 +16,6 @@
 enum { SCHEDULES_MAX = 10 * 1000 * 1000 }; /* of a stream, for a further delayed message */
 /* The record of a recurring job (thebes/recurring.h) is a delayed message with this time, in the year 2262. */
 #define RECURRING_AT_NS 9214646400000000001
-enum { RECURRING_FORMAT_LEVEL = 8 };
 
 struct stream_schedule {
 	uint64_t seq;

@@ -9,8 +9,6 @@
 #include "thebes/stream/propose.h"
 #include "thebes/stream/state.h"
 
-enum { SKIPS_FORMAT_LEVEL = 8 };
-
 /* A count of sequences to skip is 0 to SKIP_COUNT_MAX, or SKIP_BY_AGE. */
 #define SKIP_COUNT_MAX 1000000000000000
 enum { SKIP_BY_AGE = -1 };
@@ -24,8 +22,8 @@ struct put_back {
 	int64_t skip_count;
 	uint64_t next_group;
 };
-void stream_on_put_back(struct stream *s); /* stream_options.put_back, or the format level, has changed */
-/* Returns the last label that the stream has recorded, or below SKIPS_FORMAT_LEVEL that of this node; 0: none. */
+void stream_on_put_back(struct stream *s); /* stream_options.put_back has changed */
+/* Returns the last label that the stream has recorded; 0: none. */
 uint64_t stream_put_back_label(const struct stream *s);
 
 /* ---- skips without a label ---- */

@@ -5,7 +5,7 @@
 
 #include "thebes/stream/config.h"
 
-enum { SOURCES_FORMAT_LEVEL = 5, STREAM_SOURCES_MAX = 512, SOURCE_TRANSFORMS_MAX = 256 };
+enum { STREAM_SOURCES_MAX = 512, SOURCE_TRANSFORMS_MAX = 256 };
 
 /* The name of every source's origin (thebes/origins.h). No consumer, and so no flow, can have it. */
 #define SOURCE_ORIGIN_NAME SLICE(".source")
@@ -59,11 +59,8 @@ void stream_print_epochs_header(struct buf *b, const struct stream *s);
  * known. That is `now_ns`, except in a mirror or a region's copy, whose messages keep the times of their origin. */
 int64_t stream_complete_ns(const struct stream *s, int64_t now_ns);
 void stream_note_complete(struct stream *s, int64_t time_ns); /* by the task that copies; until the leader changes */
-const char *stream_level_refusal(const struct stream *s, unsigned level); /* as log_format_level_refusal */
 /* Removes the jobs of a work queue from `first` up to `end` - 1 that stream_consumer_ops.may_remove selects. */
 void stream_sweep_jobs(struct stream *s, uint64_t first, uint64_t end, struct stream_req *r);
-/* Returns NULL if the store may have mirrors, sources and their consumers; else the reason (log_format_level_refusal). */
-const char *stream_sources_refusal(const struct stream *s);
 /* Returns NULL if the stream has no source with this id. */
 const struct stream_source *stream_source_find(const struct stream_config *c, uint64_t id);
 /* Returns true if `old` (may be NULL) has this source with the same settings. */

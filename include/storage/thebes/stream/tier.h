@@ -10,8 +10,7 @@
 
 #include "thebes/stream/read.h"
 
-enum { TIER_FORMAT_LEVEL = 5, TIER_FOLDER_BYTES_MAX = 900 };
-enum { TIER_TRACKING_FORMAT_LEVEL = 6 }; /* of the changes from TIER_TRACK on */
+enum { TIER_FOLDER_BYTES_MAX = 900 };
 enum { TIER_RETIRED_MAX = 1024, TIER_FORGOTTEN_MAX = 64 /* by one record */ };
 
 /* It has the messages that were stored in [first, last] when it was made. */

@@ -336,12 +336,12 @@ static uint64_t produce_bytes(const struct produce *p)
 }
 
 /* The choice of a partition needs the names that the station will store. */
-static void produce_normalize_headers(struct produce *p, unsigned format_level)
+static void produce_normalize_headers(struct produce *p)
 {
 	struct buf normal = { 0 };
 	for (size_t i = 0; i < p->batch.count; i++, buf_clear(&normal)) {
 		const struct slice given = web_batch_slice(&p->batch, p->batch.items[i].header);
-		if (given.n && header_normalize(given, format_level, &normal).p != given.p)
+		if (given.n && header_normalize(given, &normal).p != given.p)
 			p->batch.items[i].header = web_batch_keep(&p->batch, buf_slice(&normal));
 	}
 	buf_deinit(&normal);
@@ -369,7 +369,7 @@ void produce_start(struct produce *p, web_handler_fn *then)
 			config->name);
 		return;
 	}
-	produce_normalize_headers(p, log_identity(c->parts->monitor->store.log)->format_level);
+	produce_normalize_headers(p);
 	const struct partition_choice choice = { p->station.count, config->stages.dedup_content_ns > 0 };
 	struct batch_span *subjects = mem_zalloc(p->station.count * sizeof *subjects);
 	p->outcomes = mem_zalloc(size_max(p->batch.count, 1) * sizeof *p->outcomes);

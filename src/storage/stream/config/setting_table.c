@@ -2,8 +2,6 @@
 /* The rows of station_settings.def and group_settings.def as arrays. */
 #include "thebes/setting_table.h"
 
-#include <jansson.h>
-
 #include "thebes/base/values.h"
 #include "thebes/stream/config.h"
 
@@ -28,28 +26,6 @@ const struct setting *setting_find(const char *key)
 	for (const struct setting *row = station_settings; row->key; row++)
 		if (strcmp(row->key, key) == 0) return row;
 	UNREACHABLE();
-}
-
-static bool setting_has_days(const struct setting *row, const json_t *value)
-{
-	const bool is_duration = row->type == SETTING_DURATION || row->type == SETTING_DURATIONS;
-	return is_duration && duration_has_days(slice_of_str(json_string_value(value)));
-}
-
-unsigned settings_format_level(const struct setting *table, const char *metadata, const char *before)
-{
-	if (!metadata || !strstr(metadata, "\"thebes.")) return 0;
-	json_t *keys = json_loads(metadata, 0, NULL), *earlier = before ? json_loads(before, 0, NULL) : NULL;
-	unsigned level = 0;
-	for (const struct setting *row = table; row->key; row++) {
-		const json_t *value = json_object_get(keys, row->metadata),
-			     *old = json_object_get(earlier, row->metadata);
-		if (row->format_level > level && value && !old) level = row->format_level;
-		if (value && !json_equal(value, old) && setting_has_days(row, value)) level = DAYS_FORMAT_LEVEL;
-	}
-	json_decref(keys);
-	json_decref(earlier);
-	return level;
 }
 
 bool setting_is_numeric(const struct setting *row)

@@ -38,6 +38,10 @@ class AgingLink(SlowLink):
             carrier.cancel()
 
 
+def has_paused_streams(status):
+    return sum(OUTDATED in row.get("trouble", "") for row in status["streams"]) == 2
+
+
 @pytest.fixture
 async def link(east, west):
     made = await AgingLink(east).open()
@@ -53,6 +57,8 @@ async def link(east, west):
 @pytest.mark.parametrize("change", [VERSION, DESCRIPTION, CHUNK], ids=["version", "description", "chunk"])
 async def test_a_copy_of_an_outdated_origin_deletes_nothing_and_continues_after_the_upgrade(east, west, link, change):
     link.change(change)
+    if change == CHUNK:
+        await west.status(has_paused_streams)
     await west.status(lambda s: OUTDATED in s.get("switch_refusal", ""))
     await expect_outdated_finding(west)
     await east.do("STREAM.DELETE.deleted")
@@ -70,7 +76,7 @@ async def test_a_copy_of_an_outdated_origin_deletes_nothing_and_continues_after_
 
 async def test_a_forced_switch_fences_an_outdated_origin(east, west, link):
     link.change(VERSION, CHUNK)
-    await west.status(lambda s: all(OUTDATED in row.get("trouble", "") for row in s["streams"]))
+    await west.status(has_paused_streams)
     await east.send("kept.a", "second")
 
     await west.promote(force=True)
@@ -80,7 +86,7 @@ async def test_a_forced_switch_fences_an_outdated_origin(east, west, link):
 
 async def test_an_outdated_copy_gets_no_messages(east, west, link):
     link.change(READ)
-    await west.status(lambda s: all(OUTDATED in row.get("trouble", "") for row in s["streams"]))
+    await west.status(has_paused_streams)
     await expect_outdated_finding(east)
     await east.send("kept.a", "second")
     assert len(await messages_of(west.nc, "kept")) == 1

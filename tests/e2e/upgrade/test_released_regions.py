@@ -14,6 +14,7 @@ from support.harness import binary_under_test, eventually, free_port, until
 from support.region_sites import OUTDATED, PASSWORD, Region, become_equal, expect_outdated_finding, messages_of
 from support.releases import FORMAT_LEVEL, earlier_releases
 from support.replicas import Load, all_current, lead_at, publish, read_all, stream_info
+from support.replicas import request as api_request
 from test_released_cluster import unless_unavailable
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.release, pytest.mark.bulk]
@@ -56,9 +57,12 @@ def restart(server, binary):
     server.start()
 
 
-def finish_upgrade(*servers):
-    until(lambda: run(servers[0], "cluster", "finish-upgrade", user="system")[0] == 0, "the end of the upgrade", SECONDS)
-    until(lambda: all(f"has format level {FORMAT_LEVEL} now" in server.log_text() for server in servers), "the new level", SECONDS)
+async def finish_upgrade(server, *clients):
+    """Returns when the node of each client has the level of this version, which may be that of the previous release."""
+    await asyncio.to_thread(until, lambda: run(server, "cluster", "finish-upgrade", user="system")[0] == 0, "the end of the upgrade", SECONDS)
+    for nc in clients:
+        await eventually(lambda: api_request(nc, "INFO", {"format_level": True}), lambda info: info.get("thebes_format_level") == FORMAT_LEVEL,  # noqa: B023
+                         "the new level", SECONDS)
 
 
 class Devices:
@@ -181,10 +185,10 @@ async def test_mqtt_flows_and_a_region_go_on_through_an_upgrade_under_load(make_
         await roll_west(binary)
     for index, binary in (0, new), (1, new), (2, new), (1, old), (0, old), (2, old), (0, new), (1, new), (2, new):
         await roll(index, binary)
-    await asyncio.to_thread(finish_upgrade, *east.nodes)
+    await finish_upgrade(east[0], *clients)
     await roll(0, new)
     await roll_west(new)
-    await asyncio.to_thread(finish_upgrade, west)
+    await finish_upgrade(west, far)
     await all_advance()
 
     acked = await load.end()

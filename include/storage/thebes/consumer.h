@@ -139,9 +139,9 @@ struct consumer_backup {
 	uint64_t delivered_cseq, delivered_sseq, floor_cseq, floor_sseq;
 	uint32_t id; /* of a consumer that an earlier record of the same entry deletes; 0: a new one */
 	bool is_owned;
-	bool has_parts;        /* its messages come in parts (thebes/consumer_parts.h), not in `msgs` */
-	bool is_local;         /* thebes/consumer_local.h; below its format level the group becomes an ordinary one */
-	uint64_t missed_count; /* of a local group */
+	bool has_parts;                   /* its messages come in parts (thebes/consumer_parts.h), not in `msgs` */
+	bool is_local;                    /* thebes/consumer_local.h */
+	uint64_t missed_count;            /* of a local group */
 	struct consumer_backup_msg *msgs; /* owned, in rising order of sseq */
 	size_t msg_count, msg_cap;
 	struct buf reasons;

@@ -16,13 +16,9 @@ enum consumer_extent {
 	EXTENT_WITHOUT_REASONS, /* its pending messages lack their last errors */
 	EXTENT_REWOUND,         /* it continues behind its ack floor, and so repeats acknowledged messages */
 };
-/* Returns the greatest extent that fits into an entry of its stream, and into `bytes_max` when it is encoded. Also on a
- * follower. */
-enum consumer_extent consumer_copy_measure(const struct consumer *c, uint64_t bytes_max);
-/* Appends its settings and its applied state. The copy of an owned consumer gets `note` in place of the annotation: one
- * line, and empty for a copy below format level 6. */
-void consumer_copy_encode(
-	struct buf *b, const struct consumer *c, struct slice note, bool with_failures, enum consumer_extent extent);
+/* Appends its settings and its applied state. The copy of an owned consumer gets `note`, which is one line, in place of
+ * the annotation. */
+void consumer_copy_encode(struct buf *b, const struct consumer *c, struct slice note);
 /* The same without the messages, which go in parts (thebes/consumer_parts.h). */
 void consumer_copy_encode_head(struct buf *b, const struct consumer *c);
 struct slice consumer_copy_note(const struct consumer *c); /* empty unless consumer_awaits_pump */
@@ -39,9 +35,6 @@ void consumer_copy_limit(struct consumer_backup *b, uint64_t seq);
  * returns what is left. */
 must_check enum consumer_extent consumer_copy_fit(
 	struct consumer_backup *b, const struct stream *s, size_t *count, uint64_t *bytes);
-/* Two estimates from the size of an encoded consumer. The second is for one that was encoded without failures. */
-bool consumer_copy_may_not_fit(struct slice bytes, const struct stream *s);
-uint64_t consumer_copy_bytes_with_failures_max(struct slice bytes);
 /* Adds the consumer, or replaces the one with its name, inside stream_entry_begin. Its messages must be applied or in
  * flight. Sets b->id. r completes unless there is an error. */
 must_check enum err consumers_replace(

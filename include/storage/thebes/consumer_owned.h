@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* consumer_owned — a consumer that belongs to a pump. It is listed, counted and kept like any other, but clients can
  * neither pull, acknowledge, change, pause, reset nor delete it. Its annotation is text that the pump stores with it. A failure
- * always becomes a dead letter. Part of the consumer module; needs ORIGINS_FORMAT_LEVEL. Changes are for the leader only,
- * and have no completion: the pump waits with stream_sync, and looks at the result. */
+ * always becomes a dead letter. Part of the consumer module. Changes are for the leader only, and have no completion: the
+ * pump waits with stream_sync, and looks at the result. */
 #ifndef THEBES_CONSUMER_OWNED_H
 #define THEBES_CONSUMER_OWNED_H
 

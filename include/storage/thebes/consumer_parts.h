@@ -9,7 +9,6 @@
 
 #include "thebes/consumer.h"
 
-enum { CONSUMER_PARTS_FORMAT_LEVEL = 9 };
 enum { CONSUMER_PART_BYTES_MAX = 48 * 1024 };
 
 /* ---- storing parts ---- */

@@ -37,8 +37,7 @@ static inline bool pulls_claim_sweep(uint64_t *next_ns, size_t count, uint64_t n
 	return true;
 }
 
-/* Releases a job, so that its delivery is no attempt. A delay may follow, as after a NAK. Earlier versions take that
- * for a plain NAK. */
+/* Releases a job, so that its delivery is no attempt. A delay may follow, as after a NAK. */
 #define ACK_RETURN "-NAK thebes_return"
 
 struct pull_priority {    /* the members of a pull request about its priority */

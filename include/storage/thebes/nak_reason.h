@@ -20,7 +20,7 @@ void nak_reason_print_relayed(struct buf *to, struct slice reason);
 void nak_reason_put_line(struct buf *object, const char *key, struct slice reason);
 
 #define NAK_NO_DELAY UINT64_MAX /* the retry delay of the group applies */
-/* Writes a nak into two empty buffers. Earlier versions read the reason from the header. */
+/* Writes a nak into two empty buffers. */
 void nak_print(struct buf *header, struct buf *payload, uint64_t delay_ns, struct slice reason);
 
 #endif

@@ -140,7 +140,7 @@ static bool reading_append_consumer(void *arg, struct consumer *c)
 		struct buf missed = { 0 };
 		const struct slice annotation = pump_annotation_of(c);
 		if (annotation.n) flow_annotation_print_missed(&missed, annotation);
-		consumer_copy_encode(&bytes, c, buf_slice(&missed), true, EXTENT_WHOLE);
+		consumer_copy_encode(&bytes, c, buf_slice(&missed));
 		buf_deinit(&missed);
 		item.digest = hash_bytes(bytes.p, bytes.n, 0) | 1;
 		if (!digests_have(part->known, item.digest)) item.bytes = buf_slice(&bytes);

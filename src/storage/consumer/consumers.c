@@ -311,8 +311,6 @@ static void print_info(struct buf *b, struct consumer *c, bool with_config, bool
 	json_put_u64(b, "num_waiting", c->push ? 0 : c->leader.waiting_count);
 	json_put_u64(b, "num_pending",
 		with_pending ? consumer_num_pending(c) + undelivered + consumer_resent_waiting(c) : 0);
-	if (consumer_serves_source(&c->config))
-		json_put_time(b, "thebes_stream_created", stream_created_ns(c->set->stream));
 	if (c->where.unevaluated_count) json_put_u64(b, "num_unevaluated", c->where.unevaluated_count);
 	if (c->config.is_local) json_put_bool(b, LOCAL_KEY, true);
 	if (c->config.is_local) json_put_u64(b, "num_missed", c->applied.missed_count);

@@ -129,7 +129,7 @@ static bool group_position(const struct machine *m, const char *name, uint64_t p
 	const struct consumer *c = consumers_find(station_consumers(s), SLICE("C"));
 	struct buf bytes = { 0 };
 	if (!c) return false;
-	consumer_copy_encode(&bytes, c, SLICE_NULL, false, EXTENT_WHOLE);
+	consumer_copy_encode(&bytes, c, SLICE_NULL);
 	position[0] = le64_get(bytes.p + 16);
 	position[1] = le64_get(bytes.p + 32);
 	buf_deinit(&bytes);

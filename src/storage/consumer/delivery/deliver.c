@@ -150,8 +150,8 @@ static enum delivery_stop consumer_deliver_until_stop(struct consumer *c)
 	return order_may_deliver_soon(c) ? STOP_KEYS_BUSY : STOP_EMPTY;
 }
 
-/* A partly filled request ends with 404, as in nats-server from 2.11.11 on. It keeps the headers about the
- * pending messages that its 408 had in earlier versions. */
+/* A partly filled request ends with 404, as in nats-server from 2.11.11 on. It has the headers about the pending
+ * messages, like a 408. */
 static void end_no_wait_requests(struct consumer *c)
 {
 	LIST_EACH_SAFE (node, &c->leader.hasty) {

@@ -29,7 +29,7 @@ void consumer_send_status(struct consumer *c, struct reply_to to, struct slice r
 	(void)router_publish(&c->set->account->router, &m);
 }
 
-/* The stored value stays the default, so groups of earlier versions get the higher limit too. */
+/* The stored value stays the default, so existing groups get the higher limit too. */
 static int64_t consumer_max_waiting(const struct consumer *c)
 {
 	const bool is_raised =

@@ -15,7 +15,6 @@
 #include "thebes/wire.h"
 
 enum { COPY_HEAD_BYTES = 48, COPY_MSG_BYTES = 32, COPY_RECORDS_MIN = 4, COPY_RECORD_MSGS = 256, COPY_MORE_BYTES = 512 };
-enum { COPY_ROWS_BYTES_MAX = STREAM_ENTRY_MSGS_MAX * COPY_RECORD_MSGS * COPY_MSG_BYTES }; /* in any entry */
 
 bool consumer_is_copied(const struct consumer *c) { return consumer_config_is_copied(&c->config); }
 bool consumer_belongs_to_source(const struct consumer *c) { return consumer_serves_source(&c->config); }
@@ -65,67 +64,14 @@ static void copy_append_ahead(struct buf *b, const struct ahead *a)
 	buf_deinit(&bytes);
 }
 
-/* Sets the arguments of stream_entry_begin for a consumer of this size. Returns false if it exceeds an entry. */
-static bool copy_fits_entry(const struct stream *s, size_t config_bytes, uint64_t rows_bytes, bool has_ahead,
-	size_t *count, uint64_t *bytes)
-{
-	*count = COPY_RECORDS_MIN + (has_ahead ? 1 : 0) + rows_bytes / COPY_MSG_BYTES / COPY_RECORD_MSGS;
-	*bytes = config_bytes + rows_bytes + COPY_MORE_BYTES;
-	return rows_bytes == 0 || (*count <= STREAM_ENTRY_MSGS_MAX && *bytes <= stream_entry_bytes_max(s, *count));
-}
-
-static uint64_t copy_ahead_bytes(const struct ahead *a)
-{
-	struct buf encoded = { 0 };
-	copy_append_ahead(&encoded, a);
-	const uint64_t bytes = encoded.n + encoded.n / 64; /* each part has a head */
-	buf_deinit(&encoded);
-	return bytes;
-}
-
-/* A failure is encoded with COPY_MSG_BYTES, and stored with twice as many. */
-static bool copy_fits(const struct consumer *c, uint64_t plain_bytes, uint64_t failure_count, uint64_t bytes_max)
-{
-	const uint64_t encoded_bytes = plain_bytes + failure_count * COPY_MSG_BYTES;
-	struct buf config = { 0 };
-	if (encoded_bytes == 0) return true;
-
-	copy_print_config(&config, &c->config, SLICE_NULL);
-	const bool fits = encoded_bytes <= bytes_max &&
-			  copy_fits_entry(c->set->stream, config.n, encoded_bytes + failure_count * COPY_MSG_BYTES,
-				  true, &(size_t) { 0 }, &(uint64_t) { 0 });
-	buf_deinit(&config);
-	return fits;
-}
-
-enum consumer_extent consumer_copy_measure(const struct consumer *c, uint64_t bytes_max)
-{
-	const uint64_t plain_bytes = (c->pending.map.count + c->applied.given_up.count) * COPY_MSG_BYTES +
-				     copy_ahead_bytes(&c->applied.ahead);
-	uint64_t failure_count = 0, phase_count = 0, reasons_bytes = 0;
-	if (plain_bytes > COPY_ROWS_BYTES_MAX) return EXTENT_REWOUND; /* this bounds the loop */
-
-	LIST_EACH (node, &c->pending.by_seq) {
-		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
-		failure_count += p->phase || p->reason_n;
-		phase_count += p->phase != 0;
-		reasons_bytes += p->reason_n;
-	}
-
-	if (copy_fits(c, plain_bytes + reasons_bytes, failure_count, bytes_max)) return EXTENT_WHOLE;
-	return copy_fits(c, plain_bytes, phase_count, bytes_max) ? EXTENT_WITHOUT_REASONS : EXTENT_REWOUND;
-}
-
-static void copy_append_head(struct buf *b, const struct consumer *c, struct slice note, bool is_rewound)
+static void copy_append_head(struct buf *b, const struct consumer *c, struct slice note)
 {
 	struct buf json = { 0 };
 	copy_print_config(&json, &c->config, note);
 	/* The floor becomes the copy's consumer_ended_seq, so it must not pass messages that were only removed. */
-	uint64_t floor_sseq =
+	const uint64_t floor_sseq =
 		c->config.annotation ? u64_min(c->applied.floor_sseq, c->applied.ended_sseq) : c->applied.floor_sseq;
-	uint64_t delivered_sseq = c->applied.delivered_sseq;
-	if (is_rewound) delivered_sseq = floor_sseq = consumer_finished_seq(c);
-	const uint64_t head[] = { (uint64_t)c->created_ns, c->applied.delivered_cseq, delivered_sseq,
+	const uint64_t head[] = { (uint64_t)c->created_ns, c->applied.delivered_cseq, c->applied.delivered_sseq,
 		c->applied.floor_cseq, floor_sseq, json.n };
 	copy_append_words(b, head, COUNT_OF(head));
 	buf_append_slice(b, buf_slice(&json));
@@ -135,24 +81,21 @@ static void copy_append_head(struct buf *b, const struct consumer *c, struct sli
 void consumer_copy_encode_head(struct buf *b, const struct consumer *c)
 {
 	const struct ahead ahead = ahead_head_of(&c->applied.ahead);
-	copy_append_head(b, c, SLICE_NULL, false);
+	copy_append_head(b, c, SLICE_NULL);
 	copy_append_ahead(b, &ahead);
 }
 
-void consumer_copy_encode(
-	struct buf *b, const struct consumer *c, struct slice note, bool with_failures, enum consumer_extent extent)
+void consumer_copy_encode(struct buf *b, const struct consumer *c, struct slice note)
 {
-	copy_append_head(b, c, note, extent == EXTENT_REWOUND);
-	if (extent == EXTENT_REWOUND) return;
-
-	if (with_failures) copy_append_ahead(b, &c->applied.ahead);
+	copy_append_head(b, c, note);
+	copy_append_ahead(b, &c->applied.ahead);
 	LIST_EACH (node, &c->pending.by_seq) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		const uint64_t words[] = { p->sseq, u64_max(p->cseq, 1), p->count ? (uint64_t)p->time_ns : 0,
 			p->count ? p->count - 1 : 0 };
 		copy_append_words(b, words, COUNT_OF(words));
-		const struct slice reason = extent == EXTENT_WHOLE ? pending_last_error(p) : SLICE_NULL;
-		if (!with_failures || (!p->phase && !reason.n)) continue;
+		const struct slice reason = pending_last_error(p);
+		if (!p->phase && !reason.n) continue;
 		copy_append_words(
 			b, (const uint64_t[]) { 0, p->phase ? (uint64_t)p->due_ns : 0, p->phase, reason.n }, 4);
 		buf_append_slice(b, reason);
@@ -204,6 +147,15 @@ static bool copy_decode_ahead(struct consumer_backup *out, struct slice *in)
 	*in = slice_from(*in, 16 + bytes.n);
 	out->ahead = NEW(struct ahead);
 	return is_whole && ahead_decode(out->ahead, bytes) == OK;
+}
+
+static uint64_t copy_ahead_bytes(const struct ahead *a)
+{
+	struct buf encoded = { 0 };
+	copy_append_ahead(&encoded, a);
+	const uint64_t bytes = encoded.n + encoded.n / 64; /* each part has a head */
+	buf_deinit(&encoded);
+	return bytes;
 }
 
 /* Returns the size of the rows of the messages, at most. */
@@ -266,21 +218,20 @@ enum err consumer_copy_delete(struct consumer *c)
 	return e;
 }
 
-bool consumer_copy_may_not_fit(struct slice bytes, const struct stream *s)
+/* Sets the arguments of stream_entry_begin. Returns false if the consumer exceeds an entry. */
+static bool copy_fits_entry(const struct consumer_backup *b, const struct stream *s, size_t *count, uint64_t *bytes)
 {
-	return !copy_fits_entry(s, 0, 2 * (uint64_t)bytes.n, true, &(size_t) { 0 }, &(uint64_t) { 0 });
-}
-
-uint64_t consumer_copy_bytes_with_failures_max(struct slice bytes)
-{
-	return (uint64_t)bytes.n / COPY_MSG_BYTES * (2 * COPY_MSG_BYTES + DEAD_REASON_BYTES_MAX);
+	const uint64_t rows_bytes = copy_rows_bytes(b);
+	*count = COPY_RECORDS_MIN + (b->ahead ? 1 : 0) + rows_bytes / COPY_MSG_BYTES / COPY_RECORD_MSGS;
+	*bytes = strlen(b->config) + rows_bytes + COPY_MORE_BYTES;
+	return rows_bytes == 0 || (*count <= STREAM_ENTRY_MSGS_MAX && *bytes <= stream_entry_bytes_max(s, *count));
 }
 
 enum consumer_extent consumer_copy_fit(
 	struct consumer_backup *b, const struct stream *s, size_t *count, uint64_t *bytes)
 {
 	enum consumer_extent extent = EXTENT_WHOLE;
-	while (!copy_fits_entry(s, strlen(b->config), copy_rows_bytes(b), b->ahead != NULL, count, bytes)) {
+	while (!copy_fits_entry(b, s, count, bytes)) {
 		extent = b->reasons.n ? EXTENT_WITHOUT_REASONS : EXTENT_REWOUND;
 		if (b->reasons.n) { /* the position matters more */
 			for (size_t i = 0; i < b->msg_count; i++) b->msgs[i].reason_n = 0;

@@ -274,7 +274,6 @@ static void chunk_encode(const struct seq_set_chunk *c, struct buf *b)
 	b->n += bytes;
 }
 
-/* Versions before 0.5 take the range of all parts from the head of the first one. */
 bool seq_set_encode(const struct seq_set *s, struct buf *b, uint64_t *at, size_t bytes_max)
 {
 	const size_t before = b->n;

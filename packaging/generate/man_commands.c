@@ -3,6 +3,7 @@
 #include "cli_internal.h"
 #include "conf_table.h"
 #include "generate.h"
+#include "option_table.h"
 
 /* Appends "-s, --server URL". */
 static void option_name(struct buf *out, const struct option *d)
@@ -22,13 +23,14 @@ static void print_option(struct buf *out, const struct option *d)
 	buf_deinit(&text);
 }
 
-static void print_options(struct buf *out, unsigned command)
+static void print_options(struct buf *out, const struct command *c /* NULL: the common ones */)
 {
-	struct listed_option list[OPTION_COUNT];
-	const size_t count = cli_options_list(command, list);
-	for (size_t i = 0; i < count; i++) {
-		if (list[i].heading) buf_printf(out, ".PP\n\\fI%s\\fR\n", list[i].heading);
-		print_option(out, &list[i].option);
+	struct option_table options;
+	option_table_init(&options, c);
+	for (size_t i = 0; i < options.count; i++) {
+		if (options.at[i].is_hidden) continue;
+		if (options.headings[i]) buf_printf(out, ".PP\n\\fI%s\\fR\n", options.headings[i]);
+		print_option(out, &options.at[i]);
 	}
 }
 
@@ -40,7 +42,7 @@ static void print_command(struct buf *out, const struct command *c)
 	roff_append(out, buf_slice(&name));
 	buf_append_str(out, "\"\n");
 	roff_line(out, c->help);
-	print_options(out, c->id);
+	print_options(out, c);
 	if (*c->examples) roff_example(out, c->examples);
 	buf_deinit(&name);
 }
@@ -64,14 +66,20 @@ static void print_flags(struct buf *out)
 
 static void print_environment(struct buf *out)
 {
-	for (size_t i = 0; i < OPTION_COUNT; i++) {
-		const struct option *d = &cli_options[i];
-		struct buf text = { 0 };
-		if (!d->env) continue;
-		buf_printf(&text, "the same as --%s; the first that is set applies", d->name);
-		roff_item(out, d->env, buf_str(&text));
-		buf_deinit(&text);
+	json_t *printed = json_object();
+	for (size_t i = 0; i <= cli_command_count; i++) {
+		struct option_table options;
+		option_table_init(&options, i ? &cli_commands[i - 1] : NULL);
+		for (const struct option *d = options.at; d < options.at + options.count; d++) {
+			if (!d->env || json_object_get(printed, d->env)) continue;
+			struct buf text = { 0 };
+			buf_printf(&text, "the same as --%s; the first that is set applies", d->name);
+			roff_item(out, d->env, buf_str(&text));
+			buf_deinit(&text);
+			(void)json_object_set_new(printed, d->env, json_true());
+		}
 	}
+	json_decref(printed);
 }
 
 void man_print_commands(struct buf *out)
@@ -86,11 +94,11 @@ void man_print_commands(struct buf *out)
 		"except \\fBcheck\\fR are NATS clients.\n"
 		"\\fBthebes help\\fR \\fICOMMAND\\fR shows one command.\n"
 		"The verbs \\fBlist\\fR, \\fBcreate\\fR, \\fBdelete\\fR and \\fBshow\\fR are aliases of "
-		"\\fBls\\fR, \\fBadd\\fR, \\fBrm\\fR and \\fBinfo\\fR, and \\fBdlq\\fR is an alias of \\fBdls\\fR.\n"
+		"\\fBls\\fR, \\fBadd\\fR, \\fBrm\\fR and \\fBinfo\\fR, and \\fBdls\\fR is an alias of \\fBdlq\\fR.\n"
 		".SH COMMANDS\n");
 	for (size_t i = 0; i < cli_command_count; i++) print_command(out, &cli_commands[i]);
 	buf_append_str(out, ".SH OPTIONS OF EVERY COMMAND\n");
-	print_options(out, COMMAND_ANY);
+	print_options(out, NULL);
 	buf_append_str(out,
 		".SH FLAGS OF THE SERVER\n"
 		"They override the configuration file. Under the name \\fBnats\\-server\\fR the program behaves as "

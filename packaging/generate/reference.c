@@ -2,6 +2,7 @@
 /* reference — the pages of the manual that list commands, metrics and errors. */
 #include "cli_internal.h"
 #include "generate.h"
+#include "option_table.h"
 #include "thebes/metric_names.h"
 
 #include <stdlib.h>
@@ -34,14 +35,16 @@ static void print_option(struct buf *out, const struct option *d)
 	buf_append_str(out, " |\n");
 }
 
-static void print_options(struct buf *out, unsigned command)
+static void print_options(struct buf *out, const struct command *c /* NULL: the common ones */)
 {
-	struct listed_option list[OPTION_COUNT];
-	const size_t count = cli_options_list(command, list);
-	for (size_t i = 0; i < count; i++) {
-		if (list[i].heading) buf_printf(out, "\n**%s**\n", list[i].heading);
-		if (list[i].heading || i == 0) buf_append_str(out, "\n| option | meaning |\n|---|---|\n");
-		print_option(out, &list[i].option);
+	struct option_table options;
+	option_table_init(&options, c);
+	for (size_t i = 0; i < options.count; i++) {
+		const char *heading = options.headings[i];
+		if (options.at[i].is_hidden) continue;
+		if (heading) buf_printf(out, "\n**%s**\n", heading);
+		if (heading || i == 0) buf_append_str(out, "\n| option | meaning |\n|---|---|\n");
+		print_option(out, &options.at[i]);
 	}
 }
 
@@ -51,9 +54,9 @@ void reference_print_commands(struct buf *out)
 		"This page lists every `thebes` command with its options. `thebes help COMMAND` also shows examples.\n"
 		"[The command line](../use/cli.md) describes exit codes and the formats of values, and\n"
 		"[Configuration](config.md#command-line) lists the flags of the server.",
-		"`include/base/thebes/operations` and `src/frontends/cli/options.def`");
+		"`include/base/thebes/operations` and `src/frontends/cli/common_options.def`");
 	buf_append_str(out, "\n## Options of every command\n");
-	print_options(out, COMMAND_ANY);
+	print_options(out, NULL);
 	for (size_t i = 0; i < cli_command_count; i++) {
 		const struct command *c = &cli_commands[i];
 		if (*c->section) buf_printf(out, "\n## %.*s\n", (int)strcspn(c->section, ":"), c->section);
@@ -64,7 +67,7 @@ void reference_print_commands(struct buf *out)
 			c->arguments);
 		reference_print_text(out, c->help);
 		buf_append_byte(out, '\n');
-		print_options(out, c->id);
+		print_options(out, c);
 	}
 }
 

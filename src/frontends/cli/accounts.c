@@ -3,19 +3,18 @@
 #include "forward.h"
 #include "thebes/auth.h"
 
-static const struct limit_option {
+static const struct {
 	const char *key, *title;
-	unsigned option;
 	bool is_size;
-} limit_options[] = {
-	{ "max_connections", "CONNECTIONS", OPTION_max_connections, false },
-	{ "max_leaf_nodes", "LEAF NODES", OPTION_max_leaf_nodes, false },
-	{ "max_subscriptions", "SUBS", OPTION_max_subscriptions, false },
-	{ "max_payload", "PAYLOAD", OPTION_max_payload, true },
-	{ "max_store", "STORE", OPTION_max_store, true },
-	{ "max_memory", "MEMORY", OPTION_max_memory, true },
-	{ "max_streams", "STREAMS", OPTION_max_streams, false },
-	{ "max_consumers", "CONSUMERS", OPTION_max_consumers, false },
+} account_limits[] = {
+	{ "max_connections", "CONNECTIONS", false },
+	{ "max_leaf_nodes", "LEAF NODES", false },
+	{ "max_subscriptions", "SUBS", false },
+	{ "max_payload", "PAYLOAD", true },
+	{ "max_store", "STORE", true },
+	{ "max_memory", "MEMORY", true },
+	{ "max_streams", "STREAMS", false },
+	{ "max_consumers", "CONSUMERS", false },
 };
 
 const struct noun account_noun = {
@@ -25,31 +24,30 @@ const struct noun account_noun = {
 
 /* ---- add and set ---- */
 
-static void fields_set_limits(json_t *fields, const struct options *o)
+/* Returns the fields that the options give. */
+static json_t *account_changes_new(const struct options *o)
 {
-	for (const struct limit_option *row = limit_options; row < limit_options + COUNT_OF(limit_options); row++) {
-		uint64_t value;
-		if (!option_is_given(o, row->option)) continue;
-		memcpy(&value, (const char *)o + cli_options[row->option].offset, sizeof value);
-		json_field_set(fields, row->key, json_integer((json_int_t)u64_min(value, INT64_MAX)));
-	}
-	if (option_is_given(o, OPTION_jetstream))
-		json_field_set(fields, "jetstream", json_boolean(strcmp(o->jetstream, "on") == 0));
+	json_t *fields = json_object();
+	const int code = options_fill_body(o, fields);
+	ASSERT(code == EXIT_DONE); /* they are numbers */
+	if (option_is_given(o, "jetstream"))
+		json_field_set(fields, "jetstream", json_boolean(strcmp(option_text(o, "jetstream"), "on") == 0));
+	return fields;
 }
 
 /* Returns false after an error message. */
 static bool fields_remove_limits(json_t *fields, const struct options *o)
 {
-	for (struct slice list = slice_of_str(o->unlimited), item; value_next_item(&list, &item);) {
-		size_t i = 0;
-		while (i < COUNT_OF(limit_options) && !slice_eq_str(item, cli_options[limit_options[i].option].name))
-			i++;
-		if (i == COUNT_OF(limit_options)) {
+	for (struct slice list = slice_of_str(option_text(o, "unlimited")), item; value_next_item(&list, &item);) {
+		char name[32];
+		(void)snprintf(name, sizeof name, "%.*s", SLICE_FMT(item));
+		const struct option_value *limit = option_find(o, name);
+		if (!limit || !limit->option->field) {
 			(void)cli_usage_error(o, "--unlimited takes names of limits such as max-store, not \"%.*s\"",
 				SLICE_FMT(item));
 			return false;
 		}
-		(void)json_object_del(fields, limit_options[i].key);
+		(void)json_object_del(fields, limit->option->field);
 	}
 	return true;
 }
@@ -60,7 +58,7 @@ static int account_put(struct nats_conn *conn, const struct options *o, json_t *
 	const char *name = o->args[0];
 	struct api_failure f;
 	json_t *body = json_pack("{s:O,s:I}", "fields", fields, "expected_revision", revision);
-	if (o->revive) json_field_set(body, "revive", json_true());
+	if (option_is_given(o, "revive")) json_field_set(body, "revive", json_true());
 	json_t *reply = api_try(conn, o, body, &f, "THEBES.OBJECT.PUT.account.%s", name);
 	if (!reply && revision == 0 && f.code == js_error_code(JS_OBJECT_REVISION))
 		return cli_fail(o, "account %s exists: `thebes account set` changes it", name);
@@ -71,7 +69,7 @@ static int account_put(struct nats_conn *conn, const struct options *o, json_t *
 		(void)output_json(result);
 	else if (revision)
 		output_line("changed account %s", name);
-	else if (o->revive)
+	else if (option_is_given(o, "revive"))
 		output_line("added account %s, with all that a removed account of that name has left", name);
 	else
 		output_line("added account %s; add its first user with: thebes user add NAME --account %s --management",
@@ -84,8 +82,7 @@ static int account_put(struct nats_conn *conn, const struct options *o, json_t *
 int cli_account_add(struct nats_conn *conn, const struct options *o)
 {
 	if (!noun_check_name(&account_noun, o, o->args[0])) return EXIT_USAGE;
-	json_t *fields = json_object();
-	fields_set_limits(fields, o);
+	json_t *fields = account_changes_new(o);
 	int code = account_put(conn, o, fields, 0);
 	json_decref(fields);
 	return code;
@@ -94,9 +91,9 @@ int cli_account_add(struct nats_conn *conn, const struct options *o)
 int cli_account_set(struct nats_conn *conn, const struct options *o)
 {
 	struct api_failure f;
-	bool changes = *o->unlimited || option_is_given(o, OPTION_jetstream);
-	for (size_t i = 0; i < COUNT_OF(limit_options); i++) changes |= option_is_given(o, limit_options[i].option);
-	if (!changes) return cli_usage_error(o, "nothing to change: `thebes help account set` lists the options");
+	json_auto_t *changes = account_changes_new(o);
+	if (json_object_size(changes) == 0 && !*option_text(o, "unlimited"))
+		return cli_usage_error(o, "nothing to change: `thebes help account set` lists the options");
 	if (!noun_check_name(&account_noun, o, o->args[0])) return EXIT_USAGE;
 	json_t *old = api_try(conn, o, NULL, &f, "THEBES.OBJECT.GET.account.%s", o->args[0]);
 	if (!old) return noun_fail(&account_noun, o, o->args[0], &f);
@@ -105,7 +102,7 @@ int cli_account_set(struct nats_conn *conn, const struct options *o)
 	if (!json_is_object(fields)) {
 		code = cli_fail(o, "the server's answer is invalid");
 	} else if (fields_remove_limits(fields, o)) {
-		fields_set_limits(fields, o);
+		(void)json_object_update(fields, changes);
 		code = account_put(conn, o, fields, json_get_number(old, "revision"));
 	}
 	json_decref(old);
@@ -161,14 +158,14 @@ void account_add_row(struct table *table, const struct options *o, json_t *accou
 	(void)o;
 	if (!account) {
 		table_add_columns(table, columns, COUNT_OF(columns));
-		for (size_t i = 0; i < COUNT_OF(limit_options); i++)
-			table_add_columns(table, &(struct column) { limit_options[i].title, 11, COLUMN_OPTIONAL }, 1);
+		for (size_t i = 0; i < COUNT_OF(account_limits); i++)
+			table_add_columns(table, &(struct column) { account_limits[i].title, 11, COLUMN_OPTIONAL }, 1);
 		return;
 	}
 
 	table_add_text(table, json_get_text(account, "name"));
 	table_add_text(table, json_is_false(json_object_get(fields, "jetstream")) ? "off" : "on");
-	for (size_t i = 0; i < COUNT_OF(limit_options); i++)
-		limit_add_cell(table, json_object_get(fields, limit_options[i].key), limit_options[i].is_size);
+	for (size_t i = 0; i < COUNT_OF(account_limits); i++)
+		limit_add_cell(table, json_object_get(fields, account_limits[i].key), account_limits[i].is_size);
 	table_end_row(table, "");
 }

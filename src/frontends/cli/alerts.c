@@ -3,17 +3,14 @@
 #include "forward.h"
 #include "owners.h"
 
-#include <errno.h>
 #include <openssl/rand.h>
 
 #include "thebes/alert.h"
-#include "thebes/base/byte_order_mark.h"
 #include "thebes/base/command_words.h"
-#include "thebes/base/text.h"
 #include "thebes/json.h"
 #include "thebes/webhook.h"
 
-enum { SECRET_BYTES_MAX = 8 * 1024, OBJECT_ERROR_FIRST = 15400, OBJECT_ERROR_LAST = 15406 };
+enum { OBJECT_ERROR_FIRST = 15400, OBJECT_ERROR_LAST = 15406 };
 
 const struct noun alert_noun = {
 	.words = "an alert",
@@ -21,65 +18,6 @@ const struct noun alert_noun = {
 };
 
 /* ---- the fields ---- */
-
-/* Sets the field to the first line of a file. Returns false after an error message. */
-static bool fields_read_secret(json_t *fields, const char *key, const struct options *o, const char *path)
-{
-	struct buf line = { 0 };
-	FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
-	for (int c; file && line.n <= SECRET_BYTES_MAX && (c = fgetc(file)) != EOF && c != '\n' && c != '\r';)
-		buf_append_byte(&line, (uint8_t)c);
-	buf_drop_mark(&line);
-	json_t *value = json_string(buf_str(&line));
-	bool is_read = file && !ferror(file);
-	if (!is_read)
-		(void)cli_fail(o, "%s cannot be read: %s", path, strerror(errno));
-	else if (!value || line.n == 0)
-		(void)cli_fail(o, "the first line of %s is empty, or no text", path);
-	is_read = is_read && value && line.n;
-	if (value) json_field_set(fields, key, value);
-	if (file && file != stdin) (void)fclose(file);
-	buf_deinit(&line);
-	return is_read;
-}
-
-/* The server refuses false, which stands for a text that is not UTF-8. */
-static json_t *text_new(struct slice text)
-{
-	json_t *value = json_text_new(text);
-	return value ? value : json_false();
-}
-
-static json_t *list_new(const char *text)
-{
-	json_t *list = json_array();
-	for (struct slice rest = slice_of_str(text), item; value_next_item(&rest, &item);)
-		(void)json_array_append_new(list, text_new(item));
-	return list;
-}
-
-static void fields_set_conditions(json_t *fields, const struct options *o)
-{
-	const struct {
-		unsigned option;
-		const char *key, *text;
-		uint64_t number;
-	} rows[] = { { OPTION_station, "station", o->station, 0 }, { OPTION_group, "group", o->group, 0 },
-		{ OPTION_run_as, "run_as", o->run_as, 0 }, { OPTION_severity, "severity", o->severity, 0 },
-		{ OPTION_lag, "lag", NULL, o->lag }, { OPTION_lag_bytes, "lag_bytes", NULL, o->lag_bytes },
-		{ OPTION_disk_percent, "disk_percent", NULL, o->disk_percent },
-		{ OPTION_memory_percent, "memory_percent", NULL, o->memory_percent },
-		{ OPTION_for_ns, "for", NULL, o->for_ns }, { OPTION_quiet_ns, "quiet", NULL, o->quiet_ns },
-		{ OPTION_region_lag_ns, "region_lag", NULL, o->region_lag_ns },
-		{ OPTION_backup_age_ns, "backup_age", NULL, o->backup_age_ns },
-		{ OPTION_interval_ns, "interval", NULL, o->interval_ns } };
-	if (option_is_given(o, OPTION_triggers)) json_field_set(fields, "triggers", list_new(o->triggers));
-	for (size_t i = 0; i < COUNT_OF(rows); i++)
-		if (option_is_given(o, rows[i].option))
-			json_field_set(fields, rows[i].key,
-				rows[i].text ? text_new(slice_of_str(rows[i].text))
-					     : json_integer((json_int_t)u64_min(rows[i].number, INT64_MAX)));
-}
 
 json_t *signing_key_new(void)
 {
@@ -96,13 +34,12 @@ json_t *signing_key_new(void)
 /* Returns the name of the last target that is given, or NULL. */
 static const char *alert_target(const struct options *o, const char **value, int *count)
 {
-	const char *const rows[][2] = { { "slack", o->slack }, { "webhook", o->webhook }, { "email", o->email },
-		{ "teams", o->teams }, { "pagerduty", o->pagerduty } };
+	static const char *const targets[] = { "slack", "webhook", "email", "teams", "pagerduty" };
 	const char *name = NULL;
-	for (size_t i = 0; i < COUNT_OF(rows); i++) {
-		if (!*rows[i][1]) continue;
-		name = rows[i][0];
-		*value = rows[i][1];
+	for (size_t i = 0; i < COUNT_OF(targets); i++) {
+		if (!*option_text(o, targets[i])) continue;
+		name = targets[i];
+		*value = option_text(o, name);
 		++*count;
 	}
 	return name;
@@ -116,41 +53,25 @@ static int alert_target_count(const struct options *o)
 	return count;
 }
 
-/* Sets the options of the target that are given. `kept` has the fields that stay, or is NULL. Returns false after an error
- * message. */
-static bool fields_set_target(json_t *fields, const struct options *o, json_t *kept)
+/* Sets the target, if one is given, and its secret. `kept` has the fields that stay, or is NULL. Returns the exit code. */
+static int fields_set_target(json_t *fields, const struct options *o, json_t *kept)
 {
-	const struct {
-		unsigned option;
-		const char *key, *text;
-	} texts[] = { { OPTION_smtp, "smtp", o->smtp }, { OPTION_from, "from", o->from },
-		{ OPTION_login, "login", o->login }, { OPTION_token_url, "token_url", o->token_url },
-		{ OPTION_client_id, "client_id", o->client_id }, { OPTION_oauth_scope, "scope", o->oauth_scope },
-		{ OPTION_events_url, "events_url", o->events_url } };
-	const char *value = "", *key = *o->pagerduty ? "routing_key" : "url";
+	const char *value = "", *key = *option_text(o, "pagerduty") ? "routing_key" : "url";
 	const char *target = alert_target(o, &value, &(int) { 0 });
 	if (target) json_field_set(fields, "target", json_string(target));
-	for (size_t i = 0; i < COUNT_OF(texts); i++)
-		if (*texts[i].text || (kept && option_is_given(o, texts[i].option)))
-			json_field_set(fields, texts[i].key, text_new(slice_of_str(texts[i].text)));
-	if (*o->email)
-		json_field_set(fields, "to", list_new(o->email));
-	else if (target && *value != '@')
-		json_field_set(fields, key, text_new(slice_of_str(value)));
-	else if (target && !fields_read_secret(fields, key, o, value + 1))
-		return false;
-	if (*o->refresh_token_file && !fields_read_secret(fields, "refresh_token", o, o->refresh_token_file))
-		return false;
+	if (target && !*option_text(o, "email")) {
+		if (*value == '@' && field_read_file(o, fields, key, value + 1, true) != EXIT_DONE) return EXIT_FAILED;
+		if (*value != '@' && json_object_set_new(fields, key, json_string(value)) != 0)
+			return cli_usage_error(o, "--%s is not UTF-8", target);
+	}
+
 	const bool is_email = json_field_is(target ? fields : kept, "target", "email");
-	const bool has_oauth = *json_get_text(option_is_given(o, OPTION_token_url) ? fields : kept, "token_url");
-	if (*o->secret_file)
-		return fields_read_secret(fields,
-			!is_email   ? "signing_key"
-			: has_oauth ? "client_secret"
-				    : "password",
-			o, o->secret_file);
-	if (*o->webhook) json_field_set(fields, "signing_key", signing_key_new());
-	return true;
+	const bool has_oauth = *json_get_text(option_is_given(o, "token-url") ? fields : kept, "token_url");
+	const char *secret = !is_email ? "signing_key" : has_oauth ? "client_secret" : "password";
+	if (*option_text(o, "secret-file"))
+		return field_read_file(o, fields, secret, option_text(o, "secret-file"), true);
+	if (*option_text(o, "webhook")) json_field_set(fields, "signing_key", signing_key_new());
+	return EXIT_DONE;
 }
 
 /* A new target keeps no secret of the former one. */
@@ -159,6 +80,15 @@ static void fields_drop_secrets(json_t *fields, json_t *names)
 	for (size_t i = 0; i < json_array_size(names); i++)
 		if (json_is_string(json_array_get(names, i)))
 			json_field_set(fields, json_string_value(json_array_get(names, i)), json_null());
+}
+
+/* An empty --station or --group stays, so that the server refuses it. */
+static void fields_drop_empty(json_t *fields)
+{
+	static const char *const keys[] = { "run_as", "smtp", "from", "login", "token_url", "client_id", "scope",
+		"events_url" };
+	for (size_t i = 0; i < COUNT_OF(keys); i++)
+		if (!*json_get_text(fields, keys[i])) (void)json_object_del(fields, keys[i]);
 }
 
 /* The server keeps the secrets while these fields stay the same. */
@@ -174,20 +104,28 @@ static void fields_keep_target(json_t *fields, json_t *old)
 /* Returns NULL if the options fit together. */
 static const char *alert_options_problem(const struct options *o)
 {
-	int target_count = alert_target_count(o);
-	if (!*o->triggers)
+	const bool has_email = *option_text(o, "email"), has_smtp = *option_text(o, "smtp");
+	const bool has_from = *option_text(o, "from"), has_login = *option_text(o, "login");
+	const bool has_token_url = *option_text(o, "token-url"), has_client_id = *option_text(o, "client-id");
+	const bool has_secret = *option_text(o, "secret-file");
+	const bool has_refresh_token = *option_text(o, "refresh-token-file");
+	const int target_count = alert_target_count(o);
+
+	if (!*option_text(o, "on"))
 		return "give --on with the triggers, such as --on lag,dead-letters: see `thebes help alert add`";
-	if (target_count > 1 || (target_count == 0 && !o->replace))
+	if (target_count > 1 || (target_count == 0 && !option_flag(o, "replace")))
 		return "give one of --slack, --webhook and --email, or --teams or --pagerduty";
-	if (*o->email && (!*o->smtp || !*o->from)) return "--email needs --smtp and --from";
-	if (!*o->email && (*o->smtp || *o->from || *o->login)) return "--smtp, --from and --login belong to --email";
-	if (*o->events_url && !*o->pagerduty) return "--events-url belongs to --pagerduty";
-	if (!*o->token_url && (*o->client_id || *o->oauth_scope || *o->refresh_token_file))
+	if (has_email && (!has_smtp || !has_from)) return "--email needs --smtp and --from";
+	if (!has_email && (has_smtp || has_from || has_login)) return "--smtp, --from and --login belong to --email";
+	if (*option_text(o, "events-url") && !*option_text(o, "pagerduty"))
+		return "--events-url belongs to --pagerduty";
+	if (!has_token_url && (has_client_id || *option_text(o, "scope") || has_refresh_token))
 		return "--client-id, --scope and --refresh-token-file belong to --token-url";
-	if (*o->token_url && (!*o->login || !*o->client_id || !(*o->secret_file || *o->refresh_token_file)))
+	if (has_token_url && (!has_login || !has_client_id || !(has_secret || has_refresh_token)))
 		return "--token-url needs --login, --client-id, and --secret-file or --refresh-token-file";
-	if (*o->login && !*o->secret_file && !*o->token_url) return "--login needs --secret-file with the password";
-	if (*o->secret_file && !*o->webhook && !*o->login) return "--secret-file belongs to --webhook or --login";
+	if (has_login && !has_secret && !has_token_url) return "--login needs --secret-file with the password";
+	if (has_secret && !*option_text(o, "webhook") && !has_login)
+		return "--secret-file belongs to --webhook or --login";
 	return NULL;
 }
 
@@ -212,8 +150,7 @@ json_t *alerts_request(struct nats_conn *conn, const struct options *o, const ch
  * would pass a request with secrets to its subscribers and streams, so this goes first. */
 static json_t *alert_find(struct nats_conn *conn, const struct options *o)
 {
-	json_t *reply = alerts_request(
-		conn, o, "THEBES.OBJECT.STATUS.alert", json_pack("{s:o}", "name", text_new(slice_of_str(o->args[0]))));
+	json_t *reply = alerts_request(conn, o, "THEBES.OBJECT.STATUS.alert", json_pack("{s:s}", "name", o->args[0]));
 	json_t *status = json_incref(json_array_get(json_object_get(reply, "objects"), 0));
 	if (reply && !status) status = json_null();
 	json_decref(reply);
@@ -222,7 +159,8 @@ static json_t *alert_find(struct nats_conn *conn, const struct options *o)
 
 static int alert_show_added(struct nats_conn *conn, const struct options *o, json_t *fields, bool is_new)
 {
-	const char *name = o->args[0], *key = *o->secret_file ? "" : json_get_text(fields, "signing_key");
+	const char *name = o->args[0],
+		   *key = *option_text(o, "secret-file") ? "" : json_get_text(fields, "signing_key");
 	if (o->json) {
 		json_t *result =
 			json_pack("{s:s,s:b,s:s*}", "name", name, "created", is_new, "signing_key", *key ? key : NULL);
@@ -230,9 +168,9 @@ static int alert_show_added(struct nats_conn *conn, const struct options *o, jso
 		json_decref(result);
 	} else {
 		output_line("%s alert %s; try it with: thebes alert test %s%s",
-			is_new       ? "added"
-			: o->replace ? "replaced"
-				     : "changed",
+			is_new                          ? "added"
+			: option_is_given(o, "replace") ? "replaced"
+							: "changed",
 			name, options_end_str(name), name);
 		if (*key) output_line("its requests are signed with this key, which is not shown again: %s", key);
 	}
@@ -258,19 +196,22 @@ static int alert_send(struct nats_conn *conn, const struct options *o, json_t *f
 
 static int alert_put(struct nats_conn *conn, const struct options *o, json_t *old)
 {
-	json_t *fields = json_object();
-	int code = EXIT_FAILED;
-	bool has_target = alert_target_count(o) > 0;
-	(void)json_object_set(fields, "run_as", json_get_field(old, "fields.run_as"));
-	fields_set_conditions(fields, o);
-	if (option_is_given(o, OPTION_run_as) && !*o->run_as) (void)json_object_del(fields, "run_as");
-	if (!has_target) fields_keep_target(fields, json_object_get(old, "fields"));
+	json_auto_t *fields = json_object();
+	const bool has_target = alert_target_count(o) > 0;
 	json_t *events_url = json_get_field(old, "fields.events_url"); /* a new key stays in its region */
-	if (*o->pagerduty && events_url) json_field_set(fields, "events_url", json_incref(events_url));
 	if (has_target) fields_drop_secrets(fields, json_object_get(old, "secrets"));
-	if (!has_target || fields_set_target(fields, o, NULL)) code = alert_send(conn, o, fields, old);
-	json_decref(fields);
-	return code;
+	(void)json_object_set(fields, "run_as", json_get_field(old, "fields.run_as"));
+	int code = options_fill_body(o, fields);
+	if (code != EXIT_DONE) return code;
+
+	fields_drop_empty(fields);
+	if (*option_text(o, "pagerduty") && !*option_text(o, "events-url"))
+		(void)json_object_set(fields, "events_url", events_url);
+	if (has_target)
+		code = fields_set_target(fields, o, NULL);
+	else
+		fields_keep_target(fields, json_object_get(old, "fields"));
+	return code == EXIT_DONE ? alert_send(conn, o, fields, old) : code;
 }
 
 int cli_alert_add(struct nats_conn *conn, const struct options *o)
@@ -280,7 +221,7 @@ int cli_alert_add(struct nats_conn *conn, const struct options *o)
 	if (!noun_check_name(&alert_noun, o, o->args[0])) return EXIT_USAGE;
 	json_t *old = alert_find(conn, o);
 	int code = EXIT_FAILED;
-	if (json_is_object(old) && !o->replace)
+	if (json_is_object(old) && !option_flag(o, "replace"))
 		(void)cli_fail(o, "alert %s exists: --replace changes it", o->args[0]);
 	else if (json_is_null(old) && alert_target_count(o) == 0)
 		(void)cli_fail(o, "there is no alert %s whose target could be kept", o->args[0]);
@@ -292,17 +233,14 @@ int cli_alert_add(struct nats_conn *conn, const struct options *o)
 
 static int alert_change(struct nats_conn *conn, const struct options *o, json_t *old)
 {
-	json_t *changes = json_object();
-	int code = EXIT_FAILED;
-	fields_set_conditions(changes, o);
-	if (fields_set_target(changes, o, json_object_get(old, "fields"))) {
-		json_t *fields = alert_fields_patch(old, changes);
-		code = json_object_size(changes) ? alert_send(conn, o, fields, old)
-						 : cli_usage_error(o, "give a setting to change, such as --lag 5000");
-		json_decref(fields);
-	}
-	json_decref(changes);
-	return code;
+	json_auto_t *changes = json_object();
+	int code = options_fill_body(o, changes);
+	if (code == EXIT_DONE) code = fields_set_target(changes, o, json_object_get(old, "fields"));
+	if (code != EXIT_DONE) return code;
+	if (json_object_size(changes) == 0) return cli_usage_error(o, "give a setting to change, such as --lag 5000");
+
+	json_auto_t *fields = alert_fields_patch(old, changes);
+	return alert_send(conn, o, fields, old);
 }
 
 int cli_alert_set(struct nats_conn *conn, const struct options *o)

@@ -15,10 +15,11 @@ enum { EXIT_DIFFERS = 3, CONTEXT_LINES = 2 };
 static bool reference_read_file(
 	const struct options *o, const struct apply_reference *r, struct buf *text, struct buf *problem)
 {
-	const char *slash = strrchr(o->file, '/');
+	const char *applied = option_text(o, "file");
+	const char *slash = strrchr(applied, '/');
 	struct buf path = { 0 };
 	enum schema_type type;
-	if (*r->name != '/' && slash) buf_append(&path, o->file, (size_t)(slash + 1 - o->file));
+	if (*r->name != '/' && slash) buf_append(&path, applied, (size_t)(slash + 1 - applied));
 	if (strcmp(r->name, "-") == 0 && !slash) buf_append_str(&path, "./");
 	buf_append_str(&path, r->name);
 	bool is_read = schema_file_load(buf_str(&path), text, problem);
@@ -139,21 +140,22 @@ static void changes_show(const struct options *o, json_t *result, const char *st
 	for (size_t i = 0; i < json_array_size(changes); i++) {
 		json_t *change = json_array_get(changes, i);
 		if (json_field_is(change, "state", state))
-			change_show(change, o->dry_run || !json_field_is(change, "action", "create"));
+			change_show(change, option_flag(o, "dry-run") || !json_field_is(change, "action", "create"));
 	}
 }
 
 static void summary_show(const struct options *o, json_t *result)
 {
-	const char *state = o->dry_run ? "planned" : "done";
+	const bool is_dry_run = option_flag(o, "dry-run");
+	const char *state = is_dry_run ? "planned" : "done";
 	struct buf text = { 0 };
 	for (size_t i = 0; i < COUNT_OF(action_words); i++) {
 		size_t count = changes_count(result, action_words[i].action, state);
-		if (count) buf_printf(&text, "%zu %s%s, ", count, o->dry_run ? "to be " : "", action_words[i].done);
+		if (count) buf_printf(&text, "%zu %s%s, ", count, is_dry_run ? "to be " : "", action_words[i].done);
 	}
 	output_line("%s%lld unchanged%s",
 		text.n ? buf_str(&text) : "the server matches the file: ", json_get_number(result, "unchanged"),
-		o->dry_run && text.n ? "; nothing was changed" : "");
+		is_dry_run && text.n ? "; nothing was changed" : "");
 	buf_deinit(&text);
 }
 
@@ -161,7 +163,7 @@ static void summary_show(const struct options *o, json_t *result)
 static bool findings_show(const struct options *o, json_t *result)
 {
 	json_t *warnings = json_object_get(result, "warnings"), *problems = json_object_get(result, "problems");
-	const char *file = strcmp(o->file, "-") == 0 ? "standard input" : o->file;
+	const char *path = option_given_text(o, "file"), *file = strcmp(path, "-") == 0 ? "standard input" : path;
 	for (size_t i = 0; i < json_array_size(warnings); i++)
 		cli_warn(o, "%s", json_string_value(json_array_get(warnings, i)));
 	for (size_t i = 0; i < json_array_size(problems); i++) {
@@ -180,8 +182,8 @@ static bool findings_show(const struct options *o, json_t *result)
 static int losses_confirm(const struct options *o, json_t *plan)
 {
 	json_t *protected = apply_plan_find_loss(plan, true);
-	const bool may_ask = cli_may_ask(o) && strcmp(o->file, "-") != 0;
-	if (o->yes || !(protected || (may_ask && apply_plan_find_loss(plan, false)))) return EXIT_DONE;
+	const bool may_ask = cli_may_ask(o) && strcmp(option_text(o, "file"), "-") != 0;
+	if (option_flag(o, "yes") || !(protected || (may_ask && apply_plan_find_loss(plan, false)))) return EXIT_DONE;
 	changes_show(o, o->json ? NULL : plan, "planned");
 	if (may_ask)
 		return cli_confirm(o, "make these changes, with the losses that are marked with '!'?") ? EXIT_DONE
@@ -196,9 +198,9 @@ static int removals_confirm(const struct options *o, json_t *plan)
 {
 	size_t count = changes_count(plan, "remove", "planned");
 	const char *plural = count == 1 ? "" : "s";
-	if (count == 0 || o->yes) return losses_confirm(o, plan);
+	if (count == 0 || option_flag(o, "yes")) return losses_confirm(o, plan);
 	changes_show(o, o->json ? NULL : plan, "planned");
-	if (!cli_can_confirm(o) || strcmp(o->file, "-") == 0 || o->json)
+	if (!cli_can_confirm(o) || strcmp(option_text(o, "file"), "-") == 0 || o->json)
 		return cli_usage_error(o, "to remove %zu object%s for good, give -y: %s; nothing was changed", count,
 			plural, o->json ? "--json asks no question" : "standard input is not a terminal");
 	return cli_confirm(o, "remove %zu object%s for good, and make the other changes?", count, plural) ? EXIT_DONE
@@ -211,13 +213,13 @@ static int outcome_show(const struct options *o, json_t *result)
 	if (o->json)
 		(void)output_json(result);
 	else
-		changes_show(o, result, o->dry_run ? "planned" : "done");
+		changes_show(o, result, option_flag(o, "dry-run") ? "planned" : "done");
 	if (findings_show(o, result))
 		return all ? cli_fail(o, "%zu of %zu changes were made: apply the file again to make the others", done,
 				     all)
 			   : cli_fail(o, "nothing was changed");
 	if (!o->json) summary_show(o, result);
-	return o->exit_code && all ? EXIT_DIFFERS : EXIT_DONE;
+	return option_flag(o, "exit-code") && all ? EXIT_DIFFERS : EXIT_DONE;
 }
 
 /* The name in the URL of the server counts too. */
@@ -231,18 +233,21 @@ static struct slice caller_name(const struct options *o)
 int cli_apply(struct nats_conn *conn, const struct options *given)
 {
 	struct options settled = *given, *o = &settled;
-	const struct apply_options options = { .prunes = o->prune,
-		.updates_secrets = o->update_secrets,
+	const struct apply_options options = { .prunes = option_flag(o, "prune"),
+		.updates_secrets = option_flag(o, "update-secrets"),
 		.caller = caller_name(o),
 		.read = reference_read,
 		.owner = o };
 	struct buf text = { 0 }, problem = { 0 };
-	if (!*o->file) return cli_usage_error(o, "name the file with -f FILE, or standard input with -f -");
-	if (o->exit_code && !o->dry_run) return cli_usage_error(o, "--exit-code goes with --dry-run");
-	int code = schema_file_load(o->file, &text, &problem) ? EXIT_DONE : cli_fail(o, "%s", buf_str(&problem));
+	if (!*option_text(o, "file"))
+		return cli_usage_error(o, "name the file with -f FILE, or standard input with -f -");
+	if (option_flag(o, "exit-code") && !option_flag(o, "dry-run"))
+		return cli_usage_error(o, "--exit-code goes with --dry-run");
+	int code = schema_file_load(option_text(o, "file"), &text, &problem) ? EXIT_DONE
+									     : cli_fail(o, "%s", buf_str(&problem));
 	struct operation *op = code == EXIT_DONE ? apply_operation_new(buf_slice(&text), &options) : NULL;
 	json_t *result = op ? apply_run(conn, o, op) : NULL;
-	if (op && !o->dry_run && json_array_size(json_get_field(result, "problems")) == 0) {
+	if (op && !option_flag(o, "dry-run") && json_array_size(json_get_field(result, "problems")) == 0) {
 		code = removals_confirm(o, result);
 		if (code == EXIT_DONE) apply_proceed(op);
 		result = apply_run(conn, o, op);

@@ -4,45 +4,18 @@
 
 enum { AUDIT_COUNT_DEFAULT = 100, AUDIT_PAGE_ENTRIES = 200 };
 
-static bool audit_set_time(json_t *body, const struct options *o, unsigned option, const char *text)
+/* Returns the exit code. */
+static int audit_prepare(const struct options *o, json_t *body)
 {
-	int64_t ns;
-	if (!option_is_given(o, option)) return true;
-	if (!value_parse_time(text, reply_now_ns(NULL), &ns))
-		return cli_usage_error(o, "--%s: \"%s\" is not a time such as 24h, 7d or '2026-03-01 14:30'",
-			       cli_options[option].name, text) == EXIT_DONE;
-	json_field_set(body, cli_options[option].name, json_time_new(ns));
-	return true;
-}
-
-/* Returns NULL after cli_usage_error. */
-static json_t *audit_body(const struct options *o)
-{
-	const struct {
-		unsigned option;
-		const char *key, *text;
-	} filters[] = { { OPTION_by, "user", o->by }, { OPTION_action, "action", o->action },
-		{ OPTION_kind, "kind", o->kind }, { OPTION_account, "account", o->account } };
-	json_t *body = json_object();
-	bool is_valid =
-		audit_set_time(body, o, OPTION_since, o->since) && audit_set_time(body, o, OPTION_until, o->until);
-	for (size_t i = 0; is_valid && i <= COUNT_OF(filters); i++) {
-		bool is_name = i == COUNT_OF(filters);
-		if (is_name ? o->arg_count == 0 : !option_is_given(o, filters[i].option)) continue;
-		json_t *text = json_string(is_name ? o->args[0] : filters[i].text);
-		is_valid = json_string_length(text) > 0;
-		json_field_set(body, is_name ? "name" : filters[i].key, text);
-		if (!is_valid) (void)cli_usage_error(o, "a filter is empty, or is not UTF-8");
-	}
-	if (is_valid) return body;
-	json_decref(body);
-	return NULL;
+	if (o->arg_count > 0 && (!*o->args[0] || json_object_set_new(body, "name", json_string(o->args[0])) != 0))
+		return cli_usage_error(o, "the name is empty, or is not UTF-8");
+	return options_fill_body(o, body);
 }
 
 /* Appends the entries, the newest first. */
 static int audit_fetch(struct nats_conn *conn, const struct options *o, json_t *body, json_t *entries)
 {
-	uint64_t wanted = !option_is_given(o, OPTION_count) ? AUDIT_COUNT_DEFAULT : o->count ? o->count : UINT64_MAX;
+	const uint64_t wanted = option_count_limit(o, AUDIT_COUNT_DEFAULT);
 	for (bool has_more = true; has_more && json_array_size(entries) < wanted;) {
 		struct api_failure f;
 		json_field_set(body, "limit",
@@ -54,7 +27,7 @@ static int audit_fetch(struct nats_conn *conn, const struct options *o, json_t *
 		has_more = json_get_number(page, "next") > 0;
 		json_field_set(body, "before", json_integer(json_get_number(page, "next")));
 		json_decref(page);
-		if (!is_known) return cli_fail(o, "this server has no audit log: it needs a later version of Thebes");
+		if (!is_known) return cli_fail(o, "this server has no audit log: only Thebes has one");
 		if (f.code) return cli_fail(o, "%s", f.text);
 	}
 	return EXIT_DONE;
@@ -85,8 +58,9 @@ static void audit_add_row(struct table *table, json_t *entry)
 
 int cli_audit(struct nats_conn *conn, const struct options *o)
 {
-	json_t *body = audit_body(o), *entries = json_array();
-	int code = body ? audit_fetch(conn, o, body, entries) : EXIT_USAGE;
+	json_t *body = json_object(), *entries = json_array();
+	int code = audit_prepare(o, body);
+	if (code == EXIT_DONE) code = audit_fetch(conn, o, body, entries);
 	size_t count = code == EXIT_DONE ? json_array_size(entries) : 0;
 	if (code == EXIT_DONE && !o->json && count == 0) output_line("the audit log has no such entries");
 

@@ -177,7 +177,8 @@ int cli_check(struct nats_conn *conn, const struct options *o)
 {
 	struct buf key = { 0 };
 	(void)conn;
-	int code = cli_key_read(o, o->key_file, &key) ? checking_run(o, cli_key_text(&key)) : EXIT_UNCHECKED;
+	int code = cli_key_read(o, option_text(o, "key-file"), &key) ? checking_run(o, cli_key_text(&key))
+								     : EXIT_UNCHECKED;
 	buf_deinit(&key);
 	return code;
 }

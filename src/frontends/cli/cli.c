@@ -103,14 +103,14 @@ void station_warn_unavailable(const struct options *o, json_t *list)
 	buf_deinit(&text);
 }
 
-bool cli_can_confirm(const struct options *o) { return o->yes || isatty(STDIN_FILENO); }
+bool cli_can_confirm(const struct options *o) { return option_is_given(o, "yes") || isatty(STDIN_FILENO); }
 
 bool cli_confirm(const struct options *o, const char *fmt, ...)
 {
 	struct buf question = { 0 };
 	char line[16] = "";
 	va_list ap;
-	if (o->yes) return true;
+	if (option_is_given(o, "yes")) return true;
 	va_start(ap, fmt);
 	buf_vprintf(&question, fmt, ap);
 	va_end(ap);
@@ -174,9 +174,10 @@ static bool has_json_flag(int argc, char **argv)
 	return false;
 }
 
-static int command_line_run(struct options *o, struct repeats *repeats, int argc, char **argv)
+static int command_line_run(struct command_line *line, int argc, char **argv)
 {
-	if (!command_line_read(o, repeats, argc, argv)) return EXIT_USAGE;
+	struct options *o = &line->options;
+	if (!command_line_read(line, argc, argv)) return EXIT_USAGE;
 	bool is_help = o->arg_count > 0 && strcmp(o->args[0], "help") == 0;
 	if (o->arg_count > is_help) o->args[is_help] = cli_noun_resolve(o->args[is_help]);
 	if (is_help || o->help) return help_print(o, stdout, o->args + is_help, o->arg_count - is_help);
@@ -185,26 +186,25 @@ static int command_line_run(struct options *o, struct repeats *repeats, int argc
 		return EXIT_USAGE;
 	}
 
-	const struct command *c = command_line_select(o);
+	const struct command *c = command_line_select(line);
 	if (!c) return EXIT_USAGE;
 	if (c->connects && !context_apply(o)) return EXIT_FAILED;
 	if (!inbox_prefix_check(o)) return EXIT_USAGE;
-	repeats_apply(repeats, o, c);
 	return command_run(c, o);
 }
 
 int cli_main(int argc, char **argv)
 {
 	keep_standard_files();
-	struct options o = { .json = has_json_flag(argc, argv), .is_terminal = isatty(STDOUT_FILENO) };
-	struct repeats repeats = { 0 };
+	struct command_line line = { .options = { .json = has_json_flag(argc, argv),
+					     .is_terminal = isatty(STDOUT_FILENO) } };
 	struct terminal out, err;
-	terminal_open(&out, &stdout, o.json);
-	terminal_open(&err, &stderr, o.json);
-	int code = command_line_run(&o, &repeats, argc, argv);
+	terminal_open(&out, &stdout, line.options.json);
+	terminal_open(&err, &stderr, line.options.json);
+	int code = command_line_run(&line, argc, argv);
 	terminal_close(&err);
 	terminal_close(&out);
-	repeats_deinit(&repeats);
-	json_decref(o.saved);
+	command_line_deinit(&line);
+	json_decref(line.options.saved);
 	return raise_signal(code);
 }

@@ -8,6 +8,7 @@
 #include <locale.h>
 #include <stdio.h>
 
+#include "options.h"
 #include "text_table.h"
 #include "thebes/base.h"
 #include "thebes/base/values.h"
@@ -18,70 +19,15 @@
 #include "thebes/station_settings.h"
 #include "thebes/wire.h"
 
-/* ---- options ---- */
-
-struct texts { /* borrowed from argv */
-	const char *at[32];
-	unsigned count;
-};
-
-#define CLI_FLAG bool
-#define CLI_TEXT const char *
-#define CLI_WORD const char *
-#define CLI_ITEMS const char *
-#define CLI_LIST struct texts
-#define CLI_NUMBER uint64_t
-#define CLI_SIZE uint64_t
-#define CLI_TIME uint64_t
-#define CLI_DURATION CLI_TIME
-#define CLI_TEXTS CLI_ITEMS
-#define CLI_DURATIONS CLI_ITEMS
-
-/* The row numbers of the two tables. */
+/* The row numbers of operations.def. */
 enum {
 #define COMMAND(function, words, arguments, least, most, section, help, examples) COMMAND_##function,
 #include "thebes/operations.def"
-	COMMAND_COUNT, /* ends a list */
-	COMMAND_ANY,
-	COMMAND_NONE,
-};
-enum {
-#define OPTION(name, letter, field, kind, value, fallback, env, uses, help) OPTION_##field,
-#include "options.def"
-#undef OPTION
-	OPTION_COUNT
+	COMMAND_NONE
 };
 
-/* The words of a command that runs for another one (queues/queues.c). */
-enum voice {
-	VOICE_STATION,
-	VOICE_JOB,   /* calls a queue a queue, and also accepts other stations */
-	VOICE_QUEUE, /* accepts only a queue. The caller reports the success of a change of settings */
-};
+/* ---- tiers.c ---- */
 
-struct options {
-#define OPTION(name, letter, field, kind, value, fallback, env, uses, help) CLI_##kind field;
-#include "options.def"
-#undef OPTION
-	const char *args[1024]; /* arguments without options; borrowed from argv */
-	unsigned arg_count;
-	enum voice voice;
-	bool has_job_ids;         /* --id and --id-prefix give job ids */
-	bool is_terminal;         /* standard output is one */
-	bool is_server_named;     /* by --server or the environment */
-	struct json_t *saved;     /* owned: the saved connection, into which options point; NULL: none */
-	bool given[OPTION_COUNT]; /* by OPTION_*: set on the command line, not by the environment */
-};
-static inline bool option_is_given(const struct options *o, unsigned option) { return o->given[option]; }
-
-struct options options_with_voice(const struct options *o, enum voice voice);
-
-/* ---- connectors.c and tiers.c ---- */
-
-/* Sets a field of an object to a file's text, or its first line. An empty path removes the field. Returns false after an
- * error message. */
-must_check bool fields_read_file(
-	struct json_t *fields, const char *key, bool is_line, const struct options *o, const char *path);
 void tier_state_show(const char *label, struct json_t *state); /* the member "tier" of a stream's information */
 
 /* ---- values.c: points in time, sizes and durations ---- */
@@ -250,19 +196,8 @@ must_check bool cli_confirm(const struct options *o, const char *fmt, ...) print
 json_t *cluster_request(struct nats_conn *conn, const struct options *o, const char *subject, json_t *body /* taken */);
 void cluster_pause(struct nats_conn *conn); /* between two requests for progress */
 
-/* ---- table.c: the commands of operations.def and the rows of options.def ---- */
+/* ---- table.c: the commands of operations.def ---- */
 
-/* The last three are the names that the rows of settings use. */
-enum kind { FLAG, TEXT, WORD, LIST, ITEMS, NUMBER, SIZE, TIME, DURATION = TIME, TEXTS = ITEMS, DURATIONS = ITEMS };
-struct option {
-	const char *name;
-	char letter;
-	enum kind kind;
-	size_t offset;
-	const char *value, *fallback, *env;
-	const uint16_t *uses; /* a list of COMMAND_* */
-	const char *help;
-};
 struct command {
 	const char *words, *arguments;
 	unsigned least, most;
@@ -271,22 +206,6 @@ struct command {
 	const char *section, *help, *examples;
 	uint16_t id; /* COMMAND_NONE: handled in main.c */
 };
-extern const struct option cli_options[OPTION_COUNT];
-/* Returns the row of OPTION_* with the kind, help and default that it has for the command. */
-struct option cli_option_of_command(size_t option, unsigned command);
-bool cli_option_is_common(size_t option);
-bool cli_option_is_for(size_t option, unsigned command);
-bool cli_option_is_listed(size_t option, unsigned command); /* by the tables, and not by queue_option_base */
-/* Returns true if help and completion show the option. A queue cannot have a tier: its commands parse those options
- * only so that the server explains the refusal. */
-bool cli_option_is_offered(size_t option, unsigned command);
-/* Lists a command's own options, or with COMMAND_ANY the common ones, in the order of the help and the manual. An option
- * that begins a group has its heading. Those that are no settings come first, without one. Returns the count. */
-struct listed_option {
-	struct option option;
-	const char *heading;
-};
-size_t cli_options_list(unsigned command, struct listed_option list[OPTION_COUNT]);
 extern const struct command cli_commands[];
 extern const size_t cli_command_count;
 /* Returns the command that the words begin with, also by an alias of its verb; NULL if there is none. */
@@ -297,7 +216,7 @@ const char *cli_command_alias(const struct command *c); /* the second name of th
 unsigned cli_command_word_count(const struct command *c);
 bool cli_command_is_first_of_noun(const struct command *c);
 const char *cli_noun_alias(const struct command *c);          /* the second name of its first word, or NULL */
-const char *cli_noun_resolve(const char *word);               /* "dls" for "dlq"; any other word is returned */
+const char *cli_noun_resolve(const char *word);               /* "dlq" for "dls"; any other word is returned */
 const char *cli_verb_of_alias(const char *word);              /* "ls" for "list"; NULL if the word is no alias */
 bool cli_word_is_listed(const char *list, struct slice word); /* the list is separated by | */
 struct topic {
@@ -306,14 +225,6 @@ struct topic {
 extern const struct topic cli_topics[];
 extern const size_t cli_topic_count;
 bool cli_topic_has(const struct topic *topic, const struct command *c);
-/* Descriptions of the kinds of values, for messages. */
-extern const char *const cli_value_descriptions[];
-
-/* ---- queue_options.c ---- */
-
-/* Returns the command from which `command` would inherit the option; `command` itself if there is none. */
-unsigned queue_option_base(size_t option, unsigned command);
-const struct setting *cli_option_setting(size_t option, const struct setting *table); /* NULL: it sets none of them */
 
 /* ---- help.c ---- */
 
@@ -323,6 +234,8 @@ int help_print(const struct options *o, FILE *to, const char *const *words, unsi
 /* Appends "" or ", did you mean X?" with the most similar word that is valid there. */
 void help_suggest_word(struct buf *out, const char *noun /* NULL: suggest a first word */, const char *given);
 void help_suggest_option(struct buf *out, const char *given, const struct command *c /* NULL: a common option */);
+/* Appends "; it has --a and --b", unless they are too many to read. */
+void help_list_options(struct buf *out, const struct command *c);
 
 /* ---- completion.c ---- */
 
@@ -410,10 +323,10 @@ int job_await_added(struct nats_conn *conn, const struct options *o, json_t *ack
 
 /* ---- station_settings.c ---- */
 
-/* Sends STATION.CREATE or GROW, and prints its warnings and errors. Sets o->partitions to their number, and *info (owned)
- * to the information of the last one. Returns an exit code. */
-int station_provide(struct nats_conn *conn, struct options *o, enum station_request request, json_t *body /* taken */,
-	json_t **info);
+/* Sends STATION.CREATE or GROW, and prints its warnings and errors. Sets *answer (owned) unless that is NULL. Returns an exit
+ * code. */
+int station_provide(struct nats_conn *conn, const struct options *o, enum station_request request,
+	json_t *body /* taken */, json_t **answer);
 int station_fail_existing(const struct options *o); /* it has other settings */
 
 /* ---- schedules.c ---- */
@@ -452,7 +365,8 @@ must_check bool station_find(
 must_check bool station_found_init(
 	struct station_found *f, const struct options *o, json_t *result, const struct api_failure *failure);
 void station_find_fail(const struct options *o, json_t *result, const struct api_failure *failure);
-void station_found_describe(struct station_found *f, const struct options *o, enum voice voice); /* sets its words */
+void station_found_describe(
+	struct station_found *f, const struct options *o, enum command_family family); /* sets its words */
 void station_found_deinit(struct station_found *f);
 /* Appends "station orders (stream orders$1)" or "stream ORDERS". */
 void station_found_print(struct buf *to, const struct station_found *f, const char *stream);

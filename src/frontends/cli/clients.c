@@ -83,8 +83,7 @@ static json_t *clients_request(struct nats_conn *conn, const struct options *o, 
 	if (answer && !json_get_field(answer, "error")) return answer;
 	if (answer) api_failure_of(&f, json_object_get(answer, "error"));
 	json_decref(answer);
-	(void)cli_fail(
-		o, "%s", is_unknown ? "this server cannot list or close clients: it needs a newer Thebes" : f.text);
+	(void)cli_fail(o, "%s", is_unknown ? "this server cannot list or close clients: only Thebes can" : f.text);
 	return NULL;
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Options may stand anywhere on a command line, and each command accepts only some of them. So the line is read in two
- * steps: first its options and arguments, then the command that the arguments name. An error is one sentence. */
+/* Options may stand anywhere on a command line, and only the command knows which of them take a value. So the line is read in
+ * two steps: first up to the words of the command, then whole with the options of that command. An error is one sentence. */
 #include "command_line.h"
 
 #include <stdlib.h>
@@ -11,7 +11,14 @@
 /* Returns the values that an option accepts as text, such as "a number" or "file or memory". It may be in `b`. */
 static const char *option_describe_value(const struct option *d, struct buf *b)
 {
-	if (d->kind != WORD) return cli_value_descriptions[d->kind];
+	static const char *const descriptions[] = { [TEXT] = "a text",
+		[LIST] = "a text",
+		[ITEMS] = "a list, separated by commas",
+		[NUMBER] = "a number",
+		[SIZE] = "a size such as 64KiB or 1G",
+		[TIME] = "a duration such as 30s, 1h or 7d" };
+	if (d->kind != WORD) return descriptions[d->kind];
+
 	const char *last = strrchr(d->value, '|');
 	for (const char *c = d->value; *c; c++) {
 		if (*c == '|')
@@ -22,29 +29,31 @@ static const char *option_describe_value(const struct option *d, struct buf *b)
 	return buf_str(b);
 }
 
-static bool option_parse(struct options *o, const struct option *d, const char *text)
+static bool slot_parse(struct option_slot *slot, const char *text)
 {
-	void *at = (char *)o + d->offset;
-	struct texts *list = at;
-	switch (d->kind) {
-	case FLAG: *(bool *)at = true; return true;
+	struct option_value *v = &slot->value;
+	v->text = text;
+	switch (v->option->kind) {
+	case FLAG:
 	case ITEMS:
-	case TEXT: *(const char **)at = text; return true;
-	case WORD: *(const char **)at = text; return cli_word_is_listed(d->value, slice_of_str(text));
+	case TEXT: return true;
+	case WORD: return cli_word_is_listed(v->option->value, slice_of_str(text));
 	case LIST:
-		if (list->count == COUNT_OF(list->at)) return false;
-		list->at[list->count++] = text;
+		if (slot->list.count == COUNT_OF(slot->list.at)) return false;
+		slot->list.at[slot->list.count++] = text;
 		return true;
-	case NUMBER: return slice_to_u64(slice_of_str(text), at) == OK;
-	case SIZE: return value_parse_size(slice_of_str(text), at);
-	case TIME: return value_parse_duration(slice_of_str(text), at);
+	case NUMBER: return slice_to_u64(slice_of_str(text), &v->number) == OK;
+	case SIZE: return value_parse_size(slice_of_str(text), &v->number);
+	case TIME: return value_parse_duration(slice_of_str(text), &v->number);
 	}
 	UNREACHABLE();
 }
 
-static bool option_set(struct options *o, const struct option *d, const char *text, const char *where, const char *name)
+static bool slot_set(
+	struct option_slot *slot, const struct options *o, const char *text, const char *where, const char *name)
 {
-	if (option_parse(o, d, text)) return true;
+	if (slot_parse(slot, text)) return true;
+	const struct option *d = slot->value.option;
 	struct buf expected = { 0 };
 	(void)cli_usage_error(o, d->kind == LIST ? "%s%s: \"%s\" is one too many (%s each)" : "%s%s: \"%s\" is not %s",
 		where, name, text, option_describe_value(d, &expected));
@@ -52,89 +61,116 @@ static bool option_set(struct options *o, const struct option *d, const char *te
 	return false;
 }
 
-/* Reads options from the environment if the command line lacks them: the first variable that is set. Returns false
- * after an error message. */
-static bool set_from_environment(struct options *o, const struct option *d, bool *found)
+/* Takes the first variable of the environment that is set, or else the default. Returns false after an error message. */
+static bool slot_set_default(struct option_slot *slot, const struct options *o, bool *has_variable)
 {
-	for (struct slice left = slice_of_str(d->env); left.n && !*found;) {
+	const struct option *d = slot->value.option;
+	for (struct slice left = slice_of_str(d->env); left.n;) {
 		char name[32];
 		ptrdiff_t blank = slice_find(left, ' ');
 		struct slice one = blank < 0 ? left : slice_first(left, (size_t)blank);
 		(void)snprintf(name, sizeof name, "%.*s", SLICE_FMT(one));
 		const char *text = getenv(name);
-		*found = text && *text;
-		if (*found && !option_set(o, d, text, "environment variable ", name)) return false;
+		*has_variable = text && *text;
+		if (*has_variable) return slot_set(slot, o, text, "environment variable ", name);
 		left = slice_from(left, one.n + 1);
 	}
+
+	const bool is_valid = !*d->fallback || slot_parse(slot, d->fallback);
+	ASSERT(is_valid);
 	return true;
 }
-
-static bool options_set_defaults(struct options *o)
-{
-	o->is_server_named = o->given[OPTION_server];
-	for (size_t i = 0; i < OPTION_COUNT; i++) {
-		const struct option *d = &cli_options[i];
-		bool found = false;
-		if (d->kind == FLAG || d->kind == LIST || o->given[i]) continue;
-		if (d->env && !set_from_environment(o, d, &found)) return false;
-		o->is_server_named |= found && i == OPTION_server;
-		if (found) continue;
-		bool good = option_parse(o, d, d->fallback);
-		ASSERT(good || (d->kind == WORD && !*d->fallback));
-	}
-	return true;
-}
-
-/* ---- the command line ---- */
 
 /* A later server is tried first, so that it takes precedence over one in a shell alias. */
-static void repeats_add(struct repeats *r, size_t option, const char *value)
+static void slot_join(struct option_slot *slot, const char *text, bool is_server)
 {
 	struct buf joined = { 0 };
-	const char *before = buf_str(&r->joined[option]), *comma = *before && *value ? "," : "";
-	bool is_reversed = option == OPTION_server;
-	buf_printf(&joined, "%s%s%s", is_reversed ? value : before, comma, is_reversed ? before : value);
-	buf_deinit(&r->joined[option]);
-	r->joined[option] = joined;
-	r->differ[option] |= r->last[option] && strcmp(r->last[option], value) != 0;
-	r->last[option] = value;
+	const char *before = buf_str(&slot->joined), *comma = *before && *text ? "," : "";
+	buf_printf(&joined, "%s%s%s", is_server ? text : before, comma, is_server ? before : text);
+	buf_deinit(&slot->joined);
+	slot->joined = joined;
+	slot->has_conflict |= slot->value.is_given && strcmp(slot->value.text, text) != 0;
 }
 
-void repeats_apply(struct repeats *r, struct options *o, const struct command *c)
+/* Copies the values from the slots to line->options. */
+static void command_line_publish(struct command_line *line)
 {
-	for (size_t i = 0; i < OPTION_COUNT; i++) {
-		const struct option d = cli_option_of_command(i, c->id);
-		if (!r->differ[i] || d.kind == LIST) continue;
-		if (d.kind == ITEMS)
-			*(const char **)((char *)o + d.offset) = buf_str(&r->joined[i]);
-		else if (!cli_option_is_common(i))
-			cli_warn(o, "option --%s takes one value: only the last one, \"%s\", is used", d.name,
-				r->last[i]);
+	struct options *o = &line->options;
+#define VALUE_FLAG is_given
+#define VALUE_TEXT text
+#define VALUE_ITEMS text
+#define VALUE_TIME number
+#define COMMON_OPTION(member, type, name, kind, ...) o->member = line->slots[OPTION_##member].value.VALUE_##kind;
+#include "common_options.def"
+#undef VALUE_FLAG
+#undef VALUE_TEXT
+#undef VALUE_ITEMS
+#undef VALUE_TIME
+	for (size_t i = 0; i < COMMON_OPTION_COUNT; i++) o->given[i] = line->slots[i].value.is_given;
+
+	o->own_count = (unsigned)line->own.count;
+	for (size_t i = 0; i < o->own_count; i++) o->own[i] = line->slots[COMMON_OPTION_COUNT + i].value;
+}
+
+/* Lists add up. Of other options the last value applies: silently for those of every command, which shell aliases set. */
+static bool command_line_complete(struct command_line *line)
+{
+	struct options *o = &line->options;
+	for (size_t i = 0; i < line->slot_count; i++) {
+		struct option_slot *slot = &line->slots[i];
+		const struct option *d = slot->value.option;
+		bool is_named = slot->value.is_given;
+		if (!is_named && !slot_set_default(slot, o, &is_named)) return false;
+		if (i == OPTION_server) o->is_server_named = is_named;
+
+		if (!slot->has_conflict || d->kind == LIST) continue;
+		if (d->kind == ITEMS)
+			slot->value.text = buf_str(&slot->joined);
+		else if (i >= COMMON_OPTION_COUNT)
+			cli_warn(o, "option --%s takes one value: only the last one, \"%s\", is used", d->name,
+				slot->value.text);
 	}
+	command_line_publish(line);
+	return true;
 }
 
-void repeats_deinit(struct repeats *r)
-{
-	for (size_t i = 0; i < OPTION_COUNT; i++) buf_deinit(&r->joined[i]);
-}
+/* ---- finding the command ---- */
+
+static bool word_is_option(const char *word) { return word[0] == '-' && word[1] != '\0'; }
 
 /* Finds the option for "--name", "--name=value", "-n", "-nvalue"; *value is NULL if it is not part of the word. */
-static const struct option *find_option(const char *arg, const char **value)
+static const struct option *option_of_word(const struct option_table *t, const char *word, const char **value)
 {
-	*value = NULL;
-	for (size_t i = 0; i < OPTION_COUNT; i++) {
-		const struct option *d = &cli_options[i];
-		if (arg[1] != '-') {
-			if (!d->letter || arg[1] != d->letter || (d->kind == FLAG && arg[2])) continue;
-			if (arg[2]) *value = arg + 2;
-			return d;
-		}
-		size_t n = strlen(d->name);
-		if (strncmp(arg + 2, d->name, n) != 0 || (arg[2 + n] != '\0' && arg[2 + n] != '=')) continue;
-		if (arg[2 + n] == '=') *value = arg + 3 + n;
-		return d;
+	if (word[1] == '-') {
+		const size_t n = strcspn(word, "=");
+		*value = word[n] ? word + n + 1 : NULL;
+		return option_table_find(t, slice_of(word + 2, n - 2));
 	}
+
+	*value = word[2] ? word + 2 : NULL;
+	for (const struct option *d = t->at; d < t->at + t->count; d++)
+		if ((word[1] == d->letter || word[1] == d->second_letter) && !(d->kind == FLAG && *value)) return d;
 	return NULL;
+}
+
+/* Returns true if the line begins with the command's words, apart from options that it accepts. */
+static bool command_line_names(struct command_line *line, const struct command *c, int argc, char **argv)
+{
+	const char *words[2], *value;
+	unsigned count = 0;
+	bool only_args = false;
+	for (int at = 1; at < argc && count < cli_command_word_count(c); at++) {
+		if (only_args || !word_is_option(argv[at])) {
+			words[count++] = argv[at];
+			if (!slice_eq_str(cli_command_noun(c), cli_noun_resolve(words[0]))) return false;
+		} else if (!(only_args = strcmp(argv[at], "--") == 0)) {
+			const struct option *d = option_of_word(&line->common, argv[at], &value);
+			if (!d) option_table_init(&line->own, c);
+			if (!d && !(d = option_of_word(&line->own, argv[at], &value))) return false;
+			at += d->kind != FLAG && !value;
+		}
+	}
+	return count > 0 && cli_command_find(words, count) == c;
 }
 
 /* Returns the command of a line that is read up to an unknown option, or NULL. That option may precede the words of the
@@ -151,81 +187,8 @@ static const struct command *command_guess(const struct options *o, int rest_cou
 	return c;
 }
 
-static void option_report_unknown(const struct options *o, const char *arg, const struct command *c /* may be NULL */)
-{
-	struct buf hint = { 0 };
-	const bool is_number = arg[1] >= '0' && arg[1] <= '9';
-	if (!is_number) help_suggest_option(&hint, arg, c);
-	if (is_number || (!hint.n && c && strstr(c->arguments, "TEXT")))
-		buf_append_str(&hint, "; if it is an argument, write it after the options and after --");
-
-	(void)cli_usage_error(o, "unknown option %s%s (thebes help %s lists its options)", arg, buf_str(&hint),
-		c ? c->words : "COMMAND");
-	buf_deinit(&hint);
-}
-
-static bool option_take_arg(struct options *o, struct repeats *repeats, int argc, char **argv, int *at)
-{
-	const char *value;
-	const struct option *d = find_option(argv[*at], &value);
-	bool is_apply = o->arg_count > 0 && strcmp(o->args[0], "apply") == 0;
-	if (is_apply && argv[*at][1] == 'f') { /* as with kubectl; other commands have -f for --follow */
-		d = &cli_options[OPTION_file];
-		value = argv[*at][2] ? argv[*at] + 2 : NULL;
-	}
-	if (!d) {
-		option_report_unknown(o, argv[*at], command_guess(o, argc - *at - 1, argv + *at + 1));
-		return false;
-	}
-	if (d == &cli_options[OPTION_window] && o->arg_count > 0 &&
-		(strcmp(o->args[0], "flow") == 0 || strcmp(o->args[0], "query") == 0))
-		d = &cli_options[OPTION_window_span]; /* has the same name */
-	if (d == &cli_options[OPTION_queue] && o->arg_count > 0 && strncmp(o->args[0], "station", 7) == 0)
-		d = &cli_options[OPTION_is_queue]; /* has the same name */
-	if (is_apply && d == &cli_options[OPTION_file] && o->given[OPTION_file]) {
-		(void)cli_usage_error(o, "thebes apply takes one file: join several, with a line --- between them");
-		return false;
-	}
-	if (d->kind == FLAG && value) {
-		(void)cli_usage_error(o, "option --%s takes no value", d->name);
-		return false;
-	}
-	if (d->kind != FLAG && !value) value = ++*at < argc ? argv[*at] : NULL;
-	if (d->kind != FLAG && !value) {
-		struct buf expected = { 0 };
-		(void)cli_usage_error(o, "option --%s wants %s", d->name, option_describe_value(d, &expected));
-		buf_deinit(&expected);
-		return false;
-	}
-	o->given[d - cli_options] = true;
-	if (value) repeats_add(repeats, (size_t)(d - cli_options), value);
-	return option_set(o, d, value, "option --", d->name);
-}
-
-bool command_line_read(struct options *o, struct repeats *repeats, int argc, char **argv)
-{
-	bool only_args = false;
-	for (int at = 1; at < argc; at++) {
-		const char *arg = argv[at];
-		if (!only_args && strcmp(arg, "--") == 0) {
-			only_args = true;
-		} else if (!only_args && arg[0] == '-' && arg[1] != '\0') {
-			if (!option_take_arg(o, repeats, argc, argv, &at)) return false;
-		} else if (o->arg_count == COUNT_OF(o->args)) {
-			(void)cli_usage_error(
-				o, "too many arguments: give at most 1,000 ids, for instance with `xargs -n 1000`");
-			return false;
-		} else {
-			o->args[o->arg_count++] = arg;
-		}
-	}
-	return true;
-}
-
-/* ---- selecting the command ---- */
-
-/* A verb with a meaning of its own is an alias only where that command would lack arguments: `dls show STATION ID` shows
- * one dead letter, and `dls show STATION` is `dls info STATION`. */
+/* A verb with a meaning of its own is an alias only where that command would lack arguments: `dlq show STATION ID` shows
+ * one dead letter, and `dlq show STATION` is `dlq info STATION`. */
 static const struct command *command_of_arguments(const struct options *o)
 {
 	const struct command *c = cli_command_find(o->args, o->arg_count);
@@ -241,7 +204,7 @@ static const struct command *command_of_arguments(const struct options *o)
 static void command_report_unknown(const struct options *o)
 {
 	struct buf verbs = { 0 }, hint = { 0 };
-	const char *given = o->args[0];
+	const char *given = cli_noun_resolve(o->args[0]);
 	for (size_t i = 0; i < cli_command_count; i++) {
 		const char *words = cli_commands[i].words, *space = strchr(words, ' ');
 		if (!space || !slice_eq_str(slice_of(words, (size_t)(space - words)), given)) continue;
@@ -259,6 +222,137 @@ static void command_report_unknown(const struct options *o)
 	buf_deinit(&verbs);
 	buf_deinit(&hint);
 }
+
+/* ---- reading the options ---- */
+
+/* A single letter resembles too many names, so it gets no suggestion. */
+static void option_report_unknown(const struct options *o, const char *word, int rest_count, char **rest)
+{
+	const struct command *c = command_guess(o, rest_count, rest);
+	if (!c && o->arg_count > 0) {
+		command_report_unknown(o);
+		return;
+	}
+
+	struct buf hint = { 0 };
+	const int length = (int)strcspn(word, "=");
+	const bool is_number = word[1] >= '0' && word[1] <= '9';
+	if (!is_number && word[2]) help_suggest_option(&hint, word, c);
+	const bool has_suggestion = hint.n > 0;
+	if (c && !has_suggestion) help_list_options(&hint, c);
+	if (is_number || (!has_suggestion && c && strstr(c->arguments, "TEXT")))
+		buf_append_str(&hint, "; if it is an argument, write it after the options and after --");
+
+	if (c)
+		(void)cli_usage_error(o, "thebes %s has no option %.*s%s (see thebes help %s)", c->words, length, word,
+			buf_str(&hint), c->words);
+	else
+		(void)cli_usage_error(o, "unknown option %.*s%s (thebes help COMMAND lists its options)", length, word,
+			buf_str(&hint));
+	buf_deinit(&hint);
+}
+
+/* An own option hides a common one of the same name. */
+static struct option_slot *command_line_slot(struct command_line *line, const char *word, const char **value)
+{
+	const struct option *d = option_of_word(&line->own, word, value);
+	if (d) return &line->slots[COMMON_OPTION_COUNT + (d - line->own.at)];
+	d = option_of_word(&line->common, word, value);
+	return d ? &line->slots[d - line->common.at] : NULL;
+}
+
+/* A user who has typed a wrong option may add -h to the same line. */
+static bool command_line_asks_for_help(const struct command_line *line, int argc, char **argv)
+{
+	for (int i = 1; i < argc && strcmp(argv[i], "--") != 0; i++)
+		if (cli_word_is_listed("-h|--help", slice_of_str(argv[i]))) return true;
+	return line->command && strcmp(line->command->words, "help") == 0;
+}
+
+static bool command_line_take_option(struct command_line *line, int argc, char **argv, int *at)
+{
+	const struct options *o = &line->options;
+	const char *value;
+	struct option_slot *slot = command_line_slot(line, argv[*at], &value);
+	if (!slot && command_line_asks_for_help(line, argc, argv)) {
+		line->slots[OPTION_help].value.is_given = true;
+		return true;
+	}
+	if (!slot) {
+		option_report_unknown(o, argv[*at], argc - *at - 1, argv + *at + 1);
+		return false;
+	}
+
+	const struct option *d = slot->value.option;
+	if (d->if_repeated && slot->value.is_given) return cli_usage_error(o, "%s", d->if_repeated) == EXIT_DONE;
+	if (d->kind == FLAG && value) return cli_usage_error(o, "option --%s takes no value", d->name) == EXIT_DONE;
+	if (!value) value = d->kind == FLAG ? "" : ++*at < argc ? argv[*at] : NULL;
+	if (!value) {
+		struct buf expected = { 0 };
+		(void)cli_usage_error(o, "option --%s wants %s", d->name, option_describe_value(d, &expected));
+		buf_deinit(&expected);
+		return false;
+	}
+
+	slot_join(slot, value, slot == &line->slots[OPTION_server]);
+	slot->value.is_given = true;
+	return slot_set(slot, o, value, "option --", d->name);
+}
+
+/* Reads the whole line with the options of the command, which may be NULL. */
+static bool command_line_read_as(struct command_line *line, const struct command *c, int argc, char **argv)
+{
+	struct options *o = &line->options;
+	command_line_deinit(line);
+	o->arg_count = 0;
+	line->command = c;
+	line->own.count = 0;
+	if (c) option_table_init(&line->own, c);
+	line->slot_count = COMMON_OPTION_COUNT + line->own.count;
+	for (size_t i = 0; i < line->slot_count; i++) {
+		const struct option *d =
+			i < COMMON_OPTION_COUNT ? &line->common.at[i] : &line->own.at[i - COMMON_OPTION_COUNT];
+		line->slots[i] =
+			(struct option_slot) { .value = { .option = d, .text = "", .list = &line->slots[i].list } };
+	}
+
+	bool only_args = false;
+	for (int at = 1; at < argc; at++) {
+		const char *arg = argv[at];
+		if (!only_args && strcmp(arg, "--") == 0) {
+			only_args = true;
+		} else if (!only_args && word_is_option(arg)) {
+			if (!command_line_take_option(line, argc, argv, &at)) return false;
+		} else if (o->arg_count == COUNT_OF(o->args)) {
+			(void)cli_usage_error(
+				o, "too many arguments: give at most 1,000 ids, for instance with `xargs -n 1000`");
+			return false;
+		} else {
+			o->args[o->arg_count++] = arg;
+		}
+	}
+	command_line_publish(line);
+	return true;
+}
+
+bool command_line_read(struct command_line *line, int argc, char **argv)
+{
+	const struct command *c = cli_commands, *end = cli_commands + cli_command_count;
+	option_table_init(&line->common, NULL);
+	while (c < end && !command_line_names(line, c, argc, argv)) c++;
+	if (!command_line_read_as(line, c < end ? c : NULL, argc, argv)) return false;
+
+	const struct command *meant = line->command ? command_of_arguments(&line->options) : NULL;
+	return !meant || meant == c || command_line_read_as(line, meant, argc, argv);
+}
+
+void command_line_deinit(struct command_line *line)
+{
+	for (size_t i = 0; i < line->slot_count; i++) buf_deinit(&line->slots[i].joined);
+	line->slot_count = 0;
+}
+
+/* ---- checking the arguments ---- */
 
 /* Most commands have a verb as their second word, so users type one where `backup`, `restore` and `check` take a path.
  * Returns false after an error message. */
@@ -282,7 +376,7 @@ static bool path_argument_check(const struct options *o, const struct command *c
 	return false;
 }
 
-/* Returns false after an error message: wrong number of arguments, or an option that the command does not use. */
+/* Returns false after an error message. */
 static bool arguments_fit(const struct options *o, const struct command *c)
 {
 	if (o->arg_count < c->least) {
@@ -295,40 +389,25 @@ static bool arguments_fit(const struct options *o, const struct command *c)
 			strstr(c->arguments, "TEXT") ? ", with quotes around a TEXT that has blanks" : "");
 		return false;
 	}
-	for (size_t i = 0; i < OPTION_COUNT; i++) {
-		if (!o->given[i] || cli_option_is_for(i, c->id)) continue;
-		struct buf hint = { 0 };
-		help_suggest_option(&hint, cli_options[i].name, c);
-		(void)cli_usage_error(o, "thebes %s has no option --%s%s%s thebes help %s", c->words,
-			cli_options[i].name, buf_str(&hint), hint.n ? " See" : ": see", c->words);
-		buf_deinit(&hint);
-		return false;
-	}
 	return true;
 }
 
-/* Connectors and tiers have a --token-file of their own. */
-static void token_file_assign(struct options *o, const struct command *c)
+const struct command *command_line_select(struct command_line *line)
 {
-	if (!o->given[OPTION_login_token_file] || !cli_option_is_for(OPTION_token_file, c->id)) return;
-	o->token_file = o->login_token_file;
-	o->given[OPTION_token_file] = true;
-	o->given[OPTION_login_token_file] = false;
-}
-
-const struct command *command_line_select(struct options *o)
-{
+	struct options *o = &line->options;
+	const struct command *c = line->command;
 	ASSERT(o->arg_count > 0);
-	const struct command *c = command_of_arguments(o);
-	if (!c) {
+	if (!c || !c->run) {
 		command_report_unknown(o);
 		return NULL;
 	}
 
+	const struct slice noun = cli_command_noun(c);
+	if (slice_eq_str(noun, "queue")) o->family = FAMILY_QUEUE;
+	if (cli_word_is_listed("job|work", noun)) o->family = FAMILY_JOB;
+
 	const unsigned word_count = cli_command_word_count(c);
 	o->arg_count -= word_count;
 	memmove(o->args, o->args + word_count, o->arg_count * sizeof o->args[0]);
-	token_file_assign(o, c);
-	if (!path_argument_check(o, c) || !arguments_fit(o, c)) return NULL;
-	return options_set_defaults(o) ? c : NULL;
+	return path_argument_check(o, c) && arguments_fit(o, c) && command_line_complete(line) ? c : NULL;
 }

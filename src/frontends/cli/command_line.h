@@ -4,23 +4,30 @@
 #define THEBES_CLI_COMMAND_LINE_H
 
 #include "cli_internal.h"
+#include "option_table.h"
 
-/* The values of each option, for those that are given more than once. */
-struct repeats {
-	struct buf joined[OPTION_COUNT]; /* by commas */
-	const char *last[OPTION_COUNT];  /* borrowed from argv */
-	bool differ[OPTION_COUNT];
+/* What the line says about one option. */
+struct option_slot {
+	struct option_value value;
+	struct texts list;
+	struct buf joined; /* all values, separated by commas */
+	bool has_conflict; /* it is given with different values */
 };
 
-/* Separates the options from the arguments. `o` borrows from argv. Returns false after a usage error. */
-must_check bool command_line_read(struct options *o, struct repeats *repeats, int argc, char **argv);
-/* Returns the command that the first arguments name, removes those, and sets the defaults of the options. Returns NULL
- * after a usage error. */
-const struct command *command_line_select(struct options *o);
+/* Zeroed before use. It borrows from argv, and must not move. */
+struct command_line {
+	struct options options;
+	const struct command *command; /* NULL: the line names none */
+	struct option_table common, own;
+	struct option_slot slots[COMMON_OPTION_COUNT + OWN_OPTIONS_MAX]; /* the common options come first */
+	size_t slot_count;
+};
 
-/* Lists add up. Of other options the last value applies: silently for those of every command, which shell aliases set.
- * `o` then borrows from `r`. */
-void repeats_apply(struct repeats *r, struct options *o, const struct command *c);
-void repeats_deinit(struct repeats *r);
+/* Finds the command, and separates its options from the arguments, which still begin with the command's words. Returns false
+ * after a usage error. */
+must_check bool command_line_read(struct command_line *line, int argc, char **argv);
+/* Removes the command's words, checks the arguments, and completes the options. Returns NULL after a usage error. */
+const struct command *command_line_select(struct command_line *line);
+void command_line_deinit(struct command_line *line);
 
 #endif

@@ -2,6 +2,7 @@
 /* A shell completes only the words that its script lists, so a script written by hand would soon lack some. These scripts
  * are made from the tables: for `thebes completion`, and by packaging/generate for the packages. */
 #include "cli_internal.h"
+#include "option_table.h"
 
 #include "thebes/conf_flags.h"
 
@@ -41,7 +42,7 @@ static void item_print_option(struct buf *out, const struct command *c, const st
 	struct item item = { .value = item_value_of(slice_of_str(d->value)), .value_name = d->value, .help = d->help };
 	struct buf names = { 0 }, words = { 0 };
 	item.is_repeated = d->kind == LIST || d->kind == ITEMS;
-	if (c && c->id == COMMAND_apply && d->offset == cli_options[OPTION_file].offset) buf_append_str(&names, "-f ");
+	if (d->second_letter) buf_printf(&names, "-%c ", d->second_letter);
 	if (d->letter) buf_printf(&names, "-%c ", d->letter);
 	buf_printf(&names, "--%s", d->name);
 	if (d->kind == WORD) {
@@ -69,21 +70,25 @@ static void items_print(struct buf *out, const struct command *c, item_fn *print
 {
 	bool has_flags = command_is(c, "server");
 	for (size_t i = 0; has_flags; i++) has_flags = item_print_flag(out, c, i, print);
-	for (size_t i = 0; i < OPTION_COUNT; i++) {
-		const struct option d = cli_option_of_command(i, c->id);
-		if (!cli_option_is_common(i) && cli_option_is_offered(i, c->id)) item_print_option(out, c, &d, print);
+
+	struct option_table own, common;
+	option_table_init(&own, c);
+	option_table_init(&common, NULL);
+	for (const struct option *d = own.at; d < own.at + own.count; d++)
+		if (!d->is_hidden) item_print_option(out, c, d, print);
+	for (size_t i = 0; i < common.count && c->run; i++) {
+		const bool is_useful = c->connects || i == OPTION_json || i == OPTION_help;
+		if (is_useful && !option_table_find(&own, slice_of_str(common.at[i].name)))
+			item_print_option(out, c, &common.at[i], print);
 	}
-	for (size_t i = 0; i < OPTION_COUNT && c->run; i++)
-		if (cli_option_is_common(i) && cli_option_is_for(i, c->id) &&
-			(c->connects || i == OPTION_json || i == OPTION_help))
-			item_print_option(out, c, &cli_options[i], print);
 }
 
 /* Prints the options to offer while the line has no complete command. */
 static void items_print_common(struct buf *out, item_fn *print)
 {
-	for (size_t i = 0; i < OPTION_COUNT; i++)
-		if (cli_option_is_common(i)) item_print_option(out, NULL, &cli_options[i], print);
+	struct option_table common;
+	option_table_init(&common, NULL);
+	for (size_t i = 0; i < common.count; i++) item_print_option(out, NULL, &common.at[i], print);
 }
 
 static void item_print_names(struct buf *out, const struct command *c, const struct item *item)
@@ -92,13 +97,21 @@ static void item_print_names(struct buf *out, const struct command *c, const str
 	buf_printf(out, " %s", item->names);
 }
 
-/* Prints the options that take a value. Scripts skip that value when they look for the command. */
+/* Prints the options that take a value, each name once. Scripts skip that value when they look for the command. */
 static void items_print_with_value(struct buf *out, item_fn *print)
 {
-	for (size_t i = 0; i < OPTION_COUNT; i++) {
-		if (i == OPTION_window_span || i == OPTION_token_file) continue; /* another row has the same name */
-		if (cli_options[i].kind != FLAG) item_print_option(out, NULL, &cli_options[i], print);
+	json_t *printed = json_object();
+	for (size_t i = 0; i <= cli_command_count; i++) {
+		struct option_table options;
+		option_table_init(&options, i ? &cli_commands[i - 1] : NULL);
+		for (struct option *d = options.at; d < options.at + options.count; d++) {
+			if (d->kind == FLAG || json_object_get(printed, d->name)) continue;
+			(void)json_object_set_new(printed, d->name, json_true());
+			d->second_letter = 0; /* is another option elsewhere */
+			item_print_option(out, NULL, d, print);
+		}
 	}
+	json_decref(printed);
 }
 
 /* ---- arguments of a command ---- */
@@ -300,7 +313,7 @@ void complete_print_bash(struct buf *out)
 			    "_thebes_value() # COMMAND:OPTION\n{\n\tcase $1 in\n");
 	for (size_t i = 0; i < cli_command_count; i++)
 		if (command_is(&cli_commands[i], "server")) items_print(out, &cli_commands[i], bash_value);
-	/* For these commands option_take_arg gives an option another meaning. */
+	/* Other commands have these two names for other options. */
 	buf_append_str(out, "\tapply:f) value=FILE ;;\n\tstation:queue) value='' ;;\n");
 	buf_append_str(out, "\tserver:*) value='' ;;\n");
 	items_print_with_value(out, bash_value);

@@ -2,14 +2,10 @@
 /* `thebes connector add`, `set`, `ls`, `info`, `test` and `rm`. Files are read here; the server gets their text, and checks it. */
 #include "forward.h"
 
-#include <errno.h>
-
-#include "thebes/base/byte_order_mark.h"
 #include "thebes/base/command_words.h"
 #include "thebes/connector.h"
 #include "thebes/json.h"
 
-enum { SECRET_FILE_BYTES_MAX = 64 * 1024 };
 #define TEST_WAIT_NS SECONDS(30) /* of the server for the other system */
 
 const struct noun connector_noun = {
@@ -28,30 +24,6 @@ static json_t *connector_text_new(struct slice text)
 
 /* ---- the fields ---- */
 
-bool fields_read_file(json_t *fields, const char *key, bool is_line, const struct options *o, const char *path)
-{
-	struct buf text = { 0 };
-	if (!*path && (is_line || strcmp(key, "tls_key") == 0 || strcmp(key, "secret_headers") == 0))
-		json_field_set(fields, key, json_null());
-	else if (!*path)
-		(void)json_object_del(fields, key);
-	if (!*path) return true;
-	FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
-	for (int c; file && text.n <= SECRET_FILE_BYTES_MAX && (c = fgetc(file)) != EOF &&
-		    !(is_line && (c == '\n' || c == '\r'));)
-		buf_append_byte(&text, (uint8_t)c);
-	buf_drop_mark(&text);
-	bool is_good = file && !ferror(file) && text.n > 0 && text.n <= SECRET_FILE_BYTES_MAX;
-	if (!file || ferror(file))
-		(void)cli_fail(o, "%s cannot be read: %s", path, strerror(errno));
-	else if (!is_good)
-		(void)cli_fail(o, "%s%s is empty, or too long", is_line ? "the first line of " : "", path);
-	json_field_set(fields, key, connector_text_new(buf_slice(&text)));
-	if (file && file != stdin) (void)fclose(file);
-	buf_deinit(&text);
-	return is_good;
-}
-
 /* Moves a password from the URL to the secret. */
 static void fields_set_url(json_t *fields, const struct options *o, const char *url)
 {
@@ -69,11 +41,11 @@ static void fields_set_url(json_t *fields, const struct options *o, const char *
 
 static bool fields_set_options(json_t *fields, const struct options *o)
 {
-	if (o->connector_options.count && !json_object_get(fields, "options"))
-		json_field_set(fields, "options", json_object());
+	const struct texts *given = option_list(o, "option");
+	if (given->count && !json_object_get(fields, "options")) json_field_set(fields, "options", json_object());
 	json_t *options = json_object_get(fields, "options");
-	for (unsigned i = 0; i < o->connector_options.count; i++) {
-		const char *text = o->connector_options.at[i], *equals = strchr(text, '=');
+	for (unsigned i = 0; i < given->count; i++) {
+		const char *text = given->at[i], *equals = strchr(text, '=');
 		if (equals && !equals[1])
 			(void)json_object_deln(options, text, (size_t)(equals - text));
 		else if (!equals ||
@@ -86,10 +58,11 @@ static bool fields_set_options(json_t *fields, const struct options *o)
 /* A name replaces the same one in another case. */
 static bool fields_set_headers(json_t *fields, const struct options *o)
 {
+	const struct texts *given = option_list(o, "header");
 	if (!json_object_get(fields, "headers")) json_field_set(fields, "headers", json_object());
 	json_t *headers = json_object_get(fields, "headers"), *old;
-	for (unsigned i = 0; i < o->headers.count; i++) {
-		const char *text = o->headers.at[i], *colon = strchr(text, ':'), *key;
+	for (unsigned i = 0; i < given->count; i++) {
+		const char *text = given->at[i], *colon = strchr(text, ':'), *key;
 		void *next;
 		if (!colon) return false;
 		const struct slice name = slice_of(text, (size_t)(colon - text));
@@ -105,30 +78,10 @@ static bool fields_set_headers(json_t *fields, const struct options *o)
 /* Returns the exit code. */
 static int fields_take_options(json_t *fields, const struct options *o)
 {
-	const struct {
-		unsigned option;
-		bool is_line;
-		const char *key, *path;
-	} files[] = { { OPTION_secret_file, true, "secret", o->secret_file },
-		{ OPTION_token_file, true, "token", o->token_file },
-		{ OPTION_secret_headers_file, false, "secret_headers", o->secret_headers_file },
-		{ OPTION_tls_ca_file, false, "tls_ca", o->tls_ca_file },
-		{ OPTION_tls_cert_file, false, "tls_cert", o->tls_cert_file },
-		{ OPTION_tls_key_file, false, "tls_key", o->tls_key_file } };
 	if (!fields_set_options(fields, o)) return cli_usage_error(o, "--option must be NAME=VALUE");
 	if (!fields_set_headers(fields, o)) return cli_usage_error(o, "--header must be NAME:VALUE");
 	if (o->arg_count > 1) fields_set_url(fields, o, o->args[1]);
-	for (size_t i = 0; i < COUNT_OF(files); i++)
-		if (option_is_given(o, files[i].option) &&
-			!fields_read_file(fields, files[i].key, files[i].is_line, o, files[i].path))
-			return EXIT_FAILED;
-	if (option_is_given(o, OPTION_allow_user)) {
-		json_t *users = json_array();
-		for (struct slice rest = slice_of_str(o->allow_user), item; value_next_item(&rest, &item);)
-			(void)json_array_append_new(users, connector_text_new(item));
-		json_field_set(fields, "users", users);
-	}
-	return EXIT_DONE;
+	return options_fill_body(o, fields);
 }
 
 /* Gives a webhook with a new URL and without a secret a signing key. Returns it, or NULL. */

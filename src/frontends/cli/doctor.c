@@ -58,8 +58,9 @@ int cli_doctor(struct nats_conn *conn, const struct options *o)
 		json_decref(body);
 		return cli_usage_error(o, "the name of the station is not valid UTF-8");
 	}
-	if (option_is_given(o, OPTION_stuck_after_ns))
-		(void)json_object_set_new(body, "stuck_after", json_integer((json_int_t)u64_max(o->stuck_after_ns, 1)));
+	if (option_is_given(o, "stuck-after"))
+		(void)json_object_set_new(
+			body, "stuck_after", json_integer((json_int_t)u64_max(option_number(o, "stuck-after"), 1)));
 	json_t *answer = api_request(conn, o, "THEBES.DOCTOR", body, 0, NULL);
 	if (!answer && !conn->info.jetstream)
 		(void)fprintf(

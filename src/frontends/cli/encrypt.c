@@ -86,7 +86,8 @@ static int encrypt_copy(
 
 static int encrypt_run(const struct options *o, struct store_place *from, struct store_place *to)
 {
-	if (!cli_key_read(o, o->key_file, &to->key) || !cli_key_read(o, o->prev_key_file, &from->key))
+	if (!cli_key_read(o, option_text(o, "key-file"), &to->key) ||
+		!cli_key_read(o, option_text(o, "prev-key-file"), &from->key))
 		return EXIT_FAILED;
 	if (to->key.n == 0) return cli_usage_error(o, "--key-file is needed");
 	if (!place_has(from, "jetstream/identity.0") && !place_has(from, "jetstream/identity.1"))
@@ -98,7 +99,7 @@ static int encrypt_run(const struct options *o, struct store_place *from, struct
 		.side_dir = buf_str(&from->history),
 		.key = cli_key_text(&from->key),
 		.key_setting = "--prev-key-file",
-		.journal_dir = o->journal_dir[0] ? o->journal_dir : NULL,
+		.journal_dir = option_text(o, "journal-dir")[0] ? option_text(o, "journal-dir") : NULL,
 		.journal_flag = "--journal-dir",
 		.state = &state_lmdb,
 		.fatal = encrypt_on_fatal,

@@ -5,31 +5,6 @@
 
 enum { EVENTS_COUNT_DEFAULT = 100, EVENTS_PAGE = 500 };
 
-/* Returns the exit code. */
-static int events_prepare(const struct options *o, json_t *body)
-{
-	const struct {
-		unsigned option;
-		const char *text;
-	} filters[] = { { OPTION_since, o->since }, { OPTION_until, o->until }, { OPTION_kind, o->kind },
-		{ OPTION_station, o->station }, { OPTION_group, o->group }, { OPTION_flow, o->flow },
-		{ OPTION_node, o->node }, { OPTION_account, o->account } };
-	for (size_t i = 0; i < COUNT_OF(filters); i++) {
-		const char *name = cli_options[filters[i].option].name, *text = filters[i].text;
-		const bool is_time = filters[i].option == OPTION_since || filters[i].option == OPTION_until;
-		int64_t ns = 0;
-		if (!option_is_given(o, filters[i].option)) continue;
-		if (is_time && !value_parse_time(text, reply_now_ns(NULL), &ns))
-			return cli_usage_error(
-				o, "--%s: \"%s\" is not a time such as 24h, 7d or '2026-03-01 14:30'", name, text);
-		if (!*text || !utf8_is_valid(slice_of_str(text)))
-			return cli_usage_error(o, "--%s is empty, or is not UTF-8", name);
-		json_field_set(body, name, is_time ? json_time_new(ns) : json_string(text));
-	}
-	json_field_set(body, "join_partitions", json_boolean(!o->json));
-	return EXIT_DONE;
-}
-
 const char *history_copied_until(const json_t *answer, const char *node)
 {
 	const json_t *copied = json_object_get(answer, "copied");
@@ -57,9 +32,7 @@ static void events_warn_of_nodes(const struct options *o, const json_t *page, js
 /* Appends the events, the newest first. */
 static int events_fetch(struct nats_conn *conn, const struct options *o, json_t *body, json_t *events)
 {
-	const uint64_t wanted = !option_is_given(o, OPTION_count) ? EVENTS_COUNT_DEFAULT
-				: o->count                        ? o->count
-								  : UINT64_MAX;
+	const uint64_t wanted = option_count_limit(o, EVENTS_COUNT_DEFAULT);
 	json_t *warned = json_object();
 	int code = EXIT_DONE;
 	for (bool has_more = true; code == EXIT_DONE && has_more && json_array_size(events) < wanted;) {
@@ -69,7 +42,7 @@ static int events_fetch(struct nats_conn *conn, const struct options *o, json_t 
 		json_t *page = api_exchange(conn, o, json_incref(body), &f, "THEBES.HISTORY.EVENTS");
 		if (page) api_failure_of(&f, json_object_get(page, "error"));
 		if (page && !json_field_is(page, "type", "io.nats.jetstream.api.v1.history_events_response"))
-			code = cli_fail(o, "this server has no timeline: it needs a later version of Thebes");
+			code = cli_fail(o, "this server has no timeline: only Thebes has one");
 		else if (f.code)
 			code = cli_fail(o, "%s", f.text);
 		(void)json_array_extend(events, json_object_get(page, "events"));
@@ -114,8 +87,8 @@ static void events_add_row(struct table *table, const json_t *event, bool with_a
 
 int cli_history_events(struct nats_conn *conn, const struct options *o)
 {
-	json_t *body = json_object(), *events = json_array();
-	int code = events_prepare(o, body);
+	json_t *body = json_pack("{s:b}", "join_partitions", !o->json), *events = json_array();
+	int code = options_fill_body(o, body);
 	if (code == EXIT_DONE) code = events_fetch(conn, o, body, events);
 	size_t count = code == EXIT_DONE ? json_array_size(events) : 0;
 	const bool with_account = events_span_accounts(events);

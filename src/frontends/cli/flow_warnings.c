@@ -64,14 +64,15 @@ void flows_warn_of_removal(struct nats_conn *conn, const struct options *o, cons
 
 void flows_warn_of_resend(struct nats_conn *conn, const struct options *o, const struct station_found *f)
 {
+	const char *group = option_text(o, "group");
 	struct api_failure ignored;
 	if (info_has_keys(json_array_get(f->infos, 0))) return; /* the flow refuses values that were replaced */
 	json_t *reply = api_try(conn, o, NULL, &ignored, "THEBES.FLOW.LIST"), *flows = json_object_get(reply, "flows");
 	for (size_t i = 0; i < json_array_size(flows); i++) {
 		json_t *flow = json_array_get(flows, i);
 		const char *name = json_get_text(flow, "name"), *to = json_get_text(flow, "definition.to");
-		bool is_selected = !option_is_given(o, OPTION_group) ||
-				   (strncmp(o->group, "flow~", 5) == 0 && strcmp(o->group + 5, name) == 0);
+		bool is_selected = !option_is_given(o, "group") ||
+				   (strncmp(group, "flow~", 5) == 0 && strcmp(group + 5, name) == 0);
 		if (!is_selected || !flow_reads(flow, f) || !json_get_number(flow, "dead_letters")) continue;
 		if (!place_has_keys(conn, o, to, true)) {
 			to = json_get_text(flow, "definition.else");
@@ -107,9 +108,11 @@ void flow_warn_of_tombstones(struct nats_conn *conn, const struct options *o, js
 void flow_warn_of_literal_braces(const struct options *o, json_t *definition)
 {
 	const char *to = json_get_text(definition, "to");
-	if (*o->to && to[strcspn(to, ":{")] == ':' && strchr(to, '{') && !json_get_flag(definition, "computed"))
+	if (*option_text(o, "to") && to[strcspn(to, ":{")] == ':' && strchr(to, '{') &&
+		!json_get_flag(definition, "computed"))
 		cli_warn(o,
-			"the braces in %s are part of the name, as they were before format level 6. To compute the "
+			"the braces in %s are part of the name, because this flow is older than computed names. To "
+			"compute the "
 			"name, give a target that differs, for example by a blank inside the braces",
 			to);
 }

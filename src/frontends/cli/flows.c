@@ -20,7 +20,7 @@ const struct noun flow_noun = {
 				   "give --accept-loss" } },
 };
 
-/* ---- from options to fields ---- */
+/* ---- the definition ---- */
 
 static bool expression_refuse(
 	const struct options *o, const char *option, const char *text, const struct expr_error *error)
@@ -35,8 +35,9 @@ static bool expression_refuse(
 	return false;
 }
 
-static bool expression_check(const struct options *o, const char *option, const char *text, enum expr_use use)
+static bool expression_check(const struct options *o, const char *option, enum expr_use use)
 {
+	const char *text = option_text(o, option);
 	struct expr_error error;
 	struct expr *x = *text ? expr_compile(slice_of_str(text), use | EXPR_WITH_LOOKUPS, &error) : NULL;
 	bool is_valid = x || !*text;
@@ -44,114 +45,54 @@ static bool expression_check(const struct options *o, const char *option, const 
 	return is_valid || expression_refuse(o, option, text, &error);
 }
 
-static bool fields_take_edits(json_t *fields, const struct options *o, const char *option, const struct texts *texts,
-	enum expr_edit_kind kind)
+static bool edits_check(const struct options *o, const char *option, enum expr_edit_kind kind)
 {
+	const struct texts *texts = option_list(o, option);
 	struct expr_edits *edits = expr_edits_new();
 	struct expr_error error;
-	json_t *list = json_array();
 	bool is_valid = true;
-	for (unsigned i = 0; is_valid && i < texts->count; i++) {
-		if (!*texts->at[i]) continue;
-		is_valid = expr_edits_add(edits, kind, slice_of_str(texts->at[i]), &error) ||
+	for (unsigned i = 0; is_valid && i < texts->count; i++)
+		is_valid = !*texts->at[i] || expr_edits_add(edits, kind, slice_of_str(texts->at[i]), &error) ||
 			   expression_refuse(o, option, texts->at[i], &error);
-		(void)json_array_append_new(list, json_string(texts->at[i]));
-	}
-	if (texts->count) json_field_set(fields, option, json_incref(list));
-	json_decref(list);
 	expr_edits_free(edits);
 	return is_valid;
-}
-
-/* The server checks these, because a select may repeat the group_by of the stored flow. */
-static bool fields_take_list(json_t *fields, const struct options *o, const char *key, const struct texts *texts)
-{
-	if (texts->count) json_field_set(fields, key, json_array());
-	for (unsigned i = 0; i < texts->count; i++) {
-		const char *text = texts->at[i];
-		if (*text && json_array_append_new(json_object_get(fields, key), json_string(text)) != 0) {
-			(void)cli_usage_error(o, "%s is not UTF-8", key);
-			return false;
-		}
-	}
-	return true;
-}
-
-static bool fields_take_inputs(json_t *fields, const struct options *o)
-{
-	if (o->inputs.count) json_field_set(fields, "inputs", json_object());
-	for (unsigned i = 0; i < o->inputs.count; i++) {
-		const char *text = o->inputs.at[i], *equals = strchr(text, '=');
-		if (*text && (!equals || json_object_setn_new(json_object_get(fields, "inputs"), text,
-						 (size_t)(equals - text), json_string(equals + 1)) != 0)) {
-			(void)cli_usage_error(o, "--input must be KEY=VALUE, not \"%s\"", text);
-			return false;
-		}
-	}
-	return true;
 }
 
 static bool fields_take_start(json_t *fields, const struct options *o)
 {
 	uint64_t seq;
 	int64_t time_ns;
-	if (!option_is_given(o, OPTION_start)) return true;
-	if (strcmp(o->start, "first") == 0)
+	if (!option_is_given(o, "start")) return true;
+
+	const char *start = option_text(o, "start");
+	if (strcmp(start, "first") == 0)
 		json_field_set(fields, "start", json_string("all"));
-	else if (strcmp(o->start, "all") == 0 || strcmp(o->start, "new") == 0)
-		json_field_set(fields, "start", json_string(o->start));
-	else if (slice_to_u64(slice_of_str(o->start), &seq) == OK && seq > 0 && seq <= INT64_MAX)
+	else if (strcmp(start, "all") == 0 || strcmp(start, "new") == 0)
+		json_field_set(fields, "start", json_string(start));
+	else if (slice_to_u64(slice_of_str(start), &seq) == OK && seq > 0 && seq <= INT64_MAX)
 		json_field_set(fields, "start", json_integer((json_int_t)seq));
-	else if (value_parse_time(o->start, (int64_t)SECONDS((uint64_t)time(NULL)), &time_ns))
+	else if (value_parse_time(start, (int64_t)SECONDS((uint64_t)time(NULL)), &time_ns))
 		json_field_set(fields, "start", json_time_new(time_ns));
 	else
-		(void)cli_usage_error(o, "--start must be first, new, a sequence or a time, not \"%s\"", o->start);
+		(void)cli_usage_error(o, "--start must be first, new, a sequence or a time, not \"%s\"", start);
 	return json_object_get(fields, "start") != NULL;
 }
 
-/* Returns the fields that the options give, or NULL after a usage error. An empty value removes a field. */
-static json_t *fields_of_options(const struct options *o)
+/* The server checks --select and --group-by, because a select may repeat the group_by of the stored flow. */
+int flow_prepare_change(const struct options *o, json_t *body)
 {
-	const struct {
-		const char *key, *value;
-		unsigned option;
-	} texts[] = { { "where", o->where, OPTION_where }, { "to", o->to, OPTION_to },
-		{ "else", o->otherwise, OPTION_otherwise }, { "key", o->key, OPTION_key },
-		{ "subject", o->subject, OPTION_subject }, { "function", o->function, OPTION_function },
-		{ "call", o->call, OPTION_call }, { "into", o->into, OPTION_into },
-		{ "bucket", o->bucket, OPTION_bucket }, { "having", o->having, OPTION_having },
-		{ "window", o->window_span, OPTION_window_span }, { "every", o->every, OPTION_every },
-		{ "time_zone", o->time_zone, OPTION_time_zone }, { "time", o->event_time, OPTION_event_time },
-		{ "grace", o->grace, OPTION_grace }, { "run_as", o->run_as, OPTION_run_as },
-		{ "description", o->description, OPTION_description } };
-	json_t *fields = json_object();
-	struct slice rest = slice_of_str(o->from), source;
-	bool is_valid = expression_check(o, "where", o->where, EXPR_CONDITION) &&
-			expression_check(o, "key", o->key, EXPR_VALUE) &&
-			expression_check(o, "having", o->having, EXPR_CONDITION) &&
-			expression_check(o, "time", o->event_time, EXPR_VALUE) &&
-			fields_take_list(fields, o, "select", &o->selects) &&
-			fields_take_list(fields, o, "group_by", &o->group_by) &&
-			fields_take_edits(fields, o, "set", &o->sets, EXPR_SET) &&
-			fields_take_edits(fields, o, "remove", &o->removals, EXPR_REMOVE) &&
-			fields_take_inputs(fields, o) && fields_take_start(fields, o);
-	for (size_t i = 0; is_valid && i < COUNT_OF(texts); i++) {
-		if (!option_is_given(o, texts[i].option)) continue;
-		is_valid = json_object_set_new(fields, texts[i].key, json_string(texts[i].value)) == 0;
-		if (!is_valid) (void)cli_usage_error(o, "--%s is not UTF-8", texts[i].key);
-	}
-	if (option_is_given(o, OPTION_from)) json_field_set(fields, "from", json_array());
-	while (value_next_item(&rest, &source))
-		(void)json_array_append_new(
-			json_object_get(fields, "from"), json_stringn((const char *)source.p, source.n));
-	if (option_is_given(o, OPTION_max_keys))
-		json_field_set(fields, "max_keys", json_integer((json_int_t)u64_min(o->max_keys, INT64_MAX)));
-	if (option_is_given(o, OPTION_parallel))
-		json_field_set(fields, "parallel", json_integer((json_int_t)u64_min(o->parallel, INT32_MAX)));
-	if (o->paused) json_field_set(fields, "paused", json_true());
-	if (is_valid) return fields;
-	json_decref(fields);
-	return NULL;
+	const bool is_valid = expression_check(o, "where", EXPR_CONDITION) && expression_check(o, "key", EXPR_VALUE) &&
+			      expression_check(o, "having", EXPR_CONDITION) &&
+			      expression_check(o, "time", EXPR_VALUE) && edits_check(o, "set", EXPR_SET) &&
+			      edits_check(o, "remove", EXPR_REMOVE);
+	return is_valid && fields_take_start(body, o) ? EXIT_DONE : EXIT_USAGE;
+}
+
+int flow_prepare_add(const struct options *o, json_t *body)
+{
+	if (!*option_text(o, "from") || !*option_text(o, "to"))
+		return cli_usage_error(o, "a flow needs --from and --to");
+	return flow_prepare_change(o, body);
 }
 
 /* ---- ls and info ---- */
@@ -341,7 +282,7 @@ static void flow_warn_of_start(const struct options *o, json_t *definition, bool
 		cli_warn(o, "messages that are read again keep their ids, so %s ignores them if it drops repeats", to);
 }
 
-static void flow_warn_of_outcome(const struct options *o, json_t *reply, const char *verb)
+void flow_warn_of_state(const struct options *o, json_t *reply)
 {
 	json_t *left = json_object_get(reply, "left_claims"), *partitions = json_object_get(reply, "partitions");
 	json_t *warnings = json_object_get(reply, "warnings");
@@ -360,54 +301,24 @@ static void flow_warn_of_outcome(const struct options *o, json_t *reply, const c
 				"flow logs %s",
 				json_string_value(json_array_get(unready, k)), o->args[0]);
 	}
-	if (option_is_given(o, OPTION_start))
-		flow_warn_of_start(o, json_object_get(reply, "definition"), strcmp(verb, "ADD") == 0);
 	owner_warn_of_expiry(o, "flow", reply);
 	if (json_field_is(reply, "state", "waiting"))
 		cli_warn(o, "the flow waits: %s", json_get_text(reply, "trouble"));
 }
 
-void flow_warn_of_state(const struct options *o, json_t *answer) { flow_warn_of_outcome(o, answer, "SET"); }
-
-static int flow_change(
-	struct nats_conn *conn, const struct options *o, const char *verb, json_t *body /* taken */, const char *done)
+json_t *flow_request_change(struct nats_conn *conn, const struct options *o, const char *subject, json_t *body)
 {
-	if (!noun_check_name(&flow_noun, o, o->args[0])) {
-		json_decref(body);
-		return EXIT_USAGE;
-	}
-	bool defines = strcmp(verb, "ADD") == 0 || (strcmp(verb, "SET") == 0 && !json_object_get(body, "paused"));
-	json_t *before = defines && strcmp(verb, "SET") == 0 ? flow_find_quietly(conn, o) : NULL;
-	char subject[32];
-	(void)snprintf(subject, sizeof subject, "THEBES.FLOW.%s", verb);
-	json_t *reply = noun_request(&flow_noun, conn, o, subject, o->args[0], body),
-	       *definition = json_object_get(reply, "definition");
-	if (reply) flow_warn_of_replaced_lists(o, json_object_get(before, "definition"), definition);
-	json_decref(before);
-	if (!reply) return EXIT_FAILED;
-	if (defines) flow_warn_of_tombstones(conn, o, definition);
-	if (defines) flow_warn_of_literal_braces(o, definition);
-	flow_warn_of_outcome(o, reply, verb);
-	if (o->json)
-		(void)output_json(reply);
-	else
-		output_line("%s flow %s", done, o->args[0]);
-	json_decref(reply);
-	return EXIT_DONE;
-}
+	const bool is_new = slice_has_prefix(slice_of_str(subject), SLICE("THEBES.FLOW.ADD."));
+	json_auto_t *before = is_new ? NULL : flow_find_quietly(conn, o);
+	json_t *reply = noun_request(&flow_noun, conn, o, subject, NULL, body ? body : json_object());
+	if (!reply) return NULL;
 
-int cli_flow_add(struct nats_conn *conn, const struct options *o)
-{
-	if (!*o->from || !*o->to) return cli_usage_error(o, "a flow needs --from and --to");
-	json_t *fields = fields_of_options(o);
-	return fields ? flow_change(conn, o, "ADD", fields, "added") : EXIT_USAGE;
-}
-
-int cli_flow_set(struct nats_conn *conn, const struct options *o)
-{
-	json_t *fields = fields_of_options(o);
-	if (fields && o->accept_loss) json_field_set(fields, "accept_loss", json_true());
-	return fields ? flow_change(conn, o, "SET", fields, "changed") : EXIT_USAGE;
+	json_t *definition = json_object_get(reply, "definition");
+	flow_warn_of_replaced_lists(o, json_object_get(before, "definition"), definition);
+	flow_warn_of_tombstones(conn, o, definition);
+	flow_warn_of_literal_braces(o, definition);
+	if (option_is_given(o, "start")) flow_warn_of_start(o, definition, is_new);
+	return reply;
 }
 
 /* Appends what the inbox has, unless it is empty. */
@@ -423,21 +334,32 @@ static void inbox_print_content(struct buf *to, json_t *flow)
 	}
 }
 
+static void flow_show_removed(const struct options *o, json_t *reply)
+{
+	(void)reply;
+	output_line("removed flow %s", o->args[0]);
+}
+
 int cli_flow_rm(struct nats_conn *conn, const struct options *o)
 {
 	if (!cli_can_confirm(o))
 		return cli_usage_error(o,
 			"to remove flow %s with its progress, give -y: standard input is not a terminal", o->args[0]);
 	struct buf loss = { 0 };
-	json_t *flow = o->yes ? NULL : flow_find_quietly(conn, o);
+	json_t *flow = option_flag(o, "yes") ? NULL : flow_find_quietly(conn, o);
 	inbox_print_content(&loss, flow);
 	const char *state = json_get_number(flow, "aggregate.open_keys") ? " and its open windows or totals" : "";
 	json_decref(flow);
 	bool is_confirmed = cli_confirm(o, "remove flow %s with its progress%s%s?", o->args[0], state, buf_str(&loss));
-	bool accepts_loss = o->accept_loss || loss.n;
+	bool accepts_loss = option_flag(o, "accept-loss") || loss.n;
 	buf_deinit(&loss);
 	if (!is_confirmed) return EXIT_FAILED;
-	return flow_change(conn, o, "DELETE", accepts_loss ? json_pack("{s:b}", "accept_loss", true) : NULL, "removed");
+	if (!noun_check_name(&flow_noun, o, o->args[0])) return EXIT_USAGE;
+
+	json_t *body = accepts_loss ? json_pack("{s:b}", "accept_loss", true) : NULL;
+	json_t *reply = noun_request(&flow_noun, conn, o, "THEBES.FLOW.DELETE", o->args[0], body);
+	if (reply) flow_warn_of_state(o, reply);
+	return answer_print(o, reply, flow_show_removed);
 }
 
 /* ---- logs ---- */
@@ -513,13 +435,17 @@ static void outcomes_show(const struct options *o, json_t *outcomes, bool are_re
 
 int cli_flow_test(struct nats_conn *conn, const struct options *o)
 {
-	if (o->arg_count == 0 && !*o->from) return cli_usage_error(o, "give the name of a flow, or --from");
+	const uint64_t count = option_number(o, "count");
+	const uint64_t seq = option_number(o, "seq");
+	if (o->arg_count == 0 && !*option_text(o, "from"))
+		return cli_usage_error(o, "give the name of a flow, or --from");
 	if (o->arg_count && !noun_check_name(&flow_noun, o, o->args[0])) return EXIT_USAGE;
-	json_t *fields = fields_of_options(o);
-	if (!fields) return EXIT_USAGE;
-	json_t *body = json_pack("{s:o,s:s*}", "flow", fields, "name", o->arg_count ? o->args[0] : NULL);
-	if (o->count) json_field_set(body, "count", json_integer((json_int_t)u64_min(o->count, INT32_MAX)));
-	if (o->seq) json_field_set(body, "seq", json_integer((json_int_t)u64_min(o->seq, INT64_MAX)));
+	json_auto_t *fields = json_object();
+	if (options_fill_body(o, fields) != EXIT_DONE || flow_prepare_change(o, fields) != EXIT_DONE) return EXIT_USAGE;
+
+	json_t *body = json_pack("{s:O,s:s*}", "flow", fields, "name", o->arg_count ? o->args[0] : NULL);
+	if (count) json_field_set(body, "count", json_integer((json_int_t)u64_min(count, INT32_MAX)));
+	if (seq) json_field_set(body, "seq", json_integer((json_int_t)u64_min(seq, INT64_MAX)));
 	struct options patient = *o;
 	patient.timeout_ns += TRIAL_WAIT_NS;
 	json_t *reply = noun_request(&flow_noun, conn, &patient, "THEBES.FLOW.TEST", NULL, body),

@@ -85,37 +85,13 @@ static bool forward_check_names(const struct forward_command *row, const struct 
 	return true;
 }
 
-/* An empty text counts as not given. Returns false for one that is not UTF-8. */
-static bool body_take_option(json_t *body, const struct options *o, struct slice name)
-{
-	size_t i = 0;
-	while (i < OPTION_COUNT && !slice_eq_str(name, cli_options[i].name)) i++;
-	ASSERT(i < OPTION_COUNT && cli_options[i].kind != LIST);
-	if (!o->given[i]) return true;
-	const void *value = (const char *)o + cli_options[i].offset;
-	enum kind kind = cli_options[i].kind;
-	char key[64];
-	(void)snprintf(key, sizeof key, "%s", cli_options[i].name);
-	for (char *dash; (dash = strchr(key, '-')) != NULL;) *dash = '_';
-	if (kind == FLAG) {
-		json_field_set(body, key, json_true());
-	} else if (kind == NUMBER || kind == SIZE || kind == TIME) {
-		json_field_set(body, key, json_integer((json_int_t)u64_min(*(const uint64_t *)value, INT64_MAX)));
-	} else {
-		const char *text = *(const char *const *)value;
-		return !*text || json_object_set_new(body, key, json_string(text)) == 0;
-	}
-	return true;
-}
-
 static int forward_fill_body(const struct forward_command *row, const struct options *o, json_t *body)
 {
 	for (unsigned i = 0; i < o->arg_count && i < COUNT_OF(row->arguments); i++)
 		if (row->arguments[i] && json_object_set_new(body, row->arguments[i], json_string(o->args[i])) != 0)
 			return cli_fail(o, "\"%s\" is not UTF-8", o->args[i]);
-	for (struct slice rest = slice_of_str(row->options), name; value_next_item(&rest, &name);)
-		if (!body_take_option(body, o, name)) return cli_fail(o, "--%.*s is not UTF-8", SLICE_FMT(name));
-	return row->prepare ? row->prepare(o, body) : EXIT_DONE;
+	const int code = options_fill_body(o, body);
+	return code == EXIT_DONE && row->prepare ? row->prepare(o, body) : code;
 }
 
 static int forward_confirm(const struct forward_command *row, const struct options *o)

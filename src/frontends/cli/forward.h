@@ -51,9 +51,8 @@ struct forward_command {
 	const struct noun *noun;
 	const char *needs_thebes; /* the error with any other server */
 
-	/* The body; an empty one is not sent. */
+	/* The body, with the options that name their field. An empty one is not sent. */
 	const char *arguments[3]; /* the member for each argument */
-	const char *options;      /* long names, separated by commas; a given one becomes a member, with _ for - */
 	const char *fixed;        /* a JSON object with further members */
 	prepare_fn *prepare;
 
@@ -88,6 +87,9 @@ row_fn account_add_row, alert_add_row, flow_add_row, function_add_row, mqtt_add_
 	quota_add_row, system_add_account_row, tag_add_row, user_add_row;
 prepare_fn tag_prepare_change, tag_prepare_list;
 show_fn tag_show;
+prepare_fn flow_prepare_add, flow_prepare_change, user_prepare_add, user_prepare_change;
+send_fn flow_request_change, user_request_change, user_request_with_password;
+show_fn user_show_changed;
 prepare_fn mqtt_prepare_removal;
 send_fn mqtt_request_all_filters, mqtt_request_removal;
 show_fn mqtt_show_removal, mqtt_show_retained, mqtt_show_session;

@@ -38,7 +38,7 @@ void function_warn_of_nodes(const struct options *o, json_t *reply)
 static const char *source_language(const struct options *o, const char *path)
 {
 	const char *ending = strrchr(path, '.');
-	if (option_is_given(o, OPTION_language)) return o->language;
+	if (option_is_given(o, "language")) return option_text(o, "language");
 	if (ending && strcmp(ending, ".py") == 0) return "python";
 	return ending && (strcmp(ending, ".js") == 0 || strcmp(ending, ".cjs") == 0 || strcmp(ending, ".mjs") == 0)
 		       ? "javascript"
@@ -88,11 +88,7 @@ void function_show_added(const struct options *o, json_t *reply)
 			options_end_str(name), name, version);
 }
 
-int function_prepare_add(const struct options *o, json_t *body)
-{
-	json_field_set(body, "activate", json_boolean(!o->inactive));
-	return body_read_source(body, o, o->args[1]);
-}
+int function_prepare_add(const struct options *o, json_t *body) { return body_read_source(body, o, o->args[1]); }
 
 void function_warn_of_source(const struct options *o, json_t *answer)
 {
@@ -134,7 +130,7 @@ static void show_source(json_t *info)
 
 void function_show(const struct options *o, json_t *info)
 {
-	if (o->raw) {
+	if (option_flag(o, "raw")) {
 		show_source(info);
 		return;
 	}
@@ -190,28 +186,18 @@ static void headers_add(json_t *headers, struct slice key, struct slice value)
 	(void)json_array_append_new(values, json_text_new(value));
 }
 
-/* Sets "headers", "inputs" and "bucket". Returns the exit code. */
+/* Sets "headers", and the fields of the options. Returns the exit code. */
 static int body_take_options(json_t *body, const struct options *o)
 {
-	json_t *headers = json_object(), *inputs = json_object();
+	json_t *headers = json_object();
 	struct buf block = { 0 };
 	struct slice key, value;
 	bool is_valid = input_header(o, &block, 0);
 	json_field_set(body, "headers", headers);
-	json_field_set(body, "inputs", inputs);
 	for (size_t at = 0; is_valid && header_next(buf_slice(&block), &at, &key, &value);)
 		headers_add(headers, key, value);
 	buf_deinit(&block);
-	if (!is_valid) return EXIT_USAGE;
-	for (unsigned i = 0; i < o->inputs.count; i++) {
-		const char *text = o->inputs.at[i], *equals = strchr(text, '=');
-		if (!equals ||
-			json_object_setn_new(inputs, text, (size_t)(equals - text), json_string(equals + 1)) != 0)
-			return cli_usage_error(o, "--input must be KEY=VALUE, not \"%s\"", text);
-	}
-	if (*o->bucket && json_object_set_new(body, "bucket", json_string(o->bucket)) != 0)
-		return cli_usage_error(o, "--bucket must be the name of a bucket");
-	return EXIT_DONE;
+	return is_valid ? options_fill_body(o, body) : EXIT_USAGE;
 }
 
 static int body_read_payload(json_t *body, const struct nats_conn *conn, const struct options *o)
@@ -256,7 +242,8 @@ static int trial_show(const struct options *o, json_t *reply)
 		const char *line = json_string_value(json_array_get(log, i));
 		if (!failure || strcmp(line, failure) != 0) (void)fprintf(stderr, "log: %s\n", line);
 	}
-	for (size_t i = 0; i < json_array_size(outputs); i++) show_output(json_array_get(outputs, i), o->raw);
+	for (size_t i = 0; i < json_array_size(outputs); i++)
+		show_output(json_array_get(outputs, i), option_flag(o, "raw"));
 	if (failure) return cli_fail(o, "the message would become a dead letter: %s", failure);
 	if (json_array_size(outputs) == 0) (void)fputs("the function drops the message\n", stderr);
 	return EXIT_DONE;
@@ -268,7 +255,7 @@ int cli_function_test(struct nats_conn *conn, const struct options *o)
 	if (version) *version++ = '\0';
 	json_t *body = version_body(o, name, version), *reply = NULL;
 	int code = body ? body_take_options(body, o) : EXIT_USAGE;
-	if (code == EXIT_DONE && *o->draft) code = body_read_source(body, o, o->draft);
+	if (code == EXIT_DONE && *option_text(o, "draft")) code = body_read_source(body, o, option_text(o, "draft"));
 	if (code == EXIT_DONE) code = body_read_payload(body, conn, o);
 	if (code == EXIT_DONE) {
 		struct options patient = *o;

@@ -2,6 +2,7 @@
 /* A list of all commands fills several screens, which hides the few that a new user needs. So help has levels, all made
  * from the tables: the overview, a topic, a noun, one command, and everything. An unknown word gets a suggestion. */
 #include "cli_internal.h"
+#include "option_table.h"
 
 struct synonym {
 	const char *given, *meant;
@@ -31,7 +32,7 @@ static const struct {
 #include "topics.def"
 };
 
-enum { SCREEN_COLUMNS = 80, HELP_NAME_WIDTH = 27 };
+enum { SCREEN_COLUMNS = 80, HELP_NAME_WIDTH = 27, LISTED_OPTIONS_MAX = 8 };
 
 /* ---- printing ---- */
 
@@ -87,18 +88,19 @@ static void print_examples(FILE *to, const char *examples, unsigned lines_max)
 	}
 }
 
-/* Prints a command's own options, or with COMMAND_ANY the common ones. */
-static void print_options(FILE *to, unsigned command)
+/* Prints a command's own options, or for NULL the common ones. */
+static void print_options(FILE *to, const struct command *c)
 {
-	struct listed_option list[OPTION_COUNT];
-	const size_t count = cli_options_list(command, list);
+	struct option_table options;
 	struct table table;
+	option_table_init(&options, c);
 	help_table_init(&table, to);
 
-	for (size_t i = 0; i < count; i++) {
-		if (list[i].heading || (i == 0 && command != COMMAND_ANY))
-			help_add_heading(&table, list[i].heading ? list[i].heading : "Options");
-		help_add_option(&table, &list[i].option);
+	for (size_t i = 0; i < options.count; i++) {
+		const char *heading = options.headings[i];
+		if (options.at[i].is_hidden) continue;
+		if (heading || (i == 0 && c)) help_add_heading(&table, heading ? heading : "Options");
+		help_add_option(&table, &options.at[i]);
 	}
 	table_finish(&table);
 }
@@ -156,7 +158,7 @@ static void help_print_sections(FILE *to, const struct topic *topic /* NULL: all
 static void help_print_common_options(FILE *to)
 {
 	(void)fputs("Options of every command\n", to);
-	print_options(to, COMMAND_ANY);
+	print_options(to, NULL);
 	(void)fputs("\nExit codes: 0 success, 1 failure, 2 invalid command line, 3 partial result; standard error has "
 		    "the reason.\n",
 		to);
@@ -166,7 +168,7 @@ static void help_print_all(FILE *to)
 {
 	help_print_title(to);
 	help_print_sections(to, NULL);
-	(void)fputs("\nlist, create, delete and show also work for ls, add, rm and info, and dlq for dls.\n"
+	(void)fputs("\nlist, create, delete and show also work for ls, add, rm and info, and dls for dlq.\n"
 		    "thebes help COMMAND shows a command's own options and examples.\n\n",
 		to);
 	help_print_common_options(to);
@@ -192,7 +194,7 @@ static void help_print_command(FILE *to, const struct command *c)
 	help_add_heading(&summary, c->help);
 	table_finish(&summary);
 
-	print_options(to, c->id);
+	print_options(to, c);
 	(void)fputs("\nExamples\n", to);
 	print_examples(to, c->examples, UINT32_MAX);
 	if (c->run) (void)fputs("\nthebes help options shows the options that all commands share.\n", to);
@@ -356,13 +358,26 @@ void help_suggest_option(struct buf *out, const char *given, const struct comman
 
 	/* A synonym is no typing error, so only an exact match counts. */
 	const struct slice meant = option_of_synonym(n.given);
-	for (size_t i = 0; i < OPTION_COUNT; i++) {
-		const struct slice name = slice_of_str(cli_options[i].name);
-		if (!(c ? cli_option_is_offered(i, c->id) : cli_option_is_common(i))) continue;
-		if (!meant.n)
-			nearest_check(&n, name);
-		else if (slice_eq(name, meant))
-			n.word = name;
+	const struct command *const owners[] = { c, NULL };
+	for (size_t i = !c; i < COUNT_OF(owners); i++) {
+		struct option_table options;
+		option_table_init(&options, owners[i]);
+		for (const struct option *d = options.at; d < options.at + options.count; d++) {
+			/* Every command has the common options, so a remote likeness of one is no hint: --yes is not --tls. */
+			const bool is_plausible = owners[i] ? !d->is_hidden : d->name[0] == *given;
+			if (is_plausible && !meant.n) nearest_check(&n, slice_of_str(d->name));
+			if (slice_eq_str(meant, d->name)) n.word = meant;
+		}
 	}
 	if (n.word.n) buf_printf(out, ", did you mean --%.*s?", SLICE_FMT(n.word));
+}
+
+void help_list_options(struct buf *out, const struct command *c)
+{
+	struct option_table options;
+	option_table_init(&options, c);
+	for (size_t i = 0; i < options.count && options.count <= LISTED_OPTIONS_MAX; i++) {
+		const char *separator = i == 0 ? "; it has " : i + 1 == options.count ? " and " : ", ";
+		buf_printf(out, "%s--%s", separator, options.at[i].name);
+	}
 }

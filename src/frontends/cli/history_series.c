@@ -7,22 +7,6 @@
 
 enum { HISTORY_COLUMN_WIDTH_MIN = 10 };
 
-static bool history_body_set_time(json_t *body, const struct options *o, unsigned option, const char *text)
-{
-	const char *name = cli_options[option].name;
-	uint64_t ago_ns;
-	int64_t ns;
-	if (!option_is_given(o, option)) return true;
-	if (value_parse_duration(slice_of_str(text), &ago_ns))
-		json_field_set(body, name, json_string(text)); /* by the clock of the server */
-	else if (value_parse_time(text, 0, &ns))
-		json_field_set(body, name, json_time_new(ns));
-	else
-		(void)cli_usage_error(
-			o, "--%s: \"%s\" is not a time such as 24h, 7d or '2026-03-01 14:30'", name, text);
-	return json_object_get(body, name) != NULL;
-}
-
 /* Returns NULL if the arguments name no object. */
 static json_t *history_body_new(const struct options *o)
 {
@@ -108,7 +92,7 @@ static int history_print_answer(const struct options *o, const json_t *answer)
 	const json_t *series = json_object_get(answer, "series"), *missing = json_object_get(answer, "missing");
 	struct api_failure f;
 	if (!json_field_is(answer, "type", "io.nats.jetstream.api.v1.history_series_response"))
-		return cli_fail(o, "this server has no history: it needs a later version of Thebes");
+		return cli_fail(o, "this server has no history: only Thebes has one");
 	api_failure_of(&f, json_object_get(answer, "error"));
 	if (f.code) return cli_fail(o, "%s", f.text);
 	if (!json_get_flag(answer, "enabled"))
@@ -163,8 +147,7 @@ int cli_history_series(struct nats_conn *conn, const struct options *o)
 	if (!body)
 		return cli_usage_error(o, "usage: thebes history [station NAME | stream NAME | group STATION NAME | "
 					  "flow NAME | node [NAME] | events]");
-	if (!history_body_set_time(body, o, OPTION_since, o->since) ||
-		!history_body_set_time(body, o, OPTION_until, o->until)) {
+	if (options_fill_body(o, body) != EXIT_DONE) {
 		json_decref(body);
 		return EXIT_USAGE;
 	}

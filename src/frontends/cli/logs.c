@@ -33,12 +33,13 @@ int logs_print(const struct noun *noun, struct nats_conn *conn, const struct opt
 		json_t *lines = json_object_get(reply, "lines");
 		size_t count = json_array_size(lines);
 		if (is_first) warn(o, reply);
-		logs_show_new(o, origin, lines, is_first && o->count ? count - size_min(count, o->count) : 0, shown);
+		logs_show_new(o, origin, lines,
+			is_first ? count - u64_min(count, option_count_limit(o, UINT64_MAX)) : 0, shown);
 		json_decref(reply);
 		is_first = false;
-		if (!o->follow) break;
+		if (!option_flag(o, "follow")) break;
 		(void)nats_conn_next(conn, SECONDS(1), &op); /* waits, and answers PINGs */
 	}
 	json_decref(shown);
-	return is_first || o->follow ? EXIT_FAILED : EXIT_DONE;
+	return is_first || option_flag(o, "follow") ? EXIT_FAILED : EXIT_DONE;
 }

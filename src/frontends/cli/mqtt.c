@@ -138,7 +138,7 @@ static void mqtt_show_lines(struct slice text)
 void mqtt_show_retained(const struct options *o, json_t *message)
 {
 	json_t *headers = json_object_get(message, "headers");
-	if (o->raw) {
+	if (option_flag(o, "raw")) {
 		mqtt_write_payload(message);
 		return;
 	}
@@ -163,8 +163,10 @@ void mqtt_show_retained(const struct options *o, json_t *message)
 int mqtt_prepare_removal(const struct options *o, json_t *body)
 {
 	(void)body;
-	if (o->connected && o->offline_ns) return cli_usage_error(o, "give --connected or --offline-for, not both");
-	if (!o->dry_run && !cli_can_confirm(o)) return cli_usage_error(o, "give -y: standard input is not a terminal");
+	if (option_is_given(o, "connected") && option_number(o, "offline-for"))
+		return cli_usage_error(o, "give --connected or --offline-for, not both");
+	if (!option_flag(o, "dry-run") && !cli_can_confirm(o))
+		return cli_usage_error(o, "give -y: standard input is not a terminal");
 	return EXIT_DONE;
 }
 
@@ -199,7 +201,8 @@ static bool mqtt_confirm_removal(struct nats_conn *conn, const struct options *o
 
 json_t *mqtt_request_removal(struct nats_conn *conn, const struct options *o, const char *subject, json_t *body)
 {
-	const bool may_send = o->yes || o->dry_run || mqtt_confirm_removal(conn, o, subject, body);
+	const bool may_send =
+		option_flag(o, "yes") || option_flag(o, "dry-run") || mqtt_confirm_removal(conn, o, subject, body);
 	if (may_send) return noun_request(&mqtt_noun, conn, o, subject, NULL, body);
 	json_decref(body);
 	return NULL;
@@ -210,7 +213,7 @@ void mqtt_show_removal(const struct options *o, json_t *counts)
 	static const char *const done[] = { "ended", "discarded", "deleted" };
 	static const char *const planned[] = { "would end", "discard", "would delete" };
 	struct buf line = { 0 };
-	mqtt_print_removal(&line, counts, o->dry_run ? planned : done);
+	mqtt_print_removal(&line, counts, option_flag(o, "dry-run") ? planned : done);
 	output_line("%s", buf_str(&line));
 	buf_deinit(&line);
 }

@@ -161,9 +161,9 @@ void output_message(struct buf *to, const struct options *o, const struct wire_o
 	if (o->json) {
 		print_json(to, op, delivery);
 	} else {
-		if (with_subject && !o->raw) buf_printf(to, "[%.*s] ", SLICE_FMT(op->subject));
+		if (with_subject && !option_is_given(o, "raw")) buf_printf(to, "[%.*s] ", SLICE_FMT(op->subject));
 		buf_append_slice(to, op->payload);
-		if (o->raw) return;
+		if (option_is_given(o, "raw")) return;
 	}
-	buf_append_byte(to, o->null ? '\0' : '\n');
+	buf_append_byte(to, option_is_given(o, "null") ? '\0' : '\n');
 }

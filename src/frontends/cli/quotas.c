@@ -9,8 +9,6 @@ const struct noun quota_noun = {
 
 int quota_prepare_set(const struct options *o, json_t *body)
 {
-	if (o->refuse && o->no_refuse) return cli_usage_error(o, "give either --refuse or --no-refuse");
-	if (o->no_refuse) json_field_set(body, "refuse", json_false());
 	if (json_get_field(body, "msgs_per_sec") || json_get_field(body, "bytes_per_sec") ||
 		json_get_field(body, "refuse"))
 		return EXIT_DONE;

@@ -210,33 +210,6 @@ void region_show(const struct options *o, json_t *s)
 
 /* ---- follow ---- */
 
-static json_t *region_follow_body(const struct options *o)
-{
-	json_t *body = json_pack("{s:s}", "url", o->args[0]), *stations = json_array();
-	struct slice item;
-	for (struct slice list = slice_of_str(o->region_stations); value_next_item(&list, &item);)
-		(void)json_array_append_new(stations, json_stringn((const char *)item.p, item.n));
-	if (body && json_array_size(stations)) (void)json_object_set(body, "stations", stations);
-	json_decref(stations);
-	if (!body || strchr(o->args[0], '@')) {
-		(void)cli_usage_error(
-			o, "the URL is nats-leaf://HOST:PORT or tls://HOST:PORT; use --login and --secret-file");
-		json_decref(body);
-		return NULL;
-	}
-	if (*o->login) json_field_set(body, "user", json_string(o->login));
-	json_t *owner = *o->run_as ? json_string(o->run_as) : NULL;
-	if (*o->run_as) json_field_set(body, "run_as", owner ? owner : json_false()); /* the server refuses false */
-	if (option_is_given(o, OPTION_replicas))
-		json_field_set(body, "replicas", json_integer((json_int_t)o->replicas));
-	if ((!*o->secret_file || fields_read_file(body, "password", true, o, o->secret_file)) &&
-		(!*o->region_creds || fields_read_file(body, "credentials", false, o, o->region_creds)) &&
-		(!*o->tls_ca_file || fields_read_file(body, "ca", false, o, o->tls_ca_file)))
-		return body;
-	json_decref(body);
-	return NULL;
-}
-
 static bool region_follows(json_t *s) { return json_field_is(s, "role", "following") && json_get_flag(s, "settled"); }
 
 /* Another node may answer where one was not reached, so only a refusal ends the wait early. */
@@ -251,18 +224,22 @@ static bool region_is_refused(json_t *s)
 
 int cli_region_follow(struct nats_conn *conn, const struct options *o)
 {
-	json_t *body = region_follow_body(o);
-	if (!body) return EXIT_USAGE;
-	json_t *status = cluster_request(conn, o, "THEBES.REGION.FOLLOW", body);
+	json_auto_t *body = json_pack("{s:s}", "url", o->args[0]);
+	if (!body || strchr(o->args[0], '@'))
+		return cli_usage_error(
+			o, "the URL is nats-leaf://HOST:PORT or tls://HOST:PORT; use --login and --secret-file");
+	if (options_fill_body(o, body) != EXIT_DONE) return EXIT_USAGE;
+
+	json_t *status = cluster_request(conn, o, "THEBES.REGION.FOLLOW", json_incref(body));
 	uint64_t until_ns = clock_ns() + FOLLOW_WAIT_NS;
-	while (status && !o->no_wait && !region_follows(status) && !region_is_refused(status) &&
+	while (status && !option_flag(o, "no-wait") && !region_follows(status) && !region_is_refused(status) &&
 		clock_ns() < until_ns) {
 		json_decref(status);
 		cluster_pause(conn);
 		status = region_ask_status(conn, o);
 	}
 	bool is_following = json_field_is(status, "role", "following") && json_get_flag(status, "connected");
-	if (!status || o->no_wait || is_following) return answer_print(o, status, region_show);
+	if (!status || option_flag(o, "no-wait") || is_following) return answer_print(o, status, region_show);
 	(void)cli_fail(o,
 		"the other region is not followed yet: %s. The server keeps trying; see `thebes region status`",
 		*json_get_text(status, "trouble") ? json_get_text(status, "trouble") : "it does not answer");
@@ -312,17 +289,18 @@ static json_t *region_await_status(
 
 int cli_region_promote(struct nats_conn *conn, const struct options *o)
 {
+	const bool waits = !option_flag(o, "no-wait");
 	json_t *before = region_ask_status(conn, o);
-	if (!o->force) before = region_await_status(conn, o, before, region_allows_switch, RECHECK_NS);
+	if (!option_flag(o, "force")) before = region_await_status(conn, o, before, region_allows_switch, RECHECK_NS);
 	if (!before) return EXIT_FAILED;
-	json_t *body = json_pack("{s:b,s:b,s:I}", "force", o->force, "planned", o->region_planned, "wait_ms",
-		(json_int_t)u64_max(o->wait_ns / NS_PER_MS, 1));
+	json_t *body = json_pack("{s:b,s:b,s:I}", "force", option_flag(o, "force"), "planned",
+		option_flag(o, "planned"), "wait_ms", (json_int_t)u64_max(option_number(o, "wait") / NS_PER_MS, 1));
 	json_t *status = cluster_request(conn, o, "THEBES.REGION.PROMOTE", body);
 	uint64_t note_ns = clock_ns() + NOTE_NS;
 	/* The switch may be complete before its request is answered. */
 	bool was_copy = json_field_is(status, "role", "promoting") || json_field_is(before, "role", "promoting") ||
 			json_field_is(before, "role", "following");
-	while (status && !o->no_wait &&
+	while (status && waits &&
 		(json_field_is(status, "role", "promoting") ||
 			(json_field_is(status, "role", "primary") && !json_get_flag(status, "settled")))) {
 		if (clock_ns() > note_ns) {
@@ -333,8 +311,8 @@ int cli_region_promote(struct nats_conn *conn, const struct options *o)
 		cluster_pause(conn);
 		status = region_ask_status(conn, o);
 	}
-	if (!o->no_wait) status = region_await_status(conn, o, status, region_explains_role, SETTLE_NS);
-	if (!o->no_wait && json_field_is(status, "role", "following") && !region_allows_switch(status)) {
+	if (waits) status = region_await_status(conn, o, status, region_explains_role, SETTLE_NS);
+	if (waits && json_field_is(status, "role", "following") && !region_allows_switch(status)) {
 		const int refused = cli_fail(o, "%s", json_get_text(status, "switch_refusal"));
 		json_decref(status);
 		json_decref(before);
@@ -349,5 +327,5 @@ int cli_region_promote(struct nats_conn *conn, const struct options *o)
 			region_lacks_definitions(before) ? "all its messages are here" : "nothing is missing");
 	if (is_done && !o->json) region_print_definitions(before, true);
 	json_decref(before);
-	return code != EXIT_DONE || is_done || o->no_wait ? code : cli_fail(o, "the role has changed meanwhile");
+	return code != EXIT_DONE || is_done || !waits ? code : cli_fail(o, "the role has changed meanwhile");
 }

@@ -29,11 +29,11 @@ static void tier_field_set(json_t *fields, const char *key, const char *text)
 static bool tier_fields_read_key(json_t *fields, const struct options *o, bool is_new)
 {
 	struct buf key = { 0 };
-	if (is_new && !*o->key_file) {
+	if (is_new && !*option_text(o, "key-file")) {
 		(void)cli_fail(o, "--key-file names no file");
 		return false;
 	}
-	bool is_read = cli_key_read(o, o->key_file, &key);
+	bool is_read = cli_key_read(o, option_text(o, "key-file"), &key);
 	if (key.n)
 		tier_field_set(fields, "encryption_key", buf_str(&key));
 	else
@@ -42,21 +42,18 @@ static bool tier_fields_read_key(json_t *fields, const struct options *o, bool i
 	return is_read;
 }
 
-static bool tier_fields_take_options(json_t *fields, const struct options *o, bool is_new)
+/* Returns the exit code. A new tier also takes the endpoint and the region from the environment. */
+static int tier_fields_take_options(json_t *fields, const struct options *o, bool is_new)
 {
 	if (o->arg_count > 1) tier_field_set(fields, "url", o->args[1]);
-	if (is_new || option_is_given(o, OPTION_endpoint)) tier_field_set(fields, "endpoint", o->endpoint);
-	if (is_new || option_is_given(o, OPTION_region)) tier_field_set(fields, "region", o->region);
-	if (option_is_given(o, OPTION_style)) tier_field_set(fields, "style", o->style);
-	if (option_is_given(o, OPTION_access_key)) tier_field_set(fields, "access_key", o->access_key);
+	if (is_new) tier_field_set(fields, "endpoint", option_text(o, "endpoint"));
+	if (is_new) tier_field_set(fields, "region", option_text(o, "region"));
+	if (option_is_given(o, "key-file") && !tier_fields_read_key(fields, o, is_new)) return EXIT_FAILED;
+
+	const int code = options_fill_body(o, fields);
 	if (!json_object_get(fields, "access_key"))
-		(void)json_object_update_new(fields, json_pack("{s:n,s:n}", "secret", "token"));
-	if (option_is_given(o, OPTION_key_file) && !tier_fields_read_key(fields, o, is_new)) return false;
-	return (!option_is_given(o, OPTION_secret_file) ||
-		       fields_read_file(fields, "secret", true, o, o->secret_file)) &&
-	       (!option_is_given(o, OPTION_token_file) || fields_read_file(fields, "token", true, o, o->token_file)) &&
-	       (!option_is_given(o, OPTION_tls_ca_file) ||
-		       fields_read_file(fields, "tls_ca", false, o, o->tls_ca_file));
+		(void)json_object_update_missing_new(fields, json_pack("{s:n,s:n}", "secret", "token"));
+	return code;
 }
 
 /* The stations keep their folders, and all of them use the tier's one endpoint. */
@@ -77,7 +74,8 @@ static int tier_put(struct nats_conn *conn, const struct options *o, json_t *old
 {
 	const char *name = o->args[0];
 	json_t *fields = old ? json_deep_copy(json_object_get(old, "fields")) : json_object(), *reply = NULL;
-	if (tier_fields_take_options(fields, o, !old))
+	int code = tier_fields_take_options(fields, o, !old);
+	if (code == EXIT_DONE)
 		reply = noun_request(&tier_noun, conn, o, "THEBES.OBJECT.PUT.tier", o->args[0],
 			json_pack(
 				"{s:O,s:I}", "fields", fields, "expected_revision", json_get_number(old, "revision")));
@@ -98,7 +96,7 @@ static int tier_put(struct nats_conn *conn, const struct options *o, json_t *old
 		output_line("%s tier %s; try it with: thebes tier test %s%s", old ? "changed" : "added", name,
 			options_end_str(name), name);
 	}
-	int code = reply ? EXIT_DONE : EXIT_FAILED;
+	if (code == EXIT_DONE && !reply) code = EXIT_FAILED;
 	json_decref(reply);
 	json_decref(fields);
 	return code;
@@ -107,7 +105,7 @@ static int tier_put(struct nats_conn *conn, const struct options *o, json_t *old
 int cli_tier_add(struct nats_conn *conn, const struct options *o)
 {
 	if (!noun_check_name(&tier_noun, o, o->args[0])) return EXIT_USAGE;
-	if (!*o->endpoint)
+	if (!*option_text(o, "endpoint"))
 		return cli_usage_error(
 			o, "give the service with --endpoint, such as https://s3.eu-west-1.amazonaws.com");
 	/* A server without tiers would pass a request with secrets to its subscribers and streams, so this goes first. */

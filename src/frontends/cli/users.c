@@ -53,7 +53,7 @@ static bool password_ask(const char *prompt, struct buf *to)
 /* Returns EXIT_DONE, or the exit code after an error message. */
 static int password_get(const struct options *o, struct buf *to)
 {
-	const char *file = o->new_password_file;
+	const char *file = option_text(o, "new-password-file");
 	if (*file && strcmp(file, "-") != 0) {
 		int fd = open(file, O_RDONLY | O_CLOEXEC);
 		bool is_read = fd >= 0 && password_read_line(fd, to);
@@ -75,8 +75,8 @@ static int password_get(const struct options *o, struct buf *to)
 /* Adds --account to the body, and returns it. */
 static json_t *user_body(const struct options *o, json_t *body)
 {
-	if (body && *o->account)
-		json_field_set(body, "account", json_string(name_is_token(o->account) ? o->account : ""));
+	const char *account = option_text(o, "account");
+	if (body && *account) json_field_set(body, "account", json_string(name_is_token(account) ? account : ""));
 	return body;
 }
 
@@ -98,81 +98,36 @@ static bool server_manages_users(struct nats_conn *conn, const struct options *o
 	return false;
 }
 
-/* Returns a request with the name and the new password, or NULL after an error message. */
-static json_t *user_body_with_password(struct nats_conn *conn, const struct options *o)
+/* Adds the new password to the body. Returns false after an error message. */
+static bool user_add_password(struct nats_conn *conn, const struct options *o, json_t *body)
 {
 	struct buf password = { 0 };
-	json_t *body = NULL;
-	if (server_manages_users(conn, o) && password_get(o, &password) == EXIT_DONE) {
-		body = json_pack("{s:s,s:s%}", "name", o->args[0], "password", buf_str(&password), password.n);
-		if (!body || slice_find(buf_slice(&password), 0) >= 0) {
-			(void)cli_fail(o, "the name and the password must be UTF-8 text");
-			json_decref(body);
-			body = NULL;
-		}
-	}
+	bool is_added = server_manages_users(conn, o) && password_get(o, &password) == EXIT_DONE;
+	if (is_added && (slice_find(buf_slice(&password), 0) >= 0 ||
+				json_object_set_new(body, "password", json_string(buf_str(&password))) != 0))
+		is_added = cli_fail(o, "the password must be UTF-8 text") == EXIT_DONE;
 	buf_deinit(&password);
-	return user_body(o, body);
+	return is_added;
 }
 
 /* ---- changes ---- */
 
-/* Takes the reply, which is NULL after an error. */
-static int user_finish(const struct options *o, json_t *reply, const char *what)
+static const struct noun user_noun = { .words = "a user", .hides_success = true };
+
+static int user_prepare_viewer(const struct options *o, json_t *body)
 {
-	if (!reply) return EXIT_FAILED;
-	(void)json_object_del(reply, "type");
-	(void)json_object_del(reply, "success");
-	if (o->json)
-		(void)output_json(reply);
-	else
-		output_line("%s user %s", what, json_get_text(reply, "name"));
-	json_decref(reply);
+	if (!option_is_given(o, "view")) return EXIT_DONE;
+	if (option_flag(o, "management") || option_is_given(o, "application") || option_is_given(o, "all-stations"))
+		return cli_usage_error(o, "--view makes a viewer, who has no other permissions");
+	json_field_set(body, "user_type", json_string("viewer"));
 	return EXIT_DONE;
 }
 
-static void user_set_list(json_t *body, const char *key, bool is_given, const char *text)
+int user_prepare_add(const struct options *o, json_t *body)
 {
-	if (!is_given) return;
-	json_t *globs = json_array();
-	for (struct slice list = slice_of_str(text), item; value_next_item(&list, &item);) {
-		json_t *glob = json_stringn((const char *)item.p, item.n);
-		(void)json_array_append_new(globs, glob ? glob : json_null()); /* the server refuses null */
-	}
-	json_field_set(body, key, globs);
-}
-
-static void user_set_lists(json_t *body, const struct options *o)
-{
-	user_set_list(body, "read_stations", option_is_given(o, OPTION_read), o->read);
-	user_set_list(body, "write_stations", option_is_given(o, OPTION_write), o->write);
-	user_set_list(body, "deny_read_stations", option_is_given(o, OPTION_deny_read), o->deny_read);
-	user_set_list(body, "deny_write_stations", option_is_given(o, OPTION_deny_write), o->deny_write);
-	user_set_list(body, "subscribe", option_is_given(o, OPTION_subscribe), o->subscribe);
-	user_set_list(body, "view_stations", option_is_given(o, OPTION_view), o->view);
-	if (option_is_given(o, OPTION_view)) json_field_set(body, "user_type", json_string("viewer"));
-	if (o->payloads || o->no_payloads) json_field_set(body, "view_payloads", json_boolean(o->payloads));
-}
-
-/* Returns NULL if the options fit together. */
-static const char *user_options_conflict(const struct options *o)
-{
-	if (o->management && o->application) return "give --management or --application, not both";
-	if (o->payloads && o->no_payloads) return "give --payloads or --no-payloads, not both";
-	if (option_is_given(o, OPTION_view) && (o->management || o->application || o->all_stations))
-		return "--view makes a viewer, who has no other permissions";
-	return NULL;
-}
-
-int cli_user_add(struct nats_conn *conn, const struct options *o)
-{
-	if (user_options_conflict(o)) return cli_usage_error(o, "%s", user_options_conflict(o));
-	if (o->payloads && !option_is_given(o, OPTION_view)) return cli_usage_error(o, "--payloads needs --view");
-	json_t *body = user_body_with_password(conn, o);
-	if (!body) return EXIT_FAILED;
-	json_field_set(body, "user_type", json_string(o->management ? "management" : "application"));
-	user_set_lists(body, o);
-	return user_finish(o, api_request(conn, o, "USER.ADD", body, 0, NULL), "added");
+	if (option_flag(o, "payloads") && !option_is_given(o, "view"))
+		return cli_usage_error(o, "--payloads needs --view");
+	return user_prepare_viewer(o, body);
 }
 
 static bool login_was_ended(const struct nats_conn *conn)
@@ -192,20 +147,22 @@ static bool password_logs_in(const struct options *o, const char *password)
 	return is_open;
 }
 
-int cli_user_passwd(struct nats_conn *conn, const struct options *o)
+json_t *user_request_with_password(struct nats_conn *conn, const struct options *o, const char *subject, json_t *body)
 {
 	struct api_failure failure;
-	json_t *body = user_body_with_password(conn, o);
-	if (!body) return EXIT_FAILED;
-	json_t *reply = api_try(conn, o, json_incref(body), &failure, "USER.PASSWORD");
-	if (!reply && login_was_ended(conn) && password_logs_in(o, json_get_text(body, "password")))
+	json_auto_t *request = body;
+	if (!user_add_password(conn, o, request)) return NULL;
+
+	json_t *reply = api_try(conn, o, json_incref(request), &failure, "%s", subject);
+	const bool may_be_changed = !reply && strcmp(subject, "USER.PASSWORD") == 0 && login_was_ended(conn);
+	if (may_be_changed && password_logs_in(o, json_get_text(request, "password")))
 		reply = json_pack("{s:s}", "name", o->args[0]);
 	if (!reply) (void)cli_fail(o, "%s", failure.text);
-	json_decref(body);
-	return user_finish(o, reply, "changed the password of");
+	(void)json_object_del(reply, "success");
+	return reply;
 }
 
-/* Warns of the stored work that runs as the user, and returns it. NULL: the server is too old to list it. */
+/* Warns of the stored work that runs as the user, and returns it. NULL: the request has failed. */
 static json_t *user_warn_of_work(struct nats_conn *conn, const struct options *o, bool is_removal)
 {
 	struct api_failure failure;
@@ -227,6 +184,12 @@ static json_t *user_warn_of_work(struct nats_conn *conn, const struct options *o
 	return work;
 }
 
+static void user_show_removed(const struct options *o, json_t *reply)
+{
+	(void)o;
+	output_line("removed user %s", json_get_text(reply, "name"));
+}
+
 static int user_remove(struct nats_conn *conn, const struct options *o, json_t *work)
 {
 	struct api_failure failure;
@@ -236,7 +199,8 @@ static int user_remove(struct nats_conn *conn, const struct options *o, json_t *
 				   "another user");
 	if (!reply) (void)cli_fail(o, "%s", failure.text);
 	if (reply && json_array_size(work)) (void)json_object_set(reply, "work", work);
-	return user_finish(o, reply, "removed");
+	(void)json_object_del(reply, "success");
+	return answer_print(o, reply, user_show_removed);
 }
 
 int cli_user_rm(struct nats_conn *conn, const struct options *o)
@@ -277,39 +241,28 @@ static void user_print_rights(struct buf *to, json_t *user)
 }
 
 /* Prints all rights of the changed user, because those that were not given are kept. */
-static void user_show_changed(const struct options *o, json_t *user)
+void user_show_changed(const struct options *o, json_t *user)
 {
+	(void)o;
 	struct buf rights = { 0 };
-	(void)json_object_del(user, "type");
-	(void)json_object_del(user, "success");
 	user_print_rights(&rights, user);
-	if (o->json)
-		(void)output_json(user);
-	else
-		output_line("changed %s user %s; stations: %s", json_get_text(user, "user_type"),
-			json_get_text(user, "name"), buf_str(&rights));
+	output_line("changed %s user %s; stations: %s", json_get_text(user, "user_type"), json_get_text(user, "name"),
+		buf_str(&rights));
 	buf_deinit(&rights);
 }
 
-int cli_user_set(struct nats_conn *conn, const struct options *o)
+int user_prepare_change(const struct options *o, json_t *body)
 {
-	if (user_options_conflict(o)) return cli_usage_error(o, "%s", user_options_conflict(o));
-	json_t *body = json_object();
-	if (o->management || o->application)
-		json_field_set(body, "user_type", json_string(o->management ? "management" : "application"));
-	if (o->all_stations) json_field_set(body, "all_stations", json_true());
-	user_set_lists(body, o);
-	if (json_object_size(body) == 0) {
-		json_decref(body);
+	if (json_object_size(body) == (json_object_get(body, "account") ? 2U : 1U)) /* they only name the user */
 		return cli_usage_error(o, "nothing to change: `thebes help user set` lists the options");
-	}
-	json_field_set(body, "name", json_string(o->args[0]));
-	json_t *user = api_request(conn, o, "USER.UPDATE", user_body(o, body), 0, NULL);
-	if (!user) return EXIT_FAILED;
-	user_show_changed(o, user);
-	json_decref(user);
-	json_decref(user_warn_of_work(conn, o, false));
-	return EXIT_DONE;
+	return user_prepare_viewer(o, body);
+}
+
+json_t *user_request_change(struct nats_conn *conn, const struct options *o, const char *subject, json_t *body)
+{
+	json_t *user = noun_request(&user_noun, conn, o, subject, NULL, body);
+	if (user) json_decref(user_warn_of_work(conn, o, false));
+	return user;
 }
 
 void user_add_row(struct table *table, const struct options *o, json_t *user)

@@ -98,7 +98,7 @@ NEAREST = [
     ("stations", "mean station?"), ("prodcue s x", "mean produce?"), ("publish a b", "mean pub?"), ("subscribe a", "mean sub?"), ("serve", "mean server?"),
     ("stream ls", "mean station?"), ("cons s", "mean consume?"), ("station lisst", "mean list?"), ("station remove x", "mean rm?"), ("station ifno x", "mean info?"),
     ("bench stations", "mean station?"), ("help prodcue", "mean produce?"), ("help station new", "mean add?"), ("xyzzy", "thebes help"),
-    ("station add x --max-mesgs 1", "mean --max-msgs?"), ("station ls --sever x", "mean --server?"), ("consume x -help", "mean --help?"), ("pub a b -z", "unknown option -z"), ("station ls --timeout", "wants a duration")]
+    ("station add x --max-mesgs 1", "mean --max-msgs?"), ("station ls --sever x", "mean --server?"), ("consume x -help", "mean --help?"), ("pub a b -z", "pub has no option -z"), ("station ls --timeout", "wants a duration")]
 
 
 def test_the_nearest_word():
@@ -107,7 +107,7 @@ def test_the_nearest_word():
 
 
 WRONG = [
-    ("pub a b --group g", "thebes pub has no option --group"), ("station ls -y", "no option --yes"), ("station ls extra", "extra"), ("check", "usage: thebes check DIR"),
+    ("pub a b --group g", "thebes pub has no option --group"), ("station ls -y", "no option -y"), ("station ls extra", "extra"), ("check", "usage: thebes check DIR"),
     ("station ls --json=false", "takes no value"), ("station add x --partitions many", "is not a number"),
     ("station add x --retention never", "is not age, messages, bytes, ack, key or forever"), ("station add x --storage disk", "is not file or memory"),
     ("station add x --max-bytes 1XB", "64KiB"), ("station add x --max-msgs 5", "--max-msgs goes with --retention messages"),

@@ -111,6 +111,17 @@ def test_a_suggestion_is_an_option_of_the_command(line, suggested):
     assert code == 2 and re.findall(r"did you mean (\S+)\?", error) == ([suggested] if suggested else [])
 
 
+@pytest.mark.parametrize("line", ["job retry mails 7 -y", "-y job retry mails 7", "job retry mails 7 --yes", "job retry mails 7 --priority=1"])
+def test_an_unknown_option_is_answered_with_the_options_of_the_command(line):
+    code, _, error = thebes(*line.split())
+    assert code == 2 and "thebes job retry has no option -" in error and "did you mean" not in error
+    assert "it has --exact, --group, --all, --state and --id" in error
+
+
+def test_help_is_shown_despite_an_unknown_option():
+    assert good(thebes("job", "retry", "-y", "-h")) == good(thebes("help", "job", "retry", "-y")) == good(thebes("help", "job", "retry"))
+
+
 @pytest.mark.parametrize("line, hint", [
     ("ls", "did you mean station ls?"), ("create x", "did you mean station add?"), ("publish orders x", "did you mean pub? Or produce, which stores"),
     ("subscribe orders", "Or consume"), ("kv put b k -5", "after --"), ("produce s -x", "after --")])

@@ -26,8 +26,9 @@ def commands():
     yield from (("every command", statement) for statement in option_statements(common))
     for name in set(re.findall(r"^  ([a-z]+(?: [a-z][a-z-]+)?) ", overview, re.M)) - {"server"}:
         text = good(thebes("help", *name.split())).partition(COMMON)[0]
-        yield name, "exists"
-        yield from ((name, statement) for statement in option_statements(text))
+        for spelling in (name, *re.findall(r"^alias: thebes (dls .*)", text, re.M)):  # the primary name up to 0.6
+            yield spelling, "exists"
+            yield from ((spelling, statement) for statement in option_statements(text))
     text = good(thebes("server", "--help"))
     for names, kind, rest in re.findall(r"^    (-\w*-?\w+(?:, -[\w-]+)*)(?: (<\S+>))? +(.*)", text, re.M):
         for name in names.split(", "):

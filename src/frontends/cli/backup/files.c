@@ -111,9 +111,9 @@ json_t *manifest_choose(struct location *l, const struct options *o)
 {
 	json_t *numbers = manifest_numbers(l, false);
 	if (!numbers) return NULL;
-	const bool is_chosen = option_is_given(o, OPTION_backup_number);
+	const bool is_chosen = option_is_given(o, "number");
 	const size_t count = json_array_size(numbers);
-	const uint64_t number = is_chosen ? o->backup_number : numbers_last(numbers);
+	const uint64_t number = is_chosen ? option_number(o, "number") : numbers_last(numbers);
 	json_decref(numbers);
 	if (!is_chosen && count == 0) {
 		(void)location_fail(l, "%s has no backup of `thebes backup`", l->text);
@@ -372,7 +372,7 @@ bool backups_prune(struct location *l, json_t *newest, uint64_t *removed_count)
 	bool is_good = numbers && (numbers_last(numbers) == (uint64_t)json_get_number(newest, "number") ||
 					  location_fail(l, "the list of %s does not end with this backup", l->text));
 	for (size_t i = json_array_size(numbers); is_good && i-- > 0;) {
-		const bool is_old = o->keep && complete_count >= o->keep;
+		const bool is_old = option_number(o, "keep") && complete_count >= option_number(o, "keep");
 		uint64_t number = (uint64_t)json_integer_value(json_array_get(numbers, i));
 		const struct file_name name = manifest_name_of(number, l->key);
 		json_t *manifest = manifest_load(l, number);

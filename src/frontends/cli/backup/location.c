@@ -48,7 +48,7 @@ static bool location_read_key(struct location *l, const struct options *o)
 	struct buf text = { 0 };
 	if (RAND_bytes((uint8_t *)&random, sizeof random) != 1)
 		return location_fail(l, "the system has no random numbers");
-	if (cli_key_read(o, o->key_file, &text)) l->key = backup_key_new(buf_slice(&text), &random);
+	if (cli_key_read(o, option_text(o, "key-file"), &text)) l->key = backup_key_new(buf_slice(&text), &random);
 	buf_deinit(&text);
 	return l->key || location_fail(l, "--key-file gives no key; `openssl rand -hex 32` makes one");
 }
@@ -56,7 +56,7 @@ static bool location_read_key(struct location *l, const struct options *o)
 bool location_open(struct location *l, const struct options *o, bool writes)
 {
 	*l = (struct location) { .text = o->args[0], .options = o, .fd = -1 };
-	if (option_is_given(o, OPTION_key_file) && !location_read_key(l, o)) return false;
+	if (option_is_given(o, "key-file") && !location_read_key(l, o)) return false;
 	if (slice_has_prefix(slice_of_str(l->text), SLICE("s3://"))) return location_bucket_open(l, o);
 	if (!*l->text || strstr(l->text, "://")) return location_fail(l, "name a directory, or s3://BUCKET/PREFIX");
 	if (writes && mkdir(l->text, 0700) != 0 && errno != EEXIST)

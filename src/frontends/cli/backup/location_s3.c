@@ -209,6 +209,8 @@ static bool text_fits_header(const char *text) { return text[strspn(text, WORD_C
 
 static bool bucket_take_place(struct location *l, const struct options *o)
 {
+	const char *region = option_text(o, "region");
+	const char *endpoint = option_text(o, "endpoint");
 	struct location_bucket *b = l->bucket;
 	const char *name = l->text + strlen("s3://"), *prefix = name + strcspn(name, "/");
 	struct buf url = { 0 };
@@ -224,16 +226,16 @@ static bool bucket_take_place(struct location *l, const struct options *o)
 	if (!s3_bucket_name_is_valid(b->bucket.name) || b->prefix.n > PREFIX_BYTES_MAX)
 		return location_fail(
 			l, "name a bucket as s3://BUCKET/PREFIX, with a prefix of at most %d bytes", PREFIX_BYTES_MAX);
-	if (!text_fits_header(o->region) || strpbrk(o->region, "/@"))
+	if (!text_fits_header(region) || strpbrk(region, "/@"))
 		return location_fail(l, "--region is not the name of a region");
-	if (*o->endpoint)
-		buf_append_str(&url, o->endpoint);
+	if (*endpoint)
+		buf_append_str(&url, endpoint);
 	else
-		buf_printf(&url, "https://s3.%s.amazonaws.com", o->region);
+		buf_printf(&url, "https://s3.%s.amazonaws.com", region);
 	bool is_valid = http_url_origin(buf_slice(&url), &b->origin);
 	buf_deinit(&url);
 	/* The certificate of Amazon does not cover a name with dots before its host. */
-	b->bucket.is_host_style = !*o->endpoint && slice_find(b->bucket.name, '.') < 0;
+	b->bucket.is_host_style = !*endpoint && slice_find(b->bucket.name, '.') < 0;
 	return is_valid || location_fail(l, "--endpoint must be https://HOST[:PORT] or http://HOST[:PORT]");
 }
 
@@ -299,7 +301,7 @@ bool location_bucket_open(struct location *l, const struct options *o)
 		.wait_timer.fire = bucket_on_wait,
 		.bucket = { .net = &b->net,
 			.host = b->origin.host,
-			.region = o->region,
+			.region = option_text(o, "region"),
 			.access_key = environment_text("AWS_ACCESS_KEY_ID"),
 			.secret_key = environment_text("AWS_SECRET_ACCESS_KEY"),
 			.session_token = environment_text("AWS_SESSION_TOKEN"),
@@ -308,7 +310,7 @@ bool location_bucket_open(struct location *l, const struct options *o)
 	if (!bucket_take_place(l, o)) return false;
 	bool has_keys = *b->bucket.access_key && *b->bucket.secret_key && text_fits_header(b->bucket.access_key) &&
 			!strpbrk(b->bucket.session_token, " \t\r\n");
-	if (!has_keys && !o->aws_role)
+	if (!has_keys && !option_flag(o, "aws-role"))
 		return location_fail(l,
 			"set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to the keys for %s, or give --aws-role",
 			l->text);
@@ -319,8 +321,8 @@ bool location_bucket_open(struct location *l, const struct options *o)
 	diag_init(&b->diag, DIAG_WARN, bucket_drop_log_line, NULL);
 	net_init(&b->net, b->io, &b->diag, REQUEST_NS);
 	b->net.resolve = bucket_resolve;
-	if (o->proxy_from_environment) b->net.proxies = http_proxies_read(bucket_read_variable, NULL);
-	if (o->aws_role)
+	if (option_flag(o, "proxy-from-environment")) b->net.proxies = http_proxies_read(bucket_read_variable, NULL);
+	if (option_flag(o, "aws-role"))
 		b->bucket.role = s3_role_new(&(struct s3_role_parts) { .net = &b->net, .env = bucket_read_variable });
 	io_turn_hook_add(b->io, &b->hook);
 	return true;

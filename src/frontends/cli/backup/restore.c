@@ -46,7 +46,7 @@ static bool run_goes_on(const struct restore_run *r) { return !r->transfer.conn-
 
 static bool run_is_of_one_station(const struct restore_run *r)
 {
-	return *r->transfer.options->station || *r->transfer.options->restore_as;
+	return *option_text(r->transfer.options, "station") || *option_text(r->transfer.options, "as");
 }
 
 /* ---- choosing ---- */
@@ -54,12 +54,13 @@ static bool run_is_of_one_station(const struct restore_run *r)
 /* Appends "station orders" or "stream ORDERS". Returns true if --station does not exclude it. */
 static bool stream_print_label(struct buf *label, const char *stream, const struct options *o)
 {
+	const char *chosen = option_text(o, "station");
 	struct buf station = { 0 };
 	unsigned partition;
 	station_name_external(&station, slice_of_str(stream), &partition);
 	buf_printf(label, "%s %s", partition ? "station" : "stream", partition ? buf_str(&station) : stream);
-	bool is_chosen = !*o->station || (partition ? slice_eq_nocase(buf_slice(&station), slice_of_str(o->station))
-						    : strcmp(stream, o->station) == 0);
+	bool is_chosen = !*chosen || (partition ? slice_eq_nocase(buf_slice(&station), slice_of_str(chosen))
+						: strcmp(stream, chosen) == 0);
 	buf_deinit(&station);
 	return is_chosen;
 }
@@ -182,7 +183,7 @@ static json_int_t streams_set_replicas(json_t *streams, const struct options *o,
 {
 	json_int_t replicas = json_get_number(json_array_get(streams, 0), "config.num_replicas");
 	if (node_count && replicas > node_count) replicas = node_count;
-	if (option_is_given(o, OPTION_replicas)) replicas = (json_int_t)u64_min(o->replicas, INT32_MAX);
+	if (option_is_given(o, "replicas")) replicas = (json_int_t)u64_min(option_number(o, "replicas"), INT32_MAX);
 	for (size_t i = 0; i < json_array_size(streams); i++)
 		json_field_set(
 			json_object_get(json_array_get(streams, i), "config"), "num_replicas", json_integer(replicas));
@@ -258,6 +259,7 @@ static void run_warn_of_missing_copies(struct restore_run *r)
 
 static void run_restore_stations(struct restore_run *r)
 {
+	const char *copy_name = option_text(r->transfer.options, "as");
 	json_int_t node_count = json_object_size(r->stations) ? run_count_nodes(r) : 0;
 	for (void *at = json_object_iter(r->stations); run_goes_on(r) && at;
 		at = json_object_iter_next(r->stations, at)) {
@@ -267,7 +269,7 @@ static void run_restore_stations(struct restore_run *r)
 		enum outcome outcome = station_restore(&r->transfer, streams);
 		if (outcome == OUTCOME_RESTORED && replicas > 1) (void)json_array_extend(r->replicated, streams);
 		run_note(r, outcome, name == label + strlen("station ") ? "station" : "stream",
-			*r->transfer.options->restore_as ? r->transfer.options->restore_as : name);
+			*copy_name ? copy_name : name);
 	}
 }
 
@@ -310,9 +312,9 @@ static int run_prepare_copy(struct restore_run *r)
 {
 	const struct options *o = r->transfer.options;
 	if (json_object_size(r->stations) + run_count(r, OUTCOME_FAILED) != 1)
-		return *o->station && json_object_size(r->stations) > 1
+		return *option_text(o, "station") && json_object_size(r->stations) > 1
 			       ? cli_fail(o, "the backup has both a station and a stream %s, and --as names one",
-					 o->station)
+					 option_text(o, "station"))
 			       : cli_usage_error(o, "--as restores one station: name it with --station");
 	json_t *streams = json_object_iter_value(json_object_iter(r->stations));
 	if (!streams) return EXIT_FAILED; /* the backup lacks it, which is reported */
@@ -331,8 +333,9 @@ static int run_report(struct restore_run *r)
 			json_get_number(r->manifest, "number"), json_get_text(r->manifest, "started"),
 			run_count(r, OUTCOME_RESTORED), run_count(r, OUTCOME_PRESENT), failed);
 	if (r->flow_count && !o->json) output_line("the flows are paused: `thebes flow resume NAME` starts one");
-	if (*o->restore_as && !failed && run_goes_on(r) && !o->json)
-		copy_print_advice(o->restore_as, strchr(json_object_iter_key(json_object_iter(r->stations)), ' ') + 1);
+	if (*option_text(o, "as") && !failed && run_goes_on(r) && !o->json)
+		copy_print_advice(
+			option_text(o, "as"), strchr(json_object_iter_key(json_object_iter(r->stations)), ' ') + 1);
 	if (!run_goes_on(r)) return cli_fail(o, "%s: run the command again to continue", r->transfer.conn->why);
 	return failed ? cli_fail(o, "the restore is incomplete: correct the errors above and run the command again, or "
 				    "choose an earlier backup with --number")
@@ -348,10 +351,10 @@ static int run_restore(struct restore_run *r)
 	json_field_set(r->result, "number", json_integer(json_get_number(r->manifest, "number")));
 	json_field_set(r->result, "started", json_string(json_get_text(r->manifest, "started")));
 	run_choose_stations(r);
-	if (*o->station && json_object_size(r->stations) + run_count(r, OUTCOME_FAILED) == 0)
+	if (*option_text(o, "station") && json_object_size(r->stations) + run_count(r, OUTCOME_FAILED) == 0)
 		return cli_fail(o, "backup %lld has no station or stream %s", json_get_number(r->manifest, "number"),
-			o->station);
-	const int code = *o->restore_as ? run_prepare_copy(r) : EXIT_DONE;
+			option_text(o, "station"));
+	const int code = *option_text(o, "as") ? run_prepare_copy(r) : EXIT_DONE;
 	if (code != EXIT_DONE) return code;
 	r->definitions = definitions_load(l, r->manifest);
 	if (!r->definitions && !run_is_of_one_station(r))
@@ -360,11 +363,11 @@ static int run_restore(struct restore_run *r)
 	if (!r->definitions) cli_warn(o, "%s; no schema is restored", buf_str(&l->why));
 	run_restore_schemas(r);
 	run_restore_objects(r);
-	if (!*o->restore_as) run_match_origins_to_mirrors(r);
+	if (!*option_text(o, "as")) run_match_origins_to_mirrors(r);
 	run_restore_stations(r);
 	if (!run_is_of_one_station(r))
 		run_restore_users(r);
-	else if (!*o->restore_as)
+	else if (!*option_text(o, "as"))
 		run_warn_of_missing_copies(r);
 	run_wait_for_replicas(r);
 	return run_report(r);
@@ -374,9 +377,11 @@ int cli_restore(struct nats_conn *conn, const struct options *o)
 {
 	int64_t skip_count;
 	if (!option_skip_count(o, &skip_count)) return EXIT_USAGE;
-	if (o->replicas == 0) return cli_usage_error(o, "--replicas must be at least 1");
-	if (option_is_given(o, OPTION_station) && !*o->station) return cli_usage_error(o, "--station needs a name");
-	if (option_is_given(o, OPTION_restore_as) && !*o->restore_as) return cli_usage_error(o, "--as needs a name");
+	if (option_is_given(o, "replicas") && option_number(o, "replicas") == 0)
+		return cli_usage_error(o, "--replicas must be at least 1");
+	if (option_is_given(o, "station") && !*option_text(o, "station"))
+		return cli_usage_error(o, "--station needs a name");
+	if (option_is_given(o, "as") && !*option_text(o, "as")) return cli_usage_error(o, "--as needs a name");
 	struct restore_run r = { .transfer = { .conn = conn,
 					 .options = o,
 					 .skip_count = skip_count,

@@ -198,12 +198,12 @@ static bool copy_check_namesake(struct transfer *t, const char *name, bool is_st
 bool copy_fail_taken(struct transfer *t)
 {
 	return transfer_fail(t, "the name %s is taken, and that station stays as it is: give another name with --as",
-		t->options->restore_as);
+		option_text(t->options, "as"));
 }
 
 bool copy_prepare(struct transfer *t, json_t *streams, json_t *manifest)
 {
-	const char *name = t->options->restore_as;
+	const char *name = option_text(t->options, "as");
 	struct buf stream = { 0 };
 	bool is_valid = true, is_station = false;
 	for (size_t i = 0; is_valid && i < json_array_size(streams); i++, buf_clear(&stream)) {

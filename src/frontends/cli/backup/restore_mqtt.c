@@ -54,5 +54,5 @@ bool mqtt_store_may_replace(struct transfer *t, json_t *info, json_t *saved)
 	struct progress progress = t->progress;
 	const bool is_readable = saved_stream_verify(&t->location, saved, &progress);
 	if (!is_readable) return transfer_fail(t, "%s", buf_str(&t->location.why));
-	return t->options->replace_mqtt || mqtt_store_is_expendable(t, info);
+	return option_flag(t->options, "replace-mqtt") || mqtt_store_is_expendable(t, info);
 }

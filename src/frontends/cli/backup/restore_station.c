@@ -241,7 +241,8 @@ static bool partition_look_up_mqtt(struct transfer *t, struct restored_partition
 	const bool is_saved_one =
 		json_field_is(info, "created", json_get_text(p->stream, "created")) &&
 		json_get_number(info, "state.last_seq") >= json_get_number(p->stream, "state.last_seq");
-	p->is_present = !t->options->replace_mqtt && (is_saved_one || mqtt_store_is_copy_of(info, p->stream));
+	p->is_present =
+		!option_flag(t->options, "replace-mqtt") && (is_saved_one || mqtt_store_is_copy_of(info, p->stream));
 	return p->is_present || (mqtt_store_may_replace(t, info, p->stream) && stream_delete(t, MQTT_STORE_NAME));
 }
 
@@ -274,7 +275,7 @@ static bool partition_look_up(struct sending *s, struct restored_partition *p)
 	struct transfer *t = s->transfer;
 	const char *name = json_get_text(p->stream, "name");
 	json_t *info = transfer_request(t, NULL, "STREAM.INFO.%s", name);
-	const bool is_copy = *t->options->restore_as;
+	const bool is_copy = *option_text(t->options, "as");
 	if (!info && stream_lacks_leader(t, name))
 		return is_copy ? copy_fail_taken(t) : stream_fail_leaderless(t, name);
 	if (!info) return t->failure.code == API_STREAM_NOT_FOUND;
@@ -307,8 +308,9 @@ static bool sending_begin(struct sending *s, size_t index)
 	struct transfer *t = s->transfer;
 	struct restored_partition *p = &s->partitions[index];
 	json_t *body = json_pack("{s:O,s:O,s:b,s:O*,s:O*}", "config", json_object_get(p->stream, "config"), "state",
-		json_object_get(p->stream, "state"), "thebes_resume_flows", !*t->options->restore_as, "thebes_created",
-		json_object_get(p->stream, "created"), "thebes_last_seq", json_object_get(p->stream, "mirrored_seq"));
+		json_object_get(p->stream, "state"), "thebes_resume_flows", !*option_text(t->options, "as"),
+		"thebes_created", json_object_get(p->stream, "created"), "thebes_last_seq",
+		json_object_get(p->stream, "mirrored_seq"));
 	if (t->skip_count) json_field_set(body, "thebes_skip_sequences", json_integer(t->skip_count));
 	json_t *answer = NULL;
 	bool may_begin = true;

@@ -48,7 +48,8 @@ static bool run_open(struct backup_run *r)
 	if (l->problem.is_of_key)
 		return transfer_fail(&r->transfer, "%s; a new key needs a new location", buf_str(&l->why));
 	if (!is_listed) return run_fail_location(r);
-	r->bases = manifest_streams_by_name(!o->full && json_get_number(before, "number") == last ? before : NULL);
+	r->bases = manifest_streams_by_name(
+		!option_flag(o, "full") && json_get_number(before, "number") == last ? before : NULL);
 	buf_append_str(&r->account, json_get_text(before, "account"));
 	r->manifest = json_pack("{s:I,s:o,s:s,s:s,s:[],s:[],s:[]}", "number", last + 1, "started",
 		json_time_new(reply_now_ns(NULL)), "written_by", "thebes " THEBES_VERSION, "account", "", "streams",
@@ -56,8 +57,8 @@ static bool run_open(struct backup_run *r)
 	if (l->key) json_field_set(r->manifest, "encrypted", json_true());
 	if (l->key && !before) backup_key_stretch(l->key);
 	json_decref(before);
-	r->present = o->quick ? data_list(l) : NULL;
-	return !o->quick || r->present || run_fail_location(r);
+	r->present = option_flag(o, "quick") ? data_list(l) : NULL;
+	return !option_flag(o, "quick") || r->present || run_fail_location(r);
 }
 
 /* ---- definitions ---- */

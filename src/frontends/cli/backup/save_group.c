@@ -66,7 +66,8 @@ static bool group_verify_quickly(const struct group_run *g, const struct stream_
 static bool group_verify_stream(const struct group_run *g, struct stream_job *j)
 {
 	struct transfer *t = g->transfer;
-	if (t->options->quick ? group_verify_quickly(g, j) : saved_stream_verify(&t->location, j->saved, &t->progress))
+	if (option_flag(t->options, "quick") ? group_verify_quickly(g, j)
+					     : saved_stream_verify(&t->location, j->saved, &t->progress))
 		return true;
 	(void)transfer_fail(t, "%s", buf_str(&t->location.why));
 	if (j->base) t->failure.code = SAVE_BASE_UNUSABLE;

@@ -78,47 +78,31 @@ bool kv_ensure_bucket(struct kv *kv)
 	return false;
 }
 
-static const struct kv_setting {
-	unsigned option;
-	const char *member; /* of the REST API's NewBucket and Bucket */
-	uint64_t least, most;
-} kv_settings[] = {
-	{ OPTION_history, "history", 1, BUCKET_HISTORY_MAX },
-	{ OPTION_replicas, "replicas", 1, 5 },
-	{ OPTION_ttl_ns, "ttl", 0, INT64_MAX },
-	{ OPTION_max_bytes, "max_bytes", 1, INT64_MAX },
-	{ OPTION_max_value_size, "max_value_size", 1, INT32_MAX },
-	{ OPTION_description, "description", 0, 0 },
-};
-
-/* Returns false after a usage error. */
-static bool kv_setting_read(json_t *settings, const struct options *o, const struct kv_setting *row)
+/* Returns the exit code. */
+static int kv_settings_read(const struct options *o, json_t *settings)
 {
-	const struct option *d = &cli_options[row->option];
-	const void *field = (const char *)o + d->offset;
-	if (d->kind == TEXT) {
-		json_t *text = json_string(*(const char *const *)field);
-		if (!text) return cli_usage_error(o, "--%s is not UTF-8", d->name) == EXIT_DONE;
-		json_field_set(settings, row->member, text);
-		return true;
+	static const struct {
+		const char *option;
+		uint64_t least, most;
+	} bounds[] = { { "history", 1, BUCKET_HISTORY_MAX }, { "replicas", 1, 5 }, { "ttl", 0, INT64_MAX },
+		{ "max-bytes", 1, INT64_MAX }, { "max-value-size", 1, INT32_MAX } };
+	for (size_t i = 0; i < COUNT_OF(bounds); i++) {
+		const uint64_t value = option_number(o, bounds[i].option);
+		if (option_is_given(o, bounds[i].option) && (value < bounds[i].least || value > bounds[i].most))
+			return cli_usage_error(o, "--%s is %llu to %llu", bounds[i].option,
+				(unsigned long long)bounds[i].least, (unsigned long long)bounds[i].most);
 	}
-
-	const uint64_t value = *(const uint64_t *)field;
-	if (value < row->least || value > row->most)
-		return cli_usage_error(o, "--%s is %llu to %llu", d->name, (unsigned long long)row->least,
-			       (unsigned long long)row->most) == EXIT_DONE;
-	json_field_set(settings, row->member, json_integer((json_int_t)value));
-	return true;
+	return options_fill_body(o, settings);
 }
 
 static int kv_add_report(const struct kv *kv, json_t *bucket, json_t *settings)
 {
-	for (const struct kv_setting *row = kv_settings; row < kv_settings + COUNT_OF(kv_settings); row++) {
-		json_t *given = json_object_get(settings, row->member);
-		if (given && !json_equal(given, json_object_get(bucket, row->member)))
+	for (const struct option_value *v = kv->o->own; v < kv->o->own + kv->o->own_count; v++) {
+		json_t *given = json_object_get(settings, v->option->field);
+		if (given && !json_equal(given, json_object_get(bucket, v->option->field)))
 			return cli_fail(kv->o,
 				"bucket %s exists with another --%s: `thebes kv ls --json` shows its settings",
-				kv->name, cli_options[row->option].name);
+				kv->name, v->option->name);
 	}
 
 	if (kv->o->json) return output_json(bucket);
@@ -129,20 +113,13 @@ static int kv_add_report(const struct kv *kv, json_t *bucket, json_t *settings)
 int cli_kv_add(struct nats_conn *conn, const struct options *o)
 {
 	struct kv kv;
-	bool is_valid = kv_init(&kv, conn, o);
-	json_t *settings = json_object();
-	for (size_t i = 0; i < COUNT_OF(kv_settings) && is_valid; i++)
-		if (option_is_given(o, kv_settings[i].option)) is_valid = kv_setting_read(settings, o, &kv_settings[i]);
-	if (!is_valid) {
-		json_decref(settings);
-		return EXIT_USAGE;
-	}
+	json_auto_t *settings = json_object();
+	if (!kv_init(&kv, conn, o) || kv_settings_read(o, settings) != EXIT_DONE) return EXIT_USAGE;
 
 	json_t *bucket = kv_describe(&kv);
 	if (kv.failure.code == API_STREAM_NOT_FOUND || kv.failure.code == API_DENIED) bucket = kv_create(&kv, settings);
 	const int code = bucket ? kv_add_report(&kv, bucket, settings) : kv_fail(&kv);
 	json_decref(bucket);
-	json_decref(settings);
 	return code;
 }
 
@@ -151,7 +128,7 @@ int cli_kv_add(struct nats_conn *conn, const struct options *o)
 int kv_remove_bucket(struct kv *kv)
 {
 	const struct options *o = kv->o;
-	if (o->purge) return cli_usage_error(o, "--purge needs a KEY");
+	if (option_flag(o, "purge")) return cli_usage_error(o, "--purge needs a KEY");
 	if (!cli_can_confirm(o))
 		return cli_usage_error(o,
 			"to remove the bucket %s with all its keys for good, give -y: standard input is not a terminal",

@@ -122,7 +122,7 @@ static int kv_print_value(const struct kv *kv, const struct kv_entry *entry)
 	} else {
 		buf_append_slice(&out, value);
 	}
-	if (o->json || (o->is_terminal && !o->raw)) buf_append_byte(&out, '\n');
+	if (o->json || (o->is_terminal && !option_flag(o, "raw"))) buf_append_byte(&out, '\n');
 
 	stop_catch_signals();
 	const int code = output_write(o, buf_slice(&out));
@@ -202,12 +202,13 @@ static int kv_remove_key(struct kv *kv, const char *subject)
 	const bool is_read = kv_read(kv, subject, &entry);
 	buf_deinit(&entry.value);
 	if (!is_read && !kv_is_denied(kv)) return kv_fail(kv);
-	if (is_read && !entry.has_value && !(kv->o->purge && entry.revision)) return kv_fail_missing_key(kv);
+	if (is_read && !entry.has_value && !(option_flag(kv->o, "purge") && entry.revision))
+		return kv_fail_missing_key(kv);
 
 	struct buf header = { 0 };
-	bucket_removal_header(&header, kv->o->purge);
-	const int code = kv_write(
-		kv, slice_of_str(subject), buf_slice(&header), SLICE_NULL, kv->o->purge ? "purged" : "deleted");
+	bucket_removal_header(&header, option_flag(kv->o, "purge"));
+	const int code = kv_write(kv, slice_of_str(subject), buf_slice(&header), SLICE_NULL,
+		option_flag(kv->o, "purge") ? "purged" : "deleted");
 	buf_deinit(&header);
 	return code;
 }

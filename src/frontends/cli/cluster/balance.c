@@ -115,7 +115,7 @@ static int drain_end(const struct options *o, json_t *answer)
 	if (o->json) (void)output_json(answer);
 	if (!json_get_flag(answer, "drained"))
 		status = cli_fail(o, "the drain of node %s was undone", node);
-	else if (remaining && !o->no_wait)
+	else if (remaining && !option_flag(o, "no-wait"))
 		status = cli_fail(o,
 			"replicas on node %s that cannot move: %lld, among them that of %s. They move when that has "
 			"ended; `thebes cluster undrain %s` ends the drain",
@@ -143,7 +143,7 @@ int cli_cluster_drain(struct nats_conn *conn, const struct options *o)
 		bool is_blocked = remaining == json_get_number(answer, "blocked") && leaders == leaders_before;
 		blocked_polls = is_blocked ? blocked_polls + 1 : 0;
 		leaders_before = leaders;
-		if (o->no_wait || remaining == 0 || !json_get_flag(answer, "drained") ||
+		if (option_flag(o, "no-wait") || remaining == 0 || !json_get_flag(answer, "drained") ||
 			blocked_polls >= (leaders ? LEADER_POLLS_MAX : BLOCKED_POLLS_MIN))
 			return drain_end(o, answer);
 		if (!o->json && remaining != shown && polls % BALANCE_POLLS_PER_LINE == 0) {

@@ -136,7 +136,7 @@ int cli_cluster_status(struct nats_conn *conn, const struct options *o)
 	json_t *answer = api_request(conn, o, "THEBES.CLUSTER.INFO", NULL, 0, NULL);
 	if (!answer) return EXIT_FAILED;
 	json_t *cluster = json_object_get(answer, "cluster");
-	struct api_failure ignored; /* of an earlier version, or for a user without that permission */
+	struct api_failure ignored; /* of a user without that permission */
 	json_t *links = api_try(conn, o, NULL, &ignored, "THEBES.CLUSTER.LINKS");
 	if (links) {
 		(void)json_object_set(cluster, "links", json_object_get(links, "links"));

@@ -42,7 +42,7 @@ static void leaving_done(void *arg, const char *why)
 	(void)fflush(stdout);
 	if (*why)
 		l->code = cli_fail(l->o, "%s", why);
-	else if (!l->o->accept_loss)
+	else if (!option_flag(l->o, "accept-loss"))
 		l->code = cli_fail(l->o,
 			"the store is still a member. To accept this: thebes cluster leave %s --accept-loss",
 			l->o->args[0]);
@@ -82,8 +82,9 @@ static int leaving_run(const struct options *o, const char *key)
 		buf_deinit(&dir);
 		return cli_fail(o, "no event loop: %s", err_text(ERR_FILES));
 	}
-	const struct leave_options options = { buf_str(&dir), &state_lmdb, o->accept_loss, leaving_on_stream,
-		leaving_done, &l, key, o->journal_dir[0] ? o->journal_dir : NULL };
+	const struct leave_options options = { buf_str(&dir), &state_lmdb, option_flag(o, "accept-loss"),
+		leaving_on_stream, leaving_done, &l, key,
+		option_text(o, "journal-dir")[0] ? option_text(o, "journal-dir") : NULL };
 	diag_init(&diag, DIAG_ERROR, leaving_on_log_line, &l);
 	operator_leave(l.io, &diag, &options);
 	io_uv_run(l.io);
@@ -97,7 +98,7 @@ int cli_cluster_leave(struct nats_conn *conn, const struct options *o)
 {
 	struct buf key = { 0 };
 	(void)conn;
-	int code = cli_key_read(o, o->key_file, &key) ? leaving_run(o, cli_key_text(&key)) : EXIT_FAILED;
+	int code = cli_key_read(o, option_text(o, "key-file"), &key) ? leaving_run(o, cli_key_text(&key)) : EXIT_FAILED;
 	buf_deinit(&key);
 	return code;
 }
@@ -128,7 +129,8 @@ int cli_cluster_set_aside(struct nats_conn *conn, const struct options *o)
 {
 	struct buf key = { 0 };
 	(void)conn;
-	int code = cli_key_read(o, o->key_file, &key) ? set_aside_run(o, cli_key_text(&key)) : EXIT_FAILED;
+	int code =
+		cli_key_read(o, option_text(o, "key-file"), &key) ? set_aside_run(o, cli_key_text(&key)) : EXIT_FAILED;
 	buf_deinit(&key);
 	return code;
 }

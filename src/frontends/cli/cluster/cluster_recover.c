@@ -15,9 +15,7 @@ static json_t *groups_request(struct nats_conn *conn, const struct options *o, b
 	json_t *body = json_pack("{s:b}", "accept_loss", accepts_loss);
 	if (skip_count) json_field_set(body, "skip_sequences", json_integer(skip_count));
 	json_t *answer = cluster_request(conn, o, "THEBES.CLUSTER.RECOVER", body);
-	const bool is_too_old = answer && skip_count && !json_get_flag(answer, "skips");
-	if (is_too_old) (void)cli_fail(o, "the server is too old for --skip-sequences");
-	json_t *groups = is_too_old ? NULL : json_incref(json_object_get(answer, "groups"));
+	json_t *groups = json_incref(json_object_get(answer, "groups"));
 	json_decref(answer);
 	return groups;
 }
@@ -72,7 +70,9 @@ static void loss_print(const struct options *o, json_t *group)
 		(void)printf("  Messages after sequence %lld may be missing, and their sequences are %s. "
 			     "Consumers may get messages again.\n",
 			json_get_number(group, "last_seq"),
-			*o->skip_sequences && strcmp(o->skip_sequences, "0") != 0 ? "skipped" : "used again");
+			*option_text(o, "skip-sequences") && strcmp(option_text(o, "skip-sequences"), "0") != 0
+				? "skipped"
+				: "used again");
 	damage_print(group);
 	json_t *name;
 	size_t i;
@@ -136,7 +136,7 @@ static void groups_print(const struct options *o, json_t *groups, json_t *shown)
 		buf_clear(&key);
 		buf_printf(&key, "%s %s %s", json_get_text(group, "state"), json_get_text(group, "account"),
 			json_get_text(group, "stream"));
-		if ((o->accept_loss && is_passing) || json_object_get(shown, buf_str(&key))) continue;
+		if ((option_flag(o, "accept-loss") && is_passing) || json_object_get(shown, buf_str(&key))) continue;
 		(void)json_object_set_new(shown, buf_str(&key), json_true());
 		stuck_group_print(o, group);
 	}
@@ -147,11 +147,6 @@ static void groups_print(const struct options *o, json_t *groups, json_t *shown)
 /* A request starts a limited number of recoveries, so it is repeated until nothing is left that it could recover. */
 static int recover_all(struct nats_conn *conn, const struct options *o, int64_t skip_count, json_t *shown)
 {
-	if (skip_count) { /* a server that ignores the option must not begin */
-		json_t *report = groups_request(conn, o, false, skip_count);
-		if (!report) return EXIT_FAILED;
-		json_decref(report);
-	}
 	for (unsigned idle_polls = 0; idle_polls < IDLE_POLLS_MAX; cluster_pause(conn)) {
 		json_t *groups = groups_request(conn, o, true, skip_count);
 		if (!groups) return EXIT_FAILED;
@@ -199,7 +194,8 @@ int cli_cluster_recover(struct nats_conn *conn, const struct options *o)
 	int64_t skip_count;
 	if (!option_skip_count(o, &skip_count)) return EXIT_USAGE;
 	json_t *shown = json_object();
-	int code = o->accept_loss ? recover_all(conn, o, skip_count, shown) : recover_report(conn, o, shown);
+	int code = option_flag(o, "accept-loss") ? recover_all(conn, o, skip_count, shown)
+						 : recover_report(conn, o, shown);
 	json_decref(shown);
 	return code;
 }

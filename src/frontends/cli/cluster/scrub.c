@@ -49,11 +49,7 @@ static void node_print_damage(json_t *node)
 	if (json_get_number(node, "replicas_repairing"))
 		output_line("replicas that are being repaired on %s: %lld", name,
 			json_get_number(node, "replicas_repairing"));
-	bool is_unrepaired =
-		json_get_field(node, "unrepaired") /* version 0.2 has only those of its passes */
-			? json_get_number(node, "unrepaired")
-			: json_get_number(node, "last.unrepaired") || json_get_number(node, "current.unrepaired");
-	if (json_get_number(node, "replicas_unrepairable") || is_unrepaired)
+	if (json_get_number(node, "replicas_unrepairable") || json_get_number(node, "unrepaired"))
 		output_line("%s has damage that is not repaired: see `thebes doctor`", name);
 }
 

@@ -5,11 +5,11 @@
 static const char *system_absence_reason(json_t *answer, const json_t *name)
 {
 	json_t *late = json_get_field(answer, "late");
-	if (!late) return "it is down, runs an earlier version, or has not answered in time";
+	if (!late) return "it is down, or has not answered in time";
 	for (size_t i = 0; i < json_array_size(late); i++)
 		if (json_equal(json_array_get(late, i), name))
 			return "it is up, but has not answered in time. Its link may be saturated";
-	return "it is down, or runs an earlier version";
+	return "it is down";
 }
 
 void system_warn_of_missing(const struct options *o, json_t *answer)

@@ -19,20 +19,21 @@ enum field_kind { FIELD_PLAIN, FIELD_PATH, FIELD_LOGIN, FIELD_LOGIN_PATH };
 static const struct context_field {
 	const char *key;
 	unsigned option;
+	size_t offset;
 	enum field_kind kind;
 } context_fields[] = {
-	{ "url", OPTION_server, FIELD_PLAIN },
-	{ "user", OPTION_user, FIELD_LOGIN },
-	{ "password", OPTION_password, FIELD_LOGIN },
-	{ "token", OPTION_token, FIELD_LOGIN },
-	{ "token_file", OPTION_login_token_file, FIELD_LOGIN_PATH },
-	{ "creds", OPTION_creds, FIELD_LOGIN_PATH },
-	{ "nkey", OPTION_nkey, FIELD_LOGIN_PATH },
-	{ "user_jwt", OPTION_jwt, FIELD_LOGIN_PATH },
-	{ "ca", OPTION_tls_ca, FIELD_PATH },
-	{ "cert", OPTION_tls_cert, FIELD_PATH },
-	{ "key", OPTION_tls_key, FIELD_PATH },
-	{ "inbox_prefix", OPTION_inbox_prefix, FIELD_PLAIN },
+	{ "url", OPTION_server, offsetof(struct options, server), FIELD_PLAIN },
+	{ "user", OPTION_user, offsetof(struct options, user), FIELD_LOGIN },
+	{ "password", OPTION_password, offsetof(struct options, password), FIELD_LOGIN },
+	{ "token", OPTION_token, offsetof(struct options, token), FIELD_LOGIN },
+	{ "token_file", OPTION_login_token_file, offsetof(struct options, login_token_file), FIELD_LOGIN_PATH },
+	{ "creds", OPTION_creds, offsetof(struct options, creds), FIELD_LOGIN_PATH },
+	{ "nkey", OPTION_nkey, offsetof(struct options, nkey), FIELD_LOGIN_PATH },
+	{ "user_jwt", OPTION_jwt, offsetof(struct options, jwt), FIELD_LOGIN_PATH },
+	{ "ca", OPTION_tls_ca, offsetof(struct options, tls_ca), FIELD_PATH },
+	{ "cert", OPTION_tls_cert, offsetof(struct options, tls_cert), FIELD_PATH },
+	{ "key", OPTION_tls_key, offsetof(struct options, tls_key), FIELD_PATH },
+	{ "inbox_prefix", OPTION_inbox_prefix, offsetof(struct options, inbox_prefix), FIELD_PLAIN },
 };
 static const char *const context_owners[] = { "thebes", "nats" };
 
@@ -44,7 +45,7 @@ static bool field_is_path(const struct context_field *f)
 
 static const char *field_value(const struct options *o, const struct context_field *f)
 {
-	return *(const char *const *)((const char *)o + cli_options[f->option].offset);
+	return *(const char *const *)((const char *)o + f->offset);
 }
 
 /* ---- files ---- */
@@ -157,7 +158,7 @@ void context_fill_options(struct options *o)
 	const char *home = getenv("HOME");
 	bool has_login = false;
 	for (size_t i = 0; i < COUNT_OF(context_fields); i++)
-		has_login |= field_is_login(&context_fields[i]) && option_is_given(o, context_fields[i].option) &&
+		has_login |= field_is_login(&context_fields[i]) && o->given[context_fields[i].option] &&
 			     context_fields[i].option != OPTION_password;
 	if (*json_get_text(o->saved, "user_seed"))
 		json_object_set(o->saved, "nkey", json_object_get(o->saved, "user_seed"));
@@ -169,8 +170,7 @@ void context_fill_options(struct options *o)
 		text = json_get_text(o->saved, f->key);
 		bool completes_user = f->option == OPTION_password && *json_get_text(o->saved, "user");
 		bool is_taken = field_is_login(f) ? !has_login && (*text || !completes_user) : *text != '\0';
-		if (is_taken && !option_is_given(o, f->option))
-			*(const char **)((char *)o + cli_options[f->option].offset) = text;
+		if (is_taken && !o->given[f->option]) *(const char **)((char *)o + f->offset) = text;
 	}
 	o->tls_first |= json_is_true(json_object_get(o->saved, "tls_first"));
 	o->tls |= json_is_true(json_object_get(o->saved, "tls"));
@@ -223,7 +223,7 @@ json_t *context_of_options(const struct options *o)
 	json_t *context = json_pack("{s:b,s:b}", "tls", o->tls, "tls_first", o->tls_first);
 	for (size_t i = 0; i < COUNT_OF(context_fields); i++) {
 		const struct context_field *f = &context_fields[i];
-		if (!option_is_given(o, f->option) && f->option != OPTION_server) continue;
+		if (!o->given[f->option] && f->option != OPTION_server) continue;
 		char *absolute = field_is_path(f) ? field_absolute_path(o, f) : NULL;
 		json_object_set_new(context, f->key, json_string(absolute ? absolute : field_value(o, f)));
 		free(absolute);

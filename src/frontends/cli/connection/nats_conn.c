@@ -305,11 +305,11 @@ static bool nats_conn_wait_for(struct nats_conn *conn, enum wire_verb verb, uint
 /* Precedence: command line, URL, environment. */
 static void choose_credentials(struct wire_connect *c, const struct options *o, const struct target *t)
 {
-	bool by_url = *t->user && !option_is_given(o, OPTION_user) && !option_is_given(o, OPTION_token);
+	bool by_url = *t->user && !o->given[OPTION_user] && !o->given[OPTION_token];
 	const char *user = by_url ? t->user : o->user, *password = by_url ? t->password : o->password;
 	const char *token = by_url ? "" : o->token;
-	if (option_is_given(o, OPTION_password)) password = o->password;
-	if (option_is_given(o, OPTION_user)) token = option_is_given(o, OPTION_token) ? token : "";
+	if (o->given[OPTION_password]) password = o->password;
+	if (o->given[OPTION_user]) token = o->given[OPTION_token] ? token : "";
 	if (!*token && *user && !*password) token = user;
 	c->auth_token = slice_of_str(token);
 	if (*token) return;
@@ -357,7 +357,7 @@ static bool nats_conn_login(
 	c.name = SLICE("thebes");
 	c.lang = SLICE("c");
 	c.version = SLICE(THEBES_VERSION);
-	if (token.n && (!*t->user || option_is_given(o, OPTION_login_token_file)))
+	if (token.n && (!*t->user || o->given[OPTION_login_token_file]))
 		c.auth_token = token;
 	else
 		choose_credentials(&c, o, t);

@@ -67,7 +67,7 @@ static void device_set(struct device_login *d, const char *key, const char *text
 
 static bool device_choose_provider(struct device_login *d, const char *console)
 {
-	const char *wanted = d->options->provider;
+	const char *wanted = option_text(d->options, "provider");
 	json_t *state = device_get(d, console, "/api/v1/login", json_get_text(d->context, "ca"), "");
 	const json_t *providers = json_get_field(state, "providers");
 	struct buf names = { 0 };
@@ -103,15 +103,15 @@ static void device_choose_scopes(struct device_login *d, const json_t *supported
 		adds_offline |= slice_eq(json_slice(json_array_get(supported, i)), SLICE("offline_access"));
 	adds_offline = adds_offline && !strstr(scopes, "offline_access") && !json_get_field(d->oidc, "token_endpoint");
 	json_field_set(d->oidc, "scopes", json_sprintf("%s%s", scopes, adds_offline ? " offline_access" : ""));
-	device_set(d, "scopes", d->options->oauth_scope);
+	device_set(d, "scopes", option_text(d->options, "scope"));
 }
 
 static bool device_discover(struct device_login *d)
 {
 	static const char *const endpoints[] = { "device_authorization_endpoint", "token_endpoint",
 		"revocation_endpoint" };
-	device_set(d, "issuer", d->options->issuer);
-	device_set(d, "client_id", d->options->client_id);
+	device_set(d, "issuer", option_text(d->options, "issuer"));
+	device_set(d, "client_id", option_text(d->options, "client-id"));
 	const char *issuer = json_get_text(d->oidc, "issuer");
 	json_t *found = device_get(d, issuer, "/.well-known/openid-configuration", json_get_text(d->oidc, "ca"), "");
 	if (!found) return false;
@@ -243,7 +243,7 @@ static bool device_try_server(struct device_login *d)
 static void context_name_choose(const struct options *o, char name[CONTEXT_NAME_BYTES_MAX + 2])
 {
 	struct http_origin origin;
-	const char *url = o->arg_count ? o->args[0] : o->issuer, *chosen = o->context;
+	const char *url = o->arg_count ? o->args[0] : option_given_text(o, "issuer"), *chosen = o->context;
 	if (!*chosen && *url)
 		chosen = http_url_origin(slice_of(url, strcspn(url, "#")), &origin) ? origin.host : "login";
 	(void)snprintf(name, CONTEXT_NAME_BYTES_MAX + 2, "%.*s", CONTEXT_NAME_BYTES_MAX + 1, chosen);
@@ -255,11 +255,11 @@ static int device_prepare(struct device_login *d)
 {
 	const struct options *o = d->options;
 	const char *owner;
-	bool is_new = o->arg_count || *o->issuer;
+	bool is_new = o->arg_count || *option_text(o, "issuer");
 	context_name_choose(o, d->name);
 	d->context = context_load(d->name, &owner);
 	bool has_oidc = json_is_object(json_get_field(d->context, "oidc"));
-	if (is_new ? !o->arg_count && !*o->client_id : !has_oidc)
+	if (is_new ? !o->arg_count && !*option_text(o, "client-id") : !has_oidc)
 		return cli_usage_error(o, "give the URL of the console, or --issuer and --client-id");
 	if (!context_name_is_valid(d->name))
 		return cli_usage_error(
@@ -272,13 +272,13 @@ static int device_prepare(struct device_login *d)
 		d->context = context_of_options(o);
 		json_field_set(d->context, "oidc", json_object());
 	}
-	if (option_is_given(o, OPTION_server)) json_object_set_new(d->context, "url", json_string(o->server));
+	if (o->given[OPTION_server]) json_object_set_new(d->context, "url", json_string(o->server));
 	d->oidc = json_object_get(d->context, "oidc");
 	tokens_forget(d->oidc);
 	const struct {
 		json_t *to;
 		const char *path;
-	} authorities[] = { { d->context, o->tls_ca }, { d->oidc, o->provider_ca } };
+	} authorities[] = { { d->context, o->tls_ca }, { d->oidc, option_text(o, "provider-ca") } };
 	for (size_t i = 0; i < COUNT_OF(authorities); i++) {
 		char *absolute = realpath(authorities[i].path, NULL);
 		if (*authorities[i].path)
@@ -286,8 +286,8 @@ static int device_prepare(struct device_login *d)
 				authorities[i].to, "ca", json_string(absolute ? absolute : authorities[i].path));
 		free(absolute);
 	}
-	return !*o->secret_file || fields_read_file(d->oidc, "client_secret", true, o, o->secret_file) ? EXIT_DONE
-												       : EXIT_FAILED;
+	const char *path = option_text(o, "secret-file");
+	return *path ? field_read_file(o, d->oidc, "client_secret", path, true) : EXIT_DONE;
 }
 
 static int device_save(struct device_login *d)
@@ -299,7 +299,7 @@ static int device_save(struct device_login *d)
 	if (code != EXIT_DONE || (code = context_select(o, d->name)) != EXIT_DONE) return code;
 	if (!*json_get_text(d->oidc, "refresh_token"))
 		cli_warn(o, "the provider gave no refresh token, so this login ends with its first token");
-	if (o->is_server_named && !option_is_given(o, OPTION_server))
+	if (o->is_server_named && !o->given[OPTION_server])
 		cli_warn(o, "while the environment names a server, commands need --context %s", d->name);
 	json_t *result = json_pack("{s:s,s:b,s:s*}", "context", d->name, "signed_in", 1, "user", *user ? user : NULL);
 	if (o->json)

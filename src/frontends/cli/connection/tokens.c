@@ -180,7 +180,7 @@ bool token_for_connect(const struct options *o, struct buf *token, char *why)
 	static const unsigned other_logins[] = { OPTION_user, OPTION_token, OPTION_creds, OPTION_nkey, OPTION_jwt };
 	ASSERT(token->n == 0);
 	for (size_t i = 0; i < COUNT_OF(other_logins); i++)
-		if (option_is_given(o, other_logins[i]) && !option_is_given(o, OPTION_login_token_file)) return true;
+		if (o->given[other_logins[i]] && !o->given[OPTION_login_token_file]) return true;
 	if (*o->login_token_file) return token_of_file(o->login_token_file, token, why);
 	return !json_get_field(o->saved, "oidc") || token_of_context(o, json_get_text(o->saved, "name"), token, why);
 }

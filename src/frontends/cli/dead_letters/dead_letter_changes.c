@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `thebes dls resend`, `copy`, `rm` and `cancel`. With --all, resend and rm start a job on each partition, which the
+/* `thebes dlq resend`, `copy`, `rm` and `cancel`. With --all, resend and rm start a job on each partition, which the
  * server completes whether or not the command waits for it. With --where, --since or --until they go page by page. */
 #include "dead_letters/dead_letters.h"
 
@@ -17,11 +17,11 @@ enum { DLS_POLL_MS = 50, DLS_OUTAGE_S = 30 };
 static bool dls_selection_check(const struct nats_conn *conn, const struct options *o, unsigned first)
 {
 	bool has_ids = o->arg_count > first;
-	if (has_ids == o->all)
+	if (has_ids == option_flag(o, "all"))
 		return cli_usage_error(o, "give either ids, as `thebes dlq ls` shows them, or --all") == EXIT_DONE;
-	if (has_ids && (option_is_given(o, OPTION_group) || option_is_given(o, OPTION_cause)))
+	if (has_ids && (option_is_given(o, "group") || option_is_given(o, "cause")))
 		return cli_usage_error(o, "--group and --cause go with --all") == EXIT_DONE;
-	if (dls_has_search(o) && (has_ids || o->no_wait))
+	if (dls_has_search(o) && (has_ids || option_is_given(o, "no-wait")))
 		return cli_usage_error(o, "--where, --since and --until go with --all, and not with --no-wait") ==
 		       EXIT_DONE;
 	return dls_search_check(conn, o);
@@ -34,11 +34,11 @@ static json_t *dls_selection_body(const struct dls_run *t, unsigned first)
 	for (unsigned i = first; i < o->arg_count; i++)
 		if (!dls_id_check(t, o->args[i])) return NULL;
 	json_t *body = dls_body(t);
-	json_field_set(body, o->all ? "all" : "ids", o->all ? json_true() : json_array());
+	json_field_set(body, option_flag(o, "all") ? "all" : "ids", option_flag(o, "all") ? json_true() : json_array());
 	for (unsigned i = first; i < o->arg_count; i++)
 		(void)json_array_append_new(json_object_get(body, "ids"), json_string(dls_id_bare(o->args[i])));
-	if (o->to_station) json_field_set(body, "to", json_string("station"));
-	if (o->erase) json_field_set(body, "erase", json_true());
+	if (option_is_given(o, "to-station")) json_field_set(body, "to", json_string("station"));
+	if (option_is_given(o, "erase")) json_field_set(body, "erase", json_true());
 	return body;
 }
 
@@ -117,7 +117,8 @@ static int dls_jobs_run(struct dls_run *t, enum station_request request, json_t 
 	int code = dls_exit_code(t);
 	for (size_t i = 0; i < json_array_size(partitions); i++) {
 		json_t *partition = json_array_get(partitions, i), *job = json_get_field(partition, "job");
-		if (code == EXIT_DONE && !t->o->no_wait && !dls_job_wait(t, json_get_text(partition, "stream"), job))
+		if (code == EXIT_DONE && !option_flag(t->o, "no-wait") &&
+			!dls_job_wait(t, json_get_text(partition, "stream"), job))
 			code = EXIT_FAILED;
 		dls_job_report(t, partition);
 		skipped += json_get_number(job, "skipped");
@@ -125,7 +126,7 @@ static int dls_jobs_run(struct dls_run *t, enum station_request request, json_t 
 	json_decref(result);
 	if (code != EXIT_DONE || skipped == 0) return code;
 	return cli_fail(t->o, "%lld dead letters were skipped and stay: `thebes dlq resend %s%s ID` shows the reason",
-		skipped, t->o->to_station ? "--to-station " : "", t->station.word);
+		skipped, option_is_given(t->o, "to-station") ? "--to-station " : "", t->station.word);
 }
 
 /* The text leaves out a job that had ended before. */
@@ -156,8 +157,8 @@ static int dls_change(struct dls_run *t, enum station_request request, const cha
 	if (!body) return EXIT_USAGE;
 	if (request == REQUEST_DLS_DROP && station_found_is_protected(&t->station)) /* dls_remove has asked */
 		json_field_set(body, "accept_loss", json_true());
-	if (t->o->all && !dls_has_search(t->o)) return dls_jobs_run(t, request, body);
-	if (t->o->all) json_field_set(body, "keep_going", json_true());
+	if (option_flag(t->o, "all") && !dls_has_search(t->o)) return dls_jobs_run(t, request, body);
+	if (option_flag(t->o, "all")) json_field_set(body, "keep_going", json_true());
 	t->outcome = outcome;
 	if (!dls_print_all(t, request, body, "results", dls_print_change)) return dls_exit_code(t);
 	if (t->printed_count == 0 && !t->o->json) output_line("%s has no such dead letters", t->station.label);
@@ -173,8 +174,8 @@ int cli_dls_resend(struct nats_conn *conn, const struct options *o)
 	if (!dls_selection_check(conn, o, 1)) return EXIT_USAGE;
 	if (dls_open(&t, conn, o, STATION_FIND_TO_CHANGE)) {
 		flows_warn_of_resend(conn, o, &t.station);
-		code = dls_change(
-			&t, REQUEST_DLS_RESEND, o->to_station ? "is stored in the station" : "is resent to its group");
+		code = dls_change(&t, REQUEST_DLS_RESEND,
+			option_flag(o, "to-station") ? "is stored in the station" : "is resent to its group");
 	}
 	station_found_deinit(&t.station);
 	return code;
@@ -184,11 +185,11 @@ static int dls_copy(struct dls_run *t, const struct station_found *target)
 {
 	json_t *body = dls_selection_body(t, 2);
 	if (!body) return EXIT_USAGE;
-	(void)json_object_update_new(body,
-		json_pack("{s:s,s:b,s:b}", "target", t->o->args[1], "target_exact", t->o->exact, "again", t->o->again));
+	(void)json_object_update_new(body, json_pack("{s:s,s:b,s:b}", "target", t->o->args[1], "target_exact",
+						   option_flag(t->o, "exact"), "again", option_flag(t->o, "again")));
 	t->outcome = "is copied";
 	(void)dls_print_all(t, REQUEST_DLS_COPY, body, "results", dls_print_change);
-	if (t->o->again && t->duplicate_count)
+	if (option_flag(t->o, "again") && t->duplicate_count)
 		cli_warn(t->o,
 			"%llu of the dead letters were not copied again, because %s takes them for duplicates: repeat "
 			"the command after its duplicate window, which `thebes station info %s` shows",
@@ -217,7 +218,7 @@ int cli_dls_copy(struct nats_conn *conn, const struct options *o)
 static bool dls_confirm_all(struct dls_run *t)
 {
 	struct buf line = { 0 };
-	if (t->o->yes) return true;
+	if (option_flag(t->o, "yes")) return true;
 	json_t *body = dls_selection_body(t, 1);
 	(void)json_object_del(body, "known_partitions"); /* the lookup shows whether they are protected */
 	json_field_set(body, "dry_run", json_true());
@@ -233,23 +234,25 @@ static bool dls_confirm_all(struct dls_run *t)
 static int dls_remove(struct dls_run *t)
 {
 	const struct options *o = t->o;
-	const bool erases_protected = o->erase && station_found_is_protected(&t->station);
+	const bool erases_protected = option_flag(o, "erase") && station_found_is_protected(&t->station);
 	if (erases_protected && !cli_can_confirm(o))
 		return cli_usage_error(o,
 			"%s is protected. To erase its messages, give -y: standard input is not a terminal",
 			t->station.label);
 	if (erases_protected && !cli_confirm(o, "%s is protected; erase these messages for good?", t->station.label))
 		return EXIT_FAILED;
-	if (o->all && !dls_confirm_all(t)) return EXIT_FAILED;
-	return dls_change(t, REQUEST_DLS_DROP, o->erase ? "is removed, and its message is being erased" : "is removed");
+	if (option_flag(o, "all") && !dls_confirm_all(t)) return EXIT_FAILED;
+	return dls_change(t, REQUEST_DLS_DROP,
+		option_flag(o, "erase") ? "is removed, and its message is being erased" : "is removed");
 }
 
 int cli_dls_rm(struct nats_conn *conn, const struct options *o)
 {
 	struct dls_run t;
 	if (!dls_selection_check(conn, o, 1)) return EXIT_USAGE;
-	if (o->all && o->erase) return cli_usage_error(o, "--erase goes with ids, and not with --all");
-	if (o->all && !cli_can_confirm(o))
+	if (option_flag(o, "all") && option_flag(o, "erase"))
+		return cli_usage_error(o, "--erase goes with ids, and not with --all");
+	if (option_flag(o, "all") && !cli_can_confirm(o))
 		return cli_usage_error(
 			o, "to remove all dead letters for good, give -y: standard input is not a terminal");
 	int code = dls_open(&t, conn, o, STATION_FIND_TO_CHANGE) ? dls_remove(&t) : EXIT_FAILED;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `thebes dls ls`, `show` and `info`, and what the commands about dead letters share. */
+/* `thebes dlq ls`, `show` and `info`, and what the commands about dead letters share. */
 #include "dead_letters/dead_letters.h"
 
 enum { DLS_PAGE_LETTERS = 500 };
@@ -8,12 +8,12 @@ enum { DLS_PAGE_LETTERS = 500 };
 
 bool dls_has_search(const struct options *o)
 {
-	return option_is_given(o, OPTION_where) || option_is_given(o, OPTION_since) || option_is_given(o, OPTION_until);
+	return option_is_given(o, "where") || option_is_given(o, "since") || option_is_given(o, "until");
 }
 
 bool dls_has_filter(const struct options *o)
 {
-	return option_is_given(o, OPTION_group) || option_is_given(o, OPTION_cause) || dls_has_search(o);
+	return option_is_given(o, "group") || option_is_given(o, "cause") || dls_has_search(o);
 }
 
 static bool dls_time_check(const struct options *o, const char *name, const char *text)
@@ -27,17 +27,18 @@ static bool dls_time_check(const struct options *o, const char *name, const char
 
 bool dls_search_check(const struct nats_conn *conn, const struct options *o)
 {
-	if (option_is_given(o, OPTION_where) && !*o->where) return cli_usage_error(o, "--where is empty") == EXIT_DONE;
+	if (option_is_given(o, "where") && !*option_text(o, "where"))
+		return cli_usage_error(o, "--where is empty") == EXIT_DONE;
 	return where_option_check(conn, o) &&
-	       (!option_is_given(o, OPTION_since) || dls_time_check(o, "since", o->since)) &&
-	       (!option_is_given(o, OPTION_until) || dls_time_check(o, "until", o->until));
+	       (!option_is_given(o, "since") || dls_time_check(o, "since", option_text(o, "since"))) &&
+	       (!option_is_given(o, "until") || dls_time_check(o, "until", option_text(o, "until")));
 }
 
 bool dls_open(struct dls_run *t, struct nats_conn *conn, const struct options *o, enum station_find_to to)
 {
 	*t = (struct dls_run) { .conn = conn, .o = o };
 	if (!station_find(&t->station, conn, o, to)) return false;
-	station_found_describe(&t->station, o, VOICE_JOB);
+	station_found_describe(&t->station, o, FAMILY_JOB);
 	t->now_ns = reply_now_ns(infos_first_led(t->station.infos));
 	return true;
 }
@@ -81,16 +82,19 @@ json_t *dls_body(const struct dls_run *t)
 {
 	const struct station_found *f = &t->station;
 	json_t *body = json_pack("{s:s,s:b}", "station", f->name, "exact", !f->is_station);
-	bool needs_clocks = t->o->to_station && dls_has_search(t->o); /* of the partitions, which the lookup reads */
-	const bool is_partial = json_get_flag(f->lack, "partial");    /* only after a lookup to read */
+	bool needs_clocks = option_is_given(t->o, "to-station") &&
+			    dls_has_search(t->o);                  /* of the partitions, which the lookup reads */
+	const bool is_partial = json_get_flag(f->lack, "partial"); /* only after a lookup to read */
 	if (is_partial) json_field_set(body, "partial", json_true());
 	if (f->is_station && !f->missing && !needs_clocks && !is_partial)
 		json_field_set(body, "known_partitions", json_integer(f->count));
-	if (option_is_given(t->o, OPTION_cause)) json_field_set(body, "cause", dls_filter_text(t->o->cause));
-	if (option_is_given(t->o, OPTION_group)) json_field_set(body, "group", dls_filter_text(t->o->group));
-	if (option_is_given(t->o, OPTION_where)) json_field_set(body, "where", dls_filter_text(t->o->where));
-	if (option_is_given(t->o, OPTION_since)) json_field_set(body, "since", dls_filter_time(t, t->o->since));
-	if (option_is_given(t->o, OPTION_until)) json_field_set(body, "until", dls_filter_time(t, t->o->until));
+	if (option_is_given(t->o, "cause")) json_field_set(body, "cause", dls_filter_text(option_text(t->o, "cause")));
+	if (option_is_given(t->o, "group")) json_field_set(body, "group", dls_filter_text(option_text(t->o, "group")));
+	if (option_is_given(t->o, "where")) json_field_set(body, "where", dls_filter_text(option_text(t->o, "where")));
+	if (option_is_given(t->o, "since"))
+		json_field_set(body, "since", dls_filter_time(t, option_text(t->o, "since")));
+	if (option_is_given(t->o, "until"))
+		json_field_set(body, "until", dls_filter_time(t, option_text(t->o, "until")));
 	return body;
 }
 
@@ -107,7 +111,7 @@ int dls_exit_code(const struct dls_run *t)
 
 bool dls_print_all(struct dls_run *t, enum station_request request, json_t *body, const char *key, dls_print_fn *print)
 {
-	uint64_t left = t->o->count ? t->o->count : UINT64_MAX, unevaluated_count = 0;
+	uint64_t left = option_count_limit(t->o, UINT64_MAX), unevaluated_count = 0;
 	do {
 		if (request == REQUEST_DLS_LIST)
 			json_field_set(body, "limit", json_integer((json_int_t)u64_min(left, DLS_PAGE_LETTERS)));
@@ -265,7 +269,7 @@ static int dls_show(struct dls_run *t)
 		.payload = buf_slice(&payload) };
 	if (t->o->json) {
 		dls_show_json(t, row, &m);
-	} else if (t->o->raw) {
+	} else if (option_flag(t->o, "raw")) {
 		stop_catch_signals();
 		code = output_write(t->o, m.payload);
 	} else {

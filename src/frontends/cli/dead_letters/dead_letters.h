@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* dead_letters — shared by the commands `thebes dls`. Each partition numbers its own dead letters, so with several
+/* dead_letters — shared by the commands `thebes dlq`. Each partition numbers its own dead letters, so with several
  * partitions users name one as PARTITION:ID. A terminal shows that after a prefix, because it looks like a
  * job's sequence. */
 #ifndef THEBES_CLI_DEAD_LETTERS_H

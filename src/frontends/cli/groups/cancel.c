@@ -18,11 +18,11 @@ static const char *cancel_explanation(json_t *job)
 static void cancel_print(const struct options *o, const struct station_found *station, json_t *result)
 {
 	json_t *jobs = json_object_get(result, "jobs");
-	const char *word = *o->id ? o->id : o->args[1];
+	const char *word = *option_text(o, "id") ? option_text(o, "id") : o->args[1];
 	for (size_t i = 0; i < json_array_size(jobs); i++) {
 		json_t *job = json_array_get(jobs, i);
 		struct buf ref = { 0 };
-		if (o->voice == VOICE_JOB)
+		if (o->family == FAMILY_JOB)
 			buf_append_str(&ref, word);
 		else
 			job_print_sequence(&ref, job, station->count > 1);
@@ -35,12 +35,13 @@ static void cancel_print(const struct options *o, const struct station_found *st
 
 static int cancel_run(struct nats_conn *conn, const struct options *o, const struct station_found *station)
 {
+	const char *id = option_text(o, "id");
 	struct api_failure f;
-	const char *word = *o->id ? o->id : o->args[1];
+	const char *word = *id ? id : o->args[1];
 	if (!utf8_is_valid(slice_of_str(word))) return cli_usage_error(o, "the job and --id must be UTF-8");
-	const bool may_be_job_id = o->voice == VOICE_JOB && !*o->id;
+	const bool may_be_job_id = o->family == FAMILY_JOB && !*id;
 	json_t *body = station_body(o);
-	if (!may_be_job_id) json_field_set(body, *o->id ? "id" : "job", json_string(word));
+	if (!may_be_job_id) json_field_set(body, *id ? "id" : "job", json_string(word));
 	json_t *result = may_be_job_id ? job_request(conn, o, REQUEST_STATION_CANCEL, word, body, &f)
 				       : station_request(conn, o, REQUEST_STATION_CANCEL, body, &f);
 	(void)json_object_del(result, "type");
@@ -58,8 +59,8 @@ static int cancel_run(struct nats_conn *conn, const struct options *o, const str
 int cli_cancel(struct nats_conn *conn, const struct options *o)
 {
 	struct station_found f;
-	if ((*o->id != 0) == (o->arg_count > 1))
-		return cli_usage_error(o, "give either %s or --id", o->voice == VOICE_JOB ? "a job" : "a sequence");
+	if ((*option_text(o, "id") != 0) == (o->arg_count > 1))
+		return cli_usage_error(o, "give either %s or --id", o->family == FAMILY_JOB ? "a job" : "a sequence");
 	if (!conn->info.thebes.n) return cli_fail(o, "this server cannot cancel jobs: it is not Thebes");
 	const int code = station_find(&f, conn, o, STATION_FIND_TO_CHANGE) ? cancel_run(conn, o, &f) : EXIT_FAILED;
 	station_found_deinit(&f);

@@ -34,7 +34,7 @@ static void consumer_group_set_consumer(struct consumer_group *g, const char *co
 	name_replace(&g->guard, &text);
 	consumer_group_print_name(&text, slice_of_str(consumer));
 	name_replace(&g->name, &text);
-	if (g->o->voice == VOICE_STATION) buf_printf(&text, "group %s of ", g->name);
+	if (g->o->family == FAMILY_STATION) buf_printf(&text, "group %s of ", g->name);
 	buf_append_str(&text, g->station.label);
 	name_replace(&g->label, &text);
 	buf_printf(&text, "%s ", g->station.word);

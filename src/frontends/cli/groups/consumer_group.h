@@ -78,7 +78,8 @@ json_t *consumer_group_create(
 /* ---- groups.c ---- */
 
 /* Creates the groups of `station add --group` with these settings, and appends their names to the array. Returns an exit code. */
-must_check int consumer_groups_add(struct nats_conn *conn, const struct options *o, json_t *changes, json_t *names);
+must_check int consumer_groups_add(
+	struct nats_conn *conn, const struct options *o, const char *groups, json_t *changes, json_t *names);
 void consumer_group_warn_of_further(const struct consumer_group *g); /* it is new, in a queue that had a group */
 
 /* ---- group_report.c ---- */

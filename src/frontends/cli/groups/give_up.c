@@ -23,8 +23,8 @@ static int give_up_run(struct consumer_group *g)
 {
 	const struct options *o = g->o;
 	struct api_failure f;
-	json_t *members =
-		json_pack("{s:s,s:s,s:b}", "message", o->args[2], "reason", o->reason, "accept_loss", o->accept_loss);
+	json_t *members = json_pack("{s:s,s:s,s:b}", "message", o->args[2], "reason", option_text(o, "reason"),
+		"accept_loss", option_flag(o, "accept-loss"));
 	if (!members) return cli_usage_error(o, "the sequence and --reason must be UTF-8");
 	json_t *body = consumer_group_body(g, o->args[1], NULL);
 	(void)json_object_update_new(body, members);

@@ -6,27 +6,28 @@
 
 bool position_is_given(const struct options *o)
 {
-	return option_is_given(o, OPTION_from) || option_is_given(o, OPTION_since) || option_is_given(o, OPTION_start);
+	return option_is_given(o, "from") || option_is_given(o, "since") || option_is_given(o, "start");
 }
 
 static bool position_of_option(struct position *p, const struct options *o)
 {
-	if (position_parse_from(p, o->from)) return true;
-	(void)cli_usage_error(
-		o, "option --from: \"%s\" is not a sequence (from 1), first or new; --since takes a time", o->from);
+	if (position_parse_from(p, option_text(o, "from"))) return true;
+	(void)cli_usage_error(o, "option --from: \"%s\" is not a sequence (from 1), first or new; --since takes a time",
+		option_text(o, "from"));
 	return false;
 }
 
 /* Takes the values that the option has for flows. */
 static bool position_of_start(struct position *p, const struct options *o, int64_t now_ns)
 {
+	const char *start = option_text(o, "start");
 	int64_t time_ns;
-	if (option_is_given(o, OPTION_from) || option_is_given(o, OPTION_since))
+	if (option_is_given(o, "from") || option_is_given(o, "since"))
 		return cli_usage_error(o, "--start is another name of --from and --since: use one of them") ==
 		       EXIT_DONE;
-	if (position_parse_from(p, o->start)) return true;
-	if (strcmp(o->start, "0") == 0 || !value_parse_time(o->start, now_ns, &time_ns))
-		return cli_usage_error(o, "--start must be first, new, a sequence or a time, not \"%s\"", o->start) ==
+	if (position_parse_from(p, start)) return true;
+	if (strcmp(start, "0") == 0 || !value_parse_time(start, now_ns, &time_ns))
+		return cli_usage_error(o, "--start must be first, new, a sequence or a time, not \"%s\"", start) ==
 		       EXIT_DONE;
 	*p = position_at_time(time_ns);
 	return true;
@@ -35,21 +36,21 @@ static bool position_of_start(struct position *p, const struct options *o, int64
 bool position_parse(struct position *p, const struct options *o, int64_t now_ns)
 {
 	*p = (struct position) { .kind = POSITION_FIRST };
-	if (option_is_given(o, OPTION_start)) return position_of_start(p, o, now_ns);
-	if (option_is_given(o, OPTION_from) && option_is_given(o, OPTION_since)) {
+	if (option_is_given(o, "start")) return position_of_start(p, o, now_ns);
+	if (option_is_given(o, "from") && option_is_given(o, "since")) {
 		(void)cli_usage_error(o, "--from and --since both give the first message: use one of them");
 		return false;
 	}
-	if (option_is_given(o, OPTION_from)) return position_of_option(p, o);
-	if (!option_is_given(o, OPTION_since)) return true;
-	if (value_parse_time(o->since, now_ns, &p->time_ns)) {
+	if (option_is_given(o, "from")) return position_of_option(p, o);
+	if (!option_is_given(o, "since")) return true;
+	if (value_parse_time(option_text(o, "since"), now_ns, &p->time_ns)) {
 		*p = position_at_time(p->time_ns);
 		return true;
 	}
 	(void)cli_usage_error(o,
 		"option --since: \"%s\" is not a duration such as 24h or 7d, or a time such as '2026-03-01 14:30' or "
 		"2026-03-01T14:30:00Z",
-		o->since);
+		option_text(o, "since"));
 	return false;
 }
 

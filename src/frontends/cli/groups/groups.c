@@ -17,11 +17,12 @@ void consumer_group_warn_of_further(const struct consumer_group *g)
 	buf_deinit(&text);
 }
 
-int consumer_groups_add(struct nats_conn *conn, const struct options *o, json_t *changes, json_t *names)
+int consumer_groups_add(
+	struct nats_conn *conn, const struct options *o, const char *groups, json_t *changes, json_t *names)
 {
 	struct consumer_group g;
 	struct api_failure f;
-	struct slice list = slice_of_str(o->group), item;
+	struct slice list = slice_of_str(groups), item;
 	struct buf name = { 0 };
 	int code = consumer_group_init(&g, conn, o, STATION_FIND_TO_READ) ? EXIT_DONE : EXIT_FAILED;
 	const bool had_group = queue_has_group(json_array_get(g.station.infos, 0));
@@ -66,7 +67,7 @@ static bool group_confirm_change(const struct consumer_group *g, json_t *body, j
 {
 	struct api_failure f;
 	struct buf line = { 0 };
-	if (g->o->yes || !option_is_given(g->o, OPTION_where)) return true;
+	if (option_is_given(g->o, "yes") || !option_is_given(g->o, "where")) return true;
 	*unasked = loss_preview(g->conn, g->o, REQUEST_GROUP_UPDATE, body, &f);
 	if (loss_is_empty(*unasked) || !cli_may_ask(g->o)) return true;
 
@@ -97,8 +98,8 @@ static int group_configure(struct consumer_group *g, enum station_request reques
 	if (!changes) return EXIT_USAGE;
 	json_t *body = consumer_group_body(g, g->o->args[1], position);
 	json_field_set(body, "changes", changes);
-	if (g->o->yes) json_field_set(body, "accept_loss", json_true());
-	if (request == REQUEST_GROUP_UPDATE && g->o->dry_run) return group_show_dry_run(g, body);
+	if (option_is_given(g->o, "yes")) json_field_set(body, "accept_loss", json_true());
+	if (request == REQUEST_GROUP_UPDATE && option_is_given(g->o, "dry-run")) return group_show_dry_run(g, body);
 	json_t *unasked = NULL;
 	if (request == REQUEST_GROUP_UPDATE && !group_confirm_change(g, body, &unasked)) {
 		json_decref(body);
@@ -113,7 +114,7 @@ static int group_configure(struct consumer_group *g, enum station_request reques
 		code = consumer_group_fail(g, request == REQUEST_GROUP_CREATE ? "created" : "changed", result, &f);
 	else if (request == REQUEST_GROUP_CREATE)
 		code = group_print_added(g, result);
-	else if (g->o->voice == VOICE_STATION)
+	else if (g->o->family == FAMILY_STATION)
 		consumer_group_show(g, result);
 	json_decref(result);
 	return code;
@@ -173,11 +174,11 @@ static int group_pause(struct nats_conn *conn, const struct options *o, bool pau
 	if (consumer_group_init(&g, conn, o, STATION_FIND_TO_CHANGE)) {
 		json_t *body = consumer_group_body(&g, o->args[1], NULL);
 		if (pauses)
-			json_field_set(
-				body, "until", group_pause_until(reply_now_ns(g.parts[0].stream_info), o->for_ns));
+			json_field_set(body, "until",
+				group_pause_until(reply_now_ns(g.parts[0].stream_info), option_number(o, "for")));
 		json_t *result = consumer_group_request(&g, REQUEST_GROUP_PAUSE, body, &f);
 		code = f.code ? consumer_group_fail(&g, pauses ? "paused" : "resumed", result, &f) : EXIT_DONE;
-		if (code == EXIT_DONE && o->voice == VOICE_STATION)
+		if (code == EXIT_DONE && o->family == FAMILY_STATION)
 			group_print_paused(&g, consumer_group_report(result));
 		json_decref(result);
 	}
@@ -253,13 +254,13 @@ int cli_group_rm(struct nats_conn *conn, const struct options *o)
 {
 	struct consumer_group g;
 	json_t *result = NULL;
-	if (!cli_can_confirm(o) && !o->dry_run)
+	if (!cli_can_confirm(o) && !option_flag(o, "dry-run"))
 		return cli_usage_error(o,
 			"to remove group %s of %s for good, give -y: standard input is not a terminal", o->args[1],
 			o->args[0]);
 	int code = consumer_group_init(&g, conn, o, STATION_FIND_TO_CHANGE) ? group_remove(&g, true, &result)
 									    : EXIT_FAILED;
-	if (code == EXIT_DONE && o->dry_run)
+	if (code == EXIT_DONE && option_flag(o, "dry-run"))
 		code = group_preview_removal(&g);
 	else if (code == EXIT_DONE)
 		code = group_confirm_removal(&g, result) ? group_remove(&g, false, &result) : EXIT_FAILED;
@@ -283,7 +284,7 @@ static json_t *reset_request(struct reset *r, bool is_dry_run)
 {
 	const struct options *o = r->group.o;
 	json_t *body = consumer_group_body(&r->group, o->args[1], &r->position);
-	json_field_set(body, "accept_loss", json_boolean(o->accept_loss));
+	json_field_set(body, "accept_loss", json_boolean(option_flag(o, "accept-loss")));
 	json_field_set(body, "dry_run", json_boolean(is_dry_run));
 	return consumer_group_request(&r->group, REQUEST_GROUP_RESET, body, &r->failure);
 }
@@ -312,7 +313,7 @@ static int reset_prepare(struct reset *r, struct nats_conn *conn, const struct o
 	if (!consumer_group_init(g, conn, o, STATION_FIND_TO_CHANGE)) return EXIT_FAILED;
 	if (!position_parse(&r->position, o, reply_now_ns(g->parts[0].stream_info))) return EXIT_USAGE;
 	position_print(&r->options, &r->position);
-	if (o->accept_loss) buf_append_str(&r->options, " --accept-loss");
+	if (option_flag(o, "accept-loss")) buf_append_str(&r->options, " --accept-loss");
 	r->plan = reset_request(r, true);
 	if (r->failure.code) return reset_fail(r, r->plan);
 	bool is_confirmed =

@@ -229,9 +229,9 @@ void jobs_show_active(struct nats_conn *conn, const struct options *o, const cha
 
 static int jobs_list(struct nats_conn *conn, const struct options *o, const struct station_found *station)
 {
-	const char *state = option_is_given(o, OPTION_job_state) ? o->job_state : NULL;
-	const char *group = option_is_given(o, OPTION_group) ? o->group : NULL;
-	const uint64_t most = o->count ? o->count : UINT64_MAX;
+	const char *state = option_is_given(o, "state") ? option_text(o, "state") : NULL;
+	const char *group = option_is_given(o, "group") ? option_text(o, "group") : NULL;
+	const uint64_t most = option_count_limit(o, UINT64_MAX);
 	json_t *page = NULL, *lack = json_object();
 	struct api_failure f;
 	uint64_t count = 0;
@@ -267,9 +267,8 @@ static int jobs_list(struct nats_conn *conn, const struct options *o, const stru
 	return code;
 }
 
-int cli_job_ls(struct nats_conn *conn, const struct options *given)
+int cli_job_ls(struct nats_conn *conn, const struct options *o)
 {
-	const struct options spoken = options_with_voice(given, VOICE_JOB), *o = &spoken;
 	struct station_found f;
 	if (!conn->info.thebes.n) return cli_fail(o, "this server has no states of jobs: it is not Thebes");
 	int code = station_find(&f, conn, o, STATION_FIND_TO_READ_PART) ? jobs_list(conn, o, &f) : EXIT_FAILED;

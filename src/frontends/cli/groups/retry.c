@@ -29,8 +29,9 @@ static void retry_print_named(const struct station_found *station, const char *w
 static void retry_print_counts(const struct options *o, const struct station_found *station, json_t *result)
 {
 	const long long count = json_get_number(result, "retried"), skipped = json_get_number(result, "skipped");
-	if (option_is_given(o, OPTION_job_state))
-		output_line("retried %lld %s job%s of %s", count, o->job_state, count == 1 ? "" : "s", station->name);
+	if (option_is_given(o, "state"))
+		output_line("retried %lld %s job%s of %s", count, option_text(o, "state"), count == 1 ? "" : "s",
+			station->name);
 	else
 		output_line("retried %lld job%s of %s: %lld retrying, %lld dead (delayed jobs need --state delayed)",
 			count, count == 1 ? "" : "s", station->name, json_get_number(result, "retrying"),
@@ -41,10 +42,10 @@ static void retry_print_counts(const struct options *o, const struct station_fou
 static json_t *retry_body(const struct options *o)
 {
 	json_t *body = station_body(o);
-	if (*o->id) json_field_set(body, "id", json_string(o->id));
-	if (option_is_given(o, OPTION_group)) json_field_set(body, "group", json_string(o->group));
-	if (option_is_given(o, OPTION_job_state)) json_field_set(body, "state", json_string(o->job_state));
-	if (o->all) json_field_set(body, "all", json_true());
+	if (*option_text(o, "id")) json_field_set(body, "id", json_string(option_text(o, "id")));
+	if (option_is_given(o, "group")) json_field_set(body, "group", json_string(option_text(o, "group")));
+	if (option_is_given(o, "state")) json_field_set(body, "state", json_string(option_text(o, "state")));
+	if (option_flag(o, "all")) json_field_set(body, "all", json_true());
 	return body;
 }
 
@@ -53,7 +54,7 @@ static bool retry_has_succeeded(const struct options *o, json_t *result)
 	json_t *jobs = json_object_get(result, "jobs");
 	for (size_t i = 0; i < json_array_size(jobs); i++)
 		if (!json_field_is(json_array_get(jobs, i), "outcome", "retried")) return false;
-	return o->all || json_array_size(jobs) > 0;
+	return option_flag(o, "all") || json_array_size(jobs) > 0;
 }
 
 /* Returns the sum of two results, and takes both. `sum` may be NULL. */
@@ -90,7 +91,8 @@ static int retry_run(struct nats_conn *conn, const struct options *o, const stru
 		if (argument_is_repeated(o, i)) continue;
 		json_t *result = i ? job_request(conn, o, REQUEST_STATION_JOB_RETRY, o->args[i], retry_body(o), &f)
 				   : station_request(conn, o, REQUEST_STATION_JOB_RETRY, retry_body(o), &f);
-		if (!o->json && !o->all && !f.code) retry_print_named(station, i ? o->args[i] : o->id, result);
+		if (!o->json && !option_flag(o, "all") && !f.code)
+			retry_print_named(station, i ? o->args[i] : option_text(o, "id"), result);
 		has_succeeded &= retry_has_succeeded(o, result);
 		sum = retry_results_add(sum, result);
 	}
@@ -99,7 +101,7 @@ static int retry_run(struct nats_conn *conn, const struct options *o, const stru
 	(void)json_object_del(sum, "type");
 	if (has_news && o->json)
 		(void)output_json(sum);
-	else if (has_news && o->all)
+	else if (has_news && option_flag(o, "all"))
 		retry_print_counts(o, station, sum);
 	json_decref(sum);
 	return f.code ? cli_fail(o, "%s", f.text) : has_succeeded ? EXIT_DONE : EXIT_FAILED;
@@ -109,25 +111,24 @@ static bool retry_words_are_utf8(const struct options *o)
 {
 	for (unsigned i = 1; i < o->arg_count; i++)
 		if (!utf8_is_valid(slice_of_str(o->args[i]))) return false;
-	return utf8_is_valid(slice_of_str(o->id)) && utf8_is_valid(slice_of_str(o->group));
+	return utf8_is_valid(slice_of_str(option_text(o, "id"))) &&
+	       utf8_is_valid(slice_of_str(option_text(o, "group")));
 }
 
 static const char *retry_options_problem(const struct options *o)
 {
-	if ((o->arg_count > 1) + (*o->id != 0) + o->all != 1) return "give either jobs, --id or --all";
+	if ((o->arg_count > 1) + (*option_text(o, "id") != 0) + option_flag(o, "all") != 1)
+		return "give either jobs, --id or --all";
 	if (!retry_words_are_utf8(o)) return "the jobs, --id and --group must be UTF-8";
-	if (!option_is_given(o, OPTION_job_state)) return NULL;
-	if (!o->all) return "--state selects the jobs of --all";
-	if (!cli_word_is_listed("retrying|delayed|dead", slice_of_str(o->job_state)))
-		return "--state must be retrying, delayed or dead";
-	const bool is_delayed = strcmp(o->job_state, "delayed") == 0;
-	return is_delayed && option_is_given(o, OPTION_group) ? "a delayed job belongs to all groups, so omit --group"
-							      : NULL;
+	if (!option_is_given(o, "state")) return NULL;
+	if (!option_flag(o, "all")) return "--state selects the jobs of --all";
+	const bool is_delayed = strcmp(option_text(o, "state"), "delayed") == 0;
+	return is_delayed && option_is_given(o, "group") ? "a delayed job belongs to all groups, so omit --group"
+							 : NULL;
 }
 
-int cli_job_retry(struct nats_conn *conn, const struct options *given)
+int cli_job_retry(struct nats_conn *conn, const struct options *o)
 {
-	const struct options spoken = options_with_voice(given, VOICE_JOB), *o = &spoken;
 	struct station_found f;
 	const char *problem = retry_options_problem(o);
 	if (problem) return cli_usage_error(o, "%s", problem);

@@ -6,7 +6,7 @@
 
 bool where_option_check(const struct nats_conn *conn, const struct options *o)
 {
-	struct slice text = slice_of_str(o->where);
+	struct slice text = slice_of_str(option_text(o, "where"));
 	struct expr_error error;
 	struct buf message = { 0 };
 	if (text.n == 0) return true;

@@ -10,7 +10,7 @@
 
 struct publisher { /* one publishing connection */
 	struct nats_conn conn;
-	uint64_t sent, acked, errors, wanted;
+	uint64_t sent, acked, errors, wanted, window;
 	uint64_t *sent_ns; /* owned: send time of each message in the window */
 };
 
@@ -34,14 +34,17 @@ static void bench_report(
 		o->json ? "{\"bench\":\"%s\",\"msgs\":%llu,\"msgs_per_s\":%.0f,\"mb_per_s\":%.1f,\"p50_ms\":%.3f,\"p99_"
 			  "ms\":%.3f,\"p99_9_ms\":%.3f}\n"
 			: "%s: %llu messages, %.0f msgs/s, %.1f MB/s, p50 %.3f ms, p99 %.3f ms, p99.9 %.3f ms\n";
-	(void)printf(fmt, what, (unsigned long long)msgs, rate, rate * (double)o->size / 1e6, at[0], at[1], at[2]);
+	(void)printf(fmt, what, (unsigned long long)msgs, rate, rate * (double)option_number(o, "size") / 1e6, at[0],
+		at[1], at[2]);
 }
 
-static bool bench_check_options(const struct nats_conn *conn, const struct options *o)
+static bool bench_check_options(
+	const struct nats_conn *conn, const struct options *o, uint64_t publishers, uint64_t window)
 {
-	if (!input_fits(conn, o, "a message of --size", o->size)) return false;
-	if (o->msgs && o->publishers && o->publishers <= 256 && o->window && o->window <= 1000000 && o->size <= 8 * MIB)
-		return true;
+	const uint64_t size = option_number(o, "size");
+	if (!input_fits(conn, o, "a message of --size", size)) return false;
+	const bool is_load_valid = publishers && publishers <= 256 && window && window <= 1000000;
+	if (is_load_valid && option_number(o, "msgs") && size <= 8 * MIB) return true;
 	return cli_usage_error(o, "bench: --msgs and --window from 1, --publishers 1 to 256, --size up to 8MiB") == 0;
 }
 
@@ -49,13 +52,15 @@ static bool bench_check_options(const struct nats_conn *conn, const struct optio
 
 int cli_bench_core(struct nats_conn *conn, const struct options *o)
 {
-	if (!bench_check_options(conn, o)) return EXIT_USAGE;
+	const uint64_t msgs = option_number(o, "msgs");
+	const uint64_t size = option_number(o, "size");
+	if (!bench_check_options(conn, o, 1, 1)) return EXIT_USAGE;
 	struct nats_conn sub = { .channel.fd = -1 };
 	struct wire_op op;
 	char subject[64];
 	enum { STEP = 1000 };
-	uint64_t *latency = mem_alloc((o->msgs / STEP + 1) * sizeof *latency), samples = 0;
-	uint8_t *payload = mem_zalloc(o->size + 1);
+	uint64_t *latency = mem_alloc((msgs / STEP + 1) * sizeof *latency), samples = 0;
+	uint8_t *payload = mem_zalloc(size + 1);
 	(void)snprintf(subject, sizeof subject, "bench.%s", conn->id);
 	bool good = nats_conn_open(&sub, o);
 	if (!good) (void)cli_fail_conn(o, &sub);
@@ -66,11 +71,10 @@ int cli_bench_core(struct nats_conn *conn, const struct options *o)
 	}
 	bool is_ready = good;
 	uint64_t begin = clock_ns(), got = 0;
-	for (uint64_t sent = 0; good && got < o->msgs;) {
-		uint64_t step = u64_min(STEP, o->msgs - sent), at = clock_ns();
+	for (uint64_t sent = 0; good && got < msgs;) {
+		uint64_t step = u64_min(STEP, msgs - sent), at = clock_ns();
 		for (uint64_t i = 0; i < step; i++)
-			nats_conn_publish(
-				conn, slice_of_str(subject), SLICE_NULL, SLICE_NULL, slice_of(payload, o->size));
+			nats_conn_publish(conn, slice_of_str(subject), SLICE_NULL, SLICE_NULL, slice_of(payload, size));
 		sent += step;
 		good = nats_conn_write(conn);
 		while (good && got < sent) {
@@ -95,18 +99,18 @@ int cli_bench_core(struct nats_conn *conn, const struct options *o)
 
 /* ---- station: publishers with a window of unacknowledged messages ---- */
 
-static void publisher_send(struct publisher *a, const struct options *o, struct slice subject, struct slice payload)
+static void publisher_send(struct publisher *a, struct slice subject, struct slice payload)
 {
 	char reply[INBOX_SUBJECT_BYTES];
-	while (a->sent < a->wanted && a->sent - a->acked < o->window) {
+	while (a->sent < a->wanted && a->sent - a->acked < a->window) {
 		int n = snprintf(reply, sizeof reply, "%s.b.%llu", a->conn.inbox, (unsigned long long)a->sent);
-		a->sent_ns[a->sent % o->window] = clock_ns();
+		a->sent_ns[a->sent % a->window] = clock_ns();
 		nats_conn_publish(&a->conn, subject, slice_of(reply, (size_t)n), SLICE_NULL, payload);
 		a->sent++;
 	}
 }
 
-static bool publisher_read_acks(struct publisher *a, const struct options *o, uint64_t *latency, uint64_t *count)
+static bool publisher_read_acks(struct publisher *a, uint64_t *latency, uint64_t *count)
 {
 	struct wire_op op;
 	enum nats_next r;
@@ -116,7 +120,7 @@ static bool publisher_read_acks(struct publisher *a, const struct options *o, ui
 			if (op.subject.p[i] == '.') dot = (ptrdiff_t)i;
 		uint64_t number;
 		if (dot < 0 || slice_to_u64(slice_from(op.subject, (size_t)dot + 1), &number) != OK) continue;
-		latency[(*count)++] = clock_ns() - a->sent_ns[number % o->window];
+		latency[(*count)++] = clock_ns() - a->sent_ns[number % a->window];
 		a->acked++;
 		a->errors += op.payload.n > 9 && memcmp(op.payload.p, "{\"error\":", 9) == 0;
 	}
@@ -132,9 +136,9 @@ static bool publishers_run(struct publisher *publishers, unsigned n, const struc
 		bool done = true;
 		uint64_t waited_ns = UINT64_MAX;
 		for (unsigned i = 0; i < n; i++) {
-			publisher_send(&publishers[i], o, subject, payload);
+			publisher_send(&publishers[i], subject, payload);
 			if (!nats_conn_write(&publishers[i].conn) ||
-				!publisher_read_acks(&publishers[i], o, latency, count))
+				!publisher_read_acks(&publishers[i], latency, count))
 				return cli_fail_conn(o, &publishers[i].conn) == 0;
 			done = done && publishers[i].acked == publishers[i].wanted;
 			waited_ns = u64_min(waited_ns, nats_conn_waited_ns(&publishers[i].conn, idle_since));
@@ -155,12 +159,15 @@ static bool publishers_run(struct publisher *publishers, unsigned n, const struc
 
 int cli_bench_station(struct nats_conn *conn, const struct options *o)
 {
-	if (!bench_check_options(conn, o)) return EXIT_USAGE;
+	const uint64_t msgs = option_number(o, "msgs");
+	const uint64_t size = option_number(o, "size");
+	const uint64_t window = option_number(o, "window");
+	if (!bench_check_options(conn, o, option_number(o, "publishers"), window)) return EXIT_USAGE;
 	char stream[64], subject[80];
-	unsigned n = (unsigned)o->publishers;
+	unsigned n = (unsigned)option_number(o, "publishers");
 	struct publisher *publishers = mem_zalloc(n * sizeof *publishers);
-	uint64_t *latency = mem_alloc((o->msgs + 1) * sizeof *latency), count = 0, errors = 0;
-	uint8_t *payload = mem_zalloc(o->size + 1);
+	uint64_t *latency = mem_alloc((msgs + 1) * sizeof *latency), count = 0, errors = 0;
+	uint8_t *payload = mem_zalloc(size + 1);
 	(void)snprintf(stream, sizeof stream, "bench-%s", conn->id);
 	(void)snprintf(subject, sizeof subject, "STREAM.CREATE.%s", stream);
 	json_t *body = json_pack("{s:s,s:[s]}", "name", stream, "subjects", stream),
@@ -176,13 +183,13 @@ int cli_bench_station(struct nats_conn *conn, const struct options *o)
 		}
 		(void)snprintf(pattern, sizeof pattern, "%s.b.*", publishers[i].conn.inbox);
 		(void)nats_conn_subscribe(&publishers[i].conn, slice_of_str(pattern), SLICE_NULL);
-		publishers[i].wanted = o->msgs / n + (i < o->msgs % n);
-		publishers[i].sent_ns = mem_alloc(o->window * sizeof(uint64_t));
+		publishers[i].wanted = msgs / n + (i < msgs % n);
+		publishers[i].window = window;
+		publishers[i].sent_ns = mem_alloc(window * sizeof(uint64_t));
 	}
 	uint64_t begin = clock_ns();
 	if (good)
-		good = publishers_run(
-			publishers, n, o, slice_of_str(stream), slice_of(payload, o->size), latency, &count);
+		good = publishers_run(publishers, n, o, slice_of_str(stream), slice_of(payload, size), latency, &count);
 	uint64_t took = clock_ns() - begin;
 	for (unsigned i = 0; i < n; i++) {
 		errors += publishers[i].errors;

@@ -96,14 +96,15 @@ static bool config_has_keys(json_t *config)
 static void inboxes_open(struct consume_run *t)
 {
 	/* A pull by name gives up on a partition that reads past the jobs of a busy key for over a second. */
-	const bool could_end_early = !t->o->follow && config_has_keys(json_object_get(consume_first_info(t), "config"));
+	const bool could_end_early =
+		!t->own.follow && config_has_keys(json_object_get(consume_first_info(t), "config"));
 	const bool is_by_name = !could_end_early && consume_can_pull_by_name(t);
 	t->sources = is_by_name ? &t->whole : t->parts;
 	t->source_count = is_by_name ? 1 : t->count;
 	for (unsigned i = 0; i < t->count; i++) t->parts[i].full_ns = 0;
 	/* A returned message has used up a delivery, so -n must not fetch a surplus if deliveries are limited. */
-	t->is_serial = *t->o->exec || (t->o->count && t->source_count > 1 &&
-					      json_get_number(consume_first_info(t), "config.max_deliver") > 0);
+	t->is_serial = *t->own.exec || (t->own.count && t->source_count > 1 &&
+					       json_get_number(consume_first_info(t), "config.max_deliver") > 0);
 	t->is_serial |= t->command && t->source_count > 1; /* the free slots can be offered to one partition only */
 	for (unsigned i = 0; i < t->source_count; i++) {
 		struct partition *p = &t->sources[i];
@@ -166,7 +167,7 @@ static void pull_open(struct consume_run *t, unsigned index, bool waits)
 	struct buf subject = { 0 };
 	char body[96], inbox[INBOX_SUBJECT_BYTES];
 	uint64_t batch = u64_min(t->work ? work_free_slots(t) : p->batch, p->batch_max);
-	if (t->o->count) batch = u64_min(batch, t->o->count - t->taken_count); /* a surplus is returned with a NAK */
+	if (t->own.count) batch = u64_min(batch, t->own.count - t->taken_count); /* a surplus is returned with a NAK */
 	int n = waits ? snprintf(body, sizeof body, "{\"batch\":%llu,\"expires\":%llu%s}", (unsigned long long)batch,
 				(unsigned long long)EXPIRES, waits_with_probes(t) ? ",\"max_bytes\":1" : "")
 		      : snprintf(body, sizeof body, "{\"batch\":%llu,\"no_wait\":true%s}", (unsigned long long)batch,
@@ -197,7 +198,7 @@ static void pull_close(struct consume_run *t, struct partition *p)
 	if (p->awaits_rate) p->awaits_rate = p->is_dry = false;
 }
 
-static bool has_enough(const struct consume_run *t) { return t->o->count && t->taken_count >= t->o->count; }
+static bool has_enough(const struct consume_run *t) { return t->own.count && t->taken_count >= t->own.count; }
 
 /* Asks the next partition that may have a message. Returns false if all are dry. */
 static bool pull_next(struct consume_run *t)
@@ -231,7 +232,7 @@ static bool pull_all(struct consume_run *t)
 	for (unsigned i = 0; i < t->source_count; i++) {
 		struct partition *p = &t->sources[i];
 		if (p->leader != PARTITION_UP) continue;
-		const bool waits = t->o->follow || p->awaits_rate || partition_may_get_room(t, p);
+		const bool waits = t->own.follow || p->awaits_rate || partition_may_get_room(t, p);
 		bool wanted = !p->pull && (t->is_serial ? waits && p->is_dry : waits || !p->is_dry);
 		if (wanted && t->acks_sent - t->acks_confirmed < ACKS_MAX) pull_open(t, i, waits);
 		any = any || p->pull || wanted;
@@ -288,7 +289,7 @@ static bool on_status_by_name(struct consume_run *t, unsigned status, struct sli
 	if (p->is_waiting || (status != 408 && !slice_has_prefix(text, SLICE("Exceeded MaxAckPending")))) return false;
 	if (p->first_ns) return true;
 	p->is_dry = true;
-	t->avoids_name = !t->o->follow;
+	t->avoids_name = !t->own.follow;
 	if (t->avoids_name) rejoin_request(t, REJOIN_TO_CHECK, "");
 	return true;
 }
@@ -362,7 +363,7 @@ void consume_ack(struct consume_run *t, unsigned part, struct slice reply, const
 		p->resume_seq = d->seq + 1;
 		p->resume_ns = d->time_ns;
 	}
-	if ((t->o->no_ack && !t->is_temporary) || reply.n == 0) return;
+	if ((t->own.no_ack && !t->is_temporary) || reply.n == 0) return;
 	if (t->is_temporary && json_field_is(t->group.parts[part].info, "config.ack_policy", "none")) return;
 	if (p->leader != PARTITION_UP) { /* the message comes again, unless a leader is elected in time */
 		consume_reply(t, reply, "+ACK");
@@ -407,7 +408,7 @@ static bool message_take(struct consume_run *t, unsigned part, const struct wire
 {
 	if (t->command) return t->work && work_hold(t, part, op);
 	if (t->has_failed || t->is_leaving || t->is_unread || has_enough(t) || stop_signal()) return false;
-	if (*t->o->exec) {
+	if (*t->own.exec) {
 		held_set(held_new(t), t, part, op);
 		return true;
 	}
@@ -515,7 +516,7 @@ static void on_pull_late(struct consume_run *t)
 	buf_append_str(&reason, "timeout: no reply to a pull request (--timeout)");
 	if (json_get_field(infos_first_led(station->infos), "tier"))
 		buf_printf(&reason, "; its tier may not answer: see `thebes station info %s`", station->word);
-	if (t->count > 1 && !t->o->follow)
+	if (t->count > 1 && !t->own.follow)
 		rejoin_request(t, REJOIN_IF_CHANGED, buf_str(&reason)); /* the request may be lost with its leader */
 	else
 		on_connection_lost(t, buf_str(&reason));
@@ -529,8 +530,8 @@ static void on_idle(struct consume_run *t, bool waits)
 		rejoin_request(t, REJOIN_TO_CHECK, "");
 	if (consume_waits_for_commands(t))
 		supervisor_wait(t, true, CONSUME_POLL_MS);
-	else if (!*t->o->exec)
-		t->is_unread = waits && t->o->follow && output_is_unread();
+	else if (!*t->own.exec)
+		t->is_unread = waits && t->own.follow && output_is_unread();
 }
 
 /* Runs until all requested messages are finished and acknowledged, or something ends it. */
@@ -539,7 +540,7 @@ static void consume_loop(struct consume_run *t)
 	struct wire_op op;
 	for (;;) {
 		if (t->rejoin != REJOIN_NO && !consume_resume(t)) return;
-		if (*t->o->exec) exec_advance(t, !has_enough(t) && !stop_signal());
+		if (*t->own.exec) exec_advance(t, !has_enough(t) && !stop_signal());
 		if (t->work) work_advance(t, true);
 		if (t->has_failed || t->is_unread || (!t->exec.is_running && consume_is_stopped(t))) return;
 		leaders_check(t);
@@ -609,7 +610,7 @@ static int consume_report(const struct consume_run *t)
 	else
 		(void)fprintf(stderr,
 			"nothing to consume for group %s at the moment (--follow waits for new messages)\n",
-			t->o->group);
+			t->own.group);
 	return EXIT_DONE;
 }
 
@@ -626,14 +627,13 @@ static int consume_run_worker(struct consume_run *t)
 
 static int consume_run(struct consume_run *t)
 {
-	const struct options *o = t->o;
 	stop_catch_signals();
 	bool is_joined = consume_join(t);
 	if (is_joined && t->command) return consume_run_worker(t);
 	if (is_joined) {
 		inboxes_open(t);
-		if (!*o->exec || exec_open(t)) consume_loop(t);
-		if (*o->exec) exec_close(t);
+		if (!*t->own.exec || exec_open(t)) consume_loop(t);
+		if (*t->own.exec) exec_close(t);
 	}
 	bool has_failed = t->has_failed;
 	int stopped_by = t->is_unread ? SIGPIPE : stop_signal();
@@ -643,32 +643,46 @@ static int consume_run(struct consume_run *t)
 	return stopped_by ? EXIT_SIGNAL + stopped_by : consume_report(t);
 }
 
-static const char *consume_options_problem(const struct options *o)
+static const char *consume_options_problem(const struct options *o, const struct consume_options *own)
 {
-	if (option_is_given(o, OPTION_exec) && !o->exec[strspn(o->exec, " \t\n")])
+	if (option_is_given(o, "exec") && !own->exec[strspn(own->exec, " \t\n")])
 		return "--exec wants a command; an empty one would acknowledge every message";
-	if (*o->exec && o->no_ack) return "--exec acknowledges a message when its command succeeds, so omit --no-ack";
-	if (*o->exec && (o->raw || o->null))
+	if (*own->exec && own->no_ack)
+		return "--exec acknowledges a message when its command succeeds, so omit --no-ack";
+	if (*own->exec && (option_flag(o, "raw") || option_flag(o, "null")))
 		return "--exec gives each payload to the command unchanged, so omit --raw and --null";
 	return NULL;
 }
 
-int cli_consume(struct nats_conn *conn, const struct options *o) { return consume_main(conn, o, NULL); }
-
-int consume_main(struct nats_conn *conn, const struct options *o, const char *const *command)
+int cli_consume(struct nats_conn *conn, const struct options *o)
 {
-	struct consume_run t = { .conn = conn, .o = o, .command = command };
-	const char *problem = consume_options_problem(o);
+	const struct consume_options own = {
+		.group = option_text(o, "group"),
+		.exec = option_text(o, "exec"),
+		.where = option_text(o, "where"),
+		.count = option_number(o, "count"),
+		.is_group_given = option_is_given(o, "group"),
+		.follow = option_flag(o, "follow"),
+		.no_reconnect = option_flag(o, "no-reconnect"),
+		.no_ack = option_flag(o, "no-ack"),
+	};
+	const char *problem = consume_options_problem(o, &own);
 	if (problem) return cli_usage_error(o, "%s", problem);
-	if (!consumer_group_check_name(o, "--group: ", o->group)) return EXIT_USAGE;
-	if (!where_option_check(conn, o)) return EXIT_USAGE;
+	return where_option_check(conn, o) ? consume_main(conn, o, own, NULL) : EXIT_USAGE;
+}
+
+int consume_main(
+	struct nats_conn *conn, const struct options *o, struct consume_options own, const char *const *command)
+{
+	struct consume_run t = { .conn = conn, .o = o, .own = own, .command = command };
+	if (!consumer_group_check_name(o, "--group: ", own.group)) return EXIT_USAGE;
 	list_init(&t.supervisor.held);
-	t.is_temporary = (position_is_given(o) || *o->where) && !option_is_given(o, OPTION_group);
+	t.is_temporary = (position_is_given(o) || *own.where) && !own.is_group_given;
 	int code = consumer_group_init(&t.group, conn, o, STATION_FIND_TO_READ_PART) ? EXIT_DONE : EXIT_FAILED;
 	t.began_ns = reply_now_ns(infos_first_led(t.group.station.infos));
 	if (code == EXIT_DONE && !position_parse(&t.position, o, t.began_ns)) code = EXIT_USAGE;
 	if (code == EXIT_DONE) {
-		consumer_group_set_name(&t.group, o->group);
+		consumer_group_set_name(&t.group, own.group);
 		t.count = t.group.station.count;
 		t.parts = mem_zalloc(t.count * sizeof *t.parts);
 		for (unsigned i = 0; i < t.count; i++)

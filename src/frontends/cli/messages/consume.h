@@ -53,9 +53,17 @@ struct exec_state {
 	bool is_running, is_stop_announced;
 };
 
+/* The options of `thebes consume`, or what `thebes work` takes in their place. The texts are borrowed. */
+struct consume_options {
+	const char *group, *exec, *where;
+	uint64_t count;
+	bool is_group_given, follow, no_reconnect, no_ack;
+};
+
 struct consume_run {
 	struct nats_conn *conn;  /* borrowed */
 	const struct options *o; /* borrowed */
+	struct consume_options own;
 	struct consumer_group group;
 	struct position position;
 	int64_t began_ns;        /* by the clock of a leader */
@@ -87,7 +95,8 @@ struct consume_run {
 /* ---- consume.c ---- */
 
 /* Runs `consume`, or with a `command` (until NULL) `work`. Returns an exit code. */
-must_check int consume_main(struct nats_conn *conn, const struct options *o, const char *const *command);
+must_check int consume_main(
+	struct nats_conn *conn, const struct options *o, struct consume_options own, const char *const *command);
 /* Returns true once the run must not wait for the server any more. A worker still does while it drains. */
 bool consume_is_stopped(const struct consume_run *t);
 /* Sends an answer to a delivery. The server's confirmation reaches work_on_reply with `number`. */

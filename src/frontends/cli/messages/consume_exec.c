@@ -51,7 +51,8 @@ static void exec_on_exit(struct consume_run *t, struct held_message *m, enum com
 		if (!m->is_stale) consume_ack(t, m->part, buf_slice(&m->reply), &m->delivery);
 	} else {
 		/* Without --follow, retries alone must not keep the run alive. */
-		if (!t->o->follow && m->delivery.pending == 0 && json_object_get(t->exec.failed, key)) p->is_dry = true;
+		if (!t->own.follow && m->delivery.pending == 0 && json_object_get(t->exec.failed, key))
+			p->is_dry = true;
 		if (t->exec.failed) json_field_set(t->exec.failed, key, json_true());
 		p->has_gap = true;
 		exec_failed(t, m, outcome == COMMAND_UNUSABLE);
@@ -63,7 +64,7 @@ bool exec_open(struct consume_run *t)
 {
 	static const struct supervisor_policy policy = { .on_exit = exec_on_exit };
 	supervisor_open(t, &policy);
-	if (!t->o->follow || t->o->count) t->exec.failed = json_object();
+	if (!t->own.follow || t->own.count) t->exec.failed = json_object();
 	return consume_check_explicit_acks(t, "--exec");
 }
 
@@ -92,7 +93,7 @@ void exec_forget(struct consume_run *t, unsigned part)
 
 static void exec_start(struct consume_run *t, struct held_message *m)
 {
-	const char *const argv[] = { "/bin/sh", "-c", t->o->exec, "sh", NULL };
+	const char *const argv[] = { "/bin/sh", "-c", t->own.exec, "sh", NULL };
 	const int error = supervisor_start(t, m, argv);
 	if (error) consume_fail(t, "the command of --exec cannot be started with /bin/sh (%s)", strerror(error));
 	t->exec.is_running = !error;

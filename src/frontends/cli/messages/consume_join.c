@@ -24,7 +24,7 @@ struct join {
 	bool has_created, is_replaced, has_left_out; /* any partition */
 };
 
-bool consume_may_reconnect(const struct consume_run *t) { return t->o->follow && !t->o->no_reconnect; }
+bool consume_may_reconnect(const struct consume_run *t) { return t->own.follow && !t->own.no_reconnect; }
 
 json_t *consume_first_info(const struct consume_run *t)
 {
@@ -58,7 +58,7 @@ static bool join_pause(struct consume_run *t, uint64_t ms)
 	}
 	while (!consume_is_stopped(t) && !t->is_unread && clock_ns() < until) {
 		(void)poll(NULL, 0, (int)u64_min(ms, CONSUME_POLL_MS));
-		t->is_unread = !*t->o->exec && !t->command && output_is_unread();
+		t->is_unread = !*t->own.exec && !t->command && output_is_unread();
 	}
 	return !consume_is_stopped(t) && !t->is_unread;
 }
@@ -87,12 +87,13 @@ static json_t *temporary_request(struct join *j, unsigned part, const struct pos
 	json_t *config = consumer_group_defaults();
 	position_apply(start, config);
 	json_field_set(config, "name", json_string(name));
-	if (*t->o->where) config_set_metadata(config, GROUP_WHERE_KEY, t->o->where);
+	if (*t->own.where) config_set_metadata(config, GROUP_WHERE_KEY, t->own.where);
 	if (!json_get_number(p->stream_info, "config.consumer_limits.inactive_threshold"))
 		json_field_set(config, "inactive_threshold", json_integer((json_int_t)SECONDS(TEMPORARY_IDLE_S)));
 	json_t *body = json_pack("{s:s,s:o}", "stream_name", p->stream, "config", config);
 	json_t *info = api_try(t->conn, t->o, json_incref(body), &j->failure, "CONSUMER.CREATE.%s.%s", p->stream, name);
-	if (!info && j->failure.code == API_REGION_READ_ONLY && !*t->o->exec) { /* a copy serves readers without acks */
+	if (!info && j->failure.code == API_REGION_READ_ONLY &&
+		!*t->own.exec) { /* a copy serves readers without acks */
 		json_field_set(config, "ack_policy", json_string("none"));
 		(void)json_object_del(config, "max_ack_pending");
 		info = api_try(t->conn, t->o, json_incref(body), &j->failure, "CONSUMER.CREATE.%s.%s", p->stream, name);
@@ -162,7 +163,7 @@ static void consume_warn_of_unevaluated(const struct consume_run *t)
 void consume_leave(struct consume_run *t)
 {
 	struct api_failure f;
-	if (t->is_temporary && *t->o->where && t->rejoin != REJOIN_CONNECT && !t->has_failed)
+	if (t->is_temporary && *t->own.where && t->rejoin != REJOIN_CONNECT && !t->has_failed)
 		consume_warn_of_unevaluated(t);
 	for (unsigned i = 0; i < t->count && t->is_temporary && t->rejoin != REJOIN_CONNECT; i++) {
 		json_t *info = t->parts[i].leader == PARTITION_UP ? t->group.parts[i].info : NULL;
@@ -188,7 +189,7 @@ static json_t *join_await(struct join *j, unsigned part)
 		if (!guard && !is_denied && j->failure.code != API_CONSUMER_NOT_FOUND) return NULL;
 		/* A user who may not see the guard waits in case there is one. */
 		bool is_in_time = clock_ns() < until, is_running = json_is_true(json_object_get(guard, "push_bound"));
-		bool waits = is_running ? t->o->follow || is_in_time : is_denied && g->parts[part].info && is_in_time;
+		bool waits = is_running ? t->own.follow || is_in_time : is_denied && g->parts[part].info && is_in_time;
 		if (!waits) {
 			info = consumer_group_get(
 				g, part, g->consumer, &j->failure); /* a reset may have ended meanwhile */
@@ -213,9 +214,9 @@ static json_t *join_create(struct join *j, unsigned part)
 	}
 	json_t *config = model ? json_deep_copy(model) : consumer_group_defaults();
 	if (is_new) (void)json_object_del(config, "filter_subject"); /* it names another partition */
-	if (!model && *t->o->where) config_set_metadata(config, GROUP_WHERE_KEY, t->o->where);
+	if (!model && *t->own.where) config_set_metadata(config, GROUP_WHERE_KEY, t->own.where);
 	/* The server's limit ends a run whose messages would otherwise come again and again. */
-	if (t->o->no_ack && !model) (void)json_object_del(config, "max_ack_pending");
+	if (t->own.no_ack && !model) (void)json_object_del(config, "max_ack_pending");
 	const struct position first =
 		join_position(j, j->is_first && j->is_founding ? 0 : json_get_time_ns(known, "created"));
 	position_apply(is_new ? &first : &(struct position) { .kind = POSITION_FIRST }, config);
@@ -273,7 +274,7 @@ static void join_warn(const struct consume_run *t, unsigned part, const char *wh
 
 static void join_warn_of_lack(const struct consume_run *t, unsigned part)
 {
-	if (t->o->follow) join_warn(t, part, "has no leader; reading the other partitions until it is back");
+	if (t->own.follow) join_warn(t, part, "has no leader; reading the other partitions until it is back");
 }
 
 /* Returns false unless the partition has failed for lack of a leader, and another one may have one. */
@@ -332,7 +333,7 @@ static enum join_result join_partitions(struct join *j)
  * messages remain. */
 static void consume_warn_of_default_group(const struct consume_run *t)
 {
-	if (t->is_temporary || option_is_given(t->o, OPTION_group)) return;
+	if (t->is_temporary || t->own.is_group_given) return;
 
 	const struct consumer_group *g = &t->group;
 	struct buf effect = { 0 };
@@ -346,7 +347,7 @@ static void consume_warn_of_default_group(const struct consume_run *t)
 
 	cli_warn(t->o,
 		"without --group, this %s as the group %s%s; `thebes tail %s` shows messages and changes nothing",
-		t->o->no_ack ? "receives messages" : "acknowledges messages", t->o->group, buf_str(&effect),
+		t->own.no_ack ? "receives messages" : "acknowledges messages", t->own.group, buf_str(&effect),
 		g->station.word);
 	buf_deinit(&effect);
 }
@@ -355,8 +356,7 @@ static void consume_warn_of_default_group(const struct consume_run *t)
 static bool consume_check_default_group(struct consume_run *t)
 {
 	const struct station_found *s = &t->group.station;
-	if (t->is_temporary || option_is_given(t->o, OPTION_group) || !stream_is_queue(infos_first_led(s->infos)))
-		return true;
+	if (t->is_temporary || t->own.is_group_given || !stream_is_queue(infos_first_led(s->infos))) return true;
 	consume_fail(t,
 		"%s is a queue, so name the group whose jobs to take, such as --group " QUEUE_GROUP
 		"; `thebes tail %s` shows jobs and changes nothing",
@@ -376,7 +376,7 @@ bool consume_join(struct consume_run *t)
 	if (j.is_founding && j.has_created && queue_has_group(infos_first_led(g->station.infos)))
 		consumer_group_warn_of_further(g);
 	const char *where = config_metadata(json_object_get(consume_first_info(t), "config"), GROUP_WHERE_KEY);
-	if (*t->o->where && !slice_eq_str(slice_of_str(where), t->o->where)) {
+	if (*t->own.where && !slice_eq_str(slice_of_str(where), t->own.where)) {
 		consume_fail(t, "%s has %s filter; `thebes group set %s %s` changes it for all members", g->label,
 			where ? "another" : "no", WORDS_AND(g->words, "--where CONDITION"));
 		return false;
@@ -489,7 +489,7 @@ static bool join_tolerates_refusal(struct consume_run *t)
 {
 	bool is_repeated = t->refusal_noticed_ns && clock_ns() - t->refusal_noticed_ns < SECONDS(REFUSAL_REPEAT_S);
 	t->refusal_noticed_ns = clock_ns();
-	if (!t->work || !is_repeated) return t->o->follow && !is_repeated;
+	if (!t->work || !is_repeated) return t->own.follow && !is_repeated;
 	cli_warn(t->o, "%s: %s; trying again", t->group.label, t->rejoin_reason);
 	(void)join_pause(t, PAUSE_MS_MAX);
 	return true;

@@ -29,7 +29,8 @@ static bool add_header(const struct options *o, struct buf *to, const char *text
 static bool add_id(const struct options *o, struct buf *to, struct slice id)
 {
 	if (!to->n) header_start(to, 0, NULL);
-	const bool is_message_id = !o->has_job_ids || *o->id_prefix; /* a prefix lets a second run skip stored ones */
+	const bool is_message_id =
+		!o->has_job_ids || *option_text(o, "id-prefix"); /* a prefix lets a second run skip stored ones */
 	if ((!is_message_id || header_append(to, SLICE("Nats-Msg-Id"), id)) &&
 		(!o->has_job_ids || header_append(to, SLICE(JOB_ID_HEADER), id)))
 		return true;
@@ -39,9 +40,9 @@ static bool add_id(const struct options *o, struct buf *to, struct slice id)
 
 static bool add_key(const struct options *o, struct buf *to)
 {
+	const struct slice key = slice_of_str(option_text(o, "key"));
 	if (!to->n) header_start(to, 0, NULL);
-	if (message_key_is_valid(slice_of_str(o->key)) && header_append(to, SLICE(KEY_HEADER), slice_of_str(o->key)))
-		return true;
+	if (message_key_is_valid(key) && header_append(to, SLICE(KEY_HEADER), key)) return true;
 	(void)cli_usage_error(o, "--key must not be empty, contain line breaks, or begin or end with a blank");
 	return false;
 }
@@ -67,15 +68,18 @@ static void add_cause(struct buf *to)
 bool input_header(const struct options *o, struct buf *to, uint64_t id_number)
 {
 	buf_clear(to);
-	for (unsigned i = 0; i < o->headers.count; i++)
-		if (!add_header(o, to, o->headers.at[i])) return false;
+	const struct texts *headers = option_list(o, "header");
+	for (unsigned i = 0; i < headers->count; i++)
+		if (!add_header(o, to, headers->at[i])) return false;
 	add_cause(to);
-	if (option_is_given(o, OPTION_key) && !add_key(o, to)) return false;
+	if (option_is_given(o, "key") && !add_key(o, to)) return false;
 	if (!schedule_header_add(o, to)) return false;
-	if (*o->id && !add_id(o, to, slice_of_str(o->id))) return false;
-	if (!*o->id_prefix || id_number == 0) return true;
+
+	const char *given_id = option_given_text(o, "id"), *prefix = option_given_text(o, "id-prefix");
+	if (*given_id && !add_id(o, to, slice_of_str(given_id))) return false;
+	if (!*prefix || id_number == 0) return true;
 	struct buf id = { 0 };
-	buf_printf(&id, "%s-%llu", o->id_prefix, (unsigned long long)id_number);
+	buf_printf(&id, "%s-%llu", prefix, (unsigned long long)id_number);
 	bool good = add_id(o, to, buf_slice(&id));
 	buf_deinit(&id);
 	return good;
@@ -106,9 +110,10 @@ static bool read_whole(const struct nats_conn *conn, const struct options *o, in
 
 static int input_read_file(const struct nats_conn *conn, const struct options *o, struct buf *to)
 {
-	int fd = open(o->file, O_RDONLY | O_CLOEXEC);
-	if (fd < 0) return cli_fail(o, "can not open %s (%s)", o->file, strerror(errno));
-	bool good = read_whole(conn, o, fd, o->file, to);
+	const char *path = option_text(o, "file");
+	int fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (fd < 0) return cli_fail(o, "can not open %s (%s)", path, strerror(errno));
+	bool good = read_whole(conn, o, fd, path, to);
 	(void)close(fd);
 	return good ? EXIT_DONE : EXIT_FAILED;
 }
@@ -121,9 +126,9 @@ int input_whole(const struct nats_conn *conn, const struct options *o, bool stan
 int input_whole_of(
 	const struct nats_conn *conn, const struct options *o, const char *text, bool standard_input, struct buf *to)
 {
-	bool has_file = *o->file != '\0', has_text = text != NULL;
+	bool has_file = *option_text(o, "file") != '\0', has_text = text != NULL;
 	if (has_text && has_file) return cli_usage_error(o, "TEXT and --file both give a message: use one of them");
-	if (has_file && strcmp(o->file, "-") != 0) return input_read_file(conn, o, to);
+	if (has_file && strcmp(option_text(o, "file"), "-") != 0) return input_read_file(conn, o, to);
 	if (has_text) buf_append_str(to, text);
 	if (has_text) return input_fits(conn, o, "TEXT", to->n) ? EXIT_DONE : EXIT_FAILED;
 	if (!has_file && !standard_input) return EXIT_DONE;

@@ -31,9 +31,12 @@ struct sent_msg {
 
 enum source { FROM_MEMORY, FROM_LINES };
 struct producer {
-	struct nats_conn *conn;  /* borrowed */
-	const struct options *o; /* borrowed */
-	struct buf *subjects;    /* owned, one per partition */
+	struct nats_conn *conn;           /* borrowed */
+	const struct options *o;          /* borrowed */
+	const char *id, *id_prefix, *key; /* borrowed; these and `count` are the options */
+	uint64_t count;
+	bool awaits_job;      /* --wait */
+	struct buf *subjects; /* owned, one per partition */
 	unsigned subject_count;
 	bool dedups_content; /* the station has --dedup-content */
 	enum source source;
@@ -95,8 +98,7 @@ static bool stream_can_delay(const struct producer *p, json_t *info)
 	if (leader_knows_delays(p, info)) return true;
 	(void)cli_fail(p->o,
 		"nothing was stored: the server of %s does not know delayed messages, and would deliver them at once: "
-		"it "
-		"must be Thebes 0.2 or later, after `thebes cluster finish-upgrade`",
+		"only Thebes has them",
 		p->o->args[0]);
 	return false;
 }
@@ -112,7 +114,7 @@ static bool producer_has_delay(const struct producer *p)
 /* A station with limits removes a job whether or not a worker has done it. */
 static bool station_keeps_jobs(const struct options *o, const struct station_found *f)
 {
-	if (o->voice == VOICE_STATION || !json_field_is(json_array_get(f->infos, 0), "config.retention", "limits"))
+	if (o->family == FAMILY_STATION || !json_field_is(json_array_get(f->infos, 0), "config.retention", "limits"))
 		return true;
 	(void)cli_fail(o,
 		"nothing was stored: %s is not a queue, and could drop a job that no worker has done. `thebes produce "
@@ -124,8 +126,7 @@ static bool station_keeps_jobs(const struct options *o, const struct station_fou
 /* A plain stream would store the id like any header. */
 static bool station_takes_job_ids(const struct producer *p, const struct station_found *f)
 {
-	if (!p->o->has_job_ids || !(*p->o->id || *p->o->id_prefix) || (f->is_station && p->conn->info.thebes.n))
-		return true;
+	if (!p->o->has_job_ids || !(*p->id || *p->id_prefix) || (f->is_station && p->conn->info.thebes.n)) return true;
 	(void)cli_fail(p->o,
 		"nothing was stored: only a queue of Thebes has job ids. `thebes produce %s --id` sets a "
 		"message id",
@@ -151,7 +152,7 @@ static bool find_subjects(struct producer *p)
 		p->dedups_content = config_metadata(json_object_get(info, "config"), "thebes.dedup_content") != NULL;
 		good = data_subject(p->o, f.streams[i], info, &p->subjects[i]) &&
 		       (!producer_has_delay(p) || stream_can_delay(p, info));
-		if (good && p->o->atomic && !json_get_flag(info, "config.allow_atomic")) {
+		if (good && option_flag(p->o, "atomic") && !json_get_flag(info, "config.allow_atomic")) {
 			good = false;
 			(void)cli_fail(p->o,
 				"nothing was stored: %s does not accept atomic batches: run `thebes %s set %s %s` "
@@ -181,32 +182,33 @@ static const char one_id[] =
 
 static const char *one_id_problem(const struct options *o)
 {
-	return option_is_given(o, OPTION_wait_ns) ? "--wait is for one job, but there are several" : one_id;
+	return option_is_given(o, "wait") ? "--wait is for one job, but there are several" : one_id;
 }
 
 static int choose_source(struct producer *p)
 {
 	const struct options *o = p->o;
-	if (*o->id && *o->id_prefix)
+	const bool has_file = *option_text(o, "file"), is_raw = option_flag(o, "raw"), is_null = option_flag(o, "null");
+	if (*p->id && *p->id_prefix)
 		return cli_usage_error(o, "--id and --id-prefix both set the message id: use one of them");
-	if (o->window == 0 || o->window > WINDOW_MAX) return cli_usage_error(o, "--window must be 1 to %d", WINDOW_MAX);
-	if (o->raw && (*o->file || o->arg_count > 1))
+	if (p->window == 0 || p->window > WINDOW_MAX) return cli_usage_error(o, "--window must be 1 to %d", WINDOW_MAX);
+	if (is_raw && (has_file || o->arg_count > 1))
 		return cli_usage_error(
 			o, "--raw reads one message from standard input, so no other message can be given");
-	if (o->null && (o->raw || *o->file || o->arg_count > 1))
+	if (is_null && (is_raw || has_file || o->arg_count > 1))
 		return cli_usage_error(
 			o, "--null reads many messages from standard input, so no other message can be given");
-	if (o->arg_count == 1 && !*o->file && !o->raw) {
+	if (o->arg_count == 1 && !has_file && !is_raw) {
 		p->source = FROM_LINES;
 		p->lines = (struct lines) { .fd = STDIN_FILENO,
-			.end = o->null ? '\0' : '\n',
-			.cleans = !o->null && !o->verbatim,
+			.end = is_null ? '\0' : '\n',
+			.cleans = !is_null && !option_flag(o, "verbatim"),
 			.bytes_max = p->conn->info.max_payload > 0 ? (size_t)p->conn->info.max_payload : SIZE_MAX };
 		if (isatty(STDIN_FILENO)) (void)fputs("one message per line; end with Ctrl-D\n", stderr);
 		return EXIT_DONE;
 	}
-	if (*o->id && o->count > 1) return cli_usage_error(o, "%s", one_id);
-	return input_whole(p->conn, o, o->raw, &p->whole);
+	if (*p->id && p->count > 1) return cli_usage_error(o, "%s", one_id);
+	return input_whole(p->conn, o, is_raw, &p->whole);
 }
 
 /* ---- sending ---- */
@@ -217,7 +219,7 @@ static const struct buf *choose_subject(const struct producer *p, struct slice p
 	struct partition_msg m = partition_msg_of(buf_slice(&p->header), payload);
 	if (!m.key.n && p->header.n) m.key = header_get_in_any_case(buf_slice(&p->header), SLICE(KEY_HEADER));
 	if (!m.job_id.n && p->header.n) m.job_id = header_get_in_any_case(buf_slice(&p->header), SLICE(JOB_ID_HEADER));
-	if (*p->o->key) m.key = slice_of_str(p->o->key);
+	if (*p->key) m.key = slice_of_str(p->key);
 	return &p->subjects[partition_choose(
 		(struct partition_choice) { p->subject_count, p->dedups_content }, m, turn)];
 }
@@ -228,7 +230,7 @@ static void send_one(struct producer *p, struct slice payload)
 	uint64_t number = ++p->sent;
 	struct sent_msg *f = &p->ring[number % p->window];
 	int n = snprintf(reply, sizeof reply, "%s.%llu", p->inbox, (unsigned long long)number);
-	bool is_good = !*p->o->id_prefix || input_header(p->o, &p->header, number);
+	bool is_good = !*p->id_prefix || input_header(p->o, &p->header, number);
 	ASSERT(is_good); /* it was valid for number 1 */
 	const struct buf *subject = choose_subject(p, payload, number - 1);
 	*f = (struct sent_msg) { .state = SENT, .bytes = payload.n };
@@ -244,10 +246,10 @@ static bool window_has_space(const struct producer *p)
 /* Returns the next message in *payload. LINE_LATER: no input at the moment. */
 static enum line_next next_message(struct producer *p, struct slice *payload)
 {
-	if (p->o->count && p->sent == p->o->count) return LINE_OVER;
+	if (p->count && p->sent == p->count) return LINE_OVER;
 	if (p->source == FROM_LINES) return lines_next(&p->lines, payload);
 	*payload = buf_slice(&p->whole);
-	return p->sent == 0 || p->sent < p->o->count ? LINE_IS : LINE_OVER;
+	return p->sent == 0 || p->sent < p->count ? LINE_IS : LINE_OVER;
 }
 
 /* With --id, the first line waits for the end of the input: a second line is an error. */
@@ -256,7 +258,7 @@ static enum line_next next_only_message(struct producer *p, struct slice *payloa
 	struct slice line, second;
 	struct lines look = p->lines;
 	enum line_next r = lines_next(&look, &line);
-	if (r != LINE_IS || p->o->count == 1) return next_message(p, payload);
+	if (r != LINE_IS || p->count == 1) return next_message(p, payload);
 	r = lines_next(&look, &second);
 	if (r == LINE_OVER) return next_message(p, payload);
 	if (r == LINE_LATER) return r;
@@ -269,7 +271,7 @@ static enum line_next next_only_message(struct producer *p, struct slice *payloa
 static void send_some(struct producer *p)
 {
 	struct slice payload;
-	bool alone = p->source == FROM_LINES && *p->o->id;
+	bool alone = p->source == FROM_LINES && *p->id;
 	p->is_idle = false;
 	while (!p->is_drained && !p->is_idle && window_has_space(p)) {
 		enum line_next r = alone && p->sent == 0 ? next_only_message(p, &payload) : next_message(p, &payload);
@@ -338,7 +340,7 @@ static void on_answer(struct producer *p, uint64_t number, const struct wire_op 
 		f->state = STORED;
 		p->known += json_is_true(json_object_get(ack, "duplicate"));
 		p->seq_last = (uint64_t)json_integer_value(seq);
-		if (option_is_given(p->o, OPTION_wait_ns))
+		if (p->awaits_job)
 			p->awaited_ack = json_incref(ack);
 		else if (p->o->json)
 			f->ack = json_incref(ack);
@@ -451,7 +453,7 @@ static void print_summary(const struct producer *p)
 		(void)printf(", %llu already stored (same id%s)", (unsigned long long)p->known,
 			p->dedups_content ? " or payload" : "");
 	if (p->stored) (void)printf(", last sequence %llu", (unsigned long long)p->seq_last);
-	if (p->stored && (p->o->delay_ns || *p->o->at)) (void)printf(", delayed");
+	if (p->stored && (option_number(p->o, "delay") || *option_text(p->o, "at"))) (void)printf(", delayed");
 	(void)putchar('\n');
 }
 
@@ -503,7 +505,7 @@ static int produce_loop(struct producer *p)
 			return report_partial(p, p->denied_count ? p->denial : NO_ACK_IN_TIME);
 		if (is_sending && window_has_space(p) && !p->is_idle) continue;
 		if (!wait_for_something(p, is_sending && p->is_idle)) return report_partial(p, p->conn->why);
-		if (!stopped_by && !option_is_given(p->o, OPTION_wait_ns)) stopped_by = stop_signal();
+		if (!stopped_by && !p->awaits_job) stopped_by = stop_signal();
 	}
 }
 
@@ -520,7 +522,7 @@ static int atomic_read_input(struct producer *p, struct buf *all)
 			return cli_fail(p->o,
 				"nothing was stored: line %llu is too large, not UTF-8, or cannot be read",
 				(unsigned long long)p->sent + 1);
-		if (++p->sent > 1 && *p->o->id) return cli_usage_error(p->o, "%s", one_id);
+		if (++p->sent > 1 && *p->id) return cli_usage_error(p->o, "%s", one_id);
 		if (p->sent > ATOMIC_MSGS_MAX || all->n + payload.n > ATOMIC_BYTES_MAX)
 			return cli_fail(p->o, "nothing was stored: the input is too large for one atomic batch");
 		buf_append_le32(all, (uint32_t)payload.n);
@@ -599,7 +601,16 @@ static int produce_atomic(struct producer *p)
 
 int cli_produce(struct nats_conn *conn, const struct options *o)
 {
-	struct producer p = { .conn = conn, .o = o, .window = o->window };
+	struct producer p = {
+		.conn = conn,
+		.o = o,
+		.id = option_text(o, "id"),
+		.id_prefix = option_text(o, "id-prefix"),
+		.key = option_text(o, "key"),
+		.count = option_number(o, "count"),
+		.awaits_job = option_is_given(o, "wait"),
+		.window = option_number(o, "window"),
+	};
 	int code = choose_source(&p);
 	if (code == EXIT_DONE && !input_header(o, &p.header, 1)) code = EXIT_USAGE;
 	if (code == EXIT_DONE) {
@@ -610,8 +621,8 @@ int cli_produce(struct nats_conn *conn, const struct options *o)
 		(void)snprintf(pattern, sizeof pattern, "%s.*", p.inbox);
 		(void)nats_conn_subscribe(conn, slice_of_str(pattern), SLICE_NULL);
 		if (find_subjects(&p)) {
-			if (!o->atomic && !option_is_given(o, OPTION_wait_ns)) stop_catch_signals();
-			code = o->atomic ? produce_atomic(&p) : produce_loop(&p);
+			if (!option_flag(o, "atomic") && !p.awaits_job) stop_catch_signals();
+			code = option_flag(o, "atomic") ? produce_atomic(&p) : produce_loop(&p);
 		}
 	}
 	for (unsigned i = 0; i < p.subject_count; i++) buf_deinit(&p.subjects[i]);

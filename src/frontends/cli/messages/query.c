@@ -10,49 +10,18 @@
 #define PROGRESS_INTERVAL_NS MILLIS(250)
 enum { COLUMN_WIDTH_MAX = 60, OUTPUT_BYTES = 64 * 1024 }; /* a wider cell is whole, and shifts the rest of its line */
 
-/* ---- the request. The query checks the texts, also for UTF-8 ---- */
-
-static void query_request_add_list(json_t *request, const char *key, const struct texts *texts)
-{
-	json_t *list = json_array();
-	for (unsigned i = 0; i < texts->count; i++)
-		(void)json_array_append_new(list, json_string_nocheck(texts->at[i]));
-	json_field_set(request, key, list);
-}
-
-static bool query_request_add_time(json_t *request, const struct options *o, const char *key, const char *text)
-{
-	int64_t time_ns;
-	if (!*text) return true;
-	if (!value_parse_time(text, reply_now_ns(NULL), &time_ns)) {
-		(void)cli_usage_error(
-			o, "--%s takes a time such as 24h, '2026-03-01 14:30' or 2026-03-01T14:30:00Z", key);
-		return false;
-	}
-	json_field_set(request, key, json_time_new(time_ns));
-	return true;
-}
+/* ---- the request ---- */
 
 /* Returns NULL after an error message. */
 static json_t *query_request_new(const struct options *o)
 {
-	const char *const texts[][2] = { { "where", o->where }, { "having", o->having }, { "window", o->window_span },
-		{ "every", o->every }, { "time_zone", o->time_zone }, { "time", o->event_time } };
 	json_t *from = json_array();
-	json_t *request = json_pack("{s:o,s:b,s:I,s:I}", "from", from, "exact", o->exact, "limit",
-		(json_int_t)u64_min(o->count, INT64_MAX), "max_messages",
-		(json_int_t)u64_min(o->max_messages, INT64_MAX));
+	json_t *request = json_pack("{s:o,s:b,s:I}", "from", from, "exact", option_flag(o, "exact"), "max_messages",
+		(json_int_t)u64_min(option_number(o, "max-messages"), INT64_MAX));
 	for (unsigned i = 0; i < o->arg_count; i++)
 		for (struct slice list = slice_of_str(o->args[i]), item; value_next_item(&list, &item);)
 			(void)json_array_append_new(from, json_stringn_nocheck((const char *)item.p, item.n));
-	for (size_t i = 0; i < COUNT_OF(texts); i++)
-		json_field_set(request, texts[i][0], json_string_nocheck(texts[i][1]));
-	query_request_add_list(request, "select", &o->selects);
-	query_request_add_list(request, "group_by", &o->group_by);
-	query_request_add_list(request, "order_by", &o->order_by);
-	if (query_request_add_time(request, o, "since", o->since) &&
-		query_request_add_time(request, o, "until", o->until))
-		return request;
+	if (options_fill_body(o, request) == EXIT_DONE) return request;
 	json_decref(request);
 	return NULL;
 }
@@ -206,9 +175,9 @@ static void sheet_add_encoding_mark(struct query_sheet *s, const struct query *q
 static int query_print(const struct query *q, const struct options *o)
 {
 	size_t count = query_progress(q).row_count;
-	struct query_sheet s = {
-		.columns = query_columns(q), .is_csv = o->csv || o->spreadsheet, .is_for_spreadsheet = o->spreadsheet
-	};
+	struct query_sheet s = { .columns = query_columns(q),
+		.is_csv = option_flag(o, "csv") || option_flag(o, "spreadsheet"),
+		.is_for_spreadsheet = option_flag(o, "spreadsheet") };
 	int status = EXIT_DONE;
 	s.widths = mem_zalloc(json_array_size(s.columns) * sizeof *s.widths);
 	for (size_t i = 0; i < count && !o->json && !s.is_csv; i++, buf_clear(&s.out))
@@ -252,8 +221,8 @@ static bool query_has_replaced_bytes(const struct query *q)
 
 int cli_query(struct nats_conn *conn, const struct options *o)
 {
-	if (o->csv && o->json) return cli_usage_error(o, "give either --csv or --json");
-	if (o->spreadsheet && o->json) return cli_usage_error(o, "give either --spreadsheet or --json");
+	if (option_flag(o, "csv") && o->json) return cli_usage_error(o, "give either --csv or --json");
+	if (option_flag(o, "spreadsheet") && o->json) return cli_usage_error(o, "give either --spreadsheet or --json");
 	json_t *request = query_request_new(o);
 	if (!request) return EXIT_USAGE;
 	struct query *q = query_new(request, QUERY_CLI_MEMORY_BYTES, hash_bytes(conn->id, sizeof conn->id, 0));

@@ -63,8 +63,8 @@ static int republish_run(struct nats_conn *conn, const struct options *o, const 
 	if (!answer) return cli_fail(o, "%s", failure.text);
 
 	struct republication r = { 0 };
-	const char *problem = republication_prepare(
-		&r, json_object_get(info, "config"), json_object_get(answer, "message"), slice_of_str(o->id));
+	const char *problem = republication_prepare(&r, json_object_get(info, "config"),
+		json_object_get(answer, "message"), slice_of_str(option_text(o, "id")));
 	const int code = problem ? cli_fail(o, "nothing was stored: %s %s", f->label, problem)
 				 : republish_send(conn, o, f, stream, &r);
 	republication_deinit(&r);

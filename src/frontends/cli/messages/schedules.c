@@ -13,7 +13,7 @@ enum { PAGE_ENTRIES = 500 };
 
 bool schedule_header_add(const struct options *o, struct buf *to)
 {
-	bool has_delay = option_is_given(o, OPTION_delay_ns), has_time = option_is_given(o, OPTION_at);
+	bool has_delay = option_is_given(o, "delay"), has_time = option_is_given(o, "at");
 	struct buf value = { 0 };
 	uint64_t duration_ns;
 	int64_t at_ns = 0;
@@ -21,15 +21,15 @@ bool schedule_header_add(const struct options *o, struct buf *to)
 		(void)cli_usage_error(o, "--delay and --at both set the time of delivery: use one of them");
 		return false;
 	}
-	if (has_time &&
-		(value_parse_duration(slice_of_str(o->at), &duration_ns) || !value_parse_time(o->at, 0, &at_ns))) {
+	if (has_time && (value_parse_duration(slice_of_str(option_text(o, "at")), &duration_ns) ||
+				!value_parse_time(option_text(o, "at"), 0, &at_ns))) {
 		(void)cli_usage_error(o, "--at needs a time: '2030-03-01 14:30' in local time, or RFC 3339");
 		return false;
 	}
-	if (option_is_given(o, OPTION_priority))
-		(void)header_append(to, SLICE(PRIORITY_HEADER), slice_of_str(o->priority));
+	if (option_is_given(o, "priority"))
+		(void)header_append(to, SLICE(PRIORITY_HEADER), slice_of_str(option_text(o, "priority")));
 	if (has_time) time_print(&value, at_ns);
-	if (has_delay) duration_print(&value, (int64_t)o->delay_ns);
+	if (has_delay) duration_print(&value, (int64_t)option_number(o, "delay"));
 	if (value.n)
 		(void)header_append(to, has_time ? SLICE(DELIVER_AT_HEADER) : SLICE(DELAY_HEADER), buf_slice(&value));
 	buf_deinit(&value);
@@ -38,7 +38,7 @@ bool schedule_header_add(const struct options *o, struct buf *to)
 
 bool priority_check_station(const struct options *o, const struct station_found *f)
 {
-	if (!option_is_given(o, OPTION_priority) ||
+	if (!option_is_given(o, "priority") ||
 		config_has_priorities(json_object_get(json_array_get(f->infos, 0), "config")))
 		return true;
 	(void)cli_fail(o, "nothing was stored: %s has no priorities: run `thebes %s set %s %s` first", f->label,
@@ -65,7 +65,7 @@ static void schedule_id_print(struct buf *to, const struct schedule_run *t, stru
 
 static int schedules_of_partition(struct schedule_run *t, unsigned part, bool is_recurring, schedule_each_fn *each)
 {
-	uint64_t most = t->o->count ? t->o->count : UINT64_MAX;
+	uint64_t most = option_count_limit(t->o, UINT64_MAX);
 	int code = EXIT_DONE;
 	for (long long from = 1; from && t->count < most && code == EXIT_DONE;) {
 		struct api_failure f;
@@ -79,10 +79,7 @@ static int schedules_of_partition(struct schedule_run *t, unsigned part, bool is
 			if (json_field_is(entry, "kind", "recurring") != is_recurring) continue;
 			code = each(t, (struct station_ref) { part, (uint64_t)json_get_number(entry, "seq") }, entry);
 		}
-		/* An earlier version lists the others instead. */
-		const bool is_other_kind =
-			is_recurring && !json_field_is(json_array_get(entries, 0), "kind", "recurring");
-		from = is_other_kind ? 0 : json_get_number(page, "next");
+		from = json_get_number(page, "next");
 		json_decref(page);
 	}
 	return code;
@@ -108,9 +105,10 @@ static void schedule_print_json(const struct schedule_run *t, struct station_ref
 /* Returns NULL after a usage error. */
 static json_t *schedule_headers_new(const struct options *o)
 {
+	const struct texts *given = option_list(o, "header");
 	json_t *headers = json_object();
-	for (unsigned i = 0; i < o->headers.count; i++) {
-		const char *text = o->headers.at[i], *colon = strchr(text, ':');
+	for (unsigned i = 0; i < given->count; i++) {
+		const char *text = given->at[i], *colon = strchr(text, ':');
 		json_t *value = colon ? json_string(colon + 1 + strspn(colon + 1, " \t")) : NULL;
 		const size_t key_n = colon ? (size_t)(colon - text) : 0;
 		json_t *earlier = json_object_getn(headers, text, key_n);
@@ -122,7 +120,8 @@ static json_t *schedule_headers_new(const struct options *o)
 		json_decref(headers);
 		return NULL;
 	}
-	if (option_is_given(o, OPTION_priority)) json_field_set(headers, PRIORITY_HEADER, json_string(o->priority));
+	if (option_is_given(o, "priority"))
+		json_field_set(headers, PRIORITY_HEADER, json_string(option_text(o, "priority")));
 	return headers;
 }
 
@@ -131,14 +130,15 @@ static int schedule_definition_read(struct nats_conn *conn, const struct options
 {
 	struct buf payload = { 0 };
 	struct js_error e;
-	if (!*o->cron) return cli_usage_error(o, "give the times with --cron, such as --cron '30 8 * * mon-fri'");
+	if (!*option_text(o, "cron"))
+		return cli_usage_error(o, "give the times with --cron, such as --cron '30 8 * * mon-fri'");
 	json_t *headers = schedule_headers_new(o);
 	if (!headers) return EXIT_USAGE;
-	json_t *given = json_pack("{s:o,s:s,s:s,s:s,s:s}", "headers", headers, "name", o->args[1], "cron", o->cron,
-		"time_zone", o->time_zone, "key", o->key);
+	json_t *given = json_pack("{s:o,s:s,s:s,s:s,s:s}", "headers", headers, "name", o->args[1], "cron",
+		option_text(o, "cron"), "time_zone", option_text(o, "time-zone"), "key", option_text(o, "key"));
 	if (!given) return cli_usage_error(o, "the name, --cron, --time-zone and --key must be UTF-8 text");
 	const char *text = o->arg_count > 2 ? o->args[2] : NULL;
-	int code = text || *o->file ? input_whole_of(conn, o, text, false, &payload) : EXIT_DONE;
+	int code = text || *option_text(o, "file") ? input_whole_of(conn, o, text, false, &payload) : EXIT_DONE;
 	recurring_payload_set(given, buf_slice(&payload));
 	*out = code == EXIT_DONE ? recurring_definition_new(given, &e) : NULL;
 	if (code == EXIT_DONE && !*out) code = cli_usage_error(o, "%s", e.text);
@@ -154,7 +154,7 @@ static int schedule_set(const struct schedule_run *t, json_t *definition)
 	json_t *reply =
 		api_try(t->conn, t->o, json_incref(definition), &f, "THEBES.SCHEDULE.SET.%s", t->station.streams[0]);
 	if (!reply && f.code == js_error_code(JS_BAD_REQUEST))
-		return cli_fail(t->o, "the server has no recurring jobs: they need a later version of Thebes");
+		return cli_fail(t->o, "the server has no recurring jobs: only Thebes has them");
 	if (!reply) return cli_fail(t->o, "%s", f.text);
 	(void)json_object_del(reply, "type");
 	json_field_set(reply, "station", json_string(t->station.name));
@@ -238,11 +238,11 @@ static int schedule_cancel(struct schedule_run *t, struct station_ref id, json_t
 	json_t *confirmed = json_copy(body); /* by naming it, or by schedules_confirm_all */
 	json_field_set(confirmed, JS_ACCEPT_LOSS, json_true());
 	json_t *reply = api_try(t->conn, t->o, confirmed, &f, "THEBES.SCHEDULE.CANCEL.%s", t->station.streams[id.part]);
-	bool is_done = reply || (t->o->all && f.code == js_error_code(JS_SCHEDULE_NOT_FOUND));
+	bool is_done = reply || (option_flag(t->o, "all") && f.code == js_error_code(JS_SCHEDULE_NOT_FOUND));
 	schedule_id_print(&name, t, id, entry);
 	int code = is_done ? EXIT_DONE : cli_fail(t->o, "%s is not cancelled: %s", buf_str(&name), f.text);
 	t->count += reply != NULL;
-	if (reply && t->o->all && json_get_field(body, "name"))
+	if (reply && option_flag(t->o, "all") && json_get_field(body, "name"))
 		cli_warn(t->o, "--all has also removed the recurring job %s", buf_str(&name));
 	if (reply && t->o->json) schedule_print_json(t, id, body);
 	buf_deinit(&name);
@@ -294,13 +294,14 @@ static int schedules_confirm_all(const struct options *o, const struct station_f
 
 int cli_schedule_rm(struct nats_conn *conn, const struct options *o)
 {
+	const bool is_all = option_flag(o, "all");
 	struct schedule_run t = { .conn = conn, .o = o };
 	int code = EXIT_FAILED;
-	if (o->all == (o->arg_count > 1)) return cli_usage_error(o, "give either ids or --all");
+	if (is_all == (o->arg_count > 1)) return cli_usage_error(o, "give either ids or --all");
 	if (station_find(&t.station, conn, o, STATION_FIND_TO_CHANGE))
-		code = o->all ? schedules_confirm_all(o, &t.station) : EXIT_DONE;
+		code = is_all ? schedules_confirm_all(o, &t.station) : EXIT_DONE;
 	if (code == EXIT_DONE) {
-		code = o->all ? schedules_each(&t, schedule_cancel) : schedules_cancel_named(&t);
+		code = is_all ? schedules_each(&t, schedule_cancel) : schedules_cancel_named(&t);
 		if (!o->json && (code == EXIT_DONE || t.count))
 			output_line("%llu cancelled", (unsigned long long)t.count);
 	}

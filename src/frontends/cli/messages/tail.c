@@ -45,7 +45,7 @@ struct tail_partition {
 
 static uint64_t tail_count_of(const struct options *o)
 {
-	return option_is_given(o, OPTION_count) ? o->count : TAIL_COUNT_DEFAULT;
+	return option_is_given(o, "count") ? option_number(o, "count") : TAIL_COUNT_DEFAULT;
 }
 
 struct tail {
@@ -176,7 +176,7 @@ static void tail_on_outage(struct tail *t, struct tail_partition *part, const st
 {
 	const struct options *o = t->o;
 	const bool is_connected = f->code != API_NO_REPLY || nats_conn_flush(t->conn);
-	if (!is_connected && o->follow && !o->no_reconnect) {
+	if (!is_connected && option_flag(o, "follow") && !option_flag(o, "no-reconnect")) {
 		tail_reconnect(t, f->text);
 		return;
 	}
@@ -185,12 +185,13 @@ static void tail_on_outage(struct tail *t, struct tail_partition *part, const st
 	if (is_new) part->failed_ns = sent_ns;
 	const bool is_overdue = t->phase != TAIL_FOLLOW && clock_ns() - part->failed_ns >= o->timeout_ns;
 	if (is_connected && is_overdue && !tail_may_have_leader(t, part) && tail_leave_out(t, part)) return;
-	if (!is_connected || (!o->follow && is_overdue)) {
+	if (!is_connected || (!option_flag(o, "follow") && is_overdue)) {
 		t->code = cli_fail(o, "%s: %s", t->station.label, f->text);
 		return;
 	}
 
-	if (is_new && o->follow) cli_warn(o, "stream %s: %s; retrying until Ctrl-C", part->stream, f->text);
+	if (is_new && option_flag(o, "follow"))
+		cli_warn(o, "stream %s: %s; retrying until Ctrl-C", part->stream, f->text);
 	if (t->phase == TAIL_FOLLOW)
 		part->retry_ns = clock_ns() + MILLIS(TAIL_RETRY_MS); /* the other partitions continue */
 	else
@@ -206,7 +207,7 @@ static void tail_on_failure(struct tail *t, struct tail_partition *part, const s
 		t->code = cli_fail(t->o, "%s was removed (`thebes station ls` lists the others)", s->label);
 	else if (api_failure_is_lack_of_scans(f))
 		t->code = cli_fail(t->o,
-			"the server of %s is no Thebes, or an older one, and cannot serve tail: use `thebes consume "
+			"the server of %s is not Thebes, and cannot serve tail: use `thebes consume "
 			"--since 1h %s`",
 			s->label, s->word);
 	else
@@ -259,7 +260,8 @@ static void tail_on_answer(struct tail *t, struct partition_scan *p, json_t *ans
 	struct tail_partition *part = &t->partitions[p->index];
 	const uint64_t start = json_get_count(answer, "start");
 	const bool continues = t->phase != TAIL_COLLECT && !part->seeks_by_time;
-	if (part->failed_ns && t->o->follow && t->count > 1) cli_warn(t->o, "stream %s answers again", part->stream);
+	if (part->failed_ns && option_flag(t->o, "follow") && t->count > 1)
+		cli_warn(t->o, "stream %s answers again", part->stream);
 	part->failed_ns = 0;
 	part->scan_number = ++t->scan_count;
 	part->seeks_by_time = false;
@@ -456,7 +458,7 @@ static void tail_run(struct tail *t)
 	tail_print_available(t, UINT64_MAX);
 	tail_print_held(t);
 	const int code = t->code == EXIT_DONE ? cli_warn_partial(o, s->lack) : EXIT_DONE;
-	if (o->follow) {
+	if (option_flag(o, "follow")) {
 		tail_turn_forward(t, TAIL_FOLLOW);
 		tail_follow(t);
 	}

@@ -170,13 +170,14 @@ static int trace_run(struct nats_conn *conn, const struct options *o, const stru
 	buf_printf(&subject, "THEBES.TRACE.JOURNEY.%s", stream);
 	conn->is_patient = true; /* the server limits the time of each of its calls */
 	json_t *reply = api_exchange(conn, o,
-		json_pack("{s:I,s:I}", "seq", (json_int_t)seq, "search", (json_int_t)u64_min(o->search, INT64_MAX)),
+		json_pack("{s:I,s:I}", "seq", (json_int_t)seq, "search",
+			(json_int_t)u64_min(option_number(o, "search"), INT64_MAX)),
 		&failure, buf_str(&subject));
 	json_t *messages = json_object_get(reply, "messages");
 	int code = EXIT_DONE;
 	if (reply) api_failure_of(&failure, json_object_get(reply, "error"));
 	if (reply && !json_field_is(reply, "type", "io.nats.jetstream.api.v1.trace_journey_response"))
-		code = cli_fail(o, "this server cannot trace messages: it needs a later version of Thebes");
+		code = cli_fail(o, "this server cannot trace messages: only Thebes can");
 	else if (reply_is_error(reply, JS_NO_MESSAGE))
 		code = cli_fail(o, "%s has not had a message %s yet", f->label, o->args[1]);
 	else if (failure.code)

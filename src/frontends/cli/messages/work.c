@@ -53,7 +53,7 @@ static void work_begin_drain(struct consume_run *t)
 {
 	if (t->work->drain_since_ns) return;
 	t->work->drain_since_ns = clock_ns();
-	t->work->drain_until_ns = time_after(t->o->drain_ns);
+	t->work->drain_until_ns = time_after(option_number(t->o, "drain"));
 }
 
 /* ---- answers ---- */
@@ -133,7 +133,7 @@ static void job_on_exit(struct consume_run *t, struct held_message *j, enum comm
 		job_answer(t, j, ACK_RETURN);
 	} else if (outcome == COMMAND_SNOOZED) {
 		buf_append_str(&j->answer, ACK_RETURN " ");
-		duration_print(&j->answer, (int64_t)u64_min(t->o->snooze_ns, INT64_MAX));
+		duration_print(&j->answer, (int64_t)u64_min(option_number(t->o, "snooze"), INT64_MAX));
 		job_answer(t, j, "");
 	} else if (outcome == COMMAND_UNUSABLE) {
 		job_reject_command(t, j, "exit code 126 or 127: a program is missing or not executable");
@@ -221,7 +221,7 @@ static void work_on_stop_signal(struct consume_run *t)
 	struct buf span = { 0 };
 	const uint64_t count = held_count(t, HELD_RUNNING, HELD_RUNNING);
 	work_begin_drain(t);
-	value_print_duration(&span, t->o->drain_ns);
+	value_print_duration(&span, option_number(t->o, "drain"));
 	if (count)
 		cli_warn(t->o, "waiting up to %s for %llu running job%s; another signal stops the commands at once",
 			buf_str(&span), (unsigned long long)count, count == 1 ? "" : "s");
@@ -273,10 +273,11 @@ bool work_has_ended(const struct consume_run *t)
 
 uint64_t work_free_slots(const struct consume_run *t)
 {
+	const uint64_t slots = option_number(t->o, "concurrency");
 	const struct worker_state *w = t->work;
 	if (w->drain_since_ns || clock_ns() < w->paused_until_ns) return 0;
 	if (held_count(t, HELD_ANSWERING, HELD_ANSWERING) >= UNCONFIRMED_MAX) return 0;
-	return t->o->concurrency - u64_min(t->o->concurrency, held_count(t, HELD_WAITING, HELD_STOPPING));
+	return slots - u64_min(slots, held_count(t, HELD_WAITING, HELD_STOPPING));
 }
 
 /* Returns the job if it is running here or has succeeded, although the server delivers it again after an outage. */
@@ -376,7 +377,8 @@ void work_advance(struct consume_run *t, bool is_online)
 	LIST_EACH_SAFE (node, &t->supervisor.held) {
 		struct held_message *j = held_of(node);
 		if (j->phase == HELD_WAITING && (w->drain_since_ns || j->is_stale)) job_answer(t, j, ACK_RETURN);
-		if (j->phase == HELD_WAITING && is_online && busy_count < t->o->concurrency && job_check_lease(j)) {
+		if (j->phase == HELD_WAITING && is_online && busy_count < option_number(t->o, "concurrency") &&
+			job_check_lease(j)) {
 			job_start(t, j);
 			busy_count += j->phase == HELD_RUNNING;
 		}
@@ -413,9 +415,9 @@ static bool program_exists(const char *name)
 int cli_work(struct nats_conn *conn, const struct options *given)
 {
 	const char *program = given->args[1];
-	if (given->concurrency == 0 || given->concurrency > COMMANDS_MAX)
+	if (option_number(given, "concurrency") == 0 || option_number(given, "concurrency") > COMMANDS_MAX)
 		return cli_usage_error(given, "--concurrency must be from 1 to %d", COMMANDS_MAX);
-	if (given->snooze_ns == 0) return cli_usage_error(given, "--snooze must be more than 0s");
+	if (option_number(given, "snooze") == 0) return cli_usage_error(given, "--snooze must be more than 0s");
 	if (!conn->info.thebes.n) return cli_fail(given, "this server is not Thebes: use `thebes consume --exec`");
 	if (!program_exists(program))
 		return cli_fail(given, "\"%s\" is not found, or not executable%s", program,
@@ -426,12 +428,15 @@ int cli_work(struct nats_conn *conn, const struct options *given)
 	const char **command = mem_zalloc(o.arg_count * sizeof *command);
 	memcpy(command, o.args + 1, (o.arg_count - 1) * sizeof *command);
 	o.arg_count = 1;
-	o.follow = true;
-	o.voice = VOICE_JOB;
-	if (!option_is_given(&o, OPTION_group)) o.group = QUEUE_GROUP;
-	o.given[OPTION_group] = true;
 
-	const int code = consume_main(conn, &o, command);
+	const struct consume_options own = {
+		.group = option_is_given(&o, "group") ? option_text(&o, "group") : QUEUE_GROUP,
+		.exec = "",
+		.where = "",
+		.is_group_given = true,
+		.follow = true,
+	};
+	const int code = consume_main(conn, &o, own, command);
 	mem_free(command);
 	return code;
 }

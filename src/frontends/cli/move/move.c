@@ -35,8 +35,9 @@ static bool move_load(struct move *m)
 	m->config = saved ? json_loads(saved, 0, NULL) : json_deep_copy(json_get_field(m->old, "config"));
 	if (!json_is_object(m->config)) return move_fail(m, "its metadata " SAVED_KEY " is no configuration");
 	(void)json_object_del(m->config, "placement"); /* it names the old servers */
-	if (option_is_given(m->o, OPTION_replicas))
-		json_field_set(m->config, "num_replicas", json_integer((json_int_t)u64_min(m->o->replicas, INT32_MAX)));
+	if (option_is_given(m->o, "replicas"))
+		json_field_set(m->config, "num_replicas",
+			json_integer((json_int_t)u64_min(option_number(m->o, "replicas"), INT32_MAX)));
 	bool is_copy = saved &&
 		       json_get_number(m->here, "state.last_seq") >= json_get_number(m->old, "state.first_seq") - 1 &&
 		       (json_get_number(m->here, "state.last_seq") || !json_get_number(m->old, "state.last_seq"));
@@ -68,7 +69,7 @@ static bool move_add_mirror(struct move *m)
 	config_remove(config, of_final_stream, COUNT_OF(of_final_stream));
 	if (move_retains(m, "interest")) json_field_set(config, "retention", json_string("limits"));
 	json_field_set(config, "mirror", json_pack("{s:s,s:{s:s}}", "name", m->name, "external", "api", m->old_api));
-	config_set_metadata(config, MOVING_KEY, m->o->origin_domain);
+	config_set_metadata(config, MOVING_KEY, option_text(m->o, "origin-domain"));
 	return move_succeeded(move_request(m, MOVE_API_HERE, config, 0, "STREAM.CREATE.%s", m->name));
 }
 
@@ -273,10 +274,11 @@ static bool stream_move(const struct move *all, json_t *waiting, const char *key
 
 static int streams_move(struct nats_conn *conn, const struct options *o, bool (*step)(struct move *m))
 {
-	if (!o->origin_domain || !*o->origin_domain || strpbrk(o->origin_domain, " .*>\t\r\n"))
+	const char *domain = option_text(o, "origin-domain");
+	if (!*domain || strpbrk(domain, " .*>\t\r\n"))
 		return cli_usage_error(o, "--origin-domain must name the JetStream domain of the old servers");
 	struct buf api = { 0 };
-	buf_printf(&api, "$JS.%s.API", o->origin_domain);
+	buf_printf(&api, "$JS.%s.API", domain);
 	struct move all = { .conn = conn, .o = o, .old_api = buf_str(&api) };
 	json_t *waiting = json_object();
 	bool good = streams_find(&all, waiting);

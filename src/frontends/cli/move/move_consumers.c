@@ -76,8 +76,7 @@ static long long consumer_floor(const struct move *m, json_t *info)
 /* Every message that is left in a work queue is still needed. */
 static bool consumer_copy(struct move *m, json_t *info, const char *name)
 {
-	if (option_is_given(m->o, OPTION_replicas))
-		(void)json_object_del(json_get_field(info, "config"), "num_replicas");
+	if (option_is_given(m->o, "replicas")) (void)json_object_del(json_get_field(info, "config"), "num_replicas");
 	json_t *body = json_pack("{s:s,s:O}", "stream_name", m->name, "config", json_get_field(info, "config"));
 	if (!move_succeeded(move_request(m, MOVE_API_HERE, body, 0, "CONSUMER.CREATE.%s.%s", m->name, name)))
 		return false;

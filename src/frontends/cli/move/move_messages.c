@@ -25,7 +25,7 @@ static bool message_get(struct move *m, const char *api, uint64_t seq, bool is_e
 
 /* ---- catching up ---- */
 
-/* A server of an earlier version lacks the member up_to_date. */
+/* nats-server lacks the member up_to_date. */
 static bool mirror_is_idle(json_t *info)
 {
 	long long active = json_get_number(info, "mirror.active");

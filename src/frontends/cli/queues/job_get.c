@@ -93,7 +93,7 @@ static int lookup_exit_code(const struct options *o, json_t *result)
 	json_t *job = json_array_get(json_object_get(result, "jobs"), 0);
 	if (json_field_is(result, "outcome", "unavailable")) return EXIT_PARTIAL;
 	if (!job) return EXIT_FAILED;
-	if (!option_is_given(o, OPTION_wait_ns) || json_field_is(job, "state", "completed")) return EXIT_DONE;
+	if (!option_is_given(o, "wait") || json_field_is(job, "state", "completed")) return EXIT_DONE;
 	return job_row_has_ended(job) ? EXIT_JOB_FAILED : EXIT_JOB_UNFINISHED;
 }
 
@@ -109,7 +109,7 @@ static json_t *wait_body_new(const struct options *o, const char *job_id, const 
 /* `wait_body` is taken; NULL: the job has yet to be found. */
 static int lookup_run(struct nats_conn *conn, const struct options *o, const char *word, json_t *wait_body)
 {
-	const uint64_t began_ns = clock_ns(), wait_ns = option_is_given(o, OPTION_wait_ns) ? o->wait_ns : 0;
+	const uint64_t began_ns = clock_ns(), wait_ns = option_is_given(o, "wait") ? option_number(o, "wait") : 0;
 	const bool is_get = wait_body == NULL;
 	struct api_failure f;
 	json_t *result = NULL;
@@ -144,10 +144,11 @@ static int lookup_run(struct nats_conn *conn, const struct options *o, const cha
 
 int job_await_added(struct nats_conn *conn, const struct options *o, json_t *ack)
 {
+	const char *id = option_text(o, "id");
 	struct buf ref = { 0 };
 	buf_printf(&ref, "%u:%lld", stream_partition_number(json_get_text(ack, "stream")), json_get_number(ack, "seq"));
-	const int code = lookup_run(conn, o, o->id, wait_body_new(o, o->id, buf_str(&ref)));
-	if (code == EXIT_FAILED) cli_warn(o, "the job was added with the id %s, so do not add it again", o->id);
+	const int code = lookup_run(conn, o, id, wait_body_new(o, id, buf_str(&ref)));
+	if (code == EXIT_FAILED) cli_warn(o, "the job was added with the id %s, so do not add it again", id);
 	buf_deinit(&ref);
 	return code;
 }
@@ -160,11 +161,10 @@ static int job_check_argument(const struct nats_conn *conn, const struct options
 	return conn->info.thebes.n ? EXIT_DONE : cli_fail(o, "this server has no states of jobs: it is not Thebes");
 }
 
-int cli_job_get(struct nats_conn *conn, const struct options *given)
+int cli_job_get(struct nats_conn *conn, const struct options *o)
 {
-	const struct options o = options_with_voice(given, VOICE_JOB);
-	const int code = job_check_argument(conn, &o);
-	return code == EXIT_DONE ? lookup_run(conn, &o, o.args[1], NULL) : code;
+	const int code = job_check_argument(conn, o);
+	return code == EXIT_DONE ? lookup_run(conn, o, o->args[1], NULL) : code;
 }
 
 /* ---- rm ---- */
@@ -197,13 +197,12 @@ static int removal_run(struct nats_conn *conn, const struct options *o, const st
 	return code;
 }
 
-int cli_job_rm(struct nats_conn *conn, const struct options *given)
+int cli_job_rm(struct nats_conn *conn, const struct options *o)
 {
-	const struct options o = options_with_voice(given, VOICE_JOB);
 	struct station_found f;
-	int code = job_check_argument(conn, &o);
+	int code = job_check_argument(conn, o);
 	if (code != EXIT_DONE) return code;
-	code = station_find(&f, conn, &o, STATION_FIND_TO_CHANGE) ? removal_run(conn, &o, &f) : EXIT_FAILED;
+	code = station_find(&f, conn, o, STATION_FIND_TO_CHANGE) ? removal_run(conn, o, &f) : EXIT_FAILED;
 	station_found_deinit(&f);
 	return code;
 }

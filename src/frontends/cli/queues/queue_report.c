@@ -15,9 +15,7 @@ json_t *queue_read(struct nats_conn *conn, const struct options *o, bool is_for_
 	json_field_set(body, "clients", json_boolean(is_for_display));
 	json_t *result = station_request(conn, o, REQUEST_QUEUE_INFO, body, &f);
 	json_t *report = f.code ? NULL : json_incref(json_object_get(result, "queue"));
-	struct options spoken = *o;
-	spoken.voice = VOICE_QUEUE;
-	if (!report) station_find_fail(&spoken, result, &f);
+	if (!report) station_find_fail(o, result, &f);
 	json_decref(result);
 	return report;
 }

@@ -2,18 +2,12 @@
 /* The commands that change a queue, and `thebes job add` and `cancel`. Each runs the commands for its station and its
  * group, which then speak of a queue. */
 #include "queues/queues.h"
+#include "option_table.h"
 #include "stations/loss.h"
 
 #include "thebes/own_headers.h"
 #include "thebes/station.h"
 #include "thebes/station_queue.h"
-
-struct options options_with_voice(const struct options *o, enum voice voice)
-{
-	struct options spoken = *o;
-	spoken.voice = voice;
-	return spoken;
-}
 
 /* ---- add ---- */
 
@@ -49,13 +43,11 @@ static int queue_fail_workers(const struct options *o, json_t *result, const str
 		f->code == API_DENIED ? ", which also needs the permission to read the queue" : "", f->text);
 }
 
-static int queue_create(struct nats_conn *conn, struct options *o, json_t *bodies, json_t *defaults)
+static int queue_create(struct nats_conn *conn, const struct options *o, json_t *bodies, json_t *defaults)
 {
 	struct api_failure f;
-	json_t *info = NULL;
-	int code = station_provide(
-		conn, o, REQUEST_STATION_CREATE, json_incref(json_object_get(bodies, "station")), &info);
-	json_decref(info);
+	int code =
+		station_provide(conn, o, REQUEST_STATION_CREATE, json_incref(json_object_get(bodies, "station")), NULL);
 	if (code != EXIT_DONE) return code;
 
 	json_t *result =
@@ -78,24 +70,23 @@ static int queue_fail_defaults(const struct options *o, json_t *result, const st
 	return cli_fail(o, "%s", f->text);
 }
 
-int cli_queue_add(struct nats_conn *conn, const struct options *given)
+int cli_queue_add(struct nats_conn *conn, const struct options *o)
 {
-	if (station_name_problem(slice_of_str(given->args[0])))
-		return cli_usage_error(given,
+	if (station_name_problem(slice_of_str(o->args[0])))
+		return cli_usage_error(o,
 			"\"%s\" is not a queue name: use 1 to %d letters, digits, '_', '-' and '.', with a letter or a "
 			"digit at both ends",
-			given->args[0], STATION_NAME_MAX);
+			o->args[0], STATION_NAME_MAX);
 
-	struct options o = options_with_voice(given, VOICE_QUEUE);
-	struct settings s = settings_of_options(&o);
+	struct settings s = settings_of_options(o);
 	struct api_failure f;
-	json_t *defaults = station_request(conn, &o, REQUEST_QUEUE_DEFAULTS, station_body(&o), &f), *bodies = NULL;
+	json_t *defaults = station_request(conn, o, REQUEST_QUEUE_DEFAULTS, station_body(o), &f), *bodies = NULL;
 	if (!f.code && !s.problem.n)
-		bodies = queue_settings_to_create(&s, o.args[0], json_object_get(defaults, "settings"));
+		bodies = queue_settings_to_create(&s, o->args[0], json_object_get(defaults, "settings"));
 
-	const int code = f.code   ? queue_fail_defaults(&o, defaults, &f)
-			 : bodies ? queue_create(conn, &o, bodies, defaults)
-				  : cli_usage_error(&o, "%s", buf_str(&s.problem));
+	const int code = f.code   ? queue_fail_defaults(o, defaults, &f)
+			 : bodies ? queue_create(conn, o, bodies, defaults)
+				  : cli_usage_error(o, "%s", buf_str(&s.problem));
 	json_decref(bodies);
 	json_decref(defaults);
 	settings_deinit(&s);
@@ -131,11 +122,11 @@ static int queue_run_for_group(
 static struct options options_for_table(const struct options *o, const struct setting *table, bool *has_any)
 {
 	const struct setting *other = table == station_settings ? group_settings : station_settings;
-	struct options part = options_with_voice(o, VOICE_QUEUE);
+	struct options part = *o;
 	*has_any = false;
-	for (size_t i = 0; i < OPTION_COUNT; i++) {
-		if (i == OPTION_partitions || cli_option_setting(i, other)) part.given[i] = false;
-		*has_any |= part.given[i] && cli_option_setting(i, table);
+	for (struct option_value *v = part.own; v < part.own + part.own_count; v++) {
+		if (strcmp(v->option->name, "partitions") == 0 || option_setting(v->option, other)) v->is_given = false;
+		*has_any |= v->is_given && option_setting(v->option, table);
 	}
 	return part;
 }
@@ -154,14 +145,11 @@ static bool queue_check_change(const struct options *o)
 	return is_valid;
 }
 
-static int queue_grow(struct nats_conn *conn, const struct options *given)
+static int queue_grow(struct nats_conn *conn, const struct options *o)
 {
-	struct options o = options_with_voice(given, VOICE_QUEUE);
-	json_t *info = NULL, *body = station_body(&o);
-	json_field_set(body, "partitions", json_integer((json_int_t)o.partitions));
-	const int code = station_provide(conn, &o, REQUEST_STATION_GROW, body, &info);
-	json_decref(info);
-	return code;
+	json_t *body = station_body(o);
+	json_field_set(body, "partitions", json_integer((json_int_t)option_number(o, "partitions")));
+	return station_provide(conn, o, REQUEST_STATION_GROW, body, NULL);
 }
 
 /* Apart from a filter, neither the settings of its workers nor further partitions cost a queue a job. */
@@ -179,19 +167,20 @@ static int queue_show_harmless(const struct options *o, json_t *report)
 /* The station comes first, because its question may end the command. New partitions copy the result. */
 static int queue_change(struct nats_conn *conn, const struct options *o, json_t *report)
 {
+	const bool is_dry_run = option_flag(o, "dry-run");
 	bool changes_station, changes_group;
 	struct options of_station = options_for_table(o, station_settings, &changes_station);
 	struct options of_group = options_for_table(o, group_settings, &changes_group);
-	const bool grows = option_is_given(o, OPTION_partitions);
-	if (grows && o->partitions < (uint64_t)json_get_number(report, "partitions"))
+	const bool grows = option_is_given(o, "partitions");
+	if (grows && option_number(o, "partitions") < (uint64_t)json_get_number(report, "partitions"))
 		return cli_fail(o, "queue %s was not changed: its %lld partitions cannot be lowered",
 			json_get_text(report, "queue"), json_get_number(report, "partitions"));
 
 	int code = changes_station ? cli_station_set(conn, &of_station) : EXIT_DONE;
-	if (code == EXIT_DONE && o->dry_run && option_is_given(o, OPTION_where))
+	if (code == EXIT_DONE && is_dry_run && option_is_given(o, "where"))
 		return queue_run_for_group(conn, &of_group, report, cli_group_set, "set");
-	if (o->dry_run && !changes_station) return queue_show_harmless(o, report);
-	if (code != EXIT_DONE || o->dry_run) return code;
+	if (is_dry_run && !changes_station) return queue_show_harmless(o, report);
+	if (code != EXIT_DONE || is_dry_run) return code;
 	if (changes_group) code = queue_run_for_group(conn, &of_group, report, cli_group_set, "set");
 	if (code == EXIT_DONE && grows) code = queue_grow(conn, o);
 	if (code != EXIT_DONE && (changes_station || (changes_group && grows)))
@@ -214,7 +203,7 @@ static int queue_print_changed(struct nats_conn *conn, const struct options *o, 
 
 static void queue_warn_of_timeout(struct nats_conn *conn, const struct options *o)
 {
-	if (!option_is_given(o, OPTION_auto_renew) && !option_is_given(o, OPTION_ack_wait)) return;
+	if (!option_is_given(o, "auto-renew") && !option_is_given(o, "ack-wait")) return;
 	json_t *report = queue_read(conn, o, false), *warning = queue_warning_of_timeout(report);
 	if (warning) cli_warn(o, "%s", json_string_value(warning));
 	json_decref(warning);
@@ -226,8 +215,8 @@ int cli_queue_set(struct nats_conn *conn, const struct options *o)
 	if (!queue_check_change(o)) return EXIT_USAGE;
 	json_t *report = queue_read(conn, o, false);
 	int code = report ? queue_change(conn, o, report) : EXIT_FAILED;
-	if (code == EXIT_DONE && !o->dry_run) code = queue_print_changed(conn, o, report);
-	if (code == EXIT_DONE && !o->dry_run) queue_warn_of_timeout(conn, o);
+	if (code == EXIT_DONE && !option_flag(o, "dry-run")) code = queue_print_changed(conn, o, report);
+	if (code == EXIT_DONE && !option_flag(o, "dry-run")) queue_warn_of_timeout(conn, o);
 	json_decref(report);
 	return code;
 }
@@ -249,7 +238,7 @@ static void queue_print_paused(const struct options *o, json_t *report)
 
 static int queue_pause(struct nats_conn *conn, const struct options *given, command_fn *command, const char *verb)
 {
-	struct options o = options_with_voice(given, VOICE_QUEUE);
+	struct options o = *given;
 	json_t *before = queue_read(conn, &o, false);
 	const int code = before ? queue_run_for_group(conn, &o, before, command, verb) : EXIT_FAILED;
 	json_t *after = code == EXIT_DONE ? queue_read(conn, given, false) : NULL;
@@ -272,40 +261,25 @@ int cli_queue_resume(struct nats_conn *conn, const struct options *o)
 
 /* ---- other names of commands ---- */
 
-static int command_run_as(struct nats_conn *conn, const struct options *o, command_fn *command, enum voice voice)
-{
-	const struct options spoken = options_with_voice(o, voice);
-	return command(conn, &spoken);
-}
+int cli_queue_purge(struct nats_conn *conn, const struct options *o) { return cli_station_purge(conn, o); }
 
-int cli_queue_purge(struct nats_conn *conn, const struct options *o)
-{
-	return command_run_as(conn, o, cli_station_purge, VOICE_QUEUE);
-}
-
-int cli_queue_rm(struct nats_conn *conn, const struct options *o)
-{
-	return command_run_as(conn, o, cli_station_rm, VOICE_QUEUE);
-}
+int cli_queue_rm(struct nats_conn *conn, const struct options *o) { return cli_station_rm(conn, o); }
 
 /* A producer needs the id of its job to get the result. */
 int cli_job_add(struct nats_conn *conn, const struct options *given)
 {
-	struct options o = options_with_voice(given, VOICE_JOB);
+	struct options o = *given;
 	char id[2 * sizeof conn->id];
-	const bool waits = option_is_given(&o, OPTION_wait_ns);
-	if (waits && (*o.id_prefix || o.atomic || o.count > 1))
+	const bool waits = option_is_given(&o, "wait");
+	if (waits && (*option_text(&o, "id-prefix") || option_flag(&o, "atomic") || option_number(&o, "count") > 1))
 		return cli_usage_error(&o, "--wait is for one job, so omit --id-prefix, --atomic and --count");
-	const char *problem = option_is_given(&o, OPTION_id) ? job_id_problem(slice_of_str(o.id)) : NULL;
+	const char *problem = option_is_given(&o, "id") ? job_id_problem(slice_of_str(option_text(&o, "id"))) : NULL;
 	if (problem) return cli_usage_error(&o, "--id %s", problem);
 
 	(void)snprintf(id, sizeof id, "job-%s", conn->id);
-	if (waits && !*o.id) o.id = id;
+	if (waits && !*option_text(&o, "id")) option_set_text(&o, "id", id);
 	o.has_job_ids = true;
 	return cli_produce(conn, &o);
 }
 
-int cli_job_cancel(struct nats_conn *conn, const struct options *o)
-{
-	return command_run_as(conn, o, cli_cancel, VOICE_JOB);
-}
+int cli_job_cancel(struct nats_conn *conn, const struct options *o) { return cli_cancel(conn, o); }

@@ -47,8 +47,8 @@ static int checker_read_lines(struct checker *c, const struct nats_conn *conn)
 {
 	const struct options *o = c->o;
 	struct lines lines = { .fd = STDIN_FILENO,
-		.end = o->null ? '\0' : '\n',
-		.cleans = !o->null && !o->verbatim,
+		.end = option_flag(o, "null") ? '\0' : '\n',
+		.cleans = !option_flag(o, "null") && !option_flag(o, "verbatim"),
 		.bytes_max = conn->info.max_payload > 0 ? (size_t)conn->info.max_payload : SIZE_MAX };
 	struct slice line;
 	enum line_next r;
@@ -74,7 +74,7 @@ static int checker_read_lines(struct checker *c, const struct nats_conn *conn)
 static int checker_read_whole(struct checker *c, const struct nats_conn *conn)
 {
 	struct buf message = { 0 };
-	int code = input_whole(conn, c->o, c->o->raw, &message);
+	int code = input_whole(conn, c->o, option_flag(c->o, "raw"), &message);
 	if (code == EXIT_DONE) checker_check(c, buf_slice(&message));
 	buf_deinit(&message);
 	return code;
@@ -128,11 +128,14 @@ static bool checker_fetch_earlier(struct checker *c, struct nats_conn *conn)
 
 int cli_schema_check(struct nats_conn *conn, const struct options *o)
 {
-	struct checker c = { .o = o, .reads_lines = o->arg_count == 1 && !*o->file && !o->raw };
+	const bool has_file = *option_text(o, "file");
+	const bool is_raw = option_flag(o, "raw");
+	const bool is_null = option_flag(o, "null");
+	struct checker c = { .o = o, .reads_lines = o->arg_count == 1 && !has_file && !is_raw };
 	int code = EXIT_FAILED;
-	if ((o->raw || o->null) && (*o->file || o->arg_count > 1 || o->raw == o->null))
+	if ((is_raw || is_null) && (has_file || o->arg_count > 1 || is_raw == is_null))
 		return cli_usage_error(o, "give the messages in one way: as TEXT, with --file, --raw or --null");
-	c.info = schema_fetch(conn, o, o->args[0], o->schema_version);
+	c.info = schema_fetch(conn, o, o->args[0], option_number(o, "schema-version"));
 	c.scratch = schema_scratch_new();
 	if (c.info && checker_compile(&c) && checker_fetch_earlier(&c, conn))
 		code = c.reads_lines ? checker_read_lines(&c, conn) : checker_read_whole(&c, conn);

@@ -153,8 +153,10 @@ static const struct schema_file *search_list(struct schema_files *files, size_t 
 
 static bool search_read_folders(struct schema_search *s, const struct options *o)
 {
-	for (unsigned i = 0; i < o->include.count; i++) {
-		const char *folder = o->include.at[i];
+	const struct texts *folders =
+		option_is_given(o, "include") ? option_list(o, "include") : NULL; /* apply has none */
+	for (unsigned i = 0; folders && i < folders->count; i++) {
+		const char *folder = folders->at[i];
 		struct stat status;
 		if (stat(folder, &status) != 0 || !S_ISDIR(status.st_mode))
 			return cli_fail(o, "-I %s is not a folder", folder) == EXIT_DONE;

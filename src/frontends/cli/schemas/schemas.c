@@ -32,7 +32,7 @@ static json_t *schema_try(struct nats_conn *conn, const struct options *o, const
 	json_t *body /* taken */, struct api_failure *failure)
 {
 	struct options patient = *o;
-	if (strcmp(verb, "INFO") != 0 && !option_is_given(o, OPTION_timeout_ns))
+	if (strcmp(verb, "INFO") != 0 && !o->given[OPTION_timeout_ns])
 		patient.timeout_ns = u64_max(o->timeout_ns, CHANGE_TIMEOUT_NS);
 	json_t *reply = api_try(conn, &patient, body, failure, "SCHEMA.%s.%s", verb, token);
 	(void)json_object_del(reply, "type");
@@ -108,7 +108,7 @@ static void show_added(json_t *reply)
 /* Returns NULL if the server must take the type of the existing schema. */
 static const char *addition_type(const struct options *o)
 {
-	return option_is_given(o, OPTION_schema_type) ? o->schema_type : schema_file_type(o->args[1]);
+	return option_is_given(o, "type") ? option_text(o, "type") : schema_file_type(o->args[1]);
 }
 
 /* Without a type the first character decides. A text of any other type stays as it is. */
@@ -125,8 +125,8 @@ static json_t *addition_body(const struct options *o, struct slice text)
 {
 	const char *type = addition_type(o);
 	return json_pack("{s:s*,s:s%,s:s,s:b,s:b,s:b}", "schema_type", type, "content", (const char *)text.p, text.n,
-		"message", o->message, "activate", o->activate, "skip_compatibility", o->skip_compatibility, "dry_run",
-		o->dry_run);
+		"message", option_text(o, "message"), "activate", option_flag(o, "activate"), "skip_compatibility",
+		option_flag(o, "skip-compatibility"), "dry_run", option_flag(o, "dry-run"));
 }
 
 /* The server names a place in JSON by its offset. Returns the line of that place; 0 if the failure names none. */
@@ -158,7 +158,7 @@ static int addition_send(struct nats_conn *conn, const struct options *o, const 
 		return EXIT_FAILED;
 	json_t *reply = schema_try(conn, o, "ADD", token, json_incref(body), &failure);
 	/* Avro schemas are often saved with the ending .json. */
-	if (failure.code == js_error_code(JS_SCHEMA_TYPE_DIFFERS) && !option_is_given(o, OPTION_schema_type) &&
+	if (failure.code == js_error_code(JS_SCHEMA_TYPE_DIFFERS) && !option_is_given(o, "type") &&
 		json_field_is(body, "schema_type", "json")) {
 		json_field_set(body, "schema_type", json_string("avro"));
 		struct api_failure second;
@@ -256,7 +256,8 @@ int cli_schema_info(struct nats_conn *conn, const struct options *o)
 {
 	uint64_t version = 0;
 	if (o->arg_count > 1 && !version_parse(o, o->args[1], &version)) return EXIT_USAGE;
-	return schema_finish(o, schema_fetch(conn, o, o->args[0], version), o->raw ? show_raw : show_schema);
+	return schema_finish(
+		o, schema_fetch(conn, o, o->args[0], version), option_flag(o, "raw") ? show_raw : show_schema);
 }
 
 void schema_show_attachment(json_t *info)
@@ -386,8 +387,8 @@ int cli_schema_attach(struct nats_conn *conn, const struct options *o)
 	station_name_external(&name, buf_slice(&token), NULL);
 	for_station.args[0] = o->args[1];
 	if (station_find(&f, conn, &for_station, STATION_FIND_TO_CHANGE))
-		reply = attachment_request(
-			conn, o, &f, "ATTACH", json_pack("{s:s,s:s}", "schema", buf_str(&name), "mode", o->mode));
+		reply = attachment_request(conn, o, &f, "ATTACH",
+			json_pack("{s:s,s:s}", "schema", buf_str(&name), "mode", option_text(o, "mode")));
 	station_found_deinit(&f);
 	buf_deinit(&token);
 	buf_deinit(&name);

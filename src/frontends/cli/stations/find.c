@@ -26,7 +26,7 @@ static void station_fail_as_queue(const struct options *o)
 void station_find_fail(const struct options *o, json_t *result, const struct api_failure *failure)
 {
 	const char *name = o->args[0], *stream = json_get_text(result, "stream");
-	const char *noun = o->voice == VOICE_STATION ? "station" : "queue";
+	const char *noun = o->family == FAMILY_STATION ? "station" : "queue";
 	if (reply_is_error(result, JS_STATION_AMBIGUOUS))
 		(void)cli_fail(o,
 			"%s is both a station (stream %s) and a stream that a NATS client created; nothing was "
@@ -64,16 +64,16 @@ static bool station_may_be_queue(const struct station_found *f)
 	return f->is_station && (json_get_flag(info, "no_leader") || stream_is_queue(info));
 }
 
-void station_found_describe(struct station_found *f, const struct options *o, enum voice voice)
+void station_found_describe(struct station_found *f, const struct options *o, enum command_family family)
 {
 	struct buf text = { 0 };
 	mem_free(f->label);
 	mem_free(f->word);
-	f->noun = voice != VOICE_STATION && station_may_be_queue(f) ? "queue" : "station";
+	f->noun = family != FAMILY_STATION && station_may_be_queue(f) ? "queue" : "station";
 	buf_printf(&text, "%s %s", f->is_station ? f->noun : "stream", f->name);
 	f->label = mem_strdup(buf_str(&text));
 	buf_clear(&text);
-	if (o->exact) buf_append_str(&text, "--exact ");
+	if (option_is_given(o, "exact")) buf_append_str(&text, "--exact ");
 	words_append_name(&text, f->name);
 	f->word = mem_strdup(buf_str(&text));
 	buf_deinit(&text);
@@ -86,12 +86,12 @@ bool station_found_init(
 	*f = (struct station_found) { 0 };
 	if (good) {
 		station_found_take(f, result);
-		station_found_describe(f, o, o->voice);
+		station_found_describe(f, o, o->family);
 	} else {
 		station_find_fail(o, result, failure);
 	}
 	json_decref(result);
-	if (good && o->voice == VOICE_QUEUE && !station_may_be_queue(f)) {
+	if (good && o->family == FAMILY_QUEUE && !station_may_be_queue(f)) {
 		station_fail_as_queue(o);
 		return false;
 	}
@@ -121,7 +121,7 @@ static void station_find_narrow_right(struct api_failure *failure, const char *r
 static bool station_confirm_queue(const struct station_found *f, struct nats_conn *conn, const struct options *o)
 {
 	struct api_failure failure;
-	if (o->voice != VOICE_QUEUE || !json_get_flag(infos_first_led(f->infos), "no_leader")) return true;
+	if (o->family != FAMILY_QUEUE || !json_get_flag(infos_first_led(f->infos), "no_leader")) return true;
 	json_t *list = station_request(conn, o, REQUEST_QUEUE_LIST, json_pack("{s:b}", "partial", true), &failure);
 	json_t *queues = json_object_get(list, "queues");
 	bool is_listed = false;

@@ -53,7 +53,7 @@ int loss_show_dry_run(
 	return EXIT_DONE;
 }
 
-bool cli_may_ask(const struct options *o) { return !o->yes && !o->json && cli_can_confirm(o); }
+bool cli_may_ask(const struct options *o) { return !option_is_given(o, "yes") && !o->json && cli_can_confirm(o); }
 
 bool station_found_is_protected(const struct station_found *f)
 {

@@ -94,7 +94,7 @@ static void recover_answer_print(const struct options *o, const char *what, bool
 {
 	if (o->json) {
 		(void)output_json(answer);
-	} else if (o->accept_loss) {
+	} else if (option_flag(o, "accept-loss")) {
 		print_loss(answer);
 		(void)printf("%s is in service again, the next sequence is %lld\n", what,
 			json_get_number(answer, "next_seq"));
@@ -121,7 +121,7 @@ static void recover_stream(struct recovery *r, struct nats_conn *conn, const str
 	}
 	struct api_failure failure;
 	struct buf what = { 0 };
-	json_t *answer = stream_recover_try(conn, o, o->accept_loss, f->streams[part], &failure);
+	json_t *answer = stream_recover_try(conn, o, option_flag(o, "accept-loss"), f->streams[part], &failure);
 	station_found_print(&what, f, f->streams[part]);
 	if (answer) {
 		r->damaged++;
@@ -168,9 +168,9 @@ int cli_station_recover(struct nats_conn *conn, const struct options *o)
 	if (!is_found || r.failed) return EXIT_FAILED;
 	if (!r.damaged)
 		return cli_fail(o, "%s is not in doubt: it is in service, so there is nothing to recover", o->args[0]);
-	if (o->accept_loss) return EXIT_DONE;
+	if (option_flag(o, "accept-loss")) return EXIT_DONE;
 	struct buf words = { 0 };
-	if (o->exact) buf_append_str(&words, "--exact");
+	if (option_flag(o, "exact")) buf_append_str(&words, "--exact");
 	words_append_name(&words, o->args[0]);
 	(void)cli_fail(o, "nothing was changed. To accept the loss: thebes station recover %s %s",
 		WORDS_AND(buf_str(&words), "--accept-loss"));
@@ -186,7 +186,7 @@ int cli_catalogue_recover(struct nats_conn *conn, const struct options *o)
 		(void)cli_fail(o, "the catalogue is not in doubt, there is nothing to recover");
 	} else if (doubt && is_stopped(o, doubt)) {
 		/* already printed */
-	} else if (doubt && !o->accept_loss) {
+	} else if (doubt && !option_flag(o, "accept-loss")) {
 		(void)cli_fail(o,
 			"a recovery undoes the lost creations, changes and deletions of stations; data of streams that "
 			"the catalogue does not list stays on the disk. To accept that: thebes catalogue recover "

@@ -9,7 +9,7 @@
 
 json_t *station_body(const struct options *o)
 {
-	return json_pack("{s:o*,s:b}", "station", json_string(o->args[0]), "exact", o->exact);
+	return json_pack("{s:o*,s:b}", "station", json_string(o->args[0]), "exact", option_is_given(o, "exact"));
 }
 
 /* The texts need not be UTF-8: the settings are checked later. */
@@ -21,36 +21,30 @@ static json_t *items_of_option(const char *text)
 	return items;
 }
 
-static json_t *value_of_option(const struct options *o, const struct option *row)
+static json_t *value_of_option(const struct option_value *v)
 {
-	const void *field = (const char *)o + row->offset;
-	switch (row->kind) {
+	switch (v->option->kind) {
 	case FLAG: return json_true();
-	case ITEMS: return items_of_option(*(const char *const *)field);
+	case ITEMS: return items_of_option(v->text);
 	case TEXT:
-	case WORD: return json_string_nocheck(*(const char *const *)field);
-	default: return json_integer(*(const int64_t *)field);
+	case WORD: return json_string_nocheck(v->text);
+	default: return json_integer((json_int_t)v->number);
 	}
-}
-
-/* Returns NULL unless the option is given. `prefix` is "" or "no-". */
-static const struct option *option_of_setting(const struct options *o, const char *prefix, const struct setting *row)
-{
-	char name[64];
-	(void)snprintf(name, sizeof name, "%s%s", prefix, row->option + strlen("--"));
-	for (unsigned i = 0; i < OPTION_COUNT; i++)
-		if (option_is_given(o, i) && strcmp(cli_options[i].name, name) == 0) return &cli_options[i];
-	return NULL;
 }
 
 /* Sets s->problem if a flag is switched both on and off. */
 static void settings_add_options(struct settings *s, const struct setting *table, const struct options *o)
 {
 	for (const struct setting *row = table; row->key; row++) {
-		const struct option *on = option_of_setting(o, "", row), *off = option_of_setting(o, "no-", row);
-		if (on || off) json_field_set(s->given, row->key, on ? value_of_option(o, on) : json_false());
-		if (on && off && !s->problem.n)
-			buf_printf(&s->problem, "give either --%s or --%s", on->name, off->name);
+		char opposite[64];
+		const char *name = row->option + strlen("--");
+		(void)snprintf(opposite, sizeof opposite, "no-%s", name);
+		const bool is_on = option_is_given(o, name), is_off = option_is_given(o, opposite);
+		if (is_on || is_off)
+			json_field_set(
+				s->given, row->key, is_on ? value_of_option(option_find(o, name)) : json_false());
+		if (is_on && is_off && !s->problem.n)
+			buf_printf(&s->problem, "give either --%s or --%s", name, opposite);
 	}
 }
 
@@ -59,9 +53,9 @@ struct settings settings_of_options(const struct options *o)
 	struct settings s = { .given = json_object(), .are_options = true };
 	settings_add_options(&s, station_settings, o);
 	settings_add_options(&s, group_settings, o);
-	if (o->take_over) json_field_set(s.given, "take_over", json_true());
-	if (o->is_queue) json_field_set(s.given, "queue", json_true());
-	if (o->promote) json_field_set(s.given, "promote", json_true());
+	if (option_is_given(o, "take-over")) json_field_set(s.given, "take_over", json_true());
+	if (option_is_given(o, "queue")) json_field_set(s.given, "queue", json_true());
+	if (option_is_given(o, "promote")) json_field_set(s.given, "promote", json_true());
 	return s;
 }
 

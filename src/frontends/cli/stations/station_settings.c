@@ -60,9 +60,9 @@ static json_t *station_result(const char *name, uint64_t partition_count, json_t
 
 /* ---- add ---- */
 
-static bool group_names_check(const struct options *o)
+static bool group_names_check(const struct options *o, const char *names)
 {
-	struct slice list = slice_of_str(o->group), item;
+	struct slice list = slice_of_str(names), item;
 	struct buf name = { 0 };
 	bool good = list.n || consumer_group_check_name(o, "--group: ", "");
 	while (good && value_next_item(&list, &item)) {
@@ -75,23 +75,25 @@ static bool group_names_check(const struct options *o)
 }
 
 /* Returns the settings of the station's groups; NULL after cli_usage_error. */
-static json_t *group_changes_new(const struct options *o, bool has_groups)
+static json_t *group_changes_new(const struct options *o, const char *names /* NULL: it has none */)
 {
-	json_t *changes = !has_groups || group_names_check(o) ? consumer_group_changes(o) : NULL;
-	if (has_groups || json_object_size(changes) == 0) return changes;
+	json_t *changes = !names || group_names_check(o, names) ? consumer_group_changes(o) : NULL;
+	if (names || json_object_size(changes) == 0) return changes;
 	json_decref(changes);
 	(void)cli_usage_error(o, "--ack-wait, --retry-delay, --max-deliveries, --per-key and --rate are settings of "
 				 "groups: give --queue or --group too");
 	return NULL;
 }
 
-static void station_print_added(const struct options *o, json_t *info, json_t *groups)
+static void station_print_added(const struct options *o, json_t *added, json_t *groups)
 {
+	json_t *info = json_object_get(added, "last_partition");
+	const uint64_t partition_count = (uint64_t)json_get_number(added, "partitions");
 	const char *name = o->args[0];
 	json_t *config = json_object_get(info, "config");
 	struct buf text = { 0 };
 	if (o->json) {
-		json_t *result = station_result(name, o->partitions, config);
+		json_t *result = station_result(name, partition_count, config);
 		json_field_set(result, "groups", json_incref(groups));
 		(void)output_json(result);
 		json_decref(result);
@@ -105,7 +107,7 @@ static void station_print_added(const struct options *o, json_t *info, json_t *g
 						      : " with the group ",
 			json_string_value(json_array_get(groups, i)));
 	buf_append_str(&text, "; it keeps ");
-	retention_print(&text, config, o->partitions);
+	retention_print(&text, config, partition_count);
 	if (json_array_size(groups) == 0 && stream_keeps_nothing(info))
 		output_line("%s, so create one first: thebes group add %s NAME", buf_str(&text), name);
 	else if (json_get_field(config, "mirror") || json_get_field(config, "sources"))
@@ -118,7 +120,7 @@ static void station_print_added(const struct options *o, json_t *info, json_t *g
 		strpbrk(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ"))
 		cli_warn(o, "NATS clients must write the name %s in lower case", name);
 	if (*json_get_text(info, "cluster.name") && json_get_number(config, "num_replicas") == 1 &&
-		!option_is_given(o, OPTION_replicas))
+		!option_is_given(o, "replicas"))
 		output_line(
 			"it is not replicated, so it fails with its node: thebes station set %s --replicas 3", name);
 	buf_deinit(&text);
@@ -146,7 +148,7 @@ static void station_print_lacking(struct nats_conn *conn, const struct options *
 
 int station_fail_existing(const struct options *o)
 {
-	const char *name = o->args[0], *noun = o->voice == VOICE_STATION ? "station" : "queue";
+	const char *name = o->args[0], *noun = o->family == FAMILY_STATION ? "station" : "queue";
 	return cli_fail(o,
 		"%s already exists with other settings: `thebes %s info %s` shows them, `thebes %s set %s` changes "
 		"them",
@@ -181,6 +183,7 @@ static void station_add_warn(const struct options *o, json_t *result)
 {
 	const char *name = o->args[0];
 	unsigned long long before = (unsigned long long)json_get_number(result, "previous_partitions");
+	const unsigned long long wanted = option_number(o, "partitions");
 	json_t *copies = json_object_get(result, "lacking_copies");
 	station_warn_of_login(o, json_object_get(result, "last_partition"));
 	if (json_get_flag(result, "groups_denied"))
@@ -202,7 +205,7 @@ static void station_add_warn(const struct options *o, json_t *result)
 			"it "
 			"repeats this command",
 			name, json_get_number(result, "by_name_partitions"));
-	const bool has_moved_keys = before > 0 && before < o->partitions && json_get_flag(result, "was_used");
+	const bool has_moved_keys = before > 0 && before < wanted && json_get_flag(result, "was_used");
 	if (has_moved_keys && slice_eq_str(SLICE("on"),
 				      config_metadata(json_get_field(result, "last_partition.config"), BY_NAME_KEY)))
 		cli_warn(o,
@@ -210,50 +213,49 @@ static void station_add_warn(const struct options *o, json_t *result)
 			"a "
 			"message that is sent again may be stored twice, and a key's new messages may overtake its old "
 			"ones",
-			name, (unsigned long long)o->partitions, before);
+			name, wanted, before);
 	else if (has_moved_keys)
 		cli_warn(o,
 			"%s has %llu partitions instead of %llu, so keys map to other partitions now: restart its "
 			"producers and consumers. A message that is sent again with the same id may be stored twice",
-			name, (unsigned long long)o->partitions, before);
-	if (before > o->partitions && option_is_given(o, OPTION_partitions))
+			name, wanted, before);
+	if (before > wanted && option_is_given(o, "partitions"))
 		cli_warn(o, "%s keeps its %llu partitions: their number cannot be lowered", name, before);
 }
 
 int station_provide(
-	struct nats_conn *conn, struct options *o, enum station_request request, json_t *body, json_t **info)
+	struct nats_conn *conn, const struct options *o, enum station_request request, json_t *body, json_t **answer)
 {
 	struct api_failure f;
-	if (o->force) json_field_set(body, "force", json_true());
+	if (option_flag(o, "force")) json_field_set(body, "force", json_true());
 	json_t *result = station_request(conn, o, request, body, &f);
 	station_print_lacking(conn, o, json_object_get(result, "lacking_groups"));
 	int code = f.code ? station_add_fail(o, result, &f) : EXIT_DONE;
 	if (code == EXIT_DONE) station_add_warn(o, result);
-	o->partitions = (uint64_t)json_get_number(result, "partitions");
-	*info = json_incref(json_object_get(result, "last_partition"));
+	if (answer) *answer = json_incref(result);
 	json_decref(result);
 	return code;
 }
 
-int cli_station_add(struct nats_conn *conn, const struct options *given)
+int cli_station_add(struct nats_conn *conn, const struct options *o)
 {
-	struct options settled = *given, *o = &settled;
 	struct settings s = settings_of_options(o);
 	json_t *body = station_settings_to_create(&s, o->args[0]);
-	const bool has_groups = option_is_given(o, OPTION_group) || o->is_queue;
-	if (!option_is_given(o, OPTION_group)) o->group = QUEUE_GROUP;
+	const char *names = option_is_given(o, "group") ? option_text(o, "group")
+			    : option_flag(o, "queue")   ? QUEUE_GROUP
+							: NULL;
 	if (!body) (void)cli_usage_error(o, "%s", buf_str(&s.problem));
 	settings_deinit(&s);
-	json_t *changes = body ? group_changes_new(o, has_groups) : NULL;
+	json_t *changes = body ? group_changes_new(o, names) : NULL;
 	if (!changes) {
 		json_decref(body);
 		return EXIT_USAGE;
 	}
-	json_t *info = NULL, *groups = json_array();
-	int code = station_provide(conn, o, REQUEST_STATION_CREATE, body, &info);
-	if (code == EXIT_DONE && has_groups) code = consumer_groups_add(conn, o, changes, groups);
-	if (code == EXIT_DONE) station_print_added(o, info, groups);
-	json_decref(info);
+	json_t *added = NULL, *groups = json_array();
+	int code = station_provide(conn, o, REQUEST_STATION_CREATE, body, &added);
+	if (code == EXIT_DONE && names) code = consumer_groups_add(conn, o, names, changes, groups);
+	if (code == EXIT_DONE) station_print_added(o, added, groups);
+	json_decref(added);
 	json_decref(groups);
 	json_decref(changes);
 	return code;
@@ -302,7 +304,7 @@ static int station_set_print(
 		return cli_fail(o, "%s was not changed%s: %s", f->label,
 			json_get_number(answer, "changed_partitions") ? " on every partition (repeat the command)" : "",
 			failure->text);
-	if (o->voice == VOICE_QUEUE) return EXIT_DONE;
+	if (o->family == FAMILY_QUEUE) return EXIT_DONE;
 	json_t *first = json_object_get(answer, "config"), *result = station_result(f->name, f->count, first);
 	struct buf kept = { 0 };
 	if (json_get_field(answer, "loss")) cli_warn(o, "this change %s", json_get_text(answer, "loss.text"));
@@ -368,10 +370,10 @@ static int station_set(struct nats_conn *conn, const struct options *o, struct s
 	if (s->problem.n || !station_settings_check_change(s)) return cli_usage_error(o, "%s", buf_str(&s->problem));
 	json_t *body = station_body(o);
 	int code = EXIT_FAILED;
-	if (o->yes) json_field_set(body, "accept_loss", json_true());
+	if (option_flag(o, "yes")) json_field_set(body, "accept_loss", json_true());
 	if (station_find(&f, conn, o, STATION_FIND_TO_CHANGE))
 		code = station_settings_to_update(s, f.is_station ? f.infos : NULL, f.label, body)
-			       ? (o->dry_run ? station_set_preview : station_set_run)(conn, o, &f, body)
+			       ? (option_flag(o, "dry-run") ? station_set_preview : station_set_run)(conn, o, &f, body)
 			       : cli_usage_error(o, "%s", buf_str(&s->problem));
 	json_decref(body);
 	station_found_deinit(&f);

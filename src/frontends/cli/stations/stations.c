@@ -134,14 +134,14 @@ static void streams_sort(json_t *streams)
 int cli_station_ls(struct nats_conn *conn, const struct options *o)
 {
 	struct api_failure f;
-	bool is_wide = o->wide || o->is_terminal; /* scripts rely on five columns */
+	bool is_wide = option_flag(o, "wide") || o->is_terminal; /* scripts rely on five columns */
 	json_t *list = stations_list(conn, o, o->json || is_wide, &f), *streams = json_object_get(list, "partitions");
 	if (!list) return cli_fail(o, "%s", f.text);
 	if (o->is_terminal && !o->json) streams_sort(streams);
 
 	static const struct column columns[] = { { "STATION", -32, 0 }, { "PARTITION", 9, 0 }, { "MESSAGES", 12, 0 },
 		{ "BYTES", 14, 0 }, { "GROUPS", 9, 0 } };
-	const unsigned optional = o->wide ? 0 : COLUMN_OPTIONAL;
+	const unsigned optional = option_flag(o, "wide") ? 0 : COLUMN_OPTIONAL;
 	const struct column wide_columns[] = { { "LAG", 10, 0 }, { "GROUP NAMES", -24, COLUMN_SPACED | optional },
 		{ "SUBJECTS", 0, optional } };
 	struct table table;
@@ -523,7 +523,7 @@ static int change_run(const struct station_found *f, struct nats_conn *conn, con
 	json_t *body = station_body(o);
 	json_field_set(body, "accept_loss", json_true());
 	json_t *result = station_request(conn, o, request, body, &failure);
-	const bool is_summed = o->voice == VOICE_QUEUE && !failure.code;
+	const bool is_summed = o->family == FAMILY_QUEUE && !failure.code;
 	json_t *answers = is_summed ? NULL : json_object_get(result, "partitions");
 	if (is_summed) queue_show_change(o, f, result);
 	for (size_t i = 0; i < json_array_size(answers); i++)
@@ -604,11 +604,11 @@ static void station_print_content(
 		is_partial |= json_get_flag(json_array_get(infos, i), "no_leader");
 	}
 	job_counts_print(&jobs, counts);
-	if (o->voice == VOICE_QUEUE && jobs.n) messages = 0; /* they are its jobs */
+	if (o->family == FAMILY_QUEUE && jobs.n) messages = 0; /* they are its jobs */
 	if (messages || jobs.n) buf_printf(to, "%s has %s", f->label, is_partial ? "at least " : "");
 	if (messages) buf_printf(to, "%lld message%s%s", messages, messages == 1 ? "" : "s", jobs.n ? ", and " : "");
 	if (jobs.n) buf_printf(to, "these jobs: %s", buf_str(&jobs));
-	if (!removes && o->voice == VOICE_QUEUE && to->n)
+	if (!removes && o->family == FAMILY_QUEUE && to->n)
 		buf_append_str(to, ". Dead letters and recurring jobs stay, and a worker that has a job goes on");
 	else if (!removes && (json_get_number(counts, "delayed") || json_get_number(counts, "dead")))
 		buf_append_str(to, ". Delayed jobs and dead letters stay");
@@ -628,7 +628,7 @@ static int change_preview(struct buf *line, struct nats_conn *conn, const struct
 {
 	struct api_failure failure;
 	json_t *body = station_body(o), *loss = loss_preview(conn, o, request, body, &failure);
-	const int code = o->dry_run ? loss_show_dry_run(o, f, loss, &failure) : EXIT_FAILED;
+	const int code = option_flag(o, "dry-run") ? loss_show_dry_run(o, f, loss, &failure) : EXIT_FAILED;
 	loss_print_line(line, f, loss);
 	json_decref(loss);
 	json_decref(body);
@@ -638,9 +638,11 @@ static int change_preview(struct buf *line, struct nats_conn *conn, const struct
 static int change(struct nats_conn *conn, const struct options *o, const char *verb, enum station_request request,
 	station_show_fn *show)
 {
+	const bool is_dry_run = option_flag(o, "dry-run");
+	const bool is_confirmed = option_flag(o, "yes");
 	struct station_found f;
 	int code = EXIT_FAILED;
-	if (!cli_can_confirm(o) && !o->dry_run)
+	if (!cli_can_confirm(o) && !is_dry_run)
 		return cli_usage_error(
 			o, "to %s %s for good, give -y: standard input is not a terminal", verb, o->args[0]);
 	const bool removes = request == REQUEST_STATION_DELETE;
@@ -649,9 +651,9 @@ static int change(struct nats_conn *conn, const struct options *o, const char *v
 	if (is_found && removes) station_warn_of_leaderless(o, &f);
 	const bool moves_keys = is_found && removes && station_warn_of_last_partition(conn, o, &f);
 	struct buf content = { 0 };
-	if (is_found && (o->dry_run || !o->yes)) code = change_preview(&content, conn, o, &f, request);
-	if (is_found && !o->dry_run && !o->yes) station_print_content(&content, conn, o, &f, removes);
-	if (is_found && !o->dry_run &&
+	if (is_found && (is_dry_run || !is_confirmed)) code = change_preview(&content, conn, o, &f, request);
+	if (is_found && !is_dry_run && !is_confirmed) station_print_content(&content, conn, o, &f, removes);
+	if (is_found && !is_dry_run &&
 		cli_confirm(o, "%s%s%s %s for good?", buf_str(&content),
 			moves_keys ? "if the producers are stopped: " : "", verb, f.label))
 		code = change_run(&f, conn, o, request, show);
@@ -663,7 +665,7 @@ static int change(struct nats_conn *conn, const struct options *o, const char *v
 int cli_station_purge(struct nats_conn *conn, const struct options *o)
 {
 	return change(
-		conn, o, "empty", o->voice == VOICE_QUEUE ? REQUEST_QUEUE_PURGE : REQUEST_STATION_PURGE, show_purged);
+		conn, o, "empty", o->family == FAMILY_QUEUE ? REQUEST_QUEUE_PURGE : REQUEST_STATION_PURGE, show_purged);
 }
 
 int cli_station_rm(struct nats_conn *conn, const struct options *o)

@@ -16,16 +16,17 @@ static int check_subject(const struct options *o, bool literal)
 
 int cli_pub(struct nats_conn *conn, const struct options *o)
 {
+	const char *reply = option_given_text(o, "reply");
 	struct buf header = { 0 }, body = { 0 };
-	uint64_t n = o->count ? o->count : 1;
+	const uint64_t n = option_is_given(o, "count") ? u64_max(option_number(o, "count"), 1) : 1;
 	int code = check_subject(o, true);
-	if (code == EXIT_DONE && *o->reply && !subject_is_literal(slice_of_str(o->reply)))
-		code = cli_usage_error(o, "--reply: \"%s\" is not a subject to publish to", o->reply);
+	if (code == EXIT_DONE && *reply && !subject_is_literal(slice_of_str(reply)))
+		code = cli_usage_error(o, "--reply: \"%s\" is not a subject to publish to", reply);
 	if (code == EXIT_DONE && !input_header(o, &header, 0)) code = EXIT_USAGE;
 	if (code == EXIT_DONE) code = input_whole(conn, o, true, &body);
 	for (uint64_t i = 0; i < n && code == EXIT_DONE; i++)
 		nats_conn_publish(
-			conn, slice_of_str(o->args[0]), slice_of_str(o->reply), buf_slice(&header), buf_slice(&body));
+			conn, slice_of_str(o->args[0]), slice_of_str(reply), buf_slice(&header), buf_slice(&body));
 	if (code == EXIT_DONE && !nats_conn_flush(conn)) code = cli_fail_conn(o, conn);
 	buf_deinit(&header);
 	buf_deinit(&body);
@@ -36,15 +37,16 @@ int cli_pub(struct nats_conn *conn, const struct options *o)
 
 int cli_sub(struct nats_conn *conn, const struct options *o)
 {
+	const uint64_t most = option_count_limit(o, UINT64_MAX);
 	enum { SLICE_MS = 200 };
 	struct wire_op op;
 	struct buf line = { 0 };
 	int code = check_subject(o, false);
 	if (code != EXIT_DONE) return code;
 	stop_catch_signals();
-	(void)nats_conn_subscribe(conn, slice_of_str(o->args[0]), slice_of_str(o->queue));
+	(void)nats_conn_subscribe(conn, slice_of_str(o->args[0]), slice_of_str(option_given_text(o, "queue")));
 	if (!nats_conn_flush(conn)) code = cli_fail_conn(o, conn);
-	for (uint64_t got = 0; code == EXIT_DONE && (o->count == 0 || got < o->count) && !stop_signal();) {
+	for (uint64_t got = 0; code == EXIT_DONE && got < most && !stop_signal();) {
 		enum nats_next r = nats_conn_next(conn, MILLIS(SLICE_MS), &op);
 		if (r == NATS_BROKEN) code = cli_fail_conn(o, conn);
 		if (r == NATS_TIMEOUT && output_is_unread()) code = EXIT_SIGNAL + SIGPIPE;

@@ -2,8 +2,8 @@
 /* operation — a request in progress that takes several calls of the JetStream API (docs/internals/station-requests.md):
  * a request about a station, `apply`, or a query. A row of operations.def only declares a request.
  *
- * An operation does no I/O. A runner sends its calls with the rights of the request's sender, so a request can do exactly
- * what its sender can do by hand.
+ * An operation does no I/O. A runner sends its calls with the rights of the request's sender, so a request can do
+ * exactly what its sender can do by hand.
  *
  *   operation_next ─call─> the runner sends it ─> operation_answer ─> operation_result
  *          ^─────────────────────────────────────────────┘ */
@@ -29,9 +29,9 @@ struct operation_ops {
 	void (*free)(struct operation *op);
 };
 
-/* Does a small part of the work, and returns a call to send, borrowed until its answer. Returns NULL if the operation has
- * ended, waits for answers, or has more work to do first. Only an operation about a station may be asked for a further
- * call while one is in flight. */
+/* Does a small part of the work, and returns a call to send, borrowed until its answer. Returns NULL if the operation
+ * has ended, waits for answers, or has more work to do first. Only an operation about a station may be asked for a
+ * further call while one is in flight. */
 static inline struct operation_call *operation_next(struct operation *op) { return op->ops->next(op); }
 
 /* Takes over `answer`. A call that was denied or not answered gets a station_error_new. `now_ns` is monotonic. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* operation_runner — sends the calls of an operation through a local client, and so with the rights of that client's user.
+/* operation_runner — sends the calls of an operation through a local client, and so with the rights of its user.
  * Each step of the operation has its own turn of the loop. Part of the module stations. */
 #ifndef THEBES_OPERATION_RUNNER_H
 #define THEBES_OPERATION_RUNNER_H

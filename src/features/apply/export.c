@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes the objects of the server as a file. Names and fields have a fixed order, so equal servers give equal files. */
-#include "job.h"
+#include "apply_internal.h"
 
 #include <ctype.h>
 #include <stdlib.h>
 #include <yaml.h>
 
 struct writer {
-	struct apply_job *job;
+	struct apply_operation *op;
 	yaml_emitter_t emitter;
 	json_t *variables; /* owned: the names that are taken */
 };
@@ -156,13 +156,13 @@ static int export_entry_order(const void *left, const void *right)
 /* Writes the entries of a kind that follow the station at `at`. */
 static void nested_write(struct writer *w, size_t at, enum apply_kind_id kind)
 {
-	const struct apply_job *job = w->job;
-	const struct apply_entry *station = job->entries[at];
+	const struct apply_operation *op = w->op;
+	const struct apply_entry *station = op->entries[at];
 	writer_begin(w, apply_kinds[kind]->section, YAML_BLOCK_MAPPING_STYLE);
-	while (++at < job->entry_count && job->entries[at]->station == station) {
-		if (job->entries[at]->kind != kind || job->entries[at]->is_left_out) continue;
-		writer_begin(w, job->entries[at]->name, YAML_BLOCK_MAPPING_STYLE);
-		fields_write(w, job->entries[at]);
+	while (++at < op->entry_count && op->entries[at]->station == station) {
+		if (op->entries[at]->kind != kind || op->entries[at]->is_left_out) continue;
+		writer_begin(w, op->entries[at]->name, YAML_BLOCK_MAPPING_STYLE);
+		fields_write(w, op->entries[at]);
 		writer_end(w);
 	}
 	writer_end(w);
@@ -170,7 +170,7 @@ static void nested_write(struct writer *w, size_t at, enum apply_kind_id kind)
 
 static void entry_write(struct writer *w, size_t at)
 {
-	const struct apply_entry *e = w->job->entries[at];
+	const struct apply_entry *e = w->op->entries[at];
 	writer_begin(w, e->name, YAML_BLOCK_MAPPING_STYLE);
 	fields_write(w, e);
 	if (e->is_queue) fields_write(w, e->workers);
@@ -182,40 +182,40 @@ static void entry_write(struct writer *w, size_t at)
 static void section_write(struct writer *w, enum apply_kind_id kind, bool of_queues)
 {
 	writer_begin(w, of_queues ? APPLY_QUEUES_SECTION : apply_kinds[kind]->section, YAML_BLOCK_MAPPING_STYLE);
-	for (size_t i = 0; i < w->job->entry_count; i++) {
-		const struct apply_entry *e = w->job->entries[i];
+	for (size_t i = 0; i < w->op->entry_count; i++) {
+		const struct apply_entry *e = w->op->entries[i];
 		if (e->kind == kind && e->is_queue == of_queues && !e->is_left_out) entry_write(w, i);
 	}
 	writer_end(w);
 }
 
 /* Returns true if the section `queues` has an entry. */
-static bool queues_abbreviate(struct apply_job *job)
+static bool queues_abbreviate(struct apply_operation *op)
 {
 	bool has_queues = false;
-	for (size_t i = 0; i < job->entry_count; i++) {
-		if (job->entries[i]->kind == APPLY_STATION) apply_queue_abbreviate(job, i);
-		has_queues |= job->entries[i]->is_queue;
+	for (size_t i = 0; i < op->entry_count; i++) {
+		if (op->entries[i]->kind == APPLY_STATION) apply_queue_abbreviate(op, i);
+		has_queues |= op->entries[i]->is_queue;
 	}
 	return has_queues;
 }
 
 /* Without tags or quotas their section is left out. */
-static bool section_is_exported(const struct apply_job *job, enum apply_kind_id kind)
+static bool section_is_exported(const struct apply_operation *op, enum apply_kind_id kind)
 {
 	if (kind != APPLY_TAG && kind != APPLY_QUOTA)
-		return !apply_kind_is_nested(kind) && !job->sections[kind].is_unknown;
-	for (size_t i = 0; i < job->entry_count; i++)
-		if (job->entries[i]->kind == kind && !job->entries[i]->is_left_out) return true;
+		return !apply_kind_is_nested(kind) && !op->sections[kind].is_unknown;
+	for (size_t i = 0; i < op->entry_count; i++)
+		if (op->entries[i]->kind == kind && !op->entries[i]->is_left_out) return true;
 	return false;
 }
 
-void apply_export(struct apply_job *job, struct buf *to)
+void apply_export(struct apply_operation *op, struct buf *to)
 {
-	struct writer w = { .job = job, .variables = json_object() };
+	struct writer w = { .op = op, .variables = json_object() };
 	yaml_event_t event;
-	if (job->entry_count) qsort(job->entries, job->entry_count, sizeof(struct apply_entry *), export_entry_order);
-	const bool has_queues = queues_abbreviate(job);
+	if (op->entry_count) qsort(op->entries, op->entry_count, sizeof(struct apply_entry *), export_entry_order);
+	const bool has_queues = queues_abbreviate(op);
 	if (!yaml_emitter_initialize(&w.emitter)) mem_abort(sizeof w);
 	yaml_emitter_set_output(&w.emitter, writer_append, to);
 	yaml_emitter_set_unicode(&w.emitter, 1);
@@ -225,7 +225,7 @@ void apply_export(struct apply_job *job, struct buf *to)
 	writer_begin(&w, NULL, YAML_BLOCK_MAPPING_STYLE);
 	for (enum apply_kind_id kind = 0; kind < APPLY_KIND_COUNT; kind++) {
 		if (kind == APPLY_STATION && has_queues) section_write(&w, kind, true);
-		if (section_is_exported(job, kind)) section_write(&w, kind, false);
+		if (section_is_exported(op, kind)) section_write(&w, kind, false);
 	}
 	writer_end(&w);
 	writer_emit(&w, &event, yaml_document_end_event_initialize(&event, 1));

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Values as they are written in a file. The field decides what a scalar means, so `no` and `1.10` stay texts. */
-#include "job.h"
+#include "apply_internal.h"
 
 #include "thebes/base/values.h"
 #include "thebes/json.h"

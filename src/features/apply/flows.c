@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Flows. With `start` a flow writes everything again, so only a change of its aggregate sends it. */
-#include "job.h"
+#include "apply_internal.h"
 
 #include "thebes/flow.h"
 #include "thebes/flow_call.h"
@@ -63,16 +63,16 @@ static json_t *flow_stored_fields(const struct apply_entry *e, json_t *given)
 	return fields;
 }
 
-static void flow_take(struct apply_job *job, json_t *item)
+static void flow_take(struct apply_operation *op, json_t *item)
 {
-	struct apply_entry *e = apply_entry_of(job, APPLY_FLOW, NULL, json_get_text(item, "name"));
+	struct apply_entry *e = apply_entry_of(op, APPLY_FLOW, NULL, json_get_text(item, "name"));
 	apply_entry_found(e, json_incref(json_get_field(item, "definition")), item);
 	apply_entry_set_owner_problem(e, json_get_slice(item, "changed_by"), json_get_text(item, OWNER_PROBLEM_KEY));
-	json_t *escaped = job->is_export ? flow_escaped_target(json_get_field(item, "definition")) : NULL;
+	json_t *escaped = op->is_export ? flow_escaped_target(json_get_field(item, "definition")) : NULL;
 	if (escaped) json_field_set(e->current, "to", escaped);
 }
 
-static void flow_settle(struct apply_job *job, struct apply_entry *e)
+static void flow_settle(struct apply_operation *op, struct apply_entry *e)
 {
 	struct js_error error;
 	json_t *stored = json_get_field(e->server, "definition"), *escaped = flow_escaped_target(stored);
@@ -80,22 +80,21 @@ static void flow_settle(struct apply_job *job, struct apply_entry *e)
 		json_field_set(e->wanted, "to", json_incref(json_get_field(stored, "to")));
 	json_decref(escaped);
 	json_t *fields = flow_stored_fields(e, e->wanted);
-	if (!flow_check(slice_of_str(e->name), fields, &error)) (void)apply_refuse_text(job, e, error.text);
+	if (!flow_check(slice_of_str(e->name), fields, &error)) (void)apply_refuse_text(op, e, error.text);
 	json_decref(fields);
-	apply_flow_pin(job, e);
+	apply_flow_pin(op, e);
 }
 
-static void place_need(struct apply_job *job, struct apply_entry *e, const char *key, json_t *place)
+static void place_need(struct apply_operation *op, struct apply_entry *e, const char *key, json_t *place)
 {
 	struct slice text = slice_of_str(json_string_value(place));
 	ptrdiff_t colon = slice_find(text, ':'), brace = slice_find(text, '{');
 	struct js_error error;
 	if (colon <= 0 || (brace >= 0 && brace < colon)) {
-		if (brace < 0) (void)apply_need(job, e, key, APPLY_STATION, text);
+		if (brace < 0) (void)apply_need(op, e, key, APPLY_STATION, text);
 		return;
 	}
-	const struct apply_entry *connector =
-		apply_need(job, e, key, APPLY_CONNECTOR, slice_first(text, (size_t)colon));
+	const struct apply_entry *connector = apply_need(op, e, key, APPLY_CONNECTOR, slice_first(text, (size_t)colon));
 	if (!connector || connector->has_problems || e->action == APPLY_KEEP) return;
 	const bool is_source = strcmp(key, "from") == 0;
 	json_t *fields = flow_stored_fields(e, apply_entry_outcome(e));
@@ -105,65 +104,65 @@ static void place_need(struct apply_job *job, struct apply_entry *e, const char 
 	else
 		flow_sink_resource_print(&resource, fields);
 	if (!apply_connector_accepts(connector, is_source, buf_slice(&resource), &error))
-		(void)apply_refuse(job, e, key, "%s: %s", key, error.text);
+		(void)apply_refuse(op, e, key, "%s: %s", key, error.text);
 	buf_deinit(&resource);
 	json_decref(fields);
 }
 
-static void function_need(struct apply_job *job, struct apply_entry *e, const char *text)
+static void function_need(struct apply_operation *op, struct apply_entry *e, const char *text)
 {
 	struct slice name = slice_of(text, strcspn(text, "@"));
-	const struct apply_entry *function = apply_need(job, e, "function", APPLY_FUNCTION, name);
+	const struct apply_entry *function = apply_need(op, e, "function", APPLY_FUNCTION, name);
 	if (!function || function->current || !text[name.n] || apply_pin_is_open(text)) return;
 	if (json_get_field(function->wanted, "versions"))
 		(void)apply_refuse(
-			job, e, "function", "function %s is new, so it has only its `versions`", function->name);
+			op, e, "function", "function %s is new, so it has only its `versions`", function->name);
 	else if (strcmp(text + name.n, "@1") != 0)
-		(void)apply_refuse(job, e, "function", "function %s is new, so it has only version 1", function->name);
+		(void)apply_refuse(op, e, "function", "function %s is new, so it has only version 1", function->name);
 }
 
-static void flow_refer(struct apply_job *job, struct apply_entry *e)
+static void flow_refer(struct apply_operation *op, struct apply_entry *e)
 {
 	json_t *fields = apply_entry_outcome(e), *from = json_object_get(fields, "from");
-	for (size_t i = 0; i < json_array_size(from); i++) place_need(job, e, "from", json_array_get(from, i));
-	place_need(job, e, "to", json_object_get(fields, "to"));
-	place_need(job, e, "else", json_object_get(fields, "else"));
+	for (size_t i = 0; i < json_array_size(from); i++) place_need(op, e, "from", json_array_get(from, i));
+	place_need(op, e, "to", json_object_get(fields, "to"));
+	place_need(op, e, "else", json_object_get(fields, "else"));
 	if (!slice_has_prefix(json_get_slice(fields, "call"), SLICE(FLOW_CALL_NATS ":")))
-		place_need(job, e, "call", json_object_get(fields, "call"));
-	function_need(job, e, json_get_text(fields, "function"));
-	apply_owner_need(job, e);
+		place_need(op, e, "call", json_object_get(fields, "call"));
+	function_need(op, e, json_get_text(fields, "function"));
+	apply_owner_need(op, e);
 }
 
-static void flow_verify(struct apply_job *job, struct apply_entry *e)
+static void flow_verify(struct apply_operation *op, struct apply_entry *e)
 {
 	if (e->action == APPLY_REMOVE) apply_note(e, "with its progress");
 	const char *key = e->action == APPLY_UPDATE ? flow_state_difference(e->current, e->wanted) : NULL;
 	if (key && flow_aggregates(e->current) != flow_aggregates(e->wanted))
-		(void)apply_refuse(job, e, key, "select cannot be added or removed: give the flow another name");
+		(void)apply_refuse(op, e, key, "select cannot be added or removed: give the flow another name");
 	else if (key && json_object_get(e->lines, "start"))
-		apply_warn(job, e, "a change of %s discards its open windows and totals; it begins again at its start",
+		apply_warn(op, e, "a change of %s discards its open windows and totals; it begins again at its start",
 			key);
 	else if (key)
-		(void)apply_refuse(job, e, key,
+		(void)apply_refuse(op, e, key,
 			"a change of %s discards the open windows and totals: give `start: first` to compute all "
 			"results again, or `start: new`",
 			key);
 }
 
-static void flow_written(struct apply_job *job, struct apply_entry *e, json_t *answer)
+static void flow_written(struct apply_operation *op, struct apply_entry *e, json_t *answer)
 {
 	const json_t *warnings = json_object_get(answer, "warnings");
-	if (apply_check(job, e, answer) && json_field_is(answer, "state", "waiting"))
-		apply_warn(job, e, "it waits: %s", json_get_text(answer, "trouble"));
+	if (apply_check(op, e, answer) && json_field_is(answer, "state", "waiting"))
+		apply_warn(op, e, "it waits: %s", json_get_text(answer, "trouble"));
 	for (size_t i = 0; i < json_array_size(warnings); i++)
-		apply_warn(job, e, "%s", json_string_value(json_array_get(warnings, i)));
-	apply_owner_warn(job, e, answer);
+		apply_warn(op, e, "%s", json_string_value(json_array_get(warnings, i)));
+	apply_owner_warn(op, e, answer);
 }
 
-static void flow_write(struct apply_job *job, struct apply_entry *e)
+static void flow_write(struct apply_operation *op, struct apply_entry *e)
 {
 	bool is_new = e->action == APPLY_CREATE;
-	if (apply_pin_is_open(json_get_text(e->wanted, "function"))) apply_flow_pin(job, e);
+	if (apply_pin_is_open(json_get_text(e->wanted, "function"))) apply_flow_pin(op, e);
 	json_t *body = is_new ? json_copy(e->wanted)
 			      : json_pack("{s:I}", "expected_revision", json_get_number(e->server, "revision"));
 	for (const struct apply_field *f = flow_fields; f->key && !is_new; f++) {
@@ -175,13 +174,13 @@ static void flow_write(struct apply_job *job, struct apply_entry *e)
 		json_field_set(body, "start", apply_field_value(apply_field_find(flow_fields, "start"), e->wanted));
 	if (apply_entry_changes(e, APPLY_OWNER_KEY)) /* resuming a flow that is not paused takes it over */
 		json_field_set(body, "paused", json_false());
-	apply_send(job, e, body, flow_written, "THEBES.FLOW.%s.%s", is_new ? "ADD" : "SET", e->name)->wait_ns =
+	apply_send(op, e, body, flow_written, "THEBES.FLOW.%s.%s", is_new ? "ADD" : "SET", e->name)->wait_ns =
 		FLOW_WAIT_NS;
 }
 
-static void flow_remove(struct apply_job *job, struct apply_entry *e)
+static void flow_remove(struct apply_operation *op, struct apply_entry *e)
 {
-	apply_send(job, e, NULL, NULL, "THEBES.FLOW.DELETE.%s", e->name)->wait_ns = FLOW_WAIT_NS;
+	apply_send(op, e, NULL, NULL, "THEBES.FLOW.DELETE.%s", e->name)->wait_ns = FLOW_WAIT_NS;
 }
 
 const struct apply_kind apply_flows = { .word = "flow",

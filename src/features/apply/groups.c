@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The durable groups of a station. Temporary ones, those of flows, and consumers that no group describes are left alone. */
-#include "job.h"
+#include "apply_internal.h"
 
 #include "thebes/station_loss.h"
 #include "thebes/station_messages.h"
@@ -44,19 +44,19 @@ static void fields_take_defaults(json_t *fields, json_t *station)
 
 /* ---- groups ---- */
 
-static bool group_is_wanted(const struct apply_job *job, const struct apply_entry *station, const char *name)
+static bool group_is_wanted(const struct apply_operation *op, const struct apply_entry *station, const char *name)
 {
 	struct buf key = { 0 };
 	buf_printf(&key, "%s/%s", station->name, name);
-	bool is_wanted = apply_find(job, APPLY_GROUP, buf_str(&key)) != NULL;
+	bool is_wanted = apply_find(op, APPLY_GROUP, buf_str(&key)) != NULL;
 	buf_deinit(&key);
 	return is_wanted;
 }
 
-static void groups_listed(struct apply_job *job, struct apply_entry *station, json_t *answer)
+static void groups_listed(struct apply_operation *op, struct apply_entry *station, json_t *answer)
 {
 	json_t *reports = json_object_get(answer, "groups");
-	if (!apply_check_read(job, APPLY_GROUP, station, answer)) station->has_groups = false;
+	if (!apply_check_read(op, APPLY_GROUP, station, answer)) station->has_groups = false;
 	for (size_t i = 0; i < json_array_size(reports); i++) {
 		json_t *report = json_array_get(reports, i);
 		const char *name = json_get_text(report, "group");
@@ -64,33 +64,33 @@ static void groups_listed(struct apply_job *job, struct apply_entry *station, js
 		if (json_get_flag(report, "temporary") || apply_station_name_problem(name) ||
 			strpbrk(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ"))
 			continue;
-		if (json_get_flag(report, "custom") && !group_is_wanted(job, station, name)) {
-			if (job->is_export)
-				apply_warn(job, station,
+		if (json_get_flag(report, "custom") && !group_is_wanted(op, station, name)) {
+			if (op->is_export)
+				apply_warn(op, station,
 					"%s is left out: it has a filter, push delivery or another ack policy", name);
 			continue;
 		}
-		struct apply_entry *e = apply_entry_of(job, APPLY_GROUP, station, name);
+		struct apply_entry *e = apply_entry_of(op, APPLY_GROUP, station, name);
 		json_t *fields = json_copy(report);
 		if (json_array_size(json_get_field(report, "backoff"))) (void)json_object_del(fields, "ack_wait");
 		fields_name_key(fields);
 		apply_entry_found(e, fields, NULL);
-		if (job->is_export) fields_name_none(e->current, station->current);
+		if (op->is_export) fields_name_none(e->current, station->current);
 		e->is_partial = json_get_number(report, "missing_partitions") > 0 && !json_get_flag(report, "custom");
 	}
 }
 
-void apply_groups_read(struct apply_job *job, struct apply_entry *station)
+void apply_groups_read(struct apply_operation *op, struct apply_entry *station)
 {
-	apply_send(job, station, json_pack("{s:s}", "station", station->name), groups_listed, "THEBES.GROUP.LIST");
+	apply_send(op, station, json_pack("{s:s}", "station", station->name), groups_listed, "THEBES.GROUP.LIST");
 }
 
 /* Returns NULL after a problem. */
-static json_t *group_changes(struct apply_job *job, struct apply_entry *e, json_t *given /* taken */)
+static json_t *group_changes(struct apply_operation *op, struct apply_entry *e, json_t *given /* taken */)
 {
 	struct settings s = { .given = given };
 	json_t *changes = group_settings_changes(&s);
-	if (!changes) (void)apply_refuse_text(job, e, buf_str(&s.problem));
+	if (!changes) (void)apply_refuse_text(op, e, buf_str(&s.problem));
 	settings_deinit(&s);
 	return changes;
 }
@@ -102,17 +102,17 @@ static bool group_position(const struct apply_entry *e, struct position *p)
 	return json_is_integer(from) ? p->seq > 0 : position_parse_from(p, from ? json_string_value(from) : "first");
 }
 
-static void group_settle(struct apply_job *job, struct apply_entry *e)
+static void group_settle(struct apply_operation *op, struct apply_entry *e)
 {
 	struct position position;
 	fields_take_defaults(e->wanted, e->station->wanted);
 	size_t deliveries = (size_t)json_get_number(e->wanted, "max_deliveries");
-	json_decref(group_changes(job, e, json_copy(e->wanted)));
-	if (!group_position(e, &position)) (void)apply_refuse(job, e, "from", "from must be first, new or a sequence");
+	json_decref(group_changes(op, e, json_copy(e->wanted)));
+	if (!group_position(e, &position)) (void)apply_refuse(op, e, "from", "from must be first, new or a sequence");
 	if (position.kind == POSITION_SEQUENCE && position.seq > 1 && !e->station->current)
-		(void)apply_refuse(job, e, "from", "from is beyond the end of the new station");
+		(void)apply_refuse(op, e, "from", "from is beyond the end of the new station");
 	if (deliveries && json_array_size(json_get_field(e->wanted, "backoff")) > deliveries)
-		(void)apply_refuse(job, e, "backoff", "backoff has more delays than max_deliveries");
+		(void)apply_refuse(op, e, "backoff", "backoff has more delays than max_deliveries");
 	fields_name_key(e->wanted);
 }
 
@@ -138,10 +138,10 @@ static struct filter_setting group_filter_setting(const struct apply_entry *e)
 		.discards_letters = station_discards_letters(now) || station_discards_letters(next) };
 }
 
-static void group_preview_loss(struct apply_job *job, struct apply_entry *e)
+static void group_preview_loss(struct apply_operation *op, struct apply_entry *e)
 {
 	if (!json_field_is(e->station->current, "retention", "ack")) return;
-	if (e->action == APPLY_REMOVE) apply_loss_preview(job, e, group_body(e), "THEBES.GROUP.DELETE");
+	if (e->action == APPLY_REMOVE) apply_loss_preview(op, e, group_body(e), "THEBES.GROUP.DELETE");
 	const bool has_new_filter =
 		e->action == APPLY_UPDATE && apply_entry_changes(e, "where") && json_get_field(e->wanted, "where");
 	if (!has_new_filter) return;
@@ -158,10 +158,10 @@ static void group_preview_loss(struct apply_job *job, struct apply_entry *e)
 		apply_note(e, "stored jobs that it now skips become dead letters, unless another group takes them");
 }
 
-static void group_verify(struct apply_job *job, struct apply_entry *e)
+static void group_verify(struct apply_operation *op, struct apply_entry *e)
 {
 	if (e->action == APPLY_UPDATE && e->is_partial) apply_note(e, "some partitions lack it");
-	group_preview_loss(job, e);
+	group_preview_loss(op, e);
 	if (e->action == APPLY_REMOVE && json_field_is(e->station->current, "retention", "ack"))
 		apply_note(e, "with its position, and the messages that only it still needs");
 	else if (e->action == APPLY_REMOVE)
@@ -178,13 +178,13 @@ static json_t *group_settings_in_full(const struct apply_entry *e)
 	return given;
 }
 
-static void group_write(struct apply_job *job, struct apply_entry *e)
+static void group_write(struct apply_operation *op, struct apply_entry *e)
 {
 	struct position position;
 	if (e->action == APPLY_UPDATE && json_object_size(e->changed)) {
 		json_t *update = group_body(e);
-		json_field_set(update, "changes", group_changes(job, e, group_settings_in_full(e)));
-		apply_send(job, e, apply_loss_confirm(e, update), NULL, "THEBES.GROUP.UPDATE");
+		json_field_set(update, "changes", group_changes(op, e, group_settings_in_full(e)));
+		apply_send(op, e, apply_loss_confirm(e, update), NULL, "THEBES.GROUP.UPDATE");
 	}
 	if (e->action == APPLY_UPDATE && !e->is_partial) return;
 	json_t *body = group_body(e);
@@ -192,18 +192,18 @@ static void group_write(struct apply_job *job, struct apply_entry *e)
 		json_t *given = json_copy(e->wanted);
 		fields_name_none(given, e->station->wanted);
 		fields_name_none(given, e->station->current); /* its change may wait for this group */
-		json_field_set(body, "changes", group_changes(job, e, given));
+		json_field_set(body, "changes", group_changes(op, e, given));
 	}
 	if (e->action == APPLY_CREATE && json_get_field(e->wanted, "from") && group_position(e, &position)) {
 		json_field_set(body, "start", json_object());
 		position_apply(&position, json_get_field(body, "start"));
 	}
-	apply_send(job, e, body, NULL, "THEBES.GROUP.CREATE");
+	apply_send(op, e, body, NULL, "THEBES.GROUP.CREATE");
 }
 
-static void group_remove(struct apply_job *job, struct apply_entry *e)
+static void group_remove(struct apply_operation *op, struct apply_entry *e)
 {
-	apply_send(job, e, apply_loss_confirm(e, group_body(e)), NULL, "THEBES.GROUP.DELETE");
+	apply_send(op, e, apply_loss_confirm(e, group_body(e)), NULL, "THEBES.GROUP.DELETE");
 }
 
 const struct apply_kind apply_groups = { .word = "group",

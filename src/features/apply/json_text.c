@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* JSON is read as YAML, but some of its strings are refused or changed there: JSON escapes a character above U+FFFF as
  * a pair of surrogates, and may have characters that YAML forbids, or takes as the end of a line. */
-#include "job.h"
+#include "apply_internal.h"
 
 #include "thebes/base/text.h"
 #include "thebes/base/utf8.h"

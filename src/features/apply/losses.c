@@ -1,25 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Puts what a change removes or stops protecting (thebes/station_loss.h) into its row of the plan. The owner of a job
- * lets it proceed only if each such loss of a protected station is confirmed. */
-#include "job.h"
+/* Puts what a change removes or stops protecting (thebes/station_loss.h) into its row of the plan. The owner of the
+ * operation lets it proceed only if each such loss of a protected station is confirmed. */
+#include "apply_internal.h"
 
 #include "thebes/station_loss.h"
 
-void apply_loss_take(struct apply_job *job, struct apply_entry *e, json_t *answer)
+void apply_loss_take(struct apply_operation *op, struct apply_entry *e, json_t *answer)
 {
 	json_t *loss = json_object_get(answer, "loss");
-	(void)job;
+	(void)op;
 	if (!loss_is_empty(loss)) json_field_set(e->change, "loss", json_incref(loss));
 }
 
-void apply_loss_preview(struct apply_job *job, struct apply_entry *e, json_t *body, const char *subject)
+void apply_loss_preview(struct apply_operation *op, struct apply_entry *e, json_t *body, const char *subject)
 {
 	json_field_set(body, "dry_run", json_true());
-	apply_send(job, e, body, apply_loss_take, "%s", subject);
+	apply_send(op, e, body, apply_loss_take, "%s", subject);
 }
 
 void apply_loss_note(struct apply_entry *e, json_t *loss)
 {
+	ASSERT(e->station);
 	const bool is_protected = json_get_flag(e->station->current, "protect");
 	loss_describe(loss, is_protected);
 	if (is_protected && !loss_is_empty(loss)) json_field_set(e->change, "loss", json_incref(loss));

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Connectors, tiers, alerts and tags: objects of the catalogue, which the server's own checks examine before anything is sent. */
-#include "job.h"
+#include "apply_internal.h"
 
 #include "thebes/alert.h"
 #include "thebes/auth_principal.h"
@@ -12,11 +12,11 @@
 #define KEPT_SECRET "https://kept.invalid/0123456789abcdef"
 #define KEPT_ROUTING_KEY "0123456789abcdef" /* which must not be a URL */
 
-static void object_take(struct apply_job *job, enum apply_kind_id kind, json_t *item)
+static void object_take(struct apply_operation *op, enum apply_kind_id kind, json_t *item)
 {
 	json_t *fields = json_object_get(item, "fields");
 	if (fields) {
-		struct apply_entry *e = apply_entry_of(job, kind, NULL, json_get_text(item, "name"));
+		struct apply_entry *e = apply_entry_of(op, kind, NULL, json_get_text(item, "name"));
 		apply_entry_found(e, json_incref(fields), item);
 		apply_entry_set_owner_problem(
 			e, json_get_slice(item, "changed_by"), json_get_text(item, OWNER_PROBLEM_KEY));
@@ -24,8 +24,7 @@ static void object_take(struct apply_job *job, enum apply_kind_id kind, json_t *
 	}
 	json_t *refusal =
 		json_pack("{s:{s:i,s:s}}", "error", "code", 403, "description", "this needs a management user");
-	if (!job->sections[kind].is_unknown && !apply_has_problems(job))
-		(void)apply_check_read(job, kind, NULL, refusal);
+	if (!op->sections[kind].is_unknown && !apply_has_problems(op)) (void)apply_check_read(op, kind, NULL, refusal);
 	json_decref(refusal);
 }
 
@@ -49,7 +48,7 @@ static json_t *object_outcome(const struct apply_entry *e)
 	return fields;
 }
 
-static void object_verify(struct apply_job *job, struct apply_entry *e)
+static void object_verify(struct apply_operation *op, struct apply_entry *e)
 {
 	struct js_error error;
 	if (e->action == APPLY_REMOVE) return;
@@ -58,7 +57,7 @@ static void object_verify(struct apply_job *job, struct apply_entry *e)
 				 : e->kind == APPLY_TAG  ? tag_check
 				 : e->kind == APPLY_TIER ? tier_check
 							 : connector_check;
-	if (!check(slice_of_str(e->name), fields, &error)) (void)apply_refuse_text(job, e, error.text);
+	if (!check(slice_of_str(e->name), fields, &error)) (void)apply_refuse_text(op, e, error.text);
 	json_decref(fields);
 }
 
@@ -67,25 +66,25 @@ static void object_drop_secret(struct apply_entry *e, const char *key)
 	if (!json_object_get(e->references, key)) json_field_set(e->references, key, json_null());
 }
 
-static void object_written(struct apply_job *job, struct apply_entry *e, json_t *answer)
+static void object_written(struct apply_operation *op, struct apply_entry *e, json_t *answer)
 {
-	if (apply_check(job, e, answer)) apply_owner_warn(job, e, answer);
+	if (apply_check(op, e, answer)) apply_owner_warn(op, e, answer);
 }
 
 /* Saving an alert exactly as it is takes it over from a removed owner. */
-static void object_write(struct apply_job *job, struct apply_entry *e)
+static void object_write(struct apply_operation *op, struct apply_entry *e)
 {
 	json_t *fields =
 		json_copy(apply_entry_changes(e, APPLY_OWNER_KEY) ? json_get_field(e->server, "fields") : e->wanted);
 	(void)json_object_update(fields, e->secrets);
-	apply_send(job, e,
+	apply_send(op, e,
 		json_pack("{s:o,s:I}", "fields", fields, "expected_revision", json_get_number(e->server, "revision")),
 		object_written, "THEBES.OBJECT.PUT.%s.%s", apply_kinds[e->kind]->word, e->name);
 }
 
-static void object_remove(struct apply_job *job, struct apply_entry *e)
+static void object_remove(struct apply_operation *op, struct apply_entry *e)
 {
-	apply_send(job, e, json_pack("{s:I}", "expected_revision", json_get_number(e->server, "revision")), NULL,
+	apply_send(op, e, json_pack("{s:I}", "expected_revision", json_get_number(e->server, "revision")), NULL,
 		"THEBES.OBJECT.DELETE.%s.%s", apply_kinds[e->kind]->word, e->name);
 }
 
@@ -105,18 +104,18 @@ static const struct apply_field connector_fields[] = {
 	{ 0 },
 };
 
-static void connector_take(struct apply_job *job, json_t *item) { object_take(job, APPLY_CONNECTOR, item); }
+static void connector_take(struct apply_operation *op, json_t *item) { object_take(op, APPLY_CONNECTOR, item); }
 
 /* A variable such as DATABASE_URL usually has the password too. */
-static void connector_move_password(struct apply_job *job, struct apply_entry *e)
+static void connector_move_password(struct apply_operation *op, struct apply_entry *e)
 {
 	struct buf url = { 0 }, password = { 0 };
 	if (connector_url_split(&url, &password, json_get_text(e->wanted, "url"))) {
 		json_t *text = slice_find(buf_slice(&password), 0) < 0 ? json_string(buf_str(&password)) : NULL;
 		if (!text)
-			(void)apply_refuse(job, e, "url", "the password in its url is not UTF-8 text");
+			(void)apply_refuse(op, e, "url", "the password in its url is not UTF-8 text");
 		else if (json_object_get(e->references, "secret"))
-			(void)apply_refuse(job, e, "secret", "its url has a password, so it can have no other secret");
+			(void)apply_refuse(op, e, "secret", "its url has a password, so it can have no other secret");
 		else
 			json_field_set(e->references, "secret", json_pack("{s:O}", "text", text));
 		json_field_set(e->wanted, "url", json_string(buf_str(&url)));
@@ -126,10 +125,10 @@ static void connector_move_password(struct apply_job *job, struct apply_entry *e
 	buf_deinit(&password);
 }
 
-static void connector_settle(struct apply_job *job, struct apply_entry *e)
+static void connector_settle(struct apply_operation *op, struct apply_entry *e)
 {
-	if (e->has_read_url) connector_move_password(job, e);
-	if (!*json_get_text(e->wanted, "url")) (void)apply_refuse(job, e, "url", "it needs its url");
+	if (e->has_read_url) connector_move_password(op, e);
+	if (!*json_get_text(e->wanted, "url")) (void)apply_refuse(op, e, "url", "it needs its url");
 	if (!*json_get_text(e->wanted, "tls_cert")) object_drop_secret(e, "tls_key");
 }
 
@@ -168,11 +167,11 @@ static const struct apply_field tier_fields[] = {
 	{ 0 },
 };
 
-static void tier_take(struct apply_job *job, json_t *item) { object_take(job, APPLY_TIER, item); }
+static void tier_take(struct apply_operation *op, json_t *item) { object_take(op, APPLY_TIER, item); }
 
-static void tier_settle(struct apply_job *job, struct apply_entry *e)
+static void tier_settle(struct apply_operation *op, struct apply_entry *e)
 {
-	(void)job;
+	(void)op;
 	if (*json_get_text(e->wanted, "access_key")) return;
 	object_drop_secret(e, "secret");
 	object_drop_secret(e, "token");
@@ -225,11 +224,11 @@ static const struct apply_field alert_fields[] = {
 	{ 0 },
 };
 
-static void alert_take(struct apply_job *job, json_t *item) { object_take(job, APPLY_ALERT, item); }
+static void alert_take(struct apply_operation *op, json_t *item) { object_take(op, APPLY_ALERT, item); }
 
-static void alert_settle(struct apply_job *job, struct apply_entry *e)
+static void alert_settle(struct apply_operation *op, struct apply_entry *e)
 {
-	(void)job;
+	(void)op;
 	const bool is_pagerduty = json_field_is(e->wanted, "target", "pagerduty"),
 		   has_oauth = *json_get_text(e->wanted, "token_url");
 	if (is_pagerduty || json_field_is(e->wanted, "target", "email")) object_drop_secret(e, "url");
@@ -263,7 +262,7 @@ static const struct apply_field tag_fields[] = {
 	{ 0 },
 };
 
-static void tag_take(struct apply_job *job, json_t *item) { object_take(job, APPLY_TAG, item); }
+static void tag_take(struct apply_operation *op, json_t *item) { object_take(op, APPLY_TAG, item); }
 
 const struct apply_kind apply_tags = { .word = "tag",
 	.section = "tags",

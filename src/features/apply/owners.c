@@ -2,7 +2,7 @@
 /* Stored work whose owner is removed, or has lost a right, equals its definition and does not run. That is a difference
  * too, and the change takes the work over. As with the other commands, an edit of the work does not: it must not undo
  * the removal of a right by the way. A recurring job always belongs to the user who has added it last. */
-#include "job.h"
+#include "apply_internal.h"
 
 void apply_entry_set_owner_problem(struct apply_entry *e, struct slice owner, const char *problem)
 {
@@ -12,26 +12,26 @@ void apply_entry_set_owner_problem(struct apply_entry *e, struct slice owner, co
 }
 
 /* Returns true if the file itself creates or changes the owner. */
-static bool owner_is_repaired(struct apply_job *job, const struct apply_entry *e)
+static bool owner_is_repaired(struct apply_operation *op, const struct apply_entry *e)
 {
-	struct apply_entry *user = apply_find(job, APPLY_USER, json_get_text(e->owner, "user"));
+	struct apply_entry *user = apply_find(op, APPLY_USER, json_get_text(e->owner, "user"));
 	if (!user || !user->wanted) return false;
-	apply_entry_compare(job, user);
+	apply_entry_compare(op, user);
 	return user->action != APPLY_KEEP;
 }
 
-void apply_owner_compare(struct apply_job *job, struct apply_entry *e)
+void apply_owner_compare(struct apply_operation *op, struct apply_entry *e)
 {
 	const char *problem = json_get_text(e->owner, "problem"), *user = json_get_text(e->owner, "user");
 	if (!e->owner || apply_entry_changes(e, "run_as") || json_get_flag(e->wanted, "paused")) return;
-	if (owner_is_repaired(job, e)) return;
+	if (owner_is_repaired(op, e)) return;
 	if (json_get_field(e->wanted, "run_as")) {
-		apply_warn(job, e, "it cannot run: %s. Correct that, or name another user in run_as", problem);
+		apply_warn(op, e, "it cannot run: %s. Correct that, or name another user in run_as", problem);
 		return;
 	}
 	if (json_object_size(e->changed) && e->kind != APPLY_SCHEDULE) {
-		apply_warn(job, e, "it cannot run: %s. This change keeps that user; the next apply takes it over",
-			problem);
+		apply_warn(
+			op, e, "it cannot run: %s. This change keeps that user; the next apply takes it over", problem);
 		return;
 	}
 	json_field_set(e->changed, APPLY_OWNER_KEY,
@@ -39,14 +39,14 @@ void apply_owner_compare(struct apply_job *job, struct apply_entry *e)
 			json_sprintf("%s (cannot run it)", *user ? user : "nobody"), "after", "you"));
 }
 
-static void user_work_listed(struct apply_job *job, struct apply_entry *e, json_t *answer)
+static void user_work_listed(struct apply_operation *op, struct apply_entry *e, json_t *answer)
 {
 	json_t *work = json_object_get(answer, "work");
 	for (size_t i = 0; i < json_array_size(work); i++)
-		apply_warn(job, e, "its removal stops the %s", json_get_text(json_array_get(work, i), "text"));
+		apply_warn(op, e, "its removal stops the %s", json_get_text(json_array_get(work, i), "text"));
 }
 
-void apply_user_warn_of_work(struct apply_job *job, struct apply_entry *e)
+void apply_user_warn_of_work(struct apply_operation *op, struct apply_entry *e)
 {
-	apply_send(job, e, json_pack("{s:s}", "name", e->name), user_work_listed, "USER.WORK");
+	apply_send(op, e, json_pack("{s:s}", "name", e->name), user_work_listed, "USER.WORK");
 }

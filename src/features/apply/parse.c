@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Turns the documents that libyaml loads into entries. No message repeats a value, which may be a secret in the wrong place. */
-#include "job.h"
+#include "apply_internal.h"
 
 #include <strings.h>
 #include <yaml.h>
@@ -10,7 +10,7 @@
 enum { NODE_BYTES = 16, MERGES_DEPTH_MAX = 8 };
 
 struct parser {
-	struct apply_job *job;
+	struct apply_operation *op;
 	yaml_document_t document;
 	bool is_in_queues; /* that section is being read */
 };
@@ -41,14 +41,14 @@ static yaml_node_t *node_at(struct parser *p, json_int_t index)
 {
 	yaml_node_t *node = yaml_document_get_node(&p->document, (int)index);
 	ASSERT(node);
-	p->job->text_bytes += NODE_BYTES + node_text(node).n;
+	p->op->text_bytes += NODE_BYTES + node_text(node).n;
 	return node;
 }
 
 static bool parser_goes_on(const struct parser *p)
 {
-	return p->job->text_bytes <= APPLY_TEXT_BYTES_MAX && p->job->entry_count <= APPLY_OBJECTS_MAX &&
-	       json_array_size(json_get_field(p->job->result, "problems")) < APPLY_PROBLEMS_MAX;
+	return p->op->text_bytes <= APPLY_TEXT_BYTES_MAX && p->op->entry_count <= APPLY_OBJECTS_MAX &&
+	       json_array_size(json_get_field(p->op->result, "problems")) < APPLY_PROBLEMS_MAX;
 }
 
 /* ---- mappings ---- */
@@ -66,7 +66,7 @@ static void members_merge(struct parser *p, struct apply_entry *e, json_t *membe
 			(void)json_object_update_missing_new(members, mapping_members(p, e, one, depth + 1));
 		else
 			(void)apply_refuse_at(
-				p->job, e, node_line(one), "<< merges mappings, at most %d deep", MERGES_DEPTH_MAX);
+				p->op, e, node_line(one), "<< merges mappings, at most %d deep", MERGES_DEPTH_MAX);
 	}
 }
 
@@ -82,11 +82,11 @@ static json_t *mapping_members(struct parser *p, struct apply_entry *e, const ya
 		if (node_is_plain(key, "<<"))
 			members_merge(p, e, merged, node_at(p, pair->value), depth);
 		else if (!name || strlen(name) != node_text(key).n || !utf8_is_valid(node_text(key)))
-			(void)apply_refuse_at(p->job, e, node_line(key), "a key must be a text");
+			(void)apply_refuse_at(p->op, e, node_line(key), "a key must be a text");
 		else if (strstr(name, "\xc2\xa0"))
-			(void)apply_refuse_at(p->job, e, node_line(key), "the line has a no-break space");
+			(void)apply_refuse_at(p->op, e, node_line(key), "the line has a no-break space");
 		else if (json_object_get(members, name))
-			(void)apply_refuse_at(p->job, e, node_line(key), "%.64s is given twice", name);
+			(void)apply_refuse_at(p->op, e, node_line(key), "%.64s is given twice", name);
 		else
 			json_field_set(members, name, json_pack("[i,i]", pair->value, (int)node_line(key)));
 	}
@@ -123,10 +123,10 @@ static void suggestion_refuse(
 {
 	if (s->best)
 		(void)apply_refuse_at(
-			p->job, e, line, "there is no %s %.64s: did you mean %s?", noun, s->given, s->best);
+			p->op, e, line, "there is no %s %.64s: did you mean %s?", noun, s->given, s->best);
 	else
-		(void)apply_refuse_at(p->job, e, line, "there is no %s %.64s: the %ss are %s", noun, s->given, noun,
-			buf_str(&s->all));
+		(void)apply_refuse_at(
+			p->op, e, line, "there is no %s %.64s: the %ss are %s", noun, s->given, noun, buf_str(&s->all));
 	buf_deinit(&s->all);
 }
 
@@ -227,7 +227,7 @@ static void field_parse(struct parser *p, struct apply_entry *e, const char *key
 	if (f->type == APPLY_TEXT && node->type == YAML_MAPPING_NODE)
 		buf_append_str(&form, ": put one that begins with { in quotes");
 	(void)apply_refuse(
-		p->job, e, key, "%s %smust be %s", key, node_is_null(node) ? "has no value: it " : "", buf_str(&form));
+		p->op, e, key, "%s %smust be %s", key, node_is_null(node) ? "has no value: it " : "", buf_str(&form));
 	buf_deinit(&form);
 }
 
@@ -249,17 +249,17 @@ const char *apply_type_of_file(enum apply_kind_id kind, const char *path)
 
 /* Replaces the member `key` of `holder` by its text, if it is a reference. After a problem the text is empty. */
 static void reference_resolve(
-	struct apply_job *job, struct apply_entry *e, const struct apply_field *f, json_t *holder, const char *key)
+	struct apply_operation *op, struct apply_entry *e, const struct apply_field *f, json_t *holder, const char *key)
 {
 	json_t *reference = json_object_get(holder, key);
 	if (!json_is_object(reference)) return;
 	struct buf problem = { 0 };
 	json_t *text = NULL;
-	if (job->text_bytes <= APPLY_TEXT_BYTES_MAX) {
+	if (op->text_bytes <= APPLY_TEXT_BYTES_MAX) {
 		text = apply_reference_read(
-			job, reference, e->kind == APPLY_SCHEMA ? json_get_text(e->wanted, "type") : NULL, &problem);
-		if (!text) apply_reference_miss(job, reference);
-		if (!text) (void)apply_refuse(job, e, f->key, "%s: %s", f->key, buf_str(&problem));
+			op, reference, e->kind == APPLY_SCHEMA ? json_get_text(e->wanted, "type") : NULL, &problem);
+		if (!text) apply_reference_miss(op, reference);
+		if (!text) (void)apply_refuse(op, e, f->key, "%s: %s", f->key, buf_str(&problem));
 	}
 	struct slice bytes = text ? slice_of_str(json_string_value(text)) : SLICE("");
 	bool keeps_end = f->type == APPLY_CONTENT || f->has_lines;
@@ -277,42 +277,42 @@ static void content_set_type(struct apply_entry *e, json_t *reference)
 	if (type && !json_object_get(e->wanted, type_key)) json_field_set(e->wanted, type_key, json_string(type));
 }
 
-static void field_resolve(struct apply_job *job, struct apply_entry *e, const struct apply_field *f)
+static void field_resolve(struct apply_operation *op, struct apply_entry *e, const struct apply_field *f)
 {
 	json_t *value = json_object_get(e->wanted, f->key), *member;
 	const char *key;
 	if (f->type == APPLY_CONTENT) content_set_type(e, value);
 	if (f->type == APPLY_MAP) {
-		json_object_foreach(value, key, member) reference_resolve(job, e, f, value, key);
+		json_object_foreach(value, key, member) reference_resolve(op, e, f, value, key);
 		return;
 	}
 	e->has_read_url |= json_is_object(value) && strcmp(f->key, "url") == 0;
-	reference_resolve(job, e, f, e->wanted, f->key);
+	reference_resolve(op, e, f, e->wanted, f->key);
 }
 
 static void section_parse(struct parser *p, enum apply_kind_id kind, struct apply_entry *station, json_t *section);
 
-static struct apply_entry *entry_begin(
-	struct apply_job *job, enum apply_kind_id kind, struct apply_entry *station, const char *given, unsigned line);
+static struct apply_entry *entry_begin(struct apply_operation *op, enum apply_kind_id kind, struct apply_entry *station,
+	const char *given, unsigned line);
 
-static void queue_begin(struct apply_job *job, struct apply_entry *station)
+static void queue_begin(struct apply_operation *op, struct apply_entry *station)
 {
-	station->workers = entry_begin(job, APPLY_GROUP, station, QUEUE_GROUP, station->line);
+	station->workers = entry_begin(op, APPLY_GROUP, station, QUEUE_GROUP, station->line);
 	ASSERT(station->workers);
-	job->sections[APPLY_GROUP].is_given = station->has_groups = station->is_queue = true;
+	op->sections[APPLY_GROUP].is_given = station->has_groups = station->is_queue = true;
 }
 
 /* The plan has only the plain settings. */
-static void queue_expand(struct apply_job *job, struct apply_entry *station)
+static void queue_expand(struct apply_operation *op, struct apply_entry *station)
 {
 	struct settings s = { .given = json_incref(station->wanted) };
 	if (station->is_queue) json_field_set(s.given, "queue", json_true());
 	const bool needs_group = json_get_flag(s.given, "queue") && station->group_count == 0;
-	if (!settings_expand_queue(&s)) (void)apply_refuse(job, station, "queue", "%s", buf_str(&s.problem));
+	if (!settings_expand_queue(&s)) (void)apply_refuse(op, station, "queue", "%s", buf_str(&s.problem));
 	settings_deinit(&s);
 	if (!needs_group) return;
-	job->sections[APPLY_GROUP].is_given = station->has_groups = true;
-	(void)entry_begin(job, APPLY_GROUP, station, QUEUE_GROUP, station->line);
+	op->sections[APPLY_GROUP].is_given = station->has_groups = true;
+	(void)entry_begin(op, APPLY_GROUP, station, QUEUE_GROUP, station->line);
 }
 
 /* NOLINTNEXTLINE(misc-no-recursion): only the groups and schedules of a station are nested */
@@ -320,10 +320,10 @@ static void entry_parse(struct parser *p, struct apply_entry *e, const yaml_node
 {
 	const char *key;
 	json_t *members = node->type == YAML_MAPPING_NODE ? mapping_members(p, e, node, 0) : NULL, *member;
-	if (e->kind == APPLY_STATION && p->is_in_queues) queue_begin(p->job, e);
+	if (e->kind == APPLY_STATION && p->is_in_queues) queue_begin(p->op, e);
 	if (!members && !node_is_null(node))
 		(void)apply_refuse(
-			p->job, e, NULL, "its settings must be a mapping, with a line `FIELD: VALUE` for each");
+			p->op, e, NULL, "its settings must be a mapping, with a line `FIELD: VALUE` for each");
 	json_object_foreach(members, key, member)
 	{
 		if (!parser_goes_on(p)) break;
@@ -335,34 +335,34 @@ static void entry_parse(struct parser *p, struct apply_entry *e, const yaml_node
 			field_parse(p, e->is_queue && apply_field_find(apply_groups.fields, key) ? e->workers : e, key,
 				member);
 	}
-	for (const struct apply_field *f = apply_kinds[e->kind]->fields; f->key; f++) field_resolve(p->job, e, f);
-	if (e->kind == APPLY_STATION) queue_expand(p->job, e);
+	for (const struct apply_field *f = apply_kinds[e->kind]->fields; f->key; f++) field_resolve(p->op, e, f);
+	if (e->kind == APPLY_STATION) queue_expand(p->op, e);
 	json_decref(members);
 }
 
 /* Returns NULL after a problem. */
-static struct apply_entry *entry_begin(
-	struct apply_job *job, enum apply_kind_id kind, struct apply_entry *station, const char *given, unsigned line)
+static struct apply_entry *entry_begin(struct apply_operation *op, enum apply_kind_id kind, struct apply_entry *station,
+	const char *given, unsigned line)
 {
 	const struct apply_kind *k = apply_kinds[kind];
 	const char *problem = k->name_problem(given);
 	if (problem) {
-		(void)apply_refuse_at(job, station, line, "\"%.130s\" is no name of a %s: %s", given, k->word, problem);
+		(void)apply_refuse_at(op, station, line, "\"%.130s\" is no name of a %s: %s", given, k->word, problem);
 		return NULL;
 	}
 	struct buf name = { 0 };
 	if (k->ignores_case) apply_name_print_lower(&name, slice_of_str(given));
-	struct apply_entry *e = apply_entry_of(job, kind, station, k->ignores_case ? buf_str(&name) : given);
+	struct apply_entry *e = apply_entry_of(op, kind, station, k->ignores_case ? buf_str(&name) : given);
 	buf_deinit(&name);
 	if (e->wanted) {
-		(void)apply_refuse_at(job, e, line, "it is given twice, first in line %u", e->line);
+		(void)apply_refuse_at(op, e, line, "it is given twice, first in line %u", e->line);
 		return NULL;
 	}
 	e->line = line;
 	e->wanted = json_object();
 	e->lines = json_object();
 	e->references = json_object();
-	job->sections[kind].wanted_count++;
+	op->sections[kind].wanted_count++;
 	if (station && kind == APPLY_GROUP) station->group_count++;
 	return e;
 }
@@ -375,7 +375,7 @@ static void section_parse(struct parser *p, enum apply_kind_id kind, struct appl
 	if (node_is_null(node)) return;
 	const bool are_queues = kind == APPLY_STATION && p->is_in_queues;
 	if (node->type != YAML_MAPPING_NODE) {
-		(void)apply_refuse_at(p->job, station, member_line(section),
+		(void)apply_refuse_at(p->op, station, member_line(section),
 			"%s must be a mapping, with a line `NAME:` for each %s, and no dashes",
 			are_queues ? APPLY_QUEUES_SECTION : apply_kinds[kind]->section,
 			are_queues ? "queue" : apply_kinds[kind]->word);
@@ -383,13 +383,13 @@ static void section_parse(struct parser *p, enum apply_kind_id kind, struct appl
 	}
 	const char *name;
 	json_t *members = mapping_members(p, station, node, 0), *member;
-	p->job->sections[kind].is_given = true;
-	p->job->lists_all_stations |= kind == APPLY_STATION && !are_queues;
+	p->op->sections[kind].is_given = true;
+	p->op->lists_all_stations |= kind == APPLY_STATION && !are_queues;
 	if (station) *(kind == APPLY_GROUP ? &station->has_groups : &station->has_schedules) = true;
 	json_object_foreach(members, name, member)
 	{
 		if (!parser_goes_on(p)) break;
-		struct apply_entry *e = entry_begin(p->job, kind, station, name, member_line(member));
+		struct apply_entry *e = entry_begin(p->op, kind, station, name, member_line(member));
 		if (e) entry_parse(p, e, member_node(p, member));
 	}
 	json_decref(members);
@@ -410,7 +410,7 @@ static void root_parse_member(struct parser *p, const char *key, json_t *member)
 	}
 	if (strncmp(key, "x-", 2) == 0) return; /* holds anchors */
 	if (strcmp(key, "groups") == 0 || strcmp(key, "schedules") == 0) {
-		(void)apply_refuse_at(p->job, NULL, member_line(member), "%s are a field of their station", key);
+		(void)apply_refuse_at(p->op, NULL, member_line(member), "%s are a field of their station", key);
 		return;
 	}
 	for (enum apply_kind_id kind = 0; kind < APPLY_KIND_COUNT; kind++)
@@ -425,7 +425,7 @@ static void root_parse(struct parser *p, const yaml_node_t *root)
 	json_t *members = root->type == YAML_MAPPING_NODE ? mapping_members(p, NULL, root, 0) : NULL, *member;
 	if (!members)
 		(void)apply_refuse_at(
-			p->job, NULL, node_line(root), "the file must be a mapping with sections such as `stations:`");
+			p->op, NULL, node_line(root), "the file must be a mapping with sections such as `stations:`");
 	json_object_foreach(members, key, member)
 	{
 		if (parser_goes_on(p)) root_parse_member(p, key, member);
@@ -443,13 +443,13 @@ static void yaml_open(yaml_parser_t *yaml, struct slice text)
 }
 
 /* The time of libyaml's loader grows with the square of the depth, of the anchors and of the directives. */
-static bool tokens_check(struct apply_job *job, struct slice text)
+static bool tokens_check(struct apply_operation *op, struct slice text)
 {
 	yaml_parser_t yaml;
 	yaml_token_t token;
 	unsigned depth = 0, anchors = 0;
 	yaml_open(&yaml, text);
-	for (bool has_more = true; has_more && !apply_has_problems(job) && yaml_parser_scan(&yaml, &token);) {
+	for (bool has_more = true; has_more && !apply_has_problems(op) && yaml_parser_scan(&yaml, &token);) {
 		yaml_token_type_t t = token.type;
 		unsigned line = (unsigned)token.start_mark.line + 1;
 		has_more = t != YAML_STREAM_END_TOKEN;
@@ -459,16 +459,16 @@ static bool tokens_check(struct apply_job *job, struct slice text)
 					  t == YAML_FLOW_MAPPING_END_TOKEN);
 		anchors += t == YAML_ANCHOR_TOKEN;
 		if (depth > APPLY_DEPTH_MAX)
-			(void)apply_refuse_at(job, NULL, line, "the file is nested more than %d deep", APPLY_DEPTH_MAX);
+			(void)apply_refuse_at(op, NULL, line, "the file is nested more than %d deep", APPLY_DEPTH_MAX);
 		if (anchors > APPLY_ANCHORS_MAX)
-			(void)apply_refuse_at(job, NULL, line, "the file has more than %d anchors", APPLY_ANCHORS_MAX);
+			(void)apply_refuse_at(op, NULL, line, "the file has more than %d anchors", APPLY_ANCHORS_MAX);
 		if (t == YAML_TAG_TOKEN || t == YAML_TAG_DIRECTIVE_TOKEN)
 			(void)apply_refuse_at(
-				job, NULL, line, "tags are not supported: put a text that begins with ! in quotes");
+				op, NULL, line, "tags are not supported: put a text that begins with ! in quotes");
 		yaml_token_delete(&token);
 	}
 	yaml_parser_delete(&yaml);
-	return !apply_has_problems(job);
+	return !apply_has_problems(op);
 }
 
 static const char *syntax_hint(const yaml_parser_t *yaml, struct slice line)
@@ -485,7 +485,7 @@ static const char *syntax_hint(const yaml_parser_t *yaml, struct slice line)
 	return "";
 }
 
-static void syntax_refuse(struct apply_job *job, const yaml_parser_t *yaml, struct slice text)
+static void syntax_refuse(struct apply_operation *op, const yaml_parser_t *yaml, struct slice text)
 {
 	if (yaml->error == YAML_MEMORY_ERROR) mem_abort(text.n);
 	bool is_reader = yaml->error == YAML_READER_ERROR; /* it knows only the offset */
@@ -499,21 +499,21 @@ static void syntax_refuse(struct apply_job *job, const yaml_parser_t *yaml, stru
 	if (memmem(text.p, end, ":\xc2\xa0", 3)) hint = "; up to here, a no-break space follows a colon";
 	struct buf context = { 0 };
 	if (yaml->context) buf_printf(&context, " (%s in line %zu)", yaml->context, yaml->context_mark.line + 1);
-	(void)apply_refuse_at(job, NULL, (unsigned)line + 1, "invalid YAML in column %zu: %s%s%s",
+	(void)apply_refuse_at(op, NULL, (unsigned)line + 1, "invalid YAML in column %zu: %s%s%s",
 		(is_reader ? yaml->problem_offset - start : yaml->problem_mark.column) + 1, yaml->problem,
 		buf_str(&context), hint);
 	buf_deinit(&context);
 }
 
-static void documents_parse(struct apply_job *job, struct slice text)
+static void documents_parse(struct apply_operation *op, struct slice text)
 {
-	struct parser p = { .job = job };
+	struct parser p = { .op = op };
 	yaml_parser_t yaml;
 	bool is_empty = true;
 	yaml_open(&yaml, text);
 	for (bool has_more = true; has_more && parser_goes_on(&p);) {
 		if (!yaml_parser_load(&yaml, &p.document)) {
-			syntax_refuse(job, &yaml, text);
+			syntax_refuse(op, &yaml, text);
 			break;
 		}
 		const yaml_node_t *root = yaml_document_get_root_node(&p.document);
@@ -525,24 +525,24 @@ static void documents_parse(struct apply_job *job, struct slice text)
 		yaml_document_delete(&p.document);
 	}
 	yaml_parser_delete(&yaml);
-	if (is_empty && !apply_has_problems(job)) (void)apply_refuse(job, NULL, NULL, "the file is empty");
+	if (is_empty && !apply_has_problems(op)) (void)apply_refuse(op, NULL, NULL, "the file is empty");
 }
 
-void apply_parse(struct apply_job *job, struct slice text)
+void apply_parse(struct apply_operation *op, struct slice text)
 {
 	struct buf yaml = { 0 };
 	while (slice_has_prefix(text, SLICE("\xef\xbb\xbf"))) text = slice_from(text, 3);
 	if (text.n > APPLY_FILE_BYTES_MAX) {
-		(void)apply_refuse(job, NULL, NULL, "the file has more than %d MiB", APPLY_FILE_BYTES_MAX >> 20);
+		(void)apply_refuse(op, NULL, NULL, "the file has more than %d MiB", APPLY_FILE_BYTES_MAX >> 20);
 		return;
 	}
 	if (apply_json_to_yaml(&yaml, text)) text = buf_slice(&yaml);
-	if (tokens_check(job, text)) documents_parse(job, text);
+	if (tokens_check(op, text)) documents_parse(op, text);
 	buf_deinit(&yaml);
-	if (job->text_bytes > APPLY_TEXT_BYTES_MAX)
-		(void)apply_refuse(job, NULL, NULL,
+	if (op->text_bytes > APPLY_TEXT_BYTES_MAX)
+		(void)apply_refuse(op, NULL, NULL,
 			"with its aliases and the files that it names, the file has more than %d MiB",
 			APPLY_TEXT_BYTES_MAX >> 20);
-	if (job->entry_count > APPLY_OBJECTS_MAX)
-		(void)apply_refuse(job, NULL, NULL, "the file has more than %d objects", APPLY_OBJECTS_MAX);
+	if (op->entry_count > APPLY_OBJECTS_MAX)
+		(void)apply_refuse(op, NULL, NULL, "the file has more than %d objects", APPLY_OBJECTS_MAX);
 }

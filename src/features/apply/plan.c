@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Compares the file with the server, for every kind alike, and orders the changes. */
-#include "job.h"
+#include "apply_internal.h"
 
 #include <ctype.h>
 #include <stdlib.h>
@@ -32,27 +32,28 @@ const char *apply_station_name_problem(const char *name)
 
 /* ---- references ---- */
 
-json_t *apply_reference_read(struct apply_job *job, json_t *reference, const char *schema_type, struct buf *problem)
+json_t *apply_reference_read(
+	struct apply_operation *op, json_t *reference, const char *schema_type, struct buf *problem)
 {
 	if (json_get_field(reference, "text")) return json_incref(json_get_field(reference, "text"));
 	bool is_file = json_get_field(reference, "file") != NULL;
 	const struct apply_reference r = { is_file, json_get_text(reference, is_file ? "file" : "env"), schema_type };
 	struct buf text = { 0 };
 	json_t *value = NULL;
-	if (job->text_bytes > APPLY_TEXT_BYTES_MAX) {
+	if (op->text_bytes > APPLY_TEXT_BYTES_MAX) {
 		buf_printf(problem, "the texts have more than %d MiB together", APPLY_TEXT_BYTES_MAX >> 20);
-	} else if (job->options.read(job->options.owner, &r, &text, problem)) {
+	} else if (op->options.read(op->options.owner, &r, &text, problem)) {
 		value = text.n && slice_find(buf_slice(&text), 0) < 0 ? json_string(buf_str(&text)) : NULL;
 		if (!value) buf_printf(problem, "%s is empty, or not UTF-8 text", r.name);
 	}
-	job->text_bytes += text.n;
+	op->text_bytes += text.n;
 	buf_deinit(&text);
 	return value;
 }
 
-void apply_reference_miss(struct apply_job *job, json_t *reference)
+void apply_reference_miss(struct apply_operation *op, json_t *reference)
 {
-	json_t *missing = json_get_field(job->result, "missing");
+	json_t *missing = json_get_field(op->result, "missing");
 	for (size_t i = 0; i < json_array_size(missing); i++)
 		if (json_equal(json_array_get(missing, i), reference)) return;
 	if (json_array_size(missing) < APPLY_PROBLEMS_MAX) (void)json_array_append(missing, reference);
@@ -77,7 +78,7 @@ static void secret_set(struct apply_entry *e, const char *key, json_t *value /* 
 	json_field_set(e->secrets, key, value);
 }
 
-static void secret_compare(struct apply_job *job, struct apply_entry *e, const struct apply_field *f)
+static void secret_compare(struct apply_operation *op, struct apply_entry *e, const struct apply_field *f)
 {
 	json_t *reference = json_object_get(e->references, f->key);
 	bool exists = apply_entry_has_secret(e, f->key);
@@ -90,20 +91,20 @@ static void secret_compare(struct apply_job *job, struct apply_entry *e, const s
 		return;
 	}
 	if (!reference && exists && !is_kept)
-		(void)apply_refuse(job, e, cause, "a new %s clears the %s: name it again, or write `%s: none`", cause,
+		(void)apply_refuse(op, e, cause, "a new %s clears the %s: name it again, or write `%s: none`", cause,
 			f->key, f->key);
-	if (!reference || (is_kept && !job->options.updates_secrets)) return;
+	if (!reference || (is_kept && !op->options.updates_secrets)) return;
 	struct buf problem = { 0 };
-	json_t *text = apply_reference_read(job, reference, NULL, &problem);
+	json_t *text = apply_reference_read(op, reference, NULL, &problem);
 	const char *all = json_string_value(text);
 	if (text) {
 		secret_set(e, f->key, f->has_lines ? json_incref(text) : json_stringn(all, strcspn(all, "\r\n")));
 	} else if (is_kept) {
-		apply_warn(job, e, "its %s is kept: %s", f->key, buf_str(&problem));
+		apply_warn(op, e, "its %s is kept: %s", f->key, buf_str(&problem));
 	} else {
-		(void)apply_refuse(job, e, f->key, "%s: %s", f->key, buf_str(&problem));
+		(void)apply_refuse(op, e, f->key, "%s: %s", f->key, buf_str(&problem));
 	}
-	if (!text) apply_reference_miss(job, reference);
+	if (!text) apply_reference_miss(op, reference);
 	json_decref(text);
 	buf_deinit(&problem);
 }
@@ -120,7 +121,7 @@ static json_t *value_show(const struct apply_field *f, json_t *value)
 	return shown;
 }
 
-static void field_compare(struct apply_job *job, struct apply_entry *e, const struct apply_field *f)
+static void field_compare(struct apply_operation *op, struct apply_entry *e, const struct apply_field *f)
 {
 	bool is_given = json_object_get(e->wanted, f->key) != NULL;
 	if (e->current ? f->is_uncompared || (f->is_kept && !is_given) : !is_given) return;
@@ -130,7 +131,7 @@ static void field_compare(struct apply_job *job, struct apply_entry *e, const st
 			value_show(f, after));
 		json_field_set(e->changed, f->key, row);
 		if (e->current && f->is_fixed)
-			(void)apply_refuse(job, e, f->key,
+			(void)apply_refuse(op, e, f->key,
 				"%s cannot be changed from %s to %s: keep it, or use a new %s with another name",
 				f->key, before ? json_get_text(row, "before") : "none",
 				after ? json_get_text(row, "after") : "none", apply_kinds[e->kind]->word);
@@ -139,40 +140,39 @@ static void field_compare(struct apply_job *job, struct apply_entry *e, const st
 	json_decref(after);
 }
 
-static void entry_compare_fields(struct apply_job *job, struct apply_entry *e)
+static void entry_compare_fields(struct apply_operation *op, struct apply_entry *e)
 {
 	const struct apply_kind *k = apply_kinds[e->kind];
 	e->changed = json_object();
 	e->secrets = json_object();
-	if (k->settle) k->settle(job, e);
+	if (k->settle) k->settle(op, e);
 	json_t *tidy = apply_fields_tidy(k->fields, e->wanted);
 	json_decref(e->wanted);
 	e->wanted = tidy;
 	if (e->has_problems) return;
 	for (const struct apply_field *f = k->fields; f->key; f++)
-		if (f->type != APPLY_SECRET) field_compare(job, e, f);
+		if (f->type != APPLY_SECRET) field_compare(op, e, f);
 	for (const struct apply_field *f = k->fields; f->key; f++)
-		if (f->type == APPLY_SECRET) secret_compare(job, e, f);
-	apply_owner_compare(job, e);
+		if (f->type == APPLY_SECRET) secret_compare(op, e, f);
+	apply_owner_compare(op, e);
 	if (!e->current)
 		e->action = APPLY_CREATE;
 	else if (json_object_size(e->changed) || e->is_partial)
 		e->action = APPLY_UPDATE;
 }
 
-static bool entry_is_pruned(struct apply_job *job, const struct apply_entry *e)
+static bool entry_is_pruned(struct apply_operation *op, const struct apply_entry *e)
 {
-	const struct apply_section *s = &job->sections[e->kind];
-	if (!job->options.prunes || !s->is_given || s->is_unknown) return false;
-	if (e->kind == APPLY_STATION && !job->lists_all_stations && !apply_fields_are_of_queue(e->current))
-		return false;
+	const struct apply_section *s = &op->sections[e->kind];
+	if (!op->options.prunes || !s->is_given || s->is_unknown) return false;
+	if (e->kind == APPLY_STATION && !op->lists_all_stations && !apply_fields_are_of_queue(e->current)) return false;
 	if (e->station && !(e->kind == APPLY_GROUP ? e->station->has_groups : e->station->has_schedules)) return false;
-	if (e->kind != APPLY_USER || !slice_eq_str(job->options.caller, e->name)) return true;
-	apply_warn(job, e, "it is not removed, because it applies the file");
+	if (e->kind != APPLY_USER || !slice_eq_str(op->options.caller, e->name)) return true;
+	apply_warn(op, e, "it is not removed, because it applies the file");
 	return false;
 }
 
-void apply_entry_compare(struct apply_job *job, struct apply_entry *e)
+void apply_entry_compare(struct apply_operation *op, struct apply_entry *e)
 {
 	static const char *const actions[] = {
 		[APPLY_CREATE] = "create", [APPLY_UPDATE] = "update", [APPLY_REMOVE] = "remove"
@@ -182,8 +182,8 @@ void apply_entry_compare(struct apply_job *job, struct apply_entry *e)
 	json_t *row;
 	if (e->changed) return; /* an owner is compared before its work */
 	if (e->wanted)
-		entry_compare_fields(job, e);
-	else if (entry_is_pruned(job, e))
+		entry_compare_fields(op, e);
+	else if (entry_is_pruned(op, e))
 		e->action = APPLY_REMOVE;
 	if (e->action == APPLY_KEEP) return;
 	apply_entry_print_name(&name, e);
@@ -196,29 +196,29 @@ void apply_entry_compare(struct apply_job *job, struct apply_entry *e)
 /* ---- dependencies ---- */
 
 struct apply_entry *apply_need(
-	struct apply_job *job, struct apply_entry *e, const char *key, enum apply_kind_id kind, struct slice name)
+	struct apply_operation *op, struct apply_entry *e, const char *key, enum apply_kind_id kind, struct slice name)
 {
 	const struct apply_kind *k = apply_kinds[kind];
 	struct buf text = { 0 }, lower = { 0 };
 	buf_append_slice(&text, name);
 	apply_name_print_lower(&lower, name);
-	bool is_stream = kind == APPLY_STATION && json_object_get(job->streams, buf_str(&text));
-	struct apply_entry *used = is_stream ? NULL : apply_find(job, kind, buf_str(k->ignores_case ? &lower : &text));
+	bool is_stream = kind == APPLY_STATION && json_object_get(op->streams, buf_str(&text));
+	struct apply_entry *used = is_stream ? NULL : apply_find(op, kind, buf_str(k->ignores_case ? &lower : &text));
 	if (used && used->action == APPLY_REMOVE)
-		(void)apply_refuse(job, e, key, "it uses %s %s, which would be pruned", k->word, used->name);
-	else if (!used && !is_stream && name.n && e->action != APPLY_KEEP && !job->sections[kind].is_unknown)
-		(void)apply_refuse(job, e, key, "%s: there is no %s %.130s in the file, or for this user on the server",
+		(void)apply_refuse(op, e, key, "it uses %s %s, which would be pruned", k->word, used->name);
+	else if (!used && !is_stream && name.n && e->action != APPLY_KEEP && !op->sections[kind].is_unknown)
+		(void)apply_refuse(op, e, key, "%s: there is no %s %.130s in the file, or for this user on the server",
 			key, k->word, buf_str(&text));
 	buf_deinit(&text);
 	buf_deinit(&lower);
 	return used;
 }
 
-void apply_entry_verify(struct apply_job *job, struct apply_entry *e)
+void apply_entry_verify(struct apply_operation *op, struct apply_entry *e)
 {
 	const struct apply_kind *k = apply_kinds[e->kind];
-	if (k->refer && !e->has_problems && e->action != APPLY_REMOVE) k->refer(job, e);
-	if (k->verify && !e->has_problems && e->action != APPLY_KEEP) k->verify(job, e);
+	if (k->refer && !e->has_problems && e->action != APPLY_REMOVE) k->refer(op, e);
+	if (k->verify && !e->has_problems && e->action != APPLY_KEEP) k->verify(op, e);
 }
 
 /* Removals come last, and in the reverse order of the kinds. */
@@ -238,14 +238,14 @@ static int entry_order(const void *left, const void *right)
 	return by_station ? by_station : strcmp(a->name, b->name);
 }
 
-void apply_plan_order(struct apply_job *job)
+void apply_plan_order(struct apply_operation *op)
 {
 	json_int_t unchanged = 0;
-	if (job->entry_count) qsort(job->entries, job->entry_count, sizeof(struct apply_entry *), entry_order);
-	for (size_t i = 0; i < job->entry_count; i++) {
-		const struct apply_entry *e = job->entries[i];
-		if (e->change) (void)json_array_append(json_get_field(job->result, "changes"), e->change);
+	if (op->entry_count) qsort(op->entries, op->entry_count, sizeof(struct apply_entry *), entry_order);
+	for (size_t i = 0; i < op->entry_count; i++) {
+		const struct apply_entry *e = op->entries[i];
+		if (e->change) (void)json_array_append(json_get_field(op->result, "changes"), e->change);
 		unchanged += !e->change && e->wanted;
 	}
-	json_field_set(job->result, "unchanged", json_integer(unchanged));
+	json_field_set(op->result, "unchanged", json_integer(unchanged));
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Queues are no kind of their own. An entry of the section `queues` is a station and its group `workers`, with the
  * defaults of `thebes queue add`. An export leaves out what that section, or `queue: true`, implies. */
-#include "job.h"
+#include "apply_internal.h"
 
 #include "thebes/station_queue.h"
 #include "thebes/station_requests.h"
@@ -13,55 +13,55 @@ bool apply_fields_are_of_queue(json_t *fields)
 
 /* ---- the defaults ---- */
 
-static void cluster_read(struct apply_job *job, struct apply_entry *e, json_t *answer)
+static void cluster_read(struct apply_operation *op, struct apply_entry *e, json_t *answer)
 {
 	const unsigned replicas = queue_replicas_of_nodes(json_array_size(json_get_field(answer, "cluster.members")));
 	(void)e;
-	if (json_get_field(answer, "format")) (void)json_object_update_new(job->queue_defaults, queue_defaults_new());
+	if (json_get_field(answer, "format")) (void)json_object_update_new(op->queue_defaults, queue_defaults_new());
 	json_field_set(
-		job->queue_defaults, "replicas", json_integer((json_int_t)u64_max(replicas, job->default_replicas)));
+		op->queue_defaults, "replicas", json_integer((json_int_t)u64_max(replicas, op->default_replicas)));
 }
 
 /* The user's allow list may lack the request. */
-static void defaults_read(struct apply_job *job, struct apply_entry *e, json_t *answer)
+static void defaults_read(struct apply_operation *op, struct apply_entry *e, json_t *answer)
 {
 	if (json_is_object(json_object_get(answer, "settings")))
-		(void)json_object_update(job->queue_defaults, json_object_get(answer, "settings"));
+		(void)json_object_update(op->queue_defaults, json_object_get(answer, "settings"));
 	else if (answer_is_outage(answer))
-		(void)apply_check(job, e, answer);
+		(void)apply_check(op, e, answer);
 	else
-		apply_send(job, e, NULL, cluster_read, "THEBES.CLUSTER.INFO");
+		apply_send(op, e, NULL, cluster_read, "THEBES.CLUSTER.INFO");
 }
 
-void apply_queue_read(struct apply_job *job, struct apply_entry *e)
+void apply_queue_read(struct apply_operation *op, struct apply_entry *e)
 {
-	const bool needs_defaults = job->is_export ? apply_fields_are_of_queue(e->current) : e->is_queue;
-	if (!needs_defaults || job->queue_defaults) return;
-	job->queue_defaults = json_object();
-	apply_send(job, e, json_object(), defaults_read, "THEBES.STATION.QUEUE_DEFAULTS");
+	const bool needs_defaults = op->is_export ? apply_fields_are_of_queue(e->current) : e->is_queue;
+	if (!needs_defaults || op->queue_defaults) return;
+	op->queue_defaults = json_object();
+	apply_send(op, e, json_object(), defaults_read, "THEBES.STATION.QUEUE_DEFAULTS");
 }
 
 /* Returns false if the entry is left without the setting. If the server has no default, the entry keeps its value. */
-static bool entry_take_default(const struct apply_job *job, struct apply_entry *e, const char *key)
+static bool entry_take_default(const struct apply_operation *op, struct apply_entry *e, const char *key)
 {
-	json_t *value = json_object_get(job->queue_defaults, key);
+	json_t *value = json_object_get(op->queue_defaults, key);
 	return json_object_get(e->wanted, key) ||
 	       json_object_set(e->wanted, key, value ? value : json_object_get(e->current, key)) == 0;
 }
 
-void apply_queue_settle(struct apply_job *job, struct apply_entry *e)
+void apply_queue_settle(struct apply_operation *op, struct apply_entry *e)
 {
-	const bool has_protection = entry_take_default(job, e, "protect");
-	const bool has_renewal = entry_take_default(job, e->workers, "auto_renew");
-	(void)entry_take_default(job, e, "keep_finished");
+	const bool has_protection = entry_take_default(op, e, "protect");
+	const bool has_renewal = entry_take_default(op, e->workers, "auto_renew");
+	(void)entry_take_default(op, e, "keep_finished");
 	if (!has_protection || !has_renewal)
-		apply_warn(job, e,
+		apply_warn(op, e,
 			"it gets no deletion protection or lease renewal, because the server is not Thebes, or this "
 			"user may "
 			"not request $JS.API.THEBES.STATION.QUEUE_DEFAULTS");
 
 	/* The default is for a new queue: the cluster may have grown or shrunk since. */
-	if (!e->current) (void)entry_take_default(job, e, "replicas");
+	if (!e->current) (void)entry_take_default(op, e, "replicas");
 	if (!json_object_get(e->wanted, "replicas"))
 		json_field_set(e->wanted, "replicas",
 			apply_field_value(apply_field_find(apply_stations.fields, "replicas"), e->current));
@@ -106,10 +106,10 @@ static void station_abbreviate(struct apply_entry *e)
 	settings_deinit(&s);
 }
 
-static void queue_abbreviate(const struct apply_job *job, struct apply_entry *e, struct apply_entry *workers)
+static void queue_abbreviate(const struct apply_operation *op, struct apply_entry *e, struct apply_entry *workers)
 {
 	json_t *implied = queue_defaults_new();
-	(void)json_object_set(implied, "replicas", json_object_get(job->queue_defaults, "replicas"));
+	(void)json_object_set(implied, "replicas", json_object_get(op->queue_defaults, "replicas"));
 	entry_abbreviate(e, implied);
 	entry_abbreviate(workers, implied);
 	json_decref(implied);
@@ -117,13 +117,13 @@ static void queue_abbreviate(const struct apply_job *job, struct apply_entry *e,
 	e->workers = workers;
 }
 
-void apply_queue_abbreviate(struct apply_job *job, size_t at)
+void apply_queue_abbreviate(struct apply_operation *op, size_t at)
 {
-	struct apply_entry *e = job->entries[at], *workers = NULL;
+	struct apply_entry *e = op->entries[at], *workers = NULL;
 	size_t group_count = 0;
 	if (!apply_fields_are_of_queue(e->current) || !json_get_flag(e->current, "by_name") || !e->has_groups) return;
-	while (++at < job->entry_count && job->entries[at]->station == e) {
-		struct apply_entry *group = job->entries[at];
+	while (++at < op->entry_count && op->entries[at]->station == e) {
+		struct apply_entry *group = op->entries[at];
 		if (group->kind != APPLY_GROUP || group->is_left_out) continue;
 		group_abbreviate(group);
 		group_count++;
@@ -133,7 +133,7 @@ void apply_queue_abbreviate(struct apply_job *job, size_t at)
 
 	station_abbreviate(e);
 	if (workers && json_get_number(workers->current, "auto_renew"))
-		queue_abbreviate(job, e, workers);
+		queue_abbreviate(op, e, workers);
 	else
 		json_field_set(e->current, "queue", json_true());
 	e->has_groups = group_count > 1 || !workers || (!e->is_queue && json_object_size(workers->current) > 0);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The recurring jobs of a station. Its first partition has them. */
-#include "job.h"
+#include "apply_internal.h"
 
 #include "thebes/recurring.h"
 #include "thebes/station.h"
@@ -16,12 +16,12 @@ static const struct apply_field schedule_fields[] = {
 	{ 0 },
 };
 
-static void schedule_send(struct apply_job *job, struct apply_entry *e, json_t *body /* taken */, apply_answer_fn *done,
-	const char *request)
+static void schedule_send(struct apply_operation *op, struct apply_entry *e, json_t *body /* taken */,
+	apply_answer_fn *done, const char *request)
 {
 	struct buf stream = { 0 };
 	station_name_internal(&stream, slice_of_str(e->station ? e->station->name : e->name), 1);
-	apply_send(job, e, body, done, "THEBES.SCHEDULE.%s.%s", request, buf_str(&stream));
+	apply_send(op, e, body, done, "THEBES.SCHEDULE.%s.%s", request, buf_str(&stream));
 	buf_deinit(&stream);
 }
 
@@ -56,28 +56,28 @@ static void schedule_headers_split(json_t *headers)
 	}
 }
 
-static void schedules_listed(struct apply_job *job, struct apply_entry *station, json_t *answer)
+static void schedules_listed(struct apply_operation *op, struct apply_entry *station, json_t *answer)
 {
 	json_t *entries = json_object_get(answer, "schedules");
-	if (!apply_check_read(job, APPLY_SCHEDULE, station, answer)) return;
+	if (!apply_check_read(op, APPLY_SCHEDULE, station, answer)) return;
 	for (size_t i = 0; i < json_array_size(entries); i++) {
 		json_t *definition = json_object_get(json_array_get(entries, i), "definition");
 		if (recurring_name_problem(json_get_text(definition, "name"))) continue;
 		schedule_headers_join(json_object_get(definition, "headers"));
-		struct apply_entry *e = apply_entry_of(job, APPLY_SCHEDULE, station, json_get_text(definition, "name"));
+		struct apply_entry *e = apply_entry_of(op, APPLY_SCHEDULE, station, json_get_text(definition, "name"));
 		apply_entry_found(e, json_incref(definition), NULL);
 		apply_entry_set_owner_problem(e, json_get_slice(json_array_get(entries, i), "owner"),
 			json_get_text(json_array_get(entries, i), OWNER_PROBLEM_KEY));
 		station->has_schedules = true;
 	}
 	if (json_get_number(answer, "next"))
-		schedule_send(job, station, json_pack("{s:I}", "from", json_get_number(answer, "next")),
+		schedule_send(op, station, json_pack("{s:I}", "from", json_get_number(answer, "next")),
 			schedules_listed, "DEFINITIONS");
 }
 
-void apply_schedules_read(struct apply_job *job, struct apply_entry *station)
+void apply_schedules_read(struct apply_operation *op, struct apply_entry *station)
 {
-	schedule_send(job, station, json_object(), schedules_listed, "DEFINITIONS");
+	schedule_send(op, station, json_object(), schedules_listed, "DEFINITIONS");
 }
 
 static json_t *schedule_body_new(const struct apply_entry *e)
@@ -88,13 +88,13 @@ static json_t *schedule_body_new(const struct apply_entry *e)
 	return body;
 }
 
-static void schedule_settle(struct apply_job *job, struct apply_entry *e)
+static void schedule_settle(struct apply_operation *op, struct apply_entry *e)
 {
 	struct js_error error;
 	json_t *given = schedule_body_new(e), *definition = recurring_definition_new(given, &error);
 	json_decref(given);
 	if (!definition) {
-		(void)apply_refuse_text(job, e, error.text);
+		(void)apply_refuse_text(op, e, error.text);
 		return;
 	}
 	(void)json_object_del(definition, "name");
@@ -103,21 +103,21 @@ static void schedule_settle(struct apply_job *job, struct apply_entry *e)
 	e->wanted = definition;
 }
 
-static void schedule_verify(struct apply_job *job, struct apply_entry *e)
+static void schedule_verify(struct apply_operation *op, struct apply_entry *e)
 {
-	(void)job;
+	(void)op;
 	if (e->action == APPLY_REMOVE) apply_loss_note(e, json_pack("{s:i}", "recurring_jobs", 1));
 }
 
-static void schedule_write(struct apply_job *job, struct apply_entry *e)
+static void schedule_write(struct apply_operation *op, struct apply_entry *e)
 {
-	schedule_send(job, e, schedule_body_new(e), NULL, "SET");
+	schedule_send(op, e, schedule_body_new(e), NULL, "SET");
 }
 
-static void schedule_remove(struct apply_job *job, struct apply_entry *e)
+static void schedule_remove(struct apply_operation *op, struct apply_entry *e)
 {
 	/* With protection, the loss of schedule_verify has been confirmed. */
-	schedule_send(job, e, json_pack("{s:s,s:b}", "name", e->name, JS_ACCEPT_LOSS, true), NULL, "CANCEL");
+	schedule_send(op, e, json_pack("{s:s,s:b}", "name", e->name, JS_ACCEPT_LOSS, true), NULL, "CANCEL");
 }
 
 const struct apply_kind apply_schedules = { .word = "schedule",

@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Schemas and functions. A file has the text of the active version: another text is added, or found among the earlier
  * versions, and activated. */
-#include "job.h"
+#include "apply_internal.h"
 
 #include "thebes/station.h"
 
 #define SCHEMA_WAIT_NS SECONDS(10) /* the leaders of all its streams confirm a version */
 
-static void source_take(struct apply_job *job, enum apply_kind_id kind, json_t *item)
+static void source_take(struct apply_operation *op, enum apply_kind_id kind, json_t *item)
 {
-	apply_entry_found(apply_entry_of(job, kind, NULL, json_get_text(item, "name")), json_object(), item);
+	apply_entry_found(apply_entry_of(op, kind, NULL, json_get_text(item, "name")), json_object(), item);
 }
 
 /* ---- schemas ---- */
@@ -23,29 +23,29 @@ static const struct apply_field schema_fields[] = {
 };
 
 static void schema_send(
-	struct apply_job *job, struct apply_entry *e, const char *verb, json_t *body, apply_answer_fn *done)
+	struct apply_operation *op, struct apply_entry *e, const char *verb, json_t *body, apply_answer_fn *done)
 {
 	struct buf token = { 0 };
 	station_name_internal(&token, slice_of_str(e->name), 0);
-	apply_send(job, e, body, done, "SCHEMA.%s.%s", verb, buf_str(&token))->wait_ns = SCHEMA_WAIT_NS;
+	apply_send(op, e, body, done, "SCHEMA.%s.%s", verb, buf_str(&token))->wait_ns = SCHEMA_WAIT_NS;
 	buf_deinit(&token);
 }
 
-static void schema_take(struct apply_job *job, json_t *item) { source_take(job, APPLY_SCHEMA, item); }
+static void schema_take(struct apply_operation *op, json_t *item) { source_take(op, APPLY_SCHEMA, item); }
 
-static void schema_found(struct apply_job *job, struct apply_entry *e, json_t *answer)
+static void schema_found(struct apply_operation *op, struct apply_entry *e, json_t *answer)
 {
 	if (!e->current && reply_is_error(answer, JS_SCHEMA_NOT_FOUND)) return;
-	if (!apply_check_read(job, APPLY_SCHEMA, e, answer)) return;
+	if (!apply_check_read(op, APPLY_SCHEMA, e, answer)) return;
 	apply_entry_found(e,
 		json_pack("{s:s,s:s,s:s}", "type", json_get_text(answer, "schema_type"), "message",
 			json_get_text(answer, "message"), "content", json_get_text(answer, "content")),
 		NULL);
 }
 
-static void schema_read(struct apply_job *job, struct apply_entry *e)
+static void schema_read(struct apply_operation *op, struct apply_entry *e)
 {
-	if (e->current || job->sections[APPLY_SCHEMA].is_unknown) schema_send(job, e, "INFO", NULL, schema_found);
+	if (e->current || op->sections[APPLY_SCHEMA].is_unknown) schema_send(op, e, "INFO", NULL, schema_found);
 }
 
 /* The server ignores the white space at the end of a version. */
@@ -56,10 +56,10 @@ static struct slice content_trimmed(json_t *fields)
 	return text;
 }
 
-static void schema_settle(struct apply_job *job, struct apply_entry *e)
+static void schema_settle(struct apply_operation *op, struct apply_entry *e)
 {
 	if (content_trimmed(e->wanted).n == 0)
-		(void)apply_refuse(job, e, "content", "it needs its content, as a text or as {file: PATH}");
+		(void)apply_refuse(op, e, "content", "it needs its content, as a text or as {file: PATH}");
 	else if (slice_eq(content_trimmed(e->wanted), content_trimmed(e->current)))
 		(void)json_object_set(e->wanted, "content", json_get_field(e->current, "content"));
 }
@@ -73,33 +73,36 @@ static json_t *schema_addition(const struct apply_entry *e, bool is_dry_run)
 		json_get_flag(e->wanted, "skip_compatibility"), "activate", true, "dry_run", is_dry_run);
 }
 
-static void schema_tried(struct apply_job *job, struct apply_entry *e, json_t *answer)
+static void schema_tried(struct apply_operation *op, struct apply_entry *e, json_t *answer)
 {
 	const char *reason = json_get_text(answer, "error.description");
 	if (reply_is_error(answer, JS_SCHEMA_INCOMPATIBLE))
-		(void)apply_refuse(job, e, "content", "%s; `skip_compatibility: true` adds it all the same", reason);
+		(void)apply_refuse(op, e, "content", "%s; `skip_compatibility: true` adds it all the same", reason);
 	else if (reply_is_error(answer, JS_SCHEMA_INVALID))
-		(void)apply_refuse(job, e, "content", "%s", reason);
-	else if (apply_check(job, e, answer) && e->current)
+		(void)apply_refuse(op, e, "content", "%s", reason);
+	else if (apply_check(op, e, answer) && e->current)
 		apply_note(e, "activates %s %lld", json_get_flag(answer, "did_create") ? "the new version" : "version",
 			json_get_number(answer, "version"));
-	if (json_get_field(answer, "warning")) apply_warn(job, e, "%s", json_get_text(answer, "warning"));
+	if (json_get_field(answer, "warning")) apply_warn(op, e, "%s", json_get_text(answer, "warning"));
 }
 
-static void schema_verify(struct apply_job *job, struct apply_entry *e)
+static void schema_verify(struct apply_operation *op, struct apply_entry *e)
 {
 	if (e->action == APPLY_REMOVE)
 		apply_note(e, "with all its versions");
 	else
-		schema_send(job, e, "ADD", schema_addition(e, true), schema_tried);
+		schema_send(op, e, "ADD", schema_addition(e, true), schema_tried);
 }
 
-static void schema_write(struct apply_job *job, struct apply_entry *e)
+static void schema_write(struct apply_operation *op, struct apply_entry *e)
 {
-	schema_send(job, e, "ADD", schema_addition(e, false), NULL);
+	schema_send(op, e, "ADD", schema_addition(e, false), NULL);
 }
 
-static void schema_remove(struct apply_job *job, struct apply_entry *e) { schema_send(job, e, "DELETE", NULL, NULL); }
+static void schema_remove(struct apply_operation *op, struct apply_entry *e)
+{
+	schema_send(op, e, "DELETE", NULL, NULL);
+}
 
 const struct apply_kind apply_schemas = { .word = "schema",
 	.section = "schemas",
@@ -124,31 +127,31 @@ static const struct apply_field function_fields[] = {
 	{ 0 },
 };
 
-static void function_take(struct apply_job *job, json_t *item) { source_take(job, APPLY_FUNCTION, item); }
+static void function_take(struct apply_operation *op, json_t *item) { source_take(op, APPLY_FUNCTION, item); }
 
-static void function_found(struct apply_job *job, struct apply_entry *e, json_t *answer)
+static void function_found(struct apply_operation *op, struct apply_entry *e, json_t *answer)
 {
-	if (!apply_check_read(job, APPLY_FUNCTION, e, answer)) return;
+	if (!apply_check_read(op, APPLY_FUNCTION, e, answer)) return;
 	apply_entry_found(e,
 		json_pack("{s:s,s:s}", "language", json_get_text(e->server, "language"), "source",
 			json_get_text(answer, "source")),
 		e->server);
-	apply_versions_read(job, e, answer);
+	apply_versions_read(op, e, answer);
 }
 
-static void function_read(struct apply_job *job, struct apply_entry *e)
+static void function_read(struct apply_operation *op, struct apply_entry *e)
 {
-	if (e->current && !job->sections[APPLY_FUNCTION].is_unknown)
-		apply_send(job, e, NULL, function_found, "THEBES.FUNCTION.INFO.%s", e->name)->wait_ns = SCHEMA_WAIT_NS;
+	if (e->current && !op->sections[APPLY_FUNCTION].is_unknown)
+		apply_send(op, e, NULL, function_found, "THEBES.FUNCTION.INFO.%s", e->name)->wait_ns = SCHEMA_WAIT_NS;
 }
 
-static void function_settle(struct apply_job *job, struct apply_entry *e)
+static void function_settle(struct apply_operation *op, struct apply_entry *e)
 {
 	if (!*json_get_text(e->wanted, "source"))
-		(void)apply_refuse(job, e, "source", "it needs its source, as a text or as {file: PATH}");
+		(void)apply_refuse(op, e, "source", "it needs its source, as a text or as {file: PATH}");
 	else if (!json_get_field(e->wanted, "language"))
-		(void)apply_refuse(job, e, NULL, "it needs its language: python or javascript");
-	apply_versions_settle(job, e);
+		(void)apply_refuse(op, e, NULL, "it needs its language: python or javascript");
+	apply_versions_settle(op, e);
 }
 
 static json_t *function_body(const struct apply_entry *e)
@@ -157,52 +160,52 @@ static json_t *function_body(const struct apply_entry *e)
 		json_get_field(e->wanted, "source"));
 }
 
-static void function_tried(struct apply_job *job, struct apply_entry *e, json_t *answer)
+static void function_tried(struct apply_operation *op, struct apply_entry *e, json_t *answer)
 {
 	if (reply_is_error(answer, JS_FUNCTION_INVALID))
-		(void)apply_refuse(job, e, "source", "%s", json_get_text(answer, "error.description"));
+		(void)apply_refuse(op, e, "source", "%s", json_get_text(answer, "error.description"));
 	else
-		(void)apply_check(job, e, answer);
+		(void)apply_check(op, e, answer);
 }
 
-static void version_tried(struct apply_job *job, struct apply_entry *e, json_t *answer)
+static void version_tried(struct apply_operation *op, struct apply_entry *e, json_t *answer)
 {
 	if (reply_is_error(answer, JS_FUNCTION_INVALID))
-		(void)apply_refuse(job, e, "versions", "versions: %s", json_get_text(answer, "error.description"));
+		(void)apply_refuse(op, e, "versions", "versions: %s", json_get_text(answer, "error.description"));
 	else
-		(void)apply_check(job, e, answer);
+		(void)apply_check(op, e, answer);
 }
 
-static void function_verify(struct apply_job *job, struct apply_entry *e)
+static void function_verify(struct apply_operation *op, struct apply_entry *e)
 {
 	if (e->action == APPLY_REMOVE) {
 		apply_note(e, "with all its versions");
 		return;
 	}
-	apply_versions_send(job, e, "TEST", version_tried);
+	apply_versions_send(op, e, "TEST", version_tried);
 	json_t *body = function_body(e);
 	json_field_set(body, "load_only", json_true());
-	apply_send(job, e, body, function_tried, "THEBES.FUNCTION.TEST.%s", e->name)->wait_ns = APPLY_FUNCTION_WAIT_NS;
+	apply_send(op, e, body, function_tried, "THEBES.FUNCTION.TEST.%s", e->name)->wait_ns = APPLY_FUNCTION_WAIT_NS;
 }
 
-static void function_added(struct apply_job *job, struct apply_entry *e, json_t *answer)
+static void function_added(struct apply_operation *op, struct apply_entry *e, json_t *answer)
 {
 	json_t *warnings = json_object_get(answer, "warnings");
-	(void)apply_check(job, e, answer);
+	(void)apply_check(op, e, answer);
 	for (size_t i = 0; i < json_array_size(warnings); i++)
-		apply_warn(job, e, "%s", json_string_value(json_array_get(warnings, i)));
+		apply_warn(op, e, "%s", json_string_value(json_array_get(warnings, i)));
 }
 
-static void function_write(struct apply_job *job, struct apply_entry *e)
+static void function_write(struct apply_operation *op, struct apply_entry *e)
 {
-	apply_versions_send(job, e, "ADD", apply_version_added);
-	apply_send(job, e, function_body(e), function_added, "THEBES.FUNCTION.ADD.%s", e->name)->wait_ns =
+	apply_versions_send(op, e, "ADD", apply_version_added);
+	apply_send(op, e, function_body(e), function_added, "THEBES.FUNCTION.ADD.%s", e->name)->wait_ns =
 		APPLY_FUNCTION_WAIT_NS;
 }
 
-static void function_remove(struct apply_job *job, struct apply_entry *e)
+static void function_remove(struct apply_operation *op, struct apply_entry *e)
 {
-	apply_send(job, e, json_object(), NULL, "THEBES.FUNCTION.DELETE.%s", e->name);
+	apply_send(op, e, json_object(), NULL, "THEBES.FUNCTION.DELETE.%s", e->name);
 }
 
 const struct apply_kind apply_functions = { .word = "function",

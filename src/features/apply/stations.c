@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Stations. Their fields are the settings of thebes/station_settings.h. No change removes a stored message. */
-#include "job.h"
+#include "apply_internal.h"
 
 #include "thebes/mqtt_store_name.h"
 #include "thebes/station.h"
@@ -125,7 +125,7 @@ static void station_take_source_owner(struct apply_entry *e, json_t *source)
 }
 
 /* e->server has the fields of each partition by its number, the origins, and sums. */
-static void station_take(struct apply_job *job, json_t *info)
+static void station_take(struct apply_operation *op, json_t *info)
 {
 	json_t *config = json_object_get(info, "config"), *sources = json_object_get(config, "sources");
 	struct buf name = { 0 }, number = { 0 };
@@ -136,19 +136,19 @@ static void station_take(struct apply_job *job, json_t *info)
 		json_t *subjects = json_object_get(config, "subjects");
 		if (!stream_name_claims_subjects(slice_of_str(json_get_text(config, "name")))) subjects = NULL;
 		json_field_set(
-			job->streams, json_get_text(config, "name"), subjects ? json_incref(subjects) : json_array());
+			op->streams, json_get_text(config, "name"), subjects ? json_incref(subjects) : json_array());
 		buf_deinit(&name);
 		return;
 	}
-	struct apply_entry *e = apply_entry_of(job, APPLY_STATION, NULL, buf_str(&name));
+	struct apply_entry *e = apply_entry_of(op, APPLY_STATION, NULL, buf_str(&name));
 	if (!e->server) e->server = json_pack("{s:{},s:{}}", "partitions", "origins");
 	json_t *partitions = json_get_field(e->server, "partitions"), *origins = json_get_field(e->server, "origins");
 	buf_append_u64(&number, partition);
-	const bool shows_all_limits = job->is_export || fields_name_all_limits(e->wanted);
+	const bool shows_all_limits = op->is_export || fields_name_all_limits(e->wanted);
 	json_field_set(partitions, buf_str(&number), partition_fields(config, shows_all_limits, &has_more_limits));
 	if (has_more_limits) json_field_set(e->server, "has_more_limits", json_true());
-	if (has_more_limits && partition == 1 && (job->is_export || e->wanted))
-		apply_warn(job, e, "it has further limits besides that of its retention, which the file does not name");
+	if (has_more_limits && partition == 1 && (op->is_export || e->wanted))
+		apply_warn(op, e, "it has further limits besides that of its retention, which the file does not name");
 	if (json_get_field(config, "mirror")) fields_add_origin(origins, json_get_field(config, "mirror"), true);
 	for (size_t i = 0; i < json_array_size(sources); i++)
 		fields_add_origin(origins, json_array_get(sources, i), false);
@@ -173,49 +173,49 @@ static void station_take(struct apply_job *job, json_t *info)
 	buf_deinit(&number);
 }
 
-static void nodes_counted(struct apply_job *job, struct apply_entry *e, json_t *answer)
+static void nodes_counted(struct apply_operation *op, struct apply_entry *e, json_t *answer)
 {
 	(void)e;
-	job->node_count = reply_is_error(answer, JS_CLUSTER_REQUIRED)
-				  ? 1
-				  : (unsigned)json_array_size(json_get_field(answer, "cluster.members"));
+	op->node_count = reply_is_error(answer, JS_CLUSTER_REQUIRED)
+				 ? 1
+				 : (unsigned)json_array_size(json_get_field(answer, "cluster.members"));
 }
 
-static void station_read(struct apply_job *job, struct apply_entry *e)
+static void station_read(struct apply_operation *op, struct apply_entry *e)
 {
-	e->has_groups |= job->is_export;
-	apply_queue_read(job, e);
-	if (e->has_groups && json_get_flag(e->server, "may_have_groups")) apply_groups_read(job, e);
-	if ((e->has_schedules || job->is_export) && json_get_flag(e->server, "may_have_schedules"))
-		apply_schedules_read(job, e);
-	if (!job->node_count && json_get_number(e->wanted, "replicas") >
-					(long long)u64_max((uint64_t)json_get_number(e->current, "replicas"), 1))
-		apply_send(job, e, NULL, nodes_counted, "THEBES.CLUSTER.INFO");
+	e->has_groups |= op->is_export;
+	apply_queue_read(op, e);
+	if (e->has_groups && json_get_flag(e->server, "may_have_groups")) apply_groups_read(op, e);
+	if ((e->has_schedules || op->is_export) && json_get_flag(e->server, "may_have_schedules"))
+		apply_schedules_read(op, e);
+	if (!op->node_count && json_get_number(e->wanted, "replicas") >
+				       (long long)u64_max((uint64_t)json_get_number(e->current, "replicas"), 1))
+		apply_send(op, e, NULL, nodes_counted, "THEBES.CLUSTER.INFO");
 }
 
 /* ---- the file's side ---- */
 
 /* Only the name of a plain stream keeps its case. */
-static json_t *origin_name_new(const struct apply_job *job, json_t *fields, const char *given)
+static json_t *origin_name_new(const struct apply_operation *op, json_t *fields, const char *given)
 {
 	struct buf lower = { 0 };
 	apply_name_print_lower(&lower, slice_of_str(given));
-	bool is_station = !fields_have_remote_origin(fields) && apply_find(job, APPLY_STATION, buf_str(&lower));
+	bool is_station = !fields_have_remote_origin(fields) && apply_find(op, APPLY_STATION, buf_str(&lower));
 	json_t *name = json_string(is_station ? buf_str(&lower) : given);
 	buf_deinit(&lower);
 	return name;
 }
 
-static void station_settle_origins(struct apply_job *job, json_t *fields)
+static void station_settle_origins(struct apply_operation *op, json_t *fields)
 {
 	json_t *given = json_object_get(fields, "sources"), *sources = json_array();
 	for (size_t i = 0; i < json_array_size(given); i++) {
-		json_t *name = origin_name_new(job, fields, json_string_value(json_array_get(given, i)));
+		json_t *name = origin_name_new(op, fields, json_string_value(json_array_get(given, i)));
 		names_insert(sources, json_string_value(name));
 		json_decref(name);
 	}
 	json_field_set(fields, "sources", sources);
-	json_field_set(fields, "mirror", origin_name_new(job, fields, json_get_text(fields, "mirror")));
+	json_field_set(fields, "mirror", origin_name_new(op, fields, json_get_text(fields, "mirror")));
 	if (*json_get_text(fields, "mirror")) (void)json_object_del(fields, "partitions");
 	fields_prefer_domain(fields);
 }
@@ -238,10 +238,10 @@ static void station_settle_times(json_t *fields)
 }
 
 /* The server's default is for new stations only. */
-static void station_settle_replicas(const struct apply_job *job, struct apply_entry *e)
+static void station_settle_replicas(const struct apply_operation *op, struct apply_entry *e)
 {
-	if (!job->default_replicas || json_get_field(e->wanted, "replicas")) return;
-	uint64_t replicas = e->current ? fields_number(e->current, "replicas") : job->default_replicas;
+	if (!op->default_replicas || json_get_field(e->wanted, "replicas")) return;
+	uint64_t replicas = e->current ? fields_number(e->current, "replicas") : op->default_replicas;
 	json_field_set(e->wanted, "replicas", json_integer((json_int_t)replicas));
 }
 
@@ -265,41 +265,41 @@ static void station_show_drift(struct apply_entry *e)
 }
 
 /* Returns the body of STATION.CREATE, or NULL after a problem. */
-static json_t *station_creation(struct apply_job *job, struct apply_entry *e)
+static json_t *station_creation(struct apply_operation *op, struct apply_entry *e)
 {
 	struct settings s = { .given = json_copy(e->wanted) };
 	if (!json_get_field(s.given, "replicas"))
 		json_field_set(s.given, "replicas", json_integer(1)); /* as in the plan */
 	json_t *body = station_settings_to_create(&s, e->name);
-	if (!body) (void)apply_refuse_text(job, e, buf_str(&s.problem));
+	if (!body) (void)apply_refuse_text(op, e, buf_str(&s.problem));
 	settings_deinit(&s);
 	return body;
 }
 
-static void station_settle(struct apply_job *job, struct apply_entry *e)
+static void station_settle(struct apply_operation *op, struct apply_entry *e)
 {
 	struct buf schema = { 0 };
-	if (e->is_queue) apply_queue_settle(job, e);
+	if (e->is_queue) apply_queue_settle(op, e);
 	if (json_array_size(json_get_field(e->wanted, "sources")) > SOURCES_MAX)
-		(void)apply_refuse(job, e, "sources", "it has more than %d sources", SOURCES_MAX);
+		(void)apply_refuse(op, e, "sources", "it has more than %d sources", SOURCES_MAX);
 	if (*json_get_text(e->wanted, "tier") && !json_get_field(e->wanted, "retention") &&
 		!json_get_field(e->wanted, "max_age"))
 		json_field_set(e->wanted, "retention", json_string("forever")); /* as in `thebes station add` */
-	json_decref(station_creation(job, e));
+	json_decref(station_creation(op, e));
 	if (json_get_field(e->wanted, "schema_mode") && !*json_get_text(e->wanted, "schema"))
-		(void)apply_refuse(job, e, "schema_mode", "schema_mode needs a schema");
-	if (!e->current && json_object_get(job->streams, e->name))
-		(void)apply_refuse(job, e, NULL, "a stream that is no station has this name");
+		(void)apply_refuse(op, e, "schema_mode", "schema_mode needs a schema");
+	if (!e->current && json_object_get(op->streams, e->name))
+		(void)apply_refuse(op, e, NULL, "a stream that is no station has this name");
 	if (e->has_problems) return;
 	/* It may get the subjects that another station gives up. */
 	e->rank = e->current && json_get_field(e->wanted, "subjects") && !json_get_field(e->current, "subjects");
 	apply_name_print_lower(&schema, slice_of_str(json_get_text(e->wanted, "schema")));
 	json_field_set(e->wanted, "schema", json_string(buf_str(&schema)));
 	buf_deinit(&schema);
-	station_settle_origins(job, e->wanted);
+	station_settle_origins(op, e->wanted);
 	fields_settle_retention(e->wanted);
 	station_settle_times(e->wanted);
-	station_settle_replicas(job, e);
+	station_settle_replicas(op, e);
 	/* Files of version 0.2 cannot name it, and must not undo `nats stream edit --compression`. */
 	if (!json_get_field(e->wanted, "compression") && json_field_is(e->current, "compression", "s2"))
 		json_field_set(e->wanted, "compression", json_string("s2"));
@@ -319,31 +319,31 @@ static json_t *station_origin_at(const struct apply_entry *e, size_t i)
 
 /* Sets the rank to 1 above that of its new origins. Returns false if they form a cycle, or too long a chain. */
 /* NOLINTNEXTLINE(misc-no-recursion): at most ORIGINS_DEPTH_MAX deep */
-static bool station_rank(const struct apply_job *job, struct apply_entry *e, unsigned depth)
+static bool station_rank(const struct apply_operation *op, struct apply_entry *e, unsigned depth)
 {
 	unsigned rank = 0;
 	if (!e || e->action != APPLY_CREATE || e->rank) return true;
 	if (depth > ORIGINS_DEPTH_MAX) return false;
 	for (size_t i = 0; station_origin_at(e, i); i++) {
-		struct apply_entry *origin = apply_find(job, APPLY_STATION, json_string_value(station_origin_at(e, i)));
-		if (!station_rank(job, origin, depth + 1)) return false;
+		struct apply_entry *origin = apply_find(op, APPLY_STATION, json_string_value(station_origin_at(e, i)));
+		if (!station_rank(op, origin, depth + 1)) return false;
 		if (origin && origin->rank > rank) rank = origin->rank;
 	}
 	e->rank = rank + 1;
 	return true;
 }
 
-static void station_refer(struct apply_job *job, struct apply_entry *e)
+static void station_refer(struct apply_operation *op, struct apply_entry *e)
 {
 	json_t *fields = apply_entry_outcome(e);
 	const char *key = json_get_field(fields, "mirror") ? "mirror" : "sources";
-	(void)apply_need(job, e, "schema", APPLY_SCHEMA, slice_of_str(json_get_text(fields, "schema")));
-	(void)apply_need(job, e, "tier", APPLY_TIER, slice_of_str(json_get_text(fields, "tier")));
+	(void)apply_need(op, e, "schema", APPLY_SCHEMA, slice_of_str(json_get_text(fields, "schema")));
+	(void)apply_need(op, e, "tier", APPLY_TIER, slice_of_str(json_get_text(fields, "tier")));
 	for (size_t i = 0; e->action == APPLY_CREATE && station_origin_at(e, i); i++)
-		(void)apply_need(job, e, key, APPLY_STATION, slice_of_str(json_string_value(station_origin_at(e, i))));
-	if (!station_rank(job, e, 0))
+		(void)apply_need(op, e, key, APPLY_STATION, slice_of_str(json_string_value(station_origin_at(e, i))));
+	if (!station_rank(op, e, 0))
 		(void)apply_refuse(
-			job, e, key, "its origins form a cycle, or a chain of more than %d", ORIGINS_DEPTH_MAX);
+			op, e, key, "its origins form a cycle, or a chain of more than %d", ORIGINS_DEPTH_MAX);
 }
 
 struct claims {
@@ -371,17 +371,17 @@ static void claims_add(struct claims *c, json_t *subjects, struct claim owner)
 }
 
 /* A station that is pruned still has its subjects when the others are changed. */
-void apply_stations_check_subjects(struct apply_job *job)
+void apply_stations_check_subjects(struct apply_operation *op)
 {
 	struct claims c = { 0 };
 	size_t pair[2], old_count = 0;
 	const char *name;
 	json_t *subjects;
-	json_object_foreach(job->streams, name, subjects) claims_add(&c, subjects, (struct claim) { name, NULL });
+	json_object_foreach(op->streams, name, subjects) claims_add(&c, subjects, (struct claim) { name, NULL });
 	for (int is_changed = 0; is_changed <= 1; is_changed++) {
 		old_count = c.count;
-		for (size_t i = 0; i < job->entry_count; i++) {
-			struct apply_entry *e = job->entries[i];
+		for (size_t i = 0; i < op->entry_count; i++) {
+			struct apply_entry *e = op->entries[i];
 			if (e->kind == APPLY_STATION && !e->has_problems &&
 				apply_entry_changes(e, "subjects") == is_changed)
 				claims_add(&c, json_get_field(apply_entry_outcome(e), "subjects"),
@@ -390,7 +390,7 @@ void apply_stations_check_subjects(struct apply_job *job)
 	}
 	bool is_cheap = (c.wide_count + 1) * c.count <= OVERLAP_PAIRS_MAX; /* the server checks in any case */
 	if (c.count > old_count && is_cheap && subjects_overlap(c.subjects, c.count, pair) && pair[1] >= old_count)
-		(void)apply_refuse(job, c.owners[pair[1]].station, "subjects",
+		(void)apply_refuse(op, c.owners[pair[1]].station, "subjects",
 			"its subject %.*s overlaps with %.*s of %s %s", SLICE_FMT(c.subjects[pair[1]]),
 			SLICE_FMT(c.subjects[pair[0]]), c.owners[pair[0]].station ? "station" : "stream",
 			c.owners[pair[0]].name);
@@ -427,7 +427,7 @@ static bool station_lowers_dead_letter_limit(const struct apply_entry *e)
 }
 
 /* Returns the body of STATION.UPDATE; NULL if only the partitions change, or after a problem. */
-static json_t *station_update(struct apply_job *job, struct apply_entry *e)
+static json_t *station_update(struct apply_operation *op, struct apply_entry *e)
 {
 	struct settings s = { .given = json_object() };
 	bool changes_retention = station_changes_retention(e);
@@ -449,7 +449,7 @@ static json_t *station_update(struct apply_job *job, struct apply_entry *e)
 		config_set_metadata(json_get_field(json_array_get(infos, 0), "config"), RETENTION_KEY, "key");
 	if (body &&
 		(!station_settings_check_change(&s) || !station_settings_to_update(&s, infos, "the station", body))) {
-		(void)apply_refuse_text(job, e, buf_str(&s.problem));
+		(void)apply_refuse_text(op, e, buf_str(&s.problem));
 		json_decref(body);
 		body = NULL;
 	}
@@ -459,21 +459,21 @@ static json_t *station_update(struct apply_job *job, struct apply_entry *e)
 }
 
 /* The problem names the line of a changed setting, if the file has one. */
-static void dead_letter_loss_refuse(struct apply_job *job, struct apply_entry *e, json_t *answer)
+static void dead_letter_loss_refuse(struct apply_operation *op, struct apply_entry *e, json_t *answer)
 {
 	const char *key = NULL;
 	for (const struct apply_field *f = station_fields; f->key; f++) {
 		const bool is_of_letters = strncmp(f->key, "dls_", 4) == 0 || strcmp(f->key, "dead_letters") == 0;
 		if (is_of_letters && apply_entry_changes(e, f->key) && json_object_get(e->lines, f->key)) key = f->key;
 	}
-	(void)apply_refuse(job, e, key,
+	(void)apply_refuse(op, e, key,
 		"these settings would remove %s: keep the present ones, or change them with `thebes station set %s` "
 		"first%s%s",
 		station_loss_words(answer), e->name, *json_get_text(answer, "loss.text") ? ". That " : "",
 		json_get_text(answer, "loss.text"));
 }
 
-static void update_tried(struct apply_job *job, struct apply_entry *e, json_t *answer)
+static void update_tried(struct apply_operation *op, struct apply_entry *e, json_t *answer)
 {
 	const char *key = "retention";
 	for (size_t i = 0; i < COUNT_OF(limits); i++)
@@ -481,72 +481,71 @@ static void update_tried(struct apply_job *job, struct apply_entry *e, json_t *a
 			key = limits[i].key;
 	bool gets_group = reply_is_error(answer, JS_STATION_NO_GROUP) && e->group_count > 0;
 	const char *loss = reply_is_error(answer, JS_STATION_LOSS) ? json_get_text(answer, "loss.text") : "";
-	apply_loss_take(job, e, answer);
+	apply_loss_take(op, e, answer);
 	if (reply_is_error(answer, JS_STATION_LOSS) && json_get_flag(answer, "would_remove.dead_letters"))
-		dead_letter_loss_refuse(job, e, answer);
+		dead_letter_loss_refuse(op, e, answer);
 	else if (reply_is_error(answer, JS_STATION_LOSS) || (gets_group && json_get_number(e->server, "messages")))
-		(void)apply_refuse(job, e, key,
+		(void)apply_refuse(op, e, key,
 			"this retention would remove stored messages: keep the present one, or change it with `thebes "
 			"station set %s` first%s%s",
 			e->name, *loss ? ". It " : "", loss);
 	else if (gets_group)
 		e->waits = true;
 	else
-		(void)apply_check(job, e, answer);
+		(void)apply_check(op, e, answer);
 }
 
 static long long fields_partitions(json_t *fields) { return (long long)fields_number(fields, "partitions"); }
 
-static void station_verify(struct apply_job *job, struct apply_entry *e)
+static void station_verify(struct apply_operation *op, struct apply_entry *e)
 {
 	long long before = fields_partitions(e->current), after = fields_partitions(e->wanted);
 	if (e->action == APPLY_REMOVE) {
 		apply_note(e, "with its groups and %lld stored messages", json_get_number(e->server, "messages"));
-		apply_loss_preview(job, e, json_pack("{s:s}", "station", e->name), "THEBES.STATION.DELETE");
+		apply_loss_preview(op, e, json_pack("{s:s}", "station", e->name), "THEBES.STATION.DELETE");
 		return;
 	}
-	if (job->node_count && apply_entry_changes(e, "replicas") &&
-		json_get_number(e->wanted, "replicas") > job->node_count)
-		(void)apply_refuse(job, e, "replicas", "%lld replicas need as many nodes, and there %s %u",
-			json_get_number(e->wanted, "replicas"), job->node_count == 1 ? "is" : "are", job->node_count);
+	if (op->node_count && apply_entry_changes(e, "replicas") &&
+		json_get_number(e->wanted, "replicas") > op->node_count)
+		(void)apply_refuse(op, e, "replicas", "%lld replicas need as many nodes, and there %s %u",
+			json_get_number(e->wanted, "replicas"), op->node_count == 1 ? "is" : "are", op->node_count);
 	if (e->action == APPLY_CREATE) return;
 	if (json_get_flag(e->server, "has_more_limits") && station_changes_retention(e))
-		(void)apply_refuse(job, e, NULL,
+		(void)apply_refuse(op, e, NULL,
 			"a new retention would erase the further limits of the station: name them in the file (0 is "
 			"none), or change it with `thebes station set %s` first",
 			e->name);
 	if (station_lowers_dead_letter_limit(e)) apply_note(e, "dead letters beyond the lower limit are removed");
 	if (after < before)
 		(void)apply_refuse(
-			job, e, "partitions", "partitions cannot be lowered from %lld to %lld", before, after);
+			op, e, "partitions", "partitions cannot be lowered from %lld to %lld", before, after);
 	else if (after > before && json_field_is(e->current, "retention", "key"))
-		(void)apply_refuse(job, e, "partitions", "partitions cannot be added with retention key");
+		(void)apply_refuse(op, e, "partitions", "partitions cannot be added with retention key");
 	else if (after > before)
 		apply_note(e, "keys then map to other partitions: restart its producers and consumers");
-	json_t *body = station_update(job, e);
+	json_t *body = station_update(op, e);
 	if (!body) return;
 	json_field_set(body, "dry_run", json_true());
-	apply_send(job, e, body, update_tried, "THEBES.STATION.UPDATE");
+	apply_send(op, e, body, update_tried, "THEBES.STATION.UPDATE");
 }
 
-static void station_write(struct apply_job *job, struct apply_entry *e)
+static void station_write(struct apply_operation *op, struct apply_entry *e)
 {
 	if (e->action == APPLY_CREATE) {
-		apply_send(job, e, station_creation(job, e), NULL, "THEBES.STATION.CREATE");
+		apply_send(op, e, station_creation(op, e), NULL, "THEBES.STATION.CREATE");
 		return;
 	}
-	json_t *body = station_update(job, e);
-	if (body) apply_send(job, e, apply_loss_confirm(e, body), NULL, "THEBES.STATION.UPDATE");
+	json_t *body = station_update(op, e);
+	if (body) apply_send(op, e, apply_loss_confirm(e, body), NULL, "THEBES.STATION.UPDATE");
 	if (apply_entry_changes(e, "partitions"))
-		apply_send(job, e,
+		apply_send(op, e,
 			json_pack("{s:s,s:I}", "station", e->name, "partitions", fields_partitions(e->wanted)), NULL,
 			"THEBES.STATION.GROW");
 }
 
-static void station_remove(struct apply_job *job, struct apply_entry *e)
+static void station_remove(struct apply_operation *op, struct apply_entry *e)
 {
-	apply_send(
-		job, e, apply_loss_confirm(e, json_pack("{s:s}", "station", e->name)), NULL, "THEBES.STATION.DELETE");
+	apply_send(op, e, apply_loss_confirm(e, json_pack("{s:s}", "station", e->name)), NULL, "THEBES.STATION.DELETE");
 }
 
 const struct apply_kind apply_stations = { .word = "station",

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Stored users. A restricted one always has `read` or `write`, so that no list of the file can be mistaken for none. */
-#include "job.h"
+#include "apply_internal.h"
 
 #include "thebes/stored_user.h"
 
@@ -48,9 +48,9 @@ static void fields_settle_lists(json_t *fields)
 		json_field_set(fields, "read", json_array());
 }
 
-static void user_take(struct apply_job *job, json_t *item)
+static void user_take(struct apply_operation *op, json_t *item)
 {
-	if (job->is_export && json_get_flag(item, "is_overridden")) return;
+	if (op->is_export && json_get_flag(item, "is_overridden")) return;
 	json_t *fields = json_pack("{s:b,s:O*,s:b}", "management", json_field_is(item, "user_type", "management"),
 		"view", json_object_get(item, "view_stations"), "view_payloads", json_get_flag(item, "view_payloads"));
 	json_t *server =
@@ -58,11 +58,11 @@ static void user_take(struct apply_job *job, json_t *item)
 	for (size_t i = 0; i < USER_LISTS && !json_get_field(fields, "view"); i++)
 		(void)json_object_set(fields, user_fields[i].key, json_object_get(item, list_keys[i]));
 	fields_settle_lists(fields);
-	apply_entry_found(apply_entry_of(job, APPLY_USER, NULL, json_get_text(item, "name")), fields, server);
+	apply_entry_found(apply_entry_of(op, APPLY_USER, NULL, json_get_text(item, "name")), fields, server);
 	json_decref(server);
 }
 
-static void user_check_lists(struct apply_job *job, struct apply_entry *e)
+static void user_check_lists(struct apply_operation *op, struct apply_entry *e)
 {
 	size_t count = 0;
 	for (size_t i = 0; user_fields[i].type == APPLY_TEXTS; i++) {
@@ -72,16 +72,16 @@ static void user_check_lists(struct apply_job *job, struct apply_entry *e)
 		count += json_array_size(list);
 		for (size_t k = 0; k < json_array_size(list) && !e->has_problems; k++)
 			if (!station_glob_is_valid(slice_of_str(json_string_value(json_array_get(list, k)))))
-				(void)apply_refuse(job, e, key,
+				(void)apply_refuse(op, e, key,
 					"%s is a list such as [orders, 'pay*'], and a name has letters, digits, '_', "
 					"'-', '.' and '*'",
 					key);
 	}
 	if (count > STORED_USER_GLOBS_MAX)
-		(void)apply_refuse(job, e, NULL, "a user has at most %d names of stations", STORED_USER_GLOBS_MAX);
+		(void)apply_refuse(op, e, NULL, "a user has at most %d names of stations", STORED_USER_GLOBS_MAX);
 }
 
-static void user_check_subjects(struct apply_job *job, struct apply_entry *e)
+static void user_check_subjects(struct apply_operation *op, struct apply_entry *e)
 {
 	json_t *list = json_object_get(e->wanted, "subscribe");
 	struct buf all = { 0 };
@@ -92,31 +92,31 @@ static void user_check_subjects(struct apply_job *job, struct apply_entry *e)
 		buf_printf(&all, "%.*s,", SLICE_FMT(subject));
 	}
 	if (!are_valid || !stored_user_subjects_are_valid(buf_slice(&all)))
-		(void)apply_refuse(job, e, "subscribe",
+		(void)apply_refuse(op, e, "subscribe",
 			"subscribe is a list of at most %d subjects such as [jobs, 'events.>'], with %d bytes in all",
 			STORED_USER_SUBJECTS_MAX, STORED_USER_SUBJECTS_BYTES_MAX);
 	buf_deinit(&all);
 }
 
-static void user_settle(struct apply_job *job, struct apply_entry *e)
+static void user_settle(struct apply_operation *op, struct apply_entry *e)
 {
 	json_t *password = json_object_get(e->references, "password");
-	if (json_get_flag(e->server, "is_overridden") || (!e->current && slice_eq_str(job->options.caller, e->name)))
-		(void)apply_refuse(job, e, NULL, "the configuration file of the server has this user");
+	if (json_get_flag(e->server, "is_overridden") || (!e->current && slice_eq_str(op->options.caller, e->name)))
+		(void)apply_refuse(op, e, NULL, "the configuration file of the server has this user");
 	else if (json_is_null(password) || (!password && !e->current))
-		(void)apply_refuse(job, e, "password", "it needs a password: {file: PATH} or {env: NAME}");
+		(void)apply_refuse(op, e, "password", "it needs a password: {file: PATH} or {env: NAME}");
 	if (json_get_flag(e->wanted, "management") && fields_are_restricted(e->wanted))
-		(void)apply_refuse(job, e, "management", "a management user cannot be restricted to stations");
+		(void)apply_refuse(op, e, "management", "a management user cannot be restricted to stations");
 	if (json_get_field(e->wanted, "view") &&
 		(json_get_flag(e->wanted, "management") || fields_are_restricted(e->wanted)))
-		(void)apply_refuse(job, e, "view", "a viewer has no permissions other than view and view_payloads");
+		(void)apply_refuse(op, e, "view", "a viewer has no permissions other than view and view_payloads");
 	if (json_get_flag(e->wanted, "view_payloads") && !json_get_field(e->wanted, "view"))
-		(void)apply_refuse(job, e, "view_payloads", "view_payloads needs view, such as ['*']");
-	if (slice_eq_str(job->options.caller, e->name) && json_object_del(e->references, "password") == 0 &&
-		job->options.updates_secrets)
-		apply_warn(job, e, "its password is kept, because it applies the file: use `thebes user passwd`");
-	user_check_lists(job, e);
-	user_check_subjects(job, e);
+		(void)apply_refuse(op, e, "view_payloads", "view_payloads needs view, such as ['*']");
+	if (slice_eq_str(op->options.caller, e->name) && json_object_del(e->references, "password") == 0 &&
+		op->options.updates_secrets)
+		apply_warn(op, e, "its password is kept, because it applies the file: use `thebes user passwd`");
+	user_check_lists(op, e);
+	user_check_subjects(op, e);
 	fields_settle_lists(e->wanted);
 }
 
@@ -125,14 +125,14 @@ static bool user_has_station_list(json_t *fields)
 	return json_object_get(fields, "read") || json_object_get(fields, "write") || json_object_get(fields, "view");
 }
 
-static void user_verify(struct apply_job *job, struct apply_entry *e)
+static void user_verify(struct apply_operation *op, struct apply_entry *e)
 {
 	const char *password = json_string_value(json_object_get(e->secrets, "password"));
-	if (e->action == APPLY_REMOVE) apply_user_warn_of_work(job, e);
-	if (slice_eq_str(job->options.caller, e->name))
-		(void)apply_refuse(job, e, NULL, "it applies the file, so it must stay a management user");
+	if (e->action == APPLY_REMOVE) apply_user_warn_of_work(op, e);
+	if (slice_eq_str(op->options.caller, e->name))
+		(void)apply_refuse(op, e, NULL, "it applies the file, so it must stay a management user");
 	else if (password && !stored_user_password_is_valid(slice_of_str(password)))
-		(void)apply_refuse(job, e, "password", "a password has %d to %d bytes", STORED_USER_PASSWORD_BYTES_MIN,
+		(void)apply_refuse(op, e, "password", "a password has %d to %d bytes", STORED_USER_PASSWORD_BYTES_MIN,
 			STORED_USER_PASSWORD_BYTES_MAX);
 	else if (e->current && e->action == APPLY_UPDATE && user_has_station_list(e->current) &&
 		 !user_has_station_list(e->wanted))
@@ -143,7 +143,7 @@ static void user_verify(struct apply_job *job, struct apply_entry *e)
 		apply_note(e, "without view it is no longer a viewer");
 }
 
-static void user_write(struct apply_job *job, struct apply_entry *e)
+static void user_write(struct apply_operation *op, struct apply_entry *e)
 {
 	json_t *password = json_object_get(e->secrets, "password");
 	bool is_new = e->action == APPLY_CREATE;
@@ -159,30 +159,29 @@ static void user_write(struct apply_job *job, struct apply_entry *e)
 					      json_get_flag(e->wanted, "view_payloads")));
 		json_field_set(
 			body, is_new ? "password" : "all_stations", is_new ? json_incref(password) : json_true());
-		apply_send(job, e, body, NULL, is_new ? "USER.ADD" : "USER.UPDATE");
+		apply_send(op, e, body, NULL, is_new ? "USER.ADD" : "USER.UPDATE");
 	}
 	if (!is_new && password)
-		apply_send(
-			job, e, json_pack("{s:s,s:O}", "name", e->name, "password", password), NULL, "USER.PASSWORD");
+		apply_send(op, e, json_pack("{s:s,s:O}", "name", e->name, "password", password), NULL, "USER.PASSWORD");
 }
 
-static void user_remove(struct apply_job *job, struct apply_entry *e)
+static void user_remove(struct apply_operation *op, struct apply_entry *e)
 {
-	apply_send(job, e, json_pack("{s:s}", "name", e->name), NULL, "USER.DELETE");
+	apply_send(op, e, json_pack("{s:s}", "name", e->name), NULL, "USER.DELETE");
 }
 
-void apply_owner_need(struct apply_job *job, struct apply_entry *e)
+void apply_owner_need(struct apply_operation *op, struct apply_entry *e)
 {
-	if (!job->sections[APPLY_USER].is_given) return; /* they were not listed; the server checks the name */
+	if (!op->sections[APPLY_USER].is_given) return; /* they were not listed; the server checks the name */
 	struct apply_entry *user =
-		apply_need(job, e, "run_as", APPLY_USER, json_get_slice(apply_entry_outcome(e), "run_as"));
+		apply_need(op, e, "run_as", APPLY_USER, json_get_slice(apply_entry_outcome(e), "run_as"));
 	if (user) user->is_owner = true;
 }
 
-void apply_owner_warn(struct apply_job *job, const struct apply_entry *e, json_t *answer)
+void apply_owner_warn(struct apply_operation *op, const struct apply_entry *e, json_t *answer)
 {
 	if (json_get_field(answer, "owner_expires"))
-		apply_warn(job, e,
+		apply_warn(op, e,
 			"it stops at %.19sZ, when the login of its user expires: name a stored user in run_as",
 			json_get_text(answer, "owner_expires"));
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The `versions` of a function: the sources that flows are pinned to. Each server numbers versions itself, so a number
  * in the file is only a name for its source, and the flows get the number that this server has for it. */
-#include "job.h"
+#include "apply_internal.h"
 
 #define OPEN_PIN_MARK " (to be added)"
 #define INFO_WAIT_NS SECONDS(10)
@@ -50,11 +50,11 @@ static void version_match(struct apply_entry *e, const char *language, const cha
 
 /* ---- reading ---- */
 
-static void version_found(struct apply_job *job, struct apply_entry *e, json_t *answer)
+static void version_found(struct apply_operation *op, struct apply_entry *e, json_t *answer)
 {
-	if (!apply_check(job, e, answer)) return;
+	if (!apply_check(op, e, answer)) return;
 	const char *language = json_get_text(answer, "language"), *source = json_get_text(answer, "source");
-	if (!job->is_export) {
+	if (!op->is_export) {
 		version_match(e, language, source, json_get_number(answer, "version"));
 		return;
 	}
@@ -74,14 +74,14 @@ static bool version_is_pinned(json_t *info, json_int_t number)
 	return false;
 }
 
-void apply_versions_read(struct apply_job *job, struct apply_entry *function, json_t *info)
+void apply_versions_read(struct apply_operation *op, struct apply_entry *function, json_t *info)
 {
 	json_t *versions = json_object_get(info, "versions");
 	for (size_t i = 0; i < json_array_size(versions); i++) {
 		json_int_t number = json_get_number(json_array_get(versions, i), "version");
-		if (job->is_export ? version_is_pinned(info, number)
-				   : json_get_field(function->wanted, "versions") != NULL)
-			apply_send(job, function, json_pack("{s:I}", "version", number), version_found,
+		if (op->is_export ? version_is_pinned(info, number)
+				  : json_get_field(function->wanted, "versions") != NULL)
+			apply_send(op, function, json_pack("{s:I}", "version", number), version_found,
 				"THEBES.FUNCTION.INFO.%s", function->name)
 				->wait_ns = INFO_WAIT_NS;
 	}
@@ -89,7 +89,7 @@ void apply_versions_read(struct apply_job *job, struct apply_entry *function, js
 
 /* ---- the function ---- */
 
-void apply_versions_settle(struct apply_job *job, struct apply_entry *function)
+void apply_versions_settle(struct apply_operation *op, struct apply_entry *function)
 {
 	const char *key;
 	json_t *source;
@@ -98,16 +98,17 @@ void apply_versions_settle(struct apply_job *job, struct apply_entry *function)
 		const char *ending = key + strspn(key, "0123456789");
 		if (ending == key || *key == '0' ||
 			(*ending && strcmp(ending, ".py") != 0 && strcmp(ending, ".js") != 0))
-			(void)apply_refuse(job, function, "versions", "versions: %.64s is no number of a version", key);
+			(void)apply_refuse(op, function, "versions", "versions: %.64s is no number of a version", key);
 		else if (version_key(function->wanted, key) != key)
 			(void)apply_refuse(
-				job, function, "versions", "versions: the number of %.64s is given twice", key);
+				op, function, "versions", "versions: the number of %.64s is given twice", key);
 		else if (json_string_length(source) == 0)
-			(void)apply_refuse(job, function, "versions", "versions: %.64s needs its source", key);
+			(void)apply_refuse(op, function, "versions", "versions: %.64s needs its source", key);
 	}
 }
 
-void apply_versions_send(struct apply_job *job, struct apply_entry *function, const char *verb, apply_answer_fn *done)
+void apply_versions_send(
+	struct apply_operation *op, struct apply_entry *function, const char *verb, apply_answer_fn *done)
 {
 	bool adds = strcmp(verb, "ADD") == 0;
 	const char *key;
@@ -117,15 +118,15 @@ void apply_versions_send(struct apply_job *job, struct apply_entry *function, co
 		if (json_object_get(function->numbers, key)) continue;
 		json_t *body = json_pack("{s:s,s:O,s:b}", "language", version_language(function->wanted, key), "source",
 			source, adds ? "activate" : "load_only", !adds);
-		apply_send(job, function, body, done, "THEBES.FUNCTION.%s.%s", verb, function->name)->wait_ns =
+		apply_send(op, function, body, done, "THEBES.FUNCTION.%s.%s", verb, function->name)->wait_ns =
 			APPLY_FUNCTION_WAIT_NS;
 	}
 }
 
-void apply_version_added(struct apply_job *job, struct apply_entry *function, json_t *answer)
+void apply_version_added(struct apply_operation *op, struct apply_entry *function, json_t *answer)
 {
-	json_t *body = apply_call_body(job);
-	if (apply_check(job, function, answer))
+	json_t *body = apply_call_body(op);
+	if (apply_check(op, function, answer))
 		version_match(function, json_get_text(body, "language"), json_get_text(body, "source"),
 			json_get_number(answer, "version"));
 }
@@ -134,13 +135,13 @@ void apply_version_added(struct apply_job *job, struct apply_entry *function, js
 
 bool apply_pin_is_open(const char *function) { return strstr(function, OPEN_PIN_MARK) != NULL; }
 
-void apply_flow_pin(struct apply_job *job, struct apply_entry *flow)
+void apply_flow_pin(struct apply_operation *op, struct apply_entry *flow)
 {
 	const char *text = json_get_text(flow->wanted, "function"), *at = strchr(text, '@');
 	if (!at) return;
 	struct buf pin = { 0 };
 	buf_append(&pin, text, (size_t)(at - text));
-	if (!flow->function) flow->function = apply_find(job, APPLY_FUNCTION, buf_str(&pin));
+	if (!flow->function) flow->function = apply_find(op, APPLY_FUNCTION, buf_str(&pin));
 	const struct apply_entry *function = flow->function;
 	const char *key = function ? version_key(function->wanted, at + 1) : NULL;
 	json_t *number = key ? json_object_get(function->numbers, key) : NULL;

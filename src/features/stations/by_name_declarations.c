@@ -21,11 +21,11 @@ static bool value_is_empty(json_t *value)
 
 /* ---- the stream ---- */
 
-static bool station_stores(const struct station_job *job, struct slice subject)
+static bool station_stores(const struct station_operation *op, struct slice subject)
 {
-	if (subject_is_station_name(subject, json_get_slice(job->request, "station"))) return true;
-	for (unsigned part = 0; part < job->part_count && subject_is_valid(subject); part++) {
-		json_t *subjects = json_get_field(job->parts[part].info, "config.subjects");
+	if (subject_is_station_name(subject, json_get_slice(op->request, "station"))) return true;
+	for (unsigned part = 0; part < op->part_count && subject_is_valid(subject); part++) {
+		json_t *subjects = json_get_field(op->parts[part].info, "config.subjects");
 		for (size_t i = 0; i < json_array_size(subjects); i++)
 			if (subject_is_subset(subject, json_slice(json_array_get(subjects, i)))) return true;
 	}
@@ -49,41 +49,41 @@ static const char *stream_edit_find_change(json_t *body, json_t *config)
 	return NULL;
 }
 
-static void stream_subjects_check(struct station_job *job, json_t *subjects)
+static void stream_subjects_check(struct station_operation *op, json_t *subjects)
 {
-	const struct slice station = json_get_slice(job->request, "station");
+	const struct slice station = json_get_slice(op->request, "station");
 	struct buf name = { 0 };
 	station_name_external(&name, station, NULL);
 	for (size_t i = 0; i < json_array_size(subjects); i++) {
 		const struct slice subject = json_slice(json_array_get(subjects, i));
-		if (station_stores(job, subject)) continue;
+		if (station_stores(op, subject)) continue;
 		const struct slice shown = subject.n <= 40 ? subject : SLICE("of the request");
-		job_fail(job, JS_BY_NAME,
+		operation_fail(op, JS_BY_NAME,
 			"%.60s is a station, and does not store the subject %.*s: declare the stream %.60s with "
 			"only the subject %.60s",
-			buf_str(&name), SLICE_FMT(shown), json_get_text(job->request, "station"), buf_str(&name));
+			buf_str(&name), SLICE_FMT(shown), json_get_text(op->request, "station"), buf_str(&name));
 	}
 	buf_deinit(&name);
 }
 
-void by_name_stream_declaration_check(struct station_job *job)
+void by_name_stream_declaration_check(struct station_operation *op)
 {
-	json_t *body = json_object_get(job->request, "body"), *config = json_get_field(job->result, "answer.config");
+	json_t *body = json_object_get(op->request, "body"), *config = json_get_field(op->result, "answer.config");
 	json_t *name = js_json_get(body, "name");
-	const char *station = json_get_text(job->request, "station"), *changed = stream_edit_find_change(body, config);
+	const char *station = json_get_text(op->request, "station"), *changed = stream_edit_find_change(body, config);
 	const bool adds_origin = (js_json_get(body, "mirror") && !json_get_field(config, "mirror")) ||
 				 (json_array_size(js_json_get(body, "sources")) && !json_get_field(config, "sources"));
 	if (!json_is_object(body))
-		job_fail(job, JS_INVALID_JSON, "%s", "the request has no configuration");
+		operation_fail(op, JS_INVALID_JSON, "%s", "the request has no configuration");
 	else if (!value_is_empty(name) && !slice_eq_str(json_slice(name), station))
-		job_fail(job, JS_STREAM_NAME_MISMATCH, "%s", "");
+		operation_fail(op, JS_STREAM_NAME_MISMATCH, "%s", "");
 	else if (changed || adds_origin)
-		job_fail(job, JS_BY_NAME,
+		operation_fail(op, JS_BY_NAME,
 			"%.80s is a station: change its %.40s with `thebes station set`, or for one partition use the "
 			"stream %.80s",
-			station, changed ? changed : "origins", job->parts[0].stream);
+			station, changed ? changed : "origins", op->parts[0].stream);
 	else
-		stream_subjects_check(job, js_json_get(body, "subjects"));
+		stream_subjects_check(op, js_json_get(body, "subjects"));
 }
 
 /* ---- a group ---- */

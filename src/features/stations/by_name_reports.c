@@ -8,25 +8,25 @@
 
 #include "thebes/api_request.h"
 
-void by_name_refuse(struct station_job *job, const char *what)
+void by_name_refuse(struct station_operation *op, const char *what)
 {
-	job_fail(job, JS_BY_NAME, "%s needs one partition of station %.80s: use the stream %.80s", what,
-		json_get_text(job->request, "station"), job->parts[0].stream);
+	operation_fail(op, JS_BY_NAME, "%s needs one partition of station %.80s: use the stream %.80s", what,
+		json_get_text(op->request, "station"), op->parts[0].stream);
 }
 
-bool by_name_tolerate(struct station_job *job, unsigned part, json_t *answer)
+bool by_name_tolerate(struct station_operation *op, unsigned part, json_t *answer)
 {
 	if (!answer_is_outage(answer) && !(part > 0 && reply_is_error(answer, JS_STREAM_NOT_FOUND))) return false;
-	job->parts[part].is_unavailable = true;
-	partial_mark(job->result, job->parts[part].stream);
-	if (job_first_available(job) == job->part_count) job_fail_unavailable(job);
+	op->parts[part].is_unavailable = true;
+	partial_mark(op->result, op->parts[part].stream);
+	if (operation_first_available(op) == op->part_count) operation_fail_unavailable(op);
 	return true;
 }
 
-static void report_finish(struct station_job *job, json_t *answer /* taken */)
+static void report_finish(struct station_operation *op, json_t *answer /* taken */)
 {
-	partial_copy(answer, job->result);
-	json_field_set(job->result, "answer", answer);
+	partial_copy(answer, op->result);
+	json_field_set(op->result, "answer", answer);
 }
 
 static void time_take_later(json_t *to, json_t *from, const char *key)
@@ -54,82 +54,82 @@ static void station_state_add(json_t *sum, json_t *state)
 }
 
 /* Without direct gets, a client that reads by sequence gets a refusal that it can show. */
-static void station_config_rename(json_t *config, const struct station_job *job)
+static void station_config_rename(json_t *config, const struct station_operation *op)
 {
 	json_t *subjects = json_object_get(config, "subjects"),
 	       *own = json_sprintf("%s.>", json_get_text(config, "name"));
 	if (json_equal(own, json_array_get(subjects, 0))) (void)json_array_remove(subjects, 0);
-	json_field_set(config, "name", json_incref(json_object_get(job->request, "station")));
+	json_field_set(config, "name", json_incref(json_object_get(op->request, "station")));
 	json_field_set(config, "allow_direct", json_false());
-	if (subjects && job->parts[0].is_unavailable) {
+	if (subjects && op->parts[0].is_unavailable) {
 		struct buf name = { 0 };
-		station_name_external(&name, json_get_slice(job->request, "station"), NULL);
+		station_name_external(&name, json_get_slice(op->request, "station"), NULL);
 		(void)json_array_append_new(subjects, json_string(buf_str(&name)));
 		buf_deinit(&name);
 	}
 	json_decref(own);
 }
 
-static void station_info_report(struct station_job *job)
+static void station_info_report(struct station_operation *op)
 {
 	static const char *const shared[] = { "config", "created", "ts", "domain", NULL };
 	json_t *state = json_pack("{s:i,s:i}", "first_seq", 0, "last_seq", 0);
-	json_t *answer = json_pack("{s:i,s:i,s:i,s:i,s:o}", BY_NAME_MARK, (int)job->part_count, "total", 0, "offset", 0,
+	json_t *answer = json_pack("{s:i,s:i,s:i,s:i,s:o}", BY_NAME_MARK, (int)op->part_count, "total", 0, "offset", 0,
 		"limit", 0, "state", state);
-	members_copy(answer, job->parts[job_first_available(job)].info, shared);
-	station_config_rename(json_object_get(answer, "config"), job);
-	for (unsigned i = 0; i < job->part_count; i++)
-		if (job->parts[i].info) station_state_add(state, json_object_get(job->parts[i].info, "state"));
-	report_finish(job, answer);
+	members_copy(answer, op->parts[operation_first_available(op)].info, shared);
+	station_config_rename(json_object_get(answer, "config"), op);
+	for (unsigned i = 0; i < op->part_count; i++)
+		if (op->parts[i].info) station_state_add(state, json_object_get(op->parts[i].info, "state"));
+	report_finish(op, answer);
 }
 
-static void named_stream_found(struct station_job *job, unsigned part, json_t *answer)
+static void named_stream_found(struct station_operation *op, unsigned part, json_t *answer)
 {
-	if (!by_name_tolerate(job, part, answer) && job_check(job, answer, NULL))
-		job->parts[part].info = json_incref(answer);
+	if (!by_name_tolerate(op, part, answer) && operation_check(op, answer, NULL))
+		op->parts[part].info = json_incref(answer);
 }
 
-static void named_stream_read(struct station_job *job, unsigned part)
+static void named_stream_read(struct station_operation *op, unsigned part)
 {
-	job_call(job, part, NULL, named_stream_found, "STREAM.INFO.%s", job->parts[part].stream);
+	operation_call(op, part, NULL, named_stream_found, "STREAM.INFO.%s", op->parts[part].stream);
 }
 
-static void named_streams_read(struct station_job *job)
+static void named_streams_read(struct station_operation *op)
 {
-	json_t *body = json_object_get(job->request, "body");
+	json_t *body = json_object_get(op->request, "body");
 	if (json_slice(js_json_get(body, "subjects_filter")).n || json_is_true(js_json_get(body, "deleted_details")))
-		by_name_refuse(job, "a list of subjects or of deleted messages");
+		by_name_refuse(op, "a list of subjects or of deleted messages");
 	else
-		job_each(job, 0, job->part_count, named_stream_read);
+		operation_each(op, 0, op->part_count, named_stream_read);
 }
 
-job_step *const by_name_stream_info_steps[] = { named_streams_read, station_info_report, NULL };
-job_step *const by_name_stream_declare_steps[] = { named_streams_read, station_info_report,
+operation_step *const by_name_stream_info_steps[] = { named_streams_read, station_info_report, NULL };
+operation_step *const by_name_stream_declare_steps[] = { named_streams_read, station_info_report,
 	by_name_stream_declaration_check, NULL };
 
 /* ---- one group ---- */
 
-static void group_config_show_filter(json_t *config, const struct station_job *job)
+static void group_config_show_filter(json_t *config, const struct station_operation *op)
 {
 	struct buf name = { 0 };
-	station_name_external(&name, json_get_slice(job->request, "station"), NULL);
+	station_name_external(&name, json_get_slice(op->request, "station"), NULL);
 	if (!json_object_get(config, "filter_subject") && !json_object_get(config, "filter_subjects"))
 		json_field_set(config, "filter_subject", json_string(buf_str(&name)));
 	buf_deinit(&name);
 }
 
-static json_t *group_sum_new(const struct station_job *job, json_t *first)
+static json_t *group_sum_new(const struct station_operation *op, json_t *first)
 {
 	static const char *const shared[] = { "name", "created", "config", "paused", "pause_remaining", "ts", NULL };
 	json_t *sum = json_pack("{s:O,s:{s:i,s:i},s:{s:i,s:i},s:i}", "stream_name",
-		json_object_get(job->request, "station"), "delivered", "consumer_seq", 0, "stream_seq", 0, "ack_floor",
+		json_object_get(op->request, "station"), "delivered", "consumer_seq", 0, "stream_seq", 0, "ack_floor",
 		"consumer_seq", 0, "stream_seq", 0, "num_waiting", 0);
 	json_t *of_sdk = json_sprintf("%s.final", json_get_text(first, "stream_name"));
 	members_copy(sum, first, shared);
 	if (json_equal(of_sdk, json_get_field(sum, "config.filter_subject")))
 		(void)json_object_del(json_object_get(sum, "config"), "filter_subject");
 	json_decref(of_sdk);
-	if (json_get_flag(job->request, "shows_filter")) group_config_show_filter(json_object_get(sum, "config"), job);
+	if (json_get_flag(op->request, "shows_filter")) group_config_show_filter(json_object_get(sum, "config"), op);
 	return sum;
 }
 
@@ -144,50 +144,53 @@ static void group_sum_add(json_t *sum, json_t *info)
 	time_take_later(json_object_get(sum, "ack_floor"), json_object_get(info, "ack_floor"), "last_active");
 }
 
-void by_name_group_report(struct station_job *job)
+void by_name_group_report(struct station_operation *op)
 {
 	json_t *sum = NULL;
-	for (unsigned i = 0; i < job->part_count; i++) {
-		if (!job->parts[i].group) continue;
-		if (!sum) sum = group_sum_new(job, job->parts[i].group);
-		group_sum_add(sum, job->parts[i].group);
+	for (unsigned i = 0; i < op->part_count; i++) {
+		if (!op->parts[i].group) continue;
+		if (!sum) sum = group_sum_new(op, op->parts[i].group);
+		group_sum_add(sum, op->parts[i].group);
 	}
 	ASSERT(sum);
 	/* The Go client takes an answer without its filters for that of a server which ignores them. */
-	json_t *filters = json_object_get(job->request, "filter_subjects");
+	json_t *filters = json_object_get(op->request, "filter_subjects");
 	if (filters) {
 		(void)json_object_del(json_object_get(sum, "config"), "filter_subject");
 		(void)json_object_set(json_object_get(sum, "config"), "filter_subjects", filters);
 	}
-	report_finish(job, sum);
+	report_finish(op, sum);
 }
 
 /* ---- all groups ---- */
 
-static void named_consumers_listed(struct station_job *job, unsigned part, json_t *answer)
+static void named_consumers_listed(struct station_operation *op, unsigned part, json_t *answer)
 {
-	if (!by_name_tolerate(job, part, answer) && job_check(job, answer, NULL))
-		job->parts[part].consumers = json_incref(json_object_get(answer, "consumers"));
+	if (!by_name_tolerate(op, part, answer) && operation_check(op, answer, NULL))
+		op->parts[part].consumers = json_incref(json_object_get(answer, "consumers"));
 }
 
-static void named_consumers_list(struct station_job *job, unsigned part)
+static void named_consumers_list(struct station_operation *op, unsigned part)
 {
-	job_call_pages(job, part, "consumers", named_consumers_listed, "CONSUMER.LIST.%s", job->parts[part].stream);
+	operation_call_pages(op, part, "consumers", named_consumers_listed, "CONSUMER.LIST.%s", op->parts[part].stream);
 }
 
-static void first_consumers_list(struct station_job *job) { named_consumers_list(job, 0); }
-static void all_consumers_list(struct station_job *job) { job_each(job, 0, job->part_count, named_consumers_list); }
-
-static void other_consumers_list(struct station_job *job)
+static void first_consumers_list(struct station_operation *op) { named_consumers_list(op, 0); }
+static void all_consumers_list(struct station_operation *op)
 {
-	if (job->parts[0].is_unavailable) job_each(job, 1, job->part_count, named_consumers_list);
+	operation_each(op, 0, op->part_count, named_consumers_list);
+}
+
+static void other_consumers_list(struct station_operation *op)
+{
+	if (op->parts[0].is_unavailable) operation_each(op, 1, op->part_count, named_consumers_list);
 }
 
 /* Returns the answer with the requested page of the groups, as the first partition with a leader has them. */
-static json_t *groups_page_new(const struct station_job *job, size_t limit)
+static json_t *groups_page_new(const struct station_operation *op, size_t limit)
 {
-	json_t *all = job->parts[job_first_available(job)].consumers, *page = json_array();
-	const json_int_t offset = json_integer_value(js_json_get(json_object_get(job->request, "body"), "offset"));
+	json_t *all = op->parts[operation_first_available(op)].consumers, *page = json_array();
+	const json_int_t offset = json_integer_value(js_json_get(json_object_get(op->request, "body"), "offset"));
 	json_int_t total = 0;
 	for (size_t i = 0; i < json_array_size(all); i++)
 		if (consumer_spans_partitions(json_array_get(all, i)) && total++ >= offset &&
@@ -198,24 +201,24 @@ static json_t *groups_page_new(const struct station_job *job, size_t limit)
 		"consumers", page);
 }
 
-static void group_names_report(struct station_job *job)
+static void group_names_report(struct station_operation *op)
 {
-	json_t *answer = groups_page_new(job, NAMES_LIMIT), *page = json_object_get(answer, "consumers");
+	json_t *answer = groups_page_new(op, NAMES_LIMIT), *page = json_object_get(answer, "consumers");
 	for (size_t i = 0; i < json_array_size(page); i++)
 		(void)json_array_set(page, i, json_object_get(json_array_get(page, i), "name"));
-	report_finish(job, answer);
+	report_finish(op, answer);
 }
 
-static void group_list_report(struct station_job *job)
+static void group_list_report(struct station_operation *op)
 {
-	json_t *answer = groups_page_new(job, LIST_LIMIT), *page = json_object_get(answer, "consumers");
+	json_t *answer = groups_page_new(op, LIST_LIMIT), *page = json_object_get(answer, "consumers");
 	json_t *sums = json_object();
 	for (size_t i = 0; i < json_array_size(page); i++) {
-		json_t *sum = group_sum_new(job, json_array_get(page, i));
+		json_t *sum = group_sum_new(op, json_array_get(page, i));
 		json_field_set(sums, json_get_text(sum, "name"), sum);
 		(void)json_array_set(page, i, sum);
 	}
-	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++) {
+	for (const struct operation_part *p = op->parts; p < op->parts + op->part_count; p++) {
 		for (size_t i = 0; i < json_array_size(p->consumers); i++) {
 			json_t *info = json_array_get(p->consumers, i);
 			json_t *sum = json_object_get(sums, json_get_text(info, "name"));
@@ -223,8 +226,8 @@ static void group_list_report(struct station_job *job)
 		}
 	}
 	json_decref(sums);
-	report_finish(job, answer);
+	report_finish(op, answer);
 }
 
-job_step *const by_name_names_steps[] = { first_consumers_list, other_consumers_list, group_names_report, NULL };
-job_step *const by_name_list_steps[] = { all_consumers_list, group_list_report, NULL };
+operation_step *const by_name_names_steps[] = { first_consumers_list, other_consumers_list, group_names_report, NULL };
+operation_step *const by_name_list_steps[] = { all_consumers_list, group_list_report, NULL };

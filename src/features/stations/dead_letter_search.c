@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Selects dead letters by a condition and by time. The operation reads one candidate after the other with the rights
  * of its sender, and changes name ids. A leader that has the schema of its station tests the condition itself. */
-#include "job.h"
+#include "station_operation.h"
 
 #include "thebes/expr.h"
 #include "thebes/station_dead_letters.h"
@@ -21,48 +21,49 @@ struct letter_search {
 	json_t *candidates; /* owned: [{"part", "letter"}] */
 	size_t at;          /* in `candidates` */
 	uint64_t room, read_bytes, work, unevaluated_count;
-	job_answer_fn *take;
+	operation_answer_fn *take;
 	unsigned schema_wait_count;
 };
 
-static void letter_search_parse_time(struct station_job *job, const char *key, int64_t *ns)
+static void letter_search_parse_time(struct station_operation *op, const char *key, int64_t *ns)
 {
-	json_t *time = json_get_field(job->request, key);
-	if (time && !js_json_time(time, ns)) job_fail(job, JS_DEAD_LETTER_REQUEST, "%s is not an RFC 3339 time", key);
+	json_t *time = json_get_field(op->request, key);
+	if (time && !js_json_time(time, ns))
+		operation_fail(op, JS_DEAD_LETTER_REQUEST, "%s is not an RFC 3339 time", key);
 }
 
-static void letter_search_parse_cursor(struct station_job *job)
+static void letter_search_parse_cursor(struct station_operation *op)
 {
-	struct letter_search *search = job->search;
-	struct slice cursor = json_get_slice(job->request, "cursor");
+	struct letter_search *search = op->search;
+	struct slice cursor = json_get_slice(op->request, "cursor");
 	ptrdiff_t mark = cursor.n ? slice_find(cursor, '@') : -1;
 	buf_append_slice(&search->cursor, mark < 0 ? cursor : slice_first(cursor, (size_t)mark));
 	if (mark >= 0 && slice_to_u64(slice_from(cursor, (size_t)mark + 1), &search->began_ns) != OK)
-		job_fail(job, JS_DEAD_LETTER_REQUEST, PAGE_CURSOR_PROBLEM);
-	if (mark >= 0 || !json_field_is(job->request, "to", "station")) return;
-	for (unsigned i = 0; i < job->part_count; i++) {
+		operation_fail(op, JS_DEAD_LETTER_REQUEST, PAGE_CURSOR_PROBLEM);
+	if (mark >= 0 || !json_field_is(op->request, "to", "station")) return;
+	for (unsigned i = 0; i < op->part_count; i++) {
 		int64_t now_ns;
-		json_t *now = json_get_field(job->parts[i].info, "ts");
+		json_t *now = json_get_field(op->parts[i].info, "ts");
 		if (now && js_json_time(now, &now_ns)) search->began_ns = u64_max(search->began_ns, (uint64_t)now_ns);
 	}
 }
 
-void letter_search_open(struct station_job *job)
+void letter_search_open(struct station_operation *op)
 {
-	if (!letters_request_searches(job->request)) return;
-	struct letter_search *search = job->search = NEW(struct letter_search);
+	if (!letters_request_searches(op->request)) return;
+	struct letter_search *search = op->search = NEW(struct letter_search);
 	struct expr_error error;
 	struct buf problem = { 0 };
 	*search =
 		(struct letter_search) { .input = expr_input_new(), .until_ns = INT64_MAX, .candidates = json_array() };
-	letter_search_parse_time(job, "since", &search->since_ns);
-	letter_search_parse_time(job, "until", &search->until_ns);
-	letter_search_parse_cursor(job);
-	if (!json_get_field(job->request, "where")) return;
-	search->condition = expr_compile(json_get_slice(job->request, "where"), EXPR_CONDITION, &error);
+	letter_search_parse_time(op, "since", &search->since_ns);
+	letter_search_parse_time(op, "until", &search->until_ns);
+	letter_search_parse_cursor(op);
+	if (!json_get_field(op->request, "where")) return;
+	search->condition = expr_compile(json_get_slice(op->request, "where"), EXPR_CONDITION, &error);
 	if (search->condition) return;
 	expr_error_print(&problem, &error);
-	job_fail(job, JS_DEAD_LETTER_REQUEST, "where: %s", buf_str(&problem));
+	operation_fail(op, JS_DEAD_LETTER_REQUEST, "where: %s", buf_str(&problem));
 	buf_deinit(&problem);
 }
 
@@ -73,10 +74,10 @@ bool letters_request_searches(json_t *request)
 
 const char *letter_search_cursor(struct letter_search *search) { return buf_str(&search->cursor); }
 
-void letter_search_add(struct station_job *job, unsigned part, json_t *letter)
+void letter_search_add(struct station_operation *op, unsigned part, json_t *letter)
 {
 	(void)json_array_append_new(
-		job->search->candidates, json_pack("{s:i,s:O}", "part", (int)part, "letter", letter));
+		op->search->candidates, json_pack("{s:i,s:O}", "part", (int)part, "letter", letter));
 }
 
 static bool letter_is_in_period(const struct letter_search *search, json_t *letter)
@@ -122,82 +123,82 @@ static json_t *letter_search_current(const struct letter_search *search) /* NULL
 	return json_get_field(json_array_get(search->candidates, search->at), "letter");
 }
 
-static void letter_search_advance(struct station_job *job, unsigned part, bool is_match)
+static void letter_search_advance(struct station_operation *op, unsigned part, bool is_match)
 {
-	struct letter_search *search = job->search;
-	if (is_match) search->take(job, part, letter_search_current(search));
+	struct letter_search *search = op->search;
+	if (is_match) search->take(op, part, letter_search_current(search));
 	search->room -= is_match;
 	search->at++;
 }
 
-static void letter_search_end(struct station_job *job)
+static void letter_search_end(struct station_operation *op)
 {
-	const struct letter_search *search = job->search;
+	const struct letter_search *search = op->search;
 	json_t *rest = letter_search_current(search);
-	struct buf *next = &job->page.next;
+	struct buf *next = &op->page.next;
 	if (rest) {
 		buf_clear(next);
 		buf_printf(next, "%lld:%lld", json_get_number(rest, "partition"), json_get_number(rest, "id"));
 	}
 	if (next->n && search->began_ns) buf_printf(next, "@%llu", (unsigned long long)search->began_ns);
-	json_field_set(job->result, "next", page_next_new(&job->page));
-	json_field_set(job->result, "examined", json_integer((json_int_t)search->at));
+	json_field_set(op->result, "next", page_next_new(&op->page));
+	json_field_set(op->result, "examined", json_integer((json_int_t)search->at));
 	if (search->unevaluated_count)
-		json_field_set(job->result, "unevaluated", json_integer((json_int_t)search->unevaluated_count));
+		json_field_set(op->result, "unevaluated", json_integer((json_int_t)search->unevaluated_count));
 }
 
-static job_answer_fn letter_search_read_done;
+static operation_answer_fn letter_search_read_done;
 
-static void letter_search_continue(struct station_job *job)
+static void letter_search_continue(struct station_operation *op)
 {
-	struct letter_search *search = job->search;
+	struct letter_search *search = op->search;
 	bool has_budget = search->read_bytes < SEARCH_READ_BYTES_MAX && search->work < SEARCH_CONDITION_WORK_MAX;
 	for (json_t *letter; has_budget && search->room && (letter = letter_search_current(search)) != NULL;) {
 		unsigned part = (unsigned)json_get_number(json_array_get(search->candidates, search->at), "part");
 		bool is_in_period = letter_is_in_period(search, letter);
 		if (is_in_period && search->condition) {
-			job_call(job, part,
+			operation_call(op, part,
 				json_pack("{s:I,s:O}", "id", json_get_number(letter, "id"), "where",
-					json_get_field(job->request, "where")),
-				letter_search_read_done, "DLS.GET.%s", job->parts[part].stream);
+					json_get_field(op->request, "where")),
+				letter_search_read_done, "DLS.GET.%s", op->parts[part].stream);
 			return;
 		}
-		letter_search_advance(job, part, is_in_period);
+		letter_search_advance(op, part, is_in_period);
 	}
-	letter_search_end(job);
+	letter_search_end(op);
 }
 
-static void letter_search_read_done(struct station_job *job, unsigned part, json_t *answer)
+static void letter_search_read_done(struct station_operation *op, unsigned part, json_t *answer)
 {
 	bool is_gone = reply_is_error(answer, JS_DEAD_LETTER_NOT_FOUND);
-	if (!is_gone && !job_check(job, answer, NULL)) return;
+	if (!is_gone && !operation_check(op, answer, NULL)) return;
 	const char *problem = json_string_value(json_get_field(answer, "undecided"));
-	if (problem && ++job->search->schema_wait_count > SEARCH_SCHEMA_WAITS_MAX) {
-		job_fail(job, JS_STORE_FAILED, "%s", problem);
+	if (problem && ++op->search->schema_wait_count > SEARCH_SCHEMA_WAITS_MAX) {
+		operation_fail(op, JS_STORE_FAILED, "%s", problem);
 		return;
 	}
 	if (problem) {
-		letter_search_continue(job); /* reads the same letter again */
-		job_delay_last_call(job);
+		letter_search_continue(op); /* reads the same letter again */
+		operation_delay_last_call(op);
 		return;
 	}
 
 	const char *failure = NULL;
-	const bool is_match = !is_gone && letter_search_test(job->search, job->parts[part].stream, answer, &failure);
+	const bool is_match = !is_gone && letter_search_test(op->search, op->parts[part].stream, answer, &failure);
 	if (failure) {
-		job_fail(job, JS_DEAD_LETTER_REQUEST, "where cannot be computed for dead letter %lld of %s: %s",
-			json_get_number(letter_search_current(job->search), "id"), job->parts[part].stream, failure);
+		operation_fail(op, JS_DEAD_LETTER_REQUEST, "where cannot be computed for dead letter %lld of %s: %s",
+			json_get_number(letter_search_current(op->search), "id"), op->parts[part].stream, failure);
 		return;
 	}
-	letter_search_advance(job, part, is_match);
-	letter_search_continue(job);
+	letter_search_advance(op, part, is_match);
+	letter_search_continue(op);
 }
 
-void letter_search_run(struct station_job *job, uint64_t limit, job_answer_fn *take)
+void letter_search_run(struct station_operation *op, uint64_t limit, operation_answer_fn *take)
 {
-	job->search->room = limit;
-	job->search->take = take;
-	letter_search_continue(job);
+	op->search->room = limit;
+	op->search->take = take;
+	letter_search_continue(op);
 }
 
 void letter_search_free(struct letter_search *search)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* STATION.DLS_…: the dead letters of all partitions (docs/reference/api.md). Each partition numbers its own, so a reference
  * to one is PARTITION:ID. `items` has the selected dead letters, and `config` of a part its filter. */
-#include "job.h"
+#include "station_operation.h"
 
 #include "thebes/station_dead_letters.h"
 
@@ -15,7 +15,7 @@ enum { LETTERS_PAGE_DEFAULT = 100, LETTERS_PAGE_MAX = 1000, IDS_MAX = 10000 };
 
 /* A DROP that ignored a "limit" would remove too much, so each request takes only its own members. */
 static const struct {
-	struct job_member member;
+	struct request_member member;
 	unsigned requests;
 } letter_members[] = {
 	{ { "station", JSON_STRING, 0 }, IN_ALL },
@@ -45,7 +45,7 @@ static const struct {
 	{ { "again", JSON_TRUE, 0 }, IN(COPY) },
 };
 
-const struct job_member *letters_member_find(enum station_request request, const char *key)
+const struct request_member *letters_member_find(enum station_request request, const char *key)
 {
 	for (size_t i = 0; i < COUNT_OF(letter_members); i++)
 		if (strcmp(letter_members[i].member.key, key) == 0 &&
@@ -54,33 +54,35 @@ const struct job_member *letters_member_find(enum station_request request, const
 	return NULL;
 }
 
-static bool selects_all(const struct station_job *job) { return json_get_flag(job->request, "all"); }
+static bool selects_all(const struct station_operation *op) { return json_get_flag(op->request, "all"); }
 
-static void selection_check(struct station_job *job)
+static void selection_check(struct station_operation *op)
 {
 	static const char *const of_all[] = { "group", "consumer", "cause", "cursor", "limit" };
-	json_t *ids = json_get_field(job->request, "ids");
-	if ((ids != NULL) == selects_all(job))
-		job_fail(job, JS_DEAD_LETTER_REQUEST, "give either ids, or \"all\": true");
-	if (json_array_size(ids) > IDS_MAX) job_fail(job, JS_DEAD_LETTER_REQUEST, "it has more than %d ids", IDS_MAX);
+	json_t *ids = json_get_field(op->request, "ids");
+	if ((ids != NULL) == selects_all(op))
+		operation_fail(op, JS_DEAD_LETTER_REQUEST, "give either ids, or \"all\": true");
+	if (json_array_size(ids) > IDS_MAX)
+		operation_fail(op, JS_DEAD_LETTER_REQUEST, "it has more than %d ids", IDS_MAX);
 	for (size_t i = 0; ids && i < COUNT_OF(of_all); i++)
-		if (json_get_field(job->request, of_all[i]))
-			job_fail(job, JS_DEAD_LETTER_REQUEST, "group, cause, limit and cursor go with all");
-	if (ids && letters_request_searches(job->request))
-		job_fail(job, JS_DEAD_LETTER_REQUEST, "where, since and until go with all");
-	if (job->kind != REQUEST_DLS_COPY && json_get_field(job->request, "cursor") &&
-		!letters_request_searches(job->request))
-		job_fail(job, JS_STATION_REQUEST, "\"cursor\" goes with where, since or until");
-	if (!ids && json_get_flag(job->request, "erase"))
-		job_fail(job, JS_DEAD_LETTER_REQUEST, "erase goes with ids, and not with all");
+		if (json_get_field(op->request, of_all[i]))
+			operation_fail(op, JS_DEAD_LETTER_REQUEST, "group, cause, limit and cursor go with all");
+	if (ids && letters_request_searches(op->request))
+		operation_fail(op, JS_DEAD_LETTER_REQUEST, "where, since and until go with all");
+	if (op->kind != REQUEST_DLS_COPY && json_get_field(op->request, "cursor") &&
+		!letters_request_searches(op->request))
+		operation_fail(op, JS_STATION_REQUEST, "\"cursor\" goes with where, since or until");
+	if (!ids && json_get_flag(op->request, "erase"))
+		operation_fail(op, JS_DEAD_LETTER_REQUEST, "erase goes with ids, and not with all");
 }
 
 /* Calls the request of the same name on a partition: DLS.DROP for STATION.DLS_DROP. */
-static void letters_call(struct station_job *job, unsigned item, unsigned part, json_t *body, job_answer_fn *done)
+static void letters_call(
+	struct station_operation *op, unsigned item, unsigned part, json_t *body, operation_answer_fn *done)
 {
-	const char *verb = station_request_subject(job->kind) + strlen("STATION.DLS_");
-	if (json_get_field(job->request, "to")) (void)json_object_set(body, "to", json_get_field(job->request, "to"));
-	job_call(job, item, part_confirm(job, part, body), done, "DLS.%s.%s", verb, job->parts[part].stream);
+	const char *verb = station_request_subject(op->kind) + strlen("STATION.DLS_");
+	if (json_get_field(op->request, "to")) (void)json_object_set(body, "to", json_get_field(op->request, "to"));
+	operation_call(op, item, part_confirm(op, part, body), done, "DLS.%s.%s", verb, op->parts[part].stream);
 }
 
 /* Sets "ref" from "partition" and "id". */
@@ -91,10 +93,10 @@ static void letter_set_ref(json_t *letter)
 }
 
 /* Returns a dead letter of a stream's answer with its place, and with the group's name as users know it. */
-static json_t *letter_report(const struct station_job *job, unsigned part, json_t *letter)
+static json_t *letter_report(const struct station_operation *op, unsigned part, json_t *letter)
 {
-	json_t *report = json_pack("{s:s,s:i}", "station", json_get_text(job->result, "station"), "partition",
-		(int)stream_partition_number(job->parts[part].stream));
+	json_t *report = json_pack("{s:s,s:i}", "station", json_get_text(op->result, "station"), "partition",
+		(int)stream_partition_number(op->parts[part].stream));
 	struct buf group = { 0 };
 	(void)json_object_update(report, letter);
 	if (*json_get_text(letter, "group")) {
@@ -114,69 +116,68 @@ static void filter_set(json_t *filter, const char *key, const char *text /* may 
 	if (text) json_field_set(filter, key, json_string(*text ? text : " "));
 }
 
-static void exact_group_counted(struct station_job *job, unsigned part, json_t *page)
+static void exact_group_counted(struct station_operation *op, unsigned part, json_t *page)
 {
-	if (reply_is_error(page, JS_STATION_DENIED) || job_tolerate_outage(job, part, page) ||
-		!job_check(job, page, NULL))
+	if (reply_is_error(page, JS_STATION_DENIED) || operation_tolerate_outage(op, part, page) ||
+		!operation_check(op, page, NULL))
 		return;
 	if (json_get_number(page, "total") > 0)
-		filter_set(job->parts[part].config, "group", json_get_text(job->request, "group"));
+		filter_set(op->parts[part].config, "group", json_get_text(op->request, "group"));
 }
 
 /* A consumer with exactly the group's name, which a NATS client may have made, wins where it has dead letters. */
-static void filter_make(struct station_job *job, unsigned part)
+static void filter_make(struct station_operation *op, unsigned part)
 {
-	struct job_part *p = &job->parts[part];
-	const char *group = json_string_value(json_get_field(job->request, "group"));
+	struct operation_part *p = &op->parts[part];
+	const char *group = json_string_value(json_get_field(op->request, "group"));
 	p->config = json_object();
-	filter_set(p->config, "cause", json_string_value(json_get_field(job->request, "cause")));
+	filter_set(p->config, "cause", json_string_value(json_get_field(op->request, "cause")));
 	filter_set(p->config, "group",
-		group ? buf_str(&job->consumer) : json_string_value(json_get_field(job->request, "consumer")));
-	if (group && !p->is_unavailable && name_is_token(group) && strcmp(group, buf_str(&job->consumer)) != 0)
-		job_call(job, part, json_pack("{s:s,s:i}", "group", group, "limit", 1), exact_group_counted,
+		group ? buf_str(&op->consumer) : json_string_value(json_get_field(op->request, "consumer")));
+	if (group && !p->is_unavailable && name_is_token(group) && strcmp(group, buf_str(&op->consumer)) != 0)
+		operation_call(op, part, json_pack("{s:s,s:i}", "group", group, "limit", 1), exact_group_counted,
 			"DLS.LIST.%s", p->stream);
 }
 
-static void filters_make(struct station_job *job)
+static void filters_make(struct station_operation *op)
 {
 	static const char *const texts[] = { "group", "consumer", "cause" };
 	for (size_t i = 0; i < COUNT_OF(texts); i++) /* each partition gets a copy */
-		if (strlen(json_get_text(job->request, texts[i])) > UINT8_MAX)
-			job_fail(job, JS_DEAD_LETTER_REQUEST, "%s is too long", texts[i]);
-	if (json_get_field(job->request, "group") && json_get_field(job->request, "consumer"))
-		job_fail(job, JS_DEAD_LETTER_REQUEST, "give either group or consumer");
-	station_name_internal(&job->consumer, slice_of_str(json_get_text(job->request, "group")), 0);
-	letter_search_open(job);
-	job_each(job, 0, job->part_count, filter_make);
+		if (strlen(json_get_text(op->request, texts[i])) > UINT8_MAX)
+			operation_fail(op, JS_DEAD_LETTER_REQUEST, "%s is too long", texts[i]);
+	if (json_get_field(op->request, "group") && json_get_field(op->request, "consumer"))
+		operation_fail(op, JS_DEAD_LETTER_REQUEST, "give either group or consumer");
+	station_name_internal(&op->consumer, slice_of_str(json_get_text(op->request, "group")), 0);
+	letter_search_open(op);
+	operation_each(op, 0, op->part_count, filter_make);
 }
 
 /* ---- selecting by ids, or a page ---- */
 
-static void selection_add(struct station_job *job, struct station_ref ref)
+static void selection_add(struct station_operation *op, struct station_ref ref)
 {
-	(void)json_array_append_new(
-		job->items, json_pack("{s:i,s:I}", "part", (int)ref.part, "id", (json_int_t)ref.id));
+	(void)json_array_append_new(op->items, json_pack("{s:i,s:I}", "part", (int)ref.part, "id", (json_int_t)ref.id));
 }
 
-static struct station_ref selection_at(const struct station_job *job, unsigned item)
+static struct station_ref selection_at(const struct station_operation *op, unsigned item)
 {
-	json_t *ref = json_array_get(job->items, item);
+	json_t *ref = json_array_get(op->items, item);
 	return (struct station_ref) { (unsigned)json_get_number(ref, "part"), (uint64_t)json_get_number(ref, "id") };
 }
 
 /* Checks all ids before anything changes. */
-static void selection_parse(struct station_job *job)
+static void selection_parse(struct station_operation *op)
 {
-	json_t *ids = json_get_field(job->request, "ids"), *infos = job_part_names_new(job);
+	json_t *ids = json_get_field(op->request, "ids"), *infos = operation_part_names_new(op);
 	for (size_t i = 0; i < (ids ? json_array_size(ids) : 1); i++) {
-		json_t *id = ids ? json_array_get(ids, i) : json_get_field(job->request, "id");
+		json_t *id = ids ? json_array_get(ids, i) : json_get_field(op->request, "id");
 		json_t *text = json_is_string(id) ? json_incref(id) : json_sprintf("%lld", json_integer_value(id));
 		struct station_ref ref;
 		bool is_valid = station_ref_parse(infos, json_string_value(text), &ref);
 		if (is_valid)
-			selection_add(job, ref);
+			selection_add(op, ref);
 		else
-			job_fail(job, JS_DEAD_LETTER_REQUEST,
+			operation_fail(op, JS_DEAD_LETTER_REQUEST,
 				"\"%.100s\" is not the id of a dead letter; with several partitions it is "
 				"PARTITION:NUMBER",
 				json_string_value(text));
@@ -186,101 +187,102 @@ static void selection_parse(struct station_job *job)
 	json_decref(infos);
 }
 
-static bool part_may_have_letters(const struct job_part *p)
+static bool part_may_have_letters(const struct operation_part *p)
 {
 	return !p->is_unavailable && (!p->info || json_get_field(p->info, "state.num_dead_letters"));
 }
 
-static job_answer_fn list_answered;
+static operation_answer_fn list_answered;
 
-static void list_call(struct station_job *job, unsigned part)
+static void list_call(struct station_operation *op, unsigned part)
 {
-	const struct job_part *p = &job->parts[part];
-	job_call(job, part, page_body_new(&job->page, p->stream, p->config), list_answered, "DLS.LIST.%s", p->stream);
+	const struct operation_part *p = &op->parts[part];
+	operation_call(
+		op, part, page_body_new(&op->page, p->stream, p->config), list_answered, "DLS.LIST.%s", p->stream);
 }
 
 /* Returns false if no partition from `part` on adds to the page or to its total. */
-static bool list_continue(struct station_job *job, unsigned part)
+static bool list_continue(struct station_operation *op, unsigned part)
 {
-	for (; part < job->part_count; part++) {
-		const struct job_part *p = &job->parts[part];
+	for (; part < op->part_count; part++) {
+		const struct operation_part *p = &op->parts[part];
 		if (part_may_have_letters(p) &&
-			(json_get_flag(job->request, "total") || page_covers(&job->page, p->stream))) {
-			list_call(job, part);
+			(json_get_flag(op->request, "total") || page_covers(&op->page, p->stream))) {
+			list_call(op, part);
 			return true;
 		}
 	}
 	return false;
 }
 
-static uint64_t list_limit(const struct station_job *job)
+static uint64_t list_limit(const struct station_operation *op)
 {
-	uint64_t limit = (uint64_t)json_get_number(job->request, "limit");
+	uint64_t limit = (uint64_t)json_get_number(op->request, "limit");
 	return limit ? limit : LETTERS_PAGE_DEFAULT;
 }
 
-static void list_take(struct station_job *job, unsigned part, json_t *letter)
+static void list_take(struct station_operation *op, unsigned part, json_t *letter)
 {
-	json_t *reports = json_get_field(job->result, "dead_letters");
+	json_t *reports = json_get_field(op->result, "dead_letters");
 	if (reports)
-		(void)json_array_append_new(reports, letter_report(job, part, letter));
+		(void)json_array_append_new(reports, letter_report(op, part, letter));
 	else
-		selection_add(job, (struct station_ref) { part, (uint64_t)json_get_number(letter, "id") });
+		selection_add(op, (struct station_ref) { part, (uint64_t)json_get_number(letter, "id") });
 }
 
-static void list_answered(struct station_job *job, unsigned part, json_t *answer)
+static void list_answered(struct station_operation *op, unsigned part, json_t *answer)
 {
-	if (!job_tolerate_outage(job, part, answer) && !job_check(job, answer, NULL)) return;
+	if (!operation_tolerate_outage(op, part, answer) && !operation_check(op, answer, NULL)) return;
 	json_t *letters = json_array();
-	page_add_answer(&job->page, job->parts[part].stream, answer, letters);
+	page_add_answer(&op->page, op->parts[part].stream, answer, letters);
 	for (size_t i = 0; i < json_array_size(letters); i++) {
 		json_t *letter = json_array_get(letters, i);
-		if (job->search)
-			letter_search_add(job, part, letter);
+		if (op->search)
+			letter_search_add(op, part, letter);
 		else
-			list_take(job, part, letter);
+			list_take(op, part, letter);
 	}
 	json_decref(letters);
-	if (list_continue(job, part + 1)) return;
-	if (json_get_flag(job->request, "total"))
-		json_field_set(job->result, "total", json_integer((json_int_t)job->page.total));
-	if (job->search)
-		letter_search_run(job, list_limit(job), list_take);
+	if (list_continue(op, part + 1)) return;
+	if (json_get_flag(op->request, "total"))
+		json_field_set(op->result, "total", json_integer((json_int_t)op->page.total));
+	if (op->search)
+		letter_search_run(op, list_limit(op), list_take);
 	else
-		json_field_set(job->result, "next", page_next_new(&job->page));
+		json_field_set(op->result, "next", page_next_new(&op->page));
 }
 
-static void list_begin(struct station_job *job)
+static void list_begin(struct station_operation *op)
 {
-	const char *cursor = job->search ? letter_search_cursor(job->search) : json_get_text(job->request, "cursor");
-	job->page = (struct station_page) { .key = "dead_letters",
-		.limit = job->search ? SEARCH_LETTERS_MAX : list_limit(job) };
-	if (job->kind == REQUEST_DLS_LIST) json_field_set(job->result, "dead_letters", json_array());
-	if (!page_parse_cursor(&job->page, cursor))
-		job_fail(job, JS_DEAD_LETTER_REQUEST, PAGE_CURSOR_PROBLEM);
-	else if (!list_continue(job, 0))
-		list_call(job, job_first_available(job)); /* so that a user without the right is always refused */
+	const char *cursor = op->search ? letter_search_cursor(op->search) : json_get_text(op->request, "cursor");
+	op->page = (struct station_page) { .key = "dead_letters",
+		.limit = op->search ? SEARCH_LETTERS_MAX : list_limit(op) };
+	if (op->kind == REQUEST_DLS_LIST) json_field_set(op->result, "dead_letters", json_array());
+	if (!page_parse_cursor(&op->page, cursor))
+		operation_fail(op, JS_DEAD_LETTER_REQUEST, PAGE_CURSOR_PROBLEM);
+	else if (!list_continue(op, 0))
+		list_call(op, operation_first_available(op)); /* so that a user without the right is always refused */
 }
 
 /* ---- one dead letter ---- */
 
-static void letter_get(struct station_job *job, unsigned item, job_answer_fn *done)
+static void letter_get(struct station_operation *op, unsigned item, operation_answer_fn *done)
 {
-	struct station_ref ref = selection_at(job, item);
-	job_call(job, item, json_pack("{s:I}", "id", (json_int_t)ref.id), done, "DLS.GET.%s",
-		job->parts[ref.part].stream);
+	struct station_ref ref = selection_at(op, item);
+	operation_call(
+		op, item, json_pack("{s:I}", "id", (json_int_t)ref.id), done, "DLS.GET.%s", op->parts[ref.part].stream);
 }
 
-static void letter_loaded(struct station_job *job, unsigned item, json_t *answer)
+static void letter_loaded(struct station_operation *op, unsigned item, json_t *answer)
 {
-	unsigned part = selection_at(job, item).part;
-	if (!job_check(job, answer, NULL)) return;
-	json_field_set(job->result, "stream", json_string(job->parts[part].stream));
-	json_field_set(job->result, "dead_letter", letter_report(job, part, json_get_field(answer, "dead_letter")));
-	(void)json_object_set(job->result, "message", json_get_field(answer, "message"));
+	unsigned part = selection_at(op, item).part;
+	if (!operation_check(op, answer, NULL)) return;
+	json_field_set(op->result, "stream", json_string(op->parts[part].stream));
+	json_field_set(op->result, "dead_letter", letter_report(op, part, json_get_field(answer, "dead_letter")));
+	(void)json_object_set(op->result, "message", json_get_field(answer, "message"));
 }
 
-static void letter_load(struct station_job *job) { letter_get(job, 0, letter_loaded); }
+static void letter_load(struct station_operation *op) { letter_get(op, 0, letter_loaded); }
 
 /* ---- one call for each partition: its information, or the start or end of its job ---- */
 
@@ -299,187 +301,188 @@ static void jobs_add_up(json_t *result, json_t *of_part)
 	}
 }
 
-static void part_answered(struct station_job *job, unsigned part, json_t *answer)
+static void part_answered(struct station_operation *op, unsigned part, json_t *answer)
 {
-	if (job_tolerate_outage(job, part, answer) || !job_check(job, answer, NULL)) return;
+	if (operation_tolerate_outage(op, part, answer) || !operation_check(op, answer, NULL)) return;
 	(void)json_object_del(answer, "type");
-	partition_entry_append(json_get_field(job->result, "partitions"), job->parts[part].stream, answer);
-	jobs_add_up(job->result, json_get_field(answer, "job"));
+	partition_entry_append(json_get_field(op->result, "partitions"), op->parts[part].stream, answer);
+	jobs_add_up(op->result, json_get_field(answer, "job"));
 }
 
-static void part_call(struct station_job *job, unsigned part)
+static void part_call(struct station_operation *op, unsigned part)
 {
-	if (job->parts[part].is_unavailable) return;
-	if (selects_all(job)) json_field_set(job->parts[part].config, "all", json_true());
-	letters_call(job, part, part, json_incref(job->parts[part].config), part_answered);
+	if (op->parts[part].is_unavailable) return;
+	if (selects_all(op)) json_field_set(op->parts[part].config, "all", json_true());
+	letters_call(op, part, part, json_incref(op->parts[part].config), part_answered);
 }
 
-static void parts_call(struct station_job *job)
+static void parts_call(struct station_operation *op)
 {
-	json_field_set(job->result, "partitions", json_array());
-	job_each(job, 0, job->part_count, part_call);
+	json_field_set(op->result, "partitions", json_array());
+	operation_each(op, 0, op->part_count, part_call);
 }
 
-static void letters_add_up(struct station_job *job)
+static void letters_add_up(struct station_operation *op)
 {
 	static const char *const counts[] = { "count", "bytes", "discarded", NULL };
 	static const char *const causes[] = { "max_deliver", "refused", "schema", "expired", NULL };
 	static const char *const settings[] = { "enabled", "max_age", "max_count", "max_bytes", "holds", NULL };
-	json_t *infos = json_get_field(job->result, "partitions"), *by_cause = json_object();
-	members_copy(job->result, json_array_get(infos, 0), settings);
+	json_t *infos = json_get_field(op->result, "partitions"), *by_cause = json_object();
+	members_copy(op->result, json_array_get(infos, 0), settings);
 	for (size_t i = 0; i < json_array_size(infos); i++) {
-		members_add_up(job->result, json_array_get(infos, i), counts);
+		members_add_up(op->result, json_array_get(infos, i), counts);
 		members_add_up(by_cause, json_get_field(json_array_get(infos, i), "causes"), causes);
 	}
-	json_field_set(job->result, "causes", by_cause);
+	json_field_set(op->result, "causes", by_cause);
 }
 
 /* ---- changes of the selected dead letters ---- */
 
-static void letter_changed(struct station_job *job, unsigned item, json_t *answer)
+static void letter_changed(struct station_operation *op, unsigned item, json_t *answer)
 {
-	struct station_ref ref = selection_at(job, item);
+	struct station_ref ref = selection_at(op, item);
 	bool may_fail =
-		json_get_flag(job->request, "keep_going") ||
-		(json_get_flag(job->request, "ignore_missing") && reply_is_error(answer, JS_DEAD_LETTER_NOT_FOUND));
-	if (!may_fail && !job_check(job, answer, NULL)) return;
-	json_t *result = json_pack("{s:i,s:I}", "partition", (int)stream_partition_number(job->parts[ref.part].stream),
+		json_get_flag(op->request, "keep_going") ||
+		(json_get_flag(op->request, "ignore_missing") && reply_is_error(answer, JS_DEAD_LETTER_NOT_FOUND));
+	if (!may_fail && !operation_check(op, answer, NULL)) return;
+	json_t *result = json_pack("{s:i,s:I}", "partition", (int)stream_partition_number(op->parts[ref.part].stream),
 		"id", (json_int_t)ref.id);
 	letter_set_ref(result);
 	(void)json_object_update(result, answer);
 	(void)json_object_del(result, "type");
-	(void)json_array_append_new(json_get_field(job->result, "results"), result);
-	if (!job->letters.outage && json_get_number(answer, "error.code") > 500)
-		job->letters.outage = json_incref(answer);
+	(void)json_array_append_new(json_get_field(op->result, "results"), result);
+	if (!op->letters.outage && json_get_number(answer, "error.code") > 500)
+		op->letters.outage = json_incref(answer);
 }
 
 /* Deleting the message also removes its dead letters. */
-static void letter_erase(struct station_job *job, unsigned item, json_t *answer)
+static void letter_erase(struct station_operation *op, unsigned item, json_t *answer)
 {
-	const unsigned part = selection_at(job, item).part;
+	const unsigned part = selection_at(op, item).part;
 	if (json_get_field(answer, "error"))
-		letter_changed(job, item, answer);
+		letter_changed(op, item, answer);
 	else
-		job_call(job, item,
-			part_confirm(job, part, json_pack("{s:I}", "seq", json_get_number(answer, "dead_letter.seq"))),
-			letter_changed, "STREAM.MSG.DELETE.%s", job->parts[part].stream);
+		operation_call(op, item,
+			part_confirm(op, part, json_pack("{s:I}", "seq", json_get_number(answer, "dead_letter.seq"))),
+			letter_changed, "STREAM.MSG.DELETE.%s", op->parts[part].stream);
 }
 
 /* A copy names the same partition of the target, as far as that has as many. The leader chooses another one for a key. */
-static json_t *change_body_new(const struct station_job *job, struct station_ref ref)
+static json_t *change_body_new(const struct station_operation *op, struct station_ref ref)
 {
-	json_t *body = json_pack("{s:I}", "id", (json_int_t)ref.id), *subjects = job->letters.target_subjects;
+	json_t *body = json_pack("{s:I}", "id", (json_int_t)ref.id), *subjects = op->letters.target_subjects;
 	size_t count = json_array_size(subjects);
 	if (count == 0) return body;
 	(void)json_object_set(body, "subject", json_array_get(subjects, ref.part % count));
 	json_field_set(body, "follow_key", json_true());
-	if (selects_all(job) && !json_get_flag(job->request, "again")) json_field_set(body, "once", json_true());
+	if (selects_all(op) && !json_get_flag(op->request, "again")) json_field_set(body, "once", json_true());
 	return body;
 }
 
-static void letter_change(struct station_job *job, unsigned item)
+static void letter_change(struct station_operation *op, unsigned item)
 {
-	struct station_ref ref = selection_at(job, item);
-	if (job->letters.outage) /* each further call might take as long */
-		letter_changed(job, item, job->letters.outage);
-	else if (json_get_flag(job->request, "erase"))
-		letter_get(job, item, letter_erase);
+	struct station_ref ref = selection_at(op, item);
+	if (op->letters.outage) /* each further call might take as long */
+		letter_changed(op, item, op->letters.outage);
+	else if (json_get_flag(op->request, "erase"))
+		letter_get(op, item, letter_erase);
 	else
-		letters_call(job, item, ref.part, change_body_new(job, ref), letter_changed);
+		letters_call(op, item, ref.part, change_body_new(op, ref), letter_changed);
 }
 
-static void letters_select(struct station_job *job)
+static void letters_select(struct station_operation *op)
 {
-	if (!selects_all(job)) {
-		selection_parse(job);
-	} else if (job->kind == REQUEST_DLS_COPY || job->search) {
-		list_begin(job);
+	if (!selects_all(op)) {
+		selection_parse(op);
+	} else if (op->kind == REQUEST_DLS_COPY || op->search) {
+		list_begin(op);
 	} else { /* each partition starts a job, which its leader completes */
-		parts_call(job);
-		job_finish(job);
+		parts_call(op);
+		operation_finish(op);
 	}
 }
 
-static void letters_change(struct station_job *job)
+static void letters_change(struct station_operation *op)
 {
-	json_field_set(job->result, "results", json_array());
-	job_each(job, 0, json_array_size(job->items), letter_change);
+	json_field_set(op->result, "results", json_array());
+	operation_each(op, 0, json_array_size(op->items), letter_change);
 }
 
 /* ---- the loss of a drop. Dead letters that are named by their ids need no confirmation ---- */
 
-static void drop_counted(struct station_job *job, unsigned part, json_t *page)
+static void drop_counted(struct station_operation *op, unsigned part, json_t *page)
 {
 	(void)part;
-	loss_add(job_loss(job), "dead_letters",
+	loss_add(operation_loss(op), "dead_letters",
 		json_get_field(page, "total") ? json_get_number(page, "total") : LOSS_UNKNOWN);
 }
 
-static void drop_count(struct station_job *job, unsigned part)
+static void drop_count(struct station_operation *op, unsigned part)
 {
-	json_t *body = json_copy(job->parts[part].config);
+	json_t *body = json_copy(op->parts[part].config);
 	json_field_set(body, "limit", json_integer(1));
-	job_call(job, part, body, drop_counted, "DLS.LIST.%s", job->parts[part].stream);
+	operation_call(op, part, body, drop_counted, "DLS.LIST.%s", op->parts[part].stream);
 }
 
-static void drop_preview(struct station_job *job)
+static void drop_preview(struct station_operation *op)
 {
-	if (!json_get_flag(job->request, "dry_run") && !(job_needs_counts(job) && job_is_protected(job))) return;
-	if (json_get_flag(job->request, "erase"))
-		loss_add_effect(job_loss(job), "erases the messages of these dead letters");
-	else if (selects_all(job) && job->search)
-		loss_add(job_loss(job), "dead_letters", LOSS_UNKNOWN);
-	else if (selects_all(job))
-		job_each(job, 0, job->part_count, drop_count);
+	if (!json_get_flag(op->request, "dry_run") && !(operation_needs_counts(op) && operation_is_protected(op)))
+		return;
+	if (json_get_flag(op->request, "erase"))
+		loss_add_effect(operation_loss(op), "erases the messages of these dead letters");
+	else if (selects_all(op) && op->search)
+		loss_add(operation_loss(op), "dead_letters", LOSS_UNKNOWN);
+	else if (selects_all(op))
+		operation_each(op, 0, op->part_count, drop_count);
 }
 
 /* A further dead letter may arrive before the drop. */
-static void drop_preview_end(struct station_job *job)
+static void drop_preview_end(struct station_operation *op)
 {
-	const json_t *count = json_object_get(job_loss(job), "dead_letters");
+	const json_t *count = json_object_get(operation_loss(op), "dead_letters");
 	if (json_is_integer(count) && json_integer_value(count) == 0)
-		loss_add_effect(job_loss(job), "removes all such dead letters, of which there are none now");
+		loss_add_effect(operation_loss(op), "removes all such dead letters, of which there are none now");
 }
 
 /* ---- the target of copies. The steps that find a station run for it first, with a request of its own ---- */
 
-static void target_find_begin(struct station_job *job)
+static void target_find_begin(struct station_operation *op)
 {
-	json_t *request = job->letters.request = job->request;
-	job->request = json_pack("{s:s,s:b}", "station", json_get_text(request, "target"), "exact",
+	json_t *request = op->letters.request = op->request;
+	op->request = json_pack("{s:s,s:b}", "station", json_get_text(request, "target"), "exact",
 		json_get_flag(request, "target_exact"));
-	if (!*json_get_text(request, "target")) job_fail(job, JS_DEAD_LETTER_REQUEST, "the target is missing");
+	if (!*json_get_text(request, "target")) operation_fail(op, JS_DEAD_LETTER_REQUEST, "the target is missing");
 }
 
-static void target_find_end(struct station_job *job)
+static void target_find_end(struct station_operation *op)
 {
 	struct buf subject = { 0 };
-	if (stream_keeps_nothing(job->parts[0].info)) {
-		job_fail(job, JS_STATION_NO_GROUP, "%s", json_get_text(job->result, "station"));
-		json_field_set(json_get_field(job->result, "error"), "description",
-			json_sprintf("%s: add a group first", json_get_text(job->result, "error.description")));
+	if (stream_keeps_nothing(op->parts[0].info)) {
+		operation_fail(op, JS_STATION_NO_GROUP, "%s", json_get_text(op->result, "station"));
+		json_field_set(json_get_field(op->result, "error"), "description",
+			json_sprintf("%s: add a group first", json_get_text(op->result, "error.description")));
 		return;
 	}
-	job->letters.target_subjects = json_array();
-	for (unsigned i = 0; i < job->part_count; i++) {
+	op->letters.target_subjects = json_array();
+	for (unsigned i = 0; i < op->part_count; i++) {
 		buf_clear(&subject);
-		stream_print_subject(&subject, job->parts[i].info);
-		(void)json_array_append_new(job->letters.target_subjects, json_string(buf_str(&subject)));
+		stream_print_subject(&subject, op->parts[i].info);
+		(void)json_array_append_new(op->letters.target_subjects, json_string(buf_str(&subject)));
 	}
 	buf_deinit(&subject);
-	job_drop_parts(job);
-	(void)json_object_clear(job->result);
-	json_decref(job->request);
-	job->request = json_incref(job->letters.request);
+	operation_drop_parts(op);
+	(void)json_object_clear(op->result);
+	json_decref(op->request);
+	op->request = json_incref(op->letters.request);
 }
 
-job_step *const dls_info_steps[] = { STATION_FIND_STEPS(to_read), parts_call, letters_add_up, NULL };
-job_step *const dls_list_steps[] = { STATION_FIND_STEPS(to_read), filters_make, list_begin, NULL };
-job_step *const dls_get_steps[] = { STATION_FIND_STEPS(to_read), selection_parse, letter_load, NULL };
-job_step *const dls_resend_steps[] = { selection_check, STATION_FIND_STEPS(to_change), filters_make, letters_select,
-	letters_change, NULL };
-job_step *const dls_drop_steps[] = { selection_check, STATION_FIND_STEPS(to_change), filters_make, drop_preview,
-	drop_preview_end, job_refuse_protected, job_end_preview, letters_select, letters_change, NULL };
-job_step *const dls_copy_steps[] = { selection_check, target_find_begin, STATION_FIND_STEPS(to_change), target_find_end,
-	STATION_FIND_STEPS(to_read), filters_make, letters_select, letters_change, NULL };
-job_step *const dls_cancel_steps[] = { STATION_FIND_STEPS(to_change), parts_call, NULL };
+operation_step *const dls_info_steps[] = { STATION_FIND_STEPS(to_read), parts_call, letters_add_up, NULL };
+operation_step *const dls_list_steps[] = { STATION_FIND_STEPS(to_read), filters_make, list_begin, NULL };
+operation_step *const dls_get_steps[] = { STATION_FIND_STEPS(to_read), selection_parse, letter_load, NULL };
+operation_step *const dls_resend_steps[] = { selection_check, STATION_FIND_STEPS(to_change), filters_make,
+	letters_select, letters_change, NULL };
+operation_step *const dls_drop_steps[] = { selection_check, STATION_FIND_STEPS(to_change), filters_make, drop_preview,
+	drop_preview_end, operation_refuse_protected, operation_end_preview, letters_select, letters_change, NULL };
+operation_step *const dls_copy_steps[] = { selection_check, target_find_begin, STATION_FIND_STEPS(to_change),
+	target_find_end, STATION_FIND_STEPS(to_read), filters_make, letters_select, letters_change, NULL };
+operation_step *const dls_cancel_steps[] = { STATION_FIND_STEPS(to_change), parts_call, NULL };

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Explains why a group does not make progress: which message, which member, and what to do. The leaders have decided
  * its state (thebes/group_state.h); these checks add the reasons. */
-#include "job.h"
+#include "station_operation.h"
 
 #include "thebes/base/command_words.h"
 #include "thebes/base/values.h"
@@ -12,7 +12,7 @@
 	"they are lost for good, `thebes doctor` names the next step"
 
 /* A leader of a version without states rules out none. */
-static bool part_may_be(const struct job_part *p, enum group_health state)
+static bool part_may_be(const struct operation_part *p, enum group_health state)
 {
 	return !json_get_field(p->group, GROUP_STATE_KEY) ||
 	       json_field_is(p->group, GROUP_STATE_KEY, group_state_name(state));
@@ -21,39 +21,39 @@ static bool part_may_be(const struct job_part *p, enum group_health state)
 /* ---- the unacknowledged messages ---- */
 
 /* The findings only lack the messages if the request fails. */
-static void unacknowledged_listed(struct station_job *job, unsigned part, json_t *answer)
+static void unacknowledged_listed(struct station_operation *op, unsigned part, json_t *answer)
 {
-	job->parts[part].unacknowledged = json_incref(answer);
+	op->parts[part].unacknowledged = json_incref(answer);
 }
 
-static void part_list_unacknowledged(struct station_job *job, unsigned part)
+static void part_list_unacknowledged(struct station_operation *op, unsigned part)
 {
-	if (json_get_number(job->parts[part].group, "num_ack_pending") > 0)
-		group_call(job, part, json_pack("{s:i}", "limit", 1), unacknowledged_listed,
+	if (json_get_number(op->parts[part].group, "num_ack_pending") > 0)
+		group_call(op, part, json_pack("{s:i}", "limit", 1), unacknowledged_listed,
 			"THEBES.CONSUMER.UNACKNOWLEDGED");
 }
 
-void group_findings_begin(struct station_job *job)
+void group_findings_begin(struct station_operation *op)
 {
-	if (json_get_flag(job->request, "clients")) job_each(job, 0, job->part_count, part_list_unacknowledged);
+	if (json_get_flag(op->request, "clients")) operation_each(op, 0, op->part_count, part_list_unacknowledged);
 }
 
 /* ---- one finding ---- */
 
 struct suspect { /* an unacknowledged message */
-	const struct job_part *part;
+	const struct operation_part *part;
 	json_t *message; /* borrowed; NULL: there is none */
 	long long weight;
 };
 
 struct diagnosis {
-	const struct station_job *job;
+	const struct station_operation *op;
 	json_t *report, *findings; /* borrowed */
 	struct buf words;          /* "orders billing", for commands */
 	struct buf summary, remedy;
 };
 
-static uint64_t part_age_ns(const struct job_part *p, json_t *of, const char *path)
+static uint64_t part_age_ns(const struct operation_part *p, json_t *of, const char *path)
 {
 	int64_t age_ns = json_get_time_ns(p->group, "ts") - json_get_time_ns(of, path);
 	return age_ns > 0 ? (uint64_t)age_ns : 0;
@@ -75,7 +75,7 @@ static void diagnosis_add(struct diagnosis *d, const char *check, bool is_critic
 static void suspect_print_place(struct diagnosis *d, const struct suspect *s)
 {
 	buf_printf(&d->summary, "message %lld", json_get_number(s->message, "seq"));
-	if (d->job->part_count > 1)
+	if (d->op->part_count > 1)
 		buf_printf(&d->summary, " of partition %u", stream_partition_number(s->part->stream));
 }
 
@@ -101,11 +101,11 @@ static void suspect_print(struct diagnosis *d, const struct suspect *s)
 }
 
 /* Returns the message with the highest weight among those that the leaders name as this problem (thebes/job_state.h). */
-static struct suspect suspect_find(
-	const struct station_job *job, const char *problem, long long (*weigh)(const struct job_part *, json_t *))
+static struct suspect suspect_find(const struct station_operation *op, const char *problem,
+	long long (*weigh)(const struct operation_part *, json_t *))
 {
 	struct suspect worst = { 0 };
-	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++) {
+	for (const struct operation_part *p = op->parts; p < op->parts + op->part_count; p++) {
 		json_t *named = json_object_get(json_object_get(p->unacknowledged, "troubles"), problem);
 		if (named && (!worst.message || weigh(p, named) > worst.weight))
 			worst = (struct suspect) { p, named, weigh(p, named) };
@@ -117,7 +117,7 @@ static void remedy_give_up(struct diagnosis *d, const struct suspect *s)
 {
 	buf_printf(&d->remedy, ". Raise --ack-wait for slow work, give up this message (`thebes group give-up %s ",
 		buf_str(&d->words));
-	if (d->job->part_count > 1) buf_printf(&d->remedy, "%u:", stream_partition_number(s->part->stream));
+	if (d->op->part_count > 1) buf_printf(&d->remedy, "%u:", stream_partition_number(s->part->stream));
 	buf_printf(&d->remedy, "%lld`), or all such: `thebes group set %s %s`", json_get_number(s->message, "seq"),
 		WORDS_AND(buf_str(&d->words), "--max-deliveries 3"));
 }
@@ -144,11 +144,11 @@ static void check_copy(struct diagnosis *d)
 /* A member that is working on a message has no pull request waiting, and one that uses HTTP has no connection. */
 static bool group_has_members(const struct diagnosis *d)
 {
-	json_t *clients = json_get_field(d->job->result, "clients.clients");
+	json_t *clients = json_get_field(d->op->result, "clients.clients");
 	bool has_members = json_get_number(d->report, "members") > 0;
 	for (size_t i = 0; i < json_array_size(clients); i++)
 		has_members |= json_get_flag(json_array_get(clients, i), "connected");
-	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++)
+	for (const struct operation_part *p = d->op->parts; p < d->op->parts + d->op->part_count; p++)
 		has_members |= json_get_field(p->group, "delivered.last_active") &&
 			       part_age_ns(p, p->group, "delivered.last_active") < GROUP_GRACE_NS;
 	return has_members;
@@ -171,7 +171,7 @@ static void check_no_members(struct diagnosis *d)
 
 static void check_limit(struct diagnosis *d)
 {
-	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++) {
+	for (const struct operation_part *p = d->op->parts; p < d->op->parts + d->op->part_count; p++) {
 		long long limit = json_get_number(p->group, "config.max_ack_pending"),
 			  lag = json_get_number(p->group, "num_pending");
 		const struct suspect oldest = { p, json_array_get(json_object_get(p->unacknowledged, "messages"), 0),
@@ -194,7 +194,7 @@ static void check_limit(struct diagnosis *d)
 
 static void check_memory(struct diagnosis *d)
 {
-	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++) {
+	for (const struct operation_part *p = d->op->parts; p < d->op->parts + d->op->part_count; p++) {
 		if (!json_get_flag(p->group, "thebes_awaits_memory")) continue;
 		buf_append_str(&d->summary,
 			"the unacknowledged messages of the account take its whole share of memory, "
@@ -209,7 +209,7 @@ static void check_memory(struct diagnosis *d)
 
 static void check_space(struct diagnosis *d)
 {
-	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++) {
+	for (const struct operation_part *p = d->op->parts; p < d->op->parts + d->op->part_count; p++) {
 		if (!json_get_flag(p->group, "thebes_awaits_space")) continue;
 		buf_append_str(&d->summary, "the disk is almost full, so new messages wait while too many fail, "
 					    "or while acks cannot be stored");
@@ -223,7 +223,7 @@ static void check_dead_letters(struct diagnosis *d)
 {
 	long long count = 0;
 	bool is_stopped = false;
-	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++) {
+	for (const struct operation_part *p = d->op->parts; p < d->op->parts + d->op->part_count; p++) {
 		count += json_get_number(p->group, "thebes_parked");
 		is_stopped |= json_get_flag(p->group, "thebes_stopped");
 	}
@@ -241,7 +241,7 @@ static void check_dead_letters(struct diagnosis *d)
 
 static void check_tier(struct diagnosis *d)
 {
-	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++) {
+	for (const struct operation_part *p = d->op->parts; p < d->op->parts + d->op->part_count; p++) {
 		const char *problem = json_get_text(p->info, "tier.trouble");
 		if (!slice_has_prefix(slice_of_str(problem), SLICE("reading:")) ||
 			json_get_number(p->group, "num_pending") + json_get_number(p->group, "num_ack_pending") == 0 ||
@@ -255,18 +255,18 @@ static void check_tier(struct diagnosis *d)
 	}
 }
 
-static long long weight_of_failure(const struct job_part *p, json_t *message)
+static long long weight_of_failure(const struct operation_part *p, json_t *message)
 {
 	(void)p;
 	return json_get_number(message, "deliveries");
 }
 
-static long long weight_of_hang(const struct job_part *p, json_t *message)
+static long long weight_of_hang(const struct operation_part *p, json_t *message)
 {
 	return (long long)(part_age_ns(p, message, "first_delivery") / NS_PER_S);
 }
 
-static long long weight_of_blockage(const struct job_part *p, json_t *message)
+static long long weight_of_blockage(const struct operation_part *p, json_t *message)
 {
 	(void)p;
 	return json_get_number(message, "blocks");
@@ -274,8 +274,8 @@ static long long weight_of_blockage(const struct job_part *p, json_t *message)
 
 static void check_messages(struct diagnosis *d)
 {
-	struct suspect failing = suspect_find(d->job, "failing", weight_of_failure);
-	struct suspect s = failing.message ? failing : suspect_find(d->job, "hanging", weight_of_hang);
+	struct suspect failing = suspect_find(d->op, "failing", weight_of_failure);
+	struct suspect s = failing.message ? failing : suspect_find(d->op, "hanging", weight_of_hang);
 	if (!s.message || (!failing.message && !part_may_be(s.part, GROUP_STUCK))) return;
 	suspect_print(d, &s);
 	buf_append_str(&d->summary, ", and is not acknowledged");
@@ -287,7 +287,7 @@ static void check_messages(struct diagnosis *d)
 
 static void check_keys(struct diagnosis *d)
 {
-	struct suspect s = suspect_find(d->job, "blocking", weight_of_blockage);
+	struct suspect s = suspect_find(d->op, "blocking", weight_of_blockage);
 	const long long blocks = json_get_number(s.message, "blocks");
 	if (!s.message) return;
 	suspect_print(d, &s);
@@ -300,7 +300,7 @@ static void check_keys(struct diagnosis *d)
 /* The group of a flow has no members, and no setting that a user can change. */
 static void check_flow(struct diagnosis *d, struct slice flow)
 {
-	struct suspect s = suspect_find(d->job, "hanging", weight_of_hang);
+	struct suspect s = suspect_find(d->op, "hanging", weight_of_hang);
 	if (s.message ? json_field_is(d->report, "state", "paused") : !json_field_is(d->report, "state", "waiting"))
 		return;
 	buf_printf(&d->summary, "flow %.*s %s", SLICE_FMT(flow), s.message ? "has not got past " : "waits");
@@ -318,11 +318,11 @@ static void check_leaders(struct diagnosis *d)
 	diagnosis_add(d, "no_leader", true, NULL);
 }
 
-void group_findings_end(struct station_job *job)
+void group_findings_end(struct station_operation *op)
 {
-	if (!json_get_flag(job->request, "clients")) return;
-	struct diagnosis d = { .job = job, .report = json_object_get(job->result, "group"), .findings = json_array() };
-	json_field_set(job->result, "findings", d.findings);
+	if (!json_get_flag(op->request, "clients")) return;
+	struct diagnosis d = { .op = op, .report = json_object_get(op->result, "group"), .findings = json_array() };
+	json_field_set(op->result, "findings", d.findings);
 	words_append_name(&d.words, json_get_text(d.report, "station"));
 	words_append_name(&d.words, json_get_text(d.report, "group"));
 	const struct slice group = slice_of_str(json_get_text(d.report, "group")), flow_prefix = SLICE("flow~");

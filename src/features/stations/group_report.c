@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The report of a group: its state, added up over its partitions. job->items has the information of all consumers. */
-#include "job.h"
+/* The report of a group: its state, added up over its partitions. op->items has the information of all consumers. */
+#include "station_operation.h"
 #include "settings.h"
 
 #include "thebes/group_state.h"
@@ -9,9 +9,9 @@
 
 /* ---- the oldest message ---- */
 
-static void message_found(struct station_job *job, unsigned item, json_t *answer)
+static void message_found(struct station_operation *op, unsigned item, json_t *answer)
 {
-	json_t *search = json_array_get(job->items, item), *known = json_object_get(search, "found");
+	json_t *search = json_array_get(op->items, item), *known = json_object_get(search, "found");
 	json_int_t seq = json_get_number(answer, "message.seq");
 	if (reply_is_error(answer, JS_NO_MESSAGE)) return;
 	if (json_get_field(answer, "error"))
@@ -21,15 +21,16 @@ static void message_found(struct station_job *job, unsigned item, json_t *answer
 			json_pack("{s:I,s:s}", "seq", seq, "time", json_get_text(answer, "message.time")));
 }
 
-void message_find(struct station_job *job, unsigned item, uint64_t seq)
+void message_find(struct station_operation *op, unsigned item, uint64_t seq)
 {
-	json_t *search = json_array_get(job->items, item), *filters = json_get_field(search, "config.filter_subjects");
+	json_t *search = json_array_get(op->items, item), *filters = json_get_field(search, "config.filter_subjects");
 	for (size_t i = 0; i == 0 || i < json_array_size(filters); i++) {
 		const char *filter = json_array_size(filters) ? json_string_value(json_array_get(filters, i))
 							      : json_get_text(search, "config.filter_subject");
 		json_t *body = json_pack(
 			"{s:I,s:s}", "seq", (json_int_t)seq, "next_by_subj", filter && *filter ? filter : ">");
-		job_call(job, item, body, message_found, "STREAM.MSG.GET.%s", json_get_text(search, "stream_name"));
+		operation_call(
+			op, item, body, message_found, "STREAM.MSG.GET.%s", json_get_text(search, "stream_name"));
 	}
 }
 
@@ -44,10 +45,10 @@ static json_int_t oldest_from_seq(json_t *info)
 	return json_get_number(info, is_delivered || is_ordered ? "ack_floor.stream_seq" : "delivered.stream_seq") + 1;
 }
 
-static void oldest_find(struct station_job *job, unsigned item)
+static void oldest_find(struct station_operation *op, unsigned item)
 {
-	json_int_t seq = oldest_from_seq(json_array_get(job->items, item));
-	if (seq) message_find(job, item, (uint64_t)seq);
+	json_int_t seq = oldest_from_seq(json_array_get(op->items, item));
+	if (seq) message_find(op, item, (uint64_t)seq);
 }
 
 /* Returns the oldest message that the consumer has not acknowledged, delivered or not; JSON's null if there is none. Time
@@ -214,17 +215,17 @@ static void report_add(json_t *report, json_t *info)
 	if (!consumer_is_guard(info))
 		report_add_partition(report, info);
 	else if (!json_object_get(report, "reset"))
-		job_reset_note(report, info);
+		guard_note_reset(report, info);
 }
 
-void group_report_begin(struct station_job *job)
+void group_report_begin(struct station_operation *op)
 {
-	(void)json_array_clear(job->items);
-	for (unsigned i = 0; i < job->part_count; i++) {
-		(void)json_array_append(job->items, job->parts[i].group);
-		(void)json_array_append(job->items, job->parts[i].guard);
+	(void)json_array_clear(op->items);
+	for (unsigned i = 0; i < op->part_count; i++) {
+		(void)json_array_append(op->items, op->parts[i].group);
+		(void)json_array_append(op->items, op->parts[i].guard);
 	}
-	job_each(job, 0, json_array_size(job->items), oldest_find);
+	operation_each(op, 0, json_array_size(op->items), oldest_find);
 }
 
 void group_channel_print(struct buf *to, const char *stream, const char *consumer)
@@ -233,39 +234,40 @@ void group_channel_print(struct buf *to, const char *stream, const char *consume
 	buf_printf(to, "$GROUP.%.*s.%s", (int)n, stream, consumer);
 }
 
-void group_report_end(struct station_job *job)
+void group_report_end(struct station_operation *op)
 {
-	json_t *report = report_new(json_get_text(job->result, "station"), buf_slice(&job->consumer), job->part_count);
-	for (size_t i = 0; i < json_array_size(job->items); i++) report_add(report, json_array_get(job->items, i));
-	for (unsigned i = 0; i < job->part_count; i++)
-		if (job->parts[i].is_unavailable) report_add_unavailable(report, job->parts[i].stream);
+	json_t *report = report_new(json_get_text(op->result, "station"), buf_slice(&op->consumer), op->part_count);
+	for (size_t i = 0; i < json_array_size(op->items); i++) report_add(report, json_array_get(op->items, i));
+	for (unsigned i = 0; i < op->part_count; i++)
+		if (op->parts[i].is_unavailable) report_add_unavailable(report, op->parts[i].stream);
 	struct buf channel = { 0 };
-	group_channel_print(&channel, job->parts[0].stream, buf_str(&job->consumer));
+	group_channel_print(&channel, op->parts[0].stream, buf_str(&op->consumer));
 	json_field_set(report, "channel", json_string(buf_str(&channel)));
 	buf_deinit(&channel);
-	json_field_set(job->result, "group", report);
+	json_field_set(op->result, "group", report);
 }
 
-job_step *const group_info_steps[] = { STATION_FIND_STEPS(to_read), group_find_name, group_load_to_show, group_demand,
-	group_report_begin, group_report_end, job_add_clients, group_findings_begin, group_findings_end, NULL };
+operation_step *const group_info_steps[] = { STATION_FIND_STEPS(to_read), group_find_name, group_load_to_show,
+	group_demand, group_report_begin, group_report_end, operation_add_clients, group_findings_begin,
+	group_findings_end, NULL };
 
 /* ---- the reports of all consumers of the parts ---- */
 
-void group_reports_begin(struct station_job *job)
+void group_reports_begin(struct station_operation *op)
 {
-	(void)json_array_clear(job->items);
-	for (unsigned i = 0; i < job->part_count; i++) (void)json_array_extend(job->items, job->parts[i].consumers);
-	job_each(job, 0, json_array_size(job->items), oldest_find);
+	(void)json_array_clear(op->items);
+	for (unsigned i = 0; i < op->part_count; i++) (void)json_array_extend(op->items, op->parts[i].consumers);
+	operation_each(op, 0, json_array_size(op->items), oldest_find);
 }
 
 /* Returns an object with an array of indexes of parts for each station. The key is the name, after "S" for a station with
  * partitions or "s" for a plain stream, because both may have the same name. */
-static json_t *parts_by_station(const struct station_job *job)
+static json_t *parts_by_station(const struct station_operation *op)
 {
 	json_t *stations = json_object();
-	bool is_one_stream = json_get_field(job->result, "station") && !job->is_station;
-	for (unsigned i = 0; i < job->part_count; i++) {
-		const char *stream = job->parts[i].stream;
+	bool is_one_stream = json_get_field(op->result, "station") && !op->is_station;
+	for (unsigned i = 0; i < op->part_count; i++) {
+		const char *stream = op->parts[i].stream;
 		struct buf key = { 0 };
 		if (!is_one_stream && stream_partition_number(stream)) {
 			buf_append_byte(&key, 'S');
@@ -280,11 +282,11 @@ static json_t *parts_by_station(const struct station_job *job)
 	return stations;
 }
 
-static void station_append_reports(const struct station_job *job, const char *station, json_t *parts, json_t *all)
+static void station_append_reports(const struct station_operation *op, const char *station, json_t *parts, json_t *all)
 {
 	json_t *by_name = json_object();
 	for (size_t i = 0; i < json_array_size(parts); i++) {
-		json_t *consumers = job->parts[json_integer_value(json_array_get(parts, i))].consumers;
+		json_t *consumers = op->parts[json_integer_value(json_array_get(parts, i))].consumers;
 		for (size_t k = 0; k < json_array_size(consumers); k++) {
 			json_t *info = json_array_get(consumers, k);
 			struct slice name = slice_of_str(json_get_text(info, "name"));
@@ -300,7 +302,7 @@ static void station_append_reports(const struct station_job *job, const char *st
 	}
 
 	for (size_t i = 0; i < json_array_size(parts); i++) {
-		const struct job_part *p = &job->parts[json_integer_value(json_array_get(parts, i))];
+		const struct operation_part *p = &op->parts[json_integer_value(json_array_get(parts, i))];
 		const char *name;
 		json_t *report;
 		if (!p->is_unavailable) continue;
@@ -309,11 +311,11 @@ static void station_append_reports(const struct station_job *job, const char *st
 	json_decref(by_name);
 }
 
-void group_reports_end(struct station_job *job)
+void group_reports_end(struct station_operation *op)
 {
-	json_t *stations = parts_by_station(job), *all = json_array(), *parts;
+	json_t *stations = parts_by_station(op), *all = json_array(), *parts;
 	const char *key;
-	json_object_foreach(stations, key, parts) station_append_reports(job, key + 1, parts, all);
-	json_field_set(job->result, "groups", all);
+	json_object_foreach(stations, key, parts) station_append_reports(op, key + 1, parts, all);
+	json_field_set(op->result, "groups", all);
 	json_decref(stations);
 }

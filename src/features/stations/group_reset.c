@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* GROUP.RESET. The leader of each partition replaces the consumer in one entry of its log (THEBES.CONSUMER.RESET), so the
  * group is never missing, and its settings and messages need no protection. A repeat completes an interrupted reset. */
-#include "job.h"
+#include "station_operation.h"
 
 #include "thebes/base/command_words.h"
 #include "thebes/consumer_message.h"
@@ -9,14 +9,14 @@
 
 /* ---- the way back ---- */
 
-static json_t *part_undo_new(const struct station_job *job, const struct job_part *p, json_int_t seq)
+static json_t *part_undo_new(const struct station_operation *op, const struct operation_part *p, json_int_t seq)
 {
-	const bool is_whole = job->is_station && job->part_count == 1;
+	const bool is_whole = op->is_station && op->part_count == 1;
 	struct buf words = { 0 }, group = { 0 }, options = { 0 };
-	consumer_group_print_name(&group, buf_slice(&job->consumer));
-	words_append_name(&words, is_whole ? json_get_text(job->result, "station") : p->stream);
+	consumer_group_print_name(&group, buf_slice(&op->consumer));
+	words_append_name(&words, is_whole ? json_get_text(op->result, "station") : p->stream);
 	words_append_name(&words, buf_str(&group));
-	buf_printf(&options, "--from %lld%s -y", seq, json_get_flag(job->request, "exact") ? " --exact" : "");
+	buf_printf(&options, "--from %lld%s -y", seq, json_get_flag(op->request, "exact") ? " --exact" : "");
 	json_t *command = json_sprintf("thebes group reset %s %s", WORDS_AND(buf_str(&words), buf_str(&options)));
 	buf_deinit(&words);
 	buf_deinit(&group);
@@ -25,15 +25,15 @@ static json_t *part_undo_new(const struct station_job *job, const struct job_par
 }
 
 /* Adds the position that the group has on the partition before the reset to "previous". */
-static void part_note_previous(struct station_job *job, const struct job_part *p, json_int_t seq)
+static void part_note_previous(struct station_operation *op, const struct operation_part *p, json_int_t seq)
 {
-	if (!json_get_field(job->result, "previous")) json_field_set(job->result, "previous", json_array());
-	(void)json_array_append_new(json_get_field(job->result, "previous"),
+	if (!json_get_field(op->result, "previous")) json_field_set(op->result, "previous", json_array());
+	(void)json_array_append_new(json_get_field(op->result, "previous"),
 		json_pack("{s:i,s:s,s:I,s:o}", "partition", (int)stream_partition_number(p->stream), "stream",
-			p->stream, "from", seq, "command", part_undo_new(job, p, seq)));
+			p->stream, "from", seq, "command", part_undo_new(op, p, seq)));
 }
 
-static json_int_t part_position(const struct job_part *p)
+static json_int_t part_position(const struct operation_part *p)
 {
 	return p->group ? json_get_number(p->group, "ack_floor.stream_seq") + 1 : 0;
 }
@@ -42,7 +42,7 @@ static json_int_t part_position(const struct job_part *p)
 
 /* Returns the settings of the group on a partition; NULL if it has none there. Those in a guard come first, because an
  * SDK may have created the missing group with its defaults. */
-static json_t *part_read_settings(const struct job_part *p)
+static json_t *part_read_settings(const struct operation_part *p)
 {
 	json_t *saved = json_loads(json_get_text(p->guard, "config.metadata." GUARD_SETTINGS), 0, NULL);
 	if (json_is_object(saved)) return saved;
@@ -50,140 +50,141 @@ static json_t *part_read_settings(const struct job_part *p)
 	return json_deep_copy(json_object_get(p->group, "config"));
 }
 
-static void reset_plan(struct station_job *job)
+static void reset_plan(struct station_operation *op)
 {
 	json_t *fallback = NULL;
-	for (unsigned i = 0; i < job->part_count && !fallback; i++) fallback = part_read_settings(&job->parts[i]);
+	for (unsigned i = 0; i < op->part_count && !fallback; i++) fallback = part_read_settings(&op->parts[i]);
 	if (fallback && !json_object_get(fallback, "durable_name"))
-		job_fail(job, JS_GROUP_TEMPORARY, "%s", buf_str(&job->consumer));
+		operation_fail(op, JS_GROUP_TEMPORARY, "%s", buf_str(&op->consumer));
 	if (!fallback) fallback = consumer_group_defaults();
-	for (struct job_part *p = job->parts; p < job->parts + job->part_count; p++) {
+	for (struct operation_part *p = op->parts; p < op->parts + op->part_count; p++) {
 		p->config = part_read_settings(p);
 		if (!p->config) p->config = json_deep_copy(fallback);
-		config_set_start(p->config, json_object_get(job->request, "start"));
+		config_set_start(p->config, json_object_get(op->request, "start"));
 		(void)json_array_append_new(
-			job->items, json_pack("{s:s,s:O}", "stream_name", p->stream, "config", p->config));
+			op->items, json_pack("{s:s,s:O}", "stream_name", p->stream, "config", p->config));
 	}
 	json_decref(fallback);
-	if (json_field_is(job->parts[0].info, "config.retention", "workqueue"))
-		job_fail(job, JS_GROUP_WORK_QUEUE, "%s", job->parts[0].stream);
-	group_check_start(job);
+	if (json_field_is(op->parts[0].info, "config.retention", "workqueue"))
+		operation_fail(op, JS_GROUP_WORK_QUEUE, "%s", op->parts[0].stream);
+	group_check_start(op);
 }
 
-static void reset_check_request(struct station_job *job)
+static void reset_check_request(struct station_operation *op)
 {
 	static const char *const policies[] = { "all", "new", "by_start_sequence", "by_start_time" };
 	bool is_valid = false;
 	for (size_t i = 0; i < COUNT_OF(policies); i++)
-		is_valid |= json_field_is(job->request, "start.deliver_policy", policies[i]);
+		is_valid |= json_field_is(op->request, "start.deliver_policy", policies[i]);
 	if (!is_valid)
-		job_fail(job, JS_STATION_REQUEST,
+		operation_fail(op, JS_STATION_REQUEST,
 			"\"start\" needs the \"deliver_policy\" all, new, by_start_sequence or by_start_time");
-	if (json_get_field(job->request, "known_partitions")) /* the checks need the state of the streams */
-		job_fail(job, JS_STATION_REQUEST, "a reset takes no \"known_partitions\"");
+	if (json_get_field(op->request, "known_partitions")) /* the checks need the state of the streams */
+		operation_fail(op, JS_STATION_REQUEST, "a reset takes no \"known_partitions\"");
 }
 
-static void reset_refuse_loss(struct station_job *job)
+static void reset_refuse_loss(struct station_operation *op)
 {
-	preview_group_reset(job);
-	const char *station = json_get_text(job->result, "station");
-	job_fail(job, JS_STATION_LOSS, "%s", station);
-	if (reply_is_error(job->result, JS_STATION_LOSS) && !json_object_get(job_loss(job), "messages"))
-		json_field_set(json_get_field(job->result, "error"), "description",
+	preview_group_reset(op);
+	const char *station = json_get_text(op->result, "station");
+	operation_fail(op, JS_STATION_LOSS, "%s", station);
+	if (reply_is_error(op->result, JS_STATION_LOSS) && !json_object_get(operation_loss(op), "messages"))
+		json_field_set(json_get_field(op->result, "error"), "description",
 			json_sprintf("the request would skip jobs of %s, and lacks accept_loss", station));
 }
 
 /* With retention ack, a message that the group skips is removed unless another group needs it. */
-static void part_find_needed(struct station_job *job, unsigned part)
+static void part_find_needed(struct station_operation *op, unsigned part)
 {
-	const struct job_part *p = &job->parts[part];
+	const struct operation_part *p = &op->parts[part];
 	if (!json_field_is(p->info, "config.retention", "interest") ||
 		json_field_is(p->config, "deliver_policy", "all"))
 		return;
 	bool is_future = json_get_time_ns(p->config, "opt_start_time") > json_get_time_ns(p->info, "ts");
 	if (is_future || json_field_is(p->config, "deliver_policy", "new")) { /* also what is stored during the reset */
-		reset_refuse_loss(job);
+		reset_refuse_loss(op);
 		return;
 	}
 	/* Messages that used up their deliveries are kept, although they are below the floor. */
 	bool has_floor = !p->guard && json_get_number(p->config, "max_deliver") <= 0;
-	message_find(job, part, (has_floor ? (uint64_t)json_get_number(p->group, "ack_floor.stream_seq") : 0) + 1);
+	message_find(op, part, (has_floor ? (uint64_t)json_get_number(p->group, "ack_floor.stream_seq") : 0) + 1);
 }
 
-static void parts_find_needed(struct station_job *job)
+static void parts_find_needed(struct station_operation *op)
 {
-	if (!json_get_flag(job->request, "accept_loss")) job_each(job, 0, job->part_count, part_find_needed);
+	if (!json_get_flag(op->request, "accept_loss")) operation_each(op, 0, op->part_count, part_find_needed);
 }
 
-static void reset_check_loss(struct station_job *job)
+static void reset_check_loss(struct station_operation *op)
 {
-	for (unsigned i = 0; i < job->part_count; i++) {
-		json_t *search = json_array_get(job->items, i), *needed = json_object_get(search, "found");
-		json_t *config = job->parts[i].config;
-		if (!job_check(job, json_object_get(search, "failure"), "check") || !needed) continue;
+	for (unsigned i = 0; i < op->part_count; i++) {
+		json_t *search = json_array_get(op->items, i), *needed = json_object_get(search, "found");
+		json_t *config = op->parts[i].config;
+		if (!operation_check(op, json_object_get(search, "failure"), "check") || !needed) continue;
 		if (json_get_number(needed, "seq") < json_get_number(config, "opt_start_seq") ||
 			json_get_time_ns(needed, "time") < json_get_time_ns(config, "opt_start_time"))
-			reset_refuse_loss(job);
+			reset_refuse_loss(op);
 	}
 }
 
 /* A dry run returns what a reset with guards needs. */
-static void reset_end_dry_run(struct station_job *job)
+static void reset_end_dry_run(struct station_operation *op)
 {
-	if (!json_get_flag(job->request, "dry_run")) return;
+	if (!json_get_flag(op->request, "dry_run")) return;
 	json_t *plan = json_array();
-	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++) {
+	for (const struct operation_part *p = op->parts; p < op->parts + op->part_count; p++) {
 		(void)json_array_append_new(plan, json_pack("{s:s,s:O,s:O*,s:O*}", "stream", p->stream, "config",
 							  p->config, "group", p->group, "guard", p->guard));
-		if (p->group && !p->guard) part_note_previous(job, p, part_position(p));
+		if (p->group && !p->guard) part_note_previous(op, p, part_position(p));
 	}
-	json_field_set(job->result, "partitions", plan);
-	job_finish(job);
+	json_field_set(op->result, "partitions", plan);
+	operation_finish(op);
 }
 
 /* ---- the reset ---- */
 
-static job_item_step part_reset;
+static operation_item_step part_reset;
 
-static void part_reset_again(struct station_job *job, unsigned part, json_t *answer)
+static void part_reset_again(struct station_operation *op, unsigned part, json_t *answer)
 {
-	if (job_check(job, answer, "write")) part_reset(job, part);
+	if (operation_check(op, answer, "write")) part_reset(op, part);
 }
 
 /* The user's allow list may lack the subject. */
-static void part_was_reset(struct station_job *job, unsigned part, json_t *answer)
+static void part_was_reset(struct station_operation *op, unsigned part, json_t *answer)
 {
-	struct job_part *p = &job->parts[part];
+	struct operation_part *p = &op->parts[part];
 	bool is_conflict = reply_is_error(answer, JS_CONFIG_CHANGED) || reply_is_error(answer, JS_CONSUMER_EXISTS);
 	const json_int_t previous = json_get_field(answer, GROUP_PREVIOUS_KEY)
 					    ? json_get_number(answer, GROUP_PREVIOUS_KEY)
 					    : part_position(p);
-	if (previous && json_get_field(answer, "config")) part_note_previous(job, p, previous);
-	if (is_conflict && ++p->conflict_count < JOB_CONFLICTS_MAX)
-		job_call_again(job, part, part_reset_again, "CONSUMER.INFO.%s.%s", p->stream, buf_str(&job->consumer));
+	if (previous && json_get_field(answer, "config")) part_note_previous(op, p, previous);
+	if (is_conflict && ++p->conflict_count < OPERATION_CONFLICTS_MAX)
+		operation_call_again(
+			op, part, part_reset_again, "CONSUMER.INFO.%s.%s", p->stream, buf_str(&op->consumer));
 	else if (reply_is_error(answer, JS_STATION_DENIED))
-		(void)job_check(job, answer, "unsupported");
+		(void)operation_check(op, answer, "unsupported");
 	else
-		group_written(job, part, answer);
+		group_written(op, part, answer);
 }
 
-static void part_reset(struct station_job *job, unsigned part)
+static void part_reset(struct station_operation *op, unsigned part)
 {
-	const struct job_part *p = &job->parts[part];
+	const struct operation_part *p = &op->parts[part];
 	json_t *start = json_object();
 	config_set_start(start, p->config);
 	if (config_is_protected(json_object_get(p->info, "config"))) /* reset_check_loss has passed */
 		json_field_set(start, JS_ACCEPT_LOSS, json_true());
 	if (p->group || p->conflict_count > 0)
-		group_call(job, part, json_incref(start), part_was_reset, "THEBES.CONSUMER.RESET");
+		group_call(op, part, json_incref(start), part_was_reset, "THEBES.CONSUMER.RESET");
 	else
 		consumer_write(
-			job, part, p->stream, buf_str(&job->consumer), json_deep_copy(p->config), NULL, part_was_reset);
+			op, part, p->stream, buf_str(&op->consumer), json_deep_copy(p->config), NULL, part_was_reset);
 	json_decref(start);
 }
 
-static void parts_reset(struct station_job *job) { job_each(job, 0, job->part_count, part_reset); }
+static void parts_reset(struct station_operation *op) { operation_each(op, 0, op->part_count, part_reset); }
 
-job_step *const group_reset_steps[] = { reset_check_request, STATION_FIND_STEPS(to_change), group_find_name, group_load,
-	group_demand, reset_plan, parts_find_needed, reset_check_loss, reset_end_dry_run, group_refuse_guard,
-	parts_reset, group_report_begin, group_report_end, NULL };
+operation_step *const group_reset_steps[] = { reset_check_request, STATION_FIND_STEPS(to_change), group_find_name,
+	group_load, group_demand, reset_plan, parts_find_needed, reset_check_loss, reset_end_dry_run,
+	group_refuse_guard, parts_reset, group_report_begin, group_report_end, NULL };

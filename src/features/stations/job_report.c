@@ -3,7 +3,7 @@
 #include "thebes/job_report.h"
 #include "thebes/nak_reason.h"
 
-#include "job.h"
+#include "station_operation.h"
 #include "thebes/json_writer.h"
 #include "thebes/lineage.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One partition without a leader must not hide the others, and a part must not pass for the whole. So a request that only
  * reads may ask for a partial result, which names the streams that it lacks. */
-#include "job.h"
+#include "station_operation.h"
 
 /* ---- the mark ---- */
 
@@ -62,7 +62,7 @@ bool answer_is_outage(json_t *answer)
 	       (json_get_number(answer, "error.err_code") == 0 && json_get_number(answer, "error.code") >= 503);
 }
 
-/* ---- jobs ---- */
+/* ---- operations ---- */
 
 bool request_may_be_partial(enum station_request request)
 {
@@ -77,33 +77,33 @@ json_t *leaderless_info_new(const char *stream)
 	return json_pack("{s:{s:s},s:b}", "config", "name", stream, "no_leader", true);
 }
 
-unsigned job_first_available(const struct station_job *job)
+unsigned operation_first_available(const struct station_operation *op)
 {
 	unsigned part = 0;
-	while (part < job->part_count && job->parts[part].is_unavailable) part++;
+	while (part < op->part_count && op->parts[part].is_unavailable) part++;
 	return part;
 }
 
-void job_fail_unavailable(struct station_job *job)
+void operation_fail_unavailable(struct station_operation *op)
 {
 	struct buf text = { 0 };
-	partial_print(&text, job->result);
-	job_fail(job, JS_UNAVAILABLE, "%s", buf_str(&text));
+	partial_print(&text, op->result);
+	operation_fail(op, JS_UNAVAILABLE, "%s", buf_str(&text));
 	buf_deinit(&text);
 }
 
-void job_leave_out(struct station_job *job, unsigned part)
+void operation_leave_out(struct station_operation *op, unsigned part)
 {
-	ASSERT(request_may_be_partial(job->kind) && json_get_flag(job->request, "partial"));
-	job->parts[part].is_unavailable = true;
-	partial_mark(job->result, job->parts[part].stream);
-	if (json_get_field(job->request, "station") && job_first_available(job) == job->part_count)
-		job_fail_unavailable(job);
+	ASSERT(request_may_be_partial(op->kind) && json_get_flag(op->request, "partial"));
+	op->parts[part].is_unavailable = true;
+	partial_mark(op->result, op->parts[part].stream);
+	if (json_get_field(op->request, "station") && operation_first_available(op) == op->part_count)
+		operation_fail_unavailable(op);
 }
 
-bool job_tolerate_outage(struct station_job *job, unsigned part, json_t *answer)
+bool operation_tolerate_outage(struct station_operation *op, unsigned part, json_t *answer)
 {
-	const bool tolerates = json_get_flag(job->request, "partial") && answer_is_outage(answer);
-	if (tolerates) job_leave_out(job, part);
+	const bool tolerates = json_get_flag(op->request, "partial") && answer_is_outage(answer);
+	if (tolerates) operation_leave_out(op, part);
 	return tolerates;
 }

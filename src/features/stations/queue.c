@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A queue is no second kind of station. `queue` stands for plain settings with which no job is lost, and for one group. */
-#include "job.h"
+#include "station_operation.h"
 #include "settings.h"
 
 #include "thebes/station_queue.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* STATION.QUEUE_DEFAULTS: the safe defaults of a queue depend on the cluster and the account. Every way to create a
  * queue requests them here. They are for what is new, so an existing queue keeps its settings. */
-#include "job.h"
+#include "station_operation.h"
 #include "settings.h"
 
 #include "thebes/base/values.h"
@@ -45,75 +45,75 @@ json_t *queue_settings_to_create(struct settings *s, const char *name, json_t *d
 
 /* ---- the cluster ---- */
 
-static void cluster_read(struct station_job *job, unsigned item, json_t *answer)
+static void cluster_read(struct station_operation *op, unsigned item, json_t *answer)
 {
 	(void)item;
-	job->cluster.node_count = (unsigned)json_array_size(json_get_field(answer, "cluster.members"));
-	job->cluster.queue_replicas = queue_replicas_of_nodes(job->cluster.node_count);
-	job->cluster.format_level = (unsigned)json_get_number(answer, "format.level");
+	op->cluster.node_count = (unsigned)json_array_size(json_get_field(answer, "cluster.members"));
+	op->cluster.queue_replicas = queue_replicas_of_nodes(op->cluster.node_count);
+	op->cluster.format_level = (unsigned)json_get_number(answer, "format.level");
 }
 
 /* The command line runs the operation itself with nats-server, or for a user who lacks its subject. */
-static void cluster_find(struct station_job *job)
+static void cluster_find(struct station_operation *op)
 {
-	if (!job->cluster.format_level) job_call(job, 0, NULL, cluster_read, "THEBES.CLUSTER.INFO");
+	if (!op->cluster.format_level) operation_call(op, 0, NULL, cluster_read, "THEBES.CLUSTER.INFO");
 }
 
-static void defaults_choose(struct station_job *job)
+static void defaults_choose(struct station_operation *op)
 {
-	const unsigned replicas = (unsigned)u64_max(job->cluster.queue_replicas, job->default_replicas);
-	json_t *defaults = job->cluster.format_level ? queue_defaults_new() : json_object();
+	const unsigned replicas = (unsigned)u64_max(op->cluster.queue_replicas, op->default_replicas);
+	json_t *defaults = op->cluster.format_level ? queue_defaults_new() : json_object();
 	json_field_set(defaults, "replicas", json_integer(replicas));
-	json_field_set(job->result, "settings", defaults);
-	json_field_set(job->result, "nodes", json_integer(job->cluster.node_count));
-	json_field_set(job->result, "format_level", json_integer(job->cluster.format_level));
+	json_field_set(op->result, "settings", defaults);
+	json_field_set(op->result, "nodes", json_integer(op->cluster.node_count));
+	json_field_set(op->result, "format_level", json_integer(op->cluster.format_level));
 }
 
 /* ---- what exists ---- */
 
-static const char *queue_requested(const struct station_job *job) { return json_get_text(job->request, "station"); }
+static const char *queue_requested(const struct station_operation *op) { return json_get_text(op->request, "station"); }
 
-static void defaults_drop(struct station_job *job, const struct setting *table)
+static void defaults_drop(struct station_operation *op, const struct setting *table)
 {
 	for (const struct setting *row = table; row->key; row++)
-		(void)json_object_del(json_object_get(job->result, "settings"), row->key);
+		(void)json_object_del(json_object_get(op->result, "settings"), row->key);
 }
 
 /* A queue without any group is one whose creation was interrupted. */
-static void workers_found(struct station_job *job, unsigned part, json_t *answer)
+static void workers_found(struct station_operation *op, unsigned part, json_t *answer)
 {
 	if (!reply_is_error(answer, JS_CONSUMER_NOT_FOUND))
-		defaults_drop(job, group_settings);
-	else if (queue_has_group(job->parts[part].info))
-		job_fail(job, JS_QUEUE_OTHER_GROUP, "%s", queue_requested(job));
+		defaults_drop(op, group_settings);
+	else if (queue_has_group(op->parts[part].info))
+		operation_fail(op, JS_QUEUE_OTHER_GROUP, "%s", queue_requested(op));
 }
 
 /* A user may be allowed to create a station without seeing it. It then counts as new. */
-static void queue_found(struct station_job *job, unsigned item, json_t *answer)
+static void queue_found(struct station_operation *op, unsigned item, json_t *answer)
 {
 	(void)item;
 	if (reply_is_error(answer, JS_STREAM_NOT_FOUND) || reply_is_error(answer, JS_STATION_DENIED)) return;
-	if (!job_check(job, answer, "find")) return;
+	if (!operation_check(op, answer, "find")) return;
 	if (!stream_is_queue(answer)) {
-		job_fail(job, JS_QUEUE_IS_STATION, "%s", queue_requested(job));
+		operation_fail(op, JS_QUEUE_IS_STATION, "%s", queue_requested(op));
 		return;
 	}
 
-	job_add_partition(job, 1, answer);
-	defaults_drop(job, station_settings);
-	job_call(job, 0, NULL, workers_found, "CONSUMER.INFO.%s." QUEUE_GROUP, job->parts[0].stream);
+	operation_add_partition(op, 1, answer);
+	defaults_drop(op, station_settings);
+	operation_call(op, 0, NULL, workers_found, "CONSUMER.INFO.%s." QUEUE_GROUP, op->parts[0].stream);
 }
 
-static void queue_find(struct station_job *job)
+static void queue_find(struct station_operation *op)
 {
 	struct buf stream = { 0 };
-	if (station_name_problem(slice_of_str(queue_requested(job)))) return;
-	job_partition_name(&stream, job, 1);
-	job_call(job, 0, NULL, queue_found, "STREAM.INFO.%s", buf_str(&stream));
+	if (station_name_problem(slice_of_str(queue_requested(op)))) return;
+	operation_partition_name(&stream, op, 1);
+	operation_call(op, 0, NULL, queue_found, "STREAM.INFO.%s", buf_str(&stream));
 	buf_deinit(&stream);
 }
 
-job_step *const queue_defaults_steps[] = { cluster_find, defaults_choose, queue_find, NULL };
+operation_step *const queue_defaults_steps[] = { cluster_find, defaults_choose, queue_find, NULL };
 
 /* ---- what a queue lacks ---- */
 

@@ -1,48 +1,49 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* STATION.QUEUE_PURGE: a purge that also removes delayed jobs, as in SQS and BullMQ. They go first, so that one which
  * becomes due meanwhile is purged with the others. Dead letters and recurring jobs stay. */
-#include "job.h"
+#include "station_operation.h"
 
-static void preview_delayed(struct station_job *job)
+static void preview_delayed(struct station_operation *op)
 {
-	for (unsigned i = 0; i < job->part_count; i++)
-		loss_add(job_loss(job), "delayed_messages", json_get_number(job->parts[i].info, "state.delayed"));
+	for (unsigned i = 0; i < op->part_count; i++)
+		loss_add(operation_loss(op), "delayed_messages", json_get_number(op->parts[i].info, "state.delayed"));
 }
 
-static void delayed_count(struct station_job *job, json_int_t count)
+static void delayed_count(struct station_operation *op, json_int_t count)
 {
-	json_field_set(job->result, "delayed", json_integer(json_get_number(job->result, "delayed") + count));
+	json_field_set(op->result, "delayed", json_integer(json_get_number(op->result, "delayed") + count));
 }
 
-static job_answer_fn delayed_listed;
+static operation_answer_fn delayed_listed;
 
-static void delayed_list(struct station_job *job, unsigned part, json_int_t from)
+static void delayed_list(struct station_operation *op, unsigned part, json_int_t from)
 {
-	if (from > json_get_number(job->parts[part].info, "state.last_seq")) return;
-	job_call(job, part, json_pack("{s:I,s:i}", "from", from, "limit", CANCEL_SEQS_MAX), delayed_listed,
-		"THEBES.SCHEDULE.LIST.%s", job->parts[part].stream);
+	if (from > json_get_number(op->parts[part].info, "state.last_seq")) return;
+	operation_call(op, part, json_pack("{s:I,s:i}", "from", from, "limit", CANCEL_SEQS_MAX), delayed_listed,
+		"THEBES.SCHEDULE.LIST.%s", op->parts[part].stream);
 }
 
-/* The list begins at the same place again, which confirms that the page is gone.
- * If none of them could be cancelled, they are all about to fire. */
-static void delayed_page_cancelled(struct station_job *job, unsigned part, json_t *answer)
+/* The list begins at the same place again, which confirms that the page is gone. A page of which nothing
+ * could be cancelled has fired, or is about to. */
+static void delayed_page_cancelled(struct station_operation *op, unsigned part, json_t *answer)
 {
-	const struct job_part *p = &job->parts[part];
+	const struct operation_part *p = &op->parts[part];
 	json_t *seqs = json_object_get(p->config, "seqs");
 	const size_t count = json_array_size(seqs);
+	ASSERT(count > 0);
 	if (reply_is_error(answer, JS_SCHEDULE_NOT_FOUND)) {
-		delayed_list(job, part, json_integer_value(json_array_get(seqs, count - 1)) + 1);
-	} else if (job_check(job, answer, "delayed")) {
-		delayed_count(job, json_get_number(answer, "cancelled"));
-		delayed_list(job, part, json_integer_value(json_array_get(seqs, 0)));
+		delayed_list(op, part, json_integer_value(json_array_get(seqs, count - 1)) + 1);
+	} else if (operation_check(op, answer, "delayed")) {
+		delayed_count(op, json_get_number(answer, "cancelled"));
+		delayed_list(op, part, json_integer_value(json_array_get(seqs, 0)));
 	}
 }
 
 /* Jobs that were added after the lookup stay, so the request ends while producers go on. */
-static void delayed_listed(struct station_job *job, unsigned part, json_t *answer)
+static void delayed_listed(struct station_operation *op, unsigned part, json_t *answer)
 {
-	struct job_part *p = &job->parts[part];
-	if (!job_check(job, answer, "delayed")) return;
+	struct operation_part *p = &op->parts[part];
+	if (!operation_check(op, answer, "delayed")) return;
 
 	json_t *entries = json_object_get(answer, "schedules"), *seqs = json_array();
 	for (size_t i = 0; i < json_array_size(entries); i++) {
@@ -55,36 +56,38 @@ static void delayed_listed(struct station_job *job, unsigned part, json_t *answe
 	p->config = json_pack("{s:o}", "seqs", seqs);
 
 	if (json_array_size(seqs))
-		job_call(job, part, part_confirm(job, part, json_copy(p->config)), delayed_page_cancelled,
+		operation_call(op, part, part_confirm(op, part, json_copy(p->config)), delayed_page_cancelled,
 			"THEBES.SCHEDULE.CANCEL.%s", p->stream);
 	else if (json_get_number(answer, "next"))
-		delayed_list(job, part, json_get_number(answer, "next"));
+		delayed_list(op, part, json_get_number(answer, "next"));
 }
 
-static void part_cancel_delayed(struct station_job *job, unsigned part)
+static void part_cancel_delayed(struct station_operation *op, unsigned part)
 {
-	if (json_get_number(job->parts[part].info, "state.delayed")) delayed_list(job, part, 1);
+	if (json_get_number(op->parts[part].info, "state.delayed")) delayed_list(op, part, 1);
 }
 
-static void parts_cancel_delayed(struct station_job *job)
+static void parts_cancel_delayed(struct station_operation *op)
 {
-	json_field_set(job->result, "delayed", json_integer(0));
-	job_each(job, 0, job->part_count, part_cancel_delayed);
+	ASSERT(!json_get_flag(op->request, "dry_run") && !json_get_field(op->result, "error"));
+	json_field_set(op->result, "delayed", json_integer(0));
+	operation_each(op, 0, op->part_count, part_cancel_delayed);
 }
 
-static void queue_purge_report(struct station_job *job)
+static void queue_purge_report(struct station_operation *op)
 {
-	json_int_t purged = json_get_number(job->result, "delayed"), dead = 0, recurring = 0;
-	for (unsigned i = 0; i < job->part_count; i++) {
-		purged += json_get_number(json_array_get(job->items, i), "purged");
-		dead += json_get_number(job->parts[i].info, "state.num_dead_letters");
-		recurring += json_get_number(job->parts[i].info, "state.recurring");
+	json_int_t purged = json_get_number(op->result, "delayed"), dead = 0, recurring = 0;
+	for (unsigned i = 0; i < op->part_count; i++) {
+		purged += json_get_number(json_array_get(op->items, i), "purged");
+		dead += json_get_number(op->parts[i].info, "state.num_dead_letters");
+		recurring += json_get_number(op->parts[i].info, "state.recurring");
 	}
-	json_field_set(job->result, "queue",
-		json_pack("{s:s,s:I,s:I,s:{s:I,s:I}}", "queue", json_get_text(job->result, "station"), "purged", purged,
-			"delayed", json_get_number(job->result, "delayed"), "kept", "dead", dead, "recurring",
+	json_field_set(op->result, "queue",
+		json_pack("{s:s,s:I,s:I,s:{s:I,s:I}}", "queue", json_get_text(op->result, "station"), "purged", purged,
+			"delayed", json_get_number(op->result, "delayed"), "kept", "dead", dead, "recurring",
 			recurring));
 }
 
-job_step *const queue_purge_steps[] = { STATION_FIND_STEPS(to_change), queue_demand, preview_purge, preview_delayed,
-	job_refuse_protected, job_end_preview, parts_cancel_delayed, partitions_purge, queue_purge_report, NULL };
+operation_step *const queue_purge_steps[] = { STATION_FIND_STEPS(to_change), queue_demand, preview_purge,
+	preview_delayed, operation_refuse_protected, operation_end_preview, parts_cancel_delayed, partitions_purge,
+	queue_purge_report, NULL };

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* STATION.QUEUE_LIST and QUEUE_INFO. The report of a queue adds up its partitions. It counts the jobs of one group:
  * `workers`, or else the first by name. Further groups run the same jobs again, so they are only named. */
-#include "job.h"
+#include "station_operation.h"
 #include "settings.h"
 
 #include <stdlib.h>
@@ -13,30 +13,30 @@
 /* ---- the groups ---- */
 
 /* A user who may only write gets a report without the numbers of the group. */
-static void workers_read(struct station_job *job, unsigned part, json_t *answer)
+static void workers_read(struct station_operation *op, unsigned part, json_t *answer)
 {
-	if (!job_tolerate_outage(job, part, answer) && !json_get_field(answer, "error"))
-		job->parts[part].consumers = json_pack("[O]", answer);
+	if (!operation_tolerate_outage(op, part, answer) && !json_get_field(answer, "error"))
+		op->parts[part].consumers = json_pack("[O]", answer);
 }
 
-static void groups_read(struct station_job *job, unsigned part, json_t *answer)
+static void groups_read(struct station_operation *op, unsigned part, json_t *answer)
 {
 	if (reply_is_error(answer, JS_STATION_DENIED))
-		job_call(job, part, NULL, workers_read, "CONSUMER.INFO.%s." QUEUE_GROUP, job->parts[part].stream);
-	else if (reply_is_error(answer, JS_STREAM_NOT_FOUND) || job_tolerate_outage(job, part, answer))
+		operation_call(op, part, NULL, workers_read, "CONSUMER.INFO.%s." QUEUE_GROUP, op->parts[part].stream);
+	else if (reply_is_error(answer, JS_STREAM_NOT_FOUND) || operation_tolerate_outage(op, part, answer))
 		return;
-	else if (job_check(job, answer, "groups"))
-		job->parts[part].consumers = json_incref(json_object_get(answer, "consumers"));
+	else if (operation_check(op, answer, "groups"))
+		op->parts[part].consumers = json_incref(json_object_get(answer, "consumers"));
 }
 
-static void part_read_groups(struct station_job *job, unsigned part)
+static void part_read_groups(struct station_operation *op, unsigned part)
 {
-	const struct job_part *p = &job->parts[part];
+	const struct operation_part *p = &op->parts[part];
 	if (!p->is_unavailable && stream_is_queue(p->info))
-		job_call_pages(job, part, "consumers", groups_read, "CONSUMER.LIST.%s", p->stream);
+		operation_call_pages(op, part, "consumers", groups_read, "CONSUMER.LIST.%s", p->stream);
 }
 
-static void parts_read_groups(struct station_job *job) { job_each(job, 0, job->part_count, part_read_groups); }
+static void parts_read_groups(struct station_operation *op) { operation_each(op, 0, op->part_count, part_read_groups); }
 
 static bool consumer_runs_jobs(json_t *info)
 {
@@ -46,10 +46,10 @@ static bool consumer_runs_jobs(json_t *info)
 
 /* Returns the name of the consumer whose jobs are counted, borrowed from the parts; NULL if none is known. Adds the
  * names of all groups to `all`. */
-static const char *queue_choose_group(const struct job_part *parts, size_t count, json_t *all)
+static const char *queue_choose_group(const struct operation_part *parts, size_t count, json_t *all)
 {
 	const char *chosen = NULL;
-	for (const struct job_part *p = parts; p < parts + count; p++) {
+	for (const struct operation_part *p = parts; p < parts + count; p++) {
 		for (size_t i = 0; i < json_array_size(p->consumers); i++) {
 			json_t *consumer = json_array_get(p->consumers, i);
 			const char *name = json_get_text(consumer, "name");
@@ -61,7 +61,7 @@ static const char *queue_choose_group(const struct job_part *parts, size_t count
 	return json_object_get(all, QUEUE_GROUP) ? QUEUE_GROUP : chosen;
 }
 
-static json_t *part_consumer(const struct job_part *p, const char *name /* may be NULL */)
+static json_t *part_consumer(const struct operation_part *p, const char *name /* may be NULL */)
 {
 	for (size_t i = 0; name && i < json_array_size(p->consumers); i++)
 		if (json_field_is(json_array_get(p->consumers, i), "name", name))
@@ -86,7 +86,8 @@ static void queue_report_count(json_t *report, const char *key, long long count)
 }
 
 /* The dead letters of all groups count, because `thebes dlq ls` lists them all. */
-static void queue_report_add_partition(json_t *report, const struct job_part *p, json_t *consumer /* may be NULL */)
+static void queue_report_add_partition(
+	json_t *report, const struct operation_part *p, json_t *consumer /* may be NULL */)
 {
 	json_t *counts = job_counts_of_stream(p->info, p->consumers), *own = job_counts_of_consumer(consumer);
 	for (enum job_state state = JOB_WAITING; consumer && state < JOB_DEAD; state++)
@@ -108,15 +109,15 @@ static void queue_report_add_partition(json_t *report, const struct job_part *p,
 }
 
 /* Returns the first information that has the settings. That of a partition without a leader may lack them. */
-static json_t *queue_first_info(const struct job_part *parts, size_t count)
+static json_t *queue_first_info(const struct operation_part *parts, size_t count)
 {
-	for (const struct job_part *p = parts; p < parts + count; p++)
+	for (const struct operation_part *p = parts; p < parts + count; p++)
 		if (json_get_field(p->info, "config.retention")) return p->info;
 	return NULL;
 }
 
 /* Has "group": null if the queue has no group, and lacks the member if the user may not see the groups. */
-static json_t *queue_report_new(const struct job_part *parts, size_t count)
+static json_t *queue_report_new(const struct operation_part *parts, size_t count)
 {
 	struct buf name = { 0 };
 	json_t *all = json_object(), *others = json_array(), *flag;
@@ -131,7 +132,7 @@ static json_t *queue_report_new(const struct job_part *parts, size_t count)
 	{
 		if (strcmp(other, chosen) != 0) (void)json_array_append_new(others, group_name_new(other));
 	}
-	for (const struct job_part *p = parts; p < parts + count; p++) {
+	for (const struct operation_part *p = parts; p < parts + count; p++) {
 		if (p->consumers) json_field_set(report, "group", chosen ? group_name_new(chosen) : json_null());
 		if (p->is_unavailable)
 			partial_mark(report, p->stream);
@@ -147,7 +148,7 @@ static json_t *queue_report_new(const struct job_part *parts, size_t count)
 
 /* ---- all queues ---- */
 
-static size_t part_station_bytes(const struct job_part *p)
+static size_t part_station_bytes(const struct operation_part *p)
 {
 	return stream_partition_number(p->stream) ? (size_t)(strrchr(p->stream, '$') - p->stream) : 0;
 }
@@ -155,59 +156,59 @@ static size_t part_station_bytes(const struct job_part *p)
 /* Orders by station. Plain streams come first. */
 static int part_order(const void *left, const void *right)
 {
-	const struct job_part *a = left, *b = right;
+	const struct operation_part *a = left, *b = right;
 	const size_t a_n = part_station_bytes(a), b_n = part_station_bytes(b);
 	const int order = memcmp(a->stream, b->stream, size_min(a_n, b_n));
 	return order ? order : (a_n > b_n) - (a_n < b_n);
 }
 
-static void queues_report(struct station_job *job)
+static void queues_report(struct station_operation *op)
 {
 	json_t *reports = json_array();
-	if (job->part_count) qsort(job->parts, job->part_count, sizeof *job->parts, part_order);
-	for (size_t first = 0, end = 0; first < job->part_count; first = end) {
-		const struct job_part *parts = &job->parts[first];
-		while (end < job->part_count && part_order(parts, &job->parts[end]) == 0) end++;
+	if (op->part_count) qsort(op->parts, op->part_count, sizeof *op->parts, part_order);
+	for (size_t first = 0, end = 0; first < op->part_count; first = end) {
+		const struct operation_part *parts = &op->parts[first];
+		while (end < op->part_count && part_order(parts, &op->parts[end]) == 0) end++;
 		if (!part_station_bytes(parts) || !stream_is_queue(queue_first_info(parts, end - first))) continue;
 		json_t *report = queue_report_new(parts, end - first);
-		partial_copy(job->result, report);
+		partial_copy(op->result, report);
 		(void)json_array_append_new(reports, report);
 	}
-	json_field_set(job->result, "queues", reports);
+	json_field_set(op->result, "queues", reports);
 }
 
 /* A station that is no queue does not make the list partial. One whose settings are unknown does. */
-static void outages_forget(struct station_job *job)
+static void outages_forget(struct station_operation *op)
 {
-	if (!json_get_flag(job->result, "partial")) (void)json_object_del(job->result, "unavailable");
+	if (!json_get_flag(op->result, "partial")) (void)json_object_del(op->result, "unavailable");
 }
 
-job_step *const queue_list_steps[] = { STREAMS_LIST_STEPS, outages_forget, parts_read_groups, queues_report, NULL };
+operation_step *const queue_list_steps[] = { STREAMS_LIST_STEPS, outages_forget, parts_read_groups, queues_report,
+	NULL };
 
 /* ---- one queue ---- */
 
-void queue_demand(struct station_job *job)
+void queue_demand(struct station_operation *op)
 {
-	if (!job->is_station || !stream_is_queue(queue_first_info(job->parts, job->part_count)))
-		job_fail(job, JS_QUEUE_IS_STATION, "%s", json_get_text(job->result, "station"));
+	if (!op->is_station || !stream_is_queue(queue_first_info(op->parts, op->part_count)))
+		operation_fail(op, JS_QUEUE_IS_STATION, "%s", json_get_text(op->result, "station"));
 }
 
-static void workers_choose(struct station_job *job)
+static void workers_choose(struct station_operation *op)
 {
 	json_t *all = json_object();
-	const char *chosen = queue_choose_group(job->parts, job->part_count, all);
-	buf_append_str(&job->consumer, chosen ? chosen : QUEUE_GROUP);
-	for (unsigned i = 0; i < job->part_count; i++)
-		job->parts[i].group = json_incref(part_consumer(&job->parts[i], chosen));
+	const char *chosen = queue_choose_group(op->parts, op->part_count, all);
+	buf_append_str(&op->consumer, chosen ? chosen : QUEUE_GROUP);
+	for (unsigned i = 0; i < op->part_count; i++)
+		op->parts[i].group = json_incref(part_consumer(&op->parts[i], chosen));
 	json_decref(all);
 }
 
-static json_t *queue_settings_of(const struct station_job *job, json_t *group)
+static json_t *queue_settings_of(const struct station_operation *op, json_t *group)
 {
-	json_t *all =
-		station_settings_of(json_object_get(queue_first_info(job->parts, job->part_count), "config"), true);
+	json_t *all = station_settings_of(json_object_get(queue_first_info(op->parts, op->part_count), "config"), true);
 	json_t *settings = json_object();
-	json_field_set(all, "partitions", json_integer(job->part_count));
+	json_field_set(all, "partitions", json_integer(op->part_count));
 	for (const struct setting *row = station_settings; row->key; row++)
 		if (setting_is_for_queues(row))
 			(void)json_object_set(settings, row->key, json_object_get(all, row->key));
@@ -217,21 +218,21 @@ static json_t *queue_settings_of(const struct station_job *job, json_t *group)
 	return settings;
 }
 
-static void queue_report(struct station_job *job)
+static void queue_report(struct station_operation *op)
 {
-	json_t *report = queue_report_new(job->parts, job->part_count), *group = json_object_get(job->result, "group");
+	json_t *report = queue_report_new(op->parts, op->part_count), *group = json_object_get(op->result, "group");
 	/* A user who may not see the group is not shown its members either. */
-	json_t *clients = json_object_get(report, "group") ? json_get_field(job->result, "clients.clients") : NULL;
-	json_field_set(report, "settings", queue_settings_of(job, group));
+	json_t *clients = json_object_get(report, "group") ? json_get_field(op->result, "clients.clients") : NULL;
+	json_field_set(report, "settings", queue_settings_of(op, group));
 	(void)json_object_set(report, "oldest_age", json_get_field(group, "oldest_unacknowledged.age"));
 	if (clients) queue_report_count(report, "workers", 0);
 	for (size_t i = 0; i < json_array_size(clients); i++)
 		queue_report_count(report, "workers", json_get_flag(json_array_get(clients, i), "connected"));
 
-	(void)json_object_del(job->result, "group");
-	(void)json_object_del(job->result, "clients");
-	json_field_set(job->result, "queue", report);
+	(void)json_object_del(op->result, "group");
+	(void)json_object_del(op->result, "clients");
+	json_field_set(op->result, "queue", report);
 }
 
-job_step *const queue_info_steps[] = { STATION_FIND_STEPS(to_read), queue_demand, parts_read_groups, workers_choose,
-	group_report_begin, group_report_end, job_add_clients, queue_report, NULL };
+operation_step *const queue_info_steps[] = { STATION_FIND_STEPS(to_read), queue_demand, parts_read_groups,
+	workers_choose, group_report_begin, group_report_end, operation_add_clients, queue_report, NULL };

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* STATION.UPDATE, PURGE and DELETE. */
-#include "job.h"
+#include "station_operation.h"
 
 #include "thebes/priorities.h"
 #include "thebes/stream/sources.h"
@@ -26,189 +26,194 @@ static void config_keep_synced(json_t *config, json_t *changes)
 		config_set_metadata(config, ACKS_KEY, "synced");
 }
 
-static json_t *partition_changed_config(const struct station_job *job, unsigned part)
+static json_t *partition_changed_config(const struct station_operation *op, unsigned part)
 {
-	json_t *config = json_deep_copy(json_object_get(job->parts[part].info, "config"));
-	json_t *subjects = json_object_get(job->request, "subjects");
-	config_patch(config, json_object_get(job->request, "changes"));
-	config_keep_synced(config, json_object_get(job->request, "changes"));
-	if (json_get_flag(job->request, "promote")) config_promote(config, job->is_station);
+	json_t *config = json_deep_copy(json_object_get(op->parts[part].info, "config"));
+	json_t *subjects = json_object_get(op->request, "subjects");
+	config_patch(config, json_object_get(op->request, "changes"));
+	config_keep_synced(config, json_object_get(op->request, "changes"));
+	if (json_get_flag(op->request, "promote")) config_promote(config, op->is_station);
 	long long age_ns = json_get_number(config, "max_age");
 	if (age_ns > 0 &&
 		json_get_number(config, "duplicate_window") > age_ns) /* ids are kept no longer than messages */
 		json_field_set(config, "duplicate_window", json_integer(age_ns));
 	const char *mode = config_metadata(config, "thebes.schema_mode");
 	bool is_checking = config_metadata(config, "thebes.schema") && !(mode && strcmp(mode, "observe") == 0);
-	if (is_checking && json_get_field(job->request, "schema_mode"))
-		config_set_metadata(config, "thebes.schema_mode", json_get_text(job->request, "schema_mode"));
+	if (is_checking && json_get_field(op->request, "schema_mode"))
+		config_set_metadata(config, "thebes.schema_mode", json_get_text(op->request, "schema_mode"));
 	if (subjects && part == 0) config_set_subjects(config, subjects);
-	const bool was_by_name = config_is_by_name(json_object_get(job->parts[part].info, "config"));
+	const bool was_by_name = config_is_by_name(json_object_get(op->parts[part].info, "config"));
 	if (config_is_by_name(config) && !was_by_name)
-		config_set_ready_partitions(config, stream_partition_number(job->parts[job->part_count - 1].stream));
+		config_set_ready_partitions(config, stream_partition_number(op->parts[op->part_count - 1].stream));
 	/* `subjects` may name it as an ordinary subject from now on. */
 	config_settle_name(config, was_by_name && !subjects);
 	return config;
 }
 
-static void partition_check_loss(struct station_job *job, const struct job_part *p)
+static void partition_check_loss(struct station_operation *op, const struct operation_part *p)
 {
-	const char *station = json_get_text(job->result, "station");
-	if (partition_would_remove_messages(p->info, p->config)) loss_note(job, "messages");
+	const char *station = json_get_text(op->result, "station");
+	if (partition_would_remove_messages(p->info, p->config)) loss_note(op, "messages");
 	if (!json_get_field(p->config, "mirror") && mirror_is_behind(p->info))
-		promotion_refuse(job);
+		promotion_refuse(op);
 	else if (!json_get_field(p->config, "mirror") && json_get_number(p->info, "mirror.origin_delayed"))
-		job_fail(job, JS_STATION_REQUEST,
+		operation_fail(op, JS_STATION_REQUEST,
 			"the origin of %s has delayed messages that are not due, and so not copied. To promote it all "
 			"the same, accept the loss (-y, or accept_loss)",
 			station);
 }
 
 /* Sets the partition's new configuration, and notes or refuses what it would lose. */
-static void partition_plan(struct station_job *job, unsigned part)
+static void partition_plan(struct station_operation *op, unsigned part)
 {
-	struct job_part *p = &job->parts[part];
-	const char *station = json_get_text(job->result, "station");
+	struct operation_part *p = &op->parts[part];
+	const char *station = json_get_text(op->result, "station");
 	json_decref(p->config);
-	p->config = partition_changed_config(job, part);
-	preview_settings(job, part);
+	p->config = partition_changed_config(op, part);
+	preview_settings(op, part);
 	if (partition_turns_to_ack(p->info, p->config) && json_get_number(p->info, "state.consumer_count") <=
 								  json_get_number(p->info, "thebes_local_consumers")) {
-		loss_describe(job_loss(job), job_is_protected(job)); /* apply creates a group first, and goes on */
-		job_fail(job, JS_STATION_NO_GROUP, "%s", station);
-	} else if (!json_get_flag(job->request, "accept_loss")) {
-		partition_check_loss(job, p);
+		loss_describe(
+			operation_loss(op), operation_is_protected(op)); /* apply creates a group first, and goes on */
+		operation_fail(op, JS_STATION_NO_GROUP, "%s", station);
+	} else if (!json_get_flag(op->request, "accept_loss")) {
+		partition_check_loss(op, p);
 	}
 }
 
-static void partition_read(struct station_job *job, unsigned part, json_t *answer)
+static void partition_read(struct station_operation *op, unsigned part, json_t *answer)
 {
-	if (!job_check(job, answer, "update")) return;
-	json_decref(job->parts[part].info);
-	job->parts[part].info = json_incref(answer);
-	partition_plan(job, part);
+	if (!operation_check(op, answer, "update")) return;
+	json_decref(op->parts[part].info);
+	op->parts[part].info = json_incref(answer);
+	partition_plan(op, part);
 }
 
-static void partition_prepare(struct station_job *job, unsigned part)
+static void partition_prepare(struct station_operation *op, unsigned part)
 {
-	if (job->parts[part].info)
-		partition_plan(job, part);
+	if (op->parts[part].info)
+		partition_plan(op, part);
 	else
-		job_call(job, part, NULL, partition_read, "STREAM.INFO.%s", job->parts[part].stream);
+		operation_call(op, part, NULL, partition_read, "STREAM.INFO.%s", op->parts[part].stream);
 }
 
-static job_item_step partition_update;
+static operation_item_step partition_update;
 
-static void partition_read_again(struct station_job *job, unsigned part, json_t *answer)
+static void partition_read_again(struct station_operation *op, unsigned part, json_t *answer)
 {
-	partition_read(job, part, answer);
-	job_refuse_protected(job);
-	loss_refuse(job);
-	job_end_preview(job);
-	partition_update(job, part); /* a failed job sends no call */
+	partition_read(op, part, answer);
+	operation_refuse_protected(op);
+	loss_refuse(op);
+	operation_end_preview(op);
+	partition_update(op, part); /* a failed operation sends no call */
 }
 
-static void partition_updated(struct station_job *job, unsigned part, json_t *answer)
+static void partition_updated(struct station_operation *op, unsigned part, json_t *answer)
 {
-	struct job_part *p = &job->parts[part];
-	if (reply_is_error(answer, JS_CONFIG_CHANGED) && ++p->conflict_count < JOB_CONFLICTS_MAX) {
-		job_call_again(job, part, partition_read_again, "STREAM.INFO.%s", p->stream);
-	} else if (job_check(job, answer, "update")) {
-		job_count_change(job);
-		if (part == 0) json_field_set(job->result, "config", json_incref(p->config));
-		job_check_batches(job, p->config, answer);
+	struct operation_part *p = &op->parts[part];
+	if (reply_is_error(answer, JS_CONFIG_CHANGED) && ++p->conflict_count < OPERATION_CONFLICTS_MAX) {
+		operation_call_again(op, part, partition_read_again, "STREAM.INFO.%s", p->stream);
+	} else if (operation_check(op, answer, "update")) {
+		operation_count_change(op);
+		if (part == 0) json_field_set(op->result, "config", json_incref(p->config));
+		operation_check_batches(op, p->config, answer);
 	}
 }
 
-static void partition_update(struct station_job *job, unsigned part)
+static void partition_update(struct station_operation *op, unsigned part)
 {
-	const struct job_part *p = &job->parts[part];
+	const struct operation_part *p = &op->parts[part];
 	json_t *body = json_copy(p->config);
 	json_field_set(body, JS_EXPECTED_CONFIG, json_incref(json_object_get(p->info, "config")));
-	if (json_get_flag(job->request, "take_over")) json_field_set(body, SOURCES_TAKE_OVER_KEY, json_true());
-	job_call(job, part, part_confirm(job, part, body), partition_updated, "STREAM.UPDATE.%s", p->stream);
+	if (json_get_flag(op->request, "take_over")) json_field_set(body, SOURCES_TAKE_OVER_KEY, json_true());
+	operation_call(op, part, part_confirm(op, part, body), partition_updated, "STREAM.UPDATE.%s", p->stream);
 }
 
-static void partitions_plan(struct station_job *job) { job_each(job, 0, job->part_count, partition_prepare); }
+static void partitions_plan(struct station_operation *op) { operation_each(op, 0, op->part_count, partition_prepare); }
 
-static void priority_consumers_listed(struct station_job *job, unsigned part, json_t *answer)
+static void priority_consumers_listed(struct station_operation *op, unsigned part, json_t *answer)
 {
 	json_t *consumers = json_object_get(answer, "consumers");
 	struct js_error e;
-	(void)job_check(job, answer, "update");
+	(void)operation_check(op, answer, "update");
 	for (size_t i = 0; i < json_array_size(consumers); i++) {
 		char *config = json_dumps(json_object_get(json_array_get(consumers, i), "config"), JSON_COMPACT);
-		if (!priorities_consumer_check(job->parts[part].stream, slice_of_str(config), &e))
-			job_fail(job, JS_STATION_REQUEST, "%s", e.text);
+		if (!priorities_consumer_check(op->parts[part].stream, slice_of_str(config), &e))
+			operation_fail(op, JS_STATION_REQUEST, "%s", e.text);
 		free(config);
 	}
 }
 
 /* The node that updates a stream may have no replica of it, and a refusal should leave every partition as it is. */
-static void partition_check_priorities(struct station_job *job, unsigned part)
+static void partition_check_priorities(struct station_operation *op, unsigned part)
 {
-	const struct job_part *p = &job->parts[part];
+	const struct operation_part *p = &op->parts[part];
 	if (config_has_priorities(p->config) && !config_has_priorities(json_object_get(p->info, "config")) &&
 		json_get_number(p->info, "state.consumer_count"))
-		job_call_pages(job, part, "consumers", priority_consumers_listed, "CONSUMER.LIST.%s", p->stream);
+		operation_call_pages(op, part, "consumers", priority_consumers_listed, "CONSUMER.LIST.%s", p->stream);
 }
 
-static void partitions_check_priorities(struct station_job *job)
+static void partitions_check_priorities(struct station_operation *op)
 {
-	job_each(job, 0, job->part_count, partition_check_priorities);
+	operation_each(op, 0, op->part_count, partition_check_priorities);
 }
 
-static void partitions_update(struct station_job *job) { job_each(job, 0, job->part_count, partition_update); }
+static void partitions_update(struct station_operation *op) { operation_each(op, 0, op->part_count, partition_update); }
 
-job_step *const station_update_steps[] = { STATION_FIND_STEPS(to_change), mirror_check_partitions, mirrors_confirm,
-	partitions_plan, preview_removed_messages, loss_check_dead_letters, job_refuse_protected, loss_refuse,
-	name_check_consumers, partitions_check_priorities, job_end_preview, partitions_update, NULL };
+operation_step *const station_update_steps[] = { STATION_FIND_STEPS(to_change), mirror_check_partitions,
+	mirrors_confirm, partitions_plan, preview_removed_messages, loss_check_dead_letters, operation_refuse_protected,
+	loss_refuse, name_check_consumers, partitions_check_priorities, operation_end_preview, partitions_update,
+	NULL };
 
 /* ---- purge and delete ---- */
 
-static void partition_emptied(struct station_job *job, unsigned part, json_t *answer)
+static void partition_emptied(struct station_operation *op, unsigned part, json_t *answer)
 {
-	if (!job_check(job, answer, "remove")) return;
-	job_count_change(job);
-	if (job->is_station) json_field_set(answer, "station", json_incref(json_object_get(job->result, "station")));
-	json_field_set(answer, "stream", json_string(job->parts[part].stream));
-	(void)json_array_insert(job->items, 0, answer);
-	json_field_set(job->result, "partitions", json_incref(job->items));
+	if (!operation_check(op, answer, "remove")) return;
+	operation_count_change(op);
+	if (op->is_station) json_field_set(answer, "station", json_incref(json_object_get(op->result, "station")));
+	json_field_set(answer, "stream", json_string(op->parts[part].stream));
+	(void)json_array_insert(op->items, 0, answer);
+	json_field_set(op->result, "partitions", json_incref(op->items));
 }
 
 /* Without a leader, the information does not show that a partition is protected. */
-static void partition_deleted(struct station_job *job, unsigned part, json_t *answer)
+static void partition_deleted(struct station_operation *op, unsigned part, json_t *answer)
 {
-	struct job_part *p = &job->parts[part];
+	struct operation_part *p = &op->parts[part];
 	const bool lacks_confirmation =
-		reply_is_error(answer, JS_STATION_PROTECTED) && json_get_flag(job->request, "accept_loss");
+		reply_is_error(answer, JS_STATION_PROTECTED) && json_get_flag(op->request, "accept_loss");
 	if (lacks_confirmation && p->conflict_count++ == 0)
-		job_call(job, part, json_pack("{s:b}", JS_ACCEPT_LOSS, true), partition_deleted, "STREAM.DELETE.%s",
-			p->stream);
+		operation_call(op, part, json_pack("{s:b}", JS_ACCEPT_LOSS, true), partition_deleted,
+			"STREAM.DELETE.%s", p->stream);
 	else if (!reply_is_error(answer, JS_STREAM_NOT_FOUND))
-		partition_emptied(job, part, answer);
+		partition_emptied(op, part, answer);
 }
 
 /* Both count from the last partition. */
-static void partition_purge(struct station_job *job, unsigned item)
+static void partition_purge(struct station_operation *op, unsigned item)
 {
-	unsigned part = job->part_count - 1 - item;
-	job_call(job, part, part_confirm(job, part, NULL), partition_emptied, "STREAM.PURGE.%s",
-		job->parts[part].stream);
+	unsigned part = op->part_count - 1 - item;
+	operation_call(
+		op, part, part_confirm(op, part, NULL), partition_emptied, "STREAM.PURGE.%s", op->parts[part].stream);
 }
 
-static void partition_delete(struct station_job *job, unsigned item)
+static void partition_delete(struct station_operation *op, unsigned item)
 {
-	unsigned part = job->part_count - 1 - item;
-	job_call(job, part, part_confirm(job, part, NULL), partition_deleted, "STREAM.DELETE.%s",
-		job->parts[part].stream);
+	unsigned part = op->part_count - 1 - item;
+	operation_call(
+		op, part, part_confirm(op, part, NULL), partition_deleted, "STREAM.DELETE.%s", op->parts[part].stream);
 }
 
-void partitions_purge(struct station_job *job) { job_each(job, 0, job->part_count, partition_purge); }
-static void partitions_delete_rest(struct station_job *job) { job_each(job, 0, job->part_count - 1, partition_delete); }
+void partitions_purge(struct station_operation *op) { operation_each(op, 0, op->part_count, partition_purge); }
+static void partitions_delete_rest(struct station_operation *op)
+{
+	operation_each(op, 0, op->part_count - 1, partition_delete);
+}
 /* After all others, so that the name still finds a station whose removal was interrupted. */
-static void partitions_delete_first(struct station_job *job) { partition_delete(job, job->part_count - 1); }
+static void partitions_delete_first(struct station_operation *op) { partition_delete(op, op->part_count - 1); }
 
-job_step *const station_purge_steps[] = { STATION_FIND_STEPS(to_change), preview_purge, job_refuse_protected,
-	job_end_preview, partitions_purge, NULL };
-job_step *const station_delete_steps[] = { STATION_FIND_STEPS(to_change), preview_deletion, job_refuse_protected,
-	job_end_preview, partitions_delete_rest, partitions_delete_first, NULL };
+operation_step *const station_purge_steps[] = { STATION_FIND_STEPS(to_change), preview_purge,
+	operation_refuse_protected, operation_end_preview, partitions_purge, NULL };
+operation_step *const station_delete_steps[] = { STATION_FIND_STEPS(to_change), preview_deletion,
+	operation_refuse_protected, operation_end_preview, partitions_delete_rest, partitions_delete_first, NULL };

@@ -2,7 +2,7 @@
 /* New settings may delete what a station stores: messages by its retention, and dead letters by their limits. So
  * STATION.UPDATE, which all interfaces use, refuses such settings without `accept_loss`. The member `would_remove` of
  * its answer names the kinds of loss, of all partitions, so that one confirmation covers them. */
-#include "job.h"
+#include "station_operation.h"
 
 #include <stdlib.h>
 
@@ -66,7 +66,7 @@ struct letter_change {
 };
 
 /* Returns false if the partition's new configuration cannot discard more than its present one. */
-static bool letter_change_init(struct letter_change *c, const struct job_part *p)
+static bool letter_change_init(struct letter_change *c, const struct operation_part *p)
 {
 	struct letter_settings before, after;
 	if (!letter_settings_parse(&before, json_object_get(p->info, "config"))) return false;
@@ -91,6 +91,7 @@ static bool policy_has_room_for(const struct dead_letters_policy *policy, uint64
 /* `letters` is the answer to DLS.INFO. */
 static bool letter_change_discards(const struct letter_change *c, json_t *letters)
 {
+	ASSERT(c->lowers_age || c->lowers_room || c->switches_off);
 	const uint64_t local_count = json_get_count(letters, "usage.local_count");
 	const uint64_t local_bytes = json_get_count(letters, "usage.local_bytes");
 	const uint64_t count = json_get_count(letters, "count") - local_count;
@@ -121,35 +122,35 @@ static json_int_t letter_change_count(const struct letter_change *c, json_t *let
 }
 
 /* A user who may not ask for the numbers has to confirm the change. */
-static void partition_letters_counted(struct station_job *job, unsigned part, json_t *letters)
+static void partition_letters_counted(struct station_operation *op, unsigned part, json_t *letters)
 {
 	struct letter_change change;
 	const bool is_denied = reply_is_error(letters, JS_STATION_DENIED);
-	if (!is_denied && !job_check(job, letters, "update")) return;
-	if (!letter_change_init(&change, &job->parts[part])) return;
+	if (!is_denied && !operation_check(op, letters, "update")) return;
+	if (!letter_change_init(&change, &op->parts[part])) return;
 	if (!is_denied && !letter_change_discards(&change, letters)) return;
-	loss_add(job_loss(job), "dead_letters", is_denied ? LOSS_UNKNOWN : letter_change_count(&change, letters));
-	if (!json_get_flag(job->request, "accept_loss")) loss_note(job, "dead_letters");
+	loss_add(operation_loss(op), "dead_letters", is_denied ? LOSS_UNKNOWN : letter_change_count(&change, letters));
+	if (!json_get_flag(op->request, "accept_loss")) loss_note(op, "dead_letters");
 }
 
-static void partition_check_letters(struct station_job *job, unsigned part)
+static void partition_check_letters(struct station_operation *op, unsigned part)
 {
-	const struct job_part *p = &job->parts[part];
+	const struct operation_part *p = &op->parts[part];
 	if (json_get_number(p->info, "state.num_dead_letters") && letter_change_init(&(struct letter_change) { 0 }, p))
-		job_call(job, part, NULL, partition_letters_counted, "DLS.INFO.%s", p->stream);
+		operation_call(op, part, NULL, partition_letters_counted, "DLS.INFO.%s", p->stream);
 }
 
-void loss_check_dead_letters(struct station_job *job)
+void loss_check_dead_letters(struct station_operation *op)
 {
-	if (job_needs_counts(job)) job_each(job, 0, job->part_count, partition_check_letters);
+	if (operation_needs_counts(op)) operation_each(op, 0, op->part_count, partition_check_letters);
 }
 
 /* ---- the refusal ---- */
 
-void loss_note(struct station_job *job, const char *kind)
+void loss_note(struct station_operation *op, const char *kind)
 {
-	if (!json_object_get(job->result, "would_remove")) json_field_set(job->result, "would_remove", json_object());
-	json_field_set(json_object_get(job->result, "would_remove"), kind, json_true());
+	if (!json_object_get(op->result, "would_remove")) json_field_set(op->result, "would_remove", json_object());
+	json_field_set(json_object_get(op->result, "would_remove"), kind, json_true());
 }
 
 const char *station_loss_words(json_t *answer)
@@ -158,14 +159,14 @@ const char *station_loss_words(json_t *answer)
 	return json_get_flag(answer, "would_remove.messages") ? "stored messages and dead letters" : "dead letters";
 }
 
-void loss_refuse(struct station_job *job)
+void loss_refuse(struct station_operation *op)
 {
-	if (!json_object_get(job->result, "would_remove") || json_object_get(job->result, "error")) return;
+	if (!json_object_get(op->result, "would_remove") || json_object_get(op->result, "error")) return;
 
-	const char *station = json_get_text(job->result, "station");
-	job_fail(job, JS_STATION_LOSS, "%s", station);
-	if (json_get_flag(job->result, "would_remove.dead_letters"))
-		json_field_set(json_get_field(job->result, "error"), "description",
+	const char *station = json_get_text(op->result, "station");
+	operation_fail(op, JS_STATION_LOSS, "%s", station);
+	if (json_get_flag(op->result, "would_remove.dead_letters"))
+		json_field_set(json_get_field(op->result, "error"), "description",
 			json_sprintf("the request would remove %s of %s, and lacks accept_loss",
-				station_loss_words(job->result), station));
+				station_loss_words(op->result), station));
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The setting by_name in the configurations of a station's partitions. All have the switch, like any other setting.
  * Partition 1 also has the station's name as a subject, and the number of partitions to which messages may go. */
-#include "job.h"
+#include "station_operation.h"
 
 #include "thebes/requests/stations.h"
 #include "thebes/station_by_name.h"
@@ -73,27 +73,28 @@ bool consumer_misses_named_messages(json_t *config, const char *stream)
 	return misses;
 }
 
-static void name_consumers_listed(struct station_job *job, unsigned part, json_t *answer)
+static void name_consumers_listed(struct station_operation *op, unsigned part, json_t *answer)
 {
 	json_t *consumers = json_object_get(answer, "consumers");
-	(void)job_check(job, answer, "update");
+	(void)operation_check(op, answer, "update");
 	for (size_t i = 0; i < json_array_size(consumers); i++)
 		if (consumer_misses_named_messages(
-			    json_object_get(json_array_get(consumers, i), "config"), job->parts[part].stream))
-			job_fail(job, JS_BY_NAME,
+			    json_object_get(json_array_get(consumers, i), "config"), op->parts[part].stream))
+			operation_fail(op, JS_BY_NAME,
 				"the consumer %.80s of %.80s filters by the station's name, and would get no further "
 				"message: remove its filter first",
-				json_get_text(json_array_get(consumers, i), "name"), job->parts[part].stream);
+				json_get_text(json_array_get(consumers, i), "name"), op->parts[part].stream);
 }
 
-void name_check_consumers(struct station_job *job)
+void name_check_consumers(struct station_operation *op)
 {
-	const struct job_part *first = &job->parts[0];
+	const struct operation_part *first = &op->parts[0];
 	json_t *before = json_object_get(first->info, "config"), *subjects = json_object_get(before, "subjects");
-	if (!job->is_station || config_is_by_name(before) || !config_is_by_name(first->config)) return;
+	if (!op->is_station || config_is_by_name(before) || !config_is_by_name(first->config)) return;
 	json_t *name = name_subject_new(first->stream);
 	for (size_t i = 0; i < json_array_size(subjects); i++)
 		if (subject_match(json_slice(json_array_get(subjects, i)), json_slice(name)))
-			job_call_pages(job, 0, "consumers", name_consumers_listed, "CONSUMER.LIST.%s", first->stream);
+			operation_call_pages(
+				op, 0, "consumers", name_consumers_listed, "CONSUMER.LIST.%s", first->stream);
 	json_decref(name);
 }

@@ -2,7 +2,7 @@
 /* Stations that mirror or source other stations and streams: finds the partitions of the origins, and gives each partition
  * of the station its part of them. The member "origins" of a request is { "mirror": boolean, "names": [], "source": {} },
  * where "source" has the members that every source of a stream gets besides its name. */
-#include "job.h"
+#include "station_operation.h"
 #include "settings.h"
 
 /* ---- settings ---- */
@@ -56,49 +56,49 @@ static bool origin_add_streams(json_t *streams, const char *name, json_t *existi
 	return json_array_size(streams) > before;
 }
 
-static void origins_listed(struct station_job *job, unsigned item, json_t *answer)
+static void origins_listed(struct station_operation *op, unsigned item, json_t *answer)
 {
-	json_t *origins = json_object_get(job->request, "origins"), *names = json_object_get(origins, "names");
+	json_t *origins = json_object_get(op->request, "origins"), *names = json_object_get(origins, "names");
 	json_t *listed = json_object_get(answer, "streams");
 	(void)item;
-	if (!job_check(job, answer, "origins")) return;
+	if (!operation_check(op, answer, "origins")) return;
 	json_t *existing = json_object(), *streams = json_array();
 	for (size_t i = 0; i < json_array_size(listed); i++)
 		(void)json_object_set_new(existing, json_string_value(json_array_get(listed, i)), json_true());
 	for (size_t i = 0; i < json_array_size(names); i++) {
 		const char *name = json_string_value(json_array_get(names, i));
 		if (!name || !origin_add_streams(streams, name, existing))
-			job_fail(job, JS_STATION_NOT_FOUND, "%s", name ? name : "");
+			operation_fail(op, JS_STATION_NOT_FOUND, "%s", name ? name : "");
 	}
 	json_field_set(origins, "streams", streams);
 	json_decref(existing);
 }
 
 /* The name of an origin elsewhere is that of a stream. */
-void origins_find(struct station_job *job)
+void origins_find(struct station_operation *op)
 {
-	json_t *origins = json_object_get(job->request, "origins");
+	json_t *origins = json_object_get(op->request, "origins");
 	if (json_get_field(origins, "source.external"))
 		(void)json_object_set(origins, "streams", json_object_get(origins, "names"));
 	else if (origins)
-		job_call_pages(job, 0, "streams", origins_listed, "STREAM.NAMES");
+		operation_call_pages(op, 0, "streams", origins_listed, "STREAM.NAMES");
 }
 
-void origins_set_partitions(struct station_job *job)
+void origins_set_partitions(struct station_operation *op)
 {
-	json_int_t count = (json_int_t)json_array_size(json_get_field(job->request, "origins.streams"));
-	if (!json_get_flag(job->request, "origins.mirror")) return;
-	if (count == 0 || count > STATION_PARTITIONS_MAX || json_get_number(job->request, "partitions") > count)
-		job_fail(job, JS_STATION_REQUEST, "a mirror has as many partitions as its origin");
+	json_int_t count = (json_int_t)json_array_size(json_get_field(op->request, "origins.streams"));
+	if (!json_get_flag(op->request, "origins.mirror")) return;
+	if (count == 0 || count > STATION_PARTITIONS_MAX || json_get_number(op->request, "partitions") > count)
+		operation_fail(op, JS_STATION_REQUEST, "a mirror has as many partitions as its origin");
 	else
-		json_field_set(job->request, "partitions", json_integer(count));
+		json_field_set(op->request, "partitions", json_integer(count));
 }
 
 /* ---- one partition ---- */
 
-static json_t *origin_source_new(const struct station_job *job, json_t *stream)
+static json_t *origin_source_new(const struct station_operation *op, json_t *stream)
 {
-	json_t *given = json_get_field(job->request, "origins.source");
+	json_t *given = json_get_field(op->request, "origins.source");
 	json_t *source = json_is_object(given) ? json_deep_copy(given) : json_object();
 	(void)json_object_set(source, "name", stream);
 	return source;
@@ -120,18 +120,18 @@ static void config_set_mirror(json_t *config, json_t *source)
 	buf_deinit(&name);
 }
 
-void config_set_origins(json_t *config, const struct station_job *job, unsigned part, unsigned part_count)
+void config_set_origins(json_t *config, const struct station_operation *op, unsigned part, unsigned part_count)
 {
-	json_t *streams = json_get_field(job->request, "origins.streams");
-	bool is_added = part >= (unsigned)json_get_number(job->result, "previous_partitions") &&
-			json_get_number(job->result, "previous_partitions") > 0;
+	json_t *streams = json_get_field(op->request, "origins.streams");
+	bool is_added = part >= (unsigned)json_get_number(op->result, "previous_partitions") &&
+			json_get_number(op->result, "previous_partitions") > 0;
 	if (is_added) (void)json_object_del(config, "sources"); /* the other partitions have them */
-	if (json_get_flag(job->request, "origins.mirror")) {
-		config_set_mirror(config, origin_source_new(job, json_array_get(streams, part)));
+	if (json_get_flag(op->request, "origins.mirror")) {
+		config_set_mirror(config, origin_source_new(op, json_array_get(streams, part)));
 	} else if (streams && !is_added) {
 		json_t *sources = json_array();
 		for (size_t i = part; i < json_array_size(streams); i += part_count)
-			(void)json_array_append_new(sources, origin_source_new(job, json_array_get(streams, i)));
+			(void)json_array_append_new(sources, origin_source_new(op, json_array_get(streams, i)));
 		json_field_set(config, "sources", sources);
 	}
 }

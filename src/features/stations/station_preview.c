@@ -2,65 +2,65 @@
 /* Puts the loss of a request (thebes/station_loss.h) into the member "loss" of its result, for all partitions and
  * before the first one changes. A dry run ends there, and so does an unconfirmed request about a protected station.
  * */
-#include "job.h"
+#include "station_operation.h"
 
 #include <stdlib.h>
 
 #include "thebes/station_queue.h"
 #include "thebes/stream/clock.h"
 
-/* ---- the loss of a job ---- */
+/* ---- the loss of an operation ---- */
 
-json_t *job_loss(struct station_job *job)
+json_t *operation_loss(struct station_operation *op)
 {
-	if (!json_object_get(job->result, "loss")) json_field_set(job->result, "loss", json_object());
-	return json_object_get(job->result, "loss");
+	if (!json_object_get(op->result, "loss")) json_field_set(op->result, "loss", json_object());
+	return json_object_get(op->result, "loss");
 }
 
-static json_t *part_config(const struct job_part *p) { return json_object_get(p->info, "config"); }
+static json_t *part_config(const struct operation_part *p) { return json_object_get(p->info, "config"); }
 
 /* An interrupted change may have protected only some partitions. */
-bool job_is_protected(const struct station_job *job)
+bool operation_is_protected(const struct station_operation *op)
 {
-	for (unsigned i = 0; i < job->part_count; i++)
-		if (config_is_protected(part_config(&job->parts[i]))) return true;
+	for (unsigned i = 0; i < op->part_count; i++)
+		if (config_is_protected(part_config(&op->parts[i]))) return true;
 	return false;
 }
 
-bool job_needs_counts(const struct station_job *job)
+bool operation_needs_counts(const struct station_operation *op)
 {
-	return json_get_flag(job->request, "dry_run") || !json_get_flag(job->request, "accept_loss");
+	return json_get_flag(op->request, "dry_run") || !json_get_flag(op->request, "accept_loss");
 }
 
-void job_refuse_protected(struct station_job *job)
+void operation_refuse_protected(struct station_operation *op)
 {
 	struct buf label = { 0 };
 	struct js_error e;
-	loss_describe(job_loss(job), job_is_protected(job));
-	if (json_get_flag(job->request, "dry_run") || json_get_flag(job->request, "accept_loss")) return;
-	if (!loss_needs_confirmation(job_loss(job))) return;
+	loss_describe(operation_loss(op), operation_is_protected(op));
+	if (json_get_flag(op->request, "dry_run") || json_get_flag(op->request, "accept_loss")) return;
+	if (!loss_needs_confirmation(operation_loss(op))) return;
 
-	buf_printf(&label, "%s %s", job->is_station ? "station" : "stream", json_get_text(job->result, "station"));
-	loss_set_refusal(&e, buf_str(&label), job_loss(job));
-	job_fail(job, e.id, "%s", e.text);
+	buf_printf(&label, "%s %s", op->is_station ? "station" : "stream", json_get_text(op->result, "station"));
+	loss_set_refusal(&e, buf_str(&label), operation_loss(op));
+	operation_fail(op, e.id, "%s", e.text);
 	buf_deinit(&label);
 }
 
-void job_end_preview(struct station_job *job)
+void operation_end_preview(struct station_operation *op)
 {
 	const bool is_unasked =
-		job->kind == REQUEST_STATION_UPDATE && job_needs_counts(job) && !loss_is_empty(job_loss(job));
-	if (json_get_flag(job->request, "dry_run"))
-		job_finish(job);
+		op->kind == REQUEST_STATION_UPDATE && operation_needs_counts(op) && !loss_is_empty(operation_loss(op));
+	if (json_get_flag(op->request, "dry_run"))
+		operation_finish(op);
 	else if (!is_unasked)
-		(void)json_object_del(job->result, "loss");
+		(void)json_object_del(op->result, "loss");
 }
 
 /* Other streams get no confirmation, because nats-server refuses a body in a deletion. */
-json_t *part_confirm(const struct station_job *job, unsigned part, json_t *body)
+json_t *part_confirm(const struct station_operation *op, unsigned part, json_t *body)
 {
-	const struct job_part *p = &job->parts[part];
-	if (!json_get_flag(job->request, "accept_loss") || (p->info && !config_is_protected(part_config(p))))
+	const struct operation_part *p = &op->parts[part];
+	if (!json_get_flag(op->request, "accept_loss") || (p->info && !config_is_protected(part_config(p))))
 		return body;
 	if (!body) body = json_object();
 	json_field_set(body, JS_ACCEPT_LOSS, json_true());
@@ -69,14 +69,14 @@ json_t *part_confirm(const struct station_job *job, unsigned part, json_t *body)
 
 /* ---- purge and delete ---- */
 
-void preview_purge(struct station_job *job)
+void preview_purge(struct station_operation *op)
 {
-	for (unsigned i = 0; i < job->part_count; i++) loss_add_purge(job_loss(job), job->parts[i].info);
+	for (unsigned i = 0; i < op->part_count; i++) loss_add_purge(operation_loss(op), op->parts[i].info);
 }
 
-void preview_deletion(struct station_job *job)
+void preview_deletion(struct station_operation *op)
 {
-	for (unsigned i = 0; i < job->part_count; i++) loss_add_deletion(job_loss(job), job->parts[i].info);
+	for (unsigned i = 0; i < op->part_count; i++) loss_add_deletion(operation_loss(op), op->parts[i].info);
 }
 
 /* ---- update ---- */
@@ -90,29 +90,29 @@ static bool config_parse_json(struct stream_config *out, json_t *config)
 }
 
 /* An invalid configuration loses nothing, because the stream refuses it. */
-void preview_settings(struct station_job *job, unsigned part)
+void preview_settings(struct station_operation *op, unsigned part)
 {
-	const struct job_part *p = &job->parts[part];
+	const struct operation_part *p = &op->parts[part];
 	struct stream_config now, next;
 	if (!config_parse_json(&now, part_config(p))) return;
 	if (config_parse_json(&next, p->config)) {
-		loss_add_settings(job_loss(job), &now, &next);
+		loss_add_settings(operation_loss(op), &now, &next);
 		stream_config_deinit(&next);
 	}
 	stream_config_deinit(&now);
 }
 
 /* Returns the new value of a limit; 0 if it stays as it is, or ends. */
-static json_int_t part_new_limit(const struct job_part *p, const char *key)
+static json_int_t part_new_limit(const struct operation_part *p, const char *key)
 {
 	const json_int_t limit = json_get_number(p->config, key);
 	return limit > 0 && limit != json_get_number(part_config(p), key) ? limit : 0;
 }
 
 /* All limits remove the oldest messages, so the one that removes the most decides. */
-static void part_add_removed(struct station_job *job, unsigned part, json_int_t expired /* or LOSS_UNKNOWN */)
+static void part_add_removed(struct station_operation *op, unsigned part, json_int_t expired /* or LOSS_UNKNOWN */)
 {
-	const struct job_part *p = &job->parts[part];
+	const struct operation_part *p = &op->parts[part];
 	const json_int_t stored = json_get_number(p->info, "state.messages");
 	const json_int_t most = part_new_limit(p, "max_msgs"), bytes_max = part_new_limit(p, "max_bytes");
 	const json_int_t excess = most && stored > most ? stored - most : 0;
@@ -120,7 +120,7 @@ static void part_add_removed(struct station_job *job, unsigned part, json_int_t 
 	const bool depends_on_content =
 		exceeds_size || part_new_limit(p, "max_msgs_per_subject") || partition_turns_to_ack(p->info, p->config);
 	const bool is_known = expired == stored || (expired != LOSS_UNKNOWN && !depends_on_content);
-	loss_add(job_loss(job), "messages", !is_known ? LOSS_UNKNOWN : expired > excess ? expired : excess);
+	loss_add(operation_loss(op), "messages", !is_known ? LOSS_UNKNOWN : expired > excess ? expired : excess);
 }
 
 /* Returns the number of messages below `seq`; LOSS_UNKNOWN unless the state lists all of its gaps. */
@@ -136,65 +136,65 @@ static json_int_t state_count_below(json_t *state, json_int_t seq)
 	return count;
 }
 
-static void part_gaps_listed(struct station_job *job, unsigned part, json_t *info)
+static void part_gaps_listed(struct station_operation *op, unsigned part, json_t *info)
 {
-	part_add_removed(job, part, state_count_below(json_object_get(info, "state"), job->parts[part].first_kept_seq));
+	part_add_removed(op, part, state_count_below(json_object_get(info, "state"), op->parts[part].first_kept_seq));
 }
 
 /* A user who may not read messages gets no count, and can still change the station. */
-static void part_first_kept_found(struct station_job *job, unsigned part, json_t *answer)
+static void part_first_kept_found(struct station_operation *op, unsigned part, json_t *answer)
 {
-	struct job_part *p = &job->parts[part];
+	struct operation_part *p = &op->parts[part];
 	p->first_kept_seq = json_get_number(answer, "message.seq");
 	const json_int_t count = state_count_below(json_object_get(p->info, "state"), p->first_kept_seq);
 	if (reply_is_error(answer, JS_NO_MESSAGE))
-		part_add_removed(job, part, json_get_number(p->info, "state.messages"));
+		part_add_removed(op, part, json_get_number(p->info, "state.messages"));
 	else if (!p->first_kept_seq)
-		part_add_removed(job, part, LOSS_UNKNOWN);
+		part_add_removed(op, part, LOSS_UNKNOWN);
 	else if (count != LOSS_UNKNOWN)
-		part_add_removed(job, part, count);
+		part_add_removed(op, part, count);
 	else
-		job_call(job, part, json_pack("{s:b}", "deleted_details", true), part_gaps_listed, "STREAM.INFO.%s",
-			p->stream);
+		operation_call(op, part, json_pack("{s:b}", "deleted_details", true), part_gaps_listed,
+			"STREAM.INFO.%s", p->stream);
 }
 
-static void part_count_removed(struct station_job *job, unsigned part)
+static void part_count_removed(struct station_operation *op, unsigned part)
 {
-	const struct job_part *p = &job->parts[part];
+	const struct operation_part *p = &op->parts[part];
 	const int64_t age_ns = part_new_limit(p, "max_age"), now_ns = json_get_time_ns(p->info, "ts");
 	const int64_t first_ns = json_get_time_ns(p->info, "state.first_ts");
 	const bool has_ages = now_ns && !time_is_ahead(first_ns, now_ns);
 	if (!age_ns || json_get_number(p->info, "state.messages") == 0 || (has_ages && now_ns - first_ns <= age_ns))
-		part_add_removed(job, part, 0);
+		part_add_removed(op, part, 0);
 	else if (!has_ages || json_get_flag(p->config, "allow_msg_ttl")) /* a message may have its own time */
-		part_add_removed(job, part, LOSS_UNKNOWN);
+		part_add_removed(op, part, LOSS_UNKNOWN);
 	else
-		job_call(job, part, json_pack("{s:o}", "start_time", json_time_new(now_ns - age_ns)),
+		operation_call(op, part, json_pack("{s:o}", "start_time", json_time_new(now_ns - age_ns)),
 			part_first_kept_found, "STREAM.MSG.GET.%s", p->stream);
 }
 
-void preview_removed_messages(struct station_job *job)
+void preview_removed_messages(struct station_operation *op)
 {
-	const bool has_loss = json_object_size(job_loss(job)) > 0 || json_object_get(job->result, "would_remove");
-	if (has_loss && job_needs_counts(job)) job_each(job, 0, job->part_count, part_count_removed);
+	const bool has_loss = json_object_size(operation_loss(op)) > 0 || json_object_get(op->result, "would_remove");
+	if (has_loss && operation_needs_counts(op)) operation_each(op, 0, op->part_count, part_count_removed);
 }
 
 /* ---- groups ---- */
 
-static bool part_keeps_for_group(const struct job_part *p)
+static bool part_keeps_for_group(const struct operation_part *p)
 {
 	return p->info && !json_field_is(p->info, "config.retention", "limits") &&
 	       json_get_field(p->group, "config.durable_name") && !json_get_flag(p->group, "thebes_local");
 }
 
-static json_int_t part_unfinished_count(const struct job_part *p)
+static json_int_t part_unfinished_count(const struct operation_part *p)
 {
 	if (config_metadata(json_object_get(p->group, "config"), GROUP_WHERE_KEY)) return LOSS_UNKNOWN;
 	return json_get_number(p->group, "num_pending") + json_get_number(p->group, "num_ack_pending");
 }
 
 /* Which messages another group still needs is not known here. A queue keeps the jobs of its last group. */
-static json_int_t part_orphan_count(const struct job_part *p, bool is_last_group)
+static json_int_t part_orphan_count(const struct operation_part *p, bool is_last_group)
 {
 	const json_int_t unfinished = part_unfinished_count(p), stored = json_get_number(p->info, "state.messages");
 	if (stored == 0 || json_field_is(p->info, "config.retention", "workqueue")) return 0;
@@ -203,23 +203,23 @@ static json_int_t part_orphan_count(const struct job_part *p, bool is_last_group
 	return unfinished == stored ? stored : LOSS_UNKNOWN;
 }
 
-void preview_group_deletion(struct station_job *job)
+void preview_group_deletion(struct station_operation *op)
 {
-	const bool is_last = json_get_flag(job->result, "is_last_group");
-	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++) {
+	const bool is_last = json_get_flag(op->result, "is_last_group");
+	for (const struct operation_part *p = op->parts; p < op->parts + op->part_count; p++) {
 		if (!part_keeps_for_group(p)) continue;
-		loss_add(job_loss(job), "messages", part_orphan_count(p, is_last));
-		loss_add(job_loss(job), "unfinished_jobs", part_unfinished_count(p));
+		loss_add(operation_loss(op), "messages", part_orphan_count(p, is_last));
+		loss_add(operation_loss(op), "unfinished_jobs", part_unfinished_count(p));
 		if (is_last && stream_is_queue(p->info))
-			loss_add_effect(job_loss(job), "refuses new jobs until there is a group again");
+			loss_add_effect(operation_loss(op), "refuses new jobs until there is a group again");
 	}
 }
 
 /* Only a new filter is previewed. Each partition refuses for itself what protection forbids. */
-void preview_group_update(struct station_job *job)
+void preview_group_update(struct station_operation *op)
 {
-	const char *where = config_metadata(json_object_get(job->request, "changes"), GROUP_WHERE_KEY);
-	for (const struct job_part *p = job->parts; where && *where && p < job->parts + job->part_count; p++) {
+	const char *where = config_metadata(json_object_get(op->request, "changes"), GROUP_WHERE_KEY);
+	for (const struct operation_part *p = op->parts; where && *where && p < op->parts + op->part_count; p++) {
 		const char *before = config_metadata(json_object_get(p->group, "config"), GROUP_WHERE_KEY);
 		const json_int_t consumers = json_get_number(p->info, "state.consumer_count") -
 					     json_get_number(p->info, "thebes_local_consumers");
@@ -227,27 +227,27 @@ void preview_group_update(struct station_job *job)
 		if (!part_keeps_for_group(p) || (before && strcmp(before, where) == 0)) continue;
 		if (!config_parse_json(&config, part_config(p))) continue;
 		if (config.retention == STREAM_INTEREST)
-			loss_add_filter(job_loss(job), filter_setting_of(&config, consumers > 1));
+			loss_add_filter(operation_loss(op), filter_setting_of(&config, consumers > 1));
 		stream_config_deinit(&config);
 	}
-	loss_describe(job_loss(job), job_is_protected(job));
+	loss_describe(operation_loss(op), operation_is_protected(op));
 }
 
 /* For a reset that skips messages. It skips all of them only with the policy new. */
-void preview_group_reset(struct station_job *job)
+void preview_group_reset(struct station_operation *op)
 {
-	const bool skips_all = json_field_is(job->request, "start.deliver_policy", "new");
-	(void)json_object_del(job->result, "loss");
-	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++) {
+	const bool skips_all = json_field_is(op->request, "start.deliver_policy", "new");
+	(void)json_object_del(op->result, "loss");
+	for (const struct operation_part *p = op->parts; p < op->parts + op->part_count; p++) {
 		const json_int_t unfinished = p->group ? part_unfinished_count(p) : LOSS_UNKNOWN;
 		const bool is_sole = json_get_number(p->info, "state.consumer_count") == 1;
 		const bool loses_all = skips_all && is_sole && unfinished == json_get_number(p->info, "state.messages");
 		if (is_sole && stream_is_queue(p->info))
 			loss_add_effect(
-				job_loss(job), "leaves the skipped jobs in the queue, where no group runs them");
+				operation_loss(op), "leaves the skipped jobs in the queue, where no group runs them");
 		else
-			loss_add(job_loss(job), "messages", loses_all ? unfinished : LOSS_UNKNOWN);
-		loss_add(job_loss(job), "unfinished_jobs", unfinished);
+			loss_add(operation_loss(op), "messages", loses_all ? unfinished : LOSS_UNKNOWN);
+		loss_add(operation_loss(op), "unfinished_jobs", unfinished);
 	}
-	loss_describe(job_loss(job), job_is_protected(job));
+	loss_describe(operation_loss(op), operation_is_protected(op));
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Before a mirror is promoted, its origin must confirm that nothing is missing. A lag of 0 from before the request is not
  * enough: the link may have been cut since, and the mirror notices that only after some seconds. */
-#include "job.h"
+#include "station_operation.h"
 
 enum { CONFIRM_READS_MAX = 60 }; /* with their pauses 3 s, in which an idle origin sends a heartbeat */
 
@@ -12,16 +12,16 @@ bool mirror_is_behind(json_t *info)
 		       json_get_number(info, "mirror.active") < 0);
 }
 
-void promotion_refuse(struct station_job *job)
+void promotion_refuse(struct station_operation *op)
 {
-	job_fail(job, JS_STATION_REQUEST,
+	operation_fail(op, JS_STATION_REQUEST,
 		"%s is behind its origin, or does not reach it. To promote it all the same, accept the loss "
 		"(-y, or accept_loss)",
-		json_get_text(job->result, "station"));
+		json_get_text(op->result, "station"));
 }
 
 /* nats-server does not report the age. */
-static bool mirror_is_confirmed(const struct job_part *p)
+static bool mirror_is_confirmed(const struct operation_part *p)
 {
 	long long age_ns = json_get_number(p->info, "mirror.lag_age");
 	return !mirror_is_behind(p->info) &&
@@ -29,33 +29,34 @@ static bool mirror_is_confirmed(const struct job_part *p)
 		       (age_ns >= 0 && age_ns < json_get_time_ns(p->info, "ts") - p->promotion.began_ns));
 }
 
-static void mirror_read(struct station_job *job, unsigned part, json_t *answer)
+static void mirror_read(struct station_operation *op, unsigned part, json_t *answer)
 {
-	struct job_part *p = &job->parts[part];
-	if (!job_check(job, answer, "update")) return;
+	struct operation_part *p = &op->parts[part];
+	if (!operation_check(op, answer, "update")) return;
 	json_t *earlier = p->info;
 	p->info = json_incref(answer);
 	json_decref(earlier);
 	if (p->promotion.read_count++ == 0) p->promotion.began_ns = json_get_time_ns(answer, "ts");
 	if (!json_get_field(answer, "mirror") || mirror_is_confirmed(p)) return;
 	if (json_get_field(answer, "mirror.error") || p->promotion.read_count > CONFIRM_READS_MAX)
-		promotion_refuse(job);
+		promotion_refuse(op);
 	else
-		job_call_again(job, part, mirror_read, "STREAM.INFO.%s", p->stream);
+		operation_call_again(op, part, mirror_read, "STREAM.INFO.%s", p->stream);
 }
 
-static void mirror_confirm(struct station_job *job, unsigned part)
+static void mirror_confirm(struct station_operation *op, unsigned part)
 {
-	struct job_part *p = &job->parts[part];
+	struct operation_part *p = &op->parts[part];
 	if (p->info)
-		mirror_read(job, part, p->info);
+		mirror_read(op, part, p->info);
 	else
-		job_call(job, part, NULL, mirror_read, "STREAM.INFO.%s", p->stream);
+		operation_call(op, part, NULL, mirror_read, "STREAM.INFO.%s", p->stream);
 }
 
-void mirrors_confirm(struct station_job *job)
+void mirrors_confirm(struct station_operation *op)
 {
-	bool promotes = json_get_flag(job->request, "promote") ||
-			json_is_null(json_object_get(json_object_get(job->request, "changes"), "mirror"));
-	if (promotes && !json_get_flag(job->request, "accept_loss")) job_each(job, 0, job->part_count, mirror_confirm);
+	bool promotes = json_get_flag(op->request, "promote") ||
+			json_is_null(json_object_get(json_object_get(op->request, "changes"), "mirror"));
+	if (promotes && !json_get_flag(op->request, "accept_loss"))
+		operation_each(op, 0, op->part_count, mirror_confirm);
 }

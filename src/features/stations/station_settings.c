@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The settings of a station as the configuration of its streams, and back. Only settings that depend on each other, or
  * have no single place in a configuration, need code here. */
-#include "job.h"
+#include "station_operation.h"
 #include "settings.h"
 
 #include "thebes/base/values.h"

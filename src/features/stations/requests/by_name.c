@@ -15,8 +15,8 @@ enum { NAMED_RUNS_MAX = 4096 }; /* of one account on one node: each worker that 
 
 static const struct named_request {
 	const char *verb;
-	job_step *const *steps; /* NULL: it is refused */
-	const char *command;    /* that does the same for all partitions; may be NULL */
+	operation_step *const *steps; /* NULL: it is refused */
+	const char *command;          /* that does the same for all partitions; may be NULL */
 } named_requests[] = {
 	{ "STREAM.INFO", by_name_stream_info_steps, NULL },
 	{ "STREAM.CREATE", by_name_stream_declare_steps, NULL },
@@ -146,17 +146,17 @@ static const struct operation_runner_ops named_run_ops = {
 };
 
 /* Takes over `body`, which may be NULL. */
-static struct operation *named_operation_new(const struct api_request *r, job_step *const *steps, json_t *body)
+static struct operation *named_operation_new(const struct api_request *r, operation_step *const *steps, json_t *body)
 {
 	const unsigned count = stations_by_name(r->api->stations, r->account->name, slice_of_str(r->stream));
-	struct station_job *job =
-		job_new(steps, json_pack("{s:s,s:s,s:o*,s:o*}", "station", r->stream, "verb", r->row->subject, "body",
-				       body, "filter", r->tail ? json_string_nocheck(r->tail) : NULL));
+	struct station_operation *op =
+		operation_new(steps, json_pack("{s:s,s:s,s:o*,s:o*}", "station", r->stream, "verb", r->row->subject,
+					     "body", body, "filter", r->tail ? json_string_nocheck(r->tail) : NULL));
 	ASSERT(count > 0);
-	json_field_set(job->request, "shows_filter", json_boolean(sender_needs_filter(r->from)));
-	if (r->consumer) buf_append_str(&job->consumer, r->consumer);
-	for (unsigned number = 1; number <= count; number++) job_add_partition(job, number, NULL);
-	return &job->operation;
+	json_field_set(op->request, "shows_filter", json_boolean(sender_needs_filter(r->from)));
+	if (r->consumer) buf_append_str(&op->consumer, r->consumer);
+	for (unsigned number = 1; number <= count; number++) operation_add_partition(op, number, NULL);
+	return &op->operation;
 }
 
 void api_by_name(struct api_request *r)

@@ -49,6 +49,7 @@ static void job_removal_synced(struct stream_req *q)
 
 	struct stream *stream = station_stream(s);
 	const struct job_name *name = &CONTAINER_OF(r->extension, struct job_removal, extension)->name;
+	ASSERT(job_name_count(name) == 1 && name->message_id.n == 0);
 	const uint64_t seq = job_name_find(name, stream);
 	const struct finished_entry *finished = seq ? stream_finished_find(stream, seq) : NULL;
 	if (finished && finished->seq != name->seq) {

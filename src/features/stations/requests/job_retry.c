@@ -100,6 +100,7 @@ static void retry_answer(struct retry_run *run, const char *problem /* NULL: non
 
 static void retry_count(struct retry_run *run, enum job_state state, uint64_t count)
 {
+	ASSERT(state == JOB_RETRYING || state == JOB_DELAYED || state == JOB_DEAD);
 	run->counts[state] += count;
 	diag_add(run->request->api->stations->diag, COUNTER_jobs_retried, count);
 }
@@ -164,6 +165,7 @@ static void retrying_synced(struct stream_req *q);
 
 static void retrying_confirm(struct retry_run *run, struct station *s)
 {
+	ASSERT(run->sync_count <= CONFIRM_SYNCS_MAX);
 	if (run->batch.count == 0)
 		retry_end_step(run, s);
 	else if (run->sync_count++ == CONFIRM_SYNCS_MAX)
@@ -211,6 +213,7 @@ static void dead_resent(struct stream_req *q)
 	struct retry_run *run = retry_of(q);
 	struct station *s = retry_resume(run, q->result);
 	if (!s) return;
+	ASSERT(run->letter_count > 0 && run->letter_count <= COUNT_OF(run->letter_ids));
 	if (!run->first_resent_ns) run->first_resent_ns = q->time_ns;
 	for (size_t i = 0; i < run->letter_count; i++) {
 		const struct dead_letter *l =

@@ -35,8 +35,8 @@ void supervisor_close(struct consume_run *t);                                   
 must_check int supervisor_start(struct consume_run *t, struct held_message *m, const char *const *argv);
 void supervisor_stop(struct held_message *m, enum held_stop why); /* a detached command that is running */
 void supervisor_advance(struct consume_run *t); /* handles signals, output, timeouts and the ends of commands */
-/* Waits until supervisor_advance has work. If `is_online`, also until the server sends data, or a heartbeat or an answer
- * is due. */
+/* Waits until supervisor_advance has work. If `is_online`, also until the server sends data, or a heartbeat or an
+ * answer is due. */
 void supervisor_wait(struct consume_run *t, bool is_online, uint64_t ms_max);
 /* Appends "exit code 3: " and the end of `tail`, or with a `cause` that in place of the status. */
 void command_print_error(struct buf *to, int status, const char *cause /* may be NULL */, struct slice tail);

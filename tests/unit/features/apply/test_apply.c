@@ -18,37 +18,37 @@ static bool reference_read(void *owner, const struct apply_reference *r, struct 
 }
 
 /* Answers every list with nothing, and refuses the request with the subject `refused`. Appends the subjects to `sent`. */
-static json_t *job_run(struct operation *job, const char *refused, struct buf *sent)
+static json_t *apply_run(struct operation *op, const char *refused, struct buf *sent)
 {
 	json_t *nothing = json_loads("{\"partitions\":[],\"schemas\":[],\"functions\":[],\"connectors\":[],\"flows\":[]"
 				     ",\"objects\":[],\"users\":[]}",
 		0, NULL);
 	json_t *refusal = json_loads("{\"error\":{\"code\":400,\"description\":\"no\"}}", 0, NULL);
-	while (!operation_result(job)) {
-		struct operation_call *call = operation_next(job);
+	while (!operation_result(op)) {
+		struct operation_call *call = operation_next(op);
 		if (!call) continue;
 		if (sent) buf_printf(sent, "%s %s\n", buf_str(&call->subject), json_get_text(call->body, "station"));
-		operation_answer(job, call,
-			json_incref(slice_eq_str(buf_slice(&call->subject), refused) ? refusal : nothing), 0);
+		operation_answer(
+			op, call, json_incref(slice_eq_str(buf_slice(&call->subject), refused) ? refusal : nothing), 0);
 	}
 	json_decref(nothing);
 	json_decref(refusal);
-	return operation_result(job);
+	return operation_result(op);
 }
 
-static struct operation *job_new(const char *text)
+static struct operation *apply_new(const char *text)
 {
 	return apply_operation_new(slice_of_str(text), &(struct apply_options) { .read = reference_read });
 }
 
 static void assert_refused(const char *text, long long line, const char *part)
 {
-	struct operation *job = job_new(text);
-	json_t *first = json_array_get(json_get_field(job_run(job, NULL, NULL), "problems"), 0);
+	struct operation *op = apply_new(text);
+	json_t *first = json_array_get(json_get_field(apply_run(op, NULL, NULL), "problems"), 0);
 	const char *message = json_get_text(first, "message");
 	if (!strstr(message, part) || strstr(message, "geheim") || json_get_number(first, "line") != line)
 		fail_msg("%.200s\ngives %lld: %s", text, json_get_number(first, "line"), message);
-	operation_free(job);
+	operation_free(op);
 }
 
 static void mistakes_are_named_with_their_line(void **state)
@@ -116,28 +116,28 @@ static void aliases_cannot_multiply_the_work(void **state)
 
 static void changes_follow_their_dependencies_and_end_at_a_failure(void **state)
 {
-	struct operation *job =
-		job_new("x-kept: &kept {max_age: 7d}\n"
-			"users: {u: {password: {env: P}}}\n"
-			"flows: {f: {from: a, to: c, function: fn}}\n"
-			"functions: {fn: {source: {file: fn.py}}}\n"
-			"stations: {a: {mirror: B}, b: {mirror: c}, c: {<<: *kept, schema: s, groups: {g: }}}\n"
-			"schemas: {s: {content: '{}'}}\n");
+	struct operation *op =
+		apply_new("x-kept: &kept {max_age: 7d}\n"
+			  "users: {u: {password: {env: P}}}\n"
+			  "flows: {f: {from: a, to: c, function: fn}}\n"
+			  "functions: {fn: {source: {file: fn.py}}}\n"
+			  "stations: {a: {mirror: B}, b: {mirror: c}, c: {<<: *kept, schema: s, groups: {g: }}}\n"
+			  "schemas: {s: {content: '{}'}}\n");
 	struct buf sent = { 0 };
 	(void)state;
-	json_t *changes = json_get_field(job_run(job, NULL, NULL), "changes");
+	json_t *changes = json_get_field(apply_run(op, NULL, NULL), "changes");
 	assert_int_equal(json_array_size(changes), 8);
 	assert_string_equal(
 		json_get_text(json_array_get(json_get_field(json_array_get(changes, 1), "fields"), 0), "after"), "7d");
-	apply_proceed(job);
-	assert_false(json_get_flag(job_run(job, "THEBES.FLOW.ADD.f", &sent), "applied"));
+	apply_proceed(op);
+	assert_false(json_get_flag(apply_run(op, "THEBES.FLOW.ADD.f", &sent), "applied"));
 	assert_string_equal(buf_str(&sent),
 		"SCHEMA.ADD.s \nTHEBES.STATION.CREATE c\nTHEBES.STATION.CREATE b\n"
 		"THEBES.STATION.CREATE a\nTHEBES.GROUP.CREATE c\nTHEBES.FUNCTION.ADD.fn \nTHEBES.FLOW.ADD.f \n");
 	assert_string_equal(json_get_text(json_array_get(changes, 5), "state"), "done");
 	assert_string_equal(json_get_text(json_array_get(changes, 6), "state"), "failed");
 	assert_string_equal(json_get_text(json_array_get(changes, 7), "state"), "planned");
-	operation_free(job);
+	operation_free(op);
 	buf_deinit(&sent);
 }
 

@@ -1,1 +1,1 @@
-thebes_test(unit_station_requests SOURCES test_jobs.c MODULES stations LIBS PkgConfig::JANSSON)
+thebes_test(unit_station_requests SOURCES test_operations.c MODULES stations LIBS PkgConfig::JANSSON)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* job — the objects of a file and of the server, and the kinds that describe them. */
-#ifndef THEBES_APPLY_JOB_H
-#define THEBES_APPLY_JOB_H
+/* apply_internal — the objects of a file and of the server, and the kinds that describe them. */
+#ifndef THEBES_APPLY_INTERNAL_H
+#define THEBES_APPLY_INTERNAL_H
 
 #include "thebes/apply.h"
 
@@ -75,7 +75,7 @@ static inline bool apply_kind_is_nested(enum apply_kind_id kind)
 }
 enum apply_action { APPLY_KEEP, APPLY_CREATE, APPLY_UPDATE, APPLY_REMOVE };
 
-struct apply_job;
+struct apply_operation;
 struct apply_entry {
 	enum apply_kind_id kind;
 	enum apply_action action;
@@ -109,14 +109,14 @@ struct apply_entry {
 	bool has_problems;
 };
 
-typedef void apply_entry_fn(struct apply_job *job, struct apply_entry *e);
+typedef void apply_entry_fn(struct apply_operation *op, struct apply_entry *e);
 struct apply_kind {
 	const char *word, *section;
 	const struct apply_field *fields; /* ends with a NULL key */
 	bool ignores_case;
 	const char *(*name_problem)(const char *name); /* NULL if it is valid */
 	const char *list_subject, *list_key;
-	void (*take)(struct apply_job *job, json_t *item); /* of the list; borrowed */
+	void (*take)(struct apply_operation *op, json_t *item); /* of the list; borrowed */
 	/* These may be NULL, except for the last two. */
 	apply_entry_fn *read;   /* requests what the list lacks */
 	apply_entry_fn *settle; /* checks `wanted`, and gives it the form of `current` */
@@ -127,18 +127,19 @@ struct apply_kind {
 extern const struct apply_kind apply_schemas, apply_tiers, apply_stations, apply_groups, apply_schedules,
 	apply_functions, apply_connectors, apply_flows, apply_alerts, apply_tags, apply_users, apply_quotas;
 extern const struct apply_kind *const apply_kinds[APPLY_KIND_COUNT];
-void apply_stations_check_subjects(struct apply_job *job);
-apply_entry_fn apply_owner_need;                                                           /* the user in `run_as` */
-void apply_owner_warn(struct apply_job *job, const struct apply_entry *e, json_t *answer); /* if its login expires */
-void apply_groups_read(struct apply_job *job, struct apply_entry *station);
-void apply_schedules_read(struct apply_job *job, struct apply_entry *station);
+void apply_stations_check_subjects(struct apply_operation *op);
+apply_entry_fn apply_owner_need; /* the user in `run_as` */
+void apply_owner_warn(
+	struct apply_operation *op, const struct apply_entry *e, json_t *answer); /* if its login expires */
+void apply_groups_read(struct apply_operation *op, struct apply_entry *station);
+void apply_schedules_read(struct apply_operation *op, struct apply_entry *station);
 bool apply_connector_accepts(
 	const struct apply_entry *e, bool is_source, struct slice resource, struct js_error *error);
 
-/* ---- job.c ---- */
+/* ---- apply.c ---- */
 
-typedef void apply_answer_fn(struct apply_job *job, struct apply_entry *e, json_t *answer);
-struct apply_job {
+typedef void apply_answer_fn(struct apply_operation *op, struct apply_entry *e, json_t *answer);
+struct apply_operation {
 	struct operation operation;
 	struct apply_options options; /* borrows `caller` */
 	struct buf caller;
@@ -172,43 +173,44 @@ struct apply_job {
 	json_t *result;          /* owned */
 };
 
-struct apply_entry *apply_find(const struct apply_job *job, enum apply_kind_id kind, const char *name);
+struct apply_entry *apply_find(const struct apply_operation *op, enum apply_kind_id kind, const char *name);
 /* Finds or adds it. `station` is that of a nested kind, else NULL. */
 struct apply_entry *apply_entry_of(
-	struct apply_job *job, enum apply_kind_id kind, struct apply_entry *station, const char *name);
+	struct apply_operation *op, enum apply_kind_id kind, struct apply_entry *station, const char *name);
 /* Records the object as the server has it. `fields` is taken, `server` borrowed. */
 void apply_entry_found(struct apply_entry *e, json_t *fields, json_t *server);
 void apply_entry_print_name(struct buf *to, const struct apply_entry *e); /* "orders/billing" for a group */
-json_t *apply_call_body(const struct apply_job *job); /* borrowed: of the call that is being answered */
+json_t *apply_call_body(const struct apply_operation *op); /* borrowed: of the call that is being answered */
 bool apply_entry_changes(const struct apply_entry *e, const char *key);
-bool apply_has_problems(const struct apply_job *job);
+bool apply_has_problems(const struct apply_operation *op);
 /* `e` and `key` may be NULL. Returns false. */
-bool apply_refuse(struct apply_job *job, struct apply_entry *e, const char *key, const char *format, ...)
+bool apply_refuse(struct apply_operation *op, struct apply_entry *e, const char *key, const char *format, ...)
 	printf_like(4, 5);
-bool apply_refuse_at(struct apply_job *job, struct apply_entry *e, unsigned line, const char *format, ...)
+bool apply_refuse_at(struct apply_operation *op, struct apply_entry *e, unsigned line, const char *format, ...)
 	printf_like(4, 5);
 /* Refuses with a text of the shared checks, at the line of the field with which it begins. */
-bool apply_refuse_text(struct apply_job *job, struct apply_entry *e, const char *text);
-void apply_warn(struct apply_job *job, const struct apply_entry *e, const char *format, ...) printf_like(3, 4);
+bool apply_refuse_text(struct apply_operation *op, struct apply_entry *e, const char *text);
+void apply_warn(struct apply_operation *op, const struct apply_entry *e, const char *format, ...) printf_like(3, 4);
 void apply_note(struct apply_entry *e, const char *format, ...) printf_like(2, 3); /* in its row of the plan */
 /* Queues a call. Without `done`, an error is a problem of the entry. Returns the call, for its wait_ns. */
-struct operation_call *apply_send(struct apply_job *job, struct apply_entry *e, json_t *body /* taken */,
+struct operation_call *apply_send(struct apply_operation *op, struct apply_entry *e, json_t *body /* taken */,
 	apply_answer_fn *done, const char *subject_format, ...) printf_like(5, 6);
-bool apply_check(struct apply_job *job, struct apply_entry *e, json_t *answer); /* false after a problem */
+bool apply_check(struct apply_operation *op, struct apply_entry *e, json_t *answer); /* false after a problem */
 /* The same for a request that reads: an export leaves out a kind that the user may not read. */
-bool apply_check_read(struct apply_job *job, enum apply_kind_id kind, struct apply_entry *e, json_t *answer);
+bool apply_check_read(struct apply_operation *op, enum apply_kind_id kind, struct apply_entry *e, json_t *answer);
 
 /* ---- versions.c: the versions of a function that flows are pinned to ---- */
 
 #define APPLY_FUNCTION_WAIT_NS SECONDS(130) /* the longest timeout for loading a source */
-void apply_versions_read(struct apply_job *job, struct apply_entry *function, json_t *info);
-void apply_versions_settle(struct apply_job *job, struct apply_entry *function);
+void apply_versions_read(struct apply_operation *op, struct apply_entry *function, json_t *info);
+void apply_versions_settle(struct apply_operation *op, struct apply_entry *function);
 /* Sends THEBES.FUNCTION.`verb` for each that the server lacks. */
-void apply_versions_send(struct apply_job *job, struct apply_entry *function, const char *verb, apply_answer_fn *done);
+void apply_versions_send(
+	struct apply_operation *op, struct apply_entry *function, const char *verb, apply_answer_fn *done);
 /* Gives the flow's `function` the server's number, or marks it while the server lacks that version. */
-void apply_flow_pin(struct apply_job *job, struct apply_entry *flow);
+void apply_flow_pin(struct apply_operation *op, struct apply_entry *flow);
 bool apply_pin_is_open(const char *function);
-void apply_version_added(struct apply_job *job, struct apply_entry *function, json_t *answer);
+void apply_version_added(struct apply_operation *op, struct apply_entry *function, json_t *answer);
 
 /* ---- queues.c ---- */
 
@@ -217,12 +219,13 @@ bool apply_fields_are_of_queue(json_t *fields);
 apply_entry_fn apply_queue_read;
 apply_entry_fn apply_queue_settle; /* gives an entry with `is_queue`, and its workers, their defaults */
 /* Shortens the export of the station at this position, if it is a queue. Its groups must follow it. */
-void apply_queue_abbreviate(struct apply_job *job, size_t at);
+void apply_queue_abbreviate(struct apply_operation *op, size_t at);
 
 /* ---- losses.c ---- */
 
 apply_answer_fn apply_loss_take; /* of the answer to a dry run */
-void apply_loss_preview(struct apply_job *job, struct apply_entry *e, json_t *body /* taken */, const char *subject);
+void apply_loss_preview(
+	struct apply_operation *op, struct apply_entry *e, json_t *body /* taken */, const char *subject);
 void apply_loss_note(
 	struct apply_entry *e, json_t *loss /* taken */); /* of a group or recurring job, if it is protected */
 json_t *apply_loss_confirm(const struct apply_entry *e, json_t *body); /* returns the body of the change */
@@ -236,15 +239,16 @@ apply_entry_fn apply_user_warn_of_work; /* for a user who is pruned */
 
 /* ---- plan.c ---- */
 
-void apply_entry_compare(struct apply_job *job, struct apply_entry *e);
-void apply_entry_verify(struct apply_job *job, struct apply_entry *e);
-void apply_plan_order(struct apply_job *job);
+void apply_entry_compare(struct apply_operation *op, struct apply_entry *e);
+void apply_entry_verify(struct apply_operation *op, struct apply_entry *e);
+void apply_plan_order(struct apply_operation *op);
 /* Returns the text of a reference, or NULL with a sentence in `problem`. */
-json_t *apply_reference_read(struct apply_job *job, json_t *reference, const char *schema_type, struct buf *problem);
-void apply_reference_miss(struct apply_job *job, json_t *reference); /* names it in the result */
+json_t *apply_reference_read(
+	struct apply_operation *op, json_t *reference, const char *schema_type, struct buf *problem);
+void apply_reference_miss(struct apply_operation *op, json_t *reference); /* names it in the result */
 /* Refuses the removal of an object that `e` uses, and a change of `e` that names a missing one. Returns it, or NULL. */
 struct apply_entry *apply_need(
-	struct apply_job *job, struct apply_entry *e, const char *key, enum apply_kind_id kind, struct slice name);
+	struct apply_operation *op, struct apply_entry *e, const char *key, enum apply_kind_id kind, struct slice name);
 static inline json_t *apply_entry_outcome(const struct apply_entry *e) { return e->wanted ? e->wanted : e->current; }
 bool apply_entry_has_secret(const struct apply_entry *e, const char *key); /* on the server */
 void apply_name_print_lower(struct buf *to, struct slice name);
@@ -255,8 +259,8 @@ const char *apply_station_name_problem(const char *name);
 
 /* Returns false if `text` is no JSON, or means the same as YAML. Otherwise appends the YAML with its meaning. */
 bool apply_json_to_yaml(struct buf *to, struct slice text);
-void apply_parse(struct apply_job *job, struct slice text);
-void apply_export(struct apply_job *job, struct buf *to);
+void apply_parse(struct apply_operation *op, struct slice text);
+void apply_export(struct apply_operation *op, struct buf *to);
 const char *apply_type_of_file(enum apply_kind_id kind, const char *path); /* of a schema or function; may be NULL */
 
 #endif

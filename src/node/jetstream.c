@@ -625,8 +625,8 @@ void jetstream_turn_end(struct jetstream *js)
 		put_backs_turn_end(&js->put_backs);
 		if (js->membership) membership_turn_end(js->membership);
 		api_turn_end(&js->api);
-		stations_turn_end(&js->stations);
 	}
+	stations_turn_end(&js->stations);
 	log_turn_end(js->log);
 }
 

@@ -130,6 +130,7 @@ struct station {
 	} sample;                          /* of station_sample_rate */
 	enum early_acks_reason early_acks; /* by the catalogue's configuration */
 	bool is_deleted, is_closing, is_subscribed;
+	bool is_finishing;       /* `finish` is pending */
 	bool has_new_config;     /* applied in this turn */
 	bool has_lineage;        /* by the catalogue's configuration */
 	bool awaits_consumer;    /* set by station_await_consumer */

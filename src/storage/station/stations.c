@@ -358,7 +358,9 @@ static void finish_fire(struct io_timer *t) { close_all(CONTAINER_OF(t, struct s
 
 static void station_finished(struct stream_req *r)
 {
-	struct stations *t = CONTAINER_OF(r, struct station, finish)->stations;
+	struct station *s = CONTAINER_OF(r, struct station, finish);
+	struct stations *t = s->stations;
+	s->is_finishing = false;
 	if (--t->finishing == 0 && !t->closing) io_timer_start(t->io, &t->finish_timer, 0);
 }
 
@@ -372,6 +374,7 @@ void stations_close(struct stations *t, void (*closed)(void *arg), void *arg)
 		struct station *s = CONTAINER_OF(node, struct station, link_by_age);
 		if (s->is_closing || !consumers_finish(s->consumers)) continue;
 		s->finish = (struct stream_req) { .done = station_finished };
+		s->is_finishing = true;
 		t->finishing++;
 		stream_sync(s->stream, &s->finish);
 		stream_turn_end(s->stream);
@@ -419,8 +422,25 @@ static uint64_t *station_reserve_work(const struct station *s)
 	return &a->reserve_work;
 }
 
+/* The journal may have been full when a station proposed its last deliveries. Only its stream proposes them again. */
+static void stations_finish_turn_end(struct stations *t)
+{
+	struct list now;
+	list_init(&now);
+	list_splice_back(&now, &t->dirty);
+	for (struct list *node; (node = list_pop_front(&now)) != NULL;) {
+		struct station *s = CONTAINER_OF(node, struct station, link_by_dirty);
+		if (s->is_finishing && !s->is_closing) stream_turn_end(s->stream);
+	}
+}
+
 void stations_turn_end(struct stations *t)
 {
+	if (t->closed || t->closing) {
+		stations_finish_turn_end(t);
+		return;
+	}
+
 	struct list now, unserved;
 	list_init(&now);
 	list_init(&unserved);

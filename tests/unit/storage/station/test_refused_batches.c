@@ -380,6 +380,25 @@ static void refusal_of_a_message_fails_if_its_record_is_refused(void **state)
 	bed_ask_for(&bed, "$JS.API.DLS.REFUSE.S.C", "{\"seq\":1}", "10047");
 }
 
+/* ---- stopping ---- */
+
+static void last_deliveries_are_logged_although_the_journal_is_full_at_the_stop(void **state)
+{
+	(void)state;
+	bed_make(&bed, "", "");
+	bed_publish(&bed, "s.a");
+	refuse(LOG_ADMIT_FREES, ALWAYS);
+	refusals.error = ERR_FULL;
+	bed_pull(&bed, "C", "1", 1);
+	assert_int_equal(bed.got_count, 1);
+
+	refusals.count_max = refusals.count + 10;
+	bed_stop(&bed);
+	refuse_nothing();
+	bed_boot(&bed);
+	assert_int_equal(bed_number(&bed, "$JS.API.CONSUMER.INFO.S.C", "num_ack_pending"), 1);
+}
+
 int main(void)
 {
 #define NODE_TEST(name) cmocka_unit_test_setup_teardown(name, open_node, close_node)
@@ -400,6 +419,7 @@ int main(void)
 		NODE_TEST(rollup_without_interest_is_refused_as_a_whole),
 		NODE_TEST(message_does_not_precede_a_refused_first_sequence),
 		NODE_TEST(refusal_of_a_message_fails_if_its_record_is_refused),
+		NODE_TEST(last_deliveries_are_logged_although_the_journal_is_full_at_the_stop),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -86,7 +86,7 @@ void publish_spans_end(struct publish_spans *p, const struct admission *a, enum 
 		p->publish.seq = stream_inflight_last_seq(s->stream);
 		p->proposed_ns = io_wall_ns(s->stations->io);
 		p->req.done = publish_spans_stored;
-		if (result == OK) result = stream_reserve_for_dependent(s->stream, 0);
+		if (result == OK) result = stream_reserve_for_dependent(s->stream, SLICE_NULL, 0);
 		if (result == OK) result = stream_propose_barrier(s->stream, &p->req);
 		if (result != OK) publish_spans_export(p, "failed", err_text(result), false);
 	}

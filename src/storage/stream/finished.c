@@ -7,6 +7,7 @@
  * A RECORD_SCHEDULE removes one, and with MACHINE_FINISHED also all older ones. */
 #include "stream_internal.h"
 
+#include "thebes/stream/dependent.h"
 #include "thebes/stream/schedules.h"
 #include "thebes/wire.h"
 
@@ -125,12 +126,15 @@ static void finished_reserve(struct stream *s, struct slice list, size_t other_b
 	if (s->leading && s->open && !batch_takes_finished(s->open, bytes)) stream_flush(s);
 }
 
-void stream_reserve_for_consumer(struct stream *s, struct slice list, size_t record_bytes)
+enum err stream_reserve_for_dependent(struct stream *s, struct slice finished, size_t payload_bytes)
 {
-	if (list.n)
-		finished_reserve(s, list, record_bytes);
+	const uint64_t refusals = s->refusals;
+	if (finished.n)
+		finished_reserve(s, finished, payload_bytes);
 	else if (s->leading)
-		(void)!stream_reserve_for_drop(s, record_bytes); /* both records are only a payload */
+		(void)!stream_reserve_for_drop(s, payload_bytes); /* that record is only a payload, too */
+	if (s->refusals == refusals) return OK;
+	return s->is_out_of_space ? ERR_NO_SPACE : ERR_FULL;
 }
 
 enum err finished_entry_begin(struct stream *s, struct slice list, size_t other_bytes)

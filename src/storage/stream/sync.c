@@ -3,8 +3,6 @@
  * read next then includes all acknowledged messages, and none that is about to be removed. */
 #include "sweep.h"
 
-#include "thebes/stream/dependent.h"
-
 /* Completes the request when everything in flight is applied. ERR_NOT_LEADER if this replica lost leadership: it
  * cannot tell then. */
 void stream_sync_inflight(struct stream *s, struct stream_req *req)
@@ -54,12 +52,6 @@ void stream_sync(struct stream *s, struct stream_req *req)
 	}
 	list_push_back(&s->syncs, &req->link);
 	if (is_over && s->applied) s->applied(s->applied_arg);
-}
-
-enum err stream_reserve_for_dependent(struct stream *s, size_t payload_bytes)
-{
-	if (stream_reserve_for_drop(s, payload_bytes)) return OK;
-	return s->is_out_of_space ? ERR_NO_SPACE : ERR_FULL;
 }
 
 /* ---- early acknowledgements ---- */

@@ -6,8 +6,9 @@
 
 #include "thebes/stream/propose.h"
 
-/* Makes space for a record that does not grow the stream; a barrier has no payload. OK: the record is applied only if
- * those of the open batch are. ERR_NO_SPACE, ERR_FULL: the log has refused these, and their requests are complete. */
-must_check enum err stream_reserve_for_dependent(struct stream *s, size_t payload_bytes);
+/* Makes space for a record that does not grow the stream, and for the finished jobs that go with it (finished.h; may be
+ * empty). A barrier has no payload. OK: the record is applied only if those of the open batch are. ERR_NO_SPACE,
+ * ERR_FULL: the log has refused these, and their requests are complete. */
+must_check enum err stream_reserve_for_dependent(struct stream *s, struct slice finished, size_t payload_bytes);
 
 #endif

@@ -83,9 +83,6 @@ struct finished_totals stream_finished_totals(const struct stream *s);
  * has the attempts of a job that was delivered. */
 must_check enum err stream_cancel_attempted_job(
 	struct stream *s, const struct stream_msg *m, bool frees, uint32_t attempts, struct stream_req *r);
-/* Proposes the open batch if a consumer's record of this size, with the jobs of `list`, would not fit. If the log refuses
- * the batch, its requests complete during the call. */
-void stream_reserve_for_consumer(struct stream *s, struct slice list, size_t record_bytes);
 /* Proposes the records of `list` and the consumer's record with their acks, in one entry. */
 must_check enum err stream_propose_completions(
 	struct stream *s, struct slice list, struct slice consumer_record, struct stream_req *r);

@@ -240,7 +240,7 @@ static void delayed_cancel_listed(struct api_request *r, struct station *s, cons
 		struct stream_schedule found;
 		if (!stream_schedule_find(stream, seq, &found) || !found.is_delayed) continue;
 		if (found.at_ns == RECURRING_AT_NS || stream_schedule_is_ending(stream, seq)) continue;
-		if (r->seq++) e = stream_reserve_for_dependent(stream, CANCEL_PAYLOAD_BYTES_MAX);
+		if (r->seq++) e = stream_reserve_for_dependent(stream, SLICE_NULL, CANCEL_PAYLOAD_BYTES_MAX);
 		if (e == OK) e = stream_cancel_schedule(stream, seq, SLICE_NULL, NULL);
 	}
 	if (r->seq == 0) {
@@ -249,7 +249,7 @@ static void delayed_cancel_listed(struct api_request *r, struct station *s, cons
 	}
 
 	r->stream_req = (struct stream_req) { .done = delayed_cancel_applied };
-	if (e == OK) e = stream_reserve_for_dependent(stream, 0);
+	if (e == OK) e = stream_reserve_for_dependent(stream, SLICE_NULL, 0);
 	if (e == OK) e = stream_propose_barrier(stream, &r->stream_req);
 	station_mark_dirty(s);
 	if (e != OK) api_refuse_err(r, e);

@@ -13,6 +13,7 @@
 #include "retention/retention.h"
 
 #include "thebes/backoff.h"
+#include "thebes/stream/dependent.h"
 
 enum { UNLOGGED_MAX = 4096, LOG_AFTER_MS = 100 };
 enum { RETRY_MS_MIN = 20, RETRY_MS_MAX = 500 }; /* a double ack waits for the next attempt */
@@ -125,7 +126,7 @@ static void log_done(struct stream_req *r)
 static void log_propose(struct consumer *c, struct slice record, struct slice outcomes)
 {
 	struct stream *s = c->set->stream;
-	if (c->log.inflight_count) stream_reserve_for_consumer(s, outcomes, record.n);
+	if (c->log.inflight_count) (void)!stream_reserve_for_dependent(s, outcomes, record.n);
 	if (c->log.phase != LOG_OPEN) return; /* that has made the log refuse an earlier record */
 
 	struct state_log *q = NEW(struct state_log);

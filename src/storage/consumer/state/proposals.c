@@ -20,7 +20,7 @@ static void propose_chunk(struct backup_writer *w, uint32_t chunk, struct slice 
 	const enum restore_step last = w->consumers->dead_letters ? RESTORE_LAST_WITH_RESENT : RESTORE_LAST;
 	record_restore(&b, w->id, chunk, req ? last : RESTORE_MORE);
 	buf_append_slice(&b, value);
-	if (w->result == OK) w->result = stream_reserve_for_dependent(w->consumers->stream, b.n);
+	if (w->result == OK) w->result = stream_reserve_for_dependent(w->consumers->stream, SLICE_NULL, b.n);
 	if (w->result == OK) w->result = stream_propose_consumer(w->consumers->stream, buf_slice(&b), req);
 	buf_deinit(&b);
 }

@@ -15,17 +15,17 @@ thebes_test(unit_consumer_record SOURCES test_record.c MODULES consumer PRIVATE_
 # The tests replace functions of the stream and the router.
 thebes_test(unit_consumer_refused SOURCES test_refused.c MODULES consumer PRIVATE_OF consumer LIBS thebes_sim
 	PkgConfig::JANSSON
-	-Wl,--wrap=stream_reserve_for_consumer,--wrap=stream_disk_admits
+	-Wl,--wrap=stream_reserve_for_dependent,--wrap=stream_disk_admits
 	-Wl,--wrap=stream_propose_consumer,--wrap=stream_sync,--wrap=stream_is_live,--wrap=stream_config,--wrap=stream_catalogue_config,--wrap=stream_doubt,--wrap=router_publish
 	-Wl,--wrap=stream_sweep_without_interest,--wrap=router_has_interest,--wrap=stream_state,--wrap=stream_time_search_start
 	-Wl,--wrap=stream_consumers_may_grow)
 thebes_test(unit_consumer_work SOURCES test_work.c MODULES consumer PRIVATE_OF consumer LIBS thebes_sim
-	-Wl,--wrap=stream_reserve_for_consumer,--wrap=stream_disk_admits
+	-Wl,--wrap=stream_reserve_for_dependent,--wrap=stream_disk_admits
 	-Wl,--wrap=stream_propose_consumer,--wrap=stream_is_live,--wrap=stream_config,--wrap=stream_catalogue_config,--wrap=stream_doubt,--wrap=router_publish
 	-Wl,--wrap=router_has_interest,--wrap=router_has_receiver,--wrap=router_is_congested,--wrap=stream_state,--wrap=stream_count_begin,--wrap=stream_count_more,--wrap=stream_count_is_past,--wrap=stream_next_candidate,--wrap=stream_read_now,--wrap=stream_read_release
 	-Wl,--wrap=group_needs_confirmation,--wrap=group_status,--wrap=stream_has_early_acks,--wrap=stream_step_share,--wrap=fair_step_queue)
 thebes_test(unit_consumer_interest SOURCES test_interest.c MODULES consumer PRIVATE_OF consumer LIBS thebes_sim
-	-Wl,--wrap=stream_reserve_for_consumer,--wrap=stream_disk_admits
+	-Wl,--wrap=stream_reserve_for_dependent,--wrap=stream_disk_admits
 	-Wl,--wrap=stream_propose_consumer,--wrap=stream_is_live,--wrap=stream_config,--wrap=stream_catalogue_config,--wrap=stream_doubt,--wrap=router_publish
 	-Wl,--wrap=router_has_interest,--wrap=router_has_receiver,--wrap=router_is_congested,--wrap=stream_state,--wrap=stream_count_begin,--wrap=stream_count_more,--wrap=stream_count_is_past,--wrap=stream_next_candidate,--wrap=stream_read_now,--wrap=stream_read_release
 	-Wl,--wrap=group_needs_confirmation,--wrap=group_status,--wrap=stream_step_share)

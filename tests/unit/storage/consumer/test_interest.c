@@ -60,7 +60,7 @@ static uint64_t scan_count(const struct bed *b, const struct slice *filters, siz
 
 /* NOLINTBEGIN(bugprone-reserved-identifier): the linker names them */
 enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, struct stream_req *r);
-void __wrap_stream_reserve_for_consumer(struct stream *s, struct slice list, size_t record_bytes);
+enum err __wrap_stream_reserve_for_dependent(struct stream *s, struct slice list, size_t record_bytes);
 enum log_admission __wrap_stream_disk_admits(const struct stream *s);
 const char *__wrap_stream_doubt(const struct stream *s);
 bool __wrap_group_needs_confirmation(const struct group *g);
@@ -104,9 +104,10 @@ void __wrap_group_status(const struct group *g, struct group_status *out)
 	*out = (struct group_status) { .member_count = 1 };
 }
 
-void __wrap_stream_reserve_for_consumer(struct stream *s, struct slice list, size_t record_bytes)
+enum err __wrap_stream_reserve_for_dependent(struct stream *s, struct slice list, size_t record_bytes)
 {
 	(void)s, (void)list, (void)record_bytes;
+	return OK;
 }
 
 enum log_admission __wrap_stream_disk_admits(const struct stream *s)

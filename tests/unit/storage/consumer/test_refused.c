@@ -34,7 +34,7 @@ static struct bed *bed_of(const void *stream)
 /* NOLINTBEGIN(bugprone-reserved-identifier): the linker names them */
 enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, struct stream_req *r);
 void __wrap_stream_sync(struct stream *s, struct stream_req *r);
-void __wrap_stream_reserve_for_consumer(struct stream *s, struct slice list, size_t record_bytes);
+enum err __wrap_stream_reserve_for_dependent(struct stream *s, struct slice list, size_t record_bytes);
 enum log_admission __wrap_stream_disk_admits(const struct stream *s);
 const char *__wrap_stream_doubt(const struct stream *s);
 bool __wrap_stream_is_live(const struct stream *s, uint64_t seq);
@@ -59,9 +59,10 @@ enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, str
 
 void __wrap_stream_sync(struct stream *s, struct stream_req *r) { bed_of(s)->synced = r; }
 
-void __wrap_stream_reserve_for_consumer(struct stream *s, struct slice list, size_t record_bytes)
+enum err __wrap_stream_reserve_for_dependent(struct stream *s, struct slice list, size_t record_bytes)
 {
 	(void)s, (void)list, (void)record_bytes;
+	return OK;
 }
 
 enum log_admission __wrap_stream_disk_admits(const struct stream *s)

@@ -66,7 +66,6 @@ struct setting {
 	const char *member, *metadata;
 	size_t offset;        /* of the field in struct stream_stages that gets a stream's `metadata`, or the default */
 	const char *expected; /* completes "metadata KEY must be " */
-	unsigned format_level; /* that a store needs before `metadata` is set; 0: any */
 
 	struct { /* a line of `thebes station info`, if it is set. The value follows */
 		const char *label, *text;

@@ -15,7 +15,7 @@
 #include "thebes/archive.h"
 #include "thebes/backup_key.h"
 
-#define BACKUP_PARTS_KEY "has_consumer_parts" /* a flag of a stream in the manifest; version 0.5 cannot restore it */
+#define BACKUP_PARTS_KEY "has_consumer_parts" /* a flag of a stream in the manifest */
 enum {
 	BACKUP_FORMAT_VERSION = 1,
 	BACKUP_FORMAT_VERSION_ENCRYPTED = 2,

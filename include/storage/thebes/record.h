@@ -32,7 +32,7 @@ enum entry_kind {
 
 enum { ENTRY_HEAD_BYTES = 64, BATCH_HEAD_BYTES = 16, RECORD_HEAD_BYTES = 48 };
 enum { BATCH_RECORDS_MAX = 256, BATCH_BYTES_MAX = 64 * 1024 };
-enum { BATCH_RECORDS_ATOMIC_MAX = 4096 }; /* of an entry with an atomic batch, from format level 5 on */
+enum { BATCH_RECORDS_ATOMIC_MAX = 4096 }; /* of an entry with an atomic batch */
 
 struct entry_head {
 	uint32_t head_crc, body_crc;
@@ -69,7 +69,7 @@ struct record {
 	struct slice subject;          /* at most 65535 bytes */
 	struct slice headers, payload; /* each at most 2^32 - 1 */
 	struct slice trailer; /* of the stream, not part of the message: 0, 1 or 2 times RECORD_TRAILER_UNIT bytes */
-	struct slice lineage; /* the same (thebes/lineage.h): at most 255 bytes, from format level 5 on */
+	struct slice lineage; /* the same (thebes/lineage.h): at most 255 bytes */
 };
 static inline uint64_t record_bytes(const struct record *r)
 {

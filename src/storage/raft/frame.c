@@ -4,39 +4,9 @@
  * the checks here and in inbound.c must not harm it. */
 #include "frame.h"
 #include "members.h"
+#include "thebes/base/byte_reader.h"
 
 static const uint32_t MAGIC = 0x46415254; /* "TRAF" */
-
-/* ---- reading fields ---- */
-
-struct reader {
-	struct slice rest;
-	bool cut;
-};
-
-static uint64_t decode_u64(struct reader *r)
-{
-	if (r->rest.n < 8) return r->cut = true, 0;
-	uint64_t v = le64_get(r->rest.p);
-	r->rest = slice_from(r->rest, 8);
-	return v;
-}
-
-static uint32_t decode_u32(struct reader *r)
-{
-	if (r->rest.n < 4) return r->cut = true, 0;
-	uint32_t v = le32_get(r->rest.p);
-	r->rest = slice_from(r->rest, 4);
-	return v;
-}
-
-static struct slice decode_bytes(struct reader *r, size_t n)
-{
-	if (r->rest.n < n) return r->cut = true, SLICE_NULL;
-	struct slice s = slice_first(r->rest, n);
-	r->rest = slice_from(r->rest, n);
-	return s;
-}
 
 static bool is_number(uint64_t v) { return v < FRAME_NUMBER_MAX; }
 /* A position in a log: both numbers are zero before the first entry, and neither is later. */
@@ -85,20 +55,20 @@ static const char *append_entries_broken(const struct frame_append *a)
 	return NULL;
 }
 
-static const char *append_decode(struct reader *r, struct frame *f)
+static const char *append_decode(struct byte_reader *r, struct frame *f)
 {
 	struct frame_append *a = &f->append;
-	f->term = a->term = decode_u64(r);
-	a->prev_index = decode_u64(r);
-	a->prev_term = decode_u64(r);
-	a->commit = decode_u64(r);
-	a->count = decode_u32(r);
-	uint32_t flags = decode_u32(r);
+	f->term = a->term = byte_reader_le64(r);
+	a->prev_index = byte_reader_le64(r);
+	a->prev_term = byte_reader_le64(r);
+	a->commit = byte_reader_le64(r);
+	a->count = byte_reader_le32(r);
+	uint32_t flags = byte_reader_le32(r);
 	a->needs_received = flags & 1;
 	a->is_patient = flags & 2;
-	if (r->cut || a->count > r->rest.n / FRAME_ENTRY_BYTES) return cut;
-	a->heads = decode_bytes(r, (size_t)a->count * FRAME_ENTRY_BYTES);
-	a->bodies = decode_bytes(r, r->rest.n);
+	if (r->has_failed || a->count > r->rest.n / FRAME_ENTRY_BYTES) return cut;
+	a->heads = byte_reader_take(r, (size_t)a->count * FRAME_ENTRY_BYTES);
+	a->bodies = byte_reader_take(r, r->rest.n);
 	if (flags > 3 || flags == 2) return "unknown flags";
 	if (!is_position(a->prev_index, a->prev_term)) return "the entry before has an index or a term, but not both";
 	if (a->prev_term > a->term) return "the entry before is of a later term than the message";
@@ -106,39 +76,39 @@ static const char *append_decode(struct reader *r, struct frame *f)
 	return append_entries_broken(a);
 }
 
-static const char *append_result_decode(struct reader *r, struct frame *f)
+static const char *append_result_decode(struct byte_reader *r, struct frame *f)
 {
 	struct frame_append_result *a = &f->append_result;
-	f->term = a->term = decode_u64(r);
-	a->rejected = decode_u64(r);
-	a->last_index = decode_u64(r);
-	uint64_t flags = decode_u64(r);
+	f->term = a->term = byte_reader_le64(r);
+	a->rejected = byte_reader_le64(r);
+	a->last_index = byte_reader_le64(r);
+	uint64_t flags = byte_reader_le64(r);
 	a->needs_snapshot = flags & 1;
 	a->is_in_doubt = flags & 2;
-	a->capacity_bytes = decode_u64(r);
+	a->capacity_bytes = byte_reader_le64(r);
 	if (flags > 3) return "unknown flags";
 	if (a->capacity_bytes == 0 || !is_number(a->capacity_bytes)) return "its slots take nothing, or too much";
 	if (!is_number(a->rejected) || !is_number(a->last_index)) return "an index is absurd";
 	return NULL;
 }
 
-static const char *received_decode(struct reader *r, struct frame *f)
+static const char *received_decode(struct byte_reader *r, struct frame *f)
 {
-	f->term = f->received.term = decode_u64(r);
-	f->received.last_index = decode_u64(r);
+	f->term = f->received.term = byte_reader_le64(r);
+	f->received.last_index = byte_reader_le64(r);
 	return is_number(f->received.last_index) ? NULL : "an index is absurd";
 }
 
-static const char *vote_decode(struct reader *r, struct frame *f)
+static const char *vote_decode(struct byte_reader *r, struct frame *f)
 {
 	struct frame_vote *v = &f->vote;
-	f->term = v->term = decode_u64(r);
-	v->last_index = decode_u64(r);
-	v->last_term = decode_u64(r);
-	uint64_t flags = decode_u64(r);
+	f->term = v->term = byte_reader_le64(r);
+	v->last_index = byte_reader_le64(r);
+	v->last_term = byte_reader_le64(r);
+	uint64_t flags = byte_reader_le64(r);
 	v->disrupt = flags & 1;
 	v->pre_vote = flags & 2;
-	if (flags & FRAME_VOTE_HAS_HISTORY) v->term_starts = decode_bytes(r, r->rest.n);
+	if (flags & FRAME_VOTE_HAS_HISTORY) v->term_starts = byte_reader_take(r, r->rest.n);
 	if (flags > 7) return "unknown flags";
 	if (!history_is_valid(&(struct history) { v->term_starts, v->last_index })) return history_broken;
 	if (!is_position(v->last_index, v->last_term)) return "the last entry has an index or a term, but not both";
@@ -146,13 +116,13 @@ static const char *vote_decode(struct reader *r, struct frame *f)
 	return NULL;
 }
 
-static const char *history_decode(struct reader *r, struct frame *f)
+static const char *history_decode(struct byte_reader *r, struct frame *f)
 {
 	struct frame_history *h = &f->history;
-	f->term = decode_u64(r);
-	h->commit = decode_u64(r);
-	h->log.last = decode_u64(r);
-	h->log.term_starts = decode_bytes(r, r->rest.n);
+	f->term = byte_reader_le64(r);
+	h->commit = byte_reader_le64(r);
+	h->log.last = byte_reader_le64(r);
+	h->log.term_starts = byte_reader_take(r, r->rest.n);
 	if (!is_number(h->log.last) || h->commit > h->log.last) return "an index is absurd";
 	if (!history_is_valid(&h->log)) return history_broken;
 	return history_last_term_start(h->log.term_starts).term > f->term
@@ -160,52 +130,52 @@ static const char *history_decode(struct reader *r, struct frame *f)
 		       : NULL;
 }
 
-static const char *history_question_decode(struct reader *r, struct frame *f)
+static const char *history_question_decode(struct byte_reader *r, struct frame *f)
 {
-	f->term = decode_u64(r);
+	f->term = byte_reader_le64(r);
 	return NULL;
 }
 
-static const char *vote_result_decode(struct reader *r, struct frame *f)
+static const char *vote_result_decode(struct byte_reader *r, struct frame *f)
 {
 	struct frame_vote_result *v = &f->vote_result;
-	f->term = v->term = decode_u64(r);
-	uint64_t flags = decode_u64(r);
+	f->term = v->term = byte_reader_le64(r);
+	uint64_t flags = byte_reader_le64(r);
 	v->granted = flags & 1;
 	v->pre_vote = flags & 2;
 	return flags > 3 ? "unknown flags" : NULL;
 }
 
-static const char *timeout_now_decode(struct reader *r, struct frame *f)
+static const char *timeout_now_decode(struct byte_reader *r, struct frame *f)
 {
 	struct frame_timeout_now *t = &f->timeout_now;
-	f->term = t->term = decode_u64(r);
-	t->last_index = decode_u64(r);
-	t->last_term = decode_u64(r);
+	f->term = t->term = byte_reader_le64(r);
+	t->last_index = byte_reader_le64(r);
+	t->last_term = byte_reader_le64(r);
 	if (!is_position(t->last_index, t->last_term)) return "the last entry has an index or a term, but not both";
 	if (t->last_term > t->term) return "the last entry is of a later term than the message";
 	return NULL;
 }
 
-static const char *quiesce_decode(struct reader *r, struct frame *f)
+static const char *quiesce_decode(struct byte_reader *r, struct frame *f)
 {
-	f->term = f->quiesce.term = decode_u64(r);
-	f->quiesce.last_index = decode_u64(r);
+	f->term = f->quiesce.term = byte_reader_le64(r);
+	f->quiesce.last_index = byte_reader_le64(r);
 	return NULL;
 }
 
-static const char *install_begin_decode(struct reader *r, struct frame *f)
+static const char *install_begin_decode(struct byte_reader *r, struct frame *f)
 {
 	struct frame_install_begin *b = &f->install_begin;
-	f->term = b->term = decode_u64(r);
-	b->snapshot_id = decode_u64(r);
-	b->index = decode_u64(r);
-	b->index_term = decode_u64(r);
-	b->conf_index = decode_u64(r);
-	b->attempt = decode_u64(r);
-	if (f->kind == FRAME_INSTALL_OFFER) b->summary = decode_bytes(r, decode_u32(r));
-	b->conf = decode_bytes(r, r->rest.n);
-	if (r->cut) return cut;
+	f->term = b->term = byte_reader_le64(r);
+	b->snapshot_id = byte_reader_le64(r);
+	b->index = byte_reader_le64(r);
+	b->index_term = byte_reader_le64(r);
+	b->conf_index = byte_reader_le64(r);
+	b->attempt = byte_reader_le64(r);
+	if (f->kind == FRAME_INSTALL_OFFER) b->summary = byte_reader_take(r, byte_reader_le32(r));
+	b->conf = byte_reader_take(r, r->rest.n);
+	if (r->has_failed) return cut;
 	if (b->index == 0 || !is_position(b->index, b->index_term)) return "the state has no index or no term";
 	if (b->index_term > b->term) return "the state is of a later term than the message";
 	if (b->attempt == 0) return "a begin without a number";
@@ -214,36 +184,36 @@ static const char *install_begin_decode(struct reader *r, struct frame *f)
 	return NULL;
 }
 
-static const char *install_chunk_decode(struct reader *r, struct frame *f)
+static const char *install_chunk_decode(struct byte_reader *r, struct frame *f)
 {
 	struct frame_install_chunk *c = &f->install_chunk;
-	f->term = c->term = decode_u64(r);
-	c->snapshot_id = decode_u64(r);
-	c->seq = decode_u64(r);
-	uint64_t what = decode_u64(r);
-	c->bytes = decode_bytes(r, r->rest.n);
+	f->term = c->term = byte_reader_le64(r);
+	c->snapshot_id = byte_reader_le64(r);
+	c->seq = byte_reader_le64(r);
+	uint64_t what = byte_reader_le64(r);
+	c->bytes = byte_reader_take(r, r->rest.n);
 	if (what != FRAME_CHUNK_ENTRIES && what != FRAME_CHUNK_STATE) return "a chunk of nothing known";
 	c->what = (enum frame_chunk)what;
 	return NULL;
 }
 
-static const char *install_commit_decode(struct reader *r, struct frame *f)
+static const char *install_commit_decode(struct byte_reader *r, struct frame *f)
 {
-	f->term = f->install_commit.term = decode_u64(r);
-	f->install_commit.snapshot_id = decode_u64(r);
-	f->install_commit.seq = decode_u64(r);
+	f->term = f->install_commit.term = byte_reader_le64(r);
+	f->install_commit.snapshot_id = byte_reader_le64(r);
+	f->install_commit.seq = byte_reader_le64(r);
 	return NULL;
 }
 
-static const char *install_answer_decode(struct reader *r, struct frame *f)
+static const char *install_answer_decode(struct byte_reader *r, struct frame *f)
 {
 	struct frame_install_answer *a = &f->install_answer;
-	f->term = a->term = decode_u64(r);
-	a->snapshot_id = decode_u64(r);
-	a->seq = decode_u64(r);
-	a->index = decode_u64(r);
-	a->attempt = decode_u64(r);
-	uint64_t answer = decode_u64(r);
+	f->term = a->term = byte_reader_le64(r);
+	a->snapshot_id = byte_reader_le64(r);
+	a->seq = byte_reader_le64(r);
+	a->index = byte_reader_le64(r);
+	a->attempt = byte_reader_le64(r);
+	uint64_t answer = byte_reader_le64(r);
 	if (answer < FRAME_ANSWER_NEXT || answer > FRAME_ANSWER_KEPT) return "an unknown answer";
 	if (!is_number(a->index)) return "an index is absurd";
 	if (answer == FRAME_ANSWER_KEPT && (a->index == 0 || a->seq == UINT64_MAX)) return "no entry is kept";
@@ -251,39 +221,39 @@ static const char *install_answer_decode(struct reader *r, struct frame *f)
 	return NULL;
 }
 
-static const char *confirm_decode(struct reader *r, struct frame *f)
+static const char *confirm_decode(struct byte_reader *r, struct frame *f)
 {
-	f->confirm.round = decode_u64(r);
-	f->confirm.rows = decode_bytes(r, r->rest.n);
+	f->confirm.round = byte_reader_le64(r);
+	f->confirm.rows = byte_reader_take(r, r->rest.n);
 	if (f->group != 0) return "a round belongs to one group";
 	return f->confirm.rows.n % FRAME_CONFIRM_ROW_BYTES ? cut : NULL;
 }
 
-static const char *fetch_decode(struct reader *r, struct frame *f)
+static const char *fetch_decode(struct byte_reader *r, struct frame *f)
 {
 	struct frame_fetch *q = &f->fetch;
-	q->id = decode_u64(r);
-	q->seq = decode_u64(r);
-	q->from = decode_u64(r);
-	q->to = decode_u64(r);
+	q->id = byte_reader_le64(r);
+	q->seq = byte_reader_le64(r);
+	q->from = byte_reader_le64(r);
+	q->to = byte_reader_le64(r);
 	if (!is_number(q->from) || !is_number(q->to)) return "an index is absurd";
 	return (q->seq == 0) == (q->from == 0) ? "it begins at a sequence and an index, or at neither" : NULL;
 }
 
-static const char *fetch_result_decode(struct reader *r, struct frame *f)
+static const char *fetch_result_decode(struct byte_reader *r, struct frame *f)
 {
 	struct frame_fetch_result *a = &f->fetch_result;
-	a->id = decode_u64(r);
-	a->applied = decode_u64(r);
-	uint64_t what = decode_u64(r);
-	a->entries = decode_bytes(r, r->rest.n);
+	a->id = byte_reader_le64(r);
+	a->applied = byte_reader_le64(r);
+	uint64_t what = byte_reader_le64(r);
+	a->entries = byte_reader_take(r, r->rest.n);
 	if (what < FRAME_FETCHED_WHOLE || what > FRAME_FETCHED_LATER) return "an unknown answer";
 	a->what = (enum frame_fetched)what;
 	return what > FRAME_FETCHED_PARTIAL && a->entries.n ? "entries in a refusal" : NULL;
 }
 
 static const struct {
-	const char *(*decode)(struct reader *r, struct frame *f);
+	const char *(*decode)(struct byte_reader *r, struct frame *f);
 	bool has_no_term;
 } frame_kinds[FRAME_KIND_END] = {
 	[FRAME_APPEND] = { .decode = append_decode },
@@ -330,9 +300,9 @@ enum err frame_decode(struct slice in, struct frame *out, const char **why)
 	out->group = le64_get(in.p + 16);
 	out->from = le64_get(in.p + 24);
 	out->to = le64_get(in.p + 32);
-	struct reader r = { .rest = slice_from(in, FRAME_HEAD_BYTES) };
+	struct byte_reader r = { .rest = slice_from(in, FRAME_HEAD_BYTES) };
 	const char *broken = frame_kinds[kind].decode(&r, out);
-	if (r.cut) return frame_error(why, cut, ERR_DENIED);
+	if (r.has_failed) return frame_error(why, cut, ERR_DENIED);
 	if (broken) return frame_error(why, broken, ERR_DENIED);
 	if (r.rest.n != 0) return frame_error(why, "bytes behind the body", ERR_DENIED);
 	if (out->from == 0 || out->to == 0) return frame_error(why, "from or to nobody", ERR_DENIED);

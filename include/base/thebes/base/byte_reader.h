@@ -34,6 +34,12 @@ static inline uint32_t byte_reader_le32(struct byte_reader *r)
 	return field.n ? le32_get(field.p) : 0;
 }
 
+static inline uint64_t byte_reader_le64(struct byte_reader *r)
+{
+	const struct slice field = byte_reader_take(r, sizeof(uint64_t));
+	return field.n ? le64_get(field.p) : 0;
+}
+
 /* Reads a big-endian number of at most 8 bytes. */
 static inline uint64_t byte_reader_be(struct byte_reader *r, size_t bytes)
 {

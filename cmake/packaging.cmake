@@ -2,7 +2,7 @@
 
 add_executable(thebes_generate EXCLUDE_FROM_ALL
 	packaging/generate/main.c packaging/generate/roff.c packaging/generate/man_commands.c packaging/generate/man_settings.c
-	src/frontends/cli/completion.c packaging/generate/functions.c packaging/generate/reference.c packaging/generate/routes.c src/frontends/cli/table.c
+	src/frontends/cli/completion.c packaging/generate/functions.c packaging/generate/reference.c packaging/generate/routes.c src/frontends/cli/command_table.c
 	packaging/generate/station_settings.c packaging/generate/chart.c src/frontends/cli/option_table.c src/storage/stream/config/setting_table.c)
 target_include_directories(thebes_generate PRIVATE ${THEBES_INCLUDES} src/frontends/cli src/base/conf src/frontends/web)
 target_link_libraries(thebes_generate PRIVATE thebes_conf thebes_wire thebes_http PkgConfig::JANSSON thebes_warnings)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes one generated file to standard output. */
-#include "cli_internal.h"
+#include "command_table.h"
 #include "generate.h"
 
 #include <stdio.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* man_commands — thebes(1): every command with its options and examples, the flags of the server, the environment. */
-#include "cli_internal.h"
+#include "command_table.h"
 #include "conf_table.h"
 #include "generate.h"
 #include "option_table.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* reference — the pages of the manual that list commands, metrics and errors. */
-#include "cli_internal.h"
+#include "command_table.h"
 #include "generate.h"
 #include "option_table.h"
 #include "thebes/metric_names.h"

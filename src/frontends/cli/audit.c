@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes audit`: fetches the newest matching entries of the audit log, and prints the oldest first. */
-#include "cli_internal.h"
+#include "command.h"
 
 enum { AUDIT_COUNT_DEFAULT = 100, AUDIT_PAGE_ENTRIES = 200 };
 

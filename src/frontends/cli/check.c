@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes check DIR`: the offline check of a store (log_check), printed as text or JSON. Exit code 0: intact, 1:
  * damaged, 2: not checked because of an error. */
-#include "cli_internal.h"
 #include "key_file.h"
 
 #include <stdio.h>

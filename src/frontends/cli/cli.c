@@ -2,6 +2,8 @@
 /* Scripts rely on the same behaviour from every command: errors as one sentence, and the same exit codes. So all
  * commands start, report and end here. */
 #include "command_line.h"
+#include "command_table.h"
+#include "stations/stations.h"
 
 #include <errno.h>
 #include <fcntl.h>

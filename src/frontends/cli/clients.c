@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes clients ls` and `kick`, and the lists of clients in `station info` and `group info`. */
 #include "groups/consumer_group.h"
+#include "reports.h"
 
 enum { LEFT_LISTED = 20, INFO_ROWS_MAX = 10 };
 

@@ -2,6 +2,7 @@
 /* Options may stand anywhere on a command line, and only the command knows which of them take a value. So the line is read in
  * two steps: first up to the words of the command, then whole with the options of that command. An error is one sentence. */
 #include "command_line.h"
+#include "command_table.h"
 
 #include <stdlib.h>
 #include <unistd.h>

@@ -3,7 +3,7 @@
 #ifndef THEBES_CLI_COMMAND_LINE_H
 #define THEBES_CLI_COMMAND_LINE_H
 
-#include "cli_internal.h"
+#include "command.h"
 #include "option_table.h"
 
 /* What the line says about one option. */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A shell completes only the words that its script lists, so a script written by hand would soon lack some. These scripts
  * are made from the tables: for `thebes completion`, and by packaging/generate for the packages. */
-#include "cli_internal.h"
+#include "command_table.h"
 #include "option_table.h"
 
 #include "thebes/conf_flags.h"

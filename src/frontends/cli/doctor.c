@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes doctor`: prints the findings of the server. */
-#include "cli_internal.h"
+#include "command.h"
 #include "thebes/json.h"
 
 enum { EXIT_WARNING = 3, EXIT_CRITICAL = 4 };

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The server returns the timeline in pages, newest first, but a terminal is read downwards. `thebes history events` fetches
  * the newest matching events, and prints the oldest first. */
-#include "cli_internal.h"
+#include "reports.h"
 
 enum { EVENTS_COUNT_DEFAULT = 100, EVENTS_PAGE = 500 };
 

@@ -3,7 +3,7 @@
 #ifndef THEBES_CLI_FLOW_WARNINGS_H
 #define THEBES_CLI_FLOW_WARNINGS_H
 
-#include "cli_internal.h"
+#include "stations/stations.h"
 
 /* Before a station is removed, and before its dead letters are resent. */
 void flows_warn_of_removal(struct nats_conn *conn, const struct options *o, const struct station_found *f);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Runs each FORWARD_COMMAND of operations.def. */
 #include "forward.h"
+#include "stations/stations.h"
 
 /* ---- templates ---- */
 

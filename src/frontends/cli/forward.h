@@ -7,7 +7,7 @@
 #ifndef THEBES_CLI_FORWARD_H
 #define THEBES_CLI_FORWARD_H
 
-#include "cli_internal.h"
+#include "command.h"
 
 #define FUNCTION_WAIT_NS SECONDS(130) /* the server's longest timeouts for loading a function and for a message */
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes function add`, `ls`, `info`, `test`, `activate`, `logs` and `rm`. The server checks and runs the source. */
 #include "forward.h"
+#include "messages/input.h"
 
 #include <errno.h>
 

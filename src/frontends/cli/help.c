@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A list of all commands fills several screens, which hides the few that a new user needs. So help has levels, all made
  * from the tables: the overview, a topic, a noun, one command, and everything. An unknown word gets a suggestion. */
-#include "cli_internal.h"
+#include "command_table.h"
 #include "option_table.h"
 
 struct synonym {

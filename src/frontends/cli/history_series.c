@@ -3,7 +3,7 @@
 #include <ctype.h>
 
 #include "backup/backup.h"
-#include "cli_internal.h"
+#include "reports.h"
 
 enum { HISTORY_COLUMN_WIDTH_MIN = 10 };
 

@@ -2,7 +2,7 @@
 #ifndef THEBES_CLI_KEY_FILE_H
 #define THEBES_CLI_KEY_FILE_H
 
-#include "cli_internal.h"
+#include "command.h"
 
 /* Reads a key as the server does into the empty `key`, which stays empty without a path. "-" is standard input. Returns
  * false after an error message. */

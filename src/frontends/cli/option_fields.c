@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Builds a request body from the options that name their field. */
-#include "cli_internal.h"
+#include "command.h"
 
 #include <errno.h>
 

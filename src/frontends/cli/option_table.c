@@ -2,7 +2,7 @@
 /* Expands the rows OPTIONS and OPTION_SET of operations.def into the list of a command's options. */
 #include "option_table.h"
 
-#include "cli_internal.h"
+#include "command_table.h"
 
 enum { GROUPED_SETTINGS_MIN = 6 /* a command with fewer has a plain list */ };
 

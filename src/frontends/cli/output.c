@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Output of messages, and its end. Payloads are written with write(2), not stdio, because a message counts as
  * written only when the system has accepted all of its bytes. */
-#include "cli_internal.h"
+#include "stations/stations.h"
 
 #include <errno.h>
 #include <poll.h>

@@ -3,7 +3,7 @@
 #ifndef THEBES_CLI_OWNERS_H
 #define THEBES_CLI_OWNERS_H
 
-#include "cli_internal.h"
+#include "command.h"
 
 static inline void owner_warn_of_expiry(const struct options *o, const char *work, const json_t *status)
 {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes stan ls`. */
-#include "cli_internal.h"
+#include "command.h"
 
 enum { STAN_COLUMNS_MAX = 8 };
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A terminal executes control characters, and other clients choose subjects, headers, names and payloads. The filter
  * lies below stdio, so that it covers the output of every command. Pipes and files get the bytes unchanged. */
-#include "cli_internal.h"
+#include "terminal.h"
 
 #include <errno.h>
 #include <poll.h>

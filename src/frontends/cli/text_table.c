@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A person needs aligned columns, whatever the names are, and a script needs the layout that it was written for. So a
  * terminal gets rows only when their widths are known, and a pipe gets them at once. */
-#include "cli_internal.h"
+#include "output.h"
 
 enum {
 	TABLE_PAGE_LINES = 1000, /* bounds the memory; each page has its own layout and heading */

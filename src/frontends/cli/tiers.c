@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes tier add`, `set`, `ls`, `info`, `test`, `claim` and `rm`. */
 #include "forward.h"
+#include "reports.h"
 
 #include <poll.h>
 

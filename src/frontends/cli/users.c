@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes user add`, `ls`, `set`, `passwd` and `rm`. A new password is never an argument, which other users could see. */
 #include "forward.h"
+#include "stations/stations.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Points in time, sizes and durations, as users type and read them. */
-#include "cli_internal.h"
+#include "command.h"
 
 #include <time.h>
 

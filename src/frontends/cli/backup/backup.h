@@ -4,7 +4,7 @@
 #ifndef THEBES_CLI_BACKUP_H
 #define THEBES_CLI_BACKUP_H
 
-#include "cli_internal.h"
+#include "command.h"
 #include "thebes/archive_check.h"
 #include "thebes/backup_format.h"
 

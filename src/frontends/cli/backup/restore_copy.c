@@ -2,6 +2,7 @@
 /* `restore --as` turns a saved stream into a copy that cannot act on live data. The configuration and the entries of
  * the archive are rewritten on their way to the server, which restores them like any others. */
 #include "backup.h"
+#include "stations/stations.h"
 
 #include "thebes/internal_streams.h"
 #include "thebes/js_json.h"

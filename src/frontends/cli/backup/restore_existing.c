@@ -2,6 +2,7 @@
 /* A restore replaces no station, so it advises removing one that is in its way. That deletes whatever the station has
  * stored since the backup. This file compares a server's streams with the saved ones, and counts these messages. */
 #include "backup.h"
+#include "stations/stations.h"
 
 /* The saved state names the last message that the stream ever had. If that was deleted, only the backup's files name
  * the last one that was saved. */

@@ -2,6 +2,7 @@
 /* Flows look values up in buckets, and users should need no second tool to make one. These commands create, list and remove
  * buckets with the requests of the NATS clients, so they also work with nats-server. */
 #include "buckets/buckets.h"
+#include "stations/stations.h"
 
 #include "thebes/base/command_words.h"
 #include "thebes/station_loss.h"

@@ -3,7 +3,7 @@
 #ifndef THEBES_CLI_BUCKETS_H
 #define THEBES_CLI_BUCKETS_H
 
-#include "cli_internal.h"
+#include "command.h"
 #include "thebes/bucket_format.h"
 
 struct kv {

@@ -2,6 +2,7 @@
 /* A deleted key is still a subject of its bucket's stream, and only the header of its last message shows the deletion. So
  * the commands that get, list and delete keys all read that message. */
 #include "buckets/buckets.h"
+#include "messages/input.h"
 
 #include <stdlib.h>
 

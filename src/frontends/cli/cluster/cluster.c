@@ -2,6 +2,7 @@
 /* The commands for a cluster: its members and the replicas of its stations, and moving a leader. */
 #include "forward.h"
 #include "thebes/json.h"
+#include "stations/stations.h"
 
 /* ---- status ---- */
 

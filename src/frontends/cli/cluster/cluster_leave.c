@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes cluster leave DIR`: turns the store of a stopped member into that of a single node. Without --accept-loss it
  * reports which streams the store has. `thebes cluster set-aside DIR` reads a member's store too. */
-#include "cli_internal.h"
 #include "key_file.h"
 
 #include <stdio.h>

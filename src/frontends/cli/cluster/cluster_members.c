@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes cluster remove` and `thebes cluster init`. Both ask again until the cluster has done its work. */
-#include "cli_internal.h"
+#include "command.h"
 
 #include <stdio.h>
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes cluster recover`: continues the catalogue and the streams that have lost their majority. Without --accept-loss
  * it reports what may be missing, and changes nothing. */
-#include "cli_internal.h"
+#include "command.h"
 
 #include <stdio.h>
 

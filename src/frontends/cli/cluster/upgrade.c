@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes cluster finish-upgrade`: ends the time in which the older version can be started again. */
-#include "cli_internal.h"
+#include "command.h"
 
 #include <poll.h>
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests to $JS.API, and the fields of their replies. */
-#include "cli_internal.h"
+#include "command.h"
 
 #include <stdlib.h>
 #include <time.h>

@@ -15,7 +15,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "cli_internal.h"
+#include "connection/api.h"
 #include "thebes/net.h"
 
 #define SAMPLE_NS MILLIS(100)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Logins with --creds, --nkey and --jwt. */
-#include "cli_internal.h"
+#include "connection/api.h"
 
 #include <errno.h>
 

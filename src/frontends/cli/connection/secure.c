@@ -7,7 +7,7 @@
 
 #include <arpa/inet.h>
 
-#include "cli_internal.h"
+#include "connection/api.h"
 #include "thebes/tls_system.h"
 #include "thebes/tls_verify.h"
 

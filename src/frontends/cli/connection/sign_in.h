@@ -7,7 +7,7 @@
 #ifndef THEBES_CLI_SIGN_IN_H
 #define THEBES_CLI_SIGN_IN_H
 
-#include "cli_internal.h"
+#include "command.h"
 
 /* ---- contexts.c ---- */
 

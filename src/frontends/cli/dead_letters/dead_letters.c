@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes dlq ls`, `show` and `info`, and what the commands about dead letters share. */
 #include "dead_letters/dead_letters.h"
+#include "groups/jobs.h"
 
 enum { DLS_PAGE_LETTERS = 500 };
 

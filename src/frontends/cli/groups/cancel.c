@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes cancel` and `thebes job cancel`. */
-#include "cli_internal.h"
+#include "groups/jobs.h"
 
 static const char *cancel_explanation(json_t *job)
 {

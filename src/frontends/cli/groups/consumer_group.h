@@ -4,7 +4,7 @@
 #ifndef THEBES_CLI_CONSUMER_GROUP_H
 #define THEBES_CLI_CONSUMER_GROUP_H
 
-#include "cli_internal.h"
+#include "stations/stations.h"
 
 /* ---- group_config.c: options as the configuration of a consumer ---- */
 

@@ -2,6 +2,8 @@
 /* `thebes group ls` and `info`. A report is the JSON object that --json prints: the state of a group, added up over its
  * partitions. The text is printed from the same object. */
 #include "groups/consumer_group.h"
+#include "groups/jobs.h"
+#include "reports.h"
 
 #include "thebes/base/command_words.h"
 #include "thebes/station.h"

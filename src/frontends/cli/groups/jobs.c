@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes job ls`, and the jobs in the output of `station info` and `group info`. */
 #include "dead_letters/dead_letters.h"
+#include "groups/jobs.h"
 
 #include <stdlib.h>
 

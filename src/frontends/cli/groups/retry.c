@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes job retry`. */
-#include "cli_internal.h"
+#include "groups/jobs.h"
 
 #define SKIP_REASONS "no attempt left, no dead letter, no group, its id taken, or refused by the station"
 

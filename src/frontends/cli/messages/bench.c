@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes bench`: measures the speed of a server from one process. tests/bench has comparisons with other servers. */
-#include "cli_internal.h"
+#include "messages/input.h"
 
 #include <poll.h>
 #include <stdio.h>

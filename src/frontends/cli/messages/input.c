@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Input of the sending commands: headers from options, one message from an argument or a file, or many from a file
  * that is still being written. Messages that exceed the server's limit are reported before anything is sent. */
-#include "cli_internal.h"
+#include "messages/input.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -4,7 +4,8 @@
  *
  *   standard input ──> next_message ──> [ ring: SENT … STORED, REFUSED ] ──> answered_to moves on
  *        ^ read only while the ring has space                     ^ PubAcks, by the number in their subject */
-#include "cli_internal.h"
+#include "groups/jobs.h"
+#include "messages/input.h"
 
 #include <errno.h>
 #include <poll.h>

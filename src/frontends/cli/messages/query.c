@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* thebes query: runs a query over the connection, and prints its rows as a table, as JSON or as CSV. */
-#include "cli_internal.h"
+#include "stations/stations.h"
 
 #include <inttypes.h>
 #include <unistd.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A message that passes through a shell loses bytes and headers. `thebes republish` gets a stored message, and publishes it
  * again to its partition. */
-#include "cli_internal.h"
+#include "messages/input.h"
 
 static int republish_print(const struct options *o, const struct station_found *f, const char *stream, json_t *ack)
 {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes schedule add`, `ls` and `rm`, and the headers with which `thebes produce` delays a message or gives it a priority. */
 #include "stations/loss.h"
+#include "messages/input.h"
 
 #include "thebes/js_error.h"
 #include "thebes/own_headers.h"

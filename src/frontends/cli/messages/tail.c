@@ -8,7 +8,7 @@
  *   FOLLOW    reads forward from where COLLECT began, and polls at the end
  *
  * The first two phases leave out a partition without a leader. FOLLOW takes it up when it answers. */
-#include "cli_internal.h"
+#include "stations/stations.h"
 
 #include <poll.h>
 #include <signal.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes trace`: prints the journey of a message, as the server has followed it. */
-#include "cli_internal.h"
+#include "stations/stations.h"
 
 #include "thebes/base/error_text.h"
 

@@ -8,7 +8,7 @@
 #ifndef THEBES_CLI_MOVE_H
 #define THEBES_CLI_MOVE_H
 
-#include "cli_internal.h"
+#include "command.h"
 
 #define MOVE_API_HERE "$JS.API"
 #define CONSUMERS_MAX_ADVICE                                                                                           \

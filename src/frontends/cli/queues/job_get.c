@@ -2,6 +2,7 @@
 /* `thebes job get` and `job rm`, and the wait of `job add`. A wait repeats its request, also through outages, and names
  * the sequence of its job, so that it never reports the end of a later job with the same id. */
 #include "dead_letters/dead_letters.h"
+#include "groups/jobs.h"
 
 #include <poll.h>
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* How the commands name a job. An id such as 42 may have ended long ago, and `job cancel QUEUE 42` must not then cancel
  * another job. So a sequence without `@` names only a job that has no id. */
-#include "cli_internal.h"
+#include "groups/jobs.h"
 
 static bool word_is_like_sequence(const char *word)
 {

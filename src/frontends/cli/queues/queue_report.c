@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes queue ls` and `info`. The text is printed from the report that --json prints. */
 #include "queues/queues.h"
+#include "command_table.h"
+#include "stations/stations.h"
 
 #include "thebes/job_report.h"
 #include "thebes/station_queue.h"

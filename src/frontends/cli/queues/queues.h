@@ -3,7 +3,7 @@
 #ifndef THEBES_CLI_QUEUES_H
 #define THEBES_CLI_QUEUES_H
 
-#include "cli_internal.h"
+#include "command.h"
 
 /* Returns the report of STATION.QUEUE_INFO about the first argument, owned by the caller; NULL after an error message.
  * With `is_for_display` it may be partial, and has the workers. */

@@ -2,6 +2,7 @@
 /* `thebes schema check`: fetches a version and validates messages in this process, with the server's code and limits.
  * It reads its input as `thebes produce` does, and stores nothing. */
 #include "schemas/schemas.h"
+#include "messages/input.h"
 
 #include <errno.h>
 #include <unistd.h>

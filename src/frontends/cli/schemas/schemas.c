@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes schema add`, `ls`, `info`, `activate`, `attach`, `detach` and `rm`. */
 #include "schemas/schemas.h"
+#include "messages/input.h"
 
 #include <stdlib.h>
 

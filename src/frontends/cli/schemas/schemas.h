@@ -3,7 +3,7 @@
 #ifndef THEBES_CLI_SCHEMAS_H
 #define THEBES_CLI_SCHEMAS_H
 
-#include "cli_internal.h"
+#include "command.h"
 #include "thebes/schema.h"
 
 /* schema_file.c */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A NAME on the command line may mean a station with several partitions, or a plain stream. This file finds the streams,
  * and the words for them in messages. */
-#include "cli_internal.h"
+#include "stations/stations.h"
 
 #include "thebes/base/command_words.h"
 #include "thebes/station_queue.h"

@@ -3,7 +3,7 @@
 #ifndef THEBES_CLI_STATIONS_LOSS_H
 #define THEBES_CLI_STATIONS_LOSS_H
 
-#include "cli_internal.h"
+#include "stations/stations.h"
 
 #include "thebes/station_loss.h"
 

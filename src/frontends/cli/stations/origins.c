@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The lines of `thebes station info` about a mirror and sources. */
-#include "cli_internal.h"
+#include "stations/stations.h"
 
 static void origin_print_state(struct buf *line, json_t *source)
 {

@@ -2,6 +2,7 @@
 /* A report for each partition repeats the settings over several screens. So `thebes station info` gives a terminal one
  * report with the sums, and a table of the partitions. */
 #include "stations/partitions.h"
+#include "groups/jobs.h"
 
 #include "thebes/job_report.h"
 #include "thebes/station.h"

@@ -3,7 +3,7 @@
 #ifndef THEBES_CLI_PARTITIONS_H
 #define THEBES_CLI_PARTITIONS_H
 
-#include "cli_internal.h"
+#include "command.h"
 
 /* Returns information like that of one stream, with the sums of the partitions that have a leader, and without their own
  * subjects and their mirrors. Returns NULL if none has a leader, or if their settings differ. */

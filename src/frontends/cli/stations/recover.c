@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes station recover`, `thebes catalogue recover`: put a damaged station or catalogue back into service without
  * the lost data (docs/operate/recovery.md). Without --accept-loss they report the loss and change nothing. */
-#include "cli_internal.h"
+#include "stations/stations.h"
 
 #include <stdio.h>
 

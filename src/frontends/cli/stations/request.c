@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Runs operations, and sends requests about stations and groups. Where the server does not take one, this process runs the
  * same operation over its connection: with nats-server, and for a user whose allow list lacks the subject. */
-#include "cli_internal.h"
+#include "stations/stations.h"
 
 #include <poll.h>
 

@@ -5,6 +5,8 @@
 #include "flow_warnings.h"
 #include "schemas/schemas.h"
 #include "stations/partitions.h"
+#include "groups/jobs.h"
+#include "reports.h"
 
 #include <stdlib.h>
 

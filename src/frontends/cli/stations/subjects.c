@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Plain NATS: pub, sub and request on subjects. */
-#include "cli_internal.h"
+#include "messages/input.h"
 
 #include <signal.h>
 

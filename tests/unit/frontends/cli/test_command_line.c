@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The help is made from tables that many features extend. These cases keep its examples true, and its topics complete. */
 #include "check.h"
+#include "command_table.h"
 
 #include "command_line.h"
 #include "thebes/conf.h"

@@ -2,7 +2,7 @@
 /* Metadata in the subject of an acknowledgement. */
 #include "check.h"
 
-#include "cli_internal.h"
+#include "thebes/station_messages.h"
 
 static void both_forms_of_the_subject_are_parsed(void **state)
 {

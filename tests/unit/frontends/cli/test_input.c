@@ -2,7 +2,7 @@
 /* Lines are the same, however the input is divided into reads. */
 #include "check.h"
 
-#include "cli_internal.h"
+#include "messages/input.h"
 
 #define MARK "\xef\xbb\xbf"
 

@@ -4,7 +4,7 @@
 
 #include <stdlib.h>
 
-#include "cli_internal.h"
+#include "output.h"
 
 static const struct column columns[] = { { "NAME", -8, 0 }, { "SEQ", 5, COLUMN_OPTIONAL }, { "BYTES", 7, 0 },
 	{ "ERROR", 0, COLUMN_PROSE | COLUMN_SPACED } };

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "cli_internal.h"
+#include "output.h"
 
 #define HOURS(n) SECONDS((n)*3600)
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The parser, the help, completion and the manual must agree on the commands. So all of them look these up here, in arrays
  * made from the tables. */
-#include "cli_internal.h"
+#include "command_table.h"
 
 const struct command cli_commands[] = {
 #define COMMAND(function, words, arguments, least, most, section, help, examples)                                      \

@@ -18,14 +18,14 @@ E2E_APART=(cluster/test_chaos.py storage/test_{damage,durability}.py schemas/tes
 # with its arguments; and a description, unless the arguments are folders of tests/e2e.
 parts_table() {
 	cat <<'TABLE'
-setup          13; setup; builds, clients, servers and earlier releases
+setup          10; setup; builds, clients, servers and earlier releases
 package         8; package; scripts/release, its files, and the cases of all features with its binary
 counts          1; counts; instructions and system calls per message
 unit            4; unit; unit tests at full size and simulator stories, sanitized
 simulators     12; simulators; more seeds of each simulator, and all planted bugs
 faults          9; faults; power cuts, damaged files, network faults and 500 hostile schemas
 e2e-storage    13; e2e backup consumers core model queues schemas storage streams tiering
-e2e-cluster    10; e2e cluster deployment gateways leaf regions remedies upgrade
+e2e-cluster    11; e2e cluster deployment gateways leaf regions remedies upgrade
 e2e-features    6; e2e expressions flows frameworks functions libraries memphis mqtt stan
 e2e-admin      10; e2e access apply cli interface monitoring scripts web
 e2e-sampled    19; e2e connectors console

@@ -175,7 +175,7 @@ def test_the_soak_runs_the_cases_that_the_gate_omits(clone):
     omitting = [name for name in e2e_files(tests)
                 if name.partition("/")[0] in SAMPLED_FOLDERS or re.search(r"mark\.soak", (tests / name).read_text())]
 
-    soak(clone, "variants", calls=2)
+    soak(clone, "variants", calls=3)
     soak(clone, "packaging", calls=5)
 
     assert set(omitting) <= set(files_run(clone, "release", "soak"))

@@ -1,42 +1,21 @@
 # SPDX-License-Identifier: Apache-2.0
 """Keys of any length are stretched, for stores, tiers and backups."""
-import hashlib
-import hmac
 
 import pytest
 
 from support.cli_run import good, thebes
 from support.harness import until
+from support.key_rounds import ROUNDS, backup_rounds, key_ids, store_rounds, tier_key_id
 from support.releases import FORMAT_LEVEL
 from support.replicas import Nodes
 from tiering import test_tiers
-from tiering.test_tier_encryption import key_ids
 from tiering.test_tiers import SMALL, fill
 from tiering.tier_tools import Admin
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 bucket = test_tiers.bucket  # a fixture
-KEY, ROUNDS = "correct-horse-battery-staple-and-more", 600_000
+KEY = "correct-horse-battery-staple-and-more"
 STORE = f'jetstream {{ key: "{KEY}" }}\n'
-
-
-def store_rounds(server):
-    return {int.from_bytes((server.store / f"jetstream/identity.{copy}").read_bytes()[176:180], "little") for copy in (0, 1)}
-
-
-def backup_rounds(place):
-    """Returns the rounds of the manifests, after checking each against the key."""
-    found = set()
-    for path in place.glob("*/????????.encrypted"):
-        head, sealed = path.read_bytes().split(b"\n", 1)
-        rounds, sealed = (int.from_bytes(sealed[:4], "little"), sealed[4:]) if head.split()[1] == b"3" else (1, sealed)
-        assert hmac.digest(hashlib.pbkdf2_hmac("sha256", KEY.encode(), sealed[:16], rounds), b"thebes backup check", "sha256")[:16] == sealed[16:32]
-        found.add(rounds)
-    return found
-
-
-def tier_key_id(rounds):
-    return hmac.digest(hashlib.pbkdf2_hmac("sha256", KEY.encode(), b"thebes tier objects", rounds), b"id", "sha256")[:8]
 
 
 def with_key(admin, *words):
@@ -57,19 +36,19 @@ def test_a_long_passphrase_is_stretched_for_the_store_a_tier_and_a_backup(make_s
     lines = tiered_events(admin, bucket)
     admin("tier", "set", "cold", "--region", "eu")
     with_key(admin, "backup", tmp_path / "backup")
-    assert store_rounds(admin.server) == backup_rounds(tmp_path / "backup") == {ROUNDS}
+    assert store_rounds(admin.server.store) == backup_rounds(tmp_path / "backup", KEY) == {ROUNDS}
     assert admin.json("tier", "info", "cold")["fields"]["key_rounds"] == ROUNDS
     admin.server.kill()
     admin.server.again()
     lines += fill(admin, 2000, 2001)
     admin.tiered(2500)
-    assert admin.all("all") == lines and key_ids(bucket) == {tier_key_id(ROUNDS)}
+    assert admin.all("all") == lines and key_ids(bucket) == {tier_key_id(KEY, ROUNDS)}
     assert "variable" not in admin.server.log_text()
 
 
 def test_the_stores_of_a_new_cluster_are_stretched(make_server):
     for node in Nodes(make_server, config=STORE).start():
-        assert store_rounds(node) == {ROUNDS}
+        assert store_rounds(node.store) == {ROUNDS}
     node.kill()
     node.again()
 
@@ -81,7 +60,7 @@ def test_each_node_of_a_cluster_gives_its_level_only_to_a_backup(make_server, tm
         until(lambda admin=admin: admin.api("INFO", {"format_level": True}).get("thebes_format_level") == FORMAT_LEVEL, "the level", pause=0.05)
         assert "thebes_format_level" not in admin.api("INFO") and "memory" in admin.api("INFO", "no object")
         with_key(admin, "backup", tmp_path / str(index))
-        assert backup_rounds(tmp_path / str(index)) == {ROUNDS}
+        assert backup_rounds(tmp_path / str(index), KEY) == {ROUNDS}
 
 
 @pytest.mark.parametrize("setting", ["jetstream.key", "jetstream.key_file", "backup_key"])

@@ -8,6 +8,8 @@ import subprocess
 import nats.js.errors
 import pytest
 
+from support.checksums import crc32c
+
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
 
@@ -91,15 +93,6 @@ async def test_the_second_death_is_the_last(make_server, connect, fault, died_of
     assert (await js.get_msg("A", 11)).subject == "A.poison"
     assert (await js.publish("A.k1", b"yes")).seq == 12
     assert server.stop() == 0
-
-
-def crc32c(seed, data):
-    crc = ~seed & 0xffffffff
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ (0x82f63b78 if crc & 1 else 0)
-    return ~crc & 0xffffffff
 
 
 def remember_deaths(server, group, indexes):

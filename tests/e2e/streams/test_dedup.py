@@ -26,6 +26,7 @@ from nats.js.errors import APIError, ServiceUnavailableError
 from support import harness
 from support.cli_run import bad, good, lines, thebes
 from support.harness import nth_seq
+from support.releases import STORES, unpack
 from support.replicas import RETRIED, Nodes, all_current, lead_at, request, wipe
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -332,8 +333,7 @@ async def write_level1_store(binary, archive):
 
 
 async def test_ids_in_a_store_of_level_1_are_honoured_before_and_after_their_conversion(make_server, connect, tmp_path):
-    (tmp_path / "server0").mkdir()
-    subprocess.run(["tar", "--no-same-owner", "-xf", Path(__file__).parents[1] / "upgrade/stores/ids/0.1.0-level1.tar.xz", "-C", tmp_path / "server0"], check=True)
+    unpack(STORES / "ids/0.1.0-level1.tar.xz", tmp_path / "server0")
     server = make_server(jetstream=True, config=SMALL_JOURNAL)
     numbers = [*range(1, LEVEL1_IDS, 7), LEVEL1_IDS]
     for _ in range(2):

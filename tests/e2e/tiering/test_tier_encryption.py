@@ -8,6 +8,7 @@ import pytest
 from connectors.connector_tools import PASSWORD, WEED, Seaweed
 from support.cli_run import bad
 from support.harness import until
+from support.key_rounds import key_ids
 from support.region_sites import PASSWORD as REGION_PASSWORD
 from support.region_sites import Region
 from support.replicas import Nodes, wipe
@@ -38,11 +39,6 @@ def encrypted_events(admin, lake, *options, local="128KiB", count=3000):
 def readable(objects, lines):
     content = b"".join(list(objects.values()))
     return [line for line in lines[::50] if line[60:100].encode() in content]
-
-
-def key_ids(bucket):
-    """Of the encrypted objects, which have one part each."""
-    return {stored[60:68] for stored in list(bucket.objects.values()) if stored[53]}
 
 
 def test_objects_are_unreadable_and_outlast_every_change_of_the_key(start, bucket):

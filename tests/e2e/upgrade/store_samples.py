@@ -3,28 +3,34 @@
 
 An archived sample never changes, so neither may the expectations of its `check`. A later level adds a file of samples.
 """
+import asyncio
 import base64
 import contextlib
 import json
 import random
 import re
 import shutil
-import subprocess
+import sys
+import tarfile
+import tempfile
 import time
 from pathlib import Path
 
 from connectors.brokers import Kafka, Postgres
 from connectors.connector_tools import PASSWORD, Receiver, Redis
 from mqtt.mqtt_wire import PUBCOMP, PUBREC, PUBREL, Client, port_config
+from store_samples_legacy import LEGACY_SAMPLES
 from store_samples_level_7 import LEVEL_7_SAMPLES
 from store_samples_level_8 import LEVEL_8_SAMPLES
 from store_samples_level_8_flows import LEVEL_8_FLOW_SAMPLES
 from store_samples_level_8_jobs import LEVEL_8_JOB_SAMPLES
 from store_samples_level_8_recovery import LEVEL_8_RECOVERY_SAMPLES
 from store_samples_level_9 import LEVEL_9_SAMPLES
-from store_site import HOUR, KEY, Site, connected, do, flow_shows, stations, stored, take
-from support.harness import ROOT, eventually, free_port, read_files, until
+from store_site import HOUR, KEY, GrowingSite, Site, connected, do, flow_shows, stations, stored, take
+from support.harness import eventually, free_port, read_files, until
 from support.jwt_tools import Account, Operator, User
+from support.key_rounds import ROUNDS, store_rounds
+from support.releases import RAISED_LEVEL, STORES, store_level, unpack
 from support.web_client import Web
 from tiering.tier_tools import Admin, Bucket
 
@@ -107,13 +113,14 @@ class Encrypted:
     async def check(self, site):
         assert not any(b"confidential" in path.read_bytes() for path in site.folder.rglob("*") if path.is_file())
         admin = site.start(self.CONFIG, may_connect=False)
-        assert self.has_history(admin)
+        assert self.has_history(admin) and store_rounds(admin.server.store) == {ROUNDS}
         assert json.loads(site.notes["event"]).items() <= json.loads(admin("history", "events", "--json").splitlines()[0]).items()
         assert stored(admin, "orders", 2) == [self.TEXT, "second"] and admin.info("orders$1")["config"]["compression"] == "s2"
         assert "billing" in admin("tag", "ls", "station", "orders")
         viewer = Admin(admin.server, "support", PASSWORD)
         assert "orders" in viewer("station", "ls") and viewer.run("produce", "orders", "refused")[0] == 1
-        assert [Web(admin.server, token=token).get("session").status for token in site.notes["tokens"]] == [401, 200]
+        revoked, valid = (Web(admin.server, token=token).get("session").status for token in site.notes["tokens"])
+        assert (revoked, valid) == (401, 401 if isinstance(site, GrowingSite) else 200)  # a new cluster has a new key
         assert all(then.items() <= now.items() for then, now in zip(site.notes["alerts"], self.alerts(admin), strict=True))
 
 
@@ -318,21 +325,18 @@ class Upgraded:
     """A store of level 5 has got the object `level_end`, so its older messages keep their keys against repeats."""
 
     async def write(self, site):
-        (site.folder / "node").mkdir()
-        subprocess.run(["tar", "--no-same-owner", "-xf", ROOT / "tests/e2e/upgrade/stores/0.2.0.tar.xz", "-C", site.folder / "node"], check=True)
+        unpack(STORES / "0.2.0.tar.xz", site.folder / "node")
         admin = site.start()
         for stream in ("LOG", "QUEUE"):
             admin.api(f"STREAM.DELETE.{stream}")
-        stations(admin, "sales")
-        admin.produce("sales", [1])
-        Admin(admin.server, "admin", "p")("cluster", "finish-upgrade", "--timeout", "30s")
-        admin.produce("sales", [2])
+        site.notes["station"] = "big"  # has one message
+        admin.produce("big", ["{}"])
         site.notes["keys"] = self.keys(site, admin)
 
     def keys(self, site, admin):
         hook = site.enter_context(Receiver())
         admin.connector("hook", hook.url, secret=KEY)
-        admin("flow", "add", "f", "--from", "sales", "--to", "hook:")
+        admin("flow", "add", "f", "--from", site.notes.get("station", "sales"), "--to", "hook:")
         until(lambda: len({r.body for r in hook.accepted}) == 2, "both requests")
         admin("flow", "rm", "f", "-y")
         admin("connector", "rm", "hook", "-y")
@@ -433,11 +437,12 @@ class Backups:
 SAMPLES = {"flows": Flows(), "encrypted": Encrypted(), "mqtt": Mqtt(), "tier": Tier(), "findings": Findings(), "region": Region(), "jwt": Jwt(),
            "work-queue": WorkQueue(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups(), **LEVEL_7_SAMPLES, **LEVEL_8_SAMPLES,
            **LEVEL_8_FLOW_SAMPLES, **LEVEL_8_JOB_SAMPLES, **LEVEL_8_RECOVERY_SAMPLES, **LEVEL_9_SAMPLES}
+ALL_SAMPLES = SAMPLES | {name: sample for samples in LEGACY_SAMPLES.values() for name, sample in samples.items()}
 
 
 async def write_sample(name, folder):
     with Site(folder, {}) as site:
-        await SAMPLES[name].write(site)
+        await ALL_SAMPLES[name].write(site)
     shutil.rmtree(site.scratch)
     for path in folder.glob("*/*"):
         if path.name != "store":
@@ -445,8 +450,22 @@ async def write_sample(name, folder):
     (folder / "notes.json").write_text(json.dumps({**site.notes, "time": time.time()}, indent=1))
 
 
-async def check_sample(name, folder):
-    with Site(folder, json.loads((folder / "notes.json").read_text())) as site:
-        await SAMPLES[name].check(site)
+async def check_sample(name, folder, make_site=Site):
+    with make_site(folder, json.loads((folder / "notes.json").read_text())) as site:
+        await ALL_SAMPLES[name].check(site)
     for server in site.servers:
         assert not re.search("runtime error:|ERROR: AddressSanitizer", server.log_text()), server.log_text()[-5000:]
+        assert not server.store.exists() or store_level(server.store) >= RAISED_LEVEL
+
+
+async def write_legacy_archive(version):
+    with tempfile.TemporaryDirectory() as directory:
+        for name in LEGACY_SAMPLES[version]:
+            await write_sample(name, Path(directory, name))
+        with tarfile.open(STORES / f"legacy/{version}.tar.xz", "x:xz") as tar:
+            for name in LEGACY_SAMPLES[version]:
+                tar.add(Path(directory, name), f"samples/{name}")
+
+
+if __name__ == "__main__":
+    asyncio.run(write_legacy_archive(sys.argv[1]))

@@ -149,10 +149,9 @@ class BusyKeys:
 class ChangedFilters:
     """An earlier filter of the workers has skipped the job 1. Their present filter covers only the job 3, which they have finished.
 
-    From level 9 on the store has the earlier filter too, so the job 2 is known to be finished."""
+    The job 2 is known to be finished too. A store of level 8 lacks the earlier filter, but its replay finds it."""
 
     async def write(self, site):
-        site.notes["kept"] = ["1"]
         add_queues(site.start(), "--group", "workers,idle")
         for place in PLACES:
             admin = site.start()
@@ -164,11 +163,11 @@ class ChangedFilters:
             assert work(admin, place, 1) == ["3"]
 
     async def check(self, site):
-        admin, kept = site.start(), site.notes.get("kept", ["1", "2"])
+        admin = site.start()
         for place in PLACES:
             admin("group", "rm", place, "idle", "-y")
-            until(lambda: admin.info(f"{place}$1")["state"]["messages"] <= len(kept), "the removal of finished jobs", pause=0.1)
-            assert work(admin, place, len(kept), "rest") == kept
+            until(lambda: admin.info(f"{place}$1")["state"]["messages"] <= 1, "the removal of finished jobs", pause=0.1)
+            assert work(admin, place, 1, "rest") == ["1"]
 
 
 class FiredJobs:

@@ -3,7 +3,6 @@
 builds it from the history of the repository."""
 import asyncio
 import contextlib
-import json
 import os
 import random
 import re
@@ -14,18 +13,17 @@ from pathlib import Path
 import pytest
 from nats.js.errors import APIError
 
-from cluster.test_mixed import USABLE, start_edge
 from connectors.connector_tools import WEED, Seaweed
 from support.cli_run import environment, good, thebes
-from support.harness import binary_under_test, eventually, read_files, until
-from support.releases import FORMAT_LEVEL
-from support.replicas import RETRIED, Load, Nodes, all_current, lead_at, publish, read_all, request, stream_info
+from support.harness import binary_under_test, eventually, until
+from support.releases import FORMAT_LEVEL, store_level
+from support.replicas import RETRIED, Load, Nodes, all_current, lead_at, publish, read_all, request, stream_info, wipe
 from support.shifted_clock import Clock
 from support.web_client import Web
 from survivors import DAY, HIGH, KINDS
 from tiering.tier_tools import Admin
 
-PREVIOUS, LEVEL_5 = os.environ.get("THEBES_PREVIOUS_BIN"), os.environ.get("THEBES_LEVEL_5_BIN")
+PREVIOUS = os.environ.get("THEBES_PREVIOUS_BIN")
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.release,
               pytest.mark.skipif(not PREVIOUS, reason="needs the previous release in THEBES_PREVIOUS_BIN, which scripts/test --full builds")]
 
@@ -158,24 +156,21 @@ class BusyStream:
         assert consumed == acked
 
 
-def largest_segment_bytes(node):
-    return max(read_files(node.store, os.path.getsize, "*.seg").values(), default=0)
+def finish_upgrade(nodes):
+    until(lambda: thebes("cluster", "finish-upgrade", "--server", nodes[0].url())[0] == 0, "the end of the upgrade")
+    until(lambda: all(store_level(node.store) == FORMAT_LEVEL for node in nodes), "the level on all nodes")
 
 
 @pytest.mark.bulk
 @pytest.mark.timeout(1800)
 async def test_cluster_of_the_previous_release_is_upgraded_under_load(make_server, connect, tmp_path):
-    """All nodes are upgraded, rolled back and upgraded again. Then the level is raised. After each phase, every replica must have every message.
-
-    Compaction examines a stream once it has 2 MiB on disk. At high sequences, 0.4.0 then deletes live messages, also those that a later
-    version wrote; 0.4.1 corrects that. So with 0.4.0 each stream stays below that size until the level is raised."""
+    """All nodes are upgraded, rolled back and upgraded again. After each phase, every replica has every message."""
     old, new = Path(PREVIOUS), binary_under_test()
-    must_stay_small = "0.4.0" in subprocess.check_output([old, "--version"], text=True)
     clock = Clock(tmp_path / "clock")
     nodes = Nodes(lambda **options: make_server(binary=old, env=clock.env, **options), config="healing { balance_leaders: false }",
                   journal="slot_size: 4MB, slot_count: 4").start()
     clients = [await connect(node, allow_reconnect=True, max_reconnect_attempts=-1, reconnect_time_wait=0.05) for node in nodes]
-    await clients[0].subscribe("$JS.EVENT.ADVISORY.STREAM.>")  # with a subscriber, a new node would describe the client of a request to an old one
+    await clients[0].subscribe("$JS.EVENT.ADVISORY.STREAM.>")  # so that relayed requests describe their client
     crossing = await BusyStream().start(clients, "crossing", 2**32 - 250)
     busy = [crossing, await BusyStream().start(clients, "high", HIGH)]
     survivors = [kind(clients[0]) for kind in KINDS]
@@ -191,8 +186,6 @@ async def test_cluster_of_the_previous_release_is_upgraded_under_load(make_serve
 
     def restart(node, binary):
         assert node.stop() == 0
-        if must_stay_small:
-            assert largest_segment_bytes(node) < 2 * 2**20, "the test has written too much for 0.4.0"
         node.binary = binary
         node.start()
         nodes.ready()
@@ -213,11 +206,8 @@ async def test_cluster_of_the_previous_release_is_upgraded_under_load(make_serve
 
     async def end_phase():
         for each in survivors:
-            await each.add(removed_bytes=10 if must_stay_small else 5000)
+            await each.add(removed_bytes=5000)
         await check_replicas()
-
-    def finish():
-        return thebes("cluster", "finish-upgrade", "--json", "--timeout", "30s", "-s", nodes[0].url())
 
     await end_phase()
     assert max(crossing.load.acked) < 2**32
@@ -226,26 +216,14 @@ async def test_cluster_of_the_previous_release_is_upgraded_under_load(make_serve
     await roll(new, "n2")
     await end_phase()
 
-    await roll(old, "n1")
-    await asyncio.to_thread(until, lambda: "node n1 runs an older version" in finish()[2], "the refusal to finish")
-    await roll(old, "n0", "n2")
+    await roll(old, "n1", "n0", "n2")
     await end_phase()
 
     await roll(new, "n2", "n0", "n1")
+    async with under_load(100):
+        await asyncio.to_thread(finish_upgrade, nodes)
     await end_phase()
 
-    async with under_load(100):
-        levels = json.loads(await asyncio.to_thread(until, lambda: (done := finish())[0] == 0 and done[1], "the end of the upgrade"))
-        assert levels["level"] == levels["level_max"] == FORMAT_LEVEL
-        await asyncio.to_thread(until, lambda: all(f"has format level {FORMAT_LEVEL} now" in node.log_text() for node in nodes), "the new level on all nodes")
-    must_stay_small = False
-    await end_phase()
-
-    async with under_load(100):
-        with pytest.raises(RuntimeError, match="higher format level than this binary supports"):
-            await asyncio.to_thread(restart, nodes[2], old)
-        nodes[2].binary = new
-        await asyncio.to_thread(lambda: nodes.ready([nodes[2].start()]))
     for each in busy:
         await each.end()
     await check_replicas()
@@ -254,6 +232,26 @@ async def test_cluster_of_the_previous_release_is_upgraded_under_load(make_serve
     for each in survivors:
         await lead_at(clients[0], "n0", each.stream)  # a new leader sets its timers by the shifted clock
         assert sorted(await each.deliver()) == sorted(each.kept.values())
+
+
+async def test_each_version_refills_an_empty_disk_of_the_other(make_server, connect):
+    old, new = Path(PREVIOUS), binary_under_test()
+    nodes = Nodes(lambda **options: make_server(binary=old, **options)).start()
+    await (await connect(nodes[0])).jetstream().add_stream(name="S", subjects=["s.>"], num_replicas=3)
+    acked = {}
+
+    for name, binary in ("n0", new), ("n1", new), ("n2", new), ("n0", old):
+        assert nodes[name].stop() == 0
+        wipe(nodes[name])
+        nodes[name].binary = binary
+        nodes.ready([nodes[name].start()])
+
+        nc = await connect(nodes[name])
+        await all_current(nc)
+        await lead_at(nc, name)
+        text = f"message {len(acked)}"
+        acked[(await publish(nc.jetstream(), "s.a", text)).seq] = text
+        assert await read_all(nc) == acked
 
 
 def test_rest_on_an_upgraded_node_reads_partitions_that_earlier_versions_lead(make_server):
@@ -345,8 +343,7 @@ async def test_flows_and_a_tier_go_on_through_an_upgrade_under_load(lake, make_s
             await lead(leaders)
             await all_advance()
 
-    await asyncio.to_thread(until, lambda: admin.run("cluster", "finish-upgrade", "--timeout", "30s")[0] == 0, "the end of the upgrade")
-    await asyncio.to_thread(until, lambda: all(f"has format level {FORMAT_LEVEL} now" in node.log_text() for node in nodes), "the new level on all nodes")
+    await asyncio.to_thread(finish_upgrade, nodes)
     for index in range(3):
         await lead((index, index + 1, index + 2))
         await all_advance()
@@ -385,19 +382,3 @@ async def test_flows_and_a_tier_go_on_through_an_upgrade_under_load(lake, make_s
     admin("station", "rm", "events", "-y")
     admin("tier", "claim", "cold", "-y")
     until(lambda: not objects(), "an empty bucket", 120, 0.5)
-
-
-@pytest.mark.skipif(not LEVEL_5, reason="needs a binary of format level 5 in THEBES_LEVEL_5_BIN")
-async def test_a_node_without_jetstream_gets_streams_from_the_first_upgraded_node(make_server, connect):
-    nodes = Nodes(lambda **options: make_server(binary=Path(LEVEL_5), **options)).start()
-    edge = start_edge(make_server, nodes, "")
-    until(lambda: edge.log_text().count("is open") == 3, "the routes")
-    nc = await connect(edge)
-    await (await connect(nodes[1])).jetstream(timeout=30).add_stream(name="S", subjects=["s.>"], num_replicas=3)
-    assert nodes[0].stop() == 0
-    nodes[0].binary = binary_under_test()
-    nodes.ready([nodes[0].start()])
-    until(lambda: USABLE in edge.log_text(), "an upstream")
-    await lead_at(nc, "n1")
-    await publish(nc.jetstream(), "s.a", "one")
-    assert await read_all(nc) == {1: "one"}

@@ -5,18 +5,20 @@ import contextlib
 
 import pytest
 
-from support.harness import binary_under_test, eventually, until
+from support.harness import binary_under_test, eventually
 from support.job_ledger import Jobs
 from support.memory_group import MIB, limited_server
-from support.releases import FORMAT_LEVEL, earlier_releases
+from support.releases import earlier_releases
 from support.replicas import Load, Nodes, all_current, lead_at, stream_info
 from support.retry_storm import QueueClient
-from test_released_cluster import BusyStream, PreviousAdmin, unless_unavailable
+from test_released_cluster import BusyStream, PreviousAdmin, finish_upgrade, unless_unavailable
 from tiering.tier_tools import Admin
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.release, pytest.mark.bulk]
 
 LIMIT_BYTES, JOB_BYTES = 512 * MIB, 1024
+# The jobs of the queue `mails` fill the memory: some wait for a retry with a long error, and the others are delayed.
+MAILS = {"retrying": 100_000, "delayed": 2_500_000}
 FAILING, DELAYED, BACKLOG = ([f"{kind}-{number}" for number in range(count)]
                              for kind, count in (("failing", 5000), ("delayed", 5000), ("waiting", 100_000)))
 TOMORROW = b'-NAK {"delay": 86400000000000}'
@@ -69,6 +71,17 @@ def add_jobs(node, names, header=b"", window=1000):
                 assert b'"error"' not in (answer := client.next_message()[1]) and b'"seq"' in answer, answer
 
 
+def add_mails(node, window=2000):
+    client, head = QueueClient(node.port), b"NATS/1.0\r\nThebes-Delay: 24h\r\n\r\n"
+    delayed = b"HPUB mails %s %d %d\r\n%sjob\r\n" % (client.reply, len(head), len(head) + 3, head)
+    with client.socket, client.lines:
+        client.fail("mails", MAILS["retrying"])
+        for _ in range(MAILS["delayed"] // window):
+            client.socket.sendall(delayed * window)
+            for _ in range(window):
+                assert b'"error"' not in (answer := client.next_message()[1]), answer
+
+
 @pytest.fixture
 def nodes(old, tmp_path):
     """Three nodes of the previous release, with the default journal."""
@@ -94,18 +107,20 @@ async def peaks(nodes):
             await asyncio.sleep(0.05)
 
     sampler = asyncio.create_task(sample())
-    yield
+    yield found
     sampler.cancel()
     for key, peak_bytes in sorted(found.items()):
         print(f"{key}: at most {peak_bytes // MIB} MiB")
 
 
-@pytest.mark.usefixtures("peaks")
 @pytest.mark.parametrize("old", earlier_releases("THEBES_PREVIOUS_BIN"))
-async def test_a_busy_queue_is_upgraded_and_rolled_back_in_512_mib(old, nodes, connect):
+async def test_a_busy_queue_is_upgraded_and_rolled_back_in_512_mib(old, nodes, peaks, connect):
+    """The kernel must kill no node, and no node may refuse growth, which would stop the producers."""
     new, admin = binary_under_test(), Admin(nodes[0])
     PreviousAdmin(nodes[0])("station", "add", "jobs", "--queue", "--replicas", 3, "--dedup", "1h", "--ack-wait", "3s",
                             "--retry-delay", "10ms", "--max-deliveries", 1000)
+    PreviousAdmin(nodes[0])("queue", "add", "mails", "--replicas", 3, "--retry-delay", "24h")
+    await asyncio.to_thread(add_mails, nodes[0])
     clients = [await connect(node, allow_reconnect=True, max_reconnect_attempts=-1, reconnect_time_wait=0.05)
                for node in nodes]
     nc = clients[0]
@@ -124,11 +139,13 @@ async def test_a_busy_queue_is_upgraded_and_rolled_back_in_512_mib(old, nodes, c
                              workers.reach(lambda: len(workers.finished) >= wanted, "further finished jobs"))
 
     async def lead(name):
-        for stream in "jobs$1", "events":
+        for stream in "jobs$1", "mails$1", "events":
             await all_current(nc, stream)
             with unless_unavailable():
                 await lead_at(nc, name, stream)
         await all_advance()
+        mails = await asyncio.to_thread(admin.json, "queue", "info", "mails")
+        assert MAILS.items() <= mails["jobs"].items()
 
     def restart(node, binary):
         assert node.stop() == 0, node.log_text()[-3000:]
@@ -142,11 +159,7 @@ async def test_a_busy_queue_is_upgraded_and_rolled_back_in_512_mib(old, nodes, c
             await asyncio.to_thread(restart, nodes[name], binary)
             await lead(name)
 
-    def finish_upgrade():
-        until(lambda: admin.run("cluster", "finish-upgrade")[0] == 0, "the end of the upgrade")
-        until(lambda: all(f"has format level {FORMAT_LEVEL} now" in node.log_text() for node in nodes), "the new level")
-
-    await asyncio.to_thread(finish_upgrade)
+    await asyncio.to_thread(finish_upgrade, nodes)
     await lead("n0")
     confirmed = {*FAILING, *DELAYED, *BACKLOG, *(await producers.end()).values()}
     await events.end()
@@ -162,7 +175,6 @@ async def test_a_busy_queue_is_upgraded_and_rolled_back_in_512_mib(old, nodes, c
     await eventually(lambda: asyncio.to_thread(admin.json, "group", "info", "jobs", "workers"),
                      lambda info: left.items() <= info["jobs"].items(), "the last acks", pause=0.1)
 
-    # `job retry` and job ids need the new level.
     workers.has_outage = False
     for state in "retrying", "delayed":
         await asyncio.to_thread(admin, "job", "retry", "jobs", "--all", "--state", state)
@@ -175,3 +187,6 @@ async def test_a_busy_queue_is_upgraded_and_rolled_back_in_512_mib(old, nodes, c
     await lead_at(nc, "n1", "jobs$1")
     assert (await Jobs(nc).get("report"))["state"] == "delayed"
     assert admin("dls", "ls", "jobs", "--json") == ""
+
+    assert not any("Memory is full" in node.log_text() for node in nodes)
+    assert min(peaks.values()) > LIMIT_BYTES / 4, "the load is too small to test the limit"

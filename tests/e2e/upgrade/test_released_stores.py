@@ -10,7 +10,6 @@ import itertools
 import json
 import os
 import re
-import subprocess
 import sys
 import tarfile
 import tempfile
@@ -21,25 +20,25 @@ import nats
 import pytest
 
 from store_samples import SAMPLES, check_sample, write_sample
+from store_site import GrowingSite, RestartingSite, Site
 from support import harness
-from support.cli_run import bad, good, lines, thebes
+from support.cli_run import good, lines, thebes
 from support.dead_letters import add_group, add_stream, fetch, letters, payload, refuse, settings
-from support.releases import ARCHIVE_LEVELS
-from support.replicas import eventually, request
+from support.releases import ARCHIVE_CONFIG, ARCHIVE_LEVELS, RAISED_LEVEL, STORES, level_in, store_level, unpack
+from support.replicas import Nodes, all_current, eventually, lead_at, request
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.release, pytest.mark.filterwarnings("ignore:(read|open)_text is deprecated")]
 
-CONFIG = "max_payload: 100KB\njournal { slot_size: 1MB, slot_count: 4 }\n"
 COUNT, FETCHED, ACKED, DELETED = 500, 100, 90, 200
 STREAMS = {"LOG": "limits", "QUEUE": "workqueue"}
 GIVEN = os.environ.get("THEBES_STORE_ARCHIVE")
-ARCHIVES = [Path(GIVEN)] if GIVEN else sorted((Path(__file__).parents[1] / "upgrade/stores").glob("*.tar.xz"))
+ARCHIVES = [Path(GIVEN)] if GIVEN else sorted(STORES.glob("*.tar.xz"))
+LEGACY_ARCHIVES = [] if GIVEN else sorted(STORES.glob("legacy/*.tar.xz"))
 IDENTITY = "jetstream/identity.0"
-USERS = "authorization { users: [{user: root, password: p}] }\naccounts { SYS { users: [{user: admin, password: p}] } }\nsystem_account: SYS"
-
-
-def level_in(identity):
-    return int.from_bytes(identity[4:8], "little")
+SITES = {"direct": Site, "restarted": RestartingSite, "grown": GrowingSite}
+CLUSTERS = {"old-keys-in-cluster", "vacancy", "kept-segments", "two-histories", "set-aside", "missed-erasure",
+            "older-copy"}
+NOT_GROWN = {*CLUSTERS, "findings"}  # that sample needs its damaged segment unrepaired
 
 
 def level_of(archive):
@@ -123,23 +122,15 @@ async def check_features_of_level_5(nc, server):
     assert "select" in good(run("trace", "orders", "2"))
 
 
-def unpack(archive, tmp_path, *members):
-    (tmp_path / "server0").mkdir()
-    subprocess.run(["tar", "--no-same-owner", "-xf", archive, "-C", tmp_path / "server0", *members], check=True)
-
-
 async def write_store(archive):
     """Older messages are in segments, the newest ones only in the journal."""
     with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as undo:
-        server = harness.Server(directory, jetstream=True, config=CONFIG).start()
+        server = harness.Server(directory, jetstream=True, config=ARCHIVE_CONFIG).start()
         undo.callback(server.end)
-        level = level_in((server.store / IDENTITY).read_bytes())
         nc = await nats.connect(server.url())
         js = nc.jetstream()
-        if level >= 2:
-            await add_features_of_level_2(nc)
-        if level >= 5:
-            await add_features_of_level_5(nc, server)
+        await add_features_of_level_2(nc)
+        await add_features_of_level_5(nc, server)
         for name, retention in STREAMS.items():
             await js.add_stream(name=name, subjects=[f"{name}.*"], retention=retention)
             for number in range(1, COUNT + 1):
@@ -153,49 +144,106 @@ async def write_store(archive):
         await js.delete_msg("LOG", DELETED)
         await nc.close()
         server.kill()
-        samples = list(SAMPLES) if level >= 6 else []
-        for name in samples:
+        for name in SAMPLES:
             await write_sample(name, Path(directory, name))
         with tarfile.open(archive, "x:xz") as tar:
-            for name in samples:
+            for name in SAMPLES:
                 tar.add(Path(directory, name), f"samples/{name}")
             tar.add(server.store, "store")
+
+
+async def check_messages_and_positions(nc, added):
+    """Each stream has got `added` new messages, and gets one more."""
+    js = nc.jetstream(timeout=20)
+    live = {"LOG": set(range(1, COUNT + 1)) - {DELETED}, "QUEUE": set(range(ACKED + 1, COUNT + 1))}
+    for name, numbers in live.items():
+        assert (await js.stream_info(name)).state.messages == len(numbers) + added
+        for number in numbers:
+            message = await js.get_msg(name, number)
+            assert (message.subject, message.data) == (f"{name}.{number % 7}", body(number))
+            assert message.headers == {"Number": str(number)}
+
+        reader = await js.consumer_info(name, "reader")
+        assert (reader.ack_floor.stream_seq, reader.num_ack_pending) == (ACKED, FETCHED - ACKED)
+        assert (await js.publish(f"{name}.new", b"")).seq == COUNT + 1 + added
+
+
+async def check_store(nc, server, level, added):
+    if level >= 2:
+        await check_features_of_level_2(nc)
+    if level >= 5 and not added:
+        await check_features_of_level_5(nc, server)
+    await check_messages_and_positions(nc, added)
 
 
 @pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: path.name)
 async def test_store_opens_with_all_messages_and_positions(archive, make_server, connect, tmp_path):
     level = level_of(archive)
-    unpack(archive, tmp_path, "store")
-    server = make_server(jetstream=True, config=CONFIG)
-    live = {"LOG": set(range(1, COUNT + 1)) - {DELETED}, "QUEUE": set(range(ACKED + 1, COUNT + 1))}
-    for added in (0, 1):
-        nc = await connect(server)
-        js = nc.jetstream(timeout=20)
-        if level >= 2:
-            await check_features_of_level_2(nc)
-        if level >= 5 and not added:
-            await check_features_of_level_5(nc, server)
-        for name, numbers in live.items():
-            assert (await js.stream_info(name)).state.messages == len(numbers) + added
-            for number in numbers:
-                message = await js.get_msg(name, number)
-                assert (message.subject, message.data, message.headers) == (f"{name}.{number % 7}", body(number), {"Number": str(number)})
-            reader = await js.consumer_info(name, "reader")
-            assert (reader.ack_floor.stream_seq, reader.num_ack_pending) == (ACKED, FETCHED - ACKED)
-            assert (await js.publish(f"{name}.new", b"")).seq == COUNT + 1 + added
-        assert server.stop() == 0
-        server.start()
-    assert server.log_text().count("format level 1 becomes 2") == (level == 1)
-    assert not re.search(r"has format level \d+ now", server.log_text())
-    assert all(int(logged) <= max(2, level) for logged in re.findall(r"has format level (\d+)", server.log_text()))
+    unpack(archive, tmp_path / "server0", "store")
+    server = make_server(jetstream=True, config=ARCHIVE_CONFIG)
+    assert store_level(server.store) == max(level, RAISED_LEVEL)
+
+    await check_store(await connect(server), server, level, added=0)
+    await check_store(await connect(server.again()), server, level, added=1)
+    assert server.stop() == 0
+    await check_store(await connect(server.start()), server, level, added=2)
     assert "[ERR]" not in server.log_text() and "[WRN]" not in server.log_text()
 
 
 @pytest.mark.bulk
-@pytest.mark.parametrize("archive, name", [pytest.param(a, name, id=f"{a.name}-{name}") for a in ARCHIVES for name in samples_in(a)])
-async def test_archived_sample_continues(archive, name, tmp_path):
+@pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: path.name)
+async def test_store_grows_to_three_nodes(archive, make_server, connect, tmp_path):
+    """Two empty nodes join. Each node then leads all streams in turn, with a restart of all in between."""
+    level = level_of(archive)
+    unpack(archive, tmp_path / "server0", "store")
+    nodes = Nodes(make_server).start()
+    nc = await connect(nodes[0])
+    configs = [info["config"] for info in (await request(nc, "STREAM.LIST"))["streams"]]
+    for config in configs:
+        assert "error" not in await request(nc, f"STREAM.UPDATE.{config['name']}", {**config, "num_replicas": 3})
+
+    for added, name in enumerate(("n1", "n2", "n0")):
+        nc = await connect(nodes[name])
+        for config in configs:
+            await all_current(nc, config["name"])
+            await lead_at(nc, name, config["name"])
+        await check_store(nc, nodes[name], level, added)
+        assert store_level(nodes[name].store) == max(level, RAISED_LEVEL)
+
+        assert [node.stop() for node in nodes] == [0] * 3
+        nodes.ready([node.start() for node in nodes])
+    errors = [line for node in nodes for line in node.log_text().splitlines() if "[ERR]" in line]
+    assert all("Cannot connect to node" in line for line in errors), errors
+
+
+async def test_old_store_skips_sequences_for_a_label_at_its_first_start(make_server, connect, tmp_path):
+    unpack(STORES / "0.4.0.tar.xz", tmp_path / "server0", "store")
+    server = make_server(jetstream=True, config=ARCHIVE_CONFIG + 'jetstream { restored: "a", restored_skip: 1000 }')
+    js = (await connect(server)).jetstream()
+    assert (await js.publish("LOG.new", b"")).seq == COUNT + 1001
+
+
+def sample_cases():
+    """The gate restarts and grows only the oldest store of each sample, if it needs a raise. The soak has the rest."""
+    seen = set()
+    for archive in ARCHIVES + LEGACY_ARCHIVES:
+        is_legacy = archive in LEGACY_ARCHIVES
+        is_raised = is_legacy or ARCHIVE_LEVELS.get(archive.name.removesuffix(".tar.xz"), RAISED_LEVEL) < RAISED_LEVEL
+        for name in samples_in(archive):
+            for way, make_site in SITES.items():
+                if make_site is GrowingSite and name in NOT_GROWN:
+                    continue
+                is_in_gate = make_site is Site or (is_raised and name not in seen)
+                yield pytest.param(archive, name, make_site, id=f"{'legacy-' * is_legacy}{archive.name}-{name}-{way}",
+                                   marks=() if is_in_gate else pytest.mark.soak)
+            seen.add(name)
+
+
+@pytest.mark.bulk
+@pytest.mark.parametrize("archive, name, make_site", list(sample_cases()))
+async def test_archived_sample_continues(archive, name, make_site, tmp_path):
     unpack(archive, tmp_path, f"samples/{name}")
-    await check_sample(name, tmp_path / "server0/samples" / name)
+    await check_sample(name, tmp_path / "samples" / name, make_site)
 
 
 @pytest.mark.bulk
@@ -204,15 +252,6 @@ async def test_sample_of_this_version_continues(name, tmp_path):
     """The next archive can be written."""
     await write_sample(name, tmp_path / name)
     await check_sample(name, tmp_path / name)
-
-
-def test_store_of_level_2_gets_users_when_the_upgrade_is_finished(make_server, tmp_path):
-    unpack(Path(__file__).parents[1] / "upgrade/stores" / "0.1.0-level2.tar.xz", tmp_path)
-    server = make_server(jetstream=True, config=CONFIG + USERS)
-    add = ("user", "add", "ann", "--timeout", "30s", "--server", server.url("root", "p"))
-    bad(thebes(*add, input="open sesame"), 1, "thebes cluster finish-upgrade")
-    good(thebes("cluster", "finish-upgrade", "--timeout", "30s", "--server", server.url("admin", "p")))
-    good(thebes(*add, input="open sesame"))
 
 
 @pytest.mark.skipif(bool(GIVEN), reason="THEBES_STORE_ARCHIVE replaces the archives")

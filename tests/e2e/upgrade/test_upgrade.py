@@ -6,7 +6,7 @@ import pytest
 
 from support.cli_run import thebes
 from support.harness import binary_under_test, until
-from support.releases import FORMAT_LEVEL
+from support.releases import FORMAT_LEVEL, store_level
 from support.replicas import Load, Nodes, read_all, wipe
 
 OLD = binary_under_test()
@@ -71,8 +71,8 @@ def test_new_store_gets_the_level_of_its_binary(make_server):
 
 
 def test_new_cluster_gets_the_level_of_its_binaries(make_server):
-    for node in Nodes(make_server).start():
-        until(lambda: f"has format level {FORMAT_LEVEL} now" in node.log_text(), "the level on all nodes", seconds=30)
+    for node in Nodes(lambda **options: make_server(binary=NEW, **options)).start():
+        until(lambda: store_level(node.store) == FORMAT_LEVEL + 1, "the level on all nodes", seconds=30)
 
 
 async def test_rolling_upgrade_and_rollback_lose_nothing(make_server, connect):

@@ -1,0 +1,161 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A rolling upgrade from a version before 0.6.0, or from an unfinished upgrade to it, is refused and changes nothing.
+
+Both ways that the refusal names must work. THEBES_UNSUPPORTED_BIN names 0.5.0, and THEBES_PREVIOUS_BIN 0.6.0."""
+import asyncio
+import hashlib
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from old_peer import OldPeer
+from support.cli_run import thebes
+from support.harness import START_SECONDS, Server, binary_under_test, read_files, until
+from support.releases import RAISED_LEVEL, STORES, store_level, unpack
+from support.replicas import Load, Nodes, all_current, lead_at, publish, read_all, stream_info, wipe
+
+UNSUPPORTED, PREVIOUS = (os.environ.get(name) for name in ("THEBES_UNSUPPORTED_BIN", "THEBES_PREVIOUS_BIN"))
+TOO_OLD = ("runs a version before 0.6.0", "stop all nodes", "upgrade all nodes to 0.6.0 first")
+UNFINISHED = ("runs 0.6.0, but its upgrade is not finished", "format level 8", "stop all nodes")
+
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+needs_releases = pytest.mark.skipif(
+    not (UNSUPPORTED and PREVIOUS),
+    reason="needs releases in THEBES_UNSUPPORTED_BIN and THEBES_PREVIOUS_BIN, which scripts/test --full builds")
+
+
+def files_of(store):
+    return read_files(store, lambda path: (path.stat().st_mtime_ns, hashlib.sha256(path.read_bytes()).digest()))
+
+
+def assert_refused(node, words):
+    """Starts this version on a stopped node."""
+    before, node.binary = files_of(node.store), binary_under_test()
+    done = subprocess.run(node.argv(), capture_output=True, text=True, timeout=START_SECONDS)
+    assert done.returncode == 1, done.stderr
+    for word in *words, "thebes cluster finish-upgrade", "The store was not changed":
+        assert word in done.stderr, done.stderr
+    assert files_of(node.store) == before
+
+
+# ---- beside a mock ----
+
+@pytest.mark.parametrize("archive", ["0.5.0", None], ids=["old store", "empty disk"])
+@pytest.mark.parametrize("peer, words", [(("0.5.0", 5), TOO_OLD), (("0.6.0", 6, 8), UNFINISHED)],
+                         ids=["0.5.0", "0.6.0 at level 8"])
+def test_node_starts_only_when_the_older_one_has_stopped(make_server, tmp_path, archive, peer, words):
+    nodes, directory = Nodes(make_server), tmp_path / "server0"
+    directory.mkdir()
+    if archive:
+        unpack(STORES / f"{archive}.tar.xz", directory, "store")
+
+    with OldPeer(nodes.ports[1], *peer):
+        assert_refused(Server(directory, config=nodes.text(0), jetstream=True), ("node n1", *words))
+    assert [store_level(node.store) for node in nodes.start()] == [RAISED_LEVEL] * 3
+
+
+def test_store_is_raised_beside_a_node_with_a_finished_upgrade(make_server, tmp_path):
+    nodes = Nodes(make_server)
+    unpack(STORES / "0.5.0.tar.xz", tmp_path / "server0", "store")
+    with OldPeer(nodes.ports[1], "0.6.0", 6, RAISED_LEVEL):
+        assert store_level(make_server(config=nodes.text(0), jetstream=True).store) == RAISED_LEVEL
+
+
+# ---- beside the releases ----
+
+@pytest.fixture
+def nodes(make_server):
+    return Nodes(lambda **options: make_server(binary=Path(UNSUPPORTED), **options)).start()
+
+
+@pytest.fixture
+async def nc(nodes, connect):
+    client = await connect(nodes[2], allow_reconnect=True, max_reconnect_attempts=-1, reconnect_time_wait=0.05)
+    await client.jetstream().add_stream(name="S", subjects=["s.>"], num_replicas=3, duplicate_window=3600)
+    return client
+
+
+async def start(nodes, binary, *stopped):
+    for node in stopped:
+        node.binary = Path(binary)
+    await asyncio.gather(*(asyncio.to_thread(node.start) for node in stopped))
+    await asyncio.to_thread(nodes.ready)
+
+
+async def stop(*nodes):
+    assert await asyncio.gather(*(asyncio.to_thread(node.stop) for node in nodes)) == [0] * len(nodes)
+
+
+async def roll(nodes, binary, load):
+    for node in nodes:
+        await stop(node)
+        await start(nodes, binary, node)
+        await load.advances(20)
+
+
+async def assert_each_node_has(nc, acked):
+    for name in "n0", "n1", "n2":
+        await all_current(nc)
+        await lead_at(nc, name)
+        assert await read_all(nc) == acked
+
+
+@needs_releases
+@pytest.mark.release
+async def test_cluster_of_0_5_refuses_a_rolling_upgrade_and_is_upgraded_when_all_nodes_stop(nodes, nc):
+    load = Load([nc], each=2, pause=0.01)
+    await load.advances(20)
+    await stop(nodes[0])
+    await asyncio.to_thread(assert_refused, nodes[0], TOO_OLD)
+    await start(nodes, UNSUPPORTED, nodes[0])
+    await load.advances(20)
+
+    await stop(*nodes)
+    await start(nodes, binary_under_test(), *nodes)
+    await load.advances(20)
+    await assert_each_node_has(nc, await load.end())
+    assert [store_level(node.store) for node in nodes] == [RAISED_LEVEL] * 3
+
+
+@needs_releases
+@pytest.mark.release
+@pytest.mark.parametrize("has_empty_disk", [False, True], ids=["old store", "empty disk"])
+async def test_cluster_of_0_6_is_upgraded_only_after_finish_upgrade(nodes, nc, has_empty_disk):
+    load = Load([nc], each=2, pause=0.01)
+    await roll(nodes, PREVIOUS, load)
+    await stop(nodes[0])
+    if has_empty_disk:
+        wipe(nodes[0])
+    await asyncio.to_thread(assert_refused, nodes[0], UNFINISHED)
+    await start(nodes, PREVIOUS, nodes[0])
+    await all_current(nc)
+
+    # The attempt has not ended the time for a rollback.
+    await roll(nodes, UNSUPPORTED, load)
+    await roll(nodes, PREVIOUS, load)
+
+    def finish_upgrade():
+        until(lambda: thebes("cluster", "finish-upgrade", "--server", nodes[1].url())[0] == 0, "the end of the upgrade")
+        until(lambda: all(store_level(node.store) == RAISED_LEVEL for node in nodes), "the new level on all nodes")
+
+    await asyncio.to_thread(finish_upgrade)
+    await roll(nodes, binary_under_test(), load)
+    await assert_each_node_has(nc, await load.end())
+
+
+@needs_releases
+@pytest.mark.release
+async def test_node_that_was_down_during_the_upgrade_is_raised_when_it_returns(nodes, nc):
+    acked = {(await publish(nc.jetstream(), "s.a", "old")).seq: "old"}
+    await all_current(nc)
+    await stop(*nodes)
+    for node in nodes:
+        node.binary = binary_under_test()
+    await asyncio.gather(*(asyncio.to_thread(node.start) for node in nodes.others(nodes[0])))
+    await stream_info(nc)
+    acked[(await publish(nc.jetstream(), "s.a", "new")).seq] = "new"
+
+    await start(nodes, binary_under_test(), nodes[0])
+    await assert_each_node_has(nc, acked)

@@ -38,7 +38,7 @@ def started():
 
 class Gate:
     """Forwards one connection to the server, and stops before the client sends `word` for the time number `count`.
-    It hides the server's own requests, which nats-server lacks, so the command line uses guards."""
+    It hides in INFO that the server is Thebes, so the command line uses guards, as with nats-server."""
 
     def __init__(self, server, word, count=1):
         self.listener = socket.create_server(("127.0.0.1", 0))
@@ -57,7 +57,7 @@ class Gate:
                         self.decided.wait()
                     if not data or self.is_cut:
                         return
-                    (broker if source is client else client).sendall(data.replace(b"API.THEBES.", b"API.OTHERS."))
+                    (broker if source is client else client).sendall(data.replace(b'"thebes":', b'"others":'))
                 except ConnectionError:
                     return
 

@@ -3,6 +3,8 @@
  * terminal gets rows only when their widths are known, and a pipe gets them at once. */
 #include "output.h"
 
+#include "thebes/json.h"
+
 enum {
 	TABLE_PAGE_LINES = 1000, /* bounds the memory; each page has its own layout and heading */
 	TABLE_GAP = 2,

@@ -164,10 +164,15 @@ static bool command_line_names(struct command_line *line, const struct command *
 		if (only_args || !word_is_option(argv[at])) {
 			words[count++] = argv[at];
 			if (!slice_eq_str(cli_command_noun(c), cli_noun_resolve(words[0]))) return false;
-		} else if (!(only_args = strcmp(argv[at], "--") == 0)) {
+		} else if (strcmp(argv[at], "--") == 0) {
+			only_args = true;
+		} else {
 			const struct option *d = option_of_word(&line->common, argv[at], &value);
-			if (!d) option_table_init(&line->own, c);
-			if (!d && !(d = option_of_word(&line->own, argv[at], &value))) return false;
+			if (!d) {
+				option_table_init(&line->own, c);
+				d = option_of_word(&line->own, argv[at], &value);
+			}
+			if (!d) return false;
 			at += d->kind != FLAG && !value;
 		}
 	}

@@ -7,7 +7,7 @@ import pytest
 
 from support.cli_run import bad, good, lines, spawn, thebes
 from support.cli_run import run as run  # fixture
-from support.harness import until
+from support.harness import ROOT, until
 from support.shells import COMPLETED, complete_in_bash
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -116,6 +116,14 @@ def test_an_unknown_option_is_answered_with_the_options_of_the_command(line):
     code, _, error = thebes(*line.split())
     assert code == 2 and "thebes job retry has no option -" in error and "did you mean" not in error
     assert "it has --exact, --group, --all, --state and --id" in error
+
+
+def test_the_code_reads_only_options_that_a_command_declares():
+    """A misspelt name would make option_is_given return false for ever."""
+    code = "".join(path.read_text() for path in (ROOT / "src/frontends/cli").rglob("*.c"))
+    read = set(re.findall(r'\boption_(?:flag|text|number|list|is_given|given_text|set_text)\(\s*[^,()]+,\s*"([^"]+)"', code))
+    declared = set(re.findall(r" -l (\S+)", good(thebes("completion", "fish"))))
+    assert len(read) > 100 and read - declared == set()
 
 
 def test_help_is_shown_despite_an_unknown_option():

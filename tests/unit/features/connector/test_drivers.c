@@ -28,8 +28,8 @@ static void a_kafka_position_has_an_offset_for_each_partition(void **state)
 	struct kafka_position position = { .cluster = 0x01020304, .count = 2, .offsets = { 5, INT64_MAX } }, read;
 	struct buf stored = { 0 };
 	(void)state;
-	kafka_position_encode(&stored, &position);
-	assert_true(slice_eq(buf_slice(&stored), SLICE("\1\4\3\2\1\5\0\0\0\0\0\0\0\xff\xff\xff\xff\xff\xff\xff\x7f")));
+	/* The first version of the format, which is only read. */
+	buf_append_slice(&stored, SLICE("\1\4\3\2\1\5\0\0\0\0\0\0\0\xff\xff\xff\xff\xff\xff\xff\x7f"));
 	assert_true(kafka_position_decode(&read, buf_slice(&stored)));
 	assert_true(read.cluster == position.cluster && read.count == 2 && read.offsets[0] == 5 &&
 		    read.offsets[1] == INT64_MAX);

@@ -10,7 +10,8 @@ enum { CLUSTER_PROTOCOL_VERSION = 6 }; /* the only one that this program speaks;
 /* For the operator of a cluster whose nodes speak an earlier one. */
 #define CLUSTER_UPGRADE_WAYS                                                                                           \
 	"A rolling upgrade starts from 0.6.0. Either stop all nodes, and then start them with the new version; or "    \
-	"upgrade all nodes to 0.6.0 first, and run `thebes cluster finish-upgrade`"
+	"upgrade all nodes to 0.6.0 first, and run `thebes cluster finish-upgrade`. If all other nodes are upgraded "  \
+	"already, restart only that node with the new version"
 
 struct cluster_contact {
 	struct slice node_name;

@@ -5,7 +5,9 @@ Both ways that the refusal names must work. THEBES_UNSUPPORTED_BIN names 0.5.0, 
 import asyncio
 import hashlib
 import os
+import socketserver
 import subprocess
+import threading
 from pathlib import Path
 
 import pytest
@@ -61,6 +63,21 @@ def test_store_is_raised_beside_a_node_with_a_finished_upgrade(make_server, tmp_
     unpack(STORES / "0.5.0.tar.xz", tmp_path / "server0", "store")
     with OldPeer(nodes.ports[1], "0.6.0", 6, RAISED_LEVEL):
         assert store_level(make_server(config=nodes.text(0), jetstream=True).store) == RAISED_LEVEL
+
+
+@pytest.mark.parametrize("release, is_old", [("0.5.0", True), ("0.6.0", False), ("0.10.0-dev", False)])
+def test_command_warns_of_a_server_that_is_too_old(release, is_old):
+    class Handler(socketserver.StreamRequestHandler):
+        def handle(self):
+            self.wfile.write(b'INFO {"thebes":"%s","max_payload":1000,"headers":true}\r\n' % release.encode())
+            for line in self.rfile:
+                self.wfile.write(b"PONG\r\n" if line.startswith(b"PING") else b"")
+
+    with socketserver.TCPServer(("127.0.0.1", 0), Handler) as mock:
+        threading.Thread(target=mock.handle_request, daemon=True).start()
+        code, _, error = thebes("pub", "a", "b", "--server", f"127.0.0.1:{mock.server_address[1]}")
+    assert code == 0, error
+    assert (f"the server runs Thebes {release}" in error) == is_old
 
 
 # ---- beside the releases ----

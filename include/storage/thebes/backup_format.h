@@ -73,6 +73,8 @@ void backup_walk_init(struct backup_walk *w, const json_t *stream,
 	bool (*load)(void *arg, const json_t *file, struct buf *content), void *arg);
 /* The last entry has the kind ARCHIVE_END. Errors as above; with ERR_NOT_FOUND, w->seq is the missing message. */
 must_check enum err backup_walk_next(struct backup_walk *w, struct backup_entry *out);
+/* Reads no message files: it returns ranges as ARCHIVE_KEPT. backup_walk_next must not follow. */
+must_check enum err backup_walk_next_in_index(struct backup_walk *w, struct backup_entry *out);
 void backup_walk_deinit(struct backup_walk *w);
 
 #endif

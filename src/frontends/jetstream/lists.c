@@ -161,6 +161,7 @@ static void list_streams(struct api_request *r, bool names)
 	const struct js_param params[] = { { "offset", JS_OFFSET, &l.offset }, { "subject", JS_TEXT, &l.subject } };
 	json_t *root;
 	if (!api_optional_body(r, params, COUNT_OF(params), &root)) return;
+	const bool adds_time = names && json_is_true(json_object_get(root, "thebes_time"));
 	l.is_gathered = !names && r->api->membership;
 	if (!listing_take_station(&l)) stations_each(r->api->stations, r->account->name, stream_list_one, &l);
 	json_decref(root);
@@ -185,6 +186,7 @@ static void list_streams(struct api_request *r, bool names)
 		buf_append_str(&b, names ? "null" : "[]");
 	}
 	print_catalogue_doubt(&b, r->api->catalogue);
+	if (adds_time) json_put_time(&b, "ts", io_wall_ns(r->api->io));
 	buf_deinit(&l.b);
 	api_answer(r, &b);
 }

@@ -299,12 +299,17 @@ void backup_walk_init(struct backup_walk *w, const json_t *stream,
 		.messages = { .load = load, .arg = arg, .files = json_object_get(stream, "messages") } };
 }
 
+enum err backup_walk_next_in_index(struct backup_walk *w, struct backup_entry *out)
+{
+	const enum err e = cursor_next(&w->index, out);
+	return e == ERR_EOF || (e == OK && out->item.kind == ARCHIVE_MSG) ? ERR_CORRUPT : e;
+}
+
 enum err backup_walk_next(struct backup_walk *w, struct backup_entry *out)
 {
 	if (w->seq == w->last) {
-		enum err e = cursor_next(&w->index, out);
-		if (e != OK) return e == ERR_EOF ? ERR_CORRUPT : e;
-		if (out->item.kind != ARCHIVE_KEPT) return out->item.kind == ARCHIVE_MSG ? ERR_CORRUPT : OK;
+		const enum err e = backup_walk_next_in_index(w, out);
+		if (e != OK || out->item.kind != ARCHIVE_KEPT) return e;
 		if (out->item.first <= w->last) return ERR_CORRUPT;
 		w->seq = out->item.first - 1;
 		w->last = out->item.last;

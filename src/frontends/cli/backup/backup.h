@@ -104,9 +104,10 @@ struct transfer {
 	uint64_t written_bytes, subject_count;
 	json_t *controls; /* owned, may be NULL: its keys are the subjects of the holds and snapshots to keep alive */
 	uint64_t kept_alive_ns;
-	int64_t skip_count;      /* of a restore (thebes/stream/skips.h) */
-	bool is_store_encrypted; /* on a node that has answered */
-	bool has_users;          /* stored ones, although the server requires no login */
+	int64_t skip_count;       /* of a restore (thebes/stream/skips.h) */
+	int64_t server_offset_ns; /* of a restore: the server's wall clock minus clock_ns */
+	bool is_store_encrypted;  /* on a node that has answered */
+	bool has_users;           /* stored ones, although the server requires no login */
 };
 /* Opens t->location, and keeps the connection alive while that waits. */
 must_check bool transfer_open(struct transfer *t, bool writes);
@@ -174,6 +175,37 @@ bool stream_continues_backup(struct transfer *t, json_t *info, json_t *saved);
 void removal_loss_print(struct buf *to, struct transfer *t, json_t *streams);
 /* Restores the partitions of a station, or a single stream. */
 enum outcome station_restore(struct transfer *t, json_t *streams);
+
+/* ---- restore_expiry.c: saved data that the server would remove at once, because of its age ---- */
+
+enum expired_kind { EXPIRED_MESSAGES, EXPIRED_DEAD_LETTERS, EXPIRED_FINISHED_JOBS, EXPIRED_BY_TTL, EXPIRED_KIND_COUNT };
+struct expired {
+	uint64_t counts[EXPIRED_KIND_COUNT];
+	uint64_t advised_age_ns; /* a limit that gives the oldest item its whole retention again; 0: none helps */
+};
+struct expiry_scan {            /* of the entries of one stream */
+	struct expired expired; /* at now_ns */
+	int64_t now_ns, first_expiry_ns;
+	int64_t limits_ns[EXPIRED_KIND_COUNT]; /* 0: none */
+	enum archive_kind mark;                /* why the next message is not live; ARCHIVE_NOTHING: it is live */
+	bool allows_ttl, has_young_message;
+};
+void transfer_read_clock(struct transfer *t);
+int64_t transfer_server_now_ns(const struct transfer *t); /* after transfer_read_clock */
+void expiry_scan_init(struct expiry_scan *s, json_t *saved, int64_t now_ns);
+void expiry_scan_item(struct expiry_scan *s, const struct archive_item *item);
+/* Counts in the partitions that the server lacks. Returns zeroes if a file is damaged: that station is not restored. */
+struct expired station_count_expired(struct transfer *t, json_t *streams);
+/* For both, age_ns 0 means no limit, or else the highest one. The second returns false if no limit was lower. */
+void config_set_age_limit(json_t *config, enum expired_kind kind, int64_t age_ns);
+bool station_raise_age_limit(json_t *streams, enum expired_kind kind, int64_t age_ns);
+
+/* ---- restore_confirm.c ---- */
+
+#define EXPIRY_CONFIRMED_KEY "expiry_confirmed" /* a flag of a station's first saved stream */
+/* Applies --max-age to `stations` (arrays of saved streams, by label), and appends those with expired data to `list`.
+ * Returns EXIT_DONE if there are none, or if the user accepts the loss. Changes nothing on the server. */
+int stations_confirm_expiry(struct transfer *t, json_t *stations, json_t *list);
 
 /* ---- restore_copy.c: restore --as ---- */
 

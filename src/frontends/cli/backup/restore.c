@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* thebes restore. Each step leaves alone what exists, so the command can be repeated after an interruption.
  *
- *   schemas ─> objects, with the flows paused ─> stations, whose groups the flows take over ─> users */
+ *   check for expired data ─> schemas ─> objects, with the flows paused ─> stations, whose groups the flows take over
+ *   ─> users */
 #include "backup.h"
 
 #include <stdlib.h>
@@ -354,13 +355,16 @@ static int run_restore(struct restore_run *r)
 	if (*option_text(o, "station") && json_object_size(r->stations) + run_count(r, OUTCOME_FAILED) == 0)
 		return cli_fail(o, "backup %lld has no station or stream %s", json_get_number(r->manifest, "number"),
 			option_text(o, "station"));
-	const int code = *option_text(o, "as") ? run_prepare_copy(r) : EXIT_DONE;
+	int code = *option_text(o, "as") ? run_prepare_copy(r) : EXIT_DONE;
 	if (code != EXIT_DONE) return code;
 	r->definitions = definitions_load(l, r->manifest);
 	if (!r->definitions && !run_is_of_one_station(r))
 		return cli_fail(
 			o, "%s; --station restores a station without it, --number an earlier backup", buf_str(&l->why));
 	if (!r->definitions) cli_warn(o, "%s; no schema is restored", buf_str(&l->why));
+	code = stations_confirm_expiry(&r->transfer, r->stations, json_object_get(r->result, "expired"));
+	if (code != EXIT_DONE) return code;
+
 	run_restore_schemas(r);
 	run_restore_objects(r);
 	if (!*option_text(o, "as")) run_match_origins_to_mirrors(r);
@@ -390,6 +394,7 @@ int cli_restore(struct nats_conn *conn, const struct options *o)
 		.replicated = json_array(),
 		.result = json_object() };
 	for (size_t i = 0; i < COUNT_OF(outcome_keys); i++) json_field_set(r.result, outcome_keys[i], json_array());
+	json_field_set(r.result, "expired", json_array());
 	int code = run_restore(&r);
 	location_close(&r.transfer.location);
 	json_t *owned[] = { r.manifest, r.definitions, r.stations, r.replicated, r.result };

@@ -7,6 +7,7 @@
 #include "thebes/internal_streams.h"
 #include "thebes/js_json.h"
 #include "thebes/station.h"
+#include "thebes/station_keys.h"
 
 #define RESTORED_FROM_KEY "restored_from" /* in the metadata of a copy */
 
@@ -133,11 +134,15 @@ static void config_keep_messages(json_t *config, json_t *state, const struct ren
 	const json_int_t max_bytes = json_get_number(config, "max_bytes");
 	const json_int_t growth =
 		r->to.n > r->from.n ? (json_int_t)((r->to.n - r->from.n) * json_get_count(state, "messages")) : 0;
-	json_field_set(config, "max_age", json_integer(0));
-	if (config_metadata(config, "thebes.dead_letters"))
-		config_set_metadata(config, "thebes.dead_letters.max_age", "none");
 	if (max_bytes > 0 && max_bytes < INT64_MAX - growth)
 		json_field_set(config, "max_bytes", json_integer(max_bytes + growth));
+
+	config_set_age_limit(config, EXPIRED_MESSAGES, 0);
+	if (config_metadata(config, "thebes.dead_letters") || json_get_count(state, "num_dead_letters"))
+		config_set_age_limit(config, EXPIRED_DEAD_LETTERS, 0);
+	const bool needs_ttls = config_metadata(config, RETENTION_KEY) || json_get_flag(config, "allow_msg_schedules");
+	if (!needs_ttls)
+		members_remove(config, (const char *const[]) { "allow_msg_ttl", "subject_delete_marker_ttl", NULL });
 }
 
 static void saved_stream_rename(json_t *saved, const char *name, json_t *manifest)
@@ -219,6 +224,7 @@ bool copy_prepare(struct transfer *t, json_t *streams, json_t *manifest)
 		if (is_valid) saved_stream_rename(saved, buf_str(&stream), manifest);
 	}
 	buf_deinit(&stream);
+	(void)station_raise_age_limit(streams, EXPIRED_FINISHED_JOBS, 0);
 	return is_valid && copy_check_namesake(t, name, is_station);
 }
 

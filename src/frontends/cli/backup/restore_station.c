@@ -36,7 +36,8 @@ struct sending {
 	size_t chunk_bytes; /* the window is CHUNKS_IN_FLIGHT_MAX of them */
 	size_t timed_left;  /* answers up to that of the chunk that is timed; 0: none is */
 	uint64_t timed_ns, fastest_ns;
-	unsigned untimed_count; /* chunks since the last answer that was timed */
+	unsigned untimed_count;  /* chunks since the last answer that was timed */
+	int64_t first_expiry_ns; /* of the data that is sent, by the server's clock */
 	bool has_failed, has_reason;
 	bool has_counted_loss;
 	struct buf loss; /* removal_loss_print */
@@ -167,7 +168,9 @@ static bool sending_send_archive(struct sending *s, size_t index)
 	struct backup_walk walk;
 	struct backup_entry entry = { 0 };
 	struct renaming renaming;
+	struct expiry_scan scan;
 	enum err e = OK;
+	expiry_scan_init(&scan, s->partitions[index].stream, transfer_server_now_ns(t));
 	renaming_init(&renaming, s->partitions[index].stream);
 	backup_walk_init(&walk, s->partitions[index].stream, data_load, &t->location);
 	progress_begin(&t->progress, s->partitions[index].stream);
@@ -177,6 +180,7 @@ static bool sending_send_archive(struct sending *s, size_t index)
 	buf_append_str(&s->raw, "NATSARC1");
 	while (entry.item.kind != ARCHIVE_END && !s->has_failed && (e = backup_walk_next(&walk, &entry)) == OK) {
 		renaming_append(&renaming, &s->raw, &entry);
+		expiry_scan_item(&scan, &entry.item);
 		progress_add(&t->progress, entry.item.kind == ARCHIVE_MSG);
 		(void)sending_flush(s, index, entry.item.kind == ARCHIVE_END);
 	}
@@ -184,6 +188,7 @@ static bool sending_send_archive(struct sending *s, size_t index)
 		walk_explain(&t->location, &walk, e);
 		s->has_failed = s->has_reason = !transfer_fail(t, "%s", buf_str(&t->location.why));
 	}
+	if (scan.first_expiry_ns < s->first_expiry_ns) s->first_expiry_ns = scan.first_expiry_ns;
 	backup_walk_deinit(&walk);
 	renaming_deinit(&renaming);
 	bool is_sent = sending_wait(s, 0);
@@ -349,6 +354,17 @@ static void sending_take_back(struct sending *s)
 	s->transfer->failure = failure;
 }
 
+/* A restore may take hours, in which data expires that its first check has not counted. */
+static bool sending_check_expiry(struct sending *s)
+{
+	struct transfer *t = s->transfer;
+	const bool is_confirmed =
+		option_flag(t->options, "yes") || json_get_flag(s->partitions[0].stream, EXPIRY_CONFIRMED_KEY);
+	return is_confirmed || s->first_expiry_ns > transfer_server_now_ns(t) ||
+	       transfer_fail(t, "some of its data has expired during the restore: run the command again, with a "
+				"longer --max-age to keep that data, or with -y to give it up");
+}
+
 static enum outcome sending_run(struct sending *s)
 {
 	struct transfer *t = s->transfer;
@@ -364,6 +380,7 @@ static enum outcome sending_run(struct sending *s)
 		has_any = true;
 	}
 	if (!has_any) return OUTCOME_PRESENT;
+	if (!sending_check_expiry(s)) return OUTCOME_FAILED;
 	if (sending_send_to_all(s, PADDING) && sending_send_to_all(s, SLICE_NULL)) return OUTCOME_RESTORED;
 	sending_take_back(s);
 	return OUTCOME_FAILED;
@@ -375,6 +392,7 @@ enum outcome station_restore(struct transfer *t, json_t *streams)
 		.streams = streams,
 		.count = json_array_size(streams),
 		.kept_alive_ns = clock_ns(),
+		.first_expiry_ns = INT64_MAX,
 		.chunk_bytes = CHUNK_BYTES_MIN };
 	struct buf pattern = { 0 };
 	size_t last_number = t->progress.stream_number + s.count;

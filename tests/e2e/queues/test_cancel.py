@@ -88,6 +88,21 @@ async def test_a_delivered_job_ends_its_retries_and_keeps_its_id(node, connect):
     assert jobs.states() == jobs.take() == []
 
 
+@pytest.mark.parametrize("options", [(), ("--ordered-by", "key")])
+async def test_a_released_job_counts_as_delivered_also_after_a_restart(node, connect, options):
+    jobs, nc = Jobs.at(node).add("--queue"), await connect(node)
+    good(jobs.run("group", "set", "jobs", "workers", "--max-deliveries", 5, *options))
+    names = ("now", "crash", "restart")
+    for message in [await pull(nc) for name in names if jobs.send(name, "--key", name)]:
+        await nc.request(message.reply, b"-NAK thebes_return", timeout=30)
+    assert jobs.states() == ["waiting"] * 3 and jobs.cancel("--id", "now") == STOPPED
+    for name, end in ("crash", node.end), ("restart", node.stop):
+        end()
+        node.start()
+        assert jobs.cancel("--id", name) == STOPPED
+    assert not any(jobs.send(name) for name in names)
+
+
 async def test_a_job_that_all_groups_have_finished_stays_as_history(node, connect):
     jobs, nc = Jobs.at(node).add("--group", "workers,audit"), await connect(node)
     assert jobs.send("a") and jobs.send("b") and jobs.take() == ["a", "b"]

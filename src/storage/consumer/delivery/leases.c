@@ -113,9 +113,8 @@ void pending_release(struct pending *p, uint64_t delay_ns)
 
 	consumer_unschedule(p); /* it may be parked by now */
 	pending_retry_after(p, delay_ns);
-	if (p->count == 0 && delay_ns == 0) { /* it waits as if it had never been delivered */
+	if (p->count == 0 && delay_ns == 0) { /* it waits like a new job; its due time shows that it was delivered */
 		p->phase = PENDING_RUNNING;
-		p->due_ns = 0;
 		pending_recount(p);
 	}
 

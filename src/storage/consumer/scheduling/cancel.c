@@ -11,13 +11,19 @@ static bool consumer_only_watches(const struct consumer *c)
 	return !c->config.durable && c->config.ack_policy == ACK_NONE && !consumer_serves_source(&c->config);
 }
 
+/* A release or snooze takes the attempt back, and leaves a due time, which is replicated. A backup lacks that time for a
+ * release, but only a group with keys has other waiting jobs that are pending. */
+static bool pending_was_released(const struct pending *p)
+{
+	return p->due_ns || p->state == JOB_RETRYING || (p->state == JOB_WAITING && !p->acking && !p->consumer->order);
+}
+
 static struct job_progress consumer_job_progress(struct consumer *c, const struct stream_msg *m)
 {
 	const struct message_progress at = consumer_message_progress(c, m->seq, m);
 	uint64_t work = 0;
 	const struct pending *p = pending_find(c, m->seq);
-	const bool is_snoozed = p && p->state == JOB_RETRYING; /* perhaps without an attempt */
-	struct job_progress job = { .is_delivered = at.deliveries > 0 || is_snoozed,
+	struct job_progress job = { .is_delivered = at.deliveries > 0 || (p && pending_was_released(p)),
 		.attempts = (uint32_t)u64_min(at.deliveries, UINT32_MAX) };
 	switch (at.state) {
 	case MESSAGE_WAITING: job.is_open = where_may_match(c, m, &work); break;

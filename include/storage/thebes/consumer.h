@@ -60,6 +60,7 @@ struct consumer_req {
 	struct consumer *consumer;
 	struct slice owner;      /* of a create, borrowed for the call: the user whose rights a push consumer needs */
 	struct slice annotation; /* likewise: makes it the consumer of a pump (thebes/consumer_owned.h) */
+	struct slice worker_of;  /* likewise: the sender's station, if it may not add a further group to a queue */
 	bool deleted;            /* of a delete: the consumer existed */
 	uint64_t reset_seq;      /* of consumers_rewind: the first sequence that may be delivered */
 	struct list link;

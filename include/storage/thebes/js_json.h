@@ -39,6 +39,8 @@ struct json_t *js_json_get(const struct json_t *object, const char *key);
 /* The member of a request to update a stream or a consumer with the configuration from which the new one was made. The
  * request is refused with JS_CONFIG_CHANGED if that is not the current one. */
 #define JS_EXPECTED_CONFIG "thebes_expected_config"
+/* A member of a request to create a consumer: the sender intends it as a further group of a queue. */
+#define JS_ADD_GROUP "thebes_add_group"
 /* A member of STREAM.INFO: a stream of a cluster that has no leader gets JS_STREAM_NO_LEADER at once. */
 #define JS_NO_WAIT "thebes_no_wait"
 

@@ -68,12 +68,29 @@ static bool configs_agree(json_t *a, json_t *b, const char *const *keys)
 	return true;
 }
 
+static bool operation_is_of_worker(const struct station_operation *op)
+{
+	return op->kind == REQUEST_GROUP_JOIN || json_get_flag(op->request, "as_worker");
+}
+
+/* A worker only completes a group that exists. For that reason it writes the first partition before the others. */
+static bool operation_may_add_group(const struct station_operation *op, unsigned part)
+{
+	bool exists = part > 0;
+	if (!operation_is_of_worker(op)) return true;
+	for (unsigned i = 0; i < op->part_count; i++) exists |= op->parts[i].group != NULL;
+	return exists;
+}
+
 void consumer_write(struct station_operation *op, unsigned item, const char *stream, const char *name, json_t *config,
 	json_t *expected, operation_answer_fn *done)
 {
 	json_field_set(config, "durable_name", json_string(name));
 	json_t *body = json_pack("{s:s,s:o,s:s,s:O*}", "stream_name", stream, "config", config, "action",
 		expected ? "update" : "create", JS_EXPECTED_CONFIG, expected);
+	const bool may_be_queue = !op->parts[0].info || stream_is_queue(op->parts[0].info);
+	if (!expected && may_be_queue && operation_may_add_group(op, item))
+		json_field_set(body, JS_ADD_GROUP, json_true());
 	if (op->kind == REQUEST_GROUP_UPDATE) body = part_confirm(op, item, body);
 	operation_call(op, item, body, done, "CONSUMER.DURABLE.CREATE.%s.%s", stream, name);
 }
@@ -153,6 +170,11 @@ static void part_create(struct station_operation *op, unsigned part)
 	if (!op->parts[part].group) group_write(op, part, json_deep_copy(op->model), NULL, group_created);
 }
 
+static void first_part_create(struct station_operation *op)
+{
+	if (operation_is_of_worker(op)) part_create(op, 0);
+}
+
 static void parts_create(struct station_operation *op) { operation_each(op, 0, op->part_count, part_create); }
 
 static operation_answer_fn later_partition_found;
@@ -190,7 +212,8 @@ static void group_extend(struct station_operation *op)
 }
 
 operation_step *const group_create_steps[] = { STATION_FIND_STEPS(to_read), group_set_name, group_load,
-	group_refuse_guard, group_plan, parts_create, group_extend, group_report_begin, group_report_end, NULL };
+	group_refuse_guard, group_plan, first_part_create, parts_create, group_extend, group_report_begin,
+	group_report_end, NULL };
 
 /* ---- join: a member declares its group at each start ---- */
 
@@ -250,10 +273,12 @@ static void part_join(struct station_operation *op, unsigned part)
 {
 	group_call(op, part, NULL, join_found, "CONSUMER.INFO");
 }
-static void parts_join(struct station_operation *op) { operation_each(op, 0, op->part_count, part_join); }
 
-operation_step *const group_join_steps[] = { STATION_FIND_STEPS(to_read), group_set_name, parts_join, group_extend,
-	NULL };
+static void first_part_join(struct station_operation *op) { part_join(op, 0); }
+static void other_parts_join(struct station_operation *op) { operation_each(op, 1, op->part_count, part_join); }
+
+operation_step *const group_join_steps[] = { STATION_FIND_STEPS(to_read), group_set_name, first_part_join,
+	other_parts_join, group_extend, NULL };
 
 /* ---- update ---- */
 

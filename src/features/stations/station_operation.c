@@ -313,6 +313,7 @@ static const struct {
 	enum station_request request;
 	struct request_member members[7]; /* until one without a key */
 } own_members[] = {
+	{ REQUEST_GROUP_CREATE, { { "as_worker", JSON_TRUE, 0 } } },
 	{ REQUEST_STATION_JOBS,
 		{ { "state", JSON_STRING, 0 }, { "cursor", JSON_STRING, 0 }, { "limit", JSON_INTEGER, 1000 } } },
 	{ REQUEST_STATION_JOB_GET,

@@ -11,6 +11,7 @@
 #include "thebes/local.h"
 #include "thebes/requests/audit.h"
 #include "thebes/requests/stations.h"
+#include "thebes/station_requests.h"
 
 /* NATS clients get no additional member. The reply subject identifies the server's own requests, because a relayed request
  * has no header. */
@@ -82,6 +83,26 @@ static bool consumer_filter_check(struct api_request *r, const struct station *s
 				  r->stream);
 }
 
+/* Nodes of an earlier level do not send JS_ADD_GROUP for `thebes group add`. */
+enum { ADD_GROUP_FORMAT_LEVEL = 10 };
+
+/* A group that lacks its consumer during a reset by the command line still exists. */
+static bool request_may_add_group(const struct api_request *r, struct station *s)
+{
+	if (!station_listed_config(s)->stages.needs_group ||
+		log_format_level_refusal(r->api->stations->groups->log, ADD_GROUP_FORMAT_LEVEL))
+		return true;
+
+	struct buf guard = { 0 };
+	json_t *root = js_json_load(buf_slice(&r->body), &(struct js_error) { 0 });
+	buf_printf(&guard, "%s" GUARD_SUFFIX, r->consumer ? r->consumer : "");
+	const bool may_add = json_is_true(js_json_get(root, JS_ADD_GROUP)) ||
+			     consumers_find(station_consumers(s), buf_slice(&guard)) != NULL;
+	json_decref(root);
+	buf_deinit(&guard);
+	return may_add;
+}
+
 static void create_consumer(struct api_request *r, enum consumer_via via)
 {
 	struct station *s = api_station(r);
@@ -90,10 +111,16 @@ static void create_consumer(struct api_request *r, enum consumer_via via)
 		api_fail(r);
 		return;
 	}
-	r->consumer_req = (struct consumer_req) { .done = consumer_created, .owner = buf_slice(&r->sender) };
+
+	struct buf station = { 0 };
+	if (!request_may_add_group(r, s)) station_name_external(&station, slice_of_str(r->stream), NULL);
+	r->consumer_req = (struct consumer_req) {
+		.done = consumer_created, .owner = buf_slice(&r->sender), .worker_of = buf_slice(&station)
+	};
 	api_change_before_consumer(r, s);
 	consumers_create(station_consumers(s), via, slice_of_str(r->consumer), slice_of_str(r->tail),
 		buf_slice(&r->body), &r->consumer_req);
+	buf_deinit(&station);
 	station_mark_dirty(s);
 }
 

@@ -427,6 +427,36 @@ static bool is_create_in_flight(const struct consumers *consumers, const char *n
 	return false;
 }
 
+/* Returns the name of a group that exists or is being created; NULL: none. */
+static const char *consumers_first_group_name(const struct consumers *consumers)
+{
+	const struct consumer *first = consumers_first_group(consumers);
+	const struct consumer_config *in_flight;
+	struct list *at = consumers->creates.next;
+	if (first) return first->config.name;
+	while ((in_flight = next_create_in_flight(consumers, &at)) != NULL)
+		if (consumer_config_is_of_group(in_flight)) return in_flight->name;
+	return NULL;
+}
+
+/* Each group runs every job, so a worker with a mistyped durable name must not add one. */
+static bool check_further_group(const struct create *w, struct js_error *e)
+{
+	const struct consumer_config *config = &w->request.config;
+	const struct slice queue = w->req->worker_of;
+	if (queue.n == 0 || !consumers_need_group(w->set) || !consumer_config_is_of_group(config)) return true;
+	const struct consumer *replaced = consumers_find(w->set, slice_of_str(config->name));
+	if (is_create_in_flight(w->set, config->name) || (replaced && consumers_are_resetting(w->set, replaced)))
+		return true;
+
+	const char *existing = consumers_first_group_name(w->set);
+	return !existing ||
+	       js_error_set(e, JS_QUEUE_FURTHER_GROUP,
+		       "the queue has the group %.64s: use that name to share its jobs. A second group runs every job "
+		       "again; to add one, run `thebes group add %.*s %.100s`",
+		       existing, SLICE_FMT(slice_first(queue, 80)), config->name);
+}
+
 /* An update in flight is applied before this one, so it counts as a change. */
 static bool check_expected(const struct create *w, const struct consumer *old, struct slice json, struct js_error *e)
 {
@@ -618,7 +648,8 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	if (old) config->pause_until_ns = old->config.pause_until_ns; /* only CONSUMER.PAUSE changes it */
 	if (good && !old && w->request.action == ACTION_UPDATE) good = js_error_set(e, JS_CONSUMER_MISSING, NULL);
 	if (good && w->request.is_conditional) good = check_expected(w, old, json, e);
-	good = good && (old || check_limits(consumers, config, e)) && check_unique(consumers, config, e);
+	good = good && (old || (check_further_group(w, e) && check_limits(consumers, config, e))) &&
+	       check_unique(consumers, config, e);
 	if (good && old && w->request.action == ACTION_CREATE && !is_unchanged(old, config))
 		good = js_error_set(e, JS_CONSUMER_EXISTS, NULL);
 	const bool may_change_waiting = stream_config(consumers->stream)->stages.by_name.is_on;

@@ -118,8 +118,7 @@ def test_create_dialog_makes_a_queue(demo, visit):
     assert (station["settings"]["needs_group"], [group["group"] for group in station["groups"]]) == (True, ["workers"])
 
     assert "each group runs every job" in demo.api("POST", "stations/thumbnails/groups", {"name": "wokers"})["warning"]
-    assert "each group runs every job" in demo.api("POST", "stations/thumbnails/groups/worker/consume", {})["warning"]
-    assert "warning" not in demo.api("POST", "stations/thumbnails/groups/worker/consume", {})
+    assert "warning" not in demo.api("POST", "stations/thumbnails/groups/wokers/consume", {})
 
 
 def test_create_dialog_explains_names_and_drops_an_outdated_error(demo, visit):

@@ -122,7 +122,8 @@ async def test_thousands_of_idle_workers_wait_up_to_max_waiting(make_server, con
         await jobs.nc.publish("jobs", b"job")
     assert (await read(inbox, count))[1] is None
 
-    await jobs.nc.jetstream(timeout=60).add_consumer("jobs", durable_name="few", max_waiting=2, deliver_policy="new")
+    few = {"durable_name": "few", "ack_policy": "explicit", "max_waiting": 2, "deliver_policy": "new"}
+    assert "error" not in await request(jobs.nc, "CONSUMER.CREATE.jobs.few", {"stream_name": "jobs", "config": few, "thebes_add_group": True}, timeout=60)
     *waiting, refused = [await jobs.pull("few", expires=HOUR) for _ in range(3)]
     assert await read(refused, 1) == ([], (409, "Exceeded MaxWaiting", -1)) and not waiting[0].pending_msgs
 

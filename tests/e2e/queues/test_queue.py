@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """`station add --queue` loses no job: none is confirmed and then dropped, for want of a group or by a filter."""
+import asyncio
 import json
 
 import pytest
@@ -8,13 +9,14 @@ from nats.js.errors import APIError
 from support.cli_run import bad, good, lines, thebes
 from support.cli_run import run as run  # fixture
 from support.harness import until
+from support.memphis_wire import Wire
 from support.region_sites import Region, become_equal
-from support.replicas import Nodes, all_current, lead_at
-from support.web_client import Web
+from support.replicas import Nodes, all_current, lead_at, request
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
-NO_GROUP, NO_TAKER = 15606, 15609
+NO_GROUP, NO_TAKER, SECOND_GROUP = 15606, 15609, 15642
 FURTHER_GROUP = "each group runs every job"
 
 
@@ -24,6 +26,11 @@ def taken(run, group):
 
 def stored(run):
     return len(good(run("tail", "jobs")).splitlines())
+
+
+async def add_group(nc, name, **settings):
+    config = {"durable_name": name, "ack_policy": "explicit", **settings}
+    assert "error" not in await request(nc, f"CONSUMER.CREATE.jobs$1.{name}", {"stream_name": "jobs$1", "config": config, "thebes_add_group": True})
 
 
 async def refusal_of(js, payload, subject="jobs"):
@@ -148,8 +155,9 @@ async def test_a_group_that_starts_later_does_not_take_a_job_that_the_filter_exc
     assert taken(run, "workers") == taken(run, "late") == []
     until(lambda: len(lines(run("dls", "ls", "jobs", "--json"))) == 1, "the dead letter")
 
-    js = (await connect(server)).jetstream(timeout=30)
-    await js.add_consumer("jobs$1", durable_name="far", deliver_policy="by_start_sequence", opt_start_seq=2**60)
+    nc = await connect(server)
+    js = nc.jetstream(timeout=30)
+    await add_group(nc, "far", deliver_policy="by_start_sequence", opt_start_seq=2**60)
     good(run("group", "rm", "jobs", "late", "-y"))
     assert await refusal_of(js, b'{"by": "fax"}') == NO_TAKER
 
@@ -169,6 +177,7 @@ def test_a_job_that_an_earlier_filter_has_skipped_outlives_its_own_group(server,
         server.start()
     good(run("group", "rm", "jobs", "low", "-y"))
     until(lambda: "jobs_without_group" in run("doctor", "--json")[1], "the finding")
+    good(run("group", "add", "jobs", "rest"))
     assert taken(run, "rest") == ["1"]  # 3 and 4 are known to be finished
     until(lambda: stored(run) == 0, "the removal of the finished jobs")
 
@@ -196,24 +205,65 @@ def test_a_filter_keeps_the_job_that_another_group_has_never_seen(run, dead_lett
 
 async def test_a_group_with_a_subject_that_matches_nothing_takes_no_job_away(server, run, connect):
     good(run("station", "add", "jobs", "--queue"))
-    js = (await connect(server)).jetstream()
+    nc = await connect(server)
+    js = nc.jetstream()
     await js.publish("jobs", b"kept")
-    await js.add_consumer("jobs$1", durable_name="typo", filter_subject="jobs$1.finale")
+    await add_group(nc, "typo", filter_subject="jobs$1.finale")
     good(run("group", "add", "jobs", "late", "--from", "new"))
     good(run("group", "rm", "jobs", "workers", "-y"))
     good(run("group", "rm", "jobs", "late", "-y"))
     assert await refusal_of(js, b"x") == NO_TAKER
+    good(run("group", "add", "jobs", "workers"))
     assert taken(run, "workers") == ["kept"]
 
 
-async def test_a_further_group_gets_a_warning_and_the_default_group_is_refused(server, run, connect):
+async def test_only_group_add_gives_a_queue_a_further_group(make_server, connect):
+    server = make_server(*WEB, config="memphis { enabled: true }", jetstream=True)
+    nc = await connect(server)
+
+    def run(*words):
+        return thebes(*words, "--server", server.url(), "--timeout", "30s")
+
+    async def refusals(group):
+        """Returns the error that each kind of worker gets; empty if it has joined the group."""
+        found = []
+        for subject, stream in ("jobs", None), ("jobs$2.final", "jobs$2"):
+            try:
+                await nc.jetstream().pull_subscribe(subject, group, stream=stream)
+                found.append("")
+            except APIError as error:
+                found.append(error.description)
+        rest = Web(server).post(f"stations/jobs/groups/{group}/consume", json={"wait": "0s"})
+        found.append("" if rest.status == 200 else rest.json["error"]["message"])
+        sdk = await Wire(nc).consumer("jobs", group=group)
+        found.append(sdk if isinstance(sdk, str) else sdk["error"])
+        code, _, err = run("consume", "jobs", "--group", group)
+        return [*found, err if code else ""]
+
     good(run("station", "add", "jobs", "--queue", "--partitions", 2))
-    for words in ["group", "add", "jobs", "wokers"], ["consume", "jobs", "--group", "worker"]:
-        first, again = run(*words), run(*words)
-        assert first[0] == again[0] == 0 and FURTHER_GROUP in first[2] and FURTHER_GROUP not in again[2], (first, again)
+    for text in await refusals("worker"):
+        assert "has the group workers" in text and "`thebes group add jobs worker`" in text, text
+    assert [group["group"] for group in lines(run("group", "ls", "jobs", "--json"))] == ["workers"]
     bad(run("consume", "jobs"), 1, "--group workers")
-    await (await connect(server)).jetstream().pull_subscribe("jobs", "wrkers")
-    assert server.log_text().count("gets the group wrkers beside workers") == 1
+
+    first, again = run("group", "add", "jobs", "audit"), run("group", "add", "jobs", "audit")
+    assert first[0] == again[0] == 0 and FURTHER_GROUP in first[2] and FURTHER_GROUP not in again[2], (first, again)
+    assert server.log_text().count("gets the group audit beside workers") == 1
+    good(run("group", "reset", "jobs", "audit", "--from", "first", "-y"))
+    good(run("station", "add", "jobs", "--partitions", 3))
+    assert not any(await refusals("audit"))
+
+    for group in "workers", "audit":
+        good(run("group", "rm", "jobs", group, "-y"))
+    assert not any(await refusals("first"))
+
+
+async def test_one_of_two_simultaneous_workers_creates_the_first_group(server, run, connect):
+    good(run("station", "add", "jobs", "--queue"))
+    good(run("group", "rm", "jobs", "workers", "-y"))
+    js = (await connect(server)).jetstream()
+    results = await asyncio.gather(*(js.add_consumer("jobs$1", durable_name=name) for name in "ab"), return_exceptions=True)
+    assert [getattr(result, "err_code", None) for result in results] == [None, SECOND_GROUP]
 
 
 async def test_three_replicas_keep_the_jobs_without_a_group(make_server, connect):

@@ -117,6 +117,7 @@ def test_a_late_flow_leaves_the_jobs_that_the_remaining_group_has_not_run(run):
 
     good(run("flow", "resume", "f"))
     until(lambda: stored(run) == ["1"], "the removal of the finished job")
+    good(run("group", "add", "jobs", "rest"))
     assert taken(run, "rest") == ["1"]
 
 
@@ -130,6 +131,7 @@ def test_a_mirror_leaves_the_jobs_from_before_the_start_of_the_only_group(run):
     assert taken(run, "late") == ["2"]
     wait_for_readers(run)
     until(lambda: "2" not in stored(run), "the removal of the finished job")
+    good(run("group", "add", "jobs", "rest"))
     assert taken(run, "rest") == ["1"]
 
 

@@ -5,6 +5,7 @@
 
 #include "thebes/base/command_words.h"
 #include "thebes/station.h"
+#include "thebes/station_queue.h"
 
 /* ---- names ---- */
 
@@ -58,6 +59,14 @@ json_t *consumer_group_get(const struct consumer_group *g, unsigned part, const 
 	return api_try(g->conn, g->o, NULL, f, "CONSUMER.INFO.%s.%s", g->parts[part].stream, consumer);
 }
 
+/* Returns true if a partition has the group, or had it before. A worker may then complete it, and a reset replace it. */
+static bool consumer_group_exists(const struct consumer_group *g)
+{
+	for (unsigned i = 0; i < g->station.count; i++)
+		if (g->parts[i].info || g->parts[i].guard) return true;
+	return false;
+}
+
 json_t *consumer_group_put(const struct consumer_group *g, unsigned part, const char *consumer, json_t *config,
 	const char *action, struct api_failure *f)
 {
@@ -65,6 +74,8 @@ json_t *consumer_group_put(const struct consumer_group *g, unsigned part, const 
 	json_t *named = json_copy(config), *body = json_pack("{s:s,s:o}", "stream_name", stream, "config", named);
 	json_field_set(named, "durable_name", json_string(consumer));
 	if (*action) json_field_set(body, "action", json_string(action));
+	if (g->conn->info.thebes.n && stream_is_queue(g->parts[part].stream_info) && consumer_group_exists(g))
+		json_field_set(body, JS_ADD_GROUP, json_true());
 	return api_try(g->conn, g->o, body, f, "CONSUMER.DURABLE.CREATE.%s.%s", stream, consumer);
 }
 

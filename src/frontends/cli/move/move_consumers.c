@@ -77,7 +77,8 @@ static long long consumer_floor(const struct move *m, json_t *info)
 static bool consumer_copy(struct move *m, json_t *info, const char *name)
 {
 	if (option_is_given(m->o, "replicas")) (void)json_object_del(json_get_field(info, "config"), "num_replicas");
-	json_t *body = json_pack("{s:s,s:O}", "stream_name", m->name, "config", json_get_field(info, "config"));
+	json_t *body = json_pack(
+		"{s:s,s:O,s:b}", "stream_name", m->name, "config", json_get_field(info, "config"), JS_ADD_GROUP, true);
 	if (!move_succeeded(move_request(m, MOVE_API_HERE, body, 0, "CONSUMER.CREATE.%s.%s", m->name, name)))
 		return false;
 	m->consumer_count++;

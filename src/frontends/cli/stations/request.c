@@ -71,6 +71,7 @@ static json_t *call_exchange(
 	patient.timeout_ns += call->wait_ns;
 	if (!conn->info.thebes.n) (void)json_object_del(call->body, JS_EXPECTED_CONFIG);
 	if (!conn->info.thebes.n) (void)json_object_del(call->body, JS_ACCEPT_LOSS);
+	if (!conn->info.thebes.n) (void)json_object_del(call->body, JS_ADD_GROUP);
 	return api_exchange(conn, &patient, json_incref(call->body), f, subject);
 }
 

@@ -208,7 +208,7 @@ static void group_create(struct consume *k)
 	struct consume_part *p = &k->parts[k->at];
 	const bool is_alone = !json_get_field(k->creation, "start") && consume_note_lack(k);
 	const char *station = is_alone ? partitions_stream(&k->station, p->index) : web_text(k->call, "station");
-	json_t *body = json_pack("{s:s,s:s}", "station", station, "group", buf_str(&k->group));
+	json_t *body = json_pack("{s:s,s:s,s:b}", "station", station, "group", buf_str(&k->group), "as_worker", true);
 	if (k->creation) (void)json_object_update(body, k->creation);
 	p->has_created = true;
 	k->has_created |= !is_alone;

@@ -19,15 +19,25 @@
 #include "thebes/stream/schedules.h"
 
 /* The name also identifies the consumer of a flow that a restore has left without its flow. */
+static bool config_is_of_reader(const struct consumer_config *c, struct slice name)
+{
+	const bool is_of_flow = c->annotation || slice_has_prefix(name, SLICE(INBOX_NAME_PREFIX));
+	return is_of_flow || consumer_serves_source(c) || c->ack_policy == ACK_FLOW_CONTROL;
+}
+
 static bool consumer_is_internal_reader(const struct consumer *c)
 {
-	const bool is_of_flow = c->config.annotation || slice_has_prefix(c->name, SLICE(INBOX_NAME_PREFIX));
-	return c->config.durable && !c->config.is_local && (is_of_flow || consumer_feeds_source(c));
+	return c->config.durable && !c->config.is_local && config_is_of_reader(&c->config, c->name);
 }
 
 bool consumer_is_group(const struct consumer *c)
 {
-	return c->config.durable && !c->config.is_local && !consumer_is_internal_reader(c);
+	return c->config.durable && !c->config.is_local && !config_is_of_reader(&c->config, c->name);
+}
+
+bool consumer_config_is_of_group(const struct consumer_config *c)
+{
+	return c->durable && !c->is_local && !config_is_of_reader(c, slice_of_str(c->name));
 }
 
 uint64_t consumers_group_count(const struct consumers *consumers)
@@ -243,8 +253,7 @@ void consumers_warn_of_further_group(const struct consumers *consumers, const st
 	const char *stream = stream_config(consumers->stream)->name;
 	const struct consumer *first = consumers_need_group(consumers) ? consumers_first_group(consumers) : NULL;
 	const char *partition = strrchr(stream, '$');
-	const bool is_plain = config->durable && !config->is_local && !config->sourcing &&
-			      config->ack_policy != ACK_FLOW_CONTROL && !strchr(config->name, '~');
+	const bool is_plain = consumer_config_is_of_group(config) && !strchr(config->name, '~');
 	if (!first || !is_plain || (partition && strcmp(partition, "$1") != 0)) return;
 	diag_line(consumers->diag, DIAG_WARN,
 		"JetStream: the queue %s gets the group %s beside %s. Each group runs every job, and a group without "

@@ -15,6 +15,7 @@ bool consumers_have_finished(const struct consumers *consumers, const struct str
 struct job_range consumers_finished_range(const struct consumers *consumers); /* that function is false outside */
 /* On the leader: returns true if this is the ack of an internal reader that must not remove its job. */
 bool queue_keeps(const struct pending *p);
+bool consumer_config_is_of_group(const struct consumer_config *c); /* as consumer_is_group; `c` has a name */
 void consumers_warn_of_further_group(const struct consumers *consumers, const struct consumer_config *config);
 
 #endif

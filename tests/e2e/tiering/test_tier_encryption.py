@@ -85,7 +85,7 @@ def test_a_restore_never_writes_plain_objects(start, bucket, tmp_path):
     old("backup", tmp_path / "backup", *PATIENT)
     same("restore", tmp_path / "backup", *PATIENT)
     code, _, err = other.run("restore", tmp_path / "backup", *PATIENT)
-    assert code == 1 and "tier cold is not restored without its secrets" in err
+    assert code == 1 and "tier cold is not restored: it needs its secrets" in err
     other.tier(bucket)
     set_key(other, SECOND)
     other("restore", tmp_path / "backup", *PATIENT)

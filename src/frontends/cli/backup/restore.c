@@ -114,6 +114,7 @@ static void run_restore_schemas(struct restore_run *r)
 	}
 }
 
+/* An object that is invalid without its secrets is missing afterwards, so it also counts as failed. */
 static void run_ask_for_secrets(struct restore_run *r, json_t *object, enum outcome outcome)
 {
 	const char *kind = json_get_text(object, "kind"), *name = json_get_text(object, "name");
@@ -121,13 +122,14 @@ static void run_ask_for_secrets(struct restore_run *r, json_t *object, enum outc
 								    : "the server had no backup_key";
 	char *fields = json_dumps(json_object_get(object, "fields"), JSON_COMPACT);
 	run_note(r, OUTCOME_NEEDS_SECRETS, kind, name);
-	if (outcome == OUTCOME_RESTORED)
+	if (outcome == OUTCOME_RESTORED) {
 		cli_warn(r->transfer.options, "%s %s lacks its secrets, because %s: give them with `thebes %s set %s`",
 			kind, name, why, kind, name);
-	else
-		cli_warn(r->transfer.options,
-			"%s %s is not restored without its secrets, and %s: add it again; it had %s", kind, name, why,
-			fields);
+	} else {
+		(void)transfer_fail(&r->transfer, "it needs its secrets, and %s: add it again", why);
+		run_note(r, OUTCOME_FAILED, kind, name);
+		cli_warn(r->transfer.options, "%s %s had %s", kind, name, fields);
+	}
 	free(fields);
 }
 

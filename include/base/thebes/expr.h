@@ -67,11 +67,13 @@ void expr_input_set_hints(struct expr_input *in, struct slice hints);
 
 /* The old ones are for the stored plan of a flow, whose messages must be looked for where that plan has sent them. */
 enum expr_dialect {
-	EXPR_DIALECT_TYPED,   /* the default */
+	EXPR_DIALECT_TYPED, /* the default. An operand of the wrong type is NULL, like a field of an unreadable payload */
+	EXPR_DIALECT_STRICT,  /* both are failures, unless another operand decides the condition */
 	EXPR_DIALECT_DOUBLES, /* no value has a hint, so a time is a plain number or text */
 	EXPR_DIALECT_EXACT, /* no doubles and no named time zones either. Each failure but the end of the budget is NULL */
 };
 static inline bool expr_dialect_has_doubles(enum expr_dialect dialect) { return dialect != EXPR_DIALECT_EXACT; }
+static inline bool expr_dialect_has_hints(enum expr_dialect dialect) { return dialect < EXPR_DIALECT_DOUBLES; }
 void expr_input_set_dialect(struct expr_input *in, enum expr_dialect dialect); /* for the following messages too */
 
 /* Where the following messages come from. Zeroed: unknown. */
@@ -94,7 +96,8 @@ uint64_t expr_input_work(const struct expr_input *in);
 /* Returns why the fields that an evaluation since expr_input_set has read were NULL ("the payload is not JSON"); else
  * NULL. A field that is absent is no problem. Static memory. */
 const char *expr_input_problem(const struct expr_input *in);
-/* Returns that problem, or else why an operand of the wrong type has counted as NULL; else NULL. Static memory. */
+/* Returns that problem, or else why an operand had the wrong type; else NULL. In EXPR_DIALECT_STRICT it returns them only
+ * if an evaluation has failed for them. Static memory. */
 const char *expr_input_warning(const struct expr_input *in);
 /* Returns true if an evaluation since expr_input_set has found a header only in its other spelling. */
 bool expr_input_has_read_alias(const struct expr_input *in);
@@ -103,7 +106,7 @@ enum expr_truth { EXPR_FALSE, EXPR_TRUE, EXPR_UNKNOWN };
 /* Only EXPR_TRUE is a match. After a failure *truth is EXPR_UNKNOWN. */
 must_check const char *expr_test(const struct expr *x, struct expr_input *in, enum expr_truth *truth);
 /* Appends the value as text: a string without quotes, a number of the payload as it is written there, true or false.
- * Clears *has_text and appends nothing for NULL, an array or an object, and after a failure. */
+ * Clears *has_text and appends nothing for NULL, and after a failure. An array or an object has the wrong type. */
 must_check const char *expr_text(const struct expr *x, struct expr_input *in, struct buf *to, bool *has_text);
 
 /* Evaluates an expression or an edit for the sake of its lookups. Returns false if it stopped at an unread key; the

@@ -20,8 +20,10 @@ struct expr_typing {
 	enum json_hint hint;
 };
 
+/* Records that a value has the wrong type for the caller. Returns the failure, unless the dialect takes it for NULL. */
+must_check const char *expr_value_refuse(struct expr_input *in, const char *reason /* static */);
 /* Appends a text as it is, nothing for NULL, and any other value as JSON without spaces. The whole `payload` is its
- * JSON value if it has one. With `wants_number`, text without a type is converted, and any other type is NULL. */
+ * JSON value if it has one. With `wants_number`, text without a type is converted, and any other type is wrong. */
 must_check const char *expr_value_append(
 	const struct expr *x, struct expr_input *in, bool wants_number, struct buf *to, struct expr_typing *typing);
 /* Returns the hint of all its values in EXPR_DIALECT_TYPED; HINT_NONE if that depends on the message. */

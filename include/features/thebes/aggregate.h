@@ -78,8 +78,7 @@ struct aggregate_row {
 	struct slice accumulators;
 };
 /* Appends the encoded row of the input's message. Returns NULL, or why nothing was appended (static memory): no valid
- * time, a key or value beyond its limit, a value that cannot be computed. The fields of a payload that is not JSON are
- * NULL here; see expr_input_problem. */
+ * time, a key or value beyond its limit, a value that cannot be computed. */
 must_check const char *aggregate_row_make(
 	struct aggregate *a, struct expr_input *in, const struct aggregate_order *order, struct buf *to);
 void aggregate_row_encode(const struct aggregate_row *row, struct buf *to);
@@ -104,10 +103,11 @@ int64_t aggregate_window_end(const struct aggregate *a, int64_t start_ns); /* a 
  * Returns false and appends nothing if `having` is not true, unless the result has a problem. A `having` with lookup() is
  * left to the caller. */
 must_check bool aggregate_result(struct aggregate *a, const struct aggregate_row *row, struct buf *to);
+void aggregate_set_dialect(struct aggregate *a, enum expr_dialect dialect); /* of the following results */
 /* Of the last result: its work, in about nanoseconds; and the failure of a select or of `having`, which is NULL in it. */
 uint64_t aggregate_result_work(const struct aggregate *a);
 const char *aggregate_result_problem(const struct aggregate *a);
-/* Also of the last result: why an operand of the wrong type has counted as NULL, or NULL; and its hints
+/* Also of the last result: its expr_input_warning; and its hints
  * (thebes/json_hints.h), borrowed until the next one. */
 const char *aggregate_result_warning(const struct aggregate *a);
 struct slice aggregate_result_hints(const struct aggregate *a);

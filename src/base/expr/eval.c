@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Evaluates the tree with SQL's three-valued logic. An operand of the wrong type counts as NULL, and is recorded. A
- * node that fails is NULL too, as is every node once the budget is used up; expr_evaluate then discards the result. */
+/* Evaluates the tree with SQL's three-valued logic. An operand of the wrong type counts as NULL, and is recorded as a
+ * mismatch. A node that fails is NULL too, as is every node once the budget is used up; expr_evaluate then discards the
+ * result. In the strict dialect, a mismatch that is still recorded at the end is a failure. */
 #include "expr_internal.h"
 
 #include "thebes/own_headers.h"
@@ -50,9 +51,16 @@ struct expr_value value_to_number(struct expr_value v, struct expr_input *in)
 	return v.type == TYPE_NUMBER ? v : VALUE_NULL;
 }
 
+/* Empty text without a type, such as the payload of a tombstone, has no value that could be of the wrong type. */
+static bool value_is_absent(struct expr_value v)
+{
+	return v.type == TYPE_NULL || (v.type == TYPE_UNTYPED && !v.text.n);
+}
+
 struct expr_value operand_to_number(struct expr_value v, struct expr_input *in)
 {
-	if (v.type == TYPE_NUMBER || v.type == TYPE_NULL) return v;
+	if (v.type == TYPE_NUMBER) return v;
+	if (value_is_absent(v)) return VALUE_NULL;
 	v = value_to_number(v, in);
 	return v.type != TYPE_NULL
 		       ? v
@@ -70,7 +78,7 @@ static struct expr_value operand_to_text(struct expr_value v, struct expr_input 
 static enum expr_truth operand_to_truth(struct expr_value v, struct expr_input *in)
 {
 	const enum expr_truth truth = value_to_truth(v);
-	if (truth == EXPR_UNKNOWN && v.type != TYPE_NULL)
+	if (truth == EXPR_UNKNOWN && !value_is_absent(v))
 		(void)input_mismatch(in, "a value of another type is used as a condition: convert it with CAST");
 	return truth;
 }
@@ -80,6 +88,12 @@ struct expr_value value_to_string(struct expr_value v)
 	if (v.type == TYPE_NULL || v.type == TYPE_CONTAINER) return VALUE_NULL;
 	if (v.type == TYPE_BOOLEAN) return value_of_text(TYPE_STRING, v.is_true ? SLICE("true") : SLICE("false"));
 	return value_of_text(TYPE_STRING, v.text);
+}
+
+struct expr_value operand_to_string(struct expr_value v, struct expr_input *in)
+{
+	if (v.type != TYPE_CONTAINER) return value_to_string(v);
+	return input_mismatch(in, "an array or an object is used as a text: convert it with CAST");
 }
 
 /* ---- fields ---- */
@@ -109,7 +123,7 @@ static const struct json_value *step_to_item(
 
 static const struct expr_found *lookup_find(const struct expr_node *lookup, struct expr_input *in)
 {
-	const struct expr_value key = value_to_string(node_eval(lookup->first, in));
+	const struct expr_value key = operand_to_string(node_eval(lookup->first, in), in);
 	return key.type == TYPE_NULL ? NULL : input_look_up(in, lookup->value.text, key.text);
 }
 
@@ -126,9 +140,10 @@ static const struct json_value *node_build(const struct expr_node *n, struct exp
 static const struct json_value *field_root(const struct expr_node *field, struct expr_input *in)
 {
 	if (field->op == OP_BUILD) return node_build(field, in);
-	if (field->op == OP_FIELD) return field->item ? in->items[field->item] : input_root(in);
+	if (field->op == OP_FIELD) return field->item ? in->items[field->item] : input_fields(in);
 	ASSERT(field->op == OP_LOOKUP);
 	const struct expr_found *found = lookup_find(field, in);
+	if (found && !found->is_json && found->value.n) (void)input_mismatch(in, "the value of a lookup is not JSON");
 	return found && found->is_json ? found->tape.values : NULL;
 }
 
@@ -185,7 +200,7 @@ static bool values_need_unit(struct expr_value a, struct expr_value b)
 static unsigned values_mismatch(struct expr_value a, struct expr_value b, struct expr_input *in)
 {
 	const char *reason = "a text is compared with a number: convert one with CAST";
-	if (a.type == TYPE_NULL || b.type == TYPE_NULL) return 0;
+	if (value_is_absent(a) || value_is_absent(b)) return 0;
 	if (a.type == TYPE_CONTAINER || b.type == TYPE_CONTAINER)
 		reason = "an array or an object cannot be compared";
 	else if (a.type == TYPE_BOOLEAN || b.type == TYPE_BOOLEAN)
@@ -301,20 +316,37 @@ static struct expr_value eval_alternatives(const struct expr_node *n,
 	enum expr_truth (*test)(const struct expr_node *, struct expr_input *), enum expr_truth decisive,
 	struct expr_input *in)
 {
-	const char *mismatch = in->mismatch;
+	const struct expr_mismatches earlier = in->mismatches;
 	const enum expr_truth truth = test(n, in);
-	if (truth == decisive) in->mismatch = mismatch;
+	if (truth == decisive) in->mismatches = earlier;
 	return value_of_truth(truth);
 }
 
-/* Values of different types are distinct. */
+/* Values of different types are unequal. `b` is the value of `right`. */
+static bool values_are_equal(
+	struct expr_value a, struct expr_value b, const struct expr_node *right, struct expr_input *in)
+{
+	const struct expr_mismatches earlier = in->mismatches;
+	const unsigned order = values_order(a, b, right, in);
+	if (input_is_strict(in)) in->mismatches = earlier;
+	return order == ORDER_EQUAL;
+}
+
+/* `json(payload) IS NULL` is the test for an unreadable payload, so it does not fail for one. */
+static struct expr_value eval_is_null(const struct expr_node *operand, struct expr_input *in)
+{
+	const bool is_document = operand->op == OP_FIELD && !operand->item && !operand->steps;
+	if (is_document && input_is_strict(in) && !input_root(in)) return value_of_bool(true);
+	return value_of_bool(node_eval(operand, in).type == TYPE_NULL);
+}
+
 static struct expr_value eval_distinct(const struct expr_node *n, struct expr_input *in)
 {
 	const struct expr_value a = node_eval(n->first, in), b = node_eval(n->first->next, in);
 	if (a.type == TYPE_NULL || b.type == TYPE_NULL) return value_of_bool(a.type != b.type);
 	if (a.type == TYPE_CONTAINER && b.type == TYPE_CONTAINER)
 		return value_of_bool(!json_value_equals(a.json, b.json, &in->budget));
-	return value_of_bool(values_order(a, b, n->first->next, in) != ORDER_EQUAL);
+	return value_of_bool(!values_are_equal(a, b, n->first->next, in));
 }
 
 /* ---- values ---- */
@@ -336,9 +368,15 @@ static struct expr_value eval_case_of(const struct expr_node *n, struct expr_inp
 {
 	const struct expr_value v = node_eval(n->first, in);
 	const struct expr_node *branch = n->first->next;
-	const char *mismatch = in->mismatch;
-	while (branch->next && compare(v, ORDER_EQUAL, branch, in) != EXPR_TRUE) branch = branch->next->next;
-	if (branch->next) in->mismatch = mismatch;
+	const struct expr_mismatches earlier = in->mismatches;
+	bool are_choices_known = true;
+	for (; branch->next; branch = branch->next->next) {
+		const unsigned mismatch_count = in->mismatches.count;
+		const struct expr_value choice = node_eval(branch, in);
+		are_choices_known &= in->mismatches.count == mismatch_count;
+		if (values_order(v, choice, branch, in) == ORDER_EQUAL) break;
+	}
+	if (branch->next && are_choices_known) in->mismatches = earlier;
 	return node_eval(branch->next ? branch->next : branch, in);
 }
 
@@ -353,7 +391,7 @@ static struct expr_value eval_coalesce(const struct expr_node *n, struct expr_in
 static struct expr_value eval_nullif(const struct expr_node *n, struct expr_input *in)
 {
 	const struct expr_value v = node_eval(n->first, in);
-	return compare(v, ORDER_EQUAL, n->first->next, in) == EXPR_TRUE ? VALUE_NULL : v;
+	return values_are_equal(v, node_eval(n->first->next, in), n->first->next, in) ? VALUE_NULL : v;
 }
 
 /* Skips NULL, as in PostgreSQL. Once text without a type has met a number, it is one. */
@@ -365,7 +403,8 @@ static struct expr_value eval_extreme(const struct expr_node *n, struct expr_inp
 		if (v.type == TYPE_NULL) continue;
 		if (n->types == TYPES_NUMBER && !hint_is_time(v.hint)) v = operand_to_number(v, in);
 		const unsigned order = best.type == TYPE_NULL ? n->orders : values_order(best, v, operand, in);
-		if (order == 0 || v.type == TYPE_NULL || v.type == TYPE_CONTAINER) return VALUE_NULL;
+		if (order == 0 || v.type == TYPE_NULL) return VALUE_NULL;
+		if (v.type == TYPE_CONTAINER) return input_mismatch(in, "an array or an object cannot be compared");
 
 		const bool has_number = best.type == TYPE_NUMBER || v.type == TYPE_NUMBER;
 		if (best.type == TYPE_NULL || order != n->orders) best = v;
@@ -401,8 +440,8 @@ static struct expr_value eval_arithmetic(const struct expr_node *n, struct expr_
 
 static struct expr_value eval_concat(const struct expr_node *n, struct expr_input *in)
 {
-	struct expr_value a = value_to_string(node_eval(n->first, in));
-	struct expr_value b = value_to_string(node_eval(n->first->next, in));
+	struct expr_value a = operand_to_string(node_eval(n->first, in), in);
+	struct expr_value b = operand_to_string(node_eval(n->first->next, in), in);
 	if (a.type == TYPE_NULL || b.type == TYPE_NULL) return VALUE_NULL;
 	uint8_t *joined = input_alloc(in, a.text.n + b.text.n);
 	if (!joined) return VALUE_NULL;
@@ -422,7 +461,7 @@ static struct expr_value eval_call(const struct expr_node *n, struct expr_input 
 		if (kind == 'n')
 			v = operand_to_number(v, in);
 		else if (kind == 's' && !hint_is_time(v.hint)) /* a time has its text, and keeps its hint */
-			v = value_to_string(v);
+			v = operand_to_string(v, in);
 		else if (kind != 's' && kind != 'v')
 			v = operand_to_text(v, in);
 		if (v.type == TYPE_NULL) return VALUE_NULL;
@@ -435,9 +474,8 @@ static struct expr_value eval_call(const struct expr_node *n, struct expr_input 
 	return n->function->call(arguments, in);
 }
 
-static struct expr_value node_eval(const struct expr_node *n, struct expr_input *in)
+static struct expr_value node_compute(const struct expr_node *n, struct expr_input *in)
 {
-	if (!input_spend(in, NODE_WORK)) return VALUE_NULL;
 	switch (n->op) {
 	case OP_LITERAL: return n->value;
 	case OP_SUBJECT: return value_of_text(TYPE_STRING, in->subject);
@@ -451,10 +489,10 @@ static struct expr_value node_eval(const struct expr_node *n, struct expr_input 
 	case OP_AND:
 	case OP_OR: return eval_alternatives(n, test_chain, truth_of_bool(n->op == OP_OR), in);
 	case OP_NOT: return eval_not(n, in);
-	case OP_IS_NULL: return value_of_bool(node_eval(n->first, in).type == TYPE_NULL);
+	case OP_IS_NULL: return eval_is_null(n->first, in);
 	case OP_COMPARE: return value_of_truth(compare(node_eval(n->first, in), n->orders, n->first->next, in));
 	case OP_IN: return eval_alternatives(n, test_in, EXPR_TRUE, in);
-	case OP_BETWEEN: return value_of_truth(test_between(n, in));
+	case OP_BETWEEN: return eval_alternatives(n, test_between, EXPR_FALSE, in);
 	case OP_LIKE: return value_of_truth(test_like(n, in));
 	case OP_ANY:
 	case OP_ALL: return eval_alternatives(n, test_items, truth_of_bool(n->op == OP_ANY), in);
@@ -473,6 +511,16 @@ static struct expr_value node_eval(const struct expr_node *n, struct expr_input 
 	UNREACHABLE();
 }
 
+/* In the strict dialect a value that depends on a mismatch is NULL, so that it cannot decide a condition. */
+static struct expr_value node_eval(const struct expr_node *n, struct expr_input *in)
+{
+	if (!input_spend(in, NODE_WORK)) return VALUE_NULL;
+	const unsigned mismatch_count = in->mismatches.count;
+	struct expr_value v = node_compute(n, in);
+	if (in->mismatches.count != mismatch_count && input_is_strict(in)) v = VALUE_NULL;
+	return v;
+}
+
 /* NOLINTEND(misc-no-recursion) */
 
 const char *expr_evaluate(const struct expr_node *root, struct expr_input *in, struct expr_value *out)
@@ -488,7 +536,7 @@ const char *expr_test(const struct expr *x, struct expr_input *in, enum expr_tru
 	struct expr_value v;
 	const char *failure = expr_evaluate(x->root, in, &v);
 	*truth = operand_to_truth(v, in);
-	return failure;
+	return failure ? failure : input_failure(in);
 }
 
 /* The evaluation that follows a dry run meets its failure again. */
@@ -509,8 +557,8 @@ const char *expr_text(const struct expr *x, struct expr_input *in, struct buf *t
 {
 	struct expr_value v;
 	const char *failure = expr_evaluate(x->root, in, &v);
-	v = value_to_string(v);
+	v = operand_to_string(v, in);
 	*has_text = v.type != TYPE_NULL;
 	if (*has_text) buf_append_slice(to, v.text);
-	return failure;
+	return failure ? failure : input_failure(in);
 }

@@ -82,6 +82,12 @@ const char *expr_value_append(
 	return input_failure(in);
 }
 
+const char *expr_value_refuse(struct expr_input *in, const char *reason)
+{
+	(void)input_mismatch(in, reason);
+	return input_failure(in);
+}
+
 enum json_hint expr_hint(const struct expr *x) { return x->root->hint; }
 
 bool expr_is_number(struct slice text) { return text.n > 0 && number_scan(text) == text.n; }

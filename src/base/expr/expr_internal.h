@@ -205,7 +205,10 @@ struct expr_input {
 	enum expr_dialect dialect;
 	struct schema_budget budget;
 	const char *problem, *failure; /* why the payload has no fields; why a value could not be computed */
-	const char *mismatch;          /* why the first operand of the wrong type has counted as NULL */
+	struct expr_mismatches {       /* operands of the wrong type that the result depends on */
+		const char *first_reason;
+		unsigned count;
+	} mismatches;
 	enum { PAYLOAD_UNREAD, PAYLOAD_PARSED, PAYLOAD_INVALID } payload_state;
 	struct json_tape tape;
 	struct arena arena;                                 /* computed texts of this message */
@@ -216,18 +219,21 @@ struct expr_input {
 /* Gives a value its hint, unless it is NULL or the dialect has none. */
 static inline struct expr_value value_marked(struct expr_value v, enum json_hint hint, const struct expr_input *in)
 {
-	v.hint = v.type != TYPE_NULL && in->dialect == EXPR_DIALECT_TYPED ? hint : HINT_NONE;
+	v.hint = v.type != TYPE_NULL && expr_dialect_has_hints(in->dialect) ? hint : HINT_NONE;
 	if (v.hint != HINT_INTERVAL) v.months = 0;
 	return v;
 }
+static inline bool input_is_strict(const struct expr_input *in) { return in->dialect == EXPR_DIALECT_STRICT; }
 static inline bool input_spend(struct expr_input *in, uint64_t work) { return schema_budget_spend(&in->budget, work); }
 /* Records the first failure of the message, and returns NULL for the evaluation to go on with. */
 struct expr_value input_fail(struct expr_input *in, const char *reason /* static */);
-/* Records the first operand of the wrong type, and returns NULL for it. */
+/* Records an operand of the wrong type, and returns NULL for it. */
 struct expr_value input_mismatch(struct expr_input *in, const char *reason /* static */);
 const char *input_failure(const struct expr_input *in); /* NULL: there is none */
 /* Returns the root of the parsed payload, or NULL. */
 const struct json_value *input_root(struct expr_input *in);
+/* The same for reading a field. In the strict dialect, an unreadable payload is a mismatch. */
+const struct json_value *input_fields(struct expr_input *in);
 /* Returns memory that lasts until the next message, or NULL beyond the budget. */
 uint8_t *input_alloc(struct expr_input *in, uint64_t n);
 struct expr_value input_copy(struct expr_input *in, enum expr_type type, struct slice text);
@@ -266,6 +272,7 @@ struct expr_value value_to_number(struct expr_value v, struct expr_input *in); /
 struct expr_value value_to_string(struct expr_value v);                        /* converts every scalar */
 /* These record an operand of the wrong type. */
 struct expr_value operand_to_number(struct expr_value v, struct expr_input *in);
+struct expr_value operand_to_string(struct expr_value v, struct expr_input *in);
 struct expr_value numbers_calculate(struct expr_value a, uint8_t symbol, struct expr_value b, struct expr_input *in);
 
 /* ---- exports.c ---- */

@@ -54,7 +54,8 @@ static struct expr_value call_upper(const struct expr_value *a, struct expr_inpu
 static struct expr_value call_length(const struct expr_value *a, struct expr_input *in)
 {
 	if (a[0].type == TYPE_CONTAINER) return number_from_integer(a[0].json->size, in);
-	return value_is_text(a[0]) ? number_from_integer((uint64_t)text_length(a[0].text), in) : VALUE_NULL;
+	if (value_is_text(a[0])) return number_from_integer((uint64_t)text_length(a[0].text), in);
+	return input_mismatch(in, "length() needs a text, an array or an object");
 }
 
 static struct expr_value call_octet_length(const struct expr_value *a, struct expr_input *in)

@@ -53,7 +53,8 @@ void expr_input_set(struct expr_input *in, struct slice subject, struct slice he
 	in->header = header;
 	in->payload = payload;
 	in->budget.left = EXPR_WORK_MAX;
-	in->problem = in->failure = in->mismatch = NULL;
+	in->problem = in->failure = NULL;
+	in->mismatches = (struct expr_mismatches) { 0 };
 	in->has_read_alias = false;
 	buf_clear(&in->hints);
 	in->stored_ns = 0;
@@ -72,7 +73,7 @@ void expr_input_set_time(struct expr_input *in, int64_t stored_ns) { in->stored_
 void expr_input_set_hints(struct expr_input *in, struct slice hints)
 {
 	buf_clear(&in->hints);
-	if (in->dialect == EXPR_DIALECT_TYPED) buf_append_slice(&in->hints, hints);
+	if (expr_dialect_has_hints(in->dialect)) buf_append_slice(&in->hints, hints);
 }
 
 void expr_input_set_source(struct expr_input *in, const struct expr_source *source)
@@ -96,15 +97,15 @@ struct expr_value input_fail(struct expr_input *in, const char *reason)
 
 struct expr_value input_mismatch(struct expr_input *in, const char *reason)
 {
-	if (!in->mismatch) in->mismatch = reason;
+	if (in->mismatches.count++ == 0) in->mismatches.first_reason = reason;
 	return VALUE_NULL;
 }
 
 /* The end of the budget comes first, because the NULLs that follow it may cause other failures. */
 const char *input_failure(const struct expr_input *in)
 {
-	return schema_budget_is_spent(&in->budget) ? "the message needs more work than expressions may use"
-						   : in->failure;
+	if (schema_budget_is_spent(&in->budget)) return "the message needs more work than expressions may use";
+	return in->failure || !input_is_strict(in) ? in->failure : in->mismatches.first_reason;
 }
 
 const char *expr_input_problem(const struct expr_input *in)
@@ -114,7 +115,8 @@ const char *expr_input_problem(const struct expr_input *in)
 
 const char *expr_input_warning(const struct expr_input *in)
 {
-	return in->problem || input_failure(in) ? expr_input_problem(in) : in->mismatch;
+	if (input_is_strict(in)) return schema_budget_is_spent(&in->budget) ? NULL : in->mismatches.first_reason;
+	return in->problem || input_failure(in) ? expr_input_problem(in) : in->mismatches.first_reason;
 }
 
 /* A dense document could use up the budget before any of its fields is read. So a parse has an allowance by its size, and
@@ -151,8 +153,9 @@ static bool input_decode(struct expr_input *in)
 	if (!in->scratch) in->scratch = schema_scratch_new();
 	buf_clear(&in->decoded);
 	buf_clear(&in->hints);
-	const enum schema_result result = schema_read(in->source.schema, in->scratch, in->payload, in->stored_ns,
-		(uint64_t)in->budget.left, &in->decoded, in->dialect == EXPR_DIALECT_TYPED ? &in->hints : NULL, &error);
+	const enum schema_result result =
+		schema_read(in->source.schema, in->scratch, in->payload, in->stored_ns, (uint64_t)in->budget.left,
+			&in->decoded, expr_dialect_has_hints(in->dialect) ? &in->hints : NULL, &error);
 	if (!input_spend(in, schema_work_used(in->scratch) + (result == SCHEMA_OUT_OF_BUDGET))) return false;
 
 	if (result == SCHEMA_VALID) return input_parse_json(in, buf_slice(&in->decoded));
@@ -173,6 +176,14 @@ const struct json_value *input_root(struct expr_input *in)
 {
 	if (in->payload_state == PAYLOAD_UNREAD) input_parse(in);
 	return in->payload_state == PAYLOAD_PARSED ? in->tape.values : NULL;
+}
+
+/* An empty payload, such as a tombstone, cannot hide a value. So its fields are absent. */
+const struct json_value *input_fields(struct expr_input *in)
+{
+	const struct json_value *root = input_root(in);
+	if (!root && in->payload.n && input_is_strict(in)) (void)input_mismatch(in, in->problem);
+	return root;
 }
 
 uint8_t *input_alloc(struct expr_input *in, uint64_t n)

@@ -129,7 +129,9 @@ static const char *row_make_accumulator(
 	if (keeps_unit) c->hint = typing.hint;
 	if (is_sum) return row_make_term(call->function, c, space);
 	if (call->function == FOLD_DISTINCT) row_make_fingerprint(a, index, kind, c, space);
-	if (call->function < FOLD_MIN || (call->function < FOLD_FIRST && kind == EXPR_KIND_CONTAINER)) return NULL;
+	if (call->function < FOLD_MIN) return NULL;
+	if (call->function < FOLD_FIRST && kind == EXPR_KIND_CONTAINER)
+		return expr_value_refuse(in, "min and max cannot compare an array or an object");
 
 	c->kind = kind;
 	c->hint = typing.hint;

@@ -151,7 +151,8 @@ void plan_init(struct flow_plan *p, struct slice annotation);
 void plan_deinit(struct flow_plan *p);
 void plan_print(struct buf *b, const struct flow_plan *p);
 bool plan_has_route(const struct flow_plan *p, const struct flow_definition *d);
-void plan_renew(struct flow_plan *p, const struct flow_definition *d, uint64_t generation_min);
+void plan_renew(
+	struct flow_plan *p, const struct flow_definition *d, enum expr_dialect dialect, uint64_t generation_min);
 struct flow_layout plan_layout(const struct flow_plan *p, struct slice name); /* zeroed: it has no such target */
 must_check bool plan_add_target(
 	struct flow_plan *p, struct slice name, struct flow_layout layout);         /* false: it is full */

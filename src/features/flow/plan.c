@@ -21,6 +21,13 @@ static json_t *member_or(const json_t *object, const char *key, json_t *empty)
 	return json_incref(value);
 }
 
+static enum expr_dialect plan_read_dialect(const json_t *root)
+{
+	if (json_is_true(json_object_get(root, "strict"))) return EXPR_DIALECT_STRICT;
+	if (json_is_true(json_object_get(root, "types"))) return EXPR_DIALECT_TYPED;
+	return json_is_true(json_object_get(root, "doubles")) ? EXPR_DIALECT_DOUBLES : EXPR_DIALECT_EXACT;
+}
+
 void plan_init(struct flow_plan *p, struct slice annotation)
 {
 	json_t *root = annotation.n ? json_loadb((const char *)annotation.p, annotation.n, 0, NULL) : NULL;
@@ -29,9 +36,7 @@ void plan_init(struct flow_plan *p, struct slice annotation)
 		.targets = member_or(root, "targets", json_object()),
 		.choices = json_incref(json_object_get(root, "choices")),
 		.totals = json_incref(json_object_get(root, "totals")),
-		.dialect = json_is_true(json_object_get(root, "types"))     ? EXPR_DIALECT_TYPED
-			   : json_is_true(json_object_get(root, "doubles")) ? EXPR_DIALECT_DOUBLES
-									    : EXPR_DIALECT_EXACT,
+		.dialect = plan_read_dialect(root),
 		.resent = member_or(root, "resent", json_array()),
 		.resent_base = json_count(json_object_get(root, "resent_base")),
 		.ranges = member_or(root, "missed_ranges", json_array()),
@@ -59,7 +64,8 @@ void plan_print(struct buf *b, const struct flow_plan *p)
 		"missed_ranges", p->ranges, "missed", (json_int_t)p->missed_count);
 	if (p->choices) (void)json_object_set(root, "choices", p->choices);
 	if (expr_dialect_has_doubles(p->dialect)) (void)json_object_set_new(root, "doubles", json_true());
-	if (p->dialect == EXPR_DIALECT_TYPED) (void)json_object_set_new(root, "types", json_true());
+	if (expr_dialect_has_hints(p->dialect)) (void)json_object_set_new(root, "types", json_true());
+	if (p->dialect == EXPR_DIALECT_STRICT) (void)json_object_set_new(root, "strict", json_true());
 	if (p->totals) (void)json_object_set(root, "totals", p->totals);
 	if (p->missed_ns) (void)json_object_set_new(root, "missed_ns", json_integer(p->missed_ns));
 	bool is_printed = json_dump_append(b, root, JSON_COMPACT);
@@ -75,7 +81,8 @@ bool plan_has_route(const struct flow_plan *p, const struct flow_definition *d)
 	return is_same;
 }
 
-void plan_renew(struct flow_plan *p, const struct flow_definition *d, uint64_t generation_min)
+void plan_renew(
+	struct flow_plan *p, const struct flow_definition *d, enum expr_dialect dialect, uint64_t generation_min)
 {
 	p->generation = u64_max(p->generation + 1, generation_min);
 	json_decref(p->route);
@@ -85,7 +92,7 @@ void plan_renew(struct flow_plan *p, const struct flow_definition *d, uint64_t g
 	p->choices = NULL;
 	(void)json_array_clear(p->resent);
 	p->resent_base = 0;
-	p->dialect = EXPR_DIALECT_TYPED;
+	p->dialect = dialect;
 	p->is_changed = true;
 }
 

@@ -16,6 +16,7 @@
 #include "thebes/backoff.h"
 #include "thebes/consumer_owned.h"
 #include "thebes/setbacks.h"
+#include "thebes/station_input.h"
 #include "thebes/stream/sources.h"
 #include "window/window.h"
 
@@ -227,7 +228,7 @@ static void run_choose_items(struct flow_run *r)
 static void run_renew_plan(struct flow_run *r)
 {
 	destinations_clear(r);
-	plan_renew(&r->plan, &r->definition,
+	plan_renew(&r->plan, &r->definition, stations_expr_dialect(r->task->stations),
 		u64_max(r->generation_min, (uint64_t)io_wall_ns(r->task->stations->io) / 1000));
 	r->needs_settling = r->is_settling = false;
 }
@@ -279,7 +280,7 @@ static void run_check(struct flow_run *r)
 	bool skips_settling =
 		r->needs_settling && diag_fault(r->task->stations->diag, FAULT_bug_flow_replans_unsettled);
 	if (r->plan.generation == 0 || skips_settling) run_renew_plan(r);
-	const bool has_old_dialect = !r->feeder && r->plan.dialect != EXPR_DIALECT_TYPED;
+	const bool has_old_dialect = !r->feeder && r->plan.dialect != stations_expr_dialect(r->task->stations);
 	if ((r->given_up_seq || has_old_dialect) && !r->needs_settling) {
 		run_settle_next(r);
 		return;

@@ -45,6 +45,7 @@ static void trial_fold_close(
 	struct trial_fold *f, const struct aggregate_row *row, struct flow_batch *results, int64_t now_ns)
 {
 	struct buf payload = { 0 }, header = { 0 };
+	aggregate_set_dialect(f->definition.aggregation.aggregate, results->context.dialect);
 	if (aggregate_result(f->definition.aggregation.aggregate, row, &payload)) {
 		flow_result_add_key(&header, row->key, &f->definition);
 		flow_result_describe(&header, f->definition.aggregation.aggregate);

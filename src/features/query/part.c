@@ -19,7 +19,7 @@ struct query_part {
 	struct buf rows;
 	uint32_t source, partition;
 	uint64_t examined, examined_bytes, examined_max, matched, matched_max;
-	struct part_problem incomplete, failure;
+	struct part_problem failure;
 };
 
 struct query_part *query_part_new(json_t *fields, uint64_t hash_seed, struct js_error *e)
@@ -92,6 +92,7 @@ uint64_t query_part_add(struct query_part *p, struct expr_input *in, const struc
 	p->examined++;
 	p->examined_bytes += m->header.n + m->payload.n;
 	if (m->time_ns < p->plan.since_ns || m->time_ns >= p->plan.until_ns) return 0;
+	expr_input_set_dialect(in, EXPR_DIALECT_STRICT);
 	expr_input_set(in, m->subject, m->header, m->payload);
 	expr_input_set_time(in, m->time_ns);
 	enum expr_truth truth = EXPR_TRUE;
@@ -102,7 +103,6 @@ uint64_t query_part_add(struct query_part *p, struct expr_input *in, const struc
 	if (matches && !failure && part_folds_rows(p)) failure = part_fold_row(p);
 	p->matched += matches;
 	part_note_problem(&p->failure, m->seq, failure);
-	part_note_problem(&p->incomplete, m->seq, expr_input_warning(in));
 	return work;
 }
 
@@ -134,7 +134,6 @@ void query_part_finish(struct query_part *p, struct diag *diag, struct buf *to)
 	json_put_u64(to, "examined", p->examined);
 	json_put_u64(to, "matched", p->matched);
 	if (p->plan.has_zone) json_put_bool(to, "has_zone", true); /* a caller of 0.6.0 demands it */
-	part_print_problem(to, "incomplete", &p->incomplete);
 	part_print_problem(to, "failure", &p->failure);
 	if (!p->failure.count) json_put_base64(to, "rows", buf_slice(&p->rows));
 	json_end_object(to);

@@ -183,7 +183,7 @@ static void query_take_rows(struct query *q, struct query_partition *p, json_t *
 		query_fail(q, 409, "%s was replaced while the query ran: run it again", p->stream);
 	else if (!base64_decode(&q->received, json_get_slice(part, "rows")))
 		query_fail(q, 503, "the leader of %s has sent an invalid answer", p->stream);
-	if (incomplete && !q->progress.incomplete)
+	if (incomplete && !q->progress.incomplete) /* a leader of 0.6.0 takes such values for NULL */
 		q->progress.first_incomplete = query_print_problem(q, incomplete, &q->first_incomplete);
 	q->unfolded = buf_slice(&q->received);
 	q->progress.incomplete += json_get_count(incomplete, "count");

@@ -158,17 +158,10 @@ static void query_fold_step(struct query *q)
 	}
 }
 
-static void query_note_result_warning(struct query *q, struct slice key)
-{
-	const char *warning = aggregate_result_warning(q->plan.aggregate);
-	if (!warning || q->progress.incomplete++ > 0) return;
-	buf_printf(&q->first_incomplete, "the result for the key %.*s: %s", SLICE_FMT(key), warning);
-	q->progress.first_incomplete = buf_str(&q->first_incomplete);
-}
-
 static void query_collect_step(struct query *q)
 {
 	struct aggregate_row row;
+	aggregate_set_dialect(q->plan.aggregate, EXPR_DIALECT_STRICT);
 	for (uint64_t work = 0; work < STEP_WORK && !q->error; work += aggregate_result_work(q->plan.aggregate)) {
 		if (!aggregate_table_first(q->table, &row)) {
 			query_advance(q);
@@ -181,7 +174,6 @@ static void query_collect_step(struct query *q)
 		if (problem)
 			query_fail(q, 422, "the result for the key %.*s cannot be computed: %s", SLICE_FMT(row.key),
 				problem);
-		query_note_result_warning(q, row.key);
 		aggregate_table_remove(q->table, row.time_ns, row.key);
 	}
 }

@@ -167,7 +167,12 @@ static void stream_applied(void *arg)
 	station_mark_dirty(arg);
 }
 
-static bool station_bind_filter(void *arg, struct expr_input *in) { return station_bind_input(arg, in) == NULL; }
+static bool station_bind_filter(void *arg, struct expr_input *in)
+{
+	struct station *s = arg;
+	expr_input_set_dialect(in, stations_expr_dialect(s->stations));
+	return station_bind_input(s, in) == NULL;
+}
 
 static void station_attach(void *user, struct stream *stream)
 {

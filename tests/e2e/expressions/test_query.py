@@ -164,14 +164,16 @@ def test_progress_and_metrics_count_the_messages(shop):
 
 
 def test_values_keep_their_digits_and_their_text(shop):
-    store(shop, "odd", ['{"a": 12345678901234567890.10, "b": "x\\",\\n\\u001b"}', '{"a": "Zoë", "b": {"c": [1, ":"]}}', "no JSON"])
+    store(shop, "odd", ['{"a": 12345678901234567890.10, "b": "x\\",\\n\\u001b"}', '{"a": "Zoë", "b": {"c": [1, ":"]}}', "{}", "no JSON"])
     words = ("query", "odd", "--select", "a = payload.a", "--select", "payload.b")
     code, out, err = run(shop, *words, "--csv")
+    assert code == 1 and "message 1:4 of odd: the payload is not JSON" in err
+    code, out, err = run(shop, *words, "--where", "json(payload) IS NOT NULL", "--csv")
     assert list(csv.reader(io.StringIO(out))) == [["a", "payload.b"], ["12345678901234567890.10", 'x",\n\x1b'], ["Zoë", '{"c":[1,":"]}'], ["", ""]]
-    assert code == 0 and "in 1 of 3 messages" in err and "message 1:3 of odd: the payload is not JSON" in err
-    code, out, err = run(shop, *words, "-n", 2)
+    assert (code, err) == (0, "")
+    code, out, err = run(shop, *words, "--where", "json(payload) IS NOT NULL", "-n", 2)
     assert out.splitlines() == [f"{'a':25}payload.b", '12345678901234567890.10  x",\\x0a\\x1b', f"{'Zoë':25}" + '{"c":[1,":"]}'] and "more rows" in err
-    assert rows(shop, "odd", select=["sum(payload.a)", "last(payload)"], as_text=True) == [("12345678901234567890.1", '"no JSON"')]
+    assert rows(shop, "odd", select=["sum(number(payload.a)) FILTER (WHERE json(payload) IS NOT NULL)", "last(payload)"], as_text=True) == [("12345678901234567890.1", '"no JSON"')]
 
 
 def test_a_spreadsheet_that_divides_at_semicolons_finds_no_formula(shop):

@@ -38,20 +38,19 @@ def selected(run, station, *selects, options=()):
     return lines(run("query", station, "--json", *options, *(word for select in selects for word in ("--select", select))))
 
 
-def test_each_path_counts_comparisons_of_different_types(server, run):
+def test_no_path_takes_a_wrong_type_for_null(server, run):
     for name in ("orders", "large"):
         good(run("station", "add", name))
     produce(run, "orders", {"price": "19.90"}, {"price": 20}, {"price": 5}, {}, {"price": "7"})
     where = ("--where", "payload.price > 10")
 
-    code, out, err = run("query", "orders", *where, "--select", "n = count(*)", "--json")
-    assert (code, json.loads(out)) == (0, {"n": 1}) and "in 2 of 5 messages" in err and "a text is compared with a number" in err
-    assert "in 2 of 5 messages" in run("query", "orders", "--select", "sum(payload.price)")[2]
-    assert "the result for the key" in run("query", "orders", "--select", "p = max(payload.price)", "--having", "payload.p > 10")[2]
+    bad(run("query", "orders", *where, "--select", "n = count(*)"), 1, "1:1 of orders", "a text is compared with a number")
+    bad(run("query", "orders", "--select", "sum(payload.price)"), 1, "1:1 of orders", "used as a number")
+    bad(run("query", "orders", "--select", "p = max(payload.price)", "--having", "payload.p > 10"), 1, "the result for the key")
     assert run("query", "orders", "--where", "payload.price::numeric > 10", "--select", "n = count(*)", "--csv") == (0, "n\n2\n", "")
 
     good(run("flow", "add", "large", "--from", "orders", *where, "--to", "large"))
-    assert {"written": 1, "unmatched": 4, "unreadable": 2, "failed": 0}.items() <= await_flow(run, "large", 5).items()
+    assert {"written": 1, "unmatched": 2, "unreadable": 2, "failed": 2}.items() <= await_flow(run, "large", 5).items()
     assert lines(run("consume", "orders", "--group", "g", *where)) == [{"price": 20}]
     assert lines(run("group", "info", "orders", "g", "--json"))[0]["unevaluated"] == 2
     assert "for 2 of the messages" in run("consume", "orders", *where)[2]
@@ -59,9 +58,26 @@ def test_each_path_counts_comparisons_of_different_types(server, run):
     assert (len(found["messages"]), found["unevaluated"]) == (1, 2) and "compared" in found["unevaluated_reason"]
 
     good(run("flow", "add", "fails", "--from", "orders", "--to", "no{payload.absent}"))
-    until(lambda: len(lines(run("dls", "ls", "orders", "--json"))) == 5, "the dead letters", pause=0.05)
+    until(lambda: len(lines(run("dls", "ls", "orders", "--json"))) == 2 + 2 + 5, "the dead letters of the flows and the group", pause=0.05)
     code, out, err = run("dls", "ls", "orders", *where, "--json")
-    assert (code, out.count("\n")) == (0, 1) and "leaves out 2 of the dead letters" in err
+    assert (code, out.count("\n")) == (0, 1) and "leaves out 6 of the dead letters" in err
+
+
+def test_an_aggregate_makes_dead_letters_of_what_it_cannot_add(server, run):
+    for name in ("sales", "strict", "mixed", "highest"):
+        good(run("station", "add", name))
+    good(run("produce", "sales", input='{"total": 250}\n{"total": "250"}\n{"total": 250, "note": "cut\n{}\n'))
+    totals = ("--from", "sales", "--window", "none", "--select")
+    mixed = ("total = sum(TRY_CAST(payload.total AS NUMERIC))", "--where", "json(payload) IS NOT NULL")
+    good(run("flow", "add", "strict", *totals, "total = sum(payload.total)", "--to", "strict"))
+    good(run("flow", "add", "mixed", *totals, *mixed, "--to", "mixed"))
+    good(run("flow", "add", "highest", *totals, "total = max(payload.total)", *mixed[1:], "--having", "payload.total > 300", "--to", "highest"))
+
+    assert (await_flow(run, "strict", 4)["failed"], await_flow(run, "mixed", 4)["failed"]) == (2, 0)
+    until(lambda: stored(run, "mixed")[-1:] == [{"total": 500}], "the sum of both types", pause=0.05)
+    until(lambda: lines(run("flow", "info", "highest", "--json"))[0]["dead_letters"], "the result that is a text", pause=0.05)
+    assert lines(run("query", "sales", "--json", "--select", *mixed)) == [{"total": 500}]
+    bad(run("query", "sales", "--select", mixed[0]), 1, "the payload is not JSON")
 
 
 def avro_schema(unit):

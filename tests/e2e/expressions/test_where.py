@@ -91,7 +91,7 @@ async def test_skipped_messages_leave_a_station_with_retention_ack_on_all_replic
     await eventually(stored, lambda count: count == 1, "only the unacknowledged message")
     await lead_at(nc, "n1")
     info = await request(nc, "CONSUMER.INFO.S.g", timeout=30)
-    assert [info[name] for name in ("num_pending", "num_ack_pending", "num_dead_letters", "num_unevaluated")] == [0, 1, 1, 2]
+    assert [info[name] for name in ("num_pending", "num_ack_pending", "num_dead_letters", "num_unevaluated")] == [0, 1, 3, 2]
     await nc.request(second.reply, b"+ACK", timeout=30)
     assert await stored() == 0 and await take(nc) == []
 
@@ -110,11 +110,11 @@ async def test_filters_in_the_metadata_of_any_consumer(nc, run):
         await js.publish("s", order.encode())
         if order in MATCHES:
             assert (await pushed.next_msg(timeout=30)).data.decode() == order
-    # The group g has not looked at the four messages that expired. It skips two of them when they are resent.
+    # The group g has not looked at the four messages that expired. When they are resent, it skips one, and its filter fails for another.
     good(run("dls", "resend", "S", "--all", "--group", "g", "--no-wait"))
     await eventually(lambda: request(nc, "CONSUMER.INFO.S.g", timeout=30), lambda info: info.get("num_resent") == 4, "four resent letters")
     assert [m.data.decode() for m in await take(nc)] == MATCHES
-    await eventually(lambda: request(nc, "CONSUMER.INFO.S.g", timeout=30), lambda info: info["num_dead_letters"] == 2, "two letters")
+    await eventually(lambda: request(nc, "CONSUMER.INFO.S.g", timeout=30), lambda info: info["num_dead_letters"] == 4, "two letters in delivery, and those of the two failures")
 
 
 @pytest.mark.bulk

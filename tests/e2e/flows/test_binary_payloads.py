@@ -160,7 +160,8 @@ async def test_change_of_the_schema_in_the_middle_of_a_batch_stores_nothing_twic
     await shop.produce(ORDERS[0], {"to": "held"})
     if not attaches:
         await attach(shop, PROTO, "protobuf")
-    await shop.command("flow", "add", "f", "--from", "orders", "--where", "payload.id IS NULL", "--to", "{coalesce(payload.to, 'sales')}", "--else", "other")
+    await shop.command("flow", "add", "f", "--from", "orders", "--where", "json(payload) IS NULL OR payload.id IS NULL",
+                       "--to", "{CASE WHEN json(payload) IS NULL THEN 'sales' ELSE payload.to END}", "--else", "other")
     first, second = ("sales", "other") if attaches else ("other", "sales")
     await shop.api_until(f"STREAM.INFO.{first}$1", lambda info: info["state"]["messages"], "the first write")
     await shop.change(paused=True)

@@ -100,8 +100,8 @@ async def test_a_message_whose_version_is_missing_has_no_fields_until_that_is_ad
     await shop.command("schema", "rm", "order", "-y")
     good(await add(shop, SECOND))
     await shop.command("schema", "attach", "order", "orders")
-    assert "2 of 4 messages" in (await shop.run("query", "orders", "--select", "payload.state"))[2]
-    assert await queried(shop) == [None, "CANCELLED", None, "CANCELLED"]
+    assert "does not match the schema" in (await shop.run("query", "orders", "--select", "payload.state"))[2]
+    assert (await shop.command("query", "orders", "--where", "json(payload) IS NOT NULL", "--select", "payload.state", "--csv")).split()[1:] == ["CANCELLED"] * 2
     good(await add(shop, FIRST, "--skip-compatibility"))
     assert await queried(shop) == HISTORY
 

@@ -11,6 +11,7 @@
 #include "thebes/setbacks.h"
 
 #include "thebes/consumer_status.h"
+#include "thebes/station_input.h"
 #include "thebes/station_status.h"
 #include "thebes/wire.h"
 
@@ -417,6 +418,7 @@ static void aggregator_emit(struct flow_aggregator *g)
 	const uint64_t work_end = g->state.work + WINDOW_TURN_WORK / RESULT_WORK;
 	g->closing_end_ns = aggregator_oldest_end(g);
 	g->closing_count = g->store.proposed_count + 1;
+	aggregate_set_dialect(g->state.aggregate, stations_expr_dialect(g->run->task->stations));
 	while (g->state.work < work_end && !window_store_is_full(&g->store) && aggregator_has_due_result(g) &&
 		window_take(&g->state, &taking, &result, &key)) {
 		g->run->activity->counts[FLOW_COUNT_unreadable] += aggregate_result_warning(g->state.aggregate) != NULL;

@@ -161,6 +161,63 @@ static void a_wrong_type_is_null_and_reported(void **state)
 	assert_outcomes(EXPR_DIALECT_TYPED, cases, COUNT_OF(cases));
 }
 
+static void a_wrong_type_fails_unless_the_condition_is_decided(void **state)
+{
+	static const char *const cases[][2] = {
+		{ "payload.price > 10", "FAILS!" },
+		{ "(payload.price > 10) IS NOT TRUE OR FALSE", "FAILS!" },
+		{ "coalesce(payload.price * 2, 5) IN (5, 6)", "FAILS!" },
+		{ "TRY_CAST(payload.price * 2 AS INT)", "FAILS!" },
+		{ "CASE payload.price WHEN 19.9 THEN 1 ELSE 2 END", "FAILS!" },
+		{ "CASE 1 WHEN payload.price * 2 THEN 1 WHEN 1 THEN 2 END", "FAILS!" },
+		{ "payload.price > 10 AND payload.n = 3", "FAILS!" },
+		{ "2 = ANY(payload.list)", "FAILS!" },
+		{ "payload.list || 'a'", "FAILS!" },
+		{ "length(payload.n)", "FAILS!" },
+		{ "md5(payload.list)", "FAILS!" },
+		{ "greatest(payload.list, payload.absent)", "FAILS!" },
+		{ "payload.price > 10 OR payload.n = 3", "true" },
+		{ "payload.price > 10 AND payload.n = 4", "false" },
+		{ "payload.n BETWEEN payload.price AND 2", "false" },
+		{ "payload.n IN ('3', 3) AND 'a' = ANY(payload.list)", "true" },
+		{ "CASE payload.n WHEN payload.price THEN 1 WHEN 3 THEN 2 END", "2" },
+		{ "payload.n IS DISTINCT FROM '3' AND nullif(payload.n, '') = 3", "true" },
+		{ "TRY_CAST(payload.price AS NUMERIC) > 10", "true" },
+		{ "payload.absent > 10 OR payload.nothing > 10 OR payload.n.deeper > 10", "NULL" },
+	};
+	(void)state;
+	assert_outcomes(EXPR_DIALECT_STRICT, cases, COUNT_OF(cases));
+}
+
+static void an_unreadable_payload_fails_unless_the_condition_is_decided(void **state)
+{
+	static const char *const cases[][3] = {
+		{ "{\"n\": 1", "payload.n > 0", "FAILS" },
+		{ "{\"n\": 1", "payload.n IS NULL OR subject = 't'", "FAILS" },
+		{ "{\"n\": 1", "exists(payload.n)", "FAILS" },
+		{ "{\"n\": 1", "json(payload) IS NULL AND payload.n > 0", "FAILS" },
+		{ "{\"n\": 1", "payload.n > 0 OR subject = 's'", "true" },
+		{ "{\"n\": 1", "json(payload) IS NOT NULL AND payload.n > 0", "false" },
+		{ "{\"n\": 1}", "json(payload) IS NOT NULL AND payload.n > 0", "true" },
+		{ "{\"n\": \"yes\"}", "payload.n", "FAILS" },
+		{ "", "payload.n > 0 OR payload > 0 OR payload + 1 > 0 OR payload", "NULL" },
+	};
+	static const char *const truths[] = { [EXPR_FALSE] = "false", [EXPR_TRUE] = "true", [EXPR_UNKNOWN] = "NULL" };
+	struct expr_input *in = expr_input_new();
+	(void)state;
+	expr_input_set_dialect(in, EXPR_DIALECT_STRICT);
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		enum expr_truth truth;
+		struct expr *x = expr_compile(slice_of_str(cases[i][1]), EXPR_CONDITION, &(struct expr_error) { 0 });
+		assert_non_null(x);
+		expr_input_set(in, SLICE("s"), SLICE_NULL, slice_of_str(cases[i][0]));
+		const char *got = expr_test(x, in, &truth) ? "FAILS" : truths[truth];
+		if (strcmp(got, cases[i][2]) != 0) fail_msg("%s is %s, not %s", cases[i][1], got, cases[i][2]);
+		expr_free(x);
+	}
+	expr_input_free(in);
+}
+
 static void forms_are_those_of_postgresql_and_duckdb(void **state)
 {
 	static const char *const cases[][2] = {
@@ -222,6 +279,8 @@ int main(void)
 	const struct CMUnitTest tests[] = { cmocka_unit_test(no_unit_is_guessed_twice),
 		cmocka_unit_test(the_dialect_without_hints_keeps_its_results), cmocka_unit_test(intervals_move_times),
 		cmocka_unit_test(a_wrong_type_is_null_and_reported),
+		cmocka_unit_test(a_wrong_type_fails_unless_the_condition_is_decided),
+		cmocka_unit_test(an_unreadable_payload_fails_unless_the_condition_is_decided),
 		cmocka_unit_test(forms_are_those_of_postgresql_and_duckdb),
 		cmocka_unit_test(edits_keep_the_marks_at_their_values) };
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -59,11 +59,12 @@ static void messages_are_filtered_edited_and_routed(void **state)
 	send_input("text");
 	settle();
 	expect_payloads("A", "{'m':4} {'m':6} ");
-	expect_payloads("B", "{'n':1} text ");
+	expect_payloads("B", "{'n':1} ");
+	ask("DLS.LIST.S", "", "its condition cannot be computed: the payload is not JSON");
 	expect_header("A", 2, "Thebes-Key", "3");
 	expect_header("A", 2, FLOW_HOPS_HEADER, "1");
 	ask(INFO, "",
-		"'lag':0,'dead_letters':0,'missed':0,'read':4,'written':4,'unmatched':2,'dropped':0,'failed':0,'"
+		"'lag':0,'dead_letters':1,'missed':0,'read':4,'written':3,'unmatched':1,'dropped':0,'failed':1,'"
 		"unreadable':1");
 	ask("THEBES.FLOW.TEST", "{'name':'f','count':2,'flow':{'to':'B'}}", "'target':'B','outcome':'written'");
 	ask("THEBES.TRACE.JOURNEY.S", "{'seq':3}", "'led_to':[{'via':'flow','station':'A'");
@@ -188,14 +189,22 @@ static void expect_old_plan_to_settle(const char *marks, const char *condition)
 static void a_plan_without_doubles_is_settled_in_its_dialect(void **state)
 {
 	(void)state;
-	expect_old_plan_to_settle(
-		",\"doubles\":true,\"types\":true", "1.2345678901234567 * 1.2345678901234567 * 1.2345678901234567 > 1");
+	expect_old_plan_to_settle(",\"doubles\":true,\"types\":true,\"strict\":true",
+		"1.2345678901234567 * 1.2345678901234567 * 1.2345678901234567 > 1");
 }
 
 static void a_plan_without_type_hints_is_settled_in_its_dialect(void **state)
 {
 	(void)state;
-	expect_old_plan_to_settle(",\"types\":true", "CAST(truncate_time('9999-12-31', 'month') AS DATE) > '2100'");
+	expect_old_plan_to_settle(
+		",\"types\":true,\"strict\":true", "CAST(truncate_time('9999-12-31', 'month') AS DATE) > '2100'");
+}
+
+/* Message 1 has the wrong type for the condition. It is stored, so it must not become a dead letter too. */
+static void a_plan_that_takes_wrong_types_for_null_is_settled_in_its_dialect(void **state)
+{
+	(void)state;
+	expect_old_plan_to_settle(",\"strict\":true", "payload.n = 3 OR payload.n = 'one'");
 }
 
 static void waiting_flows_hold_a_share_of_the_memory_budget(void **state)
@@ -323,6 +332,7 @@ int main(void)
 		STORY(a_field_chooses_the_target_and_dead_letters_are_resent_once),
 		STORY(a_full_target_makes_it_wait_and_a_change_neither_loses_nor_doubles),
 		STORY(a_plan_without_doubles_is_settled_in_its_dialect),
+		STORY(a_plan_that_takes_wrong_types_for_null_is_settled_in_its_dialect),
 		STORY(a_plan_without_type_hints_is_settled_in_its_dialect),
 		STORY(waiting_flows_hold_a_share_of_the_memory_budget),
 		STORY(a_target_that_is_gone_makes_it_wait),

@@ -163,18 +163,23 @@ export async function changeStation({ station: name, settings, is_station }) {
 const jobsSentence = (jobs) => (jobsText(jobs) ? ` Its jobs: ${jobsText(jobs)}.` : "");
 
 /** @param {Api.Station} station */
-export async function purgeStation({ station: name, messages, jobs }) {
-	const route = path("stations/{station}/purge", name);
-	const loss = await lossOf(send("POST", route, { query: { dry_run: true } }));
+export async function purgeStation({ station: name, messages, settings, is_station }) {
+	const isQueue = is_station && settings.retention === "ack" && settings.needs_group;
+	/** @param {{ dry_run?: boolean, accept_loss?: boolean }} query */
+	const purge = (query) =>
+		isQueue ? send("POST", path("queues/{queue}/purge", name), { query }) : send("POST", path("stations/{station}/purge", name), { query });
+	const loss = await lossOf(purge({ dry_run: true }));
+	const text = isQueue
+		? "The waiting, delayed, retrying and running jobs are gone for good. Dead letters and recurring jobs stay."
+		: "The messages are gone for good, whether or not the groups have received them. The groups, delayed messages and dead letters stay.";
 	return confirm({
 		title: `Purge ${name}?`,
-		text: h("div.stack", lossNotice(loss ?? { text: `removes ${plural(messages, "message")}`, is_protected: false }),
-			h("p", `The messages are gone for good, whether or not the groups have received them.${jobsSentence(jobs)} The station and its groups stay${jobs?.delayed || jobs?.dead ? ", and so do delayed jobs and dead letters" : ""}.`)),
+		text: h("div.stack", lossNotice(loss ?? { text: `removes ${plural(messages, "message")}`, is_protected: false }), h("p", text)),
 		typed: needsConfirmation(loss) ? name : undefined,
 		submit: "Purge",
 		danger: true,
-		command: command("station purge", [name], { yes: true }),
-		run: () => send("POST", route, { query: { accept_loss: needsConfirmation(loss) || undefined } }),
+		command: command(isQueue ? "queue purge" : "station purge", [name], { yes: true }),
+		run: () => purge({ accept_loss: needsConfirmation(loss) || undefined }),
 		done: `Purged ${name}`,
 	});
 }

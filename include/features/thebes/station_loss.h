@@ -23,10 +23,18 @@ void loss_add(json_t *loss, const char *key, json_int_t count /* or LOSS_UNKNOWN
 void loss_add_effect(json_t *loss, const char *format, ...) printf_like(2, 3);
 /* For these three, `info` is the information of a stream. Without its "state", the counts are not known. */
 void loss_add_deletion(json_t *loss, json_t *info);
-void loss_add_purge(json_t *loss, json_t *info);
+void loss_add_purge(json_t *loss, json_t *info);     /* with dead letters, the state needs "resent_messages" */
 void loss_add_schedules(json_t *loss, json_t *info); /* with the delayed messages and recurring jobs */
 /* Compares only the settings, so the result is the same on every node, and whatever the stream stores. */
 void loss_add_settings(json_t *loss, const struct stream_config *now, const struct stream_config *next);
+
+json_int_t info_finished_count(json_t *info);
+int64_t config_finished_age_ns(const struct stream_config *c); /* how long it keeps finished jobs; 0: not at all */
+
+/* `flow` is an entry of THEBES.FLOW.LIST. The name of a plain stream is case-sensitive. */
+bool flow_report_reads(json_t *flow, const char *station, bool is_station);
+bool flow_report_writes(json_t *flow, const char *station, bool is_station);
+void loss_add_flows(json_t *loss, json_t *flows, const char *station, bool is_station); /* that stop without it */
 
 struct filter_setting { /* what decides the fate of the messages that a group skips, with retention ack */
 	bool is_queue, has_other_group;

@@ -132,6 +132,9 @@ must_check enum err dead_job_start_local(
 	struct stream *s, enum dead_job_action action, const struct dead_letter_filter *f, struct stream_req *r);
 must_check enum err dead_job_cancel(struct stream *s, struct stream_req *r);
 
+/* Returns the number of messages that have left the stream, and that a purge removes as resent dead letters. Visits each
+ * resent dead letter. */
+uint64_t stream_resent_message_count(const struct stream *s);
 /* Like stream_purge, and also drops and counts the resent dead letters whose sequence and subject the purge names. */
 void stream_purge_with_resent(struct stream *s, struct slice filter, uint64_t seq, uint64_t keep, struct stream_req *r);
 

@@ -2,14 +2,17 @@
 /* What a change removes or stops protecting, as counts and as a sentence. */
 #include "thebes/station_loss.h"
 
+#include <strings.h>
+
 #include "thebes/base/values.h"
 #include "thebes/dead_letters.h"
+#include "thebes/job_report.h"
 #include "thebes/js_reply.h"
 #include "thebes/station_by_name.h"
 #include "thebes/station_requests.h"
 #include "thebes/wire.h"
 
-enum { SUBJECTS_NAMED_MAX = 3, REFUSAL_TEXT_BYTES_MAX = 170 };
+enum { NAMES_SHOWN_MAX = 3, REFUSAL_TEXT_BYTES_MAX = 170 };
 
 bool config_is_protected(json_t *config) { return slice_eq_str(SLICE("on"), config_metadata(config, PROTECT_KEY)); }
 
@@ -62,8 +65,18 @@ void loss_add_schedules(json_t *loss, json_t *info)
 	loss_add(loss, "recurring_jobs", state_count(info, "recurring"));
 }
 
+json_int_t info_finished_count(json_t *info)
+{
+	json_t *counts = json_get_field(info, "state.finished_jobs");
+	json_int_t sum = 0;
+	for (enum job_outcome outcome = 0; outcome < OUTCOME_COUNT; outcome++)
+		sum += json_get_number(counts, job_outcome_name(outcome));
+	return sum;
+}
+
 void loss_add_deletion(json_t *loss, json_t *info)
 {
+	if (info_finished_count(info)) loss_add(loss, "finished_jobs", info_finished_count(info));
 	loss_add(loss, "messages", state_count(info, "messages"));
 	loss_add(loss, "dead_letters", state_count(info, "num_dead_letters"));
 	loss_add_schedules(loss, info);
@@ -77,7 +90,40 @@ void loss_add_purge(json_t *loss, json_t *info)
 	loss_add(loss, "messages", state_count(info, "messages"));
 	loss_add(loss, "schedules", state_schedule_count(info));
 	if (state_count(info, "num_dead_letters") > 0)
-		loss_add_effect(loss, "removes any dead letter that was resent and is not finished");
+		loss_add(loss, "messages",
+			json_get_field(info, "state.resent_messages") ? state_count(info, "resent_messages")
+								      : LOSS_UNKNOWN);
+}
+
+/* ---- flows ---- */
+
+static bool flow_place_is(json_t *place, const char *station, bool is_station)
+{
+	const char *name = json_string_value(place);
+	return name && (is_station ? strcasecmp(name, station) : strcmp(name, station)) == 0;
+}
+
+bool flow_report_reads(json_t *flow, const char *station, bool is_station)
+{
+	json_t *from = json_get_field(flow, "definition.from");
+	for (size_t i = 0; i < json_array_size(from); i++)
+		if (flow_place_is(json_array_get(from, i), station, is_station)) return true;
+	return strncmp(station, "flow~", 5) == 0 && strcmp(station + 5, json_get_text(flow, "name")) == 0;
+}
+
+bool flow_report_writes(json_t *flow, const char *station, bool is_station)
+{
+	return flow_place_is(json_get_field(flow, "definition.to"), station, is_station) ||
+	       flow_place_is(json_get_field(flow, "definition.else"), station, is_station);
+}
+
+void loss_add_flows(json_t *loss, json_t *flows, const char *station, bool is_station)
+{
+	for (size_t i = 0; i < json_array_size(flows); i++) {
+		json_t *flow = json_array_get(flows, i);
+		if (flow_report_reads(flow, station, is_station) || flow_report_writes(flow, station, is_station))
+			loss_append_once(loss, "flows", json_string(json_get_text(flow, "name")));
+	}
 }
 
 /* ---- settings ---- */
@@ -118,6 +164,19 @@ static void loss_add_retention(json_t *loss, const struct stream_config *now, co
 		loss_add_effect(loss, "drops the messages that no group would get");
 	if (!now->allow_rollup_hdrs && next->allow_rollup_hdrs)
 		loss_add_effect(loss, "lets a publisher remove messages with a roll-up");
+}
+
+int64_t config_finished_age_ns(const struct stream_config *c)
+{
+	return c->retention == STREAM_LIMITS ? 0 : c->stages.keep_finished_ns;
+}
+
+static void loss_add_finished_limit(json_t *loss, const struct stream_config *now, const struct stream_config *next)
+{
+	const int64_t now_ns = config_finished_age_ns(now), next_ns = config_finished_age_ns(next);
+	if (next_ns >= now_ns) return;
+	if (next_ns == 0) loss_add_effect(loss, "keeps no finished jobs");
+	loss_add_age_limit(loss, "finished jobs", now_ns, next_ns);
 }
 
 /* These limits remove nothing at once. A group inherits the threshold with its next update. */
@@ -174,6 +233,7 @@ void loss_add_settings(json_t *loss, const struct stream_config *now, const stru
 	if (replicas > json_get_number(loss, "replicas")) json_field_set(loss, "replicas", json_integer(replicas));
 	if (now->stages.is_protected && !next->stages.is_protected) loss_add_effect(loss, "turns the protection off");
 	loss_add_retention(loss, now, next);
+	loss_add_finished_limit(loss, now, next);
 	loss_add_later_limits(loss, now, next);
 	loss_add_letter_limits(loss, now, next);
 	loss_add_names(loss, now, next);
@@ -209,7 +269,8 @@ void loss_add_filter(json_t *loss, struct filter_setting setting)
 static const struct counted {
 	const char *key, *noun;
 } counted[] = { { "messages", "message" }, { "dead_letters", "dead letter" }, { "delayed_messages", "delayed message" },
-	{ "schedules", "schedule" }, { "recurring_jobs", "recurring job" }, { "replicas", "replica" } };
+	{ "schedules", "schedule" }, { "recurring_jobs", "recurring job" }, { "finished_jobs", "finished job" },
+	{ "replicas", "replica" } };
 
 static void phrase_begin(struct buf *text) { buf_append_str(text, text->n ? "; " : ""); }
 
@@ -250,15 +311,16 @@ static void loss_print_jobs(struct buf *text, const json_t *jobs /* may be NULL 
 			json_integer_value(jobs) == 1 ? "" : "s");
 }
 
-static void loss_print_subjects(struct buf *text, const json_t *subjects)
+/* `phrase` ends with a noun in the singular. */
+static void loss_print_names(struct buf *text, const char *phrase, const json_t *names)
 {
-	const size_t count = json_array_size(subjects), named = size_min(count, SUBJECTS_NAMED_MAX);
+	const size_t count = json_array_size(names), named = size_min(count, NAMES_SHOWN_MAX);
 	if (count == 0) return;
 	phrase_begin(text);
-	buf_printf(text, "stops storing the subject%s ", count == 1 ? "" : "s");
+	buf_printf(text, "%s%s ", phrase, count == 1 ? "" : "s");
 	for (size_t i = 0; i < named; i++) {
 		item_begin(text, i, named + (count > named));
-		buf_append_slice(text, json_slice(json_array_get(subjects, i)));
+		buf_append_slice(text, json_slice(json_array_get(names, i)));
 	}
 	if (count > named) buf_printf(text, " and %zu more", count - named);
 }
@@ -278,7 +340,8 @@ void loss_describe(json_t *loss, bool is_protected)
 		phrase_begin(&text);
 		buf_append_str(&text, "releases the name");
 	}
-	loss_print_subjects(&text, json_object_get(loss, "subjects"));
+	loss_print_names(&text, "stops storing the subject", json_object_get(loss, "subjects"));
+	loss_print_names(&text, "stops the flow", json_object_get(loss, "flows"));
 	if (!has_counts && json_object_get(loss, "messages")) {
 		phrase_begin(&text);
 		buf_append_str(&text, "removes no stored message now");

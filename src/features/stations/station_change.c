@@ -161,9 +161,9 @@ static void partitions_check_priorities(struct station_operation *op)
 static void partitions_update(struct station_operation *op) { operation_each(op, 0, op->part_count, partition_update); }
 
 operation_step *const station_update_steps[] = { STATION_FIND_STEPS(to_change), mirror_check_partitions,
-	mirrors_confirm, partitions_plan, preview_removed_messages, loss_check_dead_letters, operation_refuse_protected,
-	loss_refuse, name_check_consumers, partitions_check_priorities, operation_end_preview, partitions_update,
-	NULL };
+	mirrors_confirm, partitions_plan, preview_removed_messages, preview_finished_jobs, loss_check_dead_letters,
+	operation_refuse_protected, loss_refuse, name_check_consumers, partitions_check_priorities,
+	operation_end_preview, partitions_update, NULL };
 
 /* ---- purge and delete ---- */
 

@@ -153,8 +153,8 @@ json_t *operation_loss(struct station_operation *op); /* borrowed: the member "l
 bool operation_is_protected(const struct station_operation *op);
 bool operation_needs_counts(const struct station_operation *op); /* false if nobody will see the loss */
 /* These add to the loss. */
-operation_step preview_purge, preview_deletion, preview_removed_messages, preview_group_update, preview_group_deletion,
-	preview_group_reset;
+operation_step preview_purge, preview_deletion, preview_removed_messages, preview_finished_jobs, preview_group_update,
+	preview_group_deletion, preview_group_reset;
 operation_item_step preview_settings;      /* compares `info` and `config` of the part */
 operation_step operation_refuse_protected; /* describes the loss, and fails the operation if it lacks a confirmation */
 operation_step operation_end_preview; /* ends a dry run; else keeps only an update's loss that nobody has confirmed */

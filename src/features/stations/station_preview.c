@@ -32,6 +32,11 @@ bool operation_needs_counts(const struct station_operation *op)
 	return json_get_flag(op->request, "dry_run") || !json_get_flag(op->request, "accept_loss");
 }
 
+static bool operation_shows_loss(const struct station_operation *op)
+{
+	return json_get_flag(op->request, "dry_run") || (operation_needs_counts(op) && operation_is_protected(op));
+}
+
 void operation_refuse_protected(struct station_operation *op)
 {
 	struct buf label = { 0 };
@@ -69,14 +74,40 @@ json_t *part_confirm(const struct station_operation *op, unsigned part, json_t *
 
 /* ---- purge and delete ---- */
 
-void preview_purge(struct station_operation *op)
+/* All counts of a partition are from one moment, so the answer replaces the earlier one. */
+static void part_resent_counted(struct station_operation *op, unsigned part, json_t *info)
 {
-	for (unsigned i = 0; i < op->part_count; i++) loss_add_purge(operation_loss(op), op->parts[i].info);
+	struct operation_part *p = &op->parts[part];
+	if (!operation_check(op, info, "find")) return;
+	json_decref(p->info);
+	p->info = json_incref(info);
+	loss_add_purge(operation_loss(op), p->info);
+}
+
+static void part_preview_purge(struct station_operation *op, unsigned part)
+{
+	const struct operation_part *p = &op->parts[part];
+	if (operation_needs_counts(op) && json_get_number(p->info, "state.num_dead_letters"))
+		operation_call(op, part, json_pack("{s:b}", "count_resent", true), part_resent_counted,
+			"STREAM.INFO.%s", p->stream);
+	else
+		loss_add_purge(operation_loss(op), p->info);
+}
+
+void preview_purge(struct station_operation *op) { operation_each(op, 0, op->part_count, part_preview_purge); }
+
+/* A user who may not list the flows can still delete the station. */
+static void deletion_flows_listed(struct station_operation *op, unsigned item, json_t *answer)
+{
+	(void)item;
+	loss_add_flows(operation_loss(op), json_object_get(answer, "flows"), json_get_text(op->result, "station"),
+		op->is_station);
 }
 
 void preview_deletion(struct station_operation *op)
 {
 	for (unsigned i = 0; i < op->part_count; i++) loss_add_deletion(operation_loss(op), op->parts[i].info);
+	if (operation_shows_loss(op)) operation_call(op, 0, NULL, deletion_flows_listed, "THEBES.FLOW.LIST");
 }
 
 /* ---- update ---- */
@@ -177,6 +208,44 @@ void preview_removed_messages(struct station_operation *op)
 {
 	const bool has_loss = json_object_size(operation_loss(op)) > 0 || json_object_get(op->result, "would_remove");
 	if (has_loss && operation_needs_counts(op)) operation_each(op, 0, op->part_count, part_count_removed);
+}
+
+/* Returns how long a stream with this configuration keeps finished jobs; -1 if it is invalid. */
+static int64_t config_json_finished_age_ns(json_t *config)
+{
+	struct stream_config parsed;
+	if (!config_parse_json(&parsed, config)) return -1;
+	const int64_t age_ns = config_finished_age_ns(&parsed);
+	stream_config_deinit(&parsed);
+	return age_ns;
+}
+
+static void part_finished_counted(struct station_operation *op, unsigned part, json_t *info)
+{
+	json_t *count = json_get_field(info, "state.older_finished_jobs");
+	(void)part;
+	loss_add(operation_loss(op), "finished_jobs", count ? json_integer_value(count) : LOSS_UNKNOWN);
+}
+
+static void part_count_finished(struct station_operation *op, unsigned part)
+{
+	const struct operation_part *p = &op->parts[part];
+	if (info_finished_count(p->info) == 0) return;
+	const int64_t age_ns = config_json_finished_age_ns(p->config);
+	if (age_ns < 0 || age_ns >= config_json_finished_age_ns(part_config(p))) return;
+
+	if (age_ns == 0)
+		loss_add(operation_loss(op), "finished_jobs", info_finished_count(p->info));
+	else
+		operation_call(op, part,
+			json_pack("{s:o}", "count_finished_before",
+				json_time_new(json_get_time_ns(p->info, "ts") - age_ns)),
+			part_finished_counted, "STREAM.INFO.%s", p->stream);
+}
+
+void preview_finished_jobs(struct station_operation *op)
+{
+	if (operation_needs_counts(op)) operation_each(op, 0, op->part_count, part_count_finished);
 }
 
 /* ---- groups ---- */

@@ -2,25 +2,10 @@
 /* Warns of what a command means for flows. A user who may not list the flows gets no warning. */
 #include "flow_warnings.h"
 
-#include <strings.h>
-
 #include "thebes/base/command_words.h"
 #include "thebes/station.h"
 #include "thebes/station_keys.h"
-
-static bool place_is(json_t *place, const struct station_found *f)
-{
-	const char *name = json_string_value(place);
-	return name && (f->is_station ? strcasecmp(name, f->name) : strcmp(name, f->name)) == 0;
-}
-
-static bool flow_reads(json_t *flow, const struct station_found *f)
-{
-	json_t *from = json_get_field(flow, "definition.from");
-	for (size_t i = 0; i < json_array_size(from); i++)
-		if (place_is(json_array_get(from, i), f)) return true;
-	return strncmp(f->name, "flow~", 5) == 0 && strcmp(f->name + 5, json_get_text(flow, "name")) == 0;
-}
+#include "thebes/station_loss.h"
 
 static bool info_has_keys(json_t *info)
 {
@@ -49,13 +34,12 @@ void flows_warn_of_removal(struct nats_conn *conn, const struct options *o, cons
 	for (size_t i = 0; i < json_array_size(flows); i++) {
 		json_t *flow = json_array_get(flows, i);
 		const char *name = json_get_text(flow, "name");
-		if (flow_reads(flow, f))
+		if (flow_report_reads(flow, f->name, f->is_station))
 			cli_warn(o,
 				"flow %s reads %s, and loses the messages that it has not handled: see `thebes flow "
 				"info %s%s`",
 				name, f->label, options_end_str(name), name);
-		else if (place_is(json_get_field(flow, "definition.to"), f) ||
-			 place_is(json_get_field(flow, "definition.else"), f))
+		else if (flow_report_writes(flow, f->name, f->is_station))
 			cli_warn(o, "flow %s writes to %s, and waits while that is missing: see `thebes flow info %s`",
 				name, f->label, name);
 	}
@@ -73,7 +57,9 @@ void flows_warn_of_resend(struct nats_conn *conn, const struct options *o, const
 		const char *name = json_get_text(flow, "name"), *to = json_get_text(flow, "definition.to");
 		bool is_selected = !option_is_given(o, "group") ||
 				   (strncmp(group, "flow~", 5) == 0 && strcmp(group + 5, name) == 0);
-		if (!is_selected || !flow_reads(flow, f) || !json_get_number(flow, "dead_letters")) continue;
+		if (!is_selected || !flow_report_reads(flow, f->name, f->is_station) ||
+			!json_get_number(flow, "dead_letters"))
+			continue;
 		if (!place_has_keys(conn, o, to, true)) {
 			to = json_get_text(flow, "definition.else");
 			if (!place_has_keys(conn, o, to, true)) continue;

@@ -102,7 +102,10 @@ static void protect_from_purge(const struct protected_request *q)
 	const bool has_bound =
 		json_integer_value(js_json_get(q->body, "seq")) || json_integer_value(js_json_get(q->body, "keep"));
 	if (is_bucket && filter.n && subject_is_literal(filter)) return;
-	json_t *info = stream_counts_new(q->station);
+	json_t *info = stream_counts_new(q->station), *state = json_object_get(info, "state");
+	if (state)
+		json_field_set(state, "resent_messages",
+			json_integer((json_int_t)stream_resent_message_count(station_stream(q->station))));
 	if (filter.n || has_bound)
 		loss_add(q->loss, "messages", LOSS_UNKNOWN);
 	else

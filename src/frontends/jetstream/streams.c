@@ -40,6 +40,8 @@ struct info_request {
 	struct api_request *r;
 	json_t *root; /* owned */
 	bool deleted_details, no_consumers, with_stages;
+	bool counts_resent;
+	int64_t finished_before_ns;   /* 0: the older finished jobs are not counted */
 	struct slice subjects_filter; /* of root */
 	uint64_t offset, matched;     /* matched: subjects that match the filter */
 	uint64_t shown;
@@ -98,6 +100,23 @@ static void print_deleted(struct buf *b, struct stream *s, const struct stream_s
 	json_end_array(b);
 }
 
+static uint64_t finished_count_before(const struct stream *s, int64_t before_ns)
+{
+	uint64_t count = 0;
+	for (const struct finished_entry *e = stream_finished_before(s, UINT64_MAX); e;
+		e = stream_finished_before(s, e->seq))
+		count += e->finished_ns <= before_ns;
+	return count;
+}
+
+/* Previews request these counts, which take a pass over a table. */
+static void print_preview_counts(struct buf *b, const struct stream *s, const struct info_request *request)
+{
+	if (request->counts_resent) json_put_u64(b, "resent_messages", stream_resent_message_count(s));
+	if (request->finished_before_ns)
+		json_put_u64(b, "older_finished_jobs", finished_count_before(s, request->finished_before_ns));
+}
+
 static void print_state(struct buf *b, struct stream *s, const struct info_request *request)
 {
 	struct stream_state st;
@@ -122,6 +141,7 @@ static void print_state(struct buf *b, struct stream *s, const struct info_reque
 	if (stream_job_id_count(s)) json_put_u64(b, "job_ids", stream_job_id_count(s));
 	const uint64_t finished_seqs = stream_finished_totals(s).taken_seqs;
 	if (finished_seqs) json_put_u64(b, "finished_seqs", finished_seqs);
+	print_preview_counts(b, s, request);
 	if (request->deleted_details) print_deleted(b, s, &st);
 	if (request->shown) {
 		json_key(b, "subjects");
@@ -667,7 +687,8 @@ static void api_stream_info_synced(struct stream_req *q)
 	w->r = r;
 	const struct js_param params[] = { { "deleted_details", JS_BOOL, &w->deleted_details },
 		{ "subjects_filter", JS_TEXT, &w->subjects_filter }, { "offset", JS_OFFSET, &w->offset },
-		{ "stages", JS_BOOL, &w->with_stages } };
+		{ "stages", JS_BOOL, &w->with_stages }, { "count_resent", JS_BOOL, &w->counts_resent },
+		{ "count_finished_before", JS_TIME, &w->finished_before_ns } };
 	if (!api_optional_body(r, params, COUNT_OF(params), &w->root)) {
 		mem_free(w);
 		return;

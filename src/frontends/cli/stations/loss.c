@@ -15,14 +15,14 @@ json_t *loss_preview(struct nats_conn *conn, const struct options *o, enum stati
 	return loss;
 }
 
-/* The server describes every loss in the words of a station. The names of subjects must stay. */
+/* The server describes every loss in the words of a station. The names of subjects and flows must stay. */
 void loss_print_words(struct buf *to, const struct station_found *f, const char *text)
 {
 	const bool is_queue = f->noun && strcmp(f->noun, "queue") == 0;
-	const char *subjects = strstr(text, "stops storing the subject");
-	const char *subjects_end = subjects ? subjects + strcspn(subjects, ";") : NULL;
+	const char *names = strstr(text, "stops "); /* a loss has subjects or flows */
+	const char *names_end = names ? names + strcspn(names, ";") : NULL;
 	for (const char *at; is_queue && (at = strstr(text, "message")) != NULL; text = at + strlen("message")) {
-		const bool is_name = subjects && at > subjects && at < subjects_end;
+		const bool is_name = names && at > names && at < names_end;
 		buf_printf(to, "%.*s%s", (int)(at - text), text, is_name ? "message" : "job");
 	}
 	buf_append_str(to, text);

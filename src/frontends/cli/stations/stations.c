@@ -605,6 +605,8 @@ static void station_print_content(
 		messages += json_get_number(json_array_get(infos, i), "state.messages");
 		is_partial |= json_get_flag(json_array_get(infos, i), "no_leader");
 	}
+	const bool keeps_jobs = !removes && (json_get_number(counts, "delayed") || json_get_number(counts, "dead"));
+	if (!removes) (void)json_object_del(counts, "dead");
 	job_counts_print(&jobs, counts);
 	if (o->family == FAMILY_QUEUE && jobs.n) messages = 0; /* they are its jobs */
 	if (messages || jobs.n) buf_printf(to, "%s has %s", f->label, is_partial ? "at least " : "");
@@ -612,7 +614,7 @@ static void station_print_content(
 	if (jobs.n) buf_printf(to, "these jobs: %s", buf_str(&jobs));
 	if (!removes && o->family == FAMILY_QUEUE && to->n)
 		buf_append_str(to, ". Dead letters and recurring jobs stay, and a worker that has a job goes on");
-	else if (!removes && (json_get_number(counts, "delayed") || json_get_number(counts, "dead")))
+	else if (keeps_jobs && to->n)
 		buf_append_str(to, ". Delayed jobs and dead letters stay");
 	const long long recurring = removes ? json_get_number(json_array_get(infos, 0), "state.recurring") : 0;
 	if (recurring)

@@ -28,6 +28,23 @@ static bool dead_entry_is_first_resent(const struct dead_entry *e)
 	return true;
 }
 
+/* Returns true for one dead letter of each message that is a job only because it was resent. */
+static bool dead_entry_stands_for_message(const struct stream *s, const struct dead_entry *e)
+{
+	return !stream_is_live(s, e->letter.seq) && dead_entry_is_first_resent(e);
+}
+
+uint64_t stream_resent_message_count(const struct stream *s)
+{
+	const struct dead_group *g;
+	uint64_t count = 0;
+	for (size_t i = 0; (g = map_next(&s->machine.dead_letters.groups, &i)) != NULL;)
+		for (const struct dead_entry *e = sorted_map_next(&g->resent, 0); e;
+			e = sorted_map_next(&g->resent, e->letter.seq + 1))
+			count += dead_entry_stands_for_message(s, e);
+	return count;
+}
+
 static void job_purge_list(struct job_purge *p, struct slice filter)
 {
 	const struct dead_letters *d = &p->stream->machine.dead_letters;
@@ -42,8 +59,8 @@ static void job_purge_list(struct job_purge *p, struct slice filter)
 			const struct dead_letter *l = &e->letter;
 			ASSERT(l->resent_ns && p->count < count); /* other dead letters must stay */
 			if (filter.n && !subject_match(filter, l->subject)) continue;
-			p->letters[p->count++] = (struct purged_letter) { l->id, l->seq,
-				stream_is_live(p->stream, l->seq) || !dead_entry_is_first_resent(e) };
+			p->letters[p->count++] =
+				(struct purged_letter) { l->id, l->seq, !dead_entry_stands_for_message(p->stream, e) };
 		}
 	}
 }

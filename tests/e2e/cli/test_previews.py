@@ -1,0 +1,108 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A preview counts what its change removes, and a confirmation is for the preview that was shown."""
+import pytest
+
+from support.cli_run import good, lines, spawn, thebes
+from support.harness import until
+from support.web_client import Web
+
+pytestmark = [pytest.mark.thebes]
+KINDS = ("messages", "dead_letters", "delayed_messages", "recurring_jobs", "finished_jobs")
+
+
+class Site:
+    def __init__(self, server):
+        self.server, self.web = server, Web(server)
+
+    def run(self, *words, **how):
+        return thebes(*words, "--server", self.server.url(), **how)
+
+    def add(self, count, *options):
+        good(self.run("job", "add", "jobs", *options, input="job\n" * count))
+
+    def report(self):
+        answer = self.web.get("queues/jobs")
+        return answer.json if answer.status == 200 else {"jobs": {}, "recurring": 0}
+
+    def content(self):
+        """Counts what the queue has, by the reports that users read."""
+        report = self.report()
+        jobs = report["jobs"]
+
+        def total(*states):
+            return sum(jobs.get(state, 0) for state in states)
+
+        counts = (total("waiting", "running", "retrying"), total("dead"), total("delayed"), report["recurring"],
+                  total("completed", "cancelled"))
+        return dict(zip(KINDS, counts, strict=True))
+
+    def work(self, exit_code, state, count):
+        worker = spawn("work", "jobs", "--server", self.server.url(), "--", "sh", "-c", f"exit {exit_code}")
+        try:
+            until(lambda: self.report()["jobs"].get(state) == count, f"{count} jobs are {state}")
+        finally:
+            worker.terminate()
+            worker.communicate(timeout=60)
+
+    def fill(self):
+        """Gives the queue 3 finished, 4 retried, 2 dead, 5 new and 6 delayed jobs, and a recurring one."""
+        self.add(3)
+        self.work(0, "completed", 3)
+        for number in range(6):
+            self.add(1, "--id", f"failing-{number}")
+        self.work(65, "dead", 6)
+        for number in range(4):
+            good(self.run("job", "retry", "jobs", f"failing-{number}"))
+        self.add(5)
+        self.add(6, "--delay", "1h")
+        good(self.run("schedule", "add", "jobs", "yearly", "job", "--cron", "@yearly"))
+        assert self.content() == dict(zip(KINDS, (9, 2, 6, 1, 3), strict=True))
+
+
+@pytest.fixture
+def site(make_server):
+    site = Site(make_server(config='web { listen: "127.0.0.1:-1" }\n', jetstream=True))
+    good(site.run("queue", "add", "jobs", "--partitions", "2"))
+    return site
+
+
+@pytest.mark.parametrize("change", ["station purge", "queue purge", "queue rm", "queue set --keep-finished 0s",
+                                    "queue set --keep-finished 1h", "station set --retention forever"])
+def test_a_preview_counts_what_is_removed(site, change):
+    site.fill()
+    before = site.content()
+    words = [*change.split()[:2], "jobs", *change.split()[2:]]
+    loss = lines(site.run(*words, "--dry-run", "--json"))[0]["loss"]
+    assert loss["text"] and site.content() == before
+    if "--retention" in words:  # the station is then no queue, and has no such report
+        assert loss["finished_jobs"] == before["finished_jobs"]
+        return
+    if "rm" in words:  # a retried job keeps its dead letter until it ends, and counts once
+        before.update(messages=before["messages"] - 4, dead_letters=before["dead_letters"] + 4)
+
+    good(site.run(*words, "-y"))
+    expected = {kind: before[kind] - loss.get(kind, 0) for kind in KINDS}
+    until(lambda: site.content() == expected, f"the queue has {expected}")
+
+
+def test_a_shorter_time_for_finished_jobs_counts_the_older_ones_and_needs_a_confirmation(site):
+    site.add(3)
+    site.work(0, "completed", 3)
+
+    def preview():
+        return site.web.patch("stations/jobs", json={"keep_finished": "1s", "dry_run": True}).json["loss"]
+
+    until(lambda: preview()["finished_jobs"] == 3, "the jobs are older than a second")
+    assert preview()["text"] == "removes 3 finished jobs; keeps finished jobs only for 1s"
+    assert site.web.patch("stations/jobs", json={"keep_finished": "0s"}).status == 409
+    assert site.content()["finished_jobs"] == 3
+
+
+def test_the_preview_of_a_removal_names_the_flows_that_stop(site):
+    for name in ("orders", "archive"):
+        good(site.run("station", "add", name))
+    flows = {"feed": ("orders", "jobs"), "messages": ("jobs", "archive"), "other": ("orders", "archive")}
+    for name, (source, target) in flows.items():
+        good(site.run("flow", "add", name, "--from", source, "--to", target))
+    assert site.web.delete("stations/jobs", params={"dry_run": "true"}).json["loss"]["flows"] == ["feed", "messages"]
+    assert "stops the flows feed and messages" in good(site.run("queue", "rm", "jobs", "--dry-run"))

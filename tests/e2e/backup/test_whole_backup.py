@@ -221,7 +221,7 @@ def test_secrets_and_hashes_leave_only_for_those_who_manage_them(start, tmp_path
     assert code == 1 and names(json.loads(out)["failed"]) == ["alert lagging", "connector hook", "user app"]
     code, out, err = new.run("restore", place, "--json")
     assert code == 1 and names(json.loads(out)["needs_secrets"]) == ["alert lagging", "connector hook"] and "backup_key" in err
-    assert names(json.loads(out)["failed"]) == ["alert lagging"]  # the connector is valid without its secret
+    assert names(json.loads(out)["failed"]) == ["alert lagging", "connector hook"]
     assert Admin(new.server, "app", "password-1").all("orders") == texts(0, 3)
     new("alert", "add", "lagging", "--on", "lag", "--slack", "http://127.0.0.1:1/hidden")
     assert "has no secrets" in new.run("backup", tmp_path / "none")[2]

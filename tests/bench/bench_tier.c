@@ -74,7 +74,7 @@ static void checkpoint(struct machine *m)
 {
 	struct state_batch batch = { 0 };
 	uint64_t work = UINT64_MAX;
-	machine_capture(m, &batch, false, LOG_FORMAT_LEVEL);
+	machine_capture(m, &batch, false);
 	bool is_whole = machine_capture_more(m, &batch, &work);
 	ASSERT(is_whole);
 	machine_checkpointed(m);

@@ -57,7 +57,7 @@ async function request(verb, choice, body) {
 
 /**
  * Resends or drops. A search goes page by page and, like a job, passes over the dead letters for which the action fails.
- * @param {"resend" | "drop"} verb @param {Choice} choice @param {{to?: string, erase?: boolean, accept_loss?: boolean}} body
+ * @param {"resend" | "drop"} verb @param {Choice} choice @param {{to?: string, overwrite?: boolean, erase?: boolean, accept_loss?: boolean}} body
  */
 async function change(verb, choice, body) {
 	if (!isSearch(choice.filter)) return void (await request(verb, choice, body));
@@ -93,9 +93,17 @@ export const resend = (choice) =>
 				],
 				hint: "A message that violated the schema has no group. It goes to the station, and is checked again.",
 			},
+			{
+				name: "overwrite",
+				label: "Overwrite newer values",
+				type: "checkbox",
+				value: false,
+				when: () => !!choice.ids,
+				hint: "Otherwise a message stays a dead letter if its key has a newer value, in this station or in the target of its flow.",
+			},
 		],
-		command: (values) => letterCommand("resend", choice, { "to-station": values.to === "station" }),
-		run: (values) => change("resend", choice, { to: values.to }),
+		command: (values) => letterCommand("resend", choice, { "to-station": values.to === "station", overwrite: values.overwrite }),
+		run: (values) => change("resend", choice, { to: values.to, overwrite: values.overwrite || undefined }),
 		done: choice.ids ? `Resent ${subject(choice)}` : undefined,
 	});
 

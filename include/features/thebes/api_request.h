@@ -42,7 +42,7 @@ struct api_extension {
 struct api_dls {
 	uint64_t id, from, limit;
 	enum dead_cause cause;
-	bool is_all, is_to_station, is_once, follows_key, is_copy, is_cancel;
+	bool is_all, is_to_station, is_once, follows_key, is_copy, is_cancel, may_overwrite;
 	struct station_resend resend;
 };
 

@@ -234,6 +234,7 @@ struct station_resend {
 	void (*done)(struct station_resend *q);     /* never from inside the call */
 	void (*proposed)(struct station_resend *q); /* may be NULL */
 	uint64_t job;                               /* number of the job that counts it; 0: none */
+	bool may_overwrite;                         /* a newer value of its key */
 	/* ERR_NOT_FOUND; ERR_BUSY: it is being resent; ERR_INVALID: a stage refused it with `error`; errors of reads
 	 * and proposals */
 	enum err result;

@@ -17,6 +17,7 @@
 #include "thebes/consumer_owned.h"
 #include "thebes/setbacks.h"
 #include "thebes/station_input.h"
+#include "thebes/station_overwrites.h"
 #include "thebes/stream/sources.h"
 #include "window/window.h"
 
@@ -435,6 +436,16 @@ static void run_locate(struct flow_run *r)
 
 /* ---- STEPPING, WRITING and SINKING ---- */
 
+/* Returns the time with which the target refuses a resent dead letter whose key has a newer value; 0: it takes it. */
+static int64_t run_resent_time_ns(const struct flow_run *r, const struct flow_item *item)
+{
+	if (!item->is_resent || log_format_level_refusal(r->task->stations->groups->log, RESENT_TIME_FORMAT_LEVEL))
+		return 0;
+	const struct station *source = task_station(r->task);
+	if (source && station_overwrite_is_confirmed(source, r->msgs[item->index].dead_letter_id)) return 0;
+	return item->time_ns > 0 ? item->time_ns : 1;
+}
+
 static void run_queue_outputs(struct flow_run *r, struct flow_item *item)
 {
 	if (item->way == WAY_ELSE || !r->definition.function.n) flow_batch_output(&r->batch, item, item->edited, true);
@@ -444,7 +455,8 @@ static void run_queue_outputs(struct flow_run *r, struct flow_item *item)
 			.subject = item->subject.n ? item->subject : buf_slice(&item->destination->subject),
 			.header = m->header,
 			.payload = m->payload,
-			.seq = item->seq
+			.seq = item->seq,
+			.time_ns = run_resent_time_ns(r, item)
 		};
 		origin_writer_add(item_writer(item), item->position, &output);
 		r->queued_seq = u64_max(r->queued_seq, item->seq);

@@ -37,6 +37,7 @@ static const struct {
 	{ { "keep_going", JSON_TRUE, 0 }, IN_CHANGES },
 	{ { "ignore_missing", JSON_TRUE, 0 }, IN_CHANGES },
 	{ { "to", JSON_STRING, 0 }, IN(RESEND) },
+	{ { "overwrite", JSON_TRUE, 0 }, IN(RESEND) },
 	{ { "erase", JSON_TRUE, 0 }, IN(DROP) },
 	{ { "accept_loss", JSON_TRUE, 0 }, IN(DROP) },
 	{ { "dry_run", JSON_TRUE, 0 }, IN(DROP) },
@@ -74,6 +75,8 @@ static void selection_check(struct station_operation *op)
 		operation_fail(op, JS_STATION_REQUEST, "\"cursor\" goes with where, since or until");
 	if (!ids && json_get_flag(op->request, "erase"))
 		operation_fail(op, JS_DEAD_LETTER_REQUEST, "erase goes with ids, and not with all");
+	if (!ids && json_get_flag(op->request, "overwrite"))
+		operation_fail(op, JS_DEAD_LETTER_REQUEST, "overwrite goes with ids, and not with all");
 }
 
 /* Calls the request of the same name on a partition: DLS.DROP for STATION.DLS_DROP. */
@@ -372,6 +375,7 @@ static json_t *change_body_new(const struct station_operation *op, struct statio
 {
 	json_t *body = json_pack("{s:I}", "id", (json_int_t)ref.id), *subjects = op->letters.target_subjects;
 	size_t count = json_array_size(subjects);
+	if (json_get_flag(op->request, "overwrite")) json_field_set(body, "overwrite", json_true());
 	if (count == 0) return body;
 	(void)json_object_set(body, "subject", json_array_get(subjects, ref.part % count));
 	json_field_set(body, "follow_key", json_true());

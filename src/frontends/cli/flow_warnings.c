@@ -12,13 +12,12 @@ static bool info_has_keys(json_t *info)
 	return slice_eq_str(SLICE("key"), config_metadata(json_object_get(info, "config"), RETENTION_KEY));
 }
 
-/* Returns true for a station with retention by key; `unknown` if the place is a connector or computed. */
-static bool place_has_keys(struct nats_conn *conn, const struct options *o, const char *place, bool unknown)
+/* Returns true for a station with retention by key, and false if the place is a connector or computed. */
+static bool place_has_keys(struct nats_conn *conn, const struct options *o, const char *place)
 {
 	struct api_failure ignored;
 	struct buf stream = { 0 };
-	if (strpbrk(place, ":{")) return unknown;
-	if (station_name_problem(slice_of_str(place))) return false;
+	if (strpbrk(place, ":{") || station_name_problem(slice_of_str(place))) return false;
 	station_name_internal(&stream, slice_of_str(place), 1);
 	json_t *info = api_try(conn, o, NULL, &ignored, "STREAM.INFO.%s", buf_str(&stream));
 	bool has_keys = info_has_keys(info);
@@ -60,10 +59,8 @@ void flows_warn_of_resend(struct nats_conn *conn, const struct options *o, const
 		if (!is_selected || !flow_report_reads(flow, f->name, f->is_station) ||
 			!json_get_number(flow, "dead_letters"))
 			continue;
-		if (!place_has_keys(conn, o, to, true)) {
-			to = json_get_text(flow, "definition.else");
-			if (!place_has_keys(conn, o, to, true)) continue;
-		}
+		if (!strchr(to, ':')) to = json_get_text(flow, "definition.else");
+		if (!strchr(to, ':')) continue; /* a station refuses such a message, but a connector cannot */
 		cli_warn(o,
 			"flow %s writes resent messages behind later ones: where %s keeps one value for each key, they "
 			"replace newer values",
@@ -81,7 +78,7 @@ void flow_warn_of_tombstones(struct nats_conn *conn, const struct options *o, js
 		!strchr(json_get_text(definition, "to"), '{'))
 		return;
 	for (size_t i = 0; i < json_array_size(from) && !has_keys; i++)
-		has_keys = place_has_keys(conn, o, json_string_value(json_array_get(from, i)), false);
+		has_keys = place_has_keys(conn, o, json_string_value(json_array_get(from, i)));
 	if (!has_keys) return;
 	if (has_else) cli_warn(o, "a tombstone goes to one target only, so a deleted key may stay in the other one");
 	if (json_get_field(definition, "function"))

@@ -18,6 +18,7 @@ struct loaded_value {
 	uint64_t seq;
 	enum err result; /* ERR_AGAIN: not read yet */
 	struct buf header, payload;
+	struct provenance provenance;
 };
 
 /* Exists while the first message of the backlog waits for values. */
@@ -35,6 +36,12 @@ static struct slice loaded_value_key(const void *item)
 	return map_key_u64(&((const struct loaded_value *)item)->seq);
 }
 
+static struct provenance provenance_of(const struct stream_msg *m)
+{
+	const struct lineage lineage = lineage_decode(m->lineage);
+	return (struct provenance) { lineage.kind, lineage.stream_id, lineage.seq, m->time_ns };
+}
+
 static void loader_read_first(struct counter_loader *l);
 
 static void loader_read_done(struct stream_read *r)
@@ -44,7 +51,9 @@ static void loader_read_done(struct stream_read *r)
 	v->result = r->result;
 	if (r->result == OK) {
 		buf_append_slice(&v->header, header_get(r->msgs[0].header, SOURCES));
-		buf_append_slice(&v->payload, r->msgs[0].payload);
+		if (stream_config(l->station->stream)->allow_msg_counter)
+			buf_append_slice(&v->payload, r->msgs[0].payload);
+		v->provenance = provenance_of(&r->msgs[0]);
 	}
 	stream_read_release(r);
 	if (v->result == ERR_CLOSED) { /* the stream cancels all reads: none may start */
@@ -82,8 +91,29 @@ static void loader_add(struct station *s, uint64_t seq)
 	*v = (struct loaded_value) { .seq = seq, .result = ERR_AGAIN };
 	(void)map_put(&l->values, v);
 	list_push_back(&l->wanted, &v->link);
-	diag_count(s->stations->diag, COUNTER_increment_disk_reads);
 	if (is_idle) loader_read_first(l);
+}
+
+static const struct loaded_value *loader_find(const struct station *s, uint64_t seq)
+{
+	return s->counter_loader ? map_get(&s->counter_loader->values, map_key_u64(&seq)) : NULL;
+}
+
+enum err station_load_provenance(struct station *s, uint64_t seq, struct provenance *out)
+{
+	const struct loaded_value *v = loader_find(s, seq);
+	if (v) {
+		*out = v->provenance;
+		return v->result;
+	}
+	struct stream_read r = read_of_value(seq);
+	if (stream_read_now(s->stream, &r) != OK) {
+		loader_add(s, seq);
+		return ERR_AGAIN;
+	}
+	*out = provenance_of(&r.msgs[0]);
+	stream_read_release(&r);
+	return OK;
 }
 
 bool counters_are_loading(const struct station *s)
@@ -145,13 +175,13 @@ static enum admit_verdict state_parse(
 
 static enum admit_verdict state_read(struct station *s, uint64_t seq, struct counter_state *out, struct js_error *e)
 {
-	const struct loaded_value *v =
-		s->counter_loader ? map_get(&s->counter_loader->values, map_key_u64(&seq)) : NULL;
+	const struct loaded_value *v = loader_find(s, seq);
 	if (v && v->result == OK) return state_parse(out, buf_slice(&v->header), buf_slice(&v->payload), e);
 	if (v && v->result == ERR_AGAIN) return ADMIT_WAIT;
 	if (v) return counter_refuse(e, v->result == ERR_CORRUPT ? JS_COUNTER_BROKEN : JS_UNAVAILABLE);
 	struct stream_read r = read_of_value(seq);
 	if (stream_read_now(s->stream, &r) != OK) {
+		diag_count(s->stations->diag, COUNTER_increment_disk_reads);
 		loader_add(s, seq);
 		return ADMIT_WAIT;
 	}

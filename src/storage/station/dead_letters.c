@@ -145,7 +145,26 @@ static bool dead_letter_is_in_delivery(struct station *s, const struct dead_lett
 	return c && consumer_is_pending(c, l->seq);
 }
 
-/* Returns OK if the message is proposed, ERR_AGAIN if it must wait for the schema, and ERR_INVALID with q->error set if a
+/* Returns as resend_propose does. A message that has left a station with keys before its time was replaced, perhaps by a
+ * tombstone that is gone by now. */
+static enum err resend_check_key(struct station_resend *q, const struct dead_letter *l, struct slice subject)
+{
+	struct station *s = q->station;
+	const struct stream_config *c = stream_config(s->stream);
+	const struct provenance resent = { .kind = LINEAGE_DLS_RESEND, .stream_id = s->group, .seq = l->seq };
+	bool is_replaced;
+	if (q->may_overwrite || !config_has_current_values(c)) return OK;
+	const enum admit_verdict verdict = station_find_newer_value(s, subject, resent, &is_replaced, &q->error);
+	if (verdict != ADMIT_PASS) return verdict == ADMIT_WAIT ? ERR_AGAIN : ERR_INVALID;
+
+	const bool was_delivered = l->cause != DEAD_SCHEMA && l->cause != DEAD_EXPIRED;
+	is_replaced |= c->stages.keys.is_on && was_delivered && stream_inflight_subject(s->stream, subject, NULL) == 0;
+	if (!is_replaced) return OK;
+	(void)js_error_set(&q->error, JS_DEAD_LETTER_UNSENT, NEWER_VALUE_TEXT);
+	return ERR_INVALID;
+}
+
+/* Returns OK if the message is proposed, ERR_AGAIN if it must wait for the schema or a value, and ERR_INVALID with q->error set if a
  * stage refuses it. */
 static enum err resend_propose(struct station_resend *q, const struct msg *m)
 {
@@ -160,6 +179,8 @@ static enum err resend_propose(struct station_resend *q, const struct msg *m)
 			"its group is working on it again, so a new message would run it twice");
 		return ERR_INVALID;
 	}
+	const enum err of_key = resend_check_key(q, l, m->subject);
+	if (of_key != OK) return of_key;
 	q->withheld_seq = l->seq;
 	if (diag_fault(s->stations->diag, FAULT_bug_dead_letter_moved_early))
 		(void)!dead_letters_drop(s->stream, &q->id, 1, NULL);
@@ -353,5 +374,6 @@ void station_dead_letters_deinit(struct station *s)
 {
 	io_timer_stop(s->stations->io, &s->dead_letters.retry);
 	map_deinit(&s->dead_letters.moving);
+	mem_free(s->dead_letters.confirmations);
 	mem_free(s->dead_letters.round); /* after a simulated crash no request completes */
 }

@@ -65,10 +65,18 @@ uint64_t origin_request_bytes(const struct origin_request *request)
 	return bytes;
 }
 
+static bool request_has_resent_times(const struct origin_request *request)
+{
+	for (size_t i = 0; request->has_lineage && i < request->output_count; i++)
+		if (request->outputs[i].time_ns) return true;
+	return false;
+}
+
 void origin_request_encode(struct buf *b, const struct origin_request *request)
 {
+	const bool has_times = request_has_resent_times(request);
 	const uint8_t head[8] = { (uint8_t)request->op, (uint8_t)request->origin.name.n, (uint8_t)request->output_count,
-		(uint8_t)request->mode, request->has_lineage, request->note.epochs.count > 0 };
+		(uint8_t)request->mode, request->has_lineage, request->note.epochs.count > 0, has_times };
 	buf_append(b, head, sizeof head);
 	buf_append_le64(b, request->origin.source);
 	buf_append_le64(b, request->to.generation);
@@ -81,7 +89,7 @@ void origin_request_encode(struct buf *b, const struct origin_request *request)
 	for (size_t i = 0; i < request->output_count; i++) {
 		const struct origin_output *o = &request->outputs[i];
 		const struct slice parts[] = { o->subject, o->header, o->payload };
-		if (request->mode == ORIGIN_MIRRORS) {
+		if (request->mode == ORIGIN_MIRRORS || has_times) {
 			buf_append_le64(b, o->seq);
 			buf_append_le64(b, (uint64_t)o->time_ns);
 		} else if (request->has_lineage) {
@@ -99,11 +107,12 @@ static bool origin_bytes_take(struct slice *in, size_t n, struct slice *out)
 	return out->n == n;
 }
 
-static bool origin_output_decode(struct slice *in, const struct origin_request *r, struct origin_output *o)
+static bool origin_output_decode(
+	struct slice *in, const struct origin_request *r, bool has_times, struct origin_output *o)
 {
 	struct slice head;
 	*o = (struct origin_output) { 0 };
-	if (r->mode == ORIGIN_MIRRORS) {
+	if (r->mode == ORIGIN_MIRRORS || has_times) {
 		if (!origin_bytes_take(in, OUTPUT_PLACE_BYTES, &head)) return false;
 		o->seq = le64_get(head.p);
 		o->time_ns = (int64_t)le64_get(head.p + 8);
@@ -123,9 +132,9 @@ bool origin_request_decode(struct slice in, struct origin_decoded *out)
 	struct origin_request *r = &out->request;
 	if (!origin_bytes_take(&in, REQUEST_HEAD_BYTES, &head)) return false;
 	if (head.p[0] > ORIGIN_FORGET || head.p[2] > ORIGIN_OUTPUTS_MAX || head.p[3] > ORIGIN_MIRRORS ||
-		head.p[4] > 1 || head.p[5] > 1 || !slice_is_zero(slice_of(head.p + 6, 2)))
+		head.p[4] > 1 || head.p[5] > 1 || head.p[6] > head.p[4] || head.p[7])
 		return false;
-	const bool has_epochs = head.p[5];
+	const bool has_epochs = head.p[5], has_times = head.p[6];
 	*r = (struct origin_request) { .op = (enum origin_op)head.p[0],
 		.origin.source = le64_get(head.p + 8),
 		.to = { le64_get(head.p + 16), le64_get(head.p + 24) },
@@ -141,8 +150,8 @@ bool origin_request_decode(struct slice in, struct origin_decoded *out)
 	}
 	if (has_epochs && (!epochs_take(&in, &r->note.epochs) || r->note.epochs.count == 0)) return false;
 	for (size_t i = 0; i < r->output_count; i++)
-		if (!origin_output_decode(&in, r, &out->outputs[i])) return false;
-	return in.n == 0 && origin_request_problem(r) == NULL;
+		if (!origin_output_decode(&in, r, has_times, &out->outputs[i])) return false;
+	return in.n == 0 && has_times == request_has_resent_times(r) && origin_request_problem(r) == NULL;
 }
 
 /* ---- answers ---- */

@@ -135,6 +135,29 @@ static void output_disclaim_job_id(const struct station *s, struct prepared_msg 
 	prepared_msg_set_header(p, &header);
 }
 
+/* `out` is the output with this index, and follows the earlier ones of the write. */
+static enum admit_verdict output_check_resent(struct station *s, const struct origin_request *request, size_t index,
+	struct admitted_output *out, struct js_error *e)
+{
+	const struct origin_output *in = &request->outputs[index];
+	const struct provenance resent = { LINEAGE_FLOW, request->origin.source, in->seq, in->time_ns };
+	const struct admitted_output *first = out - index;
+	bool is_replaced;
+	if (!config_has_current_values(stream_config(s->stream)) || stream_config(s->stream)->allow_msg_counter)
+		return ADMIT_PASS;
+	out->admission.stage = STAGE_expectations; /* which counts the refusal */
+	const enum admit_verdict verdict =
+		station_find_newer_value(s, out->prepared.msg.subject, resent, &is_replaced, e);
+	if (verdict != ADMIT_PASS) return verdict;
+
+	for (size_t i = 0; i < index; i++)
+		is_replaced |= first[i].verdict == ADMIT_PASS && request->outputs[i].seq > in->seq &&
+			       slice_eq(first[i].prepared.msg.subject, out->prepared.msg.subject);
+	if (!is_replaced) return ADMIT_PASS;
+	(void)js_error_set(e, JS_STATION_REQUEST, NEWER_VALUE_TEXT);
+	return ADMIT_REJECT;
+}
+
 /* If a worker has validated the request, the schema stage gets the result for this output. */
 static enum admit_verdict output_admit(struct station *s, const struct origin_request *request, size_t index,
 	struct admitted_output *out, struct js_error *e)
@@ -168,7 +191,10 @@ static enum admit_verdict output_admit(struct station *s, const struct origin_re
 			lineage_encode_message(&out->lineage, LINEAGE_FLOW, request->origin.source, in->seq);
 	else
 		out->admission.publish.seq = in->seq;
-	out->admission.publish.time_ns = in->time_ns;
+	if (!request->has_lineage)
+		out->admission.publish.time_ns = in->time_ns;
+	else if (in->time_ns && out->verdict == ADMIT_PASS)
+		out->verdict = output_check_resent(s, request, index, out, e);
 	if (released) s->checks->released = released;
 	return out->verdict;
 }

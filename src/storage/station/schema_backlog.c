@@ -266,7 +266,8 @@ static bool backlog_release_one(struct station_checks *checks, const struct wait
 		io_timer_start(io, &checks->timer, POLL_NS);
 		return false;
 	}
-	return backlog_is_for_counters(s) ? backlog_wait_for_counter(checks, w) : backlog_wait_or_refuse(checks, w);
+	const bool awaits_value = backlog_is_for_counters(s) || counters_are_loading(s);
+	return awaits_value ? backlog_wait_for_counter(checks, w) : backlog_wait_or_refuse(checks, w);
 }
 
 /* The message stays in the list while it is in the stages: its answer may be a new message for this station. */

@@ -63,13 +63,14 @@ struct station_listing {
 };
 
 struct station_dead_letters {
-	uint64_t inflight_bytes;           /* of rejected messages */
-	uint64_t inflight_count;           /* likewise */
-	struct map moving;                 /* of struct station_resend (borrowed) in flight, by id */
-	struct job_round *round;           /* owned; NULL: none is in progress */
-	struct io_timer retry;             /* runs after a failed round */
-	struct dead_letter_copier *copier; /* owned; NULL until it is needed */
-	bool is_readmitting;               /* the stages are checking a resend */
+	uint64_t inflight_bytes;                       /* of rejected messages */
+	uint64_t inflight_count;                       /* likewise */
+	struct map moving;                             /* of struct station_resend (borrowed) in flight, by id */
+	struct job_round *round;                       /* owned; NULL: none is in progress */
+	struct io_timer retry;                         /* runs after a failed round */
+	struct dead_letter_copier *copier;             /* owned; NULL until it is needed */
+	struct overwrite_confirmations *confirmations; /* owned; NULL until it is needed */
+	bool is_readmitting;                           /* the stages are checking a resend */
 };
 
 /* early_acks.c: the part of station_acks_early that depends only on the stream's configuration */
@@ -243,6 +244,19 @@ void station_batches_close(struct station *s); /* ends its open batches without 
 /* counters.c */
 bool counters_are_loading(const struct station *s); /* station_backlog_resume follows */
 void counters_forget_loaded(struct station *s);
+struct provenance { /* of a value: its lineage, and the time at which it was first stored */
+	enum lineage_kind kind;
+	uint64_t stream_id, seq;
+	int64_t time_ns;
+};
+/* For the stages. ERR_AGAIN: the message is being read like the value of a counter. */
+must_check enum err station_load_provenance(struct station *s, uint64_t seq, struct provenance *out);
+/* overwrites.c */
+#define NEWER_VALUE_TEXT "its key has a newer value; to replace that, resend the dead letter by its id with --overwrite"
+bool config_has_current_values(const struct stream_config *c); /* the last message of a subject replaces the others */
+/* Sets *is_newer with ADMIT_PASS, and *e with ADMIT_REJECT. */
+enum admit_verdict station_find_newer_value(
+	struct station *s, struct slice subject, struct provenance resent, bool *is_newer, struct js_error *e);
 /* spans.c */
 /* Returns NULL unless the message has a sampled traceparent. Call it before admission. */
 struct publish_spans *publish_spans_begin(struct station *s, const struct msg *m);

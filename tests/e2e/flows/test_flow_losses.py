@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from support.cli_run import bad, good
+from support.cli_run import bad, good, lines
 from support.harness import until
 from support.web_client import WEB, Web
 from test_flows import USERS, Shop
@@ -60,6 +60,45 @@ def test_tombstone_passes_and_a_replaced_value_is_not_resent(shop):
     assert values(shop, "out") == ["", "old", '{"p":2,"x":1}']
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+def test_resent_message_replaces_a_newer_value_of_the_target_only_if_confirmed(shop, restarts):
+    shop.stations("in")
+    keyed(shop, "out")
+    good(shop.run("produce", "out", "seed", "--key", "b"))
+    good(shop.run("flow", "add", "f", "--from", "in", "--to", "out", "--set", "payload.x = 1"))
+    for key, payload in ("a", "a1"), ("b", "b1"), ("b", "b2"), ("c", "c1"), ("a", '{"p":2}'):
+        good(shop.run("produce", "in", payload, "--key", key))
+    good(shop.run("produce", "out", "direct", "--key", "c"))
+    shop.reaches("f", lag=0, dead_letters=4)
+    good(shop.run("flow", "set", "f", "--set", ""))
+    if restarts:  # the values are read from disk
+        shop.server.stop()
+        shop.server.start()
+    good(shop.run("dls", "resend", "in", "--all"))
+    until(lambda: [bool(letter.get("resent")) for letter in lines(shop.run("dls", "ls", "in", "--json"))] == [False] * 2, "the refusals")
+    assert "newer value" in good(shop.run("dls", "show", "in", 1))
+    assert values(shop, "out") == ["b2", "direct", '{"p":2,"x":1}']
+
+    good(shop.run("dls", "resend", "in", 1, "--overwrite"))
+    until(lambda: values(shop, "out") == ["a1", "b2", "direct"], "the confirmed value")
+
+
+def test_republished_message_replaces_a_newer_value_only_if_confirmed(shop):
+    keyed(shop, "prices")
+    good(shop.run("group", "add", "prices", "g"))
+    for key in "ab":
+        good(shop.run("produce", "prices", f"{key}1", "--key", key))
+        seq = lines(shop.run("consume", "prices", "--group", "g", "--no-ack", "--json"))[0]["seq"]
+        good(shop.run("group", "give-up", "prices", "g", seq))
+    good(shop.run("produce", "prices", "a2", "--key", "a"))
+    bad(shop.run("dls", "resend", "prices", "--all", "--to-station"), 1, "1 dead letters were skipped")
+    bad(shop.run("dls", "resend", "prices", 1, "--to-station"), 1, "newer value", "--overwrite")
+    bad(shop.run("dls", "resend", "prices", "--all", "--to-station", "--overwrite"), 1, "goes with ids")
+    assert values(shop, "prices") == ["a2", "b1"]
+    good(shop.run("dls", "resend", "prices", 1, "--to-station", "--overwrite"))
+    assert values(shop, "prices") == ["a1", "b1"]
+
+
 @pytest.mark.bulk
 def test_message_that_the_target_never_takes_is_a_dead_letter(shop):
     shop.stations("in")
@@ -72,8 +111,6 @@ def test_message_that_the_target_never_takes_is_a_dead_letter(shop):
         good(shop.run("flow", "add", name, "--from", "in", "--to", name))
     assert "needs a key" in shop.reaches("latest", lag=0, dead_letters=1, written=1)["last_error"]["text"]
     shop.reaches("sums", lag=0, dead_letters=2)
-    err = warnings(shop.run("dls", "resend", "in", "--all"))
-    assert "where latest keeps one value for each key" in err and "flow sums" not in err
 
 
 @pytest.mark.bulk

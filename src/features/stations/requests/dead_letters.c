@@ -10,6 +10,7 @@
 #include "thebes/nak_reason.h"
 #include "thebes/requests/stations.h"
 #include "thebes/station_input.h"
+#include "thebes/station_overwrites.h"
 #include "thebes/station_partitions.h"
 #include "thebes/stream/clock.h"
 
@@ -97,6 +98,7 @@ static const char *dls_body_take(struct api_request *r, const struct dls_body *b
 				       slice_find(body->subject, '\0') >= 0))
 		return "subject is invalid or has wildcards";
 	if (q->id && (q->is_all || q->cause || body->group.n)) return "id excludes all, group and cause";
+	if (q->may_overwrite && q->is_all) return "overwrite goes with an id, and not with all";
 	r->consumer = api_text(body->group);
 	r->tail = api_text(body->subject);
 	return NULL;
@@ -122,7 +124,8 @@ static void dls_begin(struct api_request *r, bool changes, void (*then)(struct s
 	const struct js_param params[] = { { "id", JS_U64, &r->dls.id }, { "all", JS_BOOL, &r->dls.is_all },
 		{ "from", JS_U64, &r->dls.from }, { "limit", JS_U64, &r->dls.limit }, { "group", JS_TEXT, &body.group },
 		{ "cause", JS_TEXT, &body.cause }, { "to", JS_TEXT, &body.to }, { "subject", JS_TEXT, &body.subject },
-		{ "once", JS_BOOL, &r->dls.is_once }, { "follow_key", JS_BOOL, &r->dls.follows_key } };
+		{ "once", JS_BOOL, &r->dls.is_once }, { "follow_key", JS_BOOL, &r->dls.follows_key },
+		{ "overwrite", JS_BOOL, &r->dls.may_overwrite } };
 	json_t *root;
 	struct station *s = api_station(r);
 	if (!s || !api_body(r, params, COUNT_OF(params), &root)) return;
@@ -484,13 +487,16 @@ static void dls_resend_one(struct api_request *r, struct station *s, const struc
 {
 	const struct consumer *c = l->group.n ? consumers_find(station_consumers(s), l->group) : NULL;
 	if (r->dls.is_to_station) {
-		r->dls.resend = (struct station_resend) { .id = l->id, .done = dls_resent_to_station };
+		r->dls.resend = (struct station_resend) {
+			.id = l->id, .done = dls_resent_to_station, .may_overwrite = r->dls.may_overwrite
+		};
 		station_resend(s, &r->dls.resend);
 	} else if (l->group.n == 0) {
 		api_refuse(r, JS_DEAD_LETTER_UNSENT, "it has no group, so it can only be resent to the station");
 	} else if (!c || !consumer_takes_resends(c)) {
 		api_refuse(r, JS_DEAD_LETTER_UNSENT, "its group does not exist, or does not acknowledge messages");
 	} else if (!dls_refuses_taken_id(r, s, l)) {
+		if (r->dls.may_overwrite) station_confirm_overwrite(s, l);
 		r->stream_req = (struct stream_req) { .done = dls_resent_to_group };
 		dls_proposed(r, s, dead_letters_resend(station_stream(s), &r->dls.id, 1, &r->stream_req));
 	}

@@ -38,6 +38,7 @@ static json_t *dls_selection_body(const struct dls_run *t, unsigned first)
 	for (unsigned i = first; i < o->arg_count; i++)
 		(void)json_array_append_new(json_object_get(body, "ids"), json_string(dls_id_bare(o->args[i])));
 	if (option_is_given(o, "to-station")) json_field_set(body, "to", json_string("station"));
+	if (option_is_given(o, "overwrite")) json_field_set(body, "overwrite", json_true());
 	if (option_is_given(o, "erase")) json_field_set(body, "erase", json_true());
 	return body;
 }

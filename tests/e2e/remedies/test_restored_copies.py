@@ -59,7 +59,7 @@ def test_a_copy_gives_purged_messages_back(make_site, count):
 
         step("thebes flow add put-back --from orders-monday --to orders")
         until(lambda: site.read("orders") == sorted(orders), "the messages", 60)
-        step("thebes dls copy orders-monday orders --all")
+        step("thebes dlq copy orders-monday orders --all")
         assert len(site.read("orders")) == len(orders) + 1
         step("thebes station set orders-monday --no-pause-schedules")
         step("thebes flow rm put-back")

@@ -54,8 +54,9 @@ def test_source_does_not_deliver_finished_work_again(start, tmp_path):
     wait_for(old, "jobs$1", messages=0)
     old("backup", tmp_path / "place")
     new("restore", tmp_path / "place")
+    last_seq = new.state("jobs$1")["last_seq"]
     new.produce("orders", [5])
-    wait_for(new, "jobs$1", last_seq=6)
+    wait_for(new, "jobs$1", last_seq=last_seq + 1)
     assert new.all("jobs", "workers") == ["5"]
 
 
@@ -68,9 +69,10 @@ def test_removed_source_that_is_added_again_after_a_restore_repeats_nothing(star
     old.api("STREAM.PURGE.ALL")
     old("backup", tmp_path / "place")
     new("restore", tmp_path / "place")
+    last_seq = new.state("ALL")["last_seq"]
     assert "error" not in new.api("STREAM.UPDATE.ALL", {"name": "ALL", "subjects": ["all"], "sources": sources})
     new.produce("orders", [5])
-    wait_for(new, "ALL", messages=1, last_seq=6)
+    wait_for(new, "ALL", messages=1, last_seq=last_seq + 1)
 
 
 def fill_lagging_mirror(admin):
@@ -166,9 +168,10 @@ async def test_chain_that_is_saved_under_writes_has_each_message_once(start, mak
     await writers
     new("restore", tmp_path / "place")
     new("flow", "resume", "copy")
-    count = new.state("in$1")["last_seq"] + 3
+    [[first_skipped, last_skipped]] = new.state("in$1")["skipped"]
+    count = first_skipped - 1 + 3
     new.produce("in", range(3))
-    wait_for(new, "in$1", messages=0, last_seq=count)
+    wait_for(new, "in$1", messages=0, last_seq=last_skipped + 3)
     assert new.state("out$1")["messages"] == new.state("MIRROR")["messages"] == count
     wait_for(new, "SOURCED", messages=count)
 

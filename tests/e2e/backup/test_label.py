@@ -195,7 +195,7 @@ async def test_skipped_sequences_count_as_nothing(single, connect, make_server, 
 
     good(thebes("backup", tmp_path / "backup", "--server", single.url()))
     other = make_server(jetstream=True, config=SMALL)
-    good(thebes("restore", tmp_path / "backup", "--server", other.url()))
+    good(thebes("restore", tmp_path / "backup", "--skip-sequences", 0, "--server", other.url()))
     restored = await state_of(await connect(other))
     assert [restored[key] for key in ("skipped", "num_deleted", "last_seq")] == [state[key] for key in ("skipped", "num_deleted", "last_seq")]
 
@@ -369,6 +369,27 @@ async def test_a_restore_skips_on_request(single, make_server, connect, tmp_path
     assert await read_all(nc) == {nth_seq(1): "0", nth_seq(2): "1", nth_seq(3): "2", nth_seq(1004): "3"}
     assert "missed" not in (await holds(nc, "M", 4))["mirror"]
     assert await skips_of(nc, "M") == await skips_of(nc) == [[nth_seq(4), nth_seq(1003)]]
+
+
+async def test_a_restore_uses_no_sequence_again(single, connect, tmp_path):
+    def run(*words):
+        return thebes(*words, "--server", single.url())
+
+    nc = await connect(single)
+    await add(nc, "S", subjects=["s"])
+    await fill(nc, "s", range(3))
+    await request(nc, "CONSUMER.CREATE.S.reader", {"stream_name": "S", "config": {"durable_name": "reader"}})
+    good(run("backup", tmp_path / "backup"))
+    for number in range(2):  # the second restore also passes the skip of the first
+        await fill(nc, "s", [f"lost {number}"])
+        highest = (await state_of(nc))["last_seq"]
+        await request(nc, "STREAM.DELETE.S")
+        good(run("restore", tmp_path / "backup"))
+        await fill(nc, "s", [f"new {number}"])
+        assert (await state_of(nc))["last_seq"] > highest
+
+    await request(nc, "CONSUMER.DELETE.S.reader")
+    assert "deletes 1 message that is newer than the backup:" in run("restore", tmp_path / "backup")[2]
 
 
 async def test_a_recovery_skips_on_request(make_server, connect):

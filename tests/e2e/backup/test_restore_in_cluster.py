@@ -45,7 +45,7 @@ async def test_restored_jobs_keep_their_ids_and_no_publish_exceeds_the_limit(mak
 
     three = slow_nodes(make_server)
     clients = [await connect(node) for node in three.nodes]
-    restore = asyncio.create_task(asyncio.to_thread(run, three[0], "restore", tmp_path / "backup"))
+    restore = asyncio.create_task(asyncio.to_thread(run, three[0], "restore", tmp_path / "backup", "--skip-sequences", 0))
     while not restore.done():
         for client in clients:
             await client.publish("full", b"beyond the limit")

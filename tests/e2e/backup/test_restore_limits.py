@@ -150,7 +150,7 @@ async def test_a_stream_of_any_span_is_restored_with_its_consumers(make_server, 
 
     fresh = make_server(jetstream=True)
     good(thebes("backup", tmp_path / "saved", "--server", server.url()))
-    good(thebes("restore", tmp_path / "saved", "--server", fresh.url()))
+    good(thebes("restore", tmp_path / "saved", "--skip-sequences", 0, "--server", fresh.url()))
     nc = await connect(fresh)
     js = nc.jetstream(timeout=20)
     assert [m.metadata.sequence.stream for m in await fetch(await js.pull_subscribe_bind("watcher", "S"), 3)] == seqs[1:]

@@ -120,7 +120,7 @@ def test_everything_comes_back_from_an_incremental_backup(start, tmp_path):
 
     new = start()
     everything = ["connector hook", "flow copy", "schema shop.order", "station checked", "station copies", "station orders", "user ann"]
-    result = new.json("restore", place)
+    result = new.json("restore", place, "--skip-sequences", 0)
     assert (names(result["restored"]), result["needs_secrets"]) == (everything, [])
     assert names(new.json("restore", place)["present"]) == everything
     for stream in old.streams():
@@ -365,7 +365,7 @@ def test_long_stream_with_gaps_and_its_mirror(start, tmp_path):
     new("restore", place)
     assert new.all("events") == [str(n) for n in range(20_000) if n + 1 not in gone] + ["x" * 60_000]
     new.produce("events", ["more"])
-    until(lambda: new.state("mirrored$1")["last_seq"] == 20_002, "the restored mirror")
+    until(lambda: new.state("mirrored$1")["last_seq"] == new.state("events$1")["last_seq"], "the restored mirror")
 
 
 @pytest.mark.bulk

@@ -128,7 +128,7 @@ class Turn:
         shutil.rmtree(self.directory / "restored", ignore_errors=True)
         restored = await self.start(OldSite(self.directory / "restored", 1, free_port))
         await add_tier(restored, self.resources)
-        await restored.command("restore", self.directory / "backups")
+        await restored.command("restore", self.directory / "backups", "--skip-sequences", 0)
         await restored.stop(*restored.nodes)  # so that the messages are read from segments
         await restored.restart(*restored.nodes)
         await self.read(restored)

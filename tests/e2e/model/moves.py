@@ -27,7 +27,7 @@ async def backup(trial):
     await old.end()
 
     trial.site = await trial.add_site(trial.plan.other_nodes)
-    await trial.site.command("restore", location)
+    await trial.site.command("restore", location, "--skip-sequences", 0)
     await trial.compare_copy_of_site(safe, are_streams_apart=False)
     for flow in trial.flows:
         await trial.site.command("flow", "resume", flow, user=trial.owner)

@@ -114,7 +114,7 @@ class Round:
         """The data has filled three nodes, so one of their size may refuse it. It then gets more memory."""
         async with self.search.running("restored", 1) as site:
             node = site.nodes[0]
-            code, out, err = await site.run("restore", backups)
+            code, out, err = await site.run("restore", backups, "--skip-sequences", 0)
             if code and "memory" not in out + err:
                 raise Difference(f"thebes restore exits with {code}: {err.strip()[-1000:]}")
             if code:
@@ -123,7 +123,7 @@ class Round:
             node.group.set_limit(MEMORY_BYTES * (2 if code else 1))
             await site.restart(node)
             if code:
-                await site.command("restore", backups)
+                await site.command("restore", backups, "--skip-sequences", 0)
             await self.compare(site, self.loads.values(), is_copy=True)
 
     async def at_the_limit(self):

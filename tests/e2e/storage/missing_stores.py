@@ -132,7 +132,7 @@ class Writer:
         subprocess.run([*command, "backup", directory / "backup"], check=True)
         for stream in (name, "filler"):
             self.api(f"STREAM.DELETE.{stream}")
-        subprocess.run([*command, "restore", directory / "backup"], check=True)
+        subprocess.run([*command, "restore", directory / "backup", "--skip-sequences", "0"], check=True)
         self.keep(name, name, 1100, 1000)
         self.wait_for_loss(name, self.kept[name][0])
 

@@ -61,7 +61,7 @@ class BackupSkips:
 
     async def check(self, site):
         restored = site.start(name="restored")
-        restored("restore", site.folder / "backups/store")
+        restored("restore", site.folder / "backups/store", "--skip-sequences", 0)
         for admin in restored, site.start(self.CONFIG):
             for name, last_seq, skipped in ("older", 1_000_003, [[2, 1_000_001]]), ("newer", 2, None):
                 admin.produce(name, [3])

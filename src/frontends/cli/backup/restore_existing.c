@@ -57,11 +57,16 @@ struct removal_loss {
 	bool is_incomplete;  /* a partition has not answered */
 };
 
+/* Leaves out those that a restore has skipped. */
+static uint64_t stream_count_used_seqs(json_t *stream)
+{
+	return json_get_count(stream, "state.last_seq") - state_json_skipped_count(json_object_get(stream, "state"));
+}
+
 /* `saved` is NULL for a partition that was added after the backup. */
 static void removal_loss_add(struct removal_loss *loss, struct transfer *t, json_t *info, json_t *saved)
 {
-	const uint64_t msgs = json_get_count(info, "state.messages"), last = json_get_count(info, "state.last_seq");
-	const uint64_t first = json_get_count(info, "state.first_seq");
+	const uint64_t msgs = json_get_count(info, "state.messages");
 	loss->dead_letters += json_get_count(info, "state.num_dead_letters");
 	loss->scheduled += json_get_count(info, "state.scheduled");
 	if (msgs == 0) return;
@@ -69,8 +74,9 @@ static void removal_loss_add(struct removal_loss *loss, struct transfer *t, json
 	if (!saved || json_get_time_ns(info, "state.first_ts") > json_get_time_ns(saved, "state.last_ts")) {
 		loss->msgs += msgs;
 	} else if (stream_continues_backup(t, info, saved)) {
-		const uint64_t later_seqs = last - json_get_count(saved, "state.last_seq");
-		const bool has_gaps = msgs != last - first + 1;
+		const uint64_t used = stream_count_used_seqs(info);
+		const uint64_t later_seqs = used - u64_min(used, stream_count_used_seqs(saved));
+		const bool has_gaps = json_get_count(info, "state.num_deleted") > 0;
 		loss->msgs += u64_min(msgs, later_seqs);
 		loss->is_upper_bound |= has_gaps && later_seqs > 0;
 	} else { /* it is not known where the two histories part */

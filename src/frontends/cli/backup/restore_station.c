@@ -330,7 +330,7 @@ static bool sending_begin(struct sending *s, size_t index)
 	struct slice subject = slice_of_str(json_get_text(answer, "deliver_subject"));
 	if (answer && !subject_is_literal(subject)) may_begin = transfer_fail(t, "the server's answer is invalid");
 	if (answer && t->skip_count && !json_get_flag(answer, "thebes_skips"))
-		may_begin = transfer_fail(t, "the server is too old for --skip-sequences");
+		may_begin = transfer_fail(t, "the server is too old to skip sequences: give --skip-sequences 0");
 	if (may_begin) buf_append_slice(&p->subject, subject);
 	json_decref(answer);
 	json_decref(body);

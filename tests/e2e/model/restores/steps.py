@@ -203,7 +203,7 @@ async def fail_over(trial):
 async def restore_backup(trial, copy):
     """The manual lets a flow continue from the saved position, and a mirror stop."""
     await trial.origin.command("station", "rm", ORIGIN, "-y")
-    await trial.origin.command("restore", copy.directory, "--station", ORIGIN)
+    await trial.origin.command("restore", copy.directory, "--station", ORIGIN, "--skip-sequences", 0)
     for write in trial.ledger.writes.values():
         write.may_repeat |= {*FLOWS, "late-flow"}
     trial.was_recreated = True

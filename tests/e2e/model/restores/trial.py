@@ -222,7 +222,7 @@ class RestoreTrial:
         if self.plan.has("backup"):
             content = await patiently(attempt)
             site = await self.add_site(f"restored{len(self.sites)}", binary=None)
-            await site.command("restore", self.directory / "backups", "--station", ORIGIN)
+            await site.command("restore", self.directory / "backups", "--station", ORIGIN, "--skip-sequences", 0)
             if differences := list(content_differences(self, "the restored backup", await content_of(site), content)):
                 raise Difference("; ".join(differences))
             await site.end()

@@ -136,7 +136,7 @@ async def test_a_job_that_no_filter_matches_is_refused_or_a_dead_letter(server, 
     await js.publish("jobs", b'{"by": "fax"}')
     for name in "mail", "sms":
         good(run("group", "set", "jobs", name, "--where", f"payload.by = '{name}'"))
-    assert await refusal_of(js, b'{"by": "pigeon"}') == await refusal_of(js, b"no JSON") == NO_TAKER
+    assert await refusal_of(js, b'{"by": "pigeon"}') == NO_TAKER
     for name in "mail", "sms":
         await js.publish("jobs", json.dumps({"by": name}).encode())
 

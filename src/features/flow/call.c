@@ -189,6 +189,7 @@ void flow_request_answer(struct flow_request *q, struct slice content_type, stru
 	const struct call_step *c = q->call;
 	const struct flow_msg *asked = &c->batch->items[q->index].edited;
 	const struct expr *into = c->step->definition->call.into;
+	if (into && payload.n == 0) payload = SLICE("null");
 	struct expr_edited edited = { .payload = payload };
 	if (payload.n == 0) {
 		flow_request_end(q, REQUEST_ANSWERED);

@@ -103,6 +103,14 @@ async def test_calls_run_in_parallel_and_outputs_keep_their_order(open_site):
     assert "4, of which 0 failed" in await site("flow", "info", "f")
 
 
+async def test_an_empty_answer_for_a_field_is_null(open_site):
+    site = await open_site()
+    await site.serve(lambda m: b"" if m.data == b'{"n":1}' else b"7")
+    await site.produce('{"n":1}', '{"n":2}')
+    await site(*FLOW, "--call", "nats:svc", "--into", "payload.risk")
+    assert await site.outputs() == ['{"n":1,"risk":null}', '{"n":2,"risk":7}']
+
+
 async def test_answers_drop_refuse_or_delay_a_message(open_site):
     site = await open_site()
     answers = {b"first": b"1", b"busy": 503, b"empty": b"", b"unknown": 404, b"odd": "E_ODD", b"last": b"6"}

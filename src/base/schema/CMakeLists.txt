@@ -1,5 +1,5 @@
 thebes_module(schema
-	SOURCES schema.c error.c pair_set.c
+	SOURCES schema.c error.c pair_set.c case_fold.c
 		json/json_parse.c json/json_value.c json/json_decimal.c json/json_print.c json/json_hints.c
 		jsonschema/keyword.c jsonschema/compile.c jsonschema/rules.c jsonschema/graph.c jsonschema/uri.c
 		jsonschema/regex.c jsonschema/regex_translate.c

@@ -9,6 +9,7 @@
 
 #include <jansson.h>
 
+#include "text_search.h"
 #include "thebes/query.h"
 #include "thebes/station_input.h"
 #include "thebes/station_messages.h"
@@ -62,7 +63,7 @@ struct scan {
 	int64_t reached_ns;  /* the time of the examined message that is farthest from the start */
 	struct list matches; /* of struct scan_match (owned), by rising sequence */
 	uint64_t match_count, match_bytes;
-	struct buf folded; /* scratch memory of scan_contains */
+	struct text_search in_header, in_payload;
 };
 
 static struct scan *scan_of(const struct api_request *r) { return CONTAINER_OF(r->extension, struct scan, extension); }
@@ -90,34 +91,19 @@ static void scan_free(struct api_extension *x)
 	expr_free(t->where);
 	query_part_free(t->query);
 	expr_input_free(t->input);
-	buf_deinit(&t->folded);
+	text_search_deinit(&t->in_header);
+	text_search_deinit(&t->in_payload);
 	mem_free(t);
 }
 
 /* ---- filters ---- */
 
-static void folded_append(struct buf *to, struct slice text)
-{
-	uint8_t *out = buf_reserve(to, text.n);
-	for (size_t i = 0; i < text.n; i++) out[i] = (uint8_t)(text.p[i] | ((uint8_t)(text.p[i] - 'A') < 26) << 5);
-	to->n += text.n;
-}
-
-/* Ignores the case of ASCII letters. */
-static bool scan_contains(struct scan *t, struct slice whole, struct slice part)
-{
-	if (part.n == 0 || part.n > whole.n) return part.n == 0;
-	buf_clear(&t->folded);
-	folded_append(&t->folded, whole);
-	folded_append(&t->folded, part);
-	return memmem(t->folded.p, whole.n, t->folded.p + whole.n, part.n) != NULL;
-}
-
 static bool scan_header_matches(struct scan *t, struct slice block)
 {
 	struct slice name, value;
 	for (size_t at = 0; block.n && header_next(block, &at, &name, &value);)
-		if (slice_eq_nocase(name, t->header_name) && scan_contains(t, value, t->header_text)) return true;
+		if (slice_eq_nocase(name, t->header_name) && text_search_finds(&t->in_header, value, &t->work))
+			return true;
 	return false;
 }
 
@@ -138,7 +124,8 @@ static bool scan_matches(struct scan *t, const struct stream_msg *m)
 {
 	return (t->subject.n == 0 || subject_match(t->subject, m->subject)) &&
 	       (t->key.n == 0 || (m->header.n && slice_eq(header_get(m->header, SLICE(KEY_HEADER)), t->key))) &&
-	       (t->header_name.n == 0 || scan_header_matches(t, m->header)) && scan_contains(t, m->payload, t->text) &&
+	       (t->header_name.n == 0 || scan_header_matches(t, m->header)) &&
+	       text_search_finds_in_payload(&t->in_payload, m->payload, &t->work) &&
 	       api_may_get(t->request, m->subject) && (!t->where || scan_where_matches(t, m));
 }
 
@@ -560,6 +547,8 @@ void api_scan(struct api_request *r, struct station *s, json_t *body)
 		api_refuse(r, JS_BAD_REQUEST, NULL);
 		return;
 	}
+	text_search_init(&t->in_header, t->header_text);
+	text_search_init(&t->in_payload, t->text);
 	if (where.n && !scan_compile(t, where)) return;
 	if (query && !scan_compile_query(t, query)) return;
 	r->get.has_start_time = js_json_get(body, "time") != NULL;

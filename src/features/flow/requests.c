@@ -395,11 +395,11 @@ static bool flow_settle_owner(struct api_request *r, const struct object *old, c
 		&r->error, JS_STATION_DENIED, "the flow cannot run as %.*s: %s", SLICE_FMT(*owner), cause.text);
 }
 
-/* Returns false with r->error set if the flow could not get its inbox, or if a source has refused its group. */
+/* Returns false with r->error set if the flow would loop or could not get its inbox, or a source has refused its group. */
 static bool flow_could_run(struct api_request *r, const json_t *fields)
 {
 	r->error = flow_call_of(r)->refusal;
-	return r->error.id == JS_OK &&
+	return r->error.id == JS_OK && flow_avoids_loop(flows_of_api(r->api), r->account->name, fields, &r->error) &&
 	       flow_inbox_fits(flows_of_api(r->api), r->account, slice_of_str(r->stream), fields, &r->error);
 }
 

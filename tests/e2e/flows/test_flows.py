@@ -7,7 +7,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from support.cli_run import good, thebes
+from support.cli_run import bad, good, thebes
 from support.harness import nth_seq, until
 from support.web_client import WEB, Web
 
@@ -43,6 +43,16 @@ class Shop:
 @pytest.fixture
 def shop(make_server):
     return Shop(make_server(*WEB, "-m", "-1", config=USERS, jetstream=True))
+
+
+def test_a_flow_writes_to_its_source_only_with_a_condition(shop):
+    shop.stations("orders")
+    for target in ("orders", "Orders", "orders$1"):
+        bad(shop.run("flow", "add", "f", "--from", "orders", "--to", target), 1, "its target is also its source")
+    good(shop.run("flow", "add", "f", "--from", "orders", "--to", "orders", "--where", "payload.seen IS NULL", "--set", "payload.seen = true"))
+    bad(shop.run("flow", "set", "f", "--where", ""), 1, "its target is also its source")
+    shop.produce("orders", {})
+    shop.reaches("f", read=2, written=1, lag=0)
 
 
 def test_flow_is_tried_added_changed_and_removed(shop):

@@ -35,6 +35,8 @@ static void invalid_flows_are_refused(void **state)
 		{ "{'from':['S'],'to':'A','start':0}", "start must be" },
 		{ "{'from':['S'],'to':'A','subject':'x'}", "does not have the subject x" },
 		{ "{'from':['A'],'to':'S'}", "has no subject without wildcards" },
+		{ "{'from':['B','A'],'to':'A'}", "its target is also its source" },
+		{ "{'from':['A'],'where':'TRUE','to':'B','else':'A'}", "else is also its source" },
 		{ "{'from':['S'],'to':'flow~g'}", "names the inbox" },
 		{ "{'from':['nowhere'],'to':'A'}", "there is no station nowhere" },
 		{ "{'from':['S'],'to':'a b'}", "there is no station a b" }, { "[", "10025" } };

@@ -123,8 +123,13 @@ export default function applyPage() {
 	function apply() {
 		const removals = changes().filter((c) => c.action === "remove").map((c) => `${c.kind} ${c.name}`);
 		const lossy = changes().filter((c) => c.loss);
-		const confirmed = { only_remove: removals, accept_loss: lossy.some((c) => needsConfirmation(c.loss)) || undefined };
-		const run = () => attempt(async () => void (result = await send("POST", "apply", { body: { ...request(), ...confirmed } })));
+		const confirmed = { expected_plan: result?.plan, accept_loss: lossy.some((c) => needsConfirmation(c.loss)) || undefined };
+		async function run() {
+			const body = request();
+			await attempt(async () => void (result = await send("POST", "apply", { body: { ...body, ...confirmed } })));
+			// The refusal of an outdated plan has the new one.
+			if (result?.plan) previewed = JSON.stringify(body);
+		}
 		const losses = lossy.slice(0, CHANGES_SHOWN_MAX).map((c) => h("div.stack", h("strong", `${c.kind} ${c.name}`), lossNotice(c.loss)));
 		if (removals.length === 0 && lossy.length === 0) return run();
 		if (removals.length === 0) {

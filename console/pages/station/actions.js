@@ -13,7 +13,7 @@ import { confirm, formDialog } from "../../ui/dialog.js";
 import { facts } from "../../ui/layout.js";
 import { act } from "../../ui/toast.js";
 import { jobsText } from "../group/job-states.js";
-import { confirmLoss, lossNotice, lossOf, needsConfirmation, unlessProtected } from "./loss.js";
+import { confirmLoss, lossNotice, needsConfirmation, previewOf, unlessProtected } from "./loss.js";
 
 /** @typedef {import("../../ui/form.js").Field} Field */
 /** @typedef {import("../../ui/form.js").Values} Values */
@@ -153,8 +153,9 @@ export async function changeStation({ station: name, settings, is_station }) {
 	/** @param {Values} values */
 	async function run(values) {
 		if (!changesOf(fields, values).length) throw new Error("You have changed nothing.");
-		const { loss } = await patch(values, { dry_run: true });
-		await (loss?.text ? confirmLoss(name, loss, line(values, true), () => patch(values, { accept_loss: true })) : patch(values));
+		const { loss, plan } = await patch(values, { dry_run: true });
+		const runConfirmed = () => patch(values, { accept_loss: true, expected_plan: plan });
+		await (loss?.text ? confirmLoss(name, loss, line(values, true), runConfirmed) : patch(values));
 	}
 	await formDialog({ title: `Change ${name}`, fields, command: (values) => line(values), run, done: `Changed ${name}` });
 }
@@ -165,10 +166,10 @@ const jobsSentence = (jobs) => (jobsText(jobs) ? ` Its jobs: ${jobsText(jobs)}.`
 /** @param {Api.Station} station */
 export async function purgeStation({ station: name, messages, settings, is_station }) {
 	const isQueue = is_station && settings.retention === "ack" && settings.needs_group;
-	/** @param {{ dry_run?: boolean, accept_loss?: boolean }} query */
+	/** @param {{ dry_run?: boolean, accept_loss?: boolean, expected_plan?: string }} query */
 	const purge = (query) =>
 		isQueue ? send("POST", path("queues/{queue}/purge", name), { query }) : send("POST", path("stations/{station}/purge", name), { query });
-	const loss = await lossOf(purge({ dry_run: true }));
+	const { loss, plan } = await previewOf(purge({ dry_run: true }));
 	const text = isQueue
 		? "The waiting, delayed, retrying and running jobs are gone for good. Dead letters and recurring jobs stay."
 		: "The messages are gone for good, whether or not the groups have received them. The groups, delayed messages and dead letters stay.";
@@ -179,7 +180,7 @@ export async function purgeStation({ station: name, messages, settings, is_stati
 		submit: "Purge",
 		danger: true,
 		command: command(isQueue ? "queue purge" : "station purge", [name], { yes: true }),
-		run: () => purge({ accept_loss: needsConfirmation(loss) || undefined }),
+		run: () => purge({ accept_loss: needsConfirmation(loss) || undefined, expected_plan: plan }),
 		done: `Purged ${name}`,
 	});
 }
@@ -187,7 +188,7 @@ export async function purgeStation({ station: name, messages, settings, is_stati
 /** @param {Api.Station} station */
 export async function removeStation({ station: name, messages, groups, jobs }) {
 	const route = path("stations/{station}", name);
-	const loss = await lossOf(send("DELETE", route, { query: { dry_run: true } }));
+	const { loss, plan } = await previewOf(send("DELETE", route, { query: { dry_run: true } }));
 	return confirm({
 		title: `Remove ${name}?`,
 		text: h("div.stack", lossNotice(loss),
@@ -198,7 +199,8 @@ export async function removeStation({ station: name, messages, groups, jobs }) {
 		command: command("station rm", [name], { yes: true }),
 		async run() {
 			// The preview does not know that a station without leaders is protected.
-			await unlessProtected(name, undefined, (query) => send("DELETE", route, { query: needsConfirmation(loss) ? { accept_loss: true } : query }));
+			const confirmed = { accept_loss: needsConfirmation(loss) || undefined, expected_plan: plan };
+			await unlessProtected(name, undefined, (query) => send("DELETE", route, { query: { ...confirmed, ...query } }));
 			go("#/stations");
 		},
 		done: `Removed ${name}`,

@@ -27,6 +27,12 @@ export const needsConfirmation = (loss) => Boolean(loss?.is_protected && loss.te
  */
 export const lossOf = (dryRun) => dryRun.then(({ loss }) => loss, () => undefined);
 
+/**
+ * Like lossOf, and also returns the plan, which limits the confirmed change to what the dry run has shown.
+ * @param {Promise<{ loss?: Api.Loss, plan?: string }>} dryRun @returns {Promise<{ loss?: Api.Loss, plan?: string }>}
+ */
+export const previewOf = (dryRun) => dryRun.catch(() => ({}));
+
 /** Returns the kinds of stored data that a loss has, or may have. @param {Api.Loss} loss */
 function removedWords({ messages = 0, dead_letters = 0 }) {
 	const kinds = [messages !== 0 && "stored messages", dead_letters !== 0 && "dead letters"];

@@ -52,6 +52,8 @@ static inline bool loss_needs_confirmation(json_t *loss)
 }
 /* Sets the error that refuses a described loss. `label` is such as "station jobs". */
 void loss_set_refusal(struct js_error *e, const char *label, json_t *loss);
+/* Appends a hash of what a preview was based on, by which its confirmation names it. */
+void plan_print_revision(struct buf *to, json_t *basis);
 /* Returns true if a station request was refused before any of its calls was, so that nobody has counted that. */
 bool station_result_is_own_refusal(json_t *result);
 

@@ -135,8 +135,10 @@ must_check enum err dead_job_cancel(struct stream *s, struct stream_req *r);
 /* Returns the number of messages that have left the stream, and that a purge removes as resent dead letters. Visits each
  * resent dead letter. */
 uint64_t stream_resent_message_count(const struct stream *s);
-/* Like stream_purge, and also drops and counts the resent dead letters whose sequence and subject the purge names. */
-void stream_purge_with_resent(struct stream *s, struct slice filter, uint64_t seq, uint64_t keep, struct stream_req *r);
+/* Like stream_purge, and also drops and counts the resent dead letters whose sequence and subject the purge names,
+ * unless they were resent after the given time. */
+void stream_purge_with_resent(struct stream *s, struct slice filter, uint64_t seq, uint64_t keep,
+	int64_t resent_until_ns, struct stream_req *r);
 
 /* Sets l->copy, unless the dead letter is gone or has failed again by then. */
 must_check enum err dead_letters_propose_copy(struct stream *s, const struct dead_letter *l, struct stream_req *r);

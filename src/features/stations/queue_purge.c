@@ -14,11 +14,17 @@ static void delayed_count(struct station_operation *op, json_int_t count)
 	json_field_set(op->result, "delayed", json_integer(json_get_number(op->result, "delayed") + count));
 }
 
+/* Later jobs stay, so the request ends while producers go on. */
+static json_int_t delayed_last_seq(const struct station_operation *op, const struct operation_part *p)
+{
+	return operation_has_plan(op) ? p->previewed_seq : json_get_number(p->info, "state.last_seq");
+}
+
 static operation_answer_fn delayed_listed;
 
 static void delayed_list(struct station_operation *op, unsigned part, json_int_t from)
 {
-	if (from > json_get_number(op->parts[part].info, "state.last_seq")) return;
+	if (from > delayed_last_seq(op, &op->parts[part])) return;
 	operation_call(op, part, json_pack("{s:I,s:i}", "from", from, "limit", CANCEL_SEQS_MAX), delayed_listed,
 		"THEBES.SCHEDULE.LIST.%s", op->parts[part].stream);
 }
@@ -39,7 +45,6 @@ static void delayed_page_cancelled(struct station_operation *op, unsigned part, 
 	}
 }
 
-/* Jobs that were added after the lookup stay, so the request ends while producers go on. */
 static void delayed_listed(struct station_operation *op, unsigned part, json_t *answer)
 {
 	struct operation_part *p = &op->parts[part];
@@ -48,7 +53,7 @@ static void delayed_listed(struct station_operation *op, unsigned part, json_t *
 	json_t *entries = json_object_get(answer, "schedules"), *seqs = json_array();
 	for (size_t i = 0; i < json_array_size(entries); i++) {
 		json_t *entry = json_array_get(entries, i);
-		const bool is_earlier = json_get_number(entry, "seq") <= json_get_number(p->info, "state.last_seq");
+		const bool is_earlier = json_get_number(entry, "seq") <= delayed_last_seq(op, p);
 		if (is_earlier && json_field_is(entry, "kind", "delayed"))
 			(void)json_array_append(seqs, json_object_get(entry, "seq"));
 	}
@@ -88,6 +93,6 @@ static void queue_purge_report(struct station_operation *op)
 			recurring));
 }
 
-operation_step *const queue_purge_steps[] = { STATION_FIND_STEPS(to_change), queue_demand, preview_purge,
-	preview_delayed, operation_refuse_protected, operation_end_preview, parts_cancel_delayed, partitions_purge,
-	queue_purge_report, NULL };
+operation_step *const queue_purge_steps[] = { STATION_FIND_STEPS(to_change), queue_demand, plan_check, preview_purge,
+	plan_note, preview_delayed, operation_refuse_protected, operation_end_preview, parts_cancel_delayed,
+	partitions_purge, queue_purge_report, NULL };

@@ -111,7 +111,8 @@ static void partition_read_again(struct station_operation *op, unsigned part, js
 static void partition_updated(struct station_operation *op, unsigned part, json_t *answer)
 {
 	struct operation_part *p = &op->parts[part];
-	if (reply_is_error(answer, JS_CONFIG_CHANGED) && ++p->conflict_count < OPERATION_CONFLICTS_MAX) {
+	if (reply_is_error(answer, JS_CONFIG_CHANGED) && !operation_has_plan(op) &&
+		++p->conflict_count < OPERATION_CONFLICTS_MAX) {
 		operation_call_again(op, part, partition_read_again, "STREAM.INFO.%s", p->stream);
 	} else if (operation_check(op, answer, "update")) {
 		operation_count_change(op);
@@ -160,10 +161,10 @@ static void partitions_check_priorities(struct station_operation *op)
 
 static void partitions_update(struct station_operation *op) { operation_each(op, 0, op->part_count, partition_update); }
 
-operation_step *const station_update_steps[] = { STATION_FIND_STEPS(to_change), mirror_check_partitions,
-	mirrors_confirm, partitions_plan, preview_removed_messages, preview_finished_jobs, loss_check_dead_letters,
-	operation_refuse_protected, loss_refuse, name_check_consumers, partitions_check_priorities,
-	operation_end_preview, partitions_update, NULL };
+operation_step *const station_update_steps[] = { STATION_FIND_STEPS(to_change), plan_check, plan_note,
+	mirror_check_partitions, mirrors_confirm, partitions_plan, preview_removed_messages, preview_finished_jobs,
+	loss_check_dead_letters, operation_refuse_protected, loss_refuse, name_check_consumers,
+	partitions_check_priorities, operation_end_preview, partitions_update, NULL };
 
 /* ---- purge and delete ---- */
 
@@ -190,12 +191,33 @@ static void partition_deleted(struct station_operation *op, unsigned part, json_
 		partition_emptied(op, part, answer);
 }
 
+static json_t *partition_purge_bounds(const struct station_operation *op, const struct operation_part *p)
+{
+	json_t *body = json_pack("{s:I}", "seq", p->previewed_seq + 1);
+	if (json_get_number(p->info, "state.num_dead_letters"))
+		json_field_set(body, "resent_until", json_time_new(op->previewed_ns));
+	return body;
+}
+
+/* nats-server takes a purge below sequence 1 for a purge of everything, so none is sent. */
+static void partition_skip_purge(struct station_operation *op, unsigned part)
+{
+	json_t *answer = json_pack("{s:b,s:i}", "success", true, "purged", 0);
+	partition_emptied(op, part, answer);
+	json_decref(answer);
+}
+
 /* Both count from the last partition. */
 static void partition_purge(struct station_operation *op, unsigned item)
 {
 	unsigned part = op->part_count - 1 - item;
-	operation_call(
-		op, part, part_confirm(op, part, NULL), partition_emptied, "STREAM.PURGE.%s", op->parts[part].stream);
+	const struct operation_part *p = &op->parts[part];
+	if (operation_has_plan(op) && p->previewed_seq == 0) {
+		partition_skip_purge(op, part);
+		return;
+	}
+	json_t *body = operation_has_plan(op) ? partition_purge_bounds(op, p) : NULL;
+	operation_call(op, part, part_confirm(op, part, body), partition_emptied, "STREAM.PURGE.%s", p->stream);
 }
 
 static void partition_delete(struct station_operation *op, unsigned item)
@@ -213,7 +235,7 @@ static void partitions_delete_rest(struct station_operation *op)
 /* After all others, so that the name still finds a station whose removal was interrupted. */
 static void partitions_delete_first(struct station_operation *op) { partition_delete(op, op->part_count - 1); }
 
-operation_step *const station_purge_steps[] = { STATION_FIND_STEPS(to_change), preview_purge,
+operation_step *const station_purge_steps[] = { STATION_FIND_STEPS(to_change), plan_check, preview_purge, plan_note,
 	operation_refuse_protected, operation_end_preview, partitions_purge, NULL };
-operation_step *const station_delete_steps[] = { STATION_FIND_STEPS(to_change), preview_deletion,
+operation_step *const station_delete_steps[] = { STATION_FIND_STEPS(to_change), plan_check, preview_deletion, plan_note,
 	operation_refuse_protected, operation_end_preview, partitions_delete_rest, partitions_delete_first, NULL };

@@ -313,6 +313,10 @@ static const struct {
 	enum station_request request;
 	struct request_member members[7]; /* until one without a key */
 } own_members[] = {
+	{ REQUEST_STATION_UPDATE, { { "expected_plan", JSON_STRING, 0 } } },
+	{ REQUEST_STATION_PURGE, { { "expected_plan", JSON_STRING, 0 } } },
+	{ REQUEST_STATION_DELETE, { { "expected_plan", JSON_STRING, 0 } } },
+	{ REQUEST_QUEUE_PURGE, { { "expected_plan", JSON_STRING, 0 } } },
 	{ REQUEST_GROUP_CREATE, { { "as_worker", JSON_TRUE, 0 } } },
 	{ REQUEST_STATION_JOBS,
 		{ { "state", JSON_STRING, 0 }, { "cursor", JSON_STRING, 0 }, { "limit", JSON_INTEGER, 1000 } } },

@@ -30,6 +30,7 @@ struct operation_part { /* a partition, or a plain stream. All members are owned
 	json_t *stages;            /* counters of the publish pipeline */
 	json_t *unacknowledged;    /* the first page of such messages of `group` */
 	json_int_t first_kept_seq; /* by a lower maximum age */
+	json_int_t previewed_seq;  /* of a purge with a plan: the last sequence that it removes */
 	unsigned conflict_count;
 	bool is_unavailable; /* the result lacks it, and no further call goes to it */
 	struct {
@@ -57,6 +58,7 @@ struct station_operation {
 	operation_step *last_step;    /* makes no calls, and also runs after a failure; may be NULL */
 	struct station_page page;
 	unsigned page_call_count;
+	int64_t previewed_ns;            /* of a purge with a plan */
 	struct {                         /* owned; each may be NULL */
 		json_t *request;         /* of a copy, while `request` names its target */
 		json_t *target_subjects; /* one for each partition */
@@ -161,6 +163,13 @@ operation_step operation_end_preview; /* ends a dry run; else keeps only an upda
 /* Returns the body of a call, with the confirmation if the request has one and the part needs it. `body` is taken, and
  * may be NULL, like the result. */
 json_t *part_confirm(const struct station_operation *op, unsigned part, json_t *body);
+
+static inline bool operation_has_plan(const struct station_operation *op)
+{
+	return json_object_get(op->request, "expected_plan") != NULL;
+}
+operation_step plan_check; /* fails the operation if the plan of its request is outdated */
+operation_step plan_note;  /* sets the member "plan", which only a dry run or a refusal keeps */
 
 /* ---- dead_letters.c ---- */
 

@@ -99,13 +99,14 @@ static void protect_from_purge(const struct protected_request *q)
 	const struct slice stream = slice_of_str(q->request->stream),
 			   filter = json_slice(js_json_get(q->body, "filter"));
 	const bool is_bucket = slice_has_prefix(stream, SLICE("KV_")) || slice_has_prefix(stream, SLICE("OBJ_"));
-	const bool has_bound =
-		json_integer_value(js_json_get(q->body, "seq")) || json_integer_value(js_json_get(q->body, "keep"));
 	if (is_bucket && filter.n && subject_is_literal(filter)) return;
 	json_t *info = stream_counts_new(q->station), *state = json_object_get(info, "state");
 	if (state)
 		json_field_set(state, "resent_messages",
 			json_integer((json_int_t)stream_resent_message_count(station_stream(q->station))));
+	const json_int_t seq = json_integer_value(js_json_get(q->body, "seq"));
+	const bool has_bound =
+		(seq && seq <= json_get_number(state, "last_seq")) || json_integer_value(js_json_get(q->body, "keep"));
 	if (filter.n || has_bound)
 		loss_add(q->loss, "messages", LOSS_UNKNOWN);
 	else

@@ -730,16 +730,17 @@ static void purge_synced(struct stream_req *q)
 	struct station *s = api_station(r);
 	if (!s) return;
 	uint64_t seq = 0, keep = 0;
+	int64_t resent_until_ns = INT64_MAX;
 	struct slice filter = SLICE_NULL;
 	const struct js_param params[] = { { "seq", JS_U64, &seq }, { "keep", JS_U64, &keep },
-		{ "filter", JS_TEXT, &filter } };
+		{ "filter", JS_TEXT, &filter }, { "resent_until", JS_TIME, &resent_until_ns } };
 	json_t *root;
 	if (!api_body(r, params, COUNT_OF(params), &root)) return;
 	if ((seq && keep) || (filter.n && !subject_is_valid(filter))) {
 		api_refuse(r, JS_BAD_REQUEST, NULL);
 	} else {
 		r->stream_req = (struct stream_req) { .done = api_stream_purged };
-		stream_purge_with_resent(station_stream(s), filter, seq, keep, &r->stream_req);
+		stream_purge_with_resent(station_stream(s), filter, seq, keep, resent_until_ns, &r->stream_req);
 		station_mark_dirty(s);
 	}
 	json_decref(root);

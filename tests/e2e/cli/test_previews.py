@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """A preview counts what its change removes, and a confirmation is for the preview that was shown."""
+import os
+import pty
+
 import pytest
 
 from support.cli_run import good, lines, spawn, thebes
@@ -16,6 +19,25 @@ class Site:
 
     def run(self, *words, **how):
         return thebes(*words, "--server", self.server.url(), **how)
+
+    def confirm(self, meanwhile, *words):
+        """Runs a command on a terminal, and calls `meanwhile` while its question is open."""
+        ours, theirs = pty.openpty()
+        process = spawn(*words, "--server", self.server.url(), stdin=theirs)
+        try:
+            shown = b""
+            while not shown.endswith(b"[y/N] "):
+                part = os.read(process.stdout.fileno(), 4096)
+                assert part, shown
+                shown += part
+            meanwhile()
+            os.write(ours, b"y\n")
+            process.communicate(timeout=60)
+            return process.returncode
+        finally:
+            process.kill()
+            os.close(ours)
+            os.close(theirs)
 
     def add(self, count, *options):
         good(self.run("job", "add", "jobs", *options, input="job\n" * count))
@@ -106,3 +128,50 @@ def test_the_preview_of_a_removal_names_the_flows_that_stop(site):
         good(site.run("flow", "add", name, "--from", source, "--to", target))
     assert site.web.delete("stations/jobs", params={"dry_run": "true"}).json["loss"]["flows"] == ["feed", "messages"]
     assert "stops the flows feed and messages" in good(site.run("queue", "rm", "jobs", "--dry-run"))
+
+
+@pytest.mark.parametrize("is_empty", [True, False])
+def test_a_purge_leaves_what_came_after_its_preview(site, is_empty):
+    def traffic():
+        site.add(25)
+        site.add(7, "--delay", "1h")
+        if not is_empty:
+            good(site.run("job", "retry", "jobs", "failing-5"))
+
+    if not is_empty:
+        site.fill()
+    assert site.confirm(traffic, "queue", "purge", "jobs") == 0
+    content = site.content()
+    assert (content["messages"], content["delayed_messages"]) == (25 if is_empty else 26, 7)
+
+
+@pytest.mark.parametrize("change", ["station purge jobs", "queue rm jobs", "queue set jobs --keep-finished 1h"])
+def test_other_settings_void_a_confirmation_and_traffic_does_not(site, change):
+    site.add(2)
+    assert site.confirm(lambda: good(site.run("queue", "set", "jobs", "--keep-finished", "48h")), *change.split()) == 1
+    assert site.content()["messages"] == 2
+    assert site.confirm(lambda: site.add(1), *change.split()) == 0
+
+
+def test_rest_purges_up_to_its_plan(site):
+    def purge(**params):
+        return site.web.post("queues/jobs/purge", params={"accept_loss": "true", **params})
+
+    site.add(3)
+    plan = purge(dry_run="true").json["plan"]
+    site.add(25)
+    assert [purge(expected_plan=bad).status for bad in ("other", plan.split(".")[0], plan + "x")] == [409, 400, 400]
+    assert purge(expected_plan=plan).json["purged"] == 3
+    assert purge().json["purged"] == 25
+
+
+def test_apply_makes_the_changes_of_its_plan_or_returns_a_new_one(site):
+    good(site.run("station", "add", "orders", "--max-age", "1h"))
+    body = {"text": "stations:\n  orders: {max_age: 1d}\n", "prune": True, "accept_loss": True}
+    plan = site.web.post("apply", json={**body, "dry_run": True}).json["plan"]
+    good(site.run("station", "set", "orders", "--max-age", "7d"))
+    refusal = site.web.post("apply", json={**body, "expected_plan": plan})
+    assert refusal.status == 409 and refusal.json["changes"][0]["fields"][0]["before"] == "7d"
+
+    site.add(1)
+    assert site.web.post("apply", json={**body, "expected_plan": refusal.json["plan"]}).json["applied"]

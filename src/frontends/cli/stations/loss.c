@@ -2,6 +2,11 @@
 /* Previews of changes that remove data. */
 #include "stations/loss.h"
 
+void body_expect_plan(json_t *body, json_t *preview)
+{
+	(void)json_object_set(body, "expected_plan", json_object_get(preview, "plan"));
+}
+
 json_t *loss_preview(struct nats_conn *conn, const struct options *o, enum station_request request, json_t *body,
 	struct api_failure *failure)
 {
@@ -11,6 +16,7 @@ json_t *loss_preview(struct nats_conn *conn, const struct options *o, enum stati
 
 	const bool has_loss = !failure->code || reply_is_error(result, JS_STATION_LOSS);
 	json_t *loss = has_loss ? json_incref(json_object_get(result, "loss")) : NULL;
+	if (has_loss) body_expect_plan(body, result);
 	json_decref(result);
 	return loss;
 }

@@ -7,7 +7,10 @@
 
 #include "thebes/station_loss.h"
 
-/* Sends the request as a dry run, and returns its loss. Returns NULL with *failure set if the server gives none. */
+/* Limits a request to the plan of its dry run or refusal, if that has one. */
+void body_expect_plan(json_t *body, json_t *preview);
+/* Sends the request as a dry run, limits `body` to its plan, and returns its loss. Returns NULL with *failure set if the
+ * server gives none. */
 json_t *loss_preview(struct nats_conn *conn, const struct options *o, enum station_request request,
 	json_t *body /* borrowed */, struct api_failure *failure);
 /* Appends a text about a loss. For a queue it calls the messages jobs. */

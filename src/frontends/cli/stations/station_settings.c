@@ -343,6 +343,7 @@ static int station_set_run(struct nats_conn *conn, const struct options *o, cons
 	}
 	if (needs_confirmation) code = station_set_confirm(o, f, answer);
 	if (needs_confirmation && code == EXIT_DONE) {
+		body_expect_plan(body, answer);
 		json_decref(answer);
 		json_field_set(body, "accept_loss", json_true());
 		answer = station_request(conn, o, REQUEST_STATION_UPDATE, json_incref(body), &failure);

@@ -519,12 +519,11 @@ static void queue_show_change(const struct options *o, const struct station_foun
 
 /* Shows the partitions that were changed, also after a failure. */
 static int change_run(const struct station_found *f, struct nats_conn *conn, const struct options *o,
-	enum station_request request, station_show_fn *show)
+	enum station_request request, json_t *body, station_show_fn *show)
 {
 	struct api_failure failure;
-	json_t *body = station_body(o);
 	json_field_set(body, "accept_loss", json_true());
-	json_t *result = station_request(conn, o, request, body, &failure);
+	json_t *result = station_request(conn, o, request, json_incref(body), &failure);
 	const bool is_summed = o->family == FAMILY_QUEUE && !failure.code;
 	json_t *answers = is_summed ? NULL : json_object_get(result, "partitions");
 	if (is_summed) queue_show_change(o, f, result);
@@ -628,14 +627,13 @@ static void station_print_content(
 
 /* Appends the server's preview to `line`, or prints it as the outcome of --dry-run. */
 static int change_preview(struct buf *line, struct nats_conn *conn, const struct options *o,
-	const struct station_found *f, enum station_request request)
+	const struct station_found *f, enum station_request request, json_t *body)
 {
 	struct api_failure failure;
-	json_t *body = station_body(o), *loss = loss_preview(conn, o, request, body, &failure);
+	json_t *loss = loss_preview(conn, o, request, body, &failure);
 	const int code = option_flag(o, "dry-run") ? loss_show_dry_run(o, f, loss, &failure) : EXIT_FAILED;
 	loss_print_line(line, f, loss);
 	json_decref(loss);
-	json_decref(body);
 	return code;
 }
 
@@ -655,12 +653,14 @@ static int change(struct nats_conn *conn, const struct options *o, const char *v
 	if (is_found && removes) station_warn_of_leaderless(o, &f);
 	const bool moves_keys = is_found && removes && station_warn_of_last_partition(conn, o, &f);
 	struct buf content = { 0 };
-	if (is_found && (is_dry_run || !is_confirmed)) code = change_preview(&content, conn, o, &f, request);
+	json_t *body = station_body(o);
+	if (is_found && (is_dry_run || !is_confirmed)) code = change_preview(&content, conn, o, &f, request, body);
 	if (is_found && !is_dry_run && !is_confirmed) station_print_content(&content, conn, o, &f, removes);
 	if (is_found && !is_dry_run &&
 		cli_confirm(o, "%s%s%s %s for good?", buf_str(&content),
 			moves_keys ? "if the producers are stopped: " : "", verb, f.label))
-		code = change_run(&f, conn, o, request, show);
+		code = change_run(&f, conn, o, request, body, show);
+	json_decref(body);
 	buf_deinit(&content);
 	station_found_deinit(&f);
 	return code;

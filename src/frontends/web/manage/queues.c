@@ -11,8 +11,8 @@ void queue_show_purged(struct web_call *c, json_t *answer)
 {
 	json_t *loss = json_object_get(answer, "loss"); /* of a dry run */
 	if (loss)
-		web_reply(c, json_pack("{s:s,s:i,s:O}", "queue", json_get_text(answer, "station"), "purged", 0, "loss",
-				     loss));
+		web_reply(c, json_pack("{s:s,s:i,s:O,s:O*}", "queue", json_get_text(answer, "station"), "purged", 0,
+				     "loss", loss, "plan", json_object_get(answer, "plan")));
 	else
 		queue_show(c, answer);
 }

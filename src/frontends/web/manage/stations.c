@@ -16,8 +16,8 @@ static void station_refuse_settings(struct web_call *c)
 void station_show_success(struct web_call *c, json_t *answer)
 {
 	json_t *loss = json_object_get(answer, "loss");
-	web_reply(c, json_pack("{s:s,s:b,s:O*}", "station", json_get_text(answer, "station"), "success", !loss, "loss",
-			     loss));
+	web_reply(c, json_pack("{s:s,s:b,s:O*,s:O*}", "station", json_get_text(answer, "station"), "success", !loss,
+			     "loss", loss, "plan", json_object_get(answer, "plan")));
 }
 
 void station_show_purged(struct web_call *c, json_t *answer)
@@ -26,8 +26,8 @@ void station_show_purged(struct web_call *c, json_t *answer)
 	json_int_t count = 0;
 	for (size_t i = 0; i < json_array_size(partitions); i++)
 		count += json_get_number(json_array_get(partitions, i), "purged");
-	web_reply(c, json_pack("{s:s,s:I,s:O*}", "station", json_get_text(answer, "station"), "purged", count, "loss",
-			     json_object_get(answer, "loss")));
+	web_reply(c, json_pack("{s:s,s:I,s:O*,s:O*}", "station", json_get_text(answer, "station"), "purged", count,
+			     "loss", json_object_get(answer, "loss"), "plan", json_object_get(answer, "plan")));
 }
 
 /* ---- info ---- */
@@ -86,14 +86,15 @@ void rest_station_add(struct web_call *c)
 
 static void station_show_changed(struct web_call *c, json_t *found)
 {
-	json_t *report = station_report_new(c, found), *loss = json_array_get(work_of(c)->results, 0);
-	if (loss) json_field_set(report, "loss", json_incref(loss));
+	json_t *report = station_report_new(c, found), *changed = json_array_get(work_of(c)->results, 0);
+	(void)json_object_set(report, "loss", json_object_get(changed, "loss"));
+	(void)json_object_set(report, "plan", json_object_get(changed, "plan"));
 	web_reply(c, report);
 }
 
 static void station_changed(struct web_call *c, json_t *answer)
 {
-	(void)json_array_append(work_of(c)->results, json_object_get(answer, "loss"));
+	(void)json_array_append(work_of(c)->results, answer);
 	station_read(c, work_station_body(c), station_show_changed);
 }
 
@@ -105,6 +106,7 @@ static void station_change_found(struct web_call *c)
 	const bool is_dry_run = json_get_flag(c->json, "dry_run"); /* it answers with any loss, and refuses none */
 	json_field_set(w->body, "accept_loss", json_boolean(is_dry_run || json_get_flag(c->json, "accept_loss")));
 	if (is_dry_run) json_field_set(w->body, "dry_run", json_true());
+	(void)json_object_set(w->body, "expected_plan", json_object_get(c->json, "expected_plan"));
 	c->timeout_ns = MANAGE_TIMEOUT_NS;
 	if (station_settings_to_update(&w->settings, is_station ? work_infos(w) : NULL, "the station", w->body))
 		web_api(c, station_changed, json_incref(w->body), "THEBES.STATION.UPDATE");

@@ -45,7 +45,7 @@ uint64_t stream_resent_message_count(const struct stream *s)
 	return count;
 }
 
-static void job_purge_list(struct job_purge *p, struct slice filter)
+static void job_purge_list(struct job_purge *p, struct slice filter, int64_t resent_until_ns)
 {
 	const struct dead_letters *d = &p->stream->machine.dead_letters;
 	const struct dead_group *g;
@@ -59,6 +59,7 @@ static void job_purge_list(struct job_purge *p, struct slice filter)
 			const struct dead_letter *l = &e->letter;
 			ASSERT(l->resent_ns && p->count < count); /* other dead letters must stay */
 			if (filter.n && !subject_match(filter, l->subject)) continue;
+			if (l->resent_ns > resent_until_ns) continue;
 			p->letters[p->count++] =
 				(struct purged_letter) { l->id, l->seq, !dead_entry_stands_for_message(p->stream, e) };
 		}
@@ -99,11 +100,11 @@ static void job_purge_messages_done(struct stream_req *r)
 	job_purge_dropped(r);
 }
 
-void stream_purge_with_resent(
-	struct stream *s, struct slice filter, uint64_t seq, uint64_t keep, struct stream_req *req)
+void stream_purge_with_resent(struct stream *s, struct slice filter, uint64_t seq, uint64_t keep,
+	int64_t resent_until_ns, struct stream_req *req)
 {
 	struct job_purge *p = NEW(struct job_purge);
 	*p = (struct job_purge) { .stream = s, .req = req, .step.done = job_purge_messages_done };
-	job_purge_list(p, filter);
+	job_purge_list(p, filter, resent_until_ns);
 	purge_start(s, filter, seq, keep, &p->bound, &p->step);
 }

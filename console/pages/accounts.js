@@ -126,6 +126,7 @@ const purgeAccount = (name) =>
 	confirm({
 		title: `Purge account ${name}?`,
 		text: "All its stations and streams are deleted with their messages, and so are its users and definitions. This cannot be undone.",
+		typed: name,
 		submit: "Purge",
 		danger: true,
 		command: command("account purge", [name], { yes: true }),

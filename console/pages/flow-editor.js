@@ -7,6 +7,7 @@ import { plural, sentence } from "../lib/format.js";
 import { go, href } from "../lib/router.js";
 import { commandLine, inlineCode } from "../ui/code.js";
 import { button } from "../ui/controls.js";
+import { confirm } from "../ui/dialog.js";
 import { expressionHelp } from "../ui/expression-help.js";
 import { createForm } from "../ui/form.js";
 import { badge, card, notice, pageHeader } from "../ui/layout.js";
@@ -178,6 +179,17 @@ const resultsTable = (results) =>
 		empty: empty({ title: "No results", text: "No message was aggregated, or no result passes Having." }),
 	});
 
+/** @param {string} name @param {string} line the command */
+const confirmRestart = (name, line) =>
+	confirm({
+		title: `Restart ${name} with the oldest message?`,
+		text: "The flow reads its sources again from the beginning. Its targets get the messages that it has written a second time.",
+		submit: "Save and restart",
+		danger: true,
+		command: line,
+		run: () => {},
+	});
+
 /** @param {Api.Flow} [base] */
 function createEditor(base) {
 	const form = createFlowForm(base);
@@ -204,6 +216,7 @@ function createEditor(base) {
 		form.isValid() &&
 		run("save", async (fields) => {
 			const name = base?.name ?? form.values.name;
+			if (base && fields.start === "all" && !(await confirmRestart(name, commandOf(name, fields, base)))) return;
 			const given = Object.entries(fields).filter(([key, value]) => value !== "" || key in (base?.definition ?? {}));
 			const saved = await send(base ? "PATCH" : "POST", path("flows/{flow}", name), { body: { ...Object.fromEntries(given), expected_revision: base?.revision } });
 			toast(`${base ? "Changed" : "Added"} ${name}`, { tone: "good" });

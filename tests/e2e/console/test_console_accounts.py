@@ -37,5 +37,5 @@ def test_account_is_added_changed_given_a_user_and_removed(make_site, visit, tmp
     choose(page, "Actions for acme", "Remove")
     submit(page, "Remove", command="thebes account rm acme --yes")
     press(page, "Purge acme")
-    submit(page, "Purge", command="thebes account purge acme --yes")
+    submit(page, "Purge", {"Type acme to confirm": "acme"}, command="thebes account purge acme --yes")
     expect(page.get_by_text("The removed account acme still has streams")).to_be_hidden()

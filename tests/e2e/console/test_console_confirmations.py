@@ -31,3 +31,21 @@ def test_apply_shows_a_new_plan_if_the_server_has_changed(make_site, visit):
     expect(page.get_by_role("list", name="Changes")).to_contain_text("2h → 1d")
     press(page, "Apply")
     expect(page.locator(".results")).to_contain_text("The server matches the file")
+
+
+def test_restarting_a_flow_from_the_oldest_message_is_confirmed(make_site, visit):
+    site = make_site()
+    for name in ("orders", "copies"):
+        site.cli("station", "add", name)
+    site.cli("flow", "add", "copy", "--from", "orders", "--to", "copies")
+    revision = site.api("GET", "flows/copy")["revision"]
+    page = visit(site, "/flows/copy/edit")
+    page.get_by_text("More settings").click()
+    fill(page, {"Start": ["all"]})
+    press(page, "Save")
+    press(page.get_by_role("dialog"), "Cancel")
+    assert site.api("GET", "flows/copy")["revision"] == revision
+
+    press(page, "Save")
+    submit(page, "Save and restart", command="thebes flow set copy --start all")
+    expect(page.get_by_text("Changed copy")).to_be_visible()

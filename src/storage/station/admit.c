@@ -249,13 +249,24 @@ static enum admit_verdict check_rollup(struct station *s, const struct msg *m, s
 	return ADMIT_PASS;
 }
 
+/* Retention would remove such a message at once, and all others with it. Plain streams do that as in nats-server,
+ * and the stations of Memphis SDKs as in Memphis. */
+static bool msg_exceeds_partition(const struct stream_config *c, const struct msg *m)
+{
+	if (c->max_bytes <= 0 || stream_msg_bytes(c, m->subject.n, m->header.n, m->payload.n) <= (uint64_t)c->max_bytes)
+		return false;
+	const bool is_of_sdk = c->metadata && strstr(c->metadata, "\"memphis.partitions\":");
+	return c->discard == STREAM_DISCARD_OLD && stream_config_is_of_station(c) && !is_of_sdk;
+}
+
 /* A delayed message was confirmed under the limit of its time. */
 static enum admit_verdict check_msg_size(
 	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
-	int64_t max = stream_config(s->stream)->max_msg_size;
+	const struct stream_config *c = stream_config(s->stream);
 	(void)a;
-	if (max >= 0 && (int64_t)(m->header.n + m->payload.n) > max && !station_is_firing_delayed(s))
+	const bool exceeds_limit = c->max_msg_size >= 0 && (int64_t)(m->header.n + m->payload.n) > c->max_msg_size;
+	if ((exceeds_limit || msg_exceeds_partition(c, m)) && !station_is_firing_delayed(s))
 		return reject(js_error_set(e, JS_MESSAGE_TOO_LARGE, NULL));
 	if (m->header.n > HEADER_BYTES_MAX) return reject(js_error_set(e, JS_HEADER_TOO_LARGE, NULL));
 	return ADMIT_PASS;

@@ -25,6 +25,7 @@ const summary = (session) =>
 			session.state === "shared" && ["Members", count(session.subscriptions)],
 			["Queued", count(session.queued)],
 			session.unacknowledged > 0 && ["Unacknowledged", count(session.unacknowledged)],
+			!!session.refused && ["Refused by the full queue", count(session.refused)],
 			session.offline_since && ["Left", timeAgo(session.offline_since)],
 			session.state === "offline" && ["Expires", session.expires ? dateTime(session.expires) : "Never"],
 			session.will_topic && ["Will", h("code", session.will_topic)],

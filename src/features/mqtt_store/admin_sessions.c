@@ -93,6 +93,7 @@ static void admin_print_session(struct buf *b, const struct mqtt_leader *l, cons
 	json_put_u64(b, "subscriptions", f ? f->count : s->subscription_count);
 	json_put_u64(b, "queued", s->queue.count);
 	json_put_u64(b, "unacknowledged", s->queue.sent_count);
+	if (s->queue.refused_count) json_put_u64(b, "refused", s->queue.refused_count);
 	if (s->offline_ms) json_put_time(b, "offline_since", (int64_t)(s->offline_ms * NS_PER_MS));
 	if (s->offline_ms && expiry_s != MQTT_NEVER_EXPIRES)
 		json_put_time(b, "expires", (int64_t)(s->offline_ms * NS_PER_MS + SECONDS(expiry_s)));

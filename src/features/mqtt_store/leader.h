@@ -96,6 +96,7 @@ struct mqtt_queue {
 	uint64_t link_bytes;         /* the link has this many bytes up to the last delivery */
 	uint32_t count, sent_count, volatile_count;
 	uint64_t sent_bytes, volatile_bytes;
+	uint64_t refused_count; /* by mqtt_queue_admit, under this leader */
 	uint64_t ack_batch,
 		ack_position; /* the last batch with a removal; the lowest position that it may not have committed */
 	uint64_t passed_bytes,
@@ -128,7 +129,7 @@ struct mqtt_session {
 	uint64_t number;
 	uint64_t connection;    /* 0: offline */
 	struct mqtt_node *node; /* borrowed; NULL: offline */
-	bool is_resumed, was_present, has_overflowed;
+	bool is_resumed, was_present;
 	bool has_hung_up;  /* its connection only publishes: shared subscriptions pass it over */
 	bool is_responder; /* it has a connection that gets response topics */
 	uint16_t window;
@@ -249,7 +250,6 @@ struct mqtt_leader {
 	uint64_t will_outbox_count, will_batch; /* wills that wait for a station; the last batch that has a will */
 	struct {
 		uint64_t expiry_ns;
-		int64_t queued_count;
 	} limits; /* the settings by which the sessions are scheduled */
 	struct map by_name, by_number, by_connection, filters, subscriptions, levels;
 	struct map pending_topics; /* those with outbox entries (station_writer.c) */
@@ -449,7 +449,9 @@ void mqtt_queue_on_unlink(struct mqtt_session *s);                    /* before 
 void mqtt_queue_assume_sent(struct mqtt_session *s);
 void mqtt_queue_drop_expired(struct mqtt_leader *l, struct mqtt_session *s); /* in the whole queue */
 void mqtt_queue_sweep(struct mqtt_leader *l, struct mqtt_session *s); /* the same if that is due; call it often */
-bool mqtt_queue_is_too_long(const struct mqtt_leader *l, const struct mqtt_session *s);
+/* Returns false, and counts the refusal, if the queue has no room for a new message with QoS 1 or 2. A message that
+ * moves between a shared subscription and a member is not new. */
+must_check bool mqtt_queue_admit(struct mqtt_leader *l, struct mqtt_session *s);
 /* Returns the next member in turn that can take a message now, or NULL. */
 struct mqtt_subscription *mqtt_group_next_member(struct mqtt_filter *f, bool needs_room);
 

@@ -49,6 +49,7 @@ static void publish_to_group(struct mqtt_leader *l, struct mqtt_message *m, stru
 	if (!group) return;
 
 	if (m->qos) {
+		if (!mqtt_queue_admit(l, group)) return;
 		mqtt_queue_add(l, group, m, (struct mqtt_item) { .qos = m->qos }, batch);
 		if (group->queue.count == 1) mqtt_queue_serve(l, group);
 	} else {
@@ -77,11 +78,12 @@ static bool publish_distribute(
 	}
 	for (size_t at = 0; at < l->receivers.n; at += sizeof(struct receiver)) {
 		struct receiver *r = (struct receiver *)(void *)(l->receivers.p + at);
-		mqtt_queue_add(l, r->session, m,
-			(struct mqtt_item) { .qos = r->qos,
-				.flags = m->is_retained && r->keeps_retain ? ITEM_RETAINED : 0,
-				.ids = buf_slice(&r->ids) },
-			batch);
+		if (r->qos == 0 || mqtt_queue_admit(l, r->session))
+			mqtt_queue_add(l, r->session, m,
+				(struct mqtt_item) { .qos = r->qos,
+					.flags = m->is_retained && r->keeps_retain ? ITEM_RETAINED : 0,
+					.ids = buf_slice(&r->ids) },
+				batch);
 		buf_deinit(&r->ids);
 	}
 	l->stores->clients->net->work += l->receivers.n / sizeof(struct receiver);

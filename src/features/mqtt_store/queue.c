@@ -52,10 +52,33 @@ static void queue_sweep_by(struct mqtt_queue *q, uint64_t time_ms)
 }
 
 /* Expired messages cannot be dropped while it is unknown whether they were sent. */
-bool mqtt_queue_is_too_long(const struct mqtt_leader *l, const struct mqtt_session *s)
+static bool queue_is_full(const struct mqtt_leader *l, const struct mqtt_queue *q)
 {
-	const struct mqtt_queue *q = &s->queue;
-	return q->count - q->volatile_count > l->stores->conf->mqtt.queued_msgs_max && !q->unknown_position;
+	return q->count - q->volatile_count >= l->stores->conf->mqtt.queued_msgs_max && !q->unknown_position;
+}
+
+static void queue_report_full(struct mqtt_leader *l, const struct mqtt_session *s)
+{
+	const bool is_group = mqtt_session_is_group(s);
+	const struct slice name = slice_from(s->name, is_group ? 1 : (size_t)slice_find(s->name, 0) + 1);
+	diag_count(l->stores->diag, COUNTER_mqtt_sessions_overflowed);
+	diag_line(l->stores->diag, DIAG_WARN,
+		"MQTT in account %.*s: the queue of %s \"%.*s\" has reached mqtt.max_queued_messages. It keeps its %u "
+		"messages, and refuses new ones until it has room: see `thebes mqtt info`",
+		SLICE_FMT(l->account->account->name), is_group ? "shared subscription" : "client", SLICE_FMT(name),
+		s->queue.count);
+}
+
+bool mqtt_queue_admit(struct mqtt_leader *l, struct mqtt_session *s)
+{
+	struct mqtt_queue *q = &s->queue;
+	if (!queue_is_full(l, q)) return true;
+	if (q->sweep_ms <= mqtt_now_ms(l)) mqtt_queue_drop_expired(l, s);
+	if (!queue_is_full(l, q)) return true;
+
+	diag_count(l->stores->diag, COUNTER_mqtt_queue_refused);
+	if (q->refused_count++ == 0) queue_report_full(l, s);
+	return false;
 }
 
 void mqtt_queue_add(
@@ -87,7 +110,6 @@ void mqtt_queue_add(
 	mqtt_queue_record(l, s, e);
 	if (e->qos) e->batch = l->store.last_batch;
 	mqtt_queue_wake(l, s);
-	if (!s->has_overflowed && mqtt_queue_is_too_long(l, s)) mqtt_session_schedule(l, s);
 }
 
 void mqtt_queue_put_id(struct buf *ids, uint32_t id)

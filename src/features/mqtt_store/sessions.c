@@ -120,7 +120,6 @@ uint32_t mqtt_session_expiry_s(const struct mqtt_leader *l, const struct mqtt_se
 static uint64_t session_end_ms(const struct mqtt_leader *l, const struct mqtt_session *s)
 {
 	const uint32_t expiry_s = mqtt_session_expiry_s(l, s);
-	if (s->has_overflowed) return 0;
 	if (s->connection || expiry_s == MQTT_NEVER_EXPIRES) return UINT64_MAX;
 	return expiry_s ? s->offline_ms + (uint64_t)expiry_s * 1000 : 0;
 }
@@ -133,7 +132,6 @@ static uint64_t session_will_ms(const struct mqtt_session *s)
 
 void mqtt_session_schedule(struct mqtt_leader *l, struct mqtt_session *s)
 {
-	s->has_overflowed = mqtt_queue_is_too_long(l, s);
 	const uint64_t due_ms = u64_min(session_end_ms(l, s), session_will_ms(s));
 	if (heap_is_linked(&s->link_by_deadline)) heap_remove(&l->deadlines, &s->link_by_deadline);
 	if (due_ms != UINT64_MAX) heap_insert(&l->deadlines, &s->link_by_deadline, due_ms);
@@ -143,10 +141,8 @@ void mqtt_sessions_follow_limits(struct mqtt_leader *l)
 {
 	const struct conf_mqtt *conf = &l->stores->conf->mqtt;
 	struct mqtt_session *s;
-	if (l->limits.expiry_ns == conf->session_expiry_ns_max && l->limits.queued_count == conf->queued_msgs_max)
-		return;
+	if (l->limits.expiry_ns == conf->session_expiry_ns_max) return;
 	l->limits.expiry_ns = conf->session_expiry_ns_max;
-	l->limits.queued_count = conf->queued_msgs_max;
 	for (size_t at = 0; (s = map_next(&l->by_number, &at)) != NULL;) mqtt_session_schedule(l, s);
 }
 
@@ -183,48 +179,9 @@ void mqtt_session_end(struct mqtt_leader *l, struct mqtt_session *s, enum mqtt_r
 	mqtt_session_free(l, s);
 }
 
-/* A missing session is the only sign of discarded messages that a client gets, so the members' sessions end too. The end
- * of the last one frees the queue. */
-static void group_end_overflowed(struct mqtt_leader *l, struct mqtt_session *group)
-{
-	const uint64_t number = group->number;
-	diag_line(l->stores->diag, DIAG_WARN,
-		"MQTT in account %.*s: the sessions of the members of \"%.*s\" are ended and its %u messages are "
-		"discarded, because they exceed mqtt.max_queued_messages",
-		SLICE_FMT(l->account->account->name), SLICE_FMT(slice_from(group->name, 1)), group->queue.count);
-	while (mqtt_session_find(l, number)) {
-		const struct mqtt_filter *f = map_get(&l->filters, slice_from(group->name, 1));
-		if (!f) {
-			mqtt_session_free(l, group); /* an accepted loss has taken its members */
-			return;
-		}
-		diag_count(l->stores->diag, COUNTER_mqtt_sessions_overflowed);
-		mqtt_session_end(l,
-			CONTAINER_OF(f->subscriptions.next, struct mqtt_subscription, link_by_filter)->session,
-			MQTT_QUOTA_EXCEEDED);
-	}
-}
-
 bool mqtt_session_follow_clock(struct mqtt_leader *l, struct mqtt_session *s)
 {
 	const uint64_t now_ms = mqtt_now_ms(l);
-	if (mqtt_queue_is_too_long(l, s)) mqtt_queue_drop_expired(l, s);
-	s->has_overflowed = mqtt_queue_is_too_long(l, s);
-
-	if (s->has_overflowed && mqtt_session_is_group(s)) {
-		group_end_overflowed(l, s);
-		return false;
-	}
-	if (s->has_overflowed) {
-		const size_t user_bytes = (size_t)slice_find(s->name, 0);
-		diag_count(l->stores->diag, COUNTER_mqtt_sessions_overflowed);
-		diag_line(l->stores->diag, DIAG_WARN,
-			"MQTT in account %.*s: the session of client \"%.*s\" is ended and its %u messages are "
-			"discarded, "
-			"because they exceed mqtt.max_queued_messages",
-			SLICE_FMT(l->account->account->name), SLICE_FMT(slice_from(s->name, user_bytes + 1)),
-			s->queue.count);
-	}
 	if (session_end_ms(l, s) <= now_ms) {
 		mqtt_session_end(l, s, MQTT_QUOTA_EXCEEDED);
 		return false;

@@ -56,6 +56,8 @@ void mqtt_show_session(const struct options *o, json_t *session)
 	mqtt_show_member(session, "will", "will_topic");
 	output_field(14, "queued", "%lld, %lld of them unacknowledged; `thebes mqtt queue` lists them",
 		json_get_number(session, "queued"), json_get_number(session, "unacknowledged"));
+	if (json_get_number(session, "refused"))
+		output_field(14, "refused", "%lld, because the queue was full", json_get_number(session, "refused"));
 	output_field(14, is_shared ? "members" : "filters", "%lld", json_get_number(session, "subscriptions"));
 
 	static const struct column columns[] = { { "", -40, 0 }, { "", 0, COLUMN_PROSE } };

@@ -145,16 +145,18 @@ def test_compaction_frees_the_disk_and_keeps_what_is_needed(serve, join):
     assert busy.payloads() == ["shared"]
 
 
-def test_limits_refuse_messages_or_end_a_session(serve, join, dial):
+def test_limits_refuse_messages(serve, join, dial):
     server = serve(mqtt='max_queued_messages: 5, max_memory: 30KB, max_keepalive: "30s", consumer_inactive_threshold: "1h", reject_qos2_publish: true, '
                         'downgrade_qos2_subscribe: true')
     sender, sleeper = join(server, keepalive=60), join(server, "sleeper", keep=True, session=7200)
     assert [sender.connack.properties[name] for name in ("keepalive", "qos", "packet")] == [30, 1, 65536] and sleeper.connack.properties["session"] == 3600
     assert sleeper.subscribe("t", options=2) == [1]
     sleeper.disconnect()
-    for _ in range(6):
-        assert sender.publish("t").reason == 0
-    assert not join(server, "sleeper", keep=True).connack.present and "mqtt.max_queued_messages" in server.log_text()
+    for n in range(7):
+        assert sender.publish("t", str(n)).reason == 0
+    assert (metric(server, "mqtt_queue_refused"), server.log_text().count("mqtt.max_queued_messages")) == (2, 1)
+    sleeper = join(server, "sleeper", keep=True)
+    assert sleeper.connack.present and [sleeper.receive().payload for _ in range(5)] == [b"0", b"1", b"2", b"3", b"4"]
     full = next(n for n in range(1000) if sender.publish(f"r/{n}", "x", retain=True).reason == 0x97)
     assert dial(server).connect(keep=True).connack.reason == 0x97
     for n in range(full):
@@ -165,7 +167,7 @@ def test_limits_refuse_messages_or_end_a_session(serve, join, dial):
     assert sender.last_words() == 0x9b
 
 
-def test_shared_subscription_with_too_many_messages_ends_its_members(serve, join):
+def test_shared_subscription_with_too_many_messages_keeps_its_queue_and_members(serve, join):
     server = serve(mqtt="max_queued_messages: 5")
     sender, sleeper, slow = join(server), join(server, "sleeper", keep=True), join(server, window=1)
     for member in sleeper, slow:
@@ -175,8 +177,10 @@ def test_shared_subscription_with_too_many_messages_ends_its_members(serve, join
         sender.publish("t")
     assert metric(server, "mqtt_queued") == 6
     sender.publish("t")
-    assert slow.last_words() == 0x97 and not join(server, "sleeper", keep=True).connack.present
-    assert metric(server, "mqtt_queued") == 0 and 'members of "$share/g/t" are ended and its 6 messages' in server.log_text()
+    assert (metric(server, "mqtt_queued"), metric(server, "mqtt_queue_refused")) == (6, 1)
+    assert 'shared subscription "$share/g/t" has reached' in server.log_text()
+    sleeper = join(server, "sleeper", keep=True)
+    assert sleeper.connack.present and [sleeper.receive().topic for _ in range(5)] == ["t"] * 5
 
 
 @pytest.mark.bulk

@@ -206,7 +206,7 @@ static void later_limit_binds_an_offline_session(void **state)
 		const char *setting;
 		bool is_present;
 	} cases[] = { { "consumer_inactive_threshold: \"5s\"", false },
-		{ "consumer_inactive_threshold: \"60s\"", true }, { "max_queued_messages: 2", false },
+		{ "consumer_inactive_threshold: \"60s\"", true }, { "max_queued_messages: 2", true },
 		{ "max_queued_messages: 3", true } };
 	(void)state;
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {

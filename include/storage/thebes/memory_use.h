@@ -20,6 +20,12 @@ enum job_share {
 	JOB_SHARE_FULL,  /* new ids are refused */
 };
 
+/* The queue whose finished jobs a node evicts first. The values are sent in a STATUS. */
+struct largest_queue {
+	uint64_t id;            /* job_holding.queue */
+	uint64_t account_bytes; /* that its account holds; 0: not known */
+};
+
 struct memory_use {
 	const char *node_name;     /* borrowed */
 	uint64_t limit_bytes;      /* 0: unknown, so nothing is measured */

@@ -30,17 +30,18 @@ enum peer_frame_kind {
 struct peer_claims {
 	/* What its store is for; unknown until its owner has claimed it. */
 	enum peer_purpose { PEER_PURPOSE_UNKNOWN, PEER_PURPOSE_STREAMS, PEER_PURPOSE_RESOLVER } purpose;
-	bool has_catalogue;          /* without a cluster: the store was used by a single node */
-	bool is_ready;               /* it votes, and its catalogue is current */
-	bool is_leaving;             /* it is about to stop */
-	bool is_full;                /* its disk has no space for new messages */
-	bool admits_firings;         /* it is full, but has space for due jobs (LOG_ADMIT_FIRES) */
-	bool is_hanging;             /* its disk does not answer */
-	bool is_stuck;               /* a replica cannot catch up, because its disk has no space for that */
-	enum memory_pressure memory; /* as measured */
-	enum job_share job_share;    /* of its memory, which job ids take */
-	uint64_t founders;           /* hash of the nodes with which it would found a cluster (S23); 0: none */
-	uint64_t catalogue_index;    /* applied */
+	bool has_catalogue;                 /* without a cluster: the store was used by a single node */
+	bool is_ready;                      /* it votes, and its catalogue is current */
+	bool is_leaving;                    /* it is about to stop */
+	bool is_full;                       /* its disk has no space for new messages */
+	bool admits_firings;                /* it is full, but has space for due jobs (LOG_ADMIT_FIRES) */
+	bool is_hanging;                    /* its disk does not answer */
+	bool is_stuck;                      /* a replica cannot catch up, because its disk has no space for that */
+	enum memory_pressure memory;        /* as measured */
+	enum job_share job_share;           /* of its memory, which job ids take */
+	struct largest_queue largest_queue; /* unless job_share is JOB_SHARE_FREE */
+	uint64_t founders;                  /* hash of the nodes with which it would found a cluster (S23); 0: none */
+	uint64_t catalogue_index;           /* applied */
 };
 
 /* Format levels (S20): that of a node's store, and the highest one that its binary can read. */

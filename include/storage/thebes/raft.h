@@ -42,7 +42,13 @@ struct raft_room {
 	enum log_admission disk_admits; /* this kind of proposal, and those after it in the enum */
 	enum memory_pressure memory;    /* as it has measured; also valid if it is connected, but not available */
 	enum job_share job_share;       /* likewise */
-	const char *name;               /* of its node, while it is connected; borrowed until the turn ends */
+	struct largest_queue largest_queue;
+	const char *name; /* of its node, while it is connected; borrowed until the turn ends */
+};
+/* A group's part of the memory for job ids and finished jobs. */
+struct job_holding {
+	uint64_t account, queue; /* hashes that are the same on every node; the partitions of a queue share them */
+	uint64_t bytes, evictable_bytes;
 };
 /* The links to other nodes, set by the node. A raft id names a peer. */
 struct raft_links {
@@ -121,7 +127,9 @@ struct raft_groups {
 	struct io_task task;
 	struct raft_index_of applying; /* the entry being applied; group 0: none */
 	size_t in_flight_bytes;
-	uint64_t job_bytes;    /* of job ids and finished jobs, as the owners of all groups estimate them */
+	uint64_t job_bytes; /* of job ids and finished jobs, as the owners of all groups estimate them */
+	struct largest_queue largest_queue; /* job_ranking.c */
+	uint64_t ranking_expires_ns;
 	size_t received_bytes; /* entries from leaders that are not durable yet */
 	struct {
 		struct list groups; /* the one that has held entries longest first */
@@ -252,6 +260,7 @@ struct group_ops {
 	bool (*compare_summary)(void *owner, struct slice values, uint64_t applied, struct state_batch *changes);
 	/* Returns an estimate of the memory that a snapshot frees by replacing the state. May be NULL. */
 	uint64_t (*memory_bytes)(void *owner);
+	struct job_holding (*job_holding)(void *owner); /* may be NULL */
 	/* Followers learn of each commit at once, not with the next entry or heartbeat. */
 	bool announces_commits;
 	/* A replica that is made without members begins with a snapshot, never with entry 1. */

@@ -42,5 +42,10 @@ uint64_t raft_job_bytes_max(const struct raft_groups *r); /* of this node; 0: it
 enum job_share raft_own_job_share(const struct raft_groups *r, uint64_t added_bytes);
 /* Returns the worst one among the voters. `added_bytes` counts only for this node. */
 struct job_shortage group_job_shortage(const struct group *g, uint64_t added_bytes);
+/* Returns the largest queue of the account that holds the most on this node; zeroes while the share is free. */
+struct largest_queue raft_largest_queue(struct raft_groups *r);
+/* Returns true if the share of a voter is tight, and the group is among those that have to evict finished jobs for
+ * it. */
+bool group_must_evict_jobs(const struct group *g);
 
 #endif

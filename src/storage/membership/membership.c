@@ -250,6 +250,7 @@ void membership_turn_end(struct membership *m)
 				  .is_stuck = m->groups->lacking_space_count > 0,
 				  .memory = raft_own_memory_pressure(m->groups),
 				  .job_share = raft_own_job_share(m->groups, 0),
+				  .largest_queue = raft_largest_queue(m->groups),
 				  .founders = m->birth.founders,
 				  .catalogue_index = catalogue_index(m->catalogue) });
 	/* A leader of the catalogue with too few voters announces nothing, and has work to do. */

@@ -136,6 +136,7 @@ struct raft_room peers_room(void *arg, uint64_t id)
 		.disk_admits = LOG_ADMIT_GROWS,
 		.memory = c->memory,
 		.job_share = c->job_share,
+		.largest_queue = c->largest_queue,
 		.name = p->name };
 	if (c->is_full) room.disk_admits = c->admits_firings ? LOG_ADMIT_FIRES : LOG_ADMIT_FREES;
 	return room;
@@ -163,7 +164,7 @@ static bool peer_claims_differ(const struct peer_claims *a, const struct peer_cl
 	return a->has_catalogue != b->has_catalogue || a->is_ready != b->is_ready || a->is_leaving != b->is_leaving ||
 	       a->is_full != b->is_full || a->is_hanging != b->is_hanging || a->founders != b->founders ||
 	       a->purpose != b->purpose || a->is_stuck != b->is_stuck || a->admits_firings != b->admits_firings ||
-	       a->memory != b->memory || a->job_share != b->job_share;
+	       a->memory != b->memory || a->job_share != b->job_share || a->largest_queue.id != b->largest_queue.id;
 }
 
 /* Returns true if the original of this older copy has just ceased to be the store to go back to. */

@@ -3,7 +3,7 @@
 
 enum { AT_FLAGS = 1, AT_OWN = 8, AT_CLUSTER = 32, AT_FOUNDERS = 48, AT_INDEX = 56, AT_REMEMBERED = 64 };
 enum { AT_STORE_LEVEL = 2, AT_BINARY_LEVEL = 3, AT_PURPOSE = 4, AT_MEMORY = 88, AT_LAGS = 89 };
-enum { AT_OWN_ORIGINAL = 90, AT_REMEMBERED_ORIGINAL = 98, AT_JOBS = 106 };
+enum { AT_OWN_ORIGINAL = 90, AT_REMEMBERED_ORIGINAL = 98, AT_JOBS = 106, AT_LARGEST_QUEUE = 107 };
 enum { FLAG_CATALOGUE = 1, FLAG_READY = 2, FLAG_LEAVING = 4 };
 enum { FLAG_FIRINGS = 16, FLAG_STUCK = 32, FLAG_HANGING = 64, FLAG_FULL = 128 };
 
@@ -43,11 +43,13 @@ void peer_status_encode(uint8_t out[STATUS_BYTES], const struct peer_status *s)
 	le64_put(out + AT_OWN_ORIGINAL, s->own.original_block);
 	le64_put(out + AT_REMEMBERED_ORIGINAL, s->remembered.original_block);
 	out[AT_JOBS] = (uint8_t)c->job_share;
+	le64_put(out + AT_LARGEST_QUEUE, c->largest_queue.id);
+	le64_put(out + AT_LARGEST_QUEUE + 8, c->largest_queue.account_bytes);
 }
 
 bool peer_status_decode(struct slice in, struct peer_status *out)
 {
-	if (in.n < STATUS_BYTES || in.p[0] != PEER_STATUS) return false;
+	if (in.n < STATUS_BYTES_MIN || in.p[0] != PEER_STATUS) return false;
 	*out = (struct peer_status) {
 		.own = durable_position_get(in.p + AT_OWN),
 		.claims = { .has_catalogue = in.p[AT_FLAGS] & FLAG_CATALOGUE,
@@ -69,6 +71,9 @@ bool peer_status_decode(struct slice in, struct peer_status *out)
 	out->own.original_block = le64_get(in.p + AT_OWN_ORIGINAL);
 	out->remembered.original_block = le64_get(in.p + AT_REMEMBERED_ORIGINAL);
 	out->claims.job_share = (enum job_share)u64_min(in.p[AT_JOBS], JOB_SHARE_FULL);
+	if (in.n >= STATUS_BYTES)
+		out->claims.largest_queue = (struct largest_queue) { le64_get(in.p + AT_LARGEST_QUEUE),
+			le64_get(in.p + AT_LARGEST_QUEUE + 8) };
 	memcpy(out->cluster, in.p + AT_CLUSTER, sizeof out->cluster);
 	return out->own.id != 0;
 }

@@ -5,7 +5,7 @@
  *    8 u64 raft id     16 u64 run                24 u64 block    32 cluster (16)
  *   48 u64 founders    56 u64 catalogue index    64 u64 id, 72 u64 run, 80 u64 block of the receiver
  *   88 u8 memory pressure, 89 u8 the receiver lags, 90 u64 original block, 98 u64 that of the receiver,
- *  106 u8 the share of job ids
+ *  106 u8 the share of job ids, 107 u64 the largest queue, 115 u64 the bytes of its account
  *
  * A later version may append fields. */
 #ifndef THEBES_PEER_STATUS_H
@@ -13,7 +13,7 @@
 
 #include "thebes/peer.h"
 
-enum { STATUS_BYTES = 107, STATUS_LABEL_MASK = 0xffffff };
+enum { STATUS_BYTES_MIN = 107 /* without the largest queue */, STATUS_BYTES = 123, STATUS_LABEL_MASK = 0xffffff };
 
 /* How far the journal of a store was durable, and in which of its processes. */
 struct durable_position {

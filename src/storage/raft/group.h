@@ -287,6 +287,11 @@ struct group_history {
 	uint64_t shared_index;
 };
 
+struct group_job_rank { /* job_ranking.c */
+	uint64_t queue, account_bytes;
+	bool is_large_in_account;
+};
+
 struct group {
 	struct raft_groups *set;
 	uint64_t id;
@@ -315,6 +320,7 @@ struct group {
 	struct group_repair repair;
 	struct group_comparison comparison;
 	struct group_history history;
+	struct group_job_rank job_rank;
 
 	/* durable, or being written */
 	uint64_t term, vote, vote_seq, vote_durable;

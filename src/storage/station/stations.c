@@ -242,6 +242,7 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 		.diag = t->diag,
 		.groups = t->groups,
 		.group = row->group,
+		.account_hash = hash_bytes(row->account.p, row->account.n, 0),
 		.created_ns = row->created_ns,
 		.memory = &s->store_account->memory,
 		.read_cache = &t->read_cache,

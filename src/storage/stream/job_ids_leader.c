@@ -250,8 +250,6 @@ static struct job_shortage stream_job_shortage(const struct stream *s)
 	return s->group ? group_job_shortage(s->group, inflight_bytes) : (struct job_shortage) { JOB_SHARE_FREE, NULL };
 }
 
-enum job_share stream_job_share(const struct stream *s) { return stream_job_shortage(s).share; }
-
 bool stream_job_ids_may_grow(const struct stream *s, struct js_error *e)
 {
 	const struct job_shortage shortage = stream_job_shortage(s);

@@ -386,6 +386,7 @@ static const struct group_ops stream_group_ops = {
 	.erasing = secure_erase_begin,
 	.erased = secure_erase_done,
 	.memory_bytes = stream_on_memory_bytes,
+	.job_holding = finished_holding,
 	.lead = stream_on_lead,
 	.state_hash = stream_on_state_hash,
 	.rebuild = stream_on_rebuild,

@@ -159,6 +159,9 @@ struct stream_eviction {
 	bool is_due; /* the timer has fired */
 	bool is_in_flight, has_more;
 	bool is_refused; /* the next one waits for the timer */
+	uint64_t early_in_flight_count;
+	struct early_evictions early;
+	uint64_t logged_ns; /* of the last line about those; 0: never */
 };
 
 /* While an operator accepts the loss of damaged data (accept_loss.c). */
@@ -330,8 +333,8 @@ void finds_cancel_all(struct stream *s); /* of stream_find_last: ERR_CLOSED */
 /* limits.c */
 void limits_init(struct stream *s);
 void limits_deinit(struct stream *s);
-void limits_pause(struct stream *s); /* after the log has refused a removal */
-void limits_reset(struct stream *s); /* forgets the oldest messages; they are read again when needed */
+void limits_pause(struct stream *s);               /* after the log has refused a removal */
+void limits_reset(struct stream *s);               /* forgets the oldest messages; they are read again when needed */
 void limits_continue_at(struct stream *s, uint64_t seq); /* a proposal removes everything below seq */
 /* A message was added to the open batch. */
 void limits_add_proposed(
@@ -371,6 +374,7 @@ void schedules_note_record(struct stream_batch *b, const struct record *r);
 must_check enum err finished_entry_begin(struct stream *s, struct slice list, size_t other_bytes);
 void finished_evict(struct stream *s); /* at the end of a turn, on a leader with finished jobs */
 void finished_evict_stop(struct stream *s);
+struct job_holding finished_holding(void *stream); /* for struct group_ops */
 
 /* view.c */
 uint64_t views_next_pinned(const struct stream *s, uint64_t from); /* 0: none */

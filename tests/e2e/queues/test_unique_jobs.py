@@ -205,20 +205,6 @@ async def test_a_reused_id_never_names_the_earlier_dead_job_again(make_server, c
         good(run("job", "retry", "jobs", f"@{old}"))
 
 
-async def test_a_full_share_removes_the_finished_jobs_of_an_idle_queue(make_server, connect):
-    server = make_server(jetstream=True, config="memory_budget: 4MB")
-    run, nc = cli(server), await connect(server)
-    for name in ("idle", "jobs"):
-        good(run("queue", "add", name))
-    await add(nc, "done", "idle")
-    await pull(nc, b"+ACK", stream="idle$1")
-    count = 0
-    while FULL not in await asyncio.gather(*(refusal(nc, f"id-{count + n}") for n in range(500))):
-        count += 500
-        assert count < 30_000
-    until(lambda: run("job", "get", "idle", "done")[1].startswith("unknown"), "the eviction")
-
-
 async def test_ids_are_taken_in_a_copy_that_has_not_seen_the_new_retention(make_server, connect):
     east, west = [await Region(make_server, connect, name).open() for name in ("east", "west")]
     good(east.run("station", "add", "jobs"))

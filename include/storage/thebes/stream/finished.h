@@ -76,6 +76,13 @@ struct finished_totals {
 	uint64_t taken_seqs; /* by all records so far, also by removed ones */
 };
 struct finished_totals stream_finished_totals(const struct stream *s);
+/* Finished jobs that this replica has evicted before keep_finished was over, for lack of memory or disk space. */
+struct early_evictions {
+	uint64_t count;
+	int64_t last_ns;
+	bool was_disk_full; /* at the last one */
+};
+struct early_evictions stream_early_evictions(const struct stream *s);
 
 /* ---- the leader; errors and r as with stream_propose_msg ---- */
 

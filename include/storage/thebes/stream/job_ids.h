@@ -43,8 +43,6 @@ uint64_t stream_job_id_count(const struct stream *s); /* including dead and fini
 /* Returns true if a job with an id may be unfinished or dead, stored or in flight. */
 bool stream_has_taken_job_ids(const struct stream *s);
 
-/* Returns how full the memory for ids and finished jobs is, on the worst of the stream's voters. */
-enum job_share stream_job_share(const struct stream *s);
 /* Returns true if the voters have memory for further ids. Otherwise sets *e, unless it is NULL. */
 bool stream_job_ids_may_grow(const struct stream *s, struct js_error *e);
 /* The same for a message that is restored: true if it claims no id. */

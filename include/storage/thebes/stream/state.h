@@ -34,7 +34,8 @@ struct stream_options {
 	struct io *io;
 	struct diag *diag;
 	struct raft_groups *groups;
-	uint64_t group; /* id: the name of the stream on disk and on links */
+	uint64_t group;        /* id: the name of the stream on disk and on links */
+	uint64_t account_hash; /* of its name; the same on every node */
 	/* First voters of a new group. NULL: the group exists, the log found it at start. */
 	const struct group_member *make_members;
 	unsigned make_member_count;

@@ -111,6 +111,7 @@ void finding_print_region_link(struct finding *f, const struct checkup *k);
 void checkup_check_memory_shares(struct checkup *k);
 void checkup_check_memory_limit(struct checkup *k);
 void checkup_check_stream_memory(struct checkup *k, const struct walk_item *item);
+void checkup_check_evictions(struct checkup *k, const struct walk_item *item); /* for any replica */
 
 /* region_checks.c */
 void checkup_check_regions(struct checkup *k);

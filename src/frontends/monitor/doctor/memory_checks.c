@@ -6,6 +6,7 @@
 #include "checkup.h"
 
 #include "thebes/mqtt.h"
+#include "thebes/stream/finished.h"
 #include "thebes/stream/memory.h"
 
 enum { DATA_WARNING_PERCENT = 90 }; /* of the data at which a node is full */
@@ -231,5 +232,22 @@ void checkup_check_stream_memory(struct checkup *k, const struct walk_item *item
 	json_put_u64(&f.details, "jobs_bytes", memory.jobs);
 	json_put_u64(&f.details, "consumers_bytes", memory.consumers);
 	json_put_u64(&f.details, "timers_bytes", memory.timers);
+	checkup_add(k, &f);
+}
+
+void checkup_check_evictions(struct checkup *k, const struct walk_item *item)
+{
+	const struct early_evictions early = stream_early_evictions(station_stream(item->station));
+	struct finding f;
+	if (early.count == 0 || checkup_age_ns(k, early.last_ns) > SECONDS(3600)) return;
+	if (!finding_init(&f, k, CHECK_results_evicted, item)) return;
+
+	finding_print_place(&f.summary, &f);
+	buf_printf(&f.summary, " has evicted %llu finished job%s before --keep-finished was over, because %s",
+		(unsigned long long)early.count, early.count == 1 ? "" : "s",
+		early.was_disk_full ? "a disk was full" : "it held the most of a node's memory for jobs");
+	buf_printf(&f.remedy, "%s, or shorten --keep-finished; this is shown for an hour",
+		early.was_disk_full ? "add disk space" : "raise memory_budget");
+	json_put_u64(&f.details, "evicted", early.count);
 	checkup_add(k, &f);
 }

@@ -634,6 +634,7 @@ void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 	check_damage(k, item);
 	check_repair(k, item);
 	check_setbacks(k, item);
+	checkup_check_evictions(k, item);
 	if (!item->stream->is_leader) return;
 	check_partitions(k, item);
 	check_replicas(k, item);

@@ -1,0 +1,81 @@
+# SPDX-License-Identifier: Apache-2.0
+"""When the memory for finished jobs is short, the account and the queue that hold the most evict."""
+import asyncio
+import json
+
+import pytest
+
+from support.cli_run import good, thebes
+from support.harness import until
+from support.replicas import Nodes, lead_at, leader_of
+
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+
+USERS = "".join(f"{name} {{ jetstream: enabled, users: [{{ user: {name}, password: p }}] }}\n" for name in ("a", "b"))
+
+
+async def add(nc, queue, numbers):
+    """Returns the number of jobs that were accepted."""
+    answers = await asyncio.gather(
+        *(nc.request(queue, b"x", headers={"Thebes-Job-Id": f"id-{n}"}, timeout=30) for n in numbers))
+    return sum("error" not in json.loads(answer.data) for answer in answers)
+
+
+async def complete(nc, queue, numbers):
+    count = await add(nc, queue, numbers)
+    if not count:
+        return 0
+    jobs = await nc.subscribe(nc.new_inbox())
+    await nc.publish(f"$JS.API.CONSUMER.MSG.NEXT.{queue}.workers", str(count).encode(), reply=jobs.subject)
+    for _ in range(count):
+        await nc.publish((await jobs.next_msg(30)).reply, b"+ACK")
+    await nc.flush()
+    return count
+
+
+async def test_only_the_largest_queue_of_the_largest_account_evicts(make_server, connect):
+    server = make_server(jetstream=True, config=f"memory_budget: 4MB\naccounts {{ {USERS} }}")
+
+    def run(user, *words):
+        return thebes(*words, "--server", server.url().replace("//", f"//{user}:p@"), "--timeout", "30s")
+
+    def evicting(user):
+        findings = json.loads(run(user, "doctor", "--json")[1])["findings"]
+        return [finding["station"] for finding in findings if finding["check"] == "results_evicted"]
+
+    busy, quiet = [await connect(server, user=user, password="p") for user in ("a", "b")]
+    for user, nc, queue in ("b", quiet, "reports"), ("a", busy, "small"):
+        good(run(user, "queue", "add", queue))
+        await complete(nc, queue, range(20))
+    good(run("a", "queue", "add", "mails"))
+    count = 0
+    while await complete(busy, "mails", range(count, count + 250)) == 250:
+        count += 250
+        if "evicts finished jobs" in server.log_text():
+            break
+        assert count < 30_000
+
+    until(lambda: evicting("a"), "the finding")
+    assert (evicting("a"), evicting("b")) == (["mails"], [])
+    assert run("a", "job", "get", "mails", "id-0")[1].startswith("unknown")
+    for user, queue in ("b", "reports"), ("a", "small"):
+        assert "completed" in good(run(user, "job", "get", queue, "id-0"))
+
+
+async def test_a_leader_evicts_for_another_node_only_if_its_queue_is_the_largest_there(make_server, connect):
+    nodes = Nodes(make_server, config="memory_budget: 4MB").start().nodes
+    nc = await connect(nodes[0])
+
+    def run(*words):
+        return thebes(*words, "--server", nodes[0].url(), "--timeout", "30s")
+
+    good(run("queue", "add", "reports", "--replicas", 3))
+    good(run("queue", "add", "mails", "--replicas", 1))
+    await lead_at(nc, "n1" if await leader_of(nc, "mails$1") == "n0" else "n0", "reports$1")
+    await complete(nc, "reports", range(20))
+    count = 0
+    while await complete(nc, "mails", range(count, count + 250)) == 250 and count < 30_000:
+        count += 250
+
+    until(lambda: run("job", "get", "mails", "id-0")[1].startswith("unknown"), "the eviction")
+    assert "completed" in good(run("job", "get", "reports", "id-0"))

@@ -236,6 +236,12 @@ groups:
         annotations:
           summary: Flow {{ $labels.flow }} makes dead letters
           description: "`thebes dlq ls` lists them with their causes."
+      - alert: ThebesGroupMissesMessages
+        expr: max without (instance, pod) (increase(thebes_group_missed_total[1h])) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: Group {{ $labels.group }} has missed messages
+          description: "Retention removed them before its ack. `thebes doctor` names the station."
       - alert: ThebesFlowMissesMessages
         expr: max without (instance, pod) (increase(thebes_flow_missed_total[1h])) > 0
         labels: { severity: critical }

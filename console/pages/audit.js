@@ -14,7 +14,7 @@ import { capitalised, createCursorPager, deadLettersHref, groupHref, noMatch, no
 const FILTERS = ["name", "user", "kind", "action", "since", "until", "account"];
 const KINDS = "station stream group message dead-letter schema user login client alert node cluster".split(" ");
 const ACTIONS =
-	"create change remove purge attach detach activate reset give-up pause resend copy cancel password fail kick restore recover move step-down lose".split(
+	"create change remove purge attach detach activate reset give-up ack-missed pause resend copy cancel password fail kick restore recover move step-down lose".split(
 		" ",
 	);
 

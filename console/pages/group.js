@@ -14,7 +14,7 @@ import { badge, card, facts, meter, notice, pageHeader, status, tile, tiles, tim
 import { empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { clientName, createCursorPager, deadLettersHref, journeyHref, messageHref, none, qualified, stationHref } from "./common.js";
-import { changeGroup, groupPath, pauseGroup, removeGroup, resetGroup, resumeGroup } from "./group/dialogs.js";
+import { acknowledgeMissed, changeGroup, groupPath, pauseGroup, removeGroup, resetGroup, resumeGroup } from "./group/dialogs.js";
 import { findingList } from "./group/findings.js";
 import { giveUpButton } from "./group/give-up.js";
 import { jobState, jobTiles } from "./group/job-states.js";
@@ -211,6 +211,13 @@ export default function groupPage(page) {
 					`The group is missing on ${plural(group.missing_partitions, "partition")}`,
 					"Create it again to complete it.",
 				),
+			!!group.missed_unacknowledged &&
+				notice(
+					"warn",
+					`The group has missed ${group.missed_upper_bound ? "at most " : ""}${plural(group.missed_unacknowledged, "message")}`,
+					"They were removed before its ack. Recover them from their source.",
+					can("change") && !group.read_only && button("Acknowledge", { onclick: () => acknowledgeMissed(station, name) }),
+				),
 			findingList(page, group.findings ?? [], group),
 			tiles([
 				tile({ label: "Lag", value: count(group.lag), hint: "not delivered yet" }),
@@ -232,12 +239,12 @@ export default function groupPage(page) {
 					tone: group.dead_letters ? "bad" : undefined,
 					href: deadLettersHref(station, { group: name }),
 				}),
-				group.local &&
+				group.missed !== undefined &&
 					tile({
 						label: "Missed",
-						value: count(group.missed ?? 0),
+						value: `${group.missed_upper_bound ? "At most " : ""}${count(group.missed)}`,
 						hint: "removed before their ack",
-						tone: group.missed ? "warn" : undefined,
+						tone: group.missed_unacknowledged ? "warn" : undefined,
 					}),
 			]),
 			jobTiles(station, group.jobs, name),

@@ -33,6 +33,8 @@ const STATES = {
 	delivered: ["Delivered", "good"],
 	filtered: ["Excluded by the filter"],
 	skipped: ["Skipped"],
+	missed: ["Missed", "bad"],
+	possibly_missed: ["Possibly missed", "warn"],
 	finished: ["Finished", "good"],
 };
 

@@ -2,13 +2,19 @@
 /* Gives the catalogue the kinds of objects.def. The table is here because the checks belong to modules above it. */
 #include "object_kinds.h"
 
-#define OBJECT(kind, check, to_read, to_change, secrets) object_check_fn check;
+object_level_fn alert_format_level;
+
+#define OBJECT(kind, check, to_read, to_change, ...) object_check_fn check;
 #include "objects.def"
 #undef OBJECT
 
 static const struct object_kind object_kinds[] = {
-#define OBJECT(kind, check, to_read, to_change, secrets)                                                               \
-	{ #kind, check, OBJECT_##to_read, OBJECT_##to_change, secrets },
+#define OBJECT(kind, check_fn, reader, changer, ...)                                                                   \
+	{ .name = #kind,                                                                                               \
+		.check = check_fn,                                                                                     \
+		.to_read = OBJECT_##reader,                                                                            \
+		.to_change = OBJECT_##changer,                                                                         \
+		.secrets = __VA_ARGS__ },
 #include "objects.def"
 #undef OBJECT
 	{ .name = NULL },

@@ -20,6 +20,7 @@ export const TRIGGERS = {
 	schema: "A message violates its schema",
 	disconnect: "A client disconnects",
 	"no-members": "A group has lost its members",
+	missed: "A group has missed messages",
 	"flow-waits": "A flow waits",
 	"flow-missed": "A flow has missed messages",
 	doctor: "The doctor finds a problem",

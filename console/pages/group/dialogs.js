@@ -226,6 +226,13 @@ export const resumeGroup = (station, group) =>
 		command: command("group resume", [station, group]),
 	});
 
+/** @type {(station: string, group: string) => Promise<unknown>} */
+export const acknowledgeMissed = (station, group) =>
+	act(() => send("POST", path("stations/{station}/groups/{group}/ack-missed", station, group)), {
+		done: `Acknowledged the missed messages of ${group}`,
+		command: command("group ack-missed", [station, group]),
+	});
+
 /** @type {(station: string, group: string) => Promise<boolean>} */
 export async function removeGroup(station, group) {
 	const loss = await lossOf(send("DELETE", groupPath(station, group), { query: { dry_run: true } }));

@@ -124,6 +124,17 @@ enum pending_phase {     /* of a pending message; the values are stored */
 	PENDING_REFUSED, /* by +TERM, while the dead letters were full */
 	PENDING_PHASE_COUNT
 };
+/* The messages that were removed before the consumer's ack was stored. Zeroed, there are none. */
+enum { MISSED_RANGES_MAX = 6 };
+struct consumer_missed {
+	uint64_t count, acknowledged_count; /* the second: by an operator */
+	bool is_upper_bound;                /* `count` may include messages that the consumer did not need */
+	uint32_t range_count;
+	struct missed_range {
+		uint64_t first, last;
+		bool is_exact;       /* it has missed each of them */
+	} ranges[MISSED_RANGES_MAX]; /* ascending and disjoint */
+};
 struct consumer_backup_msg {
 	uint64_t sseq, cseq; /* cseq 0: not pending any more, it reached max_deliver */
 	int64_t time_ns;     /* of the last delivery */
@@ -140,9 +151,9 @@ struct consumer_backup {
 	uint64_t delivered_cseq, delivered_sseq, floor_cseq, floor_sseq;
 	uint32_t id; /* of a consumer that an earlier record of the same entry deletes; 0: a new one */
 	bool is_owned;
-	bool has_parts;                   /* its messages come in parts (thebes/consumer_parts.h), not in `msgs` */
-	bool is_local;                    /* thebes/consumer_local.h */
-	uint64_t missed_count;            /* of a local group */
+	bool has_parts; /* its messages come in parts (thebes/consumer_parts.h), not in `msgs` */
+	bool is_local;  /* thebes/consumer_local.h */
+	struct consumer_missed missed;
 	struct consumer_backup_msg *msgs; /* owned, in rising order of sseq */
 	size_t msg_count, msg_cap;
 	struct buf reasons;

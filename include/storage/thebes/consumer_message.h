@@ -18,6 +18,8 @@ enum message_state {
 	MESSAGE_RESENT,   /* its dead letter waits for a delivery or an ack */
 	MESSAGE_FINISHED, /* the consumer is past it; what is kept does not show whether it was acknowledged */
 	MESSAGE_DELAYED,
+	MESSAGE_MISSED,          /* retention has removed it before its ack */
+	MESSAGE_POSSIBLY_MISSED, /* it is in a range of sequences of which some were missed */
 	MESSAGE_STATE_COUNT
 };
 const char *message_state_name(enum message_state state);

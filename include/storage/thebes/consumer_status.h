@@ -11,8 +11,10 @@ struct consumer_status {
 	struct slice description, deliver_subject;
 	uint64_t delivered_cseq, delivered_sseq, floor_cseq, floor_sseq;
 	uint64_t unread, unacknowledged, redelivered, dead_letters;
-	uint64_t unevaluated;                       /* skipped, because the filter could not be evaluated */
-	uint64_t missed;                            /* of a local group: removed before its ack */
+	uint64_t unevaluated;           /* skipped, because the filter could not be evaluated */
+	uint64_t missed;                /* removed before its ack */
+	uint64_t missed_unacknowledged; /* of those: no operator has acknowledged their loss */
+	bool is_missed_upper_bound;
 	uint64_t parked;                            /* failed for good, and held until the dead letters have room */
 	uint64_t waiting;                           /* pull requests */
 	int64_t created_ns, delivered_ns, acked_ns; /* the last two: the latest under this leader, or 0 */
@@ -48,6 +50,9 @@ void consumer_counts(struct consumer *c, struct consumer_status *out); /* the sa
 /* Returns the number of jobs that run, or could run now: without delayed ones, and retries that are not due. */
 uint64_t consumer_runnable_count(const struct consumer *c, const struct consumer_status *s);
 static inline uint64_t consumer_status_lag(const struct consumer_status *s) { return s->unread + s->unacknowledged; }
+
+/* Acknowledges the loss of all messages that the consumer has missed so far. Completes r as consumers_pause does. */
+void consumers_acknowledge_missed(struct consumers *consumers, struct slice name, struct consumer_req *r);
 
 /* Returns the user with whose rights a push consumer delivers; empty if there is none. */
 struct slice consumer_push_owner(const struct consumer *c, bool *is_suspended);

@@ -17,6 +17,7 @@ enum { NAME_BYTES_MAX = 255, ADDRESS_BYTES_MAX = 254, CREDENTIAL_BYTES_MAX = 204
 const struct trigger_row trigger_rows[TRIGGER_COUNT] = {
 #define TRIGGER(name, word, sources, kind, seconds) { word, sources, KIND_##kind, SECONDS(seconds) },
 #include "triggers.def"
+#include "thebes/stream/consumers.h"
 #undef TRIGGER
 };
 
@@ -353,6 +354,15 @@ bool alert_check(struct slice name, const struct json_t *fields, struct js_error
 	bool is_valid = alert_definition_parse(&d, json_deep_copy(fields), e);
 	alert_definition_deinit(&d);
 	return is_valid;
+}
+
+unsigned alert_format_level(const struct json_t *fields)
+{
+	const json_t *words = json_object_get(fields, "triggers");
+	for (size_t i = 0; i < json_array_size(words); i++)
+		if (trigger_of_word(json_string_value(json_array_get(words, i))) == TRIGGER_missed)
+			return MISSED_FORMAT_LEVEL;
+	return 0;
 }
 
 bool alert_state_check(struct slice name, const struct json_t *fields, struct js_error *e)

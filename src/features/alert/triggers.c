@@ -559,6 +559,7 @@ static enum trigger finding_trigger(const struct alert_definition *d, json_t *fi
 	if (json_field_is(finding, "check", "stream_damaged") || json_field_is(finding, "check", "store_damaged"))
 		t = TRIGGER_damage;
 	if (json_field_is(finding, "check", "tier_failing")) t = TRIGGER_tier;
+	if (json_field_is(finding, "check", "group_missed")) t = TRIGGER_missed;
 	if (slice_has_prefix(json_get_slice(finding, "check"), SLICE("dead_letters_")) ||
 		json_field_is(finding, "check", "group_stopped"))
 		t = TRIGGER_dead_letters;
@@ -593,6 +594,7 @@ static void search_add_findings(struct search *s, bool is_critical_only)
 
 static void triggers_find_damage(struct search *s) { search_add_findings(s, false); }
 static void triggers_find_tier(struct search *s) { search_add_findings(s, false); }
+static void triggers_find_missed(struct search *s) { search_add_findings(s, false); }
 static void triggers_find_doctor(struct search *s) { search_add_findings(s, s->definition->is_critical_only); }
 
 /* ---- the gaps of a check ---- */

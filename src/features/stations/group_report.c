@@ -142,6 +142,17 @@ static void report_add_runnable(json_t *report, long long count)
 	json_field_set(report, "runnable", json_integer(json_get_number(report, "runnable") + count));
 }
 
+static void report_add_missed(json_t *report, json_t *info)
+{
+	const long long count = json_get_number(info, "num_missed");
+	if (!json_get_field(info, "num_missed")) return;
+	json_field_set(report, "missed", json_integer(json_get_number(report, "missed") + count));
+	json_field_set(report, "missed_unacknowledged",
+		json_integer(json_get_number(report, "missed_unacknowledged") + count -
+			     json_get_number(info, "thebes_missed_acknowledged")));
+	if (json_get_flag(info, "thebes_missed_upper_bound")) json_field_set(report, "missed_upper_bound", json_true());
+}
+
 static void report_add_partition(json_t *report, json_t *info)
 {
 	const char *stream = json_get_text(info, "stream_name");
@@ -166,11 +177,8 @@ static void report_add_partition(json_t *report, json_t *info)
 		json_field_set(report, "unevaluated",
 			json_integer(
 				json_get_number(report, "unevaluated") + json_get_number(info, "num_unevaluated")));
-	if (json_get_flag(info, "thebes_local")) {
-		json_field_set(report, "local", json_true());
-		json_field_set(report, "missed",
-			json_integer(json_get_number(report, "missed") + json_get_number(info, "num_missed")));
-	}
+	if (json_get_flag(info, "thebes_local")) json_field_set(report, "local", json_true());
+	report_add_missed(report, info);
 	/* a member waits on every partition, so members are not added up */
 	long long members = json_get_number(info, "num_waiting") + json_is_true(json_object_get(info, "push_bound"));
 	json_field_set(row, "members", json_integer(members));

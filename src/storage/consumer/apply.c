@@ -111,7 +111,7 @@ static void consumer_apply_delete(struct consumer *c, uint64_t index)
 {
 	struct consumers *consumers = c->set;
 	const bool was_local = c->config.is_local;
-	local_on_deleted(c, index);
+	misses_on_deleted(c, index);
 	consumer_note_all_changed(c);
 	deleted_consumer_add(consumers, c);
 	work_queue_on_deleted(c);
@@ -259,6 +259,9 @@ static void consumer_apply(struct consumer *c, struct consumer_record r, uint64_
 	case CONSUMER_RECORD_COVERED:
 		if (r.rest.n >= 16) coverage_apply(c, le64_get(r.rest.p), le64_get(r.rest.p + 8));
 		return;
+	case CONSUMER_RECORD_MISSED_ACKNOWLEDGED:
+		if (r.rest.n >= 8) misses_apply_acknowledged(c, le64_get(r.rest.p));
+		return;
 	default: return;
 	}
 }
@@ -279,6 +282,6 @@ void consumers_apply(void *arg, uint64_t index, int64_t time_ns, struct slice bo
 		consumer_apply(c, r, index, time_ns);
 	} else if (r.kind == CONSUMER_RECORD_CREATE) {
 		consumer_apply_create(consumers, r.id, r.rest);
-		local_on_created(consumer_by_id(consumers, r.id), index);
+		misses_on_created(consumer_by_id(consumers, r.id), index);
 	}
 }

@@ -22,15 +22,25 @@ must_check bool local_config_adapt(struct consumer_config *config, const struct 
 	const struct consumer *old, bool is_of_pump, struct js_error *e);
 must_check bool local_config_check(const struct consumer_config *config, struct js_error *e);
 bool local_name_is_free(const struct consumers *consumers, struct slice name); /* no other dead letter has it */
+/* For struct stream_consumer_ops: renames a local group, and local dead letters, that have the name. */
+void locals_vacate(void *arg, struct slice name);
+
+/* misses.c */
 /* Call these two before the stream removes the messages, and before the pending ones are freed. */
 void locals_on_removed(struct consumers *consumers, uint64_t seq, struct slice subject);
 void local_on_purged(struct consumer *c, uint64_t first_seq);
-/* For struct stream_consumer_ops. The second renames a local group, and local dead letters, that have the name. */
+/* For struct stream_consumer_ops. */
 void locals_on_skipped(void *arg, uint64_t first_seq, uint64_t last_seq);
+void consumers_on_missing(void *arg, uint64_t first, uint64_t last, struct slice subject);
 /* A reset deletes and creates a group in one entry. These two carry its missed messages over. */
-void local_on_deleted(const struct consumer *c, uint64_t index);
-void local_on_created(struct consumer *c /* may be NULL */, uint64_t index);
-void locals_vacate(void *arg, struct slice name);
+void misses_on_deleted(const struct consumer *c, uint64_t index);
+void misses_on_created(struct consumer *c /* may be NULL */, uint64_t index);
+void misses_apply_acknowledged(struct consumer *c, uint64_t count);
+
+/* change.c: proposes a record for the consumer, unless it is NULL, clients may not change it, or r->error is set.
+ * Completes r in any case. */
+void consumers_propose_change(
+	struct consumers *consumers, struct consumer *c, struct slice record, struct consumer_req *r);
 
 /* owned.c */
 bool owned_refuses(const struct consumer *c, struct js_error *e); /* for a pump's, or a frozen one; NULL allowed */

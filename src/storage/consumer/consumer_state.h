@@ -180,8 +180,8 @@ struct consumer_applied {
 	uint64_t delivered_cseq, delivered_sseq;
 	struct ahead ahead; /* of delivered_sseq */
 	uint64_t floor_cseq, floor_sseq;
-	uint64_t ended_sseq;   /* consumer_ended_seq; 0 without an annotation */
-	uint64_t missed_count; /* of a local group */
+	uint64_t ended_sseq;           /* consumer_ended_seq; 0 without an annotation */
+	struct consumer_missed missed; /* misses.c */
 	/* Its start or an earlier filter may have left out the messages before this one. Replicas may differ, but none has
 	 * too low a value (coverage.c). */
 	uint64_t covered_from_sseq;
@@ -409,8 +409,9 @@ struct consumers {
 	uint64_t row_bytes;                                            /* the sum of their pending sets */
 	uint64_t closed_to_local_until_ns;
 	struct {
-		uint64_t index, name_hash, missed_count;
-	} deleted_local; /* the last one, and the entry of its deletion */
+		uint64_t index, name_hash;
+		struct consumer_missed missed;
+	} last_deleted; /* of the groups that have missed messages, with the entry of its deletion */
 	/* interest.c: struct consumer by id; filter sets by their filters, and filters by their literal beginning (owned) */
 	struct map by_number, filter_sets, heads;
 	/* Borrowed from `heads`, or NULL: that of the filters without a literal beginning, which every message needs. */

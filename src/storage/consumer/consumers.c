@@ -293,6 +293,14 @@ static void print_config(struct buf *b, const struct consumer *c)
 	mem_free(marked);
 }
 
+static void print_missed(struct buf *b, const struct consumer *c)
+{
+	const struct consumer_missed *m = &c->applied.missed;
+	if (c->config.is_local || m->count) json_put_u64(b, "num_missed", m->count);
+	if (m->acknowledged_count) json_put_u64(b, "thebes_missed_acknowledged", m->acknowledged_count);
+	if (m->is_upper_bound) json_put_bool(b, "thebes_missed_upper_bound", true);
+}
+
 static void print_info(struct buf *b, struct consumer *c, bool with_config, bool with_pending)
 {
 	if (c->set->leading) consumer_drop_dead_requests(c);
@@ -313,7 +321,7 @@ static void print_info(struct buf *b, struct consumer *c, bool with_config, bool
 		with_pending ? consumer_num_pending(c) + undelivered + consumer_resent_waiting(c) : 0);
 	if (c->where.unevaluated_count) json_put_u64(b, "num_unevaluated", c->where.unevaluated_count);
 	if (c->config.is_local) json_put_bool(b, LOCAL_KEY, true);
-	if (c->config.is_local) json_put_u64(b, "num_missed", c->applied.missed_count);
+	print_missed(b, c);
 	if (consumer_push_is_bound(c)) json_put_bool(b, "push_bound", true);
 	if (consumer_push_is_suspended(c)) json_put_bool(b, "suspended", true);
 	if (consumer_awaits_memory(c)) json_put_bool(b, "thebes_awaits_memory", true);

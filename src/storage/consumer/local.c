@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Local groups. Every replica counts their missed messages, and renames them, while it applies records. */
+/* Local groups. Every replica renames them while it applies records. misses.c counts their missed messages. */
 #include "thebes/consumer_local.h"
 
 #include "delivery/lifecycle.h"
@@ -19,7 +19,7 @@ struct local_totals consumers_local_totals(const struct consumers *consumers)
 	struct local_totals totals = { .count = consumers->local_count };
 	if (totals.count == 0) return totals;
 	LIST_EACH (node, &consumers->by_id)
-		totals.missed += CONTAINER_OF(node, struct consumer, link_by_id)->applied.missed_count;
+		totals.missed += CONTAINER_OF(node, struct consumer, link_by_id)->applied.missed.count;
 	return totals;
 }
 
@@ -71,83 +71,6 @@ bool local_config_check(const struct consumer_config *config, struct js_error *e
 	buf_deinit(&text);
 	return fits || js_error_set(e, JS_CONSUMER_CREATE, "the settings of a local group have at most %d KiB",
 			       LOCAL_GROUP_CONFIG_BYTES_MAX / 1024);
-}
-
-/* ---- missed messages. Only applied deliveries and acks count, so that all replicas agree ---- */
-
-static void local_add_missed(struct consumer *c, uint64_t count)
-{
-	ASSERT(c->config.is_local && c->set->local_count > 0);
-	c->applied.missed_count += count;
-	if (count) consumer_mark_changed(c);
-}
-
-static bool local_awaits_ack(const struct pending *p)
-{
-	return p && p->logged && !consumer_dead_letter(p->consumer, p->sseq);
-}
-
-struct removed_msg {
-	uint64_t seq;
-	struct slice subject;
-};
-
-static bool local_on_removed(struct consumer *c, void *arg)
-{
-	const struct removed_msg *m = arg;
-	if (c->config.is_local)
-		local_add_missed(c, !consumer_has_applied(c, m->seq) ? consumer_will_deliver(c, m->seq, m->subject)
-								     : local_awaits_ack(pending_find(c, m->seq)));
-	return true;
-}
-
-void locals_on_removed(struct consumers *consumers, uint64_t seq, struct slice subject)
-{
-	if (consumers->local_count && subject.n)
-		(void)interest_each(consumers, subject, local_on_removed, &(struct removed_msg) { seq, subject });
-}
-
-void local_on_purged(struct consumer *c, uint64_t first_seq)
-{
-	const struct stream *s = c->set->stream;
-	ASSERT(c->config.is_local);
-	if (c->applied.delivered_sseq + 1 < first_seq) {
-		const struct seq_set *taken = &c->applied.ahead.taken;
-		const uint64_t count = stream_live_count_after(s, c->applied.delivered_sseq) -
-				       stream_live_count_after(s, first_seq - 1);
-		local_add_missed(c, count - u64_min(count, taken->count - seq_set_count(taken, first_seq)));
-	}
-	LIST_EACH (node, &c->pending.by_seq) {
-		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
-		if (p->sseq >= first_seq) break;
-		local_add_missed(c, local_awaits_ack(p));
-	}
-}
-
-void locals_on_skipped(void *arg, uint64_t first_seq, uint64_t last_seq)
-{
-	struct consumers *consumers = arg;
-	if (consumers->local_count == 0 || diag_fault(consumers->diag, FAULT_bug_region_local_misses_uncounted)) return;
-	LIST_EACH (node, &consumers->by_id) {
-		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		const uint64_t passed = u64_max(c->applied.delivered_sseq, first_seq - 1);
-		if (c->config.is_local && passed < last_seq) local_add_missed(c, last_seq - passed);
-	}
-}
-
-void local_on_deleted(const struct consumer *c, uint64_t index)
-{
-	if (!c->config.is_local) return;
-	c->set->deleted_local.index = index;
-	c->set->deleted_local.name_hash = hash_bytes(c->name.p, c->name.n, 0);
-	c->set->deleted_local.missed_count = c->applied.missed_count;
-}
-
-void local_on_created(struct consumer *c, uint64_t index)
-{
-	if (consumer_is_local(c) && c->set->deleted_local.index == index &&
-		c->set->deleted_local.name_hash == hash_bytes(c->name.p, c->name.n, 0))
-		local_add_missed(c, c->set->deleted_local.missed_count);
 }
 
 /* ---- a name that the origin takes ---- */
@@ -224,7 +147,7 @@ void consumer_local_print(struct buf *b, const struct consumer *c, uint64_t comm
 	json_put_i64(b, "created_ns", c->created_ns);
 	json_put_u64(b, "deliveries", c->leader.sent_cseq);
 	json_put_u64(b, "position", u64_min(c->applied.floor_sseq, common));
-	json_put_u64(b, "missed", c->applied.missed_count);
+	json_put_u64(b, "missed", c->applied.missed.count);
 	json_put_u64(b, "dead_letters", dead_letters_local_count(c->set->dead_letters, c->name));
 	buf_deinit(&config);
 }
@@ -241,7 +164,7 @@ enum err consumers_restore_local(struct consumers *consumers, json_t *saved)
 	struct consumer_backup b = { .config = mem_strdup(json_get_text(saved, "config")),
 		.created_ns = json_get_number(saved, "created_ns"),
 		.is_local = true,
-		.missed_count = json_get_count(saved, "missed") + json_get_count(saved, "dead_letters") };
+		.missed.count = json_get_count(saved, "missed") + json_get_count(saved, "dead_letters") };
 	b.delivered_cseq = b.floor_cseq = json_get_count(saved, "deliveries");
 	b.delivered_sseq = b.floor_sseq = json_get_count(saved, "position");
 	struct stream_req *r = NEW(struct stream_req);

@@ -230,7 +230,10 @@ static uint64_t consumers_on_hash(void *arg)
 	LIST_EACH (node, &consumers->by_id) {
 		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
 		uint64_t words[6] = { c->id, c->applied.delivered_cseq, c->applied.delivered_sseq,
-			c->applied.floor_cseq, c->applied.floor_sseq, c->applied.missed_count };
+			c->applied.floor_cseq, c->applied.floor_sseq, c->applied.missed.count };
+		words[5] += c->applied.missed.acknowledged_count * 41 + c->applied.missed.is_upper_bound;
+		for (uint32_t i = 0; i < c->applied.missed.range_count; i++)
+			words[5] += c->applied.missed.ranges[i].first * 43 + c->applied.missed.ranges[i].last * 47;
 		LIST_EACH (at, &c->pending.by_seq) {
 			const struct pending *p = CONTAINER_OF(at, struct pending, link_by_seq);
 			if (p->logged) words[5] += p->sseq * 31 + p->cseq;
@@ -272,6 +275,7 @@ const struct stream_consumer_ops consumer_stream_ops = {
 	.row_bytes = consumers_on_row_bytes,
 	.expiring = consumers_on_expiring,
 	.expiring_count = consumers_expiring_count,
+	.missing = consumers_on_missing,
 	.is_given_up = consumers_on_is_given_up,
 	.resend = consumers_on_resend,
 	.resend_ended = consumers_on_resend_ended,

@@ -98,8 +98,7 @@ static enum err expire_propose_drop(struct stream *s, struct expire_drop *d)
 	enum err e = ERR_FULL;
 	if (d->msgs == 0) return OK;
 	if (stream_reserve_for_drop(s, d->payload.n))
-		e = stream_propose_drop(
-			s, buf_slice(&d->payload), dead_letters_expiry_flag(s), d->msgs, d->bytes, NULL);
+		e = stream_propose_drop(s, buf_slice(&d->payload), limits_drop_flags(s), d->msgs, d->bytes, NULL);
 	buf_clear(&d->payload);
 	drop_begin(&d->payload, 0);
 	d->msgs = d->bytes = 0;

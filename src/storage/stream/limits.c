@@ -262,6 +262,17 @@ static enum aged age_out(struct stream *s, const struct oldest_msg *f)
 	return expire_add(s, &x) ? AGED_PASSED : AGED_WAIT;
 }
 
+const char *stream_missed_refusal(const struct stream *s)
+{
+	return log_format_level_refusal(s->options.groups->log, MISSED_FORMAT_LEVEL);
+}
+
+uint8_t limits_drop_flags(const struct stream *s)
+{
+	if (dead_letters_expiry_flag(s)) return dead_letters_expiry_flag(s);
+	return stream_missed_refusal(s) ? 0 : MACHINE_DROP_MISSES;
+}
+
 static bool has_many_drops_in_flight(const struct stream *s, uint64_t more_dead_letters)
 {
 	return s->inflight.drops >= DROPS_IN_FLIGHT_MAX ||
@@ -306,8 +317,7 @@ void limits_enforce(struct stream *s)
 	s->inflight.drops -= msgs;
 	s->inflight.drop_bytes -= bytes;
 	bool holds = msgs == 0 || stream_reserve_for_drop(s, drop.n);
-	if (!holds || (msgs && stream_propose_drop(
-				       s, buf_slice(&drop), dead_letters_expiry_flag(s), msgs, bytes, NULL) != OK))
+	if (!holds || (msgs && stream_propose_drop(s, buf_slice(&drop), limits_drop_flags(s), msgs, bytes, NULL) != OK))
 		limits_reset(s);
 	else if (msgs)
 		inflight_add_dead_letters(s, dead_letters);

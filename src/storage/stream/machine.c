@@ -322,6 +322,27 @@ static void note_expiring(struct machine *m, const struct dropped *msg, int64_t 
 	m->consumers->expiring(m->consumers_arg, &l);
 }
 
+/* Reports the message together with those in `rest` that follow it without a gap and have its subject, so that the
+ * consumers are visited once for all. Returns their number. */
+static uint64_t note_missing(struct machine *m, const struct dropped *first, struct slice rest)
+{
+	uint64_t last = first->seq;
+	if (!seq_index_is_live(&m->seqs, last) || first->subject.n == 0) return 1;
+
+	for (struct dropped next; m->schedules.count == 0 && drop_next(&rest, &next); last++)
+		if (next.seq != last + 1 || !slice_eq(next.subject, first->subject) ||
+			!seq_index_is_live(&m->seqs, next.seq))
+			break;
+	m->consumers->missing(m->consumers_arg, first->seq, last, first->subject);
+	return last - first->seq + 1;
+}
+
+static bool drop_is_missed(const struct machine *m, const struct record *r)
+{
+	return r->flags & MACHINE_DROP_MISSES && m->consumers && m->consumers->missing &&
+	       m->consumers->count(m->consumers_arg);
+}
+
 static enum err apply_drop(struct machine *m, uint64_t index, const struct record *r, uint64_t *removed)
 {
 	struct slice in = r->payload;
@@ -329,9 +350,13 @@ static enum err apply_drop(struct machine *m, uint64_t index, const struct recor
 	if (in.n < DROP_HEAD_BYTES) return ERR_CORRUPT;
 	uint64_t live = m->seqs.live, number = le64_get(in.p);
 	if (number > (m->seqs.last_seq >> SEQ_BLOCK_SHIFT)) return ERR_CORRUPT;
+	const bool is_missed = drop_is_missed(m, r);
+	uint64_t noted_count = 0;
 	if (number > m->seqs.base) {
 		struct dropping d = { m, number << SEQ_BLOCK_SHIFT };
 		const uint64_t first_seq = m->seqs.first_seq;
+		if (is_missed && live && first_seq < d.below)
+			m->consumers->missing(m->consumers_arg, first_seq, d.below - 1, SLICE_NULL);
 		if (m->consumers) m->consumers->purged(m->consumers_arg, d.below);
 		note_removed_below(m, d.below);
 		job_waiters_wake_in(&m->waiters, 0, d.below - 1);
@@ -345,6 +370,7 @@ static enum err apply_drop(struct machine *m, uint64_t index, const struct recor
 	for (in = slice_from(in, DROP_HEAD_BYTES); in.n;) {
 		if (!drop_next(&in, &msg)) return ERR_CORRUPT;
 		if (r->flags & MACHINE_DROP_EXPIRES) note_expiring(m, &msg, r->time_ns);
+		if (is_missed) noted_count = (noted_count ? noted_count : note_missing(m, &msg, in)) - 1;
 		machine_remove(m, msg.seq, msg.subject, msg.bytes);
 		if (r->flags & MACHINE_DROP_ERASES) erase_later(m, index, msg.seq);
 		if (r->flags & (MACHINE_DROP_CANCELS | MACHINE_DROP_FREES)) cancel_apply(m, msg.seq, r->flags);

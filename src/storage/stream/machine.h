@@ -78,6 +78,7 @@ enum machine_drop_flags {          /* record.flags of RECORD_DROP */
 	MACHINE_DROP_EXPIRES = 8,  /* they become dead letters of the consumers that have not acknowledged them */
 	MACHINE_DROP_CANCELS = 16, /* their delays and resent dead letters end too (cancel.c) */
 	MACHINE_DROP_FREES = 32,   /* their ids and payloads may be stored again */
+	MACHINE_DROP_MISSES = 64,  /* groups that have not acknowledged them count them as missed */
 };
 
 enum { MACHINE_EPOCHS_REPLACE = 4 }; /* record.flags of RECORD_EPOCHS: the earlier ones are dropped */

@@ -334,6 +334,7 @@ void finds_cancel_all(struct stream *s); /* of stream_find_last: ERR_CLOSED */
 void limits_init(struct stream *s);
 void limits_deinit(struct stream *s);
 void limits_pause(struct stream *s);               /* after the log has refused a removal */
+uint8_t limits_drop_flags(const struct stream *s); /* of a DROP by which retention removes messages */
 void limits_reset(struct stream *s);               /* forgets the oldest messages; they are read again when needed */
 void limits_continue_at(struct stream *s, uint64_t seq); /* a proposal removes everything below seq */
 /* A message was added to the open batch. */

@@ -58,6 +58,7 @@ FAULTS = [
     ("FlowBehind", {"flow_lag": gauge(5, 5), "flow_source_lag": gauge(5, 20000)}),
     ("FlowWindowOverdue", {"flow_window_overdue_seconds": gauge(0, 900)}),
     ("FlowFails", {"flow_failed_total": counter()}),
+    ("GroupMissesMessages", {"group_missed_total": counter()}),
     ("FlowMissesMessages", {"flow_missed_total": counter()}),
     ("FlowHoldsSourceDisk", {"flow_source_held_bytes": gauge(2**20, 2**34)}),
     ("BackupOld", {"backup_age_seconds": gauge(86400, 2 * 86400)}),

@@ -81,6 +81,9 @@ def test_retention_spares_unread_messages_once_its_limit_is_raised(make_site, tm
     clock.shift(3450 if "age" in option else 0)
     with site.obeys(site.awaits_finding("retention_unread")["remedy"], {option.split()[1]: value}) as step:
         step(f"thebes station set orders {option}")
+    if "age" not in option:  # the limit has removed some already
+        with site.obeys(site.awaits_finding("group_missed", "warning")["remedy"]) as step:
+            step("thebes group ack-missed orders billing")
     site.awaits_clean_doctor("group_unread")
 
 

@@ -299,6 +299,25 @@ static void pause_consumer(struct world *w, struct peer *p, struct stream_care *
 	buf_deinit(&body);
 }
 
+/* ---- missed messages ---- */
+
+static void missed_acknowledged(struct peer_call *c, const struct wire_op *op)
+{
+	struct world *w = c->a;
+	uint64_t count = 0;
+	if (op && json_number(op->payload, "missed", &count) && count) sim_count(w->s, "missed messages acknowledged");
+}
+
+static void acknowledge_missed(struct world *w, struct peer *p, const struct stream_care *care, unsigned consumer)
+{
+	const struct model_stream *s = &w->model.stream[care->index];
+	struct buf subject = { 0 };
+	if (!server_is_up(w)) return;
+	buf_printf(&subject, "$JS.API.THEBES.CONSUMER.ACK_MISSED.%s.%s", s->name, s->consumer[consumer].name);
+	peer_call(p, buf_slice(&subject), SLICE_NULL, SLICE_NULL, ANSWER_NS, missed_acknowledged, 0)->a = w;
+	buf_deinit(&subject);
+}
+
 /* ---- pulling ---- */
 
 static bool next_token(struct slice *tokens, struct slice *token)
@@ -584,6 +603,8 @@ void ops_step(struct world *w, struct peer *p)
 		send_late_ack(w, p);
 	} else if (c && dice < 30 && w->model.stream[c->index].consumer_count) {
 		pause_consumer(w, p, c, (unsigned)sim_below(w->s, w->model.stream[c->index].consumer_count));
+	} else if (c && dice < 32 && w->model.stream[c->index].consumer_count) {
+		acknowledge_missed(w, p, c, (unsigned)sim_below(w->s, w->model.stream[c->index].consumer_count));
 	} else if (c && dice < 650) {
 		for (uint64_t n = world_between(w, 1, 4); n > 0; n--) publish(w, p, c, 0);
 	} else if (c && w->model.stream[c->index].consumer_count) {

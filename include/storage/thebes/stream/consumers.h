@@ -9,6 +9,9 @@ struct dead_letter;
 struct stream_msg;
 /* The consumer module's part of the state machine. All functions are called while applying, capturing or restoring,
  * on every replica. */
+enum { MISSED_FORMAT_LEVEL = 10 };                         /* every group counts the messages that it has missed */
+const char *stream_missed_refusal(const struct stream *s); /* NULL: the store has that level */
+
 struct stream_consumer_ops {
 	void (*reset)(void *arg); /* forget everything; a restore follows */
 	void (*apply)(void *arg, uint64_t index, int64_t time_ns, struct slice body);
@@ -36,6 +39,10 @@ struct stream_consumer_ops {
 	/* A limit or a time to live is about to remove the message: adds `l` for each consumer that still needs it. */
 	void (*expiring)(void *arg, const struct dead_letter *l);
 	uint64_t (*expiring_count)(void *arg, uint64_t seq, struct slice subject); /* of these consumers */
+	/* Retention is about to remove the live messages from `first` to `last`, and leaves no dead letters. Each of
+	 * these sequences has a message with that subject; if it is empty, they are all from the stream's first one
+	 * on. May be NULL. */
+	void (*missing)(void *arg, uint64_t first, uint64_t last, struct slice subject);
 	/* Returns true if a group has given up the live message, and no other one still needs it. `subject` is empty if it is
 	 * not known. May be NULL. */
 	bool (*is_given_up)(void *arg, uint64_t seq, struct slice subject);

@@ -170,15 +170,24 @@ static void report_print_settings(json_t *report)
 	buf_deinit(&waits);
 }
 
+static const char *report_missed_prefix(json_t *report)
+{
+	return json_get_flag(report, "missed_upper_bound") ? "at most " : "";
+}
+
 static void report_print(const struct consumer_group *g, json_t *report)
 {
 	json_t *rows = json_object_get(report, "partitions");
 	struct buf text = { 0 };
 	output_field(22, "state", "%s", row_state(report));
-	if (json_get_flag(report, "local")) {
+	if (json_get_flag(report, "local"))
 		output_field(22, "local", "only this region has it, and retention does not wait for it");
-		output_field(22, "missed", "%lld, removed before their ack", json_get_number(report, "missed"));
-	}
+	if (json_get_field(report, "missed"))
+		output_field(22, "missed", "%s%lld, removed before their ack", report_missed_prefix(report),
+			json_get_number(report, "missed"));
+	if (json_get_number(report, "missed_unacknowledged"))
+		output_field(22, "  to do", "recover them from their source, then run `thebes group ack-missed %s`",
+			g->words);
 	output_field(22, "lag", "%lld", json_get_number(report, "lag"));
 	output_field(22, "unacknowledged", "%lld, %lld of them redelivered", json_get_number(report, "unacknowledged"),
 		json_get_number(report, "redelivered"));
@@ -257,6 +266,9 @@ static void report_add_row(struct table *table, json_t *report)
 	if (slice_eq_str(buf_slice(&remark), row_state(report))) buf_clear(&remark);
 	if (json_get_flag(report, "local"))
 		buf_printf(&text, "  local, %lld missed", json_get_number(report, "missed"));
+	else if (json_get_number(report, "missed_unacknowledged"))
+		buf_printf(&text, "  %s%lld missed", report_missed_prefix(report),
+			json_get_number(report, "missed_unacknowledged"));
 	jobs_print_remark(&text, json_object_get(report, "jobs"));
 	if (remark.n) buf_printf(&text, "  %s", buf_str(&remark));
 	table_end_row(table, buf_str(&text));

@@ -189,6 +189,27 @@ static int group_pause(struct nats_conn *conn, const struct options *o, bool pau
 int cli_group_pause(struct nats_conn *conn, const struct options *o) { return group_pause(conn, o, true); }
 int cli_group_resume(struct nats_conn *conn, const struct options *o) { return group_pause(conn, o, false); }
 
+/* ---- ack-missed ---- */
+
+int cli_group_ack_missed(struct nats_conn *conn, const struct options *o)
+{
+	struct consumer_group g;
+	struct api_failure f;
+	int code = EXIT_FAILED;
+	if (consumer_group_init(&g, conn, o, STATION_FIND_TO_CHANGE)) {
+		json_t *result = consumer_group_request(
+			&g, REQUEST_GROUP_ACK_MISSED, consumer_group_body(&g, o->args[1], NULL), &f);
+		code = f.code ? consumer_group_fail(&g, "changed", result, &f) : EXIT_DONE;
+		if (code == EXIT_DONE && o->json)
+			(void)output_json(consumer_group_report(result));
+		else if (code == EXIT_DONE)
+			output_line("%s: its missed messages are acknowledged", g.label);
+		json_decref(result);
+	}
+	consumer_group_deinit(&g);
+	return code;
+}
+
 /* ---- rm ---- */
 
 static bool group_keeps_messages(const struct consumer_group *g)

@@ -53,7 +53,9 @@ static void trace_print_group(json_t *group)
 		json_field_is(group, "job_state", "running") || json_field_is(group, "job_state", "retrying");
 	if (!json_field_is(group, "state", "dead_letter"))
 		buf_printf(&text, "%s%s",
-			json_field_is(group, "state", "given_up") ? "given up" : json_get_text(group, "state"),
+			json_field_is(group, "state", "given_up")          ? "given up"
+			: json_field_is(group, "state", "possibly_missed") ? "possibly missed"
+									   : json_get_text(group, "state"),
 			letter ? ", " : "");
 	if (letter) trace_dead_letter_print(&text, letter);
 	if (deliveries) buf_printf(&text, ", %lld deliver%s", deliveries, deliveries == 1 ? "y" : "ies");

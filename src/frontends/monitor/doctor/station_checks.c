@@ -814,6 +814,25 @@ static void report_waiting_flow(struct checkup *k, const struct walk_item *item,
 	checkup_add(k, &f);
 }
 
+static void check_missed(struct checkup *k, const struct walk_item *item)
+{
+	const struct consumer_status *g = item->group;
+	struct finding f;
+	if (g->missed_unacknowledged == 0 || !finding_init(&f, k, CHECK_group_missed, item)) return;
+
+	finding_print_place(&f.summary, &f);
+	buf_printf(&f.summary, " has missed %s%llu message%s, removed before the group's ack",
+		g->is_missed_upper_bound ? "at most " : "", (unsigned long long)g->missed_unacknowledged,
+		plural(g->missed_unacknowledged));
+	buf_append_str(&f.remedy, "lengthen the retention or add members, and recover the messages from their source; "
+				  "then end this finding with ");
+	print_command(&f, "group ack-missed", "");
+	finding_print_login(&f, k);
+	json_put_u64(&f.details, "missed", g->missed_unacknowledged);
+	json_put_bool(&f.details, "is_upper_bound", g->is_missed_upper_bound);
+	checkup_add(k, &f);
+}
+
 void checkup_check_group(struct checkup *k, const struct walk_item *item)
 {
 	const struct consumer_status *g = item->group;
@@ -821,6 +840,7 @@ void checkup_check_group(struct checkup *k, const struct walk_item *item)
 	const struct group_verdict v =
 		group_judge(k->walk.monitor->store.api, item->station, item->consumer, g, k->stuck_after_ns);
 	if (v.state == GROUP_STANDBY) return;
+	check_missed(k, item);
 	checkup_check_dead_letters(k, item);
 	if (v.is_stalled && v.state == GROUP_WAITING) report_waiting_flow(k, item, flow, v.since_ns);
 	if (flow.n) check_flow_sources(k, item, flow);

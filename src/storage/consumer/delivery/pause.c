@@ -75,41 +75,12 @@ void consumer_pause_print(struct buf *b, const struct consumer *c)
 
 /* ---- requests ---- */
 
-struct pause_change {
-	struct stream_req stream_req;
-	struct consumers *set;
-	struct consumer_req *req;
-	uint32_t id;
-};
-
-static void pause_applied(struct stream_req *r)
-{
-	struct pause_change *p = CONTAINER_OF(r, struct pause_change, stream_req);
-	struct consumer_req *req = p->req;
-	req->result = r->result;
-	req->consumer = r->result == OK ? consumer_by_id(p->set, p->id) : NULL;
-	if (r->result == OK && req->error.id == JS_OK && !req->consumer)
-		(void)js_error_set(&req->error, JS_CONSUMER_NOT_FOUND, NULL);
-	mem_free(p);
-	req->done(req);
-}
-
 void consumers_pause(struct consumers *consumers, struct slice name, int64_t until_ns, struct consumer_req *r)
 {
 	struct consumer *c = consumers_find(consumers, name);
-	struct pause_change *p = NEW(struct pause_change);
-	struct buf b = { 0 };
-	*p = (struct pause_change) {
-		.stream_req = { .done = pause_applied }, .set = consumers, .req = r, .id = c ? c->id : 0
-	};
+	struct buf record = { 0 };
 	r->error = (struct js_error) { 0 };
-	if (!c || c->leader.deleting) (void)js_error_set(&r->error, JS_CONSUMER_NOT_FOUND, NULL);
-	if (r->error.id == JS_OK && !owned_refuses(c, &r->error)) {
-		record_pause(&b, p->id, until_ns);
-		enum err e = stream_propose_consumer(consumers->stream, buf_slice(&b), &p->stream_req);
-		if (e != OK)
-			(void)js_error_set(&r->error, e == ERR_NO_SPACE ? JS_STORAGE_RESOURCES : JS_UNAVAILABLE, NULL);
-	}
-	if (r->error.id != JS_OK) stream_sync(consumers->stream, &p->stream_req);
-	buf_deinit(&b);
+	if (c) record_pause(&record, c->id, until_ns);
+	consumers_propose_change(consumers, c, buf_slice(&record), r);
+	buf_deinit(&record);
 }

@@ -43,6 +43,8 @@ static struct job_progress consumer_job_progress(struct consumer *c, const struc
 		job.is_delivered = consumer_serves_source(&c->config) && stream_is_live(c->set->stream, m->seq);
 		break;
 	case MESSAGE_FILTERED:
+	case MESSAGE_MISSED:
+	case MESSAGE_POSSIBLY_MISSED:
 	case MESSAGE_DEAD_LETTER:
 	case MESSAGE_DELAYED: break;
 	case MESSAGE_STATE_COUNT: UNREACHABLE();

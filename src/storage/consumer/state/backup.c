@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A consumer in a backup of its stream: its configuration, and its pending and given up messages. Only applied records
  * count, as for the messages: an ack in flight may still remove its message, or become a dead letter. */
+#include "state/missed.h"
 #include "state/parts.h"
 
 #include <jansson.h>
@@ -95,7 +96,7 @@ static void print_settings(struct buf *b, const struct consumer *c)
 	if (c->config.owner) json_put_str(b, "thebes_owner", c->config.owner);
 	if (c->config.coverage) json_put_str(b, COVERAGE_KEY, c->config.coverage);
 	if (c->config.is_local) json_put_bool(b, LOCAL_KEY, true);
-	if (c->config.is_local) json_put_u64(b, "thebes_missed", c->applied.missed_count);
+	if (c->config.is_local || c->applied.missed.count) missed_put_json(b, &c->applied.missed);
 }
 
 void consumer_backup_print(struct buf *b, const struct consumer *c)
@@ -325,7 +326,7 @@ bool consumer_backup_parse(struct consumer_backup *b, struct slice name, struct 
 	if (good && owner.n) consumer_backup_set_owner(b, owner);
 	if (good) consumer_backup_set_coverage(b, json_slice(js_json_get(root, COVERAGE_KEY)));
 	b->is_local = json_is_true(js_json_get(root, LOCAL_KEY));
-	if (!js_json_u64(js_json_get(root, "thebes_missed"), &b->missed_count)) b->missed_count = 0;
+	missed_parse_json(&b->missed, root);
 	consumer_backup_finish(b);
 	free(text);
 	json_decref(root);

@@ -4,8 +4,9 @@
  * Key: 'k' + id (4, big-endian) + chunk (4, big-endian)
  *   id 0           u64 interest_version | u64 interest_swept | u64 only_finished
  *   chunk 0        i64 created | u64 delivered cseq, sseq | u64 floor cseq, sseq | u64 bound | u32 config n |
- *                  u32 rows of pending | u64 extra | config JSON | pending … | last word
- *     last word    of a local group u64 missed messages; in a queue u64 covered_from_sseq; else none
+ *                  u32 rows of pending | u64 extra | config JSON | pending … | last word | missed
+ *     last word    of a local group u64 missed messages; in a queue u64 covered_from_sseq; else none, or 0 before `missed`
+ *     missed       if it has details: u64 the last word is covered_from_sseq | the encoding of missed.c; else none
  *     extra        with an annotation the ended sseq; else the number of messages that the filter could not evaluate
  *   chunk 1, 2, …  pending …: those beyond PENDING_CHUNK. If chunk 0 has none, each chunk has those of one block, in
  *                  any order and with gaps (capture_blocks.c)
@@ -13,6 +14,7 @@
  *   from CHUNK_AHEAD on: the parts of ahead.h
  *     pending      the rows of parts.c */
 #include "state/capture.h"
+#include "state/missed.h"
 #include "state/parts.h"
 
 enum { KEY_BYTES = 9, CHUNK_HEAD = 64, PART_BYTES = 256 * 1024 };
@@ -95,6 +97,19 @@ static void capture_ahead(struct consumer *c, struct state_batch *batch)
 	buf_deinit(&b);
 }
 
+void stored_head_append_end(
+	struct buf *b, bool is_local, const struct consumer_missed *missed, const uint64_t *covered_from_sseq)
+{
+	if (is_local)
+		buf_append_le64(b, missed->count);
+	else if (covered_from_sseq || missed_has_details(missed))
+		buf_append_le64(b, covered_from_sseq ? *covered_from_sseq : 0);
+	if (!missed_has_details(missed)) return;
+
+	buf_append_le64(b, covered_from_sseq != NULL);
+	missed_encode(missed, b);
+}
+
 static void capture_one(struct consumer *c, struct state_batch *batch, bool all)
 {
 	struct buf b = { 0 }, json = { 0 };
@@ -113,10 +128,8 @@ static void capture_one(struct consumer *c, struct state_batch *batch, bool all)
 	buf_append_slice(&b, buf_slice(&json));
 	const uint32_t rows = append_pendings(&b, &at, &c->pending.by_seq);
 	le32_put(b.p + rows_at, rows);
-	if (c->config.is_local)
-		buf_append_le64(&b, c->applied.missed_count);
-	else if (consumers_need_group(c->set))
-		buf_append_le64(&b, c->applied.covered_from_sseq);
+	stored_head_append_end(&b, c->config.is_local, &c->applied.missed,
+		consumers_need_group(c->set) ? &c->applied.covered_from_sseq : NULL);
 	state_batch_put(batch, state_key(key, c->id, 0), buf_slice(&b));
 	for (; at != &c->pending.by_seq; chunk++) {
 		buf_clear(&b);
@@ -240,6 +253,22 @@ static void restore_ahead(struct consumer *c, struct slice v, bool is_record)
 		c->applied.covered_from_sseq = u64_max(c->applied.covered_from_sseq, a->highest_sseq + 1);
 }
 
+/* Takes the missed messages from the end of `last_word`, and leaves that empty unless it is covered_from_sseq. */
+static bool stored_head_parse_end(struct stored_head *h)
+{
+	const struct slice end = h->last_word;
+	if (end.n == 0) return !h->config.is_local;
+	if (end.n < sizeof(uint64_t)) return false;
+
+	h->last_word = h->config.is_local ? SLICE_NULL : slice_first(end, sizeof(uint64_t));
+	if (h->config.is_local) h->missed.count = le64_get(end.p);
+	if (end.n == sizeof(uint64_t)) return true;
+
+	if (end.n < 2 * sizeof(uint64_t)) return false;
+	if (le64_get(end.p + sizeof(uint64_t)) == 0) h->last_word = SLICE_NULL;
+	return missed_decode(&h->missed, slice_from(end, 2 * sizeof(uint64_t)));
+}
+
 bool stored_head_parse(struct stored_head *h, struct slice v)
 {
 	if (v.n < CHUNK_HEAD) return false;
@@ -251,8 +280,7 @@ bool stored_head_parse(struct stored_head *h, struct slice v)
 		.last_word = slice_from(v, CHUNK_HEAD + config_n + rows_n) };
 	if (!consumer_config_parse_stored(&h->config, h->json)) return false;
 
-	const bool has_valid_end = h->last_word.n == sizeof(uint64_t) || (h->last_word.n == 0 && !h->config.is_local);
-	if (h->config.name && has_valid_end) return true;
+	if (h->config.name && stored_head_parse_end(h)) return true;
 	consumer_config_deinit(&h->config);
 	return false;
 }
@@ -269,9 +297,7 @@ static void consumer_take_positions(struct consumer *c, const struct stored_head
 	c->applied.floor_sseq = le64_get(words + 32);
 	c->applied.last_per_subject_bound = le64_get(words + 40);
 
-	if (h->config.is_local) c->applied.missed_count = le64_get(h->last_word.p);
-	c->applied.covered_from_sseq =
-		h->last_word.n && !h->config.is_local ? le64_get(h->last_word.p) : c->applied.delivered_sseq + 1;
+	c->applied.covered_from_sseq = h->last_word.n ? le64_get(h->last_word.p) : c->applied.delivered_sseq + 1;
 	if (h->config.annotation)
 		c->applied.ended_sseq = le64_get(words + 56);
 	else
@@ -290,6 +316,7 @@ bool consumer_has_config_text(const struct consumer *c, struct slice json)
 void consumer_restore_head(struct consumer *c, const struct stored_head *h, bool is_record)
 {
 	c->capture.chunks.stored = 1;
+	c->applied.missed = h->missed;
 	consumer_take_positions(c, h);
 	restore_pendings(c, h->rows, is_record);
 }
@@ -321,6 +348,7 @@ bool stored_head_parse_record(struct stored_head *h, struct slice record)
 
 void consumer_replace_positions(struct consumer *c, const struct stored_head *h)
 {
+	c->applied.missed = h->missed;
 	if (h->ahead.n == 0) return;
 	consumer_take_positions(c, h);
 	restore_ahead(c, h->ahead, true);

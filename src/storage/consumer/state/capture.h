@@ -17,6 +17,10 @@ void consumers_capture(struct consumers *consumers, struct state_batch *batch, b
 must_check bool consumers_capture_more(void *arg, struct state_batch *batch, uint64_t *work); /* capture_blocks.c */
 void consumers_checkpointed(struct consumers *consumers);
 
+/* Appends the end of chunk 0. `covered_from_sseq` is NULL unless the consumer is that of a queue. */
+void stored_head_append_end(
+	struct buf *b, bool is_local, const struct consumer_missed *missed, const uint64_t *covered_from_sseq);
+
 /* ---- reading. With `is_record`, the value is from a RESTORE record ---- */
 
 must_check bool capture_key_parse(struct slice key, uint32_t *id, uint32_t *chunk);
@@ -25,6 +29,7 @@ void interest_restore(struct consumers *consumers, struct slice value); /* of th
 /* The first chunk, which has everything but further pending messages and sets. */
 struct stored_head {
 	struct slice value, json, rows, last_word;
+	struct consumer_missed missed;
 	struct slice ahead;            /* of a NEW_HEAD record that has positions; else empty */
 	struct consumer_config config; /* owned */
 };

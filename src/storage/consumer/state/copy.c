@@ -2,6 +2,7 @@
 /* A consumer for another region:
  *
  *   i64 created | u64 delivered cseq, sseq | u64 floor cseq, sseq | u64 config n | config JSON | ahead | message …
+ *   config    also has the missed messages (missed_put_json), if there are any
  *   ahead     u64 0 | u64 n | the encoding of ahead.h; or nothing
  *   message   u64 sseq | u64 cseq (0: given up) | i64 time of the delivery | u64 redeliveries | failure, or nothing
  *   failure   u64 0 | i64 time of the retry | u64 phase | u64 reason n | reason
@@ -9,9 +10,12 @@
  * Only applied records count. An ack in flight may still become a dead letter, or remove its message. */
 #include "thebes/consumer_copy.h"
 
+#include "state/missed.h"
 #include "state/parts.h"
 #include "state/records.h"
 #include "thebes/consumer_owned.h"
+#include "thebes/js_reply.h"
+#include "thebes/json_writer.h"
 #include "thebes/wire.h"
 
 enum { COPY_HEAD_BYTES = 48, COPY_MSG_BYTES = 32, COPY_RECORDS_MIN = 4, COPY_RECORD_MSGS = 256, COPY_MORE_BYTES = 512 };
@@ -68,6 +72,11 @@ static void copy_append_head(struct buf *b, const struct consumer *c, struct sli
 {
 	struct buf json = { 0 };
 	copy_print_config(&json, &c->config, note);
+	if (c->applied.missed.count) {
+		json.n--; /* the closing brace */
+		missed_put_json(&json, &c->applied.missed);
+		json_end_object(&json);
+	}
 	/* The floor becomes the copy's consumer_ended_seq, so it must not pass messages that were only removed. */
 	const uint64_t floor_sseq =
 		c->config.annotation ? u64_min(c->applied.floor_sseq, c->applied.ended_sseq) : c->applied.floor_sseq;
@@ -120,6 +129,9 @@ static bool copy_decode_config(struct consumer_backup *out, struct slice name, s
 	if (is_valid) copy_print_config(&text, &config, buf_slice(&note));
 	out->config = mem_strdup(buf_str(&text));
 	out->is_owned = config.annotation != NULL;
+	json_t *root = js_json_load(json, &(struct js_error) { 0 });
+	missed_parse_json(&out->missed, root);
+	json_decref(root);
 	consumer_config_deinit(&config);
 	buf_deinit(&text);
 	buf_deinit(&note);

@@ -23,6 +23,7 @@
  *   STATE_AHEAD the head of ahead.h | u64 count | u64 sseq … | the content of STATE: it also takes these messages, which
  *           are ahead of its delivered sseq
  *   COVERED u64 index | u64 sseq: the filters that this entry has set take all jobs from sseq on
+ *   MISSED_ACKNOWLEDGED u64 count: an operator has acknowledged the loss of so many missed messages in all
  *
  * The delay counts from the record's time; further rows may follow (pending_note_append). ending: enum
  * pending_ending. An ack that leaves its job in the stream (work_queue.c, queue_groups.c) has no subject; with a
@@ -89,6 +90,12 @@ void record_covered(struct buf *b, uint32_t id, uint64_t index, uint64_t sseq)
 	record_head(b, CONSUMER_RECORD_COVERED, id);
 	buf_append_le64(b, index);
 	buf_append_le64(b, sseq);
+}
+
+void record_missed_acknowledged(struct buf *b, uint32_t id, uint64_t count)
+{
+	record_head(b, CONSUMER_RECORD_MISSED_ACKNOWLEDGED, id);
+	buf_append_le64(b, count);
 }
 
 void record_restore(struct buf *b, uint32_t id, uint32_t chunk, enum restore_step step)

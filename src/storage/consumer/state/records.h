@@ -17,7 +17,8 @@ enum consumer_record_kind { /* the values are stored */
 	CONSUMER_RECORD_STATE_AHEAD,
 	CONSUMER_RECORD_PARTS,
 	CONSUMER_RECORD_NEW_HEAD,
-	CONSUMER_RECORD_COVERED
+	CONSUMER_RECORD_COVERED,
+	CONSUMER_RECORD_MISSED_ACKNOWLEDGED
 };
 
 /* ---- writing ---- */
@@ -31,6 +32,7 @@ void record_pause(struct buf *b, uint32_t id, int64_t until_ns);
 void record_swept(struct buf *b, uint64_t interest_version);
 void record_late_acks(struct buf *b, uint32_t id, struct slice acks);
 void record_covered(struct buf *b, uint32_t id, uint64_t index, uint64_t sseq);
+void record_missed_acknowledged(struct buf *b, uint32_t id, uint64_t count);
 /* Append the chunk's value next (proposals.c). */
 enum restore_step { RESTORE_MORE, RESTORE_LAST, RESTORE_LAST_WITH_RESENT /* consumer_fit_resent */ };
 void record_restore(struct buf *b, uint32_t id, uint32_t chunk, enum restore_step step);

@@ -2,13 +2,15 @@
 /* Derives the state of one message for a consumer. Nothing is recorded for this. */
 #include "consumer_internal.h"
 #include "retention/queue_groups.h"
+#include "state/missed.h"
 #include "thebes/consumer_message.h"
 #include "thebes/stream/schedules.h"
 
 const char *message_state_name(enum message_state state)
 {
 	static const char *const names[MESSAGE_STATE_COUNT] = { "filtered", "skipped", "waiting", "pending",
-		"delivered", "acknowledged", "given_up", "dead_letter", "resent", "finished", "delayed" };
+		"delivered", "acknowledged", "given_up", "dead_letter", "resent", "finished", "delayed", "missed",
+		"possibly_missed" };
 	ASSERT(state < MESSAGE_STATE_COUNT);
 	return names[state];
 }
@@ -44,6 +46,9 @@ static enum message_state consumer_position_state(const struct consumer *c, uint
 	if (stream_is_station_schedule(c->set->stream, seq)) return MESSAGE_SKIPPED;
 	if (stream_schedule_find(c->set->stream, seq, &schedule) && schedule.is_delayed)
 		return schedule.at_ns == RECURRING_AT_NS ? MESSAGE_SKIPPED : MESSAGE_DELAYED;
+	const struct missed_range *missed = missed_find_range(&c->applied.missed, seq);
+	if (missed && !stream_is_live(c->set->stream, seq))
+		return missed->is_exact ? MESSAGE_MISSED : MESSAGE_POSSIBLY_MISSED;
 	if (stream_is_live(c->set->stream, seq) ? !consumer_has_taken(c, seq) : seq > consumer_highest_taken(c)) {
 		bool is_due = m && stream_is_live(c->set->stream, seq) && consumer_will_deliver(c, seq, m->subject);
 		return is_due ? MESSAGE_WAITING : MESSAGE_SKIPPED;

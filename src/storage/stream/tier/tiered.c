@@ -157,7 +157,7 @@ void tiered_drop_blocks(struct stream *s, int64_t now_ns)
 	if (msgs == 0) return;
 	struct buf drop = { 0 };
 	drop_begin(&drop, number);
-	bool is_proposed = stream_propose_drop(s, buf_slice(&drop), 0, msgs, bytes, NULL) == OK;
+	bool is_proposed = stream_propose_drop(s, buf_slice(&drop), limits_drop_flags(s), msgs, bytes, NULL) == OK;
 	buf_deinit(&drop);
 	if (is_proposed) limits_continue_at(s, number << SEQ_BLOCK_SHIFT);
 }

@@ -6,6 +6,8 @@ thebes_test(unit_consumer_pull SOURCES test_pull.c ${CMAKE_SOURCE_DIR}/tests/sim
 thebes_test(unit_consumer_push SOURCES test_push.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(unit_consumer_again SOURCES test_again.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(unit_consumer_given_up SOURCES test_given_up.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim)
+thebes_test(unit_consumer_missed SOURCES test_missed.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim)
+thebes_test(unit_consumer_missed_ranges SOURCES test_missed_ranges.c MODULES consumer PRIVATE_OF consumer)
 thebes_test(unit_consumer_retries SOURCES test_retries.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(unit_consumer_lanes SOURCES test_lanes.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(unit_consumer_fairness SOURCES test_fairness.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c

@@ -54,7 +54,7 @@ void reference_print_commands(struct buf *out)
 		"This page lists every `thebes` command with its options. `thebes help COMMAND` also shows examples.\n"
 		"[The command line](../use/cli.md) describes exit codes and the formats of values, and\n"
 		"[Configuration](config.md#command-line) lists the flags of the server.",
-		"`include/base/thebes/operations` and `src/frontends/cli/common_options.def`");
+		"`include/base/thebes/operations` and `common_options.def`");
 	buf_append_str(out, "\n## Options of every command\n");
 	print_options(out, NULL);
 	for (size_t i = 0; i < cli_command_count; i++) {

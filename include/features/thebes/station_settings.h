@@ -13,6 +13,7 @@ struct settings {
 	/* owned: an object with the settings that are given. Durations and sizes may be texts. A number is taken as
 	 * unsigned. Other members are ignored */
 	json_t *given;
+	json_t *existing; /* borrowed; may be NULL: the member "existing" of an answer, for a creation that is repeated */
 	bool are_options;   /* `problem` names options of the command line */
 	struct buf problem; /* a sentence for the user */
 };
@@ -34,6 +35,14 @@ const char *station_loss_words(json_t *answer);
 must_check bool station_settings_to_update(struct settings *s, json_t *infos, const char *label, json_t *body);
 /* Returns the settings that result in the configuration of a first partition, or of a plain stream. */
 json_t *station_settings_of(json_t *config, bool is_station);
+
+/* ---- settings that an existing object keeps if a declaration omits them ---- */
+
+/* Both give `wanted` the values of `existing`, except for the keys that `named` has. An absent value is the default. */
+void station_settings_keep(json_t *wanted, json_t *named, json_t *existing);
+void group_settings_keep(json_t *wanted, json_t *named, json_t *existing);
+bool setting_is_kept(const char *key, json_t *settings); /* and applies to an object with these settings */
+json_t *station_retention_of(json_t *config);            /* returns the member "existing" of an answer */
 
 /* ---- groups ---- */
 

@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <yaml.h>
 
+#include "thebes/station_settings.h"
+
 struct writer {
 	struct apply_operation *op;
 	yaml_emitter_t emitter;
@@ -189,6 +191,18 @@ static void section_write(struct writer *w, enum apply_kind_id kind, bool of_que
 	writer_end(w);
 }
 
+/* Names the settings that an existing object would keep, also where they have their default. */
+static void entry_name_kept(struct apply_entry *e)
+{
+	if (e->kind != APPLY_STATION && e->kind != APPLY_GROUP) return;
+	for (const struct apply_field *f = apply_kinds[e->kind]->fields; f->key; f++) {
+		if (!setting_is_kept(f->key, e->current)) continue;
+		json_t *value = apply_field_value(f, e->current);
+		ASSERT(value || f->type == APPLY_DURATIONS);
+		json_field_set(e->current, f->key, value ? value : json_array());
+	}
+}
+
 /* Returns true if the section `queues` has an entry. */
 static bool queues_abbreviate(struct apply_operation *op)
 {
@@ -215,6 +229,7 @@ void apply_export(struct apply_operation *op, struct buf *to)
 	struct writer w = { .op = op, .variables = json_object() };
 	yaml_event_t event;
 	if (op->entry_count) qsort(op->entries, op->entry_count, sizeof(struct apply_entry *), export_entry_order);
+	for (size_t i = 0; i < op->entry_count; i++) entry_name_kept(op->entries[i]);
 	const bool has_queues = queues_abbreviate(op);
 	if (!yaml_emitter_initialize(&w.emitter)) mem_abort(sizeof w);
 	yaml_emitter_set_output(&w.emitter, writer_append, to);

@@ -31,7 +31,7 @@ static void fields_name_none(json_t *fields, json_t *station)
 		json_field_set(fields, "retry_delay", json_array());
 }
 
-/* Gives a group of the file the values that the server would give it, so that the next plan has no change. */
+/* Gives a new group the values that the server would give it, so that the next plan has no change. */
 static void fields_take_defaults(json_t *fields, json_t *station)
 {
 	const uint64_t deliveries = (uint64_t)json_get_number(station, "default_max_deliveries");
@@ -75,7 +75,6 @@ static void groups_listed(struct apply_operation *op, struct apply_entry *statio
 		if (json_array_size(json_get_field(report, "backoff"))) (void)json_object_del(fields, "ack_wait");
 		fields_name_key(fields);
 		apply_entry_found(e, fields, NULL);
-		if (op->is_export) fields_name_none(e->current, station->current);
 		e->is_partial = json_get_number(report, "missing_partitions") > 0 && !json_get_flag(report, "custom");
 	}
 }
@@ -105,7 +104,10 @@ static bool group_position(const struct apply_entry *e, struct position *p)
 static void group_settle(struct apply_operation *op, struct apply_entry *e)
 {
 	struct position position;
-	fields_take_defaults(e->wanted, e->station->wanted);
+	if (e->current)
+		group_settings_keep(e->wanted, e->lines, e->current);
+	else
+		fields_take_defaults(e->wanted, e->station->wanted);
 	size_t deliveries = (size_t)json_get_number(e->wanted, "max_deliveries");
 	json_decref(group_changes(op, e, json_copy(e->wanted)));
 	if (!group_position(e, &position)) (void)apply_refuse(op, e, "from", "from must be first, new or a sequence");

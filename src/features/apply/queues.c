@@ -35,8 +35,7 @@ static void defaults_read(struct apply_operation *op, struct apply_entry *e, jso
 
 void apply_queue_read(struct apply_operation *op, struct apply_entry *e)
 {
-	const bool needs_defaults = op->is_export ? apply_fields_are_of_queue(e->current) : e->is_queue;
-	if (!needs_defaults || op->queue_defaults) return;
+	if (!e->is_queue || op->queue_defaults) return;
 	op->queue_defaults = json_object();
 	apply_send(op, e, json_object(), defaults_read, "THEBES.STATION.QUEUE_DEFAULTS");
 }
@@ -62,9 +61,6 @@ void apply_queue_settle(struct apply_operation *op, struct apply_entry *e)
 
 	/* The default is for a new queue: the cluster may have grown or shrunk since. */
 	if (!e->current) (void)entry_take_default(op, e, "replicas");
-	if (!json_object_get(e->wanted, "replicas"))
-		json_field_set(e->wanted, "replicas",
-			apply_field_value(apply_field_find(apply_stations.fields, "replicas"), e->current));
 }
 
 /* ---- the export ---- */
@@ -75,7 +71,6 @@ static void entry_abbreviate(struct apply_entry *e, json_t *implied)
 	for (const struct apply_field *f = apply_kinds[e->kind]->fields; f->key; f++) {
 		if (!json_object_get(implied, f->key)) continue;
 		json_t *value = apply_field_value(f, e->current);
-		if (!value && f->type == APPLY_DURATIONS) value = json_array();
 		if (json_equal(value, json_object_get(implied, f->key)))
 			(void)json_object_del(e->current, f->key);
 		else
@@ -84,32 +79,17 @@ static void entry_abbreviate(struct apply_entry *e, json_t *implied)
 	}
 }
 
-/* With a backoff, a group takes the defaults of its station in another way. */
-static void group_abbreviate(struct apply_entry *e)
-{
-	json_t *station = e->station->current;
-	if (json_object_get(e->current, "backoff")) return;
-	json_t *implied = json_pack("{s:O*,s:O*}", "max_deliveries", json_object_get(station, "default_max_deliveries"),
-		"retry_delay", json_object_get(station, "default_retry_delay"));
-	entry_abbreviate(e, implied);
-	json_decref(implied);
-}
-
+/* These settings make a station a queue. */
 static void station_abbreviate(struct apply_entry *e)
 {
-	struct settings s = { .given = json_pack("{s:b,s:O*}", "queue", true, "dead_letters",
-				      json_object_get(e->current, "dead_letters")) };
-	const bool is_expanded = settings_expand_queue(&s);
-	ASSERT(is_expanded);
-	(void)json_object_del(s.given, "dead_letters");
-	entry_abbreviate(e, s.given);
-	settings_deinit(&s);
+	static const char *const implied[] = { "retention", "needs_group", "by_name" };
+	for (size_t i = 0; i < COUNT_OF(implied); i++) (void)json_object_del(e->current, implied[i]);
 }
 
-static void queue_abbreviate(const struct apply_operation *op, struct apply_entry *e, struct apply_entry *workers)
+static void queue_abbreviate(struct apply_entry *e, struct apply_entry *workers)
 {
 	json_t *implied = queue_defaults_new();
-	(void)json_object_set(implied, "replicas", json_object_get(op->queue_defaults, "replicas"));
+	(void)json_object_del(implied, "keep_finished"); /* an export always has it */
 	entry_abbreviate(e, implied);
 	entry_abbreviate(workers, implied);
 	json_decref(implied);
@@ -125,7 +105,6 @@ void apply_queue_abbreviate(struct apply_operation *op, size_t at)
 	while (++at < op->entry_count && op->entries[at]->station == e) {
 		struct apply_entry *group = op->entries[at];
 		if (group->kind != APPLY_GROUP || group->is_left_out) continue;
-		group_abbreviate(group);
 		group_count++;
 		if (strcmp(group->name, QUEUE_GROUP) == 0) workers = group;
 	}
@@ -133,8 +112,8 @@ void apply_queue_abbreviate(struct apply_operation *op, size_t at)
 
 	station_abbreviate(e);
 	if (workers && json_get_number(workers->current, "auto_renew"))
-		queue_abbreviate(op, e, workers);
+		queue_abbreviate(e, workers);
 	else
 		json_field_set(e->current, "queue", json_true());
-	e->has_groups = group_count > 1 || !workers || (!e->is_queue && json_object_size(workers->current) > 0);
+	e->has_groups = group_count > 1 || !e->is_queue;
 }

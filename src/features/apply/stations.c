@@ -240,9 +240,8 @@ static void station_settle_times(json_t *fields)
 /* The server's default is for new stations only. */
 static void station_settle_replicas(const struct apply_operation *op, struct apply_entry *e)
 {
-	if (!op->default_replicas || json_get_field(e->wanted, "replicas")) return;
-	uint64_t replicas = e->current ? fields_number(e->current, "replicas") : op->default_replicas;
-	json_field_set(e->wanted, "replicas", json_integer((json_int_t)replicas));
+	if (e->current || !op->default_replicas || json_get_field(e->wanted, "replicas")) return;
+	json_field_set(e->wanted, "replicas", json_integer(op->default_replicas));
 }
 
 /* An interrupted change has reached only some partitions: a value that is not the wanted one stands for all. */
@@ -280,9 +279,10 @@ static void station_settle(struct apply_operation *op, struct apply_entry *e)
 {
 	struct buf schema = { 0 };
 	if (e->is_queue) apply_queue_settle(op, e);
+	if (e->current) station_settings_keep(e->wanted, e->lines, e->current);
 	if (json_array_size(json_get_field(e->wanted, "sources")) > SOURCES_MAX)
 		(void)apply_refuse(op, e, "sources", "it has more than %d sources", SOURCES_MAX);
-	if (*json_get_text(e->wanted, "tier") && !json_get_field(e->wanted, "retention") &&
+	if (!e->current && *json_get_text(e->wanted, "tier") && !json_get_field(e->wanted, "retention") &&
 		!json_get_field(e->wanted, "max_age"))
 		json_field_set(e->wanted, "retention", json_string("forever")); /* as in `thebes station add` */
 	json_decref(station_creation(op, e));

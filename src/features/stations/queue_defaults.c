@@ -101,6 +101,7 @@ static void queue_found(struct station_operation *op, unsigned item, json_t *ans
 
 	operation_add_partition(op, 1, answer);
 	defaults_drop(op, station_settings);
+	json_field_set(op->result, "existing", station_retention_of(json_object_get(answer, "config")));
 	operation_call(op, 0, NULL, workers_found, "CONSUMER.INFO.%s." QUEUE_GROUP, op->parts[0].stream);
 }
 

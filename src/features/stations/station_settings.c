@@ -279,10 +279,19 @@ static json_t *station_new_config(struct settings *s, const char *station)
 	return config;
 }
 
+static bool settings_complete(struct settings *s)
+{
+	json_t *named = json_copy(s->given);
+	const bool good = settings_expand_queue(s);
+	if (good && s->existing) station_settings_keep(s->given, named, s->existing);
+	json_decref(named);
+	return good;
+}
+
 json_t *station_settings_to_create(struct settings *s, const char *station)
 {
 	uint64_t partitions = settings_number(s, "partitions");
-	bool good = settings_expand_queue(s) && settings_parse(s, station_settings) && bounds_check(s) &&
+	bool good = settings_complete(s) && settings_parse(s, station_settings) && bounds_check(s) &&
 		    retention_check(s) && ack_settings_check(s, json_field_is(s->given, "retention", "ack")) &&
 		    subjects_check(s) && key_settings_check(s, is_by_key(s));
 	json_t *config = good ? station_new_config(s, station) : NULL,

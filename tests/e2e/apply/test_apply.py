@@ -21,7 +21,10 @@ USERS = 'authorization { users: [{user: root, password: password}] }\noutbound_a
 SECRETS = {"USER_BILLING_PASSWORD": "geheim-billing", "USER_ANN_PASSWORD": "geheim-ann", "USER_NOBODY_PASSWORD": "geheim-nobody",
            "CONNECTOR_HOOK_SECRET": "geheim-0123456789abcdef", "ALERT_BACKLOG_URL": "http://127.0.0.1:9/geheim",
            "ALERT_BACKLOG_SIGNING_KEY": "geheim-0123456789abcdef"}
-# In the form of an export.
+DEFAULTS = ("replicas: 1", "retention: age", "needs_group: false", "keep_finished: 0s", "default_max_deliveries: 0",
+            "default_retry_delay: []", "dead_letters: failed", "dls_max_age: 7d", "dls_max_count: 100000",
+            "dls_max_bytes: 1GiB", "dls_full: discard", "retry_delay: []", "backoff: []", "max_deliveries: 0")
+# In the form of an export, without the DEFAULTS that it always names.
 SHOP = """\
 schemas:
   order:
@@ -126,6 +129,11 @@ def apply(server, text, *flags, **how):
     return cli(server, "apply", "-f", "-", *flags, input=text, **how)
 
 
+def brief(export):
+    text = re.sub(rf"^ +({'|'.join(map(re.escape, DEFAULTS))})\n", "", export, flags=re.M)
+    return re.sub(r"^( +)(\S+:)\n(?!\1[ -])", r"\1\2 {}\n", text, flags=re.M)
+
+
 def steps(result):
     (answer,) = lines(result)
     return [f"{change['action']} {change['kind']} {change['name']}" for change in answer["changes"]]
@@ -152,7 +160,7 @@ def empty(tmp_path):
 
 
 def test_export_gives_the_applied_file_and_applying_it_changes_nothing(shop):
-    assert good(cli(shop, "export")) == SHOP
+    assert brief(good(cli(shop, "export"))) == SHOP
     assert good(apply(shop, SHOP, "--prune")) == "the server matches the file: 17 unchanged\n"
 
 
@@ -170,7 +178,8 @@ def test_dry_run_shows_a_diff(shop):
       +     return None
 1 to be created, 2 to be changed, 15 unchanged; nothing was changed
 """, "")
-    assert Web(shop, "root", "password").get("export").json == {"text": SHOP, "warnings": []}
+    export = Web(shop, "root", "password").get("export").json
+    assert (brief(export["text"]), export["warnings"]) == (SHOP, [])
 
 
 REFUSED = [
@@ -199,7 +208,7 @@ def test_whole_file_is_checked_before_anything_changes(shop):
         assert message in err, err
     for at in "partitions: 1", "max_msgs: 1", "where: payload.total >":
         assert f"standard input:{text[:text.index(at)].count(chr(10)) + 1}: " in err, err
-    assert good(cli(shop, "export")) == SHOP
+    assert brief(good(cli(shop, "export"))) == SHOP
 
 
 def test_prune_needs_confirmation_and_keeps_what_is_used(shop):
@@ -231,7 +240,7 @@ def test_rights_of_the_caller_apply(shop):
     for text in "stations: {other: }", "users: {billing: {management: true}}", "functions: {f: {language: python, source: x}}":
         assert apply(shop, text, **billing)[0] == 1
         assert Web(shop, *billing.values()).post("apply", json={"text": text}).status == 403
-    assert good(cli(shop, "export")) == SHOP
+    assert brief(good(cli(shop, "export"))) == SHOP
 
 
 @pytest.mark.bulk
@@ -240,14 +249,15 @@ def test_every_kind_is_changed_and_pruned(empty):
     text = SHOP
     for old, new in [("Köln", "Bonn"), ("partitions: 2\n    max_age: 7d\n    subjects: [shop.>]\n    dedup_content: 1m\n    lineage: true\n"
                      "    batches: atomic\n    schema: order\n    schema_mode: observe", "partitions: 3\n    retention: messages\n    max_msgs: 9"),
-                     ("    dead_letters: 'off'\n", ""), ("backoff: [10s, 1m]\n        max_deliveries: 5\n        ordered_by: key", "ack_wait: 5s"),
+                     ("dead_letters: 'off'", "dead_letters: failed"),
+                     ("backoff: [10s, 1m]\n        max_deliveries: 5\n        ordered_by: key", "ack_wait: 5s\n        max_deliveries: 0"),
                      ("\n        ack_wait: 1m\n        where: payload.id > 0", " {}"), ("return payload", "return None"), ("'5'", "'6'"),
                      ("    where: payload.total > 100\n", ""), ("    for: 2m\n", ""), ("    read: [orders]\n    write: [team*]\n", ""),
                      ("management: true", "read: [jobs]"), ("retention: bytes\n    max_bytes: 1MiB", "max_age: 2h")]:
         assert old in text
         text = text.replace(old, new)
     good(apply(empty, text))
-    assert good(cli(empty, "export")) == text
+    assert brief(good(cli(empty, "export"))) == brief(text)
     good(cli(empty, "station", "ls", user="billing", password="geheim-billing"))
     assert steps(apply(empty, text, "--json", "--update-secrets", env={"USER_BILLING_PASSWORD": "geheim-neu"})) == ["update user billing"]
     good(cli(empty, "station", "ls", user="billing", password="geheim-neu"))

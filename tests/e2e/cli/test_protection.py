@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.thebes]
 PROTECTED, WOULD_REMOVE = 15630, 15605
 WEB = 'web { listen: "127.0.0.1:-1" }\n'
 CONFIRMED = {"thebes_accept_loss": True}
-SHORT_FILE = "stations:\n  jobs:\n    partitions: 2\n    groups:\n      workers: {max_deliveries: 5}\n"
+SHORT_FILE = "stations:\n  jobs:\n    partitions: 2\n    max_age: 1h\n    groups:\n      workers: {max_deliveries: 5}\n"
 
 
 class Site:

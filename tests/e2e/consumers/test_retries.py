@@ -109,10 +109,12 @@ def test_a_file_gives_its_groups_the_defaults_once(run):
     assert "kept for     ever" in good(run("dls", "info", "jobs"))
     bad(run("station", "set", "jobs", "--dead-letters", "all"), 1, "cannot be held")
 
-    good(run("apply", "-f", "-", input=json.dumps({"stations": {"jobs": {"groups": {"workers": {}}}}})))
+    station = {"default_max_deliveries": 0, "default_retry_delay": [], "groups": {"workers": {}}}
+    good(run("apply", "-f", "-", input=json.dumps({"stations": {"jobs": station}})))
+    assert retries_of(run, "workers") == (4, [SECOND])
+    station["groups"]["workers"] = {"max_deliveries": 0, "retry_delay": []}
+    good(run("apply", "-f", "-", input=json.dumps({"stations": {"jobs": station}})))
     assert retries_of(run, "workers") == (0, None)
-    export = good(run("export"))
-    assert "default_" not in export and "dls_" not in export
 
 
 async def fail_first(nc):

@@ -100,7 +100,7 @@ def test_a_file_with_a_queue_equals_the_command(run, tmp_path):
     (tmp_path / "thebes.yaml").write_text("stations:\n  jobs:\n    queue: true\n")
     good(run("apply", "-f", tmp_path / "thebes.yaml", "-y"))
     exported = good(run("export"))
-    assert "  jobs:\n    queue: true\n" in exported and "workers" in good(run("group", "ls", "jobs"))
+    assert "\n    queue: true\n" in exported and "workers" in good(run("group", "ls", "jobs"))
     for text in "stations:\n  jobs:\n    queue: true\n", exported:
         (tmp_path / "thebes.yaml").write_text(text)
         assert "matches the file" in good(run("apply", "-f", tmp_path / "thebes.yaml", "-y"))

@@ -3,6 +3,7 @@
 import json
 
 import pytest
+import yaml
 
 from support.cli_run import bad, good, lines, thebes
 from support.cli_run import run as run  # fixture
@@ -203,7 +204,9 @@ def test_rest_and_apply_create_the_same_queue_and_export_is_brief(make_server):
     good(run("station", "add", "released", "--queue"))
     good(run("station", "add", "log"))
     exported = good(run("export"))
-    assert "  plain: {}\n" in exported and "  released:\n    queue: true\n  unrenewed:" in exported
+    file = yaml.safe_load(exported)
+    assert not {"retention", "protect", "auto_renew"} & file["queues"]["plain"].keys()
+    assert file["stations"]["released"]["queue"] and file["stations"]["unrenewed"]["queue"]
     assert "matches the file" in good(run("apply", "-f", "-", "--prune", "--dry-run", input=exported))
     empty = runner(make_server(jetstream=True))
     good(empty("apply", "-f", "-", input=exported))
@@ -220,7 +223,8 @@ def test_three_nodes_give_three_replicas_while_one_is_down(make_server):
     run = runner(nodes[0])
     assert "with 3 replicas" in good(run("queue", "add", "first"))
     good(run("queue", "add", "single", "--replicas", 1))
-    assert "  first: {}\n  single:\n    replicas: 1\n" in good(run("export"))
+    queues = yaml.safe_load(good(run("export")))["queues"]
+    assert (queues["first"]["replicas"], queues["single"]["replicas"]) == (3, 1)
     good(run("station", "add", "released", "--queue"))
     assert safety(run, "released") == (1, False, 0)
     good(run("queue", "rm", "single", "-y"))

@@ -81,6 +81,7 @@ int cli_queue_add(struct nats_conn *conn, const struct options *o)
 	struct settings s = settings_of_options(o);
 	struct api_failure f;
 	json_t *defaults = station_request(conn, o, REQUEST_QUEUE_DEFAULTS, station_body(o), &f), *bodies = NULL;
+	s.existing = json_object_get(defaults, "existing");
 	if (!f.code && !s.problem.n)
 		bodies = queue_settings_to_create(&s, o->args[0], json_object_get(defaults, "settings"));
 

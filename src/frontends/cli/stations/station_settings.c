@@ -223,12 +223,34 @@ static void station_add_warn(const struct options *o, json_t *result)
 		cli_warn(o, "%s keeps its %llu partitions: their number cannot be lowered", name, before);
 }
 
+/* Returns the body of `station add` for the station that the refusal describes; NULL if there is none. */
+static json_t *station_repeated_body(const struct options *o, json_t *refusal)
+{
+	if (o->family != FAMILY_STATION || !json_object_get(refusal, "existing")) return NULL;
+	struct settings s = settings_of_options(o);
+	s.existing = json_object_get(refusal, "existing");
+	json_t *body = station_settings_to_create(&s, o->args[0]);
+	settings_deinit(&s);
+	return body;
+}
+
+static json_t *station_provide_once(struct nats_conn *conn, const struct options *o, enum station_request request,
+	json_t *body, struct api_failure *f)
+{
+	if (option_flag(o, "force")) json_field_set(body, "force", json_true());
+	return station_request(conn, o, request, body, f);
+}
+
 int station_provide(
 	struct nats_conn *conn, const struct options *o, enum station_request request, json_t *body, json_t **answer)
 {
 	struct api_failure f;
-	if (option_flag(o, "force")) json_field_set(body, "force", json_true());
-	json_t *result = station_request(conn, o, request, body, &f);
+	json_t *result = station_provide_once(conn, o, request, body, &f), *repeated = station_repeated_body(o, result);
+	if (repeated) {
+		json_decref(result);
+		result = station_provide_once(conn, o, request, repeated, &f);
+	}
+
 	station_print_lacking(conn, o, json_object_get(result, "lacking_groups"));
 	int code = f.code ? station_add_fail(o, result, &f) : EXIT_DONE;
 	if (code == EXIT_DONE) station_add_warn(o, result);

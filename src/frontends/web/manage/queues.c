@@ -56,6 +56,7 @@ static void queue_defaults_read(struct web_call *c, json_t *answer)
 {
 	struct station_work *w = c->state;
 	w->target = json_incref(answer);
+	w->settings.existing = json_object_get(answer, "existing");
 	w->body = queue_settings_to_create(
 		&w->settings, json_get_text(c->json, "name"), json_object_get(answer, "settings"));
 	if (w->body)

@@ -65,6 +65,29 @@ static void station_add_next_group(struct web_call *c, json_t *answer)
 		station_read(c, body, station_show_created);
 }
 
+static web_outcome_fn station_create_answered;
+
+/* `existing` is from the refusal of the first attempt, and NULL for that attempt. */
+static void station_create_send(struct web_call *c, json_t *existing)
+{
+	struct settings s = { .given = json_copy(c->json), .existing = existing };
+	json_t *body = station_settings_to_create(&s, json_get_text(c->json, "name"));
+	if (body && json_get_flag(c->json, "force")) json_field_set(body, "force", json_true());
+	if (body)
+		web_api_try(c, station_create_answered, existing != NULL, body, "THEBES.STATION.CREATE");
+	else
+		web_fail(c, 400, "%s", buf_str(&s.problem));
+	settings_deinit(&s);
+}
+
+static void station_create_answered(struct web_call *c, json_t *answer, size_t attempt)
+{
+	if (attempt == 0 && json_object_get(answer, "existing"))
+		station_create_send(c, json_object_get(answer, "existing"));
+	else if (!web_fail_answer(c, answer))
+		station_add_next_group(c, answer);
+}
+
 void rest_station_add(struct web_call *c)
 {
 	struct settings *s = &work_of(c)->settings;
@@ -74,10 +97,8 @@ void rest_station_add(struct web_call *c)
 	bool good = true;
 	for (size_t i = 0; good && i < json_array_size(groups); i++)
 		good = group_settings_check_name(s, "groups: ", json_string_value(json_array_get(groups, i)));
-	json_t *body = good ? station_settings_to_create(s, json_get_text(c->json, "name")) : NULL;
-	if (body && json_get_flag(c->json, "force")) json_field_set(body, "force", json_true());
-	if (body)
-		web_api(c, station_add_next_group, body, "THEBES.STATION.CREATE");
+	if (good)
+		station_create_send(c, NULL);
 	else
 		station_refuse_settings(c);
 }

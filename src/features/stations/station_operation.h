@@ -164,6 +164,8 @@ operation_step operation_end_preview; /* ends a dry run; else keeps only an upda
  * may be NULL, like the result. */
 json_t *part_confirm(const struct station_operation *op, unsigned part, json_t *body);
 
+/* ---- station_plan.c ---- */
+
 static inline bool operation_has_plan(const struct station_operation *op)
 {
 	return json_object_get(op->request, "expected_plan") != NULL;

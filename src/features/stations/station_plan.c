@@ -1,0 +1,98 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Time passes between a preview and its confirmation. So a preview has the member "plan", which the confirmation returns
+ * as "expected_plan". The request then fails if the station has other settings, and a purge leaves what came later.
+ *
+ *   REVISION                   an update or a deletion: a hash of the partitions' settings, which traffic does not change
+ *   REVISION.TIME.SEQ.SEQ...   a purge: the time of the preview, and the last sequence of each partition */
+#include "station_operation.h"
+
+#include <stdlib.h>
+
+#include "thebes/base/map.h"
+#include "thebes/wire.h"
+
+void plan_print_revision(struct buf *to, json_t *basis)
+{
+	char *text = json_dumps(basis, JSON_COMPACT | JSON_SORT_KEYS);
+	ASSERT(text != NULL);
+	buf_printf(to, "%016llx", (unsigned long long)hash_bytes(text, strlen(text), 0));
+	free(text);
+}
+
+/* A station that was removed and created again has another time of creation. */
+static void operation_print_revision(struct buf *to, const struct station_operation *op)
+{
+	json_t *basis = json_array();
+	for (const struct operation_part *p = op->parts; p < op->parts + op->part_count; p++)
+		(void)json_array_append_new(
+			basis, json_pack("{s:O*,s:O*}", "config", json_object_get(p->info, "config"), "created",
+				       json_object_get(p->info, "created")));
+	plan_print_revision(to, basis);
+	json_decref(basis);
+}
+
+static bool operation_purges(const struct station_operation *op)
+{
+	return op->kind == REQUEST_STATION_PURGE || op->kind == REQUEST_QUEUE_PURGE;
+}
+
+static void operation_print_bounds(struct buf *to, const struct station_operation *op)
+{
+	int64_t earliest_ns = INT64_MAX;
+	for (unsigned i = 0; i < op->part_count; i++) {
+		const int64_t time_ns = json_get_time_ns(op->parts[i].info, "ts");
+		if (time_ns < earliest_ns) earliest_ns = time_ns;
+	}
+	buf_printf(to, ".%lld", (long long)earliest_ns);
+	for (unsigned i = 0; i < op->part_count; i++)
+		buf_printf(to, ".%lld", json_get_number(op->parts[i].info, "state.last_seq"));
+}
+
+void plan_note(struct station_operation *op)
+{
+	struct buf plan = { 0 };
+	operation_print_revision(&plan, op);
+	if (operation_purges(op)) operation_print_bounds(&plan, op);
+	json_field_set(op->result, "plan", json_string(buf_str(&plan)));
+	buf_deinit(&plan);
+}
+
+static bool plan_next_number(struct slice plan, size_t *at, uint64_t *number)
+{
+	struct slice token;
+	return subject_next(plan, at, &token) && slice_to_u64(token, number) == OK && *number <= INT64_MAX;
+}
+
+/* A purge beyond the end of a stream would skip sequences, so a bound is at most the last sequence. */
+static bool plan_take_bounds(struct station_operation *op, struct slice plan, size_t *at)
+{
+	uint64_t time_ns, seq;
+	if (!plan_next_number(plan, at, &time_ns)) return false;
+	op->previewed_ns = (int64_t)time_ns;
+	for (struct operation_part *p = op->parts; p < op->parts + op->part_count; p++) {
+		if (!plan_next_number(plan, at, &seq)) return false;
+		p->previewed_seq = (json_int_t)u64_min(seq, json_get_count(p->info, "state.last_seq"));
+	}
+	return true;
+}
+
+void plan_check(struct station_operation *op)
+{
+	if (!operation_has_plan(op)) return;
+	const struct slice plan = json_get_slice(op->request, "expected_plan");
+	struct buf revision = { 0 };
+	struct slice token;
+	size_t at = 0;
+	operation_print_revision(&revision, op);
+	const bool is_current = plan.n && subject_next(plan, &at, &token) && slice_eq(token, buf_slice(&revision));
+	buf_deinit(&revision);
+
+	if (!is_current) {
+		operation_fail(op, JS_CONFIG_CHANGED, "%s", "");
+		json_field_set(json_get_field(op->result, "error"), "description",
+			json_sprintf("another request has changed %s since the preview: review the change again",
+				json_get_text(op->result, "station")));
+	} else if (operation_purges(op) && !plan_take_bounds(op, plan, &at)) {
+		operation_fail(op, JS_STATION_REQUEST, "\"expected_plan\" is not the plan of a purge");
+	}
+}

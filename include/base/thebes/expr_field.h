@@ -6,6 +6,7 @@
 #include "thebes/expr.h"
 
 struct expr *expr_field_compile(struct slice text); /* returns NULL unless the text is a field, such as `payload.a.b` */
+bool expr_edits_set_header(const struct expr_edits *edits /* may be NULL */, struct slice name);
 /* Sets *json to the input's payload as JSON, borrowed until the next message. Returns NULL, or why it has none. */
 must_check const char *expr_payload_json(struct expr_input *in, struct slice *json);
 /* Replaces the message of `in`, which must have no schema. Returns false with out->problem set. */

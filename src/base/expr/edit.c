@@ -38,6 +38,16 @@ const struct expr *expr_edits_at(const struct expr_edits *edits, size_t index)
 	return edits && index < edits->count ? edits->edits[index] : NULL;
 }
 
+bool expr_edits_set_header(const struct expr_edits *edits, struct slice name)
+{
+	for (size_t i = 0; edits && i < edits->count; i++) {
+		const struct expr_node *target = edits->edits[i]->root;
+		if (target->op == OP_HEADER && target->next && slice_eq(header_name_normal(target->value.text), name))
+			return true;
+	}
+	return false;
+}
+
 /* ---- scanning valid JSON ---- */
 
 static bool is_one_of(uint8_t c, const char *set) { return c && strchr(set, c); }

@@ -271,6 +271,7 @@ static void item_edit(struct flow_batch *b, struct flow_item *item, const struct
 	item->edited.payload =
 		edited.payload.p == item->in.payload.p ? edited.payload : flow_batch_copy(b, edited.payload);
 	item->edited.hints = flow_batch_copy(b, edited.hints);
+	if (d->sets_job_id && flow_batch_claims_job_ids(b)) item->job_id = header_job_id(item->edited.header);
 }
 
 /* A tombstone has no fields, and takes nothing back from an aggregate. */
@@ -327,13 +328,29 @@ static struct slice output_header_name(const struct flow_item *item, struct slic
 	return slice_eq(normal, name) || header_get(item->in.header, name).p ? name : normal;
 }
 
-/* Instructions for the source are left out or renamed. A message id that the flow has set itself is for the target. */
+static bool item_has_own_key(const struct flow_item *item)
+{
+	return item->key.n && !slice_eq(item->key, header_get(item->in.header, SLICE(KEY_HEADER)));
+}
+
+struct slice flow_item_edited_key(const struct flow_item *item)
+{
+	return item_has_own_key(item) ? item->key : header_get(item->edited.header, SLICE(KEY_HEADER));
+}
+
+/* Returns true if an edit or the function has set this job id. */
+static bool output_has_own_job_id(const struct flow_batch *b, const struct flow_item *item, struct slice id)
+{
+	return flow_batch_claims_job_ids(b) && (item->job_id.n || !slice_eq(id, header_job_id(item->in.header)));
+}
+
+/* Instructions for the source are left out or renamed. An id that the flow has set itself is for the target. */
 static struct slice output_header(
 	struct flow_batch *b, const struct flow_item *item, struct slice given, bool needs_tombstone_header)
 {
 	struct buf *kept = &b->scratch[0], *out = &b->scratch[1];
-	struct slice name, value, own_id = SLICE_NULL;
-	bool has_own_key = item->key.n && !slice_eq(item->key, header_get(item->in.header, SLICE(KEY_HEADER)));
+	struct slice name, value, own_id = SLICE_NULL, own_job_id = SLICE_NULL;
+	const bool has_own_key = item_has_own_key(item);
 	char hops[U64_TEXT_MAX];
 	if (given.n == 0 && item->hops == 0 && !has_own_key && !needs_tombstone_header)
 		return SLICE("NATS/1.0\r\n" FLOW_HOPS_HEADER ": 1\r\n\r\n");
@@ -348,11 +365,14 @@ static struct slice output_header(
 			continue;
 		if (slice_eq(name, SLICE("Nats-Msg-Id")) && !slice_eq(value, stream_msg_id(item->in.header)))
 			own_id = value;
+		else if (slice_eq(name, SLICE(JOB_ID_HEADER)) && output_has_own_job_id(b, item, value))
+			own_job_id = own_job_id.n ? own_job_id : value;
 		else
 			(void)header_append(kept, name, value);
 	}
 	dead_letter_header(out, buf_slice(kept));
 	if (own_id.n) (void)header_append(out, SLICE("Nats-Msg-Id"), own_id);
+	if (own_job_id.n) (void)header_append(out, SLICE(JOB_ID_HEADER), own_job_id);
 	if (has_own_key) (void)header_append(out, SLICE(KEY_HEADER), item->key);
 	if (needs_tombstone_header) (void)header_append(out, SLICE(FLOW_TOMBSTONE_HEADER), SLICE("true"));
 	(void)header_append(out, SLICE(FLOW_HOPS_HEADER), slice_of(hops, u64_text(hops, item->hops + 1)));

@@ -20,6 +20,7 @@ struct flow_item {
 	enum flow_way way;
 	struct slice target, key, subject; /* subject: empty unless the flow has one */
 	struct slice resource, option;     /* computed for a connector */
+	struct slice job_id;               /* that an edit has set; empty: none */
 	struct slice failure;              /* why it becomes a dead letter; empty: it does not */
 	unsigned hops;
 	bool is_tombstone; /* it has no fields to test or edit */
@@ -73,6 +74,14 @@ void flow_result_describe(struct buf *header, const struct aggregate *a);
  * the target and the key depend only on the message, the context and flow_definition_route. After false, the context
  * may be waiting, or have a problem. */
 must_check bool flow_batch_route(struct flow_batch *b, const struct flow_definition *d);
+/* Returns true if a job id that the flow sets is meant for the target. That begins with the strict dialect, at format
+ * level 10, so no earlier version writes or admits such an output. */
+static inline bool flow_batch_claims_job_ids(const struct flow_batch *b)
+{
+	return b->context.dialect == EXPR_DIALECT_STRICT;
+}
+struct slice flow_item_edited_key(
+	const struct flow_item *item); /* the key of its output, unless a function changes it */
 /* Adds an output with the headers that the target gets. `is_borrowed`: its payload outlives the batch. */
 void flow_batch_output(struct flow_batch *b, struct flow_item *item, struct flow_msg output, bool is_borrowed);
 

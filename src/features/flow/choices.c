@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A route that reads a bucket or a schema, or uses libm or a time zone, may choose another target in a retry.
+/* A route that reads a bucket or a schema, or uses libm or a time zone, may choose another target in a retry. So may
+ * a flow that sets a job id, because that edit chooses the partition and is no part of the route.
  * So the plan records the choices before the first write. A retry that differs from them settles, and the settling
  * follows the record.
  *
@@ -110,7 +111,8 @@ bool choices_begin(struct flow_run *r)
 	const unsigned needs = flow_expressions_needs(&r->definition, EXPRESSIONS_ROUTE);
 	const bool may_differ = needs & (EXPR_NEEDS_LOOKUPS | EXPR_NEEDS_PLATFORM) ||
 				(needs & EXPR_NEEDS_FIELDS && r->batch.context.has_schema);
-	if (r->is_settling || r->plan.choices || !may_differ) return true;
+	const bool sets_job_ids = r->definition.sets_job_id && flow_batch_claims_job_ids(&r->batch);
+	if (r->is_settling || r->plan.choices || !(may_differ || sets_job_ids)) return true;
 	if (json_object_size(r->plan.targets) > 0) return false;
 	r->plan.choices = json_object();
 	return true;

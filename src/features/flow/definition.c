@@ -3,7 +3,9 @@
 #include "definition.h"
 
 #include "call.h"
+#include "thebes/expr_field.h"
 #include "thebes/js_json.h"
+#include "thebes/own_headers.h"
 #include "thebes/wire.h"
 
 enum { INPUTS_MAX = 64 };
@@ -166,6 +168,7 @@ bool flow_definition_init(struct flow_definition *d, const json_t *fields, struc
 		!step_parse(d, e) || !start_parse(d, e) || !flow_aggregation_parse(&d->aggregation, fields, e) ||
 		!line_parse(json_object_get(fields, "description"), "description", &description, e))
 		return false;
+	d->sets_job_id = expr_edits_set_header(d->edits, SLICE(JOB_ID_HEADER));
 	if (d->otherwise.text.n && !d->where) return js_error_set(e, JS_FLOW_INVALID, "else needs where");
 	return !d->otherwise.connector.n || js_error_set(e, JS_FLOW_INVALID, "else must be a station or a stream");
 }

@@ -85,6 +85,7 @@ struct flow_definition {
 	struct flow_aggregation aggregation;
 	struct flow_template subject;
 	bool has_subject, is_paused;
+	bool sets_job_id;       /* by an edit */
 	bool has_distinct_keys; /* see naming.c */
 	struct slice function, bucket;
 	const json_t *inputs;

@@ -187,11 +187,21 @@ static void item_refuse_replaced(struct flow_run *r, struct flow_item *item)
 		flow_item_fail(&r->batch, item, "it is no longer the current value of its key in the source");
 }
 
-/* The id of a message does not reach the target, and so does not decide. */
+/* The ids of the input do not reach the target, and so do not decide. A queue checks the partition of a job id against the
+ * key that the job has. */
 unsigned flow_item_partition(const struct flow_item *item, struct flow_layout layout, unsigned source_index)
 {
-	return partition_choose((struct partition_choice) { layout.partitions, layout.dedups_content },
-		(struct partition_msg) { .key = item->key, .payload = item->in.payload }, source_index);
+	const struct partition_msg m = { .key = item->job_id.n ? flow_item_edited_key(item) : item->key,
+		.job_id = item->job_id,
+		.payload = item->in.payload };
+	return partition_choose(
+		(struct partition_choice) { layout.partitions, layout.dedups_content }, m, source_index);
+}
+
+bool destinations_are_outdated(const struct flow_run *r, const struct flow_item *item)
+{
+	return !layouts_are_equal(
+		plan_layout(&r->plan, item->target), flow_layout_of(r->task->stations, r->task->account, item->target));
 }
 
 enum placing destinations_place(struct flow_run *r, struct buf *why)

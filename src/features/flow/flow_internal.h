@@ -254,6 +254,8 @@ void destinations_clear(struct flow_run *r); /* cancels all writes */
 must_check enum placing destinations_place(struct flow_run *r, struct buf *why);
 /* Returns the partition of the target for an item from this partition of the source; both from 0. */
 unsigned flow_item_partition(const struct flow_item *item, struct flow_layout layout, unsigned source_index);
+/* Returns true if the item's target no longer has the layout of the plan. */
+bool destinations_are_outdated(const struct flow_run *r, const struct flow_item *item);
 static inline struct origin_writer *item_writer(const struct flow_item *item)
 {
 	return &item->destination->writers[item->is_resent].writer;

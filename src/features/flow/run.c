@@ -488,14 +488,18 @@ static void run_after_step(struct flow_run *r)
 		run_resume(r, 0);
 }
 
-static void run_end_refused(struct flow_run *r, struct flow_writer *w)
+/* Returns false if the refusal is not about the message: the target has got more partitions, which moves job ids. */
+static bool run_end_refused(struct flow_run *r, struct flow_writer *w)
 {
 	struct flow_item *item = r->batch.items;
 	while (item->position != w->writer.refused) item++;
 	ASSERT(item < r->batch.items + r->batch.count && item_writer(item) == &w->writer);
+	if (w->writer.error.id == JS_JOB_ID_MISROUTED && destinations_are_outdated(r, item)) return false;
+
 	flow_item_fail(&r->batch, item, "%s has refused it: %s", buf_str(&w->writer.stream), w->writer.error.text);
 	run_end_item(r, item);
 	w->may_run = true;
+	return true;
 }
 
 static void run_write(struct flow_run *r)
@@ -507,8 +511,12 @@ static void run_write(struct flow_run *r)
 			w->may_run = false;
 			origin_writer_run(&w->writer);
 		} else if (w->writer.state == WRITER_REFUSED) {
-			run_end_refused(r, w);
-			has_refusals = true;
+			if (run_end_refused(r, w)) {
+				has_refusals = true;
+			} else if (!has_refusals) { /* else it is handled after their commit */
+				run_settle_next(r);
+				return;
+			}
 		}
 	}
 	if (has_refusals) {

@@ -122,11 +122,17 @@ static void writer_on_refusal(struct origin_writer *w, size_t output)
 	writer_report(w, WRITER_REFUSED);
 }
 
+static bool error_refuses_output(enum js_error_id id)
+{
+	const bool is_of_job_id = id == JS_JOB_ID_INVALID || id == JS_JOB_ID_TAKEN || id == JS_JOB_ID_MISROUTED;
+	return is_of_job_id || js_code_refuses_message(js_error_code(id));
+}
+
 /* Without a refused output the error is about the whole write, which is too large only if it has a single input. */
 static void writer_on_error(struct origin_writer *w, const struct origin_write *write, int refused_output)
 {
 	size_t output = write->first + (refused_output > 0 ? (size_t)refused_output : 0);
-	if (js_code_refuses_message(js_error_code(w->error.id)) && output < write->end && output >= w->queue->done)
+	if (error_refuses_output(w->error.id) && output < write->end && output >= w->queue->done)
 		writer_on_refusal(w, output);
 	else
 		writer_report(w, WRITER_WAITING);

@@ -9,6 +9,7 @@
 #include "thebes/auth_requests.h"
 #include "thebes/consumer_local.h"
 #include "thebes/own_headers.h"
+#include "thebes/stream/job_ids.h"
 #include "thebes/stream/schedules.h"
 #include "thebes/stream/sources.h"
 
@@ -126,11 +127,15 @@ static enum admit_verdict output_count(struct station *s, const struct admitted_
 	return counter_apply(s, &out->prepared, earlier, is_copy, e);
 }
 
-/* A copy claims no job id, because a refusal would lose it or stop its writer. */
-static void output_disclaim_job_id(const struct station *s, struct prepared_msg *p)
+/* A copy claims no job id, because a refusal would lose it or stop its writer. A flow, whose outputs have lineage, sends only
+ * the ids that it has set itself, and makes a dead letter of a refusal. */
+static void output_disclaim_job_id(
+	const struct station *s, const struct origin_request *request, struct prepared_msg *p)
 {
+	const struct stream_config *c = stream_config(s->stream);
 	struct buf header = { 0 };
-	if (header_job_id(p->msg.header).n == 0 || !stream_config_is_of_station(stream_config(s->stream))) return;
+	if (header_job_id(p->msg.header).n == 0 || !stream_config_is_of_station(c)) return;
+	if (request->has_lineage && stream_config_has_job_ids(c)) return;
 	header_disclaim_job_id(&header, p->msg.header);
 	prepared_msg_set_header(p, &header);
 }
@@ -158,6 +163,15 @@ static enum admit_verdict output_check_resent(struct station *s, const struct or
 	return ADMIT_REJECT;
 }
 
+/* The stages see only the job ids of earlier writes. */
+static bool output_repeats_job_id(const struct admitted_output *first, const struct admitted_output *out)
+{
+	const struct slice id = out->admission.job_id;
+	for (const struct admitted_output *o = first; id.n && o < out; o++)
+		if (o->verdict == ADMIT_PASS && slice_eq(o->admission.job_id, id)) return true;
+	return false;
+}
+
 /* If a worker has validated the request, the schema stage gets the result for this output. */
 static enum admit_verdict output_admit(struct station *s, const struct origin_request *request, size_t index,
 	struct admitted_output *out, struct js_error *e)
@@ -169,7 +183,7 @@ static enum admit_verdict output_admit(struct station *s, const struct origin_re
 		.subject = in->subject, .header = in->header, .payload = in->payload, .account = s->account
 	};
 	prepared_msg_init(&out->prepared, s, &raw);
-	if (raw.header.n && request->mode != ORIGIN_MIRRORS) output_disclaim_job_id(s, &out->prepared);
+	if (raw.header.n && request->mode != ORIGIN_MIRRORS) output_disclaim_job_id(s, request, &out->prepared);
 	if (stream_config(s->stream)->allow_msg_counter) {
 		out->verdict = output_count(s, out - index, out, request->mode != ORIGIN_PUBLISHES, e);
 		if (out->verdict != ADMIT_PASS) return out->verdict;
@@ -182,6 +196,12 @@ static enum admit_verdict output_admit(struct station *s, const struct origin_re
 	out->verdict = request->mode == ORIGIN_PUBLISHES
 			       ? station_admit(s, &out->prepared.msg, &out->admission, e)
 			       : copy_admit(s, &out->prepared.msg, request->mode == ORIGIN_MIRRORS, &out->admission, e);
+	if (out->verdict == ADMIT_PASS && output_repeats_job_id(out - index, out) &&
+		stream_config_has_job_ids(stream_config(s->stream))) {
+		(void)js_error_set(e, JS_JOB_ID_TAKEN, "the flow adds just before it");
+		out->admission.stage = STAGE_expectations;
+		out->verdict = ADMIT_REJECT;
+	}
 	/* The firings of a recurring job have equal payloads. */
 	if (out->verdict == ADMIT_DUPLICATE && out->admission.stage == STAGE_duplicate_content &&
 		slice_has_prefix(request->origin.name, SLICE(RECURRING_ORIGIN_PREFIX)))

@@ -47,12 +47,21 @@ const follow = (region) =>
 		done: "The server connects to the other region",
 	});
 
-/** @param {boolean} force */
-const promote = (force) =>
+/** Returns the sentence on what a forced promotion gives up. @param {Api.Region} region */
+function lossText(region) {
+	if (region.lag_messages === undefined) return "Whatever the other region has accepted since it took over is missing here.";
+	const known = `${count(region.lag_messages)} ${region.lag_messages === 1 ? "message" : "messages"}`;
+	if (region.origin_fenced && !region.lag_unknown) return `It gives up ${known} that only the old side has.`;
+	const since = `whatever the old side has accepted since ${region.last_contact ? dateTime(region.last_contact) : "the last contact"}`;
+	return region.lag_messages ? `It gives up ${known} that the copy is known to lack, and ${since}.` : `It gives up ${since}.`;
+}
+
+/** @param {Api.Region} region @param {boolean} force */
+const promote = (region, force) =>
 	confirm({
 		title: force ? "Take over without the old side?" : "Switch to this region?",
 		text: force
-			? "This region becomes writable at once. Whatever was not copied is missing here."
+			? `This region becomes writable at once. ${lossText(region)}`
 			: "The old side becomes read-only. This region becomes writable when it has everything.",
 		submit: force ? "Take over" : "Switch",
 		danger: force,
@@ -66,8 +75,8 @@ function actions(region) {
 	const copies = region.role === "following" || region.role === "promoting";
 	return [
 		button("Follow", { onclick: () => follow(region) }),
-		!region.writable && button("Take over now", { onclick: () => promote(true) }),
-		copies && button("Switch to this region", { kind: "primary", onclick: () => promote(false) }),
+		!region.writable && button("Take over now", { onclick: () => promote(region, true) }),
+		copies && button("Switch to this region", { kind: "primary", onclick: () => promote(region, false) }),
 	];
 }
 

@@ -429,7 +429,7 @@ static void a_switch_waits_for_a_slow_origin(void **state)
 	assert_int_equal(stream_last_seq(b, copy, "a"), 4);
 }
 
-static void a_switch_does_not_wait_for_an_origin_that_vanishes_in_a_message(void **state)
+static void a_switch_is_given_up_if_the_origin_vanishes_in_a_message(void **state)
 {
 	struct bed *b = *state;
 	struct peer *copy = region_follow_slowly(b);
@@ -437,7 +437,7 @@ static void a_switch_does_not_wait_for_an_origin_that_vanishes_in_a_message(void
 	(void)bed_request(b, copy, "$JS.API.THEBES.REGION.PROMOTE", "{\"wait_ms\":10000}");
 	bed_run_for(b, SECONDS(25));
 
-	assert_true(answer_has(region_status(b, copy), "\"unplanned\":true"));
+	assert_true(answer_has(region_status(b, copy), "\"role\":\"following\""));
 	assert_true(node_has_logged(b, 0, "closed") && node_has_logged(b, 1, "closed"));
 }
 
@@ -463,7 +463,7 @@ int main(void)
 		CASE(a_mirror_replaces_a_lost_consumer_soon),
 		CASE(a_mirror_of_a_busy_origin_reports_each_outage_as_soon_as_the_first),
 		CASE(a_switch_waits_for_a_slow_origin),
-		CASE(a_switch_does_not_wait_for_an_origin_that_vanishes_in_a_message),
+		CASE(a_switch_is_given_up_if_the_origin_vanishes_in_a_message),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -50,7 +50,7 @@ struct region_state {
 	uint64_t epoch;       /* rises with each promotion */
 	uint64_t fenced_by;   /* a side */
 	uint64_t replicas;    /* of new copies; 0: as at the origin, as far as there are nodes */
-	uint64_t patience_ms; /* PROMOTING: after so long without contact the promotion is unplanned; 0: never */
+	uint64_t patience_ms; /* PROMOTING: after so long without contact the switch is given up; 0: never */
 	uint64_t contact_ns;  /* the last one before an unplanned promotion, on the wall clock */
 	bool is_joining;      /* it becomes FOLLOWING when the other side has answered */
 	bool is_unplanned;    /* the last promotion was */

@@ -122,16 +122,19 @@ bool region_promote(const struct region_request *q, struct region_state *s, stru
 	if (s->role == REGION_FENCED && !is_forced)
 		return js_error_set(e, JS_REGION_REFUSED,
 			"another region has taken over: follow it first. If it is lost, promote this one with --force");
+	if (ctl && ctl->contact_wall_ns && s->role != REGION_PRIMARY) s->contact_ns = (uint64_t)ctl->contact_wall_ns;
+
 	if (s->role == REGION_PRIMARY) {
 		if (s->is_joining) region_drop_address(s);
 		s->is_joining = false;
 	} else if (is_forced) {
-		region_take_over(s, true, ctl ? ctl->contact_wall_ns : 0);
+		region_take_over(s, true, region_role_copies(s->role) ? (int64_t)s->contact_ns : 0);
 	} else {
 		if (controller_has_outdated_origin(ctl)) return js_error_set(e, JS_REGION_REFUSED, SWITCH_REFUSAL_TEXT);
-		s->role = REGION_PROMOTING;
 		s->patience_ms = is_planned ? 0 : wait_ms ? wait_ms : PROMOTION_WAIT_MS;
-		if (ctl && ctl->contact_wall_ns) s->contact_ns = (uint64_t)ctl->contact_wall_ns;
+		if (ctl && !controller_is_connected(ctl) && controller_finds_origin_silent(ctl, s->patience_ms))
+			return js_error_set(e, JS_REGION_REFUSED, SILENT_ORIGIN_TEXT);
+		s->role = REGION_PROMOTING;
 	}
 	return true;
 }

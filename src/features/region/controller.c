@@ -443,29 +443,35 @@ static bool controller_may_fence(const struct controller *ctl)
 	return may_fence;
 }
 
-static void controller_give_switch_up(struct controller *ctl)
+bool controller_finds_origin_silent(const struct controller *ctl, uint64_t patience_ms)
+{
+	const uint64_t silent_ns = io_now_ns(controller_io(ctl)) - u64_max(ctl->started_ns, ctl->heard_ns);
+	return patience_ms && silent_ns >= MILLIS(patience_ms);
+}
+
+static void controller_give_switch_up(struct controller *ctl, const char *why)
 {
 	struct region_state next;
 	if (!controller_begin_role(ctl, &next)) return;
 	next.role = REGION_FOLLOWING;
-	controller_store_role(ctl, &next, "the planned switch is refused");
+	controller_store_role(ctl, &next, why);
 }
 
+/* Only a forced promotion gives up messages. A switch whose fence may be under way keeps waiting, because giving it up
+ * would leave both regions read-only. */
 static void controller_try_promotion(struct controller *ctl)
 {
 	const struct region_state *s = &ctl->state;
-	uint64_t silent_ns = io_now_ns(controller_io(ctl)) - u64_max(ctl->started_ns, ctl->heard_ns);
 	ctl->may_fence = ctl->may_fence || controller_may_fence(ctl);
 	bool is_drained = ctl->may_fence && controller_is_drained(ctl);
 	struct region_state next;
 	ASSERT(s->role == REGION_PROMOTING);
 	ASSERT(!is_drained || ctl->change_count == 0);
-	if (!is_drained && (!s->patience_ms || silent_ns < MILLIS(s->patience_ms))) return;
-	if (!controller_begin_role(ctl, &next)) return;
-	region_take_over(&next, !is_drained, ctl->contact_wall_ns ? ctl->contact_wall_ns : (int64_t)s->contact_ns);
-	controller_store_role(ctl, &next,
-		is_drained ? "the old side is fenced, and nothing is missing"
-			   : "the old side does not answer; `thebes region status` names what may be missing");
+	if (!ctl->may_fence && controller_finds_origin_silent(ctl, s->patience_ms))
+		controller_give_switch_up(ctl, SILENT_ORIGIN_TEXT);
+	if (!is_drained || !controller_begin_role(ctl, &next)) return;
+	region_take_over(&next, false, ctl->contact_wall_ns);
+	controller_store_role(ctl, &next, "the old side is fenced, and nothing is missing");
 }
 
 static void controller_log_problem(struct controller *ctl)
@@ -512,7 +518,7 @@ static void controller_pass(struct io_timer *t)
 		ctl->deletions.confirmed_id = json_get_count(ctl->origin, "last_deleted");
 	}
 	if (ctl->state.role == REGION_PROMOTING && controller_has_outdated_origin(ctl))
-		controller_give_switch_up(ctl);
+		controller_give_switch_up(ctl, "the planned switch is refused");
 	else if (ctl->state.role == REGION_PROMOTING)
 		controller_try_promotion(ctl);
 	controller_log_problem(ctl);

@@ -156,6 +156,7 @@ void controller_adjust_kept_groups(struct controller *ctl);
 /* status.c */
 void controller_report_self(const struct controller *ctl, json_t *body); /* adds this copy's name and lag */
 bool controller_has_heard_lately(const struct controller *ctl, uint64_t heard_ns);
+bool controller_finds_origin_silent(const struct controller *ctl, uint64_t patience_ms); /* never with 0 */
 bool controller_is_connected(const struct controller *ctl);
 void stream_names_print(struct buf *b, const struct station *s); /* the fields stream, station and partition */
 

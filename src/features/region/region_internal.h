@@ -86,6 +86,9 @@ void deletions_describe(struct buf *b, const struct region_request *q);
 /* ---- outdated.c ---- */
 
 #define REGION_OUTDATED_TEXT "the other region " REGION_OUTDATED_CAUSE ": " REGION_OUTDATED_REMEDY
+#define SILENT_ORIGIN_TEXT                                                                                             \
+	"the old side does not answer, so this region stays read-only. `thebes region promote --force` gives up "      \
+	"the messages that were not copied; `thebes region status` shows the lag"
 #define SWITCH_REFUSAL_TEXT REGION_OUTDATED_TEXT ". Until then only `thebes region promote --force` switches"
 bool chunk_is_outdated(const struct chunk_head *h, struct slice items);
 void regions_note_outdated_copy(const struct regions *all, struct slice account);

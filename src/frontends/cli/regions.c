@@ -168,7 +168,10 @@ static void region_print_missing(json_t *s)
 	table.indent = 4;
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		const long long missing = json_get_number(row, "origin_seq") - json_get_number(row, "copied_seq");
+		const long long missing =
+			json_get_field(row, "lag_messages")
+				? json_get_number(row, "lag_messages")
+				: json_get_number(row, "origin_seq") - json_get_number(row, "copied_seq");
 		table_add_text(&table, json_get_text(row, "stream"));
 		table_add_number(&table, json_get_number(row, "copied_seq"));
 		table_add_text(&table, lag_text(row, missing).text);
@@ -270,6 +273,14 @@ static bool region_lacks_definitions(json_t *s)
 
 static bool region_allows_switch(json_t *s) { return !json_get_field(s, "switch_refusal"); }
 
+static bool region_is_cut_off(json_t *s)
+{
+	const bool is_copy = json_field_is(s, "role", "following") || json_field_is(s, "role", "promoting");
+	return is_copy && !json_get_flag(s, "connected") && region_allows_switch(s);
+}
+
+static bool region_has_contact(json_t *s) { return !region_is_cut_off(s); }
+
 static bool region_explains_role(json_t *s)
 {
 	return !json_field_is(s, "role", "following") || json_get_flag(s, "settled");
@@ -287,22 +298,61 @@ static json_t *region_await_status(
 	return status;
 }
 
-int cli_region_promote(struct nats_conn *conn, const struct options *o)
+/* Reports what --force would give up. Takes `s`. */
+static int region_fail_cut_off(const struct options *o, json_t *s, bool is_under_way)
 {
-	const bool waits = !option_flag(o, "no-wait");
-	json_t *before = region_ask_status(conn, o);
-	if (!option_flag(o, "force")) before = region_await_status(conn, o, before, region_allows_switch, RECHECK_NS);
-	if (!before) return EXIT_FAILED;
-	json_t *body = json_pack("{s:b,s:b,s:I}", "force", option_flag(o, "force"), "planned",
-		option_flag(o, "planned"), "wait_ms", (json_int_t)u64_max(option_number(o, "wait") / NS_PER_MS, 1));
-	json_t *status = cluster_request(conn, o, "THEBES.REGION.PROMOTE", body);
-	uint64_t note_ns = clock_ns() + NOTE_NS;
-	/* The switch may be complete before its request is answered. */
-	bool was_copy = json_field_is(status, "role", "promoting") || json_field_is(before, "role", "promoting") ||
-			json_field_is(before, "role", "following");
-	while (status && waits &&
-		(json_field_is(status, "role", "promoting") ||
-			(json_field_is(status, "role", "primary") && !json_get_flag(status, "settled")))) {
+	const char *problem = json_get_text(s, "trouble"), *contact = json_get_text(s, "last_contact");
+	const long long lag = json_get_number(s, "lag_messages");
+	struct buf loss = { 0 };
+	if (lag) buf_printf(&loss, "%lld message%s that the copy is known to lack, and ", lag, lag == 1 ? "" : "s");
+	buf_printf(&loss, "whatever the old side has accepted since %s", *contact ? contact : "the last contact");
+
+	if (!o->json) region_print_copies(s);
+	const int code = cli_fail(o,
+		"the old side does not answer%s%s%s, so this region stays read-only%s. `thebes region promote --force` "
+		"takes over without it, and gives up %s",
+		*problem ? " (" : "", problem, *problem ? ")" : "",
+		is_under_way ? " until it does, and the switch then continues" : "", buf_str(&loss));
+	buf_deinit(&loss);
+	json_decref(s);
+	return code;
+}
+
+/* A promoted region has only sequences, which include removed and skipped ones. The copy had counted the messages, and
+ * the count holds if it has not moved since. */
+static void region_carry_lags_over(json_t *status, json_t *before)
+{
+	json_t *rows = json_object_get(status, "streams"), *old_rows = json_object_get(before, "streams");
+	json_t *old_by_name = json_object();
+	for (size_t i = 0; i < json_array_size(old_rows); i++)
+		(void)json_object_set(
+			old_by_name, json_get_text(json_array_get(old_rows, i), "stream"), json_array_get(old_rows, i));
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		json_t *row = json_array_get(rows, i),
+		       *old = json_object_get(old_by_name, json_get_text(row, "stream"));
+		if (!json_get_field(old, "lag_messages") ||
+			json_get_number(old, "copied_seq") != json_get_number(row, "copied_seq"))
+			continue;
+		json_field_set(row, "lag_messages", json_integer(json_get_number(old, "lag_messages")));
+	}
+	json_decref(old_by_name);
+}
+
+static bool region_is_switching(json_t *s)
+{
+	return json_field_is(s, "role", "promoting") ||
+	       (json_field_is(s, "role", "primary") && !json_get_flag(s, "settled"));
+}
+
+/* Takes `status`, and returns the one that ends the switch, or that has been cut off for `patience_ns` (0: no limit). */
+static json_t *region_await_switch(
+	struct nats_conn *conn, const struct options *o, json_t *status, uint64_t patience_ns)
+{
+	uint64_t note_ns = clock_ns() + NOTE_NS, contact_ns = clock_ns();
+	while (region_is_switching(status)) {
+		if (region_has_contact(status)) contact_ns = clock_ns();
+		if (patience_ns && clock_ns() - contact_ns > patience_ns + RECHECK_NS)
+			break; /* the server decides first */
 		if (clock_ns() > note_ns) {
 			region_note_progress(o, status);
 			note_ns = clock_ns() + NOTE_NS;
@@ -310,6 +360,34 @@ int cli_region_promote(struct nats_conn *conn, const struct options *o)
 		json_decref(status);
 		cluster_pause(conn);
 		status = region_ask_status(conn, o);
+	}
+	return status;
+}
+
+int cli_region_promote(struct nats_conn *conn, const struct options *o)
+{
+	const bool waits = !option_flag(o, "no-wait");
+	const bool has_patience = waits && !option_flag(o, "force") && !option_flag(o, "planned");
+	const uint64_t patience_ns = has_patience ? u64_max(option_number(o, "wait"), NS_PER_MS) : 0;
+	json_t *before = region_ask_status(conn, o);
+	if (!option_flag(o, "force")) before = region_await_status(conn, o, before, region_allows_switch, RECHECK_NS);
+	before = region_await_status(conn, o, before, region_has_contact, patience_ns);
+	if (!before) return EXIT_FAILED;
+	if (has_patience && region_is_cut_off(before))
+		return region_fail_cut_off(o, before, json_field_is(before, "role", "promoting"));
+
+	json_t *body = json_pack("{s:b,s:b,s:I}", "force", option_flag(o, "force"), "planned",
+		option_flag(o, "planned"), "wait_ms", (json_int_t)u64_max(option_number(o, "wait") / NS_PER_MS, 1));
+	json_t *status = cluster_request(conn, o, "THEBES.REGION.PROMOTE", body);
+	/* The switch may be complete before its request is answered. */
+	bool was_copy = json_field_is(status, "role", "promoting") || json_field_is(before, "role", "promoting") ||
+			json_field_is(before, "role", "following");
+	if (waits) status = region_await_switch(conn, o, status, patience_ns);
+	if (has_patience) status = region_await_status(conn, o, status, region_has_contact, RECHECK_NS);
+	if (has_patience && region_is_cut_off(status)) {
+		const bool is_under_way = json_field_is(status, "role", "promoting");
+		json_decref(is_under_way ? before : status); /* a copy that gives up has restarted its count */
+		return region_fail_cut_off(o, is_under_way ? status : before, is_under_way);
 	}
 	if (waits) status = region_await_status(conn, o, status, region_explains_role, SETTLE_NS);
 	if (waits && json_field_is(status, "role", "following") && !region_allows_switch(status)) {
@@ -321,6 +399,7 @@ int cli_region_promote(struct nats_conn *conn, const struct options *o)
 
 	bool is_done = json_field_is(status, "role", "primary"),
 	     is_planned = is_done && !json_get_flag(status, "unplanned");
+	if (is_done && !is_planned) region_carry_lags_over(status, before);
 	int code = answer_print(o, status, region_show);
 	if (was_copy && is_planned && !o->json)
 		output_line("the old side is fenced, and %s",

@@ -62,3 +62,6 @@ def test_the_overview_shows_that_a_copy_is_cut_off(make_site, visit):
     east.server.stop()
     expect(page.locator(".page-header")).to_contain_text("Cut off", timeout=120_000)
     expect(page.get_by_role("main")).to_contain_text("is cut off from the writable region")
+    page = visit(west, "/region")
+    page.get_by_role("button", name="Take over now").click()
+    expect(page.get_by_role("dialog")).to_contain_text("It gives up whatever the old side has accepted since")

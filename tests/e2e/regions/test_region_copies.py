@@ -179,7 +179,10 @@ async def test_after_an_unplanned_switch_the_old_side_is_fenced_and_saves_its_me
     west.server.start()
     await west.open()
 
-    told = good(west.run("region", "promote", "--wait", "300ms"))
+    bad(west.run("region", "promote", "--wait", "300ms"), 1, "stays read-only. `thebes region promote --force`")
+    assert await west.refusal("THEBES.REGION.PROMOTE", {"wait_ms": 1})
+    assert (await west.status())["role"] == "following"
+    told = good(west.run("region", "promote", "--force"))
     assert "may be missing" in told and ["s", "100", "unknown"] in [line.split() for line in told.splitlines()]
     assert (await west.send("s.a", "new"))["seq"] == 101
     await west.fill("s.a", range(200, 220))  # beyond the end of the old side

@@ -169,7 +169,7 @@ def test_an_unplanned_switch_and_the_messages_of_the_old_side(make_side, count):
     east.stop()
     west.start()
     with west.follows(section(PAGE, "Multi-region disaster recovery and failover")) as step:
-        assert "unplanned" in step("thebes region promote")
+        assert "unplanned" in step("thebes region promote --force")
     west.produce("second")
     east.start()
     with east.advice("region_fenced", other=west) as step:
@@ -316,7 +316,7 @@ def test_the_writable_region_has_lost_its_store(make_side, count):
     east.start()
     west.shows("has lost its data")
     with afterwards(west) as step:
-        step("thebes region promote")
+        step("thebes region promote --force")
     with afterwards(east) as step:
         step("thebes region follow", more=west.login)
     end(west, east, "first")

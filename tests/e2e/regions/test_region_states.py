@@ -108,6 +108,29 @@ async def test_a_copy_whose_link_dies_in_a_backlog_has_a_state_of_its_origin(eas
         assert await state_of(west) != states[0], "messages that only follow each other are kept"
 
 
+async def test_only_force_gives_up_messages_and_they_are_counted(east, west, link):
+    await east.add("s")
+    await east.send("s.a", "copied")
+    await west.follow(link)
+    await west.status(lambda s: s["streams"][0]["copied_seq"] and s["lag_messages"] == s["lag_seconds"] == 0)
+    await link.stall()
+    for _ in range(COUNT):
+        last = await east.send("s.a", VALUE)
+    await east.do("STREAM.MSG.DELETE.s", {"seq": last["seq"] - 1})
+    await link.pass_bytes(250_000)
+    await west.status(lambda s: s["streams"][0]["origin_seq"] == last["seq"] and s["lag_messages"] > 0)
+    east.server.kill()
+    lag = (await west.status(lambda s: not s["connected"]))["lag_messages"]
+
+    code, _, error = await asyncio.to_thread(west.run, "region", "promote", "--wait", "100ms")
+    assert code == 1 and f"gives up {lag} messages that the copy is known to lack" in error
+    assert not (await west.status())["writable"]
+
+    told = good(await asyncio.to_thread(west.run, "region", "promote", "--force"))
+    missing = COUNT - (await west.do("STREAM.INFO.s"))["state"]["messages"]
+    assert lag == missing and f"at least {missing}\n" in told
+
+
 async def test_delayed_messages_that_became_due_behind_a_backlog_come_once(east, west, link):
     await east.add("s", allow_msg_schedules=True)
     await west.follow(link)

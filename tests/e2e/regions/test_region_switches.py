@@ -203,7 +203,7 @@ async def test_the_old_side_follows_after_an_unplanned_switch(world):
     await west.status(lambda s: s["streams"][0]["copied_seq"] > 0)
     link.send_signal(signal.SIGSTOP)
     await traffic.advances(300)
-    told = json.loads(await west.run("region", "promote", "--wait", "2s", "--json"))
+    told = json.loads(await west.run("region", "promote", "--force", "--json"))
     copied = told["streams"][0]["copied_seq"]
     assert told["unplanned"] and told["fence_pending"]
     assert json.loads((await west.nc.request("S.a", b"first in the west", timeout=20)).data)["seq"] > copied

@@ -343,7 +343,7 @@ static void large_switch_forced(struct large_world *lw)
 	regions_run(rw, sim_below(rw->w->sim, SECONDS(1)), false);
 	regions_cut_link(rw);
 
-	side_request(rw, 0, "$JS.API.THEBES.REGION.PROMOTE", "{\"wait_ms\":1000}", "role", "");
+	side_request(rw, 0, "$JS.API.THEBES.REGION.PROMOTE", "{\"force\":true}", "role", "");
 	side_await(rw, 0, "\"unplanned\":true");
 	rw->primary = 0;
 	regions_run(rw, SECONDS(10), false);

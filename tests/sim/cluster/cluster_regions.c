@@ -489,7 +489,7 @@ static void regions_switch_unplanned(struct region_world *rw)
 	regions_run(rw, SECONDS(2), false);
 	regions_let_link_flicker(rw);
 	rw->primary ^= 1;
-	side_request(rw, rw->primary, "$JS.API.THEBES.REGION.PROMOTE", "{\"wait_ms\":1000}", "role", "");
+	side_request(rw, rw->primary, "$JS.API.THEBES.REGION.PROMOTE", "{\"force\":true}", "role", "");
 	side_await(rw, rw->primary, "\"unplanned\":true");
 	if (!region_states_check(rw->w, &rw->sides[rw->primary].world->machines[0], true))
 		world_violated(rw->w, "REGION TORN: B was promoted between two states, although no node has failed");

@@ -109,7 +109,7 @@ static const struct batch_bug bugs[] = {
 	{ "bug_s14_holes_forgotten", 50, SLANT_NONE },
 	{ "bug_s16_no_space_fatal", 300, SLANT_NONE },
 	{ "bug_s16_refuse_frees", 300, SLANT_NONE },
-	{ "bug_s17_ignore_sync", 100, SLANT_NONE },
+	{ "bug_s17_ignore_sync", 400, SLANT_NONE },
 	{ "bug_s18_unlink_early", 300, SLANT_NONE },
 	{ "bug_s19_install_unsynced", 100, SLANT_NONE },
 	{ "bug_s19_suffix_survives", 900, SLANT_NONE },

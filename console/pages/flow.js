@@ -61,7 +61,9 @@ function remove({ name, partitions = [], claims = [], aggregate }) {
 				? `Its inbox has ${plural(lag, "undelivered message")} and ${plural(letters, "dead letter")}. They are lost for good.`
 				: "Its position is lost. The messages in its targets stay.",
 			...(aggregate?.open_keys ? [`The state of ${plural(aggregate.open_keys, "open key")} is discarded.`] : []),
-			...claims.map(({ claim, advice }) => sentence(`${claim} remains: ${advice}`)),
+			...claims.map(({ claim, advice, own }) =>
+				sentence(own ? `${claim} is dropped, unless something else uses it` : `${claim} remains: ${advice}`),
+			),
 		].join(" "),
 		submit: "Remove",
 		danger: true,

@@ -153,7 +153,8 @@ struct flow_source_facts {
 	struct buf server; /* the address at which the claim is unique */
 	struct buf advice; /* what the claim costs, and how to remove it */
 	bool is_named;     /* by the user, so another source could have the same claim */
-	bool can_measure;  /* its lag, with flow_source_ops.measure */
+	bool can_release; /* the claim is the flow's own, so it is removed with the flow: see flow_port_inspection.is_release */
+	bool can_measure; /* its lag, with flow_source_ops.measure */
 };
 
 /* One port for each such source of a flow. Each batch is stored with its position in one entry of the flow's inbox, a
@@ -192,17 +193,26 @@ struct flow_port_inspection {
 	/* Of a source, for `flow recopy`; else empty. Only this table is checked, and any finding is a refusal. Each sample then
 	 * is an object for a table: "name", "is_named", "time" in microseconds, and the "headers" and "payload" of its truncate. */
 	struct slice table;
+	/* Of a source whose flow was removed: the call removes its claim, and checks nothing. A warning means that it remains. */
+	bool is_release;
+	uint64_t naming_seed;    /* of a release: the flow_naming_seed that the source had */
+	struct slice position;   /* of a release: the claim stays if another reader has passed this. May be empty */
 	struct json_t *warnings; /* gets a text with its remedy for each finding */
 	/* A source appends texts: payloads that stand for the messages of each table or the like. A sink finds those that reach
 	 * it, as objects with "payload", and with "resource" if that is computed. */
 	struct json_t *samples;
 	void *state; /* of the port's module; NULL unless the call is in progress */
 };
+#define FLOW_SNAPSHOT_OPTION "snapshot=initial" /* the only source_option so far; `thebes apply` keeps it */
+must_check struct json_t *flow_source_with_option(struct slice source, const char *option); /* returns a new text */
 /* The ports have no client, and are borrowed only during a function. */
 struct flow_inspector_ops {
 	bool (*can_inspect)(const struct flow_port *port);
-	void (*start)(const struct flow_port *port, struct flow_port_inspection *call); /* changes nothing outside */
+	void (*start)(
+		const struct flow_port *port, struct flow_port_inspection *call); /* only a release changes anything */
 	void (*cancel)(struct flow_port_inspection *call); /* also of a call that is not in progress */
+	/* Returns an option, as NAME=VALUE in static memory, that the source of a new flow needs for this sink; or NULL. */
+	const char *(*source_option)(const struct flow_port *source, const struct flow_port *sink);
 };
 
 /* ---- connecting, when the node starts; the operations and contexts must outlive the tasks ---- */

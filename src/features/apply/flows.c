@@ -72,6 +72,20 @@ static void flow_take(struct apply_operation *op, json_t *item)
 	if (escaped) json_field_set(e->current, "to", escaped);
 }
 
+/* The server gives the source of a new copy an option, which the file need not repeat. */
+static void flow_keep_snapshot_options(json_t *wanted, const json_t *stored)
+{
+	for (size_t i = 0; i < json_array_size(wanted); i++) {
+		if (!json_string_length(json_array_get(wanted, i))) continue;
+		json_t *completed =
+			flow_source_with_option(json_slice(json_array_get(wanted, i)), FLOW_SNAPSHOT_OPTION);
+		for (size_t k = 0; k < json_array_size(stored); k++)
+			if (json_equal(completed, json_array_get(stored, k)))
+				(void)json_array_set(wanted, i, completed);
+		json_decref(completed);
+	}
+}
+
 static void flow_settle(struct apply_operation *op, struct apply_entry *e)
 {
 	struct js_error error;
@@ -79,6 +93,7 @@ static void flow_settle(struct apply_operation *op, struct apply_entry *e)
 	if (json_equal(escaped, json_get_field(e->wanted, "to")))
 		json_field_set(e->wanted, "to", json_incref(json_get_field(stored, "to")));
 	json_decref(escaped);
+	flow_keep_snapshot_options(json_get_field(e->wanted, "from"), json_get_field(stored, "from"));
 	json_t *fields = flow_stored_fields(e, e->wanted);
 	if (!flow_check(slice_of_str(e->name), fields, &error)) (void)apply_refuse_text(op, e, error.text);
 	json_decref(fields);

@@ -194,16 +194,19 @@ static const char *pem_file_fill(struct driver_child *c, int file, const char *t
 }
 
 /* The text is empty except in a test. */
-static bool child_inspect(struct driver_child *c, struct slice text)
+static bool child_inspect(struct driver_child *c, struct slice text, struct slice position)
 {
 	const struct driver_ops *ops = c->definition.kind->driver;
-	uint32_t side, is_unordered;
+	uint32_t side, is_unordered, is_release;
 	struct slice table;
 	if (text.n == 0 || !ops->inspect) return true;
 	const bool is_valid = frame_take_number(&text, &side) && frame_take_number(&text, &is_unordered) &&
-			      frame_take_text(&text, &table);
+			      frame_take_number(&text, &is_release) && frame_take_text(&text, &table);
 	ASSERT(is_valid);
 	driver_forget_failure(&c->driver);
+	if (is_release)
+		return ops->release ? ops->release(&c->driver, position)
+				    : driver_fail(&c->driver, "the connector has another kind now");
 	return ops->inspect(
 		&c->driver, &(struct driver_inspection) { (enum connector_role)side, is_unordered, table, text });
 }
@@ -237,7 +240,7 @@ static bool child_open(struct driver_child *c, struct slice body, const int file
 		.has_distinct_keys = has_distinct_keys,
 		.recopies = texts[RECOPIES].n ? js_json_load_reply(texts[RECOPIES]) : NULL };
 	c->batch.msg_bytes_max = msg_bytes_max;
-	return ops->open(d) && child_inspect(c, texts[INSPECTION]) &&
+	return ops->open(d) && child_inspect(c, texts[INSPECTION], texts[POSITION]) &&
 	       (role != CONNECTOR_SOURCE || !ops->seek || ops->seek(d, texts[POSITION]));
 }
 

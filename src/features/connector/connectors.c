@@ -195,6 +195,7 @@ void link_set_inspection(struct link *l, enum connector_role side, const struct 
 	buf_clear(&l->inspection);
 	buf_append_le32(&l->inspection, side);
 	buf_append_le32(&l->inspection, call && call->is_unordered);
+	buf_append_le32(&l->inspection, call && call->is_release);
 	frame_put_text(&l->inspection, call ? call->table : SLICE_NULL);
 	if (call && !call->is_source && json_array_size(call->samples))
 		(void)json_dump_append(&l->inspection, call->samples, JSON_COMPACT);

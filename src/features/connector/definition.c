@@ -97,6 +97,13 @@ const char *connector_option(const struct connector_definition *d, const char *n
 	return d->values[index] ? d->values[index] : connector_option_at(d->kind, (size_t)index)->fallback;
 }
 
+bool connector_option_is_given(const struct connector_definition *d, const char *name)
+{
+	const ptrdiff_t index = option_index(d->kind, slice_of_str(name));
+	ASSERT(index >= 0);
+	return d->values[index] != NULL;
+}
+
 flow_compute_fn *connector_kind_rule(const struct connector_kind *kind, struct slice option)
 {
 	if (option.n == 0) return kind->compute;

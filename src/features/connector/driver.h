@@ -5,6 +5,7 @@
  *   a sink:    open ─> write, write …
  *   a source:  open ─> seek ─> read, read …, and in between `synced` for each batch
  *   a probe:   open, as in a test ─> measure
+ *   a removal: open, as in a test ─> release
  *
  * All operations run on the process's first thread. One that returns false has called driver_fail: the process ends, the flow
  * waits with that reason, and a new process starts at `open`. A process that is no longer needed is killed. So a driver does
@@ -70,6 +71,9 @@ struct driver_ops {
 	 * own, every few seconds while the source has not reported its lag: when the flow is paused or waits, and when the
 	 * source has failed. The role is CONNECTOR_TEST; `id`, resource and options are those of the source. May be NULL. */
 	bool (*measure)(struct driver *d, struct slice position);
+	/* Removes the claim of a source whose flow is gone, unless something else uses it or has read beyond the position (empty:
+	 * unknown). Returns true if the claim no longer exists. It runs like `measure`. NULL unless the kind sets `can_release`. */
+	bool (*release)(struct driver *d, struct slice position);
 };
 
 /* ---- reporting; the server removes the secrets from these texts ---- */

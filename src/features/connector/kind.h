@@ -52,6 +52,8 @@ struct connector_definition {
 };
 /* Returns the value of the flow, else that of the connector, else the default, else NULL. The kind must have the option. */
 const char *connector_option(const struct connector_definition *d, const char *name);
+bool connector_option_is_given(
+	const struct connector_definition *d, const char *name); /* by the flow or the connector */
 uint64_t connector_option_number(const struct connector_definition *d, const char *name); /* 0 without a value */
 
 struct connector_kind {
@@ -67,6 +69,9 @@ struct connector_kind {
 	bool (*check)(const struct connector_definition *d, struct buf *why);
 	/* Fills the facts of a source except `server`, under the same conditions. `id`: see struct driver. May be NULL. */
 	void (*describe)(const struct connector_definition *d, const char *id, struct flow_source_facts *out);
+	/* See flow_inspector_ops.source_option. The sink may be of any kind. May be NULL. */
+	const char *(*source_option)(
+		const struct connector_definition *source, const struct connector_definition *sink);
 	/* Makes the resource of a message for a sink; `check` has seen the flow's with an `x` for each value, and does not see
 	 * this one. It runs in the server. NULL: the resource cannot be computed. */
 	flow_compute_fn *compute;

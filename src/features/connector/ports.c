@@ -52,17 +52,17 @@ static bool connector_port_check(const struct flow_port *port, enum connector_ro
 }
 
 /* Leaves out the options of the resource, so that a change of those keeps a slot or a group. */
-static void port_id_print(char id[LINK_ID_BYTES], const struct flow_port *port, enum connector_role role)
+static void port_id_print_seeded(
+	char id[LINK_ID_BYTES], const struct flow_port *port, enum connector_role role, uint64_t seed)
 {
 	enum { DIGEST_BYTES = 10 };
 	struct slice options = port->resource;
 	const struct slice resource = http_split(&options, '?');
 	const struct slice parts[] = { port->account, port->flow, port->name, resource };
-	const struct object *flow = port_flow(port);
 	uint8_t digest[SHA256_DIGEST_LENGTH];
 	struct buf text = { 0 };
 	buf_append_byte(&text, (uint8_t)role);
-	buf_append_le64(&text, flow ? flow_naming_seed(flow, port->name, resource) : 0);
+	buf_append_le64(&text, seed);
 	for (size_t i = 0; i < COUNT_OF(parts); i++) frame_put_text(&text, parts[i]);
 	(void)SHA256(text.p, text.n, digest);
 	buf_clear(&text);
@@ -71,6 +71,13 @@ static void port_id_print(char id[LINK_ID_BYTES], const struct flow_port *port, 
 	ASSERT(text.n < LINK_ID_BYTES);
 	memcpy(id, buf_str(&text), text.n + 1);
 	buf_deinit(&text);
+}
+
+static void port_id_print(char id[LINK_ID_BYTES], const struct flow_port *port, enum connector_role role)
+{
+	const struct object *flow = port_flow(port);
+	struct slice options = port->resource;
+	port_id_print_seeded(id, port, role, flow ? flow_naming_seed(flow, port->name, http_split(&options, '?')) : 0);
 }
 
 /* The partitions of a flow share the process of a sink. Links in the server are cheap, and work in parallel. */
@@ -229,15 +236,24 @@ static void source_port_measure(struct flow_port *port, struct slice position)
 	connector_port_call(p);
 }
 
-static void source_port_describe(const struct flow_port *port, struct flow_source_facts *out)
+/* Fills a zeroed definition. The caller deinits it, also after false. */
+static bool port_parse(const struct flow_port *port, enum connector_role role, struct connector_definition *d)
 {
 	const struct object *connector = port_connector(port);
-	struct connector_definition d;
 	struct buf why = { 0 };
-	char id[LINK_ID_BYTES];
-	if (!connector) return;
+	if (!connector) return false;
 	json_t *fields = connector_fields_load(connector);
-	bool is_valid = definition_parse(&d, fields, CONNECTOR_SOURCE, port->resource, &why);
+	const bool is_valid = definition_parse(d, fields, role, port->resource, &why);
+	buf_deinit(&why);
+	json_decref(fields);
+	return is_valid;
+}
+
+static void source_port_describe(const struct flow_port *port, struct flow_source_facts *out)
+{
+	struct connector_definition d = { 0 };
+	char id[LINK_ID_BYTES];
+	const bool is_valid = port_parse(port, CONNECTOR_SOURCE, &d);
 	out->can_measure = is_valid && connector_kind_can_measure(d.kind);
 	if (is_valid && d.kind->describe) {
 		port_id_print(id, port, CONNECTOR_SOURCE);
@@ -245,8 +261,6 @@ static void source_port_describe(const struct flow_port *port, struct flow_sourc
 		buf_printf(&out->server, "%s %u", d.hosts[0].name, d.hosts[0].port);
 	}
 	definition_deinit(&d);
-	buf_deinit(&why);
-	json_decref(fields);
 }
 
 const struct flow_source_ops connector_source_ops = { { source_port_check, source_port_open, connector_port_close },
@@ -313,9 +327,23 @@ static void port_inspection_start(const struct flow_port *port, struct flow_port
 	struct link *l = p->test.link;
 	buf_append_slice(&l->flow, port->flow);
 	l->is_computed = port->is_computed;
-	port_id_print(l->id, port, side);
+	if (call->is_release)
+		port_id_print_seeded(l->id, port, side, call->naming_seed);
+	else
+		port_id_print(l->id, port, side);
+	buf_append_slice(&l->position, call->position);
 	link_set_inspection(l, side, call);
 }
 
+static const char *port_source_option(const struct flow_port *source, const struct flow_port *sink)
+{
+	struct connector_definition from = { 0 }, to = { 0 };
+	const bool are_valid = port_parse(source, CONNECTOR_SOURCE, &from) && port_parse(sink, CONNECTOR_SINK, &to);
+	const char *option = are_valid && from.kind->source_option ? from.kind->source_option(&from, &to) : NULL;
+	definition_deinit(&from);
+	definition_deinit(&to);
+	return option;
+}
+
 const struct flow_inspector_ops connector_inspector_ops = { port_can_inspect, port_inspection_start,
-	port_inspection_cancel };
+	port_inspection_cancel, port_source_option };

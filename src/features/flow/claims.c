@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What the sources of flows keep in other systems, such as a replication slot. Two sources with one claim would each get a
  * part of the messages. */
-#include "flow_internal.h"
+#include "release.h"
 
 struct flow_source_facts source_facts_of(
 	const struct flows *flows, struct slice account, struct slice flow, const struct flow_place *p)
@@ -79,6 +79,14 @@ bool source_claim_check(const struct flows *flows, struct slice account, struct 
 	return !is_shared;
 }
 
+bool source_claim_is_releasable(const struct flows *flows, const struct object *o, const struct flow_place *p)
+{
+	struct flow_source_facts facts = source_facts_of(flows, o->account, o->name, p);
+	const bool is_own = facts.can_release && !claim_is_of_other(flows, o->account, o->name, UINT64_MAX, &facts);
+	source_facts_deinit(&facts);
+	return is_own;
+}
+
 json_t *flow_claims_new(const struct flows *flows, const struct object *o, const json_t *successor)
 {
 	json_t *fields = flow_object_fields(o), *claims = json_array();
@@ -88,8 +96,9 @@ json_t *flow_claims_new(const struct flows *flows, const struct object *o, const
 		struct flow_source_facts facts = source_facts_of(flows, o->account, o->name, &p);
 		if (facts.claim.n && claim_count_in(flows, o->account, o->name, successor, &facts) == 0)
 			(void)json_array_append_new(
-				claims, json_pack("{s:O,s:s,s:s}", "source", json_array_get(from, i), "claim",
-						buf_str(&facts.claim), "advice", buf_str(&facts.advice)));
+				claims, json_pack("{s:O,s:s,s:s,s:o*}", "source", json_array_get(from, i), "claim",
+						buf_str(&facts.claim), "advice", buf_str(&facts.advice),
+						CLAIM_IS_OWN_KEY, facts.can_release ? json_true() : NULL));
 		source_facts_deinit(&facts);
 	}
 	json_decref(fields);

@@ -104,6 +104,9 @@ json_t *flow_object_fields(const struct object *o); /* the caller releases them 
 /* naming.c: for the fields of a flow that is added, not of one that is restored or copied. */
 void flow_naming_mark_new(json_t *fields);
 
+/* inspection.c: adds the options that the sources of a new flow need for its sink. The fields may be invalid. */
+void flow_sources_complete(const struct flows *flows, struct slice account, json_t *fields);
+
 /* ---- names.c ---- */
 
 /* How the messages for a name are spread. It is stored in plans as one number. */

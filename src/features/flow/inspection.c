@@ -41,6 +41,33 @@ static void inspection_warn(struct flow_inspection *in, const struct flow_place 
 	if (warning) (void)json_array_append_new(in->warnings, warning); /* else a character was cut */
 }
 
+/* ---- options that depend on the sink ---- */
+
+void flow_sources_complete(const struct flows *flows, struct slice account, json_t *fields)
+{
+	struct flow_definition d;
+	struct flow_port_owner source = { 0 }, sink = { 0 };
+	const bool is_valid = flow_definition_init(&d, fields, &(struct js_error) { 0 });
+	for (size_t i = 0; is_valid && flows->inspector && d.to.connector.n && i < d.from_count; i++) {
+		if (!d.from[i].connector.n) continue;
+		port_init_connector(&source, flows, &d.from[i], true);
+		port_init_connector(&sink, flows, &d.to, false);
+		source.port.account = sink.port.account = account;
+		const char *option = flows->inspector->source_option(&source.port, &sink.port);
+		if (option)
+			(void)json_array_set_new(
+				json_object_get(fields, "from"), i, flow_source_with_option(d.from[i].text, option));
+	}
+	flow_definition_deinit(&d);
+}
+
+json_t *flow_source_with_option(struct slice source, const char *option)
+{
+	const ptrdiff_t query = slice_find(source, '?');
+	const char *separator = query < 0 ? "?" : (size_t)query + 1 < source.n ? "&" : "";
+	return json_sprintf("%.*s%s%s", SLICE_FMT(source), separator, option);
+}
+
 /* ---- samples ---- */
 
 /* Nothing is known about the outputs of a function, a call or an aggregate, and a sample has no keys for a lookup. */

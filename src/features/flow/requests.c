@@ -4,7 +4,7 @@
 #include <jansson.h>
 #include <stdlib.h>
 
-#include "flow_internal.h"
+#include "release.h"
 #include "thebes/api_cluster.h"
 #include "thebes/api_run_as.h"
 #include "thebes/auth_principal.h"
@@ -38,6 +38,9 @@ struct flow_call {
 	struct js_error refusal;            /* of a source */
 	struct flow_inspection *inspection; /* owned; of the stored flow. May be NULL */
 	struct io_timer inspected;
+	struct flow_release *release; /* owned; of a flow that is removed. May be NULL */
+	uint64_t release_revision;    /* of that flow */
+	struct io_timer released;
 	struct flow_recopy *recopy; /* owned; may be NULL */
 	bool has_stored_reader;     /* with the request of `recopy` */
 };
@@ -56,6 +59,8 @@ static void flow_call_free(struct api_extension *x)
 	flow_admission_free(c->admission);
 	flow_inspection_free(c->inspection);
 	flow_recopy_free(c->recopy);
+	flow_release_free(c->release);
+	io_timer_stop(c->request->api->io, &c->released);
 	io_timer_stop(c->request->api->io, &c->inspected);
 	json_decref(c->left_claims);
 	mem_free(c);
@@ -63,7 +68,7 @@ static void flow_call_free(struct api_extension *x)
 
 static void flow_call_put_left_claims(struct buf *fields, const struct flow_call *c)
 {
-	char *text = c->left_claims ? json_dumps(c->left_claims, JSON_COMPACT) : NULL;
+	char *text = json_array_size(c->left_claims) ? json_dumps(c->left_claims, JSON_COMPACT) : NULL;
 	if (text) buf_printf(fields, ",\"left_claims\":%s", text);
 	free(text);
 }
@@ -279,20 +284,6 @@ static void flow_inspect(struct flow_call *c)
 		c->inspection = flow_inspection_new(flows_of_api(r->api), o, &c->inspected);
 }
 
-static void flow_on_spread(struct api_request *r)
-{
-	struct buf fields = { 0 };
-	list_remove_if_linked(&r->link_by_change); /* later changes need not wait for the start */
-	if (flow_call_of(r)->req.revision && flows_of_api(r->api)) {
-		flow_inspect(flow_call_of(r));
-		flow_query_begin(r, FLOW_QUERY_STARTED, NULL);
-		return;
-	}
-	json_put_bool(&fields, "success", true);
-	flow_call_put_left_claims(&fields, flow_call_of(r));
-	api_answer(r, &fields);
-}
-
 static void flow_log_left_claims(const struct api_request *r)
 {
 	const json_t *claims = flow_call_of(r)->left_claims;
@@ -303,6 +294,40 @@ static void flow_log_left_claims(const struct api_request *r)
 			json_string_value(json_object_get(json_array_get(claims, i), "advice")));
 }
 
+static void flow_answer_success(struct api_request *r)
+{
+	struct buf fields = { 0 };
+	json_put_bool(&fields, "success", true);
+	flow_call_put_left_claims(&fields, flow_call_of(r));
+	api_answer(r, &fields);
+}
+
+static void flow_on_released(struct io_timer *timer)
+{
+	struct api_request *r = CONTAINER_OF(timer, struct flow_call, released)->request;
+	flow_log_left_claims(r);
+	if (r->api->closing)
+		api_drop(r);
+	else
+		flow_answer_success(r);
+}
+
+/* All nodes have the removal by now, so the sources are stopping. */
+static void flow_on_spread(struct api_request *r)
+{
+	struct flow_call *c = flow_call_of(r);
+	list_remove_if_linked(&r->link_by_change); /* later changes need not wait for the start */
+	if (flow_call_of(r)->req.revision && flows_of_api(r->api)) {
+		flow_inspect(flow_call_of(r));
+		flow_query_begin(r, FLOW_QUERY_STARTED, NULL);
+	} else if (c->release && flows_of_api(r->api)) {
+		c->released.fire = flow_on_released;
+		flow_release_start(c->release, c->left_claims, &c->released);
+	} else {
+		flow_answer_success(r);
+	}
+}
+
 static void flow_on_stored(struct object_req *q)
 {
 	struct api_request *r = CONTAINER_OF(q, struct flow_call, req)->request;
@@ -310,7 +335,7 @@ static void flow_on_stored(struct object_req *q)
 	if (q->result == OK) {
 		diag_line(r->api->diag, DIAG_INFO, "The flow \"%s\" of account %.*s is %s", r->stream,
 			SLICE_FMT(r->account->name), q->revision ? "stored" : "removed");
-		flow_log_left_claims(r);
+		if (!flow_call_of(r)->release) flow_log_left_claims(r);
 		api_change_record(r, SLICE_NULL, false);
 		api_after_spread(r, flow_on_spread);
 	} else if (q->result == ERR_INVALID) {
@@ -412,6 +437,7 @@ static void flow_put(struct api_request *r, const struct object *old)
 	json_t *fields = is_good ? flow_fields_merge(old, change, io_wall_ns(r->api->io)) : NULL;
 	struct slice owner = SLICE_NULL;
 	if (fields && !old) flow_naming_mark_new(fields);
+	if (fields && !old) flow_sources_complete(flows_of_api(r->api), r->account->name, fields);
 	is_good = is_good && flow_may_change(r, old, change, fields) &&
 		  flow_settle_owner(r, old, change, fields, &owner) && flow_aggregation_allows(fields, old, &r->error);
 	if (is_good) flow_naming_complete(fields, old, r->api->io);
@@ -572,6 +598,12 @@ void api_flow_delete(struct api_request *r)
 		(!old || !flow_object_allows(flows_of_api(r->api), &c->query.client, old, FLOW_RUN, &r->error))) {
 		api_fail(r);
 		return;
+	}
+	if (c->release_revision != old->revision) {
+		flow_release_free(c->release);
+		c->release_revision = old->revision;
+		c->release = flow_release_new(flows_of_api(r->api), r->account, old, &c->timer);
+		if (c->release) return; /* the handler runs again */
 	}
 	if (!accepts_loss && !c->is_inbox_empty && flow_count_inbox(c, old)) return;
 	const struct object_change change = flow_change_of(r, old);

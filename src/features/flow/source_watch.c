@@ -25,17 +25,22 @@ static void watch_rest(struct source_watch *w, uint64_t delay_ns) { io_timer_sta
 
 /* ---- messages of the inbox ---- */
 
-bool source_watch_get(struct source_watch *w, struct local_call *call, struct buf *subject)
+bool inbox_get_last(struct local_client *client, struct slice inbox, struct local_call *call, struct buf *subject)
 {
 	struct buf request = { 0 }, body = { 0 };
-	buf_printf(&request, "$JS.API.STREAM.MSG.GET.%.*s", SLICE_FMT(w->run->task->stream));
+	buf_printf(&request, "$JS.API.STREAM.MSG.GET.%.*s", SLICE_FMT(inbox));
 	buf_printf(&body, "{\"last_by_subj\":\"%s\"}", buf_str(subject));
-	call->timeout_ns = WATCH_CALL_NS;
 	const struct local_msg m = { .subject = buf_slice(&request), .payload = buf_slice(&body) };
-	const bool is_sent = local_request(&w->client, call, &m) == OK;
+	const bool is_sent = local_request(client, call, &m) == OK;
 	buf_deinit(&request);
 	buf_deinit(&body);
 	return is_sent;
+}
+
+bool source_watch_get(struct source_watch *w, struct local_call *call, struct buf *subject)
+{
+	call->timeout_ns = WATCH_CALL_NS;
+	return inbox_get_last(&w->client, w->run->task->stream, call, subject);
 }
 
 bool source_watch_parse(enum err result, const struct local_msg *answer, struct buf *payload, uint64_t *seq)
@@ -231,12 +236,20 @@ static void watch_on_log(struct flow_port_owner *o, struct slice line)
 	flow_activity_log(o->watch->run->activity, line);
 }
 
+uint64_t source_names_print(
+	struct buf *origin, struct buf *position_subject, struct slice inbox, const struct flow_place *source)
+{
+	const struct slice identity = flow_place_identity(source); /* so that other options keep the position */
+	const unsigned long long id = hash_bytes(identity.p, identity.n, 0);
+	buf_printf(origin, "source %016llx", id);
+	buf_printf(position_subject, "%.*s.position.%016llx", SLICE_FMT(inbox), id);
+	return id;
+}
+
 struct source_watch *source_watch_new(struct flow_run *r, const struct flow_place *source)
 {
 	struct task *t = r->task;
 	struct source_watch *w = NEW(struct source_watch);
-	const struct slice identity = flow_place_identity(source); /* so that other options keep the position */
-	const unsigned long long id = hash_bytes(identity.p, identity.n, 0);
 	const uint64_t now_ns = io_now_ns(t->stations->io);
 	*w = (struct source_watch) { .run = r,
 		.place = source,
@@ -248,8 +261,7 @@ struct source_watch *source_watch_new(struct flow_run *r, const struct flow_plac
 	local_open_as_server(&w->client, t->stations->locals, t->client.account);
 	port_init_connector(&w->probe, r->flows, source, true);
 	port_bind(&w->probe, &t->client, t->name);
-	buf_printf(&w->origin, "source %016llx", id);
-	buf_printf(&w->position_subject, "%.*s.position.%016llx", SLICE_FMT(t->stream), id);
+	const unsigned long long id = source_names_print(&w->origin, &w->position_subject, t->stream, source);
 	buf_printf(&w->gaps_subject, "%.*s.gaps.%016llx", SLICE_FMT(t->stream), id);
 	watch_rest(w, 0);
 	return w;

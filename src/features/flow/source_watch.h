@@ -9,6 +9,14 @@ struct flow_run;
 
 #define SOURCE_STAT_MAX ((int64_t)1 << 53) /* exact in JSON, and sums over all sources cannot overflow */
 
+/* Appends the name of the source's origin in the inbox, and the subject of its position. Returns the number in both. */
+uint64_t source_names_print(
+	struct buf *origin, struct buf *position_subject, struct slice inbox, const struct flow_place *source);
+
+/* Requests the last message of a subject, for source_watch_parse. Returns false if the call has not begun. */
+must_check bool inbox_get_last(
+	struct local_client *client, struct slice inbox, struct local_call *call, struct buf *subject);
+
 /* ---- gaps.c ---- */
 
 enum { SOURCE_GAPS_MAX = 8 };

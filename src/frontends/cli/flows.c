@@ -290,6 +290,8 @@ void flow_warn_of_state(const struct options *o, json_t *reply)
 		cli_warn(o, "%s", json_string_value(json_array_get(warnings, i)));
 	for (size_t i = 0; i < json_array_size(left); i++) {
 		json_t *c = json_array_get(left, i);
+		if (json_get_field(c, "problem"))
+			cli_warn(o, "%s was not removed: %s", json_get_text(c, "claim"), json_get_text(c, "problem"));
 		cli_warn(o, "%s of %s remains: %s", json_get_text(c, "claim"), json_get_text(c, "source"),
 			json_get_text(c, "advice"));
 	}

@@ -7,7 +7,7 @@ import pytest
 from brokers import Mosquitto, Postgres
 from connector_tools import Receiver
 from pipeline import pipeline as pipeline  # a fixture
-from support.cli_run import bad, good
+from support.cli_run import bad, good, thebes
 from support.harness import until
 from test_connectors import lake as lake
 from test_connectors import redis as redis
@@ -164,13 +164,70 @@ def test_two_sources_cannot_share_a_slot(db, pipeline):
     assert "another source uses" not in pipeline.story()
 
 
+def has_slot(db, slot):
+    return slot in db.psql("SELECT slot_name FROM pg_replication_slots").stdout
+
+
+@pytest.mark.parametrize("is_paused", [False, True])
+def test_slot_is_dropped_with_its_flow(db, pipeline, is_paused):
+    publish(db, f"dropped{is_paused:d}")
+    pipeline.connect(db.url)
+    add_and_await_beginning(pipeline, f"c:dropped{is_paused:d}")
+    slot = pipeline.info()["claims"][0]["claim"].split()[-1]
+    if is_paused:
+        good(pipeline.run("flow", "pause", "f"))
+    assert has_slot(db, slot)
+    assert pipeline.run("flow", "rm", "f", "-y") == (0, "removed flow f\n", "") and not has_slot(db, slot)
+
+
+def test_slot_that_another_client_has_read_remains(db, pipeline):
+    publish(db, "passed")
+    pipeline.connect(db.url)
+    add_and_await_beginning(pipeline, "c:passed")
+    slot = pipeline.info()["claims"][0]["claim"].split()[-1]
+    good(pipeline.run("flow", "pause", "f"))
+    db.sql("CREATE TABLE later (id int)")
+    until(lambda: db.psql(f"SELECT pg_replication_slot_advance('{slot}', pg_current_wal_lsn())").returncode == 0, "the slot's release", pause=0.1)
+    code, _, warning = pipeline.run("flow", "rm", "f", "-y")
+    assert code == 0 and "another client has read" in warning and has_slot(db, slot)
+    db.sql(warning[warning.index("SELECT"):])
+
+
+def test_slot_of_a_restored_flow_that_has_not_run_remains(db, pipeline, make_server, tmp_path):
+    publish(db, "restored")
+    pipeline.connect(db.url)
+    add_and_await_beginning(pipeline, "c:restored")
+    slot = pipeline.info()["claims"][0]["claim"].split()[-1]
+    good(pipeline.run("flow", "pause", "f"))
+    good(pipeline.run("backup", tmp_path / "backup"))
+    trial = ("--server", make_server(jetstream=True).url(), "--timeout", "30s")
+    good(thebes("connector", "add", "c", db.url, *trial))
+    thebes("restore", tmp_path / "backup", *trial)
+    code, _, warning = thebes("flow", "rm", "f", "-y", "--accept-loss", *trial)
+    assert code == 0 and slot in warning and "not removed" not in warning and has_slot(db, slot)
+
+
+def test_a_new_copy_takes_the_snapshot_and_apply_keeps_that_option(db, pipeline):
+    publish(db, "copied")
+    db.sql("INSERT INTO copied VALUES (7); CREATE TABLE copy (LIKE copied INCLUDING ALL); GRANT ALL ON copy TO PUBLIC")
+    pipeline.connect(db.url)
+    file = "flows:\n  f: {from: ['c:copied'], to: 'c:copy?format=changes'}\n"
+    good(pipeline.run("apply", "-f", "-", input=file))
+    assert pipeline.info()["definition"]["from"] == ["c:copied?snapshot=initial"]
+    pipeline.until(lambda: "7" in db.psql("SELECT id FROM copy").stdout, "the row that existed")
+    assert not json.loads(good(pipeline.run("apply", "-f", "-", "--dry-run", "--json", input=file)))["changes"]
+
+    good(pipeline.run("flow", "add", "g", "--from", "c:copied?snapshot=never", "--to", "c:copy?format=changes", "--paused"))
+    assert json.loads(good(pipeline.run("flow", "info", "g", "--json")))["definition"]["from"] == ["c:copied?snapshot=never"]
+
+
 def test_slot_that_a_flow_leaves_is_named(db, pipeline):
     publish(db, "leftover")
     pipeline.connect(db.url)
-    add_and_await_beginning(pipeline, "c:leftover")
+    add_and_await_beginning(pipeline, "c:leftover?slot=leftover")
     slot = pipeline.info()["claims"][0]["claim"].split()[-1]
     assert slot in pipeline.run("flow", "info", "f")[1]
-    assert "remains" not in pipeline.run("flow", "set", "f", "--from", "c:leftover?oversize=skip")[2]
+    assert "remains" not in pipeline.run("flow", "set", "f", "--from", "c:leftover?slot=leftover&oversize=skip")[2]
     code, _, warning = pipeline.run("flow", "rm", "f", "-y")
     assert code == 0 and slot in warning and slot in pipeline.server.log_text()
     until(lambda: db.psql(warning[warning.index("SELECT"):]).returncode == 0, "the advice to work", pause=0.1)

@@ -176,7 +176,7 @@ def test_a_truncate_takes_no_rows_of_other_partitions_from_the_copy(make_server,
             CREATE TABLE sales (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE low PARTITION OF sales FOR VALUES FROM (0) TO (10);
             CREATE TABLE high PARTITION OF sales FOR VALUES FROM (10) TO (20); INSERT INTO sales VALUES (1), (11);
             CREATE PUBLICATION sales FOR TABLE sales""")
-        good(copy.run("flow", "add", "copy", "--from", "origin:sales", "--to", "target:sales?format=changes"))
+        good(copy.run("flow", "add", "copy", "--from", "origin:sales?snapshot=never", "--to", "target:sales?format=changes"))
         until(lambda: db.sql("SELECT active AND confirmed_flush_lsn IS NOT NULL FROM pg_replication_slots") == "t", "the slot", SECONDS)
         db.sql("INSERT INTO origin.sales VALUES (2)")
         copy.await_true("SELECT EXISTS (SELECT FROM sales)")

@@ -192,7 +192,7 @@ def test_a_restored_flow_keeps_its_slot_and_applies_no_change_twice(db, pipeline
     await_equal(db, pipeline, "t")
     end = db.sql("SELECT pg_current_wal_lsn()")
     pipeline.until(lambda: db.sql(f"SELECT confirmed_flush_lsn >= '{end}' FROM pg_replication_slots") == "t", "the slot's move")
-    good(pipeline.run("flow", "rm", "f", "-y"))
+    pipeline.pause()
     insert(5)
     restored = restore(make_server, tmp_path / "backup")
     await_equal(db, restored, "t")
@@ -292,7 +292,7 @@ def test_a_late_change_for_a_table_without_a_key_is_a_dead_letter(db, pipeline):
 def test_a_condition_on_the_root_of_a_removed_partition_makes_a_dead_letter(db, pipeline, removal):
     make_tables(db, """CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (10);
         CREATE TABLE high PARTITION OF t DEFAULT; CREATE TABLE other (id int)""", "SELECT", "t, other")
-    good(pipeline.run("flow", "add", "f", "--from", "c:p", "--to", "c:t?format=changes", "--where", "payload.partition_of = 'origin.t'"))
+    good(pipeline.run("flow", "add", "f", "--from", "c:p?snapshot=never", "--to", "c:t?format=changes", "--where", "payload.partition_of = 'origin.t'"))
     pipeline.await_written()
     pipeline.pause()
     pipeline.until(lambda: db.sql("SELECT active FROM pg_replication_slots") == "f", "the slot's release")

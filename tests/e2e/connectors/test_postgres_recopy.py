@@ -86,7 +86,7 @@ def test_a_request_skips_no_change_of_a_later_source(db, pipeline):
     good(pipeline.run("flow", "add", "reader", "--from", "c:p?snapshot=initial", "--to", "s"))
     pipeline.messages(3)
     good(pipeline.run("flow", "pause", "reader"))
-    start(pipeline, source="c:p")
+    start(pipeline, source="c:p?snapshot=never")
     good(pipeline.run("flow", "pause", "f"))
     recopy(pipeline, "parent")
     good(pipeline.run("flow", "set", "f", "--from", "s"))
@@ -182,7 +182,7 @@ def test_the_other_tables_go_on_during_a_long_copy(db, pipeline):
         CREATE FUNCTION copy.slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(seconds) FROM other.delay; RETURN NEW; END';
         CREATE TRIGGER slow BEFORE INSERT ON copy.big FOR EACH ROW EXECUTE FUNCTION copy.slow(); ALTER TABLE copy.big ENABLE ALWAYS TRIGGER slow;
         ALTER TABLE copy.big RENAME TO away""")
-    start(pipeline, source="c:p")
+    start(pipeline, source="c:p?snapshot=never")
     recopy(pipeline, "big")
     pipeline.until(lambda: pipeline.info()["lag"] > 600, "a full inbox")
     db.sql("INSERT INTO small VALUES (1)")

@@ -356,7 +356,7 @@ def test_a_bad_change_leaves_its_neighbours_in_order(db, pipeline):
 
 def test_a_copy_waits_for_the_definitions_of_its_origin(db, pipeline):
     db.sql("CREATE SCHEMA origin; CREATE TABLE origin.t (id int PRIMARY KEY, a int); CREATE PUBLICATION drifting FOR TABLE origin.t")
-    good(pipeline.run("flow", "add", "f", "--from", "c:drifting", "--to", "c:{payload.table}?format=changes"))
+    good(pipeline.run("flow", "add", "f", "--from", "c:drifting?snapshot=never", "--to", "c:{payload.table}?format=changes"))
     pipeline.until(lambda: db.sql("SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'") == "1", "replication")
     db.sql("""BEGIN; SET search_path = origin; INSERT INTO t VALUES (1, 1), (2, 2); UPDATE t SET a = 3 WHERE id = 2;
         ALTER TABLE t RENAME a TO b; INSERT INTO t VALUES (4, 4); COMMIT""")

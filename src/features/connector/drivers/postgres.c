@@ -263,13 +263,23 @@ static bool postgres_check(const struct connector_definition *d, struct buf *why
 	return false;
 }
 
+/* A copy that began with the changes would lack the rows that exist. */
+static const char *postgres_source_option(
+	const struct connector_definition *source, const struct connector_definition *sink)
+{
+	const bool is_copy = sink->kind == &postgres_kind && strcmp(connector_option(sink, "format"), "changes") == 0;
+	return is_copy && !connector_option_is_given(source, "snapshot") ? FLOW_SNAPSHOT_OPTION : NULL;
+}
+
 static const struct connector_scheme postgres_schemes[] = { { "postgres", 5432, false }, { "postgresql", 5432, false },
 	{ 0 } };
 static const struct connector_option postgres_options[] = {
 	{ "sslmode", NULL, "as in libpq; by default verify-full if the connector has authorities, else prefer",
 		.choices = "disable prefer require verify-ca verify-full" },
 	{ "slot", NULL, "a source's replication slot; by default one of its own", .is_per_flow = true },
-	{ "snapshot", "never", "whether a source copies the rows that exist: once, or also after changes were lost",
+	{ "snapshot", "never",
+		"whether a source copies the rows that exist: once, or also after changes were lost. A new flow into "
+		"format=changes gets initial",
 		.choices = "never initial when_needed", .is_per_flow = true },
 	{ "snapshot_label", NULL, "any text; a source copies the tables once more when it changes",
 		.is_per_flow = true },
@@ -294,6 +304,7 @@ static const struct driver_ops postgres_driver = { .state_bytes = sizeof(struct 
 	.read = postgres_read,
 	.synced = postgres_synced,
 	.measure = postgres_measure,
+	.release = postgres_release,
 	.idle = postgres_idle };
 const struct connector_kind postgres_kind = { .name = "postgres",
 	.schemes = postgres_schemes,
@@ -303,5 +314,6 @@ const struct connector_kind postgres_kind = { .name = "postgres",
 	.has_many_hosts = true,
 	.check = postgres_check,
 	.describe = postgres_describe,
+	.source_option = postgres_source_option,
 	.compute = postgres_table_compute,
 	.driver = &postgres_driver };

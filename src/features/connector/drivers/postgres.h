@@ -85,6 +85,7 @@ bool postgres_read(struct driver *d);
 bool postgres_synced(struct driver *d, struct slice position);
 bool postgres_source_idle(struct driver *d);
 bool postgres_measure(struct driver *d, struct slice position);
+bool postgres_release(struct driver *d, struct slice position);
 flow_compute_fn postgres_table_compute;
 bool postgres_write(struct driver *d, const struct flow_msg *msgs, size_t count);
 

@@ -141,7 +141,7 @@ static bool slot_create(struct driver *d, struct opening *o)
 	if (o->can_fail_over) options = exports ? "(SNAPSHOT 'export', FAILOVER)" : "(SNAPSHOT 'nothing', FAILOVER)";
 	if (o->slot_state == SLOT_INVALID && !source_command(d, "DROP_REPLICATION_SLOT", o->slot, "")) return false;
 	PGresult *result = source_query(d, 3, "CREATE_REPLICATION_SLOT \"%s\" LOGICAL pgoutput %s", o->slot, options);
-	if (result) driver_log(d, "created the replication slot %s; drop it when you remove the flow", o->slot);
+	if (result) driver_log(d, "created the replication slot %s", o->slot);
 	return slot_take_creation(d, result, &o->slot_lsn);
 }
 
@@ -154,6 +154,24 @@ static bool slot_refuse(struct driver *d, const struct opening *o)
 		"SELECT pg_create_logical_replication_slot('%s', 'pgoutput')",
 		o->slot, is_invalid ? "was invalidated: its log is gone" : "is gone",
 		is_invalid ? "drop the slot and " : "", o->slot);
+}
+
+/* A slot that is ahead of the position has another reader, such as a restored copy of the flow. */
+bool postgres_release(struct driver *d, struct slice position)
+{
+	const struct postgres *p = d->state;
+	struct opening o = { .slot = d->id };
+	struct postgres_position own = { 0 };
+	const bool has_position = postgres_position_decode(position, &own);
+	buf_deinit(&own.snapshot.cursor);
+	if (!slot_await_release(d, &o)) return false;
+	if (o.slot_state == SLOT_MISSING) return true;
+	if (has_position && o.slot_state == SLOT_READY && o.slot_lsn > own.log.lsn)
+		return driver_fail(d, "another client has read from the replication slot %s", o.slot);
+
+	PGresult *result = postgres_query(d, "SELECT pg_catalog.pg_drop_replication_slot($1)", o.slot, 1);
+	p->lib.PQclear(result);
+	return result != NULL;
 }
 
 /* ---- the position ---- */

@@ -17,6 +17,11 @@ uint64_t consumers_group_count(const struct consumers *consumers);
 const struct consumer *consumers_first_group(const struct consumers *consumers); /* the oldest; NULL: none */
 /* Returns the number of flows and mirrors that read a queue; 0 for other streams. They are no groups. */
 uint64_t consumers_internal_reader_count(const struct consumers *consumers);
+/* On the leader: describes the groups that order or limit their jobs by key. */
+struct keyed_groups {
+	bool exist, have_unfinished_jobs; /* also delayed jobs, and those in flight */
+};
+struct keyed_groups consumers_keyed_groups(const struct consumers *consumers);
 
 /* Returns true for a durable consumer that runs jobs: not that of a flow or a mirror, and no local one. It is the
  * same on all replicas. */

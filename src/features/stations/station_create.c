@@ -272,22 +272,38 @@ static void groups_list(struct station_operation *op)
 		operation_call_pages(op, 0, "consumers", groups_listed, "CONSUMER.LIST.%s", op->parts[0].stream);
 }
 
-/* ---- job ids: more partitions move them, so none may be taken, and none may be added meanwhile ---- */
+/* ---- job ids and keys: more partitions move them, so none may be in use, and none may be added meanwhile ---- */
+
+static bool station_lists_keyed_group(const struct station_operation *op)
+{
+	for (size_t i = 0; i < json_array_size(op->parts[0].consumers); i++) {
+		json_t *config = json_object_get(json_array_get(op->parts[0].consumers, i), "config");
+		if (config_metadata(config, GROUP_ORDERED_BY_KEY) || config_metadata(config, "thebes.per_key"))
+			return true;
+	}
+	return false;
+}
 
 static unsigned partitions_to_pause(const struct station_operation *op)
 {
 	json_t *config = first_config(op);
 	const bool raises_ready_count = ready_count_is_stale(op) && config_ready_partitions(config) < op->part_count;
-	const bool has_ids = json_field_is(config, "retention", "interest") && !json_get_field(config, "mirror");
-	return has_ids && (station_grows(op) || raises_ready_count) ? partitions_before(op) : 0;
+	const bool has_jobs = json_field_is(config, "retention", "interest") || station_lists_keyed_group(op);
+	if (!has_jobs || json_get_field(config, "mirror")) return 0;
+	return station_grows(op) || raises_ready_count ? partitions_before(op) : 0;
 }
 
-/* nats-server lacks the request, and a user may lack the permission. That matters only for a partition with ids. */
+/* nats-server lacks the request, and a user may lack the permission. That matters only for a partition with ids,
+ * or with messages for a group with keys. The answer of 0.6.0 has nothing about keys. */
 static void job_ids_paused(struct station_operation *op, unsigned part, json_t *answer)
 {
 	const bool is_unknown =
 		json_get_field(answer, "error") && json_get_number(op->parts[part].info, "state.job_ids");
 	if (json_get_flag(answer, "taken") || is_unknown) json_field_set(op->result, "has_job_ids", json_true());
+
+	const bool may_have_keys = !json_get_field(answer, "keyed") && station_lists_keyed_group(op) &&
+				   json_get_number(op->parts[part].info, "state.messages");
+	if (json_get_flag(answer, "keyed") || may_have_keys) json_field_set(op->result, "has_keyed_jobs", json_true());
 }
 
 static void partition_pause_job_ids(struct station_operation *op, unsigned part)
@@ -304,7 +320,8 @@ static void partition_resume_job_ids(struct station_operation *op, unsigned part
 
 static bool job_ids_block_growth(const struct station_operation *op)
 {
-	return json_get_flag(op->result, "has_job_ids") && !json_get_flag(op->request, "force");
+	return (json_get_flag(op->result, "has_job_ids") || json_get_flag(op->result, "has_keyed_jobs")) &&
+	       !json_get_flag(op->request, "force");
 }
 
 static void job_ids_pause(struct station_operation *op)
@@ -319,8 +336,9 @@ static void job_ids_resume(struct station_operation *op)
 
 static void job_ids_refuse(struct station_operation *op)
 {
-	if (job_ids_block_growth(op))
-		operation_fail(op, JS_JOB_IDS_BLOCK_GROWTH, "%s", json_get_text(op->result, "station"));
+	const enum js_error_id id =
+		json_get_flag(op->result, "has_job_ids") ? JS_JOB_IDS_BLOCK_GROWTH : JS_KEYS_BLOCK_GROWTH;
+	if (job_ids_block_growth(op)) operation_fail(op, id, "%s", json_get_text(op->result, "station"));
 }
 
 #define JOB_ID_STEPS job_ids_pause, job_ids_resume, job_ids_refuse
@@ -451,7 +469,7 @@ static void growth_check(struct station_operation *op)
 }
 
 operation_step *const station_create_steps[] = { origins_find, origins_set_partitions, extent_begin, extent_end,
-	partitions_create, JOB_ID_STEPS, groups_list, partitions_add, READY_COUNT_STEPS, copies_find, copies_extend,
+	partitions_create, groups_list, JOB_ID_STEPS, partitions_add, READY_COUNT_STEPS, copies_find, copies_extend,
 	NULL };
-operation_step *const station_grow_steps[] = { extent_begin, extent_end, growth_check, JOB_ID_STEPS, groups_list,
+operation_step *const station_grow_steps[] = { extent_begin, extent_end, growth_check, groups_list, JOB_ID_STEPS,
 	partitions_complete, partitions_add, READY_COUNT_STEPS, copies_find, copies_extend, NULL };

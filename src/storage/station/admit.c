@@ -382,6 +382,7 @@ enum admit_verdict stage_expectations(struct station *s, const struct msg *m, st
 	if (check_last_seq(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
 	if (check_last_msg_id(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
 	if (check_rollup(s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
+	if (s->job_ids.pauses_keys && !station_check_paused_key(s, m, e)) return ADMIT_REJECT;
 	const enum admit_verdict of_job_id = a->job_id.p ? station_admit_job_id(s, a, e) : ADMIT_PASS;
 	if (of_job_id != ADMIT_PASS) return of_job_id;
 	bool concerns_schedule = a->has_schedule_header || (a->has_last_subject_seq && s->scheduler);

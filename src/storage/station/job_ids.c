@@ -29,15 +29,33 @@ void station_pause_job_ids(struct station *s, unsigned partition_count)
 {
 	s->job_ids.awaited_partitions = partition_count;
 	s->job_ids.paused_until_ns = io_now_ns(s->stations->io) + GROWTH_PAUSE_NS;
+	s->job_ids.pauses_keys = false;
+}
+
+void station_pause_keys(struct station *s)
+{
+	s->job_ids.pauses_keys = stream_config_is_of_station(stream_config(s->stream));
+}
+
+static bool station_awaits_growth(const struct station *s, unsigned partition_count)
+{
+	return partition_count < s->job_ids.awaited_partitions &&
+	       io_now_ns(s->stations->io) < s->job_ids.paused_until_ns;
+}
+
+/* A job that is stored now could be overtaken by the next one of its key, in another partition. */
+bool station_check_paused_key(struct station *s, const struct msg *m, struct js_error *e)
+{
+	s->job_ids.pauses_keys = station_awaits_growth(s, station_routed_partitions(s));
+	if (!s->job_ids.pauses_keys || station_is_firing(s) || s->dead_letters.is_readmitting) return true;
+	return header_get(m->header, SLICE(KEY_HEADER)).n == 0 || js_error_set(e, JS_KEYS_PAUSED, NULL);
 }
 
 /* A partition knows only its own ids, so all jobs with one id must meet in one partition. */
 static bool job_id_check_partition(struct station *s, const struct admission *a, struct js_error *e)
 {
 	const struct partition_choice choice = { .partition_count = station_routed_partitions(s) };
-	if (choice.partition_count < s->job_ids.awaited_partitions &&
-		io_now_ns(s->stations->io) < s->job_ids.paused_until_ns)
-		return js_error_set(e, JS_JOB_IDS_PAUSED, NULL);
+	if (station_awaits_growth(s, choice.partition_count)) return js_error_set(e, JS_JOB_IDS_PAUSED, NULL);
 
 	const struct partition_msg m = { .key = header_get(a->publish.header, SLICE(KEY_HEADER)), .job_id = a->job_id };
 	const unsigned wanted = partition_choose(choice, m, 0) + 1;

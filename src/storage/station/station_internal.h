@@ -122,6 +122,7 @@ struct station {
 		unsigned partition_count;    /* as last counted */
 		unsigned awaited_partitions; /* station_pause_job_ids */
 		uint64_t paused_until_ns;
+		bool pauses_keys;    /* station_pause_keys */
 		bool awaits_job_end; /* the reason of the last ADMIT_WAIT; the backlog resets it */
 	} job_ids;
 	struct station_scheduler *scheduler; /* owned; NULL until it has led with a schedule or a delayed message */
@@ -167,6 +168,7 @@ void admission_init(struct admission *a, const struct msg *m);
 /* job_ids.c */
 /* Checks a->job_id. With ADMIT_PASS, a->publish claims it if the stream has job ids. */
 enum admit_verdict station_admit_job_id(struct station *s, struct admission *a, struct js_error *e);
+must_check bool station_check_paused_key(struct station *s, const struct msg *m, struct js_error *e);
 /* Appends the block with ORIGINAL_JOB_ID_HEADER in place of the job id, for a copy. Appends nothing if it has no job id. */
 void header_disclaim_job_id(struct buf *out, struct slice header);
 /* keys.c */

@@ -207,6 +207,34 @@ def test_a_key_with_a_long_backlog_holds_up_no_other(make_server, setting, first
     assert take(run, "-n", 100) == [str(len(first) + i) for i in range(100)]
 
 
+@pytest.mark.parametrize("kind", [("--queue",), ("--group", "workers")], ids=["queue", "log"])
+@pytest.mark.parametrize("setting", [("--per-key", 1), ("--ordered-by", "key")], ids=["per-key", "ordered"])
+def test_unfinished_jobs_with_keys_hold_back_a_growth(run, kind, setting):
+    good(run("station", "add", "jobs", *kind))
+    good(run("group", "set", "jobs", "workers", *setting))
+    produce(run, ["first"], "--key", "a")
+    bad(run("station", "add", "jobs", "--partitions", 2), 1, "unfinished jobs", "--force")
+    produce(run, ["second"], "--key", "a")
+    assert take(run, "--follow", "-n", 2) == ["first", "second"]
+
+    good(run("station", "add", "jobs", "--partitions", 2))
+    produce(run, ["third"], "--key", "a")
+    assert take(run, "--no-ack") == ["third"]
+    bad(run("station", "add", "jobs", "--partitions", 3), 1, "unfinished jobs")
+    good(run("station", "add", "jobs", "--partitions", 3, "--force"))
+
+
+async def test_a_growth_pauses_the_keys_of_a_drained_queue(server, run, connect):
+    good(run("station", "add", "jobs", "--queue", "--per-key", 1))
+    nc = await connect(server)
+    js = nc.jetstream(timeout=30)
+    assert not (await request(nc, "THEBES.JOB.PAUSE_IDS.jobs$1", {"partitions": 2}))["keyed"]
+    with pytest.raises(APIError, match="getting more partitions"):
+        await js.publish("jobs", b"early", headers={"Thebes-Key": "a"})
+    await request(nc, "THEBES.JOB.PAUSE_IDS.jobs$1", {"partitions": 0})
+    await js.publish("jobs", b"late", headers={"Thebes-Key": "a"})
+
+
 def test_keys_take_turns_although_a_rate_keeps_none_busy(run):
     good(run("station", "add", "jobs", "--queue", "--per-key", 1, "--rate", "50/s"))
     produce(run, range(30), "--key", "a")

@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* THEBES.JOB.PAUSE_IDS: a growth moves job ids to other partitions, so it first stops new ones, and asks whether any is
  * taken. {"partitions": N} pauses them until the station has N partitions, and 0 ends the pause. The answer has
- * "taken". */
+ * "taken". Keys move too: "keyed" is true if a group that orders or limits by key has unfinished jobs. If such a group has
+ * none, the pause also stops jobs with a key. */
 #include <jansson.h>
 
 #include "thebes/api_handlers.h"
 #include "thebes/api_request.h"
+#include "thebes/consumer_queue.h"
 #include "thebes/js_json.h"
 #include "thebes/station_job_ids.h"
 
@@ -20,7 +22,10 @@ static void pause_synced(struct stream_req *q)
 	struct station *s = api_station(r);
 	if (!s) return;
 
+	const struct keyed_groups keyed = consumers_keyed_groups(station_consumers(s));
+	if (keyed.exist && !keyed.have_unfinished_jobs) station_pause_keys(s);
 	json_put_bool(&fields, "taken", stream_has_taken_job_ids(station_stream(s)));
+	json_put_bool(&fields, "keyed", keyed.have_unfinished_jobs);
 	api_answer(r, &fields);
 }
 

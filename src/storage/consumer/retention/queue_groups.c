@@ -246,6 +246,32 @@ bool consumers_find_hidden_subject(const struct consumers *consumers, struct buf
 	return subject->n > 0;
 }
 
+/* ---- groups with keys ---- */
+
+static bool consumer_has_unfinished_jobs(struct consumer *c)
+{
+	struct consumer_status status;
+	struct stream_state stream;
+	stream_state(c->set->stream, &stream);
+	const bool is_counted = consumer_is_counted(c);
+	consumer_counts(c, &status);
+	const bool may_have_more = stream_inflight_last_seq(c->set->stream) > stream.last_seq ||
+				   (!is_counted && stream.msgs && c->leader.sent_sseq < stream.last_seq);
+	return status.unread || status.unacknowledged || status.jobs[JOB_DELAYED] || may_have_more;
+}
+
+struct keyed_groups consumers_keyed_groups(const struct consumers *consumers)
+{
+	struct keyed_groups groups = { 0 };
+	LIST_EACH (node, &consumers->by_id) {
+		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		if (!c->order || !consumer_is_group(c) || c->leader.deleting) continue;
+		groups.exist = true;
+		groups.have_unfinished_jobs = groups.have_unfinished_jobs || consumer_has_unfinished_jobs(c);
+	}
+	return groups;
+}
+
 /* ---- a further group ---- */
 
 void consumers_warn_of_further_group(const struct consumers *consumers, const struct consumer_config *config)

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The producer's side of a queue.
 import { randomUUID } from "node:crypto";
-import { Connection, isUnavailable } from "./connection.mjs";
+import { Connection, isUnavailable, QueueError } from "./connection.mjs";
 import { durationText, jobRef } from "./job.mjs";
 
 /**
@@ -19,11 +19,13 @@ import { durationText, jobRef } from "./job.mjs";
 
 const POLL_MS = 5000; // short, because a poll is lost if its node fails
 const POLL_GRACE_MS = 3000;
+const PRIORITIES_CHECK_MS = 60_000;
 
 /** Adds, finds and controls jobs. Each call lasts up to `timeout`. @template [Data=unknown] */
 export class Queue {
 	#connection;
 	#timeout;
+	#prioritiesCheckedUntil = 0;
 
 	/** @param {string} name @param {QueueOptions} [options] */
 	constructor(name, { timeout = 30_000, connection, logger, ...unknown } = {}) {
@@ -51,6 +53,7 @@ export class Queue {
 		if (Object.values(headers).some((value) => /[\r\n]/.test(value))) {
 			throw new TypeError("no id, key or header may have a line break");
 		}
+		if (Object.keys(headers).some((name) => name.toLowerCase() === "thebes-priority")) await this.#checkPriorities();
 
 		const connection = this.#connection;
 		const answer = await connection.call(connection.queue, payload, { headers, timeout: this.#timeout });
@@ -63,6 +66,25 @@ export class Queue {
 			result: (timeout) => this.result(job, timeout),
 		};
 		return job;
+	}
+
+	/** The server would ignore the priority. If the settings cannot be read, `thebes doctor` reports the job. */
+	async #checkPriorities() {
+		const connection = this.#connection;
+		if (performance.now() < this.#prioritiesCheckedUntil) return;
+		const options = { timeout: Math.min(this.#timeout, POLL_MS), checksQueue: false };
+		let config;
+		try {
+			const answer = await connection.call(`$JS.API.STREAM.INFO.${connection.stream}`, "", options);
+			config = JSON.parse(answer.string()).config;
+		} catch (error) {
+			if (!(error instanceof QueueError) || error.code !== "denied") return;
+		}
+		if (config && config.metadata?.["thebes.priorities"] !== "on") {
+			const remedy = `thebes queue set ${connection.queue} --priorities`;
+			throw connection.error("refused", `it has no priorities: run \`${remedy}\` first`);
+		}
+		this.#prioritiesCheckedUntil = performance.now() + PRIORITIES_CHECK_MS;
 	}
 
 	/**

@@ -13,9 +13,10 @@ struct station_status {
 	const struct dead_letters_state *dead_letters;
 	uint64_t memory_bytes;                /* see stream_memory_bytes */
 	uint64_t rejected, schema_violations; /* since the start of this node, while it was the leader */
-	uint64_t violated_ns;   /* io_now_ns of the last violation, also one that an SDK has reported; 0: none */
-	const char *doubt;      /* see stream_doubt */
-	bool is_being_repaired; /* the replica on this node is damaged, and others have its data */
+	uint64_t violated_ns;         /* io_now_ns of the last violation, also one that an SDK has reported; 0: none */
+	uint64_t ignored_priority_ns; /* the same for the last job with a priority in a queue without priorities */
+	const char *doubt;            /* see stream_doubt */
+	bool is_being_repaired;       /* the replica on this node is damaged, and others have its data */
 	bool has_replica, has_leader, is_leader;
 	const char *leader; /* the name of its node; "" on a single node, and without a leader */
 	/* The other replicas; only the leader has them. */

@@ -15,6 +15,7 @@ from ._job import duration_text
 
 POLL_S = 5  # short, because a poll is lost if its node fails
 POLL_GRACE_S = 3
+PRIORITIES_CHECK_S = 60
 
 
 @dataclass(frozen=True)
@@ -45,6 +46,7 @@ class Queue:
 
     def __init__(self, name: str, *, timeout: float = 30, **options: Any) -> None:
         self._connection, self._timeout = Connection(name, options), timeout
+        self._priorities_checked_until = 0.0
 
     async def add(self, data: object, *, id: str | None = None, key: str | None = None, delay: float = 0,
                   priority: int | None = None, wants_result: bool = False,
@@ -62,6 +64,8 @@ class Queue:
             raise ValueError("an id must not be empty, or begin or end with a space")
         if any("\n" in value or "\r" in value for value in sent.values()):
             raise ValueError("no id, key or header may have a line break")
+        if any(name.lower() == "thebes-priority" for name in sent):
+            await self._check_priorities()
 
         answer = await self._connection.call(self._connection.queue, bytes(data), sent, timeout=self._timeout)
         stored = json.loads(answer.data or "{}")
@@ -129,6 +133,23 @@ class Queue:
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
+
+    async def _check_priorities(self) -> None:
+        """The server would ignore the priority. If the settings cannot be read, `thebes doctor` reports the job."""
+        connection = self._connection
+        if time.monotonic() < self._priorities_checked_until:
+            return
+        try:
+            answer = await connection.call(f"$JS.API.STREAM.INFO.{connection.stream}",
+                                           timeout=min(self._timeout, POLL_S), checks_queue=False)
+        except QueueError as error:
+            if error.code != "denied":
+                return
+        else:
+            if json.loads(answer.data).get("config", {}).get("metadata", {}).get("thebes.priorities") != "on":
+                remedy = f"thebes queue set {connection.queue} --priorities"
+                raise connection.error("refused", f"it has no priorities: run `{remedy}` first")
+        self._priorities_checked_until = time.monotonic() + PRIORITIES_CHECK_S
 
     async def _control(self, verb: str, job: AddedJob | str) -> Any:
         """Names an added job by its sequence, since its id may be reused. A delayed job gets a new one when due."""

@@ -85,6 +85,8 @@ static void read_headers(struct admission *a, struct slice block)
 			a->has_schedule_header = true;
 		else if (!a->job_id.p && slice_eq(key, SLICE(JOB_ID_HEADER)))
 			a->job_id = value;
+		else if (slice_eq(key, SLICE(PRIORITY_HEADER)))
+			a->has_priority_header = true;
 	}
 }
 

@@ -74,6 +74,7 @@ void station_count_verdict(struct station *s, const struct admission *a, enum ad
 {
 	stage_counts_add(&s->stage_counts, a->stage, verdict);
 	stage_counts_add(&s->stations->stage_counts, a->stage, verdict);
+	if (a->has_priority_header && verdict == ADMIT_PASS) station_note_priority(s);
 }
 
 const struct stage_counts *station_stage_counts(const struct station *s) { return &s->stage_counts; }

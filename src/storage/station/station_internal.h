@@ -125,6 +125,7 @@ struct station {
 		bool pauses_keys;    /* station_pause_keys */
 		bool awaits_job_end; /* the reason of the last ADMIT_WAIT; the backlog resets it */
 	} job_ids;
+	uint64_t ignored_priority_ns;        /* as in struct station_status */
 	struct station_scheduler *scheduler; /* owned; NULL until it has led with a schedule or a delayed message */
 	struct recurring_table *recurring;   /* owned; NULL until it has had a recurring job */
 	struct rate_sample {
@@ -145,7 +146,7 @@ struct station {
 /* A message on its way through the stages. */
 struct admission {
 	/* requests in the headers */
-	bool has_id_header;
+	bool has_id_header, has_priority_header;
 	bool has_schedule_header; /* of a schedule, a cancellation or a delay */
 	struct slice expected_stream, expected_last_msg_id, expected_last_subject, rollup, ttl;
 	struct slice job_id; /* empty: none */
@@ -211,7 +212,9 @@ bool station_deliver_by_name(struct station *first, const struct msg *m);
  * message may already point into the buffers. */
 void station_apply_key(const struct station *s, struct msg *m, struct buf *subject, struct buf *header);
 must_check bool station_check_key(const struct station *s, const struct msg *m, struct js_error *e);
-/* priorities.c; both need a station with priorities */
+/* priorities.c */
+void station_note_priority(struct station *s); /* it has admitted a message with that header */
+/* Both need a station with priorities. */
 void station_apply_priority(const struct station *s, struct msg *m, struct buf *subject);
 must_check bool station_check_priority(const struct station *s, const struct msg *m, struct js_error *e);
 /* partitions.c: returns the number of partitions of its station; 1 for a plain stream. The search begins at `guess`. */

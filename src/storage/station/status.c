@@ -66,6 +66,7 @@ void station_status(const struct station *s, struct station_status *out)
 		.memory_bytes = stream_memory_bytes(s->stream),
 		.schema_violations = station_schema_violations(s),
 		.violated_ns = s->checks ? s->checks->violated_ns : 0,
+		.ignored_priority_ns = s->ignored_priority_ns,
 		.doubt = stream_doubt(s->stream),
 		.has_replica = true,
 		.has_leader = true,

@@ -127,7 +127,10 @@ def test_jobs_are_added_counted_and_cancelled(site):
 
 
 def test_mistakes_are_errors_that_name_their_cause(site):
-    site.add_queue("--priorities")
+    site.add_queue()
+    ignored = site.client().call("add", "x", priority=1)
+    assert ignored["error"] == "refused" and "thebes queue set jobs --priorities" in ignored["message"], ignored
+    good(site.admin("queue", "set", "jobs", "--priorities"))
     producer = site.client()
     wrong_login = {"user": "producer", "password": "wrong"}
     calls = [

@@ -187,6 +187,21 @@ async def test_unsupported_combinations_are_refused_when_they_are_set(make_serve
         assert reason in (await create(**config))["error"]["description"]
 
 
+async def test_a_priority_for_a_queue_without_priorities_is_refused_or_reported(make_server, connect):
+    server = make_server(*WEB, jetstream=True)
+    run, web, js = command_of(server), Web(server), (await connect(server)).jetstream(timeout=30)
+    good(run("queue", "add", "jobs"))
+    for query, headers in ("?priority=1", {}), ("", {"Thebes-Priority": "1"}), ("?header=thebes-priority:1", {}):
+        assert web.post(f"stations/jobs/messages{query}", data=b"refused", headers=headers).status == 409
+    assert "priority_ignored" not in run("doctor", "--json")[1]
+
+    await js.publish("jobs", b"accepted", headers={"thebes-priority": "1"})
+    assert "priority_ignored" in run("doctor", "--json")[1] and "jobs --priorities" in run("doctor")[1]
+    assert take(run) == ["accepted"]
+    good(run("station", "set", "jobs", "--priorities"))
+    assert "priority_ignored" not in run("doctor", "--json")[1]
+
+
 @pytest.mark.parametrize("backlog", [60_000, pytest.param(1_000_000, marks=[pytest.mark.bulk, pytest.mark.release])])
 @pytest.mark.parametrize(("setting", "first"), [(("--per-key", 2), ["0", "1"]), (("--ordered-by", "key"), ["0"])], ids=["per-key", "ordered"])
 def test_a_key_with_a_long_backlog_holds_up_no_other(make_server, setting, first, backlog):

@@ -627,6 +627,24 @@ static void check_unclaimed(struct checkup *k, const struct walk_item *item)
 	checkup_add(k, &f);
 }
 
+static void check_ignored_priority(struct checkup *k, const struct walk_item *item)
+{
+	enum { RECENT_S = 24 * 3600 };
+	const uint64_t at_ns = item->stream->ignored_priority_ns;
+	struct finding f;
+	if (at_ns == 0 || item->stream->config->stages.has_priorities) return;
+	const uint64_t age_ns = io_now_ns(k->walk.monitor->io) - at_ns;
+	if (age_ns > SECONDS(RECENT_S) || !finding_init(&f, k, CHECK_priority_ignored, item)) return;
+
+	f.is_about_station = true;
+	finding_print_place(&f.summary, &f);
+	buf_append_str(&f.summary, " has no priorities, but gets jobs with a priority, which run in stored order");
+	print_command(&f, "station set", "--priorities");
+	buf_append_str(&f.remedy, " turns priorities on; or stop sending the header Thebes-Priority");
+	json_put_u64(&f.details, "age", age_ns);
+	checkup_add(k, &f);
+}
+
 void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 {
 	const struct stream_state *state = &item->stream->state;
@@ -641,6 +659,7 @@ void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 	check_sources(k, item);
 	check_recurring(k, item);
 	check_unclaimed(k, item);
+	check_ignored_priority(k, item);
 	checkup_check_copy(k, item);
 	check_unmerged(k, item);
 	check_other_clusters(k, item);

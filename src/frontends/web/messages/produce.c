@@ -347,6 +347,18 @@ static void produce_normalize_headers(struct produce *p)
 	buf_deinit(&normal);
 }
 
+/* Any other station may pass the header on to a queue. The Memphis gateway serves other clients, whose jobs are accepted. */
+static bool produce_needs_priorities(const struct produce *p, const struct stream_config *config)
+{
+	bool needs = p->batch.needs_priorities;
+	if (!config->stages.needs_group || p->call->route->is_gateway) return needs;
+	for (size_t i = 0; i < p->batch.count && !needs; i++) {
+		const struct slice header = web_batch_slice(&p->batch, p->batch.items[i].header);
+		needs = header.n && header_get_in_any_case(header, SLICE(PRIORITY_HEADER)).n;
+	}
+	return needs;
+}
+
 void produce_start(struct produce *p, web_handler_fn *then)
 {
 	struct web_call *c = p->call;
@@ -360,7 +372,7 @@ void produce_start(struct produce *p, web_handler_fn *then)
 		web_fail(c, 400, "nothing was stored: %s %s", config->name, problem);
 		return;
 	}
-	if (p->batch.needs_priorities && !config->stages.has_priorities) {
+	if (!config->stages.has_priorities && produce_needs_priorities(p, config)) {
 		web_fail(c, 409, "nothing was stored: the station has no priorities; switch that setting on first");
 		return;
 	}

@@ -224,12 +224,13 @@ enum sub_role {
  * link also `weight` and `is_remote`. The router sets the rest. */
 struct sub {
 	struct sink *sink;
-	uint32_t weight;     /* number of members behind a remote queue sub; 0 counts as 1 */
-	bool is_remote;      /* not announced to links; queue groups prefer local members */
-	bool is_private : 1; /* not announced to links: every node has the same subscription of its own */
-	bool is_of_copy : 1; /* of a read-only copy of a stream: not announced to leaf connections and gateways */
-	uint8_t leaf;        /* enum sub_leaf */
-	uint8_t role;        /* enum sub_role; SUB_PASSIVE has no queue */
+	uint32_t weight;      /* number of members behind a remote queue sub; 0 counts as 1 */
+	bool is_remote;       /* not announced to links; queue groups prefer local members */
+	bool is_private : 1;  /* not announced to links: every node has the same subscription of its own */
+	bool is_of_copy : 1;  /* of a read-only copy of a stream: not announced to leaf connections and gateways */
+	bool is_of_queue : 1; /* of a work queue: its jobs cross no link behind which a stream may store them too */
+	uint8_t leaf;         /* enum sub_leaf */
+	uint8_t role;         /* enum sub_role; SUB_PASSIVE has no queue */
 	/* set by router_subscribe, valid until router_unsubscribe */
 	struct router *router;
 	struct slice subject, queue; /* the router's own copies */
@@ -274,6 +275,7 @@ struct router {
 	struct router_tap *tap; /* borrowed, or NULL (thebes/pull_tracker.h) */
 	/* private from here on */
 	uint64_t seed;
+	size_t queue_sub_count; /* subs with is_of_queue */
 	struct prng prng;
 	struct map topics;        /* pattern -> struct topic (owned) */
 	struct router_trie *trie; /* owned: topics with wildcards; NULL while there is none */

@@ -168,6 +168,9 @@ static struct match *match_make(struct router *r, struct slice subject, size_t *
 		for (uint32_t k = 0; k < plain->count; k++) match_add_slot(m, slots[k]);
 	}
 	m->plain_count = m->slot_count;
+	m->has_queue = false;
+	for (uint32_t i = 0; r->queue_sub_count && i < m->plain_count; i++)
+		m->has_queue |= r->slots[m->slots[i]]->is_of_queue;
 	match_add_groups(r, m);
 	return m;
 }

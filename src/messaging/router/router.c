@@ -63,6 +63,7 @@ enum err router_subscribe(struct router *r, struct sub *s, struct slice subject,
 	s->slot = slot_alloc(r, s);
 	members_add(sub_members(s), s);
 	r->sub_count++;
+	r->queue_sub_count += s->is_of_queue;
 	r->sub_bytes += sub_memory_bytes(s);
 	r->stats.subs_added++;
 	cache_invalidate(r, s->subject, s->topic->is_wildcard);
@@ -89,6 +90,7 @@ void router_unsubscribe(struct sub *s)
 	members_remove(r, sub_members(s), s);
 	slot_release(r, s->slot);
 	r->sub_count--;
+	r->queue_sub_count -= s->is_of_queue;
 	cache_invalidate(r, s->subject, t->is_wildcard);
 	local_changed(r, s, false);
 	interest_sub_changed(r, s, sub_members_count(s), 0);
@@ -177,6 +179,36 @@ static inline bool remote_is_reachable(const struct sub *s, const struct msg *m)
 	return s->leaf != SUB_PEER_HUB || !m->from || !m->from->ops->origin;
 }
 
+/* A stream with the subject `>` sends no answers. */
+static bool sub_may_be_outside_stream(const struct sub *s)
+{
+	return s->leaf != SUB_NO_LEAF && s->leaf != SUB_PEER_HUB && !slice_eq(s->subject, SLICE(">")) &&
+	       (!s->sink->ops->may_be_stream || s->sink->ops->may_be_stream(s->sink, s));
+}
+
+/* A job that two queues store runs twice. The other side offers a message to all its subscribers, so the job does not
+ * cross the link for any of them. The node with the link decides. */
+__attribute__((cold)) static bool link_may_store_job(
+	struct router *r, const struct match *match, const struct sub *s, const struct msg *m)
+{
+	const bool is_job = m->to.n == 0 && m->audience == MSG_FOR_ALL && !(m->flags & MSG_NOT_PRIVATE);
+	if (!is_job || (s->leaf != SUB_SPOKE && s->leaf != SUB_HUB && s->leaf != SUB_GATEWAY)) return false;
+	if (sub_may_be_outside_stream(s)) return true;
+
+	r->stats.work += match->slot_count / 16;
+	for (uint32_t i = 0; i < match->slot_count; i++) {
+		const struct sub *other = r->slots[match->slots[i]];
+		if (other && other->sink == s->sink && sub_may_be_outside_stream(other)) return true;
+	}
+	return false;
+}
+
+static inline bool remote_may_receive(
+	struct router *r, const struct match *match, const struct sub *s, const struct msg *m)
+{
+	return remote_is_reachable(s, m) && !(match->has_queue && link_may_store_job(r, match, s, m));
+}
+
 /* Returns 0 for a member that is gone, cannot be reached, or is of the other kind. */
 static uint32_t member_weight(const struct sub *s, const struct msg *m, bool of_leafs)
 {
@@ -185,7 +217,8 @@ static uint32_t member_weight(const struct sub *s, const struct msg *m, bool of_
 }
 
 /* Tries the remote members inside or outside the cluster; the chance to be first is proportional to their weight. */
-static bool remote_deliver(struct router *r, const uint32_t *slots, uint32_t count, const struct msg *m, bool of_leafs)
+static bool remote_deliver(struct router *r, const struct match *match, const uint32_t *slots, uint32_t count,
+	const struct msg *m, bool of_leafs)
 {
 	uint64_t total = 0;
 	for (uint32_t i = 0; i < count; i++) total += member_weight(r->slots[slots[i]], m, of_leafs);
@@ -196,14 +229,15 @@ static bool remote_deliver(struct router *r, const uint32_t *slots, uint32_t cou
 		ticket -= weight;
 	for (uint32_t i = 0; i < count; i++, at = at + 1 == count ? 0 : at + 1) {
 		struct sub *s = r->slots[slots[at]];
-		if (member_weight(s, m, of_leafs) && sub_deliver(r, s, m)) return true;
+		if (member_weight(s, m, of_leafs) && remote_may_receive(r, match, s, m) && sub_deliver(r, s, m))
+			return true;
 	}
 	return false;
 }
 
 /* Tries the members in other clusters, the nearest first. Of equally near ones, the earlier slot is first. */
 static __attribute__((noinline)) bool nearest_deliver(
-	struct router *r, const uint32_t *slots, uint32_t count, const struct msg *m)
+	struct router *r, const struct match *match, const uint32_t *slots, uint32_t count, const struct msg *m)
 {
 	uint64_t tried_ns = 0;
 	for (uint32_t tried_end = 0;;) {
@@ -211,7 +245,7 @@ static __attribute__((noinline)) bool nearest_deliver(
 		uint32_t best = count;
 		for (uint32_t i = 0; i < count; i++) {
 			const struct sub *s = r->slots[slots[i]];
-			if (!s || s->leaf != SUB_GATEWAY || !remote_is_reachable(s, m)) continue;
+			if (!s || s->leaf != SUB_GATEWAY || !remote_may_receive(r, match, s, m)) continue;
 			uint64_t ns = s->sink->ops->round_trip_ns(s->sink);
 			bool is_tried = ns < tried_ns || (ns == tried_ns && i < tried_end);
 			if (is_tried || (best < count && ns >= best_ns)) continue;
@@ -270,9 +304,10 @@ static __attribute__((noinline)) bool queue_deliver(
 	const uint64_t hash = served ? queue_hash(match_group_name(r, slots, g->count)) : 0;
 	const bool is_observed =
 		m->reply.n && slice_has_prefix(match_group_name(r, slots, g->count), QUEUE_OF_OBSERVERS);
-	const bool is_taken =
-		local_deliver(r, slots, g->local_count, m) || remote_deliver(r, remote, remote_count, m, false) ||
-		remote_deliver(r, remote, remote_count, m, true) || nearest_deliver(r, remote, remote_count, m);
+	const bool is_taken = local_deliver(r, slots, g->local_count, m) ||
+			      remote_deliver(r, match, remote, remote_count, m, false) ||
+			      remote_deliver(r, match, remote, remote_count, m, true) ||
+			      nearest_deliver(r, match, remote, remote_count, m);
 	if (is_taken && served) buf_append_le64(served, hash);
 	r->chosen.observer_count += is_taken && is_observed;
 	return is_taken;
@@ -295,7 +330,8 @@ static size_t match_deliver(struct router *r, const struct match *match, const s
 	bool has_detour = false;
 	for (uint32_t i = 0; i < match->plain_count; i++) {
 		struct sub *s = r->slots[match->slots[i]];
-		if (!s || (s->is_remote ? !remote_is_reachable(s, m) : s->is_private && (m->flags & MSG_NOT_PRIVATE)))
+		if (!s || (s->is_remote ? !remote_may_receive(r, match, s, m)
+					: s->is_private && (m->flags & MSG_NOT_PRIVATE)))
 			continue;
 		if (s->leaf == SUB_PEER_HUB)
 			has_detour = true;
@@ -391,17 +427,14 @@ bool router_is_congested(struct router *r, struct slice subject) { return receiv
 
 bool router_is_backed_up(struct router *r, struct slice subject) { return receivers_are_congested(r, subject, true); }
 
-/* Buckets and object stores belong to one cluster, and a stream with the subject `>` sends no answers. */
+/* Buckets and object stores belong to one cluster. */
 bool router_may_store_outside(struct router *r, struct slice subject)
 {
 	if (slice_has_prefix(subject, SLICE("$KV.")) || object_subject_is_plain(subject)) return false;
 	struct match *match = match_pin(r, subject);
 	bool may_store = false;
-	for (uint32_t i = 0; i < match->slot_count && !may_store; i++) {
-		const struct sub *s = r->slots[match->slots[i]];
-		may_store = s->leaf != SUB_NO_LEAF && s->leaf != SUB_PEER_HUB && !slice_eq(s->subject, SLICE(">")) &&
-			    (!s->sink->ops->may_be_stream || s->sink->ops->may_be_stream(s->sink, s));
-	}
+	for (uint32_t i = 0; i < match->slot_count && !may_store; i++)
+		may_store = sub_may_be_outside_stream(r->slots[match->slots[i]]);
 	match_unpin(r, match);
 	return may_store;
 }

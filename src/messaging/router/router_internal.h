@@ -68,6 +68,7 @@ struct match {
 	uint32_t pins;        /* publishes that use it now */
 	uint32_t entry_count; /* entries of the cache that refer to it */
 	uint32_t plain_count, slot_count, slot_cap, group_count, group_cap;
+	bool has_queue;             /* a plain member is_of_queue */
 	uint32_t *slots;            /* owned: plain_count plain members, then those of the groups */
 	struct match_group *groups; /* owned */
 };

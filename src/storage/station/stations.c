@@ -90,6 +90,8 @@ static void subscribe_subjects(struct station *s)
 		s->subs[i].sink = &s->sink;
 		s->subs[i].is_private = true;
 		s->subs[i].is_of_copy = c->frozen_settings != NULL;
+		s->subs[i].is_of_queue =
+			c->stages.needs_group && c->retention == STREAM_INTEREST && !c->frozen_settings;
 		enum err e =
 			router_subscribe(&s->account->router, &s->subs[i], slice_of_str(c->subjects[i]), SLICE_NULL);
 		ASSERT(e == OK); /* the configuration was checked before */

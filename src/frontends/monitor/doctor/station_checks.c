@@ -538,8 +538,9 @@ static void check_other_clusters(struct checkup *k, const struct walk_item *item
 		f.is_about_station = true;
 		finding_print_place(&f.summary, &f);
 		buf_printf(&f.summary,
-			" stores %s, and cluster %.*s stores %.*s: both keep each message, and both answer",
-			c->subjects[i], SLICE_FMT(cluster), SLICE_FMT(subject));
+			" stores %s, and cluster %.*s stores %.*s: both keep each message%s, and both answer",
+			c->subjects[i], SLICE_FMT(cluster), SLICE_FMT(subject),
+			c->stages.needs_group ? " from a cluster without such a queue" : "");
 		buf_append_str(
 			&f.remedy, "give each cluster subjects or names of its own, and copy with a mirror or source");
 		json_put_text(&f.details, "cluster", cluster);

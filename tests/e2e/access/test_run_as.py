@@ -114,7 +114,8 @@ async def test_the_user_stays_through_changes_files_and_a_restore(server, make_s
     admin("backup", tmp_path / "backup")
     for words in ("apply", "-f", tmp_path / "all.yaml"), ("restore", tmp_path / "backup"):
         new = make_server(*WEB, config=USERS, jetstream=True)
-        User(new, "admin")(*words, env={"USER_ETL_PASSWORD": PASSWORD, "ALERT_A_URL": ALERT[-1]})
+        code, _, err = User(new, "admin").run(*words, env={"USER_ETL_PASSWORD": PASSWORD, "ALERT_A_URL": ALERT[-1]})
+        assert (code, "alert a is not restored" in err) == ((0, False) if words[0] == "apply" else (1, True)), err
         flow = User(new, "admin").flow()
         assert flow["changed_by"] == flow["definition"]["run_as"] == "etl"
         if words[0] == "apply":  # this backup lacks the secret of the alert

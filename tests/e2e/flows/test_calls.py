@@ -311,7 +311,7 @@ async def test_a_restored_flow_repeats_an_open_call_with_its_key(open_site, tmp_
     await site.waits("503")
     await site("backup", tmp_path / "backup")
     await restored.serve()
-    await restored("restore", tmp_path / "backup")
+    await restored("restore", tmp_path / "backup", "--skip-sequences", 0)
     await restored("flow", "resume", "f")
     assert await restored.outputs() == ["1", "2"]
     assert restored.asked[-1].headers == site.asked[-1].headers

@@ -5,6 +5,7 @@
 
 #include "thebes/js_settings.h"
 #include "thebes/station_by_name.h"
+#include "thebes/station_settings.h"
 
 #define DEAD_LETTERS_KEY "thebes.dead_letters"
 
@@ -150,6 +151,9 @@ static void partition_compared(struct station_operation *op, unsigned part, json
 		json_field_set(json_object_get(answer, "error"), "description",
 			json_sprintf("station %s already exists with other settings",
 				json_get_text(op->request, "station")));
+	const bool differs = reply_is_error(answer, JS_STREAM_NAME_EXISTS) || reply_is_error(answer, JS_STREAM_CONFIG);
+	if (differs && op->parts[0].info)
+		json_field_set(op->result, "existing", station_retention_of(first_config(op)));
 	if (!operation_check(op, answer, "create")) return;
 	json_field_set(op->result, "last_partition", json_incref(answer));
 	operation_check_batches(op, op->model, answer);

@@ -2,7 +2,7 @@
 """A declaration that omits the retention, replicas, retry policy or DLQ settings keeps those of an existing object."""
 import pytest
 
-from support.cli_run import good, lines, thebes
+from support.cli_run import bad, good, lines, thebes
 from support.web_client import Web
 
 pytestmark = [pytest.mark.thebes]
@@ -101,3 +101,17 @@ def test_an_export_names_the_defaults_that_an_object_would_keep(run):
     good(run("group", "set", "plain", "billing", "--max-deliveries", "9"))
     assert changes(run, export) == {("plain", "retention"), ("plain", "max_age"), ("plain", "dls_max_age"),
                                     ("plain/billing", "max_deliveries")}
+
+
+def test_a_repeated_add_keeps_what_it_omits(run):
+    good(run("queue", "set", "mails", "--dls-max-age", "30d", "--dls-full", "discard", "--max-deliveries", "20", "-y"))
+    before = good(run("export"))
+    for name in STATIONS:
+        good(run("station", "add", name))
+        assert run.web.post("stations", json={"name": name}).status == 200
+    good(run("queue", "add", "mails"))
+    good(run("station", "add", "mails", "--queue"))
+    assert run.web.post("queues", json={"name": "mails"}).status == 200
+    bad(run("station", "add", "ledger", "--max-age", "1h"), 1, "other settings")
+    bad(run("queue", "add", "mails", "--dls-full", "hold"), 1, "other settings")
+    assert good(run("export")) == before

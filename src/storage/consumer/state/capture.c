@@ -5,7 +5,8 @@
  *   id 0           u64 interest_version | u64 interest_swept | u64 only_finished
  *   chunk 0        i64 created | u64 delivered cseq, sseq | u64 floor cseq, sseq | u64 bound | u32 config n |
  *                  u32 rows of pending | u64 extra | config JSON | pending … | last word | missed
- *     last word    of a local group u64 missed messages; in a queue u64 covered_from_sseq; else none, or 0 before `missed`
+ *     last word    of a local group u64 missed messages; in a queue u64 covered_from_sseq; else none,
+ *                  or 0 before `missed`
  *     missed       if it has details: u64 the last word is covered_from_sseq | the encoding of missed.c; else none
  *     extra        with an annotation the ended sseq; else the number of messages that the filter could not evaluate
  *   chunk 1, 2, …  pending …: those beyond PENDING_CHUNK. If chunk 0 has none, each chunk has those of one block, in

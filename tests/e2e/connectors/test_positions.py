@@ -6,9 +6,11 @@ import pytest
 
 from brokers import Mosquitto, Postgres
 from connector_tools import Receiver
+from pipeline import Pipeline
 from pipeline import pipeline as pipeline  # a fixture
 from support.cli_run import bad, good, thebes
 from support.harness import until
+from support.replicas import Nodes
 from test_connectors import lake as lake
 from test_connectors import redis as redis
 from test_connectors import root as root
@@ -178,6 +180,17 @@ def test_slot_is_dropped_with_its_flow(db, pipeline, is_paused):
         good(pipeline.run("flow", "pause", "f"))
     assert has_slot(db, slot)
     assert pipeline.run("flow", "rm", "f", "-y") == (0, "removed flow f\n", "") and not has_slot(db, slot)
+
+
+def test_slot_is_dropped_whichever_node_has_the_inbox(db, make_server):
+    publish(db, "spread")
+    nodes = Nodes(make_server).start()
+    entries = [Pipeline(nodes[n]) for n in range(3)]
+    entries[0].connect(db.url)
+    for entry in entries:
+        add_and_await_beginning(entry, "c:spread")
+        slot = entry.info()["claims"][0]["claim"].split()[-1]
+        assert entry.run("flow", "rm", "f", "-y") == (0, "removed flow f\n", "") and not has_slot(db, slot)
 
 
 def test_slot_that_another_client_has_read_remains(db, pipeline):

@@ -33,8 +33,11 @@ static void export_check(struct apply_operation *op)
 	apply_export(op, &text);
 	struct apply_operation *again = apply_new(buf_slice(&text), &op->options);
 	ASSERT(!apply_has_problems(again) && again->entry_count == op->entry_count);
-	for (size_t i = 0; i < op->entry_count; i++)
-		ASSERT(json_equal(op->entries[i]->wanted, again->entries[i]->wanted));
+	for (size_t i = 0; i < op->entry_count; i++) { /* an export names some defaults */
+		json_t *read = apply_fields_tidy(apply_kinds[op->entries[i]->kind]->fields, again->entries[i]->wanted);
+		ASSERT(json_equal(op->entries[i]->wanted, read));
+		json_decref(read);
+	}
 	operation_free(&again->operation);
 	buf_deinit(&text);
 }

@@ -275,10 +275,12 @@ static void a_protected_stream_is_deleted_only_with_a_confirmation(void **state)
 {
 	const struct exchange found = CALL("STREAM.INFO.s", STREAM("s", PROTECTED, "'messages':2"));
 	const struct exchange deleted = { "STREAM.DELETE.s", "{'success':true}", "'thebes_accept_loss':true" };
+	const struct exchange flows = CALL("THEBES.FLOW.LIST", "{'flows':[{'name':'f','definition':{'to':'s'}}]}");
 	(void)state;
-	operation_expect(REQUEST_STATION_DELETE, "{'station':'s','exact':true}", SCRIPT(found), "'err_code':15630");
+	operation_expect(
+		REQUEST_STATION_DELETE, "{'station':'s','exact':true}", SCRIPT(found, flows), "'err_code':15630");
 	operation_expect(REQUEST_STATION_DELETE, "{'station':'s','exact':true,'accept_loss':true,'dry_run':true}",
-		SCRIPT(found), "removes 2 messages");
+		SCRIPT(found, flows), "removes 2 messages; stops the flow f");
 	operation_expect(REQUEST_STATION_DELETE, "{'station':'s','exact':true,'accept_loss':true}",
 		SCRIPT(found, deleted), "'changed_partitions':1");
 	operation_expect(REQUEST_STATION_DELETE, "{'station':'s','exact':true,'accept_loss':true}",

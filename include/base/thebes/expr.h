@@ -48,8 +48,7 @@ void expr_free(struct expr *x); /* accepts NULL */
 enum {
 	EXPR_NEEDS_FIELDS = 1,
 	EXPR_NEEDS_LOOKUPS = 2,
-	EXPR_NEEDS_PLATFORM =
-		4, /* libm or the rules of time zones or of cases, so another node may have another result */
+	EXPR_NEEDS_PLATFORM = 4, /* libm or the rules of time zones, so another node may have another result */
 };
 unsigned expr_needs(const struct expr *x); /* 0 for NULL */
 /* Returns the bucket of a call of lookup(), borrowed from the expression; empty after the last one. */
@@ -68,9 +67,8 @@ void expr_input_set_hints(struct expr_input *in, struct slice hints);
 
 /* The old ones are for the stored plan of a flow, whose messages must be looked for where that plan has sent them. */
 enum expr_dialect {
-	EXPR_DIALECT_LENIENT, /* the default, for searches: a wrong type or a field of an unreadable payload is NULL */
+	EXPR_DIALECT_TYPED, /* the default. An operand of the wrong type is NULL, like a field of an unreadable payload */
 	EXPR_DIALECT_STRICT,  /* both are failures, unless another operand decides the condition */
-	EXPR_DIALECT_TYPED,   /* lenient, and ILIKE folds only ASCII */
 	EXPR_DIALECT_DOUBLES, /* no value has a hint, so a time is a plain number or text */
 	EXPR_DIALECT_EXACT, /* no doubles and no named time zones either. Each failure but the end of the budget is NULL */
 };

@@ -3,7 +3,6 @@
 #ifndef THEBES_EXPR_INTERNAL_H
 #define THEBES_EXPR_INTERNAL_H
 
-#include "thebes/case_fold.h"
 #include "thebes/expr.h"
 #include "thebes/expr_time.h"
 #include "thebes/json_hints.h"
@@ -189,9 +188,8 @@ struct expr_input {
 	struct buf decoded;
 	struct buf hints;               /* of `json` */
 	struct expr_found *built;       /* in the arena; the tapes are owned */
-	struct schema_scratch *scratch; /* owned, like the next two; NULL before the first use */
+	struct schema_scratch *scratch; /* owned, like `matcher`; NULL before the first use */
 	struct regex_matcher *matcher;
-	struct case_folder *folder;
 	struct {
 		expr_lookup_fn *read;
 		void *arg;

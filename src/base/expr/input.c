@@ -35,7 +35,6 @@ void expr_input_free(struct expr_input *in)
 	input_forget_zones(in);
 	schema_scratch_free(in->scratch);
 	regex_matcher_free(in->matcher);
-	case_folder_free(in->folder);
 	buf_deinit(&in->source_name);
 	arena_deinit(&in->arena);
 	input_free_edited(in);

@@ -43,8 +43,7 @@ static bool like_step(const struct expr_node *like, struct slice text, size_t *t
 	return like_fold(like, c) == like_fold(like, text.p[(*t)++]);
 }
 
-static bool like_matches_bytes(
-	const struct expr_node *like, struct slice text, struct slice pattern, struct expr_input *in)
+bool like_matches(const struct expr_node *like, struct slice text, struct slice pattern, struct expr_input *in)
 {
 	size_t t = 0, p = 0, retry_t = 0, retry_p = 0; /* retry_p: after the last %; 0: there was none */
 	for (size_t before = 0; input_spend(in, STEP_WORK + (t > before ? (t - before) / 2 : 0));) {
@@ -63,22 +62,4 @@ static bool like_matches_bytes(
 		}
 	}
 	return false;
-}
-
-/* No character beyond ASCII folds into ASCII, so a pattern without one needs no tables. */
-bool like_matches(const struct expr_node *like, struct slice text, struct slice pattern, struct expr_input *in)
-{
-	const bool folds_unicode = like->ignores_case && in->dialect < EXPR_DIALECT_TYPED;
-	if (folds_unicode && !input_spend(in, pattern.n)) return false;
-	if (!folds_unicode || !case_fold_is_needed(pattern)) return like_matches_bytes(like, text, pattern, in);
-	if (!input_spend(in, CASE_FOLD_BYTE_WORK * (uint64_t)(text.n + pattern.n))) return false;
-
-	struct buf folded = { 0 };
-	case_fold_append(&in->folder, &folded, pattern);
-	const size_t text_at = folded.n;
-	case_fold_append(&in->folder, &folded, text);
-	const struct slice both = buf_slice(&folded);
-	const bool matches = like_matches_bytes(like, slice_from(both, text_at), slice_first(both, text_at), in);
-	buf_deinit(&folded);
-	return matches;
 }

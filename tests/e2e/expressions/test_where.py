@@ -72,7 +72,7 @@ def test_a_group_gets_what_matches_and_acknowledges_the_rest(server, run):
     assert (refused.status, refused.message) == (400, "where: column 11: expected text, found a number")
 
 
-def test_ilike_and_the_text_search_find_each_spelling(server, run):
+def test_the_text_search_finds_each_spelling(server, run):
     cities = [r'{"city":"K\u00f6ln"}', '{"city":"KÖLN"}', r'{"city":"Bonn","path":"a\/b"}', '{"city":"Koln"}']
     good(run("station", "add", "visits"))
     good(run("produce", "visits", "-H", "City: MÜNCHEN", input="\n".join(cities)))
@@ -80,10 +80,9 @@ def test_ilike_and_the_text_search_find_each_spelling(server, run):
     def found(**params):
         return sorted(m["payload"] for m in Web(server).get("stations/visits/messages", params=params).json["messages"])
 
-    assert found(text="köln") == found(where="payload.city ILIKE 'köln'") == sorted(cities[:2])
+    assert found(text="köln") == sorted(cities[:2])
     assert found(text="A/B") == found(text='"bonn",') == [cities[2]]
     assert found(header="City:münchen") == sorted(cities)
-    assert good(run("consume", "visits", "--group", "g", "--where", "payload.city ILIKE 'köln'")).splitlines() == cities[:2]
 
 
 async def test_skipped_messages_leave_a_station_with_retention_ack_on_all_replicas(make_server, connect):

@@ -10,7 +10,7 @@ import { badge, card, notice, pageHeader, timeAgo } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
 import { PASSWORD_FIELDS } from "./common.js";
-import { unlessProtected } from "./station/loss.js";
+import { runConfirming } from "./station/loss.js";
 
 const ACCOUNTS_A_PAGE = 256;
 
@@ -130,7 +130,7 @@ const purgeAccount = (name) =>
 		submit: "Purge",
 		danger: true,
 		command: command("account purge", [name], { yes: true }),
-		run: () => unlessProtected(name, undefined, (query) => send("POST", path("accounts/{account}/purge", name), { query })),
+		run: () => runConfirming(name, undefined, (query) => send("POST", path("accounts/{account}/purge", name), { query })),
 		done: `Purged ${name}`,
 	});
 

@@ -14,7 +14,7 @@ import { saveFile } from "../ui/export.js";
 import { createForm } from "../ui/form.js";
 import { badge, card, facts, notice, pageHeader } from "../ui/layout.js";
 import { errorText } from "../ui/toast.js";
-import { lossNotice, needsConfirmation } from "./station/loss.js";
+import { lossNotice, needsName } from "./station/loss.js";
 
 const FILE_NAME = "thebes.yaml";
 const CHANGES_SHOWN_MAX = 500;
@@ -123,7 +123,7 @@ export default function applyPage() {
 	function apply() {
 		const removals = changes().filter((c) => c.action === "remove").map((c) => `${c.kind} ${c.name}`);
 		const lossy = changes().filter((c) => c.loss);
-		const confirmed = { expected_plan: result?.plan, accept_loss: lossy.some((c) => needsConfirmation(c.loss)) || undefined };
+		const confirmed = { expected_plan: result?.plan, accept_loss: lossy.length > 0 || undefined };
 		async function run() {
 			const body = request();
 			await attempt(async () => void (result = await send("POST", "apply", { body: { ...body, ...confirmed } })));
@@ -133,7 +133,7 @@ export default function applyPage() {
 		const losses = lossy.slice(0, CHANGES_SHOWN_MAX).map((c) => h("div.stack", h("strong", `${c.kind} ${c.name}`), lossNotice(c.loss)));
 		if (removals.length === 0 && lossy.length === 0) return run();
 		if (removals.length === 0) {
-			const typed = confirmed.accept_loss && "apply";
+			const typed = lossy.some((c) => needsName(c.loss)) ? "apply" : undefined;
 			return confirm({ title: "Apply these changes all the same?", text: h("div.stack", losses), typed, submit: "Apply", danger: true, command: line(false), run });
 		}
 		const title = `Remove ${plural(removals.length, "object")} for good?`;

@@ -308,6 +308,7 @@ apply:
   secretName: ""    # existing secret, whose keys become files in /etc/thebes-secrets
   env: {}           # as container.env: THEBES_USER and THEBES_PASSWORD of a management user, and the names of {env: NAME}
   prune: false      # true: removes what the sections of the file lack, stations with their messages
+  acceptLoss: false # true: confirms changes that keep less, such as a shorter retention; prune does so too
   updateSecrets: false
   name: ""  # <full name>-apply
   merge: {} # of the Job

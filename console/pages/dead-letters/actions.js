@@ -6,7 +6,7 @@ import { count, plural } from "../../lib/format.js";
 import { formDialog } from "../../ui/dialog.js";
 import { act, toast } from "../../ui/toast.js";
 import { stationNames } from "../common.js";
-import { unlessProtected } from "../station/loss.js";
+import { runConfirming } from "../station/loss.js";
 import { isSearch } from "./search.js";
 
 /**
@@ -125,7 +125,7 @@ export const drop = (choice) =>
 		],
 		command: (values) => letterCommand("rm", choice, { erase: values.erase, yes: true }),
 		run: ({ erase }) =>
-			unlessProtected(choice.station, letterCommand("rm", choice, { erase, yes: true }), (confirmation) => change("drop", choice, { erase, ...confirmation })),
+			runConfirming(choice.station, letterCommand("rm", choice, { erase, yes: true }), (confirmation) => change("drop", choice, { erase, ...confirmation }), { hasAsked: true }),
 		done: choice.ids ? `Dropped ${subject(choice)}` : undefined,
 	});
 

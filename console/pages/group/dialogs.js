@@ -10,7 +10,7 @@ import { settingField } from "../../lib/settings.js";
 import { confirm, formDialog } from "../../ui/dialog.js";
 import { act, toast } from "../../ui/toast.js";
 import { commaList, groupHref, optional, stationHref, stationNames } from "../common.js";
-import { lossNotice, lossOf, needsConfirmation, unlessProtected } from "../station/loss.js";
+import { lossNotice, lossOf, needsName, runConfirming } from "../station/loss.js";
 
 const WOULD_LOSE_MESSAGES = 15605;
 
@@ -149,7 +149,7 @@ export function changeGroup(station, group) {
 		command: (values) => command("group set", [station, group.group], asOptions(changes(values))),
 		run: async (values) =>
 			Object.keys(changes(values)).length &&
-			unlessProtected(station, command("group set", [station, group.group], { ...asOptions(changes(values)), yes: true }), (confirmation) =>
+			runConfirming(station, command("group set", [station, group.group], { ...asOptions(changes(values)), yes: true }), (confirmation) =>
 				send("PATCH", groupPath(station, group.group), { body: { ...changes(values), ...confirmation } })),
 		done: "Saved the settings",
 	});
@@ -240,12 +240,12 @@ export async function removeGroup(station, group) {
 		title: `Remove group ${group}?`,
 		text: h("div.stack", lossNotice(loss),
 			h("p", "Its position is lost, and its dead letters stay. With retention by ack, messages that only this group still needs are removed.")),
-		typed: needsConfirmation(loss) ? group : undefined,
+		typed: needsName(loss) ? group : undefined,
 		submit: "Remove",
 		danger: true,
 		command: command("group rm", [station, group], { yes: true }),
 		run: async () => {
-			await send("DELETE", groupPath(station, group), { query: { accept_loss: needsConfirmation(loss) || undefined } });
+			await send("DELETE", groupPath(station, group), { query: { accept_loss: Boolean(loss) || undefined } });
 			go(stationHref(station));
 		},
 		done: `Removed ${group}`,

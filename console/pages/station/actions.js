@@ -13,7 +13,7 @@ import { confirm, formDialog } from "../../ui/dialog.js";
 import { facts } from "../../ui/layout.js";
 import { act } from "../../ui/toast.js";
 import { jobsText } from "../group/job-states.js";
-import { confirmLoss, lossNotice, needsConfirmation, previewOf, unlessProtected } from "./loss.js";
+import { confirmLoss, lossNotice, needsName, previewOf, runConfirming } from "./loss.js";
 
 /** @typedef {import("../../ui/form.js").Field} Field */
 /** @typedef {import("../../ui/form.js").Values} Values */
@@ -176,11 +176,11 @@ export async function purgeStation({ station: name, messages, settings, is_stati
 	return confirm({
 		title: `Purge ${name}?`,
 		text: h("div.stack", lossNotice(loss ?? { text: `removes ${plural(messages, "message")}`, is_protected: false }), h("p", text)),
-		typed: needsConfirmation(loss) ? name : undefined,
+		typed: needsName(loss) ? name : undefined,
 		submit: "Purge",
 		danger: true,
 		command: command(isQueue ? "queue purge" : "station purge", [name], { yes: true }),
-		run: () => purge({ accept_loss: needsConfirmation(loss) || undefined, expected_plan: plan }),
+		run: () => runConfirming(name, undefined, (query) => purge({ accept_loss: Boolean(loss) || undefined, expected_plan: plan, ...query }), { hasAsked: true }),
 		done: `Purged ${name}`,
 	});
 }
@@ -195,12 +195,13 @@ export async function removeStation({ station: name, messages, groups, jobs }) {
 			h("p", `The station is gone for good, with ${plural(messages, "message")}, ${plural(groups.length, "group")} and its dead letters.${jobsSentence(jobs)}`)),
 		submit: "Remove",
 		danger: true,
-		typed: messages || jobsText(jobs) || needsConfirmation(loss) ? name : undefined,
+		typed: messages || jobsText(jobs) || needsName(loss) ? name : undefined,
 		command: command("station rm", [name], { yes: true }),
 		async run() {
 			// The preview does not know that a station without leaders is protected.
-			const confirmed = { accept_loss: needsConfirmation(loss) || undefined, expected_plan: plan };
-			await unlessProtected(name, undefined, (query) => send("DELETE", route, { query: { ...confirmed, ...query } }));
+			const confirmed = { accept_loss: needsName(loss) || undefined, expected_plan: plan };
+			const remove = (/** @type {{ accept_loss?: boolean }} */ query) => send("DELETE", route, { query: { ...confirmed, ...query } });
+			await runConfirming(name, undefined, remove, { hasAsked: true });
 			go("#/stations");
 		},
 		done: `Removed ${name}`,

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// Shows the server's preview of what a change removes, and asks for the confirmation that a protected station needs.
+// Shows the server's preview of what a change removes, and asks for a confirmation.
 
 import { ApiError } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { confirm } from "../../ui/dialog.js";
 import { badge, notice } from "../../ui/layout.js";
 
+const ERROR_LOSS = 15605;
 const ERROR_PROTECTED = 15630;
 
 /** @param {Api.Station} station */
@@ -18,8 +19,8 @@ export function lossNotice(loss) {
 	return loss.is_protected ? notice("bad", "The station is protected", text) : notice("warn", "", text);
 }
 
-/** @param {Api.Loss} [loss] */
-export const needsConfirmation = (loss) => Boolean(loss?.is_protected && loss.text);
+/** A protected station's loss is confirmed by typing a name. @param {Api.Loss} [loss] */
+export const needsName = (loss) => Boolean(loss?.is_protected && loss.text);
 
 /**
  * Returns the loss of a dry run. After an error it returns nothing, and the change itself then reports that error.
@@ -60,18 +61,21 @@ export async function confirmLoss(name, loss, command, run) {
 }
 
 /**
- * Runs a change. If a protected station refuses it, asks and runs it again with the confirmation.
+ * Runs a change. If the server refuses its loss, asks and runs it again with the confirmation.
  * @param {string} name @param {string | undefined} command
  * @param {(confirmation: { accept_loss?: boolean }) => Promise<unknown>} run
+ * @param {{ hasAsked?: boolean }} options hasAsked: the user has agreed in a dialog, so only protection asks again
  */
-export async function unlessProtected(name, command, run) {
+export async function runConfirming(name, command, run, { hasAsked } = {}) {
 	try {
 		await run({});
 	} catch (error) {
-		if (!(error instanceof ApiError) || error.code !== ERROR_PROTECTED) throw error;
+		if (!(error instanceof ApiError) || (error.code !== ERROR_PROTECTED && error.code !== ERROR_LOSS)) throw error;
 		const { loss } = /** @type {{ loss?: Api.Loss }} */ (error.answer);
 		const reason = /and this change (.*)\. To confirm it/.exec(error.message)?.[1] ?? "removes data";
+		const is_protected = error.code === ERROR_PROTECTED;
 		const runConfirmed = () => run({ accept_loss: true });
-		await confirmLoss(name, { text: reason, ...loss, is_protected: true }, command, runConfirmed);
+		if (hasAsked && !is_protected) await runConfirmed();
+		else await confirmLoss(name, { text: reason, ...loss, is_protected }, command, runConfirmed);
 	}
 }

@@ -58,6 +58,8 @@ spec:
             - --file=/etc/thebes-apply/thebes.yaml
             {{- if $apply.prune }}
             - --prune
+            {{- end }}
+            {{- if or $apply.prune $apply.acceptLoss }}
             - --yes
             {{- end }}
             {{- if $apply.updateSecrets }}

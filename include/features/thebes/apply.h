@@ -36,8 +36,9 @@ struct apply_options {
  * ("ApplyResult" and "Export" in src/frontends/web/schemas/apply.json). */
 struct operation *apply_operation_new(struct slice text, const struct apply_options *options);
 struct operation *apply_operation_new_export(const struct apply_options *options);
-/* Returns the first change of a plan that has a loss (thebes/station_loss.h), borrowed; NULL: none. */
-json_t *apply_plan_find_loss(json_t *plan, bool only_protected);
+/* Returns a change whose loss needs a confirmation (thebes/station_loss.h), if possible of a protected station; borrowed.
+ * NULL: there is none. */
+json_t *apply_plan_find_loss(json_t *plan);
 /* Makes the changes of a plan without problems, and so confirms its losses. The first failure ends the operation. */
 void apply_proceed(struct operation *op);
 

@@ -46,10 +46,8 @@ void loss_add_filter(json_t *loss, struct filter_setting setting); /* for a grou
 /* Sets "is_protected", and "text": such as "removes 7 messages; releases the name", or empty if nothing is lost. */
 void loss_describe(json_t *loss, bool is_protected);
 static inline bool loss_is_empty(json_t *loss) { return !*json_get_text(loss, "text"); }
-static inline bool loss_needs_confirmation(json_t *loss)
-{
-	return json_get_flag(loss, "is_protected") && !loss_is_empty(loss);
-}
+/* Emptying or removing an empty station needs one only if the station is protected. */
+bool loss_needs_confirmation(json_t *loss);
 /* Sets the error that refuses a described loss. `label` is such as "station jobs". */
 void loss_set_refusal(struct js_error *e, const char *label, json_t *loss);
 /* Appends a hash of what a preview was based on, by which its confirmation names it. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Puts what a change removes or stops protecting (thebes/station_loss.h) into its row of the plan. The owner of the
- * operation lets it proceed only if each such loss of a protected station is confirmed. */
+ * operation lets it proceed only if each such loss is confirmed. */
 #include "apply_internal.h"
 
 #include "thebes/station_loss.h"
@@ -21,9 +21,8 @@ void apply_loss_preview(struct apply_operation *op, struct apply_entry *e, json_
 void apply_loss_note(struct apply_entry *e, json_t *loss)
 {
 	ASSERT(e->station);
-	const bool is_protected = json_get_flag(e->station->current, "protect");
-	loss_describe(loss, is_protected);
-	if (is_protected && !loss_is_empty(loss)) json_field_set(e->change, "loss", json_incref(loss));
+	loss_describe(loss, json_get_flag(e->station->current, "protect"));
+	if (!loss_is_empty(loss)) json_field_set(e->change, "loss", json_incref(loss));
 	json_decref(loss);
 }
 
@@ -38,12 +37,14 @@ json_t *apply_loss_confirm(const struct apply_entry *e, json_t *body)
 	return body;
 }
 
-json_t *apply_plan_find_loss(json_t *plan, bool only_protected)
+json_t *apply_plan_find_loss(json_t *plan)
 {
-	json_t *changes = json_object_get(plan, "changes");
+	json_t *changes = json_object_get(plan, "changes"), *first = NULL;
 	for (size_t i = 0; i < json_array_size(changes); i++) {
 		json_t *change = json_array_get(changes, i), *loss = json_object_get(change, "loss");
-		if (only_protected ? loss_needs_confirmation(loss) : !loss_is_empty(loss)) return change;
+		if (!loss_needs_confirmation(loss)) continue;
+		if (json_get_flag(loss, "is_protected")) return change;
+		if (!first) first = change;
 	}
-	return NULL;
+	return first;
 }

@@ -116,7 +116,7 @@ static void schedule_write(struct apply_operation *op, struct apply_entry *e)
 
 static void schedule_remove(struct apply_operation *op, struct apply_entry *e)
 {
-	/* With protection, the loss of schedule_verify has been confirmed. */
+	/* The loss of schedule_verify has been confirmed. */
 	schedule_send(op, e, json_pack("{s:s,s:b}", "name", e->name, JS_ACCEPT_LOSS, true), NULL, "CANCEL");
 }
 

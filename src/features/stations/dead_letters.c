@@ -430,8 +430,7 @@ static void drop_count(struct station_operation *op, unsigned part)
 
 static void drop_preview(struct station_operation *op)
 {
-	if (!json_get_flag(op->request, "dry_run") && !(operation_needs_counts(op) && operation_is_protected(op)))
-		return;
+	if (!operation_shows_loss(op)) return;
 	if (json_get_flag(op->request, "erase"))
 		loss_add_effect(operation_loss(op), "erases the messages of these dead letters");
 	else if (selects_all(op) && op->search)
@@ -486,7 +485,7 @@ operation_step *const dls_get_steps[] = { STATION_FIND_STEPS(to_read), selection
 operation_step *const dls_resend_steps[] = { selection_check, STATION_FIND_STEPS(to_change), filters_make,
 	letters_select, letters_change, NULL };
 operation_step *const dls_drop_steps[] = { selection_check, STATION_FIND_STEPS(to_change), filters_make, drop_preview,
-	drop_preview_end, operation_refuse_protected, operation_end_preview, letters_select, letters_change, NULL };
+	drop_preview_end, operation_refuse_unconfirmed, operation_end_preview, letters_select, letters_change, NULL };
 operation_step *const dls_copy_steps[] = { selection_check, target_find_begin, STATION_FIND_STEPS(to_change),
 	target_find_end, STATION_FIND_STEPS(to_read), filters_make, letters_select, letters_change, NULL };
 operation_step *const dls_cancel_steps[] = { STATION_FIND_STEPS(to_change), parts_call, NULL };

@@ -313,8 +313,8 @@ static void part_update(struct station_operation *op, unsigned part)
 static void parts_update(struct station_operation *op) { operation_each(op, 0, op->part_count, part_update); }
 
 operation_step *const group_update_steps[] = { STATION_FIND_STEPS(to_change), group_find_name, group_load, group_demand,
-	group_refuse_guard, preview_group_update, operation_end_preview, parts_update, group_report_begin,
-	group_report_end, NULL };
+	group_refuse_guard, preview_group_update, operation_refuse_unprotected, operation_end_preview, parts_update,
+	group_report_begin, group_report_end, NULL };
 
 /* ---- delete ---- */
 
@@ -376,5 +376,5 @@ static void removal_choose(struct station_operation *op)
 }
 
 operation_step *const group_delete_steps[] = { STATION_FIND_STEPS(to_change), group_find_name, removal_choose,
-	group_load, group_demand, removal_check, preview_group_deletion, operation_refuse_protected,
+	group_load, group_demand, removal_check, preview_group_deletion, operation_refuse_unconfirmed,
 	operation_end_preview, parts_delete, NULL };

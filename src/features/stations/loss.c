@@ -14,6 +14,8 @@
 
 enum { NAMES_SHOWN_MAX = 3, REFUSAL_TEXT_BYTES_MAX = 170 };
 
+#define NOTHING_STORED "removes no stored message now"
+
 bool config_is_protected(json_t *config) { return slice_eq_str(SLICE("on"), config_metadata(config, PROTECT_KEY)); }
 
 /* ---- counts and effects ---- */
@@ -344,12 +346,18 @@ void loss_describe(json_t *loss, bool is_protected)
 	loss_print_names(&text, "stops the flow", json_object_get(loss, "flows"));
 	if (!has_counts && json_object_get(loss, "messages")) {
 		phrase_begin(&text);
-		buf_append_str(&text, "removes no stored message now");
+		buf_append_str(&text, NOTHING_STORED);
 	}
 
 	json_field_set(loss, "text", json_string(buf_str(&text)));
 	json_field_set(loss, "is_protected", json_boolean(is_protected));
 	buf_deinit(&text);
+}
+
+bool loss_needs_confirmation(json_t *loss)
+{
+	if (loss_is_empty(loss)) return false;
+	return json_get_flag(loss, "is_protected") || !json_field_is(loss, "text", NOTHING_STORED);
 }
 
 /* The text of an error is short, and must end with the way to confirm. So a long loss is cut between two words. */

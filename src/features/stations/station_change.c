@@ -102,7 +102,7 @@ static operation_item_step partition_update;
 static void partition_read_again(struct station_operation *op, unsigned part, json_t *answer)
 {
 	partition_read(op, part, answer);
-	operation_refuse_protected(op);
+	operation_refuse_unconfirmed(op);
 	loss_refuse(op);
 	operation_end_preview(op);
 	partition_update(op, part); /* a failed operation sends no call */
@@ -163,7 +163,7 @@ static void partitions_update(struct station_operation *op) { operation_each(op,
 
 operation_step *const station_update_steps[] = { STATION_FIND_STEPS(to_change), plan_check, plan_note,
 	mirror_check_partitions, mirrors_confirm, partitions_plan, preview_removed_messages, preview_finished_jobs,
-	loss_check_dead_letters, operation_refuse_protected, loss_refuse, name_check_consumers,
+	loss_check_dead_letters, operation_refuse_unconfirmed, loss_refuse, name_check_consumers,
 	partitions_check_priorities, operation_end_preview, partitions_update, NULL };
 
 /* ---- purge and delete ---- */
@@ -236,6 +236,6 @@ static void partitions_delete_rest(struct station_operation *op)
 static void partitions_delete_first(struct station_operation *op) { partition_delete(op, op->part_count - 1); }
 
 operation_step *const station_purge_steps[] = { STATION_FIND_STEPS(to_change), plan_check, preview_purge, plan_note,
-	operation_refuse_protected, operation_end_preview, partitions_purge, NULL };
+	operation_refuse_unconfirmed, operation_end_preview, partitions_purge, NULL };
 operation_step *const station_delete_steps[] = { STATION_FIND_STEPS(to_change), plan_check, preview_deletion, plan_note,
-	operation_refuse_protected, operation_end_preview, partitions_delete_rest, partitions_delete_first, NULL };
+	operation_refuse_unconfirmed, operation_end_preview, partitions_delete_rest, partitions_delete_first, NULL };

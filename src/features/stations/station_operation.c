@@ -332,9 +332,21 @@ static const struct {
 			{ "id", JSON_STRING, 0 }, { "all", JSON_TRUE, 0 }, { "state", JSON_STRING, 0 } } },
 };
 
+static bool request_has_dry_run(enum station_request request)
+{
+	static const enum station_request with_loss[] = { REQUEST_STATION_UPDATE, REQUEST_STATION_PURGE,
+		REQUEST_STATION_DELETE, REQUEST_GROUP_UPDATE, REQUEST_GROUP_RESET, REQUEST_GROUP_DELETE,
+		REQUEST_DLS_DROP, REQUEST_QUEUE_PURGE };
+	for (size_t i = 0; i < COUNT_OF(with_loss); i++)
+		if (with_loss[i] == request) return true;
+	return false;
+}
+
 static const struct request_member *request_member_find(enum station_request request, const char *key)
 {
 	static const struct request_member partial = { "partial", JSON_TRUE, 0 };
+	static const struct request_member as_protected = { "as_protected", JSON_TRUE, 0 };
+	if (strcmp(key, as_protected.key) == 0) return request_has_dry_run(request) ? &as_protected : NULL;
 	if (strcmp(key, partial.key) == 0) return request_may_be_partial(request) ? &partial : NULL;
 	if (request >= REQUEST_DLS_INFO && request <= REQUEST_DLS_CANCEL) return letters_member_find(request, key);
 	for (size_t i = 0; i < COUNT_OF(own_members); i++)
@@ -381,16 +393,6 @@ struct station_operation *operation_new(operation_step *const *steps, json_t *re
 	list_init(&op->queued);
 	list_init(&op->sent);
 	return op;
-}
-
-static bool request_has_dry_run(enum station_request request)
-{
-	static const enum station_request with_loss[] = { REQUEST_STATION_UPDATE, REQUEST_STATION_PURGE,
-		REQUEST_STATION_DELETE, REQUEST_GROUP_UPDATE, REQUEST_GROUP_RESET, REQUEST_GROUP_DELETE,
-		REQUEST_DLS_DROP, REQUEST_QUEUE_PURGE };
-	for (size_t i = 0; i < COUNT_OF(with_loss); i++)
-		if (with_loss[i] == request) return true;
-	return false;
 }
 
 struct operation *station_operation_new(enum station_request request, json_t *body)

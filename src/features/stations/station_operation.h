@@ -154,11 +154,15 @@ operation_step loss_refuse;                                     /* fails the ope
 json_t *operation_loss(struct station_operation *op); /* borrowed: the member "loss" of the result */
 bool operation_is_protected(const struct station_operation *op);
 bool operation_needs_counts(const struct station_operation *op); /* false if nobody will see the loss */
+bool operation_shows_loss(const struct station_operation *op);   /* in a dry run, or in a refusal that may follow */
+operation_step
+	operation_refuse_unprotected; /* with "as_protected": fails the operation if its described loss lacks a confirmation */
 /* These add to the loss. */
 operation_step preview_purge, preview_deletion, preview_removed_messages, preview_finished_jobs, preview_group_update,
 	preview_group_deletion, preview_group_reset;
-operation_item_step preview_settings;      /* compares `info` and `config` of the part */
-operation_step operation_refuse_protected; /* describes the loss, and fails the operation if it lacks a confirmation */
+operation_item_step preview_settings; /* compares `info` and `config` of the part */
+operation_step
+	operation_refuse_unconfirmed; /* describes the loss, and fails the operation if it lacks a confirmation */
 operation_step operation_end_preview; /* ends a dry run; else keeps only an update's loss that nobody has confirmed */
 /* Returns the body of a call, with the confirmation if the request has one and the part needs it. `body` is taken, and
  * may be NULL, like the result. */

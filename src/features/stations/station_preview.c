@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Puts the loss of a request (thebes/station_loss.h) into the member "loss" of its result, for all partitions and
  * before the first one changes. A dry run ends there, and so does an unconfirmed request about a protected station.
- * */
+ * With "as_protected", which the REST API sets, that holds for every station. */
 #include "station_operation.h"
 
 #include <stdlib.h>
@@ -32,18 +32,39 @@ bool operation_needs_counts(const struct station_operation *op)
 	return json_get_flag(op->request, "dry_run") || !json_get_flag(op->request, "accept_loss");
 }
 
-static bool operation_shows_loss(const struct station_operation *op)
+bool operation_shows_loss(const struct station_operation *op)
 {
-	return json_get_flag(op->request, "dry_run") || (operation_needs_counts(op) && operation_is_protected(op));
+	const bool may_refuse = operation_is_protected(op) || json_get_flag(op->request, "as_protected");
+	return json_get_flag(op->request, "dry_run") || (operation_needs_counts(op) && may_refuse);
 }
 
-void operation_refuse_protected(struct station_operation *op)
+static bool operation_lacks_confirmation(struct station_operation *op)
+{
+	if (json_get_flag(op->request, "dry_run") || json_get_flag(op->request, "accept_loss")) return false;
+	return loss_needs_confirmation(operation_loss(op));
+}
+
+/* loss_refuse has its own words for stored data that settings would remove. */
+void operation_refuse_unprotected(struct station_operation *op)
+{
+	if (!json_get_flag(op->request, "as_protected") || operation_is_protected(op)) return;
+	if (json_object_get(op->result, "would_remove") || json_object_get(op->result, "error")) return;
+	if (!operation_lacks_confirmation(op)) return;
+
+	const char *station = json_get_text(op->result, "station");
+	operation_fail(op, JS_STATION_LOSS, "%s", station);
+	json_field_set(json_get_field(op->result, "error"), "description",
+		json_sprintf("this change of %s %s. To confirm it, give accept_loss", station,
+			json_get_text(op->result, "loss.text")));
+}
+
+void operation_refuse_unconfirmed(struct station_operation *op)
 {
 	struct buf label = { 0 };
 	struct js_error e;
 	loss_describe(operation_loss(op), operation_is_protected(op));
-	if (json_get_flag(op->request, "dry_run") || json_get_flag(op->request, "accept_loss")) return;
-	if (!loss_needs_confirmation(operation_loss(op))) return;
+	operation_refuse_unprotected(op);
+	if (!operation_is_protected(op) || !operation_lacks_confirmation(op)) return;
 
 	buf_printf(&label, "%s %s", op->is_station ? "station" : "stream", json_get_text(op->result, "station"));
 	loss_set_refusal(&e, buf_str(&label), operation_loss(op));

@@ -178,19 +178,19 @@ static bool findings_show(const struct options *o, json_t *result)
 
 /* ---- the commands ---- */
 
-/* Released scripts go on without a question, unless a station is protected. */
 static int losses_confirm(const struct options *o, json_t *plan)
 {
-	json_t *protected = apply_plan_find_loss(plan, true);
+	json_t *change = apply_plan_find_loss(plan);
 	const bool may_ask = cli_may_ask(o) && strcmp(option_text(o, "file"), "-") != 0;
-	if (option_flag(o, "yes") || !(protected || (may_ask && apply_plan_find_loss(plan, false)))) return EXIT_DONE;
+	if (option_flag(o, "yes") || !change) return EXIT_DONE;
 	changes_show(o, o->json ? NULL : plan, "planned");
 	if (may_ask)
 		return cli_confirm(o, "make these changes, with the losses that are marked with '!'?") ? EXIT_DONE
 												       : EXIT_FAILED;
-	return cli_usage_error(o, "%s %s is protected, and the file %s. To confirm it, give -y; nothing was changed",
-		json_get_text(protected, "kind"), json_get_text(protected, "name"),
-		json_get_text(protected, "loss.text"));
+	return cli_usage_error(o, "%s %s%s the file %s. To confirm it, give -y; nothing was changed",
+		json_get_text(change, "kind"), json_get_text(change, "name"),
+		json_get_flag(change, "loss.is_protected") ? " is protected, and" : ":",
+		json_get_text(change, "loss.text"));
 }
 
 /* Returns EXIT_DONE if the plan may be carried out. */

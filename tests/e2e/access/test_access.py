@@ -381,7 +381,7 @@ async def test_a_lost_subject_ends_deliveries_to_it_and_a_station_keeps_it_until
     assert (await root.ask("events.a"))["stream"] == "tap$1"
     assert (await service.next_msg(30)).headers["Description"] == "Permission Revoked"
 
-    good(command(server, "station", "set", "tap", "--subjects", ""))
+    good(command(server, "station", "set", "tap", "--subjects", "", "-y"))
     bad(command(server, "request", "events.a", "x"), 1, "no service answers")
     bad(command(server, "station", "set", "tap", "--subjects", "events.>", user="app"), 1, "outside the station")
 

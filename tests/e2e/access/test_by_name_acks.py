@@ -179,7 +179,7 @@ def test_entries_for_the_name_apply_to_requests_and_messages_of_the_partitions(m
 
     assert "error" not in create("c", deliver_subject="_INBOX.pushed") and not is_suspended(admin, "jobs$2")
     call(admin, "STREAM.DELETE.jobs$9")
-    good(run(server, "station", "set", "jobs", "--no-by-name"))
+    good(run(server, "station", "set", "jobs", "--no-by-name", "-y"))
     until(lambda: is_suspended(admin, "jobs$2"), "the end of the permission")
 
 

@@ -89,7 +89,7 @@ async def test_rights_cover_the_name_only_while_the_station_has_it(make_server, 
         await denial(nc, f"$JS.API.CONSUMER.DELETE.{stream}.workers")
     assert (await request(no_partition, "CONSUMER.DELETE.jobs.audit"))["success"]
 
-    good(run(server, "station", "set", "jobs", "--no-by-name"))
+    good(run(server, "station", "set", "jobs", "--no-by-name", "-y"))
     await denial(writer, "jobs")
     await denial(reader, "$JS.API.CONSUMER.INFO.jobs.workers")
     assert (await send(no_name, "jobs$1.final"))["stream"] == "jobs$1"

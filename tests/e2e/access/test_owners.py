@@ -53,14 +53,14 @@ async def test_mirrors_and_sources_keep_their_owner_until_they_are_taken_over(se
     sources = [{"name": "orders$1", "filter_subject": "*.final"}, {"name": "orders$2"}]
     assert "error" not in await request(admin, "STREAM.UPDATE.ann-all$1", config | {"sources": sources})
     for user, age in ("admin", "2h"), ("bob", "3h"):
-        cli(server, user, "station", "set", "ann-copy", "--max-age", age)
+        cli(server, user, "station", "set", "ann-copy", "--max-age", age, "-y")
     copies = ["ann-copy$1", "ann-copy$2", "ann-all$1"]
 
     set_users(server, ann_reads=["ann*"])
     for name in copies:
         await is_stopped(admin, name)
     for station in "ann-copy", "ann-copy", "ann-all":  # the second one changes nothing
-        cli(server, "admin", "station", "set", station, "--max-age", "4h")
+        cli(server, "admin", "station", "set", station, "--max-age", "4h", "-y")
     bad(thebes("station", "set", "ann-all", "--take-over", "--server", server.url("ann", "p")), 1, "may not read")
     for partition in 1, 2:
         await fill(admin, f"orders${partition}.final", [partition])

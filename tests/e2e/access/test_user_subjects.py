@@ -49,7 +49,7 @@ async def test_stored_users_run_a_queue_with_the_fewest_rights(make_server, conn
     assert "no disk" in good(run(nodes[0], "job", "ls", "jobs", user="owner"))
     done = run(nodes[0], "consume", "jobs", "--group", "workers", "--follow", "-n", 1, user="worker")
     assert good(done).strip() == "resize 8"
-    for words in (("station", "add", "jobs", "--partitions", 3), ("station", "set", "jobs", "--no-by-name"),
+    for words in (("station", "add", "jobs", "--partitions", 3), ("station", "set", "jobs", "--no-by-name", "-y"),
                   ("station", "set", "jobs", "--by-name"), ("station", "info", "jobs"), ("station", "ls"),
                   ("group", "info", "jobs", "workers"), ("dls", "ls", "jobs"), ("station", "rm", "jobs", "-y")):
         good(run(nodes[2], *words, user="owner"))

@@ -256,7 +256,7 @@ def test_every_kind_is_changed_and_pruned(empty):
                      ("management: true", "read: [jobs]"), ("retention: bytes\n    max_bytes: 1MiB", "max_age: 2h")]:
         assert old in text
         text = text.replace(old, new)
-    good(apply(empty, text))
+    good(apply(empty, text, "-y"))
     assert brief(good(cli(empty, "export"))) == brief(text)
     good(cli(empty, "station", "ls", user="billing", password="geheim-billing"))
     assert steps(apply(empty, text, "--json", "--update-secrets", env={"USER_BILLING_PASSWORD": "geheim-neu"})) == ["update user billing"]
@@ -303,7 +303,7 @@ def test_streams_and_consumers_of_nats_clients_are_left_alone(empty):
     assert steps(apply(empty, exported, "--prune", "--json")) == []
     assert "a stream that is no station has this name" in apply(empty, "stations: {plain: }")[2]
     assert "p.x overlaps with p.> of stream plain" in apply(empty, "stations: {a: {subjects: p.x}}")[2]
-    assert steps(apply(empty, "stations: {a: {subjects: moved}, b: }", "--json")) == ["update station b", "update station a"]
+    assert steps(apply(empty, "stations: {a: {subjects: moved}, b: }", "--json", "-y")) == ["update station b", "update station a"]
 
 
 @pytest.mark.bulk

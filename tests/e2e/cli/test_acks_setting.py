@@ -64,7 +64,7 @@ def test_a_station_gets_early_acks_only_on_request_and_on_every_partition(site):
     good(site.run("station", "add", "orders", "--acks", "synced"))
     bad(site.run("station", "add", "clicks", "--acks", "synced", "--partitions", "2"), 1, "already exists with other settings")
     good(site.run("station", "set", "clicks", "--max-age", "2h"))
-    good(site.run("station", "set", "orders", "--acks", "early"))
+    good(site.run("station", "set", "orders", "--acks", "early", "-y"))
     assert site.early_streams() == {"orders$1", "clicks$1", "clicks$2"}
 
     good(site.run("station", "set", "clicks", "--acks", "synced"))
@@ -96,7 +96,7 @@ def test_the_operator_forbids_early_acks_and_existing_stations_keep_their_settin
     assert "does not allow the requested mode" in good(site.run("station", "info", "clicks"))
     assert Web(site.server).get("stations/clicks").json["settings"]["acks"] == "early"
     bad(site.run("station", "add", "new", "--acks", "early"), 1, "jetstream.early_acks")
-    bad(site.run("station", "set", "orders", "--acks", "early"), 1, "jetstream.early_acks")
+    bad(site.run("station", "set", "orders", "--acks", "early", "-y"), 1, "jetstream.early_acks")
 
     good(site.run("station", "set", "clicks", "--max-age", "2h"))
     good(site.run("station", "add", "clicks", "--partitions", "2"))

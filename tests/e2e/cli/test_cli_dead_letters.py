@@ -60,7 +60,7 @@ def test_a_message_that_violates_the_schema_is_stored_when_the_schema_allows_it(
     bad(run("dls", "resend", "s", "1"), 1, "can only be resent to the station")
     bad(run("dls", "resend", "s", "1", "--to-station"), 1, "does not match schema n")
     bad(run("dls", "resend", "s", "--all", "--to-station"), 1, "2 dead letters were skipped")
-    good(run("dls", "rm", "s", "2", "--erase"))
+    good(run("dls", "rm", "s", "2", "--erase", "-y"))
     good(run("schema", "detach", "s"))
     assert "as sequence 5" in good(run("dls", "resend", "s", "1", "--to-station"))
     assert good(run("consume", "s")) == '"x"\n'
@@ -71,7 +71,7 @@ def test_settings_and_mistakes(run):
     good(run("station", "add", "s", "--dead-letters", "off", "--retention", "messages", "--max-msgs", "1", "--group", "g"))
     good(run("station", "add", "s", "--retention", "messages", "--max-msgs", "1"))  # as one that an earlier version made
     assert lines(run("dls", "info", "s", "-j"))[0]["enabled"] is False
-    good(run("station", "set", "s", "--dead-letters", "all", "--dls-max-age", "2d", "--dls-max-count", "50", "--dls-max-bytes", "1MiB"))
+    good(run("station", "set", "s", "--dead-letters", "all", "--dls-max-age", "2d", "--dls-max-count", "50", "--dls-max-bytes", "1MiB", "-y"))
     good(run("produce", "s", input="a\nb\nc\n"))
     (info,) = lines(run("dls", "info", "s", "-j"))
     assert (info["max_age"], info["max_count"], info["max_bytes"], info["causes"]["expired"]) == (2 * 86400 * 10**9, 50, 2**20, 2)

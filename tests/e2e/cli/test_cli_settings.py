@@ -36,7 +36,7 @@ def test_set_changes_what_is_given_on_every_partition(run):
     before = configs(run, "s")
     assert "it keeps messages for 7d" in good(run("station", "set", "s", "--max-age", "1w"))
     assert configs(run, "s") == [{**config, "max_age": 7 * DAY} for config in before]
-    good(run("station", "set", "s", "--subjects", "a.>, b"))
+    good(run("station", "set", "s", "--subjects", "a.>, b", "-y"))
     assert [config["subjects"] for config in configs(run, "s")] == [["s$1.>", "a.>", "b"], ["s$2.>"]]
     bad(run("station", "set", "s"), 2, "needs a setting")
     bad(run("station", "set", "s", "--max-msgs", "1"), 2, "remove stored messages of station s", "-y")

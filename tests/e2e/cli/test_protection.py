@@ -165,7 +165,7 @@ def test_a_dry_run_counts_what_a_change_removes(site):
     until(lambda: site.loss("station", "set", "log", "--max-age", "1s")["messages"] == 6, "the age of all messages")
 
 
-def test_a_terminal_gets_a_question_and_a_script_needs_yes_only_with_protection(site):
+def test_a_terminal_gets_a_question_and_a_script_needs_yes(site):
     good(site.run("station", "add", "plain", "--queue"))
     site.queue()
     for name in "plain", "jobs":
@@ -174,10 +174,8 @@ def test_a_terminal_gets_a_question_and_a_script_needs_yes_only_with_protection(
                 (("schedule", "rm", name, "--all"), "removes 1 recurring job"):
             code, output = site.answer("n", *words)
             assert code == 1 and loss in output and ("is protected" in output) == (name == "jobs"), output
-            if name == "jobs":
-                bad(site.run(*words), 2, "is protected", loss, "-y")
-            code, _, warning = site.run(*words, *["-y"] * (name == "jobs"))
-            assert code == 0 and (name == "jobs" or loss in warning or "recurring job daily" in warning)
+            bad(site.run(*words), 2, loss, "-y", *["is protected"] * (name == "jobs"))
+            good(site.run(*words, "-y"))
 
     bad(site.run("station", "set", "jobs", "--no-protect"), 2, "turns the protection off")
     assert "10 unfinished jobs" in site.answer("n", "group", "rm", "jobs", "workers")[1]
@@ -186,6 +184,25 @@ def test_a_terminal_gets_a_question_and_a_script_needs_yes_only_with_protection(
     assert code == 0 and "station jobs is protected. This removes 10 messages." in output
     assert site.answer("y", "station", "set", "jobs", "--no-protect")[0] == 0
     assert site.api("STREAM.DELETE.jobs$1")["success"]
+
+
+def test_rest_and_apply_need_a_confirmation_without_protection(site):
+    good(site.run("station", "add", "jobs", "--queue", "--dls-full", "discard"))
+    site.fill("jobs", 3)
+    file = "stations: {jobs: {queue: true, dls_max_age: 1d}}"
+    bad(site.run("apply", "-f", "-", input=file), 2, "keeps dead letters only for 1d", "-y")
+    changes = [("POST", "apply", {"text": file}), ("PATCH", "stations/jobs", {"by_name": False}),
+               ("PATCH", "stations/jobs/groups/workers", {"where": "payload > 1"}),
+               ("POST", "stations/jobs/dead-letters/drop", {"all": True}), ("POST", "queues/jobs/purge", None),
+               ("DELETE", "stations/jobs/groups/workers", None), ("DELETE", "stations/jobs", None)]
+    for method, path, body in changes:
+        refused = site.web.request(method, path, json=body)
+        assert (refused.status, refused.json["error"]["code"]) == (409, WOULD_REMOVE), (path, refused)
+    assert site.station()["messages"] == 3 and site.refusal_count() == 0
+    assert site.web.delete("stations/jobs", params={"accept_loss": "true"}).status == 200
+
+    good(site.run("station", "add", "empty"))
+    assert site.web.post("stations/empty/purge").status == site.web.delete("stations/empty").status == 200
 
 
 def test_rest_answers_with_the_loss(site):
@@ -301,13 +318,13 @@ def test_a_new_filter_of_a_queue_needs_dead_letters_that_stay(site):
     assert site.answer("y", "queue", "set", "small", *where)[0] == 0
 
 
-def test_a_new_filter_of_an_unprotected_group_is_asked_or_reported(site):
+def test_a_new_filter_of_an_unprotected_group_needs_a_confirmation(site):
     good(site.run("station", "add", "acked", "--retention", "ack", "--group", "g"))
     words = "group", "set", "acked", "g", "--where", "payload.a > 5"
     code, output = site.answer("n", *words)
     assert code == 1 and "new filter skips" in output
-    code, _, warning = site.run(*words)
-    assert code == 0 and "new filter skips" in warning
+    bad(site.run(*words), 2, "new filter skips", "-y")
+    good(site.run(*words, "-y"))
     assert site.run(*words)[2] == ""
 
 

@@ -73,7 +73,7 @@ def cli(server, *words):
 
 
 def apply(server, document):
-    good(thebes("apply", "-f", "-", "--server", server.url(), "--timeout", "30s", input=json.dumps(document)))
+    good(thebes("apply", "-f", "-", "-y", "--server", server.url(), "--timeout", "30s", input=json.dumps(document)))
 
 
 def collection(row):
@@ -82,12 +82,12 @@ def collection(row):
 
 def by_command(server, row, name, settings, is_new):
     names = [name] if row.noun == "station" else ["origin", name]
-    good(cli(server, row.noun, "add" if is_new else "set", *names, *options(settings)))
+    good(cli(server, row.noun, "add" if is_new else "set", *names, *options(settings), *["-y"] * (not is_new)))
 
 
 def by_rest(server, row, name, settings, is_new):
     web = Web(server)
-    answer = web.post(collection(row), json={"name": name, **settings}) if is_new else web.patch(f"{collection(row)}/{name}", json=settings)
+    answer = web.post(collection(row), json={"name": name, **settings}) if is_new else web.patch(f"{collection(row)}/{name}", json={**settings, "accept_loss": True})
     assert answer.status < 300, answer
 
 
@@ -153,7 +153,7 @@ def test_each_changeable_flag_can_be_switched_off(node):
         option = key.replace("_", "-")
         good(cli(node, "station", "add", key, *options(sample(ROWS[key], key))))
         bad(cli(node, "station", "set", key, f"--{option}", f"--no-{option}"), 2, f"give either --{option} or --no-{option}")
-        good(cli(node, "station", "set", key, f"--no-{option}", *["-y"] * (key == "protect")))
+        good(cli(node, "station", "set", key, f"--no-{option}", "-y"))
         assert not Web(node).get(f"stations/{key}").json["settings"].get(key)
 
 

@@ -53,7 +53,7 @@ def test_set_changes_one_limit_and_a_retention_replaces_all(run):
     good(run("station", "add", "s", "--retention", "bytes", "--max-bytes", "1M", "--max-age", "1d", "--partitions", "2"))
     for words, expected in (("--max-age 2d", (2 * DAY, -1, 10**6)), ("--max-msgs 9", (2 * DAY, 9, 10**6)), ("--max-age 0", (0, 9, 10**6)),
                             ("--retention age --max-age 3d", (3 * DAY, -1, -1)), ("--retention forever", NONE), ("--max-bytes 2M", (0, -1, 2 * 10**6))):
-        good(run("station", "set", "s", *words.split()))
+        good(run("station", "set", "s", *words.split(), "-y"))
         assert limits(run, "s") == expected, words
     good(run("station", "add", "s", "--partitions", "3"))
     bad(run("station", "set", "s", "--max-bytes", "0"), 2, "--retention forever")
@@ -94,7 +94,7 @@ def test_an_age_of_zero_is_none_beside_another_limit(run):
 
 def test_apply_and_export_agree_on_several_limits_and_on_none(run):
     def apply(fields, *words):
-        return run("apply", "-f", "-", *words, input=f"stations: {{s: {{{fields}}}}}")
+        return run("apply", "-f", "-", "-y", *words, input=f"stations: {{s: {{{fields}}}}}")
 
     def is_unchanged_by(text):
         return run("apply", "-f", "-", "--dry-run", "--exit-code", input=text)[0] == 0

@@ -75,7 +75,7 @@ def test_filters_select_what_is_listed_resent_and_removed(make_server):
         assert run("dls", "rm", "jobs", "-y", *mistake)[0] == 2
     for mistake in ({"all": True, "where": "payload.n >"}, {"all": True, "until": ""}, {"all": True, "cursor": "2:1"}, {"ids": ["1:1"], "since": "1h"}):
         assert web.post("stations/jobs/dead-letters/drop", json=mistake).status == 400
-    assert Web(server, "writer", "x").post("stations/jobs/dead-letters/drop", json={"all": True, "where": "payload.n = 1"}).status == 403
+    assert Web(server, "writer", "x").post("stations/jobs/dead-letters/drop", json={"all": True, "where": "payload.n = 1", "accept_loss": True}).status == 403
     first = web.get("stations/jobs/dead-letters?since=24h&limit=5").json
     rest = web.get(f"stations/jobs/dead-letters?since=24h&cursor={first['next']}").json
     assert ([letter["ref"] for letter in rest["dead_letters"]], rest["next"]) == (["2:2", "2:3", "2:4"], None)

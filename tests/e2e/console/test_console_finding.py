@@ -87,7 +87,7 @@ def test_message_of_a_flow_is_given_up(make_site, visit, tmp_path):
     site.api("POST", "stations", {"name": "jobs"})
     site.api("POST", "stations", {"name": "gone"})
     site.cli("flow", "add", "copy", "--from", "jobs", "--to", "gone")
-    site.api("DELETE", "stations/gone")
+    site.api("DELETE", "stations/gone?accept_loss=true")
     produce(site, "jobs", ["{}"])
     page = visit(site, "/stations/jobs/messages?partition=1&seq=1")
     press(page, "Give up")
@@ -121,7 +121,7 @@ def test_messages_are_given_up_and_then_found_by_a_condition(make_site, visit, t
     submit(page, "Resend")
     assert ["resent" in letter for letter in site.api("GET", "stations/jobs/dead-letters")["dead_letters"]] == [False, True]
 
-    site.cli("station", "set", "jobs", "--dead-letters", "off")
+    site.cli("station", "set", "jobs", "--dead-letters", "off", "-y")
     page.evaluate("location.hash = '/stations/jobs/groups/g'")
     press(rows(page, "Unacknowledged messages"), "Give up")
     expect(page.get_by_role("dialog")).to_contain_text("keeps no dead letters")

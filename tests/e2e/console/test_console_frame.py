@@ -113,7 +113,7 @@ def test_markup_stays_text_and_hidden_characters_are_shown(demo, visit):
         expect(page.locator(".message-detail")).to_contain_text(text)
     expect(injected).to_have_count(0)
     page.close()
-    demo.api("DELETE", f"stations/{quote(name, safe='')}")
+    demo.api("DELETE", f"stations/{quote(name, safe='')}?accept_loss=true")
 
 
 @contextlib.contextmanager

@@ -39,7 +39,7 @@ def test_dialogs_show_the_loss_and_a_protected_station_needs_its_name(make_site,
     station_page = page
 
     page = visit(site, "/apply")
-    page.get_by_label("File", exact=True).fill("stations:\n  jobs: {}\n")
+    page.get_by_label("File", exact=True).fill("stations:\n  jobs: {max_age: 1h}\n")
     click(page, "Show the changes")
     click(page, "Apply")
     confirm(page, "keeps messages only for 1h", "apply", "Apply")

@@ -11,7 +11,7 @@ from steps import press, rows, submit
 def test_a_recurring_job_is_added_shows_its_refusal_and_is_removed(make_site, visit, tmp_path):
     site = make_site(users=False)
     site.api("POST", "stations", {"name": "jobs", "retention": "ack", "groups": ["workers"]})
-    site.api("DELETE", "stations/jobs/groups/workers")
+    site.api("DELETE", "stations/jobs/groups/workers?accept_loss=true")
     site.api("POST", "stations/jobs/schedules", {"name": "tick", "cron": "@every 1s"})
     page = visit(site, "/stations/jobs/schedules")
     press(page, "Add recurring job…")

@@ -35,4 +35,4 @@ def test_tier_is_added_tested_shown_and_removed(demo, visit):
 
     demo.api("POST", "stations", {"name": "tiered", "tier": "cold"})
     expect(page.get_by_role("row", name="tiered$1")).to_contain_text("Trouble")
-    demo.api("DELETE", "stations/tiered")
+    demo.api("DELETE", "stations/tiered?accept_loss=true")

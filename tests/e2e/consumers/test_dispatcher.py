@@ -190,7 +190,7 @@ async def test_waiting_pulls_reach_an_added_partition(jobs):
     assert await read(expiring, 1) == ([], (409, "Leadership Change", 2))  # it has waited at the sole partition
     await jobs.put(2, "new")
     assert texts((await read(endless, 1))[0]) == ["new"]
-    good(jobs.run("station", "set", "jobs", "--no-by-name"))
+    good(jobs.run("station", "set", "jobs", "--no-by-name", "-y"))
     assert (await jobs.take(no_wait=True))[1][0] == 503
 
 

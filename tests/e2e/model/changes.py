@@ -164,7 +164,7 @@ async def right(trial):
     site, targets = trial.site, ",".join(COPIES.values())
     if trial.rng.random() < 0.5:
         for kind in trial.copies:
-            await site.command("station", "set", COPIES[kind], "--max-age", "2d")
+            await site.command("station", "set", COPIES[kind], "--max-age", "2d", "-y")
     async with trial.load() as load:
         await load.advances(10)
         await site.command("user", "set", OWNER, "--read", targets)

@@ -36,7 +36,7 @@ def test_a_warning_that_becomes_critical_keeps_its_incident(server, hooks):
     hooks.at("events", 1)
     good(cli(server, "produce", "orders", "e"))
     hooks.at("events", 2)
-    good(cli(server, "station", "set", "orders", "--max-msgs", 100))
+    good(cli(server, "station", "set", "orders", "--max-msgs", 100, "-y"))
     events = [post.json for post in hooks.at("events", 3)]
     assert [(e["event_action"], e.get("payload", {}).get("severity")) for e in events] == [("trigger", "error"), ("trigger", "critical"), ("resolve", None)]
     assert len({e["dedup_key"] for e in events}) == 1

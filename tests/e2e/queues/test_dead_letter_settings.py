@@ -71,7 +71,7 @@ async def test_settings_that_delete_no_dead_letter_need_no_confirmation(server, 
     await fail_jobs(await connect(server), 3)
     for change in (("--dls-max-count", 1), ("--dls-max-count", 3, "--dls-full", "discard"), ("--dls-max-age", "1d"),
                    ("--dls-max-bytes", "1MiB"), ("--dls-max-age", "0s"), ("--dead-letters", "off")):
-        good(run("station", "set", "jobs", *change))
+        good(run("station", "set", "jobs", *change, "-y"))
     assert dead_count(run) == 3
 
 
@@ -83,5 +83,5 @@ async def test_held_jobs_count_when_hold_ends_or_dead_letters_are_switched_off(s
     both = "--dls-full", "discard", "--retention", "messages", "--max-msgs", 1
     bad(run("station", "set", "jobs", *both), 2, "stored messages and dead letters")
 
-    good(run("station", "set", "jobs", "--dls-full", "discard", "--dls-max-count", 4))
+    good(run("station", "set", "jobs", "--dls-full", "discard", "--dls-max-count", 4, "-y"))
     until(lambda: dead_count(run) == 4, "the dead letters of the held jobs")

@@ -128,7 +128,7 @@ async def test_finished_jobs_expire_and_the_setting_needs_acks(node, connect):
     await add(nc, "brief")
     await complete(nc, await take(nc), "1")
     await eventually(lambda: get(nc, job_id="brief"), lambda job: job["state"] == "unknown", "the eviction")
-    good(queue.run("queue", "set", "jobs", "--keep-finished", "0s"))
+    good(queue.run("queue", "set", "jobs", "--keep-finished", "0s", "-y"))
     await add(nc, "unrecorded")
     await complete(nc, await take(nc), "1")
     assert (await get(nc, job_id="unrecorded"))["state"] == "unknown"

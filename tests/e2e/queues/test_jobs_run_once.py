@@ -32,7 +32,7 @@ class Queue:
         return self
 
     def select(self, group, *names, verb="set"):
-        good(self.run("group", verb, "jobs", group, "--where", kinds(*names)))
+        good(self.run("group", verb, "jobs", group, "--where", kinds(*names), *["-y"] * (verb == "set")))
 
     def send(self, *names):
         for name in names:
@@ -149,7 +149,7 @@ async def test_a_retrying_job_is_not_lost_when_its_group_gets_other_subjects(nod
 @pytest.mark.parametrize("is_replaced", [False, True], ids=["present", "earlier"])
 def test_a_filter_that_has_failed_has_not_run_the_job(node, is_replaced):
     queue = Queue.at(node).add("--dead-letters", "off")
-    good(queue.run("group", "set", "jobs", "workers", "--where", "ln(payload.n) > 0"))
+    good(queue.run("group", "set", "jobs", "workers", "--where", "ln(payload.n) > 0", "-y"))
     queue.select("video", "video", verb="add")
     job = '{"n": 0, "kind": "video"}'
     good(queue.run("produce", "jobs", job))

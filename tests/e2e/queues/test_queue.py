@@ -135,7 +135,7 @@ async def test_a_job_that_no_filter_matches_is_refused_or_a_dead_letter(server, 
     js = (await connect(server)).jetstream()
     await js.publish("jobs", b'{"by": "fax"}')
     for name in "mail", "sms":
-        good(run("group", "set", "jobs", name, "--where", f"payload.by = '{name}'"))
+        good(run("group", "set", "jobs", name, "--where", f"payload.by = '{name}'", "-y"))
     assert await refusal_of(js, b'{"by": "pigeon"}') == NO_TAKER
     for name in "mail", "sms":
         await js.publish("jobs", json.dumps({"by": name}).encode())
@@ -151,7 +151,7 @@ async def test_a_group_that_starts_later_does_not_take_a_job_that_the_filter_exc
     good(run("station", "add", "jobs", "--queue"))
     good(run("produce", "jobs", '{"by": "fax"}'))
     good(run("group", "add", "jobs", "late", "--from", "new"))
-    good(run("group", "set", "jobs", "workers", "--where", "payload.by = 'mail'"))
+    good(run("group", "set", "jobs", "workers", "--where", "payload.by = 'mail'", "-y"))
     assert taken(run, "workers") == taken(run, "late") == []
     until(lambda: len(lines(run("dls", "ls", "jobs", "--json"))) == 1, "the dead letter")
 
@@ -166,7 +166,7 @@ async def test_a_group_that_starts_later_does_not_take_a_job_that_the_filter_exc
 def test_a_job_that_an_earlier_filter_has_skipped_outlives_its_own_group(server, run, restarts):
     good(run("station", "add", "jobs", "--queue", "--group", "workers,low"))
     for group, condition in ("workers", "payload > 2"), ("low", "payload <= 2"):
-        good(run("group", "set", "jobs", group, "--where", condition))
+        good(run("group", "set", "jobs", group, "--where", condition, "-y"))
     good(run("produce", "jobs", input="1\n3\n"))
     assert taken(run, "workers") == ["3"]
     good(run("group", "set", "jobs", "workers", "--where", ""))
@@ -197,7 +197,7 @@ def test_a_filter_keeps_the_job_that_another_group_has_never_seen(run, dead_lett
     good(run("station", "add", "jobs", "--queue", "--dead-letters", dead_letters))
     good(run("produce", "jobs", "1"))
     good(run("group", "add", "jobs", "late", "--from", "new"))
-    good(run("group", "set", "jobs", "workers", "--where", "payload > 1"))
+    good(run("group", "set", "jobs", "workers", "--where", "payload > 1", "-y"))
     assert taken(run, "workers") == []
     until(lambda: lines(run("job", "ls", "jobs", "--state", "dead", "--json")), "the dead job")
     assert stored(run) == (dead_letters == "off")

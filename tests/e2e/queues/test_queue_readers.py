@@ -80,7 +80,7 @@ def test_a_flow_takes_no_job_that_the_filter_of_the_workers_excludes(run):
     add_reader(run, "flow")
     good(run("flow", "pause", "f"))
     good(run("produce", "jobs", "1"))
-    good(run("group", "set", "jobs", "workers", "--where", "payload > 1"))
+    good(run("group", "set", "jobs", "workers", "--where", "payload > 1", "-y"))
     bad(run("produce", "jobs", "0"), 1, "no group would get")
     assert taken(run) == []
     until(lambda: len(lines(run("dls", "ls", "jobs", "--json"))) == 1, "the dead letter")
@@ -93,7 +93,7 @@ def test_a_flow_takes_no_job_that_the_filter_of_the_workers_excludes(run):
 @pytest.mark.parametrize("where", ["", "payload > 0"])
 def test_finished_jobs_stay_only_until_a_late_flow_has_read_them(run, where, end):
     good(run("station", "add", "jobs", "--queue"))
-    good(run("group", "set", "jobs", "workers", "--where", where))
+    good(run("group", "set", "jobs", "workers", "--where", where, "-y"))
     add_reader(run, "flow")
     good(run("flow", "pause", "f"))
     good(run("produce", "jobs", input="1\n2\n"))
@@ -108,7 +108,7 @@ def test_finished_jobs_stay_only_until_a_late_flow_has_read_them(run, where, end
 def test_a_late_flow_leaves_the_jobs_that_the_remaining_group_has_not_run(run):
     good(run("station", "add", "jobs", "--queue", "--group", "workers,low"))
     for group, condition in ("workers", "payload > 2"), ("low", "payload <= 2"):
-        good(run("group", "set", "jobs", group, "--where", condition))
+        good(run("group", "set", "jobs", group, "--where", condition, "-y"))
     add_reader(run, "flow")
     good(run("flow", "pause", "f"))
     good(run("produce", "jobs", input="1\n3\n"))

@@ -239,6 +239,6 @@ async def test_each_time_is_stored_once_while_leaders_are_killed_and_the_station
         leader.again()
         nodes.ready()
     await info_when(nc, "jobs$4", lambda info: info["state"]["messages"] > 0, "a firing in the new partition")
-    assert good(cli_of(nodes[0])("schedule", "rm", "jobs", "--all")) == "40 cancelled\n"
+    assert good(cli_of(nodes[0])("schedule", "rm", "jobs", "--all", "-y")) == "40 cancelled\n"
     ids = [m[3]["Nats-Msg-Id"] for number in range(1, 5) for m in await contents(nc, f"jobs${number}")]
     assert len(ids) == len(set(ids)) and len({text.split(":")[1] for text in ids}) == 40

@@ -179,7 +179,7 @@ def test_a_full_store_takes_messages_again_after_retention_is_shortened(make_sit
     site.run("for i in $(seq 200); do printf '%01000d\\n' $i; done | thebes produce orders", code=1)
     with site.obeys(site.awaits_finding("storage_limit")["remedy"]) as step:
         assert "orders" in step("thebes station ls")
-    site.run("thebes station set orders --max-msgs 10")
+    site.run("thebes station set orders --max-msgs 10 -y")
     site.awaits_clean_doctor("retention_unread")
     site.run("thebes produce orders new")
 

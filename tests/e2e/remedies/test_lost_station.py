@@ -141,7 +141,7 @@ def test_a_station_is_removed_as_a_whole_although_a_partition_is_lost(make_site,
     if way == "command":
         assert "`thebes station rm 'orders$2'` removes only this partition" in site.run("thebes station rm orders")
     else:
-        assert Web(site.avoid(lost)).request("DELETE", "stations/orders").status == 200
+        assert Web(site.avoid(lost)).request("DELETE", "stations/orders?accept_loss=true").status == 200
     assert not site.api("STREAM.NAMES")["streams"]
     site.run("thebes restore shop")
     site.awaits_health()

@@ -77,7 +77,7 @@ async def test_the_name_is_taken_only_while_the_setting_is_on(make_server, conne
     assert "a stream has that name" in refusal(await request(nc, "THEBES.STATION.UPDATE", {
         "station": "jobs", "known_partitions": 2, "changes": {"metadata": {"thebes.by_name": "on"}}}))
     await js.delete_stream("jobs")
-    good(run("station", "set", "jobs", "--subjects", "jobs"))
+    good(run("station", "set", "jobs", "--subjects", "jobs", "-y"))
     await js.pull_subscribe("jobs", "filtered")
     bad(run("station", "set", "jobs", "--by-name"), 1, "the consumer filtered of jobs$1 filters by the station's name")
     await js.delete_consumer("jobs$1", "filtered")
@@ -86,7 +86,7 @@ async def test_the_name_is_taken_only_while_the_setting_is_on(make_server, conne
     assert {(await send(nc, "jobs"))["stream"] for _ in range(2)} == {"jobs$1", "jobs$2"}
     assert "is a station" in refusal(await request(nc, "STREAM.CREATE.jobs", {"name": "jobs", "subjects": ["elsewhere"]}))
     assert "needs the subject jobs" in refusal(await request(nc, "STREAM.UPDATE.jobs$1", {"name": "jobs$1", "subjects": ["jobs$1.>"]}))
-    good(run("station", "set", "jobs", "--subjects", "other.>"))
+    good(run("station", "set", "jobs", "--subjects", "other.>", "-y"))
     good(run("station", "add", "jobs", "--subjects", "other.>"))  # a setting that is not named is kept
     assert Web(server).get("stations/jobs").json["settings"]["subjects"] == ["other.>"]
     server.again()
@@ -94,7 +94,7 @@ async def test_the_name_is_taken_only_while_the_setting_is_on(make_server, conne
     assert {(await send(nc, "jobs"))["stream"] for _ in range(2)} == {"jobs$1", "jobs$2"}
     good(run("station", "purge", "jobs", "-y"))  # the name is not ambiguous
 
-    good(run("station", "set", "jobs", "--no-by-name"))
+    good(run("station", "set", "jobs", "--no-by-name", "-y"))
     with pytest.raises(NoRespondersError):
         await send(nc, "jobs")
     assert (await request(nc, "STREAM.INFO.jobs"))["error"]["err_code"] == 10059

@@ -95,9 +95,9 @@ async def test_a_consumer_stays_ordered(nc):
 
 def test_a_station_is_added_again_unless_an_option_contradicts(run):
     good(run("station", "add", "s"))
-    good(run("station", "set", "s", "--dead-letters", "all", "--dls-max-count", 5, "--dedup-content", "1m"))
+    good(run("station", "set", "s", "--dead-letters", "all", "--dls-max-count", 5, "--dedup-content", "1m", "-y"))
     good(run("station", "add", "s"))
     for contradiction in (("--dead-letters", "off"), ("--dedup-content", 0)):
         bad(run("station", "add", "s", *contradiction), 1, "other settings")
-    good(run("station", "set", "s", "--dead-letters", "off", "--dedup-content", 0))
+    good(run("station", "set", "s", "--dead-letters", "off", "--dedup-content", 0, "-y"))
     good(run("station", "add", "s", "--dead-letters", "off", "--dedup-content", 0))

@@ -35,7 +35,7 @@ def test_the_last_message_of_each_key_stays_and_a_tombstone_goes(server, run):
     server.again()
     assert content(web) == sorted((key, "" if key == "tea" else "4") for key in keys)
 
-    assert {"retention": "key", "tombstone_age": 10**9}.items() <= web.patch("stations/prices", json={"tombstone_age": "1s"}).json["settings"].items()
+    assert {"retention": "key", "tombstone_age": 10**9}.items() <= web.patch("stations/prices", json={"tombstone_age": "1s", "accept_loss": True}).json["settings"].items()
     assert web.post("stations/prices/messages", params={"key": "*"}, data=b"").status == 200
     until(lambda: "*" not in dict(content(web)), "the end of the tombstone")
     assert len(content(web)) == len(keys) - 1

@@ -108,7 +108,7 @@ async def test_groups_see_a_delayed_message_only_when_it_is_due(make_server, con
     assert [web.delete(f"stations/jobs/schedules/1:{nth_seq(4)}").status for _ in range(2)] == [200, 404]
     bad(cli("schedule", "rm", "jobs", nth_seq(5)), 1, "it may have fired")
     bad(cli("produce", "jobs", "x", "--at", "10m"), 2, "--at needs a time")
-    assert good(cli("schedule", "rm", "jobs", "--all")) == "3 cancelled\n"
+    assert good(cli("schedule", "rm", "jobs", "--all", "-y")) == "3 cancelled\n"
     assert web.post("stations/jobs/messages", data=b"d", params={"delay": "soon"}).status == 400
     assert web.post("stations/jobs/messages", data=b"d", params={"delay": "2d"}).status == 200
     nc = await connect(server)

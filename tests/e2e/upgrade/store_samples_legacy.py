@@ -427,7 +427,7 @@ class HeaderSpelling:
         admin("produce", "jobs", '{"kind": "video"}', "--key", "ann")
         admin("produce", "jobs", "finished", "-H", "thebes-key: ann")
         assert admin("consume", "jobs", "--group", "workers").split() == ["finished"]
-        admin("group", "set", "jobs", "video", "--where", "payload.kind = 'film'")
+        admin("group", "set", "jobs", "video", "--where", "payload.kind = 'film'", "-y")
 
     async def check(self, site):
         original, restored = site.start(), site.start(name="restored")

@@ -101,7 +101,7 @@ class FailedJobs:
         async with connected(admin) as nc:
             await nc.request("jobs$1.final", b"new", timeout=30)
             assert await take(nc, "jobs$1", "workers", b"+ACK") == b"new"
-            admin("station", "set", "jobs", "--dls-max-count", "10")
+            admin("station", "set", "jobs", "--dls-max-count", "10", "-y")
             letters = await eventually(lambda: do(nc, "DLS.LIST.jobs$1"), lambda page: len(page["dead_letters"]) == 3, "the held jobs")
         assert [letter["reason"] for letter in letters["dead_letters"]] == ["first", "held", "held"]
 

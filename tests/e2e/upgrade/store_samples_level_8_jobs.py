@@ -155,7 +155,7 @@ class ChangedFilters:
         add_queues(site.start(), "--group", "workers,idle")
         for place in PLACES:
             admin = site.start()
-            admin("group", "set", place, "workers", "--where", "payload > 1")
+            admin("group", "set", place, "workers", "--where", "payload > 1", "-y")
             admin.produce(place, [1, 2])
             assert work(admin, place, 1) == ["2"]
             admin("group", "set", place, "workers", "--where", "")

@@ -178,10 +178,10 @@ class EarlierFilters:
 
     async def fill(self, admin, queue):
         for group, wanted in ("workers", 1), ("video", 3):
-            admin("group", "set", queue, group, "--where", f"payload = {wanted}")
+            admin("group", "set", queue, group, "--where", f"payload = {wanted}", "-y")
         admin.produce(queue, [1])
         assert work(admin, queue, 1) == ["1"]
-        admin("group", "set", queue, "workers", "--where", "payload = 2")
+        admin("group", "set", queue, "workers", "--where", "payload = 2", "-y")
         admin.produce(queue, [2, 3])
         assert work(admin, queue, 1) == ["2"]
 

@@ -110,7 +110,7 @@ def test_a_station_is_created_once_grows_changes_and_goes(web):
     assert refused(web.patch(path, json=change), 409) == 15605 and ok(web.get(path))["messages"] == 3
     assert ok(web.patch(path, json={**change, "accept_loss": True}))["settings"]["max_msgs"] == 2
     until(lambda: ok(web.get(path))["messages"] == 2, "the new limit")
-    assert ok(web.post(f"{path}/purge")) == {"station": "life", "purged": 2}
+    assert ok(web.post(f"{path}/purge?accept_loss=true")) == {"station": "life", "purged": 2}
     ok(web.delete(path))
     refused(web.get(path), 404, "life")
 
@@ -127,7 +127,7 @@ def test_a_plain_stream_is_listed_and_changed(web):
     web.api("STREAM.CREATE.Plain", {"name": "Plain", "subjects": ["plain"]})
     web.api("STREAM.CREATE.KV_plain", {"name": "KV_plain"})
     assert [web.names(search="PLAIN", **kind) for kind in ({}, {"kind": "station"}, {"kind": "bucket"})] == [["Plain"], [], ["KV_plain"]]
-    changed = ok(web.patch("stations/Plain", json={"max_msgs": 7, "max_age": "1d"}))
+    changed = ok(web.patch("stations/Plain", json={"max_msgs": 7, "max_age": "1d", "accept_loss": True}))
     assert not changed["is_station"] and (changed["settings"]["max_msgs"], changed["settings"]["subjects"]) == (7, ["plain"])
 
 
@@ -296,11 +296,11 @@ def test_dead_letters_are_resent_copied_and_dropped(web):
     ok(web.delete(f"{letters}/1:2"))
     refused(web.delete(f"{letters}/1:2"), 404)
     seq = ok(web.get(f"{letters}/1:3"))["seq"]
-    ok(web.post(f"{letters}/drop", json={"ids": ["1:3"], "erase": True}))
+    ok(web.post(f"{letters}/drop", json={"ids": ["1:3"], "erase": True, "accept_loss": True}))
     refused(web.get(f"{path}/messages/{seq}?partition=1"), 404)
     assert ok(web.post(f"{letters}/resend", json={"all": True, "group": "billing.eu"}), 202)["job"]["total"] == 3
     assert job_ends(web, letters)["job"]["done"] == 3 and ok(web.get(f"{path}/groups/billing.eu"))["lag"] == 4
-    ok(web.post(f"{letters}/drop", json={"all": True}), 202)
+    ok(web.post(f"{letters}/drop", json={"all": True, "accept_loss": True}), 202)
     assert job_ends(web, letters)["count"] == 0 and ok(web.post(f"{letters}/cancel"))["job"]["state"] == "done"
 
 
@@ -438,7 +438,7 @@ async def test_a_user_with_one_station_learns_nothing_of_the_others_by_any_route
     assert (totals["stations"], totals["messages"], totals["groups"], totals["dead_letters"]) == (1, 2, 2, 1)
     assert ok(reader.get("stations?search=payroll"))["total"] == 0 and set(ok(reader.get("cluster"))["nodes"][0]) == {"name", "online", "disk_full", "memory_full"}
     assert ok(reader.get("stations/mine"))["rights"] == {"read": True, "write": False, "manage": False}
-    for answer in (reader.post("stations/mine/purge"), reader.delete("stations/mine/dead-letters/1"), reader.post("stations/payroll/groups/g/pause"),
+    for answer in (reader.post("stations/mine/purge?accept_loss=true"), reader.delete("stations/mine/dead-letters/1"), reader.post("stations/payroll/groups/g/pause"),
                    reader.post("stations/mine/dead-letters/copy", json={"target": "payroll", "ids": [1]}), reader.post("stations", json={"name": "new"})):
         refused(answer, 403)
     writer = Admin(web.server, "writer")
@@ -457,8 +457,8 @@ def test_a_full_disk_is_shown_and_a_purge_works(on_tmpfs):
     for page in ("stations", path, "groups", f"{path}/groups/other", letters, f"{letters}/1:1", "map", "cluster", "doctor", "audit", "schemas"):
         ok(web.get(page))
     refused(web.post("stations", json={"name": "more"}), 507)
-    assert ok(web.post(f"{path}/purge"))["purged"] == 6
-    ok(web.delete(path))
+    assert ok(web.post(f"{path}/purge?accept_loss=true"))["purged"] == 6
+    ok(web.delete(f"{path}?accept_loss=true"))
 
 
 def test_three_nodes_add_up_their_figures_and_show_what_a_lost_node_takes_away(make_server):

@@ -235,12 +235,13 @@ static bool dls_confirm_all(struct dls_run *t)
 static int dls_remove(struct dls_run *t)
 {
 	const struct options *o = t->o;
-	const bool erases_protected = option_flag(o, "erase") && station_found_is_protected(&t->station);
-	if (erases_protected && !cli_can_confirm(o))
+	const bool erases = option_flag(o, "erase");
+	const char *protection = station_found_is_protected(&t->station) ? ", which is protected," : "";
+	if (erases && !cli_can_confirm(o))
 		return cli_usage_error(o,
-			"%s is protected. To erase its messages, give -y: standard input is not a terminal",
-			t->station.label);
-	if (erases_protected && !cli_confirm(o, "%s is protected; erase these messages for good?", t->station.label))
+			"to erase messages of %s%s for good, give -y: standard input is not a terminal",
+			t->station.label, protection);
+	if (erases && !cli_confirm(o, "erase these messages of %s%s for good?", t->station.label, protection))
 		return EXIT_FAILED;
 	if (option_flag(o, "all") && !dls_confirm_all(t)) return EXIT_FAILED;
 	return dls_change(t, REQUEST_DLS_DROP,

@@ -61,23 +61,26 @@ static int group_print_added(const struct consumer_group *g, json_t *result)
 	return EXIT_DONE;
 }
 
-/* On a terminal it asks, and the answer confirms the change. Otherwise it sets *unasked, which the caller releases.
- * Returns false if the user declines. */
-static bool group_confirm_change(const struct consumer_group *g, json_t *body, json_t **unasked)
+/* Returns EXIT_DONE if the change may be sent. A protected station itself refuses that of a script. */
+static int group_confirm_change(const struct consumer_group *g, json_t *body)
 {
 	struct api_failure f;
 	struct buf line = { 0 };
-	if (option_is_given(g->o, "yes") || !option_is_given(g->o, "where")) return true;
-	*unasked = loss_preview(g->conn, g->o, REQUEST_GROUP_UPDATE, body, &f);
-	if (loss_is_empty(*unasked) || !cli_may_ask(g->o)) return true;
+	if (option_is_given(g->o, "yes") || !option_is_given(g->o, "where")) return EXIT_DONE;
+	json_t *loss = loss_preview(g->conn, g->o, REQUEST_GROUP_UPDATE, body, &f);
+	loss_print_line(&line, &g->station, loss);
 
-	loss_print_line(&line, &g->station, *unasked);
-	const bool is_confirmed = cli_confirm(g->o, "%schange %s?", buf_str(&line), g->label);
-	json_field_set(body, "accept_loss", json_true());
-	json_decref(*unasked);
-	*unasked = NULL;
+	int code = EXIT_DONE;
+	if (line.n && cli_may_ask(g->o)) {
+		code = cli_confirm(g->o, "%schange group %s?", buf_str(&line), g->o->args[1]) ? EXIT_DONE : EXIT_FAILED;
+		json_field_set(body, "accept_loss", json_true());
+	} else if (line.n && !json_get_flag(loss, "is_protected")) {
+		code = cli_usage_error(g->o, "this change of group %s %s. To confirm it, give -y", g->o->args[1],
+			json_get_text(loss, "text"));
+	}
+	json_decref(loss);
 	buf_deinit(&line);
-	return is_confirmed;
+	return code;
 }
 
 static int group_show_dry_run(const struct consumer_group *g, json_t *body /* taken */)
@@ -100,16 +103,13 @@ static int group_configure(struct consumer_group *g, enum station_request reques
 	json_field_set(body, "changes", changes);
 	if (option_is_given(g->o, "yes")) json_field_set(body, "accept_loss", json_true());
 	if (request == REQUEST_GROUP_UPDATE && option_is_given(g->o, "dry-run")) return group_show_dry_run(g, body);
-	json_t *unasked = NULL;
-	if (request == REQUEST_GROUP_UPDATE && !group_confirm_change(g, body, &unasked)) {
+	int code = request == REQUEST_GROUP_UPDATE ? group_confirm_change(g, body) : EXIT_DONE;
+	if (code != EXIT_DONE) {
 		json_decref(body);
-		return EXIT_FAILED;
+		return code;
 	}
 
 	json_t *result = consumer_group_request(g, request, body, &f);
-	int code = EXIT_DONE;
-	if (!f.code && !loss_is_empty(unasked)) cli_warn(g->o, "this change %s", json_get_text(unasked, "text"));
-	json_decref(unasked);
 	if (f.code)
 		code = consumer_group_fail(g, request == REQUEST_GROUP_CREATE ? "created" : "changed", result, &f);
 	else if (request == REQUEST_GROUP_CREATE)

@@ -271,7 +271,6 @@ static int schedules_cancel_named(struct schedule_run *t)
 	return code;
 }
 
-/* Released scripts go on without a question, unless the station is protected. */
 static int schedules_confirm_all(const struct options *o, const struct station_found *f)
 {
 	json_t *loss = json_object();
@@ -281,13 +280,13 @@ static int schedules_confirm_all(const struct options *o, const struct station_f
 	loss_describe(loss, station_found_is_protected(f));
 	loss_print_line(&line, f, loss);
 
-	if (loss_needs_confirmation(loss) ? cli_can_confirm(o) : line.n && cli_may_ask(o))
+	if (loss_needs_confirmation(loss) && cli_can_confirm(o))
 		code = cli_confirm(o, "%sremove them from %s for good?", buf_str(&line), f->label) ? EXIT_DONE
 												   : EXIT_FAILED;
 	else if (loss_needs_confirmation(loss))
-		code = cli_usage_error(o,
-			"%s is protected, and --all %s. To confirm it, give -y: standard input is not a terminal",
-			f->label, json_get_text(loss, "text"));
+		code = cli_usage_error(o, "%s%s --all %s. To confirm it, give -y: standard input is not a terminal",
+			f->label, station_found_is_protected(f) ? " is protected, and" : ":",
+			json_get_text(loss, "text"));
 	buf_deinit(&line);
 	json_decref(loss);
 	return code;

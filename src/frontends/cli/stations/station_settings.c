@@ -304,6 +304,10 @@ static int station_set_confirm(const struct options *o, const struct station_fou
 		code = cli_usage_error(o,
 			"%s is protected, and this change %s. To confirm it, give -y: standard input is not a terminal",
 			f->label, buf_str(&loss));
+	else if (!removes)
+		code = cli_usage_error(o,
+			"this change of %s %s. To confirm it, give -y: standard input is not a terminal", f->label,
+			buf_str(&loss));
 	else
 		code = cli_usage_error(o,
 			"these settings remove %s of %s for good, so give -y: standard input is not a terminal%s%s",
@@ -340,25 +344,26 @@ static int station_set_print(
 	return EXIT_DONE;
 }
 
-/* Returns the dry run's answer if there is a loss to ask about; else NULL. An error of the change itself comes later. */
-static json_t *station_set_try(struct nats_conn *conn, const struct options *o, json_t *body)
+/* Returns the dry run's answer if it has a loss or an error; else NULL. */
+static json_t *station_set_try(
+	struct nats_conn *conn, const struct options *o, json_t *body, struct api_failure *failure)
 {
-	struct api_failure failure;
 	json_t *trial = json_copy(body);
 	json_field_set(trial, "dry_run", json_true());
-	json_t *answer = station_request(conn, o, REQUEST_STATION_UPDATE, trial, &failure);
-	if (!failure.code && !loss_is_empty(json_object_get(answer, "loss"))) return answer;
+	json_t *answer = station_request(conn, o, REQUEST_STATION_UPDATE, trial, failure);
+	if (failure->code || !loss_is_empty(json_object_get(answer, "loss"))) return answer;
 	json_decref(answer);
 	return NULL;
 }
 
-/* The server refuses the losses that a script must confirm. On a terminal, the others get a question too. */
+/* A dry run finds the loss. A script's change of a protected station goes to the server, which counts its refusal. */
 static int station_set_run(struct nats_conn *conn, const struct options *o, const struct station_found *f, json_t *body)
 {
 	struct api_failure failure = { 0 };
 	int code = EXIT_DONE;
-	json_t *answer = cli_may_ask(o) ? station_set_try(conn, o, body) : NULL;
-	bool needs_confirmation = answer != NULL;
+	const bool needs_trial = !option_flag(o, "yes") && (cli_can_confirm(o) || !station_found_is_protected(f));
+	json_t *answer = needs_trial ? station_set_try(conn, o, body, &failure) : NULL;
+	bool needs_confirmation = answer && (!failure.code || reply_is_error(answer, JS_STATION_LOSS));
 	if (!answer) {
 		answer = station_request(conn, o, REQUEST_STATION_UPDATE, json_incref(body), &failure);
 		needs_confirmation = reply_is_error(answer, JS_STATION_LOSS) || station_result_is_own_refusal(answer);

@@ -70,16 +70,17 @@ static bool removals_are_confirmed(struct web_call *c, json_t *plan)
 
 static bool losses_are_confirmed(struct web_call *c, json_t *plan)
 {
-	json_t *change = json_get_flag(c->json, "accept_loss") ? NULL : apply_plan_find_loss(plan, true);
+	json_t *change = json_get_flag(c->json, "accept_loss") ? NULL : apply_plan_find_loss(plan);
 	if (!change) return true;
+	const bool is_protected = json_get_flag(change, "loss.is_protected");
 	json_t *answer = json_copy(plan);
-	json_t *message = json_sprintf(
-		"%s %s is protected, and the file %s. To confirm it, give accept_loss; nothing was changed",
-		json_get_text(change, "kind"), json_get_text(change, "name"), json_get_text(change, "loss.text"));
-	json_field_set(answer, "error",
-		json_pack("{s:i,s:i,s:o}", "status", 409, "code", (int)js_error_code(JS_STATION_PROTECTED), "message",
-			message));
-	diag_count(c->parts->diag, COUNTER_protection_refusals);
+	json_t *message = json_sprintf("%s %s%s the file %s. To confirm it, give accept_loss; nothing was changed",
+		json_get_text(change, "kind"), json_get_text(change, "name"), is_protected ? " is protected, and" : ":",
+		json_get_text(change, "loss.text"));
+	const unsigned code = js_error_code(is_protected ? JS_STATION_PROTECTED : JS_STATION_LOSS);
+	json_field_set(
+		answer, "error", json_pack("{s:i,s:i,s:o}", "status", 409, "code", (int)code, "message", message));
+	if (is_protected) diag_count(c->parts->diag, COUNTER_protection_refusals);
 	web_reply_status(c, 409, answer);
 	return false;
 }

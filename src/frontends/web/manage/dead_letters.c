@@ -119,7 +119,13 @@ static void changes_run(struct web_call *c, enum station_request request, json_t
 }
 
 void rest_dead_letters_resend(struct web_call *c) { changes_run(c, REQUEST_DLS_RESEND, letters_body(c)); }
-void rest_dead_letters_drop(struct web_call *c) { changes_run(c, REQUEST_DLS_DROP, letters_body(c)); }
+
+void rest_dead_letters_drop(struct web_call *c)
+{
+	json_t *body = letters_body(c);
+	json_field_set(body, "as_protected", json_true());
+	changes_run(c, REQUEST_DLS_DROP, body);
+}
 
 void rest_dead_letter_drop(struct web_call *c)
 {

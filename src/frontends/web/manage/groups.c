@@ -94,6 +94,7 @@ void rest_group_change(struct web_call *c)
 {
 	json_t *body = group_body(c, web_text(c, "group"));
 	if (json_get_flag(c->json, "accept_loss")) json_field_set(body, "accept_loss", json_true());
+	json_field_set(body, "as_protected", json_true());
 	if (json_object_size(c->json) == 0)
 		web_fail(c, 400, "the body has no setting to change");
 	else if (body_add_changes(c, body))

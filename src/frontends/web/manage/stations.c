@@ -126,6 +126,7 @@ static void station_change_found(struct web_call *c)
 	w->body = work_station_body(c);
 	const bool is_dry_run = json_get_flag(c->json, "dry_run"); /* it answers with any loss, and refuses none */
 	json_field_set(w->body, "accept_loss", json_boolean(is_dry_run || json_get_flag(c->json, "accept_loss")));
+	json_field_set(w->body, "as_protected", json_true());
 	if (is_dry_run) json_field_set(w->body, "dry_run", json_true());
 	(void)json_object_set(w->body, "expected_plan", json_object_get(c->json, "expected_plan"));
 	c->timeout_ns = MANAGE_TIMEOUT_NS;

@@ -138,10 +138,10 @@ def connect_without_secret(db, pipeline):
     pipeline.connect(f"postgres://admin@127.0.0.1:{db.port}/postgres", secret=None)
 
 
-def restore(make_server, backup):
+def restore(make_server, backup, *options):
     restored = Pipeline(make_server(jetstream=True))
     good(restored.run("station", "rm", "s", "-y"))
-    good(restored.run("restore", backup))
+    good(restored.run("restore", backup, *options))
     restored.resume()
     return restored
 
@@ -271,7 +271,7 @@ def test_a_change_without_a_stamp_is_a_dead_letter_while_the_clock_is_behind(db,
     clock.shift(1800)
     insert(first, 2, 3)
     good(first.run("flow", "rm", "f", "-y"))
-    restored = restore(make_server, tmp_path / "backup")
+    restored = restore(make_server, tmp_path / "backup", "--skip-sequences", 0)
     insert(restored, 4, 5)
     restored.await_written(dead_letters=1)
     restored.await_text("clock is behind")

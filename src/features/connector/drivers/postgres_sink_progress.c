@@ -126,7 +126,17 @@ static void progress_order_rows(struct sink_write *w)
 	}
 }
 
-/* Marks the first new message if it has the sequence of a handled one. */
+/* A restore uses the sequence of a handled message again, or skips sequences. A skip does not show whether handled messages
+ * are lost, so each counts. */
+static bool sink_position_follows_restore(const struct sink_position *last, const struct sink_position *position)
+{
+	enum { AUTO_SKIP_COUNT_MIN = 1000 * 1000 * 1000 }; /* of SKIP_BY_AGE (thebes/stream/skips.h) */
+	if (position->epoch != last->epoch) return false;
+	if (position->seq <= last->seq) return position->time_ns != last->time_ns;
+	return last->seq > 0 && position->seq - last->seq >= AUTO_SKIP_COUNT_MIN / 2; /* the lost ones took a part */
+}
+
+/* Marks the first new message if it follows a restore. */
 static void progress_mark_fork(struct sink_write *w)
 {
 	const struct sink_position *last = &w->progress.last;
@@ -135,8 +145,7 @@ static void progress_mark_fork(struct sink_write *w)
 	for (size_t at = 0; at < w->count; at++) {
 		if (!sink_position_parse(&w->msgs[at], &position) || w->rows[at].is_handled) continue;
 		if (w->rows[at].is_applied || w->rows[at].failure) continue;
-		if (position.epoch == last->epoch && position.seq <= last->seq && position.time_ns != last->time_ns)
-			w->rows[at].is_forked = true;
+		if (sink_position_follows_restore(last, &position)) w->rows[at].is_forked = true;
 		return;
 	}
 }

@@ -20,6 +20,7 @@ WITHOUT_PROCEDURE = {
 }
 # Sections, commands and findings, with the file or folder that has their cases.
 ELSEWHERE = {
+    "Data that has expired since the backup": "backup/test_restore_expiry.py",
     "Interrupted restores": "backup/test_whole_backup.py",
     "Restoring while MQTT devices reconnect": "mqtt/test_mqtt_restore.py",
     "Restoring a store from a snapshot": "backup/test_label.py",

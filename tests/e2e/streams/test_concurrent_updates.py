@@ -12,9 +12,11 @@ from support.replicas import RETRIED, Nodes, request
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 CHANGED = 15000
+REQUESTS = b"API.THEBES.", b"API.OTHERS."
+PRODUCT = b'"thebes":', b'"others":'  # in INFO: a reset then uses guards, as with nats-server
 
 
-async def interrupted(server, subject, change, *words):
+async def interrupted(server, subject, change, *words, hide=REQUESTS):
     """Runs `thebes WORD …` through a proxy that calls change() before it passes on the first request to `subject`.
     The proxy hides the server's requests about stations, so that the command line makes their calls itself."""
     changes = [change]
@@ -24,7 +26,7 @@ async def interrupted(server, subject, change, *words):
             while data := await reader.read(65536):
                 if changes and f"PUB $JS.API.{subject}".encode() in data:
                     good(await asyncio.to_thread(changes.pop()))
-                writer.write(data.replace(b"API.THEBES.", b"API.OTHERS."))
+                writer.write(data.replace(*hide))
         finally:
             writer.close()
 
@@ -62,7 +64,7 @@ async def test_group_set_keeps_another_setting_that_is_changed_meanwhile(run, se
 async def test_group_reset_stops_if_a_setting_is_changed_meanwhile(run, server, nc):
     good(run("station", "add", "s", "--group", "g"))
     bad(await interrupted(server, "CONSUMER.DURABLE.CREATE", lambda: run("group", "set", "s", "g", "--max-deliveries", "7", "--ack-wait", "5m"),
-                          "group", "reset", "s", "g", "--from", "first", "-y"), 1, "changed meanwhile")
+                          "group", "reset", "s", "g", "--from", "first", "-y", hide=PRODUCT), 1, "changed meanwhile")
     assert (await request(nc, "CONSUMER.NAMES.s$1"))["consumers"] == ["g"]
     good(run("group", "reset", "s", "g", "--from", "first", "-y"))
     assert await settings_of(nc) == (300, 7)

@@ -63,7 +63,7 @@ static void peer_send_status(struct peers *peers, struct peer_node *p)
 	memcpy(s.cluster, log_identity(peers->log)->cluster_uuid, sizeof s.cluster);
 	if (p->id) s.remembered = witness_recall(peers->witness, p->id);
 	peer_status_encode(bytes, &s);
-	struct slice frame = slice_of(bytes, sizeof bytes);
+	struct slice frame = slice_of(bytes, s.claims.largest_queue.id ? STATUS_BYTES : STATUS_BYTES_MIN);
 	(void)cluster_send(peers->cluster, slice_of_str(p->node_id), CLUSTER_RAFT, &frame, 1, SIZE_MAX);
 }
 

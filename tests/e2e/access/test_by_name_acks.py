@@ -147,7 +147,7 @@ def test_acks_follow_the_setting_and_the_growth_of_the_station(make_server):
     subjects = [f"$JS.ACK.jobs${number}.workers.1.99.99.1.0" for number in (1, 2, 3)]
     for change, is_allowed in (("set", "--by-name"), True), (("set", "--no-by-name"), False), \
                               (("set", "--by-name"), True), (("rm", "-y"), False):
-        good(run(server, "station", change[0], "jobs", change[1]))
+        good(run(server, "station", change[0], "jobs", change[1], "-y"))
         assert [not ack(worker, subject) for subject in subjects] == [is_allowed] * 3
 
 

@@ -129,7 +129,7 @@ static void a_log_with_a_gap_stops_the_flow_until_it_gets_a_start(void **state)
 static void totals_that_feed_themselves_end_in_a_dead_letter(void **state)
 {
 	(void)state;
-	ask(ADD, COUNTS "'from':['S','A'],'window':'none'}", "'state':'running'");
+	ask(ADD, COUNTS "'from':['S','A'],'where':'true','window':'none'}", "'state':'running'");
 	send_input("{}");
 	run_for(SECONDS(30));
 	ask("DLS.LIST.A", "", "form a cycle");

@@ -58,7 +58,7 @@ static void reconciler_on_answer(struct local_call *call, enum err result, const
 static void reconciler_request(
 	struct flow_reconciler *w, struct account *account, const char *verb, struct slice inbox, struct slice body)
 {
-	ASSERT(slice_has_prefix(inbox, SLICE(FLOW_PREFIX))); /* it never changes or deletes a stream of a user */
+	ASSERT(inbox.p && slice_has_prefix(inbox, SLICE(FLOW_PREFIX))); /* it never touches a stream of a user */
 	ASSERT(!local_call_is_pending(&w->call));
 	buf_clear(&w->subject);
 	buf_printf(&w->subject, "$JS.API.STREAM.%s.%.*s", verb, SLICE_FMT(inbox));

@@ -15,7 +15,7 @@ import pytest
 from old_peer import OldPeer
 from support.cli_run import thebes
 from support.harness import START_SECONDS, Server, binary_under_test, read_files, until
-from support.releases import RAISED_LEVEL, STORES, store_level, unpack
+from support.releases import FORMAT_LEVEL, RAISED_LEVEL, STORES, store_level, unpack
 from support.replicas import Load, Nodes, all_current, lead_at, publish, read_all, stream_info, wipe
 
 UNSUPPORTED, PREVIOUS = (os.environ.get(name) for name in ("THEBES_UNSUPPORTED_BIN", "THEBES_PREVIOUS_BIN"))
@@ -55,7 +55,7 @@ def test_node_starts_only_when_the_older_one_has_stopped(make_server, tmp_path, 
 
     with OldPeer(nodes.ports[1], *peer):
         assert_refused(Server(directory, config=nodes.text(0), jetstream=True), ("node n1", *words))
-    assert [store_level(node.store) for node in nodes.start()] == [RAISED_LEVEL] * 3
+    assert [store_level(node.store) for node in nodes.start()] == [RAISED_LEVEL if archive else FORMAT_LEVEL] * 3
 
 
 def test_store_is_raised_beside_a_node_with_a_finished_upgrade(make_server, tmp_path):

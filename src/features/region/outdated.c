@@ -38,8 +38,9 @@ bool controller_has_outdated_origin(const struct controller *ctl)
 
 void regions_note_outdated_copy(const struct regions *all, struct slice account)
 {
-	(void)json_object_setn_new_nocheck(all->outdated_copies, (const char *)account.p, account.n,
-		json_integer((json_int_t)(io_now_ns(all->stations->io) + OUTDATED_COPY_NS)));
+	const uint64_t until_ns = io_now_ns(all->stations->io) + OUTDATED_COPY_NS;
+	(void)json_object_setn_new_nocheck(
+		all->outdated_copies, (const char *)account.p, account.n, json_integer((json_int_t)until_ns));
 	diag_warn_seldom(all->stations->diag, "region of account %.*s: a copy is paused: %s", SLICE_FMT(account),
 		REGION_OUTDATED_TEXT);
 }

@@ -69,7 +69,7 @@ def test_a_queue_with_only_a_reader_accepts_jobs_and_keeps_them_for_a_group(serv
 def test_without_needs_group_a_flow_finishes_messages(run):
     good(run("station", "add", "jobs", "--retention", "ack", "--needs-group"))
     add_reader(run, "flow")
-    good(run(*finding(run)["remedy"].split("`")[3].split()[1:]))
+    good(run(*finding(run)["remedy"].split("`")[3].split()[1:], "-y"))
     good(run("produce", "jobs", "1"))
     until(lambda: (stored(run, "record"), stored(run)) == (["1"], []), "the removal of the copied message")
     assert finding(run) is None

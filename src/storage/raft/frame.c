@@ -66,8 +66,8 @@ static const char *append_decode(struct byte_reader *r, struct frame *f)
 	uint32_t flags = byte_reader_le32(r);
 	a->needs_received = flags & 1;
 	a->is_patient = flags & 2;
-	if (r->has_failed || a->count > r->rest.n / FRAME_ENTRY_BYTES) return cut;
 	a->heads = byte_reader_take(r, (size_t)a->count * FRAME_ENTRY_BYTES);
+	if (r->has_failed) return cut;
 	a->bodies = byte_reader_take(r, r->rest.n);
 	if (flags > 3 || flags == 2) return "unknown flags";
 	if (!is_position(a->prev_index, a->prev_term)) return "the entry before has an index or a term, but not both";

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* STATION.QUEUE_DEFAULTS: the safe defaults of a queue depend on the cluster and the account. Every way to create a
- * queue requests them here. They are for what is new, so an existing queue keeps its settings. */
+ * queue requests them here. They apply only to a new queue; an existing one keeps its settings. */
 #include "station_operation.h"
 #include "settings.h"
 

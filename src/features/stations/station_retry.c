@@ -127,7 +127,7 @@ static void retry_named(struct station_operation *op)
 /* ---- all jobs: op->model has the state whose turn it is ---- */
 
 /* A retried job may fail again during the request, and must not be retried twice. So dead jobs come first, and the
- * walk of the retrying ones leaves out what was resent. op->items has the time of the first resend of each stream. */
+ * walk of the retrying ones skips the resent jobs. op->items has the time of the first resend of each stream. */
 static json_t *walk_body_new(const struct station_operation *op, unsigned part)
 {
 	json_t *body = json_copy(op->model);

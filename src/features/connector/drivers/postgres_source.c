@@ -93,7 +93,7 @@ void postgres_describe(const struct connector_definition *d, const char *id, str
 	const char *slot = slot_name(d, id);
 	out->needs_beginning = true;
 	out->is_named = slot != id;
-	out->can_release = !out->is_named; /* nothing shows who has created a slot with a chosen name */
+	out->can_release = !out->is_named; /* the creator of a slot with a chosen name is unknown */
 	buf_printf(&out->claim, "the replication slot %s", slot);
 	buf_printf(&out->advice,
 		"it keeps PostgreSQL's log on disk until you run SELECT pg_drop_replication_slot('%s')", slot);

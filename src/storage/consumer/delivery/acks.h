@@ -31,7 +31,7 @@ bool pending_is_leased_to_other(const struct pending *p, uint64_t count, uint64_
 /* Returns true if that delivery still runs, or has only outlasted its ack wait. */
 bool pending_is_held_by(const struct pending *p, uint64_t count, uint64_t cseq);
 uint64_t pending_replicated_cseq(const struct pending *p);  /* for its row in a record */
-uint64_t pending_renewed_lease_ns(const struct pending *p); /* what is left of it, with auto_renew */
+uint64_t pending_renewed_lease_ns(const struct pending *p); /* its remaining time, with auto_renew */
 void pending_release(struct pending *p, uint64_t delay_ns);
 
 /* ack_lookup.c: subject and size of an acknowledged message, where its record needs them */

@@ -54,7 +54,7 @@ void new_msgs_forget(struct consumer *c);          /* the next delivery searches
 void pending_retry_after(struct pending *p, uint64_t delay_ns);
 /* Ends a pending message, by an ack or after its last delivery. It is freed when its record is applied. */
 void consumer_end_pending(struct pending *p);
-uint64_t pending_granted_lease_ns(const struct pending *p); /* what is left of the lease from a new leader */
+uint64_t pending_granted_lease_ns(const struct pending *p); /* the remaining time of a new leader's lease */
 /* Both need p->trace, and do nothing if its span has ended. */
 void pending_end_span(struct pending *p, const char *outcome, const char *error /* NULL: none */);
 void pending_end_span_late(struct pending *p);

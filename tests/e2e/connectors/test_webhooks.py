@@ -137,7 +137,7 @@ def test_proxy_gets_only_allowed_destinations(make_server, proxy):
 
 
 def test_request_never_goes_around_a_proxy_that_fails(make_server, proxy):
-    p = start(make_server, PROXIED, HTTPS_PROXY=proxy.url.replace("0815", "wrong"), HTTP_PROXY=f"socks5://a:{PROXY_PASSWORD}@127.0.0.1:{proxy.port}")
+    p = start(make_server, PROXIED, HTTPS_PROXY=proxy.url.replace("0815@", "wrong@"), HTTP_PROXY=f"socks5://a:{PROXY_PASSWORD}@127.0.0.1:{proxy.port}")
     with KeepingReceiver(tls=True) as hook, KeepingReceiver() as plain:
         texts = [p.test(hook.url, *CA, secret=None)[1], p.test(plain.url, secret=None)[1], p.server.log_text()]
         assert "check the login in the URL of the proxy" in texts[0] and all("HTTP_PROXY does not have the form" in text for text in texts[1:])

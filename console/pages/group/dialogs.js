@@ -74,8 +74,8 @@ function settingFields(group) {
 	return [
 		{ ...ack_wait, when: (values) => !values.backoff },
 		{ ...max_deliveries, value: max_deliveries.value === "0" ? "" : max_deliveries.value, required: false,
-			placeholder: group ? max_deliveries.placeholder : "The station's default" },
-		{ ...retry_delay, check },
+			placeholder: group ? max_deliveries.placeholder : "Usually 10; 0 is no limit" },
+		{ ...retry_delay, check, placeholder: group ? retry_delay.placeholder : "Usually from 3s to 1h" },
 		{ ...backoff, check },
 		...orderFields(ordered_by),
 		{ ...where, mono: true },
@@ -113,7 +113,8 @@ export function addGroup(station) {
 	/** @param {Values} values */
 	const body = (values) => {
 		const { from, since } = position(values);
-		return { from: from === "first" ? undefined : from, since, ...changesOf(settingFields(), values) };
+		const max_deliveries = String(values.max_deliveries) === "0" ? 0 : undefined; // an empty field is the default
+		return { from: from === "first" ? undefined : from, since, max_deliveries, ...changesOf(settingFields(), values) };
 	};
 	return formDialog({
 		title: station ? `New group of ${station}` : "New group",

@@ -1,27 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* station_queue — what `thebes station add --queue` and `thebes queue add` stand for (docs/use/queues.md). Part of the
- * module stations. */
+/* station_queue — what `thebes queue add` stands for (docs/use/queues.md). Part of the module stations. */
 #ifndef THEBES_STATION_QUEUE_H
 #define THEBES_STATION_QUEUE_H
 
 #include "thebes/station_settings.h"
 
 #define QUEUE_GROUP "workers" /* unless the creator names groups */
+#define QUEUE_AUTO_RENEW_NS SECONDS(30 * 60)
 
 /* Replaces the member "queue" of s->given by the settings that are not given. Returns false with s->problem set. */
 must_check bool settings_expand_queue(struct settings *s);
+/* Like group_settings_changes, for the groups that are created together with a queue. */
+json_t *queue_group_changes(struct settings *s);
+/* Adds lease renewal to these changes, unless they name it. `creation` is the answer to STATION.CREATE. Returns false
+ * and adds nothing if the queue has a group already. */
+bool queue_complete_changes(json_t *changes, json_t *creation);
 
-/* Returns the defaults that `thebes queue add` has beyond those of --queue: settings of the station and of its group.
- * STATION.QUEUE_DEFAULTS adds the replicas. */
-json_t *queue_defaults_new(void);
-/* Returns the bodies of STATION.CREATE ("station") and GROUP.CREATE ("group") for a queue. `defaults` are the
- * "settings" of STATION.QUEUE_DEFAULTS. Returns NULL with s->problem set. */
-json_t *queue_settings_to_create(struct settings *s, const char *name, json_t *defaults);
-/* Returns sentences about the safe defaults that a queue lacks, unless `given` names them. `report` is the "queue" of
- * STATION.QUEUE_INFO, and `defaults` the answer to STATION.QUEUE_DEFAULTS. */
-json_t *queue_warnings_new(json_t *report, json_t *given, json_t *defaults);
-json_t *queue_warning_of_timeout(json_t *report); /* one of these: a job timeout below the ack wait; else NULL */
-unsigned queue_replicas_of_nodes(size_t node_count);
+bool settings_are_of_queue(json_t *settings);
+/* Returns a sentence if the job timeout is below the ack wait, else NULL. `report` is that of STATION.QUEUE_INFO. */
+json_t *queue_warning_of_timeout(json_t *report);
 
 /* Both take the information about a partition, which may be NULL. */
 bool stream_is_queue(json_t *info);

@@ -25,13 +25,8 @@ enum { JOB_PAGE_MAX = 256 };        /* jobs in one THEBES.JOB.LIST */
 struct operation *station_operation_new(enum station_request request, json_t *body);
 /* Sets the replicas of a new station whose request has no number. Without this call it gets one. */
 void station_operation_set_default_replicas(struct operation *op, unsigned replicas);
-struct station_cluster {
-	unsigned node_count;     /* members, whether they are up or down */
-	unsigned queue_replicas; /* that they and the account's limits allow */
-	unsigned format_level;   /* 0: the server is not known to be Thebes */
-};
-/* Without this call, STATION.QUEUE_DEFAULTS requests CLUSTER.INFO. */
-void station_operation_set_cluster(struct operation *op, struct station_cluster cluster);
+/* Notes that the calls go to nats-server, where a new group gets no retry policy. */
+void station_operation_set_nats_server(struct operation *op);
 struct account;
 struct conf;
 struct stations;
@@ -62,6 +57,9 @@ bool answer_is_outage(json_t *answer); /* an error that may end when the stream 
 #define GUARD_POSITION "thebes_position"
 
 json_t *consumer_group_defaults(void); /* returns a configuration without a name */
+/* Gives a new group the default retry delays and limit of deliveries, unless `changes` (a merge patch; may be NULL) or
+ * the station has others. */
+void group_config_add_retries(json_t *config, json_t *changes, json_t *stream_info);
 /* Appends the name that users see for a consumer: `billing.eu` for `billing#eu`. */
 void consumer_group_print_name(struct buf *to, struct slice consumer);
 /* Appends the subject on which the members of a group send messages to each other: `$GROUP.orders.billing`. `stream` is any

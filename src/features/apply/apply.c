@@ -390,7 +390,6 @@ static void apply_free(struct operation *base)
 	for (size_t i = 0; i < APPLY_KIND_COUNT; i++) json_decref(op->sections[i].index);
 	mem_free(op->entries);
 	buf_deinit(&op->caller);
-	json_decref(op->queue_defaults);
 	json_decref(op->streams);
 	json_decref(op->result);
 	mem_free(op);

@@ -99,6 +99,7 @@ struct apply_entry {
 	unsigned rank;          /* orders the changes of one kind */
 	unsigned durable_count; /* of a station: its durable groups on the server */
 	bool is_queue;          /* the station is in the section `queues` */
+	bool has_queue_field;   /* or it has `queue: true` */
 	bool has_groups;        /* the file lists the groups of the station */
 	bool has_schedules;     /* likewise its recurring jobs; in an export, it has some */
 	bool has_read_url;      /* its `url` comes from a reference, so it may have a password */
@@ -164,7 +165,6 @@ struct apply_operation {
 	} sections[APPLY_KIND_COUNT];
 	unsigned default_replicas; /* of new stations; 0 unless the server has more than 1 */
 
-	json_t *queue_defaults;  /* owned: the settings of STATION.QUEUE_DEFAULTS; NULL until they are requested */
 	bool lists_all_stations; /* the file has the section `stations`, and not only `queues` */
 	json_t *streams;         /* owned: the subjects of each stream that is no partition */
 	unsigned node_count;     /* 0: unknown */
@@ -215,9 +215,7 @@ void apply_version_added(struct apply_operation *op, struct apply_entry *functio
 /* ---- queues.c ---- */
 
 #define APPLY_QUEUES_SECTION "queues"
-bool apply_fields_are_of_queue(json_t *fields);
-apply_entry_fn apply_queue_read;
-apply_entry_fn apply_queue_settle; /* gives an entry with `is_queue`, and its workers, their defaults */
+void apply_queue_settle_group(struct apply_entry *e); /* gives the workers of a queue their job timeout */
 /* Shortens the export of the station at this position, if it is a queue. Its groups must follow it. */
 void apply_queue_abbreviate(struct apply_operation *op, size_t at);
 

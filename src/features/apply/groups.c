@@ -22,16 +22,19 @@ static void fields_name_key(json_t *fields)
 
 /* ---- the defaults of the station ---- */
 
-/* Fields leave out "no limit" and "no delay". These name them where the station has other defaults. */
-static void fields_name_none(json_t *fields, json_t *station)
+/* Fields leave out "no limit" and "no delay", but a new group gets a retry policy unless its request names them. The
+ * station may lose its DLQ only after the group has been created. */
+static void fields_name_none(json_t *fields, const struct apply_entry *e)
 {
-	if (json_get_number(station, "default_max_deliveries") && !json_get_field(fields, "max_deliveries"))
+	const bool has_no_limit =
+		json_object_get(e->lines, "max_deliveries") || json_field_is(e->station->wanted, "dead_letters", "off");
+	if (has_no_limit && !json_get_field(fields, "max_deliveries"))
 		json_field_set(fields, "max_deliveries", json_integer(0));
-	if (json_array_size(json_get_field(station, "default_retry_delay")) && !json_get_field(fields, "retry_delay"))
+	if (json_object_get(e->lines, "retry_delay") && !json_get_field(fields, "retry_delay"))
 		json_field_set(fields, "retry_delay", json_array());
 }
 
-/* Gives a new group the values that the server would give it, so that the next plan has no change. */
+/* Gives a new group the defaults that its station has after the plan. */
 static void fields_take_defaults(json_t *fields, json_t *station)
 {
 	const uint64_t deliveries = (uint64_t)json_get_number(station, "default_max_deliveries");
@@ -104,6 +107,7 @@ static bool group_position(const struct apply_entry *e, struct position *p)
 static void group_settle(struct apply_operation *op, struct apply_entry *e)
 {
 	struct position position;
+	apply_queue_settle_group(e);
 	if (e->current)
 		group_settings_keep(e->wanted, e->lines, e->current);
 	else
@@ -192,8 +196,7 @@ static void group_write(struct apply_operation *op, struct apply_entry *e)
 	json_t *body = group_body(e);
 	if (e->action == APPLY_CREATE) {
 		json_t *given = json_copy(e->wanted);
-		fields_name_none(given, e->station->wanted);
-		fields_name_none(given, e->station->current); /* its change may wait for this group */
+		fields_name_none(given, e);
 		json_field_set(body, "changes", group_changes(op, e, given));
 	}
 	if (e->action == APPLY_CREATE && json_get_field(e->wanted, "from") && group_position(e, &position)) {

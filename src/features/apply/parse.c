@@ -306,6 +306,7 @@ static void queue_begin(struct apply_operation *op, struct apply_entry *station)
 static void queue_expand(struct apply_operation *op, struct apply_entry *station)
 {
 	struct settings s = { .given = json_incref(station->wanted) };
+	station->has_queue_field = json_get_flag(s.given, "queue");
 	if (station->is_queue) json_field_set(s.given, "queue", json_true());
 	const bool needs_group = json_get_flag(s.given, "queue") && station->group_count == 0;
 	if (!settings_expand_queue(&s)) (void)apply_refuse(op, station, "queue", "%s", buf_str(&s.problem));

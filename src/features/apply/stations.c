@@ -184,7 +184,6 @@ static void nodes_counted(struct apply_operation *op, struct apply_entry *e, jso
 static void station_read(struct apply_operation *op, struct apply_entry *e)
 {
 	e->has_groups |= op->is_export;
-	apply_queue_read(op, e);
 	if (e->has_groups && json_get_flag(e->server, "may_have_groups")) apply_groups_read(op, e);
 	if ((e->has_schedules || op->is_export) && json_get_flag(e->server, "may_have_schedules"))
 		apply_schedules_read(op, e);
@@ -278,7 +277,6 @@ static json_t *station_creation(struct apply_operation *op, struct apply_entry *
 static void station_settle(struct apply_operation *op, struct apply_entry *e)
 {
 	struct buf schema = { 0 };
-	if (e->is_queue) apply_queue_settle(op, e);
 	if (e->current) station_settings_keep(e->wanted, e->lines, e->current);
 	if (json_array_size(json_get_field(e->wanted, "sources")) > SOURCES_MAX)
 		(void)apply_refuse(op, e, "sources", "it has more than %d sources", SOURCES_MAX);

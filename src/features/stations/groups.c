@@ -11,13 +11,6 @@ static const char *const start_keys[] = { "deliver_policy", "opt_start_seq", "op
 
 /* ---- configurations ---- */
 
-/* Two settings differ from those of Memphis. There is no filter `<stream>.final`, because it would hide the messages of
- * a station's other subjects. Deliveries are unlimited, because a stream may keep no dead letters. */
-json_t *consumer_group_defaults(void)
-{
-	return json_pack("{s:s,s:s,s:i}", "deliver_policy", "all", "ack_policy", "explicit", "max_ack_pending", -1);
-}
-
 void config_set_start(json_t *config, json_t *start)
 {
 	for (const char *const *key = start_keys; *key; key++) {
@@ -154,6 +147,8 @@ static void group_plan(struct station_operation *op)
 	(void)json_object_del(config, "filter_subject"); /* that of an SDK names another partition */
 	config_set_start(config, json_object_get(op->request, "start"));
 	op->model = config_for_creation(op, config);
+	if (!existing && !op->is_on_nats_server)
+		group_config_add_retries(op->model, json_object_get(op->request, "changes"), op->parts[0].info);
 	json_decref(config);
 }
 

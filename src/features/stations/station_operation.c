@@ -415,8 +415,8 @@ void station_operation_set_default_replicas(struct operation *base, unsigned rep
 		json_field_set(op->result, "default_replicas", json_integer(replicas));
 }
 
-void station_operation_set_cluster(struct operation *base, struct station_cluster cluster)
+void station_operation_set_nats_server(struct operation *base)
 {
 	ASSERT(base->ops == &station_operation_ops);
-	station_operation_of(base)->cluster = cluster;
+	station_operation_of(base)->is_on_nats_server = true;
 }

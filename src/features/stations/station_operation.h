@@ -46,9 +46,9 @@ struct station_operation {
 	struct operation_part *parts; /* owned */
 	unsigned part_count;
 	unsigned default_replicas;
-	struct station_cluster cluster;
 	unsigned repeated_partition;  /* the last one whose lookup was repeated */
 	bool is_station;              /* else one stream that a NATS client created */
+	bool is_on_nats_server;       /* which ignores the settings in the metadata */
 	bool only_grows;              /* STATION.GROW: the subjects of the request go to the last partition */
 	bool has_last_partition;      /* STATION.CREATE: the lookup has shown that no further one exists */
 	struct buf consumer;          /* the name of the group's consumers */
@@ -254,6 +254,11 @@ void config_promote(json_t *config, bool is_station); /* does nothing unless it 
 bool mirror_is_behind(json_t *info); /* or may be */
 void promotion_refuse(struct station_operation *op);
 operation_step mirrors_confirm; /* sets `info` of the parts, if the request promotes them without accepting a loss */
+
+/* ---- group_defaults.c ---- */
+
+enum { GROUP_DEFAULT_DELIVERIES = 10 };
+json_t *group_default_delays_new(void); /* in nanoseconds */
 
 /* ---- groups.c, group_report.c ---- */
 

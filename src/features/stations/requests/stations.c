@@ -12,7 +12,6 @@
 #include "thebes/operation_runner.h"
 #include "thebes/requests/stations.h"
 #include "thebes/station_loss.h"
-#include "thebes/station_queue.h"
 #include "thebes/station_requests.h"
 #include "thebes/stored_user.h"
 
@@ -136,17 +135,6 @@ unsigned stations_default_replicas(struct stations *t, const struct account *acc
 	return t && stations_limits(t, account)->refused_replicas >> replicas & 1 ? 1 : replicas;
 }
 
-static struct station_cluster cluster_of_request(const struct api_request *r)
-{
-	struct stations *t = r->api->stations;
-	const struct catalogue_members *members = t->catalogue ? catalogue_members(t->catalogue) : NULL;
-	struct station_cluster c = { .format_level = log_identity(r->api->upgrade->log)->format_level };
-	for (unsigned i = 0; members && i < members->count; i++) c.node_count += !members->at[i].is_removed;
-	c.queue_replicas = queue_replicas_of_nodes(c.node_count);
-	if (stations_limits(t, r->session->account)->refused_replicas >> c.queue_replicas & 1) c.queue_replicas = 1;
-	return c;
-}
-
 void api_station_request(struct api_request *r)
 {
 	json_t *body;
@@ -176,8 +164,6 @@ void api_station_request(struct api_request *r)
 	run->op = station_operation_new(request_of_row(r->row), body ? body : json_object());
 	station_operation_set_default_replicas(
 		run->op, stations_default_replicas(r->api->stations, r->session->account, r->api->conf));
-	if (request_of_row(r->row) == REQUEST_QUEUE_DEFAULTS)
-		station_operation_set_cluster(run->op, cluster_of_request(r));
 	r->extension = &run->extension;
 	run->is_lookup = is_lookup;
 	(is_lookup ? list_push_back : list_push_front)(&r->home->station_runs, &run->link);

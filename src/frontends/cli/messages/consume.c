@@ -4,7 +4,7 @@
  *
  * Each partition has at most one open pull request. Its batch grows while standard output is fast, because other
  * members cannot get messages that were pulled and not yet written. When the run ends for any reason (Ctrl-C, a
- * closed pipe, an error), such messages are returned with a NAK at once.
+ * closed pipe, an error), such messages are released at once, which uses up no attempt.
  *
  * A serial run fetches no message in advance: it asks one partition after the other for a single message. It cannot
  * wait for a message on several partitions and withdraw the other requests, because a cluster drops a delivery that is
@@ -345,7 +345,7 @@ void consume_reply(struct consume_run *t, struct slice reply, const char *verb)
 
 void consume_return(struct consume_run *t, struct slice reply)
 {
-	consume_reply(t, reply, t->command ? ACK_RETURN : t->conn->info.thebes.n ? "-NAK 0s" : "-NAK");
+	consume_reply(t, reply, t->command || t->conn->info.thebes.n ? ACK_RETURN : "-NAK");
 }
 
 void consume_request(

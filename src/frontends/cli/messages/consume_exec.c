@@ -10,14 +10,14 @@
 #include "thebes/nak_reason.h"
 
 /* Returns the message to the group, and appends what happens to it next. */
-static void exec_retry(struct consume_run *t, const struct held_message *m, bool at_once, struct buf *text)
+static void exec_retry(struct consume_run *t, const struct held_message *m, struct buf *text)
 {
 	struct buf reason = { 0 }, header = { 0 }, nak = { 0 };
 	if (m->is_stale) return;
 	command_print_error(&reason, m->status, NULL, buf_slice(&m->errors));
 	for (size_t i = 0; i < reason.n; i++) /* scripts read it as one line */
 		if (reason.p[i] == '\n') reason.p[i] = ' ';
-	nak_print(&header, &nak, held_plan_retry(t, m, at_once, text), buf_slice(&reason));
+	nak_print(&header, &nak, held_plan_retry(t, m, text), buf_slice(&reason));
 	if (m->reply.n)
 		nats_conn_publish(t->conn, buf_slice(&m->reply), SLICE_NULL, buf_slice(&header), buf_slice(&nak));
 	buf_deinit(&reason);
@@ -32,7 +32,10 @@ static void exec_failed(struct consume_run *t, const struct held_message *m, boo
 	held_print(&text, t, m);
 	buf_printf(&text, ", delivery %llu: the command ended %s %d", (unsigned long long)m->delivery.count,
 		code ? "with exit code" : "by signal", code ? code : WTERMSIG(m->status));
-	exec_retry(t, m, is_unusable || stop_signal(), &text);
+	if (!is_unusable && !stop_signal())
+		exec_retry(t, m, &text);
+	else if (!m->is_stale)
+		consume_return(t, buf_slice(&m->reply)); /* the message is not at fault */
 	if (is_unusable)
 		consume_fail(t, "%s; the shell cannot find or execute it, so check --exec", buf_str(&text));
 	else

@@ -215,6 +215,7 @@ static json_t *join_create(struct join *j, unsigned part)
 	json_t *config = model ? json_deep_copy(model) : consumer_group_defaults();
 	if (is_new) (void)json_object_del(config, "filter_subject"); /* it names another partition */
 	if (!model && *t->own.where) config_set_metadata(config, GROUP_WHERE_KEY, t->own.where);
+	if (!model && t->conn->info.thebes.n) group_config_add_retries(config, NULL, g->parts[part].stream_info);
 	/* The server's limit ends a run whose messages would otherwise come again and again. */
 	if (t->own.no_ack && !model) (void)json_object_del(config, "max_ack_pending");
 	const struct position first =

@@ -81,7 +81,7 @@ static uint64_t held_retry_delay_ns(json_t *config, uint64_t count)
 	return SECONDS(backoff_delay(u64_max(count, 1) - 1, RETRY_S_FIRST, RETRY_S_MAX));
 }
 
-uint64_t held_plan_retry(const struct consume_run *t, const struct held_message *m, bool at_once, struct buf *text)
+uint64_t held_plan_retry(const struct consume_run *t, const struct held_message *m, struct buf *text)
 {
 	json_t *config = held_config(t, m);
 	const long long limit = json_get_number(config, "max_deliver");
@@ -92,7 +92,6 @@ uint64_t held_plan_retry(const struct consume_run *t, const struct held_message 
 			s->word, stream_is_queue(infos_first_led(s->infos)) ? "" : ", or `thebes group reset`");
 		return NAK_NO_DELAY;
 	}
-	if (at_once) return has_delays ? 0 : NAK_NO_DELAY;
 	if (has_delays) {
 		buf_append_str(text, "; next delivery after the retry delay of the group");
 		return NAK_NO_DELAY;

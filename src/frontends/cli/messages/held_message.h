@@ -49,7 +49,7 @@ json_t *held_config(const struct consume_run *t, const struct held_message *m);
 void held_print(struct buf *to, const struct consume_run *t, const struct held_message *m);
 void held_schedule_progress(const struct consume_run *t, struct held_message *m);
 /* Returns the delay for the nak of a failure, which may be NAK_NO_DELAY, and appends what happens next. */
-uint64_t held_plan_retry(const struct consume_run *t, const struct held_message *m, bool at_once, struct buf *text);
+uint64_t held_plan_retry(const struct consume_run *t, const struct held_message *m, struct buf *text);
 /* Returns the environment of its command, which borrows from `variables`. The caller frees the array. */
 char **held_environment_new(const struct consume_run *t, const struct held_message *m, struct buf *variables);
 

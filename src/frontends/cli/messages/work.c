@@ -90,7 +90,7 @@ static void job_fail(
 		buf_append_slice(&j->answer, buf_slice(&reason));
 		buf_append_str(&text, "; it has failed permanently, and is not retried");
 	} else {
-		nak_print(&j->answer_header, &j->answer, held_plan_retry(t, j, false, &text), buf_slice(&reason));
+		nak_print(&j->answer_header, &j->answer, held_plan_retry(t, j, &text), buf_slice(&reason));
 	}
 	job_warn(t, j, "%s", buf_str(&text));
 	job_answer(t, j, "");

@@ -11,7 +11,7 @@
 
 /* ---- add ---- */
 
-static int queue_print_added(struct nats_conn *conn, const struct options *o, json_t *defaults, bool is_new)
+static int queue_print_added(struct nats_conn *conn, const struct options *o, bool is_new)
 {
 	json_t *report = queue_read(conn, o, false);
 	if (!report) return EXIT_FAILED;
@@ -25,13 +25,10 @@ static int queue_print_added(struct nats_conn *conn, const struct options *o, js
 	else
 		output_line("queue %s is ready: thebes job add %s hello", name, name);
 
-	struct settings s = settings_of_options(o);
-	json_t *warnings = queue_warnings_new(report, s.given, defaults);
-	for (size_t i = 0; i < json_array_size(warnings); i++)
-		cli_warn(o, "%s", json_string_value(json_array_get(warnings, i)));
+	json_t *warning = queue_warning_of_timeout(report);
+	if (warning) cli_warn(o, "%s", json_string_value(warning));
 	if (strcmp(name, o->args[0]) != 0) cli_warn(o, "NATS clients must write the name in lower case: %s", name);
-	json_decref(warnings);
-	settings_deinit(&s);
+	json_decref(warning);
 	json_decref(report);
 	return EXIT_DONE;
 }
@@ -39,35 +36,47 @@ static int queue_print_added(struct nats_conn *conn, const struct options *o, js
 static int queue_fail_workers(const struct options *o, json_t *result, const struct api_failure *f)
 {
 	if (reply_is_error(result, JS_GROUP_EXISTS)) return station_fail_existing(o);
-	return cli_fail(o, "queue %s refuses jobs until this command has succeeded%s: %s", o->args[0],
-		f->code == API_DENIED ? ", which also needs the permission to read the queue" : "", f->text);
-}
-
-static int queue_create(struct nats_conn *conn, const struct options *o, json_t *bodies, json_t *defaults)
-{
-	struct api_failure f;
-	int code =
-		station_provide(conn, o, REQUEST_STATION_CREATE, json_incref(json_object_get(bodies, "station")), NULL);
-	if (code != EXIT_DONE) return code;
-
-	json_t *result =
-		station_request(conn, o, REQUEST_GROUP_CREATE, json_incref(json_object_get(bodies, "group")), &f);
-	code = f.code ? queue_fail_workers(o, result, &f)
-		      : queue_print_added(conn, o, defaults, json_get_flag(result, "created"));
-	json_decref(result);
-	return code;
-}
-
-static int queue_fail_defaults(const struct options *o, json_t *result, const struct api_failure *f)
-{
-	if (reply_is_error(result, JS_QUEUE_IS_STATION))
-		return cli_fail(o, "a station that is not a queue has the name %s: choose another name", o->args[0]);
-	if (reply_is_error(result, JS_QUEUE_OTHER_GROUP))
+	if (reply_is_error(result, JS_GROUP_NOT_FOUND))
 		return cli_fail(o,
 			"queue %s already exists, and its workers use another group than " QUEUE_GROUP
 			": `thebes queue info %s` shows it",
 			o->args[0], o->args[0]);
-	return cli_fail(o, "%s", f->text);
+	return cli_fail(o, "queue %s refuses jobs until this command has succeeded%s: %s", o->args[0],
+		f->code == API_DENIED ? ", which also needs the permission to read the queue" : "", f->text);
+}
+
+/* A queue whose workers use another group must not get a second one, which would run every job again. */
+static int queue_provide_workers(struct nats_conn *conn, const struct options *o, json_t *changes, json_t *added)
+{
+	struct api_failure f = { 0 };
+	json_t *body = station_body(o), *result = NULL;
+	json_field_set(body, "group", json_string(QUEUE_GROUP));
+	if (!queue_complete_changes(changes, added))
+		result = station_request(conn, o, REQUEST_GROUP_INFO, json_copy(body), &f);
+
+	if (!f.code) {
+		json_decref(result);
+		json_field_set(body, "changes", json_incref(changes));
+		result = station_request(conn, o, REQUEST_GROUP_CREATE, json_incref(body), &f);
+	}
+	json_field_set(added, "created", json_boolean(json_get_flag(result, "created")));
+	const int code = f.code ? queue_fail_workers(o, result, &f) : EXIT_DONE;
+	json_decref(result);
+	json_decref(body);
+	return code;
+}
+
+int queue_provide(struct nats_conn *conn, const struct options *o, json_t **added)
+{
+	struct settings s = settings_of_options(o);
+	json_t *changes = s.problem.n ? NULL : queue_group_changes(&s);
+	json_t *body = changes ? station_add_body(&s, o) : NULL;
+	int code = body ? station_provide(conn, o, REQUEST_STATION_CREATE, body, added)
+			: cli_usage_error(o, "%s", buf_str(&s.problem));
+	if (code == EXIT_DONE) code = queue_provide_workers(conn, o, changes, *added);
+	json_decref(changes);
+	settings_deinit(&s);
+	return code;
 }
 
 int cli_queue_add(struct nats_conn *conn, const struct options *o)
@@ -78,19 +87,10 @@ int cli_queue_add(struct nats_conn *conn, const struct options *o)
 			"digit at both ends",
 			o->args[0], STATION_NAME_MAX);
 
-	struct settings s = settings_of_options(o);
-	struct api_failure f;
-	json_t *defaults = station_request(conn, o, REQUEST_QUEUE_DEFAULTS, station_body(o), &f), *bodies = NULL;
-	s.existing = json_object_get(defaults, "existing");
-	if (!f.code && !s.problem.n)
-		bodies = queue_settings_to_create(&s, o->args[0], json_object_get(defaults, "settings"));
-
-	const int code = f.code   ? queue_fail_defaults(o, defaults, &f)
-			 : bodies ? queue_create(conn, o, bodies, defaults)
-				  : cli_usage_error(o, "%s", buf_str(&s.problem));
-	json_decref(bodies);
-	json_decref(defaults);
-	settings_deinit(&s);
+	json_t *added = NULL;
+	int code = queue_provide(conn, o, &added);
+	if (code == EXIT_DONE) code = queue_print_added(conn, o, json_get_flag(added, "created"));
+	json_decref(added);
 	return code;
 }
 

@@ -138,6 +138,7 @@ json_t *station_request_here(struct nats_conn *conn, const struct options *o, en
 	(void)json_object_del(body, "clients"); /* needs a request that this server or user lacks too */
 	if (!conn->info.thebes.n) (void)json_object_del(body, "partial");
 	struct operation *op = station_operation_new(request, body);
+	if (!conn->info.thebes.n) station_operation_set_nats_server(op);
 	const bool shows_streams = request == REQUEST_STATION_INFO || request == REQUEST_STATION_LIST;
 	json_t *result = json_incref(operation_run(conn, o, op, shows_streams ? NULL : answer_add_time, NULL));
 	operation_free(op);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes station add` and `set`. thebes/station_settings.h turns their options into requests. */
 #include "groups/consumer_group.h"
+#include "queues/queues.h"
 #include "stations/loss.h"
 
 #include "thebes/station_queue.h"
@@ -81,7 +82,7 @@ static json_t *group_changes_new(const struct options *o, const char *names /* N
 	if (names || json_object_size(changes) == 0) return changes;
 	json_decref(changes);
 	(void)cli_usage_error(o, "--ack-wait, --retry-delay, --max-deliveries, --per-key and --rate are settings of "
-				 "groups: give --queue or --group too");
+				 "groups: give --group too");
 	return NULL;
 }
 
@@ -162,6 +163,9 @@ static int station_add_fail(const struct options *o, json_t *result, const struc
 	if (json_field_is(result, "failed_step", "list")) return cli_fail(o, "%s was not changed: %s", name, f->text);
 	if (json_field_is(result, "failed_step", "grow"))
 		return cli_fail(o, "the partition %s was not added: %s", json_get_text(result, "stream"), f->text);
+	json_t *existing = json_object_get(result, "existing");
+	if (o->family == FAMILY_QUEUE && existing && !settings_are_of_queue(existing))
+		return cli_fail(o, "a station that is not a queue has the name %s: choose another name", name);
 	if (!reply_is_error(result, JS_STREAM_NAME_EXISTS)) return cli_fail(o, "%s", f->text);
 	return station_fail_existing(o);
 }
@@ -223,13 +227,19 @@ static void station_add_warn(const struct options *o, json_t *result)
 		cli_warn(o, "%s keeps its %llu partitions: their number cannot be lowered", name, before);
 }
 
+json_t *station_add_body(struct settings *s, const struct options *o)
+{
+	if (o->family == FAMILY_QUEUE) json_field_set(s->given, "queue", json_true());
+	return station_settings_to_create(s, o->args[0]);
+}
+
 /* Returns the body of `station add` for the station that the refusal describes; NULL if there is none. */
 static json_t *station_repeated_body(const struct options *o, json_t *refusal)
 {
-	if (o->family != FAMILY_STATION || !json_object_get(refusal, "existing")) return NULL;
+	if (!json_object_get(refusal, "existing")) return NULL;
 	struct settings s = settings_of_options(o);
 	s.existing = json_object_get(refusal, "existing");
-	json_t *body = station_settings_to_create(&s, o->args[0]);
+	json_t *body = station_add_body(&s, o);
 	settings_deinit(&s);
 	return body;
 }
@@ -245,7 +255,8 @@ int station_provide(
 	struct nats_conn *conn, const struct options *o, enum station_request request, json_t *body, json_t **answer)
 {
 	struct api_failure f;
-	json_t *result = station_provide_once(conn, o, request, body, &f), *repeated = station_repeated_body(o, result);
+	json_t *result = station_provide_once(conn, o, request, body, &f);
+	json_t *repeated = request == REQUEST_STATION_CREATE ? station_repeated_body(o, result) : NULL;
 	if (repeated) {
 		json_decref(result);
 		result = station_provide_once(conn, o, request, repeated, &f);
@@ -259,13 +270,11 @@ int station_provide(
 	return code;
 }
 
-int cli_station_add(struct nats_conn *conn, const struct options *o)
+static int station_provide_with_groups(struct nats_conn *conn, const struct options *o, json_t **added, json_t *groups)
 {
 	struct settings s = settings_of_options(o);
-	json_t *body = station_settings_to_create(&s, o->args[0]);
-	const char *names = option_is_given(o, "group") ? option_text(o, "group")
-			    : option_flag(o, "queue")   ? QUEUE_GROUP
-							: NULL;
+	json_t *body = station_add_body(&s, o);
+	const char *names = option_is_given(o, "group") ? option_text(o, "group") : NULL;
 	if (!body) (void)cli_usage_error(o, "%s", buf_str(&s.problem));
 	settings_deinit(&s);
 	json_t *changes = body ? group_changes_new(o, names) : NULL;
@@ -273,13 +282,23 @@ int cli_station_add(struct nats_conn *conn, const struct options *o)
 		json_decref(body);
 		return EXIT_USAGE;
 	}
-	json_t *added = NULL, *groups = json_array();
-	int code = station_provide(conn, o, REQUEST_STATION_CREATE, body, &added);
+
+	int code = station_provide(conn, o, REQUEST_STATION_CREATE, body, added);
+	if (code == EXIT_DONE && option_flag(o, "queue")) (void)queue_complete_changes(changes, *added);
 	if (code == EXIT_DONE && names) code = consumer_groups_add(conn, o, names, changes, groups);
+	json_decref(changes);
+	return code;
+}
+
+int cli_station_add(struct nats_conn *conn, const struct options *o)
+{
+	const bool has_workers = option_flag(o, "queue") && !option_is_given(o, "group");
+	json_t *added = NULL, *groups = has_workers ? json_pack("[s]", QUEUE_GROUP) : json_array();
+	const int code =
+		has_workers ? queue_provide(conn, o, &added) : station_provide_with_groups(conn, o, &added, groups);
 	if (code == EXIT_DONE) station_print_added(o, added, groups);
 	json_decref(added);
 	json_decref(groups);
-	json_decref(changes);
 	return code;
 }
 

@@ -69,6 +69,7 @@ void station_failure_of(struct nats_conn *conn, json_t *result, struct api_failu
  * code. */
 int station_provide(struct nats_conn *conn, const struct options *o, enum station_request request,
 	json_t *body /* taken */, json_t **answer);
-int station_fail_existing(const struct options *o); /* it has other settings */
+json_t *station_add_body(struct settings *s, const struct options *o); /* NULL with s->problem set */
+int station_fail_existing(const struct options *o);                    /* it has other settings */
 
 #endif

@@ -67,6 +67,11 @@ void work_read_page(struct web_call *c, const char *request, const char *cursor,
  * in the result is a status of HTTP. A failure ends the call. */
 void work_run(struct web_call *c, enum station_request request, json_t *body /* taken */, web_answer_fn *then);
 
+/* ---- stations.c ---- */
+
+/* Creates the station of the call's body with its groups, sets `found` to the answer about it, and calls `then`. */
+void work_add_station(struct web_call *c, web_handler_fn *then);
+
 /* ---- station_report.c ---- */
 
 json_t *station_report_new(struct web_call *c, json_t *found /* with groups and clients; it is changed */);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes of queues and their jobs. A creation is four requests: the defaults, the station, its group, and the report. */
+/* The routes of queues and their jobs. */
 #include "manage.h"
 
 #include "messages/acks.h"
@@ -24,52 +24,25 @@ void queues_show_page(struct web_call *c, json_t *answer)
 	web_reply(c, page);
 }
 
-/* ---- create: `target` has the defaults, `body` both requests, and `found` the answer about the station ---- */
-
-static json_t *queue_body(const struct web_call *c)
-{
-	return json_pack("{s:s}", "station", json_get_text(c->json, "name"));
-}
+/* ---- create ---- */
 
 static void queue_show_added(struct web_call *c, json_t *answer)
 {
-	struct station_work *w = c->state;
-	json_t *report = json_incref(json_object_get(answer, "queue"));
-	json_field_set(report, "warnings", queue_warnings_new(report, c->json, w->target));
-	web_reply_status(c, json_get_number(w->found, "previous_partitions") ? 200 : 201, report);
+	json_t *report = json_incref(json_object_get(answer, "queue")), *warning = queue_warning_of_timeout(report);
+	json_field_set(report, "warnings", json_pack("[o*]", warning));
+	web_reply_status(c, json_get_number(work_of(c)->found, "previous_partitions") ? 200 : 201, report);
 }
 
-static void queue_group_added(struct web_call *c, json_t *answer)
+static void queue_added(struct web_call *c)
 {
-	(void)answer;
-	web_api(c, queue_show_added, queue_body(c), "THEBES.STATION.QUEUE_INFO");
-}
-
-static void queue_station_added(struct web_call *c, json_t *answer)
-{
-	struct station_work *w = c->state;
-	w->found = json_incref(answer);
-	web_api(c, queue_group_added, json_incref(json_object_get(w->body, "group")), "THEBES.GROUP.CREATE");
-}
-
-static void queue_defaults_read(struct web_call *c, json_t *answer)
-{
-	struct station_work *w = c->state;
-	w->target = json_incref(answer);
-	w->settings.existing = json_object_get(answer, "existing");
-	w->body = queue_settings_to_create(
-		&w->settings, json_get_text(c->json, "name"), json_object_get(answer, "settings"));
-	if (w->body)
-		web_api(c, queue_station_added, json_incref(json_object_get(w->body, "station")),
-			"THEBES.STATION.CREATE");
-	else
-		web_fail(c, 400, "%s", buf_str(&w->settings.problem));
+	web_api(c, queue_show_added, json_pack("{s:s}", "station", json_get_text(c->json, "name")),
+		"THEBES.STATION.QUEUE_INFO");
 }
 
 void rest_queue_add(struct web_call *c)
 {
-	(void)work_of(c);
-	web_api(c, queue_defaults_read, queue_body(c), "THEBES.STATION.QUEUE_DEFAULTS");
+	json_field_set(c->json, "queue", json_true());
+	work_add_station(c, queue_added);
 }
 
 /* ---- jobs ---- */

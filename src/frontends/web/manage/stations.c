@@ -44,7 +44,7 @@ static void station_read(struct web_call *c, json_t *body, web_answer_fn *then)
 static void station_show(struct web_call *c, json_t *found) { web_reply(c, station_report_new(c, found)); }
 void rest_station_info(struct web_call *c) { station_read(c, work_station_body(c), station_show); }
 
-/* ---- create ---- */
+/* ---- create: `items` has the names of the groups, and `body` their settings ---- */
 
 static void station_show_created(struct web_call *c, json_t *found)
 {
@@ -52,17 +52,56 @@ static void station_show_created(struct web_call *c, json_t *found)
 		c, json_get_number(work_of(c)->found, "previous_partitions") ? 200 : 201, station_report_new(c, found));
 }
 
-/* The first answer is that to STATION.CREATE, the others are those for the groups. */
+static void station_added(struct web_call *c)
+{
+	station_read(
+		c, json_pack("{s:s}", "station", json_get_text(work_of(c)->found, "station")), station_show_created);
+}
+
 static void station_add_next_group(struct web_call *c, json_t *answer)
 {
 	struct station_work *w = c->state;
-	if (!w->found) w->found = json_incref(answer);
-	json_t *group = json_array_get(json_object_get(c->json, "groups"), w->at++);
-	json_t *body = json_pack("{s:s,s:O*}", "station", json_get_text(w->found, "station"), "group", group);
+	json_t *group = json_array_get(w->items, w->at++);
+	(void)answer;
 	if (group)
-		web_api(c, station_add_next_group, body, "THEBES.GROUP.CREATE");
+		web_api(c, station_add_next_group,
+			json_pack("{s:s,s:O,s:O*}", "station", json_get_text(w->found, "station"), "group", group,
+				"changes", w->body),
+			"THEBES.GROUP.CREATE");
 	else
-		station_read(c, body, station_show_created);
+		w->then(c);
+}
+
+static void station_refuse(struct web_call *c, enum js_error_id id)
+{
+	json_t *refusal = station_error_new(id, json_get_text(c->json, "name"));
+	(void)web_fail_answer(c, refusal);
+	json_decref(refusal);
+}
+
+static void workers_found(struct web_call *c, json_t *answer, size_t tag)
+{
+	(void)tag;
+	if (reply_is_error(answer, JS_GROUP_NOT_FOUND))
+		station_refuse(c, JS_QUEUE_OTHER_GROUP);
+	else if (!web_fail_answer(c, answer))
+		station_add_next_group(c, answer);
+}
+
+/* A queue whose workers use another group must not get a second one, which would run every job again. */
+static void station_add_groups(struct web_call *c, json_t *creation)
+{
+	struct station_work *w = c->state;
+	const bool has_workers = json_get_flag(c->json, "queue") && json_array_size(w->items) == 0;
+	const bool had_group = json_get_flag(c->json, "queue") && !queue_complete_changes(w->body, creation);
+	w->found = json_incref(creation);
+	if (has_workers) (void)json_array_append_new(w->items, json_string(QUEUE_GROUP));
+	if (has_workers && had_group)
+		web_api_try(c, workers_found, 0,
+			json_pack("{s:s,s:s}", "station", json_get_text(creation, "station"), "group", QUEUE_GROUP),
+			"THEBES.GROUP.INFO");
+	else
+		station_add_next_group(c, creation);
 }
 
 static web_outcome_fn station_create_answered;
@@ -82,26 +121,31 @@ static void station_create_send(struct web_call *c, json_t *existing)
 
 static void station_create_answered(struct web_call *c, json_t *answer, size_t attempt)
 {
-	if (attempt == 0 && json_object_get(answer, "existing"))
-		station_create_send(c, json_object_get(answer, "existing"));
+	json_t *existing = json_object_get(answer, "existing");
+	if (existing && json_get_flag(c->json, "queue") && !settings_are_of_queue(existing))
+		station_refuse(c, JS_QUEUE_IS_STATION);
+	else if (existing && attempt == 0)
+		station_create_send(c, existing);
 	else if (!web_fail_answer(c, answer))
-		station_add_next_group(c, answer);
+		station_add_groups(c, answer);
 }
 
-void rest_station_add(struct web_call *c)
+void work_add_station(struct web_call *c, web_handler_fn *then)
 {
-	struct settings *s = &work_of(c)->settings;
-	if (json_get_flag(c->json, "queue") && !json_array_size(json_object_get(c->json, "groups")))
-		json_field_set(c->json, "groups", json_pack("[s]", QUEUE_GROUP));
-	json_t *groups = json_object_get(c->json, "groups");
-	bool good = true;
-	for (size_t i = 0; good && i < json_array_size(groups); i++)
-		good = group_settings_check_name(s, "groups: ", json_string_value(json_array_get(groups, i)));
+	struct station_work *w = work_of(c);
+	w->then = then;
+	(void)json_array_extend(w->items, json_object_get(c->json, "groups"));
+	bool good = !json_get_flag(c->json, "queue") || (w->body = queue_group_changes(&w->settings)) != NULL;
+	for (size_t i = 0; good && i < json_array_size(w->items); i++)
+		good = group_settings_check_name(
+			&w->settings, "groups: ", json_string_value(json_array_get(w->items, i)));
 	if (good)
 		station_create_send(c, NULL);
 	else
 		station_refuse_settings(c);
 }
+
+void rest_station_add(struct web_call *c) { work_add_station(c, station_added); }
 
 /* ---- change ---- */
 

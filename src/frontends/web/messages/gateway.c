@@ -292,7 +292,7 @@ void rest_gateway_consume(struct web_call *c)
 		return;
 	}
 	buf_printf(&k->group, "%.*s%s" GATEWAY_NAME, SLICE_FMT(group), group.n ? "-" : "");
-	k->creation = json_pack("{s:{s:i}}", "changes", "max_deliver", 1);
+	k->creation = json_pack("{s:{s:i,s:{s:n}}}", "changes", "max_deliver", 1, "metadata", RETRY_DELAY_KEY);
 	k->msgs_max = size ? size : BATCH_SIZE;
 	k->wait_ns = MILLIS(u64_min(wait_ms ? wait_ms : BATCH_WAIT_MS, CONSUME_WAIT_NS_MAX / NS_PER_MS));
 	k->acks_at_once = k->needs_ack_right = true;

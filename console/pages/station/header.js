@@ -51,6 +51,12 @@ function damage(station) {
 	return station.status === "damaged" && notice("bad", "This station may have lost messages, and is read-only", reason, remedy);
 }
 
+/** @param {Api.Station} station */
+function missingPartition({ missing_partition: number }) {
+	const text = "The station accepts no messages here until it is restored or created again: thebes doctor names the commands.";
+	return !!number && notice("bad", `Partition ${number} is missing`, text);
+}
+
 /** @param {Page} page @param {"overview" | "messages" | "jobs" | "dead-letters" | "schedules" | "settings"} current */
 export function stationHeader(page, current) {
 	const name = page.params.station;
@@ -75,6 +81,7 @@ export function stationHeader(page, current) {
 			tab("settings", "Settings"),
 		]),
 		station && damage(station),
+		station && missingPartition(station),
 		station && partialNotice(station, "The figures and lists here are partial: they have only the other partitions."),
 	];
 }

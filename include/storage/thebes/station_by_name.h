@@ -10,7 +10,6 @@
 #include "thebes/station.h"
 
 #define BY_NAME_KEY "thebes.by_name"
-#define BY_NAME_PARTITIONS_KEY "thebes.by_name.partitions" /* without it: one */
 #define BY_NAME_TAKEN_FORMAT "%s is a station that clients use by its name: `thebes station set` changes it"
 
 /* Returns the number of partitions of the station that has this stream name (`orders#eu`), or 0 if the account has no

@@ -3,6 +3,7 @@
 #include "apply_internal.h"
 
 #include "thebes/mqtt_store_name.h"
+#include "thebes/partition_count.h"
 #include "thebes/station.h"
 #include "thebes/station_keys.h"
 #include "thebes/station_requests.h"
@@ -166,8 +167,12 @@ static void station_take(struct apply_operation *op, json_t *info)
 	json_t *first = json_object_get(partitions, "1");
 	json_t *fields = json_copy(first ? first : json_object_iter_value(json_object_iter(partitions)));
 	(void)json_object_update(fields, origins);
+	const uint64_t known = u64_max(partition, partition == 1 ? partition_count_of_json(config) : 0);
+	const uint64_t expected = u64_max(json_get_count(e->server, "expected_partitions"), known);
+	json_field_set(e->server, "expected_partitions", json_integer((json_int_t)expected));
 	if (!json_get_field(origins, "mirror")) /* a mirror has as many as its origin */
-		json_field_set(fields, "partitions", json_integer((json_int_t)json_object_size(partitions)));
+		json_field_set(fields, "partitions",
+			json_integer((json_int_t)(op->is_export ? expected : json_object_size(partitions))));
 	apply_entry_found(e, fields, e->server);
 	buf_deinit(&name);
 	buf_deinit(&number);
@@ -183,6 +188,9 @@ static void nodes_counted(struct apply_operation *op, struct apply_entry *e, jso
 
 static void station_read(struct apply_operation *op, struct apply_entry *e)
 {
+	const uint64_t existing = json_object_size(json_get_field(e->server, "partitions"));
+	if (existing < json_get_count(e->server, "expected_partitions") && (op->is_export || e->wanted))
+		apply_warn(op, e, "a partition is missing: `thebes doctor` names the repair");
 	e->has_groups |= op->is_export;
 	if (e->has_groups && json_get_flag(e->server, "may_have_groups")) apply_groups_read(op, e);
 	if ((e->has_schedules || op->is_export) && json_get_flag(e->server, "may_have_schedules"))
@@ -517,6 +525,9 @@ static void station_verify(struct apply_operation *op, struct apply_entry *e)
 	if (after < before)
 		(void)apply_refuse(
 			op, e, "partitions", "partitions cannot be lowered from %lld to %lld", before, after);
+	else if (after > before && after == json_get_number(e->server, "expected_partitions"))
+		apply_note(
+			e, "the missing partitions are created empty; to get their messages back, restore them first");
 	else if (after > before && json_field_is(e->current, "retention", "key"))
 		(void)apply_refuse(op, e, "partitions", "partitions cannot be added with retention key");
 	else if (after > before)

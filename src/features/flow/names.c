@@ -2,6 +2,8 @@
 /* Finds the streams behind the name of a source or a target. A station comes before a stream with the same name. */
 #include "definition.h"
 
+#include "thebes/partition_count.h"
+
 enum { PARTITION_GAP_MAX = 8 }; /* missing partitions of a source, as during a restore, that do not hide later ones */
 
 static const struct station *partition_find(
@@ -23,6 +25,7 @@ struct flow_layout flow_layout_of(const struct stations *stations, struct slice 
 		layout.partitions = layout.is_plain;
 		return layout;
 	}
+	layout.partitions = partition_count_stored(station_listed_config(first)); /* a flow waits for a missing one */
 	while (partition_find(stations, account, name, layout.partitions + 1)) layout.partitions++;
 	layout.dedups_content = layout.partitions > 1 && station_listed_config(first)->stages.dedup_content_ns > 0;
 	return layout;

@@ -4,6 +4,7 @@
  * side by side: the exact name wins. The same holds for groups and consumers. */
 #include "station_operation.h"
 
+#include "thebes/partition_count.h"
 #include "thebes/wire.h"
 
 /* ---- names ---- */
@@ -88,6 +89,11 @@ static bool lookup_ends_with_name(const struct station_operation *op, unsigned n
 	return config_is_by_name(config) && number > config_ready_partitions(config);
 }
 
+static unsigned lookup_stored_count(const struct station_operation *op)
+{
+	return op->part_count ? partition_count_of_json(json_object_get(op->parts[0].info, "config")) : 0;
+}
+
 /* The answer about a missing partition names the next one that exists. */
 static void partition_found(struct station_operation *op, unsigned number, json_t *answer)
 {
@@ -103,10 +109,12 @@ static void partition_found(struct station_operation *op, unsigned number, json_
 		if (!is_found) return;
 		operation_add_partition(op, number, answer);
 		partition_find(op, number + 1);
-	} else if (later > number && later <= STATION_PARTITIONS_MAX) {
-		if (!json_get_field(op->result, "missing_partition"))
+	} else {
+		const bool has_later = later > number && later <= STATION_PARTITIONS_MAX;
+		if ((has_later || number <= lookup_stored_count(op)) &&
+			!json_get_field(op->result, "missing_partition"))
 			json_field_set(op->result, "missing_partition", json_integer(number));
-		partition_find(op, (unsigned)later);
+		if (has_later) partition_find(op, (unsigned)later);
 	}
 }
 

@@ -2,6 +2,7 @@
 /* STATION.UPDATE, PURGE and DELETE. */
 #include "station_operation.h"
 
+#include "thebes/partition_count.h"
 #include "thebes/priorities.h"
 #include "thebes/stream/sources.h"
 
@@ -44,7 +45,9 @@ static json_t *partition_changed_config(const struct station_operation *op, unsi
 	if (subjects && part == 0) config_set_subjects(config, subjects);
 	const bool was_by_name = config_is_by_name(json_object_get(op->parts[part].info, "config"));
 	if (config_is_by_name(config) && !was_by_name)
-		config_set_ready_partitions(config, stream_partition_number(op->parts[op->part_count - 1].stream));
+		config_set_ready_partitions(
+			config, (unsigned)u64_max(partition_count_of_json(config),
+					stream_partition_number(op->parts[op->part_count - 1].stream)));
 	/* `subjects` may name it as an ordinary subject from now on. */
 	config_settle_name(config, was_by_name && !subjects);
 	return config;
@@ -238,4 +241,5 @@ static void partitions_delete_first(struct station_operation *op) { partition_de
 operation_step *const station_purge_steps[] = { STATION_FIND_STEPS(to_change), plan_check, preview_purge, plan_note,
 	operation_refuse_unconfirmed, operation_end_preview, partitions_purge, NULL };
 operation_step *const station_delete_steps[] = { STATION_FIND_STEPS(to_change), plan_check, preview_deletion, plan_note,
-	operation_refuse_unconfirmed, operation_end_preview, partitions_delete_rest, partitions_delete_first, NULL };
+	operation_refuse_unconfirmed, operation_end_preview, count_keep, partitions_delete_rest,
+	partitions_delete_first, NULL };

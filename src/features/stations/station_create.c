@@ -177,6 +177,7 @@ static void partition_create(struct station_operation *op, unsigned part)
 		config_set_metadata(config, DEAD_LETTERS_KEY, "on");
 		config_set_metadata(config, DEAD_LETTERS_KEY ".expired", "off");
 	}
+	if (part == 0 && partitions_before(op) == 0) config_set_ready_partitions(config, partitions_wanted(op));
 	operation_call(op, part, config, partition_created, "STREAM.CREATE.%s", op->parts[part].stream);
 }
 
@@ -293,7 +294,7 @@ static unsigned partitions_to_pause(const struct station_operation *op)
 	json_t *config = first_config(op);
 	const bool raises_ready_count = ready_count_is_stale(op) && config_ready_partitions(config) < op->part_count;
 	const bool has_jobs = json_field_is(config, "retention", "interest") || station_lists_keyed_group(op);
-	if (!has_jobs || json_get_field(config, "mirror")) return 0;
+	if (!has_jobs || json_get_field(config, "mirror") || json_get_flag(op->result, "is_repair")) return 0;
 	return station_grows(op) || raises_ready_count ? partitions_before(op) : 0;
 }
 
@@ -448,7 +449,6 @@ static void ready_count_written(struct station_operation *op, unsigned part, jso
 		(void)operation_check(op, answer, "by_name");
 }
 
-/* The number falls only if a creation has failed half-way, or the last partitions were deleted. */
 static void ready_count_update(struct station_operation *op)
 {
 	if (!ready_count_is_stale(op)) return;
@@ -457,13 +457,11 @@ static void ready_count_update(struct station_operation *op)
 		json_get_field(op->result, "lacking_groups") || json_get_flag(op->result, "groups_denied");
 	if (ready < op->part_count && may_lack_groups)
 		json_field_set(op->result, "by_name_partitions", json_integer(ready));
-	else if (ready > op->part_count && op->has_last_partition)
-		ready_count_write(op, first_config(op));
-	else
+	else if (ready < op->part_count)
 		operation_call(op, 0, NULL, ready_count_read, "STREAM.INFO.%s", op->parts[0].stream);
 }
 
-#define READY_COUNT_STEPS ready_groups_list, ready_groups_complete, ready_count_update
+#define READY_COUNT_STEPS ready_groups_list, ready_groups_complete, ready_count_update, count_update
 
 static void growth_check(struct station_operation *op)
 {
@@ -473,7 +471,7 @@ static void growth_check(struct station_operation *op)
 }
 
 operation_step *const station_create_steps[] = { origins_find, origins_set_partitions, extent_begin, extent_end,
-	partitions_create, groups_list, JOB_ID_STEPS, partitions_add, READY_COUNT_STEPS, copies_find, copies_extend,
+	count_check, partitions_create, groups_list, JOB_ID_STEPS, partitions_add, READY_COUNT_STEPS, copies_find, copies_extend,
 	NULL };
-operation_step *const station_grow_steps[] = { extent_begin, extent_end, growth_check, groups_list, JOB_ID_STEPS,
-	partitions_complete, partitions_add, READY_COUNT_STEPS, copies_find, copies_extend, NULL };
+operation_step *const station_grow_steps[] = { extent_begin, extent_end, growth_check, count_check, groups_list,
+	JOB_ID_STEPS, partitions_complete, partitions_add, READY_COUNT_STEPS, copies_find, copies_extend, NULL };

@@ -198,6 +198,12 @@ void letter_search_free(struct letter_search *search);          /* accepts NULL 
  * the consumer is no group. */
 json_t *group_config_for_partition(json_t *consumer, const char *stream);
 
+/* ---- station_count.c ---- */
+
+operation_step count_check;  /* refuses to continue without the last partitions; sets "is_repair" if they are added */
+operation_step count_update; /* after all partitions exist */
+operation_step count_keep;   /* before a single partition is removed */
+
 /* ---- station_cancel.c ---- */
 
 json_t *job_name_body_new(const struct station_operation *op); /* the members that name a job, except its sequence */

@@ -6,9 +6,9 @@
  * maps its keys to a part of the partitions. */
 #include "memphis_internal.h"
 
+#include "thebes/partition_count.h"
 #include "thebes/station_schema.h"
-
-#define PARTITIONS_KEY "memphis.partitions"
+#include "thebes/station_settings.h"
 
 const struct station *sdk_partition_station(const struct tenant *t, struct slice station, unsigned partition)
 {
@@ -54,17 +54,10 @@ bool sdk_keeps_violations(const struct sdk_request *r)
 	return sdk_station_keeps_violations(r->tenant, buf_slice(&r->station));
 }
 
-/* A station of the command line has no number in its metadata. */
 bool sdk_station_find(struct sdk_request *r)
 {
 	const struct stream_config *first = partition_of(r, 1);
-	json_t *metadata = first && first->metadata ? json_loads(first->metadata, 0, NULL) : NULL;
-	uint64_t declared;
-	if (slice_to_u64(slice_of_str(json_string_value(json_object_get(metadata, PARTITIONS_KEY))), &declared) != OK ||
-		declared > STATION_PARTITIONS_MAX)
-		declared = 0;
-	json_decref(metadata);
-	r->partitions = (unsigned)u64_max(declared, partitions_existing(r));
+	r->partitions = first ? (unsigned)u64_max(partition_count_stored(first), partitions_existing(r)) : 0;
 	return first != NULL;
 }
 
@@ -169,7 +162,13 @@ static void station_complete(struct sdk_request *r)
 		sdk_wait(r, station_complete);
 		return;
 	}
-	if (partitions_existing(r) < r->partitions) station_grow(r);
+	const unsigned existing = partitions_existing(r);
+	/* An SDK completes only what an SDK has begun to create. */
+	if (existing < r->partitions && partition_of(r, 1)->stages.by_name.partitions > existing) {
+		sdk_fail(r, "partition %u of the station is missing: `thebes doctor` names the repair", existing + 1);
+		return;
+	}
+	if (existing < r->partitions) station_grow(r);
 	r->next = station_await_all;
 }
 
@@ -197,7 +196,7 @@ static void station_create(struct sdk_request *r, struct station_options *o, jso
 	station_name_external(&name, buf_slice(&r->station), NULL);
 	o->name = buf_slice(&name);
 	o->partition = 1;
-	json_field_set(metadata, PARTITIONS_KEY, json_sprintf("%u", r->partitions));
+	json_field_set(metadata, SDK_PARTITIONS_KEY, json_sprintf("%u", r->partitions));
 	if (!may_for_partitions(r, "STREAM.CREATE")) {
 		sdk_deny(r, "create");
 	} else if (!station_config(&c, o, &why)) {

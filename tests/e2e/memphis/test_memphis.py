@@ -224,6 +224,13 @@ async def test_a_station_has_all_its_partitions_or_none(make_server, login):
     assert await limited.streams() == []
 
 
+async def test_a_station_of_the_command_line_without_its_last_partition_gets_no_producer(broker, login):
+    root = await login(broker)
+    await root.api("THEBES.STATION.CREATE", {"station": "s", "partitions": 3})
+    await root.api("STREAM.DELETE.s$3")
+    assert "partition 3 of the station is missing" in (await root.producer("s"))["error"]
+
+
 async def test_stations_and_groups_of_the_command_line_are_served(broker, login):
     admin = ("-s", broker.url(), "--user", "root", "--password", "memphis")
     good(thebes("station", "add", "orders", *admin))

@@ -55,10 +55,10 @@ def test_a_lost_partition_is_restored_and_the_others_keep_their_later_messages(m
     kept = set(site.read("orders")) - set(site.read(f"'{stream}'"))
     lose(site, stream)
     advice = site.awaits_finding("stream_unavailable", having=stream)["remedy"]
-    assert ("stop the station's producers" in advice) == ("`thebes station add orders --partitions 3`" in advice) == (partition == 3)
     with site.follows(advice) as step:
         step("thebes cluster status", code=1)
-        assert ("Stop the producers first" in step(f"thebes station rm --exact '{stream}'")) == (partition == 3)
+        step(f"thebes station rm --exact '{stream}'")
+    site.run("thebes produce orders x --key a", code=1)
     site.run("thebes restore shop --station orders")
     site.awaits_health()
     assert sorted(site.run("thebes consume orders --group billing 2>/dev/null").split()) == sorted([*kept, *saved])
@@ -67,14 +67,15 @@ def test_a_lost_partition_is_restored_and_the_others_keep_their_later_messages(m
 
 @remedy("partition_missing")
 @pytest.mark.parametrize("removed, options", [
-    ([2], ""), pytest.param([1], "", marks=pytest.mark.bulk), pytest.param([2, 3], "", marks=pytest.mark.bulk),
+    ([2], ""), ([4], ""), pytest.param([3, 4], "--retention key", marks=pytest.mark.bulk),
+    pytest.param([1], "", marks=pytest.mark.bulk), pytest.param([2, 3], "", marks=pytest.mark.bulk),
     pytest.param([2], "--retention key", marks=pytest.mark.bulk)])
 def test_a_missing_partition_is_found_and_created_again_or_restored(make_site, removed, options):
     site = make_site(1, 'web { listen: "127.0.0.1:-1" }')
     site.run(f"thebes station add orders --partitions 4 {options} && thebes backup shop")
     for way in "add", "restore":
         for number in removed:
-            assert "producers" not in site.run(f"thebes station rm 'orders${number}'")
+            site.run(f"thebes station rm 'orders${number}'")
         site.run("thebes produce orders x --key a", code=1)
         page = Web(site.nodes[0]).request("GET", "stations/orders/messages").json
         assert (page["partial"], page["missing_partition"]) == (True, removed[0])
@@ -87,17 +88,6 @@ def test_a_missing_partition_is_found_and_created_again_or_restored(make_site, r
             site.run("thebes restore shop --station orders")
         site.awaits_clean_doctor()
         site.run("thebes produce orders x --key a")
-
-
-def test_the_removal_of_the_last_partition_warns_that_keys_move_and_names_the_way_back(make_site):
-    site = make_site()
-    site.station("orders", "--partitions 3")
-    printed = site.run("thebes station rm 'orders$3'")
-    assert "if the producers are stopped: remove stream orders$3 for good?" in printed
-    with site.obeys(printed) as step:
-        step("thebes station add orders --partitions 3")
-    assert site.api("STREAM.NAMES")["streams"] == ["orders$1", "orders$2", "orders$3"]
-    assert "producers" not in site.run("thebes station rm orders")
 
 
 @pytest.mark.bulk

@@ -121,8 +121,7 @@ static void config_detach(json_t *config)
 {
 	static const char *const members[] = { "subjects", "subject_transform", "republish", "mirror", "mirror_direct",
 		"sources", "template_owner", NULL };
-	static const char *const keys[] = { "thebes.dead_letters.copy_to", "thebes.by_name",
-		"thebes.by_name.partitions", PROTECT_KEY, NULL };
+	static const char *const keys[] = { "thebes.dead_letters.copy_to", "thebes.by_name", PROTECT_KEY, NULL };
 	members_remove(config, members);
 	members_remove(json_object_get(config, "metadata"), keys);
 	config_set_metadata(config, PAUSE_SCHEDULES_KEY, "on");

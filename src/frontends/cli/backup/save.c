@@ -8,7 +8,9 @@
 
 #include "thebes/backup_record.h"
 #include "thebes/cipher_text.h"
+#include "thebes/partition_count.h"
 #include "thebes/station_inbox.h"
+#include "thebes/station_requests.h"
 
 struct backup_run {
 	struct transfer transfer;
@@ -16,6 +18,7 @@ struct backup_run {
 	json_t *bases;                  /* the streams of the backup before, by name */
 	json_t *present;                /* with --quick: the data files that the location had at the start */
 	struct buf account;             /* of the backup before */
+	size_t absent_count;            /* of partitions that the server lacks */
 };
 
 static bool run_fail_location(struct backup_run *r)
@@ -103,6 +106,33 @@ static bool run_lacks_flow_of(const struct backup_run *r, const json_t *info)
 	return json_array_size(json_object_get(r->manifest, "omitted")) > 0;
 }
 
+static bool run_is_stream_absent(struct backup_run *r, const char *stream)
+{
+	json_t *info = transfer_request(&r->transfer, NULL, "STREAM.INFO.%s", stream);
+	const bool is_absent = !info && r->transfer.failure.code == API_STREAM_NOT_FOUND;
+	json_decref(info);
+	return is_absent;
+}
+
+/* An earlier backup may be all that is left of a missing partition. Its station is still saved, and can be restored.
+ * The server is asked again, because the station may have been in the middle of its creation or removal. */
+static void run_check_partitions(struct backup_run *r, json_t *config, json_t *listed)
+{
+	const char *first = json_get_text(config, "name");
+	const unsigned count = stream_partition_number(first) == 1 ? partition_count_of_json(config) : 0;
+	struct buf stream = { 0 };
+	for (unsigned number = 2; number <= count; number++, buf_clear(&stream)) {
+		buf_printf(&stream, "%.*s%u", (int)strlen(first) - 1, first, number);
+		if (json_object_get(listed, buf_str(&stream))) continue;
+		if (!run_is_stream_absent(r, buf_str(&stream)) || run_is_stream_absent(r, first)) continue;
+		cli_warn(r->transfer.options,
+			"the partition %s is missing on the server: `thebes doctor` names the repair",
+			buf_str(&stream));
+		r->absent_count++;
+	}
+	buf_deinit(&stream);
+}
+
 static bool run_save_streams(struct backup_run *r)
 {
 	struct transfer *t = &r->transfer;
@@ -123,6 +153,13 @@ static bool run_save_streams(struct backup_run *r)
 	t->progress.stream_count = json_array_size(infos);
 	for (size_t i = 0; is_good && i < json_array_size(groups); i++)
 		is_good = group_save(t, json_array_get(groups, i), r->bases, r->present, r->manifest);
+
+	json_t *listed = json_object();
+	for (size_t i = 0; i < json_array_size(infos); i++)
+		json_field_set(listed, json_get_text(json_array_get(infos, i), "config.name"), json_true());
+	for (size_t i = 0; is_good && i < json_array_size(infos); i++)
+		run_check_partitions(r, json_object_get(json_array_get(infos, i), "config"), listed);
+	json_decref(listed);
 	json_decref(names);
 	json_decref(infos);
 	json_decref(groups);
@@ -165,7 +202,7 @@ static int run_finish(struct backup_run *r)
 	struct transfer *t = &r->transfer;
 	const struct options *o = t->options;
 	json_t *summary = run_summary(r), *omitted = json_object_get(r->manifest, "omitted");
-	size_t missing_count = json_array_size(json_object_get(r->manifest, "missing"));
+	size_t missing_count = json_array_size(json_object_get(r->manifest, "missing")) + r->absent_count;
 	uint64_t removed_count = 0;
 	for (size_t i = 0; i < json_array_size(omitted); i++)
 		cli_warn(o, "the backup has no %s: they need a management user who logs in with a password",

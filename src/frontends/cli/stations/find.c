@@ -4,6 +4,7 @@
 #include "stations/stations.h"
 
 #include "thebes/base/command_words.h"
+#include "thebes/partition_count.h"
 #include "thebes/station_queue.h"
 #include "thebes/hidden_streams.h"
 
@@ -100,7 +101,9 @@ bool station_found_init(
 			"partition %u of %s is missing: restore it from a backup, or create it empty with `thebes "
 			"station "
 			"add %s --partitions %u`",
-			f->missing, f->label, f->word, stream_partition_number(f->streams[f->count - 1]));
+			f->missing, f->label, f->word,
+			(unsigned)u64_max(stream_partition_number(f->streams[f->count - 1]),
+				partition_count_of_json(json_object_get(json_array_get(f->infos, 0), "config"))));
 	return good;
 }
 

@@ -209,7 +209,8 @@ static void station_add_warn(const struct options *o, json_t *result)
 			"it "
 			"repeats this command",
 			name, json_get_number(result, "by_name_partitions"));
-	const bool has_moved_keys = before > 0 && before < wanted && json_get_flag(result, "was_used");
+	const bool has_moved_keys = before > 0 && before < wanted && json_get_flag(result, "was_used") &&
+				    !json_get_flag(result, "is_repair");
 	if (has_moved_keys && slice_eq_str(SLICE("on"),
 				      config_metadata(json_get_field(result, "last_partition.config"), BY_NAME_KEY)))
 		cli_warn(o,

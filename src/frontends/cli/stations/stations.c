@@ -547,45 +547,6 @@ static void station_warn_of_leaderless(const struct options *o, const struct sta
 	}
 }
 
-/* Returns the partition's number if `f` is only the last of several partitions, and appends the name of their station. */
-static unsigned last_partition_find(
-	struct nats_conn *conn, const struct options *o, const struct station_found *f, struct buf *station)
-{
-	struct api_failure failure;
-	unsigned number = 0;
-	if (!f->is_station) station_name_external(station, slice_of_str(f->streams[0]), &number);
-	if (number < 2) return 0;
-	json_t *body = json_pack("{s:s,s:b}", "station", buf_str(station), "leaderless", conn->info.thebes.n > 0);
-	json_t *result = station_request_here(conn, o, REQUEST_STATION_INFO, body, &failure);
-	json_t *infos = json_object_get(result, "partitions");
-	const size_t count = json_array_size(infos);
-	const bool is_last = count > 1 && json_field_is(json_array_get(infos, count - 1), "config.name", f->streams[0]);
-	json_decref(result);
-	return is_last ? number : 0;
-}
-
-/* The number of partitions is not stored, so no later command can notice that the last one is missing. */
-static bool station_warn_of_last_partition(
-	struct nats_conn *conn, const struct options *o, const struct station_found *f)
-{
-	struct buf station = { 0 }, name = { 0 }, option = { 0 };
-	const unsigned number = last_partition_find(conn, o, f, &station);
-	if (number) {
-		words_append_name(&name, buf_str(&station));
-		buf_printf(&option, "--partitions %u", number);
-		cli_warn(o,
-			"stream %s is the last partition of station %s: without it, keys move to the other partitions "
-			"and lose their order. "
-			"Stop the producers first. Before they start again, restore the partition from a backup, or "
-			"create it empty with `thebes station add %s %s`",
-			f->streams[0], buf_str(&station), WORDS_AND(buf_str(&name), buf_str(&option)));
-	}
-	buf_deinit(&station);
-	buf_deinit(&name);
-	buf_deinit(&option);
-	return number > 0;
-}
-
 /* Appends a sentence about the content that the user is about to lose. A purge leaves delayed jobs and dead letters. */
 static void station_print_content(
 	struct buf *to, struct nats_conn *conn, const struct options *o, const struct station_found *f, bool removes)
@@ -651,14 +612,11 @@ static int change(struct nats_conn *conn, const struct options *o, const char *v
 	bool is_found = station_find(&f, conn, o, removes ? STATION_FIND_TO_RECOVER : STATION_FIND_TO_CHANGE);
 	if (is_found && removes) flows_warn_of_removal(conn, o, &f);
 	if (is_found && removes) station_warn_of_leaderless(o, &f);
-	const bool moves_keys = is_found && removes && station_warn_of_last_partition(conn, o, &f);
 	struct buf content = { 0 };
 	json_t *body = station_body(o);
 	if (is_found && (is_dry_run || !is_confirmed)) code = change_preview(&content, conn, o, &f, request, body);
 	if (is_found && !is_dry_run && !is_confirmed) station_print_content(&content, conn, o, &f, removes);
-	if (is_found && !is_dry_run &&
-		cli_confirm(o, "%s%s%s %s for good?", buf_str(&content),
-			moves_keys ? "if the producers are stopped: " : "", verb, f.label))
+	if (is_found && !is_dry_run && cli_confirm(o, "%s%s %s for good?", buf_str(&content), verb, f.label))
 		code = change_run(&f, conn, o, request, body, show);
 	json_decref(body);
 	buf_deinit(&content);

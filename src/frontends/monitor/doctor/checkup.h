@@ -78,15 +78,26 @@ void finding_print_bytes(struct buf *b, uint64_t bytes);
 /* Appends to the remedy whose login its commands need, if the reader may be outside the account of its stream. */
 void finding_print_login(struct finding *f, const struct checkup *k);
 
+static inline const char *plural(uint64_t count) { return count == 1 ? "" : "s"; }
+
 /* station_checks.c */
 void checkup_check_stream(struct checkup *k, const struct walk_item *item);
-void checkup_check_group(struct checkup *k, const struct walk_item *item);
-struct flow_backlog checkup_backlog(const struct checkup *k, const struct walk_item *item); /* of any group */
-void backlog_put_metrics(struct buf *b, const struct flow_backlog *backlog); /* the known ones, as members */
-void finding_print_place(struct buf *b, const struct finding *f);            /* its station or stream */
+/* Returns the partition; 0 for a plain stream, and for the only partition of a station. */
+unsigned finding_partition(const struct finding *f);
+/* Appends "station orders", "station orders (partition 2)" or "stream ORDERS". */
+void finding_print_station(struct buf *b, const struct finding *f);
+void finding_print_place(struct buf *b, const struct finding *f); /* the same, after its group if it has one */
 /* Appends a command for its station to the remedy. `rest` is options, or an argument. */
 void finding_print_command(struct finding *f, const char *words, const char *rest);
 void finding_print_kept_remedy(struct buf *b, struct slice tier);
+
+/* group_checks.c */
+void checkup_check_group(struct checkup *k, const struct walk_item *item);
+/* For a group, or a stream without one, whose oldest unread message has this sequence and time. */
+void checkup_check_retention(
+	struct checkup *k, const struct walk_item *item, uint64_t seq, int64_t time_ns, uint64_t unread);
+struct flow_backlog checkup_backlog(const struct checkup *k, const struct walk_item *item); /* of any group */
+void backlog_put_metrics(struct buf *b, const struct flow_backlog *backlog); /* the known ones, as members */
 
 /* dead_letter_checks.c */
 void checkup_check_dead_letters(struct checkup *k, const struct walk_item *item);      /* for a stream, or a group */

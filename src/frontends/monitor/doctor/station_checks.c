@@ -1,30 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The doctor's checks of streams and groups. */
+/* The doctor's checks of streams. */
 #include "checkup.h"
 
 #include "thebes/consumer_queue.h"
-#include "thebes/api.h"
 #include "thebes/base/command_words.h"
-#include "thebes/flow.h"
-#include "thebes/group_state.h"
-#include "thebes/lineage.h"
 #include "thebes/log_missing.h"
 #include "thebes/loss_json.h"
 #include "thebes/mirror.h"
+#include "thebes/partition_count.h"
 #include "thebes/raft_repair.h"
 #include "thebes/recurring.h"
 #include "thebes/region_health.h"
 #include "thebes/setbacks.h"
 #include "thebes/station_requests.h"
 
-#define HELD_WARNING_BYTES ((int64_t)(1024 * MIB))
-#define HELD_CRITICAL_BYTES (10 * HELD_WARNING_BYTES)
-enum { RETENTION_WARNING_PERCENT = 80, RETENTION_CRITICAL_PERCENT = 95 };
-
 /* ---- names in sentences and commands ---- */
 
-/* Returns the partition; 0 for a plain stream, and for the only partition of a station. */
-static unsigned finding_partition(const struct finding *f)
+unsigned finding_partition(const struct finding *f)
 {
 	struct buf station = { 0 }, second = { 0 };
 	unsigned partition;
@@ -39,28 +31,30 @@ static unsigned finding_partition(const struct finding *f)
 	return partition;
 }
 
-static bool station_has_partition(const struct checkup *k, const struct walk_item *item, unsigned number)
+/* Returns a partition of the item's station; NULL if it does not exist. */
+static const struct station *station_partition(const struct checkup *k, const struct walk_item *item, unsigned number)
 {
 	struct buf station = { 0 }, stream = { 0 };
 	station_name_external(&station, station_stream_name(item->station), NULL);
 	station_name_internal(&stream, buf_slice(&station), number);
-	const bool exists = stations_find(k->walk.monitor->store.stations, station_account(item->station)->name,
-				    buf_slice(&stream)) != NULL;
+	const struct station *s = stations_find(
+		k->walk.monitor->store.stations, station_account(item->station)->name, buf_slice(&stream));
 	buf_deinit(&station);
 	buf_deinit(&stream);
-	return exists;
+	return s;
 }
 
-/* Returns the number of the last partition that exists; 0: none. */
-static unsigned station_last_partition(const struct checkup *k, const struct walk_item *item)
+/* Returns the stored number of partitions, or that of the last one if it is higher. */
+static unsigned station_partition_count(const struct checkup *k, const struct walk_item *item)
 {
+	const struct station *first = station_partition(k, item, 1);
+	const unsigned stored = first ? partition_count_stored(station_listed_config(first)) : 1;
 	unsigned number = STATION_PARTITIONS_MAX;
-	while (number > 0 && !station_has_partition(k, item, number)) number--;
+	while (number > stored && !station_partition(k, item, number)) number--;
 	return number;
 }
 
-/* Appends "station orders", "station orders (partition 2)" or "stream ORDERS". */
-static void print_station(struct buf *b, const struct finding *f)
+void finding_print_station(struct buf *b, const struct finding *f)
 {
 	struct slice stream = station_stream_name(f->item->station);
 	struct buf station = { 0 };
@@ -78,11 +72,11 @@ void finding_print_place(struct buf *b, const struct finding *f)
 		consumer_group_print_name(b, consumer_name(f->item->consumer));
 		buf_append_str(b, " of ");
 	}
-	print_station(b, f);
+	finding_print_station(b, f);
 }
 
 /* Appends a command for the station or stream of the finding, and for its group if the command is one for groups. */
-static void print_command(struct finding *f, const char *words, const char *rest /* options, or an argument */)
+void finding_print_command(struct finding *f, const char *words, const char *rest)
 {
 	struct buf word = { 0 }, names = { 0 };
 	unsigned partition;
@@ -101,100 +95,6 @@ static void print_command(struct finding *f, const char *words, const char *rest
 	buf_deinit(&word);
 }
 
-void finding_print_command(struct finding *f, const char *words, const char *rest) { print_command(f, words, rest); }
-
-/* Returns the name of the flow to which the group belongs; empty for other groups, and for streams. */
-static struct slice item_flow(const struct walk_item *item)
-{
-	return item->consumer ? group_flow_name(item->consumer) : SLICE_NULL;
-}
-
-static const char *plural(uint64_t count) { return count == 1 ? "" : "s"; }
-
-/* ---- retention ---- */
-
-/* The limit of a stream that is nearest to removing a message. */
-struct nearest_limit {
-	double percent; /* of the limit that the message has used up */
-	enum { BY_AGE, BY_COUNT, BY_BYTES } limit;
-	uint64_t left; /* nanoseconds, messages or bytes */
-};
-
-static void nearest_limit_consider(
-	struct nearest_limit *nearest, struct nearest_limit other, double used, int64_t limit)
-{
-	if (limit <= 0) return;
-	other.percent = 100 * used / (double)limit;
-	other.left = used < (double)limit ? (uint64_t)((double)limit - used) : 0;
-	if (other.percent > nearest->percent) *nearest = other;
-}
-
-/* Count and bytes from the message on are estimates: it takes no read to find out that a message is not at risk. */
-static struct nearest_limit nearest_limit_find(
-	const struct checkup *k, const struct walk_item *item, uint64_t seq, int64_t time_ns)
-{
-	const struct station_status *s = item->stream;
-	const struct stream_state *state = &s->state;
-	struct nearest_limit nearest = { 0 };
-	if (state->msgs == 0 || seq < state->first_seq || seq > state->last_seq) return nearest;
-	const uint64_t span =
-		state->last_seq - seq + 1 - stream_skipped_in(station_stream(item->station), seq, state->last_seq);
-	double part = (double)span / (double)(state->msgs + state->deleted_count);
-	nearest_limit_consider(&nearest, (struct nearest_limit) { .limit = BY_AGE }, (double)checkup_age_ns(k, time_ns),
-		s->config->max_age_ns);
-	if (s->config->discard == STREAM_DISCARD_NEW) return nearest;
-	nearest_limit_consider(&nearest, (struct nearest_limit) { .limit = BY_COUNT }, part * (double)state->msgs,
-		s->config->max_msgs);
-	nearest_limit_consider(&nearest, (struct nearest_limit) { .limit = BY_BYTES }, part * (double)state->bytes,
-		s->config->max_bytes);
-	return nearest;
-}
-
-static void nearest_limit_print(struct buf *b, const struct nearest_limit *nearest)
-{
-	if (nearest->left == 0) {
-		buf_append_str(b, nearest->limit == BY_AGE ? "now" : "at the next publish");
-	} else if (nearest->limit == BY_AGE) {
-		buf_append_str(b, "in ");
-		finding_print_duration(b, nearest->left);
-	} else if (nearest->limit == BY_COUNT) {
-		buf_printf(
-			b, "after about %llu more message%s", (unsigned long long)nearest->left, plural(nearest->left));
-	} else {
-		buf_append_str(b, "after about ");
-		finding_print_bytes(b, nearest->left);
-		buf_append_str(b, " more");
-	}
-}
-
-static void check_retention(
-	struct checkup *k, const struct walk_item *item, uint64_t seq, int64_t time_ns, uint64_t unread)
-{
-	static const char *const limits[] = { "max_age", "max_msgs", "max_bytes" };
-	static const char *const options[] = { "--max-age TIME", "--max-msgs N", "--max-bytes SIZE" };
-	struct nearest_limit nearest = nearest_limit_find(k, item, seq, time_ns);
-	struct finding f;
-	if (nearest.percent < RETENTION_WARNING_PERCENT || !finding_init(&f, k, CHECK_retention_unread, item)) return;
-	f.is_critical = item->consumer && nearest.percent >= RETENTION_CRITICAL_PERCENT;
-	finding_print_place(&f.summary, &f);
-	buf_printf(&f.summary, item->consumer ? " is %llu message%s behind" : " has %llu message%s and no group",
-		(unsigned long long)unread, plural(unread));
-	buf_printf(&f.summary, ", and retention removes the oldest (sequence %llu) ", (unsigned long long)seq);
-	nearest_limit_print(&f.summary, &nearest);
-	if (item_flow(item).n)
-		buf_printf(&f.remedy, "find out why the flow is behind (`thebes flow info %s%.*s`)",
-			options_end(item_flow(item)), SLICE_FMT(item_flow(item)));
-	else
-		buf_append_str(&f.remedy, item->consumer ? "start more members of the group" : "start a consumer");
-	buf_append_str(&f.remedy, ", or keep messages longer: ");
-	print_command(&f, "station set", options[nearest.limit]);
-	json_put_u64(&f.details, "seq", seq);
-	json_put_u64(&f.details, "backlog", unread);
-	json_put_str(&f.details, "limit", limits[nearest.limit]);
-	json_put_u64(&f.details, "left", nearest.left);
-	checkup_add(k, &f);
-}
-
 /* ---- streams ---- */
 
 /* Returns NULL unless this node's replica is damaged, and the others could not repair it. */
@@ -204,54 +104,43 @@ static const char *repair_failure(const struct walk_item *item)
 	return g && !item->stream->doubt ? group_repair_failure(g) : NULL;
 }
 
-static void print_partition_remedy(struct finding *f, unsigned partition_count)
+static void report_missing_partitions(struct checkup *k, const struct walk_item *item, unsigned last)
 {
-	struct buf option = { 0 };
-	buf_printf(&option, "--partitions %u", partition_count);
-	buf_append_str(&f->remedy, "restore it from a backup, or create it empty with ");
-	print_command(f, "station add", buf_str(&option));
-	buf_deinit(&option);
-}
-
-/* The partition after a gap reports it. Nothing shows that the last partition is missing: their number is not stored. */
-static void check_partitions(struct checkup *k, const struct walk_item *item)
-{
-	const unsigned own = stream_partition_number(item->stream->config->name);
-	struct buf part = { 0 };
+	struct buf part = { 0 }, option = { 0 };
 	struct finding f;
-	if (own < 2 || item->stream->config->is_mirror || station_has_partition(k, item, own - 1) ||
-		!station_has_partition(k, item, own) || !finding_init(&f, k, CHECK_partition_missing, item))
-		return;
-	unsigned first = own - 1;
-	while (first > 1 && !station_has_partition(k, item, first - 1)) first--;
+	if (!finding_init(&f, k, CHECK_partition_missing, item)) return;
+
+	unsigned first = last;
+	while (first > 1 && !station_partition(k, item, first - 1)) first--;
 	buf_append_u64(&part, first);
 	f.part = buf_str(&part);
 	f.is_critical = f.is_about_station = true;
 	finding_print_place(&f.summary, &f);
 	buf_printf(&f.summary, " lacks partition %u", first);
-	if (first < own - 1) buf_printf(&f.summary, " and all others before %u", own);
+	if (first < last) buf_printf(&f.summary, " and all others up to %u", last);
 	buf_append_str(&f.summary, ", so `produce` and the REST API refuse its messages");
-	print_partition_remedy(&f, station_last_partition(k, item));
+
+	buf_printf(&option, "--partitions %u", station_partition_count(k, item));
+	buf_append_str(&f.remedy, "restore it from a backup, or create it empty with ");
+	finding_print_command(&f, "station add", buf_str(&option));
 	json_put_u64(&f.details, "first", first);
-	json_put_u64(&f.details, "last", own - 1);
+	json_put_u64(&f.details, "last", last);
 	checkup_add(k, &f);
 	buf_deinit(&part);
+	buf_deinit(&option);
 }
 
-static void print_lost_replica_remedy(struct finding *f, const struct checkup *k)
+/* The partition after a gap reports it, and partition 1 reports a missing end. */
+static void check_partitions(struct checkup *k, const struct walk_item *item)
 {
-	const unsigned partition = finding_partition(f);
-	const bool is_last = partition > 1 && !station_has_partition(k, f->item, partition + 1) &&
-			     partition == station_last_partition(k, f->item);
-	buf_append_str(&f->remedy, "If the disk with its only replica is lost for good, ");
-	if (is_last)
-		buf_append_str(&f->remedy, "stop the station's producers: without its last partition, keys move to the "
-					   "others and lose their order. Then ");
-	buf_append_str(&f->remedy, "give its messages up with `thebes station rm --exact");
-	words_append_name(&f->remedy, f->item->stream->config->name);
-	buf_append_str(
-		&f->remedy, is_last ? "`. Before the producers start again, " : "`, and restore them from a backup");
-	if (is_last) print_partition_remedy(f, partition);
+	const unsigned own = stream_partition_number(item->stream->config->name);
+	if (own == 0 || !station_partition(k, item, own)) return;
+
+	const unsigned stored = own == 1 ? partition_count_stored(station_listed_config(item->station)) : 0;
+	if (stored > 1 && !station_partition(k, item, stored) && station_partition_count(k, item) == stored)
+		report_missing_partitions(k, item, stored);
+	if (own > 1 && !item->stream->config->is_mirror && !station_partition(k, item, own - 1))
+		report_missing_partitions(k, item, own - 1);
 }
 
 static void check_leader(struct checkup *k, const struct walk_item *item)
@@ -273,7 +162,11 @@ static void check_leader(struct checkup *k, const struct walk_item *item)
 		buf_append_str(&f.remedy, "If their disks are lost, start them with empty stores, and run `thebes "
 					  "cluster recover`");
 	} else {
-		print_lost_replica_remedy(&f, k);
+		buf_append_str(&f.remedy,
+			"If the disk with its only replica is lost for good, give its messages up with "
+			"`thebes station rm --exact");
+		words_append_name(&f.remedy, item->stream->config->name);
+		buf_append_str(&f.remedy, "`, and restore them from a backup");
 	}
 	checkup_add(k, &f);
 }
@@ -297,9 +190,9 @@ static void print_older_copy(struct finding *f, const char *node)
 		node);
 	buf_printf(&f->remedy, "if the newest store of %s still exists, stop the node and put that back. Otherwise ",
 		node);
-	print_command(f, "station recover", "");
+	finding_print_command(f, "station recover", "");
 	buf_append_str(&f->remedy, " shows what is left, and ");
-	print_command(f, "station recover", "--accept-loss");
+	finding_print_command(f, "station recover", "--accept-loss");
 	buf_append_str(&f->remedy, " continues with that");
 }
 
@@ -314,7 +207,7 @@ static void check_damage(struct checkup *k, const struct walk_item *item)
 	} else {
 		buf_append_str(&f.summary, " is damaged, and can only be read");
 		(void)print_missing(&f, item, "it");
-		print_command(&f, "station recover", "");
+		finding_print_command(&f, "station recover", "");
 		buf_append_str(&f.remedy, " shows what is lost, and changes nothing");
 	}
 	json_put_str(&f.details, "reason", item->stream->doubt);
@@ -332,7 +225,7 @@ static void check_repair(struct checkup *k, const struct walk_item *item)
 		&f.summary, " is damaged on node %s, and no other replica can repair it", k->walk.monitor->server_name);
 	buf_append_str(&f.remedy, "start the nodes that are down; if all are up, ");
 	bool is_missing = print_missing(&f, item, "that node");
-	print_command(&f, "station recover", "");
+	finding_print_command(&f, "station recover", "");
 	buf_append_str(&f.remedy, " shows what is lost");
 	if (is_missing) buf_append_str(&f.remedy, ", which may be less");
 	json_put_str(&f.details, "reason", failure);
@@ -358,7 +251,7 @@ static void check_replicas(struct checkup *k, const struct walk_item *item)
 	buf_append_str(
 		&f.summary, " has one replica: it stops with its node, and its messages are lost with that disk");
 	if (members < 3) buf_append_str(&f.remedy, "add a third node, then run ");
-	print_command(&f, "station set", "--replicas 3");
+	finding_print_command(&f, "station set", "--replicas 3");
 	checkup_add(k, &f);
 }
 
@@ -423,7 +316,7 @@ static void report_stopped_source(
 	buf_printf(&f.summary, " copies nothing from %s: %s", origin, why->text);
 	buf_append_str(&f.remedy, f.is_critical ? "create the mirror again, or make it independent: "
 						: "it continues by itself when the cause is gone; watch it with ");
-	print_command(&f, f.is_critical ? "station set" : "station info", f.is_critical ? "--promote -y" : "");
+	finding_print_command(&f, f.is_critical ? "station set" : "station info", f.is_critical ? "--promote -y" : "");
 	json_put_str(&f.details, "origin", origin);
 	checkup_add(k, &f);
 }
@@ -518,9 +411,9 @@ static void check_unmerged(struct checkup *k, const struct walk_item *item)
 	finding_print_place(&f.summary, &f);
 	buf_printf(&f.summary, " has messages of %.*s that the other region lacks", SLICE_FMT(from));
 	buf_append_str(&f.remedy, "read them with ");
-	print_command(&f, "consume", "");
+	finding_print_command(&f, "consume", "");
 	buf_append_str(&f.remedy, ", and publish those that you need in the writable region. Then run ");
-	print_command(&f, "station rm", "");
+	finding_print_command(&f, "station rm", "");
 	checkup_add(k, &f);
 }
 
@@ -560,7 +453,7 @@ static void check_recurring(struct checkup *k, const struct walk_item *item)
 	finding_print_place(&f.summary, &f);
 	buf_printf(&f.summary, " is due, and cannot be stored: %s", refusals.problem);
 	if (refusals.count > 1) buf_printf(&f.summary, "; %u jobs wait in all", refusals.count);
-	print_command(&f, "schedule ls", "");
+	finding_print_command(&f, "schedule ls", "");
 	buf_append_str(&f.remedy, " shows the reason of each job; a job fires once when its reason has ended");
 	json_put_u64(&f.details, "jobs", refusals.count);
 	checkup_add(k, &f);
@@ -574,9 +467,9 @@ static void report_only_readers(struct checkup *k, const struct walk_item *item)
 	f.is_about_station = true;
 	finding_print_place(&f.summary, &f);
 	buf_append_str(&f.summary, " has no group, and keeps all jobs for one: its flows and mirrors finish no job");
-	print_command(&f, "group add", "NAME");
+	finding_print_command(&f, "group add", "NAME");
 	buf_append_str(&f.remedy, " runs them. If it needs no workers, ");
-	print_command(&f, "station set", "--no-needs-group");
+	finding_print_command(&f, "station set", "--no-needs-group");
 	buf_append_str(&f.remedy, " lets it drop the jobs that its flows and mirrors have read");
 	json_put_u64(&f.details, "seq", item->stream->state.first_seq);
 	checkup_add(k, &f);
@@ -596,7 +489,7 @@ static bool check_hidden_jobs(struct checkup *k, const struct walk_item *item)
 			buf_str(&subject));
 		buf_append_str(
 			&f.remedy, "correct the filter_subject that a NATS client has given the group. Otherwise ");
-		print_command(&f, "group add", "NAME");
+		finding_print_command(&f, "group add", "NAME");
 		buf_append_str(&f.remedy, " runs all stored jobs");
 		json_put_text(&f.details, "subject", buf_slice(&subject));
 		checkup_add(k, &f);
@@ -622,7 +515,7 @@ static void check_unclaimed(struct checkup *k, const struct walk_item *item)
 	finding_print_place(&f.summary, &f);
 	buf_printf(&f.summary, " keeps jobs that none of its groups will get, from sequence %llu on",
 		(unsigned long long)seq);
-	print_command(&f, "group add", "NAME");
+	finding_print_command(&f, "group add", "NAME");
 	buf_append_str(&f.remedy, " runs them, with all later jobs that are still stored; some may have run before");
 	json_put_u64(&f.details, "seq", seq);
 	checkup_add(k, &f);
@@ -640,7 +533,7 @@ static void check_ignored_priority(struct checkup *k, const struct walk_item *it
 	f.is_about_station = true;
 	finding_print_place(&f.summary, &f);
 	buf_append_str(&f.summary, " has no priorities, but gets jobs with a priority, which run in stored order");
-	print_command(&f, "station set", "--priorities");
+	finding_print_command(&f, "station set", "--priorities");
 	buf_append_str(&f.remedy, " turns priorities on; or stop sending the header Thebes-Priority");
 	json_put_u64(&f.details, "age", age_ns);
 	checkup_add(k, &f);
@@ -672,201 +565,6 @@ void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 	struct buf station = { 0 };
 	unsigned partition;
 	station_name_external(&station, station_stream_name(item->station), &partition);
-	if (partition) check_retention(k, item, state->first_seq, state->first_time_ns, state->msgs);
+	if (partition) checkup_check_retention(k, item, state->first_seq, state->first_time_ns, state->msgs);
 	buf_deinit(&station);
-}
-
-/* ---- groups ---- */
-
-static void print_message_command(struct finding *f, const char *words, uint64_t seq)
-{
-	struct buf message = { 0 };
-	if (finding_partition(f)) buf_printf(&message, "%u:", finding_partition(f));
-	buf_printf(&message, "%llu", (unsigned long long)seq);
-	print_command(f, words, buf_str(&message));
-	buf_deinit(&message);
-}
-
-static void finding_add_member(struct finding *f, const struct consumer_status *g, const struct job_status *m)
-{
-	const struct lineage member = lineage_decode(m->member);
-	const char *to = m->deliveries > 1 ? ", last to" : " to";
-	if (member.kind != LINEAGE_CLIENT) {
-		if (g->deliver_subject.n) /* auth/viewer.c masks the subject by these words */
-			buf_printf(&f->summary, " to the subject %.*s", SLICE_FMT(g->deliver_subject));
-		return;
-	}
-	buf_printf(&f->summary, "%s %.*s", to, SLICE_FMT(member.client.n ? member.client : SLICE("the client")));
-	if (member.user.n) buf_printf(&f->summary, " of user %.*s", SLICE_FMT(member.user));
-	if (member.address.n) buf_printf(&f->summary, " at %.*s", SLICE_FMT(member.address));
-	json_begin_object(&f->details, "member");
-	json_put_text(&f->details, "name", member.client);
-	json_put_text(&f->details, "user", member.user);
-	json_put_text(&f->details, "address", member.address);
-	json_end_object(&f->details);
-}
-
-static void report_stuck_group(struct checkup *k, const struct walk_item *item, const struct job_status *m)
-{
-	const struct consumer_status *g = item->group;
-	struct finding f;
-	if (!finding_init(&f, k, CHECK_group_stuck, item)) return;
-	f.is_critical = g->is_full && g->unread;
-	f.since_ns = m->problem_since_ns;
-	finding_print_place(&f.summary, &f);
-	buf_printf(&f.summary, " has been stuck at message %llu for ", (unsigned long long)m->seq);
-	finding_print_duration(&f.summary, checkup_age_ns(k, f.since_ns));
-	buf_printf(&f.summary, ": it was delivered %u time%s", m->deliveries, plural(m->deliveries));
-	finding_add_member(&f, g, m);
-	buf_append_str(&f.summary, ", and not acknowledged");
-	if (f.is_critical)
-		buf_printf(&f.summary, "; %llu more cannot be delivered until then", (unsigned long long)g->unread);
-	buf_append_str(&f.remedy, m->deliveries > 1 ? "find out why the member fails on it"
-						    : "find out why the member hangs, or start another one");
-	buf_append_str(&f.remedy, " (");
-	print_message_command(&f, "trace", m->seq);
-	buf_append_str(&f.remedy, ", ");
-	print_command(&f, "group info", "");
-	buf_append_str(&f.remedy, "). Raise --ack-wait for slow work, give up this message (");
-	print_message_command(&f, "group give-up", m->seq);
-	buf_append_str(&f.remedy, "), or all such: ");
-	print_command(&f, "group set", "--max-deliveries 3");
-	json_put_u64(&f.details, "seq", m->seq);
-	json_put_u64(&f.details, "deliveries", m->deliveries);
-	json_put_time(&f.details, "last_delivery", m->last_delivery_ns);
-	json_put_u64(&f.details, "backlog", consumer_status_lag(g));
-	checkup_add(k, &f);
-}
-
-static void report_unread_group(struct checkup *k, const struct walk_item *item, int64_t since_ns)
-{
-	const struct consumer_status *g = item->group;
-	struct finding f;
-	if (!finding_init(&f, k, CHECK_group_unread, item)) return;
-	f.since_ns = since_ns;
-	finding_print_place(&f.summary, &f);
-	buf_printf(&f.summary, " has %llu unread message%s from sequence %llu on, and no member has asked for one for ",
-		(unsigned long long)g->unread, plural(g->unread), (unsigned long long)g->oldest.seq);
-	finding_print_duration(&f.summary, checkup_age_ns(k, since_ns));
-	buf_append_str(&f.remedy, "start a member, or remove a group that is no longer used: ");
-	print_command(&f, "group rm", "");
-	json_put_u64(&f.details, "seq", g->oldest.seq);
-	json_put_u64(&f.details, "backlog", consumer_status_lag(g));
-	checkup_add(k, &f);
-}
-
-struct flow_backlog checkup_backlog(const struct checkup *k, const struct walk_item *item)
-{
-	const struct api *api = k->walk.monitor->store.api;
-	const struct slice flow = item_flow(item);
-	return flow.n && flows_of_api(api) ? flow_backlog_of(flows_of_api(api), flow, item->station)
-					   : FLOW_BACKLOG_UNKNOWN;
-}
-
-void backlog_put_metrics(struct buf *b, const struct flow_backlog *backlog)
-{
-	if (backlog->msgs >= 0) json_put_i64(b, "source_lag", backlog->msgs);
-	if (backlog->bytes >= 0) json_put_i64(b, "source_lag_bytes", backlog->bytes);
-	if (backlog->held_bytes >= 0) json_put_i64(b, "held_bytes", backlog->held_bytes);
-}
-
-/* Continues a sentence about a flow. */
-static void finding_add_backlog(struct finding *f, const struct flow_backlog *backlog)
-{
-	struct buf *b = &f->summary;
-	if (backlog->msgs > 0 || backlog->bytes > 0) buf_append_str(b, "; its source has ");
-	if (backlog->msgs > 0)
-		buf_printf(b, "%lld message%s%s", (long long)backlog->msgs, plural((uint64_t)backlog->msgs),
-			backlog->bytes > 0 ? " and " : "");
-	if (backlog->bytes > 0) finding_print_bytes(b, (uint64_t)backlog->bytes);
-	if (backlog->msgs > 0 || backlog->bytes > 0) buf_append_str(b, " still to be read");
-	if (backlog->held_bytes > 0) {
-		buf_append_str(b, "; its replication slot holds ");
-		finding_print_bytes(b, (uint64_t)backlog->held_bytes);
-		buf_append_str(b, " of WAL");
-	}
-	backlog_put_metrics(&f->details, backlog);
-}
-
-/* Also of a paused flow: the other system goes on removing messages, or filling its disk. */
-static void check_flow_sources(struct checkup *k, const struct walk_item *item, struct slice name)
-{
-	const struct flow_backlog backlog = checkup_backlog(k, item);
-	const uint64_t stall_timeout_ns = k->stuck_after_ns ? k->stuck_after_ns : GROUP_STALL_TIMEOUT_NS;
-	const bool is_behind = backlog.large_since_ns && checkup_age_ns(k, backlog.large_since_ns) >= stall_timeout_ns;
-	struct finding f;
-	if ((!is_behind && backlog.held_bytes < HELD_WARNING_BYTES) ||
-		!finding_init(&f, k, CHECK_flow_source_lags, item))
-		return;
-	f.is_critical = backlog.held_bytes >= HELD_CRITICAL_BYTES;
-	f.since_ns = backlog.large_since_ns;
-	buf_printf(&f.summary, "flow %.*s %s", SLICE_FMT(name),
-		backlog.large_since_ns ? "lags behind its source" : "takes disk space at its source");
-	json_put_text(&f.details, "flow", name);
-	finding_add_backlog(&f, &backlog);
-	buf_printf(&f.remedy, "`thebes flow info %s%.*s` shows whether it is paused, waits or catches up%s",
-		options_end(name), SLICE_FMT(name),
-		backlog.held_bytes > 0 ? "; a long transaction in the database also keeps the WAL" : "");
-	checkup_add(k, &f);
-}
-
-/* Has the kind of cause, but not the error, which only users who control the flow may read. */
-static void report_waiting_flow(struct checkup *k, const struct walk_item *item, struct slice name, int64_t since_ns)
-{
-	const uint64_t lag = consumer_status_lag(item->group);
-	struct finding f;
-	if (!finding_init(&f, k, CHECK_flow_waits, item)) return;
-	f.since_ns = since_ns;
-	buf_printf(&f.summary, "flow %.*s waits", SLICE_FMT(name));
-	if (lag) buf_printf(&f.summary, ", and is %llu message%s behind", (unsigned long long)lag, plural(lag));
-	if (lag || finding_partition(&f)) {
-		buf_append_str(&f.summary, " on ");
-		print_station(&f.summary, &f);
-	}
-	const char *cause = flow_wait_cause(k->walk.monitor->store.api, name, item->station);
-	buf_printf(&f.remedy, "%s. `thebes flow info %s%.*s` shows the reason; the flow continues when that has ended",
-		cause, options_end(name), SLICE_FMT(name));
-	json_put_text(&f.details, "flow", name);
-	json_put_u64(&f.details, "backlog", lag);
-	json_put_str(&f.details, "cause", cause);
-	const struct flow_backlog backlog = checkup_backlog(k, item);
-	finding_add_backlog(&f, &backlog);
-	checkup_add(k, &f);
-}
-
-static void check_missed(struct checkup *k, const struct walk_item *item)
-{
-	const struct consumer_status *g = item->group;
-	struct finding f;
-	if (g->missed_unacknowledged == 0 || !finding_init(&f, k, CHECK_group_missed, item)) return;
-
-	finding_print_place(&f.summary, &f);
-	buf_printf(&f.summary, " has missed %s%llu message%s, removed before the group's ack",
-		g->is_missed_upper_bound ? "at most " : "", (unsigned long long)g->missed_unacknowledged,
-		plural(g->missed_unacknowledged));
-	buf_append_str(&f.remedy, "lengthen the retention or add members, and recover the messages from their source; "
-				  "then end this finding with ");
-	print_command(&f, "group ack-missed", "");
-	finding_print_login(&f, k);
-	json_put_u64(&f.details, "missed", g->missed_unacknowledged);
-	json_put_bool(&f.details, "is_upper_bound", g->is_missed_upper_bound);
-	checkup_add(k, &f);
-}
-
-void checkup_check_group(struct checkup *k, const struct walk_item *item)
-{
-	const struct consumer_status *g = item->group;
-	struct slice flow = item_flow(item);
-	const struct group_verdict v =
-		group_judge(k->walk.monitor->store.api, item->station, item->consumer, g, k->stuck_after_ns);
-	if (v.state == GROUP_STANDBY) return;
-	check_missed(k, item);
-	checkup_check_dead_letters(k, item);
-	if (v.is_stalled && v.state == GROUP_WAITING) report_waiting_flow(k, item, flow, v.since_ns);
-	if (flow.n) check_flow_sources(k, item, flow);
-	if (flow.n && v.state != GROUP_PAUSED) checkup_check_aggregate(k, item, flow);
-	if (g->oldest.seq && g->is_durable)
-		check_retention(k, item, g->oldest.seq, g->oldest.time_ns, consumer_status_lag(g));
-	if (v.is_stalled && v.state == GROUP_STUCK) report_stuck_group(k, item, &v.message);
-	if (v.is_stalled && v.state == GROUP_NO_MEMBERS) report_unread_group(k, item, v.since_ns);
 }

@@ -4,6 +4,7 @@
 
 #include "thebes/group_state.h"
 #include "thebes/job_report.h"
+#include "thebes/partition_count.h"
 
 static bool call_may(struct web_call *c, const char *prefix, const char *name)
 {
@@ -118,7 +119,9 @@ json_t *station_report_new(struct web_call *c, json_t *found)
 	json_t *infos = json_object_get(found, "partitions"), *first = infos_first_led(infos);
 	json_t *settings = station_settings_of(json_object_get(first, "config"), json_get_flag(found, "is_station"));
 	json_t *producers = json_get_field(found, "clients.clients"), *report = json_object(), *groups = json_object();
-	json_field_set(settings, "partitions", json_integer((json_int_t)json_array_size(infos)));
+	const unsigned stored =
+		json_get_flag(found, "is_station") ? partition_count_of_json(json_object_get(first, "config")) : 1;
+	json_field_set(settings, "partitions", json_integer((json_int_t)size_max(json_array_size(infos), stored)));
 	members_copy(report, found, names);
 	json_field_set(report, "acks", json_string("synced"));
 	(void)json_object_update_new(report, json_pack("{s:s,s:s,s:o,s:n,s:o,s:[],s:o,s:[]}", "status", "ok", "created",

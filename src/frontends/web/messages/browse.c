@@ -38,7 +38,7 @@ static void page_answer(struct web_call *c)
 	json_end_array(&answer);
 	reader_progress_print(r, &answer);
 	answer_add_lack(&answer, r);
-	if (r->station.missing && r->part_count > 1) {
+	if (r->station.missing && r->part_count == r->station.count) {
 		if (!reader_is_partial(r)) json_put_bool(&answer, "partial", true);
 		json_put_u64(&answer, "missing_partition", r->station.missing);
 	}

@@ -3,6 +3,7 @@
 #include "messages/partitions.h"
 
 #include "thebes/auth_receive.h"
+#include "thebes/partition_count.h"
 #include "thebes/station_requests.h"
 
 enum { GAP_MAX = 8 }; /* of partitions in a row that were removed by hand; a longer gap ends the station */
@@ -80,6 +81,9 @@ bool partitions_look_up(struct partitions *p, const struct web_call *c, const ch
 		if (index > p->count && !p->missing) p->missing = p->count + 1;
 		p->count = index + 1;
 	}
+	const struct station *first = end ? partitions_station(p, c, 0) : NULL;
+	if (first && !p->missing && p->count < partition_count_stored(station_listed_config(first)))
+		p->missing = p->count + 1;
 	bool is_named_exactly = p->count > 0 && !strpbrk(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ");
 	if (!is_named_exactly && stream_look_up(c, slice_of_str(name))) partitions_name(p, name, true);
 	return p->count > 0;

@@ -10,6 +10,7 @@
 #include "thebes/backoff.h"
 #include "thebes/local_owner.h"
 #include "thebes/origins.h"
+#include "thebes/partition_count.h"
 #include "thebes/quota_payer.h"
 #include "thebes/station_by_name.h"
 #include "thebes/station_partitions.h"
@@ -128,7 +129,8 @@ static unsigned recurring_partition_count(const struct station *first)
 		stations_by_name(first->stations, first->account->name, slice_first(name, name.n - strlen("$1")));
 	struct buf subject = { 0 };
 	if (count) return count;
-	for (count = 1; recurring_partition(first, count + 1, &subject);) count++;
+	count = partition_count_stored(station_listed_config(first));
+	while (recurring_partition(first, count + 1, &subject)) count++;
 	buf_deinit(&subject);
 	return count;
 }

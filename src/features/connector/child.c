@@ -71,15 +71,17 @@ static bool child_write(struct driver_child *c, struct slice body)
 	struct buf msgs = { 0 };
 	while (body.n) {
 		struct flow_msg m = { 0 };
-		uint32_t is_tombstone = 0, is_resent = 0;
+		uint32_t is_tombstone = 0, is_resent = 0, may_be_stale = 0;
 		bool is_valid = frame_take_text(&body, &m.header) && frame_take_text(&body, &m.payload) &&
 				frame_take_text(&body, &m.subject) && frame_take_text(&body, &m.key) &&
 				frame_take_text(&body, &m.resource) && frame_take_text(&body, &m.option) &&
 				frame_take_text(&body, &m.hints) && frame_take_number(&body, &is_tombstone) &&
-				frame_take_number(&body, &is_resent) && frame_take_number(&body, &m.epoch);
+				frame_take_number(&body, &is_resent) && frame_take_number(&body, &may_be_stale) &&
+				frame_take_number(&body, &m.epoch);
 		ASSERT(is_valid);
 		m.is_tombstone = is_tombstone;
 		m.is_resent = is_resent;
+		m.may_be_stale = may_be_stale;
 		buf_append(&msgs, &m, sizeof m);
 	}
 	bool is_done = c->definition.kind->driver->write(

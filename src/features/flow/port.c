@@ -163,6 +163,7 @@ bool port_write_sink(struct flow_port_owner *o, struct flow_batch *b, const stru
 			m.option = item->option;
 			m.epoch = o->epoch;
 			m.is_resent = item->is_resent;
+			m.may_be_stale = item->may_be_stale;
 			port_add(o, i, m);
 		}
 	}

@@ -186,6 +186,13 @@ static bool run_note_missed(struct flow_run *r, struct station *s, const struct 
 	return true;
 }
 
+/* A source with retention by key resends only current values: see item_refuse_replaced. */
+static bool resend_may_overwrite(const struct station *source, uint64_t letter_id)
+{
+	return source &&
+	       (station_listed_config(source)->stages.keys.is_on || station_overwrite_is_confirmed(source, letter_id));
+}
+
 static void run_add_item(struct flow_run *r, size_t index, uint64_t position)
 {
 	const struct pump_msg *m = &r->msgs[index];
@@ -197,6 +204,7 @@ static void run_add_item(struct flow_run *r, size_t index, uint64_t position)
 	item->index = index;
 	item->position = position;
 	item->is_resent = m->dead_letter_id != 0;
+	item->may_be_stale = item->is_resent && !resend_may_overwrite(task_station(r->task), m->dead_letter_id);
 }
 
 /* Adds the resent dead letters that the plan lists. Returns true if the batch has any others. */

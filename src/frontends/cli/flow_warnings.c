@@ -63,7 +63,7 @@ void flows_warn_of_resend(struct nats_conn *conn, const struct options *o, const
 		if (!strchr(to, ':')) continue; /* a station refuses such a message, but a connector cannot */
 		cli_warn(o,
 			"flow %s writes resent messages behind later ones: where %s keeps one value for each key, they "
-			"replace newer values",
+			"may replace newer values",
 			name, to);
 	}
 	json_decref(reply);

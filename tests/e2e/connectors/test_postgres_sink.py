@@ -8,7 +8,7 @@ import pytest
 
 from brokers import Postgres
 from pipeline import pipeline as pipeline  # a fixture
-from support.cli_run import good
+from support.cli_run import good, lines
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.bulk, pytest.mark.xdist_group("postgres-sink")]
 
@@ -67,6 +67,25 @@ def test_settings_of_the_role_do_not_change_arrays_or_refuse_xml(db, pipeline):
     pipeline.write_to("t")
     pipeline.await_written()
     assert db.sql("SELECT a, x FROM t") == '{NULL,"NULL"}|text<b/>'
+
+
+def test_a_resent_dead_letter_replaces_a_row_only_on_request(db, pipeline):
+    def letters():
+        return lines(pipeline.run("dlq", "ls", "s", "--json"))
+
+    db.sql("CREATE TABLE t (id int PRIMARY KEY, price int CONSTRAINT cheap CHECK (price < 100))")
+    produce(pipeline, {"id": 1, "price": 100}, {"id": 2, "price": 200}, {"id": 1, "price": 5})
+    pipeline.write_to("t?key=id")
+    pipeline.await_written(dead_letters=2)
+    db.sql("ALTER TABLE t DROP CONSTRAINT cheap")
+
+    good(pipeline.run("dlq", "resend", "s", "--all"))
+    pipeline.until(lambda: ["--overwrite" in letter["reason"] for letter in letters()] == [True], "the refusal")
+    assert db.sql("SELECT * FROM t ORDER BY id").split() == ["1|5", "2|200"]
+
+    good(pipeline.run("dlq", "resend", "s", letters()[0]["id"], "--overwrite"))
+    pipeline.until(lambda: not letters(), "the overwrite")
+    pipeline.until(lambda: db.sql("SELECT * FROM t ORDER BY id").split() == ["1|100", "2|200"], "the replaced row")
 
 
 def test_a_time_is_written_as_a_time(db, pipeline):

@@ -266,7 +266,9 @@ static bool row_read(const struct reading *r, const struct flow_msg *msg)
 		r->shape->uses[at] |= USE_NEW | USE_INSERT | (reading_count(r, USE_UPDATE) ? USE_UPDATE : 0);
 	}
 	reading_use_nulls(r, SIDE_NEW);
-	if (reading_count(r, USE_KEY))
+	if (reading_count(r, USE_KEY) && msg->may_be_stale)
+		r->shape->action = ACTION_INSERT_NEW;
+	else if (reading_count(r, USE_KEY))
 		r->shape->action = row_needs_merge(r) ? ACTION_MERGE : ACTION_UPSERT;
 	else
 		r->shape->action = id && id->is_unique ? ACTION_INSERT_ONCE : ACTION_INSERT;
@@ -799,6 +801,8 @@ bool postgres_row_plan(struct postgres_planner *planner, const struct postgres_t
 					 : !row_read(&r, msg))
 		return false;
 	if (is_ignored) return true;
+	if (msg->is_tombstone && msg->may_be_stale)
+		return reading_refuse(&r, "its row may be newer; to delete that, " POSTGRES_OVERWRITE_ADVICE);
 	row->statement = planner_statement(planner, slice_of(r.shape, shape_bytes(table)));
 	row->new_values = values_print(&r, SIDE_NEW, &row->key_hash);
 	row->old_values = values_print(&r, SIDE_OLD, &row->key_hash);

@@ -113,9 +113,12 @@ enum postgres_time_type postgres_time_type_of(const char *type, const char *outp
 void postgres_times_print(
 	struct buf *to, enum postgres_time_type type, const struct json_value *value, const struct flow_msg *msg);
 
+#define POSTGRES_OVERWRITE_ADVICE "resend the dead letter by its id with --overwrite"
+
 enum postgres_action {
 	ACTION_INSERT,
 	ACTION_INSERT_ONCE, /* unless the table has its thebes_id */
+	ACTION_INSERT_NEW,  /* refused if a row has its key */
 	ACTION_UPSERT,
 	ACTION_MERGE,   /* an upsert of some columns, whose values need not make a valid row by themselves */
 	ACTION_PATCH,   /* an update of some columns, by the new key */

@@ -56,6 +56,8 @@ static const struct step {
 	{ ACTION_INSERT_ONCE, IF_NO_CONFLICTS,
 		INSERT " WHERE NOT EXISTS (SELECT FROM {target} t WHERE t." POSTGRES_ID_COLUMN
 		       " = r." POSTGRES_ID_COLUMN ")" },
+	{ ACTION_INSERT_NEW, IF_CONFLICTS, INSERT IF_ABSENT OR_NOTHING " RETURNING 1" },
+	{ ACTION_INSERT_NEW, IF_NO_CONFLICTS, INSERT IF_ABSENT " RETURNING 1" },
 
 	{ ACTION_UPSERT, IF_IDENTITY, MOVE("{new}", "{new key}") },
 	{ ACTION_UPSERT, IF_CONFLICTS | IF_UPDATES, INSERT OR_UPDATE },
@@ -269,5 +271,5 @@ void postgres_statement_make(struct postgres_statement *statement, struct arena 
 		(action == ACTION_TRUNCATE ? conditions & IF_NO_TRUNCATE
 					   : action == ACTION_UPSERT && (conditions & (IF_NO_CONFLICTS | IF_IDENTITY)));
 	statement->needs_row = may_be_hidden || shape->is_partial || shape->hides_old_key || shape->may_match_others ||
-			       action == ACTION_REPLACE;
+			       action == ACTION_REPLACE || action == ACTION_INSERT_NEW;
 }

@@ -25,12 +25,20 @@ bool postgres_table_compute(const struct flow_parts *parts, struct buf *to, stru
 static const char row_is_missing[] = "the table lacks the row that this change updates";
 static const char row_is_ambiguous[] = "PostgreSQL has sent only a part of the key, and no single row has these old "
 				       "values. " POSTGRES_FULL_ADVICE;
+static const char row_may_be_newer[] =
+	"the table has a row with its key, which may be newer; to replace that, " POSTGRES_OVERWRITE_ADVICE;
+
+static const char *shape_refusal(const struct postgres_shape *shape)
+{
+	if (shape->action == ACTION_INSERT_NEW) return row_may_be_newer;
+	return shape->may_match_others ? row_is_ambiguous : row_is_missing;
+}
 
 static void rows_check_found(struct sink_write *w, size_t at, size_t end)
 {
 	for (struct sink_row *row = w->rows + at; row < w->rows + end; row++)
 		if (row->plan.statement && row->plan.statement->needs_row && !row->has_found_row && !row->refusal) {
-			row->refusal = row->plan.statement->shape->may_match_others ? row_is_ambiguous : row_is_missing;
+			row->refusal = shape_refusal(row->plan.statement->shape);
 			row->refusal_kind =
 				row->plan.statement->shape->table->policy_advice ? REFUSAL_OTHER : REFUSAL_NO_ROW;
 		}

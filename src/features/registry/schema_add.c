@@ -117,6 +117,16 @@ static bool addition_is_compatible(
 	return is_compatible;
 }
 
+/* The warning must come before the activation, so a request that activates too is refused. */
+static void addition_note_misreading(struct schema_addition *add)
+{
+	struct schema_error *note = add->activate ? &add->error : &add->warning;
+	*note = (struct schema_error) { 0 };
+	(void)snprintf(note->reason, sizeof note->reason, SCHEMA_MISREAD_FORMAT "%s", add->active_number,
+		add->active_number, add->activate ? ", and activate it in a separate step" : "");
+	if (add->activate) add->verdict = ADDITION_INCOMPATIBLE;
+}
+
 static void addition_job_run(struct schema_job *job)
 {
 	struct schema_addition *add = CONTAINER_OF(job, struct schema_addition, job);
@@ -131,10 +141,10 @@ static void addition_job_run(struct schema_job *job)
 		add->verdict = ADDITION_INVALID;
 	} else if (add->active_number) {
 		struct schema *active = source_compile(add->type, &add->active, &add->error);
-		if (!active || !addition_is_compatible(add, active, compiled)) add->verdict = ADDITION_INCOMPATIBLE;
-		if (active && !add->warning.reason[0] && schema_may_misread(active, compiled))
-			(void)snprintf(add->warning.reason, sizeof add->warning.reason, SCHEMA_MISREAD_FORMAT,
-				add->active_number, add->active_number);
+		if (!active || !addition_is_compatible(add, active, compiled))
+			add->verdict = ADDITION_INCOMPATIBLE;
+		else if (schema_may_misread(active, compiled))
+			addition_note_misreading(add);
 		schema_free(active);
 	}
 	schema_free(compiled);

@@ -8,7 +8,7 @@ import fastavro
 import pytest
 
 from model.sites import PASSWORD
-from support.cli_run import good, lines
+from support.cli_run import bad, good, lines
 from support.web_client import Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
@@ -106,9 +106,10 @@ async def test_a_message_whose_version_is_missing_has_no_fields_until_that_is_ad
     assert await queried(shop) == HISTORY
 
 
-async def test_versions_whose_bytes_cannot_be_told_apart_get_a_warning(shop):
+async def test_versions_whose_bytes_cannot_be_told_apart_get_a_warning_before_they_are_active(shop):
     good(await add(shop, FIRST))
     await shop.command("schema", "attach", "order", "orders")
+    bad(await add(shop, SECOND, "--activate"), 1, "stop the producers of version 1", "in a separate step")
     assert "stop the producers of version 1" in (await add(shop, SECOND))[2]
     assert (await add(shop, states("NEW", "PAID", "CANCELLED")))[2] == ""
     assert (await shop.run("schema", "activate", "order", 3))[2] == ""

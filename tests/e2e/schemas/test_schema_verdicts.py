@@ -35,7 +35,9 @@ async def test_producers_of_earlier_avro_versions_continue(make_server, connect)
     nc = await connect(nodes[0])
 
     async def add(*fields, **more):
-        answer = await request(nc, "SCHEMA.ADD.order", {"schema_type": "avro", "content": json.dumps(record(*fields)), "activate": True, **more}, timeout=30)
+        answer = await request(nc, "SCHEMA.ADD.order", {"schema_type": "avro", "content": json.dumps(record(*fields)), **more}, timeout=30)
+        assert "error" not in answer, answer
+        answer = await request(nc, "SCHEMA.ACTIVATE.order", {"version": answer["version"]})
         assert "error" not in answer, answer
 
     async def is_stored(message):

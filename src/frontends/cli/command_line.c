@@ -125,6 +125,9 @@ static bool command_line_complete(struct command_line *line)
 		if (i == OPTION_server) o->is_server_named = is_named;
 
 		if (!slot->has_conflict || d->kind == LIST) continue;
+		if (strcmp(d->name, "where") == 0) /* the last condition alone would select too many messages */
+			return cli_usage_error(o, "option --where takes one condition: join several with AND or OR") ==
+			       EXIT_DONE;
 		if (d->kind == ITEMS)
 			slot->value.text = buf_str(&slot->joined);
 		else if (i >= COMMON_OPTION_COUNT)

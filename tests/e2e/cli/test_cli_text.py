@@ -57,6 +57,12 @@ def test_lists_add_up(server, run):
     assert code == 0 and 'only the last one, "b"' in err
 
 
+def test_a_second_condition_does_not_replace_the_first(run):
+    good(run("station", "add", "s"))
+    for words in (("group", "add", "s", "g"), ("flow", "add", "f", "--from", "s", "--to", "t"), ("dlq", "rm", "s", "--all", "-y")):
+        bad(run(*words, "--where", "payload.a = 1", "--where", "payload.b = 2"), 2, "join several with AND or OR")
+
+
 def test_help_shows_an_option_as_the_command_uses_it():
     def help_of(option, *command):
         return next(line for line in good(thebes("help", *command)).splitlines() if f"--{option} " in line)

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Stores three jobs in a queue, and works until they are done. One of them fails once, and comes again.
 
-thebes station add jobs --queue
+thebes queue add jobs
 pip install nats-py
 """
 import asyncio

@@ -2,7 +2,7 @@
 
 // Stores three jobs in a queue, and works until they are done. One of them fails once, and comes again.
 //
-//	thebes station add jobs --queue
+//	thebes queue add jobs
 package main
 
 import (

@@ -253,7 +253,7 @@ def notes(tmp_path, values):
 
 def test_notes(tmp_path):
     text = notes(tmp_path, {})
-    assert "nats://x-thebes.prod.svc:4222" in text and "kubectl exec -i -n prod x-thebes-0 -c nats -- thebes station add jobs --queue" in text
+    assert "nats://x-thebes.prod.svc:4222" in text and "kubectl exec -i -n prod x-thebes-0 -c nats -- thebes queue add jobs" in text
     assert "Warning: every client may read and write everything." in text and "no volume claim" not in text and "Add --server" not in text
     secured = {"config": {"nats": {"tls": {"enabled": True, "secretName": "t"}}, "users": {"secretName": "u"},
                           "jetstream": {"fileStore": {"pvc": {"enabled": False}}}}}

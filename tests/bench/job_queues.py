@@ -79,7 +79,8 @@ def start_thebes(stack: Stack, binary: Path, title: str, count: int) -> Queue:
         cluster = f'server_name: n{i}\ncluster {{ name: jobs, listen: "{address}", routes: [{routes}] }}'
         nodes[f"n{i}"] = start_node(stack, binary, cluster if count > 1 else "")
 
-    add = [str(binary), "station", "add", "jobs", "--queue", "--replicas", str(count), "--server", nodes["n0"].url()]
+    add = [str(binary), "queue", "add", "jobs", "--keep-finished", "0s", "--auto-renew", "0s",
+           "--replicas", str(count), "--server", nodes["n0"].url()]
     harness.until(lambda: subprocess.run(add, capture_output=True).returncode == 0, " ".join(add), pause=0.2)
 
     def current_leader() -> harness.Server | None:

@@ -12,6 +12,7 @@ from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 SECOND, HOUR = 10**9, 3600 * 10**9
+BACKOFF = [seconds * SECOND for seconds in (3, 10, 30, 60, 180, 600, 1200, 2400, 3600)]
 GROUP = "stations/jobs/groups/workers"
 DEFAULTS = ("--default-max-deliveries", 10, "--default-retry-delay", "1s,1h")
 
@@ -27,6 +28,50 @@ def reasons(run):
 def retries_of(run, group):
     (info,) = lines(run("group", "info", "jobs", group, "-j"))
     return info["max_deliveries"], info.get("retry_delay")
+
+
+def test_groups_that_thebes_creates_back_off_and_give_up_only_into_a_dlq(make_server):
+    server = make_server(*WEB, jetstream=True)
+    run, web = command_of(server), Web(server)
+    good(run("station", "add", "jobs", "--partitions", 2, "--group", "first"))
+    good(run("group", "add", "jobs", "added"))
+    good(run("consume", "jobs", "--group", "consumed"))
+    assert web.post("stations/jobs/groups", json={"name": "posted"}).status == 201
+    assert web.post("stations/jobs/groups/polled/consume", json={"wait": "0s"}).status == 200
+    good(run("apply", "-f", "-", input="stations: {jobs: {partitions: 2, groups: {applied: {}, "
+                                       "bare: {max_deliveries: 0, retry_delay: []}}}}"))
+    for group in "first", "added", "consumed", "posted", "polled", "applied":
+        assert retries_of(run, group) == (10, BACKOFF), group
+
+    good(run("group", "add", "jobs", "bare"))
+    good(run("apply", "-f", "-", input="stations: {jobs: {partitions: 2, groups: {bare: {}}}}"))
+    assert retries_of(run, "bare") == (0, None)
+    good(run("group", "add", "jobs", "ordered", "--ordered-by", "key"))
+    assert retries_of(run, "ordered") == (0, BACKOFF)
+
+    good(run("station", "set", "jobs", "--dead-letters", "off", "-y"))
+    good(run("group", "add", "jobs", "endless"))
+    assert retries_of(run, "endless") == (0, BACKOFF)
+    good(run("station", "set", "jobs", "--default-max-deliveries", 3))
+    good(run("group", "add", "jobs", "limited"))
+    assert retries_of(run, "limited") == (3, BACKOFF)
+
+
+async def test_the_consumer_of_a_nats_client_gets_no_retry_policy(server, connect):
+    run, js = command_of(server), (await connect(server)).jetstream(timeout=30)
+    good(run("station", "add", "jobs", "--group", "ours"))
+    for name in "ours", "theirs":
+        await js.add_consumer("jobs$1", ConsumerConfig(durable_name=name))
+    assert [retries_of(run, name) for name in ("ours", "theirs")] == [(10, BACKOFF), (0, None)]
+
+
+def test_a_consumer_that_cannot_start_its_command_uses_up_no_attempt(server):
+    run = command_of(server)
+    good(run("station", "add", "jobs", "--group", "workers", "--max-deliveries", 1, "--retry-delay", "1h"))
+    good(run("produce", "jobs", input="a\nb\n"))
+    for _ in range(2):
+        bad(run("consume", "jobs", "--group", "workers", "--exec", "exit 127"), 1, "cannot find or execute")
+    assert good(run("consume", "jobs", "--group", "workers", "--follow", "-n", 2)).split() == ["a", "b"]
 
 
 def test_a_nak_waits_for_the_delay_and_its_reason_reaches_the_dead_letter(make_server):

@@ -93,14 +93,14 @@ def test_the_command_can_be_repeated_and_its_own_options_win(run):
     assert "dls_max_age: 1h" in good(run("export"))
     bad(run("station", "add", "log", "--queue", "--retention", "age"), 2, "no other --retention than ack")
     bad(run("station", "add", "log", "--needs-group"), 2, "--retention ack")
-    bad(run("station", "add", "log", "--max-deliveries", 3), 2, "--queue or --group")
+    bad(run("station", "add", "log", "--max-deliveries", 3), 2, "give --group too")
 
 
 def test_a_file_with_a_queue_equals_the_command(run, tmp_path):
     (tmp_path / "thebes.yaml").write_text("stations:\n  jobs:\n    queue: true\n")
     good(run("apply", "-f", tmp_path / "thebes.yaml", "-y"))
     exported = good(run("export"))
-    assert "\n    queue: true\n" in exported and "workers" in good(run("group", "ls", "jobs"))
+    assert "queues:\n  jobs:\n" in exported and "workers" in good(run("group", "ls", "jobs"))
     for text in "stations:\n  jobs:\n    queue: true\n", exported:
         (tmp_path / "thebes.yaml").write_text(text)
         assert "matches the file" in good(run("apply", "-f", tmp_path / "thebes.yaml", "-y"))

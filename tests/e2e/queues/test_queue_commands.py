@@ -53,12 +53,34 @@ def test_add_has_safe_defaults_and_can_be_repeated(run):
     for other in ("--rate", "5/s"), ("--priorities",), ("--no-protect",), ("--auto-renew", "0s"):
         bad(run("queue", "add", "mails", *other), 1, "other settings", "thebes queue set mails")
 
-    good(run("station", "add", "released", "--queue"))
-    assert "thebes queue set released --protect --auto-renew 30m" in run("queue", "add", "released")[2]
-    assert safety(run, "released") == (1, False, 0)
+    good(run("queue", "add", "bare", "--no-protect", "--auto-renew", "0s", "--keep-finished", "0s"))
+    before = info(run, "bare")["settings"]
+    for words in ("queue", "add", "bare"), ("station", "add", "bare", "--queue"):
+        assert run(*words)[::2] == (0, "")
+    good(run("apply", "-f", "-", input="queues: {bare: {}}"))
+    assert info(run, "bare")["settings"] == before and safety(run, "bare") == (1, False, 0)
+
     good(run("station", "add", "named", "--queue", "--group", "senders"))
-    bad(run("queue", "add", "named"), 1, "another group")
+    for words in ("queue", "add", "named"), ("station", "add", "named", "--queue"):
+        bad(run(*words), 1, "another group")
     bad(run("queue", "add", "a b"), 2, "not a queue name")
+
+
+def test_every_way_to_create_a_queue_gives_the_same_settings(make_server):
+    server = make_server(jetstream=True, config=WEB)
+    run, web = runner(server), Web(server)
+    good(run("queue", "add", "mails"))
+    good(run("station", "add", "a", "--queue"))
+    good(run("station", "add", "b", "--queue", "--group", "senders"))
+    assert web.post("stations", json={"name": "c", "queue": True}).status == 201
+    assert web.post("queues", json={"name": "d"}).status == 201
+    good(run("apply", "-f", "-", input="queues: {e: {}}\nstations: {f: {queue: true}}"))
+
+    settings = info(run)["settings"]
+    assert (settings["protect"], settings["auto_renew"], settings["keep_finished"]) == (True, 30 * MINUTE, 1440 * MINUTE)
+    assert [info(run, name)["settings"] for name in "abcdef"] == [settings] * 6
+    for route in "queues", "stations":
+        assert web.post(route, json={"name": "b"} | ({"queue": True} if route == "stations" else {})).status == 409
 
 
 def test_tier_options_are_not_listed_and_the_server_refuses_them(run):
@@ -205,8 +227,8 @@ def test_rest_and_apply_create_the_same_queue_and_export_is_brief(make_server):
     good(run("station", "add", "log"))
     exported = good(run("export"))
     file = yaml.safe_load(exported)
-    assert not {"retention", "protect", "auto_renew"} & file["queues"]["plain"].keys()
-    assert file["stations"]["released"]["queue"] and file["stations"]["unrenewed"]["queue"]
+    assert not {"retention", "needs_group", "by_name"} & file["queues"]["plain"].keys()
+    assert [file["queues"][name]["auto_renew"] for name in ("released", "unrenewed")] == ["30m", "0s"]
     assert "matches the file" in good(run("apply", "-f", "-", "--prune", "--dry-run", input=exported))
     empty = runner(make_server(jetstream=True))
     good(empty("apply", "-f", "-", input=exported))
@@ -226,7 +248,7 @@ def test_three_nodes_give_three_replicas_while_one_is_down(make_server):
     queues = yaml.safe_load(good(run("export")))["queues"]
     assert (queues["first"]["replicas"], queues["single"]["replicas"]) == (3, 1)
     good(run("station", "add", "released", "--queue"))
-    assert safety(run, "released") == (1, False, 0)
+    assert safety(run, "released") == (3, True, 30 * MINUTE)
     good(run("queue", "rm", "single", "-y"))
     good(run("queue", "rm", "released", "-y"))
 

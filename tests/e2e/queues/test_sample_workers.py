@@ -65,7 +65,7 @@ def workers(make_server, tmp_path, sample):
     server = make_server("--web", f"127.0.0.1:{free_port()}", jetstream=True, config="journal { slot_size: 8MiB }")
     # Only the README's worker relies on lease renewal. The others send heartbeats.
     is_renewed = sample is readme
-    add = ["queue", "add", "jobs"] if is_renewed else ["station", "add", "jobs", "--queue"]
+    add = ["queue", "add", "jobs", *([] if is_renewed else ["--auto-renew", "0s"])]
     good(thebes(*add, *QUEUE_OPTIONS, "--server", server.url()))
     return Workers(server, tmp_path, *sample(), is_renewed=is_renewed)
 

@@ -25,7 +25,7 @@ from support.web_client import Web
 
 ACK_WAIT_SECONDS = 1
 QUEUE_OPTIONS = ["--ack-wait", f"{ACK_WAIT_SECONDS}s", "--retry-delay", "1h"]
-QUEUE = ["jobs", "--queue", *QUEUE_OPTIONS]
+QUEUE = ["jobs", "--queue", "--auto-renew", "0s", *QUEUE_OPTIONS]
 JOBS = [f"job-{number}" for number in range(6)]
 WAIT_SECONDS = 120
 MANY_RECONNECTS = 200  # by default, each of the two clients gives up after at most 60

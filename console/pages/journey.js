@@ -217,10 +217,9 @@ export default function journeyPage(page) {
 		const further = page.link({ search: 10 * Number(page.query.search ?? SEARCH_DEFAULT) });
 		/** @param {Api.JourneyGap} rest */
 		const line = (rest) => h("div", `${rest.station}: ${rest.error?.description ?? `not searched from message ${rest.from} on`}`);
-		return (
-			rests.length > 0 &&
-			notice("warn", "There may be more copies", rests.map(line), h("a", { href: further }, "Search ten times as far"))
-		);
+		const lines = rests.map(line);
+		if (messages.some((message) => message.partial_search)) lines.push(h("div", "Messages that are far from these were not searched."));
+		return lines.length > 0 && notice("warn", "There may be more copies", lines, h("a", { href: further }, "Search ten times as far"));
 	}
 
 	return () => {

@@ -237,6 +237,8 @@ void applications_take_search(struct journey *j, json_t *step, json_t *answer)
 	json_t *next = json_object_get(answer, "next"), *error = json_object_get(answer, "error");
 	const json_int_t cost = json_get_number(step, "cost") + json_get_number(answer, "cost");
 	j->scans.cost += REQUEST_COST + (uint64_t)json_get_number(answer, "cost");
+	if (json_get_flag(answer, "is_partial"))
+		json_field_set(json_object_get(step, "message"), "partial_search", json_true());
 	for (size_t i = 0; i < json_array_size(found); i++) {
 		if (scan_take_found(j, step, json_array_get(found, i))) continue;
 		(void)scan_note_gap(step, "error",

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* THEBES.TRACE.SEARCH reads a part of a stream for the messages whose lineage or header names a given one, or which have
- * a trace id. The answer has `next` if the search has not ended. */
+ * a trace id. The answer has `next` if the search has not ended, and `is_partial` if messages were out of its reach. */
 #include "trace.h"
 
 #include <jansson.h>
@@ -24,7 +24,9 @@ struct trace_search {
 	struct buf trace_id, scratch; /* in hex; empty: it is a search by the cause */
 	uint64_t before, reach;       /* messages before `since`; after it, and after each related one */
 	uint64_t end;                 /* the first sequence out of reach; 0: no bound */
+	uint64_t first_seq, last_seq; /* of the stream, when the request began */
 	int64_t earliest_ns;          /* an earlier message names one of a former stream */
+	bool is_partial;              /* the stream has messages that are out of reach */
 };
 
 static struct trace_search *search_of(const struct api_request *r)
@@ -48,6 +50,7 @@ static void search_answer(struct api_request *r, uint64_t next)
 	t->found = (struct buf) { 0 };
 	json_end_array(&b);
 	json_put_u64(&b, "cost", t->cost);
+	if (t->is_partial) json_put_bool(&b, "is_partial", true);
 	if (next) json_put_u64(&b, "next", next);
 	if (next && t->end) json_put_u64(&b, "end", u64_min(t->end, INT64_MAX));
 	api_answer_message(r, &b);
@@ -89,6 +92,7 @@ static bool search_examine(const struct api_request *r, const struct stream_msg 
 	if (t->until_ns && m->time_ns >= t->until_ns) return true;
 	if (t->via == LINEAGE_CLIENT) {
 		if (l.kind <= LINEAGE_CLIENT) search_examine_headers(r, m);
+		t->is_partial |= m->seq + 1 >= t->end && m->seq < t->last_seq;
 		return m->seq + 1 >= t->end;
 	}
 	if (l.kind != t->via || l.stream_id != t->source_id) return false;
@@ -158,6 +162,7 @@ static void search_read_around(struct api_request *r, uint64_t seq)
 {
 	struct trace_search *t = search_of(r);
 	if (t->via == LINEAGE_CLIENT) t->end = seq + t->reach;
+	if (t->trace_id.n && seq > t->first_seq + t->before) t->is_partial = true; /* no effect precedes its cause */
 	search_read(r, seq - u64_min(seq, t->before));
 }
 
@@ -175,15 +180,17 @@ static void search_synced(struct stream_req *q)
 		api_refuse_err(r, q->result);
 		return;
 	}
-	const struct trace_search *t = search_of(r);
-	if (r->seq || (!start->time_ns && t->via != LINEAGE_CLIENT)) {
-		search_read(r, r->seq);
-		return;
-	}
+	struct trace_search *t = search_of(r);
 	const struct station *s = api_station(r);
 	struct stream_state state;
 	if (!s) return;
 	stream_state(station_stream(s), &state);
+	t->first_seq = state.first_seq;
+	t->last_seq = state.last_seq;
+	if (r->seq || (!start->time_ns && t->via != LINEAGE_CLIENT)) {
+		search_read(r, r->seq);
+		return;
+	}
 	start->done = search_start_found;
 	if (t->earliest_ns && state.last_time_ns < t->earliest_ns)
 		search_answer(r, 0);

@@ -83,6 +83,16 @@ async def test_wrong_causes_lead_nowhere(server, nc):
         assert sources(await journey(nc, "second", 5 + seq)) == {}
 
 
+async def test_a_trace_says_that_messages_were_out_of_reach(server, nc):
+    await store(nc, "first", None)
+    await store(nc, "second", *[None] * 500)
+    assert "not searched" not in good(command(server)("trace", "first", nth_seq(1)))
+    await store(nc, "second", *[None] * 1000, cause(f"first:{nth_seq(1)}"))
+    assert "not searched" in good(command(server)("trace", "first", nth_seq(1)))
+    further = good(command(server)("trace", "first", nth_seq(1), "--search", 1_000_000))
+    assert "not searched" not in further and "led to" in further
+
+
 @pytest.mark.bulk
 async def test_the_search_follows_a_backlog_and_is_bounded(nc):
     await store(nc, "first", None, None)

@@ -141,6 +141,8 @@ static void trace_print_message(json_t *message)
 		output_line("  and %lld more groups", json_get_number(message, "more_groups"));
 	for (size_t i = 0; i < json_array_size(led_to); i++) trace_print_link("led to", json_array_get(led_to, i));
 	for (size_t i = 0; i < json_array_size(unsearched); i++) trace_print_unsearched(json_array_get(unsearched, i));
+	if (json_get_flag(message, "partial_search"))
+		output_field(12, "not searched", "messages of applications that are far from this one: raise --search");
 	buf_deinit(&text);
 }
 

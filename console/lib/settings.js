@@ -37,7 +37,7 @@ export function settingField(setting, present = {}) {
 	/** @type {Field} */
 	const field = { name, label, hint, placeholder: setting.example, value: value === undefined ? initial : typedValue(setting, value) };
 	if (needs) field.when = (values) => (needsWord ? values[needs] === needsWord : values[needs] && values[needs] !== "off");
-	if (type === "flag") return { ...field, type: "checkbox", value: Boolean(value) };
+	if (type === "flag") return { ...field, type: "checkbox", value: value === undefined ? fallback === "on" : Boolean(value) };
 	if (type === "word") return { ...field, type: "select", options: choicesOf(setting) };
 	if (type === "number" || type === "size" || type === "duration") return { ...field, type, half: true, required: !needs || Boolean(needsWord && needsWord !== "ack") };
 	return field;

@@ -21,8 +21,7 @@ import { snippets } from "./station/snippets.js";
 /** @typedef {import("../lib/dom.js").View} View */
 
 const REFRESH = { every: 1000 };
-const ABOUT_STATIONS =
-	"This station keeps messages for an hour, read or not. For jobs, create a work queue on the Stations page.";
+const ABOUT_STATIONS = "This station keeps its messages, read or not. For jobs, create a work queue on the Stations page.";
 
 /** @param {number} number @param {"done" | "current" | "later"} state @param {string} title @param {View} text @param {View[]} children */
 function step(number, state, title, text, ...children) {

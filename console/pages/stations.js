@@ -47,7 +47,7 @@ function nothingFound(page) {
 	return empty({
 		icon: "station",
 		title: "No stations yet",
-		text: "A station keeps messages for an hour by default, read or not. A work queue keeps each job until it is done.",
+		text: "A station keeps its messages, read or not. A work queue keeps each job until it is done.",
 		actions: button("Get started", { href: "#/start" }),
 		command: "thebes queue add jobs",
 	});

@@ -58,6 +58,7 @@ const LAYOUT = {
 	by_name: { advanced: false },
 	subjects: { mono: true },
 	dead_letters: { half: true },
+	dls_full: { when: ({ dead_letters }) => dead_letters === "failed" },
 };
 
 /** Returns the fields for a new station, or for one with these settings. The retention is first. @param {object} [present] @returns {Field[]} */
@@ -79,9 +80,6 @@ function changesOf(fields, values) {
 	const changed = fields.filter(({ name, value = "" }) => values[name] !== value || (isNewRetention && isLimit(name)));
 	const mayBeEmpty = (/** @type {string} */ name) => LISTS.includes(name) || (isLimit(name) && !isNewRetention);
 	const given = changed.filter(({ name }) => values[name] !== undefined && (values[name] !== "" || mayBeEmpty(name)));
-	// With a tier or another limit, the server does not assume the age that the form shows.
-	const age = fields === SETTINGS && (values.tier || values.max_msgs || values.max_bytes) && fields.find(({ name }) => name === "max_age");
-	if (age && values.max_age && !given.includes(age)) given.unshift(age);
 	// The server may have another default than the number that the form shows.
 	const replicas = fields === SETTINGS && session.cluster && fields.find(({ name }) => name === "replicas");
 	if (replicas && values.replicas && !given.includes(replicas)) given.push(replicas);

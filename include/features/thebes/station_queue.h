@@ -20,8 +20,9 @@ bool settings_are_of_queue(json_t *settings);
 /* Returns a sentence if the job timeout is below the ack wait, else NULL. `report` is that of STATION.QUEUE_INFO. */
 json_t *queue_warning_of_timeout(json_t *report);
 
-/* Both take the information about a partition, which may be NULL. */
+/* These take the information about a partition, which may be NULL. */
 bool stream_is_queue(json_t *info);
+bool stream_is_for_jobs(json_t *info); /* as stream_config_is_for_jobs */
 bool queue_has_group(json_t *info);
 void queue_print_warning(struct buf *to, const char *station, const char *group); /* about a further group */
 

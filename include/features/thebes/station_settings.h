@@ -23,8 +23,11 @@ must_check bool settings_duration(struct settings *s, const char *key, uint64_t 
 
 /* ---- stations ---- */
 
-/* Returns the body of STATION.CREATE. */
+/* Returns the body of STATION.CREATE. Without `existing`, it has the defaults of a new station. */
 json_t *station_settings_to_create(struct settings *s, const char *station);
+/* Returns the configuration of partition 1 for a station that a client creates by using it; NULL if the name is invalid.
+ * It has the defaults, except for the protection, and no number of replicas. */
+json_t *station_implicit_config(const char *station);
 bool station_settings_are_given(const struct settings *s); /* besides the partitions */
 /* Checks what does not depend on the station. Call it before station_settings_to_update. */
 must_check bool station_settings_check_change(struct settings *s);

@@ -6,6 +6,13 @@
 #include "thebes/consumer.h"
 #include "thebes/stream/read.h"
 
+/* Returns true for a work queue, whose jobs are to run once. Every station with retention ack needs a group by default,
+ * but its groups are subscribers. */
+static inline bool stream_config_is_for_jobs(const struct stream_config *c)
+{
+	return c->retention == STREAM_INTEREST && c->stages.needs_group && c->stages.by_name.is_on;
+}
+
 /* On the leader. Returns true also if the station needs no group. Adds the cost of the groups' filters to *work. */
 bool consumers_would_take(const struct consumers *consumers, const struct stream_msg *m, uint64_t *work);
 /* On the leader: returns the sequence of the oldest message of a queue if no group will get it; else 0. */

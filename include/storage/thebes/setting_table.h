@@ -11,8 +11,8 @@
 #include "thebes/base.h"
 
 enum setting_type {       /* with the C type of a field in struct stream_stages */
-	SETTING_FLAG,     /* int; off by default */
-	SETTING_WORD,     /* an enum: the position of the word. The first word is the default */
+	SETTING_FLAG,     /* int; off if it is not stored */
+	SETTING_WORD,     /* an enum: the position of the word. The first word applies if none is stored */
 	SETTING_TEXT,     /* char[max + 1] */
 	SETTING_NUMBER,   /* int64_t */
 	SETTING_SIZE,     /* int64_t, bytes */
@@ -23,7 +23,8 @@ enum setting_type {       /* with the C type of a field in struct stream_stages 
 
 enum setting_change {
 	SETTING_FREE,  /* can be changed at any time */
-	SETTING_LIMIT, /* the same, and is the limit of a retention: an export also shows its default */
+	SETTING_KEPT,  /* the same; its default is for a new station only, and is stored when that is created */
+	SETTING_LIMIT, /* can be changed at any time, and is the limit of a retention */
 	SETTING_GROWS, /* is raised by creating the station again */
 	SETTING_FIXED, /* is chosen at the creation */
 };
@@ -49,8 +50,9 @@ struct setting {
 	enum setting_type type;
 	enum setting_change change;
 	const char *value;    /* its name in the help, or the words of a WORD: "file|memory" */
-	const char *fallback; /* the default, as users type it */
+	const char *fallback; /* the default, as users type it; "on" for a flag */
 	const char *help;
+	const char *absent; /* what a stream without the setting has, if that is not the default. Never changes */
 	enum setting_heading heading;   /* also of the following rows, up to the next that has one */
 	const char *needs, *needs_word; /* it applies only with this other setting; only with this value of it */
 
@@ -82,7 +84,12 @@ const struct setting *setting_find(const char *key);              /* one of the 
 bool setting_is_for_queues(const struct setting *row);
 bool setting_is_numeric(const struct setting *row);
 must_check bool setting_parse_number(const struct setting *row, struct slice text, uint64_t *number);
-uint64_t setting_default(const struct setting *row); /* of a numeric row */
+static inline const char *setting_absent(const struct setting *row)
+{
+	return row->absent ? row->absent : row->fallback;
+}
+uint64_t setting_default(const struct setting *row);       /* of a numeric row */
+uint64_t setting_absent_number(const struct setting *row); /* the same */
 static inline int64_t setting_max(const struct setting *row) { return row->max ? row->max : INT64_MAX; }
 bool setting_next_word(struct slice *words, struct slice *word); /* takes it from "file|memory" */
 

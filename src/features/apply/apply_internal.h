@@ -42,7 +42,8 @@ struct apply_field {
 			    : sizeof(text) > 1 && SETTING_##change != SETTING_LIMIT ? (text)                           \
 										    : NULL,                            \
 		.words = APPLY_##kind == APPLY_WORD ? (value) : NULL,                                                  \
-		.is_fixed = SETTING_##change == SETTING_FIXED },
+		.is_fixed = SETTING_##change == SETTING_FIXED,                                                         \
+		.is_kept = SETTING_##change == SETTING_KEPT },
 /* Returns the value of a scalar, or of an item of a list; NULL if the text is none. */
 json_t *apply_field_parse(const struct apply_field *f, struct slice text);
 void apply_field_print_form(struct buf *to, const struct apply_field *f); /* "a number" */

@@ -166,7 +166,8 @@ static bool entry_is_pruned(struct apply_operation *op, const struct apply_entry
 {
 	const struct apply_section *s = &op->sections[e->kind];
 	if (!op->options.prunes || !s->is_given || s->is_unknown) return false;
-	if (e->kind == APPLY_STATION && !op->lists_all_stations && !settings_are_of_queue(e->current)) return false;
+	const bool is_queue = settings_are_of_queue(e->current) && json_get_flag(e->current, "by_name");
+	if (e->kind == APPLY_STATION && !op->lists_all_stations && !is_queue) return false;
 	if (e->station && !(e->kind == APPLY_GROUP ? e->station->has_groups : e->station->has_schedules)) return false;
 	if (e->kind != APPLY_USER || !slice_eq_str(op->options.caller, e->name)) return true;
 	apply_warn(op, e, "it is not removed, because it applies the file");

@@ -236,7 +236,7 @@ static uint64_t fields_number(json_t *fields, const char *key)
 /* Rounds as the server does. */
 static void station_settle_times(json_t *fields)
 {
-	bool is_by_age = !json_get_field(fields, "retention") || json_field_is(fields, "retention", "age");
+	bool is_by_age = json_field_is(fields, "retention", "age");
 	uint64_t age_ns = fields_number(fields, "max_age"), dedup_ns = fields_number(fields, "dedup");
 	age_ns = age_ns / NS_PER_S * NS_PER_S;
 	dedup_ns = u64_max(dedup_ns / NS_PER_MS * NS_PER_MS, MILLIS(100));
@@ -249,6 +249,13 @@ static void station_settle_replicas(const struct apply_operation *op, struct app
 {
 	if (e->current || !op->default_replicas || json_get_field(e->wanted, "replicas")) return;
 	json_field_set(e->wanted, "replicas", json_integer(op->default_replicas));
+}
+
+/* As `thebes station set` does. A station that has retention ack already has kept its value. */
+static void station_settle_needs_group(json_t *fields)
+{
+	if (!json_get_field(fields, "needs_group"))
+		json_field_set(fields, "needs_group", json_boolean(json_field_is(fields, "retention", "ack")));
 }
 
 /* An interrupted change has reached only some partitions: a value that is not the wanted one stands for all. */
@@ -288,9 +295,6 @@ static void station_settle(struct apply_operation *op, struct apply_entry *e)
 	if (e->current) station_settings_keep(e->wanted, e->lines, e->current);
 	if (json_array_size(json_get_field(e->wanted, "sources")) > SOURCES_MAX)
 		(void)apply_refuse(op, e, "sources", "it has more than %d sources", SOURCES_MAX);
-	if (!e->current && *json_get_text(e->wanted, "tier") && !json_get_field(e->wanted, "retention") &&
-		!json_get_field(e->wanted, "max_age"))
-		json_field_set(e->wanted, "retention", json_string("forever")); /* as in `thebes station add` */
 	json_decref(station_creation(op, e));
 	if (json_get_field(e->wanted, "schema_mode") && !*json_get_text(e->wanted, "schema"))
 		(void)apply_refuse(op, e, "schema_mode", "schema_mode needs a schema");
@@ -309,8 +313,9 @@ static void station_settle(struct apply_operation *op, struct apply_entry *e)
 	/* Files of version 0.2 cannot name it, and must not undo `nats stream edit --compression`. */
 	if (!json_get_field(e->wanted, "compression") && json_field_is(e->current, "compression", "s2"))
 		json_field_set(e->wanted, "compression", json_string("s2"));
-	if (!json_get_field(e->wanted, "protect") && json_get_flag(e->current, "protect"))
-		json_field_set(e->wanted, "protect", json_true());
+	if (!json_get_field(e->wanted, "protect"))
+		(void)json_object_set(e->wanted, "protect", json_object_get(e->current, "protect"));
+	if (e->current) station_settle_needs_group(e->wanted);
 	station_show_drift(e);
 }
 
@@ -439,7 +444,8 @@ static json_t *station_update(struct apply_operation *op, struct apply_entry *e)
 	bool changes_retention = station_changes_retention(e);
 	for (const struct apply_field *f = station_fields; f->key; f++) {
 		if (strcmp(f->key, "queue") == 0) continue; /* it stands for other settings */
-		bool is_retention = strcmp(f->key, "retention") == 0 || setting_find(f->key)->change == SETTING_LIMIT;
+		bool is_retention = strcmp(f->key, "retention") == 0 || strcmp(f->key, "needs_group") == 0 ||
+				    setting_find(f->key)->change == SETTING_LIMIT;
 		bool is_schema = strncmp(f->key, "schema", 6) == 0 && apply_entry_changes(e, "schema");
 		if (apply_entry_changes(e, f->key) || (is_retention && changes_retention) || is_schema)
 			settings_give(&s, e, f);

@@ -71,11 +71,16 @@ bool stream_is_queue(json_t *info)
 	       slice_eq_str(SLICE("on"), config_metadata(json_get_field(info, "config"), NEEDS_GROUP_KEY));
 }
 
+bool stream_is_for_jobs(json_t *info)
+{
+	return stream_is_queue(info) && config_is_by_name(json_get_field(info, "config"));
+}
+
 bool queue_has_group(json_t *info)
 {
 	const long long others =
 		json_get_number(info, "thebes_local_consumers") + json_get_number(info, "thebes_internal_readers");
-	return stream_is_queue(info) && json_get_number(info, "state.consumer_count") > others;
+	return stream_is_for_jobs(info) && json_get_number(info, "state.consumer_count") > others;
 }
 
 void queue_print_warning(struct buf *to, const char *station, const char *group)

@@ -92,6 +92,18 @@ bool settings_parse(struct settings *s, const struct setting *table)
 	return true;
 }
 
+void settings_give_default(struct settings *s, const char *key)
+{
+	const struct setting *row = setting_find(key);
+	if (settings_have(s, key)) return;
+	if (row->type == SETTING_FLAG)
+		json_field_set(s->given, key, json_boolean(*row->fallback));
+	else if (setting_is_numeric(row))
+		json_field_set(s->given, key, json_integer((json_int_t)setting_default(row)));
+	else
+		json_field_set(s->given, key, json_string(row->fallback));
+}
+
 void changes_remove_unset(json_t *changes, const char *key)
 {
 	if (config_metadata(changes, key)) return;
@@ -101,12 +113,12 @@ void changes_remove_unset(json_t *changes, const char *key)
 
 /* ---- settings in a configuration ---- */
 
-/* A setting that is off, or has its default word, has no key. */
+/* A setting that is off, or has its first word, has no key. */
 static void setting_write_metadata(const struct setting *row, json_t *value, json_t *config)
 {
 	struct buf text = { 0 };
 	json_int_t number = json_integer_value(value);
-	if (row->type == SETTING_WORD && slice_eq_str(json_slice(value), row->fallback)) return;
+	if (row->type == SETTING_WORD && slice_eq_str(json_slice(value), setting_absent(row))) return;
 	if (json_is_string(value))
 		buf_append_str(&text, json_string_value(value));
 	else if (json_is_true(value))
@@ -152,12 +164,12 @@ static json_t *setting_read_metadata(const struct setting *row, json_t *config)
 	const char *text = config_metadata(config, row->metadata);
 	uint64_t number = 0;
 	if (row->type == SETTING_FLAG) return json_boolean(slice_eq_str(SLICE("on"), text));
-	if (row->type == SETTING_WORD && !text && !row->has_writer) return json_string(row->fallback);
+	if (row->type == SETTING_WORD && !text && !row->has_writer) return json_string(setting_absent(row));
 	if (row->type == SETTING_DURATIONS) return delays_read(text);
 	if (!setting_is_numeric(row)) return json_string(text);
 	if (text && row->zero_word && strcmp(text, row->zero_word) == 0) return json_integer(0);
 	bool is_set = text && setting_parse_number(row, slice_of_str(text), &number) && number;
-	return json_integer((json_int_t)(is_set ? number : setting_default(row)));
+	return json_integer((json_int_t)(is_set ? number : setting_absent_number(row)));
 }
 
 static json_t *setting_read_member(const struct setting *row, json_t *config)

@@ -10,6 +10,7 @@ must_check bool settings_parse(struct settings *s, const struct setting *table);
 static inline bool settings_have(const struct settings *s, const char *key) { return json_object_get(s->given, key); }
 uint64_t settings_number(const struct settings *s, const char *key);  /* or its default */
 const char *settings_name(const struct settings *s, const char *key); /* for a problem: "max_age" or "--max-age" */
+void settings_give_default(struct settings *s, const char *key);      /* unless the setting is given */
 bool settings_refuse(struct settings *s, const char *format, ...) printf_like(2, 3); /* returns false */
 /* Writes the given settings whose rows name their place. With `is_change`, `config` is a merge patch. */
 void settings_write(const struct settings *s, const struct setting *table, json_t *config, bool is_change);

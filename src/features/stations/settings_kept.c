@@ -67,7 +67,7 @@ void station_settings_keep(json_t *wanted, json_t *named, json_t *existing)
 	for (const struct kept_setting *row = kept_of_station; row < kept_of_station + COUNT_OF(kept_of_station); row++)
 		if (kept_setting_applies(row, wanted)) setting_keep(wanted, decided, existing, row->key);
 	if (json_field_is(wanted, "dead_letters", "all") && !json_object_get(decided, "dls_full"))
-		(void)json_object_del(wanted, "dls_full"); /* `all` excludes `hold` */
+		json_field_set(wanted, "dls_full", json_string("discard")); /* `all` excludes `hold` */
 	json_decref(decided);
 }
 

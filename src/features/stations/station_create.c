@@ -90,22 +90,6 @@ static void extent_end(struct station_operation *op)
 
 /* ---- a new station ---- */
 
-static json_t *config_default(const struct station_operation *op)
-{
-	const struct station_options o = { .name = slice_of_str(json_get_text(op->request, "station")),
-		.partition = 1 };
-	struct stream_config c;
-	struct js_error e;
-	struct buf text = { 0 };
-	bool good = station_config(&c, &o, &e);
-	ASSERT(good);
-	stream_config_print(&text, &c);
-	json_t *config = json_loads(buf_str(&text), 0, NULL);
-	stream_config_deinit(&c);
-	buf_deinit(&text);
-	return config;
-}
-
 /* Only one stream may have a subject, so the partition `with_subjects` gets those of the request. */
 static json_t *partition_config(const struct station_operation *op, unsigned part, unsigned with_subjects)
 {
@@ -154,6 +138,8 @@ static void partition_compared(struct station_operation *op, unsigned part, json
 	const bool differs = reply_is_error(answer, JS_STREAM_NAME_EXISTS) || reply_is_error(answer, JS_STREAM_CONFIG);
 	if (differs && op->parts[0].info)
 		json_field_set(op->result, "existing", station_retention_of(first_config(op)));
+	else if (reply_is_error(answer, JS_STREAM_NAME_EXISTS))
+		json_field_set(op->result, "existing", json_object());
 	if (!operation_check(op, answer, "create")) return;
 	json_field_set(op->result, "last_partition", json_incref(answer));
 	operation_check_batches(op, op->model, answer);
@@ -185,7 +171,7 @@ static void partition_create(struct station_operation *op, unsigned part)
 static void partitions_create(struct station_operation *op)
 {
 	json_t *config = json_object_get(op->request, "config");
-	op->model = config ? json_deep_copy(config) : config_default(op);
+	op->model = config ? json_deep_copy(config) : station_implicit_config(json_get_text(op->request, "station"));
 	if (!request_has_replicas(op)) model_choose_replicas(op);
 	/* A growth by name can be repeated with the same request, which names no setting. */
 	const bool repeats_growth = partitions_wanted(op) > 1 && !json_get_flag(op->request, "compare") &&
@@ -470,8 +456,8 @@ static void growth_check(struct station_operation *op)
 		operation_fail(op, JS_STATION_NOT_FOUND, "%s", json_get_text(op->request, "station"));
 }
 
-operation_step *const station_create_steps[] = { origins_find, origins_set_partitions, extent_begin, extent_end,
-	count_check, partitions_create, groups_list, JOB_ID_STEPS, partitions_add, READY_COUNT_STEPS, copies_find, copies_extend,
-	NULL };
+operation_step *const station_create_steps[] = { origins_find, origins_set_partitions, origins_take_limits,
+	extent_begin, extent_end, count_check, partitions_create, groups_list, JOB_ID_STEPS, partitions_add,
+	READY_COUNT_STEPS, copies_find, copies_extend, NULL };
 operation_step *const station_grow_steps[] = { extent_begin, extent_end, growth_check, count_check, groups_list,
 	JOB_ID_STEPS, partitions_complete, partitions_add, READY_COUNT_STEPS, copies_find, copies_extend, NULL };

@@ -251,7 +251,7 @@ operation_step name_check_consumers;
 
 struct settings;
 must_check bool origins_settings_add(struct settings *s, json_t *request); /* its member "origins" */
-operation_step origins_find, origins_set_partitions;
+operation_step origins_find, origins_set_partitions, origins_take_limits;
 void config_set_origins(json_t *config, const struct station_operation *op, unsigned part, unsigned part_count);
 void config_promote(json_t *config, bool is_station); /* does nothing unless it has a mirror */
 

@@ -1,11 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Stations that mirror or source other stations and streams: finds the partitions of the origins, and gives each partition
  * of the station its part of them. The member "origins" of a request is { "mirror": boolean, "names": [], "source": {} },
- * where "source" has the members that every source of a stream gets besides its name. */
+ * where "source" has the members that every source of a stream gets besides its name. With "takes_limits", a new mirror
+ * gets the limits of its origin. */
 #include "station_operation.h"
 #include "settings.h"
 
 /* ---- settings ---- */
+
+static const char *const limit_keys[] = { "max_age", "max_msgs", "max_bytes" };
+
+/* A tier is there to keep messages, so it decides too. */
+static bool settings_decide_retention(const struct settings *s)
+{
+	for (size_t i = 0; i < COUNT_OF(limit_keys); i++)
+		if (settings_have(s, limit_keys[i])) return true;
+	return settings_have(s, "retention") || *json_get_text(s->given, "tier");
+}
 
 bool origins_settings_add(struct settings *s, json_t *request)
 {
@@ -33,6 +44,8 @@ bool origins_settings_add(struct settings *s, json_t *request)
 				  : json_incref(json_object_get(s->given, "sources"));
 	json_field_set(
 		request, "origins", json_pack("{s:b,s:o,s:o}", "mirror", is_mirror, "names", names, "source", source));
+	if (is_mirror && !api && !settings_decide_retention(s))
+		json_field_set(json_object_get(request, "origins"), "takes_limits", json_true());
 	return api || !json_get_field(s->given, "origin_domain") ||
 	       settings_refuse(s, "%s is not UTF-8", settings_name(s, "origin_domain"));
 }
@@ -92,6 +105,27 @@ void origins_set_partitions(struct station_operation *op)
 		operation_fail(op, JS_STATION_REQUEST, "a mirror has as many partitions as its origin");
 	else
 		json_field_set(op->request, "partitions", json_integer(count));
+}
+
+/* A user may be allowed to copy a stream without seeing its settings. The mirror then has no limit. */
+static void origin_limits_read(struct station_operation *op, unsigned item, json_t *answer)
+{
+	json_t *config = json_object_get(op->request, "config"), *origin = json_object_get(answer, "config");
+	(void)item;
+	if (reply_is_error(answer, JS_STATION_DENIED) || !operation_check(op, answer, "origins")) return;
+
+	for (size_t i = 0; i < COUNT_OF(limit_keys); i++)
+		(void)json_object_set(config, limit_keys[i], json_object_get(origin, limit_keys[i]));
+	const long long age_ns = json_get_number(config, "max_age");
+	if (age_ns > 0 && json_get_number(config, "duplicate_window") > age_ns)
+		json_field_set(config, "duplicate_window", json_integer(age_ns));
+}
+
+void origins_take_limits(struct station_operation *op)
+{
+	const char *first = json_string_value(json_array_get(json_get_field(op->request, "origins.streams"), 0));
+	if (first && json_get_flag(op->request, "origins.takes_limits") && json_get_field(op->request, "config"))
+		operation_call(op, 0, NULL, origin_limits_read, "STREAM.INFO.%s", first);
 }
 
 /* ---- one partition ---- */

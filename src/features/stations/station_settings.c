@@ -27,11 +27,14 @@ static const struct limit {
 	[STATION_MESSAGES] = { "messages", "max_msgs" },
 	[STATION_BYTES] = { "bytes", "max_bytes" } };
 
+/* Without a retention, the first limit that is given implies one. */
 static unsigned retention_of(const struct settings *s)
 {
 	for (unsigned i = 0; i < COUNT_OF(limits); i++)
 		if (json_field_is(s->given, "retention", limits[i].retention)) return i;
-	return settings_have(s, "retention") ? STATION_ACK_BASED : STATION_AGE;
+	for (unsigned i = 0; i < COUNT_OF(limits) && !settings_have(s, "retention"); i++)
+		if (settings_number(s, limits[i].key) > 0) return i;
+	return STATION_ACK_BASED;
 }
 
 /* Like ack, the retentions key and forever have no limit, and retention_of returns STATION_ACK_BASED for them. */
@@ -77,12 +80,6 @@ static uint64_t limit_value(const struct settings *s, unsigned retention)
 	return retention == STATION_AGE ? value / NS_PER_S * NS_PER_S : value;
 }
 
-/* Returns 0 if the settings have no such limit. Only the limit of the retention has a default. */
-static uint64_t limit_wanted(const struct settings *s, unsigned limit)
-{
-	return limit == retention_of(s) || settings_have(s, limits[limit].key) ? limit_value(s, limit) : 0;
-}
-
 static void config_set_limit(json_t *config, unsigned limit, uint64_t value /* 0: none */)
 {
 	const json_int_t none = limit == STATION_AGE ? 0 : -1;
@@ -95,7 +92,7 @@ static void config_set_retention(json_t *config, const struct settings *s)
 {
 	json_field_set(
 		config, "retention", json_string(json_field_is(s->given, "retention", "ack") ? "interest" : "limits"));
-	for (unsigned i = 0; i < COUNT_OF(limits); i++) config_set_limit(config, i, limit_wanted(s, i));
+	for (unsigned i = 0; i < COUNT_OF(limits); i++) config_set_limit(config, i, limit_value(s, i));
 }
 
 /* Refuses a limit that is too large, or that would be rounded to none. 0 is valid if `may_be_none`. */
@@ -113,7 +110,6 @@ static bool limit_check(struct settings *s, unsigned limit, bool may_be_none)
 	return false;
 }
 
-/* A limit alone could be meant with the default age or without it, so that age must be given too. */
 static bool further_limit_check(struct settings *s, unsigned limit)
 {
 	const unsigned retention = retention_of(s);
@@ -131,14 +127,9 @@ static bool further_limit_check(struct settings *s, unsigned limit)
 static bool retention_check(struct settings *s)
 {
 	const unsigned retention = retention_of(s);
-	bool has_further_limit = false;
-	for (unsigned i = 0; i < COUNT_OF(limits); i++) {
-		if (i == retention || !settings_have(s, limits[i].key)) continue;
-		if (!further_limit_check(s, i)) return false;
-		has_further_limit |= limit_value(s, i) > 0;
-	}
-	return retention == STATION_ACK_BASED ||
-	       limit_check(s, retention, has_further_limit && !settings_have(s, "retention"));
+	for (unsigned i = 0; i < COUNT_OF(limits); i++)
+		if (i != retention && settings_have(s, limits[i].key) && !further_limit_check(s, i)) return false;
+	return retention == STATION_ACK_BASED || limit_check(s, retention, false);
 }
 
 /* ---- other checks ---- */
@@ -164,8 +155,10 @@ static bool bounds_refuse(struct settings *s, const struct setting *row)
 	print(&s->problem, (uint64_t)row->min);
 	buf_append_str(&s->problem, " to ");
 	print(&s->problem, (uint64_t)row->max);
-	if (row->zero_word) buf_append_str(&s->problem, ", or 0s for no limit");
-	if (row->min && setting_default(row) == 0) buf_printf(&s->problem, ", or %s for off", row->fallback);
+	if (row->zero_word)
+		buf_append_str(&s->problem, ", or 0s for no limit");
+	else if (row->min && setting_default(row) == 0)
+		buf_printf(&s->problem, ", or %s for off", row->fallback);
 	return false;
 }
 
@@ -230,8 +223,8 @@ static void config_mark_given(json_t *config, const struct settings *s)
 	struct buf keys = { 0 };
 	if (settings_have(s, "dead_letters")) buf_append_str(&keys, DEAD_LETTERS_KEY " " EXPIRED_KEY " ");
 	if (settings_have(s, "acks")) buf_append_str(&keys, ACKS_KEY " ");
-	static const char *const with_off[] = { "default_max_deliveries", "default_retry_delay", "dls_full",
-		"protect" };
+	static const char *const with_off[] = { "default_max_deliveries", "default_retry_delay", "dls_full", "protect",
+		"needs_group" };
 	for (size_t i = 0; i < COUNT_OF(with_off); i++)
 		if (settings_have(s, with_off[i])) buf_printf(&keys, "%s ", setting_find(with_off[i])->metadata);
 	if (settings_have(s, "dedup_content")) buf_append_str(&keys, setting_find("dedup_content")->metadata);
@@ -243,7 +236,7 @@ static void config_mark_given(json_t *config, const struct settings *s)
 static json_t *station_new_config(struct settings *s, const char *station)
 {
 	json_t *given = json_object_get(s->given, "subjects");
-	const uint64_t age_ns = limit_wanted(s, STATION_AGE);
+	const uint64_t age_ns = limit_value(s, STATION_AGE);
 	struct slice *subjects = mem_alloc((json_array_size(given) + 1) * sizeof *subjects);
 	const struct station_options o = { .name = slice_of_str(station),
 		.partition = 1,
@@ -272,10 +265,45 @@ static json_t *station_new_config(struct settings *s, const char *station)
 	if (!settings_have(s, "replicas")) (void)json_object_del(config, "num_replicas"); /* the server chooses */
 	config_set_retention(config, s);
 	config_set_stages(config, s, false);
-	if (*json_get_text(s->given, "tier") && !settings_have(s, "retention") && !settings_have(s, "max_age"))
-		json_field_set(
-			config, "max_age", json_integer(0)); /* the default would remove messages before they move */
 	config_mark_given(config, s);
+	return config;
+}
+
+/* A message that expires cannot wait for room in the DLQ. */
+static void settings_exclude_hold(struct settings *s)
+{
+	if (json_field_is(s->given, "dead_letters", "all") && !settings_have(s, "dls_full"))
+		json_field_set(s->given, "dls_full", json_string("discard"));
+}
+
+/* The retention is left to retention_of, since a limit or the origin of a mirror can imply another. */
+static void settings_give_defaults(struct settings *s)
+{
+	settings_exclude_hold(s);
+	for (const struct setting *row = station_settings; row->key; row++) {
+		const bool applies = !row->needs_word || json_field_is(s->given, row->needs, row->needs_word);
+		if (row->change == SETTING_KEPT && row->metadata && applies) settings_give_default(s, row->key);
+	}
+}
+
+/* Returns the configuration of partition 1. The caller's settings remain those that the user has named. */
+static json_t *station_config_with_defaults(struct settings *s, const char *station)
+{
+	json_t *named = s->given;
+	s->given = json_copy(named);
+	if (!s->existing) settings_give_defaults(s);
+	json_t *config = station_new_config(s, station);
+	json_decref(s->given);
+	s->given = named;
+	return config;
+}
+
+json_t *station_implicit_config(const char *station)
+{
+	struct settings s = { .given = json_pack("{s:b}", "protect", false) };
+	json_t *config = station_config_with_defaults(&s, station);
+	(void)json_object_del(json_object_get(config, "metadata"), JS_SETTINGS_MARKER);
+	settings_deinit(&s);
 	return config;
 }
 
@@ -294,7 +322,7 @@ json_t *station_settings_to_create(struct settings *s, const char *station)
 	bool good = settings_complete(s) && settings_parse(s, station_settings) && bounds_check(s) &&
 		    retention_check(s) && ack_settings_check(s, json_field_is(s->given, "retention", "ack")) &&
 		    subjects_check(s) && key_settings_check(s, is_by_key(s));
-	json_t *config = good ? station_new_config(s, station) : NULL,
+	json_t *config = good ? station_config_with_defaults(s, station) : NULL,
 	       *subjects = json_object_get(s->given, "subjects");
 	if (!config) return NULL;
 	struct buf count = { 0 };
@@ -353,6 +381,16 @@ static bool changes_set_limits(json_t *changes, struct settings *s, json_t *info
 	return true;
 }
 
+/* `needs_group` begins and ends with the retention ack of a station. A plain stream has no `infos`. */
+static void settings_follow_retention(struct settings *s, json_t *infos)
+{
+	if (!settings_have(s, "retention") || settings_have(s, "needs_group") || !infos) return;
+	if (!json_field_is(s->given, "retention", "ack"))
+		json_field_set(s->given, "needs_group", json_false());
+	else if (!json_field_is(json_array_get(infos, json_array_size(infos) - 1), "config.retention", "interest"))
+		settings_give_default(s, "needs_group");
+}
+
 bool station_settings_to_update(struct settings *s, json_t *infos, const char *label, json_t *body)
 {
 	json_t *changes = json_pack("{s:{}}", "metadata");
@@ -365,6 +403,8 @@ bool station_settings_to_update(struct settings *s, json_t *infos, const char *l
 							    : !infos || json_field_is(json_array_get(infos, 0),
 										"config.retention", "interest");
 	if (!key_settings_check(s, has_keys) || !ack_settings_check(s, has_acks)) return false;
+	settings_follow_retention(s, infos);
+	settings_exclude_hold(s);
 	if (settings_have(s, "retention"))
 		config_set_retention(changes, s);
 	else if (!changes_set_limits(changes, s, infos, label))

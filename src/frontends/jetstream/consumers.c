@@ -6,6 +6,7 @@
 #include <jansson.h>
 
 #include "thebes/auth_requests.h"
+#include "thebes/consumer_queue.h"
 #include "thebes/group_state.h"
 #include "thebes/job_report.h"
 #include "thebes/local.h"
@@ -89,7 +90,7 @@ enum { ADD_GROUP_FORMAT_LEVEL = 10 };
 /* A group that lacks its consumer during a reset by the command line still exists. */
 static bool request_may_add_group(const struct api_request *r, struct station *s)
 {
-	if (!station_listed_config(s)->stages.needs_group ||
+	if (!stream_config_is_for_jobs(station_listed_config(s)) ||
 		log_format_level_refusal(r->api->stations->groups->log, ADD_GROUP_FORMAT_LEVEL))
 		return true;
 

@@ -9,6 +9,7 @@
 #include "thebes/partition_count.h"
 #include "thebes/station_schema.h"
 #include "thebes/station_settings.h"
+#include "thebes/station_settings.h"
 
 const struct station *sdk_partition_station(const struct tenant *t, struct slice station, unsigned partition)
 {
@@ -187,8 +188,17 @@ static void station_undo(struct sdk_request *r)
 	if (json_object_get(r->notes, "is_new") && partitions_existing(r) < r->partitions) station_delete(r);
 }
 
-/* Creates r->partitions partitions, and takes over `metadata`. */
-static void station_create(struct sdk_request *r, struct station_options *o, json_t *metadata)
+/* Replaces the retention and DLQ of Memphis by those of a new station of Thebes. */
+static void config_take_defaults(json_t *config, const char *station)
+{
+	json_t *defaults = station_implicit_config(station);
+	(void)json_object_set(config, "max_age", json_object_get(defaults, "max_age"));
+	(void)json_object_update(json_object_get(config, "metadata"), json_object_get(defaults, "metadata"));
+	json_decref(defaults);
+}
+
+/* Creates r->partitions partitions, and takes over `metadata`. An implicit station is one that no SDK has declared. */
+static void station_create(struct sdk_request *r, struct station_options *o, json_t *metadata, bool is_implicit)
 {
 	struct buf name = { 0 };
 	struct stream_config c;
@@ -205,6 +215,7 @@ static void station_create(struct sdk_request *r, struct station_options *o, jso
 		json_t *config = config_as_json(&c);
 		stream_config_deinit(&c);
 		json_field_set(config, "metadata", json_incref(metadata));
+		if (is_implicit) config_take_defaults(config, buf_str(&name));
 		sdk_call(r, 1, config, first_partition_created, "STREAM.CREATE.%s$1", buf_str(&r->station));
 		r->next = station_complete;
 		r->undo = station_undo;
@@ -230,7 +241,7 @@ void sdk_station_ensure(struct sdk_request *r, sdk_step *then)
 	r->partitions = 1;
 	const struct memphis_parts *parts = &r->tenant->memphis->parts;
 	unsigned replicas = stations_default_replicas(parts->stations, r->tenant->account, parts->conf);
-	station_create(r, &(struct station_options) { .replicas = (int)replicas }, metadata_new(true, true));
+	station_create(r, &(struct station_options) { .replicas = (int)replicas }, metadata_new(true, true), true);
 }
 
 /* ---- the settings of a request ---- */
@@ -319,7 +330,7 @@ static void station_create_requested(struct sdk_request *r)
 	struct station_options o = { 0 };
 	json_t *metadata = station_request_read(r, &o);
 	r->on_station = NULL;
-	station_create(r, &o, metadata);
+	station_create(r, &o, metadata, false);
 }
 
 /* The station for copies of dead letters is created first, so that a repeated request never leaves it out. */

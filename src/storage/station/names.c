@@ -6,6 +6,8 @@
 #include "thebes/js_json.h"
 #include "thebes/setting_table.h"
 
+#define MEMPHIS_AGE_NS SECONDS(3600) /* of a station whose declaration has no retention value */
+
 static uint8_t lower(uint8_t c) { return c >= 'A' && c <= 'Z' ? (uint8_t)(c + 32) : c; }
 static bool is_alnum(uint8_t c) { return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9'); }
 
@@ -51,8 +53,7 @@ void station_name_external(struct buf *b, struct slice stream_name, unsigned *pa
 static int64_t age_ns(const struct station_options *o)
 {
 	if (o->retention == STATION_ACK_BASED || (o->retention != STATION_AGE && o->retention_value > 0)) return 0;
-	if (o->retention != STATION_AGE || o->retention_value <= 0)
-		return (int64_t)setting_default(setting_find("max_age"));
+	if (o->retention != STATION_AGE || o->retention_value <= 0) return (int64_t)MEMPHIS_AGE_NS;
 	int64_t most = INT64_MAX / (int64_t)NS_PER_S;
 	return (o->retention_value < most ? o->retention_value : most) * (int64_t)NS_PER_S;
 }

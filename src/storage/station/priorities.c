@@ -3,12 +3,14 @@
 #include "thebes/priorities.h"
 
 #include "station_internal.h"
+#include "thebes/consumer_queue.h"
 
 /* Other clients cannot be expected to handle a refusal, so a queue accepts their jobs, and the doctor reports them. */
 void station_note_priority(struct station *s)
 {
 	const struct stream_config *c = stream_config(s->stream);
-	if (c->stages.needs_group && !c->stages.has_priorities) s->ignored_priority_ns = io_now_ns(s->stations->io);
+	if (stream_config_is_for_jobs(c) && !c->stages.has_priorities)
+		s->ignored_priority_ns = io_now_ns(s->stations->io);
 }
 
 /* A schedule is identified by its subject, and a copy keeps that of its origin. */

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "thebes/consumer_filter.h"
+#include "thebes/consumer_queue.h"
 #include "thebes/consumer_rate.h"
 #include "thebes/station_input.h"
 #include "thebes/consumer_owned.h"
@@ -90,8 +91,7 @@ static void subscribe_subjects(struct station *s)
 		s->subs[i].sink = &s->sink;
 		s->subs[i].is_private = true;
 		s->subs[i].is_of_copy = c->frozen_settings != NULL;
-		s->subs[i].is_of_queue =
-			c->stages.needs_group && c->retention == STREAM_INTEREST && !c->frozen_settings;
+		s->subs[i].is_of_queue = stream_config_is_for_jobs(c) && !c->frozen_settings;
 		enum err e =
 			router_subscribe(&s->account->router, &s->subs[i], slice_of_str(c->subjects[i]), SLICE_NULL);
 		ASSERT(e == OK); /* the configuration was checked before */

@@ -357,7 +357,7 @@ static void consume_warn_of_default_group(const struct consume_run *t)
 static bool consume_check_default_group(struct consume_run *t)
 {
 	const struct station_found *s = &t->group.station;
-	if (t->is_temporary || t->own.is_group_given || !stream_is_queue(infos_first_led(s->infos))) return true;
+	if (t->is_temporary || t->own.is_group_given || !stream_is_for_jobs(infos_first_led(s->infos))) return true;
 	consume_fail(t,
 		"%s is a queue, so name the group whose jobs to take, such as --group " QUEUE_GROUP
 		"; `thebes tail %s` shows jobs and changes nothing",

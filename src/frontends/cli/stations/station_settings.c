@@ -190,6 +190,11 @@ static void station_add_warn(const struct options *o, json_t *result)
 	const unsigned long long wanted = option_number(o, "partitions");
 	json_t *copies = json_object_get(result, "lacking_copies");
 	station_warn_of_login(o, json_object_get(result, "last_partition"));
+	if (strcmp(option_text(o, "dead-letters"), "all") == 0 && !option_is_given(o, "dls-full"))
+		cli_warn(o,
+			"a full DLQ of %s discards its oldest dead letters, because --dead-letters all excludes "
+			"--dls-full hold",
+			name);
 	if (json_get_flag(result, "groups_denied"))
 		cli_warn(o,
 			"the new partitions lack the groups of %s, which this user may not list: `thebes group add %s "
@@ -249,7 +254,15 @@ static json_t *station_provide_once(struct nats_conn *conn, const struct options
 	json_t *body, struct api_failure *f)
 {
 	if (option_flag(o, "force")) json_field_set(body, "force", json_true());
-	return station_request(conn, o, request, body, f);
+	json_t *result = station_request(conn, o, request, json_incref(body), f);
+	const bool is_of_old_node =
+		reply_is_error(result, JS_STREAM_NAME_EXISTS) && !json_get_field(result, "existing");
+	if (is_of_old_node) { /* 0.6.0 does not describe the station that exists */
+		json_decref(result);
+		result = station_request_here(conn, o, request, json_incref(body), f);
+	}
+	json_decref(body);
+	return result;
 }
 
 int station_provide(

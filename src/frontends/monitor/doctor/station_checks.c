@@ -433,7 +433,7 @@ static void check_other_clusters(struct checkup *k, const struct walk_item *item
 		buf_printf(&f.summary,
 			" stores %s, and cluster %.*s stores %.*s: both keep each message%s, and both answer",
 			c->subjects[i], SLICE_FMT(cluster), SLICE_FMT(subject),
-			c->stages.needs_group ? " from a cluster without such a queue" : "");
+			stream_config_is_for_jobs(c) ? " from a cluster without such a queue" : "");
 		buf_append_str(
 			&f.remedy, "give each cluster subjects or names of its own, and copy with a mirror or source");
 		json_put_text(&f.details, "cluster", cluster);

@@ -7,6 +7,7 @@
 #include "thebes/base/header_names.h"
 #include "thebes/base/values.h"
 #include "thebes/consumer_local.h"
+#include "thebes/consumer_queue.h"
 #include "thebes/own_headers.h"
 #include "thebes/priorities.h"
 #include "thebes/station_dead_letters.h"
@@ -351,7 +352,7 @@ static void produce_normalize_headers(struct produce *p)
 static bool produce_needs_priorities(const struct produce *p, const struct stream_config *config)
 {
 	bool needs = p->batch.needs_priorities;
-	if (!config->stages.needs_group || p->call->route->is_gateway) return needs;
+	if (!stream_config_is_for_jobs(config) || p->call->route->is_gateway) return needs;
 	for (size_t i = 0; i < p->batch.count && !needs; i++) {
 		const struct slice header = web_batch_slice(&p->batch, p->batch.items[i].header);
 		needs = header.n && header_get_in_any_case(header, SLICE(PRIORITY_HEADER)).n;

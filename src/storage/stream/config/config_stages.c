@@ -130,7 +130,7 @@ static void stages_set_defaults(struct stream_stages *stages)
 	*stages = (struct stream_stages) { 0 };
 	for (const struct setting *row = station_settings; row->key; row++) {
 		if (!row->metadata || !setting_is_numeric(row)) continue;
-		uint64_t number = setting_default(row);
+		uint64_t number = setting_absent_number(row);
 		memcpy((char *)stages + row->offset, &number, sizeof number);
 	}
 }

@@ -40,13 +40,16 @@ bool setting_parse_number(const struct setting *row, struct slice text, uint64_t
 	return row->type == SETTING_SIZE ? value_parse_size(text, number) : slice_to_u64(text, number) == OK;
 }
 
-uint64_t setting_default(const struct setting *row)
+static uint64_t setting_own_number(const struct setting *row, const char *text)
 {
 	uint64_t number = 0;
-	bool is_valid = setting_parse_number(row, slice_of_str(row->fallback), &number);
+	bool is_valid = setting_parse_number(row, slice_of_str(text), &number);
 	ASSERT(is_valid);
 	return number;
 }
+
+uint64_t setting_default(const struct setting *row) { return setting_own_number(row, row->fallback); }
+uint64_t setting_absent_number(const struct setting *row) { return setting_own_number(row, setting_absent(row)); }
 
 bool setting_next_word(struct slice *words, struct slice *word)
 {

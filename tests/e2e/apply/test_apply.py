@@ -74,6 +74,8 @@ stations:
     groups:
       billing.eu:
         ack_wait: 1m
+        retry_delay: [3s, 1m]
+        max_deliveries: 7
         where: payload.id > 0
 functions:
   echo:

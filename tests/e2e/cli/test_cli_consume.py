@@ -79,7 +79,7 @@ def test_failures_do_not_stop_other_messages_and_set_the_exit_code(run):
     good(run("group", "add", "s", "once", "--max-deliveries", "1"))
     good(run("produce", "s", input="bad\na\nb\nc\n"))
     code, out, err = run("consume", "s", "-g", "g", "--exec", "grep -v bad")
-    assert code == 1 and sorted(out.split()) == ["a", "b", "c"] and "next delivery in 1s" in err and "failed for 1 of the messages" in err and "thebes group info s g" in err
+    assert code == 1 and sorted(out.split()) == ["a", "b", "c"] and "next delivery after the retry delay" in err and "failed for 1 of the messages" in err and "thebes group info s g" in err
     assert info(run, "s", "g")["unacknowledged"] == 1
     code, out, err = run("consume", "s", "-g", "once", "--exec", "kill -9 $$", "-n", "1", "--json")
     warning, error = map(json.loads, err.splitlines())

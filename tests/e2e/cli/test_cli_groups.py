@@ -84,10 +84,11 @@ def test_progress_is_added_up_over_partitions(run):
     good(run("station", "add", "orders", "--partitions", "2"))
     assert "thebes group add orders NAME" in good(run("group", "ls", "orders"))
     good(run("produce", "orders", input="1\n2\n3\n4\n5\n6\n"))
-    assert "group billing.eu of station orders is ready, lag 6" in good(run("group", "add", "orders", "Billing.EU"))
+    assert "group billing.eu of station orders is ready, lag 6" in good(
+        run("group", "add", "orders", "Billing.EU", "--retry-delay", "0s"))
     assert good(run("consume", "orders$1", "-g", "billing.eu")) == "1\n3\n5\n"
     assert good(run("consume", "orders$2", "-g", "billing.eu", "-n", "1")) == "2\n"
-    assert run("consume", "orders$2", "-g", "billing.eu", "-n", "1", "--exec", "exit 127")[0] == 1  # returns message 4 at once
+    assert run("consume", "orders$2", "-g", "billing.eu", "-n", "1", "--exec", "exit 1")[0] == 1  # fails message 4
     assert good(run("consume", "orders$2", "-g", "billing.eu", "-n", "1", "--no-ack")) == "4\n"
     (state,) = lines(run("group", "ls", "--json"))
     assert [state[key] for key in ("station", "group", "lag", "unacknowledged", "deliveries", "redelivered", "members")] == ["orders", "billing.eu", 1, 1, 6, 1, 0]

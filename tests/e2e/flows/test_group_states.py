@@ -51,7 +51,7 @@ def run_as_printed(shop, text):
 
 async def test_all_views_follow_a_group_from_abandoned_to_stuck(shop, connect):
     shop.stations("orders", partitions=2)
-    good(shop.run("group", "add", "orders", "billing", "--ack-wait", "1h"))
+    good(shop.run("group", "add", "orders", "billing", "--ack-wait", "1h", "--retry-delay", ""))
     assert states(shop, "orders", "billing") == {"up_to_date"}
     nc = await connect(shop.server, url=shop.server.url("root", "secret"))
     for payload in (b"slow", b"poison"):

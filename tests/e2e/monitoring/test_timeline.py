@@ -45,7 +45,7 @@ def recorded(server, kind, seconds=60, **how):
 
 async def stall(server, nc, station, *options, user=None):
     """Returns the message on which the group billing fails."""
-    good(cli(server, "station", "add", station, "--group", "billing", *options, user=user))
+    good(cli(server, "station", "add", station, "--group", "billing", "--retry-delay", "", *options, user=user))
     good(cli(server, "produce", station, "confidential", user=user))
     pull = await nc.jetstream().pull_subscribe_bind("billing", f"{station}$1")
     for _ in range(2):
@@ -304,7 +304,7 @@ async def test_an_account_learns_that_its_conditions_are_left_out(make_server, c
 async def test_the_first_of_several_partitions_is_named(make_server, connect):
     server = make_server(config=CONFIG, jetstream=True)
     nc = await connect(server)
-    good(cli(server, "station", "add", "orders", "--partitions", 2, "--group", "billing"))
+    good(cli(server, "station", "add", "orders", "--partitions", 2, "--group", "billing", "--retry-delay", ""))
     await nc.jetstream(timeout=30).publish("orders$1.final", b"m")
     pull = await nc.jetstream().pull_subscribe_bind("billing", "orders$1")
     for _ in range(3):

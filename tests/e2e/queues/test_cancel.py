@@ -76,7 +76,7 @@ def test_a_reminder_is_moved_in_any_partition(node):
 
 
 async def test_a_delivered_job_ends_its_retries_and_keeps_its_id(node, connect):
-    jobs, nc = Jobs.at(node).add("--queue"), await connect(node)
+    jobs, nc = Jobs.at(node).add("--queue", "--keep-finished", "0s"), await connect(node)
     answers = {"running": None, "retrying": b"-NAK 1h", "done": b"+ACK", "dead": b"+TERM"}
     messages = [await pull(nc, answer) for name, answer in answers.items() if jobs.send(name)]
     assert [jobs.cancel("--id", name) for name in answers] == [STOPPED, STOPPED, UNKNOWN, ENDED]

@@ -46,13 +46,14 @@ async def test_a_job_is_retried_and_becomes_a_dead_letter_that_stays(server, run
     assert group["max_deliveries"] == 10 and delays == sorted(delays) and (delays[0], delays[-1]) == (3 * 10**9, 3600 * 10**9)
 
     good(run("group", "set", "jobs", "workers", "--retry-delay", "1ms"))
-    js = (await connect(server)).jetstream()
+    nc = await connect(server)
+    js = nc.jetstream()
     await js.publish("jobs", b"resize 7")
     workers = await js.pull_subscribe("jobs", "workers")
     for attempt in range(1, 11):
         [job] = await workers.fetch(10, timeout=60)
         assert (job.data, job.metadata.num_delivered) == (b"resize 7", attempt)
-        await job.nak()
+        await nc.request(job.reply, b"-NAK", timeout=30)
     until(lambda: len(lines(run("dls", "ls", "jobs", "--json"))) == 1, "the dead letter")
     settings = lines(run("queue", "info", "jobs", "--json"))[0]["settings"]
     assert (settings["dls_max_age"], settings["dls_full"]) == (0, "hold")

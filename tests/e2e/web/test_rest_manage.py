@@ -210,7 +210,7 @@ def test_a_paused_group_gets_nothing_until_it_is_resumed(web):
 
 async def test_the_findings_name_the_message_and_the_member_that_hold_a_group_back(web, connect):
     path = web.station("stuck")
-    ok(web.post(f"{path}/groups", json={"name": "g", "ordered_by": "key", "ack_wait": "1h"}), 201)
+    ok(web.post(f"{path}/groups", json={"name": "g", "ordered_by": "key", "ack_wait": "1h", "retry_delay": []}), 201)
     web.produce(path, "a", "b", "c", key="customer-7")
     nc = await connect(web.server, url=web.server.url("ann", "secret"), name="worker-1")
     sub = await nc.jetstream().pull_subscribe_bind("g", "stuck$1")

@@ -215,7 +215,7 @@ async def test_a_job_that_was_pulled_by_the_name_of_its_queue_names_its_worker(s
 
 
 async def test_a_job_is_retrying_when_its_ack_wait_ends_without_a_pull(site, connect):
-    add(site, "--ack-wait", "100ms")
+    add(site, "--ack-wait", "100ms", "--retry-delay", "")
     pull = await site.worker(connect)
     await site.produce(1)
     await take(pull, 1)
@@ -224,8 +224,21 @@ async def test_a_job_is_retrying_when_its_ack_wait_ends_without_a_pull(site, con
     assert site.health("--stuck-after", "1ms")[2] == ["group_stuck"]
 
 
-async def test_delayed_retries_and_progress_are_healthy_also_after_a_restart(site, connect):
+async def test_a_poison_message_that_an_ordered_group_retries_without_limit_is_reported(site, connect):
     add(site, "--ack-wait", "1h", "--ordered-by", "key")
+    pull = await site.worker(connect)
+    await site.produce(2, **{"Thebes-Key": "k"})
+    (job,) = await pull.fetch(2, timeout=30)  # reaches the second job, which is held
+    for _ in range(9):
+        await site.answer(job, "-NAK 1ms")
+        (job,) = await take(pull, 1)
+    assert site.health() == ("retrying", [], [])
+    await site.answer(job, "-NAK")
+    assert site.health() == ("stuck", ["key_blocked", "failing_message"], ["group_stuck"])
+
+
+async def test_delayed_retries_and_progress_are_healthy_also_after_a_restart(site, connect):
+    add(site, "--ack-wait", "1h", "--ordered-by", "key", "--retry-delay", "")
     pull = await site.worker(connect)
     await site.produce(2, **{"Thebes-Key": "k"})
     (first,) = await pull.fetch(2, timeout=30)  # reaches the second job, which is held

@@ -6,6 +6,7 @@
 #include "status/status.h"
 
 enum { SILENT_EXAMINED_MAX = 100, LONG_EXAMINED_MAX = 1000 };
+enum { ENDLESS_DELIVERIES = 10 }; /* after which a group with the default limit gives up */
 
 /* ---- events ---- */
 
@@ -105,6 +106,16 @@ static void problems_examine_first_retry(struct job_problems *t, const struct co
 		problem_set(&t->hanging, p, p->time_ns);
 }
 
+/* Without a limit of deliveries, a poison message never becomes a dead letter, so nothing else would report it. */
+static void problems_examine_endless_retry(struct job_problems *t, const struct consumer *c)
+{
+	const struct pending *p = c->retry_delays && c->config.max_deliver <= 0 ? consumer_first_retry(c) : NULL;
+	if (!p || p->count < ENDLESS_DELIVERIES) return;
+	const int64_t since_ns = p->first_time_ns ? p->first_time_ns : p->time_ns;
+	problem_set(&t->failing, p, since_ns);
+	if (order_count_behind(p)) problem_set(&t->blocking, p, since_ns);
+}
+
 void consumer_find_problems(struct consumer *c, uint64_t stall_timeout_ns, struct job_problems *out)
 {
 	size_t examined = 0;
@@ -114,6 +125,7 @@ void consumer_find_problems(struct consumer *c, uint64_t stall_timeout_ns, struc
 		problems_examine(out, CONTAINER_OF(node, struct pending, link_by_silence), stall_timeout_ns);
 	}
 	problems_examine_first_retry(out, c, stall_timeout_ns);
+	problems_examine_endless_retry(out, c);
 }
 
 /* ---- long jobs ---- */

@@ -427,7 +427,7 @@ static bool controller_is_drained(const struct controller *ctl)
 	return is_drained;
 }
 
-/* A fence that no drain can follow leaves both regions read-only. */
+/* A fence that no drain can follow leaves both regions read-only. A chunk that has only arrived may still not fit. */
 static bool controller_may_fence(const struct controller *ctl)
 {
 	size_t count;
@@ -437,7 +437,7 @@ static bool controller_may_fence(const struct controller *ctl)
 		const json_t *report = controller_report(ctl, all[i]);
 		if (station_is_copy(all[i]))
 			may_fence = json_get_count(report, "revision") == ctl->state.revision &&
-				    !json_get_flag(report, "lag_unknown");
+				    !json_get_flag(report, "lag_unknown") && !json_get_flag(report, "starting");
 	}
 	mem_free(all);
 	return may_fence;

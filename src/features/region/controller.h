@@ -74,7 +74,7 @@ struct controller {
 	struct list changes; /* of struct controller_change (owned) */
 	size_t change_count;
 	bool awaits_flows; /* fenced for a planned switch: the streams stay writable while flows finish their batches */
-	bool may_fence;    /* promoting: each copier has had a chunk since the role has changed */
+	bool may_fence;    /* promoting: each copier has taken a chunk since the role has changed */
 	bool is_ending;    /* the role is being changed, which restarts the task */
 	struct map reports; /* name -> struct stream_report (owned) */
 	json_t *origin;     /* owned: the last description; NULL: there is none that may be followed */

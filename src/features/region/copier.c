@@ -165,6 +165,7 @@ static void copier_decide(struct copier *c, struct station *s)
 		return;
 	}
 	c->failures = 0;
+	c->has_progressed = true;
 	copier_store_origin_end(c, s);
 	copier_rest(c, h->through >= h->history.last && (h->flags & CHUNK_HAS_LETTERS) ? MILLIS(5) : 0);
 	if (choice == COPIER_COLLECTS) return;
@@ -386,7 +387,10 @@ static void copier_begin_round(struct copier *c, struct station *s)
 
 static void copier_begin_storing(struct copier *c, struct station *s)
 {
-	if (!copier_order_allows(c)) return;
+	if (!copier_order_allows(c)) {
+		c->has_progressed = true; /* the copy of the mirrored stream may need the fence to catch up */
+		return;
+	}
 	copier_enter(c, COPIER_STORING);
 	update_store(c->update, s, &c->plan);
 }
@@ -411,6 +415,7 @@ static void copier_end_storing(struct copier *c)
 	c->is_drained = is_equal && !u->is_rewound && (u->head.flags & CHUNK_IS_FINAL);
 	c->seen_index = is_equal ? u->head.index : 0;
 	c->failures = 0;
+	c->has_progressed = true;
 	c->is_outrun &= !is_equal;
 	copier_rest(c, plan->has_state && u->head.through >= u->head.history.last ? PAUSE_NS : 0);
 	update_free(u);

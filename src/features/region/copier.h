@@ -54,6 +54,7 @@ struct copier {
 	uint64_t end_stored_ns; /* when origin_last was last stored without an update */
 	uint64_t common;        /* with DIVERGED: the last sequence that the origin has too */
 	uint64_t failures, answered_ns;
+	bool has_progressed;     /* it has stored or kept a chunk */
 	bool is_current;         /* the copy has the state of the last answer */
 	bool is_drained;         /* and the origin is fenced */
 	bool is_outrun;          /* the origin has replaced its messages faster than they came */

@@ -59,6 +59,7 @@ void region_stream_status_print(
 	json_put_bool(b, "storing", regions_are_storing(all, station));
 	json_put_bool(b, "drained", c && c->is_drained);
 	json_put_bool(b, "lag_unknown", !c || !c->answered_ns || c->failures);
+	json_put_bool(b, "starting", !c || !c->has_progressed);
 	local_groups_report(b, all, station, request, common);
 	json_put_u64(b, "revision", c ? c->state.revision : 0);
 	if (c && c->failures > FAILURES_UNREPORTED && c->is_origin_outdated) json_put_bool(b, "origin_outdated", true);

@@ -236,32 +236,32 @@ def test_a_planned_switch_that_does_not_end(make_side, is_completed):
     east, west = begin(make_side)
     large = stall(east, west)
     west.run("thebes region promote --planned --no-wait")
-    east.shows("another has taken over")
     with afterwards(west) as step:
         west.shows("storage is full")
-        assert "takes over" in step("thebes region status")
+        assert "not fenced yet" in step("thebes region status")
+        east.produce("second")
         if is_completed:
             step("thebes region promote --force")
         else:
             step("thebes region follow", more=east.login)
     give_space(west)
     if is_completed:
+        east.shows("another has taken over")
         east.run(f"thebes region follow {west.login}")
         east.merges_into(west)
         end(west, east, "first")
     else:
-        with east.advice("region_fenced") as step:
-            step("thebes region promote --force")
-        end(east, west, "first", large)
+        end(east, west, "first", large, "second")
 
 
 @pytest.mark.bulk
-def test_the_new_region_is_lost_and_returns(make_side):
+@pytest.mark.parametrize("by_doctor", [True, False])
+def test_the_new_region_is_lost_and_returns(make_side, by_doctor):
     east, west = begin(make_side)
     west.run("thebes region promote")
     west.produce("stranded")
     west.stop()
-    with afterwards(east) as step:
+    with east.advice("region_fenced") if by_doctor else afterwards(east) as step:
         step("thebes region promote --force")
     east.produce("second")
     west.start()

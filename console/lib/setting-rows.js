@@ -4,7 +4,7 @@
 /** @type {import("./settings.js").Setting[]} */
 export const STATION_SETTINGS = [
 	{ name: "partitions", type: "number", fallback: "1", label: "Partitions", hint: "Order is kept within a partition.", isFixed: true },
-	{ name: "replicas", type: "number", fallback: "1", label: "Replicas", hint: "3 survive the loss of a node." },
+	{ name: "replicas", type: "number", fallback: "auto", label: "Replicas", hint: "Auto is 3 from three nodes on. They survive the loss of a node." },
 	{ name: "storage", type: "word", fallback: "file", label: "Storage", words: "file|memory", choices: "Files|Memory", isFixed: true },
 	{ name: "compression", type: "word", fallback: "none", label: "Compression", hint: "Saves space with text from about 1 KiB on.", words: "none|s2", choices: "None|Each payload" },
 	{ name: "acks", type: "word", fallback: "synced", label: "Acknowledge messages", hint: "Early is faster, but a crash can lose the last acknowledged messages.", words: "synced|early", choices: "When they are on disk|Early" },

@@ -37,6 +37,10 @@ export function settingField(setting, present = {}) {
 	/** @type {Field} */
 	const field = { name, label, hint, placeholder: setting.example, value: value === undefined ? initial : typedValue(setting, value) };
 	if (needs) field.when = (values) => (needsWord ? values[needs] === needsWord : values[needs] && values[needs] !== "off");
+	if (name === "replicas") {
+		const options = ["auto", "1", "2", "3", "4", "5"].map((word) => [word, word === "auto" ? "Auto" : word]);
+		return { ...field, type: "select", options, half: true, value: Reflect.get(present, "auto_replicas") ? "auto" : field.value };
+	}
 	if (type === "flag") return { ...field, type: "checkbox", value: value === undefined ? fallback === "on" : Boolean(value) };
 	if (type === "word") return { ...field, type: "select", options: choicesOf(setting) };
 	if (type === "number" || type === "size" || type === "duration") return { ...field, type, half: true, required: !needs || Boolean(needsWord && needsWord !== "ack") };

@@ -60,7 +60,7 @@ config:
   cluster:
     enabled: null  # true starts a cluster; otherwise there is one pod
     replicas: null # pods of a cluster, 3 if not set; before you lower it, remove the last ones from the cluster
-    defaultReplicas: 0 # of new stations; 0: 3 in a new release, and unchanged by an upgrade
+    defaultReplicas: 0 # the number that replicas `auto` stands for; 0: 3
     port: 6222
     name: ""          # <name of the StatefulSet>
     noAdvertise: true # clients reconnect through the service, not to addresses of pods

@@ -84,7 +84,7 @@ function addStore(kind) {
 			{ name: "ttl", label: "Keep for", type: "duration", placeholder: "No limit", half: true },
 			{ name: "max_bytes", label: "Maximum size", type: "size", placeholder: "No limit", half: true },
 			{ name: "max_value_size", label: "Maximum size of a value", type: "size", placeholder: "No limit", half: true, when: isBucket },
-			{ name: "replicas", label: "Replicas", type: "number", placeholder: "1", half: true },
+			{ name: "replicas", label: "Replicas", type: "number", placeholder: "Auto", half: true },
 		],
 		command: (values) => {
 			const { ttl, max_bytes, max_value_size, ...others } = settings(values);

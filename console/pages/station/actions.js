@@ -20,7 +20,6 @@ import { confirmLoss, lossNotice, needsName, previewOf, runConfirming } from "./
 /** @typedef {string | number | boolean | string[]} SettingValue */
 
 const NAME_LENGTH_MAX = 128;
-const REPLICAS_PROPOSED = "3";
 
 /** Applies the server's rule for the names of stations and groups. @param {string} name */
 function nameProblem(name) {
@@ -80,12 +79,9 @@ function changesOf(fields, values) {
 	const changed = fields.filter(({ name, value = "" }) => values[name] !== value || (isNewRetention && isLimit(name)));
 	const mayBeEmpty = (/** @type {string} */ name) => LISTS.includes(name) || (isLimit(name) && !isNewRetention);
 	const given = changed.filter(({ name }) => values[name] !== undefined && (values[name] !== "" || mayBeEmpty(name)));
-	// The server may have another default than the number that the form shows.
-	const replicas = fields === SETTINGS && session.cluster && fields.find(({ name }) => name === "replicas");
-	if (replicas && values.replicas && !given.includes(replicas)) given.push(replicas);
 	return given.map(({ name, type }) => {
 		const text = isLimit(name) ? values[name] || "0" : values[name];
-		const value = LISTS.includes(name) ? listOf(text) : type === "number" ? Number(text) : text;
+		const value = LISTS.includes(name) ? listOf(text) : type === "number" || (name === "replicas" && text !== "auto") ? Number(text) : text;
 		return /** @type {[string, SettingValue]} */ ([name, value]);
 	});
 }
@@ -103,8 +99,7 @@ export const NAME_FIELD = { name: "name", label: "Name", placeholder: "orders", 
 
 /** Other users may lack the permission to store the name as a subject. @param {Field} field @returns {Field} */
 function proposedField(field) {
-	if (field.name === "by_name") return { ...field, value: can("management") };
-	return field.name === "replicas" && session.cluster ? { ...field, value: REPLICAS_PROPOSED } : field;
+	return field.name === "by_name" ? { ...field, value: can("management") } : field;
 }
 
 const QUEUE_FIELD = /** @type {Field} */ ({ name: "queue", label: "Work queue", type: "checkbox", value: false,

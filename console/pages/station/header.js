@@ -38,7 +38,7 @@ function summary({ is_station, partitions, settings }) {
 	const retention = retentionText(settings);
 	return [
 		is_station ? plural(partitions.length, "partition") : "Plain stream",
-		plural(settings.replicas, "replica"),
+		`${plural(settings.replicas, "replica")}${settings.auto_replicas ? " (auto)" : ""}`,
 		settings.storage === "memory" && "in memory",
 		`retention: ${retention[0].toLowerCase()}${retention.slice(1)}`,
 	].filter(Boolean).join(" · ");

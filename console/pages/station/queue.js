@@ -32,7 +32,7 @@ const SETTINGS = [
 		placeholder: "No limit" },
 	{ name: "partitions", label: "Partitions", type: "number", half: true, advanced: true, placeholder: "1" },
 	{ name: "replicas", label: "Replicas", type: "number", half: true, advanced: true,
-		placeholder: "3, with three nodes", when: () => session.cluster },
+		placeholder: "Auto", when: () => session.cluster },
 ];
 
 /** @param {Values} values */

@@ -27,8 +27,8 @@ tls:
 {{- if include "thebes.clustered" . }}
 cluster:
   {{- include "thebes.changed" (list (include "thebes.configCluster" .) $config.cluster) | nindent 2 }}
-{{- $replicas := include "thebes.defaultReplicas" . | int }}
-{{- if and $config.jetstream.enabled (gt $replicas 1) }}
+{{- $replicas := int .Values.config.cluster.defaultReplicas }}
+{{- if and $config.jetstream.enabled (gt $replicas 0) }}
 stations:
   default_replicas: {{ $replicas }}
 {{- end }}
@@ -80,19 +80,6 @@ users$include: {{ printf "%s/%s" .dir .key | quote }}
 jetstream:
   {{- include "thebes.changed" (list (include "thebes.configJetstream" .) $config.jetstream) | nindent 2 }}
 {{- end }}
-{{- end }}
-
-{{- /* The replicas of new stations. Without a value, an upgrade keeps the number of the installed configuration. */}}
-{{- define "thebes.defaultReplicas" -}}
-{{- if .Values.config.cluster.defaultReplicas -}}
-  {{- int .Values.config.cluster.defaultReplicas -}}
-{{- else if .Release.IsInstall -}}
-  3
-{{- else -}}
-  {{- $name := include "thebes.objectName" (list . .Values.configMap "-config") -}}
-  {{- $installed := lookup "v1" "ConfigMap" (.Values.namespaceOverride | default .Release.Namespace) $name -}}
-  {{- dig "data" "nats.conf" "" $installed | regexFind "default_replicas: [1-5]" | trimPrefix "default_replicas: " | default 1 -}}
-{{- end -}}
 {{- end }}
 
 {{- /* Not empty if clients have to log in. A file that is included where users belong is assumed to have some. */}}

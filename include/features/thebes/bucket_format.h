@@ -17,7 +17,7 @@ const char *store_subject_prefix(enum store_kind kind); /* "$KV." or "$O." */
 /* Returns the name of the store that a stream is, borrowed from `stream`; NULL if it is no store of this kind. */
 const char *store_name_of_stream(enum store_kind kind, const char *stream);
 /* Returns the configuration of the stream. `settings` (borrowed) has members of the REST API's NewBucket. */
-json_t *store_config_new(enum store_kind kind, const char *name, json_t *settings, unsigned default_replicas);
+json_t *store_config_new(enum store_kind kind, const char *name, json_t *settings);
 /* Returns the REST API's Bucket or ObjectStore for the information of a stream. */
 json_t *store_describe(enum store_kind kind, json_t *info);
 

@@ -94,7 +94,7 @@ void mqtt_account_warn(struct mqtt_account *a, const char *format, ...) printf_l
 /* Sends the request that creates or updates the store, with at least `replicas_min` replicas. */
 void mqtt_account_request_store(struct mqtt_account *a, struct local_client *client, struct local_call *call,
 	const char *verb, unsigned replicas_min);
-unsigned mqtt_account_replicas(const struct mqtt_account *a); /* as configured, and as far as there are nodes */
+unsigned mqtt_account_replicas(const struct mqtt_account *a); /* as configured; 0: auto */
 
 /* ---- for the front end ---- */
 

@@ -23,16 +23,8 @@ enum { JOB_PAGE_MAX = 256 };        /* jobs in one THEBES.JOB.LIST */
 /* Takes over `body`; an invalid one fails the operation. The result is the answer to the request. After a failure it has
  * the member "error", and what was done until then. */
 struct operation *station_operation_new(enum station_request request, json_t *body);
-/* Sets the replicas of a new station whose request has no number. Without this call it gets one. */
-void station_operation_set_default_replicas(struct operation *op, unsigned replicas);
 /* Notes that the calls go to nats-server, where a new group gets no retry policy. */
 void station_operation_set_nats_server(struct operation *op);
-struct account;
-struct conf;
-struct stations;
-/* Returns stations.default_replicas; 1 on a single node, or if the account may have no stream with so many. `t` is
- * NULL on a node without JetStream. */
-unsigned stations_default_replicas(struct stations *t, const struct account *account, const struct conf *conf);
 json_t *station_error_new(enum js_error_id id, const char *text /* may be NULL */); /* returns {"error":{…}} */
 
 /* ---- partial results: they have "partial": true, and the streams that they lack in "unavailable" ---- */

@@ -42,4 +42,8 @@ uint64_t station_config_reserved_bytes(const struct stream_config *c);
 /* Returns the bytes of messages that the account has on this node. */
 uint64_t stations_used_bytes(const struct stations *t, const struct account *account, enum stream_storage storage);
 
+/* As stations_can_store, with the limits of the account alone. */
+bool stations_account_can_store(
+	struct stations *t, const struct account *account, const struct stream_config *c, uint64_t bytes);
+
 #endif

@@ -260,7 +260,6 @@ static void list_answered(struct apply_operation *op, struct apply_entry *e, jso
 		(void)apply_refuse(op, NULL, NULL, "this server has no %s", apply_kinds[kind]->section);
 		return;
 	}
-	if (kind == APPLY_STATION) op->default_replicas = (unsigned)json_get_number(answer, "default_replicas");
 	for (size_t i = 0; i < json_array_size(items); i++) apply_kinds[kind]->take(op, json_array_get(items, i));
 	json_int_t next = json_get_number(apply_call_body(op), "offset") + (json_int_t)json_array_size(items);
 	if (json_get_field(answer, "next_offset"))

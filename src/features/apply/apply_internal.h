@@ -164,7 +164,6 @@ struct apply_operation {
 		bool is_unknown; /* the user may not list it */
 		size_t wanted_count;
 	} sections[APPLY_KIND_COUNT];
-	unsigned default_replicas; /* of new stations; 0 unless the server has more than 1 */
 
 	bool lists_all_stations; /* the file has the section `stations`, and not only `queues` */
 	json_t *streams;         /* owned: the subjects of each stream that is no partition */

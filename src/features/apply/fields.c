@@ -4,6 +4,7 @@
 
 #include "thebes/base/values.h"
 #include "thebes/json.h"
+#include "thebes/stream/replicas.h"
 
 static bool words_have(const char *words, struct slice word)
 {
@@ -22,10 +23,16 @@ static json_t *flag_parse(struct slice text)
 	return slice_eq_nocase(text, SLICE("false")) ? json_false() : NULL;
 }
 
+static bool field_takes_auto(const struct apply_field *f)
+{
+	return f->type == APPLY_NUMBER && slice_eq_str(SLICE(AUTO_REPLICAS_WORD), f->fallback);
+}
+
 json_t *apply_field_parse(const struct apply_field *f, struct slice text)
 {
 	uint64_t number = 0;
 	bool is_number = false;
+	if (field_takes_auto(f) && slice_eq_str(text, f->fallback)) return text_new(text);
 	switch (f->type) {
 	case APPLY_WORD: return words_have(f->words, text) ? text_new(text) : NULL;
 	case APPLY_FLAG: return flag_parse(text);
@@ -55,6 +62,7 @@ void apply_field_print_form(struct buf *to, const struct apply_field *f)
 		[APPLY_CONTENT] = "a text, {file: PATH} or {env: NAME}",
 		[APPLY_SECRET] = "{file: PATH}, {env: NAME} or none: a secret is never written into the file" };
 	buf_append_str(to, forms[f->may_be_reference ? APPLY_CONTENT : f->type]);
+	if (field_takes_auto(f)) buf_append_str(to, ", or " AUTO_REPLICAS_WORD);
 	for (const char *at = f->words; at && *at; at++) {
 		if (*at == '|')
 			buf_append_str(to, ", ");

@@ -9,6 +9,7 @@
 #include "thebes/station_requests.h"
 #include "thebes/station_settings.h"
 #include "thebes/wire.h"
+#include "thebes/stream/replicas.h"
 #include "thebes/stream/sources.h"
 
 enum { ORIGINS_DEPTH_MAX = 16, SOURCES_MAX = 1000, OVERLAP_PAIRS_MAX = 200000 };
@@ -110,6 +111,8 @@ static bool fields_name_all_limits(json_t *fields)
 static json_t *partition_fields(json_t *config, bool shows_all_limits, bool *has_more_limits)
 {
 	json_t *fields = station_settings_of(config, true);
+	if (json_object_del(fields, "auto_replicas") == 0)
+		json_field_set(fields, "replicas", json_string(AUTO_REPLICAS_WORD));
 	const bool hides_limits = !shows_all_limits || !fields_take_limits(fields);
 	for (size_t i = 0; i < COUNT_OF(limits) && hides_limits; i++)
 		if (!json_field_is(fields, "retention", limits[i].retention))
@@ -244,13 +247,6 @@ static void station_settle_times(json_t *fields)
 	json_field_set(fields, "dedup", json_integer((json_int_t)(is_by_age ? u64_min(dedup_ns, age_ns) : dedup_ns)));
 }
 
-/* The server's default is for new stations only. */
-static void station_settle_replicas(const struct apply_operation *op, struct apply_entry *e)
-{
-	if (e->current || !op->default_replicas || json_get_field(e->wanted, "replicas")) return;
-	json_field_set(e->wanted, "replicas", json_integer(op->default_replicas));
-}
-
 /* As `thebes station set` does. A station that has retention ack already has kept its value. */
 static void station_settle_needs_group(json_t *fields)
 {
@@ -281,8 +277,6 @@ static void station_show_drift(struct apply_entry *e)
 static json_t *station_creation(struct apply_operation *op, struct apply_entry *e)
 {
 	struct settings s = { .given = json_copy(e->wanted) };
-	if (!json_get_field(s.given, "replicas"))
-		json_field_set(s.given, "replicas", json_integer(1)); /* as in the plan */
 	json_t *body = station_settings_to_create(&s, e->name);
 	if (!body) (void)apply_refuse_text(op, e, buf_str(&s.problem));
 	settings_deinit(&s);
@@ -309,7 +303,6 @@ static void station_settle(struct apply_operation *op, struct apply_entry *e)
 	station_settle_origins(op, e->wanted);
 	fields_settle_retention(e->wanted);
 	station_settle_times(e->wanted);
-	station_settle_replicas(op, e);
 	/* Files of version 0.2 cannot name it, and must not undo `nats stream edit --compression`. */
 	if (!json_get_field(e->wanted, "compression") && json_field_is(e->current, "compression", "s2"))
 		json_field_set(e->wanted, "compression", json_string("s2"));

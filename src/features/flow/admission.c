@@ -3,6 +3,7 @@
  * leader of a partition has its groups, so each is asked. If one does not answer, the flow is stored all the same. */
 #include "flow_internal.h"
 
+#include "thebes/auto_replicas.h"
 #include "thebes/js_json.h"
 #include "thebes/js_reply.h"
 #include "thebes/json_writer.h"
@@ -78,8 +79,10 @@ bool flow_inbox_fits(
 	if (!fits) {
 		const int64_t window_ns = stations_limits(flows->stations, account)->duplicate_window_ns;
 		inbox_config_print(&body, buf_slice(&inbox), SLICE(INBOX_DESCRIPTION),
-			inbox_first_replicas(flows, account, fields));
+			inbox_replicas_min(flows, account->name, fields));
 		if (stream_config_request(&config, buf_slice(&body), window_ns, &why)) {
+			config.num_replicas = auto_replicas_choose(flows->membership, account,
+				(struct place_request) { .account = account->name, .config = &config });
 			fits = inbox_config_fits(flows, account, &config, &why);
 			stream_config_deinit(&config);
 		}

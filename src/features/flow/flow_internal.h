@@ -40,7 +40,7 @@ struct flow_reconciler *flow_reconciler_new(struct flows *flows);
 void flow_reconciler_free(struct flow_reconciler *w);
 bool station_is_orphaned_inbox(const struct flows *flows, const struct station *s);
 bool flow_needs_inbox(const struct flows *flows, struct slice account, const json_t *fields);
-int inbox_first_replicas(const struct flows *flows, const struct account *account, const json_t *fields);
+int inbox_replicas_min(const struct flows *flows, struct slice account, const json_t *fields);
 void inbox_config_print(struct buf *b, struct slice inbox, struct slice description, int64_t replicas);
 
 /* Where the groups of a flow begin: the members of struct flow_definition with these names. */

@@ -11,6 +11,7 @@
 #include "thebes/js_reply.h"
 #include "thebes/json_writer.h"
 #include "thebes/membership.h"
+#include "thebes/stream/replicas.h"
 
 #define CHECK_NS SECONDS(1)
 #define IDLE_MAX_NS SECONDS(600)
@@ -79,28 +80,17 @@ static const struct stream_config *first_partition_config(
 	return s ? station_listed_config(s) : NULL;
 }
 
-/* As many as the target has, and the sources of an aggregate, so that the inbox is not the weaker part. A target that is
- * no station or stream counts with `assumed`. */
-static int inbox_replicas(const struct flows *flows, struct slice account, const json_t *fields, int assumed)
+/* At least as many as the target has, and the sources of an aggregate, so that the inbox is not the weaker part. */
+int inbox_replicas_min(const struct flows *flows, struct slice account, const json_t *fields)
 {
 	const json_t *from = flow_aggregates(fields) ? json_object_get(fields, "from") : NULL;
 	const struct stream_config *c = first_partition_config(flows, account, json_get_slice(fields, "to"));
-	int replicas = c ? (int)c->num_replicas : assumed;
+	int replicas = c ? (int)c->num_replicas : 1;
 	for (size_t i = 0; i < json_array_size(from); i++) {
 		c = first_partition_config(flows, account, json_slice(json_array_get(from, i)));
 		if (c && c->num_replicas > replicas) replicas = (int)c->num_replicas;
 	}
 	return replicas;
-}
-
-int inbox_first_replicas(const struct flows *flows, const struct account *account, const json_t *fields)
-{
-	const struct catalogue_members *members = catalogue_members(flows->catalogue);
-	unsigned member_count = 0;
-	for (unsigned i = 0; flows->membership && i < members->count; i++) member_count += !members->at[i].is_removed;
-	const bool allows_three =
-		member_count >= 3 && !(stations_limits(flows->stations, account)->refused_replicas >> 3 & 1);
-	return inbox_replicas(flows, account->name, fields, allows_three ? 3 : 1);
 }
 
 void inbox_config_print(struct buf *b, struct slice inbox, struct slice description, int64_t replicas)
@@ -114,6 +104,11 @@ void inbox_config_print(struct buf *b, struct slice inbox, struct slice descript
 	json_put_str(b, "retention", "workqueue");
 	json_put_bool(b, "allow_rollup_hdrs", true);
 	json_put_i64(b, "num_replicas", replicas);
+	json_begin_object(b, "metadata");
+	json_put_str(b, AUTO_REPLICAS_KEY, AUTO_REPLICAS_ON);
+	json_put_str(b, "thebes.dead_letters.max_age", "none"); /* as in a new station */
+	json_put_str(b, "thebes.dead_letters.full", "hold");
+	json_end_object(b);
 	json_end_object(b);
 }
 
@@ -140,7 +135,7 @@ static bool reconciler_create_inbox(struct flow_reconciler *w, const struct obje
 	if (is_missing) {
 		flow_inbox_describe(&description, o);
 		inbox_config_print(&body, buf_slice(&name), buf_slice(&description),
-			s ? station_listed_config(s)->num_replicas : inbox_first_replicas(w->flows, account, fields));
+			s ? station_listed_config(s)->num_replicas : inbox_replicas_min(w->flows, o->account, fields));
 		reconciler_request(w, account, s ? "UPDATE" : "CREATE", buf_slice(&name), buf_slice(&body));
 	}
 	buf_deinit(&name);
@@ -160,7 +155,7 @@ static bool reconciler_replicate_inbox(struct flow_reconciler *w, const struct o
 	if (!s || station_listed_config(s)->frozen_settings || !flow_inbox_is_of(s, o)) return false;
 	json_t *fields = flow_object_fields(o);
 	struct stream_config wanted = *station_listed_config(s);
-	wanted.num_replicas = flow_aggregates(fields) ? inbox_replicas(w->flows, o->account, fields, 1) : 1;
+	wanted.num_replicas = flow_aggregates(fields) ? inbox_replicas_min(w->flows, o->account, fields) : 1;
 	json_decref(fields);
 	if (wanted.num_replicas <= station_listed_config(s)->num_replicas) return false;
 	stream_config_print(&text, &wanted);

@@ -6,6 +6,7 @@
 #include "thebes/api.h"
 #include "thebes/json_writer.h"
 #include "thebes/station_requests.h"
+#include "thebes/stream/replicas.h"
 
 #define WARNING_PAUSE_NS SECONDS(10)
 /* Devices reconnect at once when their store is removed. A restore needs this time to take its name. */
@@ -57,8 +58,7 @@ void mqtt_account_warn(struct mqtt_account *a, const char *format, ...)
 unsigned mqtt_account_replicas(const struct mqtt_account *a)
 {
 	const struct mqtt_stores *m = a->stores;
-	if (m->conf->mqtt.replicas > 0 && m->stations->relay) return (unsigned)m->conf->mqtt.replicas;
-	return stations_default_replicas(m->stations, a->account, m->conf);
+	return m->conf->mqtt.replicas > 0 && m->stations->relay ? (unsigned)m->conf->mqtt.replicas : 0;
 }
 
 void mqtt_account_request_store(struct mqtt_account *a, struct local_client *client, struct local_call *call,
@@ -75,6 +75,7 @@ void mqtt_account_request_store(struct mqtt_account *a, struct local_client *cli
 	json_put_str(&body, NULL, MQTT_STORE_SUBJECT);
 	json_end_array(&body);
 	json_put_u64(&body, "num_replicas", u64_max(replicas_min, mqtt_account_replicas(a)));
+	if (!mqtt_account_replicas(a)) json_put_raw(&body, "metadata", SLICE(AUTO_REPLICAS_METADATA));
 	json_end_object(&body);
 	call->timeout_ns = SECONDS(3);
 	const enum err e = local_request(

@@ -6,6 +6,7 @@
 #include "thebes/membership.h"
 #include "thebes/mqtt_store_name.h"
 #include "thebes/setbacks.h"
+#include "thebes/stream/replicas.h"
 
 enum { SAVED_PREFIX_BYTES_MAX = 100 };
 
@@ -33,6 +34,14 @@ static bool controller_make_config(struct controller *ctl, struct stream_config 
 	controller_note_problem(ctl, "stream %.200s has the settings of another one", name);
 	stream_config_deinit(out);
 	return false;
+}
+
+/* Returns the local settings of a new stream. The caller frees the metadata. */
+static struct stream_config config_of_replicas(int count, bool is_auto)
+{
+	struct stream_config local = { .num_replicas = count };
+	if (is_auto) stream_config_set_auto_replicas(&local, count);
+	return local;
 }
 
 static void controller_set_frozen(struct controller *ctl, const struct station *s, bool is_frozen)
@@ -112,12 +121,14 @@ static void controller_create_saved(struct controller *ctl, const struct station
 	json_put_str(&settings, "thebes.dead_letters", "on");
 	if (*from->stages.schema.name) json_put_str(&settings, SAVED_SCHEMA_KEY, from->stages.schema.name);
 	buf_append_str(&settings, "}}");
-	const struct stream_config local = { .num_replicas = from->num_replicas };
+	const struct stream_config local =
+		config_of_replicas(from->num_replicas, stream_config_has_auto_replicas(from));
 	if (controller_make_config(ctl, &c, name, buf_slice(&settings), &local, true)) {
 		c.frozen_saves = mem_strdup(from->name);
 		c.frozen_from = common + 1;
 		controller_create_stream(ctl, &c, "gets the messages that the other region lacks");
 	}
+	mem_free(local.metadata);
 	buf_deinit(&settings);
 }
 
@@ -194,14 +205,16 @@ static void controller_follow_stream(struct controller *ctl, const struct statio
 	}
 }
 
-static int controller_choose_replicas(const struct controller *ctl, struct slice settings)
+static struct stream_config controller_choose_replicas(const struct controller *ctl, struct slice settings)
 {
 	const struct catalogue_members *members = catalogue_members(ctl->regions->catalogue);
 	json_t *config = region_json_load(settings);
 	uint64_t nodes = 0, wanted = json_get_count(config, "num_replicas");
 	for (unsigned i = 0; ctl->regions->membership && i < members->count; i++) nodes += !members->at[i].is_removed;
+	const bool is_auto = !ctl->state.replicas && config_has_auto_replicas(config);
 	json_decref(config);
-	return (int)u64_max(1, ctl->state.replicas ? ctl->state.replicas : u64_min(wanted, nodes));
+	return config_of_replicas(
+		(int)u64_max(1, ctl->state.replicas ? ctl->state.replicas : u64_min(wanted, nodes)), is_auto);
 }
 
 static void controller_create_copies(struct controller *ctl)
@@ -223,10 +236,11 @@ static void controller_create_copies(struct controller *ctl)
 					       slice_of_str(name), settings, buf_slice(&ctl->state.stations))))
 			continue;
 		if (!controller_has_groups_for_partition(ctl, name)) continue;
-		const struct stream_config local = { .num_replicas = controller_choose_replicas(ctl, settings) };
+		const struct stream_config local = controller_choose_replicas(ctl, settings);
 		const size_t earlier_count = ctl->change_count;
 		if (controller_make_config(ctl, &c, name, settings, &local, true))
 			controller_create_stream(ctl, &c, "is copied");
+		mem_free(local.metadata);
 		if (ctl->change_count > earlier_count) controller_remind_of_partition(ctl, name);
 	}
 }

@@ -7,6 +7,7 @@
 
 #include "thebes/station_inbox.h"
 #include "thebes/station_schema.h"
+#include "thebes/stream/replicas.h"
 
 enum { SETTINGS_BYTES_MAX = 256 * 1024 }; /* the frozen configuration has them twice, once with escapes */
 
@@ -104,6 +105,8 @@ static void settings_take_local(json_t *config, const struct stream_config *loca
 		if (value || config_metadata(config, tier_keys[i])) config_set_metadata(config, tier_keys[i], value);
 	}
 	json_field_set(config, "num_replicas", json_integer(local->num_replicas));
+	config_set_metadata(config, AUTO_REPLICAS_KEY, NULL);
+	if (stream_config_has_auto_replicas(local)) config_set_auto_replicas(config, local->num_replicas);
 	(void)json_object_del(config, "placement");
 	if (placement) json_field_set(config, "placement", placement);
 	json_decref(metadata);

@@ -2,6 +2,7 @@
 /* The NATS clients' conventions for buckets and object stores; bucket_format.h states why they are in one place. */
 #include "thebes/bucket_format.h"
 
+#include "thebes/stream/replicas.h"
 #include "thebes/wire.h"
 
 #define BUCKET_DUPLICATE_WINDOW_NS SECONDS(120)
@@ -51,7 +52,7 @@ static void store_config_add_subject(json_t *config, enum store_kind kind, const
 	(void)json_array_append_new(json_object_get(config, "subjects"), subject);
 }
 
-json_t *store_config_new(enum store_kind kind, const char *name, json_t *settings, unsigned default_replicas)
+json_t *store_config_new(enum store_kind kind, const char *name, json_t *settings)
 {
 	ASSERT(store_name_is_valid(slice_of_str(name)));
 	json_t *config = json_pack("{s:s+,s:[],s:s,s:b,s:b}", "name", store_stream_prefix(kind), name, "subjects",
@@ -74,8 +75,10 @@ json_t *store_config_new(enum store_kind kind, const char *name, json_t *setting
 	store_config_take(config, "description", settings, "description");
 	store_config_take(config, "max_age", settings, "ttl");
 	store_config_take(config, "max_bytes", settings, "max_bytes");
-	json_field_set(config, "num_replicas", json_integer(default_replicas));
-	store_config_take(config, "num_replicas", settings, "replicas");
+	if (json_get_number(settings, "replicas"))
+		store_config_take(config, "num_replicas", settings, "replicas");
+	else
+		config_request_auto_replicas(config);
 	return config;
 }
 
@@ -86,6 +89,8 @@ json_t *store_describe(enum store_kind kind, json_t *info)
 		json_get_text(info, "config.description"), "bytes", json_get_number(info, "state.bytes"), "ttl",
 		json_get_number(info, "config.max_age"), "max_bytes", json_get_number(info, "config.max_bytes"),
 		"replicas", json_get_number(info, "config.num_replicas"), "created", json_get_text(info, "created"));
+	if (config_has_auto_replicas(json_object_get(info, "config")))
+		json_field_set(store, "auto_replicas", json_true());
 	if (kind == STORE_OBJECTS) {
 		json_field_set(store, "sealed", json_boolean(json_get_flag(info, "config.sealed")));
 		return store;

@@ -212,6 +212,7 @@ static json_t *queue_settings_of(const struct station_operation *op, json_t *gro
 	for (const struct setting *row = station_settings; row->key; row++)
 		if (setting_is_for_queues(row))
 			(void)json_object_set(settings, row->key, json_object_get(all, row->key));
+	(void)json_object_set(settings, "auto_replicas", json_object_get(all, "auto_replicas"));
 	for (const struct setting *row = group_settings; row->key; row++)
 		(void)json_object_set(settings, row->key, json_object_get(group, row->key));
 	json_decref(all);

@@ -6,6 +6,7 @@
 #include "thebes/js_settings.h"
 #include "thebes/station_by_name.h"
 #include "thebes/station_settings.h"
+#include "thebes/stream/replicas.h"
 
 #define DEAD_LETTERS_KEY "thebes.dead_letters"
 
@@ -108,29 +109,26 @@ static json_t *partition_config(const struct station_operation *op, unsigned par
 	return config;
 }
 
-static bool request_has_replicas(const struct station_operation *op)
-{
-	return json_get_field(op->request, "config.num_replicas") != NULL;
-}
-
-/* A station that exists keeps its replicas, so that a request can be repeated after the default has changed. */
+/* A new station has `auto` replicas unless the request has a number. An existing one keeps its replicas if the request
+ * omits them, and is otherwise compared. */
 static void model_choose_replicas(struct station_operation *op)
 {
-	long long present = json_get_number(op->parts[0].info, "config.num_replicas");
-	json_field_set(op->model, "num_replicas", json_integer(present ? present : op->default_replicas));
+	json_t *existing = json_object_get(op->parts[0].info, "config");
+	const json_int_t present = json_get_number(existing, "num_replicas");
+	const bool has_number = json_get_field(op->request, "config.num_replicas") != NULL;
+	if (!existing) {
+		if (!has_number) config_request_auto_replicas(op->model);
+	} else if (!has_number && config_has_auto_replicas(op->model)) {
+		config_set_auto_replicas(op->model, present);
+	} else {
+		if (!has_number) json_field_set(op->model, "num_replicas", json_integer(present));
+		config_set_metadata(op->model, AUTO_REPLICAS_KEY, config_metadata(existing, AUTO_REPLICAS_KEY));
+	}
 }
-
-static operation_item_step partition_create;
 
 static void partition_compared(struct station_operation *op, unsigned part, json_t *answer)
 {
-	/* A station that its user cannot see may be older than the default. */
-	if (reply_is_error(answer, JS_STREAM_NAME_EXISTS) && part == 0 && !op->parts[0].info &&
-		!request_has_replicas(op) && json_get_number(op->model, "num_replicas") > 1) {
-		json_field_set(op->model, "num_replicas", json_integer(1));
-		partition_create(op, part);
-		return;
-	}
+	(void)part;
 	if (reply_is_error(answer, JS_STREAM_NAME_EXISTS))
 		json_field_set(json_object_get(answer, "error"), "description",
 			json_sprintf("station %s already exists with other settings",
@@ -172,7 +170,7 @@ static void partitions_create(struct station_operation *op)
 {
 	json_t *config = json_object_get(op->request, "config");
 	op->model = config ? json_deep_copy(config) : station_implicit_config(json_get_text(op->request, "station"));
-	if (!request_has_replicas(op)) model_choose_replicas(op);
+	model_choose_replicas(op);
 	/* A growth by name can be repeated with the same request, which names no setting. */
 	const bool repeats_growth = partitions_wanted(op) > 1 && !json_get_flag(op->request, "compare") &&
 				    config_is_by_name(json_get_field(op->parts[0].info, "config"));

@@ -386,7 +386,6 @@ struct station_operation *operation_new(operation_step *const *steps, json_t *re
 	op->operation.ops = &station_operation_ops;
 	op->kind = STATION_REQUEST_COUNT;
 	op->request = request;
-	op->default_replicas = 1;
 	op->result = json_object();
 	op->items = json_array();
 	op->steps = steps;
@@ -404,15 +403,6 @@ struct operation *station_operation_new(enum station_request request, json_t *bo
 	if (json_get_flag(body, "dry_run") && !request_has_dry_run(request))
 		operation_fail(op, JS_STATION_REQUEST, "this request has no dry run");
 	return &op->operation;
-}
-
-void station_operation_set_default_replicas(struct operation *base, unsigned replicas)
-{
-	struct station_operation *op = station_operation_of(base);
-	ASSERT(base->ops == &station_operation_ops && replicas >= 1);
-	op->default_replicas = replicas;
-	if (op->kind == REQUEST_STATION_LIST && replicas > 1)
-		json_field_set(op->result, "default_replicas", json_integer(replicas));
 }
 
 void station_operation_set_nats_server(struct operation *base)

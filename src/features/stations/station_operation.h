@@ -45,7 +45,6 @@ struct station_operation {
 	json_t *request, *result;     /* owned */
 	struct operation_part *parts; /* owned */
 	unsigned part_count;
-	unsigned default_replicas;
 	unsigned repeated_partition;  /* the last one whose lookup was repeated */
 	bool is_station;              /* else one stream that a NATS client created */
 	bool is_on_nats_server;       /* which ignores the settings in the metadata */

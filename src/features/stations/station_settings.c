@@ -9,6 +9,7 @@
 #include "thebes/station.h"
 #include "thebes/station_keys.h"
 #include "thebes/station_queue.h"
+#include "thebes/stream/replicas.h"
 #include "thebes/wire.h"
 
 enum { DEDUP_MS_MIN = 100, DEDUP_HOURS_MAX = 24 }; /* as in station_config */
@@ -147,6 +148,16 @@ static bool subjects_check(struct settings *s)
 	return true;
 }
 
+static bool replicas_are_number(const struct settings *s)
+{
+	return json_is_integer(json_object_get(s->given, "replicas"));
+}
+
+static bool replicas_are_auto(const struct settings *s)
+{
+	return json_field_is(s->given, "replicas", AUTO_REPLICAS_WORD);
+}
+
 static bool bounds_refuse(struct settings *s, const struct setting *row)
 {
 	void (*print)(struct buf *, uint64_t) = row->type == SETTING_DURATION ? value_print_duration : buf_append_u64;
@@ -164,6 +175,8 @@ static bool bounds_refuse(struct settings *s, const struct setting *row)
 
 static bool bounds_check(struct settings *s)
 {
+	if (settings_have(s, "replicas") && !replicas_are_number(s) && !replicas_are_auto(s))
+		return settings_refuse(s, "%s is a number, or " AUTO_REPLICAS_WORD, settings_name(s, "replicas"));
 	for (const struct setting *row = station_settings; row->key; row++) {
 		if (!setting_is_numeric(row) || !(row->min || row->max) || row->only_server_checks) continue;
 		uint64_t number = settings_number(s, row->key);
@@ -262,7 +275,8 @@ static json_t *station_new_config(struct settings *s, const char *station)
 	json_t *config = json_loadb((const char *)text.p, text.n, 0, NULL);
 	buf_deinit(&text);
 	stream_config_deinit(&c);
-	if (!settings_have(s, "replicas")) (void)json_object_del(config, "num_replicas"); /* the server chooses */
+	if (!replicas_are_number(s)) (void)json_object_del(config, "num_replicas"); /* the server chooses */
+	if (replicas_are_auto(s)) config_request_auto_replicas(config);
 	config_set_retention(config, s);
 	config_set_stages(config, s, false);
 	config_mark_given(config, s);
@@ -412,7 +426,9 @@ bool station_settings_to_update(struct settings *s, json_t *infos, const char *l
 	if (settings_have(s, "dedup"))
 		json_field_set(changes, "duplicate_window",
 			json_integer((json_int_t)u64_max(settings_number(s, "dedup"), MILLIS(DEDUP_MS_MIN))));
-	if (settings_have(s, "replicas"))
+	if (replicas_are_auto(s)) config_request_auto_replicas(changes);
+	if (settings_have(s, "replicas")) changes_remove_unset(changes, AUTO_REPLICAS_KEY);
+	if (replicas_are_number(s))
 		json_field_set(changes, "num_replicas",
 			json_integer((json_int_t)u64_min(settings_number(s, "replicas"), REPLICAS_SENT_MAX)));
 	config_set_stages(changes, s, true);
@@ -458,6 +474,7 @@ json_t *station_settings_of(json_t *config, bool is_station)
 	if (config_is_by_name(config))
 		subjects_remove_name(json_object_get(settings, "subjects"), json_get_text(config, "name"));
 	settings_add_stages(settings, config);
+	if (config_has_auto_replicas(config)) json_field_set(settings, "auto_replicas", json_true());
 	bool is_atomic = json_get_flag(config, "allow_atomic"), is_fast = json_get_flag(config, "allow_batched");
 	if (is_atomic || is_fast)
 		json_field_set(settings, "batches", json_string(!is_fast ? "atomic" : is_atomic ? "all" : "fast"));

@@ -9,6 +9,11 @@
 
 /* ---- values ---- */
 
+static bool option_takes_auto(const struct option *d)
+{
+	return d->kind == NUMBER && cli_word_is_listed(d->value, SLICE("auto"));
+}
+
 /* Returns the values that an option accepts as text, such as "a number" or "file or memory". It may be in `b`. */
 static const char *option_describe_value(const struct option *d, struct buf *b)
 {
@@ -18,6 +23,7 @@ static const char *option_describe_value(const struct option *d, struct buf *b)
 		[NUMBER] = "a number",
 		[SIZE] = "a size such as 64KiB or 1G",
 		[TIME] = "a duration such as 30s, 1h or 7d" };
+	if (option_takes_auto(d)) return "a number, or auto";
 	if (d->kind != WORD) return descriptions[d->kind];
 
 	const char *last = strrchr(d->value, '|');
@@ -43,7 +49,10 @@ static bool slot_parse(struct option_slot *slot, const char *text)
 		if (slot->list.count == COUNT_OF(slot->list.at)) return false;
 		slot->list.at[slot->list.count++] = text;
 		return true;
-	case NUMBER: return slice_to_u64(slice_of_str(text), &v->number) == OK;
+	case NUMBER:
+		v->number = 0;
+		return (option_takes_auto(v->option) && strcmp(text, "auto") == 0) ||
+		       slice_to_u64(slice_of_str(text), &v->number) == OK;
 	case SIZE: return value_parse_size(slice_of_str(text), &v->number);
 	case TIME: return value_parse_duration(slice_of_str(text), &v->number);
 	}

@@ -5,8 +5,10 @@
 #include <jansson.h>
 
 #include "thebes/api_cluster.h"
+#include "thebes/auto_replicas.h"
 #include "thebes/balance.h"
 #include "thebes/station_status.h"
+#include "thebes/stream/replicas.h"
 
 /* Returns false for "no responders". */
 static bool api_handle_relayed(struct api_account *a, const struct relay_msg *m)
@@ -92,6 +94,13 @@ static bool place_is_in_this_cluster(struct api_request *r)
 	json_decref(placement);
 	if (!is_here) api_fail(r);
 	return is_here;
+}
+
+void api_choose_replicas(struct api_request *r)
+{
+	struct place_request q = { .account = r->account->name, .config = &r->config };
+	place_add_coming(r, &q);
+	stream_config_set_auto_replicas(&r->config, auto_replicas_choose(r->api->membership, r->account, q));
 }
 
 bool api_place(struct api_request *r)

@@ -73,6 +73,7 @@ bool api_handle_ack(struct api_account *a, const struct msg *m);
 bool api_handle_flow_control(struct api_account *a, const struct msg *m);
 /* Delivers a named ack (thebes/auth_by_name.h) to the sink again, with its partition. */
 bool api_deliver_named_ack(struct sink *sink, const struct msg *m);
+void api_choose_replicas(struct api_request *r); /* of a new stream that has `auto` */
 /* Chooses the members for the replicas of the stream in r->config, for r->catalogue_req. Returns false if the request
  * is answered. */
 must_check bool api_place(struct api_request *r);

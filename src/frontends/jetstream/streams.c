@@ -31,6 +31,7 @@
 #include "thebes/station_schema.h"
 #include "thebes/station_status.h"
 #include "thebes/stream/job_ids.h"
+#include "thebes/stream/replicas.h"
 #include "thebes/tier.h"
 
 /* ---- StreamInfo ---- */
@@ -378,7 +379,7 @@ static bool check_acks_allowed(struct api_request *r)
 }
 
 /* Parses and checks the configuration for create and update. Returns false if the request is answered. */
-static bool parse_stream_config(struct api_request *r)
+static bool parse_stream_config(struct api_request *r, bool is_creation)
 {
 	struct slice name = SLICE_NULL;
 	const struct js_param params[] = { { "name", JS_TEXT, &name } };
@@ -405,6 +406,9 @@ static bool parse_stream_config(struct api_request *r)
 		return false;
 	}
 	if (!check_held_letters(r) || !check_http_headers(r)) return false;
+	if (stream_config_settle_replicas(
+		    &r->config, s ? station_listed_config(s) : NULL, buf_slice(&r->body), is_creation))
+		api_choose_replicas(r);
 	if (r->config.num_replicas > 1 && !r->api->membership) {
 		api_refuse(r, JS_REPLICAS_STANDALONE, NULL);
 		return false;
@@ -487,7 +491,7 @@ static bool may_have(struct api_request *r, bool is_new)
 
 bool api_check_new_stream(struct api_request *r)
 {
-	if (!parse_stream_config(r)) return false;
+	if (!parse_stream_config(r, true)) return false;
 	if (catalogue_find(r->api->catalogue, r->account->name, slice_of_str(r->stream))) {
 		api_refuse(r, JS_STREAM_NAME_EXISTS_RESTORE, NULL);
 		return false;
@@ -499,7 +503,7 @@ bool api_check_new_stream(struct api_request *r)
 
 void api_stream_create(struct api_request *r)
 {
-	if (!parse_stream_config(r) || !check_acks_allowed(r)) return;
+	if (!parse_stream_config(r, true) || !check_acks_allowed(r)) return;
 	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
 	if (s) { /* an earlier version may have created the stream from the same request, without these two */
 		r->config.allow_atomic = station_listed_config(s)->allow_atomic;
@@ -586,7 +590,7 @@ static bool check_accepts_partial(struct api_request *r, const struct station *s
 
 void api_stream_update(struct api_request *r)
 {
-	if (!check_expected_config(r) || !parse_stream_config(r) || !check_acks_allowed(r)) return;
+	if (!check_expected_config(r) || !parse_stream_config(r, false) || !check_acks_allowed(r)) return;
 	struct station *s = api_station_or_kept(r);
 	if (!s || !api_may_change(r, s) || !check_accepts_partial(r, s)) return;
 	r->config.mirror_direct &= r->config.is_mirror; /* a promotion may leave it set */

@@ -10,6 +10,7 @@
 #include "thebes/station_schema.h"
 #include "thebes/station_settings.h"
 #include "thebes/station_settings.h"
+#include "thebes/stream/replicas.h"
 
 const struct station *sdk_partition_station(const struct tenant *t, struct slice station, unsigned partition)
 {
@@ -239,9 +240,9 @@ void sdk_station_ensure(struct sdk_request *r, sdk_step *then)
 		return;
 	}
 	r->partitions = 1;
-	const struct memphis_parts *parts = &r->tenant->memphis->parts;
-	unsigned replicas = stations_default_replicas(parts->stations, r->tenant->account, parts->conf);
-	station_create(r, &(struct station_options) { .replicas = (int)replicas }, metadata_new(true, true), true);
+	json_t *metadata = metadata_new(true, true);
+	json_field_set(metadata, AUTO_REPLICAS_KEY, json_string(AUTO_REPLICAS_ON));
+	station_create(r, &(struct station_options) { 0 }, metadata, true);
 }
 
 /* ---- the settings of a request ---- */

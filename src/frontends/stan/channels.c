@@ -3,6 +3,7 @@
 #include "stan_internal.h"
 
 #include "thebes/json_writer.h"
+#include "thebes/stream/replicas.h"
 
 #define CACHED_NS MILLIS(500)
 #define ROW_WAIT_NS SECONDS(5)
@@ -113,17 +114,6 @@ static bool channel_can_have_subject(const struct channel *c)
 	       !stations_overlap(channel_stations(c), c->account->account->name, name, SLICE_NULL);
 }
 
-static int64_t channel_replicas(const struct stan *s)
-{
-	const struct catalogue_members *members = catalogue_members(s->parts.catalogue);
-	int64_t count = 0;
-	for (unsigned i = 0; i < members->count; i++) count += !members->at[i].is_removed;
-	return s->parts.conf->streaming.replicas ? s->parts.conf->streaming.replicas
-	       : count > 3                       ? 3
-	       : count > 0                       ? count
-						 : 1;
-}
-
 static void channel_config_print(struct buf *b, const struct channel *c, bool shares_subject)
 {
 	const struct stan *s = c->account->stan;
@@ -134,12 +124,13 @@ static void channel_config_print(struct buf *b, const struct channel *c, bool sh
 	json_put_format(b, NULL, "%.*s.>", SLICE_FMT(buf_slice(&c->stream)));
 	if (shares_subject && channel_can_have_subject(c)) json_put_text(b, NULL, buf_slice(&c->name));
 	json_end_array(b);
-	json_put_i64(b, "num_replicas", channel_replicas(s));
+	json_put_i64(b, "num_replicas", s->parts.conf->streaming.replicas);
 	json_put_i64(b, "max_msgs", limits.max_msgs ? limits.max_msgs : -1);
 	json_put_i64(b, "max_bytes", limits.max_bytes ? limits.max_bytes : -1);
 	json_put_u64(b, "max_age", limits.max_age_ns ? u64_max(limits.max_age_ns, MILLIS(100)) : 0);
 	json_begin_object(b, "metadata");
 	json_put_text(b, STAN_CHANNEL_KEY, buf_slice(&c->name));
+	if (!s->parts.conf->streaming.replicas) json_put_str(b, AUTO_REPLICAS_KEY, AUTO_REPLICAS_ON);
 	json_end_object(b);
 	json_end_object(b);
 }

@@ -4,6 +4,7 @@
 
 #include "thebes/js_reply.h"
 #include "thebes/setting_table.h"
+#include "thebes/stream/replicas.h"
 
 enum body_kind { BODY_OF_CREATION, BODY_OF_CHANGE, BODY_OF_ANSWER };
 enum { QUANTITY_BYTES_MAX = 64 };
@@ -25,6 +26,9 @@ static json_t *setting_scalar_schema(const struct setting *row, enum body_kind k
 	if (row->type == SETTING_WORD) return setting_words_schema(row);
 	if (kind == BODY_OF_ANSWER) return json_pack("{s:s}", "type", is_text ? "string" : "integer");
 	if (is_text) return json_pack("{s:s,s:I}", "type", "string", "maxLength", max);
+	if (strcmp(row->fallback, AUTO_REPLICAS_WORD) == 0)
+		return json_pack("{s:[s,s],s:I,s:I,s:i}", "type", "integer", "string", "minimum", (json_int_t)row->min,
+			"maximum", max, "maxLength", (int)strlen(AUTO_REPLICAS_WORD));
 	if (row->type == SETTING_NUMBER)
 		return json_pack("{s:s,s:I,s:I}", "type", "integer", "minimum",
 			(json_int_t)(setting_default(row) ? row->min : 0), "maximum", max);
@@ -94,4 +98,6 @@ void schemas_add_settings(json_t *schemas)
 	schema_add_table(schemas, "Group", group_settings, BODY_OF_ANSWER);
 	schema_add_queue(schemas, "NewQueue", BODY_OF_CREATION);
 	schema_add_queue(schemas, "QueueSettings", BODY_OF_ANSWER);
+	(void)json_object_set(json_get_field(schemas, "QueueSettings.properties"), "auto_replicas",
+		json_get_field(schemas, "StationSettings.properties.auto_replicas"));
 }

@@ -210,14 +210,20 @@ bool station_has_capacity(const struct station *s, struct slice subject, uint64_
 	return station_can_grow(s, stream_growth(s, subject, bytes), id);
 }
 
+bool stations_account_can_store(
+	struct stations *t, const struct account *account, const struct stream_config *c, uint64_t bytes)
+{
+	return account_can_grow(
+		stations_account(t, account), station_config_tier(c), c->storage, u64_min(bytes, INT64_MAX));
+}
+
 bool stations_can_store(struct stations *t, const struct account *account, const struct stream_config *c,
 	uint64_t bytes, struct js_error *e)
 {
 	enum stream_storage storage = c->storage;
-	const struct station_account *a = stations_account(t, account);
 	bytes = u64_min(bytes, INT64_MAX);
 	if (!is_over(t->used[storage] + bytes, storage_limit(&t->limits, storage)) &&
-		account_can_grow(a, station_config_tier(c), storage, bytes))
+		stations_account_can_store(t, account, c, bytes))
 		return true;
 	return js_error_set(e, storage == STREAM_MEMORY ? JS_MEMORY_RESOURCES : JS_STORAGE_RESOURCES, NULL);
 }

@@ -21,7 +21,7 @@ USERS = 'authorization { users: [{user: root, password: password}] }\noutbound_a
 SECRETS = {"USER_BILLING_PASSWORD": "geheim-billing", "USER_ANN_PASSWORD": "geheim-ann", "USER_NOBODY_PASSWORD": "geheim-nobody",
            "CONNECTOR_HOOK_SECRET": "geheim-0123456789abcdef", "ALERT_BACKLOG_URL": "http://127.0.0.1:9/geheim",
            "ALERT_BACKLOG_SIGNING_KEY": "geheim-0123456789abcdef"}
-DEFAULTS = ("replicas: 1", "retention: age", "needs_group: false", "keep_finished: 0s", "default_max_deliveries: 0",
+DEFAULTS = ("replicas: auto", "retention: age", "needs_group: false", "keep_finished: 0s", "default_max_deliveries: 0",
             "default_retry_delay: []", "dead_letters: failed", "dls_max_age: 7d", "dls_max_count: 100000",
             "dls_max_bytes: 1GiB", "dls_full: discard", "retry_delay: []", "backoff: []", "max_deliveries: 0")
 # In the form of an export, without the DEFAULTS that it always names.

@@ -97,15 +97,15 @@ def test_balance_page_drains_a_node_and_undoes_that(make_server, visit):
 
 
 @pytest.mark.bulk
-def test_form_proposes_three_replicas_and_sends_the_number_that_it_shows(make_server, visit):
-    site = Site(Nodes(make_server, config=ACCOUNTS + "\nstations { default_replicas: 2 }").start()[0])
-    for name, replicas in (("orders", 3), ("logs", 1)):
+def test_form_proposes_auto_replicas_and_sends_a_chosen_number(make_server, visit):
+    site = Site(Nodes(make_server, config=ACCOUNTS).start()[0])
+    for name, choice, replicas in (("orders", "auto", 3), ("logs", "1", 1)):
         page = visit(site, "/stations")
         page.get_by_role("button", name="Create station").first.click()
         form = page.get_by_role("dialog")
-        expect(form.get_by_label("Replicas")).to_have_value("3")
+        expect(form.get_by_label("Replicas")).to_have_value("auto")
         form.get_by_label("Name", exact=True).fill(name)
-        form.get_by_label("Replicas").fill(str(replicas))
+        form.get_by_label("Replicas").select_option(choice)
         form.get_by_role("button", name="Create", exact=True).click()
         expect(form).to_be_hidden()
         assert site.api("GET", f"stations/{name}")["settings"]["replicas"] == replicas

@@ -235,7 +235,6 @@ def test_console_goes_on_while_a_peer_of_its_node_is_killed(make_server, visit):
     page = visit(site, "/stations")
     click(page, "Create station")
     page.get_by_label("Name", exact=True).fill("orders")
-    page.get_by_label("Replicas").fill("3")
     click(page, "Create")
     expect(page.locator(".page-header")).to_contain_text("3 replicas")
     site.cli("produce", "orders", "before")

@@ -286,12 +286,12 @@ def test_notes_warn_unless_the_configuration_requires_a_login(tmp_path, config, 
     assert ("Warning: every client" in notes(tmp_path, {"config": config})) == warns
 
 
-def test_only_a_new_cluster_gets_three_replicas_by_default():
+def test_default_replicas_are_set_only_on_request():
     def default(*options, **cluster):
         objects = render(*options, values={"config": {"cluster": cluster}})
         return re.findall(r"default_replicas: (\d)", one(objects, "ConfigMap")["data"]["nats.conf"])
-    assert default(enabled=True) == default("--is-upgrade", enabled=True, defaultReplicas=3) == ["3"]
-    assert default() == default("--is-upgrade", enabled=True) == default(enabled=True, defaultReplicas=1) == []
+    assert default() == default(enabled=True) == default("--is-upgrade", enabled=True) == []
+    assert default(enabled=True, defaultReplicas=1) == ["1"]
 
 
 def test_pod_monitor_can_leave_out_series():

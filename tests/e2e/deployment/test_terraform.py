@@ -2,7 +2,6 @@
 """The Terraform module: OpenTofu applies it to a real API server of Kubernetes."""
 import json
 import os
-import re
 import shutil
 import subprocess
 
@@ -102,7 +101,6 @@ def test_cluster_with_every_port_is_applied_changed_and_destroyed(project, kuber
 
     # Another file is applied by a new Job, and restarts no server.
     project.apply(**{**variables, "apply_file": "stations:\n  invoices:\n"})
-    assert "default_replicas: 3" in kubernetes.objects("all", "configmaps")["broker-config"]["data"]["nats.conf"]
     assert kubernetes.objects("all", "configmaps")["broker-apply"]["data"] == {"thebes.yaml": "stations:\n  invoices:\n"}
     assert kubernetes.objects("all", "batch/jobs")["broker-apply"]["metadata"]["uid"] != job["metadata"]["uid"]
     assert servers.items() <= {name: pod["metadata"]["uid"] for name, pod in kubernetes.objects("all", "pods").items()}.items()
@@ -113,8 +111,8 @@ def test_cluster_with_every_port_is_applied_changed_and_destroyed(project, kuber
     assert project.destroy("all") == [f"broker-js-broker-{i}" for i in range(3)]
 
 
-@pytest.mark.parametrize("version, nodes, default_replicas", [(PREVIOUS_RELEASE, 1, []), (PREVIOUS_RELEASE, 3, ["3"]), (VERSION_0_2, 3, [])])
-def test_release_of_an_earlier_chart_is_upgraded_and_keeps_its_volumes(project, kubernetes, version, nodes, default_replicas):
+@pytest.mark.parametrize("version, nodes", [(PREVIOUS_RELEASE, 1), (PREVIOUS_RELEASE, 3), (VERSION_0_2, 3)])
+def test_release_of_an_earlier_chart_is_upgraded_and_keeps_its_volumes(project, kubernetes, version, nodes):
     commit = RELEASE_COMMITS[version]
     archive = subprocess.run(["git", "archive", commit, "helm/thebes"], cwd=ROOT, capture_output=True)
     if archive.returncode:
@@ -139,7 +137,7 @@ def test_release_of_an_earlier_chart_is_upgraded_and_keeps_its_volumes(project, 
     until(lambda: [(chart != old[0][0], image) for chart, image in versions()] == [(True, "thebes:new")] * nodes, "the new pods", seconds=120, pause=0.3)
     assert (uids("persistentvolumeclaims"), uids("apps/statefulsets"), uids("services")) == before
     config = kubernetes.objects(namespace, "configmaps")["thebes-config"]["data"]["nats.conf"]
-    assert re.findall(r"default_replicas: (\d)", config) == default_replicas
+    assert "default_replicas" not in config
     assert project.destroy(namespace) == [f"thebes-js-thebes-{i}" for i in range(nodes)]
 
 

@@ -216,7 +216,7 @@ async def test_a_cluster_is_checked_from_any_node(make_server, connect, tmp_path
     hanging = {"LD_PRELOAD": str(library), "HANGING_SYNC_FILE": str(switch), "ASAN_OPTIONS": "verify_asan_link_order=0"}
     three = Nodes(lambda **options: make_server(env=hanging if len(three.nodes) == 2 else {}, **options), journal="slot_size: 4MB, slot_count: 4")
     three.start()
-    good(cli(three[0], "station", "add", "orders", "--partitions", "2", "--group", "billing"))
+    good(cli(three[0], "station", "add", "orders", "--partitions", "2", "--group", "billing", "--replicas", "1"))
     follow(three[1], finding(three[1], "single_replica"))
     until(lambda: findings(three[0]) == [], "three replicas", pause=0.1)
 

@@ -68,12 +68,14 @@ async def test_node_without_the_port_leads_and_the_store_gains_replicas(make_ser
     nodes = Nodes(make_server)
     plain = nodes.text
     nodes.text = lambda index: plain(index) + (port_config() if index == 0 else "")
+    nodes.config = "stations { default_replicas: 1 }\n"
     device = join(nodes.start()[0], keep=True)
     device.subscribe("t")
     nc = await connect(nodes[0])
     assert (await stream_info(nc, "mqtt~store"))["config"]["num_replicas"] == 1
+    nodes.config = REPLICATED
     for index, node in enumerate(nodes.nodes):
-        (node.directory / "server.conf").write_text(nodes.text(index) + REPLICATED)
+        (node.directory / "server.conf").write_text(nodes.text(index))
         node.reload()
     await eventually(lambda: stream_info(nc, "mqtt~store"), lambda info: [r["current"] for r in info["cluster"].get("replicas", [])] == [True, True],
                      "three replicas", seconds=60, pause=0.1)

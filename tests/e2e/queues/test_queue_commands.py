@@ -246,7 +246,7 @@ def test_three_nodes_give_three_replicas_while_one_is_down(make_server):
     assert "with 3 replicas" in good(run("queue", "add", "first"))
     good(run("queue", "add", "single", "--replicas", 1))
     queues = yaml.safe_load(good(run("export")))["queues"]
-    assert (queues["first"]["replicas"], queues["single"]["replicas"]) == (3, 1)
+    assert (queues["first"]["replicas"], queues["single"]["replicas"]) == ("auto", 1)
     good(run("station", "add", "released", "--queue"))
     assert safety(run, "released") == (3, True, 30 * MINUTE)
     good(run("queue", "rm", "single", "-y"))
@@ -267,7 +267,7 @@ def test_a_queue_without_a_leader_is_listed_and_can_be_removed(make_server):
     leader = lines(runner(nodes[0])("station", "info", "mails", "--json"))[0]["cluster"]["leader"]
     run = runner(nodes.others(nodes[leader])[0])
     for number in range(30):
-        good(run("station", "add", f"log{number}"))
+        good(run("station", "add", f"log{number}", "--replicas", 1))
         if lines(run("station", "info", f"log{number}", "--json"))[0]["cluster"]["leader"] == leader:
             break
 

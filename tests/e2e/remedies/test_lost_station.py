@@ -30,7 +30,7 @@ def lose(site, stream="orders$1", replaces=True):
 @remedy("stream_unavailable")
 def test_a_station_is_removed_and_restored_after_its_only_disk_was_replaced(make_site):
     site = make_site(3)
-    orders, safe = site.station("orders"), site.station("safe", "--replicas 3")
+    orders, safe = site.station("orders", "--replicas 1"), site.station("safe", "--replicas 3")
     site.run("thebes backup shop")
     site.holders("safe$1")
     lose(site)
@@ -48,7 +48,7 @@ def test_a_station_is_removed_and_restored_after_its_only_disk_was_replaced(make
 @pytest.mark.parametrize("partition", [1, 2, 3])
 def test_a_lost_partition_is_restored_and_the_others_keep_their_later_messages(make_site, partition):
     site, stream = make_site(3), f"orders${partition}"
-    site.station("orders", "--partitions 3 --group billing", count=9)
+    site.station("orders", "--replicas 1 --partitions 3 --group billing", count=9)
     site.run("thebes backup shop")
     saved = site.read(f"'{stream}'")
     site.produce("orders", payloads(9, 10))
@@ -94,7 +94,7 @@ def test_a_missing_partition_is_found_and_created_again_or_restored(make_site, r
 @remedy("stream_unavailable", "node_not_ready")
 def test_disks_that_were_put_back_without_a_label_get_the_advice_to_set_one(make_site):
     site = make_site(3)
-    orders, safe = site.station("orders"), site.station("safe", "--replicas 3")
+    orders, safe = site.station("orders", "--replicas 1"), site.station("safe", "--replicas 3")
     site.holders("safe$1")
     for node in site.nodes:
         save(node)
@@ -125,7 +125,7 @@ def test_disks_that_were_put_back_without_a_label_get_the_advice_to_set_one(make
 @pytest.mark.parametrize("way", ["command", "rest"])
 def test_a_station_is_removed_as_a_whole_although_a_partition_is_lost(make_site, way):
     site = make_site(3, 'web { listen: "127.0.0.1:-1" }')
-    orders = site.station("orders", "--partitions 3", count=9)
+    orders = site.station("orders", "--replicas 1 --partitions 3", count=9)
     site.run("thebes backup shop")
     lost = lose(site, "orders$2")
     if way == "command":
@@ -141,7 +141,7 @@ def test_a_station_is_removed_as_a_whole_although_a_partition_is_lost(make_site,
 @pytest.mark.bulk
 def test_a_restore_deletes_no_station_without_a_leader_and_names_the_way_out(make_site):
     site = make_site(3)
-    orders = site.station("orders")
+    orders = site.station("orders", "--replicas 1")
     site.run("thebes backup shop")
     later = site.produce("orders", payloads(1, 6))
     node = lose(site, replaces=False)
@@ -181,7 +181,7 @@ def test_a_node_that_returns_with_its_disk_leaves_the_restored_station_alone(mak
 @pytest.mark.bulk
 def test_the_disk_of_a_lost_station_is_brought_back(make_site, tmp_path):
     site = make_site(3)
-    orders = site.station("orders")
+    orders = site.station("orders", "--replicas 1")
     node = lose(site, replaces=False)
     shutil.copytree(node.store, tmp_path / "disk")
     site.replace_disks(node)
@@ -198,7 +198,7 @@ def test_the_disk_of_a_lost_station_is_brought_back(make_site, tmp_path):
 @pytest.mark.parametrize("command, replaces", [("drain", True), ("drain", False), ("remove", True)])
 def test_a_drain_or_removal_names_a_lost_station_and_ends_once_that_is_removed(make_site, command, replaces):
     site = make_site(4)
-    site.station("orders")
+    site.station("orders", "--replicas 1")
     safe = site.station("safe", "--replicas 3")
     node = lose(site, replaces=replaces)
     line = f"thebes cluster {command} {site.name(node)}"
@@ -213,7 +213,7 @@ def test_a_drain_or_removal_names_a_lost_station_and_ends_once_that_is_removed(m
 @pytest.mark.bulk
 def test_a_lost_station_does_not_hold_up_the_drain_of_another_node(make_site):
     site = make_site(3)
-    site.station("orders")
+    site.station("orders", "--replicas 1")
     other = site.avoid(lose(site))
     assert "is empty" in site.run(f"thebes cluster drain {site.name(other)}")
 

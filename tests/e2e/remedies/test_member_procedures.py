@@ -48,7 +48,7 @@ def test_a_station_with_two_replicas_is_recovered_after_a_disk_was_replaced(make
 @procedure(PAGE, "Remove (decommission) a node")
 def test_a_running_node_is_removed_with_the_only_replica_of_a_station(make_site):
     site = make_site(4)
-    orders, safe = site.station("orders"), site.station("safe", "--replicas 3")
+    orders, safe = site.station("orders", "--replicas 1"), site.station("safe", "--replicas 3")
     (node,) = site.holders("orders$1")
     site.avoid(node)
     with site.follows(section(PAGE, "Remove (decommission) a node"), {"node4": site.name(node)}) as step:
@@ -65,7 +65,7 @@ def test_a_running_node_is_removed_with_the_only_replica_of_a_station(make_site)
 @pytest.mark.parametrize("way", ["replace", "remove"])
 def test_a_dead_node_of_three_with_the_only_replica_of_a_station_is_replaced(make_site, way):
     site = make_site(3)
-    orders, safe = site.station("orders"), site.station("safe", "--replicas 3")
+    orders, safe = site.station("orders", "--replicas 1"), site.station("safe", "--replicas 3")
     site.run("thebes backup shop")
     site.holders("safe$1")
     (node,) = site.holders("orders$1")
@@ -94,7 +94,7 @@ def test_a_dead_node_of_three_with_the_only_replica_of_a_station_is_replaced(mak
 @remedy("node_down")
 def test_a_dead_node_is_removed_before_its_replacement_exists(make_site):
     site = make_site(3, WITH_SYSTEM)
-    orders, safe = site.station("orders"), site.station("safe", "--replicas 3")
+    orders, safe = site.station("orders", "--replicas 1"), site.station("safe", "--replicas 3")
     site.holders("safe$1")
     (holder,) = site.holders("orders$1")
     node = site.avoid(holder)
@@ -116,7 +116,7 @@ def test_a_dead_node_is_removed_before_its_replacement_exists(make_site):
 @remedy("node_not_ready")
 def test_a_cluster_is_recovered_after_two_of_three_disks_are_lost(make_site):
     site = make_site(3)
-    stations = {name: site.station(name) for name in ("kept", "orders")} | {"safe": site.station("safe", "--replicas 3")}
+    stations = {name: site.station(name, "--replicas 1") for name in ("kept", "orders")} | {"safe": site.station("safe", "--replicas 3")}
     site.run("thebes backup shop")
     site.holders("safe$1")
     (survivor,) = site.holders("kept$1")
@@ -168,7 +168,7 @@ def test_a_recovered_station_deletes_its_older_objects_after_a_claim(make_site):
 @procedure(PAGE, "Turn a cluster node into a single server")
 def test_a_node_leaves_with_its_stations_and_is_removed_from_the_others(make_site):
     site = make_site(4)
-    orders, safe = site.station("orders"), site.station("safe", "--replicas 3")
+    orders, safe = site.station("orders", "--replicas 1"), site.station("safe", "--replicas 3")
     node = site.holders("safe$1")[0]
     site.run("thebes station set orders --replicas 4")
     site.holders("orders$1")
@@ -193,7 +193,7 @@ def test_a_node_leaves_with_its_stations_and_is_removed_from_the_others(make_sit
 @procedure(PAGE, "Turn a cluster node into a single server")
 def test_the_last_machine_continues_with_the_only_replica_of_a_station(make_site):
     site = make_site(3)
-    orders = site.station("orders")
+    orders = site.station("orders", "--replicas 1")
     (node,) = site.holders("orders$1")
     for each in site.nodes:
         each.kill()

@@ -61,7 +61,7 @@ def put_store(node, store):
 @pytest.mark.parametrize("way", ["newest store", "accepted loss"])
 def test_the_only_replica_on_an_older_copy_is_read_only(make_site, tmp_path, way):
     site = make_site(3)
-    jobs = site.station("jobs", "--queue")
+    jobs = site.station("jobs", "--queue --replicas 1")
     safe = site.station("safe", "--replicas 3")
     (node,) = site.holders("jobs$1")
     site.avoid(node)

@@ -466,7 +466,7 @@ def test_three_nodes_add_up_their_figures_and_show_what_a_lost_node_takes_away(m
              "shop { jetstream: enabled, users: [{user: ann, password: secret}] } }"
     nodes = Nodes(make_server, config=config).start()
     webs = [Admin(node) for node in nodes.nodes]
-    safe, spread = webs[0].station("safe", replicas=3, groups=["g"]), webs[1].station("spread", partitions=3, groups=["g"])
+    safe, spread = webs[0].station("safe", replicas=3, groups=["g"]), webs[1].station("spread", partitions=3, replicas=1, groups=["g"])
     for partition in (1, 2, 3):
         webs[2].produce(spread, "a", "b", partition=partition)
     webs[0].refuse(f"{spread}/groups/g", 2)

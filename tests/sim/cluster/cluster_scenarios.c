@@ -3,6 +3,8 @@
  * be lost in any of them. */
 #include "sim/cluster/cluster_world.h"
 
+#include "thebes/stream/replicas.h"
+
 enum { SINGLE = 2 }; /* the stream that begins with one replica */
 
 void machine_switch_off(struct machine *m)
@@ -118,6 +120,22 @@ static void late_stream_set(struct world *w, const char *subject, unsigned repli
 	late_stream_await(w, replicas, 0);
 }
 
+/* A stream with one replica becomes `auto`, and a node fails at some point of the raise. */
+static void auto_replicas_are_raised(struct world *w)
+{
+	world_recover(w);
+	late_stream_set(w, "$JS.API.STREAM.CREATE.LATE", 1);
+	world_request(w, "late", "before", "seq");
+	world_request(w, "$JS.API.STREAM.UPDATE.LATE",
+		"{\"name\":\"LATE\",\"subjects\":[\"late\"],\"metadata\":" AUTO_REPLICAS_METADATA "}", "config");
+	world_run(w, sim_below(w->sim, SECONDS(4)), false);
+	machine_switch_off(&w->machines[sim_below(w->sim, w->machine_count)]);
+	world_run(w, sim_below(w->sim, SECONDS(4)), false);
+	faults_heal(w);
+	late_stream_await(w, 3, 1);
+	world_request(w, "$JS.API.STREAM.DELETE.LATE", "", "success");
+}
+
 /* S22: the stream is created after the copy, or is lowered to one replica after it. Then it gets three. */
 static void older_copy_precedes_sole_voter(struct world *w)
 {
@@ -229,6 +247,7 @@ static void replicas_are_lowered_and_raised(struct world *w)
 		queue_set_replicas(w, &w->queues[i % SINGLE], i < SINGLE ? 1 : 3);
 		world_run(w, sim_below(w->sim, SECONDS(3)), false);
 	}
+	if (!w->bug) auto_replicas_are_raised(w);
 }
 
 static void only_replica_is_moved(struct world *w)

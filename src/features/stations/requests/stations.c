@@ -128,13 +128,6 @@ bool api_rights_station_request(const struct api_arrival *q, struct api_rights *
 		e, JS_STATION_DENIED, "over a leaf connection or an import, send $JS.API.DLS.* to each partition");
 }
 
-unsigned stations_default_replicas(struct stations *t, const struct account *account, const struct conf *conf)
-{
-	if (!conf || !conf->cluster.listen.is_on) return 1;
-	unsigned replicas = (unsigned)conf->stations.default_replicas;
-	return t && stations_limits(t, account)->refused_replicas >> replicas & 1 ? 1 : replicas;
-}
-
 void api_station_request(struct api_request *r)
 {
 	json_t *body;
@@ -162,8 +155,6 @@ void api_station_request(struct api_request *r)
 		.client = &run->client,
 		.timeout_ns = timeout_ns > 0 ? u64_min((uint64_t)timeout_ns, CALL_MAX_NS) : CALL_DEFAULT_NS };
 	run->op = station_operation_new(request_of_row(r->row), body ? body : json_object());
-	station_operation_set_default_replicas(
-		run->op, stations_default_replicas(r->api->stations, r->session->account, r->api->conf));
 	r->extension = &run->extension;
 	run->is_lookup = is_lookup;
 	(is_lookup ? list_push_back : list_push_front)(&r->home->station_runs, &run->link);

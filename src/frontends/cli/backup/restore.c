@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "thebes/station.h"
+#include "thebes/stream/replicas.h"
 
 #define REPLICAS_WAIT_NS SECONDS(600)
 
@@ -182,15 +183,21 @@ static json_int_t run_count_nodes(struct restore_run *r)
 	return count;
 }
 
-static json_int_t streams_set_replicas(json_t *streams, const struct options *o, json_int_t node_count)
+/* Returns true if the streams may get several replicas. For `auto` the server chooses the number. */
+static bool streams_set_replicas(json_t *streams, const struct options *o, json_int_t node_count)
 {
+	const bool is_auto = !option_is_given(o, "replicas") &&
+			     config_has_auto_replicas(json_get_field(json_array_get(streams, 0), "config"));
 	json_int_t replicas = json_get_number(json_array_get(streams, 0), "config.num_replicas");
 	if (node_count && replicas > node_count) replicas = node_count;
 	if (option_is_given(o, "replicas")) replicas = (json_int_t)u64_min(option_number(o, "replicas"), INT32_MAX);
-	for (size_t i = 0; i < json_array_size(streams); i++)
-		json_field_set(
-			json_object_get(json_array_get(streams, i), "config"), "num_replicas", json_integer(replicas));
-	return replicas;
+	for (size_t i = 0; i < json_array_size(streams); i++) {
+		json_t *config = json_object_get(json_array_get(streams, i), "config");
+		json_field_set(config, "num_replicas", json_integer(replicas));
+		config_set_metadata(config, AUTO_REPLICAS_KEY, NULL);
+		if (is_auto) config_set_auto_replicas(config, replicas);
+	}
+	return replicas > 1 || (is_auto && node_count > 1);
 }
 
 /* ---- mirrors and sources ---- */
@@ -268,9 +275,9 @@ static void run_restore_stations(struct restore_run *r)
 		at = json_object_iter_next(r->stations, at)) {
 		json_t *streams = json_object_iter_value(at);
 		const char *label = json_object_iter_key(at), *name = strchr(label, ' ') + 1;
-		json_int_t replicas = streams_set_replicas(streams, r->transfer.options, node_count);
+		const bool is_replicated = streams_set_replicas(streams, r->transfer.options, node_count);
 		enum outcome outcome = station_restore(&r->transfer, streams);
-		if (outcome == OUTCOME_RESTORED && replicas > 1) (void)json_array_extend(r->replicated, streams);
+		if (outcome == OUTCOME_RESTORED && is_replicated) (void)json_array_extend(r->replicated, streams);
 		run_note(r, outcome, name == label + strlen("station ") ? "station" : "stream",
 			*copy_name ? copy_name : name);
 	}

@@ -43,23 +43,10 @@ static json_t *kv_describe(struct kv *kv)
 
 /* ---- creating ---- */
 
-/* The list of stations has the server's default. A page beyond its end costs nothing. */
-static unsigned kv_default_replicas(const struct kv *kv)
-{
-	struct api_failure ignored;
-	if (!kv->conn->info.thebes.n || !kv->conn->info.cluster.n) return 1;
-	json_t *list = station_request(
-		kv->conn, kv->o, REQUEST_STATION_LIST, json_pack("{s:i}", "offset", INT32_MAX), &ignored);
-	const unsigned replicas = (unsigned)json_get_count(list, "default_replicas");
-	json_decref(list);
-	return replicas ? replicas : 1;
-}
-
 /* Returns like kv_describe. */
 static json_t *kv_create(struct kv *kv, json_t *settings /* borrowed; may be NULL */)
 {
-	const unsigned replicas = json_get_field(settings, "replicas") ? 0 : kv_default_replicas(kv);
-	json_t *config = store_config_new(STORE_BUCKET, kv->name, settings, replicas);
+	json_t *config = store_config_new(STORE_BUCKET, kv->name, settings);
 	return kv_description_of(api_try(kv->conn, kv->o, config, &kv->failure, "STREAM.CREATE.%s", kv->stream));
 }
 

@@ -162,7 +162,8 @@ static void queue_show_settings(json_t *report)
 	output_field(LABEL_WIDTH, "protected", "%s", json_get_flag(settings, "protect") ? "yes" : "no");
 
 	const long long partitions = json_get_number(report, "partitions");
-	output_field(LABEL_WIDTH, "replicas", "%lld", json_get_number(report, "replicas"));
+	output_field(LABEL_WIDTH, "replicas", "%lld%s", json_get_number(report, "replicas"),
+		json_get_flag(settings, "auto_replicas") ? " (auto)" : "");
 	if (partitions > 1) output_field(LABEL_WIDTH, "partitions", "%lld", partitions);
 	settings_print_others(&others, group_settings, settings);
 	settings_print_others(&others, station_settings, settings);

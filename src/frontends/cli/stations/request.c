@@ -28,7 +28,7 @@ static json_t *value_of_option(const struct option_value *v)
 	case ITEMS: return items_of_option(v->text);
 	case TEXT:
 	case WORD: return json_string_nocheck(v->text);
-	default: return json_integer((json_int_t)v->number);
+	default: return strcmp(v->text, "auto") == 0 ? json_string(v->text) : json_integer((json_int_t)v->number);
 	}
 }
 

@@ -120,10 +120,6 @@ static void station_print_added(const struct options *o, json_t *added, json_t *
 	if (slice_eq_str(SLICE("on"), config_metadata(config, BY_NAME_KEY)) &&
 		strpbrk(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ"))
 		cli_warn(o, "NATS clients must write the name %s in lower case", name);
-	if (*json_get_text(info, "cluster.name") && json_get_number(config, "num_replicas") == 1 &&
-		!option_is_given(o, "replicas"))
-		output_line(
-			"it is not replicated, so it fails with its node: thebes station set %s --replicas 3", name);
 	buf_deinit(&text);
 }
 

@@ -13,6 +13,7 @@
 #include "thebes/base/command_words.h"
 #include "thebes/job_report.h"
 #include "thebes/station.h"
+#include "thebes/stream/replicas.h"
 
 /* ---- ls ---- */
 
@@ -363,7 +364,8 @@ static void show_report(json_t *info, bool is_sum)
 	json_t *state = json_object_get(info, "state"), *config = json_object_get(info, "config");
 	const char *retention = json_get_text(config, "retention");
 	output_field(12, "storage", "%s", json_get_text(config, "storage"));
-	output_field(12, "replicas", "%lld", json_get_number(config, "num_replicas"));
+	output_field(12, "replicas", "%lld%s", json_get_number(config, "num_replicas"),
+		config_has_auto_replicas(config) ? " (auto)" : "");
 	show_acks(info);
 	if (*retention && strcmp(retention, "limits") != 0)
 		output_field(12, "kept until", "%s",

@@ -13,6 +13,7 @@
 #include "thebes/region_health.h"
 #include "thebes/setbacks.h"
 #include "thebes/station_requests.h"
+#include "thebes/stream/replicas.h"
 
 /* ---- names in sentences and commands ---- */
 
@@ -250,8 +251,16 @@ static void check_replicas(struct checkup *k, const struct walk_item *item)
 	finding_print_place(&f.summary, &f);
 	buf_append_str(
 		&f.summary, " has one replica: it stops with its node, and its messages are lost with that disk");
-	if (members < 3) buf_append_str(&f.remedy, "add a third node, then run ");
-	finding_print_command(&f, "station set", "--replicas 3");
+	if (!stream_config_has_auto_replicas(item->stream->config)) {
+		if (members < AUTO_REPLICAS) buf_append_str(&f.remedy, "add a third node, and run ");
+		finding_print_command(&f, "station set", "--replicas auto");
+	} else if (members < AUTO_REPLICAS) {
+		buf_append_str(&f.remedy, "add a third node: the cluster then adds the replicas");
+	} else {
+		buf_append_str(&f.remedy,
+			"the cluster adds replicas as soon as the nodes' tags and free space, the account's "
+			"limits and stations.default_replicas allow: see `thebes cluster balance`");
+	}
 	checkup_add(k, &f);
 }
 

@@ -96,21 +96,11 @@ void rest_bucket_remove(struct web_call *c) { store_ask(c, STORE_BUCKET, "DELETE
 void rest_object_store_info(struct web_call *c) { store_ask(c, STORE_OBJECTS, "INFO"); }
 void rest_object_store_remove(struct web_call *c) { store_ask(c, STORE_OBJECTS, "DELETE"); }
 
-/* One that exists keeps its replicas, so that a request can be repeated after the default has changed. */
-static unsigned store_default_replicas(const struct web_call *c, const struct store *s)
-{
-	struct stations *stations = c->parts->monitor->store.stations;
-	const struct station *old =
-		stations ? stations_find(stations, c->client.account->name, buf_slice(&s->stream)) : NULL;
-	return old ? (unsigned)station_listed_config(old)->num_replicas
-		   : stations_default_replicas(stations, c->client.account, c->parts->conf);
-}
-
 static void store_add(struct web_call *c, enum store_kind kind)
 {
 	struct store *s = store_open_named(c, kind, json_get_text(c->json, "name"), sizeof *s, store_deinit);
 	if (!s) return;
-	json_t *config = store_config_new(kind, buf_str(&s->name), c->json, store_default_replicas(c, s));
+	json_t *config = store_config_new(kind, buf_str(&s->name), c->json);
 	web_api_try(c, store_answered, 0, config, "STREAM.CREATE.%s", buf_str(&s->stream));
 }
 

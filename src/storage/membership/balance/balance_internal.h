@@ -3,7 +3,8 @@
  *
  *   profiles.c  tags and space of each node, and who is absent     records.c  the same in the catalogue, and drains
  *   holds.c     streams that a user has moved                      rounds.c   collects loads, plans, and acts
- *   drain.c     the operator's request                             status.c   log lines, the report, metrics */
+ *   drain.c     the operator's request                             status.c   log lines, the report, metrics
+ *   auto_replicas.c  raises the replicas of streams that have `auto` */
 #ifndef THEBES_MEMBERSHIP_BALANCE_INTERNAL_H
 #define THEBES_MEMBERSHIP_BALANCE_INTERNAL_H
 
@@ -96,6 +97,12 @@ void holds_init(struct membership *m);
 void holds_deinit(struct membership *m);
 bool holds_have(const struct membership *m, uint64_t group);
 bool holds_send(struct membership *m, unsigned number); /* false: lost */
+
+/* ---- auto_replicas.c ---- */
+
+/* Gives more replicas to a stream that can have them now. Returns true if there is such a stream. */
+bool auto_replicas_raise(struct membership *m, const struct plan_cluster *c, const struct plan_stream *streams,
+	size_t count, unsigned copying_count, unsigned moves_max);
 
 /* ---- rounds.c ---- */
 

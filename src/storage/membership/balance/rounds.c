@@ -236,9 +236,11 @@ static void round_end(struct membership *m)
 	status_set_round(m, streams, count);
 	for (const struct plan_action *a = plan.actions; a < plan.actions + plan.action_count; a++)
 		(a->is_leader ? round_move_leader : round_move_replica)(m, &streams[a->stream], a);
+	const bool is_raising =
+		auto_replicas_raise(m, &model.cluster, streams, count, plan.copying_count, options.replica_moves_max);
 	uint64_t now = io_now_ns(m->io);
-	bool is_busy = plan.action_count || plan.copying_count || plan.is_evening_replicas || round->is_wanted ||
-		       now < round->leaders_at_ns;
+	bool is_busy = is_raising || plan.action_count || plan.copying_count || plan.is_evening_replicas ||
+		       round->is_wanted || now < round->leaders_at_ns;
 	buf_deinit(&round->loads);
 	*round = (struct balance_round) { .at_ns = now + u64_max(is_busy ? BUSY_INTERVAL_NS : IDLE_INTERVAL_NS,
 								 count * INTERVAL_OF_A_STREAM_NS),

@@ -4,6 +4,7 @@
 
 #include "thebes/base/values.h"
 #include "thebes/stream/config.h"
+#include "thebes/stream/replicas.h"
 
 #define DAYS(count) SECONDS((count)*86400)
 #define SETTING(name, option, type, value, fallback, change, help, ...)                                                \
@@ -36,6 +37,10 @@ bool setting_is_numeric(const struct setting *row)
 bool setting_parse_number(const struct setting *row, struct slice text, uint64_t *number)
 {
 	ASSERT(setting_is_numeric(row));
+	if (slice_eq_str(text, AUTO_REPLICAS_WORD) && slice_eq_str(text, row->fallback)) {
+		*number = 0;
+		return true;
+	}
 	if (row->type == SETTING_DURATION) return value_parse_duration(text, number);
 	return row->type == SETTING_SIZE ? value_parse_size(text, number) : slice_to_u64(text, number) == OK;
 }

@@ -1,0 +1,149 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* auto_replicas — chooses the number of replicas for a new stream, and raises that of an existing one. A raise is one
+ * update of the row; the stream's leader then adds the members (steer.c). It depends on nothing but the catalogue and the
+ * current round, so a new leader of the catalogue continues the work. */
+#include "thebes/auto_replicas.h"
+
+#include "balance_internal.h"
+#include "thebes/internal_streams.h"
+#include "thebes/station_status.h"
+#include "thebes/stream/replicas.h"
+
+/* From this level on, internal streams are `auto` also if an earlier version has created them. */
+enum { INTERNAL_REPLICAS_FORMAT_LEVEL = 10 };
+
+static int replicas_target(const struct membership *m)
+{
+	return m->conf->stations.default_replicas ? (int)m->conf->stations.default_replicas : AUTO_REPLICAS;
+}
+
+/* Returns the number to try if `count` is not possible. */
+static int replicas_fallback(int count) { return count > AUTO_REPLICAS ? AUTO_REPLICAS : 1; }
+
+/* Returns false for persist_mode async, which needs a single replica. */
+static bool config_allows_replicas(const struct stream_config *c) { return !c->is_persist_async; }
+
+/* ---- a new stream ---- */
+
+static bool place_is_possible(struct membership *m, const struct place_request *q)
+{
+	uint32_t promised[COUNT_OF(m->promised)];
+	memcpy(promised, m->promised, sizeof promised);
+	const bool is_possible = membership_place(m, q, &(struct js_error) { 0 }) != 0;
+	memcpy(m->promised, promised, sizeof promised); /* nothing is created yet */
+	return is_possible;
+}
+
+int auto_replicas_choose(struct membership *m, const struct account *account, struct place_request q)
+{
+	const int minimum = q.config->num_replicas;
+	struct stream_config wanted = *q.config; /* borrowed */
+	if (!m || !config_allows_replicas(&wanted)) return minimum;
+
+	q.config = &wanted;
+	for (int count = replicas_target(m); count > minimum; count = replicas_fallback(count)) {
+		wanted.num_replicas = count;
+		if (stations_may_have(m->stations, account, &wanted, true, 0, 0, &(struct js_error) { 0 }) &&
+			place_is_possible(m, &q))
+			return count;
+	}
+	return minimum;
+}
+
+/* ---- an existing stream ---- */
+
+static bool station_has_auto_replicas(const struct membership *m, const struct station *s)
+{
+	const struct stream_config *c = station_listed_config(s);
+	if (stream_name_is_of_mqtt(station_stream_name(s)) && m->conf->mqtt.replicas > 0) return false;
+	if (stream_config_has_auto_replicas(c)) return true;
+	/* The region decides about its read-only copies. */
+	return station_is_internal(s) && !c->frozen_settings &&
+	       !log_format_level_refusal(m->log, INTERNAL_REPLICAS_FORMAT_LEVEL);
+}
+
+/* Returns true if the stream has a leader to copy from, and none of its replicas is being moved. */
+static bool stream_can_be_raised(const struct plan_stream *s)
+{
+	return s->leader != PLAN_NO_NODE && nodes_have(s->sound, s->leader) && !s->has_action &&
+	       s->members == s->placed && s->voters == s->placed;
+}
+
+static bool account_allows_raise(struct membership *m, const struct station *s, int count, uint64_t stored_bytes)
+{
+	const struct account *account = station_account(s);
+	struct stream_config wanted = *station_listed_config(s); /* borrowed */
+	const int added = count - wanted.num_replicas;
+	wanted.num_replicas = count;
+	if (!stations_may_have(m->stations, account, &wanted, false, 0, 0, &(struct js_error) { 0 })) return false;
+
+	if (stations_tier_limits(m->stations, account, (unsigned)count))
+		return stations_account_can_store(m->stations, account, &wanted, stored_bytes);
+	return !stations_limits(m->stations, account)->counts_replicas ||
+	       stations_account_can_store(m->stations, account, &wanted, stored_bytes * (uint64_t)added);
+}
+
+/* Returns the members with the new ones, or 0 if the stream keeps its number. */
+static uint16_t raise_choose(struct membership *m, const struct plan_cluster *c, const struct plan_stream *s)
+{
+	const struct station *station = stations_find_any(m->stations, s->row->account, s->row->name);
+	const struct stream_config *config = station_listed_config(station);
+	const struct plan_choice choice = { .kept = s->placed, .needs_ready = true };
+	const int present = (int)u64_max(nodes_count(s->placed), (uint64_t)config->num_replicas);
+	if (present >= replicas_target(m) || !config_allows_replicas(config) || !station_has_auto_replicas(m, station))
+		return 0;
+
+	for (int count = replicas_target(m); count > present; count = replicas_fallback(count)) {
+		enum plan_obstacle why;
+		const uint16_t members = plan_choose(c, &s->need, choice, (unsigned)count, &why);
+		if (members && account_allows_raise(m, station, count, s->need.stored_bytes)) return members;
+	}
+	return 0;
+}
+
+struct raise {
+	struct member_op op;
+	struct catalogue_req req;
+};
+
+static void raise_done(struct catalogue_req *r)
+{
+	struct raise *raise = CONTAINER_OF(r, struct raise, req);
+	ASSERT(raise->op.membership->moving_row_count > 0);
+	raise->op.membership->moving_row_count--;
+	member_op_free(&raise->op);
+}
+
+static void raise_propose(struct membership *m, const struct catalogue_stream *row, uint16_t members)
+{
+	struct stream_config config;
+	if (!stream_config_parse(&config, row->config, &(struct js_error) { 0 })) return;
+	diag_line(m->diag, DIAG_INFO, "JetStream: stream %.*s of account %.*s gets %u replicas instead of %d",
+		SLICE_FMT(row->name), SLICE_FMT(row->account), nodes_count(members), config.num_replicas);
+	stream_config_set_auto_replicas(&config, (int)nodes_count(members));
+
+	struct raise *raise = member_op_new(m, sizeof *raise);
+	raise->req = (struct catalogue_req) { .done = raise_done, .members = members };
+	m->moving_row_count++;
+	catalogue_stream_update(m->catalogue, row->account, &config, &raise->req);
+	stream_config_deinit(&config);
+}
+
+/* One raise in a round, so that each is checked against the space and the limits that the last one has left. It may
+ * exceed the number of moves only if it is alone: its replicas cannot be added one by one. */
+bool auto_replicas_raise(struct membership *m, const struct plan_cluster *c, const struct plan_stream *streams,
+	size_t count, unsigned copying_count, unsigned moves_max)
+{
+	if (copying_count >= moves_max || catalogue_row_is_changing(m->catalogue, 0)) return false;
+	for (const struct plan_stream *s = streams; s < streams + count; s++) {
+		if (!stream_can_be_raised(s) || catalogue_row_is_changing(m->catalogue, s->row->group)) continue;
+		const uint16_t members = raise_choose(m, c, s);
+		if (!members) continue;
+
+		ASSERT((members & s->placed) == s->placed && members != s->placed);
+		if (copying_count == 0 || copying_count + nodes_count(members & (uint16_t)~s->placed) <= moves_max)
+			raise_propose(m, s->row, members);
+		return true;
+	}
+	return false;
+}

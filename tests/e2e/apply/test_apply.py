@@ -21,9 +21,9 @@ USERS = 'authorization { users: [{user: root, password: password}] }\noutbound_a
 SECRETS = {"USER_BILLING_PASSWORD": "geheim-billing", "USER_ANN_PASSWORD": "geheim-ann", "USER_NOBODY_PASSWORD": "geheim-nobody",
            "CONNECTOR_HOOK_SECRET": "geheim-0123456789abcdef", "ALERT_BACKLOG_URL": "http://127.0.0.1:9/geheim",
            "ALERT_BACKLOG_SIGNING_KEY": "geheim-0123456789abcdef"}
-DEFAULTS = ("replicas: auto", "retention: age", "needs_group: false", "keep_finished: 0s", "default_max_deliveries: 0",
-            "default_retry_delay: []", "dead_letters: failed", "dls_max_age: 7d", "dls_max_count: 100000",
-            "dls_max_bytes: 1GiB", "dls_full: discard", "retry_delay: []", "backoff: []", "max_deliveries: 0")
+DEFAULTS = ("replicas: auto", "retention: age", "protect: true", "needs_group: true", "keep_finished: 0s", "default_max_deliveries: 0",
+            "default_retry_delay: []", "dead_letters: failed", "dls_max_age: 0s", "dls_max_count: 100000",
+            "dls_max_bytes: 1GiB", "dls_full: hold", "retry_delay: []", "backoff: []", "max_deliveries: 0")
 # In the form of an export, without the DEFAULTS that it always names.
 SHOP = """\
 schemas:
@@ -172,7 +172,6 @@ def test_dry_run_shows_a_diff(shop):
 ~ station orders
     max_age: 7d -> 8d
 + station new
-    max_age: 1h
 ~ function echo
     source:
         def handler(payload, headers, inputs):
@@ -273,7 +272,7 @@ def test_every_kind_is_changed_and_pruned(empty):
 
 @pytest.mark.bulk
 def test_interrupted_change_is_completed(empty):
-    text = "stations: {orders: {partitions: 2, max_age: 2h, groups: {billing: }}}"
+    text = "stations: {orders: {partitions: 2, max_age: 2h, protect: false, groups: {billing: }}}"
     good(apply(empty, text))
     config = lines(cli(empty, "request", "$JS.API.STREAM.INFO.orders$2", "", "--raw"))[0]["config"]
     good(cli(empty, "request", "$JS.API.STREAM.UPDATE.orders$2", json.dumps(config | {"max_age": 3600 * 10**9})))
@@ -283,7 +282,7 @@ def test_interrupted_change_is_completed(empty):
 
 
 def test_diff_names_losses_and_wider_rights(empty):
-    text = "stations:\n  q: {retention: ack, groups: {g: }}\n  n: {max_age: 7d}\nusers:\n  few: {read: [q], password: {env: FEW}}\n"
+    text = "stations:\n  q: {retention: ack, needs_group: false, groups: {g: }}\n  n: {max_age: 7d, protect: false}\nusers:\n  few: {read: [q], password: {env: FEW}}\n"
     good(cli(empty, "apply", "-f", "-", input=text, env={"FEW": "Secret-4711"}))
     text = text.replace(", password: {env: FEW}", "")
     for old, new, note in (("max_age: 7d", "max_age: 7d, dls_max_count: 1", "dead letters beyond the lower limit are removed"),
@@ -310,7 +309,7 @@ def test_streams_and_consumers_of_nats_clients_are_left_alone(empty):
 
 @pytest.mark.bulk
 def test_station_gets_its_group_before_retention_ack_and_a_terminal_is_asked(empty, tmp_path):
-    good(apply(empty, "stations: {jobs: , old: }"))
+    good(apply(empty, "stations: {jobs: , old: {protect: false}}"))
     (tmp_path / "f.yaml").write_text("stations: {jobs: {retention: ack, groups: {workers: }}}")
     for reply, code, stations in ("n", 1, 2), ("y", 0, 1):
         ours, theirs = pty.openpty()
@@ -343,7 +342,7 @@ def test_three_replicas_on_any_node_and_after_the_loss_of_one(make_server):
     assert Web(nodes[0]).get("export").json["text"] == good(cli(nodes[1], "export", user=None))
     nodes[0].kill()
     text = text.replace("replicas: 3", "replicas: 3, max_age: 2h")
-    until(lambda: apply(nodes[1], text, user=None)[0] == 0, "a run that succeeds", pause=0.2)
+    until(lambda: apply(nodes[1], text, "-y", user=None)[0] == 0, "a run that succeeds", pause=0.2)
     assert good(cli(nodes[2], "export", user=None)).count("max_age: 2h") == 2
 
 

@@ -12,7 +12,7 @@ STATIONS = {
     "sized": "--retention bytes --max-bytes 1GiB --dead-letters off",
     "prices": "--retention key --tombstone-age 7d",
     "acked": "--retention ack --needs-group --keep-finished 7d --group billing --retry-delay 1m --max-deliveries 3",
-    "plain": "--dedup 2m",
+    "plain": "--max-age 1h --dls-max-age 7d --dls-full discard --no-protect",
 }
 # What version 0.6.0 exports for these stations and for `thebes queue add mails`.
 RELEASED_EXPORT = """\

@@ -33,7 +33,7 @@ def test_a_first_run(run):
 
 
 def test_json_everywhere(run):
-    assert lines(run("station", "add", "j.s", "--json", "--partitions", "2")) == [{"station": "j.s", "partitions": 2, "retention": "age", "max_age": 3600 * 10**9, "groups": []}]
+    assert lines(run("station", "add", "j.s", "--json", "--partitions", "2")) == [{"station": "j.s", "partitions": 2, "retention": None, "groups": []}]
     assert [m["seq"] for m in lines(run("produce", "j.s", "--json", input="1\n2\n3\n"))] == [nth_seq(1), nth_seq(1), nth_seq(2)]
     assert {(s["station"], s["partition"], s["state"]["messages"]) for s in lines(run("station", "ls", "-j"))} == {("j.s", 1, 2), ("j.s", 2, 1)}
     info = lines(run("station", "info", "j.s", "--json"))
@@ -110,7 +110,7 @@ WRONG = [
     ("pub a b --group g", "thebes pub has no option --group"), ("station ls -y", "no option -y"), ("station ls extra", "extra"), ("check", "usage: thebes check DIR"),
     ("station ls --json=false", "takes no value"), ("station add x --partitions many", "is not a number"),
     ("station add x --retention never", "is not age, messages, bytes, ack, key or forever"), ("station add x --storage disk", "is not file or memory"),
-    ("station add x --max-bytes 1XB", "64KiB"), ("station add x --max-msgs 5", "--max-msgs goes with --retention messages"),
+    ("station add x --max-bytes 1XB", "64KiB"), ("station add x --retention age --max-msgs 5", "--max-msgs goes with --retention messages"),
     ("station add x --retention ack --max-age 1h", "--max-age goes with --retention age"), ("station add x --partitions 0", "--partitions is 1 to"),
     ("sub a..b", "not a subject"), ("request a.> x", "* and >"), ("pub a b --reply c.*", "--reply"), ("bench core --msgs 0", "--msgs"), ("a " * 1025, "too many")]
 

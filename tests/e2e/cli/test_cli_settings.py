@@ -18,7 +18,7 @@ def configs(run, station):
 
 
 KEPT = [
-    ("", "it keeps messages for 1h:"), ("--max-age 1.5d", "it keeps messages for 1d12h:"), ("--retention messages --max-msgs 5 --partitions 2", "the newest 5 messages of each partition"),
+    ("", "it keeps messages for ever:"), ("--max-age 1.5d", "it keeps messages for 1d12h:"), ("--retention messages --max-msgs 5 --partitions 2", "the newest 5 messages of each partition"),
     ("--retention bytes --max-bytes 1G", "the newest 1000000000 bytes"), ("--retention ack --group A,b", "with the groups a, b; it keeps messages until every group has acknowledged them:")]
 
 
@@ -31,10 +31,10 @@ def test_add_reports_how_long_messages_are_kept(run):
 
 
 def test_set_changes_what_is_given_on_every_partition(run):
-    good(run("station", "add", "s", "--partitions", "2", "--subjects", "old", "--dedup", "10m"))
+    good(run("station", "add", "s", "--partitions", "2", "--subjects", "old", "--dedup", "10m", "--no-protect"))
     good(run("produce", "s", input="1\n2\n3\n4\n"))
     before = configs(run, "s")
-    assert "it keeps messages for 7d" in good(run("station", "set", "s", "--max-age", "1w"))
+    assert "it keeps messages for 7d" in good(run("station", "set", "s", "--max-age", "1w", "-y"))
     assert configs(run, "s") == [{**config, "max_age": 7 * DAY} for config in before]
     good(run("station", "set", "s", "--subjects", "a.>, b", "-y"))
     assert [config["subjects"] for config in configs(run, "s")] == [["s$1.>", "a.>", "b"], ["s$2.>"]]

@@ -150,7 +150,7 @@ async def test_a_protected_bucket_replaces_its_objects_and_refuses_a_rollup_of_e
 
 
 def test_a_dry_run_counts_what_a_change_removes(site):
-    good(site.run("station", "add", "log", "--retention", "forever"))
+    good(site.run("station", "add", "log", "--no-protect"))
     site.fill("log", 7)
     assert site.api("STREAM.MSG.DELETE.log$1", {"seq": 3})["success"]
     assert site.loss("station", "set", "log", "--max-msgs", 4)["messages"] == 2
@@ -166,7 +166,7 @@ def test_a_dry_run_counts_what_a_change_removes(site):
 
 
 def test_a_terminal_gets_a_question_and_a_script_needs_yes(site):
-    good(site.run("station", "add", "plain", "--queue"))
+    good(site.run("station", "add", "plain", "--queue", "--no-protect"))
     site.queue()
     for name in "plain", "jobs":
         good(site.run("schedule", "add", name, "daily", "--cron", "@daily"))
@@ -187,7 +187,7 @@ def test_a_terminal_gets_a_question_and_a_script_needs_yes(site):
 
 
 def test_rest_and_apply_need_a_confirmation_without_protection(site):
-    good(site.run("station", "add", "jobs", "--queue", "--dls-full", "discard"))
+    good(site.run("station", "add", "jobs", "--queue", "--dls-full", "discard", "--no-protect"))
     site.fill("jobs", 3)
     file = "stations: {jobs: {queue: true, dls_max_age: 1d}}"
     bad(site.run("apply", "-f", "-", input=file), 2, "keeps dead letters only for 1d", "-y")
@@ -201,7 +201,7 @@ def test_rest_and_apply_need_a_confirmation_without_protection(site):
     assert site.station()["messages"] == 3 and site.refusal_count() == 0
     assert site.web.delete("stations/jobs", params={"accept_loss": "true"}).status == 200
 
-    good(site.run("station", "add", "empty"))
+    good(site.run("station", "add", "empty", "--no-protect"))
     assert site.web.post("stations/empty/purge").status == site.web.delete("stations/empty").status == 200
 
 
@@ -233,7 +233,7 @@ def test_rest_answers_with_the_loss(site):
 
 
 def test_a_new_filter_of_a_group_that_would_drop_messages_needs_a_confirmation(site):
-    good(site.run("station", "add", "acked", "--retention", "ack", "--group", "g", "--protect"))
+    good(site.run("station", "add", "acked", "--retention", "ack", "--group", "g", "--no-needs-group"))
     site.fill("acked", 3)
     bad(site.run("group", "set", "acked", "g", "--where", "payload.size > 9"), 1, "is protected", "new filter")
     good(site.run("group", "set", "acked", "g", "--ack-wait", "1m"))
@@ -275,7 +275,7 @@ def test_a_group_keeps_its_jobs_despite_filters_and_thresholds(site):
 
 
 def test_a_subject_filter_that_hides_jobs_is_shown(site):
-    good(site.run("station", "add", "jobs", "--queue"))
+    good(site.run("station", "add", "jobs", "--queue", "--no-protect"))
     site.fill("jobs", 3)
     assert "error" not in site.api(*group_edit(site, filter_subject="jobs$1.typo"))
     assert "subject filter" in good(site.run("queue", "ls"))
@@ -319,7 +319,7 @@ def test_a_new_filter_of_a_queue_needs_dead_letters_that_stay(site):
 
 
 def test_a_new_filter_of_an_unprotected_group_needs_a_confirmation(site):
-    good(site.run("station", "add", "acked", "--retention", "ack", "--group", "g"))
+    good(site.run("station", "add", "acked", "--retention", "ack", "--group", "g", "--no-needs-group", "--no-protect"))
     words = "group", "set", "acked", "g", "--where", "payload.a > 5"
     code, output = site.answer("n", *words)
     assert code == 1 and "new filter skips" in output

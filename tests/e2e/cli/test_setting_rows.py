@@ -32,7 +32,7 @@ def rows_of(noun):
         assert option == key.replace("_", "-")
         more = dict(re.findall(r'\.(\w+) = (?:{ )?"([^"]*)"', rest))
         more |= {name: UNITS[unit] * int(count) for name, unit, count in re.findall(r"\.(min|max) = (?:(\w+)\()?(\d+)", rest)}
-        yield SimpleNamespace(noun=noun, key=key, kind=kind, words=words.split("|"), more=more, is_changeable=change in ("FREE", "LIMIT"),
+        yield SimpleNamespace(noun=noun, key=key, kind=kind, words=words.split("|"), more=more, is_changeable=change in ("FREE", "KEPT", "LIMIT"),
                               is_origin=key.startswith(("mirror", "sources", "origin_")))
 
 
@@ -111,7 +111,7 @@ def check_row(node, row, is_new):
         name = f"{row.key}-{write.__name__}-{int(is_new)}"
         settings = sample(row, name)
         if not is_new:
-            by_rest(node, row, name, {} if row.key in ("max_msgs", "max_bytes") else needed_by(row, name), True)
+            by_rest(node, row, name, {} if row.key in ("max_age", "max_msgs", "max_bytes") else needed_by(row, name), True)
         write(node, row, name, settings, is_new)
         shown = Web(node).get(f"{collection(row)}/{name}").json
         if not row.is_origin:
@@ -161,4 +161,4 @@ def test_storage_has_the_defaults_that_rest_shows(node):
     settings = Web(node).get("stations/origin").json["settings"]
     (info,) = lines(cli(node, "dls", "info", "origin", "--json"))
     for limit in ("max_age", "max_count", "max_bytes"):
-        assert info[limit] == settings[f"dls_{limit}"] > 0
+        assert info[limit] == settings[f"dls_{limit}"]

@@ -61,7 +61,7 @@ def test_set_changes_one_limit_and_a_retention_replaces_all(run):
 
     good(run("station", "add", "jobs", "--retention", "ack"))
     bad(run("station", "set", "jobs", "--max-age", "1d"), 2, "give both")
-    for words, problem in (("--max-bytes 1G", "or together with --max-age"), ("--retention forever --max-age 1d", "not with forever"),
+    for words, problem in (("--retention age --max-bytes 1G", "or together with --max-age"), ("--retention forever --max-age 1d", "not with forever"),
                            ("--retention bytes --max-bytes 1G --max-age 500ms", "a second or more"), ("--max-age 1d --max-bytes 10000000T", "too large")):
         bad(run("station", "add", "x", *words.split()), 2, problem)
 
@@ -88,8 +88,7 @@ def test_rest_sets_and_shows_the_limits(make_server):
 def test_an_age_of_zero_is_none_beside_another_limit(run):
     good(run("station", "add", "sized", "--max-age", "0s", "--max-bytes", "1M"))
     assert limits(run, "sized") == (0, -1, 10**6)
-    for words in (("--max-bytes", "0"), ("--max-bytes", "1M", "--retention", "age")):
-        bad(run("station", "add", "other", "--max-age", "0s", *words), 2, "a second or more")
+    bad(run("station", "add", "other", "--max-age", "0s", "--max-bytes", "1M", "--retention", "age"), 2, "a second or more")
 
 
 def test_apply_and_export_agree_on_several_limits_and_on_none(run):

@@ -166,7 +166,7 @@ def test_a_filter_that_has_failed_has_not_run_the_job(node, is_replaced):
 
 def test_finished_jobs_of_a_station_that_became_a_queue_stay_finished(node, make_server, tmp_path):
     queue = Queue.at(node)
-    good(queue.run("station", "add", "jobs", "--retention", "ack"))
+    good(queue.run("station", "add", "jobs", "--retention", "ack", "--by-name", "--no-needs-group"))
     queue.select("workers", "mail", verb="add")
     good(queue.run("station", "set", "jobs", "--needs-group"))
     queue.select("video", "video", verb="add")

@@ -45,7 +45,7 @@ def test_the_last_message_of_each_key_stays_and_a_tombstone_goes(server, run):
                web.post("subjects/prices$2.final/request", params={"header": "Thebes-Key:a"}, data=b"6")]
     assert answers[0].json["partition"] == 1 and "belongs to partition 1" in answers[1].json["payload"]
     bad(run("station", "add", "prices", "--partitions", "4"), 1, "no further partitions")
-    bad(run("station", "set", "prices", "--retention", "age", "-y"), 2, "only for a new station")
+    bad(run("station", "set", "prices", "--retention", "forever", "-y"), 2, "only for a new station")
     bad(run("station", "set", "prices", "--dedup-content", "1m"), 1, "cannot remember payloads")
     bad(run("station", "add", "other", "--tombstone-age", "1h"), 2, "goes with --retention key")
     assert web.post("stations", json={"name": "plain"}).status == 201

@@ -140,7 +140,7 @@ def test_the_list_adds_up_partitions_and_is_sorted_and_paged(web):
     page = ok(web.get("stations", params={"search": "sorted", "sort": "lag", "order": "desc", "offset": 1, "limit": 1}))
     (row,) = page["stations"]
     assert (page["total"], page["is_complete"]) == (3, True)
-    assert row.items() >= {"station": "sorted-c", "partitions": 2, "messages": 4, "lag": 4, "groups": 2, "status": "ok", "retention": "age"}.items()
+    assert row.items() >= {"station": "sorted-c", "partitions": 2, "messages": 4, "lag": 4, "groups": 2, "status": "ok", "retention": "none"}.items()
     groups = ok(web.get("groups", params={"search": "sorted", "sort": "lag", "order": "desc", "limit": 3}))
     assert groups["total"] == 6 and [(g["station"], g["group"], g["lag"]) for g in groups["groups"]] == [
         ("sorted-b", "g", 6), ("sorted-b", "h", 6), ("sorted-c", "g", 4)]

@@ -81,7 +81,7 @@ static void mistakes_are_named_with_their_line(void **state)
 		{ "stations:\n  a:\n    max_age: 60\n", 3, "max_age must be a duration" },
 		{ "stations:\n  a:\n    lineage: yes\n", 3, "true or false" },
 		{ "stations:\n  a:\n    partitions: 99999999999999999999\n", 3, "whole number" },
-		{ "stations:\n  a:\n    max_msgs: 5\n", 3, "max_msgs goes with retention messages" },
+		{ "stations:\n  a:\n    retention: age\n", 3, "retention age wants max_age" },
 		{ "stations:\n  a:\n    schema: s\n", 3, "there is no schema s" },
 		{ "stations:\n  a: {subjects: x.>}\n  b: {subjects: x.y}\n", 3, "x.y overlaps with x.> of station a" },
 		{ "stations:\n  a: {mirror: b}\n  b: {mirror: a}\n", 2, "form a cycle" },
@@ -128,7 +128,7 @@ static void changes_follow_their_dependencies_and_end_at_a_failure(void **state)
 	json_t *changes = json_get_field(apply_run(op, NULL, NULL), "changes");
 	assert_int_equal(json_array_size(changes), 8);
 	assert_string_equal(
-		json_get_text(json_array_get(json_get_field(json_array_get(changes, 1), "fields"), 0), "after"), "7d");
+		json_get_text(json_array_get(json_get_field(json_array_get(changes, 1), "fields"), 1), "after"), "7d");
 	apply_proceed(op);
 	assert_false(json_get_flag(apply_run(op, "THEBES.FLOW.ADD.f", &sent), "applied"));
 	assert_string_equal(buf_str(&sent),

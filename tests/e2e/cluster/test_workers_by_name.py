@@ -83,7 +83,7 @@ async def test_the_usual_loop_of_each_client_gets_every_job_under_kills_and_adde
     station = ("station", "add", "jobs", "--by-name", "--replicas", 3, "--partitions")
     good(jobs.run(*station, 1))
     for name in clients.split():
-        good(jobs.run("group", "add", "jobs", name, "--ack-wait", "3s"))
+        good(jobs.run("group", "add", "jobs", name, "--ack-wait", "3s", "--retry-delay", "", "--max-deliveries", 0))
     env = {**os.environ, "NATS_URL": tap.url, "THEBES_URL": tap.url}
 
     def start(name):

@@ -76,8 +76,8 @@ def define(url, replicas):
     run("group", "add", "orders", "billing", "--max-deliveries", 5)
     run("group", "add", "orders", "shipping", "--ordered-by", "key")
     run("group", "add", "orders", "analytics")
-    run("group", "add", "payments", "ledger", "--ack-wait", "10m")
-    run("group", "add", "emails", "mailer", "--max-deliveries", 2)
+    run("group", "add", "payments", "ledger", "--ack-wait", "10m", "--retry-delay", "", "--max-deliveries", 0)
+    run("group", "add", "emails", "mailer", "--max-deliveries", 2, "--retry-delay", "")
     with tempfile.TemporaryDirectory() as directory:
         for name, file, text, *more in [("order", "order.json", json.dumps(ORDER_1, indent=2)),
                                         ("order", "order.json", json.dumps(ORDER_2, indent=2), "--activate"),

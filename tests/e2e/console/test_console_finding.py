@@ -64,7 +64,8 @@ def test_system_account_sees_the_findings_and_clients_of_each_account(make_site,
     site = make_site(users=False, config=f'accounts {{ {tenants} SYS {{ users: [{{ user: root, password: "{PASSWORD}" }}] }} }}\nsystem_account: SYS')
     site.has_users = True
     for name in ("east", "west"):
-        for words in (("station", "add", "jobs"), ("group", "add", "jobs", "g", "--ack-wait", "100ms"), ("produce", "jobs", "poison")):
+        for words in (("station", "add", "jobs"), ("group", "add", "jobs", "g", "--ack-wait", "100ms", "--retry-delay", ""),
+                      ("produce", "jobs", "poison")):
             good(thebes(*words, "--server", site.server.url(name, "p"), "--timeout", "50s"))
     address = ("127.0.0.1", site.server.port)
     with socket.create_connection(address) as east, socket.create_connection(address) as west:

@@ -76,7 +76,8 @@ def test_jobs_are_counted_and_listed_by_their_state(demo, visit):
 
 
 def test_stuck_group_names_the_message_and_what_to_do(demo, visit):
-    demo.api("POST", "stations", {"name": "refunds", "groups": ["bank"]})
+    demo.api("POST", "stations", {"name": "refunds"})
+    demo.api("POST", "stations/refunds/groups", {"name": "bank", "retry_delay": []})
     produce(demo, "refunds", ["fine", MARKUP])
     answer(demo, "refunds", "bank", "ack", take(demo, "refunds", "bank", 1))
     for _ in range(3):

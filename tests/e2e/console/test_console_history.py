@@ -39,7 +39,7 @@ def test_user_finds_an_outage_and_a_stalled_group_after_all_nodes_have_restarted
     nodes = Nodes(make_server, config=f'web {{ listen: "127.0.0.1:-1" }}\n{USERS}\nhistory {{ interval: "{interval}" }}').start()
     site = Site(nodes[0])
     site.api("POST", "stations", {"name": "orders", "replicas": 3})
-    site.cli("group", "add", "orders", "billing", "--max-deliveries", 100)
+    site.cli("group", "add", "orders", "billing", "--max-deliveries", 100, "--retry-delay", "")
     produce(site, "orders", "x" * 41)
 
     began = time.time()

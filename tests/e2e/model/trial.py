@@ -70,7 +70,7 @@ class Trial:
             await site.command("station", "add", ORIGIN, *station_options(plan))
         else:
             await site.api(f"STREAM.CREATE.{ORIGIN}", stream_config(plan))
-        await site.command("group", "add", ORIGIN, GROUP, "--ack-wait", "500ms")
+        await site.command("group", "add", ORIGIN, GROUP, "--ack-wait", "500ms", "--retry-delay", "", "--max-deliveries", "0")
         await self.add_writers()
         if self.owner == OWNER:
             targets = ",".join(COPIES.values())

@@ -77,7 +77,7 @@ def test_set_keeps_a_secret_only_for_its_receiver(server, hooks):
 @pytest.mark.parametrize("length, commands", [(60, 4), pytest.param(120, 3, marks=pytest.mark.bulk)])
 async def test_a_remedy_has_only_whole_commands(server, hooks, connect, length, commands):
     station, group = "s" * length, "g" * length
-    good(cli(server, "station", "add", station, "--group", group))
+    good(cli(server, "station", "add", station, "--group", group, "--retry-delay", ""))
     good(cli(server, "produce", station, "m"))
     pull = await (await connect(server)).jetstream().pull_subscribe_bind(group, f"{station}$1")
     for _ in range(3):

@@ -65,7 +65,7 @@ def test_the_log_shows_who_changed_what_and_survives_a_restart(make_server, tmp_
         ("root", "attach", "station", "orders.eu", None), ("root", "create", "user", "bob", None), ("root", "password", "user", "bob", None),
         ("ann", "remove", "group", "orders.eu", "billing"), ("ann", "remove", "station", "orders.eu", None)]
     assert [e["id"] for e in entries] == list(range(1, 12)) and all(e["address"].startswith("127.0.0.1:") for e in entries)
-    assert [entries[i]["details"] for i in (2, 3, 4)] == ["max_age 3600000000000 -> 7200000000000", "max_deliver -1 -> 3", "purged 1"]
+    assert [entries[i]["details"] for i in (2, 3, 4)] == ["max_age 3600000000000 -> 7200000000000", "max_deliver 10 -> 3", "purged 1"]
     assert 'read_stations ["orders*"]' in entries[7]["details"] and SECRET not in json.dumps(entries)
 
     def ids(*words):

@@ -67,7 +67,7 @@ def follow(server, found, user=None, **values):
 
 
 async def test_a_stuck_group_is_reported_with_message_member_and_time(server, connect):
-    good(cli(server, "station", "add", "orders", "--group", "billing"))
+    good(cli(server, "station", "add", "orders", "--group", "billing", "--retry-delay", ""))
     good(cli(server, "produce", "orders", input="a\nb\nc\n"))
     assert cli(server, "doctor", "orders") == (0, "no findings; 1 node answered\n", "")
     healthy, failing = await connect(server, name="healthy"), await connect(server, name="worker\x1b[2J")

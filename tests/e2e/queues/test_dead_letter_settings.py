@@ -76,7 +76,7 @@ async def test_settings_that_delete_no_dead_letter_need_no_confirmation(server, 
 
 
 async def test_held_jobs_count_when_hold_ends_or_dead_letters_are_switched_off(server, run, connect):
-    good(run("station", "add", "jobs", "--queue", "--dls-max-count", 2))
+    good(run("station", "add", "jobs", "--queue", "--no-protect", "--dls-max-count", 2))
     await fail_jobs(await connect(server), 4)
     for change in ("--dls-full", "discard"), ("--dls-full", "discard", "--dls-max-count", 3), ("--dead-letters", "off"):
         bad(run("station", "set", "jobs", *change), 2, "remove dead letters of station jobs")

@@ -47,7 +47,7 @@ async def test_names_in_any_case_delay_rank_and_route_a_job(node, run, connect):
 
 
 async def test_only_the_names_of_the_table_change(node, run, connect):
-    good(run("station", "add", "jobs", "--queue"))
+    good(run("station", "add", "jobs", "--queue", "--auto-renew", "0s"))
     good(run("group", "set", "jobs", "workers", "--where", "header['thebes-key'] = 'ann'"))
     nc, others = await connect(node), {"thebes-other": "3d", "nats-msg-id": "1", "nats-rollup": "all"}
     for _ in range(2):

@@ -178,7 +178,8 @@ static void named_station_create(struct dispatcher_world *dw, const char *name, 
 	world_request(dw->world, "$JS.API.THEBES.STATION.CREATE", buf_str(&body), "partitions");
 	buf_clear(&body);
 	buf_printf(&body,
-		"{\"station\":\"%s\",\"group\":\"g\",\"changes\":{\"ack_wait\":10000000000,\"max_ack_pending\":%d}}",
+		"{\"station\":\"%s\",\"group\":\"g\",\"changes\":{\"ack_wait\":10000000000,\"max_ack_pending\":%d,"
+		"\"max_deliver\":-1,\"metadata\":{\"thebes.retry_delay\":null}}}",
 		name, ACK_PENDING_MAX);
 	world_request(dw->world, "$JS.API.THEBES.GROUP.CREATE", buf_str(&body), "consumer");
 	buf_deinit(&body);

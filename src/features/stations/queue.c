@@ -52,8 +52,8 @@ bool queue_complete_changes(json_t *changes, json_t *creation)
 static void queue_report_defaults(struct station_operation *op)
 {
 	json_field_set(op->result, "settings",
-		json_pack("{s:I,s:I}", "auto_renew", (json_int_t)QUEUE_AUTO_RENEW_NS, "keep_finished",
-			(json_int_t)QUEUE_KEEP_FINISHED_NS));
+		json_pack("{s:b,s:I,s:I}", "protect", true, "auto_renew", (json_int_t)QUEUE_AUTO_RENEW_NS,
+			"keep_finished", (json_int_t)QUEUE_KEEP_FINISHED_NS));
 }
 
 operation_step *const queue_defaults_steps[] = { queue_report_defaults, NULL };

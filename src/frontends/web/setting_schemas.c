@@ -27,8 +27,8 @@ static json_t *setting_scalar_schema(const struct setting *row, enum body_kind k
 	if (kind == BODY_OF_ANSWER) return json_pack("{s:s}", "type", is_text ? "string" : "integer");
 	if (is_text) return json_pack("{s:s,s:I}", "type", "string", "maxLength", max);
 	if (strcmp(row->fallback, AUTO_REPLICAS_WORD) == 0)
-		return json_pack("{s:[s,s],s:I,s:I,s:i}", "type", "integer", "string", "minimum", (json_int_t)row->min,
-			"maximum", max, "maxLength", (int)strlen(AUTO_REPLICAS_WORD));
+		return json_pack("{s:[s,s],s:I,s:I}", "type", "integer", "string", "minimum", (json_int_t)row->min,
+			"maximum", max);
 	if (row->type == SETTING_NUMBER)
 		return json_pack("{s:s,s:I,s:I}", "type", "integer", "minimum",
 			(json_int_t)(setting_default(row) ? row->min : 0), "maximum", max);

@@ -1,13 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """Replicas `auto`: the default of everything that Thebes creates, and of nothing that a NATS client configures."""
 import json
-import socket
-from urllib.parse import urlparse
 
 import pytest
 
 from support.cli_run import good, thebes
-from support.harness import ANSWER_SECONDS, eventually, until
+from support.harness import eventually, until
+from support.mqtt_probe import accepts_device
 from support.replicas import Nodes, all_current, request, stream_info
 from support.web_client import Web
 
@@ -25,13 +24,6 @@ async def replicas_of(nc, stream):
     """Returns the number, and whether it is auto."""
     config = (await stream_info(nc, stream))["config"]
     return config["num_replicas"], KEY in config["metadata"]
-
-
-def accepts_device(node):
-    """Connects with MQTT 3.1.1 and a persistent session."""
-    with socket.create_connection(("127.0.0.1", urlparse(node.mqtt).port), ANSWER_SECONDS) as device:
-        device.sendall(b"\x10\x0d\x00\x04MQTT\x04\x00\x00\x3c\x00\x01d")
-        return device.recv(4, socket.MSG_WAITALL)[3:] == b"\x00"
 
 
 async def test_a_cluster_that_grows_from_one_node_adds_the_replicas(make_server, connect, tmp_path):

@@ -16,6 +16,7 @@ from nats.js.errors import APIError
 from connectors.connector_tools import WEED, Seaweed
 from support.cli_run import environment, good, thebes
 from support.harness import binary_under_test, eventually, until
+from support.mqtt_probe import accepts_device
 from support.releases import FORMAT_LEVEL, store_level
 from support.replicas import RETRIED, Load, Nodes, all_current, lead_at, publish, read_all, request, stream_info, wipe
 from support.shifted_clock import Clock
@@ -382,3 +383,22 @@ async def test_flows_and_a_tier_go_on_through_an_upgrade_under_load(lake, make_s
     admin("station", "rm", "events", "-y")
     admin("tier", "claim", "cold", "-y")
     until(lambda: not objects(), "an empty bucket", 120, 0.5)
+
+
+async def test_the_mqtt_store_gets_three_replicas_after_the_upgrade_and_a_station_keeps_one(make_server, connect):
+    nodes = Nodes(lambda **options: make_server(binary=Path(PREVIOUS), **options), config='mqtt { listen: "127.0.0.1:-1" }').start()
+    subprocess.run([PREVIOUS, "station", "add", "old", "--server", nodes[0].url()], env=environment(), check=True)
+    until(lambda: accepts_device(nodes[0]), "a session")
+    for index, node in enumerate(nodes.nodes):
+        assert node.stop() == 0
+        node.binary = binary_under_test()
+        node.start()
+        nodes.ready()
+        good(thebes("station", "add", f"new{index}", "--timeout", "30s", "--server", node.url()))
+    nc = await connect(nodes[0])
+    assert (await stream_info(nc, "mqtt~store"))["config"]["num_replicas"] == 1
+
+    finish_upgrade(nodes)
+    for stream in ("mqtt~store", "new0$1", "new1$1", "new2$1"):
+        await all_current(nc, stream)
+    assert (await stream_info(nc, "old$1"))["config"]["num_replicas"] == 1

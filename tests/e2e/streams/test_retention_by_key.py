@@ -8,6 +8,7 @@ import pytest
 from support.cli_run import bad, good, lines, thebes
 from support.harness import until
 from support.replicas import Nodes, lead_at, request
+from support.shifted_clock import Clock
 from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
@@ -50,6 +51,20 @@ def test_the_last_message_of_each_key_stays_and_a_tombstone_goes(server, run):
     bad(run("station", "add", "other", "--tombstone-age", "1h"), 2, "goes with --retention key")
     assert web.post("stations", json={"name": "plain"}).status == 201
     assert "only for a new station" in web.patch("stations/plain", json={"retention": "key"}).message
+
+
+def test_a_group_that_was_stopped_for_a_month_gets_the_tombstone(make_server, tmp_path):
+    clock = Clock(tmp_path / "clock")
+    server = make_server(jetstream=True, env=clock.env)
+    url = ("--server", server.url())
+    good(thebes("station", "add", "prices", "--retention", "key", "--group", "cache", *url))
+    good(thebes("produce", "prices", "", "--key", "tea", *url))
+    good(thebes("produce", "prices", "2", "--key", "milk", *url))
+
+    server.stop()
+    clock.shift(30 * 86400)
+    server.start()
+    assert good(thebes("consume", "prices", "--group", "cache", *url)) == "\n2\n"
 
 
 @pytest.mark.bulk

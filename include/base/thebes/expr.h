@@ -48,7 +48,8 @@ void expr_free(struct expr *x); /* accepts NULL */
 enum {
 	EXPR_NEEDS_FIELDS = 1,
 	EXPR_NEEDS_LOOKUPS = 2,
-	EXPR_NEEDS_PLATFORM = 4, /* libm or the rules of time zones, so another node may have another result */
+	EXPR_NEEDS_PLATFORM = 4, /* libm, time zones or Unicode's cases, so another node may have another result */
+	EXPR_NEEDS_CASES = 8,    /* an ILIKE whose pattern may go beyond ASCII */
 };
 unsigned expr_needs(const struct expr *x); /* 0 for NULL */
 /* Returns the bucket of a call of lookup(), borrowed from the expression; empty after the last one. */
@@ -67,8 +68,9 @@ void expr_input_set_hints(struct expr_input *in, struct slice hints);
 
 /* The old ones are for the stored plan of a flow, whose messages must be looked for where that plan has sent them. */
 enum expr_dialect {
-	EXPR_DIALECT_TYPED, /* the default. An operand of the wrong type is NULL, like a field of an unreadable payload */
+	EXPR_DIALECT_LENIENT, /* the default, for searches: a wrong type or a field of an unreadable payload is NULL */
 	EXPR_DIALECT_STRICT,  /* both are failures, unless another operand decides the condition */
+	EXPR_DIALECT_TYPED,   /* lenient, and ILIKE folds only ASCII */
 	EXPR_DIALECT_DOUBLES, /* no value has a hint, so a time is a plain number or text */
 	EXPR_DIALECT_EXACT, /* no doubles and no named time zones either. Each failure but the end of the budget is NULL */
 };
@@ -101,6 +103,9 @@ const char *expr_input_problem(const struct expr_input *in);
 const char *expr_input_warning(const struct expr_input *in);
 /* Returns true if an evaluation since expr_input_set has found a header only in its other spelling. */
 bool expr_input_has_read_alias(const struct expr_input *in);
+bool expr_input_folds_unicode(const struct expr_input *in); /* in its dialect */
+/* Returns true if an ILIKE since expr_input_set has matched only because it folds letters beyond ASCII. */
+bool expr_input_has_folded_unicode(const struct expr_input *in);
 
 enum expr_truth { EXPR_FALSE, EXPR_TRUE, EXPR_UNKNOWN };
 /* Only EXPR_TRUE is a match. After a failure *truth is EXPR_UNKNOWN. */

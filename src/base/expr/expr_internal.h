@@ -3,6 +3,7 @@
 #ifndef THEBES_EXPR_INTERNAL_H
 #define THEBES_EXPR_INTERNAL_H
 
+#include "thebes/case_fold.h"
 #include "thebes/expr.h"
 #include "thebes/expr_time.h"
 #include "thebes/json_hints.h"
@@ -188,8 +189,9 @@ struct expr_input {
 	struct buf decoded;
 	struct buf hints;               /* of `json` */
 	struct expr_found *built;       /* in the arena; the tapes are owned */
-	struct schema_scratch *scratch; /* owned, like `matcher`; NULL before the first use */
+	struct schema_scratch *scratch; /* owned, like the next two; NULL before the first use */
 	struct regex_matcher *matcher;
+	struct case_folder *folder;
 	struct {
 		expr_lookup_fn *read;
 		void *arg;
@@ -201,7 +203,7 @@ struct expr_input {
 		unsigned load_count;
 		struct time_zone fixed; /* the last offset */
 	} zones;
-	bool takes_texts_as_arrays, has_read_alias;
+	bool takes_texts_as_arrays, has_read_alias, has_folded_unicode;
 	enum expr_dialect dialect;
 	struct schema_budget budget;
 	const char *problem, *failure; /* why the payload has no fields; why a value could not be computed */

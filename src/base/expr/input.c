@@ -35,6 +35,7 @@ void expr_input_free(struct expr_input *in)
 	input_forget_zones(in);
 	schema_scratch_free(in->scratch);
 	regex_matcher_free(in->matcher);
+	case_folder_free(in->folder);
 	buf_deinit(&in->source_name);
 	arena_deinit(&in->arena);
 	input_free_edited(in);
@@ -46,6 +47,8 @@ void expr_input_take_texts_as_arrays(struct expr_input *in) { in->takes_texts_as
 void expr_input_set_dialect(struct expr_input *in, enum expr_dialect dialect) { in->dialect = dialect; }
 
 bool expr_input_has_read_alias(const struct expr_input *in) { return in->has_read_alias; }
+bool expr_input_folds_unicode(const struct expr_input *in) { return in->dialect < EXPR_DIALECT_TYPED; }
+bool expr_input_has_folded_unicode(const struct expr_input *in) { return in->has_folded_unicode; }
 
 void expr_input_set(struct expr_input *in, struct slice subject, struct slice header, struct slice payload)
 {
@@ -55,7 +58,7 @@ void expr_input_set(struct expr_input *in, struct slice subject, struct slice he
 	in->budget.left = EXPR_WORK_MAX;
 	in->problem = in->failure = NULL;
 	in->mismatches = (struct expr_mismatches) { 0 };
-	in->has_read_alias = false;
+	in->has_read_alias = in->has_folded_unicode = false;
 	buf_clear(&in->hints);
 	in->stored_ns = 0;
 	input_forget_lookups(in);

@@ -43,7 +43,8 @@ static bool like_step(const struct expr_node *like, struct slice text, size_t *t
 	return like_fold(like, c) == like_fold(like, text.p[(*t)++]);
 }
 
-bool like_matches(const struct expr_node *like, struct slice text, struct slice pattern, struct expr_input *in)
+static bool like_matches_bytes(
+	const struct expr_node *like, struct slice text, struct slice pattern, struct expr_input *in)
 {
 	size_t t = 0, p = 0, retry_t = 0, retry_p = 0; /* retry_p: after the last %; 0: there was none */
 	for (size_t before = 0; input_spend(in, STEP_WORK + (t > before ? (t - before) / 2 : 0));) {
@@ -62,4 +63,23 @@ bool like_matches(const struct expr_node *like, struct slice text, struct slice 
 		}
 	}
 	return false;
+}
+
+/* No character beyond ASCII folds into ASCII, so a pattern without one needs no tables. */
+bool like_matches(const struct expr_node *like, struct slice text, struct slice pattern, struct expr_input *in)
+{
+	if (like_matches_bytes(like, text, pattern, in)) return true;
+	if (!like->ignores_case || !expr_input_folds_unicode(in)) return false;
+	if (!input_spend(in, pattern.n) || !case_fold_is_needed(pattern)) return false;
+	if (!input_spend(in, CASE_FOLD_BYTE_WORK * (uint64_t)(text.n + pattern.n))) return false;
+
+	struct buf folded = { 0 };
+	case_fold_append(&in->folder, &folded, pattern);
+	const size_t text_at = folded.n;
+	case_fold_append(&in->folder, &folded, text);
+	const struct slice both = buf_slice(&folded);
+	const bool matches = like_matches_bytes(like, slice_from(both, text_at), slice_first(both, text_at), in);
+	buf_deinit(&folded);
+	in->has_folded_unicode |= matches;
+	return matches;
 }

@@ -773,7 +773,10 @@ static struct expr_node *parse_like(struct expr_parser *p, struct expr_node *lef
 	struct expr_lexer *l = &p->lexer;
 	struct expr_node *n = node_wrap(p, OP_LIKE, TYPES_BOOLEAN, left, TYPES_STRING);
 	n->ignores_case = ignores_case;
-	node_add(p, n, parse_concat(p), TYPES_STRING);
+	struct expr_node *pattern = parse_concat(p);
+	node_add(p, n, pattern, TYPES_STRING);
+	const bool is_ascii = pattern->op == OP_LITERAL && !case_fold_is_needed(value_to_string(pattern->value).text);
+	if (ignores_case && !is_ascii) l->x->needs |= EXPR_NEEDS_PLATFORM | EXPR_NEEDS_CASES;
 	if (!lexer_take(l, "ESCAPE")) return n;
 	if (l->kind == TOKEN_STRING && l->text.n == 1)
 		n->symbol = l->text.p[0];

@@ -258,6 +258,7 @@ static void consumer_apply(struct consumer *c, struct consumer_record r, uint64_
 	case CONSUMER_RECORD_NEW_HEAD: consumer_apply_head(c, r.rest); return;
 	case CONSUMER_RECORD_COVERED:
 		if (r.rest.n >= 16) coverage_apply(c, le64_get(r.rest.p), le64_get(r.rest.p + 8));
+		if (r.rest.n >= 24) coverage_apply_folded(c, le64_get(r.rest.p + 16));
 		return;
 	case CONSUMER_RECORD_MISSED_ACKNOWLEDGED:
 		if (r.rest.n >= 8) misses_apply_acknowledged(c, le64_get(r.rest.p));

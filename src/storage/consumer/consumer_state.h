@@ -234,6 +234,7 @@ struct consumer_leader {
 	struct heap parked;                 /* failed for good: wait for room among the dead letters */
 	struct list silent;                 /* job_problems.c */
 	uint64_t resent_from;               /* failures.c: resent dead letters below this sequence are pending */
+	uint64_t folded_sseq;               /* coverage_begin_folding; 0: it has not happened */
 	uint64_t leases_granted_ns;         /* leases.c, on the monotonic clock */
 	struct io_timer due_timer, idle_timer, pause_timer;
 	bool was_frozen; /* consumer_is_serving */

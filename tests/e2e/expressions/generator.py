@@ -147,7 +147,7 @@ FORMS = {
         Form("c", "(NOT {0})"), Form("c", "({0} IS $not$truth)"), Form("cc", "coalesce({0}, {1})"), Form("n", "CAST({0} AS BOOLEAN)"),
         Form("t", "TRY_CAST(trim({0}) AS BOOLEAN)"), Form("t", "({0} $notLIKE $like)"), Form("t", "regexp_like({0}, $pattern)", "regexp_matches({0}, $pattern)"),
         Form("ww", "({0} - {1} $compare $span)", "(utc({0}) - utc({1}) $compare $span)", is_strict=True),
-        Form("t", "({0} $notILIKE $like)", listed="(ascii_lower({0}) $notLIKE ascii_lower($like))", difference=LETTERS)],
+        Form("t", "({0} $notILIKE $like)")],
     "w": [
         moved("parse_time({0} + $seconds)", "({0} + $seconds)"), *[moved("({0} $sign $interval)", "epoch(utc({0}) $sign $interval)")] * 2,
         Form("w", "({0})::timestamp", "{0}"), Form("w", "truncate_time({0}, 'hour')", "epoch(date_trunc('hour', wall({0}, 'UTC')))"),

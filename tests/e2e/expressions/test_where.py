@@ -5,8 +5,9 @@ import json
 import nats
 import pytest
 
-from support.cli_run import bad, good, lines
-from support.harness import eventually, until
+from support.cli_run import bad, good, lines, thebes
+from support.harness import binary_under_test, eventually, until
+from support.releases import earlier_releases
 from support.replicas import Nodes, lead_at, publish, request
 from support.web_client import WEB, Web
 
@@ -72,7 +73,7 @@ def test_a_group_gets_what_matches_and_acknowledges_the_rest(server, run):
     assert (refused.status, refused.message) == (400, "where: column 11: expected text, found a number")
 
 
-def test_the_text_search_finds_each_spelling(server, run):
+def test_ilike_and_the_text_search_find_each_spelling(server, run):
     cities = [r'{"city":"K\u00f6ln"}', '{"city":"KÖLN"}', r'{"city":"Bonn","path":"a\/b"}', '{"city":"Koln"}']
     good(run("station", "add", "visits"))
     good(run("produce", "visits", "-H", "City: MÜNCHEN", input="\n".join(cities)))
@@ -80,9 +81,36 @@ def test_the_text_search_finds_each_spelling(server, run):
     def found(**params):
         return sorted(m["payload"] for m in Web(server).get("stations/visits/messages", params=params).json["messages"])
 
-    assert found(text="köln") == sorted(cities[:2])
+    assert found(text="köln") == found(where="payload.city ILIKE 'köln'") == sorted(cities[:2])
     assert found(text="A/B") == found(text='"bonn",') == [cities[2]]
     assert found(header="City:münchen") == sorted(cities)
+    assert good(run("consume", "visits", "--group", "g", "--where", "payload.city ILIKE 'köln'")).splitlines() == cities[:2]
+
+
+@pytest.mark.parametrize("release", earlier_releases("THEBES_PREVIOUS_BIN"))
+def test_a_job_that_ilike_has_skipped_before_an_upgrade_stays_in_its_queue(make_server, release):
+    server = make_server(jetstream=True, binary=release)
+
+    def run(*words):
+        return good(thebes(*words, "--server", server.url(), executable=server.binary))
+
+    run("queue", "add", "jobs")
+    run("group", "set", "jobs", "workers", "--where", "payload.city ILIKE 'köln'")
+    run("group", "add", "jobs", "audit")
+    skipped, old, new = '{"city":"KÖLN"}', '{"city":"köln"}', '{"city":"KÖLN","new":true}'
+    for job in skipped, old:
+        run("produce", "jobs", job)
+    assert run("consume", "jobs", "--group", "workers").split() == [old]
+    server.stop()
+
+    server.binary = binary_under_test()
+    server.start()
+    run("cluster", "finish-upgrade")
+    run("produce", "jobs", new)
+    assert run("consume", "jobs", "--group", "workers").split() == [new]
+    run("group", "rm", "jobs", "audit", "-y")
+    until(lambda: len(run("tail", "jobs", "--json").splitlines()) < 2, "the removal of the finished jobs")
+    assert run("tail", "jobs", "--raw") == skipped
 
 
 async def test_skipped_messages_leave_a_station_with_retention_ack_on_all_replicas(make_server, connect):

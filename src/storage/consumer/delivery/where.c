@@ -102,8 +102,11 @@ static bool where_bind(struct consumer *c)
 bool where_is_ready(struct consumer *c)
 {
 	if (!where_bind(c)) return false;
-	c->where.awaits_schema =
-		c->where.condition && consumers_need_group(c->set) && consumers_are_changing_subjects(c->set);
+	if (!c->where.condition) return true;
+
+	if (expr_needs(c->where.condition) & EXPR_NEEDS_CASES && expr_input_folds_unicode(c->where.input))
+		coverage_begin_folding(c);
+	c->where.awaits_schema = consumers_need_group(c->set) && consumers_are_changing_subjects(c->set);
 	return !c->where.awaits_schema;
 }
 
@@ -123,6 +126,13 @@ static bool where_matches(struct consumer *c, const struct stream_msg *m, uint64
 	return matches;
 }
 
+/* Returns true if the group may have taken the message in an earlier version, whose filter had another result. */
+static bool condition_may_have_differed(const struct consumer *c, const struct expr_input *input, uint64_t seq)
+{
+	return (expr_input_has_read_alias(input) && seq < coverage_first_aliased_seq(c)) ||
+	       (expr_input_has_folded_unicode(input) && seq < coverage_first_folded_seq(c));
+}
+
 bool condition_test(const struct consumer *c, const struct expr *condition, struct expr_input *input,
 	const struct stream_msg *m, bool if_unknown, uint64_t *work)
 {
@@ -131,7 +141,7 @@ bool condition_test(const struct consumer *c, const struct expr *condition, stru
 	expr_input_set_time(input, m->time_ns);
 	const char *failure = expr_test(condition, input, &truth);
 	*work += SKIP_WORK + expr_input_work(input);
-	const bool is_unknown = failure || (expr_input_has_read_alias(input) && m->seq < coverage_first_aliased_seq(c));
+	const bool is_unknown = failure || condition_may_have_differed(c, input, m->seq);
 	expr_input_set(input, SLICE_NULL, SLICE_NULL, SLICE_NULL);
 	return is_unknown ? if_unknown : truth == EXPR_TRUE;
 }

@@ -3,11 +3,12 @@
  * from its start and from the filters that it had when it took each job. Its *coverage* keeps both, as a member of the
  * stored configuration, so that checkpoints and regions carry it:
  *
- *   {"from": 1, "aliased": 1, "index": 70,
+ *   {"from": 1, "aliased": 1, "folded": 40, "index": 70,
  *    "earlier": [{"passed": 90, "end": 101, "where": "…", "subjects": ["…"]}, …]}
  *
  *   from     nothing is known of the jobs below it
  *   aliased  an earlier version, whose filters find a header in one spelling only, may have taken the jobs below it
+ *   folded   an ILIKE that folds only ASCII may have taken the jobs below it, or any job if it is absent
  *   index    of the entry with the last change of filters
  *   earlier  the replaced filters, oldest first. When they were replaced, the group had taken all jobs below `passed`,
  *            and none from `end` on. Between the two, this filter or a later one has taken a job.
@@ -18,7 +19,10 @@
  *
  * The records that create and update a group look the same in every version, and old ones are replayed. So `aliased` has
  * no bound at first. It gets one when this replica leads or applies a COVERED record, which no earlier version has
- * written. A bound that is too high can only make a finished job look unfinished, too. */
+ * written. A bound that is too high can only make a finished job look unfinished, too.
+ *
+ * ILIKE folds Unicode from format level 10 on. A leader without that level may follow one that has it, until an entry of
+ * the latter is committed. So `folded` is stored only when its COVERED record is applied. */
 #include "delivery/where.h"
 #include "retention/queue_groups.h"
 #include "retention/retention.h"
@@ -209,11 +213,20 @@ void coverage_lead(struct consumer *c)
 	if (!c->coverage) return;
 	ASSERT(c->set->leading);
 
+	c->leader.folded_sseq = 0;
 	coverage_fit_position(c);
 	if (coverage_bound_aliased(c)) coverage_log_soon(c);
 	if (coverage_limit(c, consumer_highest_taken(c) + 1)) coverage_log_soon(c);
 	/* No earlier filter is credited with a job that this leader will take. */
 	ASSERT(c->coverage->passed_max <= c->applied.delivered_sseq + 1);
+}
+
+void coverage_begin_folding(struct consumer *c)
+{
+	ASSERT(c->set->leading);
+	if (!c->coverage || c->leader.folded_sseq || json_get_count(c->coverage->fields, "folded")) return;
+	c->leader.folded_sseq = consumer_highest_taken(c) + 1;
+	coverage_log_soon(c);
 }
 
 /* If the record is refused, the followers keep their higher bounds. */
@@ -222,7 +235,8 @@ void coverage_log(struct consumer *c)
 	struct buf record = { 0 };
 	c->log.has_unlogged_coverage = false;
 	if (!c->coverage) return;
-	record_covered(&record, c->id, json_get_count(c->coverage->fields, "index"), c->applied.covered_from_sseq);
+	record_covered(&record, c->id, json_get_count(c->coverage->fields, "index"), c->applied.covered_from_sseq,
+		c->leader.folded_sseq);
 	(void)!stream_propose_consumer(c->set->stream, buf_slice(&record), NULL);
 	buf_deinit(&record);
 }
@@ -232,6 +246,13 @@ void coverage_apply(struct consumer *c, uint64_t index, uint64_t end)
 	if (!c->coverage) return;
 	(void)coverage_bound_aliased(c);
 	if (json_get_count(c->coverage->fields, "index") == index) (void)coverage_limit(c, end);
+}
+
+void coverage_apply_folded(struct consumer *c, uint64_t seq)
+{
+	if (!c->coverage || json_get_count(c->coverage->fields, "folded")) return;
+	coverage_set_number(c->coverage->fields, "folded", seq);
+	coverage_store(c, c->coverage->fields);
 }
 
 /* ---- jobs ---- */
@@ -244,6 +265,14 @@ uint64_t coverage_first_seq(const struct consumer *c)
 uint64_t coverage_first_aliased_seq(const struct consumer *c)
 {
 	return c->coverage ? json_get_count(c->coverage->fields, "aliased") : consumer_highest_taken(c) + 1;
+}
+
+uint64_t coverage_first_folded_seq(const struct consumer *c)
+{
+	const uint64_t stored = c->coverage ? json_get_count(c->coverage->fields, "folded") : 0;
+	if (stored) return stored;
+	const bool is_folding = c->set->leading && !c->leader.was_frozen && c->leader.folded_sseq;
+	return is_folding ? c->leader.folded_sseq : consumer_highest_taken(c) + 1;
 }
 
 static bool earlier_filter_has_subject(const json_t *filter, struct slice subject)

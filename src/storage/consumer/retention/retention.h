@@ -42,6 +42,10 @@ void coverage_apply(struct consumer *c, uint64_t index, uint64_t end); /* a COVE
 uint64_t coverage_first_seq(const struct consumer *c);                 /* of which anything is known */
 /* Returns the first job for which the group's filters have surely found a header `Thebes-…` in either spelling. */
 uint64_t coverage_first_aliased_seq(const struct consumer *c);
+/* Call it before the leader takes jobs with an ILIKE that folds Unicode. */
+void coverage_begin_folding(struct consumer *c);
+void coverage_apply_folded(struct consumer *c, uint64_t seq); /* the end of a COVERED record */
+uint64_t coverage_first_folded_seq(const struct consumer *c); /* for which ILIKE has surely folded Unicode */
 /* Returns true if the group has taken this job before covered_from_sseq, and with a filter that matches it. */
 bool coverage_has_matched(struct consumer *c, const struct stream_msg *m, bool if_unknown, uint64_t *work);
 

@@ -85,11 +85,12 @@ void record_late_acks(struct buf *b, uint32_t id, struct slice acks)
 	buf_append_slice(b, acks);
 }
 
-void record_covered(struct buf *b, uint32_t id, uint64_t index, uint64_t sseq)
+void record_covered(struct buf *b, uint32_t id, uint64_t index, uint64_t sseq, uint64_t folded_sseq)
 {
 	record_head(b, CONSUMER_RECORD_COVERED, id);
 	buf_append_le64(b, index);
 	buf_append_le64(b, sseq);
+	if (folded_sseq) buf_append_le64(b, folded_sseq);
 }
 
 void record_missed_acknowledged(struct buf *b, uint32_t id, uint64_t count)

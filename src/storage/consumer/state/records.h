@@ -31,7 +31,7 @@ void record_delete(struct buf *b, uint32_t id);
 void record_pause(struct buf *b, uint32_t id, int64_t until_ns);
 void record_swept(struct buf *b, uint64_t interest_version);
 void record_late_acks(struct buf *b, uint32_t id, struct slice acks);
-void record_covered(struct buf *b, uint32_t id, uint64_t index, uint64_t sseq);
+void record_covered(struct buf *b, uint32_t id, uint64_t index, uint64_t sseq, uint64_t folded_sseq);
 void record_missed_acknowledged(struct buf *b, uint32_t id, uint64_t count);
 /* Append the chunk's value next (proposals.c). */
 enum restore_step { RESTORE_MORE, RESTORE_LAST, RESTORE_LAST_WITH_RESENT /* consumer_fit_resent */ };

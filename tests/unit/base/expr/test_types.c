@@ -218,6 +218,21 @@ static void an_unreadable_payload_fails_unless_the_condition_is_decided(void **s
 	expr_input_free(in);
 }
 
+static void ilike_folds_unicode_except_in_old_dialects(void **state)
+{
+	static const char *const cases[][2] = {
+		{ "'KÖLN' ILIKE 'k_ln' AND 'KÖLN' ILIKE '%öl%' AND 'köln' ILIKE 'KÖLN'", "true" },
+		{ "'МОСКВА' ILIKE 'москва' AND 'ΟΔΟΣ' ILIKE 'οδος' AND 'οδοσ' ILIKE 'οδος' AND 'Μ' ILIKE 'μ'", "true" },
+		{ "'Ⱥ東𐐀' ILIKE 'ⱥ_𐐨' AND 'Ö%' ILIKE 'öX%' ESCAPE 'X'", "true" },
+		{ "'KÖLN' LIKE 'KöLN' OR 'köln' ILIKE 'kôln' OR 'ÄSS' ILIKE 'äß' OR '' ILIKE 'ä'", "false" },
+	};
+	static const char *const old_cases[][2] = { { "'KÖLN' ILIKE 'köln'", "false" } };
+	(void)state;
+	assert_outcomes(EXPR_DIALECT_LENIENT, cases, COUNT_OF(cases));
+	assert_outcomes(EXPR_DIALECT_STRICT, cases, COUNT_OF(cases));
+	assert_outcomes(EXPR_DIALECT_TYPED, old_cases, COUNT_OF(old_cases));
+}
+
 static void forms_are_those_of_postgresql_and_duckdb(void **state)
 {
 	static const char *const cases[][2] = {
@@ -281,6 +296,7 @@ int main(void)
 		cmocka_unit_test(a_wrong_type_is_null_and_reported),
 		cmocka_unit_test(a_wrong_type_fails_unless_the_condition_is_decided),
 		cmocka_unit_test(an_unreadable_payload_fails_unless_the_condition_is_decided),
+		cmocka_unit_test(ilike_folds_unicode_except_in_old_dialects),
 		cmocka_unit_test(forms_are_those_of_postgresql_and_duckdb),
 		cmocka_unit_test(edits_keep_the_marks_at_their_values) };
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -3,6 +3,7 @@
  * wrapped, so that the test controls their results. */
 #include "check.h"
 
+#include "delivery/deliver.h"
 #include "delivery/delivery.h"
 #include "delivery/lifecycle.h"
 #include "retention/queue_groups.h"
@@ -542,6 +543,44 @@ static void replicas_of_a_new_group_have_the_same_coverage(void **state)
 	bed_end(&b);
 }
 
+static bool is_finished_in_city(const struct consumers *consumers, uint64_t seq, const char *city)
+{
+	char header[64];
+	(void)snprintf(header, sizeof header, "NATS/1.0\r\nCity: %s\r\n\r\n", city);
+	return is_finished(consumers, seq, slice_of_str(header));
+}
+
+static void job_that_ascii_folding_may_have_skipped_is_not_finished(void **state)
+{
+	struct bed b;
+	(void)state;
+	queue_begin(&b);
+	struct consumers *const replicas[] = { &b.set, &b.other };
+	for (size_t i = 0; i < COUNT_OF(replicas); i++) {
+		(void)replay_create(replicas[i], GROUP_WITH("header['City'] ILIKE 'köln'"));
+		replay_position(replicas[i], 5);
+		consumer_by_id(replicas[i], GROUP_ID)->leader.sent_sseq = 5;
+		assert_false(is_finished_in_city(replicas[i], 5, "KÖLN"));
+	}
+
+	struct consumer *c = consumer_by_id(&b.set, GROUP_ID);
+	assert_true(where_is_ready(c));
+	consumer_log(c);
+	for (unsigned i = 0; i < b.body_count; i++) {
+		apply(&b.set, &b, i);
+		apply(&b.other, &b, i);
+		if (b.proposed[i]) complete(b.proposed[i], OK);
+	}
+
+	for (size_t i = 0; i < COUNT_OF(replicas); i++) {
+		replay_position(replicas[i], 7);
+		assert_false(is_finished_in_city(replicas[i], 5, "KÖLN"));
+		assert_true(is_finished_in_city(replicas[i], 5, "KöLN"));
+		assert_true(is_finished_in_city(replicas[i], 6, "KÖLN"));
+	}
+	bed_end(&b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -558,6 +597,7 @@ int main(void)
 		cmocka_unit_test(job_that_an_old_version_may_have_skipped_is_not_finished),
 		cmocka_unit_test(replayed_earlier_filter_proves_only_what_every_version_matches),
 		cmocka_unit_test(replicas_of_a_new_group_have_the_same_coverage),
+		cmocka_unit_test(job_that_ascii_folding_may_have_skipped_is_not_finished),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

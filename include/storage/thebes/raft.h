@@ -49,6 +49,7 @@ struct raft_room {
 struct job_holding {
 	uint64_t account, queue; /* hashes that are the same on every node; the partitions of a queue share them */
 	uint64_t bytes, evictable_bytes;
+	uint64_t disk_bytes; /* of the finished jobs that it can evict */
 };
 /* The links to other nodes, set by the node. A raft id names a peer. */
 struct raft_links {
@@ -129,6 +130,7 @@ struct raft_groups {
 	size_t in_flight_bytes;
 	uint64_t job_bytes; /* of job ids and finished jobs, as the owners of all groups estimate them */
 	struct largest_queue largest_queue; /* job_ranking.c */
+	struct largest_queue largest_on_disk;
 	uint64_t ranking_expires_ns;
 	size_t received_bytes; /* entries from leaders that are not durable yet */
 	struct {

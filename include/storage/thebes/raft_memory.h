@@ -47,5 +47,6 @@ struct largest_queue raft_largest_queue(struct raft_groups *r);
 /* Returns true if the share of a voter is tight, and the group is among those that have to evict finished jobs for
  * it. */
 bool group_must_evict_jobs(const struct group *g);
+bool group_must_evict_jobs_from_disk(const struct group *g); /* the same if it lacks disk space */
 
 #endif

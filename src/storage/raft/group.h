@@ -320,7 +320,7 @@ struct group {
 	struct group_repair repair;
 	struct group_comparison comparison;
 	struct group_history history;
-	struct group_job_rank job_rank;
+	struct group_job_rank job_rank, disk_rank;
 
 	/* durable, or being written */
 	uint64_t term, vote, vote_seq, vote_durable;
@@ -635,6 +635,7 @@ void progress_step(struct group *g);
 
 /* Returns OK if the other voters have room for such a proposal of this leader; else the reason, ERR_NO_SPACE. */
 must_check enum err room_admit(const struct group *g, enum log_admission what);
+bool room_is_full(const struct group *g); /* as group_lacks_space, but a follower judges too */
 /* Returns true if this node has memory for a snapshot of which so much state has arrived. Otherwise logs that, and
  * room_postpones_snapshot returns true for a while. */
 must_check bool room_admit_state(struct group *g, uint64_t state_bytes);

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* All accounts share the memory for job ids and finished jobs, and a busy one must not cost a quiet one its results.
  * So a node that is short of it ranks its accounts, and the queues of each, and only the largest ones evict. Their
- * leaders may be on nodes with other replicas, so the node announces its largest queue. */
+ * leaders may be on nodes with other replicas, so the node announces its largest queue.
+ *
+ * The disk has a ranking of its own, by the bytes of the records. It has only the groups that lack space, and is not
+ * announced. */
 #include "group.h"
 
 #include <stdlib.h>
@@ -13,9 +16,12 @@ enum { RANKING_VALID_MS = 100 };
 enum { RANKING_TIE_PARTS = 8 };
 /* If finished jobs take less than this part of the memory, the ids of unfinished ones cause the shortage. */
 enum { FEW_FINISHED_PARTS = 8 };
+/* A disk stays full if other data fills it. A queue with less than this would lose its results in vain. */
+enum { DISK_WEIGHT_MIN = 1024 * 1024 };
 
 struct ranked_group {
 	struct group *group;
+	struct group_job_rank *rank; /* of the group */
 	struct job_holding holding;
 	uint64_t weight, queue_weight;
 };
@@ -41,7 +47,8 @@ static size_t ranking_collect(struct raft_groups *r, struct buf *list)
 	LIST_EACH (at, &r->all) {
 		struct ranked_group row = { .group = CONTAINER_OF(at, struct group, link_all) };
 		const struct group_ops *ops = row.group->ops;
-		row.group->job_rank = (struct group_job_rank) { 0 };
+		row.group->job_rank = row.group->disk_rank = (struct group_job_rank) { 0 };
+		row.rank = &row.group->job_rank;
 		if (ops && ops->job_holding && row.group->log) row.holding = ops->job_holding(row.group->owner);
 		if (row.holding.bytes) buf_append(list, &row, sizeof row);
 		evictable_bytes += row.holding.evictable_bytes;
@@ -57,7 +64,7 @@ static size_t ranking_collect(struct raft_groups *r, struct buf *list)
 }
 
 /* Ranks the groups of one account. Returns its largest queue. */
-static struct largest_queue ranking_of_account(struct ranked_group *rows, size_t count)
+static struct largest_queue ranking_of_account(struct ranked_group *rows, size_t count, uint64_t weight_min)
 {
 	struct largest_queue largest = { 0 };
 	uint64_t largest_weight = 0;
@@ -65,6 +72,7 @@ static struct largest_queue ranking_of_account(struct ranked_group *rows, size_t
 		uint64_t weight = 0;
 		for (; to < count && rows[to].holding.queue == rows[from].holding.queue; to++)
 			weight += rows[to].weight;
+		if (weight < weight_min) weight = 0;
 		for (size_t i = from; i < to; i++) rows[i].queue_weight = weight;
 		if (weight > largest_weight) largest.id = rows[from].holding.queue;
 		largest_weight = u64_max(largest_weight, weight);
@@ -72,8 +80,20 @@ static struct largest_queue ranking_of_account(struct ranked_group *rows, size_t
 	}
 
 	for (size_t i = 0; i < count; i++)
-		rows[i].group->job_rank = (struct group_job_rank) { rows[i].holding.queue, largest.account_bytes,
+		*rows[i].rank = (struct group_job_rank) { rows[i].holding.queue, largest.account_bytes,
 			weight_ties_with(rows[i].queue_weight, largest_weight) };
+	return largest;
+}
+
+/* Returns the largest queue of the largest account. */
+static struct largest_queue ranking_of_node(struct ranked_group *rows, size_t count, uint64_t weight_min)
+{
+	struct largest_queue largest = { 0 };
+	for (size_t from = 0, to = 0; from < count; from = to) {
+		while (to < count && rows[to].holding.account == rows[from].holding.account) to++;
+		const struct largest_queue own = ranking_of_account(rows + from, to - from, weight_min);
+		if (own.account_bytes > largest.account_bytes) largest = own;
+	}
 	return largest;
 }
 
@@ -82,15 +102,17 @@ static void ranking_refresh(struct raft_groups *r)
 	struct buf list = { 0 };
 	if (io_now_ns(r->io) < r->ranking_expires_ns) return;
 	r->ranking_expires_ns = io_now_ns(r->io) + MILLIS(RANKING_VALID_MS);
-	r->largest_queue = (struct largest_queue) { 0 };
 
 	const size_t count = ranking_collect(r, &list);
 	struct ranked_group *rows = (struct ranked_group *)(void *)list.p;
-	for (size_t from = 0, to = 0; from < count; from = to) {
-		while (to < count && rows[to].holding.account == rows[from].holding.account) to++;
-		const struct largest_queue own = ranking_of_account(rows + from, to - from);
-		if (own.account_bytes > r->largest_queue.account_bytes) r->largest_queue = own;
+	r->largest_queue = ranking_of_node(rows, count, 0);
+
+	for (size_t i = 0; i < count; i++) {
+		struct ranked_group *row = &rows[i];
+		row->rank = &row->group->disk_rank;
+		row->weight = row->holding.disk_bytes && room_is_full(row->group) ? row->holding.disk_bytes : 0;
 	}
+	r->largest_on_disk = ranking_of_node(rows, count, DISK_WEIGHT_MIN);
 	buf_deinit(&list);
 }
 
@@ -123,4 +145,13 @@ bool group_must_evict_jobs(const struct group *g)
 		if (room.job_share >= JOB_SHARE_TIGHT && group_ranks_with(g, room.largest_queue)) return true;
 	}
 	return false;
+}
+
+bool group_must_evict_jobs_from_disk(const struct group *g)
+{
+	const struct group_job_rank *rank = &g->disk_rank;
+	if (!group_lacks_space(g)) return false;
+	ranking_refresh(g->set);
+	return rank->is_large_in_account &&
+	       weight_ties_with(rank->account_bytes, g->set->largest_on_disk.account_bytes);
 }

@@ -62,6 +62,16 @@ bool group_lacks_space(const struct group *g)
 	return room_lacks_space(g, LOG_ADMIT_GROWS, entry_bytes(g->set->options.entry_bytes_max));
 }
 
+bool room_is_full(const struct group *g)
+{
+	if (g->role.lib_is_leader) return group_lacks_space(g);
+	if (!g->set->links.room || !lib_is_running(g)) return false;
+
+	const struct room_tally tally = room_count(g, LOG_ADMIT_GROWS);
+	const unsigned own = log_admit(g->set->log, LOG_ADMIT_GROWS, 0) == ERR_NO_SPACE;
+	return tally.without_space + own > 0 && tally.with_space <= tally.voters / 2 + own;
+}
+
 enum log_admission group_disk_admits(const struct group *g)
 {
 	if (!room_lacks_space(g, LOG_ADMIT_GROWS, 0)) return LOG_ADMIT_GROWS;

@@ -11,7 +11,7 @@ enum { EVICTED_MAX = 4096 }; /* by one record */
 enum { SLACK_JOBS = 256, SLACK_BYTES = 1024 * 1024 };
 /* While the disk or the memory for jobs is full, a job is kept only so long, for the producer that waits for it. */
 enum { SHORTAGE_AGE_S = 5 };
-/* For lack of memory, one record evicts at most this part of the jobs. Another queue may be the largest by then. */
+/* In a shortage, one record evicts at most this part of the jobs. Another queue may be the largest by then. */
 enum { SHORTAGE_PARTS = 8 };
 enum { CHECK_MS_MIN = 200, CHECK_MS_MAX = 2000, EARLY_LOG_PAUSE_S = 600 };
 
@@ -32,14 +32,15 @@ struct job_holding finished_holding(void *stream)
 	return (struct job_holding) { .account = s->options.account_hash,
 		.queue = hash_bytes(queue.p, queue.n, s->options.account_hash),
 		.bytes = machine_job_bytes(m),
-		.evictable_bytes = count * FINISHED_COST_BYTES + u64_min(count, m->job_ids.count) * JOB_ID_COST_BYTES };
+		.evictable_bytes = count * FINISHED_COST_BYTES + u64_min(count, m->job_ids.count) * JOB_ID_COST_BYTES,
+		.disk_bytes = count ? m->finished.totals.bytes : 0 };
 }
 
 /* Returns how many jobs a shortage may evict now. */
 static uint64_t finished_early_count_max(const struct stream *s)
 {
-	if (group_lacks_space(s->group)) return EVICTED_MAX;
-	return group_must_evict_jobs(s->group) ? s->machine.finished.by_seq.count / SHORTAGE_PARTS + 1 : 0;
+	const bool must_evict = group_must_evict_jobs_from_disk(s->group) || group_must_evict_jobs(s->group);
+	return must_evict ? s->machine.finished.by_seq.count / SHORTAGE_PARTS + 1 : 0;
 }
 
 /* Returns the record of the last job that has to go now; 0: none. Counts the jobs that go only for a shortage. */
@@ -123,7 +124,7 @@ static void eviction_propose(struct stream *s, uint64_t seq, uint64_t early_coun
 		.payload = slice_of(payload, sizeof payload) };
 	s->eviction.req = (struct stream_req) { .done = eviction_done };
 	s->eviction.early_in_flight_count = early_count;
-	if (early_count) s->eviction.early.was_disk_full = group_lacks_space(s->group);
+	if (early_count) s->eviction.early.was_disk_full = group_must_evict_jobs_from_disk(s->group);
 	s->eviction.has_more = sorted_map_count_in(&s->machine.finished.by_seq, 1, seq) == EVICTED_MAX;
 	s->eviction.is_in_flight = stream_add_record(s, &r, &s->eviction.req, false) == OK;
 }

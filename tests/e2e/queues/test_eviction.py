@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""When the memory for finished jobs is short, the account and the queue that hold the most evict."""
+"""When the memory or the disk space for finished jobs is short, the account and the queue that hold the most evict."""
 import asyncio
 import json
 
@@ -8,6 +8,7 @@ import pytest
 from support.cli_run import good, thebes
 from support.harness import until
 from support.replicas import Nodes, lead_at, leader_of
+from support.small_disk import server_on_tmpfs
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -21,14 +22,14 @@ async def add(nc, queue, numbers):
     return sum("error" not in json.loads(answer.data) for answer in answers)
 
 
-async def complete(nc, queue, numbers):
+async def complete(nc, queue, numbers, headers=None):
     count = await add(nc, queue, numbers)
     if not count:
         return 0
     jobs = await nc.subscribe(nc.new_inbox())
     await nc.publish(f"$JS.API.CONSUMER.MSG.NEXT.{queue}.workers", str(count).encode(), reply=jobs.subject)
     for _ in range(count):
-        await nc.publish((await jobs.next_msg(30)).reply, b"+ACK")
+        await nc.publish((await jobs.next_msg(30)).reply, b"+ACK", headers=headers)
     await nc.flush()
     return count
 
@@ -60,6 +61,24 @@ async def test_only_the_largest_queue_of_the_largest_account_evicts(make_server,
     assert run("a", "job", "get", "mails", "id-0")[1].startswith("unknown")
     for user, queue in ("b", "reports"), ("a", "small"):
         assert "completed" in good(run(user, "job", "get", queue, "id-0"))
+
+
+async def test_a_full_disk_evicts_only_from_the_queue_that_takes_the_most_space(tmp_path, connect):
+    with server_on_tmpfs(tmp_path, f"journal {{ slot_size: 1MB, slot_count: 4 }}\naccounts {{ {USERS} }}") as server:
+        def run(user, *words):
+            return thebes(*words, "--server", server.url().replace("//", f"//{user}:p@"), "--timeout", "30s")
+
+        busy, quiet = [await connect(server, user=user, password="p") for user in ("a", "b")]
+        for user, nc, queue, count in ("b", quiet, "reports", 40), ("a", busy, "small", 1), ("a", busy, "mails", 400):
+            good(run(user, "queue", "add", queue))
+            await complete(nc, queue, range(count), {"Thebes-Result": json.dumps("x" * 30_000)})
+            last = user, "job", "get", queue, f"id-{count - 1}"
+            until(lambda last=last: "completed" in run(*last)[1], "the last result")
+
+        server.leave_free(128 << 20)
+        until(lambda: run("a", "job", "get", "mails", "id-0")[1].startswith("unknown"), "the eviction", pause=0.2)
+        for user, queue in ("b", "reports"), ("a", "small"):
+            assert "completed" in good(run(user, "job", "get", queue, "id-0"))
 
 
 async def test_a_leader_evicts_for_another_node_only_if_its_queue_is_the_largest_there(make_server, connect):

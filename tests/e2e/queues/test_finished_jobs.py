@@ -145,9 +145,10 @@ async def test_oldest_finished_jobs_go_beyond_the_count(node, connect):
 
 async def test_full_disk_completes_jobs_without_results_and_evicts_finished_ones(on_tmpfs, connect):
     queue, nc = queue_at(on_tmpfs), await connect(on_tmpfs)
-    for job_id in ("before", "during"):
+    for job_id in ("before", *map(str, range(40))):
         await add(nc, job_id)
-    await complete(nc, await take(nc), "1")
+        await complete(nc, await take(nc), json.dumps("x" * 30_000))
+    await add(nc, "during")
     on_tmpfs.leave_free(128 << 20)  # messages are refused, acks are not
     await eventually(lambda: get(nc, job_id="before"), lambda job: job["state"] == "unknown", "the eviction")
     await complete(nc, await take(nc), "2")

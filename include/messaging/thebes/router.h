@@ -45,6 +45,7 @@ enum msg_flags {
 	MSG_MAY_ACK_EARLY =
 		16384, /* a NATS or REST client of this cluster waits for the PubAck, and no part of the server */
 	MSG_UNOBSERVED = 32768, /* no quota has counted it: not for clients whose pattern begins with a wildcard */
+	MSG_IS_JOB = 65536, /* for a queue of this cluster, or with MSG_FOR_CLIENTS of another: for no other stream */
 };
 
 /* Who may receive a message that the server publishes on behalf of a requester. The server has all permissions; the
@@ -159,6 +160,8 @@ struct sink_ops {
 	uint64_t (*round_trip_ns)(struct sink *sink); /* required for SUB_GATEWAY */
 	/* Returns false if a remote sub is known to stand for no stream. NULL: it is not known. */
 	bool (*may_be_stream)(struct sink *sink, const struct sub *s);
+	/* Returns true if the other side of a link learns of MSG_IS_JOB. NULL: it does not. */
+	bool (*marks_jobs)(struct sink *sink);
 	/* Returns true if the stream answers a request with a PubAck. NULL: the sink is no stream. */
 	bool (*sends_pubacks)(struct sink *sink);
 	/* Returns true if s passes this named ack (thebes/auth_by_name.h) on towards its station. NULL: it does not. */
@@ -212,6 +215,9 @@ enum sub_leaf {
 /* The same, and the members get a request without counting as its responders. */
 #define QUEUE_OF_OBSERVERS SLICE("_nodeliveries_.observers.")
 
+/* The first queue of a message with MSG_IS_JOB on a leaf connection or a route. No client may use that name. */
+#define JOB_MARK SLICE("_sys_")
+
 /* What a sub stands for. */
 enum sub_role {
 	SUB_RECEIVER,
@@ -228,7 +234,7 @@ struct sub {
 	bool is_remote;       /* not announced to links; queue groups prefer local members */
 	bool is_private : 1;  /* not announced to links: every node has the same subscription of its own */
 	bool is_of_copy : 1;  /* of a read-only copy of a stream: not announced to leaf connections and gateways */
-	bool is_of_queue : 1; /* of a work queue: its jobs cross no link behind which a stream may store them too */
+	bool is_of_queue : 1; /* of a work queue: its messages get MSG_IS_JOB */
 	uint8_t leaf;         /* enum sub_leaf */
 	uint8_t role;         /* enum sub_role; SUB_PASSIVE has no queue */
 	/* set by router_subscribe, valid until router_unsubscribe */

@@ -93,6 +93,7 @@ enum gateway_rights {
 struct gateway_restrictions {
 	enum gateway_rights rights;
 	enum msg_audience audience, reply_audience;
+	bool is_job; /* MSG_IS_JOB */
 };
 struct gateway_restrictions gateway_restrictions_of(const struct msg *m);
 void gateway_restrictions_print(
@@ -133,7 +134,7 @@ struct gateway_other {
 	struct buf hash;            /* of `cluster` */
 	struct buf ack_prefix;      /* `$JS.ACK._.HASH.`, which the acks of nats-server have in this cluster */
 	uint64_t payload_bytes_max; /* 0: not known */
-	bool has_headers, is_thebes;
+	bool has_headers, is_thebes, marks_jobs;
 };
 
 struct gateway {

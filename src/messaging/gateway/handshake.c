@@ -61,6 +61,7 @@ void handshake_send_info(struct gateway *g)
 	json_put_text(&b, "version", own->version);
 	json_put_text(&b, "thebes", own->thebes);
 	json_put_bool(&b, "thebes_queues", true); /* version 0.6.0 reads it */
+	json_put_bool(&b, "thebes_jobs", true);
 	json_put_bool(&b, "headers", !conf->no_header_support);
 	json_put_u64(&b, "max_payload", conf->max_payload_bytes);
 	json_put_bool(&b, "auth_required", conf->gateway.user != NULL);
@@ -99,6 +100,7 @@ static bool handshake_read_other(struct gateway *g, const json_t *info)
 		buf_append_clean(texts[i].to, slice_first(json_get_slice(info, texts[i].key), GATEWAY_NAME_BYTES_MAX));
 	o->payload_bytes_max = payload_max > 0 && payload_max <= INT32_MAX ? (uint64_t)payload_max : 0;
 	o->has_headers = json_get_flag(info, "headers");
+	o->marks_jobs = json_get_flag(info, "thebes_jobs");
 	o->is_thebes = json_get_slice(info, "thebes").n > 0;
 	gateway_hash_print(&o->hash, buf_slice(&o->cluster));
 	buf_printf(&o->ack_prefix, "$JS.ACK._.%s.", buf_str(&o->hash));

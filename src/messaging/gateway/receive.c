@@ -125,7 +125,8 @@ static bool account_is_served(struct account *account)
 static uint32_t arrival_flags(const struct gateway_arrival *in)
 {
 	if (in->is_answer) return 0;
-	return MSG_FROM_LEAF | MSG_FROM_GATEWAY | (in->gateway->other.is_thebes ? MSG_IMPORTS_DONE : 0);
+	return MSG_FROM_LEAF | MSG_FROM_GATEWAY | (in->gateway->other.is_thebes ? MSG_IMPORTS_DONE : 0) |
+	       (in->restrictions.is_job ? MSG_IS_JOB : 0);
 }
 
 /* Receivers use the scratch buffers, so a message has its own. */

@@ -74,8 +74,9 @@ static enum gateway_rights sender_rights(const struct msg *m)
 /* No stream stores a consumer's delivery. Nor one whose sender could not get the PubAck, and would send it again. */
 struct gateway_restrictions gateway_restrictions_of(const struct msg *m)
 {
-	struct gateway_restrictions restrictions = { .audience = m->audience };
-	if (m->to.n || slice_has_prefix(m->reply, SLICE("_GR_."))) restrictions.audience = MSG_FOR_CLIENTS;
+	struct gateway_restrictions restrictions = { .audience = m->audience, .is_job = m->flags & MSG_IS_JOB };
+	if (m->to.n || restrictions.is_job || slice_has_prefix(m->reply, SLICE("_GR_.")))
+		restrictions.audience = MSG_FOR_CLIENTS;
 	if (m->to.n || (m->reply.n == 0 && m->header.n == 0 && m->subject.p[0] != '$')) return restrictions;
 	restrictions.rights = sender_rights(m);
 	if (m->reply.n) restrictions.reply_audience = sink_audience(m->from, m->reply);
@@ -86,6 +87,7 @@ void gateway_restrictions_print(struct buf *to, struct gateway_restrictions rest
 {
 	if (restrictions.rights != RIGHTS_ALL) buf_append_byte(to, (uint8_t)restrictions.rights);
 	if (restrictions.audience != MSG_FOR_ALL) buf_append_byte(to, 'c');
+	if (restrictions.is_job) buf_append_byte(to, 'j');
 	if (restrictions.reply_audience != MSG_FOR_ALL)
 		buf_append_byte(to, restrictions.reply_audience == MSG_FOR_CLIENTS ? 'C' : 'N');
 }
@@ -99,6 +101,7 @@ struct gateway_restrictions gateway_restrictions_parse(struct slice letters)
 		if (c == RIGHTS_ALL_SUBJECTS || c == RIGHTS_WHOLE_API || c == RIGHTS_SUBJECT)
 			restrictions.rights = (enum gateway_rights)c;
 		if (c == 'c') restrictions.audience = MSG_FOR_CLIENTS;
+		if (c == 'j') restrictions.is_job = true;
 		if (c == 'C' || c == 'N') restrictions.reply_audience = c == 'C' ? MSG_FOR_CLIENTS : MSG_FOR_NOBODY;
 	}
 	return restrictions;

@@ -276,6 +276,8 @@ static uint64_t gateway_round_trip_ns(struct sink *sink)
 	return ns ? ns : UINT64_MAX;
 }
 
+static bool gateway_marks_jobs(struct sink *sink) { return gateway_of_sink(sink)->other.marks_jobs; }
+
 const struct sink_ops gateway_sink_ops = { .deliver = gateway_deliver,
 	.trace = gateway_deliver_traced,
 	.chosen = gateway_chosen,
@@ -283,4 +285,5 @@ const struct sink_ops gateway_sink_ops = { .deliver = gateway_deliver,
 	.has_interest = gateway_has_interest,
 	.leaf = gateway_identify,
 	.round_trip_ns = gateway_round_trip_ns,
-	.may_be_stream = gateway_sub_may_be_stream };
+	.may_be_stream = gateway_sub_may_be_stream,
+	.marks_jobs = gateway_marks_jobs };

@@ -190,11 +190,18 @@ static bool leaf_marks(const struct leaf *l, const struct msg *m)
 	return msg_needs_sender_mark(m) && l->other.is_thebes;
 }
 
+static bool leaf_marks_jobs(struct sink *sink) { return CONTAINER_OF(sink, struct leaf, sink)->other.marks_jobs; }
+static bool leaf_marks_as_job(const struct leaf *l, const struct msg *m)
+{
+	return m->flags & MSG_IS_JOB && l->other.marks_jobs;
+}
+
 static struct slice picks_list_queues(const struct leaf *l, const struct leaf_pick *p, const struct msg *m)
 {
 	struct leafs *s = l->leafs;
 	buf_clear(&s->queues);
 	if (leaf_marks(l, m)) leaf_mark_print(&s->queues, m);
+	if (leaf_marks_as_job(l, m)) buf_printf(&s->queues, "%.*s ", SLICE_FMT(JOB_MARK));
 	for (; p; p = p->next_at ? &s->picks[p->next_at - 1] : NULL) {
 		if (p->queue_bytes == 0) continue;
 		buf_append(&s->queues, s->pick_queues.p + p->queue_at, p->queue_bytes);
@@ -274,7 +281,8 @@ static void leaf_send(struct leaf *l, const struct leaf_pick *p, const struct ms
 	}
 	if (out.header.n && !l->other.has_headers) out.header = out.tail = SLICE_NULL;
 	if (m->reply.n) leaf_prepare_reply(l, m, &out);
-	out.queues = p->queue_bytes || p->next_at || leaf_marks(l, m) ? leaf_send_queues(l, p, m) : SLICE_NULL;
+	const bool has_mark = leaf_marks(l, m) || leaf_marks_as_job(l, m);
+	out.queues = p->queue_bytes || p->next_at || has_mark ? leaf_send_queues(l, p, m) : SLICE_NULL;
 	leaf_write_msg(l, &out);
 	if (diag_is_on(l->leafs->diag, DIAG_TRACE))
 		leaf_line(l, DIAG_TRACE, "->> [LMSG %.*s %zu]", SLICE_FMT(out.subject), out.header.n + out.payload.n);
@@ -349,7 +357,8 @@ const struct sink_ops leaf_sink_ops = { .deliver = leaf_deliver,
 	.audience = leaf_audience,
 	.origin = leaf_origin,
 	.leaf = leaf_identify,
-	.may_be_stream = leaf_may_be_stream };
+	.may_be_stream = leaf_may_be_stream,
+	.marks_jobs = leaf_marks_jobs };
 
 /* ---- from the other side ---- */
 
@@ -412,7 +421,7 @@ static void leaf_publish_mapped(struct msg m)
 		   !auth_is_for_server(&(struct msg) { .subject = buf_slice(&subject) })) {
 		if (m.trace) msg_trace_mapping(&m, buf_slice(&subject));
 		m.subject = buf_slice(&subject);
-		m.flags &= MSG_TRACE_ONLY;
+		m.flags &= MSG_TRACE_ONLY | MSG_IS_JOB;
 		(void)account_publish(m.account, &m);
 	}
 	buf_deinit(&subject);
@@ -449,6 +458,11 @@ static void leaf_publish_prepared(struct leaf *l, struct msg *m, struct slice qu
 	for (struct slice name; (name = leaf_word_next(&queues)).n;) names[m->queue_count++] = name;
 	m->queues = names;
 	l->conn.net->work += m->queue_count;
+	for (size_t i = 0; i < m->queue_count; i++) {
+		if (!slice_eq(names[i], JOB_MARK)) continue;
+		m->flags |= MSG_IS_JOB;
+		m->audience = MSG_FOR_CLIENTS;
+	}
 	if (m->header.n && header_has_owned(m->header, HEADER_EDGE_PUBLISH)) {
 		uint8_t *to = buf_reserve(&header, m->header.n + 2);
 		m->header = slice_of(to, header_strip(to, m->header, HEADER_EDGE_PUBLISH));

@@ -150,6 +150,16 @@ static size_t token_count(struct slice s)
 	return shape.has_empty_token ? 0 : shape.token_count;
 }
 
+static bool match_exports_jobs(const struct router *r, const struct match *m)
+{
+	bool has_queue = false, has_link = false;
+	for (uint32_t i = 0; i < m->slot_count; i++) {
+		has_queue |= r->slots[m->slots[i]]->is_of_queue;
+		has_link |= sub_is_of_own_link(r->slots[m->slots[i]]);
+	}
+	return has_queue && has_link;
+}
+
 /* *prefix_bytes: the prefix of the subject's family; it has none if no token follows that. */
 static struct match *match_make(struct router *r, struct slice subject, size_t *prefix_bytes)
 {
@@ -168,10 +178,8 @@ static struct match *match_make(struct router *r, struct slice subject, size_t *
 		for (uint32_t k = 0; k < plain->count; k++) match_add_slot(m, slots[k]);
 	}
 	m->plain_count = m->slot_count;
-	m->has_queue = false;
-	for (uint32_t i = 0; r->queue_sub_count && i < m->plain_count; i++)
-		m->has_queue |= r->slots[m->slots[i]]->is_of_queue;
 	match_add_groups(r, m);
+	m->exports_jobs = r->queue_sub_count && match_exports_jobs(r, m);
 	return m;
 }
 

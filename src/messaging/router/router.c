@@ -186,13 +186,11 @@ static bool sub_may_be_outside_stream(const struct sub *s)
 	       (!s->sink->ops->may_be_stream || s->sink->ops->may_be_stream(s->sink, s));
 }
 
-/* A job that two queues store runs twice. The other side offers a message to all its subscribers, so the job does not
- * cross the link for any of them. The node with the link decides. */
-__attribute__((cold)) static bool link_may_store_job(
-	struct router *r, const struct match *match, const struct sub *s, const struct msg *m)
+/* A job that two queues store runs twice. A server that knows no mark for jobs offers a message to all its
+ * subscribers, so the job does not cross its link for any of them. The node with the link decides. */
+__attribute__((cold)) static bool link_may_store_job(struct router *r, const struct match *match, const struct sub *s)
 {
-	const bool is_job = m->to.n == 0 && m->audience == MSG_FOR_ALL && !(m->flags & MSG_NOT_PRIVATE);
-	if (!is_job || (s->leaf != SUB_SPOKE && s->leaf != SUB_HUB && s->leaf != SUB_GATEWAY)) return false;
+	if (!sub_is_of_own_link(s) || (s->sink->ops->marks_jobs && s->sink->ops->marks_jobs(s->sink))) return false;
 	if (sub_may_be_outside_stream(s)) return true;
 
 	r->stats.work += match->slot_count / 16;
@@ -206,7 +204,7 @@ __attribute__((cold)) static bool link_may_store_job(
 static inline bool remote_may_receive(
 	struct router *r, const struct match *match, const struct sub *s, const struct msg *m)
 {
-	return remote_is_reachable(s, m) && !(match->has_queue && link_may_store_job(r, match, s, m));
+	return remote_is_reachable(s, m) && !(m->flags & MSG_IS_JOB && link_may_store_job(r, match, s));
 }
 
 /* Returns 0 for a member that is gone, cannot be reached, or is of the other kind. */
@@ -351,6 +349,15 @@ static inline void chosen_notify_outside(struct router *r, const struct msg *m, 
 	r->chosen_gateway->ops->chosen(r->chosen_gateway, m);
 }
 
+/* Returns a marked copy if the queue of this cluster is offered the message. */
+__attribute__((cold)) static const struct msg *msg_mark_job(const struct msg *m, struct msg *copy)
+{
+	if (m->to.n || m->audience != MSG_FOR_ALL || m->flags & MSG_NOT_PRIVATE) return m;
+	*copy = *m;
+	copy->flags |= MSG_IS_JOB;
+	return copy;
+}
+
 enum { BYTES_EACH_WORK = 1024 }; /* copied to a receiver and to the kernel in one unit of work */
 
 size_t router_publish(struct router *r, const struct msg *m)
@@ -364,6 +371,8 @@ size_t router_publish(struct router *r, const struct msg *m)
 	r->stats.in_bytes += bytes;
 	if (r->tap && (m->to.n || (m->header.n && m->payload.n + m->reply.n == 0))) r->tap->on_answer(r->tap, m);
 	struct match *match = match_pin(r, m->to.n ? m->to : m->subject);
+	struct msg job;
+	if (match->exports_jobs) m = msg_mark_job(m, &job);
 	/* A queue group receives one copy, however many members it has. */
 	r->stats.work += (1 + match->plain_count + match->group_count) * (1 + bytes / BYTES_EACH_WORK);
 	const struct router_chosen outer = r->chosen;

@@ -58,6 +58,11 @@ size_t trie_find(struct router *r, struct slice subject);
 void trie_free(struct router *r);
 void found_add(struct router *r, struct topic *t);
 
+static inline bool sub_is_of_own_link(const struct sub *s) /* a leaf connection or gateway of this node */
+{
+	return s->leaf == SUB_SPOKE || s->leaf == SUB_HUB || s->leaf == SUB_GATEWAY;
+}
+
 /* ---- cache.c: the receivers of a subject ---- */
 
 struct match_group {
@@ -68,7 +73,7 @@ struct match {
 	uint32_t pins;        /* publishes that use it now */
 	uint32_t entry_count; /* entries of the cache that refer to it */
 	uint32_t plain_count, slot_count, slot_cap, group_count, group_cap;
-	bool has_queue;             /* a plain member is_of_queue */
+	bool exports_jobs;          /* it has a queue's sub, and one of a link to another cluster */
 	uint32_t *slots;            /* owned: plain_count plain members, then those of the groups */
 	struct match_group *groups; /* owned */
 };

@@ -170,6 +170,8 @@ static void forward_send(struct cluster *c, const struct forward_pick *first, co
 		sender_mark_print(&mark, sink_origin(m->from));
 		buf_append(&c->queues, &(struct slice) { mark.p, mark.n }, sizeof(struct slice));
 	}
+	if (m->flags & MSG_IS_JOB && m->audience == MSG_FOR_CLIENTS) /* each node knows the queues of its cluster */
+		buf_append(&c->queues, &JOB_MARK, sizeof(struct slice));
 	for (struct forward_pick *p = c->picks + (first - c->picks); p < c->picks + c->pick_count; p++) {
 		if (p->route != r) continue;
 		if (p->queue_bytes) {
@@ -278,6 +280,7 @@ void forward_on_frame(struct route *r, struct slice body)
 	struct slice few[8],
 		*queues = in.queue_count <= COUNT_OF(few) ? few : mem_alloc(in.queue_count * sizeof *queues);
 	if (in.queue_count) memcpy(queues, in.queues, in.queue_count * sizeof *queues);
+	const bool is_job = in.queue_count && in.audience == MSG_FOR_CLIENTS && slice_eq(queues[0], JOB_MARK);
 	const struct msg m = {
 		.subject = in.subject,
 		.to = in.to,
@@ -288,7 +291,7 @@ void forward_on_frame(struct route *r, struct slice body)
 		.account = account,
 		.queues = queues,
 		.queue_count = in.queue_count,
-		.flags = MSG_FROM_PEER | (in.is_for_hub ? MSG_TO_HUB : 0),
+		.flags = MSG_FROM_PEER | (in.is_for_hub ? MSG_TO_HUB : 0) | (is_job ? MSG_IS_JOB : 0),
 		.audience = in.audience,
 	};
 	uint64_t work = account->router.stats.work;

@@ -90,8 +90,8 @@ function loss(group) {
 }
 
 /** @type {(acceptsLoss: boolean, skips?: boolean) => Promise<Api.GroupRecovery[]>} */
-const recoveryStep = async (acceptsLoss, skips) =>
-	(await send("POST", "cluster/recover", { body: { accept_loss: acceptsLoss, skip_sequences: skips ? -1 : undefined } })).groups;
+const recoveryStep = async (acceptsLoss, skips = true) =>
+	(await send("POST", "cluster/recover", { body: { accept_loss: acceptsLoss, skip_sequences: skips ? -1 : 0 } })).groups;
 
 /** Reports what a recovery would lose, and recovers when the user accepts that. @param {AbortSignal} signal */
 export async function recoverCluster(signal) {
@@ -109,7 +109,7 @@ export async function recoverCluster(signal) {
 		danger: true,
 		wide: true,
 		fields: [
-			{ name: "skips", label: "Skip sequences, so that watchers and ordered consumers get all new messages", type: "checkbox" },
+			{ name: "skips", label: "Skip sequences, so that watchers and ordered consumers get all new messages", type: "checkbox", value: true },
 			{
 				name: "accepts",
 				label: "I accept this loss",
@@ -118,7 +118,7 @@ export async function recoverCluster(signal) {
 			},
 		],
 		extra: () => h("div.stack", groups.map(loss)),
-		command: ({ skips }) => command("cluster recover", [], { "accept-loss": true, "skip-sequences": skips ? "auto" : undefined }),
+		command: ({ skips }) => command("cluster recover", [], { "accept-loss": true, "skip-sequences": skips ? undefined : "0" }),
 		run: async ({ skips }) => {
 			for (let idle = 0; idle < IDLE_STEPS_MAX; await pause(signal)) {
 				const before = groups.length;

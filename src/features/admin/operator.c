@@ -16,6 +16,7 @@
 #include "thebes/balance.h"
 #include "thebes/api_handlers.h"
 #include "thebes/js_reply.h"
+#include "thebes/stream/skips.h"
 
 static void answer_success(struct api_request *r)
 {
@@ -257,8 +258,9 @@ void api_cluster_recover(struct api_request *r)
 	const struct js_param params[] = { { "accept_loss", JS_BOOL, &accepts_loss } };
 	json_t *root;
 	if (!is_from_operator(r) || !api_body(r, params, COUNT_OF(params), &root)) return;
-	int64_t skip_count;
-	const bool is_valid = api_skip_count(r, js_json_get(root, "skip_sequences"), &skip_count);
+	int64_t skip_count = SKIP_BY_AGE;
+	const json_t *skip = js_json_get(root, "skip_sequences");
+	const bool is_valid = !skip || api_skip_count(r, skip, &skip_count);
 	json_decref(root);
 	if (!is_valid) {
 		api_fail(r);

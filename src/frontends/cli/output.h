@@ -48,7 +48,7 @@ void error_print_shown(struct buf *to, const char *error);
 
 /* Parses a duration before now_ns, an RFC 3339 time, or a local date with an optional time. */
 must_check bool value_parse_time(const char *text, int64_t now_ns, int64_t *unix_ns);
-/* Sets *count to --skip-sequences, as requests have it; 0 without the option. Returns false after a usage error. */
+/* Sets *count to --skip-sequences, as requests have it. Returns false after a usage error. */
 must_check bool option_skip_count(const struct options *o, int64_t *count);
 
 #endif

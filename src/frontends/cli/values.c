@@ -44,7 +44,7 @@ bool option_skip_count(const struct options *o, int64_t *count)
 {
 	const struct slice text = slice_of_str(option_text(o, "skip-sequences"));
 	*count = slice_eq_str(text, "auto") ? SKIP_BY_AGE : 0;
-	if (*count || !option_is_given(o, "skip-sequences")) return true;
+	if (*count) return true;
 	if (slice_to_i64(text, count) == OK && *count >= 0 && skip_count_is_valid(*count)) return true;
 	(void)cli_usage_error(o, "--skip-sequences must be auto, or a number up to %lld", (long long)SKIP_COUNT_MAX);
 	return false;

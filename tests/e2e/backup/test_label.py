@@ -392,7 +392,7 @@ async def test_a_restore_uses_no_sequence_again(single, connect, tmp_path):
     assert "deletes 1 message that is newer than the backup:" in run("restore", tmp_path / "backup")[2]
 
 
-async def test_a_recovery_skips_on_request(make_server, connect):
+async def test_a_recovery_skips_the_sequences_of_lost_messages(make_server, connect):
     nodes = Nodes(make_server).start()
     nc = await connect(nodes[0])
     await add(nc, "S", subjects=["s"], num_replicas=3)
@@ -405,7 +405,7 @@ async def test_a_recovery_skips_on_request(make_server, connect):
         wipe(node)
     for node in nodes:
         node.start()
-    recover = ["cluster", "recover", "--accept-loss", "--skip-sequences", "auto", "--server", nodes[1].url()]
+    recover = ["cluster", "recover", "--accept-loss", "--server", nodes[1].url()]
     await eventually(lambda: asyncio.to_thread(thebes, *recover), lambda result: result[0] == 0 and "recovered" in result[1], "a recovery")
     nodes[0].again()
     nodes.ready()

@@ -118,7 +118,7 @@ async def recover(trial):
         wipe(node)
     await site.restart(*(node for node in site.nodes if not node.is_running()))
     await use_node(site, survivor)
-    await site.command("cluster", "recover", "--accept-loss", user="operator")
+    await site.command("cluster", "recover", "--accept-loss", "--skip-sequences", 0, user="operator")
     await site.ready()
     await trial.compare_copy_of_site(safe, are_streams_apart=True)
 

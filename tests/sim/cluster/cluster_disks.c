@@ -112,7 +112,7 @@ void damage_is_scattered(struct world *w)
 	sim_disk_wipe(wiped->sim);
 	faults_heal(w);
 	world_run(w, SECONDS(8), false);
-	if (!is_orderly) world_request(w, "$JS.API.THEBES.CLUSTER.RECOVER", "{\"accept_loss\":true}", "\"groups\":[]");
+	if (!is_orderly) world_request(w, "$JS.API.THEBES.CLUSTER.RECOVER", RECOVERY_WITHOUT_SKIP, "\"groups\":[]");
 	world_await(w, true, lacks_readable_replicas);
 	w->is_ending = false;
 }

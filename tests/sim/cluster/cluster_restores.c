@@ -294,7 +294,7 @@ static void node_restore(struct world *w, struct machine *m)
 {
 	faults_heal(w);
 	world_pass(w, SECONDS(5));
-	world_request(w, "$JS.API.THEBES.CLUSTER.RECOVER", "{\"accept_loss\":true}", "\"groups\":[]");
+	world_request(w, "$JS.API.THEBES.CLUSTER.RECOVER", RECOVERY_WITHOUT_SKIP, "\"groups\":[]");
 	machine_accept_losses(m);
 }
 

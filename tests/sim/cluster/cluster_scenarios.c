@@ -295,11 +295,11 @@ static void majority_is_lost(struct world *w)
 	faults_heal(w);
 	w->is_ending = false;
 	world_run(w, SECONDS(5), false);
-	world_request(w, "$JS.API.THEBES.CLUSTER.RECOVER", "{\"accept_loss\":true}", "no_majority");
+	world_request(w, "$JS.API.THEBES.CLUSTER.RECOVER", RECOVERY_WITHOUT_SKIP, "no_majority");
 	world_run(w, sim_below(w->sim, MILLIS(100)), false);
 	if (sim_chance(w->sim, PPM / 2)) machine_switch_off(survivor);
 	faults_heal(w);
-	world_request(w, "$JS.API.THEBES.CLUSTER.RECOVER", "{\"accept_loss\":true}", "\"groups\":[]");
+	world_request(w, "$JS.API.THEBES.CLUSTER.RECOVER", RECOVERY_WITHOUT_SKIP, "\"groups\":[]");
 }
 
 void scenario_run(struct world *w, enum scenario scenario)

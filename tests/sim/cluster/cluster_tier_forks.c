@@ -94,10 +94,10 @@ static void cluster_is_recovered(struct tier_fork *f)
 		sim_disk_wipe(m->sim);
 	faults_heal(w);
 	world_run(w, SECONDS(5), false);
-	world_request(w, "$JS.API.THEBES.CLUSTER.RECOVER", "{\"accept_loss\":true}", "no_majority");
+	world_request(w, "$JS.API.THEBES.CLUSTER.RECOVER", RECOVERY_WITHOUT_SKIP, "no_majority");
 	for (unsigned i = 0; i < 20 && !tier_leader(w); i++) {
 		world_run(w, SECONDS(1), false);
-		world_request(w, "$JS.API.THEBES.CLUSTER.RECOVER", "{\"accept_loss\":true}", "groups");
+		world_request(w, "$JS.API.THEBES.CLUSTER.RECOVER", RECOVERY_WITHOUT_SKIP, "groups");
 	}
 	sim_count(w->sim, "tier: cluster recovered");
 }

@@ -132,6 +132,8 @@ bool lacks_acks(struct world *w, struct buf *what);
 bool lacks_equality(struct world *w, struct buf *what);
 /* Repeats a request until its answer is no error, and contains `wanted`; w->answer has it. */
 void world_request(struct world *w, const char *subject, const char *body, const char *wanted);
+/* The body of CLUSTER.RECOVER. The checks expect that the sequences of lost messages are used again. */
+#define RECOVERY_WITHOUT_SKIP "{\"accept_loss\":true,\"skip_sequences\":0}"
 
 /* ---- cluster_scenarios.c ---- */
 

@@ -12,8 +12,7 @@ enum { NOTICE_POLLS = 20 };
 
 static json_t *groups_request(struct nats_conn *conn, const struct options *o, bool accepts_loss, int64_t skip_count)
 {
-	json_t *body = json_pack("{s:b}", "accept_loss", accepts_loss);
-	if (skip_count) json_field_set(body, "skip_sequences", json_integer(skip_count));
+	json_t *body = json_pack("{s:b,s:I}", "accept_loss", accepts_loss, "skip_sequences", (json_int_t)skip_count);
 	json_t *answer = cluster_request(conn, o, "THEBES.CLUSTER.RECOVER", body);
 	json_t *groups = json_incref(json_object_get(answer, "groups"));
 	json_decref(answer);
@@ -70,9 +69,7 @@ static void loss_print(const struct options *o, json_t *group)
 		(void)printf("  Messages after sequence %lld may be missing, and their sequences are %s. "
 			     "Consumers may get messages again.\n",
 			json_get_number(group, "last_seq"),
-			*option_text(o, "skip-sequences") && strcmp(option_text(o, "skip-sequences"), "0") != 0
-				? "skipped"
-				: "used again");
+			strcmp(option_text(o, "skip-sequences"), "0") != 0 ? "skipped" : "used again");
 	damage_print(group);
 	json_t *name;
 	size_t i;

@@ -103,7 +103,7 @@ async def recover_until_ready(site):
     """The command leaves the streams alone that have a majority."""
     async def attempt():
         if reasons := [reason for each in site.nodes if (reason := await asyncio.to_thread(trouble, each))]:
-            _, _, err = await site.run("cluster", "recover", "--accept-loss", user="operator")
+            _, _, err = await site.run("cluster", "recover", "--accept-loss", "--skip-sequences", 0, user="operator")
             await accept_older_copies(site)
             raise Retry(f"the cluster is not ready after thebes cluster recover: {reasons} {err.strip()}")
     await patiently(attempt)

@@ -60,13 +60,19 @@ void station_settings_keep(json_t *wanted, json_t *named, json_t *existing)
 	const bool declares_queue = json_object_get(wanted, "needs_group") && !json_object_get(named, "needs_group");
 	const bool implies_ack = json_object_get(wanted, "retention") && !json_object_get(named, "retention");
 	const bool is_queue = json_field_is(existing, "retention", "ack") && json_get_flag(existing, "needs_group");
-	/* A station that becomes a queue gets the settings of one. */
-	json_t *decided = json_copy((declares_queue || implies_ack) && !is_queue ? wanted : named);
+	/* A station that becomes a queue gets the settings of one. `existing` is empty if the user may not see it. */
+	const bool becomes_queue = (declares_queue || implies_ack) && !is_queue;
+	if (becomes_queue && json_object_size(existing)) {
+		struct settings s = { .given = wanted };
+		settings_give_default(&s, "dls_max_age");
+		settings_give_default(&s, "dls_full");
+	}
+	json_t *decided = json_copy(becomes_queue ? wanted : named);
 
 	retention_keep(wanted, decided, existing);
 	for (const struct kept_setting *row = kept_of_station; row < kept_of_station + COUNT_OF(kept_of_station); row++)
 		if (kept_setting_applies(row, wanted)) setting_keep(wanted, decided, existing, row->key);
-	if (json_field_is(wanted, "dead_letters", "all") && !json_object_get(decided, "dls_full"))
+	if (json_field_is(wanted, "dead_letters", "all") && !json_object_get(named, "dls_full"))
 		json_field_set(wanted, "dls_full", json_string("discard")); /* `all` excludes `hold` */
 	json_decref(decided);
 }

@@ -252,7 +252,7 @@ def test_every_kind_is_changed_and_pruned(empty):
                      "    batches: atomic\n    schema: order\n    schema_mode: observe", "partitions: 3\n    retention: messages\n    max_msgs: 9"),
                      ("dead_letters: 'off'", "dead_letters: failed"),
                      ("backoff: [10s, 1m]\n        max_deliveries: 5\n        ordered_by: key", "ack_wait: 5s\n        max_deliveries: 0"),
-                     ("\n        ack_wait: 1m\n        where: payload.id > 0", " {}"), ("return payload", "return None"), ("'5'", "'6'"),
+                     ("        ack_wait: 1m\n", ""), ("        where: payload.id > 0\n", ""), ("return payload", "return None"), ("'5'", "'6'"),
                      ("    where: payload.total > 100\n", ""), ("    for: 2m\n", ""), ("    read: [orders]\n    write: [team*]\n", ""),
                      ("management: true", "read: [jobs]"), ("retention: bytes\n    max_bytes: 1MiB", "max_age: 2h")]:
         assert old in text

@@ -40,7 +40,7 @@ struct api_extension {
 
 /* A request about dead letters. Its group is in api_request.consumer, the subject of a copy in api_request.tail. */
 struct api_dls {
-	uint64_t id, from, limit;
+	uint64_t id, from, limit, end_id;
 	enum dead_cause cause;
 	bool is_all, is_to_station, is_once, follows_key, is_copy, is_cancel, may_overwrite;
 	struct station_resend resend;

@@ -34,7 +34,10 @@ int64_t config_finished_age_ns(const struct stream_config *c); /* how long it ke
 /* `flow` is an entry of THEBES.FLOW.LIST. The name of a plain stream is case-sensitive. */
 bool flow_report_reads(json_t *flow, const char *station, bool is_station);
 bool flow_report_writes(json_t *flow, const char *station, bool is_station);
-void loss_add_flows(json_t *loss, json_t *flows, const char *station, bool is_station); /* that stop without it */
+void loss_add_flows(json_t *loss, json_t *flows, const char *station, bool is_station);      /* that stop without it */
+#define LOSS_OF_AGGREGATE "discards the flow's open windows, totals and undelivered results" /* an effect */
+/* Returns the effect of a new start on a flow that then has this definition; NULL if there is none. */
+const char *flow_start_effect(json_t *definition, json_t *start /* may be NULL */);
 
 struct filter_setting { /* what decides the fate of the messages that a group skips, with retention ack */
 	bool is_queue, has_other_group;
@@ -52,6 +55,14 @@ bool loss_needs_confirmation(json_t *loss);
 void loss_set_refusal(struct js_error *e, const char *label, json_t *loss);
 /* Appends a hash of what a preview was based on, by which its confirmation names it. */
 void plan_print_revision(struct buf *to, json_t *basis);
+/* Returns the answer that refuses an unconfirmed change of `name`, with its described loss. Takes over `loss`. */
+json_t *loss_refusal_new(const char *name, json_t *loss);
+struct operation;
+/* Returns the answer to a call that the user may not make, else NULL. `subject` begins with `$JS.API.`. */
+typedef json_t *denial_fn(void *arg, struct slice subject);
+/* For a station request that has ended: if it asks for a confirmation of a change that the user may not make, replaces its
+ * result by that denial. */
+void station_operation_prefer_denial(struct operation *op, denial_fn *deny, void *arg);
 /* Returns true if a station request was refused before any of its calls was, so that nobody has counted that. */
 bool station_result_is_own_refusal(json_t *result);
 

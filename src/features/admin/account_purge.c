@@ -7,6 +7,7 @@
 #include "thebes/account_leftovers.h"
 #include "thebes/api_cluster.h"
 #include "thebes/api_handlers.h"
+#include "thebes/api_loss.h"
 #include "thebes/api_reports.h"
 #include "thebes/catalogue_schemas.h"
 #include "thebes/catalogue_users.h"
@@ -245,7 +246,12 @@ void api_account_purge(struct api_request *r)
 		return;
 	}
 	if (!purge_check_removed(r) || !purge_check_roles(r)) return;
-	if (purge_find_leftovers(r).total || account_has_change_in_flight(r->api, slice_of_str(r->stream)))
+	const struct account_leftovers left = purge_find_leftovers(r);
+	if (left.total && api_lacks_confirmation(r))
+		api_refuse_loss(r,
+			"deletes the streams of account %s (%llu) with their messages, and its users and definitions",
+			r->stream, (unsigned long long)left.counts[TABLE_STREAMS]);
+	else if (left.total || account_has_change_in_flight(r->api, slice_of_str(r->stream)))
 		api_gather_report(r, "tenants", json_pack("{s:[s]}", "accounts", r->stream), purge_gathered);
 	else
 		purge_refuse(r, "no removed account %s has streams, users or definitions", r->stream);

@@ -5,6 +5,7 @@
 #include "thebes/flow.h"
 #include "thebes/flow_call.h"
 #include "thebes/flow_ports.h"
+#include "thebes/station_loss.h"
 
 #define FLOW_WAIT_NS SECONDS(5) /* the server waits until the flow has its groups */
 
@@ -148,15 +149,24 @@ static void flow_refer(struct apply_operation *op, struct apply_entry *e)
 	apply_owner_need(op, e);
 }
 
+static void flow_note_loss(struct apply_entry *e, const char *effect /* may be NULL */)
+{
+	if (!effect) return;
+	json_t *loss = json_object();
+	loss_add_effect(loss, "%s", effect);
+	apply_loss_note(e, loss);
+}
+
 static void flow_verify(struct apply_operation *op, struct apply_entry *e)
 {
 	if (e->action == APPLY_REMOVE) apply_note(e, "with its progress");
+	if (e->action == APPLY_REMOVE && flow_aggregates(e->current)) flow_note_loss(e, LOSS_OF_AGGREGATE);
+	json_auto_t *start = apply_field_value(apply_field_find(flow_fields, "start"), e->wanted);
 	const char *key = e->action == APPLY_UPDATE ? flow_state_difference(e->current, e->wanted) : NULL;
 	if (key && flow_aggregates(e->current) != flow_aggregates(e->wanted))
 		(void)apply_refuse(op, e, key, "select cannot be added or removed: give the flow another name");
 	else if (key && json_object_get(e->lines, "start"))
-		apply_warn(op, e, "a change of %s discards its open windows and totals; it begins again at its start",
-			key);
+		flow_note_loss(e, flow_start_effect(e->wanted, start));
 	else if (key)
 		(void)apply_refuse(op, e, key,
 			"a change of %s discards the open windows and totals: give `start: first` to compute all "

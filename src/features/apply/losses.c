@@ -20,8 +20,7 @@ void apply_loss_preview(struct apply_operation *op, struct apply_entry *e, json_
 
 void apply_loss_note(struct apply_entry *e, json_t *loss)
 {
-	ASSERT(e->station);
-	loss_describe(loss, json_get_flag(e->station->current, "protect"));
+	loss_describe(loss, e->station && json_get_flag(e->station->current, "protect"));
 	if (!loss_is_empty(loss)) json_field_set(e->change, "loss", json_incref(loss));
 	json_decref(loss);
 }

@@ -6,6 +6,7 @@
 
 #include "release.h"
 #include "thebes/api_cluster.h"
+#include "thebes/api_loss.h"
 #include "thebes/api_run_as.h"
 #include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
@@ -16,6 +17,7 @@
 #include "thebes/js_reply.h"
 #include "thebes/requests/flow.h"
 #include "thebes/station_inbox.h"
+#include "thebes/station_loss.h"
 #include "thebes/stored_user.h"
 
 #define GRANT_WAIT_NS MILLIS(50)
@@ -434,6 +436,7 @@ static void flow_put(struct api_request *r, const struct object *old)
 	bool is_good = change && flow_is_expected(r, old, change);
 	const bool accepts_loss = json_is_true(json_object_get(change, "accept_loss"));
 	(void)json_object_del(change, "accept_loss");
+	(void)json_object_del(change, "as_protected");
 	json_t *fields = is_good ? flow_fields_merge(old, change, io_wall_ns(r->api->io)) : NULL;
 	struct slice owner = SLICE_NULL;
 	if (fields && !old) flow_naming_mark_new(fields);
@@ -443,8 +446,11 @@ static void flow_put(struct api_request *r, const struct object *old)
 	if (is_good) flow_naming_complete(fields, old, r->api->io);
 	is_good = is_good && (change_only_pauses(old, change) || flow_could_run(r, fields));
 	struct flow_call *c = flow_call_of(r);
+	const char *effect = is_good && old ? flow_start_effect(fields, json_object_get(change, "start")) : NULL;
 	if (!is_good) {
 		api_fail(r);
+	} else if (effect && api_lacks_confirmation(r)) {
+		api_refuse_loss(r, "%s", effect);
 	} else if (!c->admission && !change_only_pauses(old, change)) { /* the handler runs again */
 		c->admission = flow_admission_new(flows_of_api(r->api), &c->query.client, slice_of_str(r->stream),
 			fields, &c->refusal, &c->timer);
@@ -527,6 +533,8 @@ void api_flow_recopy(struct api_request *r)
 		api_fail(r);
 	} else if (!flow_text_is_line(table)) {
 		api_refuse(r, JS_FLOW_UNAVAILABLE, "name a table, as TABLE or SCHEMA.TABLE");
+	} else if (api_lacks_confirmation(r)) {
+		api_refuse_loss(r, "empties the copy of table %.*s, and fills it again", SLICE_FMT(table));
 	} else if (c->recopy) {
 		flow_store_recopy(c, reader, o);
 	} else {
@@ -583,6 +591,14 @@ static bool flow_count_inbox(struct flow_call *c, const struct object *o)
 	return has_inbox;
 }
 
+static bool flow_object_aggregates(const struct object *o)
+{
+	json_t *fields = flow_object_fields(o);
+	const bool aggregates = flow_aggregates(fields);
+	json_decref(fields);
+	return aggregates;
+}
+
 void api_flow_delete(struct api_request *r)
 {
 	bool accepts_loss = false;
@@ -597,6 +613,10 @@ void api_flow_delete(struct api_request *r)
 	if (!is_owner &&
 		(!old || !flow_object_allows(flows_of_api(r->api), &c->query.client, old, FLOW_RUN, &r->error))) {
 		api_fail(r);
+		return;
+	}
+	if (flow_object_aggregates(old) && api_lacks_confirmation(r)) {
+		api_refuse_loss(r, LOSS_OF_AGGREGATE);
 		return;
 	}
 	if (c->release_revision != old->revision) {

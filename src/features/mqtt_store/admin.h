@@ -49,6 +49,14 @@ void mqtt_page_print(struct buf *to, const struct mqtt_page *p);
 must_check bool mqtt_admin_begin(
 	struct api_request *r, const struct js_param *params, size_t count, json_t **root, struct mqtt_leader **leader);
 
+struct mqtt_plan {               /* limits a removal to what its dry run has counted */
+	uint64_t last_id;        /* of a session or a message */
+	uint64_t left_before_ms; /* not 0 */
+};
+void mqtt_plan_put(struct buf *fields, struct mqtt_plan plan);
+/* Without a text, the plan has no limits. Returns false if the request is answered. */
+must_check bool mqtt_plan_take(struct api_request *r, struct slice text, struct mqtt_plan *plan);
+
 /* What a job has chosen at its start. A session may end meanwhile, so it is named by its number. */
 struct mqtt_job_item {
 	struct mqtt_message *message; /* shared (ref); may be NULL */

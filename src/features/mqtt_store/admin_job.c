@@ -20,6 +20,26 @@ bool mqtt_admin_begin(
 	return false;
 }
 
+void mqtt_plan_put(struct buf *fields, struct mqtt_plan plan)
+{
+	struct buf text = { 0 };
+	buf_printf(&text, "%llu.%llu", (unsigned long long)plan.last_id, (unsigned long long)plan.left_before_ms);
+	json_put_text(fields, "plan", buf_slice(&text));
+	buf_deinit(&text);
+}
+
+bool mqtt_plan_take(struct api_request *r, struct slice text, struct mqtt_plan *plan)
+{
+	*plan = (struct mqtt_plan) { .last_id = UINT64_MAX, .left_before_ms = UINT64_MAX };
+	if (!text.p) return true;
+	const ptrdiff_t dot = text.n ? slice_find(text, '.') : -1;
+	if (dot > 0 && slice_to_u64(slice_first(text, (size_t)dot), &plan->last_id) == OK &&
+		slice_to_u64(slice_from(text, (size_t)dot + 1), &plan->left_before_ms) == OK && plan->left_before_ms)
+		return true;
+	api_refuse(r, JS_BAD_REQUEST, "expected_plan is not the plan of a dry run");
+	return false;
+}
+
 /* ---- jobs ---- */
 
 static void job_free(struct api_extension *x)

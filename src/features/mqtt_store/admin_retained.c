@@ -3,6 +3,7 @@
 #include "admin.h"
 
 #include "thebes/api_handlers.h"
+#include "thebes/api_loss.h"
 
 /* Returns the retained messages that match the filter, as an array of pointers in the empty `found`. An empty filter matches
  * all, also those that `#` leaves out. Returns false if the request is refused. */
@@ -132,12 +133,24 @@ static void job_clear_retained(struct mqtt_job *j, const struct mqtt_job_item *i
 
 static void job_print_cleared(struct mqtt_job *j) { json_put_u64(&j->fields, "deleted", j->removal.message_count); }
 
+static void found_keep_planned(struct buf *found, struct mqtt_plan plan)
+{
+	struct buf kept = { 0 };
+	for (size_t i = 0; i < found_count(found); i++) {
+		struct mqtt_message *m = found_at(found, i);
+		if (m->id <= plan.last_id) buf_append(&kept, &m, sizeof(struct mqtt_message *));
+	}
+	buf_deinit(found);
+	*found = kept;
+}
+
 static void admin_clear_retained(struct api_request *r, struct mqtt_leader *l, const struct buf *found, bool is_dry_run)
 {
 	struct buf fields = { 0 };
 	if (is_dry_run || found->n == 0) {
 		r->change.is_settled = true;
 		json_put_u64(&fields, "deleted", found_count(found));
+		if (is_dry_run) mqtt_plan_put(&fields, (struct mqtt_plan) { l ? l->store.last_id : 0, 1 });
 		api_answer(r, &fields);
 		return;
 	}
@@ -151,17 +164,26 @@ static void admin_clear_retained(struct api_request *r, struct mqtt_leader *l, c
 
 void api_mqtt_clear(struct api_request *r)
 {
-	struct slice filter = SLICE_NULL;
+	struct slice filter = SLICE_NULL, expected = SLICE_NULL;
 	bool is_dry_run = false;
-	const struct js_param params[] = { { "filter", JS_TEXT, &filter }, { "dry_run", JS_BOOL, &is_dry_run } };
+	const struct js_param params[] = { { "filter", JS_TEXT, &filter }, { "dry_run", JS_BOOL, &is_dry_run },
+		{ "expected_plan", JS_TEXT, &expected } };
+	struct mqtt_plan plan;
 	struct mqtt_leader *l;
 	struct buf found = { 0 };
 	json_t *root;
 	if (!mqtt_admin_begin(r, params, COUNT_OF(params), &root, &l)) return;
 
 	if (filter.n == 0) api_refuse(r, JS_BAD_REQUEST, "give a topic or a filter");
-	const bool is_valid = filter.n && admin_find_retained(r, l, filter, &found);
-	if (is_valid) admin_clear_retained(r, l, &found, is_dry_run);
+	if (filter.n && mqtt_plan_take(r, expected, &plan) && admin_find_retained(r, l, filter, &found)) {
+		found_keep_planned(&found, plan);
+		const size_t count = found_count(&found);
+		const bool names_one = slice_find(filter, '+') < 0 && slice_find(filter, '#') < 0;
+		if (count && !names_one && !is_dry_run && api_lacks_confirmation(r))
+			api_refuse_loss(r, "deletes %zu retained message%s", count, count == 1 ? "" : "s");
+		else
+			admin_clear_retained(r, l, &found, is_dry_run);
+	}
 	buf_deinit(&found);
 	json_decref(root);
 }

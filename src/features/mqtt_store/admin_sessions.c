@@ -3,6 +3,7 @@
 #include "admin.h"
 
 #include "thebes/api_handlers.h"
+#include "thebes/api_loss.h"
 #include "thebes/auth_principal.h"
 
 /* ---- names ---- */
@@ -298,6 +299,12 @@ static void job_print_ended(struct mqtt_job *j)
 
 static void job_print_discarded(struct mqtt_job *j) { json_put_u64(&j->fields, "discarded", j->removal.message_count); }
 
+static void admin_refuse_ending(struct api_request *r, unsigned long long sessions, unsigned long long messages)
+{
+	api_refuse_loss(r, "ends %llu session%s, and discards %llu queued message%s", sessions,
+		sessions == 1 ? "" : "s", messages, messages == 1 ? "" : "s");
+}
+
 void api_mqtt_remove(struct api_request *r)
 {
 	struct session_address a = { 0 };
@@ -309,6 +316,10 @@ void api_mqtt_remove(struct api_request *r)
 	const struct mqtt_session *s = admin_find_session(l, &a);
 	json_decref(root);
 	if (!s) admin_refuse_unknown_session(r, a.user.n > 0);
+	if (s && s->queue.count && api_lacks_confirmation(r)) {
+		admin_refuse_ending(r, 1, s->queue.count);
+		return;
+	}
 	struct mqtt_job *j = s ? mqtt_job_new(r, l, mqtt_job_remove_items) : NULL;
 	if (!j) return;
 
@@ -320,15 +331,19 @@ void api_mqtt_remove(struct api_request *r)
 struct session_choice {
 	struct slice prefix, user; /* borrowed from the request; without `user` the sessions of all users */
 	uint64_t left_before_ms;   /* 0: also those that are connected */
+	uint64_t last_number;
 };
 
 static bool session_is_chosen(const struct mqtt_session *s, const struct session_choice *c)
 {
-	return !mqtt_session_is_group(s) && slice_has_prefix(admin_client_id(s), c->prefix) &&
-	       (!c->user.p || slice_eq(admin_user(s), c->user)) && session_has_left_before(s, c->left_before_ms);
+	return !mqtt_session_is_group(s) && s->number <= c->last_number &&
+	       slice_has_prefix(admin_client_id(s), c->prefix) && (!c->user.p || slice_eq(admin_user(s), c->user)) &&
+	       session_has_left_before(s, c->left_before_ms);
 }
 
-static void admin_count_chosen(struct api_request *r, const struct mqtt_leader *l, const struct session_choice *c)
+/* Answers a dry run, or a request that is not confirmed or finds no store. */
+static void admin_count_chosen(
+	struct api_request *r, const struct mqtt_leader *l, const struct session_choice *c, bool is_dry_run)
 {
 	uint64_t session_count = 0, message_count = 0;
 	struct buf fields = { 0 };
@@ -339,8 +354,14 @@ static void admin_count_chosen(struct api_request *r, const struct mqtt_leader *
 		message_count += s->queue.count;
 	}
 
+	if (session_count && !is_dry_run) {
+		admin_refuse_ending(r, session_count, message_count);
+		return;
+	}
 	r->change.is_settled = true;
 	admin_print_ended(&fields, session_count, message_count);
+	if (is_dry_run)
+		mqtt_plan_put(&fields, (struct mqtt_plan) { l ? l->store.last_id : 0, u64_max(c->left_before_ms, 1) });
 	api_answer(r, &fields);
 }
 
@@ -360,22 +381,30 @@ static void admin_end_chosen(struct api_request *r, struct mqtt_leader *l, const
 void api_mqtt_prune(struct api_request *r)
 {
 	struct session_choice c = { 0 };
+	struct slice expected = SLICE_NULL;
 	uint64_t offline_ns = 0;
 	bool with_connected = false, is_dry_run = false;
 	const struct js_param params[] = { { "prefix", JS_TEXT, &c.prefix }, { "user", JS_TEXT, &c.user },
 		{ "offline_for", JS_U64, &offline_ns }, { "connected", JS_BOOL, &with_connected },
-		{ "dry_run", JS_BOOL, &is_dry_run } };
+		{ "dry_run", JS_BOOL, &is_dry_run }, { "expected_plan", JS_TEXT, &expected } };
 	struct mqtt_leader *l;
+	struct mqtt_plan plan;
 	json_t *root;
 	if (!mqtt_admin_begin(r, params, COUNT_OF(params), &root, &l)) return;
+	if (!mqtt_plan_take(r, expected, &plan)) {
+		json_decref(root);
+		return;
+	}
 
 	const uint64_t now_ms = l ? mqtt_now_ms(l) : 0;
-	if (!with_connected) c.left_before_ms = u64_max(now_ms - u64_min(now_ms, offline_ns / NS_PER_MS), 1);
+	const uint64_t left_before_ms = u64_max(now_ms - u64_min(now_ms, offline_ns / NS_PER_MS), 1);
+	if (!with_connected) c.left_before_ms = u64_min(left_before_ms, plan.left_before_ms);
+	c.last_number = plan.last_id;
 	if (with_connected && offline_ns)
 		api_refuse(r, JS_BAD_REQUEST,
 			"connected sessions have not been offline for any time: choose one of the two");
-	else if (is_dry_run || !l)
-		admin_count_chosen(r, l, &c);
+	else if (is_dry_run || !l || api_lacks_confirmation(r))
+		admin_count_chosen(r, l, &c, is_dry_run);
 	else
 		admin_end_chosen(r, l, &c);
 	json_decref(root);

@@ -1,6 +1,6 @@
 thebes_module(stations
 	SOURCES station_operation.c operation_runner.c find.c station_create.c station_copies.c station_naming.c
-		station_change.c station_loss.c station_preview.c station_plan.c loss.c station_report.c groups.c group_reset.c group_report.c
+		station_change.c station_loss.c station_preview.c station_denial.c station_plan.c loss.c station_report.c groups.c group_reset.c group_report.c
 		group_pause.c group_findings.c group_state.c settings.c settings_kept.c station_settings.c station_origins.c station_promotion.c dead_letters.c
 		dead_letter_search.c group_defaults.c group_missed.c station_count.c group_give_up.c page.c partition.c delivery.c republication.c
 		by_name_declarations.c by_name_groups.c by_name_reports.c requests/by_name.c

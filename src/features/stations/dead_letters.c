@@ -3,6 +3,7 @@
  * to one is PARTITION:ID. `items` has the selected dead letters, and `config` of a part its filter. */
 #include "station_operation.h"
 
+#include "thebes/dead_letters.h"
 #include "thebes/station_dead_letters.h"
 
 enum { LETTERS_PAGE_DEFAULT = 100, LETTERS_PAGE_MAX = 1000, IDS_MAX = 10000 };
@@ -41,6 +42,7 @@ static const struct {
 	{ { "erase", JSON_TRUE, 0 }, IN(DROP) },
 	{ { "accept_loss", JSON_TRUE, 0 }, IN(DROP) },
 	{ { "dry_run", JSON_TRUE, 0 }, IN(DROP) },
+	{ { "expected_plan", JSON_STRING, 0 }, IN(DROP) },
 	{ { "target", JSON_STRING, 0 }, IN(COPY) },
 	{ { "target_exact", JSON_TRUE, 0 }, IN(COPY) },
 	{ { "again", JSON_TRUE, 0 }, IN(COPY) },
@@ -73,6 +75,7 @@ static void selection_check(struct station_operation *op)
 	if (op->kind != REQUEST_DLS_COPY && json_get_field(op->request, "cursor") &&
 		!letters_request_searches(op->request))
 		operation_fail(op, JS_STATION_REQUEST, "\"cursor\" goes with where, since or until");
+	if (ids && operation_has_plan(op)) operation_fail(op, JS_DEAD_LETTER_REQUEST, "expected_plan goes with all");
 	if (!ids && json_get_flag(op->request, "erase"))
 		operation_fail(op, JS_DEAD_LETTER_REQUEST, "erase goes with ids, and not with all");
 	if (!ids && json_get_flag(op->request, "overwrite"))
@@ -233,6 +236,13 @@ static void list_take(struct station_operation *op, unsigned part, json_t *lette
 		selection_add(op, (struct station_ref) { part, (uint64_t)json_get_number(letter, "id") });
 }
 
+/* The dead letters of local groups have a range of ids of their own. */
+static bool letter_is_beyond_plan(const struct operation_part *p, json_t *letter)
+{
+	const uint64_t id = json_get_count(letter, "id"), end_id = (uint64_t)p->previewed_seq;
+	return end_id && id >= end_id && dead_id_is_local(id) == dead_id_is_local(end_id);
+}
+
 static void list_answered(struct station_operation *op, unsigned part, json_t *answer)
 {
 	if (!operation_tolerate_outage(op, part, answer) && !operation_check(op, answer, NULL)) return;
@@ -240,6 +250,7 @@ static void list_answered(struct station_operation *op, unsigned part, json_t *a
 	page_add_answer(&op->page, op->parts[part].stream, answer, letters);
 	for (size_t i = 0; i < json_array_size(letters); i++) {
 		json_t *letter = json_array_get(letters, i);
+		if (letter_is_beyond_plan(&op->parts[part], letter)) continue;
 		if (op->search)
 			letter_search_add(op, part, letter);
 		else
@@ -316,6 +327,8 @@ static void part_call(struct station_operation *op, unsigned part)
 {
 	if (op->parts[part].is_unavailable) return;
 	if (selects_all(op)) json_field_set(op->parts[part].config, "all", json_true());
+	if (operation_has_plan(op))
+		json_field_set(op->parts[part].config, "end_id", json_integer(op->parts[part].previewed_seq));
 	letters_call(op, part, part, json_incref(op->parts[part].config), part_answered);
 }
 
@@ -416,15 +429,16 @@ static void letters_change(struct station_operation *op)
 
 static void drop_counted(struct station_operation *op, unsigned part, json_t *page)
 {
-	(void)part;
-	loss_add(operation_loss(op), "dead_letters",
-		json_get_field(page, "total") ? json_get_number(page, "total") : LOSS_UNKNOWN);
+	const bool is_known = json_get_field(page, "total") && !op->search;
+	loss_add(operation_loss(op), "dead_letters", is_known ? json_get_number(page, "total") : LOSS_UNKNOWN);
+	if (!operation_has_plan(op)) op->parts[part].previewed_seq = json_get_number(page, "end_id");
 }
 
 static void drop_count(struct station_operation *op, unsigned part)
 {
 	json_t *body = json_copy(op->parts[part].config);
 	json_field_set(body, "limit", json_integer(1));
+	json_field_set(body, "all", json_true());
 	operation_call(op, part, body, drop_counted, "DLS.LIST.%s", op->parts[part].stream);
 }
 
@@ -433,13 +447,19 @@ static void drop_preview(struct station_operation *op)
 	if (!operation_shows_loss(op)) return;
 	if (json_get_flag(op->request, "erase"))
 		loss_add_effect(operation_loss(op), "erases the messages of these dead letters");
-	else if (selects_all(op) && op->search)
-		loss_add(operation_loss(op), "dead_letters", LOSS_UNKNOWN);
 	else if (selects_all(op))
 		operation_each(op, 0, op->part_count, drop_count);
 }
 
-/* A further dead letter may arrive before the drop. */
+/* There is no plan if the user may not list the dead letters, or a leader runs an earlier release. */
+static void drop_note_plan(struct station_operation *op)
+{
+	for (unsigned i = 0; i < op->part_count; i++)
+		if (!op->parts[i].previewed_seq) return;
+	plan_note(op);
+}
+
+/* Without a plan, a further dead letter may arrive before the drop. */
 static void drop_preview_end(struct station_operation *op)
 {
 	const json_t *count = json_object_get(operation_loss(op), "dead_letters");
@@ -484,8 +504,9 @@ operation_step *const dls_list_steps[] = { STATION_FIND_STEPS(to_read), filters_
 operation_step *const dls_get_steps[] = { STATION_FIND_STEPS(to_read), selection_parse, letter_load, NULL };
 operation_step *const dls_resend_steps[] = { selection_check, STATION_FIND_STEPS(to_change), filters_make,
 	letters_select, letters_change, NULL };
-operation_step *const dls_drop_steps[] = { selection_check, STATION_FIND_STEPS(to_change), filters_make, drop_preview,
-	drop_preview_end, operation_refuse_unconfirmed, operation_end_preview, letters_select, letters_change, NULL };
+operation_step *const dls_drop_steps[] = { selection_check, STATION_FIND_STEPS(to_change), filters_make, plan_check,
+	drop_preview, drop_preview_end, drop_note_plan, operation_refuse_unconfirmed, operation_end_preview,
+	letters_select, letters_change, NULL };
 operation_step *const dls_copy_steps[] = { selection_check, target_find_begin, STATION_FIND_STEPS(to_change),
 	target_find_end, STATION_FIND_STEPS(to_read), filters_make, letters_select, letters_change, NULL };
 operation_step *const dls_cancel_steps[] = { STATION_FIND_STEPS(to_change), parts_call, NULL };

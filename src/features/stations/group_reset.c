@@ -50,6 +50,14 @@ static json_t *part_read_settings(const struct operation_part *p)
 	return json_deep_copy(json_object_get(p->group, "config"));
 }
 
+/* A reset to the end skips only the messages that its preview has counted. */
+static void part_bound_start(struct operation_part *p)
+{
+	if (!json_field_is(p->config, "deliver_policy", "new")) return;
+	json_field_set(p->config, "deliver_policy", json_string("by_start_sequence"));
+	json_field_set(p->config, "opt_start_seq", json_integer(p->previewed_seq + 1));
+}
+
 static void reset_plan(struct station_operation *op)
 {
 	json_t *fallback = NULL;
@@ -61,6 +69,7 @@ static void reset_plan(struct station_operation *op)
 		p->config = part_read_settings(p);
 		if (!p->config) p->config = json_deep_copy(fallback);
 		config_set_start(p->config, json_object_get(op->request, "start"));
+		if (operation_has_plan(op)) part_bound_start(p);
 		(void)json_array_append_new(
 			op->items, json_pack("{s:s,s:O}", "stream_name", p->stream, "config", p->config));
 	}
@@ -85,7 +94,9 @@ static void reset_check_request(struct station_operation *op)
 
 static void reset_refuse_loss(struct station_operation *op)
 {
+	if (json_object_get(op->result, "error")) return;
 	preview_group_reset(op);
+	plan_note(op);
 	const char *station = json_get_text(op->result, "station");
 	operation_fail(op, JS_STATION_LOSS, "%s", station);
 	if (reply_is_error(op->result, JS_STATION_LOSS) && !json_object_get(operation_loss(op), "messages"))
@@ -186,5 +197,5 @@ static void part_reset(struct station_operation *op, unsigned part)
 static void parts_reset(struct station_operation *op) { operation_each(op, 0, op->part_count, part_reset); }
 
 operation_step *const group_reset_steps[] = { reset_check_request, STATION_FIND_STEPS(to_change), group_find_name,
-	group_load, group_demand, reset_plan, parts_find_needed, reset_check_loss, reset_end_dry_run,
+	group_load, group_demand, plan_check, reset_plan, parts_find_needed, reset_check_loss, reset_end_dry_run,
 	group_refuse_guard, parts_reset, group_report_begin, group_report_end, NULL };

@@ -367,9 +367,10 @@ static void removal_check(struct station_operation *op)
 static void removal_choose(struct station_operation *op)
 {
 	static operation_step *const unchecked[] = { parts_delete, NULL };
-	if (!op->parts[0].info && !json_get_flag(op->request, "dry_run")) op->steps = unchecked;
+	if (!op->parts[0].info && !json_get_flag(op->request, "dry_run") && !operation_has_plan(op))
+		op->steps = unchecked;
 }
 
 operation_step *const group_delete_steps[] = { STATION_FIND_STEPS(to_change), group_find_name, removal_choose,
-	group_load, group_demand, removal_check, preview_group_deletion, operation_refuse_unconfirmed,
-	operation_end_preview, parts_delete, NULL };
+	group_load, group_demand, removal_check, preview_group_deletion, plan_check, plan_note,
+	operation_refuse_unconfirmed, operation_end_preview, parts_delete, NULL };

@@ -128,6 +128,32 @@ void loss_add_flows(json_t *loss, json_t *flows, const char *station, bool is_st
 	}
 }
 
+/* A connector keeps its own position. */
+static bool flow_reads_station(json_t *definition)
+{
+	json_t *from = json_object_get(definition, "from");
+	for (size_t i = 0; i < json_array_size(from); i++) {
+		const char *source = json_string_value(json_array_get(from, i));
+		if (source && !strchr(source, ':')) return true;
+	}
+	return false;
+}
+
+const char *flow_start_effect(json_t *definition, json_t *start)
+{
+	const char *word = json_is_string(start) ? json_string_value(start) : "";
+	if (!*word && !json_is_integer(start)) return NULL;
+
+	const bool is_oldest = strcmp(word, "all") == 0 || strcmp(word, "first") == 0;
+	if (json_object_get(definition, "select"))
+		return is_oldest ? LOSS_OF_AGGREGATE ", and writes all results again" : LOSS_OF_AGGREGATE;
+	if (!flow_reads_station(definition)) return NULL;
+	if (is_oldest)
+		return "restarts the flow with the oldest message, so its targets get all messages a second time";
+	return strcmp(word, "new") == 0 ? "skips the messages that the flow has not read yet"
+					: "moves the flow, which then writes messages a second time or skips them";
+}
+
 /* ---- settings ---- */
 
 static bool limit_is_lowered(int64_t now, int64_t next) { return next > 0 && (now <= 0 || next < now); }
@@ -370,6 +396,16 @@ void loss_set_refusal(struct js_error *e, const char *label, json_t *loss)
 		"%s is protected, and this change %.*s%s. To confirm it, use `thebes` with -y, accept_loss over REST, "
 		"or \"" JS_ACCEPT_LOSS "\":true in a JetStream request",
 		strlen(label) <= 70 ? label : "the station", (int)n, (const char *)text.p, n < text.n ? " ..." : "");
+}
+
+json_t *loss_refusal_new(const char *name, json_t *loss)
+{
+	json_t *answer = station_error_new(JS_STATION_LOSS, name);
+	json_field_set(json_get_field(answer, "error"), "description",
+		json_sprintf(
+			"this change of %s %s. To confirm it, give accept_loss", name, json_get_text(loss, "text")));
+	json_field_set(answer, "loss", loss);
+	return answer;
 }
 
 bool station_result_is_own_refusal(json_t *result)

@@ -317,6 +317,8 @@ static const struct {
 	{ REQUEST_STATION_PURGE, { { "expected_plan", JSON_STRING, 0 } } },
 	{ REQUEST_STATION_DELETE, { { "expected_plan", JSON_STRING, 0 } } },
 	{ REQUEST_QUEUE_PURGE, { { "expected_plan", JSON_STRING, 0 } } },
+	{ REQUEST_GROUP_RESET, { { "expected_plan", JSON_STRING, 0 } } },
+	{ REQUEST_GROUP_DELETE, { { "expected_plan", JSON_STRING, 0 } } },
 	{ REQUEST_GROUP_CREATE, { { "as_worker", JSON_TRUE, 0 } } },
 	{ REQUEST_STATION_JOBS,
 		{ { "state", JSON_STRING, 0 }, { "cursor", JSON_STRING, 0 }, { "limit", JSON_INTEGER, 1000 } } },

@@ -30,7 +30,8 @@ struct operation_part { /* a partition, or a plain stream. All members are owned
 	json_t *stages;            /* counters of the publish pipeline */
 	json_t *unacknowledged;    /* the first page of such messages of `group` */
 	json_int_t first_kept_seq; /* by a lower maximum age */
-	json_int_t previewed_seq;  /* of a purge with a plan: the last sequence that it removes */
+	json_int_t
+		previewed_seq; /* from a plan: the last sequence that it covers, or the first dead letter that stays */
 	unsigned conflict_count;
 	bool is_unavailable; /* the result lacks it, and no further call goes to it */
 	struct {

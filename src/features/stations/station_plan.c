@@ -2,8 +2,10 @@
 /* Time passes between a preview and its confirmation. So a preview has the member "plan", which the confirmation returns
  * as "expected_plan". The request then fails if the station has other settings, and a purge leaves what came later.
  *
- *   REVISION                   an update or a deletion: a hash of the partitions' settings, which traffic does not change
- *   REVISION.TIME.SEQ.SEQ...   a purge: the time of the preview, and the last sequence of each partition */
+ *   REVISION                   an update or a deletion: a hash of the settings of the partitions, and of the group.
+ *                              Traffic does not change it
+ *   REVISION.TIME.SEQ.SEQ...   a purge or a reset: the time of the preview, and the last sequence of each partition
+ *   REVISION.TIME.ID.ID...     a drop of dead letters: the first id of each partition that stays */
 #include "station_operation.h"
 
 #include <stdlib.h>
@@ -19,21 +21,31 @@ void plan_print_revision(struct buf *to, json_t *basis)
 	free(text);
 }
 
-/* A station that was removed and created again has another time of creation. */
+/* A station or group that was removed and created again has another time of creation. The effects of a group's removal
+ * also depend on the other groups. */
 static void operation_print_revision(struct buf *to, const struct station_operation *op)
 {
 	json_t *basis = json_array();
 	for (const struct operation_part *p = op->parts; p < op->parts + op->part_count; p++)
-		(void)json_array_append_new(
-			basis, json_pack("{s:O*,s:O*}", "config", json_object_get(p->info, "config"), "created",
-				       json_object_get(p->info, "created")));
+		(void)json_array_append_new(basis,
+			json_pack("{s:O*,s:O*,s:O*,s:O*}", "config", json_object_get(p->info, "config"), "created",
+				json_object_get(p->info, "created"), "group", json_object_get(p->group, "config"),
+				"group_created", json_object_get(p->group, "created")));
+	if (op->kind == REQUEST_GROUP_DELETE)
+		(void)json_array_append(basis, json_get_field(op->result, "loss.effects"));
 	plan_print_revision(to, basis);
 	json_decref(basis);
 }
 
-static bool operation_purges(const struct station_operation *op)
+static bool plan_has_bounds(const struct station_operation *op)
 {
-	return op->kind == REQUEST_STATION_PURGE || op->kind == REQUEST_QUEUE_PURGE;
+	return op->kind == REQUEST_STATION_PURGE || op->kind == REQUEST_QUEUE_PURGE ||
+	       op->kind == REQUEST_GROUP_RESET || op->kind == REQUEST_DLS_DROP;
+}
+
+static json_int_t part_bound(const struct station_operation *op, const struct operation_part *p)
+{
+	return op->kind == REQUEST_DLS_DROP ? p->previewed_seq : json_get_number(p->info, "state.last_seq");
 }
 
 static void operation_print_bounds(struct buf *to, const struct station_operation *op)
@@ -44,15 +56,14 @@ static void operation_print_bounds(struct buf *to, const struct station_operatio
 		if (time_ns < earliest_ns) earliest_ns = time_ns;
 	}
 	buf_printf(to, ".%lld", (long long)earliest_ns);
-	for (unsigned i = 0; i < op->part_count; i++)
-		buf_printf(to, ".%lld", json_get_number(op->parts[i].info, "state.last_seq"));
+	for (unsigned i = 0; i < op->part_count; i++) buf_printf(to, ".%lld", part_bound(op, &op->parts[i]));
 }
 
 void plan_note(struct station_operation *op)
 {
 	struct buf plan = { 0 };
 	operation_print_revision(&plan, op);
-	if (operation_purges(op)) operation_print_bounds(&plan, op);
+	if (plan_has_bounds(op)) operation_print_bounds(&plan, op);
 	json_field_set(op->result, "plan", json_string(buf_str(&plan)));
 	buf_deinit(&plan);
 }
@@ -71,7 +82,11 @@ static bool plan_take_bounds(struct station_operation *op, struct slice plan, si
 	op->previewed_ns = (int64_t)time_ns;
 	for (struct operation_part *p = op->parts; p < op->parts + op->part_count; p++) {
 		if (!plan_next_number(plan, at, &seq)) return false;
-		p->previewed_seq = (json_int_t)u64_min(seq, json_get_count(p->info, "state.last_seq"));
+		if (op->kind != REQUEST_DLS_DROP)
+			seq = u64_min(seq, json_get_count(p->info, "state.last_seq"));
+		else if (seq == 0) /* a partition takes it for no bound */
+			return false;
+		p->previewed_seq = (json_int_t)seq;
 	}
 	return true;
 }
@@ -92,7 +107,7 @@ void plan_check(struct station_operation *op)
 		json_field_set(json_get_field(op->result, "error"), "description",
 			json_sprintf("another request has changed %s since the preview: review the change again",
 				json_get_text(op->result, "station")));
-	} else if (operation_purges(op) && !plan_take_bounds(op, plan, &at)) {
-		operation_fail(op, JS_STATION_REQUEST, "\"expected_plan\" is not the plan of a purge");
+	} else if (plan_has_bounds(op) && !plan_take_bounds(op, plan, &at)) {
+		operation_fail(op, JS_STATION_REQUEST, "\"expected_plan\" is not the plan of such a change");
 	}
 }

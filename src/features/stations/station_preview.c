@@ -51,11 +51,9 @@ void operation_refuse_unprotected(struct station_operation *op)
 	if (json_object_get(op->result, "would_remove") || json_object_get(op->result, "error")) return;
 	if (!operation_lacks_confirmation(op)) return;
 
-	const char *station = json_get_text(op->result, "station");
-	operation_fail(op, JS_STATION_LOSS, "%s", station);
-	json_field_set(json_get_field(op->result, "error"), "description",
-		json_sprintf("this change of %s %s. To confirm it, give accept_loss", station,
-			json_get_text(op->result, "loss.text")));
+	json_t *refusal = loss_refusal_new(json_get_text(op->result, "station"), json_incref(operation_loss(op)));
+	(void)operation_check(op, refusal, NULL);
+	json_decref(refusal);
 }
 
 void operation_refuse_unconfirmed(struct station_operation *op)

@@ -5,6 +5,7 @@
 #include "thebes/js_reply.h"
 #include "thebes/json_writer.h"
 #include "thebes/api_handlers.h"
+#include "thebes/api_loss.h"
 #include "thebes/tier.h"
 
 enum { STREAMS_SHOWN_MAX = 256 };
@@ -123,6 +124,12 @@ static void tier_claim_gathered(struct api_request *r, json_t *nodes, json_t *mi
 void api_tier_claim(struct api_request *r)
 {
 	if (!request_tier(r)) return;
+	if (api_lacks_confirmation(r)) {
+		api_refuse_loss(r,
+			"deletes the messages that tier %s keeps for any copy, fork or original of this store",
+			r->stream);
+		return;
+	}
 	json_t *account = json_stringn_nocheck((const char *)r->account->name.p, r->account->name.n);
 	api_gather_report(
 		r, "tier_claim", json_pack("{s:o,s:s}", "account", account, "name", r->stream), tier_claim_gathered);

@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "flow_warnings.h"
+#include "stations/loss.h"
 #include "thebes/base/command_words.h"
 #include "thebes/expr.h"
 
@@ -308,10 +309,32 @@ void flow_warn_of_state(const struct options *o, json_t *reply)
 		cli_warn(o, "the flow waits: %s", json_get_text(reply, "trouble"));
 }
 
+/* Returns false after a message, or after the answer no. The answer yes is for the flow as it is in `before`. */
+static bool flow_confirm_start(const struct options *o, json_t *before /* may be NULL */, json_t *body)
+{
+	if (option_flag(o, "yes") || option_flag(o, "accept-loss") || !json_object_get(body, "start")) return true;
+	json_auto_t *after = json_pack("{s:[s]}", "from", ""); /* a flow that cannot be read may have a station */
+	(void)json_object_update(after, json_object_get(before, "definition"));
+	(void)json_object_update(after, body);
+	const char *effect = flow_start_effect(after, json_object_get(body, "start"));
+	if (!effect) return true;
+
+	if (!cli_may_ask(o)) {
+		(void)cli_fail(o, "--start %s. To confirm it, give -y", effect);
+		return false;
+	}
+	(void)json_object_set(body, "expected_revision", json_object_get(before, "revision"));
+	return cli_confirm(o, "This %s.\nchange flow %s?", effect, o->args[0]);
+}
+
 json_t *flow_request_change(struct nats_conn *conn, const struct options *o, const char *subject, json_t *body)
 {
 	const bool is_new = slice_has_prefix(slice_of_str(subject), SLICE("THEBES.FLOW.ADD."));
 	json_auto_t *before = is_new ? NULL : flow_find_quietly(conn, o);
+	if (!is_new && !flow_confirm_start(o, before, body)) {
+		json_decref(body);
+		return NULL;
+	}
 	json_t *reply = noun_request(&flow_noun, conn, o, subject, NULL, body ? body : json_object());
 	if (!reply) return NULL;
 

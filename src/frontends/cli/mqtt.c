@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes mqtt`: its requests that take several steps, and its lines. */
 #include "forward.h"
+#include "stations/loss.h"
 
 #include "thebes/base/text.h"
 #include "thebes/js_reply.h"
@@ -188,7 +189,7 @@ static void mqtt_print_removal(struct buf *to, json_t *counts, const char *const
 /* The question has the numbers, because a prefix or a filter can match more than its author expects. */
 static bool mqtt_confirm_removal(struct nats_conn *conn, const struct options *o, const char *subject, json_t *body)
 {
-	json_t *trial = body ? json_copy(body) : json_object();
+	json_t *trial = json_copy(body);
 	struct buf question = { 0 };
 	json_field_set(trial, "dry_run", json_true());
 	json_t *counts = noun_request(&mqtt_noun, conn, o, subject, NULL, trial);
@@ -196,6 +197,7 @@ static bool mqtt_confirm_removal(struct nats_conn *conn, const struct options *o
 
 	mqtt_print_removal(&question, counts, (const char *const[]) { "end", "discard", "delete" });
 	const bool is_confirmed = cli_confirm(o, "%s?", buf_str(&question));
+	body_expect_plan(body, counts);
 	buf_deinit(&question);
 	json_decref(counts);
 	return is_confirmed;
@@ -203,6 +205,7 @@ static bool mqtt_confirm_removal(struct nats_conn *conn, const struct options *o
 
 json_t *mqtt_request_removal(struct nats_conn *conn, const struct options *o, const char *subject, json_t *body)
 {
+	if (!body) body = json_object();
 	const bool may_send =
 		option_flag(o, "yes") || option_flag(o, "dry-run") || mqtt_confirm_removal(conn, o, subject, body);
 	if (may_send) return noun_request(&mqtt_noun, conn, o, subject, NULL, body);

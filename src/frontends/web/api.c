@@ -124,6 +124,11 @@ void web_api_try(struct web_call *c, web_outcome_fn *then, size_t tag, json_t *b
 
 /* ---- operations ---- */
 
+json_t *web_denial_new(struct web_call *c, struct slice subject)
+{
+	return api_call_answer_new(c, subject, ERR_DENIED, NULL);
+}
+
 static json_t *web_run_read_answer(
 	struct operation_runner *runner, struct slice subject, enum err result, const struct local_msg *m)
 {

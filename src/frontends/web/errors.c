@@ -48,8 +48,16 @@ unsigned web_status_of(unsigned err_code, unsigned js_status, struct slice descr
 	return js_status == 500 || js_status < 400 || js_status > 599 ? 400 : js_status;
 }
 
+static void error_print_member(struct buf *body, const json_t *from, const char *key)
+{
+	const json_t *value = json_object_get(from, key);
+	if (!value) return;
+	json_key(body, key);
+	(void)json_dump_append(body, value, JSON_COMPACT | JSON_ENCODE_ANY);
+}
+
 static void error_print(struct web_call *c, struct buf *body, unsigned *status, unsigned code, struct slice message,
-	const json_t *loss /* may be NULL */)
+	const json_t *preview /* has "loss" and "plan"; may be NULL */)
 {
 	if (c->print_error) {
 		c->print_error(c, body, status, message);
@@ -64,8 +72,8 @@ static void error_print(struct web_call *c, struct buf *body, unsigned *status, 
 		if (code) json_put_u64(body, "code", code);
 		json_put_text(body, "message", message);
 		json_end_object(body);
-		if (loss) json_key(body, "loss");
-		(void)json_dump_append(body, loss, JSON_COMPACT);
+		error_print_member(body, preview, "loss");
+		error_print_member(body, preview, "plan");
 	}
 	json_end_object(body);
 }
@@ -85,13 +93,13 @@ static void error_add_headers(struct web_call *c, unsigned status)
 	web_reply_header(c, "WWW-Authenticate", SLICE("Bearer realm=\"Thebes\""));
 }
 
-static void error_send(struct web_call *c, unsigned status, unsigned code, struct slice message, const json_t *loss)
+static void error_send(struct web_call *c, unsigned status, unsigned code, struct slice message, const json_t *preview)
 {
 	struct call *k = call_of(c);
 	struct http_exchange *x = c->exchange;
 	struct buf body = { 0 };
 	if (status == 403 && c->client.authority == LOCAL_ENDED) status = 401;
-	if (x) error_print(c, &body, &status, code, message, loss);
+	if (x) error_print(c, &body, &status, code, message, preview);
 	if (k->state == CALL_WAITING) {
 		error_add_headers(c, status);
 		web_reply_text(c, status, buf_slice(&body));
@@ -130,8 +138,8 @@ bool web_fail_answer(struct web_call *c, json_t *answer)
 	struct slice text = slice_of_str(json_get_text(error, "description"));
 	const bool is_about_loss =
 		reply_is_error(answer, JS_STATION_LOSS) || reply_is_error(answer, JS_STATION_PROTECTED);
-	const json_t *loss = is_about_loss ? json_object_get(answer, "loss") : NULL;
-	error_send(c, web_status_of(code, (unsigned)json_get_number(error, "code"), text), code, text, loss);
+	error_send(c, web_status_of(code, (unsigned)json_get_number(error, "code"), text), code, text,
+		is_about_loss ? answer : NULL);
 	return true;
 }
 

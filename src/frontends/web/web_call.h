@@ -114,6 +114,7 @@ bool web_fail_answer(struct web_call *c, json_t *answer);
 /* For an error of the local client: ERR_DENIED is 403, ERR_INVALID 400, ERR_TOO_LARGE 413, ERR_TIMEOUT 504, and the others,
  * such as ERR_NOT_FOUND for no responders, 503. */
 void web_fail_local(struct web_call *c, enum err e, struct slice subject);
+json_t *web_denial_new(struct web_call *c, struct slice subject); /* returns the answer to a call that is denied */
 /* The status of a JetStream error, for a reply that reports several outcomes. */
 unsigned web_status_of(unsigned err_code, unsigned js_status, struct slice description);
 

@@ -132,7 +132,7 @@ def test_an_account_is_not_purged_while_the_file_of_one_node_has_it(make_server)
         assert re.search("is not removed|still has account OLD", purge(cluster[0], "account", "purge", "OLD")[2])
         reload_with(node, cluster.text(index))
     web = Web(cluster[0], "sys", "pw")
-    assert until(lambda: b"has not answered" not in (answer := web.post("accounts/OLD/purge")).body and answer, "the answers of all nodes").json["streams"] == 1
+    assert until(lambda: b"has not answered" not in (answer := web.post("accounts/OLD/purge?accept_loss=true")).body and answer, "the answers of all nodes").json["streams"] == 1
 
 
 def test_an_account_is_not_purged_while_a_node_does_not_answer(make_server):

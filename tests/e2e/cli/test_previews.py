@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """A preview counts what its change removes, and a confirmation is for the preview that was shown."""
+import json
 import os
 import pty
 
 import pytest
 
-from support.cli_run import good, lines, spawn, thebes
+from support.cli_run import bad, good, lines, spawn, thebes
 from support.harness import until
 from support.web_client import Web
 
@@ -154,15 +155,97 @@ def test_other_settings_void_a_confirmation_and_traffic_does_not(site, change):
 
 
 def test_rest_purges_up_to_its_plan(site):
-    def purge(**params):
-        return site.web.post("queues/jobs/purge", params={"accept_loss": "true", **params})
+    def purge(dry_run="false", **body):
+        return site.web.post("queues/jobs/purge", params={"accept_loss": "true", "dry_run": dry_run}, json=body)
 
     site.add(3)
     plan = purge(dry_run="true").json["plan"]
     site.add(25)
     assert [purge(expected_plan=bad).status for bad in ("other", plan.split(".")[0], plan + "x")] == [409, 400, 400]
-    assert purge(expected_plan=plan).json["purged"] == 3
+    longest = plan + ".9223372036854775807" * 9998  # as of 10,000 partitions
+    assert purge(expected_plan=longest).json["purged"] == 3
     assert purge().json["purged"] == 25
+
+
+@pytest.mark.parametrize("selection", [(), ("--cause", "refused"), ("--since", "1h")])
+def test_dropping_all_dead_letters_leaves_those_after_the_preview(site, selection):
+    def fail(count, total):
+        site.add(count)
+        site.work(65, "dead", total)
+
+    fail(4, 4)
+    assert site.confirm(lambda: fail(3, 7), "dlq", "rm", "jobs", "--all", *selection) == 0
+    assert site.content()["dead_letters"] == 3
+
+    refusal = site.web.post("stations/jobs/dead-letters/drop", json={"all": True}).json
+    fail(2, 5)
+    body = {"all": True, "accept_loss": True, "expected_plan": refusal["plan"]}
+    assert site.web.post("stations/jobs/dead-letters/drop", json=body).json["job"]["total"] == 3
+    until(lambda: site.content()["dead_letters"] == 2, "the later dead letters are left")
+
+
+def test_the_removal_of_a_group_is_confirmed_for_the_group_that_was_shown(site):
+    def replace():
+        good(site.run("group", "rm", "jobs", "audit", "-y"))
+        good(site.run("group", "add", "jobs", "audit"))
+
+    good(site.run("group", "add", "jobs", "audit"))
+    assert site.confirm(replace, "group", "rm", "jobs", "audit") == 1
+    assert site.confirm(lambda: good(site.run("group", "rm", "jobs", "workers", "-y")), "group", "rm", "jobs", "audit") == 1
+    assert site.confirm(lambda: site.add(1), "group", "rm", "jobs", "audit") == 0
+
+
+def test_a_reset_to_the_end_skips_only_what_its_preview_has_counted(site):
+    site.add(3)
+    assert site.confirm(lambda: site.add(5), "group", "reset", "jobs", "workers", "--from", "new", "--accept-loss") == 0
+    assert site.web.get("stations/jobs/groups/workers").json["lag"] == 5
+
+
+def test_removing_all_schedules_leaves_those_after_the_preview(site):
+    def add(name, count):
+        site.add(count, "--delay", "1h")
+        good(site.run("schedule", "add", "jobs", name, "job", "--cron", "@yearly"))
+
+    add("early", 3)
+    assert site.confirm(lambda: add("late", 2), "schedule", "rm", "jobs", "--all") == 0
+    content = site.content()
+    assert (content["delayed_messages"], content["recurring_jobs"]) == (2, 1)
+
+
+def test_a_new_start_of_a_flow_needs_a_confirmation(site):
+    def copies():
+        return site.web.get("stations/copies").json["messages"]
+
+    for name in ("orders", "copies"):
+        good(site.run("station", "add", name))
+    good(site.run("produce", "orders", "order"))
+    good(site.run("flow", "add", "copy", "--from", "orders", "--to", "copies"))
+    until(lambda: copies() == 1, "the message is copied")
+    revision = site.web.get("flows/copy").json["revision"]
+
+    for start, effect in (("first", "a second time"), ("new", "skips the messages")):
+        bad(site.run("flow", "set", "copy", "--start", start), 1, effect)
+        refusal = site.web.patch("flows/copy", json={"start": start})
+        assert refusal.status == 409 and effect in refusal.json["loss"]["text"]
+    assert site.web.get("flows/copy").json["revision"] == revision
+    assert site.confirm(lambda: good(site.run("flow", "pause", "copy")), "flow", "set", "copy", "--start", "first") == 1
+
+    assert site.web.patch("flows/copy", json={"start": "all", "paused": False, "accept_loss": True}).status == 200
+    until(lambda: copies() == 2, "the message is copied again")
+
+
+def test_the_state_of_an_aggregate_is_discarded_only_with_a_confirmation(site):
+    def file(window):
+        flow = {"from": "orders", "to": "counts", "select": ["n = count(*)"], "window": window, "start": "first"}
+        return json.dumps({"stations": {"orders": {}, "counts": {}}, "flows": {"count": flow}})
+
+    good(site.run("apply", "-f", "-", input=file("1h")))
+    bad(site.run("apply", "-f", "-", input=file("2h")), 2, "writes all results again")
+    for body in ({"text": file("2h")}, {"text": "flows: {}", "prune": True}):
+        assert "open windows" in site.web.post("apply", json=body).message
+    assert "open windows" in site.web.delete("flows/count").message
+    assert site.web.get("flows/count").json["definition"]["window"] == "1h"
+    assert site.web.delete("flows/count?accept_loss=true").status == 200
 
 
 def test_apply_makes_the_changes_of_its_plan_or_returns_a_new_one(site):

@@ -63,7 +63,7 @@ def test_object_is_replaced_only_by_a_repeat(make_server, tmp_path):
         op("flow", "resume", "f")
         op.produce("sales", [7])
         assert written(op, 1) == 2
-        op("flow", "set", "f", "--start", "all")
+        op("flow", "set", "f", "--start", "all", "-y")
         assert written(op, 2) == 2
 
 

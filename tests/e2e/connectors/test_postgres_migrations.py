@@ -72,7 +72,7 @@ class Copy:
     def recopy(self, part):
         self.pipeline.until(lambda: re.search(f"{part}.*afresh, run thebes flow recopy f public.t$", trouble := self.pipeline.info().get("trouble", "")) and
                             "Run in the copy" not in trouble, f"a wait for {part!r}")
-        good(self.pipeline.run("flow", "recopy", "f", "public.t"))
+        good(self.pipeline.run("flow", "recopy", "-y", "f", "public.t"))
 
 
 @pytest.fixture

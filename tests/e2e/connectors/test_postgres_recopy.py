@@ -52,11 +52,11 @@ def await_equal(db, pipeline, *tables):
 
 
 def recopy(pipeline, table, flow="f"):
-    good(pipeline.run("flow", "recopy", flow, table))
+    good(pipeline.run("flow", "recopy", "-y", flow, table))
 
 
 def refusal(pipeline, table, flow="f"):
-    code, _, err = pipeline.run("flow", "recopy", flow, table)
+    code, _, err = pipeline.run("flow", "recopy", "-y", flow, table)
     assert code != 0
     return err
 
@@ -206,12 +206,12 @@ def test_recopies_under_writes_and_kills_leave_an_equal_copy(make_server):
         copy = Copy(nodes.nodes, db, db, rows)
         with copy.under_changes():
             copy.start()
-            good(copy.run("flow", "recopy", "copy", "journal"))  # during the first snapshot
+            good(copy.run("flow", "recopy", "-y", "copy", "journal"))  # during the first snapshot
             for table in ("orders", "journal", "orders"):
                 copy.await_current_change()
                 if table == "orders":
                     db.sql("INSERT INTO public.orders (id, version, notes) VALUES (0, 0, 'only in the copy')")
-                good(copy.run("flow", "recopy", "copy", table))
+                good(copy.run("flow", "recopy", "-y", "copy", table))
                 copy.await_true("SELECT NOT EXISTS (SELECT FROM orders WHERE id = 0)")
                 asyncio.run(find_leader()).again()
                 nodes.ready()

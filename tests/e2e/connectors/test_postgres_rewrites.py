@@ -46,7 +46,7 @@ def test_a_fresh_copy_does_not_settle_a_new_formula(copy):
     copy.start(both=f"ALTER TABLE t ADD {OLD}")
     copy.await_equal()
     copy.origin(f"ALTER TABLE t DROP g, ADD {NEW}")
-    good(copy.pipeline.run("flow", "recopy", "f", "public.t"))
+    good(copy.pipeline.run("flow", "recopy", "-y", "f", "public.t"))
     copy.mend("now generates its column g")
     copy.await_equal()
 

@@ -113,7 +113,7 @@ class Trial:
         if statement and is_migration and not any("ERROR" in line for line in self.copy.attempt(statement[1])):
             self.remedies["statements"] += 1
         elif command:
-            good(self.pipeline.run("flow", "recopy", self.name, *shlex.split(command[1])))
+            good(self.pipeline.run("flow", "recopy", "-y", self.name, *shlex.split(command[1])))
             self.remedies["fresh copies"] += 1
         else:
             return False

@@ -335,7 +335,7 @@ def test_changes_make_equal_tables_also_when_they_are_repeated(db, pipeline):
     pipeline.await_written()
     assert dump(db, "public") == dump(db, "origin")
     db.sql("TRUNCATE " + ", ".join(TABLES))
-    good(pipeline.run("flow", "set", "f", "--start", "all"))
+    good(pipeline.run("flow", "set", "f", "--start", "all", "-y"))
     pipeline.until(lambda: 99 in ids(db, "parents"), "the second copy")
     assert dump(db, "public") == dump(db, "origin")
 

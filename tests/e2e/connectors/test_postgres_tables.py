@@ -104,7 +104,7 @@ def test_a_delete_by_a_part_of_a_generated_key_takes_no_other_row(db, pipeline):
     write(db, "DELETE FROM t WHERE id = '2'")
     await_trouble(pipeline, "only a part of the key")
     assert len(rows(db)) == 2
-    good(pipeline.run("flow", "recopy", "f", "origin.t"))
+    good(pipeline.run("flow", "recopy", "-y", "f", "origin.t"))
     await_equal(db, pipeline)
 
 

@@ -119,7 +119,7 @@ async def test_a_lost_inbox_is_reported(shop):
     await shop.api("STREAM.DELETE.flow~f")
     await shop.produce(sale("a", 4))
     await shop.flow(lambda flow: flow["missed"] == 2 and flow["lag"] == 0)
-    await shop.command("flow", "set", "f", "--start", "first")
+    await shop.command("flow", "set", "f", "--start", "first", "-y")
     await shop.totals_become({"a": (3, 7)})
 
 
@@ -186,7 +186,7 @@ async def test_results_wait_for_a_missing_target_and_are_not_removed_unasked(sho
     shop.set_clock(1)
     await shop.flow(lambda flow: flow["state"] == "waiting" and "sales" in flow["trouble"])
     bad(await shop.run("flow", "rm", "f", "-y"), 1, "--accept-loss")
-    bad(await shop.run("flow", "set", "f", "--to", "orders", "--start", "new"), 1, "--accept-loss")
+    bad(await shop.run("flow", "set", "f", "--to", "orders", "--start", "new", "-y"), 1, "--accept-loss")
     await shop.produce(sale("a", 2))
     await shop.stations("sales")
     assert brief(await shop.results_at(2)) == [(0, "a", 1, 1), (1, "a", 1, 2)]

@@ -110,7 +110,7 @@ async def test_overlapping_windows_close_one_by_one_and_a_replay_gives_the_same(
     first = await shop.results_at(9)
     assert brief(first) == [(-1, "a", 1, 1), (0, "a", 2, 3), (0, "b", 1, 4), (1, "a", 1, 2), (1, "b", 1, 4)]
     assert {hours_of(r["window_end"]) - hours_of(r["window_start"]) for r in first} == {2}
-    await shop.command("flow", "set", "f", "--start", "first")
+    await shop.command("flow", "set", "f", "--start", "first", "-y")
     assert await shop.results_at(10) == first + first
 
 
@@ -188,7 +188,7 @@ async def test_a_new_start_discards_the_open_windows_and_other_changes_keep_them
     await shop.add_flow()
     await shop.produce(sale("a", 1), sale("b", 1))
     await shop.has_keys(2)
-    await shop.command("flow", "set", "f", "--start", "new")
+    await shop.command("flow", "set", "f", "--start", "new", "-y")
     await shop.produce(sale("a", 2))
     await shop.has_keys(1)
     await shop.stations("other")

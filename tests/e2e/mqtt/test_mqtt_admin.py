@@ -117,6 +117,25 @@ def test_session_shows_its_filters_and_its_queue_unchanged(serve, join):
     assert join(server, "worker", keep=True).payloads() == [f"order {n}" for n in range(4)]
 
 
+def test_rest_removals_need_a_confirmation_and_leave_what_came_after_their_preview(serve, join):
+    server = serve(WEB)
+    client = join(server)
+    leave_session(join, server, "early", "orders")
+    client.publish("orders", "x")
+    publish_all(client, [("plant/1", "x"), ("plant/2", "x")], retain=True)
+    removals = [("POST", "sessions/prune", {}, "sessions", 1), ("DELETE", "retained", {"filter": "plant/#"}, "deleted", 2)]
+    assert rest(server, "DELETE", "sessions", client_id="early")[0] == 409
+    assert [rest(server, method, route, **query)[0] for method, route, query, *_ in removals] == [409, 409]
+    plans = [rest(server, method, route, dry_run="true", **query)[1]["plan"] for method, route, query, *_ in removals]
+
+    leave_session(join, server, "late", "orders")
+    publish_all(client, [("plant/3", "x")], retain=True)
+    for (method, route, query, member, count), plan in zip(removals, plans, strict=True):
+        assert rest(server, method, route, accept_loss="true", expected_plan="x", **query)[0] == 400
+        assert rest(server, method, route, accept_loss="true", expected_plan=plan, **query)[1][member] == count
+    assert listed(server, "topic", "retained") == ["plant/3"] and "late" in listed(server, "client_id", "ls")
+
+
 def test_prune_ends_only_the_chosen_sessions(serve, join):
     server = serve(ACCOUNTS + WEB)
     for name, user in ("lamp-1", "a"), ("lamp-2", "a"), ("lamp-1", "other"), ("valve", "a"), ("lamp-1", "b"):
@@ -133,7 +152,8 @@ def test_prune_ends_only_the_chosen_sessions(serve, join):
     assert audited(server, "remove_sessions", user="a") == ["prefix lamp-, user a, sessions 2, discarded 2"]
     assert listed(server, "client_id", "ls", user="a") == ["lamp-3", "valve", "lamp-1"]
     assert rest(server, "POST", "sessions/prune", "a", connected="true", offline_for="1h")[0] == 400
-    assert rest(server, "POST", "sessions/prune", "a", prefix="lamp", connected="true")[1]["sessions"] == 2
+    assert rest(server, "POST", "sessions/prune", "a", prefix="lamp", connected="true")[0] == 409
+    assert rest(server, "POST", "sessions/prune", "a", prefix="lamp", connected="true", accept_loss="true")[1]["sessions"] == 2
     assert online.last_words() == 0x98
     server.again()
     assert (listed(server, "client_id", "ls", user="a"), listed(server, "queued", "ls", user="b")) == (["valve"], [0])

@@ -31,7 +31,7 @@ def send(op, hook, numbers, form):
 def repeat(op, hook, numbers):
     """Makes the flow write these messages again."""
     before = len(hook.accepted)
-    op("flow", "set", "f", "--start", "all")
+    op("flow", "set", "f", "--start", "all", "-y")
     until(lambda: {int(r.body) for r in hook.accepted[before:]} >= set(numbers), "the repeats", 60, 0.02)
     keys_of(hook, numbers)
 

@@ -130,7 +130,8 @@ class RecopiedTable:
         stored(admin, "changes", 2)
         db.sql("DELETE FROM t WHERE id < 0")
         stored(admin, "changes", 3)
-        until(lambda: admin.run("flow", "recopy", "sink", "t", "--timeout", "60s")[0] == 0, "the request", pause=0.1)  # its check has a time limit
+        yes = ["-y"] if "--yes" in admin.run("help", "flow", "recopy")[1] else []  # 0.6.0 asks no question
+        until(lambda: admin.run("flow", "recopy", "sink", "t", *yes, "--timeout", "60s")[0] == 0, "the request", pause=0.1)  # its check has a time limit
         stored(admin, "changes", 5)  # with the truncate and the remaining row
         site.notes["slot"] = re.search(r"thebes_[0-9a-z_]+", admin("flow", "info", "reader"))[0]
 

@@ -87,7 +87,8 @@ async def test_keys_are_those_of_a_nats_client(web, nc):
     ok(web.delete("buckets/settings/keys/db/main.url", params={"purge": "true"}))
     assert [e["operation"] for e in ok(web.get("buckets/settings/history/db/main.url"))["entries"]] == ["purge"]
 
-    ok(web.delete("buckets/settings"))
+    refused(web.delete("buckets/settings"), 409)
+    ok(web.delete("buckets/settings?accept_loss=true"))
     for answer in (web.get("buckets/settings"), web.get("buckets/settings/keys"), web.get("buckets/settings/keys/a"),
                    web.put("buckets/settings/keys/a", data=b"")):
         assert refused(answer, 404) == "there is no bucket settings"

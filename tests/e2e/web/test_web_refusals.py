@@ -2,6 +2,7 @@
 """What the REST API refuses or withholds."""
 import gzip
 import json
+import re
 
 import pytest
 
@@ -49,6 +50,53 @@ def test_a_user_who_may_subscribe_to_nothing_only_produces(server, ann, user):
             assert answer.status == 403 and b"subscribe to no subject" in answer.read(), route
     assert web.post(f"{path}/groups/g/consume", json={}).status == 403
     assert Web(server, "prefixed", "secret").get(f"{path}/messages/1/payload").body == b"x"
+
+
+@pytest.mark.parametrize("protect", [True, False])
+def test_a_user_without_the_permission_is_not_asked_for_a_confirmation(make_server, protect):
+    users = """accounts { shop { jetstream: enabled, users: [
+        { user: ann, password: secret }
+        { user: viewer, password: secret, permissions: { publish: { deny: [%s] } } }
+    ] } }"""
+    changes = ("STREAM.UPDATE", "STREAM.PURGE", "STREAM.DELETE", "CONSUMER.DELETE", "CONSUMER.DURABLE.CREATE", "DLS.DROP")
+    denied = ", ".join(f'"$JS.API.{change}.{name}"' for change in changes for name in ("jobs$2", "jobs$2.>", "KV_b"))
+    server = make_server(*WEB, config=users % denied, jetstream=True)
+    ann, viewer, path = Web(server, "ann", "secret"), Web(server, "viewer", "secret"), "stations/jobs"
+    assert ann.post("queues", json={"name": "jobs", "partitions": 2, "protect": protect}).status == 201
+    assert ann.post(f"{path}/messages", data="x").status == 200
+    assert ann.post("buckets", json={"name": "b"}).status == 201 and ann.put("buckets/b/keys/k", data="x").status == 200
+
+    for method, route, body in [("patch", path, {"keep_finished": "1h"}), ("post", f"{path}/purge", None), ("delete", path, None),
+                                ("post", "queues/jobs/purge", None), ("delete", f"{path}/groups/workers", None),
+                                ("post", f"{path}/groups/workers/reset", {"from": "new"}), ("delete", "buckets/b", None),
+                                ("post", f"{path}/dead-letters/drop", {"all": True})]:
+        assert getattr(ann, method)(route, json=body).status == 409, route
+        denial = getattr(viewer, method)(route, json=body)
+        assert denial.status == 403 and list(denial.json) == ["error"], (route, denial.body)
+
+
+# The routes that remove something without accept_loss. Each removes one thing that the request names.
+UNCONFIRMED = {
+    "an item": "dead_letter_drop job_cancel job_remove key_remove object_remove schedule_cancel",
+    "a definition": "account_remove alert_remove connector_remove function_remove function_version_remove quota_remove "
+                    "schema_remove tag_remove tier_remove user_remove region_forget station_detach_schema",
+    "a login": "client_kick logout token_revoke user_password",
+    "no data": "cluster_remove_node cluster_undrain group_resume tier_test",
+}
+
+
+def test_each_route_that_removes_data_takes_a_confirmation(ann):
+    document, unconfirmed = ann.get("openapi.json").json, set()
+    for operations in document["paths"].values():
+        for method, operation in operations.items():
+            removes = re.search(r"\b(removes|deletes|discards|empties|ends|afresh|recovers?)\b", operation["summary"].lower())
+            if method == "get" or not (method == "delete" or removes):
+                continue
+            body = operation.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
+            members = document["components"]["schemas"].get(body.get("$ref", "").split("/")[-1], {}).get("properties", {})
+            if "accept_loss" not in [*members, *(parameter.get("name") for parameter in operation.get("parameters", []))]:
+                unconfirmed.add(operation["operationId"])
+    assert unconfirmed == set(" ".join(UNCONFIRMED.values()).split())
 
 
 def test_the_api_of_memphis_answers_no_user_who_may_subscribe_to_nothing(make_server):

@@ -123,9 +123,9 @@ static void dls_begin(struct api_request *r, bool changes, void (*then)(struct s
 	struct dls_body body = { 0 };
 	const struct js_param params[] = { { "id", JS_U64, &r->dls.id }, { "all", JS_BOOL, &r->dls.is_all },
 		{ "from", JS_U64, &r->dls.from }, { "limit", JS_U64, &r->dls.limit }, { "group", JS_TEXT, &body.group },
-		{ "cause", JS_TEXT, &body.cause }, { "to", JS_TEXT, &body.to }, { "subject", JS_TEXT, &body.subject },
-		{ "once", JS_BOOL, &r->dls.is_once }, { "follow_key", JS_BOOL, &r->dls.follows_key },
-		{ "overwrite", JS_BOOL, &r->dls.may_overwrite } };
+		{ "end_id", JS_U64, &r->dls.end_id }, { "cause", JS_TEXT, &body.cause }, { "to", JS_TEXT, &body.to },
+		{ "subject", JS_TEXT, &body.subject }, { "once", JS_BOOL, &r->dls.is_once },
+		{ "follow_key", JS_BOOL, &r->dls.follows_key }, { "overwrite", JS_BOOL, &r->dls.may_overwrite } };
 	json_t *root;
 	struct station *s = api_station(r);
 	if (!s || !api_body(r, params, COUNT_OF(params), &root)) return;
@@ -154,6 +154,19 @@ static struct api_request *dls_resume(struct stream_req *q, struct station **s)
 static struct dead_letter_filter dls_filter(const struct api_request *r)
 {
 	return (struct dead_letter_filter) { slice_of_str(r->consumer), r->dls.cause };
+}
+
+/* Returns what a job for the request's filter would cover. The group may have been renamed since dls_begin. */
+static struct dead_job_scope dls_scope(const struct api_request *r, const struct station *s)
+{
+	return (struct dead_job_scope) { dls_filter(r), r->is_read_only || dls_selects_local(r, s), r->dls.end_id };
+}
+
+/* Returns the id of the next dead letter that this job would cover. */
+static uint64_t dls_next_id(const struct api_request *r, const struct station *s)
+{
+	const struct dead_letters_state *state = dead_letters_state(dls_of(s));
+	return (dls_scope(r, s).is_local ? DEAD_LOCAL_BASE + state->local.last : state->last_id) + 1;
 }
 
 static void dls_refuse_missing(struct api_request *r)
@@ -266,6 +279,7 @@ static void dls_list_synced(struct stream_req *q)
 	size_t limit = r->dls.limit ? (size_t)u64_min(r->dls.limit, DEAD_LETTER_IDS_MAX) : DLS_LIST_DEFAULT;
 	uint64_t next = dead_letters_list(dls_of(s), &filter, r->dls.from, limit, dls_page_add, &page);
 	json_put_u64(&b, "total", dead_letters_count(dls_of(s), &filter));
+	if (r->dls.is_all) json_put_u64(&b, "end_id", dls_next_id(r, s));
 	if (page.next || next) json_put_u64(&b, "next", page.next ? page.next : next);
 	json_begin_array(&b, "dead_letters");
 	buf_append_slice(&b, buf_slice(&page.letters));
@@ -403,11 +417,17 @@ static void dls_job_applied(struct stream_req *q)
 
 static void dls_job_start(struct api_request *r, struct station *s, enum dead_job_action action)
 {
-	const struct dead_letter_filter filter = dls_filter(r);
-	const bool is_local = r->is_read_only || dls_selects_local(r, s); /* the group may have been renamed since */
+	struct dead_job_scope scope = dls_scope(r, s);
+	if (scope.end_id && log_format_level_refusal(r->api->stations->groups->log, DEAD_JOB_BOUND_FORMAT_LEVEL)) {
+		if (scope.end_id < dls_next_id(r, s)) {
+			api_refuse(
+				r, JS_DEAD_LETTER_REQUEST, "there are new dead letters since the preview: repeat it");
+			return;
+		}
+		scope.end_id = 0;
+	}
 	r->stream_req = (struct stream_req) { .done = dls_job_applied };
-	dls_proposed(r, s,
-		(is_local ? dead_job_start_local : dead_job_start)(station_stream(s), action, &filter, &r->stream_req));
+	dls_proposed(r, s, dead_job_start(station_stream(s), action, &scope, &r->stream_req));
 }
 
 static void dls_cancel_synced(struct stream_req *q)

@@ -68,19 +68,6 @@ static void run_note_hidden_streams(const struct station_run *run, json_t *resul
 	if (count) json_field_set(result, HIDDEN_STREAMS_KEY, json_integer((json_int_t)count));
 }
 
-static void run_answer(struct operation_runner *runner, json_t *result)
-{
-	struct station_run *run = CONTAINER_OF(runner, struct station_run, runner);
-	struct api_request *r = run->request;
-	struct buf fields = { 0 };
-	run_note_hidden_streams(run, result);
-	char *members = json_dumps(result, JSON_COMPACT | JSON_EMBED);
-	if (station_result_is_own_refusal(result)) diag_count(r->api->diag, COUNTER_protection_refusals);
-	if (members && *members) buf_printf(&fields, ",%s", members);
-	free(members);
-	api_answer_message(r, &fields); /* its calls were counted and audited */
-}
-
 /* Has the words of the error that the user's own connection would get. */
 static json_t *run_denial(const struct auth_session *session, struct slice subject)
 {
@@ -92,6 +79,26 @@ static json_t *run_denial(const struct auth_session *session, struct slice subje
 	buf_deinit(&right);
 	buf_deinit(&text);
 	return answer;
+}
+
+static json_t *run_deny(void *arg, struct slice subject)
+{
+	struct local_client *client = arg;
+	return local_may_publish(client, subject) ? NULL : run_denial(&client->session, subject);
+}
+
+static void run_answer(struct operation_runner *runner, json_t *result)
+{
+	struct station_run *run = CONTAINER_OF(runner, struct station_run, runner);
+	struct api_request *r = run->request;
+	struct buf fields = { 0 };
+	station_operation_prefer_denial(run->op, run_deny, &run->client);
+	run_note_hidden_streams(run, result);
+	char *members = json_dumps(result, JSON_COMPACT | JSON_EMBED);
+	if (station_result_is_own_refusal(result)) diag_count(r->api->diag, COUNTER_protection_refusals);
+	if (members && *members) buf_printf(&fields, ",%s", members);
+	free(members);
+	api_answer_message(r, &fields); /* its calls were counted and audited */
 }
 
 static json_t *run_read_answer(

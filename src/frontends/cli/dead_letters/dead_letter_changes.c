@@ -152,12 +152,15 @@ int cli_dls_cancel(struct nats_conn *conn, const struct options *o)
 
 /* ---- resend, copy and rm ---- */
 
-static int dls_change(struct dls_run *t, enum station_request request, const char *outcome)
+static int dls_change(
+	struct dls_run *t, enum station_request request, const char *outcome, json_t *preview /* may be NULL */)
 {
 	json_t *body = dls_selection_body(t, 1);
 	if (!body) return EXIT_USAGE;
 	if (request == REQUEST_DLS_DROP && station_found_is_protected(&t->station)) /* dls_remove has asked */
 		json_field_set(body, "accept_loss", json_true());
+	body_expect_plan(body, preview);
+	if (preview) (void)json_object_del(body, "known_partitions"); /* the plan is checked against their settings */
 	if (option_flag(t->o, "all") && !dls_has_search(t->o)) return dls_jobs_run(t, request, body);
 	if (option_flag(t->o, "all")) json_field_set(body, "keep_going", json_true());
 	t->outcome = outcome;
@@ -176,7 +179,7 @@ int cli_dls_resend(struct nats_conn *conn, const struct options *o)
 	if (dls_open(&t, conn, o, STATION_FIND_TO_CHANGE)) {
 		flows_warn_of_resend(conn, o, &t.station);
 		code = dls_change(&t, REQUEST_DLS_RESEND,
-			option_flag(o, "to-station") ? "is stored in the station" : "is resent to its group");
+			option_flag(o, "to-station") ? "is stored in the station" : "is resent to its group", NULL);
 	}
 	station_found_deinit(&t.station);
 	return code;
@@ -216,18 +219,18 @@ int cli_dls_copy(struct nats_conn *conn, const struct options *o)
 	return code;
 }
 
-static bool dls_confirm_all(struct dls_run *t)
+/* Sets *preview unless -y is given. The caller releases it. */
+static bool dls_confirm_all(struct dls_run *t, json_t **preview)
 {
 	struct buf line = { 0 };
 	if (option_flag(t->o, "yes")) return true;
 	json_t *body = dls_selection_body(t, 1);
 	(void)json_object_del(body, "known_partitions"); /* the lookup shows whether they are protected */
 	json_field_set(body, "dry_run", json_true());
-	json_t *plan = dls_request(t, REQUEST_DLS_DROP, body);
-	loss_print_line(&line, &t->station, json_object_get(plan, "loss"));
+	*preview = dls_request(t, REQUEST_DLS_DROP, body);
+	loss_print_line(&line, &t->station, json_object_get(*preview, "loss"));
 	const bool is_confirmed = cli_confirm(t->o, "%sremove all %sdead letters of %s for good?", buf_str(&line),
 		dls_has_filter(t->o) ? "such " : "", t->station.label);
-	json_decref(plan);
 	buf_deinit(&line);
 	return is_confirmed;
 }
@@ -243,9 +246,10 @@ static int dls_remove(struct dls_run *t)
 			t->station.label, protection);
 	if (erases && !cli_confirm(o, "erase these messages of %s%s for good?", t->station.label, protection))
 		return EXIT_FAILED;
-	if (option_flag(o, "all") && !dls_confirm_all(t)) return EXIT_FAILED;
+	json_auto_t *preview = NULL;
+	if (option_flag(o, "all") && !dls_confirm_all(t, &preview)) return EXIT_FAILED;
 	return dls_change(t, REQUEST_DLS_DROP,
-		option_flag(o, "erase") ? "is removed, and its message is being erased" : "is removed");
+		option_flag(o, "erase") ? "is removed, and its message is being erased" : "is removed", preview);
 }
 
 int cli_dls_rm(struct nats_conn *conn, const struct options *o)

@@ -235,12 +235,13 @@ static void group_print_removed(const struct consumer_group *g, bool is_last)
 	}
 }
 
-/* Sets *result, which the caller releases. */
+/* Replaces *result, which is that of the dry run or NULL. The caller releases it. */
 static int group_remove(struct consumer_group *g, bool is_dry_run, json_t **result)
 {
 	struct api_failure f;
 	json_t *body = consumer_group_body(g, g->o->args[1], NULL);
 	json_field_set(body, is_dry_run ? "dry_run" : "accept_loss", json_true());
+	if (!option_flag(g->o, "yes")) body_expect_plan(body, *result);
 	json_decref(*result);
 	*result = consumer_group_request(g, REQUEST_GROUP_DELETE, body, &f);
 	int code = f.code ? consumer_group_fail(g, "removed", *result, &f) : EXIT_DONE;
@@ -297,6 +298,7 @@ struct reset {
 	struct position position;
 	struct buf options;    /* those that repeat this reset */
 	json_t *plan, *result; /* owned: the results of the dry run, and of the last request */
+	json_t *preview;       /* owned: the refusal whose loss the question has shown, or NULL */
 	json_t *previous;      /* owned: the old position on each partition that may have been reset */
 	struct api_failure failure;
 };
@@ -307,7 +309,16 @@ static json_t *reset_request(struct reset *r, bool is_dry_run)
 	json_t *body = consumer_group_body(&r->group, o->args[1], &r->position);
 	json_field_set(body, "accept_loss", json_boolean(option_flag(o, "accept-loss")));
 	json_field_set(body, "dry_run", json_boolean(is_dry_run));
+	body_expect_plan(body, r->preview);
 	return consumer_group_request(&r->group, REQUEST_GROUP_RESET, body, &r->failure);
+}
+
+/* Only the refusal of a reset describes its loss. */
+static void reset_preview(struct reset *r)
+{
+	json_t *body = consumer_group_body(&r->group, r->group.o->args[1], &r->position);
+	json_field_set(body, "dry_run", json_true());
+	r->preview = consumer_group_request(&r->group, REQUEST_GROUP_RESET, body, &r->failure);
 }
 
 static int reset_fail(const struct reset *r, json_t *result)
@@ -335,10 +346,15 @@ static int reset_prepare(struct reset *r, struct nats_conn *conn, const struct o
 	if (!position_parse(&r->position, o, reply_now_ns(g->parts[0].stream_info))) return EXIT_USAGE;
 	position_print(&r->options, &r->position);
 	if (option_flag(o, "accept-loss")) buf_append_str(&r->options, " --accept-loss");
+	if (option_flag(o, "accept-loss") && !option_flag(o, "yes")) reset_preview(r);
 	r->plan = reset_request(r, true);
 	if (r->failure.code) return reset_fail(r, r->plan);
-	bool is_confirmed =
-		cli_confirm(o, "reset %s (%s), and forget what it has acknowledged?", g->label, buf_str(&r->options));
+
+	struct buf line = { 0 };
+	loss_print_line(&line, &g->station, json_object_get(r->preview, "loss"));
+	const bool is_confirmed = cli_confirm(o, "%sreset %s (%s), and forget what it has acknowledged?",
+		buf_str(&line), g->label, buf_str(&r->options));
+	buf_deinit(&line);
 	return is_confirmed ? EXIT_DONE : EXIT_FAILED;
 }
 
@@ -358,6 +374,8 @@ static int reset_run(struct reset *r)
 	r->previous = json_incref(json_get_field(r->plan, "previous"));
 	if (json_get_number(
 		    r->result, "changed_partitions")) { /* the plan describes the consumers that were replaced */
+		json_decref(r->preview);
+		r->preview = NULL;
 		json_decref(r->plan);
 		r->plan = reset_request(r, true);
 		if (r->failure.code) return reset_fail(r, r->plan);
@@ -421,6 +439,7 @@ int cli_group_reset(struct nats_conn *conn, const struct options *o)
 	}
 	json_decref(r.previous);
 	json_decref(r.plan);
+	json_decref(r.preview);
 	json_decref(r.result);
 	buf_deinit(&r.options);
 	consumer_group_deinit(&r.group);

@@ -48,6 +48,7 @@ bool priority_check_station(const struct options *o, const struct station_found 
 }
 
 struct schedule_run {
+	json_t *previewed_names; /* borrowed; of rm --all: the recurring jobs at the time of its question */
 	struct nats_conn *conn;  /* borrowed */
 	const struct options *o; /* borrowed */
 	struct station_found station;
@@ -252,6 +253,22 @@ static int schedule_cancel(struct schedule_run *t, struct station_ref id, json_t
 	return code;
 }
 
+static int schedule_note_name(struct schedule_run *t, struct station_ref id, json_t *entry)
+{
+	(void)id;
+	json_field_set(t->previewed_names, json_get_text(entry, "name"), json_true());
+	return EXIT_DONE;
+}
+
+/* Leaves what was added after the question was asked. */
+static int schedule_cancel_previewed(struct schedule_run *t, struct station_ref id, json_t *entry)
+{
+	const char *name = json_get_text(entry, "name");
+	const uint64_t last_seq = json_get_count(json_array_get(t->station.infos, id.part), "state.last_seq");
+	const bool is_previewed = *name ? json_object_get(t->previewed_names, name) != NULL : id.id <= last_seq;
+	return is_previewed ? schedule_cancel(t, id, entry) : EXIT_DONE;
+}
+
 static int schedules_cancel_named(struct schedule_run *t)
 {
 	struct station_ref id;
@@ -292,16 +309,25 @@ static int schedules_confirm_all(const struct options *o, const struct station_f
 	return code;
 }
 
+static int schedules_prepare_all(struct schedule_run *t)
+{
+	const bool notes_names = t->station.is_station && !option_flag(t->o, "yes");
+	const int code = notes_names ? schedules_of_partition(t, 0, true, schedule_note_name) : EXIT_DONE;
+	return code == EXIT_DONE ? schedules_confirm_all(t->o, &t->station) : code;
+}
+
 int cli_schedule_rm(struct nats_conn *conn, const struct options *o)
 {
 	const bool is_all = option_flag(o, "all");
-	struct schedule_run t = { .conn = conn, .o = o };
+	json_auto_t *names = json_object();
+	struct schedule_run t = { .conn = conn, .o = o, .previewed_names = names };
+	schedule_each_fn *cancel = option_flag(o, "yes") ? schedule_cancel : schedule_cancel_previewed;
 	int code = EXIT_FAILED;
 	if (is_all == (o->arg_count > 1)) return cli_usage_error(o, "give either ids or --all");
 	if (station_find(&t.station, conn, o, STATION_FIND_TO_CHANGE))
-		code = is_all ? schedules_confirm_all(o, &t.station) : EXIT_DONE;
+		code = is_all ? schedules_prepare_all(&t) : EXIT_DONE;
 	if (code == EXIT_DONE) {
-		code = is_all ? schedules_each(&t, schedule_cancel) : schedules_cancel_named(&t);
+		code = is_all ? schedules_each(&t, cancel) : schedules_cancel_named(&t);
 		if (!o->json && (code == EXIT_DONE || t.count))
 			output_line("%llu cancelled", (unsigned long long)t.count);
 	}

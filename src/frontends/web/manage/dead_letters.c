@@ -102,7 +102,8 @@ static void changes_show(struct web_call *c, json_t *result)
 		(void)json_array_append_new(reports, change_report(json_array_get(changes, i)));
 	}
 	if (json_get_field(result, "loss"))
-		web_reply(c, json_pack("{s:O}", "loss", json_get_field(result, "loss")));
+		web_reply(c, json_pack("{s:O,s:O*}", "loss", json_get_field(result, "loss"), "plan",
+				     json_get_field(result, "plan")));
 	else if (!changes)
 		job_show(c, result);
 	else if (count && failed == count && !json_get_field(result, "examined"))
@@ -120,26 +121,10 @@ static void changes_run(struct web_call *c, enum station_request request, json_t
 
 void rest_dead_letters_resend(struct web_call *c) { changes_run(c, REQUEST_DLS_RESEND, letters_body(c)); }
 
-/* The name may be that of a station, or of a stream. */
-static bool call_may_drop(struct web_call *c, struct slice name)
-{
-	struct buf of_station = { 0 }, of_stream = { 0 };
-	buf_append_str(&of_station, "$JS.API.DLS.DROP.");
-	buf_printf(&of_stream, "%s%.*s", buf_str(&of_station), SLICE_FMT(name));
-	station_name_internal(&of_station, name, 1);
-
-	const bool may = local_may_publish(&c->client, buf_slice(&of_station)) ||
-			 local_may_publish(&c->client, buf_slice(&of_stream));
-	buf_deinit(&of_station);
-	buf_deinit(&of_stream);
-	return may;
-}
-
-/* A user without the permission gets that refusal, and no request for a confirmation. */
 void rest_dead_letters_drop(struct web_call *c)
 {
 	json_t *body = letters_body(c);
-	if (call_may_drop(c, json_get_slice(body, "station"))) json_field_set(body, "as_protected", json_true());
+	json_field_set(body, "as_protected", json_true());
 	changes_run(c, REQUEST_DLS_DROP, body);
 }
 

@@ -159,8 +159,15 @@ static void work_run_on_answer(struct slice subject, json_t *answer)
 			json_integer(js_error_code(status == 403 ? JS_STATION_DENIED : JS_STATION_NO_ANSWER)));
 }
 
+static json_t *work_deny(void *arg, struct slice subject)
+{
+	struct web_call *c = arg;
+	return local_may_publish(&c->client, subject) ? NULL : web_denial_new(c, subject);
+}
+
 static void work_run_done(struct web_call *c, json_t *result)
 {
+	station_operation_prefer_denial(work_of(c)->op, work_deny, c);
 	if (station_result_is_own_refusal(result)) diag_count(c->parts->diag, COUNTER_protection_refusals);
 	if (!web_fail_answer(c, result)) work_of(c)->op_done(c, result);
 }

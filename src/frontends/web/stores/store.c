@@ -82,19 +82,58 @@ static void store_answered(struct web_call *c, json_t *answer, size_t tag)
 	web_reply(c, has_info ? store_report_new(c, s->kind, answer) : json_pack("{s:b}", "success", true));
 }
 
-static void store_ask(struct web_call *c, enum store_kind kind, const char *request)
+static void store_show(struct web_call *c, enum store_kind kind)
 {
 	struct store *s = store_open(c, kind, sizeof *s, store_deinit);
-	if (!s) return;
-	const bool is_confirmed = strcmp(request, "DELETE") == 0 && web_flag(c, "accept_loss");
-	json_t *body = is_confirmed ? json_pack("{s:b}", JS_ACCEPT_LOSS, true) : NULL;
-	web_api_try(c, store_answered, 0, body, "STREAM.%s.%s", request, buf_str(&s->stream));
+	if (s) web_api_try(c, store_answered, 0, NULL, "STREAM.INFO.%s", buf_str(&s->stream));
 }
 
-void rest_bucket_info(struct web_call *c) { store_ask(c, STORE_BUCKET, "INFO"); }
-void rest_bucket_remove(struct web_call *c) { store_ask(c, STORE_BUCKET, "DELETE"); }
-void rest_object_store_info(struct web_call *c) { store_ask(c, STORE_OBJECTS, "INFO"); }
-void rest_object_store_remove(struct web_call *c) { store_ask(c, STORE_OBJECTS, "DELETE"); }
+static void store_delete(struct web_call *c)
+{
+	struct store *s = c->state;
+	json_t *body = web_flag(c, "accept_loss") ? json_pack("{s:b}", JS_ACCEPT_LOSS, true) : NULL;
+	web_api_try(c, store_answered, 0, body, "STREAM.DELETE.%s", buf_str(&s->stream));
+}
+
+/* An empty store needs no confirmation, and a protected one refuses the deletion itself. */
+static void store_delete_unconfirmed(struct web_call *c, json_t *info, size_t tag)
+{
+	struct store *s = c->state;
+	(void)tag;
+	if (store_fail_answer(s, info)) return;
+	const bool is_empty = json_get_field(info, "state") && json_get_number(info, "state.messages") == 0;
+	if (is_empty || config_is_protected(json_object_get(info, "config"))) {
+		store_delete(c);
+		return;
+	}
+
+	json_t *loss = json_object();
+	loss_add_effect(loss, "removes all its %s", s->kind == STORE_BUCKET ? "keys" : "objects");
+	loss_describe(loss, false);
+	json_t *refusal = loss_refusal_new(buf_str(&s->name), loss);
+	(void)web_fail_answer(c, refusal);
+	json_decref(refusal);
+}
+
+static void store_remove(struct web_call *c, enum store_kind kind)
+{
+	struct store *s = store_open(c, kind, sizeof *s, store_deinit);
+	struct buf subject = { 0 };
+	if (!s) return;
+	buf_printf(&subject, "$JS.API.STREAM.DELETE.%s", buf_str(&s->stream));
+	if (!local_may_publish(&c->client, buf_slice(&subject)))
+		web_fail_local(c, ERR_DENIED, buf_slice(&subject));
+	else if (web_flag(c, "accept_loss"))
+		store_delete(c);
+	else
+		web_api_try(c, store_delete_unconfirmed, 0, NULL, "STREAM.INFO.%s", buf_str(&s->stream));
+	buf_deinit(&subject);
+}
+
+void rest_bucket_info(struct web_call *c) { store_show(c, STORE_BUCKET); }
+void rest_bucket_remove(struct web_call *c) { store_remove(c, STORE_BUCKET); }
+void rest_object_store_info(struct web_call *c) { store_show(c, STORE_OBJECTS); }
+void rest_object_store_remove(struct web_call *c) { store_remove(c, STORE_OBJECTS); }
 
 static void store_add(struct web_call *c, enum store_kind kind)
 {

@@ -286,6 +286,16 @@ static void dead_job_end(struct dead_job *job, enum dead_job_state state, int64_
 	job->ended_ns = time_ns;
 }
 
+/* Visits only the dead letters that it takes out of the job. */
+static void dead_job_bound(const struct dead_letters *d, struct dead_job *job, uint64_t end_id)
+{
+	const uint64_t first_kept = u64_max(end_id, job->next_id);
+	for (const struct dead_entry *e = sorted_map_next(&d->by_id, first_kept); e && e->letter.id <= job->last_id;
+		e = sorted_map_next(&d->by_id, e->letter.id + 1))
+		job->total -= job->total > 0 && dead_letter_matches(&e->letter, &job->filter);
+	job->last_id = u64_min(job->last_id, first_kept - 1);
+}
+
 static void dead_op_job_start(struct machine *m, const struct dead_record *r)
 {
 	struct dead_letters *d = &m->dead_letters;
@@ -302,12 +312,13 @@ static void dead_op_job_start(struct machine *m, const struct dead_record *r)
 		.last_id = d->state.last_id,
 		.started_ns = r->time_ns };
 	job->total = dead_letters_count(d, &job->filter);
-	if (r->count > 2) {
+	if (r->count > 2 && dead_record_number(r, 2)) {
 		job->next_id = DEAD_LOCAL_BASE;
 		job->last_id = DEAD_LOCAL_BASE + d->state.local.last;
 	} else if (job->filter.group.n == 0) {
 		job->total -= cause ? d->local_by_cause[cause] : d->state.local.count;
 	}
+	if (r->count > 3) dead_job_bound(d, job, dead_record_number(r, 3));
 	if (job->total == 0) dead_job_end(job, DEAD_JOB_DONE, r->time_ns);
 }
 

@@ -107,17 +107,12 @@ enum err dead_letters_propose_reason(struct stream *s, struct slice group, uint6
 }
 
 enum err dead_job_start(
-	struct stream *s, enum dead_job_action action, const struct dead_letter_filter *f, struct stream_req *r)
+	struct stream *s, enum dead_job_action action, const struct dead_job_scope *scope, struct stream_req *r)
 {
-	if (f->group.n > UINT8_MAX) return ERR_TOO_LARGE;
-	return dead_op_propose(s, DEAD_OP_JOB_START, (const uint64_t[]) { action, f->cause }, 2, f->group, r);
-}
-
-enum err dead_job_start_local(
-	struct stream *s, enum dead_job_action action, const struct dead_letter_filter *f, struct stream_req *r)
-{
-	if (f->group.n > UINT8_MAX) return ERR_TOO_LARGE;
-	return dead_op_propose(s, DEAD_OP_JOB_START, (const uint64_t[]) { action, f->cause, 1 }, 3, f->group, r);
+	const uint64_t numbers[] = { action, scope->filter.cause, scope->is_local, scope->end_id };
+	const size_t count = scope->end_id ? 4 : scope->is_local ? 3 : 2; /* level 9 takes any third one for true */
+	if (scope->filter.group.n > UINT8_MAX) return ERR_TOO_LARGE;
+	return dead_op_propose(s, DEAD_OP_JOB_START, numbers, count, scope->filter.group, r);
 }
 
 enum err dead_job_cancel(struct stream *s, struct stream_req *r)

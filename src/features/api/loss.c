@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "thebes/api_loss.h"
+
+#include "thebes/api_request.h"
+#include "thebes/js_json.h"
+#include "thebes/json.h"
+#include "thebes/json_writer.h"
+
+bool api_lacks_confirmation(const struct api_request *r)
+{
+	json_t *body = r->body.n ? js_json_load_with_text(buf_slice(&r->body), &(struct js_error) { 0 }) : NULL;
+	const bool lacks = json_get_flag(body, "as_protected") && !json_get_flag(body, "accept_loss");
+	json_decref(body);
+	return lacks;
+}
+
+void api_refuse_loss(struct api_request *r, const char *format, ...)
+{
+	struct buf text = { 0 }, description = { 0 }, fields = { 0 };
+	va_list ap;
+	va_start(ap, format);
+	buf_vprintf(&text, format, ap);
+	va_end(ap);
+	buf_printf(&description, "this request %s. To confirm it, give accept_loss", buf_str(&text));
+
+	json_begin_object(&fields, "error");
+	json_put_u64(&fields, "code", js_error_http(JS_STATION_LOSS));
+	json_put_u64(&fields, "err_code", js_error_code(JS_STATION_LOSS));
+	json_put_text(&fields, "description", buf_slice(&description));
+	json_end_object(&fields);
+	json_begin_object(&fields, "loss");
+	json_put_text(&fields, "text", buf_slice(&text));
+	json_put_bool(&fields, "is_protected", false);
+	json_end_object(&fields);
+
+	buf_deinit(&text);
+	buf_deinit(&description);
+	r->change.is_settled = true;
+	api_answer(r, &fields);
+}

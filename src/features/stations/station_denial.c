@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A request asks for a confirmation before its first changing call, so it has not yet met the permissions of that call.
+ * A user who lacks them gets the denial in place of the question. */
+#include "station_operation.h"
+
+static const struct changing_call {
+	enum station_request request;
+	const char *subject; /* the stream follows */
+	bool names_group;
+	const char *flag; /* of the request, without which there is no such call; may be NULL */
+} changing_calls[] = {
+	{ REQUEST_STATION_UPDATE, "STREAM.UPDATE", false, NULL },
+	{ REQUEST_STATION_PURGE, "STREAM.PURGE", false, NULL },
+	{ REQUEST_QUEUE_PURGE, "STREAM.PURGE", false, NULL },
+	{ REQUEST_STATION_DELETE, "STREAM.DELETE", false, NULL },
+	{ REQUEST_GROUP_UPDATE, "CONSUMER.DURABLE.CREATE", true, NULL },
+	{ REQUEST_GROUP_RESET, "CONSUMER.DELETE", true, NULL },
+	{ REQUEST_GROUP_RESET, "CONSUMER.DURABLE.CREATE", true, NULL },
+	{ REQUEST_GROUP_DELETE, "CONSUMER.DELETE", true, NULL },
+	{ REQUEST_DLS_DROP, "DLS.DROP", false, "all" },
+	{ REQUEST_DLS_DROP, "STREAM.MSG.DELETE", false, "erase" },
+};
+
+static json_t *call_find_denial(
+	struct station_operation *op, const struct changing_call *call, denial_fn *deny, void *arg)
+{
+	struct buf subject = { 0 };
+	json_t *denial = NULL;
+	for (unsigned i = 0; i < op->part_count && !denial; i++) {
+		buf_clear(&subject);
+		buf_printf(&subject, "$JS.API.%s.%s", call->subject, op->parts[i].stream);
+		if (call->names_group) buf_printf(&subject, ".%s", buf_str(&op->consumer));
+		denial = deny(arg, buf_slice(&subject));
+	}
+	buf_deinit(&subject);
+	return denial;
+}
+
+static void operation_replace_refusal(struct station_operation *op, json_t *denial /* taken */)
+{
+	static const char *const of_refusal[] = { "error", "loss", "plan", "would_remove" };
+	for (size_t i = 0; i < COUNT_OF(of_refusal); i++) (void)json_object_del(op->result, of_refusal[i]);
+	(void)operation_check(op, denial, NULL);
+	json_decref(denial);
+}
+
+void station_operation_prefer_denial(struct operation *base, denial_fn *deny, void *arg)
+{
+	struct station_operation *op = CONTAINER_OF(base, struct station_operation, operation);
+	ASSERT(op->has_ended);
+	if (!reply_is_error(op->result, JS_STATION_LOSS) && !station_result_is_own_refusal(op->result)) return;
+
+	for (const struct changing_call *c = changing_calls; c < changing_calls + COUNT_OF(changing_calls); c++) {
+		if (c->request != op->kind || (c->flag && !json_get_flag(op->request, c->flag))) continue;
+		json_t *denial = call_find_denial(op, c, deny, arg);
+		if (!denial) continue;
+		operation_replace_refusal(op, denial);
+		return;
+	}
+}

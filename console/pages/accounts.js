@@ -130,7 +130,7 @@ const purgeAccount = (name) =>
 		submit: "Purge",
 		danger: true,
 		command: command("account purge", [name], { yes: true }),
-		run: () => runConfirming(name, undefined, (query) => send("POST", path("accounts/{account}/purge", name), { query })),
+		run: () => runConfirming(name, undefined, (query) => send("POST", path("accounts/{account}/purge", name), { query }), { hasAsked: true }),
 		done: `Purged ${name}`,
 	});
 

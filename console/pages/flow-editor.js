@@ -7,7 +7,6 @@ import { plural, sentence } from "../lib/format.js";
 import { go, href } from "../lib/router.js";
 import { commandLine, inlineCode } from "../ui/code.js";
 import { button } from "../ui/controls.js";
-import { confirm } from "../ui/dialog.js";
 import { expressionHelp } from "../ui/expression-help.js";
 import { createForm } from "../ui/form.js";
 import { badge, card, notice, pageHeader } from "../ui/layout.js";
@@ -18,6 +17,7 @@ import { commaList, none, stationNames, twoLines } from "./common.js";
 import { showWarnings } from "./connectors/warnings.js";
 import { flowHref } from "./flow/describe.js";
 import { runAsField } from "./owners.js";
+import { runConfirming } from "./station/loss.js";
 
 /** @typedef {import("../ui/form.js").Values} Values */
 
@@ -179,17 +179,6 @@ const resultsTable = (results) =>
 		empty: empty({ title: "No results", text: "No message was aggregated, or no result passes Having." }),
 	});
 
-/** @param {string} name @param {string} line the command */
-const confirmRestart = (name, line) =>
-	confirm({
-		title: `Restart ${name} with the oldest message?`,
-		text: "The flow reads its sources again from the beginning. Its targets get the messages that it has written a second time.",
-		submit: "Save and restart",
-		danger: true,
-		command: line,
-		run: () => {},
-	});
-
 /** @param {Api.Flow} [base] */
 function createEditor(base) {
 	const form = createFlowForm(base);
@@ -216,11 +205,15 @@ function createEditor(base) {
 		form.isValid() &&
 		run("save", async (fields) => {
 			const name = base?.name ?? form.values.name;
-			if (base && fields.start === "all" && !(await confirmRestart(name, commandOf(name, fields, base)))) return;
 			const given = Object.entries(fields).filter(([key, value]) => value !== "" || key in (base?.definition ?? {}));
-			const saved = await send(base ? "PATCH" : "POST", path("flows/{flow}", name), { body: { ...Object.fromEntries(given), expected_revision: base?.revision } });
+			const body = { ...Object.fromEntries(given), expected_revision: base?.revision };
+			/** @type {string[] | undefined} */
+			let warnings;
+			/** @param {{ accept_loss?: boolean }} confirmation */
+			const store = async (confirmation) => ({ warnings } = await send(base ? "PATCH" : "POST", path("flows/{flow}", name), { body: { ...body, ...confirmation } }));
+			await runConfirming(name, `${commandOf(name, fields, base)} --yes`, store, { wording: { title: `Restart ${name}?`, submit: "Save and restart" } });
 			toast(`${base ? "Changed" : "Added"} ${name}`, { tone: "good" });
-			if (saved.warnings) await showWarnings(`Warnings of flow ${name}`, saved.warnings);
+			if (warnings) await showWarnings(`Warnings of flow ${name}`, warnings);
 			go(flowHref(name));
 		});
 

@@ -46,7 +46,7 @@ const recopy = (name) =>
 			},
 		],
 		command: (values) => command("flow recopy", [name, values.table || "TABLE"]),
-		run: (values) => send("POST", path("flows/{flow}/recopy", name), { body: { table: values.table } }),
+		run: (values) => send("POST", path("flows/{flow}/recopy", name), { body: { table: values.table, accept_loss: true } }),
 		done: "The table will be copied afresh",
 	});
 
@@ -61,6 +61,7 @@ function remove({ name, partitions = [], claims = [], aggregate }) {
 				? `Its inbox has ${plural(lag, "undelivered message")} and ${plural(letters, "dead letter")}. They are lost for good.`
 				: "Its position is lost. The messages in its targets stay.",
 			...(aggregate?.open_keys ? [`The state of ${plural(aggregate.open_keys, "open key")} is discarded.`] : []),
+			...(aggregate && !isLoss ? ["Results that it has not delivered by then are lost."] : []),
 			...claims.map(({ claim, advice, own }) =>
 				sentence(own ? `${claim} is dropped, unless something else uses it` : `${claim} remains: ${advice}`),
 			),
@@ -70,7 +71,7 @@ function remove({ name, partitions = [], claims = [], aggregate }) {
 		typed: isLoss ? name : undefined,
 		command: command("flow rm", [name], { "accept-loss": isLoss }),
 		run: async () => {
-			await send("DELETE", path("flows/{flow}", name), { query: { accept_loss: isLoss || undefined } });
+			await send("DELETE", path("flows/{flow}", name), { query: { accept_loss: isLoss || Boolean(aggregate) || undefined } });
 			go(href`/flows`);
 		},
 		done: `Removed ${name}`,

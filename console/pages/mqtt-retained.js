@@ -21,9 +21,10 @@ import { clipped, mqttTabs, PAYLOAD_COLUMNS } from "./mqtt/parts.js";
 /** @type {(filter: string) => boolean} The server would refuse a filter that is only half typed. */
 const isFilter = (filter) => !filter.startsWith("$share/") && filter.split("/").every((level, index, all) => level === "+" || (level === "#" && index === all.length - 1) || !/[+#]/.test(level));
 
-/** @param {Page} page @param {string} filter @param {number} total */
-const clear = (page, filter, total) =>
-	confirm({
+/** @param {Page} page @param {string} filter @param {number} listed */
+async function clear(page, filter, listed) {
+	const { deleted: total, plan } = await send("DELETE", "mqtt/retained", { query: { filter, dry_run: true } }).catch(() => ({ deleted: listed, plan: undefined }));
+	return confirm({
 		title: `Delete ${plural(total, "retained message")}?`,
 		text: ["New subscribers of ", h("code", filter), ` no longer get ${total === 1 ? "it" : "them"}. Present subscribers are not notified.`],
 		submit: "Delete",
@@ -31,10 +32,11 @@ const clear = (page, filter, total) =>
 		command: command("mqtt clear", [filter]),
 		run() {
 			page.setQuery({ topic: null, offset: null });
-			return send("DELETE", "mqtt/retained", { query: { filter } });
+			return send("DELETE", "mqtt/retained", { query: { filter, accept_loss: true, expected_plan: plan } });
 		},
 		done: total === 1 ? "Deleted the message" : "Deleted the messages",
 	});
+}
 
 /** @param {Page} page @param {string} topic */
 function detail(page, topic) {

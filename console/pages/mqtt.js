@@ -41,7 +41,7 @@ async function endMany(prefix) {
 					submit: "End sessions",
 					danger: true,
 					command: command("mqtt prune", [query.prefix ?? (query.user && ""), query.user], { "offline-for": query.offline_for, connected }),
-					run: () => send("POST", "mqtt/sessions/prune", { query }),
+					run: () => send("POST", "mqtt/sessions/prune", { query: { ...query, accept_loss: true, expected_plan: found.plan } }),
 					done: "Ended the sessions",
 				});
 		},

@@ -98,7 +98,7 @@ const claimTier = (name) =>
 		submit: "Claim",
 		danger: true,
 		command: command("tier claim", [name]),
-		run: () => send("POST", path("tiers/{tier}/claim", name)),
+		run: () => send("POST", path("tiers/{tier}/claim", name), { query: { accept_loss: true } }),
 		done: `Claimed ${name}`,
 	});
 

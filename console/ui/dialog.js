@@ -119,6 +119,6 @@ export async function formDialog({ title, description, fields, submit = "Save", 
  */
 export function confirm({ text, typed, submit = "Confirm", ...options }) {
 	const check = (/** @type {string} */ value) => value !== typed && "This is not the name.";
-	const fields = typed ? [{ name: "typed", label: `Type ${typed} to confirm`, mono: true, check }] : [];
+	const fields = typed ? [{ name: "typed", label: `Type ${typed} to confirm`, labelView: ["Type ", h("code", typed), " to confirm"], mono: true, check }] : [];
 	return formDialog({ ...options, description: text, submit, fields });
 }

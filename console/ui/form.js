@@ -21,6 +21,7 @@ import { icon } from "./icons.js";
  * @typedef {object} Field
  * @property {string} name
  * @property {string} label
+ * @property {import("../lib/dom.js").View} [labelView] the label with markup
  * @property {"text" | "password" | "number" | "duration" | "size" | "select" | "checkbox" | "textarea" | "file" | "datetime"} [type]
  * @property {string | number | boolean | null} [value]
  * @property {string[][]} [options] [value, text]
@@ -102,7 +103,7 @@ export function createForm(given) {
 		const own = `${id}-${field.name}`;
 		const problem = showsProblems && problemOf(field, current);
 		const note = problem || field.hint;
-		const label = h("label", { for: own }, field.label);
+		const label = h("label", { for: own }, field.labelView ?? field.label);
 		const input = control(field, typed, {
 			id: own,
 			list: field.suggest && `${own}-list`,

@@ -115,7 +115,7 @@ export const removeStore = (kind, name) =>
 		typed: name,
 		command: kind === BUCKETS ? command("kv rm", [name], { yes: true }) : natsCommand("object del", [name], { force: true }),
 		run: async () => {
-			await runConfirming(name, undefined, (query) => send("DELETE", path(kind.pattern, name), { query }));
+			await runConfirming(name, undefined, (query) => send("DELETE", path(kind.pattern, name), { query }), { hasAsked: true });
 			go(href`/${kind.route}`);
 		},
 		done: `Removed ${name}`,

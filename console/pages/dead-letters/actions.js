@@ -2,11 +2,12 @@
 // Resends, copies and drops dead letters: those with given ids, or all that match a filter.
 import { path, send } from "../../lib/api.js";
 import { command } from "../../lib/command.js";
+import { h } from "../../lib/dom.js";
 import { count, plural } from "../../lib/format.js";
-import { formDialog } from "../../ui/dialog.js";
+import { confirm, formDialog } from "../../ui/dialog.js";
 import { act, toast } from "../../ui/toast.js";
 import { stationNames } from "../common.js";
-import { runConfirming } from "../station/loss.js";
+import { lossNotice, needsName, previewOf, runConfirming } from "../station/loss.js";
 import { isSearch } from "./search.js";
 
 /**
@@ -40,7 +41,7 @@ function subject({ ids, filter, count: total }) {
  * Sends the request, and throws if it has failed for some of the dead letters.
  * @param {"resend" | "copy" | "drop"} verb
  * @param {Choice} choice
- * @param {{to?: string, erase?: boolean, accept_loss?: boolean, target?: string, again?: boolean, cursor?: string}} body
+ * @param {{to?: string, erase?: boolean, accept_loss?: boolean, expected_plan?: string, target?: string, again?: boolean, cursor?: string}} body
  */
 async function request(verb, choice, body) {
 	const answer = await send("POST", path(`stations/{station}/dead-letters/${verb}`, choice.station), { body: { ...selector(choice), ...body } });
@@ -57,7 +58,7 @@ async function request(verb, choice, body) {
 
 /**
  * Resends or drops. A search goes page by page and, like a job, passes over the dead letters for which the action fails.
- * @param {"resend" | "drop"} verb @param {Choice} choice @param {{to?: string, overwrite?: boolean, erase?: boolean, accept_loss?: boolean}} body
+ * @param {"resend" | "drop"} verb @param {Choice} choice @param {{to?: string, overwrite?: boolean, erase?: boolean, accept_loss?: boolean, expected_plan?: string}} body
  */
 async function change(verb, choice, body) {
 	if (!isSearch(choice.filter)) return void (await request(verb, choice, body));
@@ -107,11 +108,30 @@ export const resend = (choice) =>
 		done: choice.ids ? `Resent ${subject(choice)}` : undefined,
 	});
 
+const DROP_TEXT = "A dropped dead letter cannot be resent. This cannot be undone.";
+
+/** Drops those that the dialog has counted, and leaves later ones. @param {Choice} choice */
+async function dropAll(choice) {
+	const route = path("stations/{station}/dead-letters/drop", choice.station);
+	const { loss, plan } = await previewOf(send("POST", route, { body: { ...selector(choice), dry_run: true } }));
+	const line = letterCommand("rm", choice, { yes: true });
+	const confirmed = { accept_loss: Boolean(loss) || undefined, expected_plan: plan };
+	return confirm({
+		title: `Drop ${subject({ ...choice, count: loss?.dead_letters ?? choice.count })}?`,
+		text: h("div.stack", needsName(loss) && lossNotice(loss), h("p", DROP_TEXT)),
+		typed: needsName(loss) ? choice.station : undefined,
+		submit: "Drop",
+		danger: true,
+		command: line,
+		run: () => runConfirming(choice.station, line, (confirmation) => change("drop", choice, { ...confirmed, ...confirmation }), { hasAsked: true }),
+	});
+}
+
 /** @param {Choice} choice */
-export const drop = (choice) =>
+const dropChosen = (choice) =>
 	formDialog({
 		title: `Drop ${subject(choice)}?`,
-		description: "A dropped dead letter cannot be resent. This cannot be undone.",
+		description: DROP_TEXT,
 		submit: "Drop",
 		danger: true,
 		fields: [
@@ -120,14 +140,16 @@ export const drop = (choice) =>
 				label: "Also erase the message",
 				type: "checkbox",
 				hint: "Removes it from the station and from the dead letters of other groups, and overwrites it on disk.",
-				when: () => Boolean(choice.ids),
 			},
 		],
 		command: (values) => letterCommand("rm", choice, { erase: values.erase, yes: true }),
 		run: ({ erase }) =>
 			runConfirming(choice.station, letterCommand("rm", choice, { erase, yes: true }), (confirmation) => change("drop", choice, { erase, ...confirmation }), { hasAsked: true }),
-		done: choice.ids ? `Dropped ${subject(choice)}` : undefined,
+		done: `Dropped ${subject(choice)}`,
 	});
+
+/** @param {Choice} choice */
+export const drop = (choice) => (choice.ids ? dropChosen(choice) : dropAll(choice));
 
 /** @param {Choice} choice */
 export function copy(choice) {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The actions on a consumer group.
-import { ApiError, path, send } from "../../lib/api.js";
+import { path, send } from "../../lib/api.js";
 import { command } from "../../lib/command.js";
 import { h } from "../../lib/dom.js";
 import { parseDuration } from "../../lib/format.js";
@@ -10,9 +10,7 @@ import { settingField } from "../../lib/settings.js";
 import { confirm, formDialog } from "../../ui/dialog.js";
 import { act, toast } from "../../ui/toast.js";
 import { commaList, groupHref, optional, stationHref, stationNames } from "../common.js";
-import { lossNotice, lossOf, needsName, runConfirming } from "../station/loss.js";
-
-const WOULD_LOSE_MESSAGES = 15605;
+import { lossNotice, needsName, previewOf, runConfirming } from "../station/loss.js";
 
 /** @typedef {import("../../ui/form.js").Field} Field */
 /** @typedef {import("../../ui/form.js").Values} Values */
@@ -159,11 +157,18 @@ export function changeGroup(station, group) {
 /** @type {(station: string, group: Api.Group) => Promise<boolean>} */
 export function resetGroup(station, group) {
 	const hasPartitions = group.partitions.length > 1;
-	/** @type {Api.Loss | undefined} */
-	let loss;
-	let wouldLoseMessages = false;
 	/** @type {(values: Values) => string} */
 	const target = (values) => values.partition || station;
+	/** @type {(values: Values, isLoss?: boolean) => string} */
+	const line = (values, isLoss) => command("group reset", [target(values), group.group], { ...position(values), "accept-loss": isLoss, yes: true });
+	/** @param {Values} values @param {import("../station/loss.js").Confirmation} confirmation */
+	async function reset(values, confirmation) {
+		const { previous = [] } = await send("POST", path("stations/{station}/groups/{group}/reset", target(values), group.group), {
+			body: { ...position(values), ...confirmation },
+		});
+		const back = previous.map((each) => each.command).join(" && ");
+		toast(`Reset ${group.group}${back && ". This command goes back:"}`, { command: back });
+	}
 	return formDialog({
 		title: `Reset ${group.group}`,
 		description: "The group forgets what it has acknowledged, and continues at the new position. Its settings and dead letters stay.",
@@ -184,24 +189,12 @@ export function resetGroup(station, group) {
 					values.start === "seq" && !value ? "Each partition has its own sequences: choose one." : undefined,
 				when: () => hasPartitions,
 			},
-			{ name: "accept_loss", label: "Accept that the skipped messages are removed", type: "checkbox", when: () => wouldLoseMessages },
 		],
-		extra: () => lossNotice(loss),
-		command: (values) =>
-			command("group reset", [target(values), group.group], { ...position(values), "accept-loss": values.accept_loss, yes: true }),
-		run: async (values) => {
-			try {
-				const { previous = [] } = await send("POST", path("stations/{station}/groups/{group}/reset", target(values), group.group), {
-					body: { ...position(values), accept_loss: values.accept_loss },
-				});
-				const back = previous.map((each) => each.command).join(" && ");
-				toast(`Reset ${group.group}${back && ". This command goes back:"}`, { command: back });
-			} catch (error) {
-				wouldLoseMessages ||= error instanceof ApiError && error.code === WOULD_LOSE_MESSAGES;
-				loss = error instanceof ApiError ? /** @type {{ loss?: Api.Loss } | undefined} */ (error.answer)?.loss : undefined;
-				throw error;
-			}
-		},
+		command: (values) => line(values),
+		run: (values) =>
+			runConfirming(group.group, line(values, true), (confirmation) => reset(values, confirmation), {
+				wording: { title: `Skip the messages that ${group.group} has not finished?`, submit: "Skip" },
+			}),
 	});
 }
 
@@ -236,17 +229,16 @@ export const acknowledgeMissed = (station, group) =>
 
 /** @type {(station: string, group: string) => Promise<boolean>} */
 export async function removeGroup(station, group) {
-	const loss = await lossOf(send("DELETE", groupPath(station, group), { query: { dry_run: true } }));
+	const { loss, plan } = await previewOf(send("DELETE", groupPath(station, group), { query: { dry_run: true } }));
 	return confirm({
 		title: `Remove group ${group}?`,
-		text: h("div.stack", lossNotice(loss),
-			h("p", "Its position is lost, and its dead letters stay. With retention by ack, messages that only this group still needs are removed.")),
+		text: h("div.stack", lossNotice(loss), h("p", "Its position is lost, and its dead letters stay.")),
 		typed: needsName(loss) ? group : undefined,
 		submit: "Remove",
 		danger: true,
 		command: command("group rm", [station, group], { yes: true }),
 		run: async () => {
-			await send("DELETE", groupPath(station, group), { query: { accept_loss: Boolean(loss) || undefined } });
+			await send("DELETE", groupPath(station, group), { query: { accept_loss: Boolean(loss) || undefined, expected_plan: plan } });
 			go(stationHref(station));
 		},
 		done: `Removed ${group}`,

@@ -39,7 +39,7 @@ export const endSession = (session) =>
 		submit: "End session",
 		danger: true,
 		command: command("mqtt rm", sessionWords(session)),
-		run: () => send("DELETE", "mqtt/sessions", { query: addressOf(session) }),
+		run: () => send("DELETE", "mqtt/sessions", { query: { ...addressOf(session), accept_loss: true } }),
 		done: "Ended the session",
 	});
 

@@ -153,15 +153,14 @@ export async function changeStation({ station: name, settings, is_station }) {
 	await formDialog({ title: `Change ${name}`, fields, command: (values) => line(values), run, done: `Changed ${name}` });
 }
 
-/** @param {Api.JobCounts} [jobs] */
-const jobsSentence = (jobs) => (jobsText(jobs) ? ` Its jobs: ${jobsText(jobs)}.` : "");
-
 /** @param {Api.Station} station */
 export async function purgeStation({ station: name, messages, settings, is_station }) {
 	const isQueue = is_station && settings.retention === "ack" && settings.needs_group;
-	/** @param {{ dry_run?: boolean, accept_loss?: boolean, expected_plan?: string }} query */
-	const purge = (query) =>
-		isQueue ? send("POST", path("queues/{queue}/purge", name), { query }) : send("POST", path("stations/{station}/purge", name), { query });
+	/** @param {{ dry_run?: boolean, accept_loss?: boolean, expected_plan?: string }} given */
+	function purge({ expected_plan, ...query }) {
+		const request = { query, body: { expected_plan } };
+		return isQueue ? send("POST", path("queues/{queue}/purge", name), request) : send("POST", path("stations/{station}/purge", name), request);
+	}
 	const { loss, plan } = await previewOf(purge({ dry_run: true }));
 	const text = isQueue
 		? "The waiting, delayed, retrying and running jobs are gone for good. Dead letters and recurring jobs stay."
@@ -184,8 +183,7 @@ export async function removeStation({ station: name, messages, groups, jobs }) {
 	const { loss, plan } = await previewOf(send("DELETE", route, { query: { dry_run: true } }));
 	return confirm({
 		title: `Remove ${name}?`,
-		text: h("div.stack", lossNotice(loss),
-			h("p", `The station is gone for good, with ${plural(messages, "message")}, ${plural(groups.length, "group")} and its dead letters.${jobsSentence(jobs)}`)),
+		text: h("div.stack", lossNotice(loss), h("p", `The station is gone for good, with ${plural(groups.length, "group")} and everything that it stores.`)),
 		submit: "Remove",
 		danger: true,
 		typed: messages || jobsText(jobs) || needsName(loss) ? name : undefined,

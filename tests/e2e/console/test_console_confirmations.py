@@ -40,6 +40,7 @@ def test_restarting_a_flow_from_the_oldest_message_is_confirmed(make_site, visit
     site.cli("flow", "add", "copy", "--from", "orders", "--to", "copies")
     revision = site.api("GET", "flows/copy")["revision"]
     page = visit(site, "/flows/copy/edit")
+    page.allowed.append("409")
     page.get_by_text("More settings").click()
     fill(page, {"Start": ["all"]})
     press(page, "Save")
@@ -47,5 +48,5 @@ def test_restarting_a_flow_from_the_oldest_message_is_confirmed(make_site, visit
     assert site.api("GET", "flows/copy")["revision"] == revision
 
     press(page, "Save")
-    submit(page, "Save and restart", command="thebes flow set copy --start all")
+    submit(page, "Save and restart", command="thebes flow set copy --start all --yes")
     expect(page.get_by_text("Changed copy")).to_be_visible()

@@ -36,7 +36,7 @@ def test_resend_by_filter_reaches_only_the_matching_dead_letters(demo, visit):
     answer(demo, "labels", "print", "ack", take(demo, "labels", "print", 60))
     page.get_by_role("link", name="Clear the filter").click()
     choose(page, "More actions on dead letters", "Drop all")
-    submit(page, "Drop", command="thebes dls rm labels --all --yes")
+    submit(page, "Drop", {"Type labels to confirm": "labels"}, "thebes dls rm labels --all --yes")
     expect(page.get_by_text("No dead letters", exact=True)).to_be_visible()
     assert letters(demo, "labels") == []
 

@@ -115,10 +115,14 @@ def test_reset_that_would_remove_messages_needs_consent(demo, visit):
     press(page, "Reset")
     fill(page.get_by_role("dialog"), {"Continue at": ["new"]})
     press(page.get_by_role("dialog"), "Reset")
-    expect(page.get_by_role("dialog").get_by_role("alert")).to_be_visible()
+    question = page.get_by_role("dialog", name="Skip the messages that workers has not finished?")
+    expect(question).to_contain_text("3 unfinished jobs")
+    expect(question.locator(".command code")).to_have_text("thebes group reset jobs workers --from new --accept-loss --yes")
     assert demo.api("GET", "stations/jobs/groups/workers")["lag"] == 3
-    submit(page, "Reset", {"Accept that the skipped messages are removed": True}, "thebes group reset jobs workers --from new --accept-loss --yes")
-    expect(tile(page, "Lag")).to_have_text("0")
+    produce(demo, "jobs", "d")
+    fill(question, {"Type workers to confirm": "workers"})
+    press(question, "Skip")
+    expect(tile(page, "Lag")).to_have_text("1")
 
 
 def test_age_of_a_message_that_cannot_be_read_is_shown_as_unknown(demo, visit):

@@ -87,9 +87,8 @@ def test_partial_copy_keeps_its_own_stations_writable_and_shows_a_stale_local_gr
     expect(page.get_by_role("button", name="Produce", exact=True)).to_be_visible()
     expect_read_only(page, "/stations/orders/dead-letters", "Refused")
     show(page, "/stations/orders/dead-letters?group=reports", "Refused")
-    page.allowed.append(r"status of 409 .*/dead-letters/drop")  # the refusal tells whether the station is protected
     choose(page, "More actions on dead letters", "Drop 1 matching")
-    submit(page, "Drop")
+    submit(page, "Drop", {"Type orders to confirm": "orders"})
 
     east.server.stop()
     show(page, "/stations/orders/groups/reports", "The copy is behind the writable region")

@@ -155,7 +155,10 @@ static bool destination_takes(
 {
 	if (!item->subject.n && destination->round == r->round) return true;
 	const struct station *s = stations_find(r->task->stations, r->task->account, buf_slice(&destination->stream));
-	ASSERT(s); /* its layout was compared in this turn */
+	if (!s) {
+		buf_printf(why, "it cannot write to %s: that partition is missing", buf_str(&destination->stream));
+		return false;
+	}
 	if (item->subject.n && !stream_config_overlaps(station_listed_config(s), item->subject)) {
 		buf_printf(why, "stream %s does not have the subject ", buf_str(&destination->stream));
 		buf_append_clean(why, item->subject);

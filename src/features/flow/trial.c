@@ -112,6 +112,8 @@ static void item_print_target(struct buf *b, struct flow_trial *t, struct flow_i
 	buf_clear(&text);
 	if (subject_is_valid(buf_slice(&subject)) && !flow_may_publish(&t->query->client, buf_slice(&subject), &text))
 		json_put_text(b, "waits", buf_slice(&text));
+	else if (!s && layout.partitions)
+		json_put_format(b, "waits", "partition %u of %.*s is missing", index + 1, SLICE_FMT(item->target));
 	else if (!s && (item->way == WAY_TO ? &t->definition.to : &t->definition.otherwise)->name.value_count == 0)
 		json_put_format(b, "waits", "there is no station or stream %.*s", SLICE_FMT(item->target));
 	else if (!s)

@@ -29,14 +29,19 @@ def counts(run, station):
 
 
 def lose_last(run, station="orders", number=3):
-    api(run, f"STREAM.DELETE.{station}${number}", {"accept_loss": True})
+    api(run, f"STREAM.DELETE.{station}${number}", {"thebes_accept_loss": True})
+
+
+def assert_refuses_messages(run):
+    code, _, err = run("produce", "orders", "x")
+    assert code == 1 and "nothing was stored: without partition 3" in err
 
 
 def add_as_before(run):
     """0.6.0 stores no number."""
     good(run("station", "add", "orders", "--partitions", "3"))
     config = api(run, "STREAM.INFO.orders$1")["config"]
-    config["metadata"][KEY] = ""
+    del config["metadata"][KEY]
     assert KEY not in api(run, "STREAM.UPDATE.orders$1", config)["config"]["metadata"]
 
 
@@ -44,7 +49,7 @@ def test_the_number_follows_a_growth_and_falls_only_by_force(run):
     good(run("station", "add", "orders", "--partitions", "2", "--group", "billing"))
     good(run("station", "add", "orders", "--partitions", "3"))
     lose_last(run)
-    bad(run("produce", "orders", "x"), 1, "without partition 3")
+    assert_refuses_messages(run)
     assert "--partitions 3`" in run("station", "info", "orders")[2]
     for words in (), ("--partitions", "2"), ("--force",):
         bad(run("station", "add", "orders", *words), 1, "partition 3 of orders is missing")
@@ -67,7 +72,7 @@ def test_an_interrupted_creation_is_completed_or_repeated_with_fewer_partitions(
 def test_job_ids_do_not_block_the_repair_of_a_queue(run):
     good(run("queue", "add", "jobs", "--partitions", "3"))
     for key in KEYS:
-        good(run("job", "add", "jobs", "x", "--job-id", key))
+        good(run("job", "add", "jobs", "x", "--id", key))
     lose_last(run, "jobs")
     good(run("queue", "set", "jobs", "--partitions", "3"))
     assert counts(run, "jobs")[2] == 0
@@ -81,7 +86,7 @@ def test_a_station_without_a_number_gets_it(run, is_repeated):
         lose_last(run)
     else:
         good(run("station", "rm", "orders$3", "-y"))
-    bad(run("produce", "orders", "x"), 1, "without partition 3")
+    assert_refuses_messages(run)
 
 
 def test_a_flow_waits_for_the_partition_of_a_key(run):

@@ -121,6 +121,13 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} is full, or will be within six hours
           description: Enlarge the volume, or shorten the retention of the largest stations.
+      - alert: ThebesStorageLimitWillBeReached
+        expr: predict_linear(thebes_storage[1h], 6 * 3600) > 0.98 * (thebes_storage_max > 0)
+        for: 15m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has reached max_file_store, or will within six hours"
+          description: "`thebes doctor` names the stations that grow, and the command that limits them."
       - alert: ThebesPublishesRefused
         expr: increase(thebes_publishes_refused_total[5m]) > 0
         labels: { severity: critical }

@@ -2,6 +2,7 @@
 #include "station_walk.h"
 
 #include "thebes/log_space.h"
+#include "thebes/station_growth.h"
 
 #define WAIT_MAX_NS MILLIS(500)
 enum { STEP_GROUPS = 4 }; /* the search for the oldest message of each may take a millisecond */
@@ -82,6 +83,7 @@ static void walk_visit_station(struct station_walk *w)
 	struct station_status status;
 	const struct walk_item item = { .station = walk_find_station(w, &next), .stream = &status };
 	if (item.station) {
+		station_growth_sample(item.station);
 		station_status(item.station, &status);
 		if (!w->is_in_groups) w->is_in_groups = w->ops->on_station(w, &item);
 		if (w->is_in_groups && !walk_visit_groups(w, item)) return;

@@ -43,6 +43,7 @@ struct station_account {
 	bool is_disabled;                                 /* its stations accept no messages */
 	uint64_t used[2];                                 /* bytes by enum stream_storage */
 	uint64_t used_by_replicas[2];                     /* the same, times the replicas of each stream */
+	uint64_t growth[2], growth_by_replicas[2];        /* of both, in an hour (growth.c) */
 	struct station_tier tiers[STATION_TIERS_MAX + 1]; /* by station_config_tier */
 	struct mem_quota memory;                          /* of its streams: messages in flight */
 	struct step_share share;                          /* of its streams */
@@ -128,6 +129,14 @@ struct station {
 	uint64_t ignored_priority_ns;        /* as in struct station_status */
 	struct station_scheduler *scheduler; /* owned; NULL until it has led with a schedule or a delayed message */
 	struct recurring_table *recurring;   /* owned; NULL until it has had a recurring job */
+	struct station_growth {
+		struct growth_sample {
+			int64_t at_ns;
+			uint64_t bytes;
+		} samples[3]; /* oldest first */
+		unsigned count;
+		uint64_t rate, rate_by_replicas; /* its part of the account's `growth` */
+	} growth;
 	struct rate_sample {
 		uint64_t at_ns, last_seq, rate;
 	} sample;                          /* of station_sample_rate */
@@ -279,7 +288,8 @@ struct station_account *stations_account(struct stations *t, const struct accoun
 void stations_accounts_free(struct stations *t);
 /* Updates the `used` counts after a change of the stream's bytes. */
 void station_count(struct station *s);
-void station_limit_consumers(struct station *s); /* also after a change of its replicas */
+void station_growth_set(struct station *s, uint64_t rate); /* and updates the sums of its account */
+void station_limit_consumers(struct station *s);           /* also after a change of its replicas */
 /* Returns false if a limit does not allow the message. *id is the error, which depends on whose limit it is. */
 bool station_is_firing_last(const struct station *s);    /* of a schedule, or the only one of a delayed message */
 bool station_is_firing_delayed(const struct station *s); /* the message in the stages replaces its waiting copy */

@@ -325,6 +325,7 @@ static void station_close(struct station *s, bool is_deleted)
 	congestion_deinit(&s->congestion);
 	station_announce(s);
 	station_count(s);
+	station_growth_set(s, 0);
 	(void)map_del(&s->stations->by_name, station_key(s));
 	station_name_note_stream(s);
 	s->stations->change_count++;

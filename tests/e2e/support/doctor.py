@@ -3,4 +3,4 @@
 
 # Findings that depend on the test machine: its disk, its load, and its package tzdata.
 OF_THE_MACHINE = ("disk_full", "dead_letters_fill_disk", "unsafe_file_system", "journal_delayed", "loop_saturated",
-                  "zone_rules_differ")
+                  "station_growing", "zone_rules_differ")

@@ -111,6 +111,7 @@ async def test_rolling_upgrade_and_rollback_lose_nothing(make_server, connect):
     nodes[2].binary = OLD
     nodes[2].start()
     until(lambda: "Upgrade this node" in nodes[2].log_text(), "the refusal of an older binary with an empty store", seconds=30)
+    until(lambda: "node n2 runs, but is refused: its version is too old" in thebes("doctor", "-s", nodes[0].url())[1], "the finding", seconds=30, pause=0.2)
     restart(nodes[2], NEW)
     nodes.ready()
     until(lambda: nodes[2].log_text().count(RAISED) >= 2, "the new level of the empty store")

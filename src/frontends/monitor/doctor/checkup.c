@@ -217,6 +217,7 @@ static bool checkup_on_station(struct station_walk *w, const struct walk_item *i
 	checkup_check_stream_owners(k, item);
 	checkup_check_stream_memory(k, item);
 	checkup_check_dead_letter_space(k, item);
+	checkup_check_growth(k, item);
 	if (item->stream->is_leader) checkup_add_stream_values(k, item);
 	return item->stream->is_leader;
 }

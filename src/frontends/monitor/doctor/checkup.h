@@ -78,6 +78,15 @@ void finding_print_bytes(struct buf *b, uint64_t bytes);
 /* Appends to the remedy whose login its commands need, if the reader may be outside the account of its stream. */
 void finding_print_login(struct finding *f, const struct checkup *k);
 
+/* When the disk or a limit counts as almost full: by its use, and by the time that is left. */
+enum { FULL_WARNING_PERCENT = 90, FULL_CRITICAL_PERCENT = 98 };
+#define DISK_WARNING_NS SECONDS(86400)
+#define DISK_CRITICAL_NS SECONDS(3600)
+static inline bool reaches_percent(uint64_t used, uint64_t limit, unsigned percent)
+{
+	return limit && (double)used * 100 >= (double)limit * percent;
+}
+
 static inline const char *plural(uint64_t count) { return count == 1 ? "" : "s"; }
 
 /* station_checks.c */
@@ -102,6 +111,10 @@ void backlog_put_metrics(struct buf *b, const struct flow_backlog *backlog); /* 
 /* dead_letter_checks.c */
 void checkup_check_dead_letters(struct checkup *k, const struct walk_item *item);      /* for a stream, or a group */
 void checkup_check_dead_letter_space(struct checkup *k, const struct walk_item *item); /* for any replica */
+
+/* growth_checks.c */
+void checkup_check_storage_limits(struct checkup *k);
+void checkup_check_growth(struct checkup *k, const struct walk_item *item); /* for any replica */
 
 /* aggregate_checks.c */
 void checkup_check_aggregate(struct checkup *k, const struct walk_item *item, struct slice flow); /* for its group */

@@ -17,19 +17,11 @@
 #include "thebes/tier.h"
 
 #define HOURS(n) SECONDS((uint64_t)(n)*3600)
-#define DISK_WARNING_NS HOURS(24)
-#define DISK_CRITICAL_NS HOURS(1)
 #define DISK_SHORT_BYTES (64 * MIB) /* or a twentieth of the disk */
 #define CERTIFICATE_WARNING_NS HOURS(30 * 24)
 #define CERTIFICATE_CRITICAL_NS HOURS(7 * 24)
-enum { FULL_WARNING_PERCENT = 90, FULL_CRITICAL_PERCENT = 98 };
 enum { SLOW_MINUTES_MIN = 3 }; /* every shared disk stalls now and then */
 enum { LAG_ENTRIES = 1000 };   /* more than a healthy follower has in flight */
-
-static bool reaches_percent(uint64_t used, uint64_t limit, unsigned percent)
-{
-	return limit && (double)used * 100 >= (double)limit * percent;
-}
 
 /* ---- the cluster ---- */
 
@@ -83,6 +75,27 @@ static bool member_runs_with_other_store(const struct peers *peers, const struct
 	return false;
 }
 
+/* Returns false unless the member runs, and is refused for its version. */
+static bool finding_describe_version(struct finding *f, const struct monitor *m)
+{
+	const unsigned level = log_identity(m->store.log)->format_level;
+	LIST_EACH (at, &m->store.stations->relay->peers->nodes) {
+		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		const bool is_newer = p->levels.store > log_format_level_max();
+		const bool is_older =
+			p->levels.binary && (p->levels.binary < level || peer_levels_are_unfinished(p->levels));
+		if (p->is_closed || strcmp(p->name, f->node) != 0 || !(is_newer || is_older)) continue;
+
+		buf_printf(&f->summary,
+			"node %s runs, but is refused: its version is too %s for node %s, at format level %u", f->node,
+			is_newer ? "new" : "old", m->server_name, level);
+		buf_printf(&f->remedy, "upgrade node %s; the log of node %s has the details",
+			is_newer ? m->server_name : f->node, m->server_name);
+		return true;
+	}
+	return false;
+}
+
 static void check_members(struct checkup *k, const struct monitor *m)
 {
 	const struct catalogue_members *members = catalogue_members(m->store.catalogue);
@@ -94,6 +107,10 @@ static void check_members(struct checkup *k, const struct monitor *m)
 			continue;
 		f.node = member->name;
 		f.is_critical = true;
+		if (finding_describe_version(&f, m)) {
+			checkup_add(k, &f);
+			continue;
+		}
 		if (member_runs_with_other_store(stations->relay->peers, member)) {
 			buf_printf(&f.summary, "node %s runs with a new store, and has not rejoined the cluster yet",
 				member->name);
@@ -369,34 +386,23 @@ static void check_file_systems(struct checkup *k, const struct monitor *m)
 
 /* ---- limits ---- */
 
-static void check_limit(struct checkup *k, enum check check, const char *setting, uint64_t used, int64_t limit,
-	const char *other_remedy)
+static void check_memory_budget(struct checkup *k, const struct monitor *m)
 {
+	const uint64_t used = mem_quota_total_bytes(m->memory), limit = m->memory->limit_bytes;
 	struct finding f;
-	if (limit <= 0 || !reaches_percent(used, (uint64_t)limit, FULL_WARNING_PERCENT) ||
-		!finding_init(&f, k, check, NULL))
+	if (!reaches_percent(used, limit, FULL_WARNING_PERCENT) || !finding_init(&f, k, CHECK_memory_full, NULL))
 		return;
-	f.part = setting;
-	f.is_critical = reaches_percent(used, (uint64_t)limit, FULL_CRITICAL_PERCENT);
-	buf_printf(&f.summary, "messages on node %s take ", k->walk.monitor->server_name);
+	f.part = "memory_budget";
+	f.is_critical = reaches_percent(used, limit, FULL_CRITICAL_PERCENT);
+	buf_printf(&f.summary, "messages on node %s take ", m->server_name);
 	finding_print_bytes(&f.summary, used);
 	buf_append_str(&f.summary, " of the ");
-	finding_print_bytes(&f.summary, (uint64_t)limit);
-	buf_printf(&f.summary, " that %s allows", setting);
-	buf_printf(&f.remedy, "raise %s, or %s", setting, other_remedy);
+	finding_print_bytes(&f.summary, limit);
+	buf_append_str(&f.summary, " that memory_budget allows");
+	buf_append_str(&f.remedy, "raise memory_budget, or find the slow subscriber (/connz?sort=pending) or disk");
 	json_put_u64(&f.details, "used", used);
-	json_put_i64(&f.details, "limit", limit);
+	json_put_u64(&f.details, "limit", limit);
 	checkup_add(k, &f);
-}
-
-static void check_storage_limits(struct checkup *k, const struct stations *t)
-{
-	static const char shorten[] =
-		"shorten the retention of the largest stations (`thebes station ls`, as a user of their account)";
-	check_limit(
-		k, CHECK_storage_limit, "jetstream.max_file_store", t->used[STREAM_FILE], t->limits.max_store, shorten);
-	check_limit(k, CHECK_storage_limit, "jetstream.max_memory_store", t->used[STREAM_MEMORY], t->limits.max_memory,
-		shorten);
 }
 
 static void check_open_files(struct checkup *k, const struct monitor *m)
@@ -704,8 +710,7 @@ void checkup_check_node(struct checkup *k)
 	monitor_each_revocation_list(m, check_revocation_list, k);
 	check_port(k, "mqtt", m->conf->mqtt.problem, m->mqtt_error, false);
 	check_port(k, "web", NULL, m->web_error, true);
-	check_limit(k, CHECK_memory_full, "memory_budget", mem_quota_total_bytes(m->memory),
-		(int64_t)m->memory->limit_bytes, "find the slow subscriber (/connz?sort=pending) or disk");
+	check_memory_budget(k, m);
 	check_open_files(k, m);
 	check_loop(k, m);
 	if (!m->store.api) return;
@@ -718,7 +723,7 @@ void checkup_check_node(struct checkup *k)
 	check_disk(k, m);
 	check_journal_device(k, m);
 	check_file_systems(k, m);
-	check_storage_limits(k, m->store.stations);
+	checkup_check_storage_limits(k);
 	checkup_check_memory_limit(k);
 	if (!m->store.membership) return;
 	check_members(k, m);

@@ -5,6 +5,7 @@ const STATES = {
 	up_to_date: ["Up to date", "good"],
 	working: ["Working", "good"],
 	retrying: ["Retrying", "warn"],
+	missed: ["Missed messages", "warn"],
 	unknown: ["Not known", "warn"],
 	standby: ["Standby", "info"],
 	starting: ["Starting", "info"],

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* group_state — the state of a consumer group, for lists, pages, the doctor and events (docs/use/groups.md). The leader of a
- * partition decides it with group_judge. A group has the highest state of its partitions. Loop thread only. */
+ * partition decides it with group_judge. A group has the worst state of its partitions. Loop thread only. */
 #ifndef THEBES_GROUP_STATE_H
 #define THEBES_GROUP_STATE_H
 
@@ -23,12 +23,14 @@ enum group_health {
 	GROUP_NO_MEMBERS,
 	GROUP_STUCK,
 	GROUP_WAITING,
-	GROUP_STALE, /* a local group that would be up to date, if its copy were */
+	GROUP_STALE,  /* a local group that would be up to date, if its copy were */
+	GROUP_MISSED, /* out of order: it ranks just below GROUP_UNKNOWN */
 	GROUP_STATE_END
 };
+enum group_health group_state_worse(enum group_health a, enum group_health b); /* either may be 0 */
 const char *group_state_name(enum group_health state);
 enum group_health group_state_of_name(const char *name);                          /* GROUP_UNKNOWN for any other text */
-void group_state_raise(struct json_t *object, const char *key, const char *name); /* sets it, unless it is higher */
+void group_state_raise(struct json_t *object, const char *key, const char *name); /* sets it, unless it is worse */
 #define GROUP_STATE_KEY "thebes_state" /* in the information of a consumer, if the server itself requests it */
 #define GROUP_PREVIOUS_KEY "thebes_previous_seq" /* in the answer to THEBES.CONSUMER.RESET */
 

@@ -124,8 +124,11 @@ static void row_add(struct inventory_row *row, json_t *columns, size_t first)
 		uint64_t value = (uint64_t)json_integer_value(json_array_get(columns, first + i)),
 			 *sum = &row->metrics[i];
 		if (i == METRIC_STATE && (value == 0 || value >= GROUP_STATE_END)) value = GROUP_UNKNOWN;
-		bool is_maximum =
-			i == METRIC_STATE || i == METRIC_GROUPS || i == METRIC_MEMBERS || i == METRIC_LAST_MESSAGE_NS;
+		if (i == METRIC_STATE) {
+			*sum = group_state_worse((enum group_health)(*sum), (enum group_health)value);
+			continue;
+		}
+		bool is_maximum = i == METRIC_GROUPS || i == METRIC_MEMBERS || i == METRIC_LAST_MESSAGE_NS;
 		*sum = i == METRIC_FLAGS ? *sum | value : is_maximum ? u64_max(*sum, value) : *sum + value;
 		if (i != METRIC_FLAGS) continue;
 		row->listed_count += (value & INVENTORY_LISTED) != 0;

@@ -171,8 +171,8 @@ static enum group_health row_group_state(const struct inventory *v, const struct
 	buf_printf(&key, "%.*s %c", SLICE_FMT(row->name), row->key[row->key_bytes - 1]);
 	const struct inventory_row *station = map_get(&v->stations, buf_slice(&key));
 	buf_deinit(&key);
-	return (enum group_health)u64_max(
-		row->metrics[METRIC_STATE], station && row_lacks_leader(station) ? GROUP_UNKNOWN : 0);
+	return group_state_worse((enum group_health)row->metrics[METRIC_STATE],
+		station && row_lacks_leader(station) ? GROUP_UNKNOWN : 0);
 }
 
 static void group_row_print(struct buf *b, const struct inventory *v, const struct inventory_row *row)

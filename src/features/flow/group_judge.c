@@ -34,6 +34,7 @@ static void judgement_examine(struct judgement *j, struct consumer *c, uint64_t 
 
 static enum group_health state_of_counts(const struct consumer_status *g)
 {
+	if (g->missed_unacknowledged) return GROUP_MISSED;
 	if (g->redelivered || g->jobs[JOB_RETRYING]) return GROUP_RETRYING;
 	return consumer_status_lag(g) ? GROUP_WORKING : GROUP_UP_TO_DATE;
 }
@@ -46,6 +47,8 @@ static struct group_verdict judgement_of_flow(
 	const enum flow_state state = flows ? flow_state_of(flows, name, s, &since_ns) : FLOW_STATE_STARTING;
 	if (state == FLOW_STATE_STARTING) return (struct group_verdict) { .state = GROUP_STARTING };
 	if (state == FLOW_STATE_PAUSED) return (struct group_verdict) { .state = GROUP_PAUSED };
+	if (state == FLOW_STATE_RUNNING && j->group->is_stopped)
+		return (struct group_verdict) { .state = GROUP_BLOCKED };
 	/* Without an error it may be slow, or collect a batch, so this is no stall. */
 	if (state == FLOW_STATE_RUNNING && j->verdict.is_stalled &&
 		judgement_is_after(j, j->verdict.since_ns, j->stall_timeout_ns))

@@ -17,7 +17,8 @@ const char *group_state_name(enum group_health state)
 		[GROUP_NO_MEMBERS] = "no_members",
 		[GROUP_STUCK] = "stuck",
 		[GROUP_WAITING] = "waiting",
-		[GROUP_STALE] = "stale" };
+		[GROUP_STALE] = "stale",
+		[GROUP_MISSED] = "missed" };
 	ASSERT(state >= GROUP_UP_TO_DATE && state < GROUP_STATE_END);
 	return names[state];
 }
@@ -29,10 +30,20 @@ enum group_health group_state_of_name(const char *name)
 	return GROUP_UNKNOWN;
 }
 
+static unsigned group_state_rank(enum group_health state)
+{
+	return state == GROUP_MISSED ? 2 * GROUP_UNKNOWN - 1 : 2 * (unsigned)state;
+}
+
+enum group_health group_state_worse(enum group_health a, enum group_health b)
+{
+	return group_state_rank(a) >= group_state_rank(b) ? a : b;
+}
+
 void group_state_raise(json_t *object, const char *key, const char *name)
 {
 	const enum group_health state = group_state_of_name(name);
 	const char *known = json_string_value(json_object_get(object, key));
-	if (!known || state > group_state_of_name(known))
-		json_field_set(object, key, json_string(group_state_name(state)));
+	json_field_set(object, key,
+		json_string(group_state_name(known ? group_state_worse(state, group_state_of_name(known)) : state)));
 }

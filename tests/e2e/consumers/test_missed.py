@@ -62,6 +62,25 @@ def test_every_report_shows_the_loss_until_it_is_acknowledged(make_server):
     assert "at most 1," in good(run("group", "info", "orders", "large"))
 
 
+def test_the_state_is_missed_until_the_loss_is_acknowledged(make_server):
+    server = make_server(jetstream=True, config='web { listen: "127.0.0.1:-1" }')
+    run, web = cli(server), Web(server)
+
+    def states():
+        reports = [*lines(run("group", "info", "orders", "billing", "--json")), *lines(run("group", "ls", "--json")),
+                   *web.request("GET", "groups").json["groups"]]
+        return [report["state"] for report in reports] + [web.request("GET", "stations/orders").json["group_states"]["billing"]]
+
+    good(run("station", "add", "orders", "--partitions", 2, "--retention", "messages", "--max-msgs", 3, "--group", "billing"))
+    assert states() == ["up_to_date"] * 4
+    for _ in range(4):
+        good(run("produce", "orders", "unread", "--key", "one"))
+    good(run("consume", "orders", "--group", "billing", "-n", 3))
+    until(lambda: states() == ["missed"] * 4, "the state")
+    good(run("group", "ack-missed", "orders", "billing"))
+    until(lambda: states() == ["up_to_date"] * 4, "its end")
+
+
 async def test_every_leader_has_the_count(make_server, connect):
     nodes = Nodes(make_server).start().nodes
     run, nc = cli(nodes[0]), await connect(nodes[0])

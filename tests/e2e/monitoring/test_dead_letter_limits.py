@@ -42,6 +42,7 @@ def test_a_flow_waits_for_room_among_the_dead_letters(run):
     good(run("flow", "add", "f", "--from", "jobs", "--to", "done", "--where", "ln(payload.n) > 0"))
     good(run("produce", "jobs", '{"n":0}'))
     until(lambda: "group_stopped" in checks(run), "the finding", 60, 0.1)
+    until(lambda: lines(run("group", "info", "jobs", "flow~f", "-j"))[0]["state"] == "blocked", "the state", 60, 0.1)
     good(run("produce", "jobs", '{"n":2}'))
     assert lines(run("tail", "done", "-j")) == []
     good(run("dls", "rm", "jobs", "--all", "-y"))

@@ -37,10 +37,13 @@ struct flow_msg {
 	 * flow's own applies. Neither has a control character. */
 	struct slice resource, option;
 	struct slice hints; /* for a sink: which values of the payload are times (thebes/json_hints.h) */
-	uint32_t epoch;     /* for a sink: changes when `flow set --start` asks for the same keys again */
-	bool is_tombstone;  /* for a sink: it has no payload, as opposed to an empty one, and deletes its key */
-	bool is_resent;     /* for a sink: it is a resent dead letter, so it comes behind later messages */
-	bool may_be_stale;  /* for a sink: it is resent, and must not replace a value of its key, which may be newer */
+	/* For a sink: the ranges of sequences that its source has skipped after restores. Each has two le64, the first
+	 * and the last one. */
+	struct slice skips;
+	uint32_t epoch;    /* for a sink: changes when `flow set --start` asks for the same keys again */
+	bool is_tombstone; /* for a sink: it has no payload, as opposed to an empty one, and deletes its key */
+	bool is_resent;    /* for a sink: it is a resent dead letter, so it comes behind later messages */
+	bool may_be_stale; /* for a sink: it is resent, and must not replace a value of its key, which may be newer */
 };
 
 /* A computed text of one message: literals[0] values[0] literals[1] … literals[count]. The user has written the literals.

@@ -75,9 +75,9 @@ static bool child_write(struct driver_child *c, struct slice body)
 		bool is_valid = frame_take_text(&body, &m.header) && frame_take_text(&body, &m.payload) &&
 				frame_take_text(&body, &m.subject) && frame_take_text(&body, &m.key) &&
 				frame_take_text(&body, &m.resource) && frame_take_text(&body, &m.option) &&
-				frame_take_text(&body, &m.hints) && frame_take_number(&body, &is_tombstone) &&
-				frame_take_number(&body, &is_resent) && frame_take_number(&body, &may_be_stale) &&
-				frame_take_number(&body, &m.epoch);
+				frame_take_text(&body, &m.hints) && frame_take_text(&body, &m.skips) &&
+				frame_take_number(&body, &is_tombstone) && frame_take_number(&body, &is_resent) &&
+				frame_take_number(&body, &may_be_stale) && frame_take_number(&body, &m.epoch);
 		ASSERT(is_valid);
 		m.is_tombstone = is_tombstone;
 		m.is_resent = is_resent;

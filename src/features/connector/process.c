@@ -219,7 +219,7 @@ static void process_link_write(struct link *l, const struct flow_msg *msgs, size
 	for (p->write_count = 0; p->write_count < count && p->request.n < WRITE_BYTES_MAX; p->write_count++) {
 		const struct flow_msg *m = &msgs[p->write_count];
 		const struct slice parts[] = { m->header, m->payload, m->subject, m->key, m->resource, m->option,
-			m->hints };
+			m->hints, m->skips };
 		for (size_t i = 0; i < COUNT_OF(parts); i++) frame_put_text(&p->request, parts[i]);
 		buf_append_le32(&p->request, m->is_tombstone);
 		buf_append_le32(&p->request, m->is_resent);

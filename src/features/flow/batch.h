@@ -98,6 +98,7 @@ struct sink_keys {
 	uint64_t source;
 	struct old_keys old;
 	uint64_t windows; /* flow_windows_id, if the source is an inbox; else 0 */
+	struct buf skips; /* for flow_msg.skips */
 };
 /* Covers the messages that the stream has now. Returns false while it is not known which of them have old keys. */
 must_check bool sink_keys_init(struct sink_keys *k, const struct flows *flows, const struct station *s);

@@ -12,6 +12,7 @@
 #include "thebes/expr_value.h"
 #include "thebes/json_tape.h"
 #include "thebes/station_messages.h"
+#include "thebes/stream/skips.h"
 #include "thebes/wire.h"
 
 bool sink_keys_init(struct sink_keys *k, const struct flows *flows, const struct station *s)
@@ -19,6 +20,12 @@ bool sink_keys_init(struct sink_keys *k, const struct flows *flows, const struct
 	const struct slice name = station_stream_name(s);
 	k->source = hash_bytes(name.p, name.n, 0) >> 1;
 	k->old = old_keys_of(flows->stations->groups->log, flows->catalogue, s);
+
+	buf_clear(&k->skips);
+	for (struct stream_range skip = { 0 }; (skip = stream_next_skip(station_stream(s), skip.last + 1)).first;) {
+		buf_append_le64(&k->skips, skip.first);
+		buf_append_le64(&k->skips, skip.last);
+	}
 	return !k->old.is_growing;
 }
 

@@ -151,6 +151,7 @@ bool port_run_function(struct flow_port_owner *o, struct flow_batch *b)
 bool port_write_sink(struct flow_port_owner *o, struct flow_batch *b, const struct sink_keys *keys)
 {
 	struct buf *key = &b->scratch[0];
+	const struct slice skips = buf_slice(&keys->skips);
 	o->count = 0;
 	for (size_t i = 0; o->port.name.n && i < b->count; i++) {
 		const struct flow_item *item = &b->items[i];
@@ -161,6 +162,7 @@ bool port_write_sink(struct flow_port_owner *o, struct flow_batch *b, const stru
 			m.key = flow_batch_copy(b, buf_slice(key));
 			m.resource = item->resource;
 			m.option = item->option;
+			m.skips = skips;
 			m.epoch = o->epoch;
 			m.is_resent = item->is_resent;
 			m.may_be_stale = item->may_be_stale;

@@ -743,5 +743,6 @@ void run_stop(struct task *t)
 	buf_deinit(&r->group);
 	buf_deinit(&r->problem);
 	buf_deinit(&r->given_up_reason);
+	buf_deinit(&r->keys.skips);
 	mem_free(r->used);
 }

@@ -146,25 +146,39 @@ def restore(make_server, backup, *options):
     return restored
 
 
-@pytest.mark.parametrize("begins_again,key", [(False, ""), (False, "PRIMARY KEY"), (True, "")])
-def test_a_restored_snapshot_doubles_no_rows(db, pipeline, make_server, tmp_path, begins_again, key):
-    def change(op, **more):
-        return json.dumps({"op": op, "schema": "origin", "table": "t", "lsn": "0/1"} | more)
+def change_of_t(op, **more):
+    return json.dumps({"op": op, "schema": "origin", "table": "t", "lsn": "0/1"} | more)
 
+
+def test_a_snapshot_continues_after_a_restore_that_has_lost_nothing(db, pipeline, make_server, tmp_path):
+    db.sql("CREATE TABLE t (n int)")
+    connect_without_secret(db, pipeline)
+    pipeline.write_to("t?format=changes")
+    pipeline.produce([change_of_t("read", new={"n": 1})])
+    pipeline.await_written()
+    good(pipeline.run("backup", tmp_path / "backup"))
+    good(pipeline.run("flow", "rm", "f", "-y"))
+    restored = restore(make_server, tmp_path / "backup")
+    restored.produce([change_of_t("read", new={"n": 2})])
+    restored.until(lambda: rows(db, "t") == ["1", "2"], "the rest of the snapshot")
+
+
+@pytest.mark.parametrize("begins_again,key,skip", [(False, "", 1000), (False, "PRIMARY KEY", "auto"), (True, "", "auto")])
+def test_a_restored_snapshot_doubles_no_rows(db, pipeline, make_server, tmp_path, begins_again, key, skip):
     db.sql(f"CREATE TABLE t (n int {key})")
     connect_without_secret(db, pipeline)
     pipeline.write_to("t?format=changes")
     pipeline.pause()
-    pipeline.produce([change("read", new={"n": 1})])
+    pipeline.produce([change_of_t("read", new={"n": 1})])
     good(pipeline.run("backup", tmp_path / "backup"))
     pipeline.resume()
-    pipeline.produce(change("read", new={"n": n}) for n in (2, 3))
+    pipeline.produce(change_of_t("read", new={"n": n}) for n in (2, 3))
     pipeline.until(lambda: rows(db, "t") == ["1", "2", "3"], "the rows")
     good(pipeline.run("flow", "rm", "f", "-y"))
-    restored = restore(make_server, tmp_path / "backup")
-    restored.produce([change("truncate") if begins_again else change("insert", new={"n": 0})])
+    restored = restore(make_server, tmp_path / "backup", "--skip-sequences", skip)
+    restored.produce([change_of_t("truncate") if begins_again else change_of_t("insert", new={"n": 0})])
     restored.await_written()
-    restored.produce([change("read", new={"n": 2})])
+    restored.produce([change_of_t("read", new={"n": 2})])
     if begins_again:
         restored.until(lambda: rows(db, "t") == ["2"], "the new snapshot")
     else:

@@ -126,14 +126,19 @@ static void progress_order_rows(struct sink_write *w)
 	}
 }
 
-/* A restore uses the sequence of a handled message again, or skips sequences. A skip does not show whether handled messages
- * are lost, so each counts. */
-static bool sink_position_follows_restore(const struct sink_position *last, const struct sink_position *position)
+static bool skips_include(struct slice skips, uint64_t seq)
 {
-	enum { AUTO_SKIP_COUNT_MIN = 1000 * 1000 * 1000 }; /* of SKIP_BY_AGE (thebes/stream/skips.h) */
+	for (; skips.n >= 16; skips = slice_from(skips, 16))
+		if (le64_get(skips.p) <= seq && seq <= le64_get(skips.p + 8)) return true;
+	return false;
+}
+
+/* Returns true if a restore has lost the last handled message: its sequence is used again, or was skipped. */
+static bool sink_position_follows_restore(
+	const struct sink_position *last, const struct sink_position *position, struct slice skips)
+{
 	if (position->epoch != last->epoch) return false;
-	if (position->seq <= last->seq) return position->time_ns != last->time_ns;
-	return last->seq > 0 && position->seq - last->seq >= AUTO_SKIP_COUNT_MIN / 2; /* the lost ones took a part */
+	return (position->seq <= last->seq && position->time_ns != last->time_ns) || skips_include(skips, last->seq);
 }
 
 /* Marks the first new message if it follows a restore. */
@@ -145,7 +150,7 @@ static void progress_mark_fork(struct sink_write *w)
 	for (size_t at = 0; at < w->count; at++) {
 		if (!sink_position_parse(&w->msgs[at], &position) || w->rows[at].is_handled) continue;
 		if (w->rows[at].is_applied || w->rows[at].failure) continue;
-		if (sink_position_follows_restore(last, &position)) w->rows[at].is_forked = true;
+		if (sink_position_follows_restore(last, &position, w->msgs[at].skips)) w->rows[at].is_forked = true;
 		return;
 	}
 }

@@ -102,6 +102,8 @@ async def test_add_gives_new_partitions_the_settings_the_schema_and_the_groups(r
         assert code == 0 and "keys map to other partitions" in err, err
     first, *added = configs(run, "s")
     assert first["metadata"]["thebes.schema"] == "n"
+    assert first["metadata"].pop("thebes.by_name.partitions") == "3"
+    first["metadata"]["_nats.ver"] = first["metadata"]["_nats.ver"].replace("thebes.by_name.partitions ", "")
     assert added == [{**first, "name": name, "subjects": [f"{name}.>"]} for name in ("s$2", "s$3")]
     groups = {info.name: info.config for info in await js.consumers_info("s$3")}
     assert (set(groups), groups["g"].ack_wait, groups["sdk"].filter_subject) == ({"g", "sdk"}, 7, "s$3.final")

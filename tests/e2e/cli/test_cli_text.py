@@ -76,7 +76,7 @@ def test_help_shows_an_option_as_the_command_uses_it():
 
 @pytest.mark.parametrize("missing", [1, 2, 3])
 def test_a_missing_partition_does_not_hide_the_others(run, missing):
-    good(run("station", "add", "p", "--partitions", "3", "--group", "g"))
+    good(run("station", "add", "p", "--partitions", "3", "--group", "g", "--no-protect"))
     good(run("produce", "p", input="1\n2\n3\n4\n5\n6\n"))
     good(run("request", f"$JS.API.STREAM.DELETE.p${missing}", ""))
     code, out, err = run("consume", "p", "--group", "g")

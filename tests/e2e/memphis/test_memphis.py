@@ -227,7 +227,7 @@ async def test_a_station_has_all_its_partitions_or_none(make_server, login):
 async def test_a_station_of_the_command_line_without_its_last_partition_gets_no_producer(broker, login):
     root = await login(broker)
     await root.api("THEBES.STATION.CREATE", {"station": "s", "partitions": 3})
-    await root.api("STREAM.DELETE.s$3")
+    assert (await root.api("STREAM.DELETE.s$3"))["success"]
     assert "partition 3 of the station is missing" in (await root.producer("s"))["error"]
 
 

@@ -20,7 +20,7 @@ def checks(run):
     return [finding["check"] for finding in json.loads(run("doctor", "-j")[1])["findings"]]
 
 
-@pytest.mark.parametrize("limit", [("--dls-max-count", 1), ("--dls-max-age", "1s")], ids=["count", "age"])
+@pytest.mark.parametrize("limit", [("--dls-max-count", 1, "--dls-full", "discard"), ("--dls-max-age", "1s")], ids=["count", "age"])
 def test_a_discard_is_shown_by_the_doctor_the_timeline_and_an_alert(make_server, limit):
     server = make_server(config=CONFIG, jetstream=True)
     run = command_of(server)

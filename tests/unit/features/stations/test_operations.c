@@ -130,13 +130,13 @@ static void new_partitions_get_settings_and_groups(void **state)
 				"{'offset':1}" },
 			{ "STREAM.CREATE.s$2", "{}", "{'max_msgs':7,'name':'s$2','subjects':['s$2.>']}" },
 			{ "CONSUMER.DURABLE.CREATE.s$2.g", DENIED, "'filter_subject':'s$2.x'" },
-			CALL("STREAM.LIST", DENIED)),
+			{ "STREAM.UPDATE.s$1", "{}", "'thebes.by_name.partitions':'2'" }, CALL("STREAM.LIST", DENIED)),
 		"{'changed_partitions':1,'lacking_groups':[{'consumer':'g'");
 }
 
 #define GROW_S                                                                                                         \
 	CALL("STREAM.INFO.s$1", STREAM("s$1", "", "")), CALL("STREAM.INFO.s$2", STREAM("s$2", "", "")),                \
-		CALL("STREAM.INFO.s$3", NO_STREAM), CALL("STREAM.CREATE.s$3", "{}")
+		CALL("STREAM.INFO.s$3", NO_STREAM), CALL("STREAM.CREATE.s$3", "{}"), CALL("STREAM.UPDATE.s$1", "{}")
 #define MIRROR(name, origin) STREAM(name, ",'mirror':{'name':'" origin "','opt_start_seq':5}", "")
 #define SOURCING(name, sources) STREAM(name, ",'sources':[" sources "]", "")
 

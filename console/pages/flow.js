@@ -16,6 +16,7 @@ import { FLOW_PREFIX, flowState, placeLink, placeLinks, stationOfStream } from "
 import { historySection } from "./history/charts.js";
 import { PANELS } from "./history/panels.js";
 import { ownerNotice } from "./owners.js";
+import { runConfirming } from "./station/loss.js";
 
 /** @type {(name: string, verb: "pause" | "resume") => unknown} */
 const switchTo = (name, verb) =>
@@ -71,7 +72,10 @@ function remove({ name, partitions = [], claims = [], aggregate }) {
 		typed: isLoss ? name : undefined,
 		command: command("flow rm", [name], { "accept-loss": isLoss }),
 		run: async () => {
-			await send("DELETE", path("flows/{flow}", name), { query: { accept_loss: isLoss || Boolean(aggregate) || undefined } });
+			const accept_loss = isLoss || Boolean(aggregate) || undefined;
+			await runConfirming(name, undefined, (query) => send("DELETE", path("flows/{flow}", name), { query: { accept_loss, ...query } }), {
+				wording: { title: `Remove flow ${name} all the same?`, submit: "Remove" },
+			});
 			go(href`/flows`);
 		},
 		done: `Removed ${name}`,

@@ -36,6 +36,7 @@ bool flow_report_reads(json_t *flow, const char *station, bool is_station);
 bool flow_report_writes(json_t *flow, const char *station, bool is_station);
 void loss_add_flows(json_t *loss, json_t *flows, const char *station, bool is_station);      /* that stop without it */
 #define LOSS_OF_AGGREGATE "discards the flow's open windows, totals and undelivered results" /* an effect */
+#define LOSS_OF_BACKLOG "drops the messages that a source with retention ack keeps only for the flow" /* an effect */
 /* Returns the effect of a new start on a flow that then has this definition; NULL if there is none. */
 const char *flow_start_effect(json_t *definition, json_t *start /* may be NULL */);
 

@@ -278,6 +278,8 @@ static bool apply_needs_list(const struct apply_operation *op, enum apply_kind_i
 		needs |= uses[i][1] == kind && op->sections[uses[i][0]].wanted_count > 0;
 		needs |= uses[i][0] == kind && op->sections[uses[i][1]].is_given && op->options.prunes;
 	}
+	if (kind == APPLY_STATION) /* its retention decides what is lost with a flow */
+		needs |= op->sections[APPLY_FLOW].is_given && op->options.prunes;
 	if (kind == APPLY_FLOW || kind == APPLY_ALERT) /* they may run as a user who would be pruned */
 		needs |= op->sections[APPLY_USER].is_given && op->options.prunes;
 	return needs && apply_kinds[kind]->list_subject;

@@ -157,10 +157,23 @@ static void flow_note_loss(struct apply_entry *e, const char *effect /* may be N
 	apply_loss_note(e, loss);
 }
 
+static void flow_note_removal(const struct apply_operation *op, struct apply_entry *e)
+{
+	json_t *loss = json_object(), *from = json_object_get(e->current, "from");
+	apply_note(e, "with its progress");
+	if (flow_aggregates(e->current)) loss_add_effect(loss, LOSS_OF_AGGREGATE);
+	for (size_t i = 0; i < json_array_size(from); i++) {
+		const char *name = json_string_value(json_array_get(from, i));
+		const struct apply_entry *source = name ? apply_find(op, APPLY_STATION, name) : NULL;
+		if (source && json_field_is(source->current, "retention", "ack"))
+			loss_add_effect(loss, LOSS_OF_BACKLOG);
+	}
+	apply_loss_note(e, loss);
+}
+
 static void flow_verify(struct apply_operation *op, struct apply_entry *e)
 {
-	if (e->action == APPLY_REMOVE) apply_note(e, "with its progress");
-	if (e->action == APPLY_REMOVE && flow_aggregates(e->current)) flow_note_loss(e, LOSS_OF_AGGREGATE);
+	if (e->action == APPLY_REMOVE) flow_note_removal(op, e);
 	json_auto_t *start = apply_field_value(apply_field_find(flow_fields, "start"), e->wanted);
 	const char *key = e->action == APPLY_UPDATE ? flow_state_difference(e->current, e->wanted) : NULL;
 	if (key && flow_aggregates(e->current) != flow_aggregates(e->wanted))

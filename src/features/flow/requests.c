@@ -591,12 +591,29 @@ static bool flow_count_inbox(struct flow_call *c, const struct object *o)
 	return has_inbox;
 }
 
-static bool flow_object_aggregates(const struct object *o)
+static bool flow_has_ack_source(const struct api_request *r, const json_t *fields)
+{
+	struct buf names = { 0 };
+	bool has_one = false;
+	flow_sources_print(&names, r->api->stations, r->account->name, fields, NULL);
+	for (struct slice rest = buf_slice(&names); rest.n && !has_one;) {
+		const struct slice name = slice_first(rest, (size_t)slice_find(rest, '\n'));
+		const struct station *s = stations_find(r->api->stations, r->account->name, name);
+		has_one = s && station_listed_config(s)->retention == STREAM_INTEREST;
+		rest = slice_from(rest, name.n + 1);
+	}
+	buf_deinit(&names);
+	return has_one;
+}
+
+/* Returns what is lost with the flow, apart from its inbox; NULL: only its position. */
+static const char *flow_removal_effect(const struct api_request *r, const struct object *o)
 {
 	json_t *fields = flow_object_fields(o);
-	const bool aggregates = flow_aggregates(fields);
+	const bool aggregates = flow_aggregates(fields), has_backlog = flow_has_ack_source(r, fields);
 	json_decref(fields);
-	return aggregates;
+	if (aggregates) return has_backlog ? LOSS_OF_AGGREGATE "; " LOSS_OF_BACKLOG : LOSS_OF_AGGREGATE;
+	return has_backlog ? LOSS_OF_BACKLOG : NULL;
 }
 
 void api_flow_delete(struct api_request *r)
@@ -615,8 +632,9 @@ void api_flow_delete(struct api_request *r)
 		api_fail(r);
 		return;
 	}
-	if (flow_object_aggregates(old) && api_lacks_confirmation(r)) {
-		api_refuse_loss(r, LOSS_OF_AGGREGATE);
+	const char *effect = api_lacks_confirmation(r) ? flow_removal_effect(r, old) : NULL;
+	if (effect) {
+		api_refuse_loss(r, "%s", effect);
 		return;
 	}
 	if (c->release_revision != old->revision) {

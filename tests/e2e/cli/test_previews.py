@@ -248,6 +248,14 @@ def test_the_state_of_an_aggregate_is_discarded_only_with_a_confirmation(site):
     assert site.web.delete("flows/count?accept_loss=true").status == 200
 
 
+def test_removing_a_flow_with_a_backlog_needs_a_confirmation(site):
+    good(site.run("station", "add", "archive"))
+    good(site.run("flow", "add", "copy", "--from", "jobs", "--to", "archive"))
+    assert "keeps only for the flow" in site.web.post("apply", json={"text": "flows: {}", "prune": True}).message
+    assert "keeps only for the flow" in site.web.delete("flows/copy").message
+    assert site.web.delete("flows/copy?accept_loss=true").status == 200
+
+
 def test_apply_makes_the_changes_of_its_plan_or_returns_a_new_one(site):
     good(site.run("station", "add", "orders", "--max-age", "1h"))
     body = {"text": "stations:\n  orders: {max_age: 1d}\n", "prune": True, "accept_loss": True}

@@ -36,6 +36,17 @@ def test_a_discard_is_shown_by_the_doctor_the_timeline_and_an_alert(make_server,
     until(lambda: "dead_letters_discarded" in checks(run), "the finding", 60, 0.1)
 
 
+def test_the_inbox_of_a_flow_keeps_its_dead_letters_like_a_station(run):
+    for name in "orders", "counts":
+        good(run("station", "add", name))
+    good(run("flow", "add", "f", "--from", "orders", "--to", "counts", "--select", "n = count(*)", "--window", "none"))
+
+    def policy(stream):
+        metadata = json.loads(good(run("request", f"$JS.API.STREAM.INFO.{stream}", ""))).get("config", {}).get("metadata", {})
+        return [metadata.get(f"thebes.dead_letters.{key}") for key in ("max_age", "full")]
+    until(lambda: policy("flow~f") == policy("orders$1") == ["none", "hold"], "the inbox", 60, 0.1)
+
+
 def test_a_flow_waits_for_room_among_the_dead_letters(run):
     good(run("station", "add", "jobs", "--dls-max-count", 1, "--dls-full", "hold"))
     good(run("station", "add", "done"))

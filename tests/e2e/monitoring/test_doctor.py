@@ -200,13 +200,22 @@ def test_a_disk_that_keeps_filling_is_reported_long_before_it_is_full(on_tmpfs):
     assert "will be full in about" in found["summary"] and found["details"]["usable"] > found["details"]["total"] / 2
 
 
+def test_a_new_installation_with_the_defaults_has_no_finding(make_server):
+    for nodes in [make_server(jetstream=True)], Nodes(make_server).start().nodes:
+        for words in (("station", "add", "orders", "--group", "billing"), ("station", "add", "copies"), ("queue", "add", "jobs"),
+                      ("flow", "add", "copy", "--from", "orders", "--to", "copies"), ("produce", "orders", "x"), ("job", "add", "jobs", "x"),
+                      ("consume", "orders", "--group", "billing"), ("consume", "jobs", "--group", "workers")):
+            good(cli(nodes[0], *words))
+        until(lambda: findings(nodes[0]) == [], "a clean report", pause=0.1)
+
+
 def test_a_damaged_stream_is_reported(server):
     good(cli(server, "station", "add", "orders"))
     good(cli(server, "produce", "orders", input=("precious" * 1000 + "\n") * 500))
     assert server.stop() == 0
     segment = max((path for path in server.store.rglob("*") if path.is_file() and "journal" not in str(path)), key=lambda path: path.read_bytes().count(b"precious"))
     segment.write_bytes(segment.read_bytes().replace(b"precious", b"PRECIOUS", 1))
-    cli(server.start(), "consume", "orders", "--count", "1", "--wait", "1s")
+    cli(server.start(), "consume", "orders", "--count", "1")
     assert "`thebes station recover orders`" in finding(server, "stream_damaged")["remedy"]
 
 

@@ -59,6 +59,7 @@ async def test_a_local_group_changes_neither_the_copy_nor_the_promoted_station(e
     await finish(await east.fetch("s", "g", 5), refused={nth_seq(2)})  # the local group has not finished 4 and 5
     await has(west, "s", messages=1, num_dead_letters=3)
     await shows(west, "s.v", thebes_local=True, num_missed=2, num_ack_pending=0, num_pending=1)
+    assert (await west.ask("THEBES.GROUP.ACK_MISSED", {"station": "s", "group": "v"}))["group"]["missed_unacknowledged"] == 0
     assert await letters(west, "s") == [(1, "g", nth_seq(2)), (LOCAL_IDS + 1, "v", nth_seq(1)), (LOCAL_IDS + 2, "v", nth_seq(2))]
     await west.status(lambda s: s["up_to_date"] and [row.get("local_groups") for row in s["streams"]] == [None, 1], "the leader's next report")
     assert (await west.nc.request("$JS.API.CONSUMER.MSG.NEXT.s.g", b"1")).headers["Status"] == "409"

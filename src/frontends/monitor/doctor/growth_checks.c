@@ -38,7 +38,7 @@ static struct capacity capacity_of_limit(
 
 	struct capacity c = { used, (uint64_t)limit, stations_growth_rate(t, account, storage), 0 };
 	const double left_s = c.rate && used < c.limit ? (double)(c.limit - used) * 3600 / (double)c.rate : -1;
-	if (left_s >= 0 && left_s < (double)(DISK_WARNING_NS / NS_PER_S)) c.full_in_ns = SECONDS(left_s + 1);
+	if (left_s >= 0 && left_s < (double)DISK_WARNING_NS / (double)NS_PER_S) c.full_in_ns = SECONDS(left_s + 1);
 	return c;
 }
 

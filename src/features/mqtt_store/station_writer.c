@@ -348,7 +348,13 @@ static void writer_on_refusal(struct mqtt_writer *w, const struct origin_answer 
 		writer_refuse(w, m, &a->error);
 }
 
-/* A station with retention ack and without a group drops a message of a NATS client too, and confirms it. */
+/* Without `needs_group`, a station with retention ack and no group drops a message of a NATS client too, and confirms it. */
+static bool writer_may_drop(struct mqtt_writer *w)
+{
+	const struct station *s = writer_station(w);
+	return s && !station_listed_config(s)->stages.needs_group;
+}
+
 static void writer_on_answer(struct mqtt_writer *w, const struct origin_answer *a)
 {
 	const enum js_error_id id = a->error.id;
@@ -361,7 +367,7 @@ static void writer_on_answer(struct mqtt_writer *w, const struct origin_answer *
 	if (id == JS_OK) w->output_count_max = size_min(2 * w->output_count_max, ORIGIN_OUTPUTS_MAX);
 	if (id == JS_OK || id == JS_ORIGIN_POSITION)
 		w->position = a->stored.position;
-	else if (id == JS_STATION_NO_GROUP)
+	else if (id == JS_STATION_NO_GROUP && writer_may_drop(w))
 		w->dropped_id = w->last_id;
 	else
 		writer_on_refusal(w, a);

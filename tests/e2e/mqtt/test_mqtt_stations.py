@@ -50,6 +50,21 @@ def test_a_user_property_in_lower_case_delays_a_message(serve, join):
     assert len(lines(thebes("schedule", "ls", "readings", "--json", "--server", server.url()))) == 1
 
 
+@pytest.mark.parametrize("more, reason", [((), 0x83), (("--no-needs-group",), 0)])
+def test_a_station_that_needs_a_group_confirms_no_message_without_one(serve, join, more, reason):
+    server = serve()
+    url = ("--server", server.url())
+    good(thebes("station", "add", "readings", "--subjects", "plant.>", "--retention", "ack", *more, *url))
+    device = join(server)
+    for qos in (1, 2):
+        device.send(device.message("plant/a", "early", qos))
+    assert [device.read().reason for _ in range(2)] == [reason] * 2
+
+    good(thebes("group", "add", "readings", "archive", *url))
+    assert device.publish("plant/a", "kept").reason == 0
+    assert good(thebes("consume", "readings", "--group", "archive", *url)) == "kept\n"
+
+
 def test_station_checks_deduplicates_and_keeps_dead_letters(serve, join, tmp_path):
     server = serve()
 

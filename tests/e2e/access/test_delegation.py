@@ -38,7 +38,7 @@ def command_of(server, user):
 
 def fill(server, *options):
     for name in ("jobs", "secret"):
-        good(command_of(server, "owner")("station", "add", name, "--group", "g", *options))
+        good(command_of(server, "owner")("station", "add", name, "--no-protect", "--group", "g", *options))
     return server
 
 

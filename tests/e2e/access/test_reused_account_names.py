@@ -100,7 +100,7 @@ def test_an_account_without_streams_leaves_something_too(make_server, line, left
 def test_requests_in_flight_keep_their_order(make_server):
     server = make_server(config=SYSTEM + JOURNAL, jetstream=True)
     add_tenant(server, "ann")
-    good(run(server, "ann", "station add orders --partitions 4"))
+    good(run(server, "ann", "station add orders --no-protect --partitions 4"))
     add, revive = json.dumps({"fields": {}}), json.dumps({"fields": {}, "revive": True})
     remove, erase = ("$JS.API.THEBES.OBJECT.DELETE.account.acme", ""), ("$JS.API.ACCOUNT.PURGE.acme", "")
     with Tenant(server, "sys", "answer.*") as system:

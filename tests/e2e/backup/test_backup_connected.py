@@ -146,7 +146,7 @@ async def test_source_that_is_ahead_of_its_restored_work_queue_skips_nothing(sta
 async def test_chain_that_is_saved_under_writes_has_each_message_once(start, make_server, connect, tmp_path, nodes):
     old = start() if nodes == 1 else Admin(Nodes(make_server, config=USERS + KEY).start()[0], "root", "secret")
     new, replicas = start(), ("--replicas", nodes)
-    old("station", "add", "in", "--retention", "ack", "--group", "none", *replicas)
+    old("station", "add", "in", "--no-needs-group", "--retention", "ack", "--group", "none", *replicas)
     old("station", "add", "out", *replicas)
     create(old, "MIRROR", mirror={"name": "in$1"}, num_replicas=nodes)
     create(old, "SOURCED", sources=[{"name": "out$1"}], num_replicas=nodes)

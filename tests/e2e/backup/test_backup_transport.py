@@ -59,7 +59,7 @@ def test_backup_that_always_loses_chunks_fails(start, tmp_path, lost):
 
 def test_backup_is_repeated_after_a_lost_chunk_and_after_an_erasure(start, tmp_path):
     old, new, attempts = start(), start(), []
-    old("station", "add", "orders")
+    old("station", "add", "orders", "--no-protect")
     lines = fill(old, "orders", 800)  # more than the window
 
     def passes(number):

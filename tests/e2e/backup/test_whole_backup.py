@@ -89,7 +89,7 @@ def test_everything_comes_back_from_an_incremental_backup(start, tmp_path):
     for required in ("id", "name"):
         (tmp_path / "order.json").write_text(json.dumps({"type": "object", "required": [required]}))
         old("schema", "add", "shop.order", tmp_path / "order.json", "--skip-compatibility", "--activate")
-    old("station", "add", "orders", "--group", "billing", "--max-age", "7d")
+    old("station", "add", "orders", "--no-protect", "--group", "billing", "--max-age", "7d")
     old("station", "add", "copies")
     old("station", "add", "checked", "--partitions", 2)
     old("schema", "attach", "shop.order", "checked", "--mode", "dead-letter")

@@ -63,7 +63,7 @@ def test_a_station_gets_early_acks_only_on_request_and_on_every_partition(site):
 
     good(site.run("station", "add", "orders", "--acks", "synced"))
     bad(site.run("station", "add", "clicks", "--acks", "synced", "--partitions", "2"), 1, "already exists with other settings")
-    good(site.run("station", "set", "clicks", "--max-age", "2h"))
+    good(site.run("station", "set", "clicks", "-y", "--max-age", "2h"))
     good(site.run("station", "set", "orders", "--acks", "early", "-y"))
     assert site.early_streams() == {"orders$1", "clicks$1", "clicks$2"}
 
@@ -98,7 +98,7 @@ def test_the_operator_forbids_early_acks_and_existing_stations_keep_their_settin
     bad(site.run("station", "add", "new", "--acks", "early"), 1, "jetstream.early_acks")
     bad(site.run("station", "set", "orders", "--acks", "early", "-y"), 1, "jetstream.early_acks")
 
-    good(site.run("station", "set", "clicks", "--max-age", "2h"))
+    good(site.run("station", "set", "clicks", "-y", "--max-age", "2h"))
     good(site.run("station", "add", "clicks", "--partitions", "2"))
     good(site.run("backup", tmp_path / "saved"))
     for name in ("clicks", "orders", "cache"):

@@ -165,7 +165,7 @@ def test_start_and_reset_by_sequence_and_time(run):
 
 
 def test_reset_drops_messages_of_retention_ack_only_with_consent(run):
-    good(run("station", "add", "jobs", "--retention", "ack", "--group", "g"))
+    good(run("station", "add", "jobs", "--no-needs-group", "--retention", "ack", "--group", "g"))
     good(run("produce", "jobs", input="1\n2\n3\n"))
     assert good(run("consume", "jobs", "-g", "g", "-n", "1")) == "1\n"
     assert good(run("consume", "jobs", "-g", "g", "--no-ack")) == "2\n3\n"
@@ -182,7 +182,7 @@ STEPS = [("CONSUMER.DURABLE.CREATE", 2), ("CONSUMER.DELETE", 1), ("CONSUMER.DURA
 
 def test_an_interrupted_reset_keeps_messages_and_settings(run, server, started):
     """The connection breaks before each changing request of a reset but the first. A message is produced after each break."""
-    good(run("station", "add", "jobs", "--retention", "ack", "--partitions", "2"))
+    good(run("station", "add", "jobs", "--no-needs-group", "--no-protect", "--retention", "ack", "--partitions", "2"))
     good(run("group", "add", "jobs", "g", "--ack-wait", "7m"))
     for number, step in enumerate(STEPS):
         process, gate = reset_until(server, started, *step)
@@ -201,7 +201,7 @@ def test_an_interrupted_reset_keeps_messages_and_settings(run, server, started):
 
 
 def test_a_running_reset_excludes_others_and_outlasts_ctrl_c(run, server, started):
-    good(run("station", "add", "jobs", "--retention", "ack", "--group", "g"))
+    good(run("station", "add", "jobs", "--no-needs-group", "--no-protect", "--retention", "ack", "--group", "g"))
     good(run("produce", "jobs", "kept"))
     process, gate = reset_until(server, started, "CONSUMER.DURABLE.CREATE", 2)
     for words in (("reset", "--from", "first", "-y"), ("rm", "-y"), ("set", "--ack-wait", "1s")):

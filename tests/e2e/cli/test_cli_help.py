@@ -74,7 +74,7 @@ def test_a_set_command_shows_no_default_of_its_add():
 def test_the_help_of_a_command_has_only_its_own_options():
     for words in (("station", "--help"), ("help", "station"), ("-h", "station")):
         noun = good(thebes(*words))
-        assert all(f"  station {verb}" in noun for verb in ("add", "ls", "info", "purge", "rm")) and "\n  thebes station add orders" in noun
+        assert all(f"  station {verb}" in noun for verb in ("add", "ls", "info", "purge", "rm")) and "\n  thebes station add ledger" in noun
         assert "--tlscacert" not in noun
     for command in ("station add", "station ls", "produce", "consume", "tail", "kv put", "bench core", "check", "completion"):
         one = good(thebes("help", *command.split()))

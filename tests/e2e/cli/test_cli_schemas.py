@@ -24,7 +24,7 @@ def test_the_life_of_a_schema(run, order):
     assert good(run("schema", "add", "Shop.Order", order)) == "added schema shop.order version 1 (json); it is active\n"
     assert "to station shop.eu: messages that do not match are rejected" in good(run("schema", "attach", "shop.order", "shop.eu"))
     good(run("station", "add", "shop.eu", "--partitions", 2))  # neither of these detaches it
-    good(run("station", "set", "shop.eu", "--max-age", "2h"))
+    good(run("station", "set", "shop.eu", "-y", "--max-age", "2h"))
     bad(run("produce", "shop.eu", '{"n":11}'), 1, "schema shop.order version 1: /n: maximum", "0 stored")
     assert "schema       shop.order version 1 (json), mode enforce\n    checked: 0 valid, 1 invalid\n    last: " in good(run("station", "info", "shop.eu"))
 

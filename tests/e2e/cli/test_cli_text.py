@@ -71,7 +71,7 @@ def test_help_shows_an_option_as_the_command_uses_it():
     assert help_of("group", "dls", "ls").endswith("dead letters of this consumer group")
     assert help_of("group", "consume").endswith("acknowledges it (cli)")
     assert help_of("raw", "produce").endswith(" all of standard input is one message")
-    assert help_of("max-age", "station", "add").endswith("(1h)") and not help_of("max-age", "station", "set").endswith(")")
+    assert help_of("max-age", "station", "add").endswith("(0s)") and not help_of("max-age", "station", "set").endswith(")")
 
 
 @pytest.mark.parametrize("missing", [1, 2, 3])

@@ -31,7 +31,7 @@ def command_of(server, user):
 def fill(server, *options, count=6):
     """Gives the two partitions of the station jobs so many dead letters."""
     run = command_of(server, "admin")
-    good(run("station", "add", "jobs", "--partitions", 2, "--dead-letters", "all", "--retention", "messages", "--max-msgs", 1, "--group", "g", *options))
+    good(run("station", "add", "jobs", "--no-protect", "--partitions", 2, "--dead-letters", "all", "--retention", "messages", "--max-msgs", 1, "--group", "g", *options))
     good(run("station", "add", "failed"))
     good(run("produce", "jobs", input="secret\n" * (count + 2)))
 

@@ -39,7 +39,7 @@ async def test_tags_are_set_exported_saved_and_copied(make_server, connect, tmp_
     assert [tag["name"] for tag in web.get("tags", params={"user": "ann"}).json["tags"]] == list(tags(run, "station", "old")) == ["billing"]
 
     good(run("station", "rm", "old", "-y"))
-    until(lambda: "old" not in good(run("export")), "the removal of the name", pause=0.1)
+    until(lambda: "old" not in good(run("export")).replace("dls_full: hold", ""), "the removal of the name", pause=0.1)
     good(run("station", "add", "old"))
     wanted = {"billing": ("#00a5ff", ["orders.eu"], ["order.v1"], ["ann"]), "spare": ("#6557ff", [], [], [])}
     assert tags(run) == wanted

@@ -70,7 +70,7 @@ def define(url, replicas):
     copies = ["--replicas", replicas]
     run("station", "add", "orders", "--partitions", 3, "--max-age", "7d", "--lineage", *copies)
     run("station", "add", "payments", "--max-age", "30d", "--lineage", *copies)
-    run("station", "add", "shipments", "--retention", "ack", "--group", "tracking", *copies)
+    run("station", "add", "shipments", "--no-protect", "--retention", "ack", "--group", "tracking", *copies)
     run("station", "add", "emails", "--retention", "messages", "--max-msgs", 100000, *copies)
     run("station", "add", "failed-orders", "--max-age", "30d", "--group", "support", *copies)
     run("group", "add", "orders", "billing", "--max-deliveries", 5)

@@ -14,7 +14,7 @@ AGE = re.compile(r"As of \d\d:\d\d:\d\d, ")
 
 
 def test_live_view_shows_why_it_has_ended(demo, visit):
-    demo.api("POST", "stations", {"name": "short-lived"})
+    demo.api("POST", "stations", {"name": "short-lived", "protect": False})
     station = demo.api("GET", "stations/short-lived")
     page = visit(demo, None)
     # Otherwise "Not found" replaces the whole page at its next refresh.

@@ -152,7 +152,7 @@ def test_a_file_gives_its_groups_the_defaults_once(run):
     assert retries_of(run, "workers") == (4, [SECOND])
     assert lines(run("apply", "-f", "-", "-j", input=file))[0]["changes"] == []
     assert "kept for     ever" in good(run("dls", "info", "jobs"))
-    bad(run("station", "set", "jobs", "--dead-letters", "all"), 1, "cannot be held")
+    bad(run("station", "set", "jobs", "--dead-letters", "all", "--dls-full", "hold"), 1, "cannot be held")
 
     station = {"default_max_deliveries": 0, "default_retry_delay": [], "groups": {"workers": {}}}
     good(run("apply", "-f", "-", input=json.dumps({"stations": {"jobs": station}})))

@@ -237,7 +237,7 @@ def test_a_tier_is_read_or_the_query_fails(make_server):
 
 
 def test_removed_messages_and_partitions_are_noticed(shop):
-    store(shop, "gaps", range(9), "--partitions", 3)
+    store(shop, "gaps", range(9), "--partitions", 3, "--no-protect")
     good(run(shop, "request", "$JS.API.STREAM.PURGE.gaps$1", ""))
     good(run(shop, "request", "$JS.API.STREAM.MSG.DELETE.gaps$3", '{"seq": 3}'))
     assert rows(shop, "gaps", select=["count(*)"], max_messages=5) == [(5,)]

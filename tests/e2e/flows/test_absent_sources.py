@@ -22,7 +22,7 @@ async def test_a_partition_keeps_its_group_while_many_before_it_are_absent(make_
     nc = await connect(server)
     for name in "DROPPED", "OUT":
         await add(nc, name)
-    run(server, "station", "add", "wide", "--partitions", "10")
+    run(server, "station", "add", "wide", "--no-protect", "--partitions", "10")
     run(server, "flow", "add", "copy", "--from", "wide", "--from", "DROPPED", "--to", "OUT")
     for name in "wide$10", "DROPPED":
         await has_groups(nc, name, 1)

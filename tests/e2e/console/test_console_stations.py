@@ -213,7 +213,7 @@ def test_a_station_has_several_limits_or_none_and_shows_early_acks(demo, visit):
 
 
 def test_a_lower_limit_of_dead_letters_needs_consent(demo, visit):
-    demo.cli("station", "add", "faxes", "--group", "workers")
+    demo.cli("station", "add", "faxes", "--no-protect", "--group", "workers")
     demo.cli("produce", "faxes", "page", "--count", 2)
     demo.cli("consume", "faxes", "--group", "workers", "--no-ack")
     for seq in 1, 2:

@@ -82,7 +82,7 @@ async def test_an_open_day_keeps_its_exact_values_on_another_site(shop, make_sho
     await fill_until_copied(shop)
     await shop.produce(*sales(logged))
     await shop.has_keys(1)
-    await shop.api("STREAM.PURGE.orders$1")
+    await shop.api("STREAM.PURGE.orders$1", {"thebes_accept_loss": True})
 
     other = await make_shop()
     if way == "backup":

@@ -78,7 +78,7 @@ async def stays_open(site, name="f"):
 async def test_a_mirror_that_lacks_messages_keeps_its_windows_open(shop):
     """The second mirror has all that the first one has."""
     await shop.produce(sale("a"))
-    await shop.command("station", "add", "near", "--mirror", "orders$1", "--max-age", "30d")
+    await shop.command("station", "add", "near", "--mirror", "orders$1", "--max-age", "30d", "--no-protect")
     await shop.command("station", "add", "far", "--mirror", "near$1", "--max-age", "30d")
     await shop.update("near$1", max_msgs=1, discard="new")
     await shop.produce(sale("a"))

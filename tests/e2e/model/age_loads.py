@@ -62,7 +62,7 @@ async def create(site, name, subjects, first_seq, **config):
 
 
 async def add_station(site, name, first_seq, *options):
-    await site.command("station", "add", name, "--replicas", 3, *options)
+    await site.command("station", "add", name, "--no-protect", "--replicas", 3, *options)
     await site.api(f"STREAM.PURGE.{name}$1", {"seq": first_seq})
 
 

@@ -154,4 +154,4 @@ class Site:
         return [info["config"]["name"] for info in answer["partitions"]]
 
     async def update(self, stream, **changes):
-        await self.api(f"STREAM.UPDATE.{stream}", (await self.api(f"STREAM.INFO.{stream}"))["config"] | changes)
+        await self.api(f"STREAM.UPDATE.{stream}", (await self.api(f"STREAM.INFO.{stream}"))["config"] | changes | {"thebes_accept_loss": True})

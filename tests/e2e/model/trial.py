@@ -215,7 +215,7 @@ async def add_tier(site, resources):
 def station_options(plan):
     retention = {"age": ["--max-age", "1d"], "messages": ["--max-msgs", plan.limit], "bytes": ["--max-bytes", plan.max_bytes]}
     features = {"batches": ["--batches", "atomic"], "counters": ["--counters"], "tier": ["--tier", "cold", "--local-max-bytes", TIER_LOCAL_BYTES]}
-    return ["--partitions", plan.partitions, "--replicas", plan.replicas, "--dedup", "1h", "--dead-letters", "failed" if plan.has("dead-letters") else "off",
+    return ["--no-protect", "--partitions", plan.partitions, "--replicas", plan.replicas, "--dedup", "1h", "--dead-letters", "failed" if plan.has("dead-letters") else "off",
             "--retention", plan.retention, *retention.get(plan.retention, []), *(word for name in features if plan.has(name) for word in features[name])]
 
 

@@ -41,7 +41,7 @@ def test_the_log_shows_who_changed_what_and_survives_a_restart(make_server, tmp_
     schema = tmp_path / "order.json"
     schema.write_text('{"type": "object"}')
     for _ in range(2):  # a repetition changes nothing
-        good(root("station", "add", "orders.eu", "--group", "billing"))
+        good(root("station", "add", "orders.eu", "--max-age", "1h", "--no-protect", "--group", "billing"))
     good(ann("station", "set", "orders.eu", "--max-age", "2h"))
     good(ann("group", "set", "orders.eu", "billing", "--max-deliveries", "3"))
     good(app("produce", "orders.eu", "x"))

@@ -77,7 +77,7 @@ def test_they_are_found_with_the_replicas_by_name_and_on_request(root):
 
 def test_the_dead_letters_of_an_inbox_are_counted_and_listed(root):
     web = Web(root.server, "root", "p")
-    assert "error" not in root.api("STREAM.UPDATE.sums$1", root.info("sums$1")["config"] | {"max_msg_size": 1})
+    assert "error" not in root.api("STREAM.UPDATE.sums$1", root.info("sums$1")["config"] | {"max_msg_size": 1, "thebes_accept_loss": True})
     root.produce("orders", [3])
     until(lambda: web.get("/api/v1/overview").json["totals"]["dead_letters"] == 1, "the dead letter", pause=0.05)
     for path in ("stations", "groups"):

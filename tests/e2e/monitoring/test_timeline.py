@@ -91,7 +91,7 @@ async def test_an_outage_and_a_stall_are_found_after_all_nodes_restarted(make_se
 
 def test_a_change_of_a_station_is_one_event_on_every_page(make_server):
     server = make_server(config=CONFIG, jetstream=True)
-    good(cli(server, "station", "add", "orders", "--partitions", "4", "--group", "billing"))
+    good(cli(server, "station", "add", "orders", "--max-age", "1h", "--no-protect", "--partitions", "4", "--group", "billing"))
     good(cli(server, "produce", "orders", "x", "-n", "10"))
     for words in (["station", "set", "orders", "--max-age", "2h"], ["station", "set", "orders", "--max-age", "3h"], ["group", "pause", "orders", "billing"],
                   ["station", "purge", "orders", "-y"], ["station", "add", "single"]):

@@ -136,7 +136,7 @@ async def test_a_job_that_was_overtaken_or_passed_over_is_not_delivered(node, co
 
 
 async def test_a_station_is_removed_while_its_jobs_are_being_cancelled(node, connect):
-    jobs, nc = Jobs.at(node).add("--queue"), await connect(node)
+    jobs, nc = Jobs.at(node).add("--queue", "--no-protect"), await connect(node)
     good(jobs.run("produce", "jobs", "job", "--count", 200))
     cancels = [request(nc, "THEBES.JOB.CANCEL.jobs$1", {"seq": nth_seq(n + 1)}) for n in range(200)]
     *answers, removal = await asyncio.gather(*cancels, request(nc, "STREAM.DELETE.jobs$1"))

@@ -42,7 +42,7 @@ async def fail_jobs(nc, count, partition=1):
 
 @pytest.mark.parametrize("key, value", [("dls_max_count", 2), ("dls_max_bytes", 100), ("dls_max_age", "1s")])
 async def test_a_lower_limit_needs_confirmation_in_every_interface(server, run, connect, key, value):
-    good(run("station", "add", "jobs", "--queue", "--partitions", 2, "--dls-full", "discard"))
+    good(run("station", "add", "jobs", "--no-protect", "--queue", "--partitions", 2, "--dls-full", "discard"))
     await fail_jobs(await connect(server), 3, partition=2)
     if key == "dls_max_age":
         oldest = datetime.fromisoformat(request(run, "DLS.INFO.jobs$2")["usage"]["oldest_time"])

@@ -91,7 +91,7 @@ async def test_a_full_station_keeps_a_delayed_job_delayed(node, connect):
     queue.add("a", "--delay", "1h")
     queue.add("b")
     config = (await request(nc, "STREAM.INFO.jobs$1"))["config"]
-    assert "error" not in await request(nc, "STREAM.UPDATE.jobs$1", {**config, "max_msgs": 1, "discard": "new"})
+    assert "error" not in await request(nc, "STREAM.UPDATE.jobs$1", {**config, "max_msgs": 1, "discard": "new", "thebes_accept_loss": True})
     bad(queue.run("job", "retry", "jobs", "--all", "--state", "delayed"), 1, "cannot be stored")
     assert queue.states() == ["delayed", "waiting"]
 

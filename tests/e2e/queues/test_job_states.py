@@ -182,7 +182,7 @@ async def test_a_group_counts_neither_recurring_jobs_nor_schedules(site, connect
     await site.worker(connect)
     good(site.run("schedule", "add", "jobs", "yearly", "--cron", "0 0 1 1 *", "m"))
     config = (await request(site.nc, "STREAM.INFO.jobs$1"))["config"]
-    await request(site.nc, "STREAM.UPDATE.jobs$1", config | {"allow_msg_schedules": True, "allow_rollup_hdrs": True, "deny_purge": False})
+    await request(site.nc, "STREAM.UPDATE.jobs$1", config | {"allow_msg_schedules": True, "allow_rollup_hdrs": True, "deny_purge": False, "thebes_accept_loss": True})
     await site.js.publish("jobs$1.plan", b"m", headers={"Nats-Schedule": "@every 24h", "Nats-Schedule-Target": "jobs$1.final"})
     assert site.group()["jobs"] == counts() and site.jobs() == [] and site.health()[1:] == ([], [])
 

@@ -130,7 +130,7 @@ async def test_a_new_leader_knows_which_jobs_changed_their_group(make_server, co
 
 
 async def test_a_retrying_job_is_not_lost_when_its_group_gets_other_subjects(node, connect):
-    queue, nc = Queue.at(node).add("--subjects", "kind.*"), await connect(node)
+    queue, nc = Queue.at(node).add("--subjects", "kind.*", "--no-protect"), await connect(node)
     queue.select("video", "video", verb="add")
 
     async def set_subject(subject):
@@ -215,7 +215,7 @@ async def test_a_refusal_from_before_a_resend_does_not_end_it(node, connect):
     ({}, 4, []), ({"seq": nth_seq(2)}, 1, ["b", "c", "d"]), ({"keep": 1}, 3, ["d"]), ({"keep": 9}, 0, list("abcd")),
     ({"filter": "jobs$1.final"}, 4, []), ({"filter": "jobs$1.other"}, 0, list("abcd"))])
 async def test_a_purge_removes_resent_jobs_and_keeps_dead_ones(node, connect, body, purged, left):
-    queue, nc = Queue.at(node).add(), await connect(node)
+    queue, nc = Queue.at(node).add("--no-protect"), await connect(node)
     queue.send("a", "b", "c", "d")
     await fail_and_resend(queue, nc, 3)
     queue.send("dead")

@@ -111,7 +111,7 @@ def test_a_file_with_a_queue_equals_the_command(run, tmp_path):
 
 
 async def test_the_jobs_of_the_last_group_wait_for_the_next_one(server, run, connect):
-    good(run("station", "add", "jobs", "--queue", "--partitions", 2))
+    good(run("station", "add", "jobs", "--no-protect", "--queue", "--partitions", 2))
     js = (await connect(server)).jetstream()
     for number in range(4):
         await js.publish("jobs", b"%d" % number)

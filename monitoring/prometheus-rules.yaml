@@ -122,7 +122,7 @@ groups:
           summary: The disk of {{ $labels.instance }} is full, or will be within six hours
           description: Enlarge the volume, or shorten the retention of the largest stations.
       - alert: ThebesStorageLimitWillBeReached
-        expr: predict_linear(thebes_storage[1h], 6 * 3600) > 0.98 * (thebes_storage_max > 0)
+        expr: predict_linear(thebes_jetstream_storage[1h], 6 * 3600) > 0.98 * (thebes_storage_max > 0)
         for: 15m
         labels: { severity: critical }
         annotations:

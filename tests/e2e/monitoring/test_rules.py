@@ -38,7 +38,7 @@ FAULTS = [
     ("LinkDropsMessages", {"link_dropped_messages_total": counter()}),
     ("DiskAlmostFull", {"disk_usable_bytes": gauge(50, 5), "disk_size_bytes": gauge(100, 100)}),
     ("DiskWillBeFull", {"disk_usable_bytes": gauge(50, 0), "disk_size_bytes": gauge(100, 100)}),
-    ("StorageLimitWillBeReached", {"storage": gauge(50, 100), "storage_max": gauge(100, 100)}),
+    ("StorageLimitWillBeReached", {"jetstream_storage": gauge(50, 100), "storage_max": gauge(100, 100)}),
     ("PublishesRefused", {"publishes_refused_total": counter()}),
     ("Damage", {"stations_in_doubt": gauge(0, 1), "catalogue_in_doubt": gauge(0, 0)}),
     ("Damage", {"stations_in_doubt": gauge(0, 0), "catalogue_in_doubt": gauge(0, 1)}),

@@ -51,3 +51,9 @@ def test_a_limit_is_predicted_with_the_station_that_keeps_growing(make_server, t
 
     clock.shift(3 * 3600)
     assert findings("root") == {}
+
+    for _ in range(16):
+        run("produce", "orders", "x" * 50_000)
+    assert check in {name for name, _ in findings("root")}
+    good(run("station", "set", "orders", "--max-msgs", "1", "-y"))
+    assert check not in {name for name, _ in findings("root")}

@@ -30,6 +30,7 @@ ELSEWHERE = {
     "thebes move": "leaf/test_moving.py",
     "File permission errors": "storage/test_inaccessible.py",
     "store_inaccessible": "storage/test_inaccessible.py",
+    "account_storage_limit": "monitoring/test_growth.py",
     "region_cut_off": "regions",
     "copy_stopped": "regions",
     "region_outdated": "regions",

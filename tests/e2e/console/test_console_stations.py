@@ -213,7 +213,7 @@ def test_a_station_has_several_limits_or_none_and_shows_early_acks(demo, visit):
 
 
 def test_a_lower_limit_of_dead_letters_needs_consent(demo, visit):
-    demo.cli("station", "add", "faxes", "--no-protect", "--group", "workers")
+    demo.cli("station", "add", "faxes", "--no-protect", "--dls-full", "discard", "--group", "workers")
     demo.cli("produce", "faxes", "page", "--count", 2)
     demo.cli("consume", "faxes", "--group", "workers", "--no-ack")
     for seq in 1, 2:
@@ -241,6 +241,8 @@ def test_station_is_created_changed_purged_and_removed(demo, visit):
     click(page, "Create station")
     dialog = page.get_by_role("dialog").last
     dialog.get_by_label("Name").fill("returns")
+    expect(dialog.get_by_label("Keep messages")).to_have_value("forever")
+    dialog.get_by_label("Keep messages").select_option("age")
     dialog.get_by_label("Maximum age").fill("soon")
     dialog.get_by_label("Groups", exact=True).fill("refunds, stock")
     click(dialog, "Create")
@@ -248,7 +250,7 @@ def test_station_is_created_changed_purged_and_removed(demo, visit):
     expect(dialog).to_contain_text("Give a time such as")
     check_accessibility(page)
     dialog.get_by_label("Maximum age").fill("2d")
-    expect(dialog.locator(".command")).to_have_text("thebes station add returns --max-age 2d --by-name --group refunds,stock")
+    expect(dialog.locator(".command")).to_have_text("thebes station add returns --retention age --max-age 2d --by-name --group refunds,stock")
     click(dialog, "Create")
     expect(page.locator(".page-header")).to_contain_text("retention: 2d")
     expect(page.locator(".targets")).to_contain_text("refunds")
@@ -263,11 +265,13 @@ def test_station_is_created_changed_purged_and_removed(demo, visit):
     click(dialog, "Save")
     expect(dialog.locator(".command")).to_have_text("thebes station set returns --retention messages --max-msgs 2 --yes")
     assert demo.api("GET", "stations/returns")["messages"] == 5
+    dialog.get_by_label("Type returns to confirm").fill("returns")
     click(dialog, "Change and remove")
     expect(page.get_by_role("link", name="Messages 2")).to_be_visible()
     check_accessibility(page)
 
     click(page, "Purge…")
+    dialog.get_by_label("Type returns to confirm").fill("returns")
     click(dialog, "Purge")
     expect(page.get_by_role("link", name="Messages 0")).to_be_visible()
     demo.cli("produce", "returns", "last")

@@ -83,7 +83,7 @@ class Trial:
 
     async def add_copy(self, kind):
         origin = {"mirror": ["--mirror", ORIGIN], "source": ["--sources", ORIGIN]}.get(kind, [])
-        await self.site.command("station", "add", COPIES[kind], "--max-age", "1d", "--replicas", self.plan.replicas, *origin, user=self.owner)
+        await self.site.command("station", "add", COPIES[kind], "--no-protect", "--max-age", "1d", "--replicas", self.plan.replicas, *origin, user=self.owner)
         if kind in FLOWS:
             await self.add_flow(kind)
         if kind == "source":  # message ids would hide a repeat

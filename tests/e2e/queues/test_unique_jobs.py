@@ -207,7 +207,7 @@ async def test_a_reused_id_never_names_the_earlier_dead_job_again(make_server, c
 
 async def test_ids_are_taken_in_a_copy_that_has_not_seen_the_new_retention(make_server, connect):
     east, west = [await Region(make_server, connect, name).open() for name in ("east", "west")]
-    good(east.run("station", "add", "jobs"))
+    good(east.run("station", "add", "jobs", "--no-protect"))
     good(east.run("group", "add", "jobs", "workers"))
     await west.follow(east)
     await become_equal(west, east, "jobs$1")

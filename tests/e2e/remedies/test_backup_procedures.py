@@ -220,7 +220,7 @@ def test_a_restore_can_be_repeated_although_the_last_message_was_deleted_before_
     site = make_site()
 
     def fill():
-        orders = site.station("orders")
+        orders = site.station("orders", "--no-protect")
         assert site.api("STREAM.MSG.DELETE.orders$1", {"seq": site.info("orders$1")["state"]["last_seq"]})["success"]
         return orders[:-1]
 

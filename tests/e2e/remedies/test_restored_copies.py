@@ -90,7 +90,7 @@ def test_a_copy_takes_no_name_that_is_in_use(make_site):
 
 async def test_a_copy_has_no_origin_and_pushes_to_nobody(make_site, connect):
     site = make_site()
-    orders = site.station("orders", "--retention ack --group billing")
+    orders = site.station("orders", "--retention ack --group billing --no-protect")
     site.run("thebes station add replica --mirror orders && thebes station add all --sources orders")
     site.run("nats consumer add 'orders$1' pushed --target pushes --filter 'orders$1.final' --deliver all --defaults")
     site.run("thebes kv add settings && thebes kv put settings colour red")

@@ -286,7 +286,7 @@ async def test_three_replicas_keep_the_jobs_without_a_group(make_server, connect
 
 def test_rest_avoids_a_partition_without_a_leader(make_server):
     nodes = Nodes(make_server, config='web { listen: "127.0.0.1:-1" }\n').start()
-    good(thebes("station", "add", "jobs", "--queue", "--partitions", 3, "--server", nodes[0].url()))
+    good(thebes("station", "add", "jobs", "--queue", "--partitions", 3, "--replicas", 1, "--server", nodes[0].url()))
     web = Web(nodes[0])
     leaders = [partition["leader"] for partition in web.get("stations/jobs").json["partitions"]]
     lost = next(name for name in leaders if name != "n0")

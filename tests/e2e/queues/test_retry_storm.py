@@ -99,7 +99,7 @@ def test_retries_survive_a_restart_a_backup_and_a_planned_switch(make_server, tm
 
 def test_a_job_beside_waiting_retries_sends_few_bytes_also_after_a_restart(make_server):
     east, west = Site(make_server, "east"), Site(make_server, "west")
-    east.run("station", "add", "mails", "--queue", "--retry-delay", "24h")
+    east.run("station", "add", "mails", "--queue", "--keep-finished", "0s", "--retry-delay", "24h")
     west.run("region", "follow", f"nats-leaf://{east.leaf}")
     east.client().fail("mails", 5000)
     expected = east.retries(5000)

@@ -10,7 +10,6 @@ import { badge, card, notice, pageHeader, timeAgo } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
 import { PASSWORD_FIELDS } from "./common.js";
-import { runConfirming } from "./station/loss.js";
 
 const ACCOUNTS_A_PAGE = 256;
 
@@ -125,12 +124,12 @@ const removeAccount = (name) =>
 const purgeAccount = (name) =>
 	confirm({
 		title: `Purge account ${name}?`,
-		text: "All its stations and streams are deleted with their messages, and so are its users and definitions. This cannot be undone.",
+		text: "All its stations and streams are deleted with their messages, also protected ones, and so are its users and definitions. This cannot be undone.",
 		typed: name,
 		submit: "Purge",
 		danger: true,
 		command: command("account purge", [name], { yes: true }),
-		run: () => runConfirming(name, undefined, (query) => send("POST", path("accounts/{account}/purge", name), { query }), { hasAsked: true }),
+		run: () => send("POST", path("accounts/{account}/purge", name), { query: { accept_loss: true } }),
 		done: `Purged ${name}`,
 	});
 

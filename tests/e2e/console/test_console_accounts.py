@@ -24,7 +24,7 @@ def test_account_is_added_changed_given_a_user_and_removed(make_site, visit, tmp
     choose(page, "Actions for acme", "Add a management user")
     submit(page, "Create", {"Name": "ann", "Password": PASSWORD, "Repeat the password": PASSWORD}, "thebes user add ann --account acme --management")
     assert thebes("user", "ls", "--server", site.server.url("ann", PASSWORD))[0] == 0
-    assert thebes("station", "add", "logs", "--no-protect", "--server", site.server.url("ann", PASSWORD))[0] == 0
+    assert thebes("station", "add", "logs", "--server", site.server.url("ann", PASSWORD))[0] == 0
     choose(page, "Actions for acme", "Remove")
     submit(page, "Remove", command="thebes account rm acme --yes")
     expect(page.get_by_text("No stored accounts yet")).to_be_visible()
@@ -36,7 +36,6 @@ def test_account_is_added_changed_given_a_user_and_removed(make_site, visit, tmp
     assert "logs" in thebes("station", "ls", "--server", site.server.url("ann", PASSWORD))[1]
     choose(page, "Actions for acme", "Remove")
     submit(page, "Remove", command="thebes account rm acme --yes")
-    page.allowed.append("status of 409")
     press(page, "Purge acme")
     submit(page, "Purge", {"Type acme to confirm": "acme"}, command="thebes account purge acme --yes")
     expect(page.get_by_text("The removed account acme still has streams")).to_be_hidden()

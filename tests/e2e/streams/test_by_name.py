@@ -102,7 +102,7 @@ async def test_the_name_is_taken_only_while_the_setting_is_on(make_server, conne
 
 
 async def test_a_group_is_one_consumer(run, nc):
-    good(run("station", "add", "jobs", "--by-name", "--partitions", 3, "--retention", "ack"))
+    good(run("station", "add", "jobs", "--no-protect", "--no-needs-group", "--by-name", "--partitions", 3, "--retention", "ack"))
     js = nc.jetstream(timeout=30)
     await js.pull_subscribe("jobs", "workers", config=ConsumerConfig(max_deliver=7))
     for _ in range(6):

@@ -42,7 +42,7 @@ async def interrupted(server, subject, change, *words, hide=REQUESTS):
 
 
 async def test_station_set_keeps_a_schema_that_is_attached_meanwhile(run, server):
-    good(run("station", "add", "s", "--partitions", "2"))
+    good(run("station", "add", "s", "--max-age", "1h", "--partitions", "2"))
     good(run("schema", "add", "n", "-", "--type", "json", input='{"type": "number"}'))
     good(await interrupted(server, "STREAM.UPDATE.s$2", lambda: run("schema", "attach", "n", "s"), "station", "set", "s", "--max-age", "3d"))
     configs = [info["config"] for info in lines(run("station", "info", "s", "-j"))]

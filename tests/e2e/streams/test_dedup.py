@@ -303,7 +303,7 @@ def test_the_command_line_sets_the_window_and_sends_equal_payloads_to_one_partit
     good(run("station", "add", "readings", "--dedup-content", "1d", "--partitions", "3"))
     good(run("station", "add", "readings", "--dedup-content", "24h", "--partitions", "3"))
     assert "2 stored, 3 already stored (same id or payload)" in good(run("produce", "readings", input="a\na\nb\na\nb\n"))
-    good(run("station", "set", "readings", "--max-age", "2h"))
+    good(run("station", "set", "readings", "-y", "--max-age", "2h"))
     info = good(run("station", "info", "readings"))
     assert "stored only once within 24h0m0s" in info and "by the stage duplicate_content" in info
     good(run("station", "set", "readings", "--dedup-content", "0s"))

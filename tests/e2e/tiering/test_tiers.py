@@ -46,7 +46,7 @@ def get(admin, number):
 
 def events(admin, bucket, *options, count=3000):
     admin.tier(bucket)
-    admin("station", "add", "events", "--tier", "cold", "--local-max-bytes", "128KiB", *options)
+    admin("station", "add", "events", "--no-protect", "--tier", "cold", "--local-max-bytes", "128KiB", *options)
     lines = fill(admin, count)
     admin.tiered(count - 700)
     return lines

@@ -107,16 +107,16 @@ def test_a_station_is_created_once_grows_changes_and_goes(web):
     assert len(ok(web.post("stations", json={"name": "life", "partitions": 2}))["partitions"]) == 2
     web.produce(path, "a", "b", "c", partition=2)
     change = {"retention": "messages", "max_msgs": 2}
-    assert refused(web.patch(path, json=change), 409) == 15605 and ok(web.get(path))["messages"] == 3
+    assert refused(web.patch(path, json=change), 409) == 15630 and ok(web.get(path))["messages"] == 3
     assert ok(web.patch(path, json={**change, "accept_loss": True}))["settings"]["max_msgs"] == 2
     until(lambda: ok(web.get(path))["messages"] == 2, "the new limit")
     assert ok(web.post(f"{path}/purge?accept_loss=true")) == {"station": "life", "purged": 2}
-    ok(web.delete(path))
+    ok(web.delete(f"{path}?accept_loss=true"))
     refused(web.get(path), 404, "life")
 
 
 @pytest.mark.parametrize("body, words", [
-    ({"max_msgs": 5}, "max_msgs goes with retention messages"), ({"retention": "bytes"}, "wants max_bytes"), ({"max_age": "soon"}, "max_age"),
+    ({"retention": "age"}, "wants max_age"), ({"retention": "bytes"}, "wants max_bytes"), ({"max_age": "soon"}, "max_age"),
     ({"subjects": ["a b"]}, "not a subject"), ({"dedup_content": "1ms"}, "dedup_content is"), ({"replicas": 3}, "replicas"), ({"colour": 1}, "colour")])
 def test_a_wrong_setting_is_named(web, body, words):
     refused(web.post("stations", json={"name": "wrong", **body}), 400, words)
@@ -257,7 +257,7 @@ def failed_station(web, name):
 
 
 def test_a_partition_without_a_group_confirms_no_message(web):
-    path = web.station("half", partitions=2, retention="ack", groups=["g"])
+    path = web.station("half", partitions=2, retention="ack", protect=False, groups=["g"])
     web.api("CONSUMER.DELETE.half$2.g", None)
     refused(web.post(f"{path}/messages?partition=2", data="dropped"), 409)
     web.produce(path, "kept", partition=1)

@@ -9,7 +9,6 @@
 #include "thebes/partition_count.h"
 #include "thebes/station_schema.h"
 #include "thebes/station_settings.h"
-#include "thebes/station_settings.h"
 #include "thebes/stream/replicas.h"
 
 const struct station *sdk_partition_station(const struct tenant *t, struct slice station, unsigned partition)

@@ -4,7 +4,8 @@
  *
  * Tokens and JWTs with one name can have different rights. So requests between nodes and stored work have a principal in
  * the place of the name: the name, PRINCIPAL_SEPARATOR and a tag. The tag is the role of a provider's token, or a digest of
- * the permissions in a JWT. For all other users the principal is the name. auth_session_of_user takes a principal. */
+ * the permissions in a JWT. A stored user with an id has PRINCIPAL_ID_MARK and that id as its tag, so a later user of the
+ * name is another principal. For all other users the principal is the name. auth_session_of_user takes a principal. */
 #ifndef THEBES_AUTH_PRINCIPAL_H
 #define THEBES_AUTH_PRINCIPAL_H
 
@@ -12,6 +13,7 @@
 
 enum {
 	PRINCIPAL_SEPARATOR = 0x1f, /* no name of a token or JWT has it */
+	PRINCIPAL_ID_MARK = '#',    /* no role or digest begins with it. Alone, it stands for any id */
 	PRINCIPAL_BYTES_MAX = 512,
 };
 
@@ -28,15 +30,29 @@ static inline struct slice principal_tag(struct slice principal)
 	return name_bytes == principal.n ? SLICE_NULL : principal_name(slice_from(principal, name_bytes + 1));
 }
 
+static inline bool principal_has_id(struct slice principal)
+{
+	const struct slice tag = principal_tag(principal);
+	return tag.n > 0 && tag.p[0] == PRINCIPAL_ID_MARK;
+}
+
+/* Returns the start of the principal that identifies the user, whatever the rights of its login. */
+static inline struct slice principal_id(struct slice principal)
+{
+	return principal_has_id(principal) ? principal : principal_name(principal);
+}
+
 /* An owner without a tag was stored by version 0.2 or before, or has only one set of rights. */
 static inline bool principal_is_owner(struct slice principal, struct slice owner)
 {
-	return slice_eq(principal_name(principal), principal_name(owner)) &&
+	return slice_eq(principal_id(principal), principal_id(owner)) &&
 	       (principal_tag(owner).n == 0 || slice_eq(principal_tag(principal), principal_tag(owner)));
 }
 
 /* Valid while the session is open; empty without a user. */
 struct slice auth_session_principal(const struct auth_session *s);
+/* Appends the principal of a stored user. */
+void stored_user_print_principal(struct buf *to, struct slice name, uint64_t id);
 /* Returns true if the name alone does not identify the rights of a login. */
 bool auth_needs_principal(const struct account *account, struct slice name);
 

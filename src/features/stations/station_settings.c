@@ -153,9 +153,10 @@ static bool replicas_are_number(const struct settings *s)
 	return json_is_integer(json_object_get(s->given, "replicas"));
 }
 
+/* The settings of an answer may be sent back. Their number is then the minimum. */
 static bool replicas_are_auto(const struct settings *s)
 {
-	return json_field_is(s->given, "replicas", AUTO_REPLICAS_WORD);
+	return json_field_is(s->given, "replicas", AUTO_REPLICAS_WORD) || json_get_flag(s->given, "auto_replicas");
 }
 
 static bool bounds_refuse(struct settings *s, const struct setting *row)
@@ -175,7 +176,8 @@ static bool bounds_refuse(struct settings *s, const struct setting *row)
 
 static bool bounds_check(struct settings *s)
 {
-	if (settings_have(s, "replicas") && !replicas_are_number(s) && !replicas_are_auto(s))
+	if (settings_have(s, "replicas") && !replicas_are_number(s) &&
+		!json_field_is(s->given, "replicas", AUTO_REPLICAS_WORD))
 		return settings_refuse(s, "%s is a number, or " AUTO_REPLICAS_WORD, settings_name(s, "replicas"));
 	for (const struct setting *row = station_settings; row->key; row++) {
 		if (!setting_is_numeric(row) || !(row->min || row->max) || row->only_server_checks) continue;

@@ -98,6 +98,10 @@ void schemas_add_settings(json_t *schemas)
 	schema_add_table(schemas, "Group", group_settings, BODY_OF_ANSWER);
 	schema_add_queue(schemas, "NewQueue", BODY_OF_CREATION);
 	schema_add_queue(schemas, "QueueSettings", BODY_OF_ANSWER);
-	(void)json_object_set(json_get_field(schemas, "QueueSettings.properties"), "auto_replicas",
-		json_get_field(schemas, "StationSettings.properties.auto_replicas"));
+
+	/* Requests take it too, so that the settings of an answer can be sent back. */
+	static const char *const others[] = { "QueueSettings", "NewQueue", "NewStation", "StationChange" };
+	for (size_t i = 0; i < COUNT_OF(others); i++)
+		(void)json_object_set(json_get_field(json_object_get(schemas, others[i]), "properties"),
+			"auto_replicas", json_get_field(schemas, "StationSettings.properties.auto_replicas"));
 }

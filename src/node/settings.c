@@ -309,9 +309,11 @@ static const struct auth_permissions_conf *auth_permissions(struct arena *a, con
 		.responses_expires_ns = p->responses_expires_ns,
 		.read_stations = auth_slices(a, read),
 		.write_stations = auth_slices(a, &p->write_stations),
+		.manage_stations = auth_slices(a, &p->manage_stations),
 		.read_station_count = read->count,
 		.write_station_count = p->write_stations.count,
-		.has_station_rights = read->at || p->write_stations.at,
+		.manage_station_count = p->manage_stations.count,
+		.has_station_rights = read->at || p->write_stations.at || p->manage_stations.at,
 	};
 	if (p->view_stations.at) out->view = p->view_payloads ? AUTH_VIEW_PAYLOADS : AUTH_VIEW_METRICS;
 	return out;

@@ -49,7 +49,8 @@ struct conf_permissions {
 	bool allow_responses;
 	int64_t responses_max;        /* messages per reply subject; default 1; negative: no limit */
 	int64_t responses_expires_ns; /* default two minutes; negative: never */
-	struct conf_strings read_stations, write_stations, view_stations; /* at is NULL if the key is not set */
+	/* at is NULL if the key is not set. */
+	struct conf_strings read_stations, write_stations, manage_stations, view_stations;
 	bool view_payloads;
 };
 

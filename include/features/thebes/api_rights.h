@@ -12,6 +12,16 @@ api_rights_fn api_rights_none, api_rights_sender, api_rights_read;
 bool api_may_read(struct sink *from, struct slice prefix, struct slice stream);
 bool api_sender_may_read(const struct api_arrival *q); /* the stream that it names */
 
+/* Leaves the decision to the leader, which knows what the request touches: sets RELAY_LIMITED, and names the sender. */
+void api_rights_limit(const struct api_arrival *q, struct api_rights *rights);
+/* Sets the error for a user who does not manage the stream's station, and returns false. `kind` and `name` are of the
+ * object that it may not change. The session may be NULL. */
+bool api_deny_manage(
+	struct js_error *e, const struct auth_session *s, struct slice stream, const char *kind, struct slice name);
+bool api_deny_manage_to_sender(
+	struct api_request *r, const char *kind, struct slice name); /* the same, on the leader */
+#define API_GROUP_DENIAL "Permissions Violation for group "          /* begins that error for the kind "group" */
+
 /* Returns what the request's node has found out about the user behind a link; AUTH_LOCAL also for a management user. */
 enum auth_remote api_sender_remote(const struct api_request *r);
 /* Like auth_session_of_user for r->sender, on any node. The session of a link acts for the same user as on the first. */

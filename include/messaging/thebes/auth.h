@@ -30,8 +30,8 @@ struct auth_permissions_conf {
 	int64_t responses_max;        /* messages per reply subject; 0: the default 1; negative: no limit */
 	int64_t responses_expires_ns; /* 0: the default two minutes; negative: never */
 	/* Names of stations, with `*` for any characters. They add to the allow lists, which then count as set. */
-	const struct slice *read_stations, *write_stations;
-	size_t read_station_count, write_station_count;
+	const struct slice *read_stations, *write_stations, *manage_stations;
+	size_t read_station_count, write_station_count, manage_station_count;
 	bool has_station_rights;
 	bool stays_in_domain; /* auth_stays_in_domain (thebes/auth_delegation.h) */
 	enum auth_view view;  /* read_stations are then the stations that the viewer sees */

@@ -30,7 +30,14 @@ enum {
 /* No password has this hash, whose cost is that of stored_user_hash. */
 #define STORED_USER_NO_HASH SLICE("$2b$10$.....................................................")
 
-enum station_list { STATIONS_READ, STATIONS_WRITE, STATIONS_DENY_READ, STATIONS_DENY_WRITE, STATION_LISTS };
+enum station_list {
+	STATIONS_READ,
+	STATIONS_WRITE,
+	STATIONS_DENY_READ,
+	STATIONS_DENY_WRITE,
+	STATIONS_MANAGE,
+	STATION_LISTS
+};
 
 /* The slices are borrowed. */
 struct stored_user {
@@ -57,6 +64,13 @@ static inline bool stored_user_next_glob(struct slice *list, struct slice *glob)
 	return true;
 }
 
+enum { STORED_USER_MANAGE_FORMAT_LEVEL = 10 };
+/* Returns true if the user needs that level: it manages stations, or reads only certain groups. */
+static inline bool stored_user_has_fine_rights(const struct stored_user *user)
+{
+	return user->stations[STATIONS_MANAGE].n || slice_find(user->stations[STATIONS_READ], '/') >= 0;
+}
+
 /* ---- names and passwords ---- */
 
 /* Returns the end of a name that is `$` and a number; empty for tenant 1 and for a name without one. */
@@ -69,6 +83,7 @@ bool stored_user_hash_is_valid(struct slice hash); /* it has the form and the co
 bool stored_user_subject_is_valid(struct slice subject);
 bool stored_user_subjects_are_valid(struct slice list); /* as stored_user.subscribe, and within the limits */
 bool station_glob_is_valid(struct slice glob);
+bool station_entry_is_valid(enum station_list list, struct slice entry); /* a glob; to read, also STATION/GROUP */
 bool station_glob_matches(
 	struct slice glob, struct slice name); /* an internal name in lower case, without a partition */
 /* Slow by design: for a worker. Returns false if libcrypt fails. */

@@ -30,6 +30,7 @@ enum relay_right {
 	RELAY_BY_MANAGEMENT = 16,         /* its token or JWT is that of a management user; for the audit log */
 	RELAY_FOR_REMOTE_USER = 32,       /* it is a link, and its remote user is no management user */
 	RELAY_FOR_UNKNOWN_USER = 64,      /* with that: AUTH_REMOTE_UNKNOWN */
+	RELAY_LIMITED = 128, /* it does not manage the station: the leader checks what the request touches */
 };
 /* A message of RELAY_API whose `what` is lower than this is a client's. It has `rights` and `sender` in the place of
  * `flags`, `stream` and `header`. */

@@ -148,8 +148,8 @@ void conf_read_responses(struct conf_read *r, const struct conf_row *row, const 
 
 static void permissions_check_viewer(struct conf_read *r, const struct conf_member *m, const struct conf_permissions *p)
 {
-	bool allows_more = p->read_stations.at || p->write_stations.at || p->publish.allow.count ||
-			   p->subscribe.allow.count || p->allow_responses;
+	bool allows_more = p->read_stations.at || p->write_stations.at || p->manage_stations.at ||
+			   p->publish.allow.count || p->subscribe.allow.count || p->allow_responses;
 	bool names_payloads = false; /* `view_payloads: false` alone must not give a user without restrictions */
 	for (const struct conf_member *key = m->value->first; key; key = key->next)
 		names_payloads |= slice_eq_nocase(slice_of_str(key->name), SLICE("view_payloads"));
@@ -210,8 +210,9 @@ void conf_read_cluster_permissions(
 	struct conf *c = base;
 	const struct conf_permissions *p = read_permissions(r, row, m);
 	if (!p) return;
-	if (p->allow_responses || p->read_stations.at || p->write_stations.at || p->view_stations.at ||
-		subjects_have_queue(&p->subscribe.allow) || subjects_have_queue(&p->subscribe.deny))
+	if (p->allow_responses || p->read_stations.at || p->write_stations.at || p->manage_stations.at ||
+		p->view_stations.at || subjects_have_queue(&p->subscribe.allow) ||
+		subjects_have_queue(&p->subscribe.deny))
 		conf_error(r->report, m->place, "%s: expected only import and export, with subjects", m->name);
 	if (row->section == SECTION_CLUSTER || !c->cluster.permissions) c->cluster.permissions = p;
 	if (row->section == SECTION_CLUSTER) return;

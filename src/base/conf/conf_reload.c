@@ -38,7 +38,8 @@ static bool permissions_eq(const struct conf_permissions *a, const struct conf_p
 	       a->allow_responses == b->allow_responses && a->responses_max == b->responses_max &&
 	       a->responses_expires_ns == b->responses_expires_ns && a->view_payloads == b->view_payloads &&
 	       stations_eq(&a->view_stations, &b->view_stations) && stations_eq(&a->read_stations, &b->read_stations) &&
-	       stations_eq(&a->write_stations, &b->write_stations);
+	       stations_eq(&a->write_stations, &b->write_stations) &&
+	       stations_eq(&a->manage_stations, &b->manage_stations);
 }
 
 static bool quota_eq(struct conf_quota a, struct conf_quota b)

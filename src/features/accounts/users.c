@@ -22,7 +22,8 @@ enum { USERS_PAGE_MAX = 100, USER_BODY_BYTES_MAX = 16 * 1024 };
 static const char *const list_keys[STATION_LISTS] = { [STATIONS_READ] = "read_stations",
 	[STATIONS_WRITE] = "write_stations",
 	[STATIONS_DENY_READ] = "deny_read_stations",
-	[STATIONS_DENY_WRITE] = "deny_write_stations" };
+	[STATIONS_DENY_WRITE] = "deny_write_stations",
+	[STATIONS_MANAGE] = "manage_stations" };
 
 struct user_change {
 	struct api_extension extension; /* of its request, which owns it */
@@ -147,7 +148,7 @@ static void user_print(struct buf *b, const struct api_request *r, const struct 
 	api_time_print(b, user->created_ns);
 	if (auth_file_user_account(r->api->stations->auth, user->name)) json_put_bool(b, "is_overridden", true);
 	for (size_t i = 0; user->is_restricted && i < STATION_LISTS; i++)
-		user_print_list(b, list_keys[i], user->stations[i]);
+		if (i != STATIONS_MANAGE || user->stations[i].n) user_print_list(b, list_keys[i], user->stations[i]);
 	if (user->subscribe.n) user_print_list(b, "subscribe", user->subscribe);
 	if (!user->view) return;
 	user_print_list(b, "view_stations", user->view_stations);
@@ -220,9 +221,11 @@ static bool change_parse_list(struct buf *to, const json_t *list, const char *ke
 	if (!json_is_array(list)) return js_error_set(e, JS_USER_REQUEST, "%s must be a list of station names", key);
 	for (size_t i = 0; i < json_array_size(list); i++) {
 		struct slice glob = slice_of_str(json_string_value(json_array_get(list, i)));
-		if (!station_glob_is_valid(glob))
+		if (key == list_keys[STATIONS_READ] ? !station_entry_is_valid(STATIONS_READ, glob)
+						    : !station_glob_is_valid(glob))
 			return js_error_set(e, JS_USER_REQUEST,
-				"a name of stations has 1 to 128 letters, digits, '_', '-', '.' and '*'");
+				"a name of stations has 1 to 128 letters, digits, '_', '-', '.' and '*'%s",
+				slice_find(glob, '/') < 0 ? "" : "; only the list to read takes STATION/GROUP");
 		buf_append_slice(to, glob);
 		buf_append_byte(to, ',');
 	}
@@ -254,6 +257,12 @@ static bool change_parse_stations(
 			bytes += glob.n;
 	}
 	if (!change_fits_limits(count, bytes, e)) return false;
+	if (c->stations[STATIONS_MANAGE].n && !has_allowed && c->kind != CATALOGUE_USER_ADD)
+		return js_error_set(e, JS_USER_REQUEST,
+			"a user without lists manages all stations, and manage alone would take the others from it: "
+			"also "
+			"name the stations to read or write");
+	has_allowed |= c->stations[STATIONS_MANAGE].n > 0;
 	for (size_t i = 0; i < STATION_LISTS; i++) {
 		if (c->user.is_restricted && !has_allowed && i <= STATIONS_WRITE) buf_append_str(&c->stations[i], "*,");
 		c->user.stations[i] = buf_slice(&c->stations[i]);
@@ -417,6 +426,9 @@ static bool change_may_add(struct user_change *c, struct js_error *e)
 static bool change_is_possible(struct user_change *c, struct js_error *e)
 {
 	const struct api_request *r = c->request;
+	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, STORED_USER_MANAGE_FORMAT_LEVEL);
+	if (refusal && stored_user_has_fine_rights(&c->user))
+		return js_error_set(e, JS_USER_REQUEST, "manage_stations, and STATION/GROUP: %s", refusal);
 	if (c->kind == CATALOGUE_USER_ADD) return change_may_add(c, e);
 	const struct account *in_file = auth_file_user_account(r->api->stations->auth, c->user.name);
 	if (change_target(c) && (c->kind == CATALOGUE_USER_DELETE || !in_file)) return true;

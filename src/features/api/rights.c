@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The checks of rights that several features use. They run on the client's node. */
 #include "thebes/api_rights.h"
-#include "thebes/auth_requests.h"
+#include "thebes/auth_manage.h"
 
 /* Returns true if the request, whose subject is allowed, is refused for a deny entry on another form of it. */
 static bool read_is_denied(const struct auth_session *session, struct slice subject, struct slice stream, bool is_get)
@@ -65,6 +65,32 @@ bool api_rights_sender(const struct api_arrival *q, struct api_rights *rights, s
 	(void)e;
 	rights->sender.name = sink_origin(q->msg->from).user;
 	return true;
+}
+
+void api_rights_limit(const struct api_arrival *q, struct api_rights *rights)
+{
+	rights->granted |= RELAY_LIMITED;
+	rights->sender.name = sink_origin(q->msg->from).user;
+}
+
+bool api_deny_manage(
+	struct js_error *e, const struct auth_session *s, struct slice stream, const char *kind, struct slice name)
+{
+	struct buf right = { 0 };
+	auth_print_missing_manage(s, stream, &right);
+	(void)js_error_set(e, JS_STATION_DENIED, "Permissions Violation for %s \"%.*s\" %s", kind, SLICE_FMT(name),
+		buf_str(&right));
+	buf_deinit(&right);
+	return false;
+}
+
+bool api_deny_manage_to_sender(struct api_request *r, const char *kind, struct slice name)
+{
+	struct auth_session s;
+	const bool is_known = api_sender_session(r, &s);
+	(void)api_deny_manage(&r->error, is_known ? &s : NULL, slice_of_str(r->stream), kind, name);
+	if (is_known) auth_session_release(&s);
+	return false;
 }
 
 enum auth_remote api_sender_remote(const struct api_request *r)

@@ -9,6 +9,7 @@ static const struct apply_field user_fields[] = {
 	{ .key = "write", .type = APPLY_TEXTS, .keeps_empty = true },
 	{ .key = "deny_read", .type = APPLY_TEXTS, .keeps_empty = true },
 	{ .key = "deny_write", .type = APPLY_TEXTS, .keeps_empty = true },
+	{ .key = "manage", .type = APPLY_TEXTS, .keeps_empty = true },
 	{ .key = "subscribe", .type = APPLY_TEXTS, .keeps_empty = true },
 	{ .key = "view", .type = APPLY_TEXTS, .keeps_empty = true },
 	{ .key = "view_payloads", .type = APPLY_FLAG, .fallback = "false" },
@@ -19,7 +20,7 @@ static const struct apply_field user_fields[] = {
 enum { USER_LISTS = STATION_LISTS + 1 }; /* with the subjects */
 /* In the requests; in the order of the first fields. */
 static const char *const list_keys[USER_LISTS] = { "read_stations", "write_stations", "deny_read_stations",
-	"deny_write_stations", "subscribe" };
+	"deny_write_stations", "manage_stations", "subscribe" };
 
 static const char *user_name_problem(const char *name)
 {
@@ -39,7 +40,8 @@ static void fields_settle_lists(json_t *fields)
 {
 	if (!fields_are_restricted(fields)) return;
 	const bool has_denials = json_get_field(fields, "deny_read") || json_get_field(fields, "deny_write");
-	if (has_denials && !json_get_field(fields, "read") && !json_get_field(fields, "write"))
+	if (has_denials && !json_array_size(json_get_field(fields, "manage")) && !json_get_field(fields, "read") &&
+		!json_get_field(fields, "write"))
 		(void)json_object_update_new(fields, json_pack("{s:[s],s:[s]}", "read", "*", "write", "*"));
 	for (size_t i = 0; i < USER_LISTS; i++)
 		if (json_array_size(json_object_get(fields, user_fields[i].key)) == 0)
@@ -62,6 +64,12 @@ static void user_take(struct apply_operation *op, json_t *item)
 	json_decref(server);
 }
 
+static bool list_entry_is_valid(size_t field, struct slice entry)
+{
+	return field < STATION_LISTS ? station_entry_is_valid((enum station_list)field, entry)
+				     : station_glob_is_valid(entry);
+}
+
 static void user_check_lists(struct apply_operation *op, struct apply_entry *e)
 {
 	size_t count = 0;
@@ -71,7 +79,7 @@ static void user_check_lists(struct apply_operation *op, struct apply_entry *e)
 		if (i == STATION_LISTS) continue;
 		count += json_array_size(list);
 		for (size_t k = 0; k < json_array_size(list) && !e->has_problems; k++)
-			if (!station_glob_is_valid(slice_of_str(json_string_value(json_array_get(list, k)))))
+			if (!list_entry_is_valid(i, json_slice(json_array_get(list, k))))
 				(void)apply_refuse(op, e, key,
 					"%s is a list such as [orders, 'pay*'], and a name has letters, digits, '_', "
 					"'-', '.' and '*'",

@@ -23,10 +23,10 @@ bool region_check_empty(const struct regions *all, struct slice account, const s
 
 /* ---- users ---- */
 
-static bool globs_are_valid(struct slice globs)
+static bool globs_are_valid(enum station_list list, struct slice globs)
 {
 	for (struct slice glob; stored_user_next_glob(&globs, &glob);)
-		if (!station_glob_is_valid(glob)) return false;
+		if (!station_entry_is_valid(list, glob)) return false;
 	return globs.n == 0;
 }
 
@@ -43,9 +43,9 @@ static bool user_parse(struct stored_user *out, const struct controller *ctl, co
 	for (size_t i = 0; i < STATION_LISTS; i++) {
 		out->stations[i] = json_slice(json_array_get(json_object_get(fields, "stations"), i));
 		is_valid &= out->stations[i].n <= 2 * (size_t)STORED_USER_GLOBS_BYTES_MAX &&
-			    globs_are_valid(out->stations[i]);
+			    globs_are_valid((enum station_list)i, out->stations[i]);
 	}
-	return is_valid;
+	return is_valid && (out->is_restricted || !out->stations[STATIONS_MANAGE].n);
 }
 
 static bool user_parse_viewer(struct stored_user *user, json_t *viewer)
@@ -59,7 +59,8 @@ static bool user_parse_viewer(struct stored_user *user, json_t *viewer)
 		.view = json_get_flag(viewer, "payloads") ? AUTH_VIEW_PAYLOADS : AUTH_VIEW_METRICS,
 		.view_stations = json_get_slice(viewer, "stations") };
 	return stored_user_hash_is_valid(user->hash) &&
-	       user->view_stations.n <= 2 * (size_t)STORED_USER_GLOBS_BYTES_MAX && globs_are_valid(user->view_stations);
+	       user->view_stations.n <= 2 * (size_t)STORED_USER_GLOBS_BYTES_MAX &&
+	       globs_are_valid(STATIONS_WRITE, user->view_stations);
 }
 
 static bool user_parse_subjects(struct stored_user *user, struct slice subjects)
@@ -85,14 +86,28 @@ static void controller_change_user(
 		controller_change(ctl, "user \"%.*s\" %s", SLICE_FMT(user->name), verbs[change - CATALOGUE_USER_ADD]));
 }
 
+/* Until the store can hold them, a user goes without the lists that need its new level. Its earlier rights must not stay. */
+static void user_fit_format_level(struct controller *ctl, struct stored_user *user)
+{
+	const char *refusal =
+		log_format_level_refusal(ctl->task->stations->groups->log, STORED_USER_MANAGE_FORMAT_LEVEL);
+	if (!refusal || !stored_user_has_fine_rights(user)) return;
+	controller_note_problem(ctl, "user %.*s lacks some permissions here: %s", SLICE_FMT(user->name), refusal);
+	user->stations[STATIONS_MANAGE] = SLICE_NULL;
+	if (stored_user_has_fine_rights(user)) user->stations[STATIONS_READ] = SLICE_NULL;
+}
+
 static void controller_follow_user(struct controller *ctl, const char *name, json_t *fields)
 {
 	const struct auth *auth = ctl->task->stations->auth;
 	const struct stored_user *own = catalogue_user_find(ctl->regions->catalogue, slice_of_str(name));
 	const struct account *in_file = auth_file_user_account(auth, slice_of_str(name));
 	struct stored_user user;
-	if (!user_parse(&user, ctl, name, fields) || !user_parse_viewer(&user, json_object_get(fields, "viewer")) ||
-		!user_parse_subjects(&user, json_get_slice(fields, "subscribe")))
+	const bool is_valid = user_parse(&user, ctl, name, fields) &&
+			      user_parse_viewer(&user, json_object_get(fields, "viewer")) &&
+			      user_parse_subjects(&user, json_get_slice(fields, "subscribe"));
+	if (is_valid) user_fit_format_level(ctl, &user);
+	if (!is_valid)
 		controller_note_problem(ctl, "user %.80s of the other region is invalid", name);
 	else if ((own && !slice_eq(own->account, user.account)) || (in_file && in_file != ctl->task->client.account))
 		controller_note_problem(ctl, "user %s is not copied, because another account has that name here", name);

@@ -3,6 +3,8 @@
  * group is never missing, and its settings and messages need no protection. A repeat completes an interrupted reset. */
 #include "station_operation.h"
 
+#include "thebes/api_rights.h"
+
 #include "thebes/base/command_words.h"
 #include "thebes/consumer_message.h"
 #include "thebes/group_state.h"
@@ -161,6 +163,12 @@ static void part_reset_again(struct station_operation *op, unsigned part, json_t
 	if (operation_check(op, answer, "write")) part_reset(op, part);
 }
 
+/* A reset with guards would be refused too, and leave its guard behind. */
+static bool answer_denies_group(json_t *answer)
+{
+	return slice_has_prefix(json_get_slice(answer, "error.description"), SLICE(API_GROUP_DENIAL));
+}
+
 /* The user's allow list may lack the subject. */
 static void part_was_reset(struct station_operation *op, unsigned part, json_t *answer)
 {
@@ -173,7 +181,7 @@ static void part_was_reset(struct station_operation *op, unsigned part, json_t *
 	if (is_conflict && ++p->conflict_count < OPERATION_CONFLICTS_MAX)
 		operation_call_again(
 			op, part, part_reset_again, "CONSUMER.INFO.%s.%s", p->stream, buf_str(&op->consumer));
-	else if (reply_is_error(answer, JS_STATION_DENIED))
+	else if (reply_is_error(answer, JS_STATION_DENIED) && !answer_denies_group(answer))
 		(void)operation_check(op, answer, "unsupported");
 	else
 		group_written(op, part, answer);

@@ -222,8 +222,9 @@ static void user_print_rights(struct buf *to, json_t *user)
 {
 	static const struct {
 		const char *key, *word;
-	} lists[] = { { "read_stations", "read" }, { "write_stations", "write" }, { "deny_read_stations", "deny-read" },
-		{ "deny_write_stations", "deny-write" }, { "view_stations", "view" }, { "subscribe", "subscribe" } };
+	} lists[] = { { "read_stations", "read" }, { "write_stations", "write" }, { "manage_stations", "manage" },
+		{ "deny_read_stations", "deny-read" }, { "deny_write_stations", "deny-write" },
+		{ "view_stations", "view" }, { "subscribe", "subscribe" } };
 	struct buf rights = { 0 };
 	for (size_t i = 0; i < COUNT_OF(lists); i++) {
 		json_t *globs = json_object_get(user, lists[i].key);

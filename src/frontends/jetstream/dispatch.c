@@ -8,6 +8,7 @@
 #include "thebes/api_cluster.h"
 #include "thebes/auth_by_name.h"
 #include "thebes/auth_delegation.h"
+#include "thebes/auth_manage.h"
 #include "thebes/auth_principal.h"
 #include "thebes/auth_sender.h"
 #include "thebes/object_routes.h"
@@ -75,7 +76,7 @@ static bool must_be_postponed(const struct api_request *r)
 
 static void request_run(struct api_request *r)
 {
-	if (!api_region_refuses(r) && !api_protection_refuses(r)) r->row->handler(r);
+	if (!api_region_refuses(r) && !api_group_rights_refuse(r) && !api_protection_refuses(r)) r->row->handler(r);
 }
 
 static void dispatch(struct api_request *r)
@@ -252,7 +253,8 @@ static bool request_check_importing_user(
 	q.msg = &as_user;
 	if (!request_spares_mqtt(row, &q, e) || !api_inbox_allows(row, &q, e) || !row->rights(&q, &own, e))
 		return false;
-	rights->granted = (rights->granted & own.granted) | ((rights->granted | own.granted) & RELAY_READ_DENIED);
+	rights->granted = (rights->granted & own.granted) |
+			  ((rights->granted | own.granted) & (RELAY_READ_DENIED | RELAY_LIMITED));
 	return true;
 }
 
@@ -274,13 +276,27 @@ static uint8_t request_remote_rights(struct sink_origin sender)
 	return sender_is_management(sender) ? RELAY_BY_MANAGEMENT : RELAY_FOR_REMOTE_USER;
 }
 
+/* A leader of an earlier level would give a reader of one group the dead letters of all. */
+static bool request_check_limit(
+	const struct api_row *row, const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
+{
+	const bool is_about_letters = strncmp(row->subject, "DLS.", strlen("DLS.")) == 0;
+	if (row->receiver || !auth_is_limited(sink_origin(q->msg->from).session, q->msg->subject)) return true;
+	api_rights_limit(q, rights);
+	const char *refusal =
+		log_format_level_refusal(q->home->api->stations->groups->log, STORED_USER_MANAGE_FORMAT_LEVEL);
+	return !is_about_letters || !refusal ||
+	       js_error_set(e, JS_STATION_DENIED, "the dead letters of one group: %s", refusal);
+}
+
 /* Returns false if the request is refused. */
 static bool request_check_rights(const struct api_row *row, const struct api_arrival *q, struct api_rights *rights)
 {
 	struct js_error e;
 	if (api_relayed_rights(q->home->api, q->msg, rights) ||
 		(request_spares_mqtt(row, q, &e) && api_inbox_allows(row, q, &e) && row->rights(q, rights, &e) &&
-			request_check_importing_user(row, *q, rights, &e) && request_check_link(row, q->msg, &e)))
+			request_check_limit(row, q, rights, &e) && request_check_importing_user(row, *q, rights, &e) &&
+			request_check_link(row, q->msg, &e)))
 		return true;
 	struct api_request *r = api_request_new(q->home, q->msg);
 	r->type = row->type;

@@ -53,6 +53,8 @@ void api_stream_info_print(struct buf *b, struct station *s, const struct statio
 /* Returns true if `from` may publish to all subjects to which a stream with this configuration republishes. */
 bool api_may_republish(const struct api_account *a, struct slice config, struct sink *from);
 /* protection.c. These two return true if they have refused the request, because its stream is protected. */
+/* Returns true after refusing a reader's request that would reset or remove a group (group_rights.c). */
+must_check bool api_group_rights_refuse(struct api_request *r);
 must_check bool api_protection_refuses(struct api_request *r);
 must_check bool api_protection_refuses_update(struct api_request *r, const struct station *s); /* to r->config */
 bool api_body_only_confirms(const struct api_request *r); /* of a deletion, which takes no other body */

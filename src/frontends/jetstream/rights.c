@@ -8,9 +8,10 @@
 
 #include "thebes/api_cluster.h"
 #include "thebes/auth_delegation.h"
-#include "thebes/auth_requests.h"
+#include "thebes/auth_manage.h"
 #include "thebes/auth_sender.h"
 #include "thebes/json.h"
+#include "thebes/partition_count.h"
 #include "thebes/requests/mirror.h"
 #include "thebes/station_by_name.h"
 #include "thebes/stored_user.h"
@@ -103,6 +104,28 @@ static void grant_publish(const struct api_arrival *q, struct api_rights *rights
 	if (may_publish) rights->granted = api_sender_may_read(q) ? RELAY_MAY_PUBLISH : RELAY_READ_DENIED;
 }
 
+/* A writer may create a station. A partition beyond those that it was created with changes it. */
+static bool partition_may_be_added(const struct api_arrival *q, const struct auth_session *session, struct js_error *e)
+{
+	const struct stations *all = q->home->api->stations;
+	const struct slice account = q->home->account->name;
+	if (!auth_lacks_manage(session, q->msg->subject, q->names) || stations_find(all, account, q->names))
+		return true;
+
+	/* Until then nobody can be given the permission, and no station has a creator. */
+	if (log_format_level_refusal(all->groups->log, STORED_USER_MANAGE_FORMAT_LEVEL)) return true;
+
+	const size_t dollar = (size_t)slice_find(q->names, '$');
+	uint64_t number = 0;
+	struct buf name = { 0 };
+	buf_printf(&name, "%.*s$1", SLICE_FMT(slice_first(q->names, dollar)));
+	const struct station *first = stations_find(all, account, buf_slice(&name));
+	buf_deinit(&name);
+	const bool is_planned = first && slice_to_u64(slice_from(q->names, dollar + 1), &number) == OK && number > 0 &&
+				number <= partition_count_stored(station_listed_config(first));
+	return !first || is_planned || api_deny_manage(e, session, q->names, "the new partition", q->names);
+}
+
 bool api_rights_configure(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	const struct msg *m = q->msg;
@@ -116,6 +139,7 @@ bool api_rights_configure(const struct api_arrival *q, struct api_rights *rights
 		return js_error_set(e, JS_STATION_DENIED,
 			"Permissions Violation: permissions on stations do not allow configuring the stream %.*s",
 			SLICE_FMT(slice_first(q->names, 128)));
+	if (is_confined && !partition_may_be_added(q, session, e)) return false;
 	if (is_confined && !stream_request_check(q->home, session, q->names, m, e)) return false;
 	if (session_limits_origins(session) && !stream_check_origins(q, m->payload, e)) return false;
 	/* Its mirrors and sources end with its rights. Those of users with subject permissions are as in nats-server. */
@@ -200,6 +224,9 @@ static bool consumer_request_check(
 		 !auth_may_deliver_to(session, c.deliver_subject))
 		is_allowed = js_error_set(e, JS_CONSUMER_DELIVER_SUBJECT,
 			"it is no inbox, and the user lacks the permission to publish to it");
+	else if (auth_is_confined(session, m->subject) && auth_only_manages_pushed(session, &c))
+		is_allowed = js_error_set(e, JS_STATION_DENIED,
+			"Permissions Violation: a push consumer needs the permission to read its station");
 	buf_deinit(&denied);
 	json_decref(root);
 	return is_allowed;
@@ -210,6 +237,7 @@ bool api_rights_consumer(const struct api_arrival *q, struct api_rights *rights,
 {
 	const struct sink_origin origin = sink_origin(q->msg->from);
 	if (!origin.session || !auth_login_is_management(origin.session)) rights->sender.name = origin.user;
+	if (auth_lacks_manage(origin.session, q->msg->subject, names_token(q->names, 0))) api_rights_limit(q, rights);
 	return !origin.session || !origin.session->permissions ||
 	       consumer_request_check(origin.session, q->names, q->msg, e);
 }

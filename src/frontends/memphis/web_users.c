@@ -7,7 +7,7 @@
 
 static const struct {
 	const char *memphis, *api;
-} list_keys[STATION_LISTS] = { [STATIONS_READ] = { "allow_read_permissions", "read_stations" },
+} list_keys[] = { [STATIONS_READ] = { "allow_read_permissions", "read_stations" },
 	[STATIONS_WRITE] = { "allow_write_permissions", "write_stations" },
 	[STATIONS_DENY_READ] = { "deny_read_permissions", "deny_read_stations" },
 	[STATIONS_DENY_WRITE] = { "deny_write_permissions", "deny_write_stations" } };
@@ -42,7 +42,7 @@ static json_t *stored_user_as_json(const struct stored_user *stored)
 	buf_deinit(&created);
 	if (!stored->is_application) return user;
 	json_t *permissions = json_object();
-	for (size_t i = 0; i < STATION_LISTS; i++) {
+	for (size_t i = 0; i < COUNT_OF(list_keys); i++) {
 		json_t *globs = json_array();
 		for (struct slice list = stored->stations[i], glob; stored_user_next_glob(&list, &glob);)
 			(void)json_array_append_new(globs, sdk_json_text(glob));
@@ -134,7 +134,7 @@ static void user_added(struct sdk_request *r, unsigned item, json_t *added)
 	(void)item;
 	if (!sdk_answer_check(r, added)) return;
 	json_t *permissions = json_object();
-	for (size_t i = 0; i < STATION_LISTS; i++) {
+	for (size_t i = 0; i < COUNT_OF(list_keys); i++) {
 		json_t *list = json_object_get(added, list_keys[i].api);
 		json_field_set(permissions, list_keys[i].memphis, list ? json_incref(list) : json_array());
 	}
@@ -155,7 +155,7 @@ void web_user_add(struct sdk_request *r)
 	buf_deinit(&type);
 	if (!body) return;
 	json_field_set(body, "request_id", json_integer((json_int_t)(io_random_u64(r->tenant->memphis->io) >> 1)));
-	for (size_t i = 0; i < STATION_LISTS; i++) {
+	for (size_t i = 0; i < COUNT_OF(list_keys); i++) {
 		json_t *list = js_json_get(r->body, list_keys[i].memphis);
 		if (list && (!json_is_array(list) || json_array_size(list) > 0))
 			json_field_set(body, list_keys[i].api, json_incref(list));

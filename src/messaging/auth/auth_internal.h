@@ -159,13 +159,13 @@ bool streaming_is_inbox(const struct auth_session *s, struct slice subject); /* 
 bool streaming_may_hide(const struct auth_session *s, struct slice pattern);
 bool streaming_hides(const struct auth_session *s, struct slice subject);
 bool station_rights_allow_subscribe(const struct permissions *p, struct slice subject);
-/* Returns true if the stream is a partition of a station that may be read; without needs_read, also written. */
-bool station_rights_cover_stream(const struct permissions *p, struct slice stream, bool needs_read);
+/* Returns true if the user has any right on the station of the stream. */
+bool station_rights_cover_stream(const struct permissions *p, struct slice stream);
+/* Returns true if the user may read the group of a delivery. `stream` is the token of its reply subject `ack`. */
+bool station_rights_cover_delivery(const struct permissions *p, struct slice stream, struct slice ack);
 bool station_rights_deny_reading(const struct permissions *p, struct slice station);
 /* Returns true for the subjects of a partition, the dead letters and the groups of such a station. */
 bool station_rights_hide(const struct permissions *p, struct slice subject);
-/* See auth_missing_right. */
-bool station_rights_print_missing(const struct permissions *p, struct slice subject, struct buf *to);
 /* Returns the last token of `SCHEMA.INFO.<schema>`; empty for other subjects, and without rights on stations. */
 struct slice station_rights_schema_read(const struct permissions *p, struct slice subject);
 /* Returns true if viewers without payloads have the request, which is a subject without its names. */
@@ -173,6 +173,12 @@ bool station_rights_show_metrics(struct slice request);
 
 /* Appends the line of auth_guard_print. */
 void station_rights_print_guard(const struct permissions *p, struct buf *to);
+
+/* ---- manage.c ---- */
+
+bool permissions_limit(const struct permissions *p, struct slice subject); /* see auth_is_limited */
+/* Returns true for a push consumer of a station that the user manages, but may not read. */
+bool permissions_only_manage_pushed(const struct permissions *p, const struct auth_consumer *c);
 
 /* ---- viewer.c ---- */
 

@@ -185,7 +185,7 @@ static bool body_allows_consumer(const struct link_request *q, const json_t *bod
 	const struct auth_consumer c = auth_consumer_of_request(q->names, json_member_nocase(body, "config"));
 	return !permissions_deny_consumer(p, q->prefix, q->subject, &c, NULL) &&
 	       (!c.deliver_subject.n || !permissions_confine(p, q->subject) ||
-		       permissions_allow_delivery_to(p, c.deliver_subject));
+		       (permissions_allow_delivery_to(p, c.deliver_subject) && !permissions_only_manage_pushed(p, &c)));
 }
 
 /* ---- gets ---- */

@@ -111,12 +111,15 @@ static bool link_request_may_reset(const struct link_request *q)
 	const struct auth_consumer c = { .stream = q->stream,
 		.name = q->names.n > q->stream.n ? slice_from(q->names, q->stream.n + 1) : SLICE_NULL,
 		.is_durable = true };
-	struct buf create = { 0 };
+	struct buf create = { 0 }, removal = { 0 };
+	buf_printf(&removal, "%.*sCONSUMER.DELETE.%.*s", SLICE_FMT(q->prefix), SLICE_FMT(q->names));
 	buf_printf(&create, "%.*sCONSUMER.DURABLE.CREATE.%.*s", SLICE_FMT(q->prefix), SLICE_FMT(q->names));
 	const bool may = link_request_allows(q, "CONSUMER.DELETE.", q->names) &&
+			 !permissions_limit(q->permissions, buf_slice(&removal)) &&
 			 link_request_allows(q, "CONSUMER.DURABLE.CREATE.", q->names) &&
 			 !permissions_deny_consumer(q->permissions, q->prefix, buf_slice(&create), &c, NULL);
 	buf_deinit(&create);
+	buf_deinit(&removal);
 	return may;
 }
 
@@ -129,8 +132,17 @@ static bool link_request_may_trace(const struct link_request *q)
 	       !permissions_hide_messages(p, q->prefix, q->stream, SLICE(">"));
 }
 
+/* A writer may cancel jobs, although it may not delete other messages. */
+static bool link_request_may_delete(const struct link_request *q)
+{
+	if (!permissions_confine(q->permissions, q->subject))
+		return link_request_allows(q, "STREAM.MSG.DELETE.", q->names);
+	return !permissions_deny_request(q->permissions, q->prefix, "STREAM.MSG.DELETE", q->stream, SLICE_NULL);
+}
+
 static bool link_request_allows_subject(const struct link_request *q)
 {
+	if (permissions_limit(q->permissions, q->subject)) return false; /* the leader there does not know the user */
 	switch (q->rule) {
 	case LINKS_NEVER:
 	case LINKS_MANAGEMENT: return false;
@@ -139,7 +151,7 @@ static bool link_request_allows_subject(const struct link_request *q)
 	case LINKS_SETTINGS: return link_request_allows(q, "", SLICE(">"));
 	case LINKS_RESET: return link_request_may_reset(q);
 	case LINKS_REWIND: return !permissions_confine(q->permissions, q->subject) || link_request_may_reset(q);
-	case LINKS_DELETE: return link_request_allows(q, "STREAM.MSG.DELETE.", q->names);
+	case LINKS_DELETE: return link_request_may_delete(q);
 	case LINKS_TRACE: return link_request_may_trace(q);
 	default: return true;
 	}

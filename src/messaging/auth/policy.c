@@ -72,13 +72,15 @@ static bool patterns_parse(struct auth_policy *p, const struct slice *texts, siz
 	return true;
 }
 
-static bool globs_parse(
-	struct auth_policy *p, const struct slice *texts, size_t count, struct station_globs *out, struct buf *why)
+static bool globs_parse(struct auth_policy *p, const struct slice *texts, size_t count, struct permissions *of,
+	enum station_list list, struct buf *why)
 {
+	struct station_globs *out = &of->stations[list];
+	const bool has_groups = list == STATIONS_READ && !of->view;
 	if (count) *out = (struct station_globs) { policy_alloc(p, count * sizeof *out->at), count };
 	for (size_t i = 0; i < count; i++) {
 		out->at[i] = policy_copy(p, texts[i]);
-		if (station_glob_is_valid(texts[i])) continue;
+		if (has_groups ? station_entry_is_valid(list, texts[i]) : station_glob_is_valid(texts[i])) continue;
 		buf_printf(why, "permission for stations \"%.*s\": expected letters, digits, '_', '-', '.' and '*'",
 			SLICE_FMT(texts[i]));
 		return false;
@@ -94,7 +96,8 @@ static uint64_t permissions_digest(const struct auth_permissions_conf *c)
 		size_t count;
 	} lists[] = { { c->publish.allow, c->publish.allow_count }, { c->publish.deny, c->publish.deny_count },
 		{ c->subscribe.allow, c->subscribe.allow_count }, { c->subscribe.deny, c->subscribe.deny_count },
-		{ c->read_stations, c->read_station_count }, { c->write_stations, c->write_station_count } };
+		{ c->read_stations, c->read_station_count }, { c->write_stations, c->write_station_count },
+		{ c->manage_stations, c->manage_station_count } };
 	const uint8_t flags[] = { c->publish.allow_is_set, c->subscribe.allow_is_set, c->allow_responses,
 		c->has_station_rights, (uint8_t)c->view };
 	uint64_t digest = hash_bytes(flags, sizeof flags, 0);
@@ -132,8 +135,9 @@ bool permissions_make(struct auth_policy *p, const struct auth_permissions_conf 
 	       patterns_parse(p, c->publish.deny, c->publish.deny_count, false, &made->publish_deny, why) &&
 	       patterns_parse(p, c->subscribe.allow, c->subscribe.allow_count, true, &made->subscribe_allow, why) &&
 	       patterns_parse(p, c->subscribe.deny, c->subscribe.deny_count, true, &made->subscribe_deny, why) &&
-	       globs_parse(p, c->read_stations, c->read_station_count, &made->stations[STATIONS_READ], why) &&
-	       globs_parse(p, c->write_stations, c->write_station_count, &made->stations[STATIONS_WRITE], why);
+	       globs_parse(p, c->read_stations, c->read_station_count, made, STATIONS_READ, why) &&
+	       globs_parse(p, c->write_stations, c->write_station_count, made, STATIONS_WRITE, why) &&
+	       globs_parse(p, c->manage_stations, c->manage_station_count, made, STATIONS_MANAGE, why);
 }
 
 /* ---- users ---- */
@@ -422,7 +426,7 @@ static bool stored_permissions_make(
 		struct slice list = from->view && i == STATIONS_READ ? from->view_stations : from->stations[i];
 		size_t count = 0;
 		while (count < COUNT_OF(globs) && stored_user_next_glob(&list, &globs[count])) count++;
-		is_good = list.n == 0 && globs_parse(p, globs, count, &(*out)->stations[i], &why);
+		is_good = list.n == 0 && globs_parse(p, globs, count, *out, (enum station_list)i, &why);
 	}
 	buf_deinit(&why);
 	return is_good;

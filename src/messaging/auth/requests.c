@@ -141,7 +141,7 @@ bool auth_may_get_last(const struct auth_session *s, struct slice stream, struct
 
 bool auth_has_station(const struct auth_session *s, struct slice stream)
 {
-	return s->permissions && station_rights_cover_stream(s->permissions, stream, false);
+	return s->permissions && station_rights_cover_stream(s->permissions, stream);
 }
 
 bool auth_can_receive(const struct auth_session *s, const struct msg *delivery)
@@ -152,7 +152,8 @@ bool auth_can_receive(const struct auth_session *s, const struct msg *delivery)
 	if (!p || !p->has_station_rights || !delivery->to.n || !slice_has_prefix(delivery->reply, acks)) return true;
 	struct slice stream;
 	size_t at = acks.n;
-	if (!subject_next(delivery->reply, &at, &stream) || station_rights_cover_stream(p, stream, true)) return true;
+	if (!subject_next(delivery->reply, &at, &stream) || station_rights_cover_delivery(p, stream, delivery->reply))
+		return true;
 	if (station_rights_deny_reading(p, partition_station(stream))) return false;
 	return list_matches(&p->subscribe_allow, delivery->to) || list_matches(&p->publish_allow, delivery->reply) ||
 	       patterns_overlap(&p->publish_allow, SLICE("$JS.API.CONSUMER.>"));
@@ -165,17 +166,6 @@ void auth_guard_print(const struct auth_session *s, struct slice subject, struct
 		!patterns_overlap(&p->publish_allow, SLICE("$JS.ACK.>")) &&
 		!patterns_overlap(&p->publish_allow, SLICE("$JS.API.CONSUMER.>")))
 		station_rights_print_guard(p, to);
-}
-
-bool auth_missing_right(const struct auth_session *s, struct slice subject, struct buf *to)
-{
-	const struct permissions *p = s->permissions;
-	if (!p || !p->has_station_rights || auth_denies_subject(s, subject)) return false;
-	struct buf other = { 0 };
-	const bool is_printed =
-		station_rights_print_missing(p, by_name_respell(s, subject, &other) ? buf_slice(&other) : subject, to);
-	buf_deinit(&other);
-	return is_printed;
 }
 
 /* ---- the forms of a request ---- */
@@ -414,7 +404,8 @@ static bool session_may_create(const struct auth_session *s, const struct auth_c
 		struct slice subject = consumer_subject(&b, API_PREFIX, c, form);
 		may = session_may_request(s, subject) && !auth_denies_consumer(s, subject, c, &denied) &&
 		      (!c->deliver_subject.n || !auth_is_confined(s, subject) ||
-			      auth_may_deliver_to(s, c->deliver_subject));
+			      (auth_may_deliver_to(s, c->deliver_subject) &&
+				      !permissions_only_manage_pushed(s->permissions, c)));
 	}
 	buf_deinit(&b);
 	buf_deinit(&denied);

@@ -4,6 +4,7 @@
  * marks. */
 #include "auth_internal.h"
 
+#include "thebes/auth_manage.h"
 #include "thebes/auth_sender.h"
 
 static const uint8_t mark_letters[] = {
@@ -67,11 +68,12 @@ void auth_session_take_mark(struct auth_session *s, struct slice mark, struct sl
 	buf_deinit(&user);
 }
 
-/* ---- schedules ---- */
+/* ---- schedules and rollups ---- */
 
-static bool header_names_schedule(struct slice header)
+static bool header_needs_check(struct slice header)
 {
-	return memmem(header.p, header.n, "Nats-Schedule", strlen("Nats-Schedule")) != NULL;
+	return memmem(header.p, header.n, "Nats-Schedule", strlen("Nats-Schedule")) ||
+	       memmem(header.p, header.n, "Nats-Rollup", strlen("Nats-Rollup"));
 }
 
 /* As for a stream of the own cluster, only users with rights on stations are checked. The first token of such a user's
@@ -79,9 +81,9 @@ static bool header_names_schedule(struct slice header)
 bool msg_schedule_may_cross(const struct msg *m)
 {
 	static const char *const written[] = { "Nats-Schedule-Target", "Nats-Scheduler" };
-	if (m->to.n || (m->flags & MSG_FROM_GATEWAY && !header_names_schedule(m->header))) return true;
+	if (m->to.n || (m->flags & MSG_FROM_GATEWAY && !header_needs_check(m->header))) return true;
 	const struct auth_session *s = sink_origin(m->from).session;
-	if (!s || !auth_has_station_rights(s) || !header_names_schedule(m->header)) return true;
+	if (!s || !auth_has_station_rights(s) || !header_needs_check(m->header)) return true;
 	for (size_t i = 0; i < COUNT_OF(written); i++) {
 		const struct slice subject = header_get(m->header, slice_of_str(written[i]));
 		if (subject.n && !(subject_is_valid(subject) && auth_may_write(s, subject))) return false;
@@ -89,5 +91,6 @@ bool msg_schedule_may_cross(const struct msg *m)
 	const struct slice source = header_get(m->header, SLICE("Nats-Schedule-Source"));
 	struct slice stream = SLICE_NULL;
 	(void)subject_next(m->subject, &(size_t) { 0 }, &stream);
+	if (auth_denies_rollup(s, m, stream)) return false;
 	return source.n == 0 || (subject_is_valid(source) && auth_may_get_last(s, stream, source));
 }

@@ -4,8 +4,14 @@
 
 #include "catalogue_internal.h"
 
-enum { USER_FIELDS = 3 + STATION_LISTS, USER_AT_LENGTHS = 18, USER_ROW_HEAD_BYTES = USER_AT_LENGTHS + 2 * USER_FIELDS };
+enum {
+	USER_FIELDS = 3 + STATIONS_MANAGE,
+	USER_AT_LENGTHS = 18,
+	USER_ROW_HEAD_BYTES = USER_AT_LENGTHS + 2 * USER_FIELDS
+};
 enum { USER_HAS_SUBJECTS = 2 }; /* instead of 1 for a restricted user: the subjects fill the rest of the row */
+
+enum { USER_MANAGES = 4 }; /* a flag in the same byte: that list follows the fields, after its length */
 
 struct user_entry {
 	struct stored_user pub; /* into row */
@@ -22,9 +28,18 @@ static struct slice *user_field(struct stored_user *user, size_t i)
 	return i == 0 ? &user->name : i == 1 ? &user->account : i == 2 ? &user->hash : &user->stations[i - 3];
 }
 
+static bool user_take_managed(struct slice *rest, struct stored_user *user)
+{
+	const size_t n = rest->n >= 2 ? le16_get(rest->p) : 0;
+	if (n == 0 || n > rest->n - 2 || user->view) return false;
+	user->stations[STATIONS_MANAGE] = slice_of(rest->p + 2, n);
+	*rest = slice_from(*rest, 2 + n);
+	return true;
+}
+
 enum err user_row_decode(struct slice in, struct stored_user *out)
 {
-	if (in.n < USER_ROW_HEAD_BYTES || in.n > UINT16_MAX || in.p[16] > USER_HAS_SUBJECTS ||
+	if (in.n < USER_ROW_HEAD_BYTES || in.n > UINT16_MAX || (in.p[16] & ~USER_MANAGES) > USER_HAS_SUBJECTS ||
 		in.p[17] > 1 + AUTH_VIEW_PAYLOADS)
 		return ERR_CORRUPT;
 	*out = (struct stored_user) { .created_ns = (int64_t)le64_get(in.p),
@@ -40,7 +55,9 @@ enum err user_row_decode(struct slice in, struct stored_user *out)
 		*user_field(out, i) = slice_first(rest, n);
 		rest = slice_from(rest, n);
 	}
-	if (in.p[16] == USER_HAS_SUBJECTS ? rest.n == 0 || out->view : rest.n > 0) return ERR_CORRUPT;
+	if ((in.p[16] & USER_MANAGES) && (in.p[16] == USER_MANAGES || !user_take_managed(&rest, out)))
+		return ERR_CORRUPT;
+	if (in.p[16] & USER_HAS_SUBJECTS ? rest.n == 0 || out->view : rest.n > 0) return ERR_CORRUPT;
 	out->subscribe = rest;
 	bool has_name = out->name.n > 0 && out->name.n <= STORED_USER_NAME_BYTES_MAX + STORED_USER_TENANT_BYTES_MAX;
 	return has_name && out->hash.n <= STORED_USER_HASH_BYTES ? OK : ERR_CORRUPT;
@@ -54,12 +71,20 @@ void user_row_encode(struct buf *b, const struct stored_user *user)
 	le64_put(head + 8, user->request_id);
 	ASSERT(!user->subscribe.n || (user->is_restricted && !user->view));
 	head[16] = user->subscribe.n ? USER_HAS_SUBJECTS : user->is_restricted;
+	const struct slice managed = user->stations[STATIONS_MANAGE];
+	ASSERT(!managed.n || (user->is_restricted && !user->view));
+	if (managed.n) head[16] |= USER_MANAGES;
 	ASSERT(!user->view || (user->is_application && user->is_restricted));
 	head[17] = (uint8_t)(user->is_application + user->view);
 	for (size_t i = 0; i < USER_FIELDS; i++)
 		le16_put(head + USER_AT_LENGTHS + 2 * i, (uint16_t)user_field(&fields, i)->n);
 	buf_append(b, head, sizeof head);
 	for (size_t i = 0; i < USER_FIELDS; i++) buf_append_slice(b, *user_field(&fields, i));
+	if (managed.n) {
+		le16_put(head, (uint16_t)managed.n);
+		buf_append(b, head, 2);
+		buf_append_slice(b, managed);
+	}
 	if (user->subscribe.n) buf_append_slice(b, user->subscribe);
 }
 

@@ -505,10 +505,12 @@ static void station_note_producer(struct station *s, const struct msg *m)
 }
 
 /* Only the node of the client has its session. */
-static bool station_refuses_schedule(struct station *s, const struct msg *m, struct reply_to to)
+static bool station_refuses_headers(struct station *s, const struct msg *m, struct reply_to to)
 {
 	struct js_error e;
-	if (!stream_catalogue_config(s->stream)->allow_msg_schedules || station_sender_may_schedule(s, m, &e))
+	const struct stream_config *c = stream_catalogue_config(s->stream);
+	if ((!c->allow_rollup_hdrs || station_sender_may_roll_up(s, m, &e)) &&
+		(!c->allow_msg_schedules || station_sender_may_schedule(s, m, &e)))
 		return false;
 	station_refuse(s, to, &e);
 	return true;
@@ -541,7 +543,7 @@ static bool station_receive(struct station *s, struct sub *sub, const struct msg
 	if (m->reply.n && !station_listed_config(s)->no_ack)
 		to = (struct reply_to) { m->reply, sink_audience(m->from, m->reply) };
 	if (to.subject.n > UINT16_MAX) return false;
-	if (m->header.n && station_refuses_schedule(s, m, to)) return true;
+	if (m->header.n && station_refuses_headers(s, m, to)) return true;
 	if (s->has_lineage && m->from)
 		station_publish_with_producer(s, m, to);
 	else if (relay && !relay_is_local(relay, s->group))

@@ -230,6 +230,7 @@ must_check bool station_check_priority(const struct station *s, const struct msg
 unsigned station_count_partitions(void *station, unsigned guess);
 /* schedules/ */
 /* Returns false with *e set if the sender has rights on stations, and they do not cover the subjects in the headers. */
+must_check bool station_sender_may_roll_up(const struct station *s, const struct msg *m, struct js_error *e);
 must_check bool station_sender_may_schedule(const struct station *s, const struct msg *m, struct js_error *e);
 /* Adds the roll-up by which a schedule replaces the former one. Replaces the content of `out` if it does. */
 struct slice schedule_header(struct slice header, struct buf *out);

@@ -4,6 +4,8 @@
 #include <jansson.h>
 #include <stdio.h>
 
+#include "thebes/api_rights.h"
+#include "thebes/auth_manage.h"
 #include "thebes/station_job_ids.h"
 #include "thebes/consumer_local.h"
 #include "thebes/consumer_status.h"
@@ -117,6 +119,25 @@ static bool dls_selects_local(const struct api_request *r, const struct station 
 	       (count && count == dead_letters_count(dls_of(s), &group));
 }
 
+/* Returns true after refusing a sender who may read only other groups. An empty group stands for all. */
+static bool dls_refuses_group(struct api_request *r, struct slice group)
+{
+	struct auth_session s;
+	if (!(r->rights & RELAY_LIMITED)) return false;
+	const struct slice stream = slice_of_str(r->stream);
+	const bool is_known = api_sender_session(r, &s), is_refused = !is_known || !auth_reads_group(&s, stream, group);
+	if (is_refused) {
+		struct buf right = { 0 };
+		auth_print_missing_read(is_known ? &s : NULL, stream, group, &right);
+		(void)js_error_set(&r->error, JS_STATION_DENIED, "Permissions Violation for dead letters of \"%s\" %s",
+			r->stream, buf_str(&right));
+		buf_deinit(&right);
+	}
+	if (is_known) auth_session_release(&s);
+	if (is_refused) api_fail(r);
+	return is_refused;
+}
+
 /* Parses the body, which has the same members in all requests, and calls `then` when the stream is up to date. */
 static void dls_begin(struct api_request *r, bool changes, void (*then)(struct stream_req *q))
 {
@@ -184,7 +205,7 @@ static const struct dead_letter *dls_letter(struct api_request *r, const struct 
 {
 	const struct dead_letter *l = dead_letters_get(dls_of(s), r->dls.id);
 	if (!l) dls_refuse_missing(r);
-	return l;
+	return l && !dls_refuses_group(r, l->group) ? l : NULL;
 }
 
 static void dls_proposed(struct api_request *r, struct station *s, enum err e)
@@ -274,7 +295,7 @@ static void dls_list_synced(struct stream_req *q)
 	struct api_request *r = dls_resume(q, &s);
 	struct dls_page page = { 0 };
 	struct buf b = { 0 };
-	if (!r) return;
+	if (!r || dls_refuses_group(r, slice_of_str(r->consumer))) return;
 	const struct dead_letter_filter filter = dls_filter(r);
 	size_t limit = r->dls.limit ? (size_t)u64_min(r->dls.limit, DEAD_LETTER_IDS_MAX) : DLS_LIST_DEFAULT;
 	uint64_t next = dead_letters_list(dls_of(s), &filter, r->dls.from, limit, dls_page_add, &page);
@@ -417,6 +438,7 @@ static void dls_job_applied(struct stream_req *q)
 
 static void dls_job_start(struct api_request *r, struct station *s, enum dead_job_action action)
 {
+	if (dls_refuses_group(r, slice_of_str(r->consumer))) return;
 	struct dead_job_scope scope = dls_scope(r, s);
 	if (scope.end_id && log_format_level_refusal(r->api->stations->groups->log, DEAD_JOB_BOUND_FORMAT_LEVEL)) {
 		if (scope.end_id < dls_next_id(r, s)) {

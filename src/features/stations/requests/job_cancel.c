@@ -8,7 +8,8 @@
 
 #include "requests/jobs.h"
 #include "thebes/api_handlers.h"
-#include "thebes/auth_requests.h"
+#include "thebes/api_rights.h"
+#include "thebes/auth_manage.h"
 #include "thebes/consumer_cancel.h"
 #include "thebes/stream/cancel.h"
 #include "thebes/stream/finished.h"
@@ -112,6 +113,11 @@ static enum err cancellation_propose(struct api_request *r, struct station *s, c
 	c->is_delivered = progress.is_delivered;
 	if (c->is_delivered ? !progress.is_open : !is_live && !schedule.is_delayed) return ERR_NOT_FOUND;
 
+	/* What no group waits for in a log is no job. Removing it deletes a message. */
+	const bool is_history =
+		stream_config(stream)->retention == STREAM_LIMITS && !progress.is_open && !schedule.is_delayed;
+	if (is_history && (r->rights & RELAY_LIMITED)) return ERR_DENIED;
+
 	c->is_inherited = !c->is_delivered && progress.is_open && stream_job_is_inherited(stream, m->seq);
 	r->stream_req = (struct stream_req) { .done = cancellation_applied };
 	const enum err e = stream_cancel_attempted_job(stream, m, !c->is_delivered, progress.attempts, &r->stream_req);
@@ -155,6 +161,8 @@ static void cancellation_read_done(struct stream_read *read)
 		cancellation_sync(r, s);
 	else if (e == ERR_NOT_FOUND)
 		cancellation_answer(r, false);
+	else if (e == ERR_DENIED && !api_deny_manage_to_sender(r, "a message of", slice_of_str(r->stream)))
+		api_fail(r);
 	else if (e != OK)
 		api_refuse_err(r, e);
 }
@@ -189,7 +197,7 @@ static void cancellation_synced(struct stream_req *q)
 bool api_rights_cancel(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	const struct auth_session *session = sink_origin(q->msg->from).session;
-	(void)rights;
+	if (auth_lacks_manage(session, q->msg->subject, q->names)) api_rights_limit(q, rights);
 	if (session && auth_denies_request(session, "STREAM.MSG.DELETE", q->names, SLICE_NULL))
 		return js_error_set(e, JS_STATION_DENIED, "the user is not allowed to delete messages of %.*s",
 			SLICE_FMT(q->names));

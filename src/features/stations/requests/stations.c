@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "thebes/api_answer_memory.h"
-#include "thebes/auth_requests.h"
+#include "thebes/auth_manage.h"
 #include "thebes/catalogue.h"
 #include "thebes/conf.h"
 #include "thebes/hidden_streams.h"
@@ -135,6 +135,26 @@ bool api_rights_station_request(const struct api_arrival *q, struct api_rights *
 		e, JS_STATION_DENIED, "over a leaf connection or an import, send $JS.API.DLS.* to each partition");
 }
 
+/* The purge of a queue begins by cancelling its delayed jobs, which a writer may do. So it would stop half done. */
+static bool queue_purge_is_allowed(struct api_request *r, json_t *body)
+{
+	const struct slice name = json_get_slice(body, "station");
+	if (request_of_row(r->row) != REQUEST_QUEUE_PURGE || !auth_has_station_rights(r->session)) return true;
+	struct buf stream = { 0 }, subject = { 0 };
+	if (station_name_problem(name))
+		buf_append_slice(&stream, name);
+	else
+		station_name_internal(&stream, name, 1);
+	buf_printf(&subject, "$JS.API.STREAM.PURGE.%s", buf_str(&stream));
+	const bool is_allowed = !auth_has_station(r->session, buf_slice(&stream)) ||
+				!subject_is_literal(buf_slice(&subject)) ||
+				!auth_lacks_manage(r->session, buf_slice(&subject), buf_slice(&stream)) ||
+				api_deny_manage(&r->error, r->session, buf_slice(&stream), "queue", name);
+	buf_deinit(&stream);
+	buf_deinit(&subject);
+	return is_allowed;
+}
+
 void api_station_request(struct api_request *r)
 {
 	json_t *body;
@@ -153,6 +173,11 @@ void api_station_request(struct api_request *r)
 		return;
 	}
 	if (!api_body(r, NULL, 0, &body)) return;
+	if (!queue_purge_is_allowed(r, body)) {
+		json_decref(body);
+		api_fail(r);
+		return;
+	}
 	long long timeout_ns = json_get_number(body, "timeout");
 	struct station_run *run = NEW(struct station_run);
 	run->extension.free = run_free;
@@ -186,6 +211,7 @@ bool api_rights_reset(const struct api_arrival *q, struct api_rights *rights, st
 		buf_clear(&subject);
 		buf_printf(&subject, "$JS.API.%s.%.*s", requests[i], SLICE_FMT(q->names));
 		may = sink_audience(q->msg->from, buf_slice(&subject)) == MSG_FOR_ALL;
+		if (auth_is_limited(session, buf_slice(&subject))) api_rights_limit(q, rights);
 	}
 	const struct auth_consumer c = { .stream = slice_first(q->names, (size_t)dot),
 		.name = slice_from(q->names, (size_t)dot + 1),

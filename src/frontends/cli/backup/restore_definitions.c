@@ -83,8 +83,8 @@ enum outcome schema_restore(struct transfer *t, json_t *schema)
 enum outcome user_restore(struct transfer *t, json_t *user)
 {
 	static const char *const keys[] = { "name", "account", "user_type", "password_hash", "read_stations",
-		"write_stations", "deny_read_stations", "deny_write_stations", "view_stations", "view_payloads",
-		"subscribe" };
+		"write_stations", "manage_stations", "deny_read_stations", "deny_write_stations", "view_stations",
+		"view_payloads", "subscribe" };
 	json_t *list = transfer_request(t,
 		json_pack("{s:i,s:O*}", "offset", INT32_MAX, "account", json_object_get(user, "account")), "USER.LIST");
 	if (!list) return OUTCOME_FAILED;

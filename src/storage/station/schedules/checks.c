@@ -2,7 +2,7 @@
 /* Checks the headers that make a message a schedule, cancel a schedule, or delay a message. */
 #include "schedules/schedules_internal.h"
 
-#include "thebes/auth_requests.h"
+#include "thebes/auth_manage.h"
 #include "thebes/expr_time.h"
 
 static struct slice subject_in(struct slice header, const char *key) { return header_get(header, slice_of_str(key)); }
@@ -13,6 +13,19 @@ static bool is_publish_subject(struct slice subject)
 }
 
 /* ---- on the node of the client ---- */
+
+bool station_sender_may_roll_up(const struct station *s, const struct msg *m, struct js_error *e)
+{
+	const struct auth_session *session = sink_origin(m->from).session;
+	if (!auth_denies_rollup(session, m, station_stream_name(s))) return true;
+
+	struct buf right = { 0 };
+	auth_print_missing_manage(session, station_stream_name(s), &right);
+	(void)js_error_set(e, JS_STATION_DENIED, "Permissions Violation for a rollup of \"%.*s\" %s",
+		SLICE_FMT(slice_first(m->subject, 100)), buf_str(&right));
+	buf_deinit(&right);
+	return false;
+}
 
 bool station_sender_may_schedule(const struct station *s, const struct msg *m, struct js_error *e)
 {

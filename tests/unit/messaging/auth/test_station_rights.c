@@ -3,6 +3,7 @@
 
 #include "auth_internal.h"
 #include "check.h"
+#include "thebes/auth_receive.h"
 
 static void subjects_need_the_right_on_their_station(void **state)
 {
@@ -56,6 +57,57 @@ static void subjects_need_the_right_on_their_station(void **state)
 	assert_false(station_rights_allow_subscribe(&(struct permissions) { 0 }, SLICE("_INBOX.mine")));
 }
 
+static void each_permission_allows_its_own_requests(void **state)
+{
+	(void)state;
+	struct slice station = SLICE("s"), group = SLICE("s/Team.*");
+	const struct permissions users[] = { { .stations[STATIONS_WRITE] = { &station, 1 },
+						     .has_station_rights = true },
+		{ .stations[STATIONS_READ] = { &station, 1 }, .has_station_rights = true },
+		{ .stations[STATIONS_READ] = { &group, 1 }, .has_station_rights = true },
+		{ .stations[STATIONS_MANAGE] = { &station, 1 }, .has_station_rights = true },
+		{ .stations = { [STATIONS_MANAGE] = { &station, 1 }, [STATIONS_DENY_WRITE] = { &station, 1 } },
+			.has_station_rights = true } };
+	static const struct {
+		const char *subject, *verdicts; /* for each user: + allowed, ? the leader decides, - refused */
+	} cases[] = {
+		{ "s$1.final", "+----" },
+		{ "$JS.API.STREAM.INFO.s$1", "++++-" },
+		{ "$JS.API.STREAM.CREATE.s$1", "+--+-" },
+		{ "$JS.API.STREAM.UPDATE.s$1", "---+-" },
+		{ "$JS.API.STREAM.DELETE.s$1", "---+-" },
+		{ "$JS.API.STREAM.MSG.GET.s$1", "-+---" },
+		{ "$JS.API.CONSUMER.CREATE.s$1", "-+---" },
+		{ "$JS.API.CONSUMER.CREATE.s$1.*", "-+---" },
+		{ "$JS.API.CONSUMER.CREATE.s$1.team#a", "-+++-" },
+		{ "$JS.API.CONSUMER.CREATE.s$1.team", "-+-+-" },
+		{ "$JS.API.CONSUMER.MSG.NEXT.s$1.Team#a", "-++--" },
+		{ "$JS.API.CONSUMER.DELETE.s$1.team#a", "-\?\?+-" },
+		{ "$JS.API.DLS.RESEND.s$1", "-+?+-" },
+		{ "$JS.ACK.s$1.team#a.1.1.1.1.0", "-++--" },
+		{ "$JS.ACK.s$1.other.1.1.1.1.0", "-+---" },
+		{ "$GROUP.s.other.news", "-+---" },
+	};
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		const struct slice subject = slice_of_str(cases[i].subject);
+		for (size_t k = 0; k < COUNT_OF(users); k++) {
+			const int verdict = permissions_limit(&users[k], subject)              ? '?'
+					    : station_rights_allow_publish(&users[k], subject) ? '+'
+											       : '-';
+			if (verdict != cases[i].verdicts[k]) fail_msg("%s, user %zu", cases[i].subject, k);
+		}
+	}
+}
+
+static void guard_of_one_group_refuses_the_deliveries_of_others(void **state)
+{
+	(void)state;
+	struct msg delivery = { .to = SLICE("_INBOX.x"), .reply = SLICE("$JS.ACK.s$1.g.1.1.1.1.0") };
+	assert_true(auth_guards_allow(SLICE("s/g \n "), &delivery));
+	assert_false(auth_guards_allow(SLICE("s/h \n "), &delivery));
+	assert_false(auth_guards_allow(SLICE("!s s/g \n "), &delivery));
+}
+
 static void random_word(struct prng *random, char word[8], const char *letters)
 {
 	memset(word, 0, 8);
@@ -88,6 +140,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(subjects_need_the_right_on_their_station),
+		cmocka_unit_test(each_permission_allows_its_own_requests),
+		cmocka_unit_test(guard_of_one_group_refuses_the_deliveries_of_others),
 		cmocka_unit_test(globs_match_as_those_of_the_shell),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -14,6 +14,11 @@ size_t catalogue_user_count(const struct catalogue *catalogue); /* of all accoun
 /* Returns a number that rises when a user changes on this node. */
 uint64_t catalogue_users_revision(const struct catalogue *catalogue);
 
+#define REMOVED_USER_KIND "removed_user"
+enum { REMOVED_USERS_MAX = 10000 }; /* of one account; the oldest removal is forgotten first */
+/* Returns true if a user with this name was removed from this account, whether or not it has one now. */
+bool catalogue_user_was_removed(const struct catalogue *catalogue, const struct stored_user *user);
+
 enum catalogue_user_change {
 	CATALOGUE_USER_ADD = 48, /* ERR_EXISTS: some account has a user of that name */
 	CATALOGUE_USER_PASSWORD, /* takes name, account and hash. ERR_NOT_FOUND: the account has no such user */

@@ -6,6 +6,7 @@
 
 #include "resolver/resolver_internal.h"
 #include "thebes/api_request.h"
+#include "thebes/catalogue_users.h"
 #include "thebes/json.h"
 #include "thebes/removed_accounts.h"
 #include "thebes/revoked_tokens.h"
@@ -31,8 +32,9 @@ static struct slice leftover_owner(const struct auth *auth, const struct catalog
 static struct slice leftover_account(const struct auth *auth, const struct catalogue_item *item, struct buf *scratch)
 {
 	if (item->table == TABLE_STREAMS) return item->account;
-	/* Without these two, a deleted JWT or a revoked token could be valid again. */
-	if (slice_eq(item->kind, SLICE(ACCOUNT_KIND)) || slice_eq(item->kind, SLICE(REVOKED_TOKEN_KIND)))
+	/* Without these, a deleted JWT, a revoked token or a user in a backup could be valid again. */
+	if (slice_eq(item->kind, SLICE(ACCOUNT_KIND)) || slice_eq(item->kind, SLICE(REVOKED_TOKEN_KIND)) ||
+		slice_eq(item->kind, SLICE(REMOVED_USER_KIND)))
 		return SLICE_NULL;
 
 	const struct slice account = leftover_owner(auth, item, scratch);

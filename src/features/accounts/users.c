@@ -401,6 +401,13 @@ static bool change_parse(struct user_change *c, json_t *root, struct js_error *e
 
 /* ---- checking a change ---- */
 
+object_check_fn removed_user_check;
+bool removed_user_check(struct slice name, const json_t *fields, struct js_error *e)
+{
+	(void)fields;
+	return stored_user_name_is_valid(name) || js_error_set(e, JS_OBJECT_INVALID, "the name is not that of a user");
+}
+
 static bool change_is_repeated(const struct user_change *c)
 {
 	const struct stored_user *user = change_target(c);
@@ -418,6 +425,8 @@ static bool change_may_add(struct user_change *c, struct js_error *e)
 			tenant.n ? "" : "$1, or with no tenant", SLICE_FMT(tenant));
 	if (auth_file_user_account(auth, c->user.name) || catalogue_user_find(r->api->catalogue, c->user.name))
 		return js_error_set(e, JS_USER_EXISTS, "%s", buf_str(&c->name));
+	if (c->hash[0] && catalogue_user_was_removed(r->api->catalogue, &c->user))
+		return js_error_set(e, JS_USER_REMOVED, "%s", buf_str(&c->name));
 	mem_free(catalogue_users(r->api->catalogue, c->account->name, &count));
 	return count < STORED_USERS_MAX || js_error_set(e, JS_USER_LIMIT, "%d", STORED_USERS_MAX);
 }

@@ -258,7 +258,8 @@ void catalogue_user_change(struct catalogue *catalogue, enum catalogue_user_chan
 		.kind = (uint8_t)change, .time_ns = io_wall_ns(catalogue->io), .payload = buf_slice(&row)
 	};
 	batch_begin(&body);
-	batch_add(&body, &record);
+	if (change == CATALOGUE_USER_DELETE) user_tombstone_add(catalogue, &body, user);
+	batch_add(&body, &record); /* the last record gives the result */
 	buf_deinit(&row);
 	r->group = 0;
 	catalogue_propose_batch(

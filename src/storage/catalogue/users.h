@@ -43,4 +43,7 @@ void user_table_checkpointed(struct user_table *table);
 /* Adds a value of the state store. ERR_CORRUPT. */
 must_check enum err user_table_load(struct user_table *table, struct slice key, struct slice value);
 
+/* Adds the records of the user's tombstone to the batch that removes it. */
+void user_tombstone_add(const struct catalogue *catalogue, struct buf *body, const struct stored_user *user);
+
 #endif

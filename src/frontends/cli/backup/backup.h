@@ -111,6 +111,8 @@ struct transfer {
 };
 /* Opens t->location, and keeps the connection alive while that waits. */
 must_check bool transfer_open(struct transfer *t, bool writes);
+/* Returns false with t->failure set if the backup would hold the data of an encrypted store in plain text. */
+must_check bool backup_check_encryption(struct transfer *t);
 void transfer_on_wait(void *transfer);        /* the usual location.on_wait; drops the messages that have arrived */
 void transfer_keep_alive(struct transfer *t); /* tells t->controls, unless it has just done so */
 /* Like api_try, and repeats the request while a leader is being elected, or the journal is full. */
@@ -162,7 +164,13 @@ must_check bool group_save(struct transfer *t, json_t *infos, json_t *bases, jso
 bool manifest_note_failure(struct transfer *t, json_t *manifest, const char *name);
 void backup_warn_of_internal(const struct transfer *t, const char *name); /* that the backup leaves out */
 
-enum outcome { OUTCOME_RESTORED, OUTCOME_PRESENT, OUTCOME_NEEDS_SECRETS, OUTCOME_FAILED /* t->failure */ };
+enum outcome {
+	OUTCOME_RESTORED,
+	OUTCOME_PRESENT,
+	OUTCOME_SKIPPED,
+	OUTCOME_NEEDS_SECRETS,
+	OUTCOME_FAILED /* t->failure */
+};
 /* *lacks_secrets is set if the object is restored without them. */
 enum outcome schema_restore(struct transfer *t, json_t *schema);
 enum outcome user_restore(struct transfer *t, json_t *user);

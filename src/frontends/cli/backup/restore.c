@@ -7,6 +7,7 @@
 
 #include <stdlib.h>
 
+#include "thebes/connector.h"
 #include "thebes/station.h"
 #include "thebes/stream/replicas.h"
 
@@ -23,6 +24,7 @@ struct restore_run {
 
 static const char *const outcome_keys[] = { [OUTCOME_RESTORED] = "restored",
 	[OUTCOME_PRESENT] = "present",
+	[OUTCOME_SKIPPED] = "skipped",
 	[OUTCOME_NEEDS_SECRETS] = "needs_secrets",
 	[OUTCOME_FAILED] = "failed" };
 
@@ -121,6 +123,7 @@ static void run_ask_for_secrets(struct restore_run *r, json_t *object, enum outc
 	const char *kind = json_get_text(object, "kind"), *name = json_get_text(object, "name");
 	const char *why = json_object_get(object, "sealed_secrets") ? "this server's backup_key does not open them"
 								    : "the server had no backup_key";
+	if (strcmp(kind, CONNECTOR_KIND) == 0) connector_fields_redact(json_object_get(object, "fields"));
 	char *fields = json_dumps(json_object_get(object, "fields"), JSON_COMPACT);
 	run_note(r, OUTCOME_NEEDS_SECRETS, kind, name);
 	if (outcome == OUTCOME_RESTORED) {
@@ -167,7 +170,14 @@ static void run_restore_users(struct restore_run *r)
 	json_t *users = json_object_get(r->definitions, "users");
 	for (size_t i = 0; run_goes_on(r) && i < json_array_size(users); i++) {
 		json_t *user = json_array_get(users, i);
-		run_note(r, user_restore(&r->transfer, user), "user", json_get_text(user, "name"));
+		const char *name = json_get_text(user, "name");
+		const enum outcome outcome = user_restore(&r->transfer, user);
+		run_note(r, outcome, "user", name);
+		if (outcome == OUTCOME_SKIPPED)
+			cli_warn(r->transfer.options,
+				"user %s is skipped, because it was removed from this server: `thebes user add` adds a "
+				"new one",
+				name);
 	}
 }
 

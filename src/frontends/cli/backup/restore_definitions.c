@@ -2,6 +2,7 @@
 /* Creates the schemas, users and objects of a backup with the ordinary requests. Nothing that exists is changed. */
 #include "backup.h"
 
+#include "thebes/connector.h"
 #include "thebes/flow.h"
 #include "thebes/station_inbox.h"
 
@@ -94,6 +95,7 @@ enum outcome user_restore(struct transfer *t, json_t *user)
 		if (json_object_get(user, keys[i]))
 			(void)json_object_set(body, keys[i], json_object_get(user, keys[i]));
 	json_t *answer = transfer_request(t, body, "USER.ADD");
+	if (!answer && transfer_has_failed_with(t, JS_USER_REMOVED)) return OUTCOME_SKIPPED;
 	if (!answer) return transfer_has_failed_with(t, JS_USER_EXISTS) ? OUTCOME_PRESENT : OUTCOME_FAILED;
 	json_decref(answer);
 	return OUTCOME_RESTORED;
@@ -173,6 +175,10 @@ enum outcome object_restore(struct transfer *t, json_t *object, json_t *streams,
 	if (is_flow) { /* the server has added it, or has chosen another */
 		(void)json_object_del(fields, FLOW_NAMING_KEY);
 		(void)json_object_del(present_fields, FLOW_NAMING_KEY);
+	}
+	if (json_field_is(object, "kind", CONNECTOR_KIND)) { /* either side may have the whole URL */
+		connector_fields_redact(fields);
+		connector_fields_redact(present_fields);
 	}
 	bool is_equal = json_equal(fields, present_fields);
 	json_decref(present);

@@ -34,7 +34,14 @@ static void export_check(struct apply_operation *op)
 	struct apply_operation *again = apply_new(buf_slice(&text), &op->options);
 	ASSERT(!apply_has_problems(again) && again->entry_count == op->entry_count);
 	for (size_t i = 0; i < op->entry_count; i++) { /* an export names some defaults */
-		json_t *read = apply_fields_tidy(apply_kinds[op->entries[i]->kind]->fields, again->entries[i]->wanted);
+		const struct apply_field *fields = apply_kinds[op->entries[i]->kind]->fields;
+		json_t *read = apply_fields_tidy(fields, again->entries[i]->wanted);
+		for (const struct apply_field *f = fields; f->key; f++) {
+			json_t *value = json_object_get(op->entries[i]->wanted, f->key);
+			if (!apply_value_is_secret(f, value)) continue;
+			ASSERT(json_get_field(json_object_get(read, f->key), "env"));
+			json_field_set(read, f->key, json_incref(value));
+		}
 		ASSERT(json_equal(op->entries[i]->wanted, read));
 		json_decref(read);
 	}

@@ -86,6 +86,22 @@ static void objects_answer(struct api_request *r, struct buf *fields)
 	api_answer(r, fields);
 }
 
+/* A webhook's URL is redacted in the fields. A backup gets the whole URL with the sealed secrets. */
+static void objects_print_one(struct buf *b, const struct api_request *r, const struct object *o, bool is_for_backup)
+{
+	struct buf json = { 0 }, secrets = { 0 };
+	const bool is_redacted = slice_eq(o->kind, SLICE(CONNECTOR_KIND)) && connector_answers_are_redacted(r->api);
+	const struct object to_seal = is_redacted ? connector_redact(o, &json, &secrets) : *o;
+	struct object shown = *o;
+	shown.json = to_seal.json;
+
+	object_print(b, &shown);
+	if (is_for_backup && principal_tag(o->changed_by).n) json_put_text(b, "principal", o->changed_by);
+	if (is_for_backup) api_sealed_secrets_print(b, r->api, &to_seal);
+	buf_deinit(&json);
+	buf_deinit(&secrets);
+}
+
 void api_object_get(struct api_request *r)
 {
 	struct buf b = { 0 };
@@ -95,7 +111,7 @@ void api_object_get(struct api_request *r)
 		api_refuse(r, JS_OBJECT_NOT_FOUND, NULL);
 		return;
 	}
-	object_print(&b, object);
+	objects_print_one(&b, r, object, false);
 	objects_answer(r, &b);
 }
 
@@ -169,10 +185,7 @@ void api_object_list(struct api_request *r)
 	json_begin_array(&b, "objects");
 	for (size_t i = offset; i < count && i - offset < OBJECTS_PAGE_MAX && b.n < OBJECTS_PAGE_BYTES; i++) {
 		json_begin_object(&b, NULL);
-		object_print(&b, objects[i]);
-		if (is_for_backup && principal_tag(objects[i]->changed_by).n)
-			json_put_text(&b, "principal", objects[i]->changed_by);
-		if (is_for_backup) api_sealed_secrets_print(&b, r->api, objects[i]);
+		objects_print_one(&b, r, objects[i], is_for_backup);
 		if (!is_for_backup && strcmp(r->stream, ALERT_KIND) == 0) alert_print_owner_problem(&b, r, objects[i]);
 		json_end_object(&b);
 	}
@@ -310,6 +323,15 @@ static bool tier_fields_complete(struct object_call *c, const struct object *old
 	return is_good;
 }
 
+static void connector_fields_complete(struct object_call *c, const struct object *old)
+{
+	json_t *parsed = json_loads(c->fields, 0, NULL);
+	connector_fields_unredact(parsed, old);
+	free(c->fields);
+	c->fields = json_dumps(parsed, JSON_COMPACT);
+	json_decref(parsed);
+}
+
 static struct slice object_next_owner(const struct api_request *r, const struct object *old, const json_t *fields)
 {
 	api_owner_rule *rule = NULL;
@@ -360,6 +382,7 @@ static void object_call_write(struct object_call *c)
 	const struct object *old = object_find(r->api->catalogue, change.kind, change.account, change.name);
 	if (is_put && strcmp(r->stream, FLOW_KIND) == 0) is_good = flow_fields_complete(r, old, &c->fields);
 	if (is_put && strcmp(r->stream, TIER_KIND) == 0) is_good = tier_fields_complete(c, old);
+	if (is_put && strcmp(r->stream, CONNECTOR_KIND) == 0) connector_fields_complete(c, old);
 	/* Earlier removals and purges have ended by now (must_wait in dispatch.c). */
 	if (object_call_puts_account(c) && !old && !c->revives)
 		is_good = account_name_is_free(r->api, change.name, &r->error);

@@ -33,7 +33,14 @@ struct apply_field {
 	bool is_uncompared;      /* only tells how a change is made */
 	bool keeps_empty;        /* an empty list differs from none */
 	bool has_lines;          /* of a secret; of a map: a value from a file keeps its last line end */
+	/* Of a text that is compared, but may be a secret: plans and exports lack such a value. The kind reads the
+	 * reference, because the server's value may stand in for it. May be NULL. */
+	bool (*is_secret)(const char *text);
 };
+static inline bool apply_value_is_secret(const struct apply_field *f, const json_t *value)
+{
+	return f->is_secret && json_is_string(value) && f->is_secret(json_string_value(value));
+}
 /* The field for a row of thebes/setting_table.h. */
 #define APPLY_SETTING(name, option, kind, value, text, change, ...)                                                    \
 	{ .key = #name,                                                                                                \
@@ -103,7 +110,6 @@ struct apply_entry {
 	bool has_queue_field;   /* or it has `queue: true` */
 	bool has_groups;        /* the file lists the groups of the station */
 	bool has_schedules;     /* likewise its recurring jobs; in an export, it has some */
-	bool has_read_url;      /* its `url` comes from a reference, so it may have a password */
 	bool is_partial;        /* some partitions lack the group */
 	bool waits;             /* the station changes after its groups */
 	bool is_owner;          /* the user changes before the flows and alerts that run as it */
@@ -238,6 +244,7 @@ apply_entry_fn apply_user_warn_of_work; /* for a user who is pruned */
 /* ---- plan.c ---- */
 
 void apply_entry_compare(struct apply_operation *op, struct apply_entry *e);
+apply_entry_fn apply_secrets_compare; /* its last step */
 void apply_entry_verify(struct apply_operation *op, struct apply_entry *e);
 void apply_plan_order(struct apply_operation *op);
 /* Returns the text of a reference, or NULL with a sentence in `problem`. */

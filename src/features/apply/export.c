@@ -129,7 +129,7 @@ static void fields_write(struct writer *w, const struct apply_entry *e)
 {
 	for (const struct apply_field *f = apply_kinds[e->kind]->fields; f->key; f++) {
 		json_t *value = json_object_get(e->current, f->key);
-		if (f->type == APPLY_SECRET && apply_entry_has_secret(e, f->key)) {
+		if (f->type == APPLY_SECRET ? apply_entry_has_secret(e, f->key) : apply_value_is_secret(f, value)) {
 			secret_write(w, e, f->key);
 		} else if (json_is_object(value)) {
 			map_write(w, f, value);

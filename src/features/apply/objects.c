@@ -40,6 +40,9 @@ static json_t *object_outcome(const struct apply_entry *e)
 			json_field_set(fields, f->key,
 				json_string(strcmp(f->key, "routing_key") == 0 ? KEPT_ROUTING_KEY : KEPT_SECRET));
 	}
+	const char *url = json_get_text(fields, "url");
+	if (connector_url_is_redacted(url) && json_field_is(e->current, "url", url))
+		json_field_set(fields, "url", json_string(KEPT_SECRET));
 	if (json_field_is(fields, "secret_headers", KEPT_SECRET)) (void)json_object_del(fields, "secret_headers");
 	if (json_field_is(fields, "tls_key", KEPT_SECRET)) { /* the pair has passed the check before */
 		(void)json_object_del(fields, "tls_key");
@@ -91,7 +94,7 @@ static void object_remove(struct apply_operation *op, struct apply_entry *e)
 /* ---- connectors ---- */
 
 static const struct apply_field connector_fields[] = {
-	{ .key = "url", .may_be_reference = true },
+	{ .key = "url", .may_be_reference = true, .is_secret = connector_url_is_secret },
 	{ .key = "options", .type = APPLY_MAP },
 	{ .key = "users", .type = APPLY_TEXTS },
 	{ .key = "headers", .type = APPLY_MAP },
@@ -125,10 +128,41 @@ static void connector_move_password(struct apply_operation *op, struct apply_ent
 	buf_deinit(&password);
 }
 
+/* Like its other secrets, a webhook keeps its URL if the reference cannot be read. Returns false after a problem. */
+static bool connector_read_url(struct apply_operation *op, struct apply_entry *e, json_t *reference)
+{
+	struct buf problem = { 0 };
+	json_t *text = apply_reference_read(op, reference, NULL, &problem);
+	const bool is_kept = !text && connector_url_is_secret(json_get_text(e->current, "url"));
+	const bool is_known = text || is_kept;
+	if (!text && (!is_kept || op->options.updates_secrets)) apply_reference_miss(op, reference);
+	if (is_kept && op->options.updates_secrets) apply_warn(op, e, "its url is kept: %s", buf_str(&problem));
+	if (!is_known) (void)apply_refuse(op, e, "url", "url: %s", buf_str(&problem));
+
+	struct slice url = slice_of_str(is_kept ? json_get_text(e->current, "url")
+					: text  ? json_string_value(text)
+						: "");
+	while (url.n && (url.p[url.n - 1] == '\n' || url.p[url.n - 1] == '\r')) url.n--;
+	json_field_set(e->wanted, "url", json_stringn((const char *)url.p, url.n));
+	connector_move_password(op, e);
+	json_decref(text);
+	buf_deinit(&problem);
+	return is_known;
+}
+
 static void connector_settle(struct apply_operation *op, struct apply_entry *e)
 {
-	if (e->has_read_url) connector_move_password(op, e);
-	if (!*json_get_text(e->wanted, "url")) (void)apply_refuse(op, e, "url", "it needs its url");
+	json_t *given = json_object_get(e->wanted, "url");
+	if (json_is_object(given) && !connector_read_url(op, e, given)) {
+		apply_secrets_compare(op, e); /* names the other missing references too */
+		return;
+	}
+
+	const char *url = json_get_text(e->wanted, "url");
+	if (!*url)
+		(void)apply_refuse(op, e, "url", "it needs its url");
+	else if (connector_urls_are_equal(url, json_get_text(e->current, "url")))
+		json_field_set(e->wanted, "url", json_incref(json_object_get(e->current, "url")));
 	if (!*json_get_text(e->wanted, "tls_cert")) object_drop_secret(e, "tls_key");
 }
 

@@ -286,8 +286,7 @@ static void field_resolve(struct apply_operation *op, struct apply_entry *e, con
 		json_object_foreach(value, key, member) reference_resolve(op, e, f, value, key);
 		return;
 	}
-	e->has_read_url |= json_is_object(value) && strcmp(f->key, "url") == 0;
-	reference_resolve(op, e, f, e->wanted, f->key);
+	if (!f->is_secret) reference_resolve(op, e, f, e->wanted, f->key);
 }
 
 static void section_parse(struct parser *p, enum apply_kind_id kind, struct apply_entry *station, json_t *section);
@@ -529,6 +528,16 @@ static void documents_parse(struct apply_operation *op, struct slice text)
 	if (is_empty && !apply_has_problems(op)) (void)apply_refuse(op, NULL, NULL, "the file is empty");
 }
 
+/* The run ends before the kinds read their references, and the user should learn all missing ones at once. */
+static void deferred_references_resolve(struct apply_operation *op)
+{
+	for (size_t i = 0; i < op->entry_count; i++) {
+		struct apply_entry *e = op->entries[i];
+		for (const struct apply_field *f = apply_kinds[e->kind]->fields; f->key; f++)
+			if (f->is_secret) reference_resolve(op, e, f, e->wanted, f->key);
+	}
+}
+
 void apply_parse(struct apply_operation *op, struct slice text)
 {
 	struct buf yaml = { 0 };
@@ -539,6 +548,7 @@ void apply_parse(struct apply_operation *op, struct slice text)
 	}
 	if (apply_json_to_yaml(&yaml, text)) text = buf_slice(&yaml);
 	if (tokens_check(op, text)) documents_parse(op, text);
+	if (json_array_size(json_get_field(op->result, "missing"))) deferred_references_resolve(op);
 	buf_deinit(&yaml);
 	if (op->text_bytes > APPLY_TEXT_BYTES_MAX)
 		(void)apply_refuse(op, NULL, NULL,

@@ -110,12 +110,19 @@ static void secret_compare(struct apply_operation *op, struct apply_entry *e, co
 	buf_deinit(&problem);
 }
 
+void apply_secrets_compare(struct apply_operation *op, struct apply_entry *e)
+{
+	for (const struct apply_field *f = apply_kinds[e->kind]->fields; f->key; f++)
+		if (f->type == APPLY_SECRET) secret_compare(op, e, f);
+}
+
 /* ---- fields ---- */
 
 static json_t *value_show(const struct apply_field *f, json_t *value)
 {
 	struct buf text = { 0 };
 	if (!value) return NULL;
+	if (apply_value_is_secret(f, value)) return json_string("(secret)");
 	apply_field_print(&text, f, value);
 	json_t *shown = json_string(buf_str(&text));
 	buf_deinit(&text);
@@ -153,8 +160,7 @@ static void entry_compare_fields(struct apply_operation *op, struct apply_entry 
 	if (e->has_problems) return;
 	for (const struct apply_field *f = k->fields; f->key; f++)
 		if (f->type != APPLY_SECRET) field_compare(op, e, f);
-	for (const struct apply_field *f = k->fields; f->key; f++)
-		if (f->type == APPLY_SECRET) secret_compare(op, e, f);
+	apply_secrets_compare(op, e);
 	apply_owner_compare(op, e);
 	if (!e->current)
 		e->action = APPLY_CREATE;

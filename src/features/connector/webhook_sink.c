@@ -5,6 +5,7 @@
 #include <ctype.h>
 
 #include "drivers/postgres_definition.h"
+#include "thebes/connector.h"
 #include "thebes/http.h"
 #include "thebes/webhook.h"
 
@@ -52,7 +53,9 @@ static bool hook_check(const struct connector_definition *d, struct buf *why)
 	buf_deinit(&key);
 	for (const char *at = d->resource; *at; at++)
 		is_path = is_path && (isalnum((uint8_t)*at) || strchr("/-._~", *at));
-	if (!http_url_origin(slice_of_str(d->url), &origin))
+	if (connector_url_is_redacted(d->url))
+		buf_append_str(why, "the url is redacted, and is not the one that the server has: give the whole url");
+	else if (!http_url_origin(slice_of_str(d->url), &origin))
 		buf_append_str(why, "the url of a webhook is ASCII, and has no user: give a login as the token");
 	else if (!has_key)
 		buf_printf(why, "a webhook needs its signing key as the secret, also with a new url: at least %d bytes",

@@ -88,8 +88,8 @@ static int fields_take_options(json_t *fields, const struct options *o)
 static const char *fields_make_signing_key(json_t *fields, json_t *old)
 {
 	const char *url = json_get_text(fields, "url");
-	if ((strncmp(url, "http://", 7) != 0 && strncmp(url, "https://", 8) != 0) ||
-		json_is_string(json_object_get(fields, "secret")) || json_field_is(old, "fields.url", url))
+	if (!connector_url_is_secret(url) || json_is_string(json_object_get(fields, "secret")) ||
+		connector_urls_are_equal(json_get_text(old, "fields.url"), url))
 		return NULL;
 	json_field_set(fields, "secret", signing_key_new());
 	return json_get_text(fields, "secret");
@@ -100,7 +100,7 @@ static const char *fields_make_signing_key(json_t *fields, json_t *old)
 static void warn_of_cleared_secrets(const struct options *o, json_t *fields, json_t *old)
 {
 	json_t *secrets = json_object_get(old, "secrets");
-	if (json_field_is(old, "fields.url", json_get_text(fields, "url"))) return;
+	if (connector_urls_are_equal(json_get_text(old, "fields.url"), json_get_text(fields, "url"))) return;
 	for (size_t i = 0; i < json_array_size(secrets); i++) {
 		const char *key = json_string_value(json_array_get(secrets, i));
 		if (!json_object_get(fields, key))

@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 USERS = 'authorization { users: [{user: root, password: password}] }\noutbound_allow: ["127.0.0.1"]\n'
 SECRETS = {"USER_BILLING_PASSWORD": "geheim-billing", "USER_ANN_PASSWORD": "geheim-ann", "USER_NOBODY_PASSWORD": "geheim-nobody",
            "CONNECTOR_HOOK_SECRET": "geheim-0123456789abcdef", "ALERT_BACKLOG_URL": "http://127.0.0.1:9/geheim",
-           "ALERT_BACKLOG_SIGNING_KEY": "geheim-0123456789abcdef"}
+           "ALERT_BACKLOG_SIGNING_KEY": "geheim-0123456789abcdef", "CONNECTOR_HOOK_URL": "http://127.0.0.1:9/geheim"}
 DEFAULTS = ("replicas: auto", "retention: age", "protect: true", "needs_group: true", "keep_finished: 0s", "default_max_deliveries: 0",
             "default_retry_delay: []", "dead_letters: failed", "dls_max_age: 0s", "dls_max_count: 100000",
             "dls_max_bytes: 1GiB", "dls_full: hold", "retry_delay: []", "backoff: []", "max_deliveries: 0")
@@ -85,7 +85,7 @@ functions:
           return payload
 connectors:
   hook:
-    url: http://127.0.0.1:9/events
+    url: {env: CONNECTOR_HOOK_URL}
     options:
       timeout_s: '5'
     secret: {env: CONNECTOR_HOOK_SECRET}
@@ -190,7 +190,7 @@ REFUSED = [
     ("max_bytes: 1MiB", "replicas: 3\n    max_bytes: 1MiB", "station both: 3 replicas need as many nodes"),
     ("content: |\n      {\"required\": [\"id\"]", "content: |\n      {\"required\": [\"id\", \"more\"]", "skip_compatibility"),
     ("source: |\n      def", "source: |\n      deff", "function echo: invalid function"),
-    ("url: http://127.0.0.1:9/events", "url: http://127.0.0.1:9/other", "CONNECTOR_HOOK_SECRET is not set"),
+    ("url: {env: CONNECTOR_HOOK_URL}", "url: http://127.0.0.1:9/other", "CONNECTOR_HOOK_SECRET is not set"),
     ("flows:\n", "flows:\n  f: {from: odres, to: jobs}\n", "flow f: from: there is no station odres"),
     ("where: payload.total > 100", "where: payload.total >", "flow big: where, column"),
     ("triggers: [lag]", "triggers: [lags]", "alert backlog: the triggers are"),

@@ -15,7 +15,7 @@
 #include "thebes/json.h"
 
 #define REDACTION_MARK "/\xe2\x80\xa6"
-enum { FINGERPRINT_BYTES = 8 };
+enum { URL_FINGERPRINT_BYTES = 8 };
 
 bool connector_url_is_secret(const char *url)
 {
@@ -48,7 +48,7 @@ static void webhook_url_print_redacted(struct buf *to, const char *url)
 	SHA256((const uint8_t *)url, strlen(url), digest);
 	buf_append(to, url, (size_t)(tail - url));
 	buf_append_str(to, REDACTION_MARK);
-	hex_encode(to, slice_of(digest, FINGERPRINT_BYTES));
+	hex_encode(to, slice_of(digest, URL_FINGERPRINT_BYTES));
 }
 
 bool connector_urls_are_equal(const char *a, const char *b)

@@ -37,13 +37,25 @@ def save(admin, place, *key):
     return lines
 
 
+def test_the_backup_of_an_encrypted_store_needs_a_key_or_the_option(start, tmp_path):
+    root = start(f'jetstream {{ key: "{"s" * 32}" }}')
+    root("schema", "add", "h3yq8ncu5t", "-", "--type", "json", input="{}")
+    root("station", "add", STATION)
+    root("produce", STATION, "1")
+    root("user", "add", "plain", input="a password")
+    for name, admin in (("root", root), ("plain", Admin(root.server, "plain", "a password"))):
+        bad(admin.run("backup", tmp_path / name), 1, "no backup is made", "--key-file", "--unencrypted")
+        assert not any(files(tmp_path / name).values())
+        assert admin.json("backup", tmp_path / name, "--unencrypted")["messages"] == 1
+
+
 def test_no_file_has_the_text_and_only_the_key_restores(start, tmp_path, key):
     old, new, place = start(f'jetstream {{ key: "{"s" * 32}" }}'), start(), tmp_path / "backup"
     old("schema", "add", "h3yq8ncu5t", "-", "--type", "json", input="{}")
     lines = save(old, place, *key) + fill(old, 1, 201, STATION)
     second = old.json("backup", place, *key, "--keep", 1)
     assert second["encrypted"] and second["removed_backups"] == 1 and second["written_bytes"] < second["bytes"] / 4
-    assert "the store is encrypted, but this backup is not" in old.run("backup", tmp_path / "plain")[2]
+    old("backup", tmp_path / "plain", "--unencrypted")
     saved = files(place)
     assert not any(re.fullmatch(r"\d{8}|[0-9a-f]{64}", path.name) for path in saved), "these are the names of a plain backup"
     for text in (lines[0][60:100], lines[-1][60:100], STATION, "h3yq8ncu5t"):

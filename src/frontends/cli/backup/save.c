@@ -64,6 +64,13 @@ static bool run_open(struct backup_run *r)
 	return !option_flag(o, "quick") || r->present || run_fail_location(r);
 }
 
+bool backup_check_encryption(struct transfer *t)
+{
+	if (!t->is_store_encrypted || t->location.key || option_flag(t->options, "unencrypted")) return true;
+	return transfer_fail(t, "the store is encrypted, but this backup would not be: use --key-file with a new "
+				"location, or allow it with --unencrypted");
+}
+
 /* ---- definitions ---- */
 
 static bool run_read_definitions(struct backup_run *r)
@@ -71,7 +78,7 @@ static bool run_read_definitions(struct backup_run *r)
 	struct transfer *t = &r->transfer;
 	r->definitions = definitions_read(t, r->manifest);
 	const char *account = json_get_text(r->manifest, "account");
-	if (!r->definitions) return false;
+	if (!r->definitions || !backup_check_encryption(t)) return false;
 	if (!r->account.n || slice_eq_str(buf_slice(&r->account), account)) return true;
 	return transfer_fail(t,
 		"%s has the backups of a management user of account %s: log in as one, or use another place",
@@ -166,6 +173,13 @@ static bool run_save_streams(struct backup_run *r)
 	return is_good;
 }
 
+/* A user who may not list objects learns only from a snapshot that the store is encrypted. */
+static bool run_save_all(struct backup_run *r)
+{
+	if (*json_get_text(r->manifest, "account")) return run_save_definitions(r) && run_save_streams(r);
+	return run_save_streams(r) && run_save_definitions(r);
+}
+
 /* ---- the end ---- */
 
 /* The metric and the alert go by this record. */
@@ -210,8 +224,6 @@ static int run_finish(struct backup_run *r)
 	if (json_get_flag(r->manifest, "lacks_secrets"))
 		cli_warn(o, "the backup has no secrets of connectors, tiers and alerts: set backup_key in the server's "
 			    "configuration");
-	if (t->is_store_encrypted && !t->location.key)
-		cli_warn(o, "the store is encrypted, but this backup is not: use --key-file, with a new location");
 	if (missing_count + json_array_size(omitted) == 0 && *json_get_text(r->manifest, "account"))
 		run_record(r, summary);
 	if (missing_count == 0 && !backups_prune(&t->location, r->manifest, &removed_count))
@@ -243,7 +255,7 @@ int cli_backup(struct nats_conn *conn, const struct options *o)
 	struct backup_run r = {
 		.transfer = { .conn = conn, .options = o, .progress.options = o, .controls = json_object() }
 	};
-	bool is_saved = run_open(&r) && run_read_definitions(&r) && run_save_definitions(&r) && run_save_streams(&r) &&
+	bool is_saved = run_open(&r) && run_read_definitions(&r) && run_save_all(&r) &&
 			(manifest_store(&r.transfer.location, r.manifest) || run_fail_location(&r));
 	int code = is_saved ? run_finish(&r) : cli_fail(o, "no backup is made: %s", r.transfer.failure.text);
 	location_close(&r.transfer.location);

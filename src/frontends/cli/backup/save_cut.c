@@ -44,7 +44,8 @@ bool stream_cut(struct transfer *t, struct stream_job *j)
 		(json_int_t)u64_min(stream_saved_through(j->base), INT64_MAX), "thebes_deferred", true);
 	j->snapshot = api_try(t->conn, t->options, body, &t->failure, "STREAM.SNAPSHOT.%s", stream_job_name(j));
 	if (json_get_flag(j->snapshot, "thebes_store_encrypted")) t->is_store_encrypted = true;
-	return j->snapshot && control_add(t, json_get_text(j->snapshot, BACKUP_CONTROL_KEY));
+	return j->snapshot && control_add(t, json_get_text(j->snapshot, BACKUP_CONTROL_KEY)) &&
+	       backup_check_encryption(t);
 }
 
 /* ---- holds ---- */

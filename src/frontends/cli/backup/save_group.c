@@ -138,7 +138,7 @@ static bool job_prepare_retry(struct transfer *t, struct stream_job *j)
 	return has_attempts;
 }
 
-/* Returns false if the connection is lost. */
+/* Returns false if the connection is lost, or the backup needs a key. */
 static bool group_run_attempts(const struct group_run *g)
 {
 	struct transfer *t = g->transfer;
@@ -149,7 +149,7 @@ static bool group_run_attempts(const struct group_run *g)
 		if (!failed && !is_repeated) failed = group_each(g, group_verify_stream);
 		if (!failed && !is_repeated) return true;
 		group_rewind(g);
-		if (t->conn->is_broken) return false;
+		if (t->conn->is_broken || !backup_check_encryption(t)) return false;
 		if (!failed || job_prepare_retry(t, failed)) continue;
 		failed->is_given_up = true;
 		if (!manifest_note_failure(t, g->manifest, stream_job_name(failed))) return false;

@@ -18,11 +18,8 @@ struct host_lookup {
 
 /* ---- when the rule applies ---- */
 
-/* Anybody can get a certificate from one of the system's authorities. */
-static bool hosts_have_login(const struct conf_gateway *c)
-{
-	return c->password || (c->tls.is_on && (c->tls.ca_file || c->tls.verify_and_map));
-}
+/* A configuration whose only login is a certificate of the system's authorities is invalid (conf_guards.c). */
+static bool hosts_have_login(const struct conf_gateway *c) { return c->password || c->tls.is_on; }
 
 /* Returns true if a gateway would get more than a client without credentials. A no_auth_user does not change that. */
 static bool hosts_protect_users(const struct gateways *s)

@@ -182,10 +182,8 @@ def test_a_reload_ends_what_the_port_would_no_longer_admit(start):
     assert node.stop() == 0
 
 
-@pytest.mark.parametrize("has_own_authority", [False, True])
-def test_a_certificate_is_a_login_only_with_ca_file(start, has_own_authority):
-    authority = f'ca_file: "{CERTS}/ca.pem"' if has_own_authority else ""
-    node = start(f"tls {{ {CERTIFICATE}, timeout: 30, {authority} }}", env={"SSL_CERT_FILE": f"{CERTS}/ca.pem"})
+def test_a_certificate_is_a_login(start):
+    node = start(f'tls {{ {CERTIFICATE}, timeout: 30, ca_file: "{CERTS}/ca.pem" }}')
     context = ssl.create_default_context(cafile=CERTS / "ca.pem")
     context.check_hostname = False
 
@@ -199,7 +197,7 @@ def test_a_certificate_is_a_login_only_with_ca_file(start, has_own_authority):
     with pytest.raises((ssl.SSLError, ConnectionError)):
         answer()
     context.load_cert_chain(CERTS / "client.pem", CERTS / "client-key.pem")
-    assert ("PONG" if has_own_authority else REFUSAL) in answer()
+    assert "PONG" in answer()
 
 
 async def test_a_listed_nats_server_needs_no_login(start, connect):

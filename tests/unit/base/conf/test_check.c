@@ -66,10 +66,10 @@ static void keys_that_contradict_each_other(void **state)
 		  "true,\nauthorization { token: t } }",
 			"main.conf:3:1: websocket.authorization has a user or a token, so no other user can log in at "
 			"this port\n" },
-		{ "tls { cert_file: c, key_file: k,\nverify_and_map: true }",
+		{ "tls { cert_file: c, key_file: k, ca_file: a,\nverify_and_map: true }",
 			"main.conf:2:1: tls.verify_and_map selects no user without a list of users, and works like "
 			"verify\n" },
-		{ "allow_non_tls: true\ntls { cert_file: c, key_file: k, verify: true }",
+		{ "allow_non_tls: true\ntls { cert_file: c, key_file: k, ca_file: a, verify: true }",
 			"main.conf:1:1: allow_non_tls admits clients without a certificate, although tls has "
 			"verify\n" },
 	};

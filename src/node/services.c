@@ -161,10 +161,6 @@ static enum err node_listen_websocket(struct node *n)
 	}
 	diag_line(&n->diag, e == OK ? DIAG_INFO : DIAG_FATAL, "%s", buf_str(&text));
 	buf_deinit(&text);
-	bool has_cookies = c->jwt_cookie || c->user_cookie || c->pass_cookie || c->token_cookie;
-	if (has_cookies && !c->same_origin && c->allowed_origins.count == 0)
-		diag_line(&n->diag, DIAG_WARN,
-			"A page of any site can log in with the cookies of its visitor: set websocket.allowed_origins");
 	return e;
 }
 

@@ -16,11 +16,12 @@ static bool origin_is_at(const struct http_origin *origin, const struct http_ori
 	return origin->port == site->port && strcmp(origin->host, site->host) == 0;
 }
 
-static bool origin_is_same(const struct http_exchange *x, const struct http_origin *origin)
+/* `is_secure`: the client has reached this port, or a proxy before it, with TLS. */
+static bool origin_is_same(const struct http_exchange *x, const struct http_origin *origin, bool is_secure)
 {
 	struct buf url = { 0 };
 	struct http_origin own;
-	buf_printf(&url, "%s://%.*s", x->http->tls ? "https" : "http", SLICE_FMT(http_header(x, "Host")));
+	buf_printf(&url, "%s://%.*s", is_secure ? "https" : "http", SLICE_FMT(http_header(x, "Host")));
 	bool is_same = http_url_origin(buf_slice(&url), &own) && origin_is_at(origin, &own) &&
 		       (origin->is_secure || !own.is_secure);
 	buf_deinit(&url);
@@ -38,17 +39,30 @@ static bool origin_is_listed(const struct http_origin *origin, const struct conf
 	return false;
 }
 
-/* Returns the setting that refuses the page, or NULL. Only browsers send an origin. */
+static bool request_has_login_cookie(const struct http_exchange *x, const struct conf_websocket *conf)
+{
+	const char *const names[] = { conf->user_cookie, conf->pass_cookie, conf->token_cookie, conf->jwt_cookie };
+	for (size_t i = 0; i < COUNT_OF(names); i++)
+		if (names[i] && http_cookie(x, slice_of_str(names[i])).n) return true;
+	return false;
+}
+
+/* Returns the setting that refuses the page, or NULL. Only browsers send an origin. They add the cookies of this host
+ * whichever page connects, so a foreign page could log in as its visitor. */
 static const char *origin_refusal(const struct http_exchange *x, const struct conf_websocket *conf)
 {
 	struct slice text = http_header(x, "Origin");
 	struct http_origin origin;
 	if (!text.p) return NULL;
 	bool is_valid = http_url_origin(text, &origin);
-	if (conf->same_origin && !(is_valid && origin_is_same(x, &origin))) return "same_origin";
-	if (conf->allowed_origins.count && !(is_valid && origin_is_listed(&origin, &conf->allowed_origins)))
-		return "allowed_origins";
-	return NULL;
+	const bool has_tls = x->http->tls != NULL;
+	if (conf->same_origin && !(is_valid && origin_is_same(x, &origin, has_tls))) return "same_origin";
+	if (conf->allowed_origins.count)
+		return is_valid && origin_is_listed(&origin, &conf->allowed_origins) ? NULL : "allowed_origins";
+
+	if (conf->same_origin || !request_has_login_cookie(x, conf)) return NULL;
+	if (is_valid && origin_is_same(x, &origin, has_tls || origin.is_secure)) return NULL;
+	return "allowed_origins, which must list a page of another site that logs in with cookies";
 }
 
 static bool address_is_private(const char *host)

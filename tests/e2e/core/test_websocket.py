@@ -134,7 +134,6 @@ async def test_cookies_fill_in_for_credentials(make_server):
     users = """authorization { users: [ { user: ann, password: secret }, { user: web, password: secret, allowed_connection_types: WEBSOCKET }
                                         { user: job, password: secret, allowed_connection_types: STANDARD } ] }"""
     server = make_server(config=block("user_cookie: who, pass_cookie: word") + users)
-    assert "A page of any site can log in" in server.log_text()
 
     def cookie(text):
         return {"additional_headers": {"Cookie": text}}
@@ -143,6 +142,21 @@ async def test_cookies_fill_in_for_credentials(make_server):
     assert await verdict(server, **cookie('a=b; who=ann; word="secret"')) == await verdict(server, **cookie("who=web; word=secret")) == "PONG"
     assert await verdict(server, **cookie("who=ann; word=wrong")) == await verdict(server, **cookie("who=job; word=secret")) == DENIED
     assert await verdict(server, {"pass": "wrong"}, **cookie("who=ann; word=secret")) == DENIED
+
+
+async def test_a_foreign_page_logs_in_with_cookies_only_if_it_is_listed(make_server):
+    settings = "token_cookie: key, authorization { token: secret }"
+    server, shop = make_server(config=block(settings)), "https://shop.example.com"
+    cookie = {"additional_headers": {"Cookie": "key=secret"}}
+    for origin in (shop, "null", "http://127.0.0.1:1"):
+        assert await verdict(server, origin=origin, **cookie) == 403, origin
+    for scheme in ("http:", "https:"):  # the second is behind a proxy
+        assert await verdict(server, origin=server.websocket.replace("ws:", scheme), **cookie) == "PONG"
+    assert await verdict(server, {"auth_token": "secret"}, origin=shop, additional_headers={"Cookie": "a=b"}) == "PONG"
+
+    (server.directory / "server.conf").write_text(block(f'{settings}, allowed_origins: ["{shop}"]'))
+    server.reload()
+    await eventually(lambda: verdict(server, origin=shop, **cookie), lambda answer: answer == "PONG", "the reload")
 
 
 async def test_the_port_has_credentials_of_its_own(make_server, connect):

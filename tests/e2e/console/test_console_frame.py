@@ -204,7 +204,7 @@ def test_console_works_on_a_full_disk(on_tmpfs, visit):
     config = on_tmpfs.directory / "server.conf"
     config.write_text(f"{config.read_text()}\n{web_config()}")
     site = Site(on_tmpfs.again())
-    site.cli("station", "add", "logs")
+    site.cli("station", "add", "logs", "--no-protect")
     site.cli("produce", "logs", "stored in time")
     on_tmpfs.leave_free(128 * MIB)  # between the two thresholds of docs/operate/storage.md
     harness.until(lambda: site.api("GET", "cluster")["disk_full"], "a full disk", pause=0.1)

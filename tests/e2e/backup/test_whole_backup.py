@@ -349,7 +349,7 @@ def test_increments_follow_removals_and_old_backups_go(start, tmp_path):
 @pytest.mark.bulk
 def test_long_stream_with_gaps_and_its_mirror(start, tmp_path):
     old, new, place = start(), start(), tmp_path / "place"
-    old("station", "add", "events")
+    old("station", "add", "events", "--no-protect")
     old("station", "add", "mirrored", "--mirror", "events")
     old.produce("events", range(20_000))
     old("backup", place)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A request asks for a confirmation before its first changing call, so it has not yet met the permissions of that call.
- * A user who lacks them gets the denial in place of the question. */
+ * A user who lacks them gets the denial in place of the question. Likewise a user who may not even look the
+ * station up learns the permission for the change, and not the one for the lookup, which would not help. */
 #include "station_operation.h"
 
 static const struct changing_call {
@@ -17,8 +18,10 @@ static const struct changing_call {
 	{ REQUEST_GROUP_RESET, "CONSUMER.DELETE", true, NULL },
 	{ REQUEST_GROUP_RESET, "CONSUMER.DURABLE.CREATE", true, NULL },
 	{ REQUEST_GROUP_DELETE, "CONSUMER.DELETE", true, NULL },
-	{ REQUEST_DLS_DROP, "DLS.DROP", false, "all" },
+	{ REQUEST_DLS_DROP, "DLS.DROP", false, NULL },
 	{ REQUEST_DLS_DROP, "STREAM.MSG.DELETE", false, "erase" },
+	{ REQUEST_STATION_CANCEL, "THEBES.JOB.CANCEL", false, NULL },
+	{ REQUEST_STATION_JOB_REMOVE, "THEBES.JOB.REMOVE", false, NULL },
 };
 
 static json_t *call_find_denial(
@@ -36,6 +39,38 @@ static json_t *call_find_denial(
 	return denial;
 }
 
+/* For a lookup that has found no partition, or no group: takes the names from the request. */
+static json_t *call_find_first_denial(
+	struct station_operation *op, const struct changing_call *call, denial_fn *deny, void *arg)
+{
+	const struct slice station = json_get_slice(op->request, "station");
+	if (station_name_problem(station) || json_get_flag(op->request, "exact")) return NULL;
+
+	struct buf subject = { 0 };
+	buf_printf(&subject, "$JS.API.%s.", call->subject);
+	station_name_internal(&subject, station, 1);
+	if (call->names_group)
+		buf_printf(
+			&subject, ".%s", op->consumer.n ? buf_str(&op->consumer) : json_get_text(op->request, "group"));
+	json_t *denial = subject_is_literal(buf_slice(&subject)) ? deny(arg, buf_slice(&subject)) : NULL;
+	buf_deinit(&subject);
+	return denial;
+}
+
+/* Only the refusals of station permissions say how to grant one. */
+static bool result_advises_on_lookup(json_t *result)
+{
+	return (json_field_is(result, "failed_step", "find") || json_field_is(result, "failed_step", "load")) &&
+	       strstr(json_get_text(result, "error.description"), "(to grant it: ");
+}
+
+static void operation_replace_advice(struct station_operation *op, json_t *denial /* taken */)
+{
+	json_field_set(json_object_get(op->result, "error"), "description",
+		json_string(json_get_text(denial, "error.description")));
+	json_decref(denial);
+}
+
 static void operation_replace_refusal(struct station_operation *op, json_t *denial /* taken */)
 {
 	static const char *const of_refusal[] = { "error", "loss", "plan", "would_remove" };
@@ -48,13 +83,15 @@ void station_operation_prefer_denial(struct operation *base, denial_fn *deny, vo
 {
 	struct station_operation *op = CONTAINER_OF(base, struct station_operation, operation);
 	ASSERT(op->has_ended);
-	if (!reply_is_error(op->result, JS_STATION_LOSS) && !station_result_is_own_refusal(op->result)) return;
+	const bool is_lookup = result_advises_on_lookup(op->result);
+	if (!is_lookup && !reply_is_error(op->result, JS_STATION_LOSS) && !station_result_is_own_refusal(op->result))
+		return;
 
 	for (const struct changing_call *c = changing_calls; c < changing_calls + COUNT_OF(changing_calls); c++) {
 		if (c->request != op->kind || (c->flag && !json_get_flag(op->request, c->flag))) continue;
-		json_t *denial = call_find_denial(op, c, deny, arg);
+		json_t *denial = (is_lookup ? call_find_first_denial : call_find_denial)(op, c, deny, arg);
 		if (!denial) continue;
-		operation_replace_refusal(op, denial);
+		(is_lookup ? operation_replace_advice : operation_replace_refusal)(op, denial);
 		return;
 	}
 }

@@ -405,6 +405,22 @@ void api_dls_get(struct api_request *r)
 	dls_begin(r, false, dls_read_synced);
 }
 
+/* A user with permissions on stations also learns which one would let it publish to `subject`. */
+static void dls_refuse_publish(struct api_request *r, const char *described, struct slice subject)
+{
+	struct auth_session s;
+	struct buf right = { 0 }, text = { 0 };
+	buf_append_str(&text, described);
+	if (subject_is_literal(subject) && api_sender_session(r, &s)) {
+		if (!auth_may_write(&s, subject) && auth_missing_right(&s, subject, &right))
+			buf_printf(&text, " (missing right: \"%s\")", buf_str(&right));
+		auth_session_release(&s);
+	}
+	api_refuse(r, JS_DEAD_LETTER_DENIED, buf_str(&text));
+	buf_deinit(&right);
+	buf_deinit(&text);
+}
+
 static void dls_copy_synced(struct stream_req *q)
 {
 	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
@@ -412,7 +428,7 @@ static void dls_copy_synced(struct stream_req *q)
 	if (!*r->tail)
 		api_refuse(r, JS_DEAD_LETTER_REQUEST, "the subject is missing");
 	else if (!(r->rights & RELAY_MAY_PUBLISH))
-		api_refuse(r, JS_DEAD_LETTER_DENIED, "the subject of the copy");
+		dls_refuse_publish(r, "the subject of the copy", slice_of_str(r->tail));
 	else
 		dls_read_synced(q);
 }
@@ -550,7 +566,10 @@ static void dls_resend_synced(struct stream_req *q)
 	struct api_request *r = dls_resume(q, &s);
 	if (!r) return;
 	if (r->dls.is_to_station && !(r->rights & RELAY_MAY_PUBLISH)) {
-		api_refuse(r, JS_DEAD_LETTER_DENIED, "all subjects of the stream");
+		struct buf subject = { 0 };
+		buf_printf(&subject, "%s.final", r->stream);
+		dls_refuse_publish(r, "all subjects of the stream", buf_slice(&subject));
+		buf_deinit(&subject);
 	} else if (r->dls.is_all) {
 		dls_job_start(r, s, r->dls.is_to_station ? DEAD_JOB_TO_STATION : DEAD_JOB_TO_GROUP);
 	} else {
@@ -574,6 +593,7 @@ bool api_rights_copy(const struct api_arrival *q, struct api_rights *rights, str
 	if (rights->granted && json_is_true(js_json_get(root, "follow_key")) &&
 		stations_may_copy_to(q->home->api->stations, q->home->account->name, subject, q->msg->from))
 		rights->granted |= RELAY_MAY_PUBLISH_TO_STATION;
+	if (!rights->granted) rights->sender.name = sink_origin(q->msg->from).user; /* for dls_refuse_publish */
 	json_decref(root);
 	return true;
 }
@@ -588,5 +608,6 @@ bool api_rights_resend(const struct api_arrival *q, struct api_rights *rights, s
 	for (size_t i = 0; may && i < c->subject_count; i++)
 		may = sink_audience(q->msg->from, slice_of_str(c->subjects[i])) == MSG_FOR_ALL;
 	rights->granted = may ? RELAY_MAY_PUBLISH : 0;
+	if (!may) rights->sender.name = sink_origin(q->msg->from).user; /* for dls_refuse_publish */
 	return true;
 }

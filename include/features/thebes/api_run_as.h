@@ -2,7 +2,8 @@
 /* api_run_as — lets stored work run as a stored user (docs/operate/permissions.md#running-as-a-service-account-stored-user). Part of the api
  * module.
  *
- * Tasks read only an object's `changed_by`. An object with the field `run_as` has the same name there. */
+ * Tasks read only an object's `changed_by`. An object with the field `run_as` has that user's principal there.
+ * A later user of the name gets the work only when a sender who may name it saves the work again. */
 #ifndef THEBES_API_RUN_AS_H
 #define THEBES_API_RUN_AS_H
 
@@ -13,8 +14,8 @@
 /* On the client's node: records whether the sender may name a user. */
 void api_run_as_grant(const struct api_arrival *q, struct api_rights *rights);
 
-/* These return false with r->error set. *owner is the owner by the rule of the kind, and may be replaced by a name that is
- * borrowed from the JSON or the request. */
+/* These return false with r->error set. *owner is the owner by the rule of the kind, and may be replaced by a principal that is
+ * borrowed from the catalogue or the request. */
 must_check bool api_run_as_name(struct api_request *r, const struct json_t *name, struct slice *owner);
 must_check bool api_run_as_put(
 	struct api_request *r, const struct object *old, const struct json_t *fields, struct slice *owner);

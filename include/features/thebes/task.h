@@ -35,7 +35,8 @@ struct task_kind {
 	/* Set for a kind without objects, which has a task for each stream of stations.copying; `object_kind` then only names
 	 * it, and `start` gets NULL. Returns a number whose change restarts the task. */
 	uint64_t (*stream_revision)(const struct station *s);
-	bool needs_writable; /* it does not run for a stream that a region has made read-only */
+	bool needs_writable;    /* it does not run for a stream that a region has made read-only */
+	bool has_owner_by_name; /* any user with the owner's name runs it; the kind checks that user's rights */
 };
 
 enum task_phase { TASK_IDLE, TASK_RUNNING, TASK_PAUSED };

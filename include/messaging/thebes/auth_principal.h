@@ -13,7 +13,7 @@
 
 enum {
 	PRINCIPAL_SEPARATOR = 0x1f, /* no name of a token or JWT has it */
-	PRINCIPAL_ID_MARK = '#',    /* no role or digest begins with it. Alone, it stands for any id */
+	PRINCIPAL_ID_MARK = '#',    /* no role or digest begins with it */
 	PRINCIPAL_BYTES_MAX = 512,
 };
 
@@ -51,8 +51,6 @@ static inline bool principal_is_owner(struct slice principal, struct slice owner
 
 /* Valid while the session is open; empty without a user. */
 struct slice auth_session_principal(const struct auth_session *s);
-/* Appends the principal of a stored user. */
-void stored_user_print_principal(struct buf *to, struct slice name, uint64_t id);
 /* Returns true if the name alone does not identify the rights of a login. */
 bool auth_needs_principal(const struct account *account, struct slice name);
 

@@ -52,7 +52,16 @@ struct stored_user {
 	struct slice view_stations; /* globs as above */
 	int64_t created_ns;
 	uint64_t request_id; /* of the request that added it; 0: none */
+	/* Random, and kept by backups and regions. 0: the user is from before STORED_USER_ID_FORMAT_LEVEL. */
+	uint64_t id;
+	struct slice principal; /* see auth_principal.h; the catalogue sets it for a user with an id */
 };
+
+enum { STORED_USER_ID_FORMAT_LEVEL = 10 };
+static inline struct slice stored_user_principal(const struct stored_user *user)
+{
+	return user->id ? user->principal : user->name;
+}
 
 /* Takes the next glob from one of stored_user.stations, or the next subject from stored_user.subscribe. */
 static inline bool stored_user_next_glob(struct slice *list, struct slice *glob)

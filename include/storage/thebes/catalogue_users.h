@@ -23,7 +23,7 @@ enum catalogue_user_change {
 	CATALOGUE_USER_ADD = 48, /* ERR_EXISTS: some account has a user of that name */
 	CATALOGUE_USER_PASSWORD, /* takes name, account and hash. ERR_NOT_FOUND: the account has no such user */
 	CATALOGUE_USER_DELETE,   /* takes name and account. ERR_NOT_FOUND likewise */
-	CATALOGUE_USER_RIGHTS,   /* takes name, account, type and lists. ERR_NOT_FOUND likewise */
+	CATALOGUE_USER_RIGHTS,   /* takes name, account, id, type and lists. ERR_NOT_FOUND likewise */
 };
 /* Other results: those of struct catalogue_req, and ERR_TOO_LARGE. */
 void catalogue_user_change(struct catalogue *catalogue, enum catalogue_user_change change,

@@ -15,6 +15,7 @@
 #include "thebes/objects.h"
 #include "thebes/api_handlers.h"
 #include "thebes/station_schema.h"
+#include "user_reduction.h"
 #include "user_work.h"
 
 enum { USERS_PAGE_MAX = 100, USER_BODY_BYTES_MAX = 16 * 1024 };
@@ -183,6 +184,7 @@ void api_user_list(struct api_request *r)
 	for (size_t i = offset; is_good && i < count && i - offset < USERS_PAGE_MAX; i++) {
 		json_begin_object(&b, NULL);
 		user_print(&b, r, users[i]);
+		if (has_hashes && users[i]->id) json_put_u64(&b, "id", users[i]->id);
 		is_good = !has_hashes || api_sealed_hash_print(&b, users[i]->hash, buf_slice(&key));
 		json_end_object(&b);
 	}
@@ -206,9 +208,13 @@ void api_user_work(struct api_request *r)
 	const struct account *account;
 	json_t *root = user_request_open(r, &account);
 	if (!root) return;
-	const struct slice name = json_get_slice(root, "name");
+	const struct slice given = json_get_slice(root, "name");
+	const struct slice name = stored_user_name_is_valid(given) ? stored_user_name(given) : given;
+	const struct stored_user *user = name.n ? catalogue_user_find(r->api->catalogue, name) : NULL;
+	const bool is_stored =
+		user && slice_eq(user->account, account->name) && !auth_file_user_account(account->auth, name);
 	if (name.n)
-		user_work_answer(r, account->name, stored_user_name_is_valid(name) ? stored_user_name(name) : name);
+		user_work_answer(r, account->name, is_stored ? stored_user_principal(user) : name);
 	else
 		api_refuse(r, JS_USER_REQUEST, "name is missing");
 	json_decref(root);
@@ -369,13 +375,16 @@ static const struct stored_user *change_target(const struct user_change *c)
 	return user && slice_eq(user->account, c->user.account) ? user : NULL;
 }
 
-/* A restore gives the hash in the place of the password. */
+/* A restore gives the hash in the place of the password, and the id, so that the user owns its restored work. */
 static bool change_parse_hash(struct user_change *c, json_t *root, struct js_error *e)
 {
 	struct slice hash = slice_of_str(json_string_value(json_object_get(root, "password_hash")));
 	if (!stored_user_hash_is_valid(hash) || json_object_get(root, "password"))
 		return js_error_set(e, JS_USER_REQUEST, "password_hash must be one from a backup, without a password");
 	memcpy(c->hash, hash.p, hash.n);
+	const struct js_param params[] = { { "id", JS_U64, &c->user.id } };
+	if (!js_json_params(root, params, COUNT_OF(params), e)) return false;
+	(void)json_object_del(root, "id");
 	return change_parse_rights(c, root, NULL, e);
 }
 
@@ -431,6 +440,16 @@ static bool change_may_add(struct user_change *c, struct js_error *e)
 	return count < STORED_USERS_MAX || js_error_set(e, JS_USER_LIMIT, "%d", STORED_USERS_MAX);
 }
 
+/* An id has 53 bits, so that every reader of JSON keeps it exact. */
+static bool change_settle_id(struct user_change *c, struct js_error *e)
+{
+	const struct api *api = c->request->api;
+	const char *refusal = log_format_level_refusal(api->stations->groups->log, STORED_USER_ID_FORMAT_LEVEL);
+	if (refusal) return c->user.id == 0 || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
+	if (!c->hash[0]) c->user.id = io_random_u64(api->io) >> 11 | 1;
+	return true;
+}
+
 /* A stored user that a user of the file overrides can only be removed. */
 static bool change_is_possible(struct user_change *c, struct js_error *e)
 {
@@ -438,9 +457,11 @@ static bool change_is_possible(struct user_change *c, struct js_error *e)
 	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, STORED_USER_MANAGE_FORMAT_LEVEL);
 	if (refusal && stored_user_has_fine_rights(&c->user))
 		return js_error_set(e, JS_USER_REQUEST, "manage_stations, and STATION/GROUP: %s", refusal);
-	if (c->kind == CATALOGUE_USER_ADD) return change_may_add(c, e);
+	if (c->kind == CATALOGUE_USER_ADD) return change_may_add(c, e) && change_settle_id(c, e);
 	const struct account *in_file = auth_file_user_account(r->api->stations->auth, c->user.name);
-	if (change_target(c) && (c->kind == CATALOGUE_USER_DELETE || !in_file)) return true;
+	if (change_target(c) && (c->kind == CATALOGUE_USER_DELETE || !in_file))
+		return c->kind != CATALOGUE_USER_RIGHTS ||
+		       user_reduction_is_effective(r->api, change_target(c), &c->user, e);
 	return js_error_set(e, in_file == c->account ? JS_USER_IN_FILE : JS_USER_NOT_FOUND, "%s", buf_str(&c->name));
 }
 
@@ -483,6 +504,7 @@ static void change_write(struct user_change *c)
 		return;
 	}
 	c->user.hash = slice_of_str(c->hash);
+	if (c->kind == CATALOGUE_USER_RIGHTS) c->user.id = change_target(c)->id;
 	r->catalogue_req = (struct catalogue_req) { .done = change_written };
 	catalogue_user_change(r->api->catalogue, c->kind, &c->user, &r->catalogue_req);
 }

@@ -300,6 +300,13 @@ static bool sender_may_name_owner(const struct api_request *r)
 	return r->sender.n && kind && kind->to_change == OBJECT_MANAGEMENT_USER;
 }
 
+/* On a new server, the stored user who restores was added by hand, so it has another id than in the backup. */
+static bool sender_succeeds(const struct api_request *r, struct slice owner)
+{
+	const struct slice sender = buf_slice(&r->sender);
+	return principal_has_id(sender) && slice_eq(principal_name(sender), principal_name(owner));
+}
+
 /* Replaces *fields. Returns false with r->error set. */
 static bool flow_fields_complete(struct api_request *r, const struct object *old, char **fields)
 {
@@ -345,7 +352,8 @@ static struct slice object_next_owner(const struct api_request *r, const struct 
 static bool object_settle_owner(struct api_request *r, const struct object *old, char **fields, struct buf *owner)
 {
 	json_t *parsed = json_loads(*fields, 0, NULL);
-	const bool is_restored = owner->n > 0, keeps_saved = is_restored && sender_may_name_owner(r);
+	const bool is_restored = owner->n > 0;
+	const bool keeps_saved = is_restored && sender_may_name_owner(r) && !sender_succeeds(r, buf_slice(owner));
 	struct slice next = keeps_saved ? buf_slice(owner) : object_next_owner(r, old, parsed);
 	bool is_good = true;
 	if (object_runs_as_user(r)) {

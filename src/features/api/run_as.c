@@ -7,8 +7,8 @@
 
 #include "thebes/auth_accounts.h"
 #include "thebes/auth_principal.h"
+#include "thebes/catalogue_users.h"
 #include "thebes/js_reply.h"
-#include "thebes/stored_user.h"
 
 void api_run_as_grant(const struct api_arrival *q, struct api_rights *rights)
 {
@@ -41,7 +41,7 @@ bool api_run_as_name(struct api_request *r, const json_t *name, struct slice *ow
 	if (!account_has_stored_user(r->account, user))
 		return js_error_set(&r->error, JS_OBJECT_INVALID,
 			"run_as must name a stored user of this account: `thebes user ls` lists them");
-	*owner = user;
+	*owner = stored_user_principal(catalogue_user_find(r->api->catalogue, user));
 	run_as_audit(r, user);
 	return true;
 }
@@ -64,21 +64,24 @@ bool api_run_as_put(struct api_request *r, const struct object *old, const json_
 		run_as_audit(r, SLICE("(removed)"));
 	}
 	if (!name) return true;
-	if (!was_named || !slice_eq(user, old->changed_by)) return api_run_as_name(r, name, owner);
+	if (!was_named || !slice_eq(user, principal_name(old->changed_by))) return api_run_as_name(r, name, owner);
+	const bool names_successor = r->rights & RELAY_MAY_MANAGE_USERS && !api_owner_exists(r, old) &&
+				     account_has_stored_user(r->account, user);
+	if (names_successor) return api_run_as_name(r, name, owner);
 	/* A change that would pass the work to its sender must not run with the rights of the named user. */
-	if (!slice_eq(*owner, user) && !(r->rights & RELAY_MAY_MANAGE_USERS))
+	if (!slice_eq(*owner, old->changed_by) && !(r->rights & RELAY_MAY_MANAGE_USERS))
 		return js_error_set(&r->error, JS_STATION_DENIED,
 			"it runs as %.*s, so this change needs a management user; with --run-as '' it runs as you",
 			SLICE_FMT(user));
-	*owner = user;
+	*owner = old->changed_by;
 	run_as_audit(r, user);
 	return true;
 }
 
 void api_run_as_restore(struct api_request *r, json_t *fields, struct slice owner)
 {
-	if (owner.n && slice_eq(json_get_slice(fields, RUN_AS_KEY), owner))
-		run_as_audit(r, owner);
+	if (owner.n && slice_eq(json_get_slice(fields, RUN_AS_KEY), principal_name(owner)))
+		run_as_audit(r, principal_name(owner));
 	else
 		(void)json_object_del(fields, RUN_AS_KEY);
 }

@@ -100,8 +100,8 @@ bool flow_owner_is_possible(struct api_request *r, const struct object *old, con
 /* An owner whose token has expired, or who has not logged in since a restore, may come back. */
 static bool owner_is_expected(const struct api_request *r, const struct object *old)
 {
-	const struct slice name = principal_name(old->changed_by);
-	return auth_is_oidc_user(r->account->auth, name) || slice_eq(name, principal_name(buf_slice(&r->sender))) ||
+	const struct slice id = principal_id(old->changed_by);
+	return auth_is_oidc_user(r->account->auth, id) || slice_eq(id, principal_id(buf_slice(&r->sender))) ||
 	       api_owner_exists(r, old);
 }
 

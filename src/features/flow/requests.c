@@ -8,6 +8,7 @@
 #include "thebes/api_cluster.h"
 #include "thebes/api_loss.h"
 #include "thebes/api_run_as.h"
+#include "thebes/local_owner.h"
 #include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/auth_sender.h"
@@ -410,16 +411,16 @@ static bool flow_settle_owner(struct api_request *r, const struct object *old, c
 	if (!api_run_as_put(r, old, fields, owner) || !flow_owner_is_possible(r, old, fields, *owner)) return false;
 	if (only_paused || !json_object_get(fields, RUN_AS_KEY)) return true;
 	struct local_client user = { 0 };
-	if (!local_open_as_user(&user, r->api->stations->locals, r->account, *owner))
+	if (!local_open_as_owner(&user, r->api->stations->locals, r->account, *owner))
 		return js_error_set(&r->error, JS_FLOW_INVALID,
-			"its user %.*s does not exist: name another with --run-as", SLICE_FMT(*owner));
+			"its user %.*s does not exist: name another with --run-as", SLICE_FMT(principal_name(*owner)));
 	const bool may =
 		flow_allows(flows_of_api(r->api), &user, slice_of_str(r->stream), fields, FLOW_SAVE, &r->error);
 	local_close(&user);
 	if (may) return true;
 	const struct js_error cause = r->error;
-	return js_error_set(
-		&r->error, JS_STATION_DENIED, "the flow cannot run as %.*s: %s", SLICE_FMT(*owner), cause.text);
+	return js_error_set(&r->error, JS_STATION_DENIED, "the flow cannot run as %.*s: %s",
+		SLICE_FMT(principal_name(*owner)), cause.text);
 }
 
 /* Returns false with r->error set if the flow would loop or could not get its inbox, or a source has refused its group. */

@@ -89,7 +89,10 @@ static void admin_print_session(struct buf *b, const struct mqtt_leader *l, cons
 	const uint32_t expiry_s = mqtt_session_expiry_s(l, s);
 	json_put_text(b, "client_id", admin_client_id(s));
 	json_put_text(b, "user", admin_user(s));
-	if (s->role.n) json_put_text(b, "role", buf_slice(&s->role));
+	/* The id of a stored user is shown only where it tells its session from that of an earlier user. */
+	const bool is_first = admin_user(s).n == admin_user_bytes(s);
+	if (s->role.n && !(is_first && s->role.p[0] == PRINCIPAL_ID_MARK))
+		json_put_text(b, "role", buf_slice(&s->role));
 	json_put_str(b, "state", admin_state(s));
 	json_put_u64(b, "subscriptions", f ? f->count : s->subscription_count);
 	json_put_u64(b, "queued", s->queue.count);

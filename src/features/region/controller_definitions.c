@@ -41,7 +41,8 @@ static bool user_parse(struct stored_user *out, const struct controller *ctl, co
 	bool is_valid = stored_user_name_is_valid(out->name) && slice_eq(stored_user_name(out->name), out->name) &&
 			stored_user_hash_is_valid(out->hash) && (out->is_application || !out->is_restricted);
 	for (size_t i = 0; i < STATION_LISTS; i++) {
-		out->stations[i] = json_slice(json_array_get(json_object_get(fields, "stations"), i));
+		json_t *groups = i == STATIONS_READ ? json_object_get(fields, "read_groups") : NULL;
+		out->stations[i] = json_slice(groups ? groups : json_array_get(json_object_get(fields, "stations"), i));
 		is_valid &= out->stations[i].n <= 2 * (size_t)STORED_USER_GLOBS_BYTES_MAX &&
 			    globs_are_valid((enum station_list)i, out->stations[i]);
 	}
@@ -71,7 +72,8 @@ static bool user_parse_subjects(struct stored_user *user, struct slice subjects)
 
 static bool user_rights_are_equal(const struct stored_user *a, const struct stored_user *b)
 {
-	bool are_equal = a->is_restricted == b->is_restricted && a->is_application == b->is_application;
+	bool are_equal =
+		a->id == b->id && a->is_restricted == b->is_restricted && a->is_application == b->is_application;
 	for (size_t i = 0; i < STATION_LISTS; i++) are_equal &= slice_eq(a->stations[i], b->stations[i]);
 	are_equal &= slice_eq(a->subscribe, b->subscribe);
 	return are_equal && a->view == b->view && slice_eq(a->view_stations, b->view_stations);
@@ -97,6 +99,12 @@ static void user_fit_format_level(struct controller *ctl, struct stored_user *us
 	if (stored_user_has_fine_rights(user)) user->stations[STATIONS_READ] = SLICE_NULL;
 }
 
+/* The tasks run as one of the users, who stays. */
+static bool controller_runs_as(const struct controller *ctl, const struct stored_user *user)
+{
+	return slice_eq(user->name, stored_user_name(auth_session_name(&ctl->task->client.session)));
+}
+
 static void controller_follow_user(struct controller *ctl, const char *name, json_t *fields)
 {
 	const struct auth *auth = ctl->task->stations->auth;
@@ -107,6 +115,8 @@ static void controller_follow_user(struct controller *ctl, const char *name, jso
 			      user_parse_viewer(&user, json_object_get(fields, "viewer")) &&
 			      user_parse_subjects(&user, json_get_slice(fields, "subscribe"));
 	if (is_valid) user_fit_format_level(ctl, &user);
+	if (!log_format_level_refusal(ctl->task->stations->groups->log, STORED_USER_ID_FORMAT_LEVEL))
+		user.id = json_get_count(fields, "id");
 	if (!is_valid)
 		controller_note_problem(ctl, "user %.80s of the other region is invalid", name);
 	else if ((own && !slice_eq(own->account, user.account)) || (in_file && in_file != ctl->task->client.account))
@@ -117,13 +127,14 @@ static void controller_follow_user(struct controller *ctl, const char *name, jso
 			ctl, "user %s is not copied, because the account has no user of that tenant in the file", name);
 	else if (!own)
 		controller_change_user(ctl, CATALOGUE_USER_ADD, &user);
+	else if (own->id != user.id && !slice_eq(own->hash, user.hash) && !controller_runs_as(ctl, own))
+		controller_change_user(ctl, CATALOGUE_USER_DELETE, own); /* the origin has given its name to another */
 	else if (!user_rights_are_equal(own, &user))
 		controller_change_user(ctl, CATALOGUE_USER_RIGHTS, &user);
 	else if (!slice_eq(own->hash, user.hash))
 		controller_change_user(ctl, CATALOGUE_USER_PASSWORD, &user);
 }
 
-/* The tasks run as one of the users, who stays. */
 void controller_adjust_users(struct controller *ctl)
 {
 	json_t *theirs = json_object_get(ctl->origin, "users"), *fields;
@@ -133,7 +144,7 @@ void controller_adjust_users(struct controller *ctl)
 	ASSERT(json_is_object(theirs));
 	for (size_t i = 0; i < count; i++)
 		if (!json_object_getn(theirs, (const char *)own[i]->name.p, own[i]->name.n) &&
-			!slice_eq(own[i]->name, stored_user_name(auth_session_name(&ctl->task->client.session))))
+			!controller_runs_as(ctl, own[i]))
 			controller_change_user(ctl, CATALOGUE_USER_DELETE, own[i]);
 	mem_free(own);
 	if (json_object_size(theirs) && auth_has_operator(ctl->task->stations->auth))

@@ -88,12 +88,17 @@ static void users_describe(struct buf *b, const struct region_request *q)
 			viewer_describe(b, all[i]);
 		else
 			json_put_text(b, "hash", all[i]->hash);
+		if (all[i]->id) json_put_u64(b, "id", all[i]->id);
 		if (all[i]->subscribe.n) json_put_text(b, "subscribe", all[i]->subscribe);
 		json_put_bool(b, "management", !all[i]->is_application);
 		json_put_bool(b, "unrestricted", !all[i]->is_restricted);
 		json_begin_array(b, "stations");
-		for (size_t k = 0; k < STATION_LISTS; k++) json_put_text(b, NULL, all[i]->stations[k]);
+		/* A copy of an earlier version would refuse a list with groups, and keep the user's wider one. */
+		const bool has_groups = slice_find(all[i]->stations[STATIONS_READ], '/') >= 0;
+		for (size_t k = 0; k < STATION_LISTS; k++)
+			json_put_text(b, NULL, k == STATIONS_READ && has_groups ? SLICE("") : all[i]->stations[k]);
 		json_end_array(b);
+		if (has_groups) json_put_text(b, "read_groups", all[i]->stations[STATIONS_READ]);
 		json_end_object(b);
 	}
 	json_end_object(b);

@@ -4,6 +4,7 @@
 #include "region_internal.h"
 
 #include "thebes/station_inbox.h"
+#include "thebes/auth_principal.h"
 #include "thebes/stored_user.h"
 
 static const char *const role_names[REGION_ROLE_COUNT] = { "none", "primary", "following", "promoting", "fenced" };
@@ -87,6 +88,7 @@ void region_state_print(struct buf *b, const struct region_state *s)
 	json_end_object(b);
 }
 
+/* The owner is stored without its id, which changes when the origin has a user of the same name. */
 void region_state_put(const struct region_state *s, struct catalogue *catalogue, struct slice account,
 	struct slice user, struct object_req *r)
 {
@@ -96,7 +98,7 @@ void region_state_put(const struct region_state *s, struct catalogue *catalogue,
 		.account = account,
 		.name = SLICE(REGION_NAME),
 		.json = buf_slice(&json),
-		.changed_by = user,
+		.changed_by = principal_has_id(user) ? principal_name(user) : user,
 		.expected_revision = s->revision };
 	object_put(catalogue, &change, r);
 	explicit_bzero(json.p, json.n);

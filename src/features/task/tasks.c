@@ -176,7 +176,8 @@ static void task_print_missing_owner(struct buf *why, const struct task *t, cons
 	json_t *fields = js_json_load(o->json, &(struct js_error) { 0 });
 	const struct slice name = principal_name(o->changed_by);
 	if (json_object_get(fields, "run_as")) {
-		buf_printf(why, "its user \"%.*s\" does not exist: add that user, or name another with --run-as",
+		buf_printf(why,
+			"its user \"%.*s\" does not exist, or is a new user of that name: name one with --run-as",
 			SLICE_FMT(name));
 	} else if (auth_is_oidc_user(t->stations->auth, o->changed_by)) {
 		buf_printf(why,
@@ -193,6 +194,12 @@ static void task_print_missing_owner(struct buf *why, const struct task *t, cons
 	json_decref(fields);
 }
 
+static bool task_open_client(struct task *t, struct account *account, struct slice owner)
+{
+	const bool is_by_name = t->kind->has_owner_by_name && principal_tag(owner).n == 0;
+	return (is_by_name ? local_open_as_user : local_open_as_owner)(&t->client, t->stations->locals, account, owner);
+}
+
 static void task_start(struct task *t)
 {
 	if (t->kind->stream_revision) {
@@ -203,8 +210,7 @@ static void task_start(struct task *t)
 		object_find(t->tasks->catalogue, slice_of_str(t->kind->object_kind), t->account, t->name);
 	struct account *account = auth_account_load(t->stations->auth, t->account);
 	ASSERT(o && o->revision == t->revision && t->term);
-	if (!account || !account->is_configured ||
-		!local_open_as_owner(&t->client, t->stations->locals, account, o->changed_by)) {
+	if (!account || !account->is_configured || !task_open_client(t, account, o->changed_by)) {
 		struct buf why = { 0 };
 		task_print_missing_owner(&why, t, o);
 		task_enter_pause(t, &why);

@@ -139,6 +139,8 @@ static void work_visit_object(const struct monitor *m, const struct object *o, c
 	work.has_run_as = json_get_field(fields, "run_as") != NULL;
 	if (work.kind == WORK_FLOW)
 		work.state = flow_owner_state(flows, o, &(struct js_error) { 0 });
+	else if (work.kind == WORK_REGION && auth_user_is_management(account, o->changed_by))
+		work.state = OWNER_HAS_RIGHTS; /* its owner is a name, without an id */
 	else
 		work.state = auth_owner_exists(account, o->changed_by) ? OWNER_HAS_RIGHTS : OWNER_GONE;
 	json_decref(fields);
@@ -186,7 +188,10 @@ static void work_report_add(void *arg, const struct owned_work *work)
 {
 	struct work_report *r = arg;
 	struct buf text = { 0 };
-	if (!slice_eq(principal_name(work->owner), r->user)) return;
+	const bool is_by_id = principal_has_id(r->user) && work->kind != WORK_REGION;
+	if (is_by_id ? !slice_eq(work->owner, r->user)
+		     : !slice_eq(principal_name(work->owner), principal_name(r->user)))
+		return;
 	r->is_partial |= json_array_size(r->rows) == REPORTED_WORK_MAX;
 	if (json_array_size(r->rows) == REPORTED_WORK_MAX) return;
 

@@ -114,7 +114,16 @@ bool user_has_grants(const struct account *account, struct slice name)
 	return !is_in_file && !(stored && slice_eq(stored->account, account->name));
 }
 
-/* A principal with a tag is never that of a user with a password, who may have got the name since. */
+/* A bare name finds the current user of that name, but an owner without an id is an earlier user than any who has one. */
+static const struct stored_user *stored_user_of_principal(const struct auth *a, struct slice principal, bool is_owner)
+{
+	const struct slice name = principal_name(principal);
+	const struct stored_user *user = a->stored.find ? stored_user_find(a, name) : NULL;
+	if (!user || (name.n == principal.n && !(is_owner && user->id))) return user;
+	return slice_eq(stored_user_principal(user), principal) ? user : NULL;
+}
+
+/* The principal of a token or JWT is never that of a user with a password, who may have got the name since. */
 static bool session_of_principal(struct auth_session *s, struct account *account, struct slice name, bool is_owner)
 {
 	struct auth *a = account->auth;
@@ -127,7 +136,7 @@ static bool session_of_principal(struct auth_session *s, struct account *account
 	}
 	const struct guard *top = policy_guard(a->policy, AUTH_CONNECTION_STANDARD);
 	const struct auth_user *user = policy_user_of_any_port(a->policy, name);
-	const struct stored_user *stored = !user && a->stored.find ? stored_user_find(a, name) : NULL;
+	const struct stored_user *stored = user ? NULL : stored_user_of_principal(a, name, is_owner);
 	struct auth_policy *p = stored ? policy_new_stored(a, stored, &user) : policy_ref(a->policy);
 	bool needs_no_user =
 		top->is_open || (name.n == 0 && account == a->global && (top->token.n || top->is_open_to_global));

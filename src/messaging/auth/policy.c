@@ -442,6 +442,8 @@ struct auth_policy *policy_new_stored(
 	p->file = policy_ref(a->policy);
 	p->domain_prefix = p->file->domain_prefix;
 	p->stored.is_restricted = from->is_restricted;
+	p->stored.id = from->id;
+	p->stored.principal = policy_copy(p, from->principal);
 	p->stored.view = from->view;
 	p->stored.view_stations = policy_copy(p, from->view_stations);
 	p->stored.subscribe = policy_copy(p, from->subscribe);
@@ -465,7 +467,7 @@ bool policy_has_rights_of(const struct auth_policy *p, const struct stored_user 
 {
 	for (size_t i = 0; i < STATION_LISTS; i++)
 		if (!slice_eq(p->stored.stations[i], user->stations[i])) return false;
-	if (!slice_eq(p->stored.subscribe, user->subscribe)) return false;
+	if (p->stored.id != user->id || !slice_eq(p->stored.subscribe, user->subscribe)) return false;
 	if (p->stored.view != user->view || !slice_eq(p->stored.view_stations, user->view_stations)) return false;
 	return p->stored.is_restricted == user->is_restricted && p->stored.is_application == user->is_application;
 }

@@ -60,7 +60,8 @@ static bool auth_tags_jwts(const struct auth *a) { return a->resolver && a->reso
 
 struct slice auth_session_principal(const struct auth_session *s)
 {
-	if (s->how != AUTH_BY_JWT) return auth_session_name(s);
+	if (s->how != AUTH_BY_JWT)
+		return s->user && s->policy->stored.id ? s->policy->stored.principal : auth_session_name(s);
 	const struct auth_grant *g = s->policy->grant;
 	return g->is_of_provider || g->is_looked_up || auth_tags_jwts(s->auth) ? g->principal : g->user.name;
 }

@@ -237,6 +237,11 @@ static bool local_renew(struct local_client *c)
 	if (c->authority == LOCAL_SESSION) return auth_session_renew_copy(&c->session);
 	struct auth_session current;
 	if (!auth_session_of_user(&current, c->account, auth_session_principal(&c->session))) return false;
+	if (principal_has_id(auth_session_principal(&current)) &&
+		!principal_has_id(auth_session_principal(&c->session))) {
+		auth_session_release(&current); /* a later user of that name */
+		return false;
+	}
 	current.remote = c->session.remote;
 	auth_session_release(&c->session);
 	c->session = current;

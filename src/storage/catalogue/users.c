@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "catalogue_internal.h"
+#include "thebes/auth_principal.h"
 
 enum {
 	USER_FIELDS = 3 + STATIONS_MANAGE,
@@ -12,10 +13,11 @@ enum {
 enum { USER_HAS_SUBJECTS = 2 }; /* instead of 1 for a restricted user: the subjects fill the rest of the row */
 
 enum { USER_MANAGES = 4 }; /* a flag in the same byte: that list follows the fields, after its length */
+enum { USER_HAS_ID = 8 };  /* another flag: the id follows the fields, before that list */
 
 struct user_entry {
-	struct stored_user pub; /* into row */
-	struct buf row;
+	struct stored_user pub; /* into the next two */
+	struct buf row, principal;
 	struct list link; /* in user_table.unstored or .captured, or in neither */
 	bool is_deleted;
 };
@@ -37,14 +39,23 @@ static bool user_take_managed(struct slice *rest, struct stored_user *user)
 	return true;
 }
 
+static bool user_take_id(struct slice *rest, struct stored_user *user)
+{
+	if (rest->n < sizeof user->id) return false;
+	user->id = le64_get(rest->p);
+	*rest = slice_from(*rest, sizeof user->id);
+	return user->id > 0;
+}
+
 enum err user_row_decode(struct slice in, struct stored_user *out)
 {
-	if (in.n < USER_ROW_HEAD_BYTES || in.n > UINT16_MAX || (in.p[16] & ~USER_MANAGES) > USER_HAS_SUBJECTS ||
-		in.p[17] > 1 + AUTH_VIEW_PAYLOADS)
+	if (in.n < USER_ROW_HEAD_BYTES || in.n > UINT16_MAX) return ERR_CORRUPT;
+	const unsigned rights = in.p[16] & ~(unsigned)USER_HAS_ID;
+	if ((rights & ~(unsigned)USER_MANAGES) > USER_HAS_SUBJECTS || in.p[17] > 1 + AUTH_VIEW_PAYLOADS)
 		return ERR_CORRUPT;
 	*out = (struct stored_user) { .created_ns = (int64_t)le64_get(in.p),
 		.request_id = le64_get(in.p + 8),
-		.is_restricted = in.p[16],
+		.is_restricted = rights,
 		.is_application = in.p[17],
 		.view = in.p[17] ? (enum auth_view)(in.p[17] - 1) : AUTH_NO_VIEWER };
 	if (out->view && !out->is_restricted) return ERR_CORRUPT;
@@ -55,9 +66,9 @@ enum err user_row_decode(struct slice in, struct stored_user *out)
 		*user_field(out, i) = slice_first(rest, n);
 		rest = slice_from(rest, n);
 	}
-	if ((in.p[16] & USER_MANAGES) && (in.p[16] == USER_MANAGES || !user_take_managed(&rest, out)))
-		return ERR_CORRUPT;
-	if (in.p[16] & USER_HAS_SUBJECTS ? rest.n == 0 || out->view : rest.n > 0) return ERR_CORRUPT;
+	if ((in.p[16] & USER_HAS_ID) && !user_take_id(&rest, out)) return ERR_CORRUPT;
+	if ((rights & USER_MANAGES) && (rights == USER_MANAGES || !user_take_managed(&rest, out))) return ERR_CORRUPT;
+	if (rights & USER_HAS_SUBJECTS ? rest.n == 0 || out->view : rest.n > 0) return ERR_CORRUPT;
 	out->subscribe = rest;
 	bool has_name = out->name.n > 0 && out->name.n <= STORED_USER_NAME_BYTES_MAX + STORED_USER_TENANT_BYTES_MAX;
 	return has_name && out->hash.n <= STORED_USER_HASH_BYTES ? OK : ERR_CORRUPT;
@@ -74,12 +85,14 @@ void user_row_encode(struct buf *b, const struct stored_user *user)
 	const struct slice managed = user->stations[STATIONS_MANAGE];
 	ASSERT(!managed.n || (user->is_restricted && !user->view));
 	if (managed.n) head[16] |= USER_MANAGES;
+	if (user->id) head[16] |= USER_HAS_ID;
 	ASSERT(!user->view || (user->is_application && user->is_restricted));
 	head[17] = (uint8_t)(user->is_application + user->view);
 	for (size_t i = 0; i < USER_FIELDS; i++)
 		le16_put(head + USER_AT_LENGTHS + 2 * i, (uint16_t)user_field(&fields, i)->n);
 	buf_append(b, head, sizeof head);
 	for (size_t i = 0; i < USER_FIELDS; i++) buf_append_slice(b, *user_field(&fields, i));
+	if (user->id) buf_append_le64(b, user->id);
 	if (managed.n) {
 		le16_put(head, (uint16_t)managed.n);
 		buf_append(b, head, 2);
@@ -96,6 +109,7 @@ static void user_entry_free(struct user_entry *entry)
 {
 	list_remove_if_linked(&entry->link);
 	buf_deinit(&entry->row);
+	buf_deinit(&entry->principal);
 	mem_free(entry);
 }
 
@@ -141,6 +155,10 @@ static struct user_entry *user_table_put(struct user_table *table, const struct 
 		user_entry_free(entry);
 		return NULL;
 	}
+	if (user->id)
+		buf_printf(&entry->principal, "%.*s%c%c%llu", SLICE_FMT(user->name), PRINCIPAL_SEPARATOR,
+			PRINCIPAL_ID_MARK, (unsigned long long)user->id);
+	entry->pub.principal = buf_slice(&entry->principal);
 	struct user_entry *old = map_put(&table->by_name, entry);
 	table->count += !is_deleted;
 	ASSERT(!old || old->is_deleted || table->count > 0);

@@ -4,6 +4,7 @@
  *   created u64 | request id u64 | is restricted u8 | is application u8 | 7 × length u16 |
  *   name | account | hash | the four lists of stations
  *
+ * With the flag 8 in `is restricted`, the user's id follows the lists as a u64.
  * For a viewer, `is application` is 1 + enum auth_view, and the first list has its stations.
  *
  * Each user is one value, under the key 'u' + name. The kinds of records are enum catalogue_user_change. */

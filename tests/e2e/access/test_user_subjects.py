@@ -123,7 +123,7 @@ async def test_the_list_is_exported_applied_restored_and_copied(make_server, con
     good(west.run("apply", "-f", file, "-y"))
     assert "subscribe" not in (await users(west))[0]
 
-    await west.do("USER.DELETE", {"name": "ann"})
+    west = await Region(make_server, connect, "north").open()  # a restore skips a user that was removed
     good(east.run("backup", tmp_path / "backup"))
     good(west.run("restore", tmp_path / "backup"))
     assert west.server.stop() == 0

@@ -122,13 +122,16 @@ def test_apply_takes_over_the_work_of_a_user_who_has_lost_its_rights(make_site):
     until(lambda: site.read("done") == site.read("copy") == ["one"], "the work", 60)
 
 
-def test_a_file_that_adds_the_owner_again_leaves_it_the_work(make_site):
+def test_a_file_that_adds_a_user_of_the_owners_name_takes_the_work_over(make_site):
     site = with_work(make_site, config='web { listen: "127.0.0.1:-1" }')
     site.run("thebes export >now.yaml")
     web = Web(site.nodes[0], user="root", password="p")
     assert len(web.get("/api/v1/users/etl/work").json["work"]) == len(web.delete("/api/v1/users/etl").json["work"]) == 3
     site.run(f"sed -i -E 's/\\{{ *env: [A-Z_]+ *\\}}/{{env: P}}/' now.yaml && P={PASSWORD} thebes apply -f now.yaml")
-    assert stopped(site) == {} and len(web.get("/api/v1/users/etl/work").json["work"]) == 3
+    assert stopped(site) == {} and web.get("/api/v1/users/etl/work").json["work"] == []
+    site.run("thebes flow set f --run-as etl && thebes export >now.yaml && thebes user rm etl -y")
+    site.run(f"sed -i -E 's/\\{{ *env: [A-Z_]+ *\\}}/{{env: P}}/' now.yaml && P={PASSWORD} thebes apply -f now.yaml")
+    assert stopped(site) == {} and len(web.get("/api/v1/users/etl/work").json["work"]) == 1
     (site.directory / "few.yaml").write_text("users: {}\n")
     assert "its removal stops the flow f" in "".join(site.attempt("thebes apply -f few.yaml --prune --dry-run")[1:])
 

@@ -83,7 +83,7 @@ enum outcome schema_restore(struct transfer *t, json_t *schema)
 /* The list comes first: a server without stored users would publish the hash as an ordinary message. */
 enum outcome user_restore(struct transfer *t, json_t *user)
 {
-	static const char *const keys[] = { "name", "account", "user_type", "password_hash", "read_stations",
+	static const char *const keys[] = { "name", "id", "account", "user_type", "password_hash", "read_stations",
 		"write_stations", "manage_stations", "deny_read_stations", "deny_write_stations", "view_stations",
 		"view_payloads", "subscribe" };
 	json_t *list = transfer_request(t,

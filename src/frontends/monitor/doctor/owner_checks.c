@@ -18,11 +18,12 @@ static void finding_print_take_over(struct finding *f, const struct owned_work *
 	struct buf words = { 0 }, name = { 0 };
 	buf_append_slice(&name, work->name);
 	words_append_name(&words, buf_str(&name));
-	if (work->owner.n)
+	if (work->owner.n && !(work->state == OWNER_GONE && principal_has_id(work->owner)))
 		buf_printf(&f->remedy, "%s. Otherwise ",
-			work->state == OWNER_GONE ? "add the user again" : "restore the permission");
+			work->state == OWNER_GONE ? "if the user has left the configuration file, add it there again"
+						  : "restore the permission");
 	if (work->has_run_as) {
-		buf_printf(&f->remedy, "name another stored user: `thebes %s set %s %s`", work_kind_name(work->kind),
+		buf_printf(&f->remedy, "name a stored user: `thebes %s set %s %s`", work_kind_name(work->kind),
 			WORDS_AND(buf_str(&words), "--run-as USER"));
 	} else if (work->kind == WORK_FLOW) {
 		buf_printf(&f->remedy, "`thebes flow resume %s` lets it run as you", buf_str(&words));

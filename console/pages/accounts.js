@@ -10,6 +10,7 @@ import { badge, card, notice, pageHeader, timeAgo } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
 import { PASSWORD_FIELDS } from "./common.js";
+import { runConfirming } from "./station/loss.js";
 
 const ACCOUNTS_A_PAGE = 256;
 
@@ -59,6 +60,21 @@ const limitOptions = (values) => Object.fromEntries(LIMITS.map(({ member }) => [
 /** @param {Values} values */
 const addOptions = (values) => ({ jetstream: !values.jetstream && "off", ...limitOptions(values) });
 
+const CLOSES_GLOBAL = {
+	title: "Close the global account?",
+	text: "The first stored account locks clients without credentials out of the account $G, which has connections or streams. To keep it open, set no_auth_user in the configuration file first.",
+	submit: "Add and close",
+};
+
+/** @param {string} name @param {Values} values @param {{ revive?: boolean }} options */
+const createAccount = (name, values, options = {}) =>
+	runConfirming(
+		name,
+		command("account add", [name], { ...options, ...addOptions(values), yes: true }),
+		({ accept_loss }) => send("PUT", path("accounts/{account}", name), { body: { fields: fieldsOf(values), expected_revision: 0, ...options, accept_loss } }),
+		{ wording: CLOSES_GLOBAL },
+	);
+
 const addAccount = () =>
 	formDialog({
 		title: "New account",
@@ -66,7 +82,7 @@ const addAccount = () =>
 		submit: "Create",
 		fields: [{ name: "name", label: "Name", required: true }, ...limitFields({})],
 		command: (values) => command("account add", [values.name || "NAME"], addOptions(values)),
-		run: (values) => send("PUT", path("accounts/{account}", values.name), { body: { fields: fieldsOf(values), expected_revision: 0 } }),
+		run: (values) => createAccount(values.name, values),
 		done: (values) => `Created ${values.name}`,
 	});
 
@@ -78,7 +94,7 @@ const reviveAccount = (name) =>
 		submit: "Revive",
 		fields: limitFields({}),
 		command: (values) => command("account add", [name], { revive: true, ...addOptions(values) }),
-		run: (values) => send("PUT", path("accounts/{account}", name), { body: { fields: fieldsOf(values), expected_revision: 0, revive: true } }),
+		run: (values) => createAccount(name, values, { revive: true }),
 		done: `Revived ${name}`,
 	});
 

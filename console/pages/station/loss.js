@@ -9,7 +9,7 @@ import { badge, notice } from "../../ui/layout.js";
 const ERROR_LOSS = 15605;
 const ERROR_PROTECTED = 15630;
 
-/** @typedef {{ title: string, submit: string }} Wording */
+/** @typedef {{ title: string, submit: string, text?: string }} Wording */
 /** @typedef {{ accept_loss?: boolean, expected_plan?: string }} Confirmation */
 
 /** @param {Api.Station} station */

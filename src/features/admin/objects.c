@@ -5,6 +5,7 @@
 #include <jansson.h>
 #include <stdlib.h>
 
+#include "first_account.h"
 #include "thebes/account_leftovers.h"
 #include "thebes/alert.h"
 #include "thebes/api_cluster.h"
@@ -277,10 +278,11 @@ static bool object_body_parse(struct object_call *c, struct slice body, struct j
 	const json_t *revision = json_object_get(root, "expected_revision");
 	const json_t *given = c->is_put ? json_object_get(root, "fields") : NULL;
 	const json_t *revive = object_call_puts_account(c) ? json_object_get(root, "revive") : NULL;
+	const json_t *confirmation = object_call_puts_account(c) ? json_object_get(root, "accept_loss") : NULL;
 	bool creates = c->is_put && json_is_integer(revision) && json_integer_value(revision) == 0;
 	const char *saved_owner = creates ? json_string_value(json_object_get(root, "restored_owner")) : NULL;
-	const size_t known_count =
-		(size_t)(revision != NULL) + c->is_put + (saved_owner != NULL) + (json_is_boolean(revive) ? 1 : 0);
+	const size_t known_count = (size_t)(revision != NULL) + c->is_put + (saved_owner != NULL) +
+				   (json_is_boolean(revive) ? 1 : 0) + (json_is_boolean(confirmation) ? 1 : 0);
 	buf_append_slice(&c->owner, slice_of_str(saved_owner));
 	c->revives = json_is_true(revive);
 	bool is_good = json_is_object(root) && c->owner.n <= PRINCIPAL_BYTES_MAX &&
@@ -290,7 +292,7 @@ static bool object_body_parse(struct object_call *c, struct slice body, struct j
 	json_decref(root);
 	return is_good || js_error_set(e, JS_OBJECT_INVALID, "the request must be a JSON object with only %s%s",
 				  c->is_put ? "fields and an optional expected_revision" : "an expected_revision",
-				  object_call_puts_account(c) ? "; revive may be true or false" : "");
+				  object_call_puts_account(c) ? "; revive and accept_loss may be true or false" : "");
 }
 
 /* A management user may restore the work of another user. Without a login there are no users to run as. */
@@ -457,5 +459,18 @@ static void object_call_start(struct api_request *r, bool is_put)
 		object_call_write(c);
 }
 
-void api_object_put(struct api_request *r) { object_call_start(r, true); }
+static void first_account_gathered(struct api_request *r, json_t *nodes, json_t *missing)
+{
+	(void)missing; /* a node that is down has no clients */
+	if (first_account_may_close(r, nodes)) object_call_start(r, true);
+}
+
+void api_object_put(struct api_request *r)
+{
+	if (first_account_lacks_confirmation(r))
+		first_account_gather(r, first_account_gathered);
+	else
+		object_call_start(r, true);
+}
+
 void api_object_delete(struct api_request *r) { object_call_start(r, false); }

@@ -52,14 +52,31 @@ static bool fields_remove_limits(json_t *fields, const struct options *o)
 	return true;
 }
 
+#define CLOSES_GLOBAL                                                                                                  \
+	"the first stored account locks clients without credentials out of the account $G, which has connections or "  \
+	"streams. To keep it open, set `no_auth_user` in the configuration file first"
+
+/* Returns false after an error message. */
+static bool account_confirm_closing(const struct options *o)
+{
+	if (!cli_can_confirm(o)) return cli_fail(o, "%s. To close it, give -y", CLOSES_GLOBAL) == EXIT_DONE;
+	if (!option_is_given(o, "yes")) cli_warn(o, "%s", CLOSES_GLOBAL);
+	return cli_confirm(o, "add account %s, and close $G?", o->args[0]);
+}
+
 /* `revision` is 0 for a new account. */
 static int account_put(struct nats_conn *conn, const struct options *o, json_t *fields, json_int_t revision)
 {
 	const char *name = o->args[0];
 	struct api_failure f;
-	json_t *body = json_pack("{s:O,s:I}", "fields", fields, "expected_revision", revision);
+	json_auto_t *body = json_pack("{s:O,s:I}", "fields", fields, "expected_revision", revision);
 	if (option_is_given(o, "revive")) json_field_set(body, "revive", json_true());
-	json_t *reply = api_try(conn, o, body, &f, "THEBES.OBJECT.PUT.account.%s", name);
+	json_t *reply = api_try(conn, o, json_incref(body), &f, "THEBES.OBJECT.PUT.account.%s", name);
+	if (!reply && revision == 0 && f.code == js_error_code(JS_STATION_LOSS)) {
+		if (!account_confirm_closing(o)) return EXIT_FAILED;
+		json_field_set(body, "accept_loss", json_true());
+		reply = api_try(conn, o, json_incref(body), &f, "THEBES.OBJECT.PUT.account.%s", name);
+	}
 	if (!reply && revision == 0 && f.code == js_error_code(JS_OBJECT_REVISION))
 		return cli_fail(o, "account %s exists: `thebes account set` changes it", name);
 	if (!reply) return noun_fail(&account_noun, o, o->args[0], &f);

@@ -68,6 +68,7 @@ json_t *report_tenants(const struct monitor *m, const json_t *params, struct rep
 		json_field_set(rows, name,
 			json_pack("{s:I,s:b}", "connections", (json_int_t)(a ? a->connection_count : 0), "is_in_file",
 				a && a->is_configured && !a->settings));
+		if (a && a->leaf_node_count) put_u64(json_object_get(rows, name), "leaf_nodes", a->leaf_node_count);
 	}
 	for (size_t at = 0; m->store.api && (s = map_next(&m->store.stations->by_name, &at)) != NULL;) {
 		struct slice account = station_account(s)->name;

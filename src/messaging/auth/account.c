@@ -157,7 +157,12 @@ bool auth_is_operator(const struct auth *a, const struct account *account)
 
 bool auth_is_open_for(const struct auth *a, enum auth_connection_type type)
 {
-	return !auth_is_required_for(a, type) || policy_guard(a->policy, type)->is_open_to_global;
+	return !auth_is_required_for(a, type) || guard_is_open_to_global(a, policy_guard(a->policy, type));
+}
+
+bool auth_stored_account_would_close_global(const struct auth *a)
+{
+	return guard_is_open_to_global(a, policy_guard(a->policy, AUTH_CONNECTION_STANDARD));
 }
 
 bool auth_is_open(const struct auth *a) { return auth_is_open_for(a, AUTH_CONNECTION_STANDARD); }

@@ -291,7 +291,10 @@ bool auth_session_allows_peer(const struct auth_session *s, const struct io_addr
 	return s->how != AUTH_BY_JWT || sources_allow(s->policy->grant->sources, s->policy->grant->source_count, peer);
 }
 
-bool auth_session_is_dynamic(const struct auth_session *s) { return s->how == AUTH_BY_JWT || s->account->settings; }
+bool auth_session_is_dynamic(const struct auth_session *s)
+{
+	return s->how == AUTH_BY_JWT || s->account->settings || (s->how == AUTH_BY_DEFAULT && !s->user);
+}
 
 enum wire_error auth_session_error(const struct auth_session *s)
 {

@@ -183,13 +183,19 @@ static struct slice guard_decoy(const struct auth_policy *p, const struct guard 
 	return g->own_user && auth_is_bcrypt(g->own_user->password) ? g->own_user->password : SLICE_NULL;
 }
 
-struct claim guard_claim(const struct auth_policy *p, const struct auth_credentials *c)
+bool guard_is_open_to_global(const struct auth *a, const struct guard *g)
 {
+	return g->is_open_to_global && auth_stored_account_count(a) == 0;
+}
+
+struct claim guard_claim(const struct auth *a, const struct auth_credentials *c)
+{
+	const struct auth_policy *p = a->policy;
 	const struct guard *g = policy_guard(p, c->connection_type);
 	bool has_key = credentials_have_key(p, g, c);
 	bool is_nobody = c->user.n == 0 && c->pass.n == 0 && c->token.n == 0 && !has_key;
 	if (g->is_open) return (struct claim) { .how = AUTH_BY_DEFAULT, .is_proven = true };
-	if (is_nobody && (g->no_auth_user || g->is_open_to_global))
+	if (is_nobody && (g->no_auth_user || guard_is_open_to_global(a, g)))
 		return (struct claim) { .how = AUTH_BY_DEFAULT, .user = g->no_auth_user, .is_proven = true };
 	const struct auth_user *u = guard_select(p, c);
 	bool lacks_certificate = user_lacks_certificate(p, u, c);

@@ -21,7 +21,7 @@ struct guard {
 	enum certificate_use certificates;
 	bool admits_file_users, admits_stored_users, admits_providers;
 	bool is_open;           /* no login is required, and credentials are ignored */
-	bool is_open_to_global; /* connections without credentials join $G */
+	bool is_open_to_global; /* by the file alone: see guard_is_open_to_global */
 };
 
 /* The user that credentials name, and the secret to check. */
@@ -45,7 +45,9 @@ static inline const struct guard *policy_guard(const struct auth_policy *p, enum
 const struct auth_user *guard_user(const struct auth_policy *p, const struct guard *g, struct slice name);
 /* Returns the user whom the key, the certificate or the name selects, or NULL. It checks no secret. */
 const struct auth_user *guard_select(const struct auth_policy *p, const struct auth_credentials *c);
-struct claim guard_claim(const struct auth_policy *p, const struct auth_credentials *c);
+/* Returns true if connections without credentials join $G although the file has users. A stored account ends that. */
+bool guard_is_open_to_global(const struct auth *a, const struct guard *g);
+struct claim guard_claim(const struct auth *a, const struct auth_credentials *c);
 /* Returns a static text for the log line of a refused claim, or NULL if only the secret was wrong. */
 const char *guard_refusal(const struct auth_policy *p, const struct claim *claim, const struct auth_credentials *c);
 

@@ -185,7 +185,7 @@ void owner_problem_print(struct buf *to, struct slice owner, enum owner_state st
 enum auth_verdict auth_session_resume(struct auth *a, enum auth_how how, struct slice name, struct auth_session *copy)
 {
 	const struct guard *g = policy_guard(a->policy, AUTH_CONNECTION_STANDARD);
-	struct claim claim = guard_claim(a->policy, &(struct auth_credentials) { 0 });
+	struct claim claim = guard_claim(a, &(struct auth_credentials) { 0 });
 	if (how == AUTH_BY_JWT) return auth_session_of_grant(a, name, copy) ? AUTH_PASS : AUTH_DENIED;
 	if (auth_has_operator(a)) return AUTH_DENIED;
 	if (how == AUTH_BY_NAME) {
@@ -265,7 +265,7 @@ static bool session_claims_again(
 		return user_is_same(s->user, *user) && !user_lacks_certificate(p, *user, c);
 	}
 	case AUTH_BY_DEFAULT: {
-		struct claim claim = guard_claim(p, c);
+		struct claim claim = guard_claim(a, c);
 		if (!claim_holds(&claim) || (claim.user ? claim.user->account : a->global) != s->account) return false;
 		*user = claim.user;
 		s->how = claim.how;
@@ -300,7 +300,8 @@ bool auth_session_renew(struct auth *a, struct auth_session *s, const struct aut
 	if (auth_session_is_oidc(s)) return oidc_session_renew(a, s, &who);
 	if (s->how == AUTH_BY_JWT) return grant_session_renew(a, s);
 	if (s->how != AUTH_BY_NOTHING && s->account->settings && !s->account->is_configured) return false;
-	if (s->policy == p) return true;
+	const bool is_anonymous = s->how == AUTH_BY_DEFAULT && !s->user && s->account == a->global;
+	if (s->policy == p) return !is_anonymous || !g->is_open_to_global || guard_is_open_to_global(a, g);
 	if (auth_session_is_stored(s) && !g->is_open) return g->admits_stored_users && session_renew_stored(a, s);
 	if (!session_claims_again(a, s, &who, &user) || !user_allows_type(user, s->connection_type) ||
 		policy_delegates(p, user))
@@ -436,7 +437,7 @@ static enum auth_verdict login_delegate(struct auth *a, struct auth_login *l, co
 static enum auth_verdict login_by_policy(struct auth *a, struct auth_login *l, const struct auth_credentials *c)
 {
 	struct auth_policy *p = a->policy;
-	struct claim claim = guard_claim(p, c);
+	struct claim claim = guard_claim(a, c);
 	if (login_is_delegated(a, p, claim.user, c)) return login_delegate(a, l, c);
 	/* The web port, which has no `conn`, may show the reason to its caller. */
 	const char *refusal = c->conn ? guard_refusal(p, &claim, c) : NULL;

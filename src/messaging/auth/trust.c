@@ -93,6 +93,10 @@ struct account *auth_account_define(struct auth *a, struct slice name, const str
 {
 	struct account *account = auth_account_get(a, name);
 	if (account->is_configured && !account->settings) return NULL;
+	if (!auth_has_operator(a) && auth_stored_account_would_close_global(a)) {
+		a->trust.are_sessions_due = true;
+		trust_wake(a);
+	}
 	account_settle(account, settings);
 	return account;
 }

@@ -108,8 +108,17 @@ static bool object_create(struct transfer *t, json_t *object, json_t *fields, js
 	const char *owner = json_get_text(object, *json_get_text(object, "principal") ? "principal" : "changed_by");
 	json_t *body = json_pack("{s:O,s:i,s:O*,s:s*}", "fields", fields, "expected_revision", 0, "sealed_secrets",
 		sealed_secrets, "restored_owner", *owner ? owner : NULL);
-	json_t *answer = transfer_request(
-		t, body, "THEBES.OBJECT.PUT.%s.%s", json_get_text(object, "kind"), json_get_text(object, "name"));
+	const char *kind = json_get_text(object, "kind"), *name = json_get_text(object, "name");
+	json_t *answer = transfer_request(t, json_incref(body), "THEBES.OBJECT.PUT.%s.%s", kind, name);
+	const bool closes_global = !answer && transfer_has_failed_with(t, JS_STATION_LOSS);
+	if (closes_global && option_is_given(t->options, "yes")) {
+		json_field_set(body, "accept_loss", json_true());
+		answer = transfer_request(t, json_incref(body), "THEBES.OBJECT.PUT.%s.%s", kind, name);
+	} else if (closes_global) {
+		(void)transfer_fail(t, "it would lock clients without credentials out of the account $G: set "
+				       "`no_auth_user`, or give -y");
+	}
+	json_decref(body);
 	bool is_created = answer != NULL;
 	json_decref(answer);
 	return is_created;

@@ -7,7 +7,7 @@
 
 #include "thebes/auth_requests.h"
 
-/* Returns true if the user has the permission to manage the station of this partition. */
+/* Returns true if the user has the permission to manage the station of this partition, also as its creator. */
 bool auth_manages_station(const struct auth_session *s, struct slice stream);
 /* Returns true if only a permission on the partition's station allows the subject, and the user does not manage it. */
 bool auth_lacks_manage(const struct auth_session *s, struct slice subject, struct slice stream);

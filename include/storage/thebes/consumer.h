@@ -59,6 +59,7 @@ struct consumer_req {
 	struct js_error error;
 	struct consumer *consumer;
 	struct slice owner;      /* of a create, borrowed for the call: the user whose rights a push consumer needs */
+	struct slice creator;    /* likewise: of a new durable consumer (thebes/auth_creator.h) */
 	struct slice annotation; /* likewise: makes it the consumer of a pump (thebes/consumer_owned.h) */
 	struct slice worker_of;  /* likewise: the sender's station, if it may not add a further group to a queue */
 	bool deleted;            /* of a delete: the consumer existed */

@@ -41,5 +41,8 @@ bool consumers_are_in_batch(const struct consumers *consumers); /* any of them *
 void consumers_log_now(struct consumers *consumers);            /* consumer_log_now for all, also if not owned */
 /* Sets the user with whose rights a push consumer ends; empty: none. Call it after `config` is set. */
 void consumer_backup_set_owner(struct consumer_backup *b, struct slice owner);
+/* The same for the creator (thebes/auth_creator.h). */
+void consumer_backup_set_creator(struct consumer_backup *b, struct slice creator);
+struct slice consumer_creator(const struct consumer *c); /* empty: none */
 
 #endif

@@ -3,6 +3,7 @@
 #include "station_operation.h"
 #include "settings.h"
 
+#include "thebes/auth_creator.h"
 #include "thebes/group_state.h"
 #include "thebes/job_report.h"
 #include "thebes/station_settings.h"
@@ -178,6 +179,8 @@ static void report_add_partition(json_t *report, json_t *info)
 			json_integer(
 				json_get_number(report, "unevaluated") + json_get_number(info, "num_unevaluated")));
 	if (json_get_flag(info, "thebes_local")) json_field_set(report, "local", json_true());
+	if (json_get_field(info, CREATOR_KEY) && json_array_size(json_object_get(report, "partitions")) == 0)
+		json_field_set(report, "creator", json_incref(json_get_field(info, CREATOR_KEY)));
 	report_add_missed(report, info);
 	/* a member waits on every partition, so members are not added up */
 	long long members = json_get_number(info, "num_waiting") + json_is_true(json_object_get(info, "push_bound"));

@@ -2,6 +2,7 @@
 /* GROUP.CREATE, JOIN, UPDATE and DELETE. Each can be repeated after it was interrupted between two partitions. */
 #include "station_operation.h"
 
+#include "thebes/auth_creator.h"
 #include "thebes/station_queue.h"
 
 #include "thebes/js_settings.h"
@@ -75,6 +76,16 @@ static bool operation_may_add_group(const struct station_operation *op, unsigned
 	return exists;
 }
 
+/* Returns the information of the group on the first partition, if it is known. */
+static json_t *first_consumer_find(const struct station_operation *op, const char *name)
+{
+	const struct operation_part *first = &op->parts[0];
+	for (size_t i = 0; i < json_array_size(first->consumers); i++)
+		if (json_field_is(json_array_get(first->consumers, i), "name", name))
+			return json_array_get(first->consumers, i);
+	return json_field_is(first->group, "name", name) ? first->group : NULL;
+}
+
 void consumer_write(struct station_operation *op, unsigned item, const char *stream, const char *name, json_t *config,
 	json_t *expected, operation_answer_fn *done)
 {
@@ -84,6 +95,8 @@ void consumer_write(struct station_operation *op, unsigned item, const char *str
 	const bool may_be_queue = !op->parts[0].info || stream_is_queue(op->parts[0].info);
 	if (!expected && may_be_queue && operation_may_add_group(op, item))
 		json_field_set(body, JS_ADD_GROUP, json_true());
+	json_t *first = expected ? NULL : first_consumer_find(op, name);
+	if (first) json_field_set(body, CREATOR_OF_COPY_KEY, json_string(json_get_text(first, CREATOR_KEY)));
 	if (op->kind == REQUEST_GROUP_UPDATE) body = part_confirm(op, item, body);
 	operation_call(op, item, body, done, "CONSUMER.DURABLE.CREATE.%s.%s", stream, name);
 }

@@ -113,15 +113,18 @@ static void create_consumer(struct api_request *r, enum consumer_via via)
 		return;
 	}
 
-	struct buf station = { 0 };
+	struct buf station = { 0 }, creator = { 0 };
+	api_choose_group_creator(r, &creator);
 	if (!request_may_add_group(r, s)) station_name_external(&station, slice_of_str(r->stream), NULL);
-	r->consumer_req = (struct consumer_req) {
-		.done = consumer_created, .owner = buf_slice(&r->sender), .worker_of = buf_slice(&station)
-	};
+	r->consumer_req = (struct consumer_req) { .done = consumer_created,
+		.owner = buf_slice(&r->sender),
+		.creator = buf_slice(&creator),
+		.worker_of = buf_slice(&station) };
 	api_change_before_consumer(r, s);
 	consumers_create(station_consumers(s), via, slice_of_str(r->consumer), slice_of_str(r->tail),
 		buf_slice(&r->body), &r->consumer_req);
 	buf_deinit(&station);
+	buf_deinit(&creator);
 	station_mark_dirty(s);
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A reader may declare and update its groups, and remove temporary consumers. To reset or remove a group, it must manage
- * the station. The subject does not show whether a consumer is a group, so the leader decides. */
+/* A reader may declare and update its groups, and remove temporary consumers. To reset or remove a group, it must have
+ * created it, or manage the station. The subject does not show whether a consumer is a group, so the leader decides. */
 #include "jetstream_internal.h"
 
 #include <jansson.h>
@@ -8,13 +8,14 @@
 #include "thebes/api_rights.h"
 #include "thebes/auth_manage.h"
 #include "thebes/consumer_message.h"
+#include "thebes/consumer_owned.h"
 #include "thebes/consumer_queue.h"
 #include "thebes/json.h"
 
 static bool sender_manages_group(const struct api_request *r, const struct consumer *c)
 {
-	(void)r;
-	return !consumer_is_durable(c);
+	const struct slice creator = consumer_creator(c);
+	return !consumer_is_durable(c) || (creator.n && slice_eq(creator, api_sender_as_creator(r)));
 }
 
 /* Returns true if the group would expire, or do so sooner. The sole group of a queue loses no job by that. */

@@ -10,6 +10,7 @@
 #include "thebes/base/header_names.h"
 #include "thebes/base/values.h"
 #include "thebes/api_cluster.h"
+#include "thebes/auth_creator.h"
 #include "thebes/consumer_local.h"
 #include "thebes/consumer_queue.h"
 #include "thebes/job_report.h"
@@ -193,6 +194,8 @@ static void print_info(
 	json_key(b, "state");
 	print_state(b, station_stream(s), request);
 	print_consumer_counts(b, s);
+	const struct slice creator = auth_creator_name(station_account(s), station_listed_config(s)->creator);
+	if (creator.n) json_put_text(b, CREATOR_KEY, creator);
 	if (station_acks_early(s)) json_put_str(b, "thebes_acks", "early");
 	print_doubt(b, station_stream(s));
 	station_schema_print(b, s);
@@ -533,6 +536,7 @@ void api_stream_create(struct api_request *r)
 	if (is_name_confusable(r) || overlaps(r) || !may_have(r, true)) return;
 	r->catalogue_req = (struct catalogue_req) { .done = meta_done };
 	if (!api_place(r)) return;
+	api_choose_stream_creator(r);
 	r->in_catalogue = true;
 	catalogue_stream_create(r->api->catalogue, r->account->name, &r->config, &r->catalogue_req);
 }
@@ -608,6 +612,7 @@ void api_stream_update(struct api_request *r)
 	}
 	r->catalogue_req = (struct catalogue_req) { .done = meta_done };
 	if (!api_place(r)) return;
+	if (station_listed_config(s)->creator) r->config.creator = mem_strdup(station_listed_config(s)->creator);
 	r->in_catalogue = true;
 	log_changed_settings(r, s);
 	mirror_leftovers_list(&r->leftovers, r->api->stations, s, &r->config);

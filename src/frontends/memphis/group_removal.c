@@ -68,6 +68,13 @@ static enum sdk_presence removal_presence(const struct sdk_request *r)
 	return here > r->roll_call.presence ? here : r->roll_call.presence;
 }
 
+/* A member may leave a group that another user has created. The group then stays. */
+static void removal_done(struct sdk_request *r, unsigned item, json_t *answer)
+{
+	(void)item;
+	if (!sdk_answer_is(answer, JS_STATION_DENIED)) (void)sdk_answer_check(r, answer);
+}
+
 static void removal_decide(struct sdk_request *r)
 {
 	const struct memphis *m = r->tenant->memphis;
@@ -75,7 +82,7 @@ static void removal_decide(struct sdk_request *r)
 	bool is_older_than_a_node = nodes_recent_start_ns(m) > sdk_number(r, r->notes, "created_ns", 0);
 	if (presence == SDK_PRESENT) return;
 	if (presence == SDK_ABSENT && !is_older_than_a_node && r->roll_call.inquiry.missing_count == 0) {
-		sdk_operation(r, REQUEST_GROUP_DELETE, json_object(), NULL);
+		sdk_operation(r, REQUEST_GROUP_DELETE, json_object(), removal_done);
 	} else if (io_now_ns(m->io) < (uint64_t)sdk_number(r, r->notes, "until_ns", 0)) {
 		sdk_roll_call_end(r);
 		sdk_pause(r, RETRY_NS, removal_ask);

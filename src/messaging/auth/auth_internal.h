@@ -180,6 +180,13 @@ bool permissions_limit(const struct permissions *p, struct slice subject); /* se
 /* Returns true for a push consumer of a station that the user manages, but may not read. */
 bool permissions_only_manage_pushed(const struct permissions *p, const struct auth_consumer *c);
 
+/* ---- creator.c ---- */
+
+/* Returns true if the user has created the station of this partition, and may write it. */
+bool session_created_station(const struct auth_session *s, struct slice stream);
+/* Returns true for a request that the permission to manage such a station allows. */
+bool creator_allows_request(const struct auth_session *s, struct slice subject);
+
 /* ---- viewer.c ---- */
 
 bool viewer_accepts(const struct permissions *p, const struct msg *m);

@@ -13,7 +13,7 @@ static bool session_has_right(const struct auth_session *s, unsigned right, stru
 
 bool auth_manages_station(const struct auth_session *s, struct slice stream)
 {
-	return session_has_right(s, MANAGE, stream, SLICE_NULL);
+	return session_has_right(s, MANAGE, stream, SLICE_NULL) || (s && session_created_station(s, stream));
 }
 
 bool auth_reads_group(const struct auth_session *s, struct slice stream, struct slice group)
@@ -51,7 +51,8 @@ bool permissions_limit(const struct permissions *p, struct slice subject)
 
 bool auth_is_limited(const struct auth_session *s, struct slice subject)
 {
-	return s && permissions_limit(s->permissions, subject) && !by_name_allows_partition(s, subject);
+	return s && permissions_limit(s->permissions, subject) && !by_name_allows_partition(s, subject) &&
+	       !creator_allows_request(s, subject);
 }
 
 bool permissions_only_manage_pushed(const struct permissions *p, const struct auth_consumer *c)
@@ -63,5 +64,6 @@ bool permissions_only_manage_pushed(const struct permissions *p, const struct au
 
 bool auth_only_manages_pushed(const struct auth_session *s, const struct auth_consumer *c)
 {
-	return s && auth_has_station_rights(s) && permissions_only_manage_pushed(s->permissions, c);
+	return c->deliver_subject.n && auth_manages_station(s, c->stream) &&
+	       !session_has_right(s, GROUP, c->stream, c->name);
 }

@@ -95,7 +95,7 @@ static __attribute__((noinline)) bool session_may_publish(
 	if (permissions_allow_publish(s->permissions, subject)) return !by_name_denies(s, subject);
 	if (by_name_allows_partition(s, subject)) return true;
 	if (by_name_allows_request(s, subject) || streaming_allows_publish(s, subject)) return true;
-	return is_about_own_schema(s, subject) ||
+	return is_about_own_schema(s, subject) || creator_allows_request(s, subject) ||
 	       (may_respond && s->replies && replies_use(s->replies, subject, now_ns));
 }
 
@@ -178,6 +178,7 @@ enum msg_audience auth_audience(const struct auth_session *s, struct slice reply
 		return permissions_allow_publish_all(p, reply) ? MSG_FOR_ALL : MSG_FOR_NOBODY;
 	if (!p || (publish_look_up(p, reply) && !by_name_denies(s, reply))) return MSG_FOR_ALL;
 	if (s->replies && replies_use(s->replies, reply, now_ns)) return MSG_FOR_ALL;
+	if (slice_has_prefix(reply, SLICE("$JS.")) && creator_allows_request(s, reply)) return MSG_FOR_ALL;
 	if (streaming_is_inbox(s, reply)) return MSG_FOR_CLIENTS;
 	return reply_look_up(p, reply) ? MSG_FOR_CLIENTS : MSG_FOR_NOBODY;
 }

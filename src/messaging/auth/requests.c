@@ -4,6 +4,7 @@
  * running. */
 #include "auth_internal.h"
 
+#include "thebes/auth_manage.h"
 #include "thebes/auth_receive.h"
 
 static bool pattern_is_found(void *arg, const struct pattern *p)
@@ -349,7 +350,7 @@ bool auth_hides_messages(const struct auth_session *s, struct slice stream, stru
 
 static bool session_may_request(const struct auth_session *s, struct slice subject)
 {
-	return auth_may_write(s, subject) || by_name_allows_request(s, subject);
+	return auth_may_write(s, subject) || by_name_allows_request(s, subject) || creator_allows_request(s, subject);
 }
 
 bool auth_user_may_pull(
@@ -404,8 +405,7 @@ static bool session_may_create(const struct auth_session *s, const struct auth_c
 		struct slice subject = consumer_subject(&b, API_PREFIX, c, form);
 		may = session_may_request(s, subject) && !auth_denies_consumer(s, subject, c, &denied) &&
 		      (!c->deliver_subject.n || !auth_is_confined(s, subject) ||
-			      (auth_may_deliver_to(s, c->deliver_subject) &&
-				      !permissions_only_manage_pushed(s->permissions, c)));
+			      (auth_may_deliver_to(s, c->deliver_subject) && !auth_only_manages_pushed(s, c)));
 	}
 	buf_deinit(&b);
 	buf_deinit(&denied);

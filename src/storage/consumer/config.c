@@ -6,6 +6,7 @@
 
 #include <jansson.h>
 
+#include "thebes/auth_creator.h"
 #include "thebes/js_fields.h"
 #include "thebes/json.h"
 #include "thebes/setting_table.h"
@@ -196,6 +197,7 @@ void consumer_config_deinit(struct consumer_config *c)
 	mem_free(c->deliver_subject);
 	mem_free(c->deliver_group);
 	mem_free(c->owner);
+	mem_free(c->creator);
 	mem_free(c->annotation);
 	mem_free(c->coverage);
 	for (size_t i = 0; i < c->filter_count; i++) mem_free(c->filters[i]);
@@ -220,6 +222,7 @@ void consumer_config_copy(struct consumer_config *to, const struct consumer_conf
 	to->deliver_subject = consumer_strdup(from->deliver_subject);
 	to->deliver_group = consumer_strdup(from->deliver_group);
 	to->owner = consumer_strdup(from->owner);
+	to->creator = consumer_strdup(from->creator);
 	to->annotation = consumer_strdup(from->annotation);
 	to->coverage = NULL;
 	to->filters = mem_zalloc((from->filter_count + 1) * sizeof *to->filters);
@@ -287,6 +290,7 @@ bool consumer_config_parse_stored(struct consumer_config *c, struct slice json)
 	json_t *root = js_json_load(json, &e);
 	bool good = root && parse_config(c, root, &e);
 	if (good) c->owner = consumer_strdup(json_string_value(json_object_get(root, OWNER_KEY)));
+	if (good) c->creator = consumer_strdup(json_string_value(json_object_get(root, CREATOR_KEY)));
 	if (good) c->annotation = consumer_strdup(json_string_value(json_object_get(root, ANNOTATION_KEY)));
 	if (good) c->coverage = consumer_strdup(json_string_value(json_object_get(root, COVERAGE_KEY)));
 	if (good) c->is_local = json_is_true(json_object_get(root, LOCAL_KEY));
@@ -593,6 +597,7 @@ void consumer_config_print_stored(struct buf *b, const struct consumer_config *c
 	consumer_config_print(b, c);
 	b->n--; /* the closing brace */
 	if (c->owner) json_put_str(b, OWNER_KEY, c->owner);
+	if (c->creator) json_put_str(b, CREATOR_KEY, c->creator);
 	if (c->annotation) json_put_str(b, ANNOTATION_KEY, c->annotation);
 	if (c->coverage) json_put_str(b, COVERAGE_KEY, c->coverage);
 	if (c->is_local) json_put_bool(b, LOCAL_KEY, true);

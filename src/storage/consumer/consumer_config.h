@@ -26,6 +26,7 @@ struct consumer_config {
 	char *name, *durable, *description, *sample_freq, *metadata; /* owned, NULL when absent */
 	char *deliver_subject, *deliver_group;                       /* owned; a push consumer has a deliver subject */
 	char *owner;      /* owned: the user of a push consumer, or NULL. Stored, but neither shown nor compared */
+	char *creator;    /* owned, or NULL (thebes/auth_creator.h). Stored like the owner */
 	char *annotation; /* owned: that of a pump (owned.c), or NULL. Stored in the same way */
 	char *coverage;   /* owned: JSON (coverage.c), or NULL. Stored in the same way, and not copied */
 	char **filters;   /* owned */

@@ -6,6 +6,7 @@
 #include "scheduling/scheduling.h"
 #include "state/records.h"
 
+#include "thebes/auth_creator.h"
 #include "thebes/consumer_ordered.h"
 #include "thebes/consumer_owned.h"
 
@@ -321,6 +322,8 @@ static void print_info(struct buf *b, struct consumer *c, bool with_config, bool
 		with_pending ? consumer_num_pending(c) + undelivered + consumer_resent_waiting(c) : 0);
 	if (c->where.unevaluated_count) json_put_u64(b, "num_unevaluated", c->where.unevaluated_count);
 	if (c->config.is_local) json_put_bool(b, LOCAL_KEY, true);
+	const struct slice creator = auth_creator_name(c->set->account, c->config.creator);
+	if (creator.n) json_put_text(b, CREATOR_KEY, creator);
 	print_missed(b, c);
 	if (consumer_push_is_bound(c)) json_put_bool(b, "push_bound", true);
 	if (consumer_push_is_suspended(c)) json_put_bool(b, "suspended", true);
@@ -339,6 +342,8 @@ static void print_info(struct buf *b, struct consumer *c, bool with_config, bool
 	js_json_time_print(b, io_wall_ns(c->set->io));
 	priority_print(b, c);
 }
+
+struct slice consumer_creator(const struct consumer *c) { return slice_of_str(c->config.creator); }
 
 void consumer_info_print(struct buf *b, struct consumer *c) { print_info(b, c, true, true); }
 

@@ -100,11 +100,12 @@ struct station {
 		struct name_markers *further; /* owned: the markers of the other partitions; NULL: never by name */
 		uint64_t turn;                /* of messages that may go to any partition */
 	} name;
-	struct list publishes;         /* of struct publish in flight */
-	struct congestion congestion;  /* of the stream's proposals in flight */
-	unsigned pattern_rollup_count; /* publishes with a rollup_pattern */
-	struct buf key;                /* account NUL name */
-	struct buf ack;                /* the beginning of each PubAck up to the sequence, made on first use */
+	struct creator_marker *creator_marker; /* owned; NULL without a creator */
+	struct list publishes;                 /* of struct publish in flight */
+	struct congestion congestion;          /* of the stream's proposals in flight */
+	unsigned pattern_rollup_count;         /* publishes with a rollup_pattern */
+	struct buf key;                        /* account NUL name */
+	struct buf ack;                        /* the beginning of each PubAck up to the sequence, made on first use */
 	size_t account_n;
 	uint64_t group;
 	struct station_account *store_account; /* borrowed of stations */
@@ -209,6 +210,8 @@ void station_copies_deinit(struct station *s);
 /* by_name.c */
 void station_name_subscribe(struct station *s); /* after `subs` have changed */
 void station_name_unsubscribe(struct station *s);
+void station_creator_subscribe(struct station *s); /* after the configuration has changed */
+void station_creator_unsubscribe(struct station *s);
 void station_name_note_stream(const struct station *s); /* after it has got or lost its name */
 static inline bool sub_is_of_name(const struct station *s, const struct sub *sub /* may be NULL */)
 {

@@ -103,6 +103,7 @@ static void subscribe(struct station *s)
 {
 	subscribe_subjects(s);
 	station_name_subscribe(s);
+	station_creator_subscribe(s);
 }
 
 static bool subscribe_one(void *arg, struct station *s)
@@ -126,6 +127,7 @@ static void station_free(struct station *s)
 	struct stations *t = s->stations;
 	unsubscribe(s);
 	station_name_unsubscribe(s);
+	station_creator_unsubscribe(s);
 	congestion_deinit(&s->congestion);
 	station_unlist(s);
 	list_remove_if_linked(&s->link_by_dirty);
@@ -298,6 +300,7 @@ void stations_change(struct stations *t, const struct catalogue_stream *row)
 	s->early_acks = early_acks_reason_of(t, &config);
 	stream_config_deinit(&config);
 	if (t->relay) subscribe(s);
+	station_creator_subscribe(s);
 	station_list(s);
 	station_list_sources(s);
 	station_mark_dirty(s);
@@ -333,6 +336,7 @@ static void station_close(struct station *s, bool is_deleted)
 	station_list_sources(s);
 	unsubscribe(s);
 	station_name_unsubscribe(s);
+	station_creator_unsubscribe(s);
 	station_batches_close(s);
 	counters_forget_loaded(s);
 	station_schema_close(s, true);

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The unmodified Memphis SDKs for Python, JavaScript and Go. Starting an SDK takes a second, so a test is a whole story; memphis/CHECKLIST.md names its parts."""
+"""The unmodified Memphis SDKs for Python, JavaScript and Go. Starting an SDK takes a second, so a test is a whole story; memphis/CHECKLIST.md names its parts.
+
+The user `app` may only write and read stations."""
 import contextlib
 import json
 import os
@@ -12,14 +14,20 @@ import pytest
 from support.cli_run import good, thebes
 from support.harness import eventually, nth_seq, until
 from support.memphis_sdks import CONFIG, DRIVERS, MEMPHIS, SdkError, texts
-from support.memphis_sdks import broker as broker  # fixtures
-from support.memphis_sdks import sdk as sdk
+from support.memphis_sdks import sdk as sdk  # a fixture
 from support.memphis_wire import Web
 from support.replicas import RETRIED, Nodes, all_current, lead_at, leader_of, request
 
 pytestmark = [pytest.mark.costly, pytest.mark.other_client, pytest.mark.thebes, pytest.mark.jetstream]
 
 WITH_TOKEN = CONFIG + "memphis { enabled: true }\nauthorization { token: secret }\n"
+APP = '{ user: app, password: memphis, permissions: { write_stations: "*", read_stations: "*" } }'
+WITH_APP = MEMPHIS.replace("{ user: writer,", APP + "\n{ user: writer,")
+
+
+@pytest.fixture
+def broker(make_server):
+    return make_server(config=CONFIG + WITH_APP, jetstream=True)
 
 
 def numbers(count, first=1):
@@ -104,11 +112,28 @@ def check_rights(sdk, broker):
             action()
 
 
+def check_creators(sdk, broker):
+    root, app, url = sdk.connect(broker), sdk.connect(broker, user="app"), broker.url("root", "memphis")
+    root.station(name="theirs", partitions=2)
+    good(thebes("group", "add", "theirs", "team", "--server", url))
+    app.producer(station="theirs").destroy()
+    app.consumer(station="theirs", group="team").destroy()
+    app.consumer(station="theirs", name="d", group="own").destroy()
+    with pytest.raises(SdkError, match="app is not allowed to remove station theirs"):
+        app.station(name="theirs").destroy()
+    def names():
+        return [json.loads(line)["group"] for line in good(thebes("group", "ls", "theirs", "--json", "--server", url)).splitlines()]
+    until(lambda: names() == ["team"], "the removal of its own group only")
+    app.station(name="own", partitions=3).destroy()
+    assert "own" not in good(thebes("station", "ls", "--server", url)).split()
+
+
 def test_logins_tenants_and_rights(sdk, broker, make_server):
     check_logins(sdk, broker, make_server)
     check_mutual_tls(sdk, make_server)
     check_tenants(sdk, broker)
     check_rights(sdk, broker)
+    check_creators(sdk, broker)
 
 
 async def check_producing(sdk, client, nc):
@@ -179,7 +204,7 @@ async def check_redelivery(client, nc):
 
 
 async def test_stations_partitions_and_groups(sdk, broker, connect):
-    nc, client = await connect(broker, user="root", password="memphis"), sdk.connect(broker)
+    nc, client = await connect(broker, user="root", password="memphis"), sdk.connect(broker, user="app")
     await check_producing(sdk, client, nc)
     await check_partitions(sdk, client, nc)
     await check_groups(sdk, client, nc)
@@ -266,7 +291,7 @@ def test_a_schema_of_several_files(sdk, broker, tmp_path, ending):
     for name, text in SEVERAL_FILES.items():
         (tmp_path / name).write_text(text)
     good(thebes("schema", "add", "order", tmp_path / f"order.{ending}", "--server", broker.url("root", "memphis")))
-    client = sdk.connect(broker)
+    client = sdk.connect(broker, user="app")
     client.station(name="orders", schema="order")
     producer, consumer = client.producer(station="orders"), client.consumer(station="orders")
     assert error_of(lambda: producer.produce(values=[{"id": "x", "price": {}}]))
@@ -276,7 +301,7 @@ def test_a_schema_of_several_files(sdk, broker, tmp_path, ending):
 
 
 def test_dead_letters_and_schemas(sdk, broker):
-    client, web = sdk.connect(broker), Web(broker)
+    client, web = sdk.connect(broker, user="app"), Web(broker)
     check_dead_letters(sdk, client, web)
     check_schema_versions(sdk, client, web)
 
@@ -284,11 +309,11 @@ def test_dead_letters_and_schemas(sdk, broker):
 @pytest.mark.parametrize("sdk", DRIVERS if os.environ.get("THEBES_TEST_FULL") else ["go"], indirect=True)
 async def test_dead_letters_and_schemas_with_three_replicas(sdk, make_server, connect):
     """The node of the SDK leads neither the catalogue nor a station, and a third node serves the HTTP API."""
-    nodes = Nodes(make_server, config=MEMPHIS).start()
+    nodes = Nodes(make_server, config=WITH_APP).start()
     nc = await connect(nodes[0], user="root", password="memphis")
     leader = (await eventually(lambda: request(nc, "THEBES.CLUSTER.INFO"), lambda info: info["cluster"].get("leader"), "a leader"))["cluster"]["leader"]
     of_sdk, of_web = nodes.others(nodes[leader])
-    client, web = sdk.connect(of_sdk), Web(of_web)
+    client, web = sdk.connect(of_sdk, user="app"), Web(of_web)
     for name in ("failed.jobs", "jobs", *SCHEMAS):
         client.station(name=name, replicas=3, dls_station="failed.jobs" if name == "jobs" else "")
         stream = name.replace(".", "#") + "$1"
@@ -299,7 +324,7 @@ async def test_dead_letters_and_schemas_with_three_replicas(sdk, make_server, co
 
 
 async def test_producers_and_consumers_continue_after_a_restart(sdk, broker, connect):
-    nc, client = await connect(broker, user="root", password="memphis"), sdk.connect(broker)
+    nc, client = await connect(broker, user="root", password="memphis"), sdk.connect(broker, user="app")
     producer = client.producer(station="orders")
     first, second = (client.consumer(station="orders", name=name, group="team", deliveries=10, ack_ms=600_000) for name in ("first", "second"))
     producer.produce(values=["before", "waiting"])
@@ -331,13 +356,13 @@ async def test_producers_and_consumers_continue_after_a_restart(sdk, broker, con
 
 
 async def test_three_nodes_serve_after_the_loss_of_one(sdk, make_server, connect):
-    nodes = Nodes(make_server, config=MEMPHIS).start()
+    nodes = Nodes(make_server, config=WITH_APP).start()
     nc = await connect(nodes[0], user="root", password="memphis")
     sdk.connect(nodes[0]).station(name="orders", partitions=2, replicas=3)
     for partition in (1, 2):
         await all_current(nc, f"orders${partition}")
     lost = nodes[await leader_of(nc, "orders$1")]
-    nc, client = await connect(nodes.others(lost)[0], user="root", password="memphis"), sdk.connect(lost)
+    nc, client = await connect(nodes.others(lost)[0], user="root", password="memphis"), sdk.connect(lost, user="app")
     producer, consumer = client.producer(station="orders"), client.consumer(station="orders", group="team")
     producer.produce(values=["before"], partition=1)
     survivor = sdk.connect(nodes.others(lost)[1])

@@ -131,6 +131,7 @@ struct stream_config {
 	char *metadata;       /* owned: JSON object text, or NULL */
 	char *placement;      /* owned: JSON object text, or NULL; kept and shown */
 	char *template_owner; /* owned, or NULL: set at creation only, and never by this server */
+	char *creator;        /* owned, or NULL (thebes/auth_creator.h). Stored, but neither shown nor compared */
 	/* Owned; NULL unless a region has made the stream read-only (thebes/stream/frozen.h). It has the configuration that
 	 * clients see, and that applies when the stream is writable again. */
 	char *frozen_settings;

@@ -180,6 +180,7 @@ static void report_print(const struct consumer_group *g, json_t *report)
 	json_t *rows = json_object_get(report, "partitions");
 	struct buf text = { 0 };
 	output_field(22, "state", "%s", row_state(report));
+	if (json_get_field(report, "creator")) output_field(22, "creator", "%s", json_get_text(report, "creator"));
 	if (json_get_flag(report, "local"))
 		output_field(22, "local", "only this region has it, and retention does not wait for it");
 	if (json_get_field(report, "missed"))

@@ -4,6 +4,7 @@
 #include "stations/partitions.h"
 #include "groups/jobs.h"
 
+#include "thebes/auth_creator.h"
 #include "thebes/job_report.h"
 #include "thebes/station.h"
 
@@ -93,6 +94,7 @@ json_t *partitions_sum(json_t *infos)
 			first = info;
 			sum = json_pack("{s:o*,s:O*,s:[],s:[]}", "config", json_copy(json_object_get(info, "config")),
 				"thebes_acks", json_get_field(info, "thebes_acks"), "groups", "sources");
+			(void)json_object_set(sum, CREATOR_KEY, json_object_get(info, CREATOR_KEY));
 			json_field_set(json_object_get(sum, "config"), "subjects", json_array());
 		}
 		if (!partitions_are_alike(first, info)) {

@@ -10,6 +10,7 @@
 
 #include <stdlib.h>
 
+#include "thebes/auth_creator.h"
 #include "thebes/base/command_words.h"
 #include "thebes/job_report.h"
 #include "thebes/station.h"
@@ -348,7 +349,7 @@ static void show_messages(json_t *state)
 		buf_printf(&text, ", the last had sequence %lld", last);
 	if (state_json_skipped_count(state))
 		buf_printf(
-			&text, ", %llu skipped after a put-back", (unsigned long long)state_json_skipped_count(state));
+			&text, ", %llu skipped after a restore", (unsigned long long)state_json_skipped_count(state));
 	output_field(12, "messages", "%lld%s", count, buf_str(&text));
 	buf_deinit(&text);
 
@@ -366,6 +367,7 @@ static void show_report(json_t *info, bool is_sum)
 	output_field(12, "storage", "%s", json_get_text(config, "storage"));
 	output_field(12, "replicas", "%lld%s", json_get_number(config, "num_replicas"),
 		config_has_auto_replicas(config) ? " (auto)" : "");
+	if (json_get_field(info, CREATOR_KEY)) output_field(12, "creator", "%s", json_get_text(info, CREATOR_KEY));
 	show_acks(info);
 	if (*retention && strcmp(retention, "limits") != 0)
 		output_field(12, "kept until", "%s",

@@ -105,6 +105,7 @@ static void restore_free(struct restore *w)
 	buf_deinit(&w->raw);
 	buf_deinit(&w->header);
 	buf_deinit(&w->owners.sender);
+	buf_deinit(&w->owners.creator);
 	json_decref(w->state);
 	mem_free(w->stream);
 	mem_free(w);
@@ -348,6 +349,7 @@ static void restore_sources(struct restore *w, struct station *s)
 	if (e == OK) e = mirror_backup_restore(w->api->stations, s, w->state, w->created_ns);
 	if (e == OK) e = restore_old_keys(w, s);
 	restore_set_source_owners(w);
+	restore_set_stream_creator(w);
 	if (e == ERR_FULL) {
 		restore_step_soon(w, MILLIS(STEP_MS));
 	} else if (e != OK) {
@@ -727,6 +729,7 @@ void api_stream_restore(struct api_request *r)
 		return;
 	}
 	if (!api_place(r)) return;
+	api_choose_stream_creator(r);
 	struct restore *w = NEW(struct restore);
 	*w = (struct restore) { .api = r->api,
 		.account = r->account,

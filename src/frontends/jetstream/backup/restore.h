@@ -32,7 +32,9 @@ struct restore_dead_letters {
 };
 
 struct restore_owners {
-	struct buf sender; /* empty: a management user, or nobody has logged in */
+	struct buf sender;  /* empty: a management user, or nobody has logged in */
+	struct buf creator; /* of all groups, unless they keep the saved ones; may be empty */
+	bool keeps_creators;
 	bool sender_owns_sources;
 	bool keeps_saved; /* the server has users */
 };
@@ -108,7 +110,8 @@ must_check enum err restore_check_tier_backlog(struct restore *w, const struct s
 /* restore_owners.c */
 void restore_owners_init(struct restore_owners *o, const struct api_request *r);
 void restore_set_consumer_owner(const struct restore *w, struct consumer_backup *b); /* after its `config` is set */
-void restore_set_source_owners(struct restore *w);                                   /* in w->config */
+void restore_set_stream_creator(struct restore *w);
+void restore_set_source_owners(struct restore *w); /* in w->config */
 
 /* restore_parts.c; errors as with restore_take_item */
 must_check enum err restore_take_parts(struct restore *w, struct station *s, const struct archive_item *item);

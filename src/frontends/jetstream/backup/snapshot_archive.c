@@ -17,6 +17,7 @@
  * ARCHIVE_KEPT stand for those that still exist, without a read from the disk. The last of them is sent all the same, so
  * that the client notices if a recovery has given its sequences to other messages. */
 #include "backup/snapshot.h"
+#include "thebes/auth_creator.h"
 #include "thebes/archive.h"
 #include "thebes/flow.h"
 #include "thebes/mirror_backup.h"
@@ -186,7 +187,7 @@ static bool append_consumer(void *arg, struct consumer *c)
 	return !to->has_failed;
 }
 
-/* Readers that do not know the members about sources, keys and epochs ignore them. */
+/* Readers that do not know the members about sources, keys, the creator and epochs ignore them. */
 static void append_state(struct snapshot *w, const struct station *s, struct slice state, int64_t now_ns)
 {
 	struct buf text = { 0 };
@@ -195,6 +196,7 @@ static void append_state(struct snapshot *w, const struct station *s, struct sli
 	buf_append_slice(&text, slice_first(state, state.n - 1)); /* without the closing brace */
 	mirror_backup_print(&text, w->api->stations, s);
 	old_keys_print(&text, w->api->upgrade->log, w->api->catalogue, s);
+	if (station_listed_config(s)->creator) json_put_str(&text, CREATOR_KEY, station_listed_config(s)->creator);
 	if (epochs.count) epochs_put(&text, EPOCHS_STATE_KEY, &epochs);
 	json_end_object(&text);
 	append_entry(&w->raw, SLICE("state.json"), now_ns, 0, SLICE_NULL, buf_slice(&text));

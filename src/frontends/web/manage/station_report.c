@@ -2,6 +2,7 @@
 /* The report of a station: the answer to STATION.INFO, added up over its partitions. */
 #include "manage.h"
 
+#include "thebes/auth_creator.h"
 #include "thebes/group_state.h"
 #include "thebes/job_report.h"
 #include "thebes/partition_count.h"
@@ -124,6 +125,8 @@ json_t *station_report_new(struct web_call *c, json_t *found)
 	json_field_set(settings, "partitions", json_integer((json_int_t)size_max(json_array_size(infos), stored)));
 	members_copy(report, found, names);
 	json_field_set(report, "acks", json_string("synced"));
+	if (json_get_field(first, CREATOR_KEY))
+		json_field_set(report, "creator", json_incref(json_get_field(first, CREATOR_KEY)));
 	(void)json_object_update_new(report, json_pack("{s:s,s:s,s:o,s:n,s:o,s:[],s:o,s:[]}", "status", "ok", "created",
 						     json_get_text(first, "created"), "settings", settings, "schema",
 						     "rights", report_rights(c, first), "groups", "producers",

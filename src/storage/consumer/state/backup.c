@@ -7,6 +7,8 @@
 #include <jansson.h>
 #include <stdlib.h>
 
+#include "thebes/auth_creator.h"
+#include "thebes/auth_principal.h"
 #include "thebes/consumer_owned.h"
 #include "thebes/json.h"
 #include "thebes/json_writer.h"
@@ -94,6 +96,7 @@ static void print_settings(struct buf *b, const struct consumer *c)
 	json_key(b, "config");
 	consumer_config_print(b, &config);
 	if (c->config.owner) json_put_str(b, "thebes_owner", c->config.owner);
+	if (c->config.creator) json_put_str(b, CREATOR_KEY, c->config.creator);
 	if (c->config.coverage) json_put_str(b, COVERAGE_KEY, c->config.coverage);
 	if (c->config.is_local) json_put_bool(b, LOCAL_KEY, true);
 	if (c->config.is_local || c->applied.missed.count) missed_put_json(b, &c->applied.missed);
@@ -184,18 +187,34 @@ bool consumer_backup_set_config(struct consumer_backup *b, struct slice name, st
 	return good;
 }
 
+/* Frees `config`. */
+static void backup_replace_config(struct consumer_backup *b, struct consumer_config *config)
+{
+	struct buf text = { 0 };
+	consumer_config_print_stored(&text, config);
+	mem_free(b->config);
+	b->config = mem_strdup(buf_str(&text));
+	consumer_config_deinit(config);
+	buf_deinit(&text);
+}
+
 void consumer_backup_set_owner(struct consumer_backup *b, struct slice owner)
 {
 	struct consumer_config config;
-	struct buf text = { 0 };
 	if (!consumer_config_parse_stored(&config, slice_of_str(b->config))) return;
 	mem_free(config.owner);
 	config.owner = config.deliver_subject && owner.n ? consumer_text(owner) : NULL;
-	consumer_config_print_stored(&text, &config);
-	mem_free(b->config);
-	b->config = mem_strdup(buf_str(&text));
-	consumer_config_deinit(&config);
-	buf_deinit(&text);
+	backup_replace_config(b, &config);
+}
+
+void consumer_backup_set_creator(struct consumer_backup *b, struct slice creator)
+{
+	struct consumer_config config;
+	if (!consumer_config_parse_stored(&config, slice_of_str(b->config))) return;
+	mem_free(config.creator);
+	config.creator =
+		config.durable && creator.n && creator.n <= PRINCIPAL_BYTES_MAX ? consumer_text(creator) : NULL;
+	backup_replace_config(b, &config);
 }
 
 static void consumer_backup_set_coverage(struct consumer_backup *b, struct slice coverage)
@@ -324,6 +343,8 @@ bool consumer_backup_parse(struct consumer_backup *b, struct slice name, struct 
 	good = good && consumer_backup_set_config(b, name, slice_of_str(text), s, e);
 	struct slice owner = slice_of_str(json_string_value(js_json_get(root, "thebes_owner")));
 	if (good && owner.n) consumer_backup_set_owner(b, owner);
+	const struct slice creator = json_slice(js_json_get(root, CREATOR_KEY));
+	if (good && creator.n) consumer_backup_set_creator(b, creator);
 	if (good) consumer_backup_set_coverage(b, json_slice(js_json_get(root, COVERAGE_KEY)));
 	b->is_local = json_is_true(js_json_get(root, LOCAL_KEY));
 	missed_parse_json(&b->missed, root);

@@ -217,6 +217,7 @@ static const struct js_field config_rows[] = {
 	{ "thebes_frozen_saves", JS_FIELD_TEXT, false, offsetof(struct stream_config, frozen_saves), NULL, NULL },
 	{ "thebes_frozen_from", JS_FIELD_U64, false, offsetof(struct stream_config, frozen_from), NULL, NULL },
 	{ "thebes_revision", JS_FIELD_U64, false, offsetof(struct stream_config, revision), NULL, NULL },
+	{ "thebes_creator", JS_FIELD_TEXT, false, offsetof(struct stream_config, creator), NULL, NULL },
 	{ "mirror_direct", JS_FIELD_BOOL, true, offsetof(struct stream_config, mirror_direct), NULL, NULL },
 };
 static const struct js_fields config_fields = { "StreamConfig", config_rows, COUNT_OF(config_rows) };
@@ -230,6 +231,7 @@ void stream_config_deinit(struct stream_config *c)
 	mem_free(c->metadata);
 	mem_free(c->placement);
 	mem_free(c->template_owner);
+	mem_free(c->creator);
 	mem_free(c->frozen_settings);
 	mem_free(c->frozen_saves);
 	config_subjects_deinit(c);
@@ -247,6 +249,7 @@ void stream_config_copy(struct stream_config *to, const struct stream_config *fr
 	to->metadata = config_dup_or_null(from->metadata);
 	to->placement = config_dup_or_null(from->placement);
 	to->template_owner = config_dup_or_null(from->template_owner);
+	to->creator = config_dup_or_null(from->creator);
 	to->frozen_settings = config_dup_or_null(from->frozen_settings);
 	to->frozen_saves = config_dup_or_null(from->frozen_saves);
 	to->subjects = mem_alloc((from->subject_count + 1) * sizeof *to->subjects);
@@ -439,6 +442,7 @@ static struct stream_config config_without_revision(const struct stream_config *
 	struct stream_config borrowed = *c;
 	borrowed.revision = 0;
 	borrowed.hides_owners = true;
+	borrowed.creator = NULL;
 	return borrowed;
 }
 
@@ -486,6 +490,8 @@ bool stream_config_request(struct stream_config *c, struct slice json, int64_t w
 	}
 	c->is_restoring = false; /* clients cannot set these */
 	c->revision = 0;
+	mem_free(c->creator);
+	c->creator = NULL;
 	for (size_t i = 0; i < c->source_count; i++) {
 		mem_free(c->sources[i].owner);
 		c->sources[i].owner = NULL;

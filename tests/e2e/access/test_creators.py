@@ -1,0 +1,157 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The user who has created a station or group manages it, and nobody else can become its creator."""
+import json
+
+import pytest
+
+from cluster.test_mixed import USABLE, start_edge
+from support.cli_run import bad, good, thebes
+from support.harness import until
+from support.replicas import Nodes, request
+
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+
+PASSWORD = "password1"
+CONFIG = f"""authorization {{ users: [{{user: root, password: {PASSWORD}}}
+    {{user: ann, password: {PASSWORD}, permissions: {{read_stations: "*", write_stations: "*"}}}}
+    {{user: bob, password: {PASSWORD}, permissions: {{read_stations: "*", write_stations: "*"}}}}
+    {{user: writer, password: {PASSWORD}, permissions: {{write_stations: "*"}}}}] }}\n"""
+
+
+def run(server, user, line, **how):
+    return thebes(*line.split(), "-s", server.url(user, PASSWORD), **how)
+
+
+def add_user(server, name):
+    good(run(server, "root", f"user add {name} --read * --write *", input=PASSWORD + "\n"))
+
+
+def creators(server, station):
+    lines = good(run(server, "root", f"station info {station} --json")).splitlines()
+    return [json.loads(line).get("thebes_creator") for line in lines]
+
+
+def shown_creator(server, line):
+    fields = [row.split() for row in good(run(server, "root", line)).splitlines()]
+    return next((row[1] for row in fields if row[:1] == ["creator"]), None)
+
+
+def is_refused(answer):
+    return "manage station" in answer.get("error", {}).get("description", "")
+
+
+@pytest.fixture
+def server(make_server):
+    return make_server(config=CONFIG, jetstream=True)
+
+
+def check_creators_manage(node):
+    good(run(node, "root", "station add theirs --no-protect --partitions 2"))
+    good(run(node, "ann", "station add own --no-protect --partitions 2"))
+    good(run(node, "ann", "group add theirs billing"))
+    good(run(node, "bob", "group add own mail"))
+    until(lambda: run(node, "ann", "station set own --max-age 90d -y")[0] == 0, "the creator's permission")
+    good(run(node, "ann", "station add own --partitions 3"))
+    good(run(node, "root", "station add theirs --partitions 3"))
+    assert creators(node, "own") == ["ann"] * 3 and creators(node, "theirs") == [None] * 3
+    assert shown_creator(node, "station info own") == shown_creator(node, "group info theirs billing") == "ann"
+
+    for line in ("group reset theirs billing --start new -y", "group rm theirs billing -y", "station purge own -y",
+                 "station set own --max-age 9d -y", "station rm own -y"):
+        bad(run(node, "bob", line), 1, "manage station")
+    bad(run(node, "ann", "station rm theirs -y"), 1, "manage station theirs")
+    for line in ("group reset theirs billing --start new -y", "group rm theirs billing -y",
+                 "group reset own mail --start new -y", "group rm own mail -y", "station purge own -y", "station rm own -y"):
+        good(run(node, "ann", line))
+
+
+def test_creators_manage_their_stations_and_groups(server):
+    check_creators_manage(server)
+
+
+@pytest.mark.costly
+def test_creators_are_known_at_every_node(make_server):
+    nodes = Nodes(make_server, config=CONFIG).start()
+    edge = start_edge(make_server, nodes, CONFIG)
+    until(lambda: USABLE in edge.log_text(), "an upstream")
+    for node in (*nodes.nodes, edge):
+        check_creators_manage(node)
+        good(run(node, "root", "station rm theirs -y"))
+
+
+async def test_no_request_changes_a_creator(server, connect):
+    good(run(server, "ann", "station add own --no-protect"))
+    good(run(server, "ann", "group add own billing"))
+    good(run(server, "root", "station add theirs --no-protect"))
+    root, bob = [await connect(server, user=name, password=PASSWORD) for name in ("root", "bob")]
+    forged = {"thebes_creator": "bob", "thebes_copy_for": "bob"}
+
+    config = (await request(bob, "STREAM.INFO.own$1"))["config"]
+    assert "ann" not in json.dumps(config)
+    assert "error" not in await request(bob, "STREAM.CREATE.own$1", config | forged)
+    config["metadata"] |= forged
+    assert "error" not in await request(root, "STREAM.UPDATE.own$1", config | forged)
+    assert is_refused(await request(bob, "STREAM.CREATE.own$2", {"name": "own$2"} | forged))
+    assert creators(server, "own") == ["ann"]
+
+    config = (await request(bob, "CONSUMER.INFO.own$1.billing"))["config"] | forged | {"description": "mine"}
+    answer = await request(bob, "CONSUMER.CREATE.own$1.billing", {"stream_name": "own$1", "config": config} | forged)
+    assert answer["thebes_creator"] == "ann" and "ann" not in json.dumps(answer["config"])
+    assert is_refused(await request(bob, "CONSUMER.DELETE.own$1.billing"))
+    body = {"stream_name": "own$1", "config": {"durable_name": "gift", "ack_policy": "explicit"}, "thebes_copy_for": "ann"}
+    assert "thebes_creator" not in await request(bob, "CONSUMER.CREATE.own$1.gift", body)
+
+    # The first partition of a station that has lost it.
+    assert "error" not in await request(root, "STREAM.CREATE.gap$2", {"name": "gap$2"})
+    answer = await request(bob, "STREAM.CREATE.gap$1", {"name": "gap$1"})
+    assert "config" in answer and "thebes_creator" not in answer
+    answer = await request(root, "STREAM.CREATE.marker", {"name": "marker", "subjects": ["$THEBES.BY_NAME.theirs$1.creator.Ym9i"]})
+    assert "reserved" in answer["error"]["description"]
+    bad(run(server, "bob", "station rm theirs -y"), 1, "manage station theirs")
+
+
+async def test_a_creator_who_only_writes_gets_no_message(server, connect):
+    good(run(server, "writer", "station add jobs --partitions 2"))
+    writer = await connect(server, user="writer", password=PASSWORD)
+    config = {"durable_name": "workers", "deliver_subject": writer.new_inbox(), "ack_policy": "explicit"}
+    answer = await request(writer, "CONSUMER.CREATE.jobs$1.workers", {"stream_name": "jobs$1", "config": config})
+    assert "read" in answer["error"]["description"]
+    bad(run(server, "writer", "tail jobs"), 1, "read station jobs")
+
+
+def test_a_creator_needs_its_permission_and_has_no_heir(server):
+    add_user(server, "cy")
+    good(run(server, "cy", "station add own --no-protect"))
+    good(run(server, "root", "station add theirs --no-protect"))
+    good(run(server, "cy", "group add theirs billing"))
+    good(run(server, "root", "user set cy --write other"))
+    bad(run(server, "cy", "station purge own -y"), 1, "manage station own")
+    good(run(server, "root", "user set cy --write *"))
+    server.stop()
+    server.start()
+    good(run(server, "cy", "station purge own -y"))
+
+    good(run(server, "root", "user rm cy -y"))
+    add_user(server, "cy")
+    bad(run(server, "cy", "station rm own -y"), 1, "manage station own")
+    bad(run(server, "cy", "group rm theirs billing -y"), 1, "manage station theirs")
+    assert shown_creator(server, "station info own") is shown_creator(server, "group info theirs billing") is None
+
+
+def test_creators_are_in_a_backup_but_not_in_an_export(server, make_server, tmp_path):
+    good(run(server, "ann", "station add own --no-protect --partitions 2"))
+    good(run(server, "ann", "group add own mail"))
+    exported = good(run(server, "root", "export"))
+    assert "ann" not in exported.split() and "creator" not in exported
+    assert json.loads(good(run(server, "root", "apply -f - --json", input=exported)))["changes"] == []
+
+    add_user(server, "cy")
+    good(run(server, "cy", "station add stored --no-protect"))
+    good(run(server, "cy", "group add own billing"))
+    good(run(server, "root", f"backup {tmp_path}/backup"))
+    other = make_server(config=CONFIG, jetstream=True)
+    good(run(other, "root", f"restore {tmp_path}/backup"))
+    assert creators(other, "own") == ["ann"] * 2
+    bad(run(other, "bob", "group rm own billing -y"), 1, "manage station own")
+    for user, line in (("cy", "group rm own billing"), ("cy", "station rm stored"), ("ann", "station rm own")):
+        good(run(other, user, line + " -y"))

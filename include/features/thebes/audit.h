@@ -65,6 +65,16 @@ struct audit_query {
 /* Appends the members `entries`, the newest first, and `next` if there may be more. Examines a limited number. */
 void audit_print(struct buf *b, const struct catalogue *catalogue, const struct audit_query *query);
 
+/* The texts are borrowed for the call, and keep the escapes of JSON. */
+struct audit_earlier_entry {
+	struct slice user, action, kind, name;
+	bool is_of_partition;
+};
+typedef void audit_earlier_fn(void *arg, const struct audit_earlier_entry *entry);
+/* Visits the entries of users without management rights that a version up to 0.6.0 has stored since that time. */
+void audit_each_earlier(
+	const struct catalogue *catalogue, struct slice account, int64_t since_ns, audit_earlier_fn *each, void *arg);
+
 /* ---- life ---- */
 
 struct audit_parts { /* borrowed */

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The log in the catalogue. A page is the object `SECTION-SLOT` of the kind `audit`:
  *
- *   {"first":ID,"senders":{"SENDER":BATCH},"entries":[{"id":ID,…},…]}
+ *   {"first":ID,"senders":{"SENDER":BATCH},"entries":[{"id":ID,…},…],"own_from":ID}
  *
  * A batch is appended to the newest page of its section, or replaces the page in the next slot. Ids count the entries
- * of an account. `senders` has the last batch of each node in the page, by which a repeated batch is recognised. */
+ * of an account. `senders` has the last batch of each node in the page, by which a repeated batch is recognised. The
+ * entries before `own_from`, or all without it, were stored by a version up to 0.6.0. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -14,6 +15,7 @@
 
 #define PAGE_KIND SLICE("audit")
 #define PAGE_START SLICE("{\"first\":")
+#define PAGE_OWN_FROM_KEY "own_from"
 enum { QUERY_PAGES_MAX = 32, GAP_SLOTS_MAX = 16, BATCH_BYTES_LIMIT = 4 * AUDIT_PAGE_BYTES };
 
 static const struct {
@@ -142,6 +144,8 @@ enum err audit_page_append(const struct catalogue *catalogue, const struct audit
 	unsigned slot;
 	uint64_t id = account_last_id(&ring);
 	json_t *page = ring_page_to_fill(&ring, batch->entries.n, id + 1, &slot);
+	if (batch->section >= AUDIT_OTHERS_SETUP && !json_object_get(page, PAGE_OWN_FROM_KEY))
+		json_field_set(page, PAGE_OWN_FROM_KEY, json_integer((json_int_t)id + 1));
 	for (size_t i = 0; i < json_array_size(added); i++) {
 		json_t *entry = json_pack("{s:I}", "id", (json_int_t)++id);
 		(void)json_object_update_missing(entry, json_array_get(added, i));
@@ -230,4 +234,63 @@ void audit_print(struct buf *b, const struct catalogue *catalogue, const struct 
 	json_end_array(b);
 	if (newest) json_put_u64(b, "next", entry_id(newest) + 1);
 	for (size_t i = 0; i < AUDIT_SECTION_COUNT; i++) json_decref(cursors[i].page);
+}
+
+/* ---- entries of earlier versions. Parsing megabytes would stall the loop, so these search the text, in which the quotes
+ * inside strings are escaped ---- */
+
+/* Returns what follows the first `start`; empty if there is none. */
+static struct slice text_after(struct slice text, const char *start)
+{
+	const uint8_t *at = text.n ? memmem(text.p, text.n, start, strlen(start)) : NULL;
+	return at ? slice_from(text, (size_t)(at - text.p) + strlen(start)) : SLICE_NULL;
+}
+
+static struct slice text_between(struct slice text, const char *start, uint8_t end)
+{
+	const struct slice rest = text_after(text, start);
+	const ptrdiff_t n = rest.n ? slice_find(rest, end) : -1;
+	return n < 0 ? SLICE_NULL : slice_first(rest, (size_t)n);
+}
+
+static uint64_t page_own_from(const struct object *page)
+{
+	enum { TAIL_BYTES = 40 };
+	const struct slice tail = slice_from(page->json, page->json.n - size_min(page->json.n, TAIL_BYTES));
+	uint64_t id;
+	return slice_to_u64(text_between(tail, "\"" PAGE_OWN_FROM_KEY "\":", '}'), &id) == OK ? id : UINT64_MAX;
+}
+
+static void page_each_earlier(const struct object *page, int64_t since_ns, audit_earlier_fn *each, void *arg)
+{
+	static const char start[] = "{\"id\":";
+	const uint64_t own_from = page_own_from(page);
+	uint64_t id = page_first_id(page);
+	for (struct slice rest = id < own_from ? text_after(page->json, start) : SLICE_NULL, next; rest.n;
+		rest = next) {
+		next = text_after(rest, start);
+		const struct slice text = slice_first(rest, rest.n - next.n);
+		int64_t time_ns;
+		if (slice_to_u64(text_between(text, "", ','), &id) != OK || id >= own_from) return;
+		if (time_parse(text_between(text, "\"time\":\"", '"'), &time_ns) != OK || time_ns < since_ns) continue;
+
+		const struct audit_earlier_entry entry = { .user = text_between(text, "\"user\":\"", '"'),
+			.action = text_between(text, "\"action\":\"", '"'),
+			.kind = text_between(text, "\"kind\":\"", '"'),
+			.name = text_between(text, "\"name\":\"", '"'),
+			.is_of_partition = text_after(text, "\"partition\":").n > 0 };
+		if (entry.user.n && entry.name.n) each(arg, &entry);
+	}
+}
+
+void audit_each_earlier(
+	const struct catalogue *catalogue, struct slice account, int64_t since_ns, audit_earlier_fn *each, void *arg)
+{
+	for (enum audit_section section = AUDIT_OTHERS_SETUP; section <= AUDIT_OTHERS_USE; section++) {
+		const struct page_ring ring = ring_open(catalogue, account, section);
+		for (unsigned left = ring.newest ? sections[section].page_count : 0; left > 0; left--) {
+			const struct object *page = ring_page(&ring, ring.newest_slot + left);
+			if (page) page_each_earlier(page, since_ns, each, arg);
+		}
+	}
 }

@@ -126,6 +126,9 @@ void checkup_check_accounts(struct checkup *k);
 void checkup_check_stream_owners(struct checkup *k, const struct walk_item *item);
 void checkup_check_object_owners(struct checkup *k);
 
+/* permission_checks.c */
+void checkup_check_permissions(struct checkup *k);
+
 /* link_checks.c */
 void checkup_check_links(struct checkup *k);
 /* Afterwards: appends both ends to the summary, if the region link of its account is down. */

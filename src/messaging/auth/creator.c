@@ -15,13 +15,7 @@ void auth_creator_print(struct buf *to, const struct account *account, struct sl
 {
 	const bool may_be_stored = account->auth->stored.find && !user_has_grants(account, name);
 	const struct stored_user *user = may_be_stored ? stored_user_find(account->auth, name) : NULL;
-	struct auth_session session;
-	if (user && auth_session_of_user(&session, auth_account(account->auth, account->name), name)) {
-		buf_append_slice(to, auth_session_principal(&session));
-		auth_session_release(&session);
-	} else {
-		buf_append_slice(to, name);
-	}
+	buf_append_slice(to, user && user->id ? stored_user_principal(user) : name);
 }
 
 struct slice auth_creator_name(const struct account *account, const char *creator)

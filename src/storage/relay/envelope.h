@@ -2,12 +2,12 @@
 /* envelope — the frames of the relay as bytes. Pure functions; little-endian.
  *
  *   LEADER    0 u8 PEER_LEADER, 7 × zero    8 u64 group    16 u64 term (0: the sender leads no longer)
- *   MESSAGE   0 u8 PEER_MESSAGE, kind, what, flags, hops, audience, has_right, lineage bytes    8 u64 group    16 u64 term
+ *   MESSAGE   0 u8 PEER_MESSAGE, kind, what, flags, hops, audience, permitted, lineage bytes    8 u64 group    16 u64 term
  *            24 u64 number    32 6 × u32 bytes of account, stream, subject, reply, header, payload    56 these six, lineage
  *            The rest of a frame of RELAY_API describes the client.
  *
  * A client's message to the API has its rights as `flags`, and the name and version of its sender as `stream` and
- * `header`. has_right is 1 if it has RELAY_MAY_PUBLISH or RELAY_MAY_MANAGE_USERS. */
+ * `header`. The byte "permitted" is 1 if it has RELAY_MAY_PUBLISH or RELAY_MAY_MANAGE_USERS. */
 #ifndef THEBES_RELAY_ENVELOPE_H
 #define THEBES_RELAY_ENVELOPE_H
 

@@ -8,6 +8,7 @@ from cluster.test_mixed import USABLE, start_edge
 from support.cli_run import bad, good, thebes
 from support.harness import until
 from support.replicas import Nodes, request
+from support.web_client import Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
@@ -15,6 +16,7 @@ PASSWORD = "password1"
 CONFIG = f"""authorization {{ users: [{{user: root, password: {PASSWORD}}}
     {{user: ann, password: {PASSWORD}, permissions: {{read_stations: "*", write_stations: "*"}}}}
     {{user: bob, password: {PASSWORD}, permissions: {{read_stations: "*", write_stations: "*"}}}}
+    {{user: subjects, password: {PASSWORD}, permissions: {{publish: {{deny: secret}}}}}}
     {{user: writer, password: {PASSWORD}, permissions: {{write_stations: "*"}}}}] }}\n"""
 
 
@@ -61,7 +63,8 @@ def check_creators_manage(node):
         bad(run(node, "bob", line), 1, "manage station")
     bad(run(node, "ann", "station rm theirs -y"), 1, "manage station theirs")
     for line in ("group reset theirs billing --start new -y", "group rm theirs billing -y",
-                 "group reset own mail --start new -y", "group rm own mail -y", "station purge own -y", "station rm own -y"):
+                 "group reset own mail --start new -y", "group rm own mail -y", "station purge own -y",
+                 "station rm own -y"):
         good(run(node, "ann", line))
 
 
@@ -98,14 +101,15 @@ async def test_no_request_changes_a_creator(server, connect):
     answer = await request(bob, "CONSUMER.CREATE.own$1.billing", {"stream_name": "own$1", "config": config} | forged)
     assert answer["thebes_creator"] == "ann" and "ann" not in json.dumps(answer["config"])
     assert is_refused(await request(bob, "CONSUMER.DELETE.own$1.billing"))
-    body = {"stream_name": "own$1", "config": {"durable_name": "gift", "ack_policy": "explicit"}, "thebes_copy_for": "ann"}
+    body = {"stream_name": "own$1", "config": {"durable_name": "gift"}, "thebes_copy_for": "ann"}
     assert "thebes_creator" not in await request(bob, "CONSUMER.CREATE.own$1.gift", body)
 
     # The first partition of a station that has lost it.
     assert "error" not in await request(root, "STREAM.CREATE.gap$2", {"name": "gap$2"})
     answer = await request(bob, "STREAM.CREATE.gap$1", {"name": "gap$1"})
     assert "config" in answer and "thebes_creator" not in answer
-    answer = await request(root, "STREAM.CREATE.marker", {"name": "marker", "subjects": ["$THEBES.BY_NAME.theirs$1.creator.Ym9i"]})
+    marker = "$THEBES.BY_NAME.theirs$1.creator.Ym9i"
+    answer = await request(root, "STREAM.CREATE.marker", {"name": "marker", "subjects": [marker]})
     assert "reserved" in answer["error"]["description"]
     bad(run(server, "bob", "station rm theirs -y"), 1, "manage station theirs")
 
@@ -155,3 +159,33 @@ def test_creators_are_in_a_backup_but_not_in_an_export(server, make_server, tmp_
     bad(run(other, "bob", "group rm own billing -y"), 1, "manage station own")
     for user, line in (("cy", "group rm own billing"), ("cy", "station rm stored"), ("ann", "station rm own")):
         good(run(other, user, line + " -y"))
+
+
+def test_only_a_management_user_restores_the_creators(server, tmp_path):
+    good(run(server, "ann", "station add own --no-protect"))
+    good(run(server, "bob", "group add own mail"))
+    good(run(server, "root", f"backup {tmp_path}/backup"))
+    good(run(server, "root", "station rm own -y"))
+    good(run(server, "subjects", f"restore {tmp_path}/backup"))
+    assert shown_creator(server, "station info own") is shown_creator(server, "group info own mail") is None
+    bad(run(server, "bob", "group rm own mail -y"), 1, "manage station own")
+
+
+def test_the_rest_api_shows_and_obeys_the_creator(make_server):
+    server = make_server(config=CONFIG + 'web { listen: "127.0.0.1:-1" }', jetstream=True)
+    ann, bob = (Web(server, user=name, password=PASSWORD) for name in ("ann", "bob"))
+    good(run(server, "ann", "station add own --no-protect"))
+    good(run(server, "ann", "group add own mail"))
+    reports = [web.get("/api/v1/stations/own").json for web in (ann, bob)]
+    assert [(report["creator"], report["rights"]["manage"]) for report in reports] == [("ann", True), ("ann", False)]
+    assert bob.get("/api/v1/stations/own/groups/mail").json["creator"] == "ann"
+    for path in ("/api/v1/stations/own/groups/mail", "/api/v1/stations/own"):
+        assert bob.delete(path).status == 403 and ann.delete(path).status < 300
+
+
+def test_the_creator_of_a_queue_adds_partitions_and_purges_it(server):
+    good(run(server, "root", "user add cy --read * --write * --subscribe jobs", input=PASSWORD + "\n"))
+    for line in ("queue add jobs --partitions 2", "station add jobs --partitions 3", "produce jobs one",
+                 "queue purge jobs -y"):
+        good(run(server, "cy", line))
+    bad(run(server, "bob", "queue purge jobs -y"), 1, "manage station jobs")

@@ -135,14 +135,14 @@ def test_the_last_backup_is_shown_and_a_missing_one_fires_an_alert(make_site):
 
 
 @pytest.mark.bulk
-@procedure(PAGE, "Permissions and secrets")
+@procedure(PAGE, "Users, owners and secrets")
 def test_a_restored_connector_is_completed_with_its_secret(make_site):
     site = make_site(1, LOOPBACK)
     (site.directory / "secret").write_text(PASSWORD)
     site.run("thebes connector add cache redis://127.0.0.1:1 --secret-file secret && thebes backup shop")
     site.replace_disks(site.nodes[0])
     assert "`thebes connector set cache`" in site.run("thebes restore shop")
-    with site.obeys(section(PAGE, "Permissions and secrets")) as step:
+    with site.obeys(section(PAGE, "Users, owners and secrets")) as step:
         step("thebes connector set", more="cache --secret-file secret")
     assert "has no secrets" in site.run("thebes backup shop")
     site.awaits_clean_doctor()

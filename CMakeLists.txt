@@ -45,7 +45,7 @@ thebes_layer(frontends stan mqtt jetstream monitor web memphis cli)
 list(APPEND THEBES_INCLUDES ${CMAKE_SOURCE_DIR}/include/node)
 add_subdirectory(src/node)
 
-add_executable(thebes src/main.c src/main_fatal.c src/main_notify.c src/main_reload.c src/main_signal.c)
+add_executable(thebes src/main.c src/main_fatal.c src/main_login.c src/main_notify.c src/main_reload.c src/main_signal.c)
 target_link_libraries(thebes PRIVATE thebes_node thebes_cli thebes_warnings)
 include(cmake/packaging.cmake)
 

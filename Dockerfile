@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# docker build -t thebes . && docker run -p 127.0.0.1:4222:4222 -p 127.0.0.1:9000:9000 -v thebes:/data thebes
+# docker build -t thebes . && docker run -d --name thebes -p 127.0.0.1:4222:4222 -p 127.0.0.1:9000:9000 -v thebes:/data thebes
+# The password of the user admin: docker exec thebes cat /data/admin-password
 # With your own configuration: docker run … -v ./thebes.conf:/etc/thebes.conf thebes -c /etc/thebes.conf (set store_dir "/data", and http_port 8222
 # for the health check).
 
@@ -24,7 +25,7 @@ FROM debian:12-slim
 # For functions: docker build --build-arg RUNTIMES="python3 nodejs" -t thebes .
 ARG RUNTIMES=""
 RUN apt-get update && apt-get install -y --no-install-recommends \
-    libuv1 libssl3 liblmdb0 libjansson4 liblz4-1 zlib1g libpcre2-8-0 libcrypt1 libsodium23 libyaml-0-2 ca-certificates tzdata $RUNTIMES \
+    libuv1 libssl3 liblmdb0 libjansson4 liblz4-1 zlib1g libpcre2-8-0 libcrypt1 libsodium23 libyaml-0-2 ca-certificates openssl tzdata $RUNTIMES \
     librdkafka1 libpq5 librabbitmq4 \
  && rm -rf /var/lib/apt/lists/* \
  && groupadd --gid 10001 thebes \
@@ -36,10 +37,13 @@ USER 10001:10001
 # Without store_dir the store is a folder of the working directory, as after `docker run thebes -js`.
 WORKDIR /data
 VOLUME /data
+# Without a configuration file the server requires a login (docs/operate/compose.md), which it saves under HOME for the command line.
+ENV THEBES_LOGIN=auto HOME=/data
 EXPOSE 4222 8222 9000
 # Checks that clients can connect, without credentials: requests the monitoring page with bash only.
 HEALTHCHECK --interval=10s --timeout=3s --start-period=30s \
     CMD ["bash", "-c", "exec 3<>/dev/tcp/127.0.0.1/8222 && printf 'GET /healthz?js-enabled-only=true HTTP/1.1\\r\\nHost: x\\r\\nConnection: close\\r\\n\\r\\n' >&3 && read -r line <&3 && [[ $line == *' 200 '* ]]"]
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["thebes", "server"]
+# --web_allow_anonymous has an effect only with THEBES_LOGIN=anonymous.
 CMD ["-a", "0.0.0.0", "-p", "4222", "-m", "8222", "-js", "-sd", "/data", "--web", "0.0.0.0:9000", "--web_allow_anonymous"]

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The process: parses argv and the configuration, runs a node, and returns its exit code. Together with main_fatal.c
+/* The process: parses argv and the configuration, runs a node, and returns its exit code. Together with main_*.c
  * the only code that uses signals, the environment, standard error and exit(). Under the name nats-server it behaves
  * as `thebes server`. */
 #include <errno.h>
@@ -25,6 +25,7 @@
 #include "thebes/node.h"
 #include "thebes/peer_check.h"
 #include "main_fatal.h"
+#include "main_login.h"
 #include "main_notify.h"
 #include "main_reload.h"
 #include "main_signal.h"
@@ -418,21 +419,42 @@ static enum err read_file(void *arg, const char *path, struct buf *out)
 	return good ? OK : ERR_IO;
 }
 
+/* Loads the configuration, and prints its errors. */
+static bool load(struct process *p, const char *name, const struct conf_command *cmd, struct conf *conf,
+	struct conf_report *report)
+{
+	struct conf_source source = { .read_file = read_file, .env = host_env, .try_tls = node_try_tls, .arg = p->io };
+	const enum err e = conf_load(conf, cmd->config_file, cmd, &source, report);
+	if (e != OK) print_report(name, report->is_syntax ? "Parse error: " : "", &report->errors); /* as nats-server */
+	return e == OK;
+}
+
+/* Gives a server without a configuration file the one that main_login writes, if any. `file` owns its path. */
+static bool prepare_login(struct process *p, const char *name, struct conf_command *cmd, struct buf *file)
+{
+	struct conf conf = { 0 };
+	struct conf_report report = { 0 };
+	struct buf notice = { 0 };
+	const bool is_ready = load(p, name, cmd, &conf, &report) && main_login_prepare(p->io, &conf, file, &notice);
+	print_report(name, "", &notice);
+	if (file->n) cmd->config_file = buf_str(file);
+
+	buf_deinit(&notice);
+	conf_report_deinit(&report);
+	conf_deinit(&conf);
+	return is_ready;
+}
+
 static int load_and_serve(struct process *p, const char *name, const struct conf_command *cmd)
 {
 	struct conf conf = { 0 };
 	struct conf_report report = { 0 };
-	struct conf_source source = { .read_file = read_file, .env = host_env, .try_tls = node_try_tls, .arg = p->io };
 	int code = 1;
-	const enum err e = conf_load(&conf, cmd->config_file, cmd, &source, &report);
-	if (e == OK) node_warn_of_route_name(p->io, &conf, &report.warnings);
-	if (e != OK)
-		print_report(
-			name, report.is_syntax ? "Parse error: " : "", &report.errors); /* as nats-server prints it */
-	else if (cmd->verdict == CONF_TEST)
-		code = report_validity(name, &conf, &report);
-	else
-		code = serve(p, cmd, &conf, &report);
+	if (load(p, name, cmd, &conf, &report)) {
+		node_warn_of_route_name(p->io, &conf, &report.warnings);
+		code = cmd->verdict == CONF_TEST ? report_validity(name, &conf, &report)
+						 : serve(p, cmd, &conf, &report);
+	}
 	conf_report_deinit(&report);
 	conf_deinit(&conf);
 	return code;
@@ -443,6 +465,7 @@ static int load_and_serve(struct process *p, const char *name, const struct conf
 static int server_main(int argc, const char *const *argv, const char *name, const char *program)
 {
 	struct conf_command cmd;
+	struct buf login_file = { 0 };
 	open_standard_files();
 	unblock_signals(); /* before there are other threads */
 	conf_command_parse(&cmd, argc, argv, name, NODE_NATS_VERSION);
@@ -459,11 +482,14 @@ static int server_main(int argc, const char *const *argv, const char *name, cons
 			(void)fprintf(stderr, "%s: no event loop: %s\n", name, err_text(ERR_FILES));
 			code = 1;
 		} else {
-			code = load_and_serve(&p, name, &cmd);
+			const bool needs_login = !cmd.config_file && getenv("THEBES_LOGIN");
+			const bool is_ready = !needs_login || prepare_login(&p, name, &cmd, &login_file);
+			code = is_ready ? load_and_serve(&p, name, &cmd) : 1;
 			io_uv_free(p.io);
 		}
 	}
 	conf_command_deinit(&cmd);
+	buf_deinit(&login_file);
 	return code;
 }
 

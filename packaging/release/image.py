@@ -60,6 +60,8 @@ def read_stage(dockerfile: str) -> Stage:
             stage.files[copy[2]] = DOCKERFILE.parent / copy[1]
         elif name == "EXPOSE" and re.fullmatch(r"[\d ]+", value):
             stage.options += [f"--config.exposedports={port}/tcp" for port in value.split()]
+        elif name == "ENV" and re.fullmatch(r"\w+=[\w/]+( \w+=[\w/]+)*", value):
+            stage.options += [f"--config.env={setting}" for setting in value.split()]
         elif name in ("ENTRYPOINT", "CMD") and value.startswith("["):
             stage.options += [f"--config.{name.lower()}={word}" for word in json.loads(value)]
         elif name in WORD_OPTIONS and re.fullmatch(r"[\w/:.-]+", value):

@@ -9,4 +9,8 @@
  * that signal again after cleaning up. */
 int cli_main(int argc, char **argv);
 
+/* Saves a connection under the name of its user, and selects it unless another one is selected. Reports a failure on
+ * standard error. */
+void cli_save_connection(const char *url, const char *user, const char *password);
+
 #endif

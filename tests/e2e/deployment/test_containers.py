@@ -85,11 +85,13 @@ def test_next_container_has_the_messages_of_the_volume(container):
     container.await_health()
     container.execute("thebes", "station", "add", "orders")
     container.execute("thebes", "produce", "orders", "first order")
+    password = container.execute("cat", "/data/admin-password")
     assert container.stop() == 0, container.log.read_text()
     assert (container.volumes["/data"] / "jetstream").exists()
     container.start()
     container.await_health()
     assert container.execute("thebes", "consume", "orders", "--group", "billing") == "first order\n"
+    assert container.execute("cat", "/data/admin-password") == password
     assert container.stop() == 0, container.log.read_text()
 
 

@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "thebes/cli.h"
 #include "thebes/json.h"
 
 enum field_kind { FIELD_PLAIN, FIELD_PATH, FIELD_LOGIN, FIELD_LOGIN_PATH };
@@ -130,6 +131,16 @@ int context_save(const struct options *o, const char *name, const json_t *contex
 }
 
 int context_select(const struct options *o, const char *name) { return config_write(o, "context.txt", NULL, name); }
+
+void cli_save_connection(const char *url, const char *user, const char *password)
+{
+	const struct options o = { 0 };
+	char selected[CONTEXT_NAME_BYTES_MAX + 2];
+	json_t *context = json_pack("{s:s,s:s,s:s}", "url", url, "user", user, "password", password);
+	context_read_selected(selected);
+	if (context_save(&o, user, context) == EXIT_DONE && !*selected) (void)context_select(&o, user);
+	json_decref(context);
+}
 
 /* Locks the folder, because its files are replaced. */
 int contexts_lock(void)

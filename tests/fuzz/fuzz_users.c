@@ -51,6 +51,7 @@ static void fuzz_changes(struct slice in)
 		user.view_stations = SLICE("a*,");
 		if (!user.view && in.p[1] & 0x80) user.subscribe = SLICE("a.>,");
 		user.is_restricted |= user.subscribe.n > 0;
+		user.id = in.p[1] & 0x40 ? in.p[0] : 0;
 		struct buf row = { 0 };
 		user_row_encode(&row, &user);
 		const struct record r = { .kind = (uint8_t)(CATALOGUE_USER_ADD + in.p[1] % 4),

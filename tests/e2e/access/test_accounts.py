@@ -27,7 +27,8 @@ def add_acme(server):
 
 def test_life_of_a_stored_account(make_server):
     rest = 'web { listen: "127.0.0.1:-1" }\njournal { slot_size: 1MB, slot_count: 4 }\n'
-    server = make_server(config=SYSTEM + rest, jetstream=True)
+    guest = "authorization { users: [{ user: guest }] }\nno_auth_user: guest\n"
+    server = make_server(config=guest + SYSTEM + rest, jetstream=True)
     add_acme(server)
     with Raw(server, **ANN) as ann, Raw(server, **ANN), Raw(server) as anonymous:
         assert "maximum account" in login_error(server, **ANN).lower()

@@ -39,3 +39,20 @@ def test_account_is_added_changed_given_a_user_and_removed(make_site, visit, tmp
     press(page, "Purge acme")
     submit(page, "Purge", {"Type acme to confirm": "acme"}, command="thebes account purge acme --yes")
     expect(page.get_by_text("The removed account acme still has streams")).to_be_hidden()
+
+
+@pytest.mark.bulk
+def test_the_first_account_asks_before_it_closes_the_global_one(make_site, visit):
+    site = make_site(users=False, config=f'accounts {{ SYS {{ users: [{{ user: root, password: "{PASSWORD}" }}] }} }}\nsystem_account: SYS')
+    assert thebes("station", "add", "orders", "--server", site.server.url())[0] == 0
+    site.has_users = True
+    page = visit(site, "/accounts")
+    page.allowed.append("409")
+    press(page, "New account")
+    page.get_by_role("dialog").get_by_label("Name").fill("acme")
+    press(page.get_by_role("dialog"), "Create")
+    question = page.get_by_role("dialog", name="Close the global account?")
+    expect(question).to_contain_text("no_auth_user")
+    press(question, "Add and close")
+    expect(rows(page, "Accounts")).to_contain_text(["acme"])
+    assert thebes("station", "ls", "--server", site.server.url())[0] == 1

@@ -43,6 +43,7 @@ static struct user_state user_state_at(const struct catalogue *catalogue, unsign
 	const struct stored_user *u = catalogue_user_find(catalogue, user_name(name));
 	if (!u) return (struct user_state) { 0 };
 	ASSERT(!u->subscribe.n || slice_eq(u->subscribe, u->stations[STATIONS_READ]));
+	ASSERT(!u->id || u->id == le64_get(u->stations[STATIONS_READ].p));
 	return (struct user_state) { le64_get(u->hash.p), u->request_id, slice_eq(u->account, account_name(1)),
 		u->is_restricted ? le64_get(u->stations[STATIONS_READ].p) : 0 };
 }
@@ -102,7 +103,8 @@ static void user_call_start(struct user_world *uw, struct catalogue *catalogue)
 		.stations[STATIONS_READ] = slice_of(hash, sizeof hash),
 		.subscribe = uw->call_count % 2 ? slice_of(hash, sizeof hash) : SLICE_NULL,
 		.is_restricted = true,
-		.request_id = c->wanted.added_by };
+		.request_id = c->wanted.added_by,
+		.id = uw->call_count % 3 ? c->wanted.rights : 0 };
 	uw->until_ns = sim_now_ns(sim) + CHANGE_NS;
 	catalogue_user_change(catalogue, c->kind, &user, &c->req);
 }

@@ -39,7 +39,15 @@ void auth_session_take_mark(struct auth_session *s, struct slice mark, struct sl
 /* The body of a pull request whose sender has lost the right to pull: its waiting pulls end. Other servers refuse it. */
 #define SENDER_PULLS_REVOKED SLICE("-REVOKED")
 
-/* Returns false for a schedule that names subjects beyond its sender's rights. A stream behind a link cannot check that. */
+/* Returns false for a schedule or a rollup beyond its sender's rights. A stream behind a link cannot check that. */
 bool msg_schedule_may_cross(const struct msg *m);
+/* Returns false for a request that only a leader which knows its sender can check (auth_is_limited). */
+bool msg_request_may_cross(const struct msg *m);
+/* With an empty default domain, requests to the own API go over a leaf connection. */
+static inline bool msg_may_cross_leaf(const struct msg *m)
+{
+	return (!m->header.n || msg_schedule_may_cross(m)) &&
+	       (m->subject.n == 0 || m->subject.p[0] != '$' || msg_request_may_cross(m));
+}
 
 #endif

@@ -94,3 +94,21 @@ bool msg_schedule_may_cross(const struct msg *m)
 	if (auth_denies_rollup(s, m, stream)) return false;
 	return source.n == 0 || (subject_is_valid(source) && auth_may_get_last(s, stream, source));
 }
+
+/* ---- requests ---- */
+
+/* A reset needs the permission to delete the consumer. */
+bool msg_request_may_cross(const struct msg *m)
+{
+	if (m->to.n || !slice_has_prefix(m->subject, API_PREFIX)) return true;
+	const struct auth_session *s = sink_origin(m->from).session;
+	if (!s || !auth_has_station_rights(s)) return true;
+
+	const struct link_request q = link_request_of(s->permissions, m->subject, m->subject);
+	struct buf removal = { 0 };
+	if (q.rule == LINKS_RESET || q.rule == LINKS_REWIND)
+		buf_printf(&removal, "$JS.API.CONSUMER.DELETE.%.*s", SLICE_FMT(q.names));
+	const bool is_limited = permissions_limit(s->permissions, removal.n ? buf_slice(&removal) : m->subject);
+	buf_deinit(&removal);
+	return !is_limited;
+}

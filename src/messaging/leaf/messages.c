@@ -78,7 +78,7 @@ static bool leaf_may_send(struct leaf *l, const struct sub *s, const struct msg 
 		subject = object_subject_plain(subject); /* as rules and permissions name it */
 	}
 	if (!leaf_passes(l, &l->sends, subject)) return false;
-	if (m->header.n && !msg_schedule_may_cross(m)) return false;
+	if (!msg_may_cross_leaf(m)) return false;
 	if (!l->session.permissions)
 		return !l->home->account->hosts_callout || auth_can_deliver(&l->session, subject, s->queue);
 	l->conn.net->work += PERMISSION_WORK;

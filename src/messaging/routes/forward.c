@@ -110,7 +110,7 @@ static bool forward_deliver(struct sink *sink, struct sub *s, const struct msg *
 	if (s->leaf != SUB_NO_LEAF && message_leaf_cluster(m).n &&
 		slice_eq(message_leaf_cluster(m), forward_leaf(sink, s).cluster))
 		return false;
-	if (m->header.n && s->leaf != SUB_NO_LEAF && !msg_schedule_may_cross(m)) return false;
+	if (s->leaf != SUB_NO_LEAF && !msg_may_cross_leaf(m)) return false;
 	/* A stored consumer can have a deliver subject that is refused for a new one. */
 	if (m->subject.n > SUBJECT_BYTES_MAX || m->to.n > SUBJECT_BYTES_MAX || m->reply.n > SUBJECT_BYTES_MAX) {
 		forward_count_cut(r, m, "a subject has more than 65,535 bytes");

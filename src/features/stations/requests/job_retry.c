@@ -8,7 +8,8 @@
 
 #include "requests/jobs.h"
 #include "thebes/api_handlers.h"
-#include "thebes/auth_requests.h"
+#include "thebes/auth_manage.h"
+#include "thebes/consumer_queue.h"
 #include "thebes/consumer_retry.h"
 #include "thebes/dead_letters.h"
 #include "thebes/station_firing.h"
@@ -303,6 +304,22 @@ static void retry_step(struct stream_req *q)
 /* ---- the request ---- */
 
 /* It resends dead letters, so an entry that denies that applies too. */
+/* The producer of a queue may retry jobs. In another station, it would resend the dead letters of other teams' groups. */
+static bool sender_may_retry(const struct api_arrival *q, const struct auth_session *session, struct js_error *e)
+{
+	if (!auth_lacks_manage(session, q->msg->subject, q->names) || auth_reads_group(session, q->names, SLICE_NULL))
+		return true;
+	const struct station *s = stations_find(q->home->api->stations, q->home->account->name, q->names);
+	if (s && stream_config_is_for_jobs(station_listed_config(s))) return true;
+
+	struct buf right = { 0 };
+	auth_print_missing_read(session, q->names, SLICE_NULL, &right);
+	(void)js_error_set(e, JS_STATION_DENIED, "Permissions Violation for a retry in \"%.*s\" %s",
+		SLICE_FMT(q->names), buf_str(&right));
+	buf_deinit(&right);
+	return false;
+}
+
 bool api_rights_retry(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	const struct auth_session *session = sink_origin(q->msg->from).session;
@@ -310,7 +327,7 @@ bool api_rights_retry(const struct api_arrival *q, struct api_rights *rights, st
 	if (session && auth_denies_request(session, "DLS.RESEND", q->names, SLICE_NULL))
 		return js_error_set(
 			e, JS_STATION_DENIED, "the user is not allowed to resend jobs of %.*s", SLICE_FMT(q->names));
-	return true;
+	return sender_may_retry(q, session, e);
 }
 
 /* Returns false after refusing the request. */

@@ -19,10 +19,17 @@ const USERS_A_PAGE = 100;
 /** @typedef {import("../ui/form.js").Field} Field */
 /** @typedef {import("../ui/form.js").Values} Values */
 
-/** @type {{member: keyof Api.User & `${string}_stations`, option: string, label: string, placeholder?: string}[]} */
+/** @type {{member: keyof Api.User & `${string}_stations`, option: string, label: string, placeholder?: string, hint?: string}[]} */
 const LISTS = [
-	{ member: "read_stations", option: "read", label: "May read", placeholder: "orders*, payments" },
+	{
+		member: "read_stations",
+		option: "read",
+		label: "May read",
+		placeholder: "orders*, payments/billing",
+		hint: "Stations, separated by commas; * stands for any characters, and STATION/GROUP allows one group.",
+	},
 	{ member: "write_stations", option: "write", label: "May write", placeholder: "orders" },
+	{ member: "manage_stations", option: "manage", label: "May manage", hint: "Change, purge and remove stations; reset and remove groups." },
 	{ member: "deny_read_stations", option: "deny-read", label: "May never read" },
 	{ member: "deny_write_stations", option: "deny-write", label: "May never write" },
 ];
@@ -60,21 +67,21 @@ const rightsFields = (user) => [
 		value: user?.view_payloads,
 		when: (values) => values.role === "viewer",
 	},
-	...LISTS.map(({ member, label, placeholder }, index) => ({
+	...LISTS.map(({ member, label, placeholder, hint }, index) => ({
 		name: member,
 		label,
 		placeholder,
 		value: (user && isRestricted(user) && index < 2 && !user.read_stations && !user.write_stations ? ["*"] : user?.[member])?.join(
 			", ",
 		),
-		half: true,
+		half: member !== "manage_stations",
 		mono: true,
-		hint: index === 0 && "Stations, separated by commas; * stands for any characters.",
+		hint,
 		when: (/** @type {Values} */ values) => values.role === "some",
 		// A user without any list would get all stations.
 		check: (/** @type {string} */ text, /** @type {Values} */ values) =>
 			index === 0 &&
-			![text, values.write_stations, values.subscribe].some((list) => commaList(list).length) &&
+			![text, values.write_stations, values.manage_stations, values.subscribe].some((list) => commaList(list).length) &&
 			"Name a station to read or to write.",
 	})),
 	{
@@ -91,17 +98,21 @@ const rightsFields = (user) => [
 /** @type {(values: Values, user?: Api.User) => boolean} */
 const setsSubjects = (values, user) => values.role === "some" && Boolean(commaList(values.subscribe).length || user?.subscribe);
 
-/** @param {Values} values */
-const rights = (values) => ({
+// An empty list to manage is left out unless it replaces one: nodes of the previous release refuse the member.
+/** @type {(values: Values, user?: Api.User) => typeof LISTS} */
+const listsToSet = (values, user) => LISTS.filter(({ member }) => member !== "manage_stations" || commaList(values[member]).length || user?.[member]);
+
+/** @param {Values} values @param {Api.User} [user] */
+const rights = (values, user) => ({
 	...(values.role === "some" && { subscribe: commaList(values.subscribe) }),
 	user_type: values.role === "some" ? "application" : values.role,
 	...(values.role === "viewer" && { view_stations: commaList(values.view_stations), view_payloads: Boolean(values.view_payloads) }),
-	...(values.role === "some" && Object.fromEntries(LISTS.map(({ member }) => [member, commaList(values[member])]))),
+	...(values.role === "some" && Object.fromEntries(listsToSet(values, user).map(({ member }) => [member, commaList(values[member])]))),
 });
 
 /** @type {(values: Values, user?: Api.User) => Record<string, string>} */
 const listOptions = (values, user) => ({
-	...Object.fromEntries(LISTS.map(({ member, option }) => [option, commaList(values[member]).join(",")])),
+	...Object.fromEntries(listsToSet(values, user).map(({ member, option }) => [option, commaList(values[member]).join(",")])),
 	...(setsSubjects(values, user) && { subscribe: commaList(values.subscribe).join(",") }),
 });
 
@@ -146,7 +157,7 @@ const changeRights = (user) =>
 		},
 		run: (values) =>
 			send("PATCH", path("users/{user}", user.name), {
-				body: { ...rights(values), all_stations: values.role === "some" ? undefined : true },
+				body: { ...rights(values, user), all_stations: values.role === "some" ? undefined : true },
 			}),
 		done: `Changed the permissions of ${user.name}`,
 	});
@@ -184,12 +195,12 @@ async function removeUser(name) {
 	});
 }
 
-/** @type {(user: Api.User, right: "read" | "write" | "view") => import("../lib/dom.js").View} */
+/** @type {(user: Api.User, right: "read" | "write" | "manage" | "view") => import("../lib/dom.js").View} */
 function stationsOf(user, right) {
 	/** @type {string[][]} */
 	const [allowed, denied] = [
 		user[`${right}_stations`] ?? (user.read_stations || user.write_stations ? [] : ["*"]),
-		right === "view" ? [] : (user[`deny_${right}_stations`] ?? []),
+		right === "view" ? [] : (user[right === "read" ? "deny_read_stations" : "deny_write_stations"] ?? []),
 	];
 	if (!allowed.length) return h("span.muted", "None");
 	const names = (/** @type {string[]} */ list) => list.map((name) => h("code.chip", name));
@@ -238,6 +249,7 @@ export default function usersPage(page) {
 				{ title: "Type", cell: typeBadge },
 				{ title: "Reads", cell: (user) => stationsOf(user, user.view_stations ? "view" : "read"), wide: true },
 				{ title: "Writes", cell: (user) => stationsOf(user, "write"), wide: true },
+				{ title: "Manages", cell: (user) => stationsOf(user, "manage"), wide: true },
 				{ title: "Subscribes to", cell: (user) => h("span.row", user.subscribe?.map((subject) => h("code.chip", subject))), wide: true },
 				{ title: "Created", cell: (user) => timeAgo(user.created), wide: true, numeric: true },
 				{ title: "", cell: actions, numeric: true },

@@ -171,7 +171,7 @@ async def test_a_deny_rule_holds_for_every_form_of_a_get_on_every_node(make_serv
 
 async def test_a_reset_needs_the_right_to_create_the_consumer_as_it_is(make_server, login):
     nodes = await asyncio.to_thread(Nodes(make_server, config=users(
-        reader="read_stations: s", filtered='publish: {deny: "$JS.API.CONSUMER.CREATE.s$1.*.s$1.secret"}',
+        reader="read_stations: s, manage_stations: s", filtered='publish: {deny: "$JS.API.CONSUMER.CREATE.s$1.*.s$1.secret"}',
         keeper='publish: {deny: "$JS.API.CONSUMER.DELETE.>"}')).start)
     root = await login(nodes[0], "root")
     assert await root.stream("s$1", subjects=["s$1.>"]) == await root.push("s$1", "bank", "bank.transfer") == ""
@@ -189,7 +189,7 @@ async def test_a_reset_needs_the_right_to_create_the_consumer_as_it_is(make_serv
 
 # ---- staying inside stations ----
 
-CONFINED = users(app="read_stations: app, write_stations: app", mixed='write_stations: mixed, subscribe: "shop.>"',
+CONFINED = users(app="read_stations: app, write_stations: app, manage_stations: app", mixed='write_stations: mixed, manage_stations: mixed, subscribe: "shop.>"',
                  subjects='publish: ["$JS.API.STREAM.CREATE.own", "$JS.API.CONSUMER.CREATE.own.*"], subscribe: "_INBOX.>"')
 
 
@@ -240,7 +240,7 @@ async def test_rights_on_stations_keep_a_user_inside_them(make_server, login):
     assert (await overheard.next_msg(30)).data == b"last"
 
 
-WATCHER = 'read_stations: app, write_stations: app, subscribe: ["svc.>", "_INBOX_own.>"], publish: {allow: "svc.open", deny: "svc.pay"}'
+WATCHER = 'read_stations: app, write_stations: app, manage_stations: app, subscribe: ["svc.>", "_INBOX_own.>"], publish: {allow: "svc.open", deny: "svc.pay"}'
 
 
 async def test_a_right_to_subscribe_makes_the_server_deliver_to_no_service(make_server, login):
@@ -270,8 +270,8 @@ async def test_a_right_to_subscribe_makes_the_server_deliver_to_no_service(make_
 
 
 async def test_rights_on_stations_cover_every_request_about_their_messages_and_groups(make_server, login):
-    server = make_server(jetstream=True, config=CONFIG + users(app='read_stations: "app*", write_stations: "app*"', reader='read_stations: "app*"',
-                                                             writer='write_stations: "app*"'))
+    server = make_server(jetstream=True, config=CONFIG + users(app='read_stations: "app*", write_stations: "app*", manage_stations: "app*"',
+                                                             reader='read_stations: "app*"', writer='write_stations: "app*"'))
     app, reader, writer = [await login(server, name) for name in ("app", "reader", "writer")]
     for name in ("app", "app2"):
         good(command(server, "station", "add", name, "--group", "g", user="app"))
@@ -283,7 +283,7 @@ async def test_rights_on_stations_cover_every_request_about_their_messages_and_g
     good(command(server, "dls", "copy", "app", "app2", "1", user="app"))
     assert good(command(server, "consume", "app2", "--group", "g", user="reader")) == "one\n"
     good(command(server, "dls", "rm", "app", "1", "--erase", "-y", user="app"))
-    assert "write station app2" in await reader.refusal(f"{PLAIN}STREAM.MSG.DELETE.app2$1", {"seq": 1})
+    assert "manage station app2" in await reader.refusal(f"{PLAIN}STREAM.MSG.DELETE.app2$1", {"seq": 1})
     assert await reader.refusal(f"{PLAIN}CONSUMER.PAUSE.app$1.g") == ""
 
     assert await app.stream("app3$1", subjects=["app3$1.>"], allow_direct=True) == ""
@@ -370,7 +370,7 @@ async def test_a_reload_ends_what_runs_under_a_lost_right(make_server, login):
 
 
 async def test_a_lost_subject_ends_deliveries_to_it_and_a_station_keeps_it_until_it_is_changed(make_server, login):
-    rights = "read_stations: tap, write_stations: tap"
+    rights = "read_stations: tap, write_stations: tap, manage_stations: tap"
     server = make_server(jetstream=True, config=CONFIG + users(app=rights + ', subscribe: "events.>", publish: "svc.>"'))
     root, app = await login(server, "root"), await login(server, "app")
     good(command(server, "station", "add", "tap", "--subjects", "events.>", "--group", "g", user="app"))

@@ -26,7 +26,7 @@ USERS = """authorization { users: [{ user: admin, password: p },
         publish { deny: "$JS.API.STREAM.INFO.jobs$2" } } },
     { user: of-stream, password: p, permissions { publish: "$JS.API.STREAM.PURGE.jobs" } },
     { user: no-name, password: p, permissions { publish { deny: [jobs, "$JS.API.CONSUMER.DELETE.jobs.*"] } } },
-    { user: no-partition, password: p, permissions { read_stations: jobs, write_stations: jobs,
+    { user: no-partition, password: p, permissions { read_stations: jobs, write_stations: jobs, manage_stations: jobs,
         publish { deny: ["jobs$2.>", "$JS.API.CONSUMER.DELETE.jobs$2.workers"] } } } ] }
 """
 

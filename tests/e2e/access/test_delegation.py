@@ -17,7 +17,7 @@ DENIED = 15601
 JOBS = {"station": "jobs"}
 USERS = """users: [{ user: free, password: pw }
     { user: elsewhere, password: pw, permissions: { publish: { deny: "payroll.>" } } }
-    { user: lister, password: pw, permissions: { read_stations: [jobs, "own*"], write_stations: "own*" } }
+    { user: lister, password: pw, permissions: { read_stations: [jobs, "own*"], write_stations: "own*", manage_stations: "own*" } }
     { user: keeper, password: pw, permissions: { publish: { deny: [
         "*.API.*.DELETE.>", "$JS.*.API.*.DELETE.>", "$JS.*.API.DLS.GET.secret$1"] } } }]"""
 IMPORTS = accounts(
@@ -50,7 +50,7 @@ def check_commands(server):
     keeper, lister = command_of(server, "keeper"), command_of(server, "lister")
     bad(keeper("station", "rm", "jobs", "-y"), 1, "STREAM.DELETE")
     bad(keeper("group", "rm", "jobs", "g", "-y"), 1, "CONSUMER.DELETE")
-    bad(lister("station", "rm", "jobs", "-y"), 1, "write station jobs")
+    bad(lister("station", "rm", "jobs", "-y"), 1, "manage station jobs")
     assert len(lines(lister("station", "ls", "-j"))) == 1
     good(keeper("group", "info", "jobs", "g"))
     good(lister("station", "add", "own", "--group", "g"))
@@ -91,7 +91,9 @@ def test_prefixes_other_names_and_chains_of_imports(importing):
     assert keeper.ask("remove", JOBS)["error"]["err_code"] == DENIED
     assert keeper.ask("$JS.API.THEBES.CONSUMER.RESET.jobs$1.g", {})["error"]["err_code"] == DENIED
     assert Tenant(importing, "third").ask("$JS.API.THEBES.STATION.DELETE", JOBS)["error"]["err_code"] == DENIED
-    assert "error" not in Tenant(importing, "lister").ask("$JS.API.THEBES.CONSUMER.RESET.jobs$1.g", {"deliver_policy": "all"})
+    lister = Tenant(importing, "lister")
+    assert lister.ask("$JS.API.THEBES.CONSUMER.RESET.jobs$1.g", {"deliver_policy": "all"})["error"]["err_code"] == DENIED
+    assert lister.ask("$JS.API.CONSUMER.DELETE.jobs$1.g", {})["error"]["err_code"] == DENIED
     assert "error" not in Tenant(importing, "elsewhere").ask("far.API.THEBES.STATION.INFO", JOBS)
     assert "error" not in Tenant(importing, "free").ask("remove", JOBS)
 

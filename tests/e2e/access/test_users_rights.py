@@ -57,8 +57,8 @@ async def check_forwarding_needs_the_right_to_read(root, blind, sighted, name):
 
 async def test_forwarding_the_messages_of_a_station_needs_the_right_to_read_it(make_server, connect):
     server = make_server(jetstream=True, config=CONFIG + """authorization { users: [{user: root, password: memphis},
-        {user: blind, password: memphis, permissions: {write_stations: "*", read_stations: mine}},
-        {user: sighted, password: memphis, permissions: {write_stations: "*", read_stations: secret}}] }""")
+        {user: blind, password: memphis, permissions: {write_stations: "*", manage_stations: "*", read_stations: mine}},
+        {user: sighted, password: memphis, permissions: {write_stations: "*", manage_stations: "*", read_stations: secret}}] }""")
     good(user_command(server, "add", "stored", "--deny-read", "secret", input=SECRET))
     root, blind, sighted = [await connect(server, user=user, password="memphis") for user in ("root", "blind", "sighted")]
     for nc in (blind, await connect(server, user="stored", password=SECRET)):

@@ -10,14 +10,15 @@ pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 CONFIG = """authorization { users: [
     { user: admin, password: x }
     { user: reader, password: x, permissions: { read_stations: "orders*", write_stations: secret } }
-    { user: writer, password: x, permissions: { write_stations: "orders*", publish: { deny: "$JS.API.STREAM.DELETE.orders$2" } } }
+    { user: writer, password: x, permissions: { write_stations: "orders*", manage_stations: "orders*", publish: { deny: "$JS.API.STREAM.DELETE.orders$2" } } }
+    { user: producer, password: x, permissions: { write_stations: "orders*" } }
     { user: member, password: x, permissions: { publish: ["$JS.API.STREAM.INFO.*", "$JS.API.CONSUMER.INFO.*.g"] } }
 ] }"""
 
 
 def test_a_writer_learns_that_the_station_exists_and_which_right_its_group_needs(make_server):
     server = make_server(config=CONFIG, jetstream=True)
-    result = thebes("station", "add", "orders", "--group", "g", "-s", server.url("writer", "x"))
+    result = thebes("station", "add", "orders", "--group", "g", "-s", server.url("producer", "x"))
     bad(result, 1, "station orders exists, but adding a group needs permission to read it (read_stations)")
     good(thebes("group", "add", "orders", "g", "-s", server.url("reader", "x")))
 
@@ -43,7 +44,7 @@ async def test_rights_on_stations_cover_the_commands(make_server):
     (message,) = await group.fetch(1, timeout=30)
     await nc.request(message.reply, b"+TERM", timeout=30)
     await nc.close()
-    assert "1 of 1 dead letters resent" in good(run("writer", "dls", "resend", "orders", "--all"))
+    assert "1 of 1 dead letters resent" in good(run("reader", "dls", "resend", "orders", "--all"))
 
     bad(run("writer", "station", "rm", "orders", "-y"), 1, "Permissions Violation")
     assert good(run("admin", "station", "rm", "orders", "-y")).count("removed station orders") == 2

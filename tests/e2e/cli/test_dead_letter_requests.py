@@ -18,6 +18,7 @@ USERS = """authorization { users: [
     { user: admin, password: x }
     { user: reader, password: x, permissions: { read_stations: [jobs, failed] } }
     { user: writer, password: x, permissions: { write_stations: jobs } }
+    { user: manager, password: x, permissions: { write_stations: jobs, manage_stations: jobs } }
     { user: keeper, password: x, permissions: { publish: { deny: "$JS.API.DLS.DROP.jobs$2" } } }
     { user: listed, password: x, permissions: { publish: ["$JS.API.STREAM.>", "$JS.API.DLS.>", "*.final"] } }
 ] }"""
@@ -63,7 +64,7 @@ async def test_requests_have_the_rights_of_their_sender_on_every_node(make_serve
         assert base64.b64decode((await ask(reader, "GET", id="2:1"))["message"]["data"]) == b"secret"
         assert await refusal(writer, "LIST") == await refusal(writer, "GET", id="2:1") == DENIED
         assert await refusal(reader, "DROP", all=True) == await refusal(reader, "DROP", ids=REFS, erase=True) == DENIED
-        assert await refusal(reader, "RESEND", ids=REFS) == await refusal(reader, "CANCEL") == DENIED
+        assert await refusal(writer, "RESEND", ids=REFS) == await refusal(writer, "CANCEL") == await refusal(writer, "DROP", all=True) == DENIED
         assert await refusal(reader, "INFO", station="other") == DENIED
         assert await refusal(reader, "COPY", target="failed", all=True) == NO_PUBLISH
         assert b"error" in (await reader.request("$JS.API.THEBES.STATION.DLS_LIST", b'{"group":"secret"', timeout=30)).data
@@ -76,10 +77,11 @@ async def test_requests_have_the_rights_of_their_sender_on_every_node(make_serve
     assert [result["seq"] for result in (await ask(admin, "COPY", target="failed", all=True))["results"]] == [1, 2, 3, 4, 5, 6]
     partly = await ask(await connect(nodes[1], user="keeper", password="x"), "DROP", ids=["1:1", "2:1", "1:2"])
     assert (refs(partly["results"]), partly["error"]["err_code"]) == (["1:1"], DENIED)
-    missing, resent = (await ask(writer, "RESEND", ids=["1:1", "1:2"], keep_going=True))["results"]
+    manager = await connect(node, user="manager", password="x")
+    missing, resent = (await ask(manager, "RESEND", ids=["1:1", "1:2"], keep_going=True))["results"]
     assert missing["error"]["err_code"] == NOT_FOUND and resent["success"]
-    assert (await ask(writer, "DROP", all=True, group=""))["job"]["total"] == 0
-    assert (await ask(writer, "DROP", all=True))["job"]["total"] == 5
+    assert (await ask(manager, "DROP", all=True, group=""))["job"]["total"] == 0
+    assert (await ask(manager, "DROP", all=True))["job"]["total"] == 5
 
 
 async def test_only_the_answer_to_the_sender_has_the_message(make_server, connect):

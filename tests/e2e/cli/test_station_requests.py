@@ -87,9 +87,9 @@ async def test_a_request_has_the_rights_of_its_sender(make_server, connect):
     for station in ("jobs", "other"):
         await done(admin, "STATION.CREATE", station=station)
     await done(reader, "GROUP.CREATE", group="g")
-    await done(reader, "GROUP.RESET", group="g", start=FIRST)
+    assert await refusal(reader, "GROUP.RESET", group="g", start=FIRST) == DENIED
     assert [p["config"]["name"] for p in (await done(reader, "STATION.LIST"))["partitions"]] == ["jobs$1"]
-    assert "write station jobs" in (await ask(reader, "STATION.DELETE"))["error"]["description"]
+    assert "manage station jobs" in (await ask(reader, "STATION.DELETE"))["error"]["description"]
     assert await refusal(reader, "STATION.INFO", station="other") == DENIED
     assert await refusal(keeper, "STATION.DELETE") == DENIED
     assert await refusal(keeper, "GROUP.RESET", group="g", start=FIRST) == DENIED

@@ -213,9 +213,10 @@ async def test_each_user_sees_only_what_its_permissions_allow(node, connect):
     for user in ("counter", "stranger"):
         bad(Queue(node, user).job("get", "completed"), 3)
     for user in ("reader", "viewer", "listed"):
-        for verb, name in (("rm", "completed"), ("cancel", "waiting"), ("retry", "dead")):
+        for verb, name in (("rm", "completed"), ("cancel", "waiting"), ("retry", "dead"))[:2 if user == "reader" else 3]:
             bad(Queue(node, user).job(verb, name), 1)
-    for verb, name in (("rm", "completed"), ("cancel", "waiting"), ("retry", "dead")):
+    bad(Queue(node, "writer").job("rm", "completed"), 1, "manage station jobs")
+    for verb, name in (("cancel", "waiting"), ("retry", "dead")):
         good(Queue(node, "writer").job(verb, name))
 
 

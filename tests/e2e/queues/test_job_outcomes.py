@@ -251,8 +251,8 @@ async def test_each_user_sees_and_changes_only_what_its_permission_allows(make_s
     answers = [await producer.get(f"@{ref}"), await producer.ask("JOBS", state="completed"),
                await producer.lookup("done é", seq=ref), await producer.ask("CANCEL", job=ref)]
     assert "private" not in json.dumps(answers)
-    refused = [await worker.ask(verb, job_id=name)
-               for verb, name in [("CANCEL", "delayed"), ("JOB_RETRY", "delayed"), ("JOB_REMOVE", "plain")]]
+    refused = [await user.ask(verb, job_id=name) for user, verb, name in
+               [(worker, "CANCEL", "delayed"), (worker, "JOB_REMOVE", "plain"), (producer, "JOB_REMOVE", "plain")]]
     refused += [await stranger.ask(verb, job_id=name) for name in ("plain", "never added")
                 for verb in ("JOB_GET", "CANCEL", "JOB_RETRY", "JOB_REMOVE")]
     assert [answer.get("error", {}).get("code") for answer in refused] == [403] * len(refused), refused
@@ -260,7 +260,7 @@ async def test_each_user_sees_and_changes_only_what_its_permission_allows(make_s
 
     assert (await producer.ask("CANCEL", job_id="delayed"))["outcome"] == "cancelled"
     assert (await producer.ask("JOB_RETRY", job_id="dead"))["retried"] == 1
-    assert (await producer.ask("JOB_REMOVE", job_id="plain"))["outcome"] == "removed"
+    assert (await admin.ask("JOB_REMOVE", job_id="plain"))["outcome"] == "removed"
 
 
 # ---- upgrades ----

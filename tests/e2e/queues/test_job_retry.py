@@ -167,14 +167,14 @@ def test_rest_keeps_both_ends_of_an_error(node):
     assert good(queue.run("dls", "ls", "jobs")).endswith(" smtplib.Gone: try later\n")
 
 
-def test_retrying_needs_the_write_permission_and_is_audited(make_server):
+def test_retrying_needs_a_permission_and_is_audited(make_server):
     server = make_server(jetstream=True, config="""authorization { users: [{user: root, password: p},
-        {user: reader, password: p, permissions: {read_stations: jobs}},
+        {user: reader, password: p, permissions: {read_stations: "jobs/workers"}},
         {user: writer, password: p, permissions: {write_stations: jobs}},
         {user: app, password: p, permissions: {publish: {deny: "$JS.API.DLS.RESEND.>"}}}] }""")
     root, reader, writer, app = [JobQueue(server, user, "p") for user in ("root", "reader", "writer", "app")]
     root.create().add("x", "--delay", "1h")
-    bad(reader.run("job", "retry", "jobs", nth_seq(1)), 1, "write station jobs")
+    bad(reader.run("job", "retry", "jobs", nth_seq(1)), 1, "read all groups of station jobs")
     bad(app.run("job", "retry", "jobs", "--all"), 1, "not allowed")
     assert retry(writer, nth_seq(1)) == [0, 0, 1, 0]
 

@@ -81,7 +81,7 @@ static void each_permission_allows_its_own_requests(void **state)
 		{ "$JS.API.CONSUMER.CREATE.s$1.*", "-+---" },
 		{ "$JS.API.CONSUMER.CREATE.s$1.team#a", "-+++-" },
 		{ "$JS.API.CONSUMER.CREATE.s$1.team", "-+-+-" },
-		{ "$JS.API.CONSUMER.MSG.NEXT.s$1.Team#a", "-++--" },
+		{ "$JS.API.CONSUMER.MSG.NEXT.s$1.team#a", "-++--" },
 		{ "$JS.API.CONSUMER.DELETE.s$1.team#a", "-\?\?+-" },
 		{ "$JS.API.DLS.RESEND.s$1", "-+?+-" },
 		{ "$JS.ACK.s$1.team#a.1.1.1.1.0", "-++--" },

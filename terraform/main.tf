@@ -27,6 +27,7 @@ locals {
       config    = { cluster = { merge = { authorization = { user = "node", password = "<< $CLUSTER_PASSWORD >>" } } } }
       container = { env = { CLUSTER_PASSWORD = { valueFrom = { secretKeyRef = { name = var.cluster_secret, key = "password" } } } } }
     }),
+    var.login == null ? "" : yamlencode({ config = { login = var.login } }),
     var.users_secret == null ? "" : yamlencode({ config = { users = { secretName = var.users_secret } } }),
     var.tls_secret == null ? "" : yamlencode({ config = {
       for port, is_open in { nats = true, web = var.console, websocket = var.websocket, leafnodes = var.leafnodes } :
@@ -51,8 +52,8 @@ resource "helm_release" "thebes" {
 
   lifecycle {
     precondition {
-      condition     = var.service_type == "ClusterIP" || var.users_secret != null || var.expose_without_users
-      error_message = "This service type lets clients outside Kubernetes connect. Set users_secret, or expose_without_users if `values` has the logins."
+      condition     = var.service_type == "ClusterIP" || var.login != "anonymous" || var.users_secret != null || var.expose_without_users
+      error_message = "This service type lets clients outside Kubernetes connect. Set users_secret or another login, or accept anonymous access with expose_without_users."
     }
   }
 }

@@ -49,8 +49,14 @@ variable "memory" {
   default     = null
 }
 
+variable "login" {
+  description = "Without users_secret: admin (a generated password; the default) or anonymous. The upgrade of a release without users needs one of them."
+  type        = string
+  default     = null
+}
+
 variable "users_secret" {
-  description = "Existing secret whose key users.conf has the users. Without users every client may do everything."
+  description = "Existing secret whose key users.conf has the users, in the place of the generated user admin."
   type        = string
   default     = null
 }
@@ -78,7 +84,7 @@ variable "service_type" {
 }
 
 variable "expose_without_users" {
-  description = "Accept a NodePort or LoadBalancer without users_secret."
+  description = "Accept a NodePort or LoadBalancer with the login anonymous."
   type        = bool
   default     = false
 }
@@ -102,7 +108,7 @@ variable "leafnodes" {
 }
 
 variable "apply_file" {
-  description = "Text of a file for `thebes apply`, with stations, flows and more. With users, put apply.env into `values`."
+  description = "Text of a file for `thebes apply`, with stations, flows and more. With users_secret, put apply.env into `values`."
   type        = string
   default     = null
 }

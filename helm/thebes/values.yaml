@@ -38,7 +38,12 @@ config:
       merge: {} # of the map `tls` in the configuration
       patch: []
 
-  # Users with their passwords: an existing secret whose key `key` is a part of the configuration file, with `authorization` or `accounts`:
+  # If the values have no users, clients log in as `admin`, with the password in adminSecret (docs/operate/kubernetes.md#the-administrators-password).
+  # `anonymous` adds no user, so that every client may do everything. The upgrade of a release without users stops until this is `admin` or `anonymous`.
+  login: ""
+
+  # Users with their passwords, in the place of `admin`: an existing secret whose key `key` is a part of the configuration file, with `authorization`
+  # or `accounts`:
   #   authorization { users: [ { user: "orders", password: "$2a$11$…" } ] }
   users:
     secretName: ""
@@ -115,11 +120,11 @@ config:
     enabled: true # without it the pod has no probes
     port: 8222
 
-  # The console and the REST API (docs/operate/web.md). Users log in with the passwords of config.users.
+  # The console and the REST API (docs/operate/web.md). They have the same logins as the port for clients.
   web:
     enabled: false
     port: 9000
-    allowAnonymous: false # true: without users, whoever reaches the port may do everything
+    allowAnonymous: false # true: with `login: anonymous`, whoever reaches the port may do everything
     trustedProxies: []    # networks of the Ingress controller, such as 10.0.0.0/8; the server then sees the addresses of clients
     tls:                  # not needed if the Ingress ends TLS
       enabled: false
@@ -290,6 +295,14 @@ reloader:
   merge: {}
   patch: []
 
+# The secret whose key `password` is that of the user `admin`. Before each installation and upgrade, a Job creates it if it is missing. Nothing
+# changes or removes it.
+adminSecret:
+  name: ""     # <full name>-admin
+  create: true # false: no Job and no Role; create the secret yourself, with a password that has no '
+  merge: {}    # of the Job
+  patch: []
+
 # Before an upgrade, a Job runs `thebes server -t` with the new image, configuration and secrets. If it fails, so does the command of Helm, and
 # the release stays as it was.
 configCheck:
@@ -306,7 +319,7 @@ apply:
   files: {}         # the texts that it refers to with {file: NAME}, by name
   configMapName: "" # in the place of both: an existing ConfigMap with the key thebes.yaml
   secretName: ""    # existing secret, whose keys become files in /etc/thebes-secrets
-  env: {}           # as container.env: THEBES_USER and THEBES_PASSWORD of a management user, and the names of {env: NAME}
+  env: {}           # as container.env: the names of {env: NAME}; with your own users, THEBES_USER and THEBES_PASSWORD of a management user
   prune: false      # true: removes what the sections of the file lack, stations with their messages
   acceptLoss: false # true: confirms changes that keep less, such as a shorter retention; prune does so too
   updateSecrets: false

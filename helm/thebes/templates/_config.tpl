@@ -4,8 +4,17 @@
 {{- define "thebes.storeKeyDir" }}/etc/thebes-store-key{{ end }}
 {{- define "thebes.pidFile" }}/var/run/nats/nats.pid{{ end }}
 
-{{- /* The configuration as YAML, with the changes of config.merge and config.patch. */}}
+{{- /* The configuration as YAML. */}}
 {{- define "thebes.config" -}}
+{{- $config := include "thebes.configGiven" . | fromYaml -}}
+{{- if include "thebes.hasAdmin" . -}}
+  {{- include "thebes.merge" (list $config (include "thebes.adminUsers" $config | fromYaml)) -}}
+{{- end -}}
+{{- toYaml $config -}}
+{{- end }}
+
+{{- /* The same without the users of _login.tpl: what the values give, with the changes of config.merge and config.patch. */}}
+{{- define "thebes.configGiven" -}}
 {{- include "thebes.changed" (list (include "thebes.configMade" .) .Values.config) -}}
 {{- end }}
 
@@ -80,29 +89,6 @@ users$include: {{ printf "%s/%s" .dir .key | quote }}
 jetstream:
   {{- include "thebes.changed" (list (include "thebes.configJetstream" .) $config.jetstream) | nindent 2 }}
 {{- end }}
-{{- end }}
-
-{{- /* Not empty if clients have to log in. A file that is included where users belong is assumed to have some. */}}
-{{- define "thebes.requiresLogin" -}}
-{{- $config := include "thebes.config" . | fromYaml -}}
-{{- $places := list $config.authorization -}}
-{{- if kindIs "map" $config.accounts -}}
-  {{- $system := $config.system_account | default $config.system | default "$SYS" | toString -}}
-  {{- $places = concat $places (list $config.accounts) (omit $config.accounts $system | values) -}}
-{{- end -}}
-{{- if not $config.no_auth_user -}}
-  {{- range $key, $value := $config -}}
-    {{- if and $value (regexMatch "(?i)^(oidc|operators?|trusted(_keys)?|.*(user|auth|account|operator).*[$]include)$" $key) }}true{{ end -}}
-  {{- end -}}
-  {{- range $places -}}
-    {{- if kindIs "map" . -}}
-      {{- range $key, $value := . -}}
-        {{- if and $value (regexMatch "(?i)^(users|pass|password|token|auth_callout|.*[$]include)$" $key) }}true{{ end -}}
-      {{- end -}}
-    {{- end -}}
-  {{- end -}}
-{{- end -}}
-{{- if kindIs "map" $config.tls }}{{ if or $config.tls.verify $config.tls.verify_and_map }}{{ if not $config.allow_non_tls }}true{{ end }}{{ end }}{{ end -}}
 {{- end }}
 
 {{- /* Gets a list: root context, the values `tls` of a port, whether the port always verifies certificates. */}}

@@ -5,6 +5,9 @@
 metadata:
   labels:
     {{- include "thebes.labels" . | nindent 4 }}
+    {{- if include "thebes.hasAdmin" . }}
+    {{ include "thebes.adminLabel" . }}: "true"
+    {{- end }}
   annotations:
     {{- if .Values.podTemplate.configChecksumAnnotation }}
     checksum/config: {{ include "thebes.config" . | sha256sum }}
@@ -140,6 +143,12 @@ env:
   {{- /* The server reads the text like a value of its configuration file. */}}
   - name: ZONE_TAG
     value: '"zone:$(ZONE)"'
+  {{- end }}
+  {{- if include "thebes.hasAdmin" . }}
+  {{- include "thebes.env" (include "thebes.adminEnv" . | fromYaml) | nindent 2 }}
+  {{- /* In quotes, because a password that begins with a digit would be read as a number. */}}
+  - name: THEBES_ADMIN_PASSWORD
+    value: "'$(THEBES_PASSWORD)'"
   {{- end }}
   {{- with .Values.container.env }}
   {{- include "thebes.env" . | nindent 2 }}

@@ -43,6 +43,10 @@
     {{- end -}}
   {{- end -}}
 {{- end -}}
+{{- range include "thebes.portsWithoutLogin" . | fromJsonArray -}}
+  {{- $found = append $found (printf "config.%s.enabled: needs a login, because config.nats.tls verifies only its own port. %s" .
+    "Set config.users, or `authorization` or tls.verify for this port, or config.login=anonymous.") -}}
+{{- end -}}
 {{- range $name := list "streaming" "tiering" "zones" -}}
   {{- if and (get $values.config $name | default dict).enabled (not $values.config.jetstream.enabled) -}}
     {{- $found = append $found (printf "config.%s.enabled: needs config.jetstream.enabled." $name) -}}

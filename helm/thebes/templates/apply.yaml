@@ -23,6 +23,7 @@
     {{- $_ := set $env "THEBES_CA" (printf "%s/%s" .dir .key) -}}
   {{- end -}}
 {{- end -}}
+{{- if include "thebes.hasAdmin" . }}{{ $env = merge $env (include "thebes.adminEnv" . | fromYaml) }}{{ end -}}
 {{- range $name, $value := $apply.env }}{{ $_ := set $env $name $value }}{{ end -}}
 apiVersion: batch/v1
 kind: Job

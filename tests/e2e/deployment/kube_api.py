@@ -32,8 +32,8 @@ class Kubernetes(contextlib.ExitStack):
                    f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}", "--service-cluster-ip-range=10.96.0.0/24", *flags)
         until(self.is_ready, "the API server", seconds=400, pause=0.3)
 
-    def start(self):
-        self.start_api()
+    def start(self, *flags):
+        self.start_api(*flags)
         self.config.write_text(json.dumps({
             "apiVersion": "v1", "kind": "Config", "current-context": "test",
             "clusters": [{"name": "test", "cluster": {"server": f"https://127.0.0.1:{self.port}", "certificate-authority": str(self.authority)}}],

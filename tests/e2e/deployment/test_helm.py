@@ -45,11 +45,16 @@ def template(*options, values=None, chart=CHART):
     return run(TOOLS / "bin/helm", "template", "x", chart, "--namespace", "prod", "-f", "-", *options, input=json.dumps(values or {}))
 
 
-def render(*options, values=None, chart=CHART, before_upgrade=False):
-    """Returns the objects of the release, or those that Helm creates before an upgrade."""
+def render(*options, values=None, chart=CHART, hook=None):
+    """Returns the objects of the release, or those of an earlier hook, by their component: `admin` or `check`."""
     code, text, error = template(*options, values=values, chart=chart)
     assert code == 0, error
-    return [o for o in yaml.safe_load_all(text) if o and before_upgrade == (o.get("metadata", {}).get("annotations", {}).get("helm.sh/hook") == "pre-upgrade")]
+    return [o for o in yaml.safe_load_all(text) if o and hook == earlier_hook(o.get("metadata", {}))]
+
+
+def earlier_hook(metadata):
+    is_earlier = "pre-upgrade" in metadata.get("annotations", {}).get("helm.sh/hook", "")
+    return metadata["labels"]["app.kubernetes.io/component"] if is_earlier else None
 
 
 def one(objects, kind, name=None):
@@ -155,6 +160,10 @@ def test_patch(patch, result):
     ({"container": {"image": {"repository": "nats"}}}, ["container.image.repository: "]),
     ({"extraResources": [{"kind": "Secret"}]}, ["extraResources: "]),
     ({"service": {"merge": {"metadata": {"$tplYaml": "a: b"}}}}, ["$tplYaml"]),
+    ({"config": {"login": "none"}}, ["login"]),
+    ({"config": {"merge": {"accounts": {"$SYS": {"users": [{"user": "admin", "password": "b"}]}}}}}, ["the chart adds the user admin"]),
+    ({"config": {"nats": {"tls": {"enabled": True, "secretName": "t", "merge": {"verify": True}}}, "mqtt": {"enabled": True}}},
+     ["config.mqtt.enabled: needs a login"]),
     ({"replicaCount": 3}, ["replicaCount"]),
     ({"config": {"cluster": {"enable": True, "replica": 5, "tls": {"enabld": True}}}}, ["enable", "replica", "enabld"]),
     ({"config": {"jetstream": {"fileStore": {"pvc": {"size": "10GB"}}}}}, ["fileStore.pvc.size: expected a quantity"]),
@@ -254,7 +263,9 @@ def notes(tmp_path, values):
 def test_notes(tmp_path):
     text = notes(tmp_path, {})
     assert "nats://x-thebes.prod.svc:4222" in text and "kubectl exec -i -n prod x-thebes-0 -c nats -- thebes queue add jobs" in text
-    assert "Warning: every client may read and write everything." in text and "no volume claim" not in text and "Add --server" not in text
+    assert "kubectl get secret -n prod x-thebes-admin -o" in text and "Warning" not in text and "Add --server" not in text
+    text = notes(tmp_path, {"config": {"login": "anonymous"}})
+    assert "Warning: every client may read and write everything." in text and "x-thebes-admin" not in text
     secured = {"config": {"nats": {"tls": {"enabled": True, "secretName": "t"}}, "users": {"secretName": "u"},
                           "jetstream": {"fileStore": {"pvc": {"enabled": False}}}}}
     text = notes(tmp_path, secured)
@@ -274,7 +285,7 @@ def test_replicas_without_a_cluster_render_with_a_warning(tmp_path, cluster, pod
 USERS = {"users": [{"user": "a", "password": "b"}]}
 
 
-@pytest.mark.parametrize("config, warns", [
+@pytest.mark.parametrize("config, is_open", [
     ({"merge": {"max_payload": 1024, "authorization": {"timeout": 3}, "limits$include": "limits.conf"}}, True),
     ({"patch": [{"op": "add", "path": "/debug", "value": True}]}, True),
     ({"merge": {"accounts": {"SYS": USERS}, "system_account": "SYS"}}, True),
@@ -282,8 +293,10 @@ USERS = {"users": [{"user": "a", "password": "b"}]}
     ({"merge": {"accounts": {"A": USERS}}}, False),
     ({"merge": {"operator": "operator.jwt"}}, False),
     ({"patch": [{"op": "add", "path": "/authorization", "value": {"token": "t"}}]}, False)])
-def test_notes_warn_unless_the_configuration_requires_a_login(tmp_path, config, warns):
-    assert ("Warning: every client" in notes(tmp_path, {"config": config})) == warns
+def test_the_chart_adds_its_user_or_warns_unless_the_configuration_requires_a_login(tmp_path, config, is_open):
+    assert ("Warning: every client" in notes(tmp_path, {"config": config | {"login": "anonymous"}})) == is_open
+    has_admin = "THEBES_ADMIN_PASSWORD" in one(render(values={"config": config}), "ConfigMap")["data"]["nats.conf"]
+    assert has_admin == (is_open and "no_auth_user" not in config.get("merge", {}))
 
 
 def test_default_replicas_are_set_only_on_request():
@@ -411,11 +424,11 @@ async def test_tls_and_users_are_reloaded(make_pod, connect):
     ({}, USERS.format("first") + "authorization {", "users.conf")])
 def test_a_job_checks_the_new_configuration_before_an_upgrade(tmp_path, merge, users, error):
     values = {"config": {"merge": merge | {"max_connections": "<< $LIMIT >>"}}, "container": {"env": {"LIMIT": "10"}}}
-    objects = render("-f", ROOT / "helm/examples/tls-and-users.yaml", values=values, before_upgrade=True)
+    objects = render("-f", ROOT / "helm/examples/tls-and-users.yaml", values=values, hook="check")
     pod = Pod(tmp_path, objects, {"thebes-tls": {"tls.crt": pem("server"), "tls.key": pem("server-key")}, "thebes-users": {"users.conf": users}}, kind="Job")
     assert pod.start("check").wait(60) == (1 if error else 0) and (error or "is valid") in pod.log("check")
     assert pod.labels["app.kubernetes.io/component"] == "check"
-    assert render(values={"configCheck": {"enabled": False}}, before_upgrade=True) == []
+    assert render(values={"configCheck": {"enabled": False}}, hook="check") == []
 
 
 def test_the_job_that_checks_is_admitted_and_placed_like_the_server():
@@ -424,7 +437,7 @@ def test_the_job_that_checks_is_admitted_and_placed_like_the_server():
     spec = {"affinity": {"nodeAffinity": anywhere, "podAntiAffinity": apart}, "priorityClassName": "high", "serviceAccountName": "own", "runtimeClassName": "safe"}
     values = {"container": {"resources": {"limits": {"memory": "1Gi"}}},
               "podTemplate": {"merge": {"metadata": {"annotations": {"a": "b"}, "labels": {"team": "c"}}, "spec": spec}}}
-    job = one(render(values=values, before_upgrade=True), "Job")["spec"]["template"]
+    job = one(render(values=values, hook="check"), "Job")["spec"]["template"]
     assert job["metadata"]["annotations"] == {"a": "b"} and job["metadata"]["labels"]["team"] == "c"
     assert {key: job["spec"][key] for key in spec} == spec | {"affinity": {"nodeAffinity": anywhere, "podAntiAffinity": {}}}
     (container,) = job["spec"]["containers"]
@@ -471,7 +484,7 @@ async def test_changed_configuration_runs(make_pod, connect):
 
 def test_the_ingress_leads_to_the_console(make_pod, tmp_path):
     port = free_port()
-    values = {"config": {"web": {"enabled": True, "port": port, "allowAnonymous": True, "merge": {"listen": f"127.0.0.1:{port}"}}},
+    values = {"config": {"web": {"enabled": True, "port": port, "allowAnonymous": True, "merge": {"listen": f"127.0.0.1:{port}"}}, "login": "anonymous"},
               "ingress": {"enabled": True, "hosts": ["broker.example.com"], "path": "/thebes"}}
     objects = render(values=values)
     (rule,) = one(objects, "Ingress")["spec"]["rules"]

@@ -185,7 +185,7 @@ def test_features_are_enabled_in_a_release_whose_values_lack_their_defaults(tmp_
     """With `helm upgrade --reuse-values`, the defaults are those of the old chart."""
     chart = shutil.copytree(CHART, tmp_path / "chart")
     defaults = yaml.safe_load((chart / "values.yaml").read_text())
-    del defaults["apply"], defaults["configCheck"]
+    del defaults["apply"], defaults["configCheck"], defaults["adminSecret"], defaults["config"]["login"]
     for name in ("websocket", "leafnodes", "gateway"):
         del defaults["config"][name], defaults["container"]["ports"][name], defaults["service"]["ports"][name]
     for name in ("streaming", "tiering", "zones"):

@@ -205,6 +205,7 @@ def test_image_equals_that_of_the_dockerfile(image):
     assert [config["Entrypoint"], config["Cmd"]] == [json.loads(instruction(name)) for name in ("ENTRYPOINT", "CMD")]
     assert set(config["ExposedPorts"]) == {f"{port}/tcp" for port in instruction("EXPOSE").split()} and list(config["Volumes"]) == [instruction("VOLUME")]
     assert config["Healthcheck"]["Test"] == ["CMD", *json.loads(instruction("HEALTHCHECK").partition(" CMD ")[2])]
+    assert set(instruction("ENV").split()) < set(config["Env"])
     assert config["Labels"]["org.opencontainers.image.version"] == VERSION
     packages = re.search(r"--no-install-recommends (.*?)&&", instruction("RUN"))[1].replace("$RUNTIMES", "").split()
     assert run("chroot", image.root, "dpkg-query", "--show", "--showformat=${db:Status-Status}\n", *packages).split() == ["installed"] * len(packages)
@@ -253,9 +254,11 @@ def test_chart_names_the_image_and_its_pod_runs_there(release, image, tmp_path):
         try:
             container.await_health(pod.start("nats"), tmp_path / "nats.log")
             pod.start("reloader")
-            container.execute("thebes", "station", "add", "orders")
-            container.execute("thebes", "produce", "orders", "first order")
-            assert container.execute("thebes", "consume", "orders", "--group", "cli") == "first order\n"
+            assert container.execute("openssl", "version")  # for the Job that generates the password
+            for words in (("station", "add", "orders"), ("produce", "orders", "first order"), ("consume", "orders", "--group", "cli")):
+                done = pod.execute("nats", "thebes", *words)
+                assert done.returncode == 0, done.stderr
+            assert done.stdout == "first order\n"
             until(lambda: "Reloaded" in pod.log("nats"), "the signal of the reloader", pause=0.1)
             assert pod.terminate("nats") == 0 and pod.log("reloader") == ""
         finally:

@@ -132,7 +132,10 @@ def test_release_of_an_earlier_chart_is_upgraded_and_keeps_its_volumes(project, 
     before, old = (uids("persistentvolumeclaims"), uids("apps/statefulsets"), uids("services")), versions()
     assert [image for _, image in old] == ["thebes:old"] * nodes
 
-    outputs = project.apply(image="thebes:new", namespace=namespace, nodes=nodes)
+    project.write(image="thebes:new", namespace=namespace, nodes=nodes)
+    assert "config.login=anonymous" in project.tofu("apply", "-auto-approve", expect=1) and versions() == old
+
+    outputs = project.apply(image="thebes:new", namespace=namespace, nodes=nodes, login="admin")
     assert outputs["console_url"] == f"http://thebes.{namespace}.svc:9000"
     until(lambda: [(chart != old[0][0], image) for chart, image in versions()] == [(True, "thebes:new")] * nodes, "the new pods", seconds=120, pause=0.3)
     assert (uids("persistentvolumeclaims"), uids("apps/statefulsets"), uids("services")) == before
@@ -142,13 +145,13 @@ def test_release_of_an_earlier_chart_is_upgraded_and_keeps_its_volumes(project, 
 
 
 def test_mistakes_are_refused(project, kubernetes):
-    for variables, message in (({"nodes": 2}, "Use 1 node, or 3 to 15."), ({"service_type": "NodePort"}, "Set users_secret")):
+    for variables, message in (({"nodes": 2}, "Use 1 node, or 3 to 15."), ({"service_type": "NodePort", "login": "anonymous"}, "Set users_secret")):
         project.write(image="thebes:1", **variables)
         assert message in " ".join(project.tofu("plan", expect=1).split())
 
     kubernetes.job_phase = "Failed"
     try:
-        project.write(image="thebes:1", namespace="failing", apply_file="stations: 1", values=["apply: {merge: {spec: {backoffLimit: 0}}}"])
+        project.write(image="thebes:1", namespace="failing", login="anonymous", apply_file="stations: 1", values=["apply: {merge: {spec: {backoffLimit: 0}}}"])
         assert "job thebes-apply failed" in " ".join(project.tofu("apply", "-auto-approve", expect=1).split())
     finally:
         kubernetes.job_phase = "Succeeded"
@@ -171,7 +174,7 @@ def test_the_chart_is_installed_and_upgraded_under_a_quota_and_another_user_id(k
     helm("upgrade", "--set", "config.merge.max_connections=10")
     kubernetes.job_phase = "Failed"  # so that its pod stays
     try:
-        helm("upgrade", expect=1)
+        helm("upgrade", "--set", "adminSecret.create=false", expect=1)
     finally:
         kubernetes.job_phase = "Succeeded"
     specs = [pod["spec"] for name, pod in kubernetes.objects("quota", "pods").items() if "-check-" in name]

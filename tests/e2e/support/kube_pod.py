@@ -10,6 +10,7 @@ from pathlib import Path
 from support.harness import binary_under_test
 
 DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+ADMIN_PASSWORD = "0123456789abcdef0123456789abcdef"  # in the place of the one that the chart's Job generates
 
 
 def write_files(directory, files):
@@ -32,7 +33,8 @@ class Pod:
         self.address, self.enter = address, list(enter)  # the words that run a command in the pod's network
         self.directory = Path(directory)
         self.processes = {}
-        self.files = {o["metadata"]["name"]: o["data"] for o in objects if o["kind"] == "ConfigMap"} | secrets
+        self.files = {"x-thebes-admin": {"password": ADMIN_PASSWORD}}
+        self.files |= {o["metadata"]["name"]: o["data"] for o in objects if o["kind"] == "ConfigMap"} | secrets
         (owner,) = [o for o in objects if o["kind"] == kind]
         self.name = f"{owner['metadata']['name']}-{index}"
         self.labels = dict(owner["spec"]["template"]["metadata"]["labels"])
@@ -98,7 +100,14 @@ class Pod:
         return port
 
     def url(self):
-        return f"nats://{self.address}:{self.port('nats')}"
+        """Returns the address for clients, with the login of the chart's administrator if the pod has one."""
+        password = self.environment(self.containers["nats"]).get("THEBES_PASSWORD")
+        return f"nats://{f'admin:{password}@' if password else ''}{self.address}:{self.port('nats')}"
+
+    def execute(self, name, *argv):
+        """Runs a command as `kubectl exec` does."""
+        return subprocess.run([*self.enter, *argv], env=self.environment(self.containers[name]) | {"THEBES_TIMEOUT": "60s"}, stdin=subprocess.DEVNULL,
+                              capture_output=True, text=True, timeout=200)
 
     def probe(self, name, which):
         """Returns whether an HTTP probe succeeds, as the kubelet decides it."""

@@ -14,6 +14,8 @@ KINDS = {  # of the charts under helm/
     "service-v1": "io.k8s.api.core.v1.Service",
     "serviceaccount-v1": "io.k8s.api.core.v1.ServiceAccount",
     "statefulset-apps-v1": "io.k8s.api.apps.v1.StatefulSet",
+    "role-rbac-v1": "io.k8s.api.rbac.v1.Role",
+    "rolebinding-rbac-v1": "io.k8s.api.rbac.v1.RoleBinding",
     "job-batch-v1": "io.k8s.api.batch.v1.Job",
     "poddisruptionbudget-policy-v1": "io.k8s.api.policy.v1.PodDisruptionBudget",
     "ingress-networking-v1": "io.k8s.api.networking.v1.Ingress",

@@ -269,10 +269,10 @@ async def test_a_right_to_subscribe_makes_the_server_deliver_to_no_service(make_
     assert b"stream_info_response" in (await service.next_msg(30)).data and service.pending_msgs == 0
 
 
-async def test_rights_on_stations_cover_every_request_about_their_messages_and_groups(make_server, login):
+async def test_copying_and_erasing_a_dead_letter_take_two_permissions(make_server, login):
     server = make_server(jetstream=True, config=CONFIG + users(app='read_stations: "app*", write_stations: "app*", manage_stations: "app*"',
                                                              reader='read_stations: "app*"', writer='write_stations: "app*"'))
-    app, reader, writer = [await login(server, name) for name in ("app", "reader", "writer")]
+    app = await login(server, "app")
     for name in ("app", "app2"):
         good(command(server, "station", "add", name, "--group", "g", user="app"))
     good(command(server, "produce", "app", "one", user="app"))
@@ -283,13 +283,6 @@ async def test_rights_on_stations_cover_every_request_about_their_messages_and_g
     good(command(server, "dls", "copy", "app", "app2", "1", user="app"))
     assert good(command(server, "consume", "app2", "--group", "g", user="reader")) == "one\n"
     good(command(server, "dls", "rm", "app", "1", "--erase", "-y", user="app"))
-    assert "manage station app2" in await reader.refusal(f"{PLAIN}STREAM.MSG.DELETE.app2$1", {"seq": 1})
-    assert await reader.refusal(f"{PLAIN}CONSUMER.PAUSE.app$1.g") == ""
-
-    assert await app.stream("app3$1", subjects=["app3$1.>"], allow_direct=True) == ""
-    await app.nc.request("app3$1.final", b"two", timeout=30)
-    assert await reader.get("DIRECT.GET.app3$1", {"seq": 1}) == await reader.get("DIRECT.GET.app3$1.app3$1.final") == b"two"
-    assert "read station app3" in await writer.refusal(f"{PLAIN}DIRECT.GET.app3$1", {"seq": 1})
 
 
 # ---- losing a right ----

@@ -18,6 +18,7 @@ CONFIG = """authorization { users: [
 
 def test_a_writer_learns_that_the_station_exists_and_which_right_its_group_needs(make_server):
     server = make_server(config=CONFIG, jetstream=True)
+    good(thebes("station", "add", "orders", "-s", server.url("admin", "x")))  # its creator could add groups
     result = thebes("station", "add", "orders", "--group", "g", "-s", server.url("producer", "x"))
     bad(result, 1, "station orders exists, but adding a group needs permission to read it (read_stations)")
     good(thebes("group", "add", "orders", "g", "-s", server.url("reader", "x")))

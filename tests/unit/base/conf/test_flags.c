@@ -58,7 +58,7 @@ static void flags_set_what_keys_set(void **state)
 		{ { "x", "-auth", "t" }, "authorization token" },
 		{ { "x", "--tls=false", "-s=false" }, "" },
 		{ { "x", "-tlscert", "c", "-tlskey", "k", "-tlsverify", "-tlscacert=a" },
-			"tls.ca_file = a; tls.cert_file = c; tls.key_file = k; tls.verify = true" },
+			"tls.cert_file = c; tls.key_file = k; tls.ca_file = a; tls.verify = true" },
 		{ { "x", "--cluster", "nats://h:6223", "--routes", "nats://a:1,nats://b:2", "--cluster_name", "c" },
 			"cluster.name = c; cluster listen; cluster.host = h; cluster routes" },
 		{ { "x", "-cluster_listen", "u:p@h:1", "--no_advertise", "--connect_retries", "5" },

@@ -205,6 +205,11 @@ tool_libraries() {
 		venv_make libraries/python/requirements.txt "$BUILD/libraries-venv" && npm_install libraries/javascript
 }
 
+# The programs under which the libraries are tested: gunicorn and Jest.
+tool_library_hosts() {
+	venv_make tests/e2e/libraries/requirements.txt "$BUILD/gunicorn-venv" && npm_config_ignore_scripts=true npm_install tests/e2e/libraries
+}
+
 # The tools of scripts/build-site.
 tool_site() {
 	packages_install git:git mkdocs mkdocs-material python3-cmarkgfm python3-pygments libjs-lunr nodejs:node npm:npm &&
@@ -330,6 +335,7 @@ older_nats         costly  backup
 older_nats         bulk    core gateways leaf
 newer_servers      bulk    connectors
 function_libraries bulk    functions
+library_hosts      costly  libraries
 schemathesis       costly  web
 duckdb             costly  expressions
 package_checks     costly  deployment

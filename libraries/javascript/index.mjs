@@ -7,6 +7,7 @@ export { Worker } from "./worker.mjs";
 
 /** @typedef {import("./queue.mjs").AddedJob} AddedJob */
 /** @typedef {import("./queue.mjs").AddOptions} AddOptions */
+/** @typedef {import("./queue.mjs").JobId} JobId */
 /** @typedef {import("./queue.mjs").JobStatus} JobStatus */
 /** @typedef {import("./queue.mjs").QueueOptions} QueueOptions */
 /** @typedef {import("./worker.mjs").WorkerOptions} WorkerOptions */

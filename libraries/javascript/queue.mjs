@@ -2,12 +2,14 @@
 // The producer's side of a queue.
 import { randomUUID } from "node:crypto";
 import { Connection, isUnavailable, QueueError } from "./connection.mjs";
-import { durationText, jobRef } from "./job.mjs";
+import { durationText, isBlob, jobRef, payloadOf } from "./job.mjs";
+import { refuseOptions } from "./options.mjs";
 
 /**
  * @typedef {{ timeout?: number, connection?: import("@nats-io/transport-node").NodeConnectionOptions,
  *     logger?: import("./connection.mjs").Logger }} QueueOptions
- * @typedef {{ id?: string, key?: string, delay?: number, priority?: 1 | 2 | 3 | 4 | 5, wantsResult?: boolean,
+ * @typedef {string | number | bigint} JobId
+ * @typedef {{ id?: JobId, key?: string, delay?: number, priority?: 1 | 2 | 3 | 4 | 5, wantsResult?: boolean,
  *     headers?: Record<string, string> }} AddOptions
  * @typedef {{ id?: string, ref: string, isDuplicate: boolean, result(timeout?: number): Promise<unknown> }} AddedJob
  * @typedef {"delayed" | "waiting" | "running" | "retrying" | "dead" | "completed" | "cancelled"} JobState
@@ -17,8 +19,9 @@ import { durationText, jobRef } from "./job.mjs";
  * @typedef {{ delayed: number, dead: number, waiting?: number, running?: number, retrying?: number }} Counts
  */
 
-const POLL_MS = 5000; // short, because a poll is lost if its node fails
-const POLL_GRACE_MS = 3000;
+const POLL_MS = 5000; // short, because a poll is lost if the leader fails
+const PATIENCE_MS = 8000; // for requests about jobs; the server gets two thirds of it, which must exceed a poll
+const RESULT_TIMEOUT_MIN_MS = 1000; // for the first answer
 const PRIORITIES_CHECK_MS = 60_000;
 
 /** Adds, finds and controls jobs. Each call lasts up to `timeout`. @template [Data=unknown] */
@@ -38,12 +41,18 @@ export class Queue {
 	 * Returns when the job is stored. Bytes and text are stored as they are, and other data as JSON.
 	 * @param {Data} data @param {AddOptions} [options] @returns {Promise<AddedJob>}
 	 */
-	async add(data, { id, key, delay = 0, priority, wantsResult, headers: more, ...unknown } = {}) {
+	async add(data, options = {}) {
+		const { id, key, delay = 0, priority, wantsResult, headers: more, ...unknown } = options;
+		if (arguments.length > 2 || isNameWithData(data, options)) {
+			throw new TypeError("add() takes the data first, and no name. To add this text, pass Buffer.from(text)");
+		}
 		refuseOptions(unknown);
-		const payload = typeof data === "string" || data instanceof Uint8Array ? data : JSON.stringify(data);
-		const [given, token] = [{ ...more }, randomUUID()];
+		const deadline = this.#deadline();
+		const payload = isBlob(data) ? Buffer.from(await data.arrayBuffer()) : payloadOf(data);
+		const given = Object.fromEntries(Object.entries(more ?? {}).map(([name, value]) => [name, textOf(value)]));
+		const token = randomUUID();
 		const ours = { "Thebes-Job-Id": id, "Thebes-Key": key, "Thebes-Priority": priority };
-		for (const [name, value] of Object.entries(ours)) if ((value ?? null) !== null) given[name] = String(value);
+		for (const [name, value] of Object.entries(ours)) if ((value ?? null) !== null) given[name] = textOf(value);
 		if (delay !== 0) given["Thebes-Delay"] = durationText(delay);
 		/** @type {Record<string, string>} */
 		const headers = { "Nats-Msg-Id": token, ...(delay || wantsResult ? { "Thebes-Job-Id": token } : {}), ...given };
@@ -53,10 +62,14 @@ export class Queue {
 		if (Object.values(headers).some((value) => /[\r\n]/.test(value))) {
 			throw new TypeError("no id, key or header may have a line break");
 		}
-		if (Object.keys(headers).some((name) => name.toLowerCase() === "thebes-priority")) await this.#checkPriorities();
+		const names = Object.keys(headers);
+		if (!names.every((name) => /^[!-9;-~]+$/.test(name))) {
+			throw new TypeError("a header's name must be ASCII, without spaces or separators");
+		}
+		if (names.some((name) => name.toLowerCase() === "thebes-priority")) await this.#checkPriorities(deadline);
 
-		const connection = this.#connection;
-		const answer = await connection.call(connection.queue, payload, { headers, timeout: this.#timeout });
+		const [connection, timeout] = [this.#connection, deadline - performance.now()];
+		const answer = await connection.call(connection.queue, payload, { headers, timeout, isWindowed: true });
 		const { stream, seq, duplicate } = JSON.parse(answer.string() || "{}");
 		if (seq === undefined) throw connection.error("refused", "the answer is not from a queue");
 		const isDuplicate = Boolean(given["Nats-Msg-Id"] && duplicate);
@@ -69,19 +82,16 @@ export class Queue {
 	}
 
 	/** The server would ignore the priority. If the settings cannot be read, `thebes doctor` reports the job. */
-	async #checkPriorities() {
+	async #checkPriorities(/** @type {number} */ deadline) {
 		const connection = this.#connection;
 		if (performance.now() < this.#prioritiesCheckedUntil) return;
-		const options = { timeout: Math.min(this.#timeout, POLL_MS), checksQueue: false };
-		let config;
-		try {
-			const answer = await connection.call(`$JS.API.STREAM.INFO.${connection.stream}`, "", options);
-			config = JSON.parse(answer.string()).config;
-		} catch (error) {
-			if (!(error instanceof QueueError) || error.code !== "denied") return;
-		}
-		if (config && config.metadata?.["thebes.priorities"] !== "on") {
-			const remedy = `thebes queue set ${connection.queue} --priorities`;
+		const config = await connection.readStream(deadline - performance.now());
+		if (config instanceof QueueError) {
+			if (connection.isClosed) throw config;
+			if (config.code !== "denied") return;
+		} else if (config.metadata?.["thebes.priorities"] !== "on") {
+			const isQueue = config.retention === "interest" && config.metadata?.["thebes.needs_group"] === "on";
+			const remedy = `thebes ${isQueue ? "queue" : "station"} set ${connection.queue} --priorities`;
 			throw connection.error("refused", `it has no priorities: run \`${remedy}\` first`);
 		}
 		this.#prioritiesCheckedUntil = performance.now() + PRIORITIES_CHECK_MS;
@@ -89,34 +99,36 @@ export class Queue {
 
 	/**
 	 * Returns the status of a job, given by the result of add() or by its id, if the queue has such a job.
-	 * @param {AddedJob | string} job
+	 * @param {AddedJob | JobId} job
 	 */
 	async get(job) {
-		return statusIn(await this.#ask("JOB_GET", nameOf(job)));
+		return statusIn(await this.#ask("JOB_GET", nameOf(job), this.#deadline()));
 	}
 
 	/**
 	 * Waits until the job is completed, also through outages, and returns what its handler has returned.
-	 * @param {AddedJob | string} job @returns {Promise<unknown>}
+	 * @param {AddedJob | JobId} job @returns {Promise<unknown>}
 	 */
 	async result(job, timeout = Infinity) {
 		if (typeof timeout !== "number" || !(timeout >= 0)) throw new RangeError("a timeout is a number from 0");
-		const deadline = performance.now() + timeout;
+		const [name, began] = [nameOf(job), performance.now()];
+		const deadline = began + Math.max(timeout, RESULT_TIMEOUT_MIN_MS);
 		/** @type {(code: import("./connection.mjs").ErrorCode, words: string) => Error} */
-		const error = (code, words) =>
-			this.#connection.error(code, `job ${typeof job === "string" ? job : (job.id ?? job.ref)} ${words}`);
+		const error = (code, words) => this.#connection.error(code, `job ${name.job_id ?? name.job} ${words}`);
 
-		for (;;) {
-			const wait = Math.ceil(Math.min(Math.max(deadline - performance.now(), 0), POLL_MS));
+		// The first poll ends halfway at the latest, so that the job's state is known when the timeout expires.
+		let status;
+		for (let left; (left = began + timeout - performance.now()) > 0 || !status; ) {
+			const wait = Math.ceil(Math.min(Math.max(status ? left : left / 2, 0), POLL_MS));
 			let answer;
 			try {
-				answer = await this.#ask("JOB_GET", { ...nameOf(job), wait: wait * 1e6 }, wait + POLL_GRACE_MS);
+				answer = await this.#ask("JOB_GET", { ...name, wait: wait * 1e6 }, deadline);
 			} catch (failure) {
-				if (isUnavailable(failure) && performance.now() < deadline && !this.#connection.isClosed) continue;
+				if (isUnavailable(failure) && status && this.#connection.isConnected) break;
 				throw failure;
 			}
 
-			const status = statusIn(answer);
+			status = statusIn(answer);
 			if (answer.outcome === "replaced") throw error("replaced", "has ended, and a newer job has its id");
 			if (!status) throw error("unknown", "is not in the queue, and not among the finished jobs that it keeps");
 			const reason = status.lastError ? `: ${status.lastError}` : "";
@@ -127,19 +139,19 @@ export class Queue {
 				throw error("denied", "is completed, but its result needs an id or the read permission");
 			}
 			if (status.state === "completed") return status.result;
-			if (performance.now() >= deadline) throw error("timeout", `is still ${status.state}`);
 		}
+		throw error("timeout", `is still ${status.state}`);
 	}
 
 	/**
 	 * Removes a job. A handler that runs it is cancelled.
-	 * @param {AddedJob | string} job @returns {Promise<CancelOutcome>}
+	 * @param {AddedJob | JobId} job @returns {Promise<CancelOutcome>}
 	 */
 	async cancel(job) {
 		return (await this.#control("CANCEL", job)).outcome;
 	}
 
-	/** Runs a delayed, retrying or dead job now. Returns false if there is none. @param {AddedJob | string} job */
+	/** Runs a delayed, retrying or dead job now. Returns false if there is none. @param {AddedJob | JobId} job */
 	async retry(job) {
 		return Boolean((await this.#control("JOB_RETRY", job)).retried);
 	}
@@ -148,7 +160,7 @@ export class Queue {
 	async counts() {
 		/** @type {Counts & Record<string, number>} */
 		const counts = { delayed: 0, dead: 0 };
-		for (const { jobs } of (await this.#ask("INFO", { groups: true })).partitions) {
+		for (const { jobs } of (await this.#ask("INFO", { groups: true }, this.#deadline())).partitions) {
 			for (const state in jobs) counts[state] = (counts[state] ?? 0) + jobs[state];
 		}
 		return counts;
@@ -161,28 +173,62 @@ export class Queue {
 
 	/**
 	 * Names an added job by its sequence, since its id may be reused. A delayed job gets a new one when due.
-	 * @param {string} verb @param {AddedJob | string} job
+	 * @param {string} verb @param {AddedJob | JobId} job
 	 */
 	async #control(verb, job) {
-		if (typeof job === "string") return this.#ask(verb, { job_id: job });
-		const ask = (/** @type {string} */ ref) => this.#ask(verb, verb === "CANCEL" ? { job: ref } : { jobs: [ref] });
-		const answer = await ask(job.ref);
+		const [name, deadline] = [nameOf(job), this.#deadline()];
+		const ref = name.seq ?? name.job;
+		if (!ref) return this.#ask(verb, name, deadline);
+
+		/** @param {string} one */
+		const ask = (one) => this.#ask(verb, verb === "CANCEL" ? { job: one } : { jobs: [one] }, deadline);
+		const answer = await ask(ref);
 		const isMissed = answer.outcome === "unknown" || answer.retried === 0;
-		const status = isMissed && job.id ? await this.get(job) : undefined;
-		return status && status.ref !== job.ref ? ask(status.ref) : answer;
+		const status = isMissed && name.job_id ? statusIn(await this.#ask("JOB_GET", name, deadline)) : undefined;
+		return status && status.ref !== ref ? ask(status.ref) : answer;
 	}
 
-	/** @param {string} verb @param {object} fields */
-	async #ask(verb, fields, timeout = this.#timeout) {
+	#deadline() {
+		return performance.now() + this.#timeout;
+	}
+
+	/**
+	 * A poll takes no slot of the window, or it would delay other calls for as long as it waits.
+	 * @param {string} verb @param {object} fields @param {number} deadline
+	 */
+	async #ask(verb, fields, deadline) {
 		const body = JSON.stringify({ station: this.#connection.queue, ...fields });
-		const options = { timeout, interval: 6000 };
+		const timeout = deadline - performance.now();
+		const options = { timeout, interval: PATIENCE_MS, isWindowed: !("wait" in fields) };
 		return JSON.parse((await this.#connection.call(`$JS.API.THEBES.STATION.${verb}`, body, options)).string());
 	}
 }
 
-/** The sequence tells a job from a later one with the same id. @param {AddedJob | string} job */
+/**
+ * Recognises BullMQ's add("welcome", { id: 7 }), whose data would pass for our options.
+ * @param {unknown} data @param {AddOptions} options
+ */
+function isNameWithData(data, options) {
+	if (typeof data !== "string" || !/^[A-Za-z][\w.:-]*$/.test(data)) return false;
+	const fields = Object.entries(options);
+	return fields.length > 0 && fields.every(([name, value]) => ["id", "key"].includes(name) && value !== data);
+}
+
+/** Throws for an object that has no text of its own. @param {unknown} value */
+function textOf(value) {
+	const text = String(value);
+	if ((value ?? null) === null || (typeof value === "object" && text.startsWith("[object "))) {
+		throw new TypeError(`an id, a key or a header is a string or a number, not ${text}`);
+	}
+	return text;
+}
+
+/**
+ * The sequence tells a job from a later one with the same id.
+ * @param {AddedJob | JobId} job @returns {{ job_id?: string, seq?: string, job?: string }}
+ */
 function nameOf(job) {
-	if (typeof job === "string") return { job_id: job };
+	if (typeof job !== "object" || !job?.ref) return { job_id: textOf(job) };
 	return job.id ? { job_id: job.id, seq: job.ref } : { job: job.ref };
 }
 
@@ -197,9 +243,4 @@ function statusIn({ outcome, jobs }) {
 	const isResultDropped = Boolean(rest.result_dropped);
 	const result = rest.result_text ? JSON.parse(rest.result_text) : rest.result;
 	return { id, ref, state, attempts, lastError, result, isResultDropped };
-}
-
-/** An option of another library, such as `attempts`, must not be ignored. @param {object} unknown */
-export function refuseOptions(unknown) {
-	for (const name in unknown) throw new TypeError(`there is no option "${name}"`);
 }

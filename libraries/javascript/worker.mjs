@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // The worker: pulls jobs for its free slots, keeps their leases, and reports their outcomes.
 import { setTimeout as sleep } from "node:timers/promises";
-import { Condition, Connection, isUnavailable, QueueError, RETRY_MS, statusOf } from "./connection.mjs";
+import { types } from "node:util";
+import { Connection, isUnavailable, QueueError, RETRY_MS, statusOf } from "./connection.mjs";
 import { Cancelled, durationText, errorText, Job, Permanent, resultText, Snooze } from "./job.mjs";
-import { refuseOptions } from "./queue.mjs";
+import { headersOf } from "./link.mjs";
+import { refuseOptions } from "./options.mjs";
+import { Condition } from "./waiting.mjs";
 
 /**
  * @typedef {import("@nats-io/transport-node").Msg} Msg
@@ -13,13 +16,18 @@ import { refuseOptions } from "./queue.mjs";
 
 const PULL_MS = 1000; // short, because a worker that stops must wait for the end of its pull
 const BATCH_MAX = 32;
+const PULL_BYTES_MAX = 512 * 1024; // a job gets no heartbeat while it is in transit; a larger job is pulled alone
+const RETRY_DELAY_MAX_S = 600; // in a group without retry delays
+const CONFIRM_MS = 10_000; // for a verdict, before the group is checked
 const CLEANUP_MS = 1000; // after the drain, for the cancelled handlers
 const SETTLE_MS = 4000; // after the drain, for those and the releases
 const STUCK_MS = 5000; // after its cancellation, a handler that still runs is logged
 const RELEASE = "-NAK thebes_return";
 const CHECK_LEASE = { "Thebes-Lease": "check" };
 const DROPPED_RESULT = { "Thebes-Result": "dropped" }; // no JSON, so the server records a dropped result
-const ORDINARY_END = /^(404|408|409 (Batch Completed|Leadership Change|Server Shutdown))/;
+const TOO_LARGE = "409 Message Size Exceeds MaxBytes";
+const ORDINARY_END = new RegExp(`^(404|408|409 (Batch Completed|Leadership Change|Server Shutdown)|${TOO_LARGE})`);
+const NO_GENERATOR = "a handler must not be or return a generator, whose code would never run";
 
 let runningCount = 0; // the workers of this process
 let mustExit = false; // a signal has stopped a worker, and one of its handlers has not returned
@@ -34,10 +42,14 @@ export class Worker {
 	#handler;
 	#options;
 	#freeSlots;
-	/** @type {{ ack_wait: number, backoff?: number[], max_batch?: number, max_expires?: number } | undefined} */
+	/**
+	 * @type {{ ack_wait: number, backoff?: number[], max_deliver?: number, max_batch?: number, max_bytes?: number,
+	 *     max_expires?: number, metadata?: Record<string, string> } | undefined}
+	 */
 	#config;
 	#credit = 0; // the jobs that the open pull may still bring
 	#pulledAt = 0; // no lease of that pull has begun earlier
+	#isNextJobLarge = false;
 	#taskCount = 0;
 	#changed = new Condition();
 	/** @type {Set<Condition>} one for each handler that may still run */
@@ -59,6 +71,7 @@ export class Worker {
 		if (typeof handler !== "function" || !/^[^\s*>]+$/.test(group)) {
 			throw new TypeError("a worker needs a function as its handler, and the name of a group");
 		}
+		if (types.isGeneratorFunction(handler)) throw new TypeError(NO_GENERATOR);
 
 		this.#connection = new Connection(name, { ...connection, logger }, (delivery) => this.#onDelivery(delivery));
 		this.#consumer = `${this.#connection.stream}.${group.toLowerCase().replaceAll(".", "#")}`;
@@ -148,25 +161,35 @@ export class Worker {
 		}
 	}
 
+	#pullTerms() {
+		/** @type {(name: "max_batch" | "max_bytes" | "max_expires", ours: number) => number} */
+		const limit = (name, ours) => Math.min(Math.max(this.#config?.[name] ?? 0, 0) || ours, ours);
+		const batch = this.#isNextJobLarge ? 1 : Math.min(this.#freeSlots, limit("max_batch", BATCH_MAX));
+		const terms = { batch, expires: limit("max_expires", PULL_MS * 1e6) };
+		return batch > 1 ? { ...terms, max_bytes: limit("max_bytes", PULL_BYTES_MAX) } : terms;
+	}
+
 	/** Waits for the end of one pull, even at shutdown: a job on its way to a closed inbox would lose an attempt. */
 	#pull() {
-		const batch = (this.#credit = Math.min(this.#freeSlots, this.#config?.max_batch || BATCH_MAX, BATCH_MAX));
-		const expires = Math.min(PULL_MS * 1e6, this.#config?.max_expires || Infinity);
-		this.#pulledAt = performance.now();
+		const terms = this.#pullTerms();
+		[this.#credit, this.#pulledAt] = [terms.batch, performance.now()];
 
 		return this.#connection.expect(`$JS.API.CONSUMER.MSG.NEXT.${this.#consumer}`, async (request) => {
-			if (!this.#connection.send(request, JSON.stringify({ batch, expires }))) return "not connected";
-			await this.#changed.until(() => this.#credit <= 0 || request.answers.length, PULL_MS + 3000);
-			const pause = this.#credit === batch ? this.#pulledAt + RETRY_MS - performance.now() : 0;
+			if (!this.#connection.send(request, JSON.stringify(terms))) return "not connected";
+			await this.#connection.receive(request, PULL_MS + 3000, { isServed: () => this.#credit <= 0 });
+
+			const [[answer], isEmpty] = [request.answers, this.#credit === terms.batch];
+			const status = answer && !(answer instanceof QueueError) ? statusOf(answer) : "";
+			this.#isNextJobLarge = isEmpty && status === TOO_LARGE;
+			const pause = isEmpty && !this.#isNextJobLarge ? this.#pulledAt + RETRY_MS - performance.now() : 0;
 			if (pause > 0) await sleep(pause); // a leader with a full disk may end each pull at once
 
-			const [answer] = request.answers;
 			if (!answer) return this.#credit > 0 ? "a pull got no answer" : undefined;
 			if (answer instanceof QueueError) {
 				if (this.#connection.isFinal(answer)) throw answer;
 				return answer.reason;
 			}
-			return ORDINARY_END.test(statusOf(answer)) ? undefined : `a pull has ended with ${statusOf(answer)}`;
+			return ORDINARY_END.test(status) ? undefined : `a pull has ended with ${status}`;
 		}, this.#changed);
 	}
 
@@ -182,7 +205,8 @@ export class Worker {
 
 	/** Returns the time between heartbeats, and the job's timeout. @param {Msg} delivery */
 	#leaseOf(delivery) {
-		const [ackWait, timeout] = (delivery.headers?.get("Thebes-Lease") ?? "").split(" ").map(Number);
+		const lease = /^(\d{1,15}) (\d{1,15})$/.exec(headersOf(delivery)["Thebes-Lease"] ?? "");
+		const [, ackWait, timeout] = lease?.map(Number) ?? [];
 		const configured = Math.min(...(this.#config?.backoff ?? [this.#config?.ack_wait ?? 0])) / 1e6;
 		const interval = Math.min(Math.max((ackWait || configured) / 3, 10), 10_000);
 		return { interval, timeout: this.#options.timeout ?? (timeout || Infinity) };
@@ -203,6 +227,13 @@ export class Worker {
 			} else {
 				await (this.#stopCount ? this.#settle(delivery, RELEASE) : this.#process(delivery));
 			}
+		} catch (error) {
+			// For example, an error of the handler cannot be printed or sent.
+			if (types.isNativeError(error) && error instanceof QueueError && error.code !== "refused") throw error;
+			const reason = "Error: the worker cannot process the job or its outcome";
+			await this.#nak(delivery, reason);
+			const { logger, queue } = this.#connection;
+			logger.error(`queue ${queue}: job ${new Job(delivery, AbortSignal.abort).ref} failed: ${reason}`);
 		} finally {
 			this.#freeSlots++;
 		}
@@ -229,7 +260,7 @@ export class Worker {
 
 		this.#jobs.add(changed);
 		try {
-			void Promise.resolve(job).then(this.#handler).then(
+			void Promise.resolve(job).then(this.#handler).then(refuseGenerator).then(
 				(result) => update({ hasReturned: true, result }),
 				(error) => update({ hasReturned: true, thrown: [error] }),
 			);
@@ -246,7 +277,7 @@ export class Worker {
 			this.#connection.logger.warn(`queue ${this.#connection.queue}: job ${job.ref} is cancelled: ${code}`);
 			controller.abort(new Cancelled(code));
 			if (code === "timeout") {
-				await this.#settle(delivery, nak(`TimeoutError: the job ran for longer than ${timeout / 1000}s`));
+				await this.#nak(delivery, `TimeoutError: the job ran for longer than ${timeout / 1000}s`);
 			}
 
 			// The handler keeps its slot for as long as it runs. One that cannot have noticed may still succeed.
@@ -300,8 +331,25 @@ export class Worker {
 		if (error instanceof Snooze) return this.#settle(delivery, `${RELEASE} ${durationText(error.delay)}`);
 
 		const { logger, queue } = this.#connection;
-		logger.error(`queue ${queue}: job ${ref} failed in attempt ${attempt}`, error);
-		return this.#settle(delivery, error instanceof Permanent ? `+TERM ${errorText(error)}` : nak(errorText(error)));
+		const [line, reason] = [`queue ${queue}: job ${ref} failed in attempt ${attempt}`, errorText(error)];
+		try {
+			logger.error(line, error);
+		} catch {
+			logger.error(line, reason);
+		}
+		return error instanceof Permanent ? this.#settle(delivery, `+TERM ${reason}`) : this.#nak(delivery, reason);
+	}
+
+	/**
+	 * A group without retry delays would redeliver at once. It gets the delays that `thebes work` uses.
+	 * @param {Msg} delivery @param {string} reason
+	 */
+	#nak(delivery, reason) {
+		const { attempt } = new Job(delivery, AbortSignal.abort);
+		const { backoff = [], max_deliver: limit = 0, metadata } = this.#config ?? {};
+		const needsDelay = !(limit > 0 && attempt >= limit) && !metadata?.["thebes.retry_delay"];
+		const delay = backoff[attempt - 1] ?? backoff.at(-1) ?? Math.min(2 ** (attempt - 1), RETRY_DELAY_MAX_S) * 1e9;
+		return this.#settle(delivery, `-NAK ${JSON.stringify(needsDelay ? { reason, delay } : { reason })}`);
 	}
 
 	/**
@@ -314,7 +362,8 @@ export class Worker {
 		} catch (error) {
 			if (error instanceof QueueError && error.code !== "refused") throw error;
 			const { logger, queue } = this.#connection;
-			logger.warn(`queue ${queue}: the result of job ${ref} is dropped: ${error}`);
+			const reason = types.isNativeError(error) ? error.message : "it is no JSON";
+			logger.warn(`queue ${queue}: the result of job ${ref} is dropped: ${reason}`);
 			await this.#settle(delivery, "+ACK", DROPPED_RESULT);
 		}
 	}
@@ -325,12 +374,14 @@ export class Worker {
 	 */
 	async #settle(delivery, verdict, headers = CHECK_LEASE) {
 		const interval = Math.min(this.#leaseOf(delivery).interval, 2000);
-		const options = { headers, timeout: 10_000, interval, checksQueue: false };
+		const options = { headers, timeout: Infinity, interval, checksQueue: false };
 		const hasEnded = () => this.#phase === "ended";
 
 		for (let ignoredCount = 0; ignoredCount < 3 && !hasEnded(); ) {
+			const checkAt = performance.now() + CONFIRM_MS;
+			const isNeeded = () => performance.now() < checkAt;
 			try {
-				return void (await this.#connection.call(delivery.reply ?? "", verdict, options));
+				return void (await this.#connection.call(delivery.reply ?? "", verdict, { ...options, isNeeded }));
 			} catch (error) {
 				if (!isUnavailable(error)) throw error;
 			}
@@ -341,5 +392,8 @@ export class Worker {
 	}
 }
 
-/** @param {string} reason */
-const nak = (reason) => `-NAK ${JSON.stringify({ reason })}`;
+/** @param {unknown} result */
+function refuseGenerator(result) {
+	if (types.isGeneratorObject(result)) throw new TypeError(NO_GENERATOR);
+	return result;
+}

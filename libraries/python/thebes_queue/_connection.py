@@ -5,22 +5,26 @@ import asyncio
 import itertools
 import json
 import logging
-import os
 import re
 import ssl
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
+from dataclasses import dataclass, field
 from typing import Any, Literal
-from urllib.parse import unquote, urlsplit
 
 import nats.errors
-from nats.aio.client import Client
 from nats.aio.msg import Msg
+
+from ._link import CLIENT_OPTIONS, Link, NatsClient
+from ._options import client_options, wants_tls
+from ._window import Window
 
 log = logging.getLogger("thebes_queue")
 
 RETRY_S = 0.25
+READ_STREAM_S = 5
+PROBE_S = 1  # a retry waits this long for the check that the queue exists
 STARTUP_S = 10  # after an outage: a server that has just started may not have the queue yet
 ErrorCode = Literal["not_found", "denied", "unavailable", "refused", "taken",
                     "dead", "cancelled", "replaced", "dropped", "unknown", "timeout"]  # these are of result()
@@ -30,6 +34,7 @@ ERROR_CODES: dict[int, ErrorCode] = {
     10077: "refused", 15652: "refused",  # the 503 of a full queue, and of full memory for ids
     15650: "taken",
 }
+SETUP_ERRORS = (ssl.SSLCertVerificationError, FileNotFoundError, nats.errors.SecureConnWantedError)
 
 
 class QueueError(Exception):
@@ -49,40 +54,71 @@ def status_of(answer: Msg) -> str:
     return f"{headers.get('Status', '')} {headers.get('Description', '')}".strip()
 
 
-def client_options(given: Mapping[str, Any]) -> dict[str, Any]:
-    servers = given.get("servers") or os.getenv("THEBES_URL") or os.getenv("NATS_URL") or "nats://127.0.0.1:4222"
-    servers = [url.strip() for url in servers.split(",")] if isinstance(servers, str) else list(servers)
-    options: dict[str, Any] = {"reconnect_time_wait": 0.5, "ping_interval": 5, "max_reconnect_attempts": -1}
+@dataclass(eq=False)
+class Session:
+    """Lasts from the first use of a connection until it is closed, or fails for good."""
 
-    # nats-py would not use the credentials of a URL for the nodes that it discovers.
-    url = urlsplit(servers[0])
-    if url.username and url.password:
-        options |= {"user": unquote(url.username), "password": unquote(url.password)}
-    elif url.username:
-        options["token"] = unquote(url.username)
-    return {**options, **given, "servers": servers}
+    keeper: asyncio.Task[None] = field(init=False)
+    link: Link | None = None
+    inbox: str = ""  # is set by the first connect
+    failure: QueueError | None = None
+    requests: dict[str, "Request"] = field(default_factory=dict)  # by token, once they are being sent
+    stream_reads: dict[str, asyncio.Task[dict[str, Any] | QueueError]] = field(default_factory=dict)
+
+    def notify(self) -> None:
+        for request in self.requests.values():
+            request.changed.set()
+
+
+@dataclass(eq=False, slots=True)
+class Request:
+    session: Session
+    subject: str
+    token: str
+    changed: asyncio.Event
+    link: Link | None = None  # that has carried the last copy
+    answers: list[Msg | QueueError] = field(default_factory=list)
+
+    def answer(self, answer: Msg | QueueError) -> None:
+        self.answers.append(answer)
+        self.changed.set()
+
+
+async def wait_until(changed: asyncio.Event, is_done: Callable[[], object], timeout: float | None = None) -> bool:
+    """Returns False after the timeout."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(timeout):
+            while not is_done():
+                changed.clear()
+                await changed.wait()
+    return bool(is_done())
 
 
 class Connection:
-    """Connects at its first use. One subscription receives all answers and deliveries."""
+    """Connects at its first use, and belongs to that event loop. One subscription receives answers and deliveries."""
 
     def __init__(self, queue: str, options: Mapping[str, Any], on_delivery: Callable[[Msg], None] | None = None):
         if not re.fullmatch(r"[\w-]+(\.[\w-]+)*", queue, re.ASCII):
             raise ValueError(f"{queue!r} is not the name of a queue")
         self.queue, self.stream = queue.lower(), queue.lower().replace(".", "#")
         self._options, self._on_delivery = client_options(options), on_delivery
-        self._client, self._inbox, self._tokens = Client(), "", itertools.count()
-        self._requests: dict[str, tuple[str, asyncio.Queue[Msg | QueueError]]] = {}
-        self._keeper: asyncio.Task[None] | None = None
-        self._failure: QueueError | None = None
+        self._session: Session | None = None
+        self._tokens, self._window = itertools.count(), Window()
         self._last_error, self._quiet_until, self._starting_until = "", 0.0, 0.0
+
+    def copy(self) -> "Connection":
+        return Connection(self.queue, self._options, self._on_delivery)
 
     def error(self, code: ErrorCode, reason: str) -> QueueError:
         return QueueError(self.queue, code, reason)
 
     @property
     def is_closed(self) -> bool:
-        return self._failure is not None
+        return not self._session
+
+    @property
+    def is_connected(self) -> bool:
+        return bool(self._session and self._session.link)
 
     def is_final(self, error: QueueError) -> bool:
         is_starting = time.monotonic() < self._starting_until
@@ -95,125 +131,194 @@ class Connection:
             log.warning("queue %s: %s; trying again", self.queue, problem)
 
     async def close(self) -> None:
-        if self._keeper and not self._keeper.done():
-            self._fail(self.error("unavailable", "the connection was closed"))
-            await asyncio.wait([self._keeper], timeout=1)
+        if session := self._session:
+            self._fail(session, self.error("unavailable", "the connection was closed"))
+            await asyncio.wait([session.keeper], timeout=1)
 
-    def _fail(self, error: QueueError) -> None:
-        assert self._keeper
-        self._failure = error
-        self._keeper.cancel()
-        for _, answers in self._requests.values():
-            answers.put_nowait(error)
+    # ---- staying connected ----
 
-    async def _keep_connected(self) -> None:
+    def _open(self) -> Session:
+        if not (session := self._session):
+            session = self._session = Session()
+            session.keeper, self._last_error = asyncio.create_task(self._keep_connected(session)), ""
+        return session
+
+    def _fail(self, session: Session, error: QueueError) -> None:
+        if session is self._session:
+            self._session, session.failure = None, error
+            session.keeper.cancel()
+            self._end_link(session)
+
+    def _begin_link(self, session: Session, client: NatsClient) -> None:
+        if session.failure or session.link or not client.is_connected:
+            return
+        interval = self._options["ping_interval"]
+        session.link = Link(client, interval, interval * self._options["max_outstanding_pings"])
+        session.notify()
+
+    def _end_link(self, session: Session) -> None:
+        if session.link:
+            session.link.end()
+        session.link = None
+        session.notify()
+
+    async def _keep_connected(self, session: Session) -> None:
         """nats-py reconnects by itself, but closes for good after errors such as an expired token."""
-        while not self._failure:
-            client = self._client = Client()
-            callbacks: dict[str, Any] = {"error_cb": self._on_error, "reconnected_cb": self._on_reconnect}
+        while not session.failure:
+            client = NatsClient(lambda: self._end_link(session))
             try:
-                await client.connect(**self._options | callbacks)
-                self._starting_until = time.monotonic() + STARTUP_S if self._last_error else 0
-                self._inbox = self._inbox or client.new_inbox()
-                await client.subscribe(f"{self._inbox}.*", cb=self._on_message)
-                while not client.is_closed and not self._failure:
-                    await asyncio.sleep(RETRY_S)
-                if not self._failure:
-                    await self._on_error(client.last_error or nats.errors.ConnectionClosedError())
+                await self._run_client(session, client)
             except Exception as error:
-                if not self._inbox:
-                    self._fail(self.error("refused", f"cannot connect: {error!r}"))
+                if not session.inbox:
+                    self._fail(session, self.error("refused", f"cannot connect: {error!r}"))
             finally:
                 with suppress(Exception):
                     await client.close()
+            await asyncio.sleep(0 if session.failure else RETRY_S)
+
+    async def _run_client(self, session: Session, client: NatsClient) -> None:
+        async def on_error(error: Exception) -> None:
+            self._on_error(session, error)
+            if callback := self._options.get("error_cb"):
+                await callback(error)
+
+        async def on_reconnect() -> None:
+            self._starting_until = time.monotonic() + STARTUP_S
+            self._begin_link(session, client)
+            if callback := self._options.get("reconnected_cb"):
+                await callback()
+
+        async def on_message(message: Msg) -> None:
+            if message.reply and self._on_delivery:
+                self._on_delivery(message)
+            elif request := session.requests.get(message.subject.rpartition(".")[2]):
+                request.answer(message)
+
+        if wants_tls(self._options) and not client.enforces_tls:
+            raise RuntimeError("TLS needs nats-py 2.17 or later")
+        ours: dict[str, Any] = {**CLIENT_OPTIONS, "error_cb": on_error, "reconnected_cb": on_reconnect}
+        await client.connect(**self._options | ours)
+        self._starting_until = time.monotonic() + STARTUP_S if self._last_error else 0
+        session.inbox = session.inbox or client.new_inbox()
+        await client.subscribe(f"{session.inbox}.*", cb=on_message)
+        self._begin_link(session, client)
+
+        while not client.is_closed and not session.failure:
             await asyncio.sleep(RETRY_S)
+        if not session.failure:
+            await on_error(client.last_error or nats.errors.ConnectionClosedError())
 
-    async def _on_reconnect(self) -> None:
-        self._starting_until = time.monotonic() + STARTUP_S
-        if callback := self._options.get("reconnected_cb"):
-            await callback()
-
-    async def _on_error(self, error: Exception) -> None:
+    def _on_error(self, session: Session, error: Exception) -> None:
+        if session.failure:
+            return
         text = self._last_error = str(error) or repr(error)
         is_login = "authorization violation" in text.lower()
-        is_setup = is_login or isinstance(error, (ssl.SSLCertVerificationError, FileNotFoundError))
 
         if denied := re.search(r'violation for publish to "(.*?)"', text):
-            for subject, answers in self._requests.values():
-                if subject.lower() == denied[1]:
-                    answers.put_nowait(self.error("denied", text))
+            for request in session.requests.values():
+                if request.subject.lower() == denied[1] and not request.answers:
+                    request.answer(self.error("denied", text))
         elif "violation for subscription" in text:
-            self._fail(self.error("denied", text))
-        elif is_setup and not self._inbox:
-            self._fail(self.error("denied" if is_login else "refused", f"cannot connect: {text}"))
+            self._fail(session, self.error("denied", text))
+        elif (is_login or isinstance(error, SETUP_ERRORS)) and not session.inbox:
+            self._fail(session, self.error("denied" if is_login else "refused", f"cannot connect: {text}"))
         else:
             self.warn(text)
-        if callback := self._options.get("error_cb"):
-            await callback(error)
 
-    async def _on_message(self, message: Msg) -> None:
-        if message.reply and self._on_delivery:
-            self._on_delivery(message)
-        elif request := self._requests.get(message.subject.rpartition(".")[2]):
-            request[1].put_nowait(message)
+    # ---- requests ----
 
     @contextmanager
-    def expect(self, subject: str) -> Iterator[tuple[str, asyncio.Queue[Msg | QueueError]]]:
-        """Yields the token for send(), and the queue of its answers."""
-        if not self._keeper or self._keeper.done():
-            self._failure, self._inbox, self._last_error = None, "", ""
-            self._keeper = asyncio.create_task(self._keep_connected())
-        token = str(next(self._tokens))
-        self._requests[token] = (subject, asyncio.Queue())
+    def expect(self, subject: str, changed: asyncio.Event | None = None) -> Iterator[Request]:
+        """Yields a request for send(), which collects its answers."""
+        session = self._open()
+        request = Request(session, subject, str(next(self._tokens)), changed or asyncio.Event())
         try:
-            yield token, self._requests[token][1]
+            yield request
         finally:
-            del self._requests[token]
+            session.requests.pop(request.token, None)
 
-    async def send(self, token: str, data: bytes, headers: dict[str, str] | None = None) -> bool:
+    async def send(self, request: Request, data: bytes, headers: dict[str, str] | None = None) -> bool:
         """Returns False while disconnected. nats-py would buffer the requests of an outage, and send them all later."""
-        if self._failure:
-            raise self.error(self._failure.code, self._failure.reason)
-        if not (self._client.is_connected and self._inbox):
+        session = request.session
+        session.requests[request.token] = request
+        if session.failure:
+            raise self.error(session.failure.code, session.failure.reason)
+        if not (link := session.link):
+            return False
+        if not link.client.is_connected:
+            self._end_link(session)
             return False
 
         # nats-py does not count the headers, so the server would close the connection.
         header_bytes = 12 + sum(len(f"{name}: {value}\r\n".encode()) for name, value in (headers or {}).items())
-        if len(data) + header_bytes > self._client.max_payload:
-            raise self.error("refused", f"the job exceeds max_payload, which is {self._client.max_payload} bytes")
-        with suppress(nats.errors.ConnectionClosedError, OSError):
-            await self._client.publish(self._requests[token][0], data, f"{self._inbox}.{token}", headers)
+        if len(data) + header_bytes > link.client.max_payload:
+            raise self.error("refused", f"the job exceeds max_payload, which is {link.client.max_payload} bytes")
+        request.link = link
+        await link.publish(request.subject, data, f"{session.inbox}.{request.token}", headers)
         return True
 
-    async def call(self, subject: str, data: bytes = b"", headers: dict[str, str] | None = None, *,
-                   timeout: float | None, interval: float = 2, checks_queue: bool = True) -> Msg:
-        """Repeats a request until one of its copies is answered."""
-        error = self.error("unavailable", "no answer")
-        with self.expect(subject) as (token, answers), suppress(TimeoutError):
-            async with asyncio.timeout(timeout):
-                while True:
-                    while not await self.send(token, data, headers):
-                        error = self.error("unavailable", f"not connected ({self._last_error or 'no answer'})")
-                        await asyncio.sleep(RETRY_S if self._last_error else 0.01)
+    async def receive(self, request: Request, patience: float, is_served: Callable[[], bool] = lambda: False) -> None:
+        """Waits for an answer, or until the copy that was just sent is lost.
 
-                    answer: Msg | QueueError = self.error("unavailable", "no answer")
-                    with suppress(TimeoutError):
-                        async with asyncio.timeout(interval):
-                            answer = await answers.get()
-                    if isinstance(answer, QueueError):
-                        error = answer
-                    elif found := self._error_in(answer):
-                        error = found
-                    else:
+        It is lost with its link. Otherwise one round trip shows that the server has read it, the server then gets most
+        of `patience`, and a second round trip shows that no answer is on its way."""
+        link, changed = request.link, request.changed
+        if not link:
+            return
+
+        def is_over() -> bool:
+            return bool(request.answers) or link.is_lost or is_served()
+
+        for share in (1 / 3, 2 / 3):
+            if await wait_until(changed, is_over, share * patience):
+                return
+            round_trip = link.round_trip()
+            round_trip.add_done_callback(lambda _: changed.set())
+            await wait_until(changed, lambda: is_over() or round_trip.done())
+
+    async def call(self, subject: str, data: bytes = b"", headers: dict[str, str] | None = None, *,
+                   timeout: float | None, interval: float = 2, checks_queue: bool = True, is_windowed: bool = False,
+                   is_needed: Callable[[], bool] = lambda: True) -> Msg:
+        """Repeats a request until it is answered. `timeout` ends the call at once, and `is_needed` between copies."""
+        size, error = len(data) + sum(map(len, (headers or {}).values())), None
+        with self.expect(subject) as request, suppress(TimeoutError):
+            session = request.session
+            async with asyncio.timeout(timeout):
+                while is_needed() and (timeout is None or timeout > 0):
+                    async with self._window.slot(size) if is_windowed else nullcontext():
+                        answer = await self._exchange(request, data, headers, interval, is_needed)
+                    if not answer:
+                        break
+                    if isinstance(answer, Msg):
                         return answer
 
-                    if checks_queue and error.code not in REFUSALS and not self._failure and await self._is_missing():
-                        error = self.error("not_found", f"there is no such queue: run `thebes queue add {self.queue}`")
+                    error = answer
+                    if checks_queue and error.code not in REFUSALS and session.link:
+                        if absence := await self._find_absence():
+                            error = self.error("not_found", absence)
                     if self.is_final(error):
-                        break
+                        raise error
                     interval = min(2 * interval, 8) if checks_queue else interval  # a lease cannot wait
-                    await asyncio.sleep(RETRY_S)
-        raise error
+                    await wait_until(request.changed, lambda: session.failure, RETRY_S)
+
+        if not request.session.link:
+            raise self.error("unavailable", f"not connected ({self._last_error or 'no answer'})")
+        if not request.link:
+            raise self.error("unavailable", "not sent, because earlier calls used up the timeout")
+        raise error or self.error("unavailable", "no answer")
+
+    async def _exchange(self, request: Request, data: bytes, headers: dict[str, str] | None, patience: float,
+                        is_needed: Callable[[], bool]) -> Msg | QueueError | None:
+        """Sends one copy once there is a link, unless an earlier copy has been answered meanwhile."""
+        session = request.session
+        while not request.answers and not await self.send(request, data, headers):
+            await wait_until(request.changed, lambda: session.link or session.failure, patience)
+            if not is_needed():
+                return None
+        await self.receive(request, patience)
+
+        answer = request.answers.pop(0) if request.answers else self.error("unavailable", "no answer")
+        return answer if isinstance(answer, QueueError) else self._error_in(answer) or answer
 
     def _error_in(self, answer: Msg) -> QueueError | None:
         if status_of(answer).startswith("503"):
@@ -229,10 +334,31 @@ class Connection:
         except (ValueError, AttributeError, KeyError):
             return self.error("refused", "the answer is not from a queue")
 
-    async def _is_missing(self) -> bool:
+    # ---- the queue's stream ----
+
+    async def read_stream(self, timeout: float, suffix: str = "") -> dict[str, Any] | QueueError:
+        """Returns its settings. Concurrent callers share one request."""
+        async def read(session: Session) -> dict[str, Any] | QueueError:
+            if session.failure:
+                return session.failure
+            try:
+                answer = await self.call(f"$JS.API.STREAM.INFO.{self.stream}{suffix}", timeout=READ_STREAM_S,
+                                         checks_queue=False)
+            except QueueError as error:
+                return error
+            return dict(json.loads(answer.data or "{}").get("config", {}))
+
+        session = self._open()
+        if not (task := session.stream_reads.get(suffix)) or task.done():
+            task = session.stream_reads[suffix] = asyncio.create_task(read(session))
+        await asyncio.wait([task], timeout=timeout)
+        return task.result() if task.done() else self.error("unavailable", "no answer")
+
+    async def _find_absence(self) -> str | None:
         """A missing queue looks like one without a leader, or like one that the user may not use."""
-        try:
-            await self.call(f"$JS.API.STREAM.INFO.{self.stream}", timeout=1, checks_queue=False)
-        except QueueError as error:
-            return error.code == "not_found"
-        return False
+        found = await self.read_stream(PROBE_S)
+        if not isinstance(found, QueueError) or found.code != "not_found":
+            return None
+        if self.is_closed or isinstance(await self.read_stream(READ_STREAM_S, "$1"), QueueError):
+            return f"there is no such queue: run `thebes queue add {self.queue}`"
+        return f"this station is not addressed by name: run `thebes station set {self.queue} --by-name`"

@@ -44,7 +44,7 @@ class Cancellation(threading.Event):
 class Job:
     def __init__(self, delivery: Msg) -> None:
         self.data: bytes = delivery.data
-        self.headers: dict[str, str] = delivery.headers or {}
+        self.headers: dict[str, str] = dict(delivery.headers or {})
         self.id: str | None = self.headers.get("Thebes-Job-Id")
         self.key: str | None = self.headers.get("Thebes-Key")
         self.attempt: int = delivery.metadata.num_delivered  # from 1
@@ -70,7 +70,10 @@ def duration_text(seconds: float) -> str:
 
 def error_text(error: BaseException) -> str:
     """Returns the traceback from the handler on. Of a long one it omits parts that the server would not keep."""
-    parts = traceback.format_exception(type(error), error, error.__traceback__ and error.__traceback__.tb_next)
+    try:
+        parts = traceback.format_exception(type(error), error, error.__traceback__ and error.__traceback__.tb_next)
+    except Exception:
+        return f"{type(error).__name__}: the error cannot be printed"
     del parts[1:-8]
     end = ERROR_BYTES_MAX
     text = "".join(part if len(part) <= 2 * end else f"{part[:end]}…{part[-end:]}" for part in parts)

@@ -6,32 +6,34 @@ import contextvars
 import inspect
 import json
 import re
-import signal
 import threading
 import time
-from collections.abc import Callable, Coroutine, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Coroutine
+from contextlib import nullcontext, suppress
 from typing import Any
 
 from nats.aio.msg import Msg
 
-from ._connection import RETRY_S, Connection, QueueError, log, status_of
+from ._connection import RETRY_S, Connection, QueueError, log, status_of, wait_until
 from ._job import Job, Permanent, Snooze, error_text, result_text
+from ._signals import on_stop_signal
 
 PULL_S = 1  # short, because a worker that stops must wait for the end of its pull
 BATCH_MAX = 32
+PULL_BYTES_MAX = 512 * 1024  # a job gets no heartbeat while it is in transit; a larger job is pulled alone
+RETRY_DELAY_MAX_S = 600  # in a group without retry delays
+CONFIRM_S = 10  # for a verdict, before the group is checked
 CLEANUP_S = 1  # after the drain, for the cancelled handlers
 SETTLE_S = 4  # after the drain, for those and the releases
 STUCK_S = 5  # after its cancellation, a handler that still runs is logged
 RELEASE = "-NAK thebes_return"
 CHECK_LEASE = {"Thebes-Lease": "check"}
 DROPPED_RESULT = {"Thebes-Result": "dropped"}  # no JSON, so the server records a dropped result
-ORDINARY_END = re.compile("404|408|409 (Batch Completed|Leadership Change|Server Shutdown)")
+TOO_LARGE = "409 Message Size Exceeds MaxBytes"
+ORDINARY_END = re.compile(f"404|408|409 (Batch Completed|Leadership Change|Server Shutdown)|{TOO_LARGE}")
+NO_GENERATOR = "a handler must not be or return a generator, whose code would never run"
 
 Outcome = tuple[object, BaseException | None]  # what a handler has returned, or raised
-
-_signalled: list[Callable[[], object]] = []  # stop the workers of this process
-_earlier_handlers: dict[int, Any] = {}
 
 
 class Worker:
@@ -45,6 +47,8 @@ class Worker:
             raise ValueError("concurrency must be an integer from 1, and timeout above 0")
         if not callable(handler) or not re.fullmatch(r"[^\s*>]+", group):
             raise ValueError("a worker needs a function as its handler, and the name of a group")
+        if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+            raise TypeError(NO_GENERATOR)
         self._connection = Connection(name, options, self._on_delivery)
         self._consumer = f"{self._connection.stream}.{group.lower().replace('.', '#')}"
         self._handler, self._free_slots, self._timeout = handler, concurrency, timeout
@@ -52,6 +56,7 @@ class Worker:
         self._config: dict[str, Any] = {}
         self._credit = 0  # the jobs that the open pull may still bring
         self._pulled_at = 0.0  # no lease of that pull has begun earlier
+        self._is_next_job_large = False
         self._tasks: set[asyncio.Task[None]] = set()
         self._changed = asyncio.Event()
         self._stop_count = 0
@@ -62,9 +67,10 @@ class Worker:
         """Works until stop(), SIGTERM or SIGINT. Raises QueueError if the queue is missing or not allowed."""
         if self._drain_ended:
             raise RuntimeError("a worker runs only once")
-        self._drain_ended = asyncio.get_running_loop().create_future()
+        loop = asyncio.get_running_loop()
+        self._drain_ended = loop.create_future()
 
-        with self._stop_on_signals():
+        with on_stop_signal(lambda: loop.call_soon_threadsafe(self.stop)) if self._has_signals else nullcontext():
             self._spawn(self._pull_jobs())
             try:
                 await self._until(lambda: self._stop_count > 0)
@@ -89,30 +95,8 @@ class Worker:
         self._stop_count += 1
         self._changed.set()
 
-    @contextmanager
-    def _stop_on_signals(self) -> Iterator[None]:
-        if not self._has_signals or threading.current_thread() is not threading.main_thread():
-            yield
-            return
-
-        loop = asyncio.get_running_loop()
-        if not _signalled:
-            for number in (signal.SIGTERM, signal.SIGINT):
-                _earlier_handlers[number] = signal.signal(number, lambda *_: [stop() for stop in _signalled])
-        _signalled.append(stop := lambda: loop.call_soon_threadsafe(self.stop))
-        try:
-            yield
-        finally:
-            _signalled.remove(stop)
-            while not _signalled and _earlier_handlers:
-                signal.signal(*_earlier_handlers.popitem())
-
     async def _until(self, is_done: Callable[[], bool], timeout: float | None = None) -> None:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(timeout):
-                while not is_done():
-                    self._changed.clear()
-                    await self._changed.wait()
+        await wait_until(self._changed, is_done, timeout)
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
         def on_done(task: asyncio.Task[None]) -> None:
@@ -158,28 +142,33 @@ class Worker:
                 self._connection.warn(problem)
                 fresh_until = 0
 
+    def _pull_terms(self) -> dict[str, int]:
+        def limit(name: str, ours: int) -> int:
+            return min(max(self._config.get(name, 0), 0) or ours, ours)
+
+        expires = limit("max_expires", PULL_S * 10**9)
+        if self._is_next_job_large:
+            return {"batch": 1, "expires": expires}
+        batch = min(self._free_slots, limit("max_batch", BATCH_MAX))
+        terms = {"batch": batch, "expires": expires}
+        return terms | {"max_bytes": limit("max_bytes", PULL_BYTES_MAX)} if batch > 1 else terms
+
     async def _pull(self) -> str | None:
         """Waits for the end of one pull, even at shutdown: a job on its way to a closed inbox would lose an attempt."""
-        batch = self._credit = min(self._free_slots, self._config.get("max_batch") or BATCH_MAX, BATCH_MAX)
-        expires_ns = min(PULL_S * 10**9, self._config.get("max_expires") or 10**18)
-        body = json.dumps({"batch": batch, "expires": expires_ns}).encode()
-        self._pulled_at = time.monotonic()
-
-        with self._connection.expect(f"$JS.API.CONSUMER.MSG.NEXT.{self._consumer}") as (token, answers):
-            if not await self._connection.send(token, body):
+        terms = self._pull_terms()
+        self._credit, self._pulled_at = terms["batch"], time.monotonic()
+        with self._connection.expect(f"$JS.API.CONSUMER.MSG.NEXT.{self._consumer}", self._changed) as request:
+            if not await self._connection.send(request, json.dumps(terms).encode()):
                 return "not connected"
-            end = asyncio.create_task(answers.get())
-            end.add_done_callback(lambda _: self._changed.set())
-            try:
-                await self._until(lambda: self._credit <= 0 or end.done(), PULL_S + 3)
-            finally:
-                end.cancel()
+            await self._connection.receive(request, PULL_S + 3, lambda: self._credit <= 0)
 
-        if self._credit == batch:  # a leader with a full disk may end each pull at once
+        answer, is_empty = request.answers[0] if request.answers else None, self._credit == terms["batch"]
+        self._is_next_job_large = is_empty and isinstance(answer, Msg) and status_of(answer) == TOO_LARGE
+        if is_empty and not self._is_next_job_large:  # a leader with a full disk may end each pull at once
             await asyncio.sleep(self._pulled_at + RETRY_S - time.monotonic())
-        if end.cancelled() or not end.done():
+        if not answer:
             return "a pull got no answer" if self._credit > 0 else None
-        if isinstance(answer := end.result(), QueueError):
+        if isinstance(answer, QueueError):
             if self._connection.is_final(answer):
                 raise answer
             return answer.reason
@@ -199,7 +188,7 @@ class Worker:
     def _lease_of(self, delivery: Msg) -> tuple[float, float | None]:
         """Returns the time between heartbeats, and the job's timeout."""
         ack_wait, timeout = min(self._config.get("backoff") or [self._config["ack_wait"]]) / 1e9, None
-        if lease := re.match(r"(\d+) (\d+)", (delivery.headers or {}).get("Thebes-Lease", "")):
+        if lease := re.match(r"([0-9]{1,15}) ([0-9]{1,15})$", (delivery.headers or {}).get("Thebes-Lease", "")):
             ack_wait, timeout = int(lease[1]) / 1e3, int(lease[2]) / 1e3 or None
         return min(max(ack_wait / 3, 0.01), 10), self._timeout or timeout
 
@@ -213,6 +202,12 @@ class Worker:
                 await self._settle(delivery, RELEASE)
             else:
                 await self._process(delivery)
+        except Exception as error:  # for example, an error of the handler that cannot be logged or sent
+            if isinstance(error, QueueError) and error.code != "refused":
+                raise
+            reason = f"{type(error).__name__}: the worker cannot process the job or its outcome"
+            log.error("queue %s: job %s failed: %s", self._connection.queue, Job(delivery).ref, reason)
+            await self._nak(delivery, reason)
         finally:
             self._free_slots += 1
 
@@ -235,7 +230,7 @@ class Worker:
             job.cancelled.set()
             handler.cancel()
             if reason == "timeout":
-                await self._settle(delivery, _nak(f"TimeoutError: the job ran for longer than {timeout:g}s"))
+                await self._nak(delivery, f"TimeoutError: the job ran for longer than {timeout:g}s")
 
             # The handler keeps its slot for as long as it runs. One that has not noticed may still succeed.
             if not (await asyncio.wait(ends, timeout=STUCK_S, return_when=asyncio.FIRST_COMPLETED))[0]:
@@ -256,11 +251,13 @@ class Worker:
         try:
             is_async = inspect.iscoroutinefunction(self._handler)
             result, error = (self._handler(job), None) if is_async else await _call_in_thread(self._handler, job)
-            if inspect.isawaitable(result):
+            while inspect.isawaitable(result):
                 job.cancelled.was_seen = True  # a coroutine can catch its cancellation, and return
                 result = await result
+            if inspect.isgenerator(result) or inspect.isasyncgen(result):
+                raise TypeError(NO_GENERATOR)
             return result, error
-        except (Exception, SystemExit, asyncio.CancelledError) as raised:
+        except BaseException as raised:
             return None, raised
 
     async def _renew(self, delivery: Msg, interval: float) -> bool:
@@ -288,7 +285,18 @@ class Worker:
             log.error("queue %s: job %s failed in attempt %d", self._connection.queue, job.ref, job.attempt,
                       exc_info=error)
             reason = error_text(error)
-            await self._settle(delivery, f"+TERM {reason}" if isinstance(error, Permanent) else _nak(reason))
+            await (self._settle(delivery, f"+TERM {reason}") if isinstance(error, Permanent) else
+                   self._nak(delivery, reason))
+
+    async def _nak(self, delivery: Msg, reason: str) -> None:
+        """A group without retry delays would redeliver at once. It gets the delays that `thebes work` uses."""
+        fields: dict[str, object] = {"reason": reason}
+        attempt, backoff = delivery.metadata.num_delivered, self._config.get("backoff")
+        is_last = 0 < self._config.get("max_deliver", 0) <= attempt
+        if not is_last and "thebes.retry_delay" not in self._config.get("metadata", {}):
+            fields["delay"] = (backoff[min(attempt, len(backoff)) - 1] if backoff else
+                               min(2 ** min(attempt - 1, 10), RETRY_DELAY_MAX_S) * 10**9)
+        await self._settle(delivery, f"-NAK {json.dumps(fields, ensure_ascii=False)}")
 
     async def _complete(self, job: Job, delivery: Msg, result: object) -> None:
         """A result that cannot be sent must not make the job run again."""
@@ -304,19 +312,16 @@ class Worker:
         """Repeats the verdict through any outage. Gives up if a healthy group ignores it, as after a reset."""
         interval, ignored_count = min(self._lease_of(delivery)[0], 2), 0
         while ignored_count < 3:
+            check_at = time.monotonic() + CONFIRM_S
             try:
-                await self._connection.call(delivery.reply, verdict.encode(), headers, timeout=10, interval=interval,
-                                            checks_queue=False)
+                await self._connection.call(delivery.reply, verdict.encode(), headers, timeout=None, interval=interval,
+                                            checks_queue=False, is_needed=lambda: time.monotonic() < check_at)
                 return
             except QueueError as error:
                 if error.code != "unavailable":
                     raise
             ignored_count = ignored_count + 1 if await self._read_group(timeout=interval) else 0
         log.warning("queue %s: the outcome of job %s is not confirmed", self._connection.queue, Job(delivery).ref)
-
-
-def _nak(reason: str) -> str:
-    return f"-NAK {json.dumps({'reason': reason}, ensure_ascii=False)}"
 
 
 async def _call_in_thread(handler: Callable[[Job], object], job: Job) -> Outcome:

@@ -13,6 +13,23 @@ function fail_deeply(depth, text) {
 	throw new TypeError(text);
 }
 
+function endOddly(kind) {
+	if (kind === "odd_error") throw Object.assign(new Error("odd"), { stack: 7 });
+	if (kind === "huge_error") throw new Error("é".repeat(100_000));
+	if (kind === "unprintable") throw Object.assign(new Error("odd"), { toString: null });
+	if (kind === "coroutine") return Promise.resolve("awaited");
+	return (kind === "generator" ? function* () {} : async function* () {})();
+}
+
+async function gather(queue, count, task, { padding = 0 }) {
+	const calls = Array.from({ length: count }, () => queue.add({ ...task, padding: "x".repeat(padding) }));
+	const counts = {};
+	for (const { reason: { code = "stored" } = {} } of await Promise.allSettled(calls)) {
+		counts[code] = (counts[code] ?? 0) + 1;
+	}
+	return counts;
+}
+
 async function handle(job) {
 	const { name, seconds = 0, snooze, permanent, failures = 0, error, is_deaf, ...task } = job.json();
 	report("start", { name, attempt: job.attempt, id: job.id ?? null, key: job.key ?? null, ref: job.ref });
@@ -21,6 +38,7 @@ async function handle(job) {
 		throw new Snooze(milliseconds(snooze));
 	}
 	if (permanent) throw new Permanent(permanent);
+	if (task.odd) return endOddly(task.odd);
 	if (task.cause) throw new Error("outer", { cause: new Error(task.cause) });
 	if (job.attempt <= failures) fail_deeply(100, error);
 
@@ -33,7 +51,8 @@ async function handle(job) {
 	return task.is_no_json ? 1n : task.repeats ? "é".repeat(task.repeats) : task.returns;
 }
 
-async function call(queue, method, [first], options) {
+async function call(queue, method, [first, second], options) {
+	if (method === "gather") return gather(queue, first, second, options);
 	if (method !== "add" && first?.ref) first = added.get(first.ref);
 	try {
 		if (method === "result") {
@@ -53,8 +72,12 @@ async function call(queue, method, [first], options) {
 	}
 }
 
-const { queue: name, servers, user, password, ca, timeout, concurrency, drain_timeout } = JSON.parse(process.argv[3]);
-const connection = { servers, ...(user && { user, pass: password }), ...(ca && { tls: { caFile: ca } }) };
+const { queue: name, servers, user, password, ca, timeout, concurrency, drain_timeout, ...more } =
+	JSON.parse(process.argv[3]);
+const connection = {
+	servers, user, pass: password, tls: ca && { caFile: ca },
+	noRandomize: more.dont_randomize, pingInterval: milliseconds(more.ping_interval),
+};
 const options = { connection, timeout: milliseconds(timeout) };
 if (process.argv[2] === "work") {
 	setImmediate(report, "ready"); // for signals
@@ -62,7 +85,9 @@ if (process.argv[2] === "work") {
 } else {
 	const queue = new Queue(name, options);
 	for await (const line of createInterface({ input: process.stdin })) {
-		report("result", { value: await call(queue, ...JSON.parse(line)) });
+		const began = performance.now();
+		const value = await call(queue, ...JSON.parse(line));
+		report("result", { value, seconds: (performance.now() - began) / 1000 });
 	}
 	await queue.close();
 }

@@ -10,6 +10,7 @@ import os
 import ssl
 import sys
 import time
+from collections import Counter
 
 from thebes_queue import AddedJob, JobStatus, Permanent, Queue, QueueError, Snooze, Worker
 
@@ -37,7 +38,29 @@ def begin(job):
     return task
 
 
+class Unprintable(Exception):
+    @property
+    def __notes__(self):
+        raise self
+
+
+def end_oddly(kind):
+    async def later():
+        return "awaited"
+
+    async def produce():
+        yield
+
+    if kind == "huge_error":
+        raise ExceptionGroup("many", [ValueError("é" * 1000) for _ in range(9)])
+    if kind in ("odd_error", "unprintable"):
+        raise KeyboardInterrupt if kind == "odd_error" else Unprintable
+    return later() if kind == "coroutine" else produce() if kind == "async_generator" else (n for n in ())
+
+
 def finish(job, task):
+    if "odd" in task:
+        return end_oddly(task["odd"])
     report("done", name=task["name"], attempt=job.attempt)
     return job if task.get("is_no_json") else task["repeats"] * "é" if "repeats" in task else task.get("returns")
 
@@ -66,20 +89,28 @@ async def in_task(job):
     return finish(job, task)
 
 
+async def gather(queue, count, task, padding=0):
+    calls = [queue.add(task | {"padding": "x" * padding}) for _ in range(count)]
+    outcomes = await asyncio.gather(*calls, return_exceptions=True)
+    return Counter(outcome.code if isinstance(outcome, Exception) else "stored" for outcome in outcomes)
+
+
 async def call(queue, method, arguments, options):
     if method != "add" and arguments and isinstance(arguments[0], dict):
         arguments = [added[arguments[0]["ref"]]]
     try:
         if method == "result" and isinstance(arguments[0], AddedJob):
             result = await arguments[0].result(**options)
+        elif method == "gather":
+            result = await gather(queue, *arguments, **options)
         else:
             result = await getattr(queue, method)(*arguments, **options)
         if isinstance(result, AddedJob):
             added[result.ref] = result
             result = {"id": result.id, "ref": result.ref, "is_duplicate": result.is_duplicate}
-        report("result", value=dataclasses.asdict(result) if isinstance(result, JobStatus) else result)
+        return dataclasses.asdict(result) if isinstance(result, JobStatus) else result
     except (QueueError, ValueError) as error:
-        report("result", value={"error": getattr(error, "code", "invalid"), "message": str(error)})
+        return {"error": getattr(error, "code", "invalid"), "message": str(error)}
 
 
 async def main(verb, options):
@@ -93,7 +124,8 @@ async def main(verb, options):
 
     async with Queue(name, **options) as queue:
         while line := await asyncio.to_thread(sys.stdin.readline):
-            await call(queue, *json.loads(line))
+            began = time.monotonic()
+            report("result", value=await call(queue, *json.loads(line)), seconds=time.monotonic() - began)
 
 
 asyncio.run(main(sys.argv[1], json.loads(sys.argv[2])))

@@ -5,6 +5,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import textwrap
 from pathlib import Path
 
 from support.cli_run import default_signals, environment
@@ -45,16 +46,23 @@ def interpreter(folder, language):
     return folder / "venv/bin/python" if language == "python" else shutil.which("node")
 
 
+def run(folder, language, url, source):
+    """Runs a program, and returns its output."""
+    words = ["-c"] if language == "python" else ["--input-type=module", "-e"]
+    return check(interpreter(folder, language), *words, textwrap.dedent(source), cwd=folder, timeout=4 * START_SECONDS,
+                 env=environment({"THEBES_URL": url}), preexec_fn=default_signals)
+
+
 class Application:
     """A process of application.py or application.mjs. Its output goes to files."""
 
-    def __init__(self, folder, language, verb, path, **options):
+    def __init__(self, folder, language, verb, path, variables=None, **options):
         self.output, self.log = path.with_suffix(".out"), path.with_suffix(".log")
         program = folder / ("application.py" if language == "python" else "application.mjs")
         argv = [interpreter(folder, language), program, verb, json.dumps({"queue": "jobs", **options})]
         with open(self.output, "w") as output, open(self.log, "w") as log:
-            self.process = subprocess.Popen(argv, cwd=folder, env=environment(), stdin=subprocess.PIPE, stdout=output,
-                                            stderr=log, text=True, preexec_fn=default_signals)
+            self.process = subprocess.Popen(argv, cwd=folder, env=environment(variables), stdin=subprocess.PIPE,
+                                            stdout=output, stderr=log, text=True, preexec_fn=default_signals)
         self.call_count, self.read_bytes, self.read_events = 0, 0, []
 
     def events(self, kind):

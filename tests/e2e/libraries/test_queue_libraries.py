@@ -184,7 +184,7 @@ def test_a_producer_gets_what_the_handler_returns(site, threads):
     producer, values = site.client(), [{"text": "é\r\n", "list": [1, None]}, "", 0, False, None]
     jobs = [producer.call("add", {"name": "a", "returns": value}, wants_result=True) for value in values]
     delayed = producer.call("add", {"name": "b", "returns": 7}, delay=0.01)
-    assert producer.call("result", jobs[0], timeout=0.05)["error"] == "timeout"
+    until(lambda: producer.call("result", jobs[0], timeout=0.05)["error"] == "timeout", "an answer within a second")
     assert producer.call("get", jobs[0]["id"]) == {
         "id": jobs[0]["id"], "ref": jobs[0]["ref"], "state": "waiting", "attempts": 0, "last_error": None,
         "result": None, "is_result_dropped": False}

@@ -1,0 +1,130 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The producers' connections run in one thread of each process, so any thread and any event loop can use them."""
+
+import asyncio
+import os
+import threading
+import weakref
+from collections import deque
+from collections.abc import Callable, Coroutine, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from ._connection import Connection
+
+T = TypeVar("T")
+TASKS_MAX = 1024  # for one Queue. A call in the backlog takes far less memory than a task that waits for the window
+
+
+@dataclass(slots=True)
+class _Call:
+    use: Callable[[Connection], Coroutine[Any, Any, Any]]
+    outcome: asyncio.Future[Any]  # of the caller's loop
+    task: asyncio.Task[Any] | None = None
+
+    def end(self, result: object, error: BaseException | None) -> None:
+        def deliver() -> None:
+            if self.outcome.done():
+                return
+            if error:
+                self.outcome.set_exception(error)
+            else:
+                self.outcome.set_result(result)
+
+        with suppress(RuntimeError):  # the caller's loop is closed
+            self.outcome.get_loop().call_soon_threadsafe(deliver)
+
+    def cancel(self) -> None:
+        if self.task:
+            self.task.cancel()
+
+
+class _Channel:
+    """Runs the calls of one Queue in the background thread.
+
+    The backlog needs no timers: its calls have the same timeout as the running ones, and have begun later."""
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+        self._backlog: deque[_Call] = deque()
+        self._task_count = 0
+
+    def start(self, call: _Call, may_wait: bool) -> None:
+        if may_wait and self._task_count >= TASKS_MAX:
+            self._backlog.append(call)
+        elif not call.outcome.cancelled():
+            self._task_count += may_wait
+            call.task = asyncio.create_task(call.use(self._connection))
+            call.task.add_done_callback(lambda task: self._on_done(call, task, may_wait))
+
+    def _on_done(self, call: _Call, task: asyncio.Task[Any], is_counted: bool) -> None:
+        if not task.cancelled():
+            call.end(None if task.exception() else task.result(), task.exception())
+        call.task = None
+        self._task_count -= is_counted
+        while self._backlog and self._task_count < TASKS_MAX:
+            self.start(self._backlog.popleft(), True)
+
+    async def close(self) -> None:
+        while self._backlog:
+            self._backlog.popleft().end(None, self._connection.error("unavailable", "the connection was closed"))
+        await self._connection.close()
+
+
+class _Background:
+    """The thread of this process, which starts at its first use."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self.channels: dict[object, _Channel] = {}
+
+    @property
+    def loop(self) -> asyncio.AbstractEventLoop:
+        if not self._loop:
+            with self._lock:
+                if not self._loop:
+                    loop = asyncio.new_event_loop()
+                    threading.Thread(target=loop.run_forever, name="thebes_queue", daemon=True).start()
+                    self._loop = loop
+        return self._loop
+
+
+# The last is ours. Those of our ancestors stay referenced, because collecting their tasks would run their cleanup.
+_backgrounds = [_Background()]
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=lambda: _backgrounds.append(_Background()))
+
+
+class SharedConnection:
+    """Has one Connection in each process that uses it, and closes it when it is garbage collected."""
+
+    def __init__(self, queue: str, options: Mapping[str, Any]) -> None:
+        self._new_connection = Connection(queue, options).copy
+        self._key = object()
+        weakref.finalize(self, _discard, self._key).atexit = False
+
+    async def run(self, use: Callable[[Connection], Coroutine[Any, Any, T]], *, may_wait: bool = True) -> T:
+        """Runs the coroutine in the background thread. A call may wait only if it has the timeout of its Queue."""
+        loop, outcome = _backgrounds[-1].loop, asyncio.get_running_loop().create_future()
+        loop.call_soon_threadsafe(self._channel().start, call := _Call(use, outcome), may_wait)
+        try:
+            result: T = await outcome
+        except asyncio.CancelledError:
+            loop.call_soon_threadsafe(call.cancel)
+            raise
+        return result
+
+    async def close(self) -> None:
+        await self.run(lambda _: self._channel().close(), may_wait=False)
+
+    def _channel(self) -> _Channel:
+        channels = _backgrounds[-1].channels
+        return channels.get(self._key) or channels.setdefault(self._key, _Channel(self._new_connection()))
+
+
+def _discard(key: object) -> None:
+    if channel := _backgrounds[-1].channels.pop(key, None):
+        asyncio.run_coroutine_threadsafe(channel.close(), _backgrounds[-1].loop)

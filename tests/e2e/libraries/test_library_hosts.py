@@ -1,0 +1,137 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The libraries inside programs that fork or use threads, under gunicorn, and under Jest."""
+import json
+import socket
+import subprocess
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from libraries.installed import check, run
+from libraries.test_queue_libraries import SMALL
+from support.cli_run import default_signals, environment, good, lines, thebes
+from support.harness import BUILD, START_SECONDS
+
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.xdist_group("libraries")]
+
+
+@pytest.fixture
+def url(make_server):
+    url = make_server(config=SMALL, jetstream=True).url()
+    good(thebes("queue", "add", "jobs", "--server", url))
+    return url
+
+
+def stored_refs(url):
+    return {job["job_id"]: job["ref"] for job in lines(thebes("job", "ls", "jobs", "--json", "--server", url))}
+
+
+def test_threads_and_forked_processes_share_a_queue_and_get_their_own_confirmations(installed, url):
+    printed = run(installed, "python", url, """
+        import asyncio, json, multiprocessing
+        from concurrent.futures import ThreadPoolExecutor
+        from thebes_queue import Queue
+
+        queue = Queue("jobs")
+
+        def add(name):
+            return name, asyncio.run(queue.add({}, id=name)).ref
+
+        def add_in_threads(prefix):
+            with ThreadPoolExecutor(3) as threads:
+                return list(threads.map(add, [f"{prefix}{number}" for number in range(6)]))
+
+        added = [add("before")]
+        with multiprocessing.get_context("fork").Pool(3) as pool:
+            children = pool.map_async(add_in_threads, "abc")
+            added += add_in_threads("parent") + sum(children.get(), [])
+        print(json.dumps(dict([*added, add("after")])))
+    """)
+    assert json.loads(printed) == stored_refs(url) and len(json.loads(printed)) == 26
+
+
+def test_a_handler_adds_jobs_and_terminates_its_child_processes(installed, url):
+    printed = run(installed, "python", url, """
+        import asyncio, multiprocessing, time
+        from thebes_queue import Queue, Worker
+
+        queue, codes = Queue("jobs"), []
+
+        def handle(job):
+            child = multiprocessing.get_context("fork").Process(target=time.sleep, args=[30])
+            child.start()
+            child.terminate()
+            child.join()
+            codes.append(child.exitcode)
+            if len(codes) < 10:
+                asyncio.run(queue.add({}))
+            else:
+                loop.call_soon_threadsafe(worker.stop)
+
+        async def main():
+            global loop
+            loop = asyncio.get_running_loop()
+            await queue.add({})
+            await worker.run()
+
+        worker = Worker("jobs", handle)
+        asyncio.run(main())
+        print(set(codes))
+    """)
+    assert printed == "{-15}\n"
+
+
+@pytest.mark.costly
+def test_gunicorn_preloads_a_queue_that_has_been_used(installed, url):
+    (installed / "web.py").write_text("""
+import asyncio
+from thebes_queue import Queue
+
+queue = Queue("jobs")
+asyncio.run(queue.counts())
+
+def application(request, respond):
+    job = asyncio.run(queue.add({}, id=request["PATH_INFO"][1:]))
+    respond("200 OK", [])
+    return [job.ref.encode()]
+""")
+    [packages] = BUILD.glob("gunicorn-venv/lib/*/site-packages")
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    variables = {"THEBES_URL": url, "PYTHONPATH": str(packages), "HOME": str(installed)}
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        argv = [installed / "venv/bin/python", "-m", "gunicorn", "--preload", "--workers", "3", "--threads", "4",
+                "--bind", f"fd://{listener.fileno()}", "web:application"]
+        process = subprocess.Popen(argv, cwd=installed, env=environment(variables), pass_fds=[listener.fileno()],
+                                   stderr=subprocess.PIPE, text=True, preexec_fn=default_signals)
+
+        def add(name):
+            with opener.open(f"http://127.0.0.1:{listener.getsockname()[1]}/{name}", timeout=START_SECONDS) as answer:
+                return name, answer.read().decode()
+
+        try:
+            with ThreadPoolExecutor(12) as threads:
+                added = dict(threads.map(add, [f"job{number}" for number in range(48)]))
+        finally:
+            process.terminate()
+            log = process.communicate(timeout=START_SECONDS)[1]
+    assert added == stored_refs(url)
+    assert "asyncio" not in log and "thebes_queue" not in log, log
+
+
+@pytest.mark.costly
+def test_jest_loads_the_package_without_configuration(installed, url):
+    (installed / "queue.test.js").write_text("""
+        const { Queue, Worker } = require("thebes-queue");
+
+        test("a job runs", async () => {
+            const [queue, worker] = [new Queue("jobs"), new Worker("jobs", (job) => job.text())];
+            const running = worker.run();
+            const job = await queue.add(new TextEncoder().encode("bytes").buffer, { wantsResult: true });
+            expect(await job.result()).toBe("bytes");
+            worker.stop();
+            await Promise.all([running, queue.close()]);
+        }, 60_000);
+    """)
+    check(BUILD / "e2e-libraries/node_modules/.bin/jest", "--runInBand", "--no-watchman", "--no-cache", "queue.test.js",
+          cwd=installed, env=environment({"THEBES_URL": url}), timeout=4 * START_SECONDS)

@@ -95,6 +95,8 @@ def test_the_job_generates_the_password_once_and_an_upgrade_without_users_needs_
         assert old.password() not in (None, password)
         assert old.helm("upgrade", "--reset-values")[0] == old.run_job("--is-upgrade")[0] == 0  # the choice is needed once
 
+        code, log = old.run_job(host="localhost")
+        assert code == 1 and "hostname mismatch" in log.lower(), log
         (old.account / "ca.crt").write_bytes((CHART.parents[1] / "tests/wire/certs/ca.pem").read_bytes())
         code, log = old.run_job()
         assert code == 1 and "answered nothing" in log
@@ -148,5 +150,5 @@ def test_each_pod_of_a_cluster_has_the_login_and_a_stranger_cannot_join(make_pod
         assert done.returncode == 0, done.stderr
 
     make_server(config=f'server_name: stranger\ncluster {{ name: x-thebes, port: 6222, routes: ["nats://{pods[0].address}:6222"] }}')
-    until(lambda: "cluster.routes" in pods[0].log("nats"), "the refusal of the route", pause=0.05)
+    until(lambda: "a node accepts only nodes of its own machine" in pods[0].log("nats"), "the refusal of the route", pause=0.05)
     assert "Route to node stranger is open" not in pods[0].log("nats")

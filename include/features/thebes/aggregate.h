@@ -103,7 +103,7 @@ int64_t aggregate_window_end(const struct aggregate *a, int64_t start_ns); /* a 
  * Returns false and appends nothing if `having` is not true, unless the result has a problem. A `having` with lookup() is
  * left to the caller. */
 must_check bool aggregate_result(struct aggregate *a, const struct aggregate_row *row, struct buf *to);
-void aggregate_set_dialect(struct aggregate *a, enum expr_dialect dialect); /* of the following results */
+void aggregate_set_dialect(struct aggregate *a, enum expr_dialect dialect); /* of the following folds and results */
 /* Of the last result: its work, in about nanoseconds; and the failure of a select or of `having`, which is NULL in it. */
 uint64_t aggregate_result_work(const struct aggregate *a);
 const char *aggregate_result_problem(const struct aggregate *a);

@@ -110,7 +110,7 @@ static void chosen_read(enum fold_function function, struct row_reader *r, struc
 {
 	const uint64_t head = row_read_u64(r, KINDS_OF_A_HINT * HINT_COUNT - 1), kind = head % KINDS_OF_A_HINT;
 	const enum json_hint hint = (enum json_hint)(head / KINDS_OF_A_HINT);
-	if (kind > (function < FOLD_FIRST ? EXPR_KIND_TEXT : EXPR_KIND_CONTAINER) ||
+	if (kind > EXPR_KIND_CONTAINER ||
 		(hint != HINT_NONE && kind != (hint_is_of_text(hint) ? EXPR_KIND_TEXT : EXPR_KIND_NUMBER))) {
 		*r = (struct row_reader) { .has_failed = true };
 		return;
@@ -179,6 +179,16 @@ static int accumulator_compare(const struct accumulator *a, const struct accumul
 	return order ? order : (int)b->hint - (int)a->hint;
 }
 
+/* Only the strict dialect, which flows have from format level 10, writes the mark: earlier versions cannot read it. */
+static bool accumulators_mix_types(const struct aggregate *a, enum fold_function function, const struct accumulator *x,
+	const struct accumulator *y)
+{
+	if (function != FOLD_MIN && function != FOLD_MAX) return false;
+	if (accumulator_is_mixed(function, x) || accumulator_is_mixed(function, y)) return true;
+	const bool have_values = x->kind != EXPR_KIND_NULL && y->kind != EXPR_KIND_NULL;
+	return have_values && x->kind != y->kind && a->dialect == EXPR_DIALECT_STRICT;
+}
+
 /* The wide sums of the result may point into `spaces`. Distinct values have become counts by now. */
 static void accumulator_merge(enum fold_function function, struct accumulator *to, const struct accumulator *other,
 	struct wide_space spaces[2])
@@ -206,7 +216,10 @@ void accumulators_merge(const struct aggregate *a, struct slice left, struct sli
 		struct accumulator merged, other;
 		accumulator_read(function, &l, &merged);
 		accumulator_read(function, &r, &other);
-		accumulator_merge(function, &merged, &other, spaces);
+		if (accumulators_mix_types(a, function, &merged, &other))
+			merged = (struct accumulator) { .kind = EXPR_KIND_CONTAINER, .text = SLICE("[]") };
+		else
+			accumulator_merge(function, &merged, &other, spaces);
 		accumulator_write(function, &merged, to);
 	}
 	ASSERT(!l.has_failed && !r.has_failed && l.rest.n == 0 && r.rest.n == 0);

@@ -7,7 +7,7 @@
  *                 Its bits from 58 on have the hint that all terms share
  *   stddev        count; unless it is 0, the wide sums of the numbers and of their squares
  *   distinct      twice the count of an entry; with 1 added, the length and the fingerprints of values follow
- *   min, max      kind + 8 × hint; unless it is NULL, length and text
+ *   min, max      kind + 8 × hint; unless it is NULL, length and text. An empty array stands for mixed types
  *   first, last   the same, and then stored time, source, partition and sequence */
 #ifndef THEBES_AGGREGATE_INTERNAL_H
 #define THEBES_AGGREGATE_INTERNAL_H
@@ -56,6 +56,7 @@ struct aggregate {
 	bool is_plain, has_zone, has_distinct;
 	enum expr_use value_use, filter_use;             /* of the expressions that read messages */
 	struct slice key_texts[AGGREGATE_KEY_PARTS_MAX]; /* borrowed from the spec, while it is compiled */
+	enum expr_dialect dialect;
 	uint64_t result_work;
 	const char *result_problem, *result_warning; /* static */
 	struct buf result_hints;
@@ -135,6 +136,11 @@ struct accumulator {
 	struct slice text; /* borrowed: as from expr_value_append, or the fingerprints of distinct values */
 	struct aggregate_order order;
 };
+/* Returns true if min or max has met values of different types, which have no order. */
+static inline bool accumulator_is_mixed(enum fold_function function, const struct accumulator *c)
+{
+	return (function == FOLD_MIN || function == FOLD_MAX) && c->kind == EXPR_KIND_CONTAINER;
+}
 void accumulator_write(enum fold_function function, const struct accumulator *c, struct buf *to);
 void accumulator_read(enum fold_function function, struct row_reader *r, struct accumulator *out);
 /* Both are valid. */

@@ -91,6 +91,10 @@ static void result_print_calls(struct aggregate *a, const struct aggregate_row *
 		enum fold_function function = a->calls[i].function;
 		struct accumulator c;
 		accumulator_read(function, &r, &c);
+		if (accumulator_is_mixed(function, &c)) {
+			a->result_problem = "min and max cannot compare values of different types";
+			c = (struct accumulator) { 0 };
+		}
 		bounds[i] = to->n;
 		buf_append_byte(to, ',');
 		json_hints_add(&a->value_hints, to->n, c.hint);
@@ -126,10 +130,10 @@ static void result_note_evaluation(struct aggregate *a, const char *failure, str
 static void result_put_selects(struct aggregate *a, const struct aggregate_row *row, struct buf *to, size_t start)
 {
 	size_t bounds[AGGREGATE_CALLS_MAX + 1];
+	a->result_problem = a->result_warning = NULL;
 	result_print_calls(a, row, bounds);
 	const struct slice values = buf_slice(&a->values);
 	a->result_work = RESULT_WORK + RESULT_CALL_WORK * a->call_count + RESULT_BYTE_WORK * values.n;
-	a->result_problem = a->result_warning = NULL;
 
 	expr_input_set(a->input, SLICE_NULL, SLICE_NULL, values);
 	expr_input_set_hints(a->input, buf_slice(&a->value_hints));
@@ -176,6 +180,7 @@ bool aggregate_result(struct aggregate *a, const struct aggregate_row *row, stru
 
 void aggregate_set_dialect(struct aggregate *a, enum expr_dialect dialect)
 {
+	a->dialect = dialect;
 	expr_input_set_dialect(a->input, dialect);
 }
 uint64_t aggregate_result_work(const struct aggregate *a) { return a->result_work; }

@@ -37,6 +37,7 @@ static void trial_fold_item(struct trial_fold *f, struct flow_item *item)
 	struct slice encoded = item->row;
 	struct aggregate_row row;
 	if (item->failure.n || !aggregate_row_take(g->aggregate, &encoded, &row)) return;
+	aggregate_set_dialect(g->aggregate, f->inputs.context.dialect);
 	if (aggregate_table_fold(f->table, &row, item->time_ns - g->grace_ns, g->max_keys) == AGGREGATE_FULL)
 		flow_item_fail(&f->inputs, item, "the tested messages have more keys than max_keys");
 }

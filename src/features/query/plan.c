@@ -78,7 +78,10 @@ bool query_plan_init(struct query_plan *plan, json_t *fields, struct buf *proble
 	plan->overlaps = spec.every_ns > 0 && spec.every_ns < spec.window_ns;
 	if (where.n) plan->where = expr_compile(where, EXPR_CONDITION, &error.at);
 	if (plan->where || !where.n) plan->aggregate = aggregate_compile(&spec, &error);
-	if (!plan->aggregate) aggregate_error_print(problem, &error);
+	if (plan->aggregate)
+		aggregate_set_dialect(plan->aggregate, EXPR_DIALECT_STRICT);
+	else
+		aggregate_error_print(problem, &error);
 	return plan->aggregate != NULL;
 }
 

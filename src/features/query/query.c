@@ -161,7 +161,6 @@ static void query_fold_step(struct query *q)
 static void query_collect_step(struct query *q)
 {
 	struct aggregate_row row;
-	aggregate_set_dialect(q->plan.aggregate, EXPR_DIALECT_STRICT);
 	for (uint64_t work = 0; work < STEP_WORK && !q->error; work += aggregate_result_work(q->plan.aggregate)) {
 		if (!aggregate_table_first(q->table, &row)) {
 			query_advance(q);

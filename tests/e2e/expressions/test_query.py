@@ -25,7 +25,7 @@ USERS = """authorization { users: [
     { user: payloads, password: pw, permissions: { view_stations: "orders", view_payloads: true } }
 ] }
 """
-SELECTS = ["count(*)", "count(@n)", "sum(@n)", "round(avg(@n) * 1000)", "min(@n)", "max(@shop)", "max(@n) - min(@n)",
+SELECTS = ["count(*)", "count(@n)", "sum(@n)", "round(avg(@n) * 1000)", "min(@n)", "max(@shop || '')", "max(@n) - min(@n)",
            "sum(@n * 2) FILTER (WHERE @n > 0)", "count(*) FILTER (WHERE source = 'refunds')"]
 
 

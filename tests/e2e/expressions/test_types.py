@@ -80,6 +80,19 @@ def test_an_aggregate_makes_dead_letters_of_what_it_cannot_add(server, run):
     bad(run("query", "sales", "--select", mixed[0]), 1, "the payload is not JSON")
 
 
+def test_min_and_max_fail_for_values_of_different_types(server, run):
+    for name in ("values", "highest"):
+        good(run("station", "add", name))
+    produce(run, "values", {"n": 250}, {"n": "9"}, {"n": 1000})
+    for function in ("min", "max"):
+        bad(run("query", "values", "--select", f"{function}(payload.n)"), 1, "values of different types")
+    assert selected(run, "values", "hi = max(TRY_CAST(payload.n AS NUMERIC))") == [{"hi": 1000}]
+
+    good(run("flow", "add", "f", "--from", "values", "--select", "hi = max(payload.n)", "--window", "none", "--to", "highest"))
+    until(lambda: lines(run("flow", "info", "f", "--json"))[0]["dead_letters"], "the result of mixed types", pause=0.05)
+    assert all(result == {"hi": 250} for result in stored(run, "highest"))
+
+
 def avro_schema(unit):
     return {"type": "record", "name": "Birth", "fields": [{"name": "day", "type": {"type": "int", "logicalType": "date"}},
                                                           {"name": "at", "type": ["null", {"type": "long", "logicalType": f"timestamp-{unit}"}]}]}

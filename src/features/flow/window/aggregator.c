@@ -338,6 +338,7 @@ static bool aggregator_fold_request(struct flow_aggregator *g, struct window_fee
 	struct window_input in;
 	bool has_added = false;
 	if (f.source->group != feed->group) window_store_read_epochs(&g->store, f.source, feed->group);
+	aggregate_set_dialect(g->state.aggregate, stations_expr_dialect(g->run->task->stations));
 	window_folding_begin(&f, now_ns);
 	const uint64_t before_seq = f.source->cursors[0].position;
 	f.match = window_feed_match_epochs(feed, f.source);
@@ -512,6 +513,7 @@ struct flow_aggregator *aggregator_new(struct flow_run *r, struct flow_definitio
 		.totals_due_ns = io_now_ns(stations->io) + TOTALS_NS,
 		.timer.fire = aggregator_on_timer };
 	window_state_init(&g->state, d->aggregation.aggregate, d->aggregation.grace_ns, stations->auth->seed);
+	aggregate_set_dialect(g->state.aggregate, stations_expr_dialect(stations));
 	*d = (struct flow_definition) { 0 };
 	map_init(&g->feeds, stations->auth->seed, window_feed_key);
 	list_init(&g->requests);

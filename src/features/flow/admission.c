@@ -37,14 +37,13 @@ static bool account_has_orphaned_inbox(const struct flows *flows, const struct a
 }
 
 /* A station and the stream of one of its partitions have different names, so this compares their streams. */
-static bool target_is_source(const struct flows *flows, struct slice account, const json_t *fields, const char *key)
+bool flow_target_is_source(const struct flows *flows, struct slice account, const json_t *fields, struct slice name)
 {
 	struct buf sources = { 0 }, targets = { 0 };
 	struct slice source, target;
 	bool is_source = false;
 	flow_sources_print(&sources, flows->stations, account, fields, NULL);
-	if (json_object_get(fields, key))
-		flow_source_print(&targets, flows->stations, account, json_get_slice(fields, key));
+	if (name.n) flow_source_print(&targets, flows->stations, account, name);
 	for (struct slice rest = buf_slice(&targets); rest.n && !is_source && flow_names_next(&rest, &target);)
 		for (struct slice others = buf_slice(&sources); others.n && flow_names_next(&others, &source);)
 			is_source |= slice_eq(source, target);
@@ -56,12 +55,13 @@ static bool target_is_source(const struct flows *flows, struct slice account, co
 /* A message for `else` is not edited, so the condition would send it there again. */
 bool flow_avoids_loop(const struct flows *flows, struct slice account, const json_t *fields, struct js_error *e)
 {
-	if (!json_object_get(fields, "where") && target_is_source(flows, account, fields, "to"))
+	if (!json_object_get(fields, "where") &&
+		flow_target_is_source(flows, account, fields, json_get_slice(fields, "to")))
 		return js_error_set(e, JS_FLOW_INVALID,
 			"its target is also its source, so it would copy each message %d times: choose another "
 			"target, or leave the outputs out with where",
 			FLOW_HOPS_MAX);
-	return !target_is_source(flows, account, fields, "else") ||
+	return !flow_target_is_source(flows, account, fields, json_get_slice(fields, "else")) ||
 	       js_error_set(e, JS_FLOW_INVALID,
 		       "else is also its source, so it would copy each unmatched message %d times", FLOW_HOPS_MAX);
 }

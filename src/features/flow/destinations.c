@@ -6,8 +6,10 @@
 
 struct flow_target {
 	struct buf name;
-	struct flow_layout layout;               /* as in the plan */
-	uint64_t round;                          /* in which the layout was last compared with the stations */
+	struct flow_layout layout; /* as in the plan */
+	uint64_t round;            /* in which the layout was last compared with the stations */
+	uint64_t checked_round;    /* in which `is_source` was set */
+	bool is_source;
 	struct flow_destination *destinations[]; /* borrowed: for each partition; NULL until it is used */
 };
 
@@ -190,6 +192,17 @@ static void item_refuse_replaced(struct flow_run *r, struct flow_item *item)
 		flow_item_fail(&r->batch, item, "it is no longer the current value of its key in the source");
 }
 
+/* Applies the rule of flow_avoids_loop to a target that only the message decides. */
+static void item_refuse_loop(struct flow_run *r, struct flow_item *item, struct flow_target *target)
+{
+	const json_t *fields = r->definition.fields;
+	if (!target_is_computed(r, item) || (item->way == WAY_TO && r->definition.where)) return;
+	if (target->checked_round != r->round)
+		target->is_source = flow_target_is_source(r->flows, r->task->account, fields, item->target);
+	target->checked_round = r->round;
+	if (target->is_source) flow_item_fail(&r->batch, item, "its target is also a source of the flow");
+}
+
 /* The ids of the input do not reach the target, and so do not decide. A queue checks the partition of a job id against the
  * key that the job has. */
 unsigned flow_item_partition(const struct flow_item *item, struct flow_layout layout, unsigned source_index)
@@ -228,6 +241,7 @@ enum placing destinations_place(struct flow_run *r, struct buf *why)
 			item->partition = flow_item_partition(item, target->layout, r->partition);
 		item->destination = destination_find(r, target, item->partition);
 		destination_use(r, item->destination, item->is_resent);
+		if (!r->is_settling && !item->failure.n) item_refuse_loop(r, item, target);
 		if (!r->is_settling && !item->failure.n && !destination_takes(r, item->destination, item, why))
 			return PLACING_WAITS;
 	}

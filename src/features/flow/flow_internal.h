@@ -55,6 +55,7 @@ void flow_start_apply(struct pump_options *options, struct flow_start start, con
 /* Returns false with *e set if the flow would read and write its own outputs without end. */
 must_check bool flow_avoids_loop(
 	const struct flows *flows, struct slice account, const json_t *fields, struct js_error *e);
+bool flow_target_is_source(const struct flows *flows, struct slice account, const json_t *fields, struct slice name);
 /* Returns false with *e set if the flow needs an inbox that cannot be created. */
 must_check bool flow_inbox_fits(struct flows *flows, const struct account *account, struct slice name,
 	const json_t *fields, struct js_error *e);

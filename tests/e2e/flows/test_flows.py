@@ -55,6 +55,13 @@ def test_a_flow_writes_to_its_source_only_with_a_condition(shop):
     shop.reaches("f", read=2, written=1, lag=0)
 
 
+def test_a_message_whose_computed_target_is_the_source_becomes_a_dead_letter(shop):
+    shop.stations("d6", "d7")
+    good(shop.run("flow", "add", "f", "--from", "d6", "--to", "d{payload.n}"))
+    shop.produce("d6", {"n": 6}, {"n": 7})
+    shop.reaches("f", read=2, written=1, failed=1, lag=0)
+
+
 def test_flow_is_tried_added_changed_and_removed(shop):
     shop.stations("orders", "big", partitions=2)
     shop.stations("other")

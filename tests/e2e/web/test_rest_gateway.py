@@ -90,6 +90,19 @@ def test_headers_become_those_of_the_message_without_credentials(gateway):
     assert [(g["group"], g["unacknowledged"]) for g in groups] == [("other-rest-gateway", 0), ("rest-gateway", 0)]
 
 
+def test_a_consumer_shares_the_group_of_a_queue(gateway):
+    web = logged_in(gateway)
+    run(gateway, "queue", "add", "shared")
+    assert web.post("/stations/shared/produce/single", data="job").json == SUCCESS
+    assert [m["message"] for m in consume(web, "shared", consumer_group="workers", batch_size=1, batch_max_wait_time_ms=20000)] == ["job"]
+    assert [json.loads(line)["group"] for line in run(gateway, "group", "ls", "shared", "--json").splitlines()] == ["workers"]
+
+    run(gateway, "group", "add", "shared", "workers-rest-gateway", "--from", "new")
+    assert web.post("/stations/shared/produce/single", data="both").json == SUCCESS
+    assert len(consume(web, "shared", consumer_group="workers", batch_size=1, batch_max_wait_time_ms=20000)) == 1
+    assert json.loads(run(gateway, "group", "info", "shared", "workers", "--json"))["lag"] == 1
+
+
 def test_a_batch_stops_at_a_violation_and_rights_apply(gateway):
     web, writer = logged_in(gateway), logged_in(gateway, "writer")
     assert consume(web, "audited") == []

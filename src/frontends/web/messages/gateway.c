@@ -267,10 +267,38 @@ static void gateway_consume_answer(struct web_call *c)
 	buf_deinit(&answer);
 }
 
+static bool gateway_station_is_queue(struct web_call *c)
+{
+	struct partitions station = { 0 };
+	const struct station *s =
+		partitions_look_up(&station, c, web_text(c, "station")) ? partitions_station(&station, c, 0) : NULL;
+	const struct stream_config *config = s ? station_listed_config(s) : NULL;
+	partitions_deinit(&station);
+	return config && config->retention == STREAM_INTEREST && config->stages.needs_group;
+}
+
+/* Each group of a queue runs every job. So the caller joins the group that it names, unless the gateway has its own. */
+static void consume_from_queue(struct web_call *c, json_t *own_group, size_t tag)
+{
+	struct consume *k = c->state;
+	const long long status = json_get_number(own_group, "error.code");
+	(void)tag;
+	if (status == 403 || status == 404) k->group.n -= strlen("-" GATEWAY_NAME);
+	consume_start(k, gateway_consume_answer);
+}
+
 static void consume_from_station(struct web_call *c, json_t *creation, size_t tag)
 {
+	struct consume *k = c->state;
 	(void)tag;
-	if (!station_creation_has_failed(c, creation)) consume_start(c->state, gateway_consume_answer);
+	if (station_creation_has_failed(c, creation)) return;
+	if (k->group.n > strlen(GATEWAY_NAME) && gateway_station_is_queue(c))
+		web_api_try(c, consume_from_queue, 0,
+			json_pack("{s:s,s:s,s:b}", "station", web_text(c, "station"), "group", buf_str(&k->group),
+				"partial", true),
+			"THEBES.GROUP.INFO");
+	else
+		consume_start(k, gateway_consume_answer);
 }
 
 void rest_gateway_consume(struct web_call *c)

@@ -146,16 +146,21 @@ static struct filter_setting group_filter_setting(const struct apply_entry *e)
 
 static void group_preview_loss(struct apply_operation *op, struct apply_entry *e)
 {
-	if (!json_field_is(e->station->current, "retention", "ack")) return;
 	if (e->action == APPLY_REMOVE) apply_loss_preview(op, e, group_body(e), "THEBES.GROUP.DELETE");
-	const bool has_new_filter =
-		e->action == APPLY_UPDATE && apply_entry_changes(e, "where") && json_get_field(e->wanted, "where");
-	if (!has_new_filter) return;
+	if (e->action != APPLY_UPDATE) return;
 
+	const bool has_new_filter = json_field_is(e->station->current, "retention", "ack") &&
+				    apply_entry_changes(e, "where") && json_get_field(e->wanted, "where");
+	const bool is_ordered =
+		json_get_field(e->wanted, "ordered_by") && !json_field_is(e->wanted, "ordered_by", "none");
 	const struct filter_setting setting = group_filter_setting(e);
 	json_t *loss = json_object();
-	loss_add_filter(loss, setting);
+	if (apply_entry_changes(e, "ordered_by") && !is_ordered)
+		loss_add_effect(loss, "stops delivering the messages of a key in order");
+	if (has_new_filter) loss_add_filter(loss, setting);
 	apply_loss_note(e, loss);
+	if (!has_new_filter) return;
+
 	if (!setting.is_queue)
 		apply_note(e, "stored messages that it now skips are removed, unless another group needs them");
 	else if (json_field_is(e->station->wanted, "dead_letters", "off"))

@@ -106,16 +106,23 @@ static void reset_refuse_loss(struct station_operation *op)
 			json_sprintf("the request would skip jobs of %s, and lacks accept_loss", station));
 }
 
-/* With retention ack, a message that the group skips is removed unless another group needs it. */
+/* With retention ack, a message that the group skips is removed unless another group needs it. With "as_protected",
+ * skipping an unread message needs a confirmation on every station. */
 static void part_find_needed(struct station_operation *op, unsigned part)
 {
 	const struct operation_part *p = &op->parts[part];
-	if (!json_field_is(p->info, "config.retention", "interest") ||
-		json_field_is(p->config, "deliver_policy", "all"))
-		return;
+	const bool removes = json_field_is(p->info, "config.retention", "interest");
+	const bool may_lose = removes || (json_get_flag(op->request, "as_protected") && part_has_unread(p));
+	if (!may_lose || json_field_is(p->config, "deliver_policy", "all")) return;
 	bool is_future = json_get_time_ns(p->config, "opt_start_time") > json_get_time_ns(p->info, "ts");
 	if (is_future || json_field_is(p->config, "deliver_policy", "new")) { /* also what is stored during the reset */
 		reset_refuse_loss(op);
+		return;
+	}
+	if (!removes) {
+		const bool has_pending = json_get_number(p->group, "num_ack_pending") > 0;
+		message_find(op, part,
+			json_get_count(p->group, has_pending ? "ack_floor.stream_seq" : "delivered.stream_seq") + 1);
 		return;
 	}
 	/* Messages that used up their deliveries are kept, although they are below the floor. */

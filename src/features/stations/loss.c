@@ -229,8 +229,13 @@ static void loss_add_letter_limits(json_t *loss, const struct stream_config *now
 	if (from->is_on && to->is_on && !from->ignores_expired && to->ignores_expired)
 		loss_add_effect(loss, "keeps no dead letters of expired messages");
 	loss_add_age_limit(loss, "dead letters", from->max_age_ns, to->max_age_ns);
-	loss_add_limit(loss, "dead letter", "in a partition", from->max_count, to->max_count);
-	loss_add_limit(loss, "byte", "of dead letters in a partition", from->max_bytes, to->max_bytes);
+	if (!to->holds) {
+		loss_add_limit(loss, "dead letter", "in a partition", from->max_count, to->max_count);
+		loss_add_limit(loss, "byte", "of dead letters in a partition", from->max_bytes, to->max_bytes);
+	} else if (limit_is_lowered(from->max_count, to->max_count) ||
+		   limit_is_lowered(from->max_bytes, to->max_bytes)) {
+		loss_add_effect(loss, "lowers the limit at which the DLQ is full and failed messages are held");
+	}
 	if (from->holds && !to->holds) loss_add_effect(loss, "discards dead letters at their limits");
 }
 

@@ -94,5 +94,5 @@ static void queue_purge_report(struct station_operation *op)
 }
 
 operation_step *const queue_purge_steps[] = { STATION_FIND_STEPS(to_change), queue_demand, plan_check, preview_purge,
-	plan_note, preview_delayed, operation_refuse_unconfirmed, operation_end_preview, parts_cancel_delayed,
-	partitions_purge, queue_purge_report, NULL };
+	preview_kept_letters, plan_note, preview_delayed, operation_refuse_unconfirmed, operation_end_preview,
+	parts_cancel_delayed, partitions_purge, queue_purge_report, NULL };

@@ -166,8 +166,8 @@ static void partitions_update(struct station_operation *op) { operation_each(op,
 
 operation_step *const station_update_steps[] = { STATION_FIND_STEPS(to_change), plan_check, plan_note,
 	mirror_check_partitions, mirrors_confirm, partitions_plan, preview_removed_messages, preview_finished_jobs,
-	loss_check_dead_letters, operation_refuse_unconfirmed, loss_refuse, name_check_consumers,
-	partitions_check_priorities, operation_end_preview, partitions_update, NULL };
+	loss_check_dead_letters, loss_list_groups, loss_add_given_up, operation_refuse_unconfirmed, loss_refuse,
+	name_check_consumers, partitions_check_priorities, operation_end_preview, partitions_update, NULL };
 
 /* ---- purge and delete ---- */
 
@@ -238,8 +238,8 @@ static void partitions_delete_rest(struct station_operation *op)
 /* After all others, so that the name still finds a station whose removal was interrupted. */
 static void partitions_delete_first(struct station_operation *op) { partition_delete(op, op->part_count - 1); }
 
-operation_step *const station_purge_steps[] = { STATION_FIND_STEPS(to_change), plan_check, preview_purge, plan_note,
-	operation_refuse_unconfirmed, operation_end_preview, partitions_purge, NULL };
+operation_step *const station_purge_steps[] = { STATION_FIND_STEPS(to_change), plan_check, preview_purge,
+	preview_kept_letters, plan_note, operation_refuse_unconfirmed, operation_end_preview, partitions_purge, NULL };
 operation_step *const station_delete_steps[] = { STATION_FIND_STEPS(to_change), plan_check, preview_deletion, plan_note,
 	operation_refuse_unconfirmed, operation_end_preview, count_keep, partitions_delete_rest,
 	partitions_delete_first, NULL };

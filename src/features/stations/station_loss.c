@@ -101,9 +101,8 @@ static bool letter_change_discards(const struct letter_change *c, json_t *letter
 	if (c->lowers_age && count + local_count > 0 && is_too_old) return true;
 
 	/* Held messages become dead letters when `hold` ends, and push the oldest ones out. They are taken to have the
-	 * average size. With dead letters off, they end without one. */
-	const uint64_t held = json_get_count(letters, "usage.held");
-	if (c->switches_off && held > 0) return true;
+	 * average size. */
+	const uint64_t held = c->switches_off ? 0 : json_get_count(letters, "usage.held");
 	if (!c->lowers_room) return false;
 
 	if (!policy_has_room_for(&c->after, local_count, local_bytes)) return true; /* `hold` does not cover these */
@@ -115,7 +114,8 @@ static bool letter_change_discards(const struct letter_change *c, json_t *letter
 static json_int_t letter_change_count(const struct letter_change *c, json_t *letters)
 {
 	const uint64_t count = json_get_count(letters, "count");
-	const bool has_others = json_get_count(letters, "usage.held") || json_get_count(letters, "usage.local_count");
+	const bool has_others = (!c->switches_off && json_get_count(letters, "usage.held")) ||
+				json_get_count(letters, "usage.local_count");
 	const bool is_by_number = !c->lowers_age && json_get_count(letters, "bytes") <= c->after.max_bytes;
 	return is_by_number && !has_others && count > c->after.max_count ? (json_int_t)(count - c->after.max_count)
 									 : LOSS_UNKNOWN;
@@ -128,8 +128,12 @@ static void partition_letters_counted(struct station_operation *op, unsigned par
 	const bool is_denied = reply_is_error(letters, JS_STATION_DENIED);
 	if (!is_denied && !operation_check(op, letters, "update")) return;
 	if (!letter_change_init(&change, &op->parts[part])) return;
-	if (!is_denied && !letter_change_discards(&change, letters)) return;
-	loss_add(operation_loss(op), "dead_letters", is_denied ? LOSS_UNKNOWN : letter_change_count(&change, letters));
+	const bool discards = is_denied || letter_change_discards(&change, letters);
+	op->parts[part].given_up_count = change.switches_off ? json_get_number(letters, "usage.held") : 0;
+	if (!discards && op->parts[part].given_up_count == 0) return;
+	if (discards)
+		loss_add(operation_loss(op), "dead_letters",
+			is_denied ? LOSS_UNKNOWN : letter_change_count(&change, letters));
 	if (!json_get_flag(op->request, "accept_loss")) loss_note(op, "dead_letters");
 }
 
@@ -143,6 +147,47 @@ static void partition_check_letters(struct station_operation *op, unsigned part)
 void loss_check_dead_letters(struct station_operation *op)
 {
 	if (operation_needs_counts(op)) operation_each(op, 0, op->part_count, partition_check_letters);
+}
+
+/* ---- failed messages, once dead letters are off ---- */
+
+void loss_list_groups(struct station_operation *op)
+{
+	struct letter_change change;
+	if (operation_needs_counts(op) && letter_change_init(&change, &op->parts[0]) && change.switches_off)
+		parts_list_permitted_groups(op);
+}
+
+void loss_add_given_up(struct station_operation *op)
+{
+	enum { GROUPS_NAMED_MAX = 10 };
+	json_int_t held = 0;
+	json_t *seen = json_object();
+	struct buf name = { 0 }, names = { 0 };
+	for (const struct operation_part *p = op->parts; p < op->parts + op->part_count; p++) {
+		held += p->given_up_count;
+		for (size_t i = 0; i < json_array_size(p->consumers); i++) {
+			json_t *config = json_object_get(json_array_get(p->consumers, i), "config");
+			if (!json_get_field(config, "durable_name") || json_get_number(config, "max_deliver") <= 0)
+				continue;
+			buf_clear(&name);
+			consumer_group_print_name(&name, json_get_slice(config, "durable_name"));
+			if (json_object_get(seen, buf_str(&name))) continue;
+			json_field_set(seen, buf_str(&name), json_true());
+			if (json_object_size(seen) <= GROUPS_NAMED_MAX)
+				buf_printf(&names, "%s%s", names.n ? ", " : "", buf_str(&name));
+		}
+	}
+	if (held) loss_add_effect(operation_loss(op), "gives up %lld held message%s", held, held == 1 ? "" : "s");
+	if (json_object_size(seen) > GROUPS_NAMED_MAX)
+		buf_printf(&names, " and %zu more", json_object_size(seen) - GROUPS_NAMED_MAX);
+	if (names.n)
+		loss_add_effect(operation_loss(op),
+			"gives up each message that reaches the delivery limit of the group%s %s",
+			json_object_size(seen) == 1 ? "" : "s", buf_str(&names));
+	json_decref(seen);
+	buf_deinit(&name);
+	buf_deinit(&names);
 }
 
 /* ---- the refusal ---- */

@@ -29,6 +29,7 @@ struct operation_part { /* a partition, or a plain stream. All members are owned
 	json_t *config;            /* that a later step writes */
 	json_t *stages;            /* counters of the publish pipeline */
 	json_t *unacknowledged;    /* the first page of such messages of `group` */
+	json_int_t given_up_count; /* held messages that get no dead letter, because dead letters are switched off */
 	json_int_t first_kept_seq; /* by a lower maximum age */
 	json_int_t
 		previewed_seq; /* from a plan: the last sequence that it covers, or the first dead letter that stays */
@@ -46,6 +47,7 @@ struct station_operation {
 	json_t *request, *result;     /* owned */
 	struct operation_part *parts; /* owned */
 	unsigned part_count;
+	unsigned replicas_min;        /* of a new station that has `auto`, or 0 */
 	unsigned repeated_partition;  /* the last one whose lookup was repeated */
 	bool is_station;              /* else one stream that a NATS client created */
 	bool is_on_nats_server;       /* which ignores the settings in the metadata */
@@ -147,6 +149,7 @@ bool partition_turns_to_ack(json_t *info, json_t *config);
 bool partition_would_remove_messages(json_t *info, json_t *config);
 void loss_note(struct station_operation *op, const char *kind); /* "messages" or "dead_letters" */
 operation_step loss_check_dead_letters;                         /* compares `info` and `config` of the parts */
+operation_step loss_list_groups, loss_add_given_up;             /* in this order, after that check */
 operation_step loss_refuse;                                     /* fails the operation if a loss is noted */
 
 /* ---- station_preview.c ---- */
@@ -158,9 +161,10 @@ bool operation_shows_loss(const struct station_operation *op);   /* in a dry run
 operation_step
 	operation_refuse_unprotected; /* with "as_protected": fails the operation if its described loss lacks a confirmation */
 /* These add to the loss. */
-operation_step preview_purge, preview_deletion, preview_removed_messages, preview_finished_jobs, preview_group_update,
-	preview_group_deletion, preview_group_reset;
-operation_item_step preview_settings; /* compares `info` and `config` of the part */
+operation_step preview_purge, preview_kept_letters, preview_deletion, preview_removed_messages, preview_finished_jobs,
+	preview_group_update, preview_group_deletion, preview_group_reset;
+bool part_has_unread(const struct operation_part *p); /* its group is durable, and has unfinished messages */
+operation_item_step preview_settings;                 /* compares `info` and `config` of the part */
 operation_step
 	operation_refuse_unconfirmed; /* describes the loss, and fails the operation if it lacks a confirmation */
 operation_step operation_end_preview; /* ends a dry run; else keeps only an update's loss that nobody has confirmed */

@@ -117,6 +117,17 @@ static void part_preview_purge(struct station_operation *op, unsigned part)
 
 void preview_purge(struct station_operation *op) { operation_each(op, 0, op->part_count, part_preview_purge); }
 
+/* A dead letter has its own copy of a purged message. A resent one goes with its message, so the number is left out. */
+void preview_kept_letters(struct station_operation *op)
+{
+	json_int_t kept = 0;
+	for (const struct operation_part *p = op->parts; p < op->parts + op->part_count; p++)
+		kept += json_get_number(p->info, "state.num_dead_letters") -
+			json_get_number(p->info, "state.resent_messages");
+	if (kept > 0 && json_get_number(operation_loss(op), "messages") > 0)
+		loss_add_effect(operation_loss(op), "leaves the dead letters, which keep a copy of their messages");
+}
+
 /* A user who may not list the flows can still delete the station. */
 static void deletion_flows_listed(struct station_operation *op, unsigned item, json_t *answer)
 {
@@ -277,6 +288,12 @@ static bool part_keeps_for_group(const struct operation_part *p)
 	       json_get_field(p->group, "config.durable_name") && !json_get_flag(p->group, "thebes_local");
 }
 
+bool part_has_unread(const struct operation_part *p)
+{
+	return json_get_field(p->group, "config.durable_name") &&
+	       json_get_number(p->group, "num_pending") + json_get_number(p->group, "num_ack_pending") > 0;
+}
+
 static json_int_t part_unfinished_count(const struct operation_part *p)
 {
 	if (config_metadata(json_object_get(p->group, "config"), GROUP_WHERE_KEY)) return LOSS_UNKNOWN;
@@ -293,10 +310,14 @@ static json_int_t part_orphan_count(const struct operation_part *p, bool is_last
 	return unfinished == stored ? stored : LOSS_UNKNOWN;
 }
 
+/* Protection does not cover a group that the station keeps no messages for, so only Thebes's own interfaces ask. */
 void preview_group_deletion(struct station_operation *op)
 {
 	const bool is_last = json_get_flag(op->result, "is_last_group");
+	const bool asks = json_get_flag(op->request, "dry_run") || json_get_flag(op->request, "as_protected");
 	for (const struct operation_part *p = op->parts; p < op->parts + op->part_count; p++) {
+		if (asks && !part_keeps_for_group(p) && part_has_unread(p))
+			loss_add(operation_loss(op), "unfinished_jobs", part_unfinished_count(p));
 		if (!part_keeps_for_group(p)) continue;
 		loss_add(operation_loss(op), "messages", part_orphan_count(p, is_last));
 		loss_add(operation_loss(op), "unfinished_jobs", part_unfinished_count(p));
@@ -335,7 +356,7 @@ void preview_group_reset(struct station_operation *op)
 		if (is_sole && stream_is_queue(p->info))
 			loss_add_effect(
 				operation_loss(op), "leaves the skipped jobs in the queue, where no group runs them");
-		else
+		else if (!json_field_is(p->info, "config.retention", "limits"))
 			loss_add(operation_loss(op), "messages", loses_all ? unfinished : LOSS_UNKNOWN);
 		loss_add(operation_loss(op), "unfinished_jobs", unfinished);
 	}

@@ -115,3 +115,19 @@ def test_a_repeated_add_keeps_what_it_omits(run):
     bad(run("station", "add", "ledger", "--max-age", "1h"), 1, "other settings")
     bad(run("queue", "add", "mails", "--dls-full", "hold"), 1, "other settings")
     assert good(run("export")) == before
+
+
+def test_a_file_that_ends_the_ordering_of_a_group_needs_a_confirmation(run):
+    good(run("group", "add", "ledger", "ordered", "--ordered-by", "key"))
+    file = "stations: {ledger: {groups: {ordered: }}}"
+    code, out, err = run("apply", "-f", "-", input=file)
+    assert code != 0 and "in order" in out + err
+    assert "ordered_by: key" in good(run("export"))
+    good(run("apply", "-f", "-", "-y", input=file))
+    assert "ordered_by" not in good(run("export"))
+
+
+def test_pruning_a_group_with_unread_messages_is_a_loss(run):
+    good(run("produce", "plain", "unread"))
+    file = "stations: {plain: {groups: {}}}"
+    assert "1 unfinished job" in good(run("apply", "-f", "-", "--prune", "--dry-run", input=file))

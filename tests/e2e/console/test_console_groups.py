@@ -55,7 +55,8 @@ def test_group_is_created_changed_paused_reset_and_removed(demo, visit):
     assert not demo.api("GET", route).get("paused")
 
     choose(page, "More actions", "Remove group")
-    submit(page, "Remove")
+    expect(page.get_by_role("dialog")).to_contain_text("5 unfinished jobs")
+    submit(page, "Remove", {"Type sorter to confirm": "sorter"})
     assert demo.api("GET", "stations/parcels/groups")["total"] == 0
 
 

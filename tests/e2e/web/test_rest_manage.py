@@ -186,11 +186,16 @@ def test_a_group_is_created_changed_reset_and_removed(web):
     ok(web.post(f"{path}/groups", json=body), 200)
     group = f"{path}/groups/billing.eu"
     assert ok(web.patch(group, json={"ack_wait": "1m"})).items() >= {"ack_wait": 60 * S, "backoff": [], "max_deliveries": 5}.items()
-    assert [ok(web.post(f"{group}/reset", json=start))["lag"] for start in ({"from": "new"}, {"since": "1h"}, {"from": 4})] == [0, 4, 1]
+    assert ok(web.post(f"{group}/reset", json={"from": 3}))["lag"] == 2
+    for skipping in ({"from": "new"}, {"from": 4}):
+        assert web.post(f"{group}/reset", json=skipping).json["loss"]["unfinished_jobs"] == 2
+    starts = ({"from": "new", "accept_loss": True}, {"from": "new"}, {"since": "1h"}, {"from": 4, "accept_loss": True})
+    assert [ok(web.post(f"{group}/reset", json=start))["lag"] for start in starts] == [0, 0, 4, 1]
     for wrong in ({}, {"from": "last"}, {"from": 1, "since": "1h"}, {"since": "yesterday"}, {"from": 99}):
         refused(web.post(f"{group}/reset", json=wrong), 400)
     assert ok(web.get(f"{path}/groups"))["total"] == 1
-    ok(web.delete(group))
+    refused(web.delete(group), 409)
+    ok(web.delete(f"{group}?accept_loss=true"))
     refused(web.get(group), 404)
 
 

@@ -105,6 +105,7 @@ void rest_group_reset(struct web_call *c)
 {
 	json_t *body = group_body(c, web_text(c, "group"));
 	json_field_set(body, "accept_loss", json_boolean(json_get_flag(c->json, "accept_loss")));
+	json_field_set(body, "as_protected", json_true());
 	(void)json_object_set(body, "expected_plan", json_object_get(c->json, "expected_plan"));
 	if (!body_add_start(c, body)) return;
 	if (json_object_get(body, "start"))

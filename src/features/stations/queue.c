@@ -23,6 +23,8 @@ bool settings_expand_queue(struct settings *s)
 	json_t *plain = json_pack("{s:s,s:b,s:b,s:I,s:i,s:o}", "retention", "ack", "by_name", true, "needs_group", true,
 		"keep_finished", (json_int_t)QUEUE_KEEP_FINISHED_NS, "default_max_deliveries", GROUP_DEFAULT_DELIVERIES,
 		"default_retry_delay", group_default_delays_new());
+	if (json_field_is(s->given, "dead_letters", "off")) /* the limit would lose the job */
+		(void)json_object_del(plain, "default_max_deliveries");
 	(void)json_object_update_missing(s->given, plain);
 	json_decref(plain);
 	return true;

@@ -85,3 +85,19 @@ async def test_held_jobs_count_when_hold_ends_or_dead_letters_are_switched_off(s
 
     good(run("station", "set", "jobs", "--dls-full", "discard", "--dls-max-count", 4, "-y"))
     until(lambda: dead_count(run) == 4, "the dead letters of the held jobs")
+
+
+async def test_the_previews_of_a_full_dlq_name_what_happens(server, run, connect):
+    good(run("queue", "add", "jobs", "--dls-max-count", 3))
+    await fail_jobs(await connect(server), 6)
+    off = good(run("queue", "set", "jobs", "--dead-letters", "off", "--dry-run"))
+    assert "gives up 3 held jobs" in off and "delivery limit of the group workers" in off and "unknown" not in off
+    lower = good(run("queue", "set", "jobs", "--dls-max-count", 1, "--dry-run"))
+    assert "failed jobs are held" in lower and "keeps only" not in lower
+    assert "leaves the dead letters" in good(run("queue", "purge", "jobs", "--dry-run"))
+    assert "skipped 3 (held by a full DLQ" in run("job", "retry", "jobs", "--all")[1]
+
+
+def test_a_queue_without_dead_letters_has_no_delivery_limit(run):
+    good(run("queue", "add", "jobs", "--dead-letters", "off"))
+    assert lines(run("group", "info", "jobs", "workers", "--json"))[0]["max_deliveries"] == 0

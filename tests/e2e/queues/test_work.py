@@ -217,3 +217,14 @@ def test_the_last_attempt_points_to_the_dlq(server, work):
     until(lambda: "max_deliver" in good(queue.run("dlq", "ls", "jobs", "--json")), "the dead letter")
     worker.terminate()
     assert "(see `thebes dlq ls jobs`)" in worker.communicate(timeout=60)[1]
+
+
+def test_the_last_attempt_does_not_point_to_a_dlq_that_is_off(server, work):
+    queue = JobQueue(server)
+    good(queue.run("queue", "add", "jobs", "--max-deliveries", 1, "--dead-letters", "off"))
+    queue.add("a")
+    worker = work(queue, "exit 1")
+    queue.reaches("dead")
+    worker.terminate()
+    errors = worker.communicate(timeout=60)[1]
+    assert "dead letters are off" in errors and "dlq ls" not in errors

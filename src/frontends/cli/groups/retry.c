@@ -2,7 +2,8 @@
 /* `thebes job retry`. */
 #include "groups/jobs.h"
 
-#define SKIP_REASONS "no attempt left, no dead letter, no group, its id taken, or refused by the station"
+#define SKIP_REASONS                                                                                                   \
+	"held by a full DLQ, no attempt left, no dead letter, no group, its id taken, or refused by the station"
 
 static const char *retry_explanation(json_t *job)
 {

@@ -81,15 +81,30 @@ static uint64_t held_retry_delay_ns(json_t *config, uint64_t count)
 	return SECONDS(backoff_delay(u64_max(count, 1) - 1, RETRY_S_FIRST, RETRY_S_MAX));
 }
 
+static void held_print_end(const struct consume_run *t, struct buf *text)
+{
+	const struct station_found *s = &t->group.station;
+	json_t *info = infos_first_led(s->infos);
+	json_t *settings = station_settings_of(json_object_get(info, "config"), true);
+	buf_printf(text, "; that was its last delivery to group %s", t->group.name);
+	if (json_field_is(settings, "dead_letters", "off")) {
+		buf_append_str(text, ", and dead letters are off (see `thebes group reset`)");
+	} else {
+		buf_printf(text, " (see `thebes dlq ls %s`%s)", s->word,
+			stream_is_queue(info) ? "" : ", or `thebes group reset`");
+		if (json_field_is(settings, "dls_full", "hold"))
+			buf_append_str(text, "; while the DLQ is full, it is held and not listed there");
+	}
+	json_decref(settings);
+}
+
 uint64_t held_plan_retry(const struct consume_run *t, const struct held_message *m, struct buf *text)
 {
 	json_t *config = held_config(t, m);
 	const long long limit = json_get_number(config, "max_deliver");
 	const bool has_delays = config_metadata(config, RETRY_DELAY_KEY) != NULL;
 	if (limit > 0 && m->delivery.count >= (uint64_t)limit) {
-		const struct station_found *s = &t->group.station;
-		buf_printf(text, "; that was its last delivery to group %s (see `thebes dlq ls %s`%s)", t->group.name,
-			s->word, stream_is_queue(infos_first_led(s->infos)) ? "" : ", or `thebes group reset`");
+		held_print_end(t, text);
 		return NAK_NO_DELAY;
 	}
 	if (has_delays) {

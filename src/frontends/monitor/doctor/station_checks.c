@@ -258,8 +258,9 @@ static void check_replicas(struct checkup *k, const struct walk_item *item)
 		buf_append_str(&f.remedy, "add a third node: the cluster then adds the replicas");
 	} else {
 		buf_append_str(&f.remedy,
-			"the cluster adds replicas as soon as the nodes' tags and free space, the account's "
-			"limits and stations.default_replicas allow: see `thebes cluster balance`");
+			"the cluster adds replicas as soon as it can. Check that each node is up and upgraded, has the "
+			"station's tags, and has room within its max_file_store, and that the account's limits and "
+			"stations.default_replicas allow more replicas");
 	}
 	checkup_add(k, &f);
 }

@@ -16,9 +16,9 @@ EVENTS = {"src": ">", "dest": "events.>"}
 
 
 def users(ann_reads=("orders", "ann*"), ann_manages=False):
-    rights = "" if ann_manages else f'permissions: {{ read_stations: {json.dumps(ann_reads)}, write_stations: "ann*" }}'
+    rights = "" if ann_manages else f'permissions: {{ read_stations: {json.dumps(ann_reads)}, write_stations: "ann*", manage_stations: "ann*" }}'
     return f"""authorization {{ users: [{{ user: admin, password: p }}, {{ user: ann, password: p, {rights} }},
-        {{ user: bob, password: p, permissions: {{ read_stations: "*", write_stations: "*" }} }}] }}"""
+        {{ user: bob, password: p, permissions: {{ read_stations: "*", write_stations: "*", manage_stations: "*" }} }}] }}"""
 
 
 @pytest.fixture

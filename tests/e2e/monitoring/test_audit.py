@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
 SECRET = "open-sesame-4711"
 USERS = f"""authorization {{ users: [{{user: root, password: {SECRET}}}, {{user: ann, password: {SECRET}}},
-    {{user: app, password: {SECRET}, permissions: {{read_stations: "*", write_stations: "*"}}}}] }}"""
+    {{user: app, password: {SECRET}, permissions: {{read_stations: "*", write_stations: "*", manage_stations: "*"}}}}] }}"""
 
 
 def command(server, user="root"):
@@ -122,7 +122,7 @@ def test_a_flood_of_failed_logins_is_counted_and_names_no_secret(make_server):
 @pytest.mark.bulk
 async def test_a_full_section_drops_only_its_own_oldest_entries(make_server, connect):
     """The flood comes from a user without management rights, and leaves the manager's entry of the same kind."""
-    users = USERS.replace('read_stations: "*", write_stations: "*"', 'publish: "$JS.API.>"')
+    users = USERS.replace('read_stations: "*", write_stations: "*", manage_stations: "*"', 'publish: "$JS.API.>"')
     server = make_server(config=CONFIG + users, jetstream=True)
     root = command(server)
     manager, app = [await connect(server, user=user, password=SECRET) for user in ("root", "app")]

@@ -203,7 +203,8 @@ def test_users_get_as_far_as_their_permissions_reach(make_server):
     good(worker("queue", "set", "mails", "--rate", "1/s"))
     good(worker("queue", "pause", "mails"))
     assert viewer("queue", "resume", "mails")[0] == 1 and worker("queue", "purge", "mails", "-y")[0] == 1
-    assert "removed 1 job " in good(producer("queue", "purge", "mails", "-y"))
+    assert producer("queue", "purge", "mails", "-y")[0] == 1
+    assert "removed 1 job " in good(user("manager", "--manage", "mails")("queue", "purge", "mails", "-y"))
 
 
 def test_rest_and_apply_create_the_same_queue_and_export_is_brief(make_server):

@@ -159,7 +159,7 @@ async def test_what_needs_one_partition_is_refused_with_its_stream(run, nc):
 
 async def test_a_new_partition_gets_messages_only_when_it_has_the_groups(make_server, connect):
     server = make_server(jetstream=True, config="""authorization { users: [{ user: admin, password: p },
-        { user: writer, password: p, permissions { write_stations: [jobs] } }] }""")
+        { user: writer, password: p, permissions { manage_stations: [jobs], publish { deny: "$JS.API.CONSUMER.>" } } }] }""")
     nc = await connect(server, user="admin", password="p")
 
     def run(user, *words):

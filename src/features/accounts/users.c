@@ -9,6 +9,7 @@
 #include "thebes/auth_oidc.h"
 #include "thebes/api_cluster.h"
 #include "thebes/api_secrets.h"
+#include "thebes/audit.h"
 #include "thebes/auth_accounts.h"
 #include "thebes/catalogue_users.h"
 #include "thebes/json.h"
@@ -423,6 +424,39 @@ static bool change_is_repeated(const struct user_change *c)
 	return user && c->user.request_id && user->request_id == c->user.request_id;
 }
 
+static bool audit_has_removal(const struct catalogue *catalogue, struct slice account, struct slice name)
+{
+	struct audit_query query = {
+		.account = account, .action = SLICE("remove"), .kind = SLICE("user"), .name = name, .limit = 1
+	};
+	bool has = false;
+	do {
+		struct buf text = { 0 };
+		json_begin(&text);
+		audit_print(&text, catalogue, &query);
+		json_end_object(&text);
+		json_t *answer = json_loadb((const char *)text.p, text.n, 0, NULL);
+		has = json_array_size(json_object_get(answer, "entries")) > 0;
+		const uint64_t next = json_get_count(answer, "next");
+		query.before = query.before == 0 || next < query.before ? next : 0;
+		json_decref(answer);
+		buf_deinit(&text);
+	} while (!has && query.before);
+	return has;
+}
+
+/* A version up to 0.6.0 left no tombstone, but its audit log may have the removal. Its users have no id. */
+static bool change_restores_removed(const struct user_change *c)
+{
+	const struct api_request *r = c->request;
+	const struct catalogue *catalogue = r->api->catalogue;
+	if (!c->hash[0]) return false;
+	if (catalogue_user_was_removed(catalogue, &c->user)) return true;
+	return c->user.id == 0 &&
+	       (audit_has_removal(catalogue, c->account->name, c->user.name) ||
+		       (r->account != c->account && audit_has_removal(catalogue, r->account->name, c->user.name)));
+}
+
 static bool change_may_add(struct user_change *c, struct js_error *e)
 {
 	const struct api_request *r = c->request;
@@ -434,8 +468,7 @@ static bool change_may_add(struct user_change *c, struct js_error *e)
 			tenant.n ? "" : "$1, or with no tenant", SLICE_FMT(tenant));
 	if (auth_file_user_account(auth, c->user.name) || catalogue_user_find(r->api->catalogue, c->user.name))
 		return js_error_set(e, JS_USER_EXISTS, "%s", buf_str(&c->name));
-	if (c->hash[0] && catalogue_user_was_removed(r->api->catalogue, &c->user))
-		return js_error_set(e, JS_USER_REMOVED, "%s", buf_str(&c->name));
+	if (change_restores_removed(c)) return js_error_set(e, JS_USER_REMOVED, "%s", buf_str(&c->name));
 	mem_free(catalogue_users(r->api->catalogue, c->account->name, &count));
 	return count < STORED_USERS_MAX || js_error_set(e, JS_USER_LIMIT, "%d", STORED_USERS_MAX);
 }

@@ -8,6 +8,7 @@ from support.cli_run import bad, good, thebes
 from support.harness import eventually, free_port, until
 from support.jwt_tools import login_error
 from support.region_sites import Region
+from support.releases import earlier_releases
 from support.replicas import Nodes
 from support.tenants import Tenant
 
@@ -74,6 +75,23 @@ def test_the_users_of_a_purged_tenant_stay_out_of_its_successor(make_server, tmp
     do(server, "sys", "account add acme", "user add ann --account acme --management", f"backup {tmp_path}/saved",
        "account rm acme -y", "account purge acme -y", "account add acme", f"restore {tmp_path}/saved")
     assert not logs_in(server, "ann")
+
+
+@pytest.mark.bulk
+@pytest.mark.parametrize("release", earlier_releases("THEBES_PREVIOUS_BIN"))
+def test_users_that_an_earlier_release_has_removed_stay_out(make_server, tmp_path, release):
+    server, new = (make_server(config=SYSTEM + JOURNAL, jetstream=True, binary=binary) for binary in (release, None))
+    do(server, "sys", "account add acme", *(f"user add {name} --account acme --management" for name in ("ann", "bob", "eve")),
+       f"backup {tmp_path}/saved", "user rm bob --account acme -y")
+    do(server, "ann", "user rm eve -y")
+    until(lambda: all('"remove"' in do(server, user, "audit --json") for user in ("sys", "ann")), "the audit entries")
+    assert server.stop() == 0
+    server.binary = new.binary
+    assert login_error(server.start())  # its stored account closes the global one
+
+    for target in server, new:
+        do(target, "sys", f"restore {tmp_path}/saved")
+        assert [logs_in(target, name) for name in ("ann", "bob", "eve")] == [True, target is new, target is new]
 
 
 # ---- reused names ----

@@ -118,6 +118,8 @@ static void model_choose_replicas(struct station_operation *op)
 	const bool has_number = json_get_field(op->request, "config.num_replicas") != NULL;
 	if (!existing) {
 		if (!has_number) config_request_auto_replicas(op->model);
+		if (!has_number && op->replicas_min)
+			json_field_set(op->model, "num_replicas", json_integer(op->replicas_min));
 	} else if (!has_number && config_has_auto_replicas(op->model)) {
 		config_set_auto_replicas(op->model, present);
 	} else {

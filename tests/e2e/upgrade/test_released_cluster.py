@@ -389,12 +389,20 @@ async def test_the_mqtt_store_gets_three_replicas_after_the_upgrade_and_a_statio
     nodes = Nodes(lambda **options: make_server(binary=Path(PREVIOUS), **options), config='mqtt { listen: "127.0.0.1:-1" }').start()
     subprocess.run([PREVIOUS, "station", "add", "old", "--server", nodes[0].url()], env=environment(), check=True)
     until(lambda: accepts_device(nodes[0]), "a session")
+
+    async def add_with_three_replicas(kind, name, node):
+        for _ in range(2):
+            good(thebes(kind, "add", name, "--timeout", "30s", "--server", node.url()))
+        assert (await stream_info(await connect(node), f"{name}$1"))["config"]["num_replicas"] == 3
+
+    await add_with_three_replicas("queue", "early", nodes[0])
+    good(thebes("station", "add", "old", "--server", nodes[0].url()))
     for index, node in enumerate(nodes.nodes):
         assert node.stop() == 0
         node.binary = binary_under_test()
         node.start()
         nodes.ready()
-        good(thebes("station", "add", f"new{index}", "--timeout", "30s", "--server", node.url()))
+        await add_with_three_replicas("station", f"new{index}", node)
     nc = await connect(nodes[0])
     assert (await stream_info(nc, "mqtt~store"))["config"]["num_replicas"] == 1
 

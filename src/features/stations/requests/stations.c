@@ -5,6 +5,7 @@
 
 #include "thebes/api_answer_memory.h"
 #include "thebes/auth_manage.h"
+#include "thebes/auto_replicas.h"
 #include "thebes/catalogue.h"
 #include "thebes/conf.h"
 #include "thebes/hidden_streams.h"
@@ -155,6 +156,18 @@ static bool queue_purge_is_allowed(struct api_request *r, json_t *body)
 	return is_allowed;
 }
 
+/* Until the upgrade is finished, the catalogue's leader may be a node that takes `auto` for one replica. */
+static void run_choose_replicas(struct station_run *run)
+{
+	const struct api_request *r = run->request;
+	const struct stream_config config = { .num_replicas = 1, .storage = STREAM_FILE };
+	if (!log_format_level_refusal(r->api->stations->groups->log, AUTO_REPLICAS_FORMAT_LEVEL)) return;
+
+	const struct place_request place = { .account = r->account->name, .config = &config };
+	station_operation_set_replicas_min(
+		run->op, (unsigned)auto_replicas_choose(r->api->membership, r->account, place));
+}
+
 void api_station_request(struct api_request *r)
 {
 	json_t *body;
@@ -187,6 +200,7 @@ void api_station_request(struct api_request *r)
 		.client = &run->client,
 		.timeout_ns = timeout_ns > 0 ? u64_min((uint64_t)timeout_ns, CALL_MAX_NS) : CALL_DEFAULT_NS };
 	run->op = station_operation_new(request_of_row(r->row), body ? body : json_object());
+	if (request_of_row(r->row) == REQUEST_STATION_CREATE) run_choose_replicas(run);
 	r->extension = &run->extension;
 	run->is_lookup = is_lookup;
 	(is_lookup ? list_push_back : list_push_front)(&r->home->station_runs, &run->link);

@@ -5,7 +5,9 @@
 
 #include <poll.h>
 
+#include "thebes/auth_creator.h"
 #include "thebes/station_loss.h"
+#include "thebes/stream/replicas.h"
 
 json_t *station_body(const struct options *o)
 {
@@ -72,6 +74,7 @@ static json_t *call_exchange(
 	if (!conn->info.thebes.n) (void)json_object_del(call->body, JS_EXPECTED_CONFIG);
 	if (!conn->info.thebes.n) (void)json_object_del(call->body, JS_ACCEPT_LOSS);
 	if (!conn->info.thebes.n) (void)json_object_del(call->body, JS_ADD_GROUP);
+	if (!conn->info.thebes.n) (void)json_object_del(call->body, CREATOR_OF_COPY_KEY);
 	return api_exchange(conn, &patient, json_incref(call->body), f, subject);
 }
 
@@ -146,11 +149,28 @@ json_t *station_request_here(struct nats_conn *conn, const struct options *o, en
 	return result;
 }
 
+/* A node of 0.6.0 would give a new station one replica. It names a safe number for a queue that does not exist yet. */
+static void creation_choose_replicas(struct nats_conn *conn, const struct options *o, json_t *body)
+{
+	struct api_failure f;
+	json_t *config = json_object_get(body, "config");
+	if (!slice_has_prefix(conn->info.thebes, SLICE("0.6.")) || !config || json_get_field(config, "num_replicas"))
+		return;
+
+	json_auto_t *defaults = station_request(
+		conn, o, REQUEST_QUEUE_DEFAULTS, json_pack("{s:O*}", "station", json_object_get(body, "station")), &f);
+	json_t *count = json_get_field(defaults, "settings.replicas");
+	if (!count || json_get_field(defaults, "error")) return;
+	json_field_set(config, "num_replicas", json_incref(count));
+	config_request_auto_replicas(config);
+}
+
 json_t *station_request(struct nats_conn *conn, const struct options *o, enum station_request request, json_t *body,
 	struct api_failure *failure)
 {
 	char subject[64];
 	if (!conn->info.thebes.n) return station_request_here(conn, o, request, body, failure);
+	if (request == REQUEST_STATION_CREATE) creation_choose_replicas(conn, o, body);
 	(void)snprintf(subject, sizeof subject, "THEBES.%s", station_request_subject(request));
 	json_field_set(body, "timeout", json_integer((json_int_t)u64_min(o->timeout_ns, INT64_MAX)));
 	conn->is_patient = true; /* the server limits the time of each call, not that of the request */

@@ -9,9 +9,6 @@
 #include "thebes/station_status.h"
 #include "thebes/stream/replicas.h"
 
-/* From this level on, internal streams are `auto` also if an earlier version has created them. */
-enum { INTERNAL_REPLICAS_FORMAT_LEVEL = 10 };
-
 static int replicas_target(const struct membership *m)
 {
 	return m->conf->stations.default_replicas ? (int)m->conf->stations.default_replicas : AUTO_REPLICAS;
@@ -59,7 +56,7 @@ static bool station_has_auto_replicas(const struct membership *m, const struct s
 	if (stream_config_has_auto_replicas(c)) return true;
 	/* The region decides about its read-only copies. */
 	return station_is_internal(s) && !c->frozen_settings &&
-	       !log_format_level_refusal(m->log, INTERNAL_REPLICAS_FORMAT_LEVEL);
+	       !log_format_level_refusal(m->log, AUTO_REPLICAS_FORMAT_LEVEL);
 }
 
 /* Returns true if the stream has a leader to copy from, and none of its replicas is being moved. */

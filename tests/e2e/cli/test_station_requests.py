@@ -87,7 +87,7 @@ async def test_a_request_has_the_rights_of_its_sender(make_server, connect):
     for station in ("jobs", "other"):
         await done(admin, "STATION.CREATE", station=station)
     await done(reader, "GROUP.CREATE", group="g")
-    assert await refusal(reader, "GROUP.RESET", group="g", start=FIRST) == DENIED
+    await done(reader, "GROUP.RESET", group="g", start=FIRST)  # as its creator
     assert [p["config"]["name"] for p in (await done(reader, "STATION.LIST"))["partitions"]] == ["jobs$1"]
     assert "manage station jobs" in (await ask(reader, "STATION.DELETE"))["error"]["description"]
     assert await refusal(reader, "STATION.INFO", station="other") == DENIED

@@ -35,6 +35,7 @@ static inline bool account_is_stored(const struct account *a) { return a->settin
 size_t auth_stored_account_count(const struct auth *a);
 /* Returns true if clients without credentials join $G only because there is no stored account yet. */
 bool auth_stored_account_would_close_global(const struct auth *a);
+bool auth_stored_account_removal_would_open_global(const struct auth *a); /* it is the last one */
 /* Like auth_account, but asks the resolver for an account that has no JWT yet. */
 struct account *auth_account_load(struct auth *a, struct slice name);
 /* Returns NULL unless the account has a JWT that is trusted and current. Borrowed until the next `on_account`. */

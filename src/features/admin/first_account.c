@@ -45,3 +45,10 @@ bool first_account_may_close(struct api_request *r, const json_t *nodes)
 	r->extension = NULL;
 	return true;
 }
+
+void first_account_print_reopening(struct buf *fields, const struct api_request *r)
+{
+	if (strcmp(r->stream, STORED_ACCOUNT_KIND) == 0 &&
+		auth_stored_account_removal_would_open_global(r->account->auth))
+		buf_append_str(fields, ",\"removal_opens_global\":true");
+}

@@ -113,6 +113,7 @@ void api_object_get(struct api_request *r)
 		return;
 	}
 	objects_print_one(&b, r, object, false);
+	first_account_print_reopening(&b, r);
 	objects_answer(r, &b);
 }
 

@@ -126,6 +126,21 @@ int cli_account_set(struct nats_conn *conn, const struct options *o)
 	return code;
 }
 
+/* ---- rm ---- */
+
+/* The removal itself reports a failure. */
+void account_warn_of_opening(struct nats_conn *conn, const struct options *o)
+{
+	struct api_failure f;
+	json_auto_t *account = api_try(conn, o, NULL, &f, "THEBES.OBJECT.GET.account.%s", o->args[0]);
+	if (f.code == API_DENIED) nats_conn_forget_error(conn);
+	if (json_get_flag(account, "removal_opens_global"))
+		cli_warn(o,
+			"%s is the last stored account: without it, clients without credentials can use the account $G "
+			"again",
+			o->args[0]);
+}
+
 /* ---- ls ---- */
 
 void limit_print_size(struct buf *to, uint64_t bytes)

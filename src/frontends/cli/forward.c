@@ -227,6 +227,7 @@ static int forward_run(const struct forward_command *row, struct nats_conn *conn
 	json_t *body = row->fixed ? json_loads(row->fixed, 0, NULL) : json_object();
 	ASSERT(body);
 	int code = forward_fill_body(row, o, body);
+	if (code == EXIT_DONE && row->caution) row->caution(conn, o);
 	if (code == EXIT_DONE) code = forward_confirm(row, o);
 	if (code == EXIT_DONE) code = row->list ? forward_list(row, conn, o, body) : forward_once(row, conn, o, body);
 	json_decref(body);

@@ -33,6 +33,7 @@ json_t *noun_request(const struct noun *noun, struct nats_conn *conn, const stru
 
 /* Returns the answer, or NULL after an error message. */
 typedef json_t *send_fn(struct nats_conn *conn, const struct options *o, const char *subject, json_t *body /* taken */);
+typedef void caution_fn(struct nats_conn *conn, const struct options *o);
 typedef void show_fn(const struct options *o, json_t *answer);
 /* Adds the table's columns if `item` is NULL, and else the item's row. */
 typedef void row_fn(struct table *table, const struct options *o, json_t *item);
@@ -56,6 +57,7 @@ struct forward_command {
 	const char *fixed;        /* a JSON object with further members */
 	prepare_fn *prepare;
 
+	caution_fn *caution;  /* warns before the question, also with -y */
 	const char *question; /* a template; is asked unless -y is given */
 	const char *purpose;  /* a template, "remove tier {0}"; with it, only a terminal may answer the question */
 	uint64_t wait_ns;     /* is added to --timeout */
@@ -78,6 +80,7 @@ struct forward_command {
 int answer_print(const struct options *o, json_t *answer /* taken */, show_fn *show);
 
 /* The functions that rows name. */
+caution_fn account_warn_of_opening;
 send_fn alerts_request, tier_request_removal;
 prepare_fn function_prepare_add, function_prepare_version, oidc_prepare_test, scrub_prepare_start;
 show_fn balance_show, connector_show, flow_show, flow_warn_of_state, function_show, function_show_added,

@@ -165,4 +165,10 @@ bool auth_stored_account_would_close_global(const struct auth *a)
 	return guard_is_open_to_global(a, policy_guard(a->policy, AUTH_CONNECTION_STANDARD));
 }
 
+bool auth_stored_account_removal_would_open_global(const struct auth *a)
+{
+	return policy_guard(a->policy, AUTH_CONNECTION_STANDARD)->is_open_to_global &&
+	       auth_stored_account_count(a) == 1;
+}
+
 bool auth_is_open(const struct auth *a) { return auth_is_open_for(a, AUTH_CONNECTION_STANDARD); }

@@ -31,7 +31,13 @@ def test_an_unused_global_account_is_closed_without_a_question(make_server):
     assert login_error(server)
     assert server.stop() == 0
     assert login_error(server.start())
-    good(admin(server, "account", "rm", "acme", "-y"))
+    good(admin(server, "account", "add", "second"))
+    assert admin(server, "account", "rm", "second", "-y")[::2] == (0, "")
+    warning = "clients without credentials can use the account $G again"
+    assert warning in admin(server, "account", "rm", "acme")[2]
+    assert login_error(server)
+    code, _, err = admin(server, "account", "rm", "acme", "-y")
+    assert code == 0 and warning in err
     assert not login_error(server)
 
 

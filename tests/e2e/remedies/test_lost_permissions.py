@@ -45,6 +45,8 @@ def test_the_doctor_names_the_users_who_need_the_permission_to_manage(make_site,
     node.binary = binary_under_test()
     node.start()
     site.url = node.url("root", PASSWORD)
+    good(run("root", "audit"))
+    assert "run `thebes cluster finish-upgrade`" in lost(site)["etl"]["remedy"]
     good(run("admin", "cluster finish-upgrade"))
 
     bad(run("plain", "station rm orders.eu -y"), 1, "manage station")

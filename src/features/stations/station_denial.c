@@ -22,6 +22,12 @@ static const struct changing_call {
 	{ REQUEST_DLS_DROP, "STREAM.MSG.DELETE", false, "erase" },
 	{ REQUEST_STATION_CANCEL, "THEBES.JOB.CANCEL", false, NULL },
 	{ REQUEST_STATION_JOB_REMOVE, "THEBES.JOB.REMOVE", false, NULL },
+	{ REQUEST_STATION_CREATE, "STREAM.CREATE", false, NULL },
+	/* The sender of a lookup may say what it is for. */
+	{ REQUEST_STATION_INFO, "THEBES.SCHEDULE.SET", false, "to_write" },
+	{ REQUEST_STATION_INFO, "STREAM.UPDATE", false, "to_manage" },
+	/* Its last call is the one for writers, but to get a job is to read. */
+	{ REQUEST_STATION_JOB_GET, "THEBES.JOB.GET", false, NULL },
 };
 
 static json_t *call_find_denial(
@@ -60,8 +66,11 @@ static json_t *call_find_first_denial(
 /* Only the refusals of station permissions say how to grant one. */
 static bool result_advises_on_lookup(json_t *result)
 {
-	return (json_field_is(result, "failed_step", "find") || json_field_is(result, "failed_step", "load")) &&
-	       strstr(json_get_text(result, "error.description"), "(to grant it: ");
+	const char *text = json_get_text(result, "error.description");
+	const bool is_lookup = json_field_is(result, "failed_step", "find") ||
+			       json_field_is(result, "failed_step", "load") ||
+			       json_field_is(result, "failed_step", "get");
+	return is_lookup && (strstr(text, "(to grant it: ") || strstr(text, " entry forbids it)"));
 }
 
 static void operation_replace_advice(struct station_operation *op, json_t *denial /* taken */)
@@ -94,4 +103,19 @@ void station_operation_prefer_denial(struct operation *base, denial_fn *deny, vo
 		(is_lookup ? operation_replace_advice : operation_replace_refusal)(op, denial);
 		return;
 	}
+}
+
+void denial_print_for_user(struct buf *to, struct slice description)
+{
+	static const struct slice start = SLICE(" (missing right: \""), end = SLICE("\")");
+	const uint8_t *at = description.n ? memmem(description.p, description.n, start.p, start.n) : NULL;
+	if (!at) {
+		buf_append_slice(to, description);
+		return;
+	}
+
+	const struct slice before = slice_first(description, (size_t)(at - description.p));
+	struct slice right = slice_from(description, before.n + start.n);
+	if (right.n >= end.n && slice_eq(slice_from(right, right.n - end.n), end)) right.n -= end.n;
+	buf_printf(to, "%.*s: this user lacks permission to %.*s", SLICE_FMT(before), SLICE_FMT(right));
 }

@@ -307,7 +307,8 @@ static const struct request_member members[] = { { "station", JSON_STRING, 0 }, 
 	{ "clients", JSON_TRUE, 0 }, { "unambiguous", JSON_TRUE, 0 }, { "compare", JSON_TRUE, 0 },
 	{ "accept_loss", JSON_TRUE, 0 }, { "dry_run", JSON_TRUE, 0 }, { "origins", JSON_OBJECT, 0 },
 	{ "promote", JSON_TRUE, 0 }, { "take_over", JSON_TRUE, 0 }, { "message", JSON_STRING, 0 },
-	{ "reason", JSON_STRING, 0 }, { "leaderless", JSON_TRUE, 0 }, { "force", JSON_TRUE, 0 } };
+	{ "reason", JSON_STRING, 0 }, { "leaderless", JSON_TRUE, 0 }, { "force", JSON_TRUE, 0 },
+	{ "to_write", JSON_TRUE, 0 }, { "to_manage", JSON_TRUE, 0 } };
 
 static const struct {
 	enum station_request request;

@@ -2,6 +2,7 @@
 /* Reads the fields and names of a request, and words the errors that SDKs recognise. */
 #include "memphis_internal.h"
 #include "thebes/json.h"
+#include "thebes/auth_requests.h"
 
 const char *sdk_text(struct sdk_request *r, const json_t *object, const char *key)
 {
@@ -63,6 +64,11 @@ void sdk_deny(struct sdk_request *r, const char *action)
 	if (sdk_has_failed(r)) return;
 	sdk_fail(r, "user %.*s is not allowed to %s station ", SLICE_FMT(sdk_user_name(r)), action);
 	station_name_external(&r->error, buf_slice(&r->station), NULL);
+
+	struct buf right = { 0 };
+	if (auth_missing_right(&r->client.session, buf_slice(&r->denied), &right))
+		buf_printf(&r->error, ": it lacks permission to %s", buf_str(&right));
+	buf_deinit(&right);
 }
 
 void sdk_station_missing(struct sdk_request *r)

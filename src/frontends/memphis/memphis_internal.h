@@ -86,6 +86,7 @@ struct sdk_request {
 	struct buf reply_subject;
 	enum msg_audience audience;
 	struct buf answer, error;
+	struct buf denied; /* the last subject that sdk_may has refused */
 	size_t charged_bytes;
 
 	json_t *body;         /* owned */
@@ -167,7 +168,7 @@ bool sdk_name(struct sdk_request *r, const char *kind, const char *name, struct 
 bool sdk_station_name(struct sdk_request *r, const char *key);
 /* Returns the name of the login without the id of its tenant. The field `username` of a request is never used. */
 struct slice sdk_user_name(const struct sdk_request *r);
-/* Fails the request with "user U is not allowed to <action> station S". */
+/* Fails the request with "user U is not allowed to <action> station S", and the permission that sdk_may has missed. */
 void sdk_deny(struct sdk_request *r, const char *action);
 /* Fails the request with "Station S does not exist". */
 void sdk_station_missing(struct sdk_request *r);

@@ -99,6 +99,10 @@ bool sdk_may(struct sdk_request *r, const char *format, ...)
 	buf_vprintf(&subject, format, ap);
 	va_end(ap);
 	bool may = local_may_publish(&r->client, buf_slice(&subject));
+	if (!may) {
+		buf_clear(&r->denied);
+		buf_append_slice(&r->denied, buf_slice(&subject));
+	}
 	buf_deinit(&subject);
 	return may;
 }
@@ -374,8 +378,8 @@ void sdk_request_free(struct sdk_request *r)
 	local_close(&r->client);
 	json_decref(r->body);
 	json_decref(r->notes);
-	struct buf *texts[] = { &r->reply_subject, &r->answer, &r->error, &r->station, &r->group, &r->unparsed,
-		&r->connection };
+	struct buf *texts[] = { &r->reply_subject, &r->answer, &r->error, &r->denied, &r->station, &r->group,
+		&r->unparsed, &r->connection };
 	for (size_t i = 0; i < COUNT_OF(texts); i++) buf_deinit(texts[i]);
 	mem_free(r);
 }

@@ -3,6 +3,7 @@
 #include "web_internal.h"
 
 #include "thebes/auth_resume.h"
+#include "thebes/station_loss.h"
 
 #define OPERATORS_ONLY "only users of the system account"
 
@@ -97,9 +98,11 @@ static void error_send(struct web_call *c, unsigned status, unsigned code, struc
 {
 	struct call *k = call_of(c);
 	struct http_exchange *x = c->exchange;
-	struct buf body = { 0 };
+	struct buf body = { 0 }, text = { 0 };
 	if (status == 403 && c->client.authority == LOCAL_ENDED) status = 401;
-	if (x) error_print(c, &body, &status, code, message, preview);
+	denial_print_for_user(&text, message);
+	if (x) error_print(c, &body, &status, code, buf_slice(&text), preview);
+	buf_deinit(&text);
 	if (k->state == CALL_WAITING) {
 		error_add_headers(c, status);
 		web_reply_text(c, status, buf_slice(&body));

@@ -37,7 +37,10 @@ static void right_print_grant(
 		[STATIONS_READ] = "read", [STATIONS_WRITE] = "write", [STATIONS_MANAGE] = "manage"
 	};
 	const enum station_list denials = list == STATIONS_READ ? STATIONS_DENY_READ : STATIONS_DENY_WRITE;
-	if (station_list_matches(s->permissions, denials, target.station)) return; /* no grant would help */
+	if (station_list_matches(s->permissions, denials, target.station)) { /* no grant would help */
+		buf_printf(to, " (a deny-%s entry forbids it)", list == STATIONS_READ ? "read" : "write");
+		return;
+	}
 
 	buf_append_str(to, " (to grant it: ");
 	if (auth_session_is_stored(s) && s->policy->stored.is_restricted) {

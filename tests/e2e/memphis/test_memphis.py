@@ -259,9 +259,12 @@ async def test_requests_have_the_rights_of_the_login(make_server, login):
     server = make_server(config=CONFIG + MEMPHIS.replace("{ user: root,", limited), jetstream=True)
     root, writer, joiner, half, nothing = [await login(server, user) for user in ("root", "writer", "joiner", "half", "nothing")]
     for name, is_allowed in (("a", True), ("a1", True), ("orders.eu", True), ("ba", False), ("orders.eu2", False), ("orders", False)):
-        assert await writer.station(name, username="root") == ("" if is_allowed else f"user writer is not allowed to create station {name}")
+        refusal = (f"user writer is not allowed to create station {name}: it lacks permission to write station {name} "
+                   f"(to grant it: add {name} to write_stations)")
+        assert await writer.station(name, username="root") == ("" if is_allowed else refusal)
     assert await half.station("b", partitions_number=2) == "user half is not allowed to create station b"
-    assert await nothing.station("a1") == "user nothing is not allowed to create station a1"
+    assert await nothing.station("a1") == ("user nothing is not allowed to create station a1: it lacks permission to "
+                                           "write station a1 (to grant it: add a1 to write_stations)")
     assert await root.streams() == ["a$1", "a1$1", "orders#eu$1"]
     assert await joiner.consumer("a1", group="g") == "user joiner is not allowed to publish to $JS.API.CONSUMER.DURABLE.CREATE.a1$1.g"
     await root.api("CONSUMER.DURABLE.CREATE.a1$1.g", {"stream_name": "a1$1", "config": {"durable_name": "g", "ack_policy": "explicit", "max_deliver": 7}})

@@ -217,7 +217,9 @@ async def test_a_dls_station_needs_the_right_and_gets_no_copy_of_a_copy(broker, 
     root, writer = await login(broker), await login(broker, "writer")
     assert await root.station("s", dls_station="S") == "a station cannot be its own dls_station"
     assert await root.station("left", dls_station="right") == ""
-    assert await writer.station("a1", dls_station="right") == "user writer is not allowed to access station right"
+    assert await writer.station("a1", dls_station="right") == (
+        "user writer is not allowed to access station right: it lacks permission to write station right "
+        "(to grant it: add right to write_stations)")
     config = {"name": "a2$1", "metadata": {"thebes.dead_letters.copy_to": "right$1.final"}}
     assert "may publish" in (await writer.api("STREAM.CREATE.a2$1", config))["error"]["description"]
     config = (await root.api("STREAM.INFO.right$1"))["config"]

@@ -104,10 +104,10 @@ def check_rights(sdk, broker):
     message.ack()
     consumer.destroy()
     for action, text in ((lambda: reader.producer(station="a1"), "reader is not allowed to access station a1"),
-                         (lambda: writer.consumer(station="a1"), "writer is not allowed to access station a1"),
+                         (lambda: writer.consumer(station="a1"), "writer is not allowed to access station a1: .* to read_stations"),
                          (lambda: writer.producer(station="ba1"), "writer is not allowed to access station ba1"),
                          (lambda: reader.station(name="a2"), "reader is not allowed to create station a2"),
-                         (station.destroy, "reader is not allowed to remove station a1")):
+                         (station.destroy, "reader is not allowed to remove station a1: .* to manage_stations")):
         with pytest.raises(SdkError, match=text):
             action()
 

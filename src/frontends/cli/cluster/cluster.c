@@ -165,7 +165,7 @@ int cli_cluster_step_down(struct nats_conn *conn, const struct options *o)
 {
 	struct station_found f;
 	struct buf text = { 0 };
-	bool is_done = station_find(&f, conn, o, STATION_FIND_TO_CHANGE);
+	bool is_done = station_find(&f, conn, o, STATION_FIND_TO_ADMINISTER);
 	for (unsigned i = 0; is_done && i < f.count; i++) {
 		buf_clear(&text);
 		buf_printf(&text, "STREAM.LEADER.STEPDOWN.%s", f.streams[i]);

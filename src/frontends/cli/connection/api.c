@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "thebes/station_loss.h"
+
 static const struct {
 	long long code;
 	const char *text;
@@ -42,7 +44,8 @@ void api_reason(struct buf *to, json_t *error)
 {
 	const char *text = json_string_value(json_object_get(error, "description"));
 	long long code = json_get_number(error, "err_code");
-	buf_printf(to, "%s (%lld)", text ? text : "no reason given", code);
+	denial_print_for_user(to, slice_of_str(text ? text : "no reason given"));
+	buf_printf(to, " (%lld)", code);
 	for (size_t i = 0; i < COUNT_OF(hints); i++)
 		if (hints[i].code == code) buf_printf(to, ": %s", hints[i].text);
 }

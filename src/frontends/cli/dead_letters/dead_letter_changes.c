@@ -9,6 +9,8 @@
 #include "flow_warnings.h"
 #include "stations/loss.h"
 
+#include "thebes/station_loss.h"
+
 enum { DLS_POLL_MS = 50, DLS_OUTAGE_S = 30 };
 
 /* ---- selecting ---- */
@@ -43,6 +45,14 @@ static json_t *dls_selection_body(const struct dls_run *t, unsigned first)
 	return body;
 }
 
+static void dls_print_failed_change(const struct dls_run *t, json_t *change)
+{
+	struct buf reason = { 0 };
+	denial_print_for_user(&reason, json_get_slice(change, "error.description"));
+	output_line("dead letter %s: %s", dls_id_of(t, change).text, buf_str(&reason));
+	buf_deinit(&reason);
+}
+
 static void dls_print_change(struct dls_run *t, json_t *change)
 {
 	const char *outcome = json_get_flag(change, "duplicate") ? "was copied before" : t->outcome;
@@ -52,8 +62,7 @@ static void dls_print_change(struct dls_run *t, json_t *change)
 	if (t->o->json)
 		dls_print_json(t, change, change);
 	else if (json_get_field(change, "error"))
-		output_line(
-			"dead letter %s: %s", dls_id_of(t, change).text, json_get_text(change, "error.description"));
+		dls_print_failed_change(t, change);
 	else if (json_get_number(change, "seq"))
 		output_line("dead letter %s %s as sequence %lld", dls_id_of(t, change).text, outcome,
 			json_get_number(change, "seq"));
@@ -212,7 +221,7 @@ int cli_dls_copy(struct nats_conn *conn, const struct options *o)
 	if (!dls_selection_check(conn, o, 2)) return EXIT_USAGE;
 	of_target.args[0] = o->args[1];
 	if (dls_open(&t, conn, o, STATION_FIND_TO_READ) &&
-		station_find(&target, conn, &of_target, STATION_FIND_TO_CHANGE))
+		station_find(&target, conn, &of_target, STATION_FIND_TO_CHANGE_AS_WRITER))
 		code = dls_copy(&t, &target);
 	station_found_deinit(&target);
 	station_found_deinit(&t.station);
@@ -261,7 +270,7 @@ int cli_dls_rm(struct nats_conn *conn, const struct options *o)
 	if (option_flag(o, "all") && !cli_can_confirm(o))
 		return cli_usage_error(
 			o, "to remove all dead letters for good, give -y: standard input is not a terminal");
-	int code = dls_open(&t, conn, o, STATION_FIND_TO_CHANGE) ? dls_remove(&t) : EXIT_FAILED;
+	int code = dls_open(&t, conn, o, STATION_FIND_TO_MANAGE) ? dls_remove(&t) : EXIT_FAILED;
 	station_found_deinit(&t.station);
 	return code;
 }

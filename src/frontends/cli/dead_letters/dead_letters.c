@@ -99,10 +99,22 @@ json_t *dls_body(const struct dls_run *t)
 	return body;
 }
 
+/* A user who may read some groups needs no further permission for their dead letters. */
+static void dls_suggest_group(struct dls_run *t)
+{
+	if (!strstr(t->failure.text, "read all groups of station ") || option_is_given(t->o, "group")) return;
+	struct buf text = { 0 };
+	buf_printf(&text, "name a group that this user may read, with -g GROUP. Without it, %s", t->failure.text);
+	(void)snprintf(t->failure.text, sizeof t->failure.text, "%s", buf_str(&text));
+	buf_deinit(&text);
+}
+
 /* The operation runs in this process, so that Ctrl-C stops it, and an import of the requests DLS.* is enough. */
 json_t *dls_request(struct dls_run *t, enum station_request request, json_t *body)
 {
-	return station_request_here(t->conn, t->o, request, body, &t->failure);
+	json_t *result = station_request_here(t->conn, t->o, request, body, &t->failure);
+	if (t->failure.code && (request == REQUEST_DLS_LIST || request == REQUEST_DLS_RESEND)) dls_suggest_group(t);
+	return result;
 }
 
 int dls_exit_code(const struct dls_run *t)

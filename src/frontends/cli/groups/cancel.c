@@ -62,7 +62,8 @@ int cli_cancel(struct nats_conn *conn, const struct options *o)
 	if ((*option_text(o, "id") != 0) == (o->arg_count > 1))
 		return cli_usage_error(o, "give either %s or --id", o->family == FAMILY_JOB ? "a job" : "a sequence");
 	if (!conn->info.thebes.n) return cli_fail(o, "this server cannot cancel jobs: it is not Thebes");
-	const int code = station_find(&f, conn, o, STATION_FIND_TO_CHANGE) ? cancel_run(conn, o, &f) : EXIT_FAILED;
+	const int code =
+		station_find(&f, conn, o, STATION_FIND_TO_CHANGE_AS_WRITER) ? cancel_run(conn, o, &f) : EXIT_FAILED;
 	station_found_deinit(&f);
 	return code;
 }

@@ -280,7 +280,7 @@ int cli_group_rm(struct nats_conn *conn, const struct options *o)
 		return cli_usage_error(o,
 			"to remove group %s of %s for good, give -y: standard input is not a terminal", o->args[1],
 			o->args[0]);
-	int code = consumer_group_init(&g, conn, o, STATION_FIND_TO_CHANGE) ? group_remove(&g, true, &result)
+	int code = consumer_group_init(&g, conn, o, STATION_FIND_TO_MANAGE) ? group_remove(&g, true, &result)
 									    : EXIT_FAILED;
 	if (code == EXIT_DONE && option_flag(o, "dry-run"))
 		code = group_preview_removal(&g);
@@ -342,7 +342,7 @@ static int reset_fail(const struct reset *r, json_t *result)
 static int reset_prepare(struct reset *r, struct nats_conn *conn, const struct options *o)
 {
 	struct consumer_group *g = &r->group;
-	if (!consumer_group_init(g, conn, o, STATION_FIND_TO_CHANGE)) return EXIT_FAILED;
+	if (!consumer_group_init(g, conn, o, STATION_FIND_TO_MANAGE)) return EXIT_FAILED;
 	if (!position_parse(&r->position, o, reply_now_ns(g->parts[0].stream_info))) return EXIT_USAGE;
 	position_print(&r->options, &r->position);
 	if (option_flag(o, "accept-loss")) buf_append_str(&r->options, " --accept-loss");

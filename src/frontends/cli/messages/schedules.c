@@ -175,8 +175,9 @@ int cli_schedule_add(struct nats_conn *conn, const struct options *o)
 	json_t *definition = NULL;
 	int code = schedule_definition_read(conn, o, &definition);
 	if (code == EXIT_DONE)
-		code = station_find(&t.station, conn, o, STATION_FIND_TO_CHANGE) ? schedule_set(&t, definition)
-										 : EXIT_FAILED;
+		code = station_find(&t.station, conn, o, STATION_FIND_TO_CHANGE_AS_WRITER)
+			       ? schedule_set(&t, definition)
+			       : EXIT_FAILED;
 	station_found_deinit(&t.station);
 	json_decref(definition);
 	return code;
@@ -324,7 +325,7 @@ int cli_schedule_rm(struct nats_conn *conn, const struct options *o)
 	schedule_each_fn *cancel = option_flag(o, "yes") ? schedule_cancel : schedule_cancel_previewed;
 	int code = EXIT_FAILED;
 	if (is_all == (o->arg_count > 1)) return cli_usage_error(o, "give either ids or --all");
-	if (station_find(&t.station, conn, o, STATION_FIND_TO_CHANGE))
+	if (station_find(&t.station, conn, o, STATION_FIND_TO_CHANGE_AS_WRITER))
 		code = is_all ? schedules_prepare_all(&t) : EXIT_DONE;
 	if (code == EXIT_DONE) {
 		code = is_all ? schedules_each(&t, cancel) : schedules_cancel_named(&t);

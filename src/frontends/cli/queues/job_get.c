@@ -203,7 +203,7 @@ int cli_job_rm(struct nats_conn *conn, const struct options *o)
 	struct station_found f;
 	int code = job_check_argument(conn, o);
 	if (code != EXIT_DONE) return code;
-	code = station_find(&f, conn, o, STATION_FIND_TO_CHANGE) ? removal_run(conn, o, &f) : EXIT_FAILED;
+	code = station_find(&f, conn, o, STATION_FIND_TO_MANAGE) ? removal_run(conn, o, &f) : EXIT_FAILED;
 	station_found_deinit(&f);
 	return code;
 }

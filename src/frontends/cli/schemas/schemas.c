@@ -387,7 +387,7 @@ int cli_schema_attach(struct nats_conn *conn, const struct options *o)
 	if (!schema_token(o, o->args[0], &token)) return EXIT_FAILED;
 	station_name_external(&name, buf_slice(&token), NULL);
 	for_station.args[0] = o->args[1];
-	if (station_find(&f, conn, &for_station, STATION_FIND_TO_CHANGE))
+	if (station_find(&f, conn, &for_station, STATION_FIND_TO_CHANGE_AS_WRITER))
 		reply = attachment_request(conn, o, &f, "ATTACH",
 			json_pack("{s:s,s:s}", "schema", buf_str(&name), "mode", option_text(o, "mode")));
 	station_found_deinit(&f);
@@ -410,7 +410,8 @@ int cli_schema_detach(struct nats_conn *conn, const struct options *o)
 {
 	struct station_found f;
 	json_t *reply = NULL;
-	if (station_find(&f, conn, o, STATION_FIND_TO_CHANGE)) reply = attachment_request(conn, o, &f, "DETACH", NULL);
+	if (station_find(&f, conn, o, STATION_FIND_TO_CHANGE_AS_WRITER))
+		reply = attachment_request(conn, o, &f, "DETACH", NULL);
 	for (unsigned i = 0; reply && i < f.count; i++) {
 		json_t *name = json_get_field(json_array_get(f.infos, i), "attached_schema.name");
 		if (name) json_field_set(reply, "name", json_incref(name));

@@ -107,15 +107,51 @@ bool station_found_init(
 	return good;
 }
 
-/* Either right allows finding a station, so the server's refusal names both. Keeps only the one that the command needs. */
-static void station_find_narrow_right(struct api_failure *failure, const char *right)
+static const struct find_purpose {
+	bool is_change, finds_leaderless;
+	const char *right; /* that the command needs */
+	const char *flag;  /* of STATION.INFO, with which a refusal says how to grant that right */
+} find_purposes[] = {
+	[STATION_FIND_TO_READ_PART] = { false, false, "read", NULL },
+	[STATION_FIND_TO_READ] = { false, false, "read", NULL },
+	[STATION_FIND_TO_WRITE] = { false, false, "write", "to_write" },
+	[STATION_FIND_TO_CHANGE] = { true, false, "read", NULL },
+	[STATION_FIND_TO_CHANGE_AS_WRITER] = { true, false, "write", "to_write" },
+	[STATION_FIND_TO_MANAGE] = { true, false, "manage", "to_manage" },
+	[STATION_FIND_TO_ADMINISTER] = { true, false, "administer", NULL },
+	[STATION_FIND_TO_REMOVE] = { true, true, "manage", "to_manage" },
+	[STATION_FIND_TO_RECOVER] = { true, true, "administer", NULL },
+};
+
+#define ANY_RIGHT "read or write station "
+
+/* Only the server knows the user's lists, which the command for a grant repeats. Returns false if it names no right. */
+static bool station_find_ask_for_grant(
+	struct api_failure *failure, struct nats_conn *conn, const struct options *o, const char *flag)
 {
-	static const char both[] = "read or write station ";
-	const char *at = strstr(failure->text, both);
-	if (!at) return;
+	struct api_failure asked;
+	json_t *body = station_body(o);
+	json_field_set(body, flag, json_true());
+	json_decref(station_request(conn, o, REQUEST_STATION_INFO, body, &asked));
+	if (asked.code != API_DENIED || !strstr(asked.text, "lacks permission") || strstr(asked.text, ANY_RIGHT))
+		return false;
+	*failure = asked;
+	return true;
+}
+
+/* Every right allows finding a station, and the server's refusal advises the one to read. To a command that needs another,
+ * that would expose the messages, and not help. */
+static void station_find_narrow_right(struct api_failure *failure, struct nats_conn *conn, const struct options *o,
+	const struct find_purpose *purpose)
+{
+	const char *at = strstr(failure->text, ANY_RIGHT);
+	if (!at || (purpose->flag && station_find_ask_for_grant(failure, conn, o, purpose->flag))) return;
 
 	struct buf text = { 0 };
-	buf_printf(&text, "%.*s%s station %s", (int)(at - failure->text), failure->text, right, at + strlen(both));
+	const char *name = at + strlen(ANY_RIGHT);
+	const size_t kept = strcmp(purpose->right, "read") == 0 ? strlen(name) : strcspn(name, " ");
+	buf_printf(&text, "%.*s%s station %.*s", (int)(at - failure->text), failure->text, purpose->right, (int)kept,
+		name);
 	(void)snprintf(failure->text, sizeof failure->text, "%s", buf_str(&text));
 	buf_deinit(&text);
 }
@@ -148,13 +184,12 @@ bool station_find(struct station_found *f, struct nats_conn *conn, const struct 
 {
 	struct api_failure failure;
 	json_t *body = station_body(o);
-	const bool is_change = to == STATION_FIND_TO_CHANGE || to == STATION_FIND_TO_RECOVER;
-	json_field_set(body, "unambiguous", json_boolean(is_change));
-	if (to == STATION_FIND_TO_RECOVER && conn->info.thebes.n) json_field_set(body, "leaderless", json_true());
+	const struct find_purpose *purpose = &find_purposes[to];
+	json_field_set(body, "unambiguous", json_boolean(purpose->is_change));
+	if (purpose->finds_leaderless && conn->info.thebes.n) json_field_set(body, "leaderless", json_true());
 	if (to == STATION_FIND_TO_READ_PART) json_field_set(body, "partial", json_true());
 	json_t *result = station_request_here(conn, o, REQUEST_STATION_INFO, body, &failure);
-	if (failure.code && !is_change)
-		station_find_narrow_right(&failure, to == STATION_FIND_TO_WRITE ? "write" : "read");
+	if (failure.code) station_find_narrow_right(&failure, conn, o, purpose);
 	return station_found_init(f, o, result, &failure) && station_confirm_queue(f, conn, o);
 }
 

@@ -428,7 +428,7 @@ static int station_set(struct nats_conn *conn, const struct options *o, struct s
 	json_t *body = station_body(o);
 	int code = EXIT_FAILED;
 	if (option_flag(o, "yes")) json_field_set(body, "accept_loss", json_true());
-	if (station_find(&f, conn, o, STATION_FIND_TO_CHANGE))
+	if (station_find(&f, conn, o, STATION_FIND_TO_MANAGE))
 		code = station_settings_to_update(s, f.is_station ? f.infos : NULL, f.label, body)
 			       ? (option_flag(o, "dry-run") ? station_set_preview : station_set_run)(conn, o, &f, body)
 			       : cli_usage_error(o, "%s", buf_str(&s->problem));

@@ -613,7 +613,7 @@ static int change(struct nats_conn *conn, const struct options *o, const char *v
 		return cli_usage_error(
 			o, "to %s %s for good, give -y: standard input is not a terminal", verb, o->args[0]);
 	const bool removes = request == REQUEST_STATION_DELETE;
-	bool is_found = station_find(&f, conn, o, removes ? STATION_FIND_TO_RECOVER : STATION_FIND_TO_CHANGE);
+	bool is_found = station_find(&f, conn, o, removes ? STATION_FIND_TO_REMOVE : STATION_FIND_TO_MANAGE);
 	if (is_found && removes) flows_warn_of_removal(conn, o, &f);
 	if (is_found && removes) station_warn_of_leaderless(o, &f);
 	struct buf content = { 0 };

@@ -25,8 +25,14 @@ enum station_find_to {
 	STATION_FIND_TO_READ_PART, /* leaves partitions without a leader out: their information has only "no_leader" */
 	STATION_FIND_TO_READ,
 	STATION_FIND_TO_WRITE,
-	STATION_FIND_TO_CHANGE,  /* refuses a name that is both a station and a stream */
-	STATION_FIND_TO_RECOVER, /* the same; also finds streams without a leader, with the member "no_leader" */
+	/* The following refuse a name that is both a station and a stream. A refusal names the permission for the change. */
+	STATION_FIND_TO_CHANGE, /* what a reader may: its groups and their dead letters */
+	STATION_FIND_TO_CHANGE_AS_WRITER,
+	STATION_FIND_TO_MANAGE,
+	STATION_FIND_TO_ADMINISTER, /* no permission on a station allows it */
+	/* These two also find streams without a leader, with the member "no_leader". */
+	STATION_FIND_TO_REMOVE,
+	STATION_FIND_TO_RECOVER,
 };
 /* Finds the station or stream of the first argument. Returns false after an error message. Call station_found_deinit
  * in both cases. */

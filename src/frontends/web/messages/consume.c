@@ -12,6 +12,7 @@
 #include "thebes/station_inbox.h"
 #include "thebes/station_messages.h"
 #include "thebes/station_requests.h"
+#include "thebes/auth_requests.h"
 
 enum {
 	CONSUME_MSGS = 10,
@@ -345,6 +346,17 @@ static bool consume_find_parts(struct consume *k)
 	return true;
 }
 
+/* Names the group, because the gateway's differs from the one in its request. */
+static void consume_refuse_acks(struct consume *k, struct slice subject)
+{
+	struct buf right = { 0 };
+	if (auth_missing_right(&k->call->client.session, subject, &right))
+		web_fail(k->call, 403, "the user is not allowed to %s", buf_str(&right));
+	else
+		web_fail(k->call, 403, "the user is not allowed to acknowledge for group %s", buf_str(&k->group));
+	buf_deinit(&right);
+}
+
 /* Returns false, and ends the call, if the user may not acknowledge on one of the partitions. */
 static bool consume_check_acks(struct consume *k)
 {
@@ -357,7 +369,7 @@ static bool consume_check_acks(struct consume *k)
 		buf_append_str(&subject, ".1.1.1.1.1");
 		is_allowed = local_may_publish(&k->call->client, buf_slice(&subject));
 	}
-	if (!is_allowed) web_fail(k->call, 403, "the user is not allowed to acknowledge for this group");
+	if (!is_allowed) consume_refuse_acks(k, buf_slice(&subject));
 	buf_deinit(&subject);
 	return is_allowed;
 }

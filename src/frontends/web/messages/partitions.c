@@ -5,6 +5,7 @@
 #include "thebes/auth_receive.h"
 #include "thebes/partition_count.h"
 #include "thebes/station_requests.h"
+#include "thebes/auth_requests.h"
 
 enum { GAP_MAX = 8 }; /* of partitions in a row that were removed by hand; a longer gap ends the station */
 
@@ -125,6 +126,24 @@ static bool partitions_are_visible(struct partitions *p, struct web_call *c, str
 	return p->is_plain && !*use.prefix && plain_stream_is_writable(p, c, use.subject);
 }
 
+/* The text does not show whether the station exists. */
+void partitions_refuse(struct web_call *c, const char *name, struct partition_use use)
+{
+	struct buf subject = { 0 }, right = { 0 };
+	const bool is_station_name = !station_name_problem(slice_of_str(name));
+	buf_append_str(&subject, use.prefix);
+	if (is_station_name) station_name_internal(&subject, slice_of_str(name), 1);
+	buf_append_str(&subject, use.suffix);
+
+	if (is_station_name && !local_may_publish(&c->client, buf_slice(&subject)) &&
+		auth_missing_right(&c->client.session, buf_slice(&subject), &right))
+		web_fail(c, 403, "the user is not allowed to %s", buf_str(&right));
+	else
+		web_fail(c, 403, "the user is not allowed to %s station %s", use.verb, name);
+	buf_deinit(&subject);
+	buf_deinit(&right);
+}
+
 bool partitions_find(struct partitions *p, struct web_call *c, const char *name, struct partition_use use)
 {
 	bool exists = partitions_look_up(p, c, name);
@@ -137,7 +156,7 @@ bool partitions_find(struct partitions *p, struct web_call *c, const char *name,
 	if (!is_visible && *use.prefix && auth_receives_nothing(&c->client.session)) {
 		web_fail(c, 403, "the user " AUTH_RECEIVES_NOTHING);
 	} else if (!is_visible) {
-		web_fail(c, 403, "the user is not allowed to %s station %s", use.verb, name);
+		partitions_refuse(c, name, use);
 	} else if (!exists) {
 		struct js_error e;
 		(void)js_error_set(&e, JS_STATION_NOT_FOUND, "%.200s", name);

@@ -31,6 +31,8 @@ struct partition_use {
 bool partitions_look_up(struct partitions *p, const struct web_call *c, const char *name);
 /* The same, and ends the call with 403 or 404 if it returns false. */
 must_check bool partitions_find(struct partitions *p, struct web_call *c, const char *name, struct partition_use use);
+/* Ends the call with 403, the permission that the use needs, and how to grant it. */
+void partitions_refuse(struct web_call *c, const char *name, struct partition_use use);
 void partitions_deinit(struct partitions *p);
 
 /* An index counts from 0. The name is borrowed until the next call with `p`. */

@@ -325,7 +325,7 @@ void produce_check_right(struct web_call *c)
 		is_writable = partition_is_writable(c, partitions_station(&station, c, i));
 	if (!exists) is_writable = new_station_is_writable(&station, c);
 	if (!is_writable && partitions_find(&station, c, name, PARTITION_USE_WRITE))
-		web_fail(c, 403, "the user is not allowed to write station %s", name);
+		partitions_refuse(c, name, PARTITION_USE_WRITE);
 	partitions_deinit(&station);
 }
 

@@ -191,13 +191,12 @@ async def test_flows_aggregates_and_copies_of_dead_letters_go_on_although_the_cl
         last = (await request(nc, "STREAM.MSG.GET.counts", {"last_by_subj": "counts"})).get("message")
         return last and json.loads(base64.b64decode(last["data"]))["n"]
 
-    async def has_handled(count, forgotten=0):
+    async def has_handled(count):
         await holds(nc, "billing", count)
-        await eventually(total, lambda n: n == count - forgotten, f"the total {count - forgotten}")
+        await eventually(total, lambda n: n == count, f"the total {count}")
 
     await fill(nc, "orders", range(5))
     await has_handled(5)
-    is_inbox_put_back = (await request(nc, "STREAM.INFO.flow~count"))["cluster"]["leader"] == "n0"  # the cluster chooses its node
     save(nodes[0])
     nodes[0].start()
     nodes.ready()
@@ -220,7 +219,7 @@ async def test_flows_aggregates_and_copies_of_dead_letters_go_on_although_the_cl
     await stream_info(nc, "orders")
     await fill(nc, "orders", range(200, 208))
     await refuse_next(nc)
-    await has_handled(23, forgotten=10 if is_inbox_put_back else 0)
+    await has_handled(23)
     await holds(nc, "failed", 2)
     assert await numbers(nc, "billing") == [*range(5), *range(100, 110), *range(200, 208)]
     assert await numbers(nc, "failed") == [100, 200]

@@ -27,6 +27,7 @@ ELSEWHERE = {
     "Skipped sequences": "backup/test_label.py",
     "Effects on flows, mirrors and other readers": "backup/test_put_back.py",
     "thebes backup s3://backups/shop --aws-role": "tiering/test_roles.py",
+    "thebes user add": "access/test_removed_users.py",
     "thebes move": "leaf/test_moving.py",
     "File permission errors": "storage/test_inaccessible.py",
     "store_inaccessible": "storage/test_inaccessible.py",

@@ -178,7 +178,7 @@ def test_a_costly_search_returns_short_pages_and_misses_nothing(server, run):
 
 @pytest.mark.bulk
 def test_more_skips_than_may_be_in_flight(run):
-    good(run("station", "add", "jobs", "--retention", "ack"))
+    good(run("station", "add", "jobs", "--retention", "ack", "--no-needs-group"))
     good(run("group", "add", "jobs", "last", "--where", "payload = 30000", "--ordered-by", "subject"))
     good(run("produce", "jobs", input="\n".join(map(str, range(1, 30001)))))
     assert good(run("consume", "jobs", "--group", "last", "--timeout", "60s")) == "30000\n"

@@ -48,7 +48,7 @@ async def test_a_backup_under_load_has_the_open_windows(shop, make_shop, tmp_pat
     await shop.add_flow()
     await shop.produce(sale("purged"))
     await shop.has_keys(1)
-    await shop.api("STREAM.PURGE.orders$1")
+    await shop.command("station", "purge", "orders", "-y")
     async with load(shop):
         for _ in range(2):
             await shop.command("backup", tmp_path / "backup")
@@ -64,7 +64,7 @@ async def test_another_region_continues_the_open_windows(shop, make_shop, how):
     await shop.add_flow()
     await shop.produce(sale("purged"))
     await shop.has_keys(1)
-    await shop.api("STREAM.PURGE.orders$1")
+    await shop.command("station", "purge", "orders", "-y")
     other = await make_shop()
     async with load(shop):
         await other.follow(shop)
@@ -186,7 +186,8 @@ async def test_results_wait_for_a_missing_target_and_are_not_removed_unasked(sho
     shop.set_clock(1)
     await shop.flow(lambda flow: flow["state"] == "waiting" and "sales" in flow["trouble"])
     bad(await shop.run("flow", "rm", "f", "-y"), 1, "--accept-loss")
-    bad(await shop.run("flow", "set", "f", "--to", "orders", "--start", "new", "-y"), 1, "--accept-loss")
+    await shop.stations("other")
+    bad(await shop.run("flow", "set", "f", "--to", "other", "--start", "new", "-y"), 1, "--accept-loss")
     await shop.produce(sale("a", 2))
     await shop.stations("sales")
     assert brief(await shop.results_at(2)) == [(0, "a", 1, 1), (1, "a", 1, 2)]

@@ -117,7 +117,7 @@ def test_a_change_of_a_station_is_one_event_on_every_page(make_server):
 @pytest.mark.bulk
 def test_a_page_of_the_audit_log_does_not_divide_a_change(make_server):
     server = make_server(config=CONFIG, jetstream=True)
-    good(cli(server, "station", "add", "wide", "--partitions", "70"))
+    good(cli(server, "station", "add", "wide", "--partitions", "70", "--max-age", "1h"))
     for hours in range(2, 10):
         good(cli(server, "station", "set", "wide", "--max-age", f"{hours}h"))
     good(cli(server, "station", "rm", "wide", "-y"))

@@ -103,7 +103,7 @@ async def test_the_search_follows_a_backlog_and_is_bounded(nc):
     assert sorted(links((await journey(nc, "first", 2, search=1_000_000))[0])) == both
     full = await journey(nc, "first", 1)
     assert len(full) == len(links(full[0])) == 32 and "no room" in str(full[0]["not_searched"])
-    await request(nc, "STREAM.PURGE.first$1")
+    assert (await request(nc, "STREAM.PURGE.first$1", {"thebes_accept_loss": True}))["purged"] == 2
     assert sorted(links((await journey(nc, "first", 2))[0])) == both
 
 

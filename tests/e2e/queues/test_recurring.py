@@ -206,7 +206,7 @@ async def test_times_equal_those_of_a_model(nc):
 @pytest.mark.bulk
 async def test_limits_and_schemas_refuse_visibly(server, nc):
     cli = cli_of(server)
-    good(cli("station", "add", "jobs"))
+    good(cli("station", "add", "jobs", "--no-protect"))
     config = (await stream_info(nc, "jobs$1"))["config"]
     assert "error" not in await request(nc, "STREAM.UPDATE.jobs$1", config | {"max_msgs": 1, "discard": "new"})
     good(cli("schedule", "add", "jobs", "tick", "5", "--cron", "@every 1s"))

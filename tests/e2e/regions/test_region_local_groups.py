@@ -89,8 +89,8 @@ async def test_a_local_group_changes_neither_the_copy_nor_the_promoted_station(e
 @pytest.mark.bulk
 async def test_a_promoted_station_with_only_local_groups_drops_nothing_silently(east, make_region):
     west = await make_region("west", more='web { listen: "127.0.0.1:-1" }')
-    for name, retention in ("in", "age"), ("out", "ack"):
-        good(east.run("station", "add", name, "--retention", retention))
+    good(east.run("station", "add", "in"))
+    good(east.run("station", "add", "out", "--retention", "ack", "--no-needs-group"))
     good(east.run("group", "add", "out", "g"))
     good(east.run("flow", "add", "f", "--from", "in", "--to", "out"))
     await west.follow(east)
@@ -117,7 +117,7 @@ async def test_a_promoted_station_with_only_local_groups_drops_nothing_silently(
 @pytest.mark.bulk
 async def test_a_new_partition_waits_for_the_local_groups_of_the_first(east, make_server, connect):
     nodes = Nodes(make_server, config='outbound_allow: ["127.0.0.1"]').start()
-    good(east.run("station", "add", "orders"))
+    good(east.run("station", "add", "orders", "--replicas", 1))
     good(thebes("region", "follow", east.url, "--login", "admin", "--secret-file", "-", "--server", nodes[0].url(), input=PASSWORD))
     holder = nodes[await leader_of(await connect(nodes[0]), "orders$1")]
     good(thebes("group", "add", "orders", "v", "--server", holder.url()))

@@ -71,7 +71,7 @@ def backup_bytes(site):
 @procedure(PAGE, "Failed backups and backup retention")
 def test_a_full_backup_drops_the_files_with_a_removed_message(make_site):
     site = make_site()
-    site.station("orders", count=0)
+    site.station("orders", "--no-protect", count=0)
     orders = site.produce("orders", ["before", secrets.token_hex(20_000), "behind"])
     site.run("thebes backup shop")
     assert backup_bytes(site) > 20_000
@@ -107,7 +107,7 @@ def test_a_restored_flow_continues_when_it_is_resumed(make_site):
 @procedure(PAGE, "Restoring a station that has flows or mirrors")
 def test_a_restored_station_stops_keeping_messages_for_a_copy_that_is_gone(make_site):
     site = make_site()
-    site.run("thebes station add jobs --retention ack && thebes station add copy --mirror jobs")
+    site.run("thebes station add jobs --retention ack --no-needs-group && thebes station add copy --mirror jobs")
     until(lambda: site.info("jobs$1")["state"]["consumer_count"], "the group of the mirror", 180)
     site.produce("jobs", ["copied"])
     until(lambda: site.read("copy") == ["copied"], "the copy", 180)
@@ -136,14 +136,18 @@ def test_the_last_backup_is_shown_and_a_missing_one_fires_an_alert(make_site):
 
 @pytest.mark.bulk
 @procedure(PAGE, "Users, owners and secrets")
-def test_a_restored_connector_is_completed_with_its_secret(make_site):
-    site = make_site(1, LOOPBACK)
+def test_a_restored_connector_gets_its_secret_and_a_removed_user_is_added_again(make_site):
+    site = make_site(1, LOOPBACK + "\nauthorization { users: [{user: root, password: p}] }")
+    site.url = site.nodes[0].url("root", "p")
     (site.directory / "secret").write_text(PASSWORD)
+    site.run("thebes user add ann <secret")
     site.run("thebes connector add cache redis://127.0.0.1:1 --secret-file secret && thebes backup shop")
     site.replace_disks(site.nodes[0])
     assert "`thebes connector set cache`" in site.run("thebes restore shop")
     with site.obeys(section(PAGE, "Users, owners and secrets")) as step:
         step("thebes connector set", more="cache --secret-file secret")
+        assert "skipped" in site.run("thebes user rm ann && thebes restore shop")
+        step("thebes user add", more="ann <secret")
     assert "has no secrets" in site.run("thebes backup shop")
     site.awaits_clean_doctor()
 

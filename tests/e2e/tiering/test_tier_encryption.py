@@ -62,7 +62,7 @@ def test_objects_are_unreadable_and_outlast_every_change_of_the_key(start, bucke
 @pytest.mark.bulk
 def test_a_missing_key_is_no_damage_and_an_erasure_rewrites_the_object(start, bucket):
     admin = start()
-    lines = encrypted_events(admin, bucket)
+    lines = encrypted_events(admin, bucket, "--no-protect")
     first = min(bucket.objects)
     intact = bucket.objects[first]
     bucket.objects[first] = intact[:60] + bytes(8) + intact[68:]

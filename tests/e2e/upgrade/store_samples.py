@@ -26,7 +26,7 @@ from store_samples_level_8_flows import LEVEL_8_FLOW_SAMPLES
 from store_samples_level_8_jobs import LEVEL_8_JOB_SAMPLES
 from store_samples_level_8_recovery import LEVEL_8_RECOVERY_SAMPLES
 from store_samples_level_9 import LEVEL_9_SAMPLES
-from store_site import HOUR, KEY, GrowingSite, Site, connected, do, flow_shows, stations, stored, take
+from store_site import HOUR, KEY, GrowingSite, Site, connected, do, flow_shows, purge_before, stations, stored, take
 from support.harness import eventually, free_port, read_files, until
 from support.jwt_tools import Account, Operator, User
 from support.key_rounds import ROUNDS, store_rounds
@@ -183,7 +183,7 @@ class Tier:
         bucket.refused, bucket.unanswered = {"DELETE"}, {"PUT"}
         self.fill(admin, 31)
         until(lambda: bucket.held, "an upload without an answer")
-        admin.api("STREAM.PURGE.events$1", {"seq": 11})
+        purge_before(admin, "events", 11)
         admin("station", "rm", "gone", "-y")
         until(lambda: list(admin.server.store.glob("jetstream/tier-removed-*[0-9]")), "the file of the removed station")
         admin.server.kill()
@@ -220,7 +220,7 @@ class Findings:
             admin.produce("filler", ["x" * 50_000] * 10)
             return [path for path, data in read_files(admin.server.store, Path.read_bytes, "*.seg").items() if b"<removed>" in data]
         (segment,) = until(segments, "the message in a segment")
-        admin.api("STREAM.PURGE.orders$1", {"seq": 2})
+        purge_before(admin, "orders", 2)
         with open(segment, "r+b") as file:
             file.seek(segment.read_bytes().index(b"<removed>"))
             file.write(b"=")
@@ -244,7 +244,7 @@ class Region:
         stations(east, "orders", "copies")
         east("flow", "add", "copy", "--from", "orders", "--to", "copies", "--paused")
         east.produce("orders", range(1, 5))
-        east.api("STREAM.PURGE.orders$1", {"seq": 2})
+        purge_before(east, "orders", 2)
         east("flow", "resume", "copy")
         east("station", "add", "mirror", "--mirror", "copies", "--max-age", "30d")
         stored(east, "mirror", 3)
@@ -252,7 +252,7 @@ class Region:
         west("region", "follow", f"nats-leaf://127.0.0.1:{port}", "--login", "root", "--secret-file", "-", input="p")
         until(lambda: west.json("region", "status")["up_to_date"] and west.run("flow", "info", "copy")[0] == 0, "the copy", pause=0.1)
         west("group", "add", "orders", "reports")
-        east.api("STREAM.PURGE.orders$1", {"seq": 3})
+        purge_before(east, "orders", 3)
         until(lambda: west.api("CONSUMER.INFO.orders$1.reports")["num_missed"] == 1, "the missed message", pause=0.1)
         async with connected(west) as nc:
             assert await take(nc, "orders$1", "reports", b"+TERM") == b"3"

@@ -77,7 +77,7 @@ class DelayedNaks:
     NAKS = {"delayed": b'-NAK {"delay": 1000000}', "plain": b"-NAK"}
 
     async def write(self, site):
-        add_queues(site.start(), "--group", "delayed,plain", "--default-retry-delay", "")
+        add_queues(site.start(), "--group", "delayed,plain", "--default-retry-delay", "", "--retry-delay", "")
         for place in PLACES:
             admin = site.start()
             admin("produce", place, "fails")
@@ -106,7 +106,7 @@ class DiscardedLetters:
     async def write(self, site):
         admin = site.start()
         for place in PLACES:
-            admin("station", "add", place, "--retention", "ack", "--group", "workers", "--dls-max-count", 1)
+            admin("station", "add", place, "--retention", "ack", "--group", "workers", "--dls-max-count", 1, "--dls-full", "discard")
         for count, place in enumerate(PLACES, 1):
             admin = site.start()
             admin.produce(place, [1, 2])
@@ -167,6 +167,7 @@ class ChangedFilters:
         for place in PLACES:
             admin("group", "rm", place, "idle", "-y")
             until(lambda: admin.info(f"{place}$1")["state"]["messages"] <= 1, "the removal of finished jobs", pause=0.1)
+            admin("group", "add", place, "rest")
             assert work(admin, place, 1, "rest") == ["1"]
 
 

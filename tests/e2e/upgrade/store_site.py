@@ -124,6 +124,11 @@ def stations(admin, *names):
         admin("station", "add", name, "--max-age", "30d")
 
 
+def purge_before(admin, station, seq):
+    answer = admin.api(f"STREAM.PURGE.{station}$1", {"seq": seq, "thebes_accept_loss": True})
+    assert "error" not in answer, answer
+
+
 def stored(admin, station, count):
     """Returns all payloads once there are at least so many."""
     return until(lambda: len(found := admin("consume", station, "--from", "1").splitlines()) >= count and found, f"{count} messages in {station}", pause=0.1)

@@ -90,7 +90,7 @@ void pump_world_install(struct node *n)
 {
 	static const struct object_kind object_kind = { .name = "copy", .check = copy_check, .secrets = "" };
 	static const struct task_kind task_kind = { "copy", copy_streams, NULL, sizeof(struct copy), copy_start,
-		copy_stop, NULL, false };
+		copy_stop, NULL, false, false };
 	object_kind_add(n->jetstream.catalogue, &object_kind);
 	tasks_add_kind(n->tasks, &task_kind);
 }

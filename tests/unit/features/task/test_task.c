@@ -79,8 +79,8 @@ static void kinds_add(void)
 {
 	static const struct object_kind objects[] = { { .name = "note", .check = any_check, .secrets = "" },
 		{ .name = "copy", .check = any_check, .secrets = "" } };
-	static const struct task_kind tasks[] = { { "note", NULL, NULL, 0, note_start, note_stop, NULL, false },
-		{ "copy", copy_streams, NULL, sizeof(struct copy), copy_start, copy_stop, NULL, false } };
+	static const struct task_kind tasks[] = { { "note", NULL, NULL, 0, note_start, note_stop, NULL, false, false },
+		{ "copy", copy_streams, NULL, sizeof(struct copy), copy_start, copy_stop, NULL, false, false } };
 	for (size_t i = 0; i < COUNT_OF(tasks); i++) {
 		object_kind_add(node()->jetstream.catalogue, &objects[i]);
 		tasks_add_kind(node()->tasks, &tasks[i]);

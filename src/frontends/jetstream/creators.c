@@ -93,6 +93,12 @@ static bool sender_manages_stream(const struct api_request *r)
 	return manages;
 }
 
+static bool request_is_for_temporary(const struct api_request *r)
+{
+	json_auto_t *root = js_json_load(buf_slice(&r->body), &(struct js_error) { 0 });
+	return json_slice(js_json_get(js_json_get(root, "config"), "durable_name")).n == 0;
+}
+
 /* This node may have no replica of the partition that a group is copied from. So the request names the creator, and only a
  * user who could remove the group itself may name another one. */
 void api_choose_group_creator(const struct api_request *r, struct buf *creator)
@@ -107,4 +113,7 @@ void api_choose_group_creator(const struct api_request *r, struct buf *creator)
 		buf_append_slice(creator, api_sender_as_creator(r));
 	else if (name.n && name.n <= PRINCIPAL_BYTES_MAX && sender_manages_stream(r))
 		auth_creator_print(creator, r->account, principal_name(name));
+
+	/* Any reader may remove a temporary consumer without a creator, so those of other users get one without a name. */
+	if (creator->n == 0 && request_is_for_temporary(r)) buf_append_byte(creator, PRINCIPAL_SEPARATOR);
 }

@@ -1,35 +1,46 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A reader may declare and update its groups, and remove temporary consumers. To reset or remove a group, it must have
- * created it, or manage the station. The subject does not show whether a consumer is a group, so the leader decides. */
+/* A reader may declare and update its groups. To reset or remove a group or a temporary consumer, it must have created it,
+ * or manage the station. The subject does not show the creator, so the leader decides. */
 #include "jetstream_internal.h"
 
 #include <jansson.h>
 
 #include "thebes/api_rights.h"
 #include "thebes/auth_manage.h"
+#include "thebes/auth_principal.h"
 #include "thebes/consumer_message.h"
 #include "thebes/consumer_owned.h"
 #include "thebes/consumer_queue.h"
 #include "thebes/json.h"
 
+#define TEMPORARY_DEFAULT_THRESHOLD_NS SECONDS(5)
+
+/* A temporary consumer without a creator is from before the upgrade or from a backup, and may be the sender's. So may one
+ * whose creator has no name, if the sender would not be recorded either. */
 static bool sender_manages_group(const struct api_request *r, const struct consumer *c)
 {
-	const struct slice creator = consumer_creator(c);
-	return !consumer_is_durable(c) || (creator.n && slice_eq(creator, api_sender_as_creator(r)));
+	const struct slice creator = consumer_creator(c), sender = api_sender_as_creator(r);
+	if (creator.n == 0) return !consumer_is_durable(c);
+	return sender.n ? slice_eq(creator, sender) : !consumer_is_durable(c) && principal_name(creator).n == 0;
 }
 
 /* Returns true if the group would expire, or do so sooner. The sole group of a queue loses no job by that. */
 static bool update_lets_group_expire(struct station *s, const struct consumer *c, const json_t *next)
 {
-	if (json_slice(js_json_get(next, "durable_name")).n == 0) return true;
-	if (stream_config_is_for_jobs(station_listed_config(s)) && consumers_group_count(station_consumers(s)) == 1)
+	const struct stream_config *stream = station_listed_config(s);
+	const bool is_temporary = json_slice(js_json_get(next, "durable_name")).n == 0;
+	if (is_temporary && consumer_is_durable(c)) return true;
+	if (consumer_is_durable(c) && stream_config_is_for_jobs(stream) &&
+		consumers_group_count(station_consumers(s)) == 1)
 		return false;
 
 	struct buf settings = { 0 };
 	consumer_settings_print(&settings, c);
 	json_t *now = js_json_load_reply(buf_slice(&settings));
-	const double now_ns = json_number_value(js_json_get(now, "inactive_threshold")),
-		     next_ns = json_number_value(js_json_get(next, "inactive_threshold"));
+	const double now_ns = json_number_value(js_json_get(now, "inactive_threshold"));
+	double next_ns = json_number_value(js_json_get(next, "inactive_threshold"));
+	if (is_temporary && next_ns <= 0 && stream->consumer_inactive_threshold_ns <= 0)
+		next_ns = (double)TEMPORARY_DEFAULT_THRESHOLD_NS;
 	json_decref(now);
 	buf_deinit(&settings);
 	return next_ns > 0 && (now_ns <= 0 || next_ns < now_ns);

@@ -664,7 +664,7 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 		good && config->deliver_subject ? push_choose_owner(old, config, r->owner) : SLICE_NULL;
 	if (owner.n) config->owner = consumer_text(owner);
 	const struct slice creator = old ? slice_of_str(old->config.creator) : r->creator;
-	if (good && creator.n && config->durable) config->creator = consumer_text(creator);
+	if (good && creator.n) config->creator = consumer_text(creator);
 	if (good && rewinds) {
 		create_rewind(w, old, asked_seq);
 	} else if (!good || (old && consumer_config_equal(&old->config, config) && !consumer_push_is_suspended(old))) {

@@ -6,7 +6,8 @@ import pytest
 
 from cluster.test_mixed import USABLE, start_edge
 from support.cli_run import bad, good, thebes
-from support.harness import until
+from support.harness import binary_under_test, eventually, until
+from support.releases import earlier_releases
 from support.replicas import Nodes, request
 from support.web_client import Web
 
@@ -181,6 +182,63 @@ def test_the_rest_api_shows_and_obeys_the_creator(make_server):
     assert bob.get("/api/v1/stations/own/groups/mail").json["creator"] == "ann"
     for path in ("/api/v1/stations/own/groups/mail", "/api/v1/stations/own"):
         assert bob.delete(path).status == 403 and ann.delete(path).status < 300
+
+
+def test_the_refusal_to_remove_a_group_comes_before_the_confirmation(make_server):
+    server = make_server(config=CONFIG + 'web { listen: "127.0.0.1:-1" }', jetstream=True)
+    ann, bob = (Web(server, user=name, password=PASSWORD) for name in ("ann", "bob"))
+    for user, line in (("root", "station add theirs"), ("root", "group add theirs billing"),
+                       ("ann", "group add theirs mail"), ("root", "produce theirs unread")):
+        good(run(server, user, line))
+    groups = "/api/v1/stations/theirs/groups"
+    for group in ("billing", "mail"):
+        answer = bob.delete(f"{groups}/{group}")
+        assert answer.status == 403 and b"manage station theirs" in answer.body
+        assert bob.post(f"{groups}/{group}/reset", json={"from": "new"}).status == 403
+    assert ann.delete(f"{groups}/mail").status == 409
+    assert ann.delete(f"{groups}/mail?accept_loss=true").status < 300
+
+
+async def test_a_reader_removes_only_its_own_temporary_consumers(server, connect):
+    good(run(server, "root", "station add theirs"))
+    good(run(server, "root", "produce theirs one"))
+    root, ann, bob = [await connect(server, user=name, password=PASSWORD) for name in ("root", "ann", "bob")]
+
+    def declare(nc, name, seconds):
+        config = {"name": name, "inactive_threshold": seconds * 10**9}
+        return request(nc, f"CONSUMER.CREATE.theirs$1.{name}", {"stream_name": "theirs$1", "config": config})
+
+    for nc, name in ((root, "of-root"), (ann, "of-ann")):
+        assert "error" not in await declare(nc, name, 600)
+        assert "error" not in await declare(bob, name, 600)
+        assert is_refused(await declare(bob, name, 1)) and is_refused(await declare(bob, name, 0))
+        assert is_refused(await request(bob, f"CONSUMER.DELETE.theirs$1.{name}"))
+        assert (await request(nc, f"CONSUMER.DELETE.theirs$1.{name}"))["success"]
+
+    ordered = await bob.jetstream().subscribe("theirs$1.final", stream="theirs$1", ordered_consumer=True)
+    assert await bob.jetstream().delete_consumer("theirs$1", (await ordered.consumer_info()).name)
+    await ordered.unsubscribe()
+    good(run(server, "bob", "tail theirs"))
+    await eventually(lambda: request(root, "CONSUMER.NAMES.theirs$1"), lambda got: not got["consumers"], "no consumer")
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))
+async def test_a_reader_removes_its_temporary_consumers_during_an_upgrade(make_server, connect, previous):
+    system = f"system_account: SYS\naccounts {{ SYS {{ users: [{{user: admin, password: {PASSWORD}}}] }} }}"
+    server = make_server(config=CONFIG + system, jetstream=True, binary=previous)
+    assert "error" not in await request(await connect(server, user="root", password=PASSWORD), "STREAM.CREATE.old$1",
+                                        {"name": "old$1"})
+    server.stop()
+    server.binary = binary_under_test()
+    server.start()
+    ann = await connect(server, user="ann", password=PASSWORD)
+    for name in ("before", "after"):
+        body = {"stream_name": "old$1", "config": {"name": name, "inactive_threshold": 600 * 10**9}}
+        assert "thebes_creator" not in await request(ann, f"CONSUMER.CREATE.old$1.{name}", body)
+    assert (await request(ann, "CONSUMER.DELETE.old$1.before"))["success"]
+    good(run(server, "admin", "cluster finish-upgrade"))
+    assert (await request(ann, "CONSUMER.DELETE.old$1.after"))["success"]
 
 
 def test_the_creator_of_a_queue_adds_partitions_and_purges_it(server):

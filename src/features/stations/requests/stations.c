@@ -3,8 +3,12 @@
  * have. */
 #include <stdlib.h>
 
+#include "station_operation.h"
+
 #include "thebes/api_answer_memory.h"
+#include "thebes/auth_creator.h"
 #include "thebes/auth_manage.h"
+#include "thebes/auth_principal.h"
 #include "thebes/auto_replicas.h"
 #include "thebes/catalogue.h"
 #include "thebes/conf.h"
@@ -82,10 +86,31 @@ static json_t *run_denial(const struct auth_session *session, struct slice subje
 	return answer;
 }
 
+/* Returns the leader's answer to a user who may remove only its own groups, if the loaded group is not one of them. */
+static json_t *run_deny_foreign_group(struct station_run *run)
+{
+	const struct station_operation *op = CONTAINER_OF(run->op, struct station_operation, operation);
+	const struct auth_session *session = &run->client.session;
+	const struct slice user = principal_name(auth_session_principal(session));
+	for (unsigned i = 0; i < op->part_count; i++) {
+		json_t *group = op->parts[i].group;
+		const struct slice creator = json_get_slice(group, CREATOR_KEY);
+		if (creator.n ? slice_eq(creator, user) : !json_get_field(group, "config.durable_name")) continue;
+
+		struct js_error e;
+		(void)api_deny_manage(
+			&e, session, slice_of_str(op->parts[i].stream), "group", buf_slice(&op->consumer));
+		return station_error_new(e.id, e.text);
+	}
+	return NULL;
+}
+
 static json_t *run_deny(void *arg, struct slice subject)
 {
-	struct local_client *client = arg;
-	return local_may_publish(client, subject) ? NULL : run_denial(&client->session, subject);
+	struct station_run *run = arg;
+	if (!local_may_publish(&run->client, subject)) return run_denial(&run->client.session, subject);
+	const bool is_removal = slice_has_prefix(subject, SLICE("$JS.API.CONSUMER.DELETE."));
+	return is_removal && auth_is_limited(&run->client.session, subject) ? run_deny_foreign_group(run) : NULL;
 }
 
 static void run_answer(struct operation_runner *runner, json_t *result)
@@ -93,7 +118,7 @@ static void run_answer(struct operation_runner *runner, json_t *result)
 	struct station_run *run = CONTAINER_OF(runner, struct station_run, runner);
 	struct api_request *r = run->request;
 	struct buf fields = { 0 };
-	station_operation_prefer_denial(run->op, run_deny, &run->client);
+	station_operation_prefer_denial(run->op, run_deny, run);
 	run_note_hidden_streams(run, result);
 	char *members = json_dumps(result, JSON_COMPACT | JSON_EMBED);
 	if (station_result_is_own_refusal(result)) diag_count(r->api->diag, COUNTER_protection_refusals);

@@ -6,6 +6,7 @@
  * because a retry would fail too. */
 #include "fast_batch_reply.h"
 #include "publishing_internal.h"
+#include "schedules/replacing.h"
 
 #include "thebes/js_json.h"
 #include "thebes/own_headers.h"
@@ -504,18 +505,6 @@ static void station_note_producer(struct station *s, const struct msg *m)
 				.stream = station_stream_name(s), .stream_id = s->group, .header = m->header });
 }
 
-/* Only the node of the client has its session. */
-static bool station_refuses_headers(struct station *s, const struct msg *m, struct reply_to to)
-{
-	struct js_error e;
-	const struct stream_config *c = stream_catalogue_config(s->stream);
-	if ((!c->allow_rollup_hdrs || station_sender_may_roll_up(s, m, &e)) &&
-		(!c->allow_msg_schedules || station_sender_may_schedule(s, m, &e)))
-		return false;
-	station_refuse(s, to, &e);
-	return true;
-}
-
 /* The refusal of a read-only copy would overtake the PubAck of a cluster that stores the message. The answers to the
  * server's own publishers cross no leaf connection or gateway. */
 __attribute__((cold)) static bool copy_leaves_to_others(const struct station *s, const struct msg *m)
@@ -523,6 +512,41 @@ __attribute__((cold)) static bool copy_leaves_to_others(const struct station *s,
 	return m->flags & (MSG_FROM_LEAF | MSG_FROM_GATEWAY) || sink_leaf(m->from, NULL).id ||
 	       (!slice_has_prefix(m->reply, SLICE("_GR_.")) &&
 		       router_may_store_outside(&s->account->router, m->subject));
+}
+
+static inline void station_hand_over(struct station *s, const struct msg *m, struct reply_to to)
+{
+	const struct relay *relay = s->stations->relay;
+	if (s->has_lineage && m->from)
+		station_publish_with_producer(s, m, to);
+	else if (relay && !relay_is_local(relay, s->group))
+		station_relay(s, m, to);
+	else
+		station_accept(s, m, to);
+}
+
+/* Returns false for a message that is no schedule of a limited user. */
+__attribute__((cold)) static bool station_hand_over_limited(struct station *s, const struct msg *m, struct reply_to to)
+{
+	struct buf header = { 0 };
+	if (!schedule_mark_limited(s, m, &header)) return false;
+	struct msg marked = *m;
+	marked.header = buf_slice(&header);
+	station_hand_over(s, &marked, to);
+	buf_deinit(&header);
+	return true;
+}
+
+/* Returns true if it has refused the message or handed it over. Only the node of the client has its session. */
+static bool station_takes_by_headers(struct station *s, const struct msg *m, struct reply_to to)
+{
+	struct js_error e;
+	const struct stream_config *c = stream_catalogue_config(s->stream);
+	if ((!c->allow_rollup_hdrs || station_sender_may_roll_up(s, m, &e)) &&
+		(!c->allow_msg_schedules || station_sender_may_schedule(s, m, &e)))
+		return c->allow_msg_schedules && station_hand_over_limited(s, m, to);
+	station_refuse(s, to, &e);
+	return true;
 }
 
 static bool station_receive(struct station *s, struct sub *sub, const struct msg *m)
@@ -543,13 +567,8 @@ static bool station_receive(struct station *s, struct sub *sub, const struct msg
 	if (m->reply.n && !station_listed_config(s)->no_ack)
 		to = (struct reply_to) { m->reply, sink_audience(m->from, m->reply) };
 	if (to.subject.n > UINT16_MAX) return false;
-	if (m->header.n && station_refuses_headers(s, m, to)) return true;
-	if (s->has_lineage && m->from)
-		station_publish_with_producer(s, m, to);
-	else if (relay && !relay_is_local(relay, s->group))
-		station_relay(s, m, to);
-	else
-		station_accept(s, m, to);
+	if (m->header.n && station_takes_by_headers(s, m, to)) return true;
+	station_hand_over(s, m, to);
 	return true;
 }
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Producing, consuming and managing are three permissions: how they are given, and the indirect ways around them."""
+import asyncio
 import json
 
 import pytest
@@ -141,6 +142,33 @@ async def test_a_writer_removes_no_message_and_adds_no_partition(site):
     assert "read station log" in await refusal(ann, "THEBES.JOB.RETRY.log$1", {"state": "dead"})
     assert await refusal(ann, "STREAM.CREATE.log$1", {**config, "max_msgs": 1})
     assert (await request(root, "STREAM.INFO.log$1"))["state"]["first_seq"] == seq
+
+
+async def test_a_schedule_of_a_writer_replaces_only_schedules(site):
+    site.add_user("ann", "--write", "log")
+    root, ann = await site.connect("root"), await site.connect("ann")
+    config = {"name": "log$1", "subjects": ["log$1.>"], "allow_msg_schedules": True}
+    assert await refusal(root, "STREAM.CREATE.log$1", config) == ""
+    schedule = {"Nats-Schedule": "@every 1h", "Nats-Schedule-Target": "log$1.final"}
+
+    async def publish(nc, subject, headers=None):
+        answer = json.loads((await nc.request(f"log$1.{subject}", b"x", headers=headers, timeout=30)).data)
+        return answer.get("error", {}).get("description", "")
+
+    async def subjects():
+        return (await request(root, "STREAM.INFO.log$1", {"subjects_filter": ">"}))["state"]["subjects"]
+
+    assert await publish(root, "events") == await publish(root, "events") == ""
+    for more in ({}, {"Nats-Rollup": "sub"}):
+        assert "manage station log" in await publish(ann, "events", schedule | more)
+    stored, refused = await asyncio.gather(publish(ann, "new"), publish(ann, "new", schedule))
+    assert stored == "" and "manage station log" in refused
+    assert await asyncio.gather(*(publish(ann, "timer", schedule) for _ in range(5))) == [""] * 5
+    expected = {"log$1.events": 2, "log$1.new": 1, "log$1.timer": 1}
+    await eventually(subjects, lambda found: found == expected, "one schedule, and all other messages")
+
+    assert await publish(ann, "final", {"Nats-Schedule-Next": "purge", "Nats-Scheduler": "log$1.timer"}) == ""
+    assert await publish(ann, "timer", schedule) == await publish(root, "events", schedule) == ""
 
 
 def test_a_refused_purge_of_a_queue_keeps_its_delayed_jobs(site):

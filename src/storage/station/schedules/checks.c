@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Checks the headers that make a message a schedule, cancel a schedule, or delay a message. */
+#include "schedules/replacing.h"
 #include "schedules/schedules_internal.h"
 
 #include "thebes/auth_manage.h"
@@ -144,7 +145,7 @@ static enum admit_verdict schedule_check(
 		time_zone_deinit(&timing.zone);
 		if (!is_read) return ADMIT_REJECT;
 	}
-	return id == JS_OK || js_error_set(e, id, NULL) ? ADMIT_PASS : ADMIT_REJECT;
+	return id == JS_OK || js_error_set(e, id, NULL) ? schedule_check_replaced(s, m, a, e) : ADMIT_REJECT;
 }
 
 enum admit_verdict station_check_schedule(

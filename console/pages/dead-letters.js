@@ -4,7 +4,6 @@ import { path } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { bytes, count, duration, plural } from "../lib/format.js";
-import { can } from "../lib/session.js";
 import { commandLine } from "../ui/code.js";
 import { button, menu, querySelect } from "../ui/controls.js";
 import { badge, card, meter, notice, tile, tiles, timeAgo } from "../ui/layout.js";
@@ -46,7 +45,7 @@ export default function deadLettersPage(page) {
 		const [during, after] = JOB_VERBS[job.action];
 		if (job.state === "running") {
 			watchedJob = job.started;
-			const cancel = can("change") && button("Stop", { small: true, onclick: () => cancelJob(station) });
+			const cancel = letterRights(page, null).mayStop && button("Stop", { small: true, onclick: () => cancelJob(station) });
 			const figures = h("span.muted", `${count(job.done + job.skipped)} of ${count(job.total)}`);
 			const bar = meter((job.done + job.skipped) / (job.total || 1), during, "accent");
 			return card({}, h("div.progress", h("div.spread", h("span.strong", during), h("span.row", figures, cancel)), bar));
@@ -92,25 +91,25 @@ export default function deadLettersPage(page) {
 						hasNoGroup: cause === "schema",
 					};
 		const scope = selection.size ? `${count(selection.size)} selected` : isSearch(page.query) ? "all matching" : group || cause ? `${count(total)} matching` : "all";
-		const { mayChange, isReadOnly } = letterRights(page, group);
+		const { mayResend, mayProduce, mayCopy, mayDrop } = letterRights(page, group);
 		const disabled = !selection.size && (!total || isBusy);
 		return h(
 			"div.toolbar",
 			querySelect(page, "cause", "Cause", [["", "Any cause"], ...Object.entries(CAUSES).map(([value, { label }]) => [value, label])]),
 			querySelect(page, "group", "Group", [["", "Any group"], ...groups.map((each) => [each.group, each.group])]),
-			mayChange && h(
+			mayResend && h(
 				"span.row.push",
 				button(`Resend ${scope}`, {
 					icon: "send",
 					kind: selection.size ? "primary" : undefined,
 					disabled,
-					onclick: () => resend({ ...choice(), isReadOnly }),
+					onclick: () => resend({ ...choice(), mayProduce }),
 				}),
 				!disabled &&
 					menu("More actions on dead letters", [
-						!isReadOnly && { label: `Copy ${scope}`, icon: "copy", onclick: () => copy(choice()) },
+						mayCopy && { label: `Copy ${scope}`, icon: "copy", onclick: () => copy(choice()) },
 						selection.size > 0 && { label: "Clear the selection", icon: "close", onclick: () => selection.clear() },
-						{ label: `Drop ${scope}`, icon: "trash", danger: true, onclick: () => drop(choice()) },
+						mayDrop && { label: `Drop ${scope}`, icon: "trash", danger: true, onclick: () => drop(choice()) },
 					]),
 			),
 		);
@@ -150,7 +149,7 @@ export default function deadLettersPage(page) {
 					key: (letter) => letter.ref,
 					href: link,
 					current: (letter) => letter.ref === page.query.id,
-					selection: letterRights(page, page.query.group).mayChange ? selection : undefined,
+					selection: letterRights(page, page.query.group).mayResend ? selection : undefined,
 					columns: page.query.id ? columns.slice(0, 3) : columns,
 					empty: data.next
 						? h("p.all-clear", "None among these; there may be more on the next page.")

@@ -22,6 +22,7 @@ import { groupState } from "./group/state.js";
 import { historySection } from "./history/charts.js";
 import { PANELS } from "./history/panels.js";
 import { readOnlyBadge } from "./read-only.js";
+import { mayConsume, mayManageGroup } from "./station/rights.js";
 
 /** @param {Api.Group} group */
 function partitions(group) {
@@ -192,7 +193,7 @@ export default function groupPage(page) {
 								can("payloads") && button("Journey", { kind: "quiet", small: true, icon: "journey", href: journeyHref(place(message)) }),
 							wide: true,
 						},
-						{ title: "", cell: (message) => !group.read_only && giveUpButton(place(message), name), wide: true },
+						{ title: "", cell: (message) => !group.read_only && mayConsume(page) && giveUpButton(place(message), name), wide: true },
 					],
 					empty: h("p.all-clear", "Every delivered message is acknowledged."),
 				}),
@@ -271,9 +272,9 @@ export default function groupPage(page) {
 					group.paused
 						? button("Resume", { icon: "play", kind: "primary", onclick: () => resumeGroup(station, name) })
 						: button("Pause", { icon: "pause", onclick: () => pauseGroup(station, name) }),
-					button("Reset", { icon: "history", onclick: () => resetGroup(station, group) }),
+					mayManageGroup(page, group) && button("Reset", { icon: "history", onclick: () => resetGroup(station, group) }),
 					button("Settings", { icon: "edit", onclick: () => changeGroup(station, group) }),
-					menu("More actions", [
+					mayManageGroup(page, group) && menu("More actions", [
 						{ label: "Remove group", icon: "trash", danger: true, onclick: () => removeGroup(station, name) },
 					]),
 				],

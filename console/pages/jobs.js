@@ -13,7 +13,7 @@ import { empty, loaded, noRight } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { clientName, createCursorPager, groupHref, none } from "./common.js";
 import { isFinished, JOB_STATES, jobState, jobTile, statesOf } from "./group/job-states.js";
-import { jobButtons, mayRetry, retryAll, selectionButtons } from "./jobs/actions.js";
+import { hasJobActions, isQueue, jobButtons, mayRetry, mayRetryIn, retryAll, selectionButtons } from "./jobs/actions.js";
 import { addJob } from "./jobs/add.js";
 import { jobKey, jobName, jobPlace, RESULT_AS_TEXT, resultOf } from "./jobs/describe.js";
 import { jobDetail, jobPane, lookUpJob, noJob } from "./jobs/detail.js";
@@ -101,7 +101,7 @@ export default function jobsPage(page) {
 			key: jobKey,
 			href: link,
 			current: isShown,
-			selection: mayWrite(station) ? selection : undefined,
+			selection: hasJobActions(station) ? selection : undefined,
 			columns: [
 				{ title: "Job", cell: nameCell },
 				{ title: "State", cell: (job) => status(...jobState(job.state)), wide: isOneState },
@@ -109,7 +109,7 @@ export default function jobsPage(page) {
 				hasGroups && { title: "Group", cell: groupCell, wide: true },
 				!isNarrow && { title: "Attempts", cell: (job) => count(job.deliveries), numeric: true, wide: true },
 				!isNarrow && { title: "Time", cell: jobTime, wide: true },
-				!isNarrow && mayWrite(station) && { title: "", cell: buttonsCell, wide: true },
+				!isNarrow && hasJobActions(station) && { title: "", cell: buttonsCell, wide: true },
 			],
 			empty: nothing,
 		});
@@ -131,10 +131,10 @@ export default function jobsPage(page) {
 		const selected = jobs.filter((job) => selection.has(jobKey(job)));
 		if (selected.length) return selectionButtons(station, selected, selection);
 		const onRetryAll = () => retryAll(station.station, state ?? "", page.query.group);
-		const isQueue = station.is_station && station.settings.retention === "ack";
+		const hasRetries = state && mayRetry(state) && jobs.length > 0;
 		return [
-			state && mayRetry(state) && jobs.length > 0 && button("Retry all…", { onclick: onRetryAll }),
-			isQueue && button("Add job", { icon: "plus", onclick: () => addJob(station) }),
+			hasRetries && mayRetryIn(station) && button("Retry all…", { onclick: onRetryAll }),
+			isQueue(station) && mayWrite(station) && button("Add job", { icon: "plus", onclick: () => addJob(station) }),
 		];
 	}
 
@@ -142,7 +142,7 @@ export default function jobsPage(page) {
 	function counters(station, counts, current) {
 		if (!station.rights.read) {
 			const text = "You can find any job by its id. The list has only the delayed jobs, without ids or payloads.";
-			return notice("info", "You may write to this station, but not read it", text);
+			return notice("info", `You may ${station.rights.write ? "write to" : "manage"} this station, but not read it`, text);
 		}
 		/** @param {string} name */
 		const filter = (name) => page.link({ ...NEW_LIST, state: name === current ? null : name });
@@ -164,7 +164,8 @@ export default function jobsPage(page) {
 
 	/** @param {Api.Station} station */
 	function content(station) {
-		if (!station.rights.read && !station.rights.write) return card({}, noRight("see the jobs of this station"));
+		const { read, write, manage } = station.rights;
+		if (!read && !write && !manage) return card({}, noRight("see the jobs of this station"));
 		const { state, group } = station.rights.read ? page.query : { state: "delayed", group: undefined };
 		const { after } = page.query;
 		const id = page.query.id?.trim();
@@ -199,7 +200,7 @@ export default function jobsPage(page) {
 			"div.toolbar",
 			searchBox(page, "Find a job by its id", "id", { job: null, of: null }),
 			station.rights.read && filters(station, counts),
-			mayWrite(station) && h("span.row.push", actions(station, jobs, id ? undefined : state)),
+			hasJobActions(station) && h("span.row.push", actions(station, jobs, id ? undefined : state)),
 		);
 		const body = !id ? loaded(list, listPage) : lookup ? loaded(lookup, matches) : empty(NO_PLACE);
 		return [

@@ -10,7 +10,7 @@ import { badge, card, timeAgo } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { createCursorPager, none } from "./common.js";
-import { mayWrite } from "./station/describe.js";
+import { mayCancel, mayWrite } from "./station/describe.js";
 import { stationHeader, stationOf } from "./station/header.js";
 import { HEADERS_FIELD, headerLines } from "./station/produce.js";
 
@@ -72,19 +72,20 @@ export default function schedulesPage(page) {
 	const pager = createCursorPager(page);
 
 	const address = path("stations/{station}/schedules", station);
-	const mayChange = () => {
+	/** @param {(station: Api.Station) => boolean} isAllowed */
+	const may = (isAllowed) => {
 		const report = stationOf(page).data;
-		return Boolean(report && mayWrite(report));
+		return Boolean(report && isAllowed(report));
 	};
 	/** @typedef {import("../ui/table.js").Column<Api.Schedule>} Column */
 	/** @type {Column} */
 	const due = { title: "Due", cell: (entry) => (entry.due ? timeAgo(entry.due) : none()) };
 	/** @type {Column} */
-	const action = { title: "Action", cell: (entry) => mayChange() && button("Cancel…", { small: true, onclick: () => cancel(station, entry) }) };
+	const action = { title: "Action", cell: (entry) => may(mayCancel) && button("Cancel…", { small: true, onclick: () => cancel(station, entry) }) };
 
 	/** @param {Api.ScheduleList} data */
 	function recurring(data) {
-		const actions = mayChange() && button("Add recurring job…", { small: true, onclick: () => addRecurring(station) });
+		const actions = may(mayWrite) && button("Add recurring job…", { small: true, onclick: () => addRecurring(station) });
 		const example = command("schedule add", [station, "report"], { cron: "30 8 * * mon" });
 		const text = "A recurring job stores a message at the times of a cron pattern.";
 		if (!data.total) return card({ title: "Recurring jobs", actions }, empty({ icon: "send", title: "No recurring jobs", text, command: example }));

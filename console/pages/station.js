@@ -44,7 +44,7 @@ function figures(station, resource) {
 			value: count(station.dead_letters),
 			tone: station.dead_letters > 0 && "bad",
 			hint: station.dead_letters ? (can("change") && !station.read_only ? "Inspect and resend" : "Messages that failed") : "Nothing has failed",
-			href: station.rights.read ? href`/stations/${name}/dead-letters` : undefined,
+			href: station.rights.read || station.rights.manage ? href`/stations/${name}/dead-letters` : undefined,
 		}),
 	]);
 }
@@ -110,7 +110,7 @@ function groups(station) {
 		"targets",
 		"Groups",
 		all.length,
-		station.rights.read && can("change") && button(station.read_only ? "Local group" : "Add group", { icon: "plus", small: true, kind: "quiet", onclick: add }),
+		(station.rights.read || station.rights.manage) && can("change") && button(station.read_only ? "Local group" : "Add group", { icon: "plus", small: true, kind: "quiet", onclick: add }),
 		shown.map(view),
 		all.length > ENDS_SHOWN && h("a.small", { href: href`/groups?search=${name}` }, `${count(all.length - ENDS_SHOWN)} more`),
 		!all.length && h("p.flow-none", "No group yet. Each group receives every message until it acknowledges it."),

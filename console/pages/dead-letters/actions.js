@@ -17,7 +17,7 @@ import { isSearch } from "./search.js";
  * @property {import("./search.js").Filter} [filter]
  * @property {number} count
  * @property {boolean} [hasNoGroup] none of them belongs to a group
- * @property {boolean} [isReadOnly] the station takes no new messages
+ * @property {boolean} [mayProduce] the station takes new messages from this user
  * @property {(ids: string[]) => void} [onDone] receives the ids for which the action has succeeded
  */
 
@@ -90,7 +90,7 @@ export const resend = (choice) =>
 				value: choice.hasNoGroup ? "station" : "group",
 				options: [
 					["group", "The group in which it failed"],
-					...(choice.isReadOnly ? [] : [["station", "The station, as a new message for every group"]]),
+					...(choice.mayProduce ? [["station", "The station, as a new message for every group"]] : []),
 				],
 				hint: "A message that violated the schema has no group. It goes to the station, and is checked again.",
 			},

@@ -40,17 +40,17 @@ export function letterDetail(page, id) {
 
 	/** @param {Api.DeadLetter} letter */
 	function content(letter) {
-		const { mayChange, isReadOnly } = letterRights(page, letter.group);
-		const choice = { station, ids: [letter.ref], count: 1, hasNoGroup: !letter.group, isReadOnly };
+		const { mayResend, mayProduce, mayCopy, mayDrop } = letterRights(page, letter.group);
+		const choice = { station, ids: [letter.ref], count: 1, hasNoGroup: !letter.group, mayProduce };
 		const place = { station, partition: letter.partition, seq: letter.seq };
 		return h(
 			"div.stack",
 			notice("bad", CAUSES[letter.cause]?.sentence ?? letter.cause, letter.reason && h("span.break.traceback", letter.reason)),
 			h(
 				"div.row",
-				mayChange && button("Resend", { icon: "send", kind: "primary", small: true, onclick: () => resend({ ...choice, onDone: close }) }),
-				mayChange && !isReadOnly && button("Copy", { icon: "copy", small: true, onclick: () => copy(choice) }),
-				mayChange && button("Drop", { icon: "trash", small: true, onclick: () => drop({ ...choice, onDone: close }) }),
+				mayResend && button("Resend", { icon: "send", kind: "primary", small: true, onclick: () => resend({ ...choice, onDone: close }) }),
+				mayCopy && button("Copy", { icon: "copy", small: true, onclick: () => copy(choice) }),
+				mayDrop && button("Drop", { icon: "trash", small: true, onclick: () => drop({ ...choice, onDone: close }) }),
 				button("Journey", { icon: "journey", small: true, href: journeyHref(place) }),
 			),
 			facts([

@@ -4,6 +4,7 @@ import { ApiError, inSeries, path, send } from "../../lib/api.js";
 import { command } from "../../lib/command.js";
 import { h } from "../../lib/dom.js";
 import { count, plural } from "../../lib/format.js";
+import { can } from "../../lib/session.js";
 import { button } from "../../ui/controls.js";
 import { formDialog, openDialog } from "../../ui/dialog.js";
 import { status } from "../../ui/layout.js";
@@ -11,6 +12,7 @@ import { table } from "../../ui/table.js";
 import { errorText, toast } from "../../ui/toast.js";
 import { capitalised } from "../common.js";
 import { isFinished } from "../group/job-states.js";
+import { mayCancel, mayManage } from "../station/describe.js";
 import { jobKey, jobName, jobPlace, letterRef } from "./describe.js";
 
 /** @typedef {{ text: string, isDone?: boolean, isInDoubt?: boolean }} Outcome */
@@ -21,6 +23,7 @@ import { jobKey, jobName, jobPlace, letterRef } from "./describe.js";
  * @property {string} past
  * @property {string} icon
  * @property {boolean} [danger]
+ * @property {(station: Api.Station) => boolean} isAllowed
  * @property {(job: Api.Job) => boolean} suits
  * @property {(job: Api.Job) => string} target is the same for rows that one request covers
  * @property {(job: Api.Job) => string} effect
@@ -83,11 +86,21 @@ async function runForEach({ request }, station, outcomes) {
 	}
 }
 
+/** @param {Api.Station} station */
+export const isQueue = (station) => station.is_station && station.settings.retention === "ack";
+
+/** @param {Api.Station} station */
+export function mayRetryIn(station) {
+	const { read, write, manage } = station.rights;
+	return can("change") && !station.read_only && (read || manage || (write && isQueue(station)));
+}
+
 /** @type {Action} */
 const RETRY = {
 	verb: "Retry",
 	past: "Retried",
 	icon: "refresh",
+	isAllowed: mayRetryIn,
 	suits: ({ state }) => mayRetry(state),
 	target: jobKey,
 	effect: ({ state }) => RETRY_EFFECTS[state],
@@ -109,6 +122,7 @@ const CANCEL = {
 	past: "Cancelled",
 	icon: "close",
 	danger: true,
+	isAllowed: mayCancel,
 	suits: ({ state }) => state !== "dead" && !isFinished(state),
 	target: ({ ref }) => ref,
 	effect: () => "A job is cancelled for all groups. A worker that has it already goes on.",
@@ -136,6 +150,7 @@ const REMOVE = {
 	past: "Removed",
 	icon: "trash",
 	danger: true,
+	isAllowed: mayManage,
 	suits: (job) => isFinished(job.state) || Boolean(job.dead_letter),
 	target: jobKey,
 	effect: ({ dead_letter }) =>
@@ -151,7 +166,11 @@ const REMOVE = {
 	request: remove,
 };
 
-const ACTIONS = [RETRY, CANCEL, REMOVE];
+/** @param {Api.Station} station */
+const actionsOf = (station) => [RETRY, CANCEL, REMOVE].filter(({ isAllowed }) => isAllowed(station));
+
+/** @param {Api.Station} station */
+export const hasJobActions = (station) => actionsOf(station).length > 0;
 
 /** @param {string} state */
 export const mayRetry = (state) => Object.hasOwn(RETRY_EFFECTS, state);
@@ -215,14 +234,14 @@ async function confirmAndRun(action, station, rows, selection) {
 
 /** Returns the buttons for one job. @param {Api.Station} station @param {Api.Job} job */
 export const jobButtons = (station, job) =>
-	ACTIONS.map((action) => {
+	actionsOf(station).map((action) => {
 		const onclick = () => confirmAndRun(action, station, [job]);
 		return action.suits(job) && button(`${action.verb}…`, { small: true, onclick });
 	});
 
 /** @param {Api.Station} station @param {Api.Job[]} jobs the selected rows @param {Set<string>} selection */
 export const selectionButtons = (station, jobs, selection) =>
-	ACTIONS.map((action) => {
+	actionsOf(station).map((action) => {
 		const suited = jobs.filter(action.suits).length;
 		const onclick = () => confirmAndRun(action, station, jobs, selection);
 		return suited > 0 && button(`${action.verb} ${count(suited)} selected…`, { icon: action.icon, onclick });

@@ -11,7 +11,6 @@ import { payloadViewer } from "../../ui/payload.js";
 import { empty, loaded } from "../../ui/states.js";
 import { clientName, detailPane, groupHref, journeyHref } from "../common.js";
 import { isFinished, jobState } from "../group/job-states.js";
-import { mayWrite } from "../station/describe.js";
 import { jobButtons } from "./actions.js";
 import { jobName, jobPlace, letterLink, letterRef, RESULT_AS_TEXT, resultOf } from "./describe.js";
 
@@ -87,7 +86,7 @@ function jobView(job, station) {
 		"div.stack",
 		h(
 			"div.row",
-			mayWrite(station) && jobButtons(station, job),
+			jobButtons(station, job),
 			hasJourney && button("Journey", { icon: "journey", small: true, href: journey }),
 		),
 		jobFacts(job, station),

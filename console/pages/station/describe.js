@@ -61,6 +61,9 @@ export const mayWrite = ({ rights, read_only }) => rights.write && !read_only;
 /** @param {Api.Station} station */
 export const mayManage = ({ rights, read_only }) => rights.manage && !read_only;
 
+/** Jobs and schedules. @param {Api.Station} station */
+export const mayCancel = (station) => mayWrite(station) || mayManage(station);
+
 /** Names a message as the commands do. @param {{ partition: number, seq: number }} message @param {Api.Station} station */
 export const placeOf = ({ partition, seq }, station) => (station.partitions.length > 1 ? `${partition}:${seq}` : String(seq));
 

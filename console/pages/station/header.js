@@ -75,8 +75,8 @@ export function stationHeader(page, current) {
 		station && tabs("Station", [
 			tab("overview", "Overview"),
 			station.rights.read && tab("messages", "Messages", station.messages),
-			(station.rights.read || station.rights.write) && tab("jobs", "Jobs"),
-			station.rights.read && tab("dead-letters", "Dead letters", station.dead_letters),
+			(station.rights.read || station.rights.write || station.rights.manage) && tab("jobs", "Jobs"),
+			(station.rights.read || station.rights.manage) && tab("dead-letters", "Dead letters", station.dead_letters),
 			tab("schedules", "Scheduled"),
 			tab("settings", "Settings"),
 		]),

@@ -184,3 +184,28 @@ def test_users_with_few_permissions_get_what_they_may_use(site, visit):
     expect(details(page).get_by_role("group", name="Payload")).to_have_text("for retrying")
     expect(page.get_by_role("main").get_by_role("button", name=re.compile("Retry|Cancel|Add"))).to_have_count(0)
     expect(page.get_by_role("checkbox")).to_have_count(0)
+
+
+@pytest.mark.parametrize(("right", "of_dead", "of_delayed", "of_group", "of_letters"), [
+    ("--write", ["Retry…"], ["Retry…", "Cancel…"], None, None),
+    ("--read", ["Retry…"], ["Retry…"], ["Pause", "Settings"], ["Copy all"]),
+    ("--manage", ["Retry…", "Remove…"], ["Retry…", "Cancel…"], ["Pause", "Reset", "Settings"], ["Drop all"]),
+])
+def test_buttons_follow_the_permissions(site, visit, right, of_dead, of_delayed, of_group, of_letters):
+    one_in_each_state(site)
+    site.cli("user", "add", "ann", right, "mails", input=PASSWORD)
+    page = visit(site, TAB, user="ann")
+    for job, expected in (("dead", of_dead), ("delayed", of_delayed)):
+        search(page, job)
+        expect(details(page).get_by_role("button", name=re.compile("^(Retry|Cancel|Remove)…"))).to_have_text(expected)
+    expect(page.get_by_role("button", name="Add job")).to_have_count(int(right == "--write"))
+    if not of_group:
+        return
+
+    page.get_by_role("navigation", name="Station", exact=True).get_by_role("link", name="Dead letters").click()
+    expect(page.get_by_role("button", name="Resend all")).to_be_enabled()
+    page.get_by_role("button", name="More actions on dead letters").click()
+    expect(page.get_by_role("button", name=re.compile("^(Copy|Drop) all"))).to_have_text(of_letters)
+
+    page = visit(site, "/stations/mails/groups/workers", user="ann")
+    expect(page.get_by_role("button", name=re.compile("^(Pause|Reset|Settings)$"))).to_have_text(of_group)

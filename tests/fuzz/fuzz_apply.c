@@ -38,6 +38,7 @@ static void export_check(struct apply_operation *op)
 		json_t *read = apply_fields_tidy(fields, again->entries[i]->wanted);
 		for (const struct apply_field *f = fields; f->key; f++) {
 			json_t *value = json_object_get(op->entries[i]->wanted, f->key);
+			if (f->is_kept && !value) (void)json_object_del(read, f->key); /* an export always names it */
 			if (!apply_value_is_secret(f, value)) continue;
 			ASSERT(json_get_field(json_object_get(read, f->key), "env"));
 			json_field_set(read, f->key, json_incref(value));

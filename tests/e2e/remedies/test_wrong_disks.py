@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """A store that is deleted, moved, an older copy or on the wrong file system never looks healthy."""
+import contextlib
+import os
 import shutil
+import signal
 import subprocess
 
 import pytest
@@ -10,6 +13,17 @@ from support.harness import until
 from support.replicas import trouble, wipe
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+
+
+@contextlib.contextmanager
+def paused(node):
+    """Keeps the server from creating files in a folder that is half removed or half copied."""
+    node.process.send_signal(signal.SIGSTOP)
+    try:
+        os.waitid(os.P_PID, node.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        yield
+    finally:
+        node.process.send_signal(signal.SIGCONT)
 
 
 def awaits_end(node, words):
@@ -23,7 +37,8 @@ def test_a_node_whose_store_is_deleted_stops_and_is_refilled(make_site):
     jobs = site.station("jobs", "--replicas 3")
     node = site.holders("jobs$1")[0]
     site.avoid(node)
-    wipe(node)
+    with paused(node):
+        wipe(node)
     awaits_end(node, "start this node with an empty store")
     site.info("jobs$1")
     jobs += site.produce("jobs", payloads(2, 6))
@@ -40,8 +55,9 @@ def test_a_server_stops_when_its_folder_is_replaced_by_a_copy(make_site, tmp_pat
     site = make_site(1, f'journal {{ dir: "{tmp_path}/fast" }}')
     (node,), jobs = site.nodes, site.station("jobs")
     path, moved = node.store if folder == "store" else tmp_path / "fast", tmp_path / "moved"
-    path.rename(moved)
-    shutil.copytree(moved, path)
+    with paused(node):
+        path.rename(moved)
+        shutil.copytree(moved, path)
     awaits_end(node, "was moved, unmounted or mounted over")
 
     shutil.rmtree(path)

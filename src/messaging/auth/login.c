@@ -278,6 +278,7 @@ static bool session_claims_again(
 /* A new password has a new salt, also for a user that was removed and added again. */
 static bool session_renew_stored(struct auth *a, struct auth_session *s)
 {
+	ASSERT(s->user);
 	const struct stored_user *stored = stored_user_find(a, s->user->name);
 	if (!stored || !slice_eq(stored->hash, s->user->password) || !slice_eq(stored->account, s->account->name))
 		return false;

@@ -30,7 +30,8 @@ struct io_ops {
 	void (*stream_read)(struct io_stream *s, bool on);
 	enum io_write (*stream_write)(struct io_stream *s, const struct slice *v, unsigned count);
 	size_t (*stream_pending_bytes)(const struct io_stream *s);
-	size_t (*stream_unacked_bytes)(const struct io_stream *s); /* NULL: not known */
+	size_t (*stream_unacked_bytes)(const struct io_stream *s);      /* NULL: not known */
+	void (*stream_limit_unsent)(struct io_stream *s, size_t bytes); /* may be NULL */
 	void (*stream_close_write)(struct io_stream *s);
 	void (*stream_acknowledge)(struct io_stream *s);                              /* may be NULL */
 	bool (*stream_has_hung_up)(const struct io_stream *s);                        /* NULL: not known */

@@ -208,6 +208,7 @@ struct conn {
 	struct chunk *in_flight;           /* owned: output passed to io and still borrowed by it */
 	size_t in_flight_bytes;
 	size_t out_bytes;       /* in the chunks from out_head on */
+	size_t queued_bytes;    /* in the lanes of its owner (thebes/fair_queue.h) */
 	size_t out_check_bytes; /* at this many bytes, conn_commit puts the conn on the dirty list or flushes it */
 	struct list link_by_net, link_by_dirty, link_by_blocked, link_by_memory_blocked;
 	struct {
@@ -255,7 +256,10 @@ static inline void conn_commit(struct conn *c, size_t n)
 void conn_write(struct conn *c, struct slice s);
 /* Returns the number of bytes that the kernel has not accepted. conn_pending_bytes_max is a cheap upper bound. */
 size_t conn_pending_bytes(const struct conn *c);
-static inline size_t conn_pending_bytes_max(const struct conn *c) { return c->out_bytes + c->in_flight_bytes; }
+static inline size_t conn_pending_bytes_max(const struct conn *c)
+{
+	return c->queued_bytes + c->out_bytes + c->in_flight_bytes;
+}
 
 /* Returns true if the kernel has refused output. A write that only waits for an I/O thread does not count. */
 bool conn_is_backed_up(const struct conn *c);

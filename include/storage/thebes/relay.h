@@ -48,8 +48,9 @@ struct relay_msg {
 	uint64_t term; /* set by the relay: of the leader that it was sent to */
 	uint64_t from; /* set by the relay: raft id of the sender; 0: this node */
 	struct slice account, stream, subject, reply, header, payload;
-	struct slice lineage; /* thebes/lineage.h */
-	struct slice client;  /* api_request.client, or the header of an ack */
+	struct slice lineage;   /* thebes/lineage.h */
+	struct slice client;    /* api_request.client, or the header of an ack */
+	struct lane_label lane; /* not sent: from msg_lane; zeroed: the server sends it for `account` */
 };
 
 enum relay_refusal {

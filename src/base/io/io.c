@@ -177,6 +177,11 @@ bool io_stream_has_hung_up(const struct io_stream *s)
 	return s->io->ops->stream_has_hung_up && s->io->ops->stream_has_hung_up(s);
 }
 
+void io_stream_limit_unsent(struct io_stream *s, size_t bytes)
+{
+	if (s->io->ops->stream_limit_unsent) s->io->ops->stream_limit_unsent(s, bytes);
+}
+
 void io_stream_keep_alive(struct io_stream *s, uint64_t interval_ns)
 {
 	if (s->io->ops->stream_keep_alive) s->io->ops->stream_keep_alive(s, interval_ns);

@@ -159,6 +159,7 @@ size_t uv_net_pending_bytes(const struct io_stream *s);
 void uv_net_close_write(struct io_stream *s);
 void uv_net_acknowledge(struct io_stream *s);
 size_t uv_net_unacked_bytes(const struct io_stream *s);
+void uv_net_limit_unsent(struct io_stream *s, size_t bytes);
 void uv_net_keep_alive(struct io_stream *s, uint64_t interval_ns);
 bool uv_net_is_unreachable(const struct io_stream *s, uint64_t silent_ns);
 bool uv_net_has_hung_up(const struct io_stream *s);

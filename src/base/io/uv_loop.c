@@ -411,6 +411,7 @@ static const struct io_ops uv_io_ops = {
 	.stream_close_write = uv_net_close_write,
 	.stream_acknowledge = uv_net_acknowledge,
 	.stream_unacked_bytes = uv_net_unacked_bytes,
+	.stream_limit_unsent = uv_net_limit_unsent,
 	.stream_has_hung_up = uv_net_has_hung_up,
 	.stream_keep_alive = uv_net_keep_alive,
 	.stream_is_unreachable = uv_net_is_unreachable,

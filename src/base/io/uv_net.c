@@ -259,6 +259,15 @@ size_t uv_net_unacked_bytes(const struct io_stream *stream)
 	return ioctl(fd, SIOCOUTQ, &bytes) == 0 && bytes > 0 ? (size_t)bytes : 0;
 }
 
+void uv_net_limit_unsent(struct io_stream *stream, size_t bytes)
+{
+	struct uv_net_stream *s = stream_of(stream);
+	const int unsent = (int)size_min(bytes, UNSENT_BYTES_MAX);
+	uv_os_fd_t fd;
+	if (s->is_closing || uv_fileno(stream_handle(s), &fd) != 0) return;
+	(void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent, sizeof unsent); /* optional */
+}
+
 void uv_net_close_write(struct io_stream *stream)
 {
 	struct uv_net_stream *s = stream_of(stream);

@@ -592,7 +592,7 @@ void conn_write(struct conn *c, struct slice s)
 
 size_t conn_pending_bytes(const struct conn *c)
 {
-	return c->out_bytes + (c->writing ? io_stream_pending_bytes(c->stream) : 0);
+	return c->queued_bytes + c->out_bytes + (c->writing ? io_stream_pending_bytes(c->stream) : 0);
 }
 
 struct chunk *conn_pop_chunk(struct conn *c)

@@ -8,7 +8,9 @@
 #include "publishing_internal.h"
 #include "schedules/replacing.h"
 
+#include "thebes/auth_sender.h"
 #include "thebes/js_json.h"
+#include "thebes/fair_queue.h"
 #include "thebes/own_headers.h"
 #include "thebes/station_acks.h"
 
@@ -517,6 +519,9 @@ __attribute__((cold)) static bool copy_leaves_to_others(const struct station *s,
 static inline void station_hand_over(struct station *s, const struct msg *m, struct reply_to to)
 {
 	const struct relay *relay = s->stations->relay;
+	if (s->account->lanes.first && (!relay || relay_is_local(relay, s->group)))
+		fair_queue_note_stored(&s->account->lanes, msg_source(m).connection);
+
 	if (s->has_lineage && m->from)
 		station_publish_with_producer(s, m, to);
 	else if (relay && !relay_is_local(relay, s->group))

@@ -5,6 +5,7 @@
  * a later message of the same publisher. */
 #include "station_internal.h"
 
+#include "thebes/auth_sender.h"
 #include "thebes/js_json.h"
 
 /* ---- messages ---- */
@@ -26,7 +27,8 @@ static void station_relay_as(struct station *s, uint8_t what, const struct msg *
 		.reply = to.subject,
 		.header = m->header,
 		.payload = m->payload,
-		.lineage = m->lineage ? *m->lineage : SLICE_NULL };
+		.lineage = m->lineage ? *m->lineage : SLICE_NULL,
+		.lane = msg_lane(m, true) };
 	struct congestion *queue = relay_send(s->stations->relay, &out, RELAY_HOLD_NS);
 	if (queue) msg_slow_publisher(m, queue);
 }

@@ -195,6 +195,7 @@ enum io_pool {
 	IO_POOL_DISK,       /* two threads: cold reads, opens, unlinks, preallocation */
 	IO_POOL_CPU,        /* two threads: bcrypt, and other slow work without our disk */
 	IO_POOL_NAMES,      /* up to 32 threads: name resolution, which waits for seconds if a name server is silent */
+	IO_POOL_PACK,       /* two threads: packing of batches, for which publishers wait */
 	IO_POOL_COUNT
 };
 struct io_job {

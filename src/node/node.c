@@ -70,16 +70,23 @@ static void node_log_banner(struct node *n)
 	if (n->conf.io_threads) diag_line(d, DIAG_INFO, "I/O threads: %lld", (long long)n->conf.io_threads);
 }
 
-/* Sets the failpoint of a simulation, or that of the environment if the configuration allows it. */
+/* Sets the failpoint of a simulation, or those of the environment if the configuration allows it. Commas separate them. */
 static enum err node_arm(struct node *n)
 {
 	const struct node_host *h = n->host;
-	const char *name = h->failpoint;
-	if (!name && n->conf.failpoints && h->env) name = h->env(h->arg, "THEBES_FAILPOINT");
-	if (!name) return OK;
-	enum err e = diag_fault_set(&n->diag, slice_of_str(name), SLICE("always"));
-	if (e != OK) diag_line(&n->diag, DIAG_FATAL, "there is no failpoint \"%s\"", name);
-	return e;
+	const char *names = h->failpoint;
+	if (!names && n->conf.failpoints && h->env) names = h->env(h->arg, "THEBES_FAILPOINT");
+	while (names) {
+		const char *comma = strchr(names, ',');
+		const struct slice name = slice_of(names, comma ? (size_t)(comma - names) : strlen(names));
+		const enum err e = diag_fault_set(&n->diag, name, SLICE("always"));
+		if (e != OK) {
+			diag_line(&n->diag, DIAG_FATAL, "there is no failpoint \"%.*s\"", (int)name.n, name.p);
+			return e;
+		}
+		names = comma ? comma + 1 : NULL;
+	}
+	return OK;
 }
 
 static enum err node_open_log(struct node *n)

@@ -321,7 +321,6 @@ struct proposal {
 	void (*received)(struct proposal *p);
 	bool can_be_deferred; /* its owner repeats it after ERR_FULL, so a slow link may admit less */
 	bool is_patient;      /* with `received`: no reply waits for `done`, as in struct log_req */
-	size_t saved_bytes;   /* with `received`: by compression. A crash would lose them too */
 	enum err
 		/* OK: applied here, durable on a majority. ERR_UNKNOWN_OUTCOME: leadership was lost, it may still be
 		 * applied */
@@ -334,8 +333,8 @@ struct proposal {
 	uint64_t proposed_ns;
 	size_t queued_bytes; /* in flight in its group when it was proposed, including its own */
 };
-/* Proposes one command. `body` is a finished batch (batch_end). On OK the group takes its memory and leaves *body
- * empty. On an error nothing is stored, and `done` is not called: ERR_NOT_LEADER (not yet, or no longer), ERR_FULL
+/* Proposes one command. `body` is a finished batch, plain or packed. On OK the group takes its memory and leaves
+ * *body empty. On an error nothing is stored, and `done` is not called: ERR_NOT_LEADER (not yet, or no longer), ERR_FULL
  * (log or budget: retry later), ERR_NO_SPACE (S16: on this node, or on too many voters), ERR_TOO_LARGE (for this node
  * or another voter), ERR_DOUBT. `what` is not LOG_ADMIT_RESERVED. Proposals complete in order of index. */
 must_check enum err group_propose(struct group *g, struct proposal *p, struct buf *body, enum log_admission what);

@@ -141,7 +141,8 @@ static void set_aside_continue(struct set_aside *a)
 		.to = a->last,
 		.bytes_max = SET_ASIDE_READ_BYTES,
 		.holes = true,
-		.allows_partial = true };
+		.allows_partial = true,
+		.unpacks = LOG_UNPACKS_ALL };
 	log_read(lg, &a->read);
 }
 

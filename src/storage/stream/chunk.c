@@ -31,7 +31,7 @@ struct chunk {
 	struct buf entries;
 	struct chunk_entry *at; /* owned */
 	uint32_t count, cap;
-	uint64_t index_next; /* raft index behind the last entry */
+	uint64_t index_next; /* raft index behind the last entry; 0: it has only a frame of a packed one */
 };
 
 static void entry_chunk_free(struct chunk *c)
@@ -232,19 +232,20 @@ static bool note_entries(struct chunk *c)
 	return c->count > 0;
 }
 
-enum err chunks_add(struct stream *s, struct buf *entries, bool is_sequel)
+enum err chunks_add(struct stream *s, struct log_read_req *read, bool is_sequel)
 {
 	struct chunk *c = NEW(struct chunk);
 	c->all = s->options.read_cache;
 	c->memory = s->options.memory;
 	c->used_ns = io_now_ns(s->options.io);
 	c->is_sequel = is_sequel;
-	c->entries = *entries;
-	*entries = (struct buf) { 0 };
+	c->entries = read->entries;
+	read->entries = (struct buf) { 0 };
 	if (!note_entries(c)) {
 		entry_chunk_free(c);
 		return ERR_CORRUPT;
 	}
+	if (read->next == 0) c->index_next = 0;
 	c->charged = sizeof *c + c->entries.cap + c->cap * sizeof *c->at;
 	/* Retention reads the oldest messages before it removes them. */
 	while (s->chunks.count > CHUNKS_FEW && chunk_seq_last(s->chunks.by_seq[0]) < s->machine.seqs.first_seq)

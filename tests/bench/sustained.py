@@ -43,8 +43,8 @@ def device_bytes(stores: list[Path]) -> float:
 
 
 def stored_bytes(store: Path) -> int:
-    """Returns the size of nats-server's blocks of messages."""
-    return sum(path.stat().st_size for path in store.rglob("*.blk"))
+    """Returns the size of nats-server's blocks of messages, without those of its Raft logs, which it removes meanwhile."""
+    return sum(path.stat().st_size for path in store.glob("jetstream/*/streams/*/msgs/*.blk"))
 
 
 class Journal:

@@ -68,8 +68,4 @@ void api_attach(struct api *a, const struct api_key *key, void *state);
 /* Returns NULL if nothing is attached under `key`, or `a` is NULL. */
 void *api_attached(const struct api *a, const struct api_key *key);
 
-struct api_usage {
-	uint64_t memory, storage, streams, consumers, reserved_memory, reserved_storage; /* bytes and counts */
-};
-
 #endif

@@ -21,6 +21,7 @@
 #include "thebes/io.h"
 #include "thebes/js_error.h"
 #include "thebes/router.h"
+#include "thebes/sorted_array.h"
 #include "thebes/stream.h"
 
 struct consumers; /* all consumers of one stream */
@@ -100,6 +101,8 @@ bool priority_group_is_valid(struct slice group);
 struct consumer *consumers_find(const struct consumers *consumers, struct slice name); /* NULL */
 typedef bool consumer_each_fn(void *arg, struct consumer *c); /* in order of name; false stops */
 void consumers_each(const struct consumers *consumers, consumer_each_fn *each, void *arg);
+/* Returns the same consumers; borrowed until one is added, changed or removed. */
+struct sorted_array consumers_in_order(const struct consumers *consumers);
 struct slice consumer_name(const struct consumer *c);
 /* Waits until num_pending is counted. `done` is never called from inside the call. */
 struct num_pending_waiter {

@@ -13,6 +13,7 @@
 #include "thebes/auth_sender.h"
 #include "thebes/object_routes.h"
 #include "thebes/sharing_guest.h"
+#include "thebes/api_queue.h"
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_jwt.h"
 #include "thebes/mqtt_store_name.h"
@@ -577,6 +578,7 @@ static struct api_account *account_open(struct api *a, struct account *account)
 		.flow_control_sink = { &flow_control_sink_ops } };
 	list_init(&x->station_runs);
 	list_init(&x->named_runs);
+	api_queue_init(x);
 	x->api_sub.sink = x->domain_sub.sink = &x->api_sink;
 	account->user_api = &x->user_sink;
 	x->ack_sub.sink = &x->ack_sink;
@@ -615,6 +617,7 @@ static void account_free(struct api_account *x)
 	x->account->user_api = NULL;
 	api_station_runs_end(x);
 	api_named_runs_end(x);
+	api_queue_end(x);
 	api_snapshots_end(x->api, x->account);
 	api_restores_end(x->api, x->account);
 	api_scan_views_end(x->api, x->account);

@@ -159,17 +159,9 @@ void station_announce(struct station *s)
 	uint64_t term = s->is_yielding ? 0 : station_serving_term(s);
 	if (term == s->announced_term) return;
 	s->announced_term = term;
+	station_usage_invalidate(s);
 	relay_lead(s->stations->relay, s->group, term);
 	station_note_elected(s, term);
-}
-
-struct station *stations_find_group(const struct stations *t, uint64_t group)
-{
-	LIST_EACH (at, &t->all) {
-		struct station *s = CONTAINER_OF(at, struct station, link_by_age);
-		if (s->group == group && !s->is_closing) return s;
-	}
-	return NULL;
 }
 
 void station_yield(struct station *s, bool on)

@@ -217,7 +217,8 @@ int bed_teardown(void **state)
 	sim_net_heal(b->sim);
 	bed_limit_links(b, 0);
 	for (unsigned i = 0; i < b->client_count; i++) peer_close(&b->clients[i]);
-	for (unsigned i = 0; i < b->node_count; i++) bed_stop(b, i);
+	for (unsigned i = 0; i < b->node_count; i++)
+		if (sim_node_state(b->nodes[i].machine) != SIM_DOWN) bed_stop(b, i);
 	assert_true(sim_run_until(b->sim, bed_is_down, b, SECONDS(120)));
 
 	sim_free(b->sim);

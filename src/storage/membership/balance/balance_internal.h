@@ -4,7 +4,7 @@
  *   profiles.c  tags and space of each node, and who is absent     records.c  the same in the catalogue, and drains
  *   holds.c     streams that a user has moved                      rounds.c   collects loads, plans, and acts
  *   drain.c     the operator's request                             status.c   log lines, the report, metrics
- *   auto_replicas.c  raises the replicas of streams that have `auto` */
+ *   auto_replicas.c  raises the replicas of streams that have `auto`       voters.c   the voters of the catalogue */
 #ifndef THEBES_MEMBERSHIP_BALANCE_INTERNAL_H
 #define THEBES_MEMBERSHIP_BALANCE_INTERNAL_H
 
@@ -14,6 +14,7 @@
 #include "thebes/objects.h"
 
 enum { RECENT_ACTIONS_MAX = 64, LISTED_STREAMS_MAX = 256 };
+enum { VOTER_ZONES_FORMAT_LEVEL = 10 }; /* earlier versions expect the first members to vote */
 
 /* What this node knows about a member, by its number. */
 struct balance_member {
@@ -43,7 +44,8 @@ struct balance {
 
 	struct object_watch watch;
 	bool are_records_stale, is_writing_record, has_logged_record_error;
-	uint16_t drained, absent; /* members, by their records */
+	uint16_t drained, absent;     /* members, by their records */
+	struct buf stored_unique_tag; /* of the first record that has one */
 	struct object_req record_req;
 	uint64_t record_at_ns;
 

@@ -3,7 +3,7 @@
  * their numbers in the catalogue.
  *
  *   tags.c    the nodes that a stream may use, and the zones      choose.c  the nodes for further replicas
- *   moves.c   the next moves of replicas and leaders */
+ *   moves.c   the next moves of replicas and leaders              voters.c  the voters of the catalogue */
 #ifndef THEBES_MEMBERSHIP_PLAN_H
 #define THEBES_MEMBERSHIP_PLAN_H
 
@@ -71,6 +71,7 @@ static inline unsigned nodes_count(unsigned nodes) { return (unsigned)__builtin_
 /* Takes the first tag from a list in which each is followed by a NUL. Returns false at the end. */
 bool tags_next(struct slice *tags, struct slice *tag);
 void plan_read_tags(struct plan_cluster *c);
+struct slice plan_zone_tag(const struct plan_cluster *c, int number); /* empty: the node has none */
 /* Sets `allowed` and `spreads` for a stream of the account with these placement tags. */
 void plan_match_tags(const struct plan_cluster *c, struct slice account, struct slice tags, struct plan_need *need);
 
@@ -97,6 +98,13 @@ uint16_t plan_candidates(
 /* Returns choice.kept and the best further nodes, `count` in all; 0 with *why set if there are too few. */
 uint16_t plan_choose(const struct plan_cluster *c, const struct plan_need *need, struct plan_choice choice,
 	unsigned count, enum plan_obstacle *why);
+
+/* ---- voters.c ---- */
+
+uint16_t plan_voters(const struct plan_cluster *c);
+/* Returns the voters of a zone without which these voters have no majority, or 0. Absent nodes count as lost. */
+uint16_t plan_critical_zone(const struct plan_cluster *c, uint16_t voters);
+unsigned plan_zone_count(const struct plan_cluster *c); /* with a node that is not removed */
 
 /* ---- moves.c ---- */
 

@@ -380,6 +380,85 @@ static void every_cluster_comes_to_rest(void **state)
 #undef BELOW
 }
 
+/* A letter is a node in that zone, a capital one is drained, and `-` has no zone. */
+static struct bench *bench_of_zones(const char *zones)
+{
+	char texts[PLAN_NODES_MAX][4] = { { 0 } };
+	const char *tags[PLAN_NODES_MAX];
+	const unsigned count = (unsigned)strlen(zones);
+	for (unsigned i = 0; i < count; i++) {
+		if (zones[i] != '-') memcpy(texts[i], (const char[]) { 'z', ':', zones[i] }, 3);
+		tags[i] = texts[i];
+	}
+
+	struct bench *b = bench_new(count, tags, "z:");
+	for (unsigned i = 0; i < count; i++) b->cluster.nodes[i].is_drained = zones[i] >= 'A' && zones[i] <= 'Z';
+	return b;
+}
+
+static void voters_are_spread_over_zones(void **state)
+{
+	static const struct {
+		const char *zones, *voters;
+		uint16_t absent;
+	} cases[] = {
+		{ "----", "vvv.", 0 },
+		{ "-------", "v.vvvv.", 1 << 1 },
+		{ "aaaaaa", "vvvvv.", 0 },
+		{ "aaabbb", "vvvvv.", 0 },
+		{ "aabc", "v.vv", 0 },
+		{ "aab-", "v.vv", 0 },
+		{ "aaabc", "v..vv", 0 },
+		{ "aaa--", "vvvvv", 0 },
+		{ "aaabb-", "vv.vvv", 0 },
+		{ "--aabbc", "..vvvvv", 0 },
+		{ "aaabcde", "v..vvvv", 0 },
+		{ "Aaabbbccc", ".vvvv.v..", 0 },
+		{ "aabbc", "v.v.v", 1 << 1 },
+		{ "aaabbbc", "vvvvv..", 1 << 6 },
+		{ "aaaaabbbbbccccc", "vv...vv...v....", 0 },
+	};
+	(void)state;
+	for (size_t k = 0; k < COUNT_OF(cases); k++) {
+		struct bench *b = bench_of_zones(cases[k].zones);
+		char voters[PLAN_NODES_MAX + 1] = { 0 };
+		for (int i = 0; cases[k].zones[i]; i++)
+			if (nodes_have(cases[k].absent, i)) b->cluster.nodes[i].state = PLAN_ABSENT;
+		const uint16_t chosen = plan_voters(&b->cluster);
+		for (int i = 0; cases[k].zones[i]; i++) voters[i] = nodes_have(chosen, i) ? 'v' : '.';
+		assert_string_equal(voters, cases[k].voters);
+		mem_free(b);
+	}
+}
+
+/* Tries all sizes of up to four zones, with the nodes of each zone in a row. */
+static void with_three_zones_none_has_half_of_the_votes(void **state)
+{
+	(void)state;
+	for (unsigned sizes = 0; sizes < 1 << 16; sizes++) {
+		char zones[64] = { 0 };
+		unsigned count = 0, zone_count = 0;
+		for (unsigned zone = 0; zone < 4; zone++) {
+			const unsigned size = sizes >> 4 * zone & 15;
+			memset(zones + count, (int)('a' + zone), size);
+			count += size;
+			zone_count += size > 0;
+		}
+		if (count < 3 || count > PLAN_NODES_MAX) continue;
+
+		struct bench *b = bench_of_zones(zones);
+		const uint16_t voters = plan_voters(&b->cluster);
+		unsigned votes[4] = { 0 }, most = 0;
+		for (int i = 0; zones[i]; i++)
+			if (nodes_have(voters, i) && ++votes[zones[i] - 'a'] > most) most++;
+		assert_true(nodes_count(voters) == 3 || nodes_count(voters) == 5);
+		assert_int_equal(2 * most < nodes_count(voters), zone_count >= 3);
+		assert_int_equal(plan_critical_zone(&b->cluster, voters) == 0, zone_count >= 3);
+		assert_int_equal(plan_zone_count(&b->cluster), zone_count);
+		mem_free(b);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -396,6 +475,8 @@ int main(void)
 		cmocka_unit_test(replicas_leave_a_shared_zone_and_the_machines_of_others),
 		cmocka_unit_test(a_crowded_node_gives_replicas_and_gets_none_back),
 		cmocka_unit_test(every_cluster_comes_to_rest),
+		cmocka_unit_test(voters_are_spread_over_zones),
+		cmocka_unit_test(with_three_zones_none_has_half_of_the_votes),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -32,6 +32,7 @@ static void node_turn_end(struct io_turn_hook *h)
 	node_stapling_turn_end(n);
 	node_reload_turn_end(n);
 	if (n->state == NODE_STARTING) node_begin_serving(n);
+	memory_budgets_turn_end(n);
 	memory_watch_turn_end(n);
 	jetstream_turn_end(&n->jetstream);
 	node_users_turn_end(n);
@@ -168,26 +169,15 @@ void node_set_outbound(struct node *n)
 
 static void node_open_modules(struct node *n)
 {
-	uint64_t memory = memory_limit_read(n->io, n->host->system_root, n->host->memory_bytes);
 	mem_quota_init(&n->memory, NULL, 0);
-	memory_watch_configure(n, memory);
 	auth_set_memory(&n->auth, &n->memory);
 	local_clients_init(&n->locals, &n->auth);
 	quotas_init(&n->quotas, &n->auth);
 	settings_quotas(&n->quotas, &n->conf);
 	workers_init(&n->workers, n->io, &n->diag, &n->conf.max_workers);
-	n->workers.memory = (struct workers_memory) { .measure = n->host->private_bytes,
-		.measure_arg = n->host->arg,
-		.node_bytes = memory,
-		.allowed_bytes = settings_workers_memory(&n->conf, memory) };
-	if (memory < n->host->memory_bytes)
-		diag_line(&n->diag, DIAG_INFO,
-			"Memory is limited to %llu MiB, of which up to %llu MiB hold messages, and %llu MiB are for "
-			"workers",
-			(unsigned long long)(memory / MIB), (unsigned long long)(n->memory.limit_bytes / MIB),
-			(unsigned long long)(n->workers.memory.allowed_bytes / MIB));
+	n->workers.memory = (struct workers_memory) { .measure = n->host->private_bytes, .measure_arg = n->host->arg };
 	net_init(&n->net, n->io, &n->diag, n->conf.write_deadline_ns);
-	net_limit_writes(&n->net, n->conf.max_pending_bytes, &n->memory);
+	memory_budgets_open(n);
 	n->net.resolve = n->host->resolve;
 	n->net.resolve_arg = n->host->arg;
 	node_set_outbound(n);

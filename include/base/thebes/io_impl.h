@@ -11,6 +11,7 @@
 #include "thebes/io_file_system.h"
 #include "thebes/io_inode.h"
 #include "thebes/io_layer.h"
+#include "thebes/io_sockets.h"
 #include "thebes/io_threads.h"
 
 /* One function for each operation that differs; io.h has the contracts. */
@@ -39,6 +40,7 @@ struct io_ops {
 	bool (*stream_is_unreachable)(const struct io_stream *s, uint64_t silent_ns); /* NULL: not known */
 	void (*stream_close)(struct io_stream *s);
 	void (*stream_addr)(const struct io_stream *s, bool is_peer, struct io_addr *out);
+	uint64_t (*sockets_limit)(struct io *io, struct io_socket_limits limits); /* may be NULL */
 	/* NULL without threads. */
 	bool (*stream_offload)(struct io_stream *s);
 	bool (*stream_await_write)(struct io_stream *s, enum io_await how);
@@ -108,6 +110,7 @@ struct io_stream {
 	const struct io_stream_ops *ops; /* NULL without an owner */
 	void *owner;
 	bool reads_to_end; /* io_stream_read_to_end */
+	bool is_exempt;    /* io_stream_exempt */
 };
 struct io_listener {
 	struct io *io;

@@ -14,6 +14,7 @@
 #include "thebes/base.h"
 #include "thebes/diag.h"
 #include "thebes/io.h"
+#include "thebes/lifo.h"
 
 struct conn;
 struct conn_output_queue;
@@ -101,6 +102,12 @@ struct net {
 		struct io_timer timer; /* ends the period */
 		uint64_t counts[2];    /* of peers without and with a certificate */
 	} refusals;                    /* see conn_count_refusal */
+	struct {
+		struct lifo waiting;   /* of struct tls, by context */
+		struct io_timer timer; /* armed while any wait */
+		uint64_t arrival_count;
+		uint64_t spent_ns; /* in this turn */
+	} handshakes;              /* see tls_queue.c */
 };
 void net_init(struct net *n, struct io *io, struct diag *diag, uint64_t write_deadline_ns);
 /* Derives the output that is collected for one write from the memory budget, and from the pending output at which
@@ -137,7 +144,7 @@ enum conn_end {
 	CONN_END_DEADLINE,  /* the peer accepted no output for write_deadline_ns */
 	CONN_END_TLS,       /* the handshake failed, or the input was not TLS: see conn_tls_error */
 	CONN_END_UNTRUSTED, /* see conn_recheck_peer; it is logged already, and pending output is still written */
-	CONN_END_MEMORY,    /* it held a large unfinished operation while memory was short */
+	CONN_END_MEMORY,    /* it held much unprocessed input while memory was short */
 	CONN_END_SLOW,      /* it had the most pending output of its account while memory was short */
 };
 struct conn_ops {
@@ -164,7 +171,8 @@ struct conn_ops {
 	void (*on_closed)(struct conn *c);
 	/* The owner limits the output and detects a dead peer, so write_deadline_ns applies only after the close. */
 	bool has_no_deadline;
-	/* The conn reads also while memory is short, because it carries the traffic of all accounts, and heartbeats. */
+	/* The conn reads also while memory is short, because it carries the traffic of all accounts, and heartbeats.
+	 * Its socket keeps its buffers too. */
 	bool is_always_read;
 };
 enum conn_state { CONN_NEW, CONN_OPEN, CONN_FLUSHING, CONN_CLOSING, CONN_CLOSED };
@@ -176,6 +184,7 @@ enum conn_pause {
 	CONN_PAUSE_THROTTLE = 8,
 	CONN_PAUSE_CONGESTION = 16,
 	CONN_PAUSE_ADMISSION = 32, /* its unfinished operation waits for space */
+	CONN_PAUSE_HANDSHAKE = 64, /* its TLS handshake waits for CPU time */
 };
 
 struct conn {

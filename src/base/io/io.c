@@ -182,6 +182,13 @@ void io_stream_limit_unsent(struct io_stream *s, size_t bytes)
 	if (s->io->ops->stream_limit_unsent) s->io->ops->stream_limit_unsent(s, bytes);
 }
 
+void io_stream_exempt(struct io_stream *s) { s->is_exempt = true; }
+
+uint64_t io_sockets_limit(struct io *io, struct io_socket_limits limits)
+{
+	return io->ops->sockets_limit ? io->ops->sockets_limit(io, limits) : 0;
+}
+
 void io_stream_keep_alive(struct io_stream *s, uint64_t interval_ns)
 {
 	if (s->io->ops->stream_keep_alive) s->io->ops->stream_keep_alive(s, interval_ns);

@@ -4,7 +4,8 @@
  *   uv_loop.c  the loop, turns, timers, randomness, signals    uv_net.c   streams and listeners
  *   uv_work.c  pools of worker threads                          uv_disk.c  files: blocking calls, no loop
  *   uv_child.c child processes                                  uv_load.c  the load of the loop
- *   uv_child_memory.c  their memory limit                       uv_threads.h  I/O threads */
+ *   uv_child_memory.c  their memory limit                       uv_threads.h  I/O threads
+ *   uv_buffers.c  the kernel's memory for streams */
 #ifndef THEBES_SRC_IO_UV_IO_H
 #define THEBES_SRC_IO_UV_IO_H
 
@@ -12,6 +13,7 @@
 #include <uv.h>
 
 #include "thebes/io_impl.h"
+#include "uv_buffers.h"
 #include "uv_spin.h"
 
 enum {
@@ -104,6 +106,7 @@ struct uv_io {
 	bool is_iterating; /* inside uv_run */
 
 	struct uv_load load;
+	struct uv_buffers buffers;
 	struct uv_threads *threads; /* owned; NULL: none */
 
 	struct uv_pool pools[IO_POOL_COUNT];

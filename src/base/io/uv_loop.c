@@ -425,6 +425,7 @@ static const struct io_ops uv_io_ops = {
 	.listen = uv_net_listen,
 	.listener_addr = uv_net_listener_addr,
 	.listener_close = uv_net_listener_close,
+	.sockets_limit = uv_buffers_limit,
 	.spawn = uv_child_spawn,
 	.child_close = uv_child_close,
 	.children_limit = uv_children_limit,
@@ -466,6 +467,7 @@ enum err io_uv_new(struct io **out)
 	u->tree_fd = -1;
 	list_init(&u->signals);
 	uv_children_init(&u->children);
+	uv_buffers_init(&u->buffers);
 	u->loop_thread = pthread_self();
 	/* A write to a closed connection returns an error instead of raising a signal. */
 	(void)signal(SIGPIPE, SIG_IGN);

@@ -459,6 +459,15 @@ static void the_budget_follows_the_container(void **state)
 	boot(b, "max_payload: 1000\n");
 	assert_int_equal(b->node.memory.limit_bytes, 150 * MIB);
 	assert_true(buf_holds(&b->printed, "Memory is limited to 300 MiB, of which up to 150 MiB hold messages"));
+
+	assert_int_equal(sim_disk_overwrite(b->machine, "machine/group/memory.max", 0, SLICE("134217728")), OK);
+	sim_run_for(b->sim, SECONDS(2));
+	struct sim_client *client = sim_client_new(b->sim, sim_node_host(b->machine), 4222); /* any event wakes it */
+	sim_run_for(b->sim, SECONDS(1));
+	assert_int_equal(b->node.memory.limit_bytes, 48 * MIB);
+	assert_int_equal(b->node.workers.memory.node_bytes, 128 * MIB);
+	assert_true(buf_holds(&b->printed, "Memory is limited to 128 MiB"));
+	sim_client_free(client);
 }
 
 static void a_small_container_has_memory_for_the_rest_of_the_process(void **state)

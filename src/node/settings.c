@@ -46,6 +46,7 @@ struct client_options settings_client(const struct conf *c)
 		.max_subscriptions = c->max_subscriptions,
 		.max_sub_tokens = c->max_sub_tokens,
 		.max_control_line_bytes = (uint32_t)u64_min(c->max_control_line_bytes, UINT32_MAX),
+		.max_connect_line_bytes = (uint32_t)c->connect_line_bytes,
 		.max_payload_bytes = (uint32_t)u64_min(c->max_payload_bytes, INT32_MAX),
 		.max_pending_bytes = c->max_pending_bytes,
 		.ping_interval_ns = c->ping_interval_ns,

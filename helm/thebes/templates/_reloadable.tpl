@@ -6,6 +6,7 @@ client_advertise: true
 max_connections: true
 max_conn: true
 max_control_line: true
+max_connect_line: true
 max_payload: true
 max_pending: true
 max_subscriptions: true

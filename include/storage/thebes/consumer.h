@@ -79,8 +79,8 @@ enum consumer_via {
 void consumers_create(struct consumers *consumers, enum consumer_via via, struct slice name, struct slice filter,
 	struct slice json, struct consumer_req *r);
 /* Limits of the account, in addition to the stream's configuration; -1: no limit. */
-void consumers_limit(
-	struct consumers *consumers, int64_t max_consumers, int64_t max_ack_pending, int64_t max_request_batch);
+void consumers_limit(struct consumers *consumers, int64_t max_consumers, int64_t default_max_consumers,
+	int64_t max_ack_pending, int64_t max_request_batch);
 /* Returns true if the existing consumers respect the consumer limits of a new stream configuration, else false with *e
  * set. */
 must_check bool consumers_fit_limits(

@@ -71,11 +71,12 @@ struct station_limits {
 	int64_t max_streams, max_consumers, max_ack_pending; /* 0 is no limit too; max_consumers: of each stream */
 	int64_t memory_max_stream_bytes, store_max_stream_bytes;
 	bool max_bytes_required;
-	bool counts_replicas;        /* max_memory and max_store count each byte once for each replica */
-	unsigned refused_replicas;   /* bit n: no stream may have n replicas */
-	int64_t max_request_batch;   /* messages in one pull request; <= 0: no limit */
-	int64_t duplicate_window_ns; /* 0: no limit */
-	struct batch_limits batches; /* only of the server */
+	bool counts_replicas;          /* max_memory and max_store count each byte once for each replica */
+	unsigned refused_replicas;     /* bit n: no stream may have n replicas */
+	int64_t default_max_consumers; /* of a stream, if neither it nor max_consumers sets one; <= 0: no limit */
+	int64_t max_request_batch;     /* messages in one pull request; <= 0: no limit */
+	int64_t duplicate_window_ns;   /* 0: no limit */
+	struct batch_limits batches;   /* only of the server */
 };
 extern const struct station_limits station_no_limits;
 /* An account with refused_replicas has a tier of limits for each other number of replicas, from 1 to this one. */

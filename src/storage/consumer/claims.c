@@ -156,6 +156,7 @@ bool claims_check_limits(struct consumers *consumers, const struct consumer_conf
 	int64_t max = stream_config(consumers->stream)->max_consumers;
 	if (max <= 0 || (consumers->max_consumers > 0 && consumers->max_consumers < max))
 		max = consumers->max_consumers;
+	if (max <= 0) max = consumers->default_max_consumers;
 	if (max > 0 && of_sources) max = SOURCE_CONSUMERS_MAX;
 	if (max <= 0 || claims_have_name(consumers, slice_of_str(config->name))) return true;
 

@@ -457,8 +457,9 @@ struct consumers {
 	struct sorted_map withheld; /* cancel.c: by sequence, the number of requests (owned) */
 	void *wake_arg;
 	int64_t max_consumers, max_ack_pending, max_request_batch; /* of the account; <= 0: no limit */
-	uint64_t failing_count;                                    /* the sum of all consumers */
-	bool awaits_room; /* a consumer waits for room among the dead letters */
+	int64_t default_max_consumers; /* if neither the stream nor the account has a limit */
+	uint64_t failing_count;        /* the sum of all consumers */
+	bool awaits_room;              /* a consumer waits for room among the dead letters */
 	bool leading, stopped;
 	bool is_yielding; /* set by consumers_yield */
 	bool is_deleted;  /* with `stopped`: the stream is deleted, so the consumers never lead again */

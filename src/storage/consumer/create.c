@@ -414,11 +414,12 @@ static bool check_expected(const struct create *w, const struct consumer *old, s
 	return create_request_expects(json, &now, e);
 }
 
-void consumers_limit(
-	struct consumers *consumers, int64_t max_consumers, int64_t max_ack_pending, int64_t max_request_batch)
+void consumers_limit(struct consumers *consumers, int64_t max_consumers, int64_t default_max_consumers,
+	int64_t max_ack_pending, int64_t max_request_batch)
 {
 	consumers->max_request_batch = max_request_batch;
 	consumers->max_consumers = max_consumers;
+	consumers->default_max_consumers = default_max_consumers;
 	consumers->max_ack_pending = max_ack_pending;
 }
 

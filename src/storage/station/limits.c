@@ -76,7 +76,9 @@ static const struct station_limits *limits_of(const struct station_account *a, u
 void station_limit_consumers(struct station *s)
 {
 	const struct station_limits *l = limits_of(s->store_account, s->listing.tier);
-	if (s->consumers) consumers_limit(s->consumers, l->max_consumers, l->max_ack_pending, l->max_request_batch);
+	if (s->consumers)
+		consumers_limit(s->consumers, l->max_consumers, l->default_max_consumers, l->max_ack_pending,
+			l->max_request_batch);
 }
 
 static bool consumers_update_limits(void *arg, struct station *s)
@@ -95,7 +97,8 @@ void stations_limit(struct stations *t, const struct account *account, const str
 	struct station_limits *own = &stations_account(t, account)->limits, old = *own;
 	*own = *l;
 	bool has_changed = old.max_consumers != l->max_consumers || old.max_ack_pending != l->max_ack_pending ||
-			   old.max_request_batch != l->max_request_batch;
+			   old.max_request_batch != l->max_request_batch ||
+			   old.default_max_consumers != l->default_max_consumers;
 	if (has_changed || old.refused_replicas || l->refused_replicas)
 		stations_each(t, account->name, consumers_update_limits, NULL);
 }

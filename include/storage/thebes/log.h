@@ -353,7 +353,7 @@ must_check enum err log_view(struct log_group *g, uint64_t index, struct slice *
 
 enum log_unpacks {
 	LOG_UNPACKS_NONE,  /* entries are returned as they are stored */
-	LOG_UNPACKS_ALL,   /* packed ones are returned plain (pack.h), and bytes_max counts that size */
+	LOG_UNPACKS_ALL,   /* packed ones are returned as by entries_unpack; bytes_max counts that size */
 	LOG_UNPACKS_FRAME, /* log_read_seq: the same, but only the frame that reaches the sequence. `next` is 0 then */
 };
 /* A request for whole, verified entries [from, to] in order: at most bytes_max, but at least one entry. Includes

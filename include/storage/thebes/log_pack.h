@@ -9,6 +9,7 @@
 struct log_packing {
 	struct packer *packer; /* borrowed while the log exists; may be NULL */
 	bool is_encrypted;     /* the store: packed sizes would tell about the content */
+	bool is_disk_limit;    /* the disk would limit the load if nothing were packed */
 	bool is_behind;        /* many bytes wait for the workers, so publishers should wait too */
 };
 struct log_packing log_packing(const struct log *l);

@@ -15,7 +15,7 @@ enum { PACK_FORMAT_LEVEL = 10 };
 /* A packed batch is padded to this part of its plain size. So a limit of stored bytes also limits the memory and the
  * time that unpacking takes, and the number of records. */
 enum { PACK_RATIO_MAX = 32 };
-enum { PACK_FRAME_BYTES = 16 * 1024 };    /* a frame ends with the record that reaches this plain size */
+enum { PACK_FRAME_BYTES = 32 * 1024 };    /* a frame ends with the record that reaches this plain size */
 enum { BATCH_PACKED_MAGIC = 0x4b434150 }; /* "PACK", in the word of the batch head that is zero in a plain batch */
 
 /* Keeps zstd's contexts between calls, for all threads. Wherever one is asked for, NULL works too, more slowly. */
@@ -49,8 +49,9 @@ uint64_t batch_plain_bytes(struct slice body);
 /* Checks the lengths in a batch of either form, as far as that needs no decompression. */
 bool batch_is_whole(struct slice body);
 
-/* Appends the plain form of a packed batch. With a `seq` other than 0 it has only the first frame that reaches this
- * sequence, or else the last one, and ends with that frame's last sequence. After ERR_CORRUPT out->n is unchanged. */
+/* Appends the plain form of a packed batch, without the checksums of its records: read them with record_next_verified.
+ * With a `seq` other than 0 it has only the first frame that reaches this sequence, or else the last one, and ends with
+ * that frame's last sequence. After ERR_CORRUPT out->n is unchanged. */
 must_check enum err batch_unpack(struct packer *p, struct slice body, uint64_t seq, struct buf *out);
 /* Returns the plain form of a batch: `body` itself, or its content in `room`, which is cleared first. Returns
  * SLICE_NULL, which batch_open refuses, if it cannot be unpacked. */
@@ -67,8 +68,9 @@ struct unpacked_entries {
 	uint64_t stored_bytes; /* of the entries that remain; 0: none was packed, and nothing has changed */
 	uint64_t next_index;   /* of the first entry that was cut off; 0: none */
 };
-/* Replaces the packed ones among verified, concatenated entries by plain ones, with `seq` as for batch_unpack. Cuts off
- * the entries beyond bytes_max, or from one that cannot be unpacked. ERR_CORRUPT: that is the first one. */
+/* Replaces the packed ones among verified, concatenated entries by the results of batch_unpack, of which only the head
+ * has a valid checksum. Cuts off the entries beyond bytes_max, or from one that cannot be unpacked. ERR_CORRUPT: that is
+ * the first one. */
 must_check enum err entries_unpack(
 	struct packer *p, struct buf *entries, uint64_t seq, uint64_t bytes_max, struct unpacked_entries *out);
 

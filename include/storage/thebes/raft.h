@@ -329,7 +329,7 @@ struct proposal {
 	struct list link;     /* private, like the rest */
 	struct list link_by_early;
 	bool is_acked_early;
-	size_t bytes;
+	size_t bytes, stored_bytes; /* of its plain form, and of its entry */
 	uint64_t proposed_ns;
 	size_t queued_bytes; /* in flight in its group when it was proposed, including its own */
 };
@@ -338,6 +338,8 @@ struct proposal {
  * (log or budget: retry later), ERR_NO_SPACE (S16: on this node, or on too many voters), ERR_TOO_LARGE (for this node
  * or another voter), ERR_DOUBT. `what` is not LOG_ADMIT_RESERVED. Proposals complete in order of index. */
 must_check enum err group_propose(struct group *g, struct proposal *p, struct buf *body, enum log_admission what);
+/* Returns true if the links to the other voters would limit the proposals if none were packed. */
+bool group_is_link_limited(const struct group *g);
 /* Returns true if this replica leads, and a large proposal that grows the group would get ERR_NO_SPACE. */
 bool group_lacks_space(const struct group *g);
 /* Returns the first kind of large proposal for which the disks have space, and at most LOG_ADMIT_FREES. */

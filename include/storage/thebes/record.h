@@ -52,6 +52,7 @@ struct entry_head {
 static inline uint64_t entry_bytes(uint64_t body_bytes) { return ENTRY_HEAD_BYTES + round_up(body_bytes, 8); }
 /* Encodes the head with both crcs to ENTRY_HEAD_BYTES bytes at `out`. Sets the crcs and body_bytes of *h. */
 void entry_head_encode(struct entry_head *h, struct slice body, uint8_t *out);
+void entry_head_write(struct entry_head *h, uint8_t *out); /* the same with the body_bytes and body_crc of *h */
 /* Decodes and checks the head only. ERR_AGAIN: fewer than ENTRY_HEAD_BYTES bytes. ERR_CORRUPT. */
 must_check enum err entry_head_decode(struct slice in, struct entry_head *out);
 /* Reads the next of several concatenated entries: checks head and body, returns the body (borrowed) and advances
@@ -85,7 +86,9 @@ static inline uint64_t record_bytes(const struct record *r)
 void batch_begin(struct buf *b);
 void batch_add(struct buf *b, const struct record *r); /* copies; computes the record's crc */
 void batch_end(struct buf *b, uint64_t seq_last);
-void record_append(struct buf *b, const struct record *r); /* as batch_add, but leaves the batch head as it is */
+/* For unpacking: appends a record without its crc, and computes the crcs of all records of a whole batch. */
+void record_append(struct buf *b, const struct record *r);
+void batch_compute_crcs(struct buf *b);
 struct batch_head {
 	uint32_t record_count;
 	uint64_t seq_last;

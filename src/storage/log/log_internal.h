@@ -24,6 +24,7 @@
 #include "state/batch_file.h"
 #include "state/state_copy.h"
 #include "state/state_space.h"
+#include "thebes/bottleneck.h"
 #include "thebes/log_pack.h"
 #include "thebes/log_space.h"
 
@@ -69,9 +70,14 @@ struct pack_jobs {
 	struct packer *packer; /* owned; NULL in a log that is only checked */
 	struct list all;       /* of struct log_pack_job */
 	uint64_t queued_bytes; /* of their plain batches */
+	struct bottleneck disk;
+	uint64_t saved_bytes;   /* by the packed entries that were appended since the last block became durable */
+	uint64_t latency_ns;    /* of a small block */
+	uint64_t block_done_ns; /* of the last block */
 };
 void pack_jobs_init(struct log *l);
 void pack_jobs_deinit(struct log *l);
+void pack_jobs_block_done(struct log *l, uint64_t bytes, struct block_times times);
 
 /* ---- the whole ---- */
 

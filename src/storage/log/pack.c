@@ -421,5 +421,7 @@ struct slice batch_plain(struct packer *p, struct slice body, struct buf *room)
 {
 	if (!batch_is_packed(body)) return body;
 	buf_clear(room);
-	return batch_unpack(p, body, 0, room) == OK ? buf_slice(room) : SLICE_NULL;
+	if (batch_unpack(p, body, 0, room) != OK) return SLICE_NULL;
+	batch_compute_crcs(room);
+	return buf_slice(room);
 }

@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* pack_jobs — runs batch_pack on IO_POOL_PACK. The jobs belong to the log, so a stream can close while one runs. */
+/* pack_jobs — runs batch_pack on IO_POOL_PACK, and measures whether the disk is slow enough for that to pay. The jobs
+ * belong to the log, so a stream can close while one runs. */
 #include "log_internal.h"
 
 enum { QUEUED_BYTES_SLOW = 4 * 1024 * 1024 };
+enum { DISK_SLOW_NS_PER_BYTE = 6 }; /* packing JSON takes about 4 */
+enum { SMALL_BLOCK_BYTES_MAX = 16 * 1024 };
 
 struct log_pack_job {
 	struct list link; /* in pack_jobs.all */
@@ -21,8 +24,31 @@ struct log_packing log_packing(const struct log *l)
 {
 	return (struct log_packing) { .packer = l->packs.packer,
 		.is_encrypted = l->identity.is_encrypted,
+		.is_disk_limit = bottleneck_is_limit(&l->packs.disk, io_now_ns(l->io)),
 		.is_behind = l->packs.queued_bytes > QUEUED_BYTES_SLOW };
 }
+
+/* ---- the disk ---- */
+
+void pack_jobs_block_done(struct log *l, uint64_t bytes, struct block_times times)
+{
+	struct pack_jobs *p = &l->packs;
+	const uint64_t ns = times.write_ns + times.sync_ns, now_ns = io_now_ns(l->io);
+	struct bottleneck_sample sample = { .plain_bytes = bytes + p->saved_bytes };
+	if (bytes <= SMALL_BLOCK_BYTES_MAX) /* a stall hardly raises it */
+		p->latency_ns = p->latency_ns ? u64_min(ns, p->latency_ns + p->latency_ns / 16) : ns;
+
+	if (bytes >= BOTTLENECK_TRANSFER_BYTES_MIN) {
+		/* Checkpoints set the pace of a journal that is filling up, also if that is on a fast disk of its own. */
+		sample.busy_ns = log_is_pressed(l) ? now_ns - p->block_done_ns : saturating_sub(ns, p->latency_ns);
+		sample.busy_bytes = bytes;
+	}
+	bottleneck_add(&p->disk, sample, DISK_SLOW_NS_PER_BYTE, now_ns);
+	p->saved_bytes = 0;
+	p->block_done_ns = now_ns;
+}
+
+/* ---- jobs ---- */
 
 static void pack_job_free(struct log_pack_job *j)
 {

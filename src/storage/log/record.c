@@ -51,6 +51,11 @@ void entry_head_encode(struct entry_head *h, struct slice body, uint8_t *out)
 	ASSERT(body.n <= UINT32_MAX);
 	h->body_bytes = (uint32_t)body.n;
 	h->body_crc = crc32c(0, body.p, body.n);
+	entry_head_write(h, out);
+}
+
+void entry_head_write(struct entry_head *h, uint8_t *out)
+{
 	le32_put(out + ENTRY_AT_BODY_CRC, h->body_crc);
 	le32_put(out + ENTRY_AT_BODY_BYTES, h->body_bytes);
 	out[ENTRY_AT_KIND] = h->kind;
@@ -130,6 +135,17 @@ static uint8_t *bytes_put(uint8_t *at, struct slice s)
 	return at + s.n;
 }
 
+static inline void record_compute_crc(uint8_t *p)
+{
+	le32_put(p + RECORD_AT_CRC, crc32c(0, p + RECORD_AT_LENGTH, le32_get(p + RECORD_AT_LENGTH) - RECORD_AT_LENGTH));
+}
+
+void batch_compute_crcs(struct buf *b)
+{
+	for (size_t at = BATCH_HEAD_BYTES; at < b->n; at += le32_get(b->p + at + RECORD_AT_LENGTH))
+		record_compute_crc(b->p + at);
+}
+
 void record_append(struct buf *b, const struct record *r)
 {
 	ASSERT(r->subject.n <= UINT16_MAX && r->headers.n <= UINT32_MAX && r->payload.n <= UINT32_MAX);
@@ -138,6 +154,7 @@ void record_append(struct buf *b, const struct record *r)
 
 	uint8_t *p = buf_reserve(b, bytes);
 	le64_put(p + bytes - 8, 0); /* the padding */
+	le32_put(p + RECORD_AT_CRC, 0);
 	le32_put(p + RECORD_AT_LENGTH, (uint32_t)bytes);
 	p[RECORD_AT_KIND] = r->kind;
 	p[RECORD_AT_FLAGS] = r->flags;
@@ -150,7 +167,6 @@ void record_append(struct buf *b, const struct record *r)
 	le64_put(p + RECORD_AT_LINEAGE_BYTES, r->lineage.n);
 	uint8_t *end = bytes_put(bytes_put(bytes_put(p + RECORD_HEAD_BYTES, r->subject), r->headers), r->payload);
 	(void)bytes_put(bytes_put(end, r->trailer), r->lineage);
-	le32_put(p + RECORD_AT_CRC, crc32c(0, p + RECORD_AT_LENGTH, bytes - RECORD_AT_LENGTH));
 	b->n += bytes;
 }
 
@@ -159,7 +175,9 @@ void batch_add(struct buf *b, const struct record *r)
 	ASSERT(b->n >= BATCH_HEAD_BYTES);
 	const uint32_t count = le32_get(b->p + BATCH_AT_RECORD_COUNT) + 1;
 	ASSERT(count <= BATCH_RECORDS_ATOMIC_MAX);
+	const size_t at = b->n;
 	record_append(b, r);
+	record_compute_crc(b->p + at);
 	le32_put(b->p + BATCH_AT_RECORD_COUNT, count);
 }
 
@@ -398,7 +416,7 @@ static void record_erase(uint8_t *p, uint64_t bytes)
 {
 	p[RECORD_AT_FLAGS] |= RECORD_ERASED;
 	memset(p + RECORD_HEAD_BYTES, 0, bytes - RECORD_HEAD_BYTES);
-	le32_put(p + RECORD_AT_CRC, crc32c(0, p + RECORD_AT_LENGTH, bytes - RECORD_AT_LENGTH));
+	record_compute_crc(p);
 }
 
 bool entry_erasable(struct slice body, const uint64_t *seqs, size_t count)

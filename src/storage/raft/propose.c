@@ -64,6 +64,7 @@ enum err group_propose(struct group *g, struct proposal *p, struct buf *body, en
 	c->g = g;
 	c->p = p;
 	p->bytes = bytes;
+	p->stored_bytes = body->n;
 	p->proposed_ns = io_now_precise_ns(g->set->io);
 	p->term = g->raft.current_term;
 	p->link = (struct list) { 0 };

@@ -1,5 +1,7 @@
 # One test per source file of log.
+thebes_test(unit_log_bottleneck SOURCES test_bottleneck.c MODULES log)
 thebes_test(unit_log_record SOURCES test_record.c MODULES log)
+thebes_test(unit_log_pack SOURCES test_pack.c MODULES log PRIVATE_OF log)
 thebes_test(unit_log_segment SOURCES test_segment.c MODULES log PRIVATE_OF log)
 thebes_test(unit_log_segment_damage SOURCES test_segment_damage.c MODULES log PRIVATE_OF log)
 thebes_test(unit_log_state_batch SOURCES test_state_batch.c MODULES log)

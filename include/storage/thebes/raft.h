@@ -140,7 +140,7 @@ struct raft_groups {
 			struct raft_io_snapshot_put *req, int status); /* libraft's; NULL: not known yet */
 	} recent;                                                      /* applied entries in memory */
 	uint64_t refused_frame_logged_ms;
-	unsigned group_count, snapshot_send_count, salvage_count;
+	unsigned group_count, snapshot_send_count, small_snapshot_send_count, salvage_count;
 	struct {
 		bool lacks_messages;    /* this process has called raft_doubt_sole_voters */
 		bool has_accepted_loss; /* in any group, since then or since the start */

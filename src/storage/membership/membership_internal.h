@@ -186,7 +186,6 @@ uint16_t members_voting(const struct membership *m);
 bool catalogue_votes_only_move(const struct membership *m);
 /* On the leader of the catalogue: returns false while a record is being written that may change these voters. */
 bool members_voting_is_final(const struct membership *m);
-uint16_t balance_unwanted_voters(const struct membership *m);
 void balance_on_profile(struct membership *m, const struct relay_msg *in);
 void balance_on_holds(struct membership *m, const struct relay_msg *in);
 void balance_on_load_question(struct membership *m, const struct relay_msg *in);

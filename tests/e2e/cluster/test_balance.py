@@ -7,12 +7,14 @@ import re
 import time
 import urllib.request
 from collections import Counter
+from collections.abc import Callable
+from typing import Any
 
 import pytest
 
 from support.cli_run import thebes
-from support.harness import eventually, free_port, nth_seq
-from support.replicas import RETRIED, Load, Nodes, all_current, lead_at, leader_of, read_all, request, stream_info
+from support.harness import Server, eventually, free_port, nth_seq
+from support.replicas import RETRIED, Load, Nodes, all_current, lead_at, leader_of, publish, read_all, request, stream_info
 from support.web_client import Web
 from targets import Hooks
 
@@ -254,6 +256,23 @@ async def test_chosen_leaders_stay_and_balancing_can_be_switched_off(make_server
     three.config = "healing { delay: 200ms, manual_hold: 0 }"
     three.reload()
     await balance(nc, lambda report: figures(report, "leaders") == [4, 4, 4], "the end of the holds")
+
+
+@pytest.mark.bulk
+async def test_a_drain_of_many_small_streams_keeps_their_messages_and_the_usage(make_server: Callable[..., Server], connect: Callable[..., Any]) -> None:
+    four = Tagged(make_server, [""] * 4, QUICK, journal="slot_size: 4MB, slot_count: 4").start()
+    nc = await connect(four[0])
+    await create_many(nc, 100)
+    await create_many(nc, 100, "ONE", replicas=1)
+    names = [f"{prefix}{i}" for prefix in ("B", "ONE") for i in range(100)]
+    for name in names:
+        await publish(nc.jetstream(), f"{name.lower()}.a", name)
+    stored = sum([(await stream_info(nc, name))["state"]["bytes"] for name in names])
+
+    assert (await cluster(four[0], "drain", "n3"))[0] == 0
+    assert sum(figures(await balance(nc, lambda report: figures(report, "replicas")[3] == 0), "replicas")) == 400
+    assert [(await stream_info(nc, name))["state"]["messages"] for name in names] == [1] * len(names)
+    await eventually(lambda: request(nc, "INFO"), lambda info: (info["streams"], info["storage"]) == (200, stored), "the usage")
 
 
 @pytest.mark.bulk

@@ -70,8 +70,9 @@ struct balance {
 
 /* ---- place.c ---- */
 
-/* Describes the members with the replicas, reservations and leaders of all rows. Borrows tags until the turn ends. */
+/* Describes the members with the replicas and reservations of all rows, but no leaders. Borrows tags until the turn ends. */
 void place_model(const struct membership *m, struct plan_cluster *out);
+void place_count_leaders(const struct membership *m, struct plan_cluster *c); /* visits all rows */
 struct plan_need place_need(const struct plan_cluster *c, struct slice account, const struct stream_config *config);
 /* Returns the configuration in the row, or NULL if this node has no station for it. */
 const struct stream_config *row_config(const struct membership *m, const struct catalogue_stream *row);
@@ -102,9 +103,10 @@ bool holds_send(struct membership *m, unsigned number); /* false: lost */
 
 /* ---- auto_replicas.c ---- */
 
-/* Gives more replicas to a stream that can have them now. Returns true if there is such a stream. */
-bool auto_replicas_raise(struct membership *m, const struct plan_cluster *c, const struct plan_stream *streams,
-	size_t count, unsigned copying_count, unsigned moves_max);
+/* Gives more replicas to streams that can have them now, with the moves that the plan has left. Returns the number of
+ * these streams. */
+unsigned auto_replicas_raise(struct membership *m, struct plan_cluster *c, const struct plan_stream *streams,
+	size_t count, const struct plan_options *o, struct plan *plan);
 
 /* ---- rounds.c ---- */
 

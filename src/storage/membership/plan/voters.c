@@ -24,12 +24,13 @@ static uint16_t voters_choose(const struct plan_cluster *c, uint16_t members, un
 {
 	uint16_t voters = 0;
 	while (nodes_count(voters) < count && voters != members) {
-		int best = PLAN_NO_NODE;
+		unsigned best_rank = UINT32_MAX;
+		int best = 0;
 		for (int i = 0; members >> i; i++) {
-			if (!nodes_have(members, i) || nodes_have(voters, i)) continue;
-			if (best == PLAN_NO_NODE ||
-				voter_rank(c, i, voters, count) < voter_rank(c, best, voters, count))
-				best = i;
+			const unsigned rank = voter_rank(c, i, voters, count);
+			if (!nodes_have(members, i) || nodes_have(voters, i) || rank >= best_rank) continue;
+			best = i;
+			best_rank = rank;
 		}
 		voters |= node_bit(best);
 	}
@@ -60,7 +61,11 @@ uint16_t plan_critical_zone(const struct plan_cluster *c, uint16_t voters)
 unsigned plan_zone_count(const struct plan_cluster *c)
 {
 	unsigned count = 0, rest = cluster_members(c) & ~c->zoneless;
-	for (; rest; count++) rest &= ~(unsigned)zone_nodes(c, __builtin_ctz(rest));
+	for (int i = 0; rest >> i; i++) {
+		if (!nodes_have(rest, i)) continue;
+		rest &= ~(unsigned)zone_nodes(c, i);
+		count++;
+	}
 	return count;
 }
 

@@ -268,13 +268,13 @@ static void neither_a_turn_nor_a_spoke_that_does_not_read_holds_the_whole_table(
 	for (size_t key = 0; key < KEYS_MAX; key++) client_subscribe(b, key);
 	for (size_t i = 0; i < SPOKES_MAX; i++) spoke_connect(b, i, (int)i + 1, false)->stream.takes_late = i % 30;
 
-	assert_true(bed_settle(b) < 256 * 1024); /* of 30 MiB */
+	assert_true(bed_settle(b) < (size_t)256 * 1024); /* of 30 MiB */
 	for (size_t i = 0; i < SPOKES_MAX; i++) {
 		const struct spoke *s = &b->spokes[i];
 		assert_true(s->stream.takes_late ? s->line_count < KEYS_MAX / 2 : s->line_count == KEYS_MAX);
 	}
 	LIST_EACH (at, &b->leafs->all)
-		assert_true(conn_pending_bytes(&CONTAINER_OF(at, struct leaf, link)->conn) < 60 * 1024);
+		assert_true(conn_pending_bytes(&CONTAINER_OF(at, struct leaf, link)->conn) < (size_t)60 * 1024);
 
 	spoke_resume_reading(&b->spokes[1]);
 	(void)bed_settle(b);

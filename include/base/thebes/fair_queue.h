@@ -50,7 +50,7 @@ struct fair_queue {
 	struct lane_owner server;
 	struct heap accounts;  /* of struct lane_account (owned), by the bytes that they have been served */
 	struct list all;       /* the same */
-	uint64_t served_bytes; /* by an account that always had frames; a new one starts just before */
+	uint64_t served_bytes; /* by the account that was last, before its frame; a new one starts near it */
 	uint64_t seed, last_number;
 	size_t frame_count, stream_lane_bytes;
 	size_t kernel_bytes_max; /* as set on the conn's socket; 0: not set */
@@ -61,8 +61,9 @@ void fair_queue_init(struct fair_queue *fq, const struct fair_queue_ops *ops, st
 	struct mem_quota *memory, uint64_t seed);
 void fair_queue_clear(struct fair_queue *fq); /* drops all frames and resumes their senders; it needs no other deinit */
 
-/* Queues a frame: the concatenation of `parts`, copied. */
-void fair_queue_add(struct fair_queue *fq, const struct lane_label *label, const struct slice *parts, unsigned count);
+/* Queues a frame: `head` and then the `parts`, copied. Returns true if it has joined the stream lane. */
+bool fair_queue_add(struct fair_queue *fq, const struct lane_label *label, struct slice head, const struct slice *parts,
+	unsigned count);
 void fair_queue_send_next(struct fair_queue *fq); /* a frame must be waiting */
 void fair_queue_send_all(struct fair_queue *fq);  /* for a link that closes after its output */
 /* A stream of this node stores a message of the sender. Later frames of LANE_STORED may be copies of it, so they follow

@@ -6,8 +6,8 @@
  *               └─ no leader is known ─> held in order ─┬─ a leader appears ─> sent, or delivered here
  *                                                       └─ time is over ─> handler.refuse
  *
- * A slow link is not a missing leader. Messages join the route's queue in order, their publishers wait for it
- * (thebes/congestion.h), and held messages do not expire while the route makes progress.
+ * A slow link is not a missing leader. Messages join their account's lane of the route, and their publishers wait for
+ * it (thebes/congestion.h). Held messages do not expire while the route makes progress.
  *
  * Messages travel on the channel of core messages, behind the interest in their reply subject. The node of the client
  * checks its permissions and sends the results along. Loop thread only. */

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The frames that wait for a slow link, and their order. The account that has been served the fewest bytes is next
  * (fair queueing). Frames are numbered as they arrive. If the chosen frame must not overtake an older one, that one is
- * sent in its place, so no account is ever blocked. An account, a sender and a stream have state only while their frames
- * wait. */
+ * sent in its place, so no account is ever blocked. All state ends with the backlog. */
 #include "thebes/fair_queue.h"
 
 #include "thebes/net.h"
 
 enum {
 	BLOCK_BYTES_MAX = 60 * 1024, /* unless one frame is larger */
+	HEAD_START_BYTES = 4 * 1024, /* of a new account, so that a short exchange waits for no round of the others */
 	STREAM_MARK_BYTES = 512 * 1024,
 	RESERVE_PARTS = 16, /* light accounts share this part of the mark */
 };
@@ -228,7 +228,7 @@ static struct lane_account *lane_account_new(struct fair_queue *fq, struct lane_
 	lane_init(&a->core, a, fq->ops->kind);
 	map_init(&a->senders, fq->seed, tally_key);
 	list_push_back(&fq->all, &a->link);
-	heap_insert(&fq->accounts, &a->turn, fq->served_bytes - 1);
+	heap_insert(&fq->accounts, &a->turn, fq->served_bytes - HEAD_START_BYTES);
 	return a;
 }
 
@@ -265,7 +265,7 @@ void fair_queue_init(struct fair_queue *fq, const struct fair_queue_ops *ops, st
 	struct mem_quota *memory, uint64_t seed)
 {
 	ASSERT(conn || (ops->send && ops->idle_ns));
-	*fq = (struct fair_queue) { .ops = ops, .conn = conn, .served_bytes = 1, .seed = seed };
+	*fq = (struct fair_queue) { .ops = ops, .conn = conn, .served_bytes = HEAD_START_BYTES, .seed = seed };
 	mem_quota_init(&fq->memory, memory, 0);
 	list_init(&fq->all);
 }
@@ -281,11 +281,12 @@ void fair_queue_clear(struct fair_queue *fq)
 	ASSERT(fq->bytes == 0 && fq->memory.used_bytes == 0);
 }
 
-void fair_queue_add(struct fair_queue *fq, const struct lane_label *label, const struct slice *parts, unsigned count)
+bool fair_queue_add(struct fair_queue *fq, const struct lane_label *label, struct slice head, const struct slice *parts,
+	unsigned count)
 {
-	size_t bytes = 0;
+	size_t bytes = head.n;
 	for (unsigned i = 0; i < count; i++) bytes += parts[i].n;
-	ASSERT(bytes > 0 && bytes <= UINT32_MAX);
+	ASSERT(head.n > 0 && bytes <= UINT32_MAX);
 	const size_t size = lane_frame_size(bytes);
 
 	struct lane_account *a = lane_account_find(fq, label->owner);
@@ -300,7 +301,8 @@ void fair_queue_add(struct fair_queue *fq, const struct lane_label *label, const
 	if (label->stream) f->stream = tally_add(fq, &lane->streams, label->stream, size);
 	if (label->kind == LANE_INTEREST) a->interest_number = f->number;
 
-	uint8_t *to = (uint8_t *)(f + 1);
+	memcpy(f + 1, head.p, head.n);
+	uint8_t *to = (uint8_t *)(f + 1) + head.n;
 	for (unsigned i = 0; i < count; to += parts[i++].n)
 		if (parts[i].n) memcpy(to, parts[i].p, parts[i].n);
 
@@ -308,6 +310,7 @@ void fair_queue_add(struct fair_queue *fq, const struct lane_label *label, const
 	fq->frame_count++;
 	if (fq->conn) fq->conn->queued_bytes = fq->bytes;
 	if (lane == &a->stream) fq->stream_lane_bytes += size;
+	return lane == &a->stream;
 }
 
 void fair_queue_note_stored(struct lane_owner *owner, uint64_t sender)
@@ -354,27 +357,36 @@ static struct lane *fair_queue_find_earlier(struct fair_queue *fq, const struct 
 	return NULL;
 }
 
+/* An account without frames stays until the others have caught up with it. Else it could return without its debt. */
+static struct lane_account *fair_queue_next_account(struct fair_queue *fq)
+{
+	for (;;) {
+		struct lane_account *a = CONTAINER_OF(heap_min(&fq->accounts), struct lane_account, turn);
+		if (a->stream.head || a->core.head) return a;
+		lane_account_free(a);
+	}
+}
+
 void fair_queue_send_next(struct fair_queue *fq)
 {
-	struct lane_account *payer = CONTAINER_OF(heap_min(&fq->accounts), struct lane_account, turn);
+	ASSERT(fq->bytes > 0);
+	struct lane_account *payer = fair_queue_next_account(fq);
 	struct lane *lane = lane_account_choose(payer);
 	for (struct lane *earlier; (earlier = fair_queue_find_earlier(fq, lane_first(lane))) != NULL;) lane = earlier;
 
 	const struct lane_frame *f = lane_first(lane);
 	const struct slice frame = slice_of(f + 1, f->bytes);
-	const uint64_t served_bytes = payer->turn.key + frame.n;
-	fq->served_bytes += frame.n / fq->accounts.count;
+	const uint64_t served_bytes = payer->turn.key;
+	fq->served_bytes = u64_max(fq->served_bytes, served_bytes);
 	heap_remove(&fq->accounts, &payer->turn);
-	heap_insert(&fq->accounts, &payer->turn, served_bytes);
-	fq->served_bytes = u64_max(u64_min(fq->served_bytes, served_bytes), heap_min(&fq->accounts)->key);
+	heap_insert(&fq->accounts, &payer->turn, served_bytes + frame.n);
 
 	if (fq->ops->send)
 		fq->ops->send(fq, frame, f->stream ? f->stream->key : 0);
 	else
 		conn_write(fq->conn, frame);
-	struct lane_account *a = lane->account;
 	lane_pop(lane);
-	if (!a->stream.head && !a->core.head) lane_account_free(a);
+	if (fq->bytes == 0) fair_queue_clear(fq);
 }
 
 void fair_queue_send_all(struct fair_queue *fq)

@@ -10,7 +10,7 @@ struct lane_account;
 
 /* Embedded in an account, and zeroed. It must outlive its frames. */
 struct lane_owner {
-	struct lane_account *first; /* borrowed: one for each link at which its frames wait */
+	struct lane_account *first; /* borrowed: one for each link at which it is part of a backlog */
 };
 
 enum lane_kind {

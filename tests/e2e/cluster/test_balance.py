@@ -14,7 +14,18 @@ import pytest
 
 from support.cli_run import thebes
 from support.harness import Server, eventually, free_port, nth_seq
-from support.replicas import RETRIED, Load, Nodes, all_current, lead_at, leader_of, publish, read_all, request, stream_info
+from support.replicas import (
+    RETRIED,
+    Load,
+    Nodes,
+    all_current,
+    lead_at,
+    leader_of,
+    publish,
+    read_all,
+    request,
+    stream_info,
+)
 from support.web_client import Web
 from targets import Hooks
 

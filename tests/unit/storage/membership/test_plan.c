@@ -422,7 +422,7 @@ static void every_cluster_comes_to_rest(void **state)
 static struct bench *bench_of_zones(const char *zones)
 {
 	char texts[PLAN_NODES_MAX][4] = { { 0 } };
-	const char *tags[PLAN_NODES_MAX];
+	const char *tags[PLAN_NODES_MAX] = { 0 };
 	const unsigned count = (unsigned)strlen(zones);
 	for (unsigned i = 0; i < count; i++) {
 		if (zones[i] != '-') memcpy(texts[i], (const char[]) { 'z', ':', zones[i] }, 3);

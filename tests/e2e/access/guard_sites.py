@@ -175,6 +175,7 @@ class Site:
         if not is_thebes:
             return text
         provider = keys.provider.config("{ name: all, when: \"true\", account: staff, management: true }") if self.has_provider else ""
+        text += '\nping_interval: "1h"'  # visitors answer no PING, and a silent leaf connection is closed after seconds
         return f'{text}\n{provider}web {{ listen: "127.0.0.1:{addresses["web"]}" }}\njournal {{ slot_size: 1MB, slot_count: 4 }}\nmax_payload: 64KB\n'
 
     # ---- the manual's rules ----

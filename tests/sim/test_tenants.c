@@ -334,7 +334,7 @@ static void only_the_messages_of_the_burst_are_dropped(void **state)
 	for (unsigned i = 0; i < 10; i++) {
 		publish_numbered(bursts.publisher, "there", 0, 20, FRAME_BYTES);
 		bed_run_for(b, MILLIS(20));
-		publish_numbered(client, "light", i, 1, 2 * FRAME_BYTES);
+		publish_numbered(client, "light", i, 1, 2 * (size_t)FRAME_BYTES);
 		bed_run_for(b, MILLIS(200));
 	}
 	expect_sequence(b, &light, 10);

@@ -98,12 +98,12 @@ static void accounts_share_by_bytes_even_if_one_keeps_returning(void **state)
 {
 	struct link *l = *state;
 	for (unsigned i = 0; i < 5000; i++) (void)add(l, label_of(l, 0, 1, LANE_CORE), 1000);
-	while (l->sent_bytes[0] < 4000 * 1000) {
+	while (l->sent_bytes[0] < 4000000) {
 		if (l->places[l->added_count - 1] || l->added_count == 5000)
 			add_burst(l, label_of(l, 1, 2, LANE_CORE), 1);
 		fair_queue_send_next(&l->queue);
 	}
-	assert_in_range(l->sent_bytes[1], 3500 * 1000, 4500 * 1000);
+	assert_in_range(l->sent_bytes[1], 3500000, 4500000);
 }
 
 static void stream_traffic_passes_only_the_burst_of_another_sender(void **state)
@@ -230,7 +230,7 @@ static void large_deliveries_of_5000_accounts_have_a_common_bound(void **state)
 static void the_send_window_follows_the_rate(void **state)
 {
 	const struct send_window_bounds bounds = { MILLIS(50), 16 * KIB, 2 * MIB };
-	static const uint64_t bytes_each_ms[] = { 100, 1000 * 1000, 10 * 1000, 100 };
+	static const uint64_t bytes_each_ms[] = { 100, 1000000, 10000, 100 };
 	struct send_window window = { 0 };
 	uint64_t now_ns = SECONDS(1), sent_bytes = 0;
 	(void)state;

@@ -10,7 +10,7 @@
 /* The setting can only lower the limit. */
 static uint64_t budgets_limit_bytes(const struct node *n)
 {
-	const uint64_t set_bytes = 0, read_bytes = n->memory_limit.bytes;
+	const uint64_t set_bytes = n->conf.memory_limit_bytes, read_bytes = n->memory_limit.bytes;
 	return set_bytes && read_bytes ? u64_min(set_bytes, read_bytes) : u64_max(set_bytes, read_bytes);
 }
 

@@ -224,8 +224,7 @@ enum err settings_resolver_tls(struct io *io, const struct conf *c, struct tls_c
 #define UNBUDGETED_BYTES (64 * MIB)
 
 /* Returns half of the limit, and less in a small container: the rest of the process needs up to 64 MiB, and charges
- * may exceed the budget by an eighth (net_is_flooded). Each client that does not read costs another 384 KiB in the
- * kernel. */
+ * may exceed the budget by an eighth (net_is_flooded). */
 uint64_t settings_memory_budget(const struct conf *c, uint64_t memory_bytes)
 {
 	const uint64_t others = UNBUDGETED_BYTES, least = 8 * MIB;

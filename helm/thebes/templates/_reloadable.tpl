@@ -271,6 +271,7 @@ outbound_allow: true
 proxy_from_environment: true
 proxy_allow: true
 backup_key: true
+memory_limit: true
 memory_budget: true
 memory_full_percent: true
 tls: true

@@ -489,7 +489,7 @@ struct conf {
 	int64_t max_workers;
 	bool require_landlock;
 	/* Limit for message payload in memory, of all connections and queues; 0: half of the process's limit. */
-	uint64_t memory_budget_bytes;
+	uint64_t memory_limit_bytes, memory_budget_bytes;
 	int64_t memory_full_percent;
 	uint64_t busy_poll_ns; /* how long the loop polls for the next event before it sleeps; 0: never */
 	int64_t io_threads;    /* threads for sockets and TLS; 0: the loop does their work */

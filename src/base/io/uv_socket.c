@@ -222,6 +222,7 @@ static void socket_queue_handshake(struct uv_offload *o)
 {
 	struct uv_socket *s = &o->socket;
 	struct uv_thread *t = o->thread;
+	ASSERT(s->filter.ops);
 	const void *key = s->filter.ops->queue_key(s->filter.state);
 	if (!key) {
 		list_push_back(&t->handshakes, &s->link);

@@ -98,6 +98,7 @@ static void write_text(struct io *io, const char *path, const char *text)
 	struct slice bytes = slice_of_str(text);
 	assert_int_equal(io_file_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE | IO_OPEN_TRUNCATE, &f), OK);
 	assert_int_equal(io_file_write(f, 0, &bytes, 1), OK);
+	assert_int_equal(io_file_sync(f), OK);
 	io_file_close(f);
 }
 
@@ -470,6 +471,14 @@ static void the_budget_follows_the_container(void **state)
 	sim_client_free(client);
 }
 
+static void a_setting_gives_a_limit_that_cannot_be_read(void **state)
+{
+	struct bed *b = *state;
+	b->host.system_root = "machine";
+	boot(b, "memory_limit: 128MB\n");
+	assert_int_equal(b->node.memory.limit_bytes, 48 * MIB);
+}
+
 static void a_small_container_has_memory_for_the_rest_of_the_process(void **state)
 {
 	static const struct {
@@ -524,6 +533,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(memory_is_trimmed_after_a_burst_in_few_turns, setup, teardown),
 		cmocka_unit_test_setup_teardown(large_buffers_are_mapped_during_a_burst, setup, teardown),
 		cmocka_unit_test_setup_teardown(the_budget_follows_the_container, setup, teardown),
+		cmocka_unit_test_setup_teardown(a_setting_gives_a_limit_that_cannot_be_read, setup, teardown),
 		cmocka_unit_test(a_small_container_has_memory_for_the_rest_of_the_process),
 		cmocka_unit_test_setup_teardown(simultaneous_reloads_are_merged, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_reload_under_way_does_not_outlive_the_node, setup, teardown),

@@ -127,7 +127,9 @@ struct io_file {
 };
 
 void io_init(struct io *io, const struct io_ops *ops);
-/* Fires every timer that is due at `now_ns`, except those that are armed meanwhile. */
+#define IO_TURN_TIMERS_NS MILLIS(10)
+/* Fires the timers that are due at `now_ns`, except those that are armed meanwhile. After IO_TURN_TIMERS_NS it leaves the
+ * others to the next turn. */
 void io_timers_fire(struct io *io, uint64_t now_ns);
 /* Returns the first deadline in *deadline_ns; false if no timer is armed. */
 bool io_timer_next(const struct io *io, uint64_t *deadline_ns);

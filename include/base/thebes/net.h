@@ -72,6 +72,7 @@ struct net {
 	} input;                                    /* unconsumed input of all conns that can be paused (admission.c) */
 	uint64_t conn_count;
 	uint64_t work;            /* cost of this turn's input so far, in units of about 100 ns; added by the owners */
+	uint64_t input_ns;        /* measured time of this turn's input and HTTP handlers so far */
 	unsigned yielding_count;  /* conns that wait for the next turn (conn_yield) */
 	unsigned waiting_count;   /* conns that wait for a congested queue */
 	unsigned busy_turns;      /* turns in a row that ended with yielding conns */
@@ -308,6 +309,12 @@ enum {
 	NET_TURN_WORK_MAX = 100 * 1024, /* about 10 ms for all conns, then the loop looks for new input */
 	NET_INPUT_WORK_MIN = 512,       /* in any case: a short request does not wait until others are served */
 };
+#define NET_TURN_INPUT_NS MILLIS(15) /* measured, because NET_INPUT_WORK_MIN for each of many conns has no bound */
+/* Returns true if a conn has to leave all its input to the next turn. `has_yielded`: it used up its last turn. */
+static inline bool net_turn_is_full(const struct net *n, bool has_yielded)
+{
+	return n->input_ns >= NET_TURN_INPUT_NS || (has_yielded && n->work >= NET_TURN_WORK_MAX);
+}
 /* For on_data when it leaves input because the turn has become long: the input is delivered again in the next turn,
  * first to the conns that were not served in this one. */
 void conn_yield(struct conn *c, bool was_served);

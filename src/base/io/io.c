@@ -44,11 +44,13 @@ void io_timers_fire(struct io *io, uint64_t now_ns)
 	/* Timers armed from here on have a later order and a deadline not before now, so they sort behind all due
 	 * ones. */
 	const uint64_t order_last = io->timers.order_next;
+	const uint64_t end_ns = io_now_precise_ns(io) + IO_TURN_TIMERS_NS;
 	struct heap_node *first;
 	while ((first = heap_min(&io->timers)) != NULL && first->key <= now_ns && first->order <= order_last) {
 		struct io_timer *t = CONTAINER_OF(first, struct io_timer, link_by_deadline);
 		heap_remove(&io->timers, first);
 		t->fire(t);
+		if (io_now_precise_ns(io) >= end_ns) return;
 	}
 }
 

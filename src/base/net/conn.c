@@ -376,7 +376,9 @@ static void conn_deliver_input(struct conn *c, const uint8_t *p, size_t n)
 	c->in_expected = 0;
 	bool was_secure = c->tls != NULL, had_frames = c->websocket != NULL;
 	c->delivering_input = true;
+	const uint64_t began_ns = io_now_precise_ns(c->net->io);
 	size_t used = c->ops->on_data(c, p, n);
+	c->net->input_ns += io_now_precise_ns(c->net->io) - began_ns;
 	c->delivering_input = false;
 	if (c->state != CONN_OPEN) {
 		conn_drop_input(c);

@@ -71,7 +71,7 @@ void net_turn_end(struct net *n)
 {
 	struct list *link;
 	bool flushes_all = net_flushes_all(n);
-	n->work = 0;
+	n->work = n->input_ns = 0;
 	n->handshakes.spent_ns = 0;
 	n->flood_search_bytes = 0;
 	while (flushes_all && (link = list_pop_front(&n->dirty)) != NULL)

@@ -302,7 +302,7 @@ static size_t client_on_data(struct conn *conn, const uint8_t *p, size_t n)
 	c->last_in_ns = c->clients->now_ns = io_now_ns(c->clients->io);
 	if (c->tls_open && client_detect_tls(c, p[0])) return 0;
 	struct net *net = conn->net;
-	if (c->has_yielded && net->work >= NET_TURN_WORK_MAX) {
+	if (net_turn_is_full(net, c->has_yielded)) {
 		conn_yield(conn, false);
 		return 0;
 	}

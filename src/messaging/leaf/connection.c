@@ -423,7 +423,7 @@ static size_t leaf_on_data(struct conn *conn, const uint8_t *p, size_t n)
 	l->ping.input_ns = io_now_ns(l->leafs->io);
 	if (l->opening.may_be_plain && accept_detect_tls(l)) return 0;
 	if (l->state == LEAF_UPGRADE_WAIT) return solicit_on_upgrade(l, slice_of(p, n));
-	if (l->has_yielded && net->work >= NET_TURN_WORK_MAX) {
+	if (net_turn_is_full(net, l->has_yielded)) {
 		conn_yield(conn, false);
 		return 0;
 	}

@@ -2,7 +2,6 @@
 """Placement by tags, zones and space; leaders and replicas that move by themselves; `thebes cluster drain`."""
 import asyncio
 import json
-import os
 import re
 import time
 import urllib.request
@@ -26,6 +25,7 @@ from support.replicas import (
     request,
     stream_info,
 )
+from support.store_bytes import filler
 from support.web_client import Web
 from targets import Hooks
 
@@ -294,7 +294,7 @@ async def test_a_crowded_node_gives_replicas_at_the_set_rate(make_server, connec
     for name in "SB":
         await create(nc, name, 1, ["small"])
         for _ in range(140):
-            await nc.jetstream().publish(f"{name.lower()}.a", os.urandom(30_000).hex().encode(), timeout=20)
+            await nc.jetstream().publish(f"{name.lower()}.a", filler(60_000), timeout=20)
     await balance(nc, lambda report: figures(report, "free_bytes")[0] < 5_000_000)
     assert (await create(nc, "NEW", 2))["cluster"]["leader"] != "n0" and "n0" not in await holders(nc, "NEW")
     began = time.monotonic()

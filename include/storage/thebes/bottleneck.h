@@ -23,7 +23,8 @@ struct bottleneck_sample {
 	uint64_t plain_bytes;
 	uint64_t busy_ns, busy_bytes; /* the time that so many stored bytes took, without latency; 0: not known */
 };
-/* Adds a completed transfer. A device that needs less than `slow_ns_per_byte` is no limit, because packing is slower. */
+/* Adds a completed transfer. A device that needs less than `slow_ns_per_byte` does not become the limit, because packing
+ * would gain too little. Below half of that it ceases to be. */
 void bottleneck_add(struct bottleneck *b, struct bottleneck_sample sample, uint64_t slow_ns_per_byte, uint64_t now_ns);
 static inline bool bottleneck_is_limit(const struct bottleneck *b, uint64_t now_ns)
 {

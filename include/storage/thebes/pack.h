@@ -15,6 +15,7 @@ enum { PACK_FORMAT_LEVEL = 10 };
 /* A packed batch is padded to this part of its plain size. So a limit of stored bytes also limits the memory and the
  * time that unpacking takes, and the number of records. */
 enum { PACK_RATIO_MAX = 32 };
+enum { PACK_FRAME_RECORDS_MAX = 96 };
 enum { PACK_FRAME_BYTES = 32 * 1024 };    /* a frame ends with the record that reaches this plain size */
 enum { BATCH_PACKED_MAGIC = 0x4b434150 }; /* "PACK", in the word of the batch head that is zero in a plain batch */
 

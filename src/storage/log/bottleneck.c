@@ -28,7 +28,8 @@ void bottleneck_add(struct bottleneck *b, struct bottleneck_sample sample, uint6
 	if (window_ns < BOTTLENECK_WINDOW_NS) return;
 
 	bottleneck_measure(b, window_ns, now_ns);
-	const bool is_slow = b->ns_per_kib >= slow_ns_per_byte * KIB;
+	/* A relieved device is cheaper: the journal shares the disk with smaller checkpoints. */
+	const bool is_slow = b->ns_per_kib >= slow_ns_per_byte * KIB / (bottleneck_is_limit(b, now_ns) ? 2 : 1);
 	if (is_slow && b->plain_bytes / KIB * b->ns_per_kib >= window_ns / 2)
 		b->limits_until_ns = now_ns + BOTTLENECK_HOLD_NS + window_ns;
 	b->window_ns = now_ns;

@@ -119,7 +119,8 @@ static void frame_collect(struct pack_frame *f, struct slice *records, struct bu
 	uint64_t seq = f->seq_last = f->seq_before;
 	int64_t time_ns = 0;
 	buf_clear(lean);
-	for (; records->n && all.n - records->n < PACK_FRAME_BYTES; f->record_count++) {
+	for (; records->n && f->record_count < PACK_FRAME_RECORDS_MAX; f->record_count++) {
+		if (all.n - records->n >= PACK_FRAME_BYTES) break;
 		const enum err e = record_next_verified(records, &r);
 		ASSERT(e == OK);
 		uint8_t *to = buf_reserve(lean, record_bytes(&r) - r.payload.n);

@@ -4,7 +4,7 @@
 #include "log_internal.h"
 
 enum { QUEUED_BYTES_SLOW = 4 * 1024 * 1024 };
-enum { DISK_SLOW_NS_PER_BYTE = 6 }; /* packing JSON takes about 4 */
+enum { DISK_SLOW_NS_PER_BYTE = 10 }; /* 200 MB/s, shared with checkpoints. Packing JSON takes about 3 */
 enum { SMALL_BLOCK_BYTES_MAX = 16 * 1024 };
 
 struct log_pack_job {

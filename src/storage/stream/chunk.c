@@ -146,6 +146,7 @@ void chunks_clear(struct stream *s)
 	mem_free(cache->by_seq);
 	cache->by_seq = NULL;
 	cache->cap = 0;
+	cache->has_frames = false;
 }
 
 void chunks_invalidate(struct stream *s)
@@ -245,7 +246,10 @@ enum err chunks_add(struct stream *s, struct log_read_req *read, bool is_sequel)
 		entry_chunk_free(c);
 		return ERR_CORRUPT;
 	}
-	if (read->next == 0) c->index_next = 0;
+	if (read->next == 0) {
+		c->index_next = 0;
+		s->chunks.has_frames = true;
+	}
 	c->charged = sizeof *c + c->entries.cap + c->cap * sizeof *c->at;
 	/* Retention reads the oldest messages before it removes them. */
 	while (s->chunks.count > CHUNKS_FEW && chunk_seq_last(s->chunks.by_seq[0]) < s->machine.seqs.first_seq)
@@ -294,6 +298,7 @@ uint64_t chunks_continue(struct stream *s, uint64_t seq, bool is_scan)
 {
 	uint32_t position = cache_position(&s->chunks, seq);
 	struct chunk *c = position ? s->chunks.by_seq[position - 1] : NULL;
+	if (!is_scan && s->chunks.has_frames) return 0;
 	if (!c || seq - chunk_seq_last(c) > (is_scan ? SEQ_BLOCK_SEQS : BATCH_RECORDS_MAX)) return 0;
 	c->is_passed |= is_scan;
 	return c->index_next;

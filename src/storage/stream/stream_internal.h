@@ -74,6 +74,7 @@ struct chunk_cache {
 	uint32_t count, cap;
 	size_t bytes;
 	uint64_t generation; /* entries that were read in an earlier one must not be added */
+	bool has_frames;     /* of packed entries: a get that reads on behind a chunk would unpack far more */
 	struct io_timer idle;
 	struct read_ahead *ahead; /* borrowed: the log holds it; NULL: none */
 };
@@ -165,6 +166,11 @@ struct stream_eviction {
 	uint64_t logged_ns; /* of the last line about those; 0: never */
 };
 
+/* The backoff for payloads that do not shrink (packing.c), in batches. */
+struct stream_packing {
+	uint8_t pause_count, pause_left;
+};
+
 /* While an operator accepts the loss of damaged data (accept_loss.c). */
 struct stream_rebuild {
 	struct machine_rebuild *index; /* owned; NULL: none */
@@ -213,6 +219,7 @@ struct stream {
 	uint64_t held_after_seq;        /* with is_batch_held: the last sequence before the held records */
 	struct payload_hasher hasher;
 	struct stream_inflight inflight;
+	struct stream_packing packing;
 	struct stream_req config_req;
 	struct io_timer config_timer;
 	uint64_t forgotten_seq; /* no message is a duplicate of one up to this sequence */

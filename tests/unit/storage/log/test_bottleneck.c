@@ -3,7 +3,7 @@
 
 #include "thebes/bottleneck.h"
 
-enum { SLOW_NS_PER_BYTE = 6, STEP_MS = 10 };
+enum { SLOW_NS_PER_BYTE = 10, STEP_MS = 10 };
 
 struct device {
 	struct bottleneck b;
@@ -30,7 +30,7 @@ static void a_slow_device_stays_the_limit_while_packing_relieves_it(void **state
 	(void)state;
 	assert_in_range(carry(&d, 1000, 60, 1, 16), 700, 850);
 	assert_int_equal(carry(&d, 5000, 60, 10, 16), 5000);
-	assert_int_equal(carry(&d, 60000, 200, 4, 16), 60000);
+	assert_int_equal(carry(&d, 60000, 200, 4, 8), 60000);
 	assert_in_range(carry(&d, 5000, 10, 4, 16), 0, 700);
 }
 
@@ -39,6 +39,7 @@ static void a_fast_or_idle_device_is_no_limit(void **state)
 	struct device d = { 0 };
 	(void)state;
 	assert_int_equal(carry(&d, 5000, 500, 1, 2), 0);
+	assert_int_equal(carry(&d, 5000, 120, 1, 8), 0);
 	assert_int_equal(carry(&d, 5000, 25, 1, 16), 0);
 }
 

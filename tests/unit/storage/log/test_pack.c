@@ -39,6 +39,7 @@ static struct buf packed_of(const struct buf *plain)
 
 static struct entry_head add_entry(uint64_t index, const struct buf *body, struct buf *entries)
 {
+	ASSERT(body->p);
 	struct entry_head h = { .kind = ENTRY_COMMAND,
 		.group = 7,
 		.index = index,

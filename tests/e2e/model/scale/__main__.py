@@ -141,7 +141,6 @@ class Search:
     def measure(self, call: Call) -> None:
         result = self.begin(name_of(call), call.row)
         callers, targets = self.callers, self.targets(call)
-        callers.keep_alive()
         errors = callers.create(call.kinds, targets) if call.changes else []
         self.figures()
 

@@ -32,11 +32,6 @@ class Caller:
             self.connections[user].ping_seconds()
         return self.connections[user]
 
-    def keep_alive(self) -> None:
-        """Reads the PINGs, and answers that have come late."""
-        for connection in self.connections.values():
-            connection.ping_seconds()
-
     def prepare(self, call: Call) -> tuple[Callable[[], None], Callable[[], Answer]]:
         """Connects, and returns the functions that send the call and read its answer."""
         return self.prepare_http(call) if call.is_http else self.prepare_request(call)
@@ -90,10 +85,6 @@ class Callers:
         self.all = [Caller(site) for _ in range(count + 1)]  # one more for the single call
         self.threads = ThreadPoolExecutor(len(self.all))
         self.admin = site.connect("admin")
-
-    def keep_alive(self) -> None:
-        self.admin.ping_seconds()
-        list(self.threads.map(Caller.keep_alive, self.all))
 
     def values(self, name: str = "") -> Values:
         number = next(self.numbers)

@@ -28,6 +28,7 @@ LEAF_SUBJECT_COUNT = 20
 CONFIG = f"""http: "127.0.0.1:-1"
     journal {{ slot_size: 8MiB }}
     healing {{ balance_leaders: false, balance_replicas: false }}
+    ping_interval: "10h"  # the callers read only when they wait for an answer
     outbound_allow: ["127.0.0.1"]
     mqtt {{ listen: "127.0.0.1:-1" }}
     accounts {{

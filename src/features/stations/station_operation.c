@@ -188,6 +188,7 @@ void operation_scan(struct station_operation *op, unsigned item, const struct li
 	c->is_seeking = scan->from.n > 0;
 	c->call.is_large = scan->is_large;
 	c->call.body = json_object();
+	if (scan->flag) json_field_set(c->call.body, scan->flag, json_true());
 	scan_move(c, scan->offset - (c->is_seeking && scan->offset > 0));
 }
 

@@ -132,6 +132,7 @@ struct list_scan {
 	uint64_t offset;           /* with `from`: where that name is expected */
 	bool takes_one_page;       /* it ends with the first page that has an entry to take */
 	bool is_large;             /* see struct operation_call */
+	const char *flag;          /* static: a member that is true in each request; may be NULL */
 };
 void operation_scan(struct station_operation *op, unsigned item, const struct list_scan *scan, const char *format, ...)
 	printf_like(4, 5);

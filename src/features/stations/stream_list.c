@@ -107,7 +107,9 @@ static void batch_note_end(struct station_operation *op, json_t *answer)
 static void batch_scan(
 	struct station_operation *op, operation_take_fn *take, operation_answer_fn *done, const char *verb)
 {
+	const bool has_only_queues = op->kind == REQUEST_QUEUE_LIST && !op->is_on_nats_server;
 	const struct list_scan scan = { .key = "streams",
+		.flag = has_only_queues ? "thebes_queues" : NULL, /* STREAM.NAMES and servers of 0.6.0 ignore it */
 		.take = take,
 		.done = done,
 		.offset = op->list.position,

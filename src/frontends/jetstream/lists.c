@@ -15,6 +15,7 @@
 #include "thebes/nats_version.h"
 #include "thebes/station_by_name.h"
 #include "thebes/station_index.h"
+#include "thebes/station_requests.h"
 #include "thebes/stored_user.h"
 
 /* ---- names and list ---- */
@@ -31,6 +32,7 @@ struct listing {
 	enum { SENDER_UNREAD, SENDER_READ, SENDER_MISSING } sender_state;
 	struct auth_session sender; /* owned, with SENDER_READ */
 	bool names;
+	bool has_only_queues;
 	bool is_gathered;      /* `b` gets the names for api_gather */
 	size_t gathered_bytes; /* an estimate of what it will collect */
 };
@@ -93,17 +95,37 @@ static bool listing_admit(struct listing *l, size_t tested_count, size_t candida
 	return api_queue_admit(l->request, work, l->names ? api_stream_names : api_stream_list);
 }
 
-static bool listing_take_by_subject(struct listing *l)
+/* Partition 1 decides for its station, so a change that has reached only some partitions does not divide it. */
+static bool listing_is_of_queue(const struct listing *l, const struct station *s)
+{
+	const char *stream = station_listed_config(s)->name;
+	const unsigned number = stream_partition_number(stream);
+	if (number == 0) return false;
+
+	const struct slice name = slice_of(stream, (size_t)(strrchr(stream, '$') - stream));
+	const struct station *first =
+		number == 1 ? s : stations_find_partition(l->stations, l->request->account->name, name, 1);
+	const struct stream_config *config = station_listed_config(first ? first : s);
+	return config->retention == STREAM_INTEREST && config->stages.needs_group;
+}
+
+static bool listing_matches(const struct listing *l, const struct station *s)
+{
+	if (l->has_only_queues && !listing_is_of_queue(l, s)) return false;
+	return !l->subject.n || stream_config_overlaps(station_listed_config(s), l->subject);
+}
+
+static bool listing_take_matching(struct listing *l)
 {
 	const struct slice account = l->request->account->name;
 	struct sorted_array found = { 0 };
-	const bool is_narrow = stations_search(l->stations, account, l->subject, &found);
+	const bool is_narrow = l->subject.n && stations_search(l->stations, account, l->subject, &found);
 	const struct sorted_array candidates = is_narrow ? found : stations_named(l->stations, account, SLICE_NULL);
 	const bool is_admitted = listing_admit(l, candidates.count, candidates.count);
 
 	for (size_t i = 0; is_admitted && i < candidates.count; i++) {
 		struct station *s = candidates.items[i];
-		if (!stream_config_overlaps(station_listed_config(s), l->subject) || listing_hides(l, s)) continue;
+		if (!listing_matches(l, s) || listing_hides(l, s)) continue;
 		if (l->total++ >= l->offset && l->shown < l->limit) listing_show(l, s);
 	}
 	sorted_array_deinit(&found);
@@ -212,8 +234,10 @@ static void list_streams(struct api_request *r, bool names)
 	if (!api_optional_body(r, params, COUNT_OF(params), &root)) return;
 	const bool adds_time = names && json_is_true(json_object_get(root, "thebes_time"));
 	l.is_gathered = !names && r->api->membership;
+	l.has_only_queues = !names && json_is_true(json_object_get(root, "thebes_queues"));
+	const bool is_filtered = l.subject.n || l.has_only_queues;
 	const bool is_taken =
-		listing_take_station(&l) || (l.subject.n ? listing_take_by_subject(&l) : listing_take_all(&l));
+		listing_take_station(&l) || (is_filtered ? listing_take_matching(&l) : listing_take_all(&l));
 	if (l.sender_state == SENDER_READ) auth_session_release(&l.sender);
 	json_decref(root);
 	if (!is_taken) return;

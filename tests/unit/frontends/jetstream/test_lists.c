@@ -143,10 +143,32 @@ static void filters_of_a_work_queue_are_not_compared_with_all(void **state)
 	bed_close(&b);
 }
 
+static void a_list_of_queues_reads_no_other_stream(void **state)
+{
+	struct bed b;
+	(void)state;
+	bed_open_with_slots(&b, 16);
+	streams_create(&b);
+	bed_ask_for(&b, "$JS.API.STREAM.CREATE.plain$1", "{\"name\":\"plain$1\",\"subjects\":[\"plain$1.>\"]}",
+		"\"created\"");
+	bed_ask_for(&b, "$JS.API.STREAM.CREATE.q$1",
+		"{\"name\":\"q$1\",\"subjects\":[\"q$1.>\"],\"retention\":\"interest\","
+		"\"metadata\":{\"thebes.needs_group\":\"on\"}}",
+		"\"created\"");
+	bed_ask_for(&b, "$JS.API.STREAM.CREATE.q$2", "{\"name\":\"q$2\",\"subjects\":[\"q$2.>\"]}", "\"created\"");
+
+	bed_ask_for(&b, "$JS.API.STREAM.LIST", "{\"thebes_queues\":true}", "\"total\":2,");
+	state_count = 0;
+	bed_ask_for(&b, "$JS.API.THEBES.STATION.QUEUE_LIST", "", "\"partitions\":2,");
+	assert_in_range(state_count, 1, STREAMS / 4);
+	bed_close(&b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(names_are_paged_and_found_by_subject),
+		cmocka_unit_test(a_list_of_queues_reads_no_other_stream),
 		cmocka_unit_test(usage_follows_changes_and_visits_only_them),
 		cmocka_unit_test(filters_of_a_work_queue_are_not_compared_with_all),
 	};

@@ -76,6 +76,10 @@ static enum err node_arm(struct node *n)
 {
 	const struct node_host *h = n->host;
 	const char *names = h->failpoint;
+	/* Tests of files and sizes must not depend on the speed of the disk. It injects no fault, so it needs no setting. */
+	const char *is_steady = h->env ? h->env(h->arg, "THEBES_TEST_NO_AUTOMATIC_PACKING") : NULL;
+	if (is_steady && *is_steady) (void)!diag_fault_set(&n->diag, SLICE("packing_only_on_request"), SLICE("always"));
+
 	if (!names && n->conf.failpoints && h->env) names = h->env(h->arg, "THEBES_FAILPOINT");
 	while (names) {
 		const char *comma = strchr(names, ',');

@@ -59,6 +59,7 @@ static enum err bed_node_start(void *arg, struct sim_node *machine, struct io *i
 		.stopped = bed_node_stopped,
 		.die = bed_node_die,
 		.state = &state_sim,
+		.failpoint = "packing_only_on_request", /* or a load would not fill the links */
 		.arg = n };
 	if (conf_load(&conf, "sim.conf", NULL, &source, &n->report) != OK) fail_msg("%s", buf_str(&n->report.errors));
 

@@ -7,10 +7,19 @@
  * no unpacking. */
 #include "stream_internal.h"
 
-enum { REQUESTED_BYTES_MIN = 256 }; /* of a batch with `compression: s2`: less does not shrink */
-enum { SAVED_PARTS_MIN = 16 };      /* a smaller part of the batch is not worth unpacking */
+enum { REQUESTED_BYTES_MIN = 256 };  /* of a batch with `compression: s2`: less does not shrink */
+enum { AUTOMATIC_BYTES_MIN = 2048 }; /* of another batch: for less, the job costs more than it saves */
+enum { PAUSE_BATCHES_MAX = 255 };
+enum { SAVED_PARTS_MIN = 16 }; /* a smaller part of the batch is not worth unpacking */
 
 static bool packing_is_forced(const struct stream *s) { return diag_fault(s->options.diag, FAULT_all_batches_packed); }
+
+static bool packing_relieves_limit(const struct stream *s)
+{
+	const struct log_packing log = log_packing(s->options.groups->log);
+	if (log.is_encrypted || diag_fault(s->options.diag, FAULT_packing_only_on_request)) return false;
+	return log.is_disk_limit || group_is_link_limited(s->group);
+}
 
 bool packing_is_wanted(struct stream *s, struct stream_batch *b)
 {
@@ -21,7 +30,20 @@ bool packing_is_wanted(struct stream *s, struct stream_batch *b)
 
 	b->pack.effort = PACK_ALL;
 	if (packing_is_forced(s)) return true;
-	return s->machine.config.compression == STREAM_S2 && b->seq_last && b->body.n >= REQUESTED_BYTES_MIN;
+	if (b->seq_last == 0) return false;
+	if (s->machine.config.compression == STREAM_S2) return b->body.n >= REQUESTED_BYTES_MIN;
+	if (b->body.n < AUTOMATIC_BYTES_MIN || !packing_relieves_limit(s)) return false;
+	if (s->packing.pause_left == 0) return true;
+
+	s->packing.pause_left--;
+	b->pack.effort = PACK_HEADS;
+	return (size_t)b->records * RECORD_HEAD_BYTES > b->body.n / SAVED_PARTS_MIN;
+}
+
+static void packing_note_payloads(struct stream_packing *p, bool have_shrunk)
+{
+	p->pause_count = have_shrunk ? 0 : (uint8_t)u64_min(2 * (uint64_t)p->pause_count + 1, PAUSE_BATCHES_MAX);
+	p->pause_left = p->pause_count;
 }
 
 static void packing_done(struct log_pack_req *r)
@@ -29,6 +51,7 @@ static void packing_done(struct log_pack_req *r)
 	struct stream_batch *b = CONTAINER_OF(r, struct stream_batch, pack);
 	struct stream *s = b->stream;
 	const size_t bytes_max = b->body.n - (packing_is_forced(s) ? 0 : b->body.n / SAVED_PARTS_MIN);
+	if (r->effort == PACK_ALL) packing_note_payloads(&s->packing, r->has_shrunk_payloads);
 	if (r->packed.n > bytes_max) {
 		diag_count(s->options.diag, COUNTER_pack_batches_unshrunk);
 		buf_deinit(&r->packed);

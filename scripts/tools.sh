@@ -182,7 +182,6 @@ PACKAGES_CI=(
 	libnats-dev # for the example in C
 	iproute2:ip nftables:nft # for tests/chaos and examples/cluster
 	libfuse3-dev e2fsprogs # for the slow disk of tests/bench
-	xfsprogs:mkfs.xfs # for unit_log_state_reflink
 	strace:strace # for the check of tests/e2e/powercut
 	mmdebstrap:mmdebstrap file:file dpkg-dev # for the installed package
 	pgbouncer mosquitto-clients default-jre-headless:java maven:mvn

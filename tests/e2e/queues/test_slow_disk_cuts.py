@@ -10,7 +10,6 @@ import pytest
 from support.cli_run import thebes
 from support.harness import eventually
 from support.powercut import Rig
-from support.store_bytes import filler
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.durability]
 
@@ -19,7 +18,7 @@ BACKLOG = 40  # jobs; more than one slot
 
 
 def body_of(number):
-    return (f"{number} ".encode() + filler(8000, number))[:8000]
+    return f"{number} ".encode().ljust(8000, b".")
 
 
 def number_of(job):

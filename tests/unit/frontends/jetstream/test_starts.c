@@ -4,8 +4,8 @@
 #include "thebes/consumer.h"
 
 /* NOLINTBEGIN(bugprone-reserved-identifier): the linker names them */
-struct sorted_array __wrap_consumers_in_order(const struct consumers *c);
-struct sorted_array __real_consumers_in_order(const struct consumers *c);
+void __wrap_consumers_each(const struct consumers *c, consumer_each_fn *each, void *arg);
+void __real_consumers_each(const struct consumers *c, consumer_each_fn *each, void *arg);
 /* NOLINTEND(bugprone-reserved-identifier) */
 
 /* After a restart the time of the first message must be read from disk. The first request waits for it. */
@@ -61,10 +61,10 @@ static void purge_may_go_beyond_the_end(void **state)
 }
 
 static unsigned looks; /* calls that visit all consumers */
-struct sorted_array __wrap_consumers_in_order(const struct consumers *c)
+void __wrap_consumers_each(const struct consumers *c, consumer_each_fn *each, void *arg)
 {
 	looks++;
-	return __real_consumers_in_order(c);
+	__real_consumers_each(c, each, arg);
 }
 
 /* Each consumer reads from disk to count its messages. The list must not visit all consumers again for each of them. */

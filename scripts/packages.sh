@@ -84,13 +84,43 @@ servers_install() (
 	return $status
 )
 
+# ---- compilers and interpreters, which are newer than the system's packages ----
+
+# Prints a line for each: its name, the least version, and the command that prints its version.
+toolchain_table() {
+	cat <<TABLE
+gcc    16    gcc -dumpfullversion
+cmake  4.4   cmake --version
+python $(cat "$ROOT/.python-version" 2>/dev/null || say 3.15) python3 --version
+node   26    node --version
+go     1.27  go version
+rust   1.100 rustc --version
+java   25    java --version
+maven  3.10  mvn --version
+TABLE
+}
+
+# version_is_at_least HAVE MINIMUM
+version_is_at_least() { [ "$(printf '%s\n%s\n' "$2" "$1" | sort -V | head -n 1)" = "$2" ]; }
+
+# toolchain_require NAME...: stops the script if one of them is missing or too old.
+toolchain_require() {
+	local name least command have
+	while read -r name least command; do
+		if [[ " $* " != *" $name "* ]]; then continue; fi
+		have=$($command 2>/dev/null </dev/null | grep -oE '[0-9]+(\.[0-9]+)+' | sed -n 1p)
+		version_is_at_least "${have:-0}" "$least" ||
+			die "this needs $name $least or later, and found ${have:-none}. To install it, run: scripts/install-toolchain $name"
+	done < <(toolchain_table)
+}
+
 # These names exist in Debian 12 and 13, and in Ubuntu 24.04.
 PACKAGES_LIBRARIES=(
 	libuv1-dev libssl-dev liblmdb-dev libjansson-dev liblz4-dev zlib1g-dev libpcre2-dev libxxhash-dev libcrypt-dev libsodium-dev libyaml-dev libcmocka-dev
 	librdkafka-dev libpq-dev librabbitmq-dev # only their headers: workers load the libraries
 	tzdata # is compiled into the program
 )
-PACKAGES_BUILD=(gcc:gcc libc6-dev cmake:cmake ninja-build:ninja pkg-config:pkg-config ccache:ccache git:git ca-certificates 'libllhttp-dev|node-llhttp'
+PACKAGES_BUILD=(libc6-dev binutils ninja-build:ninja pkg-config:pkg-config ccache:ccache git:git ca-certificates 'libllhttp-dev|node-llhttp'
 	"${PACKAGES_LIBRARIES[@]}")
 
 # Prints the system's name and version, such as debian-12.
@@ -118,6 +148,7 @@ zones_upgrade() {
 
 # build_packages [LINE...]: installs what the build needs, and these packages.
 build_packages() {
+	toolchain_require gcc cmake
 	if [ "$(system_name)" = debian-12 ]; then
 		packages_install "${PACKAGES_BUILD[@]}" libraft-dev "$@" && zones_upgrade
 	else

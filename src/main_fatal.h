@@ -4,7 +4,6 @@
 #ifndef THEBES_MAIN_FATAL_H
 #define THEBES_MAIN_FATAL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* For the loop thread, in memory that outlives it. */

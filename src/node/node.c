@@ -195,7 +195,7 @@ static void node_open_modules(struct node *n)
 		.server_name = slice_of_str(n->server_name),
 		.version = SLICE(NODE_NATS_VERSION),
 		.thebes = SLICE(THEBES_VERSION),
-		.go = SLICE("c11"),
+		.go = SLICE("c23"),
 		.xkey = slice_of_str(n->server_xkey.text),
 		.proto = 1,
 		.api_level = JS_API_LEVEL,

@@ -14,7 +14,7 @@ enum {
 	AT_CRC = 24,
 	AT_ZERO = 28,
 };
-_Static_assert(AT_ZERO + 4 == POISON_ROW_BYTES, "docs/internals/storage.md#poison");
+static_assert(AT_ZERO + 4 == POISON_ROW_BYTES, "docs/internals/storage.md#poison");
 
 struct row {
 	struct raft_index_of at; /* group 0: free */

@@ -18,7 +18,7 @@ static const struct api_row rows[] = {
 
 /* Only the leader of the catalogue knows the order of its changes. */
 #define REQUEST(name, subject, type, names, tail, body, runs_on, order, rights, ...)                                   \
-	_Static_assert(API_ORDER_##order == API_ORDER_FOLLOWS || API_ON_##runs_on == API_ON_CATALOGUE, subject);
+	static_assert(API_ORDER_##order == API_ORDER_FOLLOWS || API_ON_##runs_on == API_ON_CATALOGUE, subject);
 #include "thebes/operations.def"
 
 const struct api_table node_requests = { rows, COUNT_OF(rows) };

@@ -12,7 +12,7 @@ void refusals_begin(struct diag *d, uint64_t pattern)
 {
 	static const char *const refused[] = { "always", "every:2", "every:3", "every:5", "every:11", "every:40" };
 	static const char *const deferred[] = { "off", "every:2", "every:7" };
-	_Static_assert(COUNT_OF(refused) * COUNT_OF(deferred) == REFUSAL_PATTERN_COUNT, "each pair is a pattern");
+	static_assert(COUNT_OF(refused) * COUNT_OF(deferred) == REFUSAL_PATTERN_COUNT, "each pair is a pattern");
 
 	refusals_set(d, "small_batches", "always");
 	refusals_set(d, "proposals_refused", refused[pattern % COUNT_OF(refused)]);

@@ -6,8 +6,6 @@
 #ifndef THEBES_TLS_SYSTEM_H
 #define THEBES_TLS_SYSTEM_H
 
-#include <stdbool.h>
-
 struct ssl_ctx_st;
 
 /* Returns the path of the file with the system's authorities: that of OpenSSL, unless only another known one exists. */

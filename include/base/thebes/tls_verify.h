@@ -3,8 +3,6 @@
 #ifndef THEBES_TLS_VERIFY_H
 #define THEBES_TLS_VERIFY_H
 
-#include <stdbool.h>
-
 struct buf;
 struct tls_context;
 struct x509_store_ctx_st;

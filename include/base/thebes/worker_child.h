@@ -40,9 +40,9 @@ struct worker_sandbox {
 /* Enters the sandbox for good, and reports that the worker is ready. On a failure it ends with worker_child_unfit. */
 void worker_confine(struct worker_child *c, const struct worker_sandbox *sandbox);
 /* The same, but runs the program argv[0] in the sandbox. That program sends WORKER_FRAME_READY, and cannot run another. */
-_Noreturn void worker_exec(struct worker_child *c, const struct worker_sandbox *sandbox, const char *const *argv);
+[[noreturn]] void worker_exec(struct worker_child *c, const struct worker_sandbox *sandbox, const char *const *argv);
 /* Ends the process; the owner gets WORKER_UNFIT with this reason. */
-_Noreturn void worker_child_unfit(struct worker_child *c, const char *format, ...) printf_like(2, 3);
+[[noreturn]] void worker_child_unfit(struct worker_child *c, const char *format, ...) printf_like(2, 3);
 
 /* Waits for a frame, and replaces `body`. Returns false when the server has closed the socket. From one thread at a
  * time. It reads no further than the frame, so IO_CHILD_SOCKET_FD can be polled. */

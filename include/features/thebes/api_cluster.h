@@ -16,7 +16,7 @@ enum api_relayed {           /* relay_msg.what */
 	API_RELAYED_GET_OFFER,  /* replica_get.c: like API_RELAYED_READ; header: the sender's applied index */
 	API_RELAYED_GET_RETURN, /* the same on its way back: the replica answers */
 };
-_Static_assert(API_RELAYED_ACK + 1 == RELAY_API_FORWARDED_COUNT, "the first three have rights and a sender");
+static_assert(API_RELAYED_ACK + 1 == RELAY_API_FORWARDED_COUNT, "the first three have rights and a sender");
 /* Returns false unless the relay delivers the message; then *rights is what the node of its client has found. */
 bool api_relayed_rights(const struct api *a, const struct msg *m, struct api_rights *rights);
 struct api_route {

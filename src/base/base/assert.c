@@ -13,7 +13,7 @@ struct assert_context {
 	void *note_arg; /* the same until the next assert_note_set */
 };
 
-static _Thread_local struct assert_context assert_context;
+static thread_local struct assert_context assert_context;
 
 void assert_context_set(assert_print_fn *print, void *arg)
 {

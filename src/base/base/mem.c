@@ -2,7 +2,6 @@
 /* mem — the allocator that aborts on failure, quotas, pools, arenas. Payload: mem_quota_charge -> pool_get or
  * mem_alloc -> … -> pool_put or mem_free -> mem_quota_release. */
 #include <assert.h>
-#include <stdalign.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,7 +10,7 @@
 
 /* ---- the allocator ---- */
 
-_Noreturn void mem_abort(size_t n)
+[[noreturn]] void mem_abort(size_t n)
 {
 	(void)fprintf(stderr, "out of memory: %zu bytes of bookkeeping refused by the allocator\n", n);
 	abort();

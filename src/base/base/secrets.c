@@ -11,7 +11,7 @@
 #include "thebes/base/utf8.h"
 
 enum { DECODINGS_MAX = 2, WORD_BYTES_MAX = 15, ENTITY_BYTES_MAX = 10 };
-_Static_assert(SECRET_PART_BYTES_MIN == sizeof(uint64_t), "a window is compared as one number");
+static_assert(SECRET_PART_BYTES_MIN == sizeof(uint64_t), "a window is compared as one number");
 
 /* ---- lists of texts, each behind its length ---- */
 

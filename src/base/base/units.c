@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* units — durations and times in the syntax that NATS clients and configuration files use (Go's), and the seeded
  * generator. */
+#include <stdckdint.h>
+
 #include "thebes/base/units.h"
 
 enum { DAYS_PER_400_YEARS = 146097, SECONDS_PER_DAY = 86400 };
@@ -287,10 +289,9 @@ enum err time_parse(struct slice text, int64_t *unix_ns)
 	/* The last valid second begins less than a second below the limit, so multiplication and addition are
 	 * checked. */
 	int64_t whole;
-	if (__builtin_mul_overflow(seconds < 0 && ns ? seconds + 1 : seconds, (int64_t)NS_PER_S, &whole))
-		return ERR_TOO_LARGE;
+	if (ckd_mul(&whole, seconds < 0 && ns ? seconds + 1 : seconds, (int64_t)NS_PER_S)) return ERR_TOO_LARGE;
 	int64_t rest = seconds < 0 && ns ? (int64_t)ns - (int64_t)NS_PER_S : (int64_t)ns;
-	if (__builtin_add_overflow(whole, rest, unix_ns)) return ERR_TOO_LARGE;
+	if (ckd_add(unix_ns, whole, rest)) return ERR_TOO_LARGE;
 	return OK;
 }
 

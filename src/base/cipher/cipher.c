@@ -8,7 +8,7 @@
 #include "thebes/cipher_text.h"
 
 enum { SECTOR_BLOCKS = CIPHER_SECTOR_BYTES / CIPHER_BLOCK_BYTES };
-_Static_assert(sizeof(struct cipher_xts_key) == (size_t)2 * CIPHER_KEY_BYTES, "OpenSSL takes both halves as one key");
+static_assert(sizeof(struct cipher_xts_key) == (size_t)2 * CIPHER_KEY_BYTES, "OpenSSL takes both halves as one key");
 
 /* With valid arguments OpenSSL fails only for lack of memory. */
 static void cipher_require(int result) { ASSERT(result == 1); }

@@ -3,6 +3,7 @@
  * rounded. Any other calculation that needs more than NUMBER_DIGITS_MAX digits continues in doubles. */
 #include "expr_internal.h"
 
+#include <stdckdint.h>
 #include <stdio.h>
 
 enum { QUOTIENT_DIGITS = 18, PLAIN_ZEROS_MAX = 20, EXPONENT_MAX = 9999, CALCULATION_WORK = 600, QUOTIENT_WORK = 2000 };
@@ -194,7 +195,7 @@ struct expr_value number_calculate(struct slice a, uint8_t symbol, struct slice 
 	if ((symbol == '/' || symbol == '%') && y.digits == 0) return VALUE_NULL;
 	bool fits = true;
 	if (symbol == '*') {
-		fits = !__builtin_mul_overflow(x.digits, y.digits, &x.digits);
+		fits = !ckd_mul(&x.digits, x.digits, y.digits);
 		x.exponent += y.exponent;
 		x.is_negative ^= y.is_negative;
 	} else if (symbol == '/') {

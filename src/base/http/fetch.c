@@ -85,7 +85,7 @@ int64_t http_fetch_date_ns(const struct http_fetch_result *r)
 
 static void url_take_origin(const struct http_url *u, struct http_origin *out)
 {
-	_Static_assert(sizeof out->host == sizeof u->host, "the host is copied as a whole");
+	static_assert(sizeof out->host == sizeof u->host, "the host is copied as a whole");
 	*out = (struct http_origin) { .is_secure = u->is_secure, .port = u->port };
 	memcpy(out->host, u->host, sizeof u->host);
 }

@@ -12,7 +12,7 @@ enum {
 	HTTP_STRANGERS_MIN = 256,
 	HTTP_CONNECTIONS_MAX = 1280,
 };
-_Static_assert(HTTP_CONNECTIONS_MAX == HTTP_CLAIMS_MAX + HTTP_STRANGERS_MIN, "a full port has a connection to drop");
+static_assert(HTTP_CONNECTIONS_MAX == HTTP_CLAIMS_MAX + HTTP_STRANGERS_MIN, "a full port has a connection to drop");
 
 void http_places_init(struct http_places *all)
 {

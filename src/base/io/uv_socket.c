@@ -11,7 +11,7 @@ enum {
 	FEED_BYTES_MAX = 64 * 1024, /* of one read for a filter */
 	ENCODED_BYTES = 128 * 1024, /* output of a filter that is collected for one write */
 };
-_Static_assert(ENCODED_BYTES + IO_FILTER_ENCODE_BYTES_MAX * 3 / 2 <= UV_BLOCK_BYTES, "encoded output fits in `raw`");
+static_assert(ENCODED_BYTES + IO_FILTER_ENCODE_BYTES_MAX * 3 / 2 <= UV_BLOCK_BYTES, "encoded output fits in `raw`");
 
 /* ---- output ---- */
 

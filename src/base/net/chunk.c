@@ -4,7 +4,7 @@
  * the loop's time at 1 KiB a message. Spare chunks that were not needed for a second are freed. */
 #include "chunk.h"
 
-_Static_assert(CHUNK_LARGE_BYTES - sizeof(struct chunk) >= CONN_RESERVE_MAX, "a reservation fits in one chunk");
+static_assert(CHUNK_LARGE_BYTES - sizeof(struct chunk) >= CONN_RESERVE_MAX, "a reservation fits in one chunk");
 
 #define CHUNK_TRIM_NS SECONDS(1)
 

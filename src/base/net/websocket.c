@@ -10,7 +10,7 @@
 
 enum { FLAG_FINAL = 0x80, FLAG_DEFLATED = 0x40, FLAGS_RESERVED = 0x30, FLAG_MASKED = 0x80 };
 enum { LENGTH_16 = 126, LENGTH_64 = 127, MASK_BYTES = 4, PONGS_PENDING_MAX = 16 };
-_Static_assert(CHUNK_LARGE_BYTES <= UINT16_MAX + 1, "the length of a chunk fits 16 bits");
+static_assert(CHUNK_LARGE_BYTES <= UINT16_MAX + 1, "the length of a chunk fits 16 bits");
 
 void websocket_accept_print(struct buf *out, struct slice key)
 {

@@ -21,7 +21,7 @@ bool smtp_reply_offers(const struct smtp_reply *r, struct slice keyword, struct 
 /* ---- a session ---- */
 
 typedef uint32_t recipient_set; /* a bit for each address of the definition */
-_Static_assert(ALERT_RECIPIENTS_MAX <= 32, "a recipient_set has a bit for each");
+static_assert(ALERT_RECIPIENTS_MAX <= 32, "a recipient_set has a bit for each");
 
 enum attempt_outcome { ATTEMPT_ACCEPTED, ATTEMPT_TRY_AGAIN, ATTEMPT_REFUSED };
 /* Of one attempt to send a message to any target. Borrowed for the call. */

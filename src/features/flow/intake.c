@@ -29,7 +29,7 @@
 #define ROLLUP_HEADER "NATS/1.0\r\nNats-Rollup: sub\r\n\r\n"
 enum { READ_ENTRIES = 2 }; /* a read may end with gaps and a batch */
 enum { WINDOW = 16 + READ_ENTRIES, READ_BYTES_MAX = 256 * 1024, MSG_OVERHEAD_BYTES = 512 };
-_Static_assert((int)FLOW_SOURCE_MSGS_MAX < (int)ORIGIN_OUTPUTS_MAX, "the position is an output");
+static_assert((int)FLOW_SOURCE_MSGS_MAX < (int)ORIGIN_OUTPUTS_MAX, "the position is an output");
 
 enum intake_state { INTAKE_RESTING, INTAKE_ASKING, INTAKE_FENCING, INTAKE_RECALLING, INTAKE_SEEKING, INTAKE_READING };
 

@@ -86,7 +86,7 @@ static const char *authorities_find(const struct worker_sandbox *sandbox)
 }
 
 /* Python can call the kernel directly. So it gets no threads, and a limit that also counts read-only memory. */
-static _Noreturn void python_exec(struct worker_child *c, struct worker_sandbox *sandbox, struct paths *readable,
+[[noreturn]] static void python_exec(struct worker_child *c, struct worker_sandbox *sandbox, struct paths *readable,
 	const char *program, const char *name)
 {
 	glob_t found;
@@ -100,7 +100,7 @@ static _Noreturn void python_exec(struct worker_child *c, struct worker_sandbox 
 
 /* With its compiler, Node.js would abort under systemd's MemoryDenyWriteExecute. Without it, there is no
  * WebAssembly. */
-static _Noreturn void node_exec(
+[[noreturn]] static void node_exec(
 	struct worker_child *c, struct worker_sandbox *sandbox, const char *program, const char *name)
 {
 	const char *authorities = authorities_find(sandbox);

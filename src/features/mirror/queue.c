@@ -48,7 +48,7 @@ enum note_word {
 	NOTE_GAP_TIME
 };
 
-_Static_assert((int)NOTE_LAST_TIME == (int)SOURCE_NOTE_LAST_TIME, "the stream reads this word");
+static_assert((int)NOTE_LAST_TIME == (int)SOURCE_NOTE_LAST_TIME, "the stream reads this word");
 
 struct origin_note feed_note_of(const struct feed_origin *o, const struct feed_place *p)
 {

@@ -42,7 +42,7 @@ static const struct broker_topic {
 	{ BROKER_PREFIX "publish.bytes.received", TRAFFIC_PAYLOAD_BYTES_IN },
 	{ BROKER_PREFIX "publish.bytes.sent", TRAFFIC_PAYLOAD_BYTES_OUT },
 };
-_Static_assert(COUNT_OF(broker_topics) <= MQTT_BROKER_TOPICS_MAX, "each topic has a known value");
+static_assert(COUNT_OF(broker_topics) <= MQTT_BROKER_TOPICS_MAX, "each topic has a known value");
 
 bool mqtt_subject_is_of_broker(struct slice subject)
 {

@@ -10,7 +10,7 @@
 #define FAILURE_PAUSE_NS SECONDS(1)
 #define UPDATE_PAUSE_NS SECONDS(10)
 #define HOLD_NS SECONDS(7)
-_Static_assert(HOLD_NS < MQTT_GRACE_NS, "a hold ends no connection");
+static_assert(HOLD_NS < MQTT_GRACE_NS, "a hold ends no connection");
 enum { DEADLINES_PER_TICK = 10000, SWEPT_PER_TICK = 256 };
 
 struct station *mqtt_leader_station(const struct mqtt_leader *l)

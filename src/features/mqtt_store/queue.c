@@ -15,7 +15,7 @@ enum {
 	SPAN_MAX = 32768,
 	SWEPT_ENTRIES_PER_MS = 1000, /* of the pause between two sweeps of a queue */
 };
-_Static_assert(SPAN_MAX + MQTT_PROBE_AHEAD_MAX < UINT16_MAX, "packet ids are unique");
+static_assert(SPAN_MAX + MQTT_PROBE_AHEAD_MAX < UINT16_MAX, "packet ids are unique");
 
 static struct mqtt_entry *entry_at(const struct list *head)
 {

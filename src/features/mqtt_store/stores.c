@@ -11,7 +11,7 @@
 #define WARNING_PAUSE_NS SECONDS(10)
 /* Devices reconnect at once when their store is removed. A restore needs this time to take its name. */
 #define CREATION_PAUSE_NS SECONDS(5)
-_Static_assert(CREATION_PAUSE_NS < MQTT_GRACE_NS, "clients only wait");
+static_assert(CREATION_PAUSE_NS < MQTT_GRACE_NS, "clients only wait");
 
 /* ---- accounts ---- */
 

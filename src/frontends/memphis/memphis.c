@@ -16,7 +16,7 @@ static const struct control {
 #include "controls.def"
 #undef CONTROL
 };
-_Static_assert(COUNT_OF(controls) <= SDK_CONTROLS_MAX, "every subject has its subscription");
+static_assert(COUNT_OF(controls) <= SDK_CONTROLS_MAX, "every subject has its subscription");
 
 #define WARNING_INTERVAL_NS SECONDS(10)
 

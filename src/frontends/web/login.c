@@ -24,7 +24,7 @@ enum digest_kind {
 	DIGEST_PASSWORD,
 	DIGEST_NOBODY
 };
-_Static_assert((int)WEB_DIGEST_BYTES <= (int)HTTP_NOTE_BYTES, "a connection notes the digest of its last login");
+static_assert((int)WEB_DIGEST_BYTES <= (int)HTTP_NOTE_BYTES, "a connection notes the digest of its last login");
 
 struct login {
 	struct list link;                 /* in web.login_order */

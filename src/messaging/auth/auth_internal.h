@@ -56,7 +56,7 @@ struct verdict_entry {
 	uint8_t subject[54];
 };
 enum { VERDICT_ENTRIES = 128 };
-_Static_assert(sizeof(struct verdict_entry) == 64, "one cache line");
+static_assert(sizeof(struct verdict_entry) == 64, "one cache line");
 
 struct station_globs {
 	struct slice *at; /* borrowed from the policy's arena */

@@ -17,8 +17,8 @@ enum {
 	ALLOWANCE_BITS = 38, /* it counts in SHARE_BYTES */
 	TAG_BITS = 24,
 };
-_Static_assert(ROUTE_HOLD_COUNT % HOLDS_EACH_ACCOUNT == 0, "each account has a whole group of holds");
-_Static_assert((uint64_t)1 << (ALLOWANCE_BITS + TAG_BITS) <= ROUTE_CREDIT_BYTES_MAX, "both fit into a CREDIT");
+static_assert(ROUTE_HOLD_COUNT % HOLDS_EACH_ACCOUNT == 0, "each account has a whole group of holds");
+static_assert((uint64_t)1 << (ALLOWANCE_BITS + TAG_BITS) <= ROUTE_CREDIT_BYTES_MAX, "both fit into a CREDIT");
 #define ALLOWANCE_MASK (((uint64_t)1 << ALLOWANCE_BITS) - 1)
 #define POLL_NS MILLIS(2)
 #define REPEAT_NS MILLIS(500)

@@ -243,7 +243,7 @@ static void consumer_apply(struct consumer *c, struct consumer_record r, uint64_
 	case CONSUMER_RECORD_STATE_AHEAD:
 		if (!ahead_record_take(&ahead, &r.rest)) return;
 		consumer_apply_ahead(c, &ahead);
-		__attribute__((fallthrough));
+		[[fallthrough]];
 	case CONSUMER_RECORD_STATE:
 		consumer_apply_state(c, r.rest, time_ns);
 		if (c->set->leading) consumer_mark_dirty(c);

@@ -251,7 +251,7 @@ enum err table_head_decode(struct slice body, struct table_head *out)
 	return rows % TABLE_ROW_BYTES == 0 && rows / TABLE_ROW_BYTES == out->recover_count_bytes ? OK : ERR_CORRUPT;
 }
 
-_Static_assert(sizeof(struct table_row) == TABLE_ROW_BYTES, "a row is its fields in order");
+static_assert(sizeof(struct table_row) == TABLE_ROW_BYTES, "a row is its fields in order");
 
 void table_row_encode(const struct table_row *r, uint8_t out[TABLE_ROW_BYTES])
 {

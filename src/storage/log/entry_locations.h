@@ -14,7 +14,7 @@ struct entry_location {
 	uint16_t records; /* saturates */
 	uint8_t kind, flags;
 };
-_Static_assert(sizeof(struct entry_location) == 24, "memory per uncheckpointed entry");
+static_assert(sizeof(struct entry_location) == 24, "memory per uncheckpointed entry");
 
 /* Refs of consecutive indexes. They are removed from the front and the back. */
 struct entry_locations {

@@ -32,7 +32,7 @@ enum { FLAG_LEFT_LEVEL_5 = 1, FLAG_KEY_ROUNDS = 2 };
 /* Bits of the level, because older versions ignore unknown flags, and refuse a higher level (S20). */
 #define LEVEL_ENCRYPTED 0x10000u
 #define LEVEL_JOURNAL_APART 0x20000u
-_Static_assert(AT_ZERO_END + 4 == IDENTITY_BYTES, "docs/internals/storage.md#identity");
+static_assert(AT_ZERO_END + 4 == IDENTITY_BYTES, "docs/internals/storage.md#identity");
 
 void identity_encode(const struct identity *i, uint8_t out[IDENTITY_BYTES])
 {

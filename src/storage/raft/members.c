@@ -78,6 +78,6 @@ void libraft_members(const struct members *m, struct raft_configuration *out)
 
 void member_address(uint64_t id, char out[MEMBER_ADDRESS_BYTES])
 {
-	_Static_assert((int)U64_TEXT_MAX < (int)MEMBER_ADDRESS_BYTES, "the address is the id");
+	static_assert((int)U64_TEXT_MAX < (int)MEMBER_ADDRESS_BYTES, "the address is the id");
 	out[u64_text(out, id)] = '\0';
 }

@@ -10,12 +10,12 @@ struct origin_entry {
 	struct origin_note note;
 	uint8_t name_n, name[ORIGIN_NAME_BYTES_MAX];
 };
-_Static_assert(STREAM_ORIGINS_MAX * sizeof(struct origin_entry) < STATE_VALUE_MAX, "all rows are one value");
+static_assert(STREAM_ORIGINS_MAX * sizeof(struct origin_entry) < STATE_VALUE_MAX, "all rows are one value");
 
 /* ---- rows ---- */
 
 enum { ROW_HAS_EPOCHS = 255, ROW_KEEPS_EPOCHS = 254 };
-_Static_assert((int)ORIGIN_NAME_BYTES_MAX < (int)ROW_KEEPS_EPOCHS, "the marks are no sizes of names");
+static_assert((int)ORIGIN_NAME_BYTES_MAX < (int)ROW_KEEPS_EPOCHS, "the marks are no sizes of names");
 
 static void origin_row_write(
 	struct buf *b, struct origin origin, struct origin_position at, const struct origin_note *note, bool is_update)

@@ -13,8 +13,8 @@ enum {
 				  ORIGIN_NAME_BYTES_MAX + 8 + EPOCHS_BYTES_MAX + EPOCHS_RECORD_BYTES_MAX +
 				  SKIPS_RECORD_BYTES_MAX
 };
-_Static_assert(ORIGIN_OUTPUTS_MAX < BATCH_RECORDS_MAX / OUTPUT_RECORDS_MAX, "a write fits into one batch");
-_Static_assert(STREAM_ENTRY_MSGS_MAX < BATCH_RECORDS_ATOMIC_MAX / OUTPUT_RECORDS_MAX, "so does an atomic batch");
+static_assert(ORIGIN_OUTPUTS_MAX < BATCH_RECORDS_MAX / OUTPUT_RECORDS_MAX, "a write fits into one batch");
+static_assert(STREAM_ENTRY_MSGS_MAX < BATCH_RECORDS_ATOMIC_MAX / OUTPUT_RECORDS_MAX, "so does an atomic batch");
 
 struct origin_position stream_origin(const struct stream *s, struct origin origin)
 {

@@ -19,7 +19,7 @@ enum {
 enum { STEP_ENTRIES = 32 }; /* before other work continues */
 enum { SKIP_WORK = 40 };    /* as LOOK_WORK: a record that does not match */
 
-_Static_assert((int)STREAM_BLOCK_SEQS == (int)SEQ_BLOCK_SEQS, "stream.h names the size of a block");
+static_assert((int)STREAM_BLOCK_SEQS == (int)SEQ_BLOCK_SEQS, "stream.h names the size of a block");
 
 uint64_t stream_next_stored(const struct stream *s, uint64_t from)
 {

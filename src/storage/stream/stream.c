@@ -199,7 +199,7 @@ static void apply_record(struct stream *s, uint64_t index, const struct record *
 
 static void records_prefetch_subjects(const struct subject_table *t, const struct record *r, size_t count)
 {
-	_Static_assert((int)PREFETCHED_RECORDS <= (int)SUBJECT_PREFETCH_MAX, "one call takes all their subjects");
+	static_assert((int)PREFETCHED_RECORDS <= (int)SUBJECT_PREFETCH_MAX, "one call takes all their subjects");
 	struct slice names[PREFETCHED_RECORDS];
 	size_t found = 0;
 	for (size_t i = 0; i < count; i++)

@@ -3,7 +3,7 @@
 
 #include "prefix_index.h"
 
-_Static_assert(sizeof(struct subject_entry) == 32, "a bucket may have hundreds of millions of keys");
+static_assert(sizeof(struct subject_entry) == 32, "a bucket may have hundreds of millions of keys");
 
 static size_t page_count_of(uint32_t ids) { return ((size_t)ids + SUBJECT_PAGE_IDS - 1) / SUBJECT_PAGE_IDS; }
 

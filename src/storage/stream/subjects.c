@@ -52,7 +52,7 @@ static void history_free(struct subject_entry *e)
 /* A value of the state store has space for so many. A subject with more messages keeps the newest ones, so that
  * `kept` is complete again once it has fewer. */
 enum { KEPT_MAX = 60 * 1000 };
-_Static_assert(KEPT_MAX * 16 + UINT16_MAX + 32 <= STATE_VALUE_MAX, "a subject and its messages are one value");
+static_assert(KEPT_MAX * 16 + UINT16_MAX + 32 <= STATE_VALUE_MAX, "a subject and its messages are one value");
 
 static void kept_push(struct subject_entry *e, uint64_t seq, uint64_t bytes)
 {

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 enum { SUB_BITS = 6 };
-_Static_assert(HIST_SUB == 1 << SUB_BITS, "the columns of a row are the low bits");
+static_assert(HIST_SUB == 1 << SUB_BITS, "the columns of a row are the low bits");
 
 static unsigned bucket_of(uint64_t ns)
 {

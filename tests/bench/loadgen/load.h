@@ -16,7 +16,6 @@
 #ifndef LOADGEN_LOAD_H
 #define LOADGEN_LOAD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

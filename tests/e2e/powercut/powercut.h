@@ -4,7 +4,6 @@
 #define THEBES_TESTS_POWERCUT_H
 
 #include <dlfcn.h>
-#include <stdbool.h>
 #include <sys/stat.h>
 
 /* The libc's own functions: NEXT(int, fsync, (int)) declares next_fsync. */

@@ -18,7 +18,7 @@ def compiled(name, sources, *flags):
     if not path.exists() or path.stat().st_mtime < max(source.stat().st_mtime for source in sources):
         path.parent.mkdir(parents=True, exist_ok=True)
         new = path.with_suffix(f".{os.getpid()}")
-        subprocess.run(["gcc", "-std=gnu11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", *flags, "-o", new, *sources], check=True)
+        subprocess.run(["gcc", "-std=gnu23", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", *flags, "-o", new, *sources], check=True)
         new.replace(path)
     return path
 

@@ -26,7 +26,7 @@ def build_library():
     if not LIBRARY.exists() or LIBRARY.stat().st_mtime < max(source.stat().st_mtime for source in SOURCES.iterdir()):
         LIBRARY.parent.mkdir(parents=True, exist_ok=True)
         new = LIBRARY.with_suffix(f".{os.getpid()}")  # parallel tests must not load half of a file
-        subprocess.run(["gcc", "-std=gnu11", "-D_GNU_SOURCE", "-O2", "-g", "-Wall", "-Wextra", "-Werror", "-fPIC", "-shared",
+        subprocess.run(["gcc", "-std=gnu23", "-D_GNU_SOURCE", "-O2", "-g", "-Wall", "-Wextra", "-Werror", "-fPIC", "-shared",
                         "-o", new, *SOURCES.glob("*.c"), "-ldl", "-lpthread"], check=True)
         new.replace(LIBRARY)
     return LIBRARY

@@ -12,7 +12,7 @@
 const char *verdict_name(enum verdict v)
 {
 	static const char *const names[] = { "none", "lost", "resurrected", "wrong", "false damage", "wedge" };
-	_Static_assert(COUNT_OF(names) == VERDICT_COUNT, "a name for each");
+	static_assert(COUNT_OF(names) == VERDICT_COUNT, "a name for each");
 	return names[v];
 }
 

@@ -15,7 +15,7 @@
 #define CONTAINER_OF(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
 #define COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
 
-_Noreturn void assert_failed(const char *expr, const char *file, int line, const char *func);
+[[noreturn]] void assert_failed(const char *expr, const char *file, int line, const char *func);
 
 /* Sets what a failing assertion on this thread prints besides its place: `print(arg)` is called once, before
  * abort(). The node sets it at the start of each turn, so that a process with three nodes prints the ring of the

@@ -4,7 +4,6 @@
 #ifndef THEBES_BASE_HEAP_H
 #define THEBES_BASE_HEAP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct heap_node {

@@ -4,7 +4,6 @@
 #ifndef THEBES_BASE_LIST_H
 #define THEBES_BASE_LIST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "thebes/base/assert.h"

@@ -16,7 +16,6 @@
 #ifndef THEBES_BASE_MEM_H
 #define THEBES_BASE_MEM_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -31,7 +30,7 @@ void *mem_dup(const void *p, size_t n) __attribute__((returns_nonnull));
 char *mem_strdup(const char *s) __attribute__((returns_nonnull));
 void mem_free(void *p);
 /* Reports that the system has refused n bytes, and aborts. */
-_Noreturn void mem_abort(size_t n);
+[[noreturn]] void mem_abort(size_t n);
 
 #define NEW(type) ((type *)mem_zalloc(sizeof(type)))
 

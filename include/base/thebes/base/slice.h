@@ -4,7 +4,6 @@
 #define THEBES_BASE_SLICE_H
 
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>

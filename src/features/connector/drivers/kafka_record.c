@@ -17,7 +17,7 @@ enum {
 	OFFSET_BYTES = 8,
 	FINGERPRINT_BYTES = 8
 };
-_Static_assert(HEAD_BYTES + COUNT_BYTES + OFFSET_BYTES * KAFKA_PARTITIONS_MAX <= FLOW_POSITION_BYTES_MAX,
+static_assert(HEAD_BYTES + COUNT_BYTES + OFFSET_BYTES * KAFKA_PARTITIONS_MAX <= FLOW_POSITION_BYTES_MAX,
 	"a position must fit");
 
 static size_t position_fingerprint_count(const struct kafka_position *position)

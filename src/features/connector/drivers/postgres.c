@@ -149,7 +149,7 @@ static void postgres_parameters_init(struct postgres_parameters *out, const stru
 			     : is_source ? SOURCE_SETTINGS
 					 : "" },
 	};
-	_Static_assert(COUNT_OF(parameters) < PARAMETERS_MAX, "NULL follows");
+	static_assert(COUNT_OF(parameters) < PARAMETERS_MAX, "NULL follows");
 	for (size_t i = 0; i < COUNT_OF(parameters); i++)
 		out->names[i] = parameters[i][0], out->values[i] = parameters[i][1];
 }

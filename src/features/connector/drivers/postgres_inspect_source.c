@@ -5,7 +5,7 @@
 #include "postgres_inspect.h"
 #include "postgres_source.h"
 
-_Static_assert(PUBLICATION_ENTRIES_MAX == 1000 && STANDBY_BY_WILDCARD == 1 && STANDBY_BY_NAME == 2,
+static_assert(PUBLICATION_ENTRIES_MAX == 1000 && STANDBY_BY_WILDCARD == 1 && STANDBY_BY_NAME == 2,
 	"the checks have these figures");
 
 /* clang-format off */

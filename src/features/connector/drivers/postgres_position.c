@@ -11,8 +11,8 @@ enum {
 	OID_BYTES = 4,
 	STATE_HAS_RECOPY = 0x100
 };
-_Static_assert(SNAPSHOT_BYTES + PUBLICATION_ENTRIES_MAX * ENTRY_BYTES + RECOPY_BYTES + RECOPY_TABLES_MAX * OID_BYTES <
-		       FLOW_POSITION_BYTES_MAX,
+static_assert(SNAPSHOT_BYTES + PUBLICATION_ENTRIES_MAX * ENTRY_BYTES + RECOPY_BYTES + RECOPY_TABLES_MAX * OID_BYTES <
+		      FLOW_POSITION_BYTES_MAX,
 	"the entries fit");
 
 void snapshot_move_to(struct snapshot_progress *s, uint64_t table_oid)

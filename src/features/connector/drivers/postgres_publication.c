@@ -7,7 +7,7 @@
 #include "thebes/base/command_words.h"
 
 enum { SCHEMAS_VERSION = 150000 };
-_Static_assert(PUBLICATION_ENTRIES_MAX == 1000, "the query has this figure");
+static_assert(PUBLICATION_ENTRIES_MAX == 1000, "the query has this figure");
 enum { ROW_ENTRY, ROW_TABLE, ROW_NAME, ROW_GAP, ROW_JOINED, ROW_COLUMNS };
 
 /* Follows `pub`, `spaces` and `stored`. Returns the new entries, each with the first gap. 0 and 1 are explained at

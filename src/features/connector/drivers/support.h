@@ -6,7 +6,7 @@
 #include "driver.h"
 
 /* A member of a driver's struct of functions, with the type that the library's header declares. */
-#define LIBRARY_POINTER(name) __typeof__(name) *name;
+#define LIBRARY_POINTER(name) typeof(name) *name;
 
 uint64_t driver_clock_ms(void); /* monotonic */
 static inline uint64_t driver_deadline_ms(unsigned seconds) { return driver_clock_ms() + (uint64_t)seconds * 1000; }

@@ -9,7 +9,7 @@
 
 #include "support.h"
 
-_Static_assert(OPENSSL_SHLIB_VERSION == 3, "LIBSSL_FILE must be the library of these headers");
+static_assert(OPENSSL_SHLIB_VERSION == 3, "LIBSSL_FILE must be the library of these headers");
 
 /* clang-format off */
 #define LIBSSL_FUNCTIONS(X)                                                                                            \

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Restored data keeps its timestamps, so the time in a backup counts as age, and the server removes at once whatever is
  * older than its limit. This file counts that data by the server's clock, and raises the limits on request. */
+#include <stdckdint.h>
+
 #include "backup.h"
 
 #include "thebes/js_json.h"
@@ -30,7 +32,7 @@ int64_t transfer_server_now_ns(const struct transfer *t) { return t->server_offs
 static int64_t expiry_time_ns(int64_t stored_ns, int64_t limit_ns)
 {
 	int64_t at_ns;
-	return limit_ns <= 0 || __builtin_add_overflow(stored_ns, limit_ns, &at_ns) ? NEVER_NS : at_ns;
+	return limit_ns <= 0 || ckd_add(&at_ns, stored_ns, limit_ns) ? NEVER_NS : at_ns;
 }
 
 void expiry_scan_init(struct expiry_scan *s, json_t *saved, int64_t now_ns)
@@ -68,7 +70,7 @@ static void expiry_scan_message(struct expiry_scan *s, const struct stream_msg *
 	const struct slice ttl = s->allows_ttl && m->header.n ? header_get(m->header, SLICE("Nats-TTL")) : SLICE_NULL;
 	int64_t seconds, ttl_ns = 0;
 	if (ttl.n && ttl_parse(ttl, &seconds)) {
-		const bool is_exempt = seconds < 0 || __builtin_mul_overflow(seconds, (int64_t)NS_PER_S, &ttl_ns);
+		const bool is_exempt = seconds < 0 || ckd_mul(&ttl_ns, seconds, (int64_t)NS_PER_S);
 		if (is_exempt || expiry_scan_add(s, EXPIRED_BY_TTL, m->time_ns, ttl_ns)) return;
 	}
 

@@ -6,7 +6,7 @@
 enum { COUNT_BITS = 5, COUNT_MASK = (1 << COUNT_BITS) - 1 };
 enum { SEEN_SIZE_MIN = 64, SEEN_KEYS_MAX = 256 * 1024 }; /* at most half of the slots are used */
 
-_Static_assert((int)SEEN_COUNT_MAX <= (int)COUNT_MASK, "a slot has room for the count");
+static_assert((int)SEEN_COUNT_MAX <= (int)COUNT_MASK, "a slot has room for the count");
 
 static uint32_t *seen_keys_slot(const struct seen_keys *s, uint32_t tag)
 {

@@ -14,9 +14,9 @@ enum { PART_HEAD_BYTES = 24, PART_WORD_BYTES = 24, PART_MSGS_MAX = 64, PART_WORD
 enum { PARTS_RECORD_HEAD_BYTES = 16 };
 enum { DIGEST_DUE_SHIFT = 33 }; /* about 9 seconds: the due times of two replicas rarely differ in the higher bits */
 
-_Static_assert(PART_HEAD_BYTES + PART_WORDS_MAX * PART_WORD_BYTES +
-			       PART_MSGS_MAX * (2 * PENDING_ROW_BYTES + DEAD_REASON_BYTES_MAX) <=
-		       CONSUMER_PART_BYTES_MAX,
+static_assert(PART_HEAD_BYTES + PART_WORDS_MAX * PART_WORD_BYTES +
+			      PART_MSGS_MAX * (2 * PENDING_ROW_BYTES + DEAD_REASON_BYTES_MAX) <=
+		      CONSUMER_PART_BYTES_MAX,
 	"any part fits");
 
 /* ---- rows ---- */

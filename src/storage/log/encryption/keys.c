@@ -4,7 +4,7 @@
 #include "log_internal.h"
 #include "thebes/cipher_text.h"
 
-_Static_assert(IDENTITY_WRAPPED_KEY_BYTES == CIPHER_SALT_BYTES + CIPHER_KEY_BYTES + CIPHER_OVERHEAD_BYTES,
+static_assert(IDENTITY_WRAPPED_KEY_BYTES == CIPHER_SALT_BYTES + CIPHER_KEY_BYTES + CIPHER_OVERHEAD_BYTES,
 	"salt | sealed key");
 
 static struct cipher_gcm *identity_gcm_new(const struct identity *i, const char *text)

@@ -7,9 +7,9 @@
 #include "encryption/encryption.h"
 
 enum { HIDDEN_KEY_BYTES = 17, KEY_LENGTH_BYTES = 2 };
-_Static_assert(
+static_assert(
 	KEY_LENGTH_BYTES + STATE_KEY_MAX + CIPHER_OVERHEAD_BYTES <= STATE_SEAL_BYTES_MAX, "the largest value fits");
-_Static_assert((int)HIDDEN_KEY_BYTES > (int)STATE_ORDERED_KEY_MAX, "the length shows that a key is hidden");
+static_assert((int)HIDDEN_KEY_BYTES > (int)STATE_ORDERED_KEY_MAX, "the length shows that a key is hidden");
 
 struct value_coder {
 	const struct cipher_key *store_key; /* borrowed */

@@ -12,7 +12,7 @@
 
 enum { SUMMARY_HEAD_BYTES = 24, SUMMARY_AT_CRC = 20, SUMMARY_ALL = 1 };
 #define SUMMARY_MAGIC ((uint32_t)0x4b52414d) /* "MARK" */
-_Static_assert(SUMMARY_HEAD_BYTES + 8 * SUMMARY_GROUPS_MAX <= SUMMARY_BYTES, "one sector holds it");
+static_assert(SUMMARY_HEAD_BYTES + 8 * SUMMARY_GROUPS_MAX <= SUMMARY_BYTES, "one sector holds it");
 
 /* Returns the checksum of a slot summary, without the field of the checksum. It is seeded with the secret of the store, so that
  * the summary of another store is not accepted. */

@@ -2,7 +2,7 @@
 #include "state/batch_file.h"
 
 enum { SCAN_BYTES = STATE_VALUE_MAX + 4096 };
-_Static_assert(STATE_KEY_MAX + STATE_SEAL_BYTES_MAX < 4000, "each read of a scan has a whole change");
+static_assert(STATE_KEY_MAX + STATE_SEAL_BYTES_MAX < 4000, "each read of a scan has a whole change");
 
 static enum err batch_file_scan_pieces(struct batch_file *b, struct io_file *file, uint64_t bytes, uint32_t crc)
 {

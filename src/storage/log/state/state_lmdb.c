@@ -107,7 +107,7 @@ static struct slice key_make(uint8_t *out, uint64_t group, uint8_t tag, struct s
 	return slice_of(out, STATE_PREFIX_BYTES + key.n);
 }
 enum { KEY_BYTES_MAX = STATE_PREFIX_BYTES + STATE_KEY_MAX };
-_Static_assert(KEY_BYTES_MAX <= 511, "LMDB's largest key");
+static_assert(KEY_BYTES_MAX <= 511, "LMDB's largest key");
 
 /* ---- opening ---- */
 

@@ -33,7 +33,7 @@ static void child_close_inherited(int to)
 	for (rlim_t fd = PIPE_FD + 1; fd < files.rlim_cur; fd++) (void)close((int)fd);
 }
 
-static _Noreturn void child_run(state_child_fn *work, const char *path, int to, pid_t parent)
+[[noreturn]] static void child_run(state_child_fn *work, const char *path, int to, pid_t parent)
 {
 	static const int fatal[] = { SIGSEGV, SIGBUS, SIGABRT, SIGFPE, SIGILL };
 	struct state_walk walked = { 0 };

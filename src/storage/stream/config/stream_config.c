@@ -14,7 +14,7 @@
 
 enum { NAME_MAX_BYTES = 255, DESCRIPTION_MAX_BYTES = 4096, REPLICAS_MAX = 5 };
 enum { CONFIG_MAX_BYTES = 768 * 1024 }; /* with the names around it, it is one value of the state store */
-_Static_assert((int)CONFIG_MAX_BYTES + 2 * UINT16_MAX < (int)STATE_VALUE_MAX, "a configuration is one value");
+static_assert((int)CONFIG_MAX_BYTES + 2 * UINT16_MAX < (int)STATE_VALUE_MAX, "a configuration is one value");
 
 /* ---- members with a type of their own ---- */
 

@@ -9,7 +9,7 @@
 
 static inline const char *path_in(const struct fixture *f, const char *name)
 {
-	static _Thread_local char path[200];
+	static thread_local char path[200];
 	(void)snprintf(path, sizeof path, "%s/%s", f->dir, name);
 	return path;
 }

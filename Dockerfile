@@ -7,7 +7,7 @@
 FROM debian:12-slim AS build
 RUN apt-get update && apt-get install -y --no-install-recommends \
     gcc libc6-dev cmake ninja-build pkg-config \
-    libuv1-dev libssl-dev libraft-dev liblmdb-dev libjansson-dev node-llhttp liblz4-dev zlib1g-dev libpcre2-dev libxxhash-dev libcrypt-dev libsodium-dev libyaml-dev libcmocka-dev \
+    libuv1-dev libssl-dev libraft-dev liblmdb-dev libjansson-dev node-llhttp liblz4-dev libzstd-dev zlib1g-dev libpcre2-dev libxxhash-dev libcrypt-dev libsodium-dev libyaml-dev libcmocka-dev \
     librdkafka-dev libpq-dev librabbitmq-dev tzdata \
  && rm -rf /var/lib/apt/lists/*
 COPY . /src
@@ -25,7 +25,7 @@ FROM debian:12-slim
 # For functions: docker build --build-arg RUNTIMES="python3 nodejs" -t thebes .
 ARG RUNTIMES=""
 RUN apt-get update && apt-get install -y --no-install-recommends \
-    libuv1 libssl3 liblmdb0 libjansson4 liblz4-1 zlib1g libpcre2-8-0 libcrypt1 libsodium23 libyaml-0-2 ca-certificates openssl tzdata $RUNTIMES \
+    libuv1 libssl3 liblmdb0 libjansson4 liblz4-1 libzstd1 zlib1g libpcre2-8-0 libcrypt1 libsodium23 libyaml-0-2 ca-certificates openssl tzdata $RUNTIMES \
     librdkafka1 libpq5 librabbitmq4 \
  && rm -rf /var/lib/apt/lists/* \
  && groupadd --gid 10001 thebes \

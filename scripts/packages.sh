@@ -116,7 +116,7 @@ toolchain_require() {
 
 # These names exist in Debian 12 and 13, and in Ubuntu 24.04.
 PACKAGES_LIBRARIES=(
-	libuv1-dev libssl-dev liblmdb-dev libjansson-dev liblz4-dev zlib1g-dev libpcre2-dev libxxhash-dev libcrypt-dev libsodium-dev libyaml-dev libcmocka-dev
+	libuv1-dev libssl-dev liblmdb-dev libjansson-dev liblz4-dev libzstd-dev zlib1g-dev libpcre2-dev libxxhash-dev libcrypt-dev libsodium-dev libyaml-dev libcmocka-dev
 	librdkafka-dev libpq-dev librabbitmq-dev # only their headers: workers load the libraries
 	tzdata # is compiled into the program
 )

@@ -160,7 +160,7 @@ job_queue_tools() {
 slow_disk_tools() {
 	local program=$TOOLS/bin/slow_disk
 	packages_install libfuse3-dev e2fsprogs mount:mount && mkdir -p "$TOOLS/bin" &&
-		gcc -std=gnu11 -D_GNU_SOURCE -O2 -o "$program.$$" "$ROOT/tests/bench/slow_disk.c" -lfuse3 &&
+		gcc -std=gnu23 -D_GNU_SOURCE -O2 -o "$program.$$" "$ROOT/tests/bench/slow_disk.c" -lfuse3 &&
 		mv "$program.$$" "$program"
 }
 
@@ -182,6 +182,7 @@ PACKAGES_CI=(
 	libnats-dev # for the example in C
 	iproute2:ip nftables:nft # for tests/chaos and examples/cluster
 	libfuse3-dev e2fsprogs # for the slow disk of tests/bench
+	xfsprogs:mkfs.xfs # for unit_log_state_reflink
 	strace:strace # for the check of tests/e2e/powercut
 	mmdebstrap:mmdebstrap file:file dpkg-dev # for the installed package
 	pgbouncer mosquitto-clients default-jre-headless:java maven:mvn

@@ -48,7 +48,7 @@ resource "helm_release" "thebes" {
   description      = "Chart with checksum ${substr(local.chart_checksum, 0, 16)}"
   values           = concat(local.values, var.values)
   wait             = var.wait
-  timeout          = var.timeout_seconds
+  timeout          = coalesce(var.timeout_seconds, max(900, 120 * var.nodes))
 
   lifecycle {
     precondition {

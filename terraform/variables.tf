@@ -138,7 +138,7 @@ variable "wait" {
 }
 
 variable "timeout_seconds" {
-  description = "Maximum time for an installation or an upgrade."
+  description = "Maximum time for an installation or an upgrade. Default: 120 for each node, and at least 900."
   type        = number
-  default     = 900
+  default     = null
 }

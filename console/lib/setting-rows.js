@@ -6,7 +6,7 @@ export const STATION_SETTINGS = [
 	{ name: "partitions", type: "number", fallback: "1", label: "Partitions", hint: "Order is kept within a partition.", isFixed: true },
 	{ name: "replicas", type: "number", fallback: "auto", label: "Replicas", hint: "Auto is 3 from three nodes on. They survive the loss of a node." },
 	{ name: "storage", type: "word", fallback: "file", label: "Storage", words: "file|memory", choices: "Files|Memory", isFixed: true },
-	{ name: "compression", type: "word", fallback: "none", label: "Compression", hint: "Saves space with text from about 1 KiB on.", words: "none|s2", choices: "None|Each payload" },
+	{ name: "compression", type: "word", fallback: "none", label: "Compression", hint: "Always saves space with text, and costs CPU time.", words: "none|s2", choices: "Automatic|Always" },
 	{ name: "acks", type: "word", fallback: "synced", label: "Acknowledge messages", hint: "Early is faster, but a crash can lose the last acknowledged messages.", words: "synced|early", choices: "When they are on disk|Early" },
 	{ name: "protect", type: "flag", fallback: "on", label: "Deletion protection", hint: "A change that removes data is refused unless it is confirmed, also from NATS clients." },
 	{ name: "retention", type: "word", fallback: "forever", label: "Keep messages", words: "age|messages|bytes|ack|key|forever", choices: "For a time|Up to a number|Up to a size|Until all groups acknowledge|The last one of each key|For ever" },

@@ -94,6 +94,7 @@ function producers(station) {
 function groups(station) {
 	const name = station.station;
 	const all = station.groups;
+	const total = all.length + (station.groups_omitted ?? 0);
 	const isBusy = Date.now() - Date.parse(station.last_message ?? "") < ACTIVE_MS;
 	const shown = [...all].sort((a, b) => b.lag - a.lag).slice(0, ENDS_SHOWN).sort((a, b) => a.group.localeCompare(b.group));
 	const stateOf = (/** @type {string} */ group) => groupState({ state: station.group_states?.[group] });
@@ -109,10 +110,10 @@ function groups(station) {
 	return flowEnd(
 		"targets",
 		"Groups",
-		all.length,
+		total,
 		(station.rights.read || station.rights.manage) && can("change") && button(station.read_only ? "Local group" : "Add group", { icon: "plus", small: true, kind: "quiet", onclick: add }),
 		shown.map(view),
-		all.length > ENDS_SHOWN && h("a.small", { href: href`/groups?search=${name}` }, `${count(all.length - ENDS_SHOWN)} more`),
+		total > shown.length && h("a.small", { href: href`/groups?search=${name}` }, `${count(total - shown.length)} more`),
 		!all.length && h("p.flow-none", "No group yet. Each group receives every message until it acknowledges it."),
 	);
 }

@@ -310,6 +310,12 @@ configCheck:
   merge: {} # of the Job
   patch: []
 
+# In an upgrade or a rollback of a cluster, two Jobs replace the pods, and stop none while another one is down. With an updateStrategy in
+# statefulSet.merge.spec, the chart has neither these Jobs nor their Roles.
+rollout:
+  merge: {} # of both Jobs
+  patch: []
+
 # ---- stations from a file ----
 
 # A Job runs `thebes apply` (docs/use/apply.md) after each installation and upgrade. If it fails, so does the command of Helm.

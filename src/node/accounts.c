@@ -58,6 +58,7 @@ static struct station_limits account_limits(
 		l.max_bytes_required = own->max_bytes_required;
 	}
 	l.max_ack_pending = limit_min(l.max_ack_pending, conf->jetstream.max_ack_pending);
+	l.default_max_consumers = conf->jetstream.default_max_consumers;
 	l.max_request_batch = conf->jetstream.max_request_batch;
 	l.duplicate_window_ns = (int64_t)conf->jetstream.duplicate_window_ns;
 	return l;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Opens the modules in the order log, raft, catalogue, stations, API, and closes them in the reverse order. */
 #include "thebes/jetstream.h"
+#include "thebes/raft_memory.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -539,14 +540,10 @@ enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, 
 	}
 	uint64_t self = log_identity(js->log)->raft_id;
 	js->poison = open_poison(js, conf);
-	enum { RECENT_BUDGET_PARTS = 16, RECEIVED_BUDGET_PARTS = 8 };
 	struct raft_options options = { .self = self,
 		.alone = !cluster,
 		.mute = cluster != NULL,
 		.compares_histories = cluster != NULL,
-		.node_recent_bytes_max =
-			size_min(memory->limit_bytes / RECENT_BUDGET_PARTS, RAFT_NODE_RECENT_BYTES_MAX),
-		.received_bytes_max = memory->limit_bytes ? memory->limit_bytes / RECEIVED_BUDGET_PARTS : SIZE_MAX,
 		.entry_bytes_max = entry_bytes_max(js, conf),
 		.memory = use };
 	options.poison = poison_entries(js->poison, &options.poison_count);
@@ -556,6 +553,7 @@ enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, 
 	if (cluster) links.room = peers_room;
 	if (cluster) open_peers(js, auth, conf, cluster);
 	raft_groups_init(&js->groups, io, js->log, diag, &options, &links);
+	raft_follow_budget(&js->groups);
 	stations_init(&js->stations, io, diag, auth, &js->groups, self);
 	js->stations.memory = memory;
 	js->stations.read_cache.memory = memory;

@@ -13,6 +13,13 @@ struct hierarchy {
 	const char *files[2];          /* in a group's directory */
 	/* Returns the limit of one group; UINT64_MAX: none. Gets the first line of each file, empty if it is missing. */
 	uint64_t (*limit)(struct slice first, struct slice second);
+	const char *statistic; /* in memory.stat: a limit that includes ancestors which are not visible; may be NULL */
+};
+
+struct group_reader {
+	struct io *io;
+	const char *root;
+	bool has_failed; /* for lack of descriptors or memory, so a limit may have been missed */
 };
 
 /* Removes the first field from *line and returns it. */
@@ -32,12 +39,13 @@ static bool list_has(struct slice list, const char *word)
 	return false;
 }
 
-static enum err read_small_file(struct io *io, const char *root, struct slice path, const char *name, struct buf *out)
+static enum err read_small_file(struct group_reader *r, struct slice path, const char *name, struct buf *out)
 {
 	struct buf whole = { 0 };
-	buf_printf(&whole, "%s%.*s%s%s", root, SLICE_FMT(path), *name ? "/" : "", name);
+	buf_printf(&whole, "%s%.*s%s%s", r->root, SLICE_FMT(path), *name ? "/" : "", name);
 	buf_clear(out);
-	enum err e = node_read_file(io, buf_str(&whole), out);
+	enum err e = node_read_file(r->io, buf_str(&whole), out);
+	r->has_failed |= e == ERR_FILES || e == ERR_NO_MEMORY;
 	buf_deinit(&whole);
 	return e;
 }
@@ -107,12 +115,12 @@ static uint64_t limit_in_millicores(struct slice first, struct slice second)
 	return u64_max(quota * MILLICORES_PER_CORE / period, 1);
 }
 
-static uint64_t group_limit(struct io *io, const char *root, const struct hierarchy *h, struct slice directory)
+static uint64_t group_limit(struct group_reader *r, const struct hierarchy *h, struct slice directory)
 {
 	struct buf texts[COUNT_OF(h->files)] = { 0 };
 	struct slice lines[COUNT_OF(h->files)] = { SLICE(""), SLICE("") };
 	for (size_t i = 0; i < COUNT_OF(h->files); i++) {
-		if (!h->files[i] || read_small_file(io, root, directory, h->files[i], &texts[i]) != OK) continue;
+		if (!h->files[i] || read_small_file(r, directory, h->files[i], &texts[i]) != OK) continue;
 		struct slice text = buf_slice(&texts[i]);
 		lines[i] = next_field(&text, '\n');
 	}
@@ -121,9 +129,22 @@ static uint64_t group_limit(struct io *io, const char *root, const struct hierar
 	return limit;
 }
 
+static uint64_t group_statistic(struct group_reader *r, const char *name, struct slice directory)
+{
+	struct buf text = { 0 };
+	uint64_t limit = UINT64_MAX;
+	struct slice lines = read_small_file(r, directory, "memory.stat", &text) == OK ? buf_slice(&text) : SLICE("");
+	while (lines.n) {
+		struct slice line = next_field(&lines, '\n');
+		if (slice_eq_str(next_field(&line, ' '), name)) limit = limit_parse(line);
+	}
+	buf_deinit(&text);
+	return limit;
+}
+
 /* Returns the smallest limit of the group and its ancestors, up to the mount point. */
 static uint64_t hierarchy_limit(
-	struct io *io, const char *root, const struct hierarchy *h, struct slice groups, struct slice mounts)
+	struct group_reader *r, const struct hierarchy *h, struct slice groups, struct slice mounts)
 {
 	struct slice group, shown, point;
 	uint64_t limit = UINT64_MAX;
@@ -132,8 +153,9 @@ static uint64_t hierarchy_limit(
 	struct buf path = { 0 };
 	buf_append_slice(&path, point);
 	buf_append_slice(&path, below);
+	if (h->statistic) limit = group_statistic(r, h->statistic, buf_slice(&path));
 	for (;;) {
-		limit = u64_min(limit, group_limit(io, root, h, buf_slice(&path)));
+		limit = u64_min(limit, group_limit(r, h, buf_slice(&path)));
 		if (path.n <= point.n) break;
 		do path.n--;
 		while (path.n > point.n && path.p[path.n] != '/');
@@ -142,25 +164,27 @@ static uint64_t hierarchy_limit(
 	return limit;
 }
 
+/* Returns UINT64_MAX without a limit, and 0 after a failure. */
 static uint64_t smallest_limit(struct io *io, const char *root, const struct hierarchy *hierarchies)
 {
+	struct group_reader r = { .io = io, .root = root };
 	struct buf groups = { 0 }, mounts = { 0 };
 	uint64_t limit = UINT64_MAX;
-	if (root && read_small_file(io, root, SLICE("/proc/self/cgroup"), "", &groups) == OK &&
-		read_small_file(io, root, SLICE("/proc/self/mountinfo"), "", &mounts) == OK)
+	if (root && read_small_file(&r, SLICE("/proc/self/cgroup"), "", &groups) == OK &&
+		read_small_file(&r, SLICE("/proc/self/mountinfo"), "", &mounts) == OK)
 		for (size_t i = 0; i < HIERARCHY_VERSIONS; i++)
-			limit = u64_min(limit,
-				hierarchy_limit(io, root, &hierarchies[i], buf_slice(&groups), buf_slice(&mounts)));
+			limit = u64_min(
+				limit, hierarchy_limit(&r, &hierarchies[i], buf_slice(&groups), buf_slice(&mounts)));
 	buf_deinit(&groups);
 	buf_deinit(&mounts);
-	return limit;
+	return r.has_failed ? 0 : limit;
 }
 
 uint64_t memory_limit_read(struct io *io, const char *root, uint64_t machine_bytes)
 {
 	static const struct hierarchy hierarchies[HIERARCHY_VERSIONS] = {
-		{ "cgroup2", "", { "memory.max", "memory.high" }, limit_in_bytes },
-		{ "cgroup", "memory", { "memory.limit_in_bytes" }, limit_in_bytes },
+		{ "cgroup2", "", { "memory.max", "memory.high" }, limit_in_bytes, NULL },
+		{ "cgroup", "memory", { "memory.limit_in_bytes" }, limit_in_bytes, "hierarchical_memory_limit" },
 	};
 	uint64_t limit = u64_min(machine_bytes ? machine_bytes : UINT64_MAX, smallest_limit(io, root, hierarchies));
 	return limit == UINT64_MAX ? 0 : limit;
@@ -169,8 +193,8 @@ uint64_t memory_limit_read(struct io *io, const char *root, uint64_t machine_byt
 double cpu_limit_read(struct io *io, const char *root)
 {
 	static const struct hierarchy hierarchies[HIERARCHY_VERSIONS] = {
-		{ "cgroup2", "", { "cpu.max" }, limit_in_millicores },
-		{ "cgroup", "cpu", { "cpu.cfs_quota_us", "cpu.cfs_period_us" }, limit_in_millicores },
+		{ "cgroup2", "", { "cpu.max" }, limit_in_millicores, NULL },
+		{ "cgroup", "cpu", { "cpu.cfs_quota_us", "cpu.cfs_period_us" }, limit_in_millicores, NULL },
 	};
 	uint64_t limit = smallest_limit(io, root, hierarchies);
 	return limit == UINT64_MAX ? 0 : (double)limit / MILLICORES_PER_CORE;

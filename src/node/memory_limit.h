@@ -7,8 +7,8 @@
 #include "thebes/io.h"
 
 /* Returns the smallest of `machine_bytes` (0: unknown) and the limits of the process's control group and its
- * ancestors: memory.max and memory.high in version 2, memory.limit_in_bytes in version 1. `root` is the prefix of
- * /proc and /sys; NULL: neither exists. Blocking. 0: unknown. */
+ * ancestors: memory.max and memory.high in version 2, memory.limit_in_bytes and hierarchical_memory_limit in version 1.
+ * `root` is the prefix of /proc and /sys; NULL: neither exists. Blocking. 0: unknown, or not readable at the moment. */
 uint64_t memory_limit_read(struct io *io, const char *root, uint64_t machine_bytes);
 /* Returns the smallest quota of processor time of the same groups, in cores: cpu.max in version 2, cpu.cfs_quota_us in
  * version 1. Blocking. 0: none. */

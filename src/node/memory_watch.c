@@ -5,6 +5,7 @@
  * free blocks for it, and includes reserved pages that were never touched. Both are upper bounds, so the lower one counts,
  * and the allocator is asked only near the threshold. */
 #include "node_internal.h"
+#include "thebes/io_sockets.h"
 #include "thebes/raft_memory.h"
 
 /* Of the limit. The last three rise with a memory_full_percent above EXHAUSTED_PERCENT. */
@@ -13,6 +14,7 @@ enum { HEAP_FROM_PERCENT = 80 }; /* of full_bytes: below it the resident size is
 enum { HEAP_PAUSE_FACTOR = 64, HEAP_URGENT_PAUSE_FACTOR = 4 }; /* times the duration of the last walk */
 enum { TRIM_LIMIT_PARTS = 128 };                               /* so much must have been freed */
 enum { BUDGET_MIN_LIMIT_PARTS = 32 };
+enum { SOCKETS_SOFT_LIMIT_PARTS = 16, SOCKETS_MORE_PERCENT = 5 }; /* the second is above the ceiling */
 #define BUDGET_MIN_BYTES (8 * MIB)
 #define GROWTH_BYTES_PER_MS MIB /* more than applying achieves */
 #define SAMPLE_MIN_NS MILLIS(10)
@@ -143,11 +145,21 @@ static void memory_update_pressure(struct node *n, uint64_t resident_bytes)
 
 /* ---- the budget ---- */
 
+/* The message budget makes way for the sockets, so connections are reset only if the kernel's part keeps growing. */
+static void memory_update_sockets(struct node *n)
+{
+	struct memory_use *use = &n->memory_watch.use;
+	const uint64_t soft_bytes = use->limit_bytes / SOCKETS_SOFT_LIMIT_PARTS;
+	const uint64_t all_bytes = use->ceiling_bytes + memory_percent_bytes(use, SOCKETS_MORE_PERCENT);
+	const uint64_t hard_bytes = u64_max(bytes_minus(all_bytes, use->anonymous_bytes), soft_bytes);
+	use->socket_bytes = io_sockets_limit(n->io, (struct io_socket_limits) { soft_bytes, hard_bytes });
+}
+
 /* A minimum remains, because acks and the requests of operators are messages too. */
 static void memory_update_budget(struct node *n)
 {
 	const struct memory_use *use = &n->memory_watch.use;
-	const uint64_t others_bytes = bytes_minus(use->anonymous_bytes, node_transient_bytes(n));
+	const uint64_t others_bytes = bytes_minus(use->anonymous_bytes, node_transient_bytes(n)) + use->socket_bytes;
 	const uint64_t least_bytes = u64_max(BUDGET_MIN_BYTES, use->limit_bytes / BUDGET_MIN_LIMIT_PARTS);
 	const uint64_t transient_bytes_max = u64_max(least_bytes, bytes_minus(use->ceiling_bytes, others_bytes));
 	n->memory.limit_bytes = u64_min(use->budget_bytes_max, n->memory.lasting_bytes + transient_bytes_max);
@@ -163,11 +175,13 @@ static void memory_sample(struct node *n)
 	w->use.anonymous_bytes = own_bytes + workers_resident_bytes(&n->workers);
 	w->use.data_bytes = memory_measure_data(n, bytes_minus(resident_bytes, node_write_path_bytes(n)));
 	memory_update_pressure(n, resident_bytes);
+	memory_update_sockets(n);
 	memory_update_budget(n);
 	memory_limit_subscriptions(n);
 
 	/* So often that the threshold cannot be passed by much between two samples. */
-	const uint64_t wait_ns = MILLIS(bytes_minus(w->use.full_bytes, w->use.anonymous_bytes) / GROWTH_BYTES_PER_MS);
+	const uint64_t taken_bytes = w->use.anonymous_bytes + w->use.socket_bytes;
+	const uint64_t wait_ns = MILLIS(bytes_minus(w->use.full_bytes, taken_bytes) / GROWTH_BYTES_PER_MS);
 	w->next_sample_ns = io_now_ns(n->io) + u64_max(SAMPLE_MIN_NS, u64_min(wait_ns, SAMPLE_MAX_NS));
 }
 

@@ -32,6 +32,7 @@ static void node_turn_end(struct io_turn_hook *h)
 	node_stapling_turn_end(n);
 	node_reload_turn_end(n);
 	if (n->state == NODE_STARTING) node_begin_serving(n);
+	memory_budgets_turn_end(n);
 	memory_watch_turn_end(n);
 	jetstream_turn_end(&n->jetstream);
 	node_users_turn_end(n);
@@ -70,16 +71,27 @@ static void node_log_banner(struct node *n)
 	if (n->conf.io_threads) diag_line(d, DIAG_INFO, "I/O threads: %lld", (long long)n->conf.io_threads);
 }
 
-/* Sets the failpoint of a simulation, or that of the environment if the configuration allows it. */
+/* Sets the failpoint of a simulation, or those of the environment if the configuration allows it. Commas separate them. */
 static enum err node_arm(struct node *n)
 {
 	const struct node_host *h = n->host;
-	const char *name = h->failpoint;
-	if (!name && n->conf.failpoints && h->env) name = h->env(h->arg, "THEBES_FAILPOINT");
-	if (!name) return OK;
-	enum err e = diag_fault_set(&n->diag, slice_of_str(name), SLICE("always"));
-	if (e != OK) diag_line(&n->diag, DIAG_FATAL, "there is no failpoint \"%s\"", name);
-	return e;
+	const char *names = h->failpoint;
+	/* Tests of files and sizes must not depend on the speed of the disk. It injects no fault, so it needs no setting. */
+	const char *is_steady = h->env ? h->env(h->arg, "THEBES_TEST_NO_AUTOMATIC_PACKING") : NULL;
+	if (is_steady && *is_steady) (void)!diag_fault_set(&n->diag, SLICE("packing_only_on_request"), SLICE("always"));
+
+	if (!names && n->conf.failpoints && h->env) names = h->env(h->arg, "THEBES_FAILPOINT");
+	while (names) {
+		const char *comma = strchr(names, ',');
+		const struct slice name = slice_of(names, comma ? (size_t)(comma - names) : strlen(names));
+		const enum err e = diag_fault_set(&n->diag, name, SLICE("always"));
+		if (e != OK) {
+			diag_line(&n->diag, DIAG_FATAL, "there is no failpoint \"%.*s\"", (int)name.n, name.p);
+			return e;
+		}
+		names = comma ? comma + 1 : NULL;
+	}
+	return OK;
 }
 
 static enum err node_open_log(struct node *n)
@@ -161,26 +173,15 @@ void node_set_outbound(struct node *n)
 
 static void node_open_modules(struct node *n)
 {
-	uint64_t memory = memory_limit_read(n->io, n->host->system_root, n->host->memory_bytes);
 	mem_quota_init(&n->memory, NULL, 0);
-	memory_watch_configure(n, memory);
 	auth_set_memory(&n->auth, &n->memory);
 	local_clients_init(&n->locals, &n->auth);
 	quotas_init(&n->quotas, &n->auth);
 	settings_quotas(&n->quotas, &n->conf);
 	workers_init(&n->workers, n->io, &n->diag, &n->conf.max_workers);
-	n->workers.memory = (struct workers_memory) { .measure = n->host->private_bytes,
-		.measure_arg = n->host->arg,
-		.node_bytes = memory,
-		.allowed_bytes = settings_workers_memory(&n->conf, memory) };
-	if (memory < n->host->memory_bytes)
-		diag_line(&n->diag, DIAG_INFO,
-			"Memory is limited to %llu MiB, of which up to %llu MiB hold messages, and %llu MiB are for "
-			"workers",
-			(unsigned long long)(memory / MIB), (unsigned long long)(n->memory.limit_bytes / MIB),
-			(unsigned long long)(n->workers.memory.allowed_bytes / MIB));
+	n->workers.memory = (struct workers_memory) { .measure = n->host->private_bytes, .measure_arg = n->host->arg };
 	net_init(&n->net, n->io, &n->diag, n->conf.write_deadline_ns);
-	net_limit_writes(&n->net, n->conf.max_pending_bytes, &n->memory);
+	memory_budgets_open(n);
 	n->net.resolve = n->host->resolve;
 	n->net.resolve_arg = n->host->arg;
 	node_set_outbound(n);

@@ -151,13 +151,19 @@ void malloc_trim_turn_end(struct node *n);
 must_check bool malloc_trim_start(struct node *n); /* now; false: one is in progress, or the host has none */
 void malloc_trim_end(struct node *n);
 
+/* ---- memory_budgets.c ---- */
+
+void memory_budgets_open(struct node *n);      /* reads the limit; needs n->net and n->workers */
+void memory_budgets_configure(struct node *n); /* after a change of n->conf */
+void memory_budgets_turn_end(struct node *n);
+
 /* ---- memory_subscriptions.c ---- */
 
 void memory_limit_subscriptions(struct node *n);
 
 /* ---- memory_watch.c ---- */
 
-/* Applies n->conf, and sets the message budget. `limit_bytes` is from memory_limit_read. */
+/* Applies n->conf, and sets the message budget. `limit_bytes` is 0 if it is unknown. */
 void memory_watch_configure(struct node *n, uint64_t limit_bytes);
 void memory_watch_turn_end(struct node *n);
 void memory_watch_end(struct node *n);

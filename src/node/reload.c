@@ -25,7 +25,6 @@ struct node_reload {
 	struct gateway_files gateway_files;
 	struct stapler *stapler; /* owned; not NULL while the reload waits for it */
 	struct buf why;          /* for errors that the report does not contain, or less precisely */
-	uint64_t memory_bytes;   /* current limit of the process */
 	enum err error;
 	/* for a second job, after the new configuration was applied, if the paths changed */
 	struct node_file pid, ports;
@@ -115,7 +114,6 @@ static void reload_run(struct io_job *j)
 	if (r->error == OK) r->error = leaf_files_read(r->io, &r->conf.leaf, &r->leaf_files, &r->why);
 	if (r->error == OK) r->error = gateway_files_read(r->io, &r->conf.gateway, &r->gateway_files, &r->why);
 	if (r->error == OK) r->error = reload_try_log(r);
-	r->memory_bytes = memory_limit_read(r->io, r->host->system_root, r->host->memory_bytes);
 }
 
 static void reload_write_files(struct io_job *j)
@@ -198,11 +196,8 @@ static void reload_commit(struct node *n, struct node_reload *r)
 		struct log_sink_options o = settings_log(&n->conf);
 		log_sink_reopen(n->log, &o);
 	}
-	memory_watch_configure(n, r->memory_bytes);
-	n->workers.memory.node_bytes = r->memory_bytes;
-	n->workers.memory.allowed_bytes = settings_workers_memory(&n->conf, r->memory_bytes);
+	memory_budgets_configure(n);
 	n->net.write_deadline_ns = n->conf.write_deadline_ns;
-	net_limit_writes(&n->net, n->conf.max_pending_bytes, &n->memory);
 	node_set_outbound(n);
 	char *old_host = n->info_host;
 	n->info_host = settings_info_host(&n->conf, n->monitor.client_addr.port, &n->clients.info.port);

@@ -46,6 +46,7 @@ struct client_options settings_client(const struct conf *c)
 		.max_subscriptions = c->max_subscriptions,
 		.max_sub_tokens = c->max_sub_tokens,
 		.max_control_line_bytes = (uint32_t)u64_min(c->max_control_line_bytes, UINT32_MAX),
+		.max_connect_line_bytes = (uint32_t)c->connect_line_bytes,
 		.max_payload_bytes = (uint32_t)u64_min(c->max_payload_bytes, INT32_MAX),
 		.max_pending_bytes = c->max_pending_bytes,
 		.ping_interval_ns = c->ping_interval_ns,
@@ -223,8 +224,7 @@ enum err settings_resolver_tls(struct io *io, const struct conf *c, struct tls_c
 #define UNBUDGETED_BYTES (64 * MIB)
 
 /* Returns half of the limit, and less in a small container: the rest of the process needs up to 64 MiB, and charges
- * may exceed the budget by an eighth (net_is_flooded). Each client that does not read costs another 384 KiB in the
- * kernel. */
+ * may exceed the budget by an eighth (net_is_flooded). */
 uint64_t settings_memory_budget(const struct conf *c, uint64_t memory_bytes)
 {
 	const uint64_t others = UNBUDGETED_BYTES, least = 8 * MIB;

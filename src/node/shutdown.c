@@ -109,7 +109,8 @@ void node_stop_step(struct node *n)
 	}
 	http_fetch_close_idle(&n->net);
 	if (!services_are_closed(n) || n->net.conn_count || n->net.dial_count || !auth_is_idle(&n->auth) || n->reload ||
-		n->malloc_trim.is_running || n->system_zones.is_reading || !log_sink_is_idle(n->log))
+		n->malloc_trim.is_running || n->memory_limit.is_reading || n->system_zones.is_reading ||
+		!log_sink_is_idle(n->log))
 		return;
 	if (n->net.lingering_count > 0) {
 		net_abort_lingering(&n->net);

@@ -4,22 +4,23 @@
 #include "thebes/auth_requests.h"
 #include "thebes/catalogue_users.h"
 #include "thebes/resolver.h"
+#include "thebes/station_index.h"
 #include "thebes/stored_accounts.h"
 
 static const struct stored_user *node_find_user(void *arg, struct slice name) { return catalogue_user_find(arg, name); }
 
 static bool node_uses_schema(void *arg, const struct auth_session *session, struct slice schema)
 {
-	const struct stations *stations = arg;
-	const struct station *s;
+	const struct sorted_array own = stations_named(arg, session->account->name, SLICE_NULL);
 	struct buf name = { 0 };
 	bool is_used = false;
 	station_name_external(&name, schema, NULL);
-	session->account->router.stats.work += stations->by_name.count / 4;
-	for (size_t at = 0; !is_used && (s = map_next(&stations->by_name, &at)) != NULL;)
+	session->account->router.stats.work += own.count / 4;
+	for (size_t i = 0; !is_used && i < own.count; i++) {
+		const struct station *s = own.items[i];
 		is_used = slice_eq_str(buf_slice(&name), station_listed_config(s)->stages.schema.name) &&
-			  auth_has_station(session, station_stream_name(s)) &&
-			  stations_find(stations, session->account->name, station_stream_name(s)) == s;
+			  auth_has_station(session, station_stream_name(s)) && !station_is_restoring(s);
+	}
 	buf_deinit(&name);
 	return is_used;
 }

@@ -1,5 +1,5 @@
 # The load generator uses no module of the server, so it measures all servers in the same way.
-add_executable(loadgen loadgen/main.c loadgen/hist.c loadgen/link.c loadgen/frames.c loadgen/core.c loadgen/stream.c loadgen/deliver.c loadgen/process.c loadgen/disk.c)
+add_executable(loadgen loadgen/main.c loadgen/hist.c loadgen/link.c loadgen/frames.c loadgen/core.c loadgen/stream.c loadgen/deliver.c loadgen/process.c loadgen/disk.c loadgen/payload.c)
 target_link_libraries(loadgen PRIVATE thebes_warnings)
 add_subdirectory(street)
 # Compares the log with a minimal journal.

@@ -79,8 +79,7 @@ def start_thebes(stack: Stack, binary: Path, title: str, count: int) -> Queue:
         cluster = f'server_name: n{i}\ncluster {{ name: jobs, listen: "{address}", routes: [{routes}] }}'
         nodes[f"n{i}"] = start_node(stack, binary, cluster if count > 1 else "")
 
-    add = [str(binary), "queue", "add", "jobs", "--keep-finished", "0s", "--auto-renew", "0s",
-           "--replicas", str(count), "--server", nodes["n0"].url()]
+    add = [str(binary), "queue", "add", "jobs", "--replicas", str(count), "--server", nodes["n0"].url()]
     harness.until(lambda: subprocess.run(add, capture_output=True).returncode == 0, " ".join(add), pause=0.2)
 
     def current_leader() -> harness.Server | None:
@@ -92,7 +91,7 @@ def start_thebes(stack: Stack, binary: Path, title: str, count: int) -> Queue:
     def verify(job_count: int) -> None:
         read_back(leader.port)
         state = Client(leader.port).request("$JS.API.STREAM.INFO.jobs$1")["state"]
-        if (state["last_seq"], state["messages"]) != (job_count, 0):
+        if (state["last_seq"] - state.get("finished_seqs", 0), state["messages"]) != (job_count, 0):
             raise SystemExit(f"{title} has finished {job_count:,} jobs, but its state is {state}")
     return Queue(title, "jetstream", leader.url(), [node.process.pid for node in nodes.values()], verify)
 

@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """--slow-disk gives each server, and each node of a cluster, its own model of a cloud volume: a sync takes 1 ms, and
 the disk carries 125 MB/s. It is ext4 on a loop device whose requests slow_disk.c delays, so it is the same for every
-program and every kind of sync, and background writes use the same bandwidth. It needs root, FUSE and loop devices.
+program and every kind of sync, and background writes use the same bandwidth. At most 128 MiB of its pages may be
+unwritten, so a server that does not sync soon slows down to the disk. It needs root, FUSE, loop devices and Linux 6.2.
 
 The limits of the model:
 - The file system has no journal, so a sync that extends a file also takes 1 ms. On a real volume it takes longer.
 - Requests are served in order. A sync waits for up to 8 MiB of other writes, and for a sync that has already begun.
-- A server that does not sync writes to the page cache, so a short round hardly slows it.
 - Reads use bandwidth, but have no latency. There is no limit of IOPS, no burst credit and no variation.
 - The model needs CPU time, which is not counted as the server's, and adds a little to each sync.
 """
@@ -23,6 +23,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 SYNC_MICROSECONDS, MEGABYTES_PER_SECOND, DISK_BYTES = 1000, 125, 64 << 30
+UNWRITTEN_BYTES_MAX = 128 << 20  # by default a fifth of the memory, which takes most of a minute to fill
 QUEUE = {"nr_requests": "32", "max_sectors_kb": "256"}  # by default a sync could wait behind 160 MiB
 
 
@@ -33,26 +34,31 @@ def run(*argv: str | Path) -> None:
 
 
 def is_possible() -> bool:
-    return os.geteuid() == 0 and all(os.access(device, os.W_OK) for device in ("/dev/fuse", "/dev/loop-control"))
+    has_devices = all(os.access(device, os.W_OK) for device in ("/dev/fuse", "/dev/loop-control"))
+    return os.geteuid() == 0 and has_devices and any(Path("/sys/class/bdi").glob("*/max_bytes"))
 
 
 @functools.cache
 def device_program() -> Path:
     if not is_possible():
-        raise SystemExit("the slow disk needs root, /dev/fuse and /dev/loop-control")
+        raise SystemExit("the slow disk needs root, /dev/fuse, /dev/loop-control and Linux 6.2")
     run("bash", "-c", '. "$0/scripts/lib.sh" && slow_disk_tools', ROOT)
     return ROOT / "build/tools/bin/slow_disk"
 
 
 @contextlib.contextmanager
-def short_queue(directory: str | Path) -> Iterator[None]:
-    """Restores the settings afterwards, because a loop device keeps them for its next user."""
+def limited(directory: str | Path) -> Iterator[None]:
+    """Limits the queue and the unwritten pages of the directory's loop device. Restores the settings afterwards,
+    because the device keeps them for its next user."""
     number = os.stat(directory).st_dev
+    device = Path(f"/sys/dev/block/{os.major(number)}:{os.minor(number)}")
     with contextlib.ExitStack() as stack:
+        for name in (*(f"queue/{name}" for name in QUEUE), "bdi/strict_limit", "bdi/max_ratio_fine"):
+            stack.callback((device / name).write_text, (device / name).read_text())
         for name, value in QUEUE.items():
-            setting = Path(f"/sys/dev/block/{os.major(number)}:{os.minor(number)}/queue", name)
-            stack.callback(setting.write_text, setting.read_text())
-            setting.write_text(value)
+            (device / "queue" / name).write_text(value)
+        (device / "bdi/strict_limit").write_text("1")  # also while the machine is below its own limit
+        (device / "bdi/max_bytes").write_text(str(UNWRITTEN_BYTES_MAX))  # the kernel keeps it as max_ratio_fine
         yield
 
 
@@ -79,7 +85,7 @@ def mounted(directory: str | Path) -> Iterator[None]:
 
     try:
         os.rmdir(Path(directory, "lost+found"))
-        with short_queue(directory):
+        with limited(directory):
             yield
     finally:
         run("umount", "--lazy", directory)  # a child of a killed server may still have open files

@@ -19,6 +19,8 @@ from support.cli_run import run as run  # a fixture
 from support.sampling import mark_omitted_variants
 
 pytest_plugins = ["support.case_times"]
+# On a busy machine a server would begin to pack, and its files and sizes would differ from run to run.
+os.environ.setdefault("THEBES_TEST_NO_AUTOMATIC_PACKING", "1")
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m reads the marks, and before xdist appends groups to the ids

@@ -36,7 +36,7 @@ static void check_relayed(struct slice in)
 
 static void check_gathered(struct slice in)
 {
-	struct api_usage usage[1 + STATION_TIERS_MAX] = { 0 };
+	struct station_usage usage[1 + STATION_TIERS_MAX] = { 0 };
 	struct buf infos[3] = { { 0 } };
 	api_gathered_parse(in, usage, infos, COUNT_OF(infos));
 	for (size_t i = 0; i < COUNT_OF(infos); i++) buf_deinit(&infos[i]);

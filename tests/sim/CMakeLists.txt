@@ -63,7 +63,10 @@ thebes_test(sim_removals SOURCES test_removals.c node/node_fixture.c LIBS thebes
 
 thebes_test(sim_cluster SOURCES test_cluster.c LIBS thebes_sim thebes_node)
 thebes_test(sim_slow_links SOURCES test_slow_links.c slow_links_bed.c sim_state.c LIBS thebes_sim_age PRIVATE_OF monitor)
+thebes_test(sim_members SOURCES test_members.c slow_links_bed.c sim_state.c LIBS thebes_sim_age)
 thebes_test(sim_core_bursts SOURCES test_core_bursts.c slow_links_bed.c sim_state.c LIBS thebes_sim_age)
+thebes_test(sim_tenants SOURCES test_tenants.c slow_links_bed.c sim_state.c LIBS thebes_sim_age)
+thebes_test(sim_packing SOURCES test_packing.c slow_links_bed.c sim_state.c LIBS thebes_sim_age)
 thebes_test(sim_far_links SOURCES test_far_links.c slow_links_bed.c sim_state.c LIBS thebes_sim_age)
 thebes_test(sim_full_memory SOURCES test_full_memory.c slow_links_bed.c sim_state.c LIBS thebes_sim_age PRIVATE_OF peer)
 

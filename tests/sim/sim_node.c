@@ -26,6 +26,7 @@ static const unsigned lane_width[IO_POOL_COUNT] = {
 	[IO_POOL_DISK] = 2,
 	[IO_POOL_CPU] = 2,
 	[IO_POOL_NAMES] = 32,
+	[IO_POOL_PACK] = 2,
 };
 
 /* ---- clock and random numbers ---- */

@@ -59,6 +59,7 @@ static enum err bed_node_start(void *arg, struct sim_node *machine, struct io *i
 		.stopped = bed_node_stopped,
 		.die = bed_node_die,
 		.state = &state_sim,
+		.failpoint = "packing_only_on_request", /* or a load would not fill the links */
 		.arg = n };
 	if (conf_load(&conf, "sim.conf", NULL, &source, &n->report) != OK) fail_msg("%s", buf_str(&n->report.errors));
 
@@ -217,7 +218,8 @@ int bed_teardown(void **state)
 	sim_net_heal(b->sim);
 	bed_limit_links(b, 0);
 	for (unsigned i = 0; i < b->client_count; i++) peer_close(&b->clients[i]);
-	for (unsigned i = 0; i < b->node_count; i++) bed_stop(b, i);
+	for (unsigned i = 0; i < b->node_count; i++)
+		if (sim_node_state(b->nodes[i].machine) != SIM_DOWN) bed_stop(b, i);
 	assert_true(sim_run_until(b->sim, bed_is_down, b, SECONDS(120)));
 
 	sim_free(b->sim);

@@ -6,7 +6,7 @@
 #include "sim/node/node_peer.h"
 #include "thebes/node.h"
 
-enum { BED_NODES_MAX = 4, BED_CLIENTS_MAX = 40 };
+enum { BED_NODES_MAX = 18, BED_CLIENTS_MAX = 40 };
 
 struct bed_node {
 	struct node node;

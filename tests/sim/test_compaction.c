@@ -83,7 +83,7 @@ static void a_compressed_first_segment_is_not_read_whole_after_a_start(void **st
 	(void)state;
 	bed_open(&bed);
 	bed_make(&bed, ",\"first_seq\":80000000,\"compression\":\"s2\"", NULL);
-	publish("s.a", 5000, MESSAGE_BYTES);
+	publish("s.a", 10000, MESSAGE_BYTES); /* more than a small tail */
 	for (unsigned restarts = 0; restarts < 2; restarts++) {
 		compact();
 		const struct segment_info *first = &bed_log()->segments.rows[0];

@@ -5,6 +5,7 @@
 
 #include "log_internal.h"
 #include "sim/sim_store.h"
+#include "sim/stored_text.h"
 #include "thebes/log_scrub.h"
 
 /* Message N has the subject s.N.m. The fillers behind them have s.filler. */
@@ -64,6 +65,7 @@ static void publish_together(unsigned first, unsigned last)
 	struct buf b = { 0 };
 	for (unsigned seq = first; seq <= last; seq++)
 		buf_printf(&b, "PUB %s %d\r\n%s\r\n", subject_of(seq), MESSAGE_BYTES, payload_new());
+	sim_node_pause(bed.w.n, MILLIS(50)); /* the network may divide them */
 	sim_client_send(bed.p.c, buf_slice(&b));
 	buf_deinit(&b);
 	settle();
@@ -81,7 +83,7 @@ static void ask_about(const char *subject, unsigned seq, const char *more, const
 struct place {
 	const char *files, *text; /* files: a part of their paths */
 	char path[160];           /* "": not found */
-	uint64_t at;
+	uint64_t at, packed_head_at;
 };
 
 static void place_search(void *arg, const char *path, uint64_t bytes)
@@ -91,11 +93,15 @@ static void place_search(void *arg, const char *path, uint64_t bytes)
 	if (!strstr(path, p->files) || p->path[0]) return;
 	uint8_t *content = mem_alloc(bytes + 1);
 	(void)!sim_store_read(bed.w.n, path, 0, content, bytes, true, &got);
-	const uint8_t *at = memmem(content, got, p->text, strlen(p->text));
-	if (at) {
+	size_t count;
+	struct stored_text *found = stored_text_find(slice_of(content, got), slice_of_str(p->text), &count);
+	for (size_t i = 0; i < count; i++) { /* the first one: the record of a deletion has the subject too */
+		if (p->path[0] && found[i].at > p->at) continue;
 		(void)snprintf(p->path, sizeof p->path, "%s", path);
-		p->at = (uint64_t)(at - content);
+		p->at = found[i].at;
+		p->packed_head_at = found[i].head_at - STORED_TEXT_IN_HEAD;
 	}
+	mem_free(found);
 	mem_free(content);
 }
 
@@ -110,7 +116,10 @@ static struct place place_of(unsigned seq, const char *files)
 static void victim_flip(const char *files)
 {
 	const struct place p = place_of(traits & HITS_HEAD && traits & SHARES_ENTRY ? VICTIM - 1 : VICTIM, files);
-	const uint64_t head_at = p.at - RECORD_HEAD_BYTES - BATCH_HEAD_BYTES - ENTRY_HEAD_BYTES;
+	const uint64_t head_at = traits & IS_COMPRESSED
+					 ? p.packed_head_at
+					 : p.at - RECORD_HEAD_BYTES - BATCH_HEAD_BYTES - ENTRY_HEAD_BYTES;
+	const uint64_t payload_at = (traits & IS_COMPRESSED ? head_at + ENTRY_HEAD_BYTES : p.at) + 100;
 	uint8_t head[ENTRY_HEAD_BYTES];
 	struct entry_head h;
 	size_t got;
@@ -120,7 +129,7 @@ static void victim_flip(const char *files)
 		assert_int_equal(entry_head_decode(slice_of(head, got), &h), OK);
 		assert_int_equal(h.record_count, traits & SHARES_ENTRY ? 3 : 1);
 	}
-	assert_int_equal(sim_disk_flip(bed.w.n, p.path, traits & HITS_HEAD ? head_at + 24 : p.at + 100, 1), OK);
+	assert_int_equal(sim_disk_flip(bed.w.n, p.path, traits & HITS_HEAD ? head_at + 24 : payload_at, 1), OK);
 }
 
 /* ---- the story ---- */
@@ -197,8 +206,11 @@ static void expect_service(unsigned erased)
 	assert_string_equal(log_group_doubt(bed_log()), "");
 }
 
-/* The head of an entry belongs to all its messages. */
-static bool is_reported(void) { return traits & IS_LIVE || (traits & HITS_HEAD && traits & SHARES_ENTRY); }
+/* The head of an entry belongs to all its messages, and so does a packed batch. */
+static bool is_reported(void)
+{
+	return traits & IS_LIVE || (traits & (HITS_HEAD | IS_COMPRESSED) && traits & SHARES_ENTRY);
+}
 
 /* `reason` is a part of the doubt about a live message. */
 static void expect_outcome(const char *reason, unsigned erased)
@@ -311,11 +323,15 @@ static enum err read_for_replica(bool holes, unsigned *message_count)
 		log_read(bed_log(), &r);
 		settle();
 		assert_false(r.is_partial);
+		struct buf room = { 0 };
 		for (struct slice in = buf_slice(&r.entries); entry_next(&in, &h, &body) == OK;) {
-			if (h.kind != ENTRY_COMMAND || batch_open(body, &batch, &records) != OK) continue;
+			if (h.kind != ENTRY_COMMAND ||
+				batch_open(batch_plain(NULL, body, &room), &batch, &records) != OK)
+				continue;
 			while (record_next(&records, &record) == OK)
 				*message_count += record.seq >= 1 && record.seq <= MESSAGES;
 		}
+		buf_deinit(&room);
 		buf_deinit(&r.entries);
 	}
 	return r.result;

@@ -28,7 +28,11 @@ static void the_limit_counts_the_bytes_before_compression(void **state)
 {
 	static const uint8_t zeroes[MESSAGE_BYTES];
 	(void)state;
-	bed_open(&bed);
+	/* The slots are large enough for more than 4 MiB in flight. */
+	bed = (struct bed) { .w = { .s = sim_new(1), .slot_bytes = 32 * MIB, .slot_count = 4 } };
+	bed.w.n = sim_node_new(bed.w.s);
+	peer_init(&bed.p, bed.w.s, 0, sim_node_host(bed.w.n));
+	bed_boot(&bed);
 	bed_make(&bed, ",\"compression\":\"s2\",\"metadata\":{\"thebes.acks\":\"early\"}", NULL);
 	sim_run_for(bed.w.s, SECONDS(6)); /* the new stream causes a checkpoint */
 	sim_net(bed.w.s)->split_ppm = 0;

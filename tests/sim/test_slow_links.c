@@ -770,15 +770,31 @@ static void the_backlog_of_a_reset_gateway_is_counted(void **state)
 
 /* ---- requests that ask all nodes ---- */
 
+/* Nothing passes a message that is being sent. This one occupies the route from n0 to n1 for the given time. */
+static struct peer_call *occupy_route(struct bed *b, struct tally *t, unsigned seconds)
+{
+	const size_t bytes = (size_t)seconds * KBIT_500;
+	struct peer *publisher = bed_connect(b, 0);
+	struct peer_call *subscription = peer_subscribe(bed_connect(b, 1), SLICE("frames"), NEVER_NS, tally_on_message);
+	subscription->a = t;
+	bed_run_for(b, SECONDS(1));
+
+	uint8_t *chunk = mem_alloc(bytes);
+	bed_limit_links(b, KBIT_500);
+	peer_publish(publisher, SLICE("frames"), chunk_numbered(chunk, 0, bytes));
+	mem_free(chunk);
+	bed_run_for(b, MILLIS(500));
+	return subscription;
+}
+
 static void the_usage_of_an_account_waits_for_a_leader_behind_a_backlog(void **state)
 {
 	struct bed *b = *state;
-	struct tally t, stored = { 0 };
+	struct tally t = { 0 }, stored = { 0 };
 	uint64_t bytes = 0;
 	upload(boot_cluster(b, ""), "bulk", &stored, 1, 1000);
 	struct peer *client = bed_connect(b, FOLLOWER);
-	struct peer_call *subscription = start_burst(b, &t);
-	bed_run_for(b, SECONDS(3));
+	struct peer_call *subscription = occupy_route(b, &t, 3);
 	assert_true(json_number(bed_request(b, client, "$JS.API.INFO", ""), "storage", &bytes));
 	peer_call_end(subscription);
 	assert_true(bytes >= 1000);
@@ -787,10 +803,10 @@ static void the_usage_of_an_account_waits_for_a_leader_behind_a_backlog(void **s
 static void a_node_behind_a_backlog_is_late_and_not_down(void **state)
 {
 	struct bed *b = *state;
-	struct tally t;
+	struct tally t = { 0 };
 	(void)boot_cluster(b, "");
 	struct peer *client = bed_connect(b, FOLLOWER);
-	struct peer_call *subscription = start_burst(b, &t);
+	struct peer_call *subscription = occupy_route(b, &t, 6);
 	(void)bed_request(b, client, "$JS.API.THEBES.CLUSTER.LINKS", "");
 	peer_call_end(subscription);
 	assert_non_null(strstr(buf_str(&b->answer), "\"late\":[\"n0\"]"));

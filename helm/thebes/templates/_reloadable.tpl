@@ -6,6 +6,7 @@ client_advertise: true
 max_connections: true
 max_conn: true
 max_control_line: true
+max_connect_line: true
 max_payload: true
 max_pending: true
 max_subscriptions: true
@@ -270,6 +271,7 @@ outbound_allow: true
 proxy_from_environment: true
 proxy_allow: true
 backup_key: true
+memory_limit: true
 memory_budget: true
 memory_full_percent: true
 tls: true

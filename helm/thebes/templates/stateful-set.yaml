@@ -12,6 +12,10 @@ spec:
   serviceName: {{ include "thebes.objectName" (list . .Values.headlessService "-headless") | quote }}
   {{- /* Cannot be changed later. Nodes of a cluster have to start together. */}}
   podManagementPolicy: Parallel
+  {{- if include "thebes.clustered" . }}
+  {{- /* The Jobs of rollout.yaml set its fields. A rollback to a revision without these Jobs removes the key, and so ends a hold. */}}
+  updateStrategy: {}
+  {{- end }}
   selector:
     matchLabels:
       {{- include "thebes.selectorLabels" . | nindent 6 }}

@@ -143,8 +143,15 @@ struct conf_trusted_key {
 	int64_t expires_s; /* of its operator; 0: never */
 };
 
+struct conf_operator {
+	const char *key;
+	int64_t not_before_s, expires_s; /* 0: not set */
+};
+
 /* Operator mode. */
 struct conf_trust {
+	struct conf_operator *operators; /* owned; those with a JWT, not the `trusted` keys */
+	size_t operator_count;
 	struct conf_trusted_key *keys; /* owned; none: there is no operator */
 	size_t key_count;
 	const char *system_account; /* that the operators name */
@@ -296,6 +303,8 @@ struct conf {
 	int64_t max_subscriptions; /* per connection; <= 0: no limit */
 	int64_t max_sub_tokens;    /* 0: no limit */
 	uint64_t max_control_line_bytes, max_payload_bytes, max_pending_bytes;
+	uint64_t max_connect_line_bytes; /* as it was set; 0: not */
+	uint64_t connect_line_bytes;     /* the limit that applies */
 	uint64_t ping_interval_ns;
 	int64_t ping_max;
 	uint64_t write_deadline_ns;
@@ -394,6 +403,7 @@ struct conf {
 		bool is_strict;
 		bool allows_early_acks, acks_async_early;
 		int64_t max_ack_pending, max_request_batch; /* -1: no limit */
+		int64_t default_max_consumers;              /* <= 0: no limit */
 		uint64_t duplicate_window_ns;               /* maximum for a stream; 0: no limit */
 		struct {
 			int64_t open_of_stream_max, open_max, msgs_max;
@@ -479,7 +489,7 @@ struct conf {
 	int64_t max_workers;
 	bool require_landlock;
 	/* Limit for message payload in memory, of all connections and queues; 0: half of the process's limit. */
-	uint64_t memory_budget_bytes;
+	uint64_t memory_limit_bytes, memory_budget_bytes;
 	int64_t memory_full_percent;
 	uint64_t busy_poll_ns; /* how long the loop polls for the next event before it sleeps; 0: never */
 	int64_t io_threads;    /* threads for sockets and TLS; 0: the loop does their work */

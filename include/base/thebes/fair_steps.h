@@ -47,6 +47,7 @@ struct fair_step {
 void fair_steps_init(struct fair_steps *all, struct io *io);
 void fair_steps_deinit(struct fair_steps *all); /* before its shares are freed; no step runs afterwards */
 void step_share_init(struct step_share *share, struct fair_steps *all);
+void step_share_deinit(struct step_share *share); /* for one without steps that ends before `all`; not in a step */
 
 /* Runs the step once: at the end of this turn if the slice has room, else in a later one. Does nothing if it is queued. */
 void fair_step_queue(struct step_share *share, struct fair_step *step);

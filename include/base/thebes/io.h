@@ -105,6 +105,9 @@ size_t io_stream_pending_bytes(const struct io_stream *s);
 /* Returns the bytes that the kernel has accepted and the peer has not acknowledged; 0 if that is not known. Costs a
  * system call. */
 size_t io_stream_unacked_bytes(const struct io_stream *s);
+/* Lowers the output that the kernel accepts before it can send it, and that later output therefore waits for. Above
+ * the usual limit it restores that. Costs a system call. */
+void io_stream_limit_unsent(struct io_stream *s, size_t bytes);
 /* Closes the sending side: the peer reads EOF after everything that was written. Reading continues. Not allowed while
  * a write is pending. */
 void io_stream_close_write(struct io_stream *s);
@@ -192,6 +195,7 @@ enum io_pool {
 	IO_POOL_DISK,       /* two threads: cold reads, opens, unlinks, preallocation */
 	IO_POOL_CPU,        /* two threads: bcrypt, and other slow work without our disk */
 	IO_POOL_NAMES,      /* up to 32 threads: name resolution, which waits for seconds if a name server is silent */
+	IO_POOL_PACK,       /* two threads: packing of batches, for which publishers wait */
 	IO_POOL_COUNT
 };
 struct io_job {

@@ -11,6 +11,7 @@
 #include "thebes/io_file_system.h"
 #include "thebes/io_inode.h"
 #include "thebes/io_layer.h"
+#include "thebes/io_sockets.h"
 #include "thebes/io_threads.h"
 
 /* One function for each operation that differs; io.h has the contracts. */
@@ -30,7 +31,8 @@ struct io_ops {
 	void (*stream_read)(struct io_stream *s, bool on);
 	enum io_write (*stream_write)(struct io_stream *s, const struct slice *v, unsigned count);
 	size_t (*stream_pending_bytes)(const struct io_stream *s);
-	size_t (*stream_unacked_bytes)(const struct io_stream *s); /* NULL: not known */
+	size_t (*stream_unacked_bytes)(const struct io_stream *s);      /* NULL: not known */
+	void (*stream_limit_unsent)(struct io_stream *s, size_t bytes); /* may be NULL */
 	void (*stream_close_write)(struct io_stream *s);
 	void (*stream_acknowledge)(struct io_stream *s);                              /* may be NULL */
 	bool (*stream_has_hung_up)(const struct io_stream *s);                        /* NULL: not known */
@@ -38,6 +40,7 @@ struct io_ops {
 	bool (*stream_is_unreachable)(const struct io_stream *s, uint64_t silent_ns); /* NULL: not known */
 	void (*stream_close)(struct io_stream *s);
 	void (*stream_addr)(const struct io_stream *s, bool is_peer, struct io_addr *out);
+	uint64_t (*sockets_limit)(struct io *io, struct io_socket_limits limits); /* may be NULL */
 	/* NULL without threads. */
 	bool (*stream_offload)(struct io_stream *s);
 	bool (*stream_await_write)(struct io_stream *s, enum io_await how);
@@ -107,6 +110,7 @@ struct io_stream {
 	const struct io_stream_ops *ops; /* NULL without an owner */
 	void *owner;
 	bool reads_to_end; /* io_stream_read_to_end */
+	bool is_exempt;    /* io_stream_exempt */
 };
 struct io_listener {
 	struct io *io;
@@ -123,7 +127,9 @@ struct io_file {
 };
 
 void io_init(struct io *io, const struct io_ops *ops);
-/* Fires every timer that is due at `now_ns`, except those that are armed meanwhile. */
+#define IO_TURN_TIMERS_NS MILLIS(10)
+/* Fires the timers that are due at `now_ns`, except those that are armed meanwhile. After IO_TURN_TIMERS_NS it leaves the
+ * others to the next turn. */
 void io_timers_fire(struct io *io, uint64_t now_ns);
 /* Returns the first deadline in *deadline_ns; false if no timer is armed. */
 bool io_timer_next(const struct io *io, uint64_t *deadline_ns);

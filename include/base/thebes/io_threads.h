@@ -49,6 +49,8 @@ struct io_filter_ops {
 	void (*trim)(void *filter);
 	/* On the loop, with the stream's owner: the handshake is complete. Comes before all decoded input. */
 	void (*on_handshake)(void *owner);
+	/* Returns the queue (lifo.h) in which the next call of `handshake` waits. NULL: it precedes all queues. */
+	const void *(*queue_key)(const void *filter);
 };
 /* Filters all input that on_read has not received, and later writes, which must wait for on_handshake. Once for a
  * stream. The filter is borrowed until on_close, or until the write of io_stream_end_filter has succeeded. */

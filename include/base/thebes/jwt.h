@@ -11,7 +11,7 @@ struct json_t; /* jansson's */
 
 enum {
 	JWT_BYTES_MAX = 1024 * 1024,
-	JWT_USER_BYTES_MAX = 32 * 1024,
+	JWT_USER_BYTES_MAX = 64 * 1024,
 	JWT_TEMPLATE_SUBJECTS_MAX = 4096, /* that the templates of one list give */
 	JWT_TEMPLATE_BYTES_MAX = 256 * 1024,
 };

@@ -14,6 +14,7 @@
 #include "thebes/base.h"
 #include "thebes/diag.h"
 #include "thebes/io.h"
+#include "thebes/lifo.h"
 
 struct conn;
 struct conn_output_queue;
@@ -71,6 +72,7 @@ struct net {
 	} input;                                    /* unconsumed input of all conns that can be paused (admission.c) */
 	uint64_t conn_count;
 	uint64_t work;            /* cost of this turn's input so far, in units of about 100 ns; added by the owners */
+	uint64_t input_ns;        /* measured time of this turn's input and HTTP handlers so far */
 	unsigned yielding_count;  /* conns that wait for the next turn (conn_yield) */
 	unsigned waiting_count;   /* conns that wait for a congested queue */
 	unsigned busy_turns;      /* turns in a row that ended with yielding conns */
@@ -101,6 +103,12 @@ struct net {
 		struct io_timer timer; /* ends the period */
 		uint64_t counts[2];    /* of peers without and with a certificate */
 	} refusals;                    /* see conn_count_refusal */
+	struct {
+		struct lifo waiting;   /* of struct tls, by context */
+		struct io_timer timer; /* armed while any wait */
+		uint64_t arrival_count;
+		uint64_t spent_ns; /* in this turn */
+	} handshakes;              /* see tls_queue.c */
 };
 void net_init(struct net *n, struct io *io, struct diag *diag, uint64_t write_deadline_ns);
 /* Derives the output that is collected for one write from the memory budget, and from the pending output at which
@@ -137,7 +145,7 @@ enum conn_end {
 	CONN_END_DEADLINE,  /* the peer accepted no output for write_deadline_ns */
 	CONN_END_TLS,       /* the handshake failed, or the input was not TLS: see conn_tls_error */
 	CONN_END_UNTRUSTED, /* see conn_recheck_peer; it is logged already, and pending output is still written */
-	CONN_END_MEMORY,    /* it held a large unfinished operation while memory was short */
+	CONN_END_MEMORY,    /* it held much unprocessed input while memory was short */
 	CONN_END_SLOW,      /* it had the most pending output of its account while memory was short */
 };
 struct conn_ops {
@@ -164,7 +172,8 @@ struct conn_ops {
 	void (*on_closed)(struct conn *c);
 	/* The owner limits the output and detects a dead peer, so write_deadline_ns applies only after the close. */
 	bool has_no_deadline;
-	/* The conn reads also while memory is short, because it carries the traffic of all accounts, and heartbeats. */
+	/* The conn reads also while memory is short, because it carries the traffic of all accounts, and heartbeats.
+	 * Its socket keeps its buffers too. */
 	bool is_always_read;
 };
 enum conn_state { CONN_NEW, CONN_OPEN, CONN_FLUSHING, CONN_CLOSING, CONN_CLOSED };
@@ -176,6 +185,7 @@ enum conn_pause {
 	CONN_PAUSE_THROTTLE = 8,
 	CONN_PAUSE_CONGESTION = 16,
 	CONN_PAUSE_ADMISSION = 32, /* its unfinished operation waits for space */
+	CONN_PAUSE_HANDSHAKE = 64, /* its TLS handshake waits for CPU time */
 };
 
 struct conn {
@@ -208,6 +218,7 @@ struct conn {
 	struct chunk *in_flight;           /* owned: output passed to io and still borrowed by it */
 	size_t in_flight_bytes;
 	size_t out_bytes;       /* in the chunks from out_head on */
+	size_t queued_bytes;    /* in the lanes of its owner (thebes/fair_queue.h) */
 	size_t out_check_bytes; /* at this many bytes, conn_commit puts the conn on the dirty list or flushes it */
 	struct list link_by_net, link_by_dirty, link_by_blocked, link_by_memory_blocked;
 	struct {
@@ -255,7 +266,10 @@ static inline void conn_commit(struct conn *c, size_t n)
 void conn_write(struct conn *c, struct slice s);
 /* Returns the number of bytes that the kernel has not accepted. conn_pending_bytes_max is a cheap upper bound. */
 size_t conn_pending_bytes(const struct conn *c);
-static inline size_t conn_pending_bytes_max(const struct conn *c) { return c->out_bytes + c->in_flight_bytes; }
+static inline size_t conn_pending_bytes_max(const struct conn *c)
+{
+	return c->queued_bytes + c->out_bytes + c->in_flight_bytes;
+}
 
 /* Returns true if the kernel has refused output. A write that only waits for an I/O thread does not count. */
 bool conn_is_backed_up(const struct conn *c);
@@ -295,6 +309,12 @@ enum {
 	NET_TURN_WORK_MAX = 100 * 1024, /* about 10 ms for all conns, then the loop looks for new input */
 	NET_INPUT_WORK_MIN = 512,       /* in any case: a short request does not wait until others are served */
 };
+#define NET_TURN_INPUT_NS MILLIS(15) /* measured, because NET_INPUT_WORK_MIN for each of many conns has no bound */
+/* Returns true if a conn has to leave all its input to the next turn. `has_yielded`: it used up its last turn. */
+static inline bool net_turn_is_full(const struct net *n, bool has_yielded)
+{
+	return n->input_ns >= NET_TURN_INPUT_NS || (has_yielded && n->work >= NET_TURN_WORK_MAX);
+}
 /* For on_data when it leaves input because the turn has become long: the input is delivered again in the next turn,
  * first to the conns that were not served in this one. */
 void conn_yield(struct conn *c, bool was_served);

@@ -75,8 +75,9 @@ struct wire_parser {
 	enum wire_error forbidden;
 	/* Limit for the bytes of arguments, also of an incomplete line; the whole line may have 64 more. */
 	uint32_t control_line_max;
-	uint32_t payload_max; /* header and payload; UINT32_MAX: limited only by nine digits */
-	size_t scanned;       /* private: bytes of the incomplete line without an LF */
+	uint32_t connect_line_max; /* the same for CONNECT; 0: control_line_max */
+	uint32_t payload_max;      /* header and payload; UINT32_MAX: limited only by nine digits */
+	size_t scanned;            /* private: bytes of the incomplete line without an LF */
 };
 
 struct wire_op {

@@ -14,6 +14,7 @@
 #include "thebes/io.h"
 #include "thebes/catalogue.h"
 #include "thebes/membership.h"
+#include "thebes/permits.h"
 #include "thebes/station.h"
 #include "thebes/upgrade.h"
 
@@ -55,6 +56,7 @@ struct api {
 	void (*record_change)(struct api_request *r, struct slice answer, bool is_outcome_unknown);
 	struct api_attachment attachments[API_ATTACHMENTS_MAX];
 	size_t attachment_count;
+	struct permit_pool report_permits; /* for requests that hold megabytes between their steps */
 	uint64_t arrivals;
 	uint8_t hops; /* of the relayed request that is being handled */
 	struct io_timer timer;
@@ -67,9 +69,5 @@ struct api {
 void api_attach(struct api *a, const struct api_key *key, void *state);
 /* Returns NULL if nothing is attached under `key`, or `a` is NULL. */
 void *api_attached(const struct api *a, const struct api_key *key);
-
-struct api_usage {
-	uint64_t memory, storage, streams, consumers, reserved_memory, reserved_storage; /* bytes and counts */
-};
 
 #endif

@@ -4,6 +4,7 @@
 #define THEBES_API_CLUSTER_H
 
 #include "thebes/api_request.h"
+#include "thebes/station_index.h"
 
 enum api_relayed {           /* relay_msg.what */
 	API_RELAYED_REQUEST, /* number: the length of `$JS.API.` or `$JS.DOMAIN.API.` */
@@ -54,7 +55,7 @@ must_check bool api_is_clustered(struct api_request *r); /* false: the request i
 /* What the leaders of streams reported. */
 struct gathered {
 	/* Of all streams of the account, then of each station_config_tier. No reserved bytes, no number of streams. */
-	const struct api_usage *usage;
+	const struct station_usage *usage;
 	struct slice names;      /* as passed to api_gather */
 	const struct buf *infos; /* a StreamInfo without braces for each name; empty: its leader did not answer */
 };
@@ -66,7 +67,7 @@ void api_gather_on_question(struct api *a, const struct relay_msg *m);
 void api_gather_on_answer(struct api *a, const struct relay_msg *m);
 /* Adds the answer of a node to `usage`, an array like that of struct gathered, and to the `count` infos, as far as it
  * is well-formed. */
-void api_gathered_parse(struct slice answer, struct api_usage *usage, struct buf *infos, size_t count);
+void api_gathered_parse(struct slice answer, struct station_usage *usage, struct buf *infos, size_t count);
 void api_gatherings_end(struct api *a); /* without answers */
 
 /* Returns false if cluster.permissions stops a client's request. Those of local clients always pass. */

@@ -18,9 +18,15 @@ struct api_account {
 	struct list station_runs; /* stations.c: its requests about stations and groups */
 	struct list named_runs;   /* by_name.c: its JetStream requests about stations by name */
 	unsigned named_run_count;
-	uint64_t total, errors;  /* answered requests */
-	unsigned direct_batches; /* direct gets of several messages in progress */
-	bool is_system;          /* when it was subscribed */
+	uint64_t total, errors;       /* answered requests */
+	unsigned direct_batches;      /* direct gets of several messages in progress */
+	struct api_queue {            /* thebes/api_queue.h */
+		struct list requests; /* of api_request.link_by_wait, oldest first */
+		unsigned count;
+		struct fair_step step;
+		bool is_running;
+	} queue;
+	bool is_system; /* when it was subscribed */
 	bool is_enabled;
 };
 
@@ -105,6 +111,7 @@ struct api_request {
 	uint64_t list_total, list_offset;           /* of a list that is being gathered */
 	uint64_t catalogue_index;                   /* in a cluster: the entry of the change that this request made */
 	void (*when_spread)(struct api_request *r); /* waits until the other nodes have applied that entry */
+	void (*when_served)(struct api_request *r); /* waits in the queue of its account */
 	int64_t pause_until_ns;
 	bool is_recovery;        /* waits until its stream is in service again */
 	bool is_direct;          /* DIRECT.GET: the answer is the message itself, or a status */

@@ -20,8 +20,6 @@ enum job_outcome job_outcome_of_name(struct slice name); /* OUTCOME_COUNT for an
 void job_counts_put(struct buf *b, const char *key, const uint64_t counts[JOB_GONE]);
 void job_counts_put_finished(struct buf *b, const struct stream *s); /* to its state, if it keeps finished jobs */
 json_t *job_counts_of_consumer(json_t *info);
-/* `consumers` has the information of all consumers of the stream; NULL: not known. */
-json_t *job_counts_of_stream(json_t *info, json_t *consumers);
 void job_counts_set_finished(json_t *counts, json_t *stream_info);
 void job_counts_add(json_t *object, const char *key, json_t *counts /* borrowed; may be NULL */); /* to that member */
 /* Appends "3 waiting, 1 running", without the states that have no job. */

@@ -17,6 +17,7 @@ struct operation_call {
 	json_t *body;       /* owned by the call; NULL: empty */
 	uint64_t delay_ns;  /* the runner should wait so long before it sends the call */
 	uint64_t wait_ns;   /* the time that the server may need beyond that of an ordinary request */
+	bool is_large;      /* its answer, and what the operation keeps from then on, may take megabytes */
 };
 
 struct operation {

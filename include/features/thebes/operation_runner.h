@@ -1,11 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* operation_runner — sends the calls of an operation through a local client, and so with the rights of its user.
- * Each step of the operation has its own turn of the loop. Part of the module stations. */
+ * Each step of the operation is a fair step of the account, or has its own turn of the loop.
+ * Part of the module stations. */
 #ifndef THEBES_OPERATION_RUNNER_H
 #define THEBES_OPERATION_RUNNER_H
 
+#include "thebes/fair_steps.h"
 #include "thebes/local.h"
 #include "thebes/operation.h"
+#include "thebes/permits.h"
 
 struct operation_runner;
 struct operation_runner_ops {
@@ -26,15 +29,22 @@ struct operation_runner {
 	struct io *io;                      /* borrowed */
 	struct local_client *client;        /* borrowed */
 	uint64_t timeout_ns, repeat_for_ns; /* of each call, as in struct local_call */
+	struct step_share *share;           /* borrowed; NULL: each step has a turn */
+	struct permit_pool *permits;        /* borrowed; the first large call waits for one. May be NULL */
 	/* private */
 	struct operation *op; /* borrowed; NULL: it is not running */
 	struct list calls;
 	unsigned call_count;
+	struct operation_call *large; /* borrowed: waits for the permit, or is in flight; NULL: none */
+	bool is_large_sent;
+	struct permit permit;
+	struct fair_step step;
 	struct io_timer timer;
 };
 
 /* Borrows `op` until `done` or operation_runner_stop. No callback runs before this returns. */
 void operation_runner_start(struct operation_runner *r, struct operation *op);
-void operation_runner_stop(struct operation_runner *r); /* no callback follows; does nothing unless it is running */
+/* No callback follows. Releases the permit, which a further operation keeps otherwise, so it must follow `done` too. */
+void operation_runner_stop(struct operation_runner *r);
 
 #endif

@@ -40,6 +40,12 @@ void partial_print(struct buf *to, json_t *result); /* appends a sentence that n
 json_t *infos_first_led(json_t *infos);
 bool answer_is_outage(json_t *answer); /* an error that may end when the stream has a leader again */
 
+/* ---- lists in pages: a request with "offset" gets one page, and in "next" the "cursor" of the following one ---- */
+
+#define GROUPS_OMITTED_KEY "groups_omitted" /* in the information of a stream: the number that its "groups" lacks */
+const char *station_list_key(enum station_request request); /* the member with the entries; NULL: it is no such list */
+void station_list_carry(json_t *page, json_t *earlier /* may be NULL */); /* adds what the earlier pages have lacked */
+
 /* ---- groups: one durable pull consumer on each partition, all with the same name ---- */
 
 #define GROUP_ORDERED_BY_KEY "thebes.ordered_by" /* in the metadata of a consumer */

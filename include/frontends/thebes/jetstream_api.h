@@ -18,8 +18,6 @@ void api_open_account(struct api *a, struct account *account, bool is_enabled);
 /* Unsubscribes all accounts. Requests in progress end without an answer when their modules complete them. */
 void api_close(struct api *a);
 void api_deinit(struct api *a);
-/* Adds the bytes and counts that the account's streams use and reserve; of all accounts if `account` is empty. */
-void api_usage(const struct api *a, struct slice account, struct api_usage *u);
 struct api_counts {
 	uint64_t total, errors; /* requests that were answered */
 };

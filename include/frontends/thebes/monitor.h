@@ -15,6 +15,7 @@
 #include "thebes/leaf.h"
 #include "thebes/membership.h"
 #include "thebes/metric_names.h"
+#include "thebes/permits.h"
 #include "thebes/stapler.h"
 
 struct process_usage {
@@ -74,6 +75,7 @@ struct monitor {
 	struct link_sampler *links;            /* owned */
 	struct system *system;                 /* owned */
 	struct list runs;                      /* of report_run.link */
+	struct permit_pool run_permits;
 	struct io_timer run_timer;
 	unsigned long_page_count;
 };

@@ -11,6 +11,7 @@
 #define THEBES_AUTH_H
 
 #include "thebes/base.h"
+#include "thebes/base/lane_label.h"
 #include "thebes/io.h"
 #include "thebes/lineage.h"
 #include "thebes/router.h"
@@ -155,6 +156,7 @@ struct account {
 		unsigned percent;       /* of these messages */
 	} trace;
 	struct link_traffic sent[LINK_KIND_COUNT], received[LINK_KIND_COUNT];
+	struct lane_owner lanes;
 	uint8_t text[];
 };
 

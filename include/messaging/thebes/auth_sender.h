@@ -23,6 +23,10 @@ static inline bool auth_acts_for_unknown(const struct auth_session *s) { return 
 /* Returns what a link that the message takes next may assume about the sender; never AUTH_LOCAL. */
 enum auth_remote sender_rights_behind_link(struct sink_origin sender);
 
+struct msg_source msg_source(const struct msg *m); /* also after it has crossed into another account */
+/* Returns the place of the message in the backlog of a route or gateway. `is_for_stream`: a stream or the API gets it. */
+struct lane_label msg_lane(const struct msg *m, bool is_for_stream);
+
 /* Returns true for a message to the API of any JetStream, which gets a mark. */
 static inline bool msg_needs_sender_mark(const struct msg *m)
 {

@@ -35,7 +35,7 @@ enum close_reason close_reason_of_end(enum conn_end why);
  * all. */
 struct client_options {
 	int64_t max_connections, max_subscriptions, max_sub_tokens;
-	uint32_t max_control_line_bytes, max_payload_bytes;
+	uint32_t max_control_line_bytes, max_connect_line_bytes, max_payload_bytes;
 	uint64_t max_pending_bytes;
 	uint64_t ping_interval_ns, auth_timeout_ns, tls_timeout_ns;
 	int64_t ping_max;

@@ -5,9 +5,9 @@
  *   router_publish ──> remote subs ──one MESSAGE for each node──route──> router_publish (MSG_FROM_PEER) ──> clients
  *
  * Each node is connected to every other one, and a message takes one hop. Interest travels on the same route as messages,
- * in order, so that a reply cannot overtake the interest in its inbox. Clients wait for a slow route
- * (thebes/congestion.h), and so do consumers (sink_ops.is_congested). A node that stops reading loses core messages,
- * and delays nobody.
+ * and no later message of its account overtakes it, so that a reply finds the interest in its inbox. Accounts share a
+ * slow route equally (thebes/fair_queue.h). Those with a backlog wait for it: their clients (thebes/congestion.h) and
+ * their consumers (sink_ops.is_congested_for). A node that stops reading loses core messages, and delays nobody.
  *
  * A channel is a class of traffic with routes of its own, so that none delays another. Messages use the first one. All
  * of them carry data that the owner sends (cluster_send).
@@ -21,6 +21,7 @@
 
 #include "thebes/auth.h"
 #include "thebes/base.h"
+#include "thebes/base/lane_label.h"
 #include "thebes/cluster_affiliation.h"
 #include "thebes/cluster_contact.h"
 #include "thebes/conf.h"
@@ -130,9 +131,12 @@ void cluster_deinit(struct cluster *c); /* also for a zeroed one */
 bool cluster_send(struct cluster *c, struct slice node_id, enum cluster_channel channel, const struct slice *parts,
 	unsigned count, size_t pending_max);
 
-/* Counts bytes that cluster_send has queued on CLUSTER_MESSAGES against the window of `key`, which stands for a stream.
- * Returns the queue for which their publisher should wait, or NULL. */
-struct congestion *cluster_note_sent(struct cluster *c, struct slice node_id, uint64_t key, size_t bytes);
+/* The same on CLUSTER_MESSAGES, in order with the messages and the interest that the label names. `pending_max` does not
+ * apply to a light account while the route makes progress. Data with label->stream uses that stream's credit. */
+bool cluster_send_in_lane(struct cluster *c, struct slice node_id, const struct lane_label *label,
+	const struct slice *parts, unsigned count, size_t pending_max);
+/* Returns the queue for which the publisher of such data should wait, or NULL. */
+struct congestion *cluster_congestion(struct cluster *c, struct slice node_id, const struct lane_label *label);
 /* The other side of that: the data that on_data is delivering has joined the queue, so the publishers on the sending
  * node should wait for it. No effect outside of on_data. */
 void cluster_slow_sender(struct cluster *c, struct congestion *queue);

@@ -40,6 +40,7 @@ struct local_client {
 	bool (*has_room)(struct local_client *c, size_t bytes);
 	size_t large_bytes;
 	bool may_ack_early; /* it passes PubAcks on to a REST client (MSG_MAY_ACK_EARLY) */
+	bool is_urgent;     /* its messages get MSG_IS_URGENT */
 	/* Its messages only carry out a request that its user was allowed to send, so their subjects are not checked. */
 	bool is_request_checked;
 	/* read only */

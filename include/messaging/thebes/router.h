@@ -46,6 +46,8 @@ enum msg_flags {
 		16384, /* a NATS or REST client of this cluster waits for the PubAck, and no part of the server */
 	MSG_UNOBSERVED = 32768, /* no quota has counted it: not for clients whose pattern begins with a wildcard */
 	MSG_IS_JOB = 65536, /* for a queue of this cluster, or with MSG_FOR_CLIENTS of another: for no other stream */
+	MSG_IS_URGENT =
+		131072, /* small, and later requests of any account rely on it: it passes the backlog of a route */
 };
 
 /* Who may receive a message that the server publishes on behalf of a requester. The server has all permissions; the
@@ -54,6 +56,12 @@ enum msg_audience {
 	MSG_FOR_ALL,     /* streams and clients: the requester may publish there, or there is none */
 	MSG_FOR_CLIENTS, /* the requester may only subscribe there: streams do not store it */
 	MSG_FOR_NOBODY,  /* the requester may neither publish nor subscribe there */
+};
+
+/* Where a message has entered this node. Links keep the order of each source. */
+struct msg_source {
+	struct account *account;
+	uint64_t connection; /* 0: the server itself */
 };
 
 /* A message in delivery. Everything is borrowed: until router_publish returns for the publisher, during deliver for
@@ -72,6 +80,7 @@ struct msg {
 	const struct stream_preview *preview; /* from router_preview, or NULL; opaque here */
 	const struct slice *lineage;          /* to store with it (thebes/lineage.h), or NULL; opaque here */
 	struct msg_trace *trace;              /* collects its path (thebes/msg_trace.h), or NULL; opaque here */
+	struct msg_source crossed_from;       /* set by an import, else zeroed: see msg_source */
 };
 
 /* A message that is published soon. Its slices stay unchanged until then. */
@@ -133,6 +142,8 @@ struct sink_ops {
 	void (*slow)(struct sink *sink, struct congestion *queue, size_t bytes);
 	/* Returns true if a publisher that can wait should send nothing now. NULL: never. */
 	bool (*is_congested)(struct sink *sink);
+	/* Replaces `is_congested` for a link of several accounts: the answer is for that of s. */
+	bool (*is_congested_for)(struct sink *sink, const struct sub *s);
 	/* Returns true if a long answer should pause, well before the receiver is too slow. NULL: as is_congested. */
 	bool (*is_backed_up)(struct sink *sink);
 	/* Returns false if s would pass such a message to nobody, or may not receive it. Only the subjects of m are set.
@@ -148,6 +159,7 @@ struct sink_ops {
 	 * *user. NULL: it may not. */
 	bool (*manages_users)(struct sink *sink, struct sink_user *user);
 	struct sink_origin (*origin)(struct sink *sink); /* NULL: SENDER_UNKNOWN */
+	uint64_t (*client_id)(struct sink *sink);        /* NULL: it is no client connection */
 	/* Prepares for those messages whose `sink` it is, and may set their `preview`. NULL: not needed. */
 	void (*preview)(struct sink *sink, struct msg_ahead *msgs, size_t count);
 	/* A receiver would be faster if this publisher (msg.from) called router_preview. NULL: not supported. */

@@ -95,6 +95,15 @@ struct node_malloc_trim {
 	uint64_t installed_bytes;         /* of state, when memory was last returned for it */
 };
 
+struct node_memory_limit {
+	uint64_t bytes;         /* of the machine or the control groups; 0: unknown */
+	uint64_t applied_bytes; /* from which the budgets derive */
+	uint64_t next_read_ns;
+	struct io_job job;
+	uint64_t job_bytes; /* the worker's result */
+	bool is_reading;
+};
+
 struct node_memory_watch {
 	struct memory_use use;
 	struct io_timer timer;
@@ -154,6 +163,7 @@ struct node {
 	struct io_turn_hook hook;
 	struct io_timer timer; /* lame duck: the next step */
 	struct node_malloc_trim malloc_trim;
+	struct node_memory_limit memory_limit;
 	struct node_memory_watch memory_watch;
 	struct node_system_zones system_zones;
 	struct node_reload *reload; /* owned, NULL if none is in progress */

@@ -23,6 +23,15 @@ void balance_drain(struct membership *m, const char *name, enum drain_request re
 /* Appends the fields of THEBES.CLUSTER.BALANCE. With an account only its streams, and nothing about the nodes. */
 void balance_print(struct buf *b, const struct membership *m, struct slice account);
 
+/* A zone whose loss would leave the catalogue without a majority, although the cluster has three zones or more. */
+struct critical_zone {
+	struct slice tag; /* borrowed until the turn ends */
+	unsigned zone_voter_count, voter_count;
+	bool awaits_upgrade; /* the format level keeps the voters where they are */
+};
+/* Returns false if there is none, or this node does not lead the catalogue. */
+bool balance_find_critical_zone(const struct membership *m, struct critical_zone *out);
+
 /* Of the last round; zero unless this node leads the catalogue. */
 struct balance_totals {
 	uint64_t moving_count;   /* streams with a replica that is being moved or filled */

@@ -15,8 +15,8 @@
 #include "thebes/raft.h"
 #include "thebes/stream.h"
 
-/* One more member than the maximum must fit into a group while it replaces another one. */
-enum { CATALOGUE_GROUP = 1, CATALOGUE_MEMBERS_MAX = GROUP_MEMBERS_MAX - 1, CATALOGUE_REPLICAS_MAX = 5 };
+/* A cluster has up to 15 nodes, and a 16th while it replaces one of them. */
+enum { CATALOGUE_GROUP = 1, CATALOGUE_MEMBERS_MAX = GROUP_MEMBERS_MAX, CATALOGUE_REPLICAS_MAX = 5 };
 enum { CATALOGUE_NAME_BYTES_MAX = 256 };
 
 struct catalogue;

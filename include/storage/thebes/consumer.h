@@ -21,6 +21,7 @@
 #include "thebes/io.h"
 #include "thebes/js_error.h"
 #include "thebes/router.h"
+#include "thebes/sorted_array.h"
 #include "thebes/stream.h"
 
 struct consumers; /* all consumers of one stream */
@@ -78,8 +79,8 @@ enum consumer_via {
 void consumers_create(struct consumers *consumers, enum consumer_via via, struct slice name, struct slice filter,
 	struct slice json, struct consumer_req *r);
 /* Limits of the account, in addition to the stream's configuration; -1: no limit. */
-void consumers_limit(
-	struct consumers *consumers, int64_t max_consumers, int64_t max_ack_pending, int64_t max_request_batch);
+void consumers_limit(struct consumers *consumers, int64_t max_consumers, int64_t default_max_consumers,
+	int64_t max_ack_pending, int64_t max_request_batch);
 /* Returns true if the existing consumers respect the consumer limits of a new stream configuration, else false with *e
  * set. */
 must_check bool consumers_fit_limits(
@@ -100,6 +101,8 @@ bool priority_group_is_valid(struct slice group);
 struct consumer *consumers_find(const struct consumers *consumers, struct slice name); /* NULL */
 typedef bool consumer_each_fn(void *arg, struct consumer *c); /* in order of name; false stops */
 void consumers_each(const struct consumers *consumers, consumer_each_fn *each, void *arg);
+/* Returns the same consumers; borrowed until one is added, changed or removed. */
+struct sorted_array consumers_in_order(const struct consumers *consumers);
 struct slice consumer_name(const struct consumer *c);
 /* Waits until num_pending is counted. `done` is never called from inside the call. */
 struct num_pending_waiter {

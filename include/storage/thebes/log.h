@@ -174,6 +174,7 @@ struct log_span {
 	uint64_t seq_before, seq_last; /* their messages have sequences in (seq_before, seq_last] */
 	uint64_t entries, bytes;
 	uint64_t seqs_skipped; /* for estimates: about so many of these sequences lie before the first entry */
+	bool has_packed;       /* for estimates: `bytes` may be far less than the size of the messages */
 };
 struct log_live {
 	bool is_dead;     /* exact: the owner needs none of the entries. Nothing else deletes a segment */
@@ -350,6 +351,11 @@ uint64_t log_term_at(const struct log_group *g, uint64_t index);
  * log_read. ERR_NOT_FOUND: above last_index. ERR_COMPACTED: below first_index or in a hole. */
 must_check enum err log_view(struct log_group *g, uint64_t index, struct slice *entry);
 
+enum log_unpacks {
+	LOG_UNPACKS_NONE,  /* entries are returned as they are stored */
+	LOG_UNPACKS_ALL,   /* packed ones are returned as by entries_unpack; bytes_max counts that size */
+	LOG_UNPACKS_FRAME, /* log_read_seq: the same, but only the frame that reaches the sequence. `next` is 0 then */
+};
 /* A request for whole, verified entries [from, to] in order: at most bytes_max, but at least one entry. Includes
  * entries that are appended and not durable yet. */
 struct log_read_req {
@@ -357,6 +363,7 @@ struct log_read_req {
 	uint64_t from, to, bytes_max; /* in */
 	bool holes;                   /* in: skip entries that checkpoints left out, instead of stopping before them */
 	bool allows_partial;          /* in: accept a damaged entry's undamaged records; the damage is recorded too */
+	enum log_unpacks unpacks;     /* in */
 	/* OK; ERR_COMPACTED: `from` was removed or is in a hole; ERR_NOT_FOUND; ERR_CORRUPT: damage, the group is
 	 * in doubt; ERR_CLOSED: the group was removed */
 	enum err result;

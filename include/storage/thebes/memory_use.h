@@ -30,6 +30,7 @@ struct memory_use {
 	const char *node_name;     /* borrowed */
 	uint64_t limit_bytes;      /* 0: unknown, so nothing is measured */
 	uint64_t anonymous_bytes;  /* resident, of the server and its workers */
+	uint64_t socket_bytes;     /* in the kernel, for connections */
 	uint64_t data_bytes;       /* the server's live heap, less transient messages */
 	uint64_t full_bytes;       /* of data, from which on the node is MEMORY_FULL */
 	uint64_t exhausted_bytes;  /* the same for MEMORY_EXHAUSTED */

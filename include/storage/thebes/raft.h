@@ -140,7 +140,7 @@ struct raft_groups {
 			struct raft_io_snapshot_put *req, int status); /* libraft's; NULL: not known yet */
 	} recent;                                                      /* applied entries in memory */
 	uint64_t refused_frame_logged_ms;
-	unsigned group_count, snapshot_send_count, salvage_count;
+	unsigned group_count, snapshot_send_count, small_snapshot_send_count, salvage_count;
 	struct {
 		bool lacks_messages;    /* this process has called raft_doubt_sole_voters */
 		bool has_accepted_loss; /* in any group, since then or since the start */
@@ -321,7 +321,6 @@ struct proposal {
 	void (*received)(struct proposal *p);
 	bool can_be_deferred; /* its owner repeats it after ERR_FULL, so a slow link may admit less */
 	bool is_patient;      /* with `received`: no reply waits for `done`, as in struct log_req */
-	size_t saved_bytes;   /* with `received`: by compression. A crash would lose them too */
 	enum err
 		/* OK: applied here, durable on a majority. ERR_UNKNOWN_OUTCOME: leadership was lost, it may still be
 		 * applied */
@@ -330,15 +329,17 @@ struct proposal {
 	struct list link;     /* private, like the rest */
 	struct list link_by_early;
 	bool is_acked_early;
-	size_t bytes;
+	size_t bytes, stored_bytes; /* of its plain form, and of its entry */
 	uint64_t proposed_ns;
 	size_t queued_bytes; /* in flight in its group when it was proposed, including its own */
 };
-/* Proposes one command. `body` is a finished batch (batch_end). On OK the group takes its memory and leaves *body
- * empty. On an error nothing is stored, and `done` is not called: ERR_NOT_LEADER (not yet, or no longer), ERR_FULL
+/* Proposes one command. `body` is a finished batch, plain or packed. On OK the group takes its memory and leaves
+ * *body empty. On an error nothing is stored, and `done` is not called: ERR_NOT_LEADER (not yet, or no longer), ERR_FULL
  * (log or budget: retry later), ERR_NO_SPACE (S16: on this node, or on too many voters), ERR_TOO_LARGE (for this node
  * or another voter), ERR_DOUBT. `what` is not LOG_ADMIT_RESERVED. Proposals complete in order of index. */
 must_check enum err group_propose(struct group *g, struct proposal *p, struct buf *body, enum log_admission what);
+/* Returns true if the links to the other voters would limit the proposals if none were packed. */
+bool group_is_link_limited(const struct group *g);
 /* Returns true if this replica leads, and a large proposal that grows the group would get ERR_NO_SPACE. */
 bool group_lacks_space(const struct group *g);
 /* Returns the first kind of large proposal for which the disks have space, and at most LOG_ADMIT_FREES. */

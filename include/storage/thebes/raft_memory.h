@@ -26,6 +26,9 @@ static inline void raft_set_peer_memory_short(struct raft_groups *r, bool is_sho
 	r->is_peer_memory_short = is_short;
 }
 
+/* Derives the limits of received and recent entries from the message budget of options.memory, which must be set. */
+void raft_follow_budget(struct raft_groups *r);
+
 /* Returns the shortage of a node by raft id. A node that is down has none. */
 struct memory_shortage raft_memory_shortage(const struct raft_groups *r, uint64_t node);
 /* Returns the worst one among the voters. */

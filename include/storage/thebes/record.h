@@ -4,7 +4,9 @@
  * layout byte by byte.
  *
  *   entry = head (64) | body | zeros to 8      raft replicates kind, term and body; each replica writes its own head
- *   body of a command = batch head (16) | record | record | …          one batch of one group in one turn */
+ *   body of a command = batch head (16) | record | record | …          one batch of one group in one turn
+ *
+ * A batch may be packed instead (pack.h). Functions that take an entry accept both forms, unless they say otherwise. */
 #ifndef THEBES_RECORD_H
 #define THEBES_RECORD_H
 
@@ -50,11 +52,14 @@ struct entry_head {
 static inline uint64_t entry_bytes(uint64_t body_bytes) { return ENTRY_HEAD_BYTES + round_up(body_bytes, 8); }
 /* Encodes the head with both crcs to ENTRY_HEAD_BYTES bytes at `out`. Sets the crcs and body_bytes of *h. */
 void entry_head_encode(struct entry_head *h, struct slice body, uint8_t *out);
+void entry_head_write(struct entry_head *h, uint8_t *out); /* the same with the body_bytes and body_crc of *h */
 /* Decodes and checks the head only. ERR_AGAIN: fewer than ENTRY_HEAD_BYTES bytes. ERR_CORRUPT. */
 must_check enum err entry_head_decode(struct slice in, struct entry_head *out);
 /* Reads the next of several concatenated entries: checks head and body, returns the body (borrowed) and advances
  * *in past the padding. ERR_EOF: *in is empty. ERR_AGAIN: the entry is cut off. After an error *in is unchanged. */
 must_check enum err entry_next(struct slice *in, struct entry_head *head, struct slice *body);
+/* Appends a whole entry with this body. Sets the crcs and body_bytes of *h. */
+void entry_append(struct entry_head *h, struct slice body, struct buf *out);
 
 /* ---- batches and records ---- */
 
@@ -81,12 +86,15 @@ static inline uint64_t record_bytes(const struct record *r)
 void batch_begin(struct buf *b);
 void batch_add(struct buf *b, const struct record *r); /* copies; computes the record's crc */
 void batch_end(struct buf *b, uint64_t seq_last);
+/* For unpacking: appends a record without its crc, and computes the crcs of all records of a whole batch. */
+void record_append(struct buf *b, const struct record *r);
+void batch_compute_crcs(struct buf *b);
 struct batch_head {
 	uint32_t record_count;
 	uint64_t seq_last;
 };
 /* Checks the batch head, and that exactly record_count whole records follow. Checks the lengths of the records, not
- * their crcs. ERR_CORRUPT. */
+ * their crcs. ERR_CORRUPT, also for a packed batch. */
 must_check enum err batch_open(struct slice body, struct batch_head *head, struct slice *records);
 /* Reads the next record, checks its crc and advances *in past it. The slices are borrowed from *in. ERR_EOF at the
  * end, ERR_CORRUPT. */
@@ -126,20 +134,20 @@ void entry_each_gap(const struct entry_head *h, struct slice entry, uint64_t *se
 
 /* Appends an entry with the undamaged records of a damaged entry whose head is known. This works because each
  * record has its own checksum. The sequences of the records rise and are at most h->seq_last. Returns false if
- * there are no such records, or the entry is not a command. */
+ * there are no such records, or the entry is not a command, or packed. */
 must_check bool entry_copy_intact(const struct entry_head *h, struct slice body, struct buf *out);
 
 /* ---- erasing (S15) ---- */
 
-/* Erases the records of a whole, verified entry whose sequences are in `seqs` (rising). Their content becomes zeros
+/* Erases the records of a whole, verified, plain entry whose sequences are in `seqs` (rising). Their content becomes zeros
  * of the same length. All checksums are computed again, also those in *h. Erasing the same records of the same
  * entry gives the same bytes on every replica, except for the replica's own fields in the head. Returns true if
  * anything changed. */
 must_check bool entry_erase(struct entry_head *h, uint8_t *entry, size_t n, const uint64_t *seqs, size_t count);
-/* Copies the entry to `out` without the records whose sequences are not in `seqs` (rising). The copy is shorter and
- * has its own checksums, also in *h. Its seq_last does not change. Returns `entry` itself if it is not a command. */
+/* Copies the entry to `out` without the records whose sequences are not in `seqs` (rising). The copy has the same
+ * form and seq_last, and its own checksums, also in *h. Returns `entry` itself if it is not a command. */
 struct slice entry_thin(struct entry_head *h, struct slice entry, const uint64_t *seqs, size_t count, struct buf *out);
-/* Returns true if entry_erase would change anything in this body of a command. */
+/* Returns true if this body of a command has a record among `seqs` that is not erased yet. */
 bool entry_erasable(struct slice body, const uint64_t *seqs, size_t count);
 
 #endif

@@ -6,8 +6,8 @@
  *               └─ no leader is known ─> held in order ─┬─ a leader appears ─> sent, or delivered here
  *                                                       └─ time is over ─> handler.refuse
  *
- * A slow link is not a missing leader. Messages join the route's queue in order, their publishers wait for it
- * (thebes/congestion.h), and held messages do not expire while the route makes progress.
+ * A slow link is not a missing leader. Messages join their account's lane of the route, and their publishers wait for
+ * it (thebes/congestion.h). Held messages do not expire while the route makes progress.
  *
  * Messages travel on the channel of core messages, behind the interest in their reply subject. The node of the client
  * checks its permissions and sends the results along. Loop thread only. */
@@ -48,8 +48,9 @@ struct relay_msg {
 	uint64_t term; /* set by the relay: of the leader that it was sent to */
 	uint64_t from; /* set by the relay: raft id of the sender; 0: this node */
 	struct slice account, stream, subject, reply, header, payload;
-	struct slice lineage; /* thebes/lineage.h */
-	struct slice client;  /* api_request.client, or the header of an ack */
+	struct slice lineage;   /* thebes/lineage.h */
+	struct slice client;    /* api_request.client, or the header of an ack */
+	struct lane_label lane; /* not sent: from msg_lane; zeroed: the server sends it for `account` */
 };
 
 enum relay_refusal {

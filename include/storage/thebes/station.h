@@ -21,7 +21,9 @@
 #include "thebes/diag.h"
 #include "thebes/io.h"
 #include "thebes/catalogue.h"
+#include "thebes/base/sorted_map.h"
 #include "thebes/relay.h"
+#include "thebes/sorted_array.h"
 #include "thebes/stream.h"
 #include "thebes/stream/tier.h"
 
@@ -69,11 +71,12 @@ struct station_limits {
 	int64_t max_streams, max_consumers, max_ack_pending; /* 0 is no limit too; max_consumers: of each stream */
 	int64_t memory_max_stream_bytes, store_max_stream_bytes;
 	bool max_bytes_required;
-	bool counts_replicas;        /* max_memory and max_store count each byte once for each replica */
-	unsigned refused_replicas;   /* bit n: no stream may have n replicas */
-	int64_t max_request_batch;   /* messages in one pull request; <= 0: no limit */
-	int64_t duplicate_window_ns; /* 0: no limit */
-	struct batch_limits batches; /* only of the server */
+	bool counts_replicas;          /* max_memory and max_store count each byte once for each replica */
+	unsigned refused_replicas;     /* bit n: no stream may have n replicas */
+	int64_t default_max_consumers; /* of a stream, if neither it nor max_consumers sets one; <= 0: no limit */
+	int64_t max_request_batch;     /* messages in one pull request; <= 0: no limit */
+	int64_t duplicate_window_ns;   /* 0: no limit */
+	struct batch_limits batches;   /* only of the server */
 };
 extern const struct station_limits station_no_limits;
 /* An account with refused_replicas has a tier of limits for each other number of replicas, from 1 to this one. */
@@ -104,6 +107,8 @@ struct stations {
 	enum store_trust trust;            /* in a cluster */
 	struct put_back put_back;          /* stations_set_put_back */
 	struct map by_name;                /* account NUL name -> struct station (owned) */
+	struct sorted_array in_order;      /* the same stations, by that key */
+	struct sorted_map by_group;        /* and by the id of their group */
 	uint64_t change_count;             /* stations that have opened or closed, or applied a configuration */
 	struct list all, dirty;            /* by age; and those with an open batch or messages to deliver */
 	struct map copying;                /* the part of by_name that has a mirror or sources in the catalogue */
@@ -129,7 +134,10 @@ struct stations {
 	uint64_t open_batches[2];                         /* atomic and fast ones */
 	uint64_t used[2];                                 /* bytes by enum stream_storage */
 	uint64_t reserved[2];                             /* the same for the max_bytes of streams */
-	char *domain;                                     /* owned: the JetStream domain in answers; NULL: none */
+	struct station_placed {                           /* what the rows place on each member */
+		uint64_t replica_count, reserved[2];
+	} placed[CATALOGUE_MEMBERS_MAX];
+	char *domain; /* owned: the JetStream domain in answers; NULL: none */
 	/* The catalogue is in doubt: the configuration that a stream has stored may be newer than its row, and is
 	 * kept. */
 	bool config_may_be_old;

@@ -35,7 +35,7 @@ uint64_t station_sample_rate(struct station *s, uint64_t last_seq);
 /* Returns the node's memory budget without its reduction in a shortage, for limits that must not follow a passing one. */
 uint64_t stations_budget_bytes(const struct stations *t);
 
-/* Like stations_each for all accounts, oldest first. It is much faster, because it does not sort. */
+/* Like stations_each for all accounts, oldest first. */
 void stations_each_by_age(const struct stations *t, station_each_fn *each, void *arg);
 /* Returns the bytes that a stream reserves with max_bytes: with a tier only the local part. */
 uint64_t station_config_reserved_bytes(const struct stream_config *c);

@@ -65,9 +65,69 @@ static int json_part_append(const char *part, size_t n, void *to)
 	return 0;
 }
 
+/* jansson formats a pointer for each container and calls snprintf for each integer, so it needs 40 ms for a megabyte.
+ * These functions print the same compact text, and leave the rare cases to it. */
+
+enum { DUMP_DEPTH_MAX = 32 };
+
+static bool dump_string(struct buf *to, const char *text, size_t n)
+{
+	size_t plain = 0;
+	while (plain < n && text[plain] >= ' ' && text[plain] <= '~' && text[plain] != '"' && text[plain] != '\\')
+		plain++;
+	if (plain < n) {
+		json_auto_t *value = json_stringn_nocheck(text, n);
+		return json_dump_callback(value, json_part_append, to, JSON_ENCODE_ANY) == 0;
+	}
+
+	buf_append_byte(to, '"');
+	buf_append(to, text, n);
+	buf_append_byte(to, '"');
+	return true;
+}
+
+static bool dump_value(struct buf *to, json_t *value, size_t flags, unsigned depth);
+
+/* Prints the members of an object or an array, without its brackets. */
+static bool dump_members(struct buf *to, json_t *value, size_t flags, unsigned depth)
+{
+	for (size_t i = 0; i < json_array_size(value); i++) {
+		if (i) buf_append_byte(to, ',');
+		if (!dump_value(to, json_array_get(value, i), flags, depth)) return false;
+	}
+	for (void *first = json_object_iter(value), *at = first; at; at = json_object_iter_next(value, at)) {
+		if (at != first) buf_append_byte(to, ',');
+		if (!dump_string(to, json_object_iter_key(at), json_object_iter_key_len(at))) return false;
+		buf_append_byte(to, ':');
+		if (!dump_value(to, json_object_iter_value(at), flags, depth)) return false;
+	}
+	return true;
+}
+
+static bool dump_value(struct buf *to, json_t *value, size_t flags, unsigned depth)
+{
+	if (json_is_string(value)) return dump_string(to, json_string_value(value), json_string_length(value));
+	if (json_is_integer(value) && json_integer_value(value) >= 0) {
+		buf_append_u64(to, (uint64_t)json_integer_value(value));
+		return true;
+	}
+	if (!(json_is_object(value) || json_is_array(value)) || depth == DUMP_DEPTH_MAX)
+		return json_dump_callback(value, json_part_append, to, flags | JSON_ENCODE_ANY) == 0;
+
+	buf_append_byte(to, json_is_object(value) ? '{' : '[');
+	if (!dump_members(to, value, flags, depth + 1)) return false;
+	buf_append_byte(to, json_is_object(value) ? '}' : ']');
+	return true;
+}
+
 bool json_dump_append(struct buf *to, const json_t *value, size_t flags)
 {
-	return json_dump_callback(value, json_part_append, to, flags) == 0;
+	const size_t other_flags = flags & ~(size_t)(JSON_EMBED | JSON_ENCODE_ANY | JSON_REAL_PRECISION(31));
+	if (other_flags != JSON_COMPACT || !(json_is_object(value) || json_is_array(value)))
+		return json_dump_callback(value, json_part_append, to, flags) == 0;
+
+	void *self = (void *)(uintptr_t)value; /* jansson's iterator takes a non-const pointer */
+	return (flags & JSON_EMBED ? dump_members : dump_value)(to, self, flags & ~(size_t)JSON_EMBED, 0);
 }
 
 json_t *json_member_nocase(const json_t *object, const char *key)

@@ -56,6 +56,20 @@ static void derive_leaf_pings(struct conf_read *r, bool has_top_interval)
 		c->leaf.pings.max = 2; /* one interval can pass between two PINGs of a side that does not read */
 }
 
+/* A JWT with many permissions needs more than the default of max_control_line. */
+static void derive_connect_line(struct conf *c)
+{
+	enum { DEFAULT_CONTROL_LINE_BYTES = 4096, JWT_CONNECT_LINE_BYTES = 64 * 1024 };
+	const bool takes_jwts = c->trust.key_count || c->callout.issuer;
+	const bool is_restricted = c->max_control_line_bytes < DEFAULT_CONTROL_LINE_BYTES;
+	if (c->max_connect_line_bytes)
+		c->connect_line_bytes = c->max_connect_line_bytes;
+	else if ((takes_jwts && !is_restricted) || c->oidc.provider_count)
+		c->connect_line_bytes = JWT_CONNECT_LINE_BYTES;
+	else
+		c->connect_line_bytes = c->max_control_line_bytes;
+}
+
 static void check_network(struct conf_read *r)
 {
 	static const char *const names[] = { "max_control_line", "max_payload", "max_pending", "ping_interval",
@@ -489,6 +503,7 @@ void conf_check(struct conf_read *r)
 	conf_check_trust(r);
 	check_auth(r);
 	conf_check_oidc(r);
+	derive_connect_line(r->conf);
 	conf_check_sharing(r);
 	conf_check_default_domains(r);
 	conf_check_streaming(r);

@@ -25,9 +25,19 @@ static void trust_add_keys(struct conf_read *r, const struct slice *keys, size_t
 	t->keys = all;
 }
 
+static void trust_add_validity(struct conf_read *r, const struct jwt *j)
+{
+	struct conf_trust *t = &r->conf->trust;
+	struct conf_operator *all = conf_alloc_array(r, t->operator_count + 1, sizeof *all);
+	if (t->operator_count) memcpy(all, t->operators, t->operator_count * sizeof *all);
+	all[t->operator_count++] = (struct conf_operator) { trust_copy(r, j->subject), j->not_before_s, j->expires_s };
+	t->operators = all;
+}
+
 static void trust_add_operator(struct conf_read *r, const struct conf_member *m, const struct jwt *j)
 {
 	const char **system_account = &r->conf->trust.system_account;
+	trust_add_validity(r, j);
 	if (!j->operator.needs_signing_key) trust_add_keys(r, &j->subject, 1, j->expires_s);
 	trust_add_keys(r, j->operator.signing_keys.at, j->operator.signing_keys.count, j->expires_s);
 	if (j->operator.needs_signing_key && j->operator.signing_keys.count == 0)

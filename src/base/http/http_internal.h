@@ -35,7 +35,7 @@ struct http_conn {
 	struct list link_by_place;
 	struct fair_claim claim;
 	struct conn conn;
-	struct io_timer timer; /* closes the connection if a request takes too long or none comes */
+	struct io_timer timer; /* ends a slow request or an idle connection; in HTTP_READY, awaits the next turn */
 	struct io_task task;   /* ends HTTP_READY */
 	llhttp_t parser;
 	enum http_state state;

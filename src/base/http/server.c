@@ -145,8 +145,16 @@ static void http_on_task(struct io_task *t)
 {
 	struct http_conn *hc = CONTAINER_OF(t, struct http_conn, task);
 	ASSERT(hc->state == HTTP_READY);
+	struct net *net = hc->conn.net;
+	if (net_turn_is_full(net, false)) {
+		http_timer_start(hc, 0);
+		return;
+	}
+
+	const uint64_t began_ns = io_now_precise_ns(net->io);
 	hc->state = HTTP_IN_HANDLER;
 	http_route_run(hc);
+	net->input_ns += io_now_precise_ns(net->io) - began_ns;
 	if (hc->state == HTTP_IN_HEAD) return;
 	if (hc->is_complete && hc->exchange.server->site->notices_close) conn_resume(&hc->conn);
 	if (hc->body_bytes_max != HTTP_STREAMED) return;
@@ -336,7 +344,9 @@ static void http_on_closed(struct conn *c) { http_conn_free(CONTAINER_OF(c, stru
 static void http_timed_out(struct io_timer *t)
 {
 	struct http_conn *hc = CONTAINER_OF(t, struct http_conn, timer);
-	if (hc->is_begun || hc->state != HTTP_IN_HEAD)
+	if (hc->state == HTTP_READY)
+		io_defer(hc->conn.net->io, &hc->task);
+	else if (hc->is_begun || hc->state != HTTP_IN_HEAD)
 		http_refuse(hc, 408, "the request took too long");
 	else if (conn_check_progress(&hc->conn) || conn_is_backed_up(&hc->conn))
 		http_timer_start(hc, hc->exchange.http->idle_ns); /* the write deadline watches the last response */

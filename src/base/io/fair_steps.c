@@ -106,6 +106,12 @@ void step_share_init(struct step_share *share, struct fair_steps *all)
 	list_init(&share->blocked);
 }
 
+void step_share_deinit(struct step_share *share)
+{
+	ASSERT(list_is_empty(&share->ready) && list_is_empty(&share->blocked));
+	if (heap_is_linked(&share->link_by_served)) heap_remove(&share->all->shares, &share->link_by_served);
+}
+
 void fair_step_queue(struct step_share *share, struct fair_step *step)
 {
 	ASSERT(step->run);

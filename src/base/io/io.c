@@ -44,11 +44,13 @@ void io_timers_fire(struct io *io, uint64_t now_ns)
 	/* Timers armed from here on have a later order and a deadline not before now, so they sort behind all due
 	 * ones. */
 	const uint64_t order_last = io->timers.order_next;
+	const uint64_t end_ns = io_now_precise_ns(io) + IO_TURN_TIMERS_NS;
 	struct heap_node *first;
 	while ((first = heap_min(&io->timers)) != NULL && first->key <= now_ns && first->order <= order_last) {
 		struct io_timer *t = CONTAINER_OF(first, struct io_timer, link_by_deadline);
 		heap_remove(&io->timers, first);
 		t->fire(t);
+		if (io_now_precise_ns(io) >= end_ns) return;
 	}
 }
 
@@ -175,6 +177,18 @@ size_t io_stream_unacked_bytes(const struct io_stream *s)
 bool io_stream_has_hung_up(const struct io_stream *s)
 {
 	return s->io->ops->stream_has_hung_up && s->io->ops->stream_has_hung_up(s);
+}
+
+void io_stream_limit_unsent(struct io_stream *s, size_t bytes)
+{
+	if (s->io->ops->stream_limit_unsent) s->io->ops->stream_limit_unsent(s, bytes);
+}
+
+void io_stream_exempt(struct io_stream *s) { s->is_exempt = true; }
+
+uint64_t io_sockets_limit(struct io *io, struct io_socket_limits limits)
+{
+	return io->ops->sockets_limit ? io->ops->sockets_limit(io, limits) : 0;
 }
 
 void io_stream_keep_alive(struct io_stream *s, uint64_t interval_ns)

@@ -4,7 +4,8 @@
  *   uv_loop.c  the loop, turns, timers, randomness, signals    uv_net.c   streams and listeners
  *   uv_work.c  pools of worker threads                          uv_disk.c  files: blocking calls, no loop
  *   uv_child.c child processes                                  uv_load.c  the load of the loop
- *   uv_child_memory.c  their memory limit                       uv_threads.h  I/O threads */
+ *   uv_child_memory.c  their memory limit                       uv_threads.h  I/O threads
+ *   uv_buffers.c  the kernel's memory for streams */
 #ifndef THEBES_SRC_IO_UV_IO_H
 #define THEBES_SRC_IO_UV_IO_H
 
@@ -12,6 +13,7 @@
 #include <uv.h>
 
 #include "thebes/io_impl.h"
+#include "uv_buffers.h"
 #include "uv_spin.h"
 
 enum {
@@ -104,6 +106,7 @@ struct uv_io {
 	bool is_iterating; /* inside uv_run */
 
 	struct uv_load load;
+	struct uv_buffers buffers;
 	struct uv_threads *threads; /* owned; NULL: none */
 
 	struct uv_pool pools[IO_POOL_COUNT];
@@ -159,6 +162,7 @@ size_t uv_net_pending_bytes(const struct io_stream *s);
 void uv_net_close_write(struct io_stream *s);
 void uv_net_acknowledge(struct io_stream *s);
 size_t uv_net_unacked_bytes(const struct io_stream *s);
+void uv_net_limit_unsent(struct io_stream *s, size_t bytes);
 void uv_net_keep_alive(struct io_stream *s, uint64_t interval_ns);
 bool uv_net_is_unreachable(const struct io_stream *s, uint64_t silent_ns);
 bool uv_net_has_hung_up(const struct io_stream *s);

@@ -411,6 +411,7 @@ static const struct io_ops uv_io_ops = {
 	.stream_close_write = uv_net_close_write,
 	.stream_acknowledge = uv_net_acknowledge,
 	.stream_unacked_bytes = uv_net_unacked_bytes,
+	.stream_limit_unsent = uv_net_limit_unsent,
 	.stream_has_hung_up = uv_net_has_hung_up,
 	.stream_keep_alive = uv_net_keep_alive,
 	.stream_is_unreachable = uv_net_is_unreachable,
@@ -424,6 +425,7 @@ static const struct io_ops uv_io_ops = {
 	.listen = uv_net_listen,
 	.listener_addr = uv_net_listener_addr,
 	.listener_close = uv_net_listener_close,
+	.sockets_limit = uv_buffers_limit,
 	.spawn = uv_child_spawn,
 	.child_close = uv_child_close,
 	.children_limit = uv_children_limit,
@@ -465,6 +467,7 @@ enum err io_uv_new(struct io **out)
 	u->tree_fd = -1;
 	list_init(&u->signals);
 	uv_children_init(&u->children);
+	uv_buffers_init(&u->buffers);
 	u->loop_thread = pthread_self();
 	/* A write to a closed connection returns an error instead of raising a signal. */
 	(void)signal(SIGPIPE, SIG_IGN);

@@ -16,12 +16,7 @@
 #include "uv_net.h"
 #include "uv_threads.h"
 
-enum {
-	ACCEPT_BATCH = 64, /* accepted at once, before other events run */
-	/* Limit of unsent output in the kernel. Without it, the kernel keeps 4 MiB for a peer that does not read.
-	 * That memory counts against a container's limit, and the server can neither see nor free it. */
-	UNSENT_BYTES_MAX = 384 * 1024,
-};
+enum { ACCEPT_BATCH = 64 }; /* accepted at once, before other events run */
 #define ACCEPT_PAUSE_NS MILLIS(100)
 
 /* Allocated for a pending write, so that idle streams do not need the memory. */
@@ -86,13 +81,18 @@ static void uv_stream_closed(uv_handle_t *handle)
 	mem_free(s);
 }
 
-void uv_net_close_handle(struct uv_net_stream *s) { uv_close(stream_handle(s), uv_stream_closed); }
+void uv_net_close_handle(struct uv_net_stream *s)
+{
+	uv_buffers_on_close(s);
+	uv_close(stream_handle(s), uv_stream_closed);
+}
 
 void uv_net_close(struct io_stream *stream)
 {
 	struct uv_net_stream *s = stream_of(stream);
 	if (s->is_closing) return;
 	s->is_closing = true;
+	s->buffers.has_dropped_output = uv_net_pending_bytes(stream) > 0;
 	list_remove_if_linked(&s->end_task.link);
 	if (s->offload)
 		uv_offload_close(s->offload);
@@ -137,6 +137,7 @@ static void stream_on_read(uv_stream_t *tcp, ssize_t n, const uv_buf_t *buf)
 	struct uv_net_stream *s = tcp->data;
 	uv_io_enter(stream_io(s));
 	if (n > 0) {
+		uv_buffers_on_read(s, (size_t)n);
 		s->base.ops->on_read(s->base.owner, (const uint8_t *)buf->base, (size_t)n);
 	} else if (n < 0) {
 		s->is_broken = s->is_broken || n != UV_EOF;
@@ -151,6 +152,7 @@ void uv_net_read(struct io_stream *stream, bool on)
 	const bool should_read = on && s->is_connected && !s->is_ended && !s->is_closing;
 	if (should_read == s->is_reading) return;
 	s->is_reading = should_read;
+	if (!should_read) uv_buffers_on_read(s, 0);
 	if (s->offload) {
 		if (should_read) uv_offload_read_start(s->offload);
 		return;
@@ -220,6 +222,7 @@ enum io_write uv_net_write(struct io_stream *stream, const struct slice *v, unsi
 	ASSERT(!s->pending);
 	ASSERT(s->is_connected);
 	if (s->is_closing || s->is_broken) return IO_BROKEN;
+	uv_buffers_on_write(s, v, count);
 	if (s->offload) return uv_offload_write(s->offload, v, count);
 	uv_buf_t bufs[IO_WRITE_SLICES_MAX];
 	size_t total = 0;
@@ -359,11 +362,8 @@ void uv_net_addr(const struct io_stream *stream, bool is_peer, struct io_addr *o
 static void stream_connected(struct uv_net_stream *s)
 {
 	s->is_connected = true;
-	uv_os_fd_t fd;
-	const int unsent = UNSENT_BYTES_MAX;
-	(void)uv_tcp_nodelay(&s->tcp, 1); /* optional; the stream works without them */
-	if (uv_fileno((const uv_handle_t *)&s->tcp, &fd) == 0)
-		(void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent, sizeof unsent);
+	(void)uv_tcp_nodelay(&s->tcp, 1); /* optional */
+	uv_buffers_on_connect(s);
 }
 
 static void stream_on_connect(uv_connect_t *req, int status)

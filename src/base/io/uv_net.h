@@ -12,6 +12,7 @@ struct uv_net_stream {
 	struct uv_net_write *pending; /* owned; while a write of libuv is pending */
 	struct uv_offload *offload;   /* owned; NULL: libuv reads and writes */
 	struct io_task end_task;      /* reports on_end or a failed connect, never inside a call */
+	struct uv_buffer_use buffers;
 	enum err end_why;
 	bool is_connecting, is_connected;
 	bool is_read_requested, is_reading;

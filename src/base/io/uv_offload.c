@@ -179,6 +179,7 @@ static void offload_deliver_block(struct uv_offload *o)
 			p = memcpy(to, p, n);
 		}
 		b->delivered += n;
+		uv_buffers_on_read(o->stream, n);
 		s->ops->on_read(s->owner, p, n);
 	}
 }

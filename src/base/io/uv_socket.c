@@ -217,12 +217,32 @@ static void socket_read(struct uv_offload *o, size_t capacity)
 		socket_serve_later(o);
 }
 
+/* A socket keeps its place when mail has taken it out of the queue. */
+static void socket_queue_handshake(struct uv_offload *o)
+{
+	struct uv_socket *s = &o->socket;
+	struct uv_thread *t = o->thread;
+	ASSERT(s->filter.ops);
+	const void *key = s->filter.ops->queue_key(s->filter.state);
+	if (!key) {
+		list_push_back(&t->handshakes, &s->link);
+		return;
+	}
+
+	if (s->entry.number == 0) s->entry.number = ++t->arrival_count;
+	lifo_add(&t->new_handshakes, &s->entry, key);
+}
+
 void uv_socket_handshake(struct uv_offload *o)
 {
 	struct uv_socket *s = &o->socket;
 	struct uv_thread *t = o->thread;
 	enum err e = ERR_AGAIN;
-	if (s->has_filtered_input || socket_feed(s, t->raw, UV_BLOCK_SCARCE_BYTES))
+	const bool has_waited = s->entry.number && s->entry.number <= t->postponed_number;
+	s->entry.number = 0;
+	if (has_waited && s->has_hung_up)
+		e = ERR_EOF;
+	else if (s->has_filtered_input || socket_feed(s, t->raw, UV_BLOCK_SCARCE_BYTES))
 		e = s->filter.ops->handshake(s->filter.state);
 	s->has_filtered_input = e == OK;
 	s->is_handshaking = e != OK;
@@ -330,7 +350,7 @@ void uv_socket_serve(struct uv_offload *o)
 	if (!s->is_watched && s->read_end == OK) socket_watch(o);
 	socket_flush(o);
 	if (socket_has_input(s) && s->is_handshaking)
-		list_push_back(&o->thread->handshakes, &s->link);
+		socket_queue_handshake(o);
 	else if (socket_has_input(s) && capacity)
 		socket_read(o, capacity);
 	if (s->filter.ops) s->filter.ops->trim(s->filter.state);

@@ -97,12 +97,25 @@ void uv_thread_report(struct uv_thread *t, size_t bytes)
 
 static void thread_mark_ready(struct uv_thread *t, struct uv_socket *s)
 {
-	if (!list_is_linked(&s->link)) list_push_back(&t->ready, &s->link);
+	if (!list_is_linked(&s->link) && !lifo_is_waiting(&s->entry)) list_push_back(&t->ready, &s->link);
+}
+
+static bool thread_has_handshakes(const struct uv_thread *t)
+{
+	return !list_is_empty(&t->handshakes) || t->new_handshakes.count > 0;
+}
+
+static struct uv_offload *thread_take_handshake(struct uv_thread *t)
+{
+	struct list *first = list_pop_front(&t->handshakes);
+	if (first) return CONTAINER_OF(first, struct uv_offload, socket.link);
+	return CONTAINER_OF(lifo_take(&t->new_handshakes), struct uv_offload, socket.entry);
 }
 
 static void thread_note_event(struct uv_thread *t, struct uv_socket *s, uint32_t events)
 {
 	if (events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR | EPOLLPRI)) s->reads_until_empty = true;
+	if (events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) s->has_hung_up = true;
 	if (events & ~(uint32_t)EPOLLOUT) s->is_readable = true;
 	if (events & (EPOLLOUT | EPOLLHUP | EPOLLERR)) s->is_blocked = false;
 	thread_mark_ready(t, s);
@@ -114,7 +127,7 @@ static bool thread_collect(struct uv_thread *t)
 {
 	struct epoll_event events[EVENTS_MAX];
 	uv_thread_lock(t);
-	const bool sleeps = list_is_empty(&t->to_thread) && list_is_empty(&t->handshakes) && !t->is_stopping;
+	const bool sleeps = list_is_empty(&t->to_thread) && !thread_has_handshakes(t) && !t->is_stopping;
 	t->is_sleeping = sleeps;
 	t->is_in_handshakes = false;
 	uv_thread_unlock(t);
@@ -129,6 +142,7 @@ static bool thread_collect(struct uv_thread *t)
 	while ((node = list_pop_front(&t->to_thread)) != NULL) {
 		struct uv_socket *s = &CONTAINER_OF(node, struct uv_offload, mail.link_by_thread)->socket;
 		list_remove_if_linked(&s->link); /* mail does not wait behind handshakes */
+		lifo_remove(&s->entry);
 		thread_mark_ready(t, s);
 	}
 	uv_thread_unlock(t);
@@ -145,8 +159,9 @@ static void thread_continue_handshakes(struct uv_thread *t, uint64_t round_start
 	if (t->awaited) pthread_cond_signal(&t->has_tried_write);
 	uv_thread_unlock(t);
 	const uint64_t now = uv_hrtime(), end = now + u64_min(now - round_start_ns, HANDSHAKES_NS_MAX);
-	do uv_socket_handshake(CONTAINER_OF(list_pop_front(&t->handshakes), struct uv_offload, socket.link));
-	while (!list_is_empty(&t->handshakes) && uv_hrtime() < end);
+	do uv_socket_handshake(thread_take_handshake(t));
+	while (thread_has_handshakes(t) && uv_hrtime() < end);
+	t->postponed_number = t->arrival_count;
 	thread_wake_loop(t);
 }
 
@@ -159,7 +174,7 @@ static void *thread_run(void *arg)
 		while ((node = list_pop_front(&t->ready)) != NULL)
 			uv_socket_serve(CONTAINER_OF(node, struct uv_offload, socket.link));
 		thread_wake_loop(t);
-		if (!list_is_empty(&t->handshakes)) thread_continue_handshakes(t, start_ns);
+		if (thread_has_handshakes(t)) thread_continue_handshakes(t, start_ns);
 	}
 	return NULL;
 }
@@ -196,6 +211,7 @@ static enum err threads_add(struct uv_threads *all)
 	};
 	list_init(&t->ready);
 	list_init(&t->handshakes);
+	lifo_init(&t->new_handshakes);
 	list_init(&t->to_thread);
 	list_init(&t->to_loop);
 	ASSERT(pthread_mutex_init(&t->mutex, NULL) == 0);

@@ -11,6 +11,7 @@
 
 #include <stdatomic.h>
 
+#include "thebes/lifo.h"
 #include "uv_io.h"
 
 enum {
@@ -66,14 +67,15 @@ struct uv_mail {
 
 /* The thread's side of a stream. */
 struct uv_socket {
-	struct list link; /* in uv_thread.ready or .handshakes */
-	int fd;           /* borrowed from the loop until is_released */
+	struct list link;        /* in uv_thread.ready or .handshakes */
+	struct lifo_entry entry; /* or in .new_handshakes */
+	int fd;                  /* borrowed from the loop until is_released */
 	struct uv_filter filter;
 	struct uv_output *output; /* owned */
 	struct buf unsent;        /* output of the filter that the kernel has not accepted */
 	enum err read_end, write_error;
 	bool is_watched; /* by epoll, edge-triggered */
-	bool is_readable;
+	bool is_readable, has_hung_up;
 	bool reads_until_empty; /* after a hang-up or urgent data, a short read does not prove an empty socket */
 	bool is_blocked;        /* the kernel accepts no output */
 	bool is_handshaking;
@@ -105,6 +107,9 @@ struct uv_thread {
 
 	/* for the thread */
 	struct list ready, handshakes; /* of uv_socket.link: sockets with an event or mail */
+	struct lifo new_handshakes;    /* of uv_socket.entry: they follow `handshakes` */
+	uint64_t arrival_count;        /* of new handshakes */
+	uint64_t postponed_number;     /* entries up to this one were left by an earlier round */
 	struct uv_block *scratch;      /* owned: the next read goes here */
 	uint8_t *raw;                  /* owned: UV_BLOCK_BYTES between the socket and a filter */
 	size_t reported_bytes;         /* since the loop was last woken */

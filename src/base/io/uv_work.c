@@ -80,6 +80,7 @@ static void *pool_run(void *arg)
 		[IO_POOL_DISK] = "thebes-disk",
 		[IO_POOL_CPU] = "thebes-cpu",
 		[IO_POOL_NAMES] = "thebes-dns",
+		[IO_POOL_PACK] = "thebes-pack",
 	};
 	struct uv_pool *pool = arg;
 	struct uv_io *u = pool->u;
@@ -207,6 +208,7 @@ void uv_work_init(struct uv_io *u)
 		[IO_POOL_CPU] = 2,
 		/* One for each channel to each node, so that a name without an answer delays no other name. */
 		[IO_POOL_NAMES] = 32,
+		[IO_POOL_PACK] = 2,
 	};
 	for (unsigned i = 0; i < IO_POOL_COUNT; i++) {
 		struct uv_pool *pool = &u->pools[i];

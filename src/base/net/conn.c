@@ -8,6 +8,7 @@
  *     └────────────────conn_close / reset / deadline───────────────^ */
 #include "chunk.h"
 #include "conn.h"
+#include "thebes/io_sockets.h"
 #include "tls.h"
 #include "websocket.h"
 
@@ -32,6 +33,7 @@ void conn_open(struct conn *c, struct net *n, struct io_stream *s, const struct 
 	n->conn_count++;
 	list_push_back(&n->conns, &c->link_by_net);
 	io_stream_own(s, &conn_io_ops, c);
+	if (ops->is_always_read) io_stream_exempt(s);
 	c->is_offloaded = io_stream_offload(s);
 	io_stream_read_start(s);
 }
@@ -104,6 +106,7 @@ static void conn_end_yield(struct conn *c)
 static void conn_leave_congestions(struct conn *c)
 {
 	if (c->claim) admission_release(c);
+	if (c->tls) tls_queue_leave(c);
 	conn_cancel_wait(c);
 	conn_free_output_queue(c);
 }
@@ -218,7 +221,9 @@ static void conn_on_end(void *owner, enum err why)
 						   : CONN_END_READ;
 	const bool has_waiting_input = c->state == CONN_OPEN && (c->paused || list_is_linked(&c->resume.link));
 	c->input_ended = true;
-	if (c->was_throttled && has_waiting_input)
+	if (why == ERR_NO_MEMORY) /* see io_sockets.h */
+		conn_end(c, c->paused && !c->writing ? CONN_END_MEMORY : CONN_END_SLOW);
+	else if (c->was_throttled && has_waiting_input)
 		c->postponed_end = (uint8_t)end;
 	else
 		conn_end(c, end);
@@ -371,7 +376,9 @@ static void conn_deliver_input(struct conn *c, const uint8_t *p, size_t n)
 	c->in_expected = 0;
 	bool was_secure = c->tls != NULL, had_frames = c->websocket != NULL;
 	c->delivering_input = true;
+	const uint64_t began_ns = io_now_precise_ns(c->net->io);
 	size_t used = c->ops->on_data(c, p, n);
+	c->net->input_ns += io_now_precise_ns(c->net->io) - began_ns;
 	c->delivering_input = false;
 	if (c->state != CONN_OPEN) {
 		conn_drop_input(c);
@@ -592,7 +599,7 @@ void conn_write(struct conn *c, struct slice s)
 
 size_t conn_pending_bytes(const struct conn *c)
 {
-	return c->out_bytes + (c->writing ? io_stream_pending_bytes(c->stream) : 0);
+	return c->queued_bytes + c->out_bytes + (c->writing ? io_stream_pending_bytes(c->stream) : 0);
 }
 
 struct chunk *conn_pop_chunk(struct conn *c)

@@ -29,6 +29,8 @@ void net_init(struct net *n, struct io *io, struct diag *diag, uint64_t write_de
 	list_init(&n->idle_channels);
 	list_init(&n->staples);
 	n->linger_timer.fire = net_linger_timer_fired;
+	lifo_init(&n->handshakes.waiting);
+	n->handshakes.timer.fire = tls_queue_timer_fired;
 	n->recheck.timer.fire = tls_recheck_timer_fired;
 	n->refusals.timer.fire = tls_refusals_timer_fired;
 	n->scratch = mem_alloc(NET_SCRATCH_HEAD + NET_SCRATCH_BYTES);
@@ -47,6 +49,7 @@ void net_deinit(struct net *n)
 	io_timer_stop(n->io, &n->memory_timer);
 	io_timer_stop(n->io, &n->trim);
 	io_timer_stop(n->io, &n->linger_timer);
+	io_timer_stop(n->io, &n->handshakes.timer);
 	io_timer_stop(n->io, &n->recheck.timer);
 	io_timer_stop(n->io, &n->refusals.timer);
 	chunk_drop_spares(n);
@@ -68,7 +71,8 @@ void net_turn_end(struct net *n)
 {
 	struct list *link;
 	bool flushes_all = net_flushes_all(n);
-	n->work = 0;
+	n->work = n->input_ns = 0;
+	n->handshakes.spent_ns = 0;
 	n->flood_search_bytes = 0;
 	while (flushes_all && (link = list_pop_front(&n->dirty)) != NULL)
 		conn_flush(CONTAINER_OF(link, struct conn, link_by_dirty));

@@ -292,6 +292,17 @@ static void session_feed(void *session, const uint8_t *p, size_t n)
 	ASSERT(ok == 1 && done == n);
 }
 
+/* A server has signed once it has sent its Finished in TLS 1.3, or its ServerHelloDone in TLS 1.2. */
+const void *session_queue_key(const void *session)
+{
+	const struct tls *t = session;
+	uint8_t byte;
+	const OSSL_HANDSHAKE_STATE state = SSL_get_state(t->ssl);
+	const bool has_sent_hello_done = state >= TLS_ST_SW_SRVR_DONE && state <= TLS_ST_SR_FINISHED;
+	const bool has_signed = has_sent_hello_done || SSL_get_finished(t->ssl, &byte, 1) > 0;
+	return t->is_client || has_signed ? NULL : t->context;
+}
+
 static enum err session_handshake(void *session)
 {
 	struct tls *t = session;
@@ -369,6 +380,7 @@ static void tls_lend(struct conn *c)
 	static const struct io_filter_ops ops = {
 		.feed = session_feed,
 		.handshake = session_handshake,
+		.queue_key = session_queue_key,
 		.decode = session_decode,
 		.encode = session_encode,
 		.finish = session_finish,
@@ -381,11 +393,20 @@ static void tls_lend(struct conn *c)
 	io_stream_filter(c->stream, &ops, c->tls);
 }
 
+static enum err tls_continue_handshake(struct conn *c)
+{
+	if (!tls_queue_admits(c)) return ERR_AGAIN;
+	const uint64_t began_ns = io_now_precise_ns(c->net->io);
+	const enum err e = session_handshake(c->tls);
+	tls_queue_charge(c, began_ns);
+	if (e == OK) tls_on_handshake(c);
+	return e;
+}
+
 static enum err tls_read(struct conn *c)
 {
 	struct tls *t = c->tls;
-	enum err e = t->is_done ? OK : session_handshake(t);
-	if (e == OK && !t->is_done) tls_on_handshake(c);
+	enum err e = t->is_done ? OK : tls_continue_handshake(c);
 	while (e == OK && c->state == CONN_OPEN && c->paused == 0) {
 		size_t capacity, n = 0;
 		uint8_t *to = conn_read_buffer(c, &capacity);

@@ -33,7 +33,14 @@ bool tls_has_output(const struct conn *c);
 struct chunk *tls_encrypt(struct conn *c);
 /* Sends close_notify, once, when no output is pending. Returns true if there is output to write. */
 bool tls_shutdown(struct conn *c);
-/* The timers of net.recheck and net.refusals. */
+
+/* tls_queue.c. Returns true if the handshake may continue now. Otherwise the conn is paused until its turn. */
+must_check bool tls_queue_admits(struct conn *c);
+void tls_queue_charge(struct conn *c, uint64_t began_ns); /* after that step */
+void tls_queue_leave(struct conn *c);
+
+/* The timers of net.handshakes, net.recheck and net.refusals. */
+void tls_queue_timer_fired(struct io_timer *timer);
 void tls_recheck_timer_fired(struct io_timer *timer);
 void tls_refusals_timer_fired(struct io_timer *timer);
 

@@ -30,7 +30,13 @@ struct tls {
 	struct buf refusal;            /* why that check has failed */
 	size_t charged_bytes;          /* to the conn */
 	bool is_lent, is_done, has_shut_down;
+	bool has_turn;             /* the next step of the handshake does not wait */
+	struct lifo_entry entry;   /* in net.handshakes.waiting */
+	struct conn *waiting_conn; /* borrowed while the entry waits */
 };
+
+/* Returns the queue in which the next step of the handshake waits; NULL: it does not wait. */
+const void *session_queue_key(const void *session);
 
 /* ---- tls_trust.c: whether a context accepts a peer ---- */
 

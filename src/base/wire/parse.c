@@ -192,9 +192,11 @@ static enum wire_result parse_fail(struct wire_op *op, enum wire_error e)
 }
 
 /* Counts the arguments, and also repeated blanks. */
-static bool line_is_too_long(const struct wire_parser *p, struct slice line, struct slice args)
+static bool line_is_too_long(const struct wire_parser *p, enum wire_verb verb, struct slice line, struct slice args)
 {
-	return args.n > p->control_line_max || line.n > (size_t)p->control_line_max + LINE_SLACK;
+	const size_t bytes_max =
+		verb == WIRE_CONNECT && p->connect_line_max ? p->connect_line_max : p->control_line_max;
+	return args.n > bytes_max || line.n > bytes_max + LINE_SLACK;
 }
 
 /* Checks a line without LF, and refuses one that cannot become valid, so that a client cannot send an endless line. */
@@ -205,7 +207,7 @@ static enum wire_result line_incomplete(struct wire_parser *p, struct slice in, 
 	enum wire_error e = verb_find(p, in, &v);
 	if (e != WIRE_ERROR_NONE) return parse_fail(op, e);
 	struct slice line = in.p[in.n - 1] == '\r' ? slice_first(in, in.n - 1) : in;
-	if (line_is_too_long(p, line, skip_blanks(slice_from(line, verbs[v].n))))
+	if (line_is_too_long(p, v, line, skip_blanks(slice_from(line, verbs[v].n))))
 		return parse_fail(op, WIRE_ERROR_CONTROL_LINE);
 	p->scanned = in.n;
 	return WIRE_MORE;
@@ -311,7 +313,7 @@ static __attribute__((noinline)) enum wire_result parse_general(
 	const struct verb_row *row = &verbs[op->verb];
 	if (line.n < row->n || (row->needs_blank && line.n == row->n)) return parse_fail(op, WIRE_ERROR_UNKNOWN_OP);
 	struct slice args = skip_blanks(slice_from(line, row->n));
-	if (line_is_too_long(p, line, args)) return parse_fail(op, WIRE_ERROR_CONTROL_LINE);
+	if (line_is_too_long(p, op->verb, line, args)) return parse_fail(op, WIRE_ERROR_CONTROL_LINE);
 	struct slice v[ARGS_MAX];
 	if (row->parse_text) row->parse_text(args, op);
 	if (row->parse_args) e = row->parse_args(v, args_split(args, v), op);

@@ -20,6 +20,7 @@ struct inventory_run {
 	struct inventory inventory;
 	json_t *body, *question; /* owned; `question` has the parameters that all buckets share */
 	uint64_t next_bucket, bucket_count, done_count;
+	struct permit permit;
 	struct buf key;   /* scratch */
 	struct gatherer { /* gathers one bucket after the other */
 		struct report_gathering gathering;
@@ -175,6 +176,14 @@ static void gatherer_continue(struct gatherer *gatherer)
 	report_gather(run->inventory.request->api, &gatherer->gathering, "inventory", params);
 }
 
+/* A reload or the shutdown may have closed the account during a wait. */
+static bool inventory_drop_if_closed(struct api_request *r)
+{
+	const bool is_closed = map_get(&r->api->by_account, r->account->name) != r->home;
+	if (is_closed) api_drop(r);
+	return is_closed;
+}
+
 static void gatherer_gathered(struct report_gathering *g, json_t *nodes, json_t *missing)
 {
 	struct gatherer *gatherer = CONTAINER_OF(g, struct gatherer, gathering);
@@ -182,10 +191,7 @@ static void gatherer_gathered(struct report_gathering *g, json_t *nodes, json_t 
 	struct inventory *v = &run->inventory;
 	struct api_request *r = v->request;
 	struct buf fields = { 0 };
-	if (map_get(&r->api->by_account, r->account->name) != r->home) {
-		api_drop(r); /* a reload or the shutdown has closed the account */
-		return;
-	}
+	if (inventory_drop_if_closed(r)) return;
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		json_t *node = json_array_get(nodes, i), *metrics = json_get_field(node, "data.node");
 		const char *name = json_get_text(node, "node");
@@ -209,6 +215,7 @@ static void inventory_run_free(struct api_extension *x)
 {
 	struct inventory_run *run = CONTAINER_OF(x, struct inventory_run, extension);
 	for (size_t i = 0; i < GATHERER_COUNT; i++) report_gather_cancel(&run->gatherers[i].gathering);
+	permit_release(&run->permit);
 	rows_free(&run->inventory.stations);
 	rows_free(&run->inventory.groups);
 	json_decref(run->inventory.nodes);
@@ -246,6 +253,16 @@ static bool run_parse(struct inventory_run *run, struct api_request *r)
 	return false;
 }
 
+static void run_gather(struct permit *permit)
+{
+	struct inventory_run *run = CONTAINER_OF(permit, struct inventory_run, permit);
+	if (inventory_drop_if_closed(run->inventory.request)) return;
+	for (struct gatherer *gatherer = run->gatherers; gatherer < run->gatherers + GATHERER_COUNT; gatherer++) {
+		*gatherer = (struct gatherer) { { .done = gatherer_gathered, .timeout_ns = BUCKET_TIMEOUT_NS }, run };
+		gatherer_continue(gatherer);
+	}
+}
+
 static void run_start(struct inventory_run *run, struct api_request *r)
 {
 	const struct inventory_view *view = run->inventory.view;
@@ -257,10 +274,11 @@ static void run_start(struct inventory_run *run, struct api_request *r)
 		r->account->name.n, "user", user.n ? (const char *)user.p : "", user.n, "lister", r->api->server_name,
 		"buckets", (json_int_t)run->bucket_count, "groups", (int)view->groups, "replicas", view->is_of_streams);
 	report_question_set_remote(run->question, r->session);
-	for (struct gatherer *gatherer = run->gatherers; gatherer < run->gatherers + GATHERER_COUNT; gatherer++) {
-		*gatherer = (struct gatherer) { { .done = gatherer_gathered, .timeout_ns = BUCKET_TIMEOUT_NS }, run };
-		gatherer_continue(gatherer);
-	}
+
+	run->permit.granted = run_gather;
+	const bool is_large = run->bucket_count > 1 || view->groups == INVENTORY_ALL_GROUPS;
+	if (!is_large || permit_take(&run->permit, &r->api->report_permits, r->api->io, (uintptr_t)r->account))
+		run_gather(&run->permit);
 }
 
 void api_inventory(struct api_request *r)

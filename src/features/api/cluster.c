@@ -6,6 +6,7 @@
  *   a committed create or update ──all nodes have applied it──> the leader of the stream, which answers */
 #include "thebes/api_cluster.h"
 
+#include "thebes/auth_sender.h"
 #include "thebes/congestion.h"
 #include "thebes/lease_header.h"
 #include "thebes/local.h"
@@ -128,7 +129,8 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 		.reply = m->reply,
 		.payload = m->payload,
 		.lineage = names_actor ? sink_origin(m->from).actor : SLICE_NULL,
-		.client = buf_slice(&client) };
+		.client = buf_slice(&client),
+		.lane = msg_lane(m, true) };
 	const bool is_offered = s && route->may_use_replica && api_replica_get_offer(a->api, s, &out);
 	struct congestion *queue = is_offered ? NULL : api_relay_send(a->api, &out, RELAY_HOLD_NS);
 	if (queue && route->what == API_RELAYED_ACK && m->header.n >= CONGESTION_ACK_HEADER_BYTES)

@@ -11,13 +11,14 @@
 #define GATHER_WAIT_NS SECONDS(1)
 #define GATHER_EXTENSION_NS MILLIS(250)
 enum { GATHER_EXTENSIONS_MAX = 10 }; /* 3.5 s in all: clients usually wait for 5 s */
+enum { BYTES_PER_WORK = 8 };
 enum { USAGE_BYTES = 24, USAGE_COUNT = 1 + STATION_TIERS_MAX };
 
 struct gathering {
 	struct inquiry inquiry; /* in api.gatherings */
 	struct api_request *request;
 	void (*done)(struct api_request *r, const struct gathered *g);
-	struct api_usage usage[USAGE_COUNT];
+	struct station_usage usage[USAGE_COUNT];
 	struct buf names;
 	struct buf awaited; /* u64 for each node that was asked: its id, or 0 once it has answered */
 	unsigned extension_count;
@@ -32,40 +33,23 @@ static bool station_is_led_here(const struct api *a, const struct station *s)
 	return relay_leader(a->stations->relay, station_group(s)) == a->stations->self;
 }
 
-struct led_usage {
-	const struct api *api;
-	struct api_usage usage[USAGE_COUNT];
-};
-
-static bool led_usage_add(void *arg, struct station *s)
+static void usage_append(struct buf *out, const struct api *a, struct slice account, unsigned tier)
 {
-	struct led_usage *u = arg;
-	struct stream_state st;
-	if (!station_is_led_here(u->api, s)) return true;
-	stream_state(station_stream(s), &st);
-	const struct stream_config *c = station_listed_config(s);
-	struct api_usage *sums[] = { &u->usage[0], &u->usage[station_config_tier(c)] };
-	for (size_t i = 0; i < COUNT_OF(sums); i++) {
-		*(c->storage == STREAM_MEMORY ? &sums[i]->memory : &sums[i]->storage) +=
-			st.bytes - stream_released_bytes(station_stream(s)) +
-			dead_letters_state(stream_dead_letters(station_stream(s)))->bytes;
-		sums[i]->consumers += st.consumer_count;
-	}
-	return true;
+	const struct station_usage u = stations_usage(a->stations, account, USAGE_LED, tier);
+	buf_append_le64(out, u.memory);
+	buf_append_le64(out, u.storage);
+	buf_append_le64(out, u.consumers);
 }
 
-static void usage_append(struct buf *out, const struct api_usage *u)
+/* Counts an answer that is printed or read for the work of the route that brought its cause. */
+static void gather_charge(const struct api *a, size_t answer_bytes)
 {
-	buf_append_le64(out, u->memory);
-	buf_append_le64(out, u->storage);
-	buf_append_le64(out, u->consumers);
+	a->stations->relay->peers->cluster->host.net->work += answer_bytes / BYTES_PER_WORK;
 }
 
 static void gather_answer_make(struct buf *out, struct api *a, struct slice account, struct slice names)
 {
-	struct led_usage u = { .api = a };
-	if (account.n) stations_each(a->stations, account, led_usage_add, &u);
-	usage_append(out, &u.usage[0]);
+	usage_append(out, a, account, 0);
 	for (ptrdiff_t end; (end = slice_find(names, '\n')) >= 0; names = slice_from(names, (size_t)end + 1)) {
 		struct station *s = stations_find(a->stations, account, slice_first(names, (size_t)end));
 		size_t at = out->n;
@@ -79,13 +63,14 @@ static void gather_answer_make(struct buf *out, struct api *a, struct slice acco
 		}
 		le32_put(out->p + at, (uint32_t)(out->n - at - 4));
 	}
-	for (size_t i = 1; i < USAGE_COUNT; i++) usage_append(out, &u.usage[i]);
+	for (unsigned i = 1; i < USAGE_COUNT; i++) usage_append(out, a, account, i);
 }
 
 void api_gather_on_question(struct api *a, const struct relay_msg *m)
 {
 	struct buf answer = { 0 };
 	gather_answer_make(&answer, a, m->account, m->payload);
+	gather_charge(a, answer.n);
 	const struct relay_msg out = {
 		.kind = RELAY_API, .what = API_RELAYED_ANSWER, .number = m->number, .payload = buf_slice(&answer)
 	};
@@ -96,7 +81,7 @@ void api_gather_on_question(struct api *a, const struct relay_msg *m)
 /* ---- asking ---- */
 
 /* Adds the numbers at the start of *in, and skips them. Returns false if they are not there. */
-static bool usage_read(struct slice *in, struct api_usage *usage)
+static bool usage_read(struct slice *in, struct station_usage *usage)
 {
 	if (in->n < USAGE_BYTES) return false;
 	usage->memory += le64_get(in->p);
@@ -106,7 +91,7 @@ static bool usage_read(struct slice *in, struct api_usage *usage)
 	return true;
 }
 
-void api_gathered_parse(struct slice in, struct api_usage *usage, struct buf *infos, size_t count)
+void api_gathered_parse(struct slice in, struct station_usage *usage, struct buf *infos, size_t count)
 {
 	if (!usage_read(&in, usage)) return;
 	for (size_t i = 0; i < count && in.n >= 4 && le32_get(in.p) <= in.n - 4; i++) {
@@ -158,6 +143,7 @@ void api_gather_on_answer(struct api *a, const struct relay_msg *m)
 	struct inquiry *q = inquiry_find(&a->gatherings, m->number);
 	if (!q) return;
 	struct gathering *g = CONTAINER_OF(q, struct gathering, inquiry);
+	gather_charge(a, m->payload.n);
 	api_gathered_parse(m->payload, g->usage, g->infos, g->count);
 	for (size_t at = 0; at < g->awaited.n; at += sizeof(uint64_t))
 		if (le64_get(g->awaited.p + at) == m->from) le64_put(g->awaited.p + at, 0);

@@ -56,6 +56,15 @@ static bool group_is_wanted(const struct apply_operation *op, const struct apply
 	return is_wanted;
 }
 
+static apply_answer_fn groups_listed;
+
+static void groups_request_page(
+	struct apply_operation *op, struct apply_entry *station, json_t *cursor /* may be NULL */)
+{
+	apply_send(op, station, json_pack("{s:s,s:i,s:O*}", "station", station->name, "offset", 0, "cursor", cursor),
+		groups_listed, "THEBES.GROUP.LIST");
+}
+
 static void groups_listed(struct apply_operation *op, struct apply_entry *station, json_t *answer)
 {
 	json_t *reports = json_object_get(answer, "groups");
@@ -80,11 +89,12 @@ static void groups_listed(struct apply_operation *op, struct apply_entry *statio
 		apply_entry_found(e, fields, NULL);
 		e->is_partial = json_get_number(report, "missing_partitions") > 0 && !json_get_flag(report, "custom");
 	}
+	if (json_get_field(answer, "next")) groups_request_page(op, station, json_get_field(answer, "next"));
 }
 
 void apply_groups_read(struct apply_operation *op, struct apply_entry *station)
 {
-	apply_send(op, station, json_pack("{s:s}", "station", station->name), groups_listed, "THEBES.GROUP.LIST");
+	groups_request_page(op, station, NULL);
 }
 
 /* Returns NULL after a problem. */

@@ -24,7 +24,8 @@ static void offer_send(const struct proxy_account *a, const struct offer *o, str
 	const struct proxy_frame f = {
 		.op = o->count ? PROXY_OFFER : PROXY_WITHDRAW, .account = a->account->name, .pattern = offer_key(o)
 	};
-	(void)proxy_send(a->proxy, node_id, &f, SIZE_MAX);
+	const struct lane_label label = { .owner = &a->account->lanes, .kind = LANE_INTEREST };
+	(void)proxy_send(a->proxy, node_id, &f, &label, SIZE_MAX);
 }
 
 static void offer_announce(const struct proxy_account *a, const struct offer *o)

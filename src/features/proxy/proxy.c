@@ -54,12 +54,19 @@ bool proxy_may_cross(
 	return is_ack || is_local_request || cluster_permits_request(p->cluster, way, account, subject, reply);
 }
 
-bool proxy_send(struct proxy *p, struct slice node_id, const struct proxy_frame *f, size_t pending_max)
+bool proxy_send(struct proxy *p, struct slice node_id, const struct proxy_frame *f, const struct lane_label *label,
+	size_t pending_max)
 {
 	buf_clear(&p->head);
 	proxy_frame_append(&p->head, f);
 	const struct slice parts[] = { buf_slice(&p->head), f->payload };
-	return cluster_send(p->cluster, node_id, CLUSTER_MESSAGES, parts, COUNT_OF(parts), pending_max);
+	return cluster_send_in_lane(p->cluster, node_id, label, parts, COUNT_OF(parts), pending_max);
+}
+
+/* A PING confirms the interest before it, and a PONG the offers. */
+void proxy_send_signal(struct proxy *p, struct slice node_id, const struct proxy_frame *f)
+{
+	(void)proxy_send(p, node_id, f, &(struct lane_label) { .is_after_all = true }, SIZE_MAX);
 }
 
 /* The offers precede the first PONG, which makes this node eligible. */
@@ -72,7 +79,7 @@ static void proxy_on_ping(struct proxy *p, struct slice node_id, uint64_t number
 	const struct proxy_frame pong = {
 		.op = PROXY_PONG, .number = number, .code = (uint8_t)p->readiness(p->cluster)
 	};
-	(void)proxy_send(p, node_id, &pong, SIZE_MAX);
+	proxy_send_signal(p, node_id, &pong);
 }
 
 void proxy_on_data(struct proxy *p, struct slice node_id, struct slice data)

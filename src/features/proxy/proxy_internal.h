@@ -56,7 +56,9 @@ struct proxy_account *proxy_account_get(struct proxy *p, struct account *account
 bool proxy_may_cross(
 	struct proxy *p, enum cluster_way way, const struct account *account, struct slice subject, struct slice reply);
 /* Returns false if there is no route, or more than `pending_max` bytes wait for it. */
-bool proxy_send(struct proxy *p, struct slice node_id, const struct proxy_frame *f, size_t pending_max);
+bool proxy_send(struct proxy *p, struct slice node_id, const struct proxy_frame *f, const struct lane_label *label,
+	size_t pending_max);
+void proxy_send_signal(struct proxy *p, struct slice node_id, const struct proxy_frame *f); /* a PING or PONG */
 
 /* ---- send.c: the subs that stand for the streams and the API of other nodes ---- */
 
@@ -82,7 +84,7 @@ void upstreams_on_frame(struct proxy *p, struct slice node_id, const struct prox
 /* Sends a message to the chosen upstream, in order. With needs_sync it first waits until all upstreams have this node's
  * interest. `from`, which may be NULL, waits for a slow route. A message that is dropped all the same gets no answer: a
  * client would take "no responders" for a missing stream, and repeat it behind later messages. */
-void upstreams_send(struct proxy *p, const struct proxy_frame *f, bool needs_sync, struct sink *from);
+void upstreams_send(struct proxy *p, const struct proxy_frame *f, bool needs_sync, const struct msg *m);
 void upstreams_record_pull(struct proxy *p, const struct msg *m); /* that was sent, if it is one */
 
 /* ---- offers.c: the subs of streams and the API, as a node with JetStream announces them ---- */

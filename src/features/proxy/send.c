@@ -73,7 +73,7 @@ static bool account_send(struct proxy_account *a, const struct proxy_sub *s, con
 	frame_describe_sender(&f, m);
 	if (s && m->reply.n && msg_has_other_receivers(p, s, m)) f.flags |= PROXY_HAS_OTHER_RECEIVERS;
 	bool needs_sync = m->reply.n && a->has_new_interest;
-	upstreams_send(p, &f, needs_sync, m->from);
+	upstreams_send(p, &f, needs_sync, m);
 	upstreams_record_pull(p, m);
 	if (needs_sync) a->has_new_interest = false;
 	a->account->router.stats.work += SEND_WORK;

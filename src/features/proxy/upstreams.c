@@ -6,9 +6,12 @@
  * which follows the interest on each route. */
 #include "proxy_internal.h"
 
+#include "thebes/auth_sender.h"
+
 #define TICK_NS MILLIS(250)
 #define HOLD_NS MILLIS(250) /* checked at each tick and each PONG */
 #define HELD_BYTES_SLOW (1 * MIB)
+#define STREAM_KEY_BIT ((uint64_t)1 << 63) /* the key of a stream is never 0 */
 enum {
 	LATE_TICKS_MAX = 2,     /* no message waits for an upstream that is later */
 	PROBLEM_TICKS_MAX = 10, /* longer than an election: an upstream that is late or not ready is replaced then */
@@ -29,6 +32,7 @@ struct upstream {
 struct held_frame {
 	struct list link;
 	uint64_t ping_number, until_ns;
+	struct lane_label label;
 	size_t bytes;
 	uint8_t frame[];
 };
@@ -68,7 +72,7 @@ static void upstreams_ping(struct proxy *p)
 	const struct proxy_frame ping = { .op = PROXY_PING, .number = ++p->ping_number };
 	LIST_EACH (at, &p->upstreams) {
 		const struct upstream *u = CONTAINER_OF(at, struct upstream, link);
-		if (!u->is_closed) (void)proxy_send(p, buf_slice(&u->node_id), &ping, SIZE_MAX);
+		if (!u->is_closed) proxy_send_signal(p, buf_slice(&u->node_id), &ping);
 	}
 }
 
@@ -97,7 +101,7 @@ static void upstreams_release(struct proxy *p)
 		const struct slice frame = slice_of(h->frame, h->bytes);
 		if (io_now_ns(p->io) < h->until_ns && !upstreams_have_answered(p, h->ping_number)) return;
 		if (p->chosen &&
-			!cluster_send(p->cluster, buf_slice(&p->chosen->node_id), CLUSTER_MESSAGES, &frame, 1, limit))
+			!cluster_send_in_lane(p->cluster, buf_slice(&p->chosen->node_id), &h->label, &frame, 1, limit))
 			upstreams_count_dropped(p);
 		p->released_bytes += (int64_t)h->bytes;
 		list_remove(first);
@@ -106,14 +110,16 @@ static void upstreams_release(struct proxy *p)
 	}
 }
 
-static void upstreams_hold(struct proxy *p, const struct proxy_frame *f, uint64_t ping_number)
+static void upstreams_hold(
+	struct proxy *p, const struct proxy_frame *f, const struct lane_label *label, uint64_t ping_number)
 {
 	buf_clear(&p->head);
 	proxy_frame_append(&p->head, f);
 	struct held_frame *h = mem_alloc(sizeof *h + p->head.n + f->payload.n);
-	*h = (struct held_frame) {
-		.ping_number = ping_number, .until_ns = io_now_ns(p->io) + HOLD_NS, .bytes = p->head.n + f->payload.n
-	};
+	*h = (struct held_frame) { .ping_number = ping_number,
+		.until_ns = io_now_ns(p->io) + HOLD_NS,
+		.label = *label,
+		.bytes = p->head.n + f->payload.n };
 	memcpy(h->frame, p->head.p, p->head.n);
 	if (f->payload.n) memcpy(h->frame + p->head.n, f->payload.p, f->payload.n);
 	p->held_bytes += sizeof *h + h->bytes;
@@ -140,28 +146,30 @@ static uint64_t held_idle_ns(const struct congestion *q)
 
 static int64_t held_released_bytes(const struct congestion *q) { return proxy_of_held(q)->released_bytes; }
 
-/* Streams have windows by their subjects. Requests and small acks only wait for a route that is almost full. */
-static struct congestion *upstreams_note_sent(struct proxy *p, const struct proxy_frame *f)
+/* Streams are known by their subjects. Requests and small acks only wait for a route that is almost full. */
+static struct lane_label frame_lane(const struct proxy_frame *f, const struct msg *m)
 {
-	const bool is_stored =
-		!slice_has_prefix(f->subject, SLICE("$JS.")) || f->header.n >= CONGESTION_ACK_HEADER_BYTES;
-	const uint64_t key = hash_bytes(f->pattern.p, f->pattern.n, hash_bytes(f->account.p, f->account.n, 0));
-	const size_t bytes = is_stored ? f->subject.n + f->reply.n + f->header.n + f->payload.n : 0;
-	return cluster_note_sent(p->cluster, buf_slice(&p->chosen->node_id), key, bytes);
+	struct lane_label label = msg_lane(m, true);
+	if (!slice_has_prefix(f->subject, SLICE("$JS.")) || f->header.n >= CONGESTION_ACK_HEADER_BYTES)
+		label.stream = hash_bytes(f->pattern.p, f->pattern.n, hash_bytes(f->account.p, f->account.n, 0)) |
+			       STREAM_KEY_BIT;
+	return label;
 }
 
-void upstreams_send(struct proxy *p, const struct proxy_frame *f, bool needs_sync, struct sink *from)
+void upstreams_send(struct proxy *p, const struct proxy_frame *f, bool needs_sync, const struct msg *m)
 {
 	const uint64_t limit = p->cluster->host.conf->max_pending_bytes;
+	const struct lane_label label = frame_lane(f, m);
 	const bool is_held = needs_sync || !list_is_empty(&p->held);
 	if (needs_sync) upstreams_ping(p);
 	if (is_held && p->held_bytes < limit / 2)
-		upstreams_hold(p, f, needs_sync ? p->ping_number : 0);
-	else if (is_held || !proxy_send(p, buf_slice(&p->chosen->node_id), f, limit))
+		upstreams_hold(p, f, &label, needs_sync ? p->ping_number : 0);
+	else if (is_held || !proxy_send(p, buf_slice(&p->chosen->node_id), f, &label, limit))
 		upstreams_count_dropped(p);
 
-	struct congestion *queue = is_held ? &p->held_congestion : p->chosen ? upstreams_note_sent(p, f) : NULL;
-	if (queue && queue->ops->room_bytes(queue) <= 0) sink_slow(from, queue, f->header.n + f->payload.n);
+	struct congestion *queue = is_held ? &p->held_congestion : NULL;
+	if (!is_held && p->chosen) queue = cluster_congestion(p->cluster, buf_slice(&p->chosen->node_id), &label);
+	if (queue && !congestion_has_room(queue)) msg_slow_publisher(m, queue);
 }
 
 /* ---- pulls: the upstream ends those of a lost leader, and this node those of a lost upstream ---- */
@@ -257,7 +265,7 @@ void upstreams_on_route(struct proxy *p, struct slice node_id, bool is_open)
 	struct upstream *u = upstream_find(p, node_id);
 	if (is_open) {
 		const struct proxy_frame ping = { .op = PROXY_PING, .number = ++p->ping_number };
-		(void)proxy_send(p, node_id, &ping, SIZE_MAX);
+		proxy_send_signal(p, node_id, &ping);
 	} else if (u) {
 		u->is_closed = true;
 		pull_tracker_lose(&p->pulls, (struct pull_way) { .link = u->id });

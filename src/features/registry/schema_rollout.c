@@ -12,6 +12,7 @@
 #include "thebes/api_cluster.h"
 #include "thebes/local.h"
 #include "thebes/api_handlers.h"
+#include "thebes/station_index.h"
 
 #define CONFIRM_WAIT_NS SECONDS(8) /* since the last confirmation: longer than an election */
 #define ASK_AGAIN_NS SECONDS(2)    /* the answer to an earlier question still counts */
@@ -262,35 +263,34 @@ void api_schema_roll_out(struct api_request *r, const char *name, uint32_t versi
 	rollout_start(o, attached, count);
 }
 
-struct partition_search {
-	struct slice station;
-	struct buf found; /* of struct station * */
-};
-
-static bool note_partition(void *arg, struct station *s)
+/* Appends the partitions of the request's station to `found`, of struct station *. */
+static void rollout_find_partitions(const struct api_request *r, struct buf *found)
 {
-	struct partition_search *search = arg;
-	struct slice name = station_stream_name(s), rest = slice_from(name, search->station.n);
-	uint64_t partition;
-	if (slice_has_prefix(name, search->station) && slice_has_prefix(rest, SLICE("$")) &&
-		slice_to_u64(slice_from(rest, 1), &partition) == OK && partition > 0 &&
-		partition <= STATION_PARTITIONS_MAX && !station_is_restoring(s))
-		buf_append(&search->found, &s, sizeof(struct station *));
-	return true;
+	struct buf prefix = { 0 };
+	buf_printf(&prefix, "%s$", r->stream);
+	const struct sorted_array named = stations_named(r->api->stations, r->account->name, buf_slice(&prefix));
+	for (size_t i = 0; i < named.count; i++) {
+		const struct station *s = named.items[i];
+		uint64_t partition;
+		if (slice_to_u64(slice_from(station_stream_name(s), prefix.n), &partition) != OK) continue;
+		if (partition > 0 && partition <= STATION_PARTITIONS_MAX && !station_is_restoring(s))
+			buf_append(found, &s, sizeof(struct station *));
+	}
+	buf_deinit(&prefix);
 }
 
 /* The subject names a stream, or else a station with partitions. */
 static void rollout_start_for_station(struct rollout *o)
 {
 	struct api_request *r = o->request;
-	struct partition_search search = { .station = slice_of_str(r->stream) };
-	struct station *s = stations_find(r->api->stations, r->account->name, search.station);
+	struct buf found = { 0 };
+	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
 	if (s)
-		buf_append(&search.found, &s, sizeof(struct station *));
+		buf_append(&found, &s, sizeof(struct station *));
 	else
-		stations_each(r->api->stations, r->account->name, note_partition, &search);
-	if (search.found.n)
-		rollout_start(o, (struct station **)(void *)search.found.p, search.found.n / sizeof(struct station *));
+		rollout_find_partitions(r, &found);
+	if (found.n)
+		rollout_start(o, (struct station **)(void *)found.p, found.n / sizeof(struct station *));
 	else
 		api_refuse(r, JS_STREAM_NOT_FOUND, NULL);
 }

@@ -164,70 +164,92 @@ void by_name_group_report(struct station_operation *op)
 
 /* ---- all groups ---- */
 
+/* The first partition with a leader decides which groups are on the page. op->items has their entries, and list.reports
+ * the same by name. */
+
+static bool named_list_has_names(const struct station_operation *op)
+{
+	return json_field_is(op->request, "verb", "CONSUMER.NAMES");
+}
+
+static uint64_t named_list_offset(const struct station_operation *op)
+{
+	const json_int_t offset = json_integer_value(js_json_get(json_object_get(op->request, "body"), "offset"));
+	return offset < 0 ? 0 : (uint64_t)offset;
+}
+
 static void named_consumers_listed(struct station_operation *op, unsigned part, json_t *answer)
 {
-	if (!by_name_tolerate(op, part, answer) && operation_check(op, answer, NULL))
-		op->parts[part].consumers = json_incref(json_object_get(answer, "consumers"));
+	if (!by_name_tolerate(op, part, answer)) (void)operation_check(op, answer, NULL);
 }
 
-static void named_consumers_list(struct station_operation *op, unsigned part)
+static bool named_group_choose(struct station_operation *op, unsigned part, json_t *info)
 {
-	operation_call_pages(op, part, "consumers", named_consumers_listed, "CONSUMER.LIST.%s", op->parts[part].stream);
-}
-
-static void first_consumers_list(struct station_operation *op) { named_consumers_list(op, 0); }
-static void all_consumers_list(struct station_operation *op)
-{
-	operation_each(op, 0, op->part_count, named_consumers_list);
-}
-
-static void other_consumers_list(struct station_operation *op)
-{
-	if (op->parts[0].is_unavailable) operation_each(op, 1, op->part_count, named_consumers_list);
-}
-
-/* Returns the answer with the requested page of the groups, as the first partition with a leader has them. */
-static json_t *groups_page_new(const struct station_operation *op, size_t limit)
-{
-	json_t *all = op->parts[operation_first_available(op)].consumers, *page = json_array();
-	const json_int_t offset = json_integer_value(js_json_get(json_object_get(op->request, "body"), "offset"));
-	json_int_t total = 0;
-	for (size_t i = 0; i < json_array_size(all); i++)
-		if (consumer_spans_partitions(json_array_get(all, i)) && total++ >= offset &&
-			json_array_size(page) < limit)
-			(void)json_array_append(page, json_array_get(all, i));
-	return json_pack("{s:I,s:I,s:I,s:o}", "total", total, "offset",
-		offset < 0 ? 0 : (json_int_t)u64_min((uint64_t)offset, (uint64_t)total), "limit", (json_int_t)limit,
-		"consumers", page);
-}
-
-static void group_names_report(struct station_operation *op)
-{
-	json_t *answer = groups_page_new(op, NAMES_LIMIT), *page = json_object_get(answer, "consumers");
-	for (size_t i = 0; i < json_array_size(page); i++)
-		(void)json_array_set(page, i, json_object_get(json_array_get(page, i), "name"));
-	report_finish(op, answer);
-}
-
-static void group_list_report(struct station_operation *op)
-{
-	json_t *answer = groups_page_new(op, LIST_LIMIT), *page = json_object_get(answer, "consumers");
-	json_t *sums = json_object();
-	for (size_t i = 0; i < json_array_size(page); i++) {
-		json_t *sum = group_sum_new(op, json_array_get(page, i));
-		json_field_set(sums, json_get_text(sum, "name"), sum);
-		(void)json_array_set(page, i, sum);
+	(void)part;
+	if (!consumer_spans_partitions(info) || op->page.total++ < named_list_offset(op)) return true;
+	if (json_array_size(op->items) == op->page.limit) return true;
+	if (named_list_has_names(op)) {
+		(void)json_array_append(op->items, json_object_get(info, "name"));
+		return true;
 	}
-	for (const struct operation_part *p = op->parts; p < op->parts + op->part_count; p++) {
-		for (size_t i = 0; i < json_array_size(p->consumers); i++) {
-			json_t *info = json_array_get(p->consumers, i);
-			json_t *sum = json_object_get(sums, json_get_text(info, "name"));
-			if (sum) group_sum_add(sum, info);
-		}
-	}
-	json_decref(sums);
-	report_finish(op, answer);
+
+	json_t *sum = group_sum_new(op, info);
+	group_sum_add(sum, info);
+	if (json_array_size(op->items) == 0) op->list.from_offset = op->scan_position;
+	json_field_set(op->list.reports, json_get_text(info, "name"), json_incref(sum));
+	(void)json_array_append_new(op->items, sum);
+	return true;
 }
 
-operation_step *const by_name_names_steps[] = { first_consumers_list, other_consumers_list, group_names_report, NULL };
-operation_step *const by_name_list_steps[] = { all_consumers_list, group_list_report, NULL };
+static void named_groups_choose(struct station_operation *op)
+{
+	op->page.limit = named_list_has_names(op) ? NAMES_LIMIT : LIST_LIMIT;
+	op->page.total = 0;
+	(void)json_array_clear(op->items);
+	json_decref(op->list.reports);
+	op->list.reports = json_object();
+	op->list.part = operation_first_available(op);
+	part_scan_consumers(op, op->list.part, named_group_choose, named_consumers_listed);
+}
+
+static void named_groups_check_choice(struct station_operation *op)
+{
+	if (op->parts[op->list.part].is_unavailable) operation_repeat_from(op, named_groups_choose);
+}
+
+static bool named_group_add(struct station_operation *op, unsigned part, json_t *info)
+{
+	json_t *sum = json_object_get(op->list.reports, json_get_text(info, "name"));
+	json_t *last = json_array_get(op->items, json_array_size(op->items) - 1);
+	(void)part;
+	if (sum) group_sum_add(sum, info);
+	return strcmp(json_get_text(info, "name"), json_get_text(last, "name")) < 0;
+}
+
+static void named_part_add_groups(struct station_operation *op, unsigned part)
+{
+	const struct list_scan scan = { .key = "consumers",
+		.take = named_group_add,
+		.done = named_consumers_listed,
+		.from = json_get_slice(json_array_get(op->items, 0), "name"),
+		.offset = op->list.from_offset,
+		.is_large = op->page.total * op->part_count > SMALL_CONSUMERS_MAX };
+	operation_scan(op, part, &scan, "CONSUMER.LIST.%s", op->parts[part].stream);
+}
+
+static void named_parts_add_groups(struct station_operation *op)
+{
+	operation_each(op, op->list.part + 1, op->part_count, named_part_add_groups);
+}
+
+static void named_groups_report(struct station_operation *op)
+{
+	report_finish(op, json_pack("{s:I,s:I,s:I,s:O}", "total", (json_int_t)op->page.total, "offset",
+				  (json_int_t)u64_min(named_list_offset(op), op->page.total), "limit",
+				  (json_int_t)op->page.limit, "consumers", op->items));
+}
+
+operation_step *const by_name_names_steps[] = { named_groups_choose, named_groups_check_choice, named_groups_report,
+	NULL };
+operation_step *const by_name_list_steps[] = { named_groups_choose, named_groups_check_choice, named_parts_add_groups,
+	named_groups_report, NULL };

@@ -493,7 +493,7 @@ static void target_find_end(struct station_operation *op)
 		(void)json_array_append_new(op->letters.target_subjects, json_string(buf_str(&subject)));
 	}
 	buf_deinit(&subject);
-	operation_drop_parts(op);
+	operation_remove_parts(op, 0, op->part_count);
 	(void)json_object_clear(op->result);
 	json_decref(op->request);
 	op->request = json_incref(op->letters.request);

@@ -171,7 +171,7 @@ static void plain_stream_found(struct station_operation *op, unsigned item, json
 		return;
 	}
 	(void)json_object_del(op->result, "missing_partition");
-	operation_drop_parts(op);
+	operation_remove_parts(op, 0, op->part_count);
 	(void)operation_add_part(op, station_requested(op), answer);
 	op->is_station = false;
 }

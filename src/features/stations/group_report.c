@@ -52,6 +52,8 @@ static void oldest_find(struct station_operation *op, unsigned item)
 	if (seq) message_find(op, item, (uint64_t)seq);
 }
 
+void items_find_oldest(struct station_operation *op) { operation_each(op, 0, json_array_size(op->items), oldest_find); }
+
 /* Returns the oldest message that the consumer has not acknowledged, delivered or not; JSON's null if there is none. Time
  * and age are missing if the message cannot be read, for instance without the permission. */
 static json_t *report_oldest(json_t *info, unsigned partition)
@@ -78,7 +80,7 @@ static const struct {
 	{ "deliveries", "delivered.consumer_seq" }, { "redelivered", "num_redelivered" },
 	{ "dead_letters", "num_dead_letters" }, { "backlog", "num_pending" }, { "backlog", "num_ack_pending" } };
 
-static json_t *report_new(const char *station, struct slice consumer, unsigned partition_count)
+json_t *group_report_new(const char *station, struct slice consumer, unsigned partition_count)
 {
 	struct buf name = { 0 };
 	consumer_group_print_name(&name, consumer);
@@ -200,7 +202,7 @@ static void report_add_partition(json_t *report, json_t *info)
 }
 
 /* Whether the partition has the group is not known, so it does not count as missing. */
-static void report_add_unavailable(json_t *report, const char *stream)
+void group_report_add_unavailable(json_t *report, const char *stream)
 {
 	const unsigned partition = stream_partition_number(stream);
 	json_t *rows = json_object_get(report, "partitions");
@@ -221,7 +223,7 @@ static void report_add_unavailable(json_t *report, const char *stream)
 	json_field_set(report, "missing_partitions", json_integer(json_get_number(report, "missing_partitions") - 1));
 }
 
-static void report_add(json_t *report, json_t *info)
+void group_report_add(json_t *report, json_t *info)
 {
 	if (!consumer_is_guard(info))
 		report_add_partition(report, info);
@@ -236,7 +238,7 @@ void group_report_begin(struct station_operation *op)
 		(void)json_array_append(op->items, op->parts[i].group);
 		(void)json_array_append(op->items, op->parts[i].guard);
 	}
-	operation_each(op, 0, json_array_size(op->items), oldest_find);
+	items_find_oldest(op);
 }
 
 void group_channel_print(struct buf *to, const char *stream, const char *consumer)
@@ -247,10 +249,11 @@ void group_channel_print(struct buf *to, const char *stream, const char *consume
 
 void group_report_end(struct station_operation *op)
 {
-	json_t *report = report_new(json_get_text(op->result, "station"), buf_slice(&op->consumer), op->part_count);
-	for (size_t i = 0; i < json_array_size(op->items); i++) report_add(report, json_array_get(op->items, i));
+	json_t *report =
+		group_report_new(json_get_text(op->result, "station"), buf_slice(&op->consumer), op->part_count);
+	for (size_t i = 0; i < json_array_size(op->items); i++) group_report_add(report, json_array_get(op->items, i));
 	for (unsigned i = 0; i < op->part_count; i++)
-		if (op->parts[i].is_unavailable) report_add_unavailable(report, op->parts[i].stream);
+		if (op->parts[i].is_unavailable) group_report_add_unavailable(report, op->parts[i].stream);
 	struct buf channel = { 0 };
 	group_channel_print(&channel, op->parts[0].stream, buf_str(&op->consumer));
 	json_field_set(report, "channel", json_string(buf_str(&channel)));
@@ -261,72 +264,3 @@ void group_report_end(struct station_operation *op)
 operation_step *const group_info_steps[] = { STATION_FIND_STEPS(to_read), group_find_name, group_load_to_show,
 	group_demand, group_report_begin, group_report_end, operation_add_clients, group_findings_begin,
 	group_findings_end, NULL };
-
-/* ---- the reports of all consumers of the parts ---- */
-
-void group_reports_begin(struct station_operation *op)
-{
-	(void)json_array_clear(op->items);
-	for (unsigned i = 0; i < op->part_count; i++) (void)json_array_extend(op->items, op->parts[i].consumers);
-	operation_each(op, 0, json_array_size(op->items), oldest_find);
-}
-
-/* Returns an object with an array of indexes of parts for each station. The key is the name, after "S" for a station with
- * partitions or "s" for a plain stream, because both may have the same name. */
-static json_t *parts_by_station(const struct station_operation *op)
-{
-	json_t *stations = json_object();
-	bool is_one_stream = json_get_field(op->result, "station") && !op->is_station;
-	for (unsigned i = 0; i < op->part_count; i++) {
-		const char *stream = op->parts[i].stream;
-		struct buf key = { 0 };
-		if (!is_one_stream && stream_partition_number(stream)) {
-			buf_append_byte(&key, 'S');
-			station_name_external(&key, slice_of_str(stream), NULL);
-		} else {
-			buf_printf(&key, "s%s", stream);
-		}
-		if (!json_object_get(stations, buf_str(&key))) json_field_set(stations, buf_str(&key), json_array());
-		(void)json_array_append_new(json_object_get(stations, buf_str(&key)), json_integer(i));
-		buf_deinit(&key);
-	}
-	return stations;
-}
-
-static void station_append_reports(const struct station_operation *op, const char *station, json_t *parts, json_t *all)
-{
-	json_t *by_name = json_object();
-	for (size_t i = 0; i < json_array_size(parts); i++) {
-		json_t *consumers = op->parts[json_integer_value(json_array_get(parts, i))].consumers;
-		for (size_t k = 0; k < json_array_size(consumers); k++) {
-			json_t *info = json_array_get(consumers, k);
-			struct slice name = slice_of_str(json_get_text(info, "name"));
-			if (consumer_is_guard(info)) name.n -= strlen(GUARD_SUFFIX);
-			json_t *report = json_object_getn(by_name, (const char *)name.p, name.n);
-			if (!report) {
-				report = report_new(station, name, (unsigned)json_array_size(parts));
-				(void)json_array_append(all, report);
-				(void)json_object_setn_new_nocheck(by_name, (const char *)name.p, name.n, report);
-			}
-			report_add(report, info);
-		}
-	}
-
-	for (size_t i = 0; i < json_array_size(parts); i++) {
-		const struct operation_part *p = &op->parts[json_integer_value(json_array_get(parts, i))];
-		const char *name;
-		json_t *report;
-		if (!p->is_unavailable) continue;
-		json_object_foreach(by_name, name, report) report_add_unavailable(report, p->stream);
-	}
-	json_decref(by_name);
-}
-
-void group_reports_end(struct station_operation *op)
-{
-	json_t *stations = parts_by_station(op), *all = json_array(), *parts;
-	const char *key;
-	json_object_foreach(stations, key, parts) station_append_reports(op, key + 1, parts, all);
-	json_field_set(op->result, "groups", all);
-	json_decref(stations);
-}

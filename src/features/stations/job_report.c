@@ -98,26 +98,35 @@ bool consumer_has_jobs_of_station(json_t *info)
 	       (json_get_field(info, "config.durable_name") || json_get_number(info, "config.inactive_threshold") == 0);
 }
 
-json_t *job_counts_of_stream(json_t *info, json_t *consumers)
+static json_t *zero_counts_new(void)
 {
 	json_t *counts = json_object();
-	long long other_letters = json_get_number(info, "state.num_dead_letters");
-	bool has_group = false;
 	for (enum job_state state = 0; state < JOB_GONE; state++) counts_set(counts, state, 0);
+	return counts;
+}
+
+void part_count_jobs(struct operation_part *p, json_t *consumer)
+{
+	if (!consumer_has_jobs_of_station(consumer)) return;
+	json_t *own = job_counts_of_consumer(consumer);
+	if (!p->groups.jobs) p->groups.jobs = zero_counts_new();
+	counts_add(p->groups.jobs, own, JOB_WAITING);
+	json_decref(own);
+	p->groups.dead_letter_count += json_get_number(consumer, "num_dead_letters");
+}
+
+json_t *part_job_counts_new(const struct operation_part *p)
+{
+	json_t *info = p->info;
+	const bool has_group = p->groups.are_listed && p->groups.jobs;
+	json_t *counts = has_group ? json_copy(p->groups.jobs) : zero_counts_new();
+	const long long other_letters =
+		json_get_number(info, "state.num_dead_letters") - (has_group ? p->groups.dead_letter_count : 0);
 	counts_set(counts, JOB_DELAYED, json_get_number(info, "state.delayed"));
 	if (json_get_field(info, "state.scheduled") && !json_get_field(info, "state.delayed"))
 		(void)json_object_del(counts, job_state_name(JOB_DELAYED));
 
-	for (size_t i = 0; i < json_array_size(consumers); i++) {
-		json_t *consumer = json_array_get(consumers, i);
-		if (!consumer_has_jobs_of_station(consumer)) continue;
-		json_t *own = job_counts_of_consumer(consumer);
-		counts_add(counts, own, JOB_WAITING);
-		json_decref(own);
-		other_letters -= json_get_number(consumer, "num_dead_letters");
-		has_group = true;
-	}
-	if (!consumers && json_get_number(info, "state.consumer_count") > 0) {
+	if (!p->groups.are_listed && json_get_number(info, "state.consumer_count") > 0) {
 		for (enum job_state state = JOB_WAITING; state < JOB_DEAD; state++)
 			(void)json_object_del(counts, job_state_name(state));
 	} else if (!has_group) {

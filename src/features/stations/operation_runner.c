@@ -23,13 +23,17 @@ static void runner_call_free(struct runner_call *c)
 
 static void runner_schedule_step(struct operation_runner *r)
 {
-	if (!io_timer_is_armed(&r->timer)) io_timer_start(r->io, &r->timer, 0);
+	if (r->share)
+		fair_step_queue(r->share, &r->step);
+	else if (!io_timer_is_armed(&r->timer))
+		io_timer_start(r->io, &r->timer, 0);
 }
 
 static void runner_call_done(struct local_call *q, enum err result, const struct local_msg *m)
 {
 	struct runner_call *c = CONTAINER_OF(q, struct runner_call, pending);
 	struct operation_runner *r = c->runner;
+	if (c->call == r->large) r->large = NULL;
 	operation_answer(r->op, c->call, r->ops->read_answer(r, buf_slice(&c->subject), result, m), io_now_ns(r->io));
 	runner_call_free(c);
 	runner_schedule_step(r);
@@ -68,42 +72,74 @@ static void runner_call_start(struct operation_runner *r, struct operation_call 
 		runner_call_send(&c->delay);
 }
 
-static void runner_step(struct io_timer *t)
+static void runner_end_operation(struct operation_runner *r)
 {
-	struct operation_runner *r = CONTAINER_OF(t, struct operation_runner, timer);
-	for (unsigned count = r->call_count; count < r->ops->calls_max; count++) {
+	if (!r->op) return;
+	LIST_EACH_SAFE (node, &r->calls) runner_call_free(CONTAINER_OF(node, struct runner_call, link));
+	io_timer_stop(r->io, &r->timer);
+	fair_step_cancel(&r->step);
+	r->op = NULL;
+	r->large = NULL;
+}
+
+static void runner_send_large(struct operation_runner *r)
+{
+	if (r->is_large_sent) return;
+	if (r->permits && !permit_take(&r->permit, r->permits, r->io, (uintptr_t)r->client->account)) return;
+	r->is_large_sent = true;
+	runner_call_start(r, r->large);
+}
+
+/* No call follows a large one before its answer, so that one turn does not have to parse many of those. */
+static void runner_step(struct operation_runner *r)
+{
+	for (unsigned count = r->call_count; count < r->ops->calls_max && !r->large; count++) {
 		struct operation_call *call = operation_next(r->op);
 		if (r->ops->on_step && !r->ops->on_step(r)) {
 			operation_runner_stop(r);
 			return;
 		}
 		if (!call) break;
-		runner_call_start(r, call);
+		if (call->is_large) {
+			r->large = call;
+			r->is_large_sent = false;
+		} else {
+			runner_call_start(r, call);
+		}
 	}
-	if (r->call_count || io_timer_is_armed(&r->timer)) return; /* an answer leads to the next step */
+	if (r->large) runner_send_large(r);
+	const bool is_scheduled = io_timer_is_armed(&r->timer) || fair_step_is_queued(&r->step);
+	if (r->call_count || r->large || is_scheduled) return; /* an answer or the permit leads to the next step */
 
 	json_t *result = operation_result(r->op);
 	if (result) {
-		operation_runner_stop(r);
+		runner_end_operation(r);
 		r->ops->done(r, result);
 	} else {
 		runner_schedule_step(r);
 	}
 }
 
+static void runner_on_timer(struct io_timer *t) { runner_step(CONTAINER_OF(t, struct operation_runner, timer)); }
+static void runner_on_step(struct fair_step *s) { runner_step(CONTAINER_OF(s, struct operation_runner, step)); }
+static void runner_on_permit(struct permit *s)
+{
+	runner_schedule_step(CONTAINER_OF(s, struct operation_runner, permit));
+}
+
 void operation_runner_start(struct operation_runner *r, struct operation *op)
 {
 	ASSERT(!r->op && r->ops->calls_max > 0);
 	r->op = op;
-	r->timer.fire = runner_step;
+	r->timer.fire = runner_on_timer;
+	r->step.run = runner_on_step;
+	r->permit.granted = runner_on_permit;
 	list_init(&r->calls);
 	runner_schedule_step(r);
 }
 
 void operation_runner_stop(struct operation_runner *r)
 {
-	if (!r->op) return;
-	LIST_EACH_SAFE (node, &r->calls) runner_call_free(CONTAINER_OF(node, struct runner_call, link));
-	io_timer_stop(r->io, &r->timer);
-	r->op = NULL;
+	runner_end_operation(r);
+	permit_release(&r->permit);
 }

@@ -4,39 +4,11 @@
 #include "station_operation.h"
 #include "settings.h"
 
-#include <stdlib.h>
-
 #include "thebes/job_report.h"
 #include "thebes/station_inbox.h"
 #include "thebes/station_queue.h"
 
 /* ---- the groups ---- */
-
-/* A user who may only write gets a report without the numbers of the group. */
-static void workers_read(struct station_operation *op, unsigned part, json_t *answer)
-{
-	if (!operation_tolerate_outage(op, part, answer) && !json_get_field(answer, "error"))
-		op->parts[part].consumers = json_pack("[O]", answer);
-}
-
-static void groups_read(struct station_operation *op, unsigned part, json_t *answer)
-{
-	if (reply_is_error(answer, JS_STATION_DENIED))
-		operation_call(op, part, NULL, workers_read, "CONSUMER.INFO.%s." QUEUE_GROUP, op->parts[part].stream);
-	else if (reply_is_error(answer, JS_STREAM_NOT_FOUND) || operation_tolerate_outage(op, part, answer))
-		return;
-	else if (operation_check(op, answer, "groups"))
-		op->parts[part].consumers = json_incref(json_object_get(answer, "consumers"));
-}
-
-static void part_read_groups(struct station_operation *op, unsigned part)
-{
-	const struct operation_part *p = &op->parts[part];
-	if (!p->is_unavailable && stream_is_queue(p->info))
-		operation_call_pages(op, part, "consumers", groups_read, "CONSUMER.LIST.%s", p->stream);
-}
-
-static void parts_read_groups(struct station_operation *op) { operation_each(op, 0, op->part_count, part_read_groups); }
 
 static bool consumer_runs_jobs(json_t *info)
 {
@@ -44,16 +16,50 @@ static bool consumer_runs_jobs(json_t *info)
 	       !slice_has_prefix(json_get_slice(info, "name"), SLICE(INBOX_NAME_PREFIX));
 }
 
+/* Consumers come in order of name, so this keeps the two that may be chosen. */
+static bool queue_group_take(struct station_operation *op, unsigned part, json_t *info)
+{
+	struct operation_part *p = &op->parts[part];
+	part_count_jobs(p, info);
+	if (!consumer_runs_jobs(info)) return true;
+	if (!p->consumers || json_field_is(info, "name", QUEUE_GROUP)) part_keep_consumer(p, info);
+	part_add_group_name(p, json_object_get(info, "name"));
+	return true;
+}
+
+/* A user who may only write gets a report without the numbers of the group. */
+static void workers_read(struct station_operation *op, unsigned part, json_t *answer)
+{
+	part_permitted_groups_listed(op, part, answer);
+	if (op->parts[part].groups.are_listed) (void)queue_group_take(op, part, answer);
+}
+
+static void groups_read(struct station_operation *op, unsigned part, json_t *answer)
+{
+	if (reply_is_error(answer, JS_STATION_DENIED))
+		operation_call(op, part, NULL, workers_read, "CONSUMER.INFO.%s." QUEUE_GROUP, op->parts[part].stream);
+	else if (!reply_is_error(answer, JS_STREAM_NOT_FOUND) && !operation_tolerate_outage(op, part, answer))
+		op->parts[part].groups.are_listed = operation_check(op, answer, "groups");
+}
+
+static void part_read_groups(struct station_operation *op, unsigned part)
+{
+	const struct operation_part *p = &op->parts[part];
+	if (!p->is_unavailable && stream_is_queue(p->info))
+		part_scan_consumers(op, part, queue_group_take, groups_read);
+}
+
+static void parts_read_groups(struct station_operation *op) { operation_each(op, 0, op->part_count, part_read_groups); }
+
 /* Returns the name of the consumer whose jobs are counted, borrowed from the parts; NULL if none is known. Adds the
  * names of all groups to `all`. */
 static const char *queue_choose_group(const struct operation_part *parts, size_t count, json_t *all)
 {
 	const char *chosen = NULL;
 	for (const struct operation_part *p = parts; p < parts + count; p++) {
-		for (size_t i = 0; i < json_array_size(p->consumers); i++) {
-			json_t *consumer = json_array_get(p->consumers, i);
-			const char *name = json_get_text(consumer, "name");
-			if (!consumer_runs_jobs(consumer)) continue;
+		for (size_t i = 0; i < json_array_size(p->groups.names); i++) {
+			const char *name = json_string_value(json_array_get(p->groups.names, i));
+			if (!name) continue;
 			json_field_set(all, name, json_true());
 			if (!chosen || strcmp(name, chosen) < 0) chosen = name;
 		}
@@ -89,7 +95,7 @@ static void queue_report_count(json_t *report, const char *key, long long count)
 static void queue_report_add_partition(
 	json_t *report, const struct operation_part *p, json_t *consumer /* may be NULL */)
 {
-	json_t *counts = job_counts_of_stream(p->info, p->consumers), *own = job_counts_of_consumer(consumer);
+	json_t *counts = part_job_counts_new(p), *own = job_counts_of_consumer(consumer);
 	for (enum job_state state = JOB_WAITING; consumer && state < JOB_DEAD; state++)
 		if (json_object_set(counts, job_state_name(state), json_object_get(own, job_state_name(state))) != 0)
 			(void)json_object_del(counts, job_state_name(state));
@@ -133,7 +139,8 @@ static json_t *queue_report_new(const struct operation_part *parts, size_t count
 		if (strcmp(other, chosen) != 0) (void)json_array_append_new(others, group_name_new(other));
 	}
 	for (const struct operation_part *p = parts; p < parts + count; p++) {
-		if (p->consumers) json_field_set(report, "group", chosen ? group_name_new(chosen) : json_null());
+		if (p->groups.are_listed)
+			json_field_set(report, "group", chosen ? group_name_new(chosen) : json_null());
 		if (p->is_unavailable)
 			partial_mark(report, p->stream);
 		else
@@ -148,43 +155,47 @@ static json_t *queue_report_new(const struct operation_part *parts, size_t count
 
 /* ---- all queues ---- */
 
-static size_t part_station_bytes(const struct operation_part *p)
+/* Keeps the parts of the queues on the page. With a limit, the other batches are read too, for the total. */
+static void batch_keep_queues(struct station_operation *op)
 {
-	return stream_partition_number(p->stream) ? (size_t)(strrchr(p->stream, '$') - p->stream) : 0;
-}
-
-/* Orders by station. Plain streams come first. */
-static int part_order(const void *left, const void *right)
-{
-	const struct operation_part *a = left, *b = right;
-	const size_t a_n = part_station_bytes(a), b_n = part_station_bytes(b);
-	const int order = memcmp(a->stream, b->stream, size_min(a_n, b_n));
-	return order ? order : (a_n > b_n) - (a_n < b_n);
+	struct operation_list *list = &op->list;
+	const uint64_t offset = json_get_count(op->request, "offset");
+	while (list->first < list->end) {
+		const struct operation_part *parts = &op->parts[list->first];
+		const unsigned count = parts_station_end(op, list->first) - list->first;
+		const bool is_queue =
+			stream_partition_number(parts->stream) && stream_is_queue(queue_first_info(parts, count));
+		if (is_queue && op->page.total++ >= offset && (!op->page.limit || op->page.count < op->page.limit)) {
+			op->page.count++;
+			list->first += count;
+		} else {
+			operation_remove_parts(op, list->first, list->first + count);
+			list->end -= count;
+		}
+	}
+	if (list->has_more && (op->page.limit || op->page.count == 0)) operation_repeat_from(op, batch_list_streams);
 }
 
 static void queues_report(struct station_operation *op)
 {
 	json_t *reports = json_array();
-	if (op->part_count) qsort(op->parts, op->part_count, sizeof *op->parts, part_order);
-	for (size_t first = 0, end = 0; first < op->part_count; first = end) {
-		const struct operation_part *parts = &op->parts[first];
-		while (end < op->part_count && part_order(parts, &op->parts[end]) == 0) end++;
-		if (!part_station_bytes(parts) || !stream_is_queue(queue_first_info(parts, end - first))) continue;
-		json_t *report = queue_report_new(parts, end - first);
+	for (unsigned first = 0, end; first < op->part_count; first = end) {
+		end = parts_station_end(op, first);
+		json_t *report = queue_report_new(&op->parts[first], end - first);
 		partial_copy(op->result, report);
 		(void)json_array_append_new(reports, report);
 	}
 	json_field_set(op->result, "queues", reports);
+
+	if (op->page.next.n) json_field_set(op->result, "next", page_next_new(&op->page));
+	if (!op->page.limit) return;
+	json_field_set(op->result, "total", json_integer((json_int_t)op->page.total));
+	json_field_set(op->result, "limit", json_integer((json_int_t)op->page.limit));
 }
 
 /* A station that is no queue does not make the list partial. One whose settings are unknown does. */
-static void outages_forget(struct station_operation *op)
-{
-	if (!json_get_flag(op->result, "partial")) (void)json_object_del(op->result, "unavailable");
-}
-
-operation_step *const queue_list_steps[] = { STREAMS_LIST_STEPS, outages_forget, parts_read_groups, queues_report,
-	NULL };
+operation_step *const queue_list_steps[] = { list_check_request, STATIONS_BATCH_STEPS, batch_keep_queues,
+	batch_end_page, parts_read_groups, queues_report, NULL };
 
 /* ---- one queue ---- */
 

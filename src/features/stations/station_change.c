@@ -135,17 +135,20 @@ static void partition_update(struct station_operation *op, unsigned part)
 
 static void partitions_plan(struct station_operation *op) { operation_each(op, 0, op->part_count, partition_prepare); }
 
-static void priority_consumers_listed(struct station_operation *op, unsigned part, json_t *answer)
+void update_consumers_checked(struct station_operation *op, unsigned part, json_t *answer)
 {
-	json_t *consumers = json_object_get(answer, "consumers");
-	struct js_error e;
+	(void)part;
 	(void)operation_check(op, answer, "update");
-	for (size_t i = 0; i < json_array_size(consumers); i++) {
-		char *config = json_dumps(json_object_get(json_array_get(consumers, i), "config"), JSON_COMPACT);
-		if (!priorities_consumer_check(op->parts[part].stream, slice_of_str(config), &e))
-			operation_fail(op, JS_STATION_REQUEST, "%s", e.text);
-		free(config);
-	}
+}
+
+static bool priority_consumer_check(struct station_operation *op, unsigned part, json_t *info)
+{
+	struct js_error e;
+	char *config = json_dumps(json_object_get(info, "config"), JSON_COMPACT);
+	const bool is_valid = priorities_consumer_check(op->parts[part].stream, slice_of_str(config), &e);
+	if (!is_valid) operation_fail(op, JS_STATION_REQUEST, "%s", e.text);
+	free(config);
+	return is_valid;
 }
 
 /* The node that updates a stream may have no replica of it, and a refusal should leave every partition as it is. */
@@ -154,7 +157,7 @@ static void partition_check_priorities(struct station_operation *op, unsigned pa
 	const struct operation_part *p = &op->parts[part];
 	if (config_has_priorities(p->config) && !config_has_priorities(json_object_get(p->info, "config")) &&
 		json_get_number(p->info, "state.consumer_count"))
-		operation_call_pages(op, part, "consumers", priority_consumers_listed, "CONSUMER.LIST.%s", p->stream);
+		part_scan_consumers(op, part, priority_consumer_check, update_consumers_checked);
 }
 
 static void partitions_check_priorities(struct station_operation *op)

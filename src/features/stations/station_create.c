@@ -3,6 +3,7 @@
  * its settings, its schema and its groups. */
 #include "station_operation.h"
 
+#include "thebes/auth_creator.h"
 #include "thebes/js_settings.h"
 #include "thebes/station_by_name.h"
 #include "thebes/station_settings.h"
@@ -61,7 +62,7 @@ static void extent_found(struct station_operation *op, unsigned item, json_t *an
 	if (is_found && op->part_count < STATION_PARTITIONS_MAX)
 		extent_find(op);
 	else if (!reply_is_error(answer, JS_STREAM_NOT_FOUND) && op->part_count < partitions_wanted(op))
-		operation_drop_parts(op);
+		operation_remove_parts(op, 0, op->part_count);
 }
 
 static void extent_begin(struct station_operation *op)
@@ -249,29 +250,44 @@ static void partition_complete(struct station_operation *op, unsigned part)
 		group_copy(op, op->parts[part].stream, json_array_get(consumers, i));
 }
 
+static bool consumer_is_keyed(json_t *info)
+{
+	json_t *config = json_object_get(info, "config");
+	return config_metadata(config, GROUP_ORDERED_BY_KEY) || config_metadata(config, "thebes.per_key");
+}
+
+/* Keeps only the members that a copy needs, and only of the consumers that matter to a growth. */
+static bool growing_group_take(struct station_operation *op, unsigned part, json_t *info)
+{
+	json_t *config = group_config_for_partition(info, op->parts[part].stream), *kept = json_object();
+	members_copy(kept, info, (const char *const[]) { "stream_name", "name", "config", CREATOR_KEY, NULL });
+	if (config || consumer_is_keyed(info)) part_keep_consumer(&op->parts[part], kept);
+	json_decref(config);
+	json_decref(kept);
+	return true;
+}
+
 static void groups_listed(struct station_operation *op, unsigned part, json_t *answer)
 {
+	(void)part;
 	if (reply_is_error(answer, JS_STATION_DENIED))
 		json_field_set(op->result, "groups_denied", json_true());
-	else if (operation_check(op, answer, "list"))
-		op->parts[part].consumers = json_incref(json_object_get(answer, "consumers"));
+	else
+		(void)operation_check(op, answer, "list");
 }
 
 static void groups_list(struct station_operation *op)
 {
 	if ((station_grows(op) || op->only_grows) && json_get_number(op->parts[0].info, "state.consumer_count") > 0)
-		operation_call_pages(op, 0, "consumers", groups_listed, "CONSUMER.LIST.%s", op->parts[0].stream);
+		part_scan_consumers(op, 0, growing_group_take, groups_listed);
 }
 
 /* ---- job ids and keys: more partitions move them, so none may be in use, and none may be added meanwhile ---- */
 
 static bool station_lists_keyed_group(const struct station_operation *op)
 {
-	for (size_t i = 0; i < json_array_size(op->parts[0].consumers); i++) {
-		json_t *config = json_object_get(json_array_get(op->parts[0].consumers, i), "config");
-		if (config_metadata(config, GROUP_ORDERED_BY_KEY) || config_metadata(config, "thebes.per_key"))
-			return true;
-	}
+	for (size_t i = 0; i < json_array_size(op->parts[0].consumers); i++)
+		if (consumer_is_keyed(json_array_get(op->parts[0].consumers, i))) return true;
 	return false;
 }
 
@@ -398,7 +414,7 @@ static void ready_groups_list(struct station_operation *op)
 	if (!ready_count_is_stale(op)) return;
 	json_decref(op->parts[0].consumers);
 	op->parts[0].consumers = NULL;
-	operation_call_pages(op, 0, "consumers", groups_listed, "CONSUMER.LIST.%s", op->parts[0].stream);
+	part_scan_consumers(op, 0, growing_group_take, groups_listed);
 }
 
 static void ready_groups_complete(struct station_operation *op)

@@ -11,6 +11,7 @@
 #include "thebes/job_report.h"
 
 enum { JOBS_PAGE_DEFAULT = 100, JOBS_CALLS_MAX = 64 };
+enum { SECTIONS_MAX = 256 }; /* that are kept for a page; the last one can only begin the next page */
 
 /* The few jobs that an operator looks for come before the many. */
 static const enum job_state listed_states[] = { JOB_RUNNING, JOB_RETRYING, JOB_WAITING, JOB_DELAYED, JOB_DEAD };
@@ -65,15 +66,6 @@ static void jobs_check_request(struct station_operation *op)
 		json_get_count(op->request, "limit") ? json_get_count(op->request, "limit") : JOBS_PAGE_DEFAULT;
 }
 
-/* A user who may only write to the station can list its delayed jobs, but gets no numbers of the groups. */
-static void jobs_list_groups(struct station_operation *op)
-{
-	if (json_get_field(op->request, "group") || !json_field_is(op->request, "state", job_state_name(JOB_DELAYED)))
-		parts_list_groups(op);
-	else
-		parts_list_permitted_groups(op);
-}
-
 static bool parts_have_consumer(const struct station_operation *op, const char *name)
 {
 	for (const struct operation_part *p = op->parts; p < op->parts + op->part_count; p++)
@@ -113,6 +105,19 @@ static int section_compare_at(const void *a, const void *b)
 	return section_compare(*(json_t *const *)a, *(json_t *const *)b);
 }
 
+/* Also drops those that are too late for this page. */
+static void sections_sort(struct station_operation *op)
+{
+	const size_t count = json_array_size(op->items);
+	json_t **sections = mem_alloc((count + 1) * sizeof(json_t *)), *sorted = json_array();
+	for (size_t i = 0; i < count; i++) sections[i] = json_array_get(op->items, i);
+	qsort(sections, count, sizeof(json_t *), section_compare_at);
+	for (size_t i = 0; i < count && i < SECTIONS_MAX; i++) (void)json_array_append(sorted, sections[i]);
+	mem_free(sections);
+	json_decref(op->items);
+	op->items = sorted;
+}
+
 static void section_add(struct station_operation *op, size_t rank, unsigned part, const char *consumer)
 {
 	json_t *section = json_pack("{s:i,s:s,s:i,s:i}", "rank", (int)rank, "consumer", consumer, "partition",
@@ -121,6 +126,7 @@ static void section_add(struct station_operation *op, size_t rank, unsigned part
 	if (order == 0) json_field_set(section, "from", json_integer((json_int_t)op->page.from));
 	if (order >= 0) (void)json_array_append(op->items, section);
 	json_decref(section);
+	if (json_array_size(op->items) / 2 >= SECTIONS_MAX) sections_sort(op);
 }
 
 static bool counts_may_have(json_t *counts, enum job_state state, long long besides)
@@ -129,36 +135,63 @@ static bool counts_may_have(json_t *counts, enum job_state state, long long besi
 	       json_get_number(counts, job_state_name(state)) > besides;
 }
 
-/* Adds the sections of a consumer. `counts` has its jobs. */
-static void consumer_add_sections(struct station_operation *op, unsigned part, json_t *info, json_t *counts)
+static void consumer_add_sections(struct station_operation *op, unsigned part, json_t *info)
 {
 	const long long letters = json_get_number(info, "num_dead_letters") - json_get_number(info, "num_resent");
+	json_t *counts = job_counts_of_consumer(info);
 	for (size_t rank = 0; rank < COUNT_OF(listed_states); rank++) {
 		const enum job_state state = listed_states[rank];
 		if (state != JOB_DELAYED && rank_is_wanted(op, rank) &&
 			counts_may_have(counts, state, state == JOB_DEAD ? letters : 0))
 			section_add(op, rank, part, json_get_text(info, "name"));
 	}
+	json_decref(counts);
 }
 
-/* Adds the sections of a partition. Returns the numbers of its jobs; NULL if it lacks the group. */
+/* Keeps the consumers that the requested group may mean. Without one, all groups get their sections. */
+static bool jobs_consumer_take(struct station_operation *op, unsigned part, json_t *info)
+{
+	const struct slice group = json_get_slice(op->request, "group"), name = json_get_slice(info, "name");
+	struct buf internal = { 0 };
+	if (json_get_field(op->request, "group")) {
+		if (!station_name_problem(group)) station_name_internal(&internal, group, 0);
+		if (slice_eq(name, group) || slice_eq(name, buf_slice(&internal)))
+			part_keep_consumer(&op->parts[part], info);
+	} else if (consumer_has_jobs_of_station(info)) {
+		part_count_jobs(&op->parts[part], info);
+		consumer_add_sections(op, part, info);
+	}
+	buf_deinit(&internal);
+	return true;
+}
+
+/* A user who may only write to the station can list its delayed jobs, but gets no numbers of the groups. */
+static void part_list_job_groups(struct station_operation *op, unsigned part)
+{
+	const bool needs_groups = json_get_field(op->request, "group") ||
+				  !json_field_is(op->request, "state", job_state_name(JOB_DELAYED));
+	part_list_groups(
+		op, part, jobs_consumer_take, needs_groups ? part_groups_listed : part_permitted_groups_listed);
+}
+
+static void jobs_list_groups(struct station_operation *op)
+{
+	operation_each(op, 0, op->part_count, part_list_job_groups);
+}
+
+/* Adds the other sections of a partition. Returns the numbers of its jobs; NULL if it lacks the group. */
 static json_t *part_add_sections(struct station_operation *op, unsigned part)
 {
 	const struct operation_part *p = &op->parts[part];
-	json_t *counts = op->consumer.n ? NULL : job_counts_of_stream(p->info, p->consumers);
-	bool has_group = false;
-	for (size_t i = 0; i < json_array_size(p->consumers); i++) {
+	json_t *counts = op->consumer.n ? NULL : part_job_counts_new(p);
+	for (size_t i = 0; !counts && i < json_array_size(p->consumers); i++) {
 		json_t *info = json_array_get(p->consumers, i);
-		if (op->consumer.n ? !json_field_is(info, "name", buf_str(&op->consumer))
-				   : !consumer_has_jobs_of_station(info))
-			continue;
-		json_t *own = job_counts_of_consumer(info);
-		consumer_add_sections(op, part, info, own);
-		if (!counts) counts = json_incref(own);
-		json_decref(own);
-		has_group = true;
+		if (!json_field_is(info, "name", buf_str(&op->consumer))) continue;
+		consumer_add_sections(op, part, info);
+		counts = job_counts_of_consumer(info);
 	}
 
+	const bool has_group = op->consumer.n || p->groups.jobs;
 	for (size_t rank = 0; counts && rank < COUNT_OF(listed_states); rank++) {
 		const enum job_state state = listed_states[rank];
 		const bool is_of_stream = (state == JOB_DELAYED && json_get_field(p->info, "state.scheduled")) ||
@@ -173,18 +206,6 @@ static json_t *part_add_sections(struct station_operation *op, unsigned part)
 		if (rank_is_wanted(op, rank) && json_get_number(counts, rank_name(rank)))
 			section_add(op, rank, part, "");
 	return counts;
-}
-
-static void sections_sort(struct station_operation *op)
-{
-	const size_t count = json_array_size(op->items);
-	json_t **sections = mem_alloc((count + 1) * sizeof(json_t *)), *sorted = json_array();
-	for (size_t i = 0; i < count; i++) sections[i] = json_array_get(op->items, i);
-	qsort(sections, count, sizeof(json_t *), section_compare_at);
-	for (size_t i = 0; i < count; i++) (void)json_array_append(sorted, sections[i]);
-	mem_free(sections);
-	json_decref(op->items);
-	op->items = sorted;
 }
 
 /* Sets "counts" and "total". */
@@ -286,10 +307,11 @@ static void section_call(struct station_operation *op, unsigned item)
 static void jobs_continue(struct station_operation *op, unsigned item)
 {
 	json_t *section;
-	while ((section = json_array_get(op->items, item)) &&
+	while ((section = json_array_get(op->items, item)) && item + 1 < SECTIONS_MAX &&
 		op->parts[json_get_number(section, "part")].is_unavailable)
 		item++;
-	if (section && op->page.count < op->page.limit && op->page_call_count++ < JOBS_CALLS_MAX) {
+	const bool has_room = item + 1 < SECTIONS_MAX && op->page.count < op->page.limit;
+	if (section && has_room && op->page_call_count++ < JOBS_CALLS_MAX) {
 		section_call(op, item);
 		return;
 	}

@@ -151,11 +151,23 @@ void loss_check_dead_letters(struct station_operation *op)
 
 /* ---- failed messages, once dead letters are off ---- */
 
+static bool limited_group_take(struct station_operation *op, unsigned part, json_t *info)
+{
+	json_t *name = json_get_field(info, "config.durable_name");
+	if (name && json_get_number(info, "config.max_deliver") > 0) part_add_group_name(&op->parts[part], name);
+	return true;
+}
+
+static void part_list_limited_groups(struct station_operation *op, unsigned part)
+{
+	part_list_groups(op, part, limited_group_take, part_permitted_groups_listed);
+}
+
 void loss_list_groups(struct station_operation *op)
 {
 	struct letter_change change;
 	if (operation_needs_counts(op) && letter_change_init(&change, &op->parts[0]) && change.switches_off)
-		parts_list_permitted_groups(op);
+		operation_each(op, 0, op->part_count, part_list_limited_groups);
 }
 
 void loss_add_given_up(struct station_operation *op)
@@ -166,12 +178,9 @@ void loss_add_given_up(struct station_operation *op)
 	struct buf name = { 0 }, names = { 0 };
 	for (const struct operation_part *p = op->parts; p < op->parts + op->part_count; p++) {
 		held += p->given_up_count;
-		for (size_t i = 0; i < json_array_size(p->consumers); i++) {
-			json_t *config = json_object_get(json_array_get(p->consumers, i), "config");
-			if (!json_get_field(config, "durable_name") || json_get_number(config, "max_deliver") <= 0)
-				continue;
+		for (size_t i = 0; i < json_array_size(p->groups.names); i++) {
 			buf_clear(&name);
-			consumer_group_print_name(&name, json_get_slice(config, "durable_name"));
+			consumer_group_print_name(&name, json_slice(json_array_get(p->groups.names, i)));
 			if (json_object_get(seen, buf_str(&name))) continue;
 			json_field_set(seen, buf_str(&name), json_true());
 			if (json_object_size(seen) <= GROUPS_NAMED_MAX)

@@ -74,17 +74,14 @@ bool consumer_misses_named_messages(json_t *config, const char *stream)
 	return misses;
 }
 
-static void name_consumers_listed(struct station_operation *op, unsigned part, json_t *answer)
+static bool name_consumer_check(struct station_operation *op, unsigned part, json_t *info)
 {
-	json_t *consumers = json_object_get(answer, "consumers");
-	(void)operation_check(op, answer, "update");
-	for (size_t i = 0; i < json_array_size(consumers); i++)
-		if (consumer_misses_named_messages(
-			    json_object_get(json_array_get(consumers, i), "config"), op->parts[part].stream))
-			operation_fail(op, JS_BY_NAME,
-				"the consumer %.80s of %.80s filters by the station's name, and would get no further "
-				"message: remove its filter first",
-				json_get_text(json_array_get(consumers, i), "name"), op->parts[part].stream);
+	if (!consumer_misses_named_messages(json_object_get(info, "config"), op->parts[part].stream)) return true;
+	operation_fail(op, JS_BY_NAME,
+		"the consumer %.80s of %.80s filters by the station's name, and would get no further "
+		"message: remove its filter first",
+		json_get_text(info, "name"), op->parts[part].stream);
+	return false;
 }
 
 void name_check_consumers(struct station_operation *op)
@@ -95,7 +92,6 @@ void name_check_consumers(struct station_operation *op)
 	json_t *name = name_subject_new(first->stream);
 	for (size_t i = 0; i < json_array_size(subjects); i++)
 		if (subject_match(json_slice(json_array_get(subjects, i)), json_slice(name)))
-			operation_call_pages(
-				op, 0, "consumers", name_consumers_listed, "CONSUMER.LIST.%s", first->stream);
+			part_scan_consumers(op, 0, name_consumer_check, update_consumers_checked);
 	json_decref(name);
 }

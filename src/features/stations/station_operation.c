@@ -9,8 +9,9 @@ struct queued_call {
 	struct list link; /* in station_operation.queued or sent */
 	unsigned item;
 	operation_answer_fn *done;
-	const char *page_key; /* static; NULL: the answer is no list */
-	json_t *pages;        /* owned: the items so far */
+	struct list_scan scan; /* `take` is NULL unless the answer is a list; `offset` is that of the call */
+	struct buf from;       /* a copy of scan.from */
+	bool is_seeking;       /* entries from that name on may lie before the offset */
 };
 
 static const struct {
@@ -108,15 +109,18 @@ json_t *operation_part_names_new(const struct station_operation *op)
 	return infos;
 }
 
-void operation_drop_parts(struct station_operation *op)
+void operation_remove_parts(struct station_operation *op, unsigned first, unsigned end)
 {
-	while (op->part_count > 0) {
-		struct operation_part *p = &op->parts[--op->part_count];
-		json_t *owned[] = { p->info, p->group, p->guard, p->consumers, p->config, p->stages,
-			p->unacknowledged };
+	ASSERT(first <= end && end <= op->part_count);
+	if (first == end) return;
+	for (struct operation_part *p = op->parts + first; p < op->parts + end; p++) {
+		json_t *owned[] = { p->info, p->group, p->guard, p->consumers, p->groups.jobs, p->groups.names,
+			p->groups.rows, p->config, p->stages, p->unacknowledged };
 		for (size_t i = 0; i < COUNT_OF(owned); i++) json_decref(owned[i]);
 		mem_free(p->stream);
 	}
+	memmove(op->parts + first, op->parts + end, (op->part_count - end) * sizeof *op->parts);
+	op->part_count -= end - first;
 }
 
 /* ---- calls ---- */
@@ -165,16 +169,27 @@ void operation_prolong_last_call(struct station_operation *op, uint64_t wait_ns)
 	CONTAINER_OF(op->queued.prev, struct queued_call, link)->call.wait_ns = wait_ns;
 }
 
-void operation_call_pages(struct station_operation *op, unsigned item, const char *key, operation_answer_fn *done,
-	const char *format, ...)
+static void scan_move(struct queued_call *c, uint64_t offset)
+{
+	c->scan.offset = offset;
+	json_field_set(c->call.body, "offset", json_integer((json_int_t)offset));
+}
+
+/* A scan by name begins one entry early, which shows that no wanted entry has moved before the offset. */
+void operation_scan(struct station_operation *op, unsigned item, const struct list_scan *scan, const char *format, ...)
 {
 	va_list ap;
 	va_start(ap, format);
-	struct queued_call *c = call_queue(op, item, done, format, ap);
+	struct queued_call *c = call_queue(op, item, scan->done, format, ap);
 	va_end(ap);
-	c->page_key = key;
-	c->pages = json_array();
-	c->call.body = json_pack("{s:i}", "offset", 0);
+	c->scan = *scan;
+	c->scan.from = SLICE_NULL;
+	buf_append_slice(&c->from, scan->from);
+	c->is_seeking = scan->from.n > 0;
+	c->call.is_large = scan->is_large;
+	c->call.body = json_object();
+	if (scan->flag) json_field_set(c->call.body, scan->flag, json_true());
+	scan_move(c, scan->offset - (c->is_seeking && scan->offset > 0));
 }
 
 static void calls_free(struct list *calls)
@@ -183,21 +198,44 @@ static void calls_free(struct list *calls)
 		struct queued_call *c = CONTAINER_OF(node, struct queued_call, link);
 		buf_deinit(&c->call.subject);
 		json_decref(c->call.body);
-		json_decref(c->pages);
+		buf_deinit(&c->from);
 		mem_free(c);
 	}
 }
 
-/* Returns true if the call now requests the next page. */
-static bool call_take_page(struct queued_call *c, json_t *answer)
+/* An entry is a name, or the information of a consumer or a stream. */
+static struct slice entry_name(json_t *entry)
 {
-	json_t *page = json_object_get(answer, c->page_key);
-	(void)json_array_extend(c->pages, page);
-	json_int_t count = (json_int_t)json_array_size(c->pages);
-	bool has_more = json_array_size(page) > 0 && count < json_get_number(answer, "total");
-	json_field_set(c->call.body, "offset", json_integer(count));
-	json_field_set(answer, c->page_key, json_incref(c->pages));
-	return has_more;
+	if (json_is_string(entry)) return json_slice(entry);
+	return json_get_slice(entry, json_get_field(entry, "name") ? "name" : "config.name");
+}
+
+/* Returns true if the call now requests another page. */
+static bool scan_take_page(struct station_operation *op, struct queued_call *c, json_t *answer)
+{
+	enum { STEP_BACK = 255 };
+	json_t *page = json_object_get(answer, c->scan.key);
+	const size_t count = json_array_size(page);
+	if (json_get_field(answer, "error")) return false;
+	if (c->is_seeking && c->scan.offset > 0 &&
+		(count == 0 || slice_cmp(entry_name(json_array_get(page, 0)), buf_slice(&c->from)) > 0)) {
+		const uint64_t offset = u64_min(c->scan.offset, json_get_count(answer, "total"));
+		scan_move(c, offset - u64_min(offset, STEP_BACK));
+		return true;
+	}
+	c->is_seeking = false;
+
+	bool has_taken = false;
+	for (size_t i = 0; i < count; i++) {
+		json_t *entry = json_array_get(page, i);
+		if (slice_cmp(entry_name(entry), buf_slice(&c->from)) < 0) continue;
+		op->scan_position = c->scan.offset + i;
+		if (!c->scan.take(op, c->item, entry)) return false;
+		has_taken = true;
+	}
+	if (has_taken && c->scan.takes_one_page) return false;
+	scan_move(c, c->scan.offset + count);
+	return count > 0 && c->scan.offset < json_get_count(answer, "total");
 }
 
 static struct station_operation *station_operation_of(struct operation *base)
@@ -219,7 +257,7 @@ static void station_operation_answer(
 	}
 	list_init(&answered);
 	list_remove(&c->link);
-	bool has_more = c->page_key && call_take_page(c, answer);
+	bool has_more = c->scan.take && scan_take_page(op, c, answer);
 	list_push_back(has_more ? &op->queued : &answered, &c->link);
 	if (!has_more) c->done(op, c->item, answer);
 	calls_free(&answered);
@@ -239,6 +277,11 @@ void operation_each(struct station_operation *op, unsigned first, size_t end, op
 void operation_finish(struct station_operation *op)
 {
 	while (*op->steps) op->steps++;
+}
+
+void operation_repeat_from(struct station_operation *op, operation_step *step)
+{
+	while (*--op->steps != step) continue;
 }
 
 static void operation_end(struct station_operation *op)
@@ -281,13 +324,13 @@ static void station_operation_free(struct operation *base)
 	struct station_operation *op = station_operation_of(base);
 	calls_free(&op->queued);
 	calls_free(&op->sent);
-	operation_drop_parts(op);
+	operation_remove_parts(op, 0, op->part_count);
 	mem_free(op->parts);
-	buf_deinit(&op->consumer);
-	buf_deinit(&op->page.next);
+	struct buf *const texts[] = { &op->consumer, &op->page.next, &op->list.key, &op->list.after, &op->list.last };
+	for (size_t i = 0; i < COUNT_OF(texts); i++) buf_deinit(texts[i]);
 	letter_search_free(op->search);
 	json_t *owned[] = { op->request, op->result, op->items, op->model, op->letters.request,
-		op->letters.target_subjects, op->letters.outage };
+		op->letters.target_subjects, op->letters.outage, op->list.names, op->list.reports };
 	for (size_t i = 0; i < COUNT_OF(owned); i++) json_decref(owned[i]);
 	mem_free(op);
 }
@@ -321,6 +364,8 @@ static const struct {
 	{ REQUEST_GROUP_RESET, { { "expected_plan", JSON_STRING, 0 } } },
 	{ REQUEST_GROUP_DELETE, { { "expected_plan", JSON_STRING, 0 } } },
 	{ REQUEST_GROUP_CREATE, { { "as_worker", JSON_TRUE, 0 } } },
+	{ REQUEST_GROUP_LIST, { { "cursor", JSON_STRING, 0 }, { "limit", JSON_INTEGER, 1000 } } },
+	{ REQUEST_QUEUE_LIST, { { "cursor", JSON_STRING, 0 }, { "limit", JSON_INTEGER, 1000 } } },
 	{ REQUEST_STATION_JOBS,
 		{ { "state", JSON_STRING, 0 }, { "cursor", JSON_STRING, 0 }, { "limit", JSON_INTEGER, 1000 } } },
 	{ REQUEST_STATION_JOB_GET,

@@ -14,18 +14,30 @@
 #define BY_NAME_MARK "thebes_partitions" /* in the answer to STREAM.INFO for a station by name */
 
 enum { OPERATION_CONFLICTS_MAX = 10 }; /* changes of one partition by other requests, before it gives up */
+enum { SMALL_CONSUMERS_MAX = 64 };     /* of all parts; a scan of more is large */
+enum { ANSWER_ROWS_MAX = 5000 };       /* in an answer; a group has a row for each partition */
 
 struct station_operation;
 typedef void operation_step(struct station_operation *op);
 typedef void operation_item_step(struct station_operation *op, unsigned item);
 /* `answer` is borrowed for the call, and may be an error. */
 typedef void operation_answer_fn(struct station_operation *op, unsigned item, json_t *answer);
+/* Gets an entry of a list, borrowed for the call. Returns false to end the scan. */
+typedef bool operation_take_fn(struct station_operation *op, unsigned item, json_t *entry);
 
 struct operation_part { /* a partition, or a plain stream. All members are owned, and may be NULL except `stream` */
 	char *stream;
-	json_t *info;              /* of the stream */
-	json_t *group, *guard;     /* consumer information */
-	json_t *consumers;         /* an array of consumer information */
+	json_t *info;          /* of the stream */
+	json_t *group, *guard; /* consumer information */
+	json_t *consumers;     /* an array with the information of the consumers that the request needs */
+	struct {               /* collected from all its consumers */
+		json_t *jobs;  /* part_count_jobs; NULL: it has no group */
+		json_t *names; /* an array */
+		json_t *rows;  /* members for `info` */
+		json_int_t dead_letter_count;
+		bool are_listed; /* otherwise the other fields are incomplete */
+	} groups;
+	uint64_t position;         /* in the list of all streams */
 	json_t *config;            /* that a later step writes */
 	json_t *stages;            /* counters of the publish pipeline */
 	json_t *unacknowledged;    /* the first page of such messages of `group` */
@@ -39,6 +51,18 @@ struct operation_part { /* a partition, or a plain stream. All members are owned
 		int64_t began_ns; /* by the clock of the stream's leader */
 		unsigned read_count;
 	} promotion;
+};
+
+struct operation_list {        /* stream_list.c and group_list.c */
+	struct buf key, after; /* of the cursor */
+	uint64_t position;     /* of the next stream */
+	struct buf last;       /* the stream before it; empty before the first batch */
+	unsigned batch_count;
+	bool has_more;
+	unsigned first, end, part; /* indexes of parts */
+	json_t *names, *reports;   /* owned objects; may be NULL */
+	const char *from, *until;  /* borrowed from `names`; may be NULL */
+	uint64_t from_offset;
 };
 
 struct station_operation {
@@ -60,6 +84,8 @@ struct station_operation {
 	operation_step *last_step;    /* makes no calls, and also runs after a failure; may be NULL */
 	struct station_page page;
 	unsigned page_call_count;
+	struct operation_list list;
+	uint64_t scan_position;          /* of the entry that an operation_take_fn gets */
 	int64_t previewed_ns;            /* of a purge with a plan */
 	struct {                         /* owned; each may be NULL */
 		json_t *request;         /* of a copy, while `request` names its target */
@@ -97,12 +123,23 @@ void operation_call_again(struct station_operation *op, unsigned item, operation
 	...) printf_like(4, 5);
 void operation_delay_last_call(struct station_operation *op); /* by the pause of operation_call_again */
 void operation_prolong_last_call(struct station_operation *op, uint64_t wait_ns);
-/* Requests all pages of a list. `done` gets the last answer, with all items in its member `key`. */
-void operation_call_pages(struct station_operation *op, unsigned item, const char *key, operation_answer_fn *done,
-	const char *format, ...) printf_like(5, 6);
+/* Passes the entries of a list to `take`, and keeps no page. */
+struct list_scan {
+	const char *key; /* static: of the list in an answer */
+	operation_take_fn *take;
+	operation_answer_fn *done; /* gets the last answer, which may be an error */
+	struct slice from;         /* the first name to take; empty: the entry at `offset` */
+	uint64_t offset;           /* with `from`: where that name is expected */
+	bool takes_one_page;       /* it ends with the first page that has an entry to take */
+	bool is_large;             /* see struct operation_call */
+	const char *flag;          /* static: a member that is true in each request; may be NULL */
+};
+void operation_scan(struct station_operation *op, unsigned item, const struct list_scan *scan, const char *format, ...)
+	printf_like(4, 5);
 void operation_each(struct station_operation *op, unsigned first, size_t end,
-	operation_item_step *each);                  /* items first to end - 1 */
-void operation_finish(struct station_operation *op); /* skips the other steps */
+	operation_item_step *each);                                             /* items first to end - 1 */
+void operation_finish(struct station_operation *op);                            /* skips the other steps */
+void operation_repeat_from(struct station_operation *op, operation_step *step); /* an earlier one of the same array */
 /* Both set the error, unless there is one. `step` becomes the member "failed_step" of the result. */
 void operation_fail(struct station_operation *op, enum js_error_id id, const char *format, ...) printf_like(3, 4);
 bool operation_check(
@@ -114,7 +151,7 @@ struct operation_part *operation_add_part(
 	struct station_operation *op, const char *stream, json_t *info /* borrowed; may be NULL */);
 void operation_add_partition(struct station_operation *op, unsigned number, json_t *info);
 json_t *operation_part_names_new(const struct station_operation *op); /* the `infos` of station_ref_parse */
-void operation_drop_parts(struct station_operation *op);
+void operation_remove_parts(struct station_operation *op, unsigned first, unsigned end);
 void operation_partition_name(struct buf *b, const struct station_operation *op, unsigned number);
 
 /* ---- partial.c ---- */
@@ -217,18 +254,42 @@ must_check bool job_name_parse(struct station_operation *op, const char *text, s
 /* ---- job_report.c ---- */
 
 bool consumer_has_jobs_of_station(json_t *info); /* a temporary consumer only reads, so its jobs do not count */
+void part_count_jobs(struct operation_part *p, json_t *consumer);
+json_t *part_job_counts_new(const struct operation_part *p); /* after that for each of its consumers */
 
 /* ---- station_report.c ---- */
 
-operation_step parts_list_groups;           /* sets `consumers` of the parts */
-operation_step parts_list_permitted_groups; /* the same, but after a refusal `consumers` stays NULL */
-operation_step streams_list_all, permitted_streams_find;
-#define STREAMS_LIST_STEPS                                                                                             \
-	streams_list_all, permitted_streams_find /* make a part of each stream that the user may see */
+bool part_is_large(const struct station_operation *op, unsigned part); /* for a scan of its consumers */
+bool part_may_have_groups(const struct operation_part *p);
+void part_scan_consumers(
+	struct station_operation *op, unsigned part, operation_take_fn *take, operation_answer_fn *done);
+/* These two end a scan of consumers, and set `groups.are_listed`. The second one fails the operation after a refusal. */
+operation_answer_fn part_permitted_groups_listed, part_groups_listed;
+/* The same as part_scan_consumers with one of them, but makes no call for a part without consumers or a leader. */
+void part_list_groups(struct station_operation *op, unsigned part, operation_take_fn *take, operation_answer_fn *done);
+void part_add_group_name(struct operation_part *p, json_t *name /* borrowed */);
+void part_keep_consumer(struct operation_part *p, json_t *info /* borrowed */);
+
+/* ---- stream_list.c ---- */
+
+operation_step list_check_request;                                                     /* takes "cursor" and "limit" */
+void list_end_page(struct station_operation *op, unsigned part, const char *consumer); /* sets the next cursor */
+bool list_begins_inside(const struct station_operation *op, unsigned part); /* the cursor is in the part's station */
+unsigned parts_station_end(const struct station_operation *op, unsigned first);
+/* These add a part for each of the next streams, from list.position on, that the user may see. */
+operation_step batch_list_streams, batch_find_permitted;
+#define STREAMS_BATCH_STEPS batch_list_streams, batch_find_permitted
+/* Sorts the parts from list.first on by station, and sets list.end behind those of whole stations. Further parts belong
+ * to the next batch. */
+operation_step batch_complete_stations;
+#define STATIONS_BATCH_STEPS STREAMS_BATCH_STEPS, batch_complete_stations
+operation_step batch_end_page;        /* leaves those further parts to the next page */
+operation_step parts_name_leaderless; /* in the member "unavailable" */
 
 /* ---- station_change.c ---- */
 
-operation_step partitions_purge; /* `items` gets the answers */
+operation_step partitions_purge;              /* `items` gets the answers */
+operation_answer_fn update_consumers_checked; /* ends a scan of the consumers that an update must suit */
 
 /* ---- queue_report.c ---- */
 
@@ -284,7 +345,10 @@ void message_find(struct station_operation *op, unsigned item, uint64_t seq);
 operation_step operation_add_clients; /* on request, sets "clients": the members of the group, or else the producers */
 operation_step group_findings_begin, group_findings_end; /* with the clients, they set "findings" */
 operation_step group_report_begin, group_report_end;     /* they set the member "group" of the result */
-operation_step group_reports_begin, group_reports_end;   /* "groups", from the consumers of the parts */
+operation_step items_find_oldest;                        /* for the reports of the consumers in op->items */
+json_t *group_report_new(const char *station, struct slice consumer, unsigned partition_count);
+void group_report_add(json_t *report, json_t *info); /* of its consumer or guard on one partition */
+void group_report_add_unavailable(json_t *report, const char *stream);
 
 #define STATION_REQUEST(name, subject, type, steps, links) extern operation_step *const steps[];
 #include "thebes/operations.def"

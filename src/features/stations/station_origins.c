@@ -69,32 +69,38 @@ static bool origin_add_streams(json_t *streams, const char *name, json_t *existi
 	return json_array_size(streams) > before;
 }
 
+static bool origin_name_take(struct station_operation *op, unsigned item, json_t *name)
+{
+	(void)item;
+	(void)json_object_set_new(op->list.names, json_string_value(name), json_true());
+	return true;
+}
+
 static void origins_listed(struct station_operation *op, unsigned item, json_t *answer)
 {
 	json_t *origins = json_object_get(op->request, "origins"), *names = json_object_get(origins, "names");
-	json_t *listed = json_object_get(answer, "streams");
 	(void)item;
 	if (!operation_check(op, answer, "origins")) return;
-	json_t *existing = json_object(), *streams = json_array();
-	for (size_t i = 0; i < json_array_size(listed); i++)
-		(void)json_object_set_new(existing, json_string_value(json_array_get(listed, i)), json_true());
+	json_t *streams = json_array();
 	for (size_t i = 0; i < json_array_size(names); i++) {
 		const char *name = json_string_value(json_array_get(names, i));
-		if (!name || !origin_add_streams(streams, name, existing))
+		if (!name || !origin_add_streams(streams, name, op->list.names))
 			operation_fail(op, JS_STATION_NOT_FOUND, "%s", name ? name : "");
 	}
 	json_field_set(origins, "streams", streams);
-	json_decref(existing);
 }
 
 /* The name of an origin elsewhere is that of a stream. */
 void origins_find(struct station_operation *op)
 {
 	json_t *origins = json_object_get(op->request, "origins");
-	if (json_get_field(origins, "source.external"))
+	const struct list_scan scan = { .key = "streams", .take = origin_name_take, .done = origins_listed };
+	if (json_get_field(origins, "source.external")) {
 		(void)json_object_set(origins, "streams", json_object_get(origins, "names"));
-	else if (origins)
-		operation_call_pages(op, 0, "streams", origins_listed, "STREAM.NAMES");
+	} else if (origins) {
+		op->list.names = json_object();
+		operation_scan(op, 0, &scan, "STREAM.NAMES");
+	}
 }
 
 void origins_set_partitions(struct station_operation *op)

@@ -10,6 +10,17 @@
 #include "thebes/station_status.h"
 #include "thebes/stream/replicas.h"
 
+/* Charges the request to the turn, so that its route yields as a client would. */
+static bool api_handle_relayed_request(struct api_account *a, const struct relay_msg *m, const struct msg *in)
+{
+	struct net *net = a->api->stations->relay->peers->cluster->host.net;
+	const struct router_stats *stats = &a->account->router.stats;
+	const uint64_t work = stats->work;
+	const bool is_handled = api_handle_request(a, m->number, in);
+	net->work += stats->work - work;
+	return is_handled;
+}
+
 /* Returns false for "no responders". */
 static bool api_handle_relayed(struct api_account *a, const struct relay_msg *m)
 {
@@ -18,7 +29,7 @@ static bool api_handle_relayed(struct api_account *a, const struct relay_msg *m)
 	bool is_request = m->what <= API_RELAYED_READ || m->what == API_RELAYED_GET_OFFER;
 	if (is_request && m->from && !api_may_cross(a, CLUSTER_IMPORT, m->subject, m->reply)) return false;
 	switch (m->what) {
-	case API_RELAYED_REQUEST:
+	case API_RELAYED_REQUEST: return api_handle_relayed_request(a, m, &in);
 	case API_RELAYED_READ: return api_handle_request(a, m->number, &in);
 	case API_RELAYED_GET_OFFER: return api_replica_get_on_offer(a, m) || api_handle_request(a, m->number, &in);
 	case API_RELAYED_GET_RETURN:

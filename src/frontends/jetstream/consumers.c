@@ -5,6 +5,7 @@
 
 #include <jansson.h>
 
+#include "thebes/api_queue.h"
 #include "thebes/auth_requests.h"
 #include "thebes/consumer_queue.h"
 #include "thebes/group_state.h"
@@ -290,10 +291,11 @@ struct consumer_listing {
 	struct consumer *uncounted; /* the last consumer before it that is not counted */
 };
 
-static bool consumer_list_one(void *arg, struct consumer *c)
+/* Estimated times in nanoseconds. */
+enum { CONSUMER_NAME_WORK = 100, CONSUMER_INFO_WORK = 6000 };
+
+static void consumer_list_one(struct consumer_listing *l, struct consumer *c)
 {
-	struct consumer_listing *l = arg;
-	if (l->total++ < l->offset || l->shown >= l->limit) return true;
 	bool is_late = !l->names && !l->is_exact && !consumer_is_counted(c); /* also starts the count */
 	if (is_late && (!l->waited_for.n || slice_cmp(consumer_name(c), l->waited_for) < 0)) l->uncounted = c;
 	if (l->shown++) buf_append_byte(&l->b, ',');
@@ -306,7 +308,6 @@ static bool consumer_list_one(void *arg, struct consumer *c)
 		station_cluster_print(&l->b, l->station);
 		json_end_object(&l->b);
 	}
-	return true;
 }
 
 static void list_consumers(struct api_request *r, bool names);
@@ -340,7 +341,14 @@ static void list_consumers(struct api_request *r, bool names)
 	json_t *root;
 	if (!api_optional_body(r, params, COUNT_OF(params), &root)) return;
 	json_decref(root);
-	consumers_each(station_consumers(s), consumer_list_one, &l);
+
+	const struct sorted_array all = consumers_in_order(station_consumers(s));
+	const uint64_t page_count = u64_min(all.count - u64_min(all.count, l.offset), l.limit);
+	const uint64_t work = page_count * (names ? CONSUMER_NAME_WORK : CONSUMER_INFO_WORK);
+	if (!api_queue_admit(r, work, names ? api_consumer_names : api_consumer_list)) return;
+
+	l.total = all.count;
+	for (uint64_t i = 0; i < page_count; i++) consumer_list_one(&l, all.items[l.offset + i]);
 	if (l.uncounted) {
 		buf_deinit(&l.b);
 		wait_for_num_pending(r, l.uncounted);

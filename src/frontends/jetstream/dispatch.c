@@ -13,6 +13,7 @@
 #include "thebes/auth_sender.h"
 #include "thebes/object_routes.h"
 #include "thebes/sharing_guest.h"
+#include "thebes/api_queue.h"
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_jwt.h"
 #include "thebes/mqtt_store_name.h"
@@ -211,7 +212,7 @@ static bool is_published(const struct msg *m)
 static bool is_request(const struct msg *m) { return is_published(m) && sink_origin(m->from).kind != SENDER_UNKNOWN; }
 
 /* Estimated cost, in units of router_stats.work. */
-enum { REQUEST_WORK = 100 };
+enum { REQUEST_WORK = 100, NS_PER_REQUEST_WORK = 100 };
 
 /* The answers about a schema show only the stations that a user with permissions may see. */
 static void request_name_viewer(const struct api_row *row, const struct msg *m, struct api_rights *rights)
@@ -391,6 +392,18 @@ static bool request_accept(const struct api_row *row, struct api_arrival q)
 	return true;
 }
 
+/* Charges the measured time of a request, which may grow with the account. Reads of messages charge their own work. */
+static bool request_accept_timed(const struct api_row *row, struct api_arrival q)
+{
+	if (row->receiver) return request_accept(row, q);
+	struct io *io = q.home->api->io;
+	struct router_stats *stats = &q.home->account->router.stats;
+	const uint64_t began_ns = io_now_precise_ns(io), work = stats->work;
+	const bool is_handled = request_accept(row, q);
+	stats->work = u64_max(stats->work, work + (io_now_precise_ns(io) - began_ns) / NS_PER_REQUEST_WORK);
+	return is_handled;
+}
+
 bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg *m)
 {
 	a->account->router.stats.work += REQUEST_WORK + m->payload.n / 8;
@@ -400,12 +413,12 @@ bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg
 	if (!a->is_enabled && !a->account->is_system && !request_stays_with_importer(a, row, m))
 		return refuse_disabled(a, row, m);
 	if (m->header.n && api_refuse_level(a, row, m)) return true;
-	if (!api_request_has_identity(row, m->header)) return request_accept(row, q);
+	if (!api_request_has_identity(row, m->header)) return request_accept_timed(row, q);
 	struct msg with_identity = *m;
 	struct buf body = { 0 };
 	api_identity_move_to_body(&with_identity, &body);
 	q.msg = &with_identity;
-	bool is_handled = request_accept(row, q);
+	bool is_handled = request_accept_timed(row, q);
 	buf_deinit(&body);
 	return is_handled;
 }
@@ -577,6 +590,7 @@ static struct api_account *account_open(struct api *a, struct account *account)
 		.flow_control_sink = { &flow_control_sink_ops } };
 	list_init(&x->station_runs);
 	list_init(&x->named_runs);
+	api_queue_init(x);
 	x->api_sub.sink = x->domain_sub.sink = &x->api_sink;
 	account->user_api = &x->user_sink;
 	x->ack_sub.sink = &x->ack_sink;
@@ -615,6 +629,7 @@ static void account_free(struct api_account *x)
 	x->account->user_api = NULL;
 	api_station_runs_end(x);
 	api_named_runs_end(x);
+	api_queue_end(x);
 	api_snapshots_end(x->api, x->account);
 	api_restores_end(x->api, x->account);
 	api_scan_views_end(x->api, x->account);

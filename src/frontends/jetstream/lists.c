@@ -6,6 +6,7 @@
 
 #include "thebes/api_answer_memory.h"
 #include "thebes/api_cluster.h"
+#include "thebes/api_queue.h"
 #include "thebes/api_rights.h"
 #include "thebes/auth_requests.h"
 #include "thebes/flow.h"
@@ -13,19 +14,25 @@
 #include "thebes/js_settings.h"
 #include "thebes/nats_version.h"
 #include "thebes/station_by_name.h"
-#include "thebes/station_status.h"
+#include "thebes/station_index.h"
+#include "thebes/station_requests.h"
 #include "thebes/stored_user.h"
-#include "thebes/stream/schedules.h"
 
 /* ---- names and list ---- */
+
+/* Estimated times in nanoseconds: to test a stream against a request, and to print its name or its StreamInfo. */
+enum { STREAM_TEST_WORK = 150, STREAM_NAME_WORK = 100, STREAM_INFO_WORK = 6000 };
 
 struct listing {
 	struct buf b;
 	uint64_t offset, total, shown, limit;
 	struct slice subject;
 	const struct stations *stations;
-	const struct api_request *request; /* borrowed */
+	struct api_request *request; /* borrowed */
+	enum { SENDER_UNREAD, SENDER_READ, SENDER_MISSING } sender_state;
+	struct auth_session sender; /* owned, with SENDER_READ */
 	bool names;
+	bool has_only_queues;
 	bool is_gathered;      /* `b` gets the names for api_gather */
 	size_t gathered_bytes; /* an estimate of what it will collect */
 };
@@ -38,15 +45,17 @@ bool api_rights_lister(const struct api_arrival *q, struct api_rights *rights, s
 }
 
 /* These lists are what backups save, so they have the internal streams of users who have a right to them. */
-static bool listing_hides(const struct api_request *r, const struct station *s)
+static bool listing_hides(struct listing *l, const struct station *s)
 {
-	struct auth_session sender = { 0 };
+	const struct api_request *r = l->request;
+	if (station_is_restoring(s)) return true;
 	if ((!r->sender.n && api_sender_remote(r) == AUTH_LOCAL) || !station_is_internal(s)) return false;
-	if (!api_sender_session(r, &sender)) return true;
-	const bool is_hidden = station_is_inbox(s) ? flow_inbox_is_hidden(flows_of_api(r->api), &sender, s)
-						   : !auth_session_is_management(&sender);
-	auth_session_release(&sender);
-	return is_hidden;
+
+	if (l->sender_state == SENDER_UNREAD)
+		l->sender_state = api_sender_session(r, &l->sender) ? SENDER_READ : SENDER_MISSING;
+	if (l->sender_state == SENDER_MISSING) return true;
+	return station_is_inbox(s) ? flow_inbox_is_hidden(flows_of_api(r->api), &l->sender, s)
+				   : !auth_session_is_management(&l->sender);
 }
 
 static size_t stream_info_bytes(const struct station *s)
@@ -59,17 +68,13 @@ static size_t stream_info_bytes(const struct station *s)
 	return bytes;
 }
 
-static bool stream_list_one(void *arg, struct station *s)
+static void listing_show(struct listing *l, struct station *s)
 {
-	struct listing *l = arg;
-	if (station_is_restoring(s) || listing_hides(l->request, s)) return true;
-	if (l->subject.n && !stream_config_overlaps(station_listed_config(s), l->subject)) return true;
-	if (l->total++ < l->offset || l->shown >= l->limit) return true;
 	if (l->is_gathered) {
 		l->shown++;
 		l->gathered_bytes += stream_info_bytes(s);
 		buf_printf(&l->b, "%.*s\n", SLICE_FMT(station_stream_name(s)));
-		return true;
+		return;
 	}
 	buf_append_byte(&l->b, l->shown++ ? ',' : '[');
 	if (l->names) {
@@ -79,6 +84,72 @@ static bool stream_list_one(void *arg, struct station *s)
 		api_stream_info_print(&l->b, s, l->stations);
 		json_end_object(&l->b);
 	}
+}
+
+/* Returns false if the request has to wait. */
+static bool listing_admit(struct listing *l, size_t tested_count, size_t candidate_count)
+{
+	const uint64_t page_count = u64_min(candidate_count - u64_min(candidate_count, l->offset), l->limit);
+	const uint64_t work =
+		tested_count * STREAM_TEST_WORK + page_count * (l->names ? STREAM_NAME_WORK : STREAM_INFO_WORK);
+	return api_queue_admit(l->request, work, l->names ? api_stream_names : api_stream_list);
+}
+
+/* Partition 1 decides for its station, so a change that has reached only some partitions does not divide it. */
+static bool listing_is_of_queue(const struct listing *l, const struct station *s)
+{
+	const char *stream = station_listed_config(s)->name;
+	const unsigned number = stream_partition_number(stream);
+	if (number == 0) return false;
+
+	const struct slice name = slice_of(stream, (size_t)(strrchr(stream, '$') - stream));
+	const struct station *first =
+		number == 1 ? s : stations_find_partition(l->stations, l->request->account->name, name, 1);
+	const struct stream_config *config = station_listed_config(first ? first : s);
+	return config->retention == STREAM_INTEREST && config->stages.needs_group;
+}
+
+static bool listing_matches(const struct listing *l, const struct station *s)
+{
+	if (l->has_only_queues && !listing_is_of_queue(l, s)) return false;
+	return !l->subject.n || stream_config_overlaps(station_listed_config(s), l->subject);
+}
+
+static bool listing_take_matching(struct listing *l)
+{
+	const struct slice account = l->request->account->name;
+	struct sorted_array found = { 0 };
+	const bool is_narrow = l->subject.n && stations_search(l->stations, account, l->subject, &found);
+	const struct sorted_array candidates = is_narrow ? found : stations_named(l->stations, account, SLICE_NULL);
+	const bool is_admitted = listing_admit(l, candidates.count, candidates.count);
+
+	for (size_t i = 0; is_admitted && i < candidates.count; i++) {
+		struct station *s = candidates.items[i];
+		if (!listing_matches(l, s) || listing_hides(l, s)) continue;
+		if (l->total++ >= l->offset && l->shown < l->limit) listing_show(l, s);
+	}
+	sorted_array_deinit(&found);
+	return is_admitted;
+}
+
+/* Visits only the page, and the streams that may be hidden. */
+static bool listing_take_all(struct listing *l)
+{
+	const struct slice account = l->request->account->name;
+	const struct sorted_array all = stations_named(l->stations, account, SLICE_NULL);
+	const struct sorted_array concealable = stations_concealable(l->stations, account);
+	if (!listing_admit(l, concealable.count, all.count)) return false;
+
+	uint64_t first = u64_min(l->offset, all.count);
+	l->total = all.count;
+	for (size_t i = 0; i < concealable.count; i++) {
+		if (!listing_hides(l, concealable.items[i])) continue;
+		l->total--;
+		first += stations_position(&all, station_stream_name(concealable.items[i])) <= first;
+	}
+
+	for (size_t i = first; i < all.count && l->shown < l->limit; i++)
+		if (!listing_hides(l, all.items[i])) listing_show(l, all.items[i]);
 	return true;
 }
 
@@ -163,8 +234,13 @@ static void list_streams(struct api_request *r, bool names)
 	if (!api_optional_body(r, params, COUNT_OF(params), &root)) return;
 	const bool adds_time = names && json_is_true(json_object_get(root, "thebes_time"));
 	l.is_gathered = !names && r->api->membership;
-	if (!listing_take_station(&l)) stations_each(r->api->stations, r->account->name, stream_list_one, &l);
+	l.has_only_queues = !names && json_is_true(json_object_get(root, "thebes_queues"));
+	const bool is_filtered = l.subject.n || l.has_only_queues;
+	const bool is_taken =
+		listing_take_station(&l) || (is_filtered ? listing_take_matching(&l) : listing_take_all(&l));
+	if (l.sender_state == SENDER_READ) auth_session_release(&l.sender);
 	json_decref(root);
+	if (!is_taken) return;
 	if (l.is_gathered && !api_answer_charge(r, l.gathered_bytes)) {
 		buf_deinit(&l.b);
 		api_answer_await(r, l.gathered_bytes, api_stream_list);
@@ -196,30 +272,6 @@ void api_stream_list(struct api_request *r) { list_streams(r, false); }
 
 /* ---- account ---- */
 
-static void add_usage(struct api_usage *u, struct station *s)
-{
-	struct stream_state st;
-	const struct stream_config *c = station_listed_config(s);
-	stream_state(station_stream(s), &st);
-	u->streams++;
-	u->consumers += st.consumer_count;
-	*(c->storage == STREAM_MEMORY ? &u->memory : &u->storage) +=
-		st.bytes - stream_released_bytes(station_stream(s)) +
-		dead_letters_state(stream_dead_letters(station_stream(s)))->bytes +
-		stream_delayed_bytes(station_stream(s));
-	if (c->max_bytes > 0)
-		*(c->storage == STREAM_MEMORY ? &u->reserved_memory : &u->reserved_storage) +=
-			station_config_reserved_bytes(c);
-}
-
-void api_usage(const struct api *a, struct slice account, struct api_usage *u)
-{
-	struct station *s;
-	for (size_t at = 0; (s = map_next(&a->stations->by_name, &at)) != NULL;)
-		if (account.n ? slice_eq(station_account(s)->name, account) : stream_group(station_stream(s)) != NULL)
-			add_usage(u, s);
-}
-
 static void print_limits(struct buf *b, const struct station_limits *l)
 {
 	json_begin_object(b, "limits");
@@ -234,9 +286,9 @@ static void print_limits(struct buf *b, const struct station_limits *l)
 	json_end_object(b);
 }
 
-static void print_usage(struct buf *b, struct api_usage u, const struct api_usage *of_leaders)
+static void print_usage(struct buf *b, struct station_usage u, const struct station_usage *of_leaders)
 {
-	const struct api_usage *stored = of_leaders ? of_leaders : &u;
+	const struct station_usage *stored = of_leaders ? of_leaders : &u;
 	json_put_u64(b, "memory", stored->memory);
 	json_put_u64(b, "storage", stored->storage);
 	json_put_u64(b, "reserved_memory", u.reserved_memory);
@@ -245,23 +297,16 @@ static void print_usage(struct buf *b, struct api_usage u, const struct api_usag
 	json_put_u64(b, "consumers", stored->consumers);
 }
 
-static bool add_tier_usage(void *tiers, struct station *s)
-{
-	add_usage((struct api_usage *)tiers + station_config_tier(station_listed_config(s)), s);
-	return true;
-}
-
 /* A tier that the JWT has lost is shown while it has streams. */
 static void print_tiers(struct buf *b, const struct api_request *r, const struct gathered *g)
 {
-	struct api_usage tiers[STATION_TIERS_MAX + 1] = { 0 };
-	stations_each(r->api->stations, r->account->name, add_tier_usage, tiers);
 	json_begin_object(b, "tiers");
 	for (unsigned i = 1; i <= STATION_TIERS_MAX; i++) {
 		const struct station_limits *limits = stations_tier_limits(r->api->stations, r->account, i);
-		if (!limits && tiers[i].streams == 0) continue;
+		const struct station_usage usage = stations_usage(r->api->stations, r->account->name, USAGE_ALL, i);
+		if (!limits && usage.streams == 0) continue;
 		json_begin_object(b, (const char[]) { 'R', (char)('0' + i), '\0' });
-		print_usage(b, tiers[i], g ? &g->usage[i] : NULL);
+		print_usage(b, usage, g ? &g->usage[i] : NULL);
 		print_limits(b, limits ? limits : &(struct station_limits) { 0 });
 		json_end_object(b);
 	}
@@ -283,10 +328,8 @@ static void print_format_level(struct buf *b, const struct api_request *r)
 static void account_answer(struct api_request *r, const struct gathered *g)
 {
 	const struct station_limits *limits = stations_limits(r->api->stations, r->account);
-	struct api_usage u = { 0 };
 	struct buf b = { 0 };
-	api_usage(r->api, r->account->name, &u);
-	print_usage(&b, u, g ? &g->usage[0] : NULL);
+	print_usage(&b, stations_usage(r->api->stations, r->account->name, USAGE_ALL, 0), g ? &g->usage[0] : NULL);
 	print_limits(&b, limits->refused_replicas ? &(struct station_limits) { 0 } : limits);
 	if (limits->refused_replicas) print_tiers(&b, r, g);
 	if (r->api->stations->domain) json_put_str(&b, "domain", r->api->stations->domain);

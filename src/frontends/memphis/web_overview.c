@@ -202,11 +202,13 @@ static void groups_listed(struct sdk_request *r, unsigned item, json_t *result)
 	json_decref(by_name);
 }
 
+enum { OVERVIEW_GROUPS_MAX = 1000 };
+
 static void groups_ask(struct sdk_request *r)
 {
 	producers_convert(r, json_object_get(r->notes, "clients"));
 	if (sdk_may(r, "$JS.API.CONSUMER.LIST.%s$1", buf_str(&r->station)))
-		sdk_operation(r, REQUEST_GROUP_LIST, json_object(), groups_listed);
+		sdk_operation(r, REQUEST_GROUP_LIST, json_pack("{s:i}", "limit", OVERVIEW_GROUPS_MAX), groups_listed);
 	r->next = messages_ask;
 }
 

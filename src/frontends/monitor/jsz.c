@@ -9,6 +9,7 @@
 #include "thebes/js_settings.h"
 #include "thebes/mirror.h"
 #include "thebes/nats_version.h"
+#include "thebes/station_index.h"
 
 /* ---- the node ---- */
 
@@ -299,10 +300,9 @@ static uint64_t jsz_replicated_count(const struct monitor *m, const struct accou
 static json_t *jsz_account(const struct monitor *m, const struct account *account)
 {
 	const struct station_limits *limits = stations_limits(m->store.stations, account);
-	struct api_usage usage = { 0 };
+	const struct station_usage usage = stations_usage(m->store.stations, account->name, USAGE_ALL, 0);
 	struct api_counts counts;
 	json_t *o = json_object();
-	api_usage(m->store.api, account->name, &usage);
 	(void)api_counts(m->store.api, account, &counts);
 	put_text(o, "name", account->name);
 	put_text(o, "id", account->name);

@@ -20,6 +20,7 @@
 #include "thebes/quota.h"
 #include "thebes/raft_repair.h"
 #include "thebes/removed_accounts.h"
+#include "thebes/station_index.h"
 #include "thebes/station_status.h"
 
 /* One pass over the table. */
@@ -31,7 +32,7 @@ struct metric_reading {
 	struct client_stats clients;
 	struct leaf_stats leafs;
 	struct gateway_stats gateways;
-	struct api_usage usage;
+	struct station_usage usage;
 	uint64_t station_count, internal_count, doubt_count;
 };
 
@@ -395,7 +396,7 @@ void metrics_each(const struct monitor *m, enum metric_group group, metric_fn *e
 	r.leafs = leafs_stats(m->leafs);
 	r.gateways = gateways_stats(m->gateways);
 	if ((group == METRICS_ALL || group == METRICS_JETSTREAM) && m->store.api)
-		api_usage(m->store.api, SLICE_NULL, &r.usage);
+		r.usage = stations_local_usage(m->store.stations);
 	if ((group == METRICS_ALL || group == METRICS_STORE) && m->store.api)
 		stations_each_by_age(m->store.stations, metric_count_station, &r);
 	for (const struct metric *row = metric_table; row < metric_table + COUNT_OF(metric_table); row++) {

@@ -6,7 +6,8 @@
 #include "thebes/base/inbox_tokens.h"
 
 static const struct report_row reports[] = {
-#define REPORT(name, function, layout, requesters) { #name, function, REPORT_##layout, REPORT_##requesters, false },
+#define REPORT(name, function, layout, requesters, size)                                                               \
+	{ #name, function, REPORT_##layout, REPORT_##requesters, REPORT_##size, false },
 #include "reports.def"
 #undef REPORT
 };

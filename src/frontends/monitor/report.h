@@ -10,7 +10,7 @@
 /* Returns the report. Returns NULL after a wrong parameter (report_refuse), or for a long report, which sets out->rest. May
  * change out->status, which is 200. `params` stays valid until the report is complete. */
 typedef json_t *report_fn(const struct monitor *m, const json_t *params, struct report *out);
-#define REPORT(name, function, layout, requesters) report_fn function;
+#define REPORT(name, function, layout, requesters, size) report_fn function;
 #include "reports.def"
 #undef REPORT
 
@@ -27,6 +27,7 @@ struct report_row {
 	report_fn *make;
 	enum { REPORT_COMPACT, REPORT_INDENTED, REPORT_TEXT } layout;
 	enum { REPORT_NODES, REPORT_PUBLIC } requesters;
+	enum { REPORT_SMALL, REPORT_LARGE } size;
 	bool shows_inboxes; /* it is about the requester; all other reports hide the tokens of inboxes */
 };
 const struct report_row *report_row_find(struct slice name); /* in any case; NULL */

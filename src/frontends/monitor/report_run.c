@@ -7,7 +7,8 @@
 #define REPORT_TURN_NS MILLIS(3)
 #define REPORT_PAUSE_MIN_NS MILLIS(1)
 #define REPORT_PAUSE_MAX_NS MILLIS(64)
-#define REPORT_EARLY_WAIT_NS_MAX SECONDS(1) /* reports are needed most when the disk does not answer */
+#define REPORT_EARLY_WAIT_NS_MAX SECONDS(1)    /* reports are needed most when the disk does not answer */
+#define REPORT_PERMIT_PAUSE_NS_MAX MILLIS(100) /* a slow reader or disk must not hold up the other reports */
 enum { REPORT_TURN_BYTES = 192 * 1024 };
 
 struct report_budget {
@@ -63,6 +64,8 @@ static void run_serve(struct report_run *run, struct report_budget *budget)
 	else
 		run->pause_ns = run->report.rest->is_waiting ? REPORT_PAUSE_MIN_NS : 0;
 	run->ready_ns = io_now_ns(budget->io) + run->pause_ns;
+	run->paused_ns += run->pause_ns;
+	if (run->paused_ns > REPORT_PERMIT_PAUSE_NS_MAX) permit_release(&run->permit);
 }
 
 /* Returns the first run that is ready, else the one that will be ready first; NULL if there is none. */
@@ -91,6 +94,23 @@ static void runs_on_timer(struct io_timer *t)
 	if (run) io_timer_start(m->io, t, run->ready_ns - u64_min(run->ready_ns, now));
 }
 
+static void run_enter(struct permit *permit)
+{
+	struct report_run *run = CONTAINER_OF(permit, struct report_run, permit);
+	struct monitor *m = run->monitor;
+	list_push_back(&m->runs, &run->link);
+	m->run_timer.fire = runs_on_timer;
+	io_timer_start(m->io, &m->run_timer, 0);
+}
+
+/* Each kind of report about each account takes its own turns, so that a flood of one does not hold up a scrape. */
+static uint64_t run_owner(const struct report_run *run)
+{
+	const struct slice account =
+		json_get_slice(run->params, json_get_field(run->params, "acc") ? "acc" : "account");
+	return hash_bytes(account.p, account.n, (uintptr_t)run->row);
+}
+
 void report_run_start(struct report_run *run, struct monitor *m, const struct report_row *row, json_t *params)
 {
 	ASSERT(run->flush && run->done && !run->monitor);
@@ -98,9 +118,9 @@ void report_run_start(struct report_run *run, struct monitor *m, const struct re
 	run->row = row;
 	run->params = params;
 	run->started_ns = io_now_precise_ns(m->io);
-	list_push_back(&m->runs, &run->link);
-	m->run_timer.fire = runs_on_timer;
-	io_timer_start(m->io, &m->run_timer, 0);
+	run->permit.granted = run_enter;
+	if (row->size == REPORT_SMALL || permit_take(&run->permit, &m->run_permits, m->io, run_owner(run)))
+		run_enter(&run->permit);
 }
 
 void report_run_end(struct report_run *run)
@@ -109,7 +129,8 @@ void report_run_end(struct report_run *run)
 	if (run->report.rest) run->report.rest->free(run->report.rest);
 	buf_deinit(&run->report.body);
 	json_decref(run->params);
-	list_remove(&run->link);
+	list_remove_if_linked(&run->link);
+	permit_release(&run->permit);
 	if (list_is_empty(&m->runs)) io_timer_stop(m->io, &m->run_timer);
 }
 

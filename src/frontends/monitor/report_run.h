@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* report_run — makes reports in slices, so that a long one delays no client. All runs of a node share REPORT_TURN_NS of each
- * turn, round robin.
+ * turn, round robin. Large ones wait for a permit first.
  *
  *   report_run_start ──> make ──> step, step, … ──> flush ─┬─> complete: `done`
  *                                   ^──────────────────────┴── next slice, or a pause while the reader is behind */
@@ -21,7 +21,8 @@ struct report_run {
 	/* private */
 	struct list link;
 	json_t *params; /* owned */
-	uint64_t started_ns, ready_ns, pause_ns;
+	struct permit permit;
+	uint64_t started_ns, ready_ns, pause_ns, paused_ns; /* paused_ns: in all */
 	bool is_made, is_blocked;
 };
 /* Takes over `params`, which may be NULL. No callback runs inside the call. */

@@ -103,6 +103,7 @@ static void varz_limits(json_t *o, const struct conf *c)
 	put_i64(o, "ping_max", c->ping_max);
 	put_u64(o, "max_payload", c->max_payload_bytes);
 	put_u64(o, "max_control_line", c->max_control_line_bytes);
+	put_u64(o, "max_connect_line", c->connect_line_bytes);
 	put_u64(o, "max_pending", c->max_pending_bytes);
 	put_u64(o, "write_deadline", c->write_deadline_ns);
 	put_seconds(o, "auth_timeout", c->auth_timeout_ns);
@@ -205,6 +206,8 @@ void put_jetstream_settings(json_t *o, const struct monitor *m)
 		put_i64(limits, "max_request_batch", m->conf->jetstream.max_request_batch);
 	if (m->conf->jetstream.max_ack_pending > 0)
 		put_i64(limits, "max_ack_pending", m->conf->jetstream.max_ack_pending);
+	if (m->conf->jetstream.default_max_consumers > 0)
+		put_i64(limits, "default_max_consumers", m->conf->jetstream.default_max_consumers);
 	if (m->conf->jetstream.duplicate_window_ns)
 		put_u64(limits, "max_duplicate_window", m->conf->jetstream.duplicate_window_ns);
 	json_object_set_new(o, "limits", limits);

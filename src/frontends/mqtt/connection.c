@@ -432,7 +432,7 @@ static size_t connection_on_data(struct conn *conn, const uint8_t *p, size_t n)
 		conn_stall(conn, c->edge->is_up ? BUSY_PAUSE_NS : UNLINKED_PAUSE_NS);
 		return 0;
 	}
-	if (c->has_yielded && net->work >= NET_TURN_WORK_MAX) {
+	if (net_turn_is_full(net, c->has_yielded)) {
 		conn_yield(conn, false);
 		return 0;
 	}

@@ -6,9 +6,8 @@
  *              v   │
  *              slowed
  *
- * The queues take turns. In each, the newest login is next: clients give up after some seconds and try again, so in the
- * order of arrival, after a restart, each client would be gone before its turn. When too many wait, the oldest login of
- * the longest queue is given up.
+ * The queues take turns, and in each the newest login is next (lifo.h). When too many wait, the oldest login of the longest
+ * queue is given up.
  *
  * The cache answers at once, so a guesser need not wait for a check to learn that it has missed. Therefore a password
  * counts as a failure when it is first presented, until it proves right, and a slowed login does not reach the cache. A
@@ -20,19 +19,12 @@
 #define SLOWED_POLL_NS MILLIS(50)
 enum { SLOWED_WAIT_S_MAX = 10 };
 
-struct check_queue {
-	struct list link;              /* in auth_checks.turns */
-	struct list checks;            /* of struct auth_check.link, newest first */
-	const struct account *account; /* borrowed; NULL for the two queues in auth_checks */
-	size_t count;
-};
-
 struct auth_checks {
-	struct auth *auth; /* borrowed */
-	struct list turns; /* of struct check_queue.link: those with checks, except `slowed`; the next one first */
-	struct check_queue unknown, slowed;
+	struct auth *auth;  /* borrowed */
+	struct lifo queued; /* of auth_check.entry, by account; NULL is the key of unknown names */
+	struct lifo slowed; /* one queue, with the key NULL */
 	struct io_timer slowed_timer;
-	size_t waiting_count, running_count;
+	size_t running_count;
 	uint64_t arrival_count;
 	bool is_serving; /* checks_serve is on the stack */
 	struct throttle throttle;
@@ -41,52 +33,31 @@ struct auth_checks {
 
 /* ---- queues ---- */
 
-static struct auth_check *check_at(struct list *link) { return CONTAINER_OF(link, struct auth_check, link); }
+static struct auth_check *check_at(struct lifo_entry *entry) { return CONTAINER_OF(entry, struct auth_check, entry); }
 
 static bool check_has_unknown_name(const struct auth_check *c) { return c->how == AUTH_BY_NAME && !c->user; }
 
-/* An account has a queue only while its checks wait, so the list is short. */
-static struct check_queue *check_queue_for(struct auth_checks *all, const struct auth_check *c)
+static const struct account *check_account(const struct auth_check *c)
 {
-	if (check_has_unknown_name(c)) return &all->unknown;
-	const struct account *account = c->user ? c->user->account : all->auth->global;
-	LIST_EACH (at, &all->turns) {
-		struct check_queue *q = CONTAINER_OF(at, struct check_queue, link);
-		if (q->account == account) return q;
-	}
-	struct check_queue *q = NEW(struct check_queue);
-	q->account = account;
-	list_init(&q->checks);
-	return q;
+	if (check_has_unknown_name(c)) return NULL;
+	return c->user ? c->user->account : c->auth->global;
 }
 
-static void check_enqueue(struct auth_check *c, struct check_queue *q)
+static void check_slow_down(struct auth_check *c)
 {
 	struct auth_checks *all = c->auth->checks;
-	struct list *before = q->checks.next;
-	while (before != &q->checks && check_at(before)->number > c->number) before = before->next;
-	list_insert_before(before, &c->link);
-	c->queue = q;
-	all->waiting_count++;
-	if (q->count++ > 0) return;
-	if (q == &all->slowed)
-		io_timer_start(c->auth->io, &all->slowed_timer, SLOWED_POLL_NS);
-	else
-		list_push_back(&all->turns, &q->link);
+	lifo_add(&all->slowed, &c->entry, NULL);
+	if (all->slowed.count == 1) io_timer_start(c->auth->io, &all->slowed_timer, SLOWED_POLL_NS);
 }
 
 static void check_dequeue(struct auth_check *c)
 {
 	struct auth_checks *all = c->auth->checks;
-	struct check_queue *q = c->queue;
-	list_remove(&c->link);
-	c->queue = NULL;
-	all->waiting_count--;
-	if (--q->count > 0) return;
-	if (q == &all->slowed) io_timer_stop(c->auth->io, &all->slowed_timer);
-	list_remove_if_linked(&q->link);
-	if (q->account) mem_free(q);
+	lifo_remove(&c->entry);
+	if (all->slowed.count == 0) io_timer_stop(c->auth->io, &all->slowed_timer);
 }
+
+static size_t checks_waiting_count(const struct auth_checks *all) { return all->queued.count + all->slowed.count; }
 
 /* ---- one check ---- */
 
@@ -177,12 +148,12 @@ static void check_done(struct io_job *j)
 {
 	struct auth_check *c = CONTAINER_OF(j, struct auth_check, job);
 	struct auth_checks *all = c->auth->checks;
-	struct list *newest = list_first(&all->unknown.checks);
+	const struct lifo_entry *newest = lifo_newest(&all->queued, NULL);
 	c->is_hashed = true;
-	if (c->matches || check_has_unknown_name(c) || !newest || check_at(newest)->number < c->number)
+	if (c->matches || check_has_unknown_name(c) || !newest || newest->number < c->entry.number)
 		check_finish_hashed(c);
 	else if (c->login)
-		check_enqueue(c, &all->unknown);
+		lifo_add(&all->queued, &c->entry, NULL);
 	else
 		check_free(c);
 	all->running_count--;
@@ -194,13 +165,13 @@ static void checks_serve(struct auth_checks *all)
 {
 	if (all->is_serving) return;
 	all->is_serving = true;
-	while (all->running_count < AUTH_JOBS_MAX && !list_is_empty(&all->turns)) {
-		struct check_queue *q = CONTAINER_OF(all->turns.next, struct check_queue, link);
-		struct auth_check *c = check_at(q->checks.next);
+	while (all->running_count < AUTH_JOBS_MAX && all->queued.count) {
+		struct auth_check *c = check_at(lifo_next(&all->queued));
 		const enum password_state state = password_cache_get(&all->cache, c->digest);
-		if (!c->is_hashed && !password_is_decided(state))
-			list_push_back(&all->turns, list_pop_front(&all->turns));
-		check_dequeue(c);
+		if (c->is_hashed || password_is_decided(state))
+			lifo_remove(&c->entry);
+		else
+			(void)lifo_take(&all->queued);
 		if (c->is_hashed) {
 			check_finish_hashed(c);
 		} else if (password_is_decided(state)) {
@@ -218,13 +189,11 @@ static void checks_serve(struct auth_checks *all)
 
 static void checks_make_room(struct auth_checks *all)
 {
-	if (all->waiting_count < AUTH_WAITING_MAX) return;
-	const struct check_queue *longest = &all->slowed;
-	LIST_EACH (at, &all->turns) {
-		const struct check_queue *q = CONTAINER_OF(at, struct check_queue, link);
-		if (q->count > longest->count) longest = q;
-	}
-	check_give_up(check_at(longest->checks.prev));
+	if (checks_waiting_count(all) < AUTH_WAITING_MAX) return;
+	size_t count;
+	struct lifo_entry *oldest = lifo_oldest_of_longest(&all->queued, &count);
+	if (count <= all->slowed.count) oldest = lifo_oldest_of_longest(&all->slowed, &count);
+	check_give_up(check_at(oldest));
 }
 
 static bool check_is_slowed(const struct auth_check *c)
@@ -243,7 +212,7 @@ static enum auth_verdict check_admit(struct auth_check *c)
 		throttle_count_failure(&all->throttle, c->throttle_key, io_now_ns(c->auth->io));
 		c->is_counted = c->login->is_counted = true;
 	}
-	check_enqueue(c, check_queue_for(all, c));
+	lifo_add(&all->queued, &c->entry, check_account(c));
 	return AUTH_LATER;
 }
 
@@ -251,7 +220,7 @@ static enum auth_verdict check_admit(struct auth_check *c)
 static struct auth_check *checks_find_due(struct auth_checks *all)
 {
 	const uint64_t now_ns = io_now_ns(all->auth->io);
-	LIST_EACH (at, &all->slowed.checks) {
+	for (struct lifo_entry *at = lifo_newest(&all->slowed, NULL); at; at = lifo_older(at)) {
 		struct auth_check *c = check_at(at);
 		if (!check_is_slowed(c) || now_ns - c->arrived_ns >= SECONDS(SLOWED_WAIT_S_MAX)) return c;
 	}
@@ -282,14 +251,14 @@ enum auth_verdict check_submit(struct auth_check *c, struct slice name)
 {
 	struct auth_checks *all = c->auth->checks;
 	if (c->how != AUTH_BY_NAME) name = SLICE_NULL;
-	c->number = ++all->arrival_count;
+	c->entry.number = ++all->arrival_count;
 	c->arrived_ns = io_now_ns(c->auth->io);
 	c->throttle_key = throttle_key_at(c->login->address_key, stored_user_name(c->user ? c->user->name : name));
 	/* The decoy is the hash of a user, whose name may be unknown only at this port. The two must not share a result. */
 	password_cache_digest(&all->cache, name, c->given, check_has_unknown_name(c) ? SLICE_NULL : c->hash, c->digest);
 	const bool is_slowed = check_is_slowed(c);
 	if (is_slowed || !password_is_decided(password_cache_get(&all->cache, c->digest))) checks_make_room(all);
-	if (is_slowed) check_enqueue(c, &all->slowed);
+	if (is_slowed) check_slow_down(c);
 	const enum auth_verdict v = is_slowed ? AUTH_LATER : check_admit(c);
 	checks_serve(all);
 	return v;
@@ -302,8 +271,8 @@ void auth_login_cancel(struct auth_login *l)
 	if (!c) return;
 	l->check = NULL;
 	c->login = NULL;
-	if (!list_is_linked(&c->link)) return; /* on a worker: check_done frees it */
-	if (c->queue) {
+	if (!lifo_is_waiting(&c->entry) && !list_is_linked(&c->link)) return; /* on a worker: check_done frees it */
+	if (lifo_is_waiting(&c->entry)) {
 		check_dequeue(c);
 	} else {
 		list_remove(&c->link);
@@ -320,16 +289,15 @@ struct auth_checks *checks_new(struct auth *a)
 	*all = (struct auth_checks) {
 		.auth = a, .slowed_timer.fire = checks_on_slowed_timer, .throttle.seed = a->seed
 	};
-	list_init(&all->turns);
-	list_init(&all->unknown.checks);
-	list_init(&all->slowed.checks);
+	lifo_init(&all->queued);
+	lifo_init(&all->slowed);
 	password_cache_init(&all->cache, a->io, a->seed);
 	return all;
 }
 
 void checks_free(struct auth_checks *all)
 {
-	ASSERT(all->waiting_count == 0 && all->running_count == 0);
+	ASSERT(checks_waiting_count(all) == 0 && all->running_count == 0);
 	throttle_deinit(&all->throttle);
 	password_cache_deinit(&all->cache);
 	mem_free(all);

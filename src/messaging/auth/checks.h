@@ -5,18 +5,19 @@
 
 #include "auth_internal.h"
 #include "password_cache.h"
+#include "thebes/lifo.h"
 
 /* One bcrypt check, waiting or on a worker. It may outlive its login. */
 struct auth_check {
-	struct list link;          /* in `queue`, or in auth.stored.held */
-	struct check_queue *queue; /* borrowed; NULL: it is in none */
+	struct list link;        /* in auth.stored.held */
+	struct lifo_entry entry; /* waits for a worker, or is slowed */
 	struct io_job job;
 	struct auth *auth;            /* borrowed */
 	struct auth_login *login;     /* borrowed; NULL: cancelled */
 	struct auth_policy *policy;   /* shared (ref) */
 	const struct auth_user *user; /* borrowed of policy */
 	enum auth_how how;
-	uint64_t number, arrived_ns; /* number: rises in the order of arrival */
+	uint64_t arrived_ns;
 	uint64_t throttle_key;
 	uint8_t digest[PASSWORD_DIGEST_BYTES];
 	bool is_counted;          /* as a failure of throttle_key */

@@ -112,3 +112,38 @@ bool msg_request_may_cross(const struct msg *m)
 	buf_deinit(&removal);
 	return !is_limited;
 }
+
+/* ---- the order on links ---- */
+
+/* The server's other publishers have no ids, so those of one kind count as one connection. Everything that a consumer of
+ * this node sends is the server's, whichever sink it names. */
+struct msg_source msg_source(const struct msg *m)
+{
+	if (m->crossed_from.account) return m->crossed_from;
+	struct msg_source source = { .account = m->account };
+	if (!m->from) return source;
+
+	const struct sink_ops *ops = m->from->ops;
+	const bool is_of_consumer = (m->to.n || m->flags & MSG_RECEIPT) && !ops->leaf;
+	if (is_of_consumer) return source;
+	source.connection = ops->client_id ? ops->client_id(m->from) : sink_leaf(m->from, NULL).id;
+	if (source.connection == 0) source.connection = (uintptr_t)ops;
+	return source;
+}
+
+/* A stored message leaves the server as a delivery, or with headers as a republished message or the answer to a get. */
+struct lane_label msg_lane(const struct msg *m, bool is_for_stream)
+{
+	const struct msg_source source = msg_source(m);
+	struct lane_label label = { .owner = source.account ? &source.account->lanes : NULL,
+		.after = source.account != m->account ? &m->account->lanes : NULL,
+		.sender = source.connection,
+		.kind = LANE_CORE };
+	if (slice_eq(m->payload, SENDER_PULLS_REVOKED)) return label; /* it follows the pulls, whoever has sent them */
+
+	if (source.connection == 0 && !is_for_stream && (m->to.n || (m->header.n && m->payload.n)))
+		label.kind = LANE_STORED;
+	else if (source.connection == 0 || is_for_stream || m->to.n || slice_has_prefix(m->subject, SLICE("$JS.")))
+		label.kind = LANE_STREAM;
+	return label;
+}

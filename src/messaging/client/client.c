@@ -3,8 +3,6 @@
  * subscriptions and its account at once, and is freed when the conn has closed. */
 #include "client_internal.h"
 
-#include "thebes/auth_oidc.h"
-
 const char *close_reason_text(enum close_reason r)
 {
 	static const char *const texts[CLOSE_REASON_COUNT] = {
@@ -304,7 +302,7 @@ static size_t client_on_data(struct conn *conn, const uint8_t *p, size_t n)
 	c->last_in_ns = c->clients->now_ns = io_now_ns(c->clients->io);
 	if (c->tls_open && client_detect_tls(c, p[0])) return 0;
 	struct net *net = conn->net;
-	if (c->has_yielded && net->work >= NET_TURN_WORK_MAX) {
+	if (net_turn_is_full(net, c->has_yielded)) {
 		conn_yield(conn, false);
 		return 0;
 	}
@@ -361,8 +359,7 @@ void client_parser_arm(struct client *c)
 	c->parser.verbs = is_open ? WIRE_FROM_CLIENT : WIRE_BIT(WIRE_CONNECT);
 	c->parser.forbidden = is_open ? WIRE_ERROR_UNKNOWN_OP : WIRE_ERROR_AUTHORIZATION;
 	c->parser.control_line_max = o->max_control_line_bytes;
-	if (c->state != CLIENT_OPEN && auth_has_oidc(c->clients->auth))
-		c->parser.control_line_max += OIDC_TOKEN_BYTES_MAX;
+	c->parser.connect_line_max = o->max_connect_line_bytes;
 	c->parser.payload_max = o->max_payload_bytes;
 	int64_t account_max = auth_session_max_payload(&c->session);
 	if (account_max >= 0 && account_max < (int64_t)c->parser.payload_max)

@@ -337,6 +337,7 @@ static void client_publish_checked(struct client *c, const struct wire_op *op, s
 	m.preview = c->clients->preview;
 	m.lineage = NULL;
 	m.trace = NULL;
+	m.crossed_from = (struct msg_source) { 0 };
 	if (auth_refuses_body(&c->session, &m)) return;
 	struct router *r = &c->session.account->router;
 	uint64_t work = r->stats.work;

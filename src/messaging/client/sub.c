@@ -347,6 +347,8 @@ static struct sink_origin client_origin(struct sink *sink)
 	return auth_session_origin(&CONTAINER_OF(sink, struct client, sink)->session);
 }
 
+static uint64_t client_sink_id(struct sink *sink) { return CONTAINER_OF(sink, struct client, sink)->id; }
+
 static bool client_has_interest(struct sink *sink, const struct sub *s, const struct msg *m)
 {
 	struct client *c = CONTAINER_OF(sink, struct client, sink);
@@ -378,6 +380,7 @@ const struct sink_ops client_sink_ops = {
 	.audience = client_audience,
 	.manages_users = client_manages_users,
 	.origin = client_origin,
+	.client_id = client_sink_id,
 	.request_previews = client_request_previews,
 	.note_role = client_note_role,
 };

@@ -89,6 +89,7 @@ static void gateway_detach(struct gateway *g, const char *reason)
 	bool was_open = g->state == GATEWAY_OPEN;
 	if (g->state == GATEWAY_CLOSED) return;
 	gateway_enter(g, GATEWAY_CLOSED);
+	fair_queue_clear(&g->queue);
 	s->stats.traffic.in_msgs += g->traffic.in_msgs;
 	s->stats.traffic.in_bytes += g->traffic.in_bytes;
 	s->stats.traffic.out_msgs += g->traffic.out_msgs;
@@ -115,6 +116,7 @@ void gateway_close(struct gateway *g, const char *reason)
 
 void gateway_close_flushed(struct gateway *g, const char *reason)
 {
+	fair_queue_send_all(&g->queue);
 	gateway_detach(g, reason);
 	conn_close_flushed(&g->conn);
 }
@@ -167,6 +169,11 @@ static void gateway_on_end(struct conn *conn, enum conn_end why)
 		gateway_line(g, conn_count_refusal(conn), "TLS gateway handshake error: %s", conn_tls_error(conn));
 	gateway_count_backlog(g);
 	gateway_detach(g, reasons[why]);
+}
+
+static void gateway_on_drain(struct conn *conn)
+{
+	fair_queue_on_drain(&CONTAINER_OF(conn, struct gateway, conn)->queue);
 }
 
 static void gateway_on_closed(struct conn *conn)
@@ -288,6 +295,7 @@ struct gateway *gateway_new(struct gateways *s, struct gateway_remote *remote, s
 	static const struct conn_ops ops = { .on_data = gateway_on_data,
 		.on_secure = gateway_on_secure,
 		.on_end = gateway_on_end,
+		.on_drain = gateway_on_drain,
 		.on_closed = gateway_on_closed };
 	struct gateway *g = NEW(struct gateway);
 	g->gateways = s;
@@ -303,6 +311,7 @@ struct gateway *gateway_new(struct gateways *s, struct gateway_remote *remote, s
 	g->parser.line_bytes_max = remote ? LEAF_LINE_BYTES_MAX : LEAF_LOGIN_BYTES_MAX;
 	s->opening_count += !remote;
 	map_init(&g->subs, io_random_u64(s->io), gateway_sub_key);
+	fair_queue_init(&g->queue, &gateway_queue_ops, &g->conn, s->host.memory, g->subs.seed);
 	list_init(&g->expected);
 	list_push_back(&s->all, &g->link);
 	io_stream_peer(stream, &g->peer);

@@ -9,6 +9,7 @@
 
 #include "thebes/auth_accounts.h"
 #include "thebes/auth_sender.h"
+#include "thebes/fair_queue.h"
 #include "thebes/gateway.h"
 #include "thebes/leaf_protocol.h"
 #include "thebes/leaf_queues.h"
@@ -141,6 +142,7 @@ struct gateway {
 	struct gateways *gateways; /* borrowed */
 	struct list link, link_by_inbound;
 	struct conn conn;
+	struct fair_queue queue; /* messages that wait for a slow link */
 	struct leaf_parser parser;
 	enum gateway_state state;
 	uint64_t id;
@@ -336,5 +338,6 @@ void replies_return(struct gateway_arrival in);
 /* ---- send.c ---- */
 
 extern const struct sink_ops gateway_sink_ops;
+extern const struct fair_queue_ops gateway_queue_ops;
 
 #endif

@@ -53,10 +53,7 @@ static bool gateway_has_space(struct gateway *g, const struct msg *m)
 	const struct conf *conf = g->gateways->host.conf;
 	size_t bytes = m->header.n + m->payload.n;
 	if (conn_pending_bytes_max(&g->conn) + bytes <= conf->max_pending_bytes / 2) return true;
-	size_t pending = conn_pending_bytes(&g->conn) + bytes;
-	struct congestion *queue = conn_congestion(&g->conn, conf->max_pending_bytes / 4 * 3);
-	if (!conf->no_fast_producer_stall && !congestion_has_room(queue)) msg_slow_publisher(m, queue);
-	return gateway_check_pending(g, pending);
+	return gateway_check_pending(g, conn_pending_bytes(&g->conn) + bytes);
 }
 
 static bool gateway_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
@@ -163,10 +160,18 @@ static struct slice send_queues(struct gateway *g, struct gateway_pick *first, s
 	return buf_slice(&s->queues);
 }
 
+static void send_append_line(struct buf *to, struct slice account, const struct leaf_msg *out)
+{
+	uint8_t *at = buf_reserve(to, leaf_line_bytes_max(out) + account.n + 1);
+	to->n += leaf_msg_line_with_account(at, account, out);
+}
+
+/* gateways.line has the lines that precede the message. */
 static void gateway_write_msg(struct gateway *g, struct slice account, const struct leaf_msg *out)
 {
+	struct buf *line = &g->gateways->line;
 	size_t line_bytes = leaf_line_bytes_max(out) + account.n + 1, body_bytes = out->header.n + out->payload.n;
-	if (line_bytes + body_bytes <= CONN_RESERVE_MAX) {
+	if (line->n == 0 && line_bytes + body_bytes <= CONN_RESERVE_MAX) {
 		uint8_t *to = conn_reserve(&g->conn, line_bytes + body_bytes);
 		size_t n = leaf_msg_line_with_account(to, account, out);
 		if (out->header.n) memcpy(to + n, out->header.p, out->header.n);
@@ -176,24 +181,48 @@ static void gateway_write_msg(struct gateway *g, struct slice account, const str
 		conn_commit(&g->conn, n + body_bytes + 2);
 		return;
 	}
-	struct buf *line = &g->gateways->line;
-	buf_clear(line);
-	line->n = leaf_msg_line_with_account(buf_reserve(line, line_bytes), account, out);
+	send_append_line(line, account, out);
 	conn_write(&g->conn, buf_slice(line));
 	conn_write(&g->conn, out->header);
 	conn_write(&g->conn, out->payload);
 	conn_write(&g->conn, WIRE_CRLF);
 }
 
-/* Sends the queue groups that do not fit into the line of the message, and returns the others. */
-static struct slice gateway_send_further_queues(
+/* The same for a slow link. Those lines and the message are one frame, so that no other account comes between them. */
+static void gateway_queue_msg(
+	struct gateway *g, struct slice account, const struct leaf_msg *out, const struct msg *m, bool is_for_stream)
+{
+	struct buf *line = &g->gateways->line;
+	const struct lane_label label = msg_lane(m, is_for_stream);
+	const struct slice parts[] = { out->header, out->payload, WIRE_CRLF };
+	send_append_line(line, account, out);
+	(void)fair_queue_add(&g->queue, &label, buf_slice(line), parts, COUNT_OF(parts));
+
+	struct congestion *queue = fair_queue_congestion(&g->queue, &label);
+	if (queue && !g->gateways->host.conf->no_fast_producer_stall) msg_slow_publisher(m, queue);
+}
+
+/* Only Thebes announces which subjects are those of streams. */
+static bool send_is_for_stream(struct gateway *g, const struct gateway_pick *first)
+{
+	if (!g->other.is_thebes || first->msg->to.n) return false;
+	for (const struct gateway_pick *p = first; p < g->gateways->picks + g->gateways->pick_count; p++)
+		if (p->sub && p->sub->sub.sink == &g->sink && gateway_sub_may_be_stream(&g->sink, &p->sub->sub))
+			return true;
+	return false;
+}
+
+/* Appends the queue groups that do not fit into the line of the message to gateways.line, and returns the others. */
+static struct slice send_further_queues(
 	struct gateway *g, struct slice account, struct slice queues, struct slice subject)
 {
 	struct leaf_queues_split split = leaf_queues_split(queues, g->other.is_thebes);
-	while (split.further.n)
-		gateway_write_msg(g, account,
+	while (split.further.n) {
+		send_append_line(&g->gateways->line, account,
 			&(struct leaf_msg) {
 				.subject = LEAF_QUEUES_SUBJECT, .queues = leaf_queues_next_line(&split.further) });
+		buf_append_slice(&g->gateways->line, WIRE_CRLF);
+	}
 	if (split.lost_count == 0) return split.own;
 	g->gateways->stats.dropped_msgs++;
 	diag_warn_seldom(g->gateways->diag,
@@ -210,6 +239,8 @@ static void gateway_send(
 {
 	const struct gateway_sub *sub = first->sub;
 	struct gateway *g = gateway_of_sink(sub->sub.sink);
+	const bool is_queued = g->state == GATEWAY_OPEN && !fair_queue_may_bypass(&g->queue);
+	const bool is_for_stream = is_queued && send_is_for_stream(g, first);
 	struct leaf_msg out = { .subject = send_subject(g, sub, m),
 		.reply = reply,
 		.queues = send_queues(g, first, restrictions),
@@ -220,12 +251,15 @@ static void gateway_send(
 	if (m->to.n && slice_has_prefix(reply, GATEWAY_ACK_PREFIX)) out.stored_subject = m->subject;
 	if (m->trace) out.header = msg_trace_hop(m, gateway_trace_peer(g), false, &traced_header);
 	if (!g->other.has_headers) out.header = SLICE_NULL;
-	if (out.queues.n)
-		out.queues = gateway_send_further_queues(g, sub->account->account->name, out.queues, m->subject);
+	buf_clear(&g->gateways->line);
+	if (out.queues.n) out.queues = send_further_queues(g, sub->account->account->name, out.queues, m->subject);
 	g->traffic.out_msgs++;
 	g->traffic.out_bytes += out.header.n + out.payload.n;
 	link_traffic_count(&sub->account->account->sent[LINK_GATEWAY], out.header.n + out.payload.n);
-	gateway_write_msg(g, sub->account->account->name, &out);
+	if (is_queued)
+		gateway_queue_msg(g, sub->account->account->name, &out, m, is_for_stream);
+	else
+		gateway_write_msg(g, sub->account->account->name, &out);
 	if (diag_is_on(g->gateways->diag, DIAG_TRACE))
 		gateway_line(g, DIAG_TRACE, "->> [RMSG %.*s %.*s %zu]", SLICE_FMT(sub->account->account->name),
 			SLICE_FMT(out.subject), out.header.n + out.payload.n);
@@ -246,14 +280,21 @@ static void gateway_chosen(struct sink *sink, const struct msg *m)
 	if (net_is_flooded(s->host.memory)) net_end_slowest(s->host.net, s->host.memory);
 }
 
+static uint64_t gateway_mark_bytes(const struct fair_queue *q)
+{
+	return CONTAINER_OF((uintptr_t)q, struct gateway, queue)->gateways->host.conf->max_pending_bytes / 4 * 3;
+}
+
+const struct fair_queue_ops gateway_queue_ops = { .mark_bytes = gateway_mark_bytes, .kind = CONGESTION_OF_SITE };
+
 /* ---- questions of the router ---- */
 
-static bool gateway_is_congested(struct sink *sink)
+static bool gateway_is_congested(struct sink *sink, const struct sub *s)
 {
-	const struct gateway *g = gateway_of_sink(sink);
-	uint64_t limit = g->gateways->host.conf->max_pending_bytes / 2;
+	struct gateway *g = gateway_of_sink(sink);
+	struct account *account = CONTAINER_OF((uintptr_t)s, struct gateway_sub, sub)->account->account;
 	if (g->state != GATEWAY_OPEN) return true; /* its interest is about to be removed */
-	return conn_pending_bytes_max(&g->conn) > limit && conn_pending_bytes(&g->conn) > limit;
+	return fair_queue_pauses_deliveries(&g->queue, &account->lanes, g->gateways->host.conf->max_pending_bytes / 2);
 }
 
 static bool gateway_has_interest(struct sink *sink, const struct sub *s, const struct msg *m)
@@ -281,7 +322,7 @@ static bool gateway_marks_jobs(struct sink *sink) { return gateway_of_sink(sink)
 const struct sink_ops gateway_sink_ops = { .deliver = gateway_deliver,
 	.trace = gateway_deliver_traced,
 	.chosen = gateway_chosen,
-	.is_congested = gateway_is_congested,
+	.is_congested_for = gateway_is_congested,
 	.has_interest = gateway_has_interest,
 	.leaf = gateway_identify,
 	.round_trip_ns = gateway_round_trip_ns,

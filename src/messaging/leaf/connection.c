@@ -88,15 +88,18 @@ static void leaf_free(struct leaf *l)
 	object_routes_deinit(&l->object_routes);
 	wire_connect_deinit(&l->opening.connect);
 	map_deinit(&l->subs);
-	leaf_account_unref(l->home);
+	ASSERT(!l->home);
 	list_remove(&l->link);
 	mem_free(l);
 }
 
+/* All connections may end at once, so they share the work of a turn. */
 static void leaf_on_drop_timer(struct io_timer *t)
 {
 	struct leaf *l = CONTAINER_OF(t, struct leaf, timer);
-	if (!leaf_subs_drop(l))
+	if (l->leafs->host.net->work >= NET_TURN_WORK_MAX)
+		io_timer_start(l->leafs->io, t, MILLIS(1));
+	else if (!leaf_subs_drop(l) || !leaf_account_release(l))
 		io_timer_start(l->leafs->io, t, 0);
 	else if (l->conn.state == CONN_CLOSED)
 		leaf_free(l);
@@ -123,7 +126,7 @@ static void leaf_leave_account(struct leaf *l)
 	stats->traffic.out_bytes += l->traffic.out_bytes;
 	leaf_line(l, DIAG_INFO, "Leafnode connection closed: %s - Remote: %s - Account: %.*s", l->reason,
 		buf_str(&l->other.name), SLICE_FMT(account ? account->name : SLICE("-")));
-	announce_end(l);
+	leaf_account_leave(l);
 	pull_tracker_lose(&l->leafs->waiting_pulls, (struct pull_way) { .link = l->id });
 	if (account) leaf_report(l, LEAF_EVENT_DISCONNECTED);
 	if (l->link_ops) l->link_ops->on_close(l->link_arg);
@@ -345,7 +348,10 @@ static void leaf_run(struct leaf *l, const struct leaf_op *op)
 	case LEAF_UNSUB:
 		if (!l->is_private && !l->conn.has_hung_up) leaf_on_interest(l, op);
 		return;
-	case LEAF_PING: conn_write(&l->conn, WIRE_PONG_LINE); return;
+	case LEAF_PING:
+		if (announce_is_behind(l)) announce_catch_up(l, SLICE_NULL);
+		conn_write(&l->conn, WIRE_PONG_LINE);
+		return;
 	case LEAF_PONG: leaf_on_pong(l); return;
 	case LEAF_INFO:
 		l->conn.net->work += INFO_WORK + op->args.n / 4;
@@ -391,6 +397,7 @@ static size_t leaf_run_all(struct leaf *l, struct slice in, uint64_t work_max)
 	size_t used = 0;
 	struct leaf_op op;
 	while (used < in.n && l->state != LEAF_CHECKING && !l->opening.is_tls_pending && net->work < work_max) {
+		if (leaf_awaits_table(l)) break;
 		enum wire_result result = leaf_parse(&l->parser, slice_from(in, used), &op);
 		if (result == WIRE_BODY) conn_expect(&l->conn, op.bytes);
 		if (result == WIRE_BAD) leaf_refuse_input(l, op.error);
@@ -416,7 +423,7 @@ static size_t leaf_on_data(struct conn *conn, const uint8_t *p, size_t n)
 	l->ping.input_ns = io_now_ns(l->leafs->io);
 	if (l->opening.may_be_plain && accept_detect_tls(l)) return 0;
 	if (l->state == LEAF_UPGRADE_WAIT) return solicit_on_upgrade(l, slice_of(p, n));
-	if (l->has_yielded && net->work >= NET_TURN_WORK_MAX) {
+	if (net_turn_is_full(net, l->has_yielded)) {
 		conn_yield(conn, false);
 		return 0;
 	}
@@ -425,7 +432,7 @@ static size_t leaf_on_data(struct conn *conn, const uint8_t *p, size_t n)
 	if (l->state == LEAF_OPEN && conn_pending_bytes_max(conn) > l->leafs->host.conf->max_pending_bytes)
 		(void)leaf_check_pending(l, conn_pending_bytes(conn));
 	if (l->state == LEAF_CLOSED) return n;
-	l->has_yielded = net->work >= work_max;
+	l->has_yielded = net->work >= work_max || leaf_awaits_table(l);
 	if (l->has_yielded)
 		conn_yield(conn, true);
 	else
@@ -443,15 +450,23 @@ static void leaf_on_secure(struct conn *conn)
 		accept_on_secure(l);
 }
 
+static void leaf_on_drain(struct conn *conn) { announce_on_drain(CONTAINER_OF(conn, struct leaf, conn)); }
+
 const struct conn_ops leaf_conn_ops = {
 	.on_data = leaf_on_data,
 	.on_secure = leaf_on_secure,
 	.on_end = leaf_on_end,
 	.on_hangup = leaf_on_hangup,
+	.on_drain = leaf_on_drain,
 	.on_closed = leaf_on_closed,
 };
 
 /* ---- opening ---- */
+
+static size_t leafs_login_bytes_max(const struct leafs *s)
+{
+	return u64_min(u64_max(s->host.conf->connect_line_bytes, LEAF_LOGIN_BYTES_MAX), LEAF_LINE_BYTES_MAX);
+}
 
 struct leaf *leaf_new(struct leafs *s, enum leaf_state state)
 {
@@ -463,7 +478,7 @@ struct leaf *leaf_new(struct leafs *s, enum leaf_state state)
 	l->start_wall_ns = io_wall_ns(s->io);
 	l->sink.ops = &leaf_sink_ops;
 	l->timer.fire = leaf_on_timer;
-	l->parser.line_bytes_max = l->is_dialed ? LEAF_INFO_BYTES_MAX : LEAF_LOGIN_BYTES_MAX;
+	l->parser.line_bytes_max = l->is_dialed ? LEAF_INFO_BYTES_MAX : leafs_login_bytes_max(s);
 	wire_connect_init(&l->opening.connect);
 	map_init(&l->subs, io_random_u64(s->io), leaf_sub_key);
 	list_push_back(&s->all, &l->link);
@@ -511,6 +526,6 @@ void leaf_open(struct leaf *l)
 			"those of the other: give each a jetstream.domain of its own",
 			domain);
 	io_timer_start(s->io, &l->timer, u64_min(PING_FIRST_NS, leafs_conf(s)->pings.interval_ns));
-	announce_begin(l);
+	leaf_account_join(l);
 	leaf_report(l, LEAF_EVENT_CONNECTED);
 }

@@ -2,13 +2,15 @@
 /* leaf_internal — declarations shared by the files of this module.
  *
  *   leafs ──> leaf_remote (one for each configured remote) ──> at most one leaf
- *     ├─────> leaf (a connection) ── subs: the interest of the other side; announced: this side's
- *     └─────> leaf_account (while it has connections) ── watches the account's router */
+ *     ├─────> leaf (a connection) ── subs: the interest of the other side; announced: a cursor in the table
+ *     └─────> leaf_account (while it has connections) ── table: this side's interest, from the account's router */
 #ifndef THEBES_LEAF_INTERNAL_H
 #define THEBES_LEAF_INTERNAL_H
 
+#include "table.h"
 #include "thebes/auth_accounts.h"
 #include "thebes/auth_requests.h"
+#include "thebes/fair_steps.h"
 #include "thebes/leaf_link.h"
 #include "thebes/leaf_protocol.h"
 #include "thebes/leaf_queues.h"
@@ -19,6 +21,7 @@
 #include "thebes/quota_gate.h"
 #include "thebes/redial.h"
 #include "thebes/router_guards.h"
+#include "thebes/router_interest.h"
 
 #define LOOP_PREFIX "$LDS."
 #define ERROR_LOOP "Loop detected"
@@ -29,6 +32,7 @@
 #define STREAM_QUEUE_PREFIX "_STREAMS_" /* see leaf.shares_streams */
 enum { LEAF_NAME_BYTES_MAX = 256 };     /* of the names that a server gives itself */
 enum { LEAF_ACK_SUBJECTS_MAX = 10000 }; /* of one connection */
+enum { RULE_BYTES_EACH_WORK = 64 };
 
 /* ---- ack_routes.c: the consumers that accept acks from another side, beyond the end of a connection ---- */
 
@@ -81,8 +85,9 @@ struct leafs {
 	struct map accounts;          /* name -> struct leaf_account (owned) */
 	struct leaf_remote **remotes; /* owned, in the order of the configuration */
 	size_t remote_count;
-	struct list dialing; /* of struct leaf_remote (borrowed): these, and those of regions */
-	size_t reread_count; /* jobs in flight */
+	struct list dialing;     /* of struct leaf_remote (borrowed): these, and those of regions */
+	size_t reread_count;     /* jobs in flight */
+	struct fair_steps steps; /* of announcements */
 	struct ack_routes acks;
 	struct sent_pulls pulls;
 	struct pull_tracker waiting_pulls; /* by leaf.id */
@@ -141,13 +146,23 @@ struct leaf_opening {
 	bool is_counted; /* in leafs.opening_count */
 };
 
-/* The interest of this side that the other one has been told. */
+/* The consumers whose acks a connection announces. */
+struct ack_interests {
+	struct map by_key;  /* of struct ack_interest (owned) */
+	struct list by_use; /* the last used last */
+};
+
+/* How far the other side has the interest of this one. */
 struct leaf_announced {
-	struct map by_key;
-	struct list all;    /* of struct announcement (owned) */
-	struct list by_use; /* those for the acks of consumers, the last used last */
-	size_t ack_count;
-	bool is_recounting;
+	struct leaf_view view;
+	struct leaf_cursor cursor; /* in home.table */
+	struct ack_interests acks;
+	/* An open connection waits for exactly one of these. */
+	struct list link_by_idle; /* in home.idle */
+	struct fair_step step;
+	struct io_timer flush_timer;
+	size_t unwritten_bytes; /* of announcements in the output, an estimate */
+	uint64_t written_bytes; /* conn.written_bytes at that estimate */
 };
 
 struct leaf {
@@ -181,7 +196,7 @@ struct leaf {
 	uint64_t payload_bytes_max, permissions_hash;
 	struct quota_gate *gate;     /* owned; NULL until a quota applies */
 	uint32_t publish_flags;      /* enum msg_flags that it adds to the current message */
-	struct leaf_account *home;   /* shared (ref) from OPEN until the leaf is freed */
+	struct leaf_account *home;   /* shared (ref) from OPEN until leaf_account_release */
 	struct list link_by_account; /* in home.open */
 	struct leaf_rules sends, receives;
 	struct sink sink;
@@ -302,30 +317,63 @@ void solicit_on_accepted(struct leaf *l);
 /* Returns false if the account no longer exists. */
 must_check bool solicit_bind(struct leaf *l);
 
-/* ---- announce.c ---- */
+/* ---- accounts.c ---- */
 
 struct leaf_account {
 	struct leafs *leafs;     /* borrowed */
 	struct account *account; /* borrowed */
 	size_t refs, open_count;
 	struct list open; /* of leaf.link_by_account */
+	struct list idle; /* of leaf.announced.link_by_idle: those that wait for a change of the table */
+	struct leaf_table table;
 	struct interest_watch watch;
-	struct leaf *replay_to; /* borrowed: the only receiver of announced interest; NULL: all */
-	struct sub loop_sub;    /* a server that receives this subject again is part of a loop */
+	struct router_scan scan;
+	struct fair_step scan_step;
+	struct step_share share;
+	struct map gateways; /* origin -> struct gateway_interest (owned) */
+	struct sub loop_sub; /* a server that receives this subject again is part of a loop */
 	struct notices candidates;
 };
 map_key_fn leaf_account_key;
-/* Adds the leaf to its account, and announces all interest. */
+void leaf_account_join(struct leaf *l); /* and begins to announce */
+void leaf_account_leave(struct leaf *l);
+/* Frees a part of what a closed connection without subs holds in its account. Returns true when l->home is NULL. */
+bool leaf_account_release(struct leaf *l);
+sub_filter_fn leaf_announces_sub; /* the argument is a leaf; its rules do not count */
+/* Returns true while the table is incomplete. The connection takes no interest meanwhile, and so gets no request whose
+ * reply subject it could not announce. */
+static inline bool leaf_awaits_table(const struct leaf *l) { return l->home && !l->home->scan.is_complete; }
+
+/* ---- announce.c ---- */
+
 void announce_begin(struct leaf *l);
-/* Brings the other side up to date after a change of the rules. */
+void announce_end(struct leaf *l);
+/* Brings the other side up to date after a change of the rules or the view. */
 void announce_again(struct leaf *l);
+void announce_changes(struct leaf_account *a); /* after a change of its table */
+void announce_on_drain(struct leaf *l);
+static inline bool announce_is_behind(const struct leaf *l)
+{
+	return l->home && leaf_cursor_is_behind(&l->announced.cursor, &l->home->table);
+}
+/* Writes pending interest ahead of a message or a PONG, as far as the window and the turn allow, and in any case the
+ * interest in `reply`, which may be empty. */
+void announce_catch_up(struct leaf *l, struct slice reply);
+/* Sends a line if the other side needs one. Without `is_news` it has the count and guards of an entry that was sent.
+ * May free the entry. */
+void announce_entry(struct leaf *l, struct leaf_entry *e, bool is_news);
+bool leaf_can_announce(const struct leaf *l, struct slice subject, struct slice queue);
+
+/* ---- announce_acks.c ---- */
+
+void ack_interests_init(struct ack_interests *all, uint64_t seed);
+void ack_interests_deinit(struct ack_interests *all, struct leaf_table *table);
+bool ack_interests_have(const struct ack_interests *all, const struct leaf_entry *e);
 /* Announces the subjects under which a consumer of this server receives acks, or answers to flow control. */
 void announce_acks(struct leaf *l, struct slice reply);
 /* The same for a result of leaf_ack_prefix, without a delivery. */
 void announce_ack_route(struct leaf *l, struct slice prefix);
 bool announce_has_acks(struct leaf *l, struct slice subject);
-void announce_end(struct leaf *l);
-void leaf_account_unref(struct leaf_account *a); /* NULL allowed */
 
 /* ---- subs.c ---- */
 

@@ -115,6 +115,7 @@ struct leafs *leafs_new(const struct leaf_host *host, struct leaf_files *files)
 		.idle_sink = { &leafs_idle_sink_ops } };
 	list_init(&s->all);
 	list_init(&s->dialing);
+	fair_steps_init(&s->steps, s->io);
 	map_init(&s->accounts, host->auth->seed, leaf_account_key);
 	auth_init(&s->users, s->io, host->auth->seed);
 	auth_watch_add(host->auth, &s->watch);
@@ -185,6 +186,7 @@ void leafs_free(struct leafs *s)
 	auth_deinit(&s->users);
 	leaf_files_deinit(&s->files);
 	map_deinit(&s->accounts);
+	fair_steps_deinit(&s->steps);
 	ack_routes_deinit(&s->acks);
 	pull_tracker_deinit(&s->waiting_pulls);
 	sent_pulls_deinit(&s->pulls);

@@ -13,7 +13,7 @@
 #include "thebes/msg_trace.h"
 
 #define DENIAL_LINE_NS SECONDS(10)
-enum { PERMISSION_WORK = 2, RULE_BYTES_EACH_WORK = 64 };
+enum { PERMISSION_WORK = 2 };
 
 struct leaf_pick {
 	const struct msg *msg;        /* borrowed during router_publish; identifies the message */
@@ -262,6 +262,7 @@ static void leaf_prepare_reply(struct leaf *l, const struct msg *m, struct leaf_
 static void leaf_send(struct leaf *l, const struct leaf_pick *p, const struct msg *m)
 {
 	struct leaf_msg out;
+	if (announce_is_behind(l)) announce_catch_up(l, m->reply);
 	out.subject = m->to.n ? m->to : m->subject;
 	struct buf named_ack = { 0 };
 	if (out.subject.p[0] == '$') out.subject = object_subject_outside(out.subject);

@@ -69,7 +69,7 @@ static void leaf_sub_update(struct leaf_sub *s, uint32_t members, struct slice g
 	const bool has_new_guards = !slice_eq(buf_slice(&s->guards), guards);
 	buf_clear(&s->guards);
 	if (guards.n) buf_append_slice(&s->guards, guards);
-	router_weight_set(&s->sub, members);
+	if (members != s->sub.weight) router_weight_set(&s->sub, members);
 	if (has_new_guards) router_rights_changed(&s->sub);
 }
 
@@ -100,9 +100,10 @@ bool leaf_subs_drop(struct leaf *l)
 	struct leaf_sub *s;
 	size_t bytes = 0;
 	while (bytes < BYTES_MAX && (s = map_next(&l->subs, &l->subs_at)) != NULL) {
-		bytes += BYTES_EACH + s->key_bytes + l->home->open_count;
+		bytes += BYTES_EACH + s->key_bytes;
 		leaf_sub_free(s);
 	}
+	l->leafs->host.net->work += bytes / 4;
 	return bytes < BYTES_MAX;
 }
 

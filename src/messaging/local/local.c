@@ -141,7 +141,7 @@ bool local_send(struct local_client *c, const struct local_msg *m)
 		.payload = m->payload,
 		.from = &c->sink,
 		.account = c->account,
-		.flags = c->may_ack_early ? MSG_MAY_ACK_EARLY : 0 };
+		.flags = (c->may_ack_early ? MSG_MAY_ACK_EARLY : 0) | (c->is_urgent ? MSG_IS_URGENT : 0) };
 	if (m->header.n && header_has_owned(m->header, HEADER_EDGE_PUBLISH)) {
 		uint8_t *to = buf_reserve(&stripped, m->header.n + 2);
 		out.header = slice_of(to, header_strip(to, m->header, HEADER_EDGE_PUBLISH));

@@ -416,6 +416,13 @@ bool router_has_interest(struct router *r, struct slice subject, struct slice qu
 	return found;
 }
 
+static bool sub_is_congested(const struct sub *s)
+{
+	const struct sink_ops *ops = s->sink->ops;
+	if (ops->is_congested_for) return ops->is_congested_for(s->sink, s);
+	return ops->is_congested && ops->is_congested(s->sink);
+}
+
 static bool receivers_are_congested(struct router *r, struct slice subject, bool counts_backed_up)
 {
 	struct match *match = match_pin(r, subject);
@@ -424,8 +431,7 @@ static bool receivers_are_congested(struct router *r, struct slice subject, bool
 		const struct sub *s = r->slots[match->slots[i]];
 		if (s->subject.p[0] == '*' || s->subject.p[0] == '>') continue;
 		const struct sink_ops *ops = s->sink->ops;
-		is_congested = counts_backed_up && ops->is_backed_up ? ops->is_backed_up(s->sink)
-								     : ops->is_congested && ops->is_congested(s->sink);
+		is_congested = counts_backed_up && ops->is_backed_up ? ops->is_backed_up(s->sink) : sub_is_congested(s);
 		if (!is_congested) break;
 	}
 	match_unpin(r, match);
@@ -459,8 +465,7 @@ bool router_has_outside_api(struct router *r, struct slice subject)
 	bool found = false;
 	for (uint32_t i = 0; i < match->slot_count && !found; i++) {
 		const struct sub *s = r->slots[match->slots[i]];
-		found = sub_is_of_outside_api(s) &&
-			!(s->sink->ops->is_congested && s->sink->ops->is_congested(s->sink));
+		found = sub_is_of_outside_api(s) && !sub_is_congested(s);
 	}
 	match_unpin(r, match);
 	return found;

@@ -4,6 +4,7 @@
 #include "router_internal.h"
 
 #include "thebes/router_guards.h"
+#include "thebes/router_interest.h"
 
 enum { BUCKETS = 256 };
 
@@ -174,5 +175,30 @@ void router_interest_replay(struct router *r, struct interest_watch *w)
 		if (t->plain_local_count > 0) w->on_interest(w, t->pattern, SLICE_NULL, 1);
 		for (size_t k = 0; (g = map_next(&t->groups, &k)) != NULL;)
 			if (g->local_count > 0) w->on_interest(w, t->pattern, g->name, g->local_count);
+	}
+}
+
+void router_scan_advance(struct router_scan *scan, struct router *r, struct interest_watch *w, size_t count)
+{
+	for (; count && scan->at < r->slot_count; count--) {
+		const struct sub *s = r->slots[scan->at++];
+		if (s) w->on_sub(w, s, 0, sub_members_count(s));
+	}
+	scan->is_complete = scan->at == r->slot_count;
+}
+
+void router_interest_each(struct router *r, struct slice subject, router_interest_fn *each, void *arg)
+{
+	if (!subject_is_literal(subject)) return;
+	struct topic *literal = map_get(&r->topics, subject);
+	r->found_count = 0;
+	if (literal) found_add(r, literal);
+	(void)trie_find(r, subject);
+
+	for (size_t i = 0; i < r->found_count; i++) {
+		const struct topic *t = r->found[i];
+		const struct queue_group *g;
+		if (t->plain.count) each(arg, t->pattern, SLICE_NULL);
+		for (size_t k = 0; (g = map_next(&t->groups, &k)) != NULL;) each(arg, t->pattern, g->name);
 	}
 }

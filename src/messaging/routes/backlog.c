@@ -1,26 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* backlog — the output that waits for a route, and the publishers that wait for it to shrink. A route is one FIFO for
- * all accounts. All publishers wait while it holds three eighths of max_pending. The data of a stream waits much
- * earlier, at a window of its own: a bulk upload then delays other traffic only briefly, and never pauses a publisher
- * that sends little. */
+/* backlog — the output that waits for a route, and the publishers that wait for it to shrink. The frames of accounts
+ * pass through a fair queue (thebes/fair_queue.h) while the link is slow. The route's own frames, such as PINGs and
+ * credits, go ahead of it. A bridged route has no socket that fills, so its send window limits the unconfirmed bytes. */
 #include "cluster_internal.h"
 
 enum {
-	HALF_WINDOW_BYTES = 512 * 1024,
 	SATURATED_BYTES_MIN = 16 * 1024,
+	BRIDGE_WINDOW_BYTES_MIN = 128 * 1024,
 };
-#define RECEIVING_NS SECONDS(1) /* a saturated link delivers bytes at least this often */
+#define BRIDGE_PERIOD_NS MILLIS(400) /* longer than the round trip through the carrier */
+#define RECEIVING_NS SECONDS(1)      /* a saturated link delivers bytes at least this often */
 
-/* Counts the data of one key in halves. It is congested until the half before the last complete one has been sent. */
-struct route_window {
-	struct congestion congestion;
-	const struct route *route;     /* borrowed: the owner */
-	uint64_t older_end, newer_end; /* route.written_bytes at the ends of the last two complete halves */
-	int64_t sent_half_count;
-	size_t bytes; /* of the current half */
-};
-
-/* ---- the whole route ---- */
+/* ---- the queue ---- */
 
 static uint64_t route_idle_ns(const struct route *r)
 {
@@ -28,35 +19,110 @@ static uint64_t route_idle_ns(const struct route *r)
 	return bridge_is_backed_up(&r->bridge) ? io_now_ns(r->cluster->io) - r->bridge.progress_ns : 0;
 }
 
-static const struct route *route_of_congestion(const struct congestion *q)
+static struct route *route_of_queue(const struct fair_queue *q)
 {
-	return CONTAINER_OF((uintptr_t)q, struct route, congestion);
+	return CONTAINER_OF((uintptr_t)q, struct route, queue);
+}
+static uint64_t queue_idle_ns(const struct fair_queue *q) { return route_idle_ns(route_of_queue(q)); }
+static uint64_t queue_mark_bytes(const struct fair_queue *q) { return backlog_mark_bytes(route_of_queue(q)->cluster); }
+
+static void queue_send(struct fair_queue *q, struct slice frame, uint64_t stream)
+{
+	struct route *r = route_of_queue(q);
+	const struct slice body = slice_from(frame, FRAME_HEADER_BYTES);
+	if (route_is_bridged(r))
+		bridge_write(r, route_frame_kind_of(frame), &body, 1);
+	else
+		conn_write(&r->conn, frame);
+	if (stream) credits_use(r, stream, body.n);
 }
 
-static int64_t backlog_room_bytes(const struct congestion *q)
+void backlog_route_init(struct route *r)
 {
-	const struct route *r = route_of_congestion(q);
-	return (int64_t)backlog_mark_bytes(r->cluster) - (int64_t)route_pending_bytes(r);
+	static const struct fair_queue_ops ops = { queue_send, queue_mark_bytes, queue_idle_ns, CONGESTION_OF_ROUTE };
+	fair_queue_init(&r->queue, &ops, route_is_bridged(r) ? NULL : &r->conn, r->cluster->host.memory, r->subs.seed);
 }
 
-static uint64_t backlog_idle_ns(const struct congestion *q) { return route_idle_ns(route_of_congestion(q)); }
-
-static int64_t backlog_drained_bytes(const struct congestion *q)
+static bool bridge_has_room(struct route *r)
 {
-	const struct route *r = route_of_congestion(q);
-	return (int64_t)r->written_bytes - (int64_t)route_pending_bytes(r);
+	const struct bridge *b = &r->bridge;
+	const struct send_window_bounds bounds = { BRIDGE_PERIOD_NS, BRIDGE_WINDOW_BYTES_MIN,
+		u64_max(BRIDGE_WINDOW_BYTES_MIN, backlog_mark_bytes(r->cluster) / 2) };
+	send_window_update(&r->queue.window, bounds, io_now_ns(r->cluster->io), b->confirmed_bytes);
+	return b->sent_bytes - b->confirmed_bytes < r->queue.window.bytes;
 }
 
-const struct congestion_ops backlog_congestion_ops = { backlog_room_bytes, backlog_idle_ns, backlog_drained_bytes };
+bool backlog_may_bypass(struct route *r)
+{
+	if (r->state != ROUTE_OPEN || r->channel != CLUSTER_MESSAGES) return true;
+	return route_is_bridged(r) ? r->queue.bytes == 0 && bridge_has_room(r) : fair_queue_may_bypass(&r->queue);
+}
+
+void backlog_send(struct route *r, const struct lane_label *label, enum route_frame_kind kind,
+	const struct slice *parts, unsigned count)
+{
+	size_t body_bytes = 0;
+	for (unsigned i = 0; i < count; i++) body_bytes += parts[i].n;
+	if (backlog_may_bypass(r)) {
+		route_write(r, kind, parts, count);
+		if (label->stream) credits_use(r, label->stream, body_bytes);
+		return;
+	}
+
+	uint8_t header[FRAME_HEADER_BYTES];
+	route_frame_header(header, kind, parts, count);
+	route_count_written(r, kind, sizeof header + body_bytes);
+	const bool is_in_stream_lane = fair_queue_add(&r->queue, label, slice_of(header, sizeof header), parts, count);
+	/* Streams share credits, so a frame that waits behind a burst must not hold any. */
+	if (label->stream && is_in_stream_lane) credits_reserve(r, label->stream, body_bytes);
+}
+
+void backlog_on_confirmed(struct route *r)
+{
+	while (r->queue.bytes && bridge_has_room(r)) fair_queue_send_next(&r->queue);
+}
+
+void backlog_flush(struct route *r)
+{
+	LIST_EACH (at, &r->cluster->routes) {
+		struct route *carried = CONTAINER_OF(at, struct route, link);
+		if (carried->bridge.carrier == r) fair_queue_send_all(&carried->queue);
+	}
+	fair_queue_send_all(&r->queue);
+}
 
 void backlog_route_closed(struct route *r)
 {
-	congestion_deinit(&r->congestion);
-	for (unsigned i = 0; r->windows && i < ROUTE_WINDOW_COUNT; i++) congestion_deinit(&r->windows[i].congestion);
-	mem_free(r->windows);
-	r->windows = NULL;
+	fair_queue_clear(&r->queue);
 	credits_route_closed(r);
 	holds_route_closed(r);
+}
+
+/* ---- for the owner ---- */
+
+bool cluster_send_in_lane(struct cluster *c, struct slice node_id, const struct lane_label *label,
+	const struct slice *parts, unsigned count, size_t pending_max)
+{
+	struct route *r = route_find(c, node_id, CLUSTER_MESSAGES);
+	if (!r) return false;
+
+	if (route_pending_bytes(r) > pending_max) {
+		size_t bytes = 0;
+		for (unsigned i = 0; i < count; i++) bytes += parts[i].n;
+		if (route_idle_ns(r) >= CONGESTION_STALL_NS || !fair_queue_is_light(&r->queue, label, bytes))
+			return false;
+	}
+	backlog_send(r, label, ROUTE_DATA, parts, count);
+	return true;
+}
+
+struct congestion *cluster_congestion(struct cluster *c, struct slice node_id, const struct lane_label *label)
+{
+	struct route *r = route_find(c, node_id, CLUSTER_MESSAGES);
+	if (!r) return NULL;
+
+	struct congestion *queue = label->stream ? credits_congestion(r, label->stream) : NULL;
+	return queue ? queue : fair_queue_congestion(&r->queue, label);
 }
 
 static bool route_is_receiving(const struct route *r)
@@ -96,63 +162,4 @@ bool cluster_sample_saturation(struct cluster *c, struct slice node_id)
 		r->saturated_until_ns = now + CONGESTION_STALL_NS; /* buffers on the way hide the end of a backlog */
 	r->sampled_sent_bytes = sent_bytes;
 	return now < r->saturated_until_ns || route_is_receiving(r);
-}
-
-/* ---- windows ---- */
-
-static const struct route_window *window_of_congestion(const struct congestion *q)
-{
-	return CONTAINER_OF((uintptr_t)q, struct route_window, congestion);
-}
-
-/* Returns the bytes that the route has to send until the older half is gone; 0 or less if it is. */
-static int64_t window_excess_bytes(const struct route_window *w)
-{
-	return (int64_t)route_pending_bytes(w->route) - (int64_t)(w->route->written_bytes - w->older_end);
-}
-
-static int64_t window_room_bytes(const struct congestion *q)
-{
-	const struct route_window *w = window_of_congestion(q);
-	const int64_t excess_bytes = w->older_end ? window_excess_bytes(w) : 0;
-	if (excess_bytes > 0) return -excess_bytes;
-	return w->bytes < HALF_WINDOW_BYTES ? (int64_t)(HALF_WINDOW_BYTES - w->bytes) : 1;
-}
-
-static uint64_t window_idle_ns(const struct congestion *q) { return route_idle_ns(window_of_congestion(q)->route); }
-
-static int64_t window_drained_bytes(const struct congestion *q)
-{
-	return window_of_congestion(q)->sent_half_count * HALF_WINDOW_BYTES;
-}
-
-static struct route_window *window_get(struct route *r, uint64_t key)
-{
-	static const struct congestion_ops ops = { window_room_bytes, window_idle_ns, window_drained_bytes };
-	if (!r->windows) {
-		r->windows = mem_alloc(ROUTE_WINDOW_COUNT * sizeof *r->windows);
-		for (unsigned i = 0; i < ROUTE_WINDOW_COUNT; i++)
-			r->windows[i] = (struct route_window) { .congestion.ops = &ops, .route = r };
-	}
-	return &r->windows[key % ROUTE_WINDOW_COUNT];
-}
-
-struct congestion *cluster_note_sent(struct cluster *c, struct slice node_id, uint64_t key, size_t bytes)
-{
-	struct route *r = route_find(c, node_id, CLUSTER_MESSAGES);
-	if (!r) return NULL;
-
-	struct route_window *w = window_get(r, key);
-	w->bytes += bytes;
-	if (w->bytes >= HALF_WINDOW_BYTES && window_room_bytes(&w->congestion) > 0) {
-		w->sent_half_count += w->older_end != 0;
-		w->older_end = w->newer_end;
-		w->newer_end = r->written_bytes;
-		w->bytes = 0;
-	}
-
-	struct congestion *of_receiver = bytes ? credits_use(r, (unsigned)(key % ROUTE_WINDOW_COUNT), bytes) : NULL;
-	if (of_receiver) return of_receiver;
-	if (backlog_room_bytes(&r->congestion) <= 0) return &r->congestion;
-	return window_room_bytes(&w->congestion) <= 0 ? &w->congestion : NULL;
 }

@@ -21,7 +21,7 @@ static void bridge_send(struct route *direct, const struct route_bridge *b, cons
 	struct slice few[16], *all = count < COUNT_OF(few) ? few : mem_alloc((count + 1) * sizeof *all);
 	all[0] = route_bridge_encode(head, b);
 	for (unsigned i = 0; i < count; i++) all[i + 1] = parts[i];
-	route_write(direct, ROUTE_BRIDGE, all, count + 1);
+	backlog_send(direct, &(struct lane_label) { 0 }, ROUTE_BRIDGE, all, count + 1);
 	if (all != few) mem_free(all);
 }
 
@@ -54,6 +54,7 @@ static struct route *bridge_route_new(struct route *carrier, struct slice node_i
 	r->addr = carrier->addr;
 	r->node_id = text_copy(node_id);
 	r->bridge = (struct bridge) { .carrier = carrier, .session = session };
+	backlog_route_init(r);
 	return r;
 }
 
@@ -138,6 +139,7 @@ static void bridge_confirm(struct route *r, uint64_t offset)
 {
 	r->bridge.confirmed_bytes = u64_min(offset, r->bridge.sent_bytes);
 	r->bridge.progress_ns = io_now_ns(r->cluster->io);
+	backlog_on_confirmed(r);
 }
 
 void bridge_on_frame(struct route *carrier, struct slice body)

@@ -7,6 +7,7 @@
 #include "thebes/cluster.h"
 #include "thebes/congestion.h"
 #include "thebes/dial.h"
+#include "thebes/fair_queue.h"
 #include "thebes/peer_hosts.h"
 
 /* Returns an owned copy with a NUL. */
@@ -143,8 +144,7 @@ struct route {
 	uint64_t written_bytes;     /* of all frames so far */
 	int64_t sampled_sent_bytes; /* those that the other node had at the last cluster_sample_saturation */
 	uint64_t saturated_until_ns;
-	struct congestion congestion;
-	struct route_window *windows;  /* owned; NULL until it carries data of a stream */
+	struct fair_queue queue;
 	struct route_credits *credits; /* owned; NULL until it needs them */
 	struct route_holds *holds;     /* the same */
 };
@@ -167,9 +167,10 @@ struct route *route_find_direct(const struct cluster *c, struct slice node_id, e
 /* Returns the bytes that wait to be sent; for a bridged route, all that the other side has not confirmed. */
 size_t route_pending_bytes(const struct route *r);
 void route_on_frame(struct route *r, const struct route_frame *f);
-/* Writes a frame; drops it if the route is not open. */
+/* Writes a frame ahead of the backlog; drops it if the route is not open. Frames of accounts use backlog_send. */
 void route_write(struct route *r, enum route_frame_kind kind, const struct slice *parts, unsigned count);
-/* The same with the body in cluster.body. */
+void route_count_written(struct route *r, enum route_frame_kind kind, size_t frame_bytes);
+/* Like route_write, with the body in cluster.body. */
 void route_write_body(struct route *r, enum route_frame_kind kind);
 
 /* ---- hello.c: who the other side is, and whether it may join ---- */
@@ -280,11 +281,18 @@ static inline bool permissions_let_msg_pass(
 
 /* ---- backlog.c ---- */
 
-extern const struct congestion_ops backlog_congestion_ops;
+void backlog_route_init(struct route *r); /* again when a new route becomes a bridged one */
 /* Returns the pending bytes at which publishers wait. It is below the half at which deliveries pause, so that a burst
  * of core messages cannot starve consumers. */
 static inline uint64_t backlog_mark_bytes(const struct cluster *c) { return c->host.conf->max_pending_bytes / 8 * 3; }
-void backlog_route_closed(struct route *r); /* resumes the publishers that wait for it */
+/* Returns true if no frame waits and the link has room, so that the next one needs no label. */
+bool backlog_may_bypass(struct route *r);
+/* Writes a frame, or queues it at the place of its label. */
+void backlog_send(struct route *r, const struct lane_label *label, enum route_frame_kind kind,
+	const struct slice *parts, unsigned count);
+void backlog_on_confirmed(struct route *r); /* of a bridged route */
+void backlog_flush(struct route *r);        /* passes on all frames, before the route closes */
+void backlog_route_closed(struct route *r); /* drops its frames, and resumes the publishers that wait for it */
 
 /* ---- unsent.c ---- */
 
@@ -295,8 +303,12 @@ void unsent_count_as_dropped(struct route *r); /* when an open route closes, bef
 
 /* ---- credits.c ---- */
 
-/* Counts a message that was just written. Returns the queue for which its publisher should wait, or NULL. */
-struct congestion *credits_use(struct route *r, unsigned window, size_t bytes);
+/* Deducts a queued frame of the stream from its credit, until credits_use counts it. */
+void credits_reserve(struct route *r, uint64_t stream, size_t bytes);
+/* Counts a frame of the stream that was just written, so reports are in the order of the frames on the wire. */
+void credits_use(struct route *r, uint64_t stream, size_t bytes);
+/* Returns the queue for which the stream's publishers should wait, or NULL. */
+struct congestion *credits_congestion(struct route *r, uint64_t stream);
 void credits_write(struct route *r, enum route_frame_kind kind, unsigned window, uint64_t bytes);
 void credits_on_data(struct route *r); /* before the owner gets the frame */
 void credits_on_frame(struct route *r, const struct route_frame *f);

@@ -23,6 +23,7 @@ struct credit_out {
 	struct congestion congestion;
 	const struct route *route; /* borrowed: the owner */
 	uint64_t used_bytes, reported_bytes, limit_bytes;
+	uint64_t queued_bytes; /* wait in stream lanes, and will be used soon */
 	uint64_t exhausted_ns;
 };
 
@@ -59,7 +60,7 @@ static const struct credit_out *credit_of_congestion(const struct congestion *q)
 static int64_t credit_room_bytes(const struct congestion *q)
 {
 	const struct credit_out *out = credit_of_congestion(q);
-	return (int64_t)out->limit_bytes - (int64_t)out->used_bytes;
+	return (int64_t)out->limit_bytes - (int64_t)(out->used_bytes + out->queued_bytes);
 }
 
 /* A receiver that withholds credit repeats it. Credit that waits behind other traffic must not pause anyone for long. */
@@ -93,20 +94,38 @@ static struct route_credits *credits_get(struct route *r)
 	return credits;
 }
 
-struct congestion *credits_use(struct route *r, unsigned window, size_t bytes)
+static void credit_count(struct credit_out *out, uint64_t used_bytes, uint64_t queued_bytes)
 {
-	ASSERT(window < ROUTE_WINDOW_COUNT);
+	const bool had_room = congestion_has_room(&out->congestion);
+	out->used_bytes = used_bytes;
+	out->queued_bytes = queued_bytes;
+	if (had_room && !congestion_has_room(&out->congestion)) out->exhausted_ns = io_now_ns(out->route->cluster->io);
+}
+
+void credits_reserve(struct route *r, uint64_t stream, size_t bytes)
+{
+	struct credit_out *out = &credits_get(r)->out[stream % ROUTE_WINDOW_COUNT];
+	credit_count(out, out->used_bytes, out->queued_bytes + MESSAGE_COST_BYTES + bytes);
+}
+
+void credits_use(struct route *r, uint64_t stream, size_t bytes)
+{
+	const unsigned window = (unsigned)(stream % ROUTE_WINDOW_COUNT);
+	const uint64_t cost_bytes = MESSAGE_COST_BYTES + bytes;
 	struct credit_out *out = &credits_get(r)->out[window];
 	ASSERT(out->used_bytes - out->reported_bytes < USED_STEP_BYTES); /* else the receiver may never grant more */
-	const bool had_room = out->used_bytes < out->limit_bytes;
-	out->used_bytes += MESSAGE_COST_BYTES + bytes;
-	if (had_room && out->used_bytes >= out->limit_bytes) out->exhausted_ns = io_now_ns(r->cluster->io);
+	credit_count(out, out->used_bytes + cost_bytes, out->queued_bytes - u64_min(out->queued_bytes, cost_bytes));
 
 	if (out->used_bytes - out->reported_bytes >= USED_STEP_BYTES) {
 		out->reported_bytes = out->used_bytes;
 		credits_write(r, ROUTE_USED, window, out->used_bytes);
 	}
-	return congestion_needs_wait(&out->congestion) ? &out->congestion : NULL;
+}
+
+struct congestion *credits_congestion(struct route *r, uint64_t stream)
+{
+	struct congestion *queue = r->credits ? &r->credits->out[stream % ROUTE_WINDOW_COUNT].congestion : NULL;
+	return queue && congestion_needs_wait(queue) ? queue : NULL;
 }
 
 /* ---- the receiver ---- */

@@ -43,29 +43,36 @@ static void forward_count_cut(struct route *r, const struct msg *m, const char *
 		SLICE_FMT(slice_first(m->subject, LOGGED_BYTES_MAX)), r->node_name, why);
 }
 
-static bool forward_is_congested(struct sink *sink)
+static bool forward_pauses_deliveries(struct route *r, struct lane_owner *owner)
 {
-	const struct route *r = CONTAINER_OF(sink, struct route, sink);
-	uint64_t limit = r->cluster->host.conf->max_pending_bytes / 2;
-	if (r->state != ROUTE_OPEN) return true; /* its interest is about to be removed */
-	return (route_is_bridged(r) || conn_pending_bytes_max(&r->conn) > limit) && route_pending_bytes(r) > limit;
+	return fair_queue_pauses_deliveries(&r->queue, owner, r->cluster->host.conf->max_pending_bytes / 2);
 }
 
-/* Returns true if the message may still be added. Publishers wait for a slow route. A stalled one slows them
- * down until it is full. */
+static bool forward_is_congested(struct sink *sink, const struct sub *s)
+{
+	struct route *r = CONTAINER_OF(sink, struct route, sink);
+	if (r->state != ROUTE_OPEN) return true; /* its interest is about to be removed */
+	return forward_pauses_deliveries(
+		r, &CONTAINER_OF((uintptr_t)s, struct remote_sub, sub)->account->account->lanes);
+}
+
+/* Returns true if the message may still be added. The publishers of a backlog wait for a slow route. A stalled one slows
+ * them down until it is full. */
 static bool forward_has_space(struct route *r, const struct msg *m, size_t bytes)
 {
-	uint64_t limit = r->cluster->host.conf->max_pending_bytes;
-	if (!route_is_bridged(r) && conn_pending_bytes_max(&r->conn) + bytes <= backlog_mark_bytes(r->cluster))
+	const struct conf *conf = r->cluster->host.conf;
+	if (!route_is_bridged(r) && conn_pending_bytes_max(&r->conn) + bytes <= backlog_mark_bytes(r->cluster) / 2)
 		return true;
-	if (m->flags & MSG_RECEIPT || (m->to.n && !forward_is_congested(&r->sink))) return true;
-	size_t pending = route_pending_bytes(r) + bytes;
-	const bool slows =
-		pending <= limit ? !congestion_has_room(&r->congestion) : congestion_needs_wait(&r->congestion);
-	if (slows && !r->cluster->host.conf->no_fast_producer_stall) msg_slow_publisher(m, &r->congestion);
-	if (pending <= limit) return true;
-	forward_count_dropped(r);
-	return false;
+	const struct lane_label label = msg_lane(m, false);
+	if (m->flags & (MSG_RECEIPT | MSG_IS_URGENT) || (m->to.n && !forward_pauses_deliveries(r, label.owner)))
+		return true;
+
+	const bool fits = route_pending_bytes(r) + bytes <= conf->max_pending_bytes ||
+			  fair_queue_is_light(&r->queue, &label, bytes);
+	struct congestion *queue = conf->no_fast_producer_stall ? NULL : fair_queue_congestion(&r->queue, &label);
+	if (queue && (fits || congestion_needs_wait(queue))) msg_slow_publisher(m, queue);
+	if (!fits) forward_count_dropped(r);
+	return fits;
 }
 
 static struct sink_leaf forward_leaf(struct sink *sink, const struct sub *s)
@@ -201,7 +208,12 @@ static void forward_send(struct cluster *c, const struct forward_pick *first, co
 	if (mark.p) buf_deinit(&mark);
 	const struct slice parts[] = { buf_slice(&c->body), out.header, m->payload };
 	const uint64_t written_bytes = r->written_bytes;
-	route_write(r, ROUTE_MESSAGE, parts, COUNT_OF(parts));
+	if (m->flags & MSG_IS_URGENT || backlog_may_bypass(r)) {
+		route_write(r, ROUTE_MESSAGE, parts, COUNT_OF(parts));
+	} else {
+		const struct lane_label label = msg_lane(m, false);
+		backlog_send(r, &label, ROUTE_MESSAGE, parts, COUNT_OF(parts));
+	}
 	if (!m->to.n && !(m->flags & MSG_RECEIPT)) r->unsent.core_bytes += r->written_bytes - written_bytes;
 	if (m->trace) buf_deinit(&traced_header);
 	r->stats.out_msgs++;
@@ -246,7 +258,7 @@ const struct sink_ops forward_sink_ops = { .deliver = forward_deliver,
 	.print_guard = forward_print_guard,
 	.audience = forward_audience,
 	.leaf = forward_leaf,
-	.is_congested = forward_is_congested };
+	.is_congested_for = forward_is_congested };
 
 /* ---- from other nodes ---- */
 

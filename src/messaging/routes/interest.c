@@ -24,6 +24,7 @@ static void interest_send(struct cluster_account *a, const struct route_interest
 {
 	struct cluster *c = a->cluster;
 	struct route_interest sent = *i;
+	const struct lane_label label = { .owner = &a->account->lanes, .kind = LANE_INTEREST };
 	if (i->account.n > UINT16_MAX || i->subject.n > UINT16_MAX || i->queue.n > UINT16_MAX) {
 		diag_warn_seldom(c->diag,
 			"The subscription to \"%.*s\" gets no messages from other nodes: its subject, queue or account "
@@ -40,7 +41,8 @@ static void interest_send(struct cluster_account *a, const struct route_interest
 		if (c->replay_to && c->replay_to != r) continue;
 		buf_clear(&c->body);
 		route_interest_append(&c->body, &sent);
-		route_write_body(r, ROUTE_INTEREST);
+		const struct slice body = buf_slice(&c->body);
+		backlog_send(r, &label, ROUTE_INTEREST, &body, 1);
 	}
 }
 

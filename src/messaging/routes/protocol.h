@@ -59,6 +59,10 @@ struct route_frame {
 };
 enum frame_result { FRAME_COMPLETE, FRAME_INCOMPLETE, FRAME_DAMAGED, FRAME_TOO_LARGE, FRAME_UNKNOWN };
 enum frame_result route_frame_parse(struct slice in, size_t body_bytes_max, struct route_frame *out);
+static inline enum route_frame_kind route_frame_kind_of(struct slice frame)
+{
+	return (enum route_frame_kind)frame.p[8];
+}
 /* Writes the header of a frame whose body is the concatenation of `parts`. */
 void route_frame_header(
 	uint8_t to[FRAME_HEADER_BYTES], enum route_frame_kind kind, const struct slice *parts, unsigned count);

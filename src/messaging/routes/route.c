@@ -95,6 +95,7 @@ void route_close(struct route *r, const char *why)
 
 void route_close_flushed(struct route *r, const char *why)
 {
+	backlog_flush(r);
 	if (r->state != ROUTE_CLOSED) route_detach(r, why);
 	if (!route_is_bridged(r)) conn_close_flushed(&r->conn);
 }
@@ -134,16 +135,20 @@ static void route_on_closed(struct conn *conn)
 
 /* ---- output ---- */
 
+void route_count_written(struct route *r, enum route_frame_kind kind, size_t frame_bytes)
+{
+	r->written_bytes += frame_bytes;
+	if (kind != ROUTE_MESSAGE && kind != ROUTE_DATA) return;
+	r->unsent.msgs++;
+	r->unsent.bytes += frame_bytes;
+}
+
 void route_write(struct route *r, enum route_frame_kind kind, const struct slice *parts, unsigned count)
 {
 	uint8_t header[FRAME_HEADER_BYTES];
 	size_t bytes = sizeof header;
 	for (unsigned i = 0; i < count; i++) bytes += parts[i].n;
-	r->written_bytes += bytes;
-	if (kind == ROUTE_MESSAGE || kind == ROUTE_DATA) {
-		r->unsent.msgs++;
-		r->unsent.bytes += bytes;
-	}
+	route_count_written(r, kind, bytes);
 	if (r->bridge.carrier) bridge_write(r, kind, parts, count);
 	if (!conn_is_open(&r->conn)) return;
 	route_frame_header(header, kind, parts, count);
@@ -170,8 +175,11 @@ void route_write_body(struct route *r, enum route_frame_kind kind)
 
 size_t route_pending_bytes(const struct route *r)
 {
-	return route_is_bridged(r) ? r->bridge.sent_bytes - r->bridge.confirmed_bytes : conn_pending_bytes(&r->conn);
+	if (!route_is_bridged(r)) return conn_pending_bytes(&r->conn);
+	return r->queue.bytes + r->bridge.sent_bytes - r->bridge.confirmed_bytes;
 }
+
+static void route_on_drain(struct conn *conn) { fair_queue_on_drain(&CONTAINER_OF(conn, struct route, conn)->queue); }
 
 /* ---- input ---- */
 
@@ -404,6 +412,7 @@ static size_t route_on_data(struct conn *conn, const uint8_t *p, size_t n)
 static const struct conn_ops route_conn_ops = {
 	.on_data = route_on_data,
 	.on_end = route_on_end,
+	.on_drain = route_on_drain,
 	.on_closed = route_on_closed,
 	.is_always_read = true,
 };
@@ -453,11 +462,10 @@ struct route *route_new(struct cluster *c, enum route_state state)
 	r->cluster = c;
 	r->state = state;
 	r->sink.ops = &forward_sink_ops;
-	r->congestion.ops = &backlog_congestion_ops;
-	r->congestion.kind = CONGESTION_OF_ROUTE;
 	r->timer.fire = route_timer_fired;
 	r->start_wall_ns = io_wall_ns(c->io);
 	map_init(&r->subs, io_random_u64(c->io), remote_sub_key);
+	backlog_route_init(r);
 	list_push_back(&c->routes, &r->link);
 	io_timer_start(c->io, &r->timer, route_opening_ns(c));
 	return r;

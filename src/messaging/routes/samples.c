@@ -12,7 +12,7 @@ static struct link_sample route_sample(const struct route *r)
 	if (route_is_bridged(r)) {
 		s.carrier = slice_of_str(r->bridge.carrier->node_name);
 		s.input_bytes = r->bridge.received_bytes;
-		s.output_bytes = r->bridge.sent_bytes;
+		s.output_bytes = r->bridge.sent_bytes + r->queue.bytes;
 		s.pending_bytes = bridge_is_backed_up(&r->bridge) ? route_pending_bytes(r) : 0;
 		return s;
 	}

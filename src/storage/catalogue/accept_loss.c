@@ -16,7 +16,7 @@
 static void catalogue_exchange_state(struct catalogue *catalogue, struct catalogue *reloaded)
 {
 	EXCHANGE(struct map, rows);
-	EXCHANGE(struct row_order, order);
+	EXCHANGE(struct sorted_array, order);
 	EXCHANGE(struct schema_table *, schemas);
 	EXCHANGE(struct user_table *, users);
 	EXCHANGE(struct object_table *, objects.table);

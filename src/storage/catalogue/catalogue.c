@@ -7,6 +7,7 @@
  * 'u' + name = a user (users.h); 'o' + … = an object (object_table.h). */
 #include "catalogue_internal.h"
 #include "thebes/catalogue_loss.h"
+#include "thebes/catalogue_search.h"
 
 enum { CATALOGUE_VERSION = 1 };
 
@@ -79,7 +80,7 @@ static enum err catalogue_apply_set(struct catalogue *catalogue, const struct ca
 	if (in->group < catalogue->next_group)
 		return ERR_EXISTS; /* the id was assigned: an earlier leader proposed this row */
 	struct row *r = row_put(&catalogue->rows, in);
-	row_order_add(&catalogue->order, r);
+	sorted_array_put(&catalogue->order, row_map_key, r);
 	catalogue->next_group = in->group + 1;
 	if (catalogue->serving) catalogue->ops->added(catalogue->arg, &r->pub);
 	return OK;
@@ -107,7 +108,7 @@ static enum err catalogue_apply_delete(struct catalogue *catalogue, const struct
 	note_deleted_group(catalogue, r->pub.group);
 	const struct row *removed = map_del(&catalogue->rows, row_map_key(r));
 	ASSERT(removed == r);
-	row_order_remove(&catalogue->order, r);
+	sorted_array_del(&catalogue->order, row_map_key, r);
 	row_free(r);
 	return OK;
 }
@@ -404,7 +405,7 @@ static enum err catalogue_on_take(void *owner, struct group_load *l)
 	}
 	rows_free(&catalogue->rows);
 	catalogue->rows = r->rows;
-	row_order_replace(&catalogue->order, &catalogue->rows);
+	sorted_array_fill(&catalogue->order, &catalogue->rows);
 	schema_table_free(catalogue->schemas);
 	catalogue->schemas = r->schemas;
 	user_table_free(catalogue->users);
@@ -587,7 +588,7 @@ void catalogue_free(struct catalogue *catalogue)
 	user_table_free(catalogue->users);
 	object_table_free(catalogue->objects.table);
 	while (list_pop_front(&catalogue->objects.watches)) continue;
-	mem_free(catalogue->order.rows);
+	sorted_array_deinit(&catalogue->order);
 	mem_free(catalogue->deleted_groups);
 	mem_free(catalogue);
 }
@@ -627,4 +628,22 @@ const struct catalogue_stream *catalogue_find(
 {
 	const struct row *r = row_find(&catalogue->rows, account, name);
 	return r ? &r->pub : NULL;
+}
+
+void catalogue_search(const struct catalogue *catalogue, catalogue_each_fn *selects, catalogue_each_fn *each, void *arg)
+{
+	const struct sorted_array *order = &catalogue->order;
+	const size_t count = order->count;
+	ASSERT(count == catalogue->rows.count);
+	for (size_t i = 0; i < count; i++) {
+		const struct catalogue_stream *row = &((const struct row *)order->items[i])->pub;
+		bool goes_on = (selects && !selects(arg, row)) || each(arg, row);
+		ASSERT(order->count == count); /* `each` must not change the catalogue */
+		if (!goes_on) return;
+	}
+}
+
+void catalogue_each(const struct catalogue *catalogue, catalogue_each_fn *each, void *arg)
+{
+	catalogue_search(catalogue, NULL, each, arg);
 }

@@ -8,20 +8,14 @@
 #include "schemas.h"
 #include "users.h"
 
+#include "thebes/sorted_array.h"
+
 struct row {
 	struct catalogue_stream pub;
 	char *account, *name, *config; /* owned */
 	struct buf key;                /* account, NUL, name */
 	enum { ROW_NEW, ROW_CAPTURED, ROW_STORED } where;
 };
-
-struct row_order {
-	struct row **rows; /* owned array of borrowed rows, by key */
-	size_t count, cap;
-};
-void row_order_add(struct row_order *order, struct row *r);
-void row_order_remove(struct row_order *order, struct row *r);
-void row_order_replace(struct row_order *order, const struct map *rows);
 
 enum { OBJECT_KINDS_MAX = 64 };
 
@@ -48,9 +42,9 @@ struct catalogue {
 	const struct catalogue_ops *ops;
 	void *arg;
 	struct group *group;
-	struct map rows;        /* of owned struct row, by key */
-	struct row_order order; /* the same rows */
-	struct list requests;   /* of catalogue_call in flight */
+	struct map rows;           /* of owned struct row, by key */
+	struct sorted_array order; /* the same rows */
+	struct list requests;      /* of catalogue_call in flight */
 	struct catalogue_members members;
 	struct schema_table *schemas; /* owned */
 	struct user_table *users;     /* owned */

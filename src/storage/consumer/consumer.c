@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One consumer: creates and frees it, sets its configuration, and marks it for later work. */
+#include "claims.h"
 #include "delivery/delivery.h"
 #include "delivery/lifecycle.h"
 #include "delivery/where.h"
@@ -48,9 +49,25 @@ uint64_t consumer_config_memory_bytes(const struct consumer_config *config)
 	return bytes;
 }
 
+static void consumer_enter_indexes(struct consumer *c)
+{
+	(void)map_put(&c->set->by_name, c);
+	if (!c->config.direct) sorted_array_put(&c->set->listed, c->set->by_name.key_of, c);
+	claims_add_consumer(c);
+}
+
+static void consumer_leave_indexes(struct consumer *c)
+{
+	if (c->name.n == 0) return;
+	if (map_get(&c->set->by_name, c->name) == c) (void)map_del(&c->set->by_name, c->name);
+	sorted_array_del(&c->set->listed, c->set->by_name.key_of, c);
+	claims_remove_consumer(c);
+	if (c->set->listed.count == 0) sorted_array_deinit(&c->set->listed);
+}
+
 void consumer_set_config(struct consumer *c, struct consumer_config *taken)
 {
-	if (c->name.n) (void)map_del(&c->set->by_name, c->name);
+	consumer_leave_indexes(c);
 	c->set->direct_count += (uint64_t)taken->direct - c->config.direct;
 	c->set->source_count += (uint64_t)consumer_serves_source(taken) - consumer_serves_source(&c->config);
 	c->set->owned_count += (uint64_t)(taken->annotation != NULL) - (c->config.annotation != NULL);
@@ -70,7 +87,7 @@ void consumer_set_config(struct consumer *c, struct consumer_config *taken)
 	mem_free(c->filters);
 	c->filters = mem_alloc((c->config.filter_count + 1) * sizeof *c->filters);
 	for (size_t i = 0; i < c->config.filter_count; i++) c->filters[i] = slice_of_str(c->config.filters[i]);
-	(void)map_put(&c->set->by_name, c);
+	consumer_enter_indexes(c);
 	interest_begin(c);
 	lanes_restart(c);
 	order_configure(c);
@@ -112,7 +129,7 @@ void consumer_free(struct consumer *c)
 	ASSERT(c->set->local_count >= c->config.is_local);
 	c->set->local_count -= c->config.is_local;
 	c->set->owned_count -= c->config.annotation != NULL;
-	if (c->name.n && map_get(&c->set->by_name, c->name) == c) (void)map_del(&c->set->by_name, c->name);
+	consumer_leave_indexes(c);
 	list_remove(&c->link_by_id);
 	(void)map_del(&c->set->by_number, slice_of(&c->id, sizeof c->id));
 	list_remove_if_linked(&c->link_by_dirty);

@@ -18,7 +18,9 @@
 #include "consumer_config.h"
 #include "thebes/consumer_status.h"
 #include "thebes/dead_letters.h"
+#include "thebes/sorted_array.h"
 #include "thebes/state.h"
+#include "thebes/subject_index.h"
 #include "thebes/tracing.h"
 
 enum pending_ending {    /* how a pending message ends; the values are stored in records */
@@ -339,6 +341,7 @@ struct consumer {
 	uint64_t memory_bytes;
 	struct slice *filters;             /* owned slices over config.filters */
 	struct filter_set *filter_set;     /* NULL: no configuration yet */
+	struct indexed_subject *claimed;   /* owned: its part of claims.filters */
 	struct buf ack_prefix;             /* `$JS.ACK.<stream>.<consumer>.`, made on first use */
 	struct retry_delays *retry_delays; /* owned; NULL: none */
 	struct buf lease_header;           /* of its deliveries; empty: their leases are not renewed */
@@ -403,7 +406,8 @@ struct consumers {
 	struct tracer *tracer;             /* borrowed; NULL: no spans are exported */
 	struct consumer_trash *trash;      /* borrowed; may be NULL */
 	struct account *account;
-	struct map by_name; /* struct consumer (owned) */
+	struct map by_name;         /* struct consumer (owned) */
+	struct sorted_array listed; /* the same by name, without direct consumers */
 	struct list by_id;
 	uint64_t direct_count, owned_count, source_count, local_count; /* of by_name */
 	uint64_t memory_bytes;                                         /* the same; an estimate */
@@ -419,7 +423,14 @@ struct consumers {
 	const struct interest_head *empty_head;
 	struct list off_filter; /* consumers with pending messages that their filters may not match */
 	struct list dirty;
-	struct list creates;     /* struct consumer_req in progress */
+	struct list creates;                                  /* struct consumer_req in progress */
+	struct claims {                                       /* claims.c */
+		struct map by_name;                           /* struct claim (borrowed) */
+		struct list all;                              /* the same */
+		struct subject_index filters, coming_filters; /* of a work queue: of its consumers, and of claims */
+		bool has_filters;                             /* `filters` is maintained */
+		uint64_t deletion_count, reset_count;         /* requests in progress */
+	} claims;
 	struct list handed_over; /* of struct request: between the two records of a rewind */
 	struct map gaps;         /* gap.c: of struct gap (owned) */
 	uint32_t id_next;
@@ -446,8 +457,9 @@ struct consumers {
 	struct sorted_map withheld; /* cancel.c: by sequence, the number of requests (owned) */
 	void *wake_arg;
 	int64_t max_consumers, max_ack_pending, max_request_batch; /* of the account; <= 0: no limit */
-	uint64_t failing_count;                                    /* the sum of all consumers */
-	bool awaits_room; /* a consumer waits for room among the dead letters */
+	int64_t default_max_consumers; /* if neither the stream nor the account has a limit */
+	uint64_t failing_count;        /* the sum of all consumers */
+	bool awaits_room;              /* a consumer waits for room among the dead letters */
 	bool leading, stopped;
 	bool is_yielding; /* set by consumers_yield */
 	bool is_deleted;  /* with `stopped`: the stream is deleted, so the consumers never lead again */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* All consumers of a stream: finds and deletes them, and visits them at the end of a turn. */
+#include "claims.h"
 #include "delivery/delivery.h"
 #include "delivery/lifecycle.h"
 #include "retention/retention.h"
@@ -13,8 +14,6 @@
 #include "thebes/js_settings.h"
 #include "thebes/advisory.h"
 #include "thebes/stream/sweeps.h"
-
-#include <stdlib.h>
 
 static struct slice consumer_name_key(const void *item) { return ((const struct consumer *)item)->name; }
 
@@ -33,6 +32,7 @@ struct consumers *consumers_open(struct io *io, struct diag *diag, struct stream
 		.max_ack_pending = -1,
 		.id_next = 1 };
 	map_init(&consumers->by_name, io_random_u64(io), consumer_name_key);
+	claims_init(consumers);
 	gaps_init(consumers);
 	list_init(&consumers->by_id);
 	list_init(&consumers->dirty);
@@ -80,6 +80,7 @@ void consumers_stop(struct consumers *consumers, bool is_deleted)
 void consumers_free(struct consumers *consumers)
 {
 	if (!consumers) return;
+	sorted_array_deinit(&consumers->listed); /* else each consumer would move the others */
 	while (!list_is_empty(&consumers->by_id))
 		consumer_free(CONTAINER_OF(consumers->by_id.next, struct consumer, link_by_id));
 	ASSERT(list_is_empty(&consumers->creates)); /* the stream completed all requests before it closed */
@@ -88,6 +89,7 @@ void consumers_free(struct consumers *consumers)
 	io_timer_stop(consumers->io, &consumers->sweep_timer);
 	io_timer_stop(consumers->io, &consumers->release.timer);
 	map_deinit(&consumers->by_name);
+	claims_deinit(consumers);
 	gaps_deinit(consumers);
 	interest_deinit(consumers);
 	mem_free(consumers->deleted);
@@ -99,20 +101,17 @@ void consumers_free(struct consumers *consumers)
 
 struct slice consumer_name(const struct consumer *c) { return c->name; }
 
-static int by_name(const void *a, const void *b)
-{
-	return slice_cmp((*(struct consumer *const *)a)->name, (*(struct consumer *const *)b)->name);
-}
+struct sorted_array consumers_in_order(const struct consumers *consumers) { return consumers->listed; }
 
+/* Goes through a copy, because `each` may add and remove consumers. */
 void consumers_each(const struct consumers *consumers, consumer_each_fn *each, void *arg)
 {
-	struct consumer **sorted = mem_alloc((consumers->by_name.count + 1) * sizeof(struct consumer *)), *c;
-	size_t n = 0;
-	for (size_t i = 0; (c = map_next(&consumers->by_name, &i)) != NULL;)
-		if (!c->config.direct) sorted[n++] = c;
-	qsort(sorted, n, sizeof(struct consumer *), by_name);
-	for (size_t i = 0; i < n && each(arg, sorted[i]); i++) continue;
-	mem_free(sorted);
+	const size_t count = consumers->listed.count;
+	if (count == 0) return;
+
+	void **copy = memcpy(mem_alloc(count * sizeof *copy), consumers->listed.items, count * sizeof *copy);
+	for (size_t i = 0; i < count && each(arg, copy[i]); i++) continue;
+	mem_free(copy);
 }
 
 void consumer_mark_dirty(struct consumer *c)
@@ -201,6 +200,7 @@ static void delete_applied(struct stream_req *r)
 	struct deletion *d = CONTAINER_OF(r, struct deletion, stream_req);
 	struct consumer_req *req = d->req;
 	enum err result = r->result;
+	d->set->claims.deletion_count -= d->id != 0;
 	if (result != OK) delete_refused(d);
 	if (result == OK && d->id && !d->is_silent)
 		consumers_advise_action(d->set, "DELETED", "delete", slice_of_str(d->name));
@@ -224,6 +224,7 @@ static void delete_propose(struct consumers *consumers, struct consumer *c, stru
 		if (e == OK) {
 			c->leader.deleting = true;
 			d->id = c->id;
+			consumers->claims.deletion_count++;
 			d->is_silent = c->leader.is_rewinding;
 			d->name = mem_strdup(c->config.name);
 		}

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests to create, update or reset a consumer: checks the configuration, finds the first sequence to
  * deliver, and proposes the record. */
+#include "claims.h"
 #include "delivery/delivery.h"
 #include "delivery/lifecycle.h"
 #include "retention/queue_groups.h"
@@ -28,7 +29,7 @@ struct create {
 	uint32_t updated_id;   /* of the consumer whose update is proposed; 0: none */
 	uint32_t replaced_id;  /* of the consumer that is reset; 0: none */
 	bool is_rewound;       /* the reset is the repeated request of a mirror or source */
-	bool is_in_flight;     /* valid, and no other request in progress creates this name */
+	struct claim claim;    /* if it is valid, and no other request in progress creates this name */
 	bool keeps_clients;    /* the reset is not announced as a deletion, and pull requests wait on */
 	bool is_sources_last;  /* the last request of a mirror or source for its durable consumer */
 	struct list deletions; /* of struct consumer_req.link: they arrived while it was that */
@@ -99,6 +100,8 @@ static void create_end(struct create *w, enum err result)
 	if (made) consumers_advise_action(consumers, "CREATED", "create", made->name);
 	if (made && consumer_is_paused(made)) consumer_advise_pause(made);
 	list_remove(&r->link);
+	claim_end(consumers, &w->claim);
+	consumers->claims.reset_count -= w->id && w->replaced_id;
 	create_resume_deletions(w, result);
 	consumer_config_deinit(&w->request.config);
 	mem_free(w->request.stream_name);
@@ -145,6 +148,7 @@ static bool consumer_is_being_updated(const struct consumer *c, const struct cre
 
 bool consumers_are_resetting(const struct consumers *consumers, const struct consumer *c)
 {
+	if (consumers->claims.reset_count == 0) return false;
 	LIST_EACH (node, &consumers->creates) {
 		const struct create *w = CONTAINER_OF(node, struct consumer_req, link)->work;
 		if (w->id && w->replaced_id && (!c || c->id == w->replaced_id)) return true;
@@ -152,14 +156,7 @@ bool consumers_are_resetting(const struct consumers *consumers, const struct con
 	return false;
 }
 
-bool consumer_is_requested(const struct consumer *c)
-{
-	LIST_EACH (node, &c->set->creates) {
-		const struct create *w = CONTAINER_OF(node, struct consumer_req, link)->work;
-		if (w->is_in_flight && slice_eq_str(c->name, w->request.config.name)) return true;
-	}
-	return false;
-}
+bool consumer_is_requested(const struct consumer *c) { return claims_have_name(c->set, c->name); }
 
 bool consumers_are_changing_subjects(const struct consumers *consumers)
 {
@@ -216,6 +213,7 @@ static void create_record(struct create *w)
 		return;
 	}
 	w->id = id;
+	w->set->claims.reset_count += w->replaced_id != 0;
 	create_propose(w, &b);
 }
 
@@ -377,65 +375,15 @@ static bool check_names(
 	return true;
 }
 
-/* Returns the next configuration at or after *at whose record is in flight, or NULL. */
-static const struct consumer_config *next_create_in_flight(const struct consumers *consumers, struct list **at)
-{
-	while (*at != &consumers->creates) {
-		const struct create *w = CONTAINER_OF(*at, struct consumer_req, link)->work;
-		*at = (*at)->next;
-		if (w->is_in_flight) return &w->request.config;
-	}
-	return NULL;
-}
-
-/* Each message of a work queue must belong to exactly one consumer. */
-static bool check_no_overlap(
-	const struct consumer_config *config, const struct consumer_config *other, struct js_error *e)
-{
-	if (strcmp(other->name, config->name) == 0 || consumer_serves_source(config) || consumer_serves_source(other))
-		return true;
-	if (config->is_local || other->is_local) return true;
-	if (config->filter_count == 0) return js_error_set(e, JS_WORKQUEUE_NOT_UNIQUE, NULL);
-	if (other->filter_count == 0) return js_error_set(e, JS_WORKQUEUE_FILTER_NOT_UNIQUE, NULL);
-	for (size_t i = 0; i < config->filter_count; i++)
-		for (size_t j = 0; j < other->filter_count; j++)
-			if (subject_overlaps(slice_of_str(config->filters[i]), slice_of_str(other->filters[j])))
-				return js_error_set(e, JS_WORKQUEUE_FILTER_NOT_UNIQUE, NULL);
-	return true;
-}
-
-static bool check_unique(const struct consumers *consumers, const struct consumer_config *config, struct js_error *e)
-{
-	const struct consumer_config *in_flight;
-	struct list *at = consumers->creates.next;
-	if (stream_config(consumers->stream)->retention != STREAM_WORKQUEUE) return true;
-	LIST_EACH (node, &consumers->by_id) {
-		const struct consumer *other = CONTAINER_OF(node, struct consumer, link_by_id);
-		if (!other->leader.deleting && !check_no_overlap(config, &other->config, e)) return false;
-	}
-	while ((in_flight = next_create_in_flight(consumers, &at)) != NULL)
-		if (!check_no_overlap(config, in_flight, e)) return false;
-	return true;
-}
-
-static bool is_create_in_flight(const struct consumers *consumers, const char *name)
-{
-	const struct consumer_config *in_flight;
-	struct list *at = consumers->creates.next;
-	while ((in_flight = next_create_in_flight(consumers, &at)) != NULL)
-		if (strcmp(in_flight->name, name) == 0) return true;
-	return false;
-}
-
 /* Returns the name of a group that exists or is being created; NULL: none. */
 static const char *consumers_first_group_name(const struct consumers *consumers)
 {
 	const struct consumer *first = consumers_first_group(consumers);
-	const struct consumer_config *in_flight;
-	struct list *at = consumers->creates.next;
 	if (first) return first->config.name;
-	while ((in_flight = next_create_in_flight(consumers, &at)) != NULL)
-		if (consumer_config_is_of_group(in_flight)) return in_flight->name;
+	LIST_EACH (node, &consumers->claims.all) {
+		const struct consumer_config *coming = CONTAINER_OF(node, struct claim, link)->config;
+		if (consumer_config_is_of_group(coming)) return coming->name;
+	}
 	return NULL;
 }
 
@@ -446,7 +394,8 @@ static bool check_further_group(const struct create *w, struct js_error *e)
 	const struct slice queue = w->req->worker_of;
 	if (queue.n == 0 || !consumers_need_group(w->set) || !consumer_config_is_of_group(config)) return true;
 	const struct consumer *replaced = consumers_find(w->set, slice_of_str(config->name));
-	if (is_create_in_flight(w->set, config->name) || (replaced && consumers_are_resetting(w->set, replaced)))
+	if (claims_have_name(w->set, slice_of_str(config->name)) ||
+		(replaced && consumers_are_resetting(w->set, replaced)))
 		return true;
 
 	const char *existing = consumers_first_group_name(w->set);
@@ -465,38 +414,12 @@ static bool check_expected(const struct create *w, const struct consumer *old, s
 	return create_request_expects(json, &now, e);
 }
 
-/* The consumers of mirrors and sources are counted apart, because a stream cannot know who will copy it. */
-enum { SOURCE_CONSUMERS_MAX = 4096 };
-
-static bool check_limits(const struct consumers *consumers, const struct consumer_config *config, struct js_error *e)
-{
-	const struct consumer_config *in_flight;
-	struct list *at = consumers->creates.next;
-	uint64_t count = 0;
-	if (!stream_consumers_may_grow(consumers->stream, e)) return false;
-
-	int64_t max = stream_config(consumers->stream)->max_consumers;
-	if (max <= 0 || (consumers->max_consumers > 0 && consumers->max_consumers < max))
-		max = consumers->max_consumers;
-	if (max > 0 && consumer_serves_source(config)) max = SOURCE_CONSUMERS_MAX;
-	if (max <= 0 || is_create_in_flight(consumers, config->name)) return true;
-	LIST_EACH (node, &consumers->by_id) {
-		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		count += !c->leader.deleting && consumer_serves_source(&c->config) == consumer_serves_source(config);
-	}
-	while ((in_flight = next_create_in_flight(consumers, &at)) != NULL) {
-		const struct consumer *there = consumers_find(consumers, slice_of_str(in_flight->name));
-		count += (!there || there->leader.deleting) &&
-			 consumer_serves_source(in_flight) == consumer_serves_source(config);
-	}
-	return count < (uint64_t)max || js_error_set(e, JS_CONSUMERS_MAX, NULL);
-}
-
-void consumers_limit(
-	struct consumers *consumers, int64_t max_consumers, int64_t max_ack_pending, int64_t max_request_batch)
+void consumers_limit(struct consumers *consumers, int64_t max_consumers, int64_t default_max_consumers,
+	int64_t max_ack_pending, int64_t max_request_batch)
 {
 	consumers->max_request_batch = max_request_batch;
 	consumers->max_consumers = max_consumers;
+	consumers->default_max_consumers = default_max_consumers;
 	consumers->max_ack_pending = max_ack_pending;
 }
 
@@ -648,8 +571,8 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	if (old) config->pause_until_ns = old->config.pause_until_ns; /* only CONSUMER.PAUSE changes it */
 	if (good && !old && w->request.action == ACTION_UPDATE) good = js_error_set(e, JS_CONSUMER_MISSING, NULL);
 	if (good && w->request.is_conditional) good = check_expected(w, old, json, e);
-	good = good && (old || (check_further_group(w, e) && check_limits(consumers, config, e))) &&
-	       check_unique(consumers, config, e);
+	good = good && (old || (check_further_group(w, e) && claims_check_limits(consumers, config, e))) &&
+	       claims_check_filters(consumers, config, e);
 	if (good && old && w->request.action == ACTION_CREATE && !is_unchanged(old, config))
 		good = js_error_set(e, JS_CONSUMER_EXISTS, NULL);
 	const bool may_change_waiting = stream_config(consumers->stream)->stages.by_name.is_on;
@@ -659,7 +582,7 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	if (good && old && consumer_config_memory_bytes(config) > consumer_config_memory_bytes(&old->config))
 		good = stream_consumers_may_grow(consumers->stream, e);
 	if (good && config->sourcing && config->durable) create_mark_sources_last(w);
-	w->is_in_flight = good && !is_create_in_flight(consumers, config->name);
+	if (good) claim_begin(consumers, &w->claim, config);
 	const struct slice owner =
 		good && config->deliver_subject ? push_choose_owner(old, config, r->owner) : SLICE_NULL;
 	if (owner.n) config->owner = consumer_text(owner);
@@ -689,8 +612,8 @@ bool consumers_could_own(struct consumers *consumers, struct slice name, struct 
 	const bool good = create_request_parse(&w.request, json, e) &&
 			  check_names(&w, CONSUMER_VIA_NAMED, name, SLICE_NULL, e) &&
 			  consumer_config_check(config, stream_config(consumers->stream), e) &&
-			  (consumers_find(consumers, name) || check_limits(consumers, config, e)) &&
-			  check_unique(consumers, config, e);
+			  (consumers_find(consumers, name) || claims_check_limits(consumers, config, e)) &&
+			  claims_check_filters(consumers, config, e);
 	consumer_config_deinit(config);
 	mem_free(w.request.stream_name);
 	return good;

@@ -1,5 +1,5 @@
 thebes_module(log
-	SOURCES log.c log_group.c record.c identity.c format_level.c encode.c entry_locations.c admission.c read.c missing.c dead_damage.c loss.c install.c kept_segments.c disk_watch.c file_watch.c space_trend.c store_file.c other_history.c obstacle.c
+	SOURCES log.c log_group.c record.c pack.c pack_entries.c pack_jobs.c bottleneck.c identity.c format_level.c encode.c entry_locations.c admission.c read.c missing.c dead_damage.c loss.c install.c kept_segments.c disk_watch.c file_watch.c space_trend.c store_file.c other_history.c obstacle.c
 		journal/journal.c journal/block.c journal/slot_summary.c journal/ring.c journal/zero.c journal/journal_read.c
 		journal/journal_capacity.c journal/journal_write.c journal/group_commit.c journal/block_cache.c journal/place.c
 		checkpoint/checkpoints.c checkpoint/examine.c checkpoint/capture_spool.c checkpoint/checkpoint.c checkpoint/compact.c checkpoint/rewrite.c
@@ -14,8 +14,8 @@ thebes_module(log
 		recovery/create_store.c recovery/raise.c recovery/replay.c recovery/replay_entries.c recovery/partial.c
 		recovery/recover_place.c recovery/orphans.c recovery/check.c recovery/check_index.c recovery/disprove.c
 	DEPS base io cipher diag
-	PRIVATE_DEPS PkgConfig::LMDB
-	APART format_level.c loss.c record.c state/state_batch.c state/state_spool.c
+	PRIVATE_DEPS PkgConfig::LMDB PkgConfig::ZSTD
+	APART bottleneck.c format_level.c loss.c record.c pack.c pack_entries.c state/state_batch.c state/state_spool.c
 		state/state_lmdb.c state/state_lmdb_check.c state/state_lmdb_child.c)
 
 # For tests: maps every commit. The object takes precedence over that of the module.

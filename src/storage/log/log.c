@@ -87,6 +87,7 @@ static enum err log_start(struct io *io, struct diag *diag, const struct log_opt
 	l->io = io;
 	l->diag = diag;
 	list_init(&l->reads);
+	pack_jobs_init(l);
 	list_init(&l->installs);
 	list_init(&l->journal.ready);
 	checkpoints_init(l);
@@ -154,12 +155,11 @@ void log_doubt_begin(struct log_group *g, const char *why)
 /* The bound of the sequences is that of a lost journal. The stream may have gone further. */
 void log_doubt_lost_end(struct log_group *g)
 {
-	const struct journal *j = &g->log->journal;
 	log_group_set_in_doubt(g, DOUBT_VOTE | DOUBT_ENTRIES, g->last_index + 1, DOUBT_OLDER_COPY_REASON);
 	mem_free(g->doubt_reason);
 	g->doubt_reason = mem_strdup(DOUBT_OLDER_COPY_REASON);
 	g->is_end_lost = true;
-	g->seq_bound = u64_max(g->seq_bound, g->last_seq + j->slot_count * j->slot_bytes / RECORD_HEAD_BYTES);
+	g->seq_bound = u64_max(g->seq_bound, g->last_seq + journal_records_max(g->log));
 	log_group_record_doubt(g);
 }
 
@@ -331,6 +331,7 @@ void log_free(struct log *l)
 	file_watch_free(l);
 	install_deinit(l);
 	read_deinit(l);
+	pack_jobs_deinit(l);
 	checkpoints_deinit(l);
 	journal_deinit(l);
 	journal_place_deinit(l);

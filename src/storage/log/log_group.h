@@ -93,6 +93,7 @@ struct log_group {
 	bool is_repair_stored; /* a checkpoint has stored the last log_repair_begin */
 
 	struct segment_range damaged; /* checkpointed entries that are known to be damaged or missing */
+	uint32_t unpack_ratio; /* plain to stored bytes in the last read that unpacks: sizes the next one; 0: none */
 	struct missing missing;
 
 	uint64_t generation_tried;      /* the highest generation that ever had a directory */

@@ -24,6 +24,8 @@
 #include "state/batch_file.h"
 #include "state/state_copy.h"
 #include "state/state_space.h"
+#include "thebes/bottleneck.h"
+#include "thebes/log_pack.h"
 #include "thebes/log_space.h"
 
 /* ---- space (admission.c) ---- */
@@ -62,6 +64,21 @@ struct disk_watch {
 void disk_watch_start(struct log *l); /* a job was submitted */
 void disk_watch_stop(struct log *l);
 
+/* ---- packing (pack_jobs.c) ---- */
+
+struct pack_jobs {
+	struct packer *packer; /* owned; NULL in a log that is only checked */
+	struct list all;       /* of struct log_pack_job */
+	uint64_t queued_bytes; /* of their plain batches */
+	struct bottleneck disk;
+	uint64_t saved_bytes;   /* by the packed entries that were appended since the last block became durable */
+	uint64_t latency_ns;    /* of a small block */
+	uint64_t block_done_ns; /* of the last block */
+};
+void pack_jobs_init(struct log *l);
+void pack_jobs_deinit(struct log *l);
+void pack_jobs_block_done(struct log *l, uint64_t bytes, struct block_times times);
+
 /* ---- the whole ---- */
 
 struct log {
@@ -89,6 +106,7 @@ struct log {
 	struct pacer pacer;
 	struct delays delays;
 	struct erase erase;
+	struct pack_jobs packs;
 	struct scrub *scrub;                            /* owned; NULL until log_scrub_configure */
 	uint64_t unapplied_bytes, uncheckpointed_bytes; /* of all groups */
 	struct adopt_job *adopting;                     /* owned, while the identity is rewritten */
@@ -120,6 +138,12 @@ static inline struct slot *journal_slot(const struct log *l, uint64_t use)
 static inline uint64_t journal_pos(const struct log *l, uint64_t use, uint64_t offset)
 {
 	return use * l->journal.slot_bytes + offset;
+}
+/* Returns how many records fit into the journal at most. */
+static inline uint64_t journal_records_max(const struct log *l)
+{
+	const uint64_t count = l->journal.slot_count * l->journal.slot_bytes / RECORD_HEAD_BYTES;
+	return l->identity.id.format_level >= PACK_FORMAT_LEVEL ? count * PACK_RATIO_MAX : count;
 }
 void log_fail_stop(struct log *l, const char *fmt, ...) printf_like(2, 3);
 void log_job(struct log *l, enum io_pool pool, struct io_job *j); /* submits and counts */

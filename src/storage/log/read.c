@@ -8,7 +8,9 @@
  * A plan may become outdated while the worker reads: a checkpoint copies the entries, frees the slot, drops the
  * segment. The bytes at the planned location have then changed, their checksums do not match, and the read is
  * planned again. A mismatch counts as damage only if the plan is still valid. Damage to deleted messages is passed like a
- * hole (dead_damage.c). */
+ * hole (dead_damage.c).
+ *
+ * On request the worker unpacks what it has read. Entries that were found in memory are unpacked on the loop. */
 #include "log_internal.h"
 
 enum { SEGMENTS_MAX = 16, ITEMS_MAX = 4096 };
@@ -37,10 +39,14 @@ struct log_read {
 	uint32_t slot_count;
 	uint64_t to, bytes_max;
 	bool holes, allows_partial;
-	bool surveys; /* damage may be dead, so the worker determines its extent */
+	enum log_unpacks unpacks;
+	uint64_t plain_bytes_max;
+	struct packer *packer; /* borrowed */
+	bool surveys;          /* damage may be dead, so the worker determines its extent */
 	/* the results */
 	struct buf out; /* owned until moved to the request */
 	uint64_t next;
+	uint64_t stored_bytes; /* of the entries in `out`, if some were unpacked; else 0 */
 	enum err result;
 	struct segment_range bad;
 	bool is_partial;               /* `out` contains the undamaged records of one damaged entry */
@@ -155,6 +161,7 @@ static void read_reset(struct log_read *w)
 {
 	w->segments_count = 0;
 	w->items.count = 0;
+	w->stored_bytes = 0;
 	w->bad = (struct segment_range) { 0 };
 	w->has_partial_entry = w->is_partial = w->is_record = false;
 	segment_survey_deinit(&w->survey);
@@ -320,6 +327,18 @@ static bool run_record_in_slot(struct log_read *w)
 	return w->is_record;
 }
 
+/* Changes nothing if `out` has no packed entry, or after an error. */
+static enum err read_unpack(struct log_read *w)
+{
+	struct unpacked_entries unpacked;
+	if (w->unpacks == LOG_UNPACKS_NONE || w->result != OK || w->is_record || w->stored_bytes) return OK;
+	const uint64_t seq = w->unpacks == LOG_UNPACKS_FRAME ? w->seq : 0;
+	const enum err e = entries_unpack(w->packer, &w->out, seq, w->plain_bytes_max, &unpacked);
+	w->stored_bytes = unpacked.stored_bytes;
+	if (unpacked.next_index) w->next = unpacked.next_index;
+	return e;
+}
+
 static void read_run(struct io_job *job)
 {
 	struct log_read *w = CONTAINER_OF(job, struct log_read, job);
@@ -327,6 +346,7 @@ static void read_run(struct io_job *job)
 		run_segments(w, job->io);
 	else if (!run_record_in_slot(w))
 		run_items(w, job->io);
+	(void)read_unpack(w); /* read_finish reports a failure, which is no damage of the files */
 }
 
 /* ---- rebuilding a damaged index file, on the checkpoint worker ---- */
@@ -437,6 +457,7 @@ static bool read_pass_damage(struct log_read *w, const struct segment_damage *d)
 {
 	const struct slice intact = segment_entry_among(buf_slice(&w->survey.intact), d->range.to);
 	buf_clear(&w->out);
+	w->stored_bytes = 0;
 	w->has_partial_entry = w->is_partial = false;
 	if (!w->is_by_seq && !w->holes) { /* an entry that lacks records cannot be applied */
 		w->result = ERR_COMPACTED;
@@ -486,6 +507,9 @@ static void read_find_missing(struct log_read *w)
 static void read_finish(struct log_read *w)
 {
 	struct log_read_req *req = w->req;
+	if (read_unpack(w) != OK) w->result = ERR_CORRUPT;
+	if (w->g && w->unpacks == LOG_UNPACKS_ALL && w->result == OK)
+		w->g->unpack_ratio = w->stored_bytes ? (uint32_t)(w->out.n / w->stored_bytes) : 0;
 	if (w->g && w->is_by_seq && w->seq_requested && !w->log->is_closing) read_find_missing(w);
 	req->result = w->g ? w->result : ERR_CLOSED;
 	if (req->result == OK) {
@@ -499,6 +523,7 @@ static void read_finish(struct log_read *w)
 		struct entry_head h;
 		req->next = entry_head_decode(buf_slice(&req->entries), &h) == OK ? h.index + 1 : 0;
 	}
+	if (w->unpacks == LOG_UNPACKS_FRAME && w->stored_bytes) req->next = 0;
 	req->work = NULL;
 	read_free(w);
 }
@@ -606,7 +631,10 @@ static struct log_read *read_new(struct log_group *g, struct log_read_req *r)
 	w->req = r;
 	w->at = u64_max(r->from, 1);
 	w->to = r->to;
-	w->bytes_max = r->bytes_max;
+	w->unpacks = r->unpacks;
+	w->packer = g->log->packs.packer;
+	w->plain_bytes_max = r->bytes_max;
+	w->bytes_max = r->bytes_max / (r->unpacks ? u64_max(g->unpack_ratio, 1) : 1);
 	w->holes = r->holes;
 	w->allows_partial = r->allows_partial;
 	r->work = w;
@@ -628,7 +656,7 @@ static void read_start(struct log_read *w)
 
 void log_read(struct log_group *g, struct log_read_req *r)
 {
-	ASSERT(!g->log->is_closing && r->done);
+	ASSERT(!g->log->is_closing && r->done && r->unpacks != LOG_UNPACKS_FRAME);
 	read_start(read_new(g, r));
 }
 

@@ -8,6 +8,7 @@
  * before it is used. Padding and reserved bytes must be zero, so that a flipped bit in them is detected too. */
 #include "thebes/record.h"
 
+#include "thebes/pack.h"
 #include "thebes/record_verified.h"
 
 /* Offsets in the head of an entry. */
@@ -50,6 +51,11 @@ void entry_head_encode(struct entry_head *h, struct slice body, uint8_t *out)
 	ASSERT(body.n <= UINT32_MAX);
 	h->body_bytes = (uint32_t)body.n;
 	h->body_crc = crc32c(0, body.p, body.n);
+	entry_head_write(h, out);
+}
+
+void entry_head_write(struct entry_head *h, uint8_t *out)
+{
 	le32_put(out + ENTRY_AT_BODY_CRC, h->body_crc);
 	le32_put(out + ENTRY_AT_BODY_BYTES, h->body_bytes);
 	out[ENTRY_AT_KIND] = h->kind;
@@ -104,6 +110,16 @@ enum err entry_next(struct slice *in, struct entry_head *head, struct slice *bod
 	return OK;
 }
 
+void entry_append(struct entry_head *h, struct slice body, struct buf *out)
+{
+	const uint64_t bytes = entry_bytes(body.n);
+	uint8_t *p = buf_reserve(out, bytes);
+	le64_put(p + bytes - 8, 0); /* the padding */
+	if (body.n) memcpy(p + ENTRY_HEAD_BYTES, body.p, body.n);
+	entry_head_encode(h, body, p);
+	out->n += bytes;
+}
+
 /* ---- batches ---- */
 
 void batch_begin(struct buf *b)
@@ -119,17 +135,26 @@ static uint8_t *bytes_put(uint8_t *at, struct slice s)
 	return at + s.n;
 }
 
-void batch_add(struct buf *b, const struct record *r)
+static inline void record_compute_crc(uint8_t *p)
 {
-	ASSERT(b->n >= BATCH_HEAD_BYTES);
+	le32_put(p + RECORD_AT_CRC, crc32c(0, p + RECORD_AT_LENGTH, le32_get(p + RECORD_AT_LENGTH) - RECORD_AT_LENGTH));
+}
+
+void batch_compute_crcs(struct buf *b)
+{
+	for (size_t at = BATCH_HEAD_BYTES; at < b->n; at += le32_get(b->p + at + RECORD_AT_LENGTH))
+		record_compute_crc(b->p + at);
+}
+
+void record_append(struct buf *b, const struct record *r)
+{
 	ASSERT(r->subject.n <= UINT16_MAX && r->headers.n <= UINT32_MAX && r->payload.n <= UINT32_MAX);
 	uint64_t bytes = record_bytes(r);
 	ASSERT(bytes <= UINT32_MAX && r->lineage.n <= UINT8_MAX);
-	uint32_t count = le32_get(b->p + BATCH_AT_RECORD_COUNT) + 1;
-	ASSERT(count <= BATCH_RECORDS_ATOMIC_MAX);
 
 	uint8_t *p = buf_reserve(b, bytes);
 	le64_put(p + bytes - 8, 0); /* the padding */
+	le32_put(p + RECORD_AT_CRC, 0);
 	le32_put(p + RECORD_AT_LENGTH, (uint32_t)bytes);
 	p[RECORD_AT_KIND] = r->kind;
 	p[RECORD_AT_FLAGS] = r->flags;
@@ -142,9 +167,17 @@ void batch_add(struct buf *b, const struct record *r)
 	le64_put(p + RECORD_AT_LINEAGE_BYTES, r->lineage.n);
 	uint8_t *end = bytes_put(bytes_put(bytes_put(p + RECORD_HEAD_BYTES, r->subject), r->headers), r->payload);
 	(void)bytes_put(bytes_put(end, r->trailer), r->lineage);
-	le32_put(p + RECORD_AT_CRC, crc32c(0, p + RECORD_AT_LENGTH, bytes - RECORD_AT_LENGTH));
-
 	b->n += bytes;
+}
+
+void batch_add(struct buf *b, const struct record *r)
+{
+	ASSERT(b->n >= BATCH_HEAD_BYTES);
+	const uint32_t count = le32_get(b->p + BATCH_AT_RECORD_COUNT) + 1;
+	ASSERT(count <= BATCH_RECORDS_ATOMIC_MAX);
+	const size_t at = b->n;
+	record_append(b, r);
+	record_compute_crc(b->p + at);
 	le32_put(b->p + BATCH_AT_RECORD_COUNT, count);
 }
 
@@ -226,18 +259,25 @@ enum err record_next_verified(struct slice *in, struct record *out) { return rec
 void entry_each_gap(const struct entry_head *h, struct slice entry, uint64_t *seq, entry_gap_fn *each, void *arg)
 {
 	struct batch_head batch;
-	struct slice records = SLICE_NULL;
+	struct pack_summary packed;
+	struct slice records = SLICE_NULL, body = slice_of(entry.p + ENTRY_HEAD_BYTES, h->body_bytes);
+	struct buf plain = { 0 };
 	struct record r;
 	if (h->seq_last <= *seq) return;
-	if (h->kind == ENTRY_COMMAND &&
-		batch_open(slice_of(entry.p + ENTRY_HEAD_BYTES, h->body_bytes), &batch, &records) != OK)
+	if (h->kind == ENTRY_COMMAND && pack_summary_read(body, &packed) == OK && packed.is_dense) {
+		if (packed.seq_before > *seq)
+			each(arg, &(struct entry_gap) { h->index, { *seq + 1, packed.seq_before } });
+		*seq = u64_max(*seq, packed.head.seq_last);
+	} else if (h->kind == ENTRY_COMMAND && batch_open(batch_plain(NULL, body, &plain), &batch, &records) != OK) {
 		*seq = h->seq_last; /* nothing is known about its records */
+	}
 	while (records.n && record_next_verified(&records, &r) == OK) {
 		if (r.seq > *seq + 1) each(arg, &(struct entry_gap) { h->index, { *seq + 1, r.seq - 1 } });
 		*seq = u64_max(*seq, r.seq);
 	}
 	if (h->seq_last > *seq) each(arg, &(struct entry_gap) { h->index, { *seq + 1, h->seq_last } });
 	*seq = u64_max(*seq, h->seq_last);
+	buf_deinit(&plain);
 }
 
 void records_skip(struct slice *in, uint64_t seq)
@@ -322,7 +362,7 @@ bool entry_copy_intact(const struct entry_head *h, struct slice body, struct buf
 		 /* limits the bytes that record_skip checksums */
 		budget = 4 * (uint64_t)body.n;
 	uint32_t count = 0;
-	if (h->kind != ENTRY_COMMAND || body.n < BATCH_HEAD_BYTES) return false;
+	if (h->kind != ENTRY_COMMAND || body.n < BATCH_HEAD_BYTES || batch_is_packed(body)) return false;
 	batch_begin(&batch);
 	for (struct slice in = slice_from(body, BATCH_HEAD_BYTES); in.n && count < BATCH_RECORDS_ATOMIC_MAX;) {
 		struct record r;
@@ -337,12 +377,7 @@ bool entry_copy_intact(const struct entry_head *h, struct slice body, struct buf
 	if (count) {
 		batch_end(&batch, h->seq_last);
 		intact.record_count = count;
-		uint64_t bytes = entry_bytes(batch.n);
-		uint8_t *p = buf_reserve(out, bytes);
-		memset(p, 0, bytes);
-		memcpy(p + ENTRY_HEAD_BYTES, batch.p, batch.n);
-		entry_head_encode(&intact, buf_slice(&batch), p);
-		out->n += bytes;
+		entry_append(&intact, buf_slice(&batch), out);
 	}
 	buf_deinit(&batch);
 	return count > 0;
@@ -350,9 +385,9 @@ bool entry_copy_intact(const struct entry_head *h, struct slice body, struct buf
 
 /* ---- erasing (S15) ---- */
 
-static bool record_is_among(const uint8_t *record, const uint64_t *seqs, size_t count)
+/* Returns the position of the first of `seqs` that is at least `seq`. */
+static size_t seqs_find(const uint64_t *seqs, size_t count, uint64_t seq)
 {
-	uint64_t seq = le64_get(record + RECORD_AT_SEQ);
 	size_t low = 0, high = count;
 	while (low < high) {
 		size_t mid = low + (high - low) / 2;
@@ -361,7 +396,14 @@ static bool record_is_among(const uint8_t *record, const uint64_t *seqs, size_t 
 		else
 			high = mid;
 	}
-	return seq && low < count && seqs[low] == seq;
+	return low;
+}
+
+static bool record_is_among(const uint8_t *record, const uint64_t *seqs, size_t count)
+{
+	const uint64_t seq = le64_get(record + RECORD_AT_SEQ);
+	const size_t at = seqs_find(seqs, count, seq);
+	return seq && at < count && seqs[at] == seq;
 }
 
 /* Returns true if the record is among `seqs` and not erased yet. */
@@ -374,17 +416,26 @@ static void record_erase(uint8_t *p, uint64_t bytes)
 {
 	p[RECORD_AT_FLAGS] |= RECORD_ERASED;
 	memset(p + RECORD_HEAD_BYTES, 0, bytes - RECORD_HEAD_BYTES);
-	le32_put(p + RECORD_AT_CRC, crc32c(0, p + RECORD_AT_LENGTH, bytes - RECORD_AT_LENGTH));
+	record_compute_crc(p);
 }
 
 bool entry_erasable(struct slice body, const uint64_t *seqs, size_t count)
 {
 	struct batch_head head;
+	struct pack_summary packed;
 	struct slice in;
-	if (batch_open(body, &head, &in) != OK) return false;
-	for (uint64_t bytes; (bytes = record_whole_bytes(in)) != 0; in = slice_from(in, bytes))
-		if (record_is_erasable(in.p, seqs, count)) return true;
-	return false;
+	if (pack_summary_read(body, &packed) == OK) { /* most entries need no unpacking */
+		const size_t at = seqs_find(seqs, count, packed.seq_before + 1);
+		if (at == count || seqs[at] > packed.head.seq_last) return false;
+	}
+
+	struct buf plain = { 0 };
+	bool any = false;
+	if (batch_open(batch_plain(NULL, body, &plain), &head, &in) == OK)
+		for (uint64_t bytes; !any && (bytes = record_whole_bytes(in)) != 0; in = slice_from(in, bytes))
+			any = record_is_erasable(in.p, seqs, count);
+	buf_deinit(&plain);
+	return any;
 }
 
 bool entry_erase(struct entry_head *h, uint8_t *entry, size_t n, const uint64_t *seqs, size_t count)
@@ -410,17 +461,28 @@ struct slice entry_thin(struct entry_head *h, struct slice entry, const uint64_t
 {
 	struct batch_head head;
 	struct slice in, body = slice_of(entry.p + ENTRY_HEAD_BYTES, h->body_bytes);
-	if (h->kind != ENTRY_COMMAND || batch_open(body, &head, &in) != OK) return entry;
-	buf_clear(out);
-	buf_append_slice(out, slice_first(entry, ENTRY_HEAD_BYTES + BATCH_HEAD_BYTES));
-	uint32_t kept = 0;
+	struct buf plain = { 0 }, kept = { 0 };
+	if (h->kind != ENTRY_COMMAND || batch_open(batch_plain(NULL, body, &plain), &head, &in) != OK) {
+		buf_deinit(&plain);
+		return entry;
+	}
+
+	batch_begin(&kept);
+	h->record_count = 0;
 	for (uint64_t bytes; (bytes = record_whole_bytes(in)) != 0; in = slice_from(in, bytes)) {
 		if (!record_is_among(in.p, seqs, count)) continue;
-		buf_append_slice(out, slice_first(in, bytes));
-		kept++;
+		buf_append_slice(&kept, slice_first(in, bytes));
+		h->record_count++;
 	}
-	le32_put(out->p + ENTRY_HEAD_BYTES + BATCH_AT_RECORD_COUNT, kept);
-	h->record_count = kept;
-	entry_head_encode(h, slice_of(out->p + ENTRY_HEAD_BYTES, out->n - ENTRY_HEAD_BYTES), out->p);
+	le32_put(kept.p + BATCH_AT_RECORD_COUNT, h->record_count);
+	batch_end(&kept, head.seq_last);
+
+	buf_clear(out);
+	if (batch_is_packed(body))
+		entry_append_packed(h, buf_slice(&kept), out);
+	else
+		entry_append(h, buf_slice(&kept), out);
+	buf_deinit(&kept);
+	buf_deinit(&plain);
 	return buf_slice(out);
 }

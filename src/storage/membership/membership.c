@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs the steps of this module, records members in the catalogue, and decides when this node may vote. */
+/* Runs the steps of this module, and decides when this node may vote. */
 #include <stdio.h>
 
 #include "survey.h"
@@ -40,19 +40,6 @@ uint16_t members_removed(const struct membership *m)
 	return (uint16_t)removed;
 }
 
-uint16_t members_voting(const struct membership *m)
-{
-	unsigned rest = ((1u << catalogue_members(m->catalogue)->count) - 1) & ~(unsigned)members_removed(m),
-		 voters = 0;
-	unsigned count =
-		__builtin_popcount(rest) >= CATALOGUE_REPLICAS_MAX ? CATALOGUE_REPLICAS_MAX : CLUSTER_NODES_MIN;
-	for (; count > 0; count--, rest &= ~voters) {
-		unsigned wanted = rest & ~(unsigned)balance_unwanted_voters(m), next = wanted ? wanted : rest;
-		voters |= next & -next;
-	}
-	return (uint16_t)voters;
-}
-
 bool member_is_up(const struct membership *m, uint64_t id) { return id == m->self || peers_is_up(m->peers, id); }
 
 bool membership_is_removed(const struct membership *m)
@@ -65,52 +52,6 @@ bool membership_is_placed_here(const struct membership *m, const struct catalogu
 {
 	int number = member_by_id(m, m->self);
 	return number >= 0 && catalogue_placed_on(&row->placement) >> number & 1;
-}
-
-static void member_set_done(struct catalogue_req *r)
-{
-	struct membership *m = CONTAINER_OF(r, struct membership, member_req);
-	ASSERT(m->is_setting_member);
-	m->is_setting_member = false;
-	if (r->result == OK) membership_step_soon(m);
-}
-
-/* S21: a store with a new id under a known name takes the place of that member. The routes admit only one node of a name
- * at a time, so the old store is not connected. Returns true if a change was proposed. */
-static bool member_record(struct membership *m, uint64_t id, const char *name)
-{
-	ASSERT(catalogue_is_leader(m->catalogue) && !m->is_setting_member); /* numbers are assigned one at a time */
-	unsigned count = catalogue_members(m->catalogue)->count;
-	int number = member_by_name(m, name);
-	if (member_by_id(m, id) >= 0) return false;
-	if (number >= 0 && !(members_removed(m) >> number & 1))
-		diag_line(m->diag, DIAG_WARN,
-			"JetStream: node %s has another store than before: its replicas are refilled", name);
-	if (number < 0 && count == CATALOGUE_MEMBERS_MAX) number = __builtin_ffs(members_removed(m)) - 1;
-	if (number < 0 && count == CATALOGUE_MEMBERS_MAX) {
-		if (!m->has_logged_limit)
-			diag_line(m->diag, DIAG_ERROR,
-				"JetStream: node %s cannot join: a cluster has at most %d members", name,
-				CATALOGUE_MEMBERS_MAX);
-		m->has_logged_limit = true;
-		return false;
-	}
-	struct catalogue_member member = { .id = id };
-	(void)snprintf(member.name, sizeof member.name, "%s", name);
-	m->is_setting_member = true;
-	m->member_req = (struct catalogue_req) { .done = member_set_done };
-	catalogue_member_set(m->catalogue, number < 0 ? count : (unsigned)number, &member, &m->member_req);
-	return true;
-}
-
-static void members_step(struct membership *m)
-{
-	if (!catalogue_is_leader(m->catalogue) || m->is_setting_member || membership_is_leaving(m)) return;
-	if (member_by_name(m, m->conf->server_name) < 0 && member_record(m, m->self, m->conf->server_name)) return;
-	LIST_EACH (at, &m->peers->nodes) {
-		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
-		if (p->is_up && member_record(m, p->id, p->name)) return;
-	}
 }
 
 /* ---- permission to vote (S22) ---- */
@@ -155,7 +96,7 @@ static void membership_step(struct io_timer *t)
 	ASSERT(!m->is_closing && !m->is_opening);
 	m->is_step_due = false;
 	if (!birth_is_over(m)) birth_step(m);
-	if (birth_is_over(m)) members_step(m);
+	if (birth_is_over(m)) joining_step(m);
 	if (!m->may_vote) vote_step(m);
 	other_history_step(m);
 	if (birth_is_over(m)) balance_step(m);
@@ -392,6 +333,7 @@ void membership_free(struct membership *m)
 	other_history_free(m);
 	buf_deinit(&m->birth.waits);
 	buf_deinit(&m->birth.logged);
+	buf_deinit(&m->joining.logged);
 	buf_deinit(&m->problem);
 	mem_free(m);
 }

@@ -7,7 +7,8 @@
  *   release.c     replicas that leave their group (S21a)            survey.c  asks all nodes about their replicas
  *   remove.c      removes a member, moves replicas                  recover.c groups without a majority (S24)
  *   leave.c       a store becomes that of a single node             plan/     where replicas and leaders belong
- *   balance/      moves them there                                  other_history.c  replicas to set aside (S31) */
+ *   balance/      moves them there                                  other_history.c  replicas to set aside (S31)
+ *   joining.c     numbers for new members */
 #ifndef THEBES_MEMBERSHIP_INTERNAL_H
 #define THEBES_MEMBERSHIP_INTERNAL_H
 
@@ -55,6 +56,13 @@ struct birth {
 	uint64_t log_at_ns;
 };
 
+struct joining {
+	struct catalogue_req member_req;
+	struct operator_req survey_req;
+	uint64_t survey_at_ns; /* no survey before; UINT64_MAX: one is open */
+	struct buf logged;     /* the last line about a node that cannot join */
+};
+
 struct membership {
 	/* all borrowed */
 	struct io *io;
@@ -81,8 +89,8 @@ struct membership {
 	bool needs_resync; /* stations may differ from rows */
 	uint64_t resync_at_ns;
 
-	struct catalogue_req member_req;
-	bool is_setting_member, has_logged_limit;
+	struct joining joining;
+	bool is_setting_member;
 	uint32_t promised[CATALOGUE_MEMBERS_MAX]; /* replicas of streams that are being created */
 
 	struct map moves;        /* group id -> struct move (owned): changes in progress */
@@ -109,10 +117,7 @@ struct membership {
 /* Returns the number of the member with this raft id or name, or -1. */
 int member_by_id(const struct membership *m, uint64_t id);
 int member_by_name(const struct membership *m, const char *name);
-/* These return members as bits. */
-uint16_t members_removed(const struct membership *m);
-/* In the catalogue: the first three or five that are not removed. Those that are drained or absent come last. */
-uint16_t members_voting(const struct membership *m);
+uint16_t members_removed(const struct membership *m);       /* as bits */
 bool member_is_up(const struct membership *m, uint64_t id); /* true for this node */
 /* Returns zeroed memory that begins with a struct member_op. */
 void *member_op_new(struct membership *m, size_t bytes);
@@ -133,6 +138,10 @@ bool node_is_listed(const struct membership *m, const char *name); /* in cluster
 void birth_init(struct membership *m);
 bool birth_is_over(const struct membership *m); /* the store belongs to a cluster, and has the catalogue's group */
 void birth_step(struct membership *m);
+
+/* ---- joining.c ---- */
+
+void joining_step(struct membership *m);
 
 /* ---- rows.c ---- */
 
@@ -171,7 +180,12 @@ void balance_close(struct membership *m);
 void balance_free(struct membership *m);
 void balance_step(struct membership *m);
 void balance_on_members(struct membership *m);
-uint16_t balance_unwanted_voters(const struct membership *m); /* members that are drained or absent */
+/* Returns the members that should vote in the catalogue, as bits. */
+uint16_t members_voting(const struct membership *m);
+/* Returns true if there are zones, and no vote is missing: at most, one has to move from a running member to another. */
+bool catalogue_votes_only_move(const struct membership *m);
+/* On the leader of the catalogue: returns false while a record is being written that may change these voters. */
+bool members_voting_is_final(const struct membership *m);
 void balance_on_profile(struct membership *m, const struct relay_msg *in);
 void balance_on_holds(struct membership *m, const struct relay_msg *in);
 void balance_on_load_question(struct membership *m, const struct relay_msg *in);

@@ -32,34 +32,12 @@ const struct stream_config *row_config(const struct membership *m, const struct 
 
 static void reserved_add(uint64_t *sum, uint64_t bytes) { *sum += u64_min(bytes, UINT64_MAX - *sum); }
 
-struct modelling {
-	const struct membership *membership;
-	struct plan_cluster *cluster;
-	bool counts_leaders;
-};
-
-static bool model_count_row(void *arg, const struct catalogue_stream *row)
-{
-	const struct modelling *to = arg;
-	const struct membership *m = to->membership;
-	bool are_bytes_reserved = m->stations->reserved[STREAM_FILE] || m->stations->reserved[STREAM_MEMORY];
-	const struct stream_config *config = are_bytes_reserved ? row_config(m, row) : NULL;
-	int leader = to->counts_leaders ? member_by_id(m, relay_leader(m->relay, row->group)) : -1;
-	if (leader >= 0) to->cluster->nodes[leader].leader_count++;
-	for (int i = 0; i < PLAN_NODES_MAX; i++) {
-		struct plan_node *n = &to->cluster->nodes[i];
-		if (!nodes_have(catalogue_placed_on(&row->placement), i)) continue;
-		n->replica_count++;
-		if (config) reserved_add(&n->reserved_bytes[config->storage], station_config_reserved_bytes(config));
-	}
-	return true;
-}
-
 /* A member that has announced nothing is taken to have the limits of this node. */
 static struct plan_node model_node(const struct membership *m, unsigned number)
 {
 	const struct catalogue_member *member = &catalogue_members(m->catalogue)->at[number];
 	const struct peer_node *peer = peers_find(m->peers, member->id);
+	const struct station_placed *placed = &m->stations->placed[number];
 	const struct station_limits *own = &m->stations->limits;
 	const bool is_disk_full = member->id == m->self ? m->is_full : peer && peer->claims.is_full;
 	struct node_profile p;
@@ -78,20 +56,36 @@ static struct plan_node model_node(const struct membership *m, unsigned number)
 		.tags = p.tags,
 		.capacity_bytes = p.capacity_bytes,
 		.free_bytes = { p.free_bytes[0], p.free_bytes[1] },
-		.limit_bytes = { p.limit_bytes[0], p.limit_bytes[1] } };
+		.limit_bytes = { p.limit_bytes[0], p.limit_bytes[1] },
+		.reserved_bytes = { placed->reserved[0], placed->reserved[1] },
+		.replica_count = (unsigned)placed->replica_count };
 }
 
-/* The choice of nodes for replicas does not depend on the leaders. */
-static void model_make(const struct membership *m, struct plan_cluster *out, bool counts_leaders)
+void place_model(const struct membership *m, struct plan_cluster *out)
 {
 	*out = (struct plan_cluster) { .node_count = catalogue_members(m->catalogue)->count,
 		.unique_tag = slice_of_str(m->conf->jetstream.unique_tag) };
 	for (unsigned i = 0; i < out->node_count; i++) out->nodes[i] = model_node(m, i);
 	plan_read_tags(out);
-	catalogue_each(m->catalogue, model_count_row, &(struct modelling) { m, out, counts_leaders });
 }
 
-void place_model(const struct membership *m, struct plan_cluster *out) { model_make(m, out, true); }
+struct leader_counting {
+	const struct membership *membership;
+	struct plan_cluster *cluster;
+};
+
+static bool row_count_leader(void *arg, const struct catalogue_stream *row)
+{
+	const struct leader_counting *to = arg;
+	const int leader = member_by_id(to->membership, relay_leader(to->membership->relay, row->group));
+	if (leader >= 0) to->cluster->nodes[leader].leader_count++;
+	return true;
+}
+
+void place_count_leaders(const struct membership *m, struct plan_cluster *c)
+{
+	catalogue_each(m->catalogue, row_count_leader, &(struct leader_counting) { m, c });
+}
 
 struct plan_need place_need(const struct plan_cluster *c, struct slice account, const struct stream_config *config)
 {
@@ -137,7 +131,7 @@ uint16_t place_without(struct membership *m, const struct catalogue_stream *row,
 	enum plan_obstacle why;
 	if (config && config->is_restoring) return 0;
 	records_read(m);
-	model_make(m, &c, false);
+	place_model(m, &c);
 	const struct plan_need need = place_need(&c, row->account, config ? config : &(struct stream_config) { 0 });
 	struct plan_choice choice = { .kept = placed & (uint16_t)~leaving, .excluded = leaving };
 	if (!choice.kept) choice.preferred = (uint16_t)~plan_strays(&c, &need);
@@ -148,13 +142,10 @@ const char *place_obstacle(const struct membership *m, const struct catalogue_st
 {
 	const struct stream_config *config = row_config(m, row);
 	uint16_t placed = catalogue_placed_on(&row->placement);
-	struct plan_cluster c = { .node_count = catalogue_members(m->catalogue)->count,
-		.unique_tag = slice_of_str(m->conf->jetstream.unique_tag) };
+	struct plan_cluster c;
 	enum plan_obstacle why;
 	if (!config) return NULL;
-	/* Without the rows, which would make the check of all streams quadratic. */
-	for (unsigned i = 0; i < c.node_count; i++) c.nodes[i] = model_node(m, i);
-	plan_read_tags(&c);
+	place_model(m, &c);
 	const struct plan_need need = place_need(&c, row->account, config);
 	const struct plan_choice choice = { .kept = placed & (uint16_t)~leaving, .excluded = leaving };
 	return plan_candidates(&c, &need, choice, &why) ? NULL : plan_obstacle_text(why);
@@ -195,7 +186,7 @@ uint16_t membership_place(struct membership *m, const struct place_request *q, s
 	struct plan_cluster c;
 	if (!grows && !has_new_tags && nodes_count(chosen) >= replicas) return chosen;
 	records_read(m);
-	model_make(m, &c, false);
+	place_model(m, &c);
 	const struct plan_need need = place_need(&c, q->account, q->config);
 	for (int i = 0; i < (int)c.node_count; i++) {
 		uint64_t *reserved = &c.nodes[i].reserved_bytes[need.storage];

@@ -15,9 +15,8 @@ static bool survey_has_node(const struct survey *s, uint64_t id)
 }
 
 /* Without a leader, an empty replica may be waiting for the member's data, unless the member has reported its own. */
-bool group_needs_member(const struct survey *s, struct surveyed_group group)
+bool group_needs_member(const struct survey *s, struct surveyed_group group, uint64_t id)
 {
-	const uint64_t id = s->argument;
 	const struct replica_report *leader = NULL;
 	for (const struct replica_report *r = group.at; r < group.at + group.count; r++)
 		if (r->flags & REPLICA_LEADS && (!leader || r->term > leader->term)) leader = r;
@@ -57,7 +56,7 @@ void remaining_count_row(struct remaining *r, const struct catalogue_stream *row
 {
 	const struct surveyed_group group = survey_find_group(r->survey, row->group);
 	struct buf why = { 0 };
-	if (!is_placed && !group_needs_member(r->survey, group)) return;
+	if (!is_placed && !group_needs_member(r->survey, group, r->survey->argument)) return;
 	if (r->count++ == 0) r->first = row->name;
 
 	group_print_blockage(&why, group_outage(r->survey->membership, group), row);

@@ -102,7 +102,7 @@ static enum err remove_conclude(const struct survey *s, struct buf *text)
 	struct remaining r = { .survey = s, .text = text };
 	json_put_bool(text, "success", true);
 	catalogue_each(s->membership->catalogue, removal_count_row, &r);
-	r.count += group_needs_member(s, survey_find_group(s, CATALOGUE_GROUP));
+	r.count += group_needs_member(s, survey_find_group(s, CATALOGUE_GROUP), s->argument);
 	if (r.count) json_put_text(text, "waits_for", r.first);
 	remaining_print(&r);
 	return OK;

@@ -50,7 +50,7 @@ static const char *replica_problem(const struct membership *m, const struct cata
 const char *membership_problem(struct membership *m)
 {
 	int number = member_by_id(m, m->self);
-	bool should_vote = number < 0 || members_voting(m) >> number & 1;
+	bool should_vote = number < 0 || (members_voting(m) >> number & 1 && !catalogue_votes_only_move(m));
 	const char *problem = replica_problem(m, NULL, should_vote);
 	buf_clear(&m->problem);
 	if (!birth_is_over(m))

@@ -6,6 +6,7 @@
 #include "thebes/json_writer.h"
 #include "thebes/log_history.h"
 #include "thebes/store_file.h"
+#include "thebes/pack.h"
 #include "thebes/stream/record_message.h"
 
 #define SET_ASIDE_READ_BYTES (256 * KIB)
@@ -88,8 +89,8 @@ static void set_aside_command(struct set_aside *a, struct slice body)
 	struct batch_head head;
 	struct slice records;
 	struct record r;
-	struct buf payload = { 0 };
-	if (batch_open(body, &head, &records) != OK) return;
+	struct buf payload = { 0 }, plain = { 0 };
+	if (batch_open(batch_plain(NULL, body, &plain), &head, &records) != OK) records = SLICE_NULL;
 	for (; record_next(&records, &r) == OK; buf_clear(&payload)) {
 		if (!record_message_payload(&r, &payload)) continue;
 		set_aside_begin_line(a, buf_slice(&a->account), buf_slice(&a->stream));
@@ -101,6 +102,7 @@ static void set_aside_command(struct set_aside *a, struct slice body)
 		buf_append_str(&a->lines, "}\n");
 	}
 	buf_deinit(&payload);
+	buf_deinit(&plain);
 }
 
 /* ---- entries ---- */

@@ -275,8 +275,10 @@ static struct move *steer_choose(struct membership *m, uint64_t id, const struct
 	ASSERT(s->leading && m->is_current);
 	if (d->old_learner) return move_new(m, id, GROUP_REMOVE, d->old_learner);
 	if (d->extra_learner && target.is_newest) return move_new(m, id, GROUP_REMOVE, d->extra_learner);
-	if (d->to_add) return move_new(m, id, GROUP_ADD, d->to_add);
-	if (d->old_voter && (d->to_promote || !d->is_incomplete)) return move_new(m, id, GROUP_REMOVE, d->old_voter);
+	const bool is_full = s->member_count == GROUP_MEMBERS_MAX; /* a replaced store then has to go first */
+	if (d->to_add && !is_full) return move_new(m, id, GROUP_ADD, d->to_add);
+	if (d->old_voter && (d->to_promote || !d->is_incomplete || is_full))
+		return move_new(m, id, GROUP_REMOVE, d->old_voter);
 	if (d->extra_voter && target.is_newest && steer_can_drop_voter(m, s, d)) {
 		int number = member_by_id(m, d->extra_voter);
 		ASSERT(number >= 0 && !(target.voters >> number & 1));
@@ -300,6 +302,8 @@ static bool steer_group(struct membership *m, uint64_t id, struct target target)
 	struct differences d = steer_compare(m, &s, target);
 	/* A removed node keeps its vote until a third one has joined: see catalogue_serving_term. */
 	d.is_incomplete |= id == CATALOGUE_GROUP && __builtin_popcount(target.voters) < CLUSTER_NODES_MIN;
+	/* A move of a vote begins only if it can end, because a surplus voter may give its zone half of the votes. */
+	if (id == CATALOGUE_GROUP && d.is_unsound && catalogue_votes_only_move(m)) d.to_promote = 0;
 	bool is_moving = id != CATALOGUE_GROUP && (d.extra_voter || d.is_self_extra);
 	group_pace(g, is_moving ? m->conf->healing.move_bytes_per_s : 0);
 	struct move *move = steer_choose(m, id, &s, &d, target);
@@ -315,7 +319,7 @@ static bool steer_group(struct membership *m, uint64_t id, struct target target)
 static struct target catalogue_target(const struct membership *m)
 {
 	const struct catalogue_members *members = catalogue_members(m->catalogue);
-	struct target target = { .voters = members_voting(m), .is_newest = true };
+	struct target target = { .voters = members_voting(m), .is_newest = members_voting_is_final(m) };
 	for (unsigned i = 0; i < members->count; i++)
 		if (!members->at[i].is_removed || member_is_up(m, members->at[i].id))
 			target.members |= (uint16_t)(1u << i);

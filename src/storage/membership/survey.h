@@ -75,7 +75,7 @@ struct remaining {
 	unsigned count, blocked_count;
 	struct slice first; /* the name of a stream; borrowed until the catalogue changes */
 };
-bool group_needs_member(const struct survey *s, struct surveyed_group group);
+bool group_needs_member(const struct survey *s, struct surveyed_group group, uint64_t id);
 /* Counts the stream if its row `is_placed` on the member, or its group needs the member. `obstacle` may be empty. */
 void remaining_count_row(struct remaining *r, const struct catalogue_stream *row, bool is_placed, const char *obstacle);
 void remaining_print(const struct remaining *r);

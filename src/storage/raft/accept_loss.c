@@ -395,12 +395,15 @@ static enum err accept_loss_copy_entries(struct accept_loss *a, struct slice ent
 {
 	struct entry_head h;
 	struct slice body;
+	struct buf plain = { 0 };
 	enum err e;
 	while ((e = entry_next(&entries, &h, &body)) == OK) {
 		bool is_ours = h.group == a->op.g->id && h.kind >= ENTRY_COMMAND && h.kind <= ENTRY_CHANGE;
-		if (!is_ours || !accept_loss_copy_entry(a, &h, body)) return ERR_CORRUPT;
+		if (h.kind == ENTRY_COMMAND) body = batch_plain(NULL, body, &plain);
+		if (!is_ours || !accept_loss_copy_entry(a, &h, body)) break;
 	}
-	return e == ERR_EOF ? OK : e;
+	buf_deinit(&plain);
+	return e == ERR_EOF ? OK : e == OK ? ERR_CORRUPT : e;
 }
 
 static void accept_loss_read_failed(struct accept_loss *a, enum err e)

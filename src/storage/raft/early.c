@@ -17,8 +17,6 @@ static struct proposal *early_first(const struct list *list)
 	return list_is_empty(list) ? NULL : CONTAINER_OF(list->next, struct proposal, link_by_early);
 }
 
-static uint64_t early_bytes_of(const struct proposal *p) { return (uint64_t)p->bytes + p->saved_bytes; }
-
 /* ---- the leader ---- */
 
 void early_init(struct group *g)
@@ -40,8 +38,8 @@ void early_remove(struct group *g, struct proposal *p)
 	list_remove_if_linked(&p->link_by_early);
 	if (!p->is_acked_early) return;
 
-	ASSERT(g->early.acked_bytes >= early_bytes_of(p));
-	g->early.acked_bytes -= early_bytes_of(p);
+	ASSERT(g->early.acked_bytes >= p->bytes);
+	g->early.acked_bytes -= p->bytes;
 	if (!list_is_empty(&g->early.acked)) return;
 	ASSERT(g->early.acked_bytes == 0);
 	list_remove(&g->early.link_by_set);
@@ -67,7 +65,7 @@ static bool early_is_within_limits(const struct group *g, const struct proposal 
 	const struct raft_options *o = &g->set->options;
 	const struct proposal *oldest = early_first(&g->early.acked);
 	if (group_has_bug(g, FAULT_bug_early_acks_unbounded)) return true;
-	return g->early.acked_bytes + early_bytes_of(p) <= o->early_bytes_max &&
+	return g->early.acked_bytes + p->bytes <= o->early_bytes_max &&
 	       (!oldest || now_ns - oldest->proposed_ns <= MILLIS(o->early_age_ms_max));
 }
 
@@ -83,7 +81,7 @@ static void early_acknowledge(struct group *g, struct proposal *p)
 	if (list_is_empty(&g->early.acked)) list_push_back(&g->set->acked_early, &g->early.link_by_set);
 	list_remove(&p->link_by_early);
 	list_push_back(&g->early.acked, &p->link_by_early);
-	g->early.acked_bytes += early_bytes_of(p);
+	g->early.acked_bytes += p->bytes;
 	p->is_acked_early = true;
 	p->received(p);
 }

@@ -4,6 +4,8 @@
  * the checks here and in inbound.c must not harm it. */
 #include "frame.h"
 #include "members.h"
+
+#include "thebes/pack.h"
 #include "thebes/base/byte_reader.h"
 
 static const uint32_t MAGIC = 0x46415254; /* "TRAF" */
@@ -28,10 +30,8 @@ static bool conf_is_whole(struct slice conf)
 
 static const char *entry_broken(const struct frame_entry *e)
 {
-	struct batch_head head;
-	struct slice records;
 	switch (e->kind) {
-	case ENTRY_COMMAND: return batch_open(e->body, &head, &records) == OK ? NULL : "a command is not a whole batch";
+	case ENTRY_COMMAND: return batch_is_whole(e->body) ? NULL : "a command is not a whole batch";
 	case ENTRY_BARRIER: return e->body.n <= 64 ? NULL : "a barrier has a body";
 	case ENTRY_CHANGE: return conf_is_whole(e->body) ? NULL : "a change holds no configuration with a voter";
 	default: return "an entry of unknown kind";

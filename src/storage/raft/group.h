@@ -27,6 +27,7 @@
 
 #include "frame.h"
 #include "members.h"
+#include "thebes/bottleneck.h"
 #include "thebes/raft.h"
 
 /* An operation in progress, on group.ops_in_progress: the group is not freed before it ends, and a simulated crash
@@ -180,6 +181,8 @@ struct group_proposals {
 	struct budget *budgets[GROUP_MEMBERS_MAX]; /* of the other voters, for which bytes_in_flight is counted */
 	unsigned budget_count;
 	bool uses_reserve;
+	struct bottleneck links;
+	uint64_t committed_ns; /* of the last one */
 };
 
 /* Proposals with a `received` callback, in order of index. */

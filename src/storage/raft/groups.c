@@ -2,6 +2,7 @@
 /* All groups of a node: one timer for those that are awake, frames from peers, links that come up and go down. Calls
  * to owners are delivered after the event that caused them. */
 #include "salvage.h"
+#include "thebes/raft_memory.h"
 
 enum { LOG_EVERY_MS = 10000 };
 enum { DEFERRED_FRAMES_MAX = 1024 }; /* of a group whose vote does not become durable */
@@ -59,6 +60,15 @@ static void options_with_defaults(struct raft_groups *r, const struct raft_optio
 
 static void on_timer(struct io_timer *t);
 static void groups_on_task(struct io_task *t);
+
+void raft_follow_budget(struct raft_groups *r)
+{
+	enum { RECENT_BUDGET_PARTS = 16, RECEIVED_BUDGET_PARTS = 8 };
+	struct raft_options *o = &r->options;
+	const uint64_t budget_bytes = o->memory->budget_bytes_max ? o->memory->budget_bytes_max : UINT64_MAX;
+	o->node_recent_bytes_max = u64_min(budget_bytes / RECENT_BUDGET_PARTS, RAFT_NODE_RECENT_BYTES_MAX);
+	o->received_bytes_max = u64_max(budget_bytes / RECEIVED_BUDGET_PARTS, o->node_bytes_max);
+}
 
 void raft_groups_init(struct raft_groups *r, struct io *io, struct log *log, struct diag *diag,
 	const struct raft_options *options, const struct raft_links *links)

@@ -6,6 +6,7 @@
  * then completes it. */
 #include "group.h"
 
+#include "thebes/pack.h"
 #include "thebes/raft_fork.h"
 
 /* ---- proposals ---- */
@@ -51,7 +52,9 @@ void group_use_reserve(struct group *g) { g->proposals.uses_reserve = true; }
 
 enum err group_propose(struct group *g, struct proposal *p, struct buf *body, enum log_admission what)
 {
-	enum err e = propose_admit(g, p, body->n, what);
+	/* Limits count the plain size, which the leader keeps in memory, and each replica unpacks. */
+	const size_t bytes = batch_plain_bytes(buf_slice(body));
+	enum err e = propose_admit(g, p, bytes, what);
 	if (e != OK) return e;
 	group_wake(g);
 	/* libraft keeps the buffer for a while: trim it. */
@@ -60,7 +63,8 @@ enum err group_propose(struct group *g, struct proposal *p, struct buf *body, en
 	struct raft_call *c = NEW(struct raft_call);
 	c->g = g;
 	c->p = p;
-	p->bytes = body->n;
+	p->bytes = bytes;
+	p->stored_bytes = body->n;
 	p->proposed_ns = io_now_precise_ns(g->set->io);
 	p->term = g->raft.current_term;
 	p->link = (struct list) { 0 };

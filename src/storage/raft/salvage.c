@@ -16,25 +16,26 @@ void entry_builder_end(struct entry_builder *b, struct buf *out)
 {
 	if (b->head.index == 0) return;
 	batch_end(&b->batch, b->head.seq_last);
-	uint64_t bytes = entry_bytes(b->batch.n);
-	uint8_t *p = buf_reserve(out, bytes);
-	memset(p, 0, bytes);
-	memcpy(p + ENTRY_HEAD_BYTES, b->batch.p, b->batch.n);
-	entry_head_encode(&b->head, buf_slice(&b->batch), p);
-	out->n += bytes;
+	if (b->packs)
+		entry_append_packed(&b->head, buf_slice(&b->batch), out);
+	else
+		entry_append(&b->head, buf_slice(&b->batch), out);
 	b->head.index = 0;
 	buf_clear(&b->batch);
 }
 
-void entry_builder_add(struct entry_builder *b, const struct entry_head *h, const struct record *r, struct buf *out)
+void entry_builder_add(struct entry_builder *b, const struct entry_head *h, struct slice source, const struct record *r,
+	struct buf *out)
 {
 	if (b->head.index != h->index) {
 		entry_builder_end(b, out);
 		b->head = *h;
 		b->head.record_count = 0;
+		b->packs = false;
 		batch_begin(&b->batch);
 	}
 	batch_add(&b->batch, r);
+	b->packs |= batch_is_packed(source);
 	b->head.record_count++;
 }
 
@@ -52,12 +53,15 @@ void salvage_drop_dead(const struct group *g, struct slice entries, struct buf *
 	struct entry_head h;
 	struct batch_head batch;
 	struct slice body, records;
+	struct buf plain = { 0 };
 	struct record r;
-	while (entry_next(&entries, &h, &body) == OK && batch_open(body, &batch, &records) == OK)
+	while (entry_next(&entries, &h, &body) == OK &&
+		batch_open(batch_plain(NULL, body, &plain), &batch, &records) == OK)
 		while (record_next(&records, &r) == OK)
-			if (live_next(g, r.seq, r.seq)) entry_builder_add(&builder, &h, &r, out);
+			if (live_next(g, r.seq, r.seq)) entry_builder_add(&builder, &h, body, &r, out);
 	entry_builder_end(&builder, out);
 	buf_deinit(&builder.batch);
+	buf_deinit(&plain);
 }
 
 /* An entry of another term at the same index was never committed, and may have other messages under the same sequences.
@@ -80,7 +84,7 @@ static bool messages_take_entry(struct salvage *s, const struct entry_head *h, s
 	struct record r;
 	if (h->kind != ENTRY_COMMAND)
 		records = SLICE_NULL;
-	else if (batch_open(body, &batch, &records) != OK)
+	else if (batch_open(batch_plain(NULL, body, &s->plain), &batch, &records) != OK)
 		return false;
 	while (*wanted && record_next(&records, &r) == OK) {
 		if (r.seq < *wanted || r.flags & RECORD_ERASED) continue;
@@ -88,7 +92,7 @@ static bool messages_take_entry(struct salvage *s, const struct entry_head *h, s
 			s->sources[s->asked].lacks_until = r.seq;
 			return false;
 		}
-		entry_builder_add(&s->entry, h, &r, &s->out);
+		entry_builder_add(&s->entry, h, body, &r, &s->out);
 		s->seq = r.seq;
 		*wanted = live_next(s->op.g, s->seq + 1, s->span.seq_last);
 	}
@@ -272,6 +276,7 @@ static void salvage_destroy(struct group_op *op)
 	list_remove(&s->link);
 	buf_deinit(&s->entry.batch);
 	buf_deinit(&s->tail.partial);
+	buf_deinit(&s->plain);
 	buf_deinit(&s->out);
 	op->g->set->salvage_count--;
 	mem_free(s);

@@ -13,6 +13,8 @@
 
 #include "group.h"
 
+#include "thebes/pack.h"
+
 /* ---- for the users ---- */
 
 enum { SALVAGES_MAX = 4 }; /* of repairs and inspections on a node; a repair holds a segment in memory */
@@ -59,6 +61,7 @@ struct salvage_source {
 struct entry_builder {
 	struct entry_head head; /* index 0: none */
 	struct buf batch;
+	bool packs; /* a record has come from a packed batch */
 };
 
 struct salvage_tail {
@@ -80,6 +83,7 @@ struct salvage {
 	uint64_t seq; /* everything up to this sequence is done */
 	bool has_tail, is_in_tail, met_damage;
 	struct entry_builder entry;
+	struct buf plain; /* owned: room for batch_plain */
 	struct salvage_tail tail;
 	struct buf out; /* owned: entries for `found` */
 	bool is_out_partial;
@@ -94,7 +98,9 @@ struct salvage {
 void salvage_on_frame(struct group *g, struct frame *f);
 /* Returns the first source that may have the position, or source_count. */
 unsigned salvage_source_for(struct salvage *s, uint64_t position);
-void entry_builder_add(struct entry_builder *b, const struct entry_head *h, const struct record *r, struct buf *out);
+/* `source` is the body from which the record has come, as it is stored. */
+void entry_builder_add(struct entry_builder *b, const struct entry_head *h, struct slice source, const struct record *r,
+	struct buf *out);
 void entry_builder_end(struct entry_builder *b, struct buf *out);
 
 enum salvage_step { SALVAGE_ASKS, SALVAGE_GOES_ON, SALVAGE_ENDS };

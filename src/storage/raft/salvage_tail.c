@@ -26,7 +26,7 @@ static void tail_note_sequences(struct salvage *s, const struct entry_head *h, s
 	struct slice records;
 	struct record r;
 	bool may_lack = is_partial || s->tail.has_missed;
-	if (h->kind != ENTRY_COMMAND || batch_open(body, &batch, &records) != OK) return;
+	if (h->kind != ENTRY_COMMAND || batch_open(batch_plain(NULL, body, &s->plain), &batch, &records) != OK) return;
 	while (may_lack && record_next(&records, &r) == OK) {
 		if (r.seq <= s->seq) continue;
 		if (r.seq > s->seq + 1) group_loss_add(&s->loss, s->seq + 1, r.seq - 1);
@@ -58,7 +58,8 @@ static bool entry_peek(struct slice in, struct entry_head *h)
 	return entry_next(&in, h, &body) == OK;
 }
 
-/* Adds the messages of `other` that the partial entry lacks. Records without a sequence cannot be told apart. */
+/* Adds the messages of `other` that the partial entry lacks. Records without a sequence cannot be told apart. Both are
+ * partial, and therefore plain. */
 static void tail_merge(struct salvage *s, struct slice other)
 {
 	struct entry_builder builder = { 0 };
@@ -74,10 +75,10 @@ static void tail_merge(struct salvage *s, struct slice other)
 		if (has_b && (b.seq == 0 || (has_a && b.seq == a.seq))) {
 			has_b = record_next(&theirs, &b) == OK;
 		} else if (has_b && (!has_a || b.seq < a.seq)) {
-			entry_builder_add(&builder, &h, &b, &merged);
+			entry_builder_add(&builder, &h, body, &b, &merged);
 			has_b = record_next(&theirs, &b) == OK;
 		} else {
-			entry_builder_add(&builder, &h, &a, &merged);
+			entry_builder_add(&builder, &h, body, &a, &merged);
 			has_a = record_next(&ours, &a) == OK;
 		}
 	}

@@ -8,8 +8,10 @@
 #include "group.h"
 
 #define COMMIT_TARGET_NS SECONDS(1)
+#define BACKLOG_NS_MIN MILLIS(20) /* a commit that is faster has not waited for a link */
 enum {
 	WINDOW_BYTES_MIN = 256 * 1024,
+	LINK_SLOW_NS_PER_BYTE = 12,   /* two followers behind 1 Gbit/s take 16 */
 	EXTENSION_ELECTIONS_MAX = 12, /* for one silence, in election timeouts */
 	LINK_BYTES_PER_MS_MIN = 16,   /* the slowest link for which a leader waits */
 };
@@ -29,11 +31,32 @@ static bool group_has_saturated_voter(const struct group *g)
 	return false;
 }
 
+/* ---- whether packing pays ---- */
+
+static void links_measure(struct group *g, const struct proposal *p, uint64_t latency_ns)
+{
+	const uint64_t now_ns = io_now_ns(g->set->io);
+	struct bottleneck_sample sample = { .plain_bytes = p->bytes };
+	const bool has_queued = latency_ns >= BACKLOG_NS_MIN && p->queued_bytes >= BOTTLENECK_TRANSFER_BYTES_MIN;
+	if (has_queued && group_has_saturated_voter(g)) {
+		sample.busy_ns = u64_min(latency_ns, now_ns - g->proposals.committed_ns);
+		sample.busy_bytes = p->stored_bytes;
+	}
+	bottleneck_add(&g->proposals.links, sample, LINK_SLOW_NS_PER_BYTE, now_ns);
+	g->proposals.committed_ns = now_ns;
+}
+
+bool group_is_link_limited(const struct group *g)
+{
+	return bottleneck_is_limit(&g->proposals.links, io_now_ns(g->set->io));
+}
+
 /* ---- the window of a group ---- */
 
 void slow_links_on_commit(struct group *g, const struct proposal *p, uint64_t latency_ns)
 {
 	const bool is_late = latency_ns > COMMIT_TARGET_NS;
+	links_measure(g, p, latency_ns);
 	if (!is_late && !g->proposals.window_bytes) return;
 
 	const uint64_t fitting_bytes = p->queued_bytes * COMMIT_TARGET_NS / u64_max(latency_ns, 1);

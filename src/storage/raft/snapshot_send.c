@@ -23,6 +23,9 @@
 #include "thebes/state_spool.h"
 
 enum { SNAPSHOTS_MAX = 4, WINDOW_MAX = 16, TRIES_MAX = 8 };
+/* A follower that finds no free place asks again with the next heartbeat, and a small snapshot mostly waits for the disk.
+ * So small ones have further places; else thousands of small groups would move a few in each heartbeat. */
+enum { SMALL_SNAPSHOTS_MAX = 28, SMALL_LOG_BYTES_MAX = 256 * 1024, SMALL_STATE_BYTES_MAX = 64 * 1024 };
 /* After a snapshot that the replica has given up, the next one waits a millisecond for each KiB that was sent. */
 enum { FAILED_PAUSE_MS_MAX = 60 * 1000 };
 enum { POSTPONED_PAUSE_MS = 15 * 1000 }; /* after the replica had no memory for it */
@@ -77,6 +80,7 @@ struct snapshot_send {
 	bool (*is_summary_key)(struct slice key); /* NULL: no summary is sent */
 	size_t chunk_bytes, unspooled_bytes_max;
 	bool job_runs, too_large;
+	bool has_small_place, exceeds_small_place;
 	enum err job_result, spool_result;
 };
 
@@ -101,6 +105,11 @@ static void snapshot_send_submit(
 	io_job_submit(f->op.g->set->io, pool, &f->job);
 }
 
+static unsigned *snapshot_place_count(struct group *g, const struct snapshot_send *f)
+{
+	return f->has_small_place ? &g->set->small_snapshot_send_count : &g->set->snapshot_send_count;
+}
+
 static void snapshot_send_free(struct snapshot_send *f);
 
 static void snapshot_close_run(struct io_job *job)
@@ -121,7 +130,7 @@ static void snapshot_send_free(struct snapshot_send *f)
 		snapshot_send_submit(f, IO_POOL_DISK, snapshot_close_run, snapshot_close_done);
 		return;
 	}
-	g->set->snapshot_send_count--;
+	--*snapshot_place_count(g, f);
 	group_op_remove(&f->op);
 	snapshot_send_destroy(&f->op);
 }
@@ -180,6 +189,8 @@ static bool snapshot_collect_value(void *arg, struct slice key, struct slice val
 	if (slice_eq(key, group_at_key)) buf_append_slice(&f->at_value, value);
 	if (f->is_summary_key && f->is_summary_key(key)) state_batch_put(&f->summary, key, value);
 
+	f->exceeds_small_place = f->has_small_place && f->changes.ops.n > SMALL_STATE_BYTES_MAX;
+	if (f->exceeds_small_place) return false;
 	if (f->spool_result == OK) return f->changes.ops.n <= f->spool.after_bytes || snapshot_state_spool(f);
 	f->too_large = f->changes.ops.n > f->unspooled_bytes_max;
 	return !f->too_large;
@@ -227,10 +238,10 @@ static void snapshot_state_done(struct io_job *job)
 		return;
 	}
 	if (f->too_large) snapshot_send_postpone(g, f);
-	bool usable = f->job_result == OK && !f->too_large && group_at_decode(buf_slice(&f->at_value), &f->at) &&
-		      f->at.index > 0;
+	bool usable = f->job_result == OK && !f->too_large && !f->exceeds_small_place &&
+		      group_at_decode(buf_slice(&f->at_value), &f->at) && f->at.index > 0;
 	if (!usable || !lib_is_running(g) || !g->role.lib_is_leader) {
-		/* There is no checkpoint yet, or no readable one: the follower asks again. */
+		/* There is no checkpoint yet, no readable one, or no place for its size: the follower asks again. */
 		snapshot_send_stop(f->follower);
 		return;
 	}
@@ -240,11 +251,13 @@ static void snapshot_state_done(struct io_job *job)
 
 void snapshot_send_start(struct group *g, struct follower *p)
 {
-	if (p->snapshot_send || g->set->snapshot_send_count >= SNAPSHOTS_MAX) return;
+	const bool needs_small_place = g->set->snapshot_send_count >= SNAPSHOTS_MAX;
+	if (p->snapshot_send || (needs_small_place && g->set->small_snapshot_send_count >= SMALL_SNAPSHOTS_MAX)) return;
 	/* The follower asks again with each heartbeat. */
 	if (set_now_ms(g->set) < p->snapshot_after_ms || g->comparison.is_reading) return;
 	struct log_group_info info;
 	log_group_info(g->log, &info);
+	if (needs_small_place && info.stored_bytes > SMALL_LOG_BYTES_MAX) return;
 	/* There is no checkpoint yet, or it does not reach the entries that a damaged follower has acknowledged. The
 	 * follower asks again with the next heartbeat. */
 	const uint64_t acknowledged = u64_max(p->match, p->hint);
@@ -257,7 +270,8 @@ void snapshot_send_start(struct group *g, struct follower *p)
 	struct snapshot_send *f = NEW(struct snapshot_send);
 	f->follower = p;
 	p->snapshot_send = f;
-	g->set->snapshot_send_count++;
+	f->has_small_place = needs_small_place;
+	++*snapshot_place_count(g, f);
 	/* the state that is read may be later, never earlier; later entries stay from now on */
 	f->at.index = info.state_index;
 	f->received_ms = set_now_ms(g->set);

@@ -33,6 +33,7 @@ struct relay_group {
 struct held_msg {
 	struct list link;
 	uint64_t until_ns, from;
+	struct lane_label lane;
 	size_t bytes;
 	uint8_t frame[];
 };
@@ -262,15 +263,32 @@ void relay_answer_no_responders(struct relay *relay, const struct relay_msg *m)
 
 /* ---- sending and holding ---- */
 
+/* Requests and small acks are not counted for their stream. */
+static struct lane_label relay_lane(const struct relay *relay, const struct relay_msg *m)
+{
+	struct lane_label label = m->lane;
+	struct account *account = label.owner ? NULL : auth_account(relay->auth, m->account);
+	if (account) label.owner = &account->lanes;
+	const bool is_large_ack = m->kind == RELAY_API && m->client.n >= CONGESTION_ACK_HEADER_BYTES;
+	if (m->kind == RELAY_PUBLISH || is_large_ack) label.stream = m->group + 1;
+	return label;
+}
+
 static bool relay_transmit(
 	struct relay *relay, uint64_t id, uint64_t term, const struct relay_msg *m, size_t pending_max)
 {
+	const struct peer_node *p = peers_find(relay->peers, id);
+	if (!p) return false;
+
+	const struct lane_label label = relay_lane(relay, m);
 	struct relay_msg sent = *m;
 	struct envelope e;
 	sent.term = term;
 	sent.hops++;
 	envelope_encode(&e, &sent);
-	if (!peers_send(relay->peers, id, CLUSTER_MESSAGES, e.parts, ENVELOPE_PARTS, pending_max)) return false;
+	if (!cluster_send_in_lane(
+		    relay->peers->cluster, slice_of_str(p->node_id), &label, e.parts, ENVELOPE_PARTS, pending_max))
+		return false;
 	diag_count(relay->peers->diag, COUNTER_relay_sent);
 	return true;
 }
@@ -324,12 +342,11 @@ static bool relay_forward(
 }
 
 /* Call it after relay_forward. Returns the queue for which the publisher should wait, or NULL. */
-static struct congestion *relay_note_sent(
+static struct congestion *relay_congestion(
 	struct relay *relay, const struct peer_node *leader, const struct relay_msg *m)
 {
-	if (m->kind != RELAY_PUBLISH && m->client.n < CONGESTION_ACK_HEADER_BYTES) return NULL;
-	const size_t bytes = m->subject.n + m->reply.n + m->header.n + m->client.n + m->payload.n;
-	return cluster_note_sent(relay->peers->cluster, slice_of_str(leader->node_id), m->group, bytes);
+	const struct lane_label label = relay_lane(relay, m);
+	return label.stream ? cluster_congestion(relay->peers->cluster, slice_of_str(leader->node_id), &label) : NULL;
 }
 
 /* The caller links the copy into a list of relay_group_holding. */
@@ -341,7 +358,7 @@ static struct held_msg *held_new(struct relay *relay, const struct relay_msg *m,
 	envelope_encode(&e, m);
 	for (size_t i = 0; i < ENVELOPE_PARTS; i++) bytes += e.parts[i].n;
 	struct held_msg *h = mem_alloc(sizeof *h + bytes);
-	*h = (struct held_msg) { .until_ns = io_now_ns(relay->peers->io) + hold_ns, .from = m->from };
+	*h = (struct held_msg) { .until_ns = io_now_ns(relay->peers->io) + hold_ns, .from = m->from, .lane = m->lane };
 	for (size_t i = 0; i < ENVELOPE_PARTS; h->bytes += e.parts[i++].n)
 		if (e.parts[i].n) memcpy(h->frame + h->bytes, e.parts[i].p, e.parts[i].n);
 	relay->held_bytes += sizeof *h + bytes;
@@ -400,7 +417,7 @@ struct congestion *relay_send(struct relay *relay, const struct relay_msg *m, ui
 	ASSERT(m->kind < RELAY_KINDS && relay->handlers[m->kind].refuse);
 	struct relay_group *g = relay_group_find(relay, m->group);
 	const struct peer_node *leader = g && list_is_empty(&g->held) ? relay_leader_node(relay, g) : NULL;
-	if (relay_forward(relay, g, leader, m)) return relay_note_sent(relay, leader, m);
+	if (relay_forward(relay, g, leader, m)) return relay_congestion(relay, leader, m);
 
 	if (relay->is_closing)
 		relay_refuse(relay, m, RELAY_NO_LEADER);
@@ -419,10 +436,10 @@ static bool relay_release_first(struct relay *relay, struct relay_group *g)
 	ASSERT(g->is_releasing && g->held_bytes >= sizeof *h + h->bytes);
 	struct relay_msg m;
 	const bool is_valid = envelope_decode(slice_of(h->frame, h->bytes), &m);
+	m.lane = h->lane;
 	const bool is_local = relay_is_local(relay, g->id);
 	const struct peer_node *leader = relay_leader_node(relay, g);
 	const bool is_sent = is_valid && !is_local && relay_forward(relay, g, leader, &m);
-	if (is_sent) (void)relay_note_sent(relay, leader, &m);
 
 	struct cluster_backlog backlog;
 	const bool has_route = relay_backlog(relay, leader, &backlog);

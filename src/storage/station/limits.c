@@ -26,9 +26,10 @@ struct station_account *stations_account(struct stations *t, const struct accoun
 	struct station_account *a = map_get(&t->accounts, account->name);
 	if (a) return a;
 	a = NEW(struct station_account);
-	*a = (struct station_account) { .account = account, .limits = station_no_limits };
+	*a = (struct station_account) { .account = auth_account(t->auth, account->name), .limits = station_no_limits };
+	list_init(&a->stale_usage);
 	a->subjects.seed = a->plain_names.seed = t->by_name.seed;
-	mem_quota_init(&a->memory, &auth_account(t->auth, account->name)->memory, 0);
+	mem_quota_init(&a->memory, &a->account->memory, 0);
 	step_share_init(&a->share, &t->steps);
 	map_put(&t->accounts, a);
 	return a;
@@ -37,8 +38,16 @@ struct station_account *stations_account(struct stations *t, const struct accoun
 void stations_accounts_free(struct stations *t)
 {
 	struct station_account *a;
-	for (size_t i = 0; (a = map_next(&t->accounts, &i)) != NULL;) mem_free(a);
+	for (size_t i = 0; (a = map_next(&t->accounts, &i)) != NULL;) {
+		sorted_array_deinit(&a->concealable);
+		mem_free(a);
+	}
 	map_deinit(&t->accounts);
+}
+
+struct step_share *stations_step_share(struct stations *t, const struct account *account)
+{
+	return &stations_account(t, account)->share;
 }
 
 static uint64_t replicas_of(const struct stream_config *c)
@@ -67,7 +76,9 @@ static const struct station_limits *limits_of(const struct station_account *a, u
 void station_limit_consumers(struct station *s)
 {
 	const struct station_limits *l = limits_of(s->store_account, s->listing.tier);
-	if (s->consumers) consumers_limit(s->consumers, l->max_consumers, l->max_ack_pending, l->max_request_batch);
+	if (s->consumers)
+		consumers_limit(s->consumers, l->max_consumers, l->default_max_consumers, l->max_ack_pending,
+			l->max_request_batch);
 }
 
 static bool consumers_update_limits(void *arg, struct station *s)
@@ -86,7 +97,8 @@ void stations_limit(struct stations *t, const struct account *account, const str
 	struct station_limits *own = &stations_account(t, account)->limits, old = *own;
 	*own = *l;
 	bool has_changed = old.max_consumers != l->max_consumers || old.max_ack_pending != l->max_ack_pending ||
-			   old.max_request_batch != l->max_request_batch;
+			   old.max_request_batch != l->max_request_batch ||
+			   old.default_max_consumers != l->default_max_consumers;
 	if (has_changed || old.refused_replicas || l->refused_replicas)
 		stations_each(t, account->name, consumers_update_limits, NULL);
 }
@@ -115,6 +127,7 @@ static enum stream_storage storage_of(const struct station *s) { return stream_c
 
 void station_count(struct station *s)
 {
+	station_usage_invalidate(s);
 	if (stream_is_unloaded(s->stream) && !s->is_closing) return;
 	uint64_t dead_bytes =
 		dead_letters_state(stream_dead_letters(s->stream))->bytes + s->dead_letters.inflight_bytes;

@@ -8,7 +8,9 @@
 #include "publishing_internal.h"
 #include "schedules/replacing.h"
 
+#include "thebes/auth_sender.h"
 #include "thebes/js_json.h"
+#include "thebes/fair_queue.h"
 #include "thebes/own_headers.h"
 #include "thebes/station_acks.h"
 
@@ -517,6 +519,9 @@ __attribute__((cold)) static bool copy_leaves_to_others(const struct station *s,
 static inline void station_hand_over(struct station *s, const struct msg *m, struct reply_to to)
 {
 	const struct relay *relay = s->stations->relay;
+	if (s->account->lanes.first && (!relay || relay_is_local(relay, s->group)))
+		fair_queue_note_stored(&s->account->lanes, msg_source(m).connection);
+
 	if (s->has_lineage && m->from)
 		station_publish_with_producer(s, m, to);
 	else if (relay && !relay_is_local(relay, s->group))
@@ -537,13 +542,23 @@ __attribute__((cold)) static bool station_hand_over_limited(struct station *s, c
 	return true;
 }
 
+/* A forged Nats-Stream-Source would give a source a wrong position. The server's own messages, such as republished ones,
+ * keep the header, also through an import. */
+static bool msg_forges_source(const struct msg *m)
+{
+	return header_get(m->header, SLICE("Nats-Stream-Source")).n && msg_source(m).connection != 0 &&
+	       sink_origin(m->from).kind != SENDER_SERVER;
+}
+
 /* Returns true if it has refused the message or handed it over. Only the node of the client has its session. */
 static bool station_takes_by_headers(struct station *s, const struct msg *m, struct reply_to to)
 {
 	struct js_error e;
 	const struct stream_config *c = stream_catalogue_config(s->stream);
-	if ((!c->allow_rollup_hdrs || station_sender_may_roll_up(s, m, &e)) &&
-		(!c->allow_msg_schedules || station_sender_may_schedule(s, m, &e)))
+	if (msg_forges_source(m))
+		(void)js_error_set(&e, JS_SOURCE_HEADER_DENIED, NULL);
+	else if ((!c->allow_rollup_hdrs || station_sender_may_roll_up(s, m, &e)) &&
+		 (!c->allow_msg_schedules || station_sender_may_schedule(s, m, &e)))
 		return c->allow_msg_schedules && station_hand_over_limited(s, m, to);
 	station_refuse(s, to, &e);
 	return true;

@@ -5,6 +5,7 @@
  * a later message of the same publisher. */
 #include "station_internal.h"
 
+#include "thebes/auth_sender.h"
 #include "thebes/js_json.h"
 
 /* ---- messages ---- */
@@ -26,7 +27,8 @@ static void station_relay_as(struct station *s, uint8_t what, const struct msg *
 		.reply = to.subject,
 		.header = m->header,
 		.payload = m->payload,
-		.lineage = m->lineage ? *m->lineage : SLICE_NULL };
+		.lineage = m->lineage ? *m->lineage : SLICE_NULL,
+		.lane = msg_lane(m, true) };
 	struct congestion *queue = relay_send(s->stations->relay, &out, RELAY_HOLD_NS);
 	if (queue) msg_slow_publisher(m, queue);
 }
@@ -157,17 +159,9 @@ void station_announce(struct station *s)
 	uint64_t term = s->is_yielding ? 0 : station_serving_term(s);
 	if (term == s->announced_term) return;
 	s->announced_term = term;
+	station_usage_invalidate(s);
 	relay_lead(s->stations->relay, s->group, term);
 	station_note_elected(s, term);
-}
-
-struct station *stations_find_group(const struct stations *t, uint64_t group)
-{
-	LIST_EACH (at, &t->all) {
-		struct station *s = CONTAINER_OF(at, struct station, link_by_age);
-		if (s->group == group && !s->is_closing) return s;
-	}
-	return NULL;
 }
 
 void station_yield(struct station *s, bool on)

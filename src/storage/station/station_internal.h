@@ -5,8 +5,9 @@
 
 #include "thebes/congestion.h"
 #include "thebes/station.h"
+#include "thebes/station_index.h"
+#include "thebes/subject_index.h"
 #include "thebes/wire.h"
-#include "subject_index.h"
 
 enum { REPLY_INLINE_MAX = 96 };
 
@@ -35,10 +36,11 @@ struct publish {
 struct station_tier {
 	struct station_limits limits; /* valid if the account has this tier */
 	uint64_t stream_count, used[2], reserved[2];
+	struct station_usage usage[USAGE_LED + 1]; /* usage.c: by enum usage_scope */
 };
 
 struct station_account {
-	const struct account *account; /* borrowed of auth */
+	struct account *account; /* borrowed of auth */
 	struct station_limits limits;
 	bool is_disabled;                                 /* its stations accept no messages */
 	uint64_t used[2];                                 /* bytes by enum stream_storage */
@@ -52,6 +54,10 @@ struct station_account {
 	uint64_t stream_count, reserved[2], reserved_by_replicas[2];
 	struct subject_index subjects;    /* of its streams; the owners are stations */
 	struct subject_index plain_names; /* of its streams that are no partitions, in lower case */
+	struct sorted_array concealable;  /* see stations_concealable */
+	/* usage.c */
+	struct list stale_usage; /* of station.summand.link: stations that may have changed since they were summed */
+	struct station_usage local_usage;
 };
 
 /* The part of a station in the indexes and sums of its account. */
@@ -59,6 +65,7 @@ struct station_listing {
 	bool is_listed;
 	enum stream_storage storage;
 	unsigned tier;
+	uint16_t members; /* as bits */
 	uint64_t reserved, reserved_by_replicas;
 	struct indexed_subject *subjects, *name; /* owned */
 };
@@ -111,7 +118,14 @@ struct station {
 	struct station_account *store_account; /* borrowed of stations */
 	uint64_t counted, counted_by_replicas; /* its part of the `used` counts */
 	unsigned counted_tier;
+	uint16_t members; /* of its row, as bits */
 	struct station_listing listing;
+	struct station_summand {
+		struct list link; /* in station_account.stale_usage */
+		struct station_usage usage;
+		unsigned tier;
+		bool is_led, is_local;
+	} summand;                /* its part of the account's usage */
 	struct stream_req finish; /* waits until the last deliveries are logged */
 	struct stage_counts stage_counts;
 	const struct sink *noted_producer; /* only compared: the last publisher, and the turn in which it was noted */
@@ -284,6 +298,16 @@ void publish_spans_end(struct publish_spans *p, const struct admission *a, enum 
 /* listing.c */
 void station_list(struct station *s); /* also after a change of station_listed_config */
 void station_unlist(struct station *s);
+map_key_fn station_key;
+void station_make_key(struct buf *b, struct slice account, struct slice name);
+/* usage.c */
+void station_usage_remove(struct station *s);
+/* Makes the next request for its account's usage look at the station again. */
+static inline void station_usage_invalidate(struct station *s)
+{
+	if (s->listing.is_listed && !list_is_linked(&s->summand.link))
+		list_push_back(&s->store_account->stale_usage, &s->summand.link);
+}
 /* limits.c */
 /* Returns the bytes times the replicas of the stream. The sum of many results cannot overflow. */
 uint64_t bytes_of_all_replicas(const struct stream_config *c, uint64_t bytes);

@@ -3,8 +3,6 @@
  * together. */
 #include "station_internal.h"
 
-#include <stdlib.h>
-
 #include "thebes/consumer_filter.h"
 #include "thebes/consumer_queue.h"
 #include "thebes/consumer_rate.h"
@@ -30,9 +28,9 @@ static const struct sink_ops station_sink_ops = { .deliver = station_deliver,
 	.preview = station_preview,
 	.sends_pubacks = station_sends_pubacks };
 
-static struct slice station_key(const void *item) { return buf_slice(&((const struct station *)item)->key); }
+struct slice station_key(const void *item) { return buf_slice(&((const struct station *)item)->key); }
 
-static void station_make_key(struct buf *b, struct slice account, struct slice name)
+void station_make_key(struct buf *b, struct slice account, struct slice name)
 {
 	buf_append_slice(b, account);
 	buf_append_byte(b, 0);
@@ -240,6 +238,7 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 	s->store_account = stations_account(t, account);
 	station_make_key(&s->key, row->account, row->name);
 	s->account_n = row->account.n;
+	s->members = catalogue_placed_on(&row->placement);
 	s->has_lineage = config.stages.has_lineage;
 	s->early_acks = early_acks_reason_of(t, &config);
 	struct stream_options o = { .io = t->io,
@@ -277,6 +276,8 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 	station_schema_open(s);
 	void *old = map_put(&t->by_name, s);
 	ASSERT(old == NULL);
+	sorted_array_put(&t->in_order, station_key, s);
+	sorted_map_put(&t->by_group, s->group, s);
 	station_name_note_stream(s);
 	t->change_count++;
 	list_push_back(&t->all, &s->link_by_age);
@@ -296,6 +297,7 @@ void stations_change(struct stations *t, const struct catalogue_stream *row)
 	if (config.frozen_settings && !stream_catalogue_config(s->stream)->frozen_settings)
 		consumers_log_now(s->consumers);
 	stream_set_catalogue_config(s->stream, &config);
+	s->members = catalogue_placed_on(&row->placement);
 	s->has_lineage = config.stages.has_lineage;
 	s->early_acks = early_acks_reason_of(t, &config);
 	stream_config_deinit(&config);
@@ -330,6 +332,8 @@ static void station_close(struct station *s, bool is_deleted)
 	station_count(s);
 	station_growth_set(s, 0);
 	(void)map_del(&s->stations->by_name, station_key(s));
+	sorted_array_del(&s->stations->in_order, station_key, s);
+	if (stations_find_group(s->stations, s->group) == s) sorted_map_del(&s->stations->by_group, s->group);
 	station_name_note_stream(s);
 	s->stations->change_count++;
 	station_unlist(s);
@@ -411,6 +415,8 @@ void stations_deinit(struct stations *t)
 	io_timer_stop(t->io, &t->finish_timer);
 	LIST_EACH_SAFE (node, &t->all) station_free(CONTAINER_OF(node, struct station, link_by_age));
 	map_deinit(&t->by_name);
+	sorted_array_deinit(&t->in_order);
+	sorted_map_deinit(&t->by_group);
 	map_deinit(&t->copying);
 	schema_cache_free(t->schemas);
 	stations_setbacks_free(t);
@@ -423,6 +429,7 @@ void stations_deinit(struct stations *t)
 
 void station_mark_dirty(struct station *s)
 {
+	station_usage_invalidate(s);
 	if (!list_is_linked(&s->link_by_dirty)) list_push_back(&s->stations->dirty, &s->link_by_dirty);
 }
 
@@ -533,20 +540,20 @@ struct station *stations_find(const struct stations *t, struct slice account, st
 	return s && !station_is_restoring(s) ? s : NULL;
 }
 
-static int station_by_key(const void *a, const void *b)
+struct station *stations_find_group(const struct stations *t, uint64_t group)
 {
-	return slice_cmp(station_key(*(struct station *const *)a), station_key(*(struct station *const *)b));
+	return sorted_map_get(&t->by_group, group);
 }
 
+/* Goes through a copy, because `each` may open and close stations. */
 void stations_each(const struct stations *t, struct slice account, station_each_fn *each, void *arg)
 {
-	struct station **sorted = mem_alloc((t->by_name.count + 1) * sizeof(struct station *)), *s;
-	size_t n = 0;
-	for (size_t i = 0; (s = map_next(&t->by_name, &i)) != NULL;)
-		if (account.n == 0 || slice_eq(s->account->name, account)) sorted[n++] = s;
-	qsort(sorted, n, sizeof(struct station *), station_by_key);
-	for (size_t i = 0; i < n && each(arg, sorted[i]); i++) continue;
-	mem_free(sorted);
+	const struct sorted_array all = account.n ? stations_named(t, account, SLICE_NULL) : t->in_order;
+	if (all.count == 0) return;
+
+	void **copy = memcpy(mem_alloc(all.count * sizeof *copy), all.items, all.count * sizeof *copy);
+	for (size_t i = 0; i < all.count && each(arg, copy[i]); i++) continue;
+	mem_free(copy);
 }
 
 void station_await_consumer(struct station *s)

@@ -166,40 +166,37 @@ void republish_send(struct station *s, const struct republish *r, uint64_t seq, 
 /* ---- cycles over several streams ---- */
 
 struct republish_search {
-	const struct stations *stations;
-	struct slice account;
+	struct station_account *account;
 	const struct stream_config *target;
-	struct buf visited; /* of struct station *: each stream is followed once */
+	struct map visited;   /* of struct station: each stream is followed once */
+	struct buf due;       /* of struct station *: those that are not followed yet */
+	struct slice pattern; /* of the messages that are being followed */
 };
 
-static bool is_visited(const struct republish_search *q, const struct station *s)
+/* Notes the stream, whose subjects overlap the pattern, if it republishes such messages. */
+static bool republisher_note(void *arg, void *station)
 {
-	for (size_t at = 0; at < q->visited.n; at += sizeof s)
-		if (memcmp(q->visited.p + at, &s, sizeof s) == 0) return true;
-	return false;
+	struct republish_search *q = arg;
+	const struct stream_config *c = station_listed_config(station);
+	if (!c->republish.compiled || slice_eq_str(station_stream_name(station), q->target->name)) return true;
+
+	const bool is_selected = c->transform.compiled || subject_overlaps(q->pattern, slice_of_str(c->republish.src));
+	if (is_selected && !map_put(&q->visited, station)) buf_append(&q->due, &station, sizeof station);
+	return true;
 }
 
-/* Returns true if the stream republishes messages with subjects that match the pattern. */
-static bool station_republishes(const struct republish_search *q, const struct station *s, struct slice pattern)
-{
-	const struct stream_config *c = station_listed_config(s);
-	if (!c->republish.compiled || !slice_eq(s->account->name, q->account)) return false;
-	if (slice_eq_str(station_stream_name(s), q->target->name) || is_visited(q, s)) return false;
-	bool is_selected = c->transform.compiled || subject_overlaps(pattern, slice_of_str(c->republish.src));
-	return is_selected && stream_config_overlaps(c, pattern);
-}
-
-/* Returns true if a message that `mapping` sends reaches the target, directly or through other streams. */
-static bool republish_reaches(struct republish_search *q, const struct subject_transform *mapping)
+/* Returns true if a message that the stream republishes reaches the target directly. Notes the others that it reaches. */
+static bool republish_follow(struct republish_search *q, const struct stream_config *c)
 {
 	struct buf pattern = { 0 };
-	const struct station *s;
-	subject_transform_pattern(mapping, &pattern);
-	bool reaches = stream_config_overlaps(q->target, buf_slice(&pattern));
-	for (size_t i = 0; !reaches && (s = map_next(&q->stations->by_name, &i)) != NULL;) {
-		if (!station_republishes(q, s, buf_slice(&pattern))) continue;
-		buf_append(&q->visited, &s, sizeof s);
-		reaches = republish_reaches(q, station_listed_config(s)->republish.compiled);
+	subject_transform_pattern(c->republish.compiled, &pattern);
+	q->pattern = buf_slice(&pattern);
+	const bool reaches = stream_config_overlaps(q->target, q->pattern);
+
+	struct overlap_search search = { .pattern = q->pattern, .each = republisher_note, .arg = q };
+	if (q->account && !reaches) {
+		(void)subject_index_search(&q->account->subjects, &search);
+		q->account->account->router.stats.work += search.visit_count;
 	}
 	buf_deinit(&pattern);
 	return reaches;
@@ -207,8 +204,15 @@ static bool republish_reaches(struct republish_search *q, const struct subject_t
 
 bool stations_republish_in_circles(const struct stations *t, struct slice account, const struct stream_config *c)
 {
-	struct republish_search q = { .stations = t, .account = account, .target = c };
-	bool is_cycle = c->republish.compiled && republish_reaches(&q, c->republish.compiled);
-	buf_deinit(&q.visited);
+	struct republish_search q = { .account = map_get(&t->accounts, account), .target = c };
+	map_init(&q.visited, t->by_name.seed, station_key);
+	bool is_cycle = c->republish.compiled && republish_follow(&q, c);
+	for (size_t at = 0; !is_cycle && at < q.due.n; at += sizeof(void *)) {
+		void *station;
+		memcpy(&station, q.due.p + at, sizeof station);
+		is_cycle = republish_follow(&q, station_listed_config(station));
+	}
+	map_deinit(&q.visited);
+	buf_deinit(&q.due);
 	return is_cycle;
 }

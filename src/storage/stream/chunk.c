@@ -31,7 +31,7 @@ struct chunk {
 	struct buf entries;
 	struct chunk_entry *at; /* owned */
 	uint32_t count, cap;
-	uint64_t index_next; /* raft index behind the last entry */
+	uint64_t index_next; /* raft index behind the last entry; 0: it has only a frame of a packed one */
 };
 
 static void entry_chunk_free(struct chunk *c)
@@ -146,6 +146,7 @@ void chunks_clear(struct stream *s)
 	mem_free(cache->by_seq);
 	cache->by_seq = NULL;
 	cache->cap = 0;
+	cache->has_frames = false;
 }
 
 void chunks_invalidate(struct stream *s)
@@ -232,18 +233,22 @@ static bool note_entries(struct chunk *c)
 	return c->count > 0;
 }
 
-enum err chunks_add(struct stream *s, struct buf *entries, bool is_sequel)
+enum err chunks_add(struct stream *s, struct log_read_req *read, bool is_sequel)
 {
 	struct chunk *c = NEW(struct chunk);
 	c->all = s->options.read_cache;
 	c->memory = s->options.memory;
 	c->used_ns = io_now_ns(s->options.io);
 	c->is_sequel = is_sequel;
-	c->entries = *entries;
-	*entries = (struct buf) { 0 };
+	c->entries = read->entries;
+	read->entries = (struct buf) { 0 };
 	if (!note_entries(c)) {
 		entry_chunk_free(c);
 		return ERR_CORRUPT;
+	}
+	if (read->next == 0) {
+		c->index_next = 0;
+		s->chunks.has_frames = true;
 	}
 	c->charged = sizeof *c + c->entries.cap + c->cap * sizeof *c->at;
 	/* Retention reads the oldest messages before it removes them. */
@@ -293,6 +298,7 @@ uint64_t chunks_continue(struct stream *s, uint64_t seq, bool is_scan)
 {
 	uint32_t position = cache_position(&s->chunks, seq);
 	struct chunk *c = position ? s->chunks.by_seq[position - 1] : NULL;
+	if (!is_scan && s->chunks.has_frames) return 0;
 	if (!c || seq - chunk_seq_last(c) > (is_scan ? SEQ_BLOCK_SEQS : BATCH_RECORDS_MAX)) return 0;
 	c->is_passed |= is_scan;
 	return c->index_next;

@@ -5,19 +5,7 @@
 
 #include <lz4.h>
 
-enum { COMPRESSED_HEAD_BYTES = 4, LEAST_BYTES = 128 /* shorter payloads are not tried */ };
-
-bool payload_compress(struct slice payload, struct buf *out)
-{
-	if (payload.n < LEAST_BYTES || payload.n > LZ4_MAX_INPUT_SIZE) return false;
-	int most = (int)(payload.n - payload.n / 8 - COMPRESSED_HEAD_BYTES); /* LZ4 gives up when it needs more */
-	uint8_t *to = buf_reserve(out, COMPRESSED_HEAD_BYTES + (size_t)most);
-	int n = LZ4_compress_default((const char *)payload.p, (char *)to + COMPRESSED_HEAD_BYTES, (int)payload.n, most);
-	if (n <= 0) return false;
-	le32_put(to, (uint32_t)payload.n);
-	out->n += COMPRESSED_HEAD_BYTES + (size_t)n;
-	return true;
-}
+enum { COMPRESSED_HEAD_BYTES = 4 };
 
 size_t payload_bytes(const struct record *r)
 {

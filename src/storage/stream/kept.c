@@ -83,13 +83,14 @@ static uint64_t kept_stored_bytes(const struct stream *s, const struct log_span 
 	const uint64_t content = bytes - u64_min(bytes, msgs * stream_msg_bytes(config, 0, 0, 0));
 	const uint64_t heads = u64_min(msgs, span->entries) * (ENTRY_HEAD_BYTES + BATCH_HEAD_BYTES);
 	const uint64_t stored = content + msgs * RECORD_HEAD_BYTES + heads;
-	if (config->compression == STREAM_UNCOMPRESSED && stored / 2 <= span->bytes) return stored;
+	if (config->compression == STREAM_UNCOMPRESSED && !span->has_packed && stored / 2 <= span->bytes) return stored;
 	/* The stream counts sizes before compression, so the average of the segment may be closer. The span may have far more
 	 * sequences than records. */
 	const uint64_t record_bytes =
 		span->bytes - u64_min(span->bytes, span->entries * (ENTRY_HEAD_BYTES + BATCH_HEAD_BYTES));
 	const uint64_t average = record_bytes / u64_max(span->seq_last - span->seq_before - span->seqs_skipped, 1);
-	return u64_min(stored, msgs * u64_max(average, RECORD_HEAD_BYTES) + heads);
+	const uint64_t least = span->has_packed ? stored / PACK_RATIO_MAX : msgs * RECORD_HEAD_BYTES;
+	return u64_min(stored, u64_max(msgs * average, least) + heads);
 }
 
 /* The table of delayed messages has no sizes, so they count with their share of the sequences. If they are many, that share
@@ -104,7 +105,7 @@ static uint64_t kept_delayed_bytes(const struct stream *s, const struct log_span
 		if (++count == COUNTED_MAX) end = e->seq;
 	if (count == 0) return 0;
 	const uint64_t seqs = u64_max(end - u64_min(end, span->seq_before + span->seqs_skipped), count);
-	return u64_max(count * span->bytes / seqs, count * RECORD_HEAD_BYTES);
+	return u64_max(count * span->bytes / seqs, span->has_packed ? count : count * RECORD_HEAD_BYTES);
 }
 
 /* Dead letters count with their average size, also those whose message is live. */

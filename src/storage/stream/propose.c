@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Proposes records. They collect in one batch per turn, or until the batch is full. The batch goes through the
  * group, and its requests complete in order when it is applied. inflight.c counts messages in flight, for admission. */
-#include "compress.h"
 #include "first_seq.h"
 #include "stream_internal.h"
 
@@ -16,7 +15,6 @@ enum { RECORD_COST = 256 };
 enum { LARGE_RECORD_BYTES = 64 * 1024 };
 /* Above this cost of records in flight, publishers wait: one journal block is written while the next one fills. */
 enum { INFLIGHT_BYTES_SLOW = 8 * 1024 * 1024 };
-enum { EARLY_SAVED_BYTES_MAX = 256 * 1024 };
 
 struct stream_batch *stream_batch_open(struct stream *s)
 {
@@ -38,6 +36,8 @@ struct stream_batch *stream_batch_open(struct stream *s)
 static void batch_free(struct stream_batch *b)
 {
 	mem_quota_release(&b->stream->memory, b->charged);
+	if (b->pack.work) log_pack_cancel(&b->pack, &b->body);
+	buf_deinit(&b->pack.packed);
 	buf_deinit(&b->body);
 	buf_deinit(&b->last_id);
 	buf_deinit(&b->origins);
@@ -121,9 +121,19 @@ static enum err batch_propose(struct stream *s, struct stream_batch *b)
 	b->proposal = (struct proposal) { .done = batch_done,
 		.received = b->has_early_reqs ? batch_received : NULL,
 		.can_be_deferred = true,
-		.is_patient = b->has_early_reqs && !b->has_synced_reqs,
-		.saved_bytes = b->saved_bytes };
-	return group_propose(s->group, &b->proposal, &b->body, b->admission);
+		.is_patient = b->has_early_reqs && !b->has_synced_reqs };
+	const size_t packed_bytes = b->pack.packed.n;
+	const enum err e =
+		group_propose(s->group, &b->proposal, packed_bytes ? &b->pack.packed : &b->body, b->admission);
+	if (e != OK) return e;
+
+	if (b->admission == LOG_ADMIT_GROWS) s->is_out_of_space = false;
+	if (packed_bytes) {
+		diag_count(s->options.diag, COUNTER_pack_batches);
+		diag_add(s->options.diag, COUNTER_pack_plain_bytes, b->body.n);
+		diag_add(s->options.diag, COUNTER_pack_stored_bytes, packed_bytes);
+	}
+	return OK;
 }
 
 /* ---- deferred batches ---- */
@@ -148,8 +158,8 @@ static uint64_t stream_budget_bytes(const struct stream *s)
 	return node ? node->limit_bytes : 0;
 }
 
-/* Returns true if the batch waits until the group has space, which happens when the log pauses. Only a limited
- * amount may wait. Each publisher adds a message before it is paused, so many of them need more than the minimum. */
+/* Returns true if the batch waits until it is packed and the group has space, which it lacks when the log pauses. Only a
+ * limited amount may wait. Each publisher adds a message before it is paused, so many of them need more than the minimum. */
 static bool batch_defer(struct stream *s, struct stream_batch *b)
 {
 	if (s->inflight.deferred_bytes + b->body.n > u64_max(DEFERRED_BYTES_MAX, stream_budget_bytes(s) / 4))
@@ -195,6 +205,7 @@ void stream_propose_deferred(struct stream *s)
 	while (!list_is_empty(&s->inflight.deferred)) {
 		struct stream_batch *b = CONTAINER_OF(s->inflight.deferred.next, struct stream_batch, link_by_deferred);
 		uint64_t bytes = b->body.n;
+		if (b->pack.work) return;
 		enum err e = batch_propose(s, b);
 		if (e == ERR_FULL) {
 			if (!io_timer_is_armed(&s->inflight.deferred_timer))
@@ -220,12 +231,17 @@ void stream_flush(struct stream *s)
 	batch_end(&b->body, s->inflight.last_seq);
 	if (b->seq_last && s->inflight.last_id.n) buf_append_slice(&b->last_id, buf_slice(&s->inflight.last_id));
 	list_push_back(&s->inflight.batches, &b->link_by_inflight);
-	enum err e = list_is_empty(&s->inflight.deferred) && !limits_wait_for_read(s) ? batch_propose(s, b) : ERR_FULL;
-	if (e == ERR_FULL && batch_defer(s, b)) return;
-	if (e == OK) {
-		if (b->admission == LOG_ADMIT_GROWS) s->is_out_of_space = false;
+
+	const bool packs = packing_is_wanted(s, b);
+	const bool is_next =
+		list_is_empty(&s->inflight.deferred) || diag_fault(s->options.diag, FAULT_bug_pack_overtaken);
+	const enum err e = !packs && is_next && !limits_wait_for_read(s) ? batch_propose(s, b) : ERR_FULL;
+	if (e == OK) return;
+	if (e == ERR_FULL && batch_defer(s, b)) {
+		if (packs) packing_start(s, b);
 		return;
 	}
+
 	struct list refused;
 	list_init(&refused);
 	batch_take_back(s, b, &refused);
@@ -291,12 +307,6 @@ int64_t stream_next_time(struct stream *s)
 	return s->inflight.time_ns;
 }
 
-/* A batch is acknowledged early as a whole, and its original size counts against the limit of such acknowledgements. */
-static bool batch_is_large_for_early_acks(const struct stream_batch *b)
-{
-	return b->saved_bytes >= EARLY_SAVED_BYTES_MAX && b->has_early_reqs;
-}
-
 /* Reserves space for a record of this size in the open batch. While the log refuses growth, records that grow the stream and
  * records that free space get separate batches. A larger message may get a batch of its own. With small journal
  * slots the log takes less than a full batch at once. */
@@ -306,8 +316,7 @@ static inline void batch_reserve(struct stream *s, uint64_t bytes, bool grows)
 	const struct stream_batch *b = s->open;
 	uint64_t most = u64_min(BATCH_BYTES_MAX, s->options.groups->options.entry_bytes_max);
 	if (!s->inflight.has_own_epoch) bytes += EPOCHS_RECORD_BYTES_MAX;
-	if (b && (b->records >= BATCH_RECORDS_MAX || b->body.n + bytes > most || batch_is_large_for_early_acks(b)))
-		stream_flush(s);
+	if (b && (b->records >= BATCH_RECORDS_MAX || b->body.n + bytes > most)) stream_flush(s);
 	if (grows && s->open && s->open->has_finished) stream_flush(s); /* finished.c */
 	if (s->is_out_of_space && s->open && s->open->admission != (grows ? LOG_ADMIT_GROWS : LOG_ADMIT_FREES))
 		stream_flush(s);
@@ -376,7 +385,6 @@ static enum err batch_add_reserved(struct stream *s, struct record *r, struct st
 	if (!s->inflight.has_own_epoch && record_needs_epoch(s, r)) stream_begin_epoch(s, r->time_ns);
 	batch_add(&b->body, r);
 	if (s->machine.config.allow_msg_schedules || s->machine.delayed.count) schedules_note_record(b, r);
-	if (r->flags & RECORD_COMPRESSED) b->saved_bytes += payload_bytes(r) - r->payload.n;
 	b->records++;
 	const enum log_admission growth = s->is_batch_held ? s->held_growth : LOG_ADMIT_GROWS;
 	if (grows && growth < b->admission) b->admission = growth;
@@ -401,16 +409,25 @@ enum err stream_add_config_record(struct stream *s, struct record *r, struct str
 	return s->is_elected ? batch_add_reserved(s, r, req, false) : ERR_NOT_LEADER;
 }
 
+/* Returns true if batches are deferred for longer than packing takes. */
+static bool deferred_are_stuck(const struct stream *s)
+{
+	if (list_is_empty(&s->inflight.deferred)) return false;
+	const struct stream_batch *first =
+		CONTAINER_OF(s->inflight.deferred.next, struct stream_batch, link_by_deferred);
+	return !first->pack.work || log_packing(s->options.groups->log).is_behind;
+}
+
 bool stream_is_behind(const struct stream *s)
 {
-	return s->is_journal_pressed || !list_is_empty(&s->inflight.deferred) ||
-	       s->memory.used_bytes > INFLIGHT_BYTES_SLOW;
+	return s->is_journal_pressed || deferred_are_stuck(s) || s->memory.used_bytes > INFLIGHT_BYTES_SLOW;
 }
 
 int64_t stream_inflight_room_bytes(const struct stream *s)
 {
 	const int64_t of_memory = INFLIGHT_BYTES_SLOW - (int64_t)s->memory.used_bytes;
-	const int64_t of_deferred = DEFERRED_BYTES_SLOW - (int64_t)s->inflight.deferred_bytes;
+	const int64_t of_deferred =
+		DEFERRED_BYTES_SLOW - (deferred_are_stuck(s) ? (int64_t)s->inflight.deferred_bytes : 0);
 	return of_memory < of_deferred ? of_memory : of_deferred;
 }
 
@@ -426,13 +443,6 @@ bool stream_would_store(const struct stream *s, struct slice subject)
 	/* A queue refuses the messages that it does not want, and drops none. */
 	return k->config.retention != STREAM_INTEREST || k->config.stages.needs_group || !k->consumers ||
 	       k->consumers->has_interest(k->consumers_arg, s->inflight.last_seq + 1, subject);
-}
-
-void stream_compress(const struct stream *s, struct record *r, struct buf *compressed)
-{
-	if (s->machine.config.compression != STREAM_S2 || !payload_compress(r->payload, compressed)) return;
-	r->flags |= RECORD_COMPRESSED;
-	r->payload = buf_slice(compressed);
 }
 
 enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, struct stream_req *req, uint64_t *seq)
@@ -459,20 +469,14 @@ enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, st
 	uint8_t trailer[RECORD_TRAILER_MAX];
 	if (m->is_fired) r.flags |= MACHINE_FIRED;
 	if (stores && !(r.flags & MACHINE_FIRED)) r.trailer = duplicates_trailer(s, m, trailer);
-	struct buf compressed = { 0 };
-	stream_compress(s, &r, &compressed);
 	/* A roll-up of the whole stream takes effect even if its message is not stored. */
 	const bool clears = !stores && m->rollup == STREAM_ROLLUP_ALL && !m->seq;
 	batch_reserve(s, clears ? BATCH_BYTES_MAX : record_bytes(&r), true); /* two records get a new batch */
-	if (!s->leading) {
-		buf_deinit(&compressed);
-		return ERR_NOT_LEADER;
-	}
+	if (!s->leading) return ERR_NOT_LEADER;
 	r.seq = s->inflight.last_seq + 1; /* not earlier: a refused flush takes sequences back */
 	r.time_ns = m->time_ns ? m->time_ns : stream_next_time(s);
 	if (r.time_ns > s->inflight.time_ns) s->inflight.time_ns = r.time_ns;
 	enum err e = batch_add_reserved(s, &r, clears ? NULL : req, true);
-	if (compressed.p) buf_deinit(&compressed);
 	if (e != OK) return e;
 	*seq = s->inflight.last_seq = s->open->seq_last = r.seq;
 	if (req) {

@@ -252,14 +252,14 @@ static enum err part_in_memory(struct stream *s, struct read_work *w, uint64_t s
 	return OK;
 }
 
-/* Finds the entry with seq if it is in memory: a recent entry, or one in a chunk. Else ERR_AGAIN. */
+/* Finds the entry with seq if it is in memory: a recent plain entry, or one in a chunk. Else ERR_AGAIN. */
 static enum err entry_in_memory(struct stream *s, struct read_work *w, uint64_t seq, struct entry_view *view)
 {
 	if (manifest_has_released(&s->machine.manifest, seq)) return part_in_memory(s, w, seq, view);
 	struct recent_entry *at = recent_find(s, seq);
 	struct slice entry;
 	struct entry_head head;
-	if (at && log_view(group_log(s->group), at->index, &entry) == OK) {
+	if (at && log_view(group_log(s->group), at->index, &entry) == OK && !entry_is_packed(entry)) {
 		if (entry_head_decode(entry, &head) != OK) return ERR_CORRUPT;
 		*view = (struct entry_view) { slice_of(entry.p + ENTRY_HEAD_BYTES, head.body_bytes), &at->table, false,
 			true };
@@ -380,7 +380,7 @@ static void gather_behind_gap(struct stream *s, struct stream_read *r)
 	struct chunk *c = chunks_find(s, r->from, &entry);
 	if (!c || batch_seek(entry.body, entry.table, r->from, &records) != OK) return;
 	pin_chunk(w, c);
-	while (r->count == 0 && record_next(&records, &m) == OK)
+	while (r->count == 0 && record_next_verified(&records, &m) == OK)
 		if (m.kind == RECORD_MSG && m.seq == r->from) (void)!gather_msg(r, w, &m);
 }
 
@@ -391,7 +391,7 @@ static void behind_gap_read(struct log_read_req *q)
 		work_free(w);
 		return;
 	}
-	enum err e = q->result == OK ? chunks_add(w->stream, &q->entries, false) : q->result;
+	enum err e = q->result == OK ? chunks_add(w->stream, q, false) : q->result;
 	buf_deinit(&q->entries);
 	if (e == OK) gather_behind_gap(w->stream, w->read);
 	stream_read_finish(w->read, e == ERR_COMPACTED ? ERR_NOT_FOUND : e);
@@ -404,6 +404,7 @@ static void read_behind_gap(struct stream *s, struct stream_read *r)
 		.bytes_max = COLD_BYTES,
 		.holes = true,
 		.allows_partial = true,
+		.unpacks = LOG_UNPACKS_ALL,
 		.to = UINT64_MAX };
 	log_read_seq(group_log(s->group), r->from, &w->log);
 }
@@ -464,7 +465,7 @@ static void chunk_step(struct fair_step *step)
 	if (q->result == ERR_ACCESS) group_on_access_refused(s->group);
 	if (q->result == ERR_NOT_FOUND && stream_doubt(s) && stream_is_live(s, w->read->next)) q->result = ERR_CORRUPT;
 	if ((q->result != OK || q->is_partial) && is_mended_by_others(s)) q->result = ERR_IO;
-	enum err e = q->result == OK ? chunks_add(s, &q->entries, w->continued) : q->result;
+	enum err e = q->result == OK ? chunks_add(s, q, w->continued) : q->result;
 	buf_deinit(&q->entries);
 	bool was_continued = w->continued;
 	w->continued = false;
@@ -553,6 +554,7 @@ static void read_from_disk(struct read_work *w)
 	/* only the first time: if the entry is not right behind the chunk, it may be far away */
 	w->log.from = w->attempts || r->is_lone ? 0 : chunks_continue(s, r->next, is_scan);
 	w->continued = w->log.from && w->log.from <= w->log.to;
+	w->log.unpacks = is_scan || w->continued ? LOG_UNPACKS_ALL : LOG_UNPACKS_FRAME;
 	if (w->continued) {
 		if (!read_ahead_take(s, &w->log)) log_read(group_log(s->group), &w->log);
 	} else {

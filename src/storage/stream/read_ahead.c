@@ -21,7 +21,7 @@ static void read_ahead_done(struct log_read_req *q)
 		a->taker->next = q->next;
 		a->taker->done(a->taker);
 	} else {
-		if (a->stream && q->result == OK && !q->is_partial) (void)!chunks_add(a->stream, &q->entries, true);
+		if (a->stream && q->result == OK && !q->is_partial) (void)!chunks_add(a->stream, q, true);
 		buf_deinit(&q->entries);
 	}
 	mem_free(a);
@@ -39,7 +39,8 @@ void read_ahead_start(struct stream *s, uint64_t index)
 		.to = s->machine.index,
 		.bytes_max = SCAN_BYTES,
 		.holes = true,
-		.allows_partial = true };
+		.allows_partial = true,
+		.unpacks = LOG_UNPACKS_ALL };
 	log_read(group_log(s->group), &a->log);
 }
 

@@ -61,7 +61,7 @@ static bool record_is_recurring(const struct record *r)
 	return r->kind == RECORD_DELAYED && delay_parse(r->headers, r->time_ns, &at_ns) && at_ns == RECURRING_AT_NS;
 }
 
-/* Adds a live or delayed message with the fingerprint and the compression that its publish had. */
+/* Adds a live or delayed message with the fingerprint that its publish had. */
 static enum err add_published(struct stream *s, uint64_t last_seq, struct record r, struct stream_req *req)
 {
 	struct stream_publish publish = { .subject = r.subject, .header = r.headers, .payload = r.payload };
@@ -69,11 +69,8 @@ static enum err add_published(struct stream *s, uint64_t last_seq, struct record
 	if (!record_is_recurring(&r)) duplicates_fingerprint_payload(s, &publish);
 	r.trailer = duplicates_trailer(s, &publish, trailer);
 
-	struct buf compressed = { 0 };
-	stream_compress(s, &r, &compressed);
 	const enum err e = add_in_order(s, last_seq, &r, req);
 	if (e == OK) duplicates_add_proposed(s, &publish, &r);
-	buf_deinit(&compressed);
 	return e;
 }
 

@@ -230,12 +230,10 @@ static void stream_note_state_size(struct stream *s)
 	if (s->options.groups) log_note_state_size(s->options.groups->log, before_bytes, s->noted_state_bytes);
 }
 
-static bool stream_on_apply(void *owner, uint64_t index, uint64_t term, struct slice body)
+static bool stream_apply_plain(struct stream *s, uint64_t index, struct slice body)
 {
-	struct stream *s = owner;
 	struct batch_head head;
 	struct slice records;
-	(void)term;
 	if (s->rebuild.is_past_gap) return rebuild_apply_after_gap(s, index, body);
 	if (batch_open(body, &head, &records) != OK) return false;
 	uint64_t seq_before = s->machine.seqs.last_seq;
@@ -260,6 +258,14 @@ static bool stream_on_apply(void *owner, uint64_t index, uint64_t term, struct s
 	if (s->machine.subjects.to_free) fair_step_queue(s->options.share, &s->free_step);
 	if (s->applied) s->applied(s->applied_arg);
 	return true;
+}
+
+static bool stream_on_apply(void *owner, uint64_t index, uint64_t term, struct slice body)
+{
+	struct buf room = { 0 };
+	const bool is_known = stream_apply_plain(owner, index, packing_plain_body(owner, index, term, body, &room));
+	buf_deinit(&room);
+	return is_known;
 }
 
 enum { CAPTURE_WORK = 500 * 1000 }; /* per turn, about nanoseconds */

@@ -7,6 +7,7 @@
 #include "clock.h"
 #include "machine.h"
 #include "subject_search.h"
+#include "thebes/log_pack.h"
 #include "thebes/own_headers.h"
 #include "thebes/stream/sweeps.h"
 
@@ -16,8 +17,8 @@ struct stream_batch {
 	struct proposal proposal;
 	struct stream *stream;
 	struct buf body;
-	struct list reqs;   /* of stream_req, completed with the proposal */
-	size_t saved_bytes; /* by the compression of its payloads */
+	struct log_pack_req pack; /* if it has packed bytes, these are proposed, and `body` stays */
+	struct list reqs;         /* of stream_req, completed with the proposal */
 	uint32_t records;
 	uint32_t barriers;            /* requests without a record of their own */
 	uint64_t seq_last;            /* last sequence that it assigns; 0: none */
@@ -73,6 +74,7 @@ struct chunk_cache {
 	uint32_t count, cap;
 	size_t bytes;
 	uint64_t generation; /* entries that were read in an earlier one must not be added */
+	bool has_frames;     /* of packed entries: a get that reads on behind a chunk would unpack far more */
 	struct io_timer idle;
 	struct read_ahead *ahead; /* borrowed: the log holds it; NULL: none */
 };
@@ -108,7 +110,7 @@ struct inflight_subject {
 /* Proposals in flight, and the state as it will be when they are applied (inflight.c). */
 struct stream_inflight {
 	struct list batches;  /* proposed or deferred, and not done */
-	struct list deferred; /* those that the group had no space for: proposed again, in order */
+	struct list deferred; /* those that wait for space in the group, or for packing: proposed in order */
 	uint64_t deferred_bytes;
 	struct io_timer deferred_timer;
 	int64_t completed_bytes;
@@ -164,6 +166,11 @@ struct stream_eviction {
 	uint64_t logged_ns; /* of the last line about those; 0: never */
 };
 
+/* The backoff for payloads that do not shrink (packing.c), in batches. */
+struct stream_packing {
+	uint8_t pause_count, pause_left;
+};
+
 /* While an operator accepts the loss of damaged data (accept_loss.c). */
 struct stream_rebuild {
 	struct machine_rebuild *index; /* owned; NULL: none */
@@ -212,6 +219,7 @@ struct stream {
 	uint64_t held_after_seq;        /* with is_batch_held: the last sequence before the held records */
 	struct payload_hasher hasher;
 	struct stream_inflight inflight;
+	struct stream_packing packing;
 	struct stream_req config_req;
 	struct io_timer config_timer;
 	uint64_t forgotten_seq; /* no message is a duplicate of one up to this sequence */
@@ -302,9 +310,6 @@ must_check enum err stream_propose_clear(struct stream *s, struct stream_req *re
 /* Removes everything, including messages in flight, and assigns `next` to the next message. `next` must be beyond
  * all assigned sequences. */
 must_check enum err stream_propose_jump(struct stream *s, uint64_t next, struct stream_req *req);
-/* Compresses the payload of a message if the stream is configured so. The new one lies in `compressed`, which must be
- * empty, and which the caller frees. */
-void stream_compress(const struct stream *s, struct record *r, struct buf *compressed);
 /* Skips the sequences before the configured first one, if the stream has never had a message. */
 void stream_propose_first_seq(struct stream *s);
 /* The highest sequence to which a purge or a configuration may skip: sequences must not run out. */
@@ -318,6 +323,12 @@ int64_t stream_next_time(struct stream *s);
 /* Leadership begins or ends: requests that were not proposed yet complete with ERR_NOT_LEADER, and nothing counts as
  * in flight. */
 void stream_inflight_reset(struct stream *s);
+
+/* packing.c */
+bool packing_is_wanted(struct stream *s, struct stream_batch *b); /* of a batch that has just ended */
+void packing_start(struct stream *s, struct stream_batch *b);     /* it is deferred, and then proposed */
+/* Returns the plain form of the entry that is being applied, as batch_plain does. */
+struct slice packing_plain_body(struct stream *s, uint64_t index, uint64_t term, struct slice body, struct buf *room);
 
 /* subject_limits.c */
 void subject_limit_check_msg(struct stream *s, const struct record *r); /* after a message was applied */
@@ -443,9 +454,8 @@ void chunks_init(struct stream *s);
 void chunks_deinit(struct stream *s);
 void chunks_clear(struct stream *s);
 void chunks_invalidate(struct stream *s); /* the same, because the log has other contents now */
-/* Takes ownership of concatenated entries that the log has verified. is_sequel: they continue an earlier chunk.
- * ERR_CORRUPT. */
-must_check enum err chunks_add(struct stream *s, struct buf *entries, bool is_sequel);
+/* Takes the entries of a read that unpacks. is_sequel: they continue an earlier chunk. ERR_CORRUPT. */
+must_check enum err chunks_add(struct stream *s, struct log_read_req *read, bool is_sequel);
 /* Returns the chunk with seq, and its entry; NULL: none. Borrowed until the cache is trimmed or any stream adds a chunk, or while
  * referenced. */
 struct chunk *chunks_find(struct stream *s, uint64_t seq, struct entry_view *entry);

@@ -15,7 +15,7 @@ const (
 	smallJobBytes = 512
 	largeJobBytes = 64 << 10
 	idBytes       = 8
-	noiseBytes    = 1 << 22
+	noiseBytes    = 16 << 20 // more than the window of a compressor
 	jobsMax       = 1 << 23
 )
 
@@ -36,8 +36,8 @@ func newLedger(jobBytes int) *ledger {
 }
 
 func (l *ledger) content(id int64) []byte {
-	const stride = 509 // a prime, so that the contents differ
-	return l.noise[id*stride%noiseBytes:][:l.jobBytes-idBytes]
+	size := int64(l.jobBytes - idBytes) // the contents of consecutive jobs do not overlap
+	return l.noise[id*size%noiseBytes:][:size]
 }
 
 func (l *ledger) newJobs(count int) [][]byte {

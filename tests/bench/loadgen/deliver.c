@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* JetStream without acks: messages of a push consumer, and single messages by subject, as key-value clients read them. */
+/* JetStream without acks: messages of a push consumer, and single messages by subject or by sequence. */
 #include "load.h"
 
 #include <stdio.h>
@@ -66,19 +66,33 @@ void run_push(const struct options *o)
 
 /* ---- get ---- */
 
-/* Each client reads the last messages of scattered keys, one request at a time. */
+static void get_key(struct link *l, unsigned client, uint64_t key, const struct options *o)
+{
+	link_putf(l, "PUB $JS.API.DIRECT.GET.%s.%s.s.%0*u _INBOX.g%u 0\r\n\r\n", o->stream, o->stream,
+		(int)key_digits(o->keys), (unsigned)key, client);
+}
+
+static void get_sequence(struct link *l, unsigned client, uint64_t sequence, const struct options *o)
+{
+	char body[32];
+	const int n = snprintf(body, sizeof body, "{\"seq\":%llu}", (unsigned long long)sequence);
+	link_putf(l, "PUB $JS.API.DIRECT.GET.%s _INBOX.g%u %d\r\n%s\r\n", o->stream, client, n, body);
+}
+
+/* Each client reads the last messages of scattered keys, or random sequences, one request at a time. */
 void run_get(const struct options *o)
 {
 	struct link *links = calloc(o->clients, sizeof *links);
 	struct hist *h = calloc(1, sizeof *h);
 	uint64_t *sent_ns = calloc(o->clients, sizeof *sent_ns), got = 0, asked = 0;
 	if (!links || !h || !sent_ns) die("out of memory");
-	char request[256];
 	for (unsigned i = 0; i < o->clients; i++) {
 		link_open(&links[i], o);
 		link_putf(&links[i], "SUB _INBOX.g%u 1\r\n", i);
 		link_sync(&links[i]);
 	}
+	uint64_t random = 0, total = o->keys ? o->keys : stream_messages(&links[0], o->stream);
+	if (!total) die("the stream %s is empty", o->stream);
 	uint64_t begin = now_ns(), end = begin + (uint64_t)(o->seconds * 1e9);
 	for (uint64_t now = begin; now < end; now = now_ns()) {
 		bool idle = true;
@@ -91,10 +105,10 @@ void run_get(const struct options *o)
 				is_ready = true, got++;
 			}
 			if (!is_ready) continue;
-			int n = snprintf(request, sizeof request,
-				"PUB $JS.API.DIRECT.GET.%s.%s.s.%0*u _INBOX.g%u 0\r\n\r\n", o->stream, o->stream,
-				(int)key_digits(o->keys), (unsigned)(asked++ * 7919 % o->keys), i);
-			link_put(&links[i], request, (size_t)n);
+			if (o->keys)
+				get_key(&links[i], i, asked++ * 7919 % total, o);
+			else
+				get_sequence(&links[i], i, 1 + random_next(&random) % total, o);
 			sent_ns[i] = now_ns();
 			link_flush(&links[i]);
 			idle = false;
@@ -102,8 +116,9 @@ void run_get(const struct options *o)
 		if (idle) links_wait(links, o->clients, 100);
 	}
 	double elapsed = (double)(now_ns() - begin) / 1e9;
-	printf("{\"mode\":\"get\",\"clients\":%u,\"seconds\":%.3f,\"rate\":%.0f,\"p50_us\":%.0f,\"p99_us\":%.0f}\n",
-		o->clients, elapsed, (double)got / elapsed, hist_us(h, 0.5), hist_us(h, 0.99));
+	printf("{\"mode\":\"get\",\"clients\":%u,\"messages\":%llu,\"seconds\":%.3f,\"rate\":%.0f,\"p50_us\":%.0f,"
+	       "\"p99_us\":%.0f}\n",
+		o->clients, (unsigned long long)got, elapsed, (double)got / elapsed, hist_us(h, 0.5), hist_us(h, 0.99));
 	for (unsigned i = 0; i < o->clients; i++) link_close(&links[i]);
 	free(links);
 	free(h);

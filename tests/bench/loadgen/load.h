@@ -6,13 +6,14 @@
  *   link.c      a connection: handshake, bytes out, lines in, one JetStream request at a time
  *   core.c      messages from one connection to another; request and reply
  *   stream.c    publish with acknowledgement; fetch with explicit acks
- *   deliver.c   messages of a push consumer; single messages by subject
+ *   payload.c   the payloads of these publishes
+ *   deliver.c   messages of a push consumer; single messages by subject or sequence
  *   process.c   memory of the server, idle connections, time to start
  *   disk.c      writes and syncs without a server
  *   frames.c    the same connection over WebSocket
  *   hist.c      latencies
  *
- * Every mode prints one line of JSON on standard output and exits 0, or prints an error on standard error and exits 1. */
+ * Every load prints one line of JSON on standard output and exits 0, or prints an error on standard error and exits 1. */
 #ifndef LOADGEN_LOAD_H
 #define LOADGEN_LOAD_H
 
@@ -30,12 +31,15 @@ struct options {
 	double warmup;     /* how long to run before measuring */
 	uint64_t count;    /* messages or connections; 0: as many as fit `seconds` */
 	unsigned size;     /* payload bytes */
-	unsigned clients;  /* publishers or fetching connections */
-	unsigned window;   /* publishes that wait for their ack, per publisher */
-	unsigned rate;  /* publish: messages per second of all publishers together; 0: as many as the windows allow */
-	unsigned burst; /* with `rate`: so many messages of a publisher are due at the same time */
-	unsigned batch; /* messages per fetch */
-	unsigned keys;  /* publish, get: the stream is a key-value bucket with so many keys; 0: it is not */
+	bool is_random;    /* publish: random bytes instead of JSON */
+	bool is_signalled; /* publish: a first SIGUSR1 ends the warm-up, and a second one the load */
+	unsigned streams; /* publish: the clients are spread over the existing streams load0, load1, ...; 0: `stream` */
+	unsigned clients; /* publishers or fetching connections */
+	unsigned window;  /* publishes that wait for their ack, per publisher */
+	unsigned rate;    /* publish: messages per second of all publishers together; 0: as many as the windows allow */
+	unsigned burst;   /* with `rate`: so many messages of a publisher are due at the same time */
+	unsigned batch;   /* messages per fetch */
+	unsigned keys;    /* publish, get: the stream is a key-value bucket with so many keys; 0: it is not */
 	unsigned
 		repeats; /* publish: payloads are numbered, and so many percent repeat any earlier one; 0: not numbered */
 	int pid;         /* the server's process id, to measure its memory */
@@ -128,6 +132,19 @@ const char *link_request(struct link *l, const char *subject, const char *payloa
 /* Returns the unsigned number after "key": in a JSON text, which is not parsed otherwise; `missing` if there is none. */
 uint64_t json_number(const char *json, const char *key, uint64_t missing);
 
+/* ---- payloads ---- */
+
+struct payloads {
+	char *bytes; /* owned */
+	size_t count, size;
+};
+
+void payloads_init(struct payloads *payloads, const struct options *o);
+void payloads_deinit(struct payloads *payloads);
+/* Returns `size` bytes. Numbers that are `count` apart have the same payload. */
+const char *payloads_at(const struct payloads *payloads, uint64_t number);
+uint64_t random_next(uint64_t *state);
+
 /* ---- JetStream (stream.c) ---- */
 
 /* Returns the number of digits in the name of each of so many keys. */
@@ -140,6 +157,7 @@ uint64_t stream_messages(struct link *l, const char *name);
 void run_core(const struct options *o);
 void run_request(const struct options *o);
 void run_publish(const struct options *o);
+void run_payloads(const struct options *o);
 void run_fetch(const struct options *o);
 void run_push(const struct options *o);
 void run_get(const struct options *o);

@@ -18,12 +18,17 @@ static const struct mode {
 		"makes a stream (--stream) and publishes to it: --clients, each with --window unacknowledged "
 		"messages;\n"
 		"           with --rate as many a second, timed from the moment at which each message was due;\n"
-		"           with --keys to as many subjects in turn, of which the stream keeps the last message",
+		"           with --keys to as many subjects in turn, of which the stream keeps the last message;\n"
+		"           with --streams to as many existing streams; payloads are order events in JSON, or --random "
+		"bytes;\n"
+		"           with --signalled it measures from one SIGUSR1 to the next",
 		run_publish },
+	{ "payloads", "prints the payloads that publish would send, without separators", run_payloads },
 	{ "fetch", "reads that stream from its start: --clients fetch --batch messages and ack each", run_fetch },
 	{ "push", "reads that stream through a push consumer without acks; --last: one message of each subject",
 		run_push },
-	{ "get", "reads the last messages of its --keys: --clients, each one request at a time", run_get },
+	{ "get", "reads the last messages of its --keys, or random sequences: --clients, each one request at a time",
+		run_get },
 	{ "idle", "opens --count connections and looks at the memory of --pid", run_idle },
 	{ "disk", "writes --rate messages a second to a new --file and syncs them, without a server", run_disk },
 	{ "memory", "the memory of --pid", run_memory },
@@ -39,9 +44,7 @@ static void usage(FILE *to)
 	      "128] [--clients 4]\n"
 	      "               [--window 1000] [--rate N] [--batch 500] [--pid PID] [--stream load0] [--keep] [--last]\n"
 	      "               [--websocket] [--keys N] [--repeats PERCENT] [--burst 1] [--file PATH] [--user NAME]\n"
-	      "               [--subject SUBJECT] [-- "
-	      "COMMAND "
-	      "...]\n\n",
+	      "               [--subject SUBJECT] [--streams N] [--random] [--signalled] [-- COMMAND ...]\n\n",
 		to);
 	for (unsigned i = 0; i < MODES; i++) fprintf(to, "  %-8s %s\n", modes[i].name, modes[i].help);
 }
@@ -67,6 +70,9 @@ enum {
 	OPT_SUBJECT,
 	OPT_FILE,
 	OPT_USER,
+	OPT_STREAMS,
+	OPT_RANDOM,
+	OPT_SIGNALLED,
 	OPT_KEEP,
 	OPT_LAST
 };
@@ -83,7 +89,8 @@ static const struct option option_table[] = { { "host", required_argument, NULL,
 	{ "repeats", required_argument, NULL, OPT_REPEATS }, { "user", required_argument, NULL, OPT_USER },
 	{ "subject", required_argument, NULL, OPT_SUBJECT },
 	{ "receiver-port", required_argument, NULL, OPT_RECEIVER_PORT },
-	{ "websocket", no_argument, NULL, OPT_WEBSOCKET }, { 0 } };
+	{ "streams", required_argument, NULL, OPT_STREAMS }, { "random", no_argument, NULL, OPT_RANDOM },
+	{ "signalled", no_argument, NULL, OPT_SIGNALLED }, { "websocket", no_argument, NULL, OPT_WEBSOCKET }, { 0 } };
 
 /* Parses an integer of at most max, or exits. */
 static unsigned long number(const char *text, unsigned long max)
@@ -117,6 +124,9 @@ static void option_set(struct options *o, int option)
 	case OPT_SUBJECT: o->subject = optarg; break;
 	case OPT_FILE: o->file = optarg; break;
 	case OPT_USER: o->user = optarg; break;
+	case OPT_STREAMS: o->streams = (unsigned)number(optarg, 64); break;
+	case OPT_RANDOM: o->is_random = true; break;
+	case OPT_SIGNALLED: o->is_signalled = true; break;
 	case OPT_KEEP: o->keep = true; break;
 	case OPT_LAST: o->last = true; break;
 	default: usage(stderr); exit(2);
@@ -151,7 +161,9 @@ int main(int argc, char **argv)
 	if (mode->run != run_start && !o.stream) o.stream = "load0";
 	if (!o.clients || !o.window || !o.batch || !o.burst || (mode->run == run_idle && !o.count))
 		die("--clients, --window, --batch, --burst and --count are at least 1");
-	if (mode->run == run_get && !o.keys) die("get needs --keys");
+	if (o.streams && (!o.keep || o.clients < o.streams))
+		die("--streams needs --keep, and a client for each stream");
+	if (o.is_signalled && o.count) die("--signalled and --count exclude each other");
 	if (mode->run == run_disk && (!o.file || !o.rate || !o.size)) die("disk needs --file, --rate and --size");
 	if (o.repeats && o.size < sizeof(uint64_t)) die("--repeats needs a --size of at least 8");
 	signal(SIGPIPE, SIG_IGN);

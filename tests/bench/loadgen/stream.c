@@ -8,6 +8,7 @@
  * (no coordinated omission). */
 #include "load.h"
 
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,7 +16,7 @@
 
 /* With --repeats: the payloads of all publishers. */
 struct numbering {
-	unsigned repeats, size;
+	unsigned repeats;
 	uint64_t sent, distinct, random;
 	uint64_t duplicates; /* acknowledged as such */
 };
@@ -24,7 +25,9 @@ struct publisher {
 	struct numbering *numbering;
 	struct periods *periods; /* with --rate */
 	struct link *link;
-	char *frames; /* one prepared publish per slot, frame_n bytes each */
+	const struct payloads *payloads;
+	uint64_t *payload_number; /* shared by the publishers of a stream, so that it gets the pool in order */
+	char *frames;             /* the line PUB of each slot, frame_n bytes each */
 	size_t frame_n;
 	uint64_t *sent_ns; /* per slot */
 	unsigned *free_slots;
@@ -34,6 +37,14 @@ struct publisher {
 	size_t key_at; /* with --keys: offset of the key's digits in a frame */
 	unsigned key, key_step, key_count;
 };
+
+static volatile sig_atomic_t signal_count; /* with --signalled */
+
+static void on_signal(int number)
+{
+	(void)number;
+	signal_count++;
+}
 
 unsigned key_digits(unsigned key_count)
 {
@@ -79,26 +90,29 @@ uint64_t stream_messages(struct link *l, const char *name)
 
 static void publisher_open(struct publisher *p, struct link *l, unsigned index, const struct options *o)
 {
-	size_t cap = o->size + 256;
+	const size_t cap = 256;
+	char stream[64];
+	if (o->streams)
+		snprintf(stream, sizeof stream, "load%u", index % o->streams);
+	else
+		snprintf(stream, sizeof stream, "%s", o->stream);
 	/* The number in the name of the stream keeps the inboxes of simultaneous runs apart. */
 	unsigned inbox = index + o->clients * (unsigned)strtoul(o->stream + strcspn(o->stream, "0123456789"), NULL, 10);
 	*p = (struct publisher) {
 		.link = l, .free_n = o->window, .key = index, .key_step = o->clients, .key_count = o->keys
 	};
 	char subject[160];
-	snprintf(subject, sizeof subject, "%s.s.%0*u", o->stream, o->keys ? (int)key_digits(o->keys) : 1, index);
-	p->key_at = strlen("PUB .s.") + strlen(o->stream);
+	snprintf(subject, sizeof subject, "%s.s.%0*u", stream, o->keys ? (int)key_digits(o->keys) : 1, index);
+	p->key_at = strlen("PUB .s.") + strlen(stream);
 	p->frames = malloc(cap * o->window);
 	p->sent_ns = calloc(o->window, sizeof *p->sent_ns);
 	p->free_slots = calloc(o->window, sizeof *p->free_slots);
 	if (!p->frames || !p->sent_ns || !p->free_slots) die("out of memory");
 	for (unsigned slot = 0; slot < o->window; slot++) {
 		char *frame = p->frames + slot * cap;
-		int head = snprintf(frame, 256, "PUB %s _INBOX.p%u.%06u %u\r\n", o->subject ? o->subject : subject,
+		int head = snprintf(frame, cap, "PUB %s _INBOX.p%u.%06u %u\r\n", o->subject ? o->subject : subject,
 			inbox, slot, o->size);
-		memset(frame + head, 'a' + (o->repeats ? 0 : (int)(slot % 26)), o->size);
-		memcpy(frame + head + o->size, "\r\n", 2);
-		p->frame_n = (size_t)head + o->size + 2;
+		p->frame_n = (size_t)head;
 		p->free_slots[slot] = o->window - 1 - slot;
 	}
 	for (unsigned slot = 0; slot < o->window; slot++)
@@ -132,11 +146,17 @@ static void publisher_put(struct publisher *p, unsigned slot)
 			frame[p->key_at + i] = (char)('0' + key % 10);
 		p->key += p->key_step;
 	}
-	if (p->numbering->repeats) {
-		uint64_t number = numbering_next(p->numbering);
-		memcpy(frame + p->frame_n - 2 - p->numbering->size, &number, sizeof number);
-	}
 	link_put(p->link, frame, p->frame_n);
+
+	const size_t size = p->payloads->size;
+	if (p->numbering->repeats) { /* the number keeps payloads distinct beyond the size of the pool */
+		const uint64_t number = numbering_next(p->numbering);
+		link_put(p->link, &number, sizeof number);
+		link_put(p->link, payloads_at(p->payloads, number) + sizeof number, size - sizeof number);
+	} else {
+		link_put(p->link, payloads_at(p->payloads, (*p->payload_number)++), size);
+	}
+	link_put(p->link, "\r\n", 2);
 }
 
 /* Publishes on every free slot, at most `allowed` times. */
@@ -220,13 +240,22 @@ void run_publish(const struct options *o)
 	struct publisher *pubs = calloc(o->clients, sizeof *pubs);
 	struct hist *h = calloc(1, sizeof *h);
 	struct periods *periods = calloc(1, sizeof *periods);
-	if (!links || !pubs || !h || !periods) die("out of memory");
+	const unsigned stream_count = o->streams ? o->streams : 1;
+	uint64_t *payload_numbers = calloc(stream_count, sizeof *payload_numbers);
+	if (!links || !pubs || !h || !periods || !payload_numbers) die("out of memory");
+	if (o->is_signalled) signal(SIGUSR1, on_signal);
+	struct payloads payloads;
+	payloads_init(&payloads, o);
+	for (unsigned i = 0; i < stream_count; i++) payload_numbers[i] = i * payloads.count / stream_count;
+
 	link_open(&control, o);
 	if (!o->keep) stream_create(&control, o);
-	struct numbering numbering = { .repeats = o->repeats, .size = o->size };
+	struct numbering numbering = { .repeats = o->repeats };
 	for (unsigned i = 0; i < o->clients; i++) {
 		publisher_open(&pubs[i], &links[i], i, o);
 		pubs[i].numbering = &numbering;
+		pubs[i].payloads = &payloads;
+		pubs[i].payload_number = &payload_numbers[i % stream_count];
 		pubs[i].periods = o->rate ? periods : NULL;
 	}
 
@@ -236,12 +265,12 @@ void run_publish(const struct options *o)
 	if (o->rate) publishers_pace(pubs, o, start);
 	for (;;) {
 		uint64_t now = now_ns(), got = 0;
-		if (!begin && now >= warm) {
+		if (!begin && (o->is_signalled ? signal_count > 0 : now >= warm)) {
 			begin = now, first = acked;
-			if (!o->count) end = now + (uint64_t)(o->seconds * 1e9);
+			if (!o->count && !o->is_signalled) end = now + (uint64_t)(o->seconds * 1e9);
 			*h = (struct hist) { 0 };
 		}
-		if (now >= end || acked == total) break;
+		if (now >= end || acked == total || (begin && signal_count > 1)) break;
 		for (unsigned i = 0; i < o->clients; i++) {
 			got += publisher_receive(&pubs[i], o->window, h);
 			sent += (o->rate ? publisher_send_due : publisher_send)(&pubs[i], total - sent);
@@ -272,10 +301,10 @@ void run_publish(const struct options *o)
 	printf("\"mode\":\"publish\",\"size\":%u,\"publishers\":%u,\"window\":%u,\"messages\":%llu,\"seconds\":%.3f,"
 	       "\"rate\":%.0f,"
 	       "\"mb_per_s\":%.1f,\"p50_us\":%.0f,\"p99_us\":%.0f,\"p999_us\":%.0f,\"max_us\":%.0f,"
-	       "\"duplicates\":%llu}\n",
+	       "\"duplicates\":%llu,\"acknowledged\":%llu}\n",
 		o->size, o->clients, o->window, (unsigned long long)counted, elapsed, rate, rate * o->size / 1e6,
 		hist_us(timed, 0.5), hist_us(timed, 0.99), hist_us(timed, 0.999), (double)timed->max / 1000,
-		(unsigned long long)numbering.duplicates);
+		(unsigned long long)numbering.duplicates, (unsigned long long)acked);
 	for (unsigned i = 0; i < o->clients; i++) publisher_close(&pubs[i]);
 	link_close(&control);
 	free(links);
@@ -283,6 +312,8 @@ void run_publish(const struct options *o)
 	free(h);
 	free(rest);
 	free(periods);
+	free(payload_numbers);
+	payloads_deinit(&payloads);
 }
 
 /* ---- fetch ---- */

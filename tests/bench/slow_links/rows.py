@@ -8,6 +8,7 @@ import os
 import time
 from collections.abc import Awaitable, Callable
 
+from load_generator import orders
 from nats.aio.msg import Msg
 
 from .protocols import mqtt, rest
@@ -45,12 +46,13 @@ async def leaf(site: Site, has_tls: bool = False) -> Figure:
     return await core(site, spoke, hub)
 
 
-async def replicate(site: Site, at: int, has_tls: bool = False) -> Figure:
+async def replicate(site: Site, at: int, has_tls: bool = False, is_json: bool = False) -> Figure:
+    next_payload = orders(MESSAGE_BYTES).__next__ if is_json else payload
     nodes = await site.cluster(route_settings=site.tls() if has_tls else "")
     client = await site.connect(nodes[at])
     await add_stream(client, "load", nodes[0])
     site.line.limit()
-    return await publish(site, client, "load")
+    return await publish(site, client, "load", next_payload)
 
 
 async def mirror(site: Site) -> Figure:
@@ -150,6 +152,7 @@ ROWS = {
     "route": Row(route),
     "leaf": Row(leaf),
     "leader": Row(functools.partial(replicate, at=0), least=0.85),
+    "leader-json": Row(functools.partial(replicate, at=0, is_json=True), least=0.85),
     "follower": Row(functools.partial(replicate, at=1), least=0.85),
     "mirror": Row(mirror, least=0.85),
     "catch-up": Row(catch_up, "{:.2f} x", most=1.2),

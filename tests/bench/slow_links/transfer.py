@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Sends a row's volume of messages, and counts those that arrive. Payloads are random: nats-server compresses links."""
+"""Sends a row's volume of messages, and counts those that arrive. Payloads are random, because servers compress."""
 import asyncio
 import contextlib
 import dataclasses
 import os
 import time
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from typing import Any
 
 from nats.aio.client import Client
@@ -61,7 +61,7 @@ class Transfer:
         return Figure(rate / self.site.line.link.bytes_per_second, max(0, self.count - self.arrived))
 
 
-async def publish(site: Site, client: Client, subject: str) -> Figure:
+async def publish(site: Site, client: Client, subject: str, next_payload: Callable[[], bytes] = payload) -> Figure:
     """Publishes to a stream, with as many messages in flight as the asynchronous API of nats.go allows."""
     transfer, window, inbox = Transfer(site), asyncio.Semaphore(IN_FLIGHT), client.new_inbox()
 
@@ -72,7 +72,7 @@ async def publish(site: Site, client: Client, subject: str) -> Figure:
     async def send() -> None:
         for _ in range(transfer.count):
             await window.acquire()
-            await client.publish(subject, payload(), reply=inbox)
+            await client.publish(subject, next_payload(), reply=inbox)
 
     await client.subscribe(inbox, cb=on_ack)
     return await transfer.run(send())

@@ -10,7 +10,9 @@ station has the groups `billing` and `audit`, and these messages:
     4  delayed
 """
 import re
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
+from typing import Any
 
 from support.harness import ROOT
 
@@ -81,6 +83,50 @@ HOUR_NS = 3600 * 10**9
 FUTURE = "2200-01-01T00:00:00Z"
 STREAM = {"name": "<P>", "subjects": ["<P>.>"], "allow_msg_schedules": True, "allow_rollup_hdrs": True}
 FLOW = {"from": ["<S>"], "to": "sink"}
+QUEUE = {"thebes.by_name": "on", "thebes.needs_group": "on"}
+
+
+@dataclass
+class Step:
+    sender: str  # "admin", "creator" or "other"
+    subject: str
+    body: object = None
+    headers: dict[str, str] = field(default_factory=dict)
+    setting: str = ""  # the next step waits until the stream's metadata has this key
+
+
+def stream_config(name: str, **members: object) -> dict[str, Any]:
+    return {"name": f"{name}$1", "subjects": [f"{name}$1.>"], "metadata": {"thebes.dead_letters": "on"},
+            "allow_direct": True, "allow_msg_schedules": True, "allow_rollup_hdrs": True, **members}
+
+
+def station_steps(name: str, needs: Collection[str], **members: object) -> Iterator[Step]:
+    """Yields the requests that make the station of the examples. `members` are further settings of its stream."""
+    stream = f"{name}$1"
+    config = stream_config(name, **members) | ({"retention": "interest"} if "queue" in needs else {})
+    yield Step("creator", f"$JS.API.STREAM.CREATE.{stream}", config)
+    for sender, durable in ("creator", "billing"), ("other", "audit"):
+        settings = {"durable_name": durable, "ack_policy": "explicit", "ack_wait": HOUR_NS}
+        yield Step(sender, f"$JS.API.CONSUMER.CREATE.{stream}.{durable}", {"stream_name": stream, "config": settings})
+    if "queue" in needs:  # a creator would need the permission to subscribe to the name
+        queue = config | {"subjects": [f"{stream}.>", name], "metadata": config["metadata"] | QUEUE}
+        yield Step("admin", f"$JS.API.STREAM.UPDATE.{stream}", queue, setting="thebes.by_name")
+
+    delay = {"Nats-Schedule": f"@at {FUTURE}", "Nats-Schedule-Target": f"{stream}.final"}
+    yield from [Step("admin", f"{stream}.final", {})] * 3
+    yield Step("admin", f"{stream}.later", {}, delay)
+    for durable in "billing", "audit":
+        yield Step("admin", f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{durable}", 1)
+        yield Step("admin", f"$JS.API.DLS.REFUSE.{stream}.{durable}", {"seq": 1, "reason": "invalid"})
+    yield Step("admin", f"$JS.API.CONSUMER.MSG.NEXT.{stream}.billing", 1)
+
+    if "schema" in needs:
+        yield Step("admin", f"$JS.API.SCHEMA.ADD.{name}", {"schema_type": "json", "content": '{"type": "object"}'})
+        yield Step("admin", f"$JS.API.SCHEMA.ATTACH.{name}", {"schema": name, "mode": "observe"},
+                   setting="thebes.schema")
+    if "flow" in needs:
+        yield Step("admin", f"$JS.API.THEBES.FLOW.ADD.{name}", {"from": [name], "to": "sink", "paused": True})
+
 
 OPERATIONS = [
     reads(SEE, "STREAM.INFO.<P>"),

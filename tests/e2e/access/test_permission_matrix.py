@@ -13,17 +13,18 @@ import pytest
 from permission_matrix import (
     FOR_EVERYBODY,
     FOR_THE_ACCOUNT,
-    FUTURE,
-    HOUR_NS,
     OPERATIONS,
     PERMISSIONS,
     RESET,
     manual_table,
+    station_steps,
+    stream_config,
 )
 from support.harness import until
+from support.operations import all_requests
 from support.replicas import Nodes
 from support.tenants import wait_for_user
-from test_viewers import PASSWORD, Wire, all_requests
+from test_viewers import PASSWORD, Wire
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
@@ -36,7 +37,6 @@ KINDS = (
     "foreign",  # the same, and the user's permission does not cover the station
 )
 COVERED = ["own-*", "shared-*"]
-QUEUE = {"thebes.by_name": "on", "thebes.needs_group": "on"}
 CONFIG = f"""authorization {{ users: [{{ user: admin, password: "{PASSWORD}" }},
     {{ user: other, password: "{PASSWORD}", permissions {{ write_stations: "*", read_stations: "*" }} }}] }}"""
 
@@ -110,7 +110,8 @@ class Cluster:
         self.nodes = {"direct": nodes[self.leader], "relayed": nodes.others(nodes[self.leader])[0]}
         self.numbers = itertools.count(1000)  # of equal length, so that no name contains another
         self.admin = self.login("admin")
-        self.admin.do("STREAM.CREATE.sink$1", self.stream("sink"))
+        self.placement = {"num_replicas": 1, "placement": {"tags": [self.leader]}}
+        self.admin.do("STREAM.CREATE.sink$1", stream_config("sink", **self.placement))
         for user in USERS:
             self.admin.do("USER.ADD", {"name": user, "password": PASSWORD, "write_stations": ["sink"]})
         wait_for_user(nodes, USERS[-1], PASSWORD)
@@ -118,11 +119,6 @@ class Cluster:
 
     def login(self, user, path="direct"):
         return Client(self.nodes[path], user)
-
-    def stream(self, name):
-        return {"name": f"{name}$1", "subjects": [f"{name}$1.>"], "num_replicas": 1,
-                "placement": {"tags": [self.leader]}, "metadata": {"thebes.dead_letters": "on"},
-                "allow_direct": True, "allow_msg_schedules": True, "allow_rollup_hdrs": True}
 
     def set_users(self, lists_of_user):
         """Each may also write `sink`, the target of copies and flows. A marker shows that a node has the change."""
@@ -164,31 +160,12 @@ class Column:
     def add_station(self, *needs):
         """Returns the name of a station as permission_matrix.py describes it."""
         name = self.new_name()
-        stream = f"{name}$1"
-        config = self.cluster.stream(name) | ({"retention": "interest"} if "queue" in needs else {})
-        self.creator.do(f"STREAM.CREATE.{stream}", config)
-        for client, group in (self.creator, "billing"), (self.other, "audit"):
-            settings = {"durable_name": group, "ack_policy": "explicit", "ack_wait": HOUR_NS}
-            client.do(f"CONSUMER.CREATE.{stream}.{group}", {"stream_name": stream, "config": settings})
-        if "queue" in needs:  # a creator would need the permission to subscribe to the name
-            config |= {"subjects": [f"{stream}.>", name], "metadata": config["metadata"] | QUEUE}
-            self.admin.do(f"STREAM.UPDATE.{stream}", config)
-            self.wait_for_setting(stream, "thebes.by_name")
-
-        delay = {"Nats-Schedule": f"@at {FUTURE}", "Nats-Schedule-Target": f"{stream}.final"}
-        for token, headers in [("final", None)] * 3 + [("later", delay)]:
-            assert not error_of(answer := self.admin.send(f"{stream}.{token}", {}, headers)), answer
-        for group in "billing", "audit":
-            self.admin.send(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{group}", 1)
-            self.admin.do(f"DLS.REFUSE.{stream}.{group}", {"seq": 1, "reason": "invalid"})
-        self.admin.send(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.billing", 1)
-
-        if "schema" in needs:
-            self.admin.do(f"SCHEMA.ADD.{name}", {"schema_type": "json", "content": '{"type": "object"}'})
-            self.admin.do(f"SCHEMA.ATTACH.{name}", {"schema": name, "mode": "observe"})
-            self.wait_for_setting(stream, "thebes.schema")
-        if "flow" in needs:
-            self.admin.do(f"THEBES.FLOW.ADD.{name}", {"from": [name], "to": "sink", "paused": True})
+        senders = {"admin": self.admin, "creator": self.creator, "other": self.other}
+        for step in station_steps(name, needs, **self.cluster.placement):
+            answer = senders[step.sender].send(step.subject, step.body, step.headers)
+            assert not error_of(answer), (step, answer)
+            if step.setting:
+                self.wait_for_setting(f"{name}$1", step.setting)
         return name
 
     def state(self, name):

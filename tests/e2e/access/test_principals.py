@@ -10,6 +10,7 @@ from support.harness import until
 from support.identity_provider import Provider, role
 from support.jwt_tools import JETSTREAM, Account, Key, Operator, Raw, User
 from support.replicas import Nodes
+from support.store_bytes import read_unpacked
 from test_callout import Service
 from test_jwt import FULL, SMALL, push
 from test_oidc import command, login, reload
@@ -148,7 +149,7 @@ def test_only_a_management_role_writes_to_its_sections_of_the_audit_log(make_ser
     for client, station, is_of_others in (wide, "orders", False), (narrow, "copies", True):
         assert "error" not in client.request(f"$JS.API.STREAM.CREATE.{station}$1", {"name": f"{station}$1", "subjects": [f"{station}$1.>"]})
         until(lambda name=station: name in good(command(server, provider.token(), "audit")), "the entry")
-        assert any(b"others_setup" in path.read_bytes() for path in server.directory.rglob("*") if path.is_file()) == is_of_others
+        assert any(b"others_setup" in read_unpacked(path) for path in server.directory.rglob("*") if path.is_file()) == is_of_others
 
 
 @pytest.mark.bulk

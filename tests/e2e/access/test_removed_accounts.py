@@ -9,6 +9,7 @@ import pytest
 from support.cli_run import bad, good, thebes
 from support.harness import until
 from support.replicas import Nodes
+from support.store_bytes import read_unpacked
 from support.tenants import Tenant, accounts, reload_with
 from support.web_client import Web
 
@@ -108,7 +109,7 @@ def test_an_account_that_left_the_file_is_purged_after_a_restart(make_server):
     assert finding["account"] == "OLD" and finding["details"]["bytes"] >= 50000
     assert "streams deleted: 1" in good(thebes(*remedy(finding), "-y", "--server", server.url()))
     assert doctor() == []
-    until(lambda: not any(b"x" * 1000 in path.read_bytes() for path in server.store.rglob("*.seg")), "the deletion of the segments")
+    until(lambda: not any(b"x" * 1000 in read_unpacked(path) for path in server.store.rglob("*.seg")), "the deletion of the segments")
 
 
 def test_an_account_with_a_protected_station_is_purged_only_with_a_confirmation(make_server):

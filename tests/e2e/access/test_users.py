@@ -17,6 +17,7 @@ from support.memphis_sdks import broker as broker  # fixtures
 from support.memphis_sdks import sdk as sdk
 from support.memphis_wire import Web
 from support.replicas import Nodes, all_current, leader_of, request, wipe
+from support.store_bytes import read_unpacked
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
@@ -168,7 +169,7 @@ async def test_a_password_reaches_no_subscriber_log_or_file(make_server, connect
     assert any(b"api_audit" in data for data in seen) and "PUB $JS.API.USER.PASSWORD" in server.log_text()
     shown = b"".join(seen) + server.log_path.read_bytes()
     assert b"Sesame" not in shown and b"$2b$" not in shown
-    stored = b"".join(read_files(server.store, lambda path: path.read_bytes()).values())
+    stored = b"".join(read_files(server.store, read_unpacked).values())
     assert b"Sesame" not in stored and b"$2b$10$" in stored
 
 

@@ -5,18 +5,17 @@ import base64
 import json
 import re
 import socket
-from pathlib import Path
 
 import pytest
 
 from support.cli_run import bad, good, thebes
-from support.harness import Server, until
+from support.harness import ROOT, Server, until
+from support.operations import all_requests
 from support.replicas import Nodes
 from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
-OPERATIONS = Path(__file__).parents[3] / "include/base/thebes/operations"
 PASSWORD, MARKER = "Sesame-1!", "zqxmarker7731payload"
 JOURNAL = 'journal { slot_size: 1MB, slot_count: 4 }\nhistory { interval: "100ms" }\n'
 ACCOUNTS = """streaming { cluster_id: c }
@@ -149,13 +148,6 @@ def unchanged(shop):
     assert state(shop) == before
 
 
-def all_requests():
-    text = "\n".join(path.read_text() for path in OPERATIONS.glob("*.def"))
-    rows = re.findall(r'^(\w*)REQUEST\(\w+,\s*"([^"]+)",\s*(?:"\w+",\s*)?(\d?)', text, re.M)
-    assert len(rows) == len(re.findall(r"^\w*REQUEST\(", text, re.M)) > 100
-    return {("THEBES." if kind == "STATION_" else "") + subject: int(names or 0) for kind, subject, names in rows}
-
-
 def walk_requests(server, user):
     """Returns the answers to each request that is not refused by its subject."""
     names = [[""], [".orders$1", ".orders", ".order", ".route", ".KV_b", ".OBJ_b", ".flow~route"], [".orders$1.billing", ".orders$1.push", ".orders$1.route"]]
@@ -257,7 +249,7 @@ def test_no_route_changes_anything_or_shows_a_payload_without_the_right(shop, un
 @pytest.mark.parametrize("user", ["figures", "payloads"])
 def test_other_subjects_are_refused(shop, unchanged, user):
     wire = Wire(shop, user)
-    controls = re.findall(r'^CONTROL\("(\w+)"', (OPERATIONS.parents[3] / "src/frontends/memphis/controls.def").read_text(), re.M)
+    controls = re.findall(r'^CONTROL\("(\w+)"', (ROOT / "src/frontends/memphis/controls.def").read_text(), re.M)
     subjects = ["orders$1.final", "plain", "$JS.ACK.orders$1.billing.1.2.2.1.0", "$JS.FC.orders$1.push.1", "$GROUP.orders.billing", "$KV.b.k", "$O.b.M.k",
                 "$JS.hub.API.STREAM.INFO.orders$1", "$SYS.REQ.USER.INFO", "$JS.API.DIRECT.GET.KV_b.$KV.b.k", "_STAN.discover.c", "_STAN.acks.a",
                 *(f"_STAN.{verb}.c.orders" for verb in ("pub", "sub", "ack", "hb")),

@@ -8,6 +8,7 @@ import os
 import pytest
 
 from support.harness import eventually, read_files, until
+from support.store_bytes import filler, filler_text, read_unpacked
 from test_backup import ask
 from tiering.tier_tools import Admin, Bucket
 
@@ -69,7 +70,7 @@ async def put(nc, subject, payload, **headers):
 async def create(nc, **config):
     assert "error" not in await ask(nc, "STREAM.CREATE.S", name="S", subjects=["s.>"], **config)
     for i in range(FILLERS):
-        headers = {"Nats-Incr": "+1", "Filler": "x" * 30_000} if config.get("allow_msg_counter") else {}
+        headers = {"Nats-Incr": "+1", "Filler": filler_text(30_000)} if config.get("allow_msg_counter") else {}
         await put(nc, f"s.filler.{i}", b"" if headers else os.urandom(30_000), **headers)
 
 
@@ -85,11 +86,11 @@ async def turn_the_journal(nc):
     """Checkpoints then have left out every entry that is dead."""
     await ask(nc, "STREAM.CREATE.NOISE", name="NOISE", subjects=["noise"], max_msgs=1)
     for _ in range(120):
-        await put(nc, "noise", b"n" * 50_000)
+        await put(nc, "noise", filler(50_000))
 
 
 def disk_has(server, text):
-    return any(read_files(server.store, lambda path: text in path.read_bytes()).values())
+    return any(read_files(server.store, lambda path: text in read_unpacked(path)).values())
 
 
 CHANGES = {

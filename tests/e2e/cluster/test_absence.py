@@ -9,6 +9,7 @@ from support.cli_run import thebes
 from support.harness import nth_seq, read_files, until
 from support.replicas import Nodes, all_current, lead_at, read_all, request, trouble
 from support.small_disk import server_on_tmpfs
+from support.store_bytes import filler, read_unpacked
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 MESSAGE_BYTES = 50_000
@@ -21,9 +22,9 @@ async def fill(nc, subject, count):
     """Returns the new messages by sequence."""
     js, messages = nc.jetstream(timeout=30), {}
     for _ in range(count // 10):
-        texts = [os.urandom(MESSAGE_BYTES // 2).hex() for _ in range(10)]
-        acks = await asyncio.gather(*(js.publish(subject, text.encode()) for text in texts))
-        messages.update((ack.seq, text) for ack, text in zip(acks, texts, strict=True))
+        payloads = [filler(MESSAGE_BYTES) for _ in range(10)]
+        acks = await asyncio.gather(*(js.publish(subject, data) for data in payloads))
+        messages.update((ack.seq, data.decode(errors="surrogateescape")) for ack, data in zip(acks, payloads, strict=True))
     return messages
 
 
@@ -50,7 +51,7 @@ def segment_files(node):
 
 
 def has_bytes(node, secret):
-    return any(read_files(node.store, lambda path: secret in path.read_bytes()).values())
+    return any(read_files(node.store, lambda path: secret in read_unpacked(path)).values())
 
 
 @pytest.mark.parametrize("settings", ["", pytest.param(KEY_SETTING, marks=pytest.mark.costly)], ids=["plain", "encrypted"])
@@ -70,7 +71,7 @@ async def test_node_keeps_its_segments_and_erases_what_was_deleted_meanwhile(mak
 
     await all_current(nc)  # a leader erases nothing while it refills a follower
     away.kill()
-    secret = messages.pop(nth_seq(7)).encode()
+    secret = messages.pop(nth_seq(7)).encode(errors="surrogateescape")
     assert (await request(nc, "STREAM.MSG.DELETE.S", {"seq": nth_seq(7)}))["success"]
     await asyncio.to_thread(until, lambda: not has_bytes(nodes[0], secret), "the erasure", ERASURE_SECONDS)
     messages |= await work_and_checkpoint(nc, 10)

@@ -2,17 +2,30 @@
 """Placement by tags, zones and space; leaders and replicas that move by themselves; `thebes cluster drain`."""
 import asyncio
 import json
-import os
 import re
 import time
 import urllib.request
 from collections import Counter
+from collections.abc import Callable
+from typing import Any
 
 import pytest
 
 from support.cli_run import thebes
-from support.harness import eventually, free_port, nth_seq
-from support.replicas import RETRIED, Load, Nodes, all_current, lead_at, leader_of, read_all, request, stream_info
+from support.harness import Server, eventually, free_port, nth_seq
+from support.replicas import (
+    RETRIED,
+    Load,
+    Nodes,
+    all_current,
+    lead_at,
+    leader_of,
+    publish,
+    read_all,
+    request,
+    stream_info,
+)
+from support.store_bytes import filler
 from support.web_client import Web
 from targets import Hooks
 
@@ -257,6 +270,23 @@ async def test_chosen_leaders_stay_and_balancing_can_be_switched_off(make_server
 
 
 @pytest.mark.bulk
+async def test_a_drain_of_many_small_streams_keeps_their_messages_and_the_usage(make_server: Callable[..., Server], connect: Callable[..., Any]) -> None:
+    four = Tagged(make_server, [""] * 4, QUICK, journal="slot_size: 4MB, slot_count: 4").start()
+    nc = await connect(four[0])
+    await create_many(nc, 100)
+    await create_many(nc, 100, "ONE", replicas=1)
+    names = [f"{prefix}{i}" for prefix in ("B", "ONE") for i in range(100)]
+    for name in names:
+        await publish(nc.jetstream(), f"{name.lower()}.a", name)
+    stored = sum([(await stream_info(nc, name))["state"]["bytes"] for name in names])
+
+    assert (await cluster(four[0], "drain", "n3"))[0] == 0
+    assert sum(figures(await balance(nc, lambda report: figures(report, "replicas")[3] == 0), "replicas")) == 400
+    assert [(await stream_info(nc, name))["state"]["messages"] for name in names] == [1] * len(names)
+    await eventually(lambda: request(nc, "INFO"), lambda info: (info["streams"], info["storage"]) == (200, stored), "the usage")
+
+
+@pytest.mark.bulk
 async def test_a_crowded_node_gives_replicas_at_the_set_rate(make_server, connect):
     own = ['server_tags: small\njetstream { max_file: 20MB }'] + ["jetstream { max_file: 200MB }"] * 2
     three = Tagged(make_server, own, "healing { delay: 200ms, move_rate: 2MB }", journal="slot_size: 4MB, slot_count: 4").start()
@@ -264,7 +294,7 @@ async def test_a_crowded_node_gives_replicas_at_the_set_rate(make_server, connec
     for name in "SB":
         await create(nc, name, 1, ["small"])
         for _ in range(140):
-            await nc.jetstream().publish(f"{name.lower()}.a", os.urandom(30_000).hex().encode(), timeout=20)
+            await nc.jetstream().publish(f"{name.lower()}.a", filler(60_000), timeout=20)
     await balance(nc, lambda report: figures(report, "free_bytes")[0] < 5_000_000)
     assert (await create(nc, "NEW", 2))["cluster"]["leader"] != "n0" and "n0" not in await holders(nc, "NEW")
     began = time.monotonic()

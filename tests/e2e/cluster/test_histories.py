@@ -10,6 +10,7 @@ import pytest
 from support.cli_run import bad, good, thebes
 from support.harness import eventually, nth_seq
 from support.replicas import Nodes, all_current, lead_at, publish, read_all, request
+from support.store_bytes import filler_text
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -32,7 +33,7 @@ async def create(nc, name, **settings):
 
 
 async def fill(nc, name, tag, count):
-    texts = [f"{tag} {number} " + "x" * 500 for number in range(count)]
+    texts = [f"{tag} {number} " + filler_text(500) for number in range(count)]
     return {(await publish(nc.jetstream(), name, text)).seq: text for text in texts}
 
 

@@ -27,6 +27,7 @@ from support.replicas import (
     trouble,
     wipe,
 )
+from support.store_bytes import read_unpacked
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 long_run = pytest.mark.skipif(not os.environ.get("THEBES_TEST_FULL"), reason="only with THEBES_TEST_FULL")
@@ -71,7 +72,7 @@ def segments_with(node, text):
     for directory, _, names in os.walk(node.store):
         for path in (Path(directory, name) for name in names if name.endswith(".seg")):
             with contextlib.suppress(FileNotFoundError):
-                found += [path] * (text.encode() in path.read_bytes())
+                found += [path] * (text.encode() in read_unpacked(path))
     return found
 
 

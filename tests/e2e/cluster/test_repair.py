@@ -13,6 +13,7 @@ import pytest
 from support.cli_run import thebes
 from support.harness import eventually, until
 from support.replicas import RETRIED, Nodes, all_current, lead_at, read_all, request, stream_info, trouble, wipe
+from support.store_bytes import filler, flip_bit, offsets_of
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 COUNT = 300
@@ -37,7 +38,7 @@ async def filled(make_server, connect):
     await js.add_stream(name="FILLER", subjects=["filler"], num_replicas=3, max_msgs=1)
 
     async def fill_journal():
-        await asyncio.gather(*[js.publish("filler", bytes(50_000)) for _ in range(4)])
+        await asyncio.gather(*[js.publish("filler", filler(50_000)) for _ in range(4)])
         return [files_with(node, COUNT, ".seg") for node in three]
     await eventually(fill_journal, all, "the messages in segments")
     await all_current(nc)
@@ -54,7 +55,7 @@ def files_with(node, seq, suffix=""):
     for directory, _, names in os.walk(node.store):
         for path in (Path(directory, name) for name in names if name.endswith(suffix)):
             with contextlib.suppress(FileNotFoundError):  # a running server deletes files
-                found += [(path, at) for at in [path.read_bytes().find(f"<{seq}>".encode())] if at >= 0]
+                found += [(path, at) for at in offsets_of(f"<{seq}>".encode(), path.read_bytes())[:1]]
     return found
 
 
@@ -68,9 +69,7 @@ def flip(node, seq, suffix=".seg"):
     places = files_with(node, seq, suffix)
     assert places
     for path, at in places:
-        with open(path, "r+b") as file:
-            file.seek(at)
-            file.write(b"=")
+        flip_bit(path, at)
 
 
 def counter(node, name):

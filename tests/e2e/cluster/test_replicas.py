@@ -28,6 +28,7 @@ from support.replicas import (
     trouble,
     wipe,
 )
+from support.store_bytes import damage_text, filler_text
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
@@ -293,8 +294,8 @@ async def test_a_replica_with_damaged_segments_is_refilled(three, connect):
     nc = await connect(three[0])
     await add_stream(nc)
     js = nc.jetstream()
-    acks = [await js.publish("s.a", b"%-30000d" % i, timeout=20) for i in range(100)]
-    messages = {ack.seq: "%-30000d" % i for i, ack in enumerate(acks)}
+    acks = [await js.publish("s.a", filler_text(30_000, i).encode(), timeout=20) for i in range(100)]
+    messages = {ack.seq: filler_text(30_000, i) for i, ack in enumerate(acks)}
     await all_current(nc)
     until(lambda: max(read_files(three[1].store, os.path.getsize, "*.seg").values(), default=0) > 100_000, "a segment")
     assert three[1].stop() == 0
@@ -309,17 +310,13 @@ async def test_a_replica_with_damaged_segments_is_refilled(three, connect):
 async def test_a_leader_that_finds_old_damage_goes_on_with_the_only_other_replica(three, connect):
     nc = await connect(three[1])
     await add_stream(nc)
-    acks = [await nc.jetstream().publish("s.a", b"%-30000d" % i, timeout=20) for i in range(200)]
-    messages = {ack.seq: "%-30000d" % i for i, ack in enumerate(acks)}
+    acks = [await nc.jetstream().publish("s.a", filler_text(30_000, i).encode(), timeout=20) for i in range(200)]
+    messages = {ack.seq: filler_text(30_000, i) for i, ack in enumerate(acks)}
     await all_current(nc)
     await lead_at(nc, "n2")
     await all_current(nc)
     three[0].kill()
-    for path, at in read_files(three[2].store, lambda path: path.read_bytes().find(b"%-30000d" % 50), "*.seg").items():
-        if at >= 0:
-            with open(path, "r+b") as file:
-                file.seek(at)
-                file.write(b"X")
+    read_files(three[2].store, lambda path: damage_text(path, filler_text(30_000, 50).encode()), "*.seg")
     await nc.publish("$JS.API.STREAM.MSG.GET.S", b'{"seq":51}', reply=nc.new_inbox())
     await asyncio.to_thread(until, lambda: "stream S: is repaired" in three[2].log_text(), "the repair")
     messages[(await publish(nc.jetstream(), "s.a", "afterwards")).seq] = "afterwards"

@@ -10,8 +10,9 @@ import pytest
 
 from monitoring.targets import Hooks
 from support.cli_run import bad, good, thebes
-from support.harness import eventually, nth_seq, until
+from support.harness import Server, eventually, nth_seq, until
 from support.replicas import Nodes, all_current, read_all, request, trouble
+from support.store_bytes import filler, flip_bit, numbers_lost_with
 from support.web_client import Web
 from test_repair import COUNT, MESSAGES, counter, every_replica_has, files_with, flip, generations, stop_all, text
 
@@ -31,7 +32,7 @@ async def fill(nodes, nc, replicas):
     await js.add_stream(name="FILLER", subjects=["filler"], num_replicas=replicas, max_msgs=1)
 
     async def fill_journal():
-        await asyncio.gather(*[js.publish("filler", bytes(50_000)) for _ in range(4)])
+        await asyncio.gather(*[js.publish("filler", filler(50_000)) for _ in range(4)])
         return [files_with(node, COUNT, ".seg") for node in nodes]
     await eventually(fill_journal, all, "the messages in segments")
     return js
@@ -80,12 +81,8 @@ def reconfigure(server, config):
     server.reload()
 
 
-def flip_bit(path, at):
-    with open(path, "r+b") as file:
-        file.seek(at)
-        byte = file.read(1)[0]
-        file.seek(at)
-        file.write(bytes([byte ^ 1]))
+def lost_with(server: Server, seq: int) -> set[int]:
+    return numbers_lost_with(files_with(server, seq, ".seg")[0][0], seq)
 
 
 def await_repairs(three):
@@ -126,6 +123,7 @@ async def test_three_journals_with_damage_in_one_entry_lose_nothing(make_server,
 
 async def test_a_single_node_reports_damage_as_after_a_read(make_server, connect):
     server, nc, js = await single(make_server, connect)
+    lost = lost_with(server, 100)
     flip(server, 100)
     assert one_pass(server)["findings"] == 1
     assert "stream S is damaged and can only be read" in server.log_text() and "S" in trouble(server)
@@ -134,19 +132,21 @@ async def test_a_single_node_reports_damage_as_after_a_read(make_server, connect
     assert "n0 has damage that is not repaired" in good(cli(server, "scrub", "status"))
     assert one_pass(server)["findings"] == 0
     good(cli(server, "station", "recover", "S", "--accept-loss"))
-    assert await read_all(nc) == {seq: text(seq) for seq in MESSAGES if seq != 100}
+    assert await read_all(nc) == {seq: text(seq) for seq in MESSAGES if seq not in lost}
 
 
 @pytest.mark.parametrize("finder", ["read", "secure delete"])
 async def test_damage_to_a_deleted_message_costs_nothing_before_the_scrub_finds_it(make_server, connect, finder):
     server, nc, js = await single(make_server, connect)
-    assert (await request(nc, "STREAM.MSG.DELETE.S", {"seq": 110, "no_erase": True}))["success"]
+    deleted = lost_with(server, 110)
+    for seq in deleted:
+        assert (await request(nc, "STREAM.MSG.DELETE.S", {"seq": seq, "no_erase": True}))["success"]
     await nc.close()
     assert server.stop() == 0  # it completes the checkpoint that has written the segment
     flip(server, 110)
     server.start()
     nc = await connect(server)
-    live = {seq: text(seq) for seq in MESSAGES if seq != 110}
+    live = {seq: text(seq) for seq in MESSAGES if seq not in deleted}
     if finder == "read":
         assert await read_all(nc) == live
     else:
@@ -256,7 +256,7 @@ async def test_findings_outlive_restarts_until_their_repair(make_server, connect
     server, nc, js = await single(make_server, connect, REPORTS_ONLY)
     await js.add_stream(name="GONE", subjects=["gone"])
     await js.publish("gone", text(COUNT + 1).encode())
-    await eventually(lambda: js.publish("filler", bytes(50_000)), lambda _: files_with(server, COUNT + 1, ".seg"), "the message in a segment")
+    await eventually(lambda: js.publish("filler", filler(50_000)), lambda _: files_with(server, COUNT + 1, ".seg"), "the message in a segment")
     assert (await request(nc, "STREAM.PURGE.S", {"seq": 41}))["purged"] == 40
     flip(server, 10)
     flip(server, COUNT + 1)

@@ -3,6 +3,7 @@
 import asyncio
 import random
 import socket
+from collections.abc import Callable
 from functools import partial
 
 import pytest
@@ -28,6 +29,9 @@ class NodesOnSlowRoutes(Nodes):
             http: "127.0.0.1:-1"
             journal {{ {self.journal} }}
             healing {{ balance_leaders: false }}
+            accounts {{ shop {{ jetstream: enabled, users: [{{ user: shop, password: shop }}] }}
+                        bulk {{ users: [{{ user: bulk, password: bulk }}] }} }}
+            no_auth_user: shop
             cluster {{ name: c, listen: "127.0.0.1:{self.ports[index]}", advertise: "127.0.0.1:{ports[index]}",
                        routes: [{routes}] }}"""
 
@@ -104,3 +108,23 @@ async def test_an_object_that_is_uploaded_at_a_follower_can_be_read_back(nodes, 
 
     await nats_object(nodes["n0"], "get", "files", "file", "-O", tmp_path / "received")
     assert (tmp_path / "received").read_bytes() == data
+
+
+async def test_a_publish_passes_the_burst_of_another_account(nodes: NodesOnSlowRoutes, connect: Callable) -> None:
+    shop = await connect(nodes["n1"])
+    assert "error" not in await request(shop, "STREAM.CREATE.orders", {"name": "orders", "num_replicas": 3})
+    await lead_at(shop, "n0", "orders")
+    sender, receiver = [await connect(nodes[name], user="bulk", password="bulk") for name in ("n1", "n0")]
+    frames = await receiver.subscribe("frames")
+    while not frames.pending_msgs:
+        await sender.publish("frames", b"")
+        await sender.flush()
+
+    nodes.bytes_per_second = 200_000
+    for _ in range(200):
+        await sender.publish("frames", bytes(50_000))
+    await sender.flush(60)
+    await shop.jetstream().publish("orders", b"order", timeout=120)
+
+    assert frames.pending_bytes < 5_000_000
+    nodes.bytes_per_second = None

@@ -8,6 +8,7 @@ import pytest
 from support.cli_run import bad, good, thebes
 from support.harness import eventually, until
 from support.replicas import Nodes, all_current, lead_at, read_all, request, stream_info, wipe
+from support.store_bytes import filler
 from support.web_client import Web
 from test_repair import files_with, flip, text
 
@@ -41,7 +42,7 @@ async def fill(nc, nodes, streams):
     await js.add_stream(name="FILLER", subjects=["filler"], num_replicas=3, max_msgs=1)
 
     async def fill_journal():
-        await asyncio.gather(*[js.publish("filler", bytes(50_000)) for _ in range(4)])
+        await asyncio.gather(*[js.publish("filler", filler(50_000)) for _ in range(4)])
         return [files_with(node, 100 * i + COUNT, ".seg") for node in nodes for i in range(len(streams))]
     await eventually(fill_journal, all, "the messages in segments")
 

@@ -7,6 +7,7 @@ import pytest
 from connector_tools import Operator, Receiver
 from support.cli_run import good
 from support.harness import until
+from support.store_bytes import read_unpacked
 from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
@@ -100,7 +101,7 @@ def test_a_backup_has_the_url_only_among_its_sealed_secrets(start, hook, tmp_pat
     old, same, keyless = start(BACKUP_KEY), start(BACKUP_KEY), start()
     old.connector("hook", hook.url + TAIL, secret=KEY)
     old("backup", tmp_path / "backup")
-    assert not any(b"geheim" in path.read_bytes() for path in (tmp_path / "backup").rglob("*") if path.is_file())
+    assert not any(b"geheim" in read_unpacked(path) for path in (tmp_path / "backup").rglob("*") if path.is_file())
 
     code, out, err = keyless.run("restore", tmp_path / "backup")
     assert code == 1 and "it needs its secrets" in err and f"{hook.url}/…" in err and "geheim" not in out + err

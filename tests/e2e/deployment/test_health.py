@@ -1,11 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """/healthz, as Kubernetes and monitoring use it: status codes and texts are those of nats-server."""
 import json
+import time
 import urllib.error
 import urllib.request
+from typing import Any
 
 import pytest
 
+from support.harness import until
+from support.jwt_tools import Operator
+from support.leaf_sites import Sites
 from test_doubt import flip, run
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -70,3 +75,44 @@ def test_a_name_that_is_not_utf8_is_404(make_server):
 
 def test_a_node_without_jetstream_is_ok(make_server):
     assert health(make_server("-m", "-1")) == (200, {"status": "ok"})
+
+
+async def test_leaf_remotes_count_on_request(make_server: Any, connect: Any) -> None:
+    sites = Sites(make_server)
+    hub = sites.hub(leafnodes="authorization { user: u, password: secret }")
+    url = f"127.0.0.1:{hub.leaf_port}"
+    spoke = sites.start("thebes", "spoke", f"""remotes: [{{ url: "nats://u:secret@{url}", account: A }},
+        {{ url: "nats://u:secret@{url}", account: B }}, {{ url: "nats://{url}", account: C, disabled: true }}]""",
+        config="system_account: SYS\naccounts { A {}, B {}, C {}, SYS { users: [{ user: sys, password: sys }] } }")
+    query = "leaf-remotes-connected=true"
+    until(lambda: health(spoke, query) == (200, {"status": "ok"}), "both connections")
+    assert health(hub, query)[0] == 200
+
+    hub.kill()
+    texts = [f'leafnode remote for account "{name}" (urls=["{url}"]) is not connected' for name in "AB"]
+    details = {"status": "error", "errors": [{"type": "CONNECTION", "error": text} for text in texts]}
+    until(lambda: health(spoke, query + "&details=true") == (503, details), "the end of both connections")
+    status, answer = health(spoke, query + "&js-server-only=true")
+    assert (status, answer["status"]) == (503, "unavailable") and answer["error"].startswith(texts[0])
+    assert health(spoke) == (200, {"status": "ok"})
+    system = await connect(spoke, user="sys", password="sys")
+    reply = await system.request("$SYS.REQ.SERVER.PING.HEALTHZ", b'{"leaf-remotes-connected":true}', timeout=30)
+    assert json.loads(reply.data)["data"] == {**answer, "status_code": 503}
+
+    hub.start()
+    until(lambda: health(spoke, query)[0] == 200, "the new connections")
+
+
+@pytest.mark.parametrize(("validities", "problem"), [
+    ([{}], None),
+    ([{"exp": 1000}, {"exp": int(time.time()) + 86400}], None),
+    ([{"nbf": 4102444800}, {"exp": 1000}], "expired at 1970-01-01T00:16:40Z"),
+    ([{"nbf": 4102444801}, {"nbf": 4102444800}], "is not valid before 2100-01-01T00:00:00Z"),
+], ids=["unlimited", "one-valid", "expired", "early"])
+def test_operators_count_on_request(make_server: Any, validities: list[dict[str, int]], problem: str | None) -> None:
+    operators = [Operator() for _ in validities]
+    tokens = [o.issue("operator", o.public, {}, name="O", **times) for o, times in zip(operators, validities)]
+    server = make_server("-m", "-1", config=f"operator: {json.dumps(tokens)}\nresolver: MEMORY")
+    failure = {"status": "unavailable", "error": f'trusted operator "{operators[-1].public}" JWT {problem}'}
+    assert health(server, "operators-valid=true") == ((503, failure) if problem else (200, {"status": "ok"}))
+    assert health(server) == (200, {"status": "ok"})

@@ -12,6 +12,7 @@ from support.cli_run import bad, good, lines, thebes
 from support.harness import free_port, until
 from support.replicas import Nodes, request
 from support.small_disk import on_tmpfs as on_tmpfs  # a fixture
+from support.store_bytes import damage_text, filler_text, read_unpacked
 from targets import TRUST, Hooks, Mailbox, tls
 from test_doubt import flip
 
@@ -247,15 +248,15 @@ def test_conditions_of_a_node_and_findings_of_the_doctor(make_server, hooks):
     assert states(hooks.changes("memory", 2)) == ["firing", "resolved"]
 
     good(cli(server, "station", "add", "orders"))
-    cli(server, "produce", "orders", input=("precious" * 1000 + "\n") * 600)
+    cli(server, "produce", "orders", input="".join(f"precious{filler_text(8000)}\n" for _ in range(600)))
     assert "of its max_file_store" in hooks.changes("disk", 1)[0]["text"]
     add_hook(server, hooks, "doctor", "--on", "doctor,damage", "--severity", "critical")
     until(lambda: "storage_limit" in [change["check"] for change in hooks.changes("doctor")], "the doctor's finding")
 
     assert server.stop() == 0
     files = (path for path in server.store.rglob("*") if path.is_file() and "journal" not in str(path))
-    segment = max(files, key=lambda path: path.read_bytes().count(b"precious"))
-    segment.write_bytes(segment.read_bytes().replace(b"precious", b"PRECIOUS", 1))
+    segment = max(files, key=lambda path: read_unpacked(path).count(b"precious"))
+    assert damage_text(segment, b"precious", copies=1)
     cli(server.start(), "consume", "orders", "--count", 1)
     (damage,) = until(lambda: [change for change in hooks.changes("doctor") if change["trigger"] == "damage"], "the damage")
     assert damage["station"] == "orders" and "thebes station recover orders" in damage["remedy"]

@@ -19,6 +19,7 @@ from support.harness import ROOT, eventually, nth_seq, until
 from support.hostile_schemas import compiled
 from support.replicas import Nodes, lead_at, request
 from support.small_disk import on_tmpfs as on_tmpfs  # a fixture
+from support.store_bytes import damage_text, filler, filler_text, read_unpacked
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 CONFIG = 'http: "127.0.0.1:-1"\njournal { slot_size: 1MB, slot_count: 4 }\n'
@@ -176,7 +177,7 @@ async def test_dead_letters_that_fill_the_disk_are_reported_with_their_account(o
     js = await add_stream(nc, retention="workqueue")
     group = await add_group(js, "g")
     for _ in range(30):
-        await js.publish("s.a", bytes(100_000))
+        await js.publish("s.a", filler(100_000))
     await refuse(nc, await fetch(group, 30))
 
     on_tmpfs.leave_free(128 * MIB)
@@ -194,7 +195,7 @@ def test_a_disk_that_keeps_filling_is_reported_long_before_it_is_full(on_tmpfs):
     good(cli(on_tmpfs, "station", "add", "orders"))
 
     def fill():
-        good(cli(on_tmpfs, "produce", "orders", input=("m" * 10_000 + "\n") * 400))
+        good(cli(on_tmpfs, "produce", "orders", input="".join(f"{filler_text(10_000)}\n" for _ in range(400))))
         return [found for found in doctor(on_tmpfs)["findings"] if found["check"] == "disk_full"]
     (found,) = until(fill, "the prediction", seconds=500, pause=10)
     assert "will be full in about" in found["summary"] and found["details"]["usable"] > found["details"]["total"] / 2
@@ -211,10 +212,10 @@ def test_a_new_installation_with_the_defaults_has_no_finding(make_server):
 
 def test_a_damaged_stream_is_reported(server):
     good(cli(server, "station", "add", "orders"))
-    good(cli(server, "produce", "orders", input=("precious" * 1000 + "\n") * 500))
+    good(cli(server, "produce", "orders", input="".join(f"precious{filler_text(8000)}\n" for _ in range(500))))
     assert server.stop() == 0
-    segment = max((path for path in server.store.rglob("*") if path.is_file() and "journal" not in str(path)), key=lambda path: path.read_bytes().count(b"precious"))
-    segment.write_bytes(segment.read_bytes().replace(b"precious", b"PRECIOUS", 1))
+    segment = max((path for path in server.store.rglob("*") if path.is_file() and "journal" not in str(path)), key=lambda path: read_unpacked(path).count(b"precious"))
+    assert damage_text(segment, b"precious", copies=1)
     cli(server.start(), "consume", "orders", "--count", "1")
     assert "`thebes station recover orders`" in finding(server, "stream_damaged")["remedy"]
 

@@ -8,6 +8,7 @@ from support.cli_run import bad, good, thebes
 from support.harness import free_port, nth_seq, until
 from support.replicas import Nodes, all_current, lead_at, request
 from support.small_disk import on_tmpfs as on_tmpfs  # a fixture
+from support.store_bytes import filler_text, flip_bit, offsets_of
 from support.web_client import Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -271,14 +272,13 @@ async def test_a_new_leader_takes_over_a_stall_without_further_events(make_serve
 def test_damage_that_the_scrub_finds_is_recorded(make_server):
     server = make_server(config=CONFIG, jetstream=True)
     good(cli(server, "station", "add", "orders"))
-    good(thebes("produce", "orders", "--server", server.url(), input=("precious" * 1000 + "\n") * 500))
+    good(thebes("produce", "orders", "--server", server.url(), input="".join(f"precious{filler_text(8000)}\n" for _ in range(500))))
     assert server.stop() == 0
     server.start()
     files = (path for path in (server.store / "jetstream/groups").rglob("*") if path.is_file())
-    with max(files, key=lambda path: path.stat().st_size).open("r+b") as segment:
-        data = segment.read()
-        segment.seek(data.index(b"precious", len(data) // 2))  # not the oldest message: the server may read that before the scrub
-        segment.write(b"P")
+    segment = max(files, key=lambda path: path.stat().st_size)
+    offsets = offsets_of(b"precious", segment.read_bytes())
+    flip_bit(segment, offsets[len(offsets) // 2])  # not the oldest message: the server may read that before the scrub
     good(cli(server, "scrub", "start"))
     assert "found damage" in recorded(server, "repair")[0]["text"]
     assert recorded(server, "problem", station="orders")[0]["check"] == "stream_damaged"

@@ -32,6 +32,7 @@ from support.harness import BUILD, eventually, until
 from support.leaf_sites import page
 from support.region_sites import PASSWORD, Region
 from support.replicas import Nodes, all_current, lead_at, request, stream_info, wipe
+from support.store_bytes import damage_text, filler
 
 pytestmark = pytest.mark.thebes
 
@@ -294,7 +295,7 @@ def test_doubtful_ids_outlast_a_compaction_and_end_with_the_last_pubcomp(serve, 
     sender.expect(PUBREC)
     while '"first_seq":1,' in good(thebes("request", "$JS.API.STREAM.INFO.mqtt~store", "", "--server", server.url())):
         for _ in range(50):
-            sender.publish("garbage", b"x" * 60000, retain=True)
+            sender.publish("garbage", filler(60000), retain=True)
     server.again()
     join(server, "sender", keep=True).publish("t", "with QoS 2", 2, id=9, dup=True)
     reader = join(server, "reader", keep=True)
@@ -382,8 +383,8 @@ def test_recovery_of_a_damaged_store_drops_no_message_and_later_kills_double_non
     meter.publish("behind the damage", retain=True)
     assert server.stop() == 0
     for path in server.store.rglob("*"):
-        if path.is_file() and mark in (data := path.read_bytes()):
-            path.write_bytes(data.replace(mark, mark.upper()))
+        if path.is_file():
+            damage_text(path, mark)
     server.start()
     until(lambda: thebes("station", "recover", "mqtt~store", "--accept-loss", "--server", server.url())[0] == 0, "the recovery", 20, 0.2)
     for is_repeat in False, True:

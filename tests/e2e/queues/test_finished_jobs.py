@@ -10,6 +10,7 @@ from support.job_queue import JobQueue
 from support.replicas import Nodes, all_current, lead_at, request
 from support.retry_storm import QueueClient
 from support.small_disk import on_tmpfs as on_tmpfs  # a fixture
+from support.store_bytes import read_unpacked
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -119,7 +120,7 @@ async def test_secure_delete_erases_the_job_and_its_result(node, connect):
     await complete(nc, await take(nc), '"top-secret"')
     assert (await request(nc, "STREAM.MSG.DELETE.jobs$1", {"seq": seq}))["success"]
     assert (await get(nc, job_id="private"))["state"] == "unknown"
-    until(lambda: not any(b"top-secret" in path.read_bytes() for path in node.store.rglob("*") if path.is_file()),
+    until(lambda: not any(b"top-secret" in read_unpacked(path) for path in node.store.rglob("*") if path.is_file()),
           "the erasure")
 
 

@@ -10,6 +10,7 @@ import pytest
 from support.cli_run import thebes
 from support.harness import eventually
 from support.powercut import Rig
+from support.store_bytes import filler
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.durability]
 
@@ -18,7 +19,7 @@ BACKLOG = 40  # jobs; more than one slot
 
 
 def body_of(number):
-    return f"{number} ".encode().ljust(8000, b".")
+    return (f"{number} ".encode() + filler(8000, number))[:8000]
 
 
 def number_of(job):

@@ -8,6 +8,7 @@ from connectors.connector_tools import Receiver
 from remedies.printed import Operator, section
 from remedies.remedy_sites import payloads, procedure, remedy
 from support.harness import read_files, until
+from support.store_bytes import damage_text, filler_text, read_unpacked
 from test_missing import unpack
 from test_restore_damage import archive as archive  # a fixture
 from test_restore_damage import restore
@@ -18,25 +19,20 @@ ON_REQUEST = 'scrub { enabled: false, rate: 64MB }\noutbound_allow: ["127.0.0.1"
 
 
 def places(node, text, pattern):
-    return [(path, at) for path, at in read_files(node.store, lambda path: path.read_bytes().find(text.encode()), pattern).items() if at >= 0]
+    return [path for path, data in read_files(node.store, read_unpacked, pattern).items() if text.encode() in data]
 
 
 def flip(node, text, pattern="*.seg"):
     found = places(node, text, pattern)
     assert found
-    for path, at in found:
-        data = path.read_bytes()
-        with open(path, "r+b") as file:
-            while at >= 0:
-                file.seek(at)
-                file.write(b"=")
-                at = data.find(text.encode(), at + 1)
+    for path in found:
+        damage_text(path, text.encode())
 
 
 def checkpoint(site, nodes, text, pattern="*.seg"):
     """Fills the journals until these nodes have the text in such a file."""
     site.run(f"thebes station add filler --replicas {len(site.nodes)} --retention messages --max-msgs 1")
-    until(lambda: site.produce("filler", ["x" * 50_000] * 8) and all(places(node, text, pattern) for node in nodes), "a checkpoint", 180)
+    until(lambda: site.produce("filler", [filler_text(50_000) for _ in range(8)]) and all(places(node, text, pattern) for node in nodes), "a checkpoint", 180)
     site.run("thebes station rm filler")
 
 

@@ -3,6 +3,7 @@
 import os
 import runpy
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -54,3 +55,20 @@ def test_the_syncs_of_a_statically_linked_program_are_delayed(tmp_path):
             for size, microseconds_min in ((128, 1000), (1_000_000, 8000)):
                 assert int(subprocess.check_output([writer, disk / "file", str(size), way])) >= microseconds_min
     assert not os.path.ismount(disk)
+
+
+def test_unwritten_pages_are_limited_on_the_slow_disk_alone(tmp_path: Path) -> None:
+    def written_bytes() -> int:
+        return int((device / "stat").read_text().split()[6]) * 512
+
+    machine_limits = {path: path.read_text() for path in Path("/proc/sys/vm").glob("dirty_*")}
+    limit, piece = slow_disk["UNWRITTEN_BYTES_MAX"], bytes(1 << 20)
+    with slow_disk["mounted"](tmp_path), open(tmp_path / "file", "wb", buffering=0) as file:
+        number = tmp_path.stat().st_dev
+        device = Path(f"/sys/dev/block/{os.major(number)}:{os.minor(number)}")
+        before = written_bytes()
+        for _ in range(2 * limit // len(piece)):
+            file.write(piece)
+
+        assert written_bytes() - before > limit // 2
+        assert all(path.read_text() == value for path, value in machine_limits.items())

@@ -16,6 +16,7 @@ from pathlib import Path
 from support.harness import Server, until
 from support.plain_client import Client
 from support.replicas import Nodes
+from support.store_bytes import filler, read_unpacked
 
 FOLDER = Path(__file__).parents[1] / "upgrade/stores" / "missing"
 JOURNAL = "slot_size: 1MB, slot_count: 4"
@@ -50,15 +51,15 @@ class Writer:
         self.kept.setdefault(stream, []).extend(range(first, first + count))
 
     def flood(self, subject, count, size):
-        self.client.socket.sendall(b"PUB %s %d\r\n%s\r\n" % (subject.encode(), size, bytes(size)) * (count - 1))
-        self.client.request(subject, bytes(size))
+        self.client.socket.sendall(b"PUB %s %d\r\n%s\r\n" % (subject.encode(), size, filler(size)) * (count - 1))
+        self.client.request(subject, filler(size))
 
     def stored(self, server, stream):
         """Returns the sequences that a file of the server has."""
         found = set()
         for path in [*server.store.glob("jetstream/journal/[0-9]*"), *server.store.glob("jetstream/groups/*/*/*.seg")]:
             try:
-                found |= {int(seq) for seq in re.findall(rb"<%s:(\d+)>" % re.escape(stream.encode()), path.read_bytes())}
+                found |= {int(seq) for seq in re.findall(rb"<%s:(\d+)>" % re.escape(stream.encode()), read_unpacked(path))}
             except FileNotFoundError:
                 continue
         return found
@@ -91,7 +92,7 @@ class Writer:
         """Publishes a message that stays in one entry with some that do not, and many more of these."""
         seq = self.api(f"STREAM.INFO.{stream}")["state"]["last_seq"] + 1
         text = payload(stream, seq)
-        others = b"PUB %s %d\r\n%s\r\n" % (other_subject.encode(), LARGE, bytes(LARGE)) * 3
+        others = b"PUB %s %d\r\n%s\r\n" % (other_subject.encode(), LARGE, filler(LARGE)) * 3
         self.client.socket.sendall(b"PUB %s %d\r\n%s\r\n%s" % (subject.encode(), len(text), text, others))
         self.flood(other_subject, 1000, 0)
         self.kept.setdefault(stream, []).append(seq)

@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 
+from support.store_bytes import filler
 from test_doubt import flip
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -56,7 +57,7 @@ async def test_check_names_the_damaged_stream(make_server, connect, is_settled):
     await js.add_stream(name="other", subjects=["other"])
     await js.add_stream(name="it's", subjects=["s"])
     for _ in range(80 if is_settled else 0):
-        await js.publish("other", bytes(50_000))
+        await js.publish("other", filler(50_000))
     for i in range(9):
         await js.publish("s", b"<%d>" % i)
     server.kill()

@@ -6,6 +6,7 @@ import random
 import pytest
 
 from support.damage_store import http
+from support.store_bytes import filler
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -28,14 +29,17 @@ async def restarted_bucket(make_server, connect, config=""):
     return server, await (await connect(server.start())).jetstream(timeout=20).key_value("B")
 
 
-async def read_all(bucket, seed):
-    for number in random.Random(seed).sample(range(COUNT), COUNT):
-        assert (await bucket.get(str(number))).value == value(number)
+async def read_all(bucket, seed, at_once=1):
+    numbers = random.Random(seed).sample(range(COUNT), COUNT)
+    for first in range(0, COUNT, at_once):
+        some = numbers[first:first + at_once]
+        entries = await asyncio.gather(*(bucket.get(str(number)) for number in some))
+        assert [entry.value for entry in entries] == [value(number) for number in some]
 
 
 async def test_scattered_keys_are_not_read_from_disk_each_time(make_server, connect):
     server, bucket = await restarted_bucket(make_server, connect)
-    await read_all(bucket, 1)
+    await read_all(bucket, 1, at_once=20)  # a chunk is evicted after 5 s without use, also on a busy machine
     assert 0 < http(server, "varz")[1]["thebes"]["counters"]["log_reads"] < COUNT / 3
 
 
@@ -68,5 +72,5 @@ async def test_cache_keeps_no_removed_messages(make_server, connect):
     js = (await connect(server)).jetstream(timeout=20)
     await js.add_stream(name="S", subjects=["s"], max_bytes=8_000_000)
     for _ in range(600):
-        await js.publish("s", bytes(60_000))
+        await js.publish("s", filler(60_000))
     assert http(server, "varz")[1]["thebes"]["now"]["memory_used"] < 8_000_000

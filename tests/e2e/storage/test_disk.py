@@ -6,12 +6,13 @@ import pytest
 
 from support import harness
 from support.replicas import request
+from support.store_bytes import filler
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
 MIB = 1 << 20
 RING = "journal { slot_size: 8MiB, slot_count: 4 }\n"
-PAYLOAD = b"x" * 4000
+PAYLOAD = filler(4000)
 LOAD_MIB = 100  # of each stream; more than a segment
 BATCH = 50
 

@@ -10,6 +10,8 @@ import nats.js.errors
 import pytest
 from nats.js import api
 
+from support.store_bytes import damage_text, filler, read_unpacked
+
 pytestmark = [pytest.mark.costly, pytest.mark.jetstream, pytest.mark.thebes]
 
 SMALL_SLOTS = "journal { slot_size: 1MB, slot_count: 4 }\n"
@@ -21,17 +23,7 @@ def files_of(server, what):
 
 def flip(server, what, text, at=0):
     """Flips one bit in every copy of the text in the store's files, and returns their number."""
-    count = 0
-    for path in files_of(server, what):
-        data = bytearray(path.read_bytes())
-        place = data.find(text)
-        while place >= 0:
-            data[place + at] ^= 0x10
-            count += 1
-            place = data.find(text, place + 1)
-        if count:
-            path.write_bytes(data)
-    return count
+    return sum(damage_text(path, text, at=at) for path in files_of(server, what))
 
 
 def use_of(slot):
@@ -61,7 +53,7 @@ async def fill(js, names, count, size=0):
         for i in range(1, count + 1):
             if i == 11:
                 await consume(js, name, 3)
-            await js.publish(f"{name}.k{i % 5}", b"<%s-%d>" % (name.encode(), i) + b"." * size)
+            await js.publish(f"{name}.k{i % 5}", b"<%s-%d>" % (name.encode(), i) + filler(size, i))
 
 
 async def filled(make_server, connect, names, count, size=0):
@@ -227,12 +219,12 @@ async def test_the_newest_of_a_subject_is_damaged(make_server, connect):
     js = (await connect(server)).jetstream(timeout=10)
     await js.add_stream(name="Q", subjects=["q.*"], retention="workqueue")
     for i in range(1, 601):
-        await js.publish("q.a" if i in (100, 300) else "q.b", b"<Q-%d>" % i + b"." * 4000)
+        await js.publish("q.a" if i in (100, 300) else "q.b", b"<Q-%d>" % i + filler(4000))
     sub = await js.pull_subscribe("q.a", "workers")
     await (await sub.fetch(2, timeout=5))[1].ack_sync(timeout=5)
-    held = max((use_of(path) for path in files_of(server, "journal/*") if b"<Q-100>" in path.read_bytes()), default=None)
+    held = max((use_of(path) for path in files_of(server, "journal/*") if b"<Q-100>" in read_unpacked(path)), default=None)
     while held in map(use_of, files_of(server, "journal/*")):
-        await js.publish("q.b", b"x" * 100000)
+        await js.publish("q.b", filler(100000))
     server.kill()
     assert flip(server, "groups/*2/*/*.seg", b"<Q-100>") == 1
     nc = await connect(server.start())
@@ -342,16 +334,16 @@ async def test_a_work_queue_is_taken_back(make_server, connect):
     await js.add_stream(name="Q", subjects=["Q"], retention="workqueue")
     await js.add_stream(name="B", subjects=["B"])
     for i in range(1, 601):
-        await js.publish("Q", b"<Q-%d>" % i + b"." * 4000)
+        await js.publish("Q", b"<Q-%d>" % i + filler(4000))
     sub = await js.pull_subscribe("Q", "workers", config=api.ConsumerConfig(ack_wait=5))
     for message in await sub.fetch(150, timeout=5):
         await message.ack_sync(timeout=5)
     pending = await sub.fetch(21, timeout=5)  # 151 to 170: delivered, not acknowledged
     assert pending[0].data.startswith(b"<Q-151>")
     await pending[20].ack_sync(timeout=5)  # and recorded, together with this
-    held = max((use_of(path) for path in files_of(server, "journal/*") if b"<Q-300>" in path.read_bytes()), default=None)
+    held = max((use_of(path) for path in files_of(server, "journal/*") if b"<Q-300>" in read_unpacked(path)), default=None)
     while held in map(use_of, files_of(server, "journal/*")):  # its content is in segments when it is overwritten
-        await js.publish("B", b"x" * 100000)
+        await js.publish("B", filler(100000))
     server.kill()
     assert flip(server, "groups/*2/*/*.seg", b"<Q-160>") + flip(server, "groups/*2/*/*.seg", b"<Q-300>") == 2
     nc = await connect(server.start())
@@ -428,7 +420,7 @@ async def test_what_is_in_flight_is_answered(make_server, connect):
 
     flying = []
     for i in range(90):
-        flying += [js.publish("A.k1", b"x" * 4000) for _ in range(20)] + [messages[i].ack_sync()]
+        flying += [js.publish("A.k1", filler(4000)) for _ in range(20)] + [messages[i].ack_sync()]
         if i == 45:
             flying.append(js.get_msg("A", 900))
     done = await asyncio.gather(*map(result, flying))

@@ -5,7 +5,6 @@ import ctypes
 import hashlib
 import hmac
 import json
-import os
 import shutil
 import subprocess
 import urllib.request
@@ -16,6 +15,7 @@ from support.cli_run import bad, good, thebes
 from support.harness import read_files, until
 from support.powercut import Rig
 from support.replicas import Nodes, all_current, lead_at, read_all, request, wipe
+from support.store_bytes import filler, flip_bit, offsets_of, unpacked
 from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -53,7 +53,7 @@ def contents(store):
 
 
 def readable(store):
-    return [str(path) for path, data in contents(store).items() if b"planted" in data or "planted" in str(path.relative_to(store))]
+    return [str(path) for path, data in contents(store).items() if b"planted" in unpacked(data) or "planted" in str(path.relative_to(store))]
 
 
 def refusal(server):
@@ -87,17 +87,12 @@ def places(server, text):
             name = path.relative_to(store) if path.suffix else "journal/"
             key = b"".join(hmac.digest(store_key, f"{half} {name}".encode(), "sha256") for half in ("data", "tweak"))
             plain = b"".join(decrypt(b"aes-256-xts", key, (at // 4096).to_bytes(16, "little"), data[at:at + 4096]) for at in range(0, len(data), 4096))
-            found += [(path, plain.index(text))] if text in plain else []
+            found += [(path, at) for at in offsets_of(text, plain)[:1]]
     return found
 
 
-def flip(path, offset):
-    with open(path, "r+b") as file:
-        os.pwrite(file.fileno(), bytes([os.pread(file.fileno(), 1, offset)[0] ^ 1]), offset)
-
-
 def payload(number):
-    return b"." * 4000 + b"plantedpayload %d" % number + b"." * 4000
+    return filler(4000, number) + mark(number) + filler(3999, f"{number} end")
 
 
 def mark(number):
@@ -154,7 +149,7 @@ async def test_no_file_has_the_text_and_only_the_key_opens_the_store(make_server
     bad(thebes("check", str(server.store)), 2, "is encrypted", "--key-file")
     bad(offline("check", server.store, key=NEW_KEY), 2, "another key")
 
-    flip(server.store / "jetstream/identity.0", 120)
+    flip_bit(server.store / "jetstream/identity.0", 120)
     assert "is encrypted, but jetstream.key is not set" in refusal(configure(server))
     assert "another key" in refusal(configure(server, key=NEW_KEY))
 
@@ -182,7 +177,7 @@ async def test_an_existing_node_is_encrypted_and_gets_a_new_store_key(make_serve
     await plant(server, await root(server))
     bad(offline("encrypt", server.store, tmp_path / "copy"), 1, "in use")
     server.stop()
-    everything = b"".join(contents(server.store).values())
+    everything = b"".join(map(unpacked, contents(server.store).values()))
     assert [word for word in PLANTED if f"planted{word}".encode() not in everything] == []
     assert "thebes encrypt" in refusal(configure(server, key=KEY))
     bad(offline("encrypt", server.store, server.store), 1, "exists already")
@@ -223,7 +218,7 @@ async def test_a_cluster_is_encrypted_node_by_node_repairs_damage_and_is_left(ma
     nc = await connect(nodes[0])
     await all_current(nc)
     for place in places(nodes[2], mark(250)):
-        flip(*place)
+        flip_bit(*place)
     assert not places(nodes[2], mark(250))
     good(thebes("scrub", "start", "--server", nodes[2].url()))
     await asyncio.to_thread(until, lambda: places(nodes[2], mark(250)), "the repair", 120, 1)
@@ -257,7 +252,7 @@ async def test_damage_is_reported_and_recovered(make_server, root, count):
     await fill(await root(server), count)
     server.kill()
     for place in places(server, mark(3)):
-        flip(*place)
+        flip_bit(*place)
     assert offline("check", server.store)[0] == 1
     good(cli(server.start(), "scrub", "start"))
     until(lambda: "damaged" in page(server, "/doctor"), "the finding", 60, 0.2)

@@ -17,6 +17,7 @@ from support.dead_letters import add_group, add_stream, done, error_of, fetch, l
 from support.harness import eventually, nth_seq, until
 from support.replicas import request, stream_info
 from support.small_disk import on_tmpfs as on_tmpfs  # a fixture
+from support.store_bytes import filler, filler_text
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 NO_SPACE = 10047
@@ -47,7 +48,7 @@ async def test_a_full_journal_device_with_a_short_slot_is_no_damage(on_tmpfs, co
     acked = 0
     while "the journal cannot be written" not in server.log_text():
         assert acked < 500 and "damaged" not in server.log_text()
-        sent = asyncio.create_task(publish_error(nc.jetstream(timeout=60), bytes(8000)))
+        sent = asyncio.create_task(publish_error(nc.jetstream(timeout=60), filler(8000)))
         while not sent.done() and "the journal cannot be written" not in server.log_text():
             await asyncio.sleep(0.002)
         acked += sent.done() and sent.result() is None
@@ -144,7 +145,7 @@ async def test_queues_with_one_unfinished_job_return_their_space(on_tmpfs, conne
     names = [f"q{number}" for number in range(5)]
     for name in names:
         await js.add_stream(name=name, retention="workqueue")
-        await asyncio.gather(*(js.publish(name, bytes(50_000)) for _ in range(30)))
+        await asyncio.gather(*(js.publish(name, filler(50_000)) for _ in range(30)))
 
     await js.add_stream(name="S", subjects=["s.*"])
     on_tmpfs.leave_free(190 * MIB)
@@ -181,7 +182,7 @@ async def test_a_stream_is_deleted_below_the_second_threshold(on_tmpfs, connect,
     await js.add_stream(name="KEPT")
     await js.publish("KEPT", b"kept")
     for _ in range(120):
-        await js.publish("s.a", bytes(100_000))
+        await js.publish("s.a", filler(100_000))
 
     nc = await connect(on_tmpfs.again())
     on_tmpfs.leave_free(free)
@@ -209,7 +210,7 @@ async def test_a_large_state_store_shrinks_although_its_checkpoint_has_no_room(o
     await js.add_stream(name="ORDERS")
     await js.publish("ORDERS", b"kept")
     for first in range(0, 30_000, 100):
-        await asyncio.gather(*(js.publish(f"key.{n:02100}", b"v") for n in range(first, first + 100)))
+        await asyncio.gather(*(js.publish(f"key.{filler_text(2100, n)}", b"v") for n in range(first, first + 100)))
     until(lambda: state_bytes(on_tmpfs) > 220 * MIB, "the checkpoints of the subjects")
     on_tmpfs.leave_free(104 * MIB)
     assert (await request(nc, "STREAM.PURGE.KEYS", timeout=60))["success"]

@@ -17,6 +17,7 @@ from support.cli_run import thebes
 from support.harness import nth_seq, until
 from support.powercut import CREATE, SYNC_FS, Rig, read_log
 from support.replicas import read_all, request
+from support.store_bytes import filler
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.durability, pytest.mark.holds_checkpoint]
 
@@ -43,8 +44,8 @@ class Streams:
                 await self.js.add_stream(name=name)
             acked = self.acked.setdefault(name, {})
             for _ in range(count):
-                text = f"{name}-{len(acked)}".ljust(size, ".")
-                acked[(await self.js.publish(name, text.encode())).seq] = text
+                data = filler(size, f"{name}-{len(acked)}")
+                acked[(await self.js.publish(name, data)).seq] = data.decode(errors="surrogateescape")
 
     async def fill_slots(self, count):
         """Writes a little more than so many slots. Uses a stream of its own, so that later checkpoints sync no segment of the others."""

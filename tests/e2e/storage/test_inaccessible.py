@@ -12,6 +12,7 @@ from support import harness
 from support.cli_run import good, thebes
 from support.harness import eventually, read_files, until
 from support.replicas import Nodes, all_current, lead_at, leader_of, read_all, request, trouble
+from support.store_bytes import damage_text, filler, numbers_lost_with, read_unpacked
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 IS_ROOT, COUNT = os.geteuid() == 0, 100
@@ -42,7 +43,7 @@ def obey(advice):
 
 
 def segment_of(server):
-    found = read_files(server.store, lambda path: b"<%d>" % COUNT in path.read_bytes(), "*.seg")
+    found = read_files(server.store, lambda path: b"<%d>" % COUNT in read_unpacked(path), "*.seg")
     return next((server.store / path for path, has_it in found.items() if has_it), None)
 
 
@@ -61,7 +62,7 @@ async def fill(nodes, nc):
 
 async def turn_journal(js):
     for _ in range(100):
-        await js.publish("filler", bytes(50_000))
+        await js.publish("filler", filler(50_000))
 
 
 @pytest.fixture
@@ -128,7 +129,8 @@ async def test_a_mark_ends_when_the_files_verify(stopped, connect, is_set_aside)
 
 async def test_a_mark_stays_while_a_file_is_damaged_and_accepting_the_loss_skips_no_other_file(stopped, connect):
     segment = segment_of(stopped)
-    segment.write_bytes(segment.read_bytes().replace(b"<50>", b"<5O>"))
+    lost = numbers_lost_with(segment, 50)
+    assert damage_text(segment, b"<50>")
     nc = await connect(stopped.start())
     assert "error" in await request(nc, "STREAM.MSG.GET.S", {"seq": 50})
     assert stopped.stop() == 0
@@ -143,7 +145,7 @@ async def test_a_mark_stays_while_a_file_is_damaged_and_accepting_the_loss_skips
 
     obey(finding["remedy"])
     good(thebes(*recover))
-    assert await read_all(await connect(stopped)) == {seq: text for seq, text in MESSAGES.items() if seq != 50}
+    assert await read_all(await connect(stopped)) == {seq: text for seq, text in MESSAGES.items() if seq not in lost}
 
 
 async def test_a_running_server_continues_when_the_files_can_be_opened_again(stopped, connect):

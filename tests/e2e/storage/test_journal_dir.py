@@ -17,6 +17,7 @@ from support.cli_run import thebes
 from support.harness import nth_seq, read_files, until
 from support.powercut import Rig
 from support.replicas import Nodes, all_current, lead_at, publish, read_all, wipe
+from support.store_bytes import filler_text, read_unpacked
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -60,7 +61,7 @@ def refusal(server, *others):
 
 
 def text(number):
-    return f"planted {number}." + "." * 4000
+    return f"planted {number}." + filler_text(5400, number)
 
 
 async def fill(nc, last, first=1, **settings):
@@ -76,7 +77,7 @@ def texts(last):
 
 
 def holders(part, *directories):
-    return [path for d in directories for path, has in read_files(d, lambda path: part in path.read_bytes()).items() if has]
+    return [path for d in directories for path, has in read_files(d, lambda path: part in read_unpacked(path)).items() if has]
 
 
 def doctor(server):

@@ -5,6 +5,7 @@ import pytest
 from support import read_back
 from support.cli_run import good
 from support.harness import until
+from support.store_bytes import damage_text, read_unpacked
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
@@ -18,8 +19,8 @@ def test_a_benchmark_fails_if_a_message_is_missing_or_unreadable(server, run, mo
         read_back.read_back(server.port, 2501)
 
     good(run("station", "add", "other"))  # causes a checkpoint, which a stop alone does not
-    segment, = until(lambda: [path for path in server.store.rglob("*.seg") if b"<1700>" in path.read_bytes()], "the checkpoint")
+    segment, = until(lambda: [path for path in server.store.rglob("*.seg") if b"<1700>" in read_unpacked(path)], "the checkpoint")
     assert server.stop() == 0
-    segment.write_bytes(segment.read_bytes().replace(b"<1700>", b"<0000>"))
+    assert damage_text(segment, b"<1700>")
     with pytest.raises(SystemExit, match="cannot be read back.*load"):
         read_back.read_back(server.start().port)

@@ -7,6 +7,7 @@ import struct
 import pytest
 
 from support.harness import nth_seq, until
+from support.store_bytes import read_unpacked
 from test_doubt import ask, flip, run
 
 pytestmark = [pytest.mark.costly, pytest.mark.jetstream, pytest.mark.thebes]
@@ -22,7 +23,7 @@ def flip_ack(server, seq):
 
 
 def journal_has(server, record):
-    return record in (server.store / "jetstream/journal/00").read_bytes()  # these tests fill no slot
+    return record in read_unpacked(server.store / "jetstream/journal/00")  # these tests fill no slot
 
 
 async def take(js, stream, count, ack=True):

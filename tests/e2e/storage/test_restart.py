@@ -7,6 +7,7 @@ import pytest
 
 from support import harness
 from support.harness import nth_seq
+from support.store_bytes import filler
 
 pytestmark = pytest.mark.jetstream
 
@@ -189,7 +190,7 @@ async def test_a_journal_full_of_messages_in_memory(make_server, connect):
     await nc.jetstream().add_stream(name="F", subjects=["f"])
     for count in range(8, 20):
         for _ in range(count):
-            await nc.publish("m", bytes(100_000))
+            await nc.publish("m", filler(100_000))
         assert (await nc.jetstream().publish("f", b"")).stream == "F"
         nc = await connect(server.again())
         for subject in "fm":
@@ -224,7 +225,7 @@ async def test_the_server_ends_while_streams_are_being_made(make_server, connect
         nc = await connect(server)
         await nc.jetstream().add_stream(name=f"B{turn}", subjects=[f"B{turn}"], storage="memory")
         for _ in range(30):  # the disk is busy
-            await nc.publish(f"B{turn}", bytes(1_000_000))
+            await nc.publish(f"B{turn}", filler(1_000_000))
         for i in range(20):
             name = f"S{turn}x{i}"
             await nc.publish(f"$JS.API.STREAM.CREATE.{name}", json.dumps({"name": name, "subjects": [name]}).encode(), reply="nobody")

@@ -11,6 +11,7 @@ import pytest
 
 from support.cli_run import thebes
 from support.hostile_schemas import compiled
+from support.store_bytes import filler
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 CONFIG = 'http: "127.0.0.1:-1"\njournal { slot_size: 1MB }\n'
@@ -29,7 +30,7 @@ async def slowed(make_server, connect):
 async def test_the_log_names_the_checkpoint_that_delayed_a_block(slowed):
     server, js = slowed
     for _ in range(20000):
-        await js.publish("s", b"x" * 4000)
+        await js.publish("s", filler(4000))
         if "while a checkpoint ran" in server.log_text():
             break
     assert re.search(r"journal: a block took \d+ ms \(write \d+ ms, sync \d+ ms\) while a checkpoint ran", server.log_text())
@@ -46,7 +47,7 @@ async def test_the_doctor_names_the_job_that_delays_blocks_for_minutes(slowed):
     while not found:
         assert time.monotonic() - began < 280
         for _ in range(100):
-            await js.publish("s", b"x" * 4000)
+            await js.publish("s", filler(4000))
             await asyncio.sleep(0.02)  # a light load
         _, out, _ = thebes("doctor", "--json", "--server", server.url(), "--timeout", "60s")
         found = [f for f in json.loads(out)["findings"] if f["check"] == "journal_delayed"]

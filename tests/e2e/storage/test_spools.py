@@ -5,17 +5,19 @@ import contextlib
 import signal
 
 import pytest
+from nats.aio.client import Client
 
 from support.cli_run import good, thebes
 from support.damage_store import counters
 from support.harness import eventually
 from support.powercut import WRITE, Rig, read_log
 from support.replicas import Nodes, all_current, lead_at, leader_of, request, wipe
+from support.store_bytes import filler_text
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.durability]
 
 JOURNAL = "slot_size: 16MB, slot_count: 4"
-KEYS = [f"$KV.b.{n:03000}" for n in range(6000)]  # 18 MB of state
+KEYS = [f"$KV.b.{n:04}{filler_text(2996, n)}" for n in range(6000)]  # 18 MB of state
 BATCH = 100
 
 
@@ -52,7 +54,11 @@ async def test_a_power_cut_in_a_spooled_checkpoint_loses_nothing(make_server, co
     rig = Rig(server.store, tmp_path)
     server.env = rig.env(kill="after msync")
 
-    writing = asyncio.ensure_future(write(await connect(server.start()), acked))
+    async def fill_slot(nc: Client) -> None:
+        await write(nc, acked)
+        await write(nc, [])  # in packed batches the keys take less than a slot
+
+    writing = asyncio.ensure_future(fill_slot(await connect(server.start())))
     assert await asyncio.to_thread(server.process.wait, 300) == -signal.SIGKILL
     writing.cancel()
     await asyncio.gather(writing, return_exceptions=True)

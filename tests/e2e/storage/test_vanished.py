@@ -8,6 +8,8 @@ import nats.errors
 import nats.js.errors
 import pytest
 
+from support.store_bytes import filler, read_unpacked
+
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
 SMALL_SLOTS = "journal { slot_size: 1MB, slot_count: 4 }\n"
@@ -16,7 +18,7 @@ COUNT, SIZE = 400, 20_000  # twice the size of the journal, so most of it is in 
 
 async def publish(js, name, first, count):
     for i in range(first, first + count):
-        await js.publish(f"{name}.a", b"<%s-%d>" % (name.encode(), i) + b"." * SIZE)
+        await js.publish(f"{name}.a", b"<%s-%d>" % (name.encode(), i) + filler(SIZE))
 
 
 async def readable(js, name, count):
@@ -35,7 +37,7 @@ async def readable(js, name, count):
 def group_of(server, name):
     """Returns the directory with the segments of the stream."""
     for path in sorted((server.store / "jetstream" / "groups").glob("*/*/*.seg")):
-        if b"<%s-1>" % name.encode() in path.read_bytes():
+        if b"<%s-1>" % name.encode() in read_unpacked(path):
             return path.parent.parent
     raise AssertionError(f"{name} has no segments")
 

@@ -2,11 +2,15 @@
 """Damages one file of a store, and determines which messages were in the damaged place.
 
 Every message contains the name of its stream and its number, so that it can be found in any file. Apart from that this module uses only the names of
-the store's files, and the use number at the start of a journal slot (docs/internals/storage.md).
+the store's files, the use number at the start of a journal slot, and the bounds of packed batches (docs/internals/storage.md).
 """
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import BinaryIO
+
+from support.store_bytes import filler, packed_batches, parts_of
 
 PAGE = 4096
 HEAD_BYTES = 320  # more than the headers and the subject before a payload
@@ -16,19 +20,26 @@ DAMAGES = ["bit", "page", "half", "byte", "deleted"]
 
 
 def body(stream, number):
-    """Returns the payload of a message: 200 to 12,000 bytes. Every page of it contains the stream and the number."""
-    name = b"%s-%d" % (stream.encode(), number)
-    size = 200 + number * 7919 % 11800
-    return (b"[" + name + b"]" + (b"<" + name + b">") * (size // len(name) + 1))[:size]
+    """Returns the payload of a message: 200 to 12,000 bytes. It does not compress, so it takes the same space in a packed batch."""
+    mark = f"[{stream}-{number}]"
+    return mark.encode() + filler(200 + number * 7919 % 11800 - len(mark), mark)
 
 
 def messages_in(data):
-    """Returns (offset, stream, number) of every complete payload in these bytes."""
-    for match in MARK.finditer(data):
-        stream, number = match[1].decode(), int(match[2])
-        whole = body(stream, number)
-        if data.startswith(whole, match.start()):
-            yield match.start(), stream, number
+    """Returns (offset, stream, number) of every complete payload in these bytes. In a zstd frame, the offset is the frame's."""
+    for start, end, content in parts_of(data):
+        for match in MARK.finditer(content):
+            stream, number = match[1].decode(), int(match[2])
+            if content.startswith(body(stream, number), match.start()):
+                yield start + (match.start() if len(content) == end - start else 0), stream, number
+
+
+def extents_in(data: bytes, found: list[tuple[int, str, int]]) -> Iterator[tuple[int, int]]:
+    """Yields for each message the bytes whose damage costs it: its record, or the whole batch if that is packed."""
+    packed = list(packed_batches(data))
+    for at, stream, number in found:
+        first, last = next(((a, b) for a, b in packed if a <= at < b), (at, at + len(body(stream, number))))
+        yield first - HEAD_BYTES, last
 
 
 def files_of(store):
@@ -90,7 +101,8 @@ class Damage:
     certain: set = field(default_factory=set)  # those of them in whose payload a byte is damaged
     batches: set = field(default_factory=set)  # in the journal: messages of a batch whose head may be damaged, which takes all of them
     takes_records: bool = False  # whether acknowledgements, deletions or settings may have been there, and nowhere else
-    kept: Path = None  # a hard link to a deleted file, to read what a running server still writes to it
+    kept: Path = None  # a path of what is deleted, to read what a running server still writes to it
+    held: BinaryIO | None = None  # keeps a deleted file open
 
     def __str__(self):
         return f"{self.how} in {self.path.name} ({self.kind}) at {self.first}..{self.last}"
@@ -135,7 +147,8 @@ def apply(damage, random):
     if path.is_dir():
         damage.kept = path.rename(damage.kept)
     elif damage.how == "deleted":
-        damage.kept.hardlink_to(path)
+        damage.held = open(path, "rb")  # with a hard link the server would find that the file was moved, and stop
+        damage.kept = Path(f"/proc/self/fd/{damage.held.fileno()}")
         path.unlink()
     elif damage.how in ("half", "byte"):
         with open(path, "r+b") as file:
@@ -149,7 +162,7 @@ def apply(damage, random):
 
 
 def inflict(census, kind, how, random, aside, checkpointed_before=None):
-    """Damages a file of this kind. aside: a path outside of the store for a deleted file. checkpointed_before: the messages in segments before a running
+    """Damages a file of this kind. aside: a path outside of the store for a deleted directory. checkpointed_before: the messages in segments before a running
     server was started."""
     path = random.choice(census.kinds[kind])
     damage = Damage(kind, how, path, kept=aside)
@@ -159,17 +172,17 @@ def inflict(census, kind, how, random, aside, checkpointed_before=None):
         data = path.read_bytes()
         found = list(messages_in(data))
         damage.first, damage.last = pick_bytes(data, how, found, random) if data else (0, 0)
-        touched = [(at - HEAD_BYTES, at + len(body(s, n)), s, n) for at, s, n in found
-                   if at - HEAD_BYTES < damage.last and at + len(body(s, n)) > damage.first]
-        damage.hit = {(s, n) for _, _, s, n in touched}
-        damage.certain = {(s, n) for at, _, s, n in touched if at + HEAD_BYTES < damage.last}
+        touched = [(first, last, message) for (first, last), message in zip(extents_in(data, found), found, strict=True)
+                   if first < damage.last and last > damage.first]
+        damage.hit = {(s, n) for _, _, (_, s, n) in touched}
+        damage.certain = {(s, n) for _, _, (at, s, n) in touched if at < damage.last}
         if kind.startswith("journal"):
             # A checkpoint that meets damage is undone, together with the copies that it has made so far.
             may_be_undone = checkpointed_before is not None and damage.hit - census.checkpointed
             safe = checkpointed_before if may_be_undone else census.checkpointed
             damage.hit -= safe
             damage.batches = batches_of(found, damage) - safe
-            is_in_one = any(first <= damage.first and damage.last <= last for first, last, _, _ in touched)
+            is_in_one = any(first <= damage.first and damage.last <= last for first, last, _ in touched)
             damage.takes_records = kind != "journal-checkpointed" and not is_in_one
     apply(damage, random)
     return damage

@@ -35,6 +35,7 @@ from support import damage_store
 from support.damage import Census, Damage, body, inflict, messages_in
 from support.damage_store import IN_DOUBT, look, subject, thebes
 from support.harness import Server
+from support.store_bytes import filler
 
 
 def some(messages, count=6):
@@ -70,6 +71,8 @@ class Case:
             return True
         finally:
             self.server.end()
+            if self.damage and self.damage.held:
+                self.damage.held.close()
 
     async def steps(self):
         if self.when == "running":
@@ -173,7 +176,7 @@ class Case:
     async def fill_a_slot(self, nc):
         """Publishes enough to the stream in memory that the journal is copied to segments."""
         for _ in range(12):
-            await nc.publish("CACHE.noise", bytes(100_000))
+            await nc.publish("CACHE.noise", filler(100_000))
         try:
             await nc.request("CACHE.noise", b"")
         except nats.errors.NoRespondersError:

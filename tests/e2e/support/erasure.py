@@ -5,18 +5,19 @@ import subprocess
 import time
 
 from support import harness
+from support.store_bytes import unpacked
 
 GONE_SECONDS = 180  # on a slow disk the server rests for up to 30 s between two passes
 ZEROES = bytes(1 << 18)
 
 
 def written(path):
-    """Returns the content of a file without the zeroes that fill most of the journal in a test."""
+    """Returns the unpacked content of a file without the zeroes that fill most of the journal in a test."""
     parts = []
     with open(path, "rb", buffering=0) as file:
         while part := file.read(len(ZEROES)):
             parts.append(b"\0" if part == ZEROES else part)
-    return b"".join(parts)
+    return unpacked(b"".join(parts))
 
 
 def files_with(server, needles):

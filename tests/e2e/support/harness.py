@@ -6,6 +6,7 @@ THEBES_BIN names the binary. With the path of a nats-server the same tests run a
     THEBES_BIN=/usr/sbin/nats-server build/venv/bin/pytest tests/e2e
 
 THEBES_E2E_IO_THREADS=2 gives that binary two I/O threads, unless a test sets their number.
+THEBES_E2E_PACKED=1 makes it pack every batch of a stream, by the failpoint all_batches_packed.
 """
 import asyncio
 import contextlib
@@ -27,6 +28,7 @@ BUILD = ROOT / "build"
 START_SECONDS = 60
 ANSWER_SECONDS = 30  # for an answer that must come
 IO_THREADS = os.environ.get("THEBES_E2E_IO_THREADS")
+PACKED = bool(os.environ.get("THEBES_E2E_PACKED"))
 
 
 def binary_under_test():
@@ -130,11 +132,34 @@ class Server:
         command = [str(self.binary)] + (["server"] if is_thebes(self.binary) else [])
         if IO_THREADS and self.binary == binary_under_test():
             command += ["--io_threads", IO_THREADS]
-        return command + ["-a", "127.0.0.1", "-p", str(self.port), "--ports_file_dir", str(self.directory)] + self.flags
+        return command + ["-a", "127.0.0.1", "-p", str(self.port), "--ports_file_dir", str(self.directory)] + self._start_flags()
+
+    def _is_packed(self) -> bool:
+        return PACKED and self.binary == binary_under_test() and is_thebes(self.binary)
+
+    def _start_flags(self) -> list[str]:
+        """Returns the flags of the test. For packing, a second file allows failpoints and includes the test's own, which the test may rewrite."""
+        flags = list(self.flags)
+        if not self._is_packed():
+            return flags
+        path, text = self.directory / "packed.conf", "failpoints: true\n"
+        if "-c" in flags:
+            at = flags.index("-c")
+            own = Path(flags[at + 1])
+            path, text = own.with_name(f"packed-{own.name}"), f'include "{own.name}"\n{text}'
+            del flags[at:at + 2]
+        path.write_text(text)
+        return [*flags, "-c", str(path)]
+
+    def _environment(self) -> dict[str, str]:
+        env = {**os.environ, **self.env}
+        if self._is_packed():
+            env["THEBES_FAILPOINT"] = ",".join(filter(None, [env.get("THEBES_FAILPOINT"), "all_batches_packed"]))
+        return env
 
     def start(self):
         self.log = open(self.log_path, "ab")
-        self.process = subprocess.Popen(self.argv(), stdout=self.log, stderr=self.log, stdin=subprocess.DEVNULL, env={**os.environ, **self.env})
+        self.process = subprocess.Popen(self.argv(), stdout=self.log, stderr=self.log, stdin=subprocess.DEVNULL, env=self._environment())
         try:
             ports = until(self._read_ports, f"the ports file of {self.binary}", self.start_seconds)
         except BaseException:

@@ -126,7 +126,7 @@ async def read_all(nc, name="S"):
     assert "error" not in await request(nc, f"CONSUMER.CREATE.{name}", {"stream_name": name, "config": config})
     messages = [await sub.next_msg(timeout=ANSWER_SECONDS) for _ in range(count)]
     await sub.unsubscribe()
-    return {m.metadata.sequence.stream: m.data.decode() for m in messages}
+    return {m.metadata.sequence.stream: m.data.decode(errors="surrogateescape") for m in messages}
 
 
 class Load:

@@ -33,7 +33,7 @@ def start(make_server):
 
 
 def fill(admin, count, first=1, station="events"):
-    """The payloads do not compress, so a test can search the objects for them."""
+    """The payloads hardly compress, so they fill segments and objects."""
     lines = [f"{n}-{base64.b64encode(random.Random(n).randbytes(150)).decode()}" for n in range(first, first + count)]
     admin.produce(station, lines)
     return lines

@@ -8,6 +8,7 @@ from urllib.parse import parse_qs, unquote, urlsplit
 
 from connectors.connector_tools import PASSWORD, Operator
 from support.harness import nth_seq, until
+from support.store_bytes import unpacked
 
 
 class Bucket(http.server.ThreadingHTTPServer):
@@ -82,7 +83,7 @@ class Bucket(http.server.ThreadingHTTPServer):
         self.server_close()
 
     def has(self, text):
-        return any(text.encode() in stored for stored in list(self.objects.values()))
+        return any(text.encode() in unpacked(stored) for stored in list(self.objects.values()))
 
 
 class Admin(Operator):

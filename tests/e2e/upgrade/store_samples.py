@@ -31,6 +31,7 @@ from support.harness import eventually, free_port, read_files, until
 from support.jwt_tools import Account, Operator, User
 from support.key_rounds import ROUNDS, store_rounds
 from support.releases import RAISED_LEVEL, STORES, store_level, unpack
+from support.store_bytes import damage_text, filler_text, read_unpacked
 from support.web_client import Web
 from tiering.tier_tools import Admin, Bucket
 
@@ -217,13 +218,11 @@ class Findings:
         admin("station", "add", "filler", "--retention", "messages", "--max-msgs", 1)
 
         def segments():
-            admin.produce("filler", ["x" * 50_000] * 10)
-            return [path for path, data in read_files(admin.server.store, Path.read_bytes, "*.seg").items() if b"<removed>" in data]
+            admin.produce("filler", [filler_text(50_000) for _ in range(10)])
+            return [path for path, data in read_files(admin.server.store, read_unpacked, "*.seg").items() if b"<removed>" in data]
         (segment,) = until(segments, "the message in a segment")
         purge_before(admin, "orders", 2)
-        with open(segment, "r+b") as file:
-            file.seek(segment.read_bytes().index(b"<removed>"))
-            file.write(b"=")
+        damage_text(segment, b"<removed>")
         Admin(admin.server, "admin", "p")("scrub", "start")
         until((admin.server.store / "jetstream/findings").exists, "the file of findings")
 

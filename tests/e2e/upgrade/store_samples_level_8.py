@@ -3,12 +3,12 @@
 import json
 import os
 import time
-from pathlib import Path
 
 from connectors.connector_tools import Receiver
 from store_site import HOUR, connected, do, take
 from support.harness import eventually, free_port, read_files, until
 from support.replicas import all_current, lead_at, request, trouble
+from support.store_bytes import read_unpacked
 from support.web_client import Web
 
 DAY = 24 * HOUR
@@ -21,7 +21,7 @@ def advance_clock(site, seconds):
 
 
 def files_with(store, text):
-    return [path for path, data in read_files(store, Path.read_bytes).items() if text in data]
+    return [path for path, data in read_files(store, read_unpacked).items() if text in data]
 
 
 def start_nodes(site, ports, *numbers, waits=True):

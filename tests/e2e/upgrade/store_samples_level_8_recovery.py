@@ -9,6 +9,7 @@ from store_site import connected, do, stations, stored, take
 from support.cli_run import good, thebes
 from support.harness import free_port, until
 from support.replicas import all_current, lead_at, publish, read_all
+from support.store_bytes import damage_text, filler
 from support.web_client import Web
 from tiering.tier_tools import Admin
 
@@ -84,7 +85,7 @@ class LostRanges:
         assert west.server.stop() == 0
         east.server.kill()
         for path in files_with(east.server.store, b"<lost>"):
-            path.write_bytes(path.read_bytes().replace(b"<lost>", b"=lost>"))
+            damage_text(path, b"<lost>")
         east = site.start(name="east")
         east("station", "recover", "orders", "--accept-loss")
         east("produce", "orders", "new")
@@ -161,7 +162,7 @@ class MissedErasure:
 
     async def fill(self, nc, subject, count):
         for _ in range(count):
-            await nc.jetstream(timeout=30).publish(subject, b"." * 50_000)
+            await nc.jetstream(timeout=30).publish(subject, filler(50_000))
 
     async def write(self, site):
         first, second, away = start_nodes(site, [free_port() for _ in range(3)], 0, 1, 2)

@@ -6,6 +6,7 @@ import base64
 from support.dead_letters import fetch, settings
 from support.harness import eventually
 from support.replicas import all_current, lead_at, read_all, request, stream_info
+from support.store_bytes import filler
 
 HIGH = 5_000_000_000
 REMOVED_EACH, BATCH = 400, 100
@@ -37,7 +38,7 @@ class Survivors:
             assert ack.seq == HIGH + len(self.kept) * (1 + REMOVED_EACH)
             self.kept[ack.seq] = subject
             for _ in range(REMOVED_EACH // BATCH):
-                await asyncio.gather(*(self.js.publish(f"{self.stream}.busy", bytes(removed_bytes)) for _ in range(BATCH)))
+                await asyncio.gather(*(self.js.publish(f"{self.stream}.busy", filler(removed_bytes)) for _ in range(BATCH)))
             await self.remove_others()
 
     async def remove_others(self):

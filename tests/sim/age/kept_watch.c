@@ -29,9 +29,11 @@ static bool watched_add_batch(struct watched_segment *s, struct slice body)
 	struct batch_head head;
 	struct slice records;
 	struct record r;
-	enum err e = batch_open(body, &head, &records);
+	struct buf room = { 0 };
+	enum err e = batch_open(batch_plain(NULL, body, &room), &head, &records);
 	while (e == OK && (e = record_next(&records, &r)) == OK)
 		if (r.seq && r.subject.n && !(r.flags & RECORD_ERASED)) buf_append(&s->seqs, &r.seq, sizeof r.seq);
+	buf_deinit(&room);
 	return e == ERR_EOF;
 }
 

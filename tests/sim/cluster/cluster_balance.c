@@ -3,12 +3,14 @@
  * queues there are the streams B0… with three replicas. Checked at every step:
  *
  *   ZONES      no row has two replicas in one zone
- *   MOVES      without faults: no more replicas are being filled than healing.max_moves
+ *   MOVES      without faults: no more replicas of B0… are being filled than healing.max_moves; they are too large to
+ *              share a move
  *
  * The scenarios check the rest. */
 #include "sim/cluster/cluster_world.h"
 
 enum { BALLAST_STREAMS = 12, HELD_STREAMS = 8, MOVES_MAX = 2, ALONE = 2, SINGLE = 2, ZONES = 3 };
+enum { BALLAST_MSGS = 16, BALLAST_MSG_BYTES = 3500 };
 enum { DELAY_S = 2, REBUILD_AFTER_S = 6 };
 
 static unsigned machine_number(const struct machine *m) { return sim_node_index(m->sim); }
@@ -31,6 +33,7 @@ struct census {
 	unsigned replicas[MACHINES_MAX], leaders[MACHINES_MAX];
 	unsigned needed;  /* machines that the leader of a stream has as members */
 	unsigned filling; /* replicas that a row names, and that do not vote yet */
+	unsigned filling_ballast;
 	unsigned leaderless;
 };
 
@@ -61,7 +64,7 @@ static unsigned stream_machines(struct world *w, const char *name)
 	return catalogue ? row_machines(catalogue, catalogue_find(catalogue, SLICE("$G"), slice_of_str(name))) : 0;
 }
 
-static void census_add_group(struct census *c, const struct group_status *s, unsigned placed)
+static void census_add_group(struct census *c, const struct group_status *s, unsigned placed, bool is_ballast)
 {
 	const struct catalogue_members *members = catalogue_members(c->catalogue);
 	for (const struct group_member_status *is = s->member; is < s->member + s->member_count; is++) {
@@ -72,6 +75,7 @@ static void census_add_group(struct census *c, const struct group_status *s, uns
 		}
 	}
 	c->filling += (unsigned)__builtin_popcount(placed);
+	if (is_ballast) c->filling_ballast += (unsigned)__builtin_popcount(placed);
 }
 
 static bool census_add_row(void *arg, const struct catalogue_stream *row)
@@ -90,7 +94,7 @@ static bool census_add_row(void *arg, const struct catalogue_stream *row)
 		group_status(g, &s);
 		has_leader = true;
 		c->leaders[i]++;
-		census_add_group(c, &s, placed);
+		census_add_group(c, &s, placed, row->name.p[0] == 'B');
 	}
 	c->leaderless += !has_leader;
 	return true;
@@ -109,8 +113,8 @@ static struct census census_take(struct world *w)
 void balance_check(struct world *w)
 {
 	struct census c = census_take(w);
-	if (w->counts_moves && c.filling > MOVES_MAX)
-		world_violated(w, "MOVES: %u replicas are being filled", c.filling);
+	if (w->counts_moves && c.filling_ballast > MOVES_MAX)
+		world_violated(w, "MOVES: %u replicas are being filled", c.filling_ballast);
 }
 
 /* ---- conditions ---- */
@@ -158,10 +162,12 @@ static void stream_create(struct world *w, const char *name, const char *setting
 
 static void ballast_create(struct world *w)
 {
-	char name[8];
+	char name[8], payload[BALLAST_MSG_BYTES + 1] = "";
+	memset(payload, 'x', BALLAST_MSG_BYTES);
 	for (unsigned i = 0; i < BALLAST_STREAMS; i++) {
 		(void)snprintf(name, sizeof name, "B%u", i);
 		stream_create(w, name, "\"num_replicas\":3");
+		for (unsigned k = 0; k < BALLAST_MSGS; k++) world_request(w, name, payload, "\"seq\"");
 	}
 }
 

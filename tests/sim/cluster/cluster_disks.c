@@ -2,6 +2,7 @@
 /* Scenarios with disks that do not fail cleanly: one that hangs, and several with damage in different places. */
 #include "sim/cluster/cluster_world.h"
 #include "sim/sim_store.h"
+#include "sim/stored_text.h"
 
 void disks_set_sync_delay(struct world *w, uint64_t max_ns)
 {
@@ -47,13 +48,15 @@ static void file_damage(void *arg, const char *path, uint64_t bytes)
 	size_t got = 0;
 	if (strstr(path, ".seg") || strstr(path, "/journal/"))
 		(void)!sim_store_read(d->machine->sim, path, 0, content, bytes, true, &got);
-	for (const uint8_t *at = content; (at = memmem(at, got - (size_t)(at - content), d->text.p, d->text.n)); at++) {
-		uint64_t offset = (uint64_t)(at - content), before = RECORD_HEAD_BYTES + BATCH_HEAD_BYTES + 30;
+	size_t count;
+	struct stored_text *found = stored_text_find(slice_of(content, got), buf_slice(&d->text), &count);
+	for (size_t i = 0; i < count; i++) {
 		bool hits_entry = d->hits_entry && strstr(path, ".seg");
-		if (sim_disk_flip(d->machine->sim, path, offset, 1) == OK)
+		if (sim_disk_flip(d->machine->sim, path, found[i].at, 1) == OK)
 			sim_count(d->machine->world->sim, "message damaged");
-		if (hits_entry) (void)!sim_disk_flip(d->machine->sim, path, offset - before, 1);
+		if (hits_entry) (void)!sim_disk_flip(d->machine->sim, path, found[i].head_at, 1);
 	}
+	mem_free(found);
 	mem_free(content);
 }
 
@@ -95,6 +98,7 @@ void damage_is_scattered(struct world *w)
 	world_await(w, true, lacks_equality);
 	world_run(w, SECONDS(1), false);
 	bool is_orderly = sim_chance(w->sim, PPM / 2), are_close = sim_chance(w->sim, PPM / 2);
+	are_close &= !w->packed_batches && !w->queues[0].is_compressed; /* damage costs a packed batch whole */
 	for (unsigned i = 0; i < 3 && is_orderly; i++)
 		log_checkpoint_now(machine_node(&w->machines[i])->jetstream.log, NULL);
 	struct machine *a = &w->machines[sim_below(w->sim, 3)], *b = machine_after(w, a), *wiped = machine_after(w, b);

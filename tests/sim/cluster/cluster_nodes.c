@@ -98,6 +98,8 @@ static enum err process_start(void *arg, struct sim_node *n, struct io *io, void
 		e = diag_fault_set(&p->node.diag, SLICE("small_groups_in_parts"), SLICE("always"));
 	if (e == OK && defers_checkpoints(m->world))
 		e = diag_fault_set(&p->node.diag, SLICE("all_checkpoints_deferred"), SLICE("always"));
+	if (e == OK && m->world->packed_batches)
+		e = diag_fault_set(&p->node.diag, SLICE("all_batches_packed"), slice_of_str(m->world->packed_batches));
 	/* A node that loses power during its start has no tasks. */
 	if (e == OK && m->world->has_tasks && p->node.tasks) pump_world_install(&p->node);
 	if (e == ERR_NO_SPACE) m->boot_at_ns = sim_now_ns(m->world->sim) + SECONDS(1);

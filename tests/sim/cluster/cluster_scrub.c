@@ -7,6 +7,7 @@
 #include "thebes/log_scrub.h"
 #include "thebes/raft_repair.h"
 #include "sim/sim_store.h"
+#include "sim/stored_text.h"
 
 /* ---- texts on disks ---- */
 
@@ -24,15 +25,13 @@ static void file_search(void *arg, const char *path, uint64_t bytes)
 	struct text_search *s = arg;
 	if (!strstr(path, s->files)) return;
 	uint8_t *content = mem_alloc(bytes + 1);
-	size_t got = 0, n = strlen(s->text);
+	size_t got = 0, count;
 	(void)!sim_store_read(s->machine->sim, path, 0, content, bytes, true, &got);
-	for (const uint8_t *at = content; (at = memmem(at, got - (size_t)(at - content), s->text, n)); at++) {
-		uint64_t offset = (uint64_t)(at - content);
-		/* In the head of the entry, if the message is its first one. */
-		if (s->action == TEXT_FLIP_HEAD) offset -= RECORD_HEAD_BYTES + BATCH_HEAD_BYTES + 30;
-		if (s->action != TEXT_COUNT) (void)!sim_disk_flip(s->machine->sim, path, offset, 1);
-		s->count++;
-	}
+	struct stored_text *found = stored_text_find(slice_of(content, got), slice_of_str(s->text), &count);
+	for (size_t i = 0; i < count && s->action != TEXT_COUNT; i++)
+		(void)!sim_disk_flip(s->machine->sim, path, s->action == TEXT_FLIP ? found[i].at : found[i].head_at, 1);
+	s->count += (unsigned)count;
+	mem_free(found);
 	mem_free(content);
 }
 

@@ -526,6 +526,7 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	w->is_traced = b->is_traced;
 	age_init(&w->age, w->sim, (enum age_level)b->age, shape_of(b));
 	w->has_groups_in_parts = !w->bug && seed % 3 == 1 && b->variant != SCENARIO_REGIONS;
+	if (!w->bug && !b->variant && seed % 5 >= 3) w->packed_batches = seed % 5 == 3 ? "always" : "every:3";
 	if (b->variant == SCENARIO_LARGE_GROUPS) {
 		large_groups_run(w);
 		return seed_end(b, seed, w);

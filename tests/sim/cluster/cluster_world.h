@@ -73,7 +73,8 @@ struct world {
 	unsigned machine_count;
 	unsigned first_node; /* of the simulation; not 0 in a second cluster */
 	bool has_regions, has_mqtt;
-	bool has_groups_in_parts; /* however small they are */
+	bool has_groups_in_parts;   /* however small they are */
+	const char *packed_batches; /* how often all_batches_packed fires; NULL: never */
 	struct machine machines[MACHINES_MAX];
 	uint64_t unreliable_until_ns; /* a disk has lost data: no other one does before */
 	bool may_diverge;             /* disks are put back, so a replica may be of another history (S31) */

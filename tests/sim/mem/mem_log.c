@@ -8,6 +8,7 @@
 #include "thebes/state_spool.h"
 #include "thebes/log_access.h"
 #include "thebes/log_missing.h"
+#include "thebes/log_pack.h"
 #include "thebes/log_place.h"
 #include "thebes/log_space.h"
 
@@ -349,6 +350,25 @@ bool log_has_space(const struct log *l, uint64_t bytes)
 
 unsigned log_pressure_permille(const struct log *l) { return l->disk->admit[LOG_ADMIT_GROWS] == OK ? 0 : 1000; }
 bool log_is_pressed(const struct log *l) { return log_pressure_permille(l) > 0; }
+
+struct log_packing log_packing(const struct log *l)
+{
+	(void)l;
+	return (struct log_packing) { 0 };
+}
+
+/* Tests that pack use the real log. */
+void log_pack(struct log *l, struct log_pack_req *r)
+{
+	(void)l, (void)r;
+	UNREACHABLE();
+}
+
+void log_pack_cancel(struct log_pack_req *r, struct buf *body)
+{
+	(void)r, (void)body;
+	UNREACHABLE();
+}
 
 static struct cell *cell_new(const struct log_group *g, uint64_t index, const struct log_entry *e)
 {

@@ -617,15 +617,19 @@ static void info_got(struct peer_call *call, const struct wire_op *op)
 	ask_messages(c);
 }
 
-/* Returns true if no message with a time to live is left. A full disk may delay that, like every removal. */
-static bool has_expired(const struct stream_care *c)
+/* Returns true if no message with a time to live is left. A full disk or journal may delay that, like every removal. */
+static bool has_expired(struct stream_care *c)
 {
 	uint64_t now = world_now(c->w);
+	const struct node *n = server_node(c->w);
+	const struct log *l = n ? n->jetstream.log : NULL;
+	if (l && stream_of(c)->kind == MODEL_TTL && log_admit(l, LOG_ADMIT_FREES, BATCH_BYTES_MAX / 16) == ERR_FULL)
+		c->expires_ns = u64_max(c->expires_ns, now + MILLIS(500));
 	return now > c->expires_ns &&
 	       (stream_of(c)->kind != MODEL_TTL || now > c->w->full_until_ns + SECONDS(1) + MILLIS(500));
 }
 
-static bool is_quiet(const struct stream_care *c)
+static bool is_quiet(struct stream_care *c)
 {
 	uint64_t now = world_now(c->w);
 	return has_expired(c) && c->publishes == 0 && c->pulls == 0 && c->acks == 0 && now > c->busy_ns + QUIET_NS &&

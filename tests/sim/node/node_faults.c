@@ -8,6 +8,7 @@
 #include "log_internal.h"
 #include "sim/refusals.h"
 #include "sim/sim_store.h"
+#include "sim/stored_text.h"
 
 /* ---- crashes ---- */
 
@@ -223,7 +224,7 @@ static void note_lost(struct stream_care *c, uint64_t seq)
 }
 
 /* Finds the message whose payload contains the byte at `at`. Its own checksum fails; those of the other messages in the
- * entry do not. */
+ * entry do not. A packed batch loses all its messages. */
 static bool note_entry(struct hit *h, size_t at)
 {
 	size_t from = at > HIT_ENTRY_BYTES_MAX ? at - HIT_ENTRY_BYTES_MAX : 0;
@@ -234,11 +235,16 @@ static bool note_entry(struct hit *h, size_t at)
 		struct slice in = slice_from(buf_slice(&h->file), i), body, records;
 		if (entry_next(&in, &head, &body) != OK || head.kind != ENTRY_COMMAND) continue;
 		if (i + entry_bytes(head.body_bytes) <= at) return false;
-		if (batch_open(body, &batch, &records) != OK) return false;
-		while (record_next(&records, &r) == OK)
-			if (r.seq && r.payload.p <= h->file.p + at && h->file.p + at < r.payload.p + r.payload.n)
-				note_lost(h->c, model_seq_in(&h->w->model.stream[h->c->index], r.seq));
-		return true;
+		struct buf room = { 0 };
+		const bool is_whole = batch_open(batch_plain(NULL, body, &room), &batch, &records) == OK;
+		while (is_whole && record_next(&records, &r) == OK) {
+			const bool is_hit =
+				room.n || (r.payload.p <= h->file.p + at && h->file.p + at < r.payload.p + r.payload.n);
+			if (r.seq && is_hit) note_lost(h->c, model_seq_in(&h->w->model.stream[h->c->index], r.seq));
+		}
+		if (room.n) sim_count(h->w->s, "packed batch damaged");
+		buf_deinit(&room);
+		return is_whole;
 	}
 	return false;
 }
@@ -250,9 +256,10 @@ static void hit_file(void *arg, const char *path, uint64_t bytes)
 	buf_clear(&h->file);
 	if (sim_store_read(h->w->n, path, 0, buf_reserve(&h->file, bytes + 1), bytes, false, &got) != OK) return;
 	h->file.n = got;
-	for (const uint8_t *p = h->file.p;
-		(p = memmem(p, got - (size_t)(p - h->file.p), h->needle.p, h->needle.n)) != NULL; p++) {
-		size_t at = (size_t)(p - h->file.p);
+	size_t count;
+	struct stored_text *found = stored_text_find(buf_slice(&h->file), buf_slice(&h->needle), &count);
+	for (size_t i = 0; i < count; i++) {
+		const size_t at = found[i].at;
 		unsigned bit = (unsigned)sim_below(h->w->s, 8);
 		h->is_known &= note_entry(h, at);
 		/* With a key, a flip changes a whole block of the cipher, which must not reach into the next record. */
@@ -263,6 +270,7 @@ static void hit_file(void *arg, const char *path, uint64_t bytes)
 		(void)snprintf(h->where, sizeof h->where, "%s at %zu", path, at);
 		world_trace(h->w, "hit %s", h->where);
 	}
+	mem_free(found);
 }
 
 bool faults_note_groups(struct world *w)
@@ -298,12 +306,15 @@ static void note_entries(struct world *w, const struct entry_head *h, struct sli
 	struct stream_care *c = NULL;
 	for (unsigned i = 0; i < w->model.stream_count; i++)
 		if (w->care[i].group == h->group) c = &w->care[i];
-	if (!c || batch_open(body, &batch, &records) != OK) return;
+	if (!c) return;
+	struct buf room = { 0 };
+	if (batch_open(batch_plain(NULL, body, &room), &batch, &records) != OK) records = SLICE_NULL;
 	const struct model_stream *s = &w->model.stream[c->index];
 	while (record_next(&records, &r) == OK) {
 		const uint64_t seq = model_seq_in(s, r.seq);
 		if (seq && r.subject.n && seq <= s->last) note_entry_of(c, seq, h->index);
 	}
+	buf_deinit(&room);
 }
 
 static void note_file(void *arg, const char *path, uint64_t bytes)

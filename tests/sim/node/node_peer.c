@@ -30,7 +30,9 @@ void peer_connect(struct peer *p)
 	p->first_token = p->next_token;
 	p->open_ns = sim_now_ns(p->s);
 	p->c = sim_client_new(p->s, p->host, PEER_PORT);
-	buf_append_str(&b, "CONNECT {\"verbose\":false,\"headers\":true,\"no_responders\":true}\r\n");
+	buf_append_str(&b, "CONNECT {\"verbose\":false,\"headers\":true,\"no_responders\":true");
+	if (p->user) buf_printf(&b, ",\"user\":\"%s\",\"pass\":\"%s\"", p->user, p->user);
+	buf_append_str(&b, "}\r\n");
 	buf_printf(&b, "SUB _INBOX.%u.* 1\r\nPING\r\n", p->index);
 	send_text(p, &b);
 }

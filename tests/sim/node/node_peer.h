@@ -29,6 +29,7 @@ struct peer {
 	struct sim *s;
 	unsigned index;
 	const char *host; /* borrowed */
+	const char *user; /* borrowed, or NULL; also the password */
 	struct sim_client *c;
 	bool has_greeted, is_open;
 	uint64_t open_ns; /* time of the last connect */

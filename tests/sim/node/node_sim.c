@@ -22,6 +22,7 @@
 #include "sim/node/node_world.h"
 #include "sim/sim_batch.h"
 #include "sim/sim_store.h"
+#include "sim/stored_text.h"
 
 /* ---- running the world ---- */
 
@@ -93,6 +94,8 @@ bool world_is_violated(void *arg) { return ((struct world *)arg)->model.violatio
 enum variant {
 	VARIANT_USUAL,
 	VARIANT_GIVING_UP, /* interest streams, whose first consumer has a delivery limit */
+	VARIANT_PACKED,    /* all batches are packed */
+	VARIANT_MIXED,     /* a third of them */
 	VARIANT_DENSE,     /* this and the next two: one age_shape */
 	VARIANT_KEYS,
 	VARIANT_JOBS,
@@ -151,6 +154,8 @@ static void draw_streams(struct world *w, enum variant variant)
 static void world_open(struct world *w, const struct batch *st, uint64_t seed)
 {
 	*w = (struct world) { .s = sim_new(seed), .bug = st->bug, .is_traced = st->is_traced };
+	if (st->variant == VARIANT_PACKED || (!st->bug && seed % 5 == 3)) w->packed_batches = "always";
+	if (st->variant == VARIANT_MIXED || (!st->bug && seed % 10 == 4)) w->packed_batches = "every:3";
 	static const uint64_t slots[] = { 256 * KIB, 320 * KIB, 384 * KIB };
 	age_init(&w->age, w->s, (enum age_level)st->age, shape_of(st->variant));
 	w->n = sim_node_new(w->s);
@@ -322,8 +327,10 @@ static void look_into(void *arg, const char *path, uint64_t bytes)
 	size_t got = 0;
 	buf_clear(&k->file);
 	if (sim_store_read(k->w->n, path, 0, buf_reserve(&k->file, bytes + 1), bytes, false, &got) != OK) return;
+	k->file.n = got;
+	stored_text_append_unpacked(&k->file);
 	for (size_t at = 0; at < k->needles.n; at += ERASE_NEEDLE)
-		if (memmem(k->file.p, got, k->needles.p + at, ERASE_NEEDLE))
+		if (memmem(k->file.p, k->file.n, k->needles.p + at, ERASE_NEEDLE))
 			(void)snprintf(k->found, sizeof k->found, "%.*s in %s", ERASE_NEEDLE, k->needles.p + at, path);
 }
 
@@ -615,9 +622,12 @@ static const struct batch_bug bugs[] = {
 	{ "bug_s29_delayed_discarded", 5, VARIANT_JOBS },
 	{ "bug_s29_rewrite_keeps_only_live", 5, VARIANT_JOBS },
 	{ "bug_dead_letter_compacted", 5, VARIANT_JOBS },
+	{ "bug_pack_overtaken", 20, VARIANT_MIXED },
+	{ "bug_pack_applies_newest", 20, VARIANT_PACKED },
 	/* of lower modules, end to end */
 	{ "bug_s15_slots_kept", 80, 0 },
 	{ "bug_s15_copied_whole", 80, 0 },
+	{ "bug_s15_copied_whole", 80, VARIANT_PACKED },
 	{ "bug_s15_list_forgotten", 80, 0 },
 	{ "bug_s6_cut_damage", 150, 0 },
 	{ "bug_s9_state_index", 80, 0 },

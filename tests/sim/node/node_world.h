@@ -89,7 +89,8 @@ struct world {
 	struct stream_care care[MODEL_STREAMS_MAX];
 	/* the server */
 	struct node_host host;
-	const char *bug; /* failpoint; NULL: none */
+	const char *bug;            /* failpoint; NULL: none */
+	const char *packed_batches; /* how often all_batches_packed fires; NULL: never */
 	uint64_t slot_bytes;
 	unsigned slot_count;
 	unsigned boots, deaths, tried_boots;

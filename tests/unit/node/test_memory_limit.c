@@ -88,6 +88,13 @@ static void the_smallest_limit_counts(void **state)
 			{ { "/proc/self/cgroup", "0::/podium\n" },
 				{ "/proc/self/mountinfo", "30 23 0:26 /pod /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n" },
 				{ "/sys/fs/cgroup/memory.max", "16777216\n" } } },
+		{ "version 1, a parent that is not visible", 64 * MIB,
+			{ { "/proc/self/cgroup", "4:memory:/\n" },
+				{ "/proc/self/mountinfo",
+					"41 32 0:33 / /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory\n" },
+				{ "/sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712\n" },
+				{ "/sys/fs/cgroup/memory/memory.stat",
+					"rss 1\nhierarchical_memory_limit 67108864\ntotal_rss 2\n" } } },
 		{ "lines that are cut", GIB, { { "/proc/self/cgroup", "0:" }, { "/proc/self/mountinfo", "30 23" } } },
 	};
 	struct io *io;

@@ -98,6 +98,7 @@ static void write_text(struct io *io, const char *path, const char *text)
 	struct slice bytes = slice_of_str(text);
 	assert_int_equal(io_file_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE | IO_OPEN_TRUNCATE, &f), OK);
 	assert_int_equal(io_file_write(f, 0, &bytes, 1), OK);
+	assert_int_equal(io_file_sync(f), OK);
 	io_file_close(f);
 }
 
@@ -459,6 +460,23 @@ static void the_budget_follows_the_container(void **state)
 	boot(b, "max_payload: 1000\n");
 	assert_int_equal(b->node.memory.limit_bytes, 150 * MIB);
 	assert_true(buf_holds(&b->printed, "Memory is limited to 300 MiB, of which up to 150 MiB hold messages"));
+
+	assert_int_equal(sim_disk_overwrite(b->machine, "machine/group/memory.max", 0, SLICE("134217728")), OK);
+	sim_run_for(b->sim, SECONDS(2));
+	struct sim_client *client = sim_client_new(b->sim, sim_node_host(b->machine), 4222); /* any event wakes it */
+	sim_run_for(b->sim, SECONDS(1));
+	assert_int_equal(b->node.memory.limit_bytes, 48 * MIB);
+	assert_int_equal(b->node.workers.memory.node_bytes, 128 * MIB);
+	assert_true(buf_holds(&b->printed, "Memory is limited to 128 MiB"));
+	sim_client_free(client);
+}
+
+static void a_setting_gives_a_limit_that_cannot_be_read(void **state)
+{
+	struct bed *b = *state;
+	b->host.system_root = "machine";
+	boot(b, "memory_limit: 128MB\n");
+	assert_int_equal(b->node.memory.limit_bytes, 48 * MIB);
 }
 
 static void a_small_container_has_memory_for_the_rest_of_the_process(void **state)
@@ -515,6 +533,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(memory_is_trimmed_after_a_burst_in_few_turns, setup, teardown),
 		cmocka_unit_test_setup_teardown(large_buffers_are_mapped_during_a_burst, setup, teardown),
 		cmocka_unit_test_setup_teardown(the_budget_follows_the_container, setup, teardown),
+		cmocka_unit_test_setup_teardown(a_setting_gives_a_limit_that_cannot_be_read, setup, teardown),
 		cmocka_unit_test(a_small_container_has_memory_for_the_rest_of_the_process),
 		cmocka_unit_test_setup_teardown(simultaneous_reloads_are_merged, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_reload_under_way_does_not_outlive_the_node, setup, teardown),

@@ -11,7 +11,7 @@ enum stream_retention { STREAM_LIMITS, STREAM_INTEREST, STREAM_WORKQUEUE };
 enum stream_storage { STREAM_FILE, STREAM_MEMORY };
 enum stream_compression {
 	STREAM_UNCOMPRESSED,
-	STREAM_S2 /* the name is nats-server's; see src/storage/stream/compress.h */
+	STREAM_S2 /* the name is nats-server's; see src/storage/stream/packing.c */
 };
 enum stream_discard { STREAM_DISCARD_OLD, STREAM_DISCARD_NEW };
 

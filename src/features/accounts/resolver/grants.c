@@ -162,6 +162,7 @@ void grants_open(struct resolver *r)
 	r->public.store_grant = grants_store;
 	r->public.stores_principals = r->parts.catalogue != NULL;
 	local_open_as_server(&r->grants.nodes, r->parts.locals, nodes);
+	r->grants.nodes.is_urgent = true;
 	r->grants.sink.ops = &ops;
 	r->grants.sub.sink = &r->grants.sink;
 	enum err e = router_subscribe(&nodes->router, &r->grants.sub, GRANT_SUBJECT, SLICE_NULL);

@@ -2,6 +2,8 @@
 /* cross — publishes a message in another account. */
 #include "sharing_internal.h"
 
+#include "thebes/auth_sender.h"
+
 enum { DEPTH_MAX = 2 * SHARE_CHAIN_MAX + 2, CROSSING_WORK = 4 }; /* a chain, and the way back inside it */
 
 bool subject_may_cross(struct slice subject)
@@ -18,6 +20,7 @@ struct msg msg_crossed(
 {
 	struct msg out = m->trace && !keeps_trace ? msg_without_trace(m, header) : *m;
 	*(m->to.n ? &out.to : &out.subject) = target;
+	out.crossed_from = msg_source(m);
 	out.account = to;
 	out.queues = NULL;
 	out.queue_count = 0;

@@ -125,21 +125,33 @@ static double series_rank(const struct history_series *s)
 	return s->key[0] == HISTORY_NODE ? 1e300 : s->recording ? 2 * s->activity + 0.001 : s->activity;
 }
 
+/* Has all that the sort compares: following 60,000 pointers in each of its rounds would hold the loop. */
+struct ranked_series {
+	double rank;
+	size_t position; /* in the table: of equal series, the older one goes first */
+	struct history_series *series;
+};
+
 static int series_compare_rank(const void *left, const void *right)
 {
-	const struct history_series *a = *(void *const *)left, *b = *(void *const *)right;
-	double difference = series_rank(b) - series_rank(a);
-	return difference < 0 ? -1 : difference > 0 ? 1 : slice_cmp(series_key_of(a), series_key_of(b));
+	const struct ranked_series *a = left, *b = right;
+	if (a->rank > b->rank) return -1;
+	if (a->rank < b->rank) return 1;
+	return (a->position > b->position) - (a->position < b->position);
 }
 
 void history_table_balance(struct history_table *t)
 {
-	void **ranked = mem_alloc((t->by_key.count + 1) * sizeof *ranked);
+	struct ranked_series *ranked = mem_alloc((t->by_key.count + 1) * sizeof *ranked);
 	size_t count = 0, bytes = t->series_bytes;
-	LIST_EACH (at, &t->all) ranked[count++] = CONTAINER_OF(at, struct history_series, link);
+	LIST_EACH (at, &t->all) {
+		struct history_series *s = CONTAINER_OF(at, struct history_series, link);
+		ranked[count] = (struct ranked_series) { series_rank(s), count, s };
+		count++;
+	}
 	qsort(ranked, count, sizeof *ranked, series_compare_rank);
 	for (size_t i = 0; i < count; i++) {
-		struct history_series *s = ranked[i];
+		struct history_series *s = ranked[i].series;
 		bytes += size_max(recording_bytes(s->recording), RECORDING_BYTES_MIN);
 		series_set_recorded(t, s, bytes <= history_table_budget(t));
 	}

@@ -8,6 +8,7 @@
 #include "thebes/operation_runner.h"
 #include "thebes/requests/stations.h"
 #include "thebes/station_by_name.h"
+#include "thebes/station_index.h"
 
 #define NAMED_CALL_NS SECONDS(5)
 enum { NAMED_CALLS_MAX = 64 };  /* of one request in flight */
@@ -183,9 +184,12 @@ void api_by_name(struct api_request *r)
 	run->extension.free = named_run_free;
 	run->request = r;
 	run->op = named_operation_new(r, kind->steps, body);
-	run->runner = (struct operation_runner) {
-		.ops = &named_run_ops, .io = r->api->io, .client = &run->client, .timeout_ns = NAMED_CALL_NS
-	};
+	run->runner = (struct operation_runner) { .ops = &named_run_ops,
+		.io = r->api->io,
+		.client = &run->client,
+		.timeout_ns = NAMED_CALL_NS,
+		.share = stations_step_share(r->api->stations, r->account),
+		.permits = &r->api->report_permits };
 	r->extension = &run->extension;
 	list_push_back(&r->home->named_runs, &run->link);
 	r->home->named_run_count++;

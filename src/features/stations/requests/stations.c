@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests about stations and groups (station_requests.h). An operation runs on the node of its client, whose session its calls
  * have. */
-#include <stdlib.h>
-
 #include "station_operation.h"
 
 #include "thebes/api_answer_memory.h"
@@ -16,6 +14,7 @@
 #include "thebes/js_reply.h"
 #include "thebes/operation_runner.h"
 #include "thebes/requests/stations.h"
+#include "thebes/station_index.h"
 #include "thebes/station_loss.h"
 #include "thebes/station_requests.h"
 #include "thebes/stored_user.h"
@@ -24,6 +23,7 @@
 #define CALL_MAX_NS SECONDS(60)
 enum { RUNS_MAX = 256 }; /* of one account on one node */
 enum { BODY_BYTES_MAX = 256 * 1024, LOOKUP_BYTES = 8 * 1024 };
+enum { WHOLE_LIST_BYTES_MAX = 8 * 1024 * 1024 }; /* sending it takes two more copies */
 
 struct station_run {
 	struct api_extension extension;
@@ -32,7 +32,12 @@ struct station_run {
 	struct operation *op;        /* owned */
 	struct local_client client;
 	struct operation_runner runner;
-	bool is_lookup; /* STATION.JOB_GET. These follow the other runs in their list */
+	bool is_lookup;          /* STATION.JOB_GET. These follow the other runs in their list */
+	struct {                 /* a list that was requested without pages, which are joined as text */
+		const char *key; /* static; NULL: any other request */
+		struct buf entries;
+		json_t *earlier; /* owned: the previous page without its entries; may be NULL */
+	} whole;
 };
 
 static void run_free(struct api_extension *x)
@@ -41,6 +46,8 @@ static void run_free(struct api_extension *x)
 	operation_runner_stop(&run->runner);
 	local_close(&run->client);
 	operation_free(run->op);
+	buf_deinit(&run->whole.entries);
+	json_decref(run->whole.earlier);
 	list_remove(&run->link);
 	mem_free(run);
 }
@@ -65,8 +72,8 @@ static void run_note_hidden_streams(const struct station_run *run, json_t *resul
 	const enum station_request kind = request_of_row(r->row);
 	const bool is_list = kind == REQUEST_STATION_LIST || kind == REQUEST_QUEUE_LIST;
 	json_t *listed = json_get_field(result, kind == REQUEST_QUEUE_LIST ? "queues" : "partitions");
-	const bool has_found_none =
-		reply_is_error(result, JS_STATION_NOT_FOUND) || (is_list && json_array_size(listed) == 0);
+	const bool is_empty_list = is_list && json_array_size(listed) == 0 && run->whole.entries.n == 0;
+	const bool has_found_none = reply_is_error(result, JS_STATION_NOT_FOUND) || is_empty_list;
 	if (!has_found_none || !hidden_streams_concern(r->account) || !auth_session_is_management(&run->client.session))
 		return;
 	const uint64_t count = hidden_streams_count(r->api->stations, r->api->catalogue);
@@ -113,17 +120,55 @@ static json_t *run_deny(void *arg, struct slice subject)
 	return is_removal && auth_is_limited(&run->client.session, subject) ? run_deny_foreign_group(run) : NULL;
 }
 
+/* Moves the entries of the page to the whole list. Returns true if the operation for the next page has begun. */
+static bool run_join_page(struct station_run *run, json_t *page)
+{
+	struct station_operation *op = CONTAINER_OF(run->op, struct station_operation, operation);
+	struct buf *entries = &run->whole.entries;
+	json_t *own = json_object_get(page, run->whole.key);
+	if (entries->n && json_array_size(own)) buf_append_byte(entries, ',');
+	(void)json_dump_append(entries, own, JSON_COMPACT | JSON_EMBED);
+	(void)json_object_del(page, run->whole.key);
+	station_list_carry(page, run->whole.earlier);
+	if (!json_get_field(page, "next")) return false;
+
+	json_t *body = json_copy(op->request);
+	json_field_set(body, "cursor", json_incref(json_object_get(page, "next")));
+	(void)json_object_del(page, "next");
+	if (entries->n > WHOLE_LIST_BYTES_MAX) {
+		operation_fail(op, JS_STATION_REQUEST,
+			"there are too many %s for one answer: request them in pages, with offset and cursor, or "
+			"upgrade the command line",
+			run->whole.key);
+		json_decref(body);
+		return false;
+	}
+
+	json_decref(run->whole.earlier);
+	run->whole.earlier = json_incref(page);
+	operation_free(run->op);
+	run->op = station_operation_new(request_of_row(run->request->row), body);
+	operation_runner_start(&run->runner, run->op);
+	return true;
+}
+
 static void run_answer(struct operation_runner *runner, json_t *result)
 {
 	struct station_run *run = CONTAINER_OF(runner, struct station_run, runner);
 	struct api_request *r = run->request;
 	struct buf fields = { 0 };
+	if (run->whole.key && run_join_page(run, result)) return;
 	station_operation_prefer_denial(run->op, run_deny, run);
 	run_note_hidden_streams(run, result);
-	char *members = json_dumps(result, JSON_COMPACT | JSON_EMBED);
 	if (station_result_is_own_refusal(result)) diag_count(r->api->diag, COUNTER_protection_refusals);
-	if (members && *members) buf_printf(&fields, ",%s", members);
-	free(members);
+	buf_append_byte(&fields, ',');
+	if (!json_dump_append(&fields, result, JSON_COMPACT | JSON_EMBED) || fields.n == 1) buf_clear(&fields);
+	if (run->whole.key && !json_get_field(result, "error")) {
+		buf_printf(&fields, ",\"%s\":[", run->whole.key);
+		buf_append_slice(&fields, buf_slice(&run->whole.entries));
+		buf_append_byte(&fields, ']');
+	}
+	buf_deinit(&run->whole.entries);
 	api_answer_message(r, &fields); /* its calls were counted and audited */
 }
 
@@ -223,7 +268,11 @@ void api_station_request(struct api_request *r)
 	run->runner = (struct operation_runner) { .ops = &run_ops,
 		.io = r->api->io,
 		.client = &run->client,
+		.share = stations_step_share(r->api->stations, r->account),
+		.permits = &r->api->report_permits,
 		.timeout_ns = timeout_ns > 0 ? u64_min((uint64_t)timeout_ns, CALL_MAX_NS) : CALL_DEFAULT_NS };
+	if (!json_get_field(body, "offset") && !json_get_field(body, "cursor") && !json_get_field(body, "limit"))
+		run->whole.key = station_list_key(request_of_row(r->row));
 	run->op = station_operation_new(request_of_row(r->row), body ? body : json_object());
 	if (request_of_row(r->row) == REQUEST_STATION_CREATE) run_choose_replicas(run);
 	r->extension = &run->extension;

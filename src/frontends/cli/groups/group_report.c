@@ -287,36 +287,43 @@ static int group_list_fail(const struct options *o, json_t *result, const struct
 	return code;
 }
 
+struct group_listing {
+	const struct options *o;
+	struct table table;
+	size_t count;
+};
+
+static void group_list_print(void *arg, json_t *report)
+{
+	struct group_listing *l = arg;
+	l->count++;
+	if (l->o->json)
+		(void)output_json(report_explain_reset(report));
+	else
+		report_add_row(&l->table, report_explain_reset(report));
+}
+
 /* `station` is NULL for the groups of all stations. */
 static int group_list(struct nats_conn *conn, const struct options *o, const struct station_found *station)
 {
 	struct api_failure f;
 	json_t *body = station ? station_body(o) : json_object();
 	json_field_set(body, "partial", json_true());
-	json_t *result = station_request(conn, o, REQUEST_GROUP_LIST, body, &f);
-	json_t *reports = json_object_get(result, "groups");
-	int code = f.code ? group_list_fail(o, result, &f) : EXIT_DONE;
 
 	static const struct column columns[] = { { "STATION", -20, 0 }, { "GROUP", -20, 0 } };
-	struct table table;
-	table_init(&table, columns, COUNT_OF(columns));
-	table_add_columns(&table, report_columns, COUNT_OF(report_columns));
-	for (size_t i = 0; i < json_array_size(reports); i++) {
-		json_t *report = report_explain_reset(json_array_get(reports, i));
-		if (o->json)
-			(void)output_json(report);
-		else
-			report_add_row(&table, report);
-	}
-	table_finish(&table);
+	struct group_listing l = { .o = o };
+	table_init(&l.table, columns, COUNT_OF(columns));
+	table_add_columns(&l.table, report_columns, COUNT_OF(report_columns));
+	json_t *result = station_request_pages(conn, o, REQUEST_GROUP_LIST, body, group_list_print, &l, &f);
+	table_finish(&l.table);
 
+	int code = f.code ? group_list_fail(o, result, &f) : EXIT_DONE;
 	if (!station) station_warn_unavailable(o, result);
 	if (code == EXIT_DONE && json_object_get(result, "doubt"))
 		code = cli_fail(o, "stations may be missing here: %s", json_get_text(result, "doubt.reason"));
 	if (code == EXIT_DONE && json_get_flag(result, "partial"))
 		code = station ? cli_warn_partial(o, result) : EXIT_PARTIAL;
-	bool has_none = code == EXIT_DONE && json_array_size(reports) == 0 && !o->json &&
-			!json_get_field(result, "unavailable");
+	bool has_none = code == EXIT_DONE && l.count == 0 && !o->json && !json_get_field(result, "unavailable");
 	if (has_none && station)
 		output_line("%s has no groups yet: thebes group add %s NAME", station->label, station->word);
 	else if (has_none && json_get_flag(result, "restricted"))

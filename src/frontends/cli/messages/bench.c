@@ -2,6 +2,7 @@
 /* `thebes bench`: measures the speed of a server from one process. tests/bench has comparisons with other servers. */
 #include "messages/input.h"
 
+#include <openssl/rand.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -99,13 +100,38 @@ int cli_bench_core(struct nats_conn *conn, const struct options *o)
 
 /* ---- station: publishers with a window of unacknowledged messages ---- */
 
-static void publisher_send(struct publisher *a, struct slice subject, struct slice payload)
+/* Random payloads, so that a server that compresses gains nothing. They repeat only beyond a compressor's window. */
+struct payloads {
+	uint8_t *bytes; /* owned */
+	size_t size, at;
+};
+
+enum { PAYLOADS_BYTES = 8 * MIB };
+
+static struct payloads payloads_new(size_t size, uint64_t count)
+{
+	const size_t bytes = u64_min(PAYLOADS_BYTES, u64_min(count, PAYLOADS_BYTES) * size) + size + 1;
+	const struct payloads payloads = { .bytes = mem_alloc(bytes), .size = size };
+	const bool is_random = RAND_bytes(payloads.bytes, (int)bytes) == 1;
+	ASSERT(is_random);
+	return payloads;
+}
+
+static struct slice payloads_next(struct payloads *payloads)
+{
+	const struct slice payload = slice_of(payloads->bytes + payloads->at, payloads->size);
+	payloads->at += payloads->size;
+	if (payloads->at >= PAYLOADS_BYTES) payloads->at = 0;
+	return payload;
+}
+
+static void publisher_send(struct publisher *a, struct slice subject, struct payloads *payloads)
 {
 	char reply[INBOX_SUBJECT_BYTES];
 	while (a->sent < a->wanted && a->sent - a->acked < a->window) {
 		int n = snprintf(reply, sizeof reply, "%s.b.%llu", a->conn.inbox, (unsigned long long)a->sent);
 		a->sent_ns[a->sent % a->window] = clock_ns();
-		nats_conn_publish(&a->conn, subject, slice_of(reply, (size_t)n), SLICE_NULL, payload);
+		nats_conn_publish(&a->conn, subject, slice_of(reply, (size_t)n), SLICE_NULL, payloads_next(payloads));
 		a->sent++;
 	}
 }
@@ -128,7 +154,7 @@ static bool publisher_read_acks(struct publisher *a, uint64_t *latency, uint64_t
 }
 
 static bool publishers_run(struct publisher *publishers, unsigned n, const struct options *o, struct slice subject,
-	struct slice payload, uint64_t *latency, uint64_t *count)
+	struct payloads *payloads, uint64_t *latency, uint64_t *count)
 {
 	uint64_t idle_since = clock_ns(), before = 0;
 	for (;;) {
@@ -136,7 +162,7 @@ static bool publishers_run(struct publisher *publishers, unsigned n, const struc
 		bool done = true;
 		uint64_t waited_ns = UINT64_MAX;
 		for (unsigned i = 0; i < n; i++) {
-			publisher_send(&publishers[i], subject, payload);
+			publisher_send(&publishers[i], subject, payloads);
 			if (!nats_conn_write(&publishers[i].conn) ||
 				!publisher_read_acks(&publishers[i], latency, count))
 				return cli_fail_conn(o, &publishers[i].conn) == 0;
@@ -167,7 +193,7 @@ int cli_bench_station(struct nats_conn *conn, const struct options *o)
 	unsigned n = (unsigned)option_number(o, "publishers");
 	struct publisher *publishers = mem_zalloc(n * sizeof *publishers);
 	uint64_t *latency = mem_alloc((msgs + 1) * sizeof *latency), count = 0, errors = 0;
-	uint8_t *payload = mem_zalloc(size + 1);
+	struct payloads payloads = payloads_new(size, msgs);
 	(void)snprintf(stream, sizeof stream, "bench-%s", conn->id);
 	(void)snprintf(subject, sizeof subject, "STREAM.CREATE.%s", stream);
 	json_t *body = json_pack("{s:s,s:[s]}", "name", stream, "subjects", stream),
@@ -188,8 +214,7 @@ int cli_bench_station(struct nats_conn *conn, const struct options *o)
 		publishers[i].sent_ns = mem_alloc(window * sizeof(uint64_t));
 	}
 	uint64_t begin = clock_ns();
-	if (good)
-		good = publishers_run(publishers, n, o, slice_of_str(stream), slice_of(payload, size), latency, &count);
+	if (good) good = publishers_run(publishers, n, o, slice_of_str(stream), &payloads, latency, &count);
 	uint64_t took = clock_ns() - begin;
 	for (unsigned i = 0; i < n; i++) {
 		errors += publishers[i].errors;
@@ -203,6 +228,6 @@ int cli_bench_station(struct nats_conn *conn, const struct options *o)
 	json_decref(made);
 	mem_free(publishers);
 	mem_free(latency);
-	mem_free(payload);
+	mem_free(payloads.bytes);
 	return good ? 0 : 1;
 }

@@ -58,30 +58,39 @@ static void queue_add_row(struct table *table, json_t *report)
 	table_end_row(table, "");
 }
 
-static void queues_print(json_t *reports)
-{
-	static const struct column columns[] = { { "QUEUE", -24, 0 }, { "WAITING", 9, 0 }, { "RUNNING", 8, 0 },
-		{ "RETRYING", 8, 0 }, { "DELAYED", 8, 0 }, { "DEAD", 8, 0 },
-		{ "STATE", 0, COLUMN_SPACED | COLUMN_PROSE } };
+struct queue_listing {
+	const struct options *o;
 	struct table table;
-	table_init(&table, columns, COUNT_OF(columns));
-	for (size_t i = 0; i < json_array_size(reports); i++) queue_add_row(&table, json_array_get(reports, i));
-	table_finish(&table);
+	size_t count;
+};
+
+static void queue_list_print(void *arg, json_t *report)
+{
+	struct queue_listing *l = arg;
+	l->count++;
+	if (l->o->json)
+		(void)output_json(report);
+	else
+		queue_add_row(&l->table, report);
 }
 
 int cli_queue_ls(struct nats_conn *conn, const struct options *o)
 {
+	static const struct column columns[] = { { "QUEUE", -24, 0 }, { "WAITING", 9, 0 }, { "RUNNING", 8, 0 },
+		{ "RETRYING", 8, 0 }, { "DELAYED", 8, 0 }, { "DEAD", 8, 0 },
+		{ "STATE", 0, COLUMN_SPACED | COLUMN_PROSE } };
 	struct api_failure f;
-	json_t *result = station_request(conn, o, REQUEST_QUEUE_LIST, json_pack("{s:b}", "partial", true), &f);
-	json_t *reports = json_object_get(result, "queues");
-	for (size_t i = 0; o->json && i < json_array_size(reports); i++) (void)output_json(json_array_get(reports, i));
-	if (!o->json) queues_print(reports);
+	struct queue_listing l = { .o = o };
+	table_init(&l.table, columns, COUNT_OF(columns));
+	json_t *result = station_request_pages(
+		conn, o, REQUEST_QUEUE_LIST, json_pack("{s:b}", "partial", true), queue_list_print, &l, &f);
+	table_finish(&l.table);
 
 	station_warn_of_hidden(o, result);
 	int code = f.code ? cli_fail(o, "%s", f.text) : cli_warn_partial(o, result);
 	if (!f.code && json_object_get(result, "doubt"))
 		code = cli_fail(o, "queues may be missing here: %s", json_get_text(result, "doubt.reason"));
-	if (code == EXIT_DONE && json_array_size(reports) == 0 && !o->json)
+	if (code == EXIT_DONE && l.count == 0 && !o->json)
 		output_line("%s", json_get_flag(result, "restricted") ? "no queues that this user may use"
 								      : "no queues yet: thebes queue add NAME");
 	json_decref(result);

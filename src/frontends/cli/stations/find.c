@@ -156,16 +156,21 @@ static void station_find_narrow_right(struct api_failure *failure, struct nats_c
 	buf_deinit(&text);
 }
 
+static void queue_note_name(void *names, json_t *report)
+{
+	json_field_set(names, json_get_text(report, "queue"), json_true());
+}
+
 /* Without any leader, only the list of all streams shows whether a station is a queue. */
 static bool station_confirm_queue(const struct station_found *f, struct nats_conn *conn, const struct options *o)
 {
 	struct api_failure failure;
 	if (o->family != FAMILY_QUEUE || !json_get_flag(infos_first_led(f->infos), "no_leader")) return true;
-	json_t *list = station_request(conn, o, REQUEST_QUEUE_LIST, json_pack("{s:b}", "partial", true), &failure);
-	json_t *queues = json_object_get(list, "queues");
-	bool is_listed = false;
-	for (size_t i = 0; i < json_array_size(queues); i++)
-		is_listed |= json_field_is(json_array_get(queues, i), "queue", f->name);
+	json_t *names = json_object();
+	json_t *list = station_request_pages(
+		conn, o, REQUEST_QUEUE_LIST, json_pack("{s:b}", "partial", true), queue_note_name, names, &failure);
+	const bool is_listed = json_object_get(names, f->name) != NULL;
+	json_decref(names);
 
 	if (!is_listed && (failure.code || json_get_flag(list, "restricted")))
 		(void)cli_fail(o,

@@ -43,15 +43,19 @@ static void counts_add(json_t *sum, json_t *part)
 
 static void groups_add(json_t *sums, json_t *groups)
 {
+	json_t *by_name = json_object();
+	for (size_t i = 0; i < json_array_size(sums); i++)
+		(void)json_object_set(
+			by_name, json_get_text(json_array_get(sums, i), "group"), json_array_get(sums, i));
 	for (size_t i = 0; i < json_array_size(groups); i++) {
-		json_t *group = json_array_get(groups, i);
-		const char *name = json_get_text(group, "group");
-		size_t k = 0;
-		while (k < json_array_size(sums) && !json_field_is(json_array_get(sums, k), "group", name)) k++;
-
-		if (k == json_array_size(sums)) (void)json_array_append_new(sums, json_object());
-		counts_add(json_array_get(sums, k), group);
+		json_t *group = json_array_get(groups, i),
+		       *sum = json_object_get(by_name, json_get_text(group, "group"));
+		if (sum)
+			counts_add(sum, group);
+		else
+			(void)json_array_append_new(sums, json_deep_copy(group));
 	}
+	json_decref(by_name);
 }
 
 /* A partition's own subject begins with the name of its stream. */

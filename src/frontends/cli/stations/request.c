@@ -6,6 +6,7 @@
 #include <poll.h>
 
 #include "thebes/auth_creator.h"
+#include "thebes/hidden_streams.h"
 #include "thebes/station_loss.h"
 #include "thebes/stream/replicas.h"
 
@@ -184,5 +185,28 @@ json_t *station_request(struct nats_conn *conn, const struct options *o, enum st
 	json_decref(body);
 	if (!result) return json_object();
 	station_failure_of(conn, result, failure);
+	return result;
+}
+
+/* A server of 0.6.0 ignores the offset, and answers with the whole list. */
+json_t *station_request_pages(struct nats_conn *conn, const struct options *o, enum station_request request,
+	json_t *body, list_entry_fn *take, void *arg, struct api_failure *failure)
+{
+	json_t *result = NULL;
+	size_t count = 0;
+	json_field_set(body, "offset", json_integer(0));
+	do {
+		(void)json_object_set(body, "cursor", json_object_get(result, "next"));
+		json_t *page = station_request(conn, o, request, json_copy(body), failure);
+		json_t *entries = failure->code ? NULL : json_object_get(page, station_list_key(request));
+		for (size_t i = 0; i < json_array_size(entries); i++, count++) take(arg, json_array_get(entries, i));
+		(void)json_object_del(page, station_list_key(request));
+		station_list_carry(page, result);
+		json_decref(result);
+		result = page;
+	} while (!failure->code && json_get_field(result, "next"));
+
+	if (count) (void)json_object_del(result, HIDDEN_STREAMS_KEY); /* an empty page is no empty list */
+	json_decref(body);
 	return result;
 }

@@ -14,6 +14,7 @@
 #include "thebes/base/command_words.h"
 #include "thebes/job_report.h"
 #include "thebes/station.h"
+#include "thebes/station_page.h"
 #include "thebes/stream/replicas.h"
 
 /* ---- ls ---- */
@@ -97,7 +98,31 @@ static void station_add_row(struct table *table, json_t *info, bool is_wide)
 	buf_deinit(&remark);
 }
 
-/* Returns the last page of the list, with the streams of all pages as its "partitions"; NULL after a failure. */
+static void info_add_group(void *info, json_t *report)
+{
+	const char *name = json_get_text(report, "group");
+	json_t *jobs = json_object_get(info, "group_jobs");
+	if (json_object_get(jobs, name) || !json_get_field(report, "jobs")) return; /* or only its guard exists */
+	json_t *row = json_object();
+	members_copy(row, report, (const char *const[]) { "group", "lag", "unacknowledged", NULL });
+	(void)json_array_append_new(json_object_get(info, "groups"), row);
+	(void)json_object_set(jobs, name, json_object_get(report, "jobs"));
+	(void)json_object_set(json_object_get(info, "group_states"), name, json_object_get(report, "state"));
+}
+
+/* Adds the groups that did not fit into the answer. */
+static void infos_complete_groups(struct nats_conn *conn, const struct options *o, json_t *infos, struct api_failure *f)
+{
+	for (size_t i = 0; i < json_array_size(infos) && !f->code; i++) {
+		json_t *info = json_array_get(infos, i);
+		if (json_object_del(info, GROUPS_OMITTED_KEY) != 0) continue;
+		json_t *body = json_pack("{s:s,s:b}", "station", json_get_text(info, "config.name"), "exact", true);
+		json_decref(station_request_pages(conn, o, REQUEST_GROUP_LIST, body, info_add_group, info, f));
+	}
+}
+
+/* Returns the last page of the list; NULL after a failure. Its "partitions" are the streams of all pages, except with
+ * --json, which prints each page at once. */
 static json_t *stations_list(struct nats_conn *conn, const struct options *o, bool with_groups, struct api_failure *f)
 {
 	json_t *all = json_array(), *page = NULL;
@@ -107,7 +132,15 @@ static json_t *stations_list(struct nats_conn *conn, const struct options *o, bo
 			with_groups, "partial", true);
 		json_decref(page);
 		page = station_request(conn, o, REQUEST_STATION_LIST, body, f);
-		(void)json_array_extend(all, json_object_get(page, "partitions"));
+		json_t *infos = json_object_get(page, "partitions");
+		infos_complete_groups(conn, o, infos, f);
+		for (size_t i = 0; i < json_array_size(infos) && !f->code; i++) {
+			json_t *info = json_array_get(infos, i);
+			if (o->json) print_stream_json(info);
+			(void)json_object_del(info, "group_states");
+			(void)json_object_del(info, "group_jobs");
+			if (!o->json) (void)json_array_append(all, info);
+		}
 		station_warn_unavailable(o, page);
 		is_partial |= json_get_flag(page, "partial") && json_get_flag(page, "restricted");
 	} while (!f->code && json_get_number(page, "next_offset") > 0);
@@ -151,13 +184,8 @@ int cli_station_ls(struct nats_conn *conn, const struct options *o)
 	struct table table;
 	table_init(&table, columns, COUNT_OF(columns));
 	if (is_wide) table_add_columns(&table, wide_columns, COUNT_OF(wide_columns));
-	for (size_t i = 0; i < json_array_size(streams); i++) {
-		json_t *info = json_array_get(streams, i);
-		if (o->json)
-			print_stream_json(info);
-		else
-			station_add_row(&table, info, is_wide);
-	}
+	for (size_t i = 0; i < json_array_size(streams); i++)
+		station_add_row(&table, json_array_get(streams, i), is_wide);
 	table_finish(&table);
 
 	int code = json_get_flag(list, "partial") ? EXIT_PARTIAL : EXIT_DONE;
@@ -478,6 +506,7 @@ int cli_station_info(struct nats_conn *conn, const struct options *o)
 	json_field_set(body, "clients", json_true());
 	json_field_set(body, "partial", json_true());
 	json_t *result = station_request(conn, o, REQUEST_STATION_INFO, body, &failure);
+	infos_complete_groups(conn, o, json_object_get(result, "partitions"), &failure);
 	json_t *producers = json_incref(json_object_get(result, "clients"));
 	bool good = station_found_init(&f, o, result, &failure);
 	if (f.count && producers) json_field_set(json_array_get(f.infos, 0), "producers", json_incref(producers));

@@ -58,7 +58,11 @@ void origins_show(json_t *info);            /* the mirror and the sources of a s
 /* Returns the result, owned by the caller, also after a failure. Sets *failure in both cases, and prints nothing. */
 json_t *station_request(struct nats_conn *conn, const struct options *o, enum station_request request,
 	json_t *body /* taken */, struct api_failure *failure);
-/* The same without asking the server to run it. */
+/* The same for a list in pages. `take` borrows each entry. The result has none, but names what any page has lacked. */
+typedef void list_entry_fn(void *arg, json_t *entry);
+json_t *station_request_pages(struct nats_conn *conn, const struct options *o, enum station_request request,
+	json_t *body /* taken */, list_entry_fn *take, void *arg, struct api_failure *failure);
+/* The same as station_request without asking the server to run it. */
 json_t *station_request_here(struct nats_conn *conn, const struct options *o, enum station_request request,
 	json_t *body /* taken */, struct api_failure *failure);
 /* Sees each step of an operation, with the answer to its call if it had one. Returns false to leave it unfinished. */

@@ -2,6 +2,7 @@
 /* The doctor's checks of this node, and of the other nodes as it sees them. */
 #include "checkup.h"
 
+#include "thebes/balance.h"
 #include "thebes/cipher_text.h"
 #include "thebes/base/command_words.h"
 #include "thebes/expr_time.h"
@@ -139,6 +140,25 @@ static void check_vacancy(struct checkup *k, const struct monitor *m)
 	f.is_critical = true;
 	buf_append_str(&f.summary, "a node was removed, and the cluster stops if one of the other two fails");
 	buf_append_str(&f.remedy, "start a third node with an empty store");
+	checkup_add(k, &f);
+}
+
+static void check_zones(struct checkup *k, const struct monitor *m)
+{
+	struct critical_zone zone;
+	struct finding f;
+	if (!balance_find_critical_zone(m->store.membership, &zone)) return;
+	if (!finding_init(&f, k, CHECK_zone_holds_quorum, NULL)) return;
+
+	buf_printf(&f.summary, "the catalogue stops if the nodes with the tag %.*s fail: they have %u of its %u votes",
+		SLICE_FMT(zone.tag), zone.zone_voter_count, zone.voter_count);
+	buf_append_str(&f.remedy,
+		zone.awaits_upgrade ? "upgrade all nodes, and run `thebes cluster finish-upgrade`"
+				    : "start, undrain or add nodes in the other zones; see `thebes cluster balance`");
+	buf_append_str(&f.remedy, ". The cluster then spreads the votes by itself");
+	json_put_text(&f.details, "zone", zone.tag);
+	json_put_u64(&f.details, "zone_voters", zone.zone_voter_count);
+	json_put_u64(&f.details, "voters", zone.voter_count);
 	checkup_add(k, &f);
 }
 
@@ -728,6 +748,7 @@ void checkup_check_node(struct checkup *k)
 	if (!m->store.membership) return;
 	check_members(k, m);
 	check_vacancy(k, m);
+	check_zones(k, m);
 	check_set_aside(k, m);
 	check_readiness(k, m);
 	check_lagging_nodes(k, m);

@@ -156,7 +156,8 @@ static json_t *recorder_begin_checkup(const struct monitor *m, const json_t *par
 
 static void recorder_on_timer(struct io_timer *t)
 {
-	static const struct report_row row = { "doctor", recorder_begin_checkup, REPORT_COMPACT, REPORT_NODES, false };
+	static const struct report_row row = { "doctor", recorder_begin_checkup, REPORT_COMPACT, REPORT_NODES,
+		REPORT_SMALL, false };
 	struct recorder *r = CONTAINER_OF(t, struct recorder, timer);
 	if (!r->monitor->is_accepting_clients) {
 		io_timer_start(r->monitor->io, t, r->monitor->conf->history.interval_ns);

@@ -118,18 +118,31 @@ bool call_parse_time(struct web_call *c, const char *key, const char *text, int6
 	return false;
 }
 
-json_t *call_page_new(const struct web_call *c, const char *key, json_t *items)
+static json_t *page_reply_new(const struct web_call *c, const char *key, json_t *page /* taken */, uint64_t total)
+{
+	return json_pack("{s:I,s:I,s:I,s:o}", "total", (json_int_t)total, "offset",
+		(json_int_t)u64_min(web_number(c, "offset"), total), "limit", (json_int_t)web_number(c, "limit"), key,
+		page);
+}
+
+void call_reply_page(struct web_call *c, const char *key, json_t *items)
 {
 	size_t total = json_array_size(items), first = (size_t)u64_min(web_number(c, "offset"), total);
 	uint64_t limit = web_number(c, "limit");
 	json_t *page = json_array();
 	for (size_t i = first; i < total && i - first < limit; i++)
 		(void)json_array_append(page, json_array_get(items, i));
-	return json_pack("{s:I,s:I,s:I,s:o}", "total", (json_int_t)total, "offset", (json_int_t)first, "limit",
-		(json_int_t)limit, key, page);
+	web_reply(c, page_reply_new(c, key, page, total));
 }
 
-void call_reply_page(struct web_call *c, const char *key, json_t *items) { web_reply(c, call_page_new(c, key, items)); }
+void call_reply_answered_page(struct web_call *c, const char *key, json_t *answer)
+{
+	json_t *reply =
+		page_reply_new(c, key, json_incref(json_object_get(answer, key)), json_get_count(answer, "total"));
+	(void)json_object_set(reply, "limit", json_object_get(answer, "limit"));
+	partial_copy(reply, answer);
+	web_reply(c, reply);
+}
 
 json_t *consumer_name_new(const char *group)
 {

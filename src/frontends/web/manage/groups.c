@@ -19,12 +19,7 @@ static json_t *group_report_of(const struct web_call *c, json_t *answer)
 }
 
 void group_show(struct web_call *c, json_t *answer) { web_reply(c, group_report_of(c, answer)); }
-void group_show_page(struct web_call *c, json_t *answer)
-{
-	json_t *page = call_page_new(c, "groups", json_object_get(answer, "groups"));
-	partial_copy(page, answer);
-	web_reply(c, page);
-}
+void group_show_page(struct web_call *c, json_t *answer) { call_reply_answered_page(c, "groups", answer); }
 
 void group_show_removed(struct web_call *c, json_t *answer)
 {

@@ -24,7 +24,7 @@ must_check bool schema_token_print(struct web_call *c, struct buf *token, const 
 must_check bool call_parse_time(struct web_call *c, const char *key, const char *text, int64_t *unix_ns);
 /* Replies with the part of `items` that the parameters offset and limit select, as the member `key`. */
 void call_reply_page(struct web_call *c, const char *key, json_t *items /* borrowed */);
-json_t *call_page_new(const struct web_call *c, const char *key, json_t *items /* borrowed */); /* returns that reply */
+void call_reply_answered_page(struct web_call *c, const char *key, json_t *answer); /* the request has chosen it */
 json_t *consumer_name_new(const char *group); /* the inverse of consumer_group_print_name */
 
 /* ---- work.c: work on the partitions of the station in the path ---- */

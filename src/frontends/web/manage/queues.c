@@ -17,12 +17,7 @@ void queue_show_purged(struct web_call *c, json_t *answer)
 		queue_show(c, answer);
 }
 
-void queues_show_page(struct web_call *c, json_t *answer)
-{
-	json_t *page = call_page_new(c, "queues", json_object_get(answer, "queues"));
-	partial_copy(page, answer);
-	web_reply(c, page);
-}
+void queues_show_page(struct web_call *c, json_t *answer) { call_reply_answered_page(c, "queues", answer); }
 
 /* ---- create ---- */
 

@@ -110,6 +110,8 @@ static void report_add_partition(json_t *report, json_t *info)
 		(void)json_object_set(report, "last_message", json_get_field(info, "state.last_ts"));
 	if (json_get_field(info, "doubt")) json_field_set(report, "status", json_string("damaged"));
 	if (json_field_is(info, "thebes_acks", "early")) json_field_set(report, "acks", json_string("early"));
+	if (json_get_number(info, GROUPS_OMITTED_KEY) > json_get_number(report, GROUPS_OMITTED_KEY))
+		(void)json_object_set(report, GROUPS_OMITTED_KEY, json_object_get(info, GROUPS_OMITTED_KEY));
 	report_add_schema(report, json_object_get(info, "attached_schema"));
 	(void)json_array_append_new(json_object_get(report, "partitions"), row);
 }

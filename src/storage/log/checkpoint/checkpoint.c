@@ -22,10 +22,19 @@ struct slice entry_without(const struct seq_set *erase, struct entry_head *h, st
 {
 	struct slice body = slice_of(entry.p + ENTRY_HEAD_BYTES, h->body_bytes);
 	if (h->kind != ENTRY_COMMAND || !entry_erasable(body, erase->p, erase->count)) return entry;
+	struct buf plain = { 0 };
 	buf_clear(copy);
-	buf_append_slice(copy, entry);
-	bool any = entry_erase(h, copy->p, copy->n, erase->p, erase->count);
+	entry_append(h, batch_plain(NULL, body, &plain), copy);
+	const bool any = entry_erase(h, copy->p, copy->n, erase->p, erase->count);
 	ASSERT(any);
+
+	if (batch_is_packed(body)) {
+		buf_clear(&plain);
+		buf_append(&plain, copy->p + ENTRY_HEAD_BYTES, h->body_bytes);
+		buf_clear(copy);
+		entry_append_packed(h, buf_slice(&plain), copy);
+	}
+	buf_deinit(&plain);
 	return buf_slice(copy);
 }
 

@@ -133,6 +133,7 @@ static bool compact_ask_owner(const struct log_group *g, uint32_t at, struct log
 		.seq_last = s->seq_last,
 		.entries = s->entry_count,
 		.bytes = s->bytes,
+		.has_packed = s->flags & SEGMENT_PACKED,
 	};
 	span.seqs_skipped = saturating_sub(s->seq_before, span.seq_before);
 	g->ops->live(g->owner, &span, out);

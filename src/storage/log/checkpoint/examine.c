@@ -4,6 +4,8 @@
  * turns. */
 #include "checkpoint/checkpoint.h"
 
+#define EXAMINE_SLICE_NS MILLIS(4) /* the budget counts entries, but the time of a capture depends on its owner */
+
 static uint64_t log_group_state_index(const struct log_group *g) { return g->ops ? g->applied_index : g->state_index; }
 
 static struct checkpoint_group *checkpoint_add(struct checkpoint *r, struct log_group *g)
@@ -218,6 +220,7 @@ static bool checkpoint_group_examine(
 bool checkpoint_examine(struct checkpoint *r)
 {
 	uint64_t budget = r->log->options.ask_max;
+	const uint64_t end_ns = io_now_precise_ns(r->log->io) + EXAMINE_SLICE_NS;
 	for (;;) {
 		if (capture_spool_is_due(r)) return false;
 		if (!r->examining) {
@@ -239,6 +242,7 @@ bool checkpoint_examine(struct checkpoint *r)
 		r->spooling.held_bytes += r->examining->batch.ops.n;
 		r->examining = NULL;
 		r->cursor_id = id;
+		if (io_now_precise_ns(r->log->io) >= end_ns) budget = 0;
 	}
 }
 

@@ -404,6 +404,7 @@ static void journal_done(struct io_job *job)
 	}
 	ASSERT(j->in_flight == b);
 	pacer_block_done(l, b->bytes, w->times);
+	pack_jobs_block_done(l, b->bytes, w->times);
 	j->in_flight = NULL;
 	j->chain = w->chain;
 	diag_count(l->diag, COUNTER_log_blocks);

@@ -710,13 +710,12 @@ static void finish_gaps(struct log_group *g)
 }
 
 /* Determines the highest sequence that a lost message may have. If the end of the log is lost, the size of the
- * journal limits the number of lost records: each takes at least its head. */
+ * journal limits the number of lost records. */
 static void finish_bound(struct log_group *g, bool is_last_seq_unknown)
 {
-	const struct journal *j = &g->log->journal;
 	if (!(g->doubt & (DOUBT_ENTRIES | DOUBT_STATE))) return;
 	g->seq_bound = u64_max(g->seq_bound, u64_max(g->last_seq, g->checkpointed_seq));
-	if (is_last_seq_unknown) g->seq_bound += j->slot_count * j->slot_bytes / RECORD_HEAD_BYTES;
+	if (is_last_seq_unknown) g->seq_bound += journal_records_max(g->log);
 }
 
 static void finish_recorded_doubt(struct log_group *g)

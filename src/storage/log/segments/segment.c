@@ -42,7 +42,8 @@ enum err segment_info_decode(const uint8_t in[SEGMENT_INFO_BYTES], struct segmen
 	bool is_count = out->entry_count > 0 && out->entry_count - 1 <= out->last_index - out->first_index;
 	bool is_length = out->bytes % 8 == 0 && out->bytes <= INT64_MAX &&
 			 out->bytes >= SEGMENT_HEAD_BYTES + (uint64_t)out->entry_count * ENTRY_HEAD_BYTES;
-	bool is_known = out->flags == SEGMENT_SEALED || (out->flags == 0 && out->generation == 0);
+	const uint32_t flags = out->flags & ~(uint32_t)SEGMENT_PACKED;
+	bool is_known = flags == SEGMENT_SEALED || (flags == 0 && out->generation == 0);
 	return is_range && is_count && is_length && is_known ? OK : ERR_CORRUPT;
 }
 

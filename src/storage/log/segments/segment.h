@@ -33,13 +33,13 @@ struct segment_place {
 	struct pace *pace; /* borrowed: of the job that writes or removes the files; NULL: no pacing */
 };
 
-enum { SEGMENT_SEALED = 1 };
+enum { SEGMENT_SEALED = 1, SEGMENT_PACKED = 2 };
 /* One segment, as recorded in the group's meta. */
 struct segment_info {
 	uint64_t first_index, last_index; /* of existing entries; some between them may be missing (S14) */
 	uint64_t bytes;                   /* end of the last entry */
 	uint64_t seq_last;
-	uint32_t flags; /* SEGMENT_SEALED: no more appends */
+	uint32_t flags; /* SEGMENT_SEALED: no more appends. SEGMENT_PACKED: it has a packed batch */
 	uint32_t entry_count;
 	uint64_t live_bytes; /* estimate; initially the bytes of all entries */
 	uint64_t term_last;

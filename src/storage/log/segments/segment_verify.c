@@ -2,6 +2,7 @@
 /* segment_verify — compares a whole segment with its checksums, its .idx and its row in the meta, for log_check and the scrub.
  * It continues behind damage: by the length in the entry's head, or else at the next row that agrees with the segment. */
 #include "segments/segment_file.h"
+#include "thebes/pack.h"
 
 struct verify {
 	struct segment_reader *r;
@@ -38,9 +39,11 @@ static uint64_t entry_seq_before(struct slice entry)
 {
 	struct entry_head h;
 	struct batch_head batch;
+	struct pack_summary packed;
 	struct slice body, records;
 	struct record r;
 	if (entry_next(&entry, &h, &body) != OK) return UINT64_MAX;
+	if (h.kind == ENTRY_COMMAND && pack_summary_read(body, &packed) == OK) return packed.seq_before;
 	if (h.kind != ENTRY_COMMAND || batch_open(body, &batch, &records) != OK) return h.seq_last;
 	while (record_next(&records, &r) == OK)
 		if (r.seq) return r.seq - 1;

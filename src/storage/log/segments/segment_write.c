@@ -10,6 +10,7 @@
  * tail does not match the list, or cannot be scanned while it is sealed, it is sealed as it is and a new segment
  * begins. `bad` has the range that may be missing, which the caller judges. */
 #include "segments/segment_file.h"
+#include "thebes/pack.h"
 
 /* Returns the bytes to buffer before a write. */
 static uint64_t flush_bytes(const struct pace *pace) { return u64_min(SEGMENT_CHUNK, pace_piece_bytes(pace)); }
@@ -358,6 +359,7 @@ static enum err writer_take(struct segment_writer *w, const struct entry_head *h
 	t->term_last = h->term;
 	t->entry_count++;
 	t->live_bytes += entry.n;
+	if (entry_is_packed(entry)) t->flags |= SEGMENT_PACKED;
 	w->is_dirty = true;
 	return w->out.n >= flush_bytes(w->place.pace) ? writer_flush(w, false) : OK;
 }

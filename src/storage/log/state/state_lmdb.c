@@ -564,17 +564,20 @@ static enum err commit_on_heap(
 }
 
 /* Returns true if `bytes` can be written through a map of `map_bytes` without meeting a full disk, which would raise
- * SIGBUS. Only ext4 and tmpfs are known to overwrite allocated blocks in place; elsewhere a block may be shared with a
- * snapshot, or copied on each write. */
+ * SIGBUS. Only ext4 and tmpfs are known to overwrite allocated blocks in place. Elsewhere a block may be shared with a
+ * reflink copy or a snapshot, and a write to one page copies megabytes around it, so the whole file may be copied. */
 static bool mapping_is_safe(const struct state_of_lmdb *s, uint64_t map_bytes, uint64_t bytes)
 {
 	struct statfs fs;
 	if (fstatfs(s->fd, &fs) != 0) return false;
-	if ((uint64_t)fs.f_bavail * (uint64_t)fs.f_frsize >= 2 * bytes + MAPPING_SPARE_BYTES) return true;
 
 	/* A file that was copied or restored may have holes. */
 	const bool writes_in_place = fs.f_type == EXT4_SUPER_MAGIC || fs.f_type == TMPFS_MAGIC;
-	return writes_in_place && fallocate(s->fd, 0, 0, (off_t)map_bytes) == 0;
+	if (writes_in_place && fallocate(s->fd, 0, 0, (off_t)map_bytes) == 0) return true;
+	if ((uint64_t)fs.f_bavail * (uint64_t)fs.f_frsize < map_bytes + bytes + MAPPING_SPARE_BYTES) return false;
+
+	/* XFS can copy the shared blocks beforehand, so that other writers cannot take their space. */
+	return fs.f_type != XFS_SUPER_MAGIC || fallocate(s->fd, FALLOC_FL_UNSHARE_RANGE, 0, (off_t)map_bytes) == 0;
 }
 
 /* Changes the pages in the page cache, which the kernel can write and evict under memory pressure. The map ends with

@@ -66,34 +66,46 @@ static bool stream_can_be_raised(const struct plan_stream *s)
 	       s->members == s->placed && s->voters == s->placed;
 }
 
-static bool account_allows_raise(struct membership *m, const struct station *s, int count, uint64_t stored_bytes)
+/* The raises of one account in this round, which its limits do not count yet. Where a limit is that of another tier or
+ * storage, they only delay a raise until the next round. */
+struct coming_raises {
+	const struct account *account;
+	uint64_t stream_count, reserved_bytes, stored_bytes;
+};
+
+static bool account_allows_raise(struct membership *m, const struct station *s, int count, uint64_t stored_bytes,
+	const struct coming_raises *coming)
 {
 	const struct account *account = station_account(s);
 	struct stream_config wanted = *station_listed_config(s); /* borrowed */
 	const int added = count - wanted.num_replicas;
 	wanted.num_replicas = count;
-	if (!stations_may_have(m->stations, account, &wanted, false, 0, 0, &(struct js_error) { 0 })) return false;
+	if (!stations_may_have(m->stations, account, &wanted, false, coming->stream_count, coming->reserved_bytes,
+		    &(struct js_error) { 0 }))
+		return false;
 
 	if (stations_tier_limits(m->stations, account, (unsigned)count))
-		return stations_account_can_store(m->stations, account, &wanted, stored_bytes);
+		return stations_account_can_store(m->stations, account, &wanted, stored_bytes + coming->stored_bytes);
 	return !stations_limits(m->stations, account)->counts_replicas ||
-	       stations_account_can_store(m->stations, account, &wanted, stored_bytes * (uint64_t)added);
+	       stations_account_can_store(
+		       m->stations, account, &wanted, stored_bytes * (uint64_t)added + coming->stored_bytes);
 }
 
 /* Returns the members with the new ones, or 0 if the stream keeps its number. */
-static uint16_t raise_choose(struct membership *m, const struct plan_cluster *c, const struct plan_stream *s)
+static uint16_t raise_choose(struct membership *m, const struct plan_cluster *c, const struct plan_stream *s,
+	const struct station *station, const struct coming_raises *coming)
 {
-	const struct station *station = stations_find_any(m->stations, s->row->account, s->row->name);
 	const struct stream_config *config = station_listed_config(station);
 	const struct plan_choice choice = { .kept = s->placed, .needs_ready = true };
 	const int present = (int)u64_max(nodes_count(s->placed), (uint64_t)config->num_replicas);
-	if (present >= replicas_target(m) || !config_allows_replicas(config) || !station_has_auto_replicas(m, station))
-		return 0;
+	if (!config_allows_replicas(config)) return 0;
 
 	for (int count = replicas_target(m); count > present; count = replicas_fallback(count)) {
 		enum plan_obstacle why;
 		const uint16_t members = plan_choose(c, &s->need, choice, (unsigned)count, &why);
-		if (members && account_allows_raise(m, station, count, s->need.stored_bytes)) return members;
+		if (members && account_allows_raise(m, station, count, s->need.stored_bytes, coming))
+			return station_has_auto_replicas(m, station) ? members
+								     : 0; /* last, because it parses the metadata */
 	}
 	return 0;
 }
@@ -126,21 +138,40 @@ static void raise_propose(struct membership *m, const struct catalogue_stream *r
 	stream_config_deinit(&config);
 }
 
-/* One raise in a round, so that each is checked against the space and the limits that the last one has left. It may
- * exceed the number of moves only if it is alone: its replicas cannot be added one by one. */
-bool auto_replicas_raise(struct membership *m, const struct plan_cluster *c, const struct plan_stream *streams,
-	size_t count, unsigned copying_count, unsigned moves_max)
+/* The replicas of a stream cannot be added one by one. So a raise may exceed the number of moves, but only if it is alone. */
+static bool raise_fits(
+	const struct plan *plan, const struct plan_options *o, const struct plan_stream *s, uint16_t added)
 {
-	if (copying_count >= moves_max || catalogue_row_is_changing(m->catalogue, 0)) return false;
-	for (const struct plan_stream *s = streams; s < streams + count; s++) {
-		if (!stream_can_be_raised(s) || catalogue_row_is_changing(m->catalogue, s->row->group)) continue;
-		const uint16_t members = raise_choose(m, c, s);
-		if (!members) continue;
+	const unsigned parts = nodes_count(added) * plan_move_parts(o, s);
+	return plan->copying_count == 0 || plan->copying_parts + parts <= o->replica_moves_max * MOVE_PARTS;
+}
 
-		ASSERT((members & s->placed) == s->placed && members != s->placed);
-		if (copying_count == 0 || copying_count + nodes_count(members & (uint16_t)~s->placed) <= moves_max)
-			raise_propose(m, s->row, members);
-		return true;
+/* The streams are in order of account. */
+unsigned auto_replicas_raise(struct membership *m, struct plan_cluster *c, const struct plan_stream *streams,
+	size_t count, const struct plan_options *o, struct plan *plan)
+{
+	struct coming_raises coming = { 0 };
+	unsigned raised_count = 0;
+	if (catalogue_row_is_changing(m->catalogue, 0)) return 0;
+
+	for (const struct plan_stream *s = streams; s < streams + count && plan_can_copy(plan, o); s++) {
+		if ((int)nodes_count(s->placed) >= replicas_target(m) || !stream_can_be_raised(s)) continue;
+		const struct station *station = stations_find_any(m->stations, s->row->account, s->row->name);
+		if (station_account(station) != coming.account)
+			coming = (struct coming_raises) { .account = station_account(station) };
+
+		const uint16_t members = raise_choose(m, c, s, station, &coming),
+			       added = members & (uint16_t)~s->placed;
+		if (!members || catalogue_row_is_changing(m->catalogue, s->row->group)) continue;
+		ASSERT((members & s->placed) == s->placed && added);
+		if (!raise_fits(plan, o, s, added)) break;
+
+		raise_propose(m, s->row, members);
+		plan_add_replicas(c, s, added, o, plan);
+		coming.stream_count++;
+		coming.reserved_bytes += u64_min(s->need.reserved_bytes, UINT64_MAX >> 16);
+		coming.stored_bytes += s->need.stored_bytes * nodes_count(added);
+		raised_count++;
 	}
-	return false;
+	return raised_count;
 }

@@ -4,7 +4,7 @@
  *   profiles.c  tags and space of each node, and who is absent     records.c  the same in the catalogue, and drains
  *   holds.c     streams that a user has moved                      rounds.c   collects loads, plans, and acts
  *   drain.c     the operator's request                             status.c   log lines, the report, metrics
- *   auto_replicas.c  raises the replicas of streams that have `auto` */
+ *   auto_replicas.c  raises the replicas of streams that have `auto`       voters.c   the voters of the catalogue */
 #ifndef THEBES_MEMBERSHIP_BALANCE_INTERNAL_H
 #define THEBES_MEMBERSHIP_BALANCE_INTERNAL_H
 
@@ -14,6 +14,7 @@
 #include "thebes/objects.h"
 
 enum { RECENT_ACTIONS_MAX = 64, LISTED_STREAMS_MAX = 256 };
+enum { VOTER_ZONES_FORMAT_LEVEL = 10 }; /* earlier versions expect the first members to vote */
 
 /* What this node knows about a member, by its number. */
 struct balance_member {
@@ -43,7 +44,8 @@ struct balance {
 
 	struct object_watch watch;
 	bool are_records_stale, is_writing_record, has_logged_record_error;
-	uint16_t drained, absent; /* members, by their records */
+	uint16_t drained, absent;     /* members, by their records */
+	struct buf stored_unique_tag; /* of the first record that has one */
 	struct object_req record_req;
 	uint64_t record_at_ns;
 
@@ -68,8 +70,9 @@ struct balance {
 
 /* ---- place.c ---- */
 
-/* Describes the members with the replicas, reservations and leaders of all rows. Borrows tags until the turn ends. */
+/* Describes the members with the replicas and reservations of all rows, but no leaders. Borrows tags until the turn ends. */
 void place_model(const struct membership *m, struct plan_cluster *out);
+void place_count_leaders(const struct membership *m, struct plan_cluster *c); /* visits all rows */
 struct plan_need place_need(const struct plan_cluster *c, struct slice account, const struct stream_config *config);
 /* Returns the configuration in the row, or NULL if this node has no station for it. */
 const struct stream_config *row_config(const struct membership *m, const struct catalogue_stream *row);
@@ -100,9 +103,10 @@ bool holds_send(struct membership *m, unsigned number); /* false: lost */
 
 /* ---- auto_replicas.c ---- */
 
-/* Gives more replicas to a stream that can have them now. Returns true if there is such a stream. */
-bool auto_replicas_raise(struct membership *m, const struct plan_cluster *c, const struct plan_stream *streams,
-	size_t count, unsigned copying_count, unsigned moves_max);
+/* Gives more replicas to streams that can have them now, with the moves that the plan has left. Returns the number of
+ * these streams. */
+unsigned auto_replicas_raise(struct membership *m, struct plan_cluster *c, const struct plan_stream *streams,
+	size_t count, const struct plan_options *o, struct plan *plan);
 
 /* ---- rounds.c ---- */
 

@@ -28,7 +28,8 @@ void load_report_encode(struct buf *out, const struct group_load_report *r)
 {
 	buf_append_le64(out, r->group);
 	buf_append_le64(out, r->stored_bytes);
-	buf_append_le64(out, r->members | (uint64_t)r->voters << 16 | (uint64_t)r->sound << 32);
+	buf_append_le64(
+		out, r->members | (uint64_t)r->voters << 16 | (uint64_t)r->sound << 32 | (uint64_t)r->copied_kib << 48);
 }
 
 bool load_report_decode(struct slice *in, struct group_load_report *out)
@@ -39,6 +40,7 @@ bool load_report_decode(struct slice *in, struct group_load_report *out)
 		.members = le16_get(in->p + 16),
 		.voters = le16_get(in->p + 18),
 		.sound = le16_get(in->p + 20),
+		.copied_kib = le16_get(in->p + 22),
 		.leader = PLAN_NO_NODE };
 	*in = slice_from(*in, LOAD_REPORT_BYTES);
 	return out->members >> PLAN_NODES_MAX == 0 && ((out->voters | out->sound) & ~out->members) == 0;

@@ -2,7 +2,7 @@
 /* load — what nodes send each other for placement and balancing, as bytes. Pure functions; numbers are little-endian u64.
  *
  *   profile  run | capacity | 2 × free | 2 × limit | text: tags, each followed by a NUL | a later version may append fields
- *   loads    (group | stored bytes | members, voters and sound members as 3 × 16 bits)…
+ *   loads    (group | stored bytes | members, voters, sound members and copied KiB as 4 × 16 bits)…
  *   holds    (group | nanoseconds that are left)… */
 #ifndef THEBES_MEMBERSHIP_LOAD_H
 #define THEBES_MEMBERSHIP_LOAD_H
@@ -20,7 +20,8 @@ struct node_profile {
 struct group_load_report {
 	uint64_t group, stored_bytes;
 	uint16_t members, voters, sound;
-	int leader; /* not encoded: the member that reports */
+	uint16_t copied_kib; /* for a new replica, rounded up; 0: more than fits, or not known */
+	int leader;          /* not encoded: the member that reports */
 };
 
 void node_profile_encode(struct buf *out, const struct node_profile *p);

@@ -2,7 +2,8 @@
 /* records — an object of the catalogue for each member that has tags, is drained or is absent. A new leader of the catalogue
  * needs the tags of nodes that are down: without them it would put a tenant's streams on the machines of others.
  *
- *   kind `node`, name: the member's number      {"name":"n4","tags":["zone:a"],"drained":true,"absent":false} */
+ *   kind `node`, name: the member's number
+ *   {"name":"n4","tags":["zone:a"],"drained":true,"absent":false,"unique_tag":"zone:"} */
 #include "balance_internal.h"
 
 #include <jansson.h>
@@ -70,6 +71,8 @@ static void record_read(struct membership *m, unsigned number)
 	if (!member->is_removed && json_equal(name, json_object_get(record, "name"))) {
 		if (json_is_true(json_object_get(record, "drained"))) b->drained |= node_bit((int)number);
 		if (json_is_true(json_object_get(record, "absent"))) b->absent |= node_bit((int)number);
+		const char *unique_tag = json_string_value(json_object_get(record, "unique_tag"));
+		if (unique_tag && !b->stored_unique_tag.n) buf_append_str(&b->stored_unique_tag, unique_tag);
 		for (size_t i = 0; i < json_array_size(tags); i++) {
 			const char *tag = json_string_value(json_array_get(tags, i));
 			if (tag) buf_append(&b->members[number].stored_tags, tag, strlen(tag) + 1);
@@ -85,12 +88,23 @@ void records_read(struct membership *m)
 	if (!b->are_records_stale) return;
 	b->are_records_stale = false;
 	b->drained = b->absent = 0;
+	buf_clear(&b->stored_unique_tag);
 	for (unsigned i = 0; i < catalogue_members(m->catalogue)->count; i++) record_read(m, i);
 	round_soon(m);
 	membership_step_soon(m);
 }
 
 /* ---- writing ---- */
+
+/* Returns the prefix that spreads the voters, owned by the caller, or NULL. A leader without the setting keeps the stored
+ * one: else leaders would undo each other's choice while the setting is rolled out. */
+static json_t *record_unique_tag(const struct membership *m)
+{
+	struct slice tag = slice_of_str(m->conf->jetstream.unique_tag);
+	if (!tag.n) tag = buf_slice(&m->balance->stored_unique_tag);
+	if (!tag.n || log_format_level_refusal(m->log, VOTER_ZONES_FORMAT_LEVEL)) return NULL;
+	return json_stringn((const char *)tag.p, tag.n);
+}
 
 /* Returns the fields that the record should have, owned by the caller; NULL if the member needs none. */
 static json_t *record_make(const struct membership *m, unsigned number, bool is_drained)
@@ -104,8 +118,8 @@ static json_t *record_make(const struct membership *m, unsigned number, bool is_
 	json_t *tags = json_array();
 	for (struct slice tag; tags_next(&list, &tag);)
 		(void)json_array_append_new(tags, json_stringn((const char *)tag.p, tag.n));
-	return json_pack("{s:o,s:o,s:b,s:b}", "name", member_name_new(member), "tags", tags, "drained", is_drained,
-		"absent", is_absent);
+	return json_pack("{s:o,s:o,s:b,s:b,s:o*}", "name", member_name_new(member), "tags", tags, "drained", is_drained,
+		"absent", is_absent, "unique_tag", record_unique_tag(m));
 }
 
 bool record_write(struct membership *m, unsigned number, bool is_drained, struct object_req *r)

@@ -10,15 +10,19 @@
 
 #include <stdlib.h>
 
+#include "thebes/stream/memory.h"
 #include "thebes/stream/tier.h"
 
 #define ANSWER_WAIT_NS SECONDS(2)
 #define BUSY_INTERVAL_NS MILLIS(200)
 #define IDLE_INTERVAL_NS SECONDS(3)
-#define INTERVAL_OF_A_STREAM_NS (MILLIS(1) / 5) /* a round takes time for each stream */
+/* A round takes time for each stream, so the pause after it grows with them; less so if it has begun to copy replicas. */
+#define INTERVAL_OF_A_STREAM_NS (200 * NS_PER_US)
+#define COPYING_INTERVAL_OF_A_STREAM_NS (50 * NS_PER_US)
+#define SMALL_BYTES_MAX (4 * MIB)
 #define LEADER_INTERVAL_NS SECONDS(1)
 /* Leaders that move in one interval: so many that all could move in a minute, within these bounds. */
-enum { LEADER_MOVES_MIN = 5, LEADER_MOVES_MAX = 64, LEADER_INTERVALS_FOR_ALL = 60 };
+enum { LEADER_MOVES_MIN = 5, LEADER_MOVES_MAX = PLAN_LEADER_ACTIONS_MAX, LEADER_INTERVALS_FOR_ALL = 60 };
 
 /* ---- on the leaders of streams ---- */
 
@@ -26,6 +30,15 @@ struct load_answer {
 	const struct membership *membership;
 	struct buf bytes;
 };
+
+/* Returns group_load_report.copied_kib. */
+static uint16_t stream_copied_kib(const struct stream *s, const struct group *g, uint64_t stored_bytes)
+{
+	struct log_group_info log;
+	log_group_info(group_log(g), &log);
+	const uint64_t kib = 1 + (u64_max(stored_bytes, log.stored_bytes) + stream_state_bytes(s)) / KIB;
+	return kib <= UINT16_MAX ? (uint16_t)kib : 0;
+}
 
 static bool load_add_row(void *arg, const struct catalogue_stream *row)
 {
@@ -45,6 +58,7 @@ static bool load_add_row(void *arg, const struct catalogue_stream *row)
 	stream_state(station_stream(station), &state);
 	struct group_load_report report = { .group = row->group,
 		.stored_bytes = state.bytes - u64_min(state.bytes, stream_released_bytes(station_stream(station))) };
+	report.copied_kib = stream_copied_kib(station_stream(station), g, report.stored_bytes);
 	for (const struct group_member_status *is = s.member; is < s.member + s.member_count; is++) {
 		int number = member_by_id(m, is->id);
 		if (number < 0) continue;
@@ -182,6 +196,7 @@ static bool model_add_row(void *arg, const struct catalogue_stream *row)
 		s.voters = load->voters;
 		s.sound = load->sound;
 		s.need.stored_bytes = load->stored_bytes;
+		s.copied_bytes = load->copied_kib ? load->copied_kib * (uint64_t)KIB : UINT64_MAX;
 	}
 	buf_append(&model->streams, &s, sizeof s);
 	return true;
@@ -203,11 +218,15 @@ static struct plan_options round_options(const struct membership *m, size_t stre
 {
 	const struct balance *b = m->balance;
 	uint64_t now = io_now_ns(m->io);
+	/* The small replicas of one move have no more bytes than a large one would copy until the next round. */
+	const uint64_t rate = m->conf->healing.move_bytes_per_s;
+	const uint64_t paced_bytes = rate ? rate / (SECONDS(1) / BUSY_INTERVAL_NS) : UINT64_MAX;
 	uint64_t leader_moves =
 		u64_min(u64_max(stream_count / LEADER_INTERVALS_FOR_ALL, LEADER_MOVES_MIN), LEADER_MOVES_MAX);
 	unsigned replica_moves = diag_fault(m->diag, FAULT_bug_moves_unbounded) ? PLAN_ACTIONS_MAX
 										: (unsigned)m->conf->healing.moves_max;
 	return (struct plan_options) { .replica_moves_max = b->round.awaited || m->moving_row_count ? 0 : replica_moves,
+		.small_bytes = u64_min(paced_bytes, SMALL_BYTES_MAX),
 		.leader_moves_max = now >= b->round.leaders_at_ns ? (unsigned)leader_moves : 0,
 		.is_calm = now - b->calm_since_ns >= m->conf->healing.delay_ns && !cluster_is_mixed(m),
 		.balances_leaders = m->conf->healing.balance_leaders,
@@ -227,6 +246,7 @@ static void round_end(struct membership *m)
 	size_t load_bytes = sizeof(struct group_load_report);
 	if (round->loads.n) qsort(round->loads.p, round->loads.n / load_bytes, load_bytes, load_compare);
 	place_model(m, &model.cluster);
+	place_count_leaders(m, &model.cluster);
 	catalogue_each(m->catalogue, model_add_row, &model);
 	struct plan_stream *streams = (void *)model.streams.p, none = { 0 };
 	size_t count = model.streams.n / sizeof *streams;
@@ -236,14 +256,16 @@ static void round_end(struct membership *m)
 	status_set_round(m, streams, count);
 	for (const struct plan_action *a = plan.actions; a < plan.actions + plan.action_count; a++)
 		(a->is_leader ? round_move_leader : round_move_replica)(m, &streams[a->stream], a);
-	const bool is_raising =
-		auto_replicas_raise(m, &model.cluster, streams, count, plan.copying_count, options.replica_moves_max);
-	uint64_t now = io_now_ns(m->io);
-	bool is_busy = is_raising || plan.action_count || plan.copying_count || plan.is_evening_replicas ||
-		       round->is_wanted || now < round->leaders_at_ns;
+	const unsigned raised_count = auto_replicas_raise(m, &model.cluster, streams, count, &options, &plan);
+
+	const uint64_t now = io_now_ns(m->io);
+	const bool begins_copies = raised_count || m->moving_row_count;
+	const bool is_busy = plan.action_count || plan.copying_count || plan.is_evening_replicas || round->is_wanted ||
+			     now < round->leaders_at_ns;
+	const uint64_t pause_ns = count * (begins_copies ? COPYING_INTERVAL_OF_A_STREAM_NS : INTERVAL_OF_A_STREAM_NS);
 	buf_deinit(&round->loads);
-	*round = (struct balance_round) { .at_ns = now + u64_max(is_busy ? BUSY_INTERVAL_NS : IDLE_INTERVAL_NS,
-								 count * INTERVAL_OF_A_STREAM_NS),
+	*round = (struct balance_round) { .at_ns = now +
+						   u64_max(is_busy ? BUSY_INTERVAL_NS : IDLE_INTERVAL_NS, pause_ns),
 		.leaders_at_ns = round->leaders_at_ns,
 		.has_planned = true,
 		.is_evening_leaders = plan.is_evening_leaders,
@@ -327,8 +349,6 @@ void balance_step(struct membership *m)
 
 void balance_on_members(struct membership *m) { m->balance->are_records_stale = true; }
 
-uint16_t balance_unwanted_voters(const struct membership *m) { return m->balance->drained | m->balance->absent; }
-
 void balance_open(struct membership *m)
 {
 	m->balance = NEW(struct balance);
@@ -347,6 +367,7 @@ void balance_free(struct membership *m)
 		buf_deinit(&b->members[i].stored_tags);
 	}
 	buf_deinit(&b->profile);
+	buf_deinit(&b->stored_unique_tag);
 	buf_deinit(&b->round.loads);
 	holds_deinit(m);
 	status_deinit(m);

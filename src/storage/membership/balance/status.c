@@ -215,7 +215,10 @@ void balance_print(struct buf *b, const struct membership *m, struct slice accou
 {
 	const struct balance *state = m->balance;
 	struct plan_cluster cluster = { 0 };
-	if (account.n == 0) place_model(m, &cluster);
+	if (account.n == 0) {
+		place_model(m, &cluster);
+		place_count_leaders(m, &cluster);
+	}
 	settings_print(b, m->conf);
 	if (!state->round.has_planned) json_put_bool(b, "pending", true);
 	json_begin_array(b, "nodes");

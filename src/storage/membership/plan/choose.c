@@ -50,7 +50,7 @@ uint16_t plan_strays(const struct plan_cluster *c, const struct plan_need *need)
 	return usable & need->allowed & ~unlisted ? unlisted : 0;
 }
 
-static enum plan_obstacle node_obstacle(
+enum plan_obstacle plan_node_obstacle(
 	const struct plan_cluster *c, int number, const struct plan_need *need, struct plan_choice choice)
 {
 	const struct plan_node *n = &c->nodes[number];
@@ -68,7 +68,7 @@ uint16_t plan_candidates(
 	enum plan_obstacle last = OBSTACLE_NODES;
 	uint16_t candidates = 0;
 	for (int i = 0; i < (int)c->node_count; i++) {
-		enum plan_obstacle obstacle = node_obstacle(c, i, need, choice);
+		enum plan_obstacle obstacle = plan_node_obstacle(c, i, need, choice);
 		if (obstacle == OBSTACLE_NONE) candidates |= node_bit(i);
 		if (obstacle > last) last = obstacle;
 	}

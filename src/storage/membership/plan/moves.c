@@ -58,11 +58,11 @@ static unsigned tolerance(unsigned count, unsigned least, bool is_evening)
 
 /* ---- actions ---- */
 
-static void space_shift(struct planning *p, const struct plan_stream *s, uint16_t from, uint16_t to)
+static void space_shift(struct plan_cluster *c, const struct plan_stream *s, uint16_t from, uint16_t to)
 {
 	for (int i = 0; (from | to) >> i; i++) {
 		for (unsigned k = 0; k < PLAN_STORAGES; k++) {
-			uint64_t *free = &p->cluster->nodes[i].free_bytes[k];
+			uint64_t *free = &c->nodes[i].free_bytes[k];
 			if (k != STREAM_FILE && k != s->need.storage) continue;
 			if (nodes_have(from, i)) *free = bytes_add(*free, s->need.stored_bytes);
 			if (nodes_have(to, i)) *free -= u64_min(*free, s->need.stored_bytes);
@@ -70,14 +70,43 @@ static void space_shift(struct planning *p, const struct plan_stream *s, uint16_
 	}
 }
 
-static bool can_move_replica(const struct planning *p)
+unsigned plan_move_parts(const struct plan_options *o, const struct plan_stream *s)
 {
-	return p->plan->copying_count < p->options->replica_moves_max && p->plan->action_count < PLAN_ACTIONS_MAX;
+	if (s->copied_bytes >= o->small_bytes) return MOVE_PARTS;
+	return 1 + (unsigned)(s->copied_bytes * MOVE_PARTS / o->small_bytes);
 }
+
+/* A large replica needs only one free part, or a series of small ones could keep it waiting. */
+bool plan_can_copy(const struct plan *plan, const struct plan_options *o)
+{
+	return plan->copying_parts < o->replica_moves_max * MOVE_PARTS &&
+	       plan->copying_count < PLAN_REPLICA_ACTIONS_MAX;
+}
+
+static void plan_count_copies(struct plan *plan, const struct plan_options *o, const struct plan_stream *s, uint16_t to)
+{
+	plan->copying_count += nodes_count(to);
+	plan->copying_parts += nodes_count(to) * plan_move_parts(o, s);
+}
+
+void plan_add_replicas(struct plan_cluster *c, const struct plan_stream *s, uint16_t added,
+	const struct plan_options *o, struct plan *plan)
+{
+	for (int i = 0; added >> i; i++) {
+		uint64_t *reserved = &c->nodes[i].reserved_bytes[s->need.storage];
+		if (!nodes_have(added, i)) continue;
+		c->nodes[i].replica_count++;
+		*reserved = bytes_add(*reserved, s->need.reserved_bytes);
+	}
+	space_shift(c, s, 0, added);
+	plan_count_copies(plan, o, s, added);
+}
+
+static bool can_move_replica(const struct planning *p) { return plan_can_copy(p->plan, p->options); }
 
 static bool can_move_leader(const struct planning *p)
 {
-	return p->leader_move_count < p->options->leader_moves_max && p->plan->action_count < PLAN_ACTIONS_MAX;
+	return p->leader_move_count < u64_min(p->options->leader_moves_max, PLAN_LEADER_ACTIONS_MAX);
 }
 
 static void replica_move(struct planning *p, struct plan_stream *s, enum plan_reason reason, int from, int to)
@@ -91,14 +120,11 @@ static void replica_move(struct planning *p, struct plan_stream *s, enum plan_re
 		.to = to,
 		.from_load = reason == REASON_SPACE ? plan_fill(source, 0) : source->replica_count,
 		.to_load = reason == REASON_SPACE ? plan_fill(target, 0) : target->replica_count };
-	p->plan->copying_count++;
 	s->has_action = true;
 	source->replica_count--;
-	target->replica_count++;
 	*reserved -= u64_min(*reserved, s->need.reserved_bytes);
-	target->reserved_bytes[s->need.storage] =
-		bytes_add(target->reserved_bytes[s->need.storage], s->need.reserved_bytes);
-	space_shift(p, s, node_bit(from), node_bit(to));
+	space_shift(p->cluster, s, node_bit(from), 0);
+	plan_add_replicas(p->cluster, s, node_bit(to), p->options, p->plan);
 }
 
 static void leader_move(struct planning *p, struct plan_stream *s, enum plan_reason reason, int to)
@@ -203,43 +229,44 @@ struct offer {
 	double score;
 };
 
-/* Returns the score of a move; 0: it is not worth making. */
-typedef double move_score_fn(const struct planning *p, const struct plan_stream *s, int from, int to);
+static bool stream_may_be_balanced(const struct planning *p, const struct plan_stream *s)
+{
+	return !s->is_held && stream_is_whole(p, s);
+}
 
-/* The fullest node gives its largest replica that does not merely swap the roles of the two. */
+static uint16_t replica_targets(const struct planning *p, const struct plan_stream *s, int from)
+{
+	enum plan_obstacle why;
+	return plan_candidates(p->cluster, &s->need, choice_without(p, s, from), &why);
+}
+
+/* The fullest node gives its largest replica that does not merely swap the roles of the two. Returns 0 if the move is not
+ * worth making. */
 static double space_score(const struct planning *p, const struct plan_stream *s, int from, int to)
 {
 	const struct plan_node *source = &p->cluster->nodes[from], *target = &p->cluster->nodes[to];
 	unsigned fill = plan_fill(source, 0), left = plan_fill(source, -stream_size(s));
 	unsigned reached = plan_fill(target, stream_size(s));
-	if (fill < CROWDED_FILL || !target->capacity_bytes || s->need.stored_bytes < source->capacity_bytes / 1000)
-		return 0;
-	if (reached + CROWDED_LEAD > fill || reached > left + SAME_FILL) return 0;
+	if (!target->capacity_bytes || reached + CROWDED_LEAD > fill || reached > left + SAME_FILL) return 0;
 	return 1e8 * fill + 1e4 * (fill - left) + (1000 - reached);
 }
 
-/* The largest difference goes first. Then a follower, which needs no hand-over. */
-static double count_score(const struct planning *p, const struct plan_stream *s, int from, int to)
+static struct offer space_best_offer(const struct planning *p)
 {
-	const struct plan_node *source = &p->cluster->nodes[from], *target = &p->cluster->nodes[to];
-	unsigned tolerated = tolerance(source->replica_count, REPLICAS_TOLERATED, p->plan->is_evening_replicas);
-	unsigned reached = plan_fill(target, stream_size(s));
-	if (source->replica_count <= target->replica_count + tolerated) return 0;
-	if (reached > ROOMY_FILL && reached > plan_fill(source, 0) + SAME_FILL) return 0;
-	return 2.0 * (source->replica_count - target->replica_count) + (from != s->leader);
-}
-
-static struct offer replicas_best_offer(const struct planning *p, move_score_fn *score_of)
-{
+	const struct plan_node *nodes = p->cluster->nodes;
 	struct offer best = { 0 };
-	enum plan_obstacle why;
-	for (struct plan_stream *s = p->streams; s < p->streams + p->stream_count; s++) {
-		if (s->is_held || !stream_is_whole(p, s)) continue;
-		for (int from = 0; s->placed >> from; from++) {
-			if (!nodes_have(s->placed, from)) continue;
-			uint16_t targets = plan_candidates(p->cluster, &s->need, choice_without(p, s, from), &why);
+	uint16_t crowded = 0;
+	for (int i = 0; i < (int)p->cluster->node_count; i++)
+		if (plan_fill(&nodes[i], 0) >= CROWDED_FILL) crowded |= node_bit(i);
+
+	for (struct plan_stream *s = p->streams; crowded && s < p->streams + p->stream_count; s++) {
+		const uint16_t sources = stream_may_be_balanced(p, s) ? s->placed & crowded : 0;
+		for (int from = 0; sources >> from; from++) {
+			if (!nodes_have(sources, from) || s->need.stored_bytes < nodes[from].capacity_bytes / 1000)
+				continue;
+			const uint16_t targets = replica_targets(p, s, from);
 			for (int to = 0; targets >> to; to++) {
-				double score = nodes_have(targets, to) ? score_of(p, s, from, to) : 0;
+				double score = nodes_have(targets, to) ? space_score(p, s, from, to) : 0;
 				if (score > best.score) best = (struct offer) { s, from, to, score };
 			}
 		}
@@ -247,25 +274,90 @@ static struct offer replicas_best_offer(const struct planning *p, move_score_fn 
 	return best;
 }
 
+/* A search for moves between two nodes. It keeps its place in the streams for each pair, so that the many moves of a plan
+ * do not go through all streams again. */
+struct pair_search {
+	bool (*suits)(const struct planning *p, const struct plan_stream *s, int from, int to);
+	size_t next[PLAN_NODES_MAX][PLAN_NODES_MAX];
+};
+
+/* Replaces *best if a stream suits the move, and the move has a higher score, or the same score and an earlier stream. */
+static void pair_offer(const struct planning *p, struct pair_search *search, struct offer move, struct offer *best)
+{
+	size_t *next = &search->next[move.from][move.to];
+	if (move.score < best->score) return;
+	while (*next < p->stream_count && !search->suits(p, &p->streams[*next], move.from, move.to)) ++*next;
+	if (*next == p->stream_count) return;
+
+	move.stream = &p->streams[*next];
+	if (move.score > best->score || move.stream < best->stream) *best = move;
+}
+
+static bool replica_suits(const struct planning *p, const struct plan_stream *s, int from, int to)
+{
+	if (!nodes_have(s->placed, from) || !stream_may_be_balanced(p, s)) return false;
+	if (plan_node_obstacle(p->cluster, to, &s->need, choice_without(p, s, from)) != OBSTACLE_NONE) return false;
+	const unsigned reached = plan_fill(&p->cluster->nodes[to], stream_size(s));
+	return reached <= ROOMY_FILL || reached <= plan_fill(&p->cluster->nodes[from], 0) + SAME_FILL;
+}
+
+static bool following_replica_suits(const struct planning *p, const struct plan_stream *s, int from, int to)
+{
+	return from != s->leader && replica_suits(p, s, from, to);
+}
+
+static bool leading_replica_suits(const struct planning *p, const struct plan_stream *s, int from, int to)
+{
+	return from == s->leader && replica_suits(p, s, from, to);
+}
+
+/* The largest difference goes first. Then a follower, which needs no hand-over. */
+static struct offer count_best_offer(
+	const struct planning *p, struct pair_search *followers, struct pair_search *leaders)
+{
+	const struct plan_node *nodes = p->cluster->nodes;
+	const uint16_t targets = p->ready & (uint16_t) ~(p->drained | p->full);
+	struct offer best = { 0 };
+	for (int from = 0; from < (int)p->cluster->node_count; from++) {
+		const unsigned count = nodes[from].replica_count;
+		const unsigned tolerated = tolerance(count, REPLICAS_TOLERATED, p->plan->is_evening_replicas);
+		for (int to = 0; targets >> to; to++) {
+			if (!nodes_have(targets, to) || count <= nodes[to].replica_count + tolerated) continue;
+			const double score = 2.0 * (count - nodes[to].replica_count);
+			pair_offer(p, followers, (struct offer) { NULL, from, to, score + 1 }, &best);
+			pair_offer(p, leaders, (struct offer) { NULL, from, to, score }, &best);
+		}
+	}
+	return best;
+}
+
 static void replicas_balance(struct planning *p)
 {
-	while (can_move_replica(p)) {
-		struct offer offer = replicas_best_offer(p, space_score);
-		enum plan_reason reason = offer.stream ? REASON_SPACE : REASON_COUNT;
-		if (!offer.stream) offer = replicas_best_offer(p, count_score);
-		if (!offer.stream) break;
-		replica_move(p, offer.stream, reason, offer.from, offer.to);
-		p->plan->is_evening_replicas |= reason == REASON_COUNT;
+	struct pair_search followers = { .suits = following_replica_suits },
+			   leaders = { .suits = leading_replica_suits };
+	struct offer offer;
+	while (can_move_replica(p) && (offer = space_best_offer(p)).stream)
+		replica_move(p, offer.stream, REASON_SPACE, offer.from, offer.to);
+
+	while (can_move_replica(p) && (offer = count_best_offer(p, &followers, &leaders)).stream) {
+		replica_move(p, offer.stream, REASON_COUNT, offer.from, offer.to);
+		p->plan->is_evening_replicas = true;
 	}
 }
 
-/* Returns the voter with the fewest leaderships that can take over. */
+/* Returns the voters that can take over. */
+static uint16_t stream_successors(const struct planning *p, const struct plan_stream *s)
+{
+	if (!stream_is_settled(s) || !stream_has_majority(p, s)) return 0;
+	return s->sound & p->ready & (uint16_t) ~(p->drained | p->full | node_bit(s->leader));
+}
+
+/* Returns the one with the fewest leaderships. */
 static int stream_successor(const struct planning *p, const struct plan_stream *s)
 {
 	const struct plan_node *nodes = p->cluster->nodes;
 	int best = PLAN_NO_NODE;
-	if (!stream_is_settled(s) || !stream_has_majority(p, s)) return best;
-	unsigned able = s->sound & p->ready & ~(p->drained | p->full | node_bit(s->leader));
+	const unsigned able = stream_successors(p, s);
 	for (int i = 0; able >> i; i++)
 		if (nodes_have(able, i) && (best == PLAN_NO_NODE || nodes[i].leader_count < nodes[best].leader_count))
 			best = i;
@@ -280,20 +372,31 @@ static void leaders_evict(struct planning *p)
 	}
 }
 
-static void leaders_balance(struct planning *p)
+static bool leadership_suits(const struct planning *p, const struct plan_stream *s, int from, int to)
+{
+	return s->leader == from && !s->is_held && nodes_have(stream_successors(p, s), to);
+}
+
+static struct offer leaders_best_offer(const struct planning *p, struct pair_search *search)
 {
 	const struct plan_node *nodes = p->cluster->nodes;
+	struct offer best = { 0 };
+	for (int from = 0; from < (int)p->cluster->node_count; from++) {
+		const unsigned count = nodes[from].leader_count;
+		const unsigned tolerated = tolerance(count, LEADERS_TOLERATED, p->plan->is_evening_leaders);
+		for (int to = 0; to < (int)p->cluster->node_count; to++)
+			if (count > nodes[to].leader_count + tolerated)
+				pair_offer(p, search, (struct offer) { NULL, from, to, count - nodes[to].leader_count },
+					&best);
+	}
+	return best;
+}
+
+static void leaders_balance(struct planning *p)
+{
+	struct pair_search search = { .suits = leadership_suits };
 	while (can_move_leader(p)) {
-		struct offer best = { 0 };
-		for (struct plan_stream *s = p->streams; s < p->streams + p->stream_count; s++) {
-			int to = s->is_held ? PLAN_NO_NODE : stream_successor(p, s);
-			if (to == PLAN_NO_NODE) continue;
-			unsigned count = nodes[s->leader].leader_count;
-			double difference = (double)count - nodes[to].leader_count;
-			if (difference > tolerance(count, LEADERS_TOLERATED, p->plan->is_evening_leaders) &&
-				difference > best.score)
-				best = (struct offer) { s, s->leader, to, difference };
-		}
+		const struct offer best = leaders_best_offer(p, &search);
 		p->plan->is_evening_leaders = best.stream != NULL;
 		if (!best.stream) break;
 		leader_move(p, best.stream, REASON_COUNT, best.to);
@@ -324,9 +427,9 @@ static bool planning_read_streams(struct planning *p)
 		s->problem = (struct plan_problem) { .node = PLAN_NO_NODE };
 		if (s->leader == PLAN_NO_NODE) continue;
 		uint16_t filling = stream_incoming(s) & (uint16_t) ~(p->down | p->full);
-		p->plan->copying_count += nodes_count(filling);
+		plan_count_copies(p->plan, p->options, s, filling);
 		has_moves |= filling || stream_outgoing(s);
-		space_shift(p, s, stream_outgoing(s), filling);
+		space_shift(p->cluster, s, stream_outgoing(s), filling);
 	}
 	return has_moves;
 }

@@ -3,7 +3,7 @@
  * their numbers in the catalogue.
  *
  *   tags.c    the nodes that a stream may use, and the zones      choose.c  the nodes for further replicas
- *   moves.c   the next moves of replicas and leaders */
+ *   moves.c   the next moves of replicas and leaders              voters.c  the voters of the catalogue */
 #ifndef THEBES_MEMBERSHIP_PLAN_H
 #define THEBES_MEMBERSHIP_PLAN_H
 
@@ -71,6 +71,7 @@ static inline unsigned nodes_count(unsigned nodes) { return (unsigned)__builtin_
 /* Takes the first tag from a list in which each is followed by a NUL. Returns false at the end. */
 bool tags_next(struct slice *tags, struct slice *tag);
 void plan_read_tags(struct plan_cluster *c);
+struct slice plan_zone_tag(const struct plan_cluster *c, int number); /* empty: the node has none */
 /* Sets `allowed` and `spreads` for a stream of the account with these placement tags. */
 void plan_match_tags(const struct plan_cluster *c, struct slice account, struct slice tags, struct plan_need *need);
 
@@ -91,12 +92,22 @@ struct plan_choice {
 	uint16_t preferred; /* go before others in the same state */
 	bool needs_ready;   /* only a node that can be filled now */
 };
+/* Returns OBSTACLE_NONE if the node can take one more replica. */
+enum plan_obstacle plan_node_obstacle(
+	const struct plan_cluster *c, int number, const struct plan_need *need, struct plan_choice choice);
 /* Returns the nodes that can take one more replica. If there is none, sets *why. */
 uint16_t plan_candidates(
 	const struct plan_cluster *c, const struct plan_need *need, struct plan_choice choice, enum plan_obstacle *why);
 /* Returns choice.kept and the best further nodes, `count` in all; 0 with *why set if there are too few. */
 uint16_t plan_choose(const struct plan_cluster *c, const struct plan_need *need, struct plan_choice choice,
 	unsigned count, enum plan_obstacle *why);
+
+/* ---- voters.c ---- */
+
+uint16_t plan_voters(const struct plan_cluster *c);
+/* Returns the voters of a zone without which these voters have no majority, or 0. Absent nodes count as lost. */
+uint16_t plan_critical_zone(const struct plan_cluster *c, uint16_t voters);
+unsigned plan_zone_count(const struct plan_cluster *c); /* with a node that is not removed */
 
 /* ---- moves.c ---- */
 
@@ -115,6 +126,7 @@ enum plan_reason {
 struct plan_stream {
 	const struct catalogue_stream *row; /* borrowed; for the caller */
 	struct plan_need need;
+	uint64_t copied_bytes;           /* for a new replica: the messages and the state */
 	uint16_t placed;                 /* by its row */
 	bool is_held;                    /* a user has moved it: it is not balanced */
 	int leader;                      /* PLAN_NO_NODE: none has reported, and the next three are 0 */
@@ -138,6 +150,7 @@ struct plan_action {
 
 struct plan_options {
 	unsigned replica_moves_max; /* with those in progress */
+	uint64_t small_bytes;       /* a replica below this counts as a part of a move; 0: none does */
 	unsigned leader_moves_max;
 	bool is_calm; /* no node has come, gone or changed its tags for a while */
 	bool balances_leaders, balances_replicas, follows_tags;
@@ -146,16 +159,27 @@ struct plan_options {
 	bool has_bug_no_leader, has_bug_zones; /* planted, for the simulator */
 };
 
-enum { PLAN_ACTIONS_MAX = 80 };
+/* Most of the time of a small move is waiting for the next round, so many of them share the place of one large move. */
+enum { MOVE_PARTS = 64 };
+/* Returns the parts of a move that one replica of the stream takes: 1 to MOVE_PARTS. */
+unsigned plan_move_parts(const struct plan_options *o, const struct plan_stream *s);
+
+enum { PLAN_REPLICA_ACTIONS_MAX = 256, PLAN_LEADER_ACTIONS_MAX = 64 };
+enum { PLAN_ACTIONS_MAX = PLAN_REPLICA_ACTIONS_MAX + PLAN_LEADER_ACTIONS_MAX };
 struct plan {
 	struct plan_action actions[PLAN_ACTIONS_MAX]; /* at most one for each stream */
 	unsigned action_count;
 	unsigned copying_count; /* replicas that are being filled, with those of `actions` */
+	unsigned copying_parts; /* the same in plan_move_parts */
 	bool is_evening_leaders, is_evening_replicas;
 };
 /* Plans the next moves. The counts and reserved bytes of the nodes must include the streams; on return they are as after
  * the moves. */
 void plan_moves(struct plan_cluster *c, struct plan_stream *streams, size_t stream_count, const struct plan_options *o,
 	struct plan *out);
+/* Counts further replicas of the stream on the nodes `added`, in the model and in the plan. */
+void plan_add_replicas(struct plan_cluster *c, const struct plan_stream *s, uint16_t added,
+	const struct plan_options *o, struct plan *plan);
+bool plan_can_copy(const struct plan *plan, const struct plan_options *o); /* one more replica */
 
 #endif

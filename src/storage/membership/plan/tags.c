@@ -43,6 +43,11 @@ static bool tags_name_account(struct slice tags, struct slice account)
 	return false;
 }
 
+struct slice plan_zone_tag(const struct plan_cluster *c, int number)
+{
+	return tags_find_prefix(c->nodes[number].tags, c->unique_tag);
+}
+
 /* A node whose tags are not known has not announced them yet. It is a zone of its own, so that streams can be created
  * meanwhile. */
 void plan_read_tags(struct plan_cluster *c)
@@ -51,7 +56,7 @@ void plan_read_tags(struct plan_cluster *c)
 	c->dedicated = c->closed = c->zoneless = 0;
 	for (int i = 0; i < (int)c->node_count; i++) {
 		struct plan_node *n = &c->nodes[i];
-		zones[i] = tags_find_prefix(n->tags, c->unique_tag);
+		zones[i] = plan_zone_tag(c, i);
 		n->zone = 0;
 		if (!n->is_removed && tags_find_prefix(n->tags, DEDICATED_PREFIX).n) c->dedicated |= node_bit(i);
 		if (tags_contain(n->tags, SLICE("!jetstream"))) c->closed |= node_bit(i);

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include <stdlib.h>
+
 #include "check.h"
 #include "thebes/json.h"
 
@@ -65,6 +67,32 @@ static void dumps_are_appended(void **state)
 	json_decref(o);
 }
 
+static void compact_dumps_equal_those_of_jansson(void **state)
+{
+	static const size_t variants[] = { 0, JSON_EMBED, JSON_REAL_PRECISION(6), JSON_SORT_KEYS };
+	(void)state;
+	json_t *o = json_loads("{\"z\":[0,-1,9223372036854775807,0.1,true,null,{},[],\"\"],"
+			       "\"k\\\"\\u00e9\":{\"\":\"a/~\\n\\\\\\u0000\\u007f\\u20ac\"}}",
+		JSON_ALLOW_NUL, NULL);
+	assert_non_null(o);
+	for (unsigned depth = 0; depth < 40; depth++, o = json_pack("[o,i]", o, 1)) {
+		for (size_t i = 0; i < COUNT_OF(variants); i++) {
+			struct buf b = { 0 };
+			char *expected = json_dumps(o, JSON_COMPACT | variants[i]);
+			assert_true(json_dump_append(&b, o, JSON_COMPACT | variants[i]));
+			assert_string_equal(buf_str(&b), expected);
+			free(expected);
+			buf_deinit(&b);
+		}
+	}
+
+	struct buf b = { 0 };
+	(void)json_array_append_new(o, json_string_nocheck("\xff"));
+	assert_false(json_dump_append(&b, o, JSON_COMPACT));
+	buf_deinit(&b);
+	json_decref(o);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -73,6 +101,7 @@ int main(void)
 		cmocka_unit_test(a_slice_includes_nul_and_a_text_ends_there),
 		cmocka_unit_test(a_new_text_may_be_empty_and_must_be_utf8),
 		cmocka_unit_test(dumps_are_appended),
+		cmocka_unit_test(compact_dumps_equal_those_of_jansson),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,6 +2,8 @@
 /* HTTP over virtual time: incomplete requests, silent connections, clients that do not read, and shutdown. */
 #include "bed.h"
 
+#include "sim/slow_cpu.h"
+
 enum { CROWD = 1400 };
 #define REQUEST "GET /echo/a HTTP/1.1\r\nHost: x\r\n\r\n"
 
@@ -87,6 +89,27 @@ static void many_requests_share_the_loop(void **state)
 	assert_in_range(b->pages_of_a_turn_max, 1, 2);
 }
 
+static void slow_requests_of_many_connections_take_several_turns(void **state)
+{
+	struct bed *b = *state;
+	struct sim_client *callers[100];
+	struct slow_cpu cpu;
+	for (size_t i = 0; i < COUNT_OF(callers); i++) callers[i] = caller(b);
+	sim_run_for(b->sim, SECONDS(1));
+
+	slow_cpu_begin(&cpu, b->net.io);
+	sim_node_pause(b->node, MILLIS(100));
+	for (size_t i = 0; i < COUNT_OF(callers); i++) sim_client_send(callers[i], SLICE(REQUEST));
+	sim_run_for(b->sim, SECONDS(2));
+	slow_cpu_end(&cpu, b->net.io);
+
+	assert_in_range(b->pages_of_a_turn_max, 1, NET_TURN_INPUT_NS / MILLIS(1));
+	for (size_t i = 0; i < COUNT_OF(callers); i++) {
+		assert_true(slice_has_prefix(sim_client_received(callers[i]), SLICE("HTTP/1.1 200 OK")));
+		sim_client_free(callers[i]);
+	}
+}
+
 static void a_client_that_never_reads_is_closed(void **state)
 {
 	struct bed *b = *state;
@@ -139,6 +162,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(between_requests_there_is_more_time, setup, teardown),
 		cmocka_unit_test_setup_teardown(responses_wait_for_a_slow_reader, setup, teardown),
 		cmocka_unit_test_setup_teardown(many_requests_share_the_loop, setup, teardown),
+		cmocka_unit_test_setup_teardown(slow_requests_of_many_connections_take_several_turns, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_client_that_never_reads_is_closed, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_new_connection_replaces_the_oldest_on_a_full_port, setup, teardown),
 		cmocka_unit_test_setup_teardown(closing_ends_open_requests, setup, teardown),

@@ -1,5 +1,5 @@
 # The production side of struct io: real sockets on 127.0.0.1, real files in a directory of /tmp, real threads.
-foreach(part io uv_loop uv_spin uv_net uv_threads uv_disk uv_work)
+foreach(part io uv_loop uv_spin uv_net uv_buffers uv_threads uv_disk uv_work)
 	thebes_test(unit_io_${part} SOURCES test_${part}.c MODULES io base PRIVATE_OF io LIBS PkgConfig::UV Threads::Threads)
 endforeach()
 if(NOT CMAKE_CROSSCOMPILING) # under qemu, a program cannot start itself again

@@ -12,7 +12,7 @@ struct fake {
 
 static uint64_t fake_now(struct io *io) { return CONTAINER_OF(io, struct fake, io)->now_ns; }
 static void fake_wake(struct io *io) { CONTAINER_OF(io, struct fake, io)->wakes++; }
-static const struct io_ops fake_ops = { .now_ns = fake_now, .wake = fake_wake };
+static const struct io_ops fake_ops = { .now_ns = fake_now, .now_precise_ns = fake_now, .wake = fake_wake };
 
 struct thing {
 	struct io_timer timer;
@@ -125,6 +125,33 @@ static void a_timer_armed_by_a_timer_waits_for_the_next_round(void **state)
 	buf_deinit(&f.text);
 }
 
+static void slow_timer_fired(struct io_timer *t)
+{
+	CONTAINER_OF(t, struct thing, timer)->f->now_ns += IO_TURN_TIMERS_NS / 2;
+	timer_fired(t);
+}
+
+static void slow_timers_continue_in_the_next_round_in_their_order(void **state)
+{
+	(void)state;
+	static const char *const names[] = { "a", "b", "c", "d", "e" };
+	struct fake f;
+	struct thing x[COUNT_OF(names)];
+	things_make(&f, x, COUNT_OF(x), names);
+	x[0].repeat = 1;
+	for (size_t i = 0; i < COUNT_OF(x); i++) {
+		x[i].timer.fire = slow_timer_fired;
+		io_timer_start(&f.io, &x[i].timer, 0);
+	}
+	io_timers_fire(&f.io, f.now_ns);
+	CHECK_BUF(&f.text, "ab");
+	io_timers_fire(&f.io, f.now_ns);
+	CHECK_BUF(&f.text, "cd");
+	io_timers_fire(&f.io, f.now_ns);
+	CHECK_BUF(&f.text, "ea");
+	buf_deinit(&f.text);
+}
+
 static void a_turn_ends_with_tasks_then_hooks_until_quiet(void **state)
 {
 	(void)state;
@@ -209,6 +236,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(timers_fire_in_order_of_deadline_then_of_arming),
 		cmocka_unit_test(a_timer_armed_by_a_timer_waits_for_the_next_round),
+		cmocka_unit_test(slow_timers_continue_in_the_next_round_in_their_order),
 		cmocka_unit_test(a_turn_ends_with_tasks_then_hooks_until_quiet),
 		cmocka_unit_test(a_hook_may_remove_itself_and_the_next),
 		cmocka_unit_test(a_wake_up_is_requested_only_outside_a_turn),

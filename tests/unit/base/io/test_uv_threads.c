@@ -81,10 +81,15 @@ static enum err filter_encode(void *f, struct slice bytes)
 static void filter_finish(void *f) { buf_append_str(&((struct filter *)f)->out, "bye"); }
 static size_t filter_take(void *f, uint8_t *to, size_t n) { return move_swapped(&((struct filter *)f)->out, to, n); }
 static void filter_trim(void *f) { (void)f; }
+static const void *filter_queue_key(const void *f)
+{
+	(void)f;
+	return "one queue";
+}
 static void side_on_handshake(void *owner) { event(owner, 'h'); }
 
 static const struct io_filter_ops filter_ops = { filter_feed, filter_handshake, filter_decode, filter_encode,
-	filter_finish, filter_take, filter_trim, side_on_handshake };
+	filter_finish, filter_take, filter_trim, side_on_handshake, filter_queue_key };
 
 /* ---- the owner ---- */
 
@@ -289,6 +294,31 @@ static void a_slow_handshake_does_not_hold_the_loop(void **state)
 	side_close(&other);
 }
 
+/* The input is there before the filters start, and the thread is busy until all have their mail. */
+static void the_newest_handshake_is_next(void **state)
+{
+	struct side slow, older, newer;
+	sem_t entered, gate;
+	assert_true(sem_init(&entered, 0, 0) == 0 && sem_init(&gate, 0, 0) == 0);
+	struct side *sides[] = { &slow, &older, &newer };
+	for (size_t i = 0; i < COUNT_OF(sides); i++) {
+		side_open(sides[i], *state);
+		sides[i]->filter = (struct filter) { .entered = &entered, .gate = &gate };
+		filter_feed(&sides[i]->filter, (const uint8_t *)"!", 1);
+		io_stream_filter(sides[i]->stream, &filter_ops, &sides[i]->filter);
+		uv_threads_turn_end(uv_io_of(*state)->threads);
+		if (i == 0) assert_int_equal(sem_wait(&entered), 0);
+	}
+
+	for (int i = 0; i < 2; i++) assert_true(sem_post(&gate) == 0 && sem_wait(&entered) == 0);
+	char byte;
+	const bool is_newer_answered = recv(newer.peer, &byte, 1, MSG_DONTWAIT) == 1;
+	assert_int_equal(sem_post(&gate), 0);
+	assert_true(is_newer_answered);
+	peer_expect(&older, "YES");
+	for (size_t i = 0; i < COUNT_OF(sides); i++) side_close(sides[i]);
+}
+
 static int setup(void **state)
 {
 	struct io *io;
@@ -313,6 +343,7 @@ int main(void)
 			a_filter_gets_what_was_read_ahead_and_follows_plain_output, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_failed_handshake_is_answered_and_delivers_nothing, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_slow_handshake_does_not_hold_the_loop, setup, teardown),
+		cmocka_unit_test_setup_teardown(the_newest_handshake_is_next, setup, teardown),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

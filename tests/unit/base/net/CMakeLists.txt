@@ -5,3 +5,4 @@ thebes_test(unit_net_tls SOURCES test_tls.c MODULES net LIBS thebes_sim PkgConfi
 target_compile_definitions(unit_net_tls PRIVATE CERTS="${CMAKE_SOURCE_DIR}/tests/wire/certs")
 thebes_test(unit_net_outbound SOURCES test_outbound.c MODULES net)
 thebes_test(unit_net_peer_hosts SOURCES test_peer_hosts.c MODULES net)
+thebes_test(unit_net_fair_queue SOURCES test_fair_queue.c MODULES net)

@@ -9,6 +9,7 @@
 #include "sim/sim.h"
 #include "thebes/net.h"
 #include "tls.h"
+#include "tls_session.h"
 
 enum { PORT = 4222 };
 
@@ -541,6 +542,115 @@ static void invalid_contexts_are_refused(void **state)
 	buf_deinit(&why);
 }
 
+/* ---- a reconnect storm ---- */
+
+enum { STORM_COUNT = 200, STORM_ROUTE = STORM_COUNT / 2 };
+
+struct storm_conn {
+	struct conn conn;
+	struct storm *storm;
+	struct sim_client *line;
+	unsigned rank; /* of its handshake, from 1 */
+};
+
+struct storm {
+	struct bed *bed;
+	struct listener listener;
+	struct tls_context *route_context;
+	struct storm_conn at[STORM_COUNT];
+	unsigned count, served_count;
+	bool has_begun;
+};
+
+static size_t storm_on_data(struct conn *c, const uint8_t *p, size_t n)
+{
+	const struct storm *x = CONTAINER_OF(c, struct storm_conn, conn)->storm;
+	(void)p;
+	(void)n;
+	if (x->has_begun) conn_secure(c, c == &x->at[STORM_ROUTE].conn ? x->route_context : x->bed->context);
+	return 0;
+}
+
+/* The input is invalid, so each conn ends with the first step of its handshake. */
+static void storm_on_end(struct conn *c, enum conn_end why)
+{
+	struct storm_conn *s = CONTAINER_OF(c, struct storm_conn, conn);
+	assert_int_equal(why, CONN_END_TLS);
+	s->rank = ++s->storm->served_count;
+}
+
+static void storm_on_closed(struct conn *c) { (void)c; }
+
+static void storm_on_accept(struct listener *l, struct io_stream *stream)
+{
+	static const struct conn_ops ops = {
+		.on_data = storm_on_data, .on_end = storm_on_end, .on_closed = storm_on_closed
+	};
+	struct storm *x = CONTAINER_OF(l, struct storm, listener);
+	x->at[x->count].storm = x;
+	conn_open(&x->at[x->count++].conn, &x->bed->net, stream, &ops, &x->bed->memory);
+}
+
+static void in_a_storm_the_newest_handshake_is_next_and_listeners_take_turns(void **state)
+{
+	struct bed *b = *state;
+	struct storm *x = NEW(struct storm);
+	struct buf why = { 0 };
+	enum tls_part part;
+	x->bed = b;
+	x->listener = (struct listener) { .on_accept = storm_on_accept, .what = "storm" };
+	assert_int_equal(context_of("server", "server-key", NULL, &x->route_context, &part, &why), OK);
+	assert_int_equal(listener_open(&x->listener, &b->net, "0.0.0.0", PORT + 1), OK);
+	for (unsigned i = 0; i < STORM_COUNT; i++) {
+		x->at[i].line = sim_client_new(b->sim, sim_node_host(b->node), PORT + 1);
+		sim_run_for(b->sim, MILLIS(50));
+		sim_client_send(x->at[i].line, SLICE("this is no ClientHello"));
+	}
+	sim_run_for(b->sim, SECONDS(1));
+
+	x->has_begun = true;
+	for (unsigned i = 0; i < STORM_COUNT; i++) {
+		conn_hold(&x->at[i].conn);
+		conn_resume(&x->at[i].conn);
+	}
+	sim_run_for(b->sim, SECONDS(1));
+
+	const struct storm_conn *early = &x->at[STORM_COUNT / 4], *last = &x->at[STORM_COUNT - 1];
+	assert_int_equal(x->served_count, STORM_COUNT);
+	assert_int_equal(x->at[0].rank, 1);
+	assert_true(last->rank < early->rank);
+	assert_int_equal(x->at[STORM_ROUTE].rank, last->rank + 1);
+
+	for (unsigned i = 0; i < STORM_COUNT; i++) sim_client_free(x->at[i].line);
+	listener_close(&x->listener);
+	sim_run_for(b->sim, SECONDS(1));
+	tls_context_unref(x->route_context);
+	buf_deinit(&why);
+	mem_free(x);
+}
+
+static bool has_sent_answer(void *arg) { return sim_client_received(((struct bed *)arg)->line).n > 0; }
+
+static void expect_no_wait_after_the_signature(struct bed *b, int version)
+{
+	assert_int_equal(SSL_set_max_proto_version(b->ssl, version), 1);
+	assert_non_null(session_queue_key(b->conn.tls));
+	peer_step(b);
+	assert_true(sim_run_until(b->sim, has_sent_answer, b, SECONDS(5)));
+	assert_false(conn_is_secure(&b->conn));
+	assert_null(session_queue_key(b->conn.tls));
+}
+
+static void a_signed_handshake_of_1_2_does_not_wait(void **state)
+{
+	expect_no_wait_after_the_signature(*state, TLS1_2_VERSION);
+}
+
+static void a_signed_handshake_of_1_3_does_not_wait(void **state)
+{
+	expect_no_wait_after_the_signature(*state, TLS1_3_VERSION);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -561,6 +671,10 @@ int main(void)
 		cmocka_unit_test_setup_teardown(a_resumed_session_has_a_verified_chain, setup_verifying, teardown),
 		cmocka_unit_test_setup_teardown(
 			lines_about_refusals_are_limited_for_each_kind_of_peer, setup_verifying, teardown),
+		cmocka_unit_test_setup_teardown(
+			in_a_storm_the_newest_handshake_is_next_and_listeners_take_turns, setup, teardown),
+		cmocka_unit_test_setup_teardown(a_signed_handshake_of_1_2_does_not_wait, setup, teardown),
+		cmocka_unit_test_setup_teardown(a_signed_handshake_of_1_3_does_not_wait, setup, teardown),
 		cmocka_unit_test(invalid_contexts_are_refused),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

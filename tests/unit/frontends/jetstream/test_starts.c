@@ -4,8 +4,8 @@
 #include "thebes/consumer.h"
 
 /* NOLINTBEGIN(bugprone-reserved-identifier): the linker names them */
-void __wrap_consumers_each(const struct consumers *c, consumer_each_fn *each, void *arg);
-void __real_consumers_each(const struct consumers *c, consumer_each_fn *each, void *arg);
+struct sorted_array __wrap_consumers_in_order(const struct consumers *c);
+struct sorted_array __real_consumers_in_order(const struct consumers *c);
 /* NOLINTEND(bugprone-reserved-identifier) */
 
 /* After a restart the time of the first message must be read from disk. The first request waits for it. */
@@ -61,10 +61,10 @@ static void purge_may_go_beyond_the_end(void **state)
 }
 
 static unsigned looks; /* calls that visit all consumers */
-void __wrap_consumers_each(const struct consumers *c, consumer_each_fn *each, void *arg)
+struct sorted_array __wrap_consumers_in_order(const struct consumers *c)
 {
 	looks++;
-	__real_consumers_each(c, each, arg);
+	return __real_consumers_in_order(c);
 }
 
 /* Each consumer reads from disk to count its messages. The list must not visit all consumers again for each of them. */

@@ -2,6 +2,7 @@
 /* Limits for the effect of one session on others: throttled producers, slow consumers, long turns, and memory. */
 #include "session_fixture.h"
 
+#include "sim/slow_cpu.h"
 #include "thebes/congestion.h"
 
 /* ---- consumers that are too slow ---- */
@@ -654,6 +655,30 @@ static void memory_is_released(void **state)
 	assert_int_equal(last_reason(b), CLOSE_CLIENT);
 }
 
+static void slow_input_of_many_clients_takes_several_turns(void **state)
+{
+	struct bed *b = *state;
+	struct sim_client *crowd[90];
+	struct slow_cpu cpu;
+	for (size_t i = 0; i < COUNT_OF(crowd); i++) {
+		join_quietly(b, 0);
+		crowd[i] = b->peer[0];
+	}
+
+	slow_cpu_begin(&cpu, b->io);
+	b->work_most = b->work_sum = 0;
+	sim_node_pause(b->node, MILLIS(100));
+	for (size_t i = 0; i < COUNT_OF(crowd); i++) sim_client_send(crowd[i], SLICE("PUB a 0\r\n\r\nPING\r\n"));
+	for (size_t i = 0; i < COUNT_OF(crowd); i++) {
+		b->peer[0] = crowd[i];
+		hear(b, 0, "PONG\r\n");
+	}
+	slow_cpu_end(&cpu, b->io);
+
+	assert_in_range(b->work_most, 1, b->work_sum / 4);
+	for (size_t i = 0; i + 1 < COUNT_OF(crowd); i++) sim_client_free(crowd[i]);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -685,6 +710,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(a_queue_that_others_keep_full_starves_no_client, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_wait_ends_with_its_queue_or_its_connection, setup, teardown),
 		cmocka_unit_test_setup_teardown(accounts_share_a_congested_queue_equally, setup, teardown),
+		cmocka_unit_test_setup_teardown(slow_input_of_many_clients_takes_several_turns, setup, teardown),
 		cmocka_unit_test_setup_teardown(memory_is_released, setup, teardown),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -226,7 +226,7 @@ static void make_within(struct bed *b, int64_t limit, struct slice config, struc
 	(void)bed_begin(b);
 	b->config.name = name;
 	b->config.max_consumers = -1;
-	consumers_limit(&b->set, limit, limit, limit);
+	consumers_limit(&b->set, limit, limit, limit, limit);
 	*r = (struct consumer_req) { .done = not_made };
 	consumers_create(&b->set, CONSUMER_VIA_NAMED, SLICE("T"), SLICE_NULL, config, r);
 }

@@ -170,7 +170,7 @@ static void later_messages_do_not_join_a_gap_at_the_end(void **state)
 	fixture_end(&f);
 }
 
-static void entry_append(struct buf *to, uint64_t index)
+static void made_entry_append(struct buf *to, uint64_t index)
 {
 	struct buf body = { 0 };
 	struct entry_head h = {
@@ -192,7 +192,7 @@ static unsigned repair(struct indexed_owner *o, uint64_t from)
 		struct log_span span = log_repair_span(g, from);
 		struct buf entries = { 0 };
 		for (uint64_t index = span.first; index <= span.last; index++) {
-			entry_append(&entries, index);
+			made_entry_append(&entries, index);
 			if (log_repair_can_end_at(g, index, entries.n)) span.last = index;
 		}
 		assert_true(entries.n < 2 * g->log->options.segment_bytes_max);

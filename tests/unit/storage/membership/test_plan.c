@@ -65,7 +65,7 @@ static struct plan_stream *bench_add(struct bench *b, unsigned count, uint16_t p
 	for (; count > 0; count--) {
 		struct plan_stream *s = &b->streams[b->count++];
 		s->need = bench_need(b, "A", "");
-		s->need.stored_bytes = bytes;
+		s->need.stored_bytes = s->copied_bytes = bytes;
 		stream_settle(s, placed, leader);
 	}
 	return &b->streams[b->count - 1];
@@ -105,7 +105,8 @@ static void bench_settle(struct bench *b)
 {
 	for (unsigned round = 0;; round++) {
 		struct plan plan = bench_plan(b);
-		assert_true(round < ROUNDS_MAX && plan.copying_count <= b->options.replica_moves_max);
+		assert_true(round < ROUNDS_MAX && plan.copying_parts < (b->options.replica_moves_max + 1) * MOVE_PARTS);
+		assert_true(b->options.small_bytes || plan.copying_count <= b->options.replica_moves_max);
 		if (plan.action_count == 0) break;
 		for (const struct plan_action *a = plan.actions; a < plan.actions + plan.action_count; a++) {
 			struct plan_stream *s = &b->streams[a->stream];
@@ -214,6 +215,43 @@ static void leaders_become_even_with_the_fewest_moves(void **state)
 	bench_settle(b);
 	for (int i = 0; i < 3; i++) assert_int_equal(b->cluster.nodes[i].leader_count, 100);
 	assert_true(b->leader_moves == 100 && b->replica_moves == 0);
+	mem_free(b);
+}
+
+static void small_replicas_share_a_move(void **state)
+{
+	static const struct {
+		unsigned empty_count;
+		uint64_t other_bytes;
+		unsigned moved_count;
+	} cases[] = { { 200, 0, 2 * MOVE_PARTS }, { 0, 99, 16 }, { 0, 800, 2 }, { 0, 5000, 2 }, { 1, 5000, 1 + 2 } };
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		struct bench *b = bench_new(4, NULL, "");
+		b->options.small_bytes = 800;
+		b->options.leader_moves_max = 0;
+		b->cluster.nodes[0].is_drained = true;
+		if (cases[i].empty_count) bench_add(b, cases[i].empty_count, 7, 1, 0);
+		bench_add(b, 100, 7, 1, cases[i].other_bytes);
+		const struct plan first = bench_plan(b);
+		assert_int_equal(first.action_count, cases[i].moved_count);
+
+		for (unsigned k = 0; k < first.action_count; k++) b->streams[first.actions[k].stream].placed = 0x0e;
+		assert_int_equal(bench_plan(b).action_count, 0); /* while they are being copied */
+		mem_free(b);
+	}
+}
+
+static void many_moves_in_a_plan_do_not_overshoot(void **state)
+{
+	struct bench *b = bench_new(5, NULL, "");
+	(void)state;
+	b->options.small_bytes = 800;
+	bench_add(b, 300, 7, 0, 0);
+	assert_int_equal(bench_plan(b).copying_count, 2 * MOVE_PARTS);
+	bench_settle(b);
+	for (int i = 0; i < 5; i++) assert_int_equal(b->cluster.nodes[i].replica_count, 180);
+	assert_int_equal(b->replica_moves, 2 * 180);
 	mem_free(b);
 }
 
@@ -380,6 +418,85 @@ static void every_cluster_comes_to_rest(void **state)
 #undef BELOW
 }
 
+/* A letter is a node in that zone, a capital one is drained, and `-` has no zone. */
+static struct bench *bench_of_zones(const char *zones)
+{
+	char texts[PLAN_NODES_MAX][4] = { { 0 } };
+	const char *tags[PLAN_NODES_MAX] = { 0 };
+	const unsigned count = (unsigned)strlen(zones);
+	for (unsigned i = 0; i < count; i++) {
+		if (zones[i] != '-') memcpy(texts[i], (const char[]) { 'z', ':', zones[i] }, 3);
+		tags[i] = texts[i];
+	}
+
+	struct bench *b = bench_new(count, tags, "z:");
+	for (unsigned i = 0; i < count; i++) b->cluster.nodes[i].is_drained = zones[i] >= 'A' && zones[i] <= 'Z';
+	return b;
+}
+
+static void voters_are_spread_over_zones(void **state)
+{
+	static const struct {
+		const char *zones, *voters;
+		uint16_t absent;
+	} cases[] = {
+		{ "----", "vvv.", 0 },
+		{ "-------", "v.vvvv.", 1 << 1 },
+		{ "aaaaaa", "vvvvv.", 0 },
+		{ "aaabbb", "vvvvv.", 0 },
+		{ "aabc", "v.vv", 0 },
+		{ "aab-", "v.vv", 0 },
+		{ "aaabc", "v..vv", 0 },
+		{ "aaa--", "vvvvv", 0 },
+		{ "aaabb-", "vv.vvv", 0 },
+		{ "--aabbc", "..vvvvv", 0 },
+		{ "aaabcde", "v..vvvv", 0 },
+		{ "Aaabbbccc", ".vvvv.v..", 0 },
+		{ "aabbc", "v.v.v", 1 << 1 },
+		{ "aaabbbc", "vvvvv..", 1 << 6 },
+		{ "aaaaabbbbbccccc", "vv...vv...v....", 0 },
+	};
+	(void)state;
+	for (size_t k = 0; k < COUNT_OF(cases); k++) {
+		struct bench *b = bench_of_zones(cases[k].zones);
+		char voters[PLAN_NODES_MAX + 1] = { 0 };
+		for (int i = 0; cases[k].zones[i]; i++)
+			if (nodes_have(cases[k].absent, i)) b->cluster.nodes[i].state = PLAN_ABSENT;
+		const uint16_t chosen = plan_voters(&b->cluster);
+		for (int i = 0; cases[k].zones[i]; i++) voters[i] = nodes_have(chosen, i) ? 'v' : '.';
+		assert_string_equal(voters, cases[k].voters);
+		mem_free(b);
+	}
+}
+
+/* Tries all sizes of up to four zones, with the nodes of each zone in a row. */
+static void with_three_zones_none_has_half_of_the_votes(void **state)
+{
+	(void)state;
+	for (unsigned sizes = 0; sizes < 1 << 16; sizes++) {
+		char zones[64] = { 0 };
+		unsigned count = 0, zone_count = 0;
+		for (unsigned zone = 0; zone < 4; zone++) {
+			const unsigned size = sizes >> 4 * zone & 15;
+			memset(zones + count, (int)('a' + zone), size);
+			count += size;
+			zone_count += size > 0;
+		}
+		if (count < 3 || count > PLAN_NODES_MAX) continue;
+
+		struct bench *b = bench_of_zones(zones);
+		const uint16_t voters = plan_voters(&b->cluster);
+		unsigned votes[4] = { 0 }, most = 0;
+		for (int i = 0; zones[i]; i++)
+			if (nodes_have(voters, i) && ++votes[zones[i] - 'a'] > most) most++;
+		assert_true(nodes_count(voters) == 3 || nodes_count(voters) == 5);
+		assert_int_equal(2 * most < nodes_count(voters), zone_count >= 3);
+		assert_int_equal(plan_critical_zone(&b->cluster, voters) == 0, zone_count >= 3);
+		assert_int_equal(plan_zone_count(&b->cluster), zone_count);
+		mem_free(b);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -387,6 +504,8 @@ int main(void)
 		cmocka_unit_test(new_streams_follow_zones_space_and_reservations),
 		cmocka_unit_test(a_node_of_unknown_zone_is_chosen_last),
 		cmocka_unit_test(leaders_become_even_with_the_fewest_moves),
+		cmocka_unit_test(small_replicas_share_a_move),
+		cmocka_unit_test(many_moves_in_a_plan_do_not_overshoot),
 		cmocka_unit_test(small_held_or_recent_imbalances_stay),
 		cmocka_unit_test(a_new_node_gets_its_share_unless_another_is_down),
 		cmocka_unit_test(moves_in_progress_count_and_a_stalled_one_returns),
@@ -396,6 +515,8 @@ int main(void)
 		cmocka_unit_test(replicas_leave_a_shared_zone_and_the_machines_of_others),
 		cmocka_unit_test(a_crowded_node_gives_replicas_and_gets_none_back),
 		cmocka_unit_test(every_cluster_comes_to_rest),
+		cmocka_unit_test(voters_are_spread_over_zones),
+		cmocka_unit_test(with_three_zones_none_has_half_of_the_votes),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -343,6 +343,26 @@ static void test_quiesced_group_keeps_no_snapshot(void **state)
 	shut(&x);
 }
 
+static void test_small_snapshot_does_not_wait_for_large_ones(void **state)
+{
+	enum { PLACES = 4, SMALL_PLACES = 28 };
+	struct scene x;
+	(void)state;
+	open(&x, &small, true, 300);
+	struct raft_groups *groups = &x.leader->groups;
+	groups->snapshot_send_count = PLACES; /* as if other groups had them */
+	groups->small_snapshot_send_count = SMALL_PLACES;
+	fixture_start(&x.f, x.late->index);
+	assert_false(fixture_until(&x.f, fixture_all_applied, 5000));
+
+	groups->small_snapshot_send_count--;
+	assert_true(fixture_until(&x.f, fixture_all_applied, 20000));
+	assert_int_equal(groups->snapshot_send_count, PLACES);
+	assert_int_equal(groups->small_snapshot_send_count, SMALL_PLACES - 1);
+	groups->snapshot_send_count = groups->small_snapshot_send_count = 0;
+	shut(&x);
+}
+
 /* A worker loads the new state. Meanwhile the owner has the old one and can be read; then it has the new one at
  * once. */
 static struct {
@@ -624,6 +644,7 @@ int main(void)
 		cmocka_unit_test(test_state_that_fits_nowhere_waits_for_disk_space),
 		cmocka_unit_test(test_leader_waits_for_a_commit_in_proportion_to_the_state),
 		cmocka_unit_test(test_quiesced_group_keeps_no_snapshot),
+		cmocka_unit_test(test_small_snapshot_does_not_wait_for_large_ones),
 		cmocka_unit_test(test_install_loads_apart),
 		cmocka_unit_test(test_install_closed_while_loading),
 		cmocka_unit_test(test_install_interrupted),

@@ -1,11 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "check.h"
 
+#include <lz4.h>
+
 #include "compress.h"
 
+/* Returns a record as versions up to 0.6.0 wrote it. */
 static struct record compressed_of(struct slice payload, struct buf *out)
 {
-	assert_true(payload_compress(payload, out));
+	const int most = LZ4_compressBound((int)payload.n);
+	buf_append_le32(out, (uint32_t)payload.n);
+	out->n += (size_t)LZ4_compress_default(
+		(const char *)payload.p, (char *)buf_reserve(out, (size_t)most), (int)payload.n, most);
 	return (struct record) { .flags = RECORD_COMPRESSED, .payload = buf_slice(out) };
 }
 
@@ -27,22 +33,6 @@ static void round_trip(void **state)
 		mem_free(to);
 	}
 	buf_deinit(&text);
-	buf_deinit(&out);
-}
-
-static void what_does_not_shrink_stays(void **state)
-{
-	uint8_t noise[4096];
-	struct buf out = { 0 };
-	struct prng r;
-	(void)state;
-	prng_init(&r, 1);
-	for (size_t i = 0; i < sizeof noise; i++) noise[i] = (uint8_t)prng_next(&r);
-	assert_false(payload_compress(slice_of(noise, sizeof noise), &out));
-	assert_false(payload_compress(SLICE("aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"), &out));
-	assert_int_equal(out.n, 0);
-	struct record plain = { .payload = slice_of(noise, 10) };
-	assert_int_equal(payload_bytes(&plain), 10);
 	buf_deinit(&out);
 }
 
@@ -71,7 +61,6 @@ static void damage_is_refused(void **state)
 
 int main(void)
 {
-	const struct CMUnitTest tests[] = { cmocka_unit_test(round_trip), cmocka_unit_test(what_does_not_shrink_stays),
-		cmocka_unit_test(damage_is_refused) };
+	const struct CMUnitTest tests[] = { cmocka_unit_test(round_trip), cmocka_unit_test(damage_is_refused) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

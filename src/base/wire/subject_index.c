@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "subject_index.h"
+#include "thebes/subject_index.h"
 
 #include "thebes/wire.h"
 
@@ -81,37 +81,42 @@ void subject_index_remove(struct subject_index *index, struct indexed_subject **
 	}
 }
 
-struct overlap_search {
-	struct slice pattern;
-	const void *except;
-};
-
-/* Searches the node and the branches below it that the tokens of the pattern from `at` on can reach. */
-static void *subject_node_overlap(const struct subject_node *node, const struct overlap_search *q, size_t at)
+static bool overlap_search_may_visit(struct overlap_search *q)
 {
-	LIST_EACH (link, &node->subjects) {
-		const struct indexed_subject *s = CONTAINER_OF(link, struct indexed_subject, link);
-		if (s->owner != q->except && subject_overlaps(slice_of(s->pattern, s->pattern_bytes), q->pattern))
-			return s->owner;
-	}
-	struct slice token;
-	size_t next = at;
-	if (!subject_next(q->pattern, &next, &token)) return NULL;
-	const struct subject_node *child;
-	void *found = NULL;
-	bool is_rest = slice_eq(token, SLICE(">"));
-	if (is_rest || slice_eq(token, SLICE("*"))) {
-		for (size_t i = 0; !found && (child = map_next(&node->children, &i)) != NULL;)
-			found = subject_node_overlap(child, q, is_rest ? at : next);
-		return found;
-	}
-	const struct slice tokens[] = { token, SLICE("*"), SLICE(">") };
-	for (size_t i = 0; !found && i < COUNT_OF(tokens); i++)
-		if ((child = map_get(&node->children, tokens[i])) != NULL) found = subject_node_overlap(child, q, next);
-	return found;
+	return ++q->visit_count <= q->visits_max || q->visits_max == 0;
 }
 
-void *subject_index_overlap(const struct subject_index *index, struct slice pattern, const void *except)
+/* Searches the node and the branches below it that the tokens of the pattern from `at` on can reach. */
+static bool subject_node_search(const struct subject_node *node, struct overlap_search *q, size_t at)
 {
-	return index->root ? subject_node_overlap(index->root, &(struct overlap_search) { pattern, except }, 0) : NULL;
+	if (!overlap_search_may_visit(q)) return false;
+	LIST_EACH (link, &node->subjects) {
+		const struct indexed_subject *s = CONTAINER_OF(link, struct indexed_subject, link);
+		if (!overlap_search_may_visit(q)) return false;
+		if (subject_overlaps(slice_of(s->pattern, s->pattern_bytes), q->pattern) && !q->each(q->arg, s->owner))
+			return false;
+	}
+
+	struct slice token;
+	size_t next = at;
+	if (!subject_next(q->pattern, &next, &token)) return true;
+
+	const struct subject_node *child;
+	const bool is_rest = slice_eq(token, SLICE(">"));
+	if (is_rest || slice_eq(token, SLICE("*"))) {
+		for (size_t i = 0; (child = map_next(&node->children, &i)) != NULL;)
+			if (!subject_node_search(child, q, is_rest ? at : next)) return false;
+		return true;
+	}
+
+	const struct slice tokens[] = { token, SLICE("*"), SLICE(">") };
+	for (size_t i = 0; i < COUNT_OF(tokens); i++)
+		if ((child = map_get(&node->children, tokens[i])) != NULL && !subject_node_search(child, q, next))
+			return false;
+	return true;
+}
+
+bool subject_index_search(const struct subject_index *index, struct overlap_search *q)
+{
+	return !index->root || subject_node_search(index->root, q, 0);
 }

@@ -3,6 +3,7 @@
  * wrapped, so that the test controls their results. */
 #include "check.h"
 
+#include "claims.h"
 #include "delivery/deliver.h"
 #include "delivery/delivery.h"
 #include "delivery/lifecycle.h"
@@ -142,6 +143,7 @@ static struct consumer *consumers_begin(struct bed *b, struct consumers *consume
 	list_init(&consumers->dirty);
 	list_init(&consumers->creates);
 	list_init(&consumers->handed_over);
+	claims_init(consumers);
 	interest_init(consumers, 1);
 	assert_true(consumer_config_parse_stored(&config, SLICE("{\"name\":\"C\",\"ack_policy\":\"explicit\"}")));
 	struct consumer *c = consumer_make(consumers, 1);
@@ -154,6 +156,7 @@ static void consumers_end(struct consumers *consumers)
 	consumer_stream_ops.lead(consumers, false);
 	while (!list_is_empty(&consumers->by_id))
 		consumer_free(CONTAINER_OF(consumers->by_id.next, struct consumer, link_by_id));
+	claims_deinit(consumers);
 	map_deinit(&consumers->by_name);
 	interest_deinit(consumers);
 	mem_free(consumers->deleted);

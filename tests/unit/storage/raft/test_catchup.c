@@ -350,7 +350,10 @@ static void test_small_snapshot_does_not_wait_for_large_ones(void **state)
 	(void)state;
 	open(&x, &small, true, 300);
 	struct raft_groups *groups = &x.leader->groups;
-	groups->snapshot_send_count = PLACES; /* as if other groups had them */
+	/* The leader has begun one for the absent follower. */
+	assert_int_equal(groups->snapshot_send_count, 1);
+	snapshot_send_stop(follower_find(x.leader->chain.group, replica_id(x.late)));
+	groups->snapshot_send_count += PLACES; /* as if other groups had them */
 	groups->small_snapshot_send_count = SMALL_PLACES;
 	fixture_start(&x.f, x.late->index);
 	assert_false(fixture_until(&x.f, fixture_all_applied, 5000));

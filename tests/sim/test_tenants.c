@@ -366,25 +366,31 @@ static void on_ordered_job(struct peer_call *call, const struct wire_op *op)
 }
 
 /* A connection publishes a job after each ten core messages. Its subscriber gets no job before those messages. */
-static void expect_jobs_to_follow_frames(struct bed *b, unsigned publisher_node, unsigned subscriber_node)
+static void expect_jobs_to_follow_frames_into(struct bed *b, unsigned publisher_node, unsigned subscriber_node,
+	const char *account, const char *frame_subject, const char *job_subject)
 {
 	enum { JOB_COUNT = 20 };
 	struct sequence frames = { 0 }, jobs = { 0 };
 	struct peer *publisher = connect_as(b, publisher_node, "bulk");
-	struct peer *subscriber = connect_as(b, subscriber_node, "bulk");
+	struct peer *subscriber = connect_as(b, subscriber_node, account);
 	struct peer_call *pushed = peer_subscribe(subscriber, SLICE("pushed"), NEVER_NS, on_ordered_job);
 	pushed->a = &jobs;
 	pushed->b = &frames;
-	follow(b, subscriber, "frames", &frames);
-	add_consumer(b, connect_as(b, LEADER, "bulk"), "p", "\"ack_policy\":\"none\",\"deliver_subject\":\"pushed\"");
+	follow(b, subscriber, frame_subject, &frames);
+	add_consumer(b, connect_as(b, LEADER, account), "p", "\"ack_policy\":\"none\",\"deliver_subject\":\"pushed\"");
 
 	bed_limit_links(b, MBIT_8);
 	for (unsigned i = 0; i < JOB_COUNT; i++) {
-		publish_numbered(publisher, "frames", i * 10, 10, FRAME_BYTES);
-		publish_numbered(publisher, "jobs", i, 1, 8);
+		publish_numbered(publisher, frame_subject, i * 10, 10, FRAME_BYTES);
+		publish_numbered(publisher, job_subject, i, 1, 8);
 	}
 	expect_sequence(b, &jobs, JOB_COUNT);
 	expect_sequence(b, &frames, JOB_COUNT * 10);
+}
+
+static void expect_jobs_to_follow_frames(struct bed *b, unsigned publisher_node, unsigned subscriber_node)
+{
+	expect_jobs_to_follow_frames_into(b, publisher_node, subscriber_node, "bulk", "frames", "jobs");
 }
 
 static void a_relayed_publish_follows_the_core_messages_of_its_connection(void **state)
@@ -403,6 +409,15 @@ static void a_gateway_keeps_the_order_of_a_connection(void **state)
 {
 	boot_gateways(*state);
 	expect_jobs_to_follow_frames(*state, 1, 0);
+}
+
+static void a_delivery_follows_the_core_messages_of_its_publisher_in_another_account(void **state)
+{
+	struct bed *b = *state;
+	boot_cluster(b, "");
+	(void)bed_request(b, connect_as(b, LEADER, "shop"), "$JS.API.STREAM.UPDATE.jobs",
+		"{\"name\":\"jobs\",\"num_replicas\":3,\"subjects\":[\"in.jobs\"]}");
+	expect_jobs_to_follow_frames_into(b, LEADER, FOLLOWER, "shop", "in.frames", "in.jobs");
 }
 
 static void a_request_follows_the_core_messages_of_its_connection(void **state)
@@ -450,6 +465,7 @@ int main(void)
 		CASE(other_traffic_passes_a_burst_on_a_gateway),
 		CASE(a_relayed_publish_follows_the_core_messages_of_its_connection),
 		CASE(a_delivery_follows_the_core_messages_of_its_publisher),
+		CASE(a_delivery_follows_the_core_messages_of_its_publisher_in_another_account),
 		CASE(a_gateway_keeps_the_order_of_a_connection),
 		CASE(a_request_follows_the_core_messages_of_its_connection),
 		CASE(a_connection_keeps_its_order_across_an_import),

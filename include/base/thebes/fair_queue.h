@@ -50,6 +50,7 @@ struct fair_queue {
 	struct lane_owner server;
 	struct heap accounts;  /* of struct lane_account (owned), by the bytes that they have been served */
 	struct list all;       /* the same */
+	struct list barriers;  /* of struct lane_barrier (owned) */
 	uint64_t served_bytes; /* by the account that was last, before its frame; a new one starts near it */
 	uint64_t seed, last_number;
 	size_t frame_count, stream_lane_bytes;
@@ -66,9 +67,9 @@ bool fair_queue_add(struct fair_queue *fq, const struct lane_label *label, struc
 	unsigned count);
 void fair_queue_send_next(struct fair_queue *fq); /* a frame must be waiting */
 void fair_queue_send_all(struct fair_queue *fq);  /* for a link that closes after its output */
-/* A stream of this node stores a message of the sender. Later frames of LANE_STORED may be copies of it, so they follow
- * the sender's core messages on every link. */
-void fair_queue_note_stored(struct lane_owner *owner, uint64_t sender);
+/* A stream of `owner` on this node stores a message of the sender, whose account is `publisher`. Later frames of
+ * LANE_STORED may be copies of it, so they follow the sender's core messages on every link. */
+void fair_queue_note_stored(const struct lane_owner *owner, struct lane_owner *publisher, uint64_t sender);
 
 /* Returns the queue for which the sender of such frames should wait, or NULL. Valid until the next frame is sent. */
 struct congestion *fair_queue_congestion(struct fair_queue *fq, const struct lane_label *label);

@@ -18,6 +18,7 @@ struct lane_tally {
 	uint64_t key;
 	size_t bytes;
 	uint64_t last_number;
+	uint64_t imported_number; /* of a sender: its last core message that enters another account */
 	int64_t sent_bytes;
 	const struct fair_queue *queue; /* borrowed */
 	struct congestion congestion;   /* used for a stream */
@@ -29,7 +30,7 @@ struct lane_frame {
 	struct lane_owner *after;           /* borrowed, or NULL */
 	struct lane_tally *sender, *stream; /* borrowed, or NULL */
 	uint32_t bytes;
-	bool is_after_all;
+	bool is_after_all, has_barrier;
 };
 
 struct lane_block {
@@ -58,6 +59,16 @@ struct lane_account {
 	uint64_t interest_number;  /* of the last frame of LANE_INTEREST */
 	uint64_t stored_number;    /* frames of LANE_STORED must not overtake the core lane up to this one */
 	int64_t core_credit_bytes; /* by how much the stream lane is ahead since both have frames */
+};
+
+/* A stream has stored a message from another account, whose connection has frames in the core lane. A copy of a stored
+ * message follows those frames only if one subscriber can receive both, because the wait delays the stream's account. */
+struct lane_barrier {
+	struct list link;               /* in fair_queue.barriers */
+	const struct lane_owner *owner; /* borrowed: of the stream */
+	struct lane_account *publisher; /* borrowed */
+	uint64_t number;                /* the last frame to precede copies that enter the publisher's account */
+	uint64_t imported_number;       /* the same for all other copies */
 };
 
 /* ---- limits ---- */
@@ -201,6 +212,51 @@ static void lane_pop(struct lane *lane)
 	mem_free(b);
 }
 
+/* ---- barriers ---- */
+
+static struct lane_barrier *lane_barrier_get(struct lane_account *publisher, const struct lane_owner *owner)
+{
+	LIST_EACH (at, &publisher->queue->barriers) {
+		struct lane_barrier *b = CONTAINER_OF(at, struct lane_barrier, link);
+		if (b->owner == owner && b->publisher == publisher) return b;
+	}
+
+	struct lane_barrier *b = NEW(struct lane_barrier);
+	*b = (struct lane_barrier) { .owner = owner, .publisher = publisher };
+	list_push_back(&publisher->queue->barriers, &b->link);
+	return b;
+}
+
+static void lane_barriers_free(const struct lane_account *publisher)
+{
+	LIST_EACH_SAFE (at, &publisher->queue->barriers) {
+		struct lane_barrier *b = CONTAINER_OF(at, struct lane_barrier, link);
+		if (b->publisher != publisher) continue;
+		list_remove(at);
+		mem_free(b);
+	}
+}
+
+/* Returns another account whose first core frame has to precede a copy of a message that `a` has stored, or NULL. The copy
+ * has `number`, and enters the account `entered` if that is not NULL. */
+static struct lane_account *lane_barriers_find_publisher(
+	const struct lane_account *a, const struct lane_owner *entered, uint64_t number)
+{
+	LIST_EACH (at, &a->queue->barriers) {
+		const struct lane_barrier *b = CONTAINER_OF(at, struct lane_barrier, link);
+		const struct lane_frame *first = b->owner == a->owner ? lane_first(&b->publisher->core) : NULL;
+		if (!first || first->number > number) continue;
+		if (first->number <= (entered == b->publisher->owner ? b->number : b->imported_number))
+			return b->publisher;
+	}
+	return NULL;
+}
+
+static bool lane_label_has_barrier(const struct lane_account *a, const struct lane_label *label)
+{
+	return label->kind == LANE_STORED && lane_barriers_find_publisher(a, label->after, UINT64_MAX);
+}
+
 /* ---- accounts ---- */
 
 static struct lane_account *lane_account_find(struct fair_queue *fq, const struct lane_owner *owner)
@@ -240,6 +296,7 @@ static void lane_account_free(struct lane_account *a)
 	*at = a->next;
 	list_remove(&a->link);
 	heap_remove(&a->queue->accounts, &a->turn);
+	lane_barriers_free(a);
 
 	congestion_deinit(&a->stream.congestion);
 	congestion_deinit(&a->core.congestion);
@@ -249,11 +306,11 @@ static void lane_account_free(struct lane_account *a)
 	mem_free(a);
 }
 
-/* A frame that must not overtake one in the core lane joins that lane. Interest has no sender, and never does. */
+/* A frame that must not overtake one in a core lane joins the core lane. Interest has no sender, and never does. */
 static struct lane *lane_for(struct lane_account *a, const struct lane_label *label)
 {
 	const struct lane_frame *oldest = lane_first(&a->core);
-	if (label->kind == LANE_CORE) return &a->core;
+	if (label->kind == LANE_CORE || lane_label_has_barrier(a, label)) return &a->core;
 	if (label->kind == LANE_INTEREST || !oldest) return &a->stream;
 	if (label->kind == LANE_STORED && oldest->number <= a->stored_number) return &a->core;
 	return tally_find(&a->senders, label->sender) ? &a->core : &a->stream;
@@ -268,6 +325,7 @@ void fair_queue_init(struct fair_queue *fq, const struct fair_queue_ops *ops, st
 	*fq = (struct fair_queue) { .ops = ops, .conn = conn, .served_bytes = HEAD_START_BYTES, .seed = seed };
 	mem_quota_init(&fq->memory, memory, 0);
 	list_init(&fq->all);
+	list_init(&fq->barriers);
 }
 
 void fair_queue_clear(struct fair_queue *fq)
@@ -296,8 +354,12 @@ bool fair_queue_add(struct fair_queue *fq, const struct lane_label *label, struc
 	*f = (struct lane_frame) { .number = ++fq->last_number,
 		.after = label->after,
 		.bytes = (uint32_t)bytes,
-		.is_after_all = label->is_after_all };
-	if (lane == &a->core) f->sender = tally_add(fq, &a->senders, label->sender, size);
+		.is_after_all = label->is_after_all,
+		.has_barrier = lane_label_has_barrier(a, label) };
+	if (lane == &a->core) {
+		f->sender = tally_add(fq, &a->senders, label->sender, size);
+		if (label->kind == LANE_CORE && label->after) f->sender->imported_number = f->number;
+	}
 	if (label->stream) f->stream = tally_add(fq, &lane->streams, label->stream, size);
 	if (label->kind == LANE_INTEREST) a->interest_number = f->number;
 
@@ -313,11 +375,19 @@ bool fair_queue_add(struct fair_queue *fq, const struct lane_label *label, struc
 	return lane == &a->stream;
 }
 
-void fair_queue_note_stored(struct lane_owner *owner, uint64_t sender)
+void fair_queue_note_stored(const struct lane_owner *owner, struct lane_owner *publisher, uint64_t sender)
 {
-	for (struct lane_account *a = owner->first; a; a = a->next) {
+	for (struct lane_account *a = publisher->first; a; a = a->next) {
 		const struct lane_tally *t = tally_find(&a->senders, sender);
-		if (t) a->stored_number = u64_max(a->stored_number, t->last_number);
+		if (!t) continue;
+		if (owner == publisher) {
+			a->stored_number = u64_max(a->stored_number, t->last_number);
+			continue;
+		}
+
+		struct lane_barrier *b = lane_barrier_get(a, owner);
+		b->number = u64_max(b->number, t->last_number);
+		b->imported_number = u64_max(b->imported_number, t->imported_number);
 	}
 }
 
@@ -343,10 +413,22 @@ static bool lane_account_precedes(const struct lane_account *a, const struct lan
 	return first && first->number <= a->interest_number && first->number < f->number;
 }
 
-/* Returns a lane whose first frame has to precede `f`, or NULL. */
-static struct lane *fair_queue_find_earlier(struct fair_queue *fq, const struct lane_frame *f)
+/* The core lane must have a frame. */
+static struct lane *lane_account_oldest_lane(struct lane_account *a)
 {
-	struct lane_account *a = f->after ? lane_account_find(fq, f->after) : NULL;
+	const struct lane_frame *stream = lane_first(&a->stream);
+	return stream && stream->number < lane_first(&a->core)->number ? &a->stream : &a->core;
+}
+
+/* Returns a lane whose first frame has to precede that of `lane`, or NULL. */
+static struct lane *fair_queue_find_earlier(struct fair_queue *fq, const struct lane *lane)
+{
+	const struct lane_frame *f = lane_first(lane);
+	struct lane_account *a =
+		f->has_barrier ? lane_barriers_find_publisher(lane->account, f->after, f->number) : NULL;
+	if (a) return lane_account_oldest_lane(a);
+
+	a = f->after ? lane_account_find(fq, f->after) : NULL;
 	if (lane_account_precedes(a, f)) return &a->stream;
 	if (!f->is_after_all) return NULL;
 
@@ -372,7 +454,7 @@ void fair_queue_send_next(struct fair_queue *fq)
 	ASSERT(fq->bytes > 0);
 	struct lane_account *payer = fair_queue_next_account(fq);
 	struct lane *lane = lane_account_choose(payer);
-	for (struct lane *earlier; (earlier = fair_queue_find_earlier(fq, lane_first(lane))) != NULL;) lane = earlier;
+	for (struct lane *earlier; (earlier = fair_queue_find_earlier(fq, lane)) != NULL;) lane = earlier;
 
 	const struct lane_frame *f = lane_first(lane);
 	const struct slice frame = slice_of(f + 1, f->bytes);

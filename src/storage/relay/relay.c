@@ -3,6 +3,7 @@
 #include "envelope.h"
 #include "thebes/auth_accounts.h"
 #include "thebes/congestion.h"
+#include "thebes/fair_queue.h"
 
 #define RETRY_NS MILLIS(10)
 /* A route takes this much even when it is stalled, and otherwise this much more than core messages can fill. */
@@ -429,6 +430,14 @@ struct congestion *relay_send(struct relay *relay, const struct relay_msg *m, ui
 	return g && g->held_bytes >= HELD_BYTES_SLOW ? &g->congestion : NULL;
 }
 
+/* This node has become the leader while it held the message. */
+static void relay_deliver_held(struct relay *relay, const struct relay_msg *m)
+{
+	const struct account *account = m->kind == RELAY_PUBLISH ? auth_account(relay->auth, m->account) : NULL;
+	if (account && m->lane.owner) fair_queue_note_stored(&account->lanes, m->lane.owner, m->lane.sender);
+	relay_deliver(relay, m);
+}
+
 /* Returns false if the oldest held message has to wait longer. */
 static bool relay_release_first(struct relay *relay, struct relay_group *g)
 {
@@ -452,7 +461,7 @@ static bool relay_release_first(struct relay *relay, struct relay_group *g)
 	held_remove(relay, h);
 	m.term = g->own_term;
 	if (is_valid && is_local)
-		relay_deliver(relay, &m);
+		relay_deliver_held(relay, &m);
 	else if (is_valid && !is_sent)
 		relay_refuse(relay, &m, has_route ? RELAY_CONGESTED : RELAY_NO_LEADER);
 	mem_free(h);

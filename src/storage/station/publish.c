@@ -519,8 +519,9 @@ __attribute__((cold)) static bool copy_leaves_to_others(const struct station *s,
 static inline void station_hand_over(struct station *s, const struct msg *m, struct reply_to to)
 {
 	const struct relay *relay = s->stations->relay;
-	if (s->account->lanes.first && (!relay || relay_is_local(relay, s->group)))
-		fair_queue_note_stored(&s->account->lanes, msg_source(m).connection);
+	struct lane_owner *publisher = &(m->crossed_from.account ? m->crossed_from.account : s->account)->lanes;
+	if (publisher->first && (!relay || relay_is_local(relay, s->group)))
+		fair_queue_note_stored(&s->account->lanes, publisher, msg_source(m).connection);
 
 	if (s->has_lineage && m->from)
 		station_publish_with_producer(s, m, to);

@@ -121,9 +121,9 @@ static void a_delivery_follows_the_core_messages_of_its_publisher(void **state)
 {
 	struct link *l = *state;
 	add_burst(l, label_of(l, 0, 1, LANE_CORE), 10);
-	fair_queue_note_stored(&l->owners[0], 2);
+	fair_queue_note_stored(&l->owners[0], &l->owners[0], 2);
 	const unsigned of_other = add(l, label_of(l, 0, 0, LANE_STORED), 100);
-	fair_queue_note_stored(&l->owners[0], 1);
+	fair_queue_note_stored(&l->owners[0], &l->owners[0], 1);
 	const unsigned puback = add(l, label_of(l, 0, 0, LANE_STREAM), 100);
 	const unsigned of_own = add(l, label_of(l, 0, 0, LANE_STORED), 100);
 	const unsigned status = add(l, label_of(l, 0, 0, LANE_STREAM), 100);
@@ -132,6 +132,33 @@ static void a_delivery_follows_the_core_messages_of_its_publisher(void **state)
 	assert_in_range(l->places[puback], 1, 3);
 	assert_int_equal(l->places[of_own], 13);
 	assert_int_equal(l->places[status], 14);
+}
+
+static void a_delivery_follows_the_burst_of_an_importer_that_its_subscriber_can_receive(void **state)
+{
+	enum { EXPORTER, IMPORTER, BURST_COUNT = 10 };
+	static const struct {
+		bool is_burst_imported, is_delivery_imported, follows;
+	} cases[] = { { false, false, false }, { false, true, true }, { true, false, true } };
+	struct link *l = *state;
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		struct lane_label burst = label_of(l, IMPORTER, 1, LANE_CORE),
+				  copy = label_of(l, EXPORTER, 0, LANE_STORED);
+		if (cases[i].is_burst_imported) burst.after = &l->owners[EXPORTER];
+		if (cases[i].is_delivery_imported) copy.after = &l->owners[IMPORTER];
+		const unsigned start = l->sent_count;
+
+		add_burst(l, burst, BURST_COUNT);
+		fair_queue_note_stored(&l->owners[EXPORTER], &l->owners[IMPORTER], 1);
+		const unsigned delivery = add(l, copy, 100);
+		const unsigned request = add(l, label_of(l, EXPORTER, 2, LANE_STREAM), 100);
+		add_burst(l, burst, BURST_COUNT);
+		fair_queue_send_all(&l->queue);
+
+		const unsigned first = cases[i].follows ? BURST_COUNT + 1 : 1;
+		assert_in_range(l->places[delivery] - start, first, first + 2);
+		assert_in_range(l->places[request] - start, 1, 3);
+	}
 }
 
 static bool must_precede(const struct lane_label *earlier, const struct lane_label *later)
@@ -155,7 +182,7 @@ static void random_traffic_keeps_every_promised_order(void **state)
 		label.after = dice[4] < 64 ? &l->owners[dice[4] % OWNERS] : NULL;
 		label.is_after_all = dice[4] > 250;
 		(void)add(l, label, 4 + (size_t)dice[5] * dice[5]);
-		if (dice[6] < 8) fair_queue_note_stored(label.owner, label.sender);
+		if (dice[6] < 8) fair_queue_note_stored(&l->owners[dice[6] % OWNERS], label.owner, label.sender);
 		for (unsigned i = dice[7] < 16 ? dice[7] * 2 : 0; i > 0 && l->queue.bytes; i--)
 			fair_queue_send_next(&l->queue);
 	}
@@ -250,6 +277,7 @@ int main(void)
 		CASE(accounts_share_by_bytes_even_if_one_keeps_returning),
 		CASE(stream_traffic_passes_only_the_burst_of_another_sender),
 		CASE(a_delivery_follows_the_core_messages_of_its_publisher),
+		CASE(a_delivery_follows_the_burst_of_an_importer_that_its_subscriber_can_receive),
 		CASE(random_traffic_keeps_every_promised_order),
 		CASE(only_the_lane_of_a_burst_is_congested),
 		CASE(an_upload_congests_only_its_own_stream),

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #define SURVEY_WAIT_NS SECONDS(3)
+enum { FULL_SURVEYS_MAX = 2 };
 
 /* ---- the answer of this node ---- */
 
@@ -80,12 +81,34 @@ static bool replica_report_add(void *arg, const struct catalogue_stream *row)
 }
 
 /* A group that the catalogue of this node does not list yet may be the best replica. */
-static void unopened_reports_add(const struct membership *m, struct buf *answer)
+static void unopened_report_add(const struct membership *m, struct log_group *lg, struct buf *answer)
 {
+	if (!lg || raft_group_find(m->groups, log_group_id(lg)) || raft_is_vacant(lg)) return;
+	replica_report_encode(answer,
+		&(struct replica_report) { .group = log_group_id(lg), .flags = REPLICA_BUSY | REPLICA_UNOPENED });
+}
+
+static void all_reports_add(struct reporting *to)
+{
+	const struct membership *m = to->membership;
+	(void)replica_report_add(to, NULL);
+	catalogue_each(m->catalogue, replica_report_add, to);
 	for (struct log_group *lg = log_group_after(m->log, 0); lg; lg = log_group_after(m->log, log_group_id(lg)))
-		if (!raft_group_find(m->groups, log_group_id(lg)) && !raft_is_vacant(lg))
-			replica_report_encode(answer, &(struct replica_report) { .group = log_group_id(lg),
-							      .flags = REPLICA_BUSY | REPLICA_UNOPENED });
+		unopened_report_add(m, lg, to->answer);
+}
+
+/* The catalogue has no index by group, so it is searched only if no station leads to the row. */
+static void group_report_append(struct reporting *to)
+{
+	const struct membership *m = to->membership;
+	const struct station *s = stations_find_group(m->stations, to->group);
+	const struct catalogue_stream *row =
+		s ? catalogue_find(m->catalogue, station_account(s)->name, station_stream_name(s)) : NULL;
+	if (row && row->group == to->group)
+		(void)replica_report_add(to, row);
+	else if (raft_group_find(m->groups, to->group))
+		catalogue_each(m->catalogue, replica_report_add, to);
+	unopened_report_add(m, log_group_find(m->log, to->group), to->answer);
 }
 
 static bool names_contain(struct slice names, struct slice name)
@@ -114,9 +137,7 @@ static void survey_answer_make(const struct membership *m, const struct relay_ms
 	survey_text_encode(answer, offline);
 	survey_text_encode(answer, buf_slice(&removed));
 	buf_deinit(&removed);
-	(void)replica_report_add(&to, NULL);
-	catalogue_each(m->catalogue, replica_report_add, &to);
-	unopened_reports_add(m, answer);
+	(to.group ? group_report_append : all_reports_add)(&to);
 }
 
 void survey_on_question(struct membership *m, const struct relay_msg *in)
@@ -148,12 +169,32 @@ static void survey_free(struct survey *s)
 	mem_free(s);
 }
 
+/* Returns the oldest survey that waits, if there is room for it. */
+static struct survey *surveys_find_next(const struct membership *m)
+{
+	unsigned running_count = 0;
+	LIST_EACH (at, &m->surveys) {
+		struct survey *s = CONTAINER_OF(at, struct survey, inquiry.link);
+		if (s->group) continue;
+		if (s->state == SURVEY_WAITING) return s; /* they start in their order */
+		if (++running_count == FULL_SURVEYS_MAX) break;
+	}
+	return NULL;
+}
+
 static void survey_end(struct survey *s, enum err e)
 {
+	struct membership *m = s->membership;
 	struct operator_req *req = s->req;
 	struct buf text = { 0 };
 	if (e == OK) e = s->conclude(s, &text);
 	survey_free(s);
+
+	struct survey *next = surveys_find_next(m);
+	if (next) {
+		next->state = SURVEY_NEXT;
+		inquiry_expect(&next->inquiry, 0, 0);
+	}
 	operator_answer(req, e, &text);
 }
 
@@ -185,10 +226,15 @@ static enum err survey_decode(struct survey *s)
 	return OK;
 }
 
+static void survey_send(struct survey *s);
+
 static void survey_inquiry_done(struct inquiry *q)
 {
 	struct survey *s = CONTAINER_OF(q, struct survey, inquiry);
-	survey_end(s, q->missing_count ? ERR_TIMEOUT : survey_decode(s));
+	if (s->state == SURVEY_NEXT)
+		survey_send(s);
+	else
+		survey_end(s, q->missing_count ? ERR_TIMEOUT : survey_decode(s));
 }
 
 void survey_on_answer(struct membership *m, const struct relay_msg *in)
@@ -204,17 +250,10 @@ void survey_on_answer(struct membership *m, const struct relay_msg *in)
 	}
 }
 
-static void survey_ask(
-	struct membership *m, survey_fn *conclude, uint64_t argument, uint64_t group, struct operator_req *req)
+static void survey_send(struct survey *s)
 {
-	struct survey *s = NEW(struct survey);
-	*s = (struct survey) { .membership = m,
-		.req = req,
-		.conclude = conclude,
-		.argument = argument,
-		.node_count = 1,
-		.nodes[0].id = m->self };
-	inquiry_open(&s->inquiry, m->io, &m->surveys, io_random_u64(m->io), survey_inquiry_done);
+	struct membership *m = s->membership;
+	s->state = SURVEY_SENT;
 	struct buf names = { 0 };
 	survey_text_encode(&names, slice_of_str(m->conf->server_name));
 	LIST_EACH (at, &m->peers->nodes) {
@@ -225,7 +264,7 @@ static void survey_ask(
 	}
 	const struct relay_msg question = { .kind = RELAY_MEMBERSHIP,
 		.what = MESSAGE_SURVEY_QUESTION,
-		.group = group,
+		.group = s->group,
 		.number = s->inquiry.number,
 		.payload = buf_slice(&names) };
 	for (unsigned i = 1; i < s->node_count; i++) (void)relay_send_to(m->relay, s->nodes[i].id, &question);
@@ -233,6 +272,21 @@ static void survey_ask(
 	buf_deinit(&names);
 	inquiry_expect(&s->inquiry, s->node_count, SURVEY_WAIT_NS);
 	inquiry_count_answer(&s->inquiry); /* of this node */
+}
+
+static void survey_ask(
+	struct membership *m, survey_fn *conclude, uint64_t argument, uint64_t group, struct operator_req *req)
+{
+	struct survey *s = NEW(struct survey);
+	*s = (struct survey) { .membership = m,
+		.req = req,
+		.conclude = conclude,
+		.argument = argument,
+		.group = group,
+		.node_count = 1,
+		.nodes[0].id = m->self };
+	inquiry_open(&s->inquiry, m->io, &m->surveys, io_random_u64(m->io), survey_inquiry_done);
+	if (group || surveys_find_next(m) == s) survey_send(s);
 }
 
 void survey_start(struct membership *m, survey_fn *conclude, uint64_t argument, struct operator_req *req)

@@ -26,6 +26,8 @@ struct survey {
 	struct slice offline; /* the name of a member that was not asked; empty: none */
 	struct buf removed;   /* the names of removed members that were not asked, as texts (survey_answer.h) */
 	/* private */
+	uint64_t group; /* 0: all */
+	enum { SURVEY_WAITING, SURVEY_NEXT, SURVEY_SENT } state;
 	unsigned node_count;
 	struct surveyed_node {
 		uint64_t id;
@@ -34,7 +36,8 @@ struct survey {
 	struct buf reports; /* of struct replica_report, by group */
 };
 
-/* Completes `req` with the result of `conclude`, or with ERR_TIMEOUT if a node does not answer. */
+/* Completes `req` with the result of `conclude`, or with ERR_TIMEOUT if a node does not answer. The answers
+ * describe every replica, so only a few such surveys run at a time, and further ones wait. */
 void survey_start(struct membership *m, survey_fn *conclude, uint64_t argument, struct operator_req *req);
 /* The same with questions about one stream. */
 void survey_start_for_group(struct membership *m, survey_fn *conclude, uint64_t group, struct operator_req *req);

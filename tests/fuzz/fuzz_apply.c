@@ -25,13 +25,13 @@ static bool operation_succeeds(struct apply_operation *op, json_t *answer)
 
 static void export_check(struct apply_operation *op)
 {
-	struct buf text = { 0 };
+	json_t *text = NULL;
 	for (size_t i = 0; i < op->entry_count; i++) {
 		struct apply_entry *e = op->entries[i];
 		apply_entry_found(e, json_incref(e->wanted), NULL);
 	}
-	apply_export(op, &text);
-	struct apply_operation *again = apply_new(buf_slice(&text), &op->options);
+	while (!text) text = apply_export_step(op);
+	struct apply_operation *again = apply_new(json_slice(text), &op->options);
 	ASSERT(!apply_has_problems(again) && again->entry_count == op->entry_count);
 	for (size_t i = 0; i < op->entry_count; i++) { /* an export names some defaults */
 		const struct apply_field *fields = apply_kinds[op->entries[i]->kind]->fields;
@@ -47,7 +47,7 @@ static void export_check(struct apply_operation *op)
 		json_decref(read);
 	}
 	operation_free(&again->operation);
-	buf_deinit(&text);
+	json_decref(text);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

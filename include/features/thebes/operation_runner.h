@@ -37,7 +37,9 @@ struct operation_runner {
 	unsigned call_count;
 	struct operation_call *large; /* borrowed: waits for the permit, or is in flight; NULL: none */
 	bool is_large_sent;
+	bool is_refused; /* it has waited too long for the permit, so all large calls fail */
 	struct permit permit;
+	struct io_timer patience; /* ends the wait for the permit */
 	struct fair_step step;
 	struct io_timer timer;
 };

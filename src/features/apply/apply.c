@@ -3,6 +3,7 @@
 #include "apply_internal.h"
 
 enum { ENTRIES_PER_STEP = 16, STATUS_DENIED = 403 };
+enum { SMALL_ENTRIES_MAX = 200 }; /* with more, the calls are large */
 
 const struct apply_kind *const apply_kinds[APPLY_KIND_COUNT] = { [APPLY_SCHEMA] = &apply_schemas,
 	[APPLY_TIER] = &apply_tiers,
@@ -53,10 +54,21 @@ struct apply_entry *apply_entry_of(
 static void entry_free(struct apply_entry *e)
 {
 	json_t *const owned[] = { e->wanted, e->current, e->server, e->references, e->secrets, e->lines, e->changed,
-		e->change, e->numbers, e->owner };
+		e->change, e->numbers, e->origins, e->owner };
 	for (size_t i = 0; i < COUNT_OF(owned); i++) json_decref(owned[i]);
 	mem_free(e->name);
 	mem_free(e);
+}
+
+void apply_drop_nested(struct apply_operation *op, size_t first)
+{
+	while (op->entry_count > first) {
+		struct apply_entry *e = op->entries[--op->entry_count];
+		ASSERT(apply_kind_is_nested(e->kind));
+		entry_free(e);
+	}
+	(void)json_object_clear(op->sections[APPLY_GROUP].index);
+	(void)json_object_clear(op->sections[APPLY_SCHEDULE].index);
 }
 
 void apply_entry_found(struct apply_entry *e, json_t *fields, json_t *server)
@@ -202,6 +214,7 @@ struct operation_call *apply_send(struct apply_operation *op, struct apply_entry
 	struct queued_call *c = NEW(struct queued_call);
 	va_list ap;
 	*c = (struct queued_call) { .call.body = body, .entry = e, .done = done };
+	c->call.is_large = op->is_export || op->entry_count + json_object_size(op->streams) > SMALL_ENTRIES_MAX;
 	va_start(ap, subject_format);
 	buf_vprintf(&c->call.subject, subject_format, ap);
 	va_end(ap);
@@ -294,12 +307,11 @@ static void apply_enter(struct apply_operation *op, enum apply_phase phase)
 	op->at = 0;
 }
 
-static void apply_end_export(struct apply_operation *op)
+static void apply_step_export(struct apply_operation *op)
 {
-	struct buf text = { 0 };
-	apply_export(op, &text);
-	json_field_set(op->result, "text", json_string(buf_str(&text)));
-	buf_deinit(&text);
+	json_t *text = apply_export_step(op);
+	if (!text) return;
+	json_field_set(op->result, "text", text);
 	apply_enter(op, APPLY_ENDED);
 }
 
@@ -307,8 +319,8 @@ static void apply_end_phase(struct apply_operation *op)
 {
 	if (op->phase == APPLY_COMPARING) apply_stations_check_subjects(op);
 	if (op->phase == APPLY_CHANGING) json_field_set(op->result, "applied", json_true());
-	if (op->phase == APPLY_READING && op->is_export) {
-		apply_end_export(op);
+	if (op->phase == APPLY_READING) {
+		apply_enter(op, op->is_export ? APPLY_EXPORTING : APPLY_COMPARING);
 	} else if (op->phase == APPLY_VERIFYING && apply_has_problems(op)) {
 		apply_enter(op, APPLY_ENDED);
 	} else {
@@ -330,8 +342,10 @@ static void entry_step(struct apply_operation *op, struct apply_entry *e)
 
 static void apply_step(struct apply_operation *op)
 {
-	if (op->phase <= APPLY_READING && apply_has_problems(op))
+	if (op->phase <= APPLY_EXPORTING && apply_has_problems(op))
 		apply_enter(op, APPLY_ENDED);
+	else if (op->phase == APPLY_EXPORTING)
+		apply_step_export(op);
 	else if (op->at == (op->phase == APPLY_LISTING ? APPLY_KIND_COUNT : op->entry_count))
 		apply_end_phase(op);
 	else if (op->phase != APPLY_LISTING)
@@ -387,6 +401,7 @@ static void apply_free(struct operation *base)
 {
 	struct apply_operation *op = apply_of(base);
 	apply_drop_calls(op);
+	apply_writer_free(op->writer);
 	for (size_t i = 0; i < op->entry_count; i++) entry_free(op->entries[i]);
 	for (size_t i = 0; i < APPLY_KIND_COUNT; i++) json_decref(op->sections[i].index);
 	mem_free(op->entries);

@@ -101,7 +101,13 @@ struct apply_entry {
 	json_t *lines;      /* of each field in the file */
 	json_t *changed;    /* a row of the plan for each field that differs, by its key */
 	json_t *change;     /* its row in the plan */
+	json_t *origins;    /* of a station on the server: its fields about a mirror or sources; may be NULL */
 	json_t *owner;      /* {user, problem} if the object cannot run with the rights of its owner */
+	struct {            /* of a station on the server */
+		json_int_t message_count;
+		unsigned partition_count, expected_count;
+		bool has_more_limits, may_have_groups, may_have_schedules;
+	} found;
 	unsigned line;
 	unsigned group_count;   /* that the file gives the station */
 	unsigned rank;          /* orders the changes of one kind */
@@ -138,7 +144,8 @@ extern const struct apply_kind *const apply_kinds[APPLY_KIND_COUNT];
 void apply_stations_check_subjects(struct apply_operation *op);
 apply_entry_fn apply_owner_need; /* the user in `run_as` */
 void apply_owner_warn(
-	struct apply_operation *op, const struct apply_entry *e, json_t *answer); /* if its login expires */
+	struct apply_operation *op, const struct apply_entry *e, json_t *answer);  /* if its login expires */
+void apply_station_read_nested(struct apply_operation *op, struct apply_entry *e); /* does nothing a second time */
 void apply_groups_read(struct apply_operation *op, struct apply_entry *station);
 void apply_schedules_read(struct apply_operation *op, struct apply_entry *station);
 bool apply_connector_accepts(
@@ -155,6 +162,7 @@ struct apply_operation {
 	enum apply_phase {
 		APPLY_LISTING,
 		APPLY_READING,
+		APPLY_EXPORTING, /* the last phase of an export */
 		APPLY_COMPARING,
 		APPLY_VERIFYING,
 		APPLY_PLANNED,
@@ -171,18 +179,20 @@ struct apply_operation {
 		size_t wanted_count;
 	} sections[APPLY_KIND_COUNT];
 
-	bool lists_all_stations; /* the file has the section `stations`, and not only `queues` */
-	json_t *streams;         /* owned: the subjects of each stream that is no partition */
-	unsigned node_count;     /* 0: unknown */
-	struct list calls;       /* the first one is sent */
-	size_t text_bytes;       /* against APPLY_TEXT_BYTES_MAX */
-	json_t *result;          /* owned */
+	bool lists_all_stations;     /* the file has the section `stations`, and not only `queues` */
+	json_t *streams;             /* owned: the subjects of each stream that is no partition */
+	unsigned node_count;         /* 0: unknown */
+	struct list calls;           /* the first one is sent */
+	size_t text_bytes;           /* against APPLY_TEXT_BYTES_MAX */
+	json_t *result;              /* owned */
+	struct apply_writer *writer; /* owned: of an export; may be NULL */
 };
 
 struct apply_entry *apply_find(const struct apply_operation *op, enum apply_kind_id kind, const char *name);
 /* Finds or adds it. `station` is that of a nested kind, else NULL. */
 struct apply_entry *apply_entry_of(
 	struct apply_operation *op, enum apply_kind_id kind, struct apply_entry *station, const char *name);
+void apply_drop_nested(struct apply_operation *op, size_t first); /* frees the entries from this position on */
 /* Records the object as the server has it. `fields` is taken, `server` borrowed. */
 void apply_entry_found(struct apply_entry *e, json_t *fields, json_t *server);
 void apply_entry_print_name(struct buf *to, const struct apply_entry *e); /* "orders/billing" for a group */
@@ -221,7 +231,8 @@ void apply_version_added(struct apply_operation *op, struct apply_entry *functio
 /* ---- queues.c ---- */
 
 #define APPLY_QUEUES_SECTION "queues"
-void apply_queue_settle_group(struct apply_entry *e); /* gives the workers of a queue their job timeout */
+void apply_queue_settle_group(struct apply_entry *e);         /* gives the workers of a queue their job timeout */
+bool apply_station_may_be_queue(const struct apply_entry *e); /* on the server */
 /* Shortens the export of the station at this position, if it is a queue. Its groups must follow it. */
 void apply_queue_abbreviate(struct apply_operation *op, size_t at);
 
@@ -265,7 +276,9 @@ const char *apply_station_name_problem(const char *name);
 /* Returns false if `text` is no JSON, or means the same as YAML. Otherwise appends the YAML with its meaning. */
 bool apply_json_to_yaml(struct buf *to, struct slice text);
 void apply_parse(struct apply_operation *op, struct slice text);
-void apply_export(struct apply_operation *op, struct buf *to);
+/* Writes an object, or queues calls for it. Returns NULL, and after the last step the text, which the caller owns. */
+json_t *apply_export_step(struct apply_operation *op);
+void apply_writer_free(struct apply_writer *w);                            /* accepts NULL */
 const char *apply_type_of_file(enum apply_kind_id kind, const char *path); /* of a schema or function; may be NULL */
 
 #endif

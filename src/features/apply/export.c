@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes the objects of the server as a file. Names and fields have a fixed order, so equal servers give equal files. */
+/* Writes the objects of the server as a file. Names and fields have a fixed order, so equal servers give equal files.
+ *
+ * Each step writes one object. The groups and recurring jobs of a station are read when it is next, and freed after it.
+ * Only those of a possible queue are read beforehand, because they decide its section. */
 #include "apply_internal.h"
 
 #include <ctype.h>
@@ -8,10 +11,19 @@
 
 #include "thebes/station_settings.h"
 
-struct writer {
+struct apply_writer {
 	struct apply_operation *op;
 	yaml_emitter_t emitter;
-	json_t *variables; /* owned: the names that are taken */
+	struct buf text;
+	json_t *variables;  /* owned: the names that are taken */
+	size_t known_count; /* of the entries that were read beforehand; later ones belong to `station` */
+
+	enum apply_kind_id kind; /* of the section, in which op->at is the next entry */
+	bool is_in_queues, is_section_open;
+
+	struct apply_entry *station; /* borrowed: is being read or written; NULL: none */
+	enum apply_kind_id nested;   /* the kind that is being written of it */
+	size_t nested_at;
 };
 
 static int writer_append(void *to, unsigned char *bytes, size_t n)
@@ -21,13 +33,13 @@ static int writer_append(void *to, unsigned char *bytes, size_t n)
 }
 
 /* Only a lack of memory and invalid UTF-8 can fail, and all texts come from JSON. */
-static void writer_emit(struct writer *w, yaml_event_t *event, int is_made)
+static void writer_emit(struct apply_writer *w, yaml_event_t *event, int is_made)
 {
 	int is_emitted = is_made && yaml_emitter_emit(&w->emitter, event);
 	ASSERT(is_emitted);
 }
 
-static void writer_scalar(struct writer *w, const char *text, yaml_scalar_style_t style)
+static void writer_scalar(struct apply_writer *w, const char *text, yaml_scalar_style_t style)
 {
 	yaml_event_t event;
 	writer_emit(w, &event,
@@ -35,7 +47,7 @@ static void writer_scalar(struct writer *w, const char *text, yaml_scalar_style_
 }
 
 /* Quotes what other readers of YAML would not take as a text. */
-static void writer_text(struct writer *w, const char *text)
+static void writer_text(struct apply_writer *w, const char *text)
 {
 	static const char *const words[] = { "", "~", "null", "true", "false", "yes", "no", "on", "off", "y", "n", "<<",
 		"=" };
@@ -48,14 +60,14 @@ static void writer_text(struct writer *w, const char *text)
 				   : YAML_ANY_SCALAR_STYLE);
 }
 
-static void writer_begin(struct writer *w, const char *key /* may be NULL */, yaml_mapping_style_t style)
+static void writer_begin(struct apply_writer *w, const char *key /* may be NULL */, yaml_mapping_style_t style)
 {
 	yaml_event_t event;
 	if (key) writer_text(w, key);
 	writer_emit(w, &event, yaml_mapping_start_event_initialize(&event, NULL, NULL, 1, style));
 }
 
-static void writer_end(struct writer *w)
+static void writer_end(struct apply_writer *w)
 {
 	yaml_event_t event;
 	writer_emit(w, &event, yaml_mapping_end_event_initialize(&event));
@@ -63,7 +75,7 @@ static void writer_end(struct writer *w)
 
 /* ---- fields ---- */
 
-static void item_write(struct writer *w, const struct apply_field *f, json_t *value)
+static void item_write(struct apply_writer *w, const struct apply_field *f, json_t *value)
 {
 	struct buf text = { 0 };
 	apply_field_print(&text, f, value);
@@ -76,7 +88,7 @@ static void item_write(struct writer *w, const struct apply_field *f, json_t *va
 
 static int text_order(const void *a, const void *b) { return strcmp(*(const char *const *)a, *(const char *const *)b); }
 
-static void map_write(struct writer *w, const struct apply_field *f, json_t *map)
+static void map_write(struct apply_writer *w, const struct apply_field *f, json_t *map)
 {
 	const char **keys = mem_alloc((json_object_size(map) + 1) * sizeof *keys);
 	size_t count = 0;
@@ -92,7 +104,7 @@ static void map_write(struct writer *w, const struct apply_field *f, json_t *map
 	mem_free(keys);
 }
 
-static void list_write(struct writer *w, const struct apply_field *f, json_t *list)
+static void list_write(struct apply_writer *w, const struct apply_field *f, json_t *list)
 {
 	yaml_event_t event;
 	bool has_blanks = false;
@@ -107,7 +119,7 @@ static void list_write(struct writer *w, const struct apply_field *f, json_t *li
 }
 
 /* The users a-b and a_b must not share a variable, and so a password. */
-static void secret_write(struct writer *w, const struct apply_entry *e, const char *key)
+static void secret_write(struct apply_writer *w, const struct apply_entry *e, const char *key)
 {
 	struct buf name = { 0 };
 	buf_printf(&name, "%s_%s_%s", apply_kinds[e->kind]->word, e->name, key);
@@ -125,7 +137,7 @@ static void secret_write(struct writer *w, const struct apply_entry *e, const ch
 	buf_deinit(&name);
 }
 
-static void fields_write(struct writer *w, const struct apply_entry *e)
+static void fields_write(struct apply_writer *w, const struct apply_entry *e)
 {
 	for (const struct apply_field *f = apply_kinds[e->kind]->fields; f->key; f++) {
 		json_t *value = json_object_get(e->current, f->key);
@@ -155,42 +167,6 @@ static int export_entry_order(const void *left, const void *right)
 	return strcmp(a->name, b->name);
 }
 
-/* Writes the entries of a kind that follow the station at `at`. */
-static void nested_write(struct writer *w, size_t at, enum apply_kind_id kind)
-{
-	const struct apply_operation *op = w->op;
-	const struct apply_entry *station = op->entries[at];
-	writer_begin(w, apply_kinds[kind]->section, YAML_BLOCK_MAPPING_STYLE);
-	while (++at < op->entry_count && op->entries[at]->station == station) {
-		if (op->entries[at]->kind != kind || op->entries[at]->is_left_out) continue;
-		writer_begin(w, op->entries[at]->name, YAML_BLOCK_MAPPING_STYLE);
-		fields_write(w, op->entries[at]);
-		writer_end(w);
-	}
-	writer_end(w);
-}
-
-static void entry_write(struct writer *w, size_t at)
-{
-	const struct apply_entry *e = w->op->entries[at];
-	writer_begin(w, e->name, YAML_BLOCK_MAPPING_STYLE);
-	fields_write(w, e);
-	if (e->is_queue) fields_write(w, e->workers);
-	if (e->has_groups) nested_write(w, at, APPLY_GROUP);
-	if (e->has_schedules) nested_write(w, at, APPLY_SCHEDULE);
-	writer_end(w);
-}
-
-static void section_write(struct writer *w, enum apply_kind_id kind, bool of_queues)
-{
-	writer_begin(w, of_queues ? APPLY_QUEUES_SECTION : apply_kinds[kind]->section, YAML_BLOCK_MAPPING_STYLE);
-	for (size_t i = 0; i < w->op->entry_count; i++) {
-		const struct apply_entry *e = w->op->entries[i];
-		if (e->kind == kind && e->is_queue == of_queues && !e->is_left_out) entry_write(w, i);
-	}
-	writer_end(w);
-}
-
 /* Names the settings that an existing object would keep, also where they have their default. */
 static void entry_name_kept(struct apply_entry *e)
 {
@@ -203,15 +179,67 @@ static void entry_name_kept(struct apply_entry *e)
 	}
 }
 
-/* Returns true if the section `queues` has an entry. */
-static bool queues_abbreviate(struct apply_operation *op)
+static void entry_write(struct apply_writer *w, struct apply_entry *e)
 {
-	bool has_queues = false;
-	for (size_t i = 0; i < op->entry_count; i++) {
-		if (op->entries[i]->kind == APPLY_STATION) apply_queue_abbreviate(op, i);
-		has_queues |= op->entries[i]->is_queue;
+	writer_begin(w, e->name, YAML_BLOCK_MAPPING_STYLE);
+	if (!e->is_queue) entry_name_kept(e);
+	fields_write(w, e);
+	json_decref(e->current);
+	e->current = NULL;
+}
+
+static void entries_sort(struct apply_operation *op, size_t first)
+{
+	if (op->entry_count == first) return;
+	qsort(op->entries + first, op->entry_count - first, sizeof(struct apply_entry *), export_entry_order);
+}
+
+static bool station_has_nested(const struct apply_entry *station, enum apply_kind_id kind)
+{
+	return kind == APPLY_GROUP ? station->has_groups : station->has_schedules;
+}
+
+static void nested_begin(struct apply_writer *w, enum apply_kind_id kind)
+{
+	w->nested = kind;
+	if (station_has_nested(w->station, kind)) writer_begin(w, apply_kinds[kind]->section, YAML_BLOCK_MAPPING_STYLE);
+}
+
+static void station_begin(struct apply_writer *w)
+{
+	struct apply_operation *op = w->op;
+	entries_sort(op, w->known_count);
+	w->nested_at = op->entry_count > w->known_count ? w->known_count : op->at;
+
+	entry_write(w, w->station);
+	if (w->station->is_queue) {
+		entry_name_kept(w->station->workers);
+		fields_write(w, w->station->workers);
 	}
-	return has_queues;
+	nested_begin(w, APPLY_GROUP);
+}
+
+static void nested_step(struct apply_writer *w)
+{
+	struct apply_operation *op = w->op;
+	struct apply_entry *e = w->nested_at < op->entry_count ? op->entries[w->nested_at] : NULL;
+	const bool is_open = station_has_nested(w->station, w->nested);
+	if (e && e->station == w->station && e->kind == w->nested) {
+		w->nested_at++;
+		if (!is_open || e->is_left_out) return;
+		entry_write(w, e);
+		writer_end(w);
+		return;
+	}
+
+	if (is_open) writer_end(w);
+	if (w->nested == APPLY_GROUP) {
+		nested_begin(w, APPLY_SCHEDULE);
+		return;
+	}
+	writer_end(w);
+	apply_drop_nested(op, w->known_count);
+	w->station = NULL;
 }
 
 /* Without tags or quotas their section is left out. */
@@ -224,27 +252,114 @@ static bool section_is_exported(const struct apply_operation *op, enum apply_kin
 	return false;
 }
 
-void apply_export(struct apply_operation *op, struct buf *to)
+static void section_open(struct apply_writer *w)
 {
-	struct writer w = { .op = op, .variables = json_object() };
-	yaml_event_t event;
-	if (op->entry_count) qsort(op->entries, op->entry_count, sizeof(struct apply_entry *), export_entry_order);
-	for (size_t i = 0; i < op->entry_count; i++) entry_name_kept(op->entries[i]);
-	const bool has_queues = queues_abbreviate(op);
-	if (!yaml_emitter_initialize(&w.emitter)) mem_abort(sizeof w);
-	yaml_emitter_set_output(&w.emitter, writer_append, to);
-	yaml_emitter_set_unicode(&w.emitter, 1);
-	yaml_emitter_set_width(&w.emitter, -1);
-	writer_emit(&w, &event, yaml_stream_start_event_initialize(&event, YAML_UTF8_ENCODING));
-	writer_emit(&w, &event, yaml_document_start_event_initialize(&event, NULL, NULL, NULL, 1));
-	writer_begin(&w, NULL, YAML_BLOCK_MAPPING_STYLE);
-	for (enum apply_kind_id kind = 0; kind < APPLY_KIND_COUNT; kind++) {
-		if (kind == APPLY_STATION && has_queues) section_write(&w, kind, true);
-		if (section_is_exported(op, kind)) section_write(&w, kind, false);
+	if (w->is_section_open) return;
+	writer_begin(
+		w, w->is_in_queues ? APPLY_QUEUES_SECTION : apply_kinds[w->kind]->section, YAML_BLOCK_MAPPING_STYLE);
+	w->is_section_open = true;
+}
+
+/* The section `queues` precedes the stations, and is opened by its first entry. */
+static void section_enter(struct apply_writer *w, enum apply_kind_id kind, bool of_queues)
+{
+	if (w->is_section_open) writer_end(w);
+	w->kind = kind;
+	w->is_in_queues = of_queues;
+	w->is_section_open = false;
+	w->op->at = 0;
+	if (kind < APPLY_KIND_COUNT && !of_queues && section_is_exported(w->op, kind)) section_open(w);
+}
+
+/* Returns NULL at the end of the section. */
+static struct apply_entry *section_next(struct apply_writer *w)
+{
+	struct apply_operation *op = w->op;
+	while ((w->is_section_open || w->is_in_queues) && op->at < w->known_count) {
+		struct apply_entry *e = op->entries[op->at++];
+		if (e->kind != w->kind || e->is_left_out) continue;
+		if (w->is_in_queues ? e->is_queue || apply_station_may_be_queue(e) : !e->is_queue) return e;
 	}
-	writer_end(&w);
-	writer_emit(&w, &event, yaml_document_end_event_initialize(&event, 1));
-	writer_emit(&w, &event, yaml_stream_end_event_initialize(&event));
-	yaml_emitter_delete(&w.emitter);
-	json_decref(w.variables);
+	return NULL;
+}
+
+static void section_step(struct apply_writer *w)
+{
+	struct apply_entry *e = section_next(w);
+	if (!e) {
+		const enum apply_kind_id next = w->is_in_queues ? APPLY_STATION : w->kind + 1;
+		section_enter(w, next, next == APPLY_STATION && !w->is_in_queues);
+		return;
+	}
+	if (e->kind != APPLY_STATION) {
+		entry_write(w, e);
+		writer_end(w);
+		return;
+	}
+
+	if (w->is_in_queues) {
+		entry_name_kept(e);
+		apply_queue_abbreviate(w->op, w->op->at - 1);
+		if (!e->is_queue) return;
+		section_open(w);
+	}
+	w->station = e;
+	w->nested = APPLY_STATION;
+	apply_station_read_nested(w->op, e);
+}
+
+/* ---- the file ---- */
+
+static struct apply_writer *writer_new(struct apply_operation *op)
+{
+	struct apply_writer *w = NEW(struct apply_writer);
+	yaml_event_t event;
+	*w = (struct apply_writer) { .op = op, .variables = json_object(), .known_count = op->entry_count };
+	entries_sort(op, 0);
+
+	if (!yaml_emitter_initialize(&w->emitter)) mem_abort(sizeof *w);
+	yaml_emitter_set_output(&w->emitter, writer_append, &w->text);
+	yaml_emitter_set_unicode(&w->emitter, 1);
+	yaml_emitter_set_width(&w->emitter, -1);
+	writer_emit(w, &event, yaml_stream_start_event_initialize(&event, YAML_UTF8_ENCODING));
+	writer_emit(w, &event, yaml_document_start_event_initialize(&event, NULL, NULL, NULL, 1));
+	writer_begin(w, NULL, YAML_BLOCK_MAPPING_STYLE);
+	section_enter(w, 0, false);
+	return w;
+}
+
+static json_t *writer_finish(struct apply_writer *w)
+{
+	yaml_event_t event;
+	writer_end(w);
+	writer_emit(w, &event, yaml_document_end_event_initialize(&event, 1));
+	writer_emit(w, &event, yaml_stream_end_event_initialize(&event));
+	json_t *text = json_string_nocheck(buf_str(&w->text));
+	buf_deinit(&w->text);
+	return text;
+}
+
+json_t *apply_export_step(struct apply_operation *op)
+{
+	struct apply_writer *w = op->writer;
+	if (!w)
+		op->writer = writer_new(op);
+	else if (w->kind == APPLY_KIND_COUNT)
+		return writer_finish(w);
+	else if (!w->station)
+		section_step(w);
+	else if (w->nested == APPLY_STATION)
+		station_begin(w);
+	else
+		nested_step(w);
+	return NULL;
+}
+
+void apply_writer_free(struct apply_writer *w)
+{
+	if (!w) return;
+	yaml_emitter_delete(&w->emitter);
+	buf_deinit(&w->text);
+	json_decref(w->variables);
+	mem_free(w);
 }

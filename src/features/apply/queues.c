@@ -15,6 +15,11 @@ void apply_queue_settle_group(struct apply_entry *e)
 	json_field_set(e->wanted, "auto_renew", json_integer(timeout_ns));
 }
 
+bool apply_station_may_be_queue(const struct apply_entry *e)
+{
+	return json_field_is(e->current, "retention", "ack") && json_get_flag(e->current, "by_name");
+}
+
 void apply_queue_abbreviate(struct apply_operation *op, size_t at)
 {
 	static const char *const implied[] = { "retention", "needs_group", "by_name" };

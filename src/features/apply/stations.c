@@ -128,11 +128,44 @@ static void station_take_source_owner(struct apply_entry *e, json_t *source)
 			e, json_get_slice(source, SOURCE_DENIED_OWNER_KEY), json_get_text(source, "error.description"));
 }
 
-/* e->server has the fields of each partition by its number, the origins, and sums. */
+static void station_take_origins(struct apply_entry *e, json_t *info)
+{
+	json_t *mirror = json_get_field(info, "config.mirror"), *sources = json_get_field(info, "config.sources");
+	if (!e->origins && (mirror || json_array_size(sources))) e->origins = json_object();
+	if (mirror) fields_add_origin(e->origins, mirror, true);
+	for (size_t i = 0; i < json_array_size(sources); i++)
+		fields_add_origin(e->origins, json_array_get(sources, i), false);
+
+	station_take_source_owner(e, json_get_field(info, "mirror"));
+	for (size_t i = 0; i < json_array_size(json_get_field(info, "sources")); i++)
+		station_take_source_owner(e, json_array_get(json_get_field(info, "sources"), i));
+}
+
+/* Only for a station of the file does e->server keep the fields of each partition, by its number. */
+static void station_count_partition(struct apply_entry *e, unsigned partition, json_t *fields, json_t *info)
+{
+	if (e->wanted) {
+		struct buf number = { 0 };
+		buf_append_u64(&number, partition);
+		if (!e->server) e->server = json_object();
+		json_field_set(e->server, buf_str(&number), json_copy(fields));
+		buf_deinit(&number);
+	}
+	e->found.partition_count = e->wanted ? (unsigned)json_object_size(e->server) : e->found.partition_count + 1;
+
+	const bool lacks_leader = json_get_field(info, "cluster") && !json_get_field(info, "cluster.leader");
+	const uint64_t declared = partition == 1 ? partition_count_of_json(json_object_get(info, "config")) : 0;
+	e->found.expected_count = (unsigned)u64_max(e->found.expected_count, u64_max(partition, declared));
+	e->found.message_count += json_get_number(info, "state.messages");
+	e->found.may_have_groups |= lacks_leader || json_get_number(info, "state.consumer_count");
+	e->found.may_have_schedules |= partition == 1 && (lacks_leader || json_get_number(info, "state.recurring"));
+}
+
+/* The first partition stands for the station; without it, the one that is listed first. */
 static void station_take(struct apply_operation *op, json_t *info)
 {
-	json_t *config = json_object_get(info, "config"), *sources = json_object_get(config, "sources");
-	struct buf name = { 0 }, number = { 0 };
+	json_t *config = json_object_get(info, "config");
+	struct buf name = { 0 };
 	unsigned partition;
 	bool has_more_limits = false;
 	station_name_external(&name, slice_of_str(json_get_text(config, "name")), &partition);
@@ -145,40 +178,24 @@ static void station_take(struct apply_operation *op, json_t *info)
 		return;
 	}
 	struct apply_entry *e = apply_entry_of(op, APPLY_STATION, NULL, buf_str(&name));
-	if (!e->server) e->server = json_pack("{s:{},s:{}}", "partitions", "origins");
-	json_t *partitions = json_get_field(e->server, "partitions"), *origins = json_get_field(e->server, "origins");
-	buf_append_u64(&number, partition);
-	const bool shows_all_limits = op->is_export || fields_name_all_limits(e->wanted);
-	json_field_set(partitions, buf_str(&number), partition_fields(config, shows_all_limits, &has_more_limits));
-	if (has_more_limits) json_field_set(e->server, "has_more_limits", json_true());
+	buf_deinit(&name);
+
+	json_t *fields = partition_fields(config, op->is_export || fields_name_all_limits(e->wanted), &has_more_limits);
+	e->found.has_more_limits |= has_more_limits;
 	if (has_more_limits && partition == 1 && (op->is_export || e->wanted))
 		apply_warn(op, e, "it has further limits besides that of its retention, which the file does not name");
-	if (json_get_field(config, "mirror")) fields_add_origin(origins, json_get_field(config, "mirror"), true);
-	for (size_t i = 0; i < json_array_size(sources); i++)
-		fields_add_origin(origins, json_array_get(sources, i), false);
-	json_field_set(e->server, "messages",
-		json_integer(json_get_number(e->server, "messages") + json_get_number(info, "state.messages")));
-	if (json_get_number(info, "state.consumer_count") ||
-		(json_get_field(info, "cluster") && !json_get_field(info, "cluster.leader")))
-		json_field_set(e->server, "may_have_groups", json_true());
-	if (partition == 1 && (json_get_number(info, "state.recurring") ||
-				      (json_get_field(info, "cluster") && !json_get_field(info, "cluster.leader"))))
-		json_field_set(e->server, "may_have_schedules", json_true());
-	station_take_source_owner(e, json_get_field(info, "mirror"));
-	for (size_t i = 0; i < json_array_size(json_get_field(info, "sources")); i++)
-		station_take_source_owner(e, json_array_get(json_get_field(info, "sources"), i));
-	json_t *first = json_object_get(partitions, "1");
-	json_t *fields = json_copy(first ? first : json_object_iter_value(json_object_iter(partitions)));
-	(void)json_object_update(fields, origins);
-	const uint64_t known = u64_max(partition, partition == 1 ? partition_count_of_json(config) : 0);
-	const uint64_t expected = u64_max(json_get_count(e->server, "expected_partitions"), known);
-	json_field_set(e->server, "expected_partitions", json_integer((json_int_t)expected));
-	if (!json_get_field(origins, "mirror")) /* a mirror has as many as its origin */
+	station_count_partition(e, partition, fields, info);
+	station_take_origins(e, info);
+
+	if (partition != 1 && e->current) {
+		json_decref(fields);
+		fields = json_copy(e->current);
+	}
+	if (e->origins) (void)json_object_update(fields, e->origins);
+	if (!json_get_field(e->origins, "mirror")) /* a mirror has as many as its origin */
 		json_field_set(fields, "partitions",
-			json_integer((json_int_t)(op->is_export ? expected : json_object_size(partitions))));
+			json_integer(op->is_export ? e->found.expected_count : e->found.partition_count));
 	apply_entry_found(e, fields, e->server);
-	buf_deinit(&name);
-	buf_deinit(&number);
 }
 
 static void nodes_counted(struct apply_operation *op, struct apply_entry *e, json_t *answer)
@@ -189,15 +206,19 @@ static void nodes_counted(struct apply_operation *op, struct apply_entry *e, jso
 				 : (unsigned)json_array_size(json_get_field(answer, "cluster.members"));
 }
 
+void apply_station_read_nested(struct apply_operation *op, struct apply_entry *e)
+{
+	if (e->has_groups && e->found.may_have_groups) apply_groups_read(op, e);
+	if ((e->has_schedules || op->is_export) && e->found.may_have_schedules) apply_schedules_read(op, e);
+	e->found.may_have_groups = e->found.may_have_schedules = false;
+}
+
 static void station_read(struct apply_operation *op, struct apply_entry *e)
 {
-	const uint64_t existing = json_object_size(json_get_field(e->server, "partitions"));
-	if (existing < json_get_count(e->server, "expected_partitions") && (op->is_export || e->wanted))
+	if (e->found.partition_count < e->found.expected_count)
 		apply_warn(op, e, "a partition is missing: `thebes doctor` names the repair");
 	e->has_groups |= op->is_export;
-	if (e->has_groups && json_get_flag(e->server, "may_have_groups")) apply_groups_read(op, e);
-	if ((e->has_schedules || op->is_export) && json_get_flag(e->server, "may_have_schedules"))
-		apply_schedules_read(op, e);
+	if (!op->is_export || apply_station_may_be_queue(e)) apply_station_read_nested(op, e);
 	if (!op->node_count && json_get_number(e->wanted, "replicas") >
 				       (long long)u64_max((uint64_t)json_get_number(e->current, "replicas"), 1))
 		apply_send(op, e, NULL, nodes_counted, "THEBES.CLUSTER.INFO");
@@ -259,7 +280,7 @@ static void station_show_drift(struct apply_entry *e)
 {
 	json_t *wanted = apply_fields_tidy(station_fields, e->wanted), *raw;
 	const char *number;
-	json_object_foreach(json_get_field(e->server, "partitions"), number, raw)
+	json_object_foreach(e->server, number, raw)
 	{
 		json_t *fields = apply_fields_tidy(station_fields, raw);
 		for (const struct apply_field *f = station_fields + 1; f->key; f++) {
@@ -489,7 +510,7 @@ static void update_tried(struct apply_operation *op, struct apply_entry *e, json
 	apply_loss_take(op, e, answer);
 	if (reply_is_error(answer, JS_STATION_LOSS) && json_get_flag(answer, "would_remove.dead_letters"))
 		dead_letter_loss_refuse(op, e, answer);
-	else if (reply_is_error(answer, JS_STATION_LOSS) || (gets_group && json_get_number(e->server, "messages")))
+	else if (reply_is_error(answer, JS_STATION_LOSS) || (gets_group && e->found.message_count))
 		(void)apply_refuse(op, e, key,
 			"this retention would remove stored messages: keep the present one, or change it with `thebes "
 			"station set %s` first%s%s",
@@ -506,7 +527,7 @@ static void station_verify(struct apply_operation *op, struct apply_entry *e)
 {
 	long long before = fields_partitions(e->current), after = fields_partitions(e->wanted);
 	if (e->action == APPLY_REMOVE) {
-		apply_note(e, "with its groups and %lld stored messages", json_get_number(e->server, "messages"));
+		apply_note(e, "with its groups and %lld stored messages", e->found.message_count);
 		apply_loss_preview(op, e, json_pack("{s:s}", "station", e->name), "THEBES.STATION.DELETE");
 		return;
 	}
@@ -515,7 +536,7 @@ static void station_verify(struct apply_operation *op, struct apply_entry *e)
 		(void)apply_refuse(op, e, "replicas", "%lld replicas need as many nodes, and there %s %u",
 			json_get_number(e->wanted, "replicas"), op->node_count == 1 ? "is" : "are", op->node_count);
 	if (e->action == APPLY_CREATE) return;
-	if (json_get_flag(e->server, "has_more_limits") && station_changes_retention(e))
+	if (e->found.has_more_limits && station_changes_retention(e))
 		(void)apply_refuse(op, e, NULL,
 			"a new retention would erase the further limits of the station: name them in the file (0 is "
 			"none), or change it with `thebes station set %s` first",
@@ -524,7 +545,7 @@ static void station_verify(struct apply_operation *op, struct apply_entry *e)
 	if (after < before)
 		(void)apply_refuse(
 			op, e, "partitions", "partitions cannot be lowered from %lld to %lld", before, after);
-	else if (after > before && after == json_get_number(e->server, "expected_partitions"))
+	else if (after > before && after == e->found.expected_count)
 		apply_note(
 			e, "the missing partitions are created empty; to get their messages back, restore them first");
 	else if (after > before && json_field_is(e->current, "retention", "key"))

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "thebes/operation_runner.h"
 
+#include "thebes/station_requests.h"
+
+#define PERMIT_WAIT_NS_MAX SECONDS(30) /* by then, most callers have given up */
+
 struct runner_call {
 	struct list link; /* in runner->calls */
 	struct operation_runner *runner;
@@ -77,15 +81,37 @@ static void runner_end_operation(struct operation_runner *r)
 	if (!r->op) return;
 	LIST_EACH_SAFE (node, &r->calls) runner_call_free(CONTAINER_OF(node, struct runner_call, link));
 	io_timer_stop(r->io, &r->timer);
+	io_timer_stop(r->io, &r->patience);
 	fair_step_cancel(&r->step);
 	r->op = NULL;
 	r->large = NULL;
 }
 
+/* The operation gets an error for its call, so that it ends as after any other failure. */
+static void runner_refuse_large(struct io_timer *t)
+{
+	struct operation_runner *r = CONTAINER_OF(t, struct operation_runner, patience);
+	struct operation_call *call = r->large;
+	ASSERT(call && !r->is_large_sent);
+	permit_release(&r->permit);
+	r->large = NULL;
+	r->is_refused = true;
+	operation_answer(r->op, call,
+		station_error_new(JS_INSUFFICIENT_RESOURCES, "too many large lists are being made: try again later"),
+		io_now_ns(r->io));
+	runner_schedule_step(r);
+}
+
 static void runner_send_large(struct operation_runner *r)
 {
 	if (r->is_large_sent) return;
-	if (r->permits && !permit_take(&r->permit, r->permits, r->io, (uintptr_t)r->client->account)) return;
+	if (r->is_refused ||
+		(r->permits && !permit_take(&r->permit, r->permits, r->io, (uintptr_t)r->client->account))) {
+		if (!io_timer_is_armed(&r->patience))
+			io_timer_start(r->io, &r->patience, r->is_refused ? 0 : PERMIT_WAIT_NS_MAX);
+		return;
+	}
+	io_timer_stop(r->io, &r->patience);
 	r->is_large_sent = true;
 	runner_call_start(r, r->large);
 }
@@ -132,6 +158,8 @@ void operation_runner_start(struct operation_runner *r, struct operation *op)
 	ASSERT(!r->op && r->ops->calls_max > 0);
 	r->op = op;
 	r->timer.fire = runner_on_timer;
+	r->patience.fire = runner_refuse_large;
+	r->is_refused = false;
 	r->step.run = runner_on_step;
 	r->permit.granted = runner_on_permit;
 	list_init(&r->calls);

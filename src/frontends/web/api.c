@@ -161,10 +161,12 @@ void web_run(struct web_call *c, struct operation *op, const struct web_operatio
 	struct call *k = call_of(c);
 	ASSERT(!k->runner.op);
 	k->run_ops = ops;
-	k->runner = (struct operation_runner) { .ops = &runner_ops,
-		.io = c->parts->io,
-		.client = &c->client,
-		.timeout_ns = c->timeout_ns,
-		.repeat_for_ns = c->repeat_for_ns };
+	/* A further operation of the call keeps the permit. */
+	k->runner.ops = &runner_ops;
+	k->runner.io = c->parts->io;
+	k->runner.client = &c->client;
+	k->runner.permits = &k->web->permits;
+	k->runner.timeout_ns = c->timeout_ns;
+	k->runner.repeat_for_ns = c->repeat_for_ns;
 	operation_runner_start(&k->runner, op);
 }

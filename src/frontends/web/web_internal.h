@@ -32,6 +32,7 @@ struct web {
 	struct http_route *routes;        /* owned: one for each of web_routes */
 	struct list calls;                /* of struct call */
 	struct fair_pool streams, bodies; /* of each account: its event streams, and the bytes of its large bodies */
+	struct permit_pool permits;       /* of operations; their calls may take those of the API */
 	struct revocations revocations;
 	size_t sign_in_count; /* that wait for their provider */
 	/* login.c */

@@ -3,6 +3,7 @@
 import json
 import re
 from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -67,6 +68,22 @@ def test_a_station_with_many_groups_is_listed_in_pages(make_server: Callable[...
     pages = request_all(client, [("THEBES.GROUP.LIST", {"station": "fleet", "limit": 100})] * 60)
     assert {len(page["groups"]) for page in pages} == {100}
     assert is_sanitized() or peak_bytes(server) - before < 64 * MIB
+
+
+@pytest.mark.release
+def test_exports_at_once_hold_the_groups_of_few_stations(make_server: Callable[..., Server]) -> None:
+    server = make_server(*WEB, jetstream=True)
+    stations = [f"s{number:02}" for number in range(40)]
+    for station in stations:
+        request_all(Client(server.port), [("THEBES.STATION.CREATE", {"station": station})])
+        names = add_groups(server, f"{station}$1", 50)
+    before = peak_bytes(server)
+
+    with ThreadPoolExecutor(16) as threads:
+        answers = list(threads.map(lambda _: Web(server).get("export").json, range(16)))
+    [text] = {answer["text"] for answer in answers if answer.get("error", {}).get("status") != 503}
+    assert re.findall(r"^ +([sg]\d+):$", text, re.M) == [name for station in stations for name in (station, *names)]
+    assert is_sanitized() or peak_bytes(server) - before < 16 * MIB
 
 
 def test_the_pages_of_a_cluster_add_up_all_partitions(make_server: Callable[..., Server]) -> None:

@@ -127,13 +127,26 @@ static void apply_planned(struct web_call *c, json_t *result)
 	json_decref(plan);
 }
 
+/* The text may have megabytes, for which jansson takes several times as long. */
+static void export_reply(struct web_call *c, json_t *result)
+{
+	struct buf answer = { 0 };
+	json_begin(&answer);
+	json_put_text(&answer, "text", json_get_slice(result, "text"));
+	(void)json_object_del(result, "text");
+	buf_append_str(&answer, ",\"warnings\":");
+	web_json_append(&answer, json_incref(json_get_field(result, "warnings")));
+	json_end_object(&answer);
+	web_reply_text(c, 200, buf_slice(&answer));
+	buf_deinit(&answer);
+}
+
 static void apply_done(struct web_call *c, json_t *result)
 {
 	if (json_array_size(json_get_field(result, "problems"))) {
 		problems_reply(c, result);
 	} else if (json_get_field(result, "text")) {
-		web_reply(c, json_pack("{s:O,s:O}", "text", json_get_field(result, "text"), "warnings",
-				     json_get_field(result, "warnings")));
+		export_reply(c, result);
 	} else if (json_get_flag(result, "applied")) {
 		web_reply(c, json_incref(result));
 	} else {

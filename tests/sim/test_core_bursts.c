@@ -132,6 +132,8 @@ static void a_slow_leaf_connection_does_not_pause_other_subjects_of_a_route(void
 	boot_chain(b);
 	struct peer_call *slow = subscribe_at(b, SPOKE_NODE, "x"), *fast = subscribe_at(b, HUB_NODE, "y");
 	limit_path(b, HUB_NODE, SPOKE_NODE, MB_PER_S / 4);
+	/* A route is always read. At full speed, a delay of 15 ms would make the subscriber a slow consumer. */
+	limit_path(b, FAR_NODE, HUB_NODE, 20 * (uint64_t)MB_PER_S);
 	const struct peer *paused = publish_at(b, FAR_NODE, "x", 200);
 	bed_run_for(b, SECONDS(3));
 

@@ -479,6 +479,29 @@ static void regions_let_link_flicker(struct region_world *rw)
 	regions_cut_link(rw);
 }
 
+static bool machine_has_thawed(const struct machine *m, const char *name)
+{
+	const struct stream *s = replica_of(m, name);
+	return s && !stream_config(s)->frozen_settings;
+}
+
+/* A promotion is settled when the leaders have applied it. A follower may still be in the middle of the last update. */
+static void side_check_promoted(struct region_world *rw, unsigned side)
+{
+	const struct world *w = rw->sides[side].world;
+	const uint64_t until = sim_now_ns(w->sim) + PATIENCE_NS;
+	for (const struct machine *m = w->machines; m < w->machines + w->machine_count; m++) {
+		while (!machine_has_thawed(m, "B") && !rw->w->violation[0]) {
+			if (sim_now_ns(w->sim) > until)
+				world_violated(rw->w, "REGION STUCK: B stays frozen on n%u", sim_node_index(m->sim));
+			regions_step(rw);
+		}
+		if (!region_states_check(rw->w, m, true))
+			world_violated(
+				rw->w, "REGION TORN: B was promoted between two states, although no node has failed");
+	}
+}
+
 static void regions_switch_unplanned(struct region_world *rw)
 {
 	unsigned old = rw->primary;
@@ -491,8 +514,7 @@ static void regions_switch_unplanned(struct region_world *rw)
 	rw->primary ^= 1;
 	side_request(rw, rw->primary, "$JS.API.THEBES.REGION.PROMOTE", "{\"force\":true}", "role", "");
 	side_await(rw, rw->primary, "\"unplanned\":true");
-	if (!region_states_check(rw->w, &rw->sides[rw->primary].world->machines[0], true))
-		world_violated(rw->w, "REGION TORN: B was promoted between two states, although no node has failed");
+	side_check_promoted(rw, rw->primary);
 	regions_run(rw, SECONDS(2), false);
 	regions_heal(rw);
 	if (sim_chance(rw->w->sim, PPM / 2)) side_await(rw, old, "\"role\":\"fenced\"");

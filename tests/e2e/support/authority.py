@@ -26,6 +26,7 @@ authorityKeyIdentifier = keyid
 subjectAltName = IP:127.0.0.1
 [authority]
 basicConstraints = critical, CA:true
+keyUsage = critical, keyCertSign, cRLSign
 """
 
 
@@ -43,7 +44,7 @@ class Authority:
         if parent:
             parent.issue(name, kind="authority")
         else:
-            self.request(name, subject, "-x509", "-out", f"{name}.pem")
+            self.request(name, subject, "-x509", "-addext", "keyUsage=critical,keyCertSign,cRLSign", "-out", f"{name}.pem")
         self.chain = self.pem() if parent else b""
 
     def openssl(self, *words):

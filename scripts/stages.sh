@@ -7,14 +7,14 @@ export THEBES_E2E_REQUIRE=jetstream THEBES_DURABILITY_RUNS=1
 # The check of the one-definition rule is for C++, and takes a third of the start of a sanitized process.
 export ASAN_OPTIONS=${ASAN_OPTIONS:-abort_on_error=1:detect_leaks=1:detect_odr_violation=0} UBSAN_OPTIONS=${UBSAN_OPTIONS:-print_stacktrace=1}
 
-PACKAGES_CHECKS=(clang-14:clang-14 clang-format-14:clang-format-14 clang-tidy-14:clang-tidy-14 shellcheck:shellcheck python3-venv nodejs:node npm:npm)
+PACKAGES_CHECKS=(clang-22:clang-22 clang-format-14:clang-format-14 clang-tidy-22:clang-tidy-22 shellcheck:shellcheck nodejs:node npm:npm)
 PACKAGES_CHECKS+=(libfuse3-dev) # clang-tidy reads tests/bench/slow_disk.c
 
 # CMake looks for these programs. The tests that compare with nats-server expect the version of Debian 12.
 stage_packages() {
-	local programs=(python3:python3 openssl:openssl)
+	local programs=(openssl:openssl)
 	if [ "$(system_name)" = debian-12 ]; then programs+=(nats-server); fi
-	servers_install "${programs[@]}" && build_packages
+	toolchain_require python && servers_install "${programs[@]}" && build_packages
 }
 
 stage_format() {

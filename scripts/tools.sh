@@ -5,8 +5,8 @@
 
 # The versions of clients and tools are pinned, so that a new release cannot break the tests.
 NATS_CLI_VERSION=${NATS_CLI_VERSION:-v0.5.1}
-NATS_SERVER_VERSION=2.15.3
-NSC_VERSION=v2.15.0
+NATS_SERVER_VERSION=2.15.4
+NSC_VERSION=v2.16.0
 NATS_EXPORTER_VERSION=${NATS_EXPORTER_VERSION:-v0.20.2}
 NATS_SURVEYOR_VERSION=${NATS_SURVEYOR_VERSION:-v0.9.11}
 HELM_VERSION=${HELM_VERSION:-3.19.0}
@@ -18,8 +18,6 @@ KUBERNETES_VERSION=${KUBERNETES_VERSION:-v1.35.0} # whose objects the Helm chart
 PREVIOUS_RELEASE=0.6.0    # the version from which tests/e2e/upgrade upgrades node by node
 # shellcheck disable=SC2034
 UNSUPPORTED_RELEASE=0.5.0 # the newest version from which a rolling upgrade is refused
-GO_VERSION_MIN=1.21 # the first that fetches the toolchain a module asks for
-RUST_VERSION_MIN=1.85 # as in tests/e2e/mqtt/rumqttc/Cargo.toml
 
 # ---- installers ----
 
@@ -48,16 +46,16 @@ conda_tools() {
 	rm -rf "$prefix" && micromamba create -y -q -p "$prefix" -c conda-forge "$@" && say "$*" >"$prefix/.packages"
 }
 
-# venv_make REQUIREMENTS [DIR]: creates a Python environment (build/venv) with exactly these packages, again if the list has changed.
+# venv_make REQUIREMENTS [DIR]: creates a Python environment (build/venv) with exactly these packages.
+# Creates it again if the list or the version of Python has changed, or if it was moved, which breaks its scripts.
 venv_make() {
-	local wanted=$1 venv=${2:-$VENV} python=/usr/bin/python3
+	local requirements=$1 venv=${2:-$VENV} wanted
 	local stamp=$venv/.requirements
-	[ -x $python ] || python=python3
-	if cmp -s "$wanted" "$stamp" && grep -qsF "$venv/bin/python" "$venv/bin/pip"; then say "up to date"; return 0; fi # a moved one does not work
-	rm -rf "$venv"
-	"$python" -m venv "$venv" || return 1
-	"$venv/bin/pip" install --quiet --disable-pip-version-check -r "$wanted" || return 1
-	cp "$wanted" "$stamp"
+	wanted=$(python3 --version && say "$venv" && cat "$requirements") || return 1
+	if [ "$(cat "$stamp" 2>/dev/null)" = "$wanted" ]; then say "up to date"; return 0; fi
+	toolchain_require python && rm -rf "$venv" && python3 -m venv "$venv" || return 1
+	"$venv/bin/pip" install --quiet --disable-pip-version-check -r "$requirements" || return 1
+	say "$wanted" >"$stamp"
 }
 
 # npm_install DIR: installs the packages of DIR/package.json (and its lock) under build/, with a copy of DIR's scripts, so that node finds them.
@@ -67,35 +65,10 @@ npm_install() {
 	mkdir -p "$to"
 	cp "$from"/*.mjs "$to"/ || return 1
 	if cmp -s "$from/package-lock.json" "$to/.installed"; then say "up to date"; return 0; fi
+	toolchain_require node || return 1
 	cp "$from/package.json" "$from/package-lock.json" "$to"/
 	(cd "$to" && npm ci --no-audit --no-fund --loglevel=error) || return 1
 	cp "$from/package-lock.json" "$to/.installed"
-}
-
-# version_is_at_least HAVE MINIMUM
-version_is_at_least() { [ "$(printf '%s\n%s\n' "$2" "$1" | sort -V | head -n 1)" = "$2" ]; }
-
-go_is_new_enough() {
-	has_command go || return 1
-	local have
-	have=$(GOTOOLCHAIN=local go env GOVERSION 2>/dev/null) || return 1
-	have=${have#go}
-	version_is_at_least "${have%% *}" "$GO_VERSION_MIN"
-}
-
-# go_ensure: installs Go from bookworm-backports if needed. Debian 12's Go (1.19) is too old for the tested clients; the newer one downloads the
-# toolchain that a module requires through the module proxy. apt never selects backports by itself, so adding them changes no other package.
-go_ensure() {
-	local list=/etc/apt/sources.list.d/bookworm-backports.list mirror
-	go_is_new_enough && { go version; return 0; }
-	if ! [ -e $list ]; then
-		mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Codename: bookworm' 2>/dev/null | head -n 1)
-		[ -n "$mirror" ] || die "no Debian 12 (bookworm) source is configured for apt, cannot add its backports for Go"
-		say "deb ${mirror%/} bookworm-backports main" | as_root tee $list
-	fi
-	apt_get update || return 1
-	apt_get install -y --no-install-recommends -t bookworm-backports golang-go || return 1
-	go version
 }
 
 # go_quick VERB ARG...: builds without debug data, and lets the compiler use more memory, which both take less time.
@@ -131,20 +104,20 @@ tool_helm() {
 	if has_command micromamba; then
 		conda_tools helm '' "kubernetes-helm=$HELM_VERSION" && ln -sf ../helm/bin/helm "$TOOLS/bin/helm"
 	else
-		go_ensure && unoptimised go_tool helm.sh/helm/v3/cmd/helm "v$HELM_VERSION" helm
+		toolchain_require go && unoptimised go_tool helm.sh/helm/v3/cmd/helm "v$HELM_VERSION" helm
 	fi
 }
 
 # release_tools: installs the tools of scripts/release, except Helm.
 release_tools() {
-	packages_install file:file dpkg-dev mmdebstrap:mmdebstrap umoci:umoci skopeo:skopeo python3-venv &&
+	packages_install file:file dpkg-dev mmdebstrap:mmdebstrap umoci:umoci skopeo:skopeo &&
 		venv_make packaging/release/requirements.txt "$TOOLS/release-venv"
 }
 
 # job_queue_tools SYSTEM...: builds the client of tests/bench/jobs, and installs these systems.
 job_queue_tools() {
 	local system
-	go_ensure && go_program tests/bench/jobs_load build "$TOOLS/bin/jobs_load" . || return 1
+	toolchain_require go && go_program tests/bench/jobs_load build "$TOOLS/bin/jobs_load" . || return 1
 	for system in "$@"; do
 		case $system in
 		redis) servers_install redis-tools ;;
@@ -160,7 +133,7 @@ job_queue_tools() {
 slow_disk_tools() {
 	local program=$TOOLS/bin/slow_disk
 	packages_install libfuse3-dev e2fsprogs mount:mount && mkdir -p "$TOOLS/bin" &&
-		gcc -std=gnu11 -D_GNU_SOURCE -O2 -o "$program.$$" "$ROOT/tests/bench/slow_disk.c" -lfuse3 &&
+		gcc -std=gnu23 -D_GNU_SOURCE -O2 -o "$program.$$" "$ROOT/tests/bench/slow_disk.c" -lfuse3 &&
 		mv "$program.$$" "$program"
 }
 
@@ -168,7 +141,7 @@ slow_disk_tools() {
 
 # The default run needs only these, and compiles no tools.
 PACKAGES_SMOKE=(
-	python3-venv nodejs:node npm:npm
+	python3 nodejs # the default runtimes of functions
 	redis-tools # includes the server
 	xz-utils:xz # for the stores of released versions
 	tzdata # for times of day in JWTs
@@ -184,7 +157,7 @@ PACKAGES_CI=(
 	libfuse3-dev e2fsprogs # for the slow disk of tests/bench
 	strace:strace # for the check of tests/e2e/powercut
 	mmdebstrap:mmdebstrap file:file dpkg-dev # for the installed package
-	pgbouncer mosquitto-clients default-jre-headless:java maven:mvn
+	pgbouncer mosquitto-clients
 )
 
 tool_python() {
@@ -201,8 +174,7 @@ tool_node() {
 
 # The tools that build and check the packages of libraries/.
 tool_libraries() {
-	packages_install python3-venv nodejs:node npm:npm &&
-		venv_make libraries/python/requirements.txt "$BUILD/libraries-venv" && npm_install libraries/javascript
+	venv_make libraries/python/requirements.txt "$BUILD/libraries-venv" && npm_install libraries/javascript
 }
 
 # The programs under which the libraries are tested: gunicorn and Jest.
@@ -212,7 +184,7 @@ tool_library_hosts() {
 
 # The tools of scripts/build-site.
 tool_site() {
-	packages_install git:git mkdocs mkdocs-material python3-cmarkgfm python3-pygments libjs-lunr nodejs:node npm:npm &&
+	packages_install git:git mkdocs mkdocs-material python3-cmarkgfm python3-pygments libjs-lunr &&
 		npm_install scripts/site
 }
 
@@ -220,7 +192,7 @@ tool_further_node() { npm_install tests/e2e/sign_in && npm_install tests/e2e/mqt
 
 tool_go() {
 	local name
-	go_ensure && unoptimised go_tool github.com/nats-io/natscli/nats "$NATS_CLI_VERSION" nats && nats_server_install "$NATS_SERVER_VERSION" || return 1
+	toolchain_require go && unoptimised go_tool github.com/nats-io/natscli/nats "$NATS_CLI_VERSION" nats && nats_server_install "$NATS_SERVER_VERSION" || return 1
 	for name in publisher archive secured worker fetcher certificates watcher; do go_program tests/e2e/go build "$TOOLS/bin/nats_go_$name" "./$name" || return 1; done
 	go_program tests/e2e/go test "$TOOLS/bin/nats_go_test" -c . && go_program examples/go build "$TOOLS/bin/go_example" .
 }
@@ -241,6 +213,7 @@ tool_memphis_go() { go_program tests/e2e/memphis build "$BUILD/memphis-go" .; }
 tool_kafka() {
 	local pom=tests/e2e/connectors/kafka-pom.xml
 	if cmp -s $pom "$TOOLS/.kafka.pom"; then return 0; fi
+	toolchain_require java maven || return 1
 	rm -rf "$TOOLS/kafka" && mvn --quiet --batch-mode --file $pom dependency:copy-dependencies -DoutputDirectory="$TOOLS/kafka" && cp $pom "$TOOLS/.kafka.pom"
 }
 
@@ -273,7 +246,7 @@ tool_older_nats() { nats_server_install 2.10.29 && nats_server_install 2.14.5; }
 tool_rabbitmq_4() { conda_tools rabbitmq-4 "the tests with RabbitMQ 4" rabbitmq-server=4.2; }
 tool_newer_servers() { conda_tools postgresql-18 "the tests with PostgreSQL 18" postgresql=18 && tool_rabbitmq_4; }
 tool_function_libraries() { venv_make tests/e2e/functions/requirements.txt "$BUILD/functions-venv"; }
-tool_schemathesis() { venv_make tests/e2e/web/requirements.txt "$BUILD/openapi-venv"; } # it needs a newer pytest
+tool_schemathesis() { venv_make tests/e2e/web/requirements.txt "$BUILD/openapi-venv"; } # it has many dependencies
 tool_duckdb() { PIP_NO_DEPS=1 venv_make tests/e2e/expressions/requirements.txt "$BUILD/duckdb-venv"; } # only the files of the data sets are read
 tool_package_checks() { packages_install lintian:lintian fish:fish zsh:zsh; }
 tool_valgrind() { packages_install valgrind:valgrind; }
@@ -285,17 +258,13 @@ tool_collectors() {
 		go_program tests/e2e/monitoring/otlp_receiver build "$TOOLS/bin/otlp_receiver" .
 }
 
-# rust_program FOLDER COMMAND: builds a program of the repository. Debian 12's Rust (1.63) is too old for its dependencies.
+# rust_program FOLDER COMMAND: builds a program of the repository.
 rust_program() {
-	local source=$1 command=$2 name=${1##*/} wanted PATH=$PATH
+	local source=$1 command=$2 name=${1##*/} wanted
 	local stamp=$TOOLS/.$name.sources
 	wanted=$(cat "$source"/Cargo.{toml,lock} "$source/src/main.rs" | sha256sum)
 	if [ -x "$TOOLS/bin/$command" ] && [ "$(cat "$stamp" 2>/dev/null)" = "$wanted" ]; then return 0; fi
-	if ! version_is_at_least "$(cargo --version 2>/dev/null | cut -d ' ' -f 2)" "$RUST_VERSION_MIN"; then
-		conda_tools rust "the tests with $name" "rust=$RUST_VERSION_MIN" || return 1
-		[ -x "$TOOLS/rust/bin/cargo" ] || return 0
-		PATH=$TOOLS/rust/bin:$PATH
-	fi
+	toolchain_require rust || return 1
 	cargo build --quiet --locked --manifest-path "$source/Cargo.toml" --target-dir "$TOOLS/$name" &&
 		install -D "$TOOLS/$name/debug/$command" "$TOOLS/bin/$command" && say "$wanted" >"$stamp"
 }
@@ -304,8 +273,9 @@ tool_rumqttc() { rust_program tests/e2e/mqtt/rumqttc rumqttc_device; }
 tool_async_nats() { rust_program tests/e2e/cluster/async_nats async_nats_worker; }
 
 tool_keycloak() {
-	local version=26.7.3 home=$TOOLS/keycloak
+	local version=26.8.4 home=$TOOLS/keycloak
 	if [ -e "$home/.$version" ]; then return 0; fi
+	toolchain_require java maven || return 1
 	rm -rf "$home" && mvn -q -B dependency:copy "-Dartifact=org.keycloak:keycloak-quarkus-dist:$version:tar.gz" "-DoutputDirectory=$home" &&
 		tar -xzf "$home"/*.tar.gz -C "$home" --strip-components=1 || return 1
 	# It would look for SSSD on the machine's bus.

@@ -2,6 +2,7 @@
 """Tests of the simulated power cut: synced data stays, unsynced data may be lost. Without a loss the tests of the server would prove nothing."""
 import os
 import subprocess
+import sys
 import textwrap
 from pathlib import Path
 
@@ -26,7 +27,7 @@ def rig(tmp_path):
 
 def run(rig, code, prelude=PRELUDE, env=None, **options):
     env = {**os.environ, **rig.env(**options), **(env or {})}
-    subprocess.run(["/usr/bin/python3", "-c", prelude + textwrap.dedent(code)], cwd=rig.store, check=True, env=env)
+    subprocess.run([sys.executable, "-c", prelude + textwrap.dedent(code)], cwd=rig.store, check=True, env=env)
 
 
 def content(rig, name="a"):

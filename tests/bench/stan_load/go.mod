@@ -1,7 +1,8 @@
 module thebes/bench/stan
 
-go 1.21
+go 1.27.0
 
+// The last release of stan.go, with a nats.go of its time.
 require (
 	github.com/nats-io/nats.go v1.31.0
 	github.com/nats-io/stan.go v0.10.4

@@ -1,7 +1,8 @@
 module thebes/conformance/stan
 
-go 1.21
+go 1.27.0
 
+// The last release of stan.go, with a nats.go of its time.
 require (
 	github.com/nats-io/nats-server/v2 v2.0.0
 	github.com/nats-io/nats-streaming-server v0.0.0

@@ -1,7 +1,8 @@
 module thebes/e2e/memphis
 
-go 1.21
+go 1.27.0
 
+// The last release of the SDK, with the dependencies that its users have.
 require github.com/memphisdev/memphis.go v1.3.2
 
 require (

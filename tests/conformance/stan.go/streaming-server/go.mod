@@ -1,3 +1,3 @@
 module github.com/nats-io/nats-streaming-server
 
-go 1.21
+go 1.27.0

@@ -84,7 +84,7 @@ export function durationText(ms) {
 }
 
 /** Under Jest, errors of Node.js are of another realm. @param {unknown} value @returns {value is Error} */
-const isError = (value) => value instanceof Error || types.isNativeError(value);
+const isError = (value) => value instanceof Error || Error.isError(value);
 
 /** Returns both ends of a long text. @param {string} text @param {number} bytesMax */
 function shorten(text, bytesMax) {

@@ -229,7 +229,7 @@ export class Worker {
 			}
 		} catch (error) {
 			// For example, an error of the handler cannot be printed or sent.
-			if (types.isNativeError(error) && error instanceof QueueError && error.code !== "refused") throw error;
+			if (Error.isError(error) && error instanceof QueueError && error.code !== "refused") throw error;
 			const reason = "Error: the worker cannot process the job or its outcome";
 			await this.#nak(delivery, reason);
 			const { logger, queue } = this.#connection;
@@ -362,7 +362,7 @@ export class Worker {
 		} catch (error) {
 			if (error instanceof QueueError && error.code !== "refused") throw error;
 			const { logger, queue } = this.#connection;
-			const reason = types.isNativeError(error) ? error.message : "it is no JSON";
+			const reason = Error.isError(error) ? error.message : "it is no JSON";
 			logger.warn(`queue ${queue}: the result of job ${ref} is dropped: ${reason}`);
 			await this.#settle(delivery, "+ACK", DROPPED_RESULT);
 		}

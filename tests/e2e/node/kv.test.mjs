@@ -1,14 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // Key-value and object store, and push consumers, through the npm packages. NATS_URL is the address of the server.
 import assert from "node:assert/strict";
-import { randomBytes, webcrypto } from "node:crypto";
+import { randomBytes } from "node:crypto";
 import { test } from "node:test";
 import { connect } from "@nats-io/transport-node";
 import { AckPolicy, DeliverPolicy, jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { Kvm } from "@nats-io/kv";
 import { Objm } from "@nats-io/obj";
-
-globalThis.crypto ??= webcrypto; // for the object store; Node.js 18 lacks this global
 
 const servers = process.env.NATS_URL;
 

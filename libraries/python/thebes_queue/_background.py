@@ -9,11 +9,11 @@ from collections import deque
 from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from ._connection import Connection
+from ._options import client_options
 
-T = TypeVar("T")
 TASKS_MAX = 1024  # for one Queue. A call in the backlog takes far less memory than a task that waits for the window
 
 
@@ -102,11 +102,16 @@ class SharedConnection:
     """Has one Connection in each process that uses it, and closes it when it is garbage collected."""
 
     def __init__(self, queue: str, options: Mapping[str, Any]) -> None:
-        self._new_connection = Connection(queue, options).copy
+        self._arguments = queue, client_options(options)
+        Connection(*self._arguments)  # checks them
         self._key = object()
         weakref.finalize(self, _discard, self._key).atexit = False
 
-    async def run(self, use: Callable[[Connection], Coroutine[Any, Any, T]], *, may_wait: bool = True) -> T:
+    def __reduce__(self) -> tuple[type[SharedConnection], tuple[str, dict[str, Any]]]:
+        """A copy has a connection of its own. multiprocessing pickles arguments and results."""
+        return SharedConnection, self._arguments
+
+    async def run[T](self, use: Callable[[Connection], Coroutine[Any, Any, T]], *, may_wait: bool = True) -> T:
         """Runs the coroutine in the background thread. A call may wait only if it has the timeout of its Queue."""
         loop, outcome = _backgrounds[-1].loop, asyncio.get_running_loop().create_future()
         loop.call_soon_threadsafe(self._channel().start, call := _Call(use, outcome), may_wait)
@@ -122,7 +127,7 @@ class SharedConnection:
 
     def _channel(self) -> _Channel:
         channels = _backgrounds[-1].channels
-        return channels.get(self._key) or channels.setdefault(self._key, _Channel(self._new_connection()))
+        return channels.get(self._key) or channels.setdefault(self._key, _Channel(Connection(*self._arguments)))
 
 
 def _discard(key: object) -> None:

@@ -62,7 +62,7 @@ class Session:
     link: Link | None = None
     inbox: str = ""  # is set by the first connect
     failure: QueueError | None = None
-    requests: dict[str, "Request"] = field(default_factory=dict)  # by token, once they are being sent
+    requests: dict[str, Request] = field(default_factory=dict)  # by token, once they are being sent
     stream_reads: dict[str, asyncio.Task[dict[str, Any] | QueueError]] = field(default_factory=dict)
 
     def notify(self) -> None:
@@ -105,9 +105,6 @@ class Connection:
         self._session: Session | None = None
         self._tokens, self._window = itertools.count(), Window()
         self._last_error, self._quiet_until, self._starting_until = "", 0.0, 0.0
-
-    def copy(self) -> "Connection":
-        return Connection(self.queue, self._options, self._on_delivery)
 
     def error(self, code: ErrorCode, reason: str) -> QueueError:
         return QueueError(self.queue, code, reason)

@@ -6,7 +6,7 @@ import os
 import weakref
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
+from typing import Any, override
 
 import nats.errors
 from nats.aio.client import PING_PROTO, Client
@@ -18,7 +18,7 @@ BYTES_PER_S_MIN = 50_000  # a slower upload of one large job looks like a dead l
 # Link sends the pings. publish() must never wait, because nats-py swallows a cancellation there.
 CLIENT_OPTIONS = {"ping_interval": 1e9, "pending_size": 0, "flusher_queue_size": 0}
 
-_clients: weakref.WeakSet["NatsClient"] = weakref.WeakSet()
+_clients: weakref.WeakSet[NatsClient] = weakref.WeakSet()
 
 
 class NatsClient(Client):
@@ -62,22 +62,26 @@ class NatsClient(Client):
                 transport.abort()
         self._on_lost()
 
+    @override
     async def _attempt_reconnect(self) -> None:
         self._drop_socket()
         await super()._attempt_reconnect()
 
+    @override
     async def _close(self, status: int, do_cbs: bool = True) -> None:
         self._drop_socket()
         await super()._close(status, do_cbs)
 
     # An exception in one of these two would end the loop that reads the socket.
 
+    @override
     async def _process_headers(self, headers: bytes) -> dict[str, str] | None:
         try:
             return await super()._process_headers(headers)
         except (ValueError, IndexError):
             return self._parse_header_lines(headers.partition(b"\r\n")[2])
 
+    @override
     def _build_message(self, sid: int, subject: bytes, reply: bytes, data: bytes,
                        headers: dict[str, str] | None) -> Msg:
         message: Msg = super()._build_message(sid, subject.decode(errors="replace").encode(), reply, data, headers)

@@ -40,7 +40,7 @@ class AddedJob:
     id: str | None
     ref: str
     is_duplicate: bool  # the queue already had a job with the given Nats-Msg-Id
-    _queue: "Queue" = field(repr=False, compare=False)
+    _queue: Queue = field(repr=False, compare=False)
 
     async def result(self, timeout: float | None = None) -> Any:
         """Waits until the job is completed, and returns what its handler has returned."""

@@ -338,7 +338,7 @@ async def _call_in_thread(handler: Callable[[Job], object], job: Job) -> Outcome
         with suppress(RuntimeError):  # the loop is closed
             loop.call_soon_threadsafe(ended.set_result, (result, error))
 
-    threading.Thread(target=contextvars.copy_context().run, args=[work], name=f"job {job.ref}", daemon=True).start()
+    threading.Thread(target=work, context=contextvars.copy_context(), name=f"job {job.ref}", daemon=True).start()
     try:
         return await asyncio.shield(ended)
     except asyncio.CancelledError:  # a thread cannot be interrupted

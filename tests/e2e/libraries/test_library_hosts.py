@@ -3,6 +3,7 @@
 import json
 import socket
 import subprocess
+import textwrap
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
@@ -49,6 +50,25 @@ def test_threads_and_forked_processes_share_a_queue_and_get_their_own_confirmati
         print(json.dumps(dict([*added, add("after")])))
     """)
     assert json.loads(printed) == stored_refs(url) and len(json.loads(printed)) == 26
+
+
+def test_a_queue_and_its_added_jobs_pass_between_the_processes_of_a_pool(installed, url, tmp_path):
+    (tmp_path / "pool.py").write_text(textwrap.dedent("""
+        import asyncio, json, multiprocessing
+        from thebes_queue import Queue
+
+        def add(queue, name):
+            return asyncio.run(queue.add({}, id=name))
+
+        if __name__ == "__main__":
+            queue = Queue("jobs")
+            jobs = [add(queue, "parent")]
+            with multiprocessing.Pool(2) as pool:
+                jobs += pool.starmap(add, [(queue, name) for name in "ab"])
+            print(json.dumps({job.id: asyncio.run(queue.get(job)).ref for job in jobs}))
+    """))
+    refs = json.loads(check(installed / "venv/bin/python", tmp_path / "pool.py", env=environment({"THEBES_URL": url})))
+    assert refs == stored_refs(url) and len(refs) == 3
 
 
 def test_a_handler_adds_jobs_and_terminates_its_child_processes(installed, url):

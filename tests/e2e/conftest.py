@@ -14,11 +14,12 @@ from nats.js import JetStreamContext, JetStreamManager
 from nats.js.kv import KeyValue
 from nats.js.object_store import ObjectStore
 
-from support import harness
+from support import harness, tls_errors
 from support.cli_run import run as run  # a fixture
 from support.sampling import mark_omitted_variants
 
 pytest_plugins = ["support.case_times"]
+tls_errors.isolate_sockets()
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m reads the marks, and before xdist appends groups to the ids

@@ -83,7 +83,7 @@ static bool syscall_is_harmless(long number)
 {
 	static const long harmless[] = { SYS_capget, SYS_capset, SYS_execve, SYS_futex, SYS_getrandom, SYS_gettid,
 		SYS_landlock_add_rule, SYS_landlock_create_ruleset, SYS_landlock_restrict_self, SYS_membarrier,
-		SYS_mlock2, SYS_preadv, SYS_recvmmsg, SYS_sendmmsg, SYS_statx };
+		SYS_mlock2, SYS_preadv, SYS_read, SYS_recvmmsg, SYS_sendmmsg, SYS_statx };
 	for (size_t i = 0; i < sizeof harmless / sizeof *harmless; i++)
 		if (number == harmless[i]) return true;
 	return false;
@@ -95,7 +95,7 @@ static bool address_is_in_libuv(const void *address)
 	return dladdr(address, &info) && strstr(info.dli_fname, "/libuv.so");
 }
 
-/* libuv makes some calls itself. */
+/* libuv and the allocator of Python make some calls themselves. */
 long syscall(long number, ...)
 {
 	long a[6];
@@ -104,6 +104,7 @@ long syscall(long number, ...)
 	for (int i = 0; i < 6; i++) a[i] = va_arg(args, long);
 	va_end(args);
 	if (!active() || syscall_is_harmless(number)) return next_syscall()(number, a[0], a[1], a[2], a[3], a[4], a[5]);
+	if (number == SYS_open) return open((const char *)a[0], (int)a[1], (mode_t)a[2]);
 	if (number == SYS_close) return close((int)a[0]);
 	if (number == SYS_dup3) return dup3((int)a[0], (int)a[1], (int)a[2]);
 	if (number == SYS_pwritev) return pwritev((int)a[0], (const struct iovec *)a[1], (int)a[2], (off_t)a[3]);

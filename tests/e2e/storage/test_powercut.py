@@ -152,7 +152,7 @@ def test_syncfs_covers_all_earlier_bytes_and_names(rig, on):
 
 
 def test_syncfs_of_another_file_system_does_not_help(rig):
-    run(rig, 'sync(); os.write(fd, b"lost"); assert libc.syncfs(os.memfd_create("other")) == 0')
+    run(rig, 'sync(); os.write(fd, b"lost"); assert libc.syncfs(libc.memfd_create(b"other", 0)) == 0')
     rig.cut(1, keep="nothing")
     assert content(rig) == b""
 

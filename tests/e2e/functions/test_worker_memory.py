@@ -51,10 +51,11 @@ def test_pandas_fits(server):
 
 
 def test_functions_that_do_not_fit_together_take_turns_and_only_culprits_fail(server):
+    """An ordinary message takes less than half of the workers' share. One that takes more may be dead-lettered."""
     source = """import time
 def handler(payload, headers, inputs):
     kept = []
-    while len(kept) < 15 or payload == b"endless":
+    while len(kept) < 8 or payload == b"endless":
         kept.append(b"x" * (8 << 20))
     time.sleep(0.3)
     return payload"""

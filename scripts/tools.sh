@@ -209,13 +209,20 @@ tool_frameworks() {
 
 tool_memphis_go() { go_program tests/e2e/memphis build "$BUILD/memphis-go" .; }
 
-# Debian has no Kafka; its jars come from Maven.
-tool_kafka() {
-	local pom=tests/e2e/connectors/kafka-pom.xml
-	if cmp -s $pom "$TOOLS/.kafka.pom"; then return 0; fi
+# kafka_install NAME [OPTION...]: copies the jars of Kafka, which Debian lacks, from Maven to build/tools/NAME.
+kafka_install() {
+	local pom=tests/e2e/connectors/kafka-pom.xml home=$TOOLS/$1 wanted
+	wanted="$(sha256sum <$pom) $*"
+	if [ "$(cat "$home/.version" 2>/dev/null)" = "$wanted" ]; then return 0; fi
 	toolchain_require java maven || return 1
-	rm -rf "$TOOLS/kafka" && mvn --quiet --batch-mode --file $pom dependency:copy-dependencies -DoutputDirectory="$TOOLS/kafka" && cp $pom "$TOOLS/.kafka.pom"
+	rm -rf "$home" && mvn -q -B --file $pom dependency:copy-dependencies "-DoutputDirectory=$home" "${@:2}" &&
+		say "$wanted" >"$home/.version"
 }
+
+tool_kafka() { kafka_install kafka; }
+
+# Kafka 4 refuses the SCRAM logins of Debian 12's librdkafka.
+tool_older_kafka() { kafka_install kafka-3 -Dkafka.version=3.9.2; }
 
 # Unpacks Debian's package, because installing it would start a service.
 tool_prometheus() {
@@ -303,6 +310,7 @@ deployment         -
 kubeconform        -
 older_nats         costly  backup
 older_nats         bulk    core gateways leaf
+older_kafka        bulk    connectors
 newer_servers      bulk    connectors
 function_libraries bulk    functions
 library_hosts      costly  libraries

@@ -106,10 +106,12 @@ class Kafka(Broker):
     """The TLS port demands a login, and `client_port` a certificate. `false_port` presents the certificate of another host.
     `other_port` advertises the address 127.0.0.2."""
 
+    jars = BUILD / "tools/kafka"
+
     def configure(self):
         self.identity = {}  # the jars are under build/
         self.client_port, self.false_port, self.other_port, self.controller_port = (free_port() for _ in range(4))
-        self.java = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", BUILD / "tools/kafka/*"]
+        self.java = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", self.jars / "*"]
         ports = {"OPEN": self.port, "SAFE": self.tls_port, "CLIENT": self.client_port, "FALSE": self.false_port, "OTHER": self.other_port}
         hosts = {"SAFE": "localhost", "OTHER": "127.0.0.2"}
         login, scram = "org.apache.kafka.common.security", "scram.ScramLoginModule required;"

@@ -11,6 +11,7 @@ from brokers import CERTS, Kafka, SecondKafka
 from pipeline import CA, CERTIFICATE, WRONG_CA, Pipeline, pipeline_that_allows
 from pipeline import pipeline as pipeline  # a fixture
 from support.cli_run import good
+from support.harness import BUILD
 from support.replicas import Nodes
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.bulk, pytest.mark.xdist_group("kafka"),
@@ -60,6 +61,12 @@ class Cluster(Kafka):
             return found
 
 
+class Kafka3(Cluster):
+    """Kafka 4 refuses the SCRAM logins of Debian 12's librdkafka."""
+
+    jars = BUILD / "tools/kafka-3"
+
+
 @pytest.fixture(scope="module")
 def cluster():
     with Cluster() as started:
@@ -79,8 +86,7 @@ def numbers(messages):
 def test_tls_and_logins(kafka, pipeline):
     kafka.add_topic("logins", 2)
     url = f"kafkas://shop@localhost:{kafka.tls_port}"
-    for sasl in ("plain", "scram-sha-256", "scram-sha-512"):
-        assert "partitions: 2" in pipeline.accepts(f"{url}?sasl={sasl}", *CA, resource="logins")
+    assert "partitions: 2" in pipeline.accepts(f"{url}?sasl=plain", *CA, resource="logins")
     pipeline.refuses("uthentication", url, *CA, secret="wrong")
     pipeline.refuses("certificate verify failed", url, *WRONG_CA)
     pipeline.refuses("certificate verify failed", url)
@@ -90,6 +96,20 @@ def test_tls_and_logins(kafka, pipeline):
     pipeline.refuses("Unknown topic", url, *CA, resource="missing")
     code, _, err = pipeline.run("connector", "add", "x", kafka.url, "--option", "plugin.library.paths=x")
     assert code != 0 and "has no option" in err
+
+
+def test_scram_logins(pipeline: Pipeline) -> None:
+    with Kafka3() as kafka:
+        kafka.add_topic("logins", 2)
+        for sasl in ("scram-sha-256", "scram-sha-512"):
+            url = f"kafkas://shop@localhost:{kafka.tls_port}?sasl={sasl}"
+            assert "partitions: 2" in pipeline.accepts(url, *CA, resource="logins")
+            pipeline.refuses("uthentication", url, *CA, secret="wrong")
+
+        kafka.send_numbers("logins", range(10), (0, 1))
+        pipeline.connect(url, *CA)
+        pipeline.read_from("logins")
+        pipeline.await_all(range(10))
 
 
 def test_advertised_addresses_must_be_allowed(kafka, make_server):
@@ -112,7 +132,7 @@ def test_keys_and_headers_go_both_ways(kafka, pipeline):
     kafka.add_topic("there")
     kafka.add_topic("back")
     kafka.send("there", sent)
-    pipeline.connect(f"kafkas://shop@localhost:{kafka.tls_port}?sasl=scram-sha-512", *CA)
+    pipeline.connect(f"kafkas://shop@localhost:{kafka.tls_port}", *CA)
     pipeline.read_from("there")
     headers = pipeline.messages(4)[0]["headers"]
     assert {"Kafka-Topic": "there", "Kafka-Partition": "0", "Kafka-Offset": "0", "Thebes-Key": "k1", "Color": "red"}.items() <= headers.items()

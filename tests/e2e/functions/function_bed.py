@@ -2,6 +2,7 @@
 """Servers with functions, and their workers as the machine sees them."""
 import contextlib
 import ctypes
+import os
 from pathlib import Path
 
 import pytest
@@ -20,7 +21,10 @@ marks = [pytest.mark.jetstream, pytest.mark.thebes]
 def enabled(settings=""):
     """The tests also run on a kernel without Landlock, except those of files.
 
-    The time limit counts elapsed time, also that of loading a runtime, so it is long unless `settings` has one."""
+    The time limit counts elapsed time, also that of loading a runtime, so it is long unless `settings` has one.
+    THEBES_NODE names another Node.js than the server's default."""
+    if "THEBES_NODE" in os.environ and "node:" not in settings:
+        settings = f'node: "{os.environ["THEBES_NODE"]}", {settings}'
     if "timeout" not in settings:
         settings = f"timeout: 60s, {settings}"
     return f"require_landlock: {str(HAS_LANDLOCK).lower()}\nfunctions {{ enabled: true, {settings} }}\n"

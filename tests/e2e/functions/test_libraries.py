@@ -4,7 +4,6 @@ import contextlib
 import gzip
 import http.server
 import json
-import os
 import socket
 import ssl
 import subprocess
@@ -20,7 +19,6 @@ from test_sandbox import PROCESSES, READS, WRITES, attempts
 
 pytestmark = marks
 PYTHON = BUILD / "functions-venv" / "bin" / "python"
-NODE = os.environ.get("THEBES_NODE", "/usr/bin/node")
 LARGE = bytes(range(256)) * 8192
 
 
@@ -88,7 +86,7 @@ def service(certificate=None):
         httpd.shutdown()
 
 
-NETWORK = JOURNAL + enabled(f'allow_network: true, timeout: 60s, node: "{NODE}"')
+NETWORK = JOURNAL + enabled("allow_network: true, timeout: 60s")
 
 
 @pytest.fixture(scope="module")
@@ -136,7 +134,7 @@ def test_fetch_keeps_its_connection_and_notices_that_it_was_closed(server):
 
 @pytest.mark.bulk
 def test_fetch_names_the_setting_that_it_needs(make_server):
-    server = make_server(*WEB, config=JOURNAL + enabled(f'timeout: 60s, node: "{NODE}"'), jetstream=True)
+    server = make_server(*WEB, config=JOURNAL + enabled("timeout: 60s"), jetstream=True)
     with service() as web:
         answer = trial(server, "javascript", GET["javascript"], f"http://127.0.0.1:{web.server_port}")
         assert "functions.allow_network" in answer.json["failure"] and not web.connections

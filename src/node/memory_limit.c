@@ -173,5 +173,5 @@ double cpu_limit_read(struct io *io, const char *root)
 		{ "cgroup", "cpu", { "cpu.cfs_quota_us", "cpu.cfs_period_us" }, limit_in_millicores },
 	};
 	uint64_t limit = smallest_limit(io, root, hierarchies);
-	return limit == UINT64_MAX ? 0 : (double)limit / MILLICORES_PER_CORE;
+	return limit == UINT64_MAX ? 0 : (double)limit / (double)MILLICORES_PER_CORE;
 }

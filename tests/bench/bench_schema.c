@@ -50,7 +50,7 @@ static void measure_rate(enum schema_type type, const char *text, struct schema_
 	double start = cpu_ms();
 	for (int i = 0; i < COUNT; i++)
 		ASSERT(schema_validate(schema, scratch, document, SCHEMA_BUDGET_LOOP, &error) == SCHEMA_VALID);
-	double ns = (cpu_ms() - start) * 1e6 / COUNT;
+	double ns = (cpu_ms() - start) * 1e6 / (double)COUNT;
 	printf("%s: %.0f documents of %zu B per CPU second; %.0f ns and %" PRIu64 " units each\n",
 		schema_type_name(type), 1e9 / ns, document.n, ns, schema_work_used(scratch));
 	schema_free(schema);

@@ -140,5 +140,5 @@ int main(int argc, char **argv)
 		(unsigned long long)gb, (unsigned long long)count, s.machine.manifest.count,
 		(unsigned long long)bench.requests);
 	(void)printf("memory: %.1f MiB, or %.1f MiB a terabyte (target: under %d)\n", used, for_tb, TARGET_MIB);
-	return for_tb < TARGET_MIB ? 0 : 1;
+	return for_tb < (double)TARGET_MIB ? 0 : 1;
 }

@@ -135,7 +135,7 @@ static uint64_t floors_missed(const struct batch *b, const struct sim_tally *t, 
 		uint64_t have = sim_tally_of(t, b->floors[i].name);
 		double want = b->floors[i].per_seed * (double)seeds / (seeds < FLOORS_SEEDS_MANY ? 2 : 1);
 		/* The averages of a short batch vary more, and rare events may be missing in it. */
-		if ((double)have >= want || (want < FLOORS_FROM_EVENTS && seeds < FLOORS_SEEDS_MANY)) continue;
+		if ((double)have >= want || (want < (double)FLOORS_FROM_EVENTS && seeds < FLOORS_SEEDS_MANY)) continue;
 		(void)printf("FLOOR: \"%s\" %llu times in %llu seeds\n", b->floors[i].name, (unsigned long long)have,
 			(unsigned long long)seeds);
 		missed++;

@@ -91,13 +91,13 @@ static bool inventory_scan_on_station(struct station_walk *w, const struct walk_
 	metrics[METRIC_RATE] = station_sample_rate(item->station, metrics[METRIC_STORED]);
 	metrics[METRIC_DEAD_LETTERS] = s->dead_letters->count;
 	metrics[METRIC_DEAD_LETTERS_TOTAL] = s->dead_letters->last_id;
-	metrics[METRIC_JOBS + JOB_DELAYED] = s->state.delayed_count;
-	metrics[METRIC_JOBS + JOB_DEAD] = s->dead_letters->count;
+	metrics[METRIC_JOBS + (unsigned)JOB_DELAYED] = s->state.delayed_count;
+	metrics[METRIC_JOBS + (unsigned)JOB_DEAD] = s->dead_letters->count;
 	if (t->has_replicas) inventory_scan_add_replicas(t, s);
 	const bool sees_groups = auth_may_list_groups(&t->viewer, name);
 	const uint64_t schedule_count = s->state.scheduled_count - s->state.delayed_count;
 	if (sees_groups || s->state.consumer_count == 0) /* unless it has a group */
-		metrics[METRIC_JOBS + JOB_WAITING] = s->state.msgs - u64_min(s->state.msgs, schedule_count);
+		metrics[METRIC_JOBS + (unsigned)JOB_WAITING] = s->state.msgs - u64_min(s->state.msgs, schedule_count);
 	return sees_groups;
 }
 

@@ -7,7 +7,7 @@
 
 /* A message pays its user's quota first, so that it holds no tokens of the account while it waits for its own. */
 enum quota_level { QUOTA_OF_USER, QUOTA_OF_ACCOUNT, QUOTA_LEVELS };
-enum { GATE_STEPS = QUOTA_LEVELS * QUOTA_UNITS };
+enum { GATE_STEPS = QUOTA_LEVELS * (unsigned)QUOTA_UNITS };
 
 /* A sender that pays later is admitted while its debt is paid within this time. Without credit, it would be refused whenever
  * another sender waits. */

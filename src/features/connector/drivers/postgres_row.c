@@ -382,12 +382,13 @@ static void change_take_marks(const struct reading *r, enum side side, const str
 
 static bool change_take_side(const struct reading *r, const struct field members[MEMBER_COUNT], enum side side)
 {
-	if (!json_value_is(members[MEMBER_NEW + side].value, KINDS_OBJECT))
+	if (!json_value_is(members[MEMBER_NEW + (unsigned)side].value, KINDS_OBJECT))
 		return reading_refuse(
 			r, side == SIDE_NEW ? "the change has no object new" : "the change has no object old");
-	if (!reading_take_object(r, side, members[MEMBER_NEW + side], r->planner->ignores_unknown)) return false;
-	change_take_marks(r, side, members[MEMBER_NULLS + side].value, true);
-	change_take_marks(r, side, members[MEMBER_TEXTS + side].value, false);
+	if (!reading_take_object(r, side, members[MEMBER_NEW + (unsigned)side], r->planner->ignores_unknown))
+		return false;
+	change_take_marks(r, side, members[MEMBER_NULLS + (unsigned)side].value, true);
+	change_take_marks(r, side, members[MEMBER_TEXTS + (unsigned)side].value, false);
 	return true;
 }
 

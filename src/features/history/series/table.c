@@ -159,7 +159,7 @@ void history_table_end_pass(struct history_table *t, uint64_t tick, history_key_
 	for (struct list *at = t->all.next, *next; sweeps && at != &t->all; at = next) {
 		struct history_series *s = CONTAINER_OF(at, struct history_series, link);
 		next = at->next;
-		s->activity -= s->activity * SWEEP_PASSES / ACTIVITY_PASSES;
+		s->activity -= s->activity * (double)SWEEP_PASSES / (double)ACTIVITY_PASSES;
 		if (s->pass != t->pass && (series_has_expired(s, tick) || series_key_is(s, is_gone, arg)))
 			series_remove(t, s);
 	}

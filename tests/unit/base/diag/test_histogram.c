@@ -46,7 +46,7 @@ static void quantiles_are_bounds_within_an_eighth(void **state)
 	qsort(values, COUNT, sizeof *values, compare);
 	static const double quantiles[] = { 0.001, 0.01, 0.1, 0.25, 0.5, 0.75, 0.9, 0.99, 0.999, 0.9999, 1 };
 	for (size_t q = 0; q < COUNT_OF(quantiles); q++) {
-		size_t rank = (size_t)(quantiles[q] * COUNT + 0.999999);
+		size_t rank = (size_t)(quantiles[q] * (double)COUNT + 0.999999);
 		uint64_t exact = values[rank - 1], said = histogram_quantile(&h, quantiles[q]);
 		assert_true(said >= exact);
 		assert_true(said <= exact + exact / 8 + 1);

@@ -74,7 +74,7 @@ class Tap:
 
 @pytest.mark.parametrize("clients, victims", [
     pytest.param("go gofetch python node nats thebes", [1], id="usual"),
-    pytest.param("rust", [1, 2], id="rust", marks=[pytest.mark.costly, pytest.mark.skipif(not WORKERS["rust"][0].exists(), reason="no recent cargo")]),
+    pytest.param("rust", [1, 2], id="rust", marks=[pytest.mark.costly, pytest.mark.skipif(not WORKERS["rust"][0].exists(), reason="the worker is not built")]),
     pytest.param("go gofetch python node thebes", [1, 2, 0], id="every node", marks=pytest.mark.bulk)])
 async def test_the_usual_loop_of_each_client_gets_every_job_under_kills_and_added_partitions(make_server, connect, clients, victims):
     nodes = Nodes(make_server).start()

@@ -255,7 +255,7 @@ def start_keycloak(background, console, tmp_path):
 
 @pytest.mark.bulk
 @pytest.mark.timeout(600)
-@pytest.mark.skipif(not KEYCLOAK.exists(), reason="scripts/test --full installs Keycloak, if there is Maven")
+@pytest.mark.skipif(not KEYCLOAK.exists(), reason="scripts/test --full installs Keycloak")
 def test_keycloak_signs_in_console_and_command_line(background, make_server, visit, tmp_path):
     console, env = new_console(), {"XDG_CONFIG_HOME": str(tmp_path)}
     with_discovery(make_server(config=settings(start_keycloak(background, console, tmp_path), console.port, "user_claim: preferred_username")))

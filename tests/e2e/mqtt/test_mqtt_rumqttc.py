@@ -11,7 +11,7 @@ from support.replicas import Nodes, lead_at, leader_of
 
 DEVICE = BUILD / "tools/bin/rumqttc_device"
 pytestmark = [pytest.mark.thebes, pytest.mark.bulk, pytest.mark.parametrize("version", [4, 5]),
-              pytest.mark.skipif(not DEVICE.exists(), reason="rumqttc is missing: scripts/test --full builds it where there is a recent cargo, or micromamba")]
+              pytest.mark.skipif(not DEVICE.exists(), reason="rumqttc is missing: scripts/test --full builds it")]
 
 
 class Echo:

@@ -6,10 +6,13 @@
 
 FROM debian:12-slim AS build
 RUN apt-get update && apt-get install -y --no-install-recommends \
-    gcc libc6-dev cmake ninja-build pkg-config \
+    libc6-dev binutils ninja-build pkg-config ca-certificates \
     libuv1-dev libssl-dev libraft-dev liblmdb-dev libjansson-dev node-llhttp liblz4-dev zlib1g-dev libpcre2-dev libxxhash-dev libcrypt-dev libsodium-dev libyaml-dev libcmocka-dev \
     librdkafka-dev libpq-dev librabbitmq-dev tzdata \
  && rm -rf /var/lib/apt/lists/*
+COPY --from=mambaorg/micromamba:2 /bin/micromamba /usr/local/bin/
+COPY scripts /src/scripts
+RUN /src/scripts/install-toolchain gcc cmake
 COPY . /src
 WORKDIR /src
 RUN cmake --preset package && cmake --build --preset package && strip --strip-unneeded build/package/thebes

@@ -194,7 +194,7 @@ release_build() {
 	if [ -x "$binary" ]; then say "up to date"; return 0; fi
 	packages_install libmosquitto-dev || return 1 # for the MQTT connector of 0.2.0
 	rm -rf "$source" && mkdir -p "$source" "$(dirname "$binary")" && git archive "$commit" | tar -x -C "$source" || return 1
-	(cd "$source" && cmake --preset release -DCMAKE_INTERPROCEDURAL_OPTIMIZATION=OFF -DCMAKE_C_FLAGS_RELEASE='-Og -w' &&
+	(cd "$source" && cmake --preset release -DCMAKE_INTERPROCEDURAL_OPTIMIZATION=OFF -DCMAKE_C_FLAGS_RELEASE='-Og -w -DXXH_NO_INLINE_HINTS' &&
 		cmake --build --preset release --parallel "$(cores)" --target thebes) || return 1
 	mv "$source/build/release/thebes" "$binary" && rm -rf "$source"
 }

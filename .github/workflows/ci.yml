@@ -35,11 +35,14 @@ jobs:
           persist-credentials: false
 
       - name: Install micromamba
-        # Without it, the tests with Kubernetes, Terraform, Compose and SeaweedFS would be skipped.
+        # For the toolchains, and for the tests with Kubernetes, Terraform, Compose and SeaweedFS.
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
           generate-run-shell: false
+
+      - name: Install the toolchains
+        run: scripts/install-toolchain gcc cmake python node go rust java maven
 
       - name: Test
         # The modules that differ from the base get their costly tests too. A first or forced push has no base.

@@ -2,6 +2,7 @@
 """Debian 12 systems for the tests with real containers."""
 import hashlib
 import os
+import shutil
 import subprocess
 
 import pytest
@@ -9,6 +10,12 @@ import pytest
 from support.harness import BUILD
 from support.memory_group import own_cgroups
 from test_install import run, script
+
+AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"  # a system that downloads needs this machine's, for a TLS proxy
+
+
+def micromamba() -> str:
+    return shutil.which("micromamba") or pytest.skip("needs micromamba")
 
 
 def require_containers(*packages):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from debian_roots import require_containers, root_archive
+from debian_roots import AUTHORITIES, micromamba, require_containers, root_archive
 from image_runner import Image, RuncContainer
 from support.harness import ROOT, until
 from test_install import VERSION, run
@@ -29,9 +29,10 @@ class Buildah:
     def run(self, *argv):
         return run("buildah", "--root", self.directory / "storage", "--runroot", self.directory / "state", *argv, env={**os.environ, "TMPDIR": str(self.directory)})
 
-    def add_image(self, name, archive):
+    def add_image(self, name, files):
         self.run("from", "--name", "base", "scratch")
-        self.run("add", "base", archive, "/")
+        for target, source in files.items():
+            self.run("add", "base", source, target)
         self.run("config", "--env", f"PATH={PATH}", "base")
         self.run("commit", "--rm", "base", name)
 
@@ -44,7 +45,9 @@ class Buildah:
 def buildah(module_path):
     require_containers("buildah:buildah", "runc:runc", "skopeo:skopeo", "umoci:umoci")
     made = Buildah(module_path)
-    made.add_image("debian:12-slim", root_archive("slim", "--variant=minbase", *(f"--dpkgopt={option}" for option in SLIM)))
+    slim = root_archive("slim", "--variant=minbase", *(f"--dpkgopt={option}" for option in SLIM))
+    made.add_image("debian:12-slim", {"/": slim, "/usr/local/share/ca-certificates/machine.crt": AUTHORITIES})
+    made.add_image("mambaorg/micromamba:2", {"/bin/micromamba": micromamba()})
     yield made
     made.run("rmi", "--all", "--force")
 

@@ -1,8 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """The quickstart, the unit tests and the simulators on a minimal Debian 13, whose libraft Thebes cannot use. Needs root."""
+import shutil
+
 import pytest
 
 from debian_13 import fresh as fresh  # a fixture
+from debian_roots import AUTHORITIES, micromamba
 from support.harness import ROOT
 from test_install import run
 
@@ -11,11 +14,14 @@ pytestmark = [pytest.mark.thebes, pytest.mark.install, pytest.mark.bulk, pytest.
 
 @pytest.fixture
 def machine(fresh):
-    """Has the working tree in /thebes."""
+    """Has the working tree in /thebes, and the compiler."""
     files = run("git", "ls-files", "-co", "--exclude-standard", cwd=ROOT).splitlines()
     (fresh.root / "thebes").mkdir()
     run("cp", "--parents", "-t", fresh.root / "thebes", *[name for name in files if (ROOT / name).exists()], cwd=ROOT)
-    (fresh.root / "etc/hosts").write_text("127.0.0.1 localhost\n")
+    shutil.copy("/etc/hosts", fresh.root / "etc/hosts")
+    run("install", "-D", AUTHORITIES, fresh.root / AUTHORITIES.lstrip("/"))
+    shutil.copy(micromamba(), fresh.root / "usr/local/bin")
+    fresh.run("env", "HOME=/root", "/thebes/scripts/install-toolchain", "gcc", "cmake")
     return fresh
 
 

@@ -14,13 +14,14 @@ from nats.js import JetStreamContext, JetStreamManager
 from nats.js.kv import KeyValue
 from nats.js.object_store import ObjectStore
 
-from support import harness
+from support import harness, tls_errors
 from support.cli_run import run as run  # a fixture
 from support.sampling import mark_omitted_variants
 
 pytest_plugins = ["support.case_times"]
 # On a busy machine a server would begin to pack, and its files and sizes would differ from run to run.
 os.environ.setdefault("THEBES_TEST_NO_AUTOMATIC_PACKING", "1")
+tls_errors.isolate_sockets()
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m reads the marks, and before xdist appends groups to the ids

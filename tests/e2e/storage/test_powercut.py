@@ -2,6 +2,7 @@
 """Tests of the simulated power cut: synced data stays, unsynced data may be lost. Without a loss the tests of the server would prove nothing."""
 import os
 import subprocess
+import sys
 import textwrap
 from pathlib import Path
 
@@ -26,7 +27,7 @@ def rig(tmp_path):
 
 def run(rig, code, prelude=PRELUDE, env=None, **options):
     env = {**os.environ, **rig.env(**options), **(env or {})}
-    subprocess.run(["/usr/bin/python3", "-c", prelude + textwrap.dedent(code)], cwd=rig.store, check=True, env=env)
+    subprocess.run([sys.executable, "-c", prelude + textwrap.dedent(code)], cwd=rig.store, check=True, env=env)
 
 
 def content(rig, name="a"):
@@ -151,7 +152,7 @@ def test_syncfs_covers_all_earlier_bytes_and_names(rig, on):
 
 
 def test_syncfs_of_another_file_system_does_not_help(rig):
-    run(rig, 'sync(); os.write(fd, b"lost"); assert libc.syncfs(os.memfd_create("other")) == 0')
+    run(rig, 'sync(); os.write(fd, b"lost"); assert libc.syncfs(libc.memfd_create(b"other", 0)) == 0')
     rig.cut(1, keep="nothing")
     assert content(rig) == b""
 

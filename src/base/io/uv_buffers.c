@@ -23,9 +23,10 @@ enum {
 	UNSENT_BYTES_MAX = 384 * 1024, /* without a limit, the kernel keeps 4 MiB for a peer that does not read */
 	SHRUNK_BYTES_MIN = 16 * 1024,  /* of a receive buffer, and of unsent output */
 	RECENT_DECAY_PARTS = 8,
-	RECENT_FACTOR_MAX = 16, /* a shrunk receive buffer is at most so many times the recent input */
 	ORPHAN_TIMEOUT_MS = 10 * 1000,
 };
+/* A shrunk receive buffer is at most so many times the recent input. */
+static constexpr double RECENT_FACTOR_MAX = 16;
 #define GROWTH_BYTES_PER_MS MIB
 #define SAMPLE_MIN_NS MILLIS(20)
 #define SAMPLE_MAX_NS SECONDS(1)

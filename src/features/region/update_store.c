@@ -9,6 +9,7 @@
 
 #include "thebes/consumer_copy.h"
 #include "thebes/flow.h"
+#include "thebes/station_transfer.h"
 #include "thebes/stream/cancel.h"
 #include "thebes/stream/job_ids.h"
 #include "thebes/stream/memory.h"
@@ -16,6 +17,7 @@
 #include "thebes/stream/sources.h"
 
 #define MEMORY_RETRY_NS MILLIS(10)
+#define YIELD_RETRY_NS MILLIS(10)
 enum { SHORT_ENTRY_ITEMS = 100, SHORT_ENTRY_BYTES = 48 * 1024, UNAPPLIED_BYTES_MAX = 4 * 1024 * 1024 };
 enum { DROPS_BYTES_MAX = 256 * 1024, DROP_RECORD_BYTES = 16 * 1024, DROP_READ_MSGS = 256, FREED_RECORD_SEQS = 256 };
 enum { SMALL_RECORD_BYTES = 64, SOURCE_RECORD_BYTES = 128 + ORIGIN_NAME_BYTES_MAX + EPOCHS_BYTES_MAX };
@@ -485,10 +487,16 @@ static void update_run_steps(struct update *u, struct station *s)
 		[STEP_POSITION] = { store_position, false } };
 	struct update_storing *w = &u->storing;
 	ASSERT(!w->entry.is_open && list_is_empty(&w->ops));
+	if (!w->entry.has_any && station_is_yielding(s)) {
+		io_timer_start(update_io(u), &u->timer, YIELD_RETRY_NS);
+		return;
+	}
+
 	w->unapplied_bytes = 0;
 	for (; w->step < STEP_END && u->error == OK; w->step++, w->cursor = 0)
 		if ((w->plan.has_state || !steps[w->step].needs_state) && !steps[w->step].run(u, s)) break;
 	entry_end(u, station_stream(s));
+	station_defer_transfer(s, !w->plan.is_divisible);
 	station_mark_dirty(s);
 }
 
@@ -507,6 +515,9 @@ void update_on_timer(struct io_timer *t)
 		if (update_note(u, s ? OK : ERR_NOT_LEADER)) update_run_steps(u, s);
 		if (update_waits(u) || (u->error == OK && w->step < STEP_END)) return;
 	}
+
+	struct station *station = list_is_linked(&w->link) ? update_station(u) : NULL;
+	if (station) station_defer_transfer(station, false);
 	update_stop_storing(u);
 	if (u->wake)
 		io_timer_start(update_io(u), u->wake, 0);

@@ -13,6 +13,7 @@
 #include "membership_internal.h"
 
 #include "thebes/raft_pace.h"
+#include "thebes/station_transfer.h"
 
 #define YIELD_NS MILLIS(15) /* besides a round trip */
 #define YIELD_RTT_MAX_NS MILLIS(200)
@@ -122,6 +123,12 @@ static uint64_t steer_successor(
 	return best;
 }
 
+static bool transfer_is_deferred(const struct move *move)
+{
+	const struct station *s = stations_find_group(move->membership->stations, move->group);
+	return s && station_defers_transfer(s);
+}
+
 /* The leader serves as usual until its successor is current. The transfer would also wait behind the backlog of another
  * group, and be abandoned, so a move that is not urgent waits for that too. */
 static void transfer_await_successor(struct move *move, const struct group_status *s)
@@ -136,7 +143,7 @@ static void transfer_await_successor(struct move *move, const struct group_statu
 	const bool awaits_link = move->awaits_link && !is_late && raft_peer_lags(m->groups, move->change.member);
 	if (!s->leading || !successor || (is_late && successor->is_catching_up)) {
 		move_end(move);
-	} else if (!successor->is_catching_up && !awaits_link) {
+	} else if (!successor->is_catching_up && !awaits_link && (is_late || !transfer_is_deferred(move))) {
 		move->awaited_until_ns = 0;
 		move->transfer_at_ns = now + YIELD_NS + u64_min(peers_longest_rtt_ns(m->peers), YIELD_RTT_MAX_NS);
 		steer_yield(m, move->group, true);

@@ -7,6 +7,9 @@
 
 #include "thebes/auth_sender.h"
 #include "thebes/js_json.h"
+#include "thebes/station_transfer.h"
+
+#define TRANSFER_DEFERRAL_NS SECONDS(2)
 
 /* ---- messages ---- */
 
@@ -169,6 +172,18 @@ void station_yield(struct station *s, bool on)
 	s->is_yielding = on;
 	consumers_yield(s->consumers, on);
 	station_announce(s);
+}
+
+bool station_is_yielding(const struct station *s) { return s->is_yielding; }
+
+void station_defer_transfer(struct station *s, bool on)
+{
+	s->transfer_deferred_until_ns = on ? io_now_ns(s->stations->io) + TRANSFER_DEFERRAL_NS : 0;
+}
+
+bool station_defers_transfer(const struct station *s)
+{
+	return io_now_ns(s->stations->io) < s->transfer_deferred_until_ns;
 }
 
 /* ---- the field `cluster` of answers ---- */

@@ -157,13 +157,14 @@ struct station {
 	} sample;                          /* of station_sample_rate */
 	enum early_acks_reason early_acks; /* by the catalogue's configuration */
 	bool is_deleted, is_closing, is_subscribed;
-	bool is_finishing;       /* `finish` is pending */
-	bool has_new_config;     /* applied in this turn */
-	bool has_lineage;        /* by the catalogue's configuration */
-	bool awaits_consumer;    /* set by station_await_consumer */
-	bool is_yielding;        /* set by station_yield */
-	uint64_t announced_term; /* in which other nodes send its messages here; 0: they do not */
-	uint64_t elected_term;   /* the last one of these */
+	bool is_finishing;                   /* `finish` is pending */
+	bool has_new_config;                 /* applied in this turn */
+	bool has_lineage;                    /* by the catalogue's configuration */
+	bool awaits_consumer;                /* set by station_await_consumer */
+	bool is_yielding;                    /* set by station_yield */
+	uint64_t transfer_deferred_until_ns; /* set by station_defer_transfer */
+	uint64_t announced_term;             /* in which other nodes send its messages here; 0: they do not */
+	uint64_t elected_term;               /* the last one of these */
 	struct station_advice advice;
 };
 

@@ -468,14 +468,23 @@ uint64_t side_bytes_sent(const struct region_world *rw, unsigned side)
 	return bytes;
 }
 
-/* The link returns, and fails again while the backlog is being copied. */
+static void side_move_leader(struct region_world *rw, unsigned side, const char *name)
+{
+	const struct jetstream *js = &machine_node(side_most_current(rw->sides[side].world, name))->jetstream;
+	const struct station *s = stations_find(&js->stations, SLICE("$G"), slice_of_str(name));
+	if (s && membership_step_down(js->membership, station_group(s), SLICE_NULL) == OK)
+		sim_count(rw->w->sim, "leader of a copy moved");
+}
+
+/* The link returns, and fails again while the backlog is being copied. The leader of B's copy may step down. */
 static void regions_let_link_flicker(struct region_world *rw)
 {
 	regions_heal(rw);
 	uint64_t sent = side_bytes_sent(rw, rw->primary), until = sim_now_ns(rw->w->sim) + PATIENCE_NS;
 	while (side_bytes_sent(rw, rw->primary) < sent + FLICKER_BYTES && sim_now_ns(rw->w->sim) < until)
 		sim_run_for(rw->w->sim, STEP_NS / 10);
-	sim_run_for(rw->w->sim, sim_below(rw->w->sim, STEP_NS));
+	if (sim_chance(rw->w->sim, PPM / 2)) side_move_leader(rw, rw->primary ^ 1, "B");
+	sim_run_for(rw->w->sim, sim_below(rw->w->sim, 2 * STEP_NS));
 	regions_cut_link(rw);
 }
 

@@ -52,10 +52,10 @@ static void paths_add(struct paths *paths, const char *path)
 	if (paths->count < READABLE_MAX) paths->at[paths->count++] = mem_strdup(path);
 }
 
-/* Adds the libraries of an installation or a virtual environment whose program is PREFIX/bin/NAME. */
+/* Adds the libraries and data of an installation or a virtual environment whose program is PREFIX/bin/NAME. */
 static void paths_add_installation(struct paths *paths, const char *program)
 {
-	static const char *const parts[] = { "lib", "lib64", "pyvenv.cfg", "ssl/openssl.cnf" };
+	static const char *const parts[] = { "lib", "lib64", "pyvenv.cfg", "ssl/openssl.cnf", "share/zoneinfo" };
 	const char *name = strrchr(program, '/');
 	char path[PATH_MAX];
 	if (!name || name - program < 4 || strncmp(name - 4, "/bin", 4) != 0) return;

@@ -2,6 +2,7 @@
 
 import collections
 import random
+import re
 
 import graphql as gql
 from probe import SEED, TIMES, Probe, conclude, mutate_text
@@ -142,15 +143,15 @@ class DocumentGenerator:
         )
 
 
-def value_errors(schema, node, kind=None):
-    errors, info = [], gql.TypeInfo(schema, kind)
+def value_errors(schema, node):
+    errors, info = [], gql.TypeInfo(schema)
     context = gql.ValidationContext(schema, gql.DocumentNode(definitions=()), info, errors.append)
     gql.visit(node, gql.TypeInfoVisitor(info, gql.ValuesOfCorrectTypeRule(context)))
     return errors
 
 
 class ConstantChecker(gql.Visitor):
-    """The specification requires defaults and arguments of directives of the right type; the library does not."""
+    """The specification requires arguments of directives of the right type; the library does not."""
 
     def __init__(self, schema):
         super().__init__()
@@ -159,20 +160,16 @@ class ConstantChecker(gql.Visitor):
     def enter_directive(self, node, *_):
         self.errors += value_errors(self.schema, node)
 
-    def enter_input_value_definition(self, node, *_):
-        if node.default_value:
-            kind = gql.GraphQLList(gql.type_from_ast(self.schema, node.type))
-            self.errors += value_errors(self.schema, gql.ListValueNode(values=(node.default_value,)), kind)
-
 
 def build(text):
     """Returns the schema, or None, and the errors."""
     try:
         document = gql.parse(text)
         schema = gql.build_ast_schema(document)
+        errors = gql.validate_schema(schema)
     except (gql.GraphQLError, TypeError) as error:
         return None, [error]
-    if errors := gql.validate_schema(schema):
+    if errors:
         return None, errors
     checker = ConstantChecker(schema)
     gql.visit(document, checker)
@@ -182,13 +179,18 @@ def build(text):
 
 def document_errors(schema, text):
     try:
-        document = gql.parse(text)
+        document = gql.parse(text, allow_empty_selection_sets=False)
     except gql.GraphQLError as error:
         return [error]
-    for node in document.definitions:
-        if isinstance(node, gql.OperationDefinitionNode) and not schema.get_root_type(node.operation):
-            return ["no root type"]  # graphql-core checks this from version 3.3 on
     return gql.validate(schema, document, RULES)
+
+
+def is_allowed_by_thebes(error: gql.GraphQLError) -> bool:
+    """docs/reference/schema-types.md lists these differences."""
+    if "must not use `@skip` or `@include`" in error.message:
+        return True
+    before = error.source.body[: error.positions[0]] if error.source and error.positions else ""
+    return "'Boolean!'" in error.message and bool(re.search(r"includeDeprecated\s*:\s*$", before))
 
 
 def test_schemas_get_the_verdict_of_the_library():
@@ -217,9 +219,8 @@ def test_documents_get_the_verdict_of_the_library():
                 original = DocumentGenerator(rng, schema).document()
                 for text in [original] + [mutate_text(rng, original, EXTRA_TOKENS) for _ in range(3)]:
                     is_valid, reason = probe.ask(b"V", text.encode())
-                    try:
-                        errors = document_errors(schema, text)
-                    except gql.GraphQLError:  # it evaluates @skip at the root of a subscription without variables
+                    errors = document_errors(schema, text)
+                    if errors and all(is_allowed_by_thebes(error) for error in errors):
                         counts["no verdict"] += 1
                         continue
                     counts["valid" if is_valid else "conflict" if b"aliases" in reason else "invalid"] += 1

@@ -280,7 +280,7 @@ tool_rumqttc() { rust_program tests/e2e/mqtt/rumqttc rumqttc_device; }
 tool_async_nats() { rust_program tests/e2e/cluster/async_nats async_nats_worker; }
 
 tool_keycloak() {
-	local version=26.8.4 home=$TOOLS/keycloak
+	local version=26.7.3 home=$TOOLS/keycloak
 	if [ -e "$home/.$version" ]; then return 0; fi
 	toolchain_require java maven || return 1
 	rm -rf "$home" && mvn -q -B dependency:copy "-Dartifact=org.keycloak:keycloak-quarkus-dist:$version:tar.gz" "-DoutputDirectory=$home" &&

@@ -63,7 +63,8 @@ async def test_a_delivery_that_is_lost_on_the_way_is_fetched_again(make_server, 
         from_hub, to_hub = await asyncio.open_connection("127.0.0.1", origin.leaf_port)
         await asyncio.gather(copy(from_spoke, to_hub), copy(from_hub, to_spoke))
 
-    async with await asyncio.start_server(relay, "127.0.0.1") as lossy:
+    # `async with` would wait until the spoke disconnects.
+    with contextlib.closing(await asyncio.start_server(relay, "127.0.0.1")) as lossy:
         target = sites.start("thebes", "spoke", f'remotes: [{{ url: "nats://127.0.0.1:{lossy.sockets[0].getsockname()[1]}" }}]', domain="new")
         there, here = await connect(origin), await connect(target)
         await settle(here, there)

@@ -11,7 +11,8 @@
 #include "thebes/station_requests.h"
 
 #define BUCKET_TIMEOUT_NS SECONDS(3)
-enum { RUNS_MAX = 32 }; /* of one account on one node */
+#define PERMIT_PATIENCE_NS SECONDS(10) /* the timeout of REST: nobody would read a later answer */
+enum { RUNS_MAX = 32 };                /* of one account on one node */
 enum { BUCKET_STREAMS = 1000, BUCKET_STREAMS_WITH_DETAILS = 400, GATHERER_COUNT = 16 };
 enum { BODY_BYTES_MAX = 8 * 1024, LIMIT_DEFAULT = 100, LIMIT_MAX = 1000 };
 
@@ -21,6 +22,7 @@ struct inventory_run {
 	json_t *body, *question; /* owned; `question` has the parameters that all buckets share */
 	uint64_t next_bucket, bucket_count, done_count;
 	struct permit permit;
+	uint64_t asked_ns;
 	struct buf key;   /* scratch */
 	struct gatherer { /* gathers one bucket after the other */
 		struct report_gathering gathering;
@@ -256,7 +258,13 @@ static bool run_parse(struct inventory_run *run, struct api_request *r)
 static void run_gather(struct permit *permit)
 {
 	struct inventory_run *run = CONTAINER_OF(permit, struct inventory_run, permit);
-	if (inventory_drop_if_closed(run->inventory.request)) return;
+	struct api_request *r = run->inventory.request;
+	if (inventory_drop_if_closed(r)) return;
+	if (io_now_ns(r->api->io) - run->asked_ns > PERMIT_PATIENCE_NS) {
+		api_refuse(r, JS_UNAVAILABLE, "too many lists are being made");
+		return;
+	}
+
 	for (struct gatherer *gatherer = run->gatherers; gatherer < run->gatherers + GATHERER_COUNT; gatherer++) {
 		*gatherer = (struct gatherer) { { .done = gatherer_gathered, .timeout_ns = BUCKET_TIMEOUT_NS }, run };
 		gatherer_continue(gatherer);
@@ -276,6 +284,7 @@ static void run_start(struct inventory_run *run, struct api_request *r)
 	report_question_set_remote(run->question, r->session);
 
 	run->permit.granted = run_gather;
+	run->asked_ns = io_now_ns(r->api->io);
 	const bool is_large = run->bucket_count > 1 || view->groups == INVENTORY_ALL_GROUPS;
 	if (!is_large || permit_take(&run->permit, &r->api->report_permits, r->api->io, (uintptr_t)r->account))
 		run_gather(&run->permit);

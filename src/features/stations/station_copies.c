@@ -65,7 +65,9 @@ static operation_answer_fn copies_listed;
 
 static void copies_list_from(struct station_operation *op, unsigned offset)
 {
-	operation_call(op, offset, json_pack("{s:I}", "offset", (json_int_t)offset), copies_listed, "STREAM.LIST");
+	json_t *body = json_pack("{s:I}", "offset", (json_int_t)offset);
+	if (!op->is_on_nats_server) json_field_set(body, "thebes_copies", json_true()); /* servers of 0.6.0 ignore it */
+	operation_call(op, offset, body, copies_listed, "STREAM.LIST");
 }
 
 /* Keeps no page, because an account may have many streams. A user who may not list them cannot extend them either. */

@@ -32,7 +32,7 @@ struct listing {
 	enum { SENDER_UNREAD, SENDER_READ, SENDER_MISSING } sender_state;
 	struct auth_session sender; /* owned, with SENDER_READ */
 	bool names;
-	bool has_only_queues;
+	bool has_only_queues, has_only_copies;
 	bool is_gathered;      /* `b` gets the names for api_gather */
 	size_t gathered_bytes; /* an estimate of what it will collect */
 };
@@ -109,8 +109,12 @@ static bool listing_is_of_queue(const struct listing *l, const struct station *s
 	return config->retention == STREAM_INTEREST && config->stages.needs_group;
 }
 
+/* The frozen settings of a region's copy may have sources too. */
+static bool config_may_have_origins(const struct stream_config *c) { return c->source_count > 0 || c->frozen_settings; }
+
 static bool listing_matches(const struct listing *l, const struct station *s)
 {
+	if (l->has_only_copies && !config_may_have_origins(station_listed_config(s))) return false;
 	if (l->has_only_queues && !listing_is_of_queue(l, s)) return false;
 	return !l->subject.n || stream_config_overlaps(station_listed_config(s), l->subject);
 }
@@ -235,7 +239,8 @@ static void list_streams(struct api_request *r, bool names)
 	const bool adds_time = names && json_is_true(json_object_get(root, "thebes_time"));
 	l.is_gathered = !names && r->api->membership;
 	l.has_only_queues = !names && json_is_true(json_object_get(root, "thebes_queues"));
-	const bool is_filtered = l.subject.n || l.has_only_queues;
+	l.has_only_copies = !names && json_is_true(json_object_get(root, "thebes_copies"));
+	const bool is_filtered = l.subject.n || l.has_only_queues || l.has_only_copies;
 	const bool is_taken =
 		listing_take_station(&l) || (is_filtered ? listing_take_matching(&l) : listing_take_all(&l));
 	if (l.sender_state == SENDER_READ) auth_session_release(&l.sender);

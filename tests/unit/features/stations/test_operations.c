@@ -150,8 +150,8 @@ static void only_copies_of_all_partitions_are_extended(void **state)
 			"far$1", "{'name':'s$1','external':{}},{'name':'s$2'}") "]}";
 	(void)state;
 	operation_expect(REQUEST_STATION_GROW, "{'station':'s','partitions':3}",
-		SCRIPT(GROW_S, CALL("STREAM.LIST", first), { "STREAM.LIST", second, "{'offset':2}" },
-			CALL("STREAM.LIST", third),
+		SCRIPT(GROW_S, CALL("STREAM.LIST", first),
+			{ "STREAM.LIST", second, "{'offset':2,'thebes_copies':true}" }, CALL("STREAM.LIST", third),
 			{ "THEBES.STATION.CREATE", DENIED,
 				"{'origins':{'mirror':true,'names':['s'],'source':{}},'station':'m'}" },
 			{ "STREAM.UPDATE.a$1", "{}", "'sources':[{'name':'s$1'},{'name':'s$3'}]" }),

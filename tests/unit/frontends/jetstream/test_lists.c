@@ -164,11 +164,25 @@ static void a_list_of_queues_reads_no_other_stream(void **state)
 	bed_close(&b);
 }
 
+static void a_list_of_copies_has_only_streams_with_origins(void **state)
+{
+	struct bed b;
+	(void)state;
+	bed_open_with_slots(&b, 16);
+	bed_ask_for(&b, "$JS.API.STREAM.CREATE.o", "{\"name\":\"o\"}", "\"created\"");
+	bed_ask_for(&b, "$JS.API.STREAM.CREATE.m", "{\"name\":\"m\",\"mirror\":{\"name\":\"o\"}}", "\"created\"");
+	bed_ask_for(&b, "$JS.API.STREAM.CREATE.s", "{\"name\":\"s\",\"sources\":[{\"name\":\"o\"}]}", "\"created\"");
+
+	bed_ask_for(&b, "$JS.API.STREAM.LIST", "{\"thebes_copies\":true}", "\"total\":2,");
+	bed_close(&b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(names_are_paged_and_found_by_subject),
 		cmocka_unit_test(a_list_of_queues_reads_no_other_stream),
+		cmocka_unit_test(a_list_of_copies_has_only_streams_with_origins),
 		cmocka_unit_test(usage_follows_changes_and_visits_only_them),
 		cmocka_unit_test(filters_of_a_work_queue_are_not_compared_with_all),
 	};

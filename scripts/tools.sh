@@ -5,7 +5,7 @@
 
 # The versions of clients and tools are pinned, so that a new release cannot break the tests.
 NATS_CLI_VERSION=${NATS_CLI_VERSION:-v0.5.1}
-NATS_SERVER_VERSION=2.15.3 # 2.15.4 has max_connect_line, which Thebes lacks, so the comparison of /varz fails
+NATS_SERVER_VERSION=2.15.4
 NSC_VERSION=v2.16.0
 NATS_EXPORTER_VERSION=${NATS_EXPORTER_VERSION:-v0.20.2}
 NATS_SURVEYOR_VERSION=${NATS_SURVEYOR_VERSION:-v0.9.11}

@@ -249,7 +249,7 @@ tool_kubeconform() {
 	python3 tests/e2e/support/kube_schemas.py "$source/api/openapi-spec/swagger.json" "$TOOLS/kube-schemas" && say "$wanted" >"$stamp"
 }
 
-tool_older_nats() { nats_server_install 2.10.29 && nats_server_install 2.14.5; }
+tool_older_nats() { nats_server_install 2.10.29 && nats_server_install 2.14.5; } # for tests of compatibility
 tool_rabbitmq_4() { conda_tools rabbitmq-4 "the tests with RabbitMQ 4" rabbitmq-server=4.2; }
 tool_newer_servers() { conda_tools postgresql-18 "the tests with PostgreSQL 18" postgresql=18 && tool_rabbitmq_4; }
 tool_function_libraries() { venv_make tests/e2e/functions/requirements.txt "$BUILD/functions-venv"; }

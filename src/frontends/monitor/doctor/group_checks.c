@@ -9,7 +9,8 @@
 
 #define HELD_WARNING_BYTES ((int64_t)(1024 * MIB))
 #define HELD_CRITICAL_BYTES (10 * HELD_WARNING_BYTES)
-static constexpr double RETENTION_WARNING_PERCENT = 80, RETENTION_CRITICAL_PERCENT = 95;
+static constexpr double RETENTION_WARNING_PERCENT = 80;
+static constexpr double RETENTION_CRITICAL_PERCENT = 95;
 
 /* Returns the name of the flow to which the group belongs; empty for other groups, and for streams. */
 static struct slice item_flow(const struct walk_item *item)

@@ -10,6 +10,8 @@
 #include "thebes/operation.h"
 #include "thebes/permits.h"
 
+#define PERMIT_WAIT_NS_MAX SECONDS(30) /* by then, most callers have given up */
+
 struct operation_runner;
 struct operation_runner_ops {
 	unsigned calls_max;       /* in flight at a time */

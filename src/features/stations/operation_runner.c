@@ -3,8 +3,6 @@
 
 #include "thebes/station_requests.h"
 
-#define PERMIT_WAIT_NS_MAX SECONDS(30) /* by then, most callers have given up */
-
 struct runner_call {
 	struct list link; /* in runner->calls */
 	struct operation_runner *runner;

@@ -27,6 +27,7 @@ void call_requests_free(struct call *k)
 {
 	LIST_EACH_SAFE (at, &k->requests) api_call_free(CONTAINER_OF(at, struct api_call, link));
 	operation_runner_stop(&k->runner);
+	permit_release(&k->permit);
 }
 
 static json_t *api_call_failure(struct web_call *c, struct slice subject, enum err e)
@@ -151,6 +152,29 @@ static void web_run_done(struct operation_runner *runner, json_t *result)
 	k->run_ops->done(&k->public, result);
 }
 
+static void call_on_permit(struct permit *p)
+{
+	struct call *k = CONTAINER_OF(p, struct call, permit);
+	io_timer_stop(k->public.parts->io, &k->after.timer);
+	if (k->state != CALL_OVER) k->on_permitted(&k->public);
+}
+
+static void call_lacks_permit(struct web_call *c)
+{
+	web_fail(c, 503, "too many large requests are in progress: try again later");
+}
+
+void web_when_permitted(struct web_call *c, web_handler_fn *then)
+{
+	struct call *k = call_of(c);
+	k->on_permitted = then;
+	k->permit.granted = call_on_permit;
+	if (permit_take(&k->permit, &k->web->permits, c->parts->io, (uintptr_t)c->client.account))
+		then(c);
+	else
+		web_after(c, PERMIT_WAIT_NS_MAX, call_lacks_permit);
+}
+
 void web_run(struct web_call *c, struct operation *op, const struct web_operation_ops *ops)
 {
 	static const struct operation_runner_ops runner_ops = { .calls_max = 1,
@@ -165,7 +189,7 @@ void web_run(struct web_call *c, struct operation *op, const struct web_operatio
 	k->runner.ops = &runner_ops;
 	k->runner.io = c->parts->io;
 	k->runner.client = &c->client;
-	k->runner.permits = &k->web->permits;
+	k->runner.permits = k->on_permitted ? NULL : &k->web->permits;
 	k->runner.timeout_ns = c->timeout_ns;
 	k->runner.repeat_for_ns = c->repeat_for_ns;
 	operation_runner_start(&k->runner, op);

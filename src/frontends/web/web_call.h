@@ -91,6 +91,9 @@ struct web_operation_ops {
 	web_handler_fn *on_step; /* may end the call; may be NULL */
 	web_answer_fn *done;     /* gets the result, also of a failure */
 };
+/* Calls `then`, possibly at once, when the call has one of the permits for large operations, which it keeps until its end.
+ * Fails with 503 if that takes too long. Uses the timer of web_after. */
+void web_when_permitted(struct web_call *c, web_handler_fn *then);
 /* Runs an operation as the caller, one call at a time. `op` is borrowed until `done`, or the end of the call. */
 void web_run(struct web_call *c, struct operation *op, const struct web_operation_ops *ops);
 

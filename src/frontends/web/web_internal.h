@@ -140,6 +140,8 @@ struct call {
 	web_handler_fn *on_room;
 	struct list requests; /* of api.c (owned) */
 	struct operation_runner runner;
+	struct permit permit;         /* of web_when_permitted */
+	web_handler_fn *on_permitted; /* NULL: the runner takes a permit if it needs one */
 	const struct web_operation_ops *run_ops;
 	bool has_written;       /* since the last keep-alive */
 	uint64_t retry_after_s; /* of a 429; 0: WEB_RETRY_AFTER_S */

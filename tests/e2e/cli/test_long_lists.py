@@ -86,6 +86,19 @@ def test_exports_at_once_hold_the_groups_of_few_stations(make_server: Callable[.
     assert is_sanitized() or peak_bytes(server) - before < 16 * MIB
 
 
+@pytest.mark.release
+def test_large_files_wait_before_they_are_parsed(make_server: Callable[..., Server]) -> None:
+    server = make_server(*WEB, jetstream=True)
+    request = {"text": "stations:\n" + "".join(f"  s{number}: {{}}\n" for number in range(1500)), "dry_run": True}
+    assert len(Web(server).post("apply", json=request).json["changes"]) == 1500
+    before = peak_bytes(server)
+
+    with ThreadPoolExecutor(32) as threads:
+        statuses = set(threads.map(lambda _: Web(server).post("apply", json=request).status, range(32)))
+    assert statuses - {503} == {200}
+    assert is_sanitized() or peak_bytes(server) - before < 20 * MIB
+
+
 def test_the_pages_of_a_cluster_add_up_all_partitions(make_server: Callable[..., Server]) -> None:
     nodes = Nodes(make_server).start()
     good(run(nodes[0], "station", "add", "fleet", "--partitions", 3, "--replicas", 1))

@@ -5,6 +5,8 @@
 #include "thebes/apply.h"
 #include "thebes/station_loss.h"
 
+enum { SMALL_FILE_BYTES_MAX = 16 * 1024 }; /* the entries of a file take many times its size */
+
 static bool reference_read(void *owner, const struct apply_reference *r, struct buf *text, struct buf *problem)
 {
 	const struct web_call *c = owner;
@@ -161,7 +163,7 @@ static void apply_begin(struct web_call *c, struct operation *op)
 	web_run(c, op, &web_apply_ops);
 }
 
-void rest_apply(struct web_call *c)
+static void apply_file_begin(struct web_call *c)
 {
 	const struct apply_options options = { .prunes = json_get_flag(c->json, "prune"),
 		.updates_secrets = json_get_flag(c->json, "update_secrets"),
@@ -169,6 +171,14 @@ void rest_apply(struct web_call *c)
 		.read = reference_read,
 		.owner = c };
 	apply_begin(c, apply_operation_new(slice_of_str(json_get_text(c->json, "text")), &options));
+}
+
+void rest_apply(struct web_call *c)
+{
+	if (json_get_slice(c->json, "text").n > SMALL_FILE_BYTES_MAX)
+		web_when_permitted(c, apply_file_begin);
+	else
+		apply_file_begin(c);
 }
 
 void rest_export(struct web_call *c)

@@ -31,10 +31,13 @@ struct unfinished_search {
 	struct list found;
 };
 
+/* Each new leader of the catalogue tests all rows in one turn, so only those with the field's name are parsed. */
 static bool row_is_restoring(const struct catalogue_stream *row)
 {
+	const struct slice field = SLICE("restoring");
 	struct stream_config config;
 	struct js_error e;
+	if (row->config.n == 0 || !memmem(row->config.p, row->config.n, field.p, field.n)) return false;
 	if (!stream_config_parse(&config, row->config, &e)) return false;
 	bool is_restoring = config.is_restoring;
 	stream_config_deinit(&config);

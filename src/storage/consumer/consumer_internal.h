@@ -103,6 +103,8 @@ bool consumer_is_serving(struct consumer *c);
 
 /* trash.c: has the effect of pending_free for all pending messages, in a constant time. */
 void consumer_discard_pending(struct consumer *c);
+/* Called for each new pending message, so that the trash cannot add up in a turn that applies many entries. */
+void consumers_free_one_discarded(struct consumers *consumers);
 
 /* gap.c */
 void consumers_gap(void *arg, bool is_first);

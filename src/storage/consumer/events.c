@@ -8,6 +8,7 @@ void pending_on_added(struct pending *p)
 {
 	consumer_watch(p->consumer);
 	order_add(p);
+	consumers_free_one_discarded(p->consumer->set);
 }
 
 /* The timers of a stream that is being restored begin with the consumer's last record. */

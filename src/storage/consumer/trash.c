@@ -38,6 +38,11 @@ void consumer_trash_deinit(struct consumer_trash *t)
 
 void consumers_set_trash(struct consumers *consumers, struct consumer_trash *t) { consumers->trash = t; }
 
+void consumers_free_one_discarded(struct consumers *consumers)
+{
+	if (consumers->trash) trash_free_some(&consumers->trash->pendings, 1);
+}
+
 void consumer_discard_pending(struct consumer *c)
 {
 	struct consumer_trash *t = c->set->trash;

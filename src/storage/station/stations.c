@@ -186,7 +186,6 @@ static void station_attach(void *user, struct stream *stream)
 	consumers_set_filter_source(s->consumers, station_bind_filter);
 	consumers_set_partition_source(s->consumers, station_count_partitions);
 	consumers_set_tracer(s->consumers, t->tracer);
-	consumers_set_trash(s->consumers, &t->trash);
 	station_limit_consumers(s);
 }
 
@@ -270,6 +269,7 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 		station_free(s);
 		return e;
 	}
+	consumers_set_trash(s->consumers, &t->trash); /* not before the replay, during which no timer empties it */
 	name_group(t, row);
 	station_count(s);
 	subscribe(s);

@@ -147,7 +147,8 @@ static bool is_left_out(const struct stream *s, const struct record *r)
 	return false;
 }
 
-enum { RECORDS_FEW = 16, PREFETCHED_RECORDS = DEDUP_PREFETCH_MAX, FREE_STEP_SUBJECTS = 8192 };
+enum { RECORDS_FEW = 16, PREFETCHED_RECORDS = DEDUP_PREFETCH_MAX };
+enum { FREE_STEP_SUBJECTS = 8192, RECORD_FREED_SUBJECTS = 32 };
 
 static void stream_free_subjects(struct fair_step *step)
 {
@@ -155,6 +156,14 @@ static void stream_free_subjects(struct fair_step *step)
 	if (!subjects_free_some(&s->machine.subjects, FREE_STEP_SUBJECTS)) return;
 	step_share_spend(s->options.share, FAIR_STEP_WORK);
 	fair_step_queue(s->options.share, step);
+}
+
+/* One turn may apply any number of entries, so each of them frees a part. A stream has no group while it replays its log
+ * at a start or offline. It then frees everything, because no step runs before all streams have done that. */
+static void stream_free_purged(struct stream *s, uint32_t record_count)
+{
+	const uint32_t count_max = s->group ? record_count * RECORD_FREED_SUBJECTS : UINT32_MAX;
+	if (subjects_free_some(&s->machine.subjects, count_max)) fair_step_queue(s->options.share, &s->free_step);
 }
 
 /* Decodes and checks a whole entry. False: it is poison (S11), and nothing of it is applied, so a group that stops
@@ -255,7 +264,7 @@ static bool stream_apply_plain(struct stream *s, uint64_t index, struct slice bo
 	if (head.record_count > 1 || index % NOTED_ENTRIES == 0) stream_note_state_size(s);
 	if (s->machine.seqs.last_seq != seq_before) reads_note_entry(s, index, seq_before, s->machine.seqs.last_seq);
 	if (s->leading) stream_inflight_batch_applied(s, index);
-	if (s->machine.subjects.to_free) fair_step_queue(s->options.share, &s->free_step);
+	if (s->machine.subjects.to_free) stream_free_purged(s, head.record_count);
 	if (s->applied) s->applied(s->applied_arg);
 	return true;
 }

@@ -331,8 +331,9 @@ static void purge_and_deletion_free_their_messages_in_later_turns(void **state)
 	assert_int_equal(c->pending.map.count + c->leader.due[0].count, 0);
 	assert_int_equal(c->applied.floor_sseq, PENDINGS);
 	pend(c, PENDINGS + 1, PENDINGS + 100);
+	assert_int_equal(trash_count(&trash), PENDINGS - 100); /* each new message frees an old one */
 	consumer_free(c);
-	assert_int_equal(trash_count(&trash), PENDINGS + 100);
+	assert_int_equal(trash_count(&trash), PENDINGS);
 	sim_run_for(b.s, MILLIS(1));
 	assert_in_range(trash_count(&trash), 1, PENDINGS - 1);
 	sim_run_for(b.s, SECONDS(1));

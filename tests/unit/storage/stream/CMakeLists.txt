@@ -12,6 +12,7 @@ thebes_test(unit_stream_js_json SOURCES test_js_json.c MODULES stream LIBS PkgCo
 thebes_test(unit_stream_scan SOURCES test_scan.c MODULES stream PRIVATE_OF stream)
 thebes_test(unit_stream_count SOURCES test_count.c MODULES stream PRIVATE_OF stream)
 thebes_test(unit_stream_subject_scan SOURCES test_subject_scan.c MODULES stream PRIVATE_OF stream LIBS thebes_sim)
+thebes_test(unit_stream_replay SOURCES test_replay.c MODULES stream PRIVATE_OF stream LIBS thebes_sim)
 thebes_test(unit_stream_prefixes SOURCES test_prefixes.c MODULES stream PRIVATE_OF stream)
 thebes_test(unit_stream_dedup SOURCES test_dedup.c MODULES stream PRIVATE_OF stream)
 thebes_test(unit_stream_dedup_block SOURCES test_dedup_block.c MODULES stream PRIVATE_OF stream)

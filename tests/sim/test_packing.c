@@ -17,7 +17,7 @@ enum { MESSAGE_BYTES = 4000 };
 struct load {
 	struct bed *bed;
 	struct peer *client;
-	bool is_random;
+	bool is_random, is_blank;
 	uint64_t sent_count, acked_count;
 };
 
@@ -29,15 +29,15 @@ static void load_on_ack(struct peer_call *call, const struct wire_op *op)
 	((struct load *)call->a)->acked_count++;
 }
 
-/* A payload that is not random has a random tenth. */
+/* A payload that is neither random nor blank has a random tenth. */
 static void load_send(struct load *l, uint64_t count)
 {
 	uint8_t payload[MESSAGE_BYTES] = { 0 };
+	const size_t random_bytes = l->is_random ? sizeof payload : l->is_blank ? 0 : sizeof payload / 10;
 	struct prng random;
 	for (uint64_t i = 0; i < count; i++) {
 		prng_init(&random, ++l->sent_count);
-		for (size_t at = 0; at < (l->is_random ? sizeof payload : sizeof payload / 10); at += 8)
-			le64_put(payload + at, prng_next(&random));
+		for (size_t at = 0; at < random_bytes; at += 8) le64_put(payload + at, prng_next(&random));
 		struct peer_call *call = peer_call(l->client, SLICE("s"), SLICE_NULL, slice_of(payload, sizeof payload),
 			SECONDS(600), load_on_ack, 0);
 		call->a = l;
@@ -158,6 +158,33 @@ static void a_slow_link_gets_packed_batches(void **state)
 	assert_true(l.acked_count * MESSAGE_BYTES > 24000000);
 }
 
+/* The messages take twelve slots unpacked, and less than one as they are stored. Restarts must not reset the count. */
+static void checkpoints_follow_the_plain_size(void **state)
+{
+	enum { SLOT_BYTES = 4 << 20, PART_COUNT = 4, PART_MESSAGES = 3 * SLOT_BYTES / MESSAGE_BYTES };
+	struct bed *b = *state;
+	struct load l = boot_single(b, "jetstream { store_dir: \"data\" }\njournal { slot_size: 4MB, slot_count: 6 }\n",
+		"{\"name\":\"s\",\"compression\":\"s2\"}");
+	l.is_blank = true;
+	bed_run_for(b, SECONDS(5)); /* the new stream gets a checkpoint of its own */
+
+	uint64_t checkpoint_count = 0;
+	for (uint64_t part = 1; part <= PART_COUNT; part++) {
+		const uint64_t before_count = bed_counter_sum(b, COUNTER_log_rounds);
+		while (l.sent_count < part * PART_MESSAGES) load_run(&l, 100, 1);
+		bed_run_for(b, SECONDS(1));
+		checkpoint_count += bed_counter_sum(b, COUNTER_log_rounds) - before_count;
+		assert_int_equal(checkpoint_count, part / 2);
+
+		peer_close(l.client);
+		bed_stop(b, 0);
+		while (sim_node_state(b->nodes[0].machine) != SIM_DOWN) sim_run_for(b->sim, MILLIS(100));
+		bed_restart(b, 0);
+		bed_run_for(b, SECONDS(5));
+		l.client = bed_connect(b, 0);
+	}
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, bed_setup, bed_teardown)
 
 int main(void)
@@ -169,6 +196,7 @@ int main(void)
 		CASE(an_encrypted_store_packs_only_on_request),
 		CASE(payloads_that_do_not_shrink_are_rarely_tried),
 		CASE(a_slow_link_gets_packed_batches),
+		CASE(checkpoints_follow_the_plain_size),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

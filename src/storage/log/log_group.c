@@ -274,9 +274,9 @@ static void append_one(struct log_group *g, const struct log_entry *e)
 		.record_count = is_command ? le32_get(e->body.p) : 0,
 		.prev_term = (uint32_t)g->last_term,
 	};
-	if (is_command && batch_is_packed(e->body)) l->packs.saved_bytes += batch_plain_bytes(e->body) - e->body.n;
 	if (g->after_gap.count) log_group_drop_after_gap(g);
 	struct entry_location location = journal_add(l, g, &h, e->body);
+	if (is_command) l->packs.saved_bytes += journal_count_saved(&l->journal, location.use, e->body);
 	*locations_push(&g->locations) = location;
 	term_ranges_add(&g->terms, h.index, h.term);
 	g->last_index = h.index;

@@ -15,6 +15,7 @@
 #include "checkpoint/relocation.h"
 
 enum { RETRY_MS = 500, TURNS_MAX = 4 };
+enum { USE_PLAIN_SLOTS_MAX = 5 }; /* packed JSON fills a slot at about this ratio */
 
 static struct checkpoints *checkpoints_of(struct log *l) { return &l->checkpoints; }
 
@@ -610,12 +611,21 @@ void checkpoints_trimmed(struct log *l)
 	t->unlinks_pending = t->checkpoint ? 3 : 2; /* the running checkpoint may have missed the trim */
 }
 
+/* Ends a use that is full by its plain size, which determines the work of its checkpoint and of a replay. That gives
+ * up the rest of the slot, so it waits while slots are short. */
+static void end_packed_use(struct log *l)
+{
+	if (journal_plain_bytes(&l->journal) < USE_PLAIN_SLOTS_MAX * l->journal.slot_bytes) return;
+	if (!l->is_closing && !l->checkpoints.is_stopped && !checkpoints_lack_slots(l)) (void)journal_rotate(l);
+}
+
 static void step_idle(struct log *l)
 {
 	struct checkpoints *t = checkpoints_of(l);
 	if (t->is_stopped && l->is_closing) checkpoints_abandon_requests(l);
 	if (io_timer_is_armed(&t->retry)) return;
 	request_for_unlinks(l);
+	end_packed_use(l);
 	deferral_step(l);
 	if (is_due(l))
 		checkpoint_begin(l, checkpoint_use(l));

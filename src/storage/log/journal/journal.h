@@ -99,6 +99,8 @@ struct journal {
 	uint64_t use;        /* use for the next block, if the block fits into it */
 	uint64_t next_at;    /* offset of the next block; 0: it begins the use, with a table */
 	uint64_t oldest_use; /* lowest use that must not be overwritten */
+	/* packing has saved so many bytes in that use, the newest one with a packed batch */
+	uint64_t saved_bytes, saved_use;
 	uint64_t next_number;
 	uint64_t durable_number, durable_pos; /* the last durable block, and its end (journal_pos) */
 	uint64_t chain;                       /* of the last block that was written */
@@ -159,6 +161,10 @@ bool journal_close_tail(struct log *l);
 /* Ends the current use: the next block begins a new one. Returns false if the use contains only its table, or if a
  * new use would need the reserve. */
 bool journal_rotate(struct log *l);
+/* Counts the bytes that packing has saved in a command of that use, and returns them. Uses must not fall. */
+uint64_t journal_count_saved(struct journal *j, uint64_t use, struct slice body);
+/* Returns the size that the current use would have without packing. */
+uint64_t journal_plain_bytes(const struct journal *j);
 void journal_free_to(struct log *l, uint64_t use); /* uses up to this one may be overwritten */
 uint32_t journal_free_slots(const struct log *l);
 /* Returns true if so many bytes can be written and `slots_kept` slots stay untouched. */

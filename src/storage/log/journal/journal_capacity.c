@@ -40,6 +40,20 @@ uint64_t journal_end(const struct journal *j)
 	return b ? b->offset + b->n + (uint64_t)b->list_max * 8 + block_list_bytes(j->previous_count) : j->next_at;
 }
 
+uint64_t journal_count_saved(struct journal *j, uint64_t use, struct slice body)
+{
+	if (!batch_is_packed(body)) return 0;
+	const uint64_t bytes = batch_plain_bytes(body) - body.n;
+	j->saved_bytes = (j->saved_use == use ? j->saved_bytes : 0) + bytes;
+	j->saved_use = use;
+	return bytes;
+}
+
+uint64_t journal_plain_bytes(const struct journal *j)
+{
+	return journal_end(j) + (j->saved_use == j->use ? j->saved_bytes : 0);
+}
+
 /* Returns the most space that the frames and `more_blocks` small blocks take. */
 static uint64_t journal_blocks_bytes_max(const struct log *l, uint64_t frames_bytes, unsigned more_blocks)
 {

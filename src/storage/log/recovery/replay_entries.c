@@ -283,6 +283,8 @@ static void apply_replicated(const struct applied *a)
 		.kind = h->kind,
 	};
 	if (h->index == 0) return;
+	if (h->kind == ENTRY_COMMAND && !a->frame->is_moved)
+		(void)journal_count_saved(&a->r->log->journal, a->use, a->body);
 	/* A moved entry has the commit index of its first write. A table or a DOUBT record may have lowered it since
 	 * then. */
 	if (!a->frame->is_moved) g->commit_index = u64_max(g->commit_index, h->commit);

@@ -148,7 +148,7 @@ static int dbi_open(MDB_env *env, MDB_dbi *dbi)
 static uint64_t file_bytes(const struct state_of_lmdb *s)
 {
 	struct stat st;
-	return fstat(s->fd, &st) == 0 ? (uint64_t)st.st_size : s->file_bytes;
+	return s->fd >= 0 && fstat(s->fd, &st) == 0 ? (uint64_t)st.st_size : s->file_bytes;
 }
 
 /* Cuts the file, which does not shrink otherwise. No meta page refers to anything behind end_bytes. */

@@ -113,7 +113,7 @@ static void replica_move(struct planning *p, struct plan_stream *s, enum plan_re
 {
 	struct plan_node *source = &p->cluster->nodes[from], *target = &p->cluster->nodes[to];
 	uint64_t *reserved = &source->reserved_bytes[s->need.storage];
-	ASSERT(!s->has_action && nodes_have(s->placed, from) && !nodes_have(s->placed, to));
+	ASSERT(!s->has_action && nodes_have(s->placed, from) && to >= 0 && !nodes_have(s->placed, to));
 	p->plan->actions[p->plan->action_count++] = (struct plan_action) { .stream = (size_t)(s - p->streams),
 		.reason = reason,
 		.from = from,

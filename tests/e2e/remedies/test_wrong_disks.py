@@ -91,6 +91,8 @@ def test_the_only_replica_on_an_older_copy_is_read_only(make_site, tmp_path, way
     put_store(node, tmp_path / "older")
     site.awaits_finding("stream_damaged", having="older copy")
     site.holders("safe$1")
+    # A leader steps down for a follower that has forgotten entries, and the command needs the catalogue.
+    until(lambda: "the catalogue of streams: has caught up" in node.log_text(), "the catalogue's election")
     for line in payloads(30, 6):  # the copy gets further than the newest store
         safe += site.produce("safe", [line])
     node.kill()

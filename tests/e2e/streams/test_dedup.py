@@ -28,7 +28,6 @@ from support.cli_run import bad, good, lines, thebes
 from support.harness import nth_seq
 from support.releases import STORES, unpack
 from support.replicas import RETRIED, Nodes, all_current, lead_at, request, wipe
-from support.store_bytes import read_unpacked
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -364,4 +363,4 @@ async def test_a_restored_delayed_job_is_compressed_and_its_payload_is_a_duplica
     job = await nc.request("$JS.API.CONSUMER.MSG.NEXT.jobs$1.workers", b"1", timeout=30, old_style=True)
     assert job.data == payload.encode()
     restored.stop()
-    assert not any(job.data in read_unpacked(path) for path in restored.store.rglob("*") if path.is_file())
+    assert not any(job.data in path.read_bytes() for path in restored.store.rglob("*") if path.is_file())

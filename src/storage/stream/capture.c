@@ -44,6 +44,7 @@ static size_t table_begin_capture(struct machine *m, const struct state_table *t
 void machine_capture(struct machine *m, struct state_batch *batch, bool all)
 {
 	size_t item_bytes = 0;
+	subjects_end_capture(&m->subjects); /* an aborted one */
 	cancel_trim_freed(m);
 	for (const struct state_table *t = state_tables; t < state_tables_end; t++)
 		item_bytes += table_begin_capture(m, t, batch, all);
@@ -81,6 +82,7 @@ bool machine_capture_more(struct machine *m, struct state_batch *batch, uint64_t
 		if (t->items.key) is_complete &= table_capture_more(m, t, batch, work);
 	if (m->consumers && m->consumers->capture_more)
 		is_complete &= m->consumers->capture_more(m->consumers_arg, batch, work);
+	if (is_complete) subjects_end_capture(&m->subjects);
 	return is_complete;
 }
 

@@ -108,6 +108,14 @@ bool dirty_set_mark(struct dirty_set *c, uint64_t n)
 	return is_left;
 }
 
+bool dirty_set_mark_keeping(struct dirty_set *c, uint64_t n)
+{
+	const uint64_t bit = (uint64_t)1 << n % WORD_BITS;
+	struct dirty_word *w = word_of(c, n / WORD_BITS);
+	w->changed |= bit;
+	return (w->left & bit) != 0;
+}
+
 size_t dirty_set_begin_capture(struct dirty_set *c)
 {
 	size_t n = 0;

@@ -38,6 +38,8 @@ void state_change_write(struct state_batch *batch, uint8_t kind, uint64_t n, str
 /* Marks item `n`; call it before the item is changed, added or removed. Returns true if the capture in progress has
  * not written it yet: then write it now, into c->early. */
 bool dirty_set_mark(struct dirty_set *c, uint64_t n);
+/* The same, but the capture in progress still writes the item in its turn: keep its old state until then. */
+bool dirty_set_mark_keeping(struct dirty_set *c, uint64_t n);
 /* Begins a capture of the items that changed since the last durable one. Returns their number. */
 size_t dirty_set_begin_capture(struct dirty_set *c);
 /* Finds the next item to write; false: all are written. */

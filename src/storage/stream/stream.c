@@ -289,7 +289,9 @@ static bool stream_on_capture_more(void *owner, struct state_batch *batch)
 {
 	struct stream *s = owner;
 	uint64_t work = CAPTURE_WORK;
-	return machine_capture_more(&s->machine, batch, &work);
+	const bool is_complete = machine_capture_more(&s->machine, batch, &work);
+	if (s->machine.subjects.to_free) fair_step_queue(s->options.share, &s->free_step);
+	return is_complete;
 }
 
 static void stream_on_checkpointed(void *owner, uint64_t index)

@@ -119,13 +119,14 @@ enum { VALUE_HEAD_BYTES = 32, VALUE_KEPT_BYTES = 16 };
 
 void subjects_write(const struct subjects *t, uint32_t id, struct state_batch *batch)
 {
-	const struct subject_entry *e = subjects_by_id(t, id);
+	const struct subject_table *table = t->to_capture ? &t->to_capture->table : &t->table;
+	const struct subject_entry *e = subject_table_at(table, id);
 	uint8_t few[512], *value = few, *p;
 	if (!e) {
 		state_change_write(batch, 's', id, SLICE_NULL);
 		return;
 	}
-	struct slice name = subjects_name(t, e);
+	struct slice name = subject_table_name(table, e);
 	uint32_t kept_count = subject_kept_count(e);
 	size_t n = VALUE_HEAD_BYTES + (size_t)kept_count * VALUE_KEPT_BYTES + name.n;
 	if (n > sizeof few) value = mem_alloc(n);
@@ -267,18 +268,37 @@ void subjects_set_bounds(struct subjects *t, struct subject_entry *e, uint64_t f
 
 enum { FREES_PER_STEP = 4096 };
 
-/* Frees all ids: the next ones are assigned from 0 on. */
+static void subjects_free_later(struct subjects *t, struct subjects_to_free *d)
+{
+	d->next = t->to_free;
+	t->to_free = d;
+}
+
+/* Frees all ids: the next ones are assigned from 0 on. A capture in progress continues with the old table, because writing
+ * its subjects at once would double their memory. */
 void subjects_clear(struct subjects *t)
 {
 	if (t->table.id_next == 0) return;
+	bool is_in_capture = false;
 	for (uint32_t i = 0; i < t->table.id_next; i++)
-		if (subjects_by_id(t, i)) subject_touch(t, i);
+		if (subjects_by_id(t, i)) is_in_capture |= dirty_set_mark_keeping(&t->dirty, i);
+	ASSERT(!is_in_capture || !t->to_capture); /* the ids of a later table were written when they were assigned */
+
 	struct subjects_to_free *d = NEW(struct subjects_to_free);
-	*d = (struct subjects_to_free) { .next = t->to_free, .table = t->table };
-	t->to_free = d;
+	*d = (struct subjects_to_free) { .table = t->table };
+	if (is_in_capture)
+		t->to_capture = d;
+	else
+		subjects_free_later(t, d);
 	t->table = (struct subject_table) { .seed = t->table.seed };
 	t->free_count = 0;
 	(void)subjects_free_some(t, FREES_PER_STEP);
+}
+
+void subjects_end_capture(struct subjects *t)
+{
+	if (t->to_capture) subjects_free_later(t, t->to_capture);
+	t->to_capture = NULL;
 }
 
 bool subjects_free_some(struct subjects *t, uint32_t most)
@@ -298,6 +318,7 @@ void subjects_deinit(struct subjects *t)
 {
 	for (uint32_t i = 0; i < t->table.id_next; i++) history_free(&t->table.entries[i]);
 	subject_table_deinit(&t->table);
+	subjects_end_capture(t);
 	(void)subjects_free_some(t, UINT32_MAX);
 	selections_free(t->selections);
 	mem_free(t->free);

@@ -32,6 +32,8 @@ struct subjects {
 	uint64_t incarnation_next;
 	struct dirty_set dirty; /* by id */
 	struct subjects_to_free *to_free;
+	/* Owned, or NULL: a cleared table with all subjects that the capture in progress has yet to write. */
+	struct subjects_to_free *to_capture;
 	/* How often the newest message of a subject was removed, and up to which of these removals all newest
 	 * messages are known again. */
 	uint64_t last_removed_count, last_removed_resolved;
@@ -97,7 +99,9 @@ void subjects_set_bounds(struct subjects *t, struct subject_entry *e, uint64_t f
 void subjects_clear(struct subjects *t);
 /* Frees at most so many removed subjects; returns true if there are more. */
 bool subjects_free_some(struct subjects *t, uint32_t most);
-/* Appends the subject of this id as a change of the state store; also if the id is free. */
+/* Moves to_capture to to_free. Call it when a capture is complete, and before the next one begins. */
+void subjects_end_capture(struct subjects *t);
+/* Appends the subject of this id, as the capture needs it, as a change of the state store; also if the id is free. */
 void subjects_write(const struct subjects *t, uint32_t id, struct state_batch *batch);
 /* Adds a subject from its stored value, in any order; call subjects_restored at the end. ERR_CORRUPT. */
 must_check enum err subjects_restore(struct subjects *t, uint32_t id, struct slice value);

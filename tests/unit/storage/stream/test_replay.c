@@ -96,6 +96,35 @@ static void a_running_stream_frees_them_faster_than_it_adds_others(void **state)
 	assert_null(s->machine.subjects.to_free);
 }
 
+static void a_purge_during_a_capture_copies_no_subjects(void **state)
+{
+	struct stream *s = ((struct bed *)*state)->stream;
+	struct state_batch batch = { 0 };
+	add_subjects(s, ROUND_SUBJECTS);
+	machine_capture(&s->machine, &batch, false);
+	purge(s);
+	assert_int_equal(s->machine.subjects.dirty.early.count, 0);
+	add_subjects(s, BATCH_RECORDS);
+	purge(s);
+	assert_true(machine_capture_more(&s->machine, &batch, &(uint64_t) { UINT64_MAX }));
+	assert_null(s->machine.subjects.to_capture);
+
+	struct subjects restored;
+	struct slice changes = buf_slice(&batch.ops), key, value;
+	subjects_init(&restored, 1);
+	for (bool put; state_batch_next(&changes, &put, &key, &value) == OK;) {
+		if (key.n != 9 || key.p[0] != 's') continue;
+		assert_true(put);
+		assert_int_equal(
+			subjects_restore(&restored, (uint32_t)__builtin_bswap64(le64_get(key.p + 1)), value), OK);
+	}
+	assert_int_equal(subjects_restored(&restored), OK);
+	assert_int_equal(restored.table.count, ROUND_SUBJECTS);
+	assert_non_null(subjects_find(&restored, SLICE("s.1")));
+	subjects_deinit(&restored);
+	state_batch_deinit(&batch);
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, bed_setup, bed_teardown)
 
 int main(void)
@@ -103,6 +132,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		CASE(a_replay_frees_purged_subjects_at_once),
 		CASE(a_running_stream_frees_them_faster_than_it_adds_others),
+		CASE(a_purge_during_a_capture_copies_no_subjects),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

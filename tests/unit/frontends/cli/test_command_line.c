@@ -58,7 +58,7 @@ static bool server_flags_parse(struct words *w)
 static bool help_page_exists(const struct options *o)
 {
 	FILE *nowhere = fopen("/dev/null", "w");
-	assert_non_null(nowhere);
+	ASSERT(nowhere);
 	const int code = help_print(o, nowhere, o->args + 1, o->arg_count - 1);
 	(void)fclose(nowhere);
 	return code == EXIT_DONE;

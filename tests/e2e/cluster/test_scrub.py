@@ -10,7 +10,7 @@ import pytest
 
 from monitoring.targets import Hooks
 from support.cli_run import bad, good, thebes
-from support.harness import Server, eventually, nth_seq, until
+from support.harness import PACKED, Server, eventually, nth_seq, until
 from support.replicas import Nodes, all_current, read_all, request, trouble
 from support.store_bytes import filler, flip_bit, numbers_lost_with
 from support.web_client import Web
@@ -105,6 +105,7 @@ async def test_a_bit_flipped_on_each_of_three_nodes_heals_without_a_command_or_a
     assert [thebes("check", str(node.store))[0] for node in three] == [0, 0, 0]
 
 
+@pytest.mark.skipif(PACKED, reason="damage costs a whole packed batch, so its repair needs one intact copy")
 async def test_three_journals_with_damage_in_one_entry_lose_nothing(make_server, connect):
     three = Nodes(make_server, config=ON_REQUEST).start()
     nc = await connect(three[0])

@@ -379,7 +379,7 @@ def test_the_alert_about_the_lag_belongs_to_the_copy(make_side):
 
 
 def test_every_command_of_the_page_is_run_here():
-    """Two sections only name a command, in a sentence about something else."""
+    """One section only names a command, in a sentence about something else."""
     texts = {node.value for node in ast.walk(ast.parse(Path(__file__).read_text())) if isinstance(node, ast.Constant)}
     left = {heading: found for heading, text in sections(PAGE).items() if (found := set(commands(text)) - texts)}
-    assert {heading: len(found) for heading, found in left.items()} == {"Clients of the standby region": 1, "Alerts, flows and mirrors after a failover": 1}, left
+    assert {heading: len(found) for heading, found in left.items()} == {"Alerts, flows and mirrors after a failover": 1}, left

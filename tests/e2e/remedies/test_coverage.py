@@ -14,18 +14,20 @@ pytestmark = pytest.mark.thebes
 FOLDER = Path(__file__).parent
 
 WITHOUT_PROCEDURE = {
-    "recovery.md": {"Scrubbing across restarts", "Scrub metrics", "Limits of the scrub"},
+    "recovery.md": set(),
     "members.md": set(),
     "backup.md": {"Consistency of a backup"},
 }
 # Sections, commands and findings, with the file or folder that has their cases.
 ELSEWHERE = {
     "Data that has expired since the backup": "backup/test_restore_expiry.py",
-    "Interrupted restores": "backup/test_whole_backup.py",
+    "Add a node to the cluster (scale out)": "cluster/test_balance.py",
     "Restoring while MQTT devices reconnect": "mqtt/test_mqtt_restore.py",
     "Restoring a store from a snapshot": "backup/test_label.py",
     "Skipped sequences": "backup/test_label.py",
     "Effects on flows, mirrors and other readers": "backup/test_put_back.py",
+    "Restoring the disk of one node": "cluster/test_replicas.py",
+    "Diverged replicas that are set aside": "cluster/test_histories.py",
     "thebes backup s3://backups/shop --aws-role": "tiering/test_roles.py",
     "thebes user add": "access/test_removed_users.py",
     "thebes move": "leaf/test_moving.py",
@@ -40,8 +42,6 @@ ELSEWHERE = {
 # Names of commands, in sentences that prescribe nothing.
 MENTIONED = {
     "Backup and restore": {"thebes backup"},
-    "Backing up a single stream": {"thebes backup", "thebes backups verify"},
-    "A stream that was being restored": {"thebes station recover"},
 }
 # Critical findings whose advice has no command, only a device to check or a setting to change.
 WITHOUT_COMMAND = {"disk_hangs", "memory_full", "no_password"}

@@ -18,7 +18,7 @@ WITH_SYSTEM = """accounts { SYS { users: [{user: admin, password: p}] }, shop { 
     no_auth_user: ann"""
 
 
-@procedure(PAGE, "Replacing or removing a node, and recovering from quorum loss")
+@procedure(PAGE, "Adding, replacing and removing nodes")
 def test_a_single_server_is_restored_after_the_loss_of_its_disk(make_site):
     site = make_site()
     orders = site.station("orders")

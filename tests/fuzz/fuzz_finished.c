@@ -23,8 +23,8 @@ static void payload_check(struct slice payload)
 	if (!finished_job_parse(&m, &job)) return;
 	(void)finished_job_is_restorable(&m);
 	finished_job_append(&list, &job);
-	struct slice rest = buf_slice(&list);
-	const bool is_valid = finished_payload_parse(finished_list_take(&rest), &again);
+	struct slice rest = buf_slice(&list), name;
+	const bool is_valid = finished_payload_parse(finished_list_take(&rest, &name), &again);
 	ASSERT(is_valid && rest.n == 0 && slice_eq(again.id, job.id) && slice_eq(again.result, job.result));
 	buf_deinit(&list);
 }

@@ -21,6 +21,10 @@
 #define LEASE_CHECK "check"
 #define LEASE_LOST_STATUS "409 Lease Lost"
 
+/* With a worker's heartbeat: how far its job is, as one line of JSON or other text. A longer value is ignored. */
+#define PROGRESS_HEADER "Thebes-Progress"
+enum { PROGRESS_BYTES_MAX = 512 };
+
 struct lease_terms {
 	uint64_t ack_wait_ns, timeout_ns;
 };
@@ -34,5 +38,7 @@ size_t lease_header_parse(struct slice block, struct lease_terms *out);
  * `stored`. If that is neither of the two, it is built in the empty `out`. */
 struct slice header_with_lease(struct slice stored, struct slice lease, struct buf *out);
 bool header_asks_for_lease_check(struct slice block);
+/* Appends the progress in the header of a heartbeat, if there is one, to the header block for the leader. */
+void progress_header_relay(struct buf *to, struct slice block);
 
 #endif

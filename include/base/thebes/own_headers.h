@@ -13,6 +13,8 @@
 #define PRIORITY_HEADER "Thebes-Priority"
 #define CAUSE_HEADER "Thebes-Cause"
 #define JOB_ID_HEADER "Thebes-Job-Id"
+#define JOB_NAME_HEADER "Thebes-Job-Name"
+#define IF_EXISTS_HEADER "Thebes-If-Exists"
 #define ORIGINAL_JOB_ID_HEADER "Thebes-Original-Job-Id" /* set by the server: the job id in a copy of a message */
 #define DELAYED_HEADER "Thebes-Delayed" /* set by the server: the sequence that a delayed message had before it fired */
 
@@ -38,5 +40,12 @@ enum { JOB_ID_BYTES_MAX = 256 };
 struct slice header_job_id(struct slice block); /* of a normalized block; empty: it has none */
 /* Returns why the text is no job id, as the end of a sentence about the id; NULL if it is one. */
 const char *job_id_problem(struct slice id);
+
+enum { JOB_NAME_BYTES_MAX = 128 };
+struct slice header_job_name(struct slice block); /* of a normalized block; empty: it has none, or a longer one */
+
+/* What to do if an unfinished job has the id. An empty value is IF_EXISTS_FAIL. */
+enum if_exists { IF_EXISTS_FAIL, IF_EXISTS_KEEP, IF_EXISTS_REPLACE, IF_EXISTS_INVALID };
+enum if_exists if_exists_parse(struct slice value);
 
 #endif

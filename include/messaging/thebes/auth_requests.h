@@ -28,6 +28,7 @@ bool auth_has_station_rights(const struct auth_session *s);
 /* For the subjects that a schedule names: the user may publish there; may read the last message there. */
 bool auth_may_write(const struct auth_session *s, struct slice subject);
 bool auth_may_get_last(const struct auth_session *s, struct slice stream, struct slice subject);
+bool auth_may_cancel(const struct auth_session *s, struct slice stream); /* its jobs, as with THEBES.JOB.CANCEL */
 /* Returns true if a deny entry matches `$JS.API.REQUEST.FIRST.SECOND`. */
 bool auth_denies_request(const struct auth_session *s, const char *request, struct slice first, struct slice second);
 /* Returns true, and appends the denied subject, if a deny entry refuses the gets of the whole stream in another form than

@@ -27,6 +27,7 @@ struct job_status {
 	int64_t problem_since_ns; /* of a job in job_problems */
 	struct slice member;      /* that got it last, as lineage.h encodes a client; empty: not known */
 	struct slice last_error;  /* may quote the message */
+	struct slice progress;    /* running: as its worker has reported it last; any text */
 	uint64_t held_count;      /* later jobs with its key, which wait for its end */
 };
 /* `m` is NULL if the message is no longer stored. */

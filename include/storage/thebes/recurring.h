@@ -17,23 +17,26 @@ enum {
 	STATION_RECURRING_MAX = 500,     /* each may take an origin of each partition */
 	STATION_RECURRING_BYTES_MAX = 4 * 1024 * 1024,
 };
+enum { RECURRING_OVERLAP_FORMAT_LEVEL = 10 }; /* from which a run claims its job id */
 #define RECURRING_NAME_HEADER "Thebes-Schedule"
 #define RECURRING_DUE_HEADER "Thebes-Scheduled-For"
 
 /* ---- definitions; pure functions ---- */
 
 const char *recurring_name_problem(const char *name); /* NULL: it is valid. No name looks like a sequence */
-/* Checks the members name, cron, time_zone, payload, encoding, headers and key. Returns a copy in which equal definitions are
+/* Checks the members name, cron, time_zone, payload, encoding, headers, key and overlap. Returns a copy in which equal definitions are
  * equal, or NULL with *e set. */
 must_check struct json_t *recurring_definition_new(const struct json_t *given, struct js_error *e);
 void recurring_payload_set(struct json_t *definition, struct slice payload); /* as text, or else as base64 */
-/* Appends the members for a list, from the payload of a job's record. */
-void recurring_record_print(struct buf *b, struct slice record, bool with_content);
+/* Returns the first value of the header Thebes-Job-Id; NULL: the definition has none. */
+const struct json_t *recurring_given_job_id(const struct json_t *definition);
+/* Appends the members for a list, from the payload of a job's record. `s` may be NULL. */
+void recurring_record_print(struct buf *b, const struct station *s, struct slice record, bool with_content);
 
 /* ---- on the leader of the first partition ---- */
 
 /* Creates the job of that name, or replaces it. `r` completes when that is applied. Sets the members change ("created",
- * "changed" or "unchanged") and due of `outcome`. ERR_AGAIN: try again soon. ERR_INVALID with *e set. Errors of proposals. */
+ * "changed" or "unchanged"), due and overlap of `outcome`. ERR_AGAIN: try again soon. ERR_INVALID with *e set. Errors of proposals. */
 must_check enum err recurring_set(struct station *s, const struct json_t *definition, struct slice owner,
 	struct stream_req *r, struct json_t *outcome, struct js_error *e);
 /* Sets the sequence of the job's record, by which the caller can remove it in the same turn. ERR_AGAIN, ERR_NOT_FOUND. */

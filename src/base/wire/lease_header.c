@@ -65,3 +65,11 @@ bool header_asks_for_lease_check(struct slice block)
 {
 	return block.n && slice_eq(header_get_in_any_case(block, SLICE(LEASE_HEADER)), SLICE(LEASE_CHECK));
 }
+
+/* Of a value that is too long, the leader gets just enough to see that. */
+void progress_header_relay(struct buf *to, struct slice block)
+{
+	const struct slice value = header_get_in_any_case(block, SLICE(PROGRESS_HEADER));
+	if (value.n)
+		(void)header_append(to, SLICE(PROGRESS_HEADER), slice_first(value, 2 * (size_t)PROGRESS_BYTES_MAX));
+}

@@ -10,6 +10,8 @@ const struct own_header own_headers[] = {
 	{ .name = DELIVER_AT_HEADER, .field = "at", .is_timing = true },
 	{ .name = PRIORITY_HEADER, .field = "priority" },
 	{ .name = JOB_ID_HEADER, .field = "job_id", .is_for_one_only = true },
+	{ .name = JOB_NAME_HEADER, .field = "job_name" },
+	{ .name = IF_EXISTS_HEADER, .field = "if_exists" },
 	{ .name = CAUSE_HEADER },
 	{ 0 },
 };
@@ -85,4 +87,17 @@ const char *job_id_problem(struct slice id)
 	for (size_t i = 0; i < id.n; i++)
 		if (id.p[i] < ' ' || id.p[i] == 0x7f) return "must not contain control characters";
 	return utf8_is_valid(id) ? NULL : "must be UTF-8 text";
+}
+
+struct slice header_job_name(struct slice block)
+{
+	const struct slice name = block.n ? header_get(block, SLICE(JOB_NAME_HEADER)) : SLICE_NULL;
+	return name.n <= JOB_NAME_BYTES_MAX ? name : SLICE_NULL;
+}
+
+enum if_exists if_exists_parse(struct slice value)
+{
+	if (value.n == 0 || slice_eq(value, SLICE("fail"))) return IF_EXISTS_FAIL;
+	if (slice_eq(value, SLICE("keep"))) return IF_EXISTS_KEEP;
+	return slice_eq(value, SLICE("replace")) ? IF_EXISTS_REPLACE : IF_EXISTS_INVALID;
 }

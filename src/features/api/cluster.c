@@ -116,6 +116,7 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 	if (route->what == API_RELAYED_ACK && header_asks_for_lease_check(m->header))
 		(void)header_append(&client, SLICE(LEASE_HEADER), SLICE(LEASE_CHECK));
 	if (route->what == API_RELAYED_ACK && m->header.n) result_header_relay(&client, m->header);
+	if (is_progress && m->header.n) progress_header_relay(&client, m->header);
 	const struct relay_msg out = { .kind = RELAY_API,
 		.what = (uint8_t)route->what,
 		.hops = m->from == &relay->sink ? a->api->hops : 0,

@@ -13,6 +13,7 @@ static const struct apply_field schedule_fields[] = {
 	{ .key = "encoding", .type = APPLY_WORD, .fallback = "utf8", .words = "utf8|base64" },
 	{ .key = "headers", .type = APPLY_MAP },
 	{ .key = "key" },
+	{ .key = "overlap", .type = APPLY_WORD, .fallback = "allow", .words = "allow|skip" },
 	{ 0 },
 };
 

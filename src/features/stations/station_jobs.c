@@ -3,6 +3,8 @@
  * that has such jobs, in this order. Delayed jobs and dead letters belong to the stream, so their sections have no consumer.
  * So do finished jobs, which are listed only on request.
  *
+ * Only a message has the name of its job. A list by name therefore reads the contents after each call, and drops the other rows.
+ *
  * op->items has the sections from the cursor on. A cursor is STATE:PARTITION:FROM:CONSUMER. */
 #include "station_operation.h"
 
@@ -281,7 +283,15 @@ static void section_add_answer(struct station_operation *op, json_t *section, js
 	}
 }
 
-static operation_answer_fn section_answered;
+static operation_answer_fn section_answered, contents_answered;
+static void contents_call(struct station_operation *op, unsigned item);
+
+static bool jobs_are_by_name(const struct station_operation *op) { return *json_get_text(op->request, "job_name"); }
+
+static bool row_lacks_contents(json_t *row)
+{
+	return !json_get_field(row, "payload") && !json_get_field(row, "finished");
+}
 
 static void section_call(struct station_operation *op, unsigned item)
 {
@@ -289,8 +299,10 @@ static void section_call(struct station_operation *op, unsigned item)
 	const enum job_state state = job_state_of_name(slice_of_str(section_state(section)));
 	const char *stream = op->parts[json_get_number(section, "part")].stream;
 	const char *consumer = json_get_text(section, "consumer");
-	json_t *body = json_pack("{s:I,s:I}", "from", (json_int_t)json_get_number(section, "from"), "limit",
-		(json_int_t)(op->page.limit - op->page.count));
+	const uint64_t limit =
+		u64_min(op->page.limit - op->page.count, jobs_are_by_name(op) ? JOB_PAGE_MAX : UINT64_MAX);
+	json_t *body = json_pack(
+		"{s:I,s:I}", "from", (json_int_t)json_get_number(section, "from"), "limit", (json_int_t)limit);
 	if (state == JOB_DELAYED) {
 		operation_call(op, item, body, section_answered, "THEBES.SCHEDULE.LIST.%s", stream);
 	} else if (state == JOB_DEAD && !*consumer) {
@@ -322,6 +334,19 @@ static void jobs_continue(struct station_operation *op, unsigned item)
 	json_field_set(op->result, "next", page_next_new(&op->page));
 }
 
+/* Ends a call of the section, whose rows have their contents if the list is by name. */
+static void section_finish_call(struct station_operation *op, unsigned item)
+{
+	json_t *jobs = json_object_get(op->result, "jobs");
+	for (size_t i = json_array_size(jobs); jobs_are_by_name(op) && i-- > 0;) {
+		if (json_field_is(json_array_get(jobs, i), "job_name", json_get_text(op->request, "job_name")))
+			continue;
+		(void)json_array_remove(jobs, i);
+		op->page.count--;
+	}
+	jobs_continue(op, json_get_number(json_array_get(op->items, item), "from") ? item : item + 1);
+}
+
 static void section_answered(struct station_operation *op, unsigned item, json_t *answer)
 {
 	json_t *section = json_array_get(op->items, item);
@@ -330,28 +355,46 @@ static void section_answered(struct station_operation *op, unsigned item, json_t
 	if (!is_gone && !operation_tolerate_outage(op, part, answer) && !operation_check(op, answer, "jobs")) return;
 	section_add_answer(op, section, answer);
 	json_field_set(section, "from", json_integer(json_get_number(answer, "next")));
-	jobs_continue(op, json_get_number(answer, "next") ? item : item + 1);
+
+	json_t *jobs = json_object_get(op->result, "jobs"), *rows = json_array();
+	for (size_t i = 0; jobs_are_by_name(op) && i < json_array_size(jobs); i++)
+		if (row_lacks_contents(json_array_get(jobs, i))) (void)json_array_append(rows, json_array_get(jobs, i));
+	json_field_set(section, "rows", rows);
+	(json_array_size(rows) ? contents_call : section_finish_call)(op, item);
 }
 
 static void jobs_read_page(struct station_operation *op) { jobs_continue(op, 0); }
 
-/* ---- ids and payloads: op->items has the rows that lack them, by call ---- */
+/* ---- ids and payloads ---- */
 
-static operation_answer_fn contents_answered;
+/* Returns the rows that lack them. The item is a section, or after the last section just these rows. */
+static json_t *contents_rows(const struct station_operation *op, unsigned item)
+{
+	json_t *at = json_array_get(op->items, item);
+	return json_is_array(at) ? at : json_object_get(at, "rows");
+}
 
 static void contents_call(struct station_operation *op, unsigned item)
 {
-	json_t *rows = json_array_get(op->items, item), *seqs = json_array();
+	json_t *rows = contents_rows(op, item), *seqs = json_array();
 	for (size_t i = 0; i < json_array_size(rows); i++)
 		(void)json_array_append(seqs, json_object_get(json_array_get(rows, i), "seq"));
 	operation_call(op, item, json_pack("{s:o}", "seqs", seqs), contents_answered, "THEBES.JOB.LIST.%s",
 		json_get_text(json_array_get(rows, 0), "stream"));
 }
 
-/* The list is valid without them: a writer may list delayed jobs. */
+/* Without the contents, a list by name would omit jobs. */
+static void section_contents_done(struct station_operation *op, unsigned item, json_t *answer)
+{
+	const unsigned part = (unsigned)json_get_number(json_array_get(op->items, item), "part");
+	if (operation_tolerate_outage(op, part, answer) || operation_check(op, answer, "jobs"))
+		section_finish_call(op, item);
+}
+
+/* Any other list is valid without them: a writer may list delayed jobs. */
 static void contents_answered(struct station_operation *op, unsigned item, json_t *answer)
 {
-	json_t *rows = json_array_get(op->items, item), *contents = json_object_get(answer, "jobs");
+	json_t *rows = contents_rows(op, item), *contents = json_object_get(answer, "jobs");
 	for (size_t i = 0, found = 0; i < json_array_size(rows) && found < json_array_size(contents); i++) {
 		json_t *row = json_array_get(rows, i), *content = json_array_get(contents, found);
 		if (json_get_number(row, "seq") != json_get_number(content, "seq")) continue;
@@ -361,7 +404,10 @@ static void contents_answered(struct station_operation *op, unsigned item, json_
 
 	const uint64_t done_count = u64_min(json_get_count(answer, "next"), json_array_size(rows));
 	for (uint64_t i = 0; i < done_count; i++) (void)json_array_remove(rows, 0);
-	if (done_count && json_array_size(rows)) contents_call(op, item);
+	if (done_count && json_array_size(rows))
+		contents_call(op, item);
+	else if (json_is_object(json_array_get(op->items, item)))
+		section_contents_done(op, item, answer);
 }
 
 static void jobs_read_contents(struct station_operation *op)
@@ -370,7 +416,7 @@ static void jobs_read_contents(struct station_operation *op)
 	(void)json_array_clear(op->items);
 	for (size_t i = 0; i < json_array_size(jobs); i++) {
 		json_t *row = json_array_get(jobs, i);
-		if (json_get_field(row, "payload") || json_get_field(row, "finished")) continue;
+		if (!row_lacks_contents(row)) continue;
 		if (!rows || json_array_size(rows) == JOB_PAGE_MAX ||
 			!json_field_is(json_array_get(rows, 0), "stream", json_get_text(row, "stream"))) {
 			rows = json_array();

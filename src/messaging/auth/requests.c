@@ -140,6 +140,14 @@ bool auth_may_get_last(const struct auth_session *s, struct slice stream, struct
 	return may && !auth_hides_messages(s, stream, subject);
 }
 
+bool auth_may_cancel(const struct auth_session *s, struct slice stream)
+{
+	struct buf b = { 0 };
+	const bool may = auth_may_write(s, request_subject(&b, "THEBES.JOB.CANCEL", stream, SLICE_NULL));
+	buf_deinit(&b);
+	return may && !auth_denies_request(s, "STREAM.MSG.DELETE", stream, SLICE_NULL);
+}
+
 bool auth_has_station(const struct auth_session *s, struct slice stream)
 {
 	return s->permissions && station_rights_cover_stream(s->permissions, stream);

@@ -16,6 +16,6 @@ thebes_module(consumer
 		retention/coverage.c retention/failures.c retention/interest.c retention/interest_sweep.c
 		retention/nak_reason.c retention/needs.c retention/parked.c retention/queue_groups.c
 		retention/sweep_range.c retention/work_queue.c
-		status/job_problems.c status/job_state.c status/message.c status/status.c
+		status/job_problems.c status/job_progress.c status/job_state.c status/message.c status/status.c
 	DEPS base io diag wire expr tracing auth router event raft stream
 	PRIVATE_DEPS PkgConfig::JANSSON)

@@ -44,12 +44,20 @@ struct delivery_trace { /* spans.c: the last delivery of a message with a sample
 	int64_t sent_ns, ended_ns; /* ended_ns 0: a client has the message */
 	uint32_t count;
 };
+struct reported_progress { /* job_progress.c */
+	uint64_t cseq;     /* lease_cseq and count of the delivery that it is about */
+	uint32_t count;
+	uint16_t n;
+	uint8_t text[];
+};
+
 struct completion { /* completions.c: what the record of a finished job has beyond its struct pending */
 	uint64_t first_seq;
 	uint32_t attempts, result_n;
 	uint16_t id_n;
+	uint8_t name_n;
 	bool is_result_dropped;
-	uint8_t text[]; /* the id, then the result */
+	uint8_t text[]; /* the id, the name and the result */
 };
 /* The heaps of a consumer with these names, and the heap `blocked` of a key. */
 enum pending_queue { QUEUE_DUE, QUEUE_DEADLINES, QUEUE_PARKED, QUEUE_BLOCKED };
@@ -91,7 +99,8 @@ struct pending {
 	uint32_t excused_count;      /* `count` at the last nak with a delay */
 	struct list link_by_silence; /* leader */
 	int64_t silent_since_ns;
-	struct completion *completion; /* owned; NULL: the job has no id and no result, and was not delayed */
+	struct completion *completion;      /* owned; NULL: the job has no id, name or result, and was not delayed */
+	struct reported_progress *progress; /* owned; may be NULL */
 	/* failures.c */
 	uint8_t *reason; /* owned: the last error */
 	uint16_t reason_n;

@@ -87,6 +87,8 @@ static void read_headers(struct admission *a, struct slice block)
 			a->job_id = value;
 		else if (slice_eq(key, SLICE(PRIORITY_HEADER)))
 			a->has_priority_header = true;
+		else if (!a->if_exists.p && slice_eq(key, SLICE(IF_EXISTS_HEADER)))
+			a->if_exists = value;
 	}
 }
 
@@ -351,6 +353,7 @@ enum admit_verdict stage_duplicate_id(struct station *s, const struct msg *m, st
 	(void)m;
 	(void)e;
 	if (a->publish.msg_id.n == 0) return ADMIT_PASS;
+	a->publish.is_duplicate_of_cancelled = a->if_exists.n && a->job_id.n;
 	a->duplicate_of = stream_duplicate_by_id(s->stream, &a->publish);
 	return a->duplicate_of ? ADMIT_DUPLICATE : ADMIT_PASS;
 }

@@ -18,6 +18,7 @@ struct loaded_value {
 	uint64_t seq;
 	enum err result; /* ERR_AGAIN: not read yet */
 	struct buf header, payload;
+	struct buf subject, whole_header; /* these and `payload` also of a job, for station_load_message */
 	struct provenance provenance;
 };
 
@@ -50,9 +51,13 @@ static void loader_read_done(struct stream_read *r)
 	struct loaded_value *v = CONTAINER_OF(list_pop_front(&l->wanted), struct loaded_value, link);
 	v->result = r->result;
 	if (r->result == OK) {
+		const struct stream_config *c = stream_config(l->station->stream);
 		buf_append_slice(&v->header, header_get(r->msgs[0].header, SOURCES));
-		if (stream_config(l->station->stream)->allow_msg_counter)
+		if (c->allow_msg_counter || stream_config_has_job_ids(c)) {
+			buf_append_slice(&v->subject, r->msgs[0].subject);
+			buf_append_slice(&v->whole_header, r->msgs[0].header);
 			buf_append_slice(&v->payload, r->msgs[0].payload);
+		}
 		v->provenance = provenance_of(&r->msgs[0]);
 	}
 	stream_read_release(r);
@@ -116,6 +121,31 @@ enum err station_load_provenance(struct station *s, uint64_t seq, struct provena
 	return OK;
 }
 
+enum err station_load_message(
+	struct station *s, uint64_t seq, void (*take)(void *arg, const struct stream_msg *m), void *arg)
+{
+	const struct loaded_value *v = loader_find(s, seq);
+	if (v && v->result != OK) return v->result;
+	if (v && v->subject.n == 0) return ERR_NOT_FOUND; /* it was read under another retention */
+	if (v) {
+		take(arg, &(struct stream_msg) { .seq = seq,
+				  .time_ns = v->provenance.time_ns,
+				  .subject = buf_slice(&v->subject),
+				  .header = buf_slice(&v->whole_header),
+				  .payload = buf_slice(&v->payload) });
+		return OK;
+	}
+
+	struct stream_read r = read_of_value(seq);
+	if (stream_read_now(s->stream, &r) != OK) {
+		loader_add(s, seq);
+		return ERR_AGAIN;
+	}
+	take(arg, &r.msgs[0]);
+	stream_read_release(&r);
+	return OK;
+}
+
 bool counters_are_loading(const struct station *s)
 {
 	return s->counter_loader && !list_is_empty(&s->counter_loader->wanted);
@@ -130,6 +160,8 @@ void counters_forget_loaded(struct station *s)
 	for (size_t i = 0; (v = map_next(&l->values, &i)) != NULL;) {
 		buf_deinit(&v->header);
 		buf_deinit(&v->payload);
+		buf_deinit(&v->subject);
+		buf_deinit(&v->whole_header);
 		mem_free(v);
 	}
 	map_deinit(&l->values);

@@ -92,6 +92,7 @@ static const struct {
 	{ "Nats-Incr", false, "Thebes-Original-Incr" },
 	{ "Nats-Expected-", true, NULL },
 	{ "Nats-Rollup", false, NULL },
+	{ IF_EXISTS_HEADER, false, NULL },
 	{ "Nats-Marker-Reason", false, NULL },
 	{ "Nats-Batch-", true, NULL },
 	{ "Nats-Schedule", true, NULL },

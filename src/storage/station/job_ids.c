@@ -73,14 +73,27 @@ static bool station_allows_job_id(const struct station *s, struct slice id, stru
 	return !problem || js_error_set(e, JS_JOB_ID_INVALID, "%s", problem);
 }
 
+const char *station_job_state_name(struct station *s, struct job_id_holder holder)
+{
+	if (holder.state == JOB_ID_DELAYED) return job_state_name(JOB_DELAYED);
+	return job_state_name(consumers_unfinished_state(station_consumers(s), holder.seq));
+}
+
+static bool job_id_refuse(struct station *s, struct job_id_holder holder, const char *remark, struct js_error *e)
+{
+	const char *where = stream_finished_find(s->stream, holder.seq) ? " in another group" : "";
+	return js_error_set(e, JS_JOB_ID_TAKEN, "is %s%s%s: @%u:%llu", station_job_state_name(s, holder), where, remark,
+		config_partition(stream_config(s->stream)), (unsigned long long)holder.seq);
+}
+
 bool station_refuse_job_id(struct station *s, struct job_id_holder holder, struct js_error *e)
 {
-	const enum job_state state = holder.state == JOB_ID_DELAYED
-					     ? JOB_DELAYED
-					     : consumers_unfinished_state(station_consumers(s), holder.seq);
-	const char *where = stream_finished_find(s->stream, holder.seq) ? " in another group" : "";
-	return js_error_set(e, JS_JOB_ID_TAKEN, "is %s%s: @%u:%llu", job_state_name(state), where,
-		config_partition(stream_config(s->stream)), (unsigned long long)holder.seq);
+	return job_id_refuse(s, holder, "", e);
+}
+
+bool station_refuse_replacement(struct station *s, struct job_id_holder holder, struct js_error *e)
+{
+	return job_id_refuse(s, holder, " and cannot be replaced, because it has been delivered", e);
 }
 
 /* A worker may ack a job and add its id again without waiting for a confirmation. */
@@ -99,6 +112,7 @@ enum admit_verdict station_admit_job_id(struct station *s, struct admission *a, 
 	if (!station_allows_job_id(s, a->job_id, e)) return is_resent ? ADMIT_PASS : ADMIT_REJECT;
 
 	const struct job_id_holder holder = stream_request_job_id(s->stream, &a->publish, a->job_id);
+	if (a->replaces_job) return job_id_check_partition(s, a, e) ? ADMIT_PASS : ADMIT_REJECT;
 	if (job_id_is_taken(holder)) {
 		s->job_ids.awaits_job_end = job_id_is_about_to_be_free(s, holder);
 		if (s->job_ids.awaits_job_end) return ADMIT_WAIT;

@@ -127,8 +127,14 @@ static enum admit_verdict output_count(struct station *s, const struct admitted_
 	return counter_apply(s, &out->prepared, earlier, is_copy, e);
 }
 
+static bool origin_is_recurring(const struct origin_request *request)
+{
+	return request->mode == ORIGIN_PUBLISHES &&
+	       slice_has_prefix(request->origin.name, SLICE(RECURRING_ORIGIN_PREFIX));
+}
+
 /* A copy claims no job id, because a refusal would lose it or stop its writer. A flow, whose outputs have lineage, sends only
- * the ids that it has set itself, and makes a dead letter of a refusal. */
+ * the ids that it has set itself, and makes a dead letter of a refusal. A recurring job skips that run. */
 static void output_disclaim_job_id(
 	const struct station *s, const struct origin_request *request, struct prepared_msg *p)
 {
@@ -136,6 +142,7 @@ static void output_disclaim_job_id(
 	struct buf header = { 0 };
 	if (header_job_id(p->msg.header).n == 0 || !stream_config_is_of_station(c)) return;
 	if (request->has_lineage && stream_config_has_job_ids(c)) return;
+	if (origin_is_recurring(request) && station_takes_recurring_id(s, header_job_id(p->msg.header))) return;
 	header_disclaim_job_id(&header, p->msg.header);
 	prepared_msg_set_header(p, &header);
 }
@@ -204,7 +211,7 @@ static enum admit_verdict output_admit(struct station *s, const struct origin_re
 	}
 	/* The firings of a recurring job have equal payloads. */
 	if (out->verdict == ADMIT_DUPLICATE && out->admission.stage == STAGE_duplicate_content &&
-		slice_has_prefix(request->origin.name, SLICE(RECURRING_ORIGIN_PREFIX)))
+		origin_is_recurring(request))
 		out->verdict = station_readmit(s, &out->prepared.msg, &out->admission, e);
 	if (request->has_lineage)
 		out->admission.publish.lineage =
@@ -288,11 +295,13 @@ static enum admit_verdict origin_admit(struct station *s, const struct origin_re
 		waits |= v == ADMIT_WAIT;
 		if (waits && stream_config(s->stream)->allow_msg_counter) continue; /* one round reads all values */
 		if (waits) return v;
+		answer->error = why;
+		answer->refused_output = (int)i;
+		if (why.id == JS_JOB_ID_TAKEN && origin_is_recurring(request))
+			return ADMIT_REJECT; /* as it has asked */
 		station_count_verdict(s, &outputs[i].admission, ADMIT_REJECT);
 		station_schema_count(s, &outputs[i].admission);
 		diag_count(s->stations->diag, COUNTER_publishes_rejected);
-		answer->error = why;
-		answer->refused_output = (int)i;
 		return ADMIT_REJECT;
 	}
 	if (waits) return ADMIT_WAIT;

@@ -5,6 +5,7 @@
  * (docs/internals/ARCHITECTURE.md, invariant 10). If the stream is read-only from then on, the answer is an error,
  * because a retry would fail too. */
 #include "fast_batch_reply.h"
+#include "job_if_exists.h"
 #include "publishing_internal.h"
 #include "schedules/replacing.h"
 
@@ -410,7 +411,7 @@ static bool station_may_ack_early(const struct station *s, const struct msg *m)
 /* Like station_try_accept, for a message that is in no batch. */
 static bool single_accept(struct station *s, const struct msg *m, struct reply_to to)
 {
-	const struct receipt receipt = { .to = to, .is_early = station_may_ack_early(s, m) };
+	struct receipt receipt = { .to = to, .is_early = station_may_ack_early(s, m) };
 	struct admission a;
 	struct js_error e; /* not cleared as a whole, for every message */
 	e.id = JS_OK;
@@ -419,8 +420,11 @@ static bool single_accept(struct station *s, const struct msg *m, struct reply_t
 	prepared_msg_init(&p, s, m);
 	struct publish_spans *spans = s->stations->tracer ? publish_spans_begin(s, &p.msg) : NULL;
 	enum admit_verdict v = station_admit_prepared(s, &p, &a, &e);
+	struct job_choice *choice = a.if_exists.n ? job_choice_new(s, &p.msg, &a, &v, &e) : NULL;
+	if (choice) receipt.ack_members = buf_slice(&choice->ack_members);
 	if (v == ADMIT_WAIT) {
 		if (spans) publish_spans_end(spans, &a, v, OK, &e);
+		if (choice) job_choice_free(choice);
 		prepared_msg_deinit(&p);
 		return false;
 	}
@@ -433,7 +437,9 @@ static bool single_accept(struct station *s, const struct msg *m, struct reply_t
 	station_request_previews(m, &a.publish);
 	if (a.schema_check) station_schema_count(s, &a);
 	enum err result = OK;
-	if (v == ADMIT_PASS) {
+	if (v == ADMIT_PASS && choice && choice->old_seq) {
+		result = job_choice_propose_replacement(choice, receipt, &a.publish);
+	} else if (v == ADMIT_PASS) {
 		result = p.payload.n ? propose_increment(s, receipt, &a.publish)
 				     : station_propose(s, &receipt, &a.publish);
 	} else if (v == ADMIT_DUPLICATE) {
@@ -450,6 +456,7 @@ static bool single_accept(struct station *s, const struct msg *m, struct reply_t
 		diag_count(s->stations->diag, COUNTER_publishes_refused);
 		station_send_error(s, to, &e);
 	}
+	if (choice) job_choice_free(choice);
 	prepared_msg_deinit(&p);
 	return true;
 }
@@ -558,7 +565,8 @@ static bool station_takes_by_headers(struct station *s, const struct msg *m, str
 	const struct stream_config *c = stream_catalogue_config(s->stream);
 	if (msg_forges_source(m))
 		(void)js_error_set(&e, JS_SOURCE_HEADER_DENIED, NULL);
-	else if ((!c->allow_rollup_hdrs || station_sender_may_roll_up(s, m, &e)) &&
+	else if ((c->retention != STREAM_INTEREST || station_sender_may_replace(s, m, &e)) &&
+		 (!c->allow_rollup_hdrs || station_sender_may_roll_up(s, m, &e)) &&
 		 (!c->allow_msg_schedules || station_sender_may_schedule(s, m, &e)))
 		return c->allow_msg_schedules && station_hand_over_limited(s, m, to);
 	station_refuse(s, to, &e);

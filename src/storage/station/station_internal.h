@@ -6,6 +6,7 @@
 #include "thebes/congestion.h"
 #include "thebes/station.h"
 #include "thebes/station_index.h"
+#include "thebes/stream/job_ids.h"
 #include "thebes/subject_index.h"
 #include "thebes/wire.h"
 
@@ -174,7 +175,8 @@ struct admission {
 	bool has_id_header, has_priority_header;
 	bool has_schedule_header; /* of a schedule, a cancellation or a delay */
 	struct slice expected_stream, expected_last_msg_id, expected_last_subject, rollup, ttl;
-	struct slice job_id; /* empty: none */
+	struct slice job_id, if_exists; /* empty: none */
+	bool replaces_job;              /* set by job_if_exists.c: the id may be taken */
 	uint64_t expected_last_seq, expected_last_subject_seq;
 	bool has_last_seq, has_last_subject_seq;
 	uint8_t features;              /* a bit for each row of the table in admit.c */
@@ -194,6 +196,9 @@ void admission_init(struct admission *a, const struct msg *m);
 /* job_ids.c */
 /* Checks a->job_id. With ADMIT_PASS, a->publish claims it if the stream has job ids. */
 enum admit_verdict station_admit_job_id(struct station *s, struct admission *a, struct js_error *e);
+const char *station_job_state_name(struct station *s, struct job_id_holder holder); /* of an unfinished job */
+/* Like station_refuse_job_id, for a job that has been delivered. */
+bool station_refuse_replacement(struct station *s, struct job_id_holder holder, struct js_error *e);
 must_check bool station_check_paused_key(struct station *s, const struct msg *m, struct js_error *e);
 /* Appends the block with ORIGINAL_JOB_ID_HEADER in place of the job id, for a copy. Appends nothing if it has no job id. */
 void header_disclaim_job_id(struct buf *out, struct slice header);
@@ -258,6 +263,7 @@ void station_schedules_turn_end(struct station *s);
 void station_schedules_deinit(struct station *s);
 void station_recurring_turn_end(struct station *s);
 void station_recurring_deinit(struct station *s);
+bool station_takes_recurring_id(const struct station *s, struct slice id); /* a run claims this job id */
 #define RECURRING_ORIGIN_PREFIX "recurring."
 void stations_setbacks_free(struct stations *t);
 /* subjects.c */
@@ -284,6 +290,9 @@ struct provenance { /* of a value: its lineage, and the time at which it was fir
 };
 /* For the stages. ERR_AGAIN: the message is being read like the value of a counter. */
 must_check enum err station_load_provenance(struct station *s, uint64_t seq, struct provenance *out);
+/* Likewise, in a stream with job ids. With OK, it has passed the whole message to `take`. */
+must_check enum err station_load_message(
+	struct station *s, uint64_t seq, void (*take)(void *arg, const struct stream_msg *m), void *arg);
 /* overwrites.c */
 #define NEWER_VALUE_TEXT "its key has a newer value; to replace that, resend the dead letter by its id with --overwrite"
 bool config_has_current_values(const struct stream_config *c); /* the last message of a subject replaces the others */

@@ -9,6 +9,8 @@
 #include "stream_internal.h"
 #include "thebes/stream/schedules.h"
 
+enum { CANCEL_DROP_BYTES_MAX = 64 }; /* without the subject */
+
 /* ---- the replicated state ---- */
 
 static uint64_t window_first_seq(const struct dedup *d)
@@ -68,7 +70,6 @@ static enum err cancel_propose(
 /* Adds the record of the cancelled job, and holds its batch. */
 static enum err cancel_begin_entry(struct stream *s, const struct stream_msg *m, uint32_t attempts)
 {
-	enum { CANCEL_DROP_BYTES_MAX = 64 }; /* without the subject */
 	struct buf list = { 0 };
 	struct finished_job job = finished_job_of_msg(s, m);
 	job.outcome = OUTCOME_CANCELLED;
@@ -102,6 +103,27 @@ enum err stream_cancel_schedule(struct stream *s, uint64_t seq, struct slice sub
 	const struct expiry *live = expiries_find(&s->machine.schedules, seq);
 	if (stream_recurring_next(s, seq) == seq) return stream_propose_schedule(s, seq, subject, 0, req);
 	return cancel_propose(s, &(struct dropped) { seq, live ? live->bytes : 0, subject }, 0, true, req);
+}
+
+enum err stream_replacement_begin(struct stream *s, const struct stream_publish *m, size_t old_subject_n)
+{
+	const size_t job_bytes = m->subject.n + m->header.n + m->payload.n + m->lineage.n;
+	const enum err e = stream_entry_begin(s, 1, job_bytes + CANCEL_DROP_BYTES_MAX + old_subject_n);
+	if (e != ERR_AGAIN) return e;
+	return s->is_out_of_space ? ERR_NO_SPACE : ERR_FULL; /* the old job may be among the refused ones */
+}
+
+void stream_remove_replaced(
+	struct stream *s, uint64_t seq, uint64_t bytes, struct slice subject, struct stream_req *req)
+{
+	struct buf drop = { 0 };
+	ASSERT(s->is_batch_held && seq < s->inflight.last_seq);
+	drop_begin(&drop, 0);
+	drop_add(&drop, seq, bytes, subject.n ? subject : SLICE(""));
+	const enum err e = stream_propose_drop(s, buf_slice(&drop), MACHINE_DROP_CANCELS, subject.n > 0, bytes, req);
+	ASSERT(e == OK); /* stream_replacement_begin has made space */
+	buf_append_le64(&s->open->ended, seq);
+	buf_deinit(&drop);
 }
 
 bool stream_job_is_changing(const struct stream *s, uint64_t seq)

@@ -119,9 +119,10 @@ static void finished_reserve(struct stream *s, struct slice list, size_t other_b
 	ASSERT(!s->is_batch_held && list.n > 0);
 	for (struct slice rest = list; rest.n;) {
 		struct finished_job job;
-		const bool is_valid = finished_payload_parse(finished_list_take(&rest), &job);
+		struct slice name;
+		const bool is_valid = finished_payload_parse(finished_list_take(&rest, &name), &job);
 		ASSERT(is_valid);
-		bytes += finished_job_bytes_max(job.id.n, job.result.n);
+		bytes += finished_job_bytes_max(job.id.n, name.n, job.result.n);
 	}
 	if (s->leading && s->open && !batch_takes_finished(s->open, bytes)) stream_flush(s);
 }
@@ -145,17 +146,25 @@ enum err finished_entry_begin(struct stream *s, struct slice list, size_t other_
 	s->is_batch_held = true;
 	s->held_growth = LOG_ADMIT_FREES;
 	s->held_after_seq = s->inflight.last_seq;
+	const bool keeps_names = !log_format_level_refusal(s->options.groups->log, FINISHED_NAME_FORMAT_LEVEL);
+	struct buf header = { 0 };
 	while (list.n) {
+		struct slice name;
+		const struct slice payload = finished_list_take(&list, &name);
+		buf_clear(&header);
+		if (name.n && keeps_names) (void)header_append(&header, SLICE(JOB_NAME_HEADER), name);
 		struct record r = { .kind = RECORD_DELAYED,
 			.flags = MACHINE_FINISHED,
 			.seq = s->inflight.last_seq + 1,
 			.time_ns = stream_next_time(s),
 			.subject = FINISHED_SUBJECT,
-			.payload = finished_list_take(&list) };
+			.headers = buf_slice(&header),
+			.payload = payload };
 		const enum err e = stream_add_record(s, &r, NULL, false);
 		ASSERT(e == OK);
 		s->inflight.last_seq = s->open->seq_last = r.seq;
 	}
+	buf_deinit(&header);
 	s->open->has_finished = true;
 	return OK;
 }

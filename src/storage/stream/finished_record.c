@@ -4,7 +4,7 @@
  *   first sequence u64 | last sequence u64 | stored i64 | started i64 | attempts u32 | outcome u8 | flags u8 | id n u16 |
  *   id | result
  *
- * A list has these payloads, each behind its size as u32. */
+ * The name of the job is in the header of the record. A list has, for each job: size u32 | payload | name n u8 | name. */
 #include "stream_internal.h"
 
 #include <jansson.h>
@@ -16,7 +16,7 @@ enum { PAYLOAD_HEAD_BYTES = 40, FLAG_RESULT_DROPPED = 1 };
 
 void finished_job_append(struct buf *list, const struct finished_job *job)
 {
-	ASSERT(job->id.n <= JOB_ID_BYTES_MAX && job->result.n <= RESULT_BYTES_MAX);
+	ASSERT(job->id.n <= JOB_ID_BYTES_MAX && job->name.n <= JOB_NAME_BYTES_MAX && job->result.n <= RESULT_BYTES_MAX);
 	buf_append_le32(list, (uint32_t)(PAYLOAD_HEAD_BYTES + job->id.n + job->result.n));
 	uint8_t *p = buf_reserve(list, PAYLOAD_HEAD_BYTES);
 	le64_put(p, job->first_seq);
@@ -30,12 +30,15 @@ void finished_job_append(struct buf *list, const struct finished_job *job)
 	list->n += PAYLOAD_HEAD_BYTES;
 	if (job->id.n) buf_append_slice(list, job->id);
 	if (job->result.n) buf_append_slice(list, job->result);
+	buf_append_byte(list, (uint8_t)job->name.n);
+	if (job->name.n) buf_append_slice(list, job->name);
 }
 
-struct slice finished_list_take(struct slice *list)
+struct slice finished_list_take(struct slice *list, struct slice *name)
 {
 	const struct slice payload = slice_of(list->p + 4, le32_get(list->p));
-	*list = slice_from(*list, 4 + payload.n);
+	*name = slice_of(payload.p + payload.n + 1, payload.p[payload.n]);
+	*list = slice_from(*list, 4 + payload.n + 1 + name->n);
 	return payload;
 }
 
@@ -64,6 +67,7 @@ bool finished_job_parse(const struct stream_msg *m, struct finished_job *out)
 	if (!slice_eq(m->subject, FINISHED_SUBJECT) || (m->header.n && header_has_delay(m->header))) return false;
 	if (!finished_payload_parse(m->payload, out)) return false;
 	out->finished_ns = m->time_ns;
+	out->name = header_job_name(m->header);
 	return out->last_seq < m->seq;
 }
 
@@ -76,6 +80,7 @@ struct finished_job finished_job_of_msg(const struct stream *s, const struct str
 	const struct slice id = stream_has_job_id(s, m->seq) ? header_job_id(m->header) : SLICE_NULL;
 	if (waiting_seq) job.first_seq = waiting_seq;
 	if (id.n <= JOB_ID_BYTES_MAX) job.id = id;
+	job.name = header_job_name(m->header);
 	return job;
 }
 

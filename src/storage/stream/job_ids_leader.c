@@ -9,8 +9,10 @@
 struct inflight_job {
 	struct list link;
 	struct fingerprint id;
-	uint64_t seq;
+	uint64_t seq, bytes;
 	bool is_delayed;
+	uint32_t subject_n;
+	uint8_t subject[]; /* with `bytes`, for the record that replaces the job */
 };
 
 bool stream_config_has_job_ids(const struct stream_config *c)
@@ -54,8 +56,13 @@ void job_ids_add_proposed(struct stream *s, const struct record *r, struct finge
 	ASSERT(list_is_empty(&jobs->by_seq) ||
 		CONTAINER_OF(jobs->by_seq.prev, struct inflight_job, link)->seq < r->seq);
 
-	struct inflight_job *job = NEW(struct inflight_job);
-	*job = (struct inflight_job) { .id = id, .seq = r->seq, .is_delayed = r->kind == RECORD_DELAYED };
+	struct inflight_job *job = mem_alloc(sizeof *job + r->subject.n);
+	*job = (struct inflight_job) { .id = id,
+		.seq = r->seq,
+		.bytes = machine_msg_bytes(&s->machine, r),
+		.is_delayed = r->kind == RECORD_DELAYED,
+		.subject_n = (uint32_t)r->subject.n };
+	memcpy(job->subject, r->subject.p, r->subject.n);
 	list_push_back(&jobs->by_seq, &job->link);
 	(void)map_put(&jobs->by_id, job);
 }
@@ -75,9 +82,12 @@ void job_ids_take_back(struct stream *s, uint64_t last_seq)
 	struct job_ids_inflight *jobs = &s->inflight.jobs;
 	while (!list_is_empty(&jobs->by_seq)) {
 		struct inflight_job *job = CONTAINER_OF(jobs->by_seq.prev, struct inflight_job, link);
-		if (job->seq <= last_seq) return;
+		if (job->seq <= last_seq) break;
 		inflight_job_free(jobs, job);
 	}
+
+	/* A job whose replacement was refused has its id again. */
+	LIST_EACH (node, &jobs->by_seq) (void)map_put(&jobs->by_id, CONTAINER_OF(node, struct inflight_job, link));
 }
 
 /* ---- resends in flight: applying them checks the id, so a later claim has to see them ---- */
@@ -172,6 +182,14 @@ struct job_id_holder stream_request_job_id(const struct stream *s, struct stream
 
 	const uint64_t resent_seq = job_ids_find_resend(s, m->job_fingerprint);
 	return resent_seq ? (struct job_id_holder) { .state = JOB_ID_QUEUED, .seq = resent_seq } : holder;
+}
+
+struct slice stream_inflight_job(const struct stream *s, struct fingerprint id, uint64_t *bytes)
+{
+	const struct inflight_job *job = map_get(&s->inflight.jobs.by_id, slice_of(&id, sizeof id));
+	ASSERT(job != NULL);
+	*bytes = job->bytes;
+	return slice_of(job->subject, job->subject_n);
 }
 
 struct fingerprint stream_job_fingerprint(const struct stream *s, uint64_t seq)

@@ -238,7 +238,7 @@ void cancel_trim_freed(struct machine *m); /* forgets the sequences that have le
 
 #define FINISHED_SUBJECT SLICE("$THEBES.FINISHED")
 must_check bool finished_payload_parse(struct slice payload, struct finished_job *out);
-struct slice finished_list_take(struct slice *list); /* the next payload of finished_job_append */
+struct slice finished_list_take(struct slice *list, struct slice *name); /* the next payload of finished_job_append */
 /* Returns false if the record does not count. Sets *job_seq in any case. */
 must_check bool finished_apply(struct machine *m, const struct record *r, uint64_t *job_seq);
 void finished_remove(struct machine *m, uint64_t seq); /* of the record, if there is one */

@@ -242,3 +242,34 @@ async def test_each_time_is_stored_once_while_leaders_are_killed_and_the_station
     assert good(cli_of(nodes[0])("schedule", "rm", "jobs", "--all", "-y")) == "40 cancelled\n"
     ids = [m[3]["Nats-Msg-Id"] for number in range(1, 5) for m in await contents(nc, f"jobs${number}")]
     assert len(ids) == len(set(ids)) and len({text.split(":")[1] for text in ids}) == 40
+
+
+def test_runs_do_not_pile_up_with_overlap_skip_or_a_job_id(make_server, tmp_path):
+    server = make_server("--web", "127.0.0.1:-1", jetstream=True)
+    cli = cli_of(server)
+    good(cli("queue", "add", "jobs", "--partitions", 3))
+    every = ("--cron", "@every 1s")
+    assert "skips runs" in good(cli("schedule", "add", "jobs", "report", *every, "--overlap", "skip", "--job-name", "sum"))
+    assert "skips runs" in good(cli("schedule", "add", "jobs", "sync", *every, "-H", "thebes-job-id: sync"))
+    until(lambda: all(row.get("skipped") for row in jobs_of(cli).values()), "skipped runs", pause=0.2)
+    first = {job["job_id"]: job for job in lines(cli("job", "ls", "jobs", "--json"))}
+    assert len(lines(cli("job", "ls", "jobs", "--json"))) == 2 and first["schedule:report"]["job_name"] == "sum"
+    assert {job["partition"] for job in first.values()} != {1}
+    for name in first:
+        bad(cli("job", "add", "jobs", "by hand", "--id", name), 1, "taken")
+    assert "no overlap; " in good(cli("schedule", "ls", "jobs")) and "REFUSED" not in good(cli("schedule", "ls", "jobs"))
+
+    take(cli, 2)
+    until(lambda: {job["ref"] for job in lines(cli("job", "ls", "jobs", "--json"))} - {job["ref"] for job in first.values()}, "the next run")
+    exported = tmp_path / "jobs.yaml"
+    exported.write_text(good(cli("export")))
+    assert "overlap: skip" in exported.read_text()
+    good(cli("schedule", "add", "jobs", "report", *every))
+    assert "overlap" not in jobs_of(cli)["report"]
+    good(cli("apply", "-f", exported, "-y"))
+    assert jobs_of(cli)["report"]["overlap"] == "skip"
+
+    good(cli("station", "add", "log"))
+    bad(cli("schedule", "add", "log", "tick", *every, "--overlap", "skip"), 1, "needs a queue")
+    assert "job id has no effect" in cli("schedule", "add", "log", "tick", *every, "-H", "Thebes-Job-Id: tick")[2]
+    assert Web(server).post("stations/jobs/schedules", json={"name": "a", "cron": "@daily", "overlap": "never"}).status == 400

@@ -15,6 +15,11 @@ uint64_t stream_find_job(const struct stream *s, struct slice id);
 must_check enum err stream_cancel_job(struct stream *s, const struct stream_msg *m, bool frees, struct stream_req *r);
 /* Removes a delayed message, or the schedule with this subject, and frees its sequence. */
 must_check enum err stream_cancel_schedule(struct stream *s, uint64_t seq, struct slice subject, struct stream_req *r);
+/* Begins the entry of a job and of the removal of the job that it replaces, until stream_entry_end. ERR_TOO_LARGE, ERR_FULL,
+ * ERR_NO_SPACE, ERR_NOT_LEADER. */
+must_check enum err stream_replacement_begin(struct stream *s, const struct stream_publish *m, size_t old_subject_n);
+/* Adds that removal, which frees nothing. The old job may be in flight. `subject` is empty if it is delayed. */
+void stream_remove_replaced(struct stream *s, uint64_t seq, uint64_t bytes, struct slice subject, struct stream_req *r);
 /* Returns true if a record in flight stores, fires or cancels the message. */
 bool stream_job_is_changing(const struct stream *s, uint64_t seq);
 /* Returns true if an earlier leader, or the origin of a backup or copy, has stored the message. It may then have had a

@@ -12,6 +12,8 @@ enum { FINISHED_COUNT_MAX = 100 * 1000, FINISHED_BYTES_MAX = 256 * 1024 * 1024 }
 #define RESULT_HEADER "Thebes-Result" /* of an ack: one line of JSON */
 enum { RESULT_BYTES_MAX = 32 * 1024 };
 
+enum { FINISHED_NAME_FORMAT_LEVEL = 10 };
+
 enum job_outcome { OUTCOME_COMPLETED, OUTCOME_CANCELLED, OUTCOME_COUNT }; /* the values are stored */
 
 /* ---- the record ---- */
@@ -24,6 +26,7 @@ struct finished_job {
 	int64_t started_ns;  /* of the last attempt; 0: there was none, or it is not known */
 	int64_t finished_ns; /* the time of the record */
 	struct slice id;     /* empty: none */
+	struct slice name;   /* empty: none. It is the header of the record, from FINISHED_NAME_FORMAT_LEVEL on */
 	struct slice result; /* valid JSON; empty: none */
 	bool is_result_dropped;
 };
@@ -32,14 +35,15 @@ struct finished_job {
 must_check bool finished_job_parse(const struct stream_msg *m, struct finished_job *out);
 /* Appends the job to a list for stream_propose_completions. Ignores finished_ns. */
 void finished_job_append(struct buf *list, const struct finished_job *job);
-/* Returns the id, the sequences and the stored time of a job from its message. The id points into it. */
+/* Returns the id, the name, the sequences and the stored time of a job from its message. The slices point into it. */
 struct finished_job finished_job_of_msg(const struct stream *s, const struct stream_msg *m);
 
 /* Returns the most that its record adds to an entry. */
-static inline size_t finished_job_bytes_max(size_t id_n, size_t result_n)
+static inline size_t finished_job_bytes_max(size_t id_n, size_t name_n, size_t result_n)
 {
 	enum { FIXED_BYTES = 112 }; /* both heads, the subject and the padding */
-	return FIXED_BYTES + id_n + result_n;
+	enum { HEADER_BYTES = 40 }; /* without the name */
+	return FIXED_BYTES + id_n + (name_n ? HEADER_BYTES + name_n : 0) + result_n;
 }
 
 bool result_is_valid(struct slice result); /* JSON of at most RESULT_BYTES_MAX */

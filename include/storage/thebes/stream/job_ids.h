@@ -33,6 +33,9 @@ bool stream_config_has_job_ids(const struct stream_config *c);
 struct job_id_holder stream_find_job_id(const struct stream *s, struct slice id);
 /* The same for admission: sets m->job_fingerprint, with which the proposed message claims the id. */
 struct job_id_holder stream_request_job_id(const struct stream *s, struct stream_publish *m, struct slice id);
+/* Returns the subject of the newest job in flight with this id, which must exist, and sets its size. Borrowed until the
+ * next proposal. */
+struct slice stream_inflight_job(const struct stream *s, struct fingerprint id, uint64_t *bytes);
 /* Returns the fingerprint of the id that the stored record has claimed; zeroed: none. */
 struct fingerprint stream_job_fingerprint(const struct stream *s, uint64_t seq);
 bool stream_has_job_id(const struct stream *s, uint64_t seq);

@@ -32,6 +32,7 @@ struct stream_publish {
 	enum { STREAM_ROLLUP_NONE, STREAM_ROLLUP_SUBJECT, STREAM_ROLLUP_ALL } rollup;
 	bool is_delayed; /* its header says until when (thebes/stream/schedules.h) */
 	bool is_fired;   /* a delayed message that is due: its id and payload count from when it was sent */
+	bool is_duplicate_of_cancelled; /* its message id is not freed by the cancellation of an earlier job */
 	/* Set by stream_duplicate_by_id and stream_duplicate_by_payload. Without the second the payload is not remembered. */
 	struct fingerprint id_fingerprint, payload_fingerprint;
 	struct fingerprint

@@ -131,7 +131,9 @@ static void job_lookup_answer_open(
 		job_put_content(&b, s, m, LOOKUP_PAYLOAD_BYTES);
 	} else if (l->is_by_id) {
 		json_put_text(&b, "job_id", buf_slice(&l->name.job_id));
+		job_put_name(&b, header_job_name(m->header));
 	}
+	if (l->is_by_reader || l->is_by_id) job_put_progress(&b, &job->status);
 	buf_deinit(&group);
 	job_lookup_answer(l, "found", &b);
 }

@@ -50,6 +50,7 @@ static bool job_page_add(void *arg, const struct job_status *job)
 	json_put_u64(&p->entries, "seq", job->seq);
 	job_status_put(&p->entries, job);
 	job_status_put_error(&p->entries, job);
+	job_put_progress(&p->entries, job);
 	json_end_object(&p->entries);
 	p->left--;
 	return true;

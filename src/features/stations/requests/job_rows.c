@@ -28,12 +28,18 @@ void job_put_origin(struct buf *b, const struct stream *s, const struct stream_m
 	if (config->stages.has_priorities) json_put_u64(b, "priority", priority_of_subject(config->name, m->subject));
 }
 
+void job_put_name(struct buf *b, struct slice name)
+{
+	if (name.n) json_put_text(b, "job_name", name);
+}
+
 void job_put_content(struct buf *b, const struct stream *s, const struct stream_msg *m, size_t payload_bytes_max)
 {
 	const struct slice job_id = job_id_of_msg(s, m),
 			   message_id = m->header.n ? stream_msg_id(m->header) : SLICE_NULL;
 	const struct slice key = partition_msg_of(m->header, SLICE_NULL).key;
 	if (job_id.n) json_put_text(b, "job_id", job_id);
+	job_put_name(b, header_job_name(m->header));
 	if (message_id.n && message_id.n <= NAME_BYTES_MAX) json_put_text(b, "id", message_id);
 	if (key.n && key.n <= NAME_BYTES_MAX) json_put_text(b, "key", key);
 	json_put_payload(b, m->payload, m->payload.n, payload_bytes_max);
@@ -52,12 +58,12 @@ void job_put_outcome(struct buf *b, const struct finished_job *job)
 	json_put_time(b, "finished", job->finished_ns);
 }
 
-/* Returns true if both parsers that an answer passes take the value unchanged, some levels deep. One result that they
+/* Returns true if both parsers that an answer passes take the value unchanged, some levels deep. One value that they
  * refuse would otherwise make a whole list unreadable. */
-static bool result_can_be_embedded(struct slice result)
+static bool value_can_be_embedded(struct slice value)
 {
 	struct buf nested = { 0 };
-	buf_printf(&nested, "[[[[[[[[%.*s]]]]]]]]", SLICE_FMT(result));
+	buf_printf(&nested, "[[[[[[[[%.*s]]]]]]]]", SLICE_FMT(value));
 	json_t *strict = json_loadb((const char *)nested.p, nested.n, 0, NULL);
 	json_t *as_reply = strict ? js_json_load_reply(buf_slice(&nested)) : NULL;
 	const bool can_be = as_reply != NULL;
@@ -70,11 +76,24 @@ static bool result_can_be_embedded(struct slice result)
 void job_put_result(struct buf *b, const struct finished_job *job, size_t result_bytes_max)
 {
 	if (job->id.n) json_put_text(b, "job_id", job->id);
+	job_put_name(b, job->name);
 	if (job->is_result_dropped) json_put_bool(b, "result_dropped", true);
 	if (job->result.n) json_put_u64(b, "result_size", job->result.n);
 	if (job->result.n == 0 || job->result.n > result_bytes_max) return;
-	if (result_can_be_embedded(job->result))
+	if (value_can_be_embedded(job->result))
 		json_put_raw(b, "result", job->result);
 	else
 		json_put_text(b, "result_text", job->result);
+}
+
+/* ---- progress ---- */
+
+/* Text such as `1,2` is valid between brackets, so it has to be valid by itself too. */
+void job_put_progress(struct buf *b, const struct job_status *job)
+{
+	if (job->progress.n == 0) return;
+	if (result_is_valid(job->progress) && value_can_be_embedded(job->progress))
+		json_put_raw(b, "progress", job->progress);
+	else
+		json_put_text(b, "progress", job->progress);
 }

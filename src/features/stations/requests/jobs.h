@@ -39,7 +39,10 @@ void job_put_origin(struct buf *b, const struct stream *s, const struct stream_m
 void job_put_outcome(struct buf *b, const struct finished_job *job);
 /* Only readers get the ids, the key and the payload. */
 void job_put_content(struct buf *b, const struct stream *s, const struct stream_msg *m, size_t payload_bytes_max);
-/* Readers get the id and the result, and so do writers that know the id. */
+/* Readers get these two, and so do writers that know the id. */
+void job_put_name(struct buf *b, struct slice name);
+void job_put_progress(struct buf *b, const struct job_status *job);
+/* Readers get the id, the name and the result, and so do writers that know the id. */
 void job_put_result(struct buf *b, const struct finished_job *job, size_t result_bytes_max);
 
 #endif

@@ -43,6 +43,7 @@ static void recurring_call_answer(struct stream_req *q)
 	json_put_text(&b, "name", json_get_slice(c->definition, "name"));
 	json_put_text(&b, "change", json_get_slice(c->outcome, "change"));
 	if (json_get_field(c->outcome, "due")) json_put_text(&b, "due", json_get_slice(c->outcome, "due"));
+	if (json_get_field(c->outcome, "overlap")) json_put_text(&b, "overlap", json_get_slice(c->outcome, "overlap"));
 	api_answer(r, &b);
 }
 

@@ -80,7 +80,7 @@ static void recurring_print(struct schedule_page *p, const struct api_request *r
 	json_put_u64(b, "seq", m->seq);
 	json_put_str(b, "kind", "recurring");
 	json_put_text(b, "subject", buf_slice(&station));
-	recurring_record_print(b, m->payload, p->has_definitions);
+	recurring_record_print(b, s, m->payload, p->has_definitions);
 	if (problem) json_put_text(b, "problem", slice_of_str(problem));
 	if (problem && p->has_definitions) recurring_print_owner_problem(b, s, m->seq);
 	json_end_object(b);

@@ -2,6 +2,7 @@
 /* `thebes job ls`, and the jobs in the output of `station info` and `group info`. */
 #include "dead_letters/dead_letters.h"
 #include "groups/jobs.h"
+#include "messages/input.h"
 
 #include <stdlib.h>
 
@@ -80,6 +81,17 @@ bool job_print_result(struct buf *to, json_t *job)
 	return result || json_get_field(job, "result_text");
 }
 
+/* A real number gets the digits that its worker has sent, not those of the nearest double. */
+bool job_print_progress(struct buf *to, json_t *job)
+{
+	json_t *progress = json_object_get(job, "progress");
+	if (json_is_string(progress))
+		buf_append_slice(to, json_slice(progress));
+	else if (progress)
+		(void)json_dump_append(to, progress, JSON_COMPACT | JSON_ENCODE_ANY | JSON_REAL_PRECISION(15));
+	return progress != NULL;
+}
+
 static void job_print_value(struct buf *to, const char *label, struct slice text)
 {
 	const struct slice shown = utf8_cut(text, VALUE_SHOWN_BYTES);
@@ -125,7 +137,7 @@ static void job_print_details(struct buf *to, json_t *job, enum job_state state,
 static void job_add_row(struct table *table, const struct options *o, json_t *job, bool has_partitions)
 {
 	const enum job_state state = job_state_of_name(json_get_slice(job, "state"));
-	struct buf id = { 0 }, when = { 0 }, details = { 0 };
+	struct buf id = { 0 }, when = { 0 }, details = { 0 }, progress = { 0 }, more = { 0 };
 	(o->is_terminal || json_get_field(job, "job_id") ? job_print_name : job_print_sequence)(
 		&id, job, has_partitions);
 	if (table->screen_width)
@@ -133,7 +145,10 @@ static void job_add_row(struct table *table, const struct options *o, json_t *jo
 	else
 		job_print_time(&when, job);
 	if (when.n == 0) buf_append_byte(&when, '-');
-	job_print_details(&details, job, state, has_partitions);
+	if (json_get_field(job, "job_name")) job_print_value(&details, "name:", json_get_slice(job, "job_name"));
+	if (job_print_progress(&progress, job)) job_print_value(&details, "progress:", buf_slice(&progress));
+	job_print_details(&more, job, state, has_partitions);
+	if (more.n) buf_printf(&details, "%s%s", details.n ? "; " : "", buf_str(&more));
 	job_print_content(&details, job);
 
 	table_add_buf(table, &id);
@@ -143,6 +158,8 @@ static void job_add_row(struct table *table, const struct options *o, json_t *jo
 	table_add_buf(table, &when);
 	if (details.n) table_add_buf(table, &details);
 	table_end_row(table, "");
+	buf_deinit(&progress);
+	buf_deinit(&more);
 	buf_deinit(&details);
 }
 
@@ -232,6 +249,7 @@ static int jobs_list(struct nats_conn *conn, const struct options *o, const stru
 {
 	const char *state = option_is_given(o, "state") ? option_text(o, "state") : NULL;
 	const char *group = option_is_given(o, "group") ? option_text(o, "group") : NULL;
+	const char *name = option_given_text(o, "name");
 	const uint64_t most = option_count_limit(o, UINT64_MAX);
 	json_t *page = NULL, *lack = json_object();
 	struct api_failure f;
@@ -242,13 +260,15 @@ static int jobs_list(struct nats_conn *conn, const struct options *o, const stru
 	struct table table;
 	table_init(&table, columns, COUNT_OF(columns));
 	do {
-		json_t *body = jobs_body(o, state, group, u64_min(most - count, JOBS_PAGE_ENTRIES));
+		json_t *body = jobs_body(
+			o, state, group, *name ? JOBS_PAGE_ENTRIES : u64_min(most - count, JOBS_PAGE_ENTRIES));
+		if (*name) json_field_set(body, "job_name", json_string(name));
 		if (page) (void)json_object_set(body, "cursor", json_object_get(page, "next"));
 		json_decref(page);
 		page = station_request(conn, o, REQUEST_STATION_JOBS, body, &f);
 		partial_copy(lack, page);
 		json_t *jobs = json_object_get(page, "jobs");
-		for (size_t i = 0; i < json_array_size(jobs); i++, count++) {
+		for (size_t i = 0; i < json_array_size(jobs) && count < most; i++, count++) {
 			json_t *job = json_array_get(jobs, i);
 			json_field_set(job, "station", json_string(station->name));
 			if (o->json)
@@ -261,8 +281,8 @@ static int jobs_list(struct nats_conn *conn, const struct options *o, const stru
 
 	const int code = f.code ? cli_fail(o, "%s", f.text) : cli_warn_partial(o, lack);
 	if (code == EXIT_DONE && count == 0 && !o->json)
-		output_line("%s has no %s%sjobs%s%s", station->label, state ? state : "", state ? " " : "",
-			group ? " in group " : "", group ? group : "");
+		output_line("%s has no %s%sjobs%s%s%s%s", station->label, state ? state : "", state ? " " : "",
+			*name ? " with the name " : "", name, group ? " in group " : "", group ? group : "");
 	json_decref(page);
 	json_decref(lack);
 	return code;
@@ -271,6 +291,7 @@ static int jobs_list(struct nats_conn *conn, const struct options *o, const stru
 int cli_job_ls(struct nats_conn *conn, const struct options *o)
 {
 	struct station_found f;
+	if (!job_name_option_check(o, "name")) return EXIT_USAGE;
 	if (!conn->info.thebes.n) return cli_fail(o, "this server has no states of jobs: it is not Thebes");
 	int code = station_find(&f, conn, o, STATION_FIND_TO_READ_PART) ? jobs_list(conn, o, &f) : EXIT_FAILED;
 	station_found_deinit(&f);

@@ -45,8 +45,9 @@ void held_free(struct held_message *m)
 {
 	ASSERT(m->error_fd < 0);
 	result_file_remove(&m->result_path);
-	struct buf *const owned[] = { &m->subject, &m->reply, &m->header, &m->payload, &m->result_path, &m->errors,
-		&m->answer, &m->answer_header };
+	result_file_remove(&m->progress_path);
+	struct buf *const owned[] = { &m->subject, &m->reply, &m->header, &m->payload, &m->result_path,
+		&m->progress_path, &m->errors, &m->answer, &m->answer_header };
 	for (size_t i = 0; i < COUNT_OF(owned); i++) buf_deinit(owned[i]);
 	list_remove(&m->link);
 	mem_free(m);
@@ -168,11 +169,15 @@ static bool environment_add_headers(struct buf *variables, struct slice header)
 static void environment_describe_job(struct buf *variables, const struct consume_run *t, const struct held_message *m)
 {
 	const struct slice id = header_get_in_any_case(buf_slice(&m->header), SLICE(JOB_ID_HEADER));
+	const struct slice name = header_get_in_any_case(buf_slice(&m->header), SLICE(JOB_NAME_HEADER));
+	const struct slice progress = m->progress_path.n ? buf_slice(&m->progress_path) : SLICE("/dev/null");
 	const struct slice path = m->result_path.n ? buf_slice(&m->result_path) : SLICE("/dev/null");
 	environment_add(variables, "THEBES_JOB=%u:%llu", stream_partition_number(t->group.parts[m->part].stream),
 		(unsigned long long)m->delivery.seq);
 	environment_add(variables, "THEBES_JOB_ID=%.*s", SLICE_FMT(id));
+	environment_add(variables, "THEBES_JOB_NAME=%.*s", SLICE_FMT(name.n <= JOB_NAME_BYTES_MAX ? name : SLICE("")));
 	environment_add(variables, "THEBES_RESULT_FILE=%.*s", SLICE_FMT(path));
+	environment_add(variables, "THEBES_PROGRESS_FILE=%.*s", SLICE_FMT(progress));
 }
 
 static void environment_describe(struct buf *variables, const struct consume_run *t, const struct held_message *m)

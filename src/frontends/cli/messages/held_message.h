@@ -30,7 +30,7 @@ struct held_message {
 	struct buf errors; /* the end of its standard error */
 
 	/* only for `work` */
-	struct buf result_path; /* empty: there is no such file */
+	struct buf result_path, progress_path; /* empty: there is no such file */
 	struct buf answer, answer_header;
 	uint64_t number;      /* in the reply subjects of its heartbeats, or of its answer */
 	uint64_t start_by_ns; /* waiting: a later start needs a lease check; 0: it awaits that */

@@ -29,8 +29,9 @@ static bool add_header(const struct options *o, struct buf *to, const char *text
 static bool add_id(const struct options *o, struct buf *to, struct slice id)
 {
 	if (!to->n) header_start(to, 0, NULL);
+	/* A prefix lets a second run skip stored ones, unless --if-exists decides about them. */
 	const bool is_message_id =
-		!o->has_job_ids || *option_text(o, "id-prefix"); /* a prefix lets a second run skip stored ones */
+		!o->has_job_ids || (*option_text(o, "id-prefix") && !option_is_given(o, "if-exists"));
 	if ((!is_message_id || header_append(to, SLICE("Nats-Msg-Id"), id)) &&
 		(!o->has_job_ids || header_append(to, SLICE(JOB_ID_HEADER), id)))
 		return true;
@@ -65,6 +66,25 @@ static void add_cause(struct buf *to)
 		(void)add_inherited(to, SLICE("tracestate"), "THEBES_HEADER_TRACESTATE");
 }
 
+bool job_name_option_check(const struct options *o, const char *option)
+{
+	const struct slice name = slice_of_str(option_given_text(o, option));
+	if (!option_is_given(o, option) ||
+		(name.n <= JOB_NAME_BYTES_MAX && utf8_is_valid(name) && message_key_is_valid(name)))
+		return true;
+	(void)cli_usage_error(o, "--%s must have 1 to %d bytes of text, without line breaks, or blanks at its ends",
+		option, JOB_NAME_BYTES_MAX);
+	return false;
+}
+
+static void add_job_options(const struct options *o, struct buf *to)
+{
+	if (option_is_given(o, "name"))
+		(void)header_append(to, SLICE(JOB_NAME_HEADER), slice_of_str(option_text(o, "name")));
+	if (option_is_given(o, "if-exists"))
+		(void)header_append(to, SLICE(IF_EXISTS_HEADER), slice_of_str(option_text(o, "if-exists")));
+}
+
 bool input_header(const struct options *o, struct buf *to, uint64_t id_number)
 {
 	buf_clear(to);
@@ -74,6 +94,7 @@ bool input_header(const struct options *o, struct buf *to, uint64_t id_number)
 	add_cause(to);
 	if (option_is_given(o, "key") && !add_key(o, to)) return false;
 	if (!schedule_header_add(o, to)) return false;
+	if (o->has_job_ids) add_job_options(o, to);
 
 	const char *given_id = option_given_text(o, "id"), *prefix = option_given_text(o, "id-prefix");
 	if (*given_id && !add_id(o, to, slice_of_str(given_id))) return false;

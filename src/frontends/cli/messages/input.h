@@ -51,4 +51,7 @@ must_check bool schedule_header_add(const struct options *o, struct buf *to);
 /* Returns false after an error message if --priority is given, and the station would ignore it. */
 bool priority_check_station(const struct options *o, const struct station_found *f);
 
+/* Returns false after a usage error, if the option is given and is no name for a job. */
+must_check bool job_name_option_check(const struct options *o, const char *option);
+
 #endif

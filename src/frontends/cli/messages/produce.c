@@ -47,10 +47,11 @@ struct producer {
 	bool has_warned;
 	struct sent_msg *ring; /* owned, `window` of them, by number % window */
 	uint64_t window, window_bytes;
-	uint64_t sent, answered_to, stored; /* messages; answered_to: all up to this number are STORED or REFUSED */
-	uint64_t known;                     /* stored ones that an earlier run had stored, by id or payload */
-	uint64_t invalid_count;             /* lines that do not match the schema */
-	uint64_t reply_count, denied_count; /* messages with a reply; those that got a permissions violation instead */
+	uint64_t sent, answered_to, stored;  /* messages; answered_to: all up to this number are STORED or REFUSED */
+	uint64_t known;                      /* stored ones that an earlier run had stored, by id or payload */
+	uint64_t kept_count, replaced_count; /* of --if-exists; `known` includes the first */
+	uint64_t invalid_count;              /* lines that do not match the schema */
+	uint64_t reply_count, denied_count;  /* messages with a reply; those that got a permissions violation instead */
 	uint64_t first_refused, stored_behind; /* numbers begin with 1; messages stored after a refused one */
 	uint64_t seq_last, last_answer_ns;     /* last reply of the server, or last time without an open message */
 	json_t *awaited_ack;                   /* owned: of the job for which --wait waits */
@@ -340,6 +341,8 @@ static void on_answer(struct producer *p, uint64_t number, const struct wire_op 
 	} else {
 		f->state = STORED;
 		p->known += json_is_true(json_object_get(ack, "duplicate"));
+		p->kept_count += json_field_is(ack, "outcome", "kept");
+		p->replaced_count += json_field_is(ack, "outcome", "replaced");
 		p->seq_last = (uint64_t)json_integer_value(seq);
 		if (p->awaits_job)
 			p->awaited_ack = json_incref(ack);
@@ -450,11 +453,14 @@ static int report_partial(const struct producer *p, const char *problem)
 static void print_summary(const struct producer *p)
 {
 	(void)printf("%llu stored", (unsigned long long)(p->stored - p->known));
-	if (p->known)
-		(void)printf(", %llu already stored (same id%s)", (unsigned long long)p->known,
+	if (p->replaced_count) (void)printf(", %llu replaced (same job id)", (unsigned long long)p->replaced_count);
+	if (p->kept_count) (void)printf(", %llu kept (same job id)", (unsigned long long)p->kept_count);
+	if (p->known > p->kept_count)
+		(void)printf(", %llu already stored (same id%s)", (unsigned long long)(p->known - p->kept_count),
 			p->dedups_content ? " or payload" : "");
 	if (p->stored) (void)printf(", last sequence %llu", (unsigned long long)p->seq_last);
-	if (p->stored && (option_number(p->o, "delay") || *option_text(p->o, "at"))) (void)printf(", delayed");
+	if (p->stored > p->kept_count && (option_number(p->o, "delay") || *option_text(p->o, "at")))
+		(void)printf(", delayed");
 	(void)putchar('\n');
 }
 

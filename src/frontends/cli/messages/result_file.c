@@ -6,8 +6,10 @@
 #include <jansson.h>
 #include <stdlib.h>
 #include <sys/random.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
+#include "thebes/lease_header.h"
 #include "thebes/stream/finished.h"
 #include "thebes/wire.h"
 
@@ -84,6 +86,27 @@ const char *result_file_read(const char *path, uint64_t payload_max, struct buf 
 	buf_deinit(&content);
 	buf_deinit(&json);
 	return problem;
+}
+
+/* The command may overwrite the file, or append to it. */
+void progress_file_read(const char *path, struct buf *header)
+{
+	uint8_t tail[2 * PROGRESS_BYTES_MAX];
+	struct stat status;
+	const int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+	if (fd < 0) return;
+	const off_t size = fstat(fd, &status) == 0 ? status.st_size : 0;
+	const off_t from = size > (off_t)sizeof tail ? size - (off_t)sizeof tail : 0;
+	const ssize_t n = pread(fd, tail, sizeof tail, from);
+	(void)close(fd);
+
+	size_t end = n > 0 ? (size_t)n : 0;
+	while (end && (tail[end - 1] == '\n' || tail[end - 1] == '\r')) end--;
+	size_t start = end;
+	while (start && tail[start - 1] != '\n' && tail[start - 1] != '\r') start--;
+	const bool is_whole = start > 0 || from == 0;
+	if (is_whole && end > start && end - start <= PROGRESS_BYTES_MAX)
+		(void)header_append(header, SLICE(PROGRESS_HEADER), slice_of(tail + start, end - start));
 }
 
 void result_file_remove(struct buf *path)

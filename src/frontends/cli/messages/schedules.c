@@ -124,6 +124,8 @@ static json_t *schedule_headers_new(const struct options *o)
 	}
 	if (option_is_given(o, "priority"))
 		json_field_set(headers, PRIORITY_HEADER, json_string(option_text(o, "priority")));
+	if (option_is_given(o, "job-name"))
+		json_field_set(headers, JOB_NAME_HEADER, json_string(option_text(o, "job-name")));
 	return headers;
 }
 
@@ -134,11 +136,12 @@ static int schedule_definition_read(struct nats_conn *conn, const struct options
 	struct js_error e;
 	if (!*option_text(o, "cron"))
 		return cli_usage_error(o, "give the times with --cron, such as --cron '30 8 * * mon-fri'");
-	json_t *headers = schedule_headers_new(o);
+	json_t *headers = job_name_option_check(o, "job-name") ? schedule_headers_new(o) : NULL;
 	if (!headers) return EXIT_USAGE;
 	json_t *given = json_pack("{s:o,s:s,s:s,s:s,s:s}", "headers", headers, "name", o->args[1], "cron",
 		option_text(o, "cron"), "time_zone", option_text(o, "time-zone"), "key", option_text(o, "key"));
 	if (!given) return cli_usage_error(o, "the name, --cron, --time-zone and --key must be UTF-8 text");
+	json_field_set(given, "overlap", json_string(option_text(o, "overlap")));
 	const char *text = o->arg_count > 2 ? o->args[2] : NULL;
 	int code = text || *option_text(o, "file") ? input_whole_of(conn, o, text, false, &payload) : EXIT_DONE;
 	recurring_payload_set(given, buf_slice(&payload));
@@ -158,13 +161,17 @@ static int schedule_set(const struct schedule_run *t, json_t *definition)
 	if (!reply && f.code == js_error_code(JS_BAD_REQUEST))
 		return cli_fail(t->o, "the server has no recurring jobs: only Thebes has them");
 	if (!reply) return cli_fail(t->o, "%s", f.text);
+	if (recurring_given_job_id(definition) && !json_get_field(reply, "overlap"))
+		cli_warn(t->o, "the job id has no effect, so runs can pile up: it needs a queue, a valid id, and a "
+			       "cluster whose upgrade is finished");
 	(void)json_object_del(reply, "type");
 	json_field_set(reply, "station", json_string(t->station.name));
 	if (t->o->json)
 		(void)output_json(reply);
 	else
-		output_line("recurring job %s of %s is %s; it is due at %.19sZ", json_get_text(reply, "name"),
-			t->station.label, json_get_text(reply, "change"), json_get_text(reply, "due"));
+		output_line("recurring job %s of %s is %s; it is due at %.19sZ%s", json_get_text(reply, "name"),
+			t->station.label, json_get_text(reply, "change"), json_get_text(reply, "due"),
+			json_get_field(reply, "overlap") ? ", and skips runs while one is unfinished" : "");
 	json_decref(reply);
 	return EXIT_DONE;
 }
@@ -194,6 +201,9 @@ static int schedule_print_row(struct schedule_run *t, struct station_ref id, jso
 	buf_append_str(&pattern, json_get_text(entry, "schedule"));
 	if (*json_get_text(entry, "time_zone")) buf_printf(&pattern, " in %s", json_get_text(entry, "time_zone"));
 	if (*json_get_text(entry, "target")) buf_printf(&pattern, " to %s", json_get_text(entry, "target"));
+	if (json_get_field(entry, "overlap")) buf_append_str(&pattern, ", no overlap");
+	if (json_get_number(entry, "skipped"))
+		buf_printf(&pattern, "; %lld skipped since the last run", json_get_number(entry, "skipped"));
 	if (*json_get_text(entry, "problem")) buf_printf(&pattern, "; REFUSED: %s", json_get_text(entry, "problem"));
 
 	if (t->o->json) {

@@ -64,6 +64,7 @@ static void job_answer(struct consume_run *t, struct held_message *j, const char
 	buf_append_str(&j->answer, verb);
 	buf_deinit(&j->payload);
 	result_file_remove(&j->result_path);
+	result_file_remove(&j->progress_path);
 	j->phase = HELD_ANSWERING;
 	j->number = ++t->work->last_number;
 	j->deadline_ns = 0;
@@ -163,7 +164,8 @@ static bool error_is_transient(int error)
 /* Many commands have no result, so they run without the file too. */
 static void job_create_result_file(struct consume_run *t, struct held_message *j)
 {
-	const int error = result_file_create(&j->result_path);
+	int error = result_file_create(&j->result_path);
+	if (!error) error = result_file_create(&j->progress_path);
 	if (error && !t->work->lacks_result_files)
 		cli_warn(t->o,
 			"cannot create a temporary file (%s), so results are lost: set TMPDIR to a writable folder",
@@ -353,9 +355,12 @@ static void job_send(struct consume_run *t, struct held_message *j)
 	if (j->phase == HELD_ANSWERING) {
 		if (clock_ns() >= j->deadline_ns) job_send_answer(t, j);
 	} else if (!j->is_stale && clock_ns() >= j->progress_due_ns) {
-		const struct slice check = SLICE(LEASE_HEADER_START LEASE_CHECK "\r\n\r\n");
-		consume_request(t, buf_slice(&j->reply), check, SLICE("+WPI"), j->number);
+		struct buf header = { 0 };
+		(void)header_append(&header, SLICE(LEASE_HEADER), SLICE(LEASE_CHECK));
+		if (j->progress_path.n) progress_file_read(buf_str(&j->progress_path), &header);
+		consume_request(t, buf_slice(&j->reply), buf_slice(&header), SLICE("+WPI"), j->number);
 		held_schedule_progress(t, j);
+		buf_deinit(&header);
 	}
 }
 

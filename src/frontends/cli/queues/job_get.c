@@ -38,7 +38,7 @@ static void job_show_payload(json_t *job)
 
 static void job_show(json_t *job, json_t *result)
 {
-	struct buf name = { 0 }, time = { 0 }, worker = { 0 }, letter = { 0 }, value = { 0 };
+	struct buf name = { 0 }, time = { 0 }, worker = { 0 }, letter = { 0 }, value = { 0 }, progress = { 0 };
 	job_print_name(&name, job, true);
 	job_print_time(&time, job);
 	job_print_worker(&worker, job);
@@ -47,6 +47,9 @@ static void job_show(json_t *job, json_t *result)
 		JOB_LABEL_WIDTH, "state", "%s%s%s", json_get_text(job, "state"), time.n ? ", " : "", buf_str(&time));
 	if (json_get_field(job, "group") && !json_field_is(job, "group", QUEUE_GROUP))
 		output_field(JOB_LABEL_WIDTH, "group", "%s", json_get_text(job, "group"));
+	if (json_get_field(job, "job_name"))
+		output_field(JOB_LABEL_WIDTH, "name", "%s", json_get_text(job, "job_name"));
+	if (job_print_progress(&progress, job)) output_field(JOB_LABEL_WIDTH, "progress", "%s", buf_str(&progress));
 	output_field(JOB_LABEL_WIDTH, "attempts", "%lld", json_get_number(job, "deliveries"));
 	output_field(JOB_LABEL_WIDTH, "sequence", "@%s", json_get_text(job, "ref"));
 	if (json_get_field(job, "stored"))
@@ -67,6 +70,7 @@ static void job_show(json_t *job, json_t *result)
 	buf_deinit(&worker);
 	buf_deinit(&letter);
 	buf_deinit(&value);
+	buf_deinit(&progress);
 }
 
 static void lookup_print(const struct options *o, const char *word, json_t *result, bool was_found)
@@ -75,7 +79,8 @@ static void lookup_print(const struct options *o, const char *word, json_t *resu
 	const char *outcome = json_get_text(result, "outcome"), *queue = o->args[0];
 	for (size_t i = 0; i < json_array_size(jobs); i++) job_show(json_array_get(jobs, i), result);
 	if (strcmp(outcome, "replaced") == 0)
-		output_line("replaced: job %s of queue %s has ended, and a later job has its id", word, queue);
+		output_line("replaced: job %s of queue %s has ended or was replaced, and a later job has its id", word,
+			queue);
 	else if (strcmp(outcome, "unavailable") == 0)
 		output_line("unavailable: the state of job %s is not known, because a partition of queue %s cannot "
 			    "answer: try again",

@@ -276,6 +276,11 @@ int cli_job_add(struct nats_conn *conn, const struct options *given)
 		return cli_usage_error(&o, "--wait is for one job, so omit --id-prefix, --atomic and --count");
 	const char *problem = option_is_given(&o, "id") ? job_id_problem(slice_of_str(option_text(&o, "id"))) : NULL;
 	if (problem) return cli_usage_error(&o, "--id %s", problem);
+	if (option_is_given(&o, "if-exists") && !*option_text(&o, "id") && !*option_text(&o, "id-prefix"))
+		return cli_usage_error(&o, "--if-exists needs --id or --id-prefix");
+	if (option_is_given(&o, "if-exists") && option_flag(&o, "atomic"))
+		return cli_usage_error(&o, "--if-exists decides for each job, so omit --atomic");
+	if (!job_name_option_check(&o, "name")) return EXIT_USAGE;
 
 	(void)snprintf(id, sizeof id, "job-%s", conn->id);
 	if (waits && !*option_text(&o, "id")) option_set_text(&o, "id", id);

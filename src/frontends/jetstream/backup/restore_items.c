@@ -92,7 +92,7 @@ static void restore_strip_status(struct restore *w, struct stream_msg *m)
 static enum err take_finished(struct restore *w, struct stream *stream, const struct stream_msg *m)
 {
 	const bool is_allowed = stream_may_grow(stream, NULL);
-	w->step_bytes += finished_job_bytes_max(0, m->payload.n);
+	w->step_bytes += finished_job_bytes_max(0, m->header.n, m->payload.n);
 	struct stream_req *req = is_allowed && w->step_bytes >= RESTORE_STEP_BYTES ? &w->stream_req : NULL;
 	const enum err e = is_allowed ? stream_restore_finished(stream, &w->last_seq, m, req) : OK;
 	if (e == OK) w->is_next_finished = false;

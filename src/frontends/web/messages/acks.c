@@ -10,6 +10,7 @@
 #include "thebes/base/values.h"
 #include "thebes/consumer_pull.h"
 #include "thebes/dead_letters.h"
+#include "thebes/lease_header.h"
 #include "thebes/nak_reason.h"
 #include "thebes/stale_acks.h"
 #include "thebes/station_requests.h"
@@ -279,7 +280,21 @@ void rest_messages_ack(struct web_call *c)
 	acks_start(a, c);
 }
 
-void rest_messages_progress(struct web_call *c) { acks_run(c, "+WPI", ""); }
+void rest_messages_progress(struct web_call *c)
+{
+	struct acks *a = web_state(c, sizeof *a, acks_state_deinit);
+	json_t *progress = json_object_get(c->json, "progress");
+	struct buf text = { 0 };
+	if (progress) (void)json_dump_append(&text, progress, JSON_COMPACT | JSON_ENCODE_ANY);
+	if (text.n) (void)header_append(&a->header, SLICE(PROGRESS_HEADER), buf_slice(&text));
+	buf_append_str(&a->payload, "+WPI");
+
+	if (text.n > PROGRESS_BYTES_MAX)
+		web_fail(c, 400, "nothing was sent: progress has more than %d bytes", PROGRESS_BYTES_MAX);
+	else
+		acks_start(a, c);
+	buf_deinit(&text);
+}
 
 void rest_messages_refuse(struct web_call *c)
 {

@@ -23,6 +23,7 @@ static void produce_deinit(void *state)
 	for (size_t i = 0; p->outcomes && i < p->batch.count; i++) {
 		mem_free(p->outcomes[i].problem);
 		mem_free(p->outcomes[i].value);
+		json_decref(p->outcomes[i].job);
 	}
 	mem_free(p->outcomes);
 	mem_free(p->is_used);
@@ -84,6 +85,7 @@ static void outcome_read(struct produce_outcome *o, struct slice text)
 	o->code = (unsigned)json_get_number(error, "err_code");
 	o->is_duplicate = json_get_flag(ack, "duplicate");
 	if (*json_get_text(ack, "val")) o->value = mem_strdup(json_get_text(ack, "val"));
+	if (json_get_field(ack, "outcome")) o->job = json_incref(ack);
 	if (error)
 		outcome_fail(o,
 			web_status_of(o->code, (unsigned)json_get_number(error, "code"), slice_of_str(description)),
@@ -407,6 +409,13 @@ static void outcome_print(struct buf *to, const struct produce_outcome *o)
 	buf_append_u64(to, o->seq);
 	buf_append_slice(to, o->is_duplicate ? SLICE(",\"duplicate\":true") : SLICE(",\"duplicate\":false"));
 	if (o->value) json_put_str(to, "val", o->value);
+	if (!o->job) return;
+
+	json_put_text(to, "outcome", json_get_slice(o->job, "outcome"));
+	if (json_get_field(o->job, "state")) json_put_text(to, "state", json_get_slice(o->job, "state"));
+	if (json_get_field(o->job, "replaced_seq"))
+		json_put_u64(to, "replaced_seq", json_get_count(o->job, "replaced_seq"));
+	if (json_get_flag(o->job, "earlier_leader")) json_put_bool(to, "earlier_leader", true);
 }
 
 void produce_single_answer(struct web_call *c)

@@ -17,6 +17,7 @@ struct produce_outcome {
 	bool is_duplicate;
 	uint64_t seq;
 	char *value;   /* owned: of a counter; NULL: none */
+	json_t *job;   /* owned: the PubAck, if it has the outcome of if_exists */
 	char *problem; /* owned; NULL unless it has failed */
 };
 

@@ -381,8 +381,10 @@ static void apply_kind(struct consumer *c, const struct delivery *d, struct slic
 		nak(c, p, rest, nak_reason_of_body(&text, rest, reason));
 		buf_deinit(&text);
 	}
-	if (open && slice_has_prefix(payload, SLICE("+WPI")) && pending_takes_progress(p))
+	if (open && slice_has_prefix(payload, SLICE("+WPI")) && pending_takes_progress(p)) {
 		report_progress(c, p, 0, from);
+		if (header.n) pending_set_progress(p, header);
+	}
 	/* other payloads have no effect; a double ack of them is answered */
 	if (next) {
 		consumer_pull(c, slice_trimmed(rest), reply, from); /* the next message is the answer */

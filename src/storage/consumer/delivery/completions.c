@@ -45,21 +45,24 @@ static struct finished_job pending_finished_job(const struct pending *p)
 		.stored_ns = p->stored_ns,
 		.started_ns = p->time_ns,
 		.id = k ? slice_of(k->text, k->id_n) : SLICE_NULL,
-		.result = k ? slice_of(k->text + k->id_n, k->result_n) : SLICE_NULL,
+		.name = k ? slice_of(k->text + k->id_n, k->name_n) : SLICE_NULL,
+		.result = k ? slice_of(k->text + k->id_n + k->name_n, k->result_n) : SLICE_NULL,
 		.is_result_dropped = k && k->is_result_dropped };
 }
 
 /* The slices of `job` may point into the former completion. */
 static void pending_set_completion(struct pending *p, const struct finished_job *job)
 {
-	struct completion *k = mem_alloc(sizeof *k + job->id.n + job->result.n);
+	struct completion *k = mem_alloc(sizeof *k + job->id.n + job->name.n + job->result.n);
 	*k = (struct completion) { .first_seq = job->first_seq,
 		.attempts = job->attempts,
 		.result_n = (uint32_t)job->result.n,
 		.id_n = (uint16_t)job->id.n,
+		.name_n = (uint8_t)job->name.n,
 		.is_result_dropped = job->is_result_dropped };
 	if (job->id.n) memcpy(k->text, job->id.p, job->id.n);
-	if (job->result.n) memcpy(k->text + job->id.n, job->result.p, job->result.n);
+	if (job->name.n) memcpy(k->text + job->id.n, job->name.p, job->name.n);
+	if (job->result.n) memcpy(k->text + job->id.n + job->name.n, job->result.p, job->result.n);
 
 	consumer_release(p->consumer, pending_completion_bytes(p));
 	mem_free(p->completion);
@@ -81,22 +84,14 @@ void pending_note_job(struct pending *p, const struct stream_msg *m)
 	const struct finished_job of_msg = finished_job_of_msg(p->consumer->set->stream, m);
 	p->knows_job = true;
 	p->stored_ns = m->time_ns;
-	if (of_msg.id.n == 0 && of_msg.first_seq == p->sseq) return;
+	if (of_msg.id.n == 0 && of_msg.name.n == 0 && of_msg.first_seq == p->sseq) return;
 
 	struct finished_job job = pending_finished_job(p);
 	job.first_seq = of_msg.first_seq;
 	job.id = of_msg.id;
+	job.name = of_msg.name;
 	job.attempts = p->completes ? job.attempts : 1; /* a release lowers the count again */
 	pending_set_completion(p, &job);
-}
-
-static bool consumer_has_room_for_result(const struct consumer *c, size_t bytes)
-{
-	struct account *account = c->set->account;
-	if (!account) return true;
-	if (!mem_quota_charge(&account->memory, bytes)) return false;
-	mem_quota_release(&account->memory, bytes);
-	return true;
 }
 
 void pending_complete(struct pending *p, struct slice header)
@@ -107,7 +102,7 @@ void pending_complete(struct pending *p, struct slice header)
 	if (result.n == 0) return;
 
 	struct finished_job job = pending_finished_job(p);
-	job.is_result_dropped = !result_is_valid(result) || !consumer_has_room_for_result(p->consumer, result.n);
+	job.is_result_dropped = !result_is_valid(result) || !consumer_has_room(p->consumer, result.n);
 	job.result = job.is_result_dropped ? SLICE_NULL : result;
 	if (job.is_result_dropped) diag_count(p->consumer->set->diag, COUNTER_job_results_dropped);
 	pending_set_completion(p, &job);
@@ -143,7 +138,8 @@ static bool pending_has_outcome(const struct pending *p)
 size_t pending_outcome_bytes(const struct pending *p)
 {
 	const struct completion *k = p->completion;
-	return pending_has_outcome(p) ? finished_job_bytes_max(k ? k->id_n : 0, k ? k->result_n : 0) : 0;
+	return pending_has_outcome(p) ? finished_job_bytes_max(k ? k->id_n : 0, k ? k->name_n : 0, k ? k->result_n : 0)
+				      : 0;
 }
 
 /* The record is admitted like its ack, so on a full disk it must be small. */

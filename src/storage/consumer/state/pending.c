@@ -24,6 +24,15 @@ void consumer_charge(struct consumer *c, size_t bytes)
 	if (account) mem_quota_charge_lasting(&account->memory, bytes);
 }
 
+bool consumer_has_room(const struct consumer *c, size_t bytes)
+{
+	struct account *account = c->set->account;
+	if (!account) return true;
+	if (!mem_quota_charge(&account->memory, bytes)) return false;
+	mem_quota_release(&account->memory, bytes);
+	return true;
+}
+
 void consumer_release(struct consumer *c, size_t bytes)
 {
 	struct account *account = c->set->account;
@@ -42,7 +51,8 @@ void consumer_resize_rows(struct consumer *c, uint64_t before_bytes, uint64_t af
 
 size_t pending_completion_bytes(const struct pending *p)
 {
-	return p->completion ? sizeof *p->completion + p->completion->id_n + p->completion->result_n : 0;
+	const struct completion *k = p->completion;
+	return k ? sizeof *k + k->id_n + k->name_n + k->result_n : 0;
 }
 
 void pending_set_subject(struct pending *p, struct slice subject)
@@ -222,6 +232,7 @@ void pending_free(struct pending *p)
 	c->pending.resent_count -= p->is_resent;
 	consumer_release(c, (size_t)PENDING_MEMORY_BYTES + p->subject_n + p->reason_n +
 				    (p->completion ? pending_completion_bytes(p) : 0));
+	if (p->progress) consumer_release(c, pending_progress_bytes(p));
 	consumer_resize_rows(c, (uint64_t)PENDING_STORED_BYTES + p->reason_n, 0);
 	pending_free_unlinked(p);
 }
@@ -232,6 +243,7 @@ void pending_free_unlinked(struct pending *p)
 	mem_free(p->reason);
 	if (p->trace) mem_free(p->trace);
 	if (p->completion) mem_free(p->completion);
+	if (p->progress) mem_free(p->progress);
 	mem_free(p->subject);
 	mem_free(p);
 }

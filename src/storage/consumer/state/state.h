@@ -59,11 +59,13 @@ void pending_free_unlinked(struct pending *p);
 void pending_set_subject(struct pending *p, struct slice subject); /* once */
 void pending_set_reason(struct pending *p, struct slice reason, size_t bytes_max);
 size_t pending_completion_bytes(const struct pending *p); /* of memory */
+size_t pending_progress_bytes(const struct pending *p);   /* likewise */
 /* Counts a change of the size that pending messages have in the state store. */
 void consumer_resize_rows(struct consumer *c, uint64_t before_bytes, uint64_t after_bytes);
 /* Charges the memory of pending messages to the account, and releases it. */
 void consumer_charge(struct consumer *c, size_t bytes);
 void consumer_release(struct consumer *c, size_t bytes);
+bool consumer_has_room(const struct consumer *c, size_t bytes); /* in the memory of its account */
 /* Marks pending messages up to this sequence as delivered by other filters than the current ones, or by unknown
  * ones. */
 void pending_mark_off_filter(struct consumer *c, uint64_t sseq);

@@ -50,6 +50,7 @@ struct job_status pending_job(const struct pending *p)
 		.seq = p->sseq,
 		.deliveries = p->count,
 		.progress_ns = pending_progress_ns(p),
+		.progress = pending_progress(p),
 		.due_ns = pending_due_ns(p),
 		.last_error = pending_last_error(p),
 		.held_count = order_count_behind(p) };

@@ -19,4 +19,8 @@ void consumer_await_answers(struct consumer *c); /* call it when leadership begi
 /* status.c */
 void consumer_forget_oldest(struct consumer *c); /* its read borrows the filters */
 
+/* job_progress.c */
+void pending_set_progress(struct pending *p, struct slice header); /* of a heartbeat for its current delivery */
+struct slice pending_progress(const struct pending *p);            /* empty: none, or the job is not running */
+
 #endif

@@ -94,17 +94,56 @@ static bool recurring_headers_print(struct buf *to, const json_t *definition, st
 	       js_error_set(e, JS_RECURRING_INVALID, "key must not contain line breaks, or begin or end with a blank");
 }
 
-/* The id also finds a firing in a restored or promoted station, which lacks the positions of origins. */
+const json_t *recurring_given_job_id(const json_t *definition)
+{
+	json_t *headers = json_object_get(definition, "headers"), *value;
+	const char *name;
+	json_object_foreach(headers, name, value)
+	{
+		if (slice_eq_nocase(slice_of_str(name), SLICE(JOB_ID_HEADER)))
+			return json_is_array(value) ? json_array_get(value, 0) : value;
+	}
+	return NULL;
+}
+
+void recurring_job_id_print(struct buf *to, const json_t *definition)
+{
+	const json_t *given = recurring_given_job_id(definition);
+	if (given)
+		buf_append_slice(to, json_slice(given));
+	else if (json_field_is(definition, "overlap", "skip"))
+		buf_printf(to, "schedule:%s", json_get_text(definition, "name"));
+}
+
+bool station_takes_recurring_id(const struct station *s, struct slice id)
+{
+	return !job_id_problem(id) && stream_config_has_job_ids(stream_config(s->stream)) &&
+	       !log_format_level_refusal(s->stations->groups->log, RECURRING_OVERLAP_FORMAT_LEVEL);
+}
+
+bool recurring_skips_overlap(const struct station *s, const json_t *definition)
+{
+	struct buf id = { 0 };
+	recurring_job_id_print(&id, definition);
+	const bool skips = station_takes_recurring_id(s, buf_slice(&id));
+	buf_deinit(&id);
+	return skips;
+}
+
+/* The message id also finds a firing in a restored or promoted station, which lacks the positions of origins. */
 void recurring_message_print(const json_t *definition, int64_t due_ns, struct buf *header, struct buf *payload)
 {
-	struct buf due = { 0 }, id = { 0 };
+	struct buf due = { 0 }, id = { 0 }, job_id = { 0 };
 	time_print(&due, due_ns);
 	buf_printf(&id, "schedule:%s:%s", json_get_text(definition, "name"), buf_str(&due));
 	(void)recurring_payload_print(payload, definition);
 	(void)recurring_headers_print(header, definition, &(struct js_error) { 0 });
+	if (!recurring_given_job_id(definition)) recurring_job_id_print(&job_id, definition);
+	if (job_id.n) (void)header_append(header, SLICE(JOB_ID_HEADER), buf_slice(&job_id));
 	(void)header_append(header, SLICE(RECURRING_NAME_HEADER), json_get_slice(definition, "name"));
 	(void)header_append(header, SLICE(RECURRING_DUE_HEADER), buf_slice(&due));
 	(void)header_append(header, SLICE("Nats-Msg-Id"), buf_slice(&id));
+	buf_deinit(&job_id);
 	buf_deinit(&due);
 	buf_deinit(&id);
 }
@@ -113,7 +152,7 @@ void recurring_message_print(const json_t *definition, int64_t due_ns, struct bu
 
 static bool recurring_members_check(const json_t *given, struct js_error *e)
 {
-	static const char *const texts[] = { "name", "cron", "time_zone", "payload", "encoding", "key" };
+	static const char *const texts[] = { "name", "cron", "time_zone", "payload", "encoding", "key", "overlap" };
 	const json_t *headers = json_object_get(given, "headers");
 	size_t known = headers != NULL;
 	if (headers && !json_is_object(headers))
@@ -126,7 +165,10 @@ static bool recurring_members_check(const json_t *given, struct js_error *e)
 	}
 	if (known != json_object_size(given))
 		return js_error_set(e, JS_RECURRING_INVALID,
-			"it has only name, cron, time_zone, payload, encoding, headers and key");
+			"it has only name, cron, time_zone, payload, encoding, headers, key and overlap");
+	if (json_get_field(given, "overlap") && !json_field_is(given, "overlap", "allow") &&
+		!json_field_is(given, "overlap", "skip"))
+		return js_error_set(e, JS_RECURRING_INVALID, "overlap must be allow or skip");
 	const char *problem = recurring_name_problem(json_get_text(given, "name"));
 	return !problem || js_error_set(e, JS_RECURRING_INVALID, "%s", problem);
 }
@@ -167,6 +209,7 @@ json_t *recurring_definition_new(const json_t *given, struct js_error *e)
 			json_field_set(definition, "time_zone", json_string(json_get_text(given, "time_zone")));
 		if (*json_get_text(given, "key"))
 			json_field_set(definition, "key", json_string(json_get_text(given, "key")));
+		if (json_field_is(given, "overlap", "skip")) json_field_set(definition, "overlap", json_string("skip"));
 		if (json_object_size(json_get_field(given, "headers")))
 			json_field_set(definition, "headers", json_deep_copy(json_get_field(given, "headers")));
 		recurring_payload_set(definition, buf_slice(&payload));
@@ -181,7 +224,7 @@ json_t *recurring_definition_new(const json_t *given, struct js_error *e)
 
 /* ---- lists ---- */
 
-void recurring_record_print(struct buf *b, struct slice text, bool with_content)
+void recurring_record_print(struct buf *b, const struct station *s, struct slice text, bool with_content)
 {
 	static const char *const times[] = { "due", "last" };
 	json_t *record = json_loadb((const char *)text.p, text.n, 0, NULL);
@@ -192,6 +235,8 @@ void recurring_record_print(struct buf *b, struct slice text, bool with_content)
 	json_put_text(b, "schedule", json_get_slice(definition, "cron"));
 	if (json_get_field(definition, "time_zone"))
 		json_put_text(b, "time_zone", json_get_slice(definition, "time_zone"));
+	if (s && recurring_skips_overlap(s, definition)) json_put_str(b, "overlap", "skip");
+	if (json_get_count(record, "skipped")) json_put_u64(b, "skipped", json_get_count(record, "skipped"));
 	json_put_u64(b, "bytes", payload.n);
 	for (size_t i = 0; i < COUNT_OF(times); i++) {
 		if (json_get_number(record, times[i]) <= 0) continue;

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Fires a recurring job: writes its message as its owner, with the position of an origin, and then records the next time.
  *
- *   due ─(with a key: record the partition)─> write ─stored, now or before─> record the next time
- *                                               └─ refused, or no answer: it stays due, and has a problem
+ *   due ─(with a key or job id: record the partition)─> write ─stored, now or before─> record the next time
+ *                                                         ├─ its job id is taken: skipped ─────┘
+ *                                                         └─ refused, or no answer: it stays due, and has a problem
  *
  * The partition is recorded first, because a station that grows moves keys, and only the former partition has the position. */
 #include "schedules/recurring_internal.h"
@@ -87,15 +88,21 @@ static int64_t recurring_job_next(const struct recurring_job *j, int64_t after_n
 	return schedule_pattern_next(&j->timing.pattern, &j->timing.zone, after_ns);
 }
 
-/* A message that was stored now stands for all missed times. One that a former leader has stored does not. */
+/* A run that was stored or skipped now stands for all missed times. One that a former leader has stored does not. */
 static void recurring_job_advance(struct recurring_job *j, int64_t now_ns)
 {
 	json_t *record = json_copy(j->record);
 	const int64_t due_ns = json_get_number(record, "due");
 	int64_t next_ns = recurring_job_next(j, due_ns);
-	if (next_ns && next_ns <= now_ns && j->outcome == FIRING_STORED_NOW) next_ns = recurring_job_next(j, now_ns);
+	if (next_ns && next_ns <= now_ns && j->outcome != FIRING_STORED_BEFORE) next_ns = recurring_job_next(j, now_ns);
 	recurring_record_plan(record, next_ns, now_ns);
-	json_field_set(record, "last", json_integer(j->outcome == FIRING_STORED_NOW ? now_ns : due_ns));
+	if (j->outcome == FIRING_SKIPPED) {
+		json_field_set(record, "skipped",
+			json_integer((json_int_t)u64_min(json_get_count(record, "skipped"), INT32_MAX) + 1));
+	} else {
+		json_field_set(record, "last", json_integer(j->outcome == FIRING_STORED_NOW ? now_ns : due_ns));
+		(void)json_object_del(record, "skipped");
+	}
 	recurring_job_replace(j, record);
 }
 
@@ -139,10 +146,19 @@ static void recurring_job_choose_partition(struct recurring_job *j)
 {
 	const struct partition_choice choice = { .partition_count = recurring_partition_count(j->table->station) };
 	json_t *record = json_copy(j->record);
-	const struct partition_msg m = { .key = json_get_slice(record, "definition.key") };
+	struct buf id = { 0 };
+	recurring_job_id_print(&id, json_object_get(record, "definition"));
+	const struct partition_msg m = { .key = json_get_slice(record, "definition.key"), .job_id = buf_slice(&id) };
 	json_field_set(record, "partition", json_integer(partition_choose(choice, m, 0) + 1));
 	(void)json_object_del(record, "firing");
+	buf_deinit(&id);
 	recurring_job_replace(j, record);
+}
+
+bool recurring_job_is_routed(const struct recurring_job *j)
+{
+	const json_t *definition = json_object_get(j->record, "definition");
+	return json_get_field(definition, "key") || recurring_skips_overlap(j->table->station, definition);
 }
 
 /* ---- the write ---- */
@@ -170,6 +186,13 @@ static void recurring_job_on_answer(struct local_call *call, enum err result, co
 		j->outcome = FIRING_STORED_NOW;
 		diag_count(j->table->station->stations->diag, COUNTER_schedules_fired);
 		if (j->problem.n) recurring_job_log(j, DIAG_INFO, "has fired", "");
+	} else if (answer.error.id == JS_JOB_ID_TAKEN) {
+		j->outcome = FIRING_SKIPPED;
+		diag_count(j->table->station->stations->diag, COUNTER_schedules_skipped);
+	} else if (answer.error.id ==
+		   JS_JOB_ID_MISROUTED) { /* the position was checked first, so it is not stored there */
+		j->is_misrouted = true;
+		recurring_job_pause(j);
 	} else if (answer.error.id != JS_ORIGIN_POSITION) {
 		recurring_job_refuse_with(j, &answer.error);
 	} else if (answer.stored.position >= recurring_job_position(j)) {
@@ -257,7 +280,7 @@ void recurring_job_visit(struct recurring_job *j, int64_t now_ns)
 		recurring_job_review(j, now_ns);
 	else if (stream_config(j->table->station->stream)->stages.pauses_schedules)
 		buf_clear(&j->problem);
-	else if (json_get_field(j->record, "definition.key") && !json_get_field(j->record, "partition"))
+	else if (j->is_misrouted || (!json_get_field(j->record, "partition") && recurring_job_is_routed(j)))
 		recurring_job_choose_partition(j);
 	else if (j->table->writing_count < RECURRING_WRITES_MAX)
 		recurring_job_write(j);

@@ -15,8 +15,9 @@
  *   due         of the next firing; 0: there is none
  *   planned     when `due` was computed
  *   last        when the last firing was stored; absent before the first
+ *   skipped     how many runs were skipped since then, because that one was unfinished; absent: none
  *   firing      the position of the next firing; absent: the sequence of this record
- *   partition   to which the next firing of a job with a key goes; absent until it is due */
+ *   partition   to which the next firing of a job with a key or job id goes; absent until it is due */
 struct recurring_job {
 	struct list link;
 	struct recurring_table *table; /* borrowed: its owner */
@@ -26,11 +27,12 @@ struct recurring_job {
 	bool is_invalid;
 	bool is_superseded; /* a later record has its name */
 	/* the firing that is due */
-	enum { FIRING_UNSTORED, FIRING_STORED_NOW, FIRING_STORED_BEFORE } outcome;
+	enum { FIRING_UNSTORED, FIRING_STORED_NOW, FIRING_STORED_BEFORE, FIRING_SKIPPED } outcome;
 	struct local_client client; /* open while `call` is pending */
 	struct local_call call;
 	uint64_t predecessor, retry_at_ns, retry_ns;
-	bool has_paid; /* its quotas */
+	bool has_paid;     /* its quotas */
+	bool is_misrouted; /* its job id belongs to another partition than the recorded one */
 	struct buf problem;
 };
 
@@ -58,6 +60,10 @@ static inline const char *recurring_job_name(const struct recurring_job *j)
 /* recurring_definition.c */
 /* Returns false with *e set. The caller frees out->zone in both cases. */
 must_check bool recurring_timing_read(const json_t *definition, struct schedule_timing *out, struct js_error *e);
+/* Appends the job id of its runs, if they have one. */
+void recurring_job_id_print(struct buf *to, const json_t *definition);
+/* Returns true if its runs claim a job id in this station, so that none is added while another is unfinished. */
+bool recurring_skips_overlap(const struct station *s, const json_t *definition);
 /* Appends the header block and the payload of the message for the time `due_ns`. */
 void recurring_message_print(const json_t *definition, int64_t due_ns, struct buf *header, struct buf *payload);
 
@@ -71,7 +77,8 @@ must_check enum err recurring_propose(
 /* recurring_firing.c */
 /* Takes the next step of a job, in a table that equals the applied state. */
 void recurring_job_visit(struct recurring_job *j, int64_t now_ns);
-void recurring_job_stop(struct recurring_job *j); /* abandons its write */
+bool recurring_job_is_routed(const struct recurring_job *j); /* it may go to other partitions than the first */
+void recurring_job_stop(struct recurring_job *j);            /* abandons its write */
 void recurring_job_refuse(struct recurring_job *j, const char *problem);
 void recurring_record_plan(json_t *record, int64_t due_ns, int64_t now_ns); /* begins the next firing */
 

@@ -14,7 +14,7 @@
 
 #define RECURRING_READ_RETRY_NS SECONDS(1)
 #define RECURRING_TIMER_MAX_NS SECONDS(60) /* the wall clock may be set while the timer runs */
-enum { RECURRING_GROWTH_BYTES = 128 };     /* of a record, by the members that a firing adds */
+enum { RECURRING_GROWTH_BYTES = 160 };     /* of a record, by the members that a firing adds */
 
 static struct recurring_job *recurring_job_at(struct list *node)
 {
@@ -268,18 +268,30 @@ static bool recurring_fits(
 	       js_error_set(e, full, NULL);
 }
 
-/* Refuses now what the stages would refuse at each firing. A key may belong to another partition. */
+static bool station_allows_overlap(const struct station *s, const json_t *definition, struct js_error *e)
+{
+	if (!json_get_field(definition, "overlap") || recurring_skips_overlap(s, definition)) return true;
+	const char *refusal = log_format_level_refusal(s->stations->groups->log, RECURRING_OVERLAP_FORMAT_LEVEL);
+	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
+	return js_error_set(e, JS_RECURRING_INVALID,
+		stream_config_has_job_ids(stream_config(s->stream))
+			? "overlap skip needs a valid job id in the header " JOB_ID_HEADER ", or none"
+			: "overlap skip needs a queue, or another station with retention ack");
+}
+
+/* Refuses now what the stages would refuse at each firing. A key may belong to another partition, and a job id be taken. */
 static bool recurring_is_admissible(struct station *s, const json_t *definition, struct js_error *e)
 {
-	struct buf subject = { 0 }, header = { 0 }, payload = { 0 };
+	struct buf subject = { 0 }, header = { 0 }, payload = { 0 }, without_id = { 0 };
 	struct prepared_msg prepared;
 	struct admission a;
 	struct js_error why = { 0 };
 	buf_printf(&subject, "%.*s.final", SLICE_FMT(station_stream_name(s)));
 	recurring_message_print(definition, 0, &header, &payload);
+	header_disclaim_job_id(&without_id, buf_slice(&header));
 	prepared_msg_init(&prepared, s,
 		&(struct msg) { .subject = buf_slice(&subject),
-			.header = buf_slice(&header),
+			.header = buf_slice(without_id.n ? &without_id : &header),
 			.payload = buf_slice(&payload),
 			.account = s->account });
 	const enum admit_verdict verdict = station_readmit(s, &prepared.msg, &a, &why);
@@ -290,6 +302,7 @@ static bool recurring_is_admissible(struct station *s, const json_t *definition,
 	prepared_msg_deinit(&prepared);
 	buf_deinit(&subject);
 	buf_deinit(&header);
+	buf_deinit(&without_id);
 	buf_deinit(&payload);
 	return !is_refused;
 }
@@ -344,7 +357,7 @@ enum err recurring_set(struct station *s, const json_t *definition, struct slice
 	json_t *outcome, struct js_error *e)
 {
 	struct recurring_job *old = NULL;
-	if (!station_takes_recurring(s, e)) return ERR_INVALID;
+	if (!station_takes_recurring(s, e) || !station_allows_overlap(s, definition, e)) return ERR_INVALID;
 	if (!stream_is_leader(s->stream)) return ERR_NOT_LEADER;
 	if (recurring_job_take(s, json_get_slice(definition, "name"), &old) == ERR_AGAIN) return ERR_AGAIN;
 	json_t *record = recurring_record_new(s->recurring, definition, old, e);
@@ -355,6 +368,7 @@ enum err recurring_set(struct station *s, const json_t *definition, struct slice
 	json_field_set(outcome, "change", json_string(is_same ? "unchanged" : old ? "changed" : "created"));
 	if (json_get_number(record, "due") > 0)
 		json_field_set(outcome, "due", json_time_new(json_get_number(record, "due")));
+	if (recurring_skips_overlap(s, definition)) json_field_set(outcome, "overlap", json_string("skip"));
 	enum err result = OK;
 	if (is_same)
 		stream_sync_confirmed(s->stream, r);
@@ -376,7 +390,6 @@ static struct recurring_job *recurring_job_of_seq(const struct station *s, uint6
 	return NULL;
 }
 
-/* Only a job with a key goes to other partitions than the first. */
 static enum owner_state recurring_job_owner_state(const struct recurring_job *j)
 {
 	const struct station *s = j->table->station;
@@ -387,7 +400,7 @@ static enum owner_state recurring_job_owner_state(const struct recurring_job *j)
 
 	buf_printf(&subject, "%.*s.final", SLICE_FMT(station_stream_name(s)));
 	const bool may_write =
-		json_get_field(j->record, "definition.key")
+		recurring_job_is_routed(j)
 			? stations_may_copy_to(s->stations, s->account->name, buf_slice(&subject), &owner.sink)
 			: sink_audience(&owner.sink, buf_slice(&subject)) == MSG_FOR_ALL;
 	buf_deinit(&subject);

@@ -11,6 +11,7 @@
 
 static_assert((int)STREAM_PREVIEWS_MAX <= (int)DEDUP_PREFETCH_MAX, "the previews of a group are loaded together");
 
+/* Also finds a freed sequence. */
 static uint64_t duplicate_find(
 	const struct stream *s, const struct dedup *d, struct fingerprint f, int64_t window_ns, enum fault fault)
 {
@@ -18,8 +19,12 @@ static uint64_t duplicate_find(
 	if (!dedup_index_find(d, f, &number)) return 0; /* usual, and reading the clock costs as much as the search */
 	uint64_t seq = dedup_seq_by_number(d, number, io_wall_ns(s->options.io) - window_ns);
 	if (seq > s->machine.seqs.last_seq && diag_fault(s->options.diag, fault)) return 0;
-	if (s->machine.freed.count && expiries_find(&s->machine.freed, seq)) return 0;
 	return seq > s->forgotten_seq && clock_least_age_ns(s, NULL, seq) <= window_ns ? seq : 0;
+}
+
+static uint64_t duplicate_unless_freed(const struct stream *s, uint64_t seq)
+{
+	return seq && s->machine.freed.count && expiries_find(&s->machine.freed, seq) ? 0 : seq;
 }
 
 uint64_t stream_duplicate_by_id(const struct stream *s, struct stream_publish *m)
@@ -27,8 +32,9 @@ uint64_t stream_duplicate_by_id(const struct stream *s, struct stream_publish *m
 	if (s->machine.config.duplicate_window_ns == 0) return 0;
 	bool is_known = m->preview && m->preview->msg_id.n && slice_eq(m->preview->msg_id, m->msg_id);
 	m->id_fingerprint = is_known ? m->preview->id_fingerprint : fingerprint_of_id(m->msg_id);
-	return duplicate_find(s, &s->machine.ids, m->id_fingerprint, s->machine.config.duplicate_window_ns,
-		FAULT_bug_ids_in_flight_unseen);
+	const uint64_t seq = duplicate_find(s, &s->machine.ids, m->id_fingerprint,
+		s->machine.config.duplicate_window_ns, FAULT_bug_ids_in_flight_unseen);
+	return m->is_duplicate_of_cancelled ? seq : duplicate_unless_freed(s, seq);
 }
 
 uint64_t stream_find_job(const struct stream *s, struct slice id)
@@ -36,8 +42,9 @@ uint64_t stream_find_job(const struct stream *s, struct slice id)
 	struct stream_publish m = { .msg_id = id };
 	const uint64_t sent_seq = stream_duplicate_by_id(s, &m);
 	if (s->machine.config.duplicate_window_ns == 0) return 0;
-	return u64_max(sent_seq, duplicate_find(s, &s->machine.ids, fingerprint_of_fired(m.id_fingerprint),
-					 s->machine.config.duplicate_window_ns, FAULT_bug_ids_in_flight_unseen));
+	const uint64_t fired_seq = duplicate_find(s, &s->machine.ids, fingerprint_of_fired(m.id_fingerprint),
+		s->machine.config.duplicate_window_ns, FAULT_bug_ids_in_flight_unseen);
+	return u64_max(sent_seq, duplicate_unless_freed(s, fired_seq));
 }
 
 /* Gives the hasher the stream's key, or a new one if the stream has none. */
@@ -86,8 +93,9 @@ uint64_t stream_duplicate_by_payload(struct stream *s, struct stream_publish *m)
 {
 	duplicates_fingerprint_payload(s, m);
 	if (!fingerprint_is_set(m->payload_fingerprint)) return 0;
-	return duplicate_find(s, &s->machine.payloads, m->payload_fingerprint,
+	const uint64_t seq = duplicate_find(s, &s->machine.payloads, m->payload_fingerprint,
 		s->machine.config.stages.dedup_content_ns, FAULT_bug_payloads_in_flight_unseen);
+	return duplicate_unless_freed(s, seq);
 }
 
 struct slice duplicates_trailer(const struct stream *s, const struct stream_publish *m, uint8_t out[RECORD_TRAILER_MAX])

@@ -60,7 +60,7 @@ static uint64_t record_add(struct machine *m, struct finished_job job, uint8_t f
 	apply(m, (struct record) { .kind = RECORD_DELAYED,
 			 .flags = MACHINE_FINISHED | flags,
 			 .subject = FINISHED_SUBJECT,
-			 .payload = finished_list_take(&rest) });
+			 .payload = finished_list_take(&rest, &(struct slice) { 0 }) });
 	buf_deinit(&list);
 	return m->seqs.last_seq;
 }

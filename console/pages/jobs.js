@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The jobs of a station: by their state, or by their id. The URL has state, group and after for the list, id for the
-// search, and job and of (its group) for the details.
+// The jobs of a station: by their state, or by their id. The URL has state, group, name and after for the list, id for
+// the search, and job and of (its group) for the details.
 import { path } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
@@ -15,7 +15,7 @@ import { clientName, createCursorPager, groupHref, none } from "./common.js";
 import { isFinished, JOB_STATES, jobState, jobTile, statesOf } from "./group/job-states.js";
 import { hasJobActions, isQueue, jobButtons, mayRetry, mayRetryIn, retryAll, selectionButtons } from "./jobs/actions.js";
 import { addJob } from "./jobs/add.js";
-import { jobKey, jobName, jobPlace, RESULT_AS_TEXT, resultOf } from "./jobs/describe.js";
+import { jobKey, jobName, jobPlace, progressOf, RESULT_AS_TEXT, resultOf } from "./jobs/describe.js";
 import { jobDetail, jobPane, lookUpJob, noJob } from "./jobs/detail.js";
 import { mayWrite } from "./station/describe.js";
 import { stationHeader, stationOf } from "./station/header.js";
@@ -40,11 +40,12 @@ function jobTime({ due, dead_letter, finished, last_delivery, stored, state }) {
 function jobContent(job) {
 	const { state, member, last_progress, last_error, last_error_line, priority, key } = job;
 	const content = job.payload === undefined ? resultOf(job) : job;
-	const progress = last_progress && [", progress ", timeAgo(last_progress)];
+	const heartbeat = last_progress && [", heartbeat ", timeAgo(last_progress)];
 	const notes = [
+		progressOf(job),
 		priority && `priority ${priority}`,
 		key && `key ${key}`,
-		state === "running" && member && ["on ", clientName(member), member.client && member.address && ` (${member.address})`, progress],
+		state === "running" && member && ["on ", clientName(member), member.client && member.address && ` (${member.address})`, heartbeat],
 		!content && job.result_size && `a result of ${bytes(job.result_size)}`,
 		job.result_dropped && "the result was dropped",
 		last_error && h("span.toned.bad", { title: last_error }, last_error_line ?? last_error),
@@ -93,6 +94,10 @@ export default function jobsPage(page) {
 		/** @param {Api.Job} job */
 		const buttonsCell = (job) => h("div.row", jobButtons(station, job));
 		const hasGroups = station.rights.read && jobs.some((job) => job.group) && station.groups.length > 1;
+		/** @param {Api.Job} job */
+		const kindCell = ({ job_name: name }) =>
+			name ? h("a.job-name", { href: page.link({ ...NEW_LIST, name }), title: "List the jobs with this name" }, name) : none();
+		const hasNames = !isNarrow && jobs.some((job) => job.job_name);
 		const isOneState = Boolean(page.query.state) && !page.query.id;
 		const title = jobs.every((job) => isFinished(job.state)) ? "Result" : "Payload";
 		return table({
@@ -104,6 +109,7 @@ export default function jobsPage(page) {
 			selection: hasJobActions(station) ? selection : undefined,
 			columns: [
 				{ title: "Job", cell: nameCell },
+				hasNames && { title: "Name", cell: kindCell, wide: true },
 				{ title: "State", cell: (job) => status(...jobState(job.state)), wide: isOneState },
 				{ title, cell: jobContent, grow: true },
 				hasGroups && { title: "Group", cell: groupCell, wide: true },
@@ -121,6 +127,7 @@ export default function jobsPage(page) {
 		const all = "completed" in counts ? "All unfinished" : "All states";
 		const groups = station.groups.map((each) => [each.group, each.group]);
 		return [
+			searchBox(page, "Filter by name", "name", NEW_LIST),
 			querySelect(page, "state", "State", [["", all], ...states], NEW_LIST),
 			querySelect(page, "group", "Group", [["", "All groups"], ...groups], NEW_LIST),
 		];
@@ -131,7 +138,7 @@ export default function jobsPage(page) {
 		const selected = jobs.filter((job) => selection.has(jobKey(job)));
 		if (selected.length) return selectionButtons(station, selected, selection);
 		const onRetryAll = () => retryAll(station.station, state ?? "", page.query.group);
-		const hasRetries = state && mayRetry(state) && jobs.length > 0;
+		const hasRetries = state && mayRetry(state) && jobs.length > 0 && !page.query.name; // it would ignore the name
 		return [
 			hasRetries && mayRetryIn(station) && button("Retry all…", { onclick: onRetryAll }),
 			isQueue(station) && mayWrite(station) && button("Add job", { icon: "plus", onclick: () => addJob(station) }),
@@ -169,7 +176,8 @@ export default function jobsPage(page) {
 		const { state, group } = station.rights.read ? page.query : { state: "delayed", group: undefined };
 		const { after } = page.query;
 		const id = page.query.id?.trim();
-		const query = { state, group, cursor: after, limit: PAGE_JOBS };
+		const name = (read && page.query.name?.trim()) || undefined;
+		const query = { state, group, job_name: name, cursor: after, limit: PAGE_JOBS };
 		const list = page.get(path("stations/{station}/jobs", station.station), query, RESULT_AS_TEXT);
 		const lookup = id ? search(station, id) : undefined;
 		const counts = list.data?.counts ?? station.jobs ?? {};
@@ -190,7 +198,7 @@ export default function jobsPage(page) {
 			rows(noJob(outcome)),
 			partial && jobs.length > 0 && h("p.all-clear", "A partition is unavailable, and may have this id too."),
 		];
-		const nothing = state ? `No ${state} jobs` : "No jobs";
+		const nothing = `No ${state ? `${state} ` : ""}jobs${name ? " with this name" : ""}`;
 		/** @param {Api.JobList} answer */
 		const listPage = ({ next }) => [
 			rows(empty({ icon: "check", title: next || after ? `${nothing} on this page` : nothing })),
@@ -206,7 +214,7 @@ export default function jobsPage(page) {
 		return [
 			counters(station, counts, id ? undefined : state),
 			h("div", { key: "jobs", class: pane ? "split" : undefined }, card({ flush: true }, toolbar, body), pane),
-			!id && commandLine(command("job ls", [station.station], { state, group })),
+			!id && commandLine(command("job ls", [station.station], { state, group, name })),
 		];
 	}
 

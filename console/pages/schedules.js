@@ -3,7 +3,7 @@
 import { path, send } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
-import { bytes } from "../lib/format.js";
+import { bytes, plural } from "../lib/format.js";
 import { button } from "../ui/controls.js";
 import { confirm, formDialog } from "../ui/dialog.js";
 import { badge, card, timeAgo } from "../ui/layout.js";
@@ -25,8 +25,8 @@ function headersOf(text) {
 	return Object.fromEntries([...headers].map(([name, values]) => [name, values.length > 1 ? values : values[0]]));
 }
 
-/** @param {string} station */
-function addRecurring(station) {
+/** @param {string} station @param {boolean} hasJobIds */
+function addRecurring(station, hasJobIds) {
 	return formDialog({
 		title: `Add a recurring job to ${station}`,
 		description: "It replaces the job of the same name.",
@@ -35,14 +35,15 @@ function addRecurring(station) {
 			{ name: "cron", label: "Times", required: true, mono: true, half: true, placeholder: "30 8 * * mon-fri", hint: "As in a crontab, or @daily." },
 			{ name: "zone", label: "Time zone", half: true, placeholder: "UTC", hint: "Such as Europe/Berlin." },
 			{ name: "payload", label: "Payload", type: "textarea", mono: true, placeholder: '{"id": 1}' },
+			hasJobIds && { name: "skips", label: "Skip a run while the previous one is unfinished", type: "checkbox" },
 			{ name: "key", label: "Key", advanced: true, hint: "Chooses the partition." },
 			{ ...HEADERS_FIELD, advanced: true },
 		],
 		submit: "Add job",
-		command: ({ name, cron, zone, payload, key, headers }) =>
-			command("schedule add", payload ? [station, name, payload] : [station, name], { cron, "time-zone": zone, key, header: headerLines(headers) }),
-		run: ({ name, cron, zone, payload, key, headers }) =>
-			send("POST", path("stations/{station}/schedules", station), { body: { name, cron, time_zone: zone, payload, key, headers: headersOf(headers) } }),
+		command: ({ name, cron, zone, payload, skips, key, headers }) =>
+			command("schedule add", payload ? [station, name, payload] : [station, name], { cron, "time-zone": zone, overlap: skips && "skip", key, header: headerLines(headers) }),
+		run: ({ name, cron, zone, payload, skips, key, headers }) =>
+			send("POST", path("stations/{station}/schedules", station), { body: { name, cron, time_zone: zone, payload, overlap: skips ? "skip" : undefined, key, headers: headersOf(headers) } }),
 		done: (_, { name, change }) => `Recurring job ${name} is ${change}`,
 	});
 }
@@ -63,8 +64,11 @@ function cancel(station, entry) {
 }
 
 /** @param {Api.Schedule} entry */
-const repetition = ({ schedule, time_zone, target }) =>
-	schedule ? h("span.truncate", `${schedule}${time_zone ? ` in ${time_zone}` : ""}${target ? ` to ${target}` : ""}`) : "Once";
+const repetition = ({ schedule, time_zone, target, overlap }) =>
+	schedule ? h("span.truncate", `${schedule}${time_zone ? ` in ${time_zone}` : ""}${target ? ` to ${target}` : ""}${overlap ? ", no overlap" : ""}`) : "Once";
+
+/** @param {Api.Schedule} entry */
+const lastRun = ({ last, skipped }) => [last ? timeAgo(last) : none(), Boolean(skipped) && h("div.small.muted", `${plural(skipped ?? 0, "run")} skipped since`)];
 
 /** @param {import("../lib/page.js").Page} page */
 export default function schedulesPage(page) {
@@ -85,7 +89,7 @@ export default function schedulesPage(page) {
 
 	/** @param {Api.ScheduleList} data */
 	function recurring(data) {
-		const actions = may(mayWrite) && button("Add recurring job…", { small: true, onclick: () => addRecurring(station) });
+		const actions = may(mayWrite) && button("Add recurring job…", { small: true, onclick: () => addRecurring(station, may(({ settings }) => settings.retention === "ack")) });
 		const example = command("schedule add", [station, "report"], { cron: "30 8 * * mon" });
 		const text = "A recurring job stores a message at the times of a cron pattern.";
 		if (!data.total) return card({ title: "Recurring jobs", actions }, empty({ icon: "send", title: "No recurring jobs", text, command: example }));
@@ -94,7 +98,7 @@ export default function schedulesPage(page) {
 			{ title: "Name", cell: (entry) => entry.ref },
 			{ title: "Schedule", cell: repetition },
 			due,
-			{ title: "Last", cell: (entry) => (entry.last ? timeAgo(entry.last) : none()), wide: true },
+			{ title: "Last", cell: lastRun, wide: true },
 			{ title: "Problem", cell: (entry) => (entry.problem ? h("span", badge("Refused", "warn"), " ", entry.problem) : none()), grow: true },
 			action,
 		];

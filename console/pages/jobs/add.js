@@ -6,6 +6,12 @@ import { formDialog } from "../../ui/dialog.js";
 import { placeOf } from "../station/describe.js";
 import { headerLines, HEADERS_FIELD, KEY_FIELD, PAYLOAD_FIELD, priorityField } from "../station/produce.js";
 
+/** @type {import("../../ui/form.js").Field} */
+const IF_EXISTS_FIELD = {
+	name: "ifExists", label: "If the id is taken", type: "select", value: "", half: true, when: ({ id }) => id,
+	options: [["", "Refuse the new job"], ["keep", "Keep the existing job"], ["replace", "Replace it, unless it has run"]],
+};
+
 /** @param {Api.Station} station */
 export function addJob(station) {
 	const name = station.station;
@@ -16,20 +22,26 @@ export function addJob(station) {
 			PAYLOAD_FIELD,
 			{ name: "id", label: "Job id", half: true, mono: true, hint: "Unique among the unfinished jobs." },
 			{ name: "delay", label: "Delay", half: true, placeholder: "10m", hint: "The job runs after this time." },
+			{ name: "kind", label: "Name", half: true, hint: "The kind of job, such as reminder." },
+			IF_EXISTS_FIELD,
 			priorityField(station),
 			{ ...KEY_FIELD, half: false, advanced: true },
 			{ ...HEADERS_FIELD, advanced: true },
 		],
 		submit: "Add the job",
-		command: ({ payload, id, delay, priority, key, headers }) =>
-			command("job add", [name, payload], { id, delay, priority, key, header: headerLines(headers) }),
-		run: ({ payload, id, delay, priority, key, headers }) => {
-			const query = { job_id: id, delay, priority, key, header: headerLines(headers) };
+		command: ({ payload, id, ifExists, kind, delay, priority, key, headers }) =>
+			command("job add", [name, payload], {
+				id, "if-exists": id && ifExists, name: kind, delay, priority, key, header: headerLines(headers),
+			}),
+		run: ({ payload, id, ifExists, kind, delay, priority, key, headers }) => {
+			const job = { job_id: id, if_exists: id && ifExists, job_name: kind };
+			const query = { ...job, delay, priority, key, header: headerLines(headers) };
 			return send("POST", path("stations/{station}/messages", name), { query, raw: payload });
 		},
-		done: ({ id }, stored) =>
-			stored.duplicate
-				? `Not added: it is a duplicate of job @${placeOf(stored, station)}`
-				: `Added job ${id || `@${placeOf(stored, station)}`}`,
+		done: ({ id }, stored) => {
+			if (stored.outcome === "kept") return `Not added: kept the ${stored.state} job ${id}`;
+			if (stored.duplicate) return `Not added: it is a duplicate of job @${placeOf(stored, station)}`;
+			return `${stored.outcome === "replaced" ? "Replaced" : "Added"} job ${id || `@${placeOf(stored, station)}`}`;
+		},
 	});
 }

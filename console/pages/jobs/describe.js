@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The names of a job, and the parts that its row and its details share.
 import { h } from "../../lib/dom.js";
+import { meter } from "../../ui/layout.js";
 import { deadLettersHref, qualified } from "../common.js";
 
 /** JSON.parse would round the long integers of a result. */
@@ -19,6 +20,15 @@ export const jobKey = ({ job_id, ref, group }) => [job_id, `@${ref}`, group && `
 export function resultOf({ result, result_text }) {
 	const payload = result_text ?? result;
 	return typeof payload === "string" ? { payload } : undefined;
+}
+
+/** A number from 0 to 100 is a percentage. @param {Api.Job} job */
+export function progressOf({ progress }) {
+	if (progress === undefined) return undefined;
+	if (typeof progress !== "number" || progress < 0 || progress > 100) {
+		return typeof progress === "string" ? progress : JSON.stringify(progress);
+	}
+	return h("span.job-progress", meter(progress / 100, "Progress"), `${Math.floor(progress)}%`);
 }
 
 /** @param {Api.Job} job */

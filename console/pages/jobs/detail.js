@@ -12,7 +12,7 @@ import { empty, loaded } from "../../ui/states.js";
 import { clientName, detailPane, groupHref, journeyHref } from "../common.js";
 import { isFinished, jobState } from "../group/job-states.js";
 import { jobButtons } from "./actions.js";
-import { jobName, jobPlace, letterLink, letterRef, RESULT_AS_TEXT, resultOf } from "./describe.js";
+import { jobName, jobPlace, letterLink, letterRef, progressOf, RESULT_AS_TEXT, resultOf } from "./describe.js";
 
 /** @typedef {import("../../lib/dom.js").View} View */
 /** @typedef {import("../../lib/page.js").Page} Page */
@@ -40,6 +40,8 @@ function jobFacts(job, station) {
 	return facts([
 		["State", status(...jobState(job.state))],
 		job_id && ["Job id", h("span.row", h("span.mono", job_id), copyButton(job_id, "Copy the id"))],
+		job.job_name && ["Name", job.job_name],
+		job.progress !== undefined && ["Progress", h("span.wraps", progressOf(job))],
 		["Sequence", [jobPlace(job, station), first]],
 		group && ["Group", station.rights.read ? h("a", { href: groupHref(station.station, group) }, group) : group],
 		["Attempts", count(job.deliveries ?? 0)],
@@ -50,7 +52,7 @@ function jobFacts(job, station) {
 		timeFact("Stored", job.stored),
 		timeFact("First attempt", job.first_delivery),
 		timeFact("Last attempt", job.last_delivery),
-		timeFact("Last progress", job.last_progress),
+		timeFact("Last heartbeat", job.last_progress),
 		timeFact("Due", job.due),
 		timeFact("Failed", job.dead_letter?.time),
 		timeFact("Finished", job.finished),

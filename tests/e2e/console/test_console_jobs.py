@@ -209,3 +209,29 @@ def test_buttons_follow_the_permissions(site, visit, right, of_dead, of_delayed,
 
     page = visit(site, "/stations/mails/groups/workers", user="ann")
     expect(page.get_by_role("button", name=re.compile("^(Pause|Reset|Settings)$"))).to_have_text(of_group)
+
+
+def test_names_filter_the_list_progress_is_shown_and_a_job_is_replaced(site, visit, tmp_path):
+    for name, kind in (("upload-1", "upload"), ("upload-2", "upload"), ("remind-7", "reminder")):
+        add(site, name, "--name", kind)
+    for progress in (42.5, {"page": MARKUP}):
+        answer(site, "mails", "workers", "progress", take(site, "mails", "workers", 1), progress=progress)
+    page = visit(site, TAB)
+    expect(rows(page, "Jobs")).to_contain_text(["42%", '{"page":', "reminder"])
+    expect(page.get_by_role("meter", name="Progress")).to_have_count(1)
+    check_accessibility(page)
+    page.screenshot(path=tmp_path / "jobs.png")
+
+    page.get_by_role("link", name="reminder", exact=True).click()
+    expect(rows(page, "Jobs").locator("a.name")).to_have_text(["remind-7"])
+    press(page, "Add job")
+    fill(page, {"Payload": "later", "Job id": "remind-7", "Name": "reminder"})
+    page.get_by_label("If the id is taken").select_option("replace")
+    page.screenshot(path=tmp_path / "add.png")
+    submit(page, "Add the job", command="thebes job add mails later --id remind-7 --if-exists replace --name reminder")
+    expect(page.get_by_text("Replaced job remind-7")).to_be_visible()
+    expect(rows(page, "Jobs")).to_contain_text(["later"])
+
+    search(page, "upload-1")
+    expect(details(page)).to_contain_text("42%")
+    page.screenshot(path=tmp_path / "detail.png")

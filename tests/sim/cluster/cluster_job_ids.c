@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Job ids in cluster_sim. Producers add jobs with a few ids to the queue Q, some delayed and some twice at once. A
  * worker acks them, gives them up or keeps them. Jobs are cancelled, purged and deleted, and dead ones are resent,
- * often together with a new job that has their id.
+ * often together with a new job that has their id. Some jobs keep or replace the job that has their id, and some of
+ * these requests are sent twice.
  *
  *   ID DOUBLED  two jobs with one id are never known to be unfinished at the same time
  *   ID KEPT     an id is not refused when each job that had it is known to have ended
  *   ID LOST     each stored job that nothing may have removed is delivered
+ *   ID REPLACED a job that is known to be replaced is never delivered, and a request is never stored twice
  *   ID LEAKED   in the end no replica has an id */
 #include "sim/cluster/cluster_world.h"
 
@@ -26,6 +28,12 @@ struct id_job {
 	bool is_doubtful;  /* a call without an outcome may end it at any time */
 	bool is_copied;    /* it may have been resent to the station, so its ack proves nothing */
 	bool is_stored, is_delivered, may_be_removed;
+	enum if_exists if_exists;
+	unsigned delay_ms;
+	uint64_t first_seq; /* of its PubAck */
+	bool is_replaced;   /* for certain */
+	bool is_unanswered; /* a request to replace, which may take effect at any time */
+	bool is_repeated;   /* its request is sent twice, so a refusal proves nothing about the job */
 };
 
 struct id_world {
@@ -82,6 +90,13 @@ static struct peer_call *id_call(struct id_world *iw, const struct id_job *job, 
 	return c;
 }
 
+static bool id_may_be_replaced(const struct id_world *iw, const struct id_job *job)
+{
+	for (const struct id_job *other = iw->jobs; other < iw->jobs + iw->job_count; other++)
+		if (other != job && other->id == job->id && (other->is_unanswered || other->is_repeated)) return true;
+	return false;
+}
+
 /* The answer to `c` shows that the job was unfinished. It still is, unless another call has met this one. */
 static void id_job_open(struct id_world *iw, struct id_job *job, const struct peer_call *c)
 {
@@ -90,7 +105,7 @@ static void id_job_open(struct id_world *iw, struct id_job *job, const struct pe
 		if (other != job && other->id == job->id && other->is_open)
 			world_violated(iw->world, "ID DOUBLED: id %u, jobs %u and %u", job->id,
 				(unsigned)(other - iw->jobs), (unsigned)c->n);
-	job->is_open = true;
+	job->is_open = !id_may_be_replaced(iw, job);
 }
 
 /* ---- adding ---- */
@@ -103,20 +118,63 @@ static bool id_was_free(const struct id_world *iw, const struct id_job *job, uin
 	return true;
 }
 
+/* A job that has fired has a sequence that no PubAck has named. */
+static void id_note_replaced(struct id_world *iw, const struct id_job *job, const struct wire_op *op, uint64_t seq)
+{
+	sim_count(iw->world->sim, "ids: replaced");
+	for (struct id_job *old = iw->jobs; old < iw->jobs + iw->job_count; old++) {
+		if (old == job || old->id != job->id) continue;
+		const bool is_meant = old->first_seq == seq;
+		old->may_be_removed |= is_meant || old->first_seq == 0 || old->delay_ms || old->is_copied;
+		old->is_doubtful |= old->first_seq == 0; /* its PubAck may still come */
+		if (!is_meant || id_answer_has(op, "earlier_leader")) continue;
+		if (old->is_delivered)
+			world_violated(iw->world, "ID REPLACED: job %u had run", (unsigned)(old - iw->jobs));
+		old->is_replaced = true;
+		if (!old->ended_ns && !old->is_repeated) old->ended_ns = sim_now_ns(iw->world->sim);
+	}
+}
+
 static void id_on_puback(struct peer_call *c, const struct wire_op *op)
 {
 	struct id_world *iw = c->a;
 	struct id_job *job = id_job_of(c);
-	uint64_t seq = 0;
-	if (id_answer_has(op, "\"err_code\":15650")) {
-		if (id_was_free(iw, job, c->sent_ns)) world_violated(iw->world, "ID KEPT: id %u", job->id);
-		job->ended_ns = 1;
+	uint64_t seq = 0, old_seq;
+	if (op && json_number(op->payload, "replaced_seq", &old_seq)) id_note_replaced(iw, job, op, old_seq);
+
+	const bool is_refused = id_answer_has(op, "\"err_code\":15650") || id_answer_has(op, "\"kept\"");
+	job->is_unanswered &= !is_refused && !id_answer_has(op, "\"outcome\"");
+	if (is_refused) {
+		if (id_was_free(iw, job, c->sent_ns) && !job->is_repeated)
+			world_violated(iw->world, "ID KEPT: id %u", job->id);
+		if (!job->is_repeated) job->ended_ns = 1;
 		sim_count(iw->world->sim, "ids: refused");
 	} else if (op && json_number(op->payload, "seq", &seq) && seq) {
+		if (job->first_seq && job->first_seq != seq)
+			world_violated(iw->world, "ID REPLACED: job %u is stored twice", (unsigned)c->n);
 		job->is_stored = true;
+		job->first_seq = seq;
 		if (job->seq == 0) job->seq = seq;
-		id_job_open(iw, job, c);
+		if (!job->is_repeated) id_job_open(iw, job, c);
 		sim_count(iw->world->sim, "ids: stored");
+	}
+}
+
+/* From now on no job with this id is known to be unfinished, until the answer has come. */
+static void id_choose_if_exists(struct id_world *iw, struct id_job *job, struct buf *header)
+{
+	struct sim *sim = iw->world->sim;
+	job->if_exists = sim_chance(sim, PPM / 4) ? IF_EXISTS_KEEP : IF_EXISTS_REPLACE;
+	buf_printf(header, "Nats-Msg-Id: %u\r\n" IF_EXISTS_HEADER ": %s\r\n", (unsigned)(job - iw->jobs),
+		job->if_exists == IF_EXISTS_KEEP ? "keep" : "replace");
+	if (job->if_exists == IF_EXISTS_KEEP) return;
+
+	job->is_unanswered = true;
+	job->is_repeated = sim_chance(sim, PPM / 16);
+	for (struct id_job *old = iw->jobs; old < job; old++) {
+		if (old->id != job->id) continue;
+		old->is_open = false;
+		old->endings++;
 	}
 }
 
@@ -131,10 +189,12 @@ static void id_add(struct id_world *iw, unsigned id)
 
 	buf_printf(&header, "NATS/1.0\r\nThebes-Job-Id: id-%u\r\nJob: %u\r\n", id, iw->job_count++);
 	if (sim_chance(sim, PPM / 3))
-		buf_printf(&header, "Thebes-Delay: %ums\r\n",
-			1 + (unsigned)sim_below(sim, sim_chance(sim, PPM / 10) ? 15000 : 200));
+		job->delay_ms = 1 + (unsigned)sim_below(sim, sim_chance(sim, PPM / 10) ? 15000 : 200);
+	if (job->delay_ms) buf_printf(&header, "Thebes-Delay: %ums\r\n", job->delay_ms);
+	if (id % 3 == 0) id_choose_if_exists(iw, job, &header); /* the other ids keep the stricter checks */
 	buf_append_str(&header, "\r\n");
-	(void)id_call(iw, job, SLICE("Q$1.final"), buf_slice(&header), SLICE("job"), id_on_puback);
+	for (unsigned i = 0; i <= job->is_repeated; i++)
+		(void)id_call(iw, job, SLICE("Q$1.final"), buf_slice(&header), SLICE("job"), id_on_puback);
 	buf_deinit(&header);
 }
 
@@ -258,6 +318,7 @@ static void id_work(struct id_world *iw, struct id_job *job, struct slice ack_su
 	const enum err e = slice_to_u64(slice_first(token, (size_t)slice_find(token, '.')), &job->seq);
 	ASSERT(e == OK);
 	job->is_delivered = true;
+	if (job->is_replaced) world_violated(iw->world, "ID REPLACED: job %u runs", (unsigned)(job - iw->jobs));
 	if (!is_ending && sim_chance(sim, PPM / 2)) return;
 
 	const bool gives_up = !is_ending && sim_chance(sim, PPM / 3);
@@ -338,7 +399,8 @@ bool id_world_lacks(struct world *w, struct buf *what)
 	if (state.msgs || state.delayed_count) buf_append_str(what, "STUCK: the consumer of Q does not finish");
 
 	for (unsigned i = 0; i < iw->job_count && !what->n; i++)
-		if (iw->jobs[i].is_stored && !iw->jobs[i].may_be_removed && !iw->jobs[i].is_delivered)
+		if (iw->jobs[i].is_stored && !iw->jobs[i].may_be_removed && !iw->jobs[i].is_delivered &&
+			!id_may_be_replaced(iw, &iw->jobs[i]))
 			buf_printf(what, "ID LOST: job %u", i);
 	for (unsigned i = 0; i < w->machine_count && !what->n; i++) {
 		const struct stream *replica = replica_of(&w->machines[i], ID_STREAM);

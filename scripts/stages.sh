@@ -94,12 +94,12 @@ stage_e2e_sanitized() {
 	run_pytest dev "$E2E_CI and $E2E_SANITIZED" "${files[@]}"
 }
 
-# tsan_pytest [PATH-OR-OPTION...]: runs tests with I/O threads under ThreadSanitizer. Reports go to files, because most servers are killed and so have
-# no exit code. One test at a time: the server is so slow that clients would time out beside others.
+# tsan_pytest [PATH-OR-OPTION...]: runs tests under ThreadSanitizer; the caller sets THEBES_E2E_IO_THREADS. Reports go to files, because
+# most servers are killed and so have no exit code. One test at a time: the server is so slow that clients would time out beside others.
 tsan_pytest() {
 	local reports=$LOGS/tsan-reports status=0
 	rm -rf "$reports" && mkdir "$reports" || return 1
-	E2E_PROCESSES=1 THEBES_E2E_IO_THREADS=2 TSAN_OPTIONS="suppressions='$ROOT/tests/tsan.supp' log_path='$reports/report'" \
+	E2E_PROCESSES=1 TSAN_OPTIONS="suppressions='$ROOT/tests/tsan.supp' log_path='$reports/report'" \
 		run_pytest tsan "(feature or not bulk) and not $NOT_SANITIZED" "$@" || status=1
 	if grep -r '' "$reports"; then status=1; fi
 	return $status

@@ -20,6 +20,7 @@
 #include "thebes/conf.h"
 #include "thebes/connector.h"
 #include "thebes/function.h"
+#include "thebes/io_threads.h"
 #include "thebes/io_uv.h"
 #include "thebes/expr_time.h"
 #include "thebes/node.h"
@@ -358,7 +359,7 @@ static enum err check_peers(const struct process *p, const struct conf *conf, st
 static int serve(struct process *p, const struct conf_command *cmd, struct conf *conf, const struct conf_report *report)
 {
 	io_uv_busy_poll(p->io, conf->busy_poll_ns);
-	enum err e = io_uv_start_threads(p->io, (unsigned)conf->io_threads);
+	enum err e = conf->io_threads > 0 ? io_threads_use(p->io, (unsigned)conf->io_threads) : OK;
 	if (e != OK) {
 		(void)fprintf(stderr,
 			"%s: cannot start %lld I/O threads: %s; lower io_threads, or raise the limits of the process\n",

@@ -68,7 +68,7 @@ static void node_log_banner(struct node *n)
 	if (settings_has_plain_passwords(&n->conf))
 		diag_line(d, DIAG_WARN, "Plaintext passwords detected, use nkeys or bcrypt");
 	if (n->conf.file) diag_line(d, DIAG_INFO, "Using configuration file: %s", n->conf.file);
-	if (n->conf.io_threads) diag_line(d, DIAG_INFO, "I/O threads: %lld", (long long)n->conf.io_threads);
+	if (n->conf.io_threads > 0) diag_line(d, DIAG_INFO, "I/O threads: %lld", (long long)n->conf.io_threads);
 }
 
 /* Sets the failpoint of a simulation, or those of the environment if the configuration allows it. Commas separate them. */
@@ -182,6 +182,8 @@ static void node_open_modules(struct node *n)
 	n->workers.memory = (struct workers_memory) { .measure = n->host->private_bytes, .measure_arg = n->host->arg };
 	net_init(&n->net, n->io, &n->diag, n->conf.write_deadline_ns);
 	memory_budgets_open(n);
+	const double cores_max = cpu_limit_read(n->io, n->host->system_root);
+	if (n->conf.io_threads == CONF_AUTO) net_use_threads_on_demand(&n->net, cores_max, &n->memory);
 	n->net.resolve = n->host->resolve;
 	n->net.resolve_arg = n->host->arg;
 	node_set_outbound(n);
@@ -206,7 +208,7 @@ static void node_open_modules(struct node *n)
 		.io = n->io,
 		.diag = &n->diag,
 		.conf = &n->conf,
-		.cores_max = cpu_limit_read(n->io, n->host->system_root),
+		.cores_max = cores_max,
 		.memory = &n->memory,
 		.memory_use = &n->memory_watch.use,
 		.clients = &n->clients,

@@ -115,6 +115,8 @@ struct conf_pair {
 	const char *key, *value;
 };
 
+enum { CONF_AUTO = -1 }; /* in the place of a number */
+
 enum conf_ocsp_mode { CONF_OCSP_NEVER, CONF_OCSP_AUTO, CONF_OCSP_MUST, CONF_OCSP_ALWAYS };
 
 /* TLS for one kind of connection. */
@@ -492,7 +494,7 @@ struct conf {
 	uint64_t memory_limit_bytes, memory_budget_bytes;
 	int64_t memory_full_percent;
 	uint64_t busy_poll_ns; /* how long the loop polls for the next event before it sleeps; 0: never */
-	int64_t io_threads;    /* threads for sockets and TLS; 0: the loop does their work */
+	int64_t io_threads;    /* threads for sockets and TLS, or CONF_AUTO; 0: the loop does their work */
 	bool failpoints;       /* THEBES_FAILPOINT in the environment may inject faults */
 };
 

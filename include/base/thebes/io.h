@@ -83,6 +83,8 @@ struct io_stream_ops {
 	void (*on_end)(void *owner, enum err why);
 	/* The kernel has accepted the pending write; the owner may reuse its memory. */
 	void (*on_drain)(void *owner);
+	/* The stream has left its I/O thread (io_stream_recall). May be NULL. */
+	void (*on_return)(void *owner);
 	/* Last callback. io frees the stream when it returns, and the owner may be freed. */
 	void (*on_close)(void *owner);
 };

@@ -42,11 +42,14 @@ struct io_ops {
 	void (*stream_addr)(const struct io_stream *s, bool is_peer, struct io_addr *out);
 	uint64_t (*sockets_limit)(struct io *io, struct io_socket_limits limits); /* may be NULL */
 	/* NULL without threads. */
-	bool (*stream_offload)(struct io_stream *s);
+	enum err (*threads_use)(struct io *io, unsigned count);
+	bool (*stream_offload)(struct io_stream *s, const struct io_filter_ops *ops, void *filter);
+	void (*stream_recall)(struct io_stream *s);
 	bool (*stream_await_write)(struct io_stream *s, enum io_await how);
 	void (*stream_filter)(struct io_stream *s, const struct io_filter_ops *ops, void *filter);
 	enum io_write (*stream_end_filter)(struct io_stream *s);
-	struct io_load (*load)(struct io *io); /* may be NULL */
+	struct io_load (*load)(struct io *io);
+	struct io_load (*load_since_last)(struct io *io);
 
 	enum err (*listen)(struct io *io, const char *host, uint16_t port, int backlog,
 		const struct io_listener_ops *ops, void *owner, struct io_listener **out);

@@ -13,9 +13,24 @@
 
 #include "thebes/io.h"
 
-/* Moves a connected stream that has neither read nor written to an I/O thread. Returns false if there are none. The
- * other io_stream functions below need a stream that was moved. */
-bool io_stream_offload(struct io_stream *s);
+enum {
+	IO_THREADS_MAX = 64,
+	IO_THREAD_BYTES_MAX = 6 * 1024 * 1024, /* the buffers of a thread, with the input that it has read ahead */
+	IO_THREAD_STREAM_BYTES = 16 * 1024,    /* what each of its streams may add to that */
+};
+
+/* Makes io_stream_offload choose among `count` threads, and starts those that do not run yet. After an error it
+ * chooses among those that run. ERR_FILES, ERR_NO_MEMORY, ERR_BUSY: too many threads; ERR_UNSUPPORTED. */
+must_check enum err io_threads_use(struct io *io, unsigned count);
+
+struct io_filter_ops;
+/* Moves a connected stream without a pending write to the thread with the fewest streams; never inside on_read. Returns
+ * false if there is no thread, or the stream has ended. `ops` may be NULL; otherwise the handshake of the filter is
+ * complete. The other io_stream functions below need a stream that was moved. */
+bool io_stream_offload(struct io_stream *s, const struct io_filter_ops *ops, void *filter);
+/* Asks the thread to give the stream back to the loop, with its filter. on_return reports that. Nothing follows if any
+ * input or output is on its way between the two, or the stream ends. */
+void io_stream_recall(struct io_stream *s);
 
 enum io_await {
 	IO_AWAIT_BRIEFLY, /* gives up when the thread turns to handshakes */
@@ -53,7 +68,8 @@ struct io_filter_ops {
 	const void *(*queue_key)(const void *filter);
 };
 /* Filters all input that on_read has not received, and later writes, which must wait for on_handshake. Once for a
- * stream. The filter is borrowed until on_close, or until the write of io_stream_end_filter has succeeded. */
+ * stream. The filter is borrowed until on_close or on_return, or until the write of io_stream_end_filter has
+ * succeeded. */
 void io_stream_filter(struct io_stream *s, const struct io_filter_ops *ops, void *filter);
 /* Writes the filter's last output, like io_stream_write, and then removes the filter. */
 must_check enum io_write io_stream_end_filter(struct io_stream *s);
@@ -61,16 +77,22 @@ must_check enum io_write io_stream_end_filter(struct io_stream *s);
 /* ---- load ---- */
 
 struct io_load {
-	uint64_t cpu_ns;     /* processor time of the loop thread */
-	uint64_t polling_ns; /* time in which the loop polled without finding an event */
-	/* Of the last few seconds, in cores: */
+	uint64_t cpu_ns;       /* processor time of the loop thread */
+	uint64_t polling_ns;   /* time in which the loop polled without finding an event */
+	unsigned thread_count; /* I/O threads that run */
+	size_t stream_count;   /* on these threads */
+	/* Of the last window, in cores: */
 	double loop_cores;    /* the loop's work, without polling */
+	double thread_cores;  /* the I/O threads */
 	double process_cores; /* all threads */
-	/* Cores that the process may run on and that nothing used. 0 unless the loop was saturated twice in a row. */
+	double allowed_cores; /* on which the process may run */
+	/* Those of them that nothing used. 0 unless the loop was saturated twice in a row. */
 	double idle_cores;
 };
 #define IO_LOAD_SATURATED_CORES 0.85
-/* Returns zeroes in the simulator. */
+/* Returns the load in a window of a few seconds; zeroes in the simulator. */
 struct io_load io_load(struct io *io);
+/* Likewise, but the window is the time since the previous call. So it has only one caller. */
+struct io_load io_load_since_last(struct io *io);
 
 #endif

@@ -13,9 +13,6 @@ void io_uv_stop(struct io *io);
 /* Polls without sleeping while events arrive within `window_ns` of each other; 0 (the default): always sleep. Uses a
  * whole processor during traffic, and nothing when idle. */
 void io_uv_busy_poll(struct io *io, uint64_t window_ns);
-/* Starts the threads of io_threads.h; at most once, before there are streams. After an error only io_uv_free is allowed.
- * ERR_FILES, ERR_NO_MEMORY, ERR_BUSY: too many threads. */
-must_check enum err io_uv_start_threads(struct io *io, unsigned count);
 /* Call after io_uv_run. Waits for the workers, finishes closing handles, frees. Asserts that every stream and
  * listener was closed. */
 void io_uv_free(struct io *io);

@@ -17,6 +17,7 @@
 #include "thebes/lifo.h"
 
 struct conn;
+struct auto_threads;
 struct conn_output_queue;
 struct conn_wait;
 struct chunk;
@@ -64,6 +65,7 @@ struct net {
 	unsigned free_large_low;        /* fewest spare large chunks since the last trim: that many were not needed */
 	struct io_timer trim;           /* armed while there are more spare chunks than an idle server keeps */
 	const struct mem_quota *memory; /* borrowed: the budget; NULL until net_limit_writes */
+	struct auto_threads *auto_threads; /* owned; NULL: a conn stays where it was opened */
 	struct {
 		size_t saved_bytes, reserved_bytes; /* in buffers; granted beyond them */
 		struct list accounts;               /* those with claims */
@@ -114,6 +116,12 @@ void net_init(struct net *n, struct io *io, struct diag *diag, uint64_t write_de
 /* Derives the output that is collected for one write from the memory budget, and from the pending output at which
  * owners close a conn. The budget, which is borrowed, also limits unfinished input from then on. */
 void net_limit_writes(struct net *n, uint64_t pending_bytes_max, const struct mem_quota *memory);
+/* From now on conns open on the loop, and move to I/O threads and back with the load; unless there are too few cores.
+ * `cores_max` is the container's CPU quota, or 0. The threads' memory is charged to `budget`, which is borrowed. */
+void net_use_threads_on_demand(struct net *n, double cores_max, struct mem_quota *budget);
+struct io_load;
+/* Returns the number of I/O threads that this load calls for; 0 unless the loop is saturated and a core is idle. */
+unsigned net_threads_wanted(const struct io_load *load, double cores_max);
 /* Every conn must be closed, every dial must have ended, and no stream may linger. */
 void net_deinit(struct net *n);
 /* Writes the output of this turn, and resumes memory_blocked conns when there is memory. The node calls it last in
@@ -208,6 +216,8 @@ struct conn {
 	bool ends_output;      /* conn_close_write waits for pending output */
 	bool has_read;         /* since the last conn_check_life */
 	uint8_t postponed_end; /* with input_ended while it is open: the enum conn_end that follows the saved input */
+	bool is_due_to_move;   /* to an I/O thread or back, at the end of the turn (auto_threads.c) */
+	uint32_t io_cost;      /* of its recent reads and writes (auto_threads.c) */
 	uint8_t *in;           /* owned: input that on_data did not consume; NULL when empty */
 	size_t in_cap, in_count;
 	uint64_t read_bytes;       /* so far */
@@ -220,7 +230,7 @@ struct conn {
 	size_t out_bytes;       /* in the chunks from out_head on */
 	size_t queued_bytes;    /* in the lanes of its owner (thebes/fair_queue.h) */
 	size_t out_check_bytes; /* at this many bytes, conn_commit puts the conn on the dirty list or flushes it */
-	struct list link_by_net, link_by_dirty, link_by_blocked, link_by_memory_blocked;
+	struct list link_by_net, link_by_dirty, link_by_blocked, link_by_memory_blocked, link_by_auto_threads;
 	struct {
 		uint64_t started_ns, progress_ns, sample_due_ns;
 		size_t sampled_bytes;

@@ -28,8 +28,8 @@ static const struct conf_flag flags[] = {
 		"address advertised to clients" },
 	{ "Server", "ports_file_dir", "directory", FLAG_TEXT, FLAG_SETS, SECTION_TOP, { "ports_file_dir" },
 		"directory for a file that lists the listen addresses" },
-	{ "Server", "io_threads", "number", FLAG_NUMBER, FLAG_SETS, SECTION_TOP, { "io_threads" },
-		"threads for sockets and TLS (0)" },
+	{ "Server", "io_threads", "number", FLAG_TEXT, FLAG_SETS, SECTION_TOP, { "io_threads" },
+		"threads for sockets and TLS (auto)" },
 	{ "Logging", "l log", "file", FLAG_TEXT, FLAG_SETS, SECTION_TOP, { "log_file" }, "log file" },
 	{ "Logging", "T logtime", NULL, FLAG_SWITCH, FLAG_SETS, SECTION_TOP, { "logtime" },
 		"timestamps in the log (-T=false for none)" },
@@ -394,10 +394,8 @@ static void flag_set(struct conf_read *r, const struct conf_flag_value *v, const
 	value.place.file = arena_strndup(r->arena, place.p, place.n);
 	buf_deinit(&place);
 	if (v->flag->kind == FLAG_SWITCH) value.kind = CONF_KIND_BOOL;
-	if (v->flag->kind == FLAG_NUMBER) {
-		value.kind = CONF_KIND_INT;
-		ASSERT(slice_to_i64(slice_of_str(v->text), &value.integer) == OK);
-	}
+	const bool takes_number = v->flag->kind == FLAG_NUMBER || (row->flags & CONF_OR_AUTO);
+	if (takes_number && slice_to_i64(slice_of_str(v->text), &value.integer) == OK) value.kind = CONF_KIND_INT;
 	struct conf_member m = { .name = key, .value = &value, .place = value.place };
 	conf_set_row(r, row, &m);
 }

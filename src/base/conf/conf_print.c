@@ -20,6 +20,7 @@ const char *conf_row_type_text(const struct conf_row *row)
 		[CONF_LATER] = "",
 	};
 	ASSERT((unsigned)row->type < COUNT_OF(texts));
+	if (row->flags & CONF_OR_AUTO) return "number or auto";
 	return row->type == CONF_CUSTOM ? row->expects : texts[row->type];
 }
 

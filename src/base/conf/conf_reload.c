@@ -314,7 +314,12 @@ void conf_row_print_value(struct buf *out, const struct conf_row *row, const voi
 	switch (row->type) {
 	case CONF_BOOL: buf_append_str(out, *(const bool *)field ? "true" : "false"); break;
 	case CONF_INT:
-	case CONF_LIMIT: buf_printf(out, "%lld", (long long)*(const int64_t *)field); break;
+	case CONF_LIMIT:
+		if ((row->flags & CONF_OR_AUTO) && *(const int64_t *)field == CONF_AUTO)
+			buf_append_str(out, "auto");
+		else
+			buf_printf(out, "%lld", (long long)*(const int64_t *)field);
+		break;
 	case CONF_SIZE: buf_append_u64(out, *(const uint64_t *)field); break;
 	case CONF_DURATION: duration_print(out, (int64_t) * (const uint64_t *)field); break;
 	case CONF_PORT: buf_append_u64(out, *(const uint16_t *)field); break;

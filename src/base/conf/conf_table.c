@@ -157,10 +157,18 @@ static void store_bool(struct conf_read *r, const struct conf_row *row, const st
 		conf_expected(r, m, "true or false");
 }
 
+static bool is_auto(const struct conf_row *row, const struct conf_value *v)
+{
+	return (row->flags & CONF_OR_AUTO) && v->kind == CONF_KIND_STRING &&
+	       slice_eq_nocase(slice_of_str(v->text), SLICE("auto"));
+}
+
 static void store_int(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *field)
 {
-	if (m->value->kind != CONF_KIND_INT)
-		conf_expected(r, m, "a whole number");
+	if (is_auto(row, m->value))
+		*(int64_t *)field = CONF_AUTO;
+	else if (m->value->kind != CONF_KIND_INT)
+		conf_expected(r, m, row->flags & CONF_OR_AUTO ? "a whole number or auto" : "a whole number");
 	else if (check_bounds(r, row, m, m->value->integer))
 		*(int64_t *)field = m->value->integer;
 }
@@ -492,7 +500,7 @@ static struct conf_value value_of_default(const struct conf_row *row)
 	if (row->type == CONF_BOOL) {
 		v.kind = CONF_KIND_BOOL;
 		v.boolean = strcmp(row->fallback, "true") == 0;
-	} else if (row->type != CONF_STRING && row->type != CONF_DURATION) {
+	} else if (row->type != CONF_STRING && row->type != CONF_DURATION && !is_auto(row, &v)) {
 		v.kind = CONF_KIND_INT;
 		ASSERT(conf_integer_parse(slice_of_str(row->fallback), &v.integer) == OK);
 	}

@@ -227,7 +227,17 @@ void io_listener_close(struct io_listener *l) { l->io->ops->listener_close(l); }
 
 /* ---- I/O threads ---- */
 
-bool io_stream_offload(struct io_stream *s) { return s->io->ops->stream_offload && s->io->ops->stream_offload(s); }
+enum err io_threads_use(struct io *io, unsigned count)
+{
+	return io->ops->threads_use ? io->ops->threads_use(io, count) : ERR_UNSUPPORTED;
+}
+
+bool io_stream_offload(struct io_stream *s, const struct io_filter_ops *ops, void *filter)
+{
+	return s->io->ops->stream_offload && s->io->ops->stream_offload(s, ops, filter);
+}
+
+void io_stream_recall(struct io_stream *s) { s->io->ops->stream_recall(s); }
 bool io_stream_await_write(struct io_stream *s, enum io_await how) { return s->io->ops->stream_await_write(s, how); }
 
 void io_stream_filter(struct io_stream *s, const struct io_filter_ops *ops, void *filter)
@@ -237,6 +247,11 @@ void io_stream_filter(struct io_stream *s, const struct io_filter_ops *ops, void
 
 enum io_write io_stream_end_filter(struct io_stream *s) { return s->io->ops->stream_end_filter(s); }
 struct io_load io_load(struct io *io) { return io->ops->load ? io->ops->load(io) : (struct io_load) { 0 }; }
+
+struct io_load io_load_since_last(struct io *io)
+{
+	return io->ops->load_since_last ? io->ops->load_since_last(io) : (struct io_load) { 0 };
+}
 
 /* ---- child processes ---- */
 

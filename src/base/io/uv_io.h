@@ -52,14 +52,17 @@ struct uv_journal_poll {
 };
 
 struct uv_load_sample {
-	uint64_t time_ns, loop_ns, process_ns, polling_ns;
+	uint64_t time_ns, loop_ns, threads_ns, process_ns, polling_ns;
 	double machine_idle_s; /* 0: not read */
+};
+struct uv_load_window {
+	struct uv_load_sample start; /* of the current window; zeroed before the first */
+	struct io_load last;         /* of the previous window */
 };
 struct uv_load {
 	uint64_t polling_ns; /* spent in polls that found no event */
-	uint64_t window_end_ns;
-	struct uv_load_sample start; /* of the current window */
-	struct io_load last;         /* of the previous window */
+	struct uv_load_window periodic, since_last;
+	uint64_t window_end_ns; /* of `periodic` */
 };
 
 struct uv_child {
@@ -128,16 +131,19 @@ void uv_loop_iterate(struct uv_io *u, uv_run_mode mode);
 /* Converts errno, or libuv's code (negative), to enum err. */
 enum err uv_err(int code);
 
-void uv_load_end_window(struct uv_load *l, uint64_t now_ns);
+void uv_load_end_window(struct uv_io *u);
 struct io_load uv_load_read(struct io *io);
+struct io_load uv_load_since_last(struct io *io);
 
+enum err uv_threads_use(struct io *io, unsigned count);
 /* Wakes the threads that have got mail in this turn. */
 void uv_threads_turn_end(struct uv_threads *all);
 /* Returns true while a thread has still to release a closed stream. Accepts NULL. */
 bool uv_threads_are_closing(const struct uv_threads *all);
 /* Joins the threads; all streams must be closed. */
 void uv_threads_stop(struct uv_io *u);
-bool uv_offload_begin(struct io_stream *s);
+bool uv_offload_begin(struct io_stream *s, const struct io_filter_ops *ops, void *filter);
+void uv_offload_recall(struct io_stream *s);
 bool uv_offload_await_write(struct io_stream *s, enum io_await how);
 void uv_offload_filter(struct io_stream *s, const struct io_filter_ops *ops, void *filter);
 enum io_write uv_offload_end_filter(struct io_stream *s);

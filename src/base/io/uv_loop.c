@@ -222,7 +222,7 @@ static void uv_loop_turn_end(struct uv_io *u)
 		u->io.is_in_turn = false;
 	}
 	if (u->threads) uv_threads_turn_end(u->threads);
-	if (u->now_ns >= u->load.window_end_ns) uv_load_end_window(&u->load, uv_hrtime());
+	if (u->now_ns >= u->load.window_end_ns) uv_load_end_window(u);
 	uv_loop_arm(u);
 }
 
@@ -417,11 +417,14 @@ static const struct io_ops uv_io_ops = {
 	.stream_is_unreachable = uv_net_is_unreachable,
 	.stream_close = uv_net_close,
 	.stream_addr = uv_net_addr,
+	.threads_use = uv_threads_use,
 	.stream_offload = uv_offload_begin,
+	.stream_recall = uv_offload_recall,
 	.stream_await_write = uv_offload_await_write,
 	.stream_filter = uv_offload_filter,
 	.stream_end_filter = uv_offload_end_filter,
 	.load = uv_load_read,
+	.load_since_last = uv_load_since_last,
 	.listen = uv_net_listen,
 	.listener_addr = uv_net_listener_addr,
 	.listener_close = uv_net_listener_close,

@@ -3,40 +3,52 @@
  *
  * The thread reads the next block while the loop delivers one. A stream that does not read keeps its blocks, so the
  * thread stops too, and the kernel slows the peer down. Closing takes two steps: the thread releases the stream, and
- * only then does the loop close the descriptor and call on_close. */
+ * only then does the loop close the descriptor and call on_close. A recall has the same two steps. It succeeds only if
+ * no bytes are between the two sides, so libuv continues with the socket and the filter exactly where they are. */
 #include "uv_net.h"
 #include "uv_threads.h"
 
 static struct uv_thread *threads_least_used(const struct uv_threads *all)
 {
 	struct uv_thread *least = all->at[0];
-	for (unsigned i = 1; i < all->count; i++)
+	for (unsigned i = 1; i < all->used_count; i++)
 		if (all->at[i]->stream_count < least->stream_count) least = all->at[i];
 	return least;
 }
 
 /* Completes mail for the thread, and releases the mutex. */
-static void offload_post(struct uv_offload *o, size_t bytes)
+static void offload_send_mail(struct uv_offload *o, size_t bytes)
 {
 	uv_mail_to_thread(o);
 	uv_thread_unlock(o->thread);
 	uv_thread_notify(o->thread, bytes);
 }
 
+/* The same for mail that gives the thread work, which cancels a recall. */
+static void offload_post(struct uv_offload *o, size_t bytes)
+{
+	o->mail.recall = UV_RECALL_NONE;
+	offload_send_mail(o, bytes);
+}
+
 /* ---- lifecycle ---- */
 
-bool uv_offload_begin(struct io_stream *stream)
+bool uv_offload_begin(struct io_stream *stream, const struct io_filter_ops *ops, void *filter)
 {
 	struct uv_net_stream *s = stream_of(stream);
 	struct uv_threads *all = uv_io_of(stream->io)->threads;
 	uv_os_fd_t fd;
-	if (!all || s->is_closing) return false;
-	ASSERT(s->is_connected && !s->is_reading && !s->pending && !s->offload);
+	if (!all || all->used_count == 0 || s->is_closing || s->is_ended || s->is_broken) return false;
+	ASSERT(s->is_connected && !s->pending && !s->offload);
 	ASSERT(uv_fileno((uv_handle_t *)&s->tcp, &fd) == 0);
+	if (s->is_reading) uv_read_stop((uv_stream_t *)&s->tcp);
+
 	struct uv_offload *o = s->offload = NEW(struct uv_offload);
 	o->thread = threads_least_used(all);
 	o->stream = s;
 	o->socket.fd = fd;
+	o->filter = o->socket.filter = (struct uv_filter) { ops, filter };
+	o->socket.has_filtered_input = ops != NULL;
 	o->thread->stream_count++;
 	if (all->stream_count++ == 0) uv_ref((uv_handle_t *)&all->async);
 	uv_thread_lock(o->thread);
@@ -52,6 +64,7 @@ void uv_offload_close(struct uv_offload *o)
 	offload_post(o, 0);
 }
 
+/* The thread has released or parked the stream. */
 static void offload_free(struct uv_offload *o)
 {
 	struct uv_thread *t = o->thread;
@@ -60,11 +73,41 @@ static void offload_free(struct uv_offload *o)
 	uv_block_return(t, o->mail.block);
 	uv_thread_unlock(t);
 	t->stream_count--;
-	t->all->closing_count--;
 	if (--t->all->stream_count == 0) uv_unref((uv_handle_t *)&t->all->async);
 	o->stream->offload = NULL;
-	uv_net_close_handle(o->stream);
 	mem_free(o);
+}
+
+static void offload_finish_close(struct uv_offload *o)
+{
+	struct uv_net_stream *s = o->stream;
+	o->thread->all->closing_count--;
+	offload_free(o);
+	uv_net_close_handle(s);
+}
+
+void uv_offload_recall(struct io_stream *stream)
+{
+	struct uv_offload *o = stream_of(stream)->offload;
+	if (o->is_writing || o->block || o->stream->is_closing) return;
+
+	uv_thread_lock(o->thread);
+	if (o->mail.recall != UV_RECALL_NONE) {
+		uv_thread_unlock(o->thread);
+		return;
+	}
+	o->mail.recall = UV_RECALL_REQUESTED;
+	offload_send_mail(o, 0);
+}
+
+static void offload_finish_recall(struct uv_offload *o)
+{
+	struct uv_net_stream *s = o->stream;
+	ASSERT(!o->is_writing && !o->block && !s->is_closing);
+	offload_free(o);
+	s->is_reading = false;
+	uv_net_read(&s->base, s->is_read_requested);
+	if (s->base.ops->on_return) s->base.ops->on_return(s->base.owner);
 }
 
 /* ---- output ---- */
@@ -214,7 +257,7 @@ static void offload_deliver(struct uv_offload *o)
 
 /* What one visit reports to the owner. */
 struct news {
-	bool is_released, is_written, is_handshake_done, has_input;
+	bool is_released, is_parked, is_written, is_handshake_done, has_input;
 	enum err write_error;
 };
 
@@ -224,6 +267,7 @@ static struct news offload_take_mail(struct uv_offload *o)
 	struct uv_mail *m = &o->mail;
 	const struct news news = {
 		.is_released = m->is_released,
+		.is_parked = m->recall == UV_RECALL_PARKED,
 		.is_written = m->write_state == UV_WRITE_DONE,
 		.is_handshake_done = m->is_handshake_done,
 		.has_input = o->block || m->block || m->read_end != OK,
@@ -236,7 +280,7 @@ static struct news offload_take_mail(struct uv_offload *o)
 		o->block = m->block;
 		m->block = NULL;
 	}
-	if (takes_block && m->has_more_input)
+	if (takes_block && (m->has_more_input || m->recall != UV_RECALL_NONE))
 		offload_post(o, o->block->count);
 	else
 		uv_thread_unlock(o->thread);
@@ -270,7 +314,9 @@ static void thread_deliver_mail(struct uv_thread *t)
 		struct uv_offload *o = CONTAINER_OF(node, struct uv_offload, mail.link_by_loop);
 		const struct news news = offload_take_mail(o);
 		if (news.is_released)
-			offload_free(o);
+			offload_finish_close(o);
+		else if (news.is_parked)
+			offload_finish_recall(o);
 		else
 			offload_report(o, &news);
 		uv_thread_lock(t);

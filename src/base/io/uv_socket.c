@@ -273,6 +273,13 @@ static void socket_watch(struct uv_offload *o)
 	socket_report_input(o, NULL);
 }
 
+static void socket_unwatch(struct uv_offload *o)
+{
+	struct uv_socket *s = &o->socket;
+	if (s->is_watched) ASSERT(epoll_ctl(o->thread->epoll_fd, EPOLL_CTL_DEL, s->fd, NULL) == 0);
+	s->is_watched = false;
+}
+
 /* Starts the filter with the input that the loop has not seen. An end of that input is read from the socket again. */
 static void socket_start_filter(struct uv_offload *o, struct uv_filter filter, struct uv_block *unread)
 {
@@ -294,7 +301,7 @@ static void socket_release(struct uv_offload *o)
 	struct uv_socket *s = &o->socket;
 	struct uv_thread *t = o->thread;
 	if (s->output) (void)socket_write(s, t->raw);
-	if (s->is_watched) ASSERT(epoll_ctl(t->epoll_fd, EPOLL_CTL_DEL, s->fd, NULL) == 0);
+	socket_unwatch(o);
 	mem_free(s->output);
 	buf_deinit(&s->unsent);
 	uv_thread_lock(t);
@@ -305,8 +312,38 @@ static void socket_release(struct uv_offload *o)
 	uv_thread_report(t, 0);
 }
 
+static bool socket_is_at_rest(const struct uv_socket *s)
+{
+	const bool has_ended = s->read_end != OK || s->write_error != OK;
+	return !has_ended && !s->output && s->unsent.n == 0 && !s->is_handshaking;
+}
+
+/* Answers a recall. Returns true if the stream is parked; the loop may then have freed it. */
+static bool socket_park(struct uv_offload *o)
+{
+	struct uv_socket *s = &o->socket;
+	struct uv_thread *t = o->thread;
+	struct uv_mail *m = &o->mail;
+	const bool is_at_rest = socket_is_at_rest(s);
+	if (is_at_rest) socket_unwatch(o);
+
+	uv_thread_lock(t);
+	const bool has_unread_mail = m->block || m->is_handshake_done || m->new_filter.ops;
+	const bool parks = m->recall == UV_RECALL_REQUESTED && is_at_rest && !has_unread_mail;
+	m->recall = parks ? UV_RECALL_PARKED : UV_RECALL_NONE;
+	if (parks) {
+		list_remove_if_linked(&m->link_by_thread);
+		uv_mail_to_loop(o);
+	}
+	uv_thread_unlock(t);
+	if (parks) uv_thread_report(t, 0);
+	return parks;
+}
+
+enum socket_order { SOCKET_SERVE, SOCKET_PARK, SOCKET_RELEASE };
+
 /* Returns the size of the block that may be read; 0: none. */
-static size_t socket_take_mail(struct uv_offload *o, bool *is_closing)
+static size_t socket_take_mail(struct uv_offload *o, enum socket_order *order)
 {
 	struct uv_socket *s = &o->socket;
 	struct uv_thread *t = o->thread;
@@ -322,7 +359,7 @@ static size_t socket_take_mail(struct uv_offload *o, bool *is_closing)
 		m->read_end = OK;
 	}
 	m->has_more_input = m->block && socket_has_input(s);
-	*is_closing = m->is_closing;
+	*order = m->is_closing ? SOCKET_RELEASE : m->recall == UV_RECALL_REQUESTED ? SOCKET_PARK : SOCKET_SERVE;
 	const size_t capacity = m->block                                        ? 0
 				: t->read_ahead_bytes < UV_READ_AHEAD_BYTES_MAX ? UV_BLOCK_BYTES
 										: UV_BLOCK_SCARCE_BYTES;
@@ -341,12 +378,14 @@ static size_t socket_take_mail(struct uv_offload *o, bool *is_closing)
 void uv_socket_serve(struct uv_offload *o)
 {
 	struct uv_socket *s = &o->socket;
-	bool is_closing;
-	const size_t capacity = socket_take_mail(o, &is_closing);
-	if (is_closing) {
+	enum socket_order order;
+	const size_t capacity = socket_take_mail(o, &order);
+	if (order == SOCKET_RELEASE) {
 		socket_release(o);
 		return;
 	}
+	if (order == SOCKET_PARK && socket_park(o)) return;
+
 	if (!s->is_watched && s->read_end == OK) socket_watch(o);
 	socket_flush(o);
 	if (socket_has_input(s) && s->is_handshaking)

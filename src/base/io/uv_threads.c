@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The I/O threads. Each has its own epoll set, and serves a stream from its first byte to its close. One round:
+/* The I/O threads. Each has its own epoll set, and serves a stream until it is closed or recalled. One round:
  *
  *   wait for sockets and mail ─> serve each socket once ─> continue handshakes, for a limited time ─> wake the loop
  *
@@ -10,8 +10,6 @@
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
-
-#include "thebes/io_uv.h"
 
 enum { EVENTS_MAX = 256 };
 #define HANDSHAKES_NS_MAX MILLIS(2) /* of a round, after the first step */
@@ -227,22 +225,32 @@ static enum err threads_add(struct uv_threads *all)
 	return OK;
 }
 
-enum err io_uv_start_threads(struct io *io, unsigned count)
+static enum err threads_open(struct uv_io *u)
 {
-	struct uv_io *u = uv_io_of(io);
-	ASSERT(!u->threads);
-	if (count == 0) return OK;
-	struct uv_threads *all = mem_zalloc(sizeof *all + count * sizeof(struct uv_thread *));
-	enum err e = uv_err(uv_async_init(&u->loop, &all->async, uv_offload_on_mail));
+	struct uv_threads *all = NEW(struct uv_threads);
+	const enum err e = uv_err(uv_async_init(&u->loop, &all->async, uv_offload_on_mail));
 	if (e != OK) {
 		mem_free(all);
 		return e;
 	}
+
 	all->u = u;
 	all->async.data = all;
 	uv_unref((uv_handle_t *)&all->async); /* referenced while the threads have streams */
 	u->threads = all;
+	return OK;
+}
+
+enum err uv_threads_use(struct io *io, unsigned count)
+{
+	struct uv_io *u = uv_io_of(io);
+	ASSERT(count > 0 && count <= IO_THREADS_MAX);
+	enum err e = u->threads ? OK : threads_open(u);
+	if (e != OK) return e;
+
+	struct uv_threads *all = u->threads;
 	while (e == OK && all->count < count) e = threads_add(all);
+	all->used_count = count < all->count ? count : all->count;
 	return e;
 }
 

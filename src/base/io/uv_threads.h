@@ -24,6 +24,9 @@ enum {
 	UV_WAKE_BYTES = 32 * 1024, /* work for which the other side is woken before the batch is complete */
 };
 
+static_assert((2 + UV_BLOCK_SPARES_MAX + 1) * UV_BLOCK_BYTES + UV_READ_AHEAD_BYTES_MAX <= IO_THREAD_BYTES_MAX);
+static_assert(2 * UV_BLOCK_SCARCE_BYTES <= IO_THREAD_STREAM_BYTES);
+
 /* Input on its way to the loop. */
 struct uv_block {
 	size_t capacity, count;
@@ -43,6 +46,13 @@ struct uv_output {
  *                    └───────────────thread────────────────^ */
 enum uv_write_state { UV_WRITE_NONE, UV_WRITE_POSTED, UV_WRITE_BLOCKED, UV_WRITE_DONE };
 
+/* The way back to the loop. Any other mail of the loop cancels it, and the thread then watches the socket again.
+ *
+ *   NONE ──loop──> REQUESTED ──thread──> PARKED ──loop──> the stream has returned
+ *    ^────loop, thread──┘                   │
+ *    └──────────────────loop────────────────┘ */
+enum uv_recall_state { UV_RECALL_NONE, UV_RECALL_REQUESTED, UV_RECALL_PARKED };
+
 struct uv_filter {
 	const struct io_filter_ops *ops; /* NULL: none */
 	void *state;                     /* borrowed */
@@ -55,6 +65,7 @@ struct uv_mail {
 	struct uv_output *output;    /* owned until the thread takes it */
 	struct uv_filter new_filter; /* until the thread takes it, `block` and `read_end` are unfiltered */
 	bool is_closing;
+	enum uv_recall_state recall; /* PARKED: as with is_released, until the next mail */
 	/* from the thread */
 	struct uv_block *block; /* owned; the thread reads only while there is none */
 	bool has_more_input;    /* the thread waits for the loop to take the block */
@@ -129,8 +140,8 @@ struct uv_threads {
 	struct uv_io *u;
 	uv_async_t async; /* some thread has mail for the loop */
 	size_t stream_count, closing_count;
-	unsigned count;
-	struct uv_thread *at[]; /* owned */
+	unsigned count, used_count;           /* new streams go to the first used_count threads */
+	struct uv_thread *at[IO_THREADS_MAX]; /* owned */
 };
 
 static inline void uv_thread_lock(struct uv_thread *t) { pthread_mutex_lock(&t->mutex); }

@@ -34,7 +34,7 @@ void conn_open(struct conn *c, struct net *n, struct io_stream *s, const struct 
 	list_push_back(&n->conns, &c->link_by_net);
 	io_stream_own(s, &conn_io_ops, c);
 	if (ops->is_always_read) io_stream_exempt(s);
-	c->is_offloaded = io_stream_offload(s);
+	c->is_offloaded = !n->auto_threads && io_stream_offload(s, NULL, NULL);
 	io_stream_read_start(s);
 }
 
@@ -60,6 +60,7 @@ void conn_move(struct conn *to, struct conn *from, const struct conn_ops *ops, s
 	link_move(&to->link_by_dirty, &from->link_by_dirty);
 	link_move(&to->link_by_blocked, &from->link_by_blocked);
 	link_move(&to->link_by_memory_blocked, &from->link_by_memory_blocked);
+	link_move(&to->link_by_auto_threads, &from->link_by_auto_threads);
 	mem_quota_init(&to->mem_quota, parent, 0);
 	mem_quota_charge_unchecked(&to->mem_quota, from->mem_quota.used_bytes);
 	mem_quota_release(&from->mem_quota, from->mem_quota.used_bytes);
@@ -124,6 +125,7 @@ static void conn_release(struct conn *c)
 	list_remove_if_linked(&c->resume.link);
 	io_timer_stop(c->net->io, &c->stall);
 	conn_end_yield(c);
+	if (c->net->auto_threads) auto_threads_leave(c);
 	c->net->throttled_count -= c->was_throttled;
 }
 
@@ -500,6 +502,7 @@ static void conn_on_read(void *owner, const uint8_t *p, size_t n)
 	c->read_bytes += n;
 	if (c->state != CONN_OPEN) return;
 	c->has_read = true;
+	if (c->net->auto_threads) auto_threads_on_transfer(c, n);
 	if (!conn_does_tls(c)) {
 		conn_input(c, p, n);
 		return;
@@ -642,6 +645,7 @@ static enum io_write conn_write_once(struct conn *c)
 	}
 	c->use_large_chunks = c->in_flight_bytes > CHUNK_SMALL_BYTES;
 	diag_count(c->net->diag, COUNTER_conn_writes);
+	if (c->net->auto_threads) auto_threads_on_transfer(c, c->in_flight_bytes);
 	return count ? io_stream_write(c->stream, v, count) : IO_WRITTEN;
 }
 
@@ -680,6 +684,7 @@ static void conn_on_drain(void *owner)
 {
 	struct conn *c = owner;
 	conn_write_done(c);
+	if (c->is_due_to_move) auto_threads_move(c); /* a backed-up conn is writing at the end of every turn */
 	conn_flush(c);
 	if (c->state == CONN_OPEN && !c->writing && c->ops->on_drain) c->ops->on_drain(c);
 }
@@ -689,5 +694,6 @@ static const struct io_stream_ops conn_io_ops = {
 	.on_read = conn_on_read,
 	.on_end = conn_on_end,
 	.on_drain = conn_on_drain,
+	.on_return = auto_threads_on_return,
 	.on_close = conn_on_close,
 };

@@ -64,6 +64,14 @@ void admission_release(struct conn *c);      /* ends the claim, which must exist
 void admission_grant_waiting(struct net *n); /* for the end of a turn in which any conn waits */
 void admission_timer_fired(struct io_timer *t);
 
+/* auto_threads.c; the first three need net.auto_threads */
+void auto_threads_on_transfer(struct conn *c, size_t bytes); /* for each read and write */
+/* Moves a conn that is_due_to_move, if it can move now. Not allowed inside a callback of its owner. */
+void auto_threads_move(struct conn *c);
+void auto_threads_leave(struct conn *c);        /* the conn is closing */
+void auto_threads_on_return(void *conn);        /* for io_stream_ops */
+void auto_threads_free(struct auto_threads *a); /* accepts NULL */
+
 /* deadline.c */
 void conn_start_deadline(struct conn *c); /* for the pending write */
 /* Returns how long the kernel has not accepted the whole current write; 0 if none is pending. */

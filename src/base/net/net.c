@@ -52,6 +52,7 @@ void net_deinit(struct net *n)
 	io_timer_stop(n->io, &n->handshakes.timer);
 	io_timer_stop(n->io, &n->recheck.timer);
 	io_timer_stop(n->io, &n->refusals.timer);
+	auto_threads_free(n->auto_threads);
 	chunk_drop_spares(n);
 	mem_free(n->scratch);
 	mem_free(n->scratch_tls);
@@ -74,8 +75,11 @@ void net_turn_end(struct net *n)
 	n->work = n->input_ns = 0;
 	n->handshakes.spent_ns = 0;
 	n->flood_search_bytes = 0;
-	while (flushes_all && (link = list_pop_front(&n->dirty)) != NULL)
-		conn_flush(CONTAINER_OF(link, struct conn, link_by_dirty));
+	while (flushes_all && (link = list_pop_front(&n->dirty)) != NULL) {
+		struct conn *c = CONTAINER_OF(link, struct conn, link_by_dirty);
+		if (c->is_due_to_move) auto_threads_move(c);
+		conn_flush(c);
+	}
 	LIST_EACH_SAFE (at, &n->memory_blocked) {
 		struct conn *c = CONTAINER_OF(at, struct conn, link_by_memory_blocked);
 		if (!mem_quota_is_full(&c->mem_quota)) conn_unblock(c);

@@ -375,22 +375,40 @@ static void tls_on_handshake(void *owner)
 	if (c->ops->on_secure) c->ops->on_secure(c);
 }
 
+static const struct io_filter_ops session_filter_ops = {
+	.feed = session_feed,
+	.handshake = session_handshake,
+	.queue_key = session_queue_key,
+	.decode = session_decode,
+	.encode = session_encode,
+	.finish = session_finish,
+	.take = session_take,
+	.trim = session_trim,
+	.on_handshake = tls_on_handshake,
+};
+
 static void tls_lend(struct conn *c)
 {
-	static const struct io_filter_ops ops = {
-		.feed = session_feed,
-		.handshake = session_handshake,
-		.queue_key = session_queue_key,
-		.decode = session_decode,
-		.encode = session_encode,
-		.finish = session_finish,
-		.take = session_take,
-		.trim = session_trim,
-		.on_handshake = tls_on_handshake,
-	};
 	if (c->tls->is_lent) return;
 	c->tls->is_lent = true;
-	io_stream_filter(c->stream, &ops, c->tls);
+	io_stream_filter(c->stream, &session_filter_ops, c->tls);
+}
+
+bool tls_offload(struct conn *c)
+{
+	struct tls *t = c->tls;
+	ASSERT(!t->is_lent);
+	if (!t->is_done || t->has_failed) return false;
+
+	t->is_lent = io_stream_offload(c->stream, &session_filter_ops, t);
+	tls_charge(c);
+	return t->is_lent;
+}
+
+void tls_on_return(struct conn *c)
+{
+	c->tls->is_lent = false;
+	tls_process(c); /* the session may hold input that the thread has not decrypted */
 }
 
 static enum err tls_continue_handshake(struct conn *c)

@@ -23,6 +23,11 @@ void tls_free(struct tls *t);
 size_t tls_charged_bytes(const struct tls *t);
 /* Returns true once the conn's I/O thread encrypts and decrypts: the conn then reads and writes plain bytes. */
 bool tls_is_lent(const struct tls *t);
+/* Moves the conn's stream to an I/O thread, with the session. Returns false before the end of the handshake, or if
+ * io_stream_offload does. */
+must_check bool tls_offload(struct conn *c);
+/* Continues the session on the loop. */
+void tls_on_return(struct conn *c);
 /* Copies encrypted input. Call tls_process afterwards. */
 void tls_feed_input(struct conn *c, const uint8_t *p, size_t n);
 /* Decrypts and delivers input until the conn pauses. With an I/O thread: lends the session to it. */

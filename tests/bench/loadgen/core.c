@@ -259,3 +259,48 @@ void run_request(const struct options *o)
 	free(body);
 	free(h);
 }
+
+static void requester_ask(struct link *links, unsigned index, const char *body, unsigned size)
+{
+	struct link *l = &links[index];
+	link_putf(l, "PUB load.service _INBOX.load.r%u %u\r\n", index, size);
+	link_put(l, body, size);
+	link_put(l, "\r\n", 2);
+	link_flush(l);
+}
+
+void run_requesters(const struct options *o)
+{
+	struct link *links = calloc(o->clients, sizeof *links);
+	char *body = malloc(o->size + 1);
+	if (!links || !body) die("out of memory");
+	memset(body, 'x', o->size);
+	for (unsigned i = 0; i < o->clients; i++) {
+		link_open(&links[i], o);
+		if (i == 0)
+			link_putf(&links[i], "SUB load.service 1\r\n");
+		else
+			link_putf(&links[i], "SUB _INBOX.load.r%u 1\r\n", i);
+		link_sync(&links[i]);
+	}
+
+	uint64_t count = 0;
+	const uint64_t begin = now_ns(), end = begin + (uint64_t)(o->seconds * 1e9);
+	for (unsigned i = 1; i < o->clients; i++) requester_ask(links, i, body, o->size);
+	while (now_ns() < end) {
+		links_wait(links, o->clients, 100);
+		answer(&links[0], body, o->size);
+		for (unsigned i = 1; i < o->clients; i++) {
+			if (!answered(&links[i], o->size)) continue;
+			requester_ask(links, i, body, o->size);
+			count++;
+		}
+	}
+
+	const double elapsed = (double)(now_ns() - begin) / 1e9;
+	printf("{\"mode\":\"requesters\",\"clients\":%u,\"messages\":%llu,\"seconds\":%.3f,\"rate\":%.0f}\n",
+		o->clients, (unsigned long long)count, elapsed, (double)count / elapsed);
+	for (unsigned i = 0; i < o->clients; i++) link_close(&links[i]);
+	free(links);
+	free(body);
+}

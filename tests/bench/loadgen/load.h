@@ -156,6 +156,7 @@ uint64_t stream_messages(struct link *l, const char *name);
 
 void run_core(const struct options *o);
 void run_request(const struct options *o);
+void run_requesters(const struct options *o);
 void run_publish(const struct options *o);
 void run_payloads(const struct options *o);
 void run_fetch(const struct options *o);

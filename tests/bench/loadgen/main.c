@@ -14,6 +14,7 @@ static const struct mode {
 } modes[] = {
 	{ "core", "one connection publishes (--size), another receives, at --receiver-port if it is set", run_core },
 	{ "request", "requests and replies, one at a time (--size)", run_request },
+	{ "requesters", "the same from --clients connections at once, of which the first one replies", run_requesters },
 	{ "publish",
 		"makes a stream (--stream) and publishes to it: --clients, each with --window unacknowledged "
 		"messages;\n"

@@ -142,6 +142,36 @@ async def test_replicas_follow_zones_and_tags(make_server, connect):
     assert code == 1 and "no other node can take the replica" in err
 
 
+async def test_two_nodes_on_each_machine_survive_the_loss_of_any_machine(make_server, connect):
+    """The first three members would hold the catalogue's majority on one machine, if tags did not count."""
+    hosts = "aabbcc"
+    six = Tagged(make_server, tags(*(f"host:{host}" for host in hosts)),
+                 'jetstream { unique_tag: "host:" }\nhealing { balance_leaders: false }').start()
+    nc = await connect(six[0])
+    await eventually(lambda: balance(nc), lambda status: len(status["nodes"]) == len(hosts), "six members", 60)
+    await create(nc, "S")
+    await create_many(nc, 3)
+    acked = {}
+    for host in sorted(set(hosts)):
+        lost = [node for node, its_host in zip(six.nodes, hosts, strict=True) if its_host == host]
+        nc = await connect(next(node for node in six.nodes if node not in lost))
+        await all_current(nc)
+        for node in lost:
+            node.kill()
+
+        for text in (f"{host}{i}" for i in range(20)):
+            acked[(await publish(nc.jetstream(), "s.a", text)).seq] = text
+        for i in range(3):
+            await publish(nc.jetstream(), f"b{i}.a", host)
+        await eventually(lambda nc=nc, host=host: create(nc, host.upper(), 1), lambda info: "error" not in info,
+                         "a change of the catalogue", 60)
+        for node in lost:
+            node.start()
+        six.ready()
+    await all_current(nc)
+    assert len(acked) == 60 and await read_all(nc) == acked
+
+
 async def test_a_new_node_gets_replicas_and_a_drained_one_none(make_server, connect):
     nodes = Tagged(make_server, [""] * 3, ONLY_REPLICAS).start()
     nc = await connect(nodes[1])

@@ -101,6 +101,26 @@ def test_each_subscriber_receives_all_bytes_in_order(make_server, secure):
 
 
 @BOTH
+def test_connections_that_move_to_threads_and_back_lose_nothing(make_server, secure):
+    server = make_server("--io_threads", "auto", "-m", "-1", config="failpoints: true\n" + (tls() if secure else ""),
+                         env={"THEBES_FAILPOINT": "connections_move_at_random"})
+    sent = payloads(40)
+    with contextlib.ExitStack() as stack, ThreadPoolExecutor() as pool:
+        publisher, *subscribers = [stack.enter_context(Client(server, secure, subject=s)) for s in (None, b"a", b"a")]
+
+        def has_moved_often():
+            reading = [pool.submit(client.receive, len(sent)) for client in subscribers]
+            publisher.publish(sent)
+            assert all(result.result() == sent for result in reading)
+            for payload in sent[:10]:
+                publisher.publish([payload])
+                assert all(client.receive(1) == [payload] for client in subscribers)
+            return Scrape(server).value("thebes_conns_moved_to_loop_total") >= 30
+
+        until(has_moved_often, "thirty returns to the loop", seconds=120)
+
+
+@BOTH
 def test_output_is_written_before_the_close(make_server, secure):
     server = make_server(*THREADS, config=tls() if secure else "")
     sent = payloads(60)
@@ -230,4 +250,4 @@ def test_the_doctor_suggests_threads_only_to_a_saturated_loop(make_server):
         assert Scrape(server).value("thebes_loop_busy_percent") > 0
     if not found:
         pytest.skip("the machine has no idle core beside a saturated loop")
-    assert found[0]["details"]["busy_percent"] >= 85 and f"io_threads: {found[0]['details']['io_threads']}" in found[0]["remedy"]
+    assert found[0]["details"]["busy_percent"] >= 85 and "io_threads: auto" in found[0]["remedy"]

@@ -5,7 +5,8 @@ THEBES_BIN names the binary. With the path of a nats-server the same tests run a
 
     THEBES_BIN=/usr/sbin/nats-server build/venv/bin/pytest tests/e2e
 
-THEBES_E2E_IO_THREADS=2 gives that binary two I/O threads, unless a test sets their number.
+THEBES_E2E_IO_THREADS=2 gives that binary two I/O threads, unless a test sets their number. With auto, its connections
+move to threads and back at random.
 THEBES_E2E_PACKED=1 makes it pack every batch of a stream, by the failpoint all_batches_packed.
 """
 import asyncio
@@ -29,6 +30,7 @@ START_SECONDS = 60
 ANSWER_SECONDS = 30  # for an answer that must come
 IO_THREADS = os.environ.get("THEBES_E2E_IO_THREADS")
 PACKED = bool(os.environ.get("THEBES_E2E_PACKED"))
+FAILPOINTS = ["all_batches_packed"] * PACKED + ["connections_move_at_random"] * (IO_THREADS == "auto")
 
 
 def binary_under_test():
@@ -134,27 +136,27 @@ class Server:
             command += ["--io_threads", IO_THREADS]
         return command + ["-a", "127.0.0.1", "-p", str(self.port), "--ports_file_dir", str(self.directory)] + self._start_flags()
 
-    def _is_packed(self) -> bool:
-        return PACKED and self.binary == binary_under_test() and is_thebes(self.binary)
+    def _has_failpoints(self) -> bool:
+        return bool(FAILPOINTS) and self.binary == binary_under_test() and is_thebes(self.binary)
 
     def _start_flags(self) -> list[str]:
-        """Returns the flags of the test. For packing, a second file allows failpoints and includes the test's own, which the test may rewrite."""
+        """Returns the flags of the test. For FAILPOINTS, a second file allows them and includes the test's own, which the test may rewrite."""
         flags = list(self.flags)
-        if not self._is_packed():
+        if not self._has_failpoints():
             return flags
-        path, text = self.directory / "packed.conf", "failpoints: true\n"
+        path, text = self.directory / "failpoints.conf", "failpoints: true\n"
         if "-c" in flags:
             at = flags.index("-c")
             own = Path(flags[at + 1])
-            path, text = own.with_name(f"packed-{own.name}"), f'include "{own.name}"\n{text}'
+            path, text = own.with_name(f"failpoints-{own.name}"), f'include "{own.name}"\n{text}'
             del flags[at:at + 2]
         path.write_text(text)
         return [*flags, "-c", str(path)]
 
     def _environment(self) -> dict[str, str]:
         env = {**os.environ, **self.env}
-        if self._is_packed():
-            env["THEBES_FAILPOINT"] = ",".join(filter(None, [env.get("THEBES_FAILPOINT"), "all_batches_packed"]))
+        if self._has_failpoints():
+            env["THEBES_FAILPOINT"] = ",".join(filter(None, [env.get("THEBES_FAILPOINT"), *FAILPOINTS]))
         return env
 
     def start(self):

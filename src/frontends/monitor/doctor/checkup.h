@@ -152,8 +152,6 @@ void checkup_note_stream(struct checkup *k, const struct station_status *stream)
 void checkup_check_node(struct checkup *k);                                       /* after the last stream */
 /* Returns true if this node refuses messages for lack of disk space, or is close to that. */
 bool checkup_disk_is_short(const struct checkup *k);
-/* Returns the number of I/O threads to suggest to a node without any; 0: they would not help. `cores_max` as in the monitor. */
-unsigned io_threads_advice(const struct io_load *load, double cores_max);
 /* Who can connect to a numeric address. The unspecified one includes public addresses. */
 enum reach { REACH_MACHINE, REACH_PRIVATE, REACH_PUBLIC };
 enum reach address_reach(const char *host);

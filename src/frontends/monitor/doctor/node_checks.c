@@ -443,27 +443,17 @@ static void check_open_files(struct checkup *k, const struct monitor *m)
 
 /* ---- processors ---- */
 
-unsigned io_threads_advice(const struct io_load *load, double cores_max)
-{
-	enum { ADVISED_MAX = 4 }; /* one loop seldom has work for more */
-	const double almost_a_core = 0.75;
-	double idle = load->idle_cores;
-	if (cores_max > 0 && cores_max - load->process_cores < idle) idle = cores_max - load->process_cores;
-	if (load->loop_cores < IO_LOAD_SATURATED_CORES || idle < almost_a_core) return 0;
-	return (unsigned)u64_min((uint64_t)(idle + 1 - almost_a_core), ADVISED_MAX);
-}
-
 static void check_loop(struct checkup *k, const struct monitor *m)
 {
 	const struct io_load load = io_load(m->io);
-	unsigned threads = m->conf->io_threads ? 0 : io_threads_advice(&load, m->cores_max);
+	unsigned threads = m->conf->io_threads == 0 ? net_threads_wanted(&load, m->cores_max) : 0;
 	struct finding f;
 	if (threads == 0 || !finding_init(&f, k, CHECK_loop_saturated, NULL)) return;
 	unsigned percent = (unsigned)(load.loop_cores * 100);
 	buf_printf(&f.summary, "the event loop of node %s is busy %u %% of the time, while other cores are idle",
 		m->server_name, percent);
-	buf_printf(&f.remedy, "set `io_threads: %u` and restart the node: other cores then take over sockets and TLS",
-		threads);
+	buf_append_str(
+		&f.remedy, "set `io_threads: auto` and restart the node: other cores then take over sockets and TLS");
 	json_put_u64(&f.details, "busy_percent", percent);
 	json_put_u64(&f.details, "io_threads", threads);
 	checkup_add(k, &f);

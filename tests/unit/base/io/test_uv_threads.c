@@ -114,6 +114,7 @@ static void side_on_end(void *owner, enum err why)
 	event(owner, 'e');
 }
 static void side_on_drain(void *owner) { event(owner, 'd'); }
+static void side_on_return(void *owner) { event(owner, 'b'); }
 static void side_on_close(void *owner) { event(owner, 'x'); }
 
 static void side_open(struct side *x, struct io *io)
@@ -122,12 +123,13 @@ static void side_open(struct side *x, struct io *io)
 		.on_read = side_on_read,
 		.on_end = side_on_end,
 		.on_drain = side_on_drain,
+		.on_return = side_on_return,
 		.on_close = side_on_close };
 	int ends[2];
 	assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, ends), 0);
 	*x = (struct side) { .io = io, .peer = ends[0], .stream = uv_net_adopt(uv_io_of(io), ends[1]) };
 	io_stream_own(x->stream, &ops, x);
-	assert_true(io_stream_offload(x->stream));
+	assert_true(io_stream_offload(x->stream, NULL, NULL));
 	io_stream_read_start(x->stream);
 }
 
@@ -215,6 +217,7 @@ static void a_paused_stream_loses_no_input_and_ends_after_it(void **state)
 static void await_read_ahead(const struct side *x)
 {
 	struct uv_offload *o = stream_of(x->stream)->offload;
+	uv_threads_turn_end(uv_io_of(x->io)->threads);
 	for (bool is_there = false; !is_there; (void)sched_yield()) {
 		uv_thread_lock(o->thread);
 		is_there = o->mail.block != NULL;
@@ -319,12 +322,85 @@ static void the_newest_handshake_is_next(void **state)
 	for (size_t i = 0; i < COUNT_OF(sides); i++) side_close(sides[i]);
 }
 
+static void a_stream_returns_to_the_loop_and_moves_again_with_its_filter(void **state)
+{
+	struct side x;
+	side_open(&x, *state);
+	io_stream_recall(x.stream);
+	run(&x, 'b');
+	peer_send(&x, "loop");
+	run(&x, 'r');
+	assert_int_equal(io_stream_write(x.stream, &SLICE("direct"), 1), IO_WRITTEN);
+	peer_expect(&x, "direct");
+
+	buf_clear(&x.events);
+	filter_feed(&x.filter, (const uint8_t *)"left", 4);
+	assert_true(io_stream_offload(x.stream, &filter_ops, &x.filter));
+	run(&x, 'r');
+	side_write(&x, SLICE("data"));
+	run(&x, 'd');
+	peer_expect(&x, "DATA");
+	assert_string_equal(buf_str(&x.events), "rd"); /* no handshake */
+	assert_string_equal(buf_str(&x.received), "loopLEFT");
+	side_close(&x);
+}
+
+/* Returns when the thread has answered the recall, before the loop has seen that. */
+static enum uv_recall_state await_recall(const struct side *x)
+{
+	struct uv_offload *o = stream_of(x->stream)->offload;
+	enum uv_recall_state recall = UV_RECALL_REQUESTED;
+	io_stream_recall(x->stream);
+	uv_threads_turn_end(uv_io_of(x->io)->threads);
+	for (; recall == UV_RECALL_REQUESTED; (void)sched_yield()) {
+		uv_thread_lock(o->thread);
+		recall = o->mail.recall;
+		uv_thread_unlock(o->thread);
+	}
+	return recall;
+}
+
+static void a_write_or_a_close_cancels_a_recall(void **state)
+{
+	struct side x;
+	side_open(&x, *state);
+	assert_int_equal(await_recall(&x), UV_RECALL_PARKED);
+	side_write(&x, SLICE("late"));
+	run(&x, 'd');
+	peer_expect(&x, "late");
+	peer_send(&x, "watched again");
+	run(&x, 'r');
+
+	assert_int_equal(await_recall(&x), UV_RECALL_PARKED);
+	io_stream_close(x.stream);
+	run(&x, 'x');
+	assert_string_equal(buf_str(&x.events), "drx");
+	side_close(&x);
+}
+
+static void a_stream_with_input_that_was_read_ahead_does_not_return(void **state)
+{
+	struct side x;
+	side_open(&x, *state);
+	io_stream_read_stop(x.stream);
+	peer_send(&x, "ahead");
+	await_read_ahead(&x);
+	assert_int_equal(await_recall(&x), UV_RECALL_NONE);
+
+	io_stream_read_start(x.stream);
+	run(&x, 'r');
+	io_stream_recall(x.stream);
+	run(&x, 'b');
+	assert_string_equal(buf_str(&x.received), "ahead");
+	side_close(&x);
+}
+
 static int setup(void **state)
 {
 	struct io *io;
 	if (io_uv_new(&io) != OK) return 1;
 	*state = io;
-	return io_uv_start_threads(io, 1) != OK;
+	return io_threads_use(io, 1) != OK;
 }
 
 static int teardown(void **state)
@@ -343,6 +419,11 @@ int main(void)
 			a_filter_gets_what_was_read_ahead_and_follows_plain_output, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_failed_handshake_is_answered_and_delivers_nothing, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_slow_handshake_does_not_hold_the_loop, setup, teardown),
+		cmocka_unit_test_setup_teardown(
+			a_stream_returns_to_the_loop_and_moves_again_with_its_filter, setup, teardown),
+		cmocka_unit_test_setup_teardown(a_write_or_a_close_cancels_a_recall, setup, teardown),
+		cmocka_unit_test_setup_teardown(
+			a_stream_with_input_that_was_read_ahead_does_not_return, setup, teardown),
 		cmocka_unit_test_setup_teardown(the_newest_handshake_is_next, setup, teardown),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

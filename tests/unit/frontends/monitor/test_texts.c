@@ -63,34 +63,10 @@ static void durations_have_at_most_two_units(void **state)
 	}
 }
 
-static void threads_are_suggested_for_a_saturated_loop_beside_idle_cores(void **state)
-{
-	(void)state;
-	static const struct {
-		double loop, process, idle, cores_max;
-		unsigned threads;
-	} cases[] = {
-		{ 0.99, 1.0, 0.95, 0, 1 },
-		{ 0.99, 1.2, 2.8, 0, 3 },
-		{ 0.99, 1.2, 60, 0, 4 },
-		{ 0.50, 0.6, 60, 0, 0 },   /* the loop has time */
-		{ 0.99, 1.0, 0.3, 0, 0 },  /* other processes use the cores */
-		{ 0.99, 1.0, 60, 1.5, 0 }, /* the container may not */
-		{ 0.99, 1.0, 60, 3, 2 },
-	};
-	for (size_t i = 0; i < COUNT_OF(cases); i++) {
-		const struct io_load load = {
-			.loop_cores = cases[i].loop, .process_cores = cases[i].process, .idle_cores = cases[i].idle
-		};
-		assert_int_equal(io_threads_advice(&load, cases[i].cores_max), cases[i].threads);
-	}
-}
-
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(label_values_stay_text),
 		cmocka_unit_test(buckets_are_cumulative_and_in_seconds), cmocka_unit_test(addresses_have_a_reach),
-		cmocka_unit_test(durations_have_at_most_two_units),
-		cmocka_unit_test(threads_are_suggested_for_a_saturated_loop_beside_idle_cores) };
+		cmocka_unit_test(durations_have_at_most_two_units) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -6,14 +6,15 @@ import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "nod
 
 const STAGE = "dist-sources"; // for tsc, the extension selects the format
 const config = {
-	extends: "../tsconfig.json", compilerOptions: { noEmit: false, outDir: "../dist" }, files: ["index.js"],
+	extends: "../tsconfig.json", compilerOptions: { noEmit: false, outDir: "../dist" }, files: ["index.js", "child.js"],
 };
 
 rmSync("dist", { recursive: true, force: true });
 mkdirSync(STAGE, { recursive: true });
 try {
 	for (const name of readdirSync(".").filter((file) => file.endsWith(".mjs"))) {
-		writeFileSync(`${STAGE}/${name.replace(/mjs$/, "js")}`, readFileSync(name, "utf8").replaceAll('.mjs"', '.js"'));
+		const source = readFileSync(name, "utf8").replaceAll('.mjs"', '.js"');
+		writeFileSync(`${STAGE}/${name.replace(/mjs$/, "js")}`, source.replaceAll("import.meta.dirname", "__dirname"));
 	}
 	writeFileSync(`${STAGE}/tsconfig.json`, JSON.stringify(config));
 	execFileSync(process.execPath, ["node_modules/typescript/bin/tsc", "-p", STAGE], { stdio: "inherit" });

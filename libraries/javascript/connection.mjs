@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // A connection to one queue that reconnects without end, and requests that outlast a failover.
 import * as nats from "@nats-io/transport-node";
-import { CLIENT_OPTIONS, Link } from "./link.mjs";
+import { CLIENT_OPTIONS, Link, messageOf } from "./link.mjs";
 import { clientOptions } from "./options.mjs";
 import { Condition, Window, within } from "./waiting.mjs";
 
@@ -11,6 +11,9 @@ import { Condition, Window, within } from "./waiting.mjs";
  * @typedef {Pick<Console, "warn" | "error">} Logger
  * @typedef {nats.NodeConnectionOptions & { logger?: Logger }} ConnectionOptions
  * @typedef {{ retention?: string, metadata?: Record<string, string | undefined> }} StreamConfig
+ * @typedef {import("./link.mjs").Message} Message
+ * @typedef {{ timeout: number, interval?: number, checksQueue?: boolean, isWindowed?: boolean,
+ *     isNeeded?: () => boolean }} CallOptions
  */
 
 /**
@@ -23,13 +26,14 @@ import { Condition, Window, within } from "./waiting.mjs";
  */
 
 /**
- * @typedef {object} Request
+ * @typedef {object} Request One or more messages to one subject, sent together. Each gets an answer of its own.
  * @property {Session} session
  * @property {string} subject
  * @property {string} token
  * @property {Condition} changed
  * @property {Link} [link] The link that has carried the last copy.
- * @property {(nats.Msg | QueueError)[]} answers
+ * @property {Map<number, Message>} unanswered By their numbers.
+ * @property {Map<number, Answer | QueueError>} answers
  */
 
 export const RETRY_MS = 250;
@@ -42,7 +46,7 @@ const ERROR_CODES = {
 	10077: "refused", 15652: "refused", // the 503 of a full queue, and of full memory for ids
 	15650: "taken",
 };
-const REFUSALS = ["refused", "taken"];
+export const REFUSALS = ["refused", "taken"];
 
 /** A request has failed. After the code "unavailable" its outcome is unknown. */
 export class QueueError extends Error {
@@ -57,11 +61,20 @@ export class QueueError extends Error {
 	}
 }
 
+/** A class, for the same reason as Message. */
+export class Answer {
+	/** @param {string} status @param {ReturnType<JSON["parse"]>} body */
+	constructor(status, body) {
+		this.status = status;
+		this.body = body;
+	}
+}
+
 /** @param {unknown} error @returns {error is QueueError} */
 export const isUnavailable = (error) => error instanceof QueueError && error.code === "unavailable";
 
 /** Returns the status line, such as "409 Lease Lost", or "" for an ordinary answer. @param {nats.Msg} answer */
-export const statusOf = ({ headers }) => (headers?.code ? `${headers.code} ${headers.description}`.trim() : "");
+const statusOf = ({ headers }) => (headers?.code ? `${headers.code} ${headers.description}`.trim() : "");
 
 /** Connects at its first use. One subscription receives all answers and deliveries. */
 export class Connection {
@@ -175,8 +188,9 @@ export class Connection {
 			callback: (error, message) => {
 				if (error) return;
 				if (message.reply && this.#onDelivery) return this.#onDelivery(message);
-				const request = session.requests.get(message.subject.slice(this.#inbox.length + 1));
-				if (request) addAnswer(request, message);
+				const [token, number] = message.subject.slice(this.#inbox.length + 1).split("-");
+				const request = session.requests.get(token);
+				if (request) addAnswer(request, Number(number), this.#read(message));
 			},
 		});
 		this.#beginLink(session, client);
@@ -203,15 +217,20 @@ export class Connection {
 		const denied = this.error("denied", error.message);
 		if (error.operation === "subscription") return void this.close(denied);
 		for (const request of session.requests.values()) {
-			if (request.subject === error.subject && !request.answers.length) addAnswer(request, denied);
+			if (request.subject !== error.subject) continue;
+			for (const number of request.unanswered.keys()) addAnswer(request, number, denied);
 		}
 	}
 
 	// ---- requests ----
 
-	/** Collects the answers while `use` runs. @template T @param {string} subject @param {(r: Request) => T} use */
-	async expect(subject, use, changed = new Condition()) {
-		const request = { session: this.#open(), token: String(++this.#lastToken), subject, answers: [], changed };
+	/**
+	 * Collects the answers while `use` runs.
+	 * @template T @param {string} subject @param {Message[]} messages @param {(request: Request) => T} use
+	 */
+	async expect(subject, messages, use, changed = new Condition()) {
+		const [session, token, unanswered] = [this.#open(), String(++this.#lastToken), new Map(messages.entries())];
+		const request = { session, token, subject, changed, unanswered, answers: new Map() };
 		try {
 			return await use(request);
 		} finally {
@@ -219,40 +238,35 @@ export class Connection {
 		}
 	}
 
-	/**
-	 * Returns false while disconnected, when nats.js would discard the request.
-	 * @param {Request} request @param {nats.Payload} data @param {Record<string, string>} [fields]
-	 */
-	send(request, data, fields) {
-		const { session, subject, token } = request;
+	/** Returns false while disconnected, when nats.js would discard the request. @param {Request} request */
+	send(request) {
+		const { session, subject, token, unanswered } = request;
 		session.requests.set(token, request);
 		if (session.failure) throw session.failure;
 		if (session.link?.isBroken) this.#endLink(session);
 		if (!session.link) return false;
 
-		try {
-			const headers = Object.keys(fields ?? {}).length ? nats.headers() : undefined;
-			for (const [name, value] of Object.entries(fields ?? {})) headers?.set(name, value);
-			const bytes = typeof data === "string" ? Buffer.from(data) : data;
-			session.link.publish(subject, bytes, { reply: `${this.#inbox}.${token}`, headers });
-		} catch (error) {
-			throw this.error("refused", String(error));
+		const limit = session.link.maxPayload; // the server would close the connection
+		for (const [number, { bytes }] of unanswered) {
+			if (bytes.length <= limit) continue;
+			addAnswer(request, number, this.error("refused", `the job exceeds max_payload, which is ${limit} bytes`));
 		}
 		request.link = session.link;
+		session.link.publish(subject, `${this.#inbox}.${token}-`, unanswered);
 		return true;
 	}
 
 	/**
-	 * Waits for an answer, or until the copy that was just sent is lost.
+	 * Waits for the answers, or until the copy that was just sent is lost.
 	 *
 	 * It is lost with its link. Otherwise one round trip shows that the server has read it, the server then gets most
 	 * of `patience`, and a second round trip shows that no answer is on its way.
 	 * @param {Request} request @param {number} patience
 	 * @param {{ deadline?: number, isServed?: () => boolean }} options
 	 */
-	async receive({ link, answers, changed }, patience, { deadline = Infinity, isServed = () => false }) {
+	async receive({ link, unanswered, changed }, patience, { deadline = Infinity, isServed = () => false }) {
 		const left = () => deadline - performance.now();
-		const isOver = () => answers.length || link?.isLost || isServed() || left() <= 0;
+		const isOver = () => !unanswered.size || link?.isLost || isServed() || left() <= 0;
 		for (const share of [1 / 3, 2 / 3]) {
 			if (!link || (await changed.until(isOver, Math.min(share * patience, left())))) return;
 			let hasReturned = false;
@@ -265,62 +279,101 @@ export class Connection {
 	}
 
 	/**
-	 * Repeats a request until it is answered. `timeout` ends the call at once, and `isNeeded` between copies.
-	 * @param {string} subject @param {nats.Payload} data
-	 * @param {{ headers?: Record<string, string>, timeout: number, interval?: number, checksQueue?: boolean,
-	 *     isWindowed?: boolean, isNeeded?: () => boolean }} options
-	 * @returns {Promise<nats.Msg>}
+	 * @param {string} subject @param {string} data
+	 * @param {CallOptions & { headers?: Record<string, string> }} options
 	 */
 	async call(subject, data, options) {
+		const [outcome] = await this.callMany(subject, [messageOf(data, options.headers)], options);
+		if (outcome instanceof QueueError) throw outcome;
+		return outcome;
+	}
+
+	/**
+	 * Repeats each message until it is answered. `timeout` ends the call at once, and `isNeeded` between copies.
+	 * @param {string} subject @param {Message[]} messages @param {CallOptions} options
+	 * @returns {Promise<(Answer | QueueError)[]>}
+	 */
+	async callMany(subject, messages, options) {
+		return this.expect(subject, messages, async (request) => {
+			/** @type {(Answer | QueueError)[]} */
+			const outcomes = [];
+			const takeAnswers = () => this.#takeAnswers(request, messages, outcomes);
+			const size = messages.reduce((sum, message) => sum + message.bytes.length, 0);
+			try {
+				await this.#repeat(request, size, takeAnswers, options);
+				return outcomes;
+			} catch (error) {
+				if (!(error instanceof QueueError)) throw error;
+				takeAnswers(); // of an exchange that was cut short
+				return messages.map((_, number) => outcomes[number] ?? error);
+			}
+		});
+	}
+
+	/**
+	 * Throws if a message is left without an outcome.
+	 * @param {Request} request @param {number} size @param {() => QueueError | undefined} takeAnswers
+	 * @param {CallOptions} options
+	 */
+	async #repeat(request, size, takeAnswers, options) {
 		let { interval = 2000 } = options;
-		const { headers, timeout, checksQueue = true, isWindowed, isNeeded = () => true } = options;
-		const size = Object.values(headers ?? {}).reduce((sum, value) => sum + value.length, data.length);
+		const { timeout, checksQueue = true, isWindowed, isNeeded = () => true } = options;
+		const { session, changed } = request;
 		const deadline = performance.now() + timeout;
 		const left = () => deadline - performance.now();
 		const isWanted = () => left() > 0 && isNeeded();
 
-		return this.expect(subject, async (request) => {
-			const { session, answers, changed } = request;
-
-			/** Sends one copy once there is a link, unless an earlier copy has been answered meanwhile. */
-			const exchange = async () => {
-				while (!answers.length && !(isWanted() && this.send(request, data, headers))) {
-					if (!isWanted()) return undefined;
-					await changed.until(() => session.link || session.failure, Math.min(left(), interval));
-				}
-				await this.receive(request, interval, { deadline });
-				const answer = answers.shift() ?? this.error("unavailable", "no answer");
-				return answer instanceof QueueError ? answer : (this.#errorIn(answer) ?? answer);
-			};
-
-			let error;
-			while (isWanted()) {
-				const answer = await (isWindowed ? this.#window.inSlot(size, left(), exchange) : exchange());
-				if (!answer) break;
-				if (!(answer instanceof QueueError)) return answer;
-
-				error = answer;
-				const mayBeMissing = checksQueue && !REFUSALS.includes(error.code) && session.link && left() > 0;
-				const absence = mayBeMissing && (await this.#findAbsence(deadline));
-				if (absence) error = this.error("not_found", absence);
-				if (this.isFinal(error)) throw error;
-				if (checksQueue) interval = Math.min(2 * interval, 8000); // a lease cannot wait
-				await changed.until(() => session.failure, Math.min(left(), RETRY_MS));
+		/** Sends one copy once there is a link, unless an earlier copy has been answered meanwhile. */
+		const exchange = async () => {
+			while (request.unanswered.size && !(isWanted() && this.send(request))) {
+				if (!isWanted()) return false;
+				await changed.until(() => session.link || session.failure, Math.min(left(), interval));
 			}
+			await this.receive(request, interval, { deadline });
+			return true;
+		};
 
-			if (!session.link) throw session.failure ?? this.error("unavailable", `not connected (${this.#lastError})`);
-			if (!request.link) throw this.error("unavailable", "not sent, because earlier calls used up the timeout");
-			throw error ?? this.error("unavailable", "no answer");
-		});
+		let error;
+		while (isWanted() && (await (isWindowed ? this.#window.inSlot(size, left(), exchange) : exchange()))) {
+			error = takeAnswers();
+			if (!error) return;
+
+			const absence = checksQueue && session.link && left() > 0 && (await this.#findAbsence(deadline));
+			if (absence) error = this.error("not_found", absence);
+			if (this.isFinal(error)) throw error;
+			if (checksQueue) interval = Math.min(2 * interval, 8000); // a lease cannot wait
+			await changed.until(() => session.failure, Math.min(left(), RETRY_MS));
+		}
+
+		if (!session.link) throw session.failure ?? this.error("unavailable", `not connected (${this.#lastError})`);
+		if (!request.link) throw this.error("unavailable", "not sent, because earlier calls used up the timeout");
+		throw error ?? this.error("unavailable", "no answer");
 	}
 
-	/** @param {nats.Msg} answer */
-	#errorIn(answer) {
-		if (answer.headers?.code === 503) return this.error("unavailable", "no leader answers");
+	/**
+	 * Moves successes and refusals to `outcomes`. Returns why the other messages have failed, if there are any.
+	 * @param {Request} request @param {Message[]} messages @param {(Answer | QueueError)[]} outcomes
+	 */
+	#takeAnswers(request, messages, outcomes) {
+		let error = request.unanswered.size ? this.error("unavailable", "no answer") : undefined;
+		for (const [number, outcome] of request.answers) {
+			if (outcome instanceof QueueError && !REFUSALS.includes(outcome.code)) error = outcome;
+			else outcomes[number] = outcome;
+		}
+		request.answers.clear();
+		if (error) request.unanswered = new Map(messages.entries().filter(([number]) => !outcomes[number]));
+		return error;
+	}
+
+	/** @param {nats.Msg} answer @returns {Answer | QueueError} */
+	#read(answer) {
+		const status = statusOf(answer);
+		if (status.startsWith("503")) return this.error("unavailable", "no leader answers");
 		try {
-			const { error, outcome } = JSON.parse(answer.string() || "{}");
+			const body = JSON.parse(answer.string() || "{}");
+			const { error, outcome } = body;
 			if (outcome === "unavailable") return this.error("unavailable", "a partition has no leader");
-			if (!error) return undefined;
+			if (!error) return new Answer(status, body);
 			return this.error(ERROR_CODES[error.err_code] ?? ERROR_CODES[error.code] ?? "refused", error.description);
 		} catch {
 			return this.error("refused", "the answer is not from a queue");
@@ -337,7 +390,7 @@ export class Connection {
 		const { streamReads } = this.#open();
 		const options = { timeout: READ_STREAM_MS, checksQueue: false };
 		const read = streamReads.get(suffix) ?? this.call(`$JS.API.STREAM.INFO.${this.stream}${suffix}`, "", options)
-			.then((answer) => JSON.parse(answer.string() || "{}").config ?? {}, (error) => error)
+			.then((answer) => answer.body.config ?? {}, (error) => error)
 			.finally(() => streamReads.delete(suffix));
 		streamReads.set(suffix, read);
 		return (await within(timeout, read)) ?? this.error("unavailable", "no answer");
@@ -354,8 +407,9 @@ export class Connection {
 	}
 }
 
-/** @param {Request} request @param {nats.Msg | QueueError} answer */
-function addAnswer(request, answer) {
-	request.answers.push(answer);
-	request.changed.notify();
+/** @param {Request} request @param {number} number @param {Answer | QueueError} answer */
+function addAnswer(request, number, answer) {
+	if (!request.unanswered.delete(number)) return;
+	request.answers.set(number, answer);
+	if (!request.unanswered.size) request.changed.notify();
 }

@@ -1,13 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 // What a handler receives and throws.
-import { inspect, types } from "node:util";
-import { headersOf } from "./link.mjs";
+import { inspect } from "node:util";
+import { durationText, encodeJob, jsonText } from "./encoding.mjs";
+
+/**
+ * @typedef {{ data: Uint8Array, headers: Record<string, string | undefined>, ref: string, attempt?: number,
+ *     isLastAttempt?: boolean, addedAt?: Date }} JobFields
+ * @typedef {{ getSignal?: () => AbortSignal, onProgress?: (text: string) => void }} JobHooks
+ */
 
 const ERROR_BYTES_MAX = 512; // the server keeps no more
 const MESSAGES_BYTES_MAX = 360; // of an error and its causes, which leaves room for a frame
 const FRAME_BYTES_MAX = 120;
 const CAUSES_MAX = 16;
 const RESULT_BYTES_MAX = 32 * 1024;
+const PROGRESS_BYTES_MAX = 512;
+
+/** @type {WeakMap<Error, string>} the errorText() of errors that a handler has thrown in another process */
+export const remoteErrorTexts = new WeakMap();
 
 /** Makes the job a dead letter, without further attempts. */
 export class Permanent extends Error {
@@ -37,31 +47,66 @@ export class Cancelled extends Error {
 	}
 }
 
+/** Stands for a result that a handler's process could not serialize. */
+export class DroppedResult extends Error {}
+
 /** @template [Data=unknown] */
 export class Job {
-	#getSignal;
+	#hooks;
+	/** @type {string | undefined} */
+	#progressText;
 
-	/** @param {import("@nats-io/transport-node").Msg} delivery @param {() => AbortSignal} getSignal */
-	constructor(delivery, getSignal) {
-		const tokens = (delivery.reply ?? "").split(".");
-		const [stream, , attempt, sequence] = tokens.slice(tokens.length > 9 ? 4 : 2);
-
-		/** @type {Uint8Array} */
-		this.data = delivery.data;
-		/** @type {Record<string, string | undefined>} */
-		this.headers = headersOf(delivery);
-		this.id = this.headers["Thebes-Job-Id"];
-		this.key = this.headers["Thebes-Key"];
-		/** From 1. */
-		this.attempt = Number(attempt);
+	/** @param {JobFields} fields @param {JobHooks} [hooks] */
+	constructor({ data, headers, ref, attempt = 1, isLastAttempt = false, addedAt = new Date() }, hooks = {}) {
+		this.data = data;
+		this.headers = headers;
+		this.id = headers["Thebes-Job-Id"];
+		this.name = headers["Thebes-Job-Name"];
+		this.key = headers["Thebes-Key"];
 		/** PARTITION:SEQUENCE, as in `thebes job ls`. */
-		this.ref = jobRef(stream, sequence);
-		this.#getSignal = getSignal;
+		this.ref = ref;
+		/** From 1. */
+		this.attempt = attempt;
+		this.isLastAttempt = isLastAttempt;
+		/** For a delayed job, when it became due. */
+		this.addedAt = addedAt;
+		this.#hooks = hooks;
 	}
 
-	/** Is aborted when the handler should stop. It may then simply return, which does not count as a success. */
+	/**
+	 * Returns a job for a test of a handler, as if add(data, options) had stored it.
+	 * @template Data @param {Data} data
+	 * @param {import("./encoding.mjs").AddOptions &
+	 *     { attempt?: number, isLastAttempt?: boolean, addedAt?: Date, signal?: AbortSignal }} [options]
+	 * @returns {Job<Data>}
+	 */
+	static fake(data, { attempt, isLastAttempt, addedAt, signal, ...options } = {}) {
+		const { payload, headers } = encodeJob({ ...options, data });
+		const fields = { data: Buffer.from(payload), headers, ref: "1:1", attempt, isLastAttempt, addedAt };
+		return new Job(fields, { getSignal: signal && (() => signal) });
+	}
+
+	/**
+	 * Is aborted when the handler should stop. It may then simply return, which does not count as a success.
+	 * @returns {AbortSignal}
+	 */
 	get signal() {
-		return this.#getSignal();
+		return this.#hooks.getSignal?.() ?? new AbortController().signal;
+	}
+
+	/** The latest value of progress(). @returns {unknown} */
+	get reportedProgress() {
+		return this.#progressText && JSON.parse(this.#progressText);
+	}
+
+	/**
+	 * Shows a small JSON value in the job's status. Returns at once; the worker sends the latest value soon.
+	 * @param {unknown} value
+	 */
+	progress(value) {
+		const text = jsonLine(value, PROGRESS_BYTES_MAX);
+		if (text !== this.#progressText) this.#hooks.onProgress?.(text);
+		this.#progressText = text;
 	}
 
 	text() {
@@ -77,14 +122,8 @@ export class Job {
 /** @param {string} stream @param {string | number} sequence */
 export const jobRef = (stream, sequence) => `${stream.split("$")[1] ?? 1}:${sequence}`;
 
-/** @param {number} ms */
-export function durationText(ms) {
-	if (!Number.isFinite(ms) || ms < 0) throw new RangeError(`a delay must be milliseconds from 0, not ${ms}`);
-	return `${Math.ceil(ms)}ms`;
-}
-
 /** Under Jest, errors of Node.js are of another realm. @param {unknown} value @returns {value is Error} */
-const isError = (value) => value instanceof Error || Error.isError(value);
+export const isError = (value) => value instanceof Error || Error.isError(value);
 
 /** Returns both ends of a long text. @param {string} text @param {number} bytesMax */
 function shorten(text, bytesMax) {
@@ -99,6 +138,9 @@ function shorten(text, bytesMax) {
  * @param {unknown} error
  */
 export function errorText(error) {
+	const remoteText = isError(error) && remoteErrorTexts.get(error);
+	if (remoteText) return remoteText;
+
 	const chain = [error];
 	for (let at = error; isError(at) && chain.length < CAUSES_MAX; chain.push(at)) {
 		at = at.cause ?? (at instanceof AggregateError ? at.errors?.[0] : undefined);
@@ -119,34 +161,15 @@ export function errorText(error) {
 	return start + end;
 }
 
-/** Throws for a value that JSON.stringify() would turn into `{}` or `null`. @param {unknown} data */
-function jsonText(data) {
-	const text = JSON.stringify(data, (_, value) => {
-		if (typeof value === "number" && !Number.isFinite(value)) throw new TypeError(`JSON has no ${value}`);
-		if (typeof value !== "object" || !value || Array.isArray(value) || types.isBoxedPrimitive(value)) return value;
-
-		const kind = Object.prototype.toString.call(value).slice(8, -1);
-		const isSequence = ArrayBuffer.isView(value) || Symbol.asyncIterator in value;
-		if (!isSequence && (kind === "Object" || Object.keys(value).length)) return value;
-		throw new TypeError(`JSON would lose the content of this ${value.constructor?.name || kind}`);
-	});
-	if (text === undefined) throw new TypeError(`JSON has no ${typeof data}`);
+/** @param {unknown} value @param {number} bytesMax */
+function jsonLine(value, bytesMax) {
+	const text = jsonText(value);
+	if (Buffer.byteLength(text) > bytesMax) throw new RangeError(`the JSON of the value exceeds ${bytesMax} bytes`);
 	return text;
 }
-
-/** Copies bytes, because the caller may reuse them while the job waits to be sent. @param {unknown} data */
-export function payloadOf(data) {
-	if (types.isAnyArrayBuffer(data)) return Buffer.from(new Uint8Array(data));
-	if (ArrayBuffer.isView(data)) return Buffer.from(new Uint8Array(data.buffer, data.byteOffset, data.byteLength));
-	return Buffer.from(typeof data === "string" ? data : jsonText(data));
-}
-
-/** @param {unknown} data @returns {data is import("node:buffer").Blob} */
-export const isBlob = (data) => /^\[object (Blob|File)]$/.test(Object.prototype.toString.call(data));
 
 /** Throws if the server would not keep the result. @param {unknown} result */
 export function resultText(result) {
-	const text = jsonText(result);
-	if (Buffer.byteLength(text) > RESULT_BYTES_MAX) throw new RangeError(`its JSON exceeds ${RESULT_BYTES_MAX} bytes`);
-	return text;
+	if (result instanceof DroppedResult) throw result;
+	return jsonLine(result, RESULT_BYTES_MAX);
 }

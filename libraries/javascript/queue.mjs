@@ -1,20 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 // The producer's side of a queue.
-import { randomUUID } from "node:crypto";
-import { Connection, isUnavailable, QueueError } from "./connection.mjs";
-import { durationText, isBlob, jobRef, payloadOf } from "./job.mjs";
+import { Batches, BATCHES_MAX } from "./batches.mjs";
+import { Connection, isUnavailable, QueueError, REFUSALS } from "./connection.mjs";
+import { isBlob, textOf } from "./encoding.mjs";
+import { jobRef } from "./job.mjs";
 import { refuseOptions } from "./options.mjs";
+
+/** @import { AddOptions, JobId, NewJob } from "./encoding.mjs" */
 
 /**
  * @typedef {{ timeout?: number, connection?: import("@nats-io/transport-node").NodeConnectionOptions,
  *     logger?: import("./connection.mjs").Logger }} QueueOptions
- * @typedef {string | number | bigint} JobId
- * @typedef {{ id?: JobId, key?: string, delay?: number, priority?: 1 | 2 | 3 | 4 | 5, wantsResult?: boolean,
- *     headers?: Record<string, string> }} AddOptions
  * @typedef {{ id?: string, ref: string, isDuplicate: boolean, result(timeout?: number): Promise<unknown> }} AddedJob
  * @typedef {"delayed" | "waiting" | "running" | "retrying" | "dead" | "completed" | "cancelled"} JobState
  * @typedef {{ id?: string, ref: string, state: JobState, attempts: number, lastError?: string, result?: unknown,
- *     isResultDropped: boolean }} JobStatus
+ *     isResultDropped: boolean, name?: string, progress?: unknown }} JobStatus
  * @typedef {"cancelled" | "already_delivered" | "unknown"} CancelOutcome
  * @typedef {{ delayed: number, dead: number, waiting?: number, running?: number, retrying?: number }} Counts
  */
@@ -23,6 +23,29 @@ const POLL_MS = 5000; // short, because a poll is lost if the leader fails
 const PATIENCE_MS = 8000; // for requests about jobs; the server gets two thirds of it, which must exceed a poll
 const RESULT_TIMEOUT_MIN_MS = 1000; // for the first answer
 const PRIORITIES_CHECK_MS = 60_000;
+
+export const STORE = Symbol("store"); // the method that FakeQueue replaces
+
+/** @implements {AddedJob} */
+export class JobHandle {
+	#queue;
+
+	/**
+	 * @param {Pick<Queue, "result">} queue @param {string | undefined} id @param {string} ref
+	 * @param {boolean} isDuplicate Nothing was stored, because of ifExists: "keep" or the caller's Nats-Msg-Id.
+	 */
+	constructor(queue, id, ref, isDuplicate) {
+		this.#queue = queue;
+		this.id = id;
+		this.ref = ref;
+		this.isDuplicate = isDuplicate;
+	}
+
+	/** @param {number} [timeout] */
+	result(timeout) {
+		return this.#queue.result(this, timeout);
+	}
+}
 
 /** Adds, finds and controls jobs. Each call lasts up to `timeout`. @template [Data=unknown] */
 export class Queue {
@@ -42,43 +65,71 @@ export class Queue {
 	 * @param {Data} data @param {AddOptions} [options] @returns {Promise<AddedJob>}
 	 */
 	async add(data, options = {}) {
-		const { id, key, delay = 0, priority, wantsResult, headers: more, ...unknown } = options;
 		if (arguments.length > 2 || isNameWithData(data, options)) {
-			throw new TypeError("add() takes the data first, and no name. To add this text, pass Buffer.from(text)");
+			throw new TypeError("add() takes no name first: use add(data, { name }), or Buffer.from() for a word");
 		}
-		refuseOptions(unknown);
-		const deadline = this.#deadline();
-		const payload = isBlob(data) ? Buffer.from(await data.arrayBuffer()) : payloadOf(data);
-		const given = Object.fromEntries(Object.entries(more ?? {}).map(([name, value]) => [name, textOf(value)]));
-		const token = randomUUID();
-		const ours = { "Thebes-Job-Id": id, "Thebes-Key": key, "Thebes-Priority": priority };
-		for (const [name, value] of Object.entries(ours)) if ((value ?? null) !== null) given[name] = textOf(value);
-		if (delay !== 0) given["Thebes-Delay"] = durationText(delay);
-		/** @type {Record<string, string>} */
-		const headers = { "Nats-Msg-Id": token, ...(delay || wantsResult ? { "Thebes-Job-Id": token } : {}), ...given };
-		if (/^$|^\s|\s$/.test(headers["Thebes-Job-Id"] ?? token)) {
-			throw new TypeError("an id must not be empty, or begin or end with a space");
-		}
-		if (Object.values(headers).some((value) => /[\r\n]/.test(value))) {
-			throw new TypeError("no id, key or header may have a line break");
-		}
-		const names = Object.keys(headers);
-		if (!names.every((name) => /^[!-9;-~]+$/.test(name))) {
-			throw new TypeError("a header's name must be ASCII, without spaces or separators");
-		}
-		if (names.some((name) => name.toLowerCase() === "thebes-priority")) await this.#checkPriorities(deadline);
+		if ("data" in options) refuseOptions({ data });
+		const [outcome] = await this.#add([{ ...options, data }]);
+		if (outcome instanceof QueueError) throw outcome;
+		return outcome;
+	}
 
-		const [connection, timeout] = [this.#connection, deadline - performance.now()];
-		const answer = await connection.call(connection.queue, payload, { headers, timeout, isWindowed: true });
-		const { stream, seq, duplicate } = JSON.parse(answer.string() || "{}");
-		if (seq === undefined) throw connection.error("refused", "the answer is not from a queue");
-		const isDuplicate = Boolean(given["Nats-Msg-Id"] && duplicate);
-		/** @type {AddedJob} */
-		const job = {
-			id: (isDuplicate ? given : headers)["Thebes-Job-Id"], ref: jobRef(stream, seq), isDuplicate,
-			result: (timeout) => this.result(job, timeout),
+	/**
+	 * Takes the arguments of add() for each job, and returns what add() would return or throw for it. An invalid
+	 * argument throws before any job is sent.
+	 * @param {Iterable<NewJob<Data>>} jobs @returns {Promise<(AddedJob | QueueError)[]>}
+	 */
+	async addMany(jobs) {
+		const outcomes = await this.#add(jobs);
+		const errors = outcomes.filter((outcome) => outcome instanceof QueueError);
+		if (errors.length) {
+			const { logger } = this.#connection;
+			logger.warn(`${errors[0].message} (${errors.length} of ${outcomes.length} jobs have an error)`);
+		}
+		return outcomes;
+	}
+
+	/** @param {Iterable<NewJob>} jobs */
+	async #add(jobs) {
+		const batches = new Batches();
+		for (const job of jobs) batches.add(isBlob(job?.data) ? { ...job, data: await job.data.arrayBuffer() } : job);
+		return this[STORE](batches);
+	}
+
+	/** @param {Batches} batches @returns {Promise<(AddedJob | QueueError)[]>} */
+	async [STORE](batches) {
+		const [connection, deadline] = [this.#connection, this.#deadline()];
+		const refusal = batches.hasPriorities ? await this.#checkPriorities(deadline) : undefined;
+		let failure = connection.isClosed ? refusal : undefined; // that all further batches would have
+		/** @type {(AddedJob | QueueError)[]} */
+		const outcomes = Array(batches.jobCount);
+		const unsent = batches.take();
+
+		const sendBatches = async () => {
+			for (let batch; !failure && (batch = unsent.next().value); ) {
+				for (const { number, hasPriority } of batch) if (refusal && hasPriority) outcomes[number] = refusal;
+				const jobs = batch.filter(({ number }) => !outcomes[number]);
+				const options = { timeout: deadline - performance.now(), isWindowed: true };
+				const answers = await connection.callMany(connection.queue, jobs, options);
+				for (const [place, answer] of answers.entries()) {
+					outcomes[jobs[place].number] = this.#outcomeOf(jobs[place], answer);
+					if (!(answer instanceof QueueError)) continue;
+					if (!REFUSALS.includes(answer.code) || connection.isClosed) failure = answer;
+				}
+			}
 		};
-		return job;
+		await Promise.all(Array.from({ length: Math.min(BATCHES_MAX, batches.jobCount) }, sendBatches));
+		if (failure) for (const number of outcomes.keys()) outcomes[number] ??= failure;
+		return outcomes;
+	}
+
+	/** @param {import("./batches.mjs").Outgoing} job @param {import("./connection.mjs").Answer | QueueError} answer */
+	#outcomeOf({ id, isIdRandom, hasOwnMessageId }, answer) {
+		if (answer instanceof QueueError) return answer;
+		const { stream, seq, duplicate, outcome } = answer.body;
+		if (seq === undefined || !stream) return this.#connection.error("refused", "the answer is not from a queue");
+		const isDuplicate = outcome === "kept" || Boolean(hasOwnMessageId && duplicate);
+		return new JobHandle(this, isDuplicate && isIdRandom ? undefined : id, jobRef(stream, seq), isDuplicate);
 	}
 
 	/** The server would ignore the priority. If the settings cannot be read, `thebes doctor` reports the job. */
@@ -87,12 +138,12 @@ export class Queue {
 		if (performance.now() < this.#prioritiesCheckedUntil) return;
 		const config = await connection.readStream(deadline - performance.now());
 		if (config instanceof QueueError) {
-			if (connection.isClosed) throw config;
+			if (connection.isClosed) return config;
 			if (config.code !== "denied") return;
 		} else if (config.metadata?.["thebes.priorities"] !== "on") {
 			const isQueue = config.retention === "interest" && config.metadata?.["thebes.needs_group"] === "on";
 			const remedy = `thebes ${isQueue ? "queue" : "station"} set ${connection.queue} --priorities`;
-			throw connection.error("refused", `it has no priorities: run \`${remedy}\` first`);
+			return connection.error("refused", `it has no priorities: run \`${remedy}\` first`);
 		}
 		this.#prioritiesCheckedUntil = performance.now() + PRIORITIES_CHECK_MS;
 	}
@@ -102,7 +153,7 @@ export class Queue {
 	 * @param {AddedJob | JobId} job
 	 */
 	async get(job) {
-		return statusIn(await this.#ask("JOB_GET", nameOf(job), this.#deadline()));
+		return statusIn(await this.#ask("JOB_GET", selectorOf(job), this.#deadline()));
 	}
 
 	/**
@@ -111,7 +162,7 @@ export class Queue {
 	 */
 	async result(job, timeout = Infinity) {
 		if (typeof timeout !== "number" || !(timeout >= 0)) throw new RangeError("a timeout is a number from 0");
-		const [name, began] = [nameOf(job), performance.now()];
+		const [name, began] = [selectorOf(job), performance.now()];
 		const deadline = began + Math.max(timeout, RESULT_TIMEOUT_MIN_MS);
 		/** @type {(code: import("./connection.mjs").ErrorCode, words: string) => Error} */
 		const error = (code, words) => this.#connection.error(code, `job ${name.job_id ?? name.job} ${words}`);
@@ -176,7 +227,7 @@ export class Queue {
 	 * @param {string} verb @param {AddedJob | JobId} job
 	 */
 	async #control(verb, job) {
-		const [name, deadline] = [nameOf(job), this.#deadline()];
+		const [name, deadline] = [selectorOf(job), this.#deadline()];
 		const ref = name.seq ?? name.job;
 		if (!ref) return this.#ask(verb, name, deadline);
 
@@ -200,7 +251,7 @@ export class Queue {
 		const body = JSON.stringify({ station: this.#connection.queue, ...fields });
 		const timeout = deadline - performance.now();
 		const options = { timeout, interval: PATIENCE_MS, isWindowed: !("wait" in fields) };
-		return JSON.parse((await this.#connection.call(`$JS.API.THEBES.STATION.${verb}`, body, options)).string());
+		return (await this.#connection.call(`$JS.API.THEBES.STATION.${verb}`, body, options)).body;
 	}
 }
 
@@ -211,36 +262,29 @@ export class Queue {
 function isNameWithData(data, options) {
 	if (typeof data !== "string" || !/^[A-Za-z][\w.:-]*$/.test(data)) return false;
 	const fields = Object.entries(options);
-	return fields.length > 0 && fields.every(([name, value]) => ["id", "key"].includes(name) && value !== data);
-}
-
-/** Throws for an object that has no text of its own. @param {unknown} value */
-function textOf(value) {
-	const text = String(value);
-	if ((value ?? null) === null || (typeof value === "object" && text.startsWith("[object "))) {
-		throw new TypeError(`an id, a key or a header is a string or a number, not ${text}`);
-	}
-	return text;
+	const couldBeData = ["id", "key", "name"];
+	return fields.length > 0 && fields.every(([name, value]) => couldBeData.includes(name) && value !== data);
 }
 
 /**
  * The sequence tells a job from a later one with the same id.
  * @param {AddedJob | JobId} job @returns {{ job_id?: string, seq?: string, job?: string }}
  */
-function nameOf(job) {
+export function selectorOf(job) {
 	if (typeof job !== "object" || !job?.ref) return { job_id: textOf(job) };
 	return job.id ? { job_id: job.id, seq: job.ref } : { job: job.ref };
 }
 
 /**
  * @param {{ outcome: string, jobs: { job_id?: string, ref: string, state: JobState, deliveries?: number,
- *     last_error?: string, result?: unknown, result_text?: string, result_dropped?: boolean }[] }} answer
+ *     last_error?: string, result?: unknown, result_text?: string, result_dropped?: boolean, job_name?: string,
+ *     progress?: unknown }[] }} answer
  * @returns {JobStatus | undefined}
  */
 function statusIn({ outcome, jobs }) {
 	if (outcome !== "found") return undefined;
-	const [{ job_id: id, ref, state, deliveries: attempts = 0, last_error: lastError, ...rest }] = jobs;
+	const [{ job_id: id, job_name: name, ref, state, deliveries: attempts = 0, last_error: lastError, ...rest }] = jobs;
 	const isResultDropped = Boolean(rest.result_dropped);
 	const result = rest.result_text ? JSON.parse(rest.result_text) : rest.result;
-	return { id, ref, state, attempts, lastError, result, isResultDropped };
+	return { id, ref, state, attempts, lastError, result, isResultDropped, name, progress: rest.progress };
 }

@@ -2,7 +2,7 @@
 // Waiting with a timeout, and back-pressure for producers.
 
 const REQUESTS_MAX = 512;
-const BYTES_MAX = 1024 * 1024; // a larger request is sent alone
+export const BYTES_MAX = 1024 * 1024; // a larger request is sent alone
 
 export class Condition {
 	/** @type {Set<() => void>} */

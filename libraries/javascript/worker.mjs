@@ -1,17 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 // The worker: pulls jobs for its free slots, keeps their leases, and reports their outcomes.
 import { setTimeout as sleep } from "node:timers/promises";
-import { types } from "node:util";
-import { Connection, isUnavailable, QueueError, RETRY_MS, statusOf } from "./connection.mjs";
-import { Cancelled, durationText, errorText, Job, Permanent, resultText, Snooze } from "./job.mjs";
-import { headersOf } from "./link.mjs";
+import { Connection, isUnavailable, QueueError, RETRY_MS } from "./connection.mjs";
+import { durationText } from "./encoding.mjs";
+import { combineHandlers } from "./handlers.mjs";
+import { Cancelled, errorText, Job, jobRef, Permanent, resultText, Snooze } from "./job.mjs";
+import { headersOf, messageOf } from "./link.mjs";
 import { refuseOptions } from "./options.mjs";
+import { ProcessSlot } from "./processes.mjs";
 import { Condition } from "./waiting.mjs";
 
 /**
  * @typedef {import("@nats-io/transport-node").Msg} Msg
- * @typedef {import("./queue.mjs").QueueOptions &
- *     { concurrency?: number, group?: string, drainTimeout?: number, signals?: boolean }} WorkerOptions
+ * @typedef {{ isReady: boolean, prepare?(): Promise<void>, call(job: Job): Promise<unknown> }} Slot
+ */
+
+/**
+ * @template [Data=unknown]
+ * @typedef {import("./queue.mjs").QueueOptions & { concurrency?: number, group?: string, drainTimeout?: number,
+ *     signals?: boolean, onFailure?(job: Job<Data>, error: unknown): unknown }} WorkerOptions
  */
 
 const PULL_MS = 1000; // short, because a worker that stops must wait for the end of its pull
@@ -22,26 +29,32 @@ const CONFIRM_MS = 10_000; // for a verdict, before the group is checked
 const CLEANUP_MS = 1000; // after the drain, for the cancelled handlers
 const SETTLE_MS = 4000; // after the drain, for those and the releases
 const STUCK_MS = 5000; // after its cancellation, a handler that still runs is logged
+const HOOK_MS = 30_000; // for onFailure, before its slot is freed
+const PROGRESS_MS = 500; // between two reports
 const RELEASE = "-NAK thebes_return";
 const CHECK_LEASE = { "Thebes-Lease": "check" };
 const DROPPED_RESULT = { "Thebes-Result": "dropped" }; // no JSON, so the server records a dropped result
 const TOO_LARGE = "409 Message Size Exceeds MaxBytes";
 const ORDINARY_END = new RegExp(`^(404|408|409 (Batch Completed|Leadership Change|Server Shutdown)|${TOO_LARGE})`);
-const NO_GENERATOR = "a handler must not be or return a generator, whose code would never run";
 
 let runningCount = 0; // the workers of this process
 let mustExit = false; // a signal has stopped a worker, and one of its handlers has not returned
 
 /**
  * Calls handler(job) for up to `concurrency` jobs at a time. `timeout` defaults to the queue's job timeout.
+ *
+ * `handler` is a function, or an object with one for each name of a job. It can also be the URL or path of a module
+ * whose default export is one of these. Each job then runs in a child process, which is killed if the job is cancelled.
  * @template [Data=unknown]
  */
 export class Worker {
 	#connection;
 	#consumer;
-	#handler;
 	#options;
-	#freeSlots;
+	/** @type {ProcessSlot[]} */
+	#processes = [];
+	/** @type {Slot[]} */
+	#freeSlots = [];
 	/**
 	 * @type {{ ack_wait: number, backoff?: number[], max_deliver?: number, max_batch?: number, max_bytes?: number,
 	 *     max_expires?: number, metadata?: Record<string, string> } | undefined}
@@ -60,24 +73,28 @@ export class Worker {
 	/** @type {unknown} */
 	#failure;
 
-	/** @param {string} name @param {(job: Job<Data>) => unknown} handler @param {WorkerOptions} [options] */
+	/**
+	 * @param {string} name @param {import("./handlers.mjs").Handlers<Data> | URL | string} handler
+	 * @param {WorkerOptions<Data>} [options]
+	 */
 	constructor(name, handler, options = {}) {
 		const { concurrency = 1, group = "workers", timeout, drainTimeout = 25_000, signals = true, ...rest } = options;
-		const { connection, logger, ...unknown } = rest;
+		const { connection, logger, onFailure, ...unknown } = rest;
 		refuseOptions(unknown);
 		if (!Number.isInteger(concurrency) || concurrency < 1 || !((timeout ?? 1) > 0)) {
 			throw new RangeError("concurrency must be an integer from 1, and timeout above 0");
 		}
-		if (typeof handler !== "function" || !/^[^\s*>]+$/.test(group)) {
-			throw new TypeError("a worker needs a function as its handler, and the name of a group");
-		}
-		if (types.isGeneratorFunction(handler)) throw new TypeError(NO_GENERATOR);
+		if (!/^[^\s*>]+$/.test(group)) throw new TypeError(`"${group}" is not the name of a group`);
+		if (onFailure && typeof onFailure !== "function") throw new TypeError("onFailure is a function");
 
 		this.#connection = new Connection(name, { ...connection, logger }, (delivery) => this.#onDelivery(delivery));
 		this.#consumer = `${this.#connection.stream}.${group.toLowerCase().replaceAll(".", "#")}`;
-		this.#handler = handler;
-		this.#options = { timeout, drainTimeout, signals: signals ? ["SIGTERM", "SIGINT"] : [] };
-		this.#freeSlots = concurrency;
+		this.#options = { timeout, drainTimeout, onFailure, signals: signals ? ["SIGTERM", "SIGINT"] : [] };
+		if (typeof handler === "string" || handler instanceof URL) {
+			this.#processes = Array.from({ length: concurrency }, () => new ProcessSlot(handler));
+		} else {
+			this.#freeSlots = Array(concurrency).fill({ isReady: true, call: combineHandlers(handler) });
+		}
 	}
 
 	/** Works until stop(), SIGTERM or SIGINT. Throws a QueueError if the queue is missing or not allowed. */
@@ -92,6 +109,7 @@ export class Worker {
 		};
 		for (const signal of this.#options.signals) process.on(signal, onSignal);
 
+		for (const slot of this.#processes) this.#spawn(this.#free(slot));
 		this.#spawn(this.#pullJobs());
 		await this.#changed.until(() => this.#stopCount);
 		await this.#changed.until(() => !this.#taskCount || this.#stopCount > 1, this.#options.drainTimeout);
@@ -99,7 +117,8 @@ export class Worker {
 		for (const job of this.#jobs) job.notify();
 		await this.#changed.until(() => !this.#taskCount, SETTLE_MS);
 		this.#phase = "ended";
-		await this.#connection.close();
+		this.#changed.notify();
+		await Promise.all([this.#connection.close(), ...this.#processes.map((slot) => slot.close())]);
 
 		for (const signal of this.#options.signals) process.off(signal, onSignal);
 		mustExit ||= isSignalled && this.#jobs.size > 0;
@@ -134,9 +153,8 @@ export class Worker {
 	async #readGroup(timeout) {
 		try {
 			const answer = await this.#connection.call(`$JS.API.CONSUMER.INFO.${this.#consumer}`, "", { timeout });
-			const info = JSON.parse(answer.string());
-			this.#config = info.config;
-			return !info.unavailable;
+			this.#config = answer.body.config;
+			return !answer.body.unavailable;
 		} catch (error) {
 			if (!isUnavailable(error)) throw error;
 			if (this.#phase !== "ended") this.#connection.warn(error.reason);
@@ -146,7 +164,7 @@ export class Worker {
 
 	async #pullJobs() {
 		for (let freshUntil = 0; ; ) {
-			await this.#changed.until(() => this.#freeSlots || this.#stopCount);
+			await this.#changed.until(() => this.#freeSlots.length || this.#stopCount);
 			if (this.#stopCount) return;
 
 			if (performance.now() >= freshUntil) {
@@ -164,7 +182,7 @@ export class Worker {
 	#pullTerms() {
 		/** @type {(name: "max_batch" | "max_bytes" | "max_expires", ours: number) => number} */
 		const limit = (name, ours) => Math.min(Math.max(this.#config?.[name] ?? 0, 0) || ours, ours);
-		const batch = this.#isNextJobLarge ? 1 : Math.min(this.#freeSlots, limit("max_batch", BATCH_MAX));
+		const batch = this.#isNextJobLarge ? 1 : Math.min(this.#freeSlots.length, limit("max_batch", BATCH_MAX));
 		const terms = { batch, expires: limit("max_expires", PULL_MS * 1e6) };
 		return batch > 1 ? { ...terms, max_bytes: limit("max_bytes", PULL_BYTES_MAX) } : terms;
 	}
@@ -174,12 +192,13 @@ export class Worker {
 		const terms = this.#pullTerms();
 		[this.#credit, this.#pulledAt] = [terms.batch, performance.now()];
 
-		return this.#connection.expect(`$JS.API.CONSUMER.MSG.NEXT.${this.#consumer}`, async (request) => {
-			if (!this.#connection.send(request, JSON.stringify(terms))) return "not connected";
+		const [subject, message] = [`$JS.API.CONSUMER.MSG.NEXT.${this.#consumer}`, messageOf(JSON.stringify(terms))];
+		return this.#connection.expect(subject, [message], async (request) => {
+			if (!this.#connection.send(request)) return "not connected";
 			await this.#connection.receive(request, PULL_MS + 3000, { isServed: () => this.#credit <= 0 });
 
-			const [[answer], isEmpty] = [request.answers, this.#credit === terms.batch];
-			const status = answer && !(answer instanceof QueueError) ? statusOf(answer) : "";
+			const [answer, isEmpty] = [request.answers.get(0), this.#credit === terms.batch];
+			const status = answer && !(answer instanceof QueueError) ? answer.status : "";
 			this.#isNextJobLarge = isEmpty && status === TOO_LARGE;
 			const pause = isEmpty && !this.#isNextJobLarge ? this.#pulledAt + RETRY_MS - performance.now() : 0;
 			if (pause > 0) await sleep(pause); // a leader with a full disk may end each pull at once
@@ -196,9 +215,15 @@ export class Worker {
 	/** @param {Msg} delivery */
 	#onDelivery(delivery) {
 		this.#credit--;
-		const isWanted = !this.#stopCount && this.#freeSlots > 0; // a pull that seemed lost can still deliver
-		this.#spawn(isWanted ? this.#start(delivery) : this.#settle(delivery, RELEASE));
+		const slot = !this.#stopCount && this.#freeSlots.pop(); // a pull that seemed lost can still deliver
+		this.#spawn(slot ? this.#start(delivery, slot) : this.#settle(delivery, RELEASE));
 		this.#changed.notify();
+	}
+
+	/** Starts the slot's process first, so that no job waits for it. @param {Slot} slot */
+	async #free(slot) {
+		if (!slot.isReady && !this.#stopCount) await slot.prepare?.();
+		this.#freeSlots.push(slot);
 	}
 
 	// ---- one job ----
@@ -212,20 +237,27 @@ export class Worker {
 		return { interval, timeout: this.#options.timeout ?? (timeout || Infinity) };
 	}
 
+	/** @param {number} attempt */
+	#isLastAttempt(attempt) {
+		const limit = this.#config?.max_deliver ?? 0;
+		return limit > 0 && attempt >= limit;
+	}
+
 	/**
 	 * A delivery may have waited in the socket while the process was frozen, and be another worker's by now.
-	 * @param {Msg} delivery
+	 * @param {Msg} delivery @param {Slot} slot
 	 */
-	async #start(delivery) {
+	async #start(delivery, slot) {
 		const { interval } = this.#leaseOf(delivery);
 		const isLate = performance.now() - this.#pulledAt > interval;
-		this.#freeSlots--;
 		try {
 			if (isLate && !(await this.#renew(delivery, interval, () => !this.#stopCount))) {
-				const { ref } = new Job(delivery, AbortSignal.abort);
+				const { ref } = metadataOf(delivery);
 				this.#connection.logger.warn(`queue ${this.#connection.queue}: job ${ref} is not started: lease_lost`);
+			} else if (this.#stopCount || !slot.isReady) {
+				await this.#settle(delivery, RELEASE); // not ready: its process has died while it was idle
 			} else {
-				await (this.#stopCount ? this.#settle(delivery, RELEASE) : this.#process(delivery));
+				await this.#process(delivery, slot);
 			}
 		} catch (error) {
 			// For example, an error of the handler cannot be printed or sent.
@@ -233,41 +265,42 @@ export class Worker {
 			const reason = "Error: the worker cannot process the job or its outcome";
 			await this.#nak(delivery, reason);
 			const { logger, queue } = this.#connection;
-			logger.error(`queue ${queue}: job ${new Job(delivery, AbortSignal.abort).ref} failed: ${reason}`);
-		} finally {
-			this.#freeSlots++;
+			logger.error(`queue ${queue}: job ${metadataOf(delivery).ref} failed: ${reason}`);
 		}
+		await this.#free(slot);
 	}
 
-	/** @param {Msg} delivery */
-	async #process(delivery) {
+	/** @param {Msg} delivery @param {Slot} slot */
+	async #process(delivery, slot) {
 		const [controller, changed] = [new AbortController(), new Condition()];
 		const { interval, timeout } = this.#leaseOf(delivery);
 		/**
 		 * @type {{ result?: unknown, thrown?: [unknown], hasReturned?: true, isLeaseLost?: true, isOver?: true,
-		 *     isWatched?: true }}
+		 *     isWatched?: true, progress?: string }}
 		 */
 		const state = {};
-		/** @type {Job<Data>} */
-		const job = new Job(delivery, () => {
-			state.isWatched = true;
-			return controller.signal;
-		});
 		const update = (/** @type {typeof state} */ change) => {
 			Object.assign(state, change);
 			changed.notify();
 		};
+		const getSignal = () => {
+			state.isWatched = true;
+			return controller.signal;
+		};
+		const fields = { ...metadataOf(delivery), data: delivery.data, headers: headersOf(delivery) };
+		const isLastAttempt = this.#isLastAttempt(fields.attempt);
+		const onProgress = (/** @type {string} */ progress) => update({ progress });
+		/** @type {Job<Data>} */
+		const job = new Job({ ...fields, isLastAttempt }, { getSignal, onProgress });
 
 		this.#jobs.add(changed);
 		try {
-			void Promise.resolve(job).then(this.#handler).then(refuseGenerator).then(
+			void Promise.resolve().then(() => slot.call(job)).then(
 				(result) => update({ hasReturned: true, result }),
 				(error) => update({ hasReturned: true, thrown: [error] }),
 			);
 			const hasEnded = () => state.hasReturned || state.isLeaseLost || this.#phase !== "running";
-			void this.#keepLease(delivery, interval, changed, () => !state.isOver).then(() => {
-				update({ isLeaseLost: true });
-			});
+			void this.#keepLease(delivery, interval, changed, state).then(() => update({ isLeaseLost: true }));
 			await changed.until(hasEnded, timeout);
 
 			const code = state.isLeaseLost ? "lease_lost" : this.#phase === "running" ? "timeout" : "shutdown";
@@ -276,8 +309,12 @@ export class Worker {
 
 			this.#connection.logger.warn(`queue ${this.#connection.queue}: job ${job.ref} is cancelled: ${code}`);
 			controller.abort(new Cancelled(code));
+			// So that the next attempt does not overlap with this one.
+			if (slot instanceof ProcessSlot) await changed.until(() => state.hasReturned, CLEANUP_MS);
 			if (code === "timeout") {
-				await this.#nak(delivery, `TimeoutError: the job ran for longer than ${timeout / 1000}s`);
+				const error = new DOMException(`the job ran for longer than ${timeout / 1000}s`, "TimeoutError");
+				await this.#nak(delivery, `${error}`);
+				await this.#notifyFailure(job, error);
 			}
 
 			// The handler keeps its slot for as long as it runs. One that cannot have noticed may still succeed.
@@ -286,7 +323,7 @@ export class Worker {
 				const { logger, queue } = this.#connection;
 				logger.error(
 					`queue ${queue}: the handler of job ${job.ref} ignores its cancellation, and blocks a slot until ` +
-						`it returns. Free slots: ${this.#freeSlots}; without one, this worker takes no jobs`,
+						`it returns. Free slots: ${this.#freeSlots.length}; without one, this worker takes no jobs`,
 				);
 			}
 			await changed.until(isWaitOver);
@@ -300,13 +337,14 @@ export class Worker {
 
 	/**
 	 * Repeats a heartbeat until it is answered, or no longer needed. Returns false if the lease is lost.
-	 * @param {Msg} delivery @param {number} interval @param {() => boolean} isNeeded
+	 * @param {Msg} delivery @param {number} interval @param {() => boolean} isNeeded @param {string} [progress]
 	 */
-	async #renew({ reply = "" }, interval, isNeeded) {
-		const options = { headers: CHECK_LEASE, timeout: Infinity, interval: Math.min(interval, 2000), isNeeded };
+	async #renew({ reply = "" }, interval, isNeeded, progress) {
+		const headers = progress ? { ...CHECK_LEASE, "Thebes-Progress": progress } : CHECK_LEASE;
+		const options = { headers, timeout: Infinity, interval: Math.min(interval, 2000), isNeeded };
 		try {
 			const answer = await this.#connection.call(reply, "+WPI", { ...options, checksQueue: false });
-			return answer.headers?.code !== 409;
+			return !answer.status.startsWith("409");
 		} catch (error) {
 			if (!isNeeded()) return true;
 			this.#fail(error);
@@ -315,17 +353,23 @@ export class Worker {
 	}
 
 	/**
-	 * Sends heartbeats while they are needed. Returns early if the lease is lost.
-	 * @param {Msg} delivery @param {number} interval @param {Condition} changed @param {() => boolean} isNeeded
+	 * Sends heartbeats until the job is over or its lease is lost. Each has the progress, which a new leader lacks.
+	 * @param {Msg} delivery @param {number} interval @param {Condition} changed
+	 * @param {{ isOver?: true, progress?: string }} state
 	 */
-	async #keepLease(delivery, interval, changed, isNeeded) {
-		while (!(await changed.until(() => !isNeeded(), interval))) {
-			if (!(await this.#renew(delivery, interval, isNeeded))) return;
+	async #keepLease(delivery, interval, changed, state) {
+		const pause = Math.min(PROGRESS_MS, interval);
+		for (let sent = /** @type {string | undefined} */ (undefined); ; ) {
+			await changed.until(() => state.isOver, pause);
+			await changed.until(() => state.isOver || state.progress !== sent, interval - pause);
+			sent = state.progress;
+			if (state.isOver || !(await this.#renew(delivery, interval, () => !state.isOver, sent))) return;
 		}
 	}
 
 	/** @param {Job<Data>} job @param {Msg} delivery @param {{ result?: unknown, thrown?: [unknown] }} outcome */
-	#report({ ref, attempt }, delivery, { result, thrown }) {
+	async #report(job, delivery, { result, thrown }) {
+		const { ref, attempt } = job;
 		if (!thrown) return this.#complete(ref, delivery, result);
 		const [error] = thrown;
 		if (error instanceof Snooze) return this.#settle(delivery, `${RELEASE} ${durationText(error.delay)}`);
@@ -337,7 +381,28 @@ export class Worker {
 		} catch {
 			logger.error(line, reason);
 		}
-		return error instanceof Permanent ? this.#settle(delivery, `+TERM ${reason}`) : this.#nak(delivery, reason);
+		job.isLastAttempt ||= error instanceof Permanent;
+		await (error instanceof Permanent ? this.#settle(delivery, `+TERM ${reason}`) : this.#nak(delivery, reason));
+		await this.#notifyFailure(job, error);
+	}
+
+	/**
+	 * The verdict has been sent, so the hook can neither change nor delay it.
+	 * @param {Job<Data>} job @param {unknown} error
+	 */
+	async #notifyFailure(job, error) {
+		const [{ onFailure }, { logger, queue }] = [this.#options, this.#connection];
+		if (!onFailure) return;
+		const line = `queue ${queue}: onFailure of job ${job.ref} failed`;
+		let hasEnded = false;
+		const onEnd = () => {
+			hasEnded = true;
+			this.#changed.notify();
+		};
+		Promise.try(onFailure, job, error).catch((problem) => logger.error(line, problem)).then(onEnd, onEnd);
+		if (!(await this.#changed.until(() => hasEnded || this.#phase === "ended", HOOK_MS))) {
+			logger.error(`${line}: it ran for longer than ${HOOK_MS / 1000}s`);
+		}
 	}
 
 	/**
@@ -345,9 +410,9 @@ export class Worker {
 	 * @param {Msg} delivery @param {string} reason
 	 */
 	#nak(delivery, reason) {
-		const { attempt } = new Job(delivery, AbortSignal.abort);
-		const { backoff = [], max_deliver: limit = 0, metadata } = this.#config ?? {};
-		const needsDelay = !(limit > 0 && attempt >= limit) && !metadata?.["thebes.retry_delay"];
+		const { attempt } = metadataOf(delivery);
+		const { backoff = [], metadata } = this.#config ?? {};
+		const needsDelay = !this.#isLastAttempt(attempt) && !metadata?.["thebes.retry_delay"];
 		const delay = backoff[attempt - 1] ?? backoff.at(-1) ?? Math.min(2 ** (attempt - 1), RETRY_DELAY_MAX_S) * 1e9;
 		return this.#settle(delivery, `-NAK ${JSON.stringify(needsDelay ? { reason, delay } : { reason })}`);
 	}
@@ -388,12 +453,13 @@ export class Worker {
 			ignoredCount = !hasEnded() && (await this.#readGroup(interval)) ? ignoredCount + 1 : 0;
 		}
 		const { logger, queue } = this.#connection;
-		logger.warn(`queue ${queue}: the outcome of job ${new Job(delivery, AbortSignal.abort).ref} is not confirmed`);
+		logger.warn(`queue ${queue}: the outcome of job ${metadataOf(delivery).ref} is not confirmed`);
 	}
 }
 
-/** @param {unknown} result */
-function refuseGenerator(result) {
-	if (types.isGeneratorObject(result)) throw new TypeError(NO_GENERATOR);
-	return result;
+/** @param {Msg} delivery */
+function metadataOf({ reply = "" }) {
+	const tokens = reply.split(".");
+	const [stream, , attempt, sequence, , nanoseconds] = tokens.slice(tokens.length > 9 ? 4 : 2);
+	return { ref: jobRef(stream, sequence), attempt: Number(attempt), addedAt: new Date(Number(nanoseconds) / 1e6) };
 }

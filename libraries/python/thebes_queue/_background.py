@@ -2,14 +2,15 @@
 """The producers' connections run in one thread of each process, so any thread and any event loop can use them."""
 
 import asyncio
+import concurrent.futures
 import os
 import threading
 import weakref
 from collections import deque
-from collections.abc import Callable, Coroutine, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Coroutine, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Self, override
 
 from ._connection import Connection
 from ._options import client_options
@@ -20,7 +21,7 @@ TASKS_MAX = 1024  # for one Queue. A call in the backlog takes far less memory t
 @dataclass(slots=True)
 class _Call:
     use: Callable[[Connection], Coroutine[Any, Any, Any]]
-    outcome: asyncio.Future[Any]  # of the caller's loop
+    outcome: asyncio.Future[Any] | concurrent.futures.Future[Any]  # of the caller's loop, or of a blocked thread
     task: asyncio.Task[Any] | None = None
 
     def end(self, result: object, error: BaseException | None) -> None:
@@ -32,8 +33,11 @@ class _Call:
             else:
                 self.outcome.set_result(result)
 
-        with suppress(RuntimeError):  # the caller's loop is closed
-            self.outcome.get_loop().call_soon_threadsafe(deliver)
+        with suppress(RuntimeError, concurrent.futures.InvalidStateError):  # the caller has gone
+            if isinstance(self.outcome, asyncio.Future):
+                self.outcome.get_loop().call_soon_threadsafe(deliver)
+            else:
+                deliver()
 
     def cancel(self) -> None:
         if self.task:
@@ -78,6 +82,7 @@ class _Background:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._loop: asyncio.AbstractEventLoop | None = None
+        self.thread: threading.Thread | None = None
         self.channels: dict[object, _Channel] = {}
 
     @property
@@ -86,7 +91,8 @@ class _Background:
             with self._lock:
                 if not self._loop:
                     loop = asyncio.new_event_loop()
-                    threading.Thread(target=loop.run_forever, name="thebes_queue", daemon=True).start()
+                    self.thread = threading.Thread(target=loop.run_forever, name="thebes_queue", daemon=True)
+                    self.thread.start()
                     self._loop = loop
         return self._loop
 
@@ -107,27 +113,45 @@ class SharedConnection:
         self._key = object()
         weakref.finalize(self, _discard, self._key).atexit = False
 
-    def __reduce__(self) -> tuple[type[SharedConnection], tuple[str, dict[str, Any]]]:
+    def __reduce__(self) -> tuple[type[Self], tuple[str, dict[str, Any]]]:
         """A copy has a connection of its own. multiprocessing pickles arguments and results."""
-        return SharedConnection, self._arguments
+        return type(self), self._arguments
 
     async def run[T](self, use: Callable[[Connection], Coroutine[Any, Any, T]], *, may_wait: bool = True) -> T:
         """Runs the coroutine in the background thread. A call may wait only if it has the timeout of its Queue."""
-        loop, outcome = _backgrounds[-1].loop, asyncio.get_running_loop().create_future()
-        loop.call_soon_threadsafe(self._channel().start, call := _Call(use, outcome), may_wait)
-        try:
-            result: T = await outcome
-        except asyncio.CancelledError:
-            loop.call_soon_threadsafe(call.cancel)
-            raise
-        return result
+        outcome: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        with self._running(_Call(use, outcome), may_wait):
+            return await outcome
 
     async def close(self) -> None:
         await self.run(lambda _: self._channel().close(), may_wait=False)
 
+    @contextmanager
+    def _running(self, call: _Call, may_wait: bool) -> Iterator[None]:
+        """Cancels the call if its caller is cancelled or interrupted."""
+        loop = _backgrounds[-1].loop
+        loop.call_soon_threadsafe(self._channel().start, call, may_wait)
+        try:
+            yield
+        finally:
+            if call.outcome.cancel() or call.outcome.cancelled():
+                loop.call_soon_threadsafe(call.cancel)
+
     def _channel(self) -> _Channel:
         channels = _backgrounds[-1].channels
         return channels.get(self._key) or channels.setdefault(self._key, _Channel(Connection(*self._arguments)))
+
+
+class BlockingConnection(SharedConnection):
+    """Blocks the caller's thread, which needs no event loop."""
+
+    @override
+    async def run[T](self, use: Callable[[Connection], Coroutine[Any, Any, T]], *, may_wait: bool = True) -> T:
+        if threading.current_thread() is _backgrounds[-1].thread:
+            raise RuntimeError("a callback of a connection cannot use a SyncQueue: await a Queue there")
+        outcome: concurrent.futures.Future[T] = concurrent.futures.Future()
+        with self._running(_Call(use, outcome), may_wait):
+            return outcome.result()
 
 
 def _discard(key: object) -> None:

@@ -8,15 +8,15 @@ import logging
 import re
 import ssl
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple, TypedDict, Unpack
 
 import nats.errors
 from nats.aio.msg import Msg
 
-from ._link import CLIENT_OPTIONS, Link, NatsClient
+from ._link import CLIENT_OPTIONS, Link, Message, NatsClient, message_of, size_of
 from ._options import client_options, wants_tls
 from ._window import Window
 
@@ -48,10 +48,16 @@ class QueueError(Exception):
         return f"queue {self.queue}: {self.reason}"
 
 
-def status_of(answer: Msg) -> str:
-    """Returns the status line, such as "409 Lease Lost", or "" for an ordinary answer."""
-    headers = answer.headers or {}
-    return f"{headers.get('Status', '')} {headers.get('Description', '')}".strip()
+class Answer(NamedTuple):
+    status: str  # such as "409 Lease Lost", or "" for an ordinary answer
+    body: Any  # its JSON
+
+
+class CallOptions(TypedDict, total=False):
+    interval: float
+    checks_queue: bool
+    is_windowed: bool
+    is_needed: Callable[[], bool]
 
 
 @dataclass(eq=False)
@@ -72,16 +78,21 @@ class Session:
 
 @dataclass(eq=False, slots=True)
 class Request:
+    """One or more messages to one subject, which are sent together. Each gets an answer of its own."""
+
     session: Session
     subject: str
     token: str
     changed: asyncio.Event
+    unanswered: dict[int, Message]  # by their numbers
     link: Link | None = None  # that has carried the last copy
-    answers: list[Msg | QueueError] = field(default_factory=list)
+    answers: dict[int, Answer | QueueError] = field(default_factory=dict)
 
-    def answer(self, answer: Msg | QueueError) -> None:
-        self.answers.append(answer)
-        self.changed.set()
+    def answer(self, number: int, answer: Answer | QueueError) -> None:
+        if self.unanswered.pop(number, None):
+            self.answers[number] = answer
+            if not self.unanswered:
+                self.changed.set()
 
 
 async def wait_until(changed: asyncio.Event, is_done: Callable[[], object], timeout: float | None = None) -> bool:
@@ -162,7 +173,7 @@ class Connection:
     async def _keep_connected(self, session: Session) -> None:
         """nats-py reconnects by itself, but closes for good after errors such as an expired token."""
         while not session.failure:
-            client = NatsClient(lambda: self._end_link(session))
+            client = NatsClient(lambda message: self._on_message(session, message), lambda: self._end_link(session))
             try:
                 await self._run_client(session, client)
             except Exception as error:
@@ -185,25 +196,27 @@ class Connection:
             if callback := self._options.get("reconnected_cb"):
                 await callback()
 
-        async def on_message(message: Msg) -> None:
-            if message.reply and self._on_delivery:
-                self._on_delivery(message)
-            elif request := session.requests.get(message.subject.rpartition(".")[2]):
-                request.answer(message)
-
         if wants_tls(self._options) and not client.enforces_tls:
             raise RuntimeError("TLS needs nats-py 2.17 or later")
         ours: dict[str, Any] = {**CLIENT_OPTIONS, "error_cb": on_error, "reconnected_cb": on_reconnect}
         await client.connect(**self._options | ours)
         self._starting_until = time.monotonic() + STARTUP_S if self._last_error else 0
         session.inbox = session.inbox or client.new_inbox()
-        await client.subscribe(f"{session.inbox}.*", cb=on_message)
+        await client.subscribe(f"{session.inbox}.*")
         self._begin_link(session, client)
 
         while not client.is_closed and not session.failure:
             await asyncio.sleep(RETRY_S)
         if not session.failure:
             await on_error(client.last_error or nats.errors.ConnectionClosedError())
+
+    def _on_message(self, session: Session, message: Msg) -> None:
+        if message.reply and self._on_delivery:
+            self._on_delivery(message)
+            return
+        token, _, number = message.subject.rpartition(".")[2].partition("-")
+        if (request := session.requests.get(token)) and number.isdecimal() and len(number) < 10:
+            request.answer(int(number), self._read(message))
 
     def _on_error(self, session: Session, error: Exception) -> None:
         if session.failure:
@@ -213,8 +226,9 @@ class Connection:
 
         if denied := re.search(r'violation for publish to "(.*?)"', text):
             for request in session.requests.values():
-                if request.subject.lower() == denied[1] and not request.answers:
-                    request.answer(self.error("denied", text))
+                if request.subject.lower() == denied[1]:
+                    for number in list(request.unanswered):
+                        request.answer(number, self.error("denied", text))
         elif "violation for subscription" in text:
             self._fail(session, self.error("denied", text))
         elif (is_login or isinstance(error, SETUP_ERRORS)) and not session.inbox:
@@ -225,16 +239,16 @@ class Connection:
     # ---- requests ----
 
     @contextmanager
-    def expect(self, subject: str, changed: asyncio.Event | None = None) -> Iterator[Request]:
+    def expect(self, subject: str, messages: Sequence[Message],
+               changed: asyncio.Event | None = None) -> Iterator[Request]:
         """Yields a request for send(), which collects its answers."""
-        session = self._open()
-        request = Request(session, subject, str(next(self._tokens)), changed or asyncio.Event())
+        session, token = self._open(), str(next(self._tokens))
         try:
-            yield request
+            yield Request(session, subject, token, changed or asyncio.Event(), dict(enumerate(messages)))
         finally:
-            session.requests.pop(request.token, None)
+            session.requests.pop(token, None)
 
-    async def send(self, request: Request, data: bytes, headers: dict[str, str] | None = None) -> bool:
+    async def send(self, request: Request) -> bool:
         """Returns False while disconnected. nats-py would buffer the requests of an outage, and send them all later."""
         session = request.session
         session.requests[request.token] = request
@@ -246,16 +260,15 @@ class Connection:
             self._end_link(session)
             return False
 
-        # nats-py does not count the headers, so the server would close the connection.
-        header_bytes = 12 + sum(len(f"{name}: {value}\r\n".encode()) for name, value in (headers or {}).items())
-        if len(data) + header_bytes > link.client.max_payload:
-            raise self.error("refused", f"the job exceeds max_payload, which is {link.client.max_payload} bytes")
+        limit = link.client.max_payload  # the server would close the connection
+        for number in [number for number, message in request.unanswered.items() if size_of(message) > limit]:
+            request.answer(number, self.error("refused", f"the job exceeds max_payload, which is {limit} bytes"))
         request.link = link
-        await link.publish(request.subject, data, f"{session.inbox}.{request.token}", headers)
+        await link.publish(request.subject, f"{session.inbox}.{request.token}-", request.unanswered)
         return True
 
     async def receive(self, request: Request, patience: float, is_served: Callable[[], bool] = lambda: False) -> None:
-        """Waits for an answer, or until the copy that was just sent is lost.
+        """Waits for the answers, or until the copy that was just sent is lost.
 
         It is lost with its link. Otherwise one round trip shows that the server has read it, the server then gets most
         of `patience`, and a second round trip shows that no answer is on its way."""
@@ -264,7 +277,7 @@ class Connection:
             return
 
         def is_over() -> bool:
-            return bool(request.answers) or link.is_lost or is_served()
+            return not request.unanswered or link.is_lost or is_served()
 
         for share in (1 / 3, 2 / 3):
             if await wait_until(changed, is_over, share * patience):
@@ -274,62 +287,88 @@ class Connection:
             await wait_until(changed, lambda: is_over() or round_trip.done())
 
     async def call(self, subject: str, data: bytes = b"", headers: dict[str, str] | None = None, *,
-                   timeout: float | None, interval: float = 2, checks_queue: bool = True, is_windowed: bool = False,
-                   is_needed: Callable[[], bool] = lambda: True) -> Msg:
-        """Repeats a request until it is answered. `timeout` ends the call at once, and `is_needed` between copies."""
-        size, error = len(data) + sum(map(len, (headers or {}).values())), None
-        with self.expect(subject) as request, suppress(TimeoutError):
-            session = request.session
-            async with asyncio.timeout(timeout):
-                while is_needed() and (timeout is None or timeout > 0):
-                    async with self._window.slot(size) if is_windowed else nullcontext():
-                        answer = await self._exchange(request, data, headers, interval, is_needed)
-                    if not answer:
-                        break
-                    if isinstance(answer, Msg):
-                        return answer
+                   timeout: float | None, **options: Unpack[CallOptions]) -> Answer:
+        [outcome] = await self.call_many(subject, [message_of(data, headers)], timeout=timeout, **options)
+        if isinstance(outcome, QueueError):
+            raise outcome
+        return outcome
 
-                    error = answer
-                    if checks_queue and error.code not in REFUSALS and session.link:
-                        if absence := await self._find_absence():
+    async def call_many(self, subject: str, messages: Sequence[Message], *, timeout: float | None, interval: float = 2,
+                        checks_queue: bool = True, is_windowed: bool = False,
+                        is_needed: Callable[[], bool] = lambda: True) -> list[Answer | QueueError]:
+        """Repeats each message until it is answered. `timeout` ends the call at once, `is_needed` between copies."""
+        size, error = sum(map(size_of, messages)), None
+        outcomes: dict[int, Answer | QueueError] = {}
+        with self.expect(subject, messages) as request:
+            try:
+                async with asyncio.timeout(timeout):
+                    while is_needed() and (timeout is None or timeout > 0):
+                        async with self._window.slot(size) if is_windowed else nullcontext():
+                            if not await self._exchange(request, interval, is_needed):
+                                break
+                        if not (error := self._take_answers(request, messages, outcomes)):
+                            break
+
+                        if checks_queue and request.session.link and (absence := await self._find_absence()):
                             error = self.error("not_found", absence)
-                    if self.is_final(error):
-                        raise error
-                    interval = min(2 * interval, 8) if checks_queue else interval  # a lease cannot wait
-                    await wait_until(request.changed, lambda: session.failure, RETRY_S)
+                        if self.is_final(error):
+                            raise error
+                        interval = min(2 * interval, 8) if checks_queue else interval  # a lease cannot wait
+                        await wait_until(request.changed, lambda: request.session.failure, RETRY_S)
+            except TimeoutError:
+                error = self._why_unanswered(request, error)
+            except QueueError as failure:
+                error = failure
+            else:
+                error = self._why_unanswered(request, error)
 
-        if not request.session.link:
-            raise self.error("unavailable", f"not connected ({self._last_error or 'no answer'})")
-        if not request.link:
-            raise self.error("unavailable", "not sent, because earlier calls used up the timeout")
-        raise error or self.error("unavailable", "no answer")
+        self._take_answers(request, messages, outcomes)  # of an exchange that was cut short
+        return [outcomes.get(number, error) for number in range(len(messages))]
 
-    async def _exchange(self, request: Request, data: bytes, headers: dict[str, str] | None, patience: float,
-                        is_needed: Callable[[], bool]) -> Msg | QueueError | None:
+    async def _exchange(self, request: Request, patience: float, is_needed: Callable[[], bool]) -> bool:
         """Sends one copy once there is a link, unless an earlier copy has been answered meanwhile."""
         session = request.session
-        while not request.answers and not await self.send(request, data, headers):
+        while request.unanswered and not await self.send(request):
             await wait_until(request.changed, lambda: session.link or session.failure, patience)
             if not is_needed():
-                return None
+                return False
         await self.receive(request, patience)
+        return True
 
-        answer = request.answers.pop(0) if request.answers else self.error("unavailable", "no answer")
-        return answer if isinstance(answer, QueueError) else self._error_in(answer) or answer
+    def _take_answers(self, request: Request, messages: Sequence[Message],
+                      outcomes: dict[int, Answer | QueueError]) -> QueueError | None:
+        """Moves successes and refusals to `outcomes`. Returns why the other messages have failed, if there are any."""
+        error = self.error("unavailable", "no answer") if request.unanswered else None
+        for number, outcome in request.answers.items():
+            if isinstance(outcome, QueueError) and outcome.code not in REFUSALS:
+                error, request.unanswered[number] = outcome, messages[number]
+            else:
+                outcomes[number] = outcome
+        request.answers, request.unanswered = {}, dict(sorted(request.unanswered.items()))
+        return error
 
-    def _error_in(self, answer: Msg) -> QueueError | None:
-        if status_of(answer).startswith("503"):
+    def _read(self, answer: Msg) -> Answer | QueueError:
+        headers = answer.headers
+        status = f"{headers.get('Status', '')} {headers.get('Description', '')}".strip() if headers else ""
+        if status.startswith("503"):
             return self.error("unavailable", "no leader answers")
         try:
-            body = json.loads(answer.data or "{}")
+            body = json.loads(answer.data.decode() or "{}")
             if body.get("outcome") == "unavailable":
                 return self.error("unavailable", "a partition has no leader")
             if not (error := body.get("error")):
-                return None
+                return Answer(status, body)
             code = ERROR_CODES.get(error.get("err_code")) or ERROR_CODES.get(error["code"], "refused")
             return self.error(code, error["description"])
-        except (ValueError, AttributeError, KeyError):
+        except (ValueError, AttributeError, KeyError, TypeError, RecursionError):
             return self.error("refused", "the answer is not from a queue")
+
+    def _why_unanswered(self, request: Request, last_error: QueueError | None) -> QueueError:
+        if not request.session.link:
+            return self.error("unavailable", f"not connected ({self._last_error or 'no answer'})")
+        if not request.link:
+            return self.error("unavailable", "not sent, because earlier calls used up the timeout")
+        return last_error or self.error("unavailable", "no answer")
 
     # ---- the queue's stream ----
 
@@ -343,7 +382,7 @@ class Connection:
                                          checks_queue=False)
             except QueueError as error:
                 return error
-            return dict(json.loads(answer.data or "{}").get("config", {}))
+            return dict(answer.body.get("config", {}))
 
         session = self._open()
         if not (task := session.stream_reads.get(suffix)) or task.done():

@@ -4,7 +4,7 @@
 import asyncio
 import os
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, override
 
@@ -15,18 +15,32 @@ from nats.aio.msg import Msg
 TICK_S = 0.1
 BYTES_PER_S_MIN = 50_000  # a slower upload of one large job looks like a dead link
 
-# Link sends the pings. publish() must never wait, because nats-py swallows a cancellation there.
+# Link sends the pings. write() must never wait, because nats-py swallows a cancellation there.
 CLIENT_OPTIONS = {"ping_interval": 1e9, "pending_size": 0, "flusher_queue_size": 0}
 
+Message = tuple[bytes, bytes]  # the encoded headers, and the payload
+
 _clients: weakref.WeakSet[NatsClient] = weakref.WeakSet()
+
+
+def message_of(payload: bytes, headers: Mapping[str, str] | None = None) -> Message:
+    """The caller has checked the names, and that no value has a line break."""
+    if not headers:
+        return b"", payload
+    lines = "".join([f"{name}: {value.strip()}\r\n" for name, value in headers.items()])
+    return f"NATS/1.0\r\n{lines}\r\n".encode(), payload
+
+
+def size_of(message: Message) -> int:
+    return len(message[0]) + len(message[1])
 
 
 class NatsClient(Client):
     """Drops a lost socket at once. nats-py would first flush it, which takes 15 minutes if the host has vanished."""
 
-    def __init__(self, on_lost: Callable[[], None]) -> None:
+    def __init__(self, on_message: Callable[[Msg], None], on_lost: Callable[[], None]) -> None:
         super().__init__()
-        self._on_lost = on_lost
+        self._on_message, self._on_lost = on_message, on_lost
         _clients.add(self)
 
     @property
@@ -47,9 +61,12 @@ class NatsClient(Client):
     async def ping(self) -> asyncio.Future[Any]:
         """Returns the future of the PONG. The PING of flush() would overtake buffered messages."""
         self._pongs.append(pong := asyncio.get_running_loop().create_future())
-        await self._send_command(PING_PROTO)
-        await self._flush_pending()
+        await self.write(PING_PROTO)
         return pong
+
+    async def write(self, commands: bytes) -> None:
+        await self._send_command(commands)
+        await self._flush_pending()
 
     async def give_up_socket(self) -> None:
         await self._error_cb(nats.errors.StaleConnectionError())
@@ -72,20 +89,15 @@ class NatsClient(Client):
         self._drop_socket()
         await super()._close(status, do_cbs)
 
-    # An exception in one of these two would end the loop that reads the socket.
-
     @override
-    async def _process_headers(self, headers: bytes) -> dict[str, str] | None:
+    async def _process_msg(self, sid: int, subject: bytes, reply: bytes, data: bytes, headers: bytes) -> None:
+        """Bypasses the queue of the one subscription. An exception would end the loop that reads the socket."""
+        self.stats["in_msgs"] += 1
         try:
-            return await super()._process_headers(headers)
+            fields = await self._process_headers(headers) if headers else None
         except (ValueError, IndexError):
-            return self._parse_header_lines(headers.partition(b"\r\n")[2])
-
-    @override
-    def _build_message(self, sid: int, subject: bytes, reply: bytes, data: bytes,
-                       headers: dict[str, str] | None) -> Msg:
-        message: Msg = super()._build_message(sid, subject.decode(errors="replace").encode(), reply, data, headers)
-        return message
+            fields = self._parse_header_lines(headers.partition(b"\r\n")[2])
+        self._on_message(Msg(self, subject.decode(errors="replace"), reply.decode(errors="replace"), data, fields))
 
 
 class Link:
@@ -99,10 +111,16 @@ class Link:
         self._next_round_trip: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._watcher = asyncio.create_task(self._watch())
 
-    async def publish(self, subject: str, data: bytes, reply: str, headers: dict[str, str] | None) -> None:
-        self._largest_bytes = max(self._largest_bytes, len(data))
-        with suppress(nats.errors.ConnectionClosedError, OSError):
-            await self.client.publish(subject, data, reply, headers)
+    async def publish(self, subject: str, inbox: str, messages: Mapping[int, Message]) -> None:
+        """The reply subject of a message is the inbox and its number. One write is much faster than one for each."""
+        subjects, parts = f"{subject} {inbox}".encode(), []
+        for number, (headers, payload) in messages.items():
+            size = len(headers) + len(payload)
+            self._largest_bytes = max(self._largest_bytes, size)
+            parts.append(b"HPUB %b%d %d %d\r\n%b%b\r\n" % (subjects, number, len(headers), size, headers, payload)
+                         if headers else b"PUB %b%d %d\r\n%b\r\n" % (subjects, number, size, payload))
+        with suppress(OSError):
+            await self.client.write(b"".join(parts))
 
     def round_trip(self) -> asyncio.Future[None]:
         """The future is done when the server has read all that was sent, and all its earlier output has arrived."""

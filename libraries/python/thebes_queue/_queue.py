@@ -1,27 +1,32 @@
 # SPDX-License-Identifier: Apache-2.0
 """The producer's side of a queue."""
 
+import asyncio
 import json
 import math
-import re
 import time
 import uuid
 from collections import Counter
-from collections.abc import Awaitable, Mapping
+from collections.abc import Awaitable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Literal, Self
+from typing import Any, Literal, NamedTuple, Self, Unpack
 
 from ._background import SharedConnection
-from ._connection import Connection, QueueError
-from ._job import duration_text
+from ._connection import REFUSALS, Answer, Connection, QueueError, log
+from ._encoding import AddOptions, Duration, JobId, NewJob, encode_job, id_text, seconds_of
+from ._job import job_ref
+from ._link import Message, message_of, size_of
+from ._window import BYTES_MAX
 
 POLL_S = 5  # short, because a poll is lost if the leader fails
 PATIENCE_S = 8  # for requests about jobs; the server gets two thirds of it, which must exceed a poll
 RESULT_TIMEOUT_MIN_S = 1  # for the first answer
 PRIORITIES_CHECK_S = 60
-HEADER_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
+BATCHES_MAX = 4  # of one add_many() in flight, so that the server syncs one while the next is on its way
+BATCH_BYTES_MAX = BYTES_MAX // BATCHES_MAX
+BATCH_JOBS_MAX = 1000
 
-JobId = str | int | uuid.UUID
+CancelOutcome = Literal["cancelled", "already_delivered", "unknown"]
 
 
 @dataclass(frozen=True)
@@ -33,18 +38,31 @@ class JobStatus:
     last_error: str | None
     result: Any
     is_result_dropped: bool
+    name: str | None = None
+    progress: Any = None  # of a running job
 
 
-@dataclass(frozen=True)
-class AddedJob:
+@dataclass(frozen=True, slots=True)
+class JobHandle:
     id: str | None
     ref: str
-    is_duplicate: bool  # the queue already had a job with the given Nats-Msg-Id
+    is_duplicate: bool  # nothing was stored, because of if_exists="keep" or the caller's Nats-Msg-Id
+
+
+@dataclass(frozen=True, slots=True)
+class AddedJob(JobHandle):
     _queue: Queue = field(repr=False, compare=False)
 
-    async def result(self, timeout: float | None = None) -> Any:
+    async def result(self, timeout: Duration | None = None) -> Any:
         """Waits until the job is completed, and returns what its handler has returned."""
         return await self._queue.result(self, timeout)
+
+
+class _Outgoing(NamedTuple):
+    message: Message
+    id: str | None
+    is_id_random: bool
+    has_own_message_id: bool
 
 
 class Queue:
@@ -52,54 +70,48 @@ class Queue:
 
     Threads, event loops and forked processes can share one Queue."""
 
-    def __init__(self, name: str, *, timeout: float = 30, **options: Any) -> None:
-        self._shared, self._timeout = SharedConnection(name, options), timeout
+    _connection_type = SharedConnection
+
+    def __init__(self, name: str, *, timeout: Duration = 30, **options: Any) -> None:
+        self._shared, self._timeout = self._connection_type(name, options), seconds_of(timeout)
         self._priorities_checked_until = 0.0
 
-    async def add(self, data: object, *, id: JobId | None = None, key: str | None = None, delay: float = 0,
-                  priority: int | None = None, wants_result: bool = False,
-                  headers: Mapping[str, str] | None = None) -> AddedJob:
+    async def add(self, data: object, **options: Unpack[AddOptions]) -> AddedJob:
         """Returns when the job is stored. Bytes and text are stored as they are, and other data as JSON."""
-        if not isinstance(data, (bytes, bytearray, memoryview)):
-            data = (data if isinstance(data, str) else json.dumps(data, allow_nan=False)).encode()
-        ours = {"Thebes-Job-Id": None if id is None else _id_text(id), "Thebes-Key": key,
-                "Thebes-Priority": priority, "Thebes-Delay": duration_text(delay) if delay else None}
-        given = {**(headers or {})} | {name: str(value) for name, value in ours.items() if value is not None}
-        token = uuid.uuid4().hex
-        sent = {"Nats-Msg-Id": token, **({"Thebes-Job-Id": token} if delay or wants_result else {}), **given}
-        job_id = sent.get("Thebes-Job-Id")
-        if job_id is not None and (not job_id or job_id != job_id.strip()):
-            raise ValueError("an id must not be empty, or begin or end with a space")
-        if any("\n" in value or "\r" in value for value in sent.values()):
-            raise ValueError("no id, key or header may have a line break")
-        if not all(map(HEADER_NAME.fullmatch, sent)):
-            raise ValueError("a header's name must be ASCII, without spaces or separators")
-
-        payload, deadline = bytes(data), self._deadline()
-        stored = await self._shared.run(lambda connection: self._store(connection, payload, sent, deadline))
-        ref = f"{stored['stream'].partition('$')[2] or 1}:{stored['seq']}"
-        is_duplicate = "Nats-Msg-Id" in given and stored.get("duplicate", False)
-        return AddedJob(given.get("Thebes-Job-Id") if is_duplicate else job_id, ref, is_duplicate, self)
-
-    async def get(self, job: AddedJob | JobId) -> JobStatus | None:
-        """Returns the status of a job, given by the result of add() or by its id. None: the queue has no such job."""
-        name, deadline = _name_of(job), self._deadline()
-        return _status_in(await self._shared.run(lambda connection: _ask(connection, "JOB_GET", name, deadline)))
-
-    async def result(self, job: AddedJob | JobId, timeout: float | None = None) -> Any:
-        """Waits until the job is completed, also through outages, and returns what its handler has returned."""
-        name, began, seconds = _name_of(job), time.monotonic(), math.inf if timeout is None else timeout
-        if not seconds >= 0:
-            raise ValueError("a timeout is a number from 0")
-        return await self._shared.run(lambda connection: _await_result(connection, name, began, seconds),
-                                      may_wait=False)
-
-    async def cancel(self, job: AddedJob | JobId) -> Literal["cancelled", "already_delivered", "unknown"]:
-        """Removes a job. A handler that runs it is cancelled."""
-        outcome: Literal["cancelled", "already_delivered", "unknown"] = (await self._control("CANCEL", job))["outcome"]
+        [outcome] = await self._add([{"data": data, **options}])
+        if isinstance(outcome, QueueError):
+            raise outcome
         return outcome
 
-    async def retry(self, job: AddedJob | JobId) -> bool:
+    async def add_many(self, jobs: Iterable[NewJob]) -> list[AddedJob | QueueError]:
+        """Takes the arguments of add() for each job, and returns what add() would return or raise for it.
+
+        An invalid argument raises an exception before any job is sent."""
+        outcomes = await self._add(jobs)
+        if errors := [outcome for outcome in outcomes if isinstance(outcome, QueueError)]:
+            log.warning("%s (%d of %d jobs have an error)", errors[0], len(errors), len(outcomes))
+        return outcomes
+
+    async def get(self, job: JobHandle | JobId) -> JobStatus | None:
+        """Returns the status of a job, given by the result of add() or by its id. None: the queue has no such job."""
+        selector, deadline = selector_of(job), self._deadline()
+        return _status_in(await self._shared.run(lambda connection: _ask(connection, "JOB_GET", selector, deadline)))
+
+    async def result(self, job: JobHandle | JobId, timeout: Duration | None = None) -> Any:
+        """Waits until the job is completed, also through outages, and returns what its handler has returned."""
+        selector, began = selector_of(job), time.monotonic()
+        seconds = math.inf if timeout is None else seconds_of(timeout)
+        if not seconds >= 0:
+            raise ValueError("a timeout is a number from 0")
+        return await self._shared.run(lambda connection: _await_result(connection, selector, began, seconds),
+                                      may_wait=False)
+
+    async def cancel(self, job: JobHandle | JobId) -> CancelOutcome:
+        """Removes a job. A handler that runs it is cancelled."""
+        outcome: CancelOutcome = (await self._control("CANCEL", job))["outcome"]
+        return outcome
+
+    async def retry(self, job: JobHandle | JobId) -> bool:
         """Runs a delayed, retrying or dead job now. Returns False if there is no such job."""
         return bool((await self._control("JOB_RETRY", job))["retried"])
 
@@ -125,38 +137,92 @@ class Queue:
     def _deadline(self) -> float:
         return time.monotonic() + self._timeout
 
-    async def _control(self, verb: str, job: AddedJob | JobId) -> Any:
-        name, deadline = _name_of(job), self._deadline()
-        return await self._shared.run(lambda connection: _control(connection, verb, name, deadline))
+    async def _control(self, verb: str, job: JobHandle | JobId) -> Any:
+        selector, deadline = selector_of(job), self._deadline()
+        return await self._shared.run(lambda connection: _control(connection, verb, selector, deadline))
+
+    async def _add(self, jobs: Iterable[NewJob]) -> list[AddedJob | QueueError]:
+        token, outgoing, prioritized = uuid.uuid4().hex, [], set()
+        for number, job in enumerate(jobs):
+            if not isinstance(job, Mapping):
+                raise TypeError(f'a job is a mapping such as {{"data": ..., "id": ...}}, not {type(job).__name__}')
+            payload, headers = encode_job(**job)
+            given = job.get("headers") or ()
+            if "Thebes-Priority" in headers or (given and "thebes-priority" in map(str.lower, given)):
+                prioritized.add(number)
+
+            headers.setdefault("Nats-Msg-Id", f"{token}{number:x}")
+            is_id_random = job.get("id") is None and "Thebes-Job-Id" not in given
+            outgoing.append(_Outgoing(message_of(payload, headers), headers.get("Thebes-Job-Id"), is_id_random,
+                                      "Nats-Msg-Id" in given))
+        if not outgoing:
+            return []
+        deadline = self._deadline()
+        return await self._shared.run(lambda connection: self._store(connection, outgoing, prioritized, deadline))
 
     # ---- in the background thread, like all coroutines that take a Connection ----
 
-    async def _store(self, connection: Connection, payload: bytes, headers: dict[str, str], deadline: float) -> Any:
-        if any(name.lower() == "thebes-priority" for name in headers):
-            await self._check_priorities(connection, deadline)
+    async def _store(self, connection: Connection, jobs: list[_Outgoing], prioritized: set[int],
+                     deadline: float) -> list[AddedJob | QueueError]:
+        outcomes: dict[int, AddedJob | QueueError] = {}
+        failure: QueueError | None = None  # that all further batches would have
+        if prioritized and (error := await self._check_priorities(connection, deadline)):
+            outcomes = dict.fromkeys(prioritized, error)
+            failure = error if connection.is_closed else None
+        batches = _batches_of(jobs, [number for number in range(len(jobs)) if number not in outcomes])
 
-        answer = await connection.call(connection.queue, payload, headers, timeout=deadline - time.monotonic(),
-                                       is_windowed=True)
-        stored = json.loads(answer.data or "{}")
-        if "seq" not in stored:
-            raise connection.error("refused", "the answer is not from a queue")
-        return stored
+        async def send_batches() -> None:
+            nonlocal failure
+            while not failure and (batch := next(batches, None)):
+                answers = await connection.call_many(connection.queue, [jobs[number].message for number in batch],
+                                                     timeout=deadline - time.monotonic(), is_windowed=True)
+                for number, answer in zip(batch, answers):
+                    outcomes[number] = self._outcome_of(connection, jobs[number], answer)
+                    if isinstance(answer, QueueError) and (answer.code not in REFUSALS or connection.is_closed):
+                        failure = answer
 
-    async def _check_priorities(self, connection: Connection, deadline: float) -> None:
+        await (asyncio.gather(*(send_batches() for _ in range(BATCHES_MAX))) if len(jobs) > 1 else send_batches())
+        return [outcomes.get(number, failure) if failure else outcomes[number] for number in range(len(jobs))]
+
+    def _outcome_of(self, connection: Connection, job: _Outgoing, answer: Answer | QueueError) -> AddedJob | QueueError:
+        if isinstance(answer, QueueError):
+            return answer
+        if "seq" not in (stored := answer.body) or "stream" not in stored:
+            return connection.error("refused", "the answer is not from a queue")
+        is_duplicate = stored.get("outcome") == "kept" or (job.has_own_message_id and stored.get("duplicate", False))
+        job_id = None if is_duplicate and job.is_id_random else job.id
+        return AddedJob(job_id, job_ref(stored["stream"], stored["seq"]), is_duplicate, self)
+
+    async def _check_priorities(self, connection: Connection, deadline: float) -> QueueError | None:
         """The server would ignore the priority. If the settings cannot be read, `thebes doctor` reports the job."""
         if time.monotonic() < self._priorities_checked_until:
-            return
+            return None
         config = await connection.read_stream(deadline - time.monotonic())
         if isinstance(config, QueueError):
             if connection.is_closed:
-                raise connection.error(config.code, config.reason)
+                return config
             if config.code != "denied":
-                return
+                return None
         elif (metadata := config.get("metadata", {})).get("thebes.priorities") != "on":
             is_queue = config.get("retention") == "interest" and metadata.get("thebes.needs_group") == "on"
             remedy = f"thebes {'queue' if is_queue else 'station'} set {connection.queue} --priorities"
-            raise connection.error("refused", f"it has no priorities: run `{remedy}` first")
+            return connection.error("refused", f"it has no priorities: run `{remedy}` first")
         self._priorities_checked_until = time.monotonic() + PRIORITIES_CHECK_S
+        return None
+
+
+def _batches_of(jobs: list[_Outgoing], numbers: list[int]) -> Iterator[list[int]]:
+    batch: list[int] = []
+    batch_bytes = 0
+    for number in numbers:
+        size = size_of(jobs[number].message)
+        if batch and (batch_bytes + size > BATCH_BYTES_MAX or len(batch) == BATCH_JOBS_MAX):
+            yield batch
+            batch, batch_bytes = [], 0
+        batch.append(number)
+        batch_bytes += size
+    if batch:
+        yield batch
 
 
 async def _ask(connection: Connection, verb: str, fields: Mapping[str, object], deadline: float) -> Any:
@@ -165,30 +231,32 @@ async def _ask(connection: Connection, verb: str, fields: Mapping[str, object], 
     timeout = None if deadline == math.inf else deadline - time.monotonic()
     answer = await connection.call(f"$JS.API.THEBES.STATION.{verb}", body, timeout=timeout, interval=PATIENCE_S,
                                    is_windowed="wait" not in fields)
-    return json.loads(answer.data)
+    return answer.body
 
 
-async def _control(connection: Connection, verb: str, name: dict[str, str], deadline: float) -> Any:
+async def _control(connection: Connection, verb: str, selector: dict[str, str], deadline: float) -> Any:
     """Names an added job by its sequence, since its id may be reused. A delayed job gets a new one when due."""
     def ask(ref: str) -> Awaitable[Any]:
         return _ask(connection, verb, {"job": ref} if verb == "CANCEL" else {"jobs": [ref]}, deadline)
 
-    if not (ref := name.get("seq") or name.get("job")):
-        return await _ask(connection, verb, name, deadline)
+    if not (ref := selector.get("seq") or selector.get("job")):
+        return await _ask(connection, verb, selector, deadline)
     answer = await ask(ref)
     is_missed = answer.get("outcome") == "unknown" or answer.get("retried") == 0
-    status = _status_in(await _ask(connection, "JOB_GET", name, deadline)) if is_missed and "job_id" in name else None
+    if not is_missed or "job_id" not in selector:
+        return answer
+    status = _status_in(await _ask(connection, "JOB_GET", selector, deadline))
     return await ask(status.ref) if status and status.ref != ref else answer
 
 
-async def _await_result(connection: Connection, name: dict[str, str], began: float, timeout: float) -> Any:
+async def _await_result(connection: Connection, selector: dict[str, str], began: float, timeout: float) -> Any:
     """The first poll ends halfway at the latest, so that the job's state is known when the timeout expires."""
-    error, label, status = connection.error, f"job {name.get('job_id') or name['job']}", None
+    error, label, status = connection.error, f"job {selector.get('job_id') or selector['job']}", None
     deadline = began + max(timeout, RESULT_TIMEOUT_MIN_S)
     while (left := began + timeout - time.monotonic()) > 0 or not status:
         wait = min(max(left if status else left / 2, 0), POLL_S)
         try:
-            answer = await _ask(connection, "JOB_GET", {**name, "wait": int(wait * 1e9)}, deadline)
+            answer = await _ask(connection, "JOB_GET", {**selector, "wait": int(wait * 1e9)}, deadline)
         except QueueError as failure:
             if failure.code == "unavailable" and status and connection.is_connected:
                 break
@@ -211,16 +279,10 @@ async def _await_result(connection: Connection, name: dict[str, str], began: flo
     raise error("timeout", f"{label} is still {status.state}")
 
 
-def _id_text(id: JobId) -> str:
-    if not isinstance(id, JobId):
-        raise TypeError(f"an id is a string, an integer or a UUID, not {type(id).__name__}")
-    return str(id)
-
-
-def _name_of(job: AddedJob | JobId) -> dict[str, str]:
+def selector_of(job: JobHandle | JobId) -> dict[str, str]:
     """The sequence tells a job from a later one with the same id."""
     if isinstance(job, JobId) or not hasattr(job, "ref"):
-        return {"job_id": _id_text(job)}  # type: ignore[arg-type]
+        return {"job_id": id_text(job)}  # type: ignore[arg-type]
     return {"job_id": job.id, "seq": job.ref} if job.id else {"job": job.ref}
 
 
@@ -230,4 +292,4 @@ def _status_in(answer: Any) -> JobStatus | None:
     job = answer["jobs"][0]
     result = json.loads(job["result_text"]) if "result_text" in job else job.get("result")
     return JobStatus(job.get("job_id"), job["ref"], job["state"], job.get("deliveries", 0), job.get("last_error"),
-                     result, job.get("result_dropped", False))
+                     result, job.get("result_dropped", False), job.get("job_name"), job.get("progress"))

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // An application of the JavaScript library, with the usage of application.py. So its input has seconds and snake case.
+import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Permanent, Queue, Snooze, Worker } from "thebes-queue";
@@ -30,9 +31,18 @@ async function gather(queue, count, task, { padding = 0 }) {
 	return counts;
 }
 
-async function handle(job) {
+export default async function handle(job) {
 	const { name, seconds = 0, snooze, permanent, failures = 0, error, is_deaf, ...task } = job.json();
-	report("start", { name, attempt: job.attempt, id: job.id ?? null, key: job.key ?? null, ref: job.ref });
+	report("start", {
+		name, attempt: job.attempt, id: job.id ?? null, key: job.key ?? null, ref: job.ref, pid: process.pid,
+		job_name: job.name ?? null, is_last_attempt: job.isLastAttempt, added_at: job.addedAt / 1000,
+	});
+	for (const value of task.progress ?? []) job.progress(value);
+	if (task.hangs || task.crashes) {
+		report("spawned", { pid: spawn("sleep", ["600"]).pid });
+		if (task.crashes) process.kill(process.pid, "SIGKILL");
+		Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0); // blocks the event loop
+	}
 	if (snooze !== undefined && !snoozed.has(name)) {
 		snoozed.add(name);
 		throw new Snooze(milliseconds(snooze));
@@ -51,6 +61,28 @@ async function handle(job) {
 	return task.is_no_json ? 1n : task.repeats ? "é".repeat(task.repeats) : task.returns;
 }
 
+function onFailure(job, error) {
+	const fields = { is_last_attempt: job.isLastAttempt, is_permanent: error instanceof Permanent };
+	report("failure", { name: job.json().name, error: error.message, ...fields });
+	throw new Error("the hook is broken");
+}
+
+function optionsOf({ delay, at, wants_result: wantsResult, if_exists: ifExists, ...rest }) {
+	return { ...rest, wantsResult, ifExists, delay: milliseconds(delay), at: at && new Date(milliseconds(at)) };
+}
+
+function describe(value) {
+	if (Array.isArray(value)) return value.map(describe);
+	if (value instanceof Error) return { error: value.code ?? "invalid", message: value.message };
+	if (!value?.ref) return value ?? null;
+
+	const { id = null, ref, isDuplicate, state, attempts, lastError: last_error = null, result = null } = value;
+	const { name = null, progress = null, isResultDropped: is_result_dropped } = value;
+	if (state) return { id, ref, state, attempts, last_error, result, is_result_dropped, name, progress };
+	added.set(ref, value);
+	return { id, ref, is_duplicate: isDuplicate };
+}
+
 async function call(queue, method, [first, second], options) {
 	if (method === "gather") return gather(queue, first, second, options);
 	if (method !== "add" && first?.ref) first = added.get(first.ref);
@@ -59,30 +91,27 @@ async function call(queue, method, [first, second], options) {
 			const timeout = milliseconds(options.timeout);
 			return (await (first.ref ? first.result(timeout) : queue.result(first, timeout))) ?? null;
 		}
-		const { delay, wants_result: wantsResult, ...rest } = options;
-		const value = await queue[method](first, { ...rest, wantsResult, delay: milliseconds(delay) });
-		if (!value?.ref) return value ?? null;
-
-		const { id = null, ref, isDuplicate, state, attempts, lastError: last_error = null, result = null } = value;
-		if (state) return { id, ref, state, attempts, last_error, result, is_result_dropped: value.isResultDropped };
-		added.set(ref, value);
-		return { id, ref, is_duplicate: isDuplicate };
+		if (method === "add_many") return describe(await queue.addMany(first.map(optionsOf)));
+		return describe(await queue[method](first, optionsOf(options)));
 	} catch (error) {
-		return { error: error.code ?? "invalid", message: error.message };
+		return describe(error);
 	}
 }
 
-const { queue: name, servers, user, password, ca, timeout, concurrency, drain_timeout, ...more } =
-	JSON.parse(process.argv[3]);
-const connection = {
-	servers, user, pass: password, tls: ca && { caFile: ca },
-	noRandomize: more.dont_randomize, pingInterval: milliseconds(more.ping_interval),
-};
-const options = { connection, timeout: milliseconds(timeout) };
-if (process.argv[2] === "work") {
-	setImmediate(report, "ready"); // for signals
-	await new Worker(name, handle, { ...options, concurrency, drainTimeout: milliseconds(drain_timeout) }).run();
-} else {
+async function main(verb, { queue: name, servers, user, password, ca, timeout, concurrency, drain_timeout, ...more }) {
+	const connection = {
+		servers, user, pass: password, tls: ca && { caFile: ca },
+		noRandomize: more.dont_randomize, pingInterval: milliseconds(more.ping_interval),
+	};
+	const options = { connection, timeout: milliseconds(timeout) };
+	if (verb === "work") {
+		const named = { task: handle, grüße: (job) => `by name: ${job.name}` };
+		const handler = more.processes ? new URL(import.meta.url) : more.named ? named : handle;
+		const own = { concurrency, drainTimeout: milliseconds(drain_timeout), onFailure: more.hook && onFailure };
+		setImmediate(report, "ready"); // for signals
+		return new Worker(name, handler, { ...options, ...own }).run();
+	}
+
 	const queue = new Queue(name, options);
 	for await (const line of createInterface({ input: process.stdin })) {
 		const began = performance.now();
@@ -91,3 +120,5 @@ if (process.argv[2] === "work") {
 	}
 	await queue.close();
 }
+
+if (import.meta.main) await main(process.argv[2], JSON.parse(process.argv[3]));

@@ -7,10 +7,14 @@ import asyncio
 import dataclasses
 import json
 import os
+import signal
 import ssl
+import subprocess
 import sys
+import threading
 import time
 from collections import Counter
+from datetime import UTC, datetime
 
 from thebes_queue import AddedJob, JobStatus, Permanent, Queue, QueueError, Snooze, Worker
 
@@ -23,7 +27,15 @@ def report(event, **fields):
 
 def begin(job):
     task = job.json()
-    report("start", name=task["name"], attempt=job.attempt, id=job.id, key=job.key, ref=job.ref)
+    report("start", name=task["name"], attempt=job.attempt, id=job.id, key=job.key, ref=job.ref, pid=os.getpid(),
+           job_name=job.name, is_last_attempt=job.is_last_attempt, added_at=job.added_at.timestamp())
+    for value in task.get("progress", []):
+        job.progress(value)
+    if task.get("hangs") or task.get("crashes"):
+        report("spawned", pid=subprocess.Popen(["sleep", "600"], close_fds=False).pid)
+        if task.get("crashes"):
+            os.kill(os.getpid(), signal.SIGKILL)
+        threading.Event().wait()
     if "snooze" in task and task["name"] not in snoozed:
         snoozed.add(task["name"])
         raise Snooze(task["snooze"])
@@ -89,6 +101,27 @@ async def in_task(job):
     return finish(job, task)
 
 
+def by_name(job):
+    return f"by name: {job.name}"
+
+
+def on_failure(job, error):
+    report("failure", name=job.json()["name"], is_last_attempt=job.is_last_attempt, error=str(error),
+           is_permanent=isinstance(error, Permanent))
+    raise OSError("the hook is broken")
+
+
+def describe(result):
+    if isinstance(result, list):
+        return [*map(describe, result)]
+    if isinstance(result, AddedJob):
+        added[result.ref] = result
+        return {"id": result.id, "ref": result.ref, "is_duplicate": result.is_duplicate}
+    if isinstance(result, Exception):
+        return {"error": getattr(result, "code", "invalid"), "message": str(result)}
+    return dataclasses.asdict(result) if isinstance(result, JobStatus) else result
+
+
 async def gather(queue, count, task, padding=0):
     calls = [queue.add(task | {"padding": "x" * padding}) for _ in range(count)]
     outcomes = await asyncio.gather(*calls, return_exceptions=True)
@@ -98,6 +131,8 @@ async def gather(queue, count, task, padding=0):
 async def call(queue, method, arguments, options):
     if method != "add" and arguments and isinstance(arguments[0], dict):
         arguments = [added[arguments[0]["ref"]]]
+    if "at" in options:
+        options["at"] = datetime.fromtimestamp(options["at"], UTC)
     try:
         if method == "result" and isinstance(arguments[0], AddedJob):
             result = await arguments[0].result(**options)
@@ -105,12 +140,9 @@ async def call(queue, method, arguments, options):
             result = await gather(queue, *arguments, **options)
         else:
             result = await getattr(queue, method)(*arguments, **options)
-        if isinstance(result, AddedJob):
-            added[result.ref] = result
-            result = {"id": result.id, "ref": result.ref, "is_duplicate": result.is_duplicate}
-        return dataclasses.asdict(result) if isinstance(result, JobStatus) else result
+        return describe(result)
     except (QueueError, ValueError) as error:
-        return {"error": getattr(error, "code", "invalid"), "message": str(error)}
+        return describe(error)
 
 
 async def main(verb, options):
@@ -119,6 +151,10 @@ async def main(verb, options):
         options["tls"] = ssl.create_default_context(cafile=options.pop("ca"))
     if verb == "work":
         handler = in_thread if options.pop("threads", False) else in_task
+        if options.pop("named", False):
+            handler = {"task": handler, "grüße": by_name}
+        if options.pop("hook", False):
+            options["on_failure"] = on_failure
         asyncio.get_running_loop().call_soon(report, "ready")  # for signals
         return await Worker(name, handler, **options).run()
 
@@ -128,4 +164,5 @@ async def main(verb, options):
             report("result", value=await call(queue, *json.loads(line)), seconds=time.monotonic() - began)
 
 
-asyncio.run(main(sys.argv[1], json.loads(sys.argv[2])))
+if __name__ == "__main__":
+    asyncio.run(main(sys.argv[1], json.loads(sys.argv[2])))

@@ -46,6 +46,14 @@ def interpreter(folder, language):
     return folder / "venv/bin/python" if language == "python" else shutil.which("node")
 
 
+def is_running(pid):
+    """A zombie does not count, because a container may have no process that reaps orphans."""
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
+    except OSError:
+        return False
+
+
 def run(folder, language, url, source):
     """Runs a program, and returns its output."""
     words = ["-c"] if language == "python" else ["--input-type=module", "-e"]

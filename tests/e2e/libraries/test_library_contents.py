@@ -67,6 +67,8 @@ def test_javascript_stores_bytes_and_refuses_what_json_would_lose(site, installe
             await assert.rejects(queue.add(data), TypeError);
         }
         await assert.rejects(queue.add("welcome", { id: 7 }), /no name/);
+        await assert.rejects(queue.add("welcome", { name: "Ada" }), /no name/);
+        await assert.rejects(queue.addMany([{ name: "welcome", data: {}, opts: { delay: 5 } }]), /no option "opts"/);
         await assert.rejects(queue.add("welcome", {}, { delay: 5 }), /no name/);
         assert.throws(() => new Worker("jobs", function* () {}), /generator/);
 

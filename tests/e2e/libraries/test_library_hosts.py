@@ -32,12 +32,14 @@ def test_threads_and_forked_processes_share_a_queue_and_get_their_own_confirmati
     printed = run(installed, "python", url, """
         import asyncio, json, multiprocessing
         from concurrent.futures import ThreadPoolExecutor
-        from thebes_queue import Queue
+        from thebes_queue import Queue, SyncQueue
 
-        queue = Queue("jobs")
+        queue, sync_queue = Queue("jobs"), SyncQueue("jobs")
+        sync_queue.counts()
 
         def add(name):
-            return name, asyncio.run(queue.add({}, id=name)).ref
+            is_sync = name.endswith(("1", "3", "5"))
+            return name, (sync_queue.add({}, id=name) if is_sync else asyncio.run(queue.add({}, id=name))).ref
 
         def add_in_threads(prefix):
             with ThreadPoolExecutor(3) as threads:
@@ -50,6 +52,41 @@ def test_threads_and_forked_processes_share_a_queue_and_get_their_own_confirmati
         print(json.dumps(dict([*added, add("after")])))
     """)
     assert json.loads(printed) == stored_refs(url) and len(json.loads(printed)) == 26
+
+
+def test_synchronous_code_needs_no_event_loop_and_can_be_interrupted(installed, url):
+    run(installed, "python", url, """
+        import asyncio, pickle, signal, threading
+        from datetime import timedelta
+        from thebes_queue import QueueError, Snooze, SyncQueue, Worker
+
+        def jobs():  # like a query of an ORM, which belongs to its thread
+            assert threading.current_thread() is threading.main_thread()
+            yield from ({"data": number, "id": number % 2} for number in range(3))
+
+        with SyncQueue("jobs", timeout=timedelta(minutes=2)) as queue:
+            first, second, taken = queue.add_many(jobs())
+            assert isinstance(taken, QueueError) and taken.code == "taken"
+            later = queue.add(7, delay=timedelta(hours=1))
+            assert (queue.get(later).state, queue.counts()["waiting"]) == ("delayed", 2)
+            assert queue.cancel(first) == "cancelled" and queue.retry(later)
+
+            signal.signal(signal.SIGALRM, signal.default_int_handler)
+            try:
+                signal.setitimer(signal.ITIMER_REAL, 0.2)
+                second.result()
+            except KeyboardInterrupt:
+                pass
+
+            worker = Worker("jobs", lambda job: job.json() + 1, timeout=timedelta(minutes=1))
+            threading.Thread(target=asyncio.run, args=[worker.run()], daemon=True).start()
+            assert pickle.loads(pickle.dumps(second)).result(timedelta(minutes=1)) == 2
+
+            async def inside_a_loop():
+                return later.result()
+            assert asyncio.run(inside_a_loop()) == 8
+            assert Snooze(timedelta(minutes=1)).delay == "60000ms"
+    """)
 
 
 def test_a_queue_and_its_added_jobs_pass_between_the_processes_of_a_pool(installed, url, tmp_path):
@@ -106,13 +143,15 @@ def test_a_handler_adds_jobs_and_terminates_its_child_processes(installed, url):
 def test_gunicorn_preloads_a_queue_that_has_been_used(installed, url):
     (installed / "web.py").write_text("""
 import asyncio
-from thebes_queue import Queue
+from thebes_queue import Queue, SyncQueue
 
-queue = Queue("jobs")
+queue, sync_queue = Queue("jobs"), SyncQueue("jobs")
 asyncio.run(queue.counts())
+sync_queue.counts()
 
 def application(request, respond):
-    job = asyncio.run(queue.add({}, id=request["PATH_INFO"][1:]))
+    name = request["PATH_INFO"][1:]
+    job = sync_queue.add({}, id=name) if int(name[-1]) % 2 else asyncio.run(queue.add({}, id=name))
     respond("200 OK", [])
     return [job.ref.encode()]
 """)

@@ -55,6 +55,21 @@ def test_a_producer_with_a_full_socket_leaves_a_vanished_node(server, start, lan
 
 
 @pytest.mark.costly
+def test_a_bulk_add_stores_each_job_once_although_its_answers_are_lost(server, start, language):
+    with Relay(server.port) as relay:
+        producer = start(language, "call", servers=[relay.url, server.url()], dont_randomize=True, timeout=100,
+                         ping_interval=1)
+        producer.call("counts")
+        relay.returns.clear()
+        producer.send("add_many", [{"data": number, "id": number} for number in range(6000)])
+        outcomes = producer.results(120)[-1]
+        assert 1000 < relay.sent.count(b"HPUB jobs ") <= 4000  # the batches in flight
+
+    assert fields(outcomes, "id", "is_duplicate") == sorted((str(number), False) for number in range(6000))
+    assert len({outcome["ref"] for outcome in outcomes}) == job_count(server) == 6000
+
+
+@pytest.mark.costly
 def test_no_call_outlasts_its_timeout(server, start, language):
     good(thebes("queue", "set", "jobs", "--priorities", "--server", server.url()))
     with Relay(server.port) as relay:
@@ -64,11 +79,13 @@ def test_no_call_outlasts_its_timeout(server, start, language):
         producer.send("add", {}, priority=1)
         producer.send("result", job, timeout=3)
         producer.send("gather", 3, {}, padding=900_000)
+        producer.send("add_many", [{"data": "x" * 100}] * 10_000)
         producer.send("close")
 
-        added, result, gathered, _ = producer.results()[-4:]
+        added, result, gathered, many, _ = producer.results()[-5:]
+        assert [outcome["error"] for outcome in many] == ["unavailable"] * 10_000
         assert (added["error"], result["error"], gathered) == ("unavailable", "unavailable", {"unavailable": 3})
-        assert max(event["seconds"] for event in producer.events("result")[-4:]) < 5.5  # two steps would take 6
+        assert max(event["seconds"] for event in producer.events("result")[-5:]) < 5.5  # two steps would take 6
 
 
 @pytest.mark.bulk

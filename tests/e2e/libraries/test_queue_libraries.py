@@ -68,13 +68,19 @@ def test_packages_have_the_version_of_the_product_and_their_types(installed):
     assert list(installed.glob("venv/lib/*/site-packages/thebes_queue/py.typed"))
 
     (installed / "typed.mts").write_text("""
-        import { Queue, Worker, type AddedJob } from "thebes-queue";
+        import { FakeQueue, Job, Queue, Worker, type AddedJob } from "thebes-queue";
         const queue = new Queue<{ to: string }>("mails", { connection: { tls: { caFile: "ca.pem" } } });
         export const added: AddedJob = await queue.add({ to: "ada" }, { delay: 5, priority: 1 });
         export const done: [unknown, string | undefined] = [await added.result(5), (await queue.get("id"))?.state];
         // @ts-expect-error
         await queue.add({ from: "ada" });
         await new Worker<{ to: string }>("mails", (job) => job.json().to.length + job.attempt, { timeout: 1 }).run();
+        const named = { mail: (job: Job<{ to: string }>) => job.json().to, sum: (job: Job<number>) => job.json() + 1 };
+        new Worker("mails", named, { onFailure: (job, error) => console.log(job.name, error) });
+        new Worker("mails", { mail: (job) => job.progress(1) });
+        named.sum(Job.fake(1, { attempt: 2 }));
+        const fake: Queue<{ to: string }> = new FakeQueue<{ to: string }>();
+        await fake.addMany([{ data: { to: "ada" }, name: "mail", at: new Date() }]);
     """)
     tools = BUILD / "libraries-javascript/node_modules"
     check(tools / ".bin/tsc", "--strict", "--noEmit", "--skipLibCheck", "--module", "node16", "--target", "es2022",
@@ -187,7 +193,7 @@ def test_a_producer_gets_what_the_handler_returns(site, threads):
     until(lambda: producer.call("result", jobs[0], timeout=0.05)["error"] == "timeout", "an answer within a second")
     assert producer.call("get", jobs[0]["id"]) == {
         "id": jobs[0]["id"], "ref": jobs[0]["ref"], "state": "waiting", "attempts": 0, "last_error": None,
-        "result": None, "is_result_dropped": False}
+        "result": None, "is_result_dropped": False, "name": None, "progress": None}
 
     site.worker(threads=threads)
     assert [producer.call("result", job) for job in [*jobs, delayed, delayed["id"]]] == [*values, 7, 7]

@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+// A queue for tests of producers. It needs no server, and runs no job.
+import { QueueError } from "./connection.mjs";
+import { Job } from "./job.mjs";
+import { decodeHeaders } from "./link.mjs";
+import { JobHandle, Queue, selectorOf, STORE } from "./queue.mjs";
+
+/**
+ * @import { JobId } from "./encoding.mjs"
+ * @import { AddedJob, CancelOutcome, JobStatus, QueueOptions } from "./queue.mjs"
+ */
+
+const DELAY_HEADERS = ["Thebes-Delay", "Thebes-Deliver-At"];
+
+/** @param {Job} job */
+const stateOf = (job) => (DELAY_HEADERS.some((name) => name in job.headers) ? "delayed" : "waiting");
+
+/**
+ * Checks jobs as Queue does, and keeps them in `jobs` until they are cancelled or replaced.
+ * @template [Data=unknown] @extends {Queue<Data>}
+ */
+export class FakeQueue extends Queue {
+	/** @type {Job<Data>[]} */
+	jobs = [];
+	#name;
+	#lastSequence = 0;
+
+	/** @param {QueueOptions} [options] */
+	constructor(name = "fake", options = {}) {
+		super(name, options);
+		this.#name = name;
+	}
+
+	/** @param {import("./batches.mjs").Batches} batches */
+	async [STORE](batches) {
+		return [...batches.take()].flat().map(({ bytes, headerSize }) => {
+			const [headers, data] = [decodeHeaders(bytes.subarray(0, headerSize)), bytes.subarray(headerSize)];
+			return this.#record(new Job({ data, headers, ref: `1:${++this.#lastSequence}` }));
+		});
+	}
+
+	/** @param {AddedJob | JobId} job @returns {Promise<JobStatus | undefined>} */
+	async get(job) {
+		const found = this.#find(job);
+		if (!found) return undefined;
+		const { id, ref, name } = found;
+		return { id, ref, name, state: stateOf(found), attempts: 0, isResultDropped: false };
+	}
+
+	/** @type {Queue["result"]} */
+	async result(job) {
+		throw new QueueError(this.#name, this.#find(job) ? "timeout" : "unknown", "a fake queue runs no job");
+	}
+
+	/** @param {AddedJob | JobId} job @returns {Promise<CancelOutcome>} */
+	async cancel(job) {
+		const found = this.#find(job);
+		if (found) this.jobs.splice(this.jobs.indexOf(found), 1);
+		return found ? "cancelled" : "unknown";
+	}
+
+	/** @param {AddedJob | JobId} job */
+	async retry(job) {
+		const found = this.#find(job);
+		if (!found || stateOf(found) !== "delayed") return false;
+		for (const name of DELAY_HEADERS) delete found.headers[name];
+		return true;
+	}
+
+	async counts() {
+		const delayed = this.jobs.filter((job) => stateOf(job) === "delayed").length;
+		return { delayed, dead: 0, waiting: this.jobs.length - delayed, running: 0, retrying: 0 };
+	}
+
+	/** @param {Job<Data>} job */
+	#record(job) {
+		const [earlier, ifExists] = [job.id && this.#find(job.id), job.headers["Thebes-If-Exists"]];
+		if (earlier) {
+			if (ifExists === "keep") return new JobHandle(this, earlier.id, earlier.ref, true);
+			if (ifExists !== "replace") return new QueueError(this.#name, "taken", `the id ${job.id} is in use`);
+			this.jobs.splice(this.jobs.indexOf(earlier), 1);
+		}
+		this.jobs.push(job);
+		return new JobHandle(this, job.id, job.ref, false);
+	}
+
+	/** @param {AddedJob | JobId} job */
+	#find(job) {
+		const selector = selectorOf(job);
+		const ref = selector.seq ?? selector.job;
+		return this.jobs.find((one) => (ref ? one.ref === ref : one.id === selector.job_id));
+	}
+}

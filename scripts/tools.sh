@@ -129,6 +129,9 @@ job_queue_tools() {
 	done
 }
 
+# bulk_add_tools: installs Redis and BullMQ for tests/bench/bulk-add.
+bulk_add_tools() { servers_install redis-tools && npm_config_ignore_scripts=true npm_install tests/bench/bulk_add; }
+
 # slow_disk_tools: builds the device of tests/bench/slow_disk.py. The rename spares a device that is running.
 slow_disk_tools() {
 	local program=$TOOLS/bin/slow_disk
@@ -178,7 +181,7 @@ tool_libraries() {
 	venv_make libraries/python/requirements.txt "$BUILD/libraries-venv" && npm_install libraries/javascript
 }
 
-# The programs under which the libraries are tested: gunicorn and Jest.
+# The programs under which the libraries are tested: Flask, gunicorn, Express and Jest.
 tool_library_hosts() {
 	venv_make tests/e2e/libraries/requirements.txt "$BUILD/gunicorn-venv" && npm_config_ignore_scripts=true npm_install tests/e2e/libraries
 }
@@ -304,6 +307,7 @@ site               -
 go                 -
 memphis_go         -
 frameworks         -
+library_hosts      -
 kafka              -
 seaweedfs          -
 helm               -
@@ -314,7 +318,6 @@ older_nats         bulk    core gateways leaf
 older_kafka        bulk    connectors
 newer_servers      bulk    connectors
 function_libraries bulk    functions
-library_hosts      costly  libraries
 schemathesis       costly  web
 duckdb             costly  expressions
 package_checks     costly  deployment

@@ -17,8 +17,10 @@ from neighbours.connection import Connection, Refused, connect, publish_command
 
 from support import harness
 
-# Polling and the scrub would add CPU time and bytes that no operation has caused.
-THEBES_SETTINGS = 'busy_poll: "0s"\nscrub { enabled: false }\n'
+# Polling and the scrub would add CPU time and bytes that no operation has caused. Whether a stream is packed should not
+# depend on the speed of the disk while it is filled.
+THEBES_SETTINGS = 'busy_poll: "0s"\nscrub { enabled: false }\nfailpoints: true\n'
+THEBES_ENVIRONMENT = {"THEBES_FAILPOINT": "packing_only_on_request"}
 ANSWER_SECONDS, BATCH_BYTES = 120, 512 * 1024
 IDLE_SECONDS, IDLE_CPU_SECONDS, IDLE_ATTEMPTS = 0.2, 0.002, 50
 
@@ -170,8 +172,9 @@ async def measure(binary: Path, rows: list[Row], size: int, options: Options) ->
     data, is_thebes = rows[0].data, harness.is_thebes(binary)
     settings = f"{THEBES_SETTINGS}{data.settings}\n{options.settings}\n" if is_thebes else ""
     with tempfile.TemporaryDirectory(prefix="reads-") as directory:
-        bed = Bed(harness.Server(directory, config=f"max_pending: 512MB\n{settings}", jetstream=True, binary=binary),
-                  size, options)
+        config = f"max_pending: 512MB\n{settings}"
+        server = harness.Server(directory, config=config, jetstream=True, binary=binary, env=THEBES_ENVIRONMENT)
+        bed = Bed(server, size, options)
         try:
             await start(bed)
             await data.fill(bed)

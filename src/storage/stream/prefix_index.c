@@ -32,14 +32,25 @@ static inline uint64_t prefix_hash_add(uint64_t hash, uint64_t word)
 	return (uint64_t)(product >> 64) ^ (uint64_t)product;
 }
 
-/* `hash` is that of the earlier words; the prefix ends in `word`, with the lowest bit of `end`. */
-static inline struct prefix_key prefix_key_of(uint64_t hash, uint64_t word, uint64_t end)
+static inline struct prefix_key prefix_key_of_hash(uint64_t hash)
 {
-	hash = prefix_hash_add(prefix_hash_add(hash, word & (end ^ (end - 1))), 0);
 	return (struct prefix_key) { .bits = 1ULL << hash % 64 | 1ULL << (hash >> 8) % 64 | 1ULL << (hash >> 16) % 64 |
 					     1ULL << (hash >> 24) % 64,
 		.section_word = (hash >> 32) % SECTION_WORDS,
 		.group_word = (uint32_t)(hash >> 60) % GROUP_WORDS };
+}
+
+/* `hash` is that of the earlier words; the prefix ends in `word`, with the lowest bit of `end`. */
+static inline struct prefix_key prefix_key_of(uint64_t hash, uint64_t word, uint64_t end)
+{
+	return prefix_key_of_hash(prefix_hash_add(prefix_hash_add(hash, word & (end ^ (end - 1))), 0));
+}
+
+struct prefix_key prefix_key_of_token(const struct subject_table *t, size_t number, struct slice token)
+{
+	uint64_t hash = prefix_hash_add(t->seed, number << 16 | token.n);
+	for (size_t at = 0; at < token.n; at += 8) hash = prefix_hash_add(hash, prefix_word_at(token, at));
+	return prefix_key_of_hash(prefix_hash_add(hash, 0));
 }
 
 struct prefix_key prefix_key_make(const struct subject_table *t, struct slice prefix)
@@ -81,24 +92,40 @@ bool prefix_index_group_may_have(const struct subject_table *t, uint32_t id, con
 
 /* ---- changes ---- */
 
-/* Adds the prefixes of a name, except those that it shares with `indexed`, a name of the same group (may be empty). */
+static inline void prefix_section_set(struct prefix_section *s, uint32_t id, struct prefix_key key)
+{
+	*prefix_section_word(s, key.section_word) |= key.bits;
+	prefix_group_of(s, id)[key.group_word] |= key.bits;
+}
+
+static void prefix_section_add_token(
+	const struct subject_table *t, struct prefix_section *s, uint32_t id, size_t number, struct slice token)
+{
+	if (number > 0 && number < PREFIX_TOKENS_MAX) prefix_section_set(s, id, prefix_key_of_token(t, number, token));
+}
+
+/* Adds the keys of a name, except those in the prefix that it shares with `indexed`, a name of the same group (may be
+ * empty). */
 static void prefix_section_add(
 	const struct subject_table *t, struct prefix_section *s, uint32_t id, struct slice name, struct slice indexed)
 {
-	uint64_t *group = prefix_group_of(s, id), hash = t->seed;
-	name.n = size_min(name.n, PREFIX_BYTES_MAX);
+	uint64_t hash = t->seed;
+	size_t token_number = 0, token_at = 0;
 	for (size_t at = 0; at < name.n; at += 8) {
 		const uint64_t word = prefix_word_at(name, at);
 		const uint64_t different = at < indexed.n ? word ^ prefix_word_at(indexed, at) : UINT64_MAX;
 		if (different) indexed.n = 0;
-		uint64_t dots = different ? word_find_byte(word, '.') & (different | -different) : 0;
-		for (; dots; dots &= dots - 1) {
-			const struct prefix_key key = prefix_key_of(hash, word, dots);
-			*prefix_section_word(s, key.section_word) |= key.bits;
-			group[key.group_word] |= key.bits;
+		for (uint64_t dots = word_find_byte(word, '.'); dots; dots &= dots - 1, token_number++) {
+			const size_t dot_at = at + (size_t)__builtin_ctzll(dots) / 8;
+			const struct slice token = slice_of(name.p + token_at, dot_at - token_at);
+			token_at = dot_at + 1;
+			if (!(dots & -dots & (different | -different))) continue;
+			if (dot_at < PREFIX_BYTES_MAX) prefix_section_set(s, id, prefix_key_of(hash, word, dots));
+			prefix_section_add_token(t, s, id, token_number, token);
 		}
 		hash = prefix_hash_add(hash, word);
 	}
+	prefix_section_add_token(t, s, id, token_number, slice_from(name, token_at));
 	s->live_count++;
 }
 

@@ -8,12 +8,13 @@
 
 enum { PROBE_WORK = 8, PREFIX_WORK = 4 }; /* as LOOK_WORK: a look into a Bloom filter; comparing the start of a name */
 enum { EACH_WORK = 160 };                 /* a call of `each` */
-enum { PROBES_FEW = 4 };
+enum { PROBES_FEW = 4, PROBE_KEYS_MAX = 6 };
 
 struct search_probe { /* a filter, prepared for the table as it is now */
 	struct slice filter;
-	struct slice prefix; /* of every matching name; may be empty */
-	struct prefix_key key;
+	struct slice prefix;                    /* of every matching name; may be empty */
+	struct prefix_key keys[PROBE_KEYS_MAX]; /* that every matching name has */
+	uint32_t key_count;
 	bool is_literal;
 	uint32_t id; /* of the literal's subject */
 };
@@ -36,6 +37,17 @@ static struct slice search_prefix_of(struct slice filter)
 	return slice_first(filter, n);
 }
 
+/* Adds the keys of the tokens behind the prefix. */
+static void search_probe_add_tokens(struct search_probe *p, const struct subject_table *t)
+{
+	struct slice token;
+	for (size_t at = 0, number = 0; number < PREFIX_TOKENS_MAX && subject_next(p->filter, &at, &token); number++) {
+		const bool is_wildcard = slice_eq(token, SLICE("*")) || slice_eq(token, SLICE(">"));
+		if (number > 0 && at > p->prefix.n && !is_wildcard && p->key_count < PROBE_KEYS_MAX)
+			p->keys[p->key_count++] = prefix_key_of_token(t, number, token);
+	}
+}
+
 /* Returns false if nothing can match the filter. */
 static bool search_probe_init(struct search_probe *p, const struct subject_table *t, struct slice filter)
 {
@@ -46,7 +58,9 @@ static bool search_probe_init(struct search_probe *p, const struct subject_table
 		return e != NULL;
 	}
 	p->prefix = search_prefix_of(filter);
-	if (p->prefix.n) p->key = prefix_key_make(t, p->prefix);
+	if (t->section_count == 0) return true;
+	if (p->prefix.n) p->keys[p->key_count++] = prefix_key_make(t, p->prefix);
+	search_probe_add_tokens(p, t);
 	return true;
 }
 
@@ -55,9 +69,12 @@ static bool search_probe_may_match(
 	const struct search_probe *p, const struct subject_table *t, uint32_t id, uint32_t ids)
 {
 	if (p->is_literal) return (p->id ^ id) < ids;
-	if (p->prefix.n == 0) return true;
-	return ids == PREFIX_SECTION_IDS ? prefix_index_section_may_have(t, id, &p->key)
-					 : prefix_index_group_may_have(t, id, &p->key);
+	for (const struct prefix_key *key = p->keys; key < p->keys + p->key_count; key++) {
+		const bool may_have = ids == PREFIX_SECTION_IDS ? prefix_index_section_may_have(t, id, key)
+								: prefix_index_group_may_have(t, id, key);
+		if (!may_have) return false;
+	}
+	return true;
 }
 
 /* Moves the probes that may match in the range of the next id to the front, and returns their number. */
@@ -66,8 +83,9 @@ static size_t search_narrow(struct search_step *s, struct search_probe *probes, 
 	size_t kept = 0;
 	for (size_t i = 0; i < count; i++) {
 		if (!search_probe_may_match(&probes[i], s->table, s->search->next, ids)) continue;
-		const struct search_probe other = probes[kept];
-		probes[kept++] = probes[i];
+		if (kept++ == i) continue;
+		const struct search_probe other = probes[kept - 1];
+		probes[kept - 1] = probes[i];
 		probes[i] = other;
 	}
 	spend(&s->work, count * PROBE_WORK);

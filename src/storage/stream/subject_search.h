@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* subject_search — finds the subjects that match filters. Every request with a filter gets its subjects from here.
- * The tokens before the first wildcard select candidates in the prefix index, and only these are compared. */
+ * The tokens that are no wildcards select candidates in the prefix index, and only these are compared. */
 #ifndef THEBES_STREAM_SUBJECT_SEARCH_H
 #define THEBES_STREAM_SUBJECT_SEARCH_H
 
@@ -9,6 +9,7 @@
 /* Cost of looking at a subject that is not in the CPU cache, and of matching its name with a pattern, in about
  * nanoseconds. A scan subtracts it from its budget `work`, and pauses for other work when the budget is used up. */
 enum { LOOK_WORK = 60, PATTERN_WORK = 60 };
+enum { ID_WORK = 2 }; /* of comparing two ids */
 static inline void spend(uint64_t *work, uint64_t cost) { *work -= u64_min(*work, cost); }
 
 struct subject_search {

@@ -372,7 +372,9 @@ struct log_read_req {
 	uint64_t next;             /* out: the index after the last one returned */
 	struct record_place place; /* in, for log_read_seq: if it has the record, only that part may be returned */
 	bool is_record;            /* out: `entries` holds only the whole records of that part, verified */
-	struct log_read *work;     /* owned by the log */
+	struct group_seqs part;    /* in, for log_read_seq: the wanted sequences around it; zeroed: the whole entry */
+	bool is_part; /* out: the entry has only neighbouring records of `part`, among them the requested one */
+	struct log_read *work; /* owned by the log */
 };
 void log_read(struct log_group *g, struct log_read_req *r);
 /* Does the same, blocking. Only between log_open and the first turn, in the thread that opened the log. */

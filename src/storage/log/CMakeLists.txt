@@ -4,7 +4,7 @@ thebes_module(log
 		journal/journal_capacity.c journal/journal_write.c journal/group_commit.c journal/block_cache.c journal/place.c
 		checkpoint/checkpoints.c checkpoint/examine.c checkpoint/capture_spool.c checkpoint/checkpoint.c checkpoint/compact.c checkpoint/rewrite.c
 		checkpoint/repair.c checkpoint/deferral.c checkpoint/relocation.c checkpoint/secure_erase.c checkpoint/abandoned_data.c checkpoint/unlink_queue.c
-		segments/segment.c segments/segment_read.c segments/segment_record.c segments/segment_write.c segments/segment_intact.c segments/segment_verify.c segments/segment_survey.c segments/segment_shrink.c
+		segments/segment.c segments/segment_read.c segments/segment_record.c segments/segment_part.c segments/segment_write.c segments/segment_intact.c segments/segment_verify.c segments/segment_survey.c segments/segment_shrink.c
 		pacer/pacer.c pacer/delays.c
 		scrub/scrub.c scrub/scrub_files.c scrub/scrub_journal.c scrub/scrub_segments.c scrub/scrub_findings.c scrub/findings.c
 		state/state_batch.c state/state_copy.c state/state_fill.c state/state_space.c state/state_lmdb.c state/state_lmdb_check.c

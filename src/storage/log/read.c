@@ -26,6 +26,7 @@ struct log_read {
 	uint64_t seq; /* the requested one, or the first one behind dead damage */
 	uint64_t seq_requested;
 	struct record_place record; /* of `seq` */
+	struct group_seqs part;     /* around `seq` */
 	uint64_t at;                /* where the next part begins */
 	uint32_t epoch, cuts, repairs;
 	uint64_t last_index; /* of the group, when the read was planned */
@@ -51,6 +52,7 @@ struct log_read {
 	struct segment_range bad;
 	bool is_partial;               /* `out` contains the undamaged records of one damaged entry */
 	bool is_record;                /* `out` contains only the records of `record` */
+	bool is_part;                  /* the entry in `out` has only records of `part` */
 	bool has_partial_entry;        /* this read found the damage of that entry: `bad` */
 	struct segment_info bad_index; /* a segment with a damaged .idx; entry_count 0: none */
 	struct segment_survey survey; /* owned: of the segment with `bad`. For an entry of the journal, only `intact` */
@@ -163,7 +165,7 @@ static void read_reset(struct log_read *w)
 	w->items.count = 0;
 	w->stored_bytes = 0;
 	w->bad = (struct segment_range) { 0 };
-	w->has_partial_entry = w->is_partial = w->is_record = false;
+	w->has_partial_entry = w->is_partial = w->is_record = w->is_part = false;
 	segment_survey_deinit(&w->survey);
 	w->surveys = !log_group_is_in_doubt(w->g);
 	w->result = OK;
@@ -231,7 +233,8 @@ static enum err run_segment(struct log_read *w, struct io *io, const struct segm
 	if (e == ERR_NOT_FOUND) e = ERR_CORRUPT;
 	if (e == OK && w->is_by_seq) {
 		w->is_record = w->record.bytes && segment_read_record(&r, w->seq, &w->record, &w->out);
-		if (!w->is_record) e = segment_read_seq(&r, w->seq, &w->out);
+		w->is_part = !w->is_record && w->part.last && segment_read_part(&r, w->seq, w->part, &w->out);
+		if (!w->is_record && !w->is_part) e = segment_read_seq(&r, w->seq, &w->out);
 	} else if (e == OK) {
 		uint64_t left = w->bytes_max > w->out.n ? w->bytes_max - w->out.n : 0;
 		e = segment_read(&r, w->next, w->to, left, w->holes, &w->out, &w->next);
@@ -318,13 +321,18 @@ static void run_items(struct log_read *w, struct io *io)
 	buf_deinit(&f.bytes);
 }
 
-static bool run_record_in_slot(struct log_read *w)
+/* Returns true if it has read less than the whole entry. */
+static bool run_records_in_slot(struct log_read *w)
 {
 	const struct fetch_item *item = &w->items.p[0];
-	if (!w->record.bytes || w->is_partial || item->body_bytes != w->record.body_bytes) return false;
-	w->is_record = entry_read_record(w->files[(item->use - 1) % w->slot_count], (uint64_t)item->offset_div8 * 8,
-		w->place.group, w->seq, &w->record, &w->out);
-	return w->is_record;
+	if (!w->is_by_seq || w->is_partial) return false;
+	const struct stored_entry entry = { w->files[(item->use - 1) % w->slot_count], (uint64_t)item->offset_div8 * 8,
+		entry_bytes(item->body_bytes), w->place.group, item->index };
+
+	w->is_record = w->record.bytes && item->body_bytes == w->record.body_bytes &&
+		       entry_read_record(entry.file, entry.offset, entry.group, w->seq, &w->record, &w->out);
+	w->is_part = !w->is_record && entry_read_part(&entry, w->seq, w->part, &w->out);
+	return w->is_record || w->is_part;
 }
 
 /* Changes nothing if `out` has no packed entry, or after an error. */
@@ -344,7 +352,7 @@ static void read_run(struct io_job *job)
 	struct log_read *w = CONTAINER_OF(job, struct log_read, job);
 	if (w->segments_count)
 		run_segments(w, job->io);
-	else if (!run_record_in_slot(w))
+	else if (!run_records_in_slot(w))
 		run_items(w, job->io);
 	(void)read_unpack(w); /* read_finish reports a failure, which is no damage of the files */
 }
@@ -473,6 +481,7 @@ static bool read_pass_damage(struct log_read *w, const struct segment_damage *d)
 	}
 
 	w->record = (struct record_place) { 0 };
+	w->part = (struct group_seqs) { 0 };
 	w->seq = d->seq_last + 1;
 	w->at = w->is_by_seq ? 0 : u64_min(d->range.to, w->to) + 1;
 	return read_plan(w);
@@ -496,7 +505,7 @@ static void read_find_missing(struct log_read *w)
 {
 	struct log_group *g = w->g;
 	uint64_t seq = w->seq_requested - 1;
-	if (w->is_record) return;
+	if (w->is_record || w->is_part) return;
 	if (w->is_partial || w->cuts != g->cuts || w->repairs != g->missing.repairs || !missing_can_judge(g)) return;
 	if (w->result == OK) (void)log_missing_compare(g, &seq, buf_slice(&w->out));
 	if (w->result == ERR_NOT_FOUND && g->applied_index <= w->last_index &&
@@ -519,11 +528,12 @@ static void read_finish(struct log_read *w)
 	req->next = w->next;
 	req->is_partial = w->is_partial && req->result == OK;
 	req->is_record = w->is_record && req->result == OK;
+	req->is_part = w->is_part && req->result == OK;
 	if (w->is_by_seq && !w->is_record && req->result == OK && req->entries.n) {
 		struct entry_head h;
 		req->next = entry_head_decode(buf_slice(&req->entries), &h) == OK ? h.index + 1 : 0;
 	}
-	if (w->unpacks == LOG_UNPACKS_FRAME && w->stored_bytes) req->next = 0;
+	if (w->is_part || (w->unpacks == LOG_UNPACKS_FRAME && w->stored_bytes)) req->next = 0;
 	req->work = NULL;
 	read_free(w);
 }
@@ -667,6 +677,7 @@ void log_read_seq(struct log_group *g, uint64_t seq, struct log_read_req *r)
 	w->is_by_seq = true;
 	w->seq = w->seq_requested = seq;
 	w->record = r->place;
+	w->part = r->part;
 	read_start(w);
 }
 

@@ -9,6 +9,7 @@
 #include "thebes/record.h"
 
 #include "thebes/pack.h"
+#include "thebes/record_mark.h"
 #include "thebes/record_verified.h"
 
 /* Offsets in the head of an entry. */
@@ -41,7 +42,7 @@ enum {
 	RECORD_AT_TIME = 24,
 	RECORD_AT_PAYLOAD_BYTES = 32,
 	RECORD_AT_TRAILER_BYTES = 36,
-	RECORD_AT_LINEAGE_BYTES = 40, /* one byte, and seven zeros */
+	RECORD_AT_LINEAGE_BYTES = 40, /* one byte, and seven of the mark */
 };
 
 /* ---- entries ---- */
@@ -122,11 +123,29 @@ void entry_append(struct entry_head *h, struct slice body, struct buf *out)
 
 /* ---- batches ---- */
 
-void batch_begin(struct buf *b)
+/* The mark waits in the place of the last sequence, until the first record has it. */
+void batch_begin_marked(struct buf *b, uint64_t mark)
 {
 	ASSERT(b->n == 0);
 	memset(buf_reserve(b, BATCH_HEAD_BYTES), 0, BATCH_HEAD_BYTES);
+	le64_put(b->p + BATCH_AT_SEQ_LAST, mark);
 	b->n = BATCH_HEAD_BYTES;
+}
+
+void batch_begin(struct buf *b) { batch_begin_marked(b, 0); }
+
+uint64_t record_mark(const uint8_t *head) { return le64_get(head + RECORD_AT_LINEAGE_BYTES) >> 8; }
+
+bool record_find_marked(struct slice part, uint64_t offset, uint64_t mark, struct record_sighting *out)
+{
+	for (; offset + RECORD_HEAD_BYTES <= part.n; offset += 8) {
+		const uint8_t *head = part.p + offset;
+		if (record_mark(head) != mark) continue;
+		const uint64_t bytes = le32_get(head + RECORD_AT_LENGTH);
+		*out = (struct record_sighting) { le64_get(head + RECORD_AT_SEQ), offset, offset + bytes };
+		return bytes >= RECORD_HEAD_BYTES && bytes % 8 == 0;
+	}
+	return false;
 }
 
 static uint8_t *bytes_put(uint8_t *at, struct slice s)
@@ -176,7 +195,9 @@ void batch_add(struct buf *b, const struct record *r)
 	const uint32_t count = le32_get(b->p + BATCH_AT_RECORD_COUNT) + 1;
 	ASSERT(count <= BATCH_RECORDS_ATOMIC_MAX);
 	const size_t at = b->n;
+	const uint64_t mark = count == 1 ? le64_get(b->p + BATCH_AT_SEQ_LAST) : record_mark(b->p + BATCH_HEAD_BYTES);
 	record_append(b, r);
+	le64_put(b->p + at + RECORD_AT_LINEAGE_BYTES, mark << 8 | r->lineage.n);
 	record_compute_crc(b->p + at);
 	le32_put(b->p + BATCH_AT_RECORD_COUNT, count);
 }
@@ -232,9 +253,7 @@ static inline enum err record_decode(struct slice *in, struct record *out, bool 
 	if (checks_crc && le32_get(p + RECORD_AT_CRC) != crc32c(0, p + RECORD_AT_LENGTH, bytes - RECORD_AT_LENGTH))
 		return ERR_CORRUPT;
 	uint32_t trailer_n = le32_get(p + RECORD_AT_TRAILER_BYTES);
-	if (trailer_n % RECORD_TRAILER_UNIT || trailer_n > RECORD_TRAILER_MAX ||
-		le64_get(p + RECORD_AT_LINEAGE_BYTES) > UINT8_MAX)
-		return ERR_CORRUPT;
+	if (trailer_n % RECORD_TRAILER_UNIT || trailer_n > RECORD_TRAILER_MAX) return ERR_CORRUPT;
 	*out = (struct record) {
 		.kind = p[RECORD_AT_KIND],
 		.flags = p[RECORD_AT_FLAGS],

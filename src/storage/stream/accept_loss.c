@@ -209,7 +209,7 @@ void rebuild_capture(struct stream *s, uint64_t index, uint64_t seq_bound, struc
 	s->rebuild.is_past_gap = false;
 	chunks_invalidate(s);
 	uint64_t work = UINT64_MAX;
-	machine_capture(&s->machine, batch, true);
+	stream_capture_begin(s, batch, true);
 	bool is_whole = machine_capture_more(&s->machine, batch, &work);
 	ASSERT(is_whole);
 	if (s->applied) s->applied(s->applied_arg);

@@ -135,7 +135,7 @@ enum err machine_restored(struct machine *m)
 		if (!e) continue;
 		counted += subject_msg_count(e);
 		/* a newest message that was unknown when it was captured is unknown again */
-		m->subjects.last_removed_count += !seq_index_is_live(&m->seqs, subject_last_seq(e));
+		if (!seq_index_is_live(&m->seqs, subject_last_seq(e))) subjects_note_last_removed(&m->subjects, i);
 	}
 	return machine_check_subjects(m) && counted == m->seqs.live ? OK : ERR_CORRUPT;
 }

@@ -11,6 +11,7 @@
 
 enum { CHUNKS_FEW = 4, CHUNKS_MAX = 16 * 1024, CACHE_BYTES_MAX = 64 * 1024 * 1024, CHUNK_IDLE_S = 5 };
 enum { READ_BYTES_MIN = 16 * 1024 };
+enum { READERS_MAX = 32 }; /* that are recognised as reading neighbours, if they take turns */
 
 struct chunk_entry {
 	uint64_t seq_before, seq_last;
@@ -25,13 +26,15 @@ struct chunk {
 	unsigned refs;             /* reads whose messages point into the chunk */
 	bool is_passed;            /* a scan has continued behind it */
 	bool is_sequel;            /* it continues an earlier chunk, and no scan has used it yet */
+	bool is_part;              /* of one plain entry */
 	struct mem_quota *memory;  /* borrowed; NULL: no accounting */
 	size_t charged;
 	uint64_t used_ns;
+	uint64_t used_at; /* the added_count of the cache then */
 	struct buf entries;
 	struct chunk_entry *at; /* owned */
 	uint32_t count, cap;
-	uint64_t index_next; /* raft index behind the last entry; 0: it has only a frame of a packed one */
+	uint64_t index_next; /* raft index behind the last entry; 0: it has only a part, or a frame of a packed one */
 };
 
 static void entry_chunk_free(struct chunk *c)
@@ -135,6 +138,7 @@ static void chunks_idle_fire(struct io_timer *t)
 void chunks_init(struct stream *s)
 {
 	list_init(&s->chunks.by_use);
+	list_init(&s->chunks.scattered);
 	s->chunks.idle.fire = chunks_idle_fire;
 }
 
@@ -147,6 +151,7 @@ void chunks_clear(struct stream *s)
 	cache->by_seq = NULL;
 	cache->cap = 0;
 	cache->has_frames = false;
+	cache->added_count = 0;
 }
 
 void chunks_invalidate(struct stream *s)
@@ -239,7 +244,9 @@ enum err chunks_add(struct stream *s, struct log_read_req *read, bool is_sequel)
 	c->all = s->options.read_cache;
 	c->memory = s->options.memory;
 	c->used_ns = io_now_ns(s->options.io);
+	c->used_at = ++s->chunks.added_count;
 	c->is_sequel = is_sequel;
+	c->is_part = read->is_part;
 	c->entries = read->entries;
 	read->entries = (struct buf) { 0 };
 	if (!note_entries(c)) {
@@ -248,7 +255,7 @@ enum err chunks_add(struct stream *s, struct log_read_req *read, bool is_sequel)
 	}
 	if (read->next == 0) {
 		c->index_next = 0;
-		s->chunks.has_frames = true;
+		s->chunks.has_frames |= !read->is_part;
 	}
 	c->charged = sizeof *c + c->entries.cap + c->cap * sizeof *c->at;
 	/* Retention reads the oldest messages before it removes them. */
@@ -284,8 +291,9 @@ struct chunk *chunks_find(struct stream *s, uint64_t seq, struct entry_view *ent
 	if (!at) return NULL;
 	const uint8_t *p = c->entries.p + at->offset;
 	/* body_bytes; verified when the chunk was added */
-	*entry = (struct entry_view) { slice_of(p + ENTRY_HEAD_BYTES, le32_get(p + 8)), &at->table, true, true };
+	*entry = (struct entry_view) { slice_of(p + ENTRY_HEAD_BYTES, le32_get(p + 8)), &at->table, true, !c->is_part };
 	c->used_ns = io_now_ns(s->options.io);
+	c->used_at = cache->added_count;
 	list_remove(&c->link);
 	list_push_back(&cache->by_use, &c->link);
 	list_remove(&c->link_by_node);
@@ -294,17 +302,38 @@ struct chunk *chunks_find(struct stream *s, uint64_t seq, struct entry_view *ent
 	return c;
 }
 
-uint64_t chunks_continue(struct stream *s, uint64_t seq, bool is_scan)
+uint64_t chunks_continue(struct stream *s, uint64_t seq, uint64_t distance, bool is_scan)
 {
 	uint32_t position = cache_position(&s->chunks, seq);
 	struct chunk *c = position ? s->chunks.by_seq[position - 1] : NULL;
 	if (!is_scan && s->chunks.has_frames) return 0;
-	if (!c || seq - chunk_seq_last(c) > (is_scan ? SEQ_BLOCK_SEQS : BATCH_RECORDS_MAX)) return 0;
+	if (!c || seq - chunk_seq_last(c) > distance) return 0;
 	c->is_passed |= is_scan;
 	return c->index_next;
 }
 
-void chunk_note_scan(struct stream *s, struct chunk *c)
+/* As many misses as the stream has full batches are taken as a sign of many more. */
+static bool cache_should_hold_all(const struct stream *s)
+{
+	const uint64_t bytes = s->machine.seqs.bytes + s->machine.seqs.live * RECORD_HEAD_BYTES / 2;
+	const uint64_t bytes_max = u64_min(CACHE_BYTES_MAX, read_cache_bytes_max(s->options.read_cache));
+	return bytes <= u64_min(bytes_max, s->chunks.added_count * BATCH_BYTES_MAX);
+}
+
+bool chunks_expect_neighbours(const struct stream *s, uint64_t seq, uint64_t distance)
+{
+	const struct chunk_cache *cache = &s->chunks;
+	const uint32_t position = cache_position(cache, seq);
+	for (uint32_t i = position - (position > 0); i <= position && i < cache->count; i++) {
+		const struct chunk *c = cache->by_seq[i];
+		const bool is_near =
+			i < position ? seq - chunk_seq_last(c) <= distance : c->at[0].seq_before - seq < distance;
+		if (is_near && cache->added_count - c->used_at < READERS_MAX) return true;
+	}
+	return cache_should_hold_all(s);
+}
+
+void chunk_note_scan(struct stream *s, struct chunk *c, const struct read_wants *wants)
 {
 	if (!c->is_sequel) return;
 	c->is_sequel = false;
@@ -313,8 +342,9 @@ void chunk_note_scan(struct stream *s, struct chunk *c)
 	if (next == 0 || is_crowded || manifest_has_released(&s->machine.manifest, next)) return;
 	uint32_t position = cache_position(&s->chunks, next);
 	if (position < s->chunks.count && entry_of(s->chunks.by_seq[position], next)) return;
-	uint64_t index = chunks_continue(s, next, true);
-	if (index) read_ahead_start(s, index);
+	const uint64_t index = chunks_continue(s, next, SEQ_BLOCK_SEQS, true);
+	const uint64_t bytes = index ? read_run_from(s, wants, next).bytes : 0;
+	if (bytes) read_ahead_start(s, index, bytes);
 }
 
 void chunk_ref(struct chunk *c) { c->refs++; }

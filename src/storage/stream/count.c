@@ -10,8 +10,6 @@
 #include "selection.h"
 #include "stream_internal.h"
 
-enum { MATCH_CACHE_WORK = 2 }; /* as LOOK_WORK: a look into the match cache */
-
 static uint64_t counter_block(uint64_t seq) { return seq >> SEQ_BLOCK_SHIFT; }
 
 static bool counter_matches(const struct stream *s, struct stream_counter *c, uint32_t id, uint64_t *work)
@@ -26,18 +24,26 @@ static bool counter_matches(const struct stream *s, struct stream_counter *c, ui
 	return matches;
 }
 
+struct block_count {
+	const struct stream *stream;
+	struct stream_counter *counter;
+	uint64_t *work, n;
+};
+
+static bool block_count_visit(void *arg, struct seq_block_subject subject)
+{
+	struct block_count *b = arg;
+	if (counter_matches(b->stream, b->counter, subject.id, b->work)) b->n += subject.count;
+	return true;
+}
+
 static uint64_t count_block(const struct stream *s, struct stream_counter *c, const struct selection *x,
 	const struct seq_block *k, uint64_t *work)
 {
-	uint64_t n = 0;
+	struct block_count count = { s, c, work, 0 };
 	if (c->filter_count == 0) return k->live;
-	if (!selection_may_have_block(x, k)) return 0;
-	const struct seq_block_subject *subjects = seq_block_subjects(k);
-	spend(work, (uint64_t)k->subject_count * MATCH_CACHE_WORK);
-	for (uint32_t i = 0; i < k->subject_count; i++)
-		if (selection_may_have_subject(x, k, subjects[i].id) && counter_matches(s, c, subjects[i].id, work))
-			n += subjects[i].count;
-	return n;
+	(void)selection_visit_block(x, k, block_count_visit, &count, work);
+	return count.n;
 }
 
 /* Returns the selection for the blocks from `from` on, or NULL. It may cost as much as comparing their messages. */

@@ -4,6 +4,8 @@
 #include "first_seq.h"
 #include "stream_internal.h"
 
+#include "thebes/record_mark.h"
+
 enum {
 	DEFERRED_BYTES_MAX = 64 * 1024 * 1024,
 	DEFERRED_BYTES_SLOW = 1024 * 1024,
@@ -16,6 +18,14 @@ enum { LARGE_RECORD_BYTES = 64 * 1024 };
 /* Above this cost of records in flight, publishers wait: one journal block is written while the next one fills. */
 enum { INFLIGHT_BYTES_SLOW = 8 * 1024 * 1024 };
 
+/* The seed of the subjects is random, and never leaves the process. */
+static uint64_t batch_mark_next(const struct stream *s)
+{
+	if (log_format_level_refusal(s->options.groups->log, RECORD_MARK_FORMAT_LEVEL)) return 0;
+	const uint64_t unique[] = { s->inflight.last_seq, io_now_ns(s->options.io) };
+	return hash_bytes(unique, sizeof unique, s->machine.subjects.table.seed);
+}
+
 struct stream_batch *stream_batch_open(struct stream *s)
 {
 	if (!s->open) {
@@ -24,7 +34,7 @@ struct stream_batch *stream_batch_open(struct stream *s)
 		b->admission = LOG_ADMIT_FREES;
 		list_init(&b->reqs);
 		(void)buf_reserve(&b->body, s->inflight.batch_bytes); /* growing would copy the records */
-		batch_begin(&b->body);
+		batch_begin_marked(&b->body, batch_mark_next(s));
 		s->open = b;
 		if (list_is_empty(&s->inflight.batches)) s->inflight.progress_ns = io_now_ns(s->options.io);
 		if (s->applied) /* a timer or a read may have proposed it: the owner has to end the turn */

@@ -10,10 +10,9 @@
 #include "thebes/wire.h"
 
 enum {
-	COLD_BYTES = 256 * 1024, /* of one read from disk; SCAN_BYTES for a reader of many messages */
-	SMALL_REST_BYTES = 4096, /* an entry with no more beside the wanted record is read whole */
-	PINNED_MAX = 4,          /* chunks that the messages of one read may lie in */
-	ATTEMPTS_MAX = 64,       /* reads from disk for the same sequence */
+	PINNED_MAX = 16,    /* chunks that the messages of one read may lie in */
+	TIER_PARTS_MAX = 4, /* the same for the parts of a tier */
+	ATTEMPTS_MAX = 64,  /* reads from disk for the same sequence */
 };
 
 enum { STEP_ENTRIES = 32 }; /* before other work continues */
@@ -101,9 +100,9 @@ struct read_work {
 	struct log_read_req log;
 	struct io_task task;
 	struct fair_step step;
-	uint64_t generation;                 /* of the chunks, when the log had read its entries */
-	struct chunk *pinned[PINNED_MAX];    /* msgs point into them */
-	struct tier_part *parts[PINNED_MAX]; /* shared (ref): the same for messages in a tier */
+	uint64_t generation;                     /* of the chunks, when the log had read its entries */
+	struct chunk *pinned[PINNED_MAX];        /* msgs point into them */
+	struct tier_part *parts[TIER_PARTS_MAX]; /* shared (ref): the same for messages in a tier */
 	struct tier_wait tier_wait;
 	struct tier_object awaited;
 	uint32_t pinned_count, part_count, cap, attempts;
@@ -112,6 +111,7 @@ struct read_work {
 	bool with_pinned;
 	struct record_place place;    /* of the record that is being collected */
 	read_candidate_fn *candidate; /* NULL: by the filters */
+	uint64_t end;                 /* stream_read_end_at; 0: none */
 	uint64_t attempted_seq, bytes;
 };
 
@@ -131,7 +131,14 @@ static struct read_work *work_of(struct stream *s, struct stream_read *r)
 
 static bool is_full(const struct stream_read *r, const struct read_work *w)
 {
+	if (w->end && r->next >= w->end) return true;
 	return r->count >= r->max_msgs || (r->count && r->max_bytes && w->bytes >= r->max_bytes);
+}
+
+static struct read_wants wants_of(const struct read_work *w)
+{
+	const struct stream_read *r = w->read;
+	return (struct read_wants) { r->filters, r->filter_count, w->end, r->is_exact || r->with_dead || w->candidate };
 }
 
 /* Sets *payload to the original one. Returns false if it is damaged. */
@@ -242,7 +249,7 @@ static enum err part_in_memory(struct stream *s, struct read_work *w, uint64_t s
 	if (!tier_want_make(s, w->read, seq, &want)) return ERR_CORRUPT;
 	struct tier_part *p = w->part_count ? w->parts[w->part_count - 1] : NULL;
 	if (!p || seq < p->first || seq > p->last) {
-		if (w->part_count == PINNED_MAX) return ERR_BUSY;
+		if (w->part_count == TIER_PARTS_MAX) return ERR_BUSY;
 		if (!has_tier_port(s)) return ERR_AGAIN;
 		p = s->options.tier_port->find(s->options.tier_port->arg, &want);
 		if (!p) return ERR_AGAIN;
@@ -252,14 +259,28 @@ static enum err part_in_memory(struct stream *s, struct read_work *w, uint64_t s
 	return OK;
 }
 
+/* Returns NULL unless the log has the entry with seq in memory, and it is plain. */
+static struct recent_entry *recent_view(struct stream *s, uint64_t seq, struct slice *entry)
+{
+	struct recent_entry *at = recent_find(s, seq);
+	return at && log_view(group_log(s->group), at->index, entry) == OK && !entry_is_packed(*entry) ? at : NULL;
+}
+
+bool reads_have_in_memory(struct stream *s, uint64_t seq)
+{
+	struct slice entry;
+	struct entry_view view;
+	return recent_view(s, seq, &entry) || chunks_find(s, seq, &view);
+}
+
 /* Finds the entry with seq if it is in memory: a recent plain entry, or one in a chunk. Else ERR_AGAIN. */
 static enum err entry_in_memory(struct stream *s, struct read_work *w, uint64_t seq, struct entry_view *view)
 {
 	if (manifest_has_released(&s->machine.manifest, seq)) return part_in_memory(s, w, seq, view);
-	struct recent_entry *at = recent_find(s, seq);
 	struct slice entry;
 	struct entry_head head;
-	if (at && log_view(group_log(s->group), at->index, &entry) == OK && !entry_is_packed(entry)) {
+	struct recent_entry *at = recent_view(s, seq, &entry);
+	if (at) {
 		if (entry_head_decode(entry, &head) != OK) return ERR_CORRUPT;
 		*view = (struct entry_view) { slice_of(entry.p + ENTRY_HEAD_BYTES, head.body_bytes), &at->table, false,
 			true };
@@ -269,7 +290,8 @@ static enum err entry_in_memory(struct stream *s, struct read_work *w, uint64_t 
 	struct chunk *c = chunks_find(s, seq, view);
 	if (!c) return ERR_AGAIN;
 	pin_chunk(w, c);
-	if (w->read->max_msgs > 1) chunk_note_scan(s, c);
+	const struct read_wants wants = wants_of(w);
+	if (w->read->max_msgs > 1) chunk_note_scan(s, c, &wants);
 	return OK;
 }
 
@@ -296,6 +318,7 @@ static enum err gather_within(struct stream *s, struct stream_read *r, uint64_t 
 			return OK;
 		}
 		r->next = seq;
+		if (is_full(r, w)) return OK;
 		if (*work == 0 && seq > before) return ERR_BUSY;
 		const uint32_t count = r->count;
 		struct entry_view entry;
@@ -401,7 +424,7 @@ static void read_behind_gap(struct stream *s, struct stream_read *r)
 {
 	struct read_work *w = r->work;
 	w->log = (struct log_read_req) { .done = behind_gap_read,
-		.bytes_max = COLD_BYTES,
+		.bytes_max = SCAN_BYTES,
 		.holes = true,
 		.allows_partial = true,
 		.unpacks = LOG_UNPACKS_ALL,
@@ -544,17 +567,10 @@ static void read_from_disk(struct read_work *w)
 		stream_read_finish(r, is_mended_by_others(s) ? ERR_IO : ERR_CORRUPT);
 		return;
 	}
-	bool is_scan = r->max_msgs > 1;
-	w->log = (struct log_read_req) { .done = chunk_read,
-		.bytes_max = chunks_read_bytes(s, is_scan ? SCAN_BYTES : COLD_BYTES),
-		.holes = true,
-		.allows_partial = true,
-		.to = s->machine.index };
-	if (r->is_lone && r->place.body_bytes - r->place.bytes > SMALL_REST_BYTES) w->log.place = r->place;
-	/* only the first time: if the entry is not right behind the chunk, it may be far away */
-	w->log.from = w->attempts || r->is_lone ? 0 : chunks_continue(s, r->next, is_scan);
-	w->continued = w->log.from && w->log.from <= w->log.to;
-	w->log.unpacks = is_scan || w->continued ? LOG_UNPACKS_ALL : LOG_UNPACKS_FRAME;
+	const struct read_wants wants = wants_of(w);
+	read_plan_make(s, r, &wants, w->attempts > 0, &w->log);
+	w->log.done = chunk_read;
+	w->continued = w->log.from != 0;
 	if (w->continued) {
 		if (!read_ahead_take(s, &w->log)) log_read(group_log(s->group), &w->log);
 	} else {
@@ -591,6 +607,8 @@ void stream_read_retained_start(struct stream *s, struct stream_read *r)
 	work_of(s, r)->with_pinned = true;
 	stream_read_start(s, r);
 }
+
+void stream_read_end_at(struct stream *s, struct stream_read *r, uint64_t end) { work_of(s, r)->end = end; }
 
 void stream_read_chosen_start(struct stream *s, struct stream_read *r, read_candidate_fn *candidate)
 {

@@ -3,7 +3,6 @@
 
 #include <stdlib.h>
 
-#include "prefix_index.h"
 #include "subject_search.h"
 
 enum { SELECTIONS_MAX = 4 };
@@ -11,6 +10,8 @@ enum { SELECTIONS_MAX = 4 };
 enum { SPANS_MAX = 32 * 1024, SUBJECTS_PER_SPAN_MIN = 8 };
 enum { KEPT_SPANS_MAX = 64 }; /* a subject with more messages gets one span */
 enum { ID_WORDS = 128 };
+enum { FEW_IDS = 16 };       /* are looked up in a block; more are compared with its subjects */
+enum { SUBJECTS_MIN = 128 }; /* fewer are compared quickly */
 
 struct seq_span {
 	uint64_t first, last;
@@ -28,6 +29,7 @@ struct selection {
 	struct seq_span *spans; /* owned; once complete, rising and apart */
 	size_t span_count, span_cap;
 	uint64_t ids[ID_WORDS]; /* a bit for the low bits of each matching id */
+	uint32_t id_count, first_ids[FEW_IDS];
 };
 
 void selections_free(struct selection *first)
@@ -64,6 +66,7 @@ static bool selection_add_subject(void *arg, const struct subject_entry *e)
 	const uint32_t id = subjects_id(&m->subjects, e);
 	const uint64_t last = subject_last_seq(e), count = subject_msg_count(e);
 	x->ids[id / 64 % ID_WORDS] |= 1ULL << id % 64;
+	if (x->id_count++ < FEW_IDS) x->first_ids[x->id_count - 1] = id;
 	if (subject_is_kept(e) && count <= KEPT_SPANS_MAX) {
 		for (uint64_t i = 0; i < count; i++)
 			selection_add_span(x, subject_kept_at(e, i).seq, subject_kept_at(e, i).seq);
@@ -112,7 +115,7 @@ static void selection_begin(struct selection *x, const struct machine *m)
 	selection_clear_spans(x);
 	memset(x->ids, 0, sizeof x->ids);
 	x->state = SELECTION_SEARCHING;
-	x->id_next = 0;
+	x->id_next = x->id_count = 0;
 	x->last_seq = m->seqs.last_seq;
 }
 
@@ -175,7 +178,7 @@ const struct selection *selection_get(const struct machine *m, const struct slic
 {
 	/* The list is a cache: changing it does not change the state of the machine. */
 	struct selection **first = (struct selection **)(uintptr_t)&m->subjects.selections;
-	if (filter_count == 0 || m->subjects.table.id_next < PREFIX_SECTION_IDS || from > m->seqs.last_seq) return NULL;
+	if (filter_count == 0 || m->subjects.table.id_next < SUBJECTS_MIN || from > m->seqs.last_seq) return NULL;
 	struct selection *x = selections_find(first, filters, filter_count);
 	budget = u64_min(budget, *work / 2);
 	if (!x || from > x->last_seq) {
@@ -206,19 +209,34 @@ uint64_t selection_next(const struct selection *x, uint64_t from)
 	return u64_max(from, low < x->span_count ? x->spans[low].first : x->last_seq + 1);
 }
 
-bool selection_may_have_id(const struct selection *x, uint32_t id) { return x->ids[id / 64 % ID_WORDS] >> id % 64 & 1; }
-
-static uint64_t selection_block_last(const struct seq_block *k)
+static bool selection_may_have_id(const struct selection *x, uint32_t id)
 {
-	return (k->number << SEQ_BLOCK_SHIFT) + k->assigned - 1;
+	return x->ids[id / 64 % ID_WORDS] >> id % 64 & 1;
 }
 
-bool selection_may_have_block(const struct selection *x, const struct seq_block *k)
+static bool selection_visit_few(
+	const struct selection *x, const struct seq_block *k, selection_subject_fn *each, void *arg, uint64_t *work)
 {
-	return !x || selection_next(x, k->number << SEQ_BLOCK_SHIFT) <= selection_block_last(k);
+	for (uint32_t i = 0; i < x->id_count; i++) {
+		uint64_t compared_count = 0;
+		const struct seq_block_subject *subject = seq_block_find(k, x->first_ids[i], &compared_count);
+		spend(work, LOOK_WORK + compared_count * ID_WORK);
+		if (subject && !each(arg, *subject)) return false;
+	}
+	return true;
 }
 
-bool selection_may_have_subject(const struct selection *x, const struct seq_block *k, uint32_t id)
+bool selection_visit_block(
+	const struct selection *x, const struct seq_block *k, selection_subject_fn *each, void *arg, uint64_t *work)
 {
-	return !x || selection_block_last(k) > x->last_seq || selection_may_have_id(x, id);
+	const uint64_t first = k->number << SEQ_BLOCK_SHIFT, last = first + k->assigned - 1;
+	const bool is_covered = x && last <= x->last_seq;
+	if (is_covered && selection_next(x, first) > last) return true;
+	if (is_covered && x->id_count <= FEW_IDS) return selection_visit_few(x, k, each, arg, work);
+
+	const struct seq_block_subject *subjects = seq_block_subjects(k);
+	spend(work, (uint64_t)k->subject_count * ID_WORK);
+	for (uint32_t i = 0; i < k->subject_count; i++)
+		if ((!is_covered || selection_may_have_id(x, subjects[i].id)) && !each(arg, subjects[i])) return false;
+	return true;
 }

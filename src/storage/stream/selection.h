@@ -19,11 +19,11 @@ const struct selection *selection_get(const struct machine *m, const struct slic
 uint64_t selection_last_seq(const struct selection *x); /* the last one that it covers */
 /* Returns the lowest sequence >= from that may match. Those behind selection_last_seq all may. */
 uint64_t selection_next(const struct selection *x, uint64_t from);
-/* Both return false only if the block has no matching message, or none of this subject. `x` may be NULL. */
-bool selection_may_have_block(const struct selection *x, const struct seq_block *k);
-bool selection_may_have_subject(const struct selection *x, const struct seq_block *k, uint32_t id);
-/* Returns false only if no matching message that it covers has this subject. */
-bool selection_may_have_id(const struct selection *x, uint32_t id);
+/* Calls `each` for the subjects of a block that may match, until it returns false; then it returns false too. `x` may be
+ * NULL. */
+typedef bool selection_subject_fn(void *arg, struct seq_block_subject subject);
+bool selection_visit_block(
+	const struct selection *x, const struct seq_block *k, selection_subject_fn *each, void *arg, uint64_t *work);
 void selections_free(struct selection *first);
 
 #endif

@@ -4,7 +4,9 @@
 #include "seq_index.h"
 
 static uint64_t number_of(uint64_t seq) { return seq >> SEQ_BLOCK_SHIFT; }
-static uint32_t seq_block_slot(uint64_t seq) { return (uint32_t)(seq & (SEQ_BLOCK_SEQS - 1)); }
+
+static_assert(sizeof(struct seq_block_subject) == 8, "a bucket has one for each key");
+enum { LAST_SLOT = SEQ_BLOCK_SEQS - 1, COUNT_MASK = 2 * SEQ_BLOCK_SEQS - 1 };
 
 void seq_index_init(struct seq_index *ix) { *ix = (struct seq_index) { 0 }; }
 
@@ -116,35 +118,102 @@ static struct seq_block *seq_block_new(struct seq_index *ix, uint64_t number)
 	return seq_index_row(ix, at);
 }
 
+/* ---- the subjects of a block ---- */
+
 static struct seq_block_subject *block_subjects(struct seq_block *k)
 {
 	return k->subject_cap ? k->subjects.many : &k->subjects.one;
 }
 
-static void block_append_subject(struct seq_block *k, struct seq_block_subject subject)
+/* The search for a rare subject passes every block. With a byte of a Bloom filter for each subject, it compares the ids
+ * of only one block in 25. */
+enum { FILTERED_SUBJECTS_MIN = 64, SUBJECTS_PER_FILTER_WORD = 8 };
+
+static size_t block_filter_word_count(size_t cap)
 {
-	if (k->subject_count == 1 && k->subject_cap == 0) {
-		struct seq_block_subject one = k->subjects.one;
-		k->subject_cap = 2;
-		k->subjects.many = mem_alloc(2 * sizeof one);
-		k->subjects.many[0] = one;
-	} else if (k->subject_cap && k->subject_count == k->subject_cap) {
-		k->subject_cap *= 2;
-		k->subjects.many = mem_realloc(k->subjects.many, k->subject_cap * sizeof subject);
-	}
-	block_subjects(k)[k->subject_count++] = subject;
+	return cap < FILTERED_SUBJECTS_MIN ? 0 : cap / SUBJECTS_PER_FILTER_WORD;
 }
 
-static void block_add_subject(struct seq_block *k, uint32_t subject)
+/* Returns the word of the filter for a subject, and sets its bits. */
+static uint64_t *block_filter_word(const struct seq_block *k, uint32_t subject, uint64_t *bits)
+{
+	uint64_t hash = subject * 0x9e3779b97f4a7c15u;
+	hash = (hash ^ hash >> 32) * 0xd6e8feb86659fd93u;
+	*bits = 1ULL << (hash >> 58) | 1ULL << (hash >> 52) % 64 | 1ULL << (hash >> 46) % 64;
+	uint64_t *words = (void *)(k->subjects.many + k->subject_cap);
+	return &words[(hash >> 30 & UINT16_MAX) * block_filter_word_count(k->subject_cap) >> 16];
+}
+
+static void block_filter_add(struct seq_block *k, uint32_t subject)
+{
+	uint64_t bits;
+	if (k->subject_cap < FILTERED_SUBJECTS_MIN) return;
+	uint64_t *word = block_filter_word(k, subject, &bits);
+	*word |= bits;
+}
+
+static bool block_may_have(const struct seq_block *k, uint32_t subject)
+{
+	uint64_t bits;
+	if (k->subject_cap < FILTERED_SUBJECTS_MIN) return true;
+	const uint64_t word = *block_filter_word(k, subject, &bits);
+	return (word & bits) == bits;
+}
+
+static void block_reserve_subjects(struct seq_block *k, size_t cap)
+{
+	const struct seq_block_subject one = k->subjects.one;
+	const size_t filter_bytes = block_filter_word_count(cap) * sizeof(uint64_t);
+	k->subjects.many = mem_realloc(k->subject_cap ? k->subjects.many : NULL, cap * sizeof one + filter_bytes);
+	if (k->subject_cap == 0) k->subjects.many[0] = one;
+	k->subject_cap = (uint16_t)cap;
+
+	memset(k->subjects.many + cap, 0, filter_bytes);
+	for (uint32_t i = 0; filter_bytes && i < k->subject_count; i++) block_filter_add(k, k->subjects.many[i].id);
+}
+
+static void block_append_subject(struct seq_block *k, struct seq_block_subject subject)
+{
+	if (k->subject_count == u64_max(k->subject_cap, 1)) block_reserve_subjects(k, 2 * (size_t)k->subject_count);
+	block_subjects(k)[k->subject_count++] = subject;
+	block_filter_add(k, subject.id);
+}
+
+static void block_append_first_msg(struct seq_block *k, uint32_t subject, uint32_t slot)
+{
+	block_append_subject(k, (struct seq_block_subject) { subject, 1, slot & LAST_SLOT, slot & LAST_SLOT, true });
+}
+
+static void block_add_subject(struct seq_block *k, uint32_t subject, uint32_t slot)
 {
 	/* successive messages often have the same subjects: search from the back */
 	struct seq_block_subject *all = block_subjects(k);
-	for (uint32_t i = k->subject_count; i-- > 0;) {
+	for (uint32_t i = block_may_have(k, subject) ? k->subject_count : 0; i-- > 0;) {
 		if (all[i].id != subject) continue;
 		all[i].count++;
+		all[i].last = slot & LAST_SLOT;
 		return;
 	}
-	block_append_subject(k, (struct seq_block_subject) { subject, 1 });
+	block_append_first_msg(k, subject, slot);
+}
+
+const struct seq_block_subject *seq_block_find(const struct seq_block *k, uint32_t subject, uint64_t *compared_count)
+{
+	const struct seq_block_subject *all = seq_block_subjects(k);
+	uint32_t i = 0;
+	if (!block_may_have(k, subject)) return NULL;
+	while (i < k->subject_count && all[i].id != subject) i++;
+	*compared_count += i;
+	return i < k->subject_count ? &all[i] : NULL;
+}
+
+void seq_index_forget_slots(struct seq_index *ix, uint64_t number)
+{
+	struct seq_block *k = seq_index_block(ix, number);
+	ASSERT(k != NULL);
+	seq_block_touch(ix, number);
+	for (struct seq_block_subject *s = block_subjects(k); s < block_subjects(k) + k->subject_count; s++)
+		*s = (struct seq_block_subject) { .id = s->id, .count = s->count, .last = LAST_SLOT };
 }
 
 /* A block of a bucket has hundreds of subjects. Each was appended at the slot of its message or before it, and has only
@@ -164,8 +233,16 @@ static void uncount_subject(struct seq_block *k, uint32_t subject, uint32_t slot
 {
 	struct seq_block_subject *found = block_find_subject(k, subject, slot);
 	ASSERT(found->count > 0);
-	if (--found->count == 0) *found = block_subjects(k)[--k->subject_count];
+	if (--found->count == 0) {
+		*found = block_subjects(k)[--k->subject_count];
+	} else if (found->is_exact && found->count == 1) {
+		found->first = found->last = (slot == found->first ? found->last : found->first) & LAST_SLOT;
+	} else if (slot == found->first || slot == found->last) {
+		found->is_exact = false;
+	}
 }
+
+/* ---- changes ---- */
 
 static void set_deleted(struct seq_block *k, uint32_t slot)
 {
@@ -223,9 +300,9 @@ void seq_index_store_after(struct seq_index *ix, uint64_t seq, uint32_t subject,
 	k->live++;
 	k->bytes += bytes;
 	if (number_of(previous_seq) < k->number)
-		block_append_subject(k, (struct seq_block_subject) { subject, 1 });
+		block_append_first_msg(k, subject, seq_block_slot(seq));
 	else
-		block_add_subject(k, subject);
+		block_add_subject(k, subject, seq_block_slot(seq));
 	ix->live++;
 	ix->bytes += bytes;
 }
@@ -346,13 +423,7 @@ void seq_index_clear(struct seq_index *ix)
 	set_deleted_range(k, 0, k->assigned);
 }
 
-static bool seq_block_has(const struct seq_block *k, seq_match_fn *matches, void *arg)
-{
-	if (!matches) return k->live > 0;
-	for (uint32_t i = 0; i < k->subject_count; i++)
-		if (matches(arg, seq_block_subjects(k)[i].id)) return true;
-	return false;
-}
+/* ---- searches ---- */
 
 static uint64_t next_in_block(const struct seq_block *k, uint32_t slot)
 {
@@ -366,14 +437,31 @@ static uint64_t next_in_block(const struct seq_block *k, uint32_t slot)
 	return 0;
 }
 
+uint64_t seq_block_next(const struct seq_block *k, uint32_t slot, seq_match_fn *matches, void *arg)
+{
+	const uint64_t live = k->live ? next_in_block(k, slot) : 0;
+	if (live == 0 || !matches) return live;
+
+	/* If each message has a subject of its own, that of a slot is at the same place of the array. */
+	const struct seq_block_subject *all = seq_block_subjects(k);
+	uint32_t best = SEQ_BLOCK_SEQS;
+	slot = seq_block_slot(live);
+	for (uint32_t n = 0, i = slot; n < k->subject_count && best > slot; n++, i++) {
+		if (i >= k->subject_count) i = 0;
+		const uint32_t next = seq_block_subject_next(all[i], slot);
+		if (next < best && matches(arg, all[i].id)) best = next;
+	}
+	return next_in_block(k, best);
+}
+
 uint64_t seq_index_next(const struct seq_index *ix, uint64_t seq, seq_match_fn *matches, void *arg)
 {
 	if (seq < ix->first_seq) seq = ix->first_seq;
 	if (ix->live == 0 || seq == 0) return 0;
 	for (size_t at = seq_index_find(ix, number_of(seq)); at < ix->count; at++) {
 		const struct seq_block *k = seq_index_at(ix, at);
-		if (!k || !seq_block_has(k, matches, arg)) continue;
-		uint64_t found = next_in_block(k, k->number == number_of(seq) ? seq_block_slot(seq) : 0);
+		if (!k) continue;
+		uint64_t found = seq_block_next(k, k->number == number_of(seq) ? seq_block_slot(seq) : 0, matches, arg);
 		if (found) return found;
 	}
 	return 0;
@@ -432,8 +520,26 @@ uint64_t seq_index_deleted_count(const struct seq_index *ix)
 
 /* ---- capture ---- */
 
-/* live u32 | assigned u32 | bytes u64 | subjects u32 | has bitmap u32 | {id u32, count u32}… | bitmap */
-void seq_block_encode(struct buf *b, const struct seq_block *k)
+/* From the low bits: count (11), first slot (10), distance of the last slot to the block's end (10), is exact (1). So a
+ * count alone spans the block. */
+static uint32_t block_subject_encode(struct seq_block_subject s, bool with_slots)
+{
+	if (!with_slots) return s.count;
+	return s.count | (uint32_t)s.first << 11 | (uint32_t)(LAST_SLOT - s.last) << 21 | (uint32_t)s.is_exact << 31;
+}
+
+static struct seq_block_subject block_subject_decode(const uint8_t *p)
+{
+	const uint32_t word = le32_get(p + 4);
+	return (struct seq_block_subject) { .id = le32_get(p),
+		.count = word & COUNT_MASK,
+		.first = word >> 11 & LAST_SLOT,
+		.last = ~word >> 21 & LAST_SLOT,
+		.is_exact = word >> 31 != 0 };
+}
+
+/* live u32 | assigned u32 | bytes u64 | subjects u32 | has bitmap u32 | {id u32, count and slots u32}… | bitmap */
+void seq_block_encode(struct buf *b, const struct seq_block *k, bool with_slots)
 {
 	size_t n = 24 + (size_t)k->subject_count * 8 + (k->deleted ? SEQ_BLOCK_WORDS * 8 : 0);
 	uint8_t *p = buf_reserve(b, n);
@@ -445,7 +551,7 @@ void seq_block_encode(struct buf *b, const struct seq_block *k)
 	p += 24;
 	for (uint32_t i = 0; i < k->subject_count; i++, p += 8) {
 		le32_put(p, seq_block_subjects(k)[i].id);
-		le32_put(p + 4, seq_block_subjects(k)[i].count);
+		le32_put(p + 4, block_subject_encode(seq_block_subjects(k)[i], with_slots));
 	}
 	for (int i = 0; k->deleted && i < SEQ_BLOCK_WORDS; i++, p += 8) le64_put(p, k->deleted[i]);
 	b->n += n;
@@ -455,7 +561,7 @@ void seq_index_write(const struct seq_index *ix, uint64_t number, struct state_b
 {
 	const struct seq_block *k = seq_index_block(ix, number);
 	struct buf value = { 0 };
-	if (k) seq_block_encode(&value, k);
+	if (k) seq_block_encode(&value, k, ix->stores_slots);
 	state_change_write(batch, 'b', number, buf_slice(&value));
 	buf_deinit(&value);
 }
@@ -475,14 +581,13 @@ enum err seq_index_decode_block(struct seq_index *ix, uint64_t number, struct sl
 	k->live = (uint16_t)live;
 	k->assigned = (uint16_t)assigned;
 	k->bytes = le64_get(p + 8);
-	k->subject_count = (uint16_t)subjects;
-	if (subjects > 1) {
-		k->subject_cap = k->subject_count;
-		k->subjects.many = mem_alloc(subjects * sizeof *k->subjects.many);
+	if (subjects > 1) block_reserve_subjects(k, subjects);
+	for (size_t i = 0; i < subjects; i++) {
+		const struct seq_block_subject subject = block_subject_decode(p + 24 + i * 8);
+		if (subject.first > subject.last || subject.count > subject.last - subject.first + 1)
+			return ERR_CORRUPT;
+		block_append_subject(k, subject);
 	}
-	struct seq_block_subject *all = block_subjects(k);
-	for (size_t i = 0; i < subjects; i++)
-		all[i] = (struct seq_block_subject) { le32_get(p + 24 + i * 8), le32_get(p + 28 + i * 8) };
 	if (has_bitmap) {
 		k->deleted = mem_alloc(SEQ_BLOCK_WORDS * sizeof *k->deleted);
 		for (size_t i = 0; i < SEQ_BLOCK_WORDS; i++)

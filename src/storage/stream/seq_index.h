@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* seq_index — the live sequences of a stream, in blocks of 1,024: per block the bytes and the counts per subject, a
  * bitmap once a message of it was removed, nothing per message. A block with one subject and no bitmap takes 40 bytes,
- * which is what a tier costs for 1,024 messages.
+ * which is what a tier costs for 1,024 messages. The place of a sequence in its block is its slot.
  *
  *   first_seq ....[block][block][block].... last_seq
- *                  └ live, bytes, subjects {id, count}, deleted bitmap or NULL */
+ *                  └ live, bytes, subjects {id, count, first and last slot}, deleted bitmap or NULL */
 #ifndef THEBES_STREAM_SEQ_INDEX_H
 #define THEBES_STREAM_SEQ_INDEX_H
 
@@ -12,9 +12,24 @@
 
 enum { SEQ_BLOCK_SHIFT = 10, SEQ_BLOCK_SEQS = 1 << SEQ_BLOCK_SHIFT, SEQ_BLOCK_WORDS = SEQ_BLOCK_SEQS / 64 };
 
+enum { SEQ_SLOTS_FORMAT_LEVEL = 10 };
+
 struct seq_block_subject {
-	uint32_t id, count;
+	uint32_t id;
+	uint32_t count : 11;
+	/* No message of the subject is outside these slots. Those of a block that was stored without them span the block. */
+	uint32_t first : 10, last : 10;
+	uint32_t is_exact : 1; /* both slots have a message of the subject */
 };
+/* Returns the lowest slot >= `slot` that may have a message of the subject; SEQ_BLOCK_SEQS: none. */
+static inline uint32_t seq_block_subject_next(struct seq_block_subject subject, uint32_t slot)
+{
+	if (slot > subject.last) return SEQ_BLOCK_SEQS;
+	if (slot <= subject.first) return subject.first;
+	return subject.is_exact && subject.count == 2 ? subject.last : slot;
+}
+static inline uint32_t seq_block_slot(uint64_t seq) { return (uint32_t)(seq & (SEQ_BLOCK_SEQS - 1)); }
+
 struct seq_block {
 	uint64_t number; /* seq >> SEQ_BLOCK_SHIFT */
 	uint64_t bytes;  /* of the live messages */
@@ -23,7 +38,7 @@ struct seq_block {
 	uint16_t subject_count, subject_cap; /* the latter is 0 while `one` is used */
 	union {
 		struct seq_block_subject one;
-		struct seq_block_subject *many; /* owned, in order of first appearance */
+		struct seq_block_subject *many; /* owned; a Bloom filter of the ids follows a long array */
 	} subjects;
 	uint64_t *deleted; /* owned: bitmap of sequences that are not live, or NULL */
 };
@@ -39,6 +54,7 @@ struct seq_index {
 	uint64_t first_seq, last_seq; /* first == last + 1 if nothing is live; both 0 if nothing was ever stored */
 	uint64_t live, bytes;
 	struct dirty_set dirty; /* by block number */
+	bool stores_slots;      /* captures write the slots of subjects */
 };
 
 void seq_index_init(struct seq_index *ix);
@@ -62,10 +78,16 @@ typedef void seq_block_each_fn(void *arg, uint32_t subject, uint32_t count);
 void seq_index_drop_blocks(struct seq_index *ix, uint64_t number, seq_block_each_fn *each, void *arg);
 /* Removes everything up to last_seq; first_seq becomes last_seq + 1. */
 void seq_index_clear(struct seq_index *ix);
-/* Returns the lowest live sequence >= seq; 0: none. `matches` (NULL: all) is called for each subject id of a block; a
- * block without a match is skipped. */
+/* Returns the lowest live sequence >= seq; 0: none. With `matches`, which gets subject ids, it skips the sequences that
+ * cannot have a matching subject. */
 typedef bool seq_match_fn(void *arg, uint32_t subject);
 uint64_t seq_index_next(const struct seq_index *ix, uint64_t seq, seq_match_fn *matches, void *arg);
+/* The same within a block, from a slot on. */
+uint64_t seq_block_next(const struct seq_block *k, uint32_t slot, seq_match_fn *matches, void *arg);
+/* Returns NULL if the block has no message of the subject. Adds the number of compared ids to *compared_count. */
+const struct seq_block_subject *seq_block_find(const struct seq_block *k, uint32_t subject, uint64_t *compared_count);
+/* For a block whose subjects were not stored at their real sequences. */
+void seq_index_forget_slots(struct seq_index *ix, uint64_t number);
 struct seq_block *seq_index_block(const struct seq_index *ix, uint64_t number); /* NULL: the block is empty */
 /* Return the nearest block whose number is at least, or at most, `number`; NULL: none. */
 struct seq_block *seq_index_block_from(const struct seq_index *ix, uint64_t number);
@@ -78,7 +100,7 @@ uint64_t seq_index_live_in(const struct seq_index *ix, uint64_t before, uint64_t
 uint64_t seq_index_deleted_count(const struct seq_index *ix);
 
 /* Encode and decode a block for a capture. */
-void seq_block_encode(struct buf *b, const struct seq_block *k);
+void seq_block_encode(struct buf *b, const struct seq_block *k, bool with_slots);
 /* Appends the block as a change of the state store; also if the block is empty. */
 void seq_index_write(const struct seq_index *ix, uint64_t number, struct state_batch *batch);
 must_check enum err seq_index_decode_block(struct seq_index *ix, uint64_t number, struct slice bytes);

@@ -279,11 +279,13 @@ static bool stream_on_apply(void *owner, uint64_t index, uint64_t term, struct s
 
 enum { CAPTURE_WORK = 500 * 1000 }; /* per turn, about nanoseconds */
 
-static void stream_on_capture(void *owner, struct state_batch *batch)
+void stream_capture_begin(struct stream *s, struct state_batch *batch, bool all)
 {
-	struct stream *s = owner;
-	machine_capture(&s->machine, batch, false);
+	s->machine.seqs.stores_slots = !log_format_level_refusal(s->options.groups->log, SEQ_SLOTS_FORMAT_LEVEL);
+	machine_capture(&s->machine, batch, all);
 }
+
+static void stream_on_capture(void *owner, struct state_batch *batch) { stream_capture_begin(owner, batch, false); }
 
 static bool stream_on_capture_more(void *owner, struct state_batch *batch)
 {

@@ -73,10 +73,12 @@ struct chunk_cache {
 	struct chunk **by_seq; /* owned array: the same chunks, ascending; their sequences do not overlap */
 	uint32_t count, cap;
 	size_t bytes;
-	uint64_t generation; /* entries that were read in an earlier one must not be added */
-	bool has_frames;     /* of packed entries: a get that reads on behind a chunk would unpack far more */
+	uint64_t generation;  /* entries that were read in an earlier one must not be added */
+	bool has_frames;      /* of packed entries: a get that reads on behind a chunk would unpack far more */
+	uint64_t added_count; /* chunks, since the cache was last cleared */
 	struct io_timer idle;
 	struct read_ahead *ahead; /* borrowed: the log holds it; NULL: none */
+	struct list scattered;    /* the same for the reads of read_ahead_part */
 };
 
 /* The body of an entry in memory, and the table of its records. Both are borrowed. */
@@ -84,7 +86,7 @@ struct entry_view {
 	struct slice body;
 	struct record_table *table;
 	bool is_verified; /* by the log when it read the entry, so the checksums of its records need no check */
-	bool is_in_log;   /* its head precedes the body; else it is a part of a tier */
+	bool is_in_log;   /* its head precedes the body; else it is a part, of an entry or of a tier */
 };
 
 /* Messages in flight by subject. */
@@ -283,6 +285,7 @@ void rebuild_skip(struct stream *s); /* changes the state that a recovery captur
 /* stream.c */
 bool stream_awaits_config(const struct stream *s); /* it is elected, and its log has no configuration yet */
 void stream_prepare_leading(struct stream *s);     /* takes the next step from the election to `leading` */
+void stream_capture_begin(struct stream *s, struct state_batch *batch, bool all); /* as machine_capture */
 /* former_sources.c: proposes the records that precede the configuration `next`. */
 must_check enum err stream_keep_former_sources(struct stream *s, const struct stream_config *next);
 
@@ -448,6 +451,24 @@ void secure_erase_done(void *owner);
 bool snapshot_summary_has_key(struct slice key);
 bool snapshot_summary_compare(void *owner, struct slice values, uint64_t applied, struct state_batch *changes);
 
+/* read_plan.c */
+enum { SCAN_BYTES = 1024 * 1024 }; /* of one read from disk for a reader of many messages in a row */
+struct read_wants {                /* the messages that a scan will ask for */
+	const struct slice *filters;
+	size_t filter_count;
+	uint64_t end;  /* none from this sequence on; 0: no limit */
+	bool is_blind; /* filters do not describe them, so any message may be wanted */
+};
+struct read_run {
+	uint64_t last, bytes; /* bytes: an estimate; SCAN_BYTES if the run is longer */
+};
+/* Returns the wanted messages from `from` on that follow each other so closely that one read should take them all. */
+struct read_run read_run_from(struct stream *s, const struct read_wants *wants, uint64_t from);
+/* Sets what *q reads for the message r->next. q->from stays 0 if its entry has to be found by the sequence. After a read
+ * that lacked the message, `is_retry` asks for exactly that entry. May start reads for a scan's next messages. */
+void read_plan_make(struct stream *s, const struct stream_read *r, const struct read_wants *wants, bool is_retry,
+	struct log_read_req *q);
+
 /* chunk.c: entries that were read from disk, cached for a short time */
 struct chunk;
 void chunks_init(struct stream *s);
@@ -459,19 +480,23 @@ must_check enum err chunks_add(struct stream *s, struct log_read_req *read, bool
 /* Returns the chunk with seq, and its entry; NULL: none. Borrowed until the cache is trimmed or any stream adds a chunk, or while
  * referenced. */
 struct chunk *chunks_find(struct stream *s, uint64_t seq, struct entry_view *entry);
-/* Returns the raft index at which a read soon reaches seq, because a chunk ends just before it; 0: none. is_scan: the
- * reader goes through the messages in order, and does not need that chunk again. */
-uint64_t chunks_continue(struct stream *s, uint64_t seq, bool is_scan);
+/* Returns the raft index at which a read soon reaches seq, because a chunk ends at most `distance` before it; 0: none.
+ * is_scan: the reader goes through the messages in order, and does not need that chunk again. */
+uint64_t chunks_continue(struct stream *s, uint64_t seq, uint64_t distance, bool is_scan);
+/* Returns true if the neighbours of a missing message will probably be read soon: a chunk at most `distance` away was just
+ * used, or the stream is read so often that all of it should be cached. */
+bool chunks_expect_neighbours(const struct stream *s, uint64_t seq, uint64_t distance);
 /* Returns how many of `wanted_bytes` a read from disk should take, so that the chunks of all streams fit the cache. */
 size_t chunks_read_bytes(const struct stream *s, size_t wanted_bytes);
 /* A scan uses the chunk. If it has come from the chunk before, the next one is read ahead. */
-void chunk_note_scan(struct stream *s, struct chunk *c);
+void chunk_note_scan(struct stream *s, struct chunk *c, const struct read_wants *wants);
 void chunk_ref(struct chunk *c);
 void chunk_unref(struct chunk *c);
 
 /* read_ahead.c */
-enum { SCAN_BYTES = 1024 * 1024 }; /* of one read from disk for a reader of many messages in a row */
-void read_ahead_start(struct stream *s, uint64_t index); /* does nothing unless the entry is only on disk */
+void read_ahead_start(struct stream *s, uint64_t index, uint64_t bytes); /* only if the entry is not in memory */
+/* Starts *q for the entry of a sequence. Its result goes to the cache. */
+void read_ahead_part(struct stream *s, uint64_t seq, const struct log_read_req *q);
 /* Returns true if the read in flight begins at q->from. It then completes q, as log_read would. */
 must_check bool read_ahead_take(struct stream *s, struct log_read_req *q);
 void read_ahead_cancel(struct stream *s);
@@ -492,6 +517,9 @@ bool filters_match(const struct slice *filters, size_t count, struct slice subje
 typedef uint64_t read_candidate_fn(struct stream_read *r, uint64_t from, uint64_t *work);
 /* For sweeps: the read waits while the share owes too much. `candidate` may be NULL. */
 void stream_read_chosen_start(struct stream *s, struct stream_read *r, read_candidate_fn *candidate);
+/* Before a read is started: it ends before this sequence. */
+void stream_read_end_at(struct stream *s, struct stream_read *r, uint64_t end);
+bool reads_have_in_memory(struct stream *s, uint64_t seq); /* a message that is not released to a tier */
 void reads_init(struct stream *s);
 void reads_deinit(struct stream *s);
 void reads_forget_entries(struct stream *s); /* those of reads_note_entry */

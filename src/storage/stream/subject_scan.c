@@ -6,8 +6,6 @@
 
 #include "thebes/wire.h"
 
-enum { NONE_WORK = 2 }; /* as LOOK_WORK: a subject of a block that is not compared */
-
 static bool subject_scan_visit(void *arg, const struct subject_entry *e)
 {
 	const struct stream_subject_scan *w = arg;
@@ -16,26 +14,34 @@ static bool subject_scan_visit(void *arg, const struct subject_entry *e)
 		       subject_first_seq_hint(e), subject_last_seq(e));
 }
 
+struct block_scan {
+	const struct stream_subject_scan *scan;
+	uint64_t first_seq, *work;
+};
+
+static bool block_scan_visit(void *arg, struct seq_block_subject subject)
+{
+	const struct block_scan *b = arg;
+	const struct stream_subject_scan *w = b->scan;
+	const struct subjects *t = &w->stream->machine.subjects;
+	const struct subject_entry *e = subjects_by_id(t, subject.id);
+	spend(b->work, LOOK_WORK + w->filter_count * PATTERN_WORK);
+	if (!e || !filters_match(w->filters, w->filter_count, subjects_name(t, e))) return true;
+	return w->each(w->arg, subjects_name(t, e), subject.count, b->first_seq, b->first_seq + (SEQ_BLOCK_SEQS - 1));
+}
+
 /* Returns false if `each` ends the scan. `only`: the subject of a single literal filter, or NULL. */
 static bool subject_scan_block(const struct stream_subject_scan *w, const struct selection *x,
 	const struct seq_block *k, const struct subject_entry *only, uint64_t *work)
 {
-	const struct subjects *t = &w->stream->machine.subjects;
-	const struct seq_block_subject *subjects = seq_block_subjects(k);
-	const uint64_t first = k->number << SEQ_BLOCK_SHIFT;
-	spend(work, (uint64_t)k->subject_count * NONE_WORK);
-	for (uint32_t i = 0; i < k->subject_count; i++) {
-		const uint32_t id = subjects[i].id;
-		if (subjects[i].count == 0 ||
-			(only ? id != subjects_id(t, only) : !selection_may_have_subject(x, k, id)))
-			continue;
-		const struct subject_entry *e = subjects_by_id(t, id);
-		spend(work, LOOK_WORK + w->filter_count * PATTERN_WORK);
-		if (!e || !filters_match(w->filters, w->filter_count, subjects_name(t, e))) continue;
-		if (!w->each(w->arg, subjects_name(t, e), subjects[i].count, first, first + (SEQ_BLOCK_SEQS - 1)))
-			return false;
-	}
-	return true;
+	struct block_scan scan = { w, k->number << SEQ_BLOCK_SHIFT, work };
+	if (!only) return selection_visit_block(x, k, block_scan_visit, &scan, work);
+
+	uint64_t compared_count = 0;
+	const uint32_t id = subjects_id(&w->stream->machine.subjects, only);
+	const struct seq_block_subject *subject = seq_block_find(k, id, &compared_count);
+	spend(work, compared_count * ID_WORK);
+	return !subject || block_scan_visit(&scan, *subject);
 }
 
 /* Returns true when the scan is done. The first call visits the last block, the only one that can get messages. */
@@ -46,11 +52,12 @@ static bool subject_scan_blocks(struct stream_subject_scan *w, uint64_t *work)
 	const struct subject_entry *only = is_literal ? subjects_find(&m->subjects, w->filters[0]) : NULL;
 	if (is_literal && !only) return true;
 	const struct selection *x =
-		selection_get(m, w->filters, w->filter_count, w->next_block << SEQ_BLOCK_SHIFT, *work, work);
+		only ? NULL
+		     : selection_get(m, w->filters, w->filter_count, w->next_block << SEQ_BLOCK_SHIFT, *work, work);
 	for (const struct seq_block *k; (k = seq_index_block_until(&m->seqs, w->next_block)) != NULL;) {
 		if (*work == 0) return false;
 		spend(work, LOOK_WORK);
-		if (selection_may_have_block(x, k) && !subject_scan_block(w, x, k, only, work)) return true;
+		if (!subject_scan_block(w, x, k, only, work)) return true;
 		if (k->number == 0) break;
 		w->next_block = k->number - 1;
 	}

@@ -86,6 +86,19 @@ static void kept_remove(struct subject_history *h, uint64_t seq)
 	}
 }
 
+uint64_t subject_kept_next(const struct subject_entry *e, uint64_t from)
+{
+	uint32_t low = 0, high = subject_kept_count(e);
+	while (low < high) {
+		const uint32_t middle = low + (high - low) / 2;
+		if (subject_kept_at(e, middle).seq < from)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low < subject_kept_count(e) ? subject_kept_at(e, low).seq : 0;
+}
+
 /* ---- free ids ---- */
 
 static void free_push(struct subjects *t, uint32_t id)
@@ -225,6 +238,18 @@ void subjects_added(struct subjects *t, struct subject_entry *e, uint64_t seq, u
 	history_close(e);
 }
 
+void subjects_note_last_removed(struct subjects *t, uint32_t id)
+{
+	if (!t->last_removed_ids) t->last_removed_ids = mem_zalloc(LAST_REMOVED_IDS * sizeof *t->last_removed_ids);
+	t->last_removed_ids[t->last_removed_count++ % LAST_REMOVED_IDS] = id;
+}
+
+void subjects_doubt_all_last(struct subjects *t)
+{
+	subjects_note_last_removed(t, 0);
+	t->last_removed_count += LAST_REMOVED_IDS; /* more than the ring has */
+}
+
 void subjects_removed(struct subjects *t, struct subject_entry *e, uint64_t seq, uint64_t below, uint64_t count)
 {
 	ASSERT(subject_msg_count(e) >= count);
@@ -243,7 +268,7 @@ void subjects_removed(struct subjects *t, struct subject_entry *e, uint64_t seq,
 		if (seq == h->last_seq && subject_is_kept(e)) {
 			h->last_seq = h->kept[h->kept_head + h->kept_count - 1].seq;
 		} else if (seq == h->last_seq) {
-			t->last_removed_count++;
+			subjects_note_last_removed(t, subjects_id(t, e));
 		}
 	} else {
 		while (h->kept_count && h->kept[h->kept_head].seq < below) {
@@ -322,6 +347,7 @@ void subjects_deinit(struct subjects *t)
 	(void)subjects_free_some(t, UINT32_MAX);
 	selections_free(t->selections);
 	mem_free(t->free);
+	mem_free(t->last_removed_ids);
 	dirty_set_deinit(&t->dirty);
 	*t = (struct subjects) { 0 };
 }

@@ -22,6 +22,7 @@ struct subjects_to_free { /* removed subjects, maybe a million, that are freed i
 	struct subject_table table;
 	uint32_t id_next;
 };
+enum { LAST_REMOVED_IDS = 256 };
 struct subjects {
 	struct subject_table table;
 	/* Owned: a heap of the free ids below table.id_next. The lowest one is assigned next. Ids are part of the state,
@@ -37,7 +38,8 @@ struct subjects {
 	/* How often the newest message of a subject was removed, and up to which of these removals all newest
 	 * messages are known again. */
 	uint64_t last_removed_count, last_removed_resolved;
-	bool has_wrong_bounds;        /* a subject has messages outside its bounds: machine_check_subjects */
+	uint32_t *last_removed_ids; /* owned, or NULL: a ring with the subjects of the last LAST_REMOVED_IDS removals */
+	bool has_wrong_bounds;      /* a subject has messages outside its bounds: machine_check_subjects */
 	struct selection *selections; /* owned: selection.h; the most recently used one first */
 };
 
@@ -94,6 +96,11 @@ void subjects_added(struct subjects *t, struct subject_entry *e, uint64_t seq, u
 /* `count` messages of the subject were removed: the one at seq, or with seq 0 all of a block, below `below`. Frees e
  * when none is left. */
 void subjects_removed(struct subjects *t, struct subject_entry *e, uint64_t seq, uint64_t below, uint64_t count);
+/* Returns the lowest sequence >= from of a subject with subject_is_kept; 0: none. */
+uint64_t subject_kept_next(const struct subject_entry *e, uint64_t from);
+/* Note that the newest message of a subject is not known, or that this may be so for any subject. */
+void subjects_note_last_removed(struct subjects *t, uint32_t id);
+void subjects_doubt_all_last(struct subjects *t);
 /* Sets the bounds of its messages, for example after the newest one was removed. */
 void subjects_set_bounds(struct subjects *t, struct subject_entry *e, uint64_t first_seq_hint, uint64_t last_seq);
 void subjects_clear(struct subjects *t);

@@ -143,6 +143,7 @@ void sweep_step(struct sweep *w)
 		w->read.filters = &w->filter_slice;
 		w->read.filter_count = 1;
 	}
+	stream_read_end_at(w->stream, &w->read, w->end);
 	sweep_read_start(w);
 }
 

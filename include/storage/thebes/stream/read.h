@@ -30,7 +30,7 @@ must_check bool stream_count_more(const struct stream *s, struct stream_counter 
  * or after it is stored. */
 bool stream_count_is_past(const struct stream *s, const struct stream_counter *c, uint64_t seq, struct slice subject);
 void stream_count_end(struct stream_counter *c);
-/* Returns the lowest live sequence >= from that may match (its block has a matching subject); 0: none. *work is the
+/* Returns the lowest live sequence >= from that may match, as far as the index can tell; 0: none. *work is the
  * budget of the search in about nanoseconds; the search subtracts its cost. With the budget at 0 the result is the
  * sequence that the search has reached: nothing below it matches. */
 uint64_t stream_next_candidate(

@@ -192,6 +192,8 @@ struct segment_reader {
 	uint32_t page_first;       /* the number of its first row */
 	struct buf entry;          /* owned: the entry that a row was last compared with, so that it is read once */
 	uint64_t entry_offset;
+	uint64_t found_seq; /* of the last search by sequence, and its result; 0: none */
+	uint32_t found_row;
 };
 /* Opens a segment for reading. A segment that is too short can be opened, and its remaining entries can be read.
  * ERR_CORRUPT: the file belongs to another segment or cannot be opened. ERR_NOT_FOUND: the file is missing, which is
@@ -219,6 +221,18 @@ must_check bool segment_read_record(
 /* The same, for an entry of the group at the offset `at` of any file. */
 must_check bool entry_read_record(struct io_file *f, uint64_t at, uint64_t group, uint64_t seq,
 	const struct record_place *place, struct buf *out);
+/* An entry in any file, and what its head must confirm. */
+struct stored_entry {
+	struct io_file *file;
+	uint64_t offset, bytes;
+	uint64_t group, index;
+};
+/* Both read the record of `seq` and some of its neighbours in `part` into the empty `out`, verified, as an entry of their
+ * own whose head alone has a valid checksum. They return false if that saves little or is impossible, for whatever
+ * reason: read the whole entry then. */
+must_check bool segment_read_part(struct segment_reader *r, uint64_t seq, struct group_seqs part, struct buf *out);
+must_check bool entry_read_part(
+	const struct stored_entry *entry, uint64_t seq, struct group_seqs part, struct buf *out);
 /* Rescues the undamaged records of a damaged entry: the first one whose index (or seq_last) is at least `value`.
  * Appends an entry with these records alone. Returns ERR_CORRUPT if there are none. */
 must_check enum err segment_copy_intact(

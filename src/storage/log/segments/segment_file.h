@@ -77,6 +77,8 @@ must_check enum err segment_reader_row(struct segment_reader *r, uint32_t k, str
 must_check enum err segment_reader_row_agrees(struct segment_reader *r, const struct segment_row *row, bool *agrees);
 /* Finds the position of the first row whose index (or sequence) is at least `value`. */
 must_check enum err segment_reader_search(struct segment_reader *r, bool by_seq, uint64_t value, uint32_t *k);
+/* Returns true if the .idx has a first row that reaches the sequence, and its entry lies within the segment. */
+must_check bool segment_reader_row_of_seq(struct segment_reader *r, uint64_t seq, struct segment_row *out);
 
 /* Unlinks the file, if it exists. Frees the blocks of a large one in steps (segment_shrink.c). */
 must_check enum err segment_file_remove(struct io *io, struct pace *pace, const char *path);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* segment_read — finds and reads entries of one segment.
  *
- * A read without errors: a binary search in the .idx reads small parts of it, never the whole file. The row found
+ * A read without errors: a search in the .idx reads small parts of it, never the whole file. The row found
  * refers to an entry, and the entry's own head confirms its index. From there entries are read in order through a
  * window, and the checksums of each are verified.
  *
@@ -220,21 +220,41 @@ static uint64_t row_key(const struct segment_row *row, struct target t)
 	return t.by_seq ? row->seq_last : row->index;
 }
 
+enum { GUESSES_MAX = 6 };
+
+struct row_bounds {
+	uint32_t low, high;            /* the result is one of these positions, or between them */
+	uint64_t key_before, key_high; /* of the rows low - 1 and high, or of the last row */
+};
+
+/* Each probe is a read, and keys mostly rise evenly. The first row shows where they begin. */
+static uint32_t rows_guess(const struct row_bounds *b, uint64_t key)
+{
+	if (b->low == 0 || key > b->key_high) return b->low;
+	const __uint128_t before = key - b->key_before - 1;
+	const uint64_t distance = (uint64_t)(before * (b->high - b->low + 1) / (b->key_high - b->key_before));
+	return (uint32_t)u64_min(b->low + distance, b->high - 1);
+}
+
 /* Finds the position of the first row whose key is at least the target's. */
 static enum err reader_search(struct segment_reader *r, struct target t, uint32_t *k)
 {
-	uint32_t low = 0, high = r->info.entry_count;
-	while (low < high) {
-		uint32_t mid = low + (high - low) / 2;
+	struct row_bounds b = { .high = r->info.entry_count,
+		.key_high = t.by_seq ? r->info.seq_last : r->info.last_index };
+	if (t.by_seq && t.value && t.value == r->found_seq) b.low = b.high = r->found_row;
+	for (unsigned probes = 0; b.low < b.high; probes++) {
+		const uint32_t at = probes < GUESSES_MAX ? rows_guess(&b, t.value) : b.low + (b.high - b.low) / 2;
 		struct segment_row row;
-		enum err e = reader_row_among(r, mid, ROWS_PER_PROBE, &row);
+		enum err e = reader_row_among(r, at, ROWS_PER_PROBE, &row);
 		if (e != OK) return e;
 		if (row_key(&row, t) < t.value)
-			low = mid + 1;
+			b = (struct row_bounds) { at + 1, b.high, row_key(&row, t), b.key_high };
 		else
-			high = mid;
+			b = (struct row_bounds) { b.low, at, b.key_before, row_key(&row, t) };
 	}
-	*k = low;
+
+	r->found_seq = t.by_seq ? t.value : 0;
+	*k = r->found_row = b.low;
 	return OK;
 }
 
@@ -253,6 +273,13 @@ static bool row_is_possible(const struct segment_reader *r, const struct segment
 {
 	return row->offset >= SEGMENT_HEAD_BYTES && row->offset % 8 == 0 && row->offset < r->info.bytes &&
 	       row->entry_bytes >= ENTRY_HEAD_BYTES && row->entry_bytes <= r->info.bytes - row->offset;
+}
+
+bool segment_reader_row_of_seq(struct segment_reader *r, uint64_t seq, struct segment_row *out)
+{
+	uint32_t k;
+	if (reader_search(r, (struct target) { true, seq }, &k) != OK || k == r->info.entry_count) return false;
+	return segment_reader_row(r, k, out) == OK && row_is_possible(r, out);
 }
 
 /* Compares the row with the first `bytes` of its entry: the head (index, sequence, length), or all of it. */

@@ -30,10 +30,7 @@ bool entry_read_record(
 
 bool segment_read_record(struct segment_reader *r, uint64_t seq, const struct record_place *place, struct buf *out)
 {
-	uint32_t k;
 	struct segment_row row;
-	if (segment_reader_search(r, true, seq, &k) != OK || k == r->info.entry_count) return false;
-	if (segment_reader_row(r, k, &row) != OK || row.entry_bytes != entry_bytes(place->body_bytes)) return false;
-	if (row.offset > r->info.bytes || row.entry_bytes > r->info.bytes - row.offset) return false;
+	if (!segment_reader_row_of_seq(r, seq, &row) || row.entry_bytes != entry_bytes(place->body_bytes)) return false;
 	return entry_read_record(r->seg, row.offset, r->place.group, seq, place, out);
 }

@@ -11,7 +11,7 @@ static struct subject_entry *rebuild_subject(const struct machine *m, struct mac
 	return subjects_get(&v->subjects, subjects_name(&m->subjects, subjects_by_id(&m->subjects, old_id)));
 }
 
-/* Any assignment of the block's subjects and bytes to its sequences results in the same block. */
+/* Any assignment of the block's subjects and bytes to its sequences results in the same block, except for the slots. */
 static void rebuild_copy_block(const struct machine *m, struct machine_rebuild *v, const struct seq_block *k)
 {
 	uint64_t seq = k->number << SEQ_BLOCK_SHIFT, bytes = k->bytes;
@@ -27,6 +27,7 @@ static void rebuild_copy_block(const struct machine *m, struct machine_rebuild *
 		}
 		subjects_set_bounds(&v->subjects, e, subject_first_seq_hint(old), subject_last_seq(old));
 	}
+	if (k->live) seq_index_forget_slots(&v->seqs, k->number);
 }
 
 void machine_rebuild_released(const struct machine *m, struct machine_rebuild *v)
@@ -47,7 +48,7 @@ void machine_rebuild_released(const struct machine *m, struct machine_rebuild *v
 	}
 	for (uint64_t seq = 0; (seq = machine_next_held(m, seq + 1)) != 0 && seq <= to;)
 		sorted_map_put(&v->held, seq, v);
-	v->subjects.last_removed_count++; /* the newest message of a subject may be lost */
+	subjects_doubt_all_last(&v->subjects); /* the newest message of a subject may be lost */
 }
 
 void machine_rebuild_edge_msg(const struct machine *m, struct machine_rebuild *v, const struct record *r)

@@ -292,12 +292,15 @@ static void delete_start(struct bed *b, const char *body)
 	sim_run_for(b->w.s, SECONDS(1));
 }
 
-/* Deletes the last message of s.a. The search for the one before it waits for its read of sequence 1. */
+/* Deletes the last message of s.a. The search for the one before it waits for its read of sequence 1: after the removal of
+ * sequence 3, the block does not know the last slot. */
 static void held_search_open(struct bed *b)
 {
 	bed_open(b);
 	bed_make(b, "", NULL);
-	for (unsigned seq = 1; seq <= 1100; seq++) bed_publish(b, seq == 1 || seq == 1100 ? "s.a" : "s.b");
+	for (unsigned seq = 1; seq <= 1100; seq++) bed_publish(b, seq <= 3 || seq == 1100 ? "s.a" : "s.b");
+	delete_start(b, "{\"seq\":3,\"no_erase\":true}");
+	delete_start(b, "{\"seq\":2,\"no_erase\":true}");
 	bed_restart(b);
 	delay.req = NULL;
 	delay.seq_max = 1;
@@ -311,7 +314,7 @@ static void store_two_and_delete_one(struct bed *b)
 	bed_publish(b, "s.a");
 	bed_publish(b, "s.a");
 	delete_start(b, "{\"seq\":1102,\"no_erase\":true}");
-	bed_ask_for(b, "$JS.API.STREAM.INFO.S", "", "\"messages\":1100,");
+	bed_ask_for(b, "$JS.API.STREAM.INFO.S", "", "\"messages\":1098,");
 }
 
 static void search_for_the_last_message_does_not_hide_newer_ones(void **state)

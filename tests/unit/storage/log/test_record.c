@@ -196,7 +196,7 @@ static void record_lengths_are_checked(void **state)
 	static const struct {
 		uint32_t at, value;
 	} lies[] = { { 4, 0 }, { 4, 40 }, { 4, 48 }, { 4, 80 }, { 4, UINT32_MAX }, { 10, 0xffff }, { 12, UINT32_MAX },
-		{ 32, UINT32_MAX }, { 32, 0 }, { 36, 1 }, { 40, 8 }, { 41, 1 }, { 44, 1 } };
+		{ 32, UINT32_MAX }, { 32, 0 }, { 36, 1 }, { 40, 8 } };
 	for (size_t i = 0; i < COUNT_OF(lies); i++) {
 		struct buf b = { 0 };
 		batch_begin(&b);

@@ -164,6 +164,7 @@ static void reload(struct bed *b)
 	uint64_t work = UINT64_MAX;
 	bool is_put;
 	m->consumers = NULL;
+	m->seqs.stores_slots = below(b, 2);
 	machine_capture(m, &batch, true);
 	assert_true(machine_capture_more(m, &batch, &work));
 	for (struct slice in = buf_slice(&batch.ops);
@@ -223,6 +224,14 @@ static void index_has_every_prefix(const struct subject_table *t)
 		for (size_t n = 1; n <= size_min(name.n, PREFIX_BYTES_MAX); n++) {
 			if (name.p[n - 1] != '.') continue;
 			const struct prefix_key key = prefix_key_make(t, slice_first(name, n));
+			assert_true(
+				prefix_index_section_may_have(t, id, &key) && prefix_index_group_may_have(t, id, &key));
+		}
+
+		struct slice token;
+		for (size_t at = 0, number = 0; subject_next(name, &at, &token); number++) {
+			if (number == 0) continue;
+			const struct prefix_key key = prefix_key_of_token(t, number, token);
 			assert_true(
 				prefix_index_section_may_have(t, id, &key) && prefix_index_group_may_have(t, id, &key));
 		}
@@ -364,6 +373,9 @@ static void work_does_not_depend_on_other_prefixes(void **state)
 	assert_in_range(prefix_work(s, "a.config.>", WANTED), 1, PLAIN_WORK / 100);
 	assert_in_range(prefix_work(s, "a.54321.*.y", 1), 1, PLAIN_WORK / 100);
 	assert_in_range(prefix_work(s, "a.none.>", 0), 1, PLAIN_WORK / 100);
+	assert_in_range(prefix_work(s, "*.54321.*.*", 1), 1, PLAIN_WORK / 100);
+	assert_in_range(prefix_work(s, "a.*.50000", 1), 1, PLAIN_WORK / 100);
+	assert_in_range(prefix_work(s, "*.config.*", WANTED), 1, PLAIN_WORK / 50);
 	machine_deinit(&s->machine);
 	mem_free(s);
 }
@@ -432,6 +444,48 @@ static void message_behind_a_wrong_last_sequence_is_found(void **state)
 	mem_free(b);
 }
 
+/* The same within a block, where a start cannot notice it. */
+static void message_behind_a_wrong_last_slot_is_found(void **state)
+{
+	const struct slice filter = SLICE("rare.x");
+	struct bed *b = NEW(struct bed);
+	uint64_t work = UINT64_MAX;
+	(void)state;
+	machine_init(machine_of(b), &(struct stream_config) { .name = (char[]) { "S" } }, 1);
+	for (unsigned seq = 1; seq <= 500; seq++) store_subject(machine_of(b), seq % 200 == 100 ? "rare.x" : "other");
+	subjects_set_bounds(&machine_of(b)->subjects, subjects_find(&machine_of(b)->subjects, filter), 100, 100);
+	reload(b);
+	assert_int_equal(stream_next_candidate(&b->s, &filter, 1, 500, &work), 500);
+	machine_deinit(machine_of(b));
+	mem_free(b);
+}
+
+/* Each subject has a message at the start of the stream and one at its end. */
+static void work_for_a_rare_subject_does_not_depend_on_the_others(void **state)
+{
+	const struct slice rare = SLICE("a.77");
+	struct stream *s = NEW(struct stream);
+	struct machine *m = &s->machine;
+	uint64_t work = UINT64_MAX;
+	char name[64];
+	(void)state;
+	machine_init(m, &(struct stream_config) { 0 }, 1);
+	for (unsigned seq = 1; seq <= 2 * OTHERS; seq++) {
+		(void)snprintf(name, sizeof name, "a.%u", seq % OTHERS);
+		store_subject(m, name);
+	}
+	assert_int_equal(stream_next_candidate(s, &rare, 1, 78, &work), OTHERS + 77);
+	assert_in_range(UINT64_MAX - work, 1, OTHERS / 3); /* comparing all ids on the way takes 2 * OTHERS */
+
+	assert_true(stream_last_is_known(s, SLICE_NULL));
+	machine_remove(m, OTHERS + 77, rare, stream_msg_bytes(&m->config, rare.n, 0, 0));
+	assert_false(stream_last_is_known(s, SLICE_NULL));
+	assert_false(stream_last_is_known(s, SLICE("*.77")));
+	assert_true(stream_last_is_known(s, SLICE("*.78")));
+	machine_deinit(m);
+	mem_free(s);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -440,6 +494,8 @@ int main(void)
 		cmocka_unit_test(removed_prefixes_leave_the_index),
 		cmocka_unit_test(message_behind_a_selection_is_found_in_its_last_block),
 		cmocka_unit_test(message_behind_a_wrong_last_sequence_is_found),
+		cmocka_unit_test(message_behind_a_wrong_last_slot_is_found),
+		cmocka_unit_test(work_for_a_rare_subject_does_not_depend_on_the_others),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

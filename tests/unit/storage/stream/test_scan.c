@@ -42,10 +42,10 @@ static void a_look_costs_what_it_may(void **state)
 	(void)state;
 	fill(&s);
 	assert_int_equal(looks(&s, "b.*", UINT64_MAX, &found), 1);
-	assert_in_range(found, LAST - SEQ_BLOCK_SEQS + 1, LAST); /* somewhere in its block */
+	assert_int_equal(found, LAST);
 	assert_int_equal(looks(&s, "c.*", UINT64_MAX, &found), 1);
 	assert_int_equal(found, 0);
-	unsigned few = looks(&s, "*.c", 200 * 1000, &found); /* no index helps */
+	unsigned few = looks(&s, "*.*.*", 200 * 1000, &found); /* no index helps */
 	assert_int_equal(found, 0);
 	assert_in_range(few, BLOCKS / 4, BLOCKS);
 	char literal[32];

@@ -5,7 +5,7 @@
 
 #include "seq_index.h"
 
-enum { SEQS = 12000, SUBJECTS = 40 };
+enum { SEQS = 12000, SUBJECTS = 400 };
 
 struct model {
 	uint64_t random, last;
@@ -30,6 +30,19 @@ static uint64_t model_next(const struct model *m, uint64_t from, uint32_t subjec
 }
 
 static bool is_subject(void *arg, uint32_t id) { return id == *(const uint32_t *)arg; }
+
+static void check_slots(const struct model *m, const struct seq_block *k, uint32_t subject)
+{
+	const struct seq_block_subject *found = seq_block_find(k, subject, &(uint64_t) { 0 });
+	const uint64_t start = k->number << SEQ_BLOCK_SHIFT;
+	assert_non_null(found);
+	assert_true(model_next(m, start, subject) >= start + found->first);
+	const uint64_t behind = model_next(m, start + found->last + 1, subject);
+	assert_true(behind == 0 || behind >= start + SEQ_BLOCK_SEQS);
+	if (!found->is_exact) return;
+	assert_int_equal(model_next(m, start, subject), start + found->first);
+	assert_int_equal(model_next(m, start + found->last, subject), start + found->last);
+}
 
 /* The number of live messages in any range is exact, and so are the bytes of whole blocks. */
 static void check_range(struct model *m, const struct seq_index *ix, uint64_t before, uint64_t last)
@@ -75,11 +88,12 @@ static void check_same(struct model *m, const struct seq_index *ix)
 		uint64_t candidate = seq_index_next(ix, from, is_subject, &subject),
 			 wanted = model_next(m, from ? from : 1, subject);
 		if (wanted) assert_true(candidate && candidate <= wanted);
+		if (wanted) check_slots(m, seq_index_block(ix, wanted >> SEQ_BLOCK_SHIFT), subject);
 	}
 }
 
 /* Encodes and decodes everything, as a capture and a restore do. */
-static void reload(struct seq_index *ix)
+static void reload(struct seq_index *ix, bool with_slots)
 {
 	struct seq_index again;
 	struct buf b = { 0 };
@@ -88,7 +102,7 @@ static void reload(struct seq_index *ix)
 	for (uint64_t n = 0; (k = seq_index_block_from(ix, n)) != NULL; n++) {
 		n = k->number;
 		buf_clear(&b);
-		seq_block_encode(&b, k);
+		seq_block_encode(&b, k, with_slots);
 		assert_int_equal(seq_index_decode_block(&again, n, buf_slice(&b)), OK);
 		assert_int_equal(seq_index_decode_block(&again, n, buf_slice(&b)), ERR_CORRUPT); /* twice */
 	}
@@ -116,7 +130,7 @@ static void step(struct model *m, struct seq_index *ix, unsigned *did)
 	uint64_t what = below(m, 1000), seq = below(m, m->last + 1);
 	if (what < 600) {
 		uint64_t next = m->last + 1;
-		uint32_t subject = (uint32_t)below(m, SUBJECTS);
+		uint32_t subject = (uint32_t)below(m, below(m, 2) ? SUBJECTS : 20);
 		uint64_t bytes = 30 + below(m, 1000);
 		uint64_t previous = m->last;
 		while (previous && !(m->live[previous] && m->subject[previous] == subject)) previous--;
@@ -155,7 +169,7 @@ static void behaves_like_an_array(void **state)
 		for (unsigned n = 0; m->last < SEQS; n++) {
 			step(m, &ix, did);
 			if (n % 1500 == 0) check_same(m, &ix);
-			if (n % 2500 == 0) reload(&ix);
+			if (n % 2500 == 0) reload(&ix, seed % 3 != 0);
 		}
 		check_same(m, &ix);
 		seq_index_deinit(&ix);
@@ -172,13 +186,14 @@ static void damaged_blocks_are_refused(void **state)
 	seq_index_init(&ix);
 	for (uint64_t seq = 1; seq < 10; seq++) seq_index_store(&ix, seq, (uint32_t)seq % 3, 40);
 	seq_index_remove(&ix, 4, 1, 40);
-	seq_block_encode(&b, seq_index_block(&ix, 0));
+	seq_block_encode(&b, seq_index_block(&ix, 0), true);
 	for (size_t n = 0; n < b.n; n++) {
 		seq_index_init(&to);
 		assert_int_equal(seq_index_decode_block(&to, 0, slice_of(b.p, n)), ERR_CORRUPT);
 		seq_index_deinit(&to);
 	}
-	static const size_t heads[] = { 0, 4, 16, 20 }; /* live, assigned, subjects, bitmap: set to impossible values */
+	static const size_t heads[] = { 0, 4, 16, 20,
+		28 }; /* live, assigned, subjects, bitmap, a count: impossible values */
 	for (size_t i = 0; i < COUNT_OF(heads); i++) {
 		uint32_t was = le32_get(b.p + heads[i]);
 		le32_put(b.p + heads[i], 4000);
@@ -229,7 +244,7 @@ static void gaps_take_no_memory_and_no_time(void **state)
 		seq_index_store(&ix, i * gap, 1, 10);
 	}
 	assert_true(ix.cap <= (size_t)4 * COUNT);
-	reload(&ix);
+	reload(&ix, true);
 	for (uint64_t i = 2; i <= COUNT; i++) {
 		uint64_t between = (i * gap - gap / 2) >> SEQ_BLOCK_SHIFT;
 		assert_int_equal(seq_index_next(&ix, (i - 1) * gap + 1, NULL, NULL), i * gap);

@@ -206,7 +206,7 @@ export default function jobsPage(page) {
 		];
 		const toolbar = h(
 			"div.toolbar",
-			searchBox(page, "Find a job by its id", "id", { job: null, of: null }),
+			searchBox(page, "Find a job by its id", "id", { job: null, of: null, name: null }),
 			station.rights.read && filters(station, counts),
 			hasJobActions(station) && h("span.row.push", actions(station, jobs, id ? undefined : state)),
 		);

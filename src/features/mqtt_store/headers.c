@@ -3,12 +3,12 @@
 #include "thebes/mqtt_topic.h"
 #include "thebes/own_headers.h"
 
-/* Other headers of the server need checks of their sender, such as those of schedules and traces. */
+/* Other headers of the server need checks of their sender, such as those of schedules, traces and replacements. */
 static bool header_is_for_devices(struct slice name)
 {
 	if (slice_eq(name, SLICE("Nats-Msg-Id")) || slice_eq(name, SLICE("Nats-TTL"))) return true;
 	return !slice_eq_nocase(slice_first(name, strlen("Nats-")), SLICE("Nats-")) &&
-	       !slice_eq_nocase(name, MQTT_QOS_HEADER);
+	       !slice_eq_nocase(name, MQTT_QOS_HEADER) && !slice_eq_nocase(name, SLICE(IF_EXISTS_HEADER));
 }
 
 static void header_add_number(struct buf *to, struct slice name, uint64_t number)

@@ -18,12 +18,14 @@
 
 /* ---- on the node of the client ---- */
 
+/* The server replaces no job for a sender that it only passes on, and whose permissions it therefore lacks. */
 bool station_sender_may_replace(const struct station *s, const struct msg *m, struct js_error *e)
 {
 	if (if_exists_parse(header_get(m->header, SLICE(IF_EXISTS_HEADER))) != IF_EXISTS_REPLACE) return true;
 	const struct auth_session *session = sink_origin(m->from).session;
-	if (!session || header_job_id(m->header).n == 0 || auth_may_cancel(session, station_stream_name(s)))
-		return true;
+	const bool may_cancel =
+		session ? auth_may_cancel(session, station_stream_name(s)) : (m->flags & MSG_FROM_GATEWAY) != 0;
+	if (may_cancel || header_job_id(m->header).n == 0) return true;
 	return js_error_set(e, JS_STATION_DENIED,
 		"Permissions Violation: replacing a job needs the permission to cancel the jobs of %.*s",
 		SLICE_FMT(station_stream_name(s)));

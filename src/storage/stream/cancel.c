@@ -118,6 +118,10 @@ void stream_remove_replaced(
 {
 	struct buf drop = { 0 };
 	ASSERT(s->is_batch_held && seq < s->inflight.last_seq);
+	if (diag_fault(s->options.diag, FAULT_bug_replacement_apart)) {
+		stream_entry_end(s);
+		stream_flush(s);
+	}
 	drop_begin(&drop, 0);
 	drop_add(&drop, seq, bytes, subject.n ? subject : SLICE(""));
 	const enum err e = stream_propose_drop(s, buf_slice(&drop), MACHINE_DROP_CANCELS, subject.n > 0, bytes, req);

@@ -30,7 +30,7 @@ async def test_topics_are_subjects_and_properties_are_headers(serve, join, conne
     for topic, subject in subjects.items():
         device.publish(topic, qos=0)
         assert (await sub.next_msg(30)).subject == subject
-    device.publish("p", "text", content_type="text/plain", correlation=b"\0\1", response="a/b", format=1, user=[("Line", "7"), ("Nats-Rollup", "all")])
+    device.publish("p", "text", content_type="text/plain", correlation=b"\0\1", response="a/b", format=1, user=[("Line", "7"), ("Nats-Rollup", "all"), ("thebes-if-exists", "replace")])
     assert (await sub.next_msg(30)).headers == {"Nmqtt-Pub": "1", "Content-Type": "text/plain", "Mqtt-Correlation-Data": "AAE=", "Mqtt-Response-Topic": "a/b",
                                                 "Mqtt-Payload-Format": "1", "Line": "7"}
     await sub.unsubscribe()

@@ -4,7 +4,7 @@
  * often together with a new job that has their id. Some jobs keep or replace the job that has their id, and some of
  * these requests are sent twice.
  *
- *   ID DOUBLED  two jobs with one id are never known to be unfinished at the same time
+ *   ID DOUBLED  two jobs with one id are never known to be unfinished at the same time, nor on one replica
  *   ID KEPT     an id is not refused when each job that had it is known to have ended
  *   ID LOST     each stored job that nothing may have removed is delivered
  *   ID REPLACED a job that is known to be replaced is never delivered, and a request is never stored twice
@@ -16,7 +16,7 @@
 
 #define ID_CALL_NS SECONDS(3)
 #define ID_STREAM "Q$1"
-enum { ID_SLOTS = 24, ID_JOBS_MAX = 8192, ID_PULL_BATCH = 10 };
+enum { ID_SLOTS = 24, ID_JOBS_MAX = 8192, ID_PULL_BATCH = 10, ID_CHECKED_JOBS = 100 };
 
 struct id_job {
 	unsigned id;
@@ -364,10 +364,27 @@ static void id_world_act(struct id_world *iw)
 	if (sim_chance(sim, PPM / 4000)) id_purge(iw);
 }
 
+/* Also covers the replacements whose answer a crash has lost. A job that was never delivered is not dead. */
+static void id_check_replicas(const struct id_world *iw)
+{
+	struct world *w = iw->world;
+	for (unsigned i = 0; i < w->machine_count; i++) {
+		const struct stream *replica = replica_of(&w->machines[i], ID_STREAM);
+		for (unsigned n = iw->job_count; replica && n > 0 && n + ID_CHECKED_JOBS > iw->job_count; n--) {
+			const struct id_job *job = &iw->jobs[n - 1];
+			if (job->if_exists == IF_EXISTS_FAIL || !job->first_seq || job->is_delivered) continue;
+			const struct job_id_holder rival = stream_job_id_rival(replica, job->first_seq);
+			if (rival.seq && !rival.is_in_flight)
+				world_violated(w, "ID DOUBLED: machine %u has job %u and its replacement", i, n - 1);
+		}
+	}
+}
+
 void id_world_step(struct id_world *iw)
 {
 	struct world *w = iw->world;
 	client_step(w, &iw->peer);
+	id_check_replicas(iw);
 	if (!iw->peer.has_greeted) return;
 	if (!w->is_ending) id_world_act(iw);
 	if (w->is_ending && sim_now_ns(w->sim) >= iw->next_cleanup_ns) {

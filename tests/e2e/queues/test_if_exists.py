@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from support.cli_run import bad, good, lines, thebes
-from support.harness import binary_under_test, eventually, until
-from support.releases import earlier_releases
+from support.cli_run import bad, good, lines
+from support.harness import eventually, until
+from support.releases import ARCHIVE_CONFIG, STORES, unpack
 from support.web_client import WEB, Web
 from test_job_ids import Queue
 
@@ -119,18 +119,14 @@ def test_commands_and_rest_report_each_outcome(make_server: Any) -> None:
     assert (kept["seq"], kept["state"]) == (results[0]["seq"], "waiting") and payloads(queue) == ["cli", "rest", "rest"]
 
 
-@pytest.mark.release
-@pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))
-def test_replacing_and_skipping_wait_for_the_end_of_an_upgrade(make_server: Any, previous: Any) -> None:
-    server = make_server(jetstream=True, binary=previous)
+def test_replacing_and_skipping_wait_for_the_end_of_an_upgrade(make_server: Any, tmp_path: Any) -> None:
+    unpack(STORES / "0.6.0.tar.xz", tmp_path / "server0", "store")
+    queue = Queue(make_server(jetstream=True, config=ARCHIVE_CONFIG))
     recurring = ("schedule", "add", "ticks", "tick", "--cron", "@every 1s", "-H", "Thebes-Job-Id: tick")
-    for words in (("queue", "add", "jobs"), ("queue", "add", "ticks"), ("job", "add", "jobs", "old", "--id", "a"), recurring):
-        good(thebes(*words, "--server", server.url(), executable=previous))
-    server.stop()
-    server.binary = binary_under_test()
-    server.start()
+    for words in (("queue", "add", "jobs"), ("queue", "add", "ticks"), ("job", "add", "jobs", "old", "--id", "a")):
+        good(queue.run(*words))
+    assert "job id has no effect" in queue.run(*recurring)[2]
 
-    queue = Queue(server)
     bad(queue.job("add", "new", "--id", "a", "--if-exists", "replace"), 1, "finish-upgrade")
     bad(queue.run(*recurring, "--overlap", "skip"), 1, "finish-upgrade")
     assert "1 kept" in good(queue.job("add", "new", "--id", "a", "--if-exists", "keep"))

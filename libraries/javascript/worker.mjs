@@ -243,6 +243,12 @@ export class Worker {
 		return limit > 0 && attempt >= limit;
 	}
 
+	/** @param {Msg} delivery @param {import("./job.mjs").JobHooks} [hooks] @returns {Job<Data>} */
+	#jobOf(delivery, hooks) {
+		const fields = { ...metadataOf(delivery), data: delivery.data, headers: headersOf(delivery) };
+		return new Job({ ...fields, isLastAttempt: this.#isLastAttempt(fields.attempt) }, hooks);
+	}
+
 	/**
 	 * A delivery may have waited in the socket while the process was frozen, and be another worker's by now.
 	 * @param {Msg} delivery @param {Slot} slot
@@ -266,6 +272,7 @@ export class Worker {
 			await this.#nak(delivery, reason);
 			const { logger, queue } = this.#connection;
 			logger.error(`queue ${queue}: job ${metadataOf(delivery).ref} failed: ${reason}`);
+			await this.#notifyFailure(this.#jobOf(delivery), error);
 		}
 		await this.#free(slot);
 	}
@@ -287,11 +294,7 @@ export class Worker {
 			state.isWatched = true;
 			return controller.signal;
 		};
-		const fields = { ...metadataOf(delivery), data: delivery.data, headers: headersOf(delivery) };
-		const isLastAttempt = this.#isLastAttempt(fields.attempt);
-		const onProgress = (/** @type {string} */ progress) => update({ progress });
-		/** @type {Job<Data>} */
-		const job = new Job({ ...fields, isLastAttempt }, { getSignal, onProgress });
+		const job = this.#jobOf(delivery, { getSignal, onProgress: (progress) => update({ progress }) });
 
 		this.#jobs.add(changed);
 		try {

@@ -210,6 +210,10 @@ class Worker:
     def _is_last_attempt(self, delivery: Msg) -> bool:
         return bool(0 < self._config.get("max_deliver", 0) <= delivery.metadata.num_delivered)
 
+    def _job_of(self, delivery: Msg) -> Job:
+        return Job(delivery.data, dict(delivery.headers or {}), _ref_of(delivery), delivery.metadata.num_delivered,
+                   self._is_last_attempt(delivery), delivery.metadata.timestamp)
+
     async def _start(self, delivery: Msg, slot: ProcessSlot | None, pulled_at: float) -> None:
         """A delivery may have waited in the socket while the process was frozen, and be another worker's by now."""
         interval, queue = self._lease_of(delivery)[0], self._connection.queue
@@ -226,13 +230,12 @@ class Worker:
             reason = f"{type(error).__name__}: the worker cannot process the job or its outcome"
             log.error("queue %s: job %s failed: %s", queue, _ref_of(delivery), reason)
             await self._nak(delivery, reason)
+            await self._notify_failure(self._job_of(delivery), error)
         await self._free(slot)
 
     async def _process(self, delivery: Msg, slot: ProcessSlot | None) -> None:
         assert self._drain_ended
-        job = Job(delivery.data, dict(delivery.headers or {}), _ref_of(delivery), delivery.metadata.num_delivered,
-                  self._is_last_attempt(delivery), delivery.metadata.timestamp)
-        interval, timeout = self._lease_of(delivery)
+        job, (interval, timeout) = self._job_of(delivery), self._lease_of(delivery)
         call = slot.call(job) if slot else call_function(handler_for(self._handlers, job), job)
         handler = asyncio.create_task(call)
         lease = asyncio.create_task(self._keep_lease(job, delivery, interval))

@@ -46,9 +46,10 @@ def test_an_unusual_outcome_fails_only_its_job(make_server, start, language):
     config = f"{SMALL.replace('64KB', '4KB')}\n{USERS}"
     site = Site(make_server(config=config, jetstream=True), start, language)
     site.add_queue("--max-deliveries", 1)
-    producer, worker = site.client(), site.worker()
+    producer, worker = site.client(), site.worker(hook=True)
     jobs = [producer.call("add", {"name": kind, "odd": kind}, id=kind) for kind in ODD_OUTCOMES]
     assert [producer.call("result", job)["error"] for job in jobs] == ["dead"] * len(jobs)
+    assert [failure["name"] for failure in worker.awaits("failure", len(jobs))] == ODD_OUTCOMES
     assert "generator" in site.client("worker").call("get", "generator")["last_error"]
 
     assert producer.call("result", producer.call("add", {"name": "a", "odd": "coroutine"}, id=7)) == "awaited"

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Encodes the jobs of one call, and divides them into batches. Each batch is sent as one request.
-import { randomBytes } from "node:crypto";
+import { randomUUID } from "node:crypto";
 import { encodeJob } from "./encoding.mjs";
 import { Message, messageOf } from "./link.mjs";
 import { BYTES_MAX } from "./waiting.mjs";
@@ -45,7 +45,7 @@ class Batch {
 export class Batches {
 	jobCount = 0;
 	hasPriorities = false;
-	#token = randomBytes(15).toString("base64url");
+	#token = randomUUID();
 	/** @type {Batch[]} */
 	#batches = [];
 

@@ -7,6 +7,8 @@ import pytest
 from libraries.installed import LANGUAGES, run
 from libraries.test_queue_libraries import SMALL, USERS, Site, fields
 from support.harness import until
+from support.plain_client import Client
+from support.replicas import Nodes
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.xdist_group("libraries")]
 
@@ -35,6 +37,26 @@ def test_a_bulk_add_keeps_the_order_and_has_an_outcome_for_each_job(site):
 
     for client, code in (site.client(queue="jobs2"), "not_found"), (site.client("worker"), "denied"):
         assert [outcome["error"] for outcome in client.call("add_many", jobs[:1200])] == [code] * 1200
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize("language", LANGUAGES)
+def test_a_bulk_add_outlasts_the_loss_of_the_leader(make_server, start, language):
+    nodes = Nodes(make_server, config=USERS).start()
+    Site(nodes[0], start, language).add_queue()
+
+    def info(node):
+        return Client(node.port, {"user": "admin", "pass": "secret"}).request("$JS.API.STREAM.INFO.jobs$1")
+
+    leader = nodes[info(nodes[0])["cluster"]["leader"]]
+    follower = nodes.others(leader)[0]
+    producer = Site(follower, start, language).client(timeout=100)
+    producer.send("add_many", [{"data": number, "id": number} for number in range(20_000)])
+    until(lambda: info(leader)["state"]["messages"], "the first jobs")
+    leader.kill()
+
+    assert len({outcome["ref"] for outcome in producer.results(120)[-1]}) == 20_000
+    assert until(lambda: info(follower).get("state"), "a leader")["messages"] == 20_000
 
 
 def test_a_name_selects_the_handler_and_an_unknown_name_is_retried(site):

@@ -3,6 +3,7 @@
 
 import { activity, ApiError, get, send } from "../lib/api.js";
 import { redraw } from "../lib/dom.js";
+import { discardDrafts } from "../lib/draft.js";
 import { session } from "../lib/session.js";
 import { errorText } from "../ui/toast.js";
 import { askAtNextSignIn, finishSignIn } from "./sign-in.js";
@@ -50,7 +51,10 @@ function enter(state) {
 /** @param {Api.Session} answer */
 function begin(answer) {
 	// Nothing that was loaded for one user may stay for the next.
-	if (session.node && (session.user !== answer.user || session.account !== answer.account)) return location.reload();
+	if (session.node && (session.user !== answer.user || session.account !== answer.account)) {
+		discardDrafts();
+		return location.reload();
+	}
 	Object.assign(session, { read_only: undefined }, answer);
 	connection.loginProblem = "";
 	return enter("ready");
@@ -102,6 +106,7 @@ export async function logOut() {
 	try {
 		await send("POST", "logout");
 		if (connection.providers.length) askAtNextSignIn();
+		discardDrafts();
 		location.replace(location.pathname);
 	} catch (error) {
 		await checkLogin();

@@ -8,6 +8,9 @@ import { quoteValues } from "./json.js";
 
 /** An answer with an error. The status is 0 if the server did not answer. */
 export class ApiError extends Error {
+	/** Is true if the request expected that its object does not exist yet. */
+	isOfCreation = false;
+
 	/** @param {number} status @param {string} message @param {number} [code] the error of JetStream @param {unknown} [answer] */
 	constructor(status, message, code, answer) {
 		super(message);
@@ -118,7 +121,8 @@ async function request(method, route, { query, body, raw, headers, signal, onPro
 	if (response.ok) return answer;
 	if (response.status === 401 && !route.startsWith("login")) activity.onUnauthorized();
 	const message = answer?.error?.message ?? `The server answered with status ${response.status}.`;
-	throw new ApiError(response.status, message, answer?.error?.code, answer);
+	const isOfCreation = query?.revision === 0 || Reflect.get(Object(body), "expected_revision") === 0;
+	throw Object.assign(new ApiError(response.status, message, answer?.error?.code, answer), { isOfCreation });
 }
 
 /**

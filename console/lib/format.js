@@ -56,17 +56,20 @@ export function duration(ns) {
 /** @param {number} ns */
 export const durationOption = (ns) => durationParts(ns).join("");
 
-/** Returns NaN unless the text is a duration such as "1h30m". @param {string} text */
+/** Returns NaN unless the text is a duration such as "1h30m" or "1h 30m". @param {string} text */
 export function parseDuration(text) {
 	if (text.trim() === "0") return 0;
 	const part = /(\d+(?:\.\d+)?)(ns|us|ms|[smhdw])/g;
-	if (!text.trim() || text.trim().replace(part, "")) return NaN;
-	return Math.round([...text.matchAll(part)].reduce((sum, [, number, unit]) => sum + Number(number) * TIME_UNITS[unit], 0));
+	if (!text.trim() || text.replace(part, "").trim()) return NaN;
+	const parts = [...text.matchAll(part)].map(([, number, unit]) => [Number(number), TIME_UNITS[unit]]);
+	// "10s 1m" is a list without its comma.
+	if (/\s/.test(text.trim()) && parts.some(([, unit], index) => index > 0 && unit >= parts[index - 1][1])) return NaN;
+	return Math.round(parts.reduce((sum, [number, unit]) => sum + number * unit, 0));
 }
 
 /** Returns NaN unless the text is a size such as "1.5G" or "64KiB". @param {string} text */
 export function parseSize(text) {
-	const [, number, prefix, binary] = /^(\d+(?:\.\d+)?)(?:([kmgt])(i)?)?b?$/i.exec(text.trim()) ?? [];
+	const [, number, prefix, binary] = /^(\d+(?:\.\d+)?) ?(?:([kmgt])(i)?)?b?$/i.exec(text.trim()) ?? [];
 	return Math.round(Number(number) * (binary ? 1024 : 1000) ** (prefix ? "kmgt".indexOf(prefix.toLowerCase()) + 1 : 0));
 }
 

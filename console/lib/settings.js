@@ -44,7 +44,7 @@ export function settingField(setting, present = {}) {
 	if (type === "flag") return { ...field, type: "checkbox", value: value === undefined ? fallback === "on" : Boolean(value) };
 	if (type === "word") return { ...field, type: "select", options: choicesOf(setting) };
 	if (type === "number" || type === "size" || type === "duration") return { ...field, type, half: true, required: !needs || Boolean(needsWord && needsWord !== "ack") };
-	return field;
+	return type === "durations" ? { ...field, type } : field;
 }
 
 /** @param {Setting} setting @param {unknown} value */

@@ -3,12 +3,14 @@
 import { ApiError, get, send } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
+import { draftOf } from "../lib/draft.js";
 import { plural } from "../lib/format.js";
 import { isWholeCopy } from "../lib/session.js";
 import { commandLine } from "../ui/code.js";
 import { comparison } from "../ui/comparison.js";
 import { button } from "../ui/controls.js";
 import { confirm } from "../ui/dialog.js";
+import { discardButton, mayReplace } from "../ui/draft.js";
 import { editor } from "../ui/editor.js";
 import { saveFile } from "../ui/export.js";
 import { createForm } from "../ui/form.js";
@@ -21,8 +23,28 @@ const CHANGES_SHOWN_MAX = 500;
 /** @type {Record<string, [string, string, import("../ui/layout.js").Tone]>} the words before and after a change is made */
 const ACTIONS = { create: ["create", "created", "good"], update: ["change", "changed", "info"], remove: ["remove", "removed", "bad"] };
 
-/** It survives a look at another page. The texts of references do not, because they may be secrets. */
-let draft = "";
+/** The file survives a look at another page. The texts of its references do not, because they may be secrets. */
+const draft = draftOf("apply");
+/** The file as it was last exported, opened, downloaded or applied. */
+let saved = "";
+
+const fileText = () => draft.text("file") ?? saved;
+
+/** @param {string} text */
+function setSaved(text) {
+	saved = text;
+	draft.discard();
+}
+
+/** @param {string} text */
+async function replaceFile(text) {
+	if (await mayReplace(draft, "file")) setSaved(text);
+}
+
+function download() {
+	saveFile(FILE_NAME, [fileText()]);
+	setSaved(fileText());
+}
 
 /** Decodes a file as editors save it. @param {File} file */
 async function textOf(file) {
@@ -39,7 +61,7 @@ async function textOf(file) {
 }
 
 /** A refused file has an error status, and a result all the same. @param {unknown} answer @returns {answer is Api.ApplyResult} */
-const isResult = (answer) => answer instanceof Object && "problems" in answer;
+const isResult = (answer) => answer instanceof Object && "problems" in answer && "changes" in answer;
 
 /** @param {{field: string, before?: string, after?: string}} row @param {boolean} isNew */
 function fieldView({ before, after }, isNew) {
@@ -86,7 +108,7 @@ export default function applyPage() {
 	let isRunning = false;
 
 	const filled = (/** @type {Map<string, string>} */ texts) => Object.fromEntries([...texts].filter(([, text]) => text));
-	const request = () => ({ text: draft, files: filled(given.files), env: filled(given.env), ...form.values });
+	const request = () => ({ text: fileText(), files: filled(given.files), env: filled(given.env), ...form.values });
 	const line = (/** @type {boolean} */ isDryRun) =>
 		command("apply", [], { file: FILE_NAME, "dry-run": isDryRun, prune: form.values.prune, "update-secrets": form.values.update_secrets });
 
@@ -108,7 +130,9 @@ export default function applyPage() {
 
 	const load = () =>
 		attempt(async () => {
-			({ text: draft, warnings } = await get("export"));
+			const exported = await get("export");
+			await replaceFile(exported.text);
+			warnings = exported.warnings;
 		});
 
 	const preview = () =>
@@ -127,6 +151,7 @@ export default function applyPage() {
 		async function run() {
 			const body = request();
 			await attempt(async () => void (result = await send("POST", "apply", { body: { ...body, ...confirmed } })));
+			if (result?.applied && !result.problems.length && body.text === fileText()) setSaved(body.text);
 			// The refusal of an outdated plan has the new one.
 			if (result?.plan) previewed = JSON.stringify(body);
 		}
@@ -146,7 +171,7 @@ export default function applyPage() {
 		({ target }) =>
 			attempt(async () => {
 				const [file] = target.files ?? [];
-				if (file) take(await textOf(file));
+				if (file) await take(await textOf(file));
 				target.value = "";
 			});
 
@@ -182,16 +207,17 @@ export default function applyPage() {
 	return () => {
 		const canApply = !isWholeCopy() && previewed !== "" && changes().length > 0 && previewed === JSON.stringify(request());
 		const actions = [
+			discardButton(draft),
 			button("Export", { icon: "refresh", small: true, onclick: load }),
-			h("label.button.compact.file-button", "Open a file", h("input.hidden-label", { type: "file", onchange: onFile((text) => (draft = text)) })),
-			draft && button("Download", { icon: "download", small: true, onclick: () => saveFile(FILE_NAME, [draft]) }),
+			h("label.button.compact.file-button", "Open a file", h("input.hidden-label", { type: "file", onchange: onFile(replaceFile) })),
+			fileText() && button("Download", { icon: "download", small: true, onclick: download }),
 		];
 		const buttons = h(
 			"div.row",
 			button("Show the changes", { kind: canApply ? undefined : "primary", "aria-busy": isRunning, onclick: preview }),
 			canApply && button("Apply", { kind: "primary", onclick: apply }),
 		);
-		const file = editor({ label: "File", value: draft, onChange: (text) => (draft = text), errorLine: result?.problems[0]?.line });
+		const file = editor({ label: "File", value: fileText(), onChange: (text) => draft.set("file", text, saved), errorLine: result?.problems[0]?.line });
 		return [
 			pageHeader({ title: "Apply", description: "Makes stations, groups, schemas, users, flows and alerts match a YAML file. An export has no secrets." }),
 			h(

@@ -127,6 +127,19 @@ export const messagePane = (key, content) => h("div.message-detail", { key, moun
 export const stationNames = async (search) =>
 	(await get("stations", { search, limit: 20 })).stations.map((row) => row.station);
 
+const NAMES_CHECKED_MAX = 10;
+
+/** Names the stations of a list that do not exist. An entry may be a pattern, or STATION/GROUP. @param {string} text */
+export async function unknownStations(text) {
+	const names = new Set(commaList(text).map((entry) => entry.split("/")[0]).filter((name) => /^[\w.-]+$/.test(name)));
+	const unknown = [];
+	for (const name of [...names].slice(0, NAMES_CHECKED_MAX)) {
+		const { stations, total, is_complete } = await get("stations", { search: name, limit: 20 });
+		if (is_complete && total === stations.length && !stations.some((row) => row.station === name)) unknown.push(name);
+	}
+	return unknown.length ? `There is no station named ${unknown.join(" or ")} yet. Check the spelling.` : "";
+}
+
 /** @type {(client: {client?: string, user?: string, address?: string}) => string} Names the producer or the member of a message. */
 export const clientName = ({ client, user, address }) => client || user || address || "Unknown client";
 

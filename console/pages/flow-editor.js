@@ -3,16 +3,18 @@
 import { path, send } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h, widget } from "../lib/dom.js";
+import { draftOf } from "../lib/draft.js";
 import { plural, sentence } from "../lib/format.js";
 import { go, href } from "../lib/router.js";
 import { commandLine, inlineCode } from "../ui/code.js";
 import { button } from "../ui/controls.js";
+import { discardButton } from "../ui/draft.js";
 import { expressionHelp } from "../ui/expression-help.js";
 import { createForm } from "../ui/form.js";
 import { badge, card, notice, pageHeader } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
-import { errorText, toast } from "../ui/toast.js";
+import { toast } from "../ui/toast.js";
 import { commaList, none, stationNames, twoLines } from "./common.js";
 import { showWarnings } from "./connectors/warnings.js";
 import { flowHref } from "./flow/describe.js";
@@ -51,16 +53,16 @@ function aggregateFields(old) {
 		{ ...list, name: "group_by", label: "Group by", rows: 2, value: old.group_by?.join("\n"), placeholder: "payload.shop", hint: "One expression on each line. Empty for one result in each window." },
 		{ name: "window", label: "Window", required: true, half: true, value: old.window, when: aggregates, placeholder: "1m", hint: "A duration, or none for running totals." },
 		{ name: "having", label: "Having", mono: true, half: true, value: old.having, when: aggregates, placeholder: "payload.n > 10", hint: "This and the fields below see the results." },
-		{ name: "every", label: "Every", half: true, value: old.every, advanced: true, when: hasWindows, hint: "Begins a window so often, so that windows overlap." },
-		{ name: "grace", label: "Grace", half: true, value: old.grace, advanced: true, when: hasWindows, placeholder: "5s", hint: "A window stays open for so long after its end." },
+		{ name: "every", label: "Every", type: "duration", half: true, value: old.every, advanced: true, when: hasWindows, hint: "Begins a window so often, so that windows overlap." },
+		{ name: "grace", label: "Grace", type: "duration", half: true, value: old.grace, advanced: true, when: hasWindows, placeholder: "5s", hint: "A window stays open for so long after its end." },
 		{ name: "time_zone", label: "Time zone", value: old.time_zone, advanced: true, when: hasWindows, placeholder: "Europe/Berlin", hint: "Windows of days begin at midnight there. Empty for UTC." },
 		{ name: "time", label: "Time", mono: true, value: old.time, advanced: true, when: hasWindows, hint: "An expression that chooses the window. Empty for the stored time." },
 		{ name: "max_keys", label: "Most open keys", type: "number", value: old.max_keys, advanced: true, when: aggregates, placeholder: String(KEYS_DEFAULT) },
 	];
 }
 
-/** @param {Api.Flow} [base] the flow that is changed */
-function createFlowForm(base) {
+/** @param {import("../lib/draft.js").Draft} draft @param {Api.Flow} [base] the flow that is changed */
+function createFlowForm(draft, base) {
 	const old = base?.definition ?? {};
 	const inputs = Object.entries(old.inputs ?? {}).map((pair) => pair.join("="));
 	const starts = [["all", "With the oldest message"], ["new", "With new messages"]];
@@ -97,7 +99,7 @@ function createFlowForm(base) {
 		{ name: "subject", label: "Subject", mono: true, value: old.subject, advanced: true, hint: "For a stream whose subjects have wildcards." },
 		{ name: "description", label: "Description", value: old.description, advanced: true },
 		{ name: "start", label: "Start", type: "select", advanced: !old.select, hint: old.select && "Another aggregate needs a start, which discards the open windows and totals.", options: base ? [["", "Where it is now"], ...starts] : starts },
-	]);
+	], draft);
 }
 
 /** @param {Values} values @returns {Api.FlowFields} every field; an empty one is removed */
@@ -181,7 +183,8 @@ const resultsTable = (results) =>
 
 /** @param {Api.Flow} [base] */
 function createEditor(base) {
-	const form = createFlowForm(base);
+	const draft = draftOf(`flow ${base?.name ?? ""}`);
+	const form = createFlowForm(draft, base);
 	/** @type {Api.FlowPreview | undefined} */
 	let preview;
 	let problem = "";
@@ -191,7 +194,7 @@ function createEditor(base) {
 	async function run(what, action) {
 		if (running) return;
 		[running, problem] = [what, ""];
-		await action(fieldsOf(form.values)).catch((error) => (problem = errorText(error)));
+		await action(fieldsOf(form.values)).catch((error) => (problem = form.errorText(error)));
 		running = "";
 	}
 
@@ -212,6 +215,7 @@ function createEditor(base) {
 			/** @param {{ accept_loss?: boolean }} confirmation */
 			const store = async (confirmation) => ({ warnings } = await send(base ? "PATCH" : "POST", path("flows/{flow}", name), { body: { ...body, ...confirmation } }));
 			await runConfirming(name, `${commandOf(name, fields, base)} --yes`, store, { wording: { title: `Restart ${name}?`, submit: "Save and restart" } });
+			draft.discard();
 			toast(`${base ? "Changed" : "Added"} ${name}`, { tone: "good" });
 			if (warnings) await showWarnings(`Warnings of flow ${name}`, warnings);
 			go(flowHref(name));
@@ -229,6 +233,7 @@ function createEditor(base) {
 					"div.row",
 					button(base ? "Save" : "Create", { kind: "primary", "aria-busy": running === "save", onclick: save }),
 					button("Preview", { "aria-busy": running === "preview", onclick: showPreview }),
+					discardButton(draft),
 				),
 				commandLine(commandOf(base?.name ?? form.values.name, fieldsOf(form.values), base)),
 			),

@@ -3,10 +3,12 @@
 import { path, send } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h, widget } from "../lib/dom.js";
+import { draftOf } from "../lib/draft.js";
 import { go, href, withQuery } from "../lib/router.js";
 import { commandLine } from "../ui/code.js";
 import { comparison } from "../ui/comparison.js";
 import { button } from "../ui/controls.js";
+import { discardButton, mayReplace } from "../ui/draft.js";
 import { editor } from "../ui/editor.js";
 import { createForm } from "../ui/form.js";
 import { card, notice, pageHeader } from "../ui/layout.js";
@@ -15,12 +17,9 @@ import { errorText, toast } from "../ui/toast.js";
 import { LANGUAGES } from "./function/languages.js";
 import { createTrial } from "./function/trial.js";
 
-/** @type {Map<string, string>} Edited sources by the name of their function. They survive a look at another page. */
-const drafts = new Map();
-
 /** @param {Api.Function} [base] the version from which the source starts; without it the function is new */
 function createWorkbench(base) {
-	const draftKey = base?.name ?? "";
+	const draft = draftOf(`function ${base?.name ?? ""}`);
 	const form = createForm([
 		!base && { name: "name", label: "Name", required: true, half: true, placeholder: "enrich" },
 		{
@@ -32,25 +31,25 @@ function createWorkbench(base) {
 			options: Object.entries(LANGUAGES).map(([language, { label }]) => [language, label]),
 		},
 		base && { name: "activate", label: "Activate it at once", type: "checkbox", value: true, hint: "Otherwise flows keep the active version." },
-	]);
+	], draft);
 	const trial = createTrial();
 	let problem = "";
 	let isRunning = false;
 
-	function draft() {
-		const { name = draftKey, language, activate = true } = form.values;
-		return { name, activate, language, source: drafts.get(draftKey) ?? base?.source ?? LANGUAGES[language].example };
+	function edited() {
+		const { name = base?.name ?? "", language, activate = true } = form.values;
+		return { name, activate, language, source: draft.text("source") ?? base?.source ?? LANGUAGES[language].example };
 	}
 
 	async function submit() {
 		if (isRunning || !form.isValid()) return;
-		const { name, ...body } = draft();
+		const { name, ...body } = edited();
 		isRunning = true;
 		problem = "";
 		try {
 			const { created, version, warnings = [] } = await send("POST", path("functions/{function}/versions", name), { body });
 			const done = `${created ? "Added" : "The source is already"} version ${version} of ${name}`;
-			drafts.delete(draftKey);
+			draft.discard();
 			toast([done, ...warnings].join("; "), { tone: warnings.length ? "warn" : "good" });
 			go(withQuery(href`/functions/${name}`, { version }));
 		} catch (error) {
@@ -62,18 +61,18 @@ function createWorkbench(base) {
 	/** @param {{target: HTMLInputElement}} event */
 	async function open({ target }) {
 		const [file] = target.files ?? [];
-		if (!file) return;
-		drafts.set(draftKey, await file.text());
+		target.value = "";
+		if (!file || !(await mayReplace(draft, "source"))) return;
+		draft.set("source", await file.text(), base?.source);
 		const language = Object.keys(LANGUAGES).find((each) => file.name.endsWith(`.${LANGUAGES[each].ending}`));
 		if (language) form.set("language", language);
-		target.value = "";
 	}
 
 	return () => {
-		const { name, activate, language, source } = draft();
+		const { name, activate, language, source } = edited();
 		const { label, ending } = LANGUAGES[language];
 		const actions = [
-			drafts.has(draftKey) && button("Discard the changes", { kind: "quiet", small: true, onclick: () => (drafts.delete(draftKey), (problem = "")) }),
+			discardButton(draft, () => (problem = "")),
 			h("label.button.compact.file-button", "Open a file", h("input.hidden-label", { type: "file", onchange: open })),
 		];
 		const errorLine = Number(/, line (\d+)/.exec(problem)?.[1]);
@@ -89,7 +88,7 @@ function createWorkbench(base) {
 				"div.workbench",
 				card(
 					{ title: label, actions, flush: true },
-					editor({ label: "Source", value: source, onChange: (text) => drafts.set(draftKey, text), errorLine, isProgram: true }),
+					editor({ label: "Source", value: source, onChange: (text) => draft.set("source", text, base?.source), errorLine, isProgram: true }),
 				),
 				h("div.stack", card({ title: base ? "Next version" : "Function" }, settings), trial(name || "draft", { source, language })),
 			),

@@ -3,10 +3,12 @@
 import { path, send } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h, widget } from "../lib/dom.js";
+import { draftOf } from "../lib/draft.js";
 import { go, href, withQuery } from "../lib/router.js";
 import { commandLine } from "../ui/code.js";
 import { comparison } from "../ui/comparison.js";
 import { button } from "../ui/controls.js";
+import { discardButton, mayReplace } from "../ui/draft.js";
 import { editor } from "../ui/editor.js";
 import { createForm } from "../ui/form.js";
 import { card, notice, pageHeader } from "../ui/layout.js";
@@ -15,9 +17,6 @@ import { errorText, toast } from "../ui/toast.js";
 import { optional } from "./common.js";
 import { createTrial } from "./schema/trial.js";
 import { typeLabel, TYPES } from "./schema/types.js";
-
-/** @type {Map<string, string>} Edited texts by the name of their schema. They survive a look at another page. */
-const drafts = new Map();
 
 /**
  * Returns the line that an error of the server points to. An error in JSON names a byte instead.
@@ -32,7 +31,7 @@ function errorLine(error, content) {
 
 /** @param {Api.Schema} [base] the version from which the text starts; without it the schema is new */
 function createWorkbench(base) {
-	const draftKey = base?.name ?? "";
+	const draft = draftOf(`schema ${base?.name ?? ""}`);
 	const form = createForm([
 		!base && { name: "name", label: "Name", required: true, half: true, placeholder: "order" },
 		!base && {
@@ -61,16 +60,16 @@ function createWorkbench(base) {
 			type: "checkbox",
 			hint: "Messages of the active version may then be rejected.",
 		},
-	]);
+	], draft);
 	const trial = createTrial(base?.streams[0]?.station);
 	/** @type {{of: string, tone: "good" | "warn" | "bad", title: string, text?: string, line?: number} | undefined} */
 	let verdict;
 	let isRunning = false;
 
-	function draft() {
-		const { name = draftKey, message, activate, skip } = form.values;
+	function edited() {
+		const { name = base?.name ?? "", message, activate, skip } = form.values;
 		const type = base?.schema_type ?? form.values.type;
-		const content = drafts.get(draftKey) ?? base?.content ?? TYPES[type].example;
+		const content = draft.text("content") ?? base?.content ?? TYPES[type].example;
 		return {
 			name,
 			candidate: { content, schema_type: type, message: optional(message) },
@@ -81,8 +80,8 @@ function createWorkbench(base) {
 	/** @param {boolean} isDryRun */
 	async function submit(isDryRun) {
 		if (isRunning || !form.isValid()) return;
-		const { name, candidate, options } = draft();
-		const of = JSON.stringify(draft());
+		const { name, candidate, options } = edited();
+		const of = JSON.stringify(edited());
 		isRunning = true;
 		try {
 			const answer = await send("POST", path("schemas/{schema}/versions", name), { body: { ...candidate, ...options, dry_run: isDryRun } });
@@ -92,7 +91,7 @@ function createWorkbench(base) {
 				: `The text is valid, and would be version ${answer.version}`;
 			verdict = { of, tone: answer.warning ? "warn" : "good", title, text: answer.warning };
 			if (!isDryRun) {
-				drafts.delete(draftKey);
+				draft.discard();
 				const done = `${answer.did_create ? "Added" : "The text is already"} version ${answer.version} of ${answer.name}`;
 				toast(answer.warning ? `${done}: ${answer.warning}` : done, { tone: answer.warning ? "warn" : "good" });
 				go(withQuery(href`/schemas/${answer.name ?? name}`, { version: answer.version }));
@@ -112,29 +111,24 @@ function createWorkbench(base) {
 	/** @param {{target: HTMLInputElement}} event */
 	async function open({ target }) {
 		const [file] = target.files ?? [];
-		if (!file) return;
-		drafts.set(draftKey, await file.text());
+		target.value = "";
+		if (!file || !(await mayReplace(draft, "content"))) return;
+		draft.set("content", await file.text(), base?.content);
 		const type = Object.keys(TYPES).find((each) => file.name.endsWith(`.${TYPES[each].ending}`));
 		if (!base && type) form.set("type", type);
-		target.value = "";
 	}
 
 	return () => {
-		const { name, candidate, options } = draft();
+		const { name, candidate, options } = edited();
 		// An error stays while the user corrects the text; a success holds only for the text that was checked.
-		const shown = verdict && (verdict.tone === "bad" || verdict.of === JSON.stringify(draft())) ? verdict : undefined;
+		const shown = verdict && (verdict.tone === "bad" || verdict.of === JSON.stringify(edited())) ? verdict : undefined;
 		const line = command("schema add", [name || "NAME", `${name || "FILE"}.${TYPES[candidate.schema_type].ending}`], {
 			message: candidate.message,
 			activate: options.activate,
 			"skip-compatibility": options.skip_compatibility,
 		});
 		const textActions = [
-			drafts.has(draftKey) &&
-				button("Discard the changes", {
-					kind: "quiet",
-					small: true,
-					onclick: () => (drafts.delete(draftKey), (verdict = undefined)),
-				}),
+			discardButton(draft, () => (verdict = undefined)),
 			h("label.button.compact.file-button", "Open a file", h("input.hidden-label", { type: "file", onchange: open })),
 		];
 		return [
@@ -145,7 +139,7 @@ function createWorkbench(base) {
 					editor({
 						label: "Text of the schema",
 						value: candidate.content,
-						onChange: (text) => drafts.set(draftKey, text),
+						onChange: (text) => draft.set("content", text, base?.content),
 						errorLine: shown?.line,
 					}),
 				),

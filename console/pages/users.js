@@ -10,7 +10,7 @@ import { confirm, formDialog } from "../ui/dialog.js";
 import { badge, card, pageHeader, timeAgo } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
-import { commaList, PASSWORD_FIELDS } from "./common.js";
+import { commaList, PASSWORD_FIELDS, unknownStations } from "./common.js";
 import { tagBadges } from "./tag-badges.js";
 import { tokenTestButton } from "./token-test.js";
 
@@ -57,6 +57,7 @@ const rightsFields = (user) => [
 		value: user?.view_stations?.join(", ") ?? "*",
 		mono: true,
 		hint: "Stations, separated by commas; * stands for any characters.",
+		warn: unknownStations,
 		when: (values) => values.role === "viewer",
 		check: (text) => !commaList(text).length && "Name a station, or * for all.",
 	},
@@ -77,6 +78,7 @@ const rightsFields = (user) => [
 		half: member !== "manage_stations",
 		mono: true,
 		hint,
+		warn: unknownStations,
 		when: (/** @type {Values} */ values) => values.role === "some",
 		// A user without any list would get all stations.
 		check: (/** @type {string} */ text, /** @type {Values} */ values) =>

@@ -6,24 +6,25 @@ import { commandLine } from "./code.js";
 import { button, uniqueId } from "./controls.js";
 import { createForm } from "./form.js";
 import { notice } from "./layout.js";
-import { errorText, toast } from "./toast.js";
+import { toast } from "./toast.js";
 
 /** @typedef {import("../lib/dom.js").View} View */
 /** @import { Fields, ValuesOf } from "./form.js" */
 
-/** @type {Set<{ view: () => View, close: () => void }>} */
+/** @type {Set<{ title: string, view: () => View, close: () => void }>} */
 const dialogs = new Set();
 
 export const dialogsView = () => [...dialogs].map((dialog) => dialog.view());
 export const closeDialogs = () => dialogs.forEach((dialog) => dialog.close());
 
 /**
- * Opens a dialog, and resolves when it is closed.
+ * Opens a dialog, and resolves when it is closed. Does nothing if one with this title is open, as after a double click.
  * @param {{ title: string, wide?: boolean, bare?: string }} options bare: the class of a dialog that has no header
  * @param {(close: () => void) => View} content
  * @returns {Promise<void>}
  */
 export function openDialog({ title, wide, bare }, content) {
+	if ([...dialogs].some((dialog) => dialog.title === title)) return Promise.resolve();
 	const id = uniqueId("dialog");
 	return new Promise((resolve) => {
 		function close() {
@@ -41,11 +42,14 @@ export function openDialog({ title, wide, bare }, content) {
 		const onclick = (/** @type {Event} */ event) => bare && event.target === event.currentTarget && close();
 		const header = h("div.dialog-header", h("h2", title), button("Close", { icon: "close", iconOnly: true, kind: "quiet", onclick: close }));
 		const attributes = { id, key: id, class: bare ?? (wide ? "dialog wide" : "dialog"), "aria-label": title, mounted, onclose: close, onclick };
-		const dialog = { close, view: () => h("dialog", attributes, bare ? content(close) : [header, h("div.dialog-body", content(close))]) };
+		const dialog = { title, close, view: () => h("dialog", attributes, bare ? content(close) : [header, h("div.dialog-body", content(close))]) };
 		dialogs.add(dialog);
 		redraw();
 	});
 }
+
+/** The second half of a double click must not confirm the dialog that its first half has opened. @param {MouseEvent} event */
+const ignoreSecondClick = (event) => event.detail > 1 && event.preventDefault();
 
 /**
  * Asks for values, shows the equivalent command, and runs the action. An error is shown in the dialog, which stays open.
@@ -76,7 +80,7 @@ export async function formDialog({ title, description, fields, submit = "Save", 
 			close();
 			if (done) toast(typeof done === "string" ? done : done(values, result));
 		} catch (error) {
-			problem = errorText(error);
+			problem = form.errorText(error);
 		}
 		isRunning = false;
 		if (problem && !document.querySelector("dialog[open]")) toast(problem, { tone: "bad" });
@@ -102,7 +106,7 @@ export async function formDialog({ title, description, fields, submit = "Save", 
 				h(
 					"div.row",
 					button("Cancel", { onclick: close, "data-first": true }),
-					button(submit, { type: "submit", kind: danger ? "danger" : "primary", "aria-busy": isRunning }),
+					button(submit, { type: "submit", kind: danger ? "danger" : "primary", "aria-busy": isRunning, onclick: ignoreSecondClick }),
 				),
 			),
 		);

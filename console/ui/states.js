@@ -4,6 +4,7 @@
 import { h } from "../lib/dom.js";
 import { ago, dateTime, sentence } from "../lib/format.js";
 import { can } from "../lib/session.js";
+import { errorText } from "../lib/wording.js";
 import { commandLine } from "./code.js";
 import { button } from "./controls.js";
 import { icon } from "./icons.js";
@@ -42,7 +43,7 @@ export function failure(error, retry) {
 		icon: isMissing ? "search" : "warning",
 		tone: isMissing ? "" : "bad",
 		title: isMissing ? "Not found" : "This could not be loaded",
-		text: sentence(error.message),
+		text: error instanceof Error ? errorText(error) : sentence(error.message),
 		actions: retry && button("Try again", { icon: "refresh", onclick: retry }),
 	}));
 }

@@ -32,7 +32,8 @@ export function listQuery(page, { sort, order, limit = PAGE_ROWS } = {}) {
 }
 
 /** @param {Column<never>} column */
-const classesOf = ({ numeric, wide, grow }) => [numeric && "numeric", wide && "wide", grow && "grow"].filter(Boolean).join(" ") || null;
+const classesOf = ({ title, numeric, wide, grow }) =>
+	[numeric && "numeric", wide && "wide", grow && "grow", !title && "untitled"].filter(Boolean).join(" ") || null;
 
 /** @param {Column<never>} column @param {Page | undefined} page */
 function heading(column, page) {

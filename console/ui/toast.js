@@ -2,7 +2,7 @@
 // Short reports of what an action did.
 
 import { h, redraw } from "../lib/dom.js";
-import { sentence } from "../lib/format.js";
+import { errorText } from "../lib/wording.js";
 import { commandLine } from "./code.js";
 import { button } from "./controls.js";
 import { icon } from "./icons.js";
@@ -30,8 +30,7 @@ export function toast(text, { tone = "good", command } = {}) {
 	redraw();
 }
 
-/** @param {unknown} error */
-export const errorText = (error) => sentence(error instanceof Error ? error.message : String(error));
+export { errorText };
 
 /** Runs an action that needs no dialog. Returns true if it succeeded. @param {() => Promise<unknown>} run @param {{ done?: string, command?: string }} [options] */
 export async function act(run, { done, command } = {}) {

@@ -7,7 +7,7 @@ import { durationOption, parseSize, sizeOption } from "../../lib/format.js";
 import { codeBlock } from "../../ui/code.js";
 import { button } from "../../ui/controls.js";
 import { formDialog, openDialog } from "../../ui/dialog.js";
-import { commaList, optional, stationNames } from "../common.js";
+import { commaList, optional, stationNames, unknownStations } from "../common.js";
 import { runAsField } from "../owners.js";
 
 /** @typedef {import("../../ui/form.js").Field} Field */
@@ -102,7 +102,7 @@ function conditionFields(old) {
 		{ name: "region_lag", label: "Copy behind by", type: "duration", value: time("region_lag"), placeholder: "1m", when: watches("region") },
 		{ name: "backup_age", label: "Backup older than", type: "duration", value: time("backup_age"), placeholder: "26h", when: watches("backup") },
 		{ name: "for", label: "For at least", type: "duration", value: time("for"), placeholder: "0s" },
-		{ name: "station", label: "Only this station", value: old.station, suggest: stationNames, advanced: true },
+		{ name: "station", label: "Only this station", value: old.station, suggest: stationNames, warn: unknownStations, advanced: true },
 		{ name: "group", label: "Only this group", value: old.group, advanced: true },
 		{ name: "interval", label: "Check every", type: "duration", value: time("interval"), placeholder: "5s", advanced: true },
 		{

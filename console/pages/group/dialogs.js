@@ -3,7 +3,6 @@
 import { path, send } from "../../lib/api.js";
 import { command } from "../../lib/command.js";
 import { h } from "../../lib/dom.js";
-import { parseDuration } from "../../lib/format.js";
 import { go } from "../../lib/router.js";
 import { GROUP_SETTINGS } from "../../lib/setting-rows.js";
 import { settingField } from "../../lib/settings.js";
@@ -68,13 +67,12 @@ function orderFields({ label, value }) {
 function settingFields(group) {
 	const { ack_wait, max_deliveries, retry_delay, backoff, ordered_by, where, ...others } =
 		Object.fromEntries(GROUP_SETTINGS.map((row) => [row.name, settingField(row, group)]));
-	const check = (/** @type {string} */ text) => commaList(text).map(parseDuration).some(Number.isNaN) && "Give durations, separated by commas.";
 	return [
 		{ ...ack_wait, when: (values) => !values.backoff },
 		{ ...max_deliveries, value: max_deliveries.value === "0" ? "" : max_deliveries.value, required: false,
 			placeholder: group ? max_deliveries.placeholder : "Usually 10; 0 is no limit" },
-		{ ...retry_delay, check, placeholder: group ? retry_delay.placeholder : "Usually from 3s to 1h" },
-		{ ...backoff, check },
+		{ ...retry_delay, placeholder: group ? retry_delay.placeholder : "Usually from 3s to 1h" },
+		backoff,
 		...orderFields(ordered_by),
 		{ ...where, mono: true },
 		...Object.values(others),

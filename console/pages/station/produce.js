@@ -62,7 +62,7 @@ export function produce(station) {
 			{ name: "id", label: "Id", half: true, hint: "An id is stored only once." },
 			HEADERS_FIELD,
 			priorityField(station),
-			{ name: "delay", label: "Delay", placeholder: "10m", advanced: true, hint: "Groups receive the message only after this time." },
+			{ name: "delay", label: "Delay", type: "duration", placeholder: "10m", advanced: true, hint: "Groups receive the message only after this time." },
 			{ name: "file", label: "Send a file instead", type: "file", advanced: true, check: (_, { file = null }) => checkSize(file) },
 		],
 		submit: "Produce",

@@ -2,6 +2,7 @@
 /* The commands that change a queue, and `thebes job add` and `cancel`. Each runs the commands for its station and its
  * group, which then speak of a queue. */
 #include "queues/queues.h"
+#include "messages/input.h"
 #include "option_table.h"
 #include "stations/loss.h"
 

@@ -192,7 +192,7 @@ void pending_retry_after(struct pending *p, uint64_t delay_ns)
 }
 
 /* No attempt follows the last one, so a job need not wait for it. Plain consumers do wait, as in nats-server. */
-static bool pending_ignores_nak_delay(const struct pending *p)
+bool pending_ignores_nak_delay(const struct pending *p)
 {
 	return (p->consumer->retry_delays || p->consumer->lease_header.n) && pending_is_on_last_delivery(p);
 }

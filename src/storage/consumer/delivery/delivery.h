@@ -52,6 +52,7 @@ void new_msgs_forget(struct consumer *c);          /* the next delivery searches
 
 /* Ends the delivery as failed, and schedules the next one after delay_ns, which may be 0. */
 void pending_retry_after(struct pending *p, uint64_t delay_ns);
+bool pending_ignores_nak_delay(const struct pending *p);
 /* Ends a pending message, by an ack or after its last delivery. It is freed when its record is applied. */
 void consumer_end_pending(struct pending *p);
 uint64_t pending_granted_lease_ns(const struct pending *p); /* the remaining time of a new leader's lease */

@@ -248,6 +248,7 @@ void pending_reschedule(struct pending *p)
 	uint64_t left = wait - u64_min(wait, passed);
 	int64_t from_ns = time_is_ahead(p->time_ns, now) ? p->time_ns : now; /* then the delay begins again */
 	if (p->due_ns) left = p->due_ns > from_ns ? (uint64_t)(p->due_ns - from_ns) : 0;
+	if (p->phase == PENDING_FAILED && pending_ignores_nak_delay(p)) left = 0; /* max_deliver was lowered */
 	left = u64_max(left, pending_granted_lease_ns(p));
 	if (pending_set_due(p, u64_max(left, 1), is_running)) consumer_arm_due(c);
 }

@@ -278,6 +278,33 @@ static void list_begin(struct station_operation *op)
 		list_call(op, operation_first_available(op)); /* so that a user without the right is always refused */
 }
 
+/* ---- the job ids of a page ---- */
+
+/* Only the message has the id, so the letters of a queue are read as the rows of a job list are. */
+static void list_request_job_ids(struct station_operation *op)
+{
+	json_t *letters = json_get_field(op->result, "dead_letters"), *jobs = json_array();
+	bool has_job_ids = false;
+	for (unsigned part = 0; part < op->part_count; part++)
+		has_job_ids |= json_field_is(op->parts[part].info, "config.retention", "interest");
+	for (size_t i = 0; has_job_ids && i < json_array_size(letters); i++) {
+		json_t *job = json_object();
+		members_copy(job, json_array_get(letters, i), (const char *const[]) { "stream", "seq", NULL });
+		(void)json_array_append_new(jobs, job);
+	}
+	json_field_set(op->result, "jobs", jobs);
+	jobs_read_contents(op);
+}
+
+static void list_take_job_ids(struct station_operation *op)
+{
+	json_t *letters = json_get_field(op->result, "dead_letters"), *jobs = json_get_field(op->result, "jobs");
+	for (size_t i = 0; i < json_array_size(jobs); i++)
+		members_copy(
+			json_array_get(letters, i), json_array_get(jobs, i), (const char *const[]) { "job_id", NULL });
+	(void)json_object_del(op->result, "jobs");
+}
+
 /* ---- one dead letter ---- */
 
 static void letter_get(struct station_operation *op, unsigned item, operation_answer_fn *done)
@@ -500,7 +527,8 @@ static void target_find_end(struct station_operation *op)
 }
 
 operation_step *const dls_info_steps[] = { STATION_FIND_STEPS(to_read), parts_call, letters_add_up, NULL };
-operation_step *const dls_list_steps[] = { STATION_FIND_STEPS(to_read), filters_make, list_begin, NULL };
+operation_step *const dls_list_steps[] = { STATION_FIND_STEPS(to_read), filters_make, list_begin, list_request_job_ids,
+	list_take_job_ids, NULL };
 operation_step *const dls_get_steps[] = { STATION_FIND_STEPS(to_read), selection_parse, letter_load, NULL };
 operation_step *const dls_resend_steps[] = { selection_check, STATION_FIND_STEPS(to_change), filters_make,
 	letters_select, letters_change, NULL };

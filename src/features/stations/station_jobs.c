@@ -410,7 +410,7 @@ static void contents_answered(struct station_operation *op, unsigned item, json_
 		section_contents_done(op, item, answer);
 }
 
-static void jobs_read_contents(struct station_operation *op)
+void jobs_read_contents(struct station_operation *op)
 {
 	json_t *jobs = json_object_get(op->result, "jobs"), *rows = NULL;
 	(void)json_array_clear(op->items);

@@ -251,6 +251,11 @@ json_t *job_name_body_new(const struct station_operation *op); /* the members th
 /* Parses PARTITION:SEQUENCE, which may begin with '@'. Returns false after failing the operation. */
 must_check bool job_name_parse(struct station_operation *op, const char *text, struct station_ref *ref);
 
+/* ---- station_jobs.c ---- */
+
+/* Adds the ids and payloads to the result's "jobs", which have "stream" and "seq", if the user may read them. */
+operation_step jobs_read_contents;
+
 /* ---- job_report.c ---- */
 
 bool consumer_has_jobs_of_station(json_t *info); /* a temporary consumer only reads, so its jobs do not count */

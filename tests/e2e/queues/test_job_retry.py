@@ -86,6 +86,22 @@ async def test_a_group_is_selected_and_a_job_without_a_dead_letter_is_skipped(no
     bad(queue.run("job", "retry", "jobs", "--all", "--group", "nobody"), 1, "nobody")
 
 
+async def test_lowering_the_attempts_ends_the_delay_of_a_job_that_has_none_left(node, connect):
+    queue, nc, web = JobQueue(node).create(), await connect(node), Web(node)
+    for name in ("twice", "once"):
+        good(queue.run("job", "add", "jobs", name, "--id", name))
+    await answer(nc, "-NAK")
+    await answer(nc, "-NAK")
+    good(queue.run("job", "retry", "jobs", "twice"))
+    await answer(nc, "-NAK")
+
+    good(queue.run("queue", "set", "jobs", "--max-deliveries", 2))
+    jobs = {job["job_id"]: job for job in queue.reaches("dead", "retrying")}
+    assert jobs["twice"]["state"] == "dead" and "due" in jobs["once"]
+    assert [letter["job_id"] for letter in web.get("stations/jobs/dead-letters").json["dead_letters"]] == ["twice"]
+    assert retry(queue, "twice") == [0, 1, 0, 0]
+
+
 async def test_a_full_station_keeps_a_delayed_job_delayed(node, connect):
     queue, nc = JobQueue(node).create(), await connect(node)
     queue.add("a", "--delay", "1h")

@@ -74,6 +74,7 @@ void work_add_station(struct web_call *c, web_handler_fn *then);
 
 /* ---- station_report.c ---- */
 
+bool call_may(struct web_call *c, const char *prefix, const char *name); /* may publish to the two together */
 json_t *station_report_new(struct web_call *c, json_t *found /* with groups and clients; it is changed */);
 
 /* ---- answers of forwarded routes ---- */

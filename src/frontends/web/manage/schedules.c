@@ -2,6 +2,7 @@
 /* The routes of recurring jobs, delayed messages and schedules. A reference is the name of a job, or PARTITION:SEQUENCE. */
 #include "manage.h"
 
+#include "thebes/auth_principal.h"
 #include "thebes/recurring.h"
 #include "thebes/station_loss.h"
 
@@ -18,11 +19,22 @@ static void schedule_add_found(struct web_call *c)
 
 void rest_schedule_add(struct web_call *c) { work_find(c, true, schedule_add_found); }
 
+/* Keeps only the payload of what THEBES.SCHEDULE.DEFINITIONS adds to an entry. */
+static void schedule_keep_payload(json_t *entry)
+{
+	members_copy(
+		entry, json_object_get(entry, "definition"), (const char *const[]) { "payload", "encoding", NULL });
+	(void)json_object_del(entry, "definition");
+	(void)json_object_del(entry, "owner");
+	(void)json_object_del(entry, OWNER_PROBLEM_KEY);
+}
+
 static void schedules_show(struct web_call *c)
 {
 	struct station_work *w = c->state;
 	for (size_t i = 0; i < json_array_size(w->results); i++) {
 		json_t *entry = json_array_get(w->results, i);
+		schedule_keep_payload(entry);
 		json_field_set(entry, "ref",
 			*json_get_text(entry, "name") ? json_string(json_get_text(entry, "name"))
 						      : json_sprintf("%lld:%lld", json_get_number(entry, "partition"),
@@ -43,7 +55,11 @@ static void schedules_list_found(struct web_call *c)
 	if (!web_flag(c, "recurring") && json_get_field(first, "state.recurring") &&
 		!json_get_field(first, "state.scheduled"))
 		(void)json_array_insert_new(w->items, 0, json_string(work_stream(w, 0)));
-	work_read_page(c, "THEBES.SCHEDULE.LIST", web_text(c, "cursor"), schedules_show);
+
+	const bool has_payloads =
+		web_flag(c, "recurring") && call_may(c, "$JS.API.THEBES.SCHEDULE.DEFINITIONS.", work_stream(w, 0));
+	work_read_page(c, has_payloads ? "THEBES.SCHEDULE.DEFINITIONS" : "THEBES.SCHEDULE.LIST", web_text(c, "cursor"),
+		schedules_show);
 }
 
 void rest_schedules_list(struct web_call *c) { work_find(c, false, schedules_list_found); }

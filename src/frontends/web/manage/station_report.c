@@ -7,7 +7,7 @@
 #include "thebes/job_report.h"
 #include "thebes/partition_count.h"
 
-static bool call_may(struct web_call *c, const char *prefix, const char *name)
+bool call_may(struct web_call *c, const char *prefix, const char *name)
 {
 	struct buf subject = { 0 };
 	buf_printf(&subject, "%s%s", prefix, name);

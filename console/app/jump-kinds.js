@@ -48,6 +48,10 @@ const limit = 100;
 
 /** @type {Kind[]} */
 export const KINDS = [
+	paged("/queues", "Queue", "queues", async (query, signal) => {
+		const { total, queues } = await get("queues", query, signal);
+		return { total, queues: queues.map(({ queue }) => ({ name: queue })) };
+	}, (name) => href`/queues/${name}`),
 	{
 		page: "/stations",
 		async search(search, signal) {

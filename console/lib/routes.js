@@ -21,6 +21,13 @@ export const ROUTES = [
 	{ path: "/history", module: "history", title: "History", section: "", icon: "clock" },
 	{ path: "/start", module: "start", title: "Get started", under: "/", icon: "bolt", rights: ["management"], writes: "stations" },
 
+	{ path: "/queues", module: "queues", title: "Queues", section: "Messaging", icon: "queue" },
+	{ path: "/queues/:station", module: "queue", title: "Queue", under: "/queues" },
+	{ path: "/queues/:station/jobs", module: "jobs", title: "Jobs", under: "/queues", rights: ["payloads"] },
+	{ path: "/queues/:station/workers", module: "workers", title: "Workers", under: "/queues" },
+	{ path: "/queues/:station/dead-letters", module: "dead-letters", title: "Dead letters", under: "/queues", rights: ["payloads"] },
+	{ path: "/queues/:station/schedules", module: "schedules", title: "Scheduled", under: "/queues" },
+	{ path: "/queues/:station/settings", module: "station-settings", title: "Settings", under: "/queues" },
 	{ path: "/stations", module: "stations", title: "Stations", section: "Messaging", icon: "station" },
 	{ path: "/stations/:station", module: "station", title: "Station", under: "/stations" },
 	{ path: "/stations/:station/messages", module: "messages", title: "Messages", under: "/stations", rights: ["payloads"] },

@@ -2,7 +2,7 @@
 // Small parts that several pages use.
 import { get } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { href, withQuery } from "../lib/router.js";
+import { currentLocation, href, withQuery } from "../lib/router.js";
 import { inlineCode } from "../ui/code.js";
 import { button } from "../ui/controls.js";
 import { empty } from "../ui/states.js";
@@ -40,11 +40,21 @@ export const none = () => h("span.muted", "–");
 /** @type {(station: string) => string} */
 export const stationHref = (station) => href`/stations/${station}`;
 
+/** @type {(queue: string) => string} */
+export const queueHref = (queue) => href`/queues/${queue}`;
+
+/** A queue is a station, so it shares most of its tabs with one. The URL decides which of the two the user sees. */
+export const isQueuePage = () => currentLocation().path.startsWith("/queues/");
+
+/** @type {(station: string, tab: string, query?: import("../lib/api.js").Query) => string} Stays among the queue's pages. */
+export const tabHref = (station, tab, query = {}) =>
+	withQuery(`${isQueuePage() ? queueHref(station) : stationHref(station)}/${tab}`, query);
+
 /** @type {(station: string, group: string) => string} */
 export const groupHref = (station, group) => href`/stations/${station}/groups/${group}`;
 
 /** @type {(station: string, query?: import("../lib/api.js").Query) => string} */
-export const deadLettersHref = (station, query = {}) => withQuery(href`/stations/${station}/dead-letters`, query);
+export const deadLettersHref = (station, query = {}) => tabHref(station, "dead-letters", query);
 
 /** @type {(place: Place) => string} */
 export const messageHref = ({ station, partition, seq }) =>
@@ -76,18 +86,18 @@ export const noMatch = (page, noun, filters = ["search"]) =>
 
 /**
  * Makes the pager of a list that the server continues behind a cursor, which is `after` in the URL.
- * @param {Page} page
+ * @param {Page} page @param {string} [name] in the URL, for a second list
  */
-export function createCursorPager(page) {
+export function createCursorPager(page, name = "after") {
 	/** @type {Map<string, string | undefined>} For each cursor, that of the page before it. */
 	const earlier = new Map();
 	/** @param {string | number | null | undefined} next */
 	return (next) => {
-		const { after } = page.query;
+		const after = page.query[name];
 		if (next) earlier.set(String(next), after);
 		if (!after && !next) return null;
 		/** @type {(cursor: string | undefined) => () => void} */
-		const show = (cursor) => () => page.setQuery({ after: cursor ?? null });
+		const show = (cursor) => () => page.setQuery({ [name]: cursor ?? null });
 		return h(
 			"nav.pager.cursor",
 			{ "aria-label": "Pages" },

@@ -9,7 +9,7 @@ import { button, menu, querySelect } from "../ui/controls.js";
 import { badge, card, meter, notice, tile, tiles, timeAgo } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
-import { createCursorPager, noMatch, none } from "./common.js";
+import { createCursorPager, isQueuePage, noMatch, none } from "./common.js";
 import { cancelJob, copy, drop, resend } from "./dead-letters/actions.js";
 import { causeBadge, CAUSES, letterDetail } from "./dead-letters/detail.js";
 import { letterRights } from "./dead-letters/rights.js";
@@ -125,17 +125,20 @@ export default function deadLettersPage(page) {
 		selectionFilter = JSON.stringify(filter);
 		const letters = page.get(path("stations/{station}/dead-letters", station), { ...filter, cursor: after, limit: 50 }, refresh);
 		const link = (/** @type {Api.DeadLetter} */ letter) => page.link({ id: letter.ref });
-		/** @type {import("../ui/table.js").Column<Api.DeadLetter>[]} */
+		const hasGroups = !isQueuePage() || (stationOf(page).data?.groups.length ?? 0) > 1;
+		const hasIds = Boolean(letters.data?.dead_letters.some((letter) => letter.job_id));
+		/** @type {(import("../ui/table.js").Column<Api.DeadLetter> | false)[]} */
 		const columns = [
 			{ title: "Id", cell: (letter) => h("a.name", { href: link(letter) }, letter.ref) },
+			hasIds && { title: "Job", cell: ({ job_id }) => (job_id ? h("span.job-name", job_id) : none()) },
 			{ title: "Cause", cell: (letter) => [causeBadge(letter.cause), letter.resent && [" ", badge("Resent", "good")]] },
 			{
 				title: "Reason",
 				cell: (letter) => (letter.reason ? h("span.truncate", { title: letter.reason }, shortReason(letter)) : none()),
 				grow: true,
 			},
-			{ title: "Group", cell: (letter) => letter.group ?? none(), wide: true },
-			{ title: "Deliveries", cell: (letter) => count(letter.deliveries), numeric: true, wide: true },
+			hasGroups && { title: "Group", cell: (letter) => letter.group ?? none(), wide: true },
+			{ title: isQueuePage() ? "Attempts" : "Deliveries", cell: (letter) => count(letter.deliveries), numeric: true, wide: true },
 			{ title: "Failed", cell: (letter) => timeAgo(letter.time), wide: true },
 		];
 		return card(
@@ -150,7 +153,7 @@ export default function deadLettersPage(page) {
 					href: link,
 					current: (letter) => letter.ref === page.query.id,
 					selection: letterRights(page, page.query.group).mayResend ? selection : undefined,
-					columns: page.query.id ? columns.slice(0, 3) : columns,
+					columns: page.query.id ? columns.slice(0, 4) : columns,
 					empty: data.next
 						? h("p.all-clear", "None among these; there may be more on the next page.")
 						: noMatch(page, "dead letter", FILTERS),
@@ -169,8 +172,11 @@ export default function deadLettersPage(page) {
 		const held = info.holds ? " Beyond that, failed messages are held in their group." : "";
 		const limits = `${kept}, up to ${count(info.max_count)} and ${bytes(info.max_bytes)} for each partition.${held}`;
 		const discarded = info.discarded > 0 && ` These limits have discarded ${count(info.discarded)}.`;
+		const cause = isQueuePage()
+			? "A job appears here when it has used up its attempts, or a worker rejects it. "
+			: "A message appears here when a group refuses it or gives it up. ";
 		const nothing = info.enabled
-			? { title: "No dead letters", text: ["A message appears here when a group refuses it or gives it up. ", limits, discarded] }
+			? { title: "No dead letters", text: [cause, limits, discarded] }
 			: { title: "Dead letters are off", text: "A message that a group refuses or gives up is not kept.", command: turnOn };
 		if (!info.count) return [info.job && jobProgress(info.job), card({}, empty({ icon: "dead-letter", ...nothing }))];
 		return [

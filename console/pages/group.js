@@ -4,20 +4,21 @@ import { path } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { count, duration, plural } from "../lib/format.js";
-import { href, withQuery } from "../lib/router.js";
+import { href } from "../lib/router.js";
 import { record, recordRate } from "../lib/series.js";
 import { can } from "../lib/session.js";
 import { timeChart } from "../ui/chart.js";
 import { commandLine } from "../ui/code.js";
 import { button, menu } from "../ui/controls.js";
 import { badge, card, facts, meter, notice, pageHeader, status, tile, tiles, timeAgo } from "../ui/layout.js";
-import { empty, loaded } from "../ui/states.js";
+import { loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { clientName, createCursorPager, deadLettersHref, journeyHref, messageHref, none, qualified, stationHref } from "./common.js";
 import { acknowledgeMissed, changeGroup, groupPath, pauseGroup, removeGroup, resetGroup, resumeGroup } from "./group/dialogs.js";
 import { findingList } from "./group/findings.js";
 import { giveUpButton } from "./group/give-up.js";
 import { jobState, jobTiles } from "./group/job-states.js";
+import { memberCard } from "./group/members.js";
 import { groupState } from "./group/state.js";
 import { historySection } from "./history/charts.js";
 import { PANELS } from "./history/panels.js";
@@ -54,47 +55,6 @@ function partitions(group) {
 				{ title: "Dead letters", cell: (row) => (row.no_leader ? none() : count(row.dead_letters)), numeric: true, wide: true },
 				{ title: "Oldest without an ack", cell: oldest, numeric: true, wide: true },
 			],
-		}),
-	);
-}
-
-/** @param {Api.Group} group */
-function members(group) {
-	const clients = group.connections?.clients ?? [];
-	const all = withQuery(href`/clients`, { station: group.station, group: group.group });
-	return card(
-		{
-			title: "Members",
-			count: clients.filter((client) => client.connected).length,
-			flush: true,
-			actions: clients.length > 0 ? [button("Connections", { kind: "quiet", small: true, href: all })] : [],
-		},
-		table({
-			label: "Members",
-			rows: clients,
-			key: (client) => `${client.node} ${client.id}`,
-			columns: [
-				{ title: "Name", cell: (client) => h("span.strong", client.name || `Client ${client.id}`), grow: true },
-				{ title: "Address", cell: (client) => h("span.mono", client.address), wide: true },
-				{
-					title: "State",
-					cell: (client) =>
-						client.connected
-							? status(h("span", "Active ", timeAgo(client.last_active)), "good")
-							: status(h("span", "Left ", timeAgo(client.left))),
-				},
-			],
-			empty: group.connections
-				? empty({
-						icon: "client",
-						title: "No members",
-						command: !group.read_only && command("consume", [group.station], { group: group.group, follow: true }),
-					})
-				: empty({
-						icon: "lock",
-						title: "You may not list clients",
-						text: `${plural(group.members, "request")} for messages waiting.`,
-					}),
 		}),
 	);
 }
@@ -205,6 +165,7 @@ export default function groupPage(page) {
 	/** @type {(group: Api.Group, info: import("../lib/page.js").Resource<unknown>) => import("../lib/dom.js").View} */
 	function content(group, info) {
 		const oldest = group.oldest_unacknowledged;
+		const consume = command("consume", [station], { group: name, follow: true });
 		return [
 			group.missing_partitions > 0 &&
 				notice(
@@ -252,7 +213,7 @@ export default function groupPage(page) {
 			historySection(page, { station, group: name }, PANELS.group, measuredCharts(group, info)),
 			group.partitions.length > 1 && partitions(group),
 			unacknowledged(group),
-			h("div.columns", members(group), settings(group)),
+			h("div.columns", memberCard(group, "Members", consume), settings(group)),
 		];
 	}
 

@@ -11,13 +11,13 @@ import { card, notice, status, tiles, timeAgo } from "../ui/layout.js";
 import { payloadPreview } from "../ui/payload.js";
 import { empty, loaded, noRight } from "../ui/states.js";
 import { table } from "../ui/table.js";
-import { clientName, createCursorPager, groupHref, none } from "./common.js";
+import { clientName, createCursorPager, groupHref, isQueuePage, none } from "./common.js";
 import { isFinished, JOB_STATES, jobState, jobTile, statesOf } from "./group/job-states.js";
-import { hasJobActions, isQueue, jobButtons, mayRetry, mayRetryIn, retryAll, selectionButtons } from "./jobs/actions.js";
+import { hasJobActions, jobButtons, mayRetry, mayRetryIn, retryAll, selectionButtons } from "./jobs/actions.js";
 import { addJob } from "./jobs/add.js";
 import { jobKey, jobName, jobPlace, progressOf, RESULT_AS_TEXT, resultOf } from "./jobs/describe.js";
 import { jobDetail, jobPane, lookUpJob, noJob } from "./jobs/detail.js";
-import { mayWrite } from "./station/describe.js";
+import { hasJobIds, mayWrite } from "./station/describe.js";
 import { stationHeader, stationOf } from "./station/header.js";
 
 /** @typedef {import("../lib/dom.js").View} View */
@@ -71,7 +71,7 @@ export default function jobsPage(page) {
 	const isShown = (job) => job.ref === page.query.job && job.group === page.query.of;
 
 	/**
-	 * Takes the text as an id first, and then as a sequence, as the commands do.
+	 * Takes the text as an id first, and then as the sequence of a job without an id, as the commands do.
 	 * @param {Api.Station} station @param {string} text
 	 */
 	function search(station, text) {
@@ -79,7 +79,7 @@ export default function jobsPage(page) {
 		const isPlace = place !== undefined && (place.includes(":") || station.partitions.length === 1);
 		if (text.startsWith("@")) return isPlace ? lookUpJob(page, { job: place }) : undefined;
 		const byId = lookUpJob(page, { job_id: text });
-		return isPlace && byId.data?.outcome === "unknown" ? lookUpJob(page, { job: place }) : byId;
+		return isPlace && byId.data?.outcome === "unknown" ? lookUpJob(page, { job: place, without_id: true }) : byId;
 	}
 
 	/** @param {Api.Station} station @param {Api.Job[]} jobs @param {boolean} isNarrow @param {View} nothing */
@@ -129,7 +129,7 @@ export default function jobsPage(page) {
 		return [
 			searchBox(page, "Filter by name", "name", NEW_LIST),
 			querySelect(page, "state", "State", [["", all], ...states], NEW_LIST),
-			querySelect(page, "group", "Group", [["", "All groups"], ...groups], NEW_LIST),
+			(!isQueuePage() || groups.length > 1) && querySelect(page, "group", "Group", [["", "All groups"], ...groups], NEW_LIST),
 		];
 	}
 
@@ -139,9 +139,10 @@ export default function jobsPage(page) {
 		if (selected.length) return selectionButtons(station, selected, selection);
 		const onRetryAll = () => retryAll(station.station, state ?? "", page.query.group);
 		const hasRetries = state && mayRetry(state) && jobs.length > 0 && !page.query.name; // it would ignore the name
+		const mayAdd = hasJobIds(station) && mayWrite(station) && !isQueuePage(); // a queue's header has the button
 		return [
 			hasRetries && mayRetryIn(station) && button("Retry all…", { onclick: onRetryAll }),
-			isQueue(station) && mayWrite(station) && button("Add job", { icon: "plus", onclick: () => addJob(station) }),
+			mayAdd && button("Add job", { icon: "plus", onclick: () => addJob(station) }),
 		];
 	}
 
@@ -149,7 +150,7 @@ export default function jobsPage(page) {
 	function counters(station, counts, current) {
 		if (!station.rights.read) {
 			const text = "You can find any job by its id. The list has only the delayed jobs, without ids or payloads.";
-			return notice("info", `You may ${station.rights.write ? "write to" : "manage"} this station, but not read it`, text);
+			return notice("info", `You may ${station.rights.write ? "write to" : "manage"} this ${isQueuePage() ? "queue" : "station"}, but not read it`, text);
 		}
 		/** @param {string} name */
 		const filter = (name) => page.link({ ...NEW_LIST, state: name === current ? null : name });

@@ -4,13 +4,17 @@ import { path, send } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { bytes, plural } from "../lib/format.js";
+import { can } from "../lib/session.js";
 import { button } from "../ui/controls.js";
 import { confirm, formDialog } from "../ui/dialog.js";
 import { badge, card, timeAgo } from "../ui/layout.js";
+import { payloadPreview } from "../ui/payload.js";
 import { empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { createCursorPager, none } from "./common.js";
-import { mayCancel, mayWrite } from "./station/describe.js";
+import { jobButtons } from "./jobs/actions.js";
+import { jobKey, jobLink } from "./jobs/describe.js";
+import { hasJobIds, mayCancel, mayWrite } from "./station/describe.js";
 import { stationHeader, stationOf } from "./station/header.js";
 import { HEADERS_FIELD, headerLines } from "./station/produce.js";
 
@@ -25,8 +29,8 @@ function headersOf(text) {
 	return Object.fromEntries([...headers].map(([name, values]) => [name, values.length > 1 ? values : values[0]]));
 }
 
-/** @param {string} station @param {boolean} hasJobIds */
-function addRecurring(station, hasJobIds) {
+/** @param {string} station @param {boolean} maySkip */
+function addRecurring(station, maySkip) {
 	return formDialog({
 		title: `Add a recurring job to ${station}`,
 		description: "It replaces the job of the same name.",
@@ -35,7 +39,7 @@ function addRecurring(station, hasJobIds) {
 			{ name: "cron", label: "Times", required: true, mono: true, half: true, placeholder: "30 8 * * mon-fri", hint: "As in a crontab, or @daily." },
 			{ name: "zone", label: "Time zone", half: true, placeholder: "UTC", hint: "Such as Europe/Berlin." },
 			{ name: "payload", label: "Payload", type: "textarea", mono: true, placeholder: '{"id": 1}' },
-			hasJobIds && { name: "skips", label: "Skip a run while the previous one is unfinished", type: "checkbox" },
+			maySkip && { name: "skips", label: "Skip a run while the previous one is unfinished", type: "checkbox" },
 			{ name: "key", label: "Key", advanced: true, hint: "Chooses the partition." },
 			{ ...HEADERS_FIELD, advanced: true },
 		],
@@ -74,6 +78,8 @@ const lastRun = ({ last, skipped }) => [last ? timeAgo(last) : none(), Boolean(s
 export default function schedulesPage(page) {
 	const { station } = page.params;
 	const pager = createCursorPager(page);
+	const recurringPager = createCursorPager(page, "recurring_after");
+	const jobPager = createCursorPager(page, "jobs_after");
 
 	const address = path("stations/{station}/schedules", station);
 	/** @param {(station: Api.Station) => boolean} isAllowed */
@@ -89,29 +95,49 @@ export default function schedulesPage(page) {
 
 	/** @param {Api.ScheduleList} data */
 	function recurring(data) {
-		const actions = may(mayWrite) && button("Add recurring job…", { small: true, onclick: () => addRecurring(station, may(({ settings }) => settings.retention === "ack")) });
+		const actions = may(mayWrite) && button("Add recurring job…", { small: true, onclick: () => addRecurring(station, may(hasJobIds)) });
 		const example = command("schedule add", [station, "report"], { cron: "30 8 * * mon" });
 		const text = "A recurring job stores a message at the times of a cron pattern.";
 		if (!data.total) return card({ title: "Recurring jobs", actions }, empty({ icon: "send", title: "No recurring jobs", text, command: example }));
-		/** @type {Column[]} */
+		const hasPayloads = data.schedules.some((entry) => entry.payload !== undefined);
+		const hasProblems = data.schedules.some((entry) => entry.problem);
+		/** @type {(Column | false)[]} */
 		const columns = [
 			{ title: "Name", cell: (entry) => entry.ref },
 			{ title: "Schedule", cell: repetition },
+			hasPayloads && { title: "Payload", cell: payloadPreview, grow: true, wide: true },
 			due,
 			{ title: "Last", cell: lastRun, wide: true },
-			{ title: "Problem", cell: (entry) => (entry.problem ? h("span", badge("Refused", "warn"), " ", entry.problem) : none()), grow: true },
+			hasProblems && { title: "Problem", cell: (entry) => (entry.problem ? h("span", badge("Refused", "warn"), " ", entry.problem) : none()), grow: true },
 			action,
 		];
 		const rows = data.schedules.toSorted((a, b) => a.ref.localeCompare(b.ref));
-		return card({ title: "Recurring jobs", actions, flush: true }, table({ label: "Recurring jobs", rows, key: (entry) => entry.ref, columns }));
+		return card({ title: "Recurring jobs", actions, flush: true }, table({ label: "Recurring jobs", rows, key: (entry) => entry.ref, columns }), recurringPager(data.next));
 	}
 
-	/** @param {Api.ScheduleList} data */
-	function others(data) {
-		const title = "Delayed messages and schedules";
+	/** They are cancelled as jobs, so that the queue keeps a record. @param {Api.Station} report @param {Api.JobList} data */
+	function delayedJobs(report, { jobs, next }) {
+		const title = "Delayed jobs";
+		const example = command("job add", [station, "hello"], { delay: "10m" });
+		const text = "A delayed job waits here until it is due. Workers do not see it before.";
+		if (!jobs.length && !next && !page.query.jobs_after) return card({ title }, empty({ icon: "send", title: "Nothing is delayed", text, command: example }));
+		/** @type {import("../ui/table.js").Column<Api.Job>[]} */
+		const columns = [
+			{ title: "Job", cell: (job) => jobLink(job, report) },
+			{ title: "Payload", cell: (job) => (job.payload === undefined ? none() : payloadPreview(job)), grow: true, wide: true },
+			{ title: "Due", cell: (job) => timeAgo(job.due) },
+			{ title: "Action", cell: (job) => h("div.row", jobButtons(report, job)) },
+		];
+		return card({ title, flush: true }, table({ label: title, rows: jobs, key: jobKey, columns }), jobPager(next));
+	}
+
+	/** @param {Api.ScheduleList} data @param {boolean} hasJobList which has the delayed messages */
+	function others(data, hasJobList) {
+		const title = hasJobList ? "Schedules" : "Delayed messages and schedules";
 		const example = command("produce", [station, "hello"], { delay: "10m" });
 		const text = "A delayed message waits here until it is due. Groups do not see it before.";
-		const rows = data.schedules.filter((entry) => entry.kind !== "recurring");
+		const rows = data.schedules.filter((entry) => entry.kind === "schedule" || (entry.kind === "delayed" && !hasJobList));
+		if (hasJobList && !rows.length && !data.next && !page.query.after) return null;
 		if (!rows.length && !data.next && !page.query.after) return card({ title }, empty({ icon: "send", title: "Nothing is delayed", text, command: example }));
 		/** @type {Column[]} */
 		const columns = [
@@ -125,9 +151,19 @@ export default function schedulesPage(page) {
 		return card({ title, flush: true }, table({ label: "Scheduled", rows, key: (entry) => entry.ref, columns }), pager(data.next));
 	}
 
-	return () => [
-		stationHeader(page, "schedules"),
-		stationOf(page).data?.is_station && loaded(page.get(address, { recurring: true, limit: 500 }), recurring),
-		loaded(page.get(address, { cursor: page.query.after, limit: 50 }), others),
-	];
+	/** @param {Api.Station} report */
+	function content(report) {
+		const { read, write, manage } = report.rights;
+		const hasJobList = hasJobIds(report) && (read || write || manage) && can("payloads");
+		const hasSchedules = report.partitions.some(({ config }) => config?.allow_msg_schedules);
+		const { after, jobs_after, recurring_after } = page.query;
+		const jobQuery = { state: "delayed", cursor: jobs_after, limit: 50 };
+		return [
+			report.is_station && loaded(page.get(address, { recurring: true, cursor: recurring_after, limit: 500 }), recurring),
+			hasJobList && loaded(page.get(path("stations/{station}/jobs", station), jobQuery), (data) => delayedJobs(report, data)),
+			(!hasJobList || hasSchedules) && loaded(page.get(address, { cursor: after, limit: 50 }), (data) => others(data, hasJobList)),
+		];
+	}
+
+	return () => [stationHeader(page, "schedules"), loaded(stationOf(page), content)];
 }

@@ -1,27 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
-// The first run: create a station, send a message, see it arrive, and copy the code that does the same.
+// The first run: create a queue and run a job, or a station and store a message. Then copy the code that does the same.
 
 import { path, send } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h, whenDrawn } from "../lib/dom.js";
-import { href } from "../lib/router.js";
 import { commandLine } from "../ui/code.js";
 import { button } from "../ui/controls.js";
 import { createForm } from "../ui/form.js";
 import { icon, logo } from "../ui/icons.js";
-import { notice, status, timeAgo } from "../ui/layout.js";
+import { notice, status, tiles, timeAgo } from "../ui/layout.js";
 import { payloadPreview } from "../ui/payload.js";
 import { failure } from "../ui/states.js";
 import { errorText } from "../ui/toast.js";
+import { queueHref, stationHref } from "./common.js";
+import { jobTile } from "./group/job-states.js";
+import { workCommand } from "./queue/parts.js";
 import { NAME_FIELD } from "./station/actions.js";
 import { messageLink, placeOf } from "./station/describe.js";
 import { checkSize } from "./station/produce.js";
 import { snippets } from "./station/snippets.js";
 
 /** @typedef {import("../lib/dom.js").View} View */
+/** @typedef {import("../lib/page.js").Page} Page */
 
 const REFRESH = { every: 1000 };
-const ABOUT_STATIONS = "This station keeps its messages, read or not. For jobs, create a work queue on the Stations page.";
 
 /** @param {number} number @param {"done" | "current" | "later"} state @param {string} title @param {View} text @param {View[]} children */
 function step(number, state, title, text, ...children) {
@@ -76,9 +78,51 @@ function arrivals(station, messages) {
 	return h("div.card.arrivals", h("div", { role: "log", "aria-label": "Messages" }, messages.map(row)), h("p.live.muted", waiting));
 }
 
-/** @param {import("../lib/page.js").Page} page */
-export default function startPage(page) {
-	document.title = "Get started · Thebes";
+/** @param {Page} page @param {Api.Station | undefined} station @param {boolean} isReached @param {string} link */
+function codeStep(page, station, isReached, link) {
+	return step(
+		4,
+		isReached ? "current" : "later",
+		"Use it from your code",
+		"Over HTTP, or with any NATS client.",
+		station && snippets(station, { language: page.query.code, takesJobs: Boolean(page.query.consume) }, ({ language, takesJobs }) =>
+			page.setQuery({ code: language, consume: takesJobs ? "yes" : undefined }, { replace: true })),
+		h("div.row", button(`Open ${station?.station}`, { kind: "primary", href: link }), button("Go to the overview", { href: "#/" })),
+	);
+}
+
+/** @param {Page} page @returns {(station: Api.Station | undefined) => View} */
+function queueSteps(page) {
+	const creating = stepForm({ ...NAME_FIELD, value: "mails" }, "Create queue", (name) => command("queue add", [name || "NAME"]), async (name) => {
+		page.setQuery({ queue: (await send("POST", "queues", { body: { name } })).queue });
+	});
+	const adding = stepForm(
+		{ name: "payload", label: "Payload", value: '{"to": "ada@example.com"}', mono: true, check: checkSize },
+		"Add job",
+		(payload) => command("job add", [page.query.queue, payload]),
+		(payload) => send("POST", path("stations/{station}/messages", page.query.queue), { raw: payload }),
+	);
+	return (station) => {
+		const name = page.query.queue;
+		const jobs = (station && page.get(path("queues/{queue}", name), undefined, REFRESH).data?.jobs) ?? {};
+		const hasJobs = Object.values(jobs).some(Boolean);
+		const created = ["The queue ", h("a", { href: queueHref(name) }, name), " is ready."];
+		const about = ["A queue keeps each job until a worker has done it. For events that many programs read, ",
+			h("a", { href: "#/start?kind=station" }, "start with a station"), "."];
+		const counters = /** @type {const} */ (["waiting", "running", "completed"]).map((state) => jobTile(jobs, state));
+		return [
+			step(1, station ? "done" : "current", "Create a queue", station ? created : about, !station && creating()),
+			step(2, !station ? "later" : hasJobs ? "done" : "current", "Add a job", "It is synced to disk before the server confirms it.", station && adding()),
+			step(3, !hasJobs ? "later" : jobs.completed ? "done" : "current", "Run a worker",
+				"This one prints each job. Your own program gets the job on its standard input, and exit code 0 completes it.",
+				station && [commandLine(workCommand(name, "cat")), tiles(counters)]),
+			codeStep(page, station, hasJobs, queueHref(name)),
+		];
+	};
+}
+
+/** @param {Page} page @returns {(station: Api.Station | undefined) => View} */
+function stationSteps(page) {
 	const creating = stepForm({ ...NAME_FIELD, value: "orders" }, "Create station", (name) => command("station add", [name || "NAME"]), async (name) => {
 		page.setQuery({ station: (await send("POST", "stations", { body: { name } })).station });
 	});
@@ -88,33 +132,37 @@ export default function startPage(page) {
 		(payload) => command("produce", [page.query.station, payload]),
 		(payload) => send("POST", path("stations/{station}/messages", page.query.station), { raw: payload }),
 	);
-	return () => {
+	return (station) => {
 		const name = page.query.station;
-		const resource = name ? page.get(path("stations/{station}", name), undefined, { every: 0 }) : undefined;
-		const station = resource?.data;
 		const messages = (station && page.get(path("stations/{station}/messages", name), { limit: 4, payload_bytes: 200 }, REFRESH).data?.messages) ?? [];
 		const hasArrived = messages.length > 0;
 		const afterCreation = !station ? "later" : hasArrived ? "done" : "current";
-		const created = ["The station ", h("a", { href: href`/stations/${name}` }, name), " is ready."];
+		const created = ["The station ", h("a", { href: stationHref(name) }, name), " is ready."];
+		const about = ["A station keeps its messages, read or not. For background jobs, ", h("a", { href: "#/start" }, "start with a queue"), "."];
+		return [
+			step(1, station ? "done" : "current", "Create a station", station ? created : about, !station && creating()),
+			step(2, afterCreation, "Send a message", "It is synced to disk before the server confirms it.", station && sending()),
+			step(3, afterCreation, "See it arrive", "Looking at a message does not consume it.", station && arrivals(station, messages)),
+			codeStep(page, station, hasArrived, stationHref(name)),
+		];
+	};
+}
+
+/** @param {Page} page */
+export default function startPage(page) {
+	document.title = "Get started · Thebes";
+	const ofQueue = queueSteps(page);
+	const ofStation = stationSteps(page);
+	return () => {
+		const isStation = Boolean(page.query.station) || page.query.kind === "station";
+		const name = isStation ? page.query.station : page.query.queue;
+		const resource = name ? page.get(path("stations/{station}", name), undefined, { every: 0 }) : undefined;
+		const aim = `${isStation ? "Store your first message" : "Run your first job"}, and connect your own program. It takes a minute.`;
 		return h(
 			"div.start",
-			h("header.welcome", h("h1", "Welcome to Thebes"), h("p", "Store your first message, and connect your own program. It takes a minute."), logo()),
-			resource?.error && !station && failure(resource.error),
-			h(
-				"ol.steps",
-				step(1, station ? "done" : "current", "Create a station", station ? created : ABOUT_STATIONS, !station && creating()),
-				step(2, afterCreation, "Send a message", "It is synced to disk before the server confirms it.", station && sending()),
-				step(3, afterCreation, "See it arrive", "Looking at a message does not consume it.", station && arrivals(station, messages)),
-				step(
-					4,
-					hasArrived ? "current" : "later",
-					"Use it from your code",
-					"Over HTTP, or with any NATS client.",
-					station && snippets(station, { language: page.query.code, takesJobs: Boolean(page.query.consume) }, ({ language, takesJobs }) =>
-						page.setQuery({ code: language, consume: takesJobs ? "yes" : undefined }, { replace: true })),
-					h("div.row", button(`Open ${name}`, { kind: "primary", href: href`/stations/${name}` }), button("Go to the overview", { href: "#/" })),
-				),
-			),
+			h("header.welcome", h("h1", "Welcome to Thebes"), h("p", aim), logo()),
+			resource?.error && !resource.data && failure(resource.error),
+			h("ol.steps", { key: isStation ? "station" : "queue" }, (isStation ? ofStation : ofQueue)(resource?.data)),
 		);
 	};
 }

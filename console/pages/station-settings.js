@@ -11,8 +11,10 @@ import { button } from "../ui/controls.js";
 import { badge, card, facts } from "../ui/layout.js";
 import { loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
+import { isQueuePage } from "./common.js";
+import { limitsCard, queueOf } from "./queue/parts.js";
 import { changeStation, purgeStation, removeStation } from "./station/actions.js";
-import { acksText, figure, mayManage, retentionText } from "./station/describe.js";
+import { acksText, figure, isQueue, mayManage, retentionText } from "./station/describe.js";
 import { stationHeader, stationOf } from "./station/header.js";
 
 /** The page has its own words for these settings, and lists the others. */
@@ -104,10 +106,16 @@ function partitionsCard(page, partitions) {
 function removalCard(station) {
 	/** @param {string} title @param {string} text @param {import("../lib/dom.js").View} action */
 	const line = (title, text, action) => h("div.spread", h("div", h("p.strong", title), h("p.muted.small", text)), action);
+	const purge = button("Purge…", { onclick: () => purgeStation(station) });
+	const remove = button("Remove…", { kind: "danger", onclick: () => removeStation(station) });
 	return card(
 		{},
-		line("Purge messages", "Removes all messages. The station and its groups stay.", button("Purge…", { onclick: () => purgeStation(station) })),
-		line("Remove station", "Removes its messages, groups and dead letters too.", button("Remove…", { kind: "danger", onclick: () => removeStation(station) })),
+		isQueue(station)
+			? line("Purge jobs", "Removes all unfinished jobs. Dead letters and recurring jobs stay.", purge)
+			: line("Purge messages", "Removes all messages. The station and its groups stay.", purge),
+		isQueuePage()
+			? line("Remove queue", "Removes its jobs and dead letters too.", remove)
+			: line("Remove station", "Removes its messages, groups and dead letters too.", remove),
 	);
 }
 
@@ -116,6 +124,7 @@ export default function stationSettingsPage(page) {
 	return () => [
 		stationHeader(page, "settings"),
 		loaded(stationOf(page), (station) => [
+			limitsCard(station, queueOf(page, station)),
 			h("div.columns", settingsCard(station), checksCard(station)),
 			partitionsCard(page, station.partitions),
 			mayManage(station) && removalCard(station),

@@ -48,8 +48,8 @@ function nothingFound(page) {
 		icon: "station",
 		title: "No stations yet",
 		text: "A station keeps its messages, read or not. A work queue keeps each job until it is done.",
-		actions: button("Get started", { href: "#/start" }),
-		command: "thebes queue add jobs",
+		actions: button("Get started", { href: "#/start?kind=station" }),
+		command: "thebes station add orders",
 	});
 }
 

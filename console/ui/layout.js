@@ -70,7 +70,7 @@ export function tile({ label, value, unit, hint, tone, href, current, points }) 
 
 /** @param {(View[] | false | null | undefined | "" | 0)[]} rows [label, value] */
 export function facts(rows) {
-	return h("dl.facts", rows.map((row) => row && h("div", h("dt", row[0]), h("dd", row[1]))));
+	return h("dl.facts", rows.map((row) => (row ? h("div", h("dt", row[0]), h("dd", row[1])) : null)));
 }
 
 /** @param {View} text @param {Tone} [tone] */

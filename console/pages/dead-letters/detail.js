@@ -9,7 +9,7 @@ import { button } from "../../ui/controls.js";
 import { badge, card, facts, notice } from "../../ui/layout.js";
 import { headerList, payloadViewer } from "../../ui/payload.js";
 import { loaded } from "../../ui/states.js";
-import { detailPane, groupHref, journeyHref } from "../common.js";
+import { detailPane, groupHref, journeyHref, tabHref } from "../common.js";
 import { copy, drop, resend } from "./actions.js";
 import { letterRights } from "./rights.js";
 
@@ -42,6 +42,7 @@ export function letterDetail(page, id) {
 	function content(letter) {
 		const { mayResend, mayProduce, mayCopy, mayDrop } = letterRights(page, letter.group);
 		const choice = { station, ids: [letter.ref], count: 1, hasNoGroup: !letter.group, mayProduce };
+		const jobId = letter.headers?.["Thebes-Job-Id"]?.[0];
 		const place = { station, partition: letter.partition, seq: letter.seq };
 		return h(
 			"div.stack",
@@ -54,6 +55,7 @@ export function letterDetail(page, id) {
 				button("Journey", { icon: "journey", small: true, href: journeyHref(place) }),
 			),
 			facts([
+				jobId && ["Job id", h("a.job-name", { href: tabHref(station, "jobs", { id: jobId }) }, jobId)],
 				letter.group ? ["Group", h("a", { href: groupHref(station, letter.group) }, letter.group)] : null,
 				["Failed", dateTime(letter.time)],
 				letter.deliveries ? ["Deliveries", count(letter.deliveries)] : null,

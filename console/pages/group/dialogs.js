@@ -64,7 +64,7 @@ function orderFields({ label, value }) {
 }
 
 /** @param {object} [group] without it, the fields have the defaults @returns {Field[]} */
-function settingFields(group) {
+export function settingFields(group) {
 	const { ack_wait, max_deliveries, retry_delay, backoff, ordered_by, where, ...others } =
 		Object.fromEntries(GROUP_SETTINGS.map((row) => [row.name, settingField(row, group)]));
 	return [
@@ -135,19 +135,29 @@ export function addGroup(station) {
 }
 
 /** @type {(station: string, group: Api.Group) => Promise<boolean>} */
-export function changeGroup(station, group) {
-	const fields = settingFields(group);
-	const changes = (/** @type {Values} */ values) => changesOf(fields, values);
-	return formDialog({
+export const changeGroup = (station, group) =>
+	groupSettingsDialog(station, group.group, settingFields(group), {
 		title: `Settings of ${group.group}`,
 		description: "The group keeps its position.",
+		line: (options) => command("group set", [station, group.group], options),
+	});
+
+/**
+ * @param {string} station @param {string} group @param {Field[]} fields from settingFields
+ * @param {{ title: string, description: string, line: (options: Parameters<typeof command>[2]) => string }} wording
+ */
+export function groupSettingsDialog(station, group, fields, { title, description, line }) {
+	const changes = (/** @type {Values} */ values) => changesOf(fields, values);
+	return formDialog({
+		title,
+		description,
 		submit: "Save",
 		fields,
-		command: (values) => command("group set", [station, group.group], asOptions(changes(values))),
+		command: (values) => line(asOptions(changes(values))),
 		run: async (values) =>
 			Object.keys(changes(values)).length &&
-			runConfirming(station, command("group set", [station, group.group], { ...asOptions(changes(values)), yes: true }), (confirmation) =>
-				send("PATCH", groupPath(station, group.group), { body: { ...changes(values), ...confirmation } })),
+			runConfirming(station, line({ ...asOptions(changes(values)), yes: true }), (confirmation) =>
+				send("PATCH", groupPath(station, group), { body: { ...changes(values), ...confirmation } })),
 		done: "Saved the settings",
 	});
 }

@@ -35,7 +35,8 @@ const TITLES = {
  * @param {Api.Group} [group] missing while the station has no leader
  */
 export function findingList(page, findings, group) {
-	const { station, group: name } = page.params;
+	const { station } = page.params;
+	const name = group?.group ?? page.params.group;
 
 	/** @param {Api.GroupFinding} finding */
 	function actions({ check, partition, seq = 0 }) {

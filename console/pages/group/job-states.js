@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // The states of jobs, and their numbers.
 import { count } from "../../lib/format.js";
-import { href, withQuery } from "../../lib/router.js";
 import { can } from "../../lib/session.js";
 import { tile, tiles } from "../../ui/layout.js";
+import { tabHref } from "../common.js";
 
 /** @typedef {import("../../ui/layout.js").Tone} Tone */
 
@@ -54,6 +54,6 @@ export function jobTile(counts, name, link, current) {
 /** @param {string} station @param {Api.JobCounts} [counts] @param {string} [group] @param {boolean} [mayList] */
 export function jobTiles(station, counts = {}, group = undefined, mayList = true) {
 	const link = (/** @type {string} */ state) =>
-		mayList && can("payloads") ? withQuery(href`/stations/${station}/jobs`, { state, group }) : undefined;
+		mayList && can("payloads") ? tabHref(station, "jobs", { state, group }) : undefined;
 	return tiles(statesOf(counts).map((name) => jobTile(counts, name, link(name))));
 }

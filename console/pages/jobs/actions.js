@@ -12,7 +12,7 @@ import { table } from "../../ui/table.js";
 import { errorText, toast } from "../../ui/toast.js";
 import { capitalised } from "../common.js";
 import { isFinished } from "../group/job-states.js";
-import { mayCancel, mayManage } from "../station/describe.js";
+import { hasJobIds, mayCancel, mayManage } from "../station/describe.js";
 import { jobKey, jobName, jobPlace, letterRef } from "./describe.js";
 
 /** @typedef {{ text: string, isDone?: boolean, isInDoubt?: boolean }} Outcome */
@@ -37,6 +37,10 @@ const RETRY_EFFECTS = {
 	delayed: "A delayed job becomes due now, for all groups.",
 	dead: "A dead job is resent to its group, and gets all attempts again.",
 };
+
+const RUNNING_CANCEL_EFFECT =
+	"A running job is not delivered again. thebes work and the Thebes libraries stop it at their next heartbeat; " +
+	"any other worker finishes it.";
 
 /** @type {Record<string, Outcome>} */
 const RETRY_OUTCOMES = {
@@ -87,12 +91,9 @@ async function runForEach({ request }, station, outcomes) {
 }
 
 /** @param {Api.Station} station */
-export const isQueue = (station) => station.is_station && station.settings.retention === "ack";
-
-/** @param {Api.Station} station */
 export function mayRetryIn(station) {
 	const { read, write, manage } = station.rights;
-	return can("change") && !station.read_only && (read || manage || (write && isQueue(station)));
+	return can("change") && !station.read_only && (read || manage || (write && hasJobIds(station)));
 }
 
 /** @type {Action} */
@@ -125,10 +126,13 @@ const CANCEL = {
 	isAllowed: mayCancel,
 	suits: ({ state }) => state !== "dead" && !isFinished(state),
 	target: ({ ref }) => ref,
-	effect: () => "A job is cancelled for all groups. A worker that has it already goes on.",
-	commands: (station, jobs) => jobs.map((job) => command("cancel", [station.station, jobPlace(job, station)])),
-	request: (station, { ref }) =>
-		send("POST", path("stations/{station}/jobs/cancel", station), { body: { job: ref } }).then(cancelOutcome),
+	effect: ({ state }) => (state === "running" ? RUNNING_CANCEL_EFFECT : "A cancelled job is not delivered again."),
+	commands: (station, jobs) => jobs.map((job) => command("job cancel", [station.station, jobName(job, station)])),
+	request(station, { job_id, ref }) {
+		// A delayed job gets a new sequence when it becomes due, and keeps its id.
+		const body = job_id ? { job_id } : { job: ref };
+		return send("POST", path("stations/{station}/jobs/cancel", station), { body }).then(cancelOutcome);
+	},
 };
 
 /** @param {string} station @param {Api.Job} job @returns {Promise<Outcome>} */

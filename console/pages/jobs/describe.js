@@ -2,7 +2,7 @@
 // The names of a job, and the parts that its row and its details share.
 import { h } from "../../lib/dom.js";
 import { meter } from "../../ui/layout.js";
-import { deadLettersHref, qualified } from "../common.js";
+import { deadLettersHref, qualified, tabHref } from "../common.js";
 
 /** JSON.parse would round the long integers of a result. */
 export const RESULT_AS_TEXT = { verbatim: "result" };
@@ -12,6 +12,10 @@ export const jobPlace = ({ ref }, station) => (station.partitions.length > 1 ? r
 
 /** Names a job as the commands do: by its id, or as "@42". @param {Api.Job} job @param {Api.Station} station */
 export const jobName = (job, station) => job.job_id ?? `@${jobPlace(job, station)}`;
+
+/** Leads to the job's details. @param {Api.Job} job @param {Api.Station} station */
+export const jobLink = (job, station) =>
+	h("a.name.job-name", { href: tabHref(station.station, "jobs", { id: jobName(job, station) }) }, jobName(job, station));
 
 /** Stays the same while the job is delivered and retried. @param {Api.Job} job */
 export const jobKey = ({ job_id, ref, group }) => [job_id, `@${ref}`, group && `of ${group}`].filter(Boolean).join(" ");

@@ -9,7 +9,7 @@ import { button, copyButton } from "../../ui/controls.js";
 import { card, facts, notice, status, timeAgo } from "../../ui/layout.js";
 import { payloadViewer } from "../../ui/payload.js";
 import { empty, loaded } from "../../ui/states.js";
-import { clientName, detailPane, groupHref, journeyHref } from "../common.js";
+import { clientName, detailPane, groupHref, isQueuePage, journeyHref } from "../common.js";
 import { isFinished, jobState } from "../group/job-states.js";
 import { jobButtons } from "./actions.js";
 import { jobName, jobPlace, letterLink, letterRef, progressOf, RESULT_AS_TEXT, resultOf } from "./describe.js";
@@ -17,7 +17,7 @@ import { jobName, jobPlace, letterLink, letterRef, progressOf, RESULT_AS_TEXT, r
 /** @typedef {import("../../lib/dom.js").View} View */
 /** @typedef {import("../../lib/page.js").Page} Page */
 
-/** @param {Page} page @param {{ job: string } | { job_id: string }} name */
+/** @param {Page} page @param {{ job: string, without_id?: boolean } | { job_id: string }} name */
 export const lookUpJob = (page, name) =>
 	page.lookUp(path("stations/{station}/jobs/get", page.params.station), name, RESULT_AS_TEXT);
 
@@ -27,7 +27,7 @@ export function noJob(outcome) {
 		const text = "A partition does not answer, so the job may exist. The page keeps asking.";
 		return h("div", { role: "alert" }, empty({ icon: "warning", tone: "bad", title: "Unavailable", text }));
 	}
-	return empty({ title: "No such job", text: "It was never added, or it has ended and is no longer kept." });
+	return empty({ title: "No such job", text: "A removed job is not found, and a finished one only while it is kept." });
 }
 
 /** @param {string} label @param {string | undefined} time */
@@ -43,7 +43,7 @@ function jobFacts(job, station) {
 		job.job_name && ["Name", job.job_name],
 		job.progress !== undefined && ["Progress", h("span.wraps", progressOf(job))],
 		["Sequence", [jobPlace(job, station), first]],
-		group && ["Group", station.rights.read ? h("a", { href: groupHref(station.station, group) }, group) : group],
+		group && (!isQueuePage() || station.groups.length > 1) && ["Group", station.rights.read ? h("a", { href: groupHref(station.station, group) }, group) : group],
 		["Attempts", count(job.deliveries ?? 0)],
 		member && ["Worker", [clientName(member), " ", h("span.muted.mono", member.address)]],
 		job.priority && ["Priority", job.priority],

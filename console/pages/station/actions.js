@@ -12,7 +12,9 @@ import { settingField } from "../../lib/settings.js";
 import { confirm, formDialog } from "../../ui/dialog.js";
 import { facts } from "../../ui/layout.js";
 import { act } from "../../ui/toast.js";
+import { isQueuePage } from "../common.js";
 import { jobsText } from "../group/job-states.js";
+import { isQueue } from "./describe.js";
 import { confirmLoss, lossNotice, needsName, previewOf, runConfirming } from "./loss.js";
 
 /** @typedef {import("../../ui/form.js").Field} Field */
@@ -154,15 +156,16 @@ export async function changeStation({ station: name, settings, is_station }) {
 }
 
 /** @param {Api.Station} station */
-export async function purgeStation({ station: name, messages, settings, is_station }) {
-	const isQueue = is_station && settings.retention === "ack" && settings.needs_group;
+export async function purgeStation(station) {
+	const { station: name, messages } = station;
+	const hasJobs = isQueue(station);
 	/** @param {{ dry_run?: boolean, accept_loss?: boolean, expected_plan?: string }} given */
 	function purge({ expected_plan, ...query }) {
 		const request = { query, body: { expected_plan } };
-		return isQueue ? send("POST", path("queues/{queue}/purge", name), request) : send("POST", path("stations/{station}/purge", name), request);
+		return hasJobs ? send("POST", path("queues/{queue}/purge", name), request) : send("POST", path("stations/{station}/purge", name), request);
 	}
 	const { loss, plan } = await previewOf(purge({ dry_run: true }));
-	const text = isQueue
+	const text = hasJobs
 		? "The waiting, delayed, retrying and running jobs are gone for good. Dead letters and recurring jobs stay."
 		: "The messages are gone for good, whether or not the groups have received them. The groups, delayed messages and dead letters stay.";
 	return confirm({
@@ -171,7 +174,7 @@ export async function purgeStation({ station: name, messages, settings, is_stati
 		typed: needsName(loss) ? name : undefined,
 		submit: "Purge",
 		danger: true,
-		command: command(isQueue ? "queue purge" : "station purge", [name], { yes: true }),
+		command: command(hasJobs ? "queue purge" : "station purge", [name], { yes: true }),
 		run: () => runConfirming(name, undefined, (query) => purge({ accept_loss: Boolean(loss) || undefined, expected_plan: plan, ...query }), { hasAsked: true }),
 		done: `Purged ${name}`,
 	});
@@ -180,20 +183,21 @@ export async function purgeStation({ station: name, messages, settings, is_stati
 /** @param {Api.Station} station */
 export async function removeStation({ station: name, messages, groups, jobs }) {
 	const route = path("stations/{station}", name);
+	const noun = isQueuePage() ? "queue" : "station";
 	const { loss, plan } = await previewOf(send("DELETE", route, { query: { dry_run: true } }));
 	return confirm({
 		title: `Remove ${name}?`,
-		text: h("div.stack", lossNotice(loss), h("p", `The station is gone for good, with ${plural(groups.length, "group")} and everything that it stores.`)),
+		text: h("div.stack", lossNotice(loss), h("p", `The ${noun} is gone for good, with ${plural(groups.length, "group")} and everything that it stores.`)),
 		submit: "Remove",
 		danger: true,
 		typed: messages || jobsText(jobs) || needsName(loss) ? name : undefined,
-		command: command("station rm", [name], { yes: true }),
+		command: command(`${noun} rm`, [name], { yes: true }),
 		async run() {
 			// The preview does not know that a station without leaders is protected.
 			const confirmed = { accept_loss: needsName(loss) || undefined, expected_plan: plan };
 			const remove = (/** @type {{ accept_loss?: boolean }} */ query) => send("DELETE", route, { query: { ...confirmed, ...query } });
 			await runConfirming(name, undefined, remove, { hasAsked: true });
-			go("#/stations");
+			go(`#/${noun}s`);
 		},
 		done: `Removed ${name}`,
 	});

@@ -56,6 +56,12 @@ export function figure(number, tone) {
 }
 
 /** @param {Api.Station} station */
+export const hasJobIds = ({ is_station, settings }) => is_station && settings.retention === "ack";
+
+/** Has the server's rule for `thebes queue ls`. @param {Api.Station} station */
+export const isQueue = (station) => hasJobIds(station) && Boolean(station.settings.needs_group);
+
+/** @param {Api.Station} station */
 export const mayWrite = ({ rights, read_only }) => rights.write && !read_only;
 
 /** @param {Api.Station} station */

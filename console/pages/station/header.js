@@ -1,21 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
-// The title, the actions and the tabs that all pages of a station share.
+// The title, the actions and the tabs that all pages of a station share, and those of a queue.
 
 import { path } from "../../lib/api.js";
 import { plural } from "../../lib/format.js";
-import { href } from "../../lib/router.js";
+import { go } from "../../lib/router.js";
 import { can } from "../../lib/session.js";
 import { button, menu } from "../../ui/controls.js";
 import { badge, notice, pageHeader, tabs } from "../../ui/layout.js";
+import { isQueuePage, queueHref, stationHref, tabHref } from "../common.js";
+import { addJob } from "../jobs/add.js";
+import { pauseButton, pausedBadge, pauseNotices, queueOf } from "../queue/parts.js";
 import { readOnlyBadge } from "../read-only.js";
 import { tagBadges } from "../tag-badges.js";
 import { changeStation, purgeStation, recoverStation, removeStation } from "./actions.js";
-import { acksBadge, mayManage, mayWrite, partialNotice, retentionText, troubleBadge } from "./describe.js";
+import { acksBadge, isQueue, mayManage, mayWrite, partialNotice, retentionText, troubleBadge } from "./describe.js";
 import { protectedBadge } from "./loss.js";
 import { produce } from "./produce.js";
 import { showCode } from "./snippets.js";
 
 /** @typedef {import("../../lib/page.js").Page} Page */
+/** @typedef {"overview" | "messages" | "jobs" | "workers" | "dead-letters" | "schedules" | "settings"} Tab */
 
 /** @param {Page} page */
 export const stationOf = (page) => page.get(path("stations/{station}", page.params.station));
@@ -23,6 +27,7 @@ export const stationOf = (page) => page.get(path("stations/{station}", page.para
 /** @param {Api.Station} station */
 function actions(station) {
 	return [
+		isQueue(station) && button("Open as a queue", { icon: "queue", href: queueHref(station.station) }),
 		can("change") && button("Connect", { icon: "terminal", onclick: () => showCode(station) }),
 		mayWrite(station) && button("Produce", { icon: "send", kind: "primary", onclick: () => produce(station) }),
 		menu("More actions", mayManage(station) ? [
@@ -33,6 +38,20 @@ function actions(station) {
 	];
 }
 
+/** @param {Api.Station} station @param {Api.Queue | undefined} queue */
+function queueActions(station, queue) {
+	return [
+		can("change") && button("Connect", { icon: "terminal", onclick: () => showCode(station) }),
+		pauseButton(station, queue),
+		mayWrite(station) && button("Add job", { icon: "plus", kind: "primary", onclick: () => addJob(station) }),
+		menu("More actions", [
+			{ label: "Open as a station", icon: "station", onclick: () => go(stationHref(station.station)) },
+			mayManage(station) && { label: "Purge jobs", icon: "close", onclick: () => purgeStation(station) },
+			mayManage(station) && { label: "Remove queue", icon: "trash", danger: true, onclick: () => removeStation(station) },
+		]),
+	];
+}
+
 /** @param {Api.Station} station */
 function summary({ is_station, partitions, settings }) {
 	const retention = retentionText(settings);
@@ -40,7 +59,7 @@ function summary({ is_station, partitions, settings }) {
 		is_station ? plural(partitions.length, "partition") : "Plain stream",
 		`${plural(settings.replicas, "replica")}${settings.auto_replicas ? " (auto)" : ""}`,
 		settings.storage === "memory" && "in memory",
-		`retention: ${retention[0].toLowerCase()}${retention.slice(1)}`,
+		!isQueuePage() && `retention: ${retention[0].toLowerCase()}${retention.slice(1)}`,
 	].filter(Boolean).join(" · ");
 }
 
@@ -57,31 +76,52 @@ function missingPartition({ missing_partition: number }) {
 	return !!number && notice("bad", `Partition ${number} is missing`, text);
 }
 
-/** @param {Page} page @param {"overview" | "messages" | "jobs" | "dead-letters" | "schedules" | "settings"} current */
+/** @param {Api.Station} station */
+function notAQueue(station) {
+	if (!isQueuePage() || isQueue(station)) return null;
+	const open = button("Open the station", { small: true, href: stationHref(station.station) });
+	return notice("info", "This station is not a queue", open);
+}
+
+/** @param {Api.Station} station @param {Tab} current */
+function tabList({ station, rights, messages, dead_letters }, current) {
+	const { read, write, manage } = rights;
+	const ofQueue = isQueuePage();
+	const home = ofQueue ? queueHref(station) : stationHref(station);
+	/** @param {Tab} id @param {string} label @param {number} [count] */
+	const tab = (id, label, count) => ({ label, count, href: id === "overview" ? home : tabHref(station, id), current: id === current });
+	return tabs(ofQueue ? "Queue" : "Station", [
+		tab("overview", "Overview"),
+		!ofQueue && read && tab("messages", "Messages", messages),
+		(read || write || manage) && tab("jobs", "Jobs"),
+		ofQueue && (read || manage || !can("change")) && tab("workers", "Workers"),
+		(read || manage) && tab("dead-letters", "Dead letters", dead_letters),
+		tab("schedules", "Scheduled"),
+		tab("settings", "Settings"),
+	]);
+}
+
+/** @param {Page} page @param {Tab} current */
 export function stationHeader(page, current) {
 	const name = page.params.station;
 	const station = stationOf(page).data;
-	const base = href`/stations/${name}`;
-	/** @param {string} id @param {string} label @param {number} [count] */
-	const tab = (id, label, count) => ({ label, count, href: id === "overview" ? base : `${base}/${id}`, current: id === current });
+	const queue = station && queueOf(page, station);
+	const ofQueue = isQueuePage();
 	return [
 		pageHeader({
 			title: name,
-			crumbs: [["Stations", "#/stations"]],
-			badges: station && [troubleBadge(station.status), readOnlyBadge(station), protectedBadge(station), acksBadge(station), station.schema && badge(`Schema ${station.schema.name}`, "accent"), tagBadges(page, "stations", name)],
+			crumbs: [ofQueue ? ["Queues", "#/queues"] : ["Stations", "#/stations"]],
+			badges: station && [troubleBadge(station.status), pausedBadge(queue), readOnlyBadge(station), protectedBadge(station), acksBadge(station), station.schema && badge(`Schema ${station.schema.name}`, "accent"), tagBadges(page, "stations", name)],
 			description: station && summary(station),
-			actions: station && actions(station),
+			actions: station && (ofQueue && isQueue(station) ? queueActions(station, queue) : actions(station)),
 		}),
-		station && tabs("Station", [
-			tab("overview", "Overview"),
-			station.rights.read && tab("messages", "Messages", station.messages),
-			(station.rights.read || station.rights.write || station.rights.manage) && tab("jobs", "Jobs"),
-			(station.rights.read || station.rights.manage) && tab("dead-letters", "Dead letters", station.dead_letters),
-			tab("schedules", "Scheduled"),
-			tab("settings", "Settings"),
-		]),
-		station && damage(station),
-		station && missingPartition(station),
-		station && partialNotice(station, "The figures and lists here are partial: they have only the other partitions."),
+		station && [
+			tabList(station, current),
+			notAQueue(station),
+			damage(station),
+			missingPartition(station),
+			partialNotice(station, "The figures and lists here are partial: they have only the other partitions."),
+			pauseNotices(station, queue),
+		],
 	];
 }

@@ -6,7 +6,7 @@ import { command } from "../../lib/command.js";
 import { bytes } from "../../lib/format.js";
 import { session } from "../../lib/session.js";
 import { formDialog } from "../../ui/dialog.js";
-import { placeOf, subjectOf } from "./describe.js";
+import { hasJobIds, placeOf, subjectOf } from "./describe.js";
 
 /** @typedef {import("../../ui/form.js").Values} Values */
 
@@ -59,7 +59,9 @@ export function produce(station) {
 			!station.is_station && { name: "subject", label: "Subject", value: subjectOf(station), mono: true, required: true },
 			PAYLOAD_FIELD,
 			KEY_FIELD,
-			{ name: "id", label: "Id", half: true, hint: "An id is stored only once." },
+			hasJobIds(station)
+				? { name: "id", label: "Message id", half: true, hint: "Drops a duplicate. A job id is given with Add job." }
+				: { name: "id", label: "Id", half: true, hint: "An id is stored only once." },
 			HEADERS_FIELD,
 			priorityField(station),
 			{ name: "delay", label: "Delay", type: "duration", placeholder: "10m", advanced: true, hint: "Groups receive the message only after this time." },

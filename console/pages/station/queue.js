@@ -65,7 +65,7 @@ export function createQueue() {
 			const settings = Object.fromEntries(changedOf(values).map((field) => memberOf(field, values)));
 			const created = await send("POST", "queues", { body: { name: values.name, ...settings } });
 			for (const warning of created.warnings ?? []) toast(warning, { tone: "warn" });
-			go(href`/stations/${created.queue}`);
+			go(href`/queues/${created.queue}`);
 		},
 		done: (values) => `Created ${values.name}`,
 	});

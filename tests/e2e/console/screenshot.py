@@ -63,7 +63,7 @@ def take_picture(site: Site) -> bytes:
 
         browser = stack.enter_context(open_browser())
         viewport = {"width": 1440, "height": 856}
-        page = settled(open_page(browser, site.base, f"/stations/{QUEUE}/jobs", "root", viewport=viewport))
+        page = settled(open_page(browser, site.base, f"/queues/{QUEUE}/jobs", "root", viewport=viewport))
         page.wait_for_timeout(5000)
         picture = page.screenshot()
         assert not page.problems, page.problems

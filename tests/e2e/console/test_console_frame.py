@@ -206,6 +206,8 @@ def test_console_works_on_a_full_disk(on_tmpfs, visit):
     site = Site(on_tmpfs.again())
     site.cli("station", "add", "logs", "--no-protect")
     site.cli("produce", "logs", "stored in time")
+    site.cli("queue", "add", "mails", "--no-protect")
+    site.cli("job", "add", "mails", "added in time")
     on_tmpfs.leave_free(128 * MIB)  # between the two thresholds of docs/operate/storage.md
     harness.until(lambda: site.api("GET", "cluster")["disk_full"], "a full disk", pause=0.1)
 
@@ -224,6 +226,17 @@ def test_console_works_on_a_full_disk(on_tmpfs, visit):
     click(page, "Purge messages")
     click(page, "Purge")
     expect(page.get_by_role("link", name="Messages 0")).to_be_visible()
+
+    page.goto(f"{site.base}#/queues/mails/jobs")
+    expect(page.get_by_role("table", name="Jobs")).to_contain_text("added in time")
+    click(page, "Add job")
+    click(page, "Add the job")
+    expect(page.get_by_role("dialog").get_by_role("alert")).to_be_visible()
+    click(page.get_by_role("dialog"), "Cancel")
+    click(page, "More actions")
+    click(page, "Purge jobs")
+    click(page, "Purge")
+    expect(page.get_by_text("No jobs", exact=True)).to_be_visible()
     on_tmpfs.leave_free(900 * MIB)
     expect(page.locator(".banner")).to_have_count(0)
 
@@ -303,8 +316,8 @@ def test_keyboard_alone_reaches_pages_menus_and_dialogs(demo, visit):
     expect(page.locator("h1")).to_have_text("shipments")
     expect(page.get_by_role("main")).to_be_focused()
     expect(page).to_have_title("shipments · Thebes")
-    expect(page.get_by_role("button", name="More actions")).to_be_visible()
-    for key in ["Tab"] * 4 + ["Enter", "ArrowDown", "Enter"]:
+    expect(page.get_by_role("button", name="Pause")).to_be_visible()
+    for key in ["Tab"] * 5 + ["Enter", "ArrowDown", "Enter"]:
         keys.press(key)
     expect(page.get_by_role("dialog", name="Purge shipments?").get_by_role("button", name="Cancel")).to_be_focused()
     keys.press("Enter")

@@ -76,7 +76,7 @@ def test_counters_filter_and_every_state_shows_id_and_payload(site, visit):
     shared = visit(site, page.url.split("#")[1], narrow=True)
     expect(details(shared)).to_contain_text("Job completed")
     assert shared.evaluate("document.documentElement.scrollWidth <= innerWidth")
-    search(page, str(nth_seq(7)))
+    search(page, f"@{nth_seq(7)}")
     expect(details(page)).to_contain_text("Job delayed")
     search(page, "nobody")
     expect(page.get_by_text("No such job")).to_be_visible()
@@ -114,7 +114,7 @@ def test_a_selection_is_retried_cancelled_and_removed(site, visit):
     press(page, "Done")
 
     press(page, "Cancel 2 selected…")
-    submit(page, "Cancel the jobs", command=f"thebes cancel mails {nth_seq(4)}; thebes cancel mails {nth_seq(6)}")
+    submit(page, "Cancel the jobs", command="thebes job cancel mails running; thebes job cancel mails waiting")
     expect(page.get_by_role("dialog", name="Cancelled 2 of 2 jobs")).to_contain_text("Already delivered")
     press(page, "Done")
     expect(rows(page, "Jobs").locator("a.name")).to_have_text(["retrying"])
@@ -136,7 +136,7 @@ def test_a_change_without_an_answer_is_not_reported_as_done_or_failed(site, visi
         add(site, name)
     page = visit(site, TAB)
     page.allowed.append("ERR_FAILED at .*/jobs/cancel")
-    lost = {"job": f"1:{nth_seq(2)}"}
+    lost = {"job_id": "b"}
     page.route("**/jobs/cancel", lambda call: call.abort() if call.request.post_data_json == lost else call.continue_())
     page.get_by_role("checkbox", name="Select all").check()
     press(page, "Cancel 3 selected…")

@@ -10,7 +10,7 @@ from steps import answer, choose, produce, submit, take
 from support.harness import free_port, until
 from test_console_every_page import show
 
-REFUSED = re.compile(r"^(Create|Produce|Publish again|Pause|Resume|Reset|Settings|Change|Edit|Remove|Purge|Resend|Copy$|Drop|Delete|Give up|Upload|Attach|"
+REFUSED = re.compile(r"^(Create|Add job|Add recurring|Retry|Cancel…|Produce|Publish again|Pause|Resume|Reset|Settings|Change|Edit|Remove|Purge|Resend|Copy$|Drop|Delete|Give up|Upload|Attach|"
                      r"Activate|Get started|More actions|Actions for|New (quota|user|schema|version|bucket|object store|key))")
 
 
@@ -39,6 +39,8 @@ def test_copy_is_marked_for_every_user_and_offers_no_refused_change(regions, vis
     east, follow = regions
     east.cli("station", "add", "orders", "--group", "billing")
     east.cli("station", "add", "large")
+    east.cli("queue", "add", "mails")
+    east.cli("job", "add", "mails", "remind", "--id", "remind-7", "--delay", "3d")
     east.cli("user", "add", "clerk", "--read", "orders", "--write", "orders", input=PASSWORD)
     east.cli("schema", "add", "order", "-", "--type", "json", input="{}")
     east.cli("flow", "add", "sorter", "--from", "orders", "--to", "large")
@@ -56,6 +58,8 @@ def test_copy_is_marked_for_every_user_and_offers_no_refused_change(regions, vis
                         "/stations/orders/messages?seq=2": "Not acknowledged by", "/stations/orders/dead-letters?id=1:1": "A member refused",
                         "/stations/orders/groups/billing": "Standby", "/flows/sorter": "Standby", "/users": "clerk", "/schemas": "order",
                         "/schemas/order": "Active", "/new-schema": "This region is read-only", "/start": "This region is read-only", "/tags": "money",
+                        "/queues": "mails", "/queues/mails": "How jobs run", "/queues/mails/jobs": "remind-7", "/queues/mails/workers": "No workers",
+                        "/queues/mails/schedules": "remind-7", "/queues/mails/settings": "Storage",
                         "/buckets": "prices", "/buckets/prices?key=tea": "3.20", "/objects/files": "Read-only", "/quotas": "No quotas yet"}.items():
         expect_read_only(page, route, text)
     check_accessibility(page)

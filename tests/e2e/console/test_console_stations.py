@@ -26,6 +26,7 @@ def test_first_run_ends_with_a_message_and_code_that_works(make_site, visit):
     site = make_site(users=False)
     page = visit(site)
     expect(page.get_by_role("heading", name="Welcome to Thebes")).to_be_visible()
+    page.get_by_role("link", name="start with a station").click()
     click(page, "Create station")
     expect(page.get_by_text("Waiting for the first message")).to_be_visible()
     click(page, "Send message")

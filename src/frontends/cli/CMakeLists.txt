@@ -3,7 +3,7 @@ thebes_module(cli SOURCES cli.c command_line.c completion.c command_table.c opti
 	groups/consumer_group.c groups/group_config.c groups/group_report.c groups/group_guard.c groups/groups.c groups/group_channel.c groups/where.c stations/recover.c cluster/cluster.c cluster/links.c messages/produce.c messages/schedules.c messages/consume.c messages/consume_join.c messages/consume_exec.c stations/subjects.c messages/bench.c check.c encrypt.c key_file.c doctor.c
 	schemas/schemas.c schemas/schema_file.c schemas/schema_search.c schemas/schema_check.c users.c oidc.c clients.c leafs.c gateways.c regions.c stan.c mqtt.c audit.c history_series.c events.c messages/trace.c messages/republish.c messages/query.c accounts.c quotas.c alerts.c flows.c flow_warnings.c functions.c connectors.c tags.c tiers.c apply.c
 	messages/held_message.c messages/result_file.c messages/supervisor.c messages/work.c groups/retry.c
-	messages/tail.c buckets/buckets.c buckets/keys.c
+	messages/consume_print.c messages/tail.c buckets/buckets.c buckets/keys.c
 	cluster/upgrade.c cluster/balance.c cluster/scrub.c cluster/cluster_members.c cluster/cluster_recover.c cluster/cluster_leave.c
 	queues/queues.c queues/queue_report.c queues/job_get.c queues/job_name.c
 	move/move.c move/move_consumers.c move/move_messages.c move/move_requests.c

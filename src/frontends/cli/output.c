@@ -4,9 +4,12 @@
 #include "stations/stations.h"
 
 #include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdlib.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 
 #include "thebes/json.h"
@@ -40,12 +43,28 @@ bool output_is_unread(void)
 	return poll(&p, 1, 0) > 0 && (p.revents & (POLLERR | POLLHUP));
 }
 
-static int output_write_all(const struct options *o, struct slice bytes)
+bool output_has_room(size_t bytes)
+{
+	enum { OTHER_ROOM_BYTES = 32 * 1024 }; /* that a writable socket has with the default buffers */
+	struct pollfd p = { .fd = STDOUT_FILENO, .events = POLLOUT };
+	int unread_bytes = 0;
+	if (poll(&p, 1, 1) <= 0) return false;
+	if (bytes <= PIPE_BUF) return true;
+
+	const int pipe_bytes = fcntl(STDOUT_FILENO, F_GETPIPE_SZ);
+	if (pipe_bytes < 0) return bytes <= OTHER_ROOM_BYTES;
+	/* The pages of a pipe may be half empty. */
+	return ioctl(STDOUT_FILENO, FIONREAD, &unread_bytes) == 0 &&
+	       2 * (size_t)unread_bytes + PIPE_BUF + bytes <= (size_t)pipe_bytes;
+}
+
+static int output_write_all(const struct options *o, struct slice bytes, size_t *written)
 {
 	(void)fflush(stdout);
 	while (bytes.n > 0) {
 		ssize_t n = write(STDOUT_FILENO, bytes.p, bytes.n);
 		if (n > 0) bytes = slice_from(bytes, (size_t)n);
+		if (n > 0) *written += (size_t)n;
 		if (n < 0 && errno == EAGAIN) { /* another process made it non-blocking */
 			struct pollfd p = { .fd = STDOUT_FILENO, .events = POLLOUT };
 			(void)poll(&p, 1, 1000);
@@ -59,14 +78,21 @@ static int output_write_all(const struct options *o, struct slice bytes)
 	return EXIT_DONE;
 }
 
-int output_write(const struct options *o, struct slice bytes)
+int output_write_counted(const struct options *o, struct slice bytes, size_t *written)
 {
-	if (!o->is_terminal) return output_write_all(o, bytes);
+	*written = 0;
+	if (!o->is_terminal) return output_write_all(o, bytes, written);
 	struct buf shown = { 0 };
 	(void)terminal_escape(&shown, bytes, o->json, false);
-	int code = output_write_all(o, buf_slice(&shown));
+	int code = output_write_all(o, buf_slice(&shown), written);
 	buf_deinit(&shown);
+	*written = code == EXIT_DONE ? bytes.n : 0;
 	return code;
+}
+
+int output_write(const struct options *o, struct slice bytes)
+{
+	return output_write_counted(o, bytes, &(size_t) { 0 });
 }
 
 int output_json(const json_t *value)

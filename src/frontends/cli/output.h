@@ -19,6 +19,10 @@ int stop_signal(void); /* after stop_catch_signals: the signal's number, or 0 */
  * after an error message; or EXIT_SIGNAL plus the number of a received signal, without a message. That number is
  * SIGPIPE if the reader closed the pipe. */
 must_check int output_write(const struct options *o, struct slice bytes);
+/* The same, and sets *written to the number of bytes that were written. On a terminal that is all or none. */
+must_check int output_write_counted(const struct options *o, struct slice bytes, size_t *written);
+/* Returns false if a write of this size might wait for the reader. May wait a millisecond for a pipe to drain. */
+bool output_has_room(size_t bytes);
 bool output_is_unread(void); /* the reader closed the pipe */
 /* Formats a message for --json, --raw, --null, or as a line; with_subject: "[subject] " before a line. */
 void output_message(struct buf *to, const struct options *o, const struct wire_op *op, bool with_subject,

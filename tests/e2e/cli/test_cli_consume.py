@@ -1,9 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`thebes consume` with --since and --from, with --exec, and across restarts of the server."""
+"""`thebes consume` in batches, with --since and --from, with --exec, and across restarts of the server."""
+import fcntl
 import json
 import signal
 import socket
+import struct
 import subprocess
+import termios
 
 import pytest
 
@@ -19,6 +22,40 @@ pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 def until_acknowledged(run, station, group):
     until(lambda: info(run, station, group)["oldest_unacknowledged"] is None, "all messages acknowledged")
     info(run, station, group)  # answered when those acknowledgements are on disk
+
+
+# ---- batches ----
+
+
+async def test_a_batch_needs_one_confirmed_ack_for_each_partition(run, server, connect):
+    good(run("station", "add", "s", "--partitions", "2", "--group", "g"))
+    texts = [str(number) for number in range(2000)]
+    good(run("produce", "s", input="\n".join(texts)))
+    observer = await connect(server)
+    acks = await observer.subscribe("$JS.ACK.>")
+    await observer.flush()
+    assert sorted(good(run("consume", "s", "-g", "g")).split(), key=int) == texts
+    seen = [await acks.next_msg(30) for _ in texts]
+    assert 0 < sum(bool(ack.reply) for ack in seen) < len(texts) / 4
+    assert info(run, "s", "g")["oldest_unacknowledged"] is None
+
+
+@pytest.mark.parametrize("size", [100, 20_000])
+def test_a_blocked_run_has_acknowledged_what_it_has_written_and_returns_the_rest(run, server, started, size):
+    good(run("station", "add", "s", "--group", "g"))
+    texts = [str(number).zfill(size) for number in range(300_000 // size)]
+    good(run("produce", "s", input="\n".join(texts)))
+    process = started(spawn("consume", "s", "-g", "g", "--server", server.url()))
+
+    def is_blocked_after_its_acks():
+        [unread_bytes] = struct.unpack("i", fcntl.ioctl(process.stdout, termios.FIONREAD, bytes(4)))
+        group = info(run, "s", "g")
+        return unread_bytes > 50_000 and len(texts) - group["lag"] - group["unacknowledged"] == unread_bytes // (size + 1)
+    until(is_blocked_after_its_acks, "the acks of all messages in the pipe")
+    process.send_signal(signal.SIGINT)
+    assert process.wait(60) == -signal.SIGINT
+    *whole_lines, _ = process.stdout.read().split("\n")
+    assert sorted(whole_lines + good(run("consume", "s", "-g", "g")).split()) == texts
 
 
 # ---- --since, --from ----

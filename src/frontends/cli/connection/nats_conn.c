@@ -265,6 +265,14 @@ enum nats_next nats_conn_next(struct nats_conn *conn, uint64_t timeout_ns, struc
 	}
 }
 
+bool nats_conn_next_arrived(struct nats_conn *conn, struct wire_op *op)
+{
+	if (conn->is_broken || next_op(conn, 0, op) != NATS_MSG) return false;
+	if (op->verb == WIRE_MSG || op->verb == WIRE_HMSG) return true;
+	conn->in_at -= op->used; /* the next wait parses it again */
+	return false;
+}
+
 static enum nats_next next_since(struct nats_conn *conn, uint64_t since_ns, uint64_t timeout_ns, struct wire_op *op)
 {
 	for (;;) {

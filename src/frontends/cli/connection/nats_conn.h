@@ -46,7 +46,9 @@ bool nats_conn_write(struct nats_conn *conn); /* sends all buffered output */
  * PINGs, and sends its own: a server that stays silent breaks the connection. */
 enum nats_next { NATS_MSG, NATS_TIMEOUT, NATS_BROKEN };
 enum nats_next nats_conn_next(struct nats_conn *conn, uint64_t timeout_ns, struct wire_op *op);
-/* The same for a message that is due: the time counts from the last progress of a transfer. */
+/* Returns true with the next operation, if that is a MSG or HMSG which has arrived. Does not wait, and sends nothing. */
+must_check bool nats_conn_next_arrived(struct nats_conn *conn, struct wire_op *op);
+/* The same as nats_conn_next for a message that is due: the time counts from the last progress of a transfer. */
 enum nats_next nats_conn_await(struct nats_conn *conn, uint64_t timeout_ns, struct wire_op *op);
 /* Returns the time that counts for a timeout: since `since_ns`, or since the last progress of a transfer. */
 uint64_t nats_conn_waited_ns(const struct nats_conn *conn, uint64_t since_ns);

@@ -189,6 +189,7 @@ static void pull_open(struct consume_run *t, unsigned index, bool waits)
 /* Ends a pull request and adapts the size of the next batch: larger after a fast one, smaller after a slow one. */
 static void pull_close(struct consume_run *t, struct partition *p)
 {
+	consume_write(t);
 	uint64_t took_ns = p->first_ns ? clock_ns() - p->first_ns : 0;
 	if (p->left == 0 && took_ns < MILLIS(FAST_MS)) p->batch = u64_min(2 * p->batch, BATCH_MAX);
 	if (took_ns > MILLIS(SLOW_MS)) p->batch = u64_max(p->batch / 2, 1);
@@ -355,36 +356,16 @@ void consume_request(
 	nats_conn_publish(t->conn, reply, inbox_subject(t, inbox, t->ack_sid, number), header, payload);
 }
 
-void consume_ack(struct consume_run *t, unsigned part, struct slice reply, const struct delivery *d)
-{
-	struct partition *p = &t->parts[part];
-	char inbox[INBOX_SUBJECT_BYTES];
-	if (!p->has_gap && d->seq >= p->resume_seq) {
-		p->resume_seq = d->seq + 1;
-		p->resume_ns = d->time_ns;
-	}
-	if ((t->own.no_ack && !t->is_temporary) || reply.n == 0) return;
-	if (t->is_temporary && json_field_is(t->group.parts[part].info, "config.ack_policy", "none")) return;
-	if (p->leader != PARTITION_UP) { /* the message comes again, unless a leader is elected in time */
-		consume_reply(t, reply, "+ACK");
-		return;
-	}
-	nats_conn_publish(t->conn, reply, inbox_subject(t, inbox, t->ack_sid, 0), SLICE_NULL, SLICE("+ACK"));
-	t->acks_sent++;
-	t->ack_progress_ns = clock_ns();
-}
-
 static void on_ack_reply(struct consume_run *t, const struct wire_op *op, unsigned status)
 {
+	const uint8_t *dot = memrchr(op->subject.p, '.', op->subject.n);
+	uint64_t number;
+	if (!dot || slice_to_u64(slice_from(op->subject, (size_t)(dot - op->subject.p) + 1), &number) != OK) return;
 	if (t->command) {
-		const uint8_t *dot = memrchr(op->subject.p, '.', op->subject.n);
-		uint64_t number;
-		if (t->work && dot &&
-			slice_to_u64(slice_from(op->subject, (size_t)(dot - op->subject.p) + 1), &number) == OK)
-			work_on_reply(t, number, op->header);
+		if (t->work) work_on_reply(t, number, op->header);
 		return;
 	}
-	t->acks_confirmed++;
+	t->acks_confirmed += number;
 	t->ack_progress_ns = clock_ns();
 	if (status && !answer_is_of_stale_ack(op->header))
 		rejoin_request(t, REJOIN_IF_CHANGED,
@@ -392,30 +373,14 @@ static void on_ack_reply(struct consume_run *t, const struct wire_op *op, unsign
 			"doubt");
 }
 
-static bool message_print(struct consume_run *t, const struct wire_op *op, const struct delivery *d)
-{
-	buf_clear(&t->line);
-	output_message(&t->line, t->o, op, false, d);
-	int code = output_write(t->o, buf_slice(&t->line));
-	t->has_failed = code == EXIT_FAILED;
-	t->is_unread = code == EXIT_SIGNAL + SIGPIPE;
-	t->taken_count += code == EXIT_DONE;
-	return code == EXIT_DONE;
-}
-
 /* Prints a message or holds it for the command. Returns false if the run does not take it. */
 static bool message_take(struct consume_run *t, unsigned part, const struct wire_op *op, const struct delivery *d)
 {
 	if (t->command) return t->work && work_hold(t, part, op);
-	if (t->has_failed || t->is_leaving || t->is_unread || has_enough(t) || stop_signal()) return false;
-	if (*t->own.exec) {
-		held_set(held_new(t), t, part, op);
-		return true;
-	}
-	/* A reader that was slower than the ack wait gets messages again. */
-	bool is_printed = t->is_temporary && d->seq < t->parts[part].resume_seq;
-	if (!is_printed && !message_print(t, op, d)) return false;
-	consume_ack(t, part, op->reply, d);
+	if (t->has_failed || t->is_leaving || t->is_unread || has_enough(t)) return false;
+	if (!*t->own.exec) return consume_print(t, part, op, d);
+	if (stop_signal()) return false;
+	held_set(held_new(t), t, part, op);
 	return true;
 }
 
@@ -469,6 +434,16 @@ static void on_message(struct consume_run *t, const struct wire_op *op)
 	rejoin_request(t, REJOIN_TO_CHECK, "");
 }
 
+/* Also handles the messages that have arrived behind it, whose output and acknowledgements then form a batch. */
+static void on_messages(struct consume_run *t, struct wire_op *op)
+{
+	const bool prints = !t->command && !*t->own.exec;
+	on_message(t, op);
+	while (prints && t->rejoin == REJOIN_NO && nats_conn_next_arrived(t->conn, op)) on_message(t, op);
+	consume_write(t);
+	consume_send_acks(t);
+}
+
 /* ---- the run ---- */
 
 /* Withdraws all pull requests, and handles the messages that are on their way. With `awaits_acks` it also waits for the
@@ -483,7 +458,7 @@ static bool consume_drain(struct consume_run *t, bool awaits_acks)
 	while (!is_drained || (awaits_acks && t->acks_confirmed < t->acks_sent)) {
 		enum nats_next r = nats_conn_next_or_pong(t->conn, MILLIS(CONSUME_POLL_MS), &op, &ponged);
 		if (r == NATS_BROKEN) return false;
-		if (r == NATS_MSG) on_message(t, &op);
+		if (r == NATS_MSG) on_messages(t, &op);
 		is_drained = is_drained || (ponged && !t->ping_ns);
 		if (ponged) t->ping_ns = 0;
 		if (r == NATS_TIMEOUT && !ponged && nats_conn_waited_ns(t->conn, since_ns) >= t->o->timeout_ns) {
@@ -551,7 +526,7 @@ static void consume_loop(struct consume_run *t)
 		pulls_ping_if_overdue(t);
 		const uint64_t wait_ns = consume_waits_for_commands(t) ? 0 : MILLIS(CONSUME_POLL_MS);
 		switch (nats_conn_next_or_pong(t->conn, wait_ns, &op, &ponged)) {
-		case NATS_MSG: on_message(t, &op); break;
+		case NATS_MSG: on_messages(t, &op); break;
 		case NATS_TIMEOUT:
 			if (ponged) on_pong(t);
 			if (!ponged || !t->work) on_idle(t, waits); /* further messages may be buffered behind a PONG */
@@ -696,6 +671,7 @@ int consume_main(
 	json_decref(t.exec.failed);
 	mem_free(t.parts);
 	buf_deinit(&t.line);
+	printer_deinit(&t.printer);
 	consumer_group_deinit(&t.group);
 	return code;
 }

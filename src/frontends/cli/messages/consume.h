@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* consume — the state of `thebes consume`, shared by its parts: consume.c pulls and prints messages, consume_join.c
- * joins the group and reconnects, and supervisor.c runs the commands of --exec (consume_exec.c) and of `thebes work`
+/* consume — the state of `thebes consume`, shared by its parts: consume.c pulls messages, consume_print.c prints
+ * them, consume_join.c joins the group and reconnects, and supervisor.c runs the commands of --exec (consume_exec.c) and of `thebes work`
  * (work.c). */
 #ifndef THEBES_CLI_CONSUME_H
 #define THEBES_CLI_CONSUME_H
@@ -53,6 +53,19 @@ struct exec_state {
 	bool is_running, is_stop_announced;
 };
 
+/* The last acknowledgement for a partition, until it is known whether another one follows at once. */
+struct held_ack {
+	struct buf reply;
+	uint64_t count; /* of those that its confirmation covers; 0: none is held */
+};
+
+struct printer {
+	struct buf text, replies, messages; /* of the messages that are not written yet */
+	struct held_ack *acks;              /* owned, by partition */
+	unsigned ack_count;
+	bool has_ended; /* by a signal or an error */
+};
+
 /* The options of `thebes consume`, or what `thebes work` takes in their place. The texts are borrowed. */
 struct consume_options {
 	const char *group, *exec, *where;
@@ -74,6 +87,7 @@ struct consume_run {
 	unsigned count, source_count, next_part;
 	unsigned delivering_count; /* the number of a partition that has delivered, and is not among `parts` */
 	struct buf line;
+	struct printer printer;
 	uint64_t pulls, taken_count, waiting; /* taken: printed, or given to the command; waiting: all `left` */
 	uint64_t ack_sid, acks_sent, acks_confirmed, ack_progress_ns;
 	uint64_t reset_noticed_ns, refusal_noticed_ns;
@@ -104,12 +118,21 @@ void consume_request(
 	struct consume_run *t, struct slice reply, struct slice header, struct slice payload, uint64_t number);
 /* Prints the first error of the run, and ends the run. */
 void consume_fail(struct consume_run *t, const char *fmt, ...) printf_like(2, 3);
-/* Acknowledges a message, and records that it is finished. */
-void consume_ack(struct consume_run *t, unsigned part, struct slice reply, const struct delivery *d);
 /* Returns a message that was not worked on, without the retry delay of its group. */
 void consume_return(struct consume_run *t, struct slice reply);
 /* Sends "-NAK", "+WPI" or the like, without a confirmation. */
 void consume_reply(struct consume_run *t, struct slice reply, const char *verb);
+
+/* ---- consume_print.c ---- */
+
+/* Adds a message to the next write, and counts it as taken. Returns false if the output has ended. */
+must_check bool consume_print(struct consume_run *t, unsigned part, const struct wire_op *op, const struct delivery *d);
+/* Writes the added messages. Acknowledges those that standard output has taken, and returns the others. */
+void consume_write(struct consume_run *t);
+/* Acknowledges a message, and records that it is finished. Without --exec, consume_send_acks must follow. */
+void consume_ack(struct consume_run *t, unsigned part, struct slice reply, const struct delivery *d);
+void consume_send_acks(struct consume_run *t);
+void printer_deinit(struct printer *printer);
 
 /* ---- consume_join.c ---- */
 

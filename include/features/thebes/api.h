@@ -46,10 +46,11 @@ struct api {
 	struct map by_account;         /* struct api_account by name */
 	struct list waiting;           /* struct api_request: answered when their stream is ready */
 	struct list requests;          /* all requests in progress */
-	struct list changes;           /* the requests that create, update or delete a stream, by arrival */
-	struct list postponed;         /* requests that wait until one of `changes` is finished */
-	struct list awaiting_memory;   /* requests that wait for memory for their answers */
-	struct list gatherings;        /* struct gathering: requests that wait for the answers of other nodes */
+	struct pool spare_requests;
+	struct list changes;         /* the requests that create, update or delete a stream, by arrival */
+	struct list postponed;       /* requests that wait until one of `changes` is finished */
+	struct list awaiting_memory; /* requests that wait for memory for their answers */
+	struct list gatherings;      /* struct gathering: requests that wait for the answers of other nodes */
 	/* Appends a StreamInfo without its braces, for api_gather. */
 	void (*print_stream)(struct buf *b, struct station *s, const struct stations *stations);
 	/* Observes the requests that have changed something (api_change_record); may be NULL. */

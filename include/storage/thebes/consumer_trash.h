@@ -14,6 +14,7 @@ struct consumer_trash {
 	struct io *io;        /* borrowed */
 	struct list pendings; /* owned */
 	struct io_timer timer;
+	struct pool spare; /* the memory of acknowledged messages, for the next deliveries */
 };
 void consumer_trash_init(struct consumer_trash *t, struct io *io);
 void consumer_trash_deinit(struct consumer_trash *t); /* frees the rest */

@@ -111,6 +111,7 @@ struct stations {
 	struct sorted_map by_group;        /* and by the id of their group */
 	uint64_t change_count;             /* stations that have opened or closed, or applied a configuration */
 	struct list all, dirty;            /* by age; and those with an open batch or messages to deliver */
+	struct station *last_found;        /* borrowed from by_name; may be NULL */
 	struct map copying;                /* the part of by_name that has a mirror or sources in the catalogue */
 	void (*on_copying)(struct stations *t); /* that part, or one of its configurations, has changed; may be NULL */
 	/* The store of MQTT of an account has opened; may be NULL. */

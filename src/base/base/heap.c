@@ -16,6 +16,14 @@ static bool heap_is_before(const struct heap_node *a, const struct heap_node *b)
 	return a->key != b->key ? a->key < b->key : a->order < b->order;
 }
 
+static void heap_adopt(struct heap_node *parent, struct heap_node *child)
+{
+	child->next = parent->child;
+	if (child->next) child->next->prev = child;
+	child->prev = parent;
+	parent->child = child;
+}
+
 /* Links two roots (either may be NULL): the later one becomes the first child of the earlier one. */
 static struct heap_node *heap_link(struct heap_node *a, struct heap_node *b)
 {
@@ -26,10 +34,7 @@ static struct heap_node *heap_link(struct heap_node *a, struct heap_node *b)
 		a = b;
 		b = swap;
 	}
-	b->next = a->child;
-	if (b->next) b->next->prev = b;
-	b->prev = a;
-	a->child = b;
+	heap_adopt(a, b);
 	a->next = a->prev = NULL;
 	return a;
 }
@@ -58,12 +63,12 @@ static struct heap_node *heap_merge(struct heap_node *first)
 	return root;
 }
 
-/* Rising keys all become children of the root, and its removal would visit each of them: a million at once. So a large
+/* New keys mostly become children of the root, and its removal would visit each of them: a million at once. So a large
  * heap links the newest children like the carries of a binary counter, which leaves the root about log n of them. */
 static void heap_carry(struct heap *h)
 {
 	struct heap_node *root = h->root;
-	for (uint64_t bits = h->order_next; bits % 2 == 0 && root->child && root->child->next; bits /= 2) {
+	for (uint64_t bits = h->root_link_count; bits % 2 == 0 && root->child && root->child->next; bits /= 2) {
 		struct heap_node *rest = root->child->next->next, *pair = heap_link(root->child, root->child->next);
 		pair->prev = root;
 		pair->next = rest;
@@ -72,12 +77,33 @@ static void heap_carry(struct heap *h)
 	}
 }
 
+/* Deadlines mostly rise. Such nodes form a chain, from which any one is removed without a comparison. */
 void heap_insert(struct heap *h, struct heap_node *n, uint64_t key)
 {
 	ASSERT(!heap_is_linked(n));
 	*n = (struct heap_node) { .key = key, .order = ++h->order_next };
+	h->count++;
+	if (h->last && key >= h->last->key) {
+		heap_adopt(h->last, n);
+		h->last = n;
+		return;
+	}
+
+	if (!h->last) h->last = n;
 	h->root = heap_link(h->root, n);
-	if (++h->count > HEAP_SMALL_COUNT) heap_carry(h);
+	h->root_link_count++;
+	if (h->count > HEAP_SMALL_COUNT) heap_carry(h);
+}
+
+/* Puts a root, which may be NULL, in the place of n among its siblings. */
+static void heap_replace(const struct heap_node *n, struct heap_node *with)
+{
+	struct heap_node **link = n->prev->child == n ? &n->prev->child : &n->prev->next;
+	*link = with ? with : n->next;
+	if (n->next) n->next->prev = with ? with : n->prev;
+	if (!with) return;
+	with->prev = n->prev;
+	with->next = n->next;
 }
 
 void heap_remove(struct heap *h, struct heap_node *n)
@@ -89,13 +115,9 @@ void heap_remove(struct heap *h, struct heap_node *n)
 		h->root = children;
 	} else {
 		ASSERT(n->prev != NULL);
-		if (n->prev->child == n)
-			n->prev->child = n->next;
-		else
-			n->prev->next = n->next;
-		if (n->next) n->next->prev = n->prev;
-		h->root = heap_link(h->root, children);
+		heap_replace(n, children);
 	}
+	if (n == h->last) h->last = NULL;
 	h->count--;
 	*n = (struct heap_node) { 0 };
 }

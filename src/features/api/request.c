@@ -53,7 +53,7 @@ void api_client_print(struct buf *b, const struct api_account *a, const struct m
 
 static struct api_request *request_new_unaudited(struct api_account *a, const struct msg *m)
 {
-	struct api_request *r = NEW(struct api_request);
+	struct api_request *r = pool_get(&a->api->spare_requests);
 	r->api = a->api;
 	r->account = a->account;
 	r->home = a;
@@ -98,7 +98,7 @@ void api_drop(struct api_request *r)
 	buf_deinit(&r->change.settings);
 	stream_config_deinit(&r->config);
 	stream_survey_deinit(&r->survey);
-	mem_free(r);
+	pool_put(&r->api->spare_requests, r);
 }
 
 char *api_next_name(struct slice *rest)

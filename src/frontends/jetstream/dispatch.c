@@ -521,6 +521,12 @@ static struct slice api_account_key(const void *item) { return ((const struct ap
 static const struct api_key jetstream_api_key = { "jetstream" };
 struct jetstream_work *jetstream_work_of_api(const struct api *a) { return api_attached(a, &jetstream_api_key); }
 
+#ifdef __SANITIZE_ADDRESS__
+enum { SPARE_REQUESTS_MAX = 0 }; /* so that a use after the end of one is found */
+#else
+enum { SPARE_REQUESTS_MAX = 128 };
+#endif
+
 void api_init(struct api *a, struct io *io, struct diag *diag, struct stations *stations, struct catalogue *catalogue)
 {
 	*a = (struct api) { .io = io,
@@ -533,6 +539,7 @@ void api_init(struct api *a, struct io *io, struct diag *diag, struct stations *
 	map_init(&a->by_account, 0, api_account_key);
 	list_init(&a->waiting);
 	list_init(&a->requests);
+	pool_init(&a->spare_requests, sizeof(struct api_request), SPARE_REQUESTS_MAX);
 	list_init(&a->changes);
 	list_init(&a->postponed);
 	list_init(&a->awaiting_memory);
@@ -700,6 +707,7 @@ void api_deinit(struct api *a)
 	api_gatherings_end(a);
 	api_restores_free(a);
 	while (!list_is_empty(&a->requests)) api_drop(CONTAINER_OF(a->requests.next, struct api_request, link));
+	pool_deinit(&a->spare_requests);
 	map_deinit(&a->by_account);
 	map_deinit(&jetstream_work_of_api(a)->dispatchers_by_key);
 	mem_free(jetstream_work_of_api(a));

@@ -44,17 +44,20 @@ static void refuse_unreadable(struct api_request *r)
 void api_direct_header(struct buf *header, const struct api_request *r, const struct stream_msg *m)
 {
 	enum { ADDED_BYTES = 192 }; /* usually enough, so that the buffer is allocated once */
-	struct buf number = { 0 }, time = { 0 };
 	(void)buf_reserve(header, m->header.n + m->subject.n + ADDED_BYTES);
 	header_resume(header, m->header);
-	buf_append_u64(&number, m->seq);
-	time_print(&time, m->time_ns);
-	(void)header_append(header, SLICE("Nats-Stream"), slice_of_str(r->stream));
-	(void)header_append(header, SLICE("Nats-Subject"), m->subject);
-	(void)header_append(header, SLICE("Nats-Sequence"), buf_slice(&number));
-	(void)header_append(header, SLICE("Nats-Time-Stamp"), buf_slice(&time));
-	buf_deinit(&number);
-	buf_deinit(&time);
+	header->n -= strlen("\r\n"); /* the blank line */
+	buf_append_slice(header, SLICE("Nats-Stream: "));
+	buf_append_str(header, r->stream);
+	if (slice_find(m->subject, '\r') < 0 && slice_find(m->subject, '\n') < 0) {
+		buf_append_slice(header, SLICE("\r\nNats-Subject: "));
+		buf_append_slice(header, m->subject);
+	}
+	buf_append_slice(header, SLICE("\r\nNats-Sequence: "));
+	buf_append_u64(header, m->seq);
+	buf_append_slice(header, SLICE("\r\nNats-Time-Stamp: "));
+	time_print(header, m->time_ns);
+	buf_append_slice(header, SLICE("\r\n\r\n"));
 }
 
 /* Sends the message as it was published. With no_hdr it sends only the payload. */
@@ -269,6 +272,12 @@ static bool get_parse(struct api_request *r, struct station *s)
 	const struct js_param params[] = { { "seq", JS_U64, &r->seq }, { "last_by_subj", JS_TEXT, &last },
 		{ "next_by_subj", JS_TEXT, &next }, { "no_hdr", JS_BOOL, &r->get.no_header },
 		{ "start_time", JS_TIME, &r->get.time_search.time_ns } };
+	if (r->tail && r->body.n == 0) { /* a key of a bucket, as the clients request it */
+		r->get.is_last = true;
+		r->get.subject = slice_of_str(r->tail);
+		return true;
+	}
+
 	json_t *root; /* `last` and `next` point into it */
 	if (!api_body(r, params, COUNT_OF(params), &root)) return false;
 	if (r->is_direct && api_direct_is_batch(root)) {

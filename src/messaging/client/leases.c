@@ -4,7 +4,9 @@
  *
  *   delivery with Thebes-Lease ──> renewed every third of the ack wait ──> ack, nak or term; job timeout; disconnect
  *
- * Most jobs end before their first renewal. They cost an entry in a map, and no timer or message. */
+ * Most jobs end before their first renewal. They cost no timer or message. A batch of jobs mostly has rising ack
+ * subjects, and ends in that order. Its leases are then distinct and found at the front of their list, so they enter the
+ * map only once that order is broken. */
 #include "client_internal.h"
 
 #include "thebes/auth_by_name.h"
@@ -15,8 +17,9 @@
 
 enum {
 	RENEWALS_PER_ACK_WAIT = 3,
-	LEASES_MAX = 100000,       /* of a connection */
-	LEASES_RESERVED = 256,     /* so many are renewed even if the memory is used up */
+	LEASES_MAX = 100000,   /* of a connection */
+	LEASES_RESERVED = 256, /* so many are renewed even if the memory is used up */
+	UNMAPPED_LEASES_MAX = 1024,
 	LEASES_PER_TURN = 512,     /* that a round visits */
 	LEASE_OVERHEAD_BYTES = 48, /* the allocator's header, and the slot in the map */
 	ACK_SUBJECT_BYTES_MAX = 1024,
@@ -38,8 +41,9 @@ struct lease {
 struct client_leases {
 	struct client *client;    /* borrowed */
 	struct mem_quota *memory; /* borrowed: of the session's account */
-	struct map by_subject;    /* of struct lease (owned) */
-	struct list by_delivery;
+	struct list by_delivery;  /* of struct lease (owned) */
+	struct map by_subject;    /* the same, or empty */
+	size_t count;
 	struct lease *spare;   /* owned, or NULL: the last one that ended, because the next one mostly has its size */
 	struct list *next;     /* in by_delivery: where the current round goes on; NULL between rounds */
 	struct io_timer timer; /* always armed, except while it fires */
@@ -74,9 +78,40 @@ static void lease_free(struct client_leases *all, struct lease *l)
 	lease_pass_start_on(all, l);
 	if (all->next == &l->link) all->next = l->link.next;
 	list_remove(&l->link);
+	all->count--;
 	mem_quota_release_lasting(all->memory, lease_memory_bytes(l));
 	if (all->spare) mem_free(all->spare);
 	all->spare = l;
+}
+
+static void leases_fill_map(struct client_leases *all)
+{
+	if (all->by_subject.count) return;
+	LIST_EACH (at, &all->by_delivery) (void)map_put(&all->by_subject, lease_at(at));
+}
+
+static void leases_add(struct client_leases *all, struct lease *l)
+{
+	const bool rises =
+		all->count == 0 || slice_cmp(lease_subject(l), lease_subject(lease_at(all->by_delivery.prev))) > 0;
+	struct lease *same = NULL; /* a new leader may repeat a delivery that was not logged */
+	if (all->by_subject.count || !rises || all->count == UNMAPPED_LEASES_MAX) {
+		leases_fill_map(all);
+		same = map_put(&all->by_subject, l);
+	}
+	list_push_back(&all->by_delivery, &l->link);
+	all->count++;
+	mem_quota_charge_lasting(all->memory, lease_memory_bytes(l));
+	if (same) lease_free(all, same);
+}
+
+/* There is at least one lease. With `unmaps`, lease_free must follow for the result. */
+static struct lease *leases_find(struct client_leases *all, struct slice subject, bool unmaps)
+{
+	struct lease *first = lease_at(all->by_delivery.next);
+	if (all->by_subject.count == 0 && slice_eq(lease_subject(first), subject)) return first;
+	leases_fill_map(all);
+	return unmaps ? map_del(&all->by_subject, subject) : map_get(&all->by_subject, subject);
 }
 
 void client_drop_leases(struct client *c)
@@ -94,7 +129,7 @@ void client_drop_leases(struct client *c)
 
 bool client_renews_leases(const struct client *c)
 {
-	return c->leases && c->leases->by_subject.count > 0 && !c->leases->is_unreachable;
+	return c->leases && c->leases->count > 0 && !c->leases->is_unreachable;
 }
 
 /* ---- renewal ---- */
@@ -159,7 +194,7 @@ static void leases_on_timer(struct io_timer *t)
 	struct client *c = all->client;
 	struct io *io = c->clients->io;
 	ASSERT(c->state == CLIENT_OPEN && c->leases == all);
-	if (all->by_subject.count == 0) {
+	if (all->count == 0) {
 		client_drop_leases(c);
 		return;
 	}
@@ -212,7 +247,7 @@ static bool client_read_terms(struct client *c, struct slice header)
 
 	/* A round that is due within the old period may be too late for these terms, and a later one for the others. */
 	if (renewal_interval_ns(terms) >= all->period_ns) return true;
-	const bool has_others = all->by_subject.count > 0;
+	const bool has_others = all->count > 0;
 	all->period_ns = renewal_interval_ns(terms);
 	io_timer_start(c->clients->io, &all->timer, has_others ? 0 : all->period_ns);
 	return true;
@@ -220,7 +255,7 @@ static bool client_read_terms(struct client *c, struct slice header)
 
 static bool leases_have_room(const struct client_leases *all)
 {
-	const size_t count = all->by_subject.count;
+	const size_t count = all->count;
 	return count < LEASES_RESERVED || (count < LEASES_MAX && !mem_quota_is_full_of_lasting(all->memory));
 }
 
@@ -249,7 +284,7 @@ void client_add_lease(struct client *c, struct client_sub *cs, const struct msg 
 		diag_warn_seldom(c->clients->diag,
 			"Client %llu holds %zu jobs, and the leases of further ones are not renewed: they run again "
 			"after the ack wait. Fetch fewer jobs at once",
-			(unsigned long long)c->id, all->by_subject.count);
+			(unsigned long long)c->id, all->count);
 		return;
 	}
 
@@ -262,11 +297,7 @@ void client_add_lease(struct client *c, struct client_sub *cs, const struct msg 
 	l->started_ns = l->renewed_ns = io_now_ns(c->clients->io);
 	l->subject_bytes = m->reply.n;
 	memcpy(l->subject, m->reply.p, m->reply.n);
-	list_push_back(&all->by_delivery, &l->link);
-	mem_quota_charge_lasting(all->memory, lease_memory_bytes(l));
-
-	struct lease *same = map_put(&all->by_subject, l); /* a new leader may repeat a delivery that was not logged */
-	if (same) lease_free(all, same);
+	leases_add(all, l);
 }
 
 /* ---- the client's own messages ---- */
@@ -282,9 +313,9 @@ static bool payload_settles_job(struct slice payload)
 void client_note_report(struct client *c, const struct wire_op *op)
 {
 	struct client_leases *all = c->leases;
-	if (all->by_subject.count == 0 || op->subject.p[0] != '$') return;
+	if (all->count == 0 || !slice_has_prefix(op->subject, SLICE("$JS.ACK."))) return;
 	const bool is_settled = payload_settles_job(op->payload);
-	struct lease *l = is_settled ? map_del(&all->by_subject, op->subject) : map_get(&all->by_subject, op->subject);
+	struct lease *l = leases_find(all, op->subject, is_settled);
 	if (!l) return;
 
 	l->started_ns = io_now_ns(c->clients->io);

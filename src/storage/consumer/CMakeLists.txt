@@ -2,7 +2,7 @@ thebes_module(consumer
 	SOURCES apply.c change.c config.c config_priority.c consumer.c consumers.c claims.c create.c events.c gap.c
 		leadership.c local.c misses.c offline.c owned.c restore.c settings.c sourcing.c stream_events.c trash.c
 		state/ahead.c state/backup.c state/capture.c state/capture_blocks.c state/copy.c state/delta.c
-		state/parts.c state/pending.c state/proposals.c state/records.c state/seq_set.c state/state.c
+		state/parts.c state/pending.c state/pending_map.c state/proposals.c state/records.c state/seq_set.c state/state.c
 		state/missed.c state/view.c
 		delivery/ack.c delivery/ack_lookup.c delivery/completions.c delivery/confirm.c delivery/deliver.c
 		delivery/double_ack.c delivery/leases.c delivery/new_msgs.c delivery/num_pending.c

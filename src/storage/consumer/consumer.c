@@ -22,7 +22,7 @@ struct consumer *consumer_make(struct consumers *consumers, uint32_t id)
 	struct consumer *c = NEW(struct consumer);
 	c->set = consumers;
 	c->id = id;
-	map_init(&c->pending.map, io_random_u64(consumers->io), pending_key);
+	pending_map_init(&c->pending.map, io_random_u64(consumers->io));
 	list_init(&c->pending.by_seq);
 	list_init(&c->log.unlogged);
 	list_init(&c->leader.silent);
@@ -122,7 +122,7 @@ void consumer_free(struct consumer *c)
 	ASSERT(!io_timer_is_armed(&c->leader.due_timer) && !io_timer_is_armed(&c->leader.idle_timer));
 	ASSERT(!io_timer_is_armed(&c->log.timer) && !io_timer_is_armed(&c->leader.pause_timer));
 	ASSERT(c->pending.row_bytes == 0 && c->log.answer_count == 0 && !c->log.is_proposing);
-	map_deinit(&c->pending.map);
+	pending_map_clear(&c->pending.map);
 	c->set->memory_bytes -= c->memory_bytes;
 	c->set->direct_count -= c->config.direct;
 	c->set->source_count -= consumer_serves_source(&c->config);

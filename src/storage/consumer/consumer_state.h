@@ -15,6 +15,7 @@
 #define THEBES_CONSUMER_STATE_H
 
 #include "state/ahead.h"
+#include "state/pending_map.h"
 #include "consumer_config.h"
 #include "thebes/consumer_status.h"
 #include "thebes/dead_letters.h"
@@ -92,6 +93,7 @@ struct pending {
 	uint8_t priority;             /* 0: there are none, or this replica has not read the message */
 	bool knows_job : 1;           /* completions.c: its message was read for the record of the finished job */
 	bool completes : 1;           /* with `acking`: the job gets that record */
+	bool is_pooled : 1;           /* its memory is from consumer_trash.spare */
 	uint8_t *subject;             /* owned; only where an ack removes the message from the stream */
 	struct delivery_trace *trace; /* owned; may be NULL */
 	enum job_state state;         /* pending_recount: as it is counted */
@@ -212,7 +214,7 @@ struct consumer_capture { /* capture.c */
 
 /* The pending messages (pending.c). Those with `logged` are replicated state. */
 struct pending_set {
-	struct map map; /* sseq -> struct pending (owned) */
+	struct pending_map map; /* owns them */
 	struct list by_seq;
 	size_t bytes;         /* their memory, as charged to the account */
 	uint64_t row_bytes;   /* their size in the state store; an estimate */

@@ -139,6 +139,7 @@ static void station_free(struct station *s)
 	station_copies_deinit(s);
 	consumers_free(s->consumers);
 	stream_free(s->stream);
+	t->last_found = NULL;
 	buf_deinit(&s->key);
 	buf_deinit(&s->ack);
 	mem_free(s);
@@ -332,6 +333,7 @@ static void station_close(struct station *s, bool is_deleted)
 	station_count(s);
 	station_growth_set(s, 0);
 	(void)map_del(&s->stations->by_name, station_key(s));
+	s->stations->last_found = NULL;
 	sorted_array_del(&s->stations->in_order, station_key, s);
 	if (stations_find_group(s->stations, s->group) == s) sorted_map_del(&s->stations->by_group, s->group);
 	station_name_note_stream(s);
@@ -506,9 +508,10 @@ void stations_turn_end(struct stations *t)
 
 /* ---- finding stations ---- */
 
-struct station *stations_find_any(const struct stations *t, struct slice account, struct slice name)
+static __attribute__((noinline)) struct station *stations_look_up(
+	const struct stations *t, struct slice account, struct slice name)
 {
-	uint8_t key[512]; /* runs for every ack: no allocation for names of ordinary length */
+	uint8_t key[512]; /* no allocation for names of ordinary length */
 	size_t n = account.n + 1 + name.n;
 	if (n <= sizeof key) {
 		if (account.n) memcpy(key, account.p, account.n);
@@ -520,6 +523,22 @@ struct station *stations_find_any(const struct stations *t, struct slice account
 	station_make_key(&longer, account, name);
 	struct station *s = map_get(&t->by_name, buf_slice(&longer));
 	buf_deinit(&longer);
+	return s;
+}
+
+static bool station_has_key(const struct station *s, struct slice account, struct slice name)
+{
+	const struct slice key = buf_slice(&s->key);
+	return key.n == account.n + 1 + name.n && key.p[account.n] == 0 &&
+	       slice_eq(slice_from(key, account.n + 1), name) && slice_has_prefix(key, account);
+}
+
+/* Acks come in batches, and a request looks up its stream at each step. */
+struct station *stations_find_any(const struct stations *t, struct slice account, struct slice name)
+{
+	if (t->last_found && station_has_key(t->last_found, account, name)) return t->last_found;
+	struct station *s = stations_look_up(t, account, name);
+	if (s) ((struct stations *)(uintptr_t)t)->last_found = s;
 	return s;
 }
 

@@ -12,7 +12,8 @@ struct heap_node {
 };
 struct heap {
 	struct heap_node *root; /* borrowed */
-	uint64_t order_next;
+	struct heap_node *last; /* borrowed, or NULL: the end of a chain of rising keys */
+	uint64_t order_next, root_link_count;
 	uint64_t count;
 };
 

@@ -412,16 +412,25 @@ static bool next_number(struct slice *tokens, uint64_t *out)
 static inline bool next_counter(struct slice *tokens, uint64_t *out)
 {
 	enum { DIGITS_MAX = 19 }; /* cannot overflow */
-	const struct slice text = slice_first(*tokens, DIGITS_MAX + 1);
+	const size_t end = size_min(tokens->n, DIGITS_MAX);
 	uint64_t number = 0;
 	size_t n = 0;
-	for (; n < text.n && text.p[n] >= '0' && text.p[n] <= '9'; n++)
-		number = number * 10 + (uint8_t)(text.p[n] - '0');
-	if (n == 0 || n == text.n || text.p[n] != '.') return next_number(tokens, out);
+	for (unsigned digit; n < end && (digit = tokens->p[n] - (unsigned)'0') <= 9; n++) number = number * 10 + digit;
+	if (n == 0 || n == tokens->n || tokens->p[n] != '.') return next_number(tokens, out);
 
 	*tokens = slice_from(*tokens, n + 1);
 	*out = number;
 	return true;
+}
+
+/* Returns false unless there are five tokens, of which the first three are numbers. */
+static bool delivery_parse_tail(struct delivery *d, struct slice tokens)
+{
+	uint64_t stored_ns;
+	if (!next_counter(&tokens, &d->count) || !next_counter(&tokens, &d->sseq) || !next_counter(&tokens, &d->cseq))
+		return false;
+	d->stored_ns = next_number(&tokens, &stored_ns) && stored_ns <= INT64_MAX ? (int64_t)stored_ns : 0;
+	return tokens.p && slice_find(tokens, '.') < 0;
 }
 
 bool consumers_ack(struct consumers *consumers, struct slice consumer, struct slice tokens, struct slice payload,
@@ -435,13 +444,9 @@ bool consumers_ack_with_header(struct consumers *consumers, struct slice consume
 {
 	struct consumer *c = consumers_find(consumers, consumer);
 	struct delivery d;
-	uint64_t stored_ns;
-	if (!c || c->config.ack_policy == ACK_NONE || c->config.annotation || !is_ack_tail(tokens)) return false;
-	if (consumer_is_frozen(c)) return false;
+	if (!c || c->config.ack_policy == ACK_NONE || c->config.annotation || consumer_is_frozen(c)) return false;
+	if (!delivery_parse_tail(&d, tokens)) return is_ack_tail(tokens);
 	if (!consumers->leading || c->leader.deleting) return true;
-	if (!next_counter(&tokens, &d.count) || !next_counter(&tokens, &d.sseq) || !next_counter(&tokens, &d.cseq))
-		return true;
-	d.stored_ns = next_number(&tokens, &stored_ns) && stored_ns <= INT64_MAX ? (int64_t)stored_ns : 0;
 	apply_kind(c, &d, payload, header, reply, from);
 	consumer_restart_idle_timer(c);
 	consumer_wake(c);

@@ -102,7 +102,7 @@ bool pending_set_due(struct pending *p, uint64_t delay_ns, bool is_ack_wait)
 {
 	struct consumer *c = p->consumer;
 	if (p->acking || order_is_held(p) || pending_is_parked(p)) return false;
-	consumer_unschedule(p);
+	if (heap_is_linked(&p->link_by_due)) consumer_unschedule(p);
 	if (delay_ns == 0 && diag_fault(c->set->diag, FAULT_bug_ack_wait_ignored)) return false;
 	p->queue = pending_queue_for(p, is_ack_wait);
 	heap_insert(heap_of(p), &p->link_by_due,

@@ -7,6 +7,7 @@
 
 #include "thebes/base/error_text.h"
 #include "thebes/consumer_pending.h"
+#include "thebes/consumer_trash.h"
 
 enum {
 	/* With the allocator's header, the slot in the map, and the row in a capture. */
@@ -125,15 +126,7 @@ void pending_release_room(struct pending *p)
 
 /* ---- the set of pending messages ---- */
 
-struct slice pending_key(const void *item) { return map_key_u64(&((const struct pending *)item)->sseq); }
-
-struct pending *pending_find(const struct consumer *c, uint64_t sseq)
-{
-	/* Acks mostly come in order. */
-	struct list *head = list_first(&c->pending.by_seq);
-	struct pending *first = head ? CONTAINER_OF(head, struct pending, link_by_seq) : NULL;
-	return first && first->sseq == sseq ? first : map_get(&c->pending.map, map_key_u64(&sseq));
-}
+struct pending *pending_find(const struct consumer *c, uint64_t sseq) { return pending_map_get(&c->pending.map, sseq); }
 
 size_t consumer_pending_count(const struct consumer *c) { return c->pending.map.count; }
 bool consumer_is_pending(const struct consumer *c, uint64_t seq) { return pending_find(c, seq) != NULL; }
@@ -179,15 +172,20 @@ static void pending_insert(struct consumer *c, struct pending *p)
 
 struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, uint32_t count, int64_t time_ns)
 {
-	struct pending *p = mem_alloc(sizeof *p);
-	*p = (struct pending) { .consumer = c, .sseq = sseq, .cseq = cseq, .count = count, .time_ns = time_ns };
+	struct consumer_trash *trash = c->set->trash;
+	struct pending *p = trash ? pool_get(&trash->spare) : NEW(struct pending);
+	p->is_pooled = trash != NULL;
+	p->consumer = c;
+	p->sseq = sseq;
+	p->cseq = cseq;
+	p->count = count;
+	p->time_ns = time_ns;
 	p->first_time_ns = count ? time_ns : 0;
 	c->pending.by_state[p->state]++;
 	pending_recount(p);
 	p->is_resent = consumer_is_resent(c, sseq);
 	c->pending.resent_count += p->is_resent;
-	void *old = map_put(&c->pending.map, p);
-	ASSERT(old == NULL);
+	pending_map_add(&c->pending.map, p);
 	pending_insert(c, p);
 	consumer_charge(c, PENDING_MEMORY_BYTES);
 	consumer_resize_rows(c, 0, PENDING_STORED_BYTES);
@@ -213,8 +211,7 @@ void pending_free(struct pending *p)
 {
 	struct consumer *c = p->consumer;
 	if (p->logged) consumer_note_change(c, p->sseq);
-	const struct pending *removed = map_del(&c->pending.map, map_key_u64(&p->sseq));
-	ASSERT(removed == p);
+	pending_map_remove(&c->pending.map, p);
 	if (c->pending.index.count) seq_set_remove(&c->pending.index, p->sseq);
 	list_remove(&p->link_by_seq);
 	if (list_is_linked(&c->link_by_off_filter) && !has_off_filter(c)) list_remove(&c->link_by_off_filter);
@@ -234,18 +231,21 @@ void pending_free(struct pending *p)
 				    (p->completion ? pending_completion_bytes(p) : 0));
 	if (p->progress) consumer_release(c, pending_progress_bytes(p));
 	consumer_resize_rows(c, (uint64_t)PENDING_STORED_BYTES + p->reason_n, 0);
-	pending_free_unlinked(p);
+	pending_free_unlinked(p, c->set->trash);
 }
 
-void pending_free_unlinked(struct pending *p)
+void pending_free_unlinked(struct pending *p, struct consumer_trash *trash)
 {
 	receiver_unref(p->receiver);
-	mem_free(p->reason);
+	if (p->reason) mem_free(p->reason);
 	if (p->trace) mem_free(p->trace);
 	if (p->completion) mem_free(p->completion);
 	if (p->progress) mem_free(p->progress);
-	mem_free(p->subject);
-	mem_free(p);
+	if (p->subject) mem_free(p->subject);
+	if (p->is_pooled)
+		pool_put(&trash->spare, p);
+	else
+		mem_free(p);
 }
 
 /* ---- the end of a row ---- */

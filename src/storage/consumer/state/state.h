@@ -47,7 +47,6 @@ static inline bool consumer_has_applied(const struct consumer *c, uint64_t seq)
 
 /* ---- pending.c ---- */
 
-map_key_fn pending_key;
 struct pending *pending_find(const struct consumer *c, uint64_t sseq); /* NULL */
 /* There must not be a pending message with this sequence. */
 struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, uint32_t count, int64_t time_ns);
@@ -55,7 +54,7 @@ struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, ui
 const struct seq_set *pending_index(struct consumer *c);
 uint64_t consumer_pending_text_bytes(const struct consumer *c); /* of their subjects and reasons */
 void pending_free(struct pending *p);
-void pending_free_unlinked(struct pending *p);
+void pending_free_unlinked(struct pending *p, struct consumer_trash *trash /* of its consumers */);
 void pending_set_subject(struct pending *p, struct slice subject); /* once */
 void pending_set_reason(struct pending *p, struct slice reason, size_t bytes_max);
 size_t pending_completion_bytes(const struct pending *p); /* of memory */

@@ -84,6 +84,23 @@ static void each_way_to_settle_a_job_ends_its_renewal(void **state)
 	}
 }
 
+static void a_repeated_delivery_has_one_lease_and_acks_may_come_in_any_order(void **state)
+{
+	struct bed *b = *state;
+	struct client *worker = start_worker(b);
+	for (unsigned job = 1; job <= 3; job++) deliver(worker, job);
+	tell(b, WORKER, "PUB $JS.ACK.S.C.1.1.1.1.0 0\r\n\r\nPUB $JS.ACK.S.C.1.3.1.1.0 0\r\n\r\n");
+	assert_int_equal(renewals_within(b, 1, 3) + renewals_within(b, 3, 3), 0);
+	assert_true(renewals_within(b, 2, 3) > 0);
+
+	tell(b, WORKER, "PUB $JS.ACK.S.C.1.2.1.1.0 0\r\n\r\n");
+	assert_int_equal(renewals_within(b, 2, 3), 0);
+	deliver(worker, 4);
+	deliver(worker, 4);
+	tell(b, WORKER, "PUB $JS.ACK.S.C.1.4.1.1.0 0\r\n\r\n");
+	assert_int_equal(renewals_within(b, 4, 3), 0);
+}
+
 static void a_settled_job_restarts_the_timeout_of_later_jobs_only(void **state)
 {
 	struct bed *b = *state;
@@ -161,6 +178,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(a_lease_is_renewed_until_the_job_timeout, setup, teardown),
 		cmocka_unit_test_setup_teardown(each_way_to_settle_a_job_ends_its_renewal, setup, teardown),
+		cmocka_unit_test_setup_teardown(
+			a_repeated_delivery_has_one_lease_and_acks_may_come_in_any_order, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_settled_job_restarts_the_timeout_of_later_jobs_only, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_heartbeat_of_the_worker_restarts_the_timeout, setup, teardown),
 		cmocka_unit_test_setup_teardown(

@@ -211,7 +211,12 @@ export class Queue {
 	async counts() {
 		/** @type {Counts & Record<string, number>} */
 		const counts = { delayed: 0, dead: 0 };
-		for (const { jobs } of (await this.#ask("INFO", { groups: true }, this.#deadline())).partitions) {
+		const deadline = this.#deadline();
+		const { partitions } = await this.#ask("INFO", { groups: true, only_jobs: true }, deadline).catch((error) => {
+			if (!error.message.includes("only_jobs")) throw error; // version 0.6.0 refuses it
+			return this.#ask("INFO", { groups: true }, deadline);
+		});
+		for (const { jobs } of partitions) {
 			for (const state in jobs) counts[state] = (counts[state] ?? 0) + jobs[state];
 		}
 		return counts;

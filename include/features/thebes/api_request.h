@@ -137,12 +137,14 @@ void api_later_partition_print(struct buf *b, const struct api_request *r);
 struct slice api_reply(const struct api_request *r);
 struct station *api_station(struct api_request *r);                       /* NULL: answered (10059, 10008) */
 struct consumer *api_consumer(struct api_request *r, struct station **s); /* NULL: not found, and answered */
-/* The next six functions end and free the request. `fields` is `,"k":v…`, appended after the type, and freed; NULL:
+/* The next seven functions end and free the request. `fields` is `,"k":v…`, appended after the type, and freed; NULL:
  * none. */
 void api_answer(struct api_request *r, struct buf *fields);
 /* Answers with a stored message. Only the client gets it: it is not repeated in an advisory, and not counted as a
  * request. */
 void api_answer_message(struct api_request *r, struct buf *fields);
+/* The same, with a zero byte and `bytes` after the JSON. */
+void api_answer_with_bytes(struct api_request *r, struct buf *fields, struct slice bytes);
 void api_fail(struct api_request *r); /* with r->error */
 /* `text` replaces the {…} in the text of the error, or is appended to it; may be NULL. */
 void api_refuse(struct api_request *r, enum js_error_id id, const char *text);

@@ -20,6 +20,11 @@ const char *store_name_of_stream(enum store_kind kind, const char *stream);
 json_t *store_config_new(enum store_kind kind, const char *name, json_t *settings);
 /* Returns the REST API's Bucket or ObjectStore for the information of a stream. */
 json_t *store_describe(enum store_kind kind, json_t *info);
+/* Appends the end of the subject that has a key's value, or an object's description. */
+void store_entry_subject(enum store_kind kind, struct buf *to, struct slice name);
+/* The reverse. Returns false if the end of the subject stands for no name. */
+must_check bool store_entry_name(enum store_kind kind, struct buf *to, struct slice end);
+void padded_base64url_encode(struct buf *to, struct slice bytes);
 
 bool bucket_key_is_valid(struct slice key); /* the NATS clients refuse other keys */
 /* Returns "delete" or "purge" if a message with this header removes its key, and NULL if it is a value. */

@@ -11,6 +11,7 @@
 #include "thebes/js_reply.h"
 #include "thebes/stream/finished.h"
 
+#define ONLY_JOBS_KEY "thebes_only_jobs"    /* in STREAM.INFO and CONSUMER.LIST: the answer is the numbers of jobs */
 #define JOB_COUNTS_KEY "thebes_jobs"        /* in the information of a consumer, if the server itself requests it */
 #define JOBS_RUNNABLE_KEY "thebes_runnable" /* likewise */
 

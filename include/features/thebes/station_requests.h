@@ -53,6 +53,7 @@ void station_list_carry(json_t *page, json_t *earlier /* may be NULL */); /* add
 /* A guard is a consumer that the command line creates beside a group to reset it where the server cannot. No group has
  * such a name. */
 #define GUARD_SUFFIX "~reset"
+bool consumer_name_is_guard(struct slice name);
 #define GUARD_SETTINGS "thebes_settings" /* keys of its metadata */
 #define GUARD_POSITION "thebes_position"
 

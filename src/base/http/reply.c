@@ -99,37 +99,59 @@ bool http_stream_has_room(struct http_exchange *x)
 	return conn_is_open(&hc->conn) && conn_pending_bytes(&hc->conn) <= HTTP_PENDING_BYTES_MAX;
 }
 
+static void chunk_write_size(struct http_conn *hc, size_t bytes)
+{
+	char line[2 * sizeof bytes + 2];
+	size_t at = sizeof line;
+	line[--at] = '\n';
+	line[--at] = '\r';
+	for (; bytes; bytes /= 16) line[--at] = "0123456789abcdef"[bytes % 16];
+	conn_write(&hc->conn, slice_of(line + at, sizeof line - at));
+}
+
 bool http_stream_write(struct http_exchange *x, struct slice part)
 {
 	struct http_conn *hc = http_conn_of(x);
 	if (!http_stream_has_room(x)) return false;
 	if (part.n == 0) return true; /* an empty chunk would end the body */
-	struct buf size = { 0 };
-	if (hc->is_chunked) buf_printf(&size, "%zx\r\n", part.n);
-	conn_write(&hc->conn, buf_slice(&size));
+	if (hc->is_chunked) chunk_write_size(hc, part.n);
 	conn_write(&hc->conn, part);
 	if (hc->is_chunked) conn_write(&hc->conn, SLICE("\r\n"));
-	buf_deinit(&size);
 	return true;
+}
+
+/* Appends the field `data` for each line. */
+static void event_append_data(struct buf *text, struct slice data)
+{
+	buf_append_str(text, "data: ");
+	if (slice_find(data, '\n') < 0 && slice_find(data, '\r') < 0) {
+		buf_append_slice(text, data);
+		return;
+	}
+	for (size_t i = 0; i < data.n; i++) {
+		if (data.p[i] == '\r' && i + 1 < data.n && data.p[i + 1] == '\n') continue;
+		if (data.p[i] == '\r' || data.p[i] == '\n')
+			buf_append_str(text, "\ndata: ");
+		else
+			buf_append_byte(text, data.p[i]);
+	}
 }
 
 bool http_stream_event(struct http_exchange *x, const char *name, struct slice id, struct slice data)
 {
 	struct buf text = { 0 };
-	if (name[0]) buf_printf(&text, "event: %s\n", name);
+	(void)buf_reserve(&text, sizeof "event: \nid: \ndata: \n\n" + strlen(name) + id.n + data.n);
+	if (name[0]) {
+		buf_append_str(&text, "event: ");
+		buf_append_str(&text, name);
+		buf_append_byte(&text, '\n');
+	}
 	if (id.n) {
 		buf_append_str(&text, "id: ");
 		append_on_one_line(&text, id);
 		buf_append_byte(&text, '\n');
 	}
-	buf_append_str(&text, "data: ");
-	for (size_t i = 0; i < data.n; i++) {
-		if (data.p[i] == '\r' && i + 1 < data.n && data.p[i + 1] == '\n') continue;
-		if (data.p[i] == '\r' || data.p[i] == '\n')
-			buf_append_str(&text, "\ndata: ");
-		else
-			buf_append_byte(&text, data.p[i]);
-	}
+	event_append_data(&text, data);
 	buf_append_str(&text, "\n\n");
 	bool is_written = http_stream_write(x, buf_slice(&text));
 	buf_deinit(&text);

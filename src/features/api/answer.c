@@ -80,14 +80,19 @@ void api_advise_stream(const struct api_request *r, const char *event, const cha
 	advisory_send(&a);
 }
 
+static void answer_print(struct buf *to, const struct api_request *r, struct buf *fields)
+{
+	json_begin(to);
+	json_put_format(to, "type", "io.nats.jetstream.api.v1.%s", r->type);
+	if (fields) buf_append_slice(to, buf_slice(fields));
+	if (fields) buf_deinit(fields); /* before sending makes another copy */
+	json_end_object(to);
+}
+
 static void api_finish(struct api_request *r, struct buf *fields, bool is_recorded)
 {
 	struct buf b = { 0 };
-	json_begin(&b);
-	json_put_format(&b, "type", "io.nats.jetstream.api.v1.%s", r->type);
-	if (fields) buf_append_slice(&b, buf_slice(fields));
-	if (fields) buf_deinit(fields); /* before sending makes another copy */
-	json_end_object(&b);
+	answer_print(&b, r, fields);
 	if (is_recorded) {
 		r->api->total++;
 		if (!r->api->closing) r->home->total++;
@@ -102,6 +107,17 @@ static void api_finish(struct api_request *r, struct buf *fields, bool is_record
 void api_answer(struct api_request *r, struct buf *fields) { api_finish(r, fields, true); }
 
 void api_answer_message(struct api_request *r, struct buf *fields) { api_finish(r, fields, false); }
+
+void api_answer_with_bytes(struct api_request *r, struct buf *fields, struct slice bytes)
+{
+	struct buf b = { 0 };
+	answer_print(&b, r, fields);
+	buf_append_byte(&b, 0);
+	buf_append_slice(&b, bytes);
+	api_send(r, buf_slice(&b));
+	buf_deinit(&b);
+	api_drop(r);
+}
 
 /* Answers a failed DIRECT.GET with a status. */
 static void fail_direct(struct api_request *r)

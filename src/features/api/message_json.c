@@ -18,9 +18,15 @@ struct slice utf8_cut(struct slice text, size_t bytes_max)
 
 static bool payload_is_text(struct slice payload)
 {
-	for (size_t i = 0; i < payload.n; i++)
-		if (payload.p[i] < ' ' && payload.p[i] != '\t' && payload.p[i] != '\n' && payload.p[i] != '\r')
-			return false;
+	const uint64_t ones = UINT64_MAX / 255;
+	for (size_t at = 0; at < payload.n;) {
+		/* A byte below the space borrows its highest bit. */
+		const uint64_t word = payload.n - at >= 8 ? le64_get(payload.p + at) : 0;
+		const bool is_printable = ((word - ones * ' ') & ~word & ones * 0x80) == 0;
+		const uint8_t c = payload.p[at];
+		if (c < ' ' && c != '\t' && c != '\n' && c != '\r') return false;
+		at += is_printable ? 8 : 1;
+	}
 	return utf8_is_valid(payload);
 }
 

@@ -2,6 +2,7 @@
 /* The NATS clients' conventions for buckets and object stores; bucket_format.h states why they are in one place. */
 #include "thebes/bucket_format.h"
 
+#include "thebes/base/text.h"
 #include "thebes/stream/replicas.h"
 #include "thebes/wire.h"
 
@@ -117,4 +118,31 @@ void bucket_removal_header(struct buf *header, bool purges)
 	header_start(header, 0, NULL);
 	(void)header_append(header, SLICE("KV-Operation"), purges ? SLICE("PURGE") : SLICE("DEL"));
 	if (purges) (void)header_append(header, SLICE("Nats-Rollup"), SLICE("sub"));
+}
+
+/* ---- names in subjects ---- */
+
+void padded_base64url_encode(struct buf *to, struct slice bytes)
+{
+	size_t start = to->n;
+	base64url_encode(to, bytes);
+	while ((to->n - start) % 4) buf_append_byte(to, '=');
+}
+
+void store_entry_subject(enum store_kind kind, struct buf *to, struct slice name)
+{
+	if (kind == STORE_OBJECTS)
+		padded_base64url_encode(to, name);
+	else
+		buf_append_slice(to, name);
+}
+
+bool store_entry_name(enum store_kind kind, struct buf *to, struct slice end)
+{
+	if (kind == STORE_BUCKET) {
+		buf_append_slice(to, end);
+		return true;
+	}
+	while (end.n && end.p[end.n - 1] == '=') end.n--;
+	return base64url_decode(to, end);
 }

@@ -225,11 +225,13 @@ static void guard_call(struct station_operation *op, unsigned part, const char *
 	operation_call(op, part, NULL, done, "CONSUMER.INFO.%s.%s" GUARD_SUFFIX, op->parts[part].stream, name);
 }
 
-bool consumer_is_guard(json_t *info)
+bool consumer_name_is_guard(struct slice name)
 {
-	struct slice name = slice_of_str(json_get_text(info, "name")), suffix = SLICE(GUARD_SUFFIX);
+	const struct slice suffix = SLICE(GUARD_SUFFIX);
 	return name.n > suffix.n && slice_eq(slice_from(name, name.n - suffix.n), suffix);
 }
+
+bool consumer_is_guard(json_t *info) { return consumer_name_is_guard(slice_of_str(json_get_text(info, "name"))); }
 
 void group_set_name(struct station_operation *op)
 {

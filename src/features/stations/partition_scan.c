@@ -2,18 +2,6 @@
 /* Merges the scans of partitions by time; partition_scan.h states why. */
 #include "thebes/partition_scan.h"
 
-json_t *partition_scan_head(const struct partition_scan *p) { return json_array_get(p->messages, p->taken_count); }
-
-static void partition_scan_update_head(struct partition_scan *p)
-{
-	if (partition_scan_head(p)) {
-		p->head_ns = json_get_time_ns(partition_scan_head(p), "time");
-		return;
-	}
-	json_decref(p->messages);
-	p->messages = NULL;
-}
-
 void partition_scan_set_from(const struct partition_scan *p, json_t *scan)
 {
 	json_field_set(scan, "from", json_integer((json_int_t)p->next));
@@ -37,9 +25,9 @@ void partition_scan_add_answer(struct partition_scan *p, json_t *answer)
 	if (!epochs_parse(json_get_slice(answer, "epochs"), &p->epochs)) p->epochs = (struct epochs) { 0 };
 	p->stamp = epochs_stamp_of(&p->epochs, p->next);
 
-	p->messages = json_incref(json_object_get(answer, "messages"));
-	p->taken_count = 0;
-	partition_scan_update_head(p);
+	p->messages = scan_answer_records_new(answer);
+	p->rest = json_slice(p->messages);
+	partition_scan_drop_head(p);
 
 	if (!json_get_field(answer, "reached")) return;
 	p->has_reached = true;
@@ -49,8 +37,9 @@ void partition_scan_add_answer(struct partition_scan *p, json_t *answer)
 void partition_scan_drop_head(struct partition_scan *p)
 {
 	ASSERT(p->messages);
-	p->taken_count++;
-	partition_scan_update_head(p);
+	if (scanned_msg_take(&p->rest, &p->head)) return;
+	json_decref(p->messages);
+	p->messages = NULL;
 }
 
 bool partition_scan_is_at_end(const struct partition_scan *p)
@@ -60,15 +49,15 @@ bool partition_scan_is_at_end(const struct partition_scan *p)
 
 uint64_t partition_scan_position(const struct partition_scan *p, bool is_backward)
 {
-	return p->messages ? json_get_count(partition_scan_head(p), "seq") + is_backward : p->next;
+	return p->messages ? p->head.seq + is_backward : p->next;
 }
 
 struct partition_scan *partition_scans_first(struct partition_scan *all, unsigned count, bool is_backward)
 {
 	struct partition_scan *first = NULL;
 	for (struct partition_scan *p = all; p < all + count; p++)
-		if (p->messages &&
-			(!first || (is_backward ? p->head_ns >= first->head_ns : p->head_ns < first->head_ns)))
+		if (p->messages && (!first || (is_backward ? p->head.time_ns >= first->head.time_ns
+							   : p->head.time_ns < first->head.time_ns)))
 			first = p;
 	return first;
 }
@@ -77,7 +66,7 @@ bool partition_scan_may_precede(const struct partition_scan *p, const struct par
 {
 	if (p->messages || p->is_unavailable || partition_scan_is_at_end(p)) return false;
 	if (!first || !p->has_reached) return true;
-	return is_backward ? first->head_ns <= p->reached_ns : first->head_ns >= p->reached_ns;
+	return is_backward ? first->head.time_ns <= p->reached_ns : first->head.time_ns >= p->reached_ns;
 }
 
 /* Messages are usually spread evenly, so twice a partition's share is enough for its first scan. */

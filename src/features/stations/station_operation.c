@@ -357,6 +357,7 @@ static const struct {
 	enum station_request request;
 	struct request_member members[7]; /* until one without a key */
 } own_members[] = {
+	{ REQUEST_STATION_INFO, { { "only_jobs", JSON_TRUE, 0 } } },
 	{ REQUEST_STATION_UPDATE, { { "expected_plan", JSON_STRING, 0 } } },
 	{ REQUEST_STATION_PURGE, { { "expected_plan", JSON_STRING, 0 } } },
 	{ REQUEST_STATION_DELETE, { { "expected_plan", JSON_STRING, 0 } } },

@@ -156,8 +156,58 @@ static void partitions_share_rows(struct station_operation *op)
 	op->page.limit = u64_max(ANSWER_ROWS_MAX / op->part_count, 1);
 }
 
-operation_step *const station_info_steps[] = { STATION_FIND_STEPS(to_read), partitions_share_rows, parts_add_details,
-	parts_report, operation_add_clients, NULL };
+/* ---- only the numbers of jobs ---- */
+
+static operation_answer_fn group_jobs_counted;
+
+static void jobs_count_call(struct station_operation *op, unsigned number, operation_answer_fn *done)
+{
+	struct buf stream = { 0 };
+	operation_partition_name(&stream, op, number);
+	operation_call(op, number, json_pack("{s:b}", ONLY_JOBS_KEY, true), done, "%s.%s",
+		done == group_jobs_counted ? "CONSUMER.LIST" : "STREAM.INFO", buf_str(&stream));
+	buf_deinit(&stream);
+}
+
+/* After an answer without the numbers, the steps of the whole report follow. They handle all errors, and other servers. */
+static void jobs_counted(struct station_operation *op, unsigned number, json_t *answer)
+{
+	const uint64_t later = json_get_count(answer, "later_partition");
+	if (!json_is_object(json_object_get(answer, "jobs")) || (later && later != number + 1) ||
+		later > STATION_PARTITIONS_MAX) {
+		(void)json_object_del(op->result, "partitions");
+		return;
+	}
+
+	json_t *partition = json_object();
+	(void)json_object_set(partition, "jobs", json_object_get(answer, "jobs"));
+	(void)json_array_append_new(json_object_get(op->result, "partitions"), partition);
+	if (later)
+		jobs_count_call(op, number + 1, group_jobs_counted);
+	else
+		operation_finish(op);
+}
+
+static void group_jobs_counted(struct station_operation *op, unsigned number, json_t *answer)
+{
+	if (reply_is_error(answer, JS_STATION_DENIED))
+		jobs_count_call(op, number, jobs_counted);
+	else
+		jobs_counted(op, number, answer);
+}
+
+/* A name with capitals may mean a plain stream. */
+static void station_count_jobs(struct station_operation *op)
+{
+	const char *name = json_get_text(op->request, "station");
+	if (!json_get_flag(op->request, "only_jobs") || json_get_flag(op->request, "exact")) return;
+	if (station_name_problem(slice_of_str(name)) || strpbrk(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ")) return;
+	json_field_set(op->result, "partitions", json_array());
+	jobs_count_call(op, 1, group_jobs_counted);
+}
+
+operation_step *const station_info_steps[] = { station_count_jobs, STATION_FIND_STEPS(to_read), partitions_share_rows,
+	parts_add_details, parts_report, operation_add_clients, NULL };
 
 /* ---- all streams ---- */
 

@@ -337,10 +337,15 @@ static void list_consumers(struct api_request *r, bool names)
 	l.station = s;
 	l.is_exact = stream_doubt(station_stream(s)) != NULL;
 	if (r->consumer) l.waited_for = slice_of_str(r->consumer);
-	const struct js_param params[] = { { "offset", JS_OFFSET, &l.offset } };
+	bool only_jobs = false;
+	const struct js_param params[] = { { "offset", JS_OFFSET, &l.offset }, { ONLY_JOBS_KEY, JS_BOOL, &only_jobs } };
 	json_t *root;
 	if (!api_optional_body(r, params, COUNT_OF(params), &root)) return;
 	json_decref(root);
+	if (only_jobs && !names) {
+		api_count_jobs_of_groups(r, s);
+		return;
+	}
 
 	const struct sorted_array all = consumers_in_order(station_consumers(s));
 	const uint64_t page_count = u64_min(all.count - u64_min(all.count, l.offset), l.limit);

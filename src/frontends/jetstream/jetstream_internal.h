@@ -26,6 +26,9 @@ void api_direct_header(struct buf *header, const struct api_request *r, const st
 /* direct/batch.c: a direct get with `batch` or `multi_last`. The second function takes over `body`. */
 bool api_direct_is_batch(const struct json_t *body);
 void api_direct_batch(struct api_request *r, struct station *s, struct json_t *body);
+/* job_counts.c: answer CONSUMER.LIST, and STREAM.INFO after its sync, if they have ONLY_JOBS_KEY. */
+void api_count_jobs_of_groups(struct api_request *r, struct station *s);
+void api_count_jobs_of_stream(struct api_request *r);
 /* scan.c: answers a get that has the member `thebes_scan`, whose value is `body`. */
 void api_scan(struct api_request *r, struct station *s, struct json_t *body);
 /* Returns true if the request is answered, because its header asks for a higher API level. */

@@ -11,6 +11,7 @@
 
 #include "text_search.h"
 #include "thebes/query.h"
+#include "thebes/scanned_msg.h"
 #include "thebes/station_input.h"
 #include "thebes/station_messages.h"
 #include "thebes/stream/epochs.h"
@@ -30,13 +31,6 @@ enum {
 	SCAN_WORK_MAX = 50 * 1000 * 1000, /* of the expressions of a request, in about nanoseconds */
 };
 
-struct scan_match {
-	struct list link;
-	uint64_t seq, bytes;
-	int64_t time_ns;
-	struct buf json;
-};
-
 struct scan {
 	struct api_extension extension;
 	struct api_request *request; /* borrowed; it owns the scan */
@@ -53,40 +47,59 @@ struct scan {
 	uint64_t view_id;         /* 0: it reads the stream as it is */
 	uint64_t view_stop;       /* replaces `stop` in a view, which may be later than the start of the query */
 	uint64_t work, rest_from; /* rest_from: the position at which reading continues after the timer */
-	bool is_backward;
+	bool is_backward, is_binary;
 	unsigned schema_wait_count;
 	uint64_t msgs_max, bytes_max, payload_bytes_max, wait_until_ns;
 	struct io_timer timer;
 	uint64_t start, stop, window_start, window_end; /* positions */
 	uint64_t stamp;                                 /* of the position that the request names */
 	uint64_t examined_count, examined_bytes;
-	int64_t reached_ns;  /* the time of the examined message that is farthest from the start */
-	struct list matches; /* of struct scan_match (owned), by rising sequence */
+	int64_t reached_ns;    /* the time of the examined message that is farthest from the start */
+	struct buf matches;    /* records (thebes/scanned_msg.h), by rising sequence */
+	size_t first_match_at; /* those before it are dropped */
 	uint64_t match_count, match_bytes;
 	struct text_search in_header, in_payload;
 };
 
 static struct scan *scan_of(const struct api_request *r) { return CONTAINER_OF(r->extension, struct scan, extension); }
 
-static struct scan_match *scan_first_match(const struct scan *t)
+static struct slice scan_matches_of(const struct scan *t)
 {
-	return CONTAINER_OF(t->matches.next, struct scan_match, link);
+	return slice_from(buf_slice(&t->matches), t->first_match_at);
 }
 
+static struct scanned_msg scan_match_take(struct slice *records)
+{
+	struct scanned_msg m;
+	const bool is_whole = scanned_msg_take(records, &m);
+	ASSERT(is_whole);
+	return m;
+}
+
+static uint64_t scan_match_bytes(const struct scanned_msg *m) { return m->subject.n + m->header.n + m->payload.n; }
+
+/* Moves the start of the window to the second match. */
 static void scan_drop_first_match(struct scan *t)
 {
-	struct scan_match *m = CONTAINER_OF(list_pop_front(&t->matches), struct scan_match, link);
+	struct slice rest = scan_matches_of(t);
+	const struct scanned_msg first = scan_match_take(&rest);
+	t->first_match_at = t->matches.n - rest.n;
 	t->match_count--;
-	t->match_bytes -= m->bytes;
-	buf_deinit(&m->json);
-	mem_free(m);
+	t->match_bytes -= scan_match_bytes(&first);
+
+	const struct scanned_msg second = scan_match_take(&rest);
+	t->window_start = second.seq;
+	t->reached_ns = second.time_ns;
+	if (t->first_match_at < t->matches.n / 2) return;
+	buf_consume(&t->matches, t->first_match_at);
+	t->first_match_at = 0;
 }
 
 static void scan_free(struct api_extension *x)
 {
 	struct scan *t = CONTAINER_OF(x, struct scan, extension);
 	if (io_timer_is_armed(&t->timer)) io_timer_stop(t->request->api->io, &t->timer);
-	while (t->match_count) scan_drop_first_match(t);
+	buf_deinit(&t->matches);
 	json_decref(t->body);
 	expr_free(t->where);
 	query_part_free(t->query);
@@ -139,23 +152,15 @@ static bool scan_has_filter(const struct scan *t)
 
 static void scan_keep(struct scan *t, const struct stream_msg *m)
 {
-	struct scan_match *match = NEW(struct scan_match);
-	struct slice payload = slice_first(m->payload, t->payload_bytes_max);
-	struct buf *b = &match->json;
-	match->seq = m->seq;
-	match->time_ns = m->time_ns;
-	match->bytes = m->subject.n + m->header.n + payload.n;
-	json_begin(b);
-	json_put_text(b, "subject", m->subject);
-	json_put_u64(b, "seq", m->seq);
-	if (m->header.n) json_put_base64(b, "hdrs", m->header);
-	if (payload.n) json_put_base64(b, "data", payload);
-	json_put_u64(b, "size", m->payload.n);
-	json_put_time(b, "time", m->time_ns);
-	json_end_object(b);
-	list_push_back(&t->matches, &match->link);
+	const struct scanned_msg match = { .seq = m->seq,
+		.time_ns = m->time_ns,
+		.size = m->payload.n,
+		.subject = m->subject,
+		.header = m->header,
+		.payload = slice_first(m->payload, t->payload_bytes_max) };
+	scanned_msg_append(&t->matches, &match);
 	t->match_count++;
-	t->match_bytes += match->bytes;
+	t->match_bytes += scan_match_bytes(&match);
 }
 
 static void scan_examine(struct scan *t, const struct stream_msg *m)
@@ -168,12 +173,8 @@ static void scan_examine(struct scan *t, const struct stream_msg *m)
 		t->work += query_part_add(t->query, t->input, m);
 	else
 		scan_keep(t, m);
-	while (t->is_backward && t->match_count > 1 &&
-		(t->match_count > t->msgs_max || t->match_bytes > t->bytes_max)) {
+	while (t->is_backward && t->match_count > 1 && (t->match_count > t->msgs_max || t->match_bytes > t->bytes_max))
 		scan_drop_first_match(t);
-		t->window_start = scan_first_match(t)->seq;
-		t->reached_ns = scan_first_match(t)->time_ns;
-	}
 }
 
 /* A window is always read to its end. */
@@ -207,6 +208,33 @@ static void scan_print_epochs(struct buf *answer, const struct stream *s)
 	if (epochs.count) epochs_put(answer, "epochs", &epochs);
 }
 
+static void scan_reverse_matches(struct scan *t)
+{
+	struct slice rest = scan_matches_of(t);
+	struct buf reversed = { 0 };
+	if (rest.n == 0) return;
+	uint8_t *to = buf_reserve(&reversed, rest.n);
+	reversed.n = rest.n;
+	while (rest.n) {
+		const struct slice from = rest;
+		(void)scan_match_take(&rest);
+		memcpy(to + rest.n, from.p, from.n - rest.n);
+	}
+	buf_deinit(&t->matches);
+	t->matches = reversed;
+	t->first_match_at = 0;
+}
+
+static void scan_print_matches(struct buf *answer, const struct scan *t)
+{
+	json_begin_array(answer, "messages");
+	for (struct slice rest = scan_matches_of(t); rest.n;) {
+		const struct scanned_msg m = scan_match_take(&rest);
+		scanned_msg_print(answer, &m);
+	}
+	json_end_array(answer);
+}
+
 static void scan_answer(struct scan *t, const struct stream *s, uint64_t reached)
 {
 	struct stream_state state;
@@ -215,11 +243,8 @@ static void scan_answer(struct scan *t, const struct stream *s, uint64_t reached
 	uint64_t first = u64_max(state.first_seq, 1), end = state.last_seq + 1;
 	uint64_t remaining = t->is_backward ? next - u64_min(next, first) : end - u64_min(u64_max(next, first), end);
 	struct buf b = { 0 };
-	json_begin_array(&b, "messages");
-	for (struct list *at = t->is_backward ? t->matches.prev : t->matches.next; at != &t->matches;
-		at = t->is_backward ? at->prev : at->next)
-		json_put_raw(&b, NULL, buf_slice(&CONTAINER_OF(at, struct scan_match, link)->json));
-	json_end_array(&b);
+	if (t->is_backward) scan_reverse_matches(t);
+	if (!t->is_binary) scan_print_matches(&b, t);
 	json_put_u64(&b, "start", t->start);
 	json_put_u64(&b, "next", next);
 	if (t->examined_count) json_put_time(&b, "reached", t->reached_ns);
@@ -231,7 +256,10 @@ static void scan_answer(struct scan *t, const struct stream *s, uint64_t reached
 	if (!t->query) scan_print_epochs(&b, s);
 	if (t->query) query_part_finish(t->query, t->request->api->diag, &b);
 	if (t->view_id) scan_finish_view(t, s, next, &b);
-	api_answer_message(t->request, &b);
+	if (t->is_binary)
+		api_answer_with_bytes(t->request, &b, scan_matches_of(t));
+	else
+		api_answer_message(t->request, &b);
 }
 
 /* Returns true if the request is answered. */
@@ -256,7 +284,8 @@ static void scan_narrow_window(struct scan *t, const struct station *s)
 		scan_window_start(station_stream(s), t->window_start, t->window_end, t->examined_count / 2 + 1);
 	t->rest_from = t->window_start;
 	t->work = t->examined_count = t->examined_bytes = 0;
-	while (t->match_count) scan_drop_first_match(t);
+	t->match_count = t->match_bytes = t->first_match_at = 0;
+	buf_clear(&t->matches);
 }
 
 static void scan_on_rested(struct io_timer *timer)
@@ -358,6 +387,12 @@ static void scan_read_done(struct stream_read *q)
 	io_timer_start(r->api->io, &t->timer, 0);
 }
 
+/* The index of the stream skips other subjects. But a read cannot end at a position, so it might search far beyond one. */
+static bool scan_uses_index(const struct scan *t)
+{
+	return t->subject.n && !t->is_backward && !t->query && t->stop == UINT64_MAX;
+}
+
 static void scan_read(struct scan *t, uint64_t from)
 {
 	struct api_request *r = t->request;
@@ -371,6 +406,8 @@ static void scan_read(struct scan *t, uint64_t from)
 	r->read = (struct stream_read) { .done = scan_read_done,
 		.from = from,
 		.with_dead = t->view_id != 0,
+		.filters = &t->subject,
+		.filter_count = scan_uses_index(t),
 		.max_msgs = (uint32_t)u64_min(wanted, SCAN_READ_MSGS),
 		.max_bytes = SCAN_READ_BYTES };
 	(t->view_id ? stream_read_retained_start : stream_read_start)(station_stream(s), &r->read);
@@ -533,7 +570,6 @@ void api_scan(struct api_request *r, struct station *s, json_t *body)
 		.bytes_max = SCAN_ANSWER_BYTES_MAX,
 		.payload_bytes_max = UINT64_MAX,
 		.timer.fire = scan_on_timer };
-	list_init(&t->matches);
 	r->extension = &t->extension;
 	const struct js_param params[] = { { "from", JS_U64, &r->seq }, { "stamp", JS_U64, &t->stamp },
 		{ "to", JS_U64, &t->stop }, { "time", JS_TIME, &r->get.time_search.time_ns },
@@ -541,7 +577,7 @@ void api_scan(struct api_request *r, struct station *s, json_t *body)
 		{ "max_bytes", JS_U64, &t->bytes_max }, { "payload_bytes", JS_U64, &t->payload_bytes_max },
 		{ "wait", JS_U64, &wait_ns }, { "subject", JS_TEXT, &t->subject }, { "key", JS_TEXT, &t->key },
 		{ "header", JS_TEXT, &t->header_name }, { "header_text", JS_TEXT, &t->header_text },
-		{ "text", JS_TEXT, &t->text }, { "where", JS_TEXT, &where } };
+		{ "text", JS_TEXT, &t->text }, { "where", JS_TEXT, &where }, { "binary", JS_BOOL, &t->is_binary } };
 	if (!json_is_object(body) || !js_json_params(body, params, COUNT_OF(params), &r->error) || t->msgs_max == 0 ||
 		t->bytes_max == 0 || (query && t->is_backward) || (t->subject.n && !subject_is_valid(t->subject))) {
 		api_refuse(r, JS_BAD_REQUEST, NULL);

@@ -5,6 +5,7 @@
 #include <jansson.h>
 #include <stdlib.h>
 
+#include "subject_page.h"
 #include "thebes/stream/finished.h"
 #include "thebes/api_answer_memory.h"
 #include "thebes/base/header_names.h"
@@ -42,7 +43,7 @@ struct info_request {
 	struct api_request *r;
 	json_t *root; /* owned */
 	bool deleted_details, no_consumers, with_stages;
-	bool counts_resent;
+	bool counts_resent, only_jobs;
 	int64_t finished_before_ns;   /* 0: the older finished jobs are not counted */
 	struct slice subjects_filter; /* of root */
 	uint64_t offset, matched;     /* matched: subjects that match the filter */
@@ -50,6 +51,7 @@ struct info_request {
 	struct buf subjects;  /* owned: `{"a":1,"b":2` */
 	size_t dropped_bytes; /* of `subjects`, once they do not fit into the budget: the scan then only measures them */
 	struct stream_subject_scan walk;
+	struct subject_page page; /* if the walk is sorted */
 };
 
 /* With room for subjects that arrive meanwhile. */
@@ -654,10 +656,23 @@ void api_stream_delete(struct api_request *r)
 
 /* ---- info ---- */
 
+static void info_free(struct info_request *w)
+{
+	subject_page_deinit(&w->page);
+	json_decref(w->root);
+	buf_deinit(&w->subjects);
+	mem_free(w);
+}
+
 static void info_answer(struct info_request *w)
 {
 	struct api_request *r = w->r;
 	struct station *s = api_station(r);
+	for (size_t i = 0; s && i < w->page.count; i++) {
+		const struct paged_subject *paged = w->page.subjects[i];
+		(void)print_subject(w, slice_of(paged->text, paged->n), paged->msg_count, 0, 0);
+	}
+
 	if (s && w->dropped_bytes) {
 		api_answer_await(r, subjects_charge_bytes(w->dropped_bytes), api_stream_info);
 	} else if (s) {
@@ -667,11 +682,10 @@ static void info_answer(struct info_request *w)
 		json_put_u64(&b, "total", w->matched);
 		json_put_u64(&b, "offset", u64_min(w->offset, w->matched));
 		json_put_i64(&b, "limit", w->matched ? SUBJECTS_LIMIT : 0);
+		if (w->page.has_more) json_put_bool(&b, "thebes_has_more", true);
 		api_answer(r, &b);
 	}
-	json_decref(w->root);
-	buf_deinit(&w->subjects);
-	mem_free(w);
+	info_free(w);
 }
 
 static void subjects_walked(struct stream_subject_scan *walk)
@@ -682,9 +696,7 @@ static void subjects_walked(struct stream_subject_scan *walk)
 		return;
 	}
 	api_refuse_err(w->r, walk->result);
-	json_decref(w->root);
-	buf_deinit(&w->subjects);
-	mem_free(w);
+	info_free(w);
 }
 
 static void api_stream_info_synced(struct stream_req *q)
@@ -697,16 +709,29 @@ static void api_stream_info_synced(struct stream_req *q)
 	const struct js_param params[] = { { "deleted_details", JS_BOOL, &w->deleted_details },
 		{ "subjects_filter", JS_TEXT, &w->subjects_filter }, { "offset", JS_OFFSET, &w->offset },
 		{ "stages", JS_BOOL, &w->with_stages }, { "count_resent", JS_BOOL, &w->counts_resent },
-		{ "count_finished_before", JS_TIME, &w->finished_before_ns } };
+		{ "count_finished_before", JS_TIME, &w->finished_before_ns },
+		{ ONLY_JOBS_KEY, JS_BOOL, &w->only_jobs } };
 	if (!api_optional_body(r, params, COUNT_OF(params), &w->root)) {
 		mem_free(w);
 		return;
 	}
+	if (w->only_jobs) {
+		api_count_jobs_of_stream(r);
+		info_free(w);
+		return;
+	}
+
 	w->walk = (struct stream_subject_scan) { .filters = &w->subjects_filter,
 		.filter_count = 1,
 		.each = print_subject,
 		.arg = w,
 		.done = subjects_walked };
+	const json_t *page = js_json_get(w->root, "thebes_page");
+	if (page && !subject_page_init(&w->page, page, &w->walk, &r->error)) {
+		api_fail(r);
+		info_free(w);
+		return;
+	}
 	if (w->subjects_filter.n == 0 || stream_subject_scan_start(station_stream(s), &w->walk)) info_answer(w);
 }
 

@@ -1,6 +1,7 @@
 thebes_module(web
 	SOURCES port.c routes.c call.c admission.c input.c api.c reply.c errors.c schemas.c setting_schemas.c openapi.c
 		guard.c headers.c credentials.c login.c token.c session.c revocations.c sign_in.c
+	HOT messages/follow.c messages/message.c messages/reader.c
 	DEPS base schema io diag conf wire net http auth quota oidc local station stations api region accounts alert apply query jetstream monitor
 	PRIVATE_DEPS PkgConfig::JANSSON PkgConfig::OPENSSL m)
 add_subdirectory(messages)

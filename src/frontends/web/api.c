@@ -2,6 +2,8 @@
 /* Requests of the JetStream API that a handler sends, and operations that it runs, as the caller. */
 #include "web_internal.h"
 
+#include "thebes/scanned_msg.h"
+
 struct api_call {
 	struct list link; /* in call.requests */
 	struct call *call;
@@ -11,6 +13,7 @@ struct api_call {
 	web_answer_fn *on_answer;
 	web_outcome_fn *on_outcome;
 	size_t tag;
+	bool is_scan;
 	struct buf subject;
 };
 
@@ -45,9 +48,10 @@ static json_t *api_call_failure(struct web_call *c, struct slice subject, enum e
 	return answer;
 }
 
-static json_t *api_call_answer_new(struct web_call *c, struct slice subject, enum err result, const struct local_msg *m)
+static json_t *api_call_answer_new(
+	struct web_call *c, struct slice subject, enum err result, const struct local_msg *m, bool is_scan)
 {
-	json_t *answer = m ? js_json_load_reply(m->payload) : NULL;
+	json_t *answer = m ? (is_scan ? scan_answer_load : js_json_load_reply)(m->payload) : NULL;
 	if (!json_is_object(answer)) {
 		json_decref(answer);
 		answer = api_call_failure(c, subject, !m ? result : m->status == 503 ? ERR_NOT_FOUND : ERR_PARSE);
@@ -60,7 +64,7 @@ static void api_call_done(struct local_call *local, enum err result, const struc
 {
 	struct api_call *q = CONTAINER_OF(local, struct api_call, local);
 	struct web_call *c = &q->call->public;
-	json_t *answer = api_call_answer_new(c, buf_slice(&q->subject), result, m);
+	json_t *answer = api_call_answer_new(c, buf_slice(&q->subject), result, m, q->is_scan);
 	if (q->call->state == CALL_OVER) {
 		/* It has ended in this turn. */
 	} else if (q->on_outcome) {
@@ -123,18 +127,25 @@ void web_api_try(struct web_call *c, web_outcome_fn *then, size_t tag, json_t *b
 	q->tag = tag;
 }
 
+void web_scan(struct web_call *c, web_outcome_fn *then, size_t tag, json_t *scan, const char *stream)
+{
+	json_field_set(scan, "binary", json_true());
+	web_api_try(c, then, tag, json_pack("{s:o}", "thebes_scan", scan), "STREAM.MSG.GET.%s", stream);
+	CONTAINER_OF(call_of(c)->requests.prev, struct api_call, link)->is_scan = true;
+}
+
 /* ---- operations ---- */
 
 json_t *web_denial_new(struct web_call *c, struct slice subject)
 {
-	return api_call_answer_new(c, subject, ERR_DENIED, NULL);
+	return api_call_answer_new(c, subject, ERR_DENIED, NULL, false);
 }
 
 static json_t *web_run_read_answer(
 	struct operation_runner *runner, struct slice subject, enum err result, const struct local_msg *m)
 {
 	struct call *k = CONTAINER_OF(runner, struct call, runner);
-	json_t *answer = api_call_answer_new(&k->public, subject, result, m);
+	json_t *answer = api_call_answer_new(&k->public, subject, result, m, false);
 	if (k->run_ops->on_answer) k->run_ops->on_answer(subject, answer);
 	return answer;
 }

@@ -84,6 +84,8 @@ void web_api(struct web_call *c, web_answer_fn *then, json_t *body, const char *
 typedef void web_outcome_fn(struct web_call *c, json_t *answer, size_t tag);
 void web_api_try(struct web_call *c, web_outcome_fn *then, size_t tag, json_t *body, const char *subject_format, ...)
 	printf_like(5, 6);
+/* Like web_api_try, for a scan of a stream. `scan` is taken. The answer is one of scan_answer_load. */
+void web_scan(struct web_call *c, web_outcome_fn *then, size_t tag, json_t *scan, const char *stream);
 
 struct web_operation_ops {
 	/* May change the answer to a call, which has the form of web_api_try. May be NULL. */

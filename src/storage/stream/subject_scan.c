@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Scans the subjects of a stream by id, or by block. There may be millions, so a scan pauses when it has used its
+/* Scans the subjects of a stream by id, block or name. There may be millions, so a scan pauses when it has used its
  * allowance. By id it sees a subject at most once, and each subject that exists during the whole scan. */
 #include "selection.h"
 #include "stream_internal.h"
+#include "subject_order.h"
 
 #include "thebes/wire.h"
 
@@ -65,8 +66,25 @@ static bool subject_scan_blocks(struct stream_subject_scan *w, uint64_t *work)
 }
 
 /* Returns true when the scan is done. */
+static bool subject_scan_sorted(struct stream_subject_scan *w, uint64_t *work)
+{
+	ASSERT(w->filter_count == 1);
+	struct subject_walk walk = { .collation = w->collation,
+		.filter = w->filters[0],
+		.after = w->after,
+		.each = subject_scan_visit,
+		.arg = w,
+		.run_count = w->run_count,
+		.next = w->next };
+	const bool is_done = subject_walk_continue(&w->stream->machine.subjects.table, &walk, work);
+	w->next = walk.next;
+	return is_done;
+}
+
+/* Returns true when the scan is done. */
 static bool subject_scan_continue(struct stream_subject_scan *w, uint64_t *work)
 {
+	if (w->is_sorted) return subject_scan_sorted(w, work);
 	if (w->is_by_block) return subject_scan_blocks(w, work);
 	struct subject_search q = { w->filters, w->filter_count, subject_scan_visit, w, w->next };
 	const bool is_done = subject_search_continue(&w->stream->machine.subjects.table, &q, work);
@@ -104,6 +122,7 @@ static void subject_scan_begin(struct stream *s, struct stream_subject_scan *w)
 {
 	w->stream = s;
 	w->next = 0;
+	w->run_count = subject_order_run_count(&s->machine.subjects.table);
 	w->next_block = s->machine.seqs.last_seq >> SEQ_BLOCK_SHIFT;
 	w->incarnation_next = s->machine.subjects.incarnation_next;
 	w->step = (struct fair_step) { .run = subject_scan_step };

@@ -2,6 +2,7 @@
 #include "subject_table.h"
 
 #include "prefix_index.h"
+#include "subject_order.h"
 
 static_assert(sizeof(struct subject_entry) == 32, "a bucket may have hundreds of millions of keys");
 
@@ -11,6 +12,7 @@ void subject_table_deinit(struct subject_table *t)
 {
 	for (size_t i = 0; i < page_count_of(t->id_next); i++) mem_free(t->names[i].p);
 	prefix_index_deinit(t);
+	subject_order_deinit(t);
 	mem_free(t->names);
 	mem_free(t->buckets);
 	mem_free(t->entries);
@@ -171,6 +173,7 @@ struct subject_entry *subject_table_add(struct subject_table *t, struct slice na
 	struct subject_entry *e = subject_table_load(t, name, id);
 	subject_bucket_add(t, id);
 	prefix_index_on_added(t, id);
+	if (t->runs) subject_order_on_added(t, id);
 	return e;
 }
 
@@ -209,6 +212,7 @@ void subject_table_remove(struct subject_table *t, struct subject_entry *e)
 {
 	uint32_t id = subject_table_id(t, e), *link = subject_bucket(t, e->hash);
 	struct subject_names *names = &t->names[id / SUBJECT_PAGE_IDS];
+	if (t->runs) subject_order_on_removing(t, id);
 	while (*link != id + 1) link = &t->entries[*link - 1].next;
 	*link = e->next;
 	names->live -= e->name_bytes;

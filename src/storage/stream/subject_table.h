@@ -42,7 +42,8 @@ struct subject_table {
 	uint32_t *buckets;               /* owned: as many; id + 1 of the first entry, or 0 */
 	struct subject_names *names;     /* owned */
 	struct prefix_section *sections; /* owned: prefix_index.h */
-	uint32_t count, id_next, id_cap, section_count;
+	struct subject_run **runs;       /* owned, like each that is not NULL: subject_order.h */
+	uint32_t count, id_next, id_cap, section_count, run_count;
 	uint64_t name_bytes; /* of all subjects */
 	uint64_t seed;
 };

@@ -105,6 +105,28 @@ async def one_in_each_state(site, connect, *station):
     return running
 
 
+@pytest.mark.parametrize("user", ["root", "reader", "writer"])
+async def test_the_numbers_alone_equal_those_of_the_whole_report(site, connect, user):
+    await one_in_each_state(site, connect, "--partitions", 2)
+    nc = await connect(site.server, url=site.server.url(user, "secret"))
+
+    async def partitions(**fields):
+        body = json.dumps({"station": "jobs", "groups": True, **fields}).encode()
+        return json.loads((await nc.request("$JS.API.THEBES.STATION.INFO", body, timeout=30)).data)["partitions"]
+
+    async def compare():
+        whole = await partitions()
+        assert len(whole) == 2 and await partitions(only_jobs=True) == [{"jobs": each["jobs"]} for each in whole]
+
+    await compare()
+    good(site.run("group", "add", "jobs", "second"))
+    await compare()
+    await site.produce(2, partition=2)
+    for group in "workers", "second":
+        good(site.run("group", "rm", "jobs", group, "--yes"))
+    await compare()
+
+
 async def test_all_views_count_and_list_the_same_jobs(site, connect):
     await one_in_each_state(site, connect, "--partitions", 2)
     await site.produce(2, partition=2)

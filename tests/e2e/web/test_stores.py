@@ -108,6 +108,43 @@ async def test_keys_are_listed_in_pages(web, nc, direct):
     assert [e["key"] for e in all_pages(web, "buckets/users/keys", "keys", search="guest.2")] == ["Guest.2"]
 
 
+async def test_pages_of_a_large_bucket_pass_deleted_keys_and_follow_changes(web, nc):
+    kv = await nc.jetstream().create_key_value(bucket="users")
+    keys = sorted(f"user.{number}" for number in range(9000))
+    for key in random.Random(1).sample(keys, len(keys)):
+        await nc.publish(f"$KV.users.{key}", b"x")
+    for key in keys[10:2500]:
+        await nc.publish(f"$KV.users.{key}", headers={"KV-Operation": "DEL"})
+    await kv.put("admin", b"x")
+
+    def page(**params):
+        answer = ok(web.get("buckets/users/keys", params=params))
+        return [entry["key"] for entry in answer["keys"]], answer["next"]
+
+    assert page(limit=20) == (["admin", *keys[:10]], keys[1998])  # a page reads at most 2,000 names
+    assert page(limit=20, after=keys[1998]) == (keys[2500:2520], keys[2519])
+    assert page(pattern="user.*", search="8999") == (["user.8999"], None)
+    await kv.put(keys[-3] + "0", b"x")
+    await nc.jetstream().purge_stream("KV_users", subject=f"$KV.users.{keys[-2]}")
+    assert page(limit=3, after=keys[-4]) == ([keys[-3], keys[-3] + "0", keys[-1]], None)
+
+    body = {"subjects_filter": "$KV.users.>", "thebes_page": {"after": f"$KV.users.{keys[5000]}", "limit": 2}}
+    info = json.loads((await nc.request("$JS.API.STREAM.INFO.KV_users", json.dumps(body).encode(), timeout=30)).data)
+    assert list(info["state"]["subjects"]) == [f"$KV.users.{key}" for key in keys[5001:5003]] and info["thebes_has_more"]
+
+
+async def test_objects_are_listed_in_the_order_of_their_names(web, nc):
+    store = await nc.jetstream().create_object_store("files")
+    names = ["a", "a/b", "aa", "A", "0", "~", "z?>", "zz>>", "é", "报告.pdf", "Report.PDF"]
+    for name in names:
+        await store.put(name, b"x")
+    await store.delete("aa")
+    listed = all_pages(web, "object-stores/files/objects", "objects", limit=2)
+    assert [entry["name"] for entry in listed] == sorted(set(names) - {"aa"})
+    found = all_pages(web, "object-stores/files/objects", "objects", limit=1, search=".pdf")
+    assert [entry["name"] for entry in found] == ["Report.PDF", "报告.pdf"]
+
+
 def test_names_cannot_reach_other_subjects(web):
     ok(web.post("buckets", json={"name": "a", "max_value_size": 10}), 201)
     ok(web.put("buckets/a/keys/b.c", data=b"kept"))

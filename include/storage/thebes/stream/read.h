@@ -48,12 +48,22 @@ typedef bool stream_subject_fn(
 	void *arg, struct slice subject, uint64_t count, uint64_t first_seq_hint, uint64_t last_seq);
 void stream_subjects(
 	const struct stream *s, const struct slice *filters, size_t filter_count, stream_subject_fn *each, void *arg);
+enum subject_collation {
+	COLLATE_BYTES,
+	COLLATE_BASE64URL, /* names that end with a text in base64url, in the order of the decoded texts */
+};
+int subject_collate(enum subject_collation collation, struct slice a, struct slice b); /* like slice_cmp */
 struct stream_subject_scan {
 	const struct slice *filters; /* in: borrowed until the scan ends */
 	size_t filter_count;
 	/* Visits the blocks of sequences instead, newest first: `each` gets a subject once for each block that has
 	 * it, with its count there and the bounds of the block. Messages stored after the start are not counted. */
 	bool is_by_block;
+	/* With one filter: visits the subjects after `after`, in runs of rising order. If `each` returns false, the scan
+	 * goes on with the next run. So the lowest subjects are found without visiting the others. */
+	bool is_sorted;
+	enum subject_collation collation;
+	struct slice after; /* borrowed until the scan ends */
 	stream_subject_fn *each;
 	void *arg;
 	void (*done)(struct stream_subject_scan *w);
@@ -62,7 +72,7 @@ struct stream_subject_scan {
 	struct list link;
 	struct stream *stream;
 	struct fair_step step;
-	uint32_t next;
+	uint32_t next, run_count;
 	uint64_t incarnation_next, next_block;
 };
 /* Scans subjects over several turns. Returns true if the scan ended at once; `done` is then not called. */

@@ -243,7 +243,7 @@ static void kv_found_set(json_t *found, const char *subject, const struct kv_ent
 static void kv_find_by_scans(struct kv *kv, const char *pattern, json_t *found)
 {
 	struct partition_scan scan = { .next = 1 };
-	struct buf header = { 0 };
+	struct buf subject = { 0 };
 	while (!partition_scan_is_at_end(&scan)) {
 		json_t *body = json_pack("{s:{s:I,s:s,s:i}}", "thebes_scan", "from", (json_int_t)scan.next, "subject",
 			pattern, "payload_bytes", 0);
@@ -253,16 +253,15 @@ static void kv_find_by_scans(struct kv *kv, const char *pattern, json_t *found)
 		json_decref(answer);
 
 		for (; scan.messages; partition_scan_drop_head(&scan)) {
-			json_t *message = partition_scan_head(&scan);
-			buf_clear(&header);
-			api_message_decode(message, &header, NULL);
-			const struct kv_entry entry = { .revision = json_get_count(message, "seq"),
-				.time_ns = scan.head_ns,
-				.has_value = !bucket_entry_removal(buf_slice(&header)) };
-			kv_found_set(found, json_get_text(message, "subject"), &entry, json_get_count(message, "size"));
+			const struct kv_entry entry = { .revision = scan.head.seq,
+				.time_ns = scan.head.time_ns,
+				.has_value = !bucket_entry_removal(scan.head.header) };
+			buf_clear(&subject);
+			buf_append_slice(&subject, scan.head.subject);
+			kv_found_set(found, buf_str(&subject), &entry, scan.head.size);
 		}
 	}
-	buf_deinit(&header);
+	buf_deinit(&subject);
 }
 
 /* Leaves out the keys that the user may not read. Returns false with kv->failure. */

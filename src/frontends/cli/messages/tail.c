@@ -99,19 +99,11 @@ static void tail_flush(struct tail *t)
 /* Appends the partition's next message in the format of `thebes consume`. */
 static void tail_format_head(const struct tail *t, const struct partition_scan *p, struct buf *to)
 {
-	json_t *message = partition_scan_head(p);
-	struct buf header = { 0 }, payload = { 0 };
-	api_message_decode(message, &header, &payload);
-
-	const struct wire_op op = { .subject = json_get_slice(message, "subject"),
-		.header = buf_slice(&header),
-		.payload = buf_slice(&payload) };
-	const struct delivery place = { .stream = slice_of_str(t->partitions[p->index].stream),
-		.seq = json_get_count(message, "seq"),
-		.time_ns = p->head_ns };
+	const struct wire_op op = { .subject = p->head.subject, .header = p->head.header, .payload = p->head.payload };
+	const struct delivery place = {
+		.stream = slice_of_str(t->partitions[p->index].stream), .seq = p->head.seq, .time_ns = p->head.time_ns
+	};
 	output_message(to, t->o, &op, false, &place);
-	buf_deinit(&header);
-	buf_deinit(&payload);
 }
 
 /* Ends early after a signal, or if the reader has closed the pipe. */
@@ -282,7 +274,7 @@ static void tail_on_answer(struct tail *t, struct partition_scan *p, json_t *ans
 	part->may_have_gap = false;
 	partition_scan_add_answer(p, answer);
 	if (t->phase == TAIL_REREAD && p->next >= part->held_from) p->remaining = 0;
-	if (p->messages && p->head_ns > part->newest_ns) part->newest_ns = p->head_ns;
+	if (p->messages && p->head.time_ns > part->newest_ns) part->newest_ns = p->head.time_ns;
 	if (p->has_reached && p->reached_ns > part->newest_ns) part->newest_ns = p->reached_ns;
 }
 

@@ -40,6 +40,16 @@ void web_message_read(struct web_message *m, json_t *stored)
 	m->size = u64_max((uint64_t)json_get_number(stored, "size"), m->payload.n);
 }
 
+void web_message_copy(struct web_message *m, const struct scanned_msg *scanned)
+{
+	m->seq = scanned->seq;
+	m->time_ns = scanned->time_ns;
+	m->size = scanned->size;
+	buf_append_slice(&m->subject, scanned->subject);
+	buf_append_slice(&m->header, scanned->header);
+	buf_append_slice(&m->payload, scanned->payload);
+}
+
 void web_message_print(struct buf *to, const struct web_message *m, size_t payload_bytes_max)
 {
 	json_put_u64(to, "partition", m->partition);

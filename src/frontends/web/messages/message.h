@@ -4,6 +4,7 @@
 #define THEBES_WEB_MESSAGE_H
 
 #include "thebes/message_json.h"
+#include "thebes/scanned_msg.h"
 #include "web_call.h"
 
 /* ---- in answers ---- */
@@ -20,8 +21,9 @@ struct web_message {
 	struct buf subject, header, payload;
 	struct buf place; /* the cursor after the message, or the handle of its delivery */
 };
-/* Reads a message of a get or a scan into a zeroed `m`. */
+/* Both fill a zeroed `m`: with the message of a get, or of a scan. */
 void web_message_read(struct web_message *m, json_t *stored);
+void web_message_copy(struct web_message *m, const struct scanned_msg *scanned);
 void web_message_print(struct buf *to, const struct web_message *m, size_t payload_bytes_max); /* without braces */
 void web_message_deinit(struct web_message *m);
 

@@ -231,8 +231,7 @@ static void part_scan(struct reader *r, struct partition_scan *p)
 	r->scan_count++;
 	r->call->timeout_ns = SECONDS(FOLLOW_WAIT_S + 3);
 	r->call->repeat_for_ns = part_timeout_ns(r, p);
-	web_api_try(r->call, part_scanned, (size_t)(p - r->parts), json_pack("{s:o}", "thebes_scan", scan),
-		"STREAM.MSG.GET.%s", partitions_stream(&r->station, p->index));
+	web_scan(r->call, part_scanned, (size_t)(p - r->parts), scan, partitions_stream(&r->station, p->index));
 }
 
 /* ---- merging ---- */
@@ -251,7 +250,7 @@ static bool reader_take(struct reader *r)
 	if (!first) return false;
 	struct web_message *m = web_messages_add(&r->page);
 	m->partition = partitions_number(&r->station, first->index);
-	web_message_read(m, partition_scan_head(first));
+	web_message_copy(m, &first->head);
 	partition_scan_drop_head(first);
 	if (r->marks_places) reader_cursor_print(r, &m->place);
 	r->page_bytes += m->subject.n + m->header.n + m->payload.n + m->place.n;

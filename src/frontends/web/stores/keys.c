@@ -56,12 +56,6 @@ static void key_fail_missing(struct web_call *c)
 
 /* ---- reads ---- */
 
-static bool listed_key_name(struct buf *to, struct slice rest)
-{
-	buf_append_slice(to, rest);
-	return true;
-}
-
 static bool listed_key_print(struct web_call *c, struct buf *to, struct slice key, const struct store_msg *m)
 {
 	if (bucket_entry_removal(m->header) && !web_flag(c, "deleted")) return false;
@@ -73,7 +67,7 @@ static bool listed_key_print(struct web_call *c, struct buf *to, struct slice ke
 
 void rest_keys_list(struct web_call *c)
 {
-	static const struct store_page_ops ops = { "keys", listed_key_name, listed_key_print };
+	static const struct store_page_ops ops = { "keys", listed_key_print };
 	const char *pattern = web_text(c, "pattern");
 	store_page(c, STORE_BUCKET, ".", pattern[0] ? pattern : ">", &ops);
 }

@@ -27,13 +27,6 @@ void object_deinit(void *state)
 }
 
 /* The clients use the alphabet for URLs, with padding. */
-static void padded_base64url_encode(struct buf *to, struct slice bytes)
-{
-	size_t start = to->n;
-	base64url_encode(to, bytes);
-	while ((to->n - start) % 4) buf_append_byte(to, '=');
-}
-
 void object_digest_add(struct object_call *o, struct slice chunk)
 {
 	if (!o->digest) {
@@ -71,7 +64,7 @@ static json_t *description_load(const struct store_msg *m)
 static void description_subject(struct object_call *o)
 {
 	store_subject_begin(&o->store, ".M.");
-	padded_base64url_encode(&o->store.subject, buf_slice(&o->name));
+	store_entry_subject(STORE_OBJECTS, &o->store.subject, buf_slice(&o->name));
 }
 
 static void description_read_done(struct web_call *c, const struct store_msg *m)
@@ -168,12 +161,6 @@ void object_reply(struct object_call *o, unsigned status)
 
 /* ---- routes ---- */
 
-static bool listed_name(struct buf *to, struct slice rest)
-{
-	while (rest.n && rest.p[rest.n - 1] == '=') rest.n--;
-	return base64url_decode(to, rest);
-}
-
 static bool listed_print(struct web_call *c, struct buf *to, struct slice name, const struct store_msg *m)
 {
 	json_t *description = description_load(m);
@@ -188,7 +175,7 @@ static bool listed_print(struct web_call *c, struct buf *to, struct slice name, 
 
 void rest_objects_list(struct web_call *c)
 {
-	static const struct store_page_ops ops = { "objects", listed_name, listed_print };
+	static const struct store_page_ops ops = { "objects", listed_print };
 	store_page(c, STORE_OBJECTS, ".M.", ">", &ops);
 }
 

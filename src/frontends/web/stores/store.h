@@ -61,8 +61,6 @@ uint64_t store_written_seq(struct store *s, enum err result, const struct local_
 
 struct store_page_ops {
 	const char *member; /* of the answer */
-	/* Appends the name that the rest of a subject stands for. Returns false if there is none. */
-	bool (*name)(struct buf *to, struct slice rest);
 	/* Appends an element of the list, or returns false to leave it out. */
 	bool (*print)(struct web_call *c, struct buf *to, struct slice name, const struct store_msg *m);
 };

@@ -1,5 +1,6 @@
 thebes_test(unit_stream_seq_index SOURCES test_seq_index.c MODULES stream PRIVATE_OF stream)
 thebes_test(unit_stream_subjects SOURCES test_subjects.c MODULES stream PRIVATE_OF stream)
+thebes_test(unit_stream_subject_order SOURCES test_subject_order.c MODULES stream PRIVATE_OF stream)
 thebes_test(unit_stream_compress SOURCES test_compress.c MODULES stream PRIVATE_OF stream LIBS PkgConfig::LZ4)
 thebes_test(unit_stream_expiries SOURCES test_expiries.c MODULES stream PRIVATE_OF stream)
 thebes_test(unit_stream_epoch_list SOURCES test_epoch_list.c MODULES stream)

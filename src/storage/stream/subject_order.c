@@ -4,11 +4,13 @@
 
 #include <stdlib.h>
 
+#include "prefix_index.h"
 #include "subject_search.h"
 #include "thebes/wire.h"
 
 enum { SORT_WORK = 300, SEEK_WORK = 1000, VISIT_WORK = 160 }; /* as LOOK_WORK: for an id, a run, and a subject */
 enum { RUN_CHANGES_MAX = SUBJECT_RUN_IDS / 2 };               /* between two listings */
+enum { RUN_GROUPS = SUBJECT_RUN_IDS / PREFIX_GROUP_IDS };
 
 struct subject_run {
 	enum subject_collation collation;
@@ -160,14 +162,43 @@ static struct slice walk_prefix(struct slice filter)
 	return slice_first(filter, n);
 }
 
+/* Marks the groups of a run that lack a token which follows a wildcard. Returns false if it has marked all. */
+static bool walk_exclude_groups(
+	const struct subject_table *t, struct slice filter, uint32_t first_id, bool is_excluded[static RUN_GROUPS])
+{
+	size_t excluded_count = 0;
+	bool follows_wildcard = false;
+	struct slice token;
+	for (size_t at = 0, number = 0; number < PREFIX_TOKENS_MAX && subject_next(filter, &at, &token); number++) {
+		const bool is_wildcard = slice_eq(token, SLICE("*")) || slice_eq(token, SLICE(">"));
+		follows_wildcard |= is_wildcard;
+		if (is_wildcard || !follows_wildcard) continue;
+
+		const struct prefix_key key = prefix_key_of_token(t, number, token);
+		bool section_has = true;
+		for (uint32_t group = 0, id = first_id; group < RUN_GROUPS; group++, id += PREFIX_GROUP_IDS) {
+			if (id % PREFIX_SECTION_IDS == 0) section_has = prefix_index_section_may_have(t, id, &key);
+			if (is_excluded[group] || (section_has && prefix_index_group_may_have(t, id, &key))) continue;
+			is_excluded[group] = true;
+			excluded_count++;
+		}
+	}
+	return excluded_count < RUN_GROUPS;
+}
+
 static void walk_run(struct subject_table *t, const struct subject_walk *w, uint32_t number, uint64_t *work)
 {
+	bool is_excluded[RUN_GROUPS] = { 0 };
+	spend(work, SEEK_WORK);
+	if (!walk_exclude_groups(t, w->filter, number * SUBJECT_RUN_IDS, is_excluded)) return;
+
 	const struct subject_run *run = run_get(t, number, w->collation, work);
 	const struct slice prefix = walk_prefix(w->filter);
 	const struct slice from = subject_collate(w->collation, w->after, prefix) > 0 ? w->after : prefix;
-	spend(work, SEEK_WORK);
 
 	for (uint32_t at = run_seek(t, run, from); at < run->count; at++) {
+		spend(work, ID_WORK);
+		if (is_excluded[run->offsets[at] / PREFIX_GROUP_IDS]) continue;
 		const struct subject_entry *e = &t->entries[run->first_id + run->offsets[at]];
 		const struct slice name = subject_table_name(t, e);
 		spend(work, VISIT_WORK);

@@ -44,6 +44,10 @@ async def page_keys_of_prefix(bed: Bed, _: int) -> None:
     expect(len((await get(bed, "buckets/b/keys", pattern="admin.>"))["keys"]), FEW)
 
 
+async def page_keys_of_id(bed: Bed, number: int) -> None:
+    expect(len((await get(bed, "buckets/b/keys", pattern=f"*.{number}"))["keys"]), 1)
+
+
 async def page_objects(bed: Bed, number: int) -> None:
     expect(len((await get(bed, "object-stores/o/objects", limit=PAGE, after=f"f{number % 8 + 1}"))["objects"]), PAGE)
 
@@ -99,6 +103,7 @@ QUEUE = DataSet(10_000, "jobs", fill_queue)
 ROWS = [
     Row("REST: a page of 100 keys", NAMES, 300, page_keys, has_peer=False),
     Row("REST: the 50 keys of a prefix", NAMES, 300, page_keys_of_prefix, has_peer=False),
+    Row("REST: the keys *.ID", NAMES, 300, page_keys_of_id, has_peer=False),
     Row("REST: a page of 100 objects", NAMES, 300, page_objects, has_peer=False),
     Row("kv ls: the 50 keys of a prefix", NAMES, 20, list_keys_of_prefix, has_peer=False),
     Row("10,000 messages through an ordered consumer", EVENTS, 10, read_ordered),

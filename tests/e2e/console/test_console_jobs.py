@@ -18,7 +18,7 @@ RESULT = '{"sent":9007199254740993,"result":["}",{"a":"\\","}]}'
 @pytest.fixture
 def site(make_site):
     site = make_site()
-    site.cli("queue", "add", "mails")
+    site.cli("queue", "add", "mails", "--ack-wait", "20m")  # a running job stays so on a slow machine
     return site
 
 

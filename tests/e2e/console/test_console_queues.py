@@ -27,7 +27,7 @@ TABS = {"": "How jobs run", "/jobs": "for waiting", "/workers": "Running jobs", 
 @pytest.fixture
 def site(make_site: Callable[..., Site]) -> Site:
     site = make_site()
-    site.cli("queue", "add", "mails")
+    site.cli("queue", "add", "mails", "--ack-wait", "20m")  # a running job stays so on a slow machine
     return site
 
 

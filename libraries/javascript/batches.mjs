@@ -10,17 +10,42 @@ const BATCH_BYTES_MAX = BYTES_MAX / BATCHES_MAX;
 const BATCH_JOBS_MAX = 1000;
 const [RANDOM_ID, OWN_MESSAGE_ID, PRIORITY] = [1, 2, 4];
 
-/** A job of a batch that is being sent. */
+/** A job that is being sent. */
 export class Outgoing extends Message {
-	/** @param {number} number @param {Batch} batch @param {number} place */
-	constructor(number, batch, place) {
-		super(batch.pack().subarray(batch.offsets[place], batch.offsets[place + 1]), batch.headerSizes[place]);
+	/**
+	 * @param {Uint8Array} bytes @param {number} headerSize @param {number} number Its place in the call.
+	 * @param {string | undefined} id @param {number} flags
+	 */
+	constructor(bytes, headerSize, number, id, flags) {
+		super(bytes, headerSize);
 		this.number = number;
-		this.id = batch.ids[place];
-		this.isIdRandom = Boolean(batch.flags[place] & RANDOM_ID);
-		this.hasOwnMessageId = Boolean(batch.flags[place] & OWN_MESSAGE_ID);
-		this.hasPriority = Boolean(batch.flags[place] & PRIORITY);
+		this.id = id;
+		this.flags = flags;
 	}
+
+	get isIdRandom() {
+		return Boolean(this.flags & RANDOM_ID);
+	}
+
+	get hasOwnMessageId() {
+		return Boolean(this.flags & OWN_MESSAGE_ID);
+	}
+
+	get hasPriority() {
+		return Boolean(this.flags & PRIORITY);
+	}
+}
+
+/** The token of the call and the job's number form its message id. @param {import("./encoding.mjs").NewJob} job */
+export function outgoingOf(job, token = randomUUID(), number = 0) {
+	const { payload, headers } = encodeJob(job);
+	let flags = (job.id ?? job.headers?.["Thebes-Job-Id"] ?? null) === null ? RANDOM_ID : 0;
+	if ("Nats-Msg-Id" in headers) flags |= OWN_MESSAGE_ID;
+	if (Object.keys(headers).some((name) => /^thebes-priority$/i.test(name))) flags |= PRIORITY;
+	headers["Nats-Msg-Id"] ??= `${token}${number.toString(36)}`;
+
+	const { bytes, headerSize } = messageOf(payload, headers);
+	return new Outgoing(bytes, headerSize, number, headers["Thebes-Job-Id"], flags);
 }
 
 /** Keeps its jobs in one buffer and a few arrays. An object for each job would double the size of the heap. */
@@ -51,12 +76,7 @@ export class Batches {
 
 	/** @param {import("./encoding.mjs").NewJob} job */
 	add(job) {
-		const { payload, headers } = encodeJob(job);
-		let flags = (job.id ?? job.headers?.["Thebes-Job-Id"] ?? null) === null ? RANDOM_ID : 0;
-		if ("Nats-Msg-Id" in headers) flags |= OWN_MESSAGE_ID;
-		if (Object.keys(headers).some((name) => /^thebes-priority$/i.test(name))) flags |= PRIORITY;
-		headers["Nats-Msg-Id"] ??= `${this.#token}${this.jobCount.toString(36)}`;
-		const { bytes, headerSize } = messageOf(payload, headers);
+		const { bytes, headerSize, id, flags, hasPriority } = outgoingOf(job, this.#token, this.jobCount);
 
 		let batch = this.#batches.at(-1);
 		if (!batch || batch.size + bytes.length > BATCH_BYTES_MAX || batch.ids.length === BATCH_JOBS_MAX) {
@@ -64,11 +84,11 @@ export class Batches {
 			this.#batches.push((batch = new Batch()));
 		}
 		batch.parts.push(bytes);
-		batch.ids.push(headers["Thebes-Job-Id"]);
+		batch.ids.push(id);
 		batch.flags.push(flags);
 		batch.headerSizes.push(headerSize);
 		batch.offsets.push((batch.size += bytes.length));
-		this.hasPriorities ||= Boolean(flags & PRIORITY);
+		this.hasPriorities ||= hasPriority;
 		this.jobCount++;
 	}
 
@@ -76,7 +96,11 @@ export class Batches {
 	*take() {
 		for (let number = 0; this.#batches.length; ) {
 			const [batch] = this.#batches.splice(0, 1);
-			yield batch.ids.map((_, place) => new Outgoing(number++, batch, place));
+			const [bytes, { ids, flags, headerSizes, offsets }] = [batch.pack(), batch];
+			yield ids.map((id, place) => {
+				const own = bytes.subarray(offsets[place], offsets[place + 1]);
+				return new Outgoing(own, headerSizes[place], number++, id, flags[place]);
+			});
 		}
 	}
 }

@@ -229,13 +229,18 @@ export class Connection {
 	 * @template T @param {string} subject @param {Message[]} messages @param {(request: Request) => T} use
 	 */
 	async expect(subject, messages, use, changed = new Condition()) {
-		const [session, token, unanswered] = [this.#open(), String(++this.#lastToken), new Map(messages.entries())];
-		const request = { session, token, subject, changed, unanswered, answers: new Map() };
+		const request = this.#newRequest(subject, messages, changed);
 		try {
 			return await use(request);
 		} finally {
 			request.session.requests.delete(request.token);
 		}
+	}
+
+	/** @param {string} subject @param {Message[]} messages @returns {Request} */
+	#newRequest(subject, messages, changed = new Condition()) {
+		const [session, token, unanswered] = [this.#open(), String(++this.#lastToken), new Map(messages.entries())];
+		return { session, token, subject, changed, unanswered, answers: new Map() };
 	}
 
 	/** Returns false while disconnected, when nats.js would discard the request. @param {Request} request */
@@ -294,20 +299,21 @@ export class Connection {
 	 * @returns {Promise<(Answer | QueueError)[]>}
 	 */
 	async callMany(subject, messages, options) {
-		return this.expect(subject, messages, async (request) => {
-			/** @type {(Answer | QueueError)[]} */
-			const outcomes = [];
-			const takeAnswers = () => this.#takeAnswers(request, messages, outcomes);
-			const size = messages.reduce((sum, message) => sum + message.bytes.length, 0);
-			try {
-				await this.#repeat(request, size, takeAnswers, options);
-				return outcomes;
-			} catch (error) {
-				if (!(error instanceof QueueError)) throw error;
-				takeAnswers(); // of an exchange that was cut short
-				return messages.map((_, number) => outcomes[number] ?? error);
-			}
-		});
+		const request = this.#newRequest(subject, messages);
+		/** @type {(Answer | QueueError)[]} */
+		const outcomes = Array(messages.length);
+		const takeAnswers = () => this.#takeAnswers(request, messages, outcomes);
+		const size = messages.reduce((sum, message) => sum + message.bytes.length, 0);
+		try {
+			await this.#repeat(request, size, takeAnswers, options);
+			return outcomes;
+		} catch (error) {
+			if (!(error instanceof QueueError)) throw error;
+			takeAnswers(); // of an exchange that was cut short
+			return messages.map((_, number) => outcomes[number] ?? error);
+		} finally {
+			request.session.requests.delete(request.token);
+		}
 	}
 
 	/**

@@ -3,7 +3,7 @@
 import { QueueError } from "./connection.mjs";
 import { Job } from "./job.mjs";
 import { decodeHeaders } from "./link.mjs";
-import { JobHandle, Queue, selectorOf, STORE } from "./queue.mjs";
+import { CHECK_PRIORITIES, JobHandle, Queue, selectorOf, STORE } from "./queue.mjs";
 
 /**
  * @import { JobId } from "./encoding.mjs"
@@ -31,9 +31,13 @@ export class FakeQueue extends Queue {
 		this.#name = name;
 	}
 
-	/** @param {import("./batches.mjs").Batches} batches */
-	async [STORE](batches) {
-		return [...batches.take()].flat().map(({ bytes, headerSize }) => {
+	async [CHECK_PRIORITIES]() {
+		return undefined;
+	}
+
+	/** @param {import("./batches.mjs").Outgoing[]} jobs */
+	async [STORE](jobs) {
+		return jobs.map(({ bytes, headerSize }) => {
 			const [headers, data] = [decodeHeaders(bytes.subarray(0, headerSize)), bytes.subarray(headerSize)];
 			return this.#record(new Job({ data, headers, ref: `1:${++this.#lastSequence}` }));
 		});

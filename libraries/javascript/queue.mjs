@@ -1,12 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 // The producer's side of a queue.
-import { Batches, BATCHES_MAX } from "./batches.mjs";
+import { Batches, BATCHES_MAX, outgoingOf } from "./batches.mjs";
 import { Connection, isUnavailable, QueueError, REFUSALS } from "./connection.mjs";
 import { isBlob, textOf } from "./encoding.mjs";
 import { jobRef } from "./job.mjs";
 import { refuseOptions } from "./options.mjs";
 
-/** @import { AddOptions, JobId, NewJob } from "./encoding.mjs" */
+/**
+ * @import { Outgoing } from "./batches.mjs"
+ * @import { AddOptions, JobId, NewJob } from "./encoding.mjs"
+ */
 
 /**
  * @typedef {{ timeout?: number, connection?: import("@nats-io/transport-node").NodeConnectionOptions,
@@ -24,7 +27,9 @@ const PATIENCE_MS = 8000; // for requests about jobs; the server gets two thirds
 const RESULT_TIMEOUT_MIN_MS = 1000; // for the first answer
 const PRIORITIES_CHECK_MS = 60_000;
 
-export const STORE = Symbol("store"); // the method that FakeQueue replaces
+// The methods that FakeQueue replaces.
+export const STORE = Symbol("store");
+export const CHECK_PRIORITIES = Symbol("checkPriorities");
 
 /** @implements {AddedJob} */
 export class JobHandle {
@@ -69,7 +74,10 @@ export class Queue {
 			throw new TypeError("add() takes no name first: use add(data, { name }), or Buffer.from() for a word");
 		}
 		if ("data" in options) refuseOptions({ data });
-		const [outcome] = await this.#add([{ ...options, data }]);
+		const job = outgoingOf({ ...options, data: isBlob(data) ? await data.arrayBuffer() : data });
+		const deadline = this.#deadline();
+		const refusal = job.hasPriority ? await this[CHECK_PRIORITIES](deadline) : undefined;
+		const outcome = refusal ?? (await this[STORE]([job], deadline))[0];
 		if (outcome instanceof QueueError) throw outcome;
 		return outcome;
 	}
@@ -80,7 +88,10 @@ export class Queue {
 	 * @param {Iterable<NewJob<Data>>} jobs @returns {Promise<(AddedJob | QueueError)[]>}
 	 */
 	async addMany(jobs) {
-		const outcomes = await this.#add(jobs);
+		const batches = new Batches();
+		for (const job of jobs) batches.add(isBlob(job?.data) ? { ...job, data: await job.data.arrayBuffer() } : job);
+
+		const outcomes = await this.#storeBatches(batches);
 		const errors = outcomes.filter((outcome) => outcome instanceof QueueError);
 		if (errors.length) {
 			const { logger } = this.#connection;
@@ -89,17 +100,10 @@ export class Queue {
 		return outcomes;
 	}
 
-	/** @param {Iterable<NewJob>} jobs */
-	async #add(jobs) {
-		const batches = new Batches();
-		for (const job of jobs) batches.add(isBlob(job?.data) ? { ...job, data: await job.data.arrayBuffer() } : job);
-		return this[STORE](batches);
-	}
-
 	/** @param {Batches} batches @returns {Promise<(AddedJob | QueueError)[]>} */
-	async [STORE](batches) {
+	async #storeBatches(batches) {
 		const [connection, deadline] = [this.#connection, this.#deadline()];
-		const refusal = batches.hasPriorities ? await this.#checkPriorities(deadline) : undefined;
+		const refusal = batches.hasPriorities ? await this[CHECK_PRIORITIES](deadline) : undefined;
 		let failure = connection.isClosed ? refusal : undefined; // that all further batches would have
 		/** @type {(AddedJob | QueueError)[]} */
 		const outcomes = Array(batches.jobCount);
@@ -109,12 +113,10 @@ export class Queue {
 			for (let batch; !failure && (batch = unsent.next().value); ) {
 				for (const { number, hasPriority } of batch) if (refusal && hasPriority) outcomes[number] = refusal;
 				const jobs = batch.filter(({ number }) => !outcomes[number]);
-				const options = { timeout: deadline - performance.now(), isWindowed: true };
-				const answers = await connection.callMany(connection.queue, jobs, options);
-				for (const [place, answer] of answers.entries()) {
-					outcomes[jobs[place].number] = this.#outcomeOf(jobs[place], answer);
-					if (!(answer instanceof QueueError)) continue;
-					if (!REFUSALS.includes(answer.code) || connection.isClosed) failure = answer;
+				for (const [place, outcome] of (await this[STORE](jobs, deadline)).entries()) {
+					outcomes[jobs[place].number] = outcome;
+					if (!(outcome instanceof QueueError)) continue;
+					if (!REFUSALS.includes(outcome.code) || connection.isClosed) failure = outcome;
 				}
 			}
 		};
@@ -123,7 +125,14 @@ export class Queue {
 		return outcomes;
 	}
 
-	/** @param {import("./batches.mjs").Outgoing} job @param {import("./connection.mjs").Answer | QueueError} answer */
+	/** Sends one request. @param {Outgoing[]} jobs @param {number} deadline */
+	async [STORE](jobs, deadline) {
+		const options = { timeout: deadline - performance.now(), isWindowed: true };
+		const answers = await this.#connection.callMany(this.#connection.queue, jobs, options);
+		return answers.map((answer, place) => this.#outcomeOf(jobs[place], answer));
+	}
+
+	/** @param {Outgoing} job @param {import("./connection.mjs").Answer | QueueError} answer */
 	#outcomeOf({ id, isIdRandom, hasOwnMessageId }, answer) {
 		if (answer instanceof QueueError) return answer;
 		const { stream, seq, duplicate, outcome } = answer.body;
@@ -133,7 +142,7 @@ export class Queue {
 	}
 
 	/** The server would ignore the priority. If the settings cannot be read, `thebes doctor` reports the job. */
-	async #checkPriorities(/** @type {number} */ deadline) {
+	async [CHECK_PRIORITIES](/** @type {number} */ deadline) {
 		const connection = this.#connection;
 		if (performance.now() < this.#prioritiesCheckedUntil) return;
 		const config = await connection.readStream(deadline - performance.now());

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Unusual jobs, errors, results and arguments neither end a worker nor are stored as something else."""
 import json
+import re
 import socket
 
 import pytest
@@ -8,7 +9,7 @@ import pytest
 from libraries.installed import LANGUAGES, run
 from libraries.test_queue_libraries import SMALL, USERS, Site, fields
 from support.cli_run import good
-from support.harness import until
+from support.harness import ROOT, until
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.xdist_group("libraries")]
 ODD_OUTCOMES = ["generator", "async_generator", "odd_error", "unprintable", "huge_error"]
@@ -109,3 +110,14 @@ def test_the_login_comes_from_the_environment_but_never_goes_out_without_the_wan
 
     refused = site.client(servers=site.server.url().replace("nats:", "tls:"), variables=login).call("add", {})
     assert refused["error"] == "refused" and "cannot connect" in refused["message"]
+
+
+def test_the_packages_admit_only_the_tested_minor_release_of_their_nats_client():
+    """_link.py and link.mjs use internals, which any other release may change."""
+    python, javascript = ROOT / "libraries/python", ROOT / "libraries/javascript"
+    major, minor = re.search(r"nats-py==(\d+)\.(\d+)", (python / "requirements.txt").read_text()).groups()
+    assert f'"nats-py~={major}.{minor}.0"' in (python / "pyproject.toml").read_text()
+
+    name = "@nats-io/transport-node"
+    tested = json.loads((javascript / "package-lock.json").read_text())["packages"][f"node_modules/{name}"]["version"]
+    assert json.loads((javascript / "package.json").read_text())["dependencies"][name] == f"~{tested}"

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 // The program of a handler's process; see processes.mjs. Its argument is the URL of the module with the handlers.
+import { writeSync } from "node:fs";
 import { inspect } from "node:util";
 import { Worker as Thread } from "node:worker_threads";
 import { combineHandlers } from "./handlers.mjs";
 import { errorText, isError, Job, Permanent, resultText, Snooze } from "./job.mjs";
+import { PROGRESS_FD } from "./processes.mjs";
 
 /** @import { Report } from "./processes.mjs" */
 
@@ -12,6 +14,15 @@ const WATCHDOG = `setInterval(() => process.ppid === ${process.ppid} || process.
 
 /** @param {Report} report */
 const send = (report) => process.send?.({ thebes: report }, () => {});
+
+/** @param {string} ref @param {string} text */
+function sendProgress(ref, text) {
+	try {
+		writeSync(PROGRESS_FD, `${ref} ${text}\n`);
+	} catch {
+		// The parent has died.
+	}
+}
 
 /** @param {(job: Job) => Promise<unknown>} handle @param {Job} job @returns {Promise<Report>} */
 async function run(handle, job) {
@@ -35,18 +46,13 @@ async function run(handle, job) {
 async function serve() {
 	for (const signal of ["SIGTERM", "SIGINT"]) process.on(signal, () => {}); // a service manager sends them to all
 	new Thread(WATCHDOG, { eval: true, execArgv: [] }).unref();
-	/** @type {unknown} */
-	let running;
-	process.on("disconnect", () => (running ? process.kill(-process.pid, "SIGKILL") : process.exit()));
+	process.on("disconnect", () => process.kill(-process.pid, "SIGKILL"));
 
 	const { default: exported } = await import(process.argv[2]);
 	const handle = combineHandlers(exported?.__esModule ? exported.default : exported);
-	process.on("message", async (/** @type {import("./job.mjs").JobFields} */ fields) => {
-		running = fields;
-		const job = new Job(fields, { onProgress: (text) => running === fields && send({ kind: "progress", text }) });
-		const report = await run(handle, job);
-		running = undefined;
-		send(report);
+	process.on("message", async (/** @type {import("./job.mjs").JobFields | "stop"} */ fields) => {
+		if (fields === "stop") process.exit();
+		send(await run(handle, new Job(fields, { onProgress: (text) => sendProgress(fields.ref, text) })));
 	});
 	send({ kind: "ready" });
 }

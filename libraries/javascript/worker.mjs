@@ -222,7 +222,11 @@ export class Worker {
 
 	/** Starts the slot's process first, so that no job waits for it. @param {Slot} slot */
 	async #free(slot) {
-		if (!slot.isReady && !this.#stopCount) await slot.prepare?.();
+		try {
+			if (!slot.isReady && !this.#stopCount) await slot.prepare?.();
+		} catch (error) {
+			if (!this.#stopCount) throw error; // the signal that stops the worker may have ended the process
+		}
 		this.#freeSlots.push(slot);
 	}
 

@@ -153,6 +153,7 @@ def _serve(handlers: Handlers, pipe: Connection) -> None:
     with on_stop_signal(lambda: None), asyncio.Runner() as runner:
         send("ready")
         while job := pipe.recv():
+            _let_kernel_end_with_parent()
             job._on_progress = lambda text: send("progress", text)
             outcome = _run(handlers, job, runner)
             job._on_progress = None
@@ -167,6 +168,18 @@ def _end_with_parent() -> None:
     if parent := multiprocessing.parent_process():
         parent.join()
         os.killpg(0, signal.SIGKILL)
+
+
+def _let_kernel_end_with_parent() -> None:
+    """The thread cannot run while a handler holds the GIL, as a regular expression or a C extension may do for ever.
+
+    Linux can signal the group at any event of the parent's pipe. Once a job has arrived, the only one is its end."""
+    if sys.platform == "linux" and (parent := multiprocessing.parent_process()):
+        import fcntl  # Windows has none
+
+        fcntl.fcntl(parent.sentinel, fcntl.F_SETOWN, -os.getpid())
+        fcntl.fcntl(parent.sentinel, fcntl.F_SETSIG, signal.SIGKILL)
+        fcntl.fcntl(parent.sentinel, fcntl.F_SETFL, os.O_ASYNC)
 
 
 def _run(handlers: Handlers, job: Job, runner: asyncio.Runner) -> tuple[object, ...]:

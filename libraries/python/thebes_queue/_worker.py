@@ -195,7 +195,11 @@ class Worker:
     async def _free(self, slot: ProcessSlot | None) -> None:
         """Starts the slot's process first, so that no job waits for it."""
         if slot and not self._stop_count:
-            await slot.prepare()
+            try:
+                await slot.prepare()
+            except RuntimeError:
+                if not self._stop_count:  # the signal that stops the worker may have ended the process
+                    raise
         self._free_slots.append(slot)
 
     # ---- one job ----

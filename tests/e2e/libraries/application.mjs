@@ -38,11 +38,10 @@ export default async function handle(job) {
 		job_name: job.name ?? null, is_last_attempt: job.isLastAttempt, added_at: job.addedAt / 1000,
 	});
 	for (const value of task.progress ?? []) job.progress(value);
-	if (task.hangs || task.crashes) {
-		report("spawned", { pid: spawn("sleep", ["600"]).pid });
-		if (task.crashes) process.kill(process.pid, "SIGKILL");
-		Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0); // blocks the event loop
-	}
+	for (let value = 0; value <= task.counts_to; value++) job.progress(value);
+	if (task.hangs || task.crashes || task.spawns) report("spawned", { pid: spawn("sleep", ["600"]).pid });
+	if (task.crashes) process.kill(process.pid, "SIGKILL");
+	if (task.hangs) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0); // blocks the event loop
 	if (snooze !== undefined && !snoozed.has(name)) {
 		snoozed.add(name);
 		throw new Snooze(milliseconds(snooze));

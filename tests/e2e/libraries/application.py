@@ -4,6 +4,7 @@
 usage: application.py work OPTIONS     runs jobs, whose JSON says what the handler does
        application.py call OPTIONS     calls the methods of a Queue that the lines of the input name"""
 import asyncio
+import ctypes
 import dataclasses
 import json
 import os
@@ -31,10 +32,15 @@ def begin(job):
            job_name=job.name, is_last_attempt=job.is_last_attempt, added_at=job.added_at.timestamp())
     for value in task.get("progress", []):
         job.progress(value)
-    if task.get("hangs") or task.get("crashes"):
+    for value in range(task.get("counts_to", -1) + 1):
+        job.progress(value)
+    if task.get("hangs") or task.get("crashes") or task.get("spawns"):
         report("spawned", pid=subprocess.Popen(["sleep", "600"], close_fds=False).pid)
-        if task.get("crashes"):
-            os.kill(os.getpid(), signal.SIGKILL)
+    if task.get("crashes"):
+        os.kill(os.getpid(), signal.SIGKILL)
+    if task.get("hangs"):
+        if task.get("holds_gil"):
+            ctypes.PyDLL(None).sleep(600)
         threading.Event().wait()
     if "snooze" in task and task["name"] not in snoozed:
         snoozed.add(task["name"])

@@ -2,6 +2,7 @@
 """Handlers in child processes: their outcomes, and that none outlives its job or its worker."""
 import os
 import signal
+import textwrap
 
 import pytest
 
@@ -64,10 +65,47 @@ def test_a_cancellation_or_the_death_of_the_worker_ends_the_process(site):
     assert producer.call("cancel", job) == "already_delivered"
     awaits_end_of_handler(worker)
 
-    producer.call("add", {"name": "orphan", "hangs": True})
+    producer.call("add", {"name": "orphan", "hangs": True, "holds_gil": True})
     worker.awaits("spawned", 2)
     worker.process.kill()
     awaits_end_of_handler(worker, 2)
+
+
+def test_the_death_of_an_idle_worker_ends_the_programs_that_its_handler_has_left(site):
+    site.add_queue()
+    producer, worker = site.client(), site.worker(processes=True)
+    assert producer.call("result", producer.call("add", {"name": "browser", "spawns": True, "returns": 1}, id="a")) == 1
+    worker.process.kill()
+    awaits_end_of_handler(worker)
+
+
+def test_a_blocking_handler_shows_the_last_of_many_progress_values(site):
+    site.add_queue()
+    producer, _ = site.client(), site.worker(processes=True)
+    job = producer.call("add", {"name": "rows", "counts_to": 10_000, "hangs": True}, id="rows")
+    until(lambda: producer.call("get", job)["progress"] == 10_000, "the last value")
+
+
+def test_a_signal_that_also_ends_a_starting_process_is_an_ordinary_shutdown(site, installed, tmp_path):
+    site.add_queue()
+    (tmp_path / "starting.py").write_text(textwrap.dedent("""
+        import os, signal, sys
+        if "--multiprocessing-fork" in sys.orig_argv:
+            for pid in os.getppid(), os.getpid():
+                os.kill(pid, signal.SIGTERM)
+        def handle(job): pass
+    """))
+    (tmp_path / "starting.mjs").write_text('process.kill(process.ppid, "SIGTERM"); process.exit(1);')
+    run(installed, site.language, site.server.url("worker", "secret"), {"python": f"""
+        import asyncio, sys
+        from thebes_queue import Worker
+        sys.path.append("{tmp_path}")
+        from starting import handle
+        asyncio.run(Worker("jobs", handle, processes=True).run())
+    """, "javascript": f"""
+        import {{ Worker }} from "thebes-queue";
+        await new Worker("jobs", "{tmp_path}/starting.mjs").run();
+    """}[site.language])
 
 
 def test_a_signal_to_all_processes_drains_and_then_releases(site):

@@ -11,6 +11,7 @@ import { CHECK_PRIORITIES, JobHandle, Queue, selectorOf, STORE } from "./queue.m
  */
 
 const DELAY_HEADERS = ["Thebes-Delay", "Thebes-Deliver-At"];
+const ID_BYTES_MAX = 256;
 
 /** @param {Job} job */
 const stateOf = (job) => (DELAY_HEADERS.some((name) => name in job.headers) ? "delayed" : "waiting");
@@ -22,6 +23,8 @@ const stateOf = (job) => (DELAY_HEADERS.some((name) => name in job.headers) ? "d
 export class FakeQueue extends Queue {
 	/** @type {Job<Data>[]} */
 	jobs = [];
+	/** @type {Job<Data>[]} */
+	#cancelled = [];
 	#name;
 	#lastSequence = 0;
 
@@ -45,21 +48,27 @@ export class FakeQueue extends Queue {
 
 	/** @param {AddedJob | JobId} job @returns {Promise<JobStatus | undefined>} */
 	async get(job) {
-		const found = this.#find(job);
+		const cancelled = this.#find(job, this.#cancelled);
+		const found = cancelled ?? this.#find(job);
 		if (!found) return undefined;
 		const { id, ref, name } = found;
-		return { id, ref, name, state: stateOf(found), attempts: 0, isResultDropped: false };
+		return { id, ref, name, state: cancelled ? "cancelled" : stateOf(found), attempts: 0, isResultDropped: false };
 	}
 
 	/** @type {Queue["result"]} */
 	async result(job) {
-		throw new QueueError(this.#name, this.#find(job) ? "timeout" : "unknown", "a fake queue runs no job");
+		const [status, id] = [await this.get(job), selectorOf(job).job_id];
+		if (status?.state === "cancelled") throw new QueueError(this.#name, "cancelled", "the job was cancelled");
+		if (!status && id && (await this.get(id))) {
+			throw new QueueError(this.#name, "replaced", "a newer job has its id");
+		}
+		throw new QueueError(this.#name, status ? "timeout" : "unknown", "a fake queue runs no job");
 	}
 
 	/** @param {AddedJob | JobId} job @returns {Promise<CancelOutcome>} */
 	async cancel(job) {
 		const found = this.#find(job);
-		if (found) this.jobs.splice(this.jobs.indexOf(found), 1);
+		if (found) this.#cancelled.push(...this.jobs.splice(this.jobs.indexOf(found), 1));
 		return found ? "cancelled" : "unknown";
 	}
 
@@ -78,20 +87,25 @@ export class FakeQueue extends Queue {
 
 	/** @param {Job<Data>} job */
 	#record(job) {
+		if (job.id && (/^@|[^ -~\u{80}-\u{10ffff}]/u.test(job.id) || Buffer.byteLength(job.id) > ID_BYTES_MAX)) {
+			const rule = `an id has up to ${ID_BYTES_MAX} bytes, no control character, and no @ at its start`;
+			return new QueueError(this.#name, "refused", rule);
+		}
 		const [earlier, ifExists] = [job.id && this.#find(job.id), job.headers["Thebes-If-Exists"]];
 		if (earlier) {
 			if (ifExists === "keep") return new JobHandle(this, earlier.id, earlier.ref, true);
 			if (ifExists !== "replace") return new QueueError(this.#name, "taken", `the id ${job.id} is in use`);
 			this.jobs.splice(this.jobs.indexOf(earlier), 1);
 		}
+		if (job.id) this.#cancelled = this.#cancelled.filter(({ id }) => id !== job.id);
 		this.jobs.push(job);
 		return new JobHandle(this, job.id, job.ref, false);
 	}
 
 	/** @param {AddedJob | JobId} job */
-	#find(job) {
+	#find(job, among = this.jobs) {
 		const selector = selectorOf(job);
 		const ref = selector.seq ?? selector.job;
-		return this.jobs.find((one) => (ref ? one.ref === ref : one.id === selector.job_id));
+		return among.find((one) => (ref ? one.ref === ref : one.id === selector.job_id));
 	}
 }

@@ -270,11 +270,12 @@ export class Queue {
 }
 
 /**
- * Recognises BullMQ's add("welcome", { id: 7 }), whose data would pass for our options.
+ * Recognises BullMQ's add("welcome", { id: 7 }), whose data would pass for our options. A word with a digit is taken
+ * for data, or the check would refuse every UUID that begins with a letter.
  * @param {unknown} data @param {AddOptions} options
  */
 function isNameWithData(data, options) {
-	if (typeof data !== "string" || !/^[A-Za-z][\w.:-]*$/.test(data)) return false;
+	if (typeof data !== "string" || !/^[A-Za-z][A-Za-z_.:-]*$/.test(data)) return false;
 	const fields = Object.entries(options);
 	const couldBeData = ["id", "key", "name"];
 	return fields.length > 0 && fields.every(([name, value]) => couldBeData.includes(name) && value !== data);

@@ -2,6 +2,7 @@
 """Queues for tests of producers. They need no server, and run no job."""
 
 import itertools
+import re
 from collections.abc import Iterable
 from typing import Any, Literal, override
 
@@ -12,6 +13,7 @@ from ._queue import AddedJob, CancelOutcome, JobHandle, JobStatus, Queue, select
 from ._sync import SyncQueue
 
 DELAY_HEADERS = ("Thebes-Delay", "Thebes-Deliver-At")
+ID_BYTES_MAX = 256
 
 
 class FakeQueue(Queue):
@@ -20,22 +22,30 @@ class FakeQueue(Queue):
     def __init__(self, name: str = "fake", **options: Any) -> None:
         super().__init__(name, **options)
         self.jobs: list[Job] = []
+        self._cancelled: list[Job] = []
         self._name, self._sequences = name, itertools.count(1)
 
     @override
     async def get(self, job: JobHandle | JobId) -> JobStatus | None:
-        if not (found := self._find(job)):
+        if not (found := self._find(job) or _find_among(self._cancelled, job)):
             return None
-        return JobStatus(found.id, found.ref, _state_of(found), 0, None, None, False, found.name)
+        return JobStatus(found.id, found.ref, "cancelled" if found in self._cancelled else _state_of(found), 0, None,
+                         None, False, found.name)
 
     @override
     async def result(self, job: JobHandle | JobId, timeout: Duration | None = None) -> Any:
-        raise QueueError(self._name, "timeout" if self._find(job) else "unknown", "a fake queue runs no job")
+        status, id = await self.get(job), selector_of(job).get("job_id")
+        if status and status.state == "cancelled":
+            raise QueueError(self._name, "cancelled", "the job was cancelled")
+        if not status and id and await self.get(id):
+            raise QueueError(self._name, "replaced", "a newer job has its id")
+        raise QueueError(self._name, "timeout" if status else "unknown", "a fake queue runs no job")
 
     @override
     async def cancel(self, job: JobHandle | JobId) -> CancelOutcome:
         if found := self._find(job):
             self.jobs.remove(found)
+            self._cancelled.append(found)
         return "cancelled" if found else "unknown"
 
     @override
@@ -58,19 +68,22 @@ class FakeQueue(Queue):
         return [self._record(Job(payload, headers, f"1:{next(self._sequences)}")) for payload, headers in encoded]
 
     def _record(self, job: Job) -> AddedJob | QueueError:
+        if job.id and (re.search(r"^@|[\x00-\x1f\x7f]", job.id) or len(job.id.encode()) > ID_BYTES_MAX):
+            rule = f"an id has up to {ID_BYTES_MAX} bytes, no control character, and no @ at its start"
+            return QueueError(self._name, "refused", rule)
         if job.id and (earlier := self._find(job.id)):
             if (if_exists := job.headers.get("Thebes-If-Exists")) == "keep":
                 return AddedJob(earlier.id, earlier.ref, True, self)
             if if_exists != "replace":
                 return QueueError(self._name, "taken", f"an unfinished job has the id {job.id}")
             self.jobs.remove(earlier)
+        if job.id:
+            self._cancelled = [one for one in self._cancelled if one.id != job.id]
         self.jobs.append(job)
         return AddedJob(job.id, job.ref, False, self)
 
     def _find(self, job: JobHandle | JobId) -> Job | None:
-        selector = selector_of(job)
-        ref = selector.get("seq") or selector.get("job")
-        return next((one for one in self.jobs if (one.ref == ref if ref else one.id == selector["job_id"])), None)
+        return _find_among(self.jobs, job)
 
 
 class FakeSyncQueue(SyncQueue):
@@ -85,6 +98,12 @@ class FakeSyncQueue(SyncQueue):
     @property
     def jobs(self) -> list[Job]:
         return self._queue.jobs
+
+
+def _find_among(jobs: list[Job], job: JobHandle | JobId) -> Job | None:
+    selector = selector_of(job)
+    ref = selector.get("seq") or selector.get("job")
+    return next((one for one in jobs if (one.ref == ref if ref else one.id == selector["job_id"])), None)
 
 
 def _state_of(job: Job) -> Literal["delayed", "waiting"]:

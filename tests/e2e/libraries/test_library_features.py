@@ -134,7 +134,13 @@ def test_python_tests_need_no_server(installed):
     run(installed, "python", "nats://127.0.0.1:1", """
         import asyncio
         from datetime import datetime
-        from thebes_queue import FakeQueue, FakeSyncQueue, Job
+        from thebes_queue import FakeQueue, FakeSyncQueue, Job, QueueError
+
+        def code_of(call):
+            try:
+                call()
+            except QueueError as error:
+                return error.code
 
         job = Job.fake({"to": "ada"}, name="mail", id=7, attempt=3, is_last_attempt=True)
         job.progress({"sent": 1})
@@ -148,7 +154,10 @@ def test_python_tests_need_no_server(installed):
             assert taken.code == "taken" and queue.cancel(first) == "unknown"
             assert queue.retry(queue.add("e", delay=60)) and not queue.retry(second)
             assert [job.text() for job in queue.jobs] == ["c", "e"] and queue.counts()["waiting"] == 2
-            assert queue.cancel(second) == "cancelled" and queue.get(1) is None
+            assert queue.cancel(second) == "cancelled" and queue.get(1).state == "cancelled"
+            assert code_of(second.result) == "cancelled" and queue.cancel(second) == "unknown"
+            assert queue.add("f", id=1) and queue.get(second) is None and code_of(second.result) == "replaced"
+            assert {code_of(lambda: queue.add("g", id=id)) for id in ("@ada", "é" * 129, "a\\tb")} == {"refused"}
 
         queue = FakeQueue("mails")
         for options in {"at": datetime.now()}, {"countdown": 5}, {"name": ""}:
@@ -172,6 +181,10 @@ def test_javascript_tests_need_no_server(installed):
         assert.deepEqual([job.reportedProgress, job.isLastAttempt, job.signal.aborted], [{ sent: 1 }, true, false]);
         assert(Job.fake(1, { signal: AbortSignal.abort() }).signal.aborted);
 
+        for (const id of ["c0ffee00-7f3a-4c1e-9d55-0123456789ab", "order-7"]) { // data, although it is one word
+            await new FakeQueue().add(id, { name: "ship" });
+        }
+
         const queue = new FakeQueue();
         const first = await queue.add("a", { id: 1, delay: 60 });
         assert.equal((await queue.add("b", { id: 1, ifExists: "keep" })).ref, first.ref);
@@ -181,5 +194,12 @@ def test_javascript_tests_need_no_server(installed):
         assert((await queue.retry(await queue.add("e", { delay: 60 }))) && !(await queue.retry(second)));
         await assert.rejects(queue.add({}, { at: "tomorrow" }), TypeError);
         assert.deepEqual([queue.jobs.map((one) => one.text()), (await queue.counts()).waiting], [["c", "e"], 2]);
-        assert.deepEqual([await queue.cancel(second), await queue.get(1)], ["cancelled", undefined]);
+        assert.deepEqual([await queue.cancel(second), (await queue.get(1)).state], ["cancelled", "cancelled"]);
+        await assert.rejects(second.result(), { code: "cancelled" });
+        await queue.add({}, { id: 1 });
+        assert.equal(await queue.get(second), undefined);
+        await assert.rejects(second.result(), { code: "replaced" });
+        for (const id of ["@ada", "é".repeat(129), "a\\tb"]) {
+            await assert.rejects(queue.add({}, { id }), { code: "refused" });
+        }
     """)

@@ -106,7 +106,7 @@ def shop(request, installed, make_server, tmp_path):
         commands = [["app.mts"], ["app.mts", "work"]]
 
     with Outside() as outside, open(tmp_path / "shop.log", "w") as log:
-        shop = Shop(make_server(config=SMALL, jetstream=True), folder, outside, port)
+        shop = Shop(make_server(config=SMALL.replace("64KB", "128KB"), jetstream=True), folder, outside, port)
         shop.sql(samples("sql")[0])
         for line in samples("sh")[0].replace("@every 5s", "@every 1s").splitlines():
             good(shop.admin(*shlex.split(line)[1:]))
@@ -133,6 +133,7 @@ def an_upload_shows_its_progress(shop):
         until(lambda: shop.ask("GET", path)[1].get("progress") == {"done": 1, "total": 3}, "progress")
     until(lambda: shop.ask("GET", path)[1]["state"] == "completed", "the end of the upload")
     assert (code, shop.ask("GET", path)[1]["result"], shop.ask("GET", "/uploads/other")[0]) == (202, 3, 404)
+    assert shop.ask("POST", "/uploads", " " * 110_000)[0] == 202  # above the default limit of Express
 
 
 def a_reminder_is_rescheduled_until_it_is_being_sent(shop):

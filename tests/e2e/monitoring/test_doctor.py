@@ -254,6 +254,9 @@ async def test_a_cluster_is_checked_from_any_node(make_server, connect, tmp_path
 
     assert finding(three[0], "node_down")["node"] == "n2" and doctor(three[1])["missing"] == ["n2"]
     until(lambda: [f["stream"] for f in findings(three[0]) if f["check"] == "stream_unavailable"] == [lonely], "streams without a leader", pause=0.1)
+    at_risk = finding(three[0], "replica_down")
+    assert (at_risk["station"], at_risk["severity"], at_risk["details"]) == ("orders", "warning", {"replicas": 3, "replicas_up": 2})
+    assert "because n2 is down: it stops if 1 more fails" in at_risk["summary"]
     for noun in ("station", "group"):
         code, _, warnings = cli(three[0], noun, "ls")
         assert code == 0 and f"stream {lonely} has no leader" in warnings

@@ -265,6 +265,46 @@ static void check_replicas(struct checkup *k, const struct walk_item *item)
 	checkup_add(k, &f);
 }
 
+/* Appends the nodes of the followers that are up, or of those that are down, each after ", " unless `b` is empty. */
+static unsigned followers_print(struct buf *b, const struct station_status *s, bool is_up)
+{
+	unsigned count = 0;
+	for (const struct station_follower *each = s->followers; each < s->followers + s->follower_count; each++) {
+		if (each->is_up != is_up) continue;
+		buf_printf(b, "%s%s", b->n ? ", " : "", each->name);
+		count++;
+	}
+	return count;
+}
+
+/* Without a majority the leader is about to step down, and stream_unavailable follows. */
+static void check_followers(struct checkup *k, const struct walk_item *item)
+{
+	const unsigned replicas = (unsigned)item->stream->config->num_replicas, majority = replicas / 2 + 1;
+	struct buf up = { 0 }, down = { 0 };
+	struct finding f;
+	if (item->stream->follower_count == 0) return;
+
+	buf_append_str(&up, k->walk.monitor->server_name);
+	const unsigned up_count = 1 + followers_print(&up, item->stream, true);
+	const unsigned down_count = followers_print(&down, item->stream, false);
+	const bool is_at_risk = down_count > 0 && up_count >= majority && up_count < replicas;
+	if (is_at_risk && finding_init(&f, k, CHECK_replica_down, item)) {
+		f.is_about_station = true;
+		finding_print_place(&f.summary, &f);
+		buf_printf(&f.summary, " depends on %u nodes (%s), because %s %s down", up_count, buf_str(&up),
+			buf_str(&down), down_count == 1 ? "is" : "are");
+		buf_printf(&f.summary, ": it stops if %u more fail%s", up_count - majority + 1,
+			up_count == majority ? "s" : "");
+		buf_printf(&f.remedy, "start %s, and stop no other node until then", buf_str(&down));
+		json_put_u64(&f.details, "replicas", replicas);
+		json_put_u64(&f.details, "replicas_up", up_count);
+		checkup_add(k, &f);
+	}
+	buf_deinit(&up);
+	buf_deinit(&down);
+}
+
 /* ---- tiers ---- */
 
 #define TIER_STALL_TIMEOUT_NS SECONDS(10)
@@ -560,6 +600,7 @@ void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 	if (!item->stream->is_leader) return;
 	check_partitions(k, item);
 	check_replicas(k, item);
+	check_followers(k, item);
 	check_sources(k, item);
 	check_recurring(k, item);
 	check_unclaimed(k, item);

@@ -73,6 +73,7 @@ static bool recorder_takes_finding(void *arg, const char *check, const struct wa
 	if (strcmp(check, "single_replica") == 0 || strcmp(check, "no_password") == 0 ||
 		strcmp(check, "tier_objects_kept") == 0)
 		return false;
+	if (strcmp(check, "replica_down") == 0) return false; /* node_down is the one event for all its streams */
 	if (!item || strcmp(check, "stream_went_back") == 0) return true; /* a stream may have several of these */
 	const struct slice account = station_account(item->station)->name;
 	json_t *key = event_key_new(check, account, station_stream_name(item->station),

@@ -2,7 +2,7 @@
 /* `thebes flow test`: gets stored messages with the rights of the user, and shows what a flow would do with them. It writes
  * nothing, and calls no sink.
  *
- *   for each partition: STREAM.INFO ─> STREAM.MSG.GET … ─> aggregate ─> route ─> step ─> the answer */
+ *   for each partition: STREAM.INFO ─> STREAM.MSG.GET … ─> aggregate ─> route ─> step ─> schemas ─> the answer */
 #include "flow_internal.h"
 
 #include "thebes/base/text.h"
@@ -12,6 +12,7 @@
 #include "thebes/station_messages.h"
 #include "thebes/wire.h"
 #include "trial_fold.h"
+#include "trial_schemas.h"
 
 #define TRIAL_CALL_NS SECONDS(2)
 #define TRIAL_NS SECONDS(20)
@@ -32,8 +33,10 @@ struct flow_trial {
 	struct flow_batch batch;   /* the messages, or the results of `fold` */
 	struct flow_batch *inputs; /* borrowed: `batch`, or that of `fold` */
 	struct flow_port_owner step;
-	struct flow_port_owner sink; /* is never opened: it has the rules for computed resources */
-	json_t *log;                 /* owned */
+	struct flow_port_owner sink;   /* is never opened: it has the rules for computed resources */
+	json_t *log;                   /* owned */
+	struct trial_schemas *schemas; /* owned; NULL: no output has a schema to match */
+	json_t *answer;                /* owned, until the query takes it */
 	struct local_call call;
 	struct io_timer timer, deadline;
 };
@@ -76,6 +79,13 @@ static void item_check_keys(struct flow_trial *t, struct flow_item *item, const 
 			flow_item_fail(&t->batch, item, "%s would refuse it: %s", c->name, e.text);
 }
 
+static void item_note_schema(struct flow_trial *t, const struct flow_item *item, const struct station *target)
+{
+	const size_t row = (size_t)(item - t->batch.items);
+	for (uint32_t k = 0; !item->failure.n && k < item->output_count; k++)
+		trial_schemas_add(&t->schemas, target, row, t->batch.outputs[item->first_output + k].payload);
+}
+
 /* Shows the computed parts, without the other options. */
 static void item_print_resource(struct buf *b, const struct flow_place *to, const struct flow_item *item)
 {
@@ -110,7 +120,9 @@ static void item_print_target(struct buf *b, struct flow_trial *t, struct flow_i
 	else if (!s || !flow_subject_print(&subject, s))
 		buf_printf(&subject, "%s.final", buf_str(&text));
 	buf_clear(&text);
-	if (subject_is_valid(buf_slice(&subject)) && !flow_may_publish(&t->query->client, buf_slice(&subject), &text))
+	const bool is_denied = subject_is_valid(buf_slice(&subject)) &&
+			       !flow_may_publish(&t->query->client, buf_slice(&subject), &text);
+	if (is_denied)
 		json_put_text(b, "waits", buf_slice(&text));
 	else if (!s && layout.partitions)
 		json_put_format(b, "waits", "partition %u of %.*s is missing", index + 1, SLICE_FMT(item->target));
@@ -121,6 +133,7 @@ static void item_print_target(struct buf *b, struct flow_trial *t, struct flow_i
 	else if (!layout.is_plain)
 		json_put_u64(b, "partition", index + 1);
 	if (s) item_check_keys(t, item, s);
+	if (s && !is_denied) item_note_schema(t, item, s);
 	buf_deinit(&text);
 	buf_deinit(&subject);
 }
@@ -174,11 +187,25 @@ static void item_print(struct buf *b, struct flow_trial *t, size_t index)
 	json_end_object(b);
 }
 
+static void trial_on_validated(void *arg, bool is_complete)
+{
+	struct flow_trial *t = arg;
+	if (!is_complete) {
+		trial_fail(
+			t, JS_FLOW_UNAVAILABLE, "the schema of a target cannot check all outputs: test fewer messages");
+		return;
+	}
+	t->query->result = t->answer;
+	t->answer = NULL;
+	t->query->done(t->query);
+}
+
 static void trial_answer(struct flow_trial *t)
 {
+	const char *rows = t->fold.table ? "results" : "messages";
 	struct buf b = { 0 };
 	json_begin(&b);
-	json_begin_array(&b, t->fold.table ? "results" : "messages");
+	json_begin_array(&b, rows);
 	for (size_t i = 0; i < t->batch.count; i++) item_print(&b, t, i);
 	json_end_array(&b);
 	if (t->fold.table) {
@@ -187,11 +214,16 @@ static void trial_answer(struct flow_trial *t)
 		json_end_array(&b);
 	}
 	json_end_object(&b);
-	t->query->result = js_json_load_reply(buf_slice(&b));
-	ASSERT(t->query->result);
-	json_field_set(t->query->result, "log", json_incref(t->log));
+	t->answer = js_json_load_reply(buf_slice(&b));
+	ASSERT(t->answer);
+	json_field_set(t->answer, "log", json_incref(t->log));
 	buf_deinit(&b);
-	t->query->done(t->query);
+
+	if (t->schemas)
+		trial_schemas_run(
+			t->schemas, t->flows->stations, json_object_get(t->answer, rows), trial_on_validated, t);
+	else
+		trial_on_validated(t, true);
 }
 
 /* ---- the step ---- */
@@ -318,8 +350,8 @@ static void trial_continue(struct io_timer *timer)
 		t->query->done(t->query);
 		return;
 	}
-	if (trial_read(t)) return;
-	t->count_max = t->inputs->count; /* edits add to the memory, and must not start another read */
+	if (t->answer || trial_read(t)) return; /* a late lookup must not run the step again */
+	t->count_max = t->inputs->count;        /* edits add to the memory, and must not start another read */
 	if (t->fold.table && !trial_aggregate(t)) return;
 	if (!flow_batch_route(&t->batch, &t->definition))
 		trial_route_later(t, &t->batch);
@@ -405,6 +437,8 @@ void flow_trial_free(struct flow_trial *t)
 	flow_definition_deinit(&t->definition);
 	buf_deinit(&t->name);
 	buf_deinit(&t->sources);
+	trial_schemas_free(t->schemas);
+	json_decref(t->answer);
 	json_decref(t->log);
 	mem_free(t);
 }

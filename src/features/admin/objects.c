@@ -19,6 +19,7 @@
 #include "thebes/cipher_text.h"
 #include "thebes/conf.h"
 #include "thebes/connector.h"
+#include "thebes/create_only.h"
 #include "thebes/flow.h"
 #include "thebes/objects.h"
 #include "thebes/api_handlers.h"
@@ -254,8 +255,11 @@ static void object_call_answer(struct api_request *r)
 
 static void object_call_done(struct object_req *q)
 {
-	struct api_request *r = CONTAINER_OF(q, struct object_call, req)->request;
+	const struct object_call *c = CONTAINER_OF(q, struct object_call, req);
+	struct api_request *r = c->request;
 	r->error = q->error;
+	if (r->error.id == JS_OBJECT_REVISION && c->is_put && c->expected_revision == 0)
+		(void)js_error_set_exists(&r->error, r->stream, slice_of_str(r->consumer));
 	if (q->result == OK) {
 		diag_line(r->api->diag, DIAG_INFO, "The %s \"%s\" of account %.*s is %s", r->stream, r->consumer,
 			SLICE_FMT(r->account->name), q->revision ? "stored" : "removed");

@@ -10,6 +10,7 @@
 #include "thebes/api_cluster.h"
 #include "thebes/api_handlers.h"
 #include "thebes/base/varint.h"
+#include "thebes/create_only.h"
 #include "thebes/schema_read.h"
 
 enum { MESSAGE_NAME_BYTES_MAX = 1024 };
@@ -310,13 +311,17 @@ static bool addition_parse(struct schema_addition *add, const struct catalogue_s
 {
 	struct api_request *r = add->request;
 	struct slice type = SLICE_NULL, text = SLICE_NULL, message = SLICE_NULL;
+	bool is_create_only = false;
 	const struct js_param params[] = { { "schema_type", JS_TEXT, &type }, { "content", JS_TEXT, &text },
 		{ "message", JS_TEXT, &message }, { "activate", JS_BOOL, &add->activate },
-		{ "skip_compatibility", JS_BOOL, &add->skip_compatibility }, { "dry_run", JS_BOOL, &add->is_dry_run } };
+		{ "skip_compatibility", JS_BOOL, &add->skip_compatibility }, { "dry_run", JS_BOOL, &add->is_dry_run },
+		{ CREATE_ONLY_KEY, JS_BOOL, &is_create_only } };
 	json_t *root;
 	if (!api_body(r, params, COUNT_OF(params), &root)) return false;
-	bool is_good =
-		addition_set_type(add, schema, type, &r->error) && addition_set_source(add, text, message, &r->error);
+	const bool is_taken = schema && is_create_only;
+	if (is_taken) (void)js_error_set_exists(&r->error, "schema", slice_of_str(add->name));
+	bool is_good = !is_taken && addition_set_type(add, schema, type, &r->error) &&
+		       addition_set_source(add, text, message, &r->error);
 	json_decref(root);
 	if (!is_good) api_fail(r);
 	return is_good;

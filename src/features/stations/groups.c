@@ -3,6 +3,7 @@
 #include "station_operation.h"
 
 #include "thebes/auth_creator.h"
+#include "thebes/create_only.h"
 #include "thebes/station_queue.h"
 
 #include "thebes/js_settings.h"
@@ -97,6 +98,8 @@ void consumer_write(struct station_operation *op, unsigned item, const char *str
 		json_field_set(body, JS_ADD_GROUP, json_true());
 	json_t *first = expected ? NULL : first_consumer_find(op, name);
 	if (first) json_field_set(body, CREATOR_OF_COPY_KEY, json_string(json_get_text(first, CREATOR_KEY)));
+	if (item == 0 && op->kind == REQUEST_GROUP_CREATE && operation_is_create_only(op))
+		json_field_set(body, JS_CREATE_ONLY, json_true());
 	if (op->kind == REQUEST_GROUP_UPDATE) body = part_confirm(op, item, body);
 	operation_call(op, item, body, done, "CONSUMER.DURABLE.CREATE.%s.%s", stream, name);
 }
@@ -150,6 +153,10 @@ static void group_plan(struct station_operation *op)
 		if (!existing) existing = json_object_get(op->parts[i].group, "config");
 		is_new = is_new || !op->parts[i].group;
 	}
+	if (existing && operation_is_create_only(op)) {
+		operation_refuse_existing(op, "group");
+		return;
+	}
 	json_field_set(op->result, "created", json_boolean(is_new));
 	if (existing) group_compare(op, existing, !is_new);
 	if (!is_new) return;
@@ -167,7 +174,9 @@ static void group_plan(struct station_operation *op)
 
 static void group_created(struct station_operation *op, unsigned part, json_t *answer)
 {
-	if (reply_is_error(answer, JS_CONSUMER_EXISTS) || reply_is_error(answer, JS_CONSUMER_NAME_EXISTS))
+	if (operation_is_create_only(op) && reply_is_error(answer, JS_OBJECT_REVISION))
+		operation_refuse_existing(op, "group");
+	else if (reply_is_error(answer, JS_CONSUMER_EXISTS) || reply_is_error(answer, JS_CONSUMER_NAME_EXISTS))
 		group_call(op, part, NULL, group_written, "CONSUMER.INFO"); /* another client was first */
 	else
 		group_written(op, part, answer);
@@ -180,7 +189,7 @@ static void part_create(struct station_operation *op, unsigned part)
 
 static void first_part_create(struct station_operation *op)
 {
-	if (operation_is_of_worker(op)) part_create(op, 0);
+	if (operation_is_of_worker(op) || operation_is_create_only(op)) part_create(op, 0);
 }
 
 static void parts_create(struct station_operation *op) { operation_each(op, 0, op->part_count, part_create); }

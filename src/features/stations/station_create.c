@@ -4,6 +4,7 @@
 #include "station_operation.h"
 
 #include "thebes/auth_creator.h"
+#include "thebes/create_only.h"
 #include "thebes/js_settings.h"
 #include "thebes/station_by_name.h"
 #include "thebes/station_settings.h"
@@ -92,6 +93,11 @@ static void extent_end(struct station_operation *op)
 
 /* ---- a new station ---- */
 
+static void existing_refuse(struct station_operation *op)
+{
+	if (operation_is_create_only(op) && partitions_before(op) > 0) operation_refuse_existing(op, "station");
+}
+
 /* Only one stream may have a subject, so the partition `with_subjects` gets those of the request. */
 static json_t *partition_config(const struct station_operation *op, unsigned part, unsigned with_subjects)
 {
@@ -149,7 +155,9 @@ static void partition_compared(struct station_operation *op, unsigned part, json
 /* An existing station without dead letters has the same settings, unless the request names them. */
 static void partition_created(struct station_operation *op, unsigned part, json_t *answer)
 {
-	if (reply_is_error(answer, JS_STREAM_NAME_EXISTS))
+	if (operation_is_create_only(op) && reply_is_error(answer, JS_OBJECT_REVISION))
+		operation_refuse_existing(op, "station");
+	else if (reply_is_error(answer, JS_STREAM_NAME_EXISTS))
 		operation_call(op, part, partition_config(op, part, 0), partition_compared, "STREAM.CREATE.%s",
 			op->parts[part].stream);
 	else
@@ -165,6 +173,7 @@ static void partition_create(struct station_operation *op, unsigned part)
 		config_set_metadata(config, DEAD_LETTERS_KEY ".expired", "off");
 	}
 	if (part == 0 && partitions_before(op) == 0) config_set_ready_partitions(config, partitions_wanted(op));
+	if (part == 0 && operation_is_create_only(op)) json_field_set(config, JS_CREATE_ONLY, json_true());
 	operation_call(op, part, config, partition_created, "STREAM.CREATE.%s", op->parts[part].stream);
 }
 
@@ -180,10 +189,18 @@ static void partitions_create(struct station_operation *op)
 	const bool resumes_growth = (ready_count_is_stale(op) || repeats_growth) && op->parts[0].info;
 	if (resumes_growth)
 		json_field_set(op->result, "last_partition", json_incref(op->parts[partitions_before(op) - 1].info));
-	if (!station_grows(op) && !resumes_growth)
+	if (operation_is_create_only(op))
+		partition_create(op, 0);
+	else if (!station_grows(op) && !resumes_growth)
 		operation_each(op, 0, partitions_wanted(op), partition_create);
 	else if (json_get_flag(op->request, "compare"))
 		operation_each(op, 0, partitions_before(op), partition_create);
+}
+
+/* Of several create-only requests, only the one that has created partition 1 gets here. */
+static void later_partitions_create(struct station_operation *op)
+{
+	if (operation_is_create_only(op)) operation_each(op, 1, partitions_wanted(op), partition_create);
 }
 
 /* ---- the groups of a new partition ---- */
@@ -473,7 +490,7 @@ static void growth_check(struct station_operation *op)
 }
 
 operation_step *const station_create_steps[] = { origins_find, origins_set_partitions, origins_take_limits,
-	extent_begin, extent_end, count_check, partitions_create, groups_list, JOB_ID_STEPS, partitions_add,
-	READY_COUNT_STEPS, copies_find, copies_extend, NULL };
+	extent_begin, extent_end, existing_refuse, count_check, partitions_create, later_partitions_create, groups_list,
+	JOB_ID_STEPS, partitions_add, READY_COUNT_STEPS, copies_find, copies_extend, NULL };
 operation_step *const station_grow_steps[] = { extent_begin, extent_end, growth_check, count_check, groups_list,
 	JOB_ID_STEPS, partitions_complete, partitions_add, READY_COUNT_STEPS, copies_find, copies_extend, NULL };

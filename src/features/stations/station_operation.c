@@ -2,6 +2,8 @@
 /* Checks a request, runs its steps, and keeps its calls. */
 #include "station_operation.h"
 
+#include "thebes/create_only.h"
+
 #define CONFLICT_PAUSE_NS MILLIS(50)
 
 struct queued_call {
@@ -26,13 +28,19 @@ const char *station_request_subject(enum station_request request) { return reque
 
 /* ---- errors ---- */
 
+static json_t *error_answer_new(const struct js_error *e)
+{
+	json_t *description = json_string(e->text); /* NULL if it was cut inside a character */
+	return json_pack("{s:{s:i,s:i,s:o}}", "error", "code", (int)js_error_http(e->id), "err_code",
+		(int)js_error_code(e->id), "description",
+		description ? description : json_string("the request failed"));
+}
+
 json_t *station_error_new(enum js_error_id id, const char *text)
 {
 	struct js_error e;
 	(void)(text ? js_error_set(&e, id, "%s", text) : js_error_set(&e, id, NULL));
-	json_t *description = json_string(e.text); /* NULL if it was cut inside a character */
-	return json_pack("{s:{s:i,s:i,s:o}}", "error", "code", (int)js_error_http(id), "err_code",
-		(int)js_error_code(id), "description", description ? description : json_string("the request failed"));
+	return error_answer_new(&e);
 }
 
 static bool operation_has_failed(const struct station_operation *op)
@@ -60,6 +68,20 @@ void operation_fail(struct station_operation *op, enum js_error_id id, const cha
 	(void)operation_check(op, answer, NULL);
 	json_decref(answer);
 	buf_deinit(&text);
+}
+
+bool operation_is_create_only(const struct station_operation *op)
+{
+	return json_get_flag(op->request, CREATE_ONLY_KEY);
+}
+
+void operation_refuse_existing(struct station_operation *op, const char *noun)
+{
+	struct js_error e;
+	(void)js_error_set_exists(&e, noun, json_get_slice(op->request, noun));
+	json_t *answer = error_answer_new(&e);
+	(void)operation_check(op, answer, NULL);
+	json_decref(answer);
 }
 
 void operation_check_batches(struct station_operation *op, json_t *wanted, json_t *answer)
@@ -364,7 +386,8 @@ static const struct {
 	{ REQUEST_QUEUE_PURGE, { { "expected_plan", JSON_STRING, 0 } } },
 	{ REQUEST_GROUP_RESET, { { "expected_plan", JSON_STRING, 0 } } },
 	{ REQUEST_GROUP_DELETE, { { "expected_plan", JSON_STRING, 0 } } },
-	{ REQUEST_GROUP_CREATE, { { "as_worker", JSON_TRUE, 0 } } },
+	{ REQUEST_STATION_CREATE, { { CREATE_ONLY_KEY, JSON_TRUE, 0 } } },
+	{ REQUEST_GROUP_CREATE, { { "as_worker", JSON_TRUE, 0 }, { CREATE_ONLY_KEY, JSON_TRUE, 0 } } },
 	{ REQUEST_GROUP_LIST, { { "cursor", JSON_STRING, 0 }, { "limit", JSON_INTEGER, 1000 } } },
 	{ REQUEST_QUEUE_LIST, { { "cursor", JSON_STRING, 0 }, { "limit", JSON_INTEGER, 1000 } } },
 	{ REQUEST_STATION_JOBS, { { "state", JSON_STRING, 0 }, { "job_name", JSON_STRING, 0 },

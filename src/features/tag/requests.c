@@ -6,6 +6,7 @@
 #include "thebes/api_handlers.h"
 #include "thebes/api_rights.h"
 #include "thebes/auth_sender.h"
+#include "thebes/create_only.h"
 #include "thebes/json_writer.h"
 #include "thebes/stored_user.h"
 
@@ -169,7 +170,10 @@ static void tag_change(struct api_request *r, bool attaches)
 		.req.done = tag_change_done };
 	r->extension = &c->extension;
 	json_t *body = js_json_load(r->body.n ? buf_slice(&r->body) : SLICE("{}"), &r->error);
-	bool is_good = body && tag_check(name, body, &r->error) &&
+	const bool is_taken = old && json_get_flag(body, CREATE_ONLY_KEY);
+	(void)json_object_del(body, CREATE_ONLY_KEY);
+	if (is_taken) (void)js_error_set_exists(&r->error, "tag", name);
+	bool is_good = body && !is_taken && tag_check(name, body, &r->error) &&
 		       (old || attaches || js_error_set(&r->error, JS_OBJECT_NOT_FOUND, NULL));
 	if (is_good && json_object_get(body, "color"))
 		(void)json_object_set(c->fields, "color", json_object_get(body, "color"));

@@ -14,6 +14,7 @@
 #include "thebes/auth_creator.h"
 #include "thebes/consumer_local.h"
 #include "thebes/consumer_queue.h"
+#include "thebes/create_only.h"
 #include "thebes/job_report.h"
 #include "thebes/js_settings.h"
 #include "thebes/mirror.h"
@@ -506,9 +507,25 @@ bool api_check_new_stream(struct api_request *r)
 	return !is_name_confusable(r) && !overlaps(r) && may_have(r, true);
 }
 
+/* Returns false if the request is answered. Earlier creations of the stream are in the catalogue by now (must_wait). */
+static bool check_create_only(struct api_request *r)
+{
+	bool is_create_only = false;
+	const struct js_param params[] = { { JS_CREATE_ONLY, JS_BOOL, &is_create_only } };
+	json_t *root;
+	if (!catalogue_find(r->api->catalogue, r->account->name, slice_of_str(r->stream))) return true;
+	if (!api_body(r, params, COUNT_OF(params), &root)) return false;
+	json_decref(root);
+	if (!is_create_only) return true;
+
+	(void)js_error_set_exists(&r->error, "stream", slice_of_str(r->stream));
+	api_fail(r);
+	return false;
+}
+
 void api_stream_create(struct api_request *r)
 {
-	if (!parse_stream_config(r, true) || !check_acks_allowed(r)) return;
+	if (!check_create_only(r) || !parse_stream_config(r, true) || !check_acks_allowed(r)) return;
 	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
 	if (s) { /* an earlier version may have created the stream from the same request, without these two */
 		r->config.allow_atomic = station_listed_config(s)->allow_atomic;

@@ -7,6 +7,7 @@
 #include <jansson.h>
 
 #include "thebes/auth_creator.h"
+#include "thebes/create_only.h"
 #include "thebes/js_fields.h"
 #include "thebes/json.h"
 #include "thebes/setting_table.h"
@@ -250,7 +251,7 @@ bool create_request_parse(struct create_request *w, struct slice json, struct js
 	json_t *config = js_json_get(root, "config");
 	struct slice action = SLICE_NULL, stream = SLICE_NULL;
 	const struct js_param params[] = { { "stream_name", JS_TEXT, &stream }, { "action", JS_TEXT, &action },
-		{ "pedantic", JS_BOOL, &w->is_pedantic } };
+		{ "pedantic", JS_BOOL, &w->is_pedantic }, { JS_CREATE_ONLY, JS_BOOL, &w->is_create_only } };
 	bool good = js_json_params(root, params, COUNT_OF(params), e);
 	w->is_conditional = js_json_get(root, JS_EXPECTED_CONFIG) != NULL;
 	w->action = slice_eq(action, SLICE("create"))   ? ACTION_CREATE

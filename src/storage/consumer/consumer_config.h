@@ -61,6 +61,7 @@ struct create_request { /* a request to create or update a consumer */
 	enum consumer_action action;
 	bool is_pedantic;    /* refuses values that the server would adjust */
 	bool is_conditional; /* it has the member JS_EXPECTED_CONFIG */
+	bool is_create_only;
 };
 char *consumer_text(struct slice s);                    /* returns a copy with a NUL, owned by the caller */
 void consumer_config_deinit(struct consumer_config *c); /* leaves an empty configuration */

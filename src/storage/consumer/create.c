@@ -12,6 +12,7 @@
 #include <jansson.h>
 
 #include "thebes/consumer_owned.h"
+#include "thebes/create_only.h"
 #include "thebes/js_settings.h"
 #include "thebes/stream/memory.h"
 #include "thebes/stream/sources.h"
@@ -573,6 +574,8 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	if (good && w->request.is_conditional) good = check_expected(w, old, json, e);
 	good = good && (old || (check_further_group(w, e) && claims_check_limits(consumers, config, e))) &&
 	       claims_check_filters(consumers, config, e);
+	if (good && w->request.is_create_only && (old || claims_have_name(consumers, slice_of_str(config->name))))
+		good = js_error_set_exists(e, "consumer", slice_of_str(config->name));
 	if (good && old && w->request.action == ACTION_CREATE && !is_unchanged(old, config))
 		good = js_error_set(e, JS_CONSUMER_EXISTS, NULL);
 	const bool may_change_waiting = stream_config(consumers->stream)->stages.by_name.is_on;

@@ -12,6 +12,7 @@
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_requests.h"
 #include "thebes/auth_sender.h"
+#include "thebes/create_only.h"
 #include "thebes/json.h"
 #include "thebes/json_writer.h"
 #include "thebes/stored_user.h"
@@ -173,6 +174,7 @@ struct quota_change {
 	json_t *fields;                 /* owned: of the object */
 	struct slice account, user;     /* borrowed from `fields` or from the request */
 	struct buf name;                /* of the object */
+	bool is_create_only;
 	struct object_req req;
 };
 
@@ -228,6 +230,8 @@ static struct quota_change *quota_change_new(struct api_request *r)
 	*c = (struct quota_change) { .extension.free = quota_change_free, .request = r, .req.done = quota_change_done };
 	r->extension = &c->extension;
 	c->fields = js_json_load(r->body.n ? buf_slice(&r->body) : SLICE("{}"), &r->error);
+	c->is_create_only = json_get_flag(c->fields, CREATE_ONLY_KEY);
+	(void)json_object_del(c->fields, CREATE_ONLY_KEY);
 	if (!c->fields || !quota_fields_check(c->fields, &r->error) ||
 		!quota_request_may_name(r, json_get_slice(c->fields, "account"))) {
 		api_fail(r);
@@ -292,6 +296,12 @@ void api_quota_set(struct api_request *r)
 	struct buf text = { 0 };
 	if (!c) return;
 	const struct object *old = quota_change_old(c);
+	if (old && c->is_create_only) {
+		(void)js_error_set_exists(&r->error, "quota of", c->user.n ? c->user : c->account);
+		api_fail(r);
+		return;
+	}
+
 	quota_change_merge(c, old);
 	(void)json_dump_append(&text, c->fields, JSON_COMPACT);
 

@@ -13,6 +13,7 @@
 #include "thebes/api_cluster.h"
 #include "thebes/auth_principal.h"
 #include "thebes/base/command_words.h"
+#include "thebes/create_only.h"
 #include "thebes/report_gather.h"
 #include "thebes/api_handlers.h"
 
@@ -23,7 +24,7 @@ struct function_change {
 	json_t *fields;                 /* owned: of the function after the change; NULL removes it */
 	json_t *answer;                 /* owned */
 	uint64_t revision;              /* of the function before the change */
-	bool activates;
+	bool activates, is_create_only;
 	struct report_gathering gathering;
 	struct function_job job;
 	struct object_req req;
@@ -193,6 +194,12 @@ static void add_store(struct function_change *c)
 	struct api_request *r = c->request;
 	change_load(c);
 	bool is_first = !c->fields;
+	if (!is_first && c->is_create_only) {
+		(void)js_error_set_exists(&r->error, "function", change_name(c));
+		api_fail(r);
+		return;
+	}
+
 	if (is_first) c->fields = json_pack("{s:[]}", "versions");
 	uint64_t equal = add_find_equal(c), version = equal ? equal : (uint64_t)json_get_number(c->fields, "last") + 1;
 	if (!equal && json_array_size(json_object_get(c->fields, "versions")) >= FUNCTION_VERSIONS_MAX) {
@@ -271,7 +278,7 @@ void api_function_add(struct api_request *r)
 	struct slice source = SLICE_NULL, language = SLICE_NULL;
 	struct function_change *c = change_new(r);
 	const struct js_param params[] = { { "source", JS_TEXT, &source }, { "language", JS_TEXT, &language },
-		{ "activate", JS_BOOL, &c->activates } };
+		{ "activate", JS_BOOL, &c->activates }, { CREATE_ONLY_KEY, JS_BOOL, &c->is_create_only } };
 	c->activates = true;
 	json_t *root = js_json_load_with_text(buf_slice(&r->body), &r->error);
 	if (root && js_json_params(root, params, COUNT_OF(params), &r->error))

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The routes of consumer groups. */
 #include "manage.h"
+#include "thebes/create_only.h"
 
 /* ---- answers ---- */
 
@@ -79,6 +80,7 @@ static bool body_add_start(struct web_call *c, json_t *body)
 void rest_group_add(struct web_call *c)
 {
 	json_t *body = group_body(c, json_get_text(c->json, "name"));
+	if (json_get_flag(c->json, CREATE_ONLY_KEY)) json_field_set(body, CREATE_ONLY_KEY, json_true());
 	if (!group_settings_check_name(&work_of(c)->settings, "name: ", json_get_text(c->json, "name")))
 		(void)group_refuse_settings(c);
 	else if (body_add_changes(c, body) && body_add_start(c, body))

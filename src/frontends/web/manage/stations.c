@@ -2,6 +2,7 @@
 /* The routes of a station. */
 #include "manage.h"
 
+#include "thebes/create_only.h"
 #include "thebes/station.h"
 #include "thebes/station_queue.h"
 
@@ -112,6 +113,7 @@ static void station_create_send(struct web_call *c, json_t *existing)
 	struct settings s = { .given = json_copy(c->json), .existing = existing };
 	json_t *body = station_settings_to_create(&s, json_get_text(c->json, "name"));
 	if (body && json_get_flag(c->json, "force")) json_field_set(body, "force", json_true());
+	if (body && json_get_flag(c->json, CREATE_ONLY_KEY)) json_field_set(body, CREATE_ONLY_KEY, json_true());
 	if (body)
 		web_api_try(c, station_create_answered, existing != NULL, body, "THEBES.STATION.CREATE");
 	else

@@ -2,6 +2,7 @@
 /* Buckets and object stores as a whole: their names, and the routes that list, create, show and remove them. */
 #include "store.h"
 
+#include "thebes/create_only.h"
 #include "thebes/station_loss.h"
 #include "thebes/station_requests.h"
 
@@ -135,12 +136,25 @@ void rest_bucket_remove(struct web_call *c) { store_remove(c, STORE_BUCKET); }
 void rest_object_store_info(struct web_call *c) { store_show(c, STORE_OBJECTS); }
 void rest_object_store_remove(struct web_call *c) { store_remove(c, STORE_OBJECTS); }
 
+static void store_added(struct web_call *c, json_t *answer, size_t tag)
+{
+	struct store *s = c->state;
+	struct js_error e;
+	if (!reply_is_error(answer, JS_OBJECT_REVISION)) {
+		store_answered(c, answer, tag);
+		return;
+	}
+	(void)js_error_set_exists(&e, kinds[s->kind].noun, buf_slice(&s->name));
+	web_fail_js(c, &e);
+}
+
 static void store_add(struct web_call *c, enum store_kind kind)
 {
 	struct store *s = store_open_named(c, kind, json_get_text(c->json, "name"), sizeof *s, store_deinit);
 	if (!s) return;
 	json_t *config = store_config_new(kind, buf_str(&s->name), c->json);
-	web_api_try(c, store_answered, 0, config, "STREAM.CREATE.%s", buf_str(&s->stream));
+	if (json_get_flag(c->json, CREATE_ONLY_KEY)) json_field_set(config, JS_CREATE_ONLY, json_true());
+	web_api_try(c, store_added, 0, config, "STREAM.CREATE.%s", buf_str(&s->stream));
 }
 
 void rest_bucket_add(struct web_call *c) { store_add(c, STORE_BUCKET); }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The errors of the JetStream API: a table from js_error.def. Some texts have one argument. */
+#include "thebes/create_only.h"
 #include "thebes/js_error.h"
 
 #include <stdarg.h>
@@ -34,6 +35,13 @@ bool js_error_set(struct js_error *e, enum js_error_id id, const char *arg_fmt, 
 	} else {
 		(void)snprintf(e->text, sizeof e->text, "%s", text);
 	}
+	return false;
+}
+
+bool js_error_set_exists(struct js_error *e, const char *noun, struct slice name)
+{
+	e->id = JS_OBJECT_REVISION;
+	(void)snprintf(e->text, sizeof e->text, "the %s %.*s exists already", noun, SLICE_FMT(name));
 	return false;
 }
 

@@ -3,6 +3,7 @@
 
 import { h } from "../lib/dom.js";
 import { plural } from "../lib/format.js";
+import { lacksMajority } from "../lib/health.js";
 import { isOffered, ROUTES } from "../lib/routes.js";
 import { can, session } from "../lib/session.js";
 import { button } from "../ui/controls.js";
@@ -99,7 +100,10 @@ function banners(staleSince) {
 	const remedy = "New messages are refused. Purge or remove a station, or add space.";
 	return [
 		health?.disk_full && banner("bad", "disk", full.length ? `The disk is full on ${full.join(", ")}.` : "The disk is full.", [remedy, healthAge]),
-		health?.degraded && banner("warn", "warning", "The cluster is degraded.", [cause || "Some stations have no leader.", healthAge], true),
+		health?.degraded &&
+			(lacksMajority(health)
+				? banner("bad", "warning", "The cluster has no majority.", [cause, " Stations without a leader neither store nor deliver messages.", healthAge], true)
+				: banner("warn", "warning", "The cluster is degraded.", [cause || "Some stations have no leader.", healthAge], true)),
 		staleSince !== undefined && banner("warn", "clock", "Figures on this page are out of date.", age(staleSince)),
 	];
 }

@@ -158,6 +158,9 @@ export async function send(method, route, options = {}) {
 	if (removals) activity.onRemoval();
 	try {
 		return await request(method, route, options);
+	} catch (error) {
+		const isUnanswered = error instanceof ApiError && error.status === 0;
+		throw isUnanswered ? new ApiError(0, "The server does not answer, but it may have carried out the request. Check that before you repeat it.") : error;
 	} finally {
 		activity.removals -= removals;
 		activity.changes++;
@@ -181,7 +184,8 @@ export async function inSeries(run) {
  * @template {Route<"GET">} R
  * @template Message which the OpenAPI document does not describe
  * @param {R} route @param {QueryOf<"GET", R>} query @param {(message: Message) => void} onMessage
- * @param {(state: "open" | "connecting" | "closed", reason?: string) => void} [onState]
+ * @param {(state: "open" | "connecting" | "closed", reason?: string, isFinal?: boolean) => void} [onState]
+ *   isFinal: the server has given its reason; a browser also gives up after any error status, such as that of a proxy
  * @param {(count: number) => void} [onDropped] messages that the server left out, because the browser was too slow
  */
 export function events(route, query, onMessage, onState, onDropped) {
@@ -193,7 +197,7 @@ export function events(route, query, onMessage, onState, onDropped) {
 	source.onerror = (event) => {
 		if (event instanceof MessageEvent) failure = JSON.parse(event.data).error;
 		if (failure && failure.status < 500) source.close();
-		if (source.readyState === EventSource.CLOSED) onState?.("closed", failure?.message ?? "the server refused");
+		if (source.readyState === EventSource.CLOSED) onState?.("closed", failure?.message ?? "the server refused", failure && failure.status < 500);
 		else onState?.("connecting");
 	};
 	source.addEventListener("ready", () => {

@@ -53,9 +53,9 @@ function invalidBodyText(problem, fields) {
 export function errorText(error, fields = []) {
 	if (!(error instanceof ApiError)) return sentence(error instanceof Error ? error.message : String(error));
 	if (ERRORS_OF_REVISION.includes(error.code ?? 0)) {
-		return error.isOfCreation
-			? "This name is in use already."
-			: "Somebody else has changed this in the meantime. Open it again to see the change.";
+		if (error.isOfCreation) return "This name is in use already.";
+		if (error.message.endsWith(" exists already")) return sentence(error.message);
+		return "Somebody else has changed this in the meantime. Open it again to see the change.";
 	}
 	const text = error.message
 		.replace(/^invalid body: (.*)$/s, (_, problem) => invalidBodyText(problem, fields))

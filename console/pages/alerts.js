@@ -85,7 +85,7 @@ export default function alertsPage(page) {
 				conditions.length > 0 && h("ul.conditions", { "aria-label": "Conditions that hold now" }, conditions.map(firing)),
 				ownerNotice(alert),
 				trouble &&
-					notice("warn", "Messages are not sent", sentence(trouble), waiting > 0 && `Waiting: ${plural(waiting, "change")}.`),
+					notice("warn", waiting > 0 ? "Messages are not sent" : "This alert has a problem", sentence(trouble), waiting > 0 && `Waiting: ${plural(waiting, "change")}.`),
 				h(
 					"dl.summary",
 					part(

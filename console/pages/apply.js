@@ -104,6 +104,7 @@ export default function applyPage() {
 	/** @type {string[]} */
 	let warnings = [];
 	let previewed = "";
+	let attempted = ""; // the request that the result is about
 	let problem = "";
 	let isRunning = false;
 
@@ -117,6 +118,7 @@ export default function applyPage() {
 		if (isRunning) return;
 		isRunning = true;
 		[result, warnings, problem, previewed] = [null, [], "", ""];
+		attempted = JSON.stringify(request());
 		try {
 			await action();
 		} catch (error) {
@@ -143,6 +145,7 @@ export default function applyPage() {
 		});
 
 	const changes = () => result?.changes ?? [];
+	const isCurrent = () => attempted === JSON.stringify(request());
 
 	function apply() {
 		const removals = changes().filter((c) => c.action === "remove").map((c) => `${c.kind} ${c.name}`);
@@ -200,8 +203,8 @@ export default function applyPage() {
 				...result.problems.map((p) => (p.line ? `Line ${p.line}: ${p.message}` : p.message)),
 			),
 		warnings.length > 0 && notice("warn", "", ...warnings),
-		previewed && changes().length > 0 && notice("info", `${plural(changes().length, "change")} to make`, "See the list below."),
-		result?.problems.length === 0 && (result.applied || changes().length === 0) && notice("good", "The server matches the file"),
+		isCurrent() && previewed && changes().length > 0 && notice("info", `${plural(changes().length, "change")} to make`, "See the list below."),
+		isCurrent() && result?.problems.length === 0 && (result.applied || changes().length === 0) && notice("good", "The server matches the file"),
 	];
 
 	return () => {
@@ -225,7 +228,7 @@ export default function applyPage() {
 				card({ title: "YAML", actions, flush: true }, file),
 				card({ title: "Run" }, h("div.stack", form.view(), referencesView(), h("div.results", { role: "status" }, resultView()), buttons, commandLine(line(!canApply)))),
 			),
-			result && result.changes.length > 0 && changesView(result),
+			result && result.changes.length > 0 && (result.applied || isCurrent()) && changesView(result),
 		];
 	};
 }

@@ -3,6 +3,7 @@
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { bytes, count, plural, sentence } from "../lib/format.js";
+import { degradation } from "../lib/health.js";
 import { href } from "../lib/router.js";
 import { can, session } from "../lib/session.js";
 import { commandLine } from "../ui/code.js";
@@ -29,7 +30,18 @@ export function nodeState(node, cluster) {
 	if (node.disk_hangs) return ["Disk hangs", "bad"];
 	if (node.disk_full) return ["Disk full", "bad"];
 	if (node.memory_full) return ["Memory full", "bad"];
+	if (cluster.is_cluster && node.ready === undefined) return ["Up", "good"];
 	return cluster.is_cluster && !node.ready ? ["Not ready", "warn"] : ["Ready", "good"];
+}
+
+/** A user who may not ask about the members sees only which nodes are up. @param {Api.Cluster} cluster */
+const hasMembers = ({ nodes }) => nodes.some((node) => node.ready !== undefined);
+
+/** @type {(node: Api.Node, cluster: Api.Cluster) => string} */
+function roleOf({ name, voter }, cluster) {
+	if (!cluster.is_cluster) return `Single server, version ${session.version}`;
+	if (name === cluster.leader) return "Leads the catalogue";
+	return voter === undefined ? "Member" : voter ? "Voter" : "Learner";
 }
 
 /** @type {(stream: Api.ReplicatedStream) => State} */
@@ -55,7 +67,8 @@ function usage(label, used = 0, total = 0) {
 }
 
 /** @type {(cluster: Api.Cluster, doubt?: {reason: string}) => View} */
-function troubles({ trouble, broken_links: links = [], format, is_cluster: isCluster, leader }, doubt) {
+function troubles(cluster, doubt) {
+	const { trouble, broken_links: links = [], format, is_cluster: isCluster, leader } = cluster;
 	/** @type {(label: string, onclick: () => unknown) => View} */
 	const remedy = (label, onclick) => can("operator") && button(label, { small: true, onclick });
 	const reason = doubt && sentence(doubt.reason);
@@ -67,7 +80,7 @@ function troubles({ trouble, broken_links: links = [], format, is_cluster: isClu
 				reason,
 				button("Recover the catalogue", { small: true, onclick: () => recoverCatalogue(reason) }),
 			),
-		(trouble || (isCluster && !leader)) &&
+		(trouble || (hasMembers(cluster) && !leader)) &&
 			notice("bad", leader ? "This node is not ready" : "The catalogue has no leader", trouble && withCode(sentence(trouble))),
 		links.map(([one, other]) =>
 			notice("warn", `${one} and ${other} do not reach each other directly`, "Check the network between them."),
@@ -88,13 +101,7 @@ export default function clusterPage(page) {
 	/** @type {(node: Api.Node, cluster: Api.Cluster) => View} */
 	function nodeCard(node, cluster) {
 		const [state, tone] = nodeState(node, cluster);
-		const role = !cluster.is_cluster
-			? `Single server, version ${session.version}`
-			: node.name === cluster.leader
-				? "Leads the catalogue"
-				: node.voter
-					? "Voter"
-					: "Learner";
+		const role = roleOf(node, cluster);
 		const remove = { label: "Remove from the cluster", icon: "trash", danger: true, onclick: () => removeNode(node.name, page.signal) };
 		return h(
 			"li.node",
@@ -216,11 +223,11 @@ export default function clusterPage(page) {
 		return [
 			pageHeader({
 				title: "Cluster",
-				badges: cluster?.degraded && badge("Degraded", "bad"),
+				badges: cluster?.degraded && badge(...degradation(cluster)),
 				description:
 					cluster &&
 					(cluster.is_cluster
-						? `${cluster.name}: ${online} of ${plural(cluster.nodes.length, "node")} up, as ${cluster.node} sees it.`
+						? `${cluster.name ? `${cluster.name}: ` : ""}${online} of ${plural(cluster.nodes.length, "node")} up, as ${cluster.node} sees it.`
 						: "This server runs alone. Three or more form a cluster."),
 				actions: menu("More actions", [
 					mayChange && { label: "Recover a lost majority", icon: "history", onclick: () => recoverCluster(page.signal) },

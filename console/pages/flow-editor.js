@@ -148,10 +148,26 @@ function payloadView({ text, size }) {
 	return h("div", inlineCode(text.length > SHOWN_CHARACTERS ? `${text.slice(0, SHOWN_CHARACTERS)}…` : text));
 }
 
+/** Shows the headers that an output has gained, changed or lost. @type {(input: Api.FlowContent, output: Api.FlowContent) => import("../lib/dom.js").View} */
+function headerEdits({ headers: before = [] }, { headers: after = [] }) {
+	const set = after.filter(([name, value]) => !before.some((old) => old[0] === name && old[1] === value));
+	const removed = before.filter(([name]) => !after.some(([kept]) => kept === name));
+	const edits = [...set.map(([name, value]) => `Sets ${name}: ${value}`), ...removed.map(([name]) => `Removes ${name}`)];
+	return edits.map((edit) => h("div.muted.small", edit));
+}
+
+/** @type {(row: Api.FlowOutcome) => string | undefined} */
+function whyNotWritten({ outcome, unreadable, empty_answer }) {
+	if (outcome === "dropped") return empty_answer ? "The answer of the service is empty." : "The function has returned nothing.";
+	if (outcome !== "unmatched") return undefined;
+	return unreadable ? "The payload is not JSON, or a value has the wrong type." : "It does not match the condition.";
+}
+
 /** @type {(row: Api.FlowOutcome) => import("../lib/dom.js").View} */
 function resultView(row) {
-	if (row.reason || row.waits) return sentence(row.reason ?? `the flow would wait: ${row.waits}`);
-	return row.outputs.length ? row.outputs.map(payloadView) : none();
+	if (row.reason || row.waits) return h("div.break", sentence(row.reason ?? `the flow would wait: ${row.waits}`));
+	if (!row.outputs.length) return whyNotWritten(row) ?? none();
+	return row.outputs.map((output) => [payloadView(output), headerEdits(row.input, output)]);
 }
 
 /** @param {Api.FlowOutcome[]} messages */
@@ -181,11 +197,17 @@ const resultsTable = (results) =>
 		empty: empty({ title: "No results", text: "No message was aggregated, or no result passes Having." }),
 	});
 
+/** @param {Api.FlowPreview} preview */
+const previewView = ({ results, messages }) => [
+	results && card({ title: "Results", description: "Of the messages below alone, as if their windows closed now.", flush: true }, resultsTable(results)),
+	card({ title: "Preview", description: "The last stored messages. Nothing is written.", flush: true }, previewTable(messages)),
+];
+
 /** @param {Api.Flow} [base] */
 function createEditor(base) {
 	const draft = draftOf(`flow ${base?.name ?? ""}`);
 	const form = createFlowForm(draft, base);
-	/** @type {Api.FlowPreview | undefined} */
+	/** @type {{ of: string, answer: Api.FlowPreview } | undefined} */
 	let preview;
 	let problem = "";
 	let running = "";
@@ -201,7 +223,7 @@ function createEditor(base) {
 	const showPreview = () =>
 		run("preview", async (flow) => {
 			preview = undefined;
-			preview = await send("POST", "flow-test", { body: { name: base?.name, flow } });
+			preview = { of: JSON.stringify(flow), answer: await send("POST", "flow-test", { body: { name: base?.name, flow } }) };
 		});
 
 	const save = () =>
@@ -238,8 +260,7 @@ function createEditor(base) {
 				commandLine(commandOf(base?.name ?? form.values.name, fieldsOf(form.values), base)),
 			),
 		),
-		preview?.results && card({ title: "Results", description: "Of the messages below alone, as if their windows closed now.", flush: true }, resultsTable(preview.results)),
-		preview && card({ title: "Preview", description: "The last stored messages. Nothing is written.", flush: true }, previewTable(preview.messages)),
+		preview?.of === JSON.stringify(fieldsOf(form.values)) && previewView(preview.answer),
 	];
 }
 

@@ -47,7 +47,7 @@ function createWorkbench(base) {
 		isRunning = true;
 		problem = "";
 		try {
-			const { created, version, warnings = [] } = await send("POST", path("functions/{function}/versions", name), { body });
+			const { created, version, warnings = [] } = await send("POST", path("functions/{function}/versions", name), { body: { ...body, create_only: !base } });
 			const done = `${created ? "Added" : "The source is already"} version ${version} of ${name}`;
 			draft.discard();
 			toast([done, ...warnings].join("; "), { tone: warnings.length ? "warn" : "good" });

@@ -5,7 +5,7 @@
 // message (partition, seq, format).
 
 import { activity } from "../lib/api.js";
-import { h } from "../lib/dom.js";
+import { h, redraw } from "../lib/dom.js";
 import { bytes, count, dateTime, parseDuration, plural, sentence } from "../lib/format.js";
 import { button, querySelect } from "../ui/controls.js";
 import { expressionHelp } from "../ui/expression-help.js";
@@ -23,6 +23,7 @@ import { stationHeader, stationOf } from "./station/header.js";
 /** @typedef {import("../lib/page.js").Page} Page */
 
 const FILTERS = ["text", "subject", "key", "header", "where"];
+const RESUME_EVERY_MS = 3000;
 const FIRST_PAGE = { cursor: null, back: null };
 
 /**
@@ -100,7 +101,7 @@ function viewBar(page, station, reader, restart) {
 	/** @type {string[][]} */
 	const partitions = station.partitions.map(({ partition }) => [String(partition), `Partition ${partition}`]);
 	const toggleLive = () => (isLive || restart(), page.setQuery(isLive ? { live: null } : { live: 1, order: null, from: null, ...FIRST_PAGE }));
-	const state = reader?.live === "open" ? status("Live", "good") : reader?.live === "closed" ? status("Ended", "bad") : status("Connecting", "warn");
+	const state = reader?.live === "open" ? status("Live", "good") : reader?.error && !reader.isInterrupted ? status("Ended", "bad") : status("Connecting", "warn");
 	return h(
 		"div.toolbar",
 		querySelect(page, "order", "Order", [["", "Newest first"], ["oldest", "Oldest first"]], { ...FIRST_PAGE, live: null }),
@@ -230,7 +231,14 @@ export default function messagesPage(page) {
 		else state.restart();
 	}
 	document.addEventListener("visibilitychange", onVisibility, { signal: page.signal });
-	page.onLeave(() => reader?.close());
+
+	function resume() {
+		if (!page.query.live || !reader?.isInterrupted) return;
+		state.restart();
+		redraw();
+	}
+	const resuming = setInterval(resume, RESUME_EVERY_MS);
+	page.onLeave(() => (clearInterval(resuming), reader?.close()));
 
 	/** @param {Api.Station} station */
 	function view(station) {

@@ -3,6 +3,7 @@
 
 import { h, whenDrawn } from "../lib/dom.js";
 import { bytes, compact, count, plural, sentence } from "../lib/format.js";
+import { degradation } from "../lib/health.js";
 import { go, href } from "../lib/router.js";
 import { currentValue, record, recordRate } from "../lib/series.js";
 import { can, isWholeCopy, session } from "../lib/session.js";
@@ -32,20 +33,22 @@ function figures(page, { totals, is_complete }, resource) {
 	const lag = record("lag", totals.lag, resource);
 	const deadLetters = record("dead letters", totals.dead_letters, resource);
 	const cause = totals.unavailable ? `They leave out the partitions without a leader, in ${plural(totals.unavailable, "station")}.` : "A node did not answer, or a leader is changing.";
+	/** Among incomplete figures, 0 may stand for any number. @param {number} number */
+	const known = (number) => (is_complete || number ? number : undefined);
 	return [
 		!is_complete && notice("warn", "These figures are incomplete", cause),
 		tiles([
-			tile({ label: "Stored", value: compact(currentValue(stored, resource)), unit: "/s", hint: `${count(totals.stored)} in all`, points: stored }),
-			tile({ label: "Delivered", value: compact(currentValue(delivered, resource)), unit: "/s", hint: `${count(totals.unacknowledged)} unacknowledged`, points: delivered }),
-			tile({ label: "Lag", value: count(totals.lag), hint: "Of the slowest groups", href: "#/groups?sort=lag&order=desc" }),
+			tile({ label: "Stored", value: compact(currentValue(stored, resource)), unit: "/s", hint: `${count(known(totals.stored))} in all`, points: stored }),
+			tile({ label: "Delivered", value: compact(currentValue(delivered, resource)), unit: "/s", hint: `${count(known(totals.unacknowledged))} unacknowledged`, points: delivered }),
+			tile({ label: "Lag", value: count(known(totals.lag)), hint: "Of the slowest groups", href: "#/groups?sort=lag&order=desc" }),
 			tile({
 				label: "Dead letters",
-				value: count(totals.dead_letters),
+				value: count(known(totals.dead_letters)),
 				tone: totals.dead_letters > 0 && "bad",
-				hint: totals.dead_letters ? (can("change") && !isWholeCopy() ? "Inspect and resend" : "Messages that failed") : "Nothing has failed",
+				hint: totals.dead_letters ? (can("change") && !isWholeCopy() ? "Inspect and resend" : "Messages that failed") : is_complete ? "Nothing has failed" : "Not known",
 				href: "#/dead-letters",
 			}),
-			tile({ label: "Stations", value: count(totals.stations), hint: `${compact(totals.messages)} messages, ${bytes(totals.bytes)}`, href: "#/stations" }),
+			tile({ label: "Stations", value: count(known(totals.stations)), hint: known(totals.messages) === undefined ? "Their size is not known" : `${compact(totals.messages)} messages, ${bytes(totals.bytes)}`, href: "#/stations" }),
 		]),
 		historySection(page, {}, PANELS.account, h(
 			"div.charts",
@@ -94,9 +97,10 @@ export function findingsCard(page) {
 	const doctor = doctorOf(page);
 	const showsAll = page.query.findings === "all";
 	/** @param {Api.Doctor} report */
-	function view({ findings, complete }) {
-		const text = complete ? "The doctor has checked stations, groups and nodes." : "Some checks could not be made.";
-		if (!findings.length) return empty({ icon: "check", tone: complete ? "good" : "", title: "No findings", text });
+	function view({ findings, missing, is_operator }) {
+		if (!findings.length && missing.length) return empty({ icon: "warning", title: "The check is incomplete", text: `No answer from ${missing.join(", ")}.` });
+		const text = `The doctor has checked ${is_operator ? "stations, groups and nodes" : "your stations and their groups"}.`;
+		if (!findings.length) return empty({ icon: "check", tone: "good", title: "No findings", text });
 		const toggle = h("a", { href: page.link({ findings: showsAll ? null : "all" }) }, showsAll ? "Show fewer" : `Show all ${count(findings.length)}`);
 		const first = firstFindings(findings);
 		return [(showsAll ? findings : first).map(findingView), findings.length > first.length && h("div.pager", toggle)];
@@ -127,8 +131,11 @@ export function nodesCard({ nodes, is_cluster }) {
 	return card({ title: "Nodes", count: nodes.length, flush: true }, nodes.map(view));
 }
 
-/** @param {Api.StationRow[]} rows */
-function busiestCard(rows) {
+const unknownRows = () => empty({ icon: "warning", title: "Not known", text: "A node or the leader of a station does not answer." });
+
+/** @param {Api.Overview} overview */
+function busiestCard({ busiest: rows, totals, is_complete }) {
+	const none = totals.stations ? { title: "No messages yet" } : { title: "No stations", text: "There is no station that you may use." };
 	return card(
 		{ title: "Busiest stations", flush: true, actions: h("a.small", { href: "#/stations" }, "All stations") },
 		table({
@@ -142,13 +149,13 @@ function busiestCard(rows) {
 				{ title: "Messages", numeric: true, cell: (row) => figure(row.messages) },
 				{ title: "Dead letters", numeric: true, wide: true, cell: (row) => figure(row.dead_letters, "bad") },
 			],
-			empty: empty({ icon: "station", title: "No stations", text: "There is no station that you may use." }),
+			empty: is_complete ? empty({ icon: "station", ...none }) : unknownRows(),
 		}),
 	);
 }
 
-/** @param {Api.GroupRow[]} rows */
-function laggingCard(rows) {
+/** @param {Api.Overview} overview */
+function laggingCard({ lagging_groups: rows, is_complete }) {
 	const link = (/** @type {Api.GroupRow} */ row) => href`/stations/${row.station}/groups/${row.group}`;
 	const most = Math.max(...rows.map((row) => row.lag));
 	return card(
@@ -162,7 +169,7 @@ function laggingCard(rows) {
 				{ title: "Group", grow: true, cell: (row) => [h("a.name", { href: link(row) }, row.group), h("span.muted", ` of ${row.station}`)] },
 				{ title: "Lag", numeric: true, cell: (row) => h("span.row.bar", count(row.lag), meter(row.lag / most, `Lag of ${row.group}`, "series-2")) },
 			],
-			empty: empty({ icon: "check", tone: "good", title: "No group is behind" }),
+			empty: is_complete ? empty({ icon: "check", tone: "good", title: "No group is behind" }) : unknownRows(),
 		}),
 	);
 }
@@ -182,7 +189,7 @@ export default function overviewPage(page) {
 		}
 		const isCutOff = doctorOf(page).data?.findings.some(({ check }) => check === "region_cut_off" || check === "copy_stopped");
 		/** @type {[string, import("../ui/layout.js").Tone] | false | undefined} */
-		const trouble = data && (data.disk_full ? ["Disk full", "bad"] : data.totals.damaged ? ["Damaged", "bad"] : isCutOff ? ["Cut off", "bad"] : data.degraded && ["Degraded", "warn"]);
+		const trouble = data && (data.disk_full ? ["Disk full", "bad"] : data.totals.damaged ? ["Damaged", "bad"] : isCutOff ? ["Cut off", "bad"] : data.degraded && degradation(data));
 		const where = session.cluster ? `Cluster ${session.cluster}` : "One node";
 		return [
 			pageHeader({
@@ -196,7 +203,7 @@ export default function overviewPage(page) {
 				h(
 					"div.columns",
 					h("div.stack", findingsCard(page), nodesCard(overview)),
-					h("div.stack", busiestCard(overview.busiest), laggingCard(overview.lagging_groups)),
+					h("div.stack", busiestCard(overview), laggingCard(overview)),
 				),
 			]),
 		];

@@ -30,7 +30,6 @@ function setQuota(quota) {
 	/** @type {Field[]} */
 	const names = can("system") ? [{ name: "account", label: "Account", required: true }] : [];
 	names.push({ name: "user", label: "User", ...(can("operator") ? { placeholder: "The whole account" } : { required: true }) });
-	// The user of a new quota may have one already, and an empty field must not remove its limit.
 	const unset = quota ? 0 : undefined;
 	return formDialog({
 		title: quota ? `Quota of ${titleOf(quota)}` : "New quota",
@@ -49,7 +48,7 @@ function setQuota(quota) {
 		run({ account, user, msgs, bytes: size, refuse }) {
 			if (!quota && !msgs && !size) throw new Error("Give one of the two rates, or both.");
 			const rates = { msgs_per_sec: msgs ? Number(msgs) : unset, bytes_per_sec: size ? parseSize(size) : unset, refuse: refuse || (quota?.refuse ? false : undefined) };
-			return send("PATCH", "quotas", { body: { ...ownerOf(quota ?? { account, user }), ...rates } });
+			return send("PATCH", "quotas", { body: { ...ownerOf(quota ?? { account, user }), ...rates, create_only: quota ? undefined : true } });
 		},
 		done: "Set the quota",
 	});

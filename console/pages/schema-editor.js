@@ -84,7 +84,7 @@ function createWorkbench(base) {
 		const of = JSON.stringify(edited());
 		isRunning = true;
 		try {
-			const answer = await send("POST", path("schemas/{schema}/versions", name), { body: { ...candidate, ...options, dry_run: isDryRun } });
+			const answer = await send("POST", path("schemas/{schema}/versions", name), { body: { ...candidate, ...options, dry_run: isDryRun, create_only: !base } });
 			const isKnown = base && answer.version && answer.version <= base.latest_version;
 			const title = isKnown
 				? `This is the text of version ${answer.version}`

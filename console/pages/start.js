@@ -94,7 +94,7 @@ function codeStep(page, station, isReached, link) {
 /** @param {Page} page @returns {(station: Api.Station | undefined) => View} */
 function queueSteps(page) {
 	const creating = stepForm({ ...NAME_FIELD, value: "mails" }, "Create queue", (name) => command("queue add", [name || "NAME"]), async (name) => {
-		page.setQuery({ queue: (await send("POST", "queues", { body: { name } })).queue });
+		page.setQuery({ queue: (await send("POST", "queues", { body: { name, create_only: true } })).queue });
 	});
 	const adding = stepForm(
 		{ name: "payload", label: "Payload", value: '{"to": "ada@example.com"}', mono: true, check: checkSize },
@@ -124,7 +124,7 @@ function queueSteps(page) {
 /** @param {Page} page @returns {(station: Api.Station | undefined) => View} */
 function stationSteps(page) {
 	const creating = stepForm({ ...NAME_FIELD, value: "orders" }, "Create station", (name) => command("station add", [name || "NAME"]), async (name) => {
-		page.setQuery({ station: (await send("POST", "stations", { body: { name } })).station });
+		page.setQuery({ station: (await send("POST", "stations", { body: { name, create_only: true } })).station });
 	});
 	const sending = stepForm(
 		{ name: "payload", label: "Payload", value: '{"order": 1, "total": 49.90}', mono: true, check: checkSize },

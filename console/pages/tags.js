@@ -37,7 +37,7 @@ const attach = (tag) =>
 			{ name: "names", label: "Their names", placeholder: "orders, invoices", half: true },
 		],
 		command: (values) => command("tag add", [tag?.name ?? (values.name || "TAG"), ...targetWords(values)], { color: values.color }),
-		run: (values) => send("POST", path("tags/{tag}/attach", tag?.name ?? values.name), { body: { color: optional(values.color), ...targets(values) } }),
+		run: (values) => send("POST", path("tags/{tag}/attach", tag?.name ?? values.name), { body: { color: optional(values.color), ...targets(values), create_only: tag ? undefined : true } }),
 		done: "Saved the tag",
 	});
 

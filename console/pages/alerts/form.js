@@ -217,13 +217,19 @@ const conditions = (values) => ({
 	...Object.fromEntries(TEXTS.map((name) => [name, optional(values[name])])),
 });
 
+/** Saving replaces the whole alert, so a condition that the form hides gets its old value. @type {(values: Values, alert?: Api.Alert) => Values} */
+function withHidden(values, alert) {
+	const hidden = conditionFields(alert?.fields ?? {}).filter(({ name }) => values[name] === undefined);
+	return Object.assign({}, values, Object.fromEntries(hidden.map(({ name, value }) => [name, String(value ?? "")])));
+}
+
 /** @type {(values: Values) => string[]} */
 const triggersOf = (values) => Object.keys(TRIGGERS).filter((trigger) => values[`on_${trigger}`]);
 
 /** @type {(values: Values, alert?: Api.Alert) => string} */
 function alertCommand(values, alert) {
 	const { target, url, to, from, smtp, login, password, signing_key: key } = values;
-	const options = Object.entries(conditions(values)).map(([name, value]) => [name.replace("_", "-"), value]);
+	const options = Object.entries(conditions(withHidden(values, alert))).map(([name, value]) => [name.replace("_", "-"), value]);
 	const oldEventsUrl = alert?.fields.events_url || "";
 	// The command keeps the former endpoint unless it names another.
 	const eventsUrl = target === "pagerduty" && (values.events_url || (oldEventsUrl && PAGERDUTY_US_URL));
@@ -276,7 +282,7 @@ export async function editAlert(alert) {
 			const target = [...TARGET_TEXTS, ...OAUTH_TEXTS].map((name) => [name, optional(values[name])]);
 			const body = {
 				triggers: triggersOf(values),
-				...conditions(values),
+				...conditions(withHidden(values, alert)),
 				target: values.target,
 				run_as: optional(values.run_as),
 				...Object.fromEntries(target),

@@ -95,7 +95,7 @@ function addStore(kind) {
 				: natsCommand("object add", [name], { ...options, "max-bucket-size": max_bytes });
 		},
 		run: async (values) => {
-			await send("POST", kind.collection, { body: { name: values.name, ...settings(values) } });
+			await send("POST", kind.collection, { body: { name: values.name, ...settings(values), create_only: true } });
 			go(href`/${kind.route}/${values.name}`);
 		},
 		done: `Created the ${kind.noun}`,

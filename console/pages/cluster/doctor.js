@@ -58,7 +58,9 @@ const findings = (report) => [
 	report.cut.length > 0 && notice("info", "There are more findings than these", `Of the checks ${report.cut.join(", ")}.`),
 	report.findings.length
 		? problems(report.findings).map(problemView)
-		: empty({ icon: "check", tone: "good", title: `The doctor finds no problem${report.is_operator ? "" : " in your stations"}` }),
+		: report.missing.length
+			? empty({ icon: "warning", title: "No findings on the nodes that have answered" })
+			: empty({ icon: "check", tone: "good", title: `The doctor finds no problem${report.is_operator ? "" : " in your stations"}` }),
 	!report.is_operator &&
 		h("p.all-clear", "These checks cover the stations that you may read. Those of the nodes need a user of the system account."),
 ];

@@ -126,7 +126,7 @@ export function addGroup(station) {
 			command("group add", [station ?? (values.station || "STATION"), values.name || "GROUP"], asOptions(body(values))),
 		run: async (values) => {
 			const group = await send("POST", path("stations/{station}/groups", station ?? values.station), {
-				body: { name: values.name, ...body(values) },
+				body: { name: values.name, ...body(values), create_only: true },
 			});
 			if (!station) go(groupHref(group.station, group.group));
 		},

@@ -2,7 +2,7 @@
 // Reads one page of a station's messages. The server examines a bounded number for each request, so a search takes many requests, and can
 // stop and resume between them. A reader can also follow the station, and then puts new messages in front.
 
-import { events, get, path } from "../../lib/api.js";
+import { ApiError, events, get, path } from "../../lib/api.js";
 import { redraw } from "../../lib/dom.js";
 
 const PAGE_MESSAGES = 50;
@@ -51,6 +51,11 @@ export class Reader {
 		return this.isEnd || this.messages.length >= PAGE_MESSAGES;
 	}
 
+	/** Is true after an error that an outage explains. */
+	get isInterrupted() {
+		return this.error instanceof ApiError && (this.error.status === 0 || this.error.status >= 500);
+	}
+
 	async read() {
 		const { signal } = (this.#reading = new AbortController());
 		this.error = undefined;
@@ -92,9 +97,9 @@ export class Reader {
 			redraw();
 		};
 		this.live = "connecting";
-		this.#unfollow = events(path("stations/{station}/events", this.station), { ...this.filters, ...PREVIEW, cursor: this.first }, onMessage, (state, reason) => {
+		this.#unfollow = events(path("stations/{station}/events", this.station), { ...this.filters, ...PREVIEW, cursor: this.first }, onMessage, (state, reason, isFinal) => {
 			this.#setLive(state);
-			if (state === "closed") this.error = new Error(`The live view has ended: ${reason}`);
+			if (state === "closed") this.error = new ApiError(isFinal ? 400 : 0, `The live view has ended: ${reason}`);
 			redraw();
 		});
 	}

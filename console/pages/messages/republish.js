@@ -6,8 +6,8 @@ import { command } from "../../lib/command.js";
 import { duration } from "../../lib/format.js";
 import { formDialog } from "../../ui/dialog.js";
 import { notice } from "../../ui/layout.js";
-import { toast } from "../../ui/toast.js";
 import { placeOf } from "../station/describe.js";
+import { reportStored } from "../station/produce.js";
 
 /** @param {Api.Station} station */
 function consequences({ settings, schema }) {
@@ -41,8 +41,7 @@ export function republish(station, message) {
 		run: async (values) => {
 			const route = path("stations/{station}/messages/{seq}/republish", station.station, message.seq);
 			const stored = await send("POST", route, { query: { partition: message.partition || undefined, id: idOf(values.keeps_id) } });
-			if (stored.duplicate) toast(`Not stored: it is a duplicate of message ${placeOf(stored, station)}`, { tone: "warn" });
-			else toast(`Stored as message ${placeOf(stored, station)}`);
+			reportStored(stored, station);
 		},
 	});
 }

@@ -123,7 +123,7 @@ export function createStation() {
 		submit: "Create",
 		command: (values) => command("station add", [values.name || "NAME"], optionsOf(creationOf(values))),
 		async run(values) {
-			const created = await send("POST", "stations", { body: { name: values.name, ...Object.fromEntries(creationOf(values)) } });
+			const created = await send("POST", "stations", { body: { name: values.name, ...Object.fromEntries(creationOf(values)), create_only: true } });
 			go(href`/stations/${created.station}`);
 		},
 		done: (values) => `Created ${values.name}`,

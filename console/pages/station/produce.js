@@ -3,9 +3,10 @@
 
 import { path, send } from "../../lib/api.js";
 import { command } from "../../lib/command.js";
-import { bytes } from "../../lib/format.js";
+import { bytes, parseDuration } from "../../lib/format.js";
 import { session } from "../../lib/session.js";
 import { formDialog } from "../../ui/dialog.js";
+import { toast } from "../../ui/toast.js";
 import { hasJobIds, placeOf, subjectOf } from "./describe.js";
 
 /** @typedef {import("../../ui/form.js").Values} Values */
@@ -42,6 +43,14 @@ export const priorityField = ({ settings }) => ({
 	options: [["1", "1, first"], ["2", "2"], ["", "3, the default"], ["4", "4"], ["5", "5, last"]],
 });
 
+const DELAY_HEADER = /^Thebes-(Delay|Deliver-At):/;
+
+/** A delayed message cannot be found under its sequence. @param {Api.Produced} stored @param {Api.Station} station @param {boolean} [isDelayed] */
+export function reportStored(stored, station, isDelayed) {
+	if (stored.duplicate) toast(`Not stored: it is a duplicate of message ${placeOf(stored, station)}`, { tone: "warn" });
+	else toast(isDelayed ? "Stored with a delay: it is listed under Scheduled until it is due" : `Stored as message ${placeOf(stored, station)}`);
+}
+
 /** @param {Api.Station} station */
 export function produce(station) {
 	const name = station.station;
@@ -69,8 +78,10 @@ export function produce(station) {
 		],
 		submit: "Produce",
 		command: line,
-		run: ({ payload, file, key, id, delay, priority, subject, headers }) =>
-			send("POST", path("stations/{station}/messages", name), { query: { key, id, delay, priority, subject, header: headerLines(headers) }, raw: file ?? payload }),
-		done: (_, stored) => `${stored.duplicate ? "Not stored: it is a duplicate of" : "Stored as"} message ${placeOf(stored, station)}`,
+		async run({ payload, file, key, id, delay, priority, subject, headers }) {
+			const query = { key, id, delay, priority, subject, header: headerLines(headers) };
+			const stored = await send("POST", path("stations/{station}/messages", name), { query, raw: file ?? payload });
+			reportStored(stored, station, parseDuration(delay) > 0 || query.header.some((header) => DELAY_HEADER.test(header)));
+		},
 	});
 }

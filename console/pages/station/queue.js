@@ -63,7 +63,7 @@ export function createQueue() {
 		},
 		async run(values) {
 			const settings = Object.fromEntries(changedOf(values).map((field) => memberOf(field, values)));
-			const created = await send("POST", "queues", { body: { name: values.name, ...settings } });
+			const created = await send("POST", "queues", { body: { name: values.name, ...settings, create_only: true } });
 			for (const warning of created.warnings ?? []) toast(warning, { tone: "warn" });
 			go(href`/queues/${created.queue}`);
 		},

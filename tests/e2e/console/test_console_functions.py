@@ -21,6 +21,11 @@ def test_function_is_written_tried_changed_and_removed(make_site, visit):
     expect_text_only(page, MARKUP)
     press(page, "Create")
     expect(rows(page, "Versions")).to_have_count(1)
+    second = visit(site, "/new-function")
+    second.allowed.append("409")
+    fill(second, {"Name": "shout"})
+    press(second, "Create")
+    expect(second.get_by_role("main")).to_contain_text("The function shout exists already.")
 
     site.api("POST", "functions/shout/versions", {"language": "python", "source": "handler = lambda *_: 1 / 0", "activate": False})
     rows(page, "Versions").get_by_role("link", name="Version 2").click()

@@ -6,7 +6,7 @@ import pytest
 from playwright.sync_api import expect
 
 from console_site import PASSWORD, check_accessibility
-from steps import choose, press, rows, submit
+from steps import choose, fill, press, rows, submit
 
 
 @pytest.mark.bulk
@@ -18,8 +18,12 @@ def test_quota_is_added_shows_its_slowed_client_and_is_removed(make_site, visit,
     press(page, "New quota")
     submit(page, "Create", {"User": "importer", "Messages a second": "1"}, "thebes quota set importer --msgs-per-sec 1")
     press(page, "New quota")
-    submit(page, "Create", {"User": "importer", "Bytes a second": "2MiB"}, "thebes quota set importer --bytes-per-sec 2MiB")
-    assert site.api("GET", "quotas")["quotas"][1].items() >= {"msgs_per_sec": 1, "bytes_per_sec": 2**21}.items()
+    page.allowed.append("409")
+    fill(page.get_by_role("dialog"), {"User": "importer", "Bytes a second": "2MiB"})
+    press(page.get_by_role("dialog"), "Create")
+    expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text("The quota of importer exists already.")
+    press(page.get_by_role("dialog"), "Cancel")
+    assert site.api("GET", "quotas")["quotas"][1]["msgs_per_sec"] == 1
 
     with socket.create_connection(("127.0.0.1", site.server.port), timeout=30) as importer:
         importer.sendall(f'CONNECT {{"verbose":false,"name":"nightly","user":"importer","pass":"{PASSWORD}"}}\r\n'.encode() + b"PUB a 0\r\n\r\n" * 3600)

@@ -99,12 +99,12 @@ class Bed:
         self.client.receivers[sid] = lambda *_: None
         return found
 
-    async def replay(self, stream: str, subject: str, **settings: object) -> list[bytes]:
-        """Returns the payloads of the matching messages, through a new consumer as the client libraries make it."""
+    async def replay(self, stream: str, subject: str, count: int = 0, **settings: object) -> list[bytes]:
+        """Returns the payloads of `count` matching messages, or of all, through a new consumer."""
         name = f"c{next(self.numbers)}"
         config = {"name": name, "ack_policy": "none", "filter_subject": subject, "mem_storage": True, **settings}
-        count = (await self.api(f"CONSUMER.CREATE.{stream}.{name}", {"stream_name": stream, "config": config}))[
-            "num_pending"]
+        info = await self.api(f"CONSUMER.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
+        count = count or info["num_pending"]
         found = await self.receive(count, f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}", {"batch": count})
         await self.api(f"CONSUMER.DELETE.{stream}.{name}")
         return [payload for _, payload in found]

@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """The reads and deletions whose cost the stream and the log decide. All use the requests of JetStream."""
 import collections
+import datetime
 import json
 
 from load_generator import orders
+from neighbours.connection import publish_command
 
 from .measurement import Bed, DataSet, Row, expect
 
@@ -81,15 +83,47 @@ async def delete_message(bed: Bed, number: int) -> None:
     await bed.api("STREAM.MSG.DELETE.S", {"seq": number + 1, "no_erase": True})
 
 
-# ---- a queue whose keys take turns; each key has submitted 100 jobs in one go ----
+async def read_from_sequence(bed: Bed, number: int) -> None:
+    await read_ten(bed, deliver_policy="by_start_sequence", opt_start_seq=max(1, number - 10))
+
+
+async def read_from_time(bed: Bed, number: int) -> None:
+    if not bed.facts:
+        state = (await bed.api("STREAM.INFO.S"))["state"]
+        bed.facts = {end: datetime.datetime.fromisoformat(state[f"{end}_ts"]) for end in ("first", "last")}
+    start = bed.facts["first"] + (bed.facts["last"] - bed.facts["first"]) * (0.9 * number / bed.size)
+    await read_ten(bed, deliver_policy="by_start_time", opt_start_time=start.isoformat())
+
+
+async def read_ten(bed: Bed, **start: object) -> None:
+    found = await bed.replay("S", "log", 10, **start)
+    expect(list(map(len, found)), [MESSAGE_BYTES] * 10)
+
+
+# ---- queues whose keys take turns: each key has submitted 100 jobs in one go, or they are mixed ----
 
 KEY_JOBS, FETCHED_JOBS = 100, 20
 
 
-async def fill_keyed_jobs(bed: Bed) -> None:
+async def add_keyed_queue(bed: Bed) -> None:
     await bed.command("station", "add", "q", "--queue", "--per-key", "2")
     if bed.options.is_packed:
         await bed.api("STREAM.UPDATE.q", {**(await bed.api("STREAM.INFO.q"))["config"], "compression": "s2"})
+
+
+async def fill_mixed_jobs(bed: Bed) -> None:
+    """Ten keys submit at a time, and one after the other is replaced by a new one."""
+    await add_keyed_queue(bed)
+    for number in range(bed.size):
+        key = number * KEY_JOBS // bed.size + bed.random.randrange(KEY_JOBS // 10)
+        bed.client.send(publish_command("q", next(orders(MESSAGE_BYTES)), headers={"Thebes-Key": str(key)}))
+        if number % 500 == 0:
+            await bed.store([("q", next(orders(MESSAGE_BYTES)))])
+    await bed.store([("q", next(orders(MESSAGE_BYTES)))])
+
+
+async def fill_keyed_jobs(bed: Bed) -> None:
+    await add_keyed_queue(bed)
     for key in range(bed.size // KEY_JOBS):
         await bed.store((("q", next(orders(MESSAGE_BYTES))) for _ in range(KEY_JOBS)), {"Thebes-Key": str(key)})
 
@@ -112,6 +146,16 @@ async def fill_subjects(bed: Bed) -> None:
 
 async def delete_newest(bed: Bed, number: int) -> None:
     await delete_message(bed, (ROUNDS - 1) * bed.size + number)
+
+
+async def cancel_newest(bed: Bed, number: int) -> None:
+    answer = await bed.api("THEBES.JOB.CANCEL.S", {"seq": (ROUNDS - 1) * bed.size + number + 1})
+    expect(answer["outcome"], "cancelled")
+
+
+async def count_from_the_middle(bed: Bed, number: int) -> None:
+    found = await bed.replay("S", f"device.{number}", deliver_policy="by_start_sequence", opt_start_seq=bed.size + 1)
+    expect(len(found), ROUNDS - 1)
 
 
 async def get_newest(bed: Bed, number: int) -> None:
@@ -159,6 +203,7 @@ OBJECTS = DataSet(60, "files of 512 KiB", fill_objects)
 TENANTS = DataSet(100, "tenants", fill_tenants)
 LOG = DataSet(80_000, "messages of 1 KB", fill_log)
 KEYED_JOBS = DataSet(20_000, "jobs of 1 KB", fill_keyed_jobs)
+MIXED_JOBS = DataSet(20_000, "jobs of 1 KB", fill_mixed_jobs)
 SUBJECTS = DataSet(30_000, "subjects", fill_subjects)
 BUCKET = DataSet(30_000, "keys", fill_bucket)
 
@@ -170,12 +215,17 @@ ROWS = [
     Row("replay a tenant by a wildcard", TENANTS, 10, replay_tenant_by_wildcard),
     Row("purge a tenant", TENANTS, 10, purge_tenant),
     Row("get a random message", LOG, 5000, get_message),
+    Row("read ten messages from a sequence", LOG, 100, read_from_sequence),
+    Row("read ten messages from a time", LOG, 100, read_from_time),
     Row("delete a random message", LOG, 300, delete_message),
     Row("20 jobs of keys that take turns", KEYED_JOBS, 300, run_keyed_jobs, has_peer=False),
+    Row("20 jobs of mixed keys that take turns", MIXED_JOBS, 300, run_keyed_jobs, has_peer=False),
     Row("get a subject's newest message", SUBJECTS, 2000, get_newest),
     Row("get a subject's oldest message", SUBJECTS, 500, get_oldest),
     Row("replay a subject", SUBJECTS, 100, replay_subject),
+    Row("replay a subject from a sequence", SUBJECTS, 100, count_from_the_middle),
     Row("delete a subject's newest message", SUBJECTS, 100, delete_newest),
+    Row("cancel a subject's newest job", SUBJECTS, 100, cancel_newest, has_peer=False),
     Row("purge a subject", SUBJECTS, 100, purge_subject),
     Row("purge a subject but for its newest message", SUBJECTS, 100, purge_all_but_newest),
     Row("watch the keys *.ID.*", BUCKET, 50, watch_id),

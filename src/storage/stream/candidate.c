@@ -33,7 +33,7 @@ static void literal_search_add(struct literal_search *q, const struct subjects *
 	const struct subject_entry *e = subjects_find(t, name);
 	if (!e) return;
 	if (subject_is_kept(e)) {
-		const uint64_t seq = subject_kept_next(e, from);
+		const uint64_t seq = subject_kept_next(e, from).seq;
 		if (seq && (q->kept_seq == 0 || seq < q->kept_seq)) q->kept_seq = seq;
 		return;
 	}

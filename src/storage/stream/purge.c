@@ -144,6 +144,13 @@ static void purge_keep_newest(
 		sweep_complete_later(s, req, OK);
 		return;
 	}
+	if (subject_is_literal(filter) && subject_is_kept(e)) {
+		end = u64_min(end, subject_kept_at(e, subject_msg_count(e) - keep).seq);
+		if (bound) *bound = end;
+		sweep_step(sweep_new(s, req, filter, s->machine.seqs.first_seq, end));
+		return;
+	}
+
 	struct purge_keep *p = mem_zalloc(sizeof *p + filter.n);
 	p->stream = s;
 	p->req = req;

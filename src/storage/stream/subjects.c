@@ -86,7 +86,7 @@ static void kept_remove(struct subject_history *h, uint64_t seq)
 	}
 }
 
-uint64_t subject_kept_next(const struct subject_entry *e, uint64_t from)
+struct subject_kept subject_kept_next(const struct subject_entry *e, uint64_t from)
 {
 	uint32_t low = 0, high = subject_kept_count(e);
 	while (low < high) {
@@ -96,7 +96,7 @@ uint64_t subject_kept_next(const struct subject_entry *e, uint64_t from)
 		else
 			high = middle;
 	}
-	return low < subject_kept_count(e) ? subject_kept_at(e, low).seq : 0;
+	return low < subject_kept_count(e) ? subject_kept_at(e, low) : (struct subject_kept) { 0 };
 }
 
 /* ---- free ids ---- */

@@ -96,8 +96,8 @@ void subjects_added(struct subjects *t, struct subject_entry *e, uint64_t seq, u
 /* `count` messages of the subject were removed: the one at seq, or with seq 0 all of a block, below `below`. Frees e
  * when none is left. */
 void subjects_removed(struct subjects *t, struct subject_entry *e, uint64_t seq, uint64_t below, uint64_t count);
-/* Returns the lowest sequence >= from of a subject with subject_is_kept; 0: none. */
-uint64_t subject_kept_next(const struct subject_entry *e, uint64_t from);
+/* Returns the first message from a sequence on of a subject with subject_is_kept; sequence 0: none. */
+struct subject_kept subject_kept_next(const struct subject_entry *e, uint64_t from);
 /* Note that the newest message of a subject is not known, or that this may be so for any subject. */
 void subjects_note_last_removed(struct subjects *t, uint32_t id);
 void subjects_doubt_all_last(struct subjects *t);

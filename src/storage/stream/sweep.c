@@ -83,6 +83,14 @@ static void sweep_erase_waiting_copy(struct sweep *w, const struct stream_msg *m
 	if (seq) drop_add(&w->drop, seq, 0, m->subject);
 }
 
+static void sweep_add(struct sweep *w, uint64_t seq, uint64_t bytes, struct slice subject)
+{
+	drop_add(&w->drop, seq, bytes, subject);
+	w->msgs++;
+	w->bytes += bytes;
+	w->work += DROP_MSG_WORK;
+}
+
 static void sweep_collect_removals(struct sweep *w)
 {
 	struct stream *s = w->stream;
@@ -95,10 +103,7 @@ static void sweep_collect_removals(struct sweep *w)
 		if (w->selects && !w->selects(w, m)) continue;
 		uint64_t bytes = stream_msg_bytes(&s->machine.config, m->subject.n, m->header.n, m->payload.n);
 		if (w->erases && m->header.n) sweep_erase_waiting_copy(w, m);
-		drop_add(&w->drop, m->seq, bytes, m->subject);
-		w->msgs++;
-		w->bytes += bytes;
-		w->work += DROP_MSG_WORK;
+		sweep_add(w, m->seq, bytes, m->subject);
 	}
 }
 
@@ -128,6 +133,39 @@ static void sweep_read_done(struct stream_read *r)
 	sweep_continue(w);
 }
 
+/* Returns the subject of the sweep if the index has all that its DROPs need; else NULL. */
+static const struct subject_entry *sweep_indexed_subject(const struct sweep *w)
+{
+	if (!w->filter || w->selects || w->erases || !subject_is_literal(w->filter_slice)) return NULL;
+	const struct subject_entry *e = subjects_find(&w->stream->machine.subjects, w->filter_slice);
+	return e && subject_is_kept(e) ? e : NULL;
+}
+
+static void sweep_collect_indexed(struct sweep *w, const struct subject_entry *e)
+{
+	if (w->drop.n == 0) drop_begin(&w->drop, 0);
+	while (w->next < w->end && w->msgs < SWEEP_MSGS && w->drop.n < SWEEP_DROP_BYTES) {
+		const struct subject_kept m = subject_kept_next(e, w->next);
+		const bool is_in_range = m.seq && m.seq < w->end;
+		if (is_in_range) sweep_add(w, m.seq, m.bytes, w->filter_slice);
+		w->next = is_in_range ? m.seq + 1 : w->end;
+	}
+}
+
+/* The subject may have changed during the wait. The next step reads then. */
+static void sweep_wait_done(struct stream_read *r)
+{
+	struct sweep *w = CONTAINER_OF(r, struct sweep, read);
+	w->reading = false;
+	if (r->result != ERR_NOT_FOUND && w->result == OK) w->result = r->result;
+	stream_read_release(r);
+
+	const struct subject_entry *e = w->result == OK ? sweep_indexed_subject(w) : NULL;
+	if (e) sweep_collect_indexed(w, e);
+	if (e && w->msgs) sweep_propose(w, false);
+	sweep_continue(w);
+}
+
 static void sweep_read_start(struct sweep *w)
 {
 	w->reading = true;
@@ -142,6 +180,10 @@ void sweep_step(struct sweep *w)
 	if (w->filter) {
 		w->read.filters = &w->filter_slice;
 		w->read.filter_count = 1;
+	}
+	if (sweep_indexed_subject(w)) { /* a read that finds nothing waits for the turn of the account */
+		w->read.done = sweep_wait_done;
+		w->read.from = UINT64_MAX;
 	}
 	stream_read_end_at(w->stream, &w->read, w->end);
 	sweep_read_start(w);

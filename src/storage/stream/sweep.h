@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* sweep — removes messages in the background. The leader must read a message before it removes it, because the
  * record that removes it (DROP) carries its subject and size. A sweep reads some messages, proposes a DROP for those
- * that it selects, and reads on while the DROP is in flight. Its request completes with the last DROP.
+ * that it selects, and reads on while the DROP is in flight. Its request completes with the last DROP. The purge of one
+ * subject whose sizes are in the index, such as an object, reads nothing.
  *
  * A sweep has a range of sequences, and never a number of messages to remove: limits, acks and other sweeps remove
  * messages meanwhile, and the number would then be spent on newer ones. */

@@ -25,6 +25,7 @@ enum { LONE_BYTES = 8 * 1024 }; /* for one message, with the rows and heads that
 #define PACKED ",\"compression\":\"s2\""
 
 static unsigned subject_in_turns(unsigned seq) { return seq % SUBJECTS; }
+static unsigned subject_of_two(unsigned seq) { return seq % 2; }
 static unsigned subject_in_a_row(unsigned seq) { return seq / OBJECT_MSGS; }
 
 /* Half of each payload is random, so that packed batches keep about half of their size. */
@@ -89,7 +90,7 @@ static void object_costs(const char *config)
 	stream_fill(&b, config, subject_in_a_row);
 	assert_in_range(replay_bytes(&b, "s.35.x", 35 * OBJECT_MSGS, 1, OBJECT_MSGS), 1, BYTES_MAX);
 	assert_in_range(
-		request_bytes(&b, "$JS.API.STREAM.PURGE.S", "{\"filter\":\"s.60.x\"}", "\"purged\":40"), 1, BYTES_MAX);
+		request_bytes(&b, "$JS.API.STREAM.PURGE.S", "{\"filter\":\"s.60.x\"}", "\"purged\":40"), 0, BYTES_MAX);
 	bed_close(&b);
 }
 
@@ -99,6 +100,22 @@ static void object_is_read_without_its_block(void **state)
 	object_costs(",\"allow_rollup_hdrs\":true");
 	object_costs(PLAIN);
 	object_costs(PACKED);
+}
+
+static void subject_whose_sizes_are_known_is_purged_without_a_read(void **state)
+{
+	struct bed b;
+	(void)state;
+	stream_fill(&b, ",\"allow_rollup_hdrs\":true", subject_of_two);
+	const uint64_t bytes = bed_number(&b, "$JS.API.STREAM.INFO.S", "bytes");
+	const char *purge = "$JS.API.STREAM.PURGE.S";
+	assert_int_equal(request_bytes(&b, purge, "{\"filter\":\"s.0.x\",\"seq\":1001}", "\"purged\":500"), 0);
+	assert_int_equal(request_bytes(&b, purge, "{\"filter\":\"s.0.x\",\"keep\":2}", "\"purged\":1498"), 0);
+	bed_ask_for(&b, "$JS.API.STREAM.MSG.GET.S", "{\"seq\":1,\"next_by_subj\":\"s.0.x\"}", "\"seq\":3998,");
+	assert_int_equal(request_bytes(&b, purge, "{\"filter\":\"s.0.x\"}", "\"purged\":2"), 0);
+	assert_int_equal(bed_number(&b, "$JS.API.STREAM.INFO.S", "messages"), MSGS / 2);
+	assert_int_equal(bed_number(&b, "$JS.API.STREAM.INFO.S", "bytes"), bytes / 2);
+	bed_close(&b);
 }
 
 static void tenant_costs(const char *config, uint64_t msg_bytes_max)
@@ -176,6 +193,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(object_is_read_without_its_block),
+		cmocka_unit_test(subject_whose_sizes_are_known_is_purged_without_a_read),
 		cmocka_unit_test(sparse_filter_reads_only_its_messages),
 		cmocka_unit_test(gets_read_alone_unless_they_follow_each_other),
 		cmocka_unit_test(deleting_the_newest_message_reads_only_that),

@@ -9,7 +9,7 @@ import { activity } from "./lib/api.js";
 import { h, mount, redraw, whenDrawn } from "./lib/dom.js";
 import { Page } from "./lib/page.js";
 import { currentLocation, match } from "./lib/router.js";
-import { isOffered, ROUTES } from "./lib/routes.js";
+import { isOffered, needsStorage, ROUTES } from "./lib/routes.js";
 import { can, isCopy, isWholeCopy, session } from "./lib/session.js";
 import { button } from "./ui/controls.js";
 import { closeDialogs, dialogsView } from "./ui/dialog.js";
@@ -36,6 +36,10 @@ async function viewOf(route, page) {
 	if (!route.core && !session.jetstream) {
 		const text = "This page needs JetStream: start the server with -js, and enable it for your account.";
 		return () => plainPage(route.title, empty({ icon: "station", title: "This server stores no messages", text }));
+	}
+	if (can("system") && needsStorage(route)) {
+		const text = "Log in as a user of another account.";
+		return () => plainPage(route.title, empty({ icon: "lock", title: "The system account stores nothing", text }));
 	}
 	if (!isOffered(route, can)) return () => plainPage(route.title, route.rights?.includes("payloads") ? payloadsHidden() : noRight("open this page"));
 	try {

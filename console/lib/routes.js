@@ -39,7 +39,7 @@ export const ROUTES = [
 	{ path: "/groups", module: "groups", title: "Groups", section: "Messaging", icon: "group" },
 	{ path: "/stations/:station/groups/:group", module: "group", title: "Group", under: "/groups" },
 	{ path: "/flows", module: "flows", title: "Flows", section: "Messaging", icon: "flow" },
-	{ path: "/new-flow", module: "flow-editor", title: "New flow", under: "/flows", rights: ["change"] },
+	{ path: "/new-flow", module: "flow-editor", title: "New flow", under: "/flows", rights: ["create:flows"] },
 	{ path: "/flows/:flow", module: "flow", title: "Flow", under: "/flows" },
 	{ path: "/flows/:flow/edit", module: "flow-editor", title: "Edit flow", under: "/flows", rights: ["change"] },
 	{ path: "/dead-letters", module: "all-dead-letters", title: "Dead letters", section: "Messaging", icon: "dead-letter" },
@@ -48,13 +48,13 @@ export const ROUTES = [
 
 	{ path: "/query", module: "query", title: "Query", section: "Data", icon: "search", rights: ["payloads"] },
 	{ path: "/schemas", module: "schemas", title: "Schemas", section: "Data", icon: "schema", rights: ["management"] },
-	{ path: "/new-schema", module: "schema-editor", title: "New schema", under: "/schemas", rights: ["change"], writes: "account" },
+	{ path: "/new-schema", module: "schema-editor", title: "New schema", under: "/schemas", rights: ["create:stations"], writes: "account" },
 	{ path: "/schemas/:schema", module: "schema", title: "Schema", under: "/schemas", rights: ["change"] },
-	{ path: "/schemas/:schema/edit", module: "schema-editor", title: "New version", under: "/schemas", rights: ["change"], writes: "account" },
+	{ path: "/schemas/:schema/edit", module: "schema-editor", title: "New version", under: "/schemas", rights: ["create:stations"], writes: "account" },
 	{ path: "/functions", module: "functions", title: "Functions", section: "Data", icon: "function", rights: ["management"] },
-	{ path: "/new-function", module: "function-editor", title: "New function", under: "/functions", rights: ["change"] },
-	{ path: "/functions/:function", module: "function", title: "Function", under: "/functions", rights: ["change"] },
-	{ path: "/functions/:function/edit", module: "function-editor", title: "New version", under: "/functions", rights: ["change"] },
+	{ path: "/new-function", module: "function-editor", title: "New function", under: "/functions", rights: ["management"] },
+	{ path: "/functions/:function", module: "function", title: "Function", under: "/functions", rights: ["management"] },
+	{ path: "/functions/:function/edit", module: "function-editor", title: "New version", under: "/functions", rights: ["management"] },
 	{ path: "/connectors", module: "connectors", title: "Connectors", section: "Data", icon: "send", rights: ["management"] },
 	{ path: "/buckets", module: "buckets", title: "Buckets", section: "Data", icon: "bucket", rights: ["change"] },
 	{ path: "/buckets/:bucket", module: "bucket", title: "Bucket", under: "/buckets", rights: ["change"] },
@@ -63,9 +63,9 @@ export const ROUTES = [
 
 	{ path: "/clients", module: "clients", title: "Clients", section: "Operations", icon: "client" },
 	{ path: "/streaming", module: "streaming", title: "NATS Streaming", under: "/clients", rights: ["change"] },
-	{ path: "/mqtt", module: "mqtt", title: "MQTT sessions", under: "/clients", rights: ["change"] },
-	{ path: "/mqtt/session", module: "mqtt-session", title: "MQTT session", under: "/clients", rights: ["change"] },
-	{ path: "/mqtt/retained", module: "mqtt-retained", title: "Retained messages", under: "/clients", rights: ["change"] },
+	{ path: "/mqtt", module: "mqtt", title: "MQTT sessions", under: "/clients", rights: ["management"] },
+	{ path: "/mqtt/session", module: "mqtt-session", title: "MQTT session", under: "/clients", rights: ["management"] },
+	{ path: "/mqtt/retained", module: "mqtt-retained", title: "Retained messages", under: "/clients", rights: ["management"] },
 	{ path: "/users", module: "users", title: "Users", section: "Operations", icon: "user", rights: ["management"] },
 	{ path: "/accounts", module: "accounts", title: "Accounts", section: "Operations", icon: "key", rights: ["system"] },
 	{ path: "/quotas", module: "quotas", title: "Quotas", section: "Operations", icon: "filter", rights: ["management", "system"] },
@@ -80,7 +80,16 @@ export const ROUTES = [
 	{ path: "/nodes/:node", module: "node", title: "Node", under: "/cluster" },
 ];
 
+const STORING_PATHS = /^\/(start|apply|mqtt|streaming)\b/;
+
+/** Returns true for the pages of stored messages and data, of which the system account has none. @param {Route} route */
+export function needsStorage({ path, under = path, core }) {
+	const section = ROUTES.find((entry) => entry.path === under)?.section;
+	return !core && (section === "Messaging" || section === "Data" || STORING_PATHS.test(path));
+}
+
 /** @param {Route} route @param {(right: import("./session.js").Right) => boolean} can */
 export function isOffered(route, can) {
+	if (can("system") && needsStorage(route)) return false;
 	return (route.core || can("jetstream")) && (route.rights?.some(can) ?? true);
 }

@@ -3,14 +3,21 @@
 
 export const session = /** @type {Api.Session} */ ({ user: "", rights: {} });
 
-/** @typedef {keyof Api.Session["rights"] | "jetstream" | "change" | "payloads"} Right only viewers lack the last two */
+/** @typedef {keyof Api.Session["may_create"]} Creatable */
+/** @typedef {keyof Api.Session["rights"] | `create:${Creatable}` | "jetstream" | "change" | "payloads"} Right only viewers lack the last two */
 
-/** @param {Right} right */
+/** @param {Right} right @returns {boolean} */
 export function can(right) {
 	if (right === "change") return !session.viewer;
 	if (right === "payloads") return session.viewer?.payloads ?? true;
-	return right === "jetstream" ? session.jetstream : !session.viewer && Boolean(session.rights[right]);
+	if (right === "jetstream") return session.jetstream;
+	if (!right.startsWith("create:")) return !session.viewer && Boolean(Reflect.get(session.rights, right));
+	// During an upgrade, a load balancer may get the session from a node of the previous release, which lacks the member.
+	return session.may_create ? Boolean(Reflect.get(session.may_create, right.slice("create:".length))) : can("management");
 }
+
+/** Returns true if the user may create such an object, and the region accepts new stations. @param {Creatable} kind */
+export const mayCreate = (kind) => can(`create:${kind}`) && !isWholeCopy();
 
 /** Returns true if another region is the writable one. Schemas and stored users are then changed there. */
 export const isCopy = () => Boolean(session.read_only);

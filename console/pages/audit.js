@@ -4,6 +4,7 @@ import { h } from "../lib/dom.js";
 import { count, dateTime } from "../lib/format.js";
 import { href } from "../lib/router.js";
 import { can } from "../lib/session.js";
+import { auditDetails } from "../lib/wording.js";
 import { commandLine } from "../ui/code.js";
 import { querySelect, searchBox } from "../ui/controls.js";
 import { badge, card, pageHeader } from "../ui/layout.js";
@@ -12,11 +13,17 @@ import { table } from "../ui/table.js";
 import { capitalised, createCursorPager, deadLettersHref, groupHref, noMatch, none, stationHref } from "./common.js";
 
 const FILTERS = ["name", "user", "kind", "action", "since", "until", "account"];
-const KINDS = "station stream group message dead-letter schema user login client alert node cluster".split(" ");
-const ACTIONS =
-	"create change remove purge attach detach activate reset give-up ack-missed pause resend copy cancel password fail kick restore recover move step-down lose".split(
-		" ",
-	);
+const KINDS = (
+	"account alert backup client cluster connector dead-letter flow function group login message node quota region " +
+	"schema station stream tag tier user"
+).split(" ");
+const ACTIONS = (
+	"ack-missed activate attach cancel change claim copy create detach drain fail fence follow give-up kick lose move " +
+	"password pause promote purge recopy recover remove resend reset restore retry revoke schedule scrub step-down"
+).split(" ");
+
+/** @type {Record<string, [string, string]>} The noun and the route for the stream of a store, by its prefix. */
+const STORES = { KV: ["bucket", "buckets"], OBJ: ["object store", "objects"] };
 
 /** @type {Record<string, import("../ui/layout.js").Tone>} */
 const TONES = { create: "good", remove: "bad", purge: "bad", fail: "warn", lose: "warn", kick: "warn", reset: "warn", recover: "warn" };
@@ -26,6 +33,11 @@ const choices = (all, words) => [["", all], ...words.map((word) => [word, capita
 
 /** @param {Api.AuditEntry} entry */
 function target({ kind, action, name = "", group = "", partition = 0 }) {
+	const [, prefix, store] = (kind === "stream" && /^(KV|OBJ)_(.+)$/.exec(name)) || [];
+	if (store) {
+		const [noun, route] = STORES[prefix];
+		return [h("span.muted", `${noun} `), action === "remove" ? h("span.strong", store) : h("a.name", { href: href`/${route}/${store}` }, store)];
+	}
 	/** @type {Record<string, () => string>} */
 	const links = {
 		station: () => stationHref(name),
@@ -71,7 +83,7 @@ export default function auditPage(page) {
 						h(
 							"div.wraps",
 							target(entry),
-							entry.details && h("span.muted.small", ` · ${entry.details}`),
+							entry.details && h("span.muted.small", ` · ${auditDetails(entry.details)}`),
 							h("div.muted.small.narrow-only", dateTime(entry.time), entry.user && ` by ${entry.user}`),
 						),
 				},

@@ -3,7 +3,7 @@
 import { path, send } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
-import { href } from "../lib/router.js";
+import { isOffered, ROUTES } from "../lib/routes.js";
 import { can, session } from "../lib/session.js";
 import { commandLine } from "../ui/code.js";
 import { button, querySelect, searchBox } from "../ui/controls.js";
@@ -12,6 +12,8 @@ import { badge, card, notice, pageHeader, status, timeAgo } from "../ui/layout.j
 import { empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { createCursorPager, groupHref, noMatch, none, stationHref, twoLines } from "./common.js";
+
+const PROTOCOL_PAGES = ["/mqtt", "/mqtt/retained", "/streaming"];
 
 const LEFT_SHOWN = 100;
 const ROLES_SHOWN = 4;
@@ -99,7 +101,7 @@ export default function clientsPage(page) {
 						numeric: true,
 						cell: (client) =>
 							client.connected &&
-							can("change") &&
+							can("management") &&
 							button(`Disconnect ${client.name || client.id}`, {
 								icon: "logout",
 								iconOnly: true,
@@ -128,7 +130,8 @@ export default function clientsPage(page) {
 			pageHeader({
 				title: "Clients",
 				description: "The connections of your account, and what they produce and consume.",
-				actions: can("change") && [h("a.button", { href: href`/mqtt` }, "MQTT sessions"), h("a.button", { href: href`/mqtt/retained` }, "Retained messages"), h("a.button", { href: href`/streaming` }, "NATS Streaming")],
+				actions: ROUTES.filter((route) => PROTOCOL_PAGES.includes(route.path) && isOffered(route, can))
+					.map(({ path: link, title }) => button(title, { href: `#${link}` })),
 			}),
 			card(
 				{ flush: true },

@@ -163,7 +163,7 @@ export default function clusterPage(page) {
 						cell: (row) =>
 							row.leader &&
 							row.replicas.length > 0 &&
-							can("change") && button("Move the leader", { small: true, onclick: () => stepDown(row) }),
+							can("management") && button("Move the leader", { small: true, onclick: () => stepDown(row) }),
 					},
 				],
 				empty: search ? noMatch(page, "station") : empty({ icon: "station", title: "No stations yet" }),

@@ -12,12 +12,13 @@ import { discardButton } from "../ui/draft.js";
 import { expressionHelp } from "../ui/expression-help.js";
 import { createForm } from "../ui/form.js";
 import { badge, card, notice, pageHeader } from "../ui/layout.js";
-import { empty, loaded } from "../ui/states.js";
+import { empty, loaded, noRight } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { toast } from "../ui/toast.js";
 import { commaList, none, stationNames, twoLines } from "./common.js";
 import { showWarnings } from "./connectors/warnings.js";
 import { flowHref } from "./flow/describe.js";
+import { mayControlFlow } from "./flow/rights.js";
 import { runAsField } from "./owners.js";
 import { runConfirming } from "./station/loss.js";
 
@@ -274,6 +275,8 @@ export default function flowEditorPage(page) {
 	}
 	return () => [
 		pageHeader({ title: "Edit flow", crumbs: [...crumbs, [name, flowHref(name)]] }),
-		loaded(page.get(path("flows/{flow}", name), {}, { every: 0 }), (base) => widget(name, () => createEditor(base))),
+		loaded(page.get(path("flows/{flow}", name), {}, { every: 0 }), (base) =>
+			mayControlFlow(page, base) === false ? noRight("change this flow") : widget(name, () => createEditor(base)),
+		),
 	];
 }

@@ -13,6 +13,7 @@ import { empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { deadLettersHref, withCode } from "./common.js";
 import { FLOW_PREFIX, flowState, placeLink, placeLinks, stationOfStream } from "./flow/describe.js";
+import { mayControlFlow } from "./flow/rights.js";
 import { historySection } from "./history/charts.js";
 import { PANELS } from "./history/panels.js";
 import { ownerNotice } from "./owners.js";
@@ -244,7 +245,7 @@ export default function flowPage(page) {
 				crumbs: [["Flows", href`/flows`]],
 				badges: flow && status(...flowState(flow)),
 				description: flow?.definition.description,
-				actions: flow && can("change") && !flow.standby && [
+				actions: flow && mayControlFlow(page, flow) && !flow.standby && [
 					button(verb === "pause" ? "Pause" : "Resume", { onclick: () => switchTo(name, verb) }),
 					button("Edit", { href: href`/flows/${name}/edit` }),
 					menu("More actions", [

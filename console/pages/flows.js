@@ -44,7 +44,7 @@ export default function flowsPage(page) {
 		pageHeader({
 			title: "Flows",
 			description: "Between stations each message arrives exactly once, and in order.",
-			actions: can("change") && button("New flow", { icon: "plus", kind: "primary", href: href`/new-flow` }),
+			actions: can("create:flows") && button("New flow", { icon: "plus", kind: "primary", href: href`/new-flow` }),
 		}),
 		loaded(page.get("flows"), list),
 	];

@@ -14,6 +14,7 @@ import { badge, card, facts, meter, notice, pageHeader, status, tile, tiles, tim
 import { loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { clientName, createCursorPager, deadLettersHref, journeyHref, messageHref, none, qualified, stationHref } from "./common.js";
+import { FLOW_PREFIX, flowHref } from "./flow/describe.js";
 import { acknowledgeMissed, changeGroup, groupPath, pauseGroup, removeGroup, resetGroup, resumeGroup } from "./group/dialogs.js";
 import { findingList } from "./group/findings.js";
 import { giveUpButton } from "./group/give-up.js";
@@ -23,7 +24,7 @@ import { groupState } from "./group/state.js";
 import { historySection } from "./history/charts.js";
 import { PANELS } from "./history/panels.js";
 import { readOnlyBadge } from "./read-only.js";
-import { mayConsume, mayManageGroup } from "./station/rights.js";
+import { mayChangeGroup, mayConsume, mayManageGroup } from "./station/rights.js";
 
 /** @param {Api.Group} group */
 function partitions(group) {
@@ -229,7 +230,7 @@ export default function groupPage(page) {
 					[station, stationHref(station)],
 				],
 				badges: group && !isUnavailable && [badge(...groupState(group)), group.temporary && badge("Temporary"), group.local && badge("Local", "info"), readOnlyBadge(group)],
-				actions: group && can("change") && !group.read_only && [
+				actions: name.startsWith(FLOW_PREFIX) ? button("Open the flow", { icon: "flow", href: flowHref(name.slice(FLOW_PREFIX.length)) }) : group && mayChangeGroup(name, group) && [
 					group.paused
 						? button("Resume", { icon: "play", kind: "primary", onclick: () => resumeGroup(station, name) })
 						: button("Pause", { icon: "pause", onclick: () => pauseGroup(station, name) }),

@@ -72,7 +72,7 @@ export default function groupsPage(page) {
 		pageHeader({
 			title: "Groups",
 			description: "Each group receives every message of its station until it acknowledges it.",
-			actions: [can("change") && button(isWholeCopy() ? "New local group" : "New group", { icon: "plus", kind: "primary", onclick: () => addGroup() })],
+			actions: [can("create:groups") && button(isWholeCopy() ? "New local group" : "New group", { icon: "plus", kind: "primary", onclick: () => addGroup() })],
 		}),
 		card(
 			{ flush: true },

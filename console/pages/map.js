@@ -5,7 +5,7 @@
 import { h } from "../lib/dom.js";
 import { compact, count, plural } from "../lib/format.js";
 import { href, withQuery } from "../lib/router.js";
-import { can, isWholeCopy } from "../lib/session.js";
+import { can, mayCreate } from "../lib/session.js";
 import { button, querySelect, searchBox } from "../ui/controls.js";
 import { card, notice, pageHeader } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
@@ -172,7 +172,7 @@ export default function mapPage(page) {
 			return empty({
 				icon: "map",
 				title: "No stations yet",
-				actions: [can("change") && !isWholeCopy() && button("Create the first one", { kind: "primary", href: href`/start` })],
+				actions: [can("management") && mayCreate("stations") && button("Create the first one", { kind: "primary", href: href`/start` })],
 			});
 		}
 		return [

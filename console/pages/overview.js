@@ -6,7 +6,7 @@ import { bytes, compact, count, plural, sentence } from "../lib/format.js";
 import { degradation } from "../lib/health.js";
 import { go, href } from "../lib/router.js";
 import { currentValue, record, recordRate } from "../lib/series.js";
-import { can, isWholeCopy, session } from "../lib/session.js";
+import { can, isWholeCopy, mayCreate, session } from "../lib/session.js";
 import { timeChart } from "../ui/chart.js";
 import { commandLine } from "../ui/code.js";
 import { button } from "../ui/controls.js";
@@ -183,7 +183,7 @@ export default function overviewPage(page) {
 	return () => {
 		const resource = page.get("overview");
 		const { data } = resource;
-		if (data?.is_complete && !data.totals.stations && can("management") && !isWholeCopy()) {
+		if (data?.is_complete && !data.totals.stations && can("management") && mayCreate("stations")) {
 			whenDrawn(() => page.signal.aborted || go("#/start", { replace: true }));
 			return null;
 		}
@@ -196,7 +196,7 @@ export default function overviewPage(page) {
 				title: "Overview",
 				badges: data && (trouble ? badge(trouble[0], trouble[1]) : badge("In service", "good")),
 				description: `${where} · ${session.client_urls[0] ?? ""}`,
-				actions: can("management") && !isWholeCopy() && button("Get started", { icon: "bolt", href: "#/start" }),
+				actions: can("management") && mayCreate("stations") && button("Get started", { icon: "bolt", href: "#/start" }),
 			}),
 			loaded(resource, (overview) => [
 				figures(page, overview, resource),

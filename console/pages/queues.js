@@ -2,7 +2,7 @@
 // The list of work queues, with their jobs in each state.
 import { h } from "../lib/dom.js";
 import { count } from "../lib/format.js";
-import { can, isWholeCopy } from "../lib/session.js";
+import { mayCreate } from "../lib/session.js";
 import { commandLine } from "../ui/code.js";
 import { button } from "../ui/controls.js";
 import { card, pageHeader, status } from "../ui/layout.js";
@@ -40,10 +40,8 @@ const COLUMNS = [
 	jobColumn("dead", { tone: "bad" }),
 ];
 
-const mayCreate = () => can("management") && !isWholeCopy();
-
 function noQueues() {
-	if (!mayCreate()) return empty({ icon: "queue", title: "No queues", text: "There is no queue that you may use." });
+	if (!mayCreate("queues")) return empty({ icon: "queue", title: "No queues", text: "There is no queue that you may use." });
 	return empty({
 		icon: "queue",
 		title: "No queues yet",
@@ -76,7 +74,7 @@ export default function queuesPage(page) {
 				title: "Queues",
 				badges: list.data && h("span.counter", count(list.data.total)),
 				description: "Background jobs, which workers share.",
-				actions: mayCreate() && button("Create queue", { icon: "plus", kind: "primary", onclick: createQueue }),
+				actions: mayCreate("queues") && button("Create queue", { icon: "plus", kind: "primary", onclick: createQueue }),
 			}),
 			list.data && partialNotice(list.data, "Their jobs are not counted, and queues may be missing here."),
 			card({ flush: true }, loaded(list, content)),

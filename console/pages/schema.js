@@ -5,7 +5,7 @@ import { command } from "../lib/command.js";
 import { h, widget } from "../lib/dom.js";
 import { bytes, dateTime } from "../lib/format.js";
 import { href, withQuery } from "../lib/router.js";
-import { isCopy, isWholeCopy } from "../lib/session.js";
+import { can, isCopy, mayCreate } from "../lib/session.js";
 import { commandLine } from "../ui/code.js";
 import { comparison } from "../ui/comparison.js";
 import { button, copyButton, menu } from "../ui/controls.js";
@@ -20,14 +20,17 @@ import { createCheck, createTrial } from "./schema/trial.js";
 import { typeLabel } from "./schema/types.js";
 import { tagBadges } from "./tag-badges.js";
 
+/** Schemas are changed with the permission to write or manage. */
+const mayChange = () => can("create:stations") && !isCopy();
+
 /** @param {Api.Schema} schema */
 function stations(schema) {
 	const byStation = new Map(schema.streams.map((stream) => [stream.station, stream]));
 	/** @param {Api.SchemaUse} row */
 	const actions = (row) =>
-		!isWholeCopy() &&
+		mayCreate("stations") &&
 		menu(`Actions for ${row.station}`, [
-			{ label: "Change the mode", icon: "edit", onclick: () => attach(schema.name, row) },
+			{ label: "Change the mode", icon: "edit", onclick: () => attach({ schema: schema.name, station: row.station, mode: row.mode }) },
 			{ label: "Detach", icon: "close", danger: true, onclick: () => detach(schema.name, row.station) },
 		]);
 	return card(
@@ -35,7 +38,7 @@ function stations(schema) {
 			title: "Stations",
 			count: byStation.size,
 			flush: true,
-			actions: !isWholeCopy() && button("Attach", { icon: "plus", small: true, onclick: () => attach(schema.name) }),
+			actions: mayCreate("stations") && button("Attach", { icon: "plus", small: true, onclick: () => attach({ schema: schema.name }) }),
 		},
 		table({
 			label: "Stations",
@@ -85,7 +88,7 @@ export default function schemaPage(page) {
 		const actions = stored && [
 			version === schema.active_version
 				? badge("Active", "good")
-				: !isCopy() && button("Activate", { small: true, onclick: () => activate(name, version) }),
+				: mayChange() && button("Activate", { small: true, onclick: () => activate(name, version) }),
 			text.data && copyButton(text.data.content, "Copy the text"),
 		];
 		const description =
@@ -164,7 +167,7 @@ export default function schemaPage(page) {
 				title: name,
 				crumbs: [["Schemas", href`/schemas`]],
 				badges: info.data && [badge(typeLabel(info.data.schema_type)), tagBadges(page, "schemas", name)],
-				actions: info.data && !isCopy() && [
+				actions: info.data && mayChange() && [
 					button("New version", { icon: "plus", kind: "primary", href: next }),
 					menu("More actions", [{ label: "Remove schema", icon: "trash", danger: true, onclick: () => removeSchema(name) }]),
 				],

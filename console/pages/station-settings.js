@@ -13,9 +13,11 @@ import { loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
 import { isQueuePage } from "./common.js";
 import { limitsCard, queueOf } from "./queue/parts.js";
+import { attach, detach } from "./schema/dialogs.js";
 import { changeStation, purgeStation, removeStation } from "./station/actions.js";
-import { acksText, figure, isQueue, mayManage, retentionText } from "./station/describe.js";
+import { acksText, figure, isQueue, mayManage, mayWrite, retentionText } from "./station/describe.js";
 import { stationHeader, stationOf } from "./station/header.js";
+import { addPartitions } from "./station/partitions.js";
 
 /** The page has its own words for these settings, and lists the others. */
 const DESCRIBED = ["partitions", "storage", "acks", "retention", "max_age", "max_msgs", "max_bytes", "subjects", "dedup", "dedup_content", "dead_letters",
@@ -41,11 +43,21 @@ function settingsCard(station) {
 }
 
 /** @param {Api.Station} station */
-function checksCard({ settings, schema }) {
+function schemaActions(station) {
+	const { station: name, schema } = station;
+	return (mayWrite(station) || mayManage(station)) && [
+		button("Attach a schema", { small: true, onclick: () => attach({ station: name, mode: schema?.mode }) }),
+		schema && button("Detach", { small: true, onclick: () => detach(schema.name, name) }),
+	];
+}
+
+/** @param {Api.Station} station */
+function checksCard(station) {
+	const { settings, schema } = station;
 	const kept = { failed: "Failed messages", all: "Failed and expired messages" }[/** @type {string} */ (settings.dead_letters)];
 	const name = schema && (can("management") ? h("a", { href: href`/schemas/${schema.name}` }, schema.name) : schema.name);
 	return card(
-		{ title: "Checks and dead letters" },
+		{ title: "Checks and dead letters", actions: schemaActions(station) },
 		facts([
 			["Schema", schema ? [name, `, version ${schema.version} (${schema.mode})`] : "None"],
 			schema && ["Checked", `${count(schema.valid)} valid, ${count(schema.invalid)} invalid`],
@@ -79,11 +91,14 @@ function originsOf(row) {
 	return h("span.row", (row.mirror ? [row.mirror] : (row.sources ?? [])).map(originBadge));
 }
 
-/** @param {import("../lib/page.js").Page} page @param {Api.Partition[]} partitions */
-function partitionsCard(page, partitions) {
+/** @param {import("../lib/page.js").Page} page @param {Api.Station} station */
+function partitionsCard(page, station) {
+	const { partitions } = station;
+	const mayAdd = station.is_station && mayManage(station);
+	const actions = mayAdd && button("Add partitions", { icon: "plus", small: true, onclick: () => addPartitions(station) });
 	const { offset, limit } = listQuery(page);
 	return card(
-		{ title: "Partitions", count: partitions.length, flush: true },
+		{ title: "Partitions", count: partitions.length, actions, flush: true },
 		table({
 			label: "Partitions",
 			rows: partitions.slice(offset, offset + limit),
@@ -126,7 +141,7 @@ export default function stationSettingsPage(page) {
 		loaded(stationOf(page), (station) => [
 			limitsCard(station, queueOf(page, station)),
 			h("div.columns", settingsCard(station), checksCard(station)),
-			partitionsCard(page, station.partitions),
+			partitionsCard(page, station),
 			mayManage(station) && removalCard(station),
 		]),
 	];

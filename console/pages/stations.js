@@ -4,7 +4,7 @@
 import { h } from "../lib/dom.js";
 import { bytes, count } from "../lib/format.js";
 import { href } from "../lib/router.js";
-import { can, isWholeCopy } from "../lib/session.js";
+import { can, isWholeCopy, mayCreate } from "../lib/session.js";
 import { commandLine } from "../ui/code.js";
 import { button, querySelect, searchBox } from "../ui/controls.js";
 import { card, pageHeader, timeAgo } from "../ui/layout.js";
@@ -62,9 +62,9 @@ export default function stationsPage(page) {
 				title: "Stations",
 				badges: list.data && h("span.counter", count(list.data.total)),
 				description: "Work queues, message logs, and the streams of NATS clients.",
-				actions: can("management") && !isWholeCopy() && [
-					button("Create station", { icon: "plus", onclick: createStation }),
-					button("Create queue", { icon: "plus", kind: "primary", onclick: createQueue }),
+				actions: [
+					mayCreate("stations") && button("Create station", { icon: "plus", onclick: createStation }),
+					mayCreate("queues") && button("Create queue", { icon: "plus", kind: "primary", onclick: createQueue }),
 				],
 			}),
 			card(

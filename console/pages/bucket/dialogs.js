@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-import { get, path, send } from "../../lib/api.js";
+import { getBytes, path, send } from "../../lib/api.js";
 import { command, quote } from "../../lib/command.js";
 import { formDialog } from "../../ui/dialog.js";
+import { act } from "../../ui/toast.js";
 
 /** @param {string} bucket @param {string} key */
 export const keyPath = (bucket, key) => path("buckets/{bucket}/keys/{key}", bucket, key);
@@ -11,16 +12,38 @@ const keyProblem = (key) =>
 	/^[-/=\w]+(\.[-/=\w]+)*$/.test(key) ? undefined : "Use letters, digits, - / _ = and single dots between them.";
 
 /**
+ * Returns a value in the simplest form that a text area keeps exactly: it would turn CR LF into LF.
+ * @param {Uint8Array} value @returns {{ source: "text" | "crlf" | "base64", text: string }}
+ */
+function editable(value) {
+	const text = new TextDecoder("utf-8", { ignoreBOM: true }).decode(value);
+	const isText = !text.includes("\0") && !text.includes("\uFFFD");
+	if (isText && !text.includes("\r")) return { source: "text", text };
+	if (isText && !/\r(?!\n)|(?<!\r)\n/.test(text)) return { source: "crlf", text: text.replaceAll("\r\n", "\n") };
+	return { source: "base64", text: btoa(Array.from(value, (byte) => String.fromCharCode(byte)).join("")) };
+}
+
+/** @param {import("../../ui/form.js").Values} values */
+const textOf = ({ source, text }) => (source === "crlf" ? text.replaceAll("\n", "\r\n") : text);
+
+/** Returns undefined if the text is not Base64. @param {string} text */
+function decoded(text) {
+	try {
+		return new Blob([Uint8Array.from(atob(text), (letter) => letter.charCodeAt(0))]);
+	} catch {
+		return undefined;
+	}
+}
+
+/**
  * Asks for a value, and stores it unless someone else has changed the key meanwhile.
  * @param {import("../../lib/page.js").Page} page
  * @param {string} bucket
  * @param {Api.KeyEntry} [current] without it, the key is new
- * @param {Api.KeyEntry} [draft] the value that the form starts with
+ * @param {ReturnType<typeof editable>} [draft] the value that the form starts with
  */
 function valueDialog(page, bucket, current, draft) {
 	const revision = current?.operation === "put" ? current.revision : 0;
-	// A text area would turn CR LF into LF.
-	const isText = !draft || (draft.encoding === "utf8" && !draft.payload.includes("\r"));
 	/** @type {(values: import("../../ui/form.js").Values) => string} */
 	const keyOf = (values) => current?.key ?? values.key;
 	return formDialog({
@@ -33,9 +56,11 @@ function valueDialog(page, bucket, current, draft) {
 				name: "source",
 				label: "Value from",
 				type: "select",
-				value: isText ? "text" : "file",
+				value: draft?.source,
 				options: [
 					["text", "Text"],
+					["crlf", "Text with CR LF line ends"],
+					["base64", "Base64"],
 					["file", "A file"],
 				],
 			},
@@ -44,20 +69,21 @@ function valueDialog(page, bucket, current, draft) {
 				label: "Value",
 				type: "textarea",
 				mono: true,
-				value: isText ? draft?.payload : "",
-				when: (values) => values.source === "text",
+				value: draft?.text,
+				when: (values) => values.source !== "file",
+				check: (text, { source }) => source === "base64" && !decoded(text) && "This is not Base64.",
 			},
 			{ name: "file", label: "File", type: "file", required: true, when: (values) => values.source === "file" },
 		],
 		command: (values) => {
 			const target = [bucket, keyOf(values) || "KEY"];
 			const put = command("kv put", target);
-			return values.source === "file"
-				? `${put} <${quote(values.file?.name ?? "FILE")}`
-				: `printf %s ${quote(values.text ?? "")} | ${put}`;
+			if (values.source === "file") return `${put} <${quote(values.file?.name ?? "FILE")}`;
+			return `printf %s ${quote(textOf(values))} | ${values.source === "base64" ? "base64 -d | " : ""}${put}`;
 		},
 		run: async (values) => {
-			await send("PUT", keyPath(bucket, keyOf(values)), { query: { revision }, raw: values.file ?? values.text });
+			const raw = values.file ?? (values.source === "base64" ? decoded(values.text) : textOf(values));
+			await send("PUT", keyPath(bucket, keyOf(values)), { query: { revision }, raw });
 			page.setQuery({ key: keyOf(values), revision: null });
 		},
 		done: "Saved the value",
@@ -73,10 +99,12 @@ export const addKey = (page, bucket) => valueDialog(page, bucket);
  * @param {Api.KeyEntry} current
  * @param {Api.KeyEntry} shown the history has only its beginning, so it is read again
  */
-export async function editKey(page, bucket, current, shown) {
-	const draft = shown.operation === "put" ? await get(keyPath(bucket, shown.key), { revision: shown.revision }) : undefined;
-	return valueDialog(page, bucket, current, draft);
-}
+export const editKey = (page, bucket, current, shown) =>
+	act(async () => {
+		const route = path("buckets/{bucket}/values/{key}", bucket, shown.key);
+		const value = shown.operation === "put" && (await getBytes(route, { revision: shown.revision }, page.signal));
+		await valueDialog(page, bucket, current, value ? editable(value) : undefined);
+	});
 
 /** @type {(bucket: string, key: string) => Promise<boolean>} */
 export const deleteKey = (bucket, key) =>

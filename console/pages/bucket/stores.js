@@ -5,7 +5,7 @@ import { command } from "../../lib/command.js";
 import { h } from "../../lib/dom.js";
 import { bytes, duration, durationOption, parseDuration, parseSize } from "../../lib/format.js";
 import { go, href } from "../../lib/router.js";
-import { isWholeCopy } from "../../lib/session.js";
+import { mayCreate } from "../../lib/session.js";
 import { button, searchBox } from "../../ui/controls.js";
 import { confirm, formDialog } from "../../ui/dialog.js";
 import { card, pageHeader, status } from "../../ui/layout.js";
@@ -128,11 +128,12 @@ export const removeStore = (kind, name) =>
  */
 export function storeList(page, kind, columns) {
 	const { search, offset, limit } = listQuery(page);
+	const mayAdd = mayCreate(kind === BUCKETS ? "buckets" : "object_stores");
 	const add = () => button(`New ${kind.noun}`, { icon: "plus", kind: "primary", onclick: () => addStore(kind) });
 	/** @type {(store: Api.Bucket) => string} */
 	const link = (store) => href`/${kind.route}/${store.name}`;
 	return [
-		pageHeader({ title: kind.title, description: kind.purpose, actions: !isWholeCopy() && add() }),
+		pageHeader({ title: kind.title, description: kind.purpose, actions: mayAdd && add() }),
 		card(
 			{ flush: true },
 			h("div.toolbar", searchBox(page, `Search ${kind.title.toLowerCase()}`)),
@@ -161,7 +162,7 @@ export function storeList(page, kind, columns) {
 								icon: kind.icon,
 								title: `No ${kind.noun}s yet`,
 								text: kind.purpose,
-								command: !isWholeCopy() && (kind === BUCKETS ? command("kv add", ["NAME"]) : natsCommand("object add", ["NAME"])),
+								command: mayAdd && (kind === BUCKETS ? command("kv add", ["NAME"]) : natsCommand("object add", ["NAME"])),
 							}),
 				}),
 				pager(page, data.total),

@@ -6,7 +6,7 @@ import { bytes } from "../../lib/format.js";
 import { button } from "../../ui/controls.js";
 import { formDialog } from "../../ui/dialog.js";
 import { card, meter, notice } from "../../ui/layout.js";
-import { toast } from "../../ui/toast.js";
+import { errorText, toast } from "../../ui/toast.js";
 import { optional } from "../common.js";
 import { natsCommand } from "./stores.js";
 
@@ -44,7 +44,10 @@ async function run(store, values) {
 		});
 		toast(`Uploaded ${upload.name}`, { tone: "good", command: putCommand(store, values) });
 	} catch (error) {
-		if (!upload.stop.signal.aborted) upload.error = /** @type {Error} */ (error).message;
+		if (!upload.stop.signal.aborted) {
+			upload.error = errorText(error);
+			toast(`${upload.name} was not uploaded to ${store}. ${upload.error}`, { tone: "bad" });
+		}
 	}
 	if (!upload.error) uploads.delete(upload);
 	redraw();

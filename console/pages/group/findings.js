@@ -8,7 +8,7 @@ import { button } from "../../ui/controls.js";
 import { icon } from "../../ui/icons.js";
 import { payloadPreview } from "../../ui/payload.js";
 import { capitalised, journeyHref, messageHref, withCode } from "../common.js";
-import { mayConsume } from "../station/rights.js";
+import { mayChangeGroup, mayConsume } from "../station/rights.js";
 import { changeGroup, resumeGroup } from "./dialogs.js";
 import { giveUpButton } from "./give-up.js";
 
@@ -43,10 +43,10 @@ export function findingList(page, findings, group) {
 		const place = { station, partition, seq };
 		const mayChange = can("change") && !group?.read_only;
 		return [
-			check === "paused" && mayChange && button("Resume now", { icon: "play", small: true, onclick: () => resumeGroup(station, name) }),
+			check === "paused" && mayChangeGroup(name, group) && button("Resume now", { icon: "play", small: true, onclick: () => resumeGroup(station, name) }),
 			seq > 0 && can("payloads") && button("Open the message", { icon: "message", small: true, href: messageHref(place) }),
 			seq > 0 && can("payloads") && button("Journey", { icon: "journey", small: true, href: journeyHref(place) }),
-			seq > 0 && group && check !== "flow_waits" && mayChange && button("Change the retries", { icon: "edit", small: true, onclick: () => changeGroup(station, group) }),
+			seq > 0 && group && mayChangeGroup(name, group) && button("Change the retries", { icon: "edit", small: true, onclick: () => changeGroup(station, group) }),
 			seq > 0 && mayChange && mayConsume(page) && giveUpButton(place, name),
 			check === "copy_stale" && can("management") && button("Region", { icon: "map", small: true, href: "#/region" }),
 			check === "no_leader" && button("Cluster", { icon: "cluster", small: true, href: "#/cluster" }),

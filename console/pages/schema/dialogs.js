@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-import { path, send } from "../../lib/api.js";
+import { get, path, send } from "../../lib/api.js";
 import { command } from "../../lib/command.js";
 import { go, href } from "../../lib/router.js";
+import { can } from "../../lib/session.js";
 import { confirm, formDialog } from "../../ui/dialog.js";
 import { stationNames } from "../common.js";
 
@@ -11,30 +12,34 @@ export const MODES = [
 	["observe", "Store it, and count it"],
 ];
 
-/**
- * @param {string} schema
- * @param {{station: string, mode: string}} [attachment] the one whose mode changes
- */
-export function attach(schema, attachment) {
-	/** @type {(values: import("../../ui/form.js").Values) => string} */
-	const stationOf = (values) => attachment?.station ?? values.station;
+/** Only a management user may list schemas. @param {string} search */
+const schemaNames = async (search) =>
+	can("management") ? (await get("schemas")).schemas.map(({ name }) => name).filter((name) => name.includes(search)) : [];
+
+/** Asks for the mode, and for the schema or the station if it is not given. @param {{schema?: string, station?: string, mode?: string}} given */
+export function attach({ schema, station, mode }) {
+	/** @type {(values: import("../../ui/form.js").Values) => [string, string]} */
+	const namesOf = (values) => [schema ?? values.schema, station ?? values.station];
+	const isChange = Boolean(schema && station);
+	const hint = "The station's present schema is replaced.";
 	return formDialog({
-		title: attachment ? `Mode of ${schema} on ${attachment.station}` : `Attach ${schema} to a station`,
+		title: isChange ? `Mode of ${schema} on ${station}` : `Attach ${schema ?? "a schema"} to ${station ?? "a station"}`,
 		description: "Every new message of the station is checked against the active version. Stored messages are not checked again.",
-		submit: attachment ? "Save" : "Attach",
+		submit: isChange ? "Save" : "Attach",
 		fields: [
-			!attachment && {
-				name: "station",
-				label: "Station",
-				required: true,
-				suggest: stationNames,
-				hint: "Its present schema is replaced.",
-			},
-			{ name: "mode", label: "If a message does not match", type: "select", value: attachment?.mode, options: MODES },
+			schema ? null : { name: "schema", label: "Schema", required: true, suggest: schemaNames, hint },
+			station ? null : { name: "station", label: "Station", required: true, suggest: stationNames, hint },
+			{ name: "mode", label: "If a message does not match", type: "select", value: mode, options: MODES },
 		],
-		command: (values) => command("schema attach", [schema, stationOf(values) || "STATION"], { mode: values.mode }),
-		run: (values) => send("PUT", path("stations/{station}/schema", stationOf(values)), { body: { schema, mode: values.mode } }),
-		done: (values) => `Attached ${schema} to ${stationOf(values)}`,
+		command(values) {
+			const [name, target] = namesOf(values);
+			return command("schema attach", [name || "SCHEMA", target || "STATION"], { mode: values.mode });
+		},
+		run(values) {
+			const [name, target] = namesOf(values);
+			return send("PUT", path("stations/{station}/schema", target), { body: { schema: name, mode: values.mode } });
+		},
+		done: (values) => `Attached ${namesOf(values).join(" to ")}`,
 	});
 }
 

@@ -19,4 +19,10 @@ void auth_creator_print(struct buf *to, const struct account *account, struct sl
 /* Returns the name, borrowed from `creator`, which may be NULL. It is empty if that stored user was removed. */
 struct slice auth_creator_name(const struct account *account, const char *creator);
 
+/* What a user may create under at least one name. It is a hint for the console: each request is still checked. */
+struct auth_creatable {
+	bool stations, queues, groups, flows, buckets, object_stores;
+};
+struct auth_creatable auth_creatable_of(const struct auth_session *s);
+
 #endif

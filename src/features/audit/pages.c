@@ -198,13 +198,26 @@ static bool entry_has(const json_t *entry, const char *key, struct slice wanted)
 	return wanted.n == 0 || slice_eq_nocase(json_get_slice(entry, key), wanted);
 }
 
+/* The entries of a bucket or an object store have the name of its stream. */
+static bool entry_is_of_store(const json_t *entry, struct slice prefix, struct slice wanted)
+{
+	const struct slice name = json_get_slice(entry, "name");
+	return slice_has_prefix(name, prefix) && slice_eq_nocase(slice_from(name, prefix.n), wanted);
+}
+
+static bool entry_is_named(const json_t *entry, struct slice wanted)
+{
+	return entry_has(entry, "name", wanted) || entry_has(entry, "group", wanted) ||
+	       entry_is_of_store(entry, SLICE("KV_"), wanted) || entry_is_of_store(entry, SLICE("OBJ_"), wanted);
+}
+
 static bool entry_matches(const json_t *entry, const struct audit_query *q)
 {
 	int64_t time_ns;
 	if (time_parse(slice_of_str(json_string_value(json_object_get(entry, "time"))), &time_ns) != OK) return false;
 	return time_ns >= q->since_ns && (!q->until_ns || time_ns < q->until_ns) && entry_has(entry, "user", q->user) &&
 	       entry_has(entry, "action", q->action) && entry_has(entry, "kind", q->kind) &&
-	       (entry_has(entry, "name", q->name) || entry_has(entry, "group", q->name));
+	       entry_is_named(entry, q->name);
 }
 
 void audit_print(struct buf *b, const struct catalogue *catalogue, const struct audit_query *query)

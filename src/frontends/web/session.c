@@ -2,6 +2,7 @@
 /* A client must log in, and learn its rights and the state of the node before it offers an action. These routes do both. */
 #include "web_internal.h"
 
+#include "thebes/auth_creator.h"
 #include "thebes/auth_jwt.h"
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_resume.h"
@@ -20,6 +21,17 @@ static void session_print_rights(struct buf *b, struct web_call *c)
 	json_put_bool(b, "operator", auth_is_operator(c->parts->auth, s->account));
 	json_put_bool(b, "system", s->account->is_system);
 	json_end_object(b);
+
+	const struct auth_creatable creatable = auth_creatable_of(s);
+	json_begin_object(b, "may_create");
+	json_put_bool(b, "stations", creatable.stations);
+	json_put_bool(b, "queues", creatable.queues);
+	json_put_bool(b, "groups", creatable.groups);
+	json_put_bool(b, "flows", creatable.flows);
+	json_put_bool(b, "buckets", creatable.buckets);
+	json_put_bool(b, "object_stores", creatable.object_stores);
+	json_end_object(b);
+
 	if (auth_has_oidc(c->parts->auth)) json_put_bool(b, "oidc", true);
 	if (!auth_is_viewer(s)) return;
 	json_begin_object(b, "viewer");

@@ -3,6 +3,7 @@
 #include "thebes/auth_creator.h"
 
 #include "station_rights.h"
+#include "thebes/auth_requests.h"
 
 /* The prefix is that of the markers of stations by name, under which no stream may have a subject. */
 void creator_marker_print(struct buf *to, struct slice stream, struct slice creator)
@@ -75,4 +76,24 @@ bool creator_allows_request(const struct auth_session *s, struct slice subject)
 		!auth_denies_subject(s, subject) && delegation_allows_publish(s->permissions, subject);
 	buf_deinit(&other);
 	return is_allowed;
+}
+
+struct auth_creatable auth_creatable_of(const struct auth_session *s)
+{
+	const struct permissions *p = s->permissions;
+	if (s->account->is_system || (p && p->view)) return (struct auth_creatable) { 0 };
+
+	const bool streams = auth_may_publish_some(s, SLICE("$JS.API.STREAM.CREATE.*"));
+	const bool stations =
+		streams || (p && (p->stations[STATIONS_WRITE].count || p->stations[STATIONS_MANAGE].count));
+	const bool reads =
+		auth_may_publish_some(s, SLICE("$JS.API.CONSUMER.CREATE.>")) || (p && p->stations[STATIONS_READ].count);
+	/* A queue stores the subject of its name, to which its creator must be allowed to subscribe. */
+	const bool has_subjects = !p || !p->subscribe_allow.is_set || p->subscribe_allow.count;
+	return (struct auth_creatable) { .stations = stations,
+		.queues = stations && has_subjects,
+		.groups = reads || (p && p->stations[STATIONS_MANAGE].count),
+		.flows = reads && stations,
+		.buckets = streams && auth_may_publish_some(s, SLICE("$KV.>")),
+		.object_stores = streams && auth_may_publish_some(s, SLICE("$O.>")) };
 }

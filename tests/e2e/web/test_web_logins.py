@@ -52,7 +52,8 @@ def test_basic_and_bearer_give_the_session_of_the_user(shop):
     assert session["rights"] == {"management": True, "manage_users": True, "operator": False, "system": False}
     assert session["client_urls"] == [shop.url()] and session["health"] == {"disk_full": False, "nodes": 1, "nodes_online": 1, "has_leader": True}
     token = token_of(shop, "sys", "secret")
-    assert Web(shop, token=token).get("session").json["rights"]["operator"]
+    system = Web(shop, token=token).get("session").json
+    assert system["rights"]["operator"] and not any(system["may_create"].values()) and all(session["may_create"].values())
     assert b"secret" not in bytes.fromhex(token.removeprefix("thb1_"))
 
 

@@ -106,6 +106,7 @@ static bool listing_is_of_queue(const struct listing *l, const struct station *s
 	const struct station *first =
 		number == 1 ? s : stations_find_partition(l->stations, l->request->account->name, name, 1);
 	const struct stream_config *config = station_listed_config(first ? first : s);
+	if (config->frozen_settings) return true; /* they have its retention, which the sender tests too */
 	return config->retention == STREAM_INTEREST && config->stages.needs_group;
 }
 

@@ -26,6 +26,7 @@ const PAGE_JOBS = 50;
 const NEW_LIST = { after: null, id: null, job: null, of: null };
 const PLACE = /^@?((?:\d{1,5}:)?[1-9]\d{0,18})$/;
 const NO_PLACE = { title: "This names no job", text: "Write a sequence as @42, or with several partitions as @2:42." };
+const NO_IDS = { title: "A read-only copy has no job ids", text: "Search in the console of the writable region." };
 
 /** @param {Api.Job} job */
 function jobTime({ due, dead_letter, finished, last_delivery, stored, state }) {
@@ -196,7 +197,7 @@ export default function jobsPage(page) {
 		const rows = (ifEmpty) => jobTable(station, jobs, Boolean(pane), ifEmpty);
 		/** @param {Api.JobFound} answer */
 		const matches = ({ outcome, partial }) => [
-			rows(noJob(outcome)),
+			rows(station.read_only && !id.startsWith("@") ? empty(NO_IDS) : noJob(outcome)),
 			partial && jobs.length > 0 && h("p.all-clear", "A partition is unavailable, and may have this id too."),
 		];
 		const nothing = `No ${state ? `${state} ` : ""}jobs${name ? " with this name" : ""}`;

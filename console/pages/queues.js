@@ -2,7 +2,7 @@
 // The list of work queues, with their jobs in each state.
 import { h } from "../lib/dom.js";
 import { count } from "../lib/format.js";
-import { mayCreate } from "../lib/session.js";
+import { isCopy, isWholeCopy, mayCreate } from "../lib/session.js";
 import { commandLine } from "../ui/code.js";
 import { button } from "../ui/controls.js";
 import { card, pageHeader, status } from "../ui/layout.js";
@@ -15,11 +15,15 @@ import { createQueue } from "./station/queue.js";
 
 /** @typedef {import("../ui/table.js").Column<Api.Queue>} Column */
 
-/** Without the group, which a writer does not see, the state is not known. @param {Api.Queue} queue */
+/**
+ * The state is not known without the group, which a writer does not see, or among the queues of a partial copy.
+ * @param {Api.Queue} queue
+ */
 function stateCell({ damaged, partial, paused, group }) {
 	if (damaged || partial) return status(damaged ? "Damaged" : "No leader", "bad");
 	if (paused) return status("Paused", "warn");
-	if (group === undefined) return none();
+	if (isWholeCopy()) return status("Standby", "info");
+	if (group === undefined || isCopy()) return none();
 	return group ? status("Active", "good") : status("No group", "warn");
 }
 

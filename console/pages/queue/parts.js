@@ -63,7 +63,7 @@ export function limitsCard(station, queue) {
 	return card(
 		{ title: "How jobs run", actions },
 		facts([
-			["State", queue.paused ? "Paused" : "Active"],
+			["State", queue.paused ? "Paused" : station.read_only ? "Standby: jobs run in the writable region" : "Active"],
 			["Attempts", max_deliveries > 0 ? count(max_deliveries) : "No limit"],
 			["Rate", rate || "No limit"],
 			["Retry delays", retry_delay?.map(duration).join(", ") || "None"],

@@ -40,14 +40,16 @@ function actions(station) {
 
 /** @param {Api.Station} station @param {Api.Queue | undefined} queue */
 function queueActions(station, queue) {
+	const asStation = stationHref(station.station);
 	return [
 		can("change") && button("Connect", { icon: "terminal", onclick: () => showCode(station) }),
 		pauseButton(station, queue),
 		mayWrite(station) && button("Add job", { icon: "plus", kind: "primary", onclick: () => addJob(station) }),
-		menu("More actions", [
-			{ label: "Open as a station", icon: "station", onclick: () => go(stationHref(station.station)) },
-			mayManage(station) && { label: "Purge jobs", icon: "close", onclick: () => purgeStation(station) },
-			mayManage(station) && { label: "Remove queue", icon: "trash", danger: true, onclick: () => removeStation(station) },
+		!mayManage(station) && button("Open as a station", { icon: "station", href: asStation }),
+		mayManage(station) && menu("More actions", [
+			{ label: "Open as a station", icon: "station", onclick: () => go(asStation) },
+			{ label: "Purge jobs", icon: "close", onclick: () => purgeStation(station) },
+			{ label: "Remove queue", icon: "trash", danger: true, onclick: () => removeStation(station) },
 		]),
 	];
 }

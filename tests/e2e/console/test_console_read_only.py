@@ -58,8 +58,8 @@ def test_copy_is_marked_for_every_user_and_offers_no_refused_change(regions, vis
                         "/stations/orders/messages?seq=2": "Not acknowledged by", "/stations/orders/dead-letters?id=1:1": "A member refused",
                         "/stations/orders/groups/billing": "Standby", "/flows/sorter": "Standby", "/users": "clerk", "/schemas": "order",
                         "/schemas/order": "Active", "/new-schema": "This region is read-only", "/start": "This region is read-only", "/tags": "money",
-                        "/queues": "mails", "/queues/mails": "How jobs run", "/queues/mails/jobs": "remind-7", "/queues/mails/workers": "No workers",
-                        "/queues/mails/schedules": "remind-7", "/queues/mails/settings": "Storage",
+                        "/queues": "mailsStandby", "/queues/mails": "How jobs run", "/queues/mails/jobs?id=remind-7": "has no job ids",
+                        "/queues/mails/workers": "No workers", "/queues/mails/schedules": "remind", "/queues/mails/settings": "Storage",
                         "/buckets": "prices", "/buckets/prices?key=tea": "3.20", "/objects/files": "Read-only", "/quotas": "No quotas yet"}.items():
         expect_read_only(page, route, text)
     check_accessibility(page)

@@ -579,6 +579,7 @@ static void search_add_findings(struct search *s, bool is_critical_only)
 	json_t *findings = search_rows(s, SOURCE_DOCTOR, "findings");
 	for (size_t i = 0; i < json_array_size(findings); i++) {
 		json_t *row = json_array_get(findings, i);
+		if (json_field_is(row, "check", "replica_down")) continue; /* one node would page for every station */
 		if (finding_trigger(s->definition, row) != s->trigger || (!search_take_group(s, row) && s->group.n) ||
 			(is_critical_only && !json_field_is(row, "severity", "critical")))
 			continue;

@@ -351,6 +351,7 @@ async def test_a_cluster_reports_once_across_a_killed_leader_and_reports_a_lost_
         add_hook(survivor, hooks, "lag", *watch)
         add_hook(survivor, hooks, "stalled", *watch)
         add_hook(survivor, hooks, "nodes", "--on", "node-down")
+        add_hook(survivor, hooks, "findings", "--on", "doctor")
         add(survivor, "mail", *watch, *mail_options(mailbox), input=mailbox.PASSWORD)
         good(cli(third, "alert", "test", "nodes"))
         until(lambda: status(survivor, "lag")["sent"] == status(survivor, "mail")["sent"] == 1, "both messages")
@@ -364,6 +365,9 @@ async def test_a_cluster_reports_once_across_a_killed_leader_and_reports_a_lost_
         good(cli(survivor, "consume", "orders", "--group", "billing"))
         assert [post.json["type"] for post in hooks.at("lag", 2)] == ["alert.firing", "alert.resolved"]
         assert [mail["Subject"].split()[0] for mail in mailbox.received(2)] == ["[FIRING]", "[RESOLVED]"]
+        until(lambda: "node_down" in {change.get("check") for change in hooks.changes("findings")}, "the doctor's finding")
+        assert "replica_down" not in str(hooks.changes("findings"))
+        good(cli(survivor, "alert", "rm", "findings"))
 
     third.kill()
     lost = hooks.changes("nodes", 2)[1]

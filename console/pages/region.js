@@ -188,9 +188,11 @@ function details(region) {
 
 /** @param {import("../lib/page.js").Page} page */
 export default function regionPage(page) {
-	return () =>
-		loaded(page.get("region"), (region) => [
-			pageHeader({ title: "Region", description: "One region of an account is writable. Others follow it.", actions: actions(region) }),
-			details(region),
-		]);
+	return () => {
+		const region = page.get("region");
+		return [
+			pageHeader({ title: "Region", description: "One region of an account is writable. Others follow it.", actions: region.data && actions(region.data) }),
+			loaded(region, details),
+		];
+	};
 }

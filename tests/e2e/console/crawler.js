@@ -56,7 +56,7 @@
 	async function look(place) {
 		for (let quiet = 0; quiet < 3; ) {
 			await new Promise(requestAnimationFrame);
-			const isLoading = pending > 0 || !document.querySelector("h1") || document.querySelector(".skeleton");
+			const isLoading = pending > 0 || !document.querySelector("main .page") || document.querySelector(".skeleton");
 			quiet = isLoading ? 0 : quiet + 1;
 			if (isLoading) await new Promise((resolve) => setTimeout(resolve, 20));
 		}
@@ -64,6 +64,7 @@
 		const texts = all("body *").flatMap((each) => [...each.childNodes].map(({ nodeValue }) => nodeValue));
 		const text = [...texts, ...all("input, textarea").map(({ value }) => value), ...attributes].join("\n");
 		const [wrong] = /.{0,40}(\bundefined\b|NaN|\[object Object\]).{0,40}/.exec(text) ?? [];
+		if (!document.querySelector("h1")) faults.add(`${place} has no heading`);
 		if (wrong) faults.add(`${place} shows "${wrong}"`);
 	}
 

@@ -83,8 +83,8 @@ def refusals(site: Site, user: str, page: Page, changes: list[Change]) -> list[s
     distinct = {(change["method"], change["url"], change["body"]): change for change in changes}
     refused = []
     for change in sorted(distinct.values(), key=lambda change: change["method"] == "DELETE"):
-        reply = page.request.fetch(site.base + change["url"], method=change["method"], headers=change["headers"],
-                                   data=change["body"])
+        reply = page.context.request.fetch(site.base + change["url"], method=change["method"],
+                                           headers=change["headers"], data=change["body"])
         assert reply.status != 401, change
         if reply.status == 403:
             refused.append(f"{user}: {change['action']}: {reply.json()['error']['message']}")
@@ -117,7 +117,7 @@ def test_every_page_works_for_every_user_in_every_state(make_server: Callable[..
     nodes[2].start()
     nodes.ready()
     for user, page in pages.items():
-        page.goto(f"{site.base}icon.svg")
+        page.close()
         faults += refusals(site, user, page, changes[user])
     assert not faults, "\n".join(faults)
     assert all(len(changes[user]) >= least for user, least in [("reader", 3), ("writer", 3), ("root", 30)])

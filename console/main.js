@@ -41,7 +41,10 @@ async function viewOf(route, page) {
 		const text = "Log in as a user of another account.";
 		return () => plainPage(route.title, empty({ icon: "lock", title: "The system account stores nothing", text }));
 	}
-	if (!isOffered(route, can)) return () => plainPage(route.title, route.rights?.includes("payloads") ? payloadsHidden() : noRight("open this page"));
+	if (!isOffered(route, can)) {
+		const lacksPayloads = !can("payloads") && route.rights?.some((right) => right === "payloads" || right === "read");
+		return () => plainPage(route.title, lacksPayloads ? payloadsHidden() : noRight("open this page"));
+	}
 	try {
 		const module = await import(`./pages/${route.module}.js`);
 		return page.signal.aborted ? () => null : module.default(page);

@@ -46,7 +46,7 @@ export const ROUTES = [
 	{ path: "/map", module: "map", title: "Map", section: "Messaging", icon: "map" },
 	{ path: "/subjects", module: "subjects", title: "Subjects", section: "Messaging", icon: "subject", core: true, rights: ["management"] },
 
-	{ path: "/query", module: "query", title: "Query", section: "Data", icon: "search", rights: ["payloads"] },
+	{ path: "/query", module: "query", title: "Query", section: "Data", icon: "search", rights: ["read"] },
 	{ path: "/schemas", module: "schemas", title: "Schemas", section: "Data", icon: "schema", rights: ["management"] },
 	{ path: "/new-schema", module: "schema-editor", title: "New schema", under: "/schemas", rights: ["create:stations"], writes: "account" },
 	{ path: "/schemas/:schema", module: "schema", title: "Schema", under: "/schemas", rights: ["change"] },

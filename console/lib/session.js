@@ -4,12 +4,14 @@
 export const session = /** @type {Api.Session} */ ({ user: "", rights: {} });
 
 /** @typedef {keyof Api.Session["may_create"]} Creatable */
-/** @typedef {keyof Api.Session["rights"] | `create:${Creatable}` | "jetstream" | "change" | "payloads"} Right only viewers lack the last two */
+/** @typedef {keyof Api.Session["rights"] | `create:${Creatable}` | "jetstream" | "read" | "change" | "payloads"} Right only viewers lack the last two */
 
 /** @param {Right} right @returns {boolean} */
 export function can(right) {
 	if (right === "change") return !session.viewer;
 	if (right === "payloads") return session.viewer?.payloads ?? true;
+	// Who may create stations but no groups has only the permission to write.
+	if (right === "read") return can("payloads") && (can("create:groups") || !can("create:stations"));
 	if (right === "jetstream") return session.jetstream;
 	if (!right.startsWith("create:")) return !session.viewer && Boolean(Reflect.get(session.rights, right));
 	// During an upgrade, a load balancer may get the session from a node of the previous release, which lacks the member.

@@ -4,6 +4,7 @@ import { path, send, url } from "../../lib/api.js";
 import { command, quote } from "../../lib/command.js";
 import { h } from "../../lib/dom.js";
 import { count, plural } from "../../lib/format.js";
+import { can } from "../../lib/session.js";
 import { commandLine } from "../../ui/code.js";
 import { button } from "../../ui/controls.js";
 import { createForm } from "../../ui/form.js";
@@ -110,7 +111,7 @@ export function createTrial(station) {
 			),
 		);
 	};
-	return view;
+	return can("read") ? view : () => null;
 }
 
 /** Makes a card that checks one message against a stored version. */

@@ -80,7 +80,7 @@ export const ROUTES = [
 	{ path: "/nodes/:node", module: "node", title: "Node", under: "/cluster" },
 ];
 
-const STORING_PATHS = /^\/(start|apply|mqtt|streaming)\b/;
+const STORING_PATHS = /^\/(start|apply|mqtt|streaming|tags)\b/;
 
 /** Returns true for the pages of stored messages and data, of which the system account has none. @param {Route} route */
 export function needsStorage({ path, under = path, core }) {

@@ -113,6 +113,7 @@ static void bed_close(struct bed *b)
 	io_turn_hook_remove(b->io, &b->hook);
 	net_deinit(&b->net);
 	mem_quota_deinit(&b->memory);
+	diag_deinit(&b->diag);
 	io_uv_free(b->io);
 }
 

@@ -24,6 +24,14 @@ def awaits_end_of_handler(worker, count=1):
     until(lambda: not any(map(is_running, pids)), "the end of the processes")
 
 
+def has_ended_for_parent(pid, language):
+    """A process is a zombie before its other threads have ended. Node.js knows of its end once it has reaped it."""
+    try:
+        return os.listdir(f"/proc/{pid}/task") == [str(pid)] and language == "python" and not is_running(pid)
+    except OSError:
+        return True
+
+
 @pytest.mark.parametrize("threads", [False, True])
 def test_one_process_serves_many_jobs_with_their_usual_outcomes(site, threads):
     site.add_queue("--max-deliveries", 1)
@@ -53,7 +61,7 @@ def test_a_timeout_or_a_crash_ends_the_process_and_fails_only_its_job(site):
     assert hung["last_error"].startswith("TimeoutError") and "process was killed by" in crashed["last_error"]
 
     os.kill(idle := worker.events("start")[-1]["pid"], signal.SIGKILL)
-    until(lambda: not is_running(idle), "the end of the idle process")
+    until(lambda: has_ended_for_parent(idle, site.language), "the end of the idle process")
     assert producer.call("result", producer.call("add", {"name": "last", "returns": 2}, id="last")) == 2
 
 

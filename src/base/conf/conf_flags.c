@@ -284,6 +284,7 @@ static bool flag_read(struct conf_command *cmd, const char *program, int argc, c
 	}
 	v.text = is_switch ? (v.on ? "true" : "false")
 			   : (const char *)text.p; /* the end of an argument: NUL-terminated */
+	ASSERT(v.text);
 	cmd->values = mem_realloc(cmd->values, (cmd->value_count + 1) * sizeof *cmd->values);
 	cmd->values[cmd->value_count++] = v;
 	return true;

@@ -24,6 +24,9 @@ import { figure, stationLink } from "./station/describe.js";
 const DOCTOR_EVERY_MS = 10_000;
 const FINDINGS_SHOWN = 3;
 
+/** The server counts only the groups that the user may see, which for a producer is none. */
+const seesAllGroups = () => can("management");
+
 /** @param {Page} page @param {Api.Overview} overview @param {import("../lib/page.js").Resource<unknown>} resource */
 function figures(page, { totals, is_complete }, resource) {
 	// The totals jump when a partition loses or gains its leader. Between two jumps they give the rate of the other partitions.
@@ -35,17 +38,20 @@ function figures(page, { totals, is_complete }, resource) {
 	const cause = totals.unavailable ? `They leave out the partitions without a leader, in ${plural(totals.unavailable, "station")}.` : "A node did not answer, or a leader is changing.";
 	/** Among incomplete figures, 0 may stand for any number. @param {number} number */
 	const known = (number) => (is_complete || number ? number : undefined);
+	/** @param {number} number */
+	const knownOfGroups = (number) => (seesAllGroups() || number ? known(number) : undefined);
+	const noFailure = seesAllGroups() ? "Nothing has failed" : "None that you may see";
 	return [
 		!is_complete && notice("warn", "These figures are incomplete", cause),
 		tiles([
 			tile({ label: "Stored", value: compact(currentValue(stored, resource)), unit: "/s", hint: `${count(known(totals.stored))} in all`, points: stored }),
-			tile({ label: "Delivered", value: compact(currentValue(delivered, resource)), unit: "/s", hint: `${count(known(totals.unacknowledged))} unacknowledged`, points: delivered }),
-			tile({ label: "Lag", value: count(known(totals.lag)), hint: "Of the slowest groups", href: "#/groups?sort=lag&order=desc" }),
+			tile({ label: "Delivered", value: compact(currentValue(delivered, resource)), unit: "/s", hint: `${count(knownOfGroups(totals.unacknowledged))} unacknowledged`, points: delivered }),
+			tile({ label: "Lag", value: count(knownOfGroups(totals.lag)), hint: seesAllGroups() ? "Of the slowest groups" : "Of the groups that you may see", href: "#/groups?sort=lag&order=desc" }),
 			tile({
 				label: "Dead letters",
-				value: count(known(totals.dead_letters)),
+				value: count(knownOfGroups(totals.dead_letters)),
 				tone: totals.dead_letters > 0 && "bad",
-				hint: totals.dead_letters ? (can("change") && !isWholeCopy() ? "Inspect and resend" : "Messages that failed") : is_complete ? "Nothing has failed" : "Not known",
+				hint: totals.dead_letters ? (can("change") && !isWholeCopy() ? "Inspect and resend" : "Messages that failed") : is_complete ? noFailure : "Not known",
 				href: "#/dead-letters",
 			}),
 			tile({ label: "Stations", value: count(known(totals.stations)), hint: known(totals.messages) === undefined ? "Their size is not known" : `${compact(totals.messages)} messages, ${bytes(totals.bytes)}`, href: "#/stations" }),
@@ -169,7 +175,7 @@ function laggingCard({ lagging_groups: rows, is_complete }) {
 				{ title: "Group", grow: true, cell: (row) => [h("a.name", { href: link(row) }, row.group), h("span.muted", ` of ${row.station}`)] },
 				{ title: "Lag", numeric: true, cell: (row) => h("span.row.bar", count(row.lag), meter(row.lag / most, `Lag of ${row.group}`, "series-2")) },
 			],
-			empty: is_complete ? empty({ icon: "check", tone: "good", title: "No group is behind" }) : unknownRows(),
+			empty: is_complete ? empty({ icon: "check", tone: "good", title: seesAllGroups() ? "No group is behind" : "No group that you may see is behind" }) : unknownRows(),
 		}),
 	);
 }

@@ -144,3 +144,14 @@ def test_live_view_that_begins_in_an_outage_connects_afterwards(make_site: MakeS
     expect(page.get_by_role("button", name="Try again").first).to_be_visible()
     site.server.start()
     expect(page.get_by_text("Live", exact=True)).to_be_visible()
+
+
+def test_the_overview_of_a_producer_does_not_vouch_for_groups(make_site: MakeSite, visit: Visit) -> None:
+    site = make_site()
+    site.cli("queue", "add", "mails")
+    site.cli("job", "add", "mails", "waiting")
+    site.cli("user", "add", "producer", "--write", "mails", input=PASSWORD)
+    page = visit(site, user="producer")
+    expect(page.get_by_text("No group that you may see is behind")).to_be_visible()
+    expect(page.locator(".tile", has_text="Of the groups that you may see").locator(".tile-value")).not_to_have_text("0")
+    expect(page.get_by_text("Nothing has failed")).to_have_count(0)

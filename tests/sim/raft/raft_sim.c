@@ -573,7 +573,7 @@ static const struct batch_bug bugs[] = {
 	{ "bug_s12_uncommitted", 20, SCENARIO_NONE },
 	{ "bug_s14_across_hole", 20, SCENARIO_NONE },
 	{ "bug_s19_early_answer", 150, SCENARIO_NONE },
-	{ "bug_s19_install_unsynced", 50, SCENARIO_NONE },
+	{ "bug_s19_install_unsynced", 150, SCENARIO_NONE },
 };
 
 /* These bugs are also detected by a crash in libraft, which their guards prevent. g8: SIGSEGV, it reverts to a

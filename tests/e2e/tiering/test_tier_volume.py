@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Far more data passes through a station than its nodes may store, while its leader and the S3 server are killed.
-THEBES_TIER_MB sets the size: 600 by default, 2000 for the figure in docs/reference/benchmarks.md."""
+THEBES_TIER_MB sets the size: 600 by default."""
 import asyncio
 import os
 import random

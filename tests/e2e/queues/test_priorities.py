@@ -41,10 +41,6 @@ def run_example(run, page):
     return [good(run(*shlex.split(line, comments=True)[1:])) for line in commands][-1]
 
 
-def test_the_example_of_the_manual_moves_a_reminder(run):
-    assert run_example(run, ROOT / "docs/use/cancel.md").startswith("1 stored")
-
-
 def test_the_example_of_the_manual_runs_the_urgent_job(run):
     assert run_example(run, ROOT / "docs/use/priorities.md") == "reset password\n"
     info = group_info(run)

@@ -42,7 +42,7 @@ def members(documents):
 def missing_in_the_manual(source):
     """Returns the members that the manual lists as missing from a page or an answer."""
     source = {"SERVER.PING": "statsz", "ACCOUNT.SHOP.INFO": "accountz"}.get(source, source).lower()
-    table = (ROOT / "docs/operate/monitoring.md").read_text().partition("## Differences from nats-server")[2].partition("| topic |")[0]
+    table = (ROOT / "docs/reference/formats.md").read_text().partition("## Differences from nats-server")[2].partition("| topic |")[0]
     return {name for pages, missing in re.findall(r"^\|([^|]*)\|([^|]*)\|", table, re.M) if any(name.lower() in source for name in re.findall(r"`/?([\w.]+)`", pages))
             for name in re.findall(r"`(\w+)`(?! on a single node)", missing)}
 

@@ -128,7 +128,7 @@ async def test_the_manual_lists_every_field_that_differs_from_nats_server(make_s
         await fill(nc)
         await (await connect(server, user="bank", password="secret", name="gone")).close()
         await eventually(lambda: asyncio.to_thread(page, server, "/connz"), lambda connz: "rtt" in connz["connections"][0], "the first PING")
-    manual = (ROOT / "docs/operate/monitoring.md").read_text().partition("## Differences from nats-server")[2]
+    manual = (ROOT / "docs/reference/formats.md").read_text().partition("## Differences from nats-server")[2]
     unlisted = []
     for path in ["/varz", "/connz?state=any&auth=1&subs=detail", "/subsz?subs=1&acc=SHOP&test=_INBOX.a.b", "/jsz?consumers=1&config=1&raft=1", "/accountz",
                  "/accountz?acc=SHOP", "/accstatz", "/routez", "/leafz", "/gatewayz"]:

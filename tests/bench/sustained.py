@@ -18,7 +18,7 @@ from pathlib import Path
 
 POLL_SECONDS, WAIT_SECONDS_MAX = 0.02, 600
 SECTOR_BYTES, SECTORS_WRITTEN_FIELD = 512, 6  # of the file `stat` of a block device
-USE_OFFSET = 8  # in journal/current (docs/internals/storage.md)
+USE_OFFSET = 8  # in journal/current (docs/reference/formats.md#journal)
 
 
 @dataclasses.dataclass

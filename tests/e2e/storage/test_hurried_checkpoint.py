@@ -25,7 +25,7 @@ CONFIG = 'http: "127.0.0.1:-1"\nmax_payload: 64KB\njournal { slot_size: 1MB, slo
 OLD, NEW = [f"OLD{n}" for n in range(6)], [f"NEW{n}" for n in range(6)]
 FILLER_BYTES = 60_000
 
-# docs/internals/storage.md#block
+# docs/reference/formats.md#block
 BLOCK_HEAD = struct.Struct("<6xH8xQ24xI12x")  # flags, block number, body_bytes
 BLOCK_MAGIC, BLOCK_CLOSING, SECTOR_BYTES = b"TBLK", 2, 4096
 START_BLOCKS = 1  # log_blocks does not count the block that the start writes

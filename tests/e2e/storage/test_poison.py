@@ -96,7 +96,7 @@ async def test_the_second_death_is_the_last(make_server, connect, fault, died_of
 
 
 def remember_deaths(server, group, indexes):
-    """Writes the file as if the process had ended twice while it applied these entries (docs/internals/storage.md#poison)."""
+    """Writes the file as if the process had ended twice while it applied these entries (docs/reference/formats.md#poison)."""
     store = (server.store / "jetstream" / "identity.0").read_bytes()[56:72]
     rows = b""
     for index in indexes:

@@ -2,7 +2,7 @@
 """Damages one file of a store, and determines which messages were in the damaged place.
 
 Every message contains the name of its stream and its number, so that it can be found in any file. Apart from that this module uses only the names of
-the store's files, the use number at the start of a journal slot, and the bounds of packed batches (docs/internals/storage.md).
+the store's files, the use number at the start of a journal slot, and the bounds of packed batches (docs/reference/formats.md).
 """
 import re
 from collections.abc import Iterator

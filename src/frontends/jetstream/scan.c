@@ -15,6 +15,7 @@
 #include "thebes/station_input.h"
 #include "thebes/station_messages.h"
 #include "thebes/stream/epochs.h"
+#include "thebes/stream/read_end.h"
 #include "thebes/stream/sources.h"
 
 enum {
@@ -52,6 +53,7 @@ struct scan {
 	uint64_t msgs_max, bytes_max, payload_bytes_max, wait_until_ns;
 	struct io_timer timer;
 	uint64_t start, stop, window_start, window_end; /* positions */
+	uint64_t read_end;                              /* the position at which the read in progress ends */
 	uint64_t stamp;                                 /* of the position that the request names */
 	uint64_t examined_count, examined_bytes;
 	int64_t reached_ns;    /* the time of the examined message that is farthest from the start */
@@ -361,7 +363,7 @@ static void scan_read_done(struct stream_read *q)
 	if (!scan_check_view(t, q, &view)) return;
 	if (result == OK && q->count && t->input && !scan_bind_input(t, q)) return;
 
-	uint64_t next = result == OK ? q->next : t->window_end;
+	uint64_t next = result == OK ? q->next : t->read_end;
 	uint64_t step_end = (t->work / FAIR_STEP_WORK + 1) * FAIR_STEP_WORK;
 	for (uint32_t i = 0; result == OK && i < q->count && !t->failure; i++) {
 		if (q->msgs[i].seq >= t->window_end || scan_is_full(t) || t->work >= step_end) {
@@ -387,10 +389,23 @@ static void scan_read_done(struct stream_read *q)
 	io_timer_start(r->api->io, &t->timer, 0);
 }
 
-/* The index of the stream skips other subjects. But a read cannot end at a position, so it might search far beyond one. */
+/* The index of the stream skips other subjects. But its search has no end, and might go far beyond a position. */
 static bool scan_uses_index(const struct scan *t)
 {
 	return t->subject.n && !t->is_backward && !t->query && t->stop == UINT64_MAX;
+}
+
+/* Returns the position behind the messages that a small page without a filter lacks. For other scans it returns the end
+ * of the window: they are worth reading ahead. */
+static uint64_t scan_read_end(const struct scan *t, const struct stream *s, uint64_t from)
+{
+	if (t->is_backward || scan_has_filter(t) || t->msgs_max >= SCAN_READ_MSGS) return t->window_end;
+	for (uint64_t count = t->match_count; count < t->msgs_max; count++) {
+		const uint64_t seq = stream_next_stored(s, from);
+		if (seq == 0) return t->window_end;
+		from = seq + 1;
+	}
+	return u64_min(from, t->window_end);
 }
 
 static void scan_read(struct scan *t, uint64_t from)
@@ -410,6 +425,8 @@ static void scan_read(struct scan *t, uint64_t from)
 		.filter_count = scan_uses_index(t),
 		.max_msgs = (uint32_t)u64_min(wanted, SCAN_READ_MSGS),
 		.max_bytes = SCAN_READ_BYTES };
+	t->read_end = scan_read_end(t, station_stream(s), from);
+	if (!t->view_id) stream_read_end_at(station_stream(s), &r->read, t->read_end);
 	(t->view_id ? stream_read_retained_start : stream_read_start)(station_stream(s), &r->read);
 }
 

@@ -4,6 +4,7 @@
  * the messages of that block, unless the block knows the slot. */
 #include "stream_internal.h"
 
+#include "thebes/stream/read_end.h"
 #include "thebes/wire.h"
 
 enum { FIND_READ_MSGS = 256, FIND_READ_BYTES = 256 * 1024 };

@@ -6,6 +6,7 @@
 
 #include "thebes/raft_repair.h"
 #include "thebes/record_verified.h"
+#include "thebes/stream/read_end.h"
 #include "thebes/stream/view.h"
 #include "thebes/wire.h"
 

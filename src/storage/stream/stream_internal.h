@@ -517,8 +517,6 @@ bool filters_match(const struct slice *filters, size_t count, struct slice subje
 typedef uint64_t read_candidate_fn(struct stream_read *r, uint64_t from, uint64_t *work);
 /* For sweeps: the read waits while the share owes too much. `candidate` may be NULL. */
 void stream_read_chosen_start(struct stream *s, struct stream_read *r, read_candidate_fn *candidate);
-/* Before a read is started: it ends before this sequence. */
-void stream_read_end_at(struct stream *s, struct stream_read *r, uint64_t end);
 bool reads_have_in_memory(struct stream *s, uint64_t seq); /* a message that is not released to a tier */
 void reads_init(struct stream *s);
 void reads_deinit(struct stream *s);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "sweep.h"
 
+#include "thebes/stream/read_end.h"
 #include "thebes/stream/schedules.h"
 #include "thebes/wire.h"
 

@@ -16,6 +16,7 @@ from support.cli_run import thebes
 from support.harness import Server, eventually, nth_seq, until
 from support.replicas import Nodes, all_current, lead_at, request
 from support.store_copies import put_back, save
+from support.thread_reads import NO_SCRUB, foreground_reads
 from support.web_client import WEB, Answer, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
@@ -242,6 +243,26 @@ def test_pages_go_both_ways_merged_by_time_and_change_nothing(shop):
     group = shop.api("CONSUMER.INFO.paged$1.g")
     assert (group["num_pending"], group["delivered"]["consumer_seq"]) == (13, 0)
     assert shop.api("STREAM.INFO.paged$1")["state"]["consumer_count"] == 1
+
+
+def test_a_small_page_reads_little_from_the_disk_and_passes_over_deleted_messages(make_server):
+    server = make_server(*WEB, config=CONFIG + NO_SCRUB, jetstream=True)
+    web = Shop(server, "ann", "secret")
+    station = web.stream("COLD", subjects=["cold"])
+    for _ in range(60):
+        ok(web.batch(station, ["x" * 1000] * 50))
+    for seq in range(1047, 1050):
+        web.api("STREAM.MSG.DELETE.COLD", {"seq": seq, "no_erase": True})
+    server.stop()
+    web = Shop(server.start(), "ann", "secret")
+    ok(web.get(f"{station}/messages/3000"))
+
+    for direction, start, wanted in (("forward", 1045, [1045, 1046, *range(1050, 1058)]),
+                                     ("backward", 505, list(range(505, 495, -1)))):
+        before = foreground_reads(server).bytes
+        page = ok(web.get(f"{station}/messages", params={"direction": direction, "seq": start, "limit": 10}))
+        assert [m["seq"] for m in page["messages"]] == wanted
+        assert foreground_reads(server).bytes - before < 250_000
 
 
 def test_a_search_is_bounded_and_resumes(shop):

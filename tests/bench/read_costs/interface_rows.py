@@ -3,6 +3,7 @@
 them, so a row about messages has a neighbour that reads them through JetStream."""
 import asyncio
 import base64
+import itertools
 import json
 from typing import Any
 from urllib.parse import urlsplit
@@ -52,6 +53,10 @@ async def page_objects(bed: Bed, number: int) -> None:
     expect(len((await get(bed, "object-stores/o/objects", limit=PAGE, after=f"f{number % 8 + 1}"))["objects"]), PAGE)
 
 
+async def search_keys(bed: Bed, _: int) -> None:
+    expect(len((await get(bed, "buckets/b/keys", search="admin"))["keys"]), FEW)
+
+
 async def list_keys_of_prefix(bed: Bed, _: int) -> None:
     expect(len((await bed.command("kv", "ls", "b", "admin.>")).split()), FEW)
 
@@ -68,6 +73,15 @@ async def read_ordered(bed: Bed, number: int) -> None:
     config = {"name": f"o{number}", "ack_policy": "none", "mem_storage": True}
     await bed.api(f"CONSUMER.CREATE.events.o{number}", {"stream_name": "events", "config": config})
     await bed.receive(READ_MESSAGES, f"$JS.API.CONSUMER.MSG.NEXT.events.o{number}", {"batch": READ_MESSAGES})
+
+
+async def page_messages(bed: Bed, number: int) -> None:
+    page = await get(bed, "stations/events/messages", seq=max(1, number - 10), direction="forward", limit=10)
+    expect(len(page["messages"]), 10)
+
+
+async def page_messages_backward(bed: Bed, number: int) -> None:
+    expect(len((await get(bed, "stations/events/messages", seq=max(10, number), limit=10))["messages"]), 10)
 
 
 async def read_events(bed: Bed, _: int) -> None:
@@ -96,16 +110,58 @@ async def count_jobs(bed: Bed, _: int) -> None:
     expect(sum(partition["jobs"]["waiting"] for partition in answer["partitions"]), bed.size)
 
 
+# ---- stations that have a group and a message each ----
+
+LISTED, CREATED_AT_ONCE = 20, 100
+
+
+async def add_station(bed: Bed, stream: str) -> None:
+    await bed.add_stream(stream, stream)
+    config = {"durable_name": "workers", "ack_policy": "explicit"}
+    await bed.api(f"CONSUMER.CREATE.{stream}.workers", {"stream_name": stream, "config": config})
+    await bed.store([(stream, b"x")])
+
+
+async def fill_stations(bed: Bed) -> None:
+    for numbers in itertools.batched(range(bed.size), CREATED_AT_ONCE, strict=False):
+        await asyncio.gather(*(add_station(bed, f"station-{number}$1") for number in numbers))
+
+
+async def page_stations(bed: Bed, number: int) -> None:
+    expect(len((await get(bed, "stations", limit=LISTED, offset=number % (bed.size - LISTED)))["stations"]), LISTED)
+
+
+async def page_stations_by_lag(bed: Bed, _: int) -> None:
+    expect(len((await get(bed, "stations", limit=LISTED, sort="lag", order="desc"))["stations"]), LISTED)
+
+
+async def page_groups(bed: Bed, _: int) -> None:
+    expect(len((await get(bed, "groups", limit=LISTED))["groups"]), LISTED)
+
+
+async def get_overview(bed: Bed, _: int) -> None:
+    expect((await get(bed, "overview"))["totals"]["lag"], bed.size)
+
+
+STATIONS = DataSet(300, "stations", fill_stations, WEB)
 NAMES = DataSet(30_000, "names", fill_names, WEB)
 EVENTS = DataSet(20_000, "messages of 128 B", fill_events, WEB)
 QUEUE = DataSet(10_000, "jobs", fill_queue)
 
 ROWS = [
+    Row("REST: a page of 20 stations", STATIONS, 50, page_stations, has_peer=False, visits_all=True),
+    Row("REST: the 20 stations with the most lag", STATIONS, 50, page_stations_by_lag, has_peer=False, visits_all=True),
+    Row("REST: a page of 20 groups of all stations", STATIONS, 50, page_groups, has_peer=False, visits_all=True),
+    Row("REST: the overview of all stations", STATIONS, 50, get_overview, has_peer=False, visits_all=True),
     Row("REST: a page of 100 keys", NAMES, 300, page_keys, has_peer=False),
     Row("REST: the 50 keys of a prefix", NAMES, 300, page_keys_of_prefix, has_peer=False),
     Row("REST: the keys *.ID", NAMES, 300, page_keys_of_id, has_peer=False),
+    Row("REST: the first page of keys after a start", NAMES, 1, page_keys, has_peer=False, visits_all=True),
+    Row("REST: a search with 50 matching keys", NAMES, 20, search_keys, has_peer=False, visits_all=True),
     Row("REST: a page of 100 objects", NAMES, 300, page_objects, has_peer=False),
     Row("kv ls: the 50 keys of a prefix", NAMES, 20, list_keys_of_prefix, has_peer=False),
+    Row("REST: ten messages from a sequence", EVENTS, 20, page_messages, has_peer=False),
+    Row("REST: ten messages before a sequence", EVENTS, 20, page_messages_backward, has_peer=False),
     Row("10,000 messages through an ordered consumer", EVENTS, 10, read_ordered),
     Row("10,000 messages as server-sent events", EVENTS, 10, read_events, has_peer=False),
     Row("10,000 messages through thebes consume", EVENTS, 10, consume, has_peer=False),

@@ -127,6 +127,7 @@ class Row:
     count: int  # of operations
     operate: Callable[[Bed, int], Awaitable[None]]
     has_peer: bool = True  # nats-server can do it too
+    visits_all: bool = False  # its total, order or search needs a look at every item, so its cost may grow with them
 
 
 def expect(found: object, wanted: object) -> None:

@@ -3,9 +3,12 @@
  *
  *   THEBES.CLUSTER.INVENTORY ──for each bucket──> the report "inventory" of each node ──rows──> added up, sorted, paged
  *
- * The hash of its name puts a stream into a bucket, so no report is large, and none depends on a cursor. This header has
- * the layout of the report's rows, which are JSON arrays: the name of the stream, for a group also that of the
- * consumer, then the metrics. Zeros at the end are left out. Nodes of different versions exchange them: only append. */
+ * A bucket is a range of stream names, so no report is large, and none depends on a cursor. It begins with `from` and
+ * ends before `to`, if there is one. Version 0.6.0 divides the streams by a hash instead: `bucket` of `buckets`.
+ *
+ * This header has the layout of the report's rows, which are JSON arrays: the name of the stream, for a group also that
+ * of the consumer, then the metrics. Zeros at the end are left out. Nodes of different versions exchange them: only
+ * append. */
 #ifndef THEBES_INVENTORY_H
 #define THEBES_INVENTORY_H
 
@@ -41,5 +44,11 @@ enum inventory_flag {
 };
 
 enum inventory_groups { INVENTORY_NO_GROUPS, INVENTORY_LAGGING_GROUPS, INVENTORY_ALL_GROUPS }; /* that get rows */
+
+struct api;
+struct auth_session;
+struct station;
+/* Returns true if the user's inventory has this stream of the user's account. */
+bool inventory_shows_station(const struct api *api, const struct auth_session *viewer, const struct station *s);
 
 #endif

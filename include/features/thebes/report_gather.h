@@ -20,6 +20,9 @@ struct report_gathering {
 	/* nodes: [{"node":NAME,"data":REPORT} or {"node":NAME,"error":{"code","description"}}], sorted by name.
 	 * missing: the names of the members that are down or silent. Both are borrowed. */
 	void (*done)(struct report_gathering *g, struct json_t *nodes, struct json_t *missing);
+	/* May be NULL. Reads an answer as it arrives, and returns the part of it that `nodes` will have, or NULL.
+	 * So a large report needs no tree. It must not cancel the gathering. */
+	struct json_t *(*read)(struct report_gathering *g, struct slice answer);
 	uint64_t timeout_ns;        /* 0: two seconds */
 	struct gather_round *round; /* private; NULL: not in progress */
 };

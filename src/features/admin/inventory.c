@@ -1,171 +1,34 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* THEBES.CLUSTER.INVENTORY: gathers the report "inventory" for each bucket, and adds up its rows as they arrive. */
+/* THEBES.CLUSTER.INVENTORY: gathers the report "inventory" for each bucket. */
 #include "inventory_run.h"
 
 #include "thebes/api_reports.h"
 #include "thebes/auth_principal.h"
-#include "thebes/internal_streams.h"
 #include "thebes/report_gather.h"
 #include "thebes/api_handlers.h"
-#include "thebes/group_state.h"
-#include "thebes/station_requests.h"
+#include "thebes/log.h"
+#include "thebes/station_index.h"
 
 #define BUCKET_TIMEOUT_NS SECONDS(3)
 #define PERMIT_PATIENCE_NS SECONDS(10) /* the timeout of REST: nobody would read a later answer */
 enum { RUNS_MAX = 32 };                /* of one account on one node */
-enum { BUCKET_STREAMS = 1000, BUCKET_STREAMS_WITH_DETAILS = 400, GATHERER_COUNT = 16 };
+enum { BUCKET_STREAMS = 1000, BUCKET_STREAMS_WITH_DETAILS = 200, GATHERER_COUNT = 16 };
+enum { RANGES_FORMAT_LEVEL = 10 }; /* below it, a node may ignore the range, and report all its streams in one bucket */
 enum { BODY_BYTES_MAX = 8 * 1024, LIMIT_DEFAULT = 100, LIMIT_MAX = 1000 };
 
 struct inventory_run {
 	struct api_extension extension;
 	struct inventory inventory;
 	json_t *body, *question; /* owned; `question` has the parameters that all buckets share */
+	json_t *bounds;          /* owned: the name with which each bucket begins, then any that follows the last */
 	uint64_t next_bucket, bucket_count, done_count;
 	struct permit permit;
 	uint64_t asked_ns;
-	struct buf key;   /* scratch */
 	struct gatherer { /* gathers one bucket after the other */
 		struct report_gathering gathering;
 		struct inventory_run *run;
 	} gatherers[GATHERER_COUNT];
 };
-
-/* ---- rows ---- */
-
-static struct slice row_key(const void *item)
-{
-	const struct inventory_row *row = item;
-	return slice_of(row->key, row->key_bytes);
-}
-
-static void rows_free(struct map *rows)
-{
-	struct inventory_row *row;
-	for (size_t at = 0; (row = map_next(rows, &at)) != NULL;) {
-		json_decref(row->placement);
-		mem_free(row);
-	}
-	map_deinit(rows);
-}
-
-/* Appends the name that users see. Returns the partition, or 0 for a stream that no name of a station finds. */
-static unsigned stream_print_name(struct buf *to, struct slice stream)
-{
-	size_t before = to->n;
-	unsigned partition;
-	station_name_external(to, stream, &partition);
-	struct slice name = slice_from(buf_slice(to), before);
-	bool is_station = partition && !station_name_problem(name) && stream.p[name.n + 1] != '0';
-	for (size_t i = 0; is_station && i < name.n; i++) is_station = name.p[i] < 'A' || name.p[i] > 'Z';
-	if (is_station) return partition;
-	to->n = before;
-	buf_append_slice(to, stream);
-	return 0;
-}
-
-static bool text_contains_nocase(struct slice text, struct slice part)
-{
-	for (size_t at = 0; at + part.n <= text.n; at++)
-		if (slice_eq_nocase(slice_first(slice_from(text, at), part.n), part)) return true;
-	return false;
-}
-
-/* The streams of key-value buckets and object stores are listed only on request. */
-static bool inventory_takes_kind(const struct inventory *v, struct slice name, unsigned partition, bool is_internal)
-{
-	bool is_bucket = !partition && (slice_has_prefix(name, SLICE("KV_")) || slice_has_prefix(name, SLICE("OBJ_")));
-	if (v->kind.n == 0) return !is_bucket || v->view->is_of_streams;
-	return slice_eq_str(v->kind, is_internal ? "internal"
-				     : is_bucket ? "bucket"
-				     : partition ? "station"
-						 : "stream");
-}
-
-/* Returns the row to which a stream or its consumer counts; NULL if the request leaves it out. The key is the name, a
- * blank, the name of the group, and a letter that tells a station from a plain stream. */
-static struct inventory_row *run_row(struct inventory_run *run, struct slice stream, struct slice consumer)
-{
-	struct inventory *v = &run->inventory;
-	struct map *rows = consumer.n ? &v->groups : &v->stations;
-	struct buf *key = &run->key;
-	const struct station *s = stations_find(v->request->api->stations, v->request->account->name, stream);
-	const bool is_internal = s && station_is_internal(s);
-	unsigned partition = 0;
-	buf_clear(key);
-	if (v->view->is_of_streams)
-		buf_append_slice(key, stream);
-	else
-		partition = stream_print_name(key, stream);
-	size_t name_bytes = key->n;
-	buf_append_byte(key, ' ');
-	if (consumer.n) consumer_group_print_name(key, consumer);
-	/* The state of a group needs the row of its station, whatever the search is. */
-	const bool is_searched = consumer.n || strcmp(v->view->name, "groups") != 0;
-	if (!inventory_takes_kind(v, slice_first(buf_slice(key), name_bytes), partition, is_internal) ||
-		(is_searched && !text_contains_nocase(buf_slice(key), v->search)))
-		return NULL;
-	buf_append_byte(key, partition ? 'S' : 's');
-	struct inventory_row *row = map_get(rows, buf_slice(key));
-	if (!row) {
-		row = mem_zalloc(sizeof *row + key->n);
-		memcpy(row->key, key->p, key->n);
-		row->key_bytes = key->n;
-		row->name = slice_of(row->key, name_bytes);
-		row->group = slice_of(row->key + name_bytes + 1, key->n - name_bytes - 2);
-		row->first_partition = partition;
-		row->is_internal = is_internal;
-		(void)map_put(rows, row);
-	}
-	if (partition < row->first_partition) row->first_partition = partition;
-	return row;
-}
-
-/* Every partition has the same groups, and a member waits on each. */
-static void row_add(struct inventory_row *row, json_t *columns, size_t first)
-{
-	for (enum inventory_metric i = 0; i < METRIC_COUNT; i++) {
-		uint64_t value = (uint64_t)json_integer_value(json_array_get(columns, first + i)),
-			 *sum = &row->metrics[i];
-		if (i == METRIC_STATE && (value == 0 || value >= GROUP_STATE_END)) value = GROUP_UNKNOWN;
-		if (i == METRIC_STATE) {
-			*sum = group_state_worse((enum group_health)(*sum), (enum group_health)value);
-			continue;
-		}
-		bool is_maximum = i == METRIC_GROUPS || i == METRIC_MEMBERS || i == METRIC_LAST_MESSAGE_NS;
-		*sum = i == METRIC_FLAGS ? *sum | value : is_maximum ? u64_max(*sum, value) : *sum + value;
-		if (i != METRIC_FLAGS) continue;
-		row->listed_count += (value & INVENTORY_LISTED) != 0;
-		row->led_count += (value & INVENTORY_LEADS) != 0;
-	}
-}
-
-static struct slice column_text(json_t *columns, size_t at)
-{
-	return slice_of_str(json_string_value(json_array_get(columns, at)));
-}
-
-static void run_add_report(struct inventory_run *run, const char *node, json_t *report)
-{
-	json_t *streams = json_object_get(report, "streams"), *groups = json_object_get(report, "groups");
-	json_t *replicas = json_object_get(report, "replicas");
-	run->inventory.is_cut |= json_get_flag(report, "groups_cut");
-	for (size_t i = 0; i < json_array_size(streams); i++) {
-		json_t *columns = json_array_get(streams, i);
-		struct slice stream = column_text(columns, 0);
-		struct inventory_row *row = stream.n ? run_row(run, stream, SLICE_NULL) : NULL;
-		if (!row) continue;
-		row_add(row, columns, 1);
-		json_t *others = json_object_getn(replicas, (const char *)stream.p, stream.n);
-		if (others && !row->placement)
-			row->placement = json_pack("{s:s,s:O}", "leader", node, "replicas", others);
-	}
-	for (size_t i = 0; i < json_array_size(groups); i++) {
-		json_t *columns = json_array_get(groups, i);
-		struct slice stream = column_text(columns, 0), consumer = column_text(columns, 1);
-		struct inventory_row *row = stream.n && consumer.n ? run_row(run, stream, consumer) : NULL;
-		if (row) row_add(row, columns, 2);
-	}
-}
 
 /* ---- buckets ---- */
 
@@ -174,16 +37,30 @@ static void gatherer_continue(struct gatherer *gatherer)
 	struct inventory_run *run = gatherer->run;
 	if (run->next_bucket == run->bucket_count) return;
 	json_t *params = json_copy(run->question);
+	(void)json_object_set(params, "from", json_array_get(run->bounds, run->next_bucket));
+	json_t *to = json_array_get(run->bounds, run->next_bucket + 1);
+	if (to) (void)json_object_set(params, "to", to);
 	json_field_set(params, "bucket", json_integer((json_int_t)run->next_bucket++));
 	report_gather(run->inventory.request->api, &gatherer->gathering, "inventory", params);
 }
 
 /* A reload or the shutdown may have closed the account during a wait. */
+static bool inventory_account_is_closed(const struct api_request *r)
+{
+	return map_get(&r->api->by_account, r->account->name) != r->home;
+}
+
 static bool inventory_drop_if_closed(struct api_request *r)
 {
-	const bool is_closed = map_get(&r->api->by_account, r->account->name) != r->home;
+	const bool is_closed = inventory_account_is_closed(r);
 	if (is_closed) api_drop(r);
 	return is_closed;
+}
+
+static json_t *gatherer_read(struct report_gathering *g, struct slice answer)
+{
+	struct inventory *v = &CONTAINER_OF(g, struct gatherer, gathering)->run->inventory;
+	return inventory_account_is_closed(v->request) ? NULL : inventory_add_answer(v, answer);
 }
 
 static void gatherer_gathered(struct report_gathering *g, json_t *nodes, json_t *missing)
@@ -195,11 +72,10 @@ static void gatherer_gathered(struct report_gathering *g, json_t *nodes, json_t 
 	struct buf fields = { 0 };
 	if (inventory_drop_if_closed(r)) return;
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
-		json_t *node = json_array_get(nodes, i), *metrics = json_get_field(node, "data.node");
+		json_t *node = json_array_get(nodes, i), *metrics = json_object_get(node, "metrics");
 		const char *name = json_get_text(node, "node");
 		if (!metrics || !json_object_get(v->nodes, name))
 			json_field_set(v->nodes, name, metrics ? json_incref(metrics) : json_null());
-		run_add_report(run, name, json_object_get(node, "data"));
 	}
 	for (size_t i = 0; i < json_array_size(missing); i++)
 		json_field_set(v->nodes, json_string_value(json_array_get(missing, i)), json_null());
@@ -218,12 +94,10 @@ static void inventory_run_free(struct api_extension *x)
 	struct inventory_run *run = CONTAINER_OF(x, struct inventory_run, extension);
 	for (size_t i = 0; i < GATHERER_COUNT; i++) report_gather_cancel(&run->gatherers[i].gathering);
 	permit_release(&run->permit);
-	rows_free(&run->inventory.stations);
-	rows_free(&run->inventory.groups);
-	json_decref(run->inventory.nodes);
+	inventory_deinit(&run->inventory);
 	json_decref(run->body);
 	json_decref(run->question);
-	buf_deinit(&run->key);
+	json_decref(run->bounds);
 	mem_free(run);
 }
 
@@ -246,6 +120,7 @@ static bool run_parse(struct inventory_run *run, struct api_request *r)
 	const struct js_param params[] = { { "view", JS_TEXT, &view }, { "search", JS_TEXT, &v->search },
 		{ "kind", JS_TEXT, &v->kind }, { "sort", JS_TEXT, &sort }, { "order", JS_TEXT, &order },
 		{ "offset", JS_U64, &v->offset }, { "limit", JS_U64, &v->limit } };
+	v->limit = LIMIT_DEFAULT;
 	if (!api_body(r, params, COUNT_OF(params), &run->body)) return false;
 	v->view = inventory_view_find(view);
 	v->is_descending = slice_eq(order, SLICE("desc"));
@@ -253,6 +128,46 @@ static bool run_parse(struct inventory_run *run, struct api_request *r)
 	if (v->view && inventory_sort_parse(sort, &v->sort)) return true;
 	api_refuse(r, JS_BAD_REQUEST, v->view ? "sort is not the name of a figure" : "there is no such view");
 	return false;
+}
+
+static size_t view_bucket_streams(const struct inventory_view *view)
+{
+	return view->is_of_streams || view->groups != INVENTORY_NO_GROUPS ? BUCKET_STREAMS_WITH_DETAILS
+									  : BUCKET_STREAMS;
+}
+
+/* Returns the span of the streams whose figures the answer needs. */
+static struct stream_span run_choose_streams(struct inventory_run *run, const struct sorted_array *streams)
+{
+	struct inventory *v = &run->inventory;
+	struct stream_span span = { 0, streams->count };
+	struct auth_session viewer = { 0 };
+	const bool is_page_by_name = strcmp(v->view->name, "stations") == 0 && v->sort == METRIC_FLAGS;
+	const bool has_ranges = !log_format_level_refusal(v->request->api->stations->groups->log, RANGES_FORMAT_LEVEL);
+	if (is_page_by_name && has_ranges && report_question_session(&viewer, v->request->account, run->question)) {
+		span = inventory_choose_page(v, &viewer, streams);
+		auth_session_release(&viewer);
+	}
+	return span;
+}
+
+/* The first and the last bucket of all are open, since other nodes may have streams that this one lacks so far. */
+static void run_divide_streams(struct inventory_run *run)
+{
+	const struct api_request *r = run->inventory.request;
+	const struct sorted_array streams = stations_named(r->api->stations, r->account->name, SLICE_NULL);
+	const struct stream_span span = run_choose_streams(run, &streams);
+	const size_t count = span.end - span.first;
+
+	run->bucket_count = 1 + count / view_bucket_streams(run->inventory.view);
+	run->bounds = json_array();
+	for (size_t i = 0; i <= run->bucket_count; i++) {
+		const size_t at = span.first + count * i / run->bucket_count;
+		if (i > 0 && at == streams.count) break;
+		const struct slice name = at ? station_stream_name(streams.items[at]) : SLICE("");
+		(void)json_array_append_new(run->bounds, json_stringn_nocheck((const char *)name.p, name.n));
+	}
+	json_field_set(run->question, "buckets", json_integer((json_int_t)run->bucket_count));
 }
 
 static void run_gather(struct permit *permit)
@@ -265,8 +180,12 @@ static void run_gather(struct permit *permit)
 		return;
 	}
 
+	run_divide_streams(run);
 	for (struct gatherer *gatherer = run->gatherers; gatherer < run->gatherers + GATHERER_COUNT; gatherer++) {
-		*gatherer = (struct gatherer) { { .done = gatherer_gathered, .timeout_ns = BUCKET_TIMEOUT_NS }, run };
+		gatherer->run = run;
+		gatherer->gathering = (struct report_gathering) {
+			.done = gatherer_gathered, .read = gatherer_read, .timeout_ns = BUCKET_TIMEOUT_NS
+		};
 		gatherer_continue(gatherer);
 	}
 }
@@ -274,18 +193,16 @@ static void run_gather(struct permit *permit)
 static void run_start(struct inventory_run *run, struct api_request *r)
 {
 	const struct inventory_view *view = run->inventory.view;
-	bool has_details = view->is_of_streams || view->groups == INVENTORY_ALL_GROUPS;
 	struct slice user = auth_session_principal(r->session);
-	run->bucket_count =
-		1 + r->api->stations->by_name.count / (has_details ? BUCKET_STREAMS_WITH_DETAILS : BUCKET_STREAMS);
-	run->question = json_pack("{s:s%,s:s%,s:s,s:I,s:i,s:b}", "account", (const char *)r->account->name.p,
+	run->question = json_pack("{s:s%,s:s%,s:s,s:i,s:b}", "account", (const char *)r->account->name.p,
 		r->account->name.n, "user", user.n ? (const char *)user.p : "", user.n, "lister", r->api->server_name,
-		"buckets", (json_int_t)run->bucket_count, "groups", (int)view->groups, "replicas", view->is_of_streams);
+		"groups", (int)view->groups, "replicas", view->is_of_streams);
 	report_question_set_remote(run->question, r->session);
 
 	run->permit.granted = run_gather;
 	run->asked_ns = io_now_ns(r->api->io);
-	const bool is_large = run->bucket_count > 1 || view->groups == INVENTORY_ALL_GROUPS;
+	const size_t stream_count = stations_named(r->api->stations, r->account->name, SLICE_NULL).count;
+	const bool is_large = stream_count >= view_bucket_streams(view) || view->groups == INVENTORY_ALL_GROUPS;
 	if (!is_large || permit_take(&run->permit, &r->api->report_permits, r->api->io, (uintptr_t)r->account))
 		run_gather(&run->permit);
 }
@@ -301,9 +218,7 @@ void api_inventory(struct api_request *r)
 	} else {
 		struct inventory_run *run = NEW(struct inventory_run);
 		run->extension.free = inventory_run_free;
-		run->inventory = (struct inventory) { .request = r, .limit = LIMIT_DEFAULT, .nodes = json_object() };
-		map_init(&run->inventory.stations, r->api->stations->by_name.seed, row_key);
-		map_init(&run->inventory.groups, r->api->stations->by_name.seed, row_key);
+		inventory_init(&run->inventory, r);
 		r->extension = &run->extension;
 		if (run_parse(run, r)) run_start(run, r);
 	}

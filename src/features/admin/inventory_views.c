@@ -72,11 +72,6 @@ static int row_compare(const void *left, const void *right, void *arg)
 	return order->by == METRIC_FLAGS && order->is_descending ? (result < 0) - (result > 0) : result;
 }
 
-struct row_list {
-	struct inventory_row **at; /* owned; the rows are borrowed */
-	size_t count;
-};
-
 /* An internal stream is listed on request, with the replicas, and where its dead letters are looked for. */
 static bool row_is_listed(const struct inventory *v, const struct inventory_row *row, struct row_order order)
 {
@@ -84,16 +79,49 @@ static bool row_is_listed(const struct inventory *v, const struct inventory_row 
 	       (order.by == METRIC_DEAD_LETTERS && row->metrics[METRIC_DEAD_LETTERS]);
 }
 
-/* Returns the rows in order, without those in which the metric `needed` is 0, unless that is METRIC_FLAGS. */
-static struct row_list rows_sorted(
-	const struct inventory *v, const struct map *rows, struct row_order order, enum inventory_metric needed)
+static void rows_keep_first(struct row_list *list, struct row_order *order, size_t count)
 {
-	struct row_list list = { .at = mem_alloc((rows->count + 1) * sizeof(struct inventory_row *)) };
-	struct inventory_row *row;
-	for (size_t at = 0; (row = map_next(rows, &at)) != NULL;)
-		if ((needed == METRIC_FLAGS || row->metrics[needed]) && row_is_listed(v, row, order))
-			list.at[list.count++] = row;
-	qsort_r(list.at, list.count, sizeof(struct inventory_row *), row_compare, &order);
+	qsort_r(list->at, list->count, sizeof(struct inventory_row *), row_compare, order);
+	list->count = size_min(list->count, count);
+}
+
+/* Returns the first `wanted` rows in order, without those in which the metric `needed` is 0, unless that is
+ * METRIC_FLAGS. Candidates are sorted only when there are twice as many, so most rows take one comparison. */
+static struct row_list rows_first(const struct inventory *v, const struct map *rows, struct row_order order,
+	enum inventory_metric needed, uint64_t wanted)
+{
+	const size_t kept = (size_t)u64_min(wanted, rows->count), candidates_max = 2 * kept + 1;
+	struct row_list list = { .at = mem_alloc(candidates_max * sizeof(struct inventory_row *)) };
+	struct inventory_row *row, *excluded = NULL; /* neither it nor a later row is among the first */
+	for (size_t at = 0; (row = map_next(rows, &at)) != NULL;) {
+		if ((needed != METRIC_FLAGS && !row->metrics[needed]) || !row_is_listed(v, row, order)) continue;
+		list.total++;
+		if (excluded && row_compare(&row, &excluded, &order) > 0) continue;
+		list.at[list.count++] = row;
+		if (list.count < candidates_max) continue;
+		rows_keep_first(&list, &order, kept);
+		excluded = list.at[kept];
+	}
+	rows_keep_first(&list, &order, kept);
+	return list;
+}
+
+struct row_list inventory_page(const struct inventory *v, const struct map *rows)
+{
+	const struct row_order order = {
+		.by = v->sort, .is_descending = v->is_descending, .lists_problems_first = v->view->is_of_streams
+	};
+	const size_t offset = v->is_page_chosen ? 0 : (size_t)u64_min(v->offset, rows->count);
+	struct row_list list = rows_first(v, rows, order, METRIC_FLAGS, offset + v->limit);
+	const size_t skipped = size_min(offset, list.count);
+
+	list.count = 0;
+	for (size_t i = skipped; i < size_min(list.total, offset + v->limit); i++) {
+		/* A stream may have been deleted since its page was chosen. */
+		const bool is_gone = v->is_page_chosen && !list.at[i]->listed_count && !list.at[i]->led_count;
+		if (!is_gone) list.at[list.count++] = list.at[i];
+	}
+	if (v->is_page_chosen) list.total = v->total;
 	return list;
 }
 
@@ -242,18 +270,13 @@ static bool inventory_is_complete(const struct inventory *v)
 
 static void put_page(struct buf *b, const struct inventory *v, const struct map *rows, row_print_fn *print)
 {
-	const struct row_order order = {
-		.by = v->sort, .is_descending = v->is_descending, .lists_problems_first = v->view->is_of_streams
-	};
-	struct row_list all = rows_sorted(v, rows, order, METRIC_FLAGS);
-	size_t first = (size_t)u64_min(v->offset, all.count);
-	json_put_u64(b, "total", all.count);
-	json_put_u64(b, "offset", first);
+	const struct row_list page = inventory_page(v, rows);
+	json_put_u64(b, "total", page.total);
+	json_put_u64(b, "offset", u64_min(v->offset, page.total));
 	json_put_u64(b, "limit", v->limit);
 	json_put_bool(b, "is_complete", inventory_is_complete(v));
-	put_rows(b, v, v->view->name,
-		(struct row_list) { all.at + first, (size_t)u64_min(all.count - first, v->limit) }, print);
-	mem_free(all.at);
+	put_rows(b, v, v->view->name, page, print);
+	mem_free(page.at);
 }
 
 static void stations_page_print(struct buf *b, struct inventory *v) { put_page(b, v, &v->stations, station_row_print); }
@@ -291,8 +314,8 @@ static void put_highest(
 	struct buf *b, const struct inventory *v, const char *key, bool of_groups, struct row_order order)
 {
 	order.is_descending = true;
-	struct row_list list = rows_sorted(v, of_groups ? &v->groups : &v->stations, order, order.then_by);
-	list.count = size_min(list.count, OVERVIEW_ROWS);
+	struct row_list list =
+		rows_first(v, of_groups ? &v->groups : &v->stations, order, order.then_by, OVERVIEW_ROWS);
 	put_rows(b, v, key, list, of_groups ? group_row_print : station_row_print);
 	mem_free(list.at);
 }
@@ -386,7 +409,7 @@ static bool put_edges(struct buf *b, const struct inventory *v, struct row_list 
 /* Returns the groups of the stations, by name. */
 static struct row_list groups_of_stations(const struct inventory *v, struct row_list stations)
 {
-	struct row_list groups = rows_sorted(v, &v->groups, (struct row_order) { 0 }, METRIC_FLAGS);
+	struct row_list groups = rows_first(v, &v->groups, (struct row_order) { 0 }, METRIC_FLAGS, UINT64_MAX);
 	json_t *names = json_object();
 	size_t kept = 0;
 	for (size_t i = 0; i < stations.count; i++)
@@ -403,13 +426,12 @@ static struct row_list groups_of_stations(const struct inventory *v, struct row_
 static void map_print(struct buf *b, struct inventory *v)
 {
 	const struct row_order order = { .by = METRIC_RATE, .then_by = METRIC_LAST_MESSAGE_NS, .is_descending = true };
-	struct row_list stations = rows_sorted(v, &v->stations, order, METRIC_FLAGS);
-	const size_t total = stations.count;
-	stations.count = (size_t)u64_min(stations.count, u64_min(v->limit, MAP_STATIONS_MAX));
+	struct row_list stations =
+		rows_first(v, &v->stations, order, METRIC_FLAGS, u64_min(v->limit, MAP_STATIONS_MAX));
 	struct row_list groups = groups_of_stations(v, stations);
-	bool is_whole = stations.count == total && groups.count <= MAP_GROUPS_MAX;
+	bool is_whole = stations.count == stations.total && groups.count <= MAP_GROUPS_MAX;
 	groups.count = size_min(groups.count, MAP_GROUPS_MAX);
-	json_put_u64(b, "total", total);
+	json_put_u64(b, "total", stations.total);
 	put_rows(b, v, "stations", stations, station_row_print);
 	put_rows(b, v, "groups", groups, group_row_print);
 	is_whole &= put_edges(b, v, stations);

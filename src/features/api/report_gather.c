@@ -56,7 +56,8 @@ static json_t *round_missing(const struct gather_round *round)
 
 static void round_add_answer(struct gather_round *round, struct slice text)
 {
-	json_t *answer = js_json_load_reply(text);
+	struct report_gathering *g = round->gathering;
+	json_t *answer = g->read ? g->read(g, text) : js_json_load_reply(text);
 	const char *name = json_get_text(answer, "node");
 	size_t at = 0;
 	while (at < json_array_size(round->nodes) &&

@@ -8,9 +8,9 @@
 #include "station_walk.h"
 #include "thebes/api_reports.h"
 #include "thebes/auth_requests.h"
-#include "thebes/flow.h"
 #include "thebes/group_state.h"
 #include "thebes/log_space.h"
+#include "thebes/station_index.h"
 #include "thebes/station_requests.h"
 #include "thebes/stored_user.h"
 
@@ -49,9 +49,8 @@ static void inventory_scan_end_stream(struct inventory_scan *t)
 static bool inventory_scan_takes_station(struct station_walk *w, const struct station *s)
 {
 	const struct inventory_scan *t = CONTAINER_OF(w, struct inventory_scan, walk);
-	if (station_account(s) != t->viewer.account || station_is_restoring(s)) return false;
 	struct slice name = station_stream_name(s);
-	return hash_bytes(name.p, name.n, 0) % t->bucket_count == t->bucket;
+	return t->bucket_count <= 1 || hash_bytes(name.p, name.n, 0) % t->bucket_count == t->bucket;
 }
 
 static void inventory_scan_add_replicas(struct inventory_scan *t, const struct station_status *s)
@@ -74,8 +73,8 @@ static bool inventory_scan_on_station(struct station_walk *w, const struct walk_
 	struct slice name = station_stream_name(item->station);
 	uint64_t *metrics = t->metrics;
 	inventory_scan_end_stream(t);
-	if (!(s->is_leader || t->is_lister) || !auth_may_see_stream(&t->viewer, name)) return false;
-	if (flow_inbox_is_hidden(flows_of_api(w->monitor->store.api), &t->viewer, item->station)) return false;
+	if (!s->is_leader && !t->is_lister) return false;
+	if (!inventory_shows_station(w->monitor->store.api, &t->viewer, item->station)) return false;
 	buf_append_slice(&t->stream, name);
 	metrics[METRIC_FLAGS] = (t->is_lister ? INVENTORY_LISTED : 0) | (s->doubt ? INVENTORY_DAMAGED : 0);
 	if (!s->is_leader) return false;
@@ -190,6 +189,18 @@ static void inventory_scan_free(struct report_rest *rest)
 	mem_free(t);
 }
 
+/* Returns the account's stations in the range of names that the question has; all if it has none. */
+static struct sorted_array inventory_range(const struct monitor *m, const struct account *account, const json_t *params)
+{
+	if (!m->store.stations) return (struct sorted_array) { 0 };
+	const struct sorted_array all = stations_named(m->store.stations, account->name, SLICE_NULL);
+	const json_t *to = json_object_get(params, "to");
+	const size_t first = stations_position(&all, json_get_slice(params, "from"));
+	const size_t end = to ? stations_position(&all, json_slice(to)) : all.count;
+	if (first >= end) return (struct sorted_array) { 0 };
+	return (struct sorted_array) { .items = all.items + first, .count = end - first };
+}
+
 json_t *report_inventory(const struct monitor *m, const json_t *params, struct report *out)
 {
 	static const struct station_walk_ops ops = { .takes_station = inventory_scan_takes_station,
@@ -210,11 +221,12 @@ json_t *report_inventory(const struct monitor *m, const json_t *params, struct r
 		(void)report_refuse(out, 503, "this node cannot check the permissions of the user");
 		return NULL;
 	}
-	t->bucket_count = u64_max(t->bucket_count, 1);
+	if (json_object_get(params, "from")) t->bucket_count = 1;
 	buf_append_byte(&t->streams, '[');
 	buf_append_byte(&t->groups, '[');
 	json_begin(&t->replicas);
-	station_walk_init(&t->walk, m, &ops);
+	const struct sorted_array range = inventory_range(m, account, params);
+	station_walk_init_among(&t->walk, m, &ops, &range);
 	out->rest = &t->rest;
 	return NULL;
 }

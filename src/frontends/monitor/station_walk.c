@@ -104,11 +104,18 @@ enum walk_progress station_walk_step(struct station_walk *w)
 	return w->waiting_count || (log && !log_space_refresh(log) && walk_may_wait(w)) ? WALK_WAITS : WALK_DONE;
 }
 
-void station_walk_init(struct station_walk *w, const struct monitor *m, const struct station_walk_ops *ops)
+void station_walk_init_among(struct station_walk *w, const struct monitor *m, const struct station_walk_ops *ops,
+	const struct sorted_array *stations)
 {
 	*w = (struct station_walk) { .monitor = m, .ops = ops, .waits_until_ns = io_now_ns(m->io) + WAIT_MAX_NS };
-	if (m->store.stations) stations_each_by_age(m->store.stations, walk_note_name, w);
+	for (size_t i = 0; i < stations->count; i++) (void)walk_note_name(w, stations->items[i]);
 	if (m->store.log) (void)log_space_refresh(m->store.log);
+}
+
+void station_walk_init(struct station_walk *w, const struct monitor *m, const struct station_walk_ops *ops)
+{
+	station_walk_init_among(w, m, ops, &(struct sorted_array) { 0 });
+	if (m->store.stations) stations_each_by_age(m->store.stations, walk_note_name, w);
 }
 
 void station_walk_deinit(struct station_walk *w)

@@ -48,6 +48,9 @@ struct station_walk {
 	uint64_t waits_until_ns;
 };
 void station_walk_init(struct station_walk *w, const struct monitor *m, const struct station_walk_ops *ops);
+/* Visits only these stations, in their order. */
+void station_walk_init_among(struct station_walk *w, const struct monitor *m, const struct station_walk_ops *ops,
+	const struct sorted_array *stations);
 void station_walk_deinit(struct station_walk *w);
 
 enum walk_progress {

@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """The REST routes about stations, groups, dead letters, schemas, users, alerts and the cluster."""
 import asyncio
+import itertools
 import json
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from urllib.parse import quote
+from urllib.request import urlopen
 
 import pytest
 
@@ -144,6 +146,21 @@ def test_the_list_adds_up_partitions_and_is_sorted_and_paged(web):
     groups = ok(web.get("groups", params={"search": "sorted", "sort": "lag", "order": "desc", "limit": 3}))
     assert groups["total"] == 6 and [(g["station"], g["group"], g["lag"]) for g in groups["groups"]] == [
         ("sorted-b", "g", 6), ("sorted-b", "h", 6), ("sorted-c", "g", 4)]
+
+
+def test_pages_by_name_have_all_partitions_although_their_streams_are_in_another_order(web):
+    """The streams of `paged.a` are `paged#a$N`, which precede `paged$N`. The plain `paged$1x` lies between those."""
+    for name in ("paged.a", "paged-a", "paged"):
+        web.produce(web.station(name, partitions=2), "x", partition=2)
+    web.api("STREAM.CREATE.paged$1x", {"name": "paged$1x"})
+    wanted = [("paged", 2, 1), ("paged$1x", 1, 0), ("paged-a", 2, 1), ("paged.a", 2, 1)]
+
+    for order, rows in (("asc", wanted), ("desc", wanted[::-1])):
+        for limit, offset in itertools.product((1, 2, 3), range(6)):
+            page = ok(web.get("stations", params={"search": "paged", "order": order, "limit": limit, "offset": offset}))
+            found = [(row["station"], row["partitions"], row["messages"]) for row in page["stations"]]
+            assert found == rows[offset:offset + limit]
+            assert (page["total"], page["offset"], page["is_complete"]) == (4, min(offset, 4), True)
 
 
 @pytest.mark.parametrize("name", ["*", ">", "safe.*", "safe$1.g", "safe $1", "safe$1.>"])
@@ -491,6 +508,7 @@ def test_three_nodes_add_up_their_figures_and_show_what_a_lost_node_takes_away(m
     lost.kill()
     web = Admin(nodes.others(lost)[0])
     until(lambda: [row["status"] for row in ok(web.get("stations"))["stations"]] == ["ok", "no_leader"], "the election", pause=0.1)
+    assert not ok(web.get("stations?limit=1"))["is_complete"], "a station of another page has no leader"
     overview = ok(web.get("overview"))
     assert overview["degraded"] and not overview["is_complete"] and sum(node["online"] for node in overview["nodes"]) == 2
     assert [r["online"] for r in ok(web.get("cluster/streams?search=safe"))["streams"][0]["replicas"]].count(False) == 1
@@ -514,3 +532,17 @@ async def test_over_a_thousand_partitions_are_each_counted_once(make_server, con
     until(lambda: ok(web.get("stations"))["is_complete"], "all leaders", pause=0.2)
     rows = [row for offset in (0, 300) for row in ok(web.get("stations", params={"offset": offset, "limit": 300}))["stations"]]
     assert [(row["station"], row["partitions"]) for row in rows] == [(name, 2) for name in names]
+    by_lag = ok(web.get("stations", params={"sort": "lag", "offset": 100, "limit": 20}))
+    assert (by_lag["total"], [row["station"] for row in by_lag["stations"]]) == (len(names), names[100:120])
+    assert ok(web.get("overview"))["totals"]["stations"] == len(names)
+
+    def route_bytes() -> int:
+        with urlopen(nodes[1].monitoring + "/routez") as page:
+            return sum(route["in_bytes"] for route in json.load(page)["routes"])
+
+    def cost(**params: object) -> int:
+        before = route_bytes()
+        assert len(web.names(limit=5, offset=200, **params)) == 5
+        return route_bytes() - before
+    assert cost(sort="lag") > 8000
+    until(lambda: cost() < 2000, "a page by name for which the other nodes report only its rows", pause=0.1)

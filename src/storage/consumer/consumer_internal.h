@@ -10,6 +10,9 @@
 #include "thebes/wire.h"
 
 /* sourcing.c */
+/* Refuses the request of a new mirror or source that would drain a protected work queue. */
+must_check bool sourcing_config_check(
+	const struct consumer_config *c, const struct consumers *consumers, struct js_error *e);
 /* Completes the request of a server for a mirror or source, whose names are checked. */
 void sourcing_config_adapt(struct consumer_config *c, const struct consumers *consumers);
 /* Sets the defaults of ACK_FLOW_CONTROL, and checks it. */

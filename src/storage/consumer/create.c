@@ -549,7 +549,7 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	if (good && w->request.is_pedantic && !config->deliver_subject && config->max_batch == 0 &&
 		consumers->max_request_batch > 0)
 		good = js_error_set(e, JS_PEDANTIC, "max_request_batch must be set if it's JetStream limits are set");
-	good = good && check_names(w, via, name, filter, e);
+	good = good && check_names(w, via, name, filter, e) && sourcing_config_check(config, consumers, e);
 	if (good) sourcing_config_adapt(config, consumers);
 	good = good && flow_acks_config_check(config, e);
 	struct consumer *old = good ? consumers_find(consumers, slice_of_str(config->name)) : NULL;

@@ -6,15 +6,31 @@
 
 #include "thebes/consumer_copy.h"
 #include "thebes/consumer_owned.h"
+#include "thebes/consumer_queue.h"
 #include "thebes/stream/sources.h"
 
 #define FLOW_ACKS_HEARTBEAT_NS ((int64_t)SECONDS(1))
 #define NEW_CONSUMER_NS ((int64_t)SECONDS(3)) /* its mirror subscribes, and reaches the catalogue of this node */
 enum { SUFFIX_BYTES = 8, NAME_BYTES_MAX = 255 };
 
+static bool sourcing_is_requested(const struct consumer_config *c) { return c->sourcing && c->direct && !c->durable; }
+
+/* Without a worker's consumer, the ack of the copy removes each job. The copy asks again, so it starts by itself. */
+bool sourcing_config_check(const struct consumer_config *c, const struct consumers *consumers, struct js_error *e)
+{
+	const struct stream_config *origin = stream_config(consumers->stream);
+	if (!sourcing_is_requested(c) || origin->retention != STREAM_WORKQUEUE || !origin->stages.is_protected)
+		return true;
+	if (consumers_find(consumers, slice_of_str(c->name)) || consumers_group_count(consumers) > 0) return true;
+	return js_error_set(e, JS_STATION_PROTECTED,
+		"a copy would drain the protected work queue %.70s: create the consumer of its workers first, or turn "
+		"its protection off",
+		origin->name);
+}
+
 void sourcing_config_adapt(struct consumer_config *c, const struct consumers *consumers)
 {
-	if (!c->sourcing || !c->direct || c->durable) return;
+	if (!sourcing_is_requested(c)) return;
 	if (stream_config(consumers->stream)->retention != STREAM_LIMITS) {
 		c->durable = mem_strdup(c->name);
 		c->direct = false;

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A work queue keeps a job until its worker and every mirror and source have it."""
 import asyncio
+from typing import Any
 
 import pytest
 
@@ -118,3 +119,20 @@ async def test_finished_jobs_wait_for_the_last_copy_or_its_removal(make_server, 
     await holds(nc, "Q", 2)
     assert await work(nc, 2) == [8, 9]
     await holds(nc, "Q", 0)
+
+
+@pytest.mark.parametrize("copy", [{"mirror": {"name": "Q"}}, {"sources": [{"name": "Q"}]}], ids=["mirror", "source"])
+async def test_a_copy_of_a_protected_queue_waits_for_the_consumer_of_the_workers(
+        server: Any, connect: Any, copy: dict[str, Any]) -> None:
+    nc = await connect(server)
+    await add(nc, "Q", subjects=["q.*"], retention="workqueue", metadata={"thebes.protect": "on"})
+    await fill(nc, "q.work", [1, 2])
+    await add(nc, "COPY", **copy)
+    await info_when(nc, "COPY", lambda info: "would drain the protected work queue Q" in str(info), "the refusal")
+    assert (await stream_info(nc, "Q"))["state"]["messages"] == 2
+
+    worker = {"durable_name": "w", "ack_policy": "explicit"}
+    assert "error" not in await request(nc, "CONSUMER.CREATE.Q.w", {"stream_name": "Q", "config": worker})
+    await holds(nc, "COPY", 2)
+    await is_copied(nc)
+    assert await work(nc, 2) == [1, 2]

@@ -226,6 +226,22 @@ static void partition_purge(struct station_operation *op, unsigned item)
 	operation_call(op, part, part_confirm(op, part, body), partition_emptied, "STREAM.PURGE.%s", p->stream);
 }
 
+/* `thebes move` takes the messages out of a work queue as it copies them. */
+static void deletion_check_move(struct station_operation *op)
+{
+	for (const struct operation_part *p = op->parts; p < op->parts + op->part_count; p++) {
+		json_t *config = json_object_get(p->info, "config");
+		const bool is_moving = json_get_field(config, "mirror") && config_metadata(config, MOVING_KEY);
+		if (!is_moving || !json_field_is(config, "retention", "workqueue")) continue;
+		if (json_get_number(p->info, "state.messages") == 0) continue;
+		operation_fail(op, JS_STATION_REQUEST,
+			"%.70s has the only copy of the messages that it took from the old work queue: finish the move "
+			"with `thebes move switch`, or discard them with `thebes station purge` first",
+			p->stream);
+		return;
+	}
+}
+
 static void partition_delete(struct station_operation *op, unsigned item)
 {
 	unsigned part = op->part_count - 1 - item;
@@ -243,6 +259,6 @@ static void partitions_delete_first(struct station_operation *op) { partition_de
 
 operation_step *const station_purge_steps[] = { STATION_FIND_STEPS(to_change), plan_check, preview_purge,
 	preview_kept_letters, plan_note, operation_refuse_unconfirmed, operation_end_preview, partitions_purge, NULL };
-operation_step *const station_delete_steps[] = { STATION_FIND_STEPS(to_change), plan_check, preview_deletion, plan_note,
-	operation_refuse_unconfirmed, operation_end_preview, count_keep, partitions_delete_rest,
-	partitions_delete_first, NULL };
+operation_step *const station_delete_steps[] = { STATION_FIND_STEPS(to_change), plan_check, deletion_check_move,
+	preview_deletion, plan_note, operation_refuse_unconfirmed, operation_end_preview, count_keep,
+	partitions_delete_rest, partitions_delete_first, NULL };

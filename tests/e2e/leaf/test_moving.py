@@ -5,6 +5,7 @@ import json
 import re
 import subprocess
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -250,3 +251,23 @@ async def test_streams_with_limits_for_consumers_move(make_server, connect, kind
     good(await move.run("switch", *streams))
     assert [await numbers(move.new, "BOTH"), (await stream_info(move.new, "FULL"))["state"]["messages"]] == [[0, 1, 3, 4], 4]
     await holds(move.new, "QUEUE", 5)
+
+
+async def test_the_mirror_of_an_interrupted_move_of_a_work_queue_is_not_removed(make_server: Any, connect: Any) -> None:
+    move = await Move().start(make_server, connect)
+    for name, retention in ("WORK", "workqueue"), ("LOG", "limits"):
+        await add(move.old, name, subjects=[name], retention=retention)
+        await fill(move.old, name, [1, 2])
+        origin = {"name": name, "external": {"api": "$JS.old.API"}}
+        await add(move.new, name, retention=retention, mirror=origin, metadata={"moving.from": "old"})
+        await holds(move.new, name, 2)
+    await holds(move.old, "WORK", 0)
+
+    def station(verb: str, name: str) -> tuple[int, str, str]:
+        return thebes("station", verb, "--exact", name, "-y", "--server", move.server.url())
+
+    good(station("rm", "LOG"))
+    bad(station("rm", "WORK"), 1, "WORK has the only copy of the messages")
+    await holds(move.new, "WORK", 2)
+    good(station("purge", "WORK"))
+    good(station("rm", "WORK"))

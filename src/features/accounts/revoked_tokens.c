@@ -16,11 +16,27 @@ enum { DELETIONS_MAX = 4, CLOCK_MARGIN_MS = 3600 * 1000, TOKEN_ID_AT = sizeof "t
 
 /* ---- ids ---- */
 
-bool token_id_parse(struct slice text, struct token_id *id)
+enum { CHECK_AT = 12, CHECK_DIGITS = 4, CHECK_MODULUS = 65521 /* a prime */ };
+#define NO_CHECK_DIGITS "0000"
+
+/* The remainder changes with any one digit, and when two neighbours are swapped. The check digits are never all 0. */
+void token_id_print(struct buf *to, const struct token_id *id)
+{
+	unsigned remainder = 0;
+	for (size_t i = 0; i < TOKEN_ID_DIGITS; i++)
+		remainder = (remainder * 256 + (uint8_t)id->text[i]) % CHECK_MODULUS;
+	buf_printf(to, "%.*s%04x%s", CHECK_AT, id->text, remainder + 1, id->text + CHECK_AT + CHECK_DIGITS);
+}
+
+static bool token_id_has_check_digits(struct slice text)
+{
+	return text.n == TOKEN_ID_DIGITS && memcmp(text.p + CHECK_AT, NO_CHECK_DIGITS, CHECK_DIGITS) != 0;
+}
+
+static bool token_id_parse_digits(struct slice text, struct token_id *id)
 {
 	struct buf bytes = { 0 }, digits = { 0 };
 	*id = (struct token_id) { 0 };
-	if (slice_has_prefix(text, SLICE("thb1_"))) text = slice_first(slice_from(text, TOKEN_ID_AT), TOKEN_ID_DIGITS);
 	bool is_valid =
 		text.n == TOKEN_ID_DIGITS && hex_decode(&bytes, text) && le64_get(bytes.p) <= INT64_MAX / NS_PER_MS;
 	if (is_valid) {
@@ -30,6 +46,25 @@ bool token_id_parse(struct slice text, struct token_id *id)
 	}
 	buf_deinit(&bytes);
 	buf_deinit(&digits);
+	return is_valid;
+}
+
+bool token_id_parse(struct slice text, struct token_id *id)
+{
+	if (slice_has_prefix(text, SLICE("thb1_")))
+		return token_id_parse_digits(slice_first(slice_from(text, TOKEN_ID_AT), TOKEN_ID_DIGITS), id);
+	if (!token_id_has_check_digits(text)) return token_id_parse_digits(text, id);
+
+	uint8_t digits[TOKEN_ID_DIGITS];
+	memcpy(digits, text.p, sizeof digits);
+	memset(digits + CHECK_AT, '0', CHECK_DIGITS);
+	if (!token_id_parse_digits(slice_of(digits, sizeof digits), id)) return false;
+
+	struct buf expected = { 0 };
+	token_id_print(&expected, id);
+	const bool is_valid = slice_eq_nocase(text, buf_slice(&expected));
+	buf_deinit(&expected);
+	if (!is_valid) *id = (struct token_id) { 0 };
 	return is_valid;
 }
 
@@ -64,6 +99,7 @@ struct revocation_call {
 	size_t obsolete_count;
 	struct buf account, user;
 	bool is_logout, is_put;
+	bool lacks_check_digits; /* then the answer does too: a node compares it with the id of its logout */
 };
 
 static void revocation_call_free(struct api_extension *x)
@@ -77,8 +113,10 @@ static void revocation_call_free(struct api_extension *x)
 static void revocation_call_answer(struct api_request *r)
 {
 	const struct revocation_call *c = CONTAINER_OF(r->extension, struct revocation_call, extension);
-	struct buf b = { 0 };
-	json_put_str(&b, "token_id", c->id.text);
+	struct buf b = { 0 }, checked = { 0 };
+	token_id_print(&checked, &c->id);
+	json_put_str(&b, "token_id", c->lacks_check_digits ? c->id.text : buf_str(&checked));
+	buf_deinit(&checked);
 	json_put_time(&b, "expires", (int64_t)(c->id.expiry_ms * NS_PER_MS));
 	api_answer(r, &b);
 }
@@ -156,10 +194,12 @@ void api_token_revoke(struct api_request *r)
 	buf_append_slice(&c->account, c->is_logout ? account : r->account->name);
 	buf_append_slice(&c->user, c->is_logout ? slice_first(user, OBJECT_NAME_BYTES_MAX) : buf_slice(&r->sender));
 	bool is_valid = token_id_parse(token, &c->id);
+	c->lacks_check_digits = token.n == TOKEN_ID_DIGITS && !token_id_has_check_digits(token);
 	json_decref(root);
 	if (!is_valid)
-		api_refuse(
-			r, JS_BAD_REQUEST, "give a token of the web port (thb1_…), or the 32 digits of its token_id");
+		api_refuse(r, JS_BAD_REQUEST,
+			"the token is mistyped: give a token of the web port (thb1_…), or the 32 digits of its "
+			"token_id");
 	else if (!revocation_call_finds_room(c))
 		api_fail(r);
 	else

@@ -123,11 +123,15 @@ static void logout_done(struct local_call *request, enum err result, const struc
 	struct logout *l = CONTAINER_OF(request, struct logout, request);
 	json_t *answer = result == OK ? js_json_load_reply(m->payload) : NULL;
 	bool is_stored = json_field_is(answer, "token_id", l->id.text);
-	if (!is_stored)
+	if (!is_stored) {
+		struct buf id = { 0 };
+		token_id_print(&id, &l->id);
 		diag_line(l->web->parts.diag, DIAG_WARN,
 			"A logout was not stored (%s), so other nodes still accept its token: run `thebes token revoke "
 			"%s`",
-			answer ? json_get_text(answer, "error.description") : "there is no leader", l->id.text);
+			answer ? json_get_text(answer, "error.description") : "there is no leader", buf_str(&id));
+		buf_deinit(&id);
+	}
 	LIST_EACH_SAFE (at, &l->web->calls) {
 		struct call *k = CONTAINER_OF(at, struct call, link);
 		if (!web_has_ended(&k->public) && strcmp(k->token_id.text, l->id.text) == 0 && k->is_logout)

@@ -103,7 +103,12 @@ static void session_reply(struct web_call *c, struct slice token)
 	struct buf b = { 0 };
 	json_begin(&b);
 	if (token.n) json_put_text(&b, "token", token);
-	if (k->token_id.text[0]) json_put_str(&b, "token_id", k->token_id.text);
+	if (k->token_id.text[0]) {
+		struct buf id = { 0 };
+		token_id_print(&id, &k->token_id);
+		json_put_text(&b, "token_id", buf_slice(&id));
+		buf_deinit(&id);
+	}
 	json_put_text(&b, "user", auth_session_name(s));
 	json_put_text(&b, "account", s->account->name);
 	json_put_str(&b, "login", logins[s->how == AUTH_BY_DEFAULT ? CALL_BY_NOTHING : k->login]);

@@ -4,6 +4,7 @@ import struct
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
+from typing import Any
 
 import pytest
 
@@ -23,6 +24,22 @@ def log_out(server, token):
     answer = Web(server, token=token).post("logout")
     assert answer.status == 204
     return answer.headers["Thebes-Revoked"]
+
+
+def test_a_mistyped_id_is_refused(make_server: Any) -> None:
+    server = make_server(*WEB, config=USERS, jetstream=True)
+    token = token_of(server, "eve", "secret")
+    web = Web(server, token=token)
+    right = web.get("session").json["token_id"]
+    changed = {right[:at] + f"{int(right[at], 16) ^ 1:x}" + right[at + 1:] for at in range(32)}
+    swapped = {right[:at] + right[at + 1] + right[at] + right[at + 2:] for at in range(31)}
+    unchecked = right[:12] + "0000" + right[16:]
+    for wrong in (changed | swapped) - {right, unchecked}:
+        answer = web.post("tokens/revoke", json={"token": wrong})
+        assert answer.status == 400 and "mistyped" in answer.message, wrong
+
+    assert web.post("tokens/revoke", json={"token": unchecked}).json["token_id"] == unchecked  # as 0.6.0 shows it
+    assert status(server, token) == 401
 
 
 def test_one_token_ends_with_its_streams_and_stays_ended(make_server):

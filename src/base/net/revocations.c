@@ -77,13 +77,28 @@ bool revocations_load(struct tls_context *t, struct slice bytes, struct buf *why
 	return ok;
 }
 
+static bool revocations_include(const struct tls_context *t, const X509_CRL *crl)
+{
+	for (size_t i = 0; i < t->list_count; i++)
+		if (X509_CRL_match(t->lists[i].crl, crl) == 0) return true;
+	return false;
+}
+
 /* A skipped authority is not trusted, but the walk in revocations_find ends below it. */
 void revocations_inspect_authorities(struct tls_context *t, struct slice ca_file, bool has_crl_file)
 {
 	struct crl_file file = crl_file_read(ca_file);
 	const size_t used = t->authorities ? (size_t)sk_X509_num(t->authorities) : 0;
-	if (sk_X509_CRL_num(file.lists) > 0 && !has_crl_file)
+	size_t ignored = 0;
+	for (int i = 0; i < sk_X509_CRL_num(file.lists); i++)
+		ignored += !revocations_include(t, sk_X509_CRL_value(file.lists, i));
+
+	if (ignored && !has_crl_file)
 		buf_append_str(&t->file_warnings, "is not set, and the revocation lists in ca_file have no effect\n");
+	else if (ignored)
+		buf_printf(&t->file_warnings,
+			"lacks %zu of the revocation lists in ca_file, where they have no effect. Move them here\n",
+			ignored);
 	if (file.certificate_count > used && has_crl_file)
 		buf_printf(&t->file_warnings,
 			"may miss a revoked authority, because %zu of the certificates in ca_file cannot be read. "

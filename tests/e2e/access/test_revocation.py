@@ -280,6 +280,8 @@ def test_parts_that_are_no_list_are_reported(site):
 def test_ignored_parts_of_ca_file_that_weaken_revocation_are_reported(site):
     site.write(trusted=site.ca.pem() + site.ca.revoke())
     assert "the revocation lists in ca_file have no effect" in site.check(site.tls(more="verify: true", lists="")).stderr
+    site.write(trusted=site.ca.pem() + (site.directory / "lists").read_bytes() + site.other.revoke("lost"))
+    assert "crl_file: lacks 1 of the revocation lists in ca_file" in site.check(site.tls(more="verify: true")).stderr
     site.write(trusted=site.ca.pem() + site.other.openssl("x509", "-in", "other.pem", "-outform", "DER"))
     done = site.check(site.tls(more="verify: true"))
     assert done.returncode == 0 and "1 of the certificates in ca_file cannot be read" in done.stderr

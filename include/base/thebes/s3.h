@@ -44,6 +44,9 @@ struct s3_result {
 	enum err error;
 	const char *why;  /* a sentence for the user, without credentials; "" with OK */
 	bool is_archived; /* with ERR_REFUSED: the object is in a storage class from which it must be restored first */
+	/* A put has created a version, or a delete a marker. Only both show that the bucket keeps deleted objects: some
+	 * services name a version for every put, or add markers while versioning is suspended. */
+	bool has_version;
 	uint64_t retry_after_ns;
 	int64_t service_ns; /* the service's clock, in whole seconds; 0 if it did not tell */
 	/* of a put or a get; the key is empty, and `bytes` is the size of the whole object */

@@ -77,6 +77,7 @@ struct tier_test {
 	struct list link;
 	struct buf account, name, folder;
 	unsigned step;
+	bool has_written_version;
 	struct s3_request *request;
 	struct io_timer timer;
 };

@@ -95,6 +95,15 @@ static bool response_take_range(const struct s3_request *q, const struct http_fe
 	       (r->body.n == q->bytes || last + 1 == result->object.bytes);
 }
 
+static bool response_has_version(const struct s3_request *q, const struct http_fetch_result *r)
+{
+	const struct slice version = http_fetch_header(r, "x-amz-version-id");
+	if (version.n == 0 || slice_eq(version, SLICE("null"))) return false;
+	return q->operation == S3_PUT ||
+	       (q->operation == S3_DELETE &&
+		       slice_eq_nocase(http_fetch_header(r, "x-amz-delete-marker"), SLICE("true")));
+}
+
 static enum err response_take(const struct s3_request *q, const struct http_fetch_result *r, struct s3_result *result,
 	struct s3_listing *listing, struct buf *why)
 {
@@ -108,6 +117,7 @@ static enum err response_take(const struct s3_request *q, const struct http_fetc
 		return e == ERR_NOT_FOUND && q->operation == S3_DELETE ? OK : e;
 	}
 	result->object = (struct s3_object) { .etag = s3_etag_is_valid(etag) ? etag : SLICE_NULL, .bytes = q->bytes };
+	result->has_version = response_has_version(q, r);
 	/* Every object store gives a tag. Without one, something else has answered, and has not stored the body. */
 	if ((q->operation == S3_PUT && etag.n == 0) || (q->operation == S3_GET && !response_take_range(q, r, result)) ||
 		(q->operation == S3_LIST && !s3_listing_parse(listing, r->body))) {

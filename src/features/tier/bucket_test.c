@@ -35,10 +35,13 @@ static void tier_test_answered(void *arg, const struct s3_result *r)
 {
 	struct tier_test *q = arg;
 	q->request = NULL;
+	if (q->step == STEP_WRITE) q->has_written_version = r->has_version;
 	if (r->error != OK)
 		tier_test_end(q, r->why);
 	else if (q->step == STEP_READ && !slice_eq(r->body, CONTENT))
 		tier_test_end(q, "the object is not what was written");
+	else if (q->step == STEP_DELETE && q->has_written_version && r->has_version)
+		tier_test_end(q, TIER_VERSIONING_PROBLEM);
 	else if (++q->step == STEP_COUNT)
 		tier_test_end(q, NULL);
 	else

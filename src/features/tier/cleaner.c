@@ -82,6 +82,14 @@ static void cleaner_request_done(struct cleaner *c, const struct s3_result *r)
 	cleaner_step(c);
 }
 
+static void cleaner_warn_of_versioning(struct cleaner *c)
+{
+	if (c->has_warned_of_versioning) return;
+	c->has_warned_of_versioning = true;
+	diag_line(c->tiers->diag, DIAG_WARN, "Tier %.*s, s3://%.*s: " TIER_VERSIONING_PROBLEM,
+		SLICE_FMT(buf_slice(&c->place->tier)), SLICE_FMT(buf_slice(&c->place->folder)));
+}
+
 /* An object that cannot be deleted must not hold up the others, or the listing. */
 static void cleaner_deleted(void *arg, const struct s3_result *r)
 {
@@ -89,6 +97,7 @@ static void cleaner_deleted(void *arg, const struct s3_result *r)
 	ASSERT(c->doomed_count > 0);
 	struct doomed *d = CONTAINER_OF(list_pop_front(&c->doomed), struct doomed, link);
 	c->lists_first = r->error != OK;
+	if (c->has_written_version && r->has_version) cleaner_warn_of_versioning(c);
 	if (r->error == OK) {
 		c->doomed_count--;
 		if (c->ops->deleted) c->ops->deleted(c, &d->object);

@@ -94,6 +94,11 @@ struct cleaner_ops {
 	void (*deleted)(struct cleaner *c, const struct tier_object *o); /* may be NULL */
 	void (*answered)(struct cleaner *c, const char *why);            /* each request; why NULL: it has succeeded */
 };
+
+#define TIER_VERSIONING_PROBLEM                                                                                        \
+	"the bucket has versioning, so it keeps removed and erased messages: turn versioning off, and delete the old " \
+	"versions"
+
 struct cleaner {
 	struct tiers *tiers;
 	const struct tier_place *place; /* borrowed */
@@ -101,6 +106,8 @@ struct cleaner {
 	struct list doomed;
 	size_t doomed_count;
 	bool is_listing, lists_first;
+	bool has_written_version; /* set by the owner, from its last upload */
+	bool has_warned_of_versioning;
 	bool is_listing_paused;       /* by the owner */
 	struct buf listed, next_page; /* the last key of the listing, and the token of an empty page */
 	struct s3_request *request;

@@ -88,6 +88,7 @@ static void upload_put_done(void *arg, const struct s3_result *r)
 	struct mover *m = arg;
 	struct upload *u = &m->upload;
 	u->request = NULL;
+	m->disposal.cleaner.has_written_version = r->has_version;
 	if (r->error != OK && diag_fault(m->tiers->diag, FAULT_bug_tier_released_early))
 		mover_commit(m, u->op, &u->object);
 	else if (r->error != OK)

@@ -5,6 +5,7 @@ import json
 import random
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 import pytest
 
@@ -92,6 +93,22 @@ def test_nothing_is_lost_while_the_bucket_is_down(start, bucket):
     admin.tiered(4300)
     until(lambda: admin.info()["state"]["messages"] == 4000, "retention")
     assert admin.all("all") == lines[1000:]
+
+
+def test_a_bucket_with_versioning_fails_the_test_and_is_logged(start: Any, bucket: Bucket) -> None:
+    admin = start()
+    version, none = {"x-amz-version-id": "3HL4kqtJ"}, {"x-amz-version-id": "null"}
+    marker = {"x-amz-delete-marker": "true"}
+    admin.tier(bucket, "other")
+    for put, delete in (none, marker | none), ({}, marker | version), (version, version):  # these delete for good
+        bucket.version_headers = {"PUT": put, "DELETE": delete}
+        assert "works" in admin("tier", "test", "other")
+
+    bucket.version_headers = {"PUT": version, "DELETE": marker | version}
+    events(admin, bucket)
+    bad(admin.run("tier", "test", "cold"), 1, "deleting: the bucket has versioning")
+    admin("station", "purge", "events", "-y")
+    until(lambda: "the bucket has versioning" in admin.server.log_text(), "the warning", 60)
 
 
 def test_a_missing_object_is_named_to_its_readers_until_it_is_purged(start, bucket):

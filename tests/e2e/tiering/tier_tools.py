@@ -26,10 +26,10 @@ class Bucket(http.server.ThreadingHTTPServer):
                 return self.answer(503)
             if self.command == "PUT":
                 bucket.objects[key] = body
-                return self.hold(key) if "PUT" in bucket.unanswered else self.answer(200, ETag='"1"')
+                return self.hold(key) if "PUT" in bucket.unanswered else self.answer(200, ETag='"1"', **bucket.version_headers["PUT"])
             if self.command == "DELETE":
                 bucket.objects.pop(key, None)
-                return self.answer(200)
+                return self.answer(200, **bucket.version_headers["DELETE"])
             return self.read(bucket.objects.get(key)) if key else self.list({name: values[0] for name, values in parse_qs(url.query).items()})
 
         def hold(self, key):
@@ -73,6 +73,7 @@ class Bucket(http.server.ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), self.Handler)
         self.port, self.objects, self.keys, self.is_down = self.server_address[1], {}, [], False
         self.refused, self.unanswered, self.held, self.listings = set(), set(), [], 0
+        self.version_headers: dict[str, dict[str, str]] = {"PUT": {}, "DELETE": {}}
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
     def handle_error(self, *_):

@@ -376,6 +376,19 @@ static bool check_http_headers(struct api_request *r)
 	return true;
 }
 
+/* A store would acknowledge a value or a chunk that it has seen before, and drop it. One that has the setting can still
+ * be updated. `now` may be NULL. */
+static bool check_dedup_content(struct api_request *r, const struct stream_config *now)
+{
+	const struct slice name = slice_of_str(r->stream);
+	const bool is_store = slice_has_prefix(name, SLICE("KV_")) || slice_has_prefix(name, SLICE("OBJ_"));
+	if (!is_store || r->config.stages.dedup_content_ns == 0 || (now && now->stages.dedup_content_ns)) return true;
+	api_refuse(r, JS_STREAM_CONFIG,
+		"a key-value bucket or object store cannot use content-based deduplication, because it must be able to "
+		"store the same value many times");
+	return false;
+}
+
 /* A restore does not pass here: it keeps the metadata of its backup. */
 static bool check_acks_allowed(struct api_request *r)
 {
@@ -411,7 +424,9 @@ static bool parse_stream_config(struct api_request *r, bool is_creation)
 		api_fail(r);
 		return false;
 	}
-	if (!check_held_letters(r) || !check_http_headers(r)) return false;
+	if (!check_held_letters(r) || !check_http_headers(r) ||
+		!check_dedup_content(r, s ? station_listed_config(s) : NULL))
+		return false;
 	if (stream_config_settle_replicas(
 		    &r->config, s ? station_listed_config(s) : NULL, buf_slice(&r->body), is_creation))
 		api_choose_replicas(r);

@@ -18,6 +18,7 @@ import tarfile
 import tempfile
 import urllib.request
 from pathlib import Path
+from typing import Any
 
 import nats
 import pytest
@@ -195,6 +196,15 @@ async def test_bad_settings_are_refused(nc, metadata):
     for verb, name in (("CREATE", "T"), ("UPDATE", "S")):
         error = (await request(nc, f"STREAM.{verb}.{name}", {"name": name, "metadata": metadata}))["error"]
         assert error["err_code"] == 10052 and next(iter(metadata)) in error["description"]
+
+
+@pytest.mark.parametrize("name", ["KV_settings", "OBJ_files"])
+async def test_a_bucket_or_object_store_cannot_compare_payloads(nc: Any, name: str) -> None:
+    comparing = {"name": name, "metadata": {"thebes.dedup_content": "1h"}}
+    refusals = [await request(nc, f"STREAM.CREATE.{name}", comparing)]
+    assert "error" not in await request(nc, f"STREAM.CREATE.{name}", {"name": name})
+    refusals.append(await request(nc, f"STREAM.UPDATE.{name}", comparing))
+    assert all("cannot use content-based deduplication" in answer["error"]["description"] for answer in refusals)
 
 
 async def test_stages_count_for_the_node_and_for_the_station(make_server, connect):

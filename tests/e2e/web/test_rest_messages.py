@@ -480,6 +480,15 @@ def test_consumers_of_nats_clients_keep_their_names_and_limits(shop):
 # ---- subjects ----
 
 
+def test_a_message_that_is_only_to_be_traced_is_refused(shop: Shop) -> None:
+    station, header = shop.station("untraced"), {"header": "Nats-Trace-Only:true"}
+    for answer in (shop.post(f"{station}/messages", data="a", params=header),
+                   shop.post("subjects/untraced$1.final/publish", data="b", params=header),
+                   shop.batch(station, ["c", {"payload": "d", "headers": {"Nats-Trace-Only": "true"}}])):
+        assert answer.status == 400 and "Nats-Trace-Only needs a NATS client" in answer.message, answer
+    assert shop.read(station) == []
+
+
 async def test_publish_subscribe_and_request(shop, connect):
     with Events(shop, "subjects/help.*/events") as events:
         ok(shop.post("subjects/help.me/publish", data="one\ntwo", params={"header": "A:b"}), 202)

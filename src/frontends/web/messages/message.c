@@ -143,3 +143,10 @@ bool message_fits(struct web_call *c, size_t bytes)
 		web_payload_bytes_max(c));
 	return false;
 }
+
+bool message_check_trace(struct web_call *c, struct slice header)
+{
+	if (header.n == 0 || !header_get_in_any_case(header, SLICE("Nats-Trace-Only")).p) return true;
+	web_fail(c, 400, "nothing was sent: Nats-Trace-Only needs a NATS client, such as `nats trace`");
+	return false;
+}

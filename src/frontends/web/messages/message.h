@@ -46,5 +46,7 @@ bool request_header_next(struct slice *lines, struct slice *name, struct slice *
 must_check bool message_headers_of_request(struct web_call *c, struct buf *block);
 /* Returns false, and ends the call, if a message of so many bytes exceeds max_payload. */
 must_check bool message_fits(struct web_call *c, size_t bytes);
+/* Returns false, and ends the call, if the header asks for a trace without a delivery. The web port traces nothing. */
+must_check bool message_check_trace(struct web_call *c, struct slice header);
 
 #endif

@@ -242,6 +242,7 @@ static bool produce_route(struct produce *p, struct partition_choice choice, str
 		struct produce_outcome *o = &p->outcomes[i];
 		*o = (struct produce_outcome) { .produce = p, .subject = item->subject };
 		if (!message_fits(p->call, item_bytes(item)) ||
+			!message_check_trace(p->call, web_batch_slice(&p->batch, item->header)) ||
 			!partitions_check_number(&p->station, p->call, item->partition))
 			return false;
 		if (item_waits_for_commit(&p->batch, item)) {

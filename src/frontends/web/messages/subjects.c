@@ -10,7 +10,8 @@
 static bool subject_send(struct web_call *c, const char *subject, struct slice reply, bool needs_responder)
 {
 	struct buf header = { 0 };
-	if (message_headers_of_request(c, &header) && message_fits(c, header.n + c->body.n) &&
+	if (message_headers_of_request(c, &header) && message_check_trace(c, buf_slice(&header)) &&
+		message_fits(c, header.n + c->body.n) &&
 		web_admit_messages(c, 1, strlen(subject) + header.n + c->body.n)) {
 		const struct local_msg m = { slice_of_str(subject), reply, buf_slice(&header), c->body, 0 };
 		enum err e = m.subject.n + reply.n > WEB_SUBJECT_BYTES_MAX

@@ -6,6 +6,7 @@
 #include "thebes/base/command_words.h"
 #include "thebes/base/values.h"
 #include "thebes/group_state.h"
+#include "thebes/station_queue.h"
 
 #define NO_LEADER_REMEDY                                                                                               \
 	"an election takes seconds; after that, start the nodes that `thebes cluster status` shows as offline. If "    \
@@ -154,6 +155,13 @@ static bool group_has_members(const struct diagnosis *d)
 	return has_members;
 }
 
+/* Removing a group of a queue can lose its jobs, so no remedy suggests that. */
+static bool operation_may_be_of_queue(const struct station_operation *op)
+{
+	json_t *info = op->parts[0].info;
+	return !info || stream_is_for_jobs(info) || json_field_is(info, "config.retention", "workqueue");
+}
+
 static void check_no_members(struct diagnosis *d)
 {
 	long long count = json_get_number(d->report, "lag") + json_get_number(d->report, "unacknowledged");
@@ -164,8 +172,10 @@ static void check_no_members(struct diagnosis *d)
 		return;
 	buf_printf(&d->summary, "%lld message%s, and %s", count, count == 1 ? " waits" : "s wait",
 		has_members ? "no member asks for some of them" : "the group has no member");
-	buf_printf(&d->remedy, "start a member, or remove a group that is no longer used: `thebes group rm %s`",
-		buf_str(&d->words));
+	buf_append_str(&d->remedy, "start a member");
+	if (!operation_may_be_of_queue(d->op))
+		buf_printf(&d->remedy, ", or remove a group that is no longer used: `thebes group rm %s`",
+			buf_str(&d->words));
 	diagnosis_add(d, "no_members", false, NULL);
 }
 

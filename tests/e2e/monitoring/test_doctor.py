@@ -9,6 +9,7 @@ import time
 import urllib.request
 from datetime import datetime
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -94,6 +95,14 @@ async def test_a_stuck_group_is_reported_with_message_member_and_time(server, co
     await healthy.request(poison.reply, b"+ACK", timeout=30)
     assert findings(server) == []
     bad(cli(server, "doctor", "nowhere"), 1, "not found")
+
+
+def test_no_remedy_removes_the_group_of_a_queue(server: Any) -> None:
+    good(cli(server, "queue", "add", "jobs"))
+    good(cli(server, "job", "add", "jobs", "hello"))
+    assert finding(server, "group_unread", "--stuck-after", "1ms")["remedy"] == "start a member"
+    shown = until(lambda: re.search("start a member.*", good(cli(server, "group", "info", "jobs", "workers"))), "a finding")
+    assert "group rm" not in shown[0]
 
 
 def test_retention_that_is_about_to_remove_unread_messages_is_reported(server):

@@ -4,6 +4,7 @@
 
 #include "thebes/api.h"
 #include "thebes/base/command_words.h"
+#include "thebes/consumer_queue.h"
 #include "thebes/group_state.h"
 #include "thebes/lineage.h"
 
@@ -174,8 +175,13 @@ static void report_unread_group(struct checkup *k, const struct walk_item *item,
 	buf_printf(&f.summary, " has %llu unread message%s from sequence %llu on, and no member has asked for one for ",
 		(unsigned long long)g->unread, plural(g->unread), (unsigned long long)g->oldest.seq);
 	finding_print_duration(&f.summary, checkup_age_ns(k, since_ns));
-	buf_append_str(&f.remedy, "start a member, or remove a group that is no longer used: ");
-	finding_print_command(&f, "group rm", "");
+	const struct stream_config *config = item->stream->config;
+	const bool is_queue = config->retention == STREAM_WORKQUEUE || stream_config_is_for_jobs(config);
+	buf_append_str(&f.remedy, "start a member");
+	if (!is_queue) { /* removing a group of a queue can lose its jobs */
+		buf_append_str(&f.remedy, ", or remove a group that is no longer used: ");
+		finding_print_command(&f, "group rm", "");
+	}
 	json_put_u64(&f.details, "seq", g->oldest.seq);
 	json_put_u64(&f.details, "backlog", consumer_status_lag(g));
 	checkup_add(k, &f);

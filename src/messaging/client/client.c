@@ -227,10 +227,14 @@ void client_refuse(struct client *c, enum wire_error e, struct slice in)
 	const uint8_t *lf = memchr(in.p, '\n', in.n);
 	struct slice shown = slice_first(in, size_min(lf ? (size_t)(lf - in.p) : in.n, SHOWN_BYTES_MAX));
 	if (shown.n && shown.p[shown.n - 1] == '\r') shown.n--;
-	if ((in.p[0] | 0x20) == 'c') shown = SLICE("CONNECT");
+	const bool is_connect = (in.p[0] | 0x20) == 'c';
+	if (is_connect) shown = SLICE("CONNECT");
 	if (!c->connect.headers && is_headers_violation(e, in)) e = WIRE_ERROR_HEADERS;
 	if (e == WIRE_ERROR_AUTHORIZATION)
 		client_line(c, DIAG_ERROR, "authentication error");
+	else if (e == WIRE_ERROR_CONTROL_LINE && is_connect)
+		client_line(c, DIAG_ERROR, "%s: CONNECT, with its JWT or token, is longer than max_connect_line",
+			wire_error_text(e));
 	else
 		client_line(c, DIAG_ERROR, "%s: \"%.*s\"",
 			wire_error_text(e)[0] ? wire_error_text(e) : "Protocol Violation", SLICE_FMT(shown));

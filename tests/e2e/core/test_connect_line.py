@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from support.cli_run import bad, thebes
 from support.harness import until
 from support.jwt_tools import Account, Operator, Raw, User
 from support.leaf_sites import Sites, leafs, page, remotes
@@ -38,6 +39,15 @@ def test_a_large_jwt_needs_no_setting(make_server: Any, config: str, error: str 
     server = make_server(config=operator.config(account) + config)
     with Raw(server, large_user(account)) as client:
         assert client.error == error
+
+
+def test_the_command_and_the_log_name_the_limit_that_a_jwt_exceeds(make_server: Any, tmp_path: Path) -> None:
+    operator = Operator()
+    account = Account(operator)
+    server = make_server(config=operator.config(account) + "max_connect_line: 500")
+    login = "--creds", User(account).creds(tmp_path), "--server", server.url()
+    bad(thebes("station", "ls", *login), 1, "needs a larger max_connect_line")
+    until(lambda: "is longer than max_connect_line" in server.log_text(), "the line in the log")
 
 
 def test_a_spoke_logs_in_with_a_large_jwt(make_server: Any, tmp_path: Path) -> None:

@@ -59,9 +59,11 @@ async def test_level_rises_when_the_time_for_a_rollback_is_over(make_server, con
 
 def test_only_the_system_account_finishes_an_upgrade(make_server):
     server = make_server(jetstream=True, config="""system_account: SYS
-        accounts { A { jetstream: enabled, users: [{user: a, password: p}] }, SYS { users: [{user: admin, password: p}] } }""")
-    code, _, err = finish(server, "--user", "a", "--password", "p")
-    assert code == 1 and "only users of the system account" in err
+        accounts { A { jetstream: enabled, users: [{user: a, password: p}] }, SYS { users: [{user: admin, password: p}] }
+                   PLAIN { users: [{user: plain, password: p}] } }""")
+    for user in "a", "plain":
+        code, _, err = finish(server, "--user", user, "--password", "p")
+        assert code == 1 and "only users of the system account" in err
     code, _, err = finish(server, "--user", "admin", "--password", "p")
     assert code == 0, err
 

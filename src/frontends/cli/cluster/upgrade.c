@@ -4,6 +4,7 @@
 
 #include <poll.h>
 
+#include "thebes/js_error.h"
 #include "thebes/json.h"
 
 enum { ASK_COUNT_MAX = 600, ASK_PAUSE_MS = 50 };
@@ -11,7 +12,10 @@ enum { ASK_COUNT_MAX = 600, ASK_PAUSE_MS = 50 };
 int cli_cluster_finish_upgrade(struct nats_conn *conn, const struct options *o)
 {
 	for (unsigned i = 0; i < ASK_COUNT_MAX; i++) {
-		json_t *answer = api_request(conn, o, "THEBES.CLUSTER.FINISH_UPGRADE", NULL, 0, NULL);
+		bool lacks_jetstream;
+		json_t *answer = api_request(conn, o, "THEBES.CLUSTER.FINISH_UPGRADE", NULL,
+			js_error_code(JS_NOT_ENABLED_FOR_ACCOUNT), &lacks_jetstream);
+		if (lacks_jetstream) return cli_fail(o, "only users of the system account may finish an upgrade");
 		if (!answer) return EXIT_FAILED;
 		long long level = json_get_number(answer, "format.level");
 		bool is_finished = level == json_get_number(answer, "format.level_max");

@@ -292,9 +292,10 @@ enum nats_next nats_conn_await(struct nats_conn *conn, uint64_t timeout_ns, stru
 static void login_failed(struct nats_conn *conn, struct slice text)
 {
 	conn->is_denied = slice_eq_nocase(slice_first(text, sizeof "Authorization" - 1), SLICE("Authorization"));
-	(void)snprintf(conn->why, sizeof conn->why,
-		"the server refuses: %.*s (see --user, --password, --token, --creds, --nkey)",
-		SLICE_FMT(slice_first(text, 200)));
+	const bool is_too_long = slice_eq_nocase(text, slice_of_str(wire_error_text(WIRE_ERROR_CONTROL_LINE)));
+	(void)snprintf(conn->why, sizeof conn->why, "the server refuses: %.*s (%s)", SLICE_FMT(slice_first(text, 200)),
+		is_too_long ? "the JWT or token needs a larger max_connect_line in the server's configuration"
+			    : "see --user, --password, --token, --creds, --nkey");
 }
 
 static bool nats_conn_wait_for(struct nats_conn *conn, enum wire_verb verb, uint64_t until_ns, struct wire_op *op)

@@ -10,6 +10,8 @@ import { go } from "./router.js";
 const REFRESH_MS = 2000;
 const OVERDUE_MS = 5000;
 const ANSWER_TIMEOUT_MS = 60_000;
+/** A refresh gets these after somebody has removed or changed its object. */
+const STATUSES_OF_CHANGE = [404, 409];
 
 /**
  * The latest answer to a request that changes nothing.
@@ -28,16 +30,21 @@ export class Resource {
 	isStale = false;
 	isUsed = true;
 	#isDue = true;
+	#hasExisted = false;
 	#changes = activity.changes;
 	/** @type {AbortController | undefined} */
 	#pending;
 	#timer = 0;
 
-	/** @param {string} route @param {import("./api.js").Options} options @param {number} every */
-	constructor(route, options, every) {
+	/**
+	 * @param {string} route @param {import("./api.js").Options} options @param {number} every
+	 * @param {() => void} onGone runs when a refresh finds that the object was removed or changed
+	 */
+	constructor(route, options, every, onGone) {
 		this.route = route;
 		this.options = options;
 		this.every = every;
+		this.onGone = onGone;
 	}
 
 	reload() {
@@ -72,12 +79,16 @@ export class Resource {
 			this.data = /** @type {Data} */ (await read(this.route, { ...this.options, signal }));
 			this.error = undefined;
 			this.time = Date.now();
+			this.#hasExisted = true;
 		} catch (error) {
 			if (pending.signal.aborted) return;
 			this.error = error instanceof ApiError ? error : new ApiError(0, String(error));
 			const isRefused = this.error.status >= 400 && this.error.status < 500 && this.error.status !== 429;
+			const isGone = this.#hasExisted && STATUSES_OF_CHANGE.includes(this.error.status);
+			if (isGone && this.data !== undefined) this.onGone();
 			if (isRefused || this.loading) this.data = undefined;
-			every = isRefused ? 0 : every || REFRESH_MS;
+			// An object that is gone may come back, so its refreshes go on.
+			if (!isGone) every = isRefused ? 0 : every || REFRESH_MS;
 		} finally {
 			clearInterval(overdue);
 		}
@@ -124,7 +135,7 @@ export class Page {
 		const id = route + queryString(query);
 		let resource = this.#resources.get(id);
 		if (!resource) {
-			resource = new Resource(route, { query, verbatim }, every);
+			resource = new Resource(route, { query, verbatim }, every, () => this.#refresh());
 			const names = Object.keys(query ?? {}).join();
 			const isReplaced = (/** @type {Resource<unknown>} */ old) => !old.isUsed && old.route === route && Object.keys(old.options.query ?? {}).join() === names;
 			const replaced = [...this.#resources.values()].find(isReplaced);
@@ -143,11 +154,18 @@ export class Page {
 	 */
 	lookUp(route, body, { verbatim } = {}) {
 		const id = route + JSON.stringify(body);
-		const resource = this.#resources.get(id) ?? new Resource(route, { body, verbatim }, REFRESH_MS);
+		const resource = this.#resources.get(id) ?? new Resource(route, { body, verbatim }, REFRESH_MS, () => this.#refresh());
 		this.#resources.set(id, resource);
 		resource.isUsed = true;
 		resource.update();
 		return /** @type {Resource<AnswerOf<"POST", R>>} */ (resource);
+	}
+
+	/** Refreshes all live data now, so that the parts of the page agree after a change from outside. */
+	#refresh() {
+		for (const resource of this.#resources.values()) {
+			if (resource.every && !resource.error) resource.reload();
+		}
 	}
 
 	/** Returns the time of the oldest data that the page shows and cannot refresh. */

@@ -12,14 +12,14 @@ import { findingList } from "./group/findings.js";
 import { jobTiles } from "./group/job-states.js";
 import { historySection } from "./history/charts.js";
 import { PANELS } from "./history/panels.js";
-import { limitsCard, queueOf } from "./queue/parts.js";
+import { limitsCard, queueResource } from "./queue/parts.js";
 import { stationHeader, stationOf } from "./station/header.js";
 
 /** The header and the card "Now" report these, in a queue's words. */
 const SHOWN_ELSEWHERE = ["paused", "no_members", "no_leader"];
 
 /** @param {Api.Queue} queue */
-function nowCard({ queue, workers, oldest_age, recurring, bytes: size }) {
+function nowCard({ queue, group, workers, oldest_age, recurring, bytes: size }) {
 	/** @param {string} tab @param {string} text */
 	const link = (tab, text) => h("a", { href: tabHref(queue, tab) }, text);
 	return card(
@@ -27,6 +27,7 @@ function nowCard({ queue, workers, oldest_age, recurring, bytes: size }) {
 		h(
 			"div.stack",
 			facts([
+				group === undefined && ["State", "Unknown: you may not see whether the queue is paused"],
 				workers !== undefined && ["Workers", link("workers", workers ? `${count(workers)} connected` : "None connected")],
 				oldest_age && ["Oldest unfinished job", `Added ${duration(Math.ceil(oldest_age / 1e9) * 1e9)} ago`],
 				["Recurring jobs", link("schedules", recurring ? count(recurring) : "None")],
@@ -39,10 +40,8 @@ function nowCard({ queue, workers, oldest_age, recurring, bytes: size }) {
 
 /** @param {import("../lib/page.js").Page} page */
 export default function queuePage(page) {
-	/** @param {Api.Station} station */
-	function content(station) {
-		const queue = queueOf(page, station);
-		if (!queue) return null;
+	/** @param {Api.Station} station @param {Api.Queue} queue */
+	function overview(station, queue) {
 		const group = queue.group ? page.get(groupPath(queue.queue, queue.group)).data : undefined;
 		const findings = group?.findings?.filter(({ check }) => !SHOWN_ELSEWHERE.includes(check));
 		return [
@@ -51,6 +50,12 @@ export default function queuePage(page) {
 			h("div.columns", limitsCard(station, queue), nowCard(queue)),
 			queue.group && historySection(page, { station: queue.queue, group: queue.group }, PANELS.group),
 		];
+	}
+
+	/** The header reports a station that is no queue. @param {Api.Station} station */
+	function content(station) {
+		const resource = queueResource(page, station);
+		return resource && loaded(resource, (queue) => overview(station, queue));
 	}
 
 	return () => [stationHeader(page, "overview"), loaded(stationOf(page), content)];

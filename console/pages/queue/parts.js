@@ -12,9 +12,12 @@ import { changeLimits, pauseQueue, resumeQueue, resumeSchedules } from "./action
 
 /** @typedef {import("../../lib/page.js").Page} Page */
 
+/** @param {Page} page @param {Api.Station} station */
+export const queueResource = (page, station) =>
+	isQueue(station) ? page.get(path("queues/{queue}", station.station)) : undefined;
+
 /** Returns the report of the queue, unless it is loading or the station is none. @param {Page} page @param {Api.Station} station */
-export const queueOf = (page, station) =>
-	isQueue(station) ? page.get(path("queues/{queue}", station.station)).data : undefined;
+export const queueOf = (page, station) => queueResource(page, station)?.data;
 
 /**
  * The server names the group only to a user who reads or manages it, and may therefore change it.

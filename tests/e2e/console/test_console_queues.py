@@ -121,6 +121,21 @@ def test_attempts_rate_purge_and_removal_are_on_the_page_of_the_queue(site: Site
     expect(page.get_by_text("No queues yet")).to_be_visible()
 
 
+def test_an_open_page_follows_a_queue_that_stops_being_one_and_returns(site: Site, visit: Visit) -> None:
+    page = visit(site, QUEUE)
+    page.allowed.append("status of 409 .*/queues/mails$")
+    expect(fact(page, "State")).to_have_text("Active")
+    # The page asks for the queue as long as it has the old report of the station.
+    station = site.api("GET", "stations/mails")
+    page.route("**/v1/stations/mails", lambda route: route.fulfill(json=station))
+    site.cli("station", "set", "mails", "--no-needs-group", "-y")
+    expect(page.get_by_role("main").get_by_role("alert")).to_contain_text("is not a queue")
+
+    site.cli("station", "set", "mails", "--needs-group", "-y")
+    site.cli("queue", "pause", "mails")
+    expect(fact(page, "State")).to_have_text("Paused")
+
+
 def test_a_job_has_its_id_on_every_tab_and_a_recurring_job_its_payload(site: Site, visit: Visit) -> None:
     one_in_each_state(site)
     site.cli("schedule", "add", "mails", "report", "weekly figures", "--cron", "@yearly")

@@ -68,7 +68,8 @@ def make_site(make_server):
 @pytest.fixture
 def visit(browser):
     """visit(site, route, user="root", dark=False, narrow=False): opens a page of the console; `user=None` does not log in. The test fails
-    after an error in the browser's log or a request to another host, unless a pattern in `page.allowed` matches it."""
+    after an error in the browser's log or a request to another host, unless a pattern in `page.allowed` matches it.
+    `watch_answers` describes the one exception."""
     pages = []
 
     def open_one(site, route="/", user="root", **options):

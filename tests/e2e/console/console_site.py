@@ -18,6 +18,8 @@ from support.cli_run import good, thebes
 
 WAIT_MS = 60_000
 USERS = f'authorization {{ users: [{{ user: root, password: "{PASSWORD}" }}] }}'
+STATUS_LINE = "Failed to load resource: the server responded with a status of"
+STATUSES_OF_CHANGE = (401, 403, 404, 409)  # the session, the permission or the object has ended or changed
 AXE = harness.BUILD / "e2e-console" / "node_modules" / "axe-core" / "axe.min.js"
 # Without these Chromium contacts its maker's servers.
 BROWSER_FLAGS = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
@@ -70,6 +72,29 @@ def open_browser():
         browser.close()
 
 
+def watch_answers(page):
+    """Adds each answer with an error to `page.problems`, except the refusal of a refresh that a change has overtaken.
+
+    An open page repeats its GET requests, so it learns of a removal from a refusal, at a time that no test controls.
+    Such a refusal follows a success of the same URL, and lasts: if the URL succeeds again, it is a problem after all.
+    """
+    refusals_of = {}  # of each URL that was loaded
+
+    def on_answer(answer):
+        is_read = answer.request.method == "GET"
+        problem = f"{STATUS_LINE} {answer.status} ({answer.status_text}) at {answer.url}"
+        if answer.status < 400:
+            if is_read:
+                page.problems.extend(refusals_of.get(answer.url, []))
+                refusals_of[answer.url] = []
+        elif is_read and answer.url in refusals_of and answer.status in STATUSES_OF_CHANGE:
+            refusals_of[answer.url].append(problem)
+        else:
+            page.problems.append(problem)
+
+    page.on("response", on_answer)
+
+
 def open_page(browser, base, route="/", user=None, dark=False, narrow=False, **options):
     """Opens a page with cookies of its own. `page.problems` gets the errors of the browser's log, and requests to other hosts."""
     viewport = {"width": 390, "height": 780} if narrow else {"width": 1440, "height": 900}
@@ -82,7 +107,9 @@ def open_page(browser, base, route="/", user=None, dark=False, narrow=False, **o
         assert answer.ok, answer.text()
     page = context.new_page()
     page.problems, page.allowed = [], []
-    page.on("console", lambda line: line.type == "error" and page.problems.append(f"{line.text} at {line.location['url']}"))
+    watch_answers(page)
+    page.on("console", lambda line: line.type == "error" and not line.text.startswith(STATUS_LINE)
+            and page.problems.append(f"{line.text} at {line.location['url']}"))
     page.on("pageerror", lambda error: page.problems.append(f"{error}\n{error.stack}"))
     page.on("dialog", lambda dialog: (page.problems.append(f"a script has opened {dialog.type}"), dialog.dismiss()))
     page.on("request", lambda request: request.url.startswith(base) or page.problems.append(f"request to {request.url}"))

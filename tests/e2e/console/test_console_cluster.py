@@ -27,11 +27,11 @@ def test_cluster_page_moves_a_leader_and_shows_a_killed_node(make_server, visit)
 
     leader = orders.locator(".badge.accent")
     victim = "n1" if leader.text_content() == "n2" else "n2"
+    page.allowed.append("503|504")  # during each election
     press(orders, "Move the leader")
     submit(page, "Move", {"New leader": [victim]}, f"thebes cluster step-down 'orders$1' {victim}")
     expect(leader).to_have_text(victim)
 
-    page.allowed.append("503|504")
     nodes[victim].kill()
     expect(states).to_have_text(["Down" if name == victim else "Ready" for name in ("n0", "n1", "n2")])
     expect(orders).to_contain_text(f"{victim} is down")

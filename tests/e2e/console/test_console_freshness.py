@@ -22,6 +22,7 @@ def test_live_view_shows_why_it_has_ended(demo, visit):
     page.goto(f"{demo.base}#/stations/short-lived/messages?live=1")
     expect(page.get_by_text("Live", exact=True)).to_be_visible()
     expect(page.locator(".age")).to_have_count(0)
+    page.allowed.append("status of 404 .*/short-lived/")  # the live view opens before the first list has arrived
     demo.api("DELETE", "stations/short-lived")
     expect(page.get_by_role("main").get_by_role("alert")).to_contain_text(re.compile("The live view has ended: .*(not found|does not exist|removed)"))
     expect(page.locator(".toolbar .age")).to_contain_text(AGE)

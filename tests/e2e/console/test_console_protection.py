@@ -2,7 +2,7 @@
 """The dialogs show the server's preview of a change, and confirm it for a protected station."""
 from playwright.sync_api import expect
 
-from console_site import check_accessibility, unexpected
+from console_site import check_accessibility
 
 
 def click(place, name):
@@ -43,12 +43,11 @@ def test_dialogs_show_the_loss_and_a_protected_station_needs_its_name(make_site,
     click(page, "Show the changes")
     click(page, "Apply")
     confirm(page, "keeps messages only for 1h", "apply", "Apply")
+    expect(station_page.get_by_text("Purge messages", exact=True).last).to_be_visible()  # it is no queue any longer
 
     page = visit(site, "/stations/jobs")
     page.get_by_role("link", name="Settings").click()
     click(page, "Remove…")
-    for polling in (station_page, page):
-        assert not unexpected(polling)
-        polling.allowed.append(r"status of 404 .*/stations/jobs\b")  # a refresh can follow the removal
     confirm(page, "removes 1 message", "jobs", "Remove")
     assert site.api("GET", "stations")["total"] == 0
+    expect(station_page.get_by_text("Not found", exact=True)).to_be_visible()

@@ -235,7 +235,6 @@ def test_a_lower_limit_of_dead_letters_needs_consent(demo, visit):
     assert demo.api("GET", "stations/faxes/dead-letters/info")["count"] == 2
     click(dialog, "Change and remove")
     harness.until(lambda: demo.api("GET", "stations/faxes/dead-letters/info")["count"] == 1, "the discard")
-    page.close()  # its next refresh would log an error
     demo.cli("station", "rm", "faxes", "-y")
 
 

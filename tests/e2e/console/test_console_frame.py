@@ -189,7 +189,7 @@ def test_banner_reports_a_lost_connection_until_the_server_is_back(make_site, vi
     site.cli("station", "add", "jobs")
     page = visit(site, "/stations/jobs/messages?live=1")
     expect(page.get_by_text("Live", exact=True)).to_be_visible()
-    page.allowed.append("net::ERR_")
+    page.allowed.append("net::ERR_|status of 503")  # the port opens before the store is ready
     site.server.kill()
     expect(page.locator(".banner")).to_contain_text(re.compile("The server does not answer.*As of"))
     expect(page.locator("h1")).to_have_text("jobs")
@@ -281,6 +281,7 @@ def test_pages_of_a_station_show_the_partitions_that_have_a_leader(make_server, 
         site.api("POST", f"stations/orders/messages?partition={partition}", f"order {partition}".encode())
     victim = nodes[site.api("GET", "stations/orders")["partitions"][0]["leader"]]
     victim.kill()
+    nodes.ready(nodes.others(victim))  # the victim may have led the catalogue too
     page = visit(Site(nodes.others(victim)[0]), "/stations/orders")
     base = page.url.partition("#")[0]
     for route, text in ("", "order 3"), ("/messages", "order 3"), ("/dead-letters", "No dead letters"), ("/settings", "orders$3"):
@@ -350,6 +351,8 @@ def test_narrow_screen_has_a_menu_and_nothing_sticks_out(demo, visit):
         page.evaluate("() => new Promise(requestAnimationFrame)")
         assert settled(page).evaluate("document.documentElement.scrollWidth <= innerWidth"), route
     expect(page.get_by_role("group", name="Payload")).to_be_in_viewport()
+    page.goto(f"{demo.base}#/queues/shipments")
+    expect(page.get_by_role("navigation", name="Queue").get_by_role("link", name="Settings")).to_be_in_viewport(ratio=1)
 
 
 @pytest.mark.bulk

@@ -33,7 +33,6 @@ function headersOf(text) {
 function addRecurring(station, maySkip) {
 	return formDialog({
 		title: `Add a recurring job to ${station}`,
-		description: "It replaces the job of the same name.",
 		fields: [
 			{ name: "name", label: "Name", required: true, placeholder: "report" },
 			{ name: "cron", label: "Times", required: true, mono: true, half: true, placeholder: "30 8 * * mon-fri", hint: "As in a crontab, or @daily." },
@@ -47,8 +46,8 @@ function addRecurring(station, maySkip) {
 		command: ({ name, cron, zone, payload, skips, key, headers }) =>
 			command("schedule add", payload ? [station, name, payload] : [station, name], { cron, "time-zone": zone, overlap: skips && "skip", key, header: headerLines(headers) }),
 		run: ({ name, cron, zone, payload, skips, key, headers }) =>
-			send("POST", path("stations/{station}/schedules", station), { body: { name, cron, time_zone: zone, payload, overlap: skips ? "skip" : undefined, key, headers: headersOf(headers) } }),
-		done: (_, { name, change }) => `Recurring job ${name} is ${change}`,
+			send("POST", path("stations/{station}/schedules", station), { body: { name, cron, time_zone: zone, payload, overlap: skips ? "skip" : undefined, key, headers: headersOf(headers), create_only: true } }),
+		done: ({ name }) => `Added the recurring job ${name}`,
 	});
 }
 

@@ -7,6 +7,7 @@
 #include "thebes/create_only.h"
 #include "thebes/js_settings.h"
 #include "thebes/station_by_name.h"
+#include "thebes/station_queue.h"
 #include "thebes/station_settings.h"
 #include "thebes/stream/replicas.h"
 
@@ -95,7 +96,8 @@ static void extent_end(struct station_operation *op)
 
 static void existing_refuse(struct station_operation *op)
 {
-	if (operation_is_create_only(op) && partitions_before(op) > 0) operation_refuse_existing(op, "station");
+	if (operation_is_create_only(op) && partitions_before(op) > 0)
+		operation_refuse_existing(op, stream_is_queue(op->parts[0].info) ? "queue" : "station");
 }
 
 /* Only one stream may have a subject, so the partition `with_subjects` gets those of the request. */

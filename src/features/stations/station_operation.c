@@ -78,7 +78,8 @@ bool operation_is_create_only(const struct station_operation *op)
 void operation_refuse_existing(struct station_operation *op, const char *noun)
 {
 	struct js_error e;
-	(void)js_error_set_exists(&e, noun, json_get_slice(op->request, noun));
+	const char *key = op->kind == REQUEST_STATION_CREATE ? "station" : noun; /* which may be a queue */
+	(void)js_error_set_exists(&e, noun, json_get_slice(op->request, key));
 	json_t *answer = error_answer_new(&e);
 	(void)operation_check(op, answer, NULL);
 	json_decref(answer);

@@ -143,7 +143,7 @@ void operation_repeat_from(struct station_operation *op, operation_step *step); 
 /* Both set the error, unless there is one. `step` becomes the member "failed_step" of the result. */
 void operation_fail(struct station_operation *op, enum js_error_id id, const char *format, ...) printf_like(3, 4);
 bool operation_is_create_only(const struct station_operation *op);
-void operation_refuse_existing(struct station_operation *op, const char *noun /* "station" or "group" */);
+void operation_refuse_existing(struct station_operation *op, const char *noun /* "station", "queue" or "group" */);
 bool operation_check(
 	struct station_operation *op, json_t *answer, const char *step); /* returns true if the answer is no error */
 /* Fails the operation if the server has ignored the batches of the configuration `wanted`. */

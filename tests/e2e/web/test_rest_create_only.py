@@ -31,9 +31,11 @@ class Creation(NamedTuple):
 
 CREATIONS = [
     Creation("station orders", "stations", "stations/orders", {"name": "orders", "partitions": 2}, {"partitions": 3}),
-    Creation("station mails", "queues", "queues/mails", {"name": "mails"}, {"partitions": 3}),
+    Creation("queue mails", "queues", "queues/mails", {"name": "mails"}, {"partitions": 3}),
     Creation("group billing", "stations/base/groups", "stations/base/groups/billing", {"name": "billing"},
              {"ack_wait": "5s"}),
+    Creation("recurring job report", "stations/base/schedules", "stations/base/schedules?recurring=true",
+             {"name": "report", "cron": "@yearly"}, {"payload": "other"}),
     Creation("bucket settings", "buckets", "buckets/settings", {"name": "settings"}, {"history": 5}),
     Creation("object store files", "object-stores", "object-stores/files", {"name": "files"}, {"max_bytes": 1 << 20}),
     Creation("schema order", "schemas/order/versions", "schemas/order", {"schema_type": "json", "content": "{}"},

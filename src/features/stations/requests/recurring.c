@@ -4,6 +4,7 @@
 #include "requests/recurring.h"
 
 #include "thebes/api_handlers.h"
+#include "thebes/create_only.h"
 #include "thebes/json.h"
 #include "thebes/recurring.h"
 #include "thebes/station_partitions.h"
@@ -20,6 +21,7 @@ struct recurring_call {
 	uint64_t deadline_ns;
 	json_t *definition, *outcome;         /* owned; to find a job, the first has only the name */
 	void (*found)(struct api_request *r); /* NULL: it sets the job */
+	bool is_create_only;
 };
 
 static void recurring_call_free(struct api_extension *x)
@@ -47,6 +49,21 @@ static void recurring_call_answer(struct stream_req *q)
 	api_answer(r, &b);
 }
 
+/* Returns what recurring_set does. The check for the name and the change happen in one turn. */
+static enum err recurring_call_set(struct recurring_call *c, struct station *s)
+{
+	struct api_request *r = c->request;
+	const struct slice name = json_get_slice(c->definition, "name");
+	uint64_t seq;
+	const enum err e = c->is_create_only ? recurring_find(s, name, &seq) : ERR_NOT_FOUND;
+	if (e == ERR_NOT_FOUND)
+		return recurring_set(s, c->definition, buf_slice(&r->sender), &r->stream_req, c->outcome, &r->error);
+	if (e != OK) return e;
+
+	(void)js_error_set_exists(&r->error, "recurring job", name);
+	return ERR_INVALID;
+}
+
 static void recurring_call_try(struct io_timer *timer)
 {
 	struct recurring_call *c = CONTAINER_OF(timer, struct recurring_call, timer);
@@ -58,9 +75,8 @@ static void recurring_call_try(struct io_timer *timer)
 	struct station *s = api_station(r);
 	if (!s || !api_may_change(r, s)) return;
 	r->stream_req = (struct stream_req) { .done = recurring_call_answer };
-	const enum err e = c->found ? recurring_find(s, json_get_slice(c->definition, "name"), &r->seq)
-				    : recurring_set(s, c->definition, buf_slice(&r->sender), &r->stream_req, c->outcome,
-					      &r->error);
+	const enum err e =
+		c->found ? recurring_find(s, json_get_slice(c->definition, "name"), &r->seq) : recurring_call_set(c, s);
 	if (e == ERR_AGAIN && io_now_ns(c->io) < c->deadline_ns)
 		io_timer_start(c->io, timer, RECURRING_POLL_NS);
 	else if (e == ERR_AGAIN)
@@ -73,8 +89,8 @@ static void recurring_call_try(struct io_timer *timer)
 		api_refuse_err(r, e);
 }
 
-static void recurring_call_start(
-	struct api_request *r, json_t *definition /* taken */, void (*found)(struct api_request *r))
+static void recurring_call_start(struct api_request *r, json_t *definition /* taken */, bool is_create_only,
+	void (*found)(struct api_request *r))
 {
 	struct recurring_call *c = NEW(struct recurring_call);
 	struct io *io = r->api->stations->io;
@@ -85,7 +101,8 @@ static void recurring_call_start(
 		.deadline_ns = io_now_ns(io) + RECURRING_TIMEOUT_NS,
 		.definition = definition,
 		.outcome = json_object(),
-		.found = found };
+		.found = found,
+		.is_create_only = is_create_only };
 	r->extension = &c->extension;
 	recurring_call_try(&c->timer);
 }
@@ -93,7 +110,7 @@ static void recurring_call_start(
 void api_recurring_find(struct api_request *r, json_t *body, void (*found)(struct api_request *r))
 {
 	r->seq = 0;
-	recurring_call_start(r, body, found);
+	recurring_call_start(r, body, false, found);
 }
 
 /* The firings go to the partitions of the station, with the rights of the sender. */
@@ -115,10 +132,12 @@ void api_schedule_set(struct api_request *r)
 	mem_free(r->audited); /* its receivers may lack the right to read the payload */
 	r->audited = NULL;
 	json_t *given = js_json_load_with_text(buf_slice(&r->body), &r->error);
+	const bool is_create_only = json_get_flag(given, CREATE_ONLY_KEY);
+	if (json_is_boolean(json_object_get(given, CREATE_ONLY_KEY))) (void)json_object_del(given, CREATE_ONLY_KEY);
 	json_t *definition = given ? recurring_definition_new(given, &r->error) : NULL;
 	json_decref(given);
 	if (definition)
-		recurring_call_start(r, definition, NULL);
+		recurring_call_start(r, definition, is_create_only, NULL);
 	else
 		api_fail(r);
 }

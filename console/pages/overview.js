@@ -195,7 +195,7 @@ export default function overviewPage(page) {
 		}
 		const isCutOff = doctorOf(page).data?.findings.some(({ check }) => check === "region_cut_off" || check === "copy_stopped");
 		/** @type {[string, import("../ui/layout.js").Tone] | false | undefined} */
-		const trouble = data && (data.disk_full ? ["Disk full", "bad"] : data.totals.damaged ? ["Damaged", "bad"] : isCutOff ? ["Cut off", "bad"] : data.degraded && degradation(data));
+		const trouble = data && (data.disk_full ? ["Disk full", "bad"] : data.totals.damaged ? ["Damaged", "bad"] : isCutOff ? ["Cut off", "bad"] : data.degraded && degradation(page.get("cluster").data ?? data));
 		const where = session.cluster ? `Cluster ${session.cluster}` : "One node";
 		return [
 			pageHeader({

@@ -23,11 +23,14 @@ USERS = f"""web {{ listen: "127.0.0.1:-1" }}
 def test_create_refuses_an_existing_name(make_site: MakeSite, visit: Visit) -> None:
     site = make_site(users=False)
     site.cli("station", "add", "orders", "--group", "billing")
+    site.cli("queue", "add", "mails")
+    site.cli("schedule", "add", "mails", "report", "--cron", "@yearly")
     site.cli("kv", "add", "settings")
     site.api("POST", "schemas/order/versions", {"schema_type": "json", "content": "{}"})
     page = visit(site)
     page.allowed.append("409")
     for route, button, fields, noun in (("/stations", "Create station", {"Name": "orders", "Partitions": "3"}, "station orders"),
+                                        ("/queues", "Create queue", {"Name": "mails"}, "queue mails"),
                                         ("/groups", "New group", {"Station": "orders", "Name": "billing"}, "group billing"),
                                         ("/buckets", "New bucket", {"Name": "settings"}, "bucket settings")):
         page.goto(f"{site.base}#{route}")
@@ -38,6 +41,14 @@ def test_create_refuses_an_existing_name(make_site: MakeSite, visit: Visit) -> N
         expect(dialog.get_by_role("alert")).to_contain_text(f"The {noun} exists already.")
         press(dialog, "Cancel")
     assert len(site.api("GET", "stations/orders")["partitions"]) == 1
+
+    page.goto(f"{site.base}#/queues/mails/schedules")
+    press(page, "Add recurring job…")
+    fill(dialog, {"Name": "report", "Times": "@daily"})
+    press(dialog, "Add job")
+    expect(dialog.get_by_role("alert")).to_contain_text("The recurring job report exists already.")
+    press(dialog, "Cancel")
+    assert site.api("GET", "stations/mails/schedules?recurring=true")["schedules"][0]["schedule"] == "@yearly"
 
     page.goto(f"{site.base}#/new-schema")
     fill(page, {"Name": "order"})
@@ -82,6 +93,18 @@ def test_cluster_and_overview_report_what_lost_nodes_put_at_risk(make_server: Ca
     expect(tile(page, "Lag")).not_to_have_text("0")
     for falsehood in ("No stations", "Nothing has failed", "No group is behind"):
         expect(main).not_to_contain_text(falsehood)
+
+
+def test_a_majority_is_one_of_the_voters(demo: Site, visit: Visit) -> None:
+    # A letter is a node: a voter, a learner, or unknown to the user. A capital one is online.
+    cases = {"VVvl": False, "VvvL": True, "VVVvvlll": False, "VVvvvLLL": True,
+             "Uuu": True, "UUuu": False, "UUuuu": True, "UUUuuu": False, "U": False, "": False}
+    found = visit(demo, "/tags").evaluate("""async (cases) => {
+        const { lacksMajority } = await import("./lib/health.js");
+        const node = (letter) => ({ online: letter < "a", voter: { v: true, l: false }[letter.toLowerCase()] });
+        return cases.map((letters) => lacksMajority({ nodes: [...letters].map(node) }));
+    }""", list(cases))
+    assert dict(zip(cases, found, strict=True)) == cases
 
 
 def test_flow_preview_explains_each_outcome_and_ends_with_an_edit(make_site: MakeSite, visit: Visit) -> None:
@@ -155,3 +178,6 @@ def test_the_overview_of_a_producer_does_not_vouch_for_groups(make_site: MakeSit
     expect(page.get_by_text("No group that you may see is behind")).to_be_visible()
     expect(page.locator(".tile", has_text="Of the groups that you may see").locator(".tile-value")).not_to_have_text("0")
     expect(page.get_by_text("Nothing has failed")).to_have_count(0)
+
+    page.goto(f"{site.base}#/queues/mails")
+    expect(page.get_by_role("main")).to_contain_text("Unknown: you may not see whether the queue is paused")

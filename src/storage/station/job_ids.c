@@ -82,8 +82,12 @@ const char *station_job_state_name(struct station *s, struct job_id_holder holde
 static bool job_id_refuse(struct station *s, struct job_id_holder holder, const char *remark, struct js_error *e)
 {
 	const char *where = stream_finished_find(s->stream, holder.seq) ? " in another group" : "";
-	return js_error_set(e, JS_JOB_ID_TAKEN, "is %s%s%s: @%u:%llu", station_job_state_name(s, holder), where, remark,
-		config_partition(stream_config(s->stream)), (unsigned long long)holder.seq);
+	const char *state = station_job_state_name(s, holder);
+	const unsigned partition = config_partition(stream_config(s->stream));
+	const unsigned long long seq = holder.seq;
+	if (partition == 1 && station_routed_partitions(s) == 1)
+		return js_error_set(e, JS_JOB_ID_TAKEN, "is %s%s%s: @%llu", state, where, remark, seq);
+	return js_error_set(e, JS_JOB_ID_TAKEN, "is %s%s%s: @%u:%llu", state, where, remark, partition, seq);
 }
 
 bool station_refuse_job_id(struct station *s, struct job_id_holder holder, struct js_error *e)

@@ -158,7 +158,7 @@ def test_a_job_is_added_with_an_id_that_is_free(site, visit):
     press(page, "Add job")
     fill(page.get_by_role("dialog"), fields)
     press(page, "Add the job")
-    expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text("delayed")
+    expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text(f"is delayed: @{nth_seq(1)}")
     run_instead(site, page, {"Job id": "second"}, "--id second")
     expect(rows(page, "Jobs")).to_have_count(2)
 

@@ -46,7 +46,7 @@ async def test_an_id_is_taken_in_each_unfinished_state_and_after_a_crash(make_se
     good(run("queue", "add", "jobs"))
     seq = (await add(nc, "a", Thebes_Delay="3d", Nats_Msg_Id="try"))["seq"]
     assert (await add(nc, "a", Nats_Msg_Id="try"))["duplicate"]
-    assert f"is delayed: @1:{seq}" in await holder(nc, "a")
+    assert f"is delayed: @{seq}" in await holder(nc, "a")
     good(run("job", "retry", "jobs", "--all", "--state", "delayed"))
     assert "is waiting" in await holder(nc, "a")
     job = await pull(nc)

@@ -33,6 +33,32 @@ static int audit_fetch(struct nats_conn *conn, const struct options *o, json_t *
 	return EXIT_DONE;
 }
 
+static bool detail_is_duration(struct slice detail)
+{
+	static const char *const settings[] = { "max_age ", "duplicate_window ", "subject_delete_marker_ttl ",
+		"ack_wait ", "backoff ", "inactive_threshold ", "idle_heartbeat ", "max_expires ",
+		"priority_timeout " };
+	for (size_t i = 0; i < COUNT_OF(settings); i++)
+		if (slice_has_prefix(detail, slice_of_str(settings[i]))) return true;
+	return false;
+}
+
+/* Details such as "max_age 0 -> 60000000000, backoff none -> [1000,2000]" have JetStream's nanoseconds. */
+static void details_print(struct buf *to, const char *details)
+{
+	bool is_duration = detail_is_duration(slice_of_str(details));
+	for (const char *at = details; *at;) {
+		const size_t digit_count = is_duration ? strspn(at, "0123456789") : 0;
+		uint64_t ns;
+		if (at[digit_count] != '.' && digit_count && slice_to_u64(slice_of(at, digit_count), &ns) == OK)
+			value_print_duration(to, ns);
+		else /* also a number that ends in "...", where the log has cut the details */
+			buf_append(to, at, size_max(digit_count, 1));
+		if (at[0] == ',' && at[1] == ' ') is_duration = detail_is_duration(slice_of_str(at + 2));
+		at += size_max(digit_count, 1);
+	}
+}
+
 static void audit_add_row(struct table *table, json_t *entry)
 {
 	struct buf what = { 0 };
@@ -44,7 +70,8 @@ static void audit_add_row(struct table *table, json_t *entry)
 		buf_printf(&what, "%s %s", is_part ? " of" : "", json_get_text(entry, "name"));
 	if (json_get_number(entry, "partition") > 1)
 		buf_printf(&what, ", partition %lld", json_get_number(entry, "partition"));
-	if (json_get_field(entry, "details")) buf_printf(&what, ": %s", json_get_text(entry, "details"));
+	if (json_get_field(entry, "details")) buf_append_str(&what, ": ");
+	details_print(&what, json_get_text(entry, "details"));
 	if (json_get_number(entry, "count") > 1) buf_printf(&what, " (%lld times)", json_get_number(entry, "count"));
 	if (json_get_field(entry, "outcome")) buf_printf(&what, " (outcome %s)", json_get_text(entry, "outcome"));
 

@@ -50,6 +50,17 @@ def test_a_far_retry_does_not_run_into_its_error(server, run):
     assert re.search(r"  in \d+d(\d+h)?  last error", on_terminal(server, "job", "ls", "mails"))
 
 
+def test_dead_letters_are_listed_with_the_ids_of_their_jobs(server, run):
+    good(run("queue", "add", "mails", "--max-deliveries", 1))
+    good(run("job", "add", "mails", "one", "--id", "welcome-7"))
+    run("consume", "mails", "--group", "workers", "--exec", "echo no disk >&2; false")
+    [letter] = until(lambda: lines(run("dlq", "ls", "mails", "--json")), "a dead letter")
+
+    assert letter["job_id"] == "welcome-7"
+    assert re.search(r"\ndl-1 +welcome-7 ", on_terminal(server, "dlq", "ls", "mails"))
+    assert re.search(r" dead +job welcome-7: .*no disk\n", good(run("dlq", "ls", "mails")))
+
+
 def test_a_terminal_tells_dead_letters_from_jobs_and_wraps_their_errors(server, run):
     good(run("queue", "add", "mails", "--partitions", 2, "--max-deliveries", 1))
     good(run("job", "add", "mails", "--key", "a", input="good\nbad\n"))

@@ -66,6 +66,7 @@ def test_the_log_shows_who_changed_what_and_survives_a_restart(make_server, tmp_
         ("ann", "remove", "group", "orders.eu", "billing"), ("ann", "remove", "station", "orders.eu", None)]
     assert [e["id"] for e in entries] == list(range(1, 12)) and all(e["address"].startswith("127.0.0.1:") for e in entries)
     assert [entries[i]["details"] for i in (2, 3, 4)] == ["max_age 3600000000000 -> 7200000000000", "max_deliver 10 -> 3", "purged 1"]
+    assert "max_age 1h -> 2h" in good(root("audit")) and "max_deliver 10 -> 3" in good(root("audit"))
     assert 'read_stations ["orders*"]' in entries[7]["details"] and SECRET not in json.dumps(entries)
 
     def ids(*words):

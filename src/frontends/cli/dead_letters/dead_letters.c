@@ -176,6 +176,8 @@ static void dls_print_row(struct dls_run *t, json_t *row)
 	}
 
 	struct buf reason = { 0 };
+	if (!t->o->is_terminal && json_get_field(row, "job_id")) /* scripts count on the columns of a pipe */
+		buf_printf(&reason, "job %s: ", json_get_text(row, "job_id"));
 	error_print_shown(&reason, json_get_text(row, "reason"));
 	table_add_text(&t->table, dls_id_of(t, row).text);
 	if (t->o->is_terminal) {
@@ -194,6 +196,15 @@ static void dls_print_row(struct dls_run *t, json_t *row)
 	buf_deinit(&reason);
 }
 
+/* The operation adds job ids only if it looks the station up, and so finds that it can have them. */
+static json_t *dls_list_body(const struct dls_run *t)
+{
+	json_t *body = dls_body(t);
+	if (json_field_is(infos_first_led(t->station.infos), "config.retention", "interest"))
+		(void)json_object_del(body, "known_partitions");
+	return body;
+}
+
 int cli_dls_ls(struct nats_conn *conn, const struct options *o)
 {
 	struct dls_run t;
@@ -207,8 +218,8 @@ int cli_dls_ls(struct nats_conn *conn, const struct options *o)
 		{ "CAUSE", -1, 0 }, { "GROUP", -1, 0 }, { "DELIVERIES", 1, COLUMN_OPTIONAL }, { "STATE", -1, 0 },
 		{ "REASON", 0, COLUMN_PROSE } };
 	table_init(&t.table, o->is_terminal ? shown : piped, o->is_terminal ? COUNT_OF(shown) : COUNT_OF(piped));
-	const bool has_failed =
-		code == EXIT_DONE && !dls_print_all(&t, REQUEST_DLS_LIST, dls_body(&t), "dead_letters", dls_print_row);
+	const bool has_failed = code == EXIT_DONE &&
+				!dls_print_all(&t, REQUEST_DLS_LIST, dls_list_body(&t), "dead_letters", dls_print_row);
 	table_finish(&t.table);
 
 	if (has_failed) code = dls_exit_code(&t);

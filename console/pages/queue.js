@@ -27,7 +27,7 @@ function nowCard({ queue, group, workers, oldest_age, recurring, bytes: size }) 
 		h(
 			"div.stack",
 			facts([
-				group === undefined && ["State", "Unknown: you may not see whether the queue is paused"],
+				group === undefined && ["State", "Unknown: you lack the permission to see a pause"],
 				workers !== undefined && ["Workers", link("workers", workers ? `${count(workers)} connected` : "None connected")],
 				oldest_age && ["Oldest unfinished job", `Added ${duration(Math.ceil(oldest_age / 1e9) * 1e9)} ago`],
 				["Recurring jobs", link("schedules", recurring ? count(recurring) : "None")],

@@ -180,4 +180,4 @@ def test_the_overview_of_a_producer_does_not_vouch_for_groups(make_site: MakeSit
     expect(page.get_by_text("Nothing has failed")).to_have_count(0)
 
     page.goto(f"{site.base}#/queues/mails")
-    expect(page.get_by_role("main")).to_contain_text("Unknown: you may not see whether the queue is paused")
+    expect(page.get_by_role("main")).to_contain_text("Unknown: you lack the permission to see a pause")

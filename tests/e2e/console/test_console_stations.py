@@ -316,7 +316,10 @@ def test_shown_commands_do_what_the_dialog_does(demo, visit):
     run_shown(demo, dialog)
     settings = demo.api("GET", "stations/quoting")["settings"]
     assert settings["subjects"] == ["quoting.>", "q.*.$x"] and settings["lineage"]
-    click(dialog, "Create")  # the same settings, or it would be refused
+    demo.cli("station", "rm", "quoting", "-y")
+    click(dialog, "Create")
+    expect(dialog).to_have_count(0)
+    assert demo.api("GET", "stations/quoting")["settings"] == settings
 
     for payload in ["it's \"$HOME\" `id` $(id) ; | & > * \\n !! ~", "--count\n\ttwo lines \u202e\x1b[2J é'\\", ""]:
         click(page, "Produce")

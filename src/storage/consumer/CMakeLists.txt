@@ -10,7 +10,7 @@ thebes_module(consumer
 		delivery/push.c delivery/reader.c delivery/send.c delivery/spans.c delivery/stale_acks.c
 		delivery/state_log.c delivery/state_record.c delivery/where.c
 		scheduling/cancel.c scheduling/full_disk.c scheduling/key_backlog.c scheduling/key_prefetch.c
-		scheduling/lanes.c scheduling/memory_share.c scheduling/order.c scheduling/per_key.c
+		scheduling/key_runs.c scheduling/lanes.c scheduling/memory_share.c scheduling/order.c scheduling/per_key.c
 		scheduling/priorities.c scheduling/rate.c scheduling/redelivery.c scheduling/retry.c
 		scheduling/retry_now.c scheduling/retry_turns.c scheduling/seen_keys.c
 		retention/coverage.c retention/failures.c retention/interest.c retention/interest_sweep.c

@@ -87,6 +87,7 @@ static void consumer_apply_update(struct consumer *c, uint64_t index, struct sli
 		consumer_push_begin(c);
 		consumer_reschedule(c);
 		if (is_redirected) consumer_redeliver_all(c);
+		if (c->order) consumer_mark_dirty(c); /* it needs its lanes to note keys */
 	}
 	consumer_mark_if_waiting(c);
 	consumer_restart_idle_timer(c);

@@ -116,7 +116,8 @@ void consumer_lead(struct consumer *c, bool leading)
 	consumer_fit_ahead(c);
 	pendings_mark_resent(c);
 	rate_lead(c);
-	if (c->applied.ahead.highest_sseq) consumer_mark_dirty(c); /* its position may advance */
+	/* Its position may advance, and it needs its lanes to note keys. */
+	if (c->applied.ahead.highest_sseq || c->order) consumer_mark_dirty(c);
 	consumer_begin_serving(c);
 	consumer_await_answers(c);
 	c->leader.failures_in_a_row = c->leader.failure_debt = 0;

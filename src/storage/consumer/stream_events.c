@@ -20,16 +20,11 @@ static void consumers_on_reset(void *arg)
 	consumers->only_finished = consumers->interest_dirty = consumers->interest_captured = false;
 }
 
-struct stream_event { /* a message that was stored or removed */
-	uint64_t seq;
-	struct slice subject;
-};
-
-static void consumer_on_stored(struct consumer *c, const struct stream_event *m)
+static void consumer_on_stored(struct consumer *c, const struct stream_msg *m)
 {
 	consumer_count_stored(c, m->seq, m->subject);
 	new_msgs_stored(c, m->seq);
-	if (c->lanes) lanes_on_stored(c, m->seq, m->subject);
+	if (c->lanes) lanes_on_stored(c, m);
 	consumer_mark_if_waiting(c);
 	if (!c->leader.waiting_count && !c->count.is_walking && !c->reader.new_msgs.is_complete && !c->lanes)
 		list_remove(&c->link_by_event[EVENT_STORED]); /* until consumer_watch */
@@ -43,12 +38,12 @@ static bool filter_set_on_stored(struct filter_set *f, void *arg)
 	return true;
 }
 
-static void consumers_on_stored(void *arg, uint64_t seq, struct slice subject)
+static void consumers_on_stored(void *arg, uint64_t seq, struct slice subject, struct slice header)
 {
 	const struct consumers *consumers = arg;
-	if (consumers->leading)
-		(void)interest_each_set(
-			consumers, subject, filter_set_on_stored, &(struct stream_event) { seq, subject });
+	if (!consumers->leading) return;
+	struct stream_msg m = { .seq = seq, .subject = subject, .header = header };
+	(void)interest_each_set(consumers, subject, filter_set_on_stored, &m);
 }
 
 /* Frees the pending message, even if its ack is in flight: every replica does the same. */
@@ -65,7 +60,12 @@ static void end_removed(struct consumer *c, uint64_t seq)
 	consumer_mark_if_waiting(c);
 }
 
-static void consumer_on_removed(struct consumer *c, const struct stream_event *m)
+struct removed_msg {
+	uint64_t seq;
+	struct slice subject;
+};
+
+static void consumer_on_removed(struct consumer *c, const struct removed_msg *m)
 {
 	consumer_count_catch_up(c);
 	consumer_count_removed(c, m->seq, m->subject);
@@ -106,7 +106,7 @@ static bool needs_removed(const struct consumer *c)
 
 static bool filter_set_on_removed(struct filter_set *f, void *arg)
 {
-	const struct stream_event *m = arg;
+	const struct removed_msg *m = arg;
 	f->removed++;
 	f->removed_max_seq = u64_max(f->removed_max_seq, m->seq);
 	LIST_EACH_SAFE (node, &f->watching[EVENT_REMOVED]) {
@@ -120,7 +120,7 @@ static bool filter_set_on_removed(struct filter_set *f, void *arg)
 static void consumers_on_removed(void *arg, uint64_t seq, struct slice subject)
 {
 	struct consumers *consumers = arg;
-	struct stream_event m = { seq, subject };
+	struct removed_msg m = { seq, subject };
 	locals_on_removed(consumers, seq, subject);
 	if (subject.n) {
 		(void)interest_each_set(consumers, subject, filter_set_on_removed, &m);

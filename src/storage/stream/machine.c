@@ -181,7 +181,7 @@ static enum err apply_msg(struct machine *m, const struct record *r, struct mach
 	remember_id(m, r);
 	remember_payload(m, r);
 	if (r->flags & MACHINE_JOB_ID) job_ids_apply(m, r);
-	if (m->consumers) m->consumers->stored(m->consumers_arg, r->seq, r->subject);
+	if (m->consumers) m->consumers->stored(m->consumers_arg, r->seq, r->subject, r->headers);
 	int64_t limit = m->config.max_msgs_per_subject;
 	if (r->flags & MACHINE_ROLLUP_SUBJECT) limit = 1;
 	if (has_older && limit > 0) keep_newest(m, r->subject, (uint64_t)limit);

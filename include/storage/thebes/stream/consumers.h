@@ -15,8 +15,8 @@ const char *stream_missed_refusal(const struct stream *s); /* NULL: the store ha
 struct stream_consumer_ops {
 	void (*reset)(void *arg); /* forget everything; a restore follows */
 	void (*apply)(void *arg, uint64_t index, int64_t time_ns, struct slice body);
-	/* A message was stored or removed. `subject` is borrowed. */
-	void (*stored)(void *arg, uint64_t seq, struct slice subject);
+	/* A message was stored or removed. The slices are borrowed. */
+	void (*stored)(void *arg, uint64_t seq, struct slice subject, struct slice header);
 	void (*removed)(void *arg, uint64_t seq, struct slice subject);
 	void (*purged)(void *arg, uint64_t first_seq); /* everything below first_seq was removed at once */
 	/* Returns the highest sequence up to first_seq for which `purged` is quick. May be NULL. */

@@ -197,7 +197,7 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 	consumer_push_update(c);
 	lanes_configure(c);
 	full_disk_update(c);
-	if (c->order) keys_drop_copies_under_pressure(c);
+	if (c->order) keys_drop_caches_under_pressure(c);
 	if (c->rate.interval_ns) rate_count_partitions(c->set);
 	const uint64_t given = u64_min(*work, CONSUMER_WORK);
 	c->leader.work = given;

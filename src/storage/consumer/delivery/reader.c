@@ -298,6 +298,34 @@ static bool lanes_deliver_deferred(struct consumer *c, struct stream_read wanted
 	return !c->reader.is_reading && !seq_set_has(&c->lanes->deferred, wanted.from);
 }
 
+/* Defers messages from `seq` on without reading them. Returns true if the lane has moved. */
+static bool lane_defer_noted(struct consumer *c, uint64_t seq)
+{
+	const uint64_t first = seq;
+	uint64_t hash;
+	c->reader.is_deferred = false;
+	for (; seq - first < READ_MSGS && key_runs_find(c, c->reader.lane, seq, &hash); seq++) {
+		const bool is_unread = !lane_skips(c, seq) && stream_is_live(c->set->stream, seq);
+		if (is_unread && !order_defer_unread(c, seq, hash)) break;
+		consumer_spend(c, MSG_WORK);
+	}
+	reader_pass_to(c, seq);
+	return seq > first;
+}
+
+/* Returns the number of messages for the next read of the search. It grows while they are passed, unless their keys
+ * are known. */
+static uint32_t lane_read_count(struct consumer *c, uint64_t seq)
+{
+	const struct lane *lane = &c->lanes->at[c->reader.lane];
+	uint64_t hash;
+	if (lane->passed_count && c->order && key_runs_find(c, c->reader.lane, seq, &hash)) return 1;
+
+	const bool takes_turns = keys_are_ready(c, c->reader.lane) || consumer_has_ready_retry(c);
+	const uint64_t count = (takes_turns ? 1 : wanted_msgs(c)) + lane->passed_count + c->where.skipped_in_a_row;
+	return (uint32_t)u64_min(count, READ_MSGS);
+}
+
 /* Reads from the most urgent lane. Returns true if that was progress. */
 static bool lanes_deliver_new(struct consumer *c)
 {
@@ -310,10 +338,9 @@ static bool lanes_deliver_new(struct consumer *c)
 	c->reader.lane = number;
 	if (wanted.is_exact) return lanes_deliver_deferred(c, wanted);
 
-	const bool takes_turns = keys_are_ready(c, number) || consumer_has_ready_retry(c);
-	const uint64_t count = (takes_turns ? 1 : wanted_msgs(c)) + lane->passed_count + c->where.skipped_in_a_row;
 	lane->deferred_have_turn = false; /* the search keeps its turn until it takes a message */
-	wanted.max_msgs = (uint32_t)u64_min(count, READ_MSGS);
+	if (c->order && lane_defer_noted(c, wanted.from)) return true;
+	wanted.max_msgs = lane_read_count(c, wanted.from);
 	wanted.filters = number < LANE_LAST ? &lane->filter : NULL;
 	wanted.filter_count = number < LANE_LAST ? 1 : 0;
 	(void)deliver_from(c, NULL, wanted);

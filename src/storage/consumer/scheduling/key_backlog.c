@@ -164,9 +164,10 @@ bool keys_backlogs_are_full(const struct consumer *c)
 	       consumer_is_under_pressure(c);
 }
 
-void keys_drop_copies_under_pressure(struct consumer *c)
+void keys_drop_caches_under_pressure(struct consumer *c)
 {
-	if (c->order->prefetched_bytes == 0 || !consumer_is_under_pressure(c)) return;
+	if (c->order->prefetched_bytes + c->order->run_bytes == 0 || !consumer_is_under_pressure(c)) return;
+	key_runs_drop(c);
 	LIST_EACH (node, &c->order->backlogs)
 		key_prefetch_drop(c, &CONTAINER_OF(node, struct key_backlog, link)->prefetch);
 }
@@ -179,5 +180,6 @@ void keys_drop_backlogs(struct consumer *c)
 		key_update(c, key);
 	}
 	keys_forget_seen(c);
-	ASSERT(c->order->backlog_bytes == 0 && c->order->prefetched_bytes == 0);
+	key_runs_drop(c);
+	ASSERT(c->order->backlog_bytes == 0 && c->order->prefetched_bytes == 0 && c->order->run_bytes == 0);
 }

@@ -34,6 +34,12 @@ struct seen_keys {
 	uint64_t last_seq;
 };
 
+/* The keys of a lane's unread messages, as far as they were noted (key_runs.c). Zeroed, it is empty. */
+struct key_runs {
+	struct key_run *ring; /* owned */
+	uint32_t head, count, capacity;
+};
+
 struct order {
 	char header[KEY_HEADER_NAME_MAX + 1]; /* the name of the header with the key; empty: the key is the subject */
 	uint32_t slots;                       /* so many messages of a key may run; 0: one, and in order */
@@ -49,8 +55,9 @@ struct order {
 	struct list backlogs;
 	size_t backlog_count;
 	struct seen_keys seen;
-	/* As charged to the account: the backlogs with `seen`, and their prefetched messages. */
-	size_t backlog_bytes, prefetched_bytes;
+	struct key_runs runs[LANE_COUNT];
+	/* As charged to the account: the backlogs with `seen`, their prefetched messages, and the runs. */
+	size_t backlog_bytes, prefetched_bytes, run_bytes;
 };
 
 static inline bool keys_are_ready(const struct consumer *c, unsigned lane)
@@ -89,6 +96,13 @@ void seen_keys_deinit(struct seen_keys *s); /* leaves it empty */
 static inline bool seen_keys_is_full(const struct seen_keys *s) { return s->count == s->size / 2; }
 static inline size_t seen_keys_bytes(const struct seen_keys *s) { return s->size * sizeof *s->slots; }
 
+/* key_runs.c */
+void key_runs_add(struct consumer *c, unsigned lane, uint64_t seq, uint64_t hash); /* if the memory allows it */
+/* Returns true if the key of this message was noted. Forgets the lane's earlier messages. */
+bool key_runs_find(struct consumer *c, unsigned lane, uint64_t seq, uint64_t *hash);
+void key_runs_trim(struct consumer *c); /* forgets the messages that the lanes have passed */
+void key_runs_drop(struct consumer *c);
+
 /* key_backlog.c */
 /* Returns true if the search defers this message although its key is not busy. */
 bool keys_note_seen(struct consumer *c, uint64_t hash, uint64_t seq);
@@ -99,7 +113,7 @@ uint64_t key_deferred_count(const struct order_key *key); /* may include removed
 /* Returns the next message of the lane's ready keys. 0: there is none, or the turn has no further work. */
 uint64_t keys_next_deferred(struct consumer *c, unsigned lane);
 bool keys_backlogs_are_full(const struct consumer *c);
-void keys_drop_copies_under_pressure(struct consumer *c);
+void keys_drop_caches_under_pressure(struct consumer *c);
 void keys_drop_backlogs(struct consumer *c);
 
 /* key_prefetch.c. These concern the message that keys_next_deferred has returned. */

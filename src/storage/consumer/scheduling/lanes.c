@@ -8,6 +8,7 @@ enum { MASK_WORK = 100, LETTER_WORK = 100 };
 /* The search has its turn for so many bytes of deferred messages, each of which counts with a minimum. */
 enum { SEARCH_TURN_BYTES = 32 << 20, PASSED_BYTES_MIN = 256 };
 enum { LONG_SEARCH_COUNT = 4096 }; /* of deferred messages in a row */
+enum { NOTED_DISTANCE_MIN = 8 };   /* a lane that keeps up reads its messages while they are in memory */
 
 static uint64_t consumer_stream_end(const struct consumer *c)
 {
@@ -171,6 +172,7 @@ bool lanes_advance_position(struct consumer *c)
 		consumer_log_soon(c);
 	}
 	seq_set_remove_through(&c->lanes->unapplied, c->leader.sent_sseq);
+	if (c->order) key_runs_trim(c);
 	if (c->count.has_taken &&
 		c->leader.sent_sseq >= u64_min(c->applied.ahead.unmatched_sseq, consumer_highest_taken(c)))
 		consumer_pending_changed(c);
@@ -196,10 +198,15 @@ static void lane_extend(struct lane *lane, uint64_t seq)
 	lane->end_sseq = seq;
 }
 
-void lanes_on_stored(struct consumer *c, uint64_t seq, struct slice subject)
+void lanes_on_stored(struct consumer *c, const struct stream_msg *m)
 {
-	for (unsigned i = c->lanes->first; i < LANE_COUNT; i++)
-		if (i == LANE_LAST || slice_eq(subject, c->lanes->at[i].filter)) lane_extend(&c->lanes->at[i], seq);
+	struct lane *lanes = c->lanes->at;
+	unsigned own = c->lanes->first;
+	while (own < LANE_LAST && !slice_eq(m->subject, lanes[own].filter)) own++;
+
+	lane_extend(&lanes[own], m->seq);
+	if (own != LANE_LAST) lane_extend(&lanes[LANE_LAST], m->seq);
+	if (c->order && m->seq > lanes[own].passed_sseq + NOTED_DISTANCE_MIN) order_note_key(c, own, m);
 }
 
 /* The backlog of its key drops the sequence when it comes to it. */

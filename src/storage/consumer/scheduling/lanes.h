@@ -63,7 +63,7 @@ void lanes_take(struct consumer *c, uint64_t seq);
 void lanes_defer(struct consumer *c, const struct stream_msg *m);
 bool lanes_advance_position(struct consumer *c);        /* returns false if the work of the turn did not suffice */
 struct ahead lanes_positions(const struct consumer *c); /* for a record; its set is empty */
-void lanes_on_stored(struct consumer *c, uint64_t seq, struct slice subject);
+void lanes_on_stored(struct consumer *c, const struct stream_msg *m); /* it has only its subject and header */
 void lanes_on_removed(struct consumer *c, uint64_t seq);
 void lanes_on_purged(struct consumer *c, uint64_t first_seq);
 

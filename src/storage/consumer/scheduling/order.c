@@ -348,6 +348,18 @@ static void order_hold(struct consumer *c, const struct stream_msg *m)
 	pending_log_change(p);
 }
 
+enum key_verdict { KEY_SENDS, KEY_HOLDS, KEY_DEFERS };
+
+/* Decides on a message that the search has found. Asking twice in a row about one message counts it once. */
+static enum key_verdict key_judge(struct consumer *c, uint64_t hash, uint64_t seq)
+{
+	const struct order_key *key = map_get(&c->order->keys, map_key_u64(&hash));
+	const bool must_wait = key && key_must_wait(c, key);
+	const bool is_frequent = c->lanes && keys_note_seen(c, hash, seq);
+	if (!must_wait && !is_frequent) return KEY_SENDS;
+	return must_wait && (!c->lanes || key_has_room_to_hold(c->order, key)) ? KEY_HOLDS : KEY_DEFERS;
+}
+
 bool order_hold_new(struct consumer *c, const struct stream_msg *m)
 {
 	uint64_t hash;
@@ -357,14 +369,27 @@ bool order_hold_new(struct consumer *c, const struct stream_msg *m)
 		return true;
 	}
 	if (c->reader.is_deferred || !order_hash(c->order, m, &hash)) return false;
-	struct order_key *key = map_get(&c->order->keys, map_key_u64(&hash));
-	const bool must_wait = key && key_must_wait(c, key);
-	const bool is_frequent = c->lanes && keys_note_seen(c, hash, m->seq);
-	if (!must_wait && !is_frequent) return false;
-	if (must_wait && (!c->lanes || key_has_room_to_hold(c->order, key)))
-		order_hold(c, m);
-	else
-		key_defer(c, key ? key : key_get(c->order, hash), m);
+
+	const enum key_verdict verdict = key_judge(c, hash, m->seq);
+	if (verdict == KEY_HOLDS) order_hold(c, m);
+	if (verdict == KEY_DEFERS) key_defer(c, key_get(c->order, hash), m);
+	return verdict != KEY_SENDS;
+}
+
+/* A filter must see a message before it waits for its key. */
+void order_note_key(struct consumer *c, unsigned lane, const struct stream_msg *m)
+{
+	uint64_t hash;
+	if (!c->where.condition && order_hash(c->order, m, &hash)) key_runs_add(c, lane, m->seq, hash);
+}
+
+bool order_defer_unread(struct consumer *c, uint64_t seq, uint64_t hash)
+{
+	ASSERT(c->lanes && !c->reader.is_deferred && !consumer_has_taken(c, seq));
+	if (pending_find(c, seq) || stream_is_station_schedule(c->set->stream, seq)) return false;
+	if (key_judge(c, hash, seq) != KEY_DEFERS) return false;
+
+	key_defer(c, key_get(c->order, hash), &(struct stream_msg) { .seq = seq });
 	return true;
 }
 

@@ -89,6 +89,10 @@ void order_pass_parked(struct pending *p);   /* lets a resent dead letter pass t
 bool order_is_held(const struct pending *p); /* behind another message of its key */
 /* Needs c->order. Returns true if the next new message must not be sent now: the consumer has then moved past it. */
 must_check bool order_hold_new(struct consumer *c, const struct stream_msg *m);
+/* These need c->order and c->lanes. The first notes the key of a message that is being stored. The second defers a
+ * message with that key; it returns false if the message has to be read instead. */
+void order_note_key(struct consumer *c, unsigned lane, const struct stream_msg *m);
+must_check bool order_defer_unread(struct consumer *c, uint64_t seq, uint64_t hash);
 bool order_has_capacity(const struct consumer *c); /* needs c->order; for a new message, sent or held */
 /* Returns true if a held message may become due without any action of a client. */
 bool order_may_deliver_soon(const struct consumer *c);

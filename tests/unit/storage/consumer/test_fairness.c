@@ -188,6 +188,36 @@ static void reads_for_a_job_do_not_grow_with_a_backlog_of_bursts(void **state)
 	}
 }
 
+/* Returns the reads until the first job of a key that has come after all others. */
+static uint64_t reads_to_reach_a_newcomer(const char *priorities, struct jobs backlog)
+{
+	bed_open(&bed);
+	server_node(&bed.w)->memory.limit_bytes = BUDGET_BYTES;
+	add_queue("q", priorities, PER_KEY);
+	publish("q", backlog);
+	publish("q", (struct jobs) { 1, .first_key = backlog.key_count });
+
+	const uint64_t before = log_read_count();
+	assert_in_range(work_until(backlog.count + 1, 1), backlog.key_count, 2 * backlog.key_count + 2);
+	const uint64_t count = log_read_count() - before;
+	print_message("%u reads to pass %u jobs\n", (unsigned)count, backlog.count);
+
+	bed_ask_for(&bed, "$JS.API.STREAM.PURGE.q$1", "", "\"success\":true");
+	assert_int_equal(server_node(&bed.w)->memory.lasting_bytes, 0);
+	bed_close(&bed);
+	return count;
+}
+
+static void the_search_for_keys_does_not_read_the_backlog(void **state)
+{
+	enum { KEYS = 2, JOBS = 60000, READS_MAX = 3 * (KEYS + 1) };
+	(void)state;
+	const struct jobs bursts = { JOBS, .key_count = KEYS, .burst = JOBS / KEYS };
+	const struct jobs mixed = { JOBS, .key_count = KEYS, .burst = 10 };
+	assert_in_range(reads_to_reach_a_newcomer("on", bursts), 1, READS_MAX);
+	assert_in_range(reads_to_reach_a_newcomer("off", mixed), 1, READS_MAX);
+}
+
 /* ---- retries ---- */
 
 static void an_urgent_job_passes_the_retries_of_its_key(void **state)
@@ -380,6 +410,7 @@ int main(void)
 		cmocka_unit_test(a_newcomer_waits_for_one_round_of_many_keys),
 		cmocka_unit_test(a_newcomer_overtakes_many_ordered_keys),
 		cmocka_unit_test(reads_for_a_job_do_not_grow_with_a_backlog_of_bursts),
+		cmocka_unit_test(the_search_for_keys_does_not_read_the_backlog),
 		cmocka_unit_test(an_urgent_job_passes_the_retries_of_its_key),
 		cmocka_unit_test(retries_go_first_with_the_ack_policy_all),
 		cmocka_unit_test(a_job_that_fits_no_request_does_not_stop_the_retries),

@@ -295,7 +295,7 @@ static void publish(struct bed *b, uint64_t count)
 		char *subject = b->subjects[++b->last_seq];
 		(void)snprintf(subject, sizeof b->subjects[0], "%c.%u", 'a' + (char)any(b, 3), (unsigned)any(b, 30));
 		b->is_live[b->last_seq] = true;
-		consumer_stream_ops.stored(&b->set, b->last_seq, slice_of_str(subject));
+		consumer_stream_ops.stored(&b->set, b->last_seq, slice_of_str(subject), SLICE_NULL);
 	}
 }
 

@@ -395,14 +395,14 @@ static void count_continues_in_next_turn(void **state)
 		assert_in_range(work, 2 * WORK, 4 * WORK); /* leaves work for other consumers */
 		if (++turns > 10 + STORED) continue;
 		if (turns <= STORED) /* at the end, which is not counted yet */
-			consumer_stream_ops.stored(&b.set, ++b.last_seq, SLICE("s.1"));
+			consumer_stream_ops.stored(&b.set, ++b.last_seq, SLICE("s.1"), SLICE_NULL);
 		else if (turns <= STORED + GONE) /* at the beginning, which is counted */
 			consumer_stream_ops.removed(&b.set, turns, SLICE("s.1"));
 	}
 	assert_int_equal(a.complete, FAR + STORED - GONE);
 	assert_int_equal(consumer_num_pending(c), FAR + STORED - GONE);
 	assert_true(turns >= (uint64_t)FAR * LOOK_WORK / WORK / 2);
-	consumer_stream_ops.stored(&b.set, ++b.last_seq, SLICE("s.1"));
+	consumer_stream_ops.stored(&b.set, ++b.last_seq, SLICE("s.1"), SLICE_NULL);
 	assert_int_equal(consumer_num_pending(c), FAR + STORED - GONE + 1);
 	bed_end(&b);
 }
@@ -531,7 +531,7 @@ static void stored_message_visits_matching_consumers_only(void **state)
 	for (uint64_t seq = 1; seq <= MSGS; seq++) {
 		unsigned i = (unsigned)(seq % CONSUMERS) + 1;
 		(void)snprintf(text, sizeof text, "s.%u%s", i, i % 2 ? "" : ".x");
-		consumer_stream_ops.stored(&b.set, ++b.last_seq, slice_of_str(text));
+		consumer_stream_ops.stored(&b.set, ++b.last_seq, slice_of_str(text), SLICE_NULL);
 		if (seq > CONSUMERS) consumer_stream_ops.removed(&b.set, seq - CONSUMERS, slice_of_str(text));
 	}
 	print_time_since(from, __func__);
@@ -589,7 +589,7 @@ static void filters_are_found_by_their_beginning(void **state)
 		struct consumer *c = make(&b, 1, text);
 		consumer_stream_ops.lead(&b.set, true);
 		assert_true(consumer_is_counted(c));
-		consumer_stream_ops.stored(&b.set, ++b.last_seq, slice_of_str(rows[i].subject));
+		consumer_stream_ops.stored(&b.set, ++b.last_seq, slice_of_str(rows[i].subject), SLICE_NULL);
 		assert_int_equal(consumer_num_pending(c), rows[i].matches);
 		assert_int_equal(consumer_matches(c, slice_of_str(rows[i].subject)), rows[i].matches);
 		bed_end(&b);

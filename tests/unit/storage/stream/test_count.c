@@ -42,8 +42,9 @@ static void note(struct bed *b, bool is_past, int by)
 	b->changes += is_past;
 }
 
-static void on_stored(void *arg, uint64_t seq, struct slice subject)
+static void on_stored(void *arg, uint64_t seq, struct slice subject, struct slice header)
 {
+	(void)header;
 	struct bed *b = arg;
 	if (b->is_counting && seq >= b->from && matches(b, subject))
 		note(b, stream_count_is_past(&b->s, &b->counter, seq, subject), 1);

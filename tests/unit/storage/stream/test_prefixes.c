@@ -101,7 +101,12 @@ static void count_adjust(struct bed *b, uint64_t seq, struct slice subject, uint
 		b->count_changes += by;
 }
 
-static void on_stored(void *arg, uint64_t seq, struct slice subject) { count_adjust(arg, seq, subject, 1); }
+static void on_stored(void *arg, uint64_t seq, struct slice subject, struct slice header)
+{
+	(void)header;
+	count_adjust(arg, seq, subject, 1);
+}
+
 static void on_removed(void *arg, uint64_t seq, struct slice subject) { count_adjust(arg, seq, subject, UINT64_MAX); }
 static void on_purged(void *arg, uint64_t first_seq) { (void)arg, (void)first_seq; }
 static const struct stream_consumer_ops ops = { .stored = on_stored, .removed = on_removed, .purged = on_purged };

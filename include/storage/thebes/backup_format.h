@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* backup_format — the files of `thebes backup` (docs/internals/backups.md). Pure functions.
+/* backup_format — the files of `thebes backup` (docs/reference/formats.md#files-of-a-backup). Pure functions.
  *
  *   manifest ─> definitions
  *            └> for each stream: index files (state, groups, dead letters, ranges of sequences) ─> message files

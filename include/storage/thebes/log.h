@@ -10,7 +10,7 @@
  *
  * All functions run on the loop thread, except log_open, which blocks: call it before the loop runs, or inside a
  * job. The log calls no module above it; it reaches the owner of a group through struct log_group_ops. Formats:
- * docs/internals/storage.md; rules S1-S20: design of the store.
+ * docs/reference/formats.md; design: docs/internals/storage.md; rules: docs/internals/rules.md.
  *
  * Failure: a failed write or sync of the journal ends the process through `fatal` (S17). There is no late append
  * error. */

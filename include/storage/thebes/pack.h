@@ -2,7 +2,7 @@
 /* pack — a batch of small messages is mostly record heads, and its payloads resemble each other. The packed form of a
  * batch has lean heads and is compressed with zstd, in frames that can be unpacked alone. It stands for exactly one
  * plain batch (record.h), and begins with the same record count and last sequence. Part of the module log;
- * docs/internals/storage.md#packed-batches shows the layout.
+ * docs/reference/formats.md#packed-batches shows the layout.
  *
  * Code that reads records calls batch_plain, or lets the log unpack (log_read_req.unpacks). All functions may run on
  * any thread. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* record — the encoding of entries and records. The bytes are the same in the journal, in segments and on the links
- * between nodes: little-endian, 8-byte aligned. All functions are pure. docs/internals/storage.md#entry shows the
+ * between nodes: little-endian, 8-byte aligned. All functions are pure. docs/reference/formats.md#entry shows the
  * layout byte by byte.
  *
  *   entry = head (64) | body | zeros to 8      raft replicates kind, term and body; each replica writes its own head

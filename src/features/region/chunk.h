@@ -4,7 +4,7 @@
  *   both     u8 magic | u64 × the fields of its head | item …
  *   item     u8 kind | u32 n | n bytes
  *
- * docs/internals/regions.md lists the items. */
+ * docs/internals/regions.md#chunks describes what they carry. */
 #ifndef THEBES_REGION_CHUNK_H
 #define THEBES_REGION_CHUNK_H
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* format — the bytes and the name of an object in a tier (docs/internals/tiering.md#the-format). Pure functions.
+/* format — the bytes and the name of an object in a tier (docs/reference/formats.md#objects-of-a-tier).
+ * Pure functions.
  *
  *   object = head | part | part | …
  *   head   = "THEBEST1" | first, last u64 | parts, messages u32 | row for each part | crc u32 of these bytes

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* encode — the encodings that describe a whole group: the log's value in the state store, the row in a table, the
- * body of INSTALL, and the ranges of terms in the first and the last of them (docs/internals/storage.md#state,
- * #table, #install). All functions are pure. The decoded bytes come from a disk, so every count is compared with
+ * body of INSTALL, and the ranges of terms in the first and the last of them (docs/reference/formats.md#state-store,
+ * #table, #entry). All functions are pure. The decoded bytes come from a disk, so every count is compared with
  * the bytes that are there before it is used. */
 #include "encode.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* identity — the ids and the journal's geometry of a store (docs/internals/storage.md#identity). They are in two
+/* identity — the ids and the journal's geometry of a store (docs/reference/formats.md#identity). They are in two
  * copies of one small file, which are written when the store is created, when a cluster uuid is adopted, when the
  * format level rises, when the journal grows or moves, and when the key changes. One undamaged copy is enough. The newer
  * undamaged copy is used, and repairs the other. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* identity — the files that identify a store and hold its secret (docs/internals/storage.md#identity). */
+/* identity — the files that identify a store and hold its secret (docs/reference/formats.md#identity). */
 #ifndef THEBES_LOG_IDENTITY_H
 #define THEBES_LOG_IDENTITY_H
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* pack — converts a batch between its plain and its packed form (docs/internals/storage.md#packed-batches).
+/* pack — converts a batch between its plain and its packed form (docs/reference/formats.md#packed-batches).
  *
  *   packed batch = batch head | summary | frame | frame | … | zeros
  *   frame        = frame head | lean heads, then payloads; none, the first or both of these parts as one zstd frame

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* record — encodes and checks entries, batches and records (docs/internals/storage.md#entry).
+/* record — encodes and checks entries, batches and records (docs/reference/formats.md#entry).
  *
  * A message is written with batch_begin -> batch_add … -> batch_end -> entry_head_encode in the journal's block. It
  * is read with entry_next -> batch_open -> record_next.

@@ -31,7 +31,7 @@ static void damage_begin(struct world *w, const char *what)
 	world_count(w, "damage injected");
 }
 
-/* A start does not examine slots that are not needed (docs/internals/storage.md, Starting). One of them is kept
+/* A start does not examine slots that are not needed (docs/internals/storage.md#replay). One of them is kept
  * nevertheless: the slot before the current one, whose table replaces that of the current one if necessary (S4). Damage
  * to it may be detected only when the current slot is damaged too. */
 static bool is_in_stand_in(const struct world *w)

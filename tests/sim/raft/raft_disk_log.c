@@ -10,7 +10,7 @@
 #include "sim/sim_store.h"
 
 enum { BLOCK_HEAD_BYTES = 64, BLOCK_ALIGN = 4096 };
-static const uint32_t BLOCK_MAGIC = 0x4b4c4254; /* "TBLK", docs/internals/storage.md#block */
+static const uint32_t BLOCK_MAGIC = 0x4b4c4254; /* "TBLK", docs/reference/formats.md#block */
 
 void raft_disk_new(struct raft_machine *m)
 {

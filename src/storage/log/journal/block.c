@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* block — encodes and decodes the blocks of the journal: the head, the frames, and the seeds of their checksums
- * (docs/internals/storage.md#block). All functions are pure.
+ * (docs/reference/formats.md#block). All functions are pure.
  *
  *   head | frames | groups with records in this block | groups with records in the previous block | zeros to a sector
  *

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* block — the format of the blocks and frames of the journal (docs/internals/storage.md#block). All functions are
+/* block — the format of the blocks and frames of the journal (docs/reference/formats.md#block). All functions are
  * pure. */
 #ifndef THEBES_LOG_BLOCK_H
 #define THEBES_LOG_BLOCK_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* segment — files with the checkpointed entries of a group: DIR/groups/<id>/<generation>/<first index>.seg, with an
- * .idx beside each (docs/internals/storage.md#segment). All functions block. They run in jobs, or before the event
+ * .idx beside each (docs/reference/formats.md#segment). All functions block. They run in jobs, or before the event
  * loop starts: the checkpoint pool writes, the disk pool reads.
  *
  *   write:  segment_writer_init(list of the meta) -> _add … -> _sync -> commit w.list with the state -> _deinit

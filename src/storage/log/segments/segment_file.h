@@ -3,7 +3,7 @@
  * of entries.
  *
  *   .seg   head (64) | entry | entry | zeros to 4096 | entry … (next checkpoint) …
- *   .idx   head (64) | row (32) per entry                     layouts: docs/internals/storage.md#segment */
+ *   .idx   head (64) | row (32) per entry                     layouts: docs/reference/formats.md#segment */
 #ifndef THEBES_LOG_SEGMENT_FILE_H
 #define THEBES_LOG_SEGMENT_FILE_H
 

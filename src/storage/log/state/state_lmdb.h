@@ -4,7 +4,7 @@
  *
  *   key    group u64 big-endian | 0x00                     the log's meta of the group (group 0: head of the store)
  *          group u64 big-endian | 0x01 | the owner's key
- *   value  crc32c over key and value u32 | value           docs/internals/storage.md#state */
+ *   value  crc32c over key and value u32 | value           docs/reference/formats.md#state-store */
 #ifndef THEBES_LOG_STATE_LMDB_H
 #define THEBES_LOG_STATE_LMDB_H
 

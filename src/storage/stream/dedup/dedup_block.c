@@ -124,7 +124,7 @@ uint64_t dedup_block_ticks(const struct dedup_block *b, uint32_t index)
 	return run_ticks(b->runs[block_find_run(b, index)]);
 }
 
-/* ---- the state store (docs/internals/storage.md) ---- */
+/* ---- the state store (docs/reference/formats.md#duplicate-windows) ---- */
 
 /* zero u64 | first sequence u64 | first time i64 | entries u64 | fingerprints | runs
  * The zero tells it from the older format: no message has sequence 0. */

@@ -113,7 +113,7 @@ static struct slice value_of_words(uint8_t *out, const uint64_t *words, size_t c
 	return slice_of(out, 8 * count);
 }
 
-/* As docs/internals/storage.md describes them. */
+/* As docs/reference/formats.md#duplicate-windows describes them. */
 static const struct entry three[] = { { 10, 500 }, { 11, 500 }, { 20, 500 + 2 * DEDUP_TICK_NS } };
 static const uint64_t level2_words[] = { 10, 500, 500 + 2 * DEDUP_TICK_NS, 10, 7, 0, 11, 7, 1, 20, 7,
 	(uint64_t)2048 << 24 | 10 };

@@ -162,7 +162,7 @@ ROWS = [
     Row("kv ls: the 50 keys of a prefix", NAMES, 20, list_keys_of_prefix, has_peer=False),
     Row("REST: ten messages from a sequence", EVENTS, 20, page_messages, has_peer=False),
     Row("REST: ten messages before a sequence", EVENTS, 20, page_messages_backward, has_peer=False),
-    Row("10,000 messages through an ordered consumer", EVENTS, 10, read_ordered),
+    Row("10,000 messages through an ordered consumer", EVENTS, 50, read_ordered),
     Row("10,000 messages as server-sent events", EVENTS, 10, read_events, has_peer=False),
     Row("10,000 messages through thebes consume", EVENTS, 10, consume, has_peer=False),
     Row("counts() of a queue with 3 partitions", QUEUE, 2000, count_jobs, has_peer=False),

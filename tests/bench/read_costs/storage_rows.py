@@ -229,5 +229,5 @@ ROWS = [
     Row("purge a subject", SUBJECTS, 100, purge_subject),
     Row("purge a subject but for its newest message", SUBJECTS, 100, purge_all_but_newest),
     Row("watch the keys *.ID.*", BUCKET, 50, watch_id),
-    Row("list the keys *.ID.*", BUCKET, 50, list_id),
+    Row("list the keys *.ID.*", BUCKET, 200, list_id),
 ]

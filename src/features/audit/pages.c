@@ -10,11 +10,13 @@
 #include <stdlib.h>
 
 #include "audit_internal.h"
+#include "thebes/js_json.h"
 #include "thebes/json.h"
 #include "thebes/json_writer.h"
 
 #define PAGE_KIND SLICE("audit")
 #define PAGE_START SLICE("{\"first\":")
+#define ENTRY_START "{\"id\":"
 #define PAGE_OWN_FROM_KEY "own_from"
 enum { QUERY_PAGES_MAX = 32, GAP_SLOTS_MAX = 16, BATCH_BYTES_LIMIT = 4 * AUDIT_PAGE_BYTES };
 
@@ -29,6 +31,22 @@ bool audit_page_check(struct slice name, const struct json_t *fields, struct js_
 	(void)name;
 	return json_is_array(json_object_get(fields, "entries")) ||
 	       js_error_set(e, JS_OBJECT_INVALID, "entries are missing");
+}
+
+/* ---- searching the text of a page, in which the quotes inside strings are escaped ---- */
+
+/* Returns what follows the first `start`; empty if there is none. */
+static struct slice text_after(struct slice text, const char *start)
+{
+	const uint8_t *at = text.n ? memmem(text.p, text.n, start, strlen(start)) : NULL;
+	return at ? slice_from(text, (size_t)(at - text.p) + strlen(start)) : SLICE_NULL;
+}
+
+static struct slice text_between(struct slice text, const char *start, uint8_t end)
+{
+	const struct slice rest = text_after(text, start);
+	const ptrdiff_t n = rest.n ? slice_find(rest, end) : -1;
+	return n < 0 ? SLICE_NULL : slice_first(rest, (size_t)n);
 }
 
 /* ---- rings ---- */
@@ -71,10 +89,7 @@ static struct page_ring ring_open(const struct catalogue *catalogue, struct slic
 	return ring;
 }
 
-static json_t *page_load(const struct object *page)
-{
-	return page ? json_loadb((const char *)page->json.p, page->json.n, 0, NULL) : NULL;
-}
+static json_t *page_load(const struct object *page) { return page ? js_json_load_reply(page->json) : NULL; }
 
 static uint64_t entry_id(const json_t *entry) { return (uint64_t)json_integer_value(json_object_get(entry, "id")); }
 
@@ -85,6 +100,15 @@ static uint64_t page_first_id(const struct object *page)
 	ptrdiff_t comma = slice_find(rest, ',');
 	uint64_t id;
 	return comma > 0 && slice_to_u64(slice_first(rest, (size_t)comma), &id) == OK ? id : 0;
+}
+
+/* The same for its last entry. */
+static uint64_t page_last_id(const struct object *page)
+{
+	struct slice last = SLICE_NULL;
+	for (struct slice rest = page->json; (rest = text_after(rest, ENTRY_START)).n;) last = rest;
+	uint64_t id;
+	return slice_to_u64(text_between(last, "", ','), &id) == OK ? id : 0;
 }
 
 /* ---- appending ---- */
@@ -110,10 +134,7 @@ static uint64_t account_last_id(const struct page_ring *own)
 		const struct object *page = ring_open(own->catalogue, own->account, section).newest;
 		if (page && (!newest || page->revision > newest->revision)) newest = page;
 	}
-	json_t *root = page_load(newest), *entries = json_object_get(root, "entries");
-	uint64_t id = entry_id(json_array_get(entries, json_array_size(entries) - 1));
-	json_decref(root);
-	return id;
+	return newest ? page_last_id(newest) : 0;
 }
 
 /* Returns the page that takes `bytes` more, and sets its slot. */
@@ -249,22 +270,7 @@ void audit_print(struct buf *b, const struct catalogue *catalogue, const struct 
 	for (size_t i = 0; i < AUDIT_SECTION_COUNT; i++) json_decref(cursors[i].page);
 }
 
-/* ---- entries of earlier versions. Parsing megabytes would stall the loop, so these search the text, in which the quotes
- * inside strings are escaped ---- */
-
-/* Returns what follows the first `start`; empty if there is none. */
-static struct slice text_after(struct slice text, const char *start)
-{
-	const uint8_t *at = text.n ? memmem(text.p, text.n, start, strlen(start)) : NULL;
-	return at ? slice_from(text, (size_t)(at - text.p) + strlen(start)) : SLICE_NULL;
-}
-
-static struct slice text_between(struct slice text, const char *start, uint8_t end)
-{
-	const struct slice rest = text_after(text, start);
-	const ptrdiff_t n = rest.n ? slice_find(rest, end) : -1;
-	return n < 0 ? SLICE_NULL : slice_first(rest, (size_t)n);
-}
+/* ---- entries of earlier versions. Parsing megabytes would stall the loop, so these search the text ---- */
 
 static uint64_t page_own_from(const struct object *page)
 {
@@ -276,12 +282,11 @@ static uint64_t page_own_from(const struct object *page)
 
 static void page_each_earlier(const struct object *page, int64_t since_ns, audit_earlier_fn *each, void *arg)
 {
-	static const char start[] = "{\"id\":";
 	const uint64_t own_from = page_own_from(page);
 	uint64_t id = page_first_id(page);
-	for (struct slice rest = id < own_from ? text_after(page->json, start) : SLICE_NULL, next; rest.n;
+	for (struct slice rest = id < own_from ? text_after(page->json, ENTRY_START) : SLICE_NULL, next; rest.n;
 		rest = next) {
-		next = text_after(rest, start);
+		next = text_after(rest, ENTRY_START);
 		const struct slice text = slice_first(rest, rest.n - next.n);
 		int64_t time_ns;
 		if (slice_to_u64(text_between(text, "", ','), &id) != OK || id >= own_from) return;

@@ -159,6 +159,7 @@ static bool secret_keys_are_exact(const struct object_kind *kind, json_t *fields
 /* Adds the secrets of `old` that the put keeps, and removes those that it sets to null. */
 static void secrets_merge(const struct object_kind *kind, json_t *fields, const struct object *old)
 {
+	if (!kind->secrets || !*kind->secrets) return;
 	json_t *old_fields = old ? object_json_load(old->json) : NULL;
 	json_t *old_secrets = old ? object_json_load(old->secrets) : NULL;
 	struct slice list = slice_of_str(kind->secrets);

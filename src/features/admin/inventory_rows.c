@@ -22,27 +22,20 @@ static struct slice row_key(const void *item)
 	return slice_of(row->key, row->key_bytes);
 }
 
-static void rows_free(struct map *rows)
-{
-	struct inventory_row *row;
-	for (size_t at = 0; (row = map_next(rows, &at)) != NULL;) {
-		json_decref(row->placement);
-		mem_free(row);
-	}
-	map_deinit(rows);
-}
-
 void inventory_init(struct inventory *v, struct api_request *r)
 {
-	*v = (struct inventory) { .request = r, .nodes = json_object() };
+	*v = (struct inventory) { .request = r, .nodes = json_object(), .placements = json_array() };
+	arena_init(&v->rows, 0);
 	map_init(&v->stations, r->api->stations->by_name.seed, row_key);
 	map_init(&v->groups, r->api->stations->by_name.seed, row_key);
 }
 
 void inventory_deinit(struct inventory *v)
 {
-	rows_free(&v->stations);
-	rows_free(&v->groups);
+	map_deinit(&v->stations);
+	map_deinit(&v->groups);
+	arena_deinit(&v->rows);
+	json_decref(v->placements);
 	json_decref(v->nodes);
 	buf_deinit(&v->key);
 	json_tape_deinit(&v->tape);
@@ -115,13 +108,13 @@ static struct inventory_row *inventory_row_of(struct inventory *v, struct slice 
 	struct inventory_row *row = map_get(rows, buf_slice(key));
 	if (!row && v->is_page_chosen) return NULL;
 	if (!row) {
-		row = mem_zalloc(sizeof *row + key->n);
+		row = arena_alloc(&v->rows, sizeof *row + key->n);
+		*row = (struct inventory_row) { .first_partition = partition,
+			.is_internal = is_internal,
+			.name = slice_of(row->key, name_bytes),
+			.group = slice_of(row->key + name_bytes + 1, key->n - name_bytes - 2),
+			.key_bytes = key->n };
 		memcpy(row->key, key->p, key->n);
-		row->key_bytes = key->n;
-		row->name = slice_of(row->key, name_bytes);
-		row->group = slice_of(row->key + name_bytes + 1, key->n - name_bytes - 2);
-		row->first_partition = partition;
-		row->is_internal = is_internal;
 		(void)map_put(rows, row);
 	}
 	if (partition < row->first_partition) row->first_partition = partition;
@@ -206,9 +199,10 @@ static void inventory_add_replicas(
 	JSON_EACH_KEY (stream, replicas) {
 		struct inventory_row *row =
 			stream->size ? inventory_row_of(v, json_value_text(stream), SLICE_NULL) : NULL;
-		if (row && !row->placement)
-			row->placement = json_pack(
-				"{s:o,s:o}", "leader", tape_to_tree(node), "replicas", tape_to_tree(stream + 1));
+		if (!row || row->placement) continue;
+		row->placement =
+			json_pack("{s:o,s:o}", "leader", tape_to_tree(node), "replicas", tape_to_tree(stream + 1));
+		(void)json_array_append_new(v->placements, row->placement);
 	}
 }
 
@@ -263,18 +257,18 @@ struct stream_span inventory_choose_page(
 	inventory_add_names(v, viewer, streams);
 	const struct row_list page = inventory_page(v, &v->stations);
 	struct stream_span span = page.count ? page.at[0]->span : (struct stream_span) { 0 };
-	struct map others = v->stations;
+	const uint64_t seed = v->stations.seed;
 
-	map_init(&v->stations, others.seed, row_key);
+	map_deinit(&v->stations);
+	map_init(&v->stations, seed, row_key);
 	for (size_t i = 0; i < page.count; i++) {
 		struct inventory_row *row = page.at[i];
 		span = (struct stream_span) { size_min(span.first, row->span.first),
 			size_max(span.end, row->span.end) };
-		(void)map_put(&v->stations, map_del(&others, row_key(row)));
+		(void)map_put(&v->stations, row);
 	}
 	v->is_page_chosen = true;
 	v->total = page.total;
-	rows_free(&others);
 	mem_free(page.at);
 	return span;
 }

@@ -21,7 +21,7 @@ struct inventory_row {
 	unsigned first_partition;         /* 0: a plain stream */
 	bool is_internal;                 /* of its stream */
 	struct stream_span span;          /* that has its partitions; only during inventory_choose_page */
-	json_t *placement;                /* owned, may be NULL: the members "leader" and "replicas" of a stream */
+	json_t *placement;                /* borrowed, may be NULL: a stream's members "leader" and "replicas" */
 	struct slice name, group;         /* into `key`, as users see them */
 	size_t key_bytes;
 	uint8_t key[];
@@ -43,7 +43,9 @@ struct inventory {
 	enum inventory_metric sort; /* METRIC_FLAGS: by name */
 	bool is_descending;
 	uint64_t offset, limit;
-	struct map stations, groups; /* of struct inventory_row (owned) */
+	struct map stations, groups; /* of struct inventory_row */
+	struct arena rows;           /* owns them: freeing each would make the last turn long */
+	json_t *placements;          /* owned: those of the rows */
 	json_t *nodes;               /* owned: the metrics of each node by its name; null if it has not answered */
 	bool is_cut;                 /* rows are missing, or the figures of a station outside the page */
 	bool is_page_chosen;         /* `stations` has the rows of the page, and takes no others */

@@ -406,21 +406,23 @@ static bool put_edges(struct buf *b, const struct inventory *v, struct row_list 
 	return e.count <= MAP_EDGES_MAX;
 }
 
-/* Returns the groups of the stations, by name. */
+static struct slice row_name(const void *item) { return ((const struct inventory_row *)item)->name; }
+
+/* Returns the first groups of the stations, by name. */
 static struct row_list groups_of_stations(const struct inventory *v, struct row_list stations)
 {
-	struct row_list groups = rows_first(v, &v->groups, (struct row_order) { 0 }, METRIC_FLAGS, UINT64_MAX);
-	json_t *names = json_object();
-	size_t kept = 0;
-	for (size_t i = 0; i < stations.count; i++)
-		(void)json_object_setn_new_nocheck(
-			names, (const char *)stations.at[i]->name.p, stations.at[i]->name.n, json_true());
-	for (size_t i = 0; i < groups.count; i++)
-		if (json_object_getn(names, (const char *)groups.at[i]->name.p, groups.at[i]->name.n))
-			groups.at[kept++] = groups.at[i];
-	groups.count = kept;
-	json_decref(names);
-	return groups;
+	struct map names, groups;
+	struct inventory_row *row;
+	map_init(&names, v->groups.seed, row_name);
+	map_init(&groups, v->groups.seed, v->groups.key_of);
+	for (size_t i = 0; i < stations.count; i++) (void)map_put(&names, stations.at[i]);
+	for (size_t at = 0; (row = map_next(&v->groups, &at)) != NULL;)
+		if (map_get(&names, row->name)) (void)map_put(&groups, row);
+
+	const struct row_list first = rows_first(v, &groups, (struct row_order) { 0 }, METRIC_FLAGS, MAP_GROUPS_MAX);
+	map_deinit(&names);
+	map_deinit(&groups);
+	return first;
 }
 
 static void map_print(struct buf *b, struct inventory *v)
@@ -429,8 +431,7 @@ static void map_print(struct buf *b, struct inventory *v)
 	struct row_list stations =
 		rows_first(v, &v->stations, order, METRIC_FLAGS, u64_min(v->limit, MAP_STATIONS_MAX));
 	struct row_list groups = groups_of_stations(v, stations);
-	bool is_whole = stations.count == stations.total && groups.count <= MAP_GROUPS_MAX;
-	groups.count = size_min(groups.count, MAP_GROUPS_MAX);
+	bool is_whole = stations.count == stations.total && groups.count == groups.total;
 	json_put_u64(b, "total", stations.total);
 	put_rows(b, v, "stations", stations, station_row_print);
 	put_rows(b, v, "groups", groups, group_row_print);

@@ -19,6 +19,7 @@
 #include "thebes/json.h"
 #include "thebes/own_headers.h"
 #include "thebes/setting_table.h"
+#include "thebes/stream/schedules.h"
 
 enum { HELD_MAX = 50000 };
 enum { KEY_HELD_MAX = 64 }; /* further ones are deferred */

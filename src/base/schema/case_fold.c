@@ -50,7 +50,7 @@ static struct slice case_folder_substitute(
 static uint32_t *case_folder_page_new(const struct case_folder *f, uint32_t first)
 {
 	uint8_t lower_bytes[PAGE_TEXT_BYTES], upper_bytes[PAGE_TEXT_BYTES];
-	struct slice lower = SLICE_NULL, upper = slice_of(upper_bytes, 0);
+	struct slice lower = SLICE_NULL, upper = { .p = upper_bytes };
 	for (uint32_t i = 0; i < PAGE_RUNES; i++) upper.n += utf8_encode(upper_bytes + upper.n, first + i);
 	for (unsigned round = 0; round < 2; round++) {
 		lower = case_folder_substitute(f, upper, "\\L$0", lower_bytes);

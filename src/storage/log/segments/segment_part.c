@@ -31,10 +31,11 @@ static bool part_search_begin(struct part_search *q)
 {
 	const struct stored_entry *entry = q->entry;
 	uint8_t bytes[ENTRY_HEAD_BYTES + BATCH_HEAD_BYTES + RECORD_HEAD_BYTES];
-	const struct slice in = slice_of(bytes, sizeof bytes), body = slice_from(in, ENTRY_HEAD_BYTES);
 	const struct entry_head *h = &q->head;
 	struct record_sighting first;
 	if (segment_file_read(entry->file, entry->offset, bytes, sizeof bytes) != OK) return false;
+
+	const struct slice in = slice_of(bytes, sizeof bytes), body = slice_from(in, ENTRY_HEAD_BYTES);
 	if (entry_head_decode(in, &q->head) != OK || h->group != entry->group || h->index != entry->index) return false;
 	if (entry_bytes(h->body_bytes) != entry->bytes || h->kind != ENTRY_COMMAND || batch_is_packed(body))
 		return false;

@@ -22,10 +22,10 @@ def metadata_of(answer):
     return {key: value for key, value in answer["config"].get("metadata", {}).items() if not key.startswith("_nats.")}
 
 
-async def switch_on(nc, name="S"):
+async def switch_on(nc, name="S", settings=SWITCHED_ON):
     await done(nc, "SCHEMA.ADD.any", schema_type="json", content='{"type": "object"}')
     config = (await done(nc, f"STREAM.INFO.{name}"))["config"]
-    await done(nc, f"STREAM.UPDATE.{name}", **{**config, "metadata": {**config.get("metadata", {}), **SWITCHED_ON}})
+    await done(nc, f"STREAM.UPDATE.{name}", **{**config, "metadata": {**config.get("metadata", {}), **settings}})
 
 
 async def test_declarations_keep_the_settings_on_every_node(make_server, connect):
@@ -45,9 +45,10 @@ async def test_declarations_keep_the_settings_on_every_node(make_server, connect
 async def test_a_bucket_is_declared_again(nc):
     js = nc.jetstream(timeout=30)
     await js.create_key_value(bucket="b")
-    await switch_on(nc, "KV_b")
+    settings = {key: value for key, value in SWITCHED_ON.items() if key != "thebes.dedup_content"}  # a bucket refuses it
+    await switch_on(nc, "KV_b", settings)
     await js.create_key_value(bucket="b")
-    assert metadata_of(await done(nc, "STREAM.INFO.KV_b")) == SWITCHED_ON
+    assert metadata_of(await done(nc, "STREAM.INFO.KV_b")) == settings
 
 
 async def test_settings_end_on_purpose_and_that_is_logged(server, nc):

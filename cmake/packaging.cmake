@@ -49,7 +49,8 @@ add_test(NAME reference_reloadable COMMAND ${run} check ${keys})
 add_custom_target(generate_versions VERBATIM
 	COMMAND sed -i -E "s/^(version|appVersion): .*/\\1: ${THEBES_VERSION}/" ${CMAKE_SOURCE_DIR}/helm/thebes/Chart.yaml
 	COMMAND sed -i -E "s/^version = .*/version = \"${THEBES_VERSION}\"/" ${CMAKE_SOURCE_DIR}/libraries/python/pyproject.toml
-	COMMAND sed -i -E "s/^(.\"version\": ).*/\\1\"${THEBES_VERSION}\",/" ${CMAKE_SOURCE_DIR}/libraries/javascript/package.json)
+	COMMAND sed -i -E "s/^(.\"version\": ).*/\\1\"${THEBES_VERSION}\",/" ${CMAKE_SOURCE_DIR}/libraries/javascript/package.json
+	COMMAND sed -i -E "1,9s/(\"version\": ).*/\\1\"${THEBES_VERSION}\",/" ${CMAKE_SOURCE_DIR}/libraries/javascript/package-lock.json)
 add_dependencies(generate generate_versions)
 
 install(TARGETS thebes RUNTIME DESTINATION bin)

@@ -19,7 +19,7 @@ from support.cli_run import good, thebes
 WAIT_MS = 60_000
 USERS = f'authorization {{ users: [{{ user: root, password: "{PASSWORD}" }}] }}'
 STATUS_LINE = "Failed to load resource: the server responded with a status of"
-STATUSES_OF_CHANGE = (401, 403, 404, 409)  # the session, the permission or the object has ended or changed
+STATUSES_OF_CHANGE = (404, 409)  # the object was removed or has changed; a test that ends a session allows its 401 itself
 AXE = harness.BUILD / "e2e-console" / "node_modules" / "axe-core" / "axe.min.js"
 # Without these Chromium contacts its maker's servers.
 BROWSER_FLAGS = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",

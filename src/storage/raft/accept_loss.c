@@ -328,12 +328,12 @@ static void accept_loss_copy_state(struct accept_loss *a)
 	if (a->alone_term) {
 		g->applied += INDEX_JUMP;
 		g->applied_term = a->alone_term;
-		g->conf_index = g->applied;
-		buf_clear(&g->conf);
 	}
-	if (g->conf.n == 0) {
-		struct members m = { .count = 1, .at = { { g->set->options.self, RAFT_VOTER } } };
-		members_encode(&m, &g->conf);
+	if (a->alone_term || g->conf.n == 0) {
+		struct buf conf = { 0 };
+		members_encode(&(struct members) { .count = 1, .at = { { g->set->options.self, RAFT_VOTER } } }, &conf);
+		group_set_conf(g, buf_slice(&conf), a->alone_term ? g->applied : g->conf_index);
+		buf_deinit(&conf);
 	}
 	uint64_t seq_bound = group_has_bug(g, FAULT_bug_s24_seqs_again) ? 0 : info.seq_bound;
 	g->ops->accepted(g->owner, g->applied, seq_bound, &a->state);

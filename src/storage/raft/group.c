@@ -163,7 +163,7 @@ bool group_is_sole_voter_in(const struct group *g, struct slice conf)
 bool group_is_sole_voter(const struct group *g)
 {
 	if (g->conf.n == 0 && g->in_doubt) return g->set->options.alone;
-	return group_is_sole_voter_in(g, buf_slice(&g->conf));
+	return g->is_conf_sole_voter;
 }
 
 static void group_on_doubted(void *owner)
@@ -269,6 +269,8 @@ void group_set_conf(struct group *g, struct slice conf, uint64_t index)
 	buf_deinit(&g->conf);
 	g->conf = copy;
 	g->conf_index = index;
+	g->is_conf_vacant = conf_is_vacant(buf_slice(&copy));
+	g->is_conf_sole_voter = group_is_sole_voter_in(g, buf_slice(&copy));
 }
 
 /* ---- the instance of libraft ---- */

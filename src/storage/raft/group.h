@@ -340,7 +340,8 @@ struct group {
 	uint64_t committed, reported;   /* the committed and applied index that the log has */
 	struct buf conf;                /* committed configuration, as of conf_index */
 	uint64_t conf_index;
-	struct list changes; /* of struct pending_change */
+	bool is_conf_vacant, is_conf_sole_voter; /* decoded once, because each turn of the loop asks */
+	struct list changes;                     /* of struct pending_change */
 	uint64_t stuck_at;
 
 	/* snapshots and the log */

@@ -363,7 +363,7 @@ void group_status(const struct group *g, struct group_status *out)
 		.installing = g->snapshot_receive != NULL,
 		.has_caught_up = g->progress.has_caught_up,
 		.lacks_space = g->progress.lacks_space,
-		.is_vacant = conf_is_vacant(buf_slice(&g->conf)),
+		.is_vacant = g->is_conf_vacant,
 		.is_diverged = group_is_diverged(g),
 		.is_sole_voter = group_is_sole_voter(g),
 		.is_recovering = g->accept && g->state == GROUP_OPENING,

@@ -288,7 +288,7 @@ static void load_done(struct io_job *job)
 		return;
 	}
 	group_log_attach(g);
-	g->doubt.has_gap = conf_is_vacant(buf_slice(&g->conf));
+	g->doubt.has_gap = g->is_conf_vacant;
 	g->doubt.snapshot_index_min = 0;
 	g->repair.unchecked_from = 0;
 	doubt_refresh(g);

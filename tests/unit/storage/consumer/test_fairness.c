@@ -218,6 +218,14 @@ static void the_search_for_keys_does_not_read_the_backlog(void **state)
 	assert_in_range(reads_to_reach_a_newcomer("off", mixed), 1, READS_MAX);
 }
 
+static void the_search_reads_the_keys_that_the_memory_does_not_hold(void **state)
+{
+	enum { KEYS = 2, BURST = 2, RUNS_MAX = 16384, JOBS = RUNS_MAX * BURST + 10000 }; /* with BUDGET_BYTES */
+	(void)state;
+	const struct jobs mixed = { JOBS, .key_count = KEYS, .burst = BURST };
+	assert_in_range(reads_to_reach_a_newcomer("off", mixed), 5, 12); /* a read has thousands of jobs */
+}
+
 /* ---- retries ---- */
 
 static void an_urgent_job_passes_the_retries_of_its_key(void **state)
@@ -411,6 +419,7 @@ int main(void)
 		cmocka_unit_test(a_newcomer_overtakes_many_ordered_keys),
 		cmocka_unit_test(reads_for_a_job_do_not_grow_with_a_backlog_of_bursts),
 		cmocka_unit_test(the_search_for_keys_does_not_read_the_backlog),
+		cmocka_unit_test(the_search_reads_the_keys_that_the_memory_does_not_hold),
 		cmocka_unit_test(an_urgent_job_passes_the_retries_of_its_key),
 		cmocka_unit_test(retries_go_first_with_the_ack_policy_all),
 		cmocka_unit_test(a_job_that_fits_no_request_does_not_stop_the_retries),

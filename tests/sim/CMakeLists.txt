@@ -62,9 +62,7 @@ thebes_test(sim_early_acks SOURCES test_early_acks.c node/node_fixture.c LIBS th
 thebes_test(sim_removals SOURCES test_removals.c node/node_fixture.c LIBS thebes_node_sim)
 
 thebes_test(sim_cluster SOURCES test_cluster.c LIBS thebes_sim thebes_node)
-# Its uploads take minutes of CPU time under the sanitizers.
-thebes_test(sim_slow_links SOURCES test_slow_links.c slow_links_bed.c sim_state.c LIBS thebes_sim_age PRIVATE_OF monitor
-	TIMEOUT 3600)
+thebes_test(sim_slow_links SOURCES test_slow_links.c slow_links_bed.c sim_state.c LIBS thebes_sim_age PRIVATE_OF monitor)
 thebes_test(sim_members SOURCES test_members.c slow_links_bed.c sim_state.c LIBS thebes_sim_age)
 thebes_test(sim_core_bursts SOURCES test_core_bursts.c slow_links_bed.c sim_state.c LIBS thebes_sim_age)
 thebes_test(sim_tenants SOURCES test_tenants.c slow_links_bed.c sim_state.c LIBS thebes_sim_age)

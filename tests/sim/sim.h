@@ -156,6 +156,8 @@ struct sim_net {
 	size_t segment_bytes_max; /* a write is sent in random pieces up to this size. 64 KiB */
 	/* bytes that the peer has not read, in each direction, before a writer has to wait. 128 KiB */
 	size_t window_bytes;
+	/* a smaller free window counts as closed, as in TCP. Without it, a long burst crumbles into tiny segments. 0 */
+	size_t window_bytes_min;
 	uint64_t bytes_per_s;        /* of a connection, each way; 0 = any. 0 */
 	uint64_t node_bytes_per_s;   /* replaces that between two nodes, so that clients are faster. 0 */
 	uint64_t connect_timeout_ns; /* no reply at all: ERR_TIMEOUT. 20 s */

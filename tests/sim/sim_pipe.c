@@ -170,8 +170,9 @@ void sim_pipe_send(struct pipe *p, const uint8_t *bytes, size_t n)
 
 size_t sim_pipe_window(const struct pipe *p)
 {
-	const size_t window = p->conn->s->net.window_bytes, used = p->count + p->unheard;
-	return used < window ? window - used : 0;
+	const struct sim_net *net = &p->conn->s->net;
+	const size_t used = p->count + p->unheard;
+	return used + net->window_bytes_min < net->window_bytes ? net->window_bytes - used : 0;
 }
 
 static void pipe_lose(struct pipe *p)

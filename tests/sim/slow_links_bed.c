@@ -190,6 +190,7 @@ int bed_setup(void **state)
 {
 	struct bed *b = NEW(struct bed);
 	b->sim = sim_new(sim_seeds(1).first);
+	sim_net(b->sim)->window_bytes_min = 8 * KIB;
 	*state = b;
 	return 0;
 }

@@ -44,7 +44,7 @@ bool jwt_decode(struct jwt *j, struct slice text, const char **why)
 	*why = text.n <= JWT_BYTES_MAX ? "does not have three parts" : "is too large";
 	if (payload.n == 0) return false;
 	size_t payload_at = (size_t)(payload.p - text.p), signed_bytes = payload_at + payload.n;
-	*why = "is not of the algorithm ed25519-nkey";
+	*why = "is not signed with Ed25519: create the keys with nsc's --alg ed25519, not as post-quantum keys";
 	if (!jwt_header_is_known(slice_first(text, payload_at - 1)) || !jwt_read_payload(j, payload, why)) return false;
 	/* Version 1 does not sign the header. */
 	struct slice covered = j->version == 1 ? payload : slice_first(text, signed_bytes);

@@ -264,7 +264,11 @@ def test_nsc_pushes_pulls_and_deletes_accounts_on_three_nodes(make_server, tmp_p
 
     def stations(node):
         return thebes("station", "ls", "--server", node.url(), "--creds", creds)
-    nsc("add", "operator", "--sys", "--generate-signing-key", "-n", "O")
+    nsc("add", "operator", "--sys", "-n", "post-quantum")
+    with pytest.raises(RuntimeError, match="--alg ed25519"):
+        make_server(config=nsc("generate", "config", "--mem-resolver"))
+
+    nsc("add", "operator", "--sys", "--generate-signing-key", "-n", "O", "--alg", "ed25519")
     config = nsc("generate", "config", "--nats-resolver").replace("allow_delete: false", "allow_delete: true").replace("./jwt", f"{tmp_path}/jwt")
     nodes = Nodes(make_server, config=config).start()
     nsc("edit", "operator", "--account-jwt-server-url", nodes[0].url())

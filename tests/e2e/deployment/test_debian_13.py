@@ -33,4 +33,5 @@ def test_quickstart_runs(machine):
 
 @pytest.mark.soak
 def test_unit_tests_and_simulators_run(machine):
+    machine.run("env", "HOME=/root", "/thebes/scripts/install-toolchain", "python")
     assert " 0 failed" in machine.run("/thebes/scripts/test", "--only", "unit,sim").splitlines()[-1]

@@ -245,7 +245,11 @@ static void operated(struct peer_call *call, const struct wire_op *op)
 		if (what == DELETE_MSG && s->slots[seq].pub && !is_seen_only) s->slots[seq].pub->is_erased = true;
 	}
 	bool is_exact = s->kind != MODEL_WORKQUEUE && s->kind != MODEL_INTEREST && !is_seen_only;
-	if (what == PURGE && (!json_number(op->payload, "purged", &purged) || (is_exact && purged != taken)))
+	/* A full disk delays the removals for a limit, so the purge can find those messages too. */
+	const bool may_take_more = s->kind == MODEL_MAX_MSGS && c->w->full_until_ns &&
+				   c->care_since_ns < c->w->full_until_ns + MILLIS(200);
+	if (what == PURGE && (!json_number(op->payload, "purged", &purged) ||
+				     (is_exact && (may_take_more ? purged < taken : purged != taken))))
 		model_violated(&c->w->model, "PURGE of %s took %llu, there were %llu", s->name,
 			(unsigned long long)purged, (unsigned long long)taken);
 	sim_count(c->w->s, what == PURGE ? "purge" : "message deleted");

@@ -12,7 +12,7 @@
 #include "thebes/station_requests.h"
 #include "thebes/stream/schedules.h"
 
-enum { JOB_PAGE_DEFAULT = 100, JOB_PAGE_READ_BYTES = 4 * 1024 * 1024 };
+enum { JOB_PAGE_DEFAULT = 100, JOB_PAGE_READ_BYTES = 4 * 1024 * 1024, DENSE_DISTANCE_MAX = 4 };
 
 enum { LISTED_PAYLOAD_BYTES = 256, LISTED_RESULT_BYTES = 1024, FINISHED_EXAMINED_MAX = 20000 };
 
@@ -177,6 +177,13 @@ static uint64_t job_page_next_finished(struct job_page *p, const struct stream *
 	return p->from;
 }
 
+/* Returns true if the next of `seqs` follows closely, so that one read from the disk can serve many jobs. */
+static bool job_page_is_dense(const struct job_page *p, uint64_t seq)
+{
+	const uint64_t next = (uint64_t)json_integer_value(json_array_get(p->seqs, (size_t)p->from));
+	return next > seq && next - seq <= DENSE_DISTANCE_MAX;
+}
+
 static void job_page_read_next(struct api_request *r, const struct station *s)
 {
 	struct job_page *p = job_page_of(r);
@@ -187,9 +194,11 @@ static void job_page_read_next(struct api_request *r, const struct station *s)
 	}
 	p->left--;
 	p->from = p->seqs ? p->from + 1 : p->from - 1;
-	r->read = (struct stream_read) {
-		.done = job_page_record_done, .from = seq, .is_exact = true, .is_lone = true, .max_msgs = 1
-	};
+	r->read = (struct stream_read) { .done = job_page_record_done,
+		.from = seq,
+		.is_exact = true,
+		.is_lone = !job_page_is_dense(p, seq),
+		.max_msgs = 1 };
 	stream_read_start(station_stream(s), &r->read);
 }
 

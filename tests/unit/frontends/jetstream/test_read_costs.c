@@ -174,6 +174,31 @@ static void deleting_the_newest_message_reads_only_that(void **state)
 	bed_close(&b);
 }
 
+/* Returns the reads of the log for the contents of 100 jobs. */
+static uint64_t job_list_read_count(struct bed *b, unsigned step)
+{
+	struct buf body = { 0 };
+	for (unsigned i = 0; i < 100; i++) buf_printf(&body, "%s%u", i ? "," : "{\"seqs\":[", 100 + i * step);
+	buf_append_str(&body, "]}");
+
+	measurement_begin(b);
+	const uint64_t before = log_read_count(b);
+	bed_ask_for(b, "$JS.API.THEBES.JOB.LIST.S", buf_str(&body), "\"seq\":100,");
+	buf_deinit(&body);
+	return log_read_count(b) - before;
+}
+
+static void listed_jobs_share_reads_only_if_they_are_neighbours(void **state)
+{
+	struct bed b;
+	(void)state;
+	stream_fill(&b, PLAIN, subject_in_turns);
+	assert_in_range(job_list_read_count(&b, 1), 1, 10);
+	(void)job_list_read_count(&b, 30);
+	assert_in_range(read_bytes, 1, 100 * LONE_BYTES);
+	bed_close(&b);
+}
+
 /* The block knows only a bound for the slot of the predecessor, here one that is far too high. */
 static void predecessor_in_the_same_block_is_found(void **state)
 {
@@ -196,6 +221,7 @@ int main(void)
 		cmocka_unit_test(subject_whose_sizes_are_known_is_purged_without_a_read),
 		cmocka_unit_test(sparse_filter_reads_only_its_messages),
 		cmocka_unit_test(gets_read_alone_unless_they_follow_each_other),
+		cmocka_unit_test(listed_jobs_share_reads_only_if_they_are_neighbours),
 		cmocka_unit_test(deleting_the_newest_message_reads_only_that),
 		cmocka_unit_test(predecessor_in_the_same_block_is_found),
 	};

@@ -5,6 +5,7 @@ import inspect
 import os
 import shutil
 import tomllib
+import zoneinfo
 
 import nats
 import pytest
@@ -22,6 +23,7 @@ pytest_plugins = ["support.case_times"]
 # On a busy machine a server would begin to pack, and its files and sizes would differ from run to run.
 os.environ.setdefault("THEBES_TEST_NO_AUTOMATIC_PACKING", "1")
 tls_errors.isolate_sockets()
+zoneinfo.reset_tzpath(["/usr/share/zoneinfo"])  # the server's time zones; this Python may bring those of another release
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m reads the marks, and before xdist appends groups to the ids

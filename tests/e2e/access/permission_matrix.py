@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from support.harness import ROOT
+from support.harness import ROOT, nth_seq
 
 # The columns of the manual's table. `group` is --read STATION/billing.
 PERMISSIONS = ("write", "read", "group", "manage")
@@ -117,7 +117,7 @@ def station_steps(name: str, needs: Collection[str], **members: object) -> Itera
     yield Step("admin", f"{stream}.later", {}, delay)
     for durable in "billing", "audit":
         yield Step("admin", f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{durable}", 1)
-        yield Step("admin", f"$JS.API.DLS.REFUSE.{stream}.{durable}", {"seq": 1, "reason": "invalid"})
+        yield Step("admin", f"$JS.API.DLS.REFUSE.{stream}.{durable}", {"seq": nth_seq(1), "reason": "invalid"})
     yield Step("admin", f"$JS.API.CONSUMER.MSG.NEXT.{stream}.billing", 1)
 
     if "schema" in needs:
@@ -148,23 +148,23 @@ OPERATIONS = [
     changes(CREATE, "STREAM.CREATE.<NEW>$1", {"name": "<NEW>$1", "subjects": ["<NEW>$1.>"]}),
     changes(CREATE, "THEBES.STATION.CREATE", station(station="<NEW>", partitions=2, config={"num_replicas": 1})),
 
-    changes(CANCEL, "THEBES.JOB.CANCEL.<P>", {"seq": 3}),
-    changes(CANCEL, "THEBES.STATION.CANCEL", station(job="1:3")),
-    changes(CANCEL, "THEBES.SCHEDULE.CANCEL.<P>", {"seq": 4}),
+    changes(CANCEL, "THEBES.JOB.CANCEL.<P>", {"seq": nth_seq(3)}),
+    changes(CANCEL, "THEBES.STATION.CANCEL", station(job=f"1:{nth_seq(3)}")),
+    changes(CANCEL, "THEBES.SCHEDULE.CANCEL.<P>", {"seq": nth_seq(4)}),
 
     changes(ATTACH, "SCHEMA.ADD.<NEW>", {"schema_type": "json", "content": '{"type": "object"}'}),
     changes(ATTACH, "SCHEMA.ACTIVATE.<S>", {"version": 1}, needs="schema"),
     changes(ATTACH, "SCHEMA.ATTACH.<S>", {"schema": "<S>", "mode": "enforce"}, needs="schema"),
     changes(ATTACH, "SCHEMA.DETACH.<S>", needs="schema"),
 
-    reads(JOB_STATE, "THEBES.STATION.JOB_GET", station(job="1:3")),
-    reads(JOB_STATE, "THEBES.JOB.STATUS.<P>", {"seq": 3}, without=("read",)),  # a reader gets more from JOB.GET
+    reads(JOB_STATE, "THEBES.STATION.JOB_GET", station(job=f"1:{nth_seq(3)}")),
+    reads(JOB_STATE, "THEBES.JOB.STATUS.<P>", {"seq": nth_seq(3)}, without=("read",)),  # a reader gets more from JOB.GET
 
     changes(CONSUME, "CONSUMER.MSG.NEXT.<P>.billing", {"batch": 1}),
     changes(CONSUME, "CONSUMER.MSG.NEXT.<P>.audit", {"batch": 1}, is_other_group=True),
-    changes(CONSUME, "$JS.ACK.<P>.billing.1.2.2.0.0"),
-    changes(CONSUME, "DLS.REFUSE.<P>.billing", {"seq": 2, "reason": "invalid"}),
-    changes(CONSUME, "THEBES.GROUP.GIVE_UP", group(message="1:2", **LOSS)),
+    changes(CONSUME, f"$JS.ACK.<P>.billing.1.{nth_seq(2)}.2.0.0"),
+    changes(CONSUME, "DLS.REFUSE.<P>.billing", {"seq": nth_seq(2), "reason": "invalid"}),
+    changes(CONSUME, "THEBES.GROUP.GIVE_UP", group(message=f"1:{nth_seq(2)}", **LOSS)),
 
     changes(DECLARE, "CONSUMER.DURABLE.CREATE.<P>.billing", consumer("billing", description="updated")),
     changes(DECLARE, "CONSUMER.DURABLE.CREATE.<P>.new", consumer("new"), is_other_group=True),
@@ -204,21 +204,21 @@ OPERATIONS = [
     reads(ALL_GROUPS, "THEBES.GROUP.LIST", is_list=True),
     reads(ALL_GROUPS, "DLS.CANCEL.<P>"),
     reads(ALL_GROUPS, "THEBES.STATION.DLS_CANCEL", station()),
-    changes(ALL_GROUPS, "THEBES.JOB.RETRY.<P>", {"seq": 1}),
-    changes(ALL_GROUPS, "THEBES.STATION.JOB_RETRY", station(jobs=["1:1"])),
+    changes(ALL_GROUPS, "THEBES.JOB.RETRY.<P>", {"seq": nth_seq(1)}),
+    changes(ALL_GROUPS, "THEBES.STATION.JOB_RETRY", station(jobs=[f"1:{nth_seq(1)}"])),
 
-    changes(RETRY, "THEBES.JOB.RETRY.<P>", {"seq": 1}, needs="queue"),
-    changes(RETRY, "THEBES.STATION.JOB_RETRY", station(jobs=["1:1"]), needs="queue"),
+    changes(RETRY, "THEBES.JOB.RETRY.<P>", {"seq": nth_seq(1)}, needs="queue"),
+    changes(RETRY, "THEBES.STATION.JOB_RETRY", station(jobs=[f"1:{nth_seq(1)}"]), needs="queue"),
 
-    reads(READ, "STREAM.MSG.GET.<P>", {"seq": 1}),
-    reads(READ, "DIRECT.GET.<P>", {"seq": 1}),
+    reads(READ, "STREAM.MSG.GET.<P>", {"seq": nth_seq(1)}),
+    reads(READ, "DIRECT.GET.<P>", {"seq": nth_seq(1)}),
     reads(READ, "DIRECT.GET.<P>.<P>.final"),
-    reads(READ, "THEBES.JOB.GET.<P>", {"seq": 3}),
-    reads(READ, "THEBES.JOB.LIST.<P>", {"seqs": [3]}),
+    reads(READ, "THEBES.JOB.GET.<P>", {"seq": nth_seq(3)}),
+    reads(READ, "THEBES.JOB.LIST.<P>", {"seqs": [nth_seq(3)]}),
     reads(READ, "THEBES.STATION.JOBS", group(state="waiting")),
     reads(READ, "THEBES.SCHEDULE.DEFINITIONS.<P>"),
-    reads(READ, "THEBES.TRACE.JOURNEY.<P>", {"seq": 1}),
-    reads(READ, "THEBES.TRACE.MESSAGE.<P>", {"seq": 1}),
+    reads(READ, "THEBES.TRACE.JOURNEY.<P>", {"seq": nth_seq(1)}),
+    reads(READ, "THEBES.TRACE.MESSAGE.<P>", {"seq": nth_seq(1)}),
     reads(READ, "THEBES.TRACE.SEARCH.<P>", {"via": "flow", "from": 1}),
     changes(READ, "CONSUMER.CREATE.<P>", consumer()),
     changes(READ, "DLS.COPY.<P>", {"id": 1, "subject": "sink$1.final"}),
@@ -232,13 +232,13 @@ OPERATIONS = [
     reads(FLOWS, "THEBES.FLOW.LOGS.<S>"),
     reads(FLOWS, "THEBES.FLOW.STATUS.<P>.<S>"),
     reads(FLOWS, "THEBES.FLOW.RECOPY.<S>", {"table": "none"}, error=15704),
-    reads(FLOWS, "THEBES.FLOW.GIVE_UP.<P>.flow~<S>", {"seq": 1}, error=15200),
+    reads(FLOWS, "THEBES.FLOW.GIVE_UP.<P>.flow~<S>", {"seq": nth_seq(1)}, error=15200),
     changes(FLOWS, "THEBES.FLOW.SET.<S>", {"description": "updated"}, needs="flow"),
     changes(FLOWS, "THEBES.FLOW.DELETE.<S>", LOSS, needs="flow"),
 
     changes(RESET, "CONSUMER.DELETE.<P>.billing"),
     changes(RESET, "CONSUMER.DELETE.<P>.audit", is_other_group=True),
-    changes(RESET, "CONSUMER.RESET.<P>.billing", {"seq": 3}),
+    changes(RESET, "CONSUMER.RESET.<P>.billing", {"seq": nth_seq(3)}),
     changes(RESET, "THEBES.CONSUMER.RESET.<P>.billing", AT_END),
     changes(RESET, "THEBES.GROUP.RESET", group(start=AT_END, **LOSS)),
     changes(RESET, "THEBES.GROUP.RESET", group(group="audit", start=AT_END, **LOSS), is_other_group=True),
@@ -256,11 +256,11 @@ OPERATIONS = [
     changes((CHANGE, PRODUCE), "<P>.final", {}, headers={"Nats-Rollup": "all"}),
     changes(CHANGE, "STREAM.DELETE.<P>"),
     changes(CHANGE, "THEBES.STATION.DELETE", station(**LOSS)),
-    changes(CHANGE, "STREAM.MSG.DELETE.<P>", {"seq": 1}),
+    changes(CHANGE, "STREAM.MSG.DELETE.<P>", {"seq": nth_seq(1)}),
     changes(CHANGE, "DLS.DROP.<P>", {"id": 1}),
     changes(CHANGE, "THEBES.STATION.DLS_DROP", station(ids=["1:1"])),
-    changes(CHANGE, "THEBES.JOB.REMOVE.<P>", {"seq": 1}),
-    changes(CHANGE, "THEBES.STATION.JOB_REMOVE", station(job="1:1")),
+    changes(CHANGE, "THEBES.JOB.REMOVE.<P>", {"seq": nth_seq(1)}),
+    changes(CHANGE, "THEBES.STATION.JOB_REMOVE", station(job=f"1:{nth_seq(1)}")),
 ]
 
 # Every user may send these. They change nothing.

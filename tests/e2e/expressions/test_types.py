@@ -10,7 +10,7 @@ import fastavro
 import pytest
 
 from support.cli_run import bad, good, lines, thebes
-from support.harness import binary_under_test, free_port, until
+from support.harness import binary_under_test, free_port, nth_seq, until
 from support.plain_client import Client
 from support.web_client import WEB, Web
 
@@ -44,8 +44,8 @@ def test_no_path_takes_a_wrong_type_for_null(server, run):
     produce(run, "orders", {"price": "19.90"}, {"price": 20}, {"price": 5}, {}, {"price": "7"})
     where = ("--where", "payload.price > 10")
 
-    bad(run("query", "orders", *where, "--select", "n = count(*)"), 1, "1:1 of orders", "a text is compared with a number")
-    bad(run("query", "orders", "--select", "sum(payload.price)"), 1, "1:1 of orders", "used as a number")
+    bad(run("query", "orders", *where, "--select", "n = count(*)"), 1, f"1:{nth_seq(1)} of orders", "a text is compared with a number")
+    bad(run("query", "orders", "--select", "sum(payload.price)"), 1, f"1:{nth_seq(1)} of orders", "used as a number")
     bad(run("query", "orders", "--select", "p = max(payload.price)", "--having", "payload.p > 10"), 1, "the result for the key")
     assert run("query", "orders", "--where", "payload.price::numeric > 10", "--select", "n = count(*)", "--csv") == (0, "n\n2\n", "")
 

@@ -159,10 +159,11 @@ class SetAside(TwoHistories):
 class MissedErasure:
     """The node n2 is away, and has a message that the others have erased. It needs an install, which keeps its segments."""
     SECRET = b"<secret>"
+    PAYLOAD = filler(50_000)  # the same in each message, so that the archive stays small
 
     async def fill(self, nc, subject, count):
         for _ in range(count):
-            await nc.jetstream(timeout=30).publish(subject, filler(50_000))
+            await nc.jetstream(timeout=30).publish(subject, self.PAYLOAD)
 
     async def write(self, site):
         first, second, away = start_nodes(site, [free_port() for _ in range(3)], 0, 1, 2)

@@ -102,7 +102,7 @@ def test_changes_other_versions_and_an_existing_folder_are_refused(tmp_path):
     assert not (tmp_path / "out").exists()
 
 
-@pytest.mark.parametrize("line", ["ENV A=b", "RUN touch /late", "COPY conf /etc/thebes", "CMD thebes version", "EXPOSE 53/udp"])
+@pytest.mark.parametrize("line", ["ENV A=$PATH", "RUN touch /late", "COPY conf /etc/thebes", "CMD thebes version", "EXPOSE 53/udp"])
 def test_an_instruction_that_would_have_another_effect_than_in_docker_is_refused(tmp_path, line):
     shutil.copytree(ROOT / "packaging/release", tmp_path / "packaging/release")
     (tmp_path / "Dockerfile").write_text((ROOT / "Dockerfile").read_text() + line + "\n")
@@ -231,8 +231,13 @@ def test_entry_point_keeps_messages_in_the_volume_and_loads_the_libraries_of_con
         container.execute("thebes", "produce", "orders", "first order")
         server.send_signal(signal.Signals[image.config["StopSignal"]])
         assert server.wait(60) == 0 and (data / "jetstream").exists()
-        container.start(tmp_path / "log")
+        server = container.start(tmp_path / "log")
         assert container.execute("thebes", "consume", "orders", "--group", "billing") == "first order\n"
+        server.terminate()
+        assert server.wait(60) == 0
+
+        (data / "thebes.conf").write_text('outbound_allow: ["127.0.0.1"]\n')
+        container.start(tmp_path / "log", *image.config["Cmd"], "-c", "/data/thebes.conf")
         for kind, url in {"kafka": "kafka://127.0.0.1:9092", "postgres": "postgres://shop@127.0.0.1:5432/shop", "amqp": "amqp://shop@127.0.0.1:5672"}.items():
             container.execute("thebes", "connector", "add", kind, url)  # nothing listens in the container's network
             assert re.search("Connection refused|a socket error", container.execute("thebes", "connector", "test", kind, expect=1))

@@ -1,6 +1,6 @@
 cmake_minimum_required(VERSION 4.4)
 project(thebes LANGUAGES C)
-set(THEBES_VERSION 0.7.0) # a release has no suffix; the target `generate` copies it to the chart and the libraries
+set(THEBES_VERSION 0.8.0-dev) # a release has no suffix; the target `generate` copies it to the chart and the libraries
 
 set(CMAKE_C_STANDARD 23)
 set(CMAKE_C_STANDARD_REQUIRED ON)

@@ -52,7 +52,7 @@ enum msg_flags {
 
 /* Who may receive a message that the server publishes on behalf of a requester. The server has all permissions; the
  * requester must not gain them. */
-enum msg_audience {
+enum msg_audience : uint8_t {
 	MSG_FOR_ALL,     /* streams and clients: the requester may publish there, or there is none */
 	MSG_FOR_CLIENTS, /* the requester may only subscribe there: streams do not store it */
 	MSG_FOR_NOBODY,  /* the requester may neither publish nor subscribe there */
@@ -77,11 +77,15 @@ struct msg {
 	size_t queue_count;
 	uint32_t flags; /* enum msg_flags */
 	enum msg_audience audience;
+	uint8_t redirect_count; /* nodes that had no member for `queues`; unless 0, it is for these groups alone */
 	const struct stream_preview *preview; /* from router_preview, or NULL; opaque here */
 	const struct slice *lineage;          /* to store with it (thebes/lineage.h), or NULL; opaque here */
 	struct msg_trace *trace;              /* collects its path (thebes/msg_trace.h), or NULL; opaque here */
 	struct msg_source crossed_from;       /* set by an import, else zeroed: see msg_source */
 };
+
+/* Returns true if the sender has chosen this node: each node of a cluster has its own connection to a hub. */
+static inline bool msg_is_for_this_node(const struct msg *m) { return m->flags & (MSG_FROM_PEER | MSG_FROM_HUB); }
 
 /* A message that is published soon. Its slices stay unchanged until then. */
 struct msg_ahead {
@@ -243,7 +247,7 @@ enum sub_role {
 struct sub {
 	struct sink *sink;
 	uint32_t weight;      /* number of members behind a remote queue sub; 0 counts as 1 */
-	bool is_remote;       /* not announced to links; queue groups prefer local members */
+	bool is_remote;       /* not announced to links */
 	bool is_private : 1;  /* not announced to links: every node has the same subscription of its own */
 	bool is_of_copy : 1;  /* of a read-only copy of a stream: not announced to leaf connections and gateways */
 	bool is_of_queue : 1; /* of a work queue: its messages get MSG_IS_JOB */
@@ -272,6 +276,7 @@ struct router_stats {
 
 enum {
 	ROUTER_DEPTH_MAX = 16,        /* nested publishes from inside deliver; deeper ones are dropped */
+	ROUTER_REDIRECTS_MAX = 7,     /* of a message whose members leave while it is on its way */
 	ROUTER_CACHE_SETS_MAX = 1024, /* maximum size; the cache starts small and grows with use */
 	ROUTER_CACHE_WAYS = 4,        /* subjects in a set */
 };
@@ -344,9 +349,10 @@ void router_unsubscribe(struct sub *s);
 void router_weight_set(struct sub *s, uint32_t weight);
 
 /* Delivers m to every matching plain sub and to one member of each matching queue group (groups of one name over all
- * patterns are one group). Local members are tried from a random start, then remote ones by weight, then
- * other clusters by their round trip, until one accepts. Returns the number of deliveries: 0 means "no responders" if the message has a reply subject,
- * and QUEUE_OF_OBSERVERS does not count then. A subject with an empty token matches nothing. */
+ * patterns are one group). Members are tried until one accepts: those of the cluster with equal chances, then those
+ * behind leaf connections, then other clusters by their round trip. Returns the number of deliveries: 0 means "no
+ * responders" if the message has a reply subject, and QUEUE_OF_OBSERVERS does not count then. A subject with an empty
+ * token matches nothing. */
 size_t router_publish(struct router *r, const struct msg *m);
 /* Shows up to MSG_PREVIEWS_MAX messages to their receivers, before any is published. Changes nothing that a client could
  * observe. Returns true if one of them got a preview. */

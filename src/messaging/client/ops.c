@@ -334,6 +334,7 @@ static void client_publish_checked(struct client *c, const struct wire_op *op, s
 	m.queue_count = 0;
 	m.flags = MSG_MAY_ACK_EARLY | c->publish_flags;
 	m.audience = MSG_FOR_ALL;
+	m.redirect_count = 0;
 	m.preview = c->clients->preview;
 	m.lineage = NULL;
 	m.trace = NULL;

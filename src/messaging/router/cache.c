@@ -128,6 +128,8 @@ static void match_add_groups(struct router *r, struct match *m)
 		for (to = from; to < n && slice_eq(all[to]->name, all[from]->name); to++)
 			match_add_members(r, m, &all[to]->members, false);
 		out->local_count = m->slot_count - out->from;
+		for (uint32_t i = out->from; i < m->slot_count; i++)
+			out->local_weight += r->slots[m->slots[i]]->role == SUB_RECEIVER;
 		for (size_t i = from; i < to; i++) match_add_members(r, m, &all[i]->members, true);
 		out->count = m->slot_count - out->from;
 	}

@@ -167,15 +167,15 @@ static bool local_deliver(struct router *r, const uint32_t *slots, uint32_t coun
 	return false;
 }
 
-/* A message takes at most one hop inside a cluster. Each node of a cluster has its own connection to a hub, and to
- * each other cluster. */
+/* A message takes one hop inside a cluster, unless it is redirected for a queue group. Each node has its own connection
+ * to each other cluster. */
 static inline bool remote_is_reachable(const struct sub *s, const struct msg *m)
 {
-	if (s->leaf == SUB_NO_LEAF) return !(m->flags & (MSG_FROM_PEER | MSG_FROM_HUB));
+	if (s->leaf == SUB_NO_LEAF || s->leaf == SUB_PEER_SPOKE) return !msg_is_for_this_node(m) || s->queue.n;
 	if (s->leaf == SUB_SPOKE) return true;
-	if (s->leaf == SUB_HUB && (m->flags & MSG_FROM_PEER)) return s->queue.n || (m->flags & MSG_TO_HUB);
-	if (m->flags & (MSG_FROM_PEER | MSG_FROM_HUB)) return false;
-	if (m->flags & MSG_FROM_GATEWAY) return s->leaf == SUB_PEER_SPOKE;
+	if (s->leaf == SUB_HUB && (m->flags & MSG_FROM_PEER))
+		return m->redirect_count == 0 && (s->queue.n || (m->flags & MSG_TO_HUB));
+	if (msg_is_for_this_node(m) || m->flags & MSG_FROM_GATEWAY) return false;
 	return s->leaf != SUB_PEER_HUB || !m->from || !m->from->ops->origin;
 }
 
@@ -207,28 +207,67 @@ static inline bool remote_may_receive(
 	return remote_is_reachable(s, m) && !(m->flags & MSG_IS_JOB && link_may_store_job(r, match, s));
 }
 
-/* Returns 0 for a member that is gone, cannot be reached, or is of the other kind. */
-static uint32_t member_weight(const struct sub *s, const struct msg *m, bool of_leafs)
+/* The leaf protocol cannot limit a message to a queue group. Returns true if plain subscribers behind the connection of
+ * this member would get a second copy, because another node has served them. */
+static bool member_would_duplicate(
+	struct router *r, const struct match *match, const struct sub *s, const struct msg *m)
 {
-	if (!s || (of_leafs ? s->leaf == SUB_NO_LEAF || s->leaf == SUB_GATEWAY : s->leaf != SUB_NO_LEAF)) return 0;
-	return remote_is_reachable(s, m) ? sub_members_count(s) : 0;
+	const bool is_hub_served = s->leaf == SUB_HUB && (m->flags & (MSG_FROM_PEER | MSG_TO_HUB)) == MSG_FROM_PEER;
+	if (!is_hub_served && !(s->leaf == SUB_SPOKE && m->redirect_count)) return false;
+
+	r->stats.work += match->plain_count / 16;
+	for (uint32_t i = 0; i < match->plain_count; i++) {
+		const struct sub *plain = r->slots[match->slots[i]];
+		if (plain && plain->sink == s->sink) return true;
+	}
+	return false;
 }
 
-/* Tries the remote members inside or outside the cluster; the chance to be first is proportional to their weight. */
-static bool remote_deliver(struct router *r, const struct match *match, const uint32_t *slots, uint32_t count,
-	const struct msg *m, bool of_leafs)
+/* Where the remote members of a queue group are: sets of enum sub_leaf. */
+enum member_places {
+	ON_OTHER_NODES = 1 << SUB_NO_LEAF,
+	BEHIND_OWN_LEAFS = 1 << SUB_SPOKE | 1 << SUB_HUB,
+	BEHIND_PEER_SPOKES = 1 << SUB_PEER_SPOKE,
+	BEHIND_PEER_HUBS = 1 << SUB_PEER_HUB,
+};
+
+/* The members of a queue group, for one message. */
+struct queue_choice {
+	const struct match *match;
+	const struct msg *msg;
+	const uint32_t *local, *remote; /* slots */
+	uint32_t local_count, local_weight, remote_count;
+};
+
+/* Returns 0 for a member that is gone, cannot be reached, or is in another place. */
+static uint32_t member_weight(const struct sub *s, const struct msg *m, unsigned places)
+{
+	return s && places & 1u << s->leaf && remote_is_reachable(s, m) ? sub_members_count(s) : 0;
+}
+
+static uint64_t remote_weight(const struct router *r, const struct queue_choice *q, unsigned places)
 {
 	uint64_t total = 0;
-	for (uint32_t i = 0; i < count; i++) total += member_weight(r->slots[slots[i]], m, of_leafs);
+	for (uint32_t i = 0; i < q->remote_count; i++) total += member_weight(r->slots[q->remote[i]], q->msg, places);
+	return total;
+}
+
+/* Tries the remote members in these places; the chance to be first is proportional to their weight. */
+static bool remote_deliver(struct router *r, const struct queue_choice *q, unsigned places)
+{
+	const struct msg *m = q->msg;
+	const uint64_t total = remote_weight(r, q, places);
 	if (total == 0) return false;
+
 	uint64_t ticket = prng_below(&r->prng, total);
 	uint32_t at = 0;
-	for (uint32_t weight; ticket >= (weight = member_weight(r->slots[slots[at]], m, of_leafs)); at++)
+	for (uint32_t weight; ticket >= (weight = member_weight(r->slots[q->remote[at]], m, places)); at++)
 		ticket -= weight;
-	for (uint32_t i = 0; i < count; i++, at = at + 1 == count ? 0 : at + 1) {
-		struct sub *s = r->slots[slots[at]];
-		if (member_weight(s, m, of_leafs) && remote_may_receive(r, match, s, m) && sub_deliver(r, s, m))
-			return true;
+
+	for (uint32_t i = 0; i < q->remote_count; i++, at = at + 1 == q->remote_count ? 0 : at + 1) {
+		struct sub *s = r->slots[q->remote[at]];
+		if (!member_weight(s, m, places) || !remote_may_receive(r, q->match, s, m)) continue;
+		if (!member_would_duplicate(r, q->match, s, m) && sub_deliver(r, s, m)) return true;
 	}
 	return false;
 }
@@ -291,21 +330,57 @@ bool router_was_imported(const struct router *r, struct slice queue)
 	return false;
 }
 
+/* Gives each member of the cluster the same chance, wherever the publisher is. A group of the server takes the nearest. */
+static bool cluster_deliver(struct router *r, const struct queue_choice *q, bool is_internal)
+{
+	const uint64_t remote = is_internal ? 0 : remote_weight(r, q, ON_OTHER_NODES);
+	if (remote && prng_below(&r->prng, q->local_weight + remote) < remote)
+		return remote_deliver(r, q, ON_OTHER_NODES) || local_deliver(r, q->local, q->local_count, q->msg);
+	return local_deliver(r, q->local, q->local_count, q->msg) || remote_deliver(r, q, ON_OTHER_NODES);
+}
+
+/* Members may leave while a message is on its way to their node, which then redirects it. The next node may have lost
+ * its members too. Members that are there and refuse the message may do so on every node, so only the first one asks. */
+static bool queue_may_redirect(const struct queue_choice *q)
+{
+	return q->msg->redirect_count < (q->local_weight ? 1 : ROUTER_REDIRECTS_MAX);
+}
+
+static bool members_deliver(struct router *r, const struct queue_choice *q, struct slice name)
+{
+	const bool is_internal = slice_has_prefix(name, QUEUE_WITHOUT_DELIVERIES);
+	if (!msg_is_for_this_node(q->msg))
+		return cluster_deliver(r, q, is_internal) ||
+		       remote_deliver(r, q, BEHIND_OWN_LEAFS | BEHIND_PEER_SPOKES) ||
+		       remote_deliver(r, q, BEHIND_PEER_HUBS) ||
+		       nearest_deliver(r, q->match, q->remote, q->remote_count, q->msg);
+
+	if (local_deliver(r, q->local, q->local_count, q->msg) || remote_deliver(r, q, BEHIND_OWN_LEAFS)) return true;
+	return !is_internal && queue_may_redirect(q) &&
+	       (remote_deliver(r, q, ON_OTHER_NODES) || remote_deliver(r, q, BEHIND_PEER_SPOKES));
+}
+
 static __attribute__((noinline)) bool queue_deliver(
 	struct router *r, const struct match *match, const struct match_group *g, const struct msg *m)
 {
-	const uint32_t *slots = match->slots + g->from, *remote = slots + g->local_count;
-	uint32_t remote_count = g->count - g->local_count;
+	const uint32_t *slots = match->slots + g->from;
 	if (m->flags & (MSG_FROM_PEER | MSG_FROM_LEAF | MSG_FROM_GATEWAY) && !group_is_named(r, slots, g->count, m))
 		return false;
+
+	const struct slice name = match_group_name(r, slots, g->count);
 	struct buf *served = m->flags & MSG_BY_STREAM ? r->served_groups : NULL;
-	const uint64_t hash = served ? queue_hash(match_group_name(r, slots, g->count)) : 0;
-	const bool is_observed =
-		m->reply.n && slice_has_prefix(match_group_name(r, slots, g->count), QUEUE_OF_OBSERVERS);
-	const bool is_taken = local_deliver(r, slots, g->local_count, m) ||
-			      remote_deliver(r, match, remote, remote_count, m, false) ||
-			      remote_deliver(r, match, remote, remote_count, m, true) ||
-			      nearest_deliver(r, match, remote, remote_count, m);
+	const uint64_t hash = served ? queue_hash(name) : 0;
+	const bool is_observed = m->reply.n && slice_has_prefix(name, QUEUE_OF_OBSERVERS);
+
+	const struct queue_choice choice = { .match = match,
+		.msg = m,
+		.local = slots,
+		.remote = slots + g->local_count,
+		.local_count = g->local_count,
+		.local_weight = g->local_weight,
+		.remote_count = g->count - g->local_count };
+	const bool is_taken =
+		choice.remote_count ? members_deliver(r, &choice, name) : local_deliver(r, slots, g->local_count, m);
 	if (is_taken && served) buf_append_le64(served, hash);
 	r->chosen.observer_count += is_taken && is_observed;
 	return is_taken;
@@ -326,7 +401,8 @@ static size_t match_deliver(struct router *r, const struct match *match, const s
 {
 	size_t taken = 0;
 	bool has_detour = false;
-	for (uint32_t i = 0; i < match->plain_count; i++) {
+	const uint32_t plain_count = m->redirect_count ? 0 : match->plain_count;
+	for (uint32_t i = 0; i < plain_count; i++) {
 		struct sub *s = r->slots[match->slots[i]];
 		if (!s || (s->is_remote ? !remote_may_receive(r, match, s, m)
 					: s->is_private && (m->flags & MSG_NOT_PRIVATE)))

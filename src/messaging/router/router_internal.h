@@ -67,6 +67,7 @@ static inline bool sub_is_of_own_link(const struct sub *s) /* a leaf connection 
 
 struct match_group {
 	uint32_t from, local_count, count; /* in match.slots: local members first */
+	uint32_t local_weight;             /* the local members that are no shadows */
 };
 struct match {
 	struct match *next_free;

@@ -124,6 +124,7 @@ struct route {
 	char *websocket_url;    /* the same */
 	struct io_addr listens; /* where other nodes can connect to it */
 	bool is_lame, has_no_jetstream;
+	uint8_t features;     /* enum route_feature */
 	bool has_good_status; /* it has sent a good OCSP status of its certificate */
 	struct affiliation affiliation;
 	bool has_links;         /* CLUSTER_RAFT: it has sent ROUTE_LINKS */

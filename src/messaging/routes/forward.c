@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* forward — messages to and from other nodes. The router offers a message to each remote sub that matches. These are
  * collected, and when all receivers are chosen, each node gets the message once, with the names of the queue groups of
- * which it serves a member. A receiver may publish while it is served, so the collection is a stack. */
+ * which it serves a member. A receiver may publish while it is served, so the collection is a stack.
+ *
+ * A message that another node or a hub has sent here is offered only for the queue groups that have no member here any
+ * more. It leaves as a redirect, which the next node gives to those groups alone. */
 #include "cluster_internal.h"
 
 #include "thebes/auth_receive.h"
@@ -83,7 +86,7 @@ static struct sink_leaf forward_leaf(struct sink *sink, const struct sub *s)
 
 static struct slice message_leaf_cluster(const struct msg *m)
 {
-	return m->flags & MSG_FROM_LEAF ? sink_leaf(m->from, NULL).cluster : SLICE_NULL;
+	return m->flags & (MSG_FROM_LEAF | MSG_FROM_PEER) ? sink_leaf(m->from, NULL).cluster : SLICE_NULL;
 }
 
 static bool forward_has_interest(struct sink *sink, const struct sub *s, const struct msg *m)
@@ -112,6 +115,7 @@ static bool forward_deliver(struct sink *sink, struct sub *s, const struct msg *
 	struct route *r = CONTAINER_OF(sink, struct route, sink);
 	struct cluster *c = r->cluster;
 	if (r->state != ROUTE_OPEN || m->audience == MSG_FOR_NOBODY) return false;
+	if (msg_is_for_this_node(m) && !(r->features & ROUTE_TAKES_REDIRECTS)) return false;
 	if (s->queue.n && !forward_has_interest(sink, s, m)) return false; /* another member gets it */
 	if (forward_would_return_to_mqtt(s, m)) return false;
 	if (s->leaf != SUB_NO_LEAF && message_leaf_cluster(m).n &&
@@ -169,6 +173,7 @@ static void forward_send(struct cluster *c, const struct forward_pick *first, co
 		.header = m->header,
 		.payload = m->payload,
 		.audience = m->audience,
+		.redirect_count = (uint8_t)(m->redirect_count + msg_is_for_this_node(m)),
 		.leaf_cluster = message_leaf_cluster(m),
 	};
 	struct buf mark = { 0 }; /* for the leaf connections of that node */
@@ -305,6 +310,7 @@ void forward_on_frame(struct route *r, struct slice body)
 		.queue_count = in.queue_count,
 		.flags = MSG_FROM_PEER | (in.is_for_hub ? MSG_TO_HUB : 0) | (is_job ? MSG_IS_JOB : 0),
 		.audience = in.audience,
+		.redirect_count = in.redirect_count,
 	};
 	uint64_t work = account->router.stats.work;
 	r->stats.in_msgs++;

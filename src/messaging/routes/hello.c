@@ -263,7 +263,7 @@ static void hello_accept(struct route *r, const struct route_hello *h)
 	route_enter(r, ROUTE_OPEN);
 	if (r->dialer) r->dialer->has_tried = true;
 	io_timer_start(c->io, &r->timer, c->host.conf->cluster.ping_interval_ns);
-	if (r->channel == CLUSTER_MESSAGES && !route_is_bridged(r)) route_ping(r); /* before the interest delays it */
+	if (r->channel == CLUSTER_MESSAGES) route_ping(r); /* before the interest, which would delay it */
 	nodes_route_opened(r);
 }
 

@@ -196,13 +196,16 @@ bool route_interest_decode(struct slice body, struct route_interest *i)
 }
 
 /* Bits beside the audience. */
-enum { MESSAGE_IS_TRACED = 0x20, MESSAGE_FOR_HUB = 0x40, MESSAGE_HAS_LEAF = 0x80 };
+enum { MESSAGE_REDIRECTS = 0x1c, MESSAGE_IS_TRACED = 0x20, MESSAGE_FOR_HUB = 0x40, MESSAGE_HAS_LEAF = 0x80 };
+constexpr unsigned MESSAGE_REDIRECTS_SHIFT = 2;
+static_assert(ROUTER_REDIRECTS_MAX << MESSAGE_REDIRECTS_SHIFT == MESSAGE_REDIRECTS);
 
 void route_message_append(struct buf *to, const struct route_message *m)
 {
-	ASSERT(m->queue_count <= UINT16_MAX);
+	ASSERT(m->queue_count <= UINT16_MAX && m->redirect_count <= ROUTER_REDIRECTS_MAX);
 	unsigned bits = (m->is_for_hub ? MESSAGE_FOR_HUB : 0) | (m->leaf_cluster.n ? MESSAGE_HAS_LEAF : 0) |
-			(m->trace_account.n ? MESSAGE_IS_TRACED : 0);
+			(m->trace_account.n ? MESSAGE_IS_TRACED : 0) |
+			(unsigned)m->redirect_count << MESSAGE_REDIRECTS_SHIFT;
 	buf_append_byte(to, (uint8_t)(m->audience | bits));
 	put_u16(to, (uint16_t)m->queue_count);
 	buf_append_le32(to, (uint32_t)m->header.n);
@@ -231,12 +234,16 @@ bool route_message_decode(struct slice body, struct route_message *m, struct buf
 		buf_append(queues, &queue, sizeof queue);
 	}
 	m->queues = (const struct slice *)(const void *)queues->p;
-	unsigned bits = f.has_failed ? 0 : audience.p[0] & (MESSAGE_IS_TRACED | MESSAGE_FOR_HUB | MESSAGE_HAS_LEAF);
+	unsigned bits =
+		f.has_failed
+			? 0
+			: audience.p[0] & (MESSAGE_REDIRECTS | MESSAGE_IS_TRACED | MESSAGE_FOR_HUB | MESSAGE_HAS_LEAF);
 	if (bits & MESSAGE_HAS_LEAF) m->leaf_cluster = take_text(&f);
 	if (bits & MESSAGE_HAS_LEAF && m->leaf_cluster.n == 0) return false;
 	if (bits & MESSAGE_IS_TRACED) m->trace_account = take_text(&f);
 	if (bits & MESSAGE_IS_TRACED && m->trace_account.n == 0) return false;
 	m->is_for_hub = bits & MESSAGE_FOR_HUB;
+	m->redirect_count = (uint8_t)((bits & MESSAGE_REDIRECTS) >> MESSAGE_REDIRECTS_SHIFT);
 	m->header = byte_reader_take(&f, header_bytes);
 	m->payload = f.rest;
 	if (f.has_failed || (audience.p[0] ^ bits) > MSG_FOR_NOBODY) return false;

@@ -33,7 +33,7 @@ enum {
 enum route_frame_kind {
 	ROUTE_HELLO = 1,
 	ROUTE_REFUSE, /* the sender closes the connection */
-	ROUTE_PING,
+	ROUTE_PING,   /* its body is a byte of enum route_feature; the first one follows HELLO */
 	ROUTE_PONG,
 	ROUTE_NODE,      /* the address of another node */
 	ROUTE_LAME_DUCK, /* the sender will shut down: clients should not connect to it */
@@ -48,6 +48,11 @@ enum route_frame_kind {
 	ROUTE_USED,        /* a route_credit: how much data of a window the sender has sent so far */
 	ROUTE_CREDIT,      /* a route_credit: how much data of a window the receiver may send in all */
 	ROUTE_FRAME_KIND_END,
+};
+
+/* What the sender of a PING understands. An empty body, as from 0.7.0, means nothing of this. */
+enum route_feature : uint8_t {
+	ROUTE_TAKES_REDIRECTS = 1, /* route_message.redirect_count */
 };
 
 /* ---- frames ---- */
@@ -135,6 +140,7 @@ struct route_message {
 	const struct slice *queues;
 	size_t queue_count;
 	enum msg_audience audience;
+	uint8_t redirect_count;
 	struct slice leaf_cluster;  /* it came over a leaf connection from this cluster; empty: not known */
 	bool is_for_hub;            /* MSG_TO_HUB */
 	struct slice trace_account; /* gets the report of the message's trace; empty: it is not traced */

@@ -216,7 +216,14 @@ static void route_on_refuse(struct route *r, struct slice body)
 void route_ping(struct route *r)
 {
 	round_trip_on_ping(&r->round_trip, io_now_precise_ns(r->cluster->io));
-	route_write(r, ROUTE_PING, NULL, 0);
+	const uint8_t features = ROUTE_TAKES_REDIRECTS;
+	route_write(r, ROUTE_PING, &(struct slice) { &features, sizeof features }, 1);
+}
+
+static void route_on_ping(struct route *r, struct slice body)
+{
+	r->features = body.n ? body.p[0] : 0;
+	route_write(r, ROUTE_PONG, NULL, 0);
 }
 
 void route_on_frame(struct route *r, const struct route_frame *f)
@@ -234,7 +241,7 @@ void route_on_frame(struct route *r, const struct route_frame *f)
 	case ROUTE_HELLO: hello_on_frame(r, f->body); return;
 	case ROUTE_OCSP: hello_on_status(r, f->body); return;
 	case ROUTE_AFFILIATION: affiliation_on_frame(r, f->body); return;
-	case ROUTE_PING: route_write(r, ROUTE_PONG, NULL, 0); return;
+	case ROUTE_PING: route_on_ping(r, f->body); return;
 	case ROUTE_PONG: round_trip_on_pong(&r->round_trip, io_now_precise_ns(r->cluster->io)); return;
 	case ROUTE_NODE: nodes_on_frame(r, f->body); return;
 	case ROUTE_LAME_DUCK:

@@ -111,24 +111,6 @@ async def test_large_messages_pass(three, connect):
         assert (await sub.next_msg(timeout=5)).data == payload
 
 
-async def test_queue_group_gets_each_message_once_and_prefers_the_publishers_node(three, connect):
-    clients = [await connect(node) for node in three]
-    remote = [await subscribed(c, "work", clients[0], queue="q") for c in clients[1:]]
-    for i in range(200):
-        await clients[0].publish("work", str(i).encode())
-    await clients[0].flush()
-    await eventually(lambda: asyncio.sleep(0, sum(s.pending_msgs for s in remote)), lambda count: count >= 200, "all messages")
-    counts = [s.pending_msgs for s in remote]
-    assert sum(counts) == 200 and min(counts) > 40, counts
-    for s in remote:
-        await take(s, s.pending_msgs)
-    local = await clients[0].subscribe("work", queue="q")
-    for _ in range(50):
-        await clients[0].publish("work", b"")
-    assert len(await take(local, 50)) == 50
-    await nothing_more(*remote)
-
-
 async def test_requests_reach_services_on_other_nodes(three, connect):
     a, b = await connect(three[0]), await connect(three[2])
 

@@ -107,14 +107,18 @@ static void remote_queue_members(void **state)
 	far[0].count = far[1].count = 0;
 	for (int i = 0; i < 4000; i++) assert_int_equal(send_to(&r, "a"), 1);
 	assert_in_range(far[0].count, 1850, 2150);
-	/* Local members are preferred to remote ones. */
+	/* A local member is one of seven, and a shadow is none. */
+	struct receiver shadow = { .refuses = true, .sub.role = SUB_SHADOW };
 	receiver_open(&local, &r, "a", "q");
-	far[0].count = far[1].count = 0;
-	for (int i = 0; i < 100; i++) assert_int_equal(send_to(&r, "a"), 1);
-	assert_int_equal(local.count, 100);
+	receiver_open(&shadow, &r, "a", "q");
+	for (int i = 0; i < 7000; i++) assert_int_equal(send_to(&r, "a"), 1);
+	assert_in_range(local.count, 850, 1150);
 	local.refuses = true;
-	assert_int_equal(send_to(&r, "a"), 1);
-	assert_int_equal(far[0].count + far[1].count, 1);
+	for (int i = 0; i < 100; i++) assert_int_equal(send_to(&r, "a"), 1);
+	local.refuses = false;
+	far[0].refuses = far[1].refuses = true;
+	for (int i = 0; i < 100; i++) assert_int_equal(send_to(&r, "a"), 1);
+	router_unsubscribe(&shadow.sub);
 	router_unsubscribe(&local.sub);
 	router_unsubscribe(&far[0].sub);
 	router_unsubscribe(&far[1].sub);
@@ -143,6 +147,49 @@ static void from_peer(void **state)
 	m.flags = 0;
 	assert_int_equal(router_publish(&r, &m), 4);
 	struct receiver *all[] = { &plain, &far, &q1, &far_q1, &q2 };
+	for (size_t i = 0; i < COUNT_OF(all); i++) router_unsubscribe(&all[i]->sub);
+	router_deinit(&r);
+}
+
+static void a_group_of_the_server_stays_on_its_node(void **state)
+{
+	(void)state;
+	struct router r;
+	router_init(&r, 5);
+	struct receiver local = {}, far = { .sub.is_remote = true };
+	const struct slice queue = SLICE("_nodeliveries_.mqtt");
+	receiver_open(&local, &r, "a", "_nodeliveries_.mqtt");
+	receiver_open(&far, &r, "a", "_nodeliveries_.mqtt");
+	for (int i = 0; i < 100; i++) assert_int_equal(send_to(&r, "a"), 1);
+	assert_int_equal(local.count, 100);
+
+	router_unsubscribe(&local.sub);
+	const struct msg m = { .subject = SLICE("a"), .flags = MSG_FROM_PEER, .queues = &queue, .queue_count = 1 };
+	assert_int_equal(router_publish(&r, &m), 0);
+	router_unsubscribe(&far.sub);
+	router_deinit(&r);
+}
+
+static void redirects_are_for_the_group_alone_and_end(void **state)
+{
+	(void)state;
+	struct router r;
+	router_init(&r, 6);
+	struct receiver plain = {}, local = { .refuses = true }, far = { .sub.is_remote = true };
+	const struct slice queue = SLICE("q");
+	struct msg m = { .subject = SLICE("a"), .flags = MSG_FROM_PEER, .queues = &queue, .queue_count = 1 };
+	receiver_open(&plain, &r, "a", "");
+	receiver_open(&far, &r, "a", "q");
+	for (; m.redirect_count <= ROUTER_REDIRECTS_MAX; m.redirect_count++) (void)router_publish(&r, &m);
+	assert_int_equal(plain.count, 1);
+	assert_int_equal(far.count, ROUTER_REDIRECTS_MAX);
+
+	far.count = 0;
+	receiver_open(&local, &r, "a", "q");
+	for (m.redirect_count = 0; m.redirect_count < 3; m.redirect_count++) (void)router_publish(&r, &m);
+	assert_int_equal(far.count, 1);
+
+	struct receiver *all[] = { &plain, &local, &far };
 	for (size_t i = 0; i < COUNT_OF(all); i++) router_unsubscribe(&all[i]->sub);
 	router_deinit(&r);
 }
@@ -385,6 +432,8 @@ int main(void)
 		cmocka_unit_test(a_large_queue_group_costs_one_copy),
 		cmocka_unit_test(remote_queue_members),
 		cmocka_unit_test(from_peer),
+		cmocka_unit_test(a_group_of_the_server_stays_on_its_node),
+		cmocka_unit_test(redirects_are_for_the_group_alone_and_end),
 		cmocka_unit_test(questions),
 		cmocka_unit_test(all_receivers_may_be_freed_in_deliver),
 		cmocka_unit_test(a_leaving_member_does_not_stop_the_search),

@@ -176,7 +176,8 @@ static void message_keeps_its_parts(void **state)
 		.payload = SLICE("p"),
 		.queues = queues,
 		.queue_count = 2,
-		.audience = MSG_FOR_CLIENTS };
+		.audience = MSG_FOR_CLIENTS,
+		.redirect_count = 5 };
 	struct route_message out;
 	struct buf b = { 0 }, scratch = { 0 };
 	route_message_append(&b, &in);
@@ -187,6 +188,7 @@ static void message_keeps_its_parts(void **state)
 	assert_true(slice_eq(out.subject, in.subject) && slice_eq(out.to, in.to) && slice_eq(out.reply, in.reply));
 	assert_true(slice_eq(out.header, in.header) && slice_eq(out.payload, in.payload));
 	assert_true(out.queue_count == 2 && slice_eq(out.queues[1], queues[1]) && out.audience == MSG_FOR_CLIENTS);
+	assert_int_equal(out.redirect_count, 5);
 	for (size_t n = 0; n < fields_bytes + in.header.n; n++)
 		assert_false(route_message_decode(slice_of(b.p, n), &out, &scratch));
 	buf_deinit(&b);

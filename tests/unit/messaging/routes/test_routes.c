@@ -358,6 +358,53 @@ static void malformed_frames_close_the_route(void **state)
 	}
 }
 
+/* Consumes all received frames, and returns the number of redirected messages among them. */
+static unsigned redirects_take(struct sim_client *c)
+{
+	unsigned count = 0;
+	struct buf queues = {};
+	for (struct route_frame f; route_frame_parse(sim_client_received(c), MIB, &f) == FRAME_COMPLETE;) {
+		struct route_message m;
+		count += f.kind == ROUTE_MESSAGE && route_message_decode(f.body, &m, &queues) && m.redirect_count == 1;
+		sim_client_consume(c, f.bytes);
+	}
+	buf_deinit(&queues);
+	return count;
+}
+
+/* A node that does not know redirects would close the route. */
+static void only_a_node_that_announces_them_gets_redirects(void **state)
+{
+	const struct slice queue = SLICE("q"), account = SLICE("A"), subject = SLICE("a");
+	(void)state;
+	for (uint8_t features = 0; features <= ROUTE_TAKES_REDIRECTS; features++) {
+		struct bed b;
+		struct buf body = {}, out = {};
+		bed_open(&b, 1, 1);
+		struct sim_client *c = join(&b, "N5", PROTOCOL_VERSION);
+		frame_append(&out, ROUTE_PING, slice_of(&features, features ? 1 : 0));
+		route_interest_append(
+			&body, &(struct route_interest) {
+				       .count = 1, .account = account, .subject = subject, .queue = queue });
+		frame_append(&out, ROUTE_INTEREST, buf_slice(&body));
+		buf_clear(&body);
+		route_message_append(
+			&body, &(struct route_message) {
+				       .account = account, .subject = subject, .queues = &queue, .queue_count = 1 });
+		frame_append(&out, ROUTE_MESSAGE, buf_slice(&body));
+
+		sim_client_send(c, buf_slice(&out));
+		sim_run_for(b.s, MILLIS(500));
+
+		assert_int_equal(redirects_take(c), features ? 1 : 0);
+		assert_int_equal(cluster_node_count(&b.side[0].cluster), 1);
+		sim_client_free(c);
+		buf_deinit(&body);
+		buf_deinit(&out);
+		bed_close(&b);
+	}
+}
+
 /* Operations of a client are no frames, also when they follow the preamble. */
 static void client_cannot_reach_a_route(void **state)
 {
@@ -440,6 +487,7 @@ int main(void)
 		cmocka_unit_test(incompatible_version_gets_the_reason),
 		cmocka_unit_test(an_earlier_version_learns_both_ways_to_upgrade),
 		cmocka_unit_test(malformed_frames_close_the_route),
+		cmocka_unit_test(only_a_node_that_announces_them_gets_redirects),
 		cmocka_unit_test(client_cannot_reach_a_route),
 		cmocka_unit_test(dead_route_gives_way_to_a_new_one),
 		cmocka_unit_test(route_that_a_node_bridges_to_itself_does_not_open),

@@ -392,7 +392,10 @@ void log_applied(struct log_group *g, uint64_t index, uint64_t term, struct slic
 	const bool is_here = index >= g->applied_index && index <= g->last_index;
 	ASSERT(is_here || log_has_bug(g->log, FAULT_bug_s19_early_answer));
 	if (!is_here) return;
-	if (index > g->applied_index) g->log->checkpoints.moves_in_row = 0;
+	if (index > g->applied_index) {
+		g->log->checkpoints.moves_in_row = 0;
+		g->log->checkpoints.compact.repeats_pass = true; /* a pass may have run since the append */
+	}
 	for (uint64_t i = u64_max(g->applied_index, g->checkpointed_index) + 1; i <= index; i++)
 		log_group_remove_unapplied(g, locations_at(&g->locations, i));
 	g->applied_index = index;

@@ -18,7 +18,8 @@ enum checkpoint_phase {
 struct compact {
 	struct io_timer rest; /* until the next pass */
 	bool is_passing, repeats_pass, needs_checkpoint;
-	uint64_t number;          /* of the journal's last block when the pass began */
+	uint64_t number; /* of the journal's last block when the pass began */
+	uint64_t begun_ns;
 	uint64_t group, index;    /* the segment examined last */
 	uint64_t gain;            /* bytes that the next checkpoints free */
 	uint64_t flushed_bytes;   /* applied and in the journal when a pass last requested a checkpoint for them */

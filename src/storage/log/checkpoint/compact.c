@@ -2,7 +2,7 @@
 /* compact — finds segments in which little or nothing is alive, so that a group uses no more space than its live
  * messages and about one segment.
  *
- *   the journal has grown ──(a pause)──> a pass over all segments, in slices over several turns
+ *   an entry is appended or applied ──(a pause)──> a pass over all segments, in slices over several turns
  *        nothing is alive in a segment ──> the next checkpoint drops the whole segment without reading it
  *        little is alive               ──> it is rewritten, together with neighbours in the same condition (rewrite.c)
  *        many small neighbours         ──> they are rewritten as one segment
@@ -21,13 +21,15 @@
  * are dropped when they add up, and sparse ones are compacted too when space is scarce.
  *
  * A pass takes time on the loop, so the next one waits a multiple of that time. Compaction starts the
- * checkpoints that it needs, so an idle server frees its disk space too. */
+ * checkpoints that it needs, so an idle server frees its disk space too. Segments also die without an entry, as when a
+ * backup or a snapshot stops pinning them. A full disk may get no further entry, so it gets passes regularly. */
 #include "checkpoint/checkpoint.h"
 #include "checkpoint/relocation.h"
 
 enum {
 	SEGMENTS_A_TURN = 100, /* segments */
 	REST_A_SEGMENT_MS = 1, /* examining a segment takes about ten microseconds */
+	SCARCE_PASS_INTERVAL_S = 3,
 	/* A segment is rewritten if less than this part is alive. */
 	LIVE_PERMILLE_MIN = 350,
 	/* A segment that still grows is sealed if less than this part is alive. */
@@ -313,11 +315,20 @@ static void compact_begin(struct io_timer *timer)
 	c->is_passing = true;
 	c->repeats_pass = false;
 	c->number = journal_last_number(l);
+	c->begun_ns = io_now_ns(l->io);
 	c->is_space_scarce = space_is_scarce(l);
 	c->takes_small_tails = c->is_space_scarce || has_many_dead_tails(l);
 	c->group = c->index = c->gain = c->dead_tail_bytes = 0;
 	c->examined_count = 0;
 	checkpoints_step(l);
+}
+
+static bool compact_needs_pass(const struct log *l)
+{
+	const struct compact *c = &l->checkpoints.compact;
+	if (c->repeats_pass || c->number != journal_last_number(l)) return true;
+	if (!space_is_scarce(l)) return false;
+	return !c->is_space_scarce || io_now_ns(l->io) - c->begun_ns >= SECONDS(SCARCE_PASS_INTERVAL_S);
 }
 
 void compact_step(struct log *l)
@@ -329,9 +340,7 @@ void compact_step(struct log *l)
 		return;
 	}
 	if (!c->is_passing) {
-		const bool has_become_scarce = !c->is_space_scarce && space_is_scarce(l);
-		const bool has_news = c->repeats_pass || c->number != journal_last_number(l) || has_become_scarce;
-		if (!has_news || io_timer_is_armed(&c->rest)) return;
+		if (io_timer_is_armed(&c->rest) || !compact_needs_pass(l)) return;
 		io_timer_start(l->io, &c->rest,
 			MILLIS(l->options.compact_ms + (uint64_t)c->examined_count * REST_A_SEGMENT_MS));
 		return;

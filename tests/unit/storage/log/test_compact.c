@@ -232,6 +232,63 @@ static void an_estimate_of_zero_drops_nothing_and_causes_no_endless_reading(void
 	fixture_end(&f);
 }
 
+/* ---- removals after the last append ---- */
+
+/* Runs passes until the log plans no further one. */
+static void passes_end(struct fixture *f)
+{
+	const struct compact *c = &f->log->checkpoints.compact;
+	struct nap n = { .timer.fire = nap_end, .f = f };
+	do {
+		io_timer_start(f->io, &n.timer, MILLIS(1));
+		io_uv_run(f->io);
+		io_timer_stop(f->io, &n.timer);
+	} while (c->is_passing || io_timer_is_armed(&c->rest) || checkpoints_is_busy(f->log) ||
+		 c->number != journal_last_number(f->log));
+}
+
+/* As wait_stored, but leaves it to the log to start a pass. */
+static void wait_unprompted(struct owner *o, uint64_t bytes)
+{
+	struct wait w = { .timer.fire = wait_more, .o = o, .bytes = bytes, .left = 4000 };
+	io_timer_start(o->f->io, &w.timer, 0);
+	io_uv_run(o->f->io);
+	assert_true(is_small_enough(&w));
+}
+
+/* A follower applies an entry when the next heartbeat arrives. */
+static void a_removal_that_is_applied_after_the_last_pass_frees_its_segments(void **state)
+{
+	(void)state;
+	struct fixture f;
+	struct owner o;
+	begin(&f, &o, 10);
+	admit(&f, 200);
+	owner_append_now(&o, 1, 100);
+	passes_end(&f);
+
+	o.dead_below = 90;
+	owner_apply(&o);
+	wait_unprompted(&o, 32 * 1024);
+	fixture_end(&f);
+}
+
+/* As when a backup ends that has pinned them. */
+static void a_full_disk_frees_segments_that_die_without_an_entry(void **state)
+{
+	(void)state;
+	struct fixture f;
+	struct owner o;
+	begin(&f, &o, 10);
+	f.log->options.space_low_bytes = UINT64_MAX / 2;
+	do passes_end(&f);
+	while (!f.log->checkpoints.compact.is_space_scarce);
+
+	o.dead_below = 90;
+	wait_unprompted(&o, 32 * 1024);
+	fixture_end(&f);
+}
+
 /* ---- batches ---- */
 
 enum { BATCH = 20 };
@@ -369,6 +426,8 @@ int main(void)
 		cmocka_unit_test(a_start_begins_with_it),
 		cmocka_unit_test(live_segments_are_not_rewritten),
 		cmocka_unit_test(an_estimate_of_zero_drops_nothing_and_causes_no_endless_reading),
+		cmocka_unit_test(a_removal_that_is_applied_after_the_last_pass_frees_its_segments),
+		cmocka_unit_test(a_full_disk_frees_segments_that_die_without_an_entry),
 		cmocka_unit_test(dead_records_leave_their_batch),
 		cmocka_unit_test(a_small_ring_does_not_keep_dead_segments),
 	};

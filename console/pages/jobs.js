@@ -24,7 +24,7 @@ import { stationHeader, stationOf } from "./station/header.js";
 
 const PAGE_JOBS = 50;
 const NEW_LIST = { after: null, id: null, job: null, of: null };
-const PLACE = /^@?((?:\d{1,5}:)?[1-9]\d{0,18})$/;
+const PLACE = /^@((?:\d{1,5}:)?[1-9]\d{0,18})$/;
 const NO_PLACE = { title: "This names no job", text: "Write a sequence as @42, or with several partitions as @2:42." };
 const NO_IDS = { title: "A read-only copy has no job ids", text: "Search in the console of the writable region." };
 
@@ -72,15 +72,14 @@ export default function jobsPage(page) {
 	const isShown = (job) => job.ref === page.query.job && job.group === page.query.of;
 
 	/**
-	 * Takes the text as an id first, and then as the sequence of a job without an id, as the commands do.
+	 * Takes the text as a sequence if it begins with `@`, and as an id otherwise, as the commands do.
 	 * @param {Api.Station} station @param {string} text
 	 */
 	function search(station, text) {
+		if (!text.startsWith("@")) return lookUpJob(page, { job_id: text });
 		const place = PLACE.exec(text)?.[1];
 		const isPlace = place !== undefined && (place.includes(":") || station.partitions.length === 1);
-		if (text.startsWith("@")) return isPlace ? lookUpJob(page, { job: place }) : undefined;
-		const byId = lookUpJob(page, { job_id: text });
-		return isPlace && byId.data?.outcome === "unknown" ? lookUpJob(page, { job: place, without_id: true }) : byId;
+		return isPlace ? lookUpJob(page, { job: place }) : undefined;
 	}
 
 	/** @param {Api.Station} station @param {Api.Job[]} jobs @param {boolean} isNarrow @param {View} nothing */

@@ -17,7 +17,7 @@ import { jobName, jobPlace, letterLink, letterRef, progressOf, RESULT_AS_TEXT, r
 /** @typedef {import("../../lib/dom.js").View} View */
 /** @typedef {import("../../lib/page.js").Page} Page */
 
-/** @param {Page} page @param {{ job: string, without_id?: boolean } | { job_id: string }} name */
+/** @param {Page} page @param {{ job: string } | { job_id: string }} name */
 export const lookUpJob = (page, name) =>
 	page.lookUp(path("stations/{station}/jobs/get", page.params.station), name, RESULT_AS_TEXT);
 

@@ -70,7 +70,7 @@ static void give_up_begin(struct station_operation *op)
 	struct station_ref ref;
 	const char *message = json_get_text(op->request, "message");
 	json_t *infos = operation_part_names_new(op);
-	bool is_valid = station_ref_parse(infos, message, &ref);
+	bool is_valid = station_ref_parse(infos, message + (*message == '@'), &ref);
 	json_decref(infos);
 	if (!is_valid) {
 		operation_fail(op, JS_DEAD_LETTER_REQUEST,

@@ -295,7 +295,7 @@ def test_a_cancellation_is_confirmed_by_naming_it(site):
         assert loss in site.refusal("THEBES.SCHEDULE.CANCEL.jobs$1", body)
 
     good(site.run("schedule", "rm", "jobs", "daily", seqs[0]))
-    good(site.run("job", "cancel", "jobs", seqs[1]))
+    good(site.run("job", "cancel", "jobs", f"@{seqs[1]}"))
     for ref in "other", seqs[2]:
         assert site.web.delete(f"stations/jobs/schedules/{ref}").status == 200
     good(site.run("queue", "purge", "jobs", "-y"))

@@ -164,7 +164,7 @@ def test_a_job_has_its_id_on_every_tab_and_a_recurring_job_its_payload(site: Sit
     expect(page.get_by_role("dialog")).to_contain_text("thebes work and the Thebes libraries stop it")
 
 
-def test_a_number_finds_only_a_job_with_that_id_or_without_any(site: Site, visit: Visit) -> None:
+def test_a_number_finds_only_a_job_with_that_id(site: Site, visit: Visit) -> None:
     add(site, "first")
     add(site, "second")
     site.cli("job", "add", "mails", "without an id")
@@ -173,6 +173,8 @@ def test_a_number_finds_only_a_job_with_that_id_or_without_any(site: Site, visit
     search(page, f"@{nth_seq(2)}")
     expect(details(page)).to_contain_text("Job second")
     search(page, str(nth_seq(3)))
+    expect(page.get_by_text("No such job")).to_be_visible()
+    search(page, f"@{nth_seq(3)}")
     expect(details(page)).to_contain_text("without an id")
 
 

@@ -114,13 +114,16 @@ async def test_a_job_is_found_and_listed_with_its_id_in_every_state(node, connec
     assert queue.get("dead")[2]["state"] == "waiting"
 
 
-async def test_an_id_that_has_ended_is_not_taken_for_the_sequence_of_another_job(node, connect):
+async def test_an_id_is_never_taken_for_the_sequence_of_another_job(node, connect):
     queue = await Queue(node).open(connect, "--keep-finished", "0s")
     named = lines(queue.job("add", "named", "--id", "a", "--json"))[0]["seq"]
     plain = lines(queue.job("add", "plain", "--json"))[0]["seq"]
-    assert queue.job("cancel", named)[1].startswith("unknown") and queue.get(named)[1] == "unknown"
-    assert [line.split()[0] for line in good(queue.job("ls")).splitlines()[1:]] == ["a", str(plain)]
-    good(queue.job("cancel", plain))
+    for word in named, plain, f"1:{plain}":
+        for verb in "get", "retry", "rm", "cancel":
+            code, out, _ = queue.job(verb, word)
+            assert code == 1 and out.startswith("unknown"), (verb, word)
+    assert [line.split()[0] for line in good(queue.job("ls")).splitlines()[1:]] == ["a", f"@{plain}"]
+    good(queue.job("cancel", f"@{plain}"))
     good(queue.job("cancel", f"@{named}"))
     assert "no waiting jobs" in good(queue.job("ls", "--state", "waiting"))
 

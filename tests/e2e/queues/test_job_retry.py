@@ -35,7 +35,7 @@ async def one_in_each_state(queue, nc):
         queue.add(name)
         await answer(nc, verb)
     queue.add("delayed", "--delay", "720h", "--id", "reminder")
-    return {job["state"]: job["ref"] for job in queue.reaches("retrying", "dead", "delayed")}
+    return {job["state"]: f"@{job['ref']}" for job in queue.reaches("retrying", "dead", "delayed")}
 
 
 def retry(queue, *words):
@@ -49,7 +49,7 @@ async def test_named_jobs_run_now_and_others_are_explained(node, connect):
     bad(queue.run("job", "retry", "jobs", "@9:1", refs["dead"]), 1, "9:1")
     assert retry(queue, *refs.values(), refs["retrying"]) == [1, 1, 1, 0]
     code, out, _ = queue.run("job", "retry", "jobs", refs["dead"], refs["delayed"])
-    assert code == 1 and [line.split(":")[0] for line in out.splitlines()[:2]] == ["waiting", "unknown"]
+    assert code == 1 and [line.split(":")[0] for line in out.splitlines()[:2]] == ["waiting", "unchanged"]
     assert sorted(queue.take()) == ["dead", "delayed", "retrying"] and queue.states() == []
     for words in ([], ["1:1", "--all"], ["1:1", "--state", "dead"], ["--all", "--state", "running"]):
         bad(queue.run("job", "retry", "jobs", *words), 2)
@@ -64,7 +64,7 @@ async def test_all_leaves_delayed_jobs_unless_they_are_named_and_never_fires_rec
     good(queue.run("group", "resume", "jobs", "workers"))
     assert sorted(queue.take()) == ["dead", "retrying"]
 
-    assert queue.run("job", "retry", "jobs", nth_seq(4))[0] == 1
+    assert queue.run("job", "retry", "jobs", f"@{nth_seq(4)}")[0] == 1
     queue.add("second", "--delay", "1h", "--id", "second")
     assert retry(queue, "--id", "second") == [0, 0, 1, 0]
     assert web.post("stations/jobs/jobs/retry", json={"all": True, "state": "delayed"}).json["retried"] == 1
@@ -190,9 +190,9 @@ def test_retrying_needs_a_permission_and_is_audited(make_server):
         {user: app, password: p, permissions: {publish: {deny: "$JS.API.DLS.RESEND.>"}}}] }""")
     root, reader, writer, app = [JobQueue(server, user, "p") for user in ("root", "reader", "writer", "app")]
     root.create().add("x", "--delay", "1h")
-    bad(reader.run("job", "retry", "jobs", nth_seq(1)), 1, "read all groups of station jobs")
+    bad(reader.run("job", "retry", "jobs", f"@{nth_seq(1)}"), 1, "read all groups of station jobs")
     bad(app.run("job", "retry", "jobs", "--all"), 1, "not allowed")
-    assert retry(writer, nth_seq(1)) == [0, 0, 1, 0]
+    assert retry(writer, f"@{nth_seq(1)}") == [0, 0, 1, 0]
 
     def retriers():
         return [entry["user"] for entry in lines(root.run("audit", "--json")) if entry["action"] == "retry"]

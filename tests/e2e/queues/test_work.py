@@ -71,7 +71,8 @@ def test_it_takes_only_jobs_for_free_slots_and_drains(server, work, tmp_path, la
     worker = work(queue, GATED, "--concurrency", 3)
     queue.reaches()
     queue.add("late")
-    assert len({line.split()[0] for line in logged(tmp_path, 8)}) == 8
+    names = {line.split()[0] for line in logged(tmp_path, 8)}
+    assert len(names) == 8 and all(name.startswith("@") for name in names)
     stop(worker)
 
 

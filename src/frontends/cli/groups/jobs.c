@@ -133,13 +133,11 @@ static void job_print_details(struct buf *to, json_t *job, enum job_state state,
 	error_print_shown(to, json_get_text(job, "last_error"));
 }
 
-/* Scripts read a sequence without its `@`. */
-static void job_add_row(struct table *table, const struct options *o, json_t *job, bool has_partitions)
+static void job_add_row(struct table *table, json_t *job, bool has_partitions)
 {
 	const enum job_state state = job_state_of_name(json_get_slice(job, "state"));
 	struct buf id = { 0 }, when = { 0 }, details = { 0 }, progress = { 0 }, more = { 0 };
-	(o->is_terminal || json_get_field(job, "job_id") ? job_print_name : job_print_sequence)(
-		&id, job, has_partitions);
+	job_print_name(&id, job, has_partitions);
 	if (table->screen_width)
 		job_print_age(&when, job);
 	else
@@ -186,6 +184,7 @@ static struct value_text job_state_label(enum job_state state)
 static void job_show_line(json_t *job, enum job_state state, int width, bool has_partitions, bool has_group)
 {
 	struct buf text = { 0 }, details = { 0 };
+	buf_append_byte(&text, '@');
 	job_print_sequence(&text, job, has_partitions);
 	if (has_group) buf_printf(&text, " in group %s", json_get_text(job, "group"));
 	const long long attempt = json_get_number(job, "deliveries");
@@ -274,7 +273,7 @@ static int jobs_list(struct nats_conn *conn, const struct options *o, const stru
 			if (o->json)
 				(void)output_json(job);
 			else
-				job_add_row(&table, o, job, station->count > 1);
+				job_add_row(&table, job, station->count > 1);
 		}
 	} while (!f.code && count < most && *json_get_text(page, "next"));
 	table_finish(&table);

@@ -7,8 +7,7 @@
 
 /* ---- job_name.c: an argument JOB is an id, or `@` and a sequence ---- */
 
-/* Sends a request about the job, and returns like station_request. A word that is no job's id may be the sequence of a job
- * without an id. `body` is taken. */
+/* Sends a request about the job, and returns like station_request. `body` is taken. */
 json_t *job_request(struct nats_conn *conn, const struct options *o, enum station_request request, const char *word,
 	json_t *body, struct api_failure *failure);
 void job_print_sequence(struct buf *to, json_t *job, bool has_partitions);     /* of a job in an answer: 42, or 2:42 */

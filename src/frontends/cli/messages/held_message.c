@@ -172,7 +172,7 @@ static void environment_describe_job(struct buf *variables, const struct consume
 	const struct slice name = header_get_in_any_case(buf_slice(&m->header), SLICE(JOB_NAME_HEADER));
 	const struct slice progress = m->progress_path.n ? buf_slice(&m->progress_path) : SLICE("/dev/null");
 	const struct slice path = m->result_path.n ? buf_slice(&m->result_path) : SLICE("/dev/null");
-	environment_add(variables, "THEBES_JOB=%u:%llu", stream_partition_number(t->group.parts[m->part].stream),
+	environment_add(variables, "THEBES_JOB=@%u:%llu", stream_partition_number(t->group.parts[m->part].stream),
 		(unsigned long long)m->delivery.seq);
 	environment_add(variables, "THEBES_JOB_ID=%.*s", SLICE_FMT(id));
 	environment_add(variables, "THEBES_JOB_NAME=%.*s", SLICE_FMT(name.n <= JOB_NAME_BYTES_MAX ? name : SLICE("")));

@@ -38,7 +38,7 @@ static void job_warn(const struct consume_run *t, const struct held_message *j, 
 {
 	struct buf text = { 0 };
 	va_list ap;
-	buf_append_str(&text, "job ");
+	buf_append_str(&text, "job @");
 	if (t->count > 1) buf_printf(&text, "%u:", stream_partition_number(t->group.parts[j->part].stream));
 	buf_printf(&text, "%llu of %s, attempt %llu: ", (unsigned long long)j->delivery.seq, t->group.station.name,
 		(unsigned long long)j->delivery.count);

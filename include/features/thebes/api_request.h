@@ -5,6 +5,7 @@
 
 #include "thebes/api_table.h"
 #include "thebes/api.h"
+#include "thebes/client_barrier.h"
 #include "thebes/js_json.h"
 #include "thebes/operator.h"
 #include "thebes/wire.h"
@@ -66,11 +67,19 @@ struct api_answer_memory {
 	api_handler *again;
 };
 
+/* The end of a request's stream when the request arrived, including the messages in flight. */
+struct api_stream_end {
+	uint64_t group, term;
+	uint64_t next_seq; /* 0: not known */
+};
+
 struct api_request {
 	struct list link, link_by_wait;
 	struct list link_by_change; /* in api.changes */
 	uint64_t arrival_ns;        /* io_now_precise_ns */
 	uint64_t arrival;           /* number of the request */
+	struct api_stream_end end;
+	struct client_barrier barrier; /* ends with the request */
 	const struct api_row *row;
 	struct api *api;
 	struct account *account;
@@ -153,8 +162,14 @@ void api_refuse_closed(struct api_request *r); /* the stream was closed during a
 void api_drop(struct api_request *r);          /* without an answer */
 /* Returns false if the stream is in doubt; the request is refused then (10077). */
 must_check bool api_may_change(struct api_request *r, const struct station *s);
-/* Calls `then` when everything in flight of the stream is applied. If the stream is in doubt, `then` runs at once
- * and can read only. */
+/* Returns true if the stream has assigned the sequence after the request arrived, or has yet to. The request must
+ * not act on that message, which its own connection may have sent. */
+static inline bool api_seq_is_later(const struct api_request *r, uint64_t seq)
+{
+	return r->end.next_seq && seq >= r->end.next_seq;
+}
+/* Calls `then` when everything in flight of the stream is applied; later messages may be applied by then too. If the
+ * stream is in doubt, `then` runs at once and can read only. */
 void api_after_sync(struct api_request *r, struct station *s, void (*then)(struct stream_req *q));
 /* The same for a request that only reads. It succeeds even if a full disk refuses what is in flight. */
 void api_read_after_sync(struct api_request *r, struct station *s, void (*then)(struct stream_req *q));

@@ -179,6 +179,7 @@ struct client {
 	size_t subs_at;
 	struct client_roles roles;
 	struct object_routes object_routes;
+	struct list barriers;         /* of struct client_barrier (borrowed) */
 	struct client_leases *leases; /* owned and private; NULL: it has had no job with a renewed lease lately */
 	/* HELLO: login timeout. Later: PING. When the session ends: next slice of client_drop_subs. */
 	struct io_timer timer;
@@ -198,6 +199,7 @@ struct client {
 	uint32_t publish_flags; /* enum msg_flags that a quota adds to the current message */
 	uint32_t refused_count; /* by quotas */
 	bool needs_previews;    /* its last publishes had a receiver that uses router_preview */
+	bool is_at_barrier;     /* its input is held until it has no barriers */
 	bool has_pulled;        /* from a consumer, so it may be a worker */
 	bool has_yielded;       /* left input to the next turn, because the turn had become long */
 };

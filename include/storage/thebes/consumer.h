@@ -63,6 +63,7 @@ struct consumer_req {
 	struct slice creator;    /* likewise: of a new durable consumer (thebes/auth_creator.h) */
 	struct slice annotation; /* likewise: makes it the consumer of a pump (thebes/consumer_owned.h) */
 	struct slice worker_of;  /* likewise: the sender's station, if it may not add a further group to a queue */
+	uint64_t next_seq;       /* of a create or reset: the end of the stream when it was requested; 0: now */
 	bool deleted;            /* of a delete: the consumer existed */
 	uint64_t reset_seq;      /* of consumers_rewind: the first sequence that may be delivered */
 	struct list link;
@@ -198,10 +199,6 @@ void consumer_refuse(struct consumer *c, const char *why, struct slice reply, st
  * consumer does not exist. */
 bool consumers_ack(struct consumers *consumers, struct slice consumer, struct slice tokens, struct slice payload,
 	struct slice reply, struct sink *from);
-/* The same with the ack's header, which may have a reason (thebes/nak_reason.h) or ask for a check of the lease
- * (thebes/lease_header.h). */
-bool consumers_ack_with_header(struct consumers *consumers, struct slice consumer, struct slice tokens,
-	struct slice payload, struct slice header, struct slice reply, struct sink *from);
 
 /* Refuses a pending message like `+TERM reason`, or sets the reason if the message has failed already. Returns false if
  * it does not become a dead letter: this node does not lead, dead letters are off, or the message is not pending. */

@@ -80,6 +80,7 @@ void api_drop(struct api_request *r)
 	list_remove_if_linked(&r->link_by_wait);
 	list_remove_if_linked(&r->link_by_change);
 	api_answer_release(r);
+	client_barrier_end(&r->barrier);
 	if (r->extension) r->extension->free(r->extension);
 	mem_free(r->reply);
 	mem_free(r->stream);

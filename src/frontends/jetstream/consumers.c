@@ -118,6 +118,7 @@ static void create_consumer(struct api_request *r, enum consumer_via via)
 	api_choose_group_creator(r, &creator);
 	if (!request_may_add_group(r, s)) station_name_external(&station, slice_of_str(r->stream), NULL);
 	r->consumer_req = (struct consumer_req) { .done = consumer_created,
+		.next_seq = r->end.next_seq,
 		.owner = buf_slice(&r->sender),
 		.creator = buf_slice(&creator),
 		.worker_of = buf_slice(&station) };
@@ -158,7 +159,9 @@ void api_consumer_reset(struct api_request *r)
 {
 	struct station *s = api_station(r);
 	if (!s || !api_may_change(r, s)) return;
-	r->consumer_req = (struct consumer_req) { .done = consumer_created, .owner = buf_slice(&r->sender) };
+	r->consumer_req = (struct consumer_req) {
+		.done = consumer_created, .owner = buf_slice(&r->sender), .next_seq = r->end.next_seq
+	};
 	request_note_position(r, s);
 	consumers_reset(station_consumers(s), slice_of_str(r->consumer), buf_slice(&r->body), &r->consumer_req);
 	station_mark_dirty(s);

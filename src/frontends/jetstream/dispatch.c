@@ -75,8 +75,30 @@ static bool must_be_postponed(const struct api_request *r)
 	return must_wait(r) || must_wait_for_turn(r) || must_wait_for_early_acks(r);
 }
 
+/* Keeps the end from the request's arrival, unless the stream or its leader has changed since. */
+static void request_note_stream_end(struct api_request *r)
+{
+	if (r->row->runs_on != API_ON_STREAM || !r->stream) return;
+	const struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
+	const struct stream *stream = s ? station_stream(s) : nullptr;
+	if (!stream || !stream_is_leader(stream))
+		r->end = (struct api_stream_end) { 0 };
+	else if (r->end.group != station_group(s) || r->end.term != stream_leader_term(stream))
+		r->end = (struct api_stream_end) { station_group(s), stream_leader_term(stream),
+			stream_inflight_last_seq(stream) + 1 };
+}
+
+/* A later message must not meet the old limits, or a stream that is being deleted. In a cluster other nodes run
+ * and answer the request, so the client's node cannot tell when it ends. */
+static bool request_precedes_messages(const struct api_request *r)
+{
+	const enum api_order order = r->row->order;
+	return !r->api->membership && (order == API_ORDER_TAKES_SUBJECTS || order == API_ORDER_FREES_SUBJECTS);
+}
+
 static void request_run(struct api_request *r)
 {
+	request_note_stream_end(r);
 	if (!api_region_refuses(r) && !api_group_rights_refuse(r) && !api_protection_refuses(r)) r->row->handler(r);
 }
 
@@ -88,6 +110,8 @@ static void dispatch(struct api_request *r)
 	bool is_postponed = must_be_postponed(r);
 	struct stream *early = is_postponed ? request_find_early_stream(r) : NULL;
 	if (early) stream_hurry_early_acks(early);
+	if (request_precedes_messages(r)) client_barrier_begin(&r->barrier, r->from, SLICE_NULL);
+	if (is_postponed) request_note_stream_end(r);
 	if (is_postponed) r->session = NULL;
 	if (is_postponed) list_push_back(&a->postponed, &r->link_by_wait);
 	if (api_row_changes_catalogue(r->row)) list_push_back(&a->changes, &r->link_by_change);
@@ -493,9 +517,11 @@ static bool api_deliver_ack(struct sink *sink, struct sub *sub, const struct msg
 	if (!is_published(m)) return false;
 	if (named_ack_suffix_bytes(m->subject)) return api_deliver_named_ack(sink, m);
 	if (!api_ack_is_denied_pull(m)) return api_handle_ack(a, m);
-	const struct msg ack = {
-		.subject = m->subject, .payload = SLICE("+ACK"), .from = m->from, .account = m->account
-	};
+	const struct msg ack = { .subject = m->subject,
+		.payload = SLICE("+ACK"),
+		.from = m->from,
+		.account = m->account,
+		.flags = m->flags };
 	return api_handle_ack(a, &ack);
 }
 

@@ -359,11 +359,16 @@ static void delete_synced(struct stream_req *sync)
 	bool has_ends = stream_config(station_stream(s))->storage == STREAM_FILE;
 	bool is_held = !r->no_erase && (dead_letters_hold(stream_dead_letters(station_stream(s)), r->seq) ||
 					       stream_finished_find(station_stream(s), r->seq));
-	if (has_ends && !is_held && (r->seq < u64_max(st.first_seq, 1) || r->seq > st.last_seq)) {
-		api_refuse(r, JS_STREAM_MSG_DELETE, r->seq > st.last_seq ? "stream store EOF" : "no message found");
+	const bool is_later = api_seq_is_later(r, r->seq) || r->seq > st.last_seq;
+	if (has_ends && (is_later || (!is_held && r->seq < u64_max(st.first_seq, 1)))) {
+		api_refuse(r, JS_STREAM_MSG_DELETE, is_later ? "stream store EOF" : "no message found");
 		return;
 	}
 	r->stream_req = (struct stream_req) { .done = msg_deleted };
+	if (is_later) {
+		msg_deleted(&r->stream_req);
+		return;
+	}
 	stream_delete_msg(station_stream(s), r->seq, !r->no_erase, &r->stream_req);
 	station_mark_dirty(s);
 }

@@ -34,6 +34,7 @@
 #include "thebes/station_schema.h"
 #include "thebes/station_status.h"
 #include "thebes/stream/job_ids.h"
+#include "thebes/stream/purge_preview.h"
 #include "thebes/stream/replicas.h"
 #include "thebes/tier.h"
 
@@ -46,6 +47,7 @@ struct info_request {
 	bool deleted_details, no_consumers, with_stages;
 	bool counts_resent, only_jobs;
 	int64_t finished_before_ns;   /* 0: the older finished jobs are not counted */
+	uint64_t keep, count_below;   /* for the preview of a purge; 0: not requested */
 	struct slice subjects_filter; /* of root */
 	uint64_t offset, matched;     /* matched: subjects that match the filter */
 	uint64_t shown;
@@ -118,6 +120,8 @@ static uint64_t finished_count_before(const struct stream *s, int64_t before_ns)
 static void print_preview_counts(struct buf *b, const struct stream *s, const struct info_request *request)
 {
 	if (request->counts_resent) json_put_u64(b, "resent_messages", stream_resent_message_count(s));
+	if (request->keep) json_put_u64(b, "first_kept_seq", stream_first_seq_to_keep(s, request->keep));
+	if (request->count_below) json_put_u64(b, "messages_below", stream_count_below(s, request->count_below));
 	if (request->finished_before_ns)
 		json_put_u64(b, "older_finished_jobs", finished_count_before(s, request->finished_before_ns));
 }
@@ -741,8 +745,8 @@ static void api_stream_info_synced(struct stream_req *q)
 	const struct js_param params[] = { { "deleted_details", JS_BOOL, &w->deleted_details },
 		{ "subjects_filter", JS_TEXT, &w->subjects_filter }, { "offset", JS_OFFSET, &w->offset },
 		{ "stages", JS_BOOL, &w->with_stages }, { "count_resent", JS_BOOL, &w->counts_resent },
-		{ "count_finished_before", JS_TIME, &w->finished_before_ns },
-		{ ONLY_JOBS_KEY, JS_BOOL, &w->only_jobs } };
+		{ "count_finished_before", JS_TIME, &w->finished_before_ns }, { "thebes_keep", JS_U64, &w->keep },
+		{ "thebes_count_below", JS_U64, &w->count_below }, { ONLY_JOBS_KEY, JS_BOOL, &w->only_jobs } };
 	if (!api_optional_body(r, params, COUNT_OF(params), &w->root)) {
 		mem_free(w);
 		return;
@@ -789,7 +793,7 @@ static void api_stream_purged(struct stream_req *q)
 	api_answer(r, &b);
 }
 
-/* Everything that was in flight is applied, so the purge includes it. */
+/* The purge includes everything that was in flight when it arrived, and no later message. */
 static void purge_synced(struct stream_req *q)
 {
 	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
@@ -805,11 +809,21 @@ static void purge_synced(struct stream_req *q)
 	if ((seq && keep) || (filter.n && !subject_is_valid(filter))) {
 		api_refuse(r, JS_BAD_REQUEST, NULL);
 	} else {
+		if (api_seq_is_later(r, stream_inflight_last_seq(station_stream(s))))
+			seq = u64_min(seq ? seq : UINT64_MAX, r->end.next_seq);
 		r->stream_req = (struct stream_req) { .done = api_stream_purged };
 		stream_purge_with_resent(station_stream(s), filter, seq, keep, resent_until_ns, &r->stream_req);
 		station_mark_dirty(s);
 	}
 	json_decref(root);
+}
+
+/* Such a purge gives its sequence to the next message, so it must be proposed before that one. */
+static bool purge_is_beyond_end(const struct api_request *r)
+{
+	json_auto_t *root = r->body.n ? js_json_load(buf_slice(&r->body), &(struct js_error) { 0 }) : nullptr;
+	const json_int_t seq = json_integer_value(js_json_get(root, "seq"));
+	return seq > 1 && api_seq_is_later(r, (uint64_t)seq - 1) && !json_string_length(js_json_get(root, "filter"));
 }
 
 void api_stream_purge(struct api_request *r)
@@ -821,6 +835,9 @@ void api_stream_purge(struct api_request *r)
 	} else if (stream_config(station_stream(s))->deny_purge) {
 		api_refuse(r, JS_STREAM_PURGE, "stream purge not permitted");
 	} else if (api_may_change(r, s)) {
-		api_after_sync(r, s, purge_synced);
+		if (purge_is_beyond_end(r) && !api_seq_is_later(r, stream_inflight_last_seq(station_stream(s))))
+			purge_synced(&r->stream_req);
+		else
+			api_after_sync(r, s, purge_synced);
 	}
 }

@@ -1,1 +1,1 @@
-thebes_module(client SOURCES client.c clients.c ops.c metering.c preview.c sub.c failover.c leases.c ping.c closed.c entries.c roles.c trace.c DEPS base io diag wire net auth quota router event PRIVATE_DEPS PkgConfig::JANSSON)
+thebes_module(client SOURCES barrier.c client.c clients.c ops.c metering.c preview.c sub.c failover.c outdated_command.c leases.c ping.c closed.c entries.c roles.c trace.c DEPS base io diag wire net auth quota router event PRIVATE_DEPS PkgConfig::JANSSON)

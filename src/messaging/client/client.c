@@ -129,6 +129,7 @@ static void client_detach(struct client *c, enum close_reason why)
 	c->timer.fire = client_drop_subs_timer;
 	client_drop_subs_timer(&c->timer);
 	quota_gate_free(&c->gate);
+	client_drop_barriers(c);
 	client_close_session(c);
 	list_remove(&c->link);
 	c->clients->open_count--;
@@ -286,6 +287,7 @@ static size_t client_run(struct client *c, const uint8_t *p, size_t n, uint64_t 
 	while (used < n && client_can_run(c, work_max)) {
 		switch (wire_parse(&c->parser, slice_of(p + used, n - used), &op)) {
 		case WIRE_OP:
+			if (client_has_barriers(c) && client_stop_at_barrier(c, &op)) return used;
 			client_op_run(c, &op);
 			used += op.used;
 			if (c->needs_previews) used += client_run_previewed(c, slice_of(p + used, n - used), work_max);
@@ -438,6 +440,7 @@ static struct client *client_new(struct clients *s)
 	c->start_ns = c->last_in_ns = io_now_ns(s->io);
 	c->start_wall_ns = io_wall_ns(s->io);
 	wire_connect_init(&c->connect);
+	list_init(&c->barriers);
 	if (auth_needs_nonce(s->auth)) auth_nonce_make(s->auth, c->nonce);
 	map_init(&c->subs, io_random_u64(s->io), client_sub_key);
 	client_roles_init(&c->roles, c->subs.seed);

@@ -41,8 +41,16 @@ static inline bool client_can_run(const struct client *c, uint64_t work_max)
 /* Replies to input that could not be parsed, and closes the session. */
 void client_refuse(struct client *c, enum wire_error e, struct slice in);
 
+/* ---- barrier.c ---- */
+
+static inline bool client_has_barriers(const struct client *c) { return !list_is_empty(&c->barriers); }
+/* Holds the input and returns true if the operation must wait for the client's barriers. It is parsed again then. */
+bool client_stop_at_barrier(struct client *c, const struct wire_op *op);
+void client_drop_barriers(struct client *c); /* of a closed session */
+
 /* ---- metering.c ---- */
 
+bool client_expects_puback(struct client *c, struct slice subject); /* for a message to this subject */
 /* Returns true if a quota applies to the session, or may after its login. */
 static inline bool client_is_metered(struct client *c)
 {
@@ -70,6 +78,11 @@ struct auth_credentials client_credentials(const struct client *c);
 
 /* Publishes a message without headers in the client's name, outside of its input. */
 void client_publish_again(struct client *c, const struct wire_op *op);
+
+/* ---- outdated_command.c ---- */
+
+/* Returns true after answering a request that this version of the `thebes` command must not send. */
+bool client_refuses_outdated_command(struct client *c, const struct msg *m);
 
 /* ---- failover.c ---- */
 

@@ -25,7 +25,7 @@ static enum quota_verdict client_pay(struct client *c, const struct wire_op *op)
 						    .can_refuse = true });
 }
 
-static bool client_expects_puback(struct client *c, struct slice subject)
+bool client_expects_puback(struct client *c, struct slice subject)
 {
 	struct account *account = c->session.account;
 	struct buf mapped = { 0 };
@@ -67,7 +67,7 @@ size_t client_run_metered(struct client *c, struct slice in, uint64_t work_max)
 		if (result == WIRE_BODY) conn_expect(&c->conn, op.used + op.total_bytes + 2);
 		if (result == WIRE_BODY && c->state == CLIENT_OPEN && client_is_metered(c))
 			quota_gate_announce(c->gate, op.subject.n + op.reply.n + op.total_bytes);
-		if (result != WIRE_OP) break;
+		if (result != WIRE_OP || (client_has_barriers(c) && client_stop_at_barrier(c, &op))) break;
 
 		const enum quota_verdict verdict = client_pay(c, &op);
 		if (verdict == QUOTA_WAIT) break;

@@ -50,7 +50,7 @@ static bool client_ping_is_due(const struct client *c, uint64_t now)
 static bool client_ping_would_wait(const struct client *c)
 {
 	const bool is_paused = quota_gate_slowed_by(c->gate) || c->conn.wait || conn_awaits_admission(&c->conn);
-	return is_paused || conn_is_draining(&c->conn);
+	return is_paused || c->is_at_barrier || conn_is_draining(&c->conn);
 }
 
 static void client_ping(struct client *c, uint64_t now)

@@ -21,6 +21,7 @@ static size_t client_run_group(struct client *c, struct slice in, uint64_t work_
 	c->needs_previews = router_preview(&c->session.account->router, msgs, count);
 	size_t used = 0;
 	for (unsigned i = 0; i < count && c->state == CLIENT_OPEN && client_can_run(c, work_max); i++) {
+		if (client_has_barriers(c) && client_stop_at_barrier(c, &ops[i])) break;
 		c->clients->preview = msgs[i].preview;
 		client_op_run(c, &ops[i]);
 		c->clients->preview = NULL;

@@ -4,6 +4,7 @@
 
 #include "thebes/stream/memory.h"
 #include "thebes/stream/sources.h"
+#include "thebes/wire.h"
 
 static struct slice claim_key(const void *item) { return slice_of_str(((const struct claim *)item)->config->name); }
 
@@ -77,6 +78,19 @@ void claim_end(struct consumers *consumers, struct claim *claim)
 bool claims_have_name(const struct consumers *consumers, struct slice name)
 {
 	return map_get(&consumers->claims.by_name, name) != NULL;
+}
+
+bool claims_have_interest(void *arg, uint64_t seq, struct slice subject)
+{
+	const struct consumers *consumers = arg;
+	LIST_EACH (node, &consumers->claims.all) {
+		const struct consumer_config *config = CONTAINER_OF(node, struct claim, link)->config;
+		const bool may_skip = config->deliver_policy == DELIVER_BY_START_TIME || seq < config->opt_start_seq;
+		if (config->is_local || may_skip) continue;
+		for (size_t i = 0; i < config_pattern_count(config); i++)
+			if (subject_match(config_pattern(config, i), subject)) return true;
+	}
+	return false;
 }
 
 void claims_add_consumer(struct consumer *c)

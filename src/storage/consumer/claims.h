@@ -19,6 +19,8 @@ void claims_deinit(struct consumers *consumers); /* after all consumers and requ
 void claim_begin(struct consumers *consumers, struct claim *claim, const struct consumer_config *config);
 void claim_end(struct consumers *consumers, struct claim *claim);
 bool claims_have_name(const struct consumers *consumers, struct slice name);
+/* Returns true if a requested consumer will need the message. `arg` is the struct consumers. */
+bool claims_have_interest(void *arg, uint64_t seq, struct slice subject);
 
 void claims_add_consumer(struct consumer *c); /* when its configuration is set */
 void claims_remove_consumer(struct consumer *c);

@@ -244,7 +244,7 @@ static bool add_last_seq(void *arg, struct slice subject, uint64_t count, uint64
 static void create_resolve_last(struct create *w)
 {
 	if (w->request.config.deliver_policy == DELIVER_LAST)
-		w->start = w->newest ? w->newest : u64_max(w->bound - 1, 1);
+		w->start = u64_max(u64_min(w->newest ? w->newest : UINT64_MAX, w->bound - 1), 1);
 	else
 		w->start = w->last_per_subject.count ? seq_set_next(&w->last_per_subject, 0) : w->bound;
 	create_record(w);
@@ -279,10 +279,10 @@ static void create_resolve(struct create *w)
 	const struct consumer_config *config = &w->request.config;
 	struct stream_state s;
 	stream_state(w->set->stream, &s);
-	w->bound = s.last_seq + 1;
+	w->bound = u64_min(s.last_seq + 1, u64_max(w->bound, s.first_seq));
 	switch (config->deliver_policy) {
 	case DELIVER_ALL: w->start = s.first_seq ? s.first_seq : 1; break;
-	case DELIVER_NEW: w->start = s.last_seq + 1; break;
+	case DELIVER_NEW: w->start = w->bound; break;
 	case DELIVER_BY_START_SEQ:
 		w->start = u64_max(config->opt_start_seq, s.first_seq);
 		if (config->direct) w->start = u64_min(w->start, w->bound); /* shows a mirror that it is ahead */
@@ -332,9 +332,11 @@ static void create_synced(struct stream_req *r)
 	}
 }
 
-/* The start may depend on the end of the stream, which includes everything published before the request. */
+/* The start may depend on the end of the stream, which includes everything published before the request, and nothing
+ * published after it. */
 static void create_begin(struct create *w)
 {
+	w->bound = w->req->next_seq ? w->req->next_seq : stream_inflight_last_seq(w->set->stream) + 1;
 	if (w->request.config.deliver_policy == DELIVER_ALL) {
 		create_resolve(w);
 		return;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Implements struct stream_consumer_ops. The stream reports messages that it stored or removed, and changes of its
  * leader. Its questions about messages go to retention/needs.c. */
+#include "claims.h"
 #include "delivery/delivery.h"
 #include "delivery/lifecycle.h"
 #include "retention/retention.h"
@@ -262,6 +263,7 @@ const struct stream_consumer_ops consumer_stream_ops = {
 	.purged = consumers_on_purged,
 	.purge_bound = consumers_on_purge_bound,
 	.has_interest = consumers_on_has_interest,
+	.will_have_interest = claims_have_interest,
 	.may_remove = consumers_on_may_remove,
 	.interest = consumers_on_interest,
 	.capture = consumers_on_capture,

@@ -451,8 +451,12 @@ bool stream_would_store(const struct stream *s, struct slice subject)
 {
 	const struct machine *k = &s->machine;
 	/* A queue refuses the messages that it does not want, and drops none. */
-	return k->config.retention != STREAM_INTEREST || k->config.stages.needs_group || !k->consumers ||
-	       k->consumers->has_interest(k->consumers_arg, s->inflight.last_seq + 1, subject);
+	if (k->config.retention != STREAM_INTEREST || k->config.stages.needs_group || !k->consumers) return true;
+
+	const struct stream_consumer_ops *ops = k->consumers;
+	const uint64_t seq = s->inflight.last_seq + 1;
+	return ops->has_interest(k->consumers_arg, seq, subject) ||
+	       (ops->will_have_interest && ops->will_have_interest(k->consumers_arg, seq, subject));
 }
 
 enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, struct stream_req *req, uint64_t *seq)

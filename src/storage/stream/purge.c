@@ -2,6 +2,7 @@
 /* Removes messages on request: one by its sequence (MSG.DELETE), or all that a purge names (STREAM.PURGE). */
 #include "sweep.h"
 
+#include "thebes/stream/purge_preview.h"
 #include "thebes/wire.h"
 
 void stream_delete_msg(struct stream *s, uint64_t seq, bool erase, struct stream_req *req)
@@ -37,8 +38,13 @@ void stream_delete_msg(struct stream *s, uint64_t seq, bool erase, struct stream
 	sweep_step(w);
 }
 
-/* Returns the lowest sequence with exactly `keep` live messages at or above it. */
-static uint64_t first_seq_to_keep(const struct stream *s, uint64_t keep)
+uint64_t stream_count_below(const struct stream *s, uint64_t seq)
+{
+	uint64_t bytes;
+	return seq_index_live_in(&s->machine.seqs, 0, seq ? seq - 1 : 0, &bytes);
+}
+
+uint64_t stream_first_seq_to_keep(const struct stream *s, uint64_t keep)
 {
 	const struct seq_index *ix = &s->machine.seqs;
 	if (keep >= ix->live) return ix->first_seq;
@@ -63,7 +69,8 @@ static uint64_t first_seq_to_keep(const struct stream *s, uint64_t keep)
  *
  *   count matching messages by block, newest first ─> read the block that has that one ─> sweep below its sequence
  *
- * Only messages that were live when the purge began are counted, so a removal meanwhile can only lower the sequence. */
+ * Only messages that were live when the purge began are counted, so a removal meanwhile can only lower the sequence.
+ * If the purge ends before the stream does, its last block is read first: that block's count includes later ones. */
 struct purge_keep {
 	struct stream *stream;
 	struct stream_req *req; /* borrowed */
@@ -101,6 +108,15 @@ static bool purge_note_seq(struct sweep *w, const struct stream_msg *m)
 	return false;
 }
 
+/* Notes the matching messages from p->block_seq up to `end`. */
+static void purge_read_block(struct purge_keep *p, uint64_t end, void (*done)(struct stream_req *r))
+{
+	p->block_req = (struct stream_req) { .done = done };
+	struct sweep *w = sweep_new(p->stream, &p->block_req, p->filter, u64_max(p->block_seq, 1), end);
+	w->selects = purge_note_seq;
+	sweep_step(w);
+}
+
 static void purge_block_done(struct stream_req *r)
 {
 	struct purge_keep *p = CONTAINER_OF(r, struct purge_keep, block_req);
@@ -112,6 +128,7 @@ static bool purge_count(void *arg, struct slice subject, uint64_t count, uint64_
 {
 	struct purge_keep *p = arg;
 	(void)subject, (void)last_seq;
+	if (u64_max(block_seq, 1) > p->last_seq) return true;
 	if (block_seq != p->block_seq) p->counted_behind = p->counted;
 	p->block_seq = block_seq;
 	p->counted += count;
@@ -128,14 +145,38 @@ static void purge_counted(struct stream_subject_scan *scan)
 		mem_free(p);
 	} else {
 		uint64_t end = u64_min(p->block_seq | (SEQ_BLOCK_SEQS - 1), p->last_seq) + 1;
-		struct sweep *w = sweep_new(p->stream, &p->block_req, p->filter, u64_max(p->block_seq, 1), end);
-		p->block_req.done = purge_block_done;
-		w->selects = purge_note_seq;
-		sweep_step(w);
+		purge_read_block(p, end, purge_block_done);
 	}
 }
 
-/* Removes the matching messages below `end`, except those among the newest `keep`. */
+static void purge_count_start(struct purge_keep *p)
+{
+	p->scan = (struct stream_subject_scan) { .filters = &p->filter,
+		.filter_count = 1,
+		.is_by_block = true,
+		.each = purge_count,
+		.arg = p,
+		.done = purge_counted };
+	if (stream_subject_scan_start(p->stream, &p->scan)) purge_counted(&p->scan);
+}
+
+static void purge_last_block_done(struct stream_req *r)
+{
+	struct purge_keep *p = CONTAINER_OF(r, struct purge_keep, block_req);
+	if (r->result != OK || p->keep <= p->seq_count) {
+		purge_block_done(r);
+	} else if (p->stream->closing) {
+		purge_keep_end(p, ERR_CLOSED, 0);
+	} else {
+		p->keep -= p->seq_count;
+		p->seq_count = 0;
+		p->last_seq = u64_max(p->block_seq, 1) - 1;
+		p->block_seq = 0;
+		purge_count_start(p);
+	}
+}
+
+/* Removes the matching messages below `end`, except the newest `keep` of them. */
 static void purge_keep_newest(
 	struct stream *s, struct slice filter, uint64_t end, uint64_t keep, uint64_t *bound, struct stream_req *req)
 {
@@ -145,7 +186,9 @@ static void purge_keep_newest(
 		return;
 	}
 	if (subject_is_literal(filter) && subject_is_kept(e)) {
-		end = u64_min(end, subject_kept_at(e, subject_msg_count(e) - keep).seq);
+		uint64_t count = subject_msg_count(e);
+		while (count > keep && subject_kept_at(e, count - 1).seq >= end) count--;
+		end = u64_min(end, subject_kept_at(e, count - keep).seq);
 		if (bound) *bound = end;
 		sweep_step(sweep_new(s, req, filter, s->machine.seqs.first_seq, end));
 		return;
@@ -159,13 +202,12 @@ static void purge_keep_newest(
 	p->keep = keep;
 	p->end = end;
 	p->last_seq = s->machine.seqs.last_seq;
-	p->scan = (struct stream_subject_scan) { .filters = &p->filter,
-		.filter_count = 1,
-		.is_by_block = true,
-		.each = purge_count,
-		.arg = p,
-		.done = purge_counted };
-	if (stream_subject_scan_start(s, &p->scan)) purge_counted(&p->scan);
+	if (end > p->last_seq) {
+		purge_count_start(p);
+		return;
+	}
+	p->block_seq = end >> SEQ_BLOCK_SHIFT << SEQ_BLOCK_SHIFT;
+	purge_read_block(p, end, purge_last_block_done);
 }
 
 /* About nanoseconds, to apply the removal of whole blocks: a subject in a block; a subject that ends; one record. */
@@ -326,7 +368,8 @@ void purge_start(
 		return;
 	}
 
-	const uint64_t kept_from = keep ? first_seq_to_keep(s, keep) : 0;
+	if (keep) keep += u64_min(ix->live - stream_count_below(s, end), UINT64_MAX - keep); /* the later ones */
+	const uint64_t kept_from = keep ? stream_first_seq_to_keep(s, keep) : 0;
 	if (bound && keep && keep <= ix->live) *bound = kept_from;
 	uint64_t next = u64_min(seq, STREAM_SEQ_JUMP_MAX);
 	if (!keep && s->leading && next > s->inflight.last_seq + 1)

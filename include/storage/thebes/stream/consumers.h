@@ -23,6 +23,8 @@ struct stream_consumer_ops {
 	uint64_t (*purge_bound)(void *arg, uint64_t first_seq);
 	/* Interest retention: returns true if a consumer needs the message that is being stored. */
 	bool (*has_interest)(void *arg, uint64_t seq, struct slice subject);
+	/* The same for the consumers that the leader is still creating. May be NULL. */
+	bool (*will_have_interest)(void *arg, uint64_t seq, struct slice subject);
 	/* Interest retention: returns true if a sweep may remove the stored message. */
 	bool (*may_remove)(void *arg, const struct stream_msg *m);
 	void (*interest)(void *arg);                                     /* the retention was changed to interest */

@@ -68,7 +68,7 @@ must_check bool stream_reserve_for_pair(struct stream *s, size_t bytes);
  * bytes leave the disk of every replica some seconds later (S15); r does not wait for that. This also removes its dead
  * letters, even if only they keep the message. */
 void stream_delete_msg(struct stream *s, uint64_t seq, bool erase, struct stream_req *r);
-/* Purges (ADR-10) messages below `seq` (0: no bound) that match `filter` (empty: all) except the newest `keep`.
+/* Purges (ADR-10) messages below `seq` (0: no bound) that match `filter` (empty: all) except the newest `keep` of them.
  * r->seq is their number. A purge without filter and keep, up to a `seq` beyond the end of the stream, gives that
  * sequence to the next message. */
 void stream_purge(struct stream *s, struct slice filter, uint64_t seq, uint64_t keep, struct stream_req *r);

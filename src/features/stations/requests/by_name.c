@@ -180,6 +180,10 @@ void api_by_name(struct api_request *r)
 	}
 	if (!api_body(r, NULL, 0, &body)) return;
 
+	const char *policy = json_get_text(body, "config.deliver_policy");
+	const bool starts_at_end = strcmp(policy, "new") == 0 || strncmp(policy, "last", strlen("last")) == 0;
+	if (starts_at_end) client_barrier_begin(&r->barrier, r->from, SLICE_NULL);
+
 	struct named_run *run = NEW(struct named_run);
 	run->extension.free = named_run_free;
 	run->request = r;

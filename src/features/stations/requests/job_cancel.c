@@ -24,7 +24,7 @@ struct cancellation {
 	struct consumers
 		*consumers; /* borrowed while the record is in flight, which ends before the stream has closed */
 	unsigned sync_count;
-	bool is_delivered, is_inherited;
+	bool is_delivered, is_inherited, is_kept_in_log;
 };
 
 static void cancellation_free(struct api_extension *x)
@@ -55,6 +55,7 @@ static void cancellation_answer(struct api_request *r, bool is_removed)
 	json_put_str(&b, "outcome", c->is_delivered ? "already_delivered" : is_removed ? "cancelled" : "unknown");
 	if (r->seq) json_put_u64(&b, "seq", r->seq);
 	json_put_bool(&b, "removed", is_removed);
+	if (c->is_kept_in_log) json_put_bool(&b, "kept_in_log", true);
 	if (c->is_inherited) json_put_bool(&b, "earlier_leader", true);
 	job_name_settle_miss(r, &c->name);
 	api_answer(r, &b);
@@ -107,15 +108,24 @@ static enum err cancellation_propose(struct api_request *r, struct station *s, c
 	if (stream_schedule_find(stream, m->seq, &schedule) &&
 		(!schedule.is_delayed || schedule.at_ns == RECURRING_AT_NS))
 		return ERR_NOT_FOUND; /* it is no job */
+	if (api_seq_is_later(r, finished_job_of_msg(stream, m).first_seq)) {
+		r->seq = 0;
+		return ERR_NOT_FOUND;
+	}
+
 	c->consumers = station_consumers(s);
 	const struct job_progress progress = consumers_job_progress(c->consumers, m);
 	const bool is_live = stream_is_live(stream, m->seq);
 	c->is_delivered = progress.is_delivered;
 	if (c->is_delivered ? !progress.is_open : !is_live && !schedule.is_delayed) return ERR_NOT_FOUND;
 
+	/* An entry of a log that a group has processed is history, however far other groups are behind. */
+	const bool is_log = stream_config(stream)->retention == STREAM_LIMITS;
+	c->is_kept_in_log = is_log && is_live && progress.is_processed;
+	if (c->is_kept_in_log) return ERR_NOT_FOUND;
+
 	/* What no group waits for in a log is no job. Removing it deletes a message. */
-	const bool is_history =
-		stream_config(stream)->retention == STREAM_LIMITS && !progress.is_open && !schedule.is_delayed;
+	const bool is_history = is_log && !progress.is_open && !schedule.is_delayed;
 	if (is_history && (r->rights & RELAY_LIMITED)) return ERR_DENIED;
 
 	c->is_inherited = !c->is_delivered && progress.is_open && stream_job_is_inherited(stream, m->seq);

@@ -250,7 +250,7 @@ static void retry_one(struct retry_run *run, struct station *s)
 	r->seq = job_name_find(&run->name, stream);
 	const struct finished_entry *finished =
 		job_is_stored(stream, r->seq) ? NULL : stream_finished_find(stream, r->seq);
-	if (r->seq == 0 || finished) {
+	if (r->seq == 0 || finished || api_seq_is_later(r, r->seq)) {
 		if (finished) r->seq = finished->last_seq;
 		retry_answer(run, NULL);
 	} else if (stream_schedule_find(stream, r->seq, &schedule)) {
@@ -268,7 +268,8 @@ static void retry_begin_walk(struct retry_run *run, struct stream *stream)
 {
 	struct stream_state state;
 	stream_state(stream, &state);
-	run->walk.last = state.last_seq;
+	const struct api_request *r = run->request;
+	run->walk.last = api_seq_is_later(r, state.last_seq) ? r->end.next_seq - 1 : state.last_seq;
 	if (run->state != JOB_DEAD) return;
 	run->walk.last = dead_letters_state(stream_dead_letters(stream))->last_id;
 	run->skipped_count += consumers_dead_without_letter_count(run->consumers, buf_slice(&run->consumer));

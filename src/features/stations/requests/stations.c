@@ -238,6 +238,29 @@ static void run_choose_replicas(struct station_run *run)
 		run->op, (unsigned)auto_replicas_choose(r->api->membership, r->account, place));
 }
 
+/* Holds the client's later messages back from a request that could remove, skip or release them. */
+static void request_begin_barrier(struct api_request *r, json_t *body)
+{
+	const struct slice job_id = json_get_slice(body, "job_id"), id = job_id.n ? job_id : json_get_slice(body, "id");
+	if (json_get_flag(body, "dry_run")) return;
+
+	switch (request_of_row(r->row)) {
+	case REQUEST_STATION_CANCEL:
+	case REQUEST_STATION_JOB_RETRY:
+		if (id.n || json_get_flag(body, "all")) client_barrier_begin(&r->barrier, r->from, id);
+		break;
+	case REQUEST_STATION_PURGE:
+	case REQUEST_QUEUE_PURGE:
+	case REQUEST_STATION_UPDATE:
+	case REQUEST_STATION_DELETE:
+	case REQUEST_GROUP_CREATE:
+	case REQUEST_GROUP_UPDATE:
+	case REQUEST_GROUP_RESET:
+	case REQUEST_DLS_DROP: client_barrier_begin(&r->barrier, r->from, SLICE_NULL); break;
+	default: break;
+	}
+}
+
 void api_station_request(struct api_request *r)
 {
 	json_t *body;
@@ -261,6 +284,7 @@ void api_station_request(struct api_request *r)
 		api_fail(r);
 		return;
 	}
+	request_begin_barrier(r, body);
 	long long timeout_ns = json_get_number(body, "timeout");
 	struct station_run *run = NEW(struct station_run);
 	run->extension.free = run_free;

@@ -61,6 +61,7 @@ const REMOVE_OUTCOMES = {
 /** @param {Api.JobCancelled} answer @returns {Outcome} */
 function cancelOutcome({ outcome, jobs: [job] }) {
 	if (job?.state && !job.removed) return { text: `not cancelled: it was ${job.state} before` };
+	if (job?.kept_in_log) return { text: "not cancelled: a group has processed it, so it stays in the log" };
 	if (!job?.removed) return { text: "not cancelled: it has finished, was removed, or its delay has ended" };
 	if (outcome !== "cancelled") return { text: "already delivered, but will not be delivered again", isDone: true };
 	const text = job.earlier_leader ? "cancelled; no delivery is recorded" : "cancelled before any delivery";

@@ -9,6 +9,7 @@
 struct job_progress {
 	bool is_delivered; /* to any consumer; also if one is past it, and has not kept why */
 	bool is_open;      /* it is waiting, running or retrying in any consumer */
+	bool is_processed; /* any consumer has received it, and has finished it or given up */
 	uint32_t attempts; /* the most of any consumer */
 };
 struct job_progress consumers_job_progress(struct consumers *consumers, const struct stream_msg *m);

@@ -103,12 +103,22 @@ async def test_a_released_job_counts_as_delivered_also_after_a_restart(node, con
     assert not any(jobs.send(name) for name in names)
 
 
-async def test_a_job_that_all_groups_have_finished_stays_as_history(node, connect):
+async def test_an_entry_of_a_log_that_any_group_has_processed_stays(node, connect):
     jobs, nc = Jobs.at(node).add("--group", "workers,audit"), await connect(node)
-    assert jobs.send("a") and jobs.send("b") and jobs.take() == ["a", "b"]
+    assert all(map(jobs.send, "abcde"))
+    for answer in b"+ACK", b"+ACK", b"+TERM", None:
+        await pull(nc, answer)
     await pull(nc, b"+ACK", "audit")
-    assert [jobs.cancel("--id", name) for name in "ab"] == [ENDED, STOPPED]
-    assert jobs.take("audit") == [] and jobs.take("later") == ["a"]
+    assert [jobs.cancel("--id", name) for name in "abcde"] == [ENDED, ENDED, ENDED, STOPPED, CANCELLED]
+    code, out, _ = jobs.run("job", "cancel", "jobs", f"@{nth_seq(2)}")
+    assert code == 1 and "was not cancelled" in out
+    assert jobs.take("audit") == ["b", "c"] and jobs.take("later") == ["a", "b", "c"]
+
+
+def test_a_job_of_a_queue_is_cancelled_for_the_group_that_is_behind(node):
+    jobs = Jobs.at(node).add("--queue", "--group", "workers,audit")
+    assert jobs.send("a") and jobs.take() == ["a"]
+    assert jobs.cancel("--id", "a") == STOPPED and jobs.take("audit") == []
 
 
 async def test_a_job_that_was_only_skipped_held_or_watched_is_not_delivered(node, connect):

@@ -11,8 +11,13 @@ static const char *cancel_explanation(json_t *job)
 	if (json_field_is(job, "outcome", "unknown"))
 		return "is not waiting or running: it has finished, was removed, or got a new sequence when its delay "
 		       "ended";
-	return json_get_flag(job, "removed") ? "will not be delivered again, but a worker that has it goes on"
-					     : "has finished or is dead, so nothing was changed";
+	if (json_get_flag(job, "kept_in_log"))
+		return "was not cancelled: a group has processed it, so it stays in the log, and the other groups "
+		       "still "
+		       "get it";
+	return json_get_flag(job, "removed")
+		       ? "was removed and will not be delivered again, but a worker that has it goes on"
+		       : "has finished or is dead, so nothing was changed";
 }
 
 static void cancel_print(const struct options *o, const struct station_found *station, json_t *result)
@@ -39,11 +44,11 @@ static int cancel_run(struct nats_conn *conn, const struct options *o, const str
 	struct api_failure f;
 	const char *word = *id ? id : o->args[1];
 	if (!utf8_is_valid(slice_of_str(word))) return cli_usage_error(o, "the job and --id must be UTF-8");
-	const bool may_be_job_id = o->family == FAMILY_JOB && !*id;
+	const bool is_job_name = o->family == FAMILY_JOB && !*id;
 	json_t *body = station_body(o);
-	if (!may_be_job_id) json_field_set(body, *id ? "id" : "job", json_string(word));
-	json_t *result = may_be_job_id ? job_request(conn, o, REQUEST_STATION_CANCEL, word, body, &f)
-				       : station_request(conn, o, REQUEST_STATION_CANCEL, body, &f);
+	if (!is_job_name) json_field_set(body, *id ? "id" : "job", json_string(word));
+	json_t *result = is_job_name ? job_request(conn, o, REQUEST_STATION_CANCEL, word, body, &f)
+				     : station_request(conn, o, REQUEST_STATION_CANCEL, body, &f);
 	(void)json_object_del(result, "type");
 	if (!o->json)
 		cancel_print(o, station, result); /* also those before an error */

@@ -61,6 +61,7 @@ struct job_progress consumers_job_progress(struct consumers *consumers, const st
 		const struct job_progress job = consumer_job_progress(c, m);
 		all.is_delivered |= job.is_delivered;
 		all.is_open |= job.is_open;
+		all.is_processed |= job.is_delivered && !job.is_open;
 		if (job.attempts > all.attempts) all.attempts = job.attempts;
 	}
 	return all;

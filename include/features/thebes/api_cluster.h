@@ -22,7 +22,10 @@ static_assert(API_RELAYED_ACK + 1 == RELAY_API_FORWARDED_COUNT, "the first three
 bool api_relayed_rights(const struct api *a, const struct msg *m, struct api_rights *rights);
 struct api_route {
 	enum api_relayed what;
-	size_t prefix_n;
+	union { /* relay_msg.number */
+		size_t prefix_n;
+		size_t ack_path; /* enum ack_path */
+	};
 	struct slice stream; /* empty: for the leader of the catalogue */
 	struct api_rights rights;
 	bool may_use_replica;

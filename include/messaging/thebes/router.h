@@ -382,6 +382,8 @@ bool router_is_backed_up(struct router *r, struct slice subject); /* the same wi
 bool router_may_store_outside(struct router *r, struct slice subject);
 /* Returns true if an open leaf connection or gateway leads to the API or the consumer that the subject names. */
 bool router_has_outside_api(struct router *r, struct slice subject);
+/* The same for an import too, and for a link that is congested. */
+bool router_passes_request_on(struct router *r, struct slice subject);
 /* Returns true if a leaf connection, a gateway or an import leads towards the station of a named ack. */
 bool router_leads_to_station(struct router *r, struct slice ack);
 /* Returns true if a client, stream, import or mapping of this cluster would get a message with MSG_UNOBSERVED. `except` may be

@@ -34,7 +34,7 @@ static bool api_handle_relayed(struct api_account *a, const struct relay_msg *m)
 	case API_RELAYED_GET_OFFER: return api_replica_get_on_offer(a, m) || api_handle_request(a, m->number, &in);
 	case API_RELAYED_GET_RETURN:
 		return api_replica_get_on_return(a, m, &in, api_msg_get) || api_handle_request(a, m->number, &in);
-	case API_RELAYED_ACK: return a->is_enabled && api_handle_ack(a, &in);
+	case API_RELAYED_ACK: return a->is_enabled && api_handle_relayed_ack(a, &in, m->number);
 	case API_RELAYED_FLOW_CONTROL:
 		return a->is_enabled && slice_has_prefix(m->subject, SLICE("$JS.FC.")) &&
 		       api_handle_flow_control(a, &in);

@@ -80,6 +80,7 @@ void api_dispatchers_init(struct api *a);
 void api_dispatchers_check_owners(struct api *a);
 void api_dispatchers_end(struct api *a, const struct account *account); /* without statuses */
 bool api_handle_ack(struct api_account *a, const struct msg *m);
+bool api_handle_relayed_ack(struct api_account *a, const struct msg *m, uint64_t sent_path); /* enum ack_path */
 bool api_handle_flow_control(struct api_account *a, const struct msg *m);
 /* Delivers a named ack (thebes/auth_by_name.h) to the sink again, with its partition. */
 bool api_deliver_named_ack(struct sink *sink, const struct msg *m);

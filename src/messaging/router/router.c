@@ -547,6 +547,19 @@ bool router_has_outside_api(struct router *r, struct slice subject)
 	return found;
 }
 
+bool router_passes_request_on(struct router *r, struct slice subject)
+{
+	struct match *match = match_pin(r, subject);
+	bool found = false;
+	for (uint32_t i = 0; i < match->slot_count && !found; i++) {
+		const struct sub *s = r->slots[match->slots[i]];
+		const bool is_service_import = s->sink->ops->leads_to_station != nullptr;
+		found = sub_is_of_outside_api(s) || is_service_import;
+	}
+	match_unpin(r, match);
+	return found;
+}
+
 bool router_leads_to_station(struct router *r, struct slice ack)
 {
 	struct match *match = match_pin(r, ack);

@@ -4,8 +4,8 @@ thebes_module(consumer
 		state/ahead.c state/backup.c state/capture.c state/capture_blocks.c state/copy.c state/delta.c
 		state/parts.c state/pending.c state/pending_map.c state/proposals.c state/records.c state/seq_set.c state/state.c
 		state/missed.c state/view.c
-		delivery/ack.c delivery/ack_lookup.c delivery/completions.c delivery/confirm.c delivery/deliver.c
-		delivery/double_ack.c delivery/leases.c delivery/new_msgs.c delivery/num_pending.c
+		delivery/ack.c delivery/ack_lookup.c delivery/ack_owner.c delivery/completions.c delivery/confirm.c
+		delivery/deliver.c delivery/double_ack.c delivery/leases.c delivery/new_msgs.c delivery/num_pending.c
 		delivery/pause.c delivery/priority_groups.c delivery/pull.c delivery/pull_request.c
 		delivery/push.c delivery/reader.c delivery/send.c delivery/spans.c delivery/stale_acks.c
 		delivery/state_log.c delivery/state_record.c delivery/where.c

@@ -28,6 +28,7 @@ struct consumer *consumer_make(struct consumers *consumers, uint32_t id)
 	list_init(&c->leader.silent);
 	list_init(&c->log.awaiting_meta);
 	list_init(&c->log.answers);
+	list_init(&c->log.held_acks);
 	list_init(&c->leader.waiting);
 	list_init(&c->leader.hasty);
 	list_init(&c->leader.partly_filled);

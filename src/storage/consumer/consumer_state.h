@@ -294,6 +294,9 @@ struct consumer_log {
 	struct stream_read meta_read;
 	struct io_timer meta_timer;
 	bool is_reading_meta;
+	/* ack_owner.c: acks that wait until the stored time of their message is read */
+	struct list held_acks; /* of struct held_ack (owned) */
+	size_t held_ack_bytes;
 };
 
 /* The leader's read of the next messages (reader.c). */

@@ -107,6 +107,7 @@ void consumer_lead(struct consumer *c, bool leading)
 		new_msgs_forget(c);
 		consumer_count_end(c, false);
 		consumer_stop_lookup(c);
+		held_acks_drop(c);
 		double_acks_refuse(c);
 		return;
 	}

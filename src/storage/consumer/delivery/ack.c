@@ -36,12 +36,6 @@ void consumer_end_pending(struct pending *p)
 
 /* ---- advisories ---- */
 
-/* Data of a delivery, as its ack repeats it. */
-struct delivery {
-	uint64_t count, sseq, cseq;
-	int64_t stored_ns; /* 0: it has none */
-};
-
 static bool advise(
 	struct advisory *a, struct consumer *c, const struct delivery *d, const char *type, const char *subject)
 {
@@ -330,23 +324,26 @@ static bool apply_lease_report(struct consumer *c, struct pending *p, const stru
 	return true;
 }
 
-/* Handles an ack by its payload. Advisories are sent last, because their receivers may call this module again. */
-static void apply_kind(struct consumer *c, const struct delivery *d, struct slice payload, struct slice header,
-	struct slice reply, struct sink *from)
+static bool payload_is_ack(struct slice payload)
 {
+	return payload.n == 0 || slice_eq(payload, SLICE("+ACK")) || slice_eq(payload, SLICE("+OK")) ||
+	       slice_has_prefix(payload, SLICE("+NXT"));
+}
+
+struct pending *consumer_find_acked(const struct consumer *c, uint64_t sseq, struct slice payload)
+{
+	const bool ends = payload_is_ack(payload) || slice_has_prefix(payload, SLICE("+TERM"));
+	return ends ? find_ended(c, sseq) : pending_find(c, sseq);
+}
+
+/* Handles an ack by its payload. Advisories are sent last, because their receivers may call this module again. */
+static void apply_kind(struct consumer *c, struct pending *p, const struct delivery *d, const struct consumer_ack *ack)
+{
+	const struct slice payload = ack->payload, header = ack->header, reply = ack->reply;
+	struct sink *from = ack->from;
 	struct slice rest = SLICE_NULL;
 	bool next = has_word(payload, "+NXT", &rest), is_term = has_word(payload, "+TERM", &rest);
-	bool is_ack = next || payload.n == 0 || slice_eq(payload, SLICE("+ACK")) || slice_eq(payload, SLICE("+OK"));
-	struct pending *p = is_ack || is_term ? find_ended(c, d->sseq) : pending_find(c, d->sseq);
-	if (consumer_ack_is_stale(c, p, d->sseq, d->stored_ns)) {
-		diag_count(c->set->diag, COUNTER_acks_stale);
-		if (next)
-			consumer_pull(c, slice_trimmed(rest), reply, from);
-		else
-			consumer_refuse_stale_ack(c, reply, sink_audience(from, reply));
-		return;
-	}
-
+	bool is_ack = payload_is_ack(payload);
 	if (!is_ack && apply_lease_report(c, p, d, payload, header, reply, from)) return;
 
 	const bool completes = is_ack && consumer_completes_jobs(c);
@@ -433,22 +430,49 @@ static bool delivery_parse_tail(struct delivery *d, struct slice tokens)
 	return tokens.p && slice_find(tokens, '.') < 0;
 }
 
-bool consumers_ack(struct consumers *consumers, struct slice consumer, struct slice tokens, struct slice payload,
-	struct slice reply, struct sink *from)
+void consumer_handle_ack(
+	struct consumer *c, struct pending *p, const struct delivery *d, const struct consumer_ack *ack)
 {
-	return consumers_ack_with_header(consumers, consumer, tokens, payload, SLICE_NULL, reply, from);
+	apply_kind(c, p, d, ack);
+	consumer_restart_idle_timer(c);
+	consumer_wake(c);
 }
 
-bool consumers_ack_with_header(struct consumers *consumers, struct slice consumer, struct slice tokens,
-	struct slice payload, struct slice header, struct slice reply, struct sink *from)
+/* The worker is still there, and may ask for its next message. */
+static void ack_ignore_stale(struct consumer *c, const struct consumer_ack *ack)
+{
+	struct slice rest;
+	diag_count(c->set->diag, COUNTER_acks_stale);
+	if (has_word(ack->payload, "+NXT", &rest))
+		consumer_pull(c, slice_trimmed(rest), ack->reply, ack->from);
+	else
+		consumer_refuse_stale_ack(c, ack->reply, sink_audience(ack->from, ack->reply));
+	consumer_restart_idle_timer(c);
+	consumer_wake(c);
+}
+
+bool consumers_receive_ack(struct consumers *consumers, struct slice consumer, const struct consumer_ack *ack)
 {
 	struct consumer *c = consumers_find(consumers, consumer);
 	struct delivery d;
 	if (!c || c->config.ack_policy == ACK_NONE || c->config.annotation || consumer_is_frozen(c)) return false;
-	if (!delivery_parse_tail(&d, tokens)) return is_ack_tail(tokens);
+	if (!delivery_parse_tail(&d, ack->tokens)) return is_ack_tail(ack->tokens);
 	if (!consumers->leading || c->leader.deleting) return true;
-	apply_kind(c, &d, payload, header, reply, from);
-	consumer_restart_idle_timer(c);
-	consumer_wake(c);
+
+	struct pending *p = consumer_find_acked(c, d.sseq, ack->payload);
+	const bool is_proven = p && p->sseq == d.sseq && p->stored_ns == d.stored_ns;
+	if (!is_proven && d.stored_ns >= STORED_TIME_MIN_NS && consumer_shares_ack_subject(c, ack))
+		consumer_check_ack_owner(c, ack, &d);
+	else if (!is_proven && consumer_ack_is_stale(c, p, d.sseq, d.stored_ns))
+		ack_ignore_stale(c, ack);
+	else
+		consumer_handle_ack(c, p, &d, ack);
 	return true;
+}
+
+bool consumers_ack(struct consumers *consumers, struct slice consumer, struct slice tokens, struct slice payload,
+	struct slice reply, struct sink *from)
+{
+	return consumers_receive_ack(consumers, consumer,
+		&(struct consumer_ack) { .tokens = tokens, .payload = payload, .reply = reply, .from = from });
 }

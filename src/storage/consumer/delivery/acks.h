@@ -4,9 +4,21 @@
 #define THEBES_CONSUMER_ACKS_H
 
 #include "delivery/delivery.h"
+#include "thebes/ack_path.h"
 #include "thebes/stream/finished.h"
 
+/* Data of a delivery, as its ack repeats it. */
+struct delivery {
+	uint64_t count, sseq, cseq;
+	int64_t stored_ns; /* 0: it has none */
+};
+
 /* ack.c */
+/* Returns the pending message to which an ack with this payload applies, or NULL. */
+struct pending *consumer_find_acked(const struct consumer *c, uint64_t sseq, struct slice payload);
+/* Handles an ack that is meant for this consumer. `p` is from consumer_find_acked, or NULL. */
+void consumer_handle_ack(
+	struct consumer *c, struct pending *p, const struct delivery *d, const struct consumer_ack *ack);
 /* Acknowledges the pending messages up to this sequence. */
 void consumer_ack_through(struct consumer *c, uint64_t sseq);
 
@@ -18,7 +30,16 @@ void double_ack_answer(
 /* Returns true if an earlier leader may have delivered the message without a record. */
 bool consumer_has_forgotten(const struct consumer *c, uint64_t sseq);
 
+/* ack_owner.c */
+/* Returns true if the ack may be meant for a consumer of the same name in another domain or account. */
+bool consumer_shares_ack_subject(struct consumer *c, const struct consumer_ack *ack);
+/* Applies the ack, now or after a read, if its stored time is that of the message. */
+void consumer_check_ack_owner(struct consumer *c, const struct consumer_ack *ack, const struct delivery *d);
+
 /* stale_acks.c */
+constexpr int64_t STORED_TIME_MIN_NS = 100000000000000000; /* 1973; less is 0, 1, or a time in a coarser unit */
+/* Returns true if the stream has stored this sequence only after that time. */
+bool ack_precedes_epoch(const struct consumer *c, uint64_t sseq, int64_t time_ns);
 /* Returns true if the stored time in an ack is not that of the message. `p` may be NULL, or another one. */
 bool consumer_ack_is_stale(const struct consumer *c, const struct pending *p, uint64_t sseq, int64_t time_ns);
 void consumer_refuse_stale_ack(struct consumer *c, struct slice reply, enum msg_audience audience);

@@ -31,6 +31,7 @@ void pin_end(struct consumer *c, const char *reason); /* reason NULL: without an
 void consumer_end_requests_without_leader(struct consumer *c);
 void double_acks_refuse(struct consumer *c); /* the waiting ones */
 void consumer_stop_lookup(struct consumer *c);
+void held_acks_drop(struct consumer *c);
 void consumer_count_end(
 	struct consumer *c, bool is_deleted); /* calls the waiters: with the best known number, or with NULL */
 void pending_forget_completion(struct pending *p);

@@ -286,8 +286,9 @@ static void push_ask_for_answer(struct push *p)
 {
 	struct consumer *c = p->consumer;
 	ASSERT(p->answer_subject.n == 0 && p->asked == 0);
-	buf_printf(&p->answer_subject, "$JS.FC.%s.%s.%04x", stream_config(c->set->stream)->name, c->config.name,
-		(unsigned)(io_random_u64(c->set->io) & 0xffff));
+	/* Only the id tells the answer from one for a namesake in another domain or account. */
+	buf_printf(&p->answer_subject, "$JS.FC.%s.%s.%016llx", stream_config(c->set->stream)->name, c->config.name,
+		(unsigned long long)io_random_u64(c->set->io));
 	p->asked = p->unconfirmed;
 	p->asked_ns = io_now_ns(c->set->io);
 	consumer_send_status(c, (struct reply_to) { slice_of_str(c->config.deliver_subject), MSG_FOR_CLIENTS },

@@ -11,8 +11,6 @@
 #include "thebes/stream/clock.h"
 #include "thebes/stream/epochs.h"
 
-#define STORED_TIME_MIN_NS ((int64_t)100000000000000000) /* 1973; less is 0, 1, or a time in a coarser unit */
-
 /* Programs that make the subject themselves, from a sequence, fill in a small number or the present time. */
 static bool ack_time_is_made_up(const struct consumer *c, int64_t time_ns)
 {
@@ -25,19 +23,23 @@ bool pending_ack_is_made_up(const struct pending *p, int64_t time_ns)
 	return p->stored_ns ? p->stored_ns != time_ns : time_ns < STORED_TIME_MIN_NS;
 }
 
-bool consumer_ack_is_stale(const struct consumer *c, const struct pending *p, uint64_t sseq, int64_t time_ns)
+bool ack_precedes_epoch(const struct consumer *c, uint64_t sseq, int64_t time_ns)
 {
 	struct epochs epochs;
+	stream_epochs(c->set->stream, &epochs);
+	const struct epoch *epoch = epochs_find(&epochs, sseq);
+	return epoch && time_ns < epoch->began_ns;
+}
+
+bool consumer_ack_is_stale(const struct consumer *c, const struct pending *p, uint64_t sseq, int64_t time_ns)
+{
 	if (p && p->sseq != sseq) p = NULL;
 	if ((p && p->stored_ns == time_ns) || ack_time_is_made_up(c, time_ns)) return false;
 	if (p && p->stored_ns) return true;
 	/* A leader whose clock is behind moves time_ns back at the first heartbeat. */
 	const int64_t delivered_ns = !p ? 0 : p->first_time_ns > p->time_ns ? p->first_time_ns : p->time_ns;
 	if (delivered_ns && time_is_ahead(time_ns, delivered_ns)) return true; /* stored after that delivery */
-
-	stream_epochs(c->set->stream, &epochs);
-	const struct epoch *epoch = epochs_find(&epochs, sseq);
-	return epoch && time_ns < epoch->began_ns;
+	return ack_precedes_epoch(c, sseq, time_ns);
 }
 
 void consumer_refuse_stale_ack(struct consumer *c, struct slice reply, enum msg_audience audience)

@@ -4,6 +4,7 @@
 #ifndef THEBES_LEAF_RULES_H
 #define THEBES_LEAF_RULES_H
 
+#include "thebes/account_hash.h"
 #include "thebes/diag.h"
 #include "thebes/object_routes.h"
 #include "thebes/router.h"
@@ -18,6 +19,10 @@ void leaf_rules_deinit(struct leaf_rules *r);
 /* Adds "subject" or "subject queue". The rules do not know queues, so the second form allows the subject, and denies
  * nothing. An invalid subject matches nothing. */
 void leaf_rules_add(struct leaf_rules *r, bool is_allow, struct slice entry);
+/* Denies an entry of `deny_imports` or `deny_exports`, with its functions replaced. */
+void leaf_rules_deny_expanded(struct leaf_rules *r, struct slice entry, struct leaf_account_names names);
+/* Replaces the functions in the deny list. */
+void leaf_rules_expand(struct leaf_rules *r, struct leaf_account_names names);
 static inline bool leaf_rules_are_empty(const struct leaf_rules *r) { return !r->has_allow && r->deny.n == 0; }
 /* Returns true if a message with this subject may cross. */
 bool leaf_rules_allow(const struct leaf_rules *r, struct slice literal);

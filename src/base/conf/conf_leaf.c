@@ -2,6 +2,7 @@
 /* conf_leaf — the leafnodes block: its users and remotes, its checks, and the comparisons for a reload. */
 #include "conf_table.h"
 
+#include "thebes/account_hash.h"
 #include "thebes/nkey.h"
 
 enum { LEAF_PORT = 7422, WS_PORT = 80, WSS_PORT = 443, REMOTES_MAX = 10000 };
@@ -237,6 +238,22 @@ static void leaf_check_tls(struct conf_read *r)
 			"leafnodes.tls.verify_and_map: expected leafnodes.authorization.users beside it");
 }
 
+static void remote_check_functions(
+	struct conf_read *r, struct conf_place at, const struct conf_strings *denied, const char *key)
+{
+	struct buf expanded = { 0 };
+	for (size_t i = 0; i < denied->count; i++) {
+		const struct slice invalid =
+			account_hash_expand(&expanded, slice_of_str(denied->at[i]), (struct leaf_account_names) { 0 });
+		if (invalid.n == 0) continue;
+		conf_error(r->report, at,
+			"leafnodes.remotes[].%s: expected {{account-hash()}} or {{account-hash-leaf-remote()}}, "
+			"found \"%.*s\"",
+			key, SLICE_FMT(slice_first(invalid, 60)));
+	}
+	buf_deinit(&expanded);
+}
+
 static void remote_check(struct conf_read *r, struct conf_leaf_remote *remote)
 {
 	const char *expected = remote->url_count == 0 ? "a url" : NULL;
@@ -259,6 +276,8 @@ static void remote_check(struct conf_read *r, struct conf_leaf_remote *remote)
 	tls->is_on = tls->is_client = true; /* the hub may ask for TLS */
 	tls->verify = true;
 	leaf_check_account(r, remote->account, remote->place, "remotes[].account");
+	remote_check_functions(r, remote->place, &remote->deny_imports, "deny_imports");
+	remote_check_functions(r, remote->place, &remote->deny_exports, "deny_exports");
 }
 
 void conf_check_leaf(struct conf_read *r)

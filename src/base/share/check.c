@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* check — decides whether rules are valid, and whether an export grants an import. */
+#include "thebes/account_hash.h"
 #include "thebes/jwt.h"
 #include "thebes/share.h"
 #include "thebes/subject_transform.h"
@@ -25,9 +26,15 @@ static struct slice token_at(struct slice subject, int64_t position)
 
 /* ---- exports and mappings ---- */
 
+static bool rule_subject_check(struct slice subject, struct buf *why)
+{
+	if (!subject_is_valid(subject)) return refuse(why, "the subject is invalid");
+	return !subject_has_account_hash(subject) || refuse(why, ACCOUNT_HASH_REFUSAL);
+}
+
 bool share_export_check(const struct share_export *e, struct buf *why)
 {
-	if (!subject_is_valid(e->subject)) return refuse(why, "the subject is invalid");
+	if (!rule_subject_check(e->subject, why)) return false;
 	if (e->subject.n > SHARE_SUBJECT_BYTES_MAX) return refuse(why, "the subject is longer than 1,024 bytes");
 	if (e->token_position && !slice_eq(token_at(e->subject, e->token_position), SLICE("*")))
 		return refuse(why, "account_token_position must be the position of a * in the subject");
@@ -43,7 +50,7 @@ bool share_export_check(const struct share_export *e, struct buf *why)
 
 bool share_mapping_check(const struct share_mapping *m, struct buf *why)
 {
-	if (!subject_is_valid(m->source)) return refuse(why, "the subject is invalid");
+	if (!rule_subject_check(m->source, why)) return false;
 	if (m->destination_count > SHARE_DESTINATIONS_MAX) return refuse(why, "it has more than 256 destinations");
 	for (size_t i = 0; i < m->destination_count; i++) {
 		const struct share_destination *d = &m->destinations[i];

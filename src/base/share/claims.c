@@ -3,6 +3,7 @@
  * its exporter does not grant, or a mapping with an unknown function, only has no effect. */
 #include <jansson.h>
 
+#include "thebes/account_hash.h"
 #include "thebes/jwt.h"
 #include "thebes/share.h"
 #include "thebes/wire.h"
@@ -253,6 +254,7 @@ static void mappings_read(struct reader *r, json_t *object, struct share_rules *
 		struct share_mapping *m = &rules->mappings[rules->mapping_count++];
 		m->source = reader_copy(r, slice_of_str(json_object_iter_key(at)));
 		if (!subject_is_valid(m->source)) reader_fail(r, "a mapping has an invalid subject", m->source);
+		if (subject_has_account_hash(m->source)) reader_fail(r, ACCOUNT_HASH_REFUSAL, m->source);
 		mapping_read(r, member(r, object, json_object_iter_key(at), JSON_ARRAY), m);
 	}
 }

@@ -2,8 +2,7 @@
 /* rules — the subjects that cross, and the restrictions with which a message takes the limits of its sender along. */
 #include "gateway_internal.h"
 
-#include <openssl/sha.h>
-
+#include "thebes/account_hash.h"
 #include "thebes/auth_delegation.h"
 #include "thebes/stored_user.h"
 
@@ -41,14 +40,7 @@ bool gateway_subject_is_request(struct slice subject)
 	return subject.p[0] == '$' && (leaf_subject_is_ack(subject) || subject_api_request(subject).n > 0);
 }
 
-void gateway_hash_print(struct buf *to, struct slice name)
-{
-	static const char digits[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
-	uint8_t digest[SHA256_DIGEST_LENGTH];
-	(void)SHA256(name.p, name.n, digest);
-	for (size_t i = 0; i < GATEWAY_HASH_BYTES; i++)
-		buf_append_byte(to, (uint8_t)digits[digest[i] % (sizeof digits - 1)]);
-}
+void gateway_hash_print(struct buf *to, struct slice name) { name_hash_print(to, name, GATEWAY_HASH_BYTES); }
 
 /* ---- restrictions ---- */
 

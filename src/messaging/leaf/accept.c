@@ -255,6 +255,9 @@ static void accept_admit(struct leaf *l)
 			"a region needs a management user of the account, and a port without leafnodes.authorization");
 		return;
 	}
+	/* These are the `deny_imports` of the other server. */
+	leaf_rules_expand(
+		&l->sends, (struct leaf_account_names) { .local = buf_slice(&l->other.account), .remote = a->name });
 	accept_derive_rules(l);
 	l->permissions_hash = greeting_hash_permissions(&l->session);
 	greeting_send_info(l);

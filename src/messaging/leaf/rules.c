@@ -22,6 +22,23 @@ void leaf_rules_add(struct leaf_rules *r, bool is_allow, struct slice entry)
 	buf_append_slice(list, subject);
 }
 
+void leaf_rules_deny_expanded(struct leaf_rules *r, struct slice entry, struct leaf_account_names names)
+{
+	struct buf expanded = { 0 };
+	(void)account_hash_expand(&expanded, entry, names);
+	leaf_rules_add(r, false, buf_slice(&expanded));
+	buf_deinit(&expanded);
+}
+
+void leaf_rules_expand(struct leaf_rules *r, struct leaf_account_names names)
+{
+	struct buf list = r->deny;
+	r->deny = (struct buf) { 0 };
+	for (size_t at = 0; at < list.n; at += 2 + (size_t)le16_get(list.p + at))
+		leaf_rules_deny_expanded(r, slice_of(list.p + at + 2, le16_get(list.p + at)), names);
+	buf_deinit(&list);
+}
+
 static bool rules_list_has(const struct buf *list, struct slice subject, bool (*fits)(struct slice, struct slice))
 {
 	for (size_t at = 0; at < list->n; at += 2 + (size_t)le16_get(list->p + at))

@@ -131,16 +131,14 @@ void solicit_on_secure(struct leaf *l)
 		solicit_await_answer(l);
 }
 
-/* Applies the permissions that the other server has named, and the remote's own lists. */
+/* Applies the permissions that the other server has named. */
 static void solicit_derive_rules(struct leaf *l, const json_t *info)
 {
-	const struct conf_leaf_remote *conf = l->remote->conf;
 	const struct {
 		struct leaf_rules *rules;
 		const json_t *named;
-		const struct conf_strings *denied;
-	} directions[] = { { &l->sends, json_object_get(info, "export"), &conf->deny_exports },
-		{ &l->receives, json_object_get(info, "import"), &conf->deny_imports } };
+	} directions[] = { { &l->sends, json_object_get(info, "export") },
+		{ &l->receives, json_object_get(info, "import") } };
 	for (size_t i = 0; i < COUNT_OF(directions); i++) {
 		struct leaf_rules *rules = directions[i].rules;
 		const json_t *allow = json_object_get(directions[i].named, "allow");
@@ -148,9 +146,18 @@ static void solicit_derive_rules(struct leaf *l, const json_t *info)
 		rules->has_allow = json_is_array(allow);
 		greeting_read_rules(rules, true, allow, SIZE_MAX);
 		greeting_read_rules(rules, false, json_object_get(directions[i].named, "deny"), SIZE_MAX);
-		for (size_t k = 0; k < directions[i].denied->count; k++)
-			leaf_rules_add(rules, false, slice_of_str(directions[i].denied->at[k]));
 	}
+}
+
+/* Adds the remote's own lists. They may refer to the other server's account, which is known once it has accepted. */
+static void solicit_add_deny_lists(struct leaf *l)
+{
+	const struct conf_leaf_remote *conf = l->remote->conf;
+	const struct leaf_account_names names = { l->session.account->name, buf_slice(&l->other.account) };
+	for (size_t i = 0; i < conf->deny_exports.count; i++)
+		leaf_rules_deny_expanded(&l->sends, slice_of_str(conf->deny_exports.at[i]), names);
+	for (size_t i = 0; i < conf->deny_imports.count; i++)
+		leaf_rules_deny_expanded(&l->receives, slice_of_str(conf->deny_imports.at[i]), names);
 }
 
 static bool remote_needs_tls(const struct leaf_remote *r) { return r->url->is_secure || r->conf->has_tls; }
@@ -193,7 +200,9 @@ static void solicit_on_later_info(struct leaf *l, const json_t *info)
 	bool has_rules = json_object_get(info, "import") || json_object_get(info, "export");
 	if (has_rules) solicit_derive_rules(l, info);
 	if (l->state == LEAF_OPEN) {
-		if (has_rules) announce_again(l);
+		if (!has_rules) return;
+		solicit_add_deny_lists(l);
+		announce_again(l);
 	} else if (account.n) {
 		buf_clear(&l->other.account);
 		buf_append_clean(&l->other.account, account);
@@ -218,6 +227,7 @@ void solicit_on_info(struct leaf *l, struct slice json)
 void solicit_on_accepted(struct leaf *l)
 {
 	redial_note_success(&l->remote->redial);
+	solicit_add_deny_lists(l);
 	leaf_open(l);
 }
 

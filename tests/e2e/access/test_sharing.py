@@ -200,6 +200,8 @@ def test_private_exports_follow_tokens_revocations_and_keys(make_server):
     assert "another account" in push(importing(billing, subject="paid.*.x"))
     assert "more imports" in push(thief.edit({"imports": 0}, imports=[{"account": shop.public, "subject": "a", "type": "stream"}]))
     assert "wildcards" in push(thief.edit({"exports": 5, "wildcards": False}, exports=[export]))
+    assert "account-hash" in push(thief.edit(exports=[{"subject": "a.{{account-hash()}}", "type": "stream"}]))
+    assert "account-hash" in push(thief.edit(mappings={"a.{{account-hash()}}": [{"subject": "b"}]}))
     for change in ({"exports": [export | {"revocations": {billing.public: issued}}]}, {"signing_keys": []}, {"exports": []}):
         assert push(exporting(**change)) is None and not crosses()
         assert push(exporting()) is None and crosses()

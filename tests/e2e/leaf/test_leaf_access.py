@@ -1,10 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """Logins, permissions, TLS and WebSocket on leaf connections."""
+import hashlib
+import string
+from collections.abc import Callable
+from pathlib import Path
+
 import pytest
 
+from support.cli_run import thebes
 from support.harness import ROOT, free_port, until
 from support.jwt_tools import Account, Key, Operator, User
-from support.leaf_sites import MIXED, PAIRS, drain, leafs, logged, reconfigure, remotes, settle
+from support.leaf_sites import MIXED, PAIRS, Sites, drain, leafs, logged, reconfigure, remotes, settle
 
 pytestmark = pytest.mark.thebes
 CERTS = ROOT / "tests" / "wire" / "certs"
@@ -51,6 +57,49 @@ async def test_permissions_of_the_login_and_lists_of_the_remote_limit_both_direc
     await other.flush()
     assert stranger.pending_msgs == 0
     assert [(leaf["id"], leaf["account"]) for leaf in leafs(hub)] == [(first, "A")]
+
+
+def account_hash(name: str) -> str:
+    digits = string.digits + string.ascii_uppercase + string.ascii_lowercase
+    return "".join(digits[byte % 62] for byte in hashlib.sha256(name.encode()).digest()[:8])
+
+
+@pytest.mark.parametrize("hub_kind, spoke_kind", PAIRS)
+async def test_deny_lists_expand_the_hashes_of_both_accounts(
+        sites: Sites, connect: Callable, hub_kind: str, spoke_kind: str) -> None:
+    def lists(local: str, remote: str) -> str:
+        return (f'account: L, deny_exports: ["up.{local}.>", "up.x.{remote}"],'
+                f' deny_imports: ["down.{local}.>", "down.x.{remote}"]')
+
+    async def expect_denied(local: str, remote: str, others: list[str]) -> None:
+        for way, publisher, subscriber in (("up", at_spoke, at_hub), ("down", at_hub, at_spoke)):
+            allowed = [f"{way}.{rest}" for rest in others]
+            assert await arrivals(publisher, subscriber, [f"{way}.{local}.1", f"{way}.x.{remote}", *allowed]) == allowed
+
+    local, remote = account_hash("L"), account_hash("A")
+    users = "accounts { L { users: [{ user: l, password: l }] } }"
+    hub = sites.hub(hub_kind, config=accounts('publish: { deny: ["up.secret"] }'))
+    spoke = sites.spoke(spoke_kind, hub, "edge:p%40ss@", lists("{{account-hash()}}", "{{Account-Hash-Leaf-Remote()}}"),
+                        config=users)
+    at_hub, at_spoke = await connect(hub, user="a", password="a"), await connect(spoke, user="l", password="l")
+    await expect_denied(local, remote, [f"{remote}.1", f"x.{local}"])
+    if spoke_kind == "thebes":
+        reconfigure(spoke, remotes(hub, "edge:p%40ss@", lists("{{account-hash-leaf-remote()}}", "{{account-hash()}}")),
+                    users)
+        await expect_denied(remote, local, [f"{local}.1", f"x.{remote}"])
+
+
+@pytest.mark.parametrize("config", [
+    'leafnodes { remotes: [{ url: "nats-leaf://127.0.0.1:PORT", deny_exports: ["a.{{account-hash-import()}}"] }] }',
+    'leafnodes { remotes: [{ url: "nats-leaf://127.0.0.1:PORT", deny_imports: ["a.{{account-hash(1)}}"] }] }',
+    'accounts { A { exports: [{ stream: "a.{{account-hash()}}", accounts: [B] }] }, B {} }',
+    'accounts { A { mappings { "a.{{account-hash()}}": b } } }',
+    'mappings { "a.{{account-hash()}}": b }'])
+def test_a_function_that_is_not_expanded_is_refused(tmp_path: Path, config: str) -> None:
+    path = tmp_path / "server.conf"
+    path.write_text(config.replace("PORT", str(free_port())))
+    code, _, error = thebes("server", "-t", "-c", path)
+    assert code != 0 and "{{account-hash" in error
 
 
 async def test_a_reload_changes_remotes_permissions_and_passwords(sites, connect):

@@ -169,7 +169,7 @@ struct conn_ops {
 	/* The peer of a throttled conn has closed it, and on_data still gets the waiting input. At most once, from
 	 * conn_check_hangup. May be NULL. */
 	void (*on_hangup)(struct conn *c);
-	/* A write that had to wait is complete, and no other one waits. May be NULL. */
+	/* A pending write is complete, and the conn is not backed up; an I/O thread may have the next. May be NULL. */
 	void (*on_drain)(struct conn *c);
 	/* Returns true if progress is not enough now: the pending write has to complete within write_deadline_ns. May be
 	 * NULL. */
@@ -204,7 +204,7 @@ struct conn {
 	struct websocket *websocket; /* owned; NULL: no frames */
 	struct mem_quota mem_quota;  /* bytes of input and output held */
 	uint8_t state, paused;
-	bool writing;          /* io has borrowed the chunks of `in_flight` */
+	bool writing;          /* io has borrowed `in_flight`; no sign of a slow peer, unlike conn_is_backed_up */
 	bool delivering_input; /* on_data is running: its input must stay valid even if it closes the conn */
 	bool use_large_chunks; /* the last write was larger than a small chunk: start with a large one */
 	bool broken;           /* io reported an error: on_end will follow, and output is dropped */
@@ -283,7 +283,7 @@ static inline size_t conn_pending_bytes_max(const struct conn *c)
 
 /* Returns true if the kernel has refused output. A write that only waits for an I/O thread does not count. */
 bool conn_is_backed_up(const struct conn *c);
-/* Returns how long the peer has accepted no byte of the pending write; 0 if none is pending. */
+/* Returns how long the peer has accepted no byte of the pending write; 0 unless the conn is backed up. */
 uint64_t conn_idle_ns(const struct conn *c);
 /* Returns true if output is backed up and the peer is reading it. The peer is alive then, although a PING may wait
  * behind that output for a long time. */

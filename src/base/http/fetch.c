@@ -115,7 +115,7 @@ static bool fetch_can_reuse(const struct http_fetch *f)
 
 static bool fetch_is_sending(const struct http_fetch *f)
 {
-	return conn_pending_bytes(http_channel_conn(f->channel)) > 0;
+	return conn_pending_bytes_max(http_channel_conn(f->channel)) > 0;
 }
 
 static void fetch_release(struct http_fetch *f, uint64_t idle_ns)

@@ -2,7 +2,7 @@
 /* One connection. Input is read into the net's scratch buffer, behind the few bytes that an earlier read left
  * unfinished. Only unfinished input is saved, in a buffer of its own. Output is collected in chunks and written in one
  * call at the end of the turn, or as soon as much is pending. While a write is pending, later output is collected
- * behind it. With an I/O thread every write is pending at first.
+ * behind it. With an I/O thread every write is pending at first, so only conn_is_backed_up indicates a slow peer.
  *
  *   OPEN ──conn_close_flushed / EOF──> FLUSHING ──all written──> CLOSING ──on_close──> CLOSED     (stream: linger.c)
  *     └────────────────conn_close / reset / deadline───────────────^ */
@@ -224,7 +224,7 @@ static void conn_on_end(void *owner, enum err why)
 	const bool has_waiting_input = c->state == CONN_OPEN && (c->paused || list_is_linked(&c->resume.link));
 	c->input_ended = true;
 	if (why == ERR_NO_MEMORY) /* see io_sockets.h */
-		conn_end(c, c->paused && !c->writing ? CONN_END_MEMORY : CONN_END_SLOW);
+		conn_end(c, c->paused && !conn_is_backed_up(c) ? CONN_END_MEMORY : CONN_END_SLOW);
 	else if (c->was_throttled && has_waiting_input)
 		c->postponed_end = (uint8_t)end;
 	else
@@ -675,6 +675,15 @@ void conn_flush(struct conn *c)
 	if (c->state == CONN_FLUSHING) conn_finish(c);
 }
 
+bool conn_flush_and_await(struct conn *c)
+{
+	do {
+		conn_flush(c);
+		conn_await_write(c, IO_AWAIT_BRIEFLY);
+	} while (!c->writing && !c->broken && conn_has_output(c));
+	return !c->writing;
+}
+
 void conn_flush_replies(struct conn *c)
 {
 	if (c->net->busy_turns > 0 && c->state == CONN_OPEN && list_is_linked(&c->link_by_dirty)) conn_flush(c);
@@ -686,7 +695,7 @@ static void conn_on_drain(void *owner)
 	conn_write_done(c);
 	if (c->is_due_to_move) auto_threads_move(c); /* a backed-up conn is writing at the end of every turn */
 	conn_flush(c);
-	if (c->state == CONN_OPEN && !c->writing && c->ops->on_drain) c->ops->on_drain(c);
+	if (c->state == CONN_OPEN && !conn_is_backed_up(c) && c->ops->on_drain) c->ops->on_drain(c);
 }
 
 static const struct io_stream_ops conn_io_ops = {

@@ -27,6 +27,9 @@ enum {
 void conn_flush(struct conn *c);
 /* Waits until the conn's I/O thread, if it has one, has tried the pending write. That may end the write. */
 void conn_await_write(struct conn *c, enum io_await how);
+/* Like conn_flush for an open conn, but waits until its I/O thread has tried the output. Returns false if a write is
+ * still pending; on_drain follows then. */
+must_check bool conn_flush_and_await(struct conn *c);
 /* Records the result of a write. */
 void conn_write_started(struct conn *c, enum io_write result);
 /* For tls.c: conn_read_buffer returns where to write decrypted input (at most *n bytes), conn_input delivers it. */
@@ -74,7 +77,7 @@ void auto_threads_free(struct auto_threads *a); /* accepts NULL */
 
 /* deadline.c */
 void conn_start_deadline(struct conn *c); /* for the pending write */
-/* Returns how long the kernel has not accepted the whole current write; 0 if none is pending. */
+/* Returns how long the kernel has not accepted the whole current write; 0 unless the conn is backed up. */
 uint64_t conn_blocked_ns(const struct conn *c);
 void net_blocked_timer_fired(struct io_timer *t);
 

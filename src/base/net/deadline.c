@@ -11,7 +11,7 @@
 
 static uint64_t conn_age_ns(const struct conn *c, uint64_t since_ns)
 {
-	return c->writing ? io_now_ns(c->net->io) - since_ns : 0;
+	return conn_is_backed_up(c) ? io_now_ns(c->net->io) - since_ns : 0;
 }
 
 uint64_t conn_blocked_ns(const struct conn *c) { return conn_age_ns(c, c->write.started_ns); }

@@ -60,7 +60,7 @@ static bool conn_is_stuck(const struct conn *c)
 
 static size_t conn_unread_output_bytes(const struct conn *c, bool is_shared)
 {
-	const size_t bytes = c->state == CONN_CLOSING ? 0 : conn_pending_bytes_max(c);
+	const size_t bytes = conn_is_backed_up(c) ? conn_pending_bytes_max(c) : 0;
 	if (bytes >= NET_RECLAIM_OUTPUT_BYTES_MIN) return bytes;
 	return is_shared && conn_has_account(c) && conn_is_stuck(c) ? bytes : 0;
 }

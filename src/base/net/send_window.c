@@ -44,16 +44,14 @@ bool fair_queue_may_bypass(struct fair_queue *fq)
 	if (conn_pending_bytes_max(c) < size_min(WINDOW_BYTES_MIN, c->net->flush_bytes_max)) return true;
 	fair_queue_update_window(fq);
 	if (conn_pending_bytes_max(c) < fq->window.bytes) return true;
-
-	conn_await_write(c, IO_AWAIT_BRIEFLY);
-	conn_flush(c);
-	return !c->writing;
+	return conn_flush_and_await(c);
 }
 
+/* Refills until the kernel refuses output. One window in each turn would limit a fast link when the turns are long. */
 void fair_queue_on_drain(struct fair_queue *fq)
 {
 	struct conn *c = fq->conn;
-	while (fq->bytes && !c->writing && !c->broken) {
+	while (fq->bytes && conn_flush_and_await(c) && !c->broken) {
 		fair_queue_update_window(fq);
 		const size_t rest_bytes = fq->bytes - size_min(fq->bytes, fq->window.bytes);
 		while (fq->bytes > rest_bytes) fair_queue_send_next(fq);

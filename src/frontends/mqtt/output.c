@@ -11,6 +11,11 @@ static struct buf *output_begin(struct mqtt_connection *c)
 	return &c->server->packet;
 }
 
+static bool output_exceeds(const struct mqtt_connection *c, size_t bytes)
+{
+	return conn_pending_bytes_max(&c->conn) > bytes && conn_pending_bytes(&c->conn) > bytes;
+}
+
 /* Deliveries stay below the limit, so only a client that reads no answers to its own packets reaches it. */
 static void output_send(struct mqtt_connection *c, const struct buf *packet)
 {
@@ -23,7 +28,7 @@ static void output_send(struct mqtt_connection *c, const struct buf *packet)
 	}
 	mqtt_traffic_add(c, TRAFFIC_PACKETS_OUT, TRAFFIC_BYTES_OUT, packet->n);
 	conn_write(&c->conn, buf_slice(packet));
-	if (conn_pending_bytes_max(&c->conn) > pending_max && conn_pending_bytes(&c->conn) > pending_max)
+	if (output_exceeds(c, pending_max))
 		mqtt_connection_end(c, MQTT_QUOTA_EXCEEDED, NULL);
 	else if (net_is_flooded(clients->mem_quota))
 		net_end_slowest(clients->net, clients->mem_quota);
@@ -237,7 +242,7 @@ static void output_withhold(struct mqtt_connection *c, const struct mqtt_item *d
 
 void mqtt_output_report(struct mqtt_connection *c)
 {
-	if (!c->unreported || c->conn.writing || c->phase != PHASE_OPEN || !c->edge->is_up) return;
+	if (!c->unreported || conn_is_backed_up(&c->conn) || c->phase != PHASE_OPEN || !c->edge->is_up) return;
 	mqtt_link_put(
 		&c->edge->link, &(struct mqtt_item) { FRAME_MQTT_WRITTEN, .connection = c->id, .sent = c->unreported });
 	c->unreported = 0;
@@ -261,7 +266,7 @@ void mqtt_output_delivery(struct mqtt_connection *c, const struct mqtt_item *del
 	if (delivery->qos == 2) c->probe.qos2_position = delivery->position;
 	if (delivery->flags & ITEM_RELEASED) {
 		output_ack(c, MQTT_PUBREL, id, MQTT_SUCCESS, SLICE_NULL);
-	} else if (!id && conn_pending_bytes_max(&c->conn) > c->server->clients->options.max_pending_bytes / 2) {
+	} else if (!id && output_exceeds(c, c->server->clients->options.max_pending_bytes / 2)) {
 		diag_count(c->server->diag, COUNTER_mqtt_dropped);
 	} else if (!output_is_allowed(c, delivery, &is_revoked)) {
 		output_withhold(c, delivery, id, is_revoked);

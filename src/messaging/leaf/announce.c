@@ -115,7 +115,8 @@ static void announce_step(struct fair_step *step)
 	else if (all->unwritten_bytes < window_bytes)
 		fair_step_queue(&l->home->share, step);
 	else
-		io_timer_start(l->leafs->io, &all->flush_timer, l->conn.writing ? DRAIN_WAIT_NS : FLUSH_WAIT_NS);
+		io_timer_start(
+			l->leafs->io, &all->flush_timer, conn_is_backed_up(&l->conn) ? DRAIN_WAIT_NS : FLUSH_WAIT_NS);
 }
 
 void announce_changes(struct leaf_account *a)

@@ -8,3 +8,5 @@ thebes_test(unit_net_peer_hosts SOURCES test_peer_hosts.c MODULES net)
 thebes_test(unit_net_fair_queue SOURCES test_fair_queue.c MODULES net)
 # Real sockets and threads, with a load that the test invents.
 thebes_test(unit_net_auto_threads SOURCES test_auto_threads.c MODULES net PRIVATE_OF net)
+# A real socket on a real thread.
+thebes_test(unit_net_conn_on_thread SOURCES test_conn_on_thread.c MODULES net)

@@ -243,6 +243,7 @@ static inline size_t client_publish_msg(struct client *c, struct msg *m, const s
  * itself does not spare it the right to the store's subjects. */
 static size_t client_publish_reserved(struct client *c, struct msg *m, const struct slice *unmapped)
 {
+	if (client_refuses_outdated_command(c, m)) return 1;
 	const struct object_sender from = {
 		.router = &m->account->router, .own_prefix = auth_domain_prefix(&c->session), .payload = m->payload
 	};

@@ -108,6 +108,7 @@ void node_logins_reload(struct node *n, const struct node_reloaded *r)
 void node_logins_close(struct node *n)
 {
 	auth_watch_remove(&n->auth_watch);
+	if (io_timer_is_armed(&n->suspensions.timer)) io_timer_stop(n->io, &n->suspensions.timer);
 	stored_accounts_free(n->stored_accounts);
 	n->stored_accounts = NULL;
 	stored_quotas_free(n->stored_quotas);

@@ -76,10 +76,6 @@ static enum err node_arm(struct node *n)
 {
 	const struct node_host *h = n->host;
 	const char *names = h->failpoint;
-	/* Tests of files and sizes must not depend on the speed of the disk. It injects no fault, so it needs no setting. */
-	const char *is_steady = h->env ? h->env(h->arg, "THEBES_TEST_NO_AUTOMATIC_PACKING") : NULL;
-	if (is_steady && *is_steady) (void)!diag_fault_set(&n->diag, SLICE("packing_only_on_request"), SLICE("always"));
-
 	if (!names && n->conf.failpoints && h->env) names = h->env(h->arg, "THEBES_FAILPOINT");
 	while (names) {
 		const char *comma = strchr(names, ',');
@@ -134,7 +130,7 @@ static enum err node_open_auth(struct node *n)
 {
 	struct buf why = { 0 };
 	auth_init(&n->auth, n->io, io_random_u64(n->io));
-	enum err e = settings_auth(&n->auth, &n->conf, &why);
+	enum err e = settings_auth(&n->auth, &n->conf, nullptr, &why);
 	n->auth.has_late_accounts = auth_has_operator(&n->auth) || conf_has_administrator(&n->conf);
 	if (e != OK) diag_line(&n->diag, DIAG_FATAL, "%s", buf_str(&why));
 	buf_deinit(&why);

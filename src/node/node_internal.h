@@ -14,7 +14,9 @@ enum diag_level settings_level(const struct conf *c);
 struct log_sink_options settings_log(const struct conf *c);
 struct client_options settings_client(const struct conf *c);
 /* Configures users and permissions. *why gets the error. ERR_INVALID. */
-must_check enum err settings_auth(struct auth *a, const struct conf *c, struct buf *why);
+struct auth_review;
+must_check enum err settings_auth(
+	struct auth *a, const struct conf *c, const struct auth_review *review /* may be NULL */, struct buf *why);
 void settings_quotas(struct quotas *all, const struct conf *c); /* replaces those of the file */
 /* As nats-server: a listed user without a password counts as plain; a token is not a password. */
 bool settings_has_plain_passwords(const struct conf *c);
@@ -130,6 +132,13 @@ void node_reload_if_requested(struct node *n);
 
 void node_users_open(struct node *n); /* after jetstream_open */
 void node_users_turn_end(struct node *n);
+void node_check_sessions(struct node *n); /* applies changed permissions to connections and to stored work */
+
+/* ---- suspensions.c ---- */
+
+struct auth_review node_suspensions_review(struct node *n); /* of a reload */
+void node_suspensions_reload(struct node *n);               /* after the services have reloaded */
+void node_suspensions_turn_end(struct node *n, bool is_current /* the catalogue */);
 
 /* ---- shutdown.c ---- */
 

@@ -3,6 +3,7 @@
  * configuration and applies all changes or none: a single setting that needs a restart refuses the reload. */
 #include "node_internal.h"
 
+#include "thebes/auth_revocation.h"
 #include "thebes/oidc.h"
 
 #define RELOAD_STOPPING "the server is shutting down"
@@ -211,6 +212,7 @@ static void reload_commit(struct node *n, struct node_reload *r)
 	oidc_reload(n->oidc); /* before the services, which check their sessions again */
 	services_reload(n, &(struct node_reloaded) { r->tls, r->cluster_tls, r->monitor_tls, r->web_tls,
 				   r->websocket_tls, &r->leaf_files, r->resolver_tls, &r->gateway_files, r->mqtt_tls });
+	node_suspensions_reload(n);
 	mem_free(old_host);
 	reload_make_files(n, r, &old);
 	conf_deinit(&old);
@@ -250,7 +252,8 @@ static bool reload_apply(struct node *n, struct node_reload *r)
 		return false;
 	}
 	struct buf why = { 0 };
-	enum err e = settings_auth(&n->auth, &r->conf, &why);
+	const struct auth_review review = node_suspensions_review(n);
+	enum err e = settings_auth(&n->auth, &r->conf, &review, &why);
 	if (e == OK)
 		reload_commit(n, r);
 	else

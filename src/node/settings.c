@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Translates struct conf to the options of each module. conf has already checked the bounds. */
 #include "node_internal.h"
+#include "thebes/auth_revocation.h"
 
 #include "thebes/auth_oidc.h"
 
@@ -429,7 +430,7 @@ void settings_quotas(struct quotas *all, const struct conf *c)
 	quotas_commit(all);
 }
 
-enum err settings_auth(struct auth *auth, const struct conf *c, struct buf *why)
+enum err settings_auth(struct auth *auth, const struct conf *c, const struct auth_review *review, struct buf *why)
 {
 	struct arena a;
 	arena_init(&a, 0);
@@ -464,7 +465,7 @@ enum err settings_auth(struct auth *auth, const struct conf *c, struct buf *why)
 	for (size_t i = 0; i < c->account_count; i++) auth_add_account(&a, &c->accounts[i], &to, &accounts[i], users);
 	auth_add_trust(&a, c, &to);
 	auth_add_roles(&a, &c->oidc, &to);
-	enum err e = auth_configure(auth, &to, why);
+	enum err e = auth_configure_reviewed(auth, &to, review, why);
 	arena_deinit(&a);
 	return e;
 }

@@ -53,8 +53,14 @@ void node_users_turn_end(struct node *n)
 	enum stored_users_state state = node_users_state(js);
 	auth_stored_users_update(&n->auth, state, catalogue_user_count(js->catalogue));
 	if (n->resolver) resolver_turn_end(n->resolver, state != STORED_USERS_UNKNOWN);
+	node_suspensions_turn_end(n, state != STORED_USERS_UNKNOWN);
 	if (n->users_revision == catalogue_users_revision(js->catalogue)) return;
 	n->users_revision = catalogue_users_revision(js->catalogue);
+	node_check_sessions(n);
+}
+
+void node_check_sessions(struct node *n)
+{
 	clients_check_stored_users(&n->clients);
 	mqtt_check_users(n->mqtt);
 	leafs_check_users(n->leafs);

@@ -173,6 +173,11 @@ struct node {
 	bool is_handing_over;       /* stopping: connections stay open until other nodes lead */
 	uint64_t lame_until_ns, close_until_ns;
 	uint64_t users_revision; /* of the catalogue, when the connections were last checked against it */
+	struct node_suspensions {
+		struct io_timer timer;
+		uint64_t catalogue_index, next_search_ns; /* of the last search, and the earliest time of the next */
+		bool has_searched, was_current;
+	} suspensions;
 	int exit_code;
 	int64_t start_wall_ns;
 	struct nkey_pair server_key, server_xkey;   /* new with each start */

@@ -16,7 +16,7 @@
 #include "thebes/objects.h"
 #include "thebes/api_handlers.h"
 #include "thebes/station_schema.h"
-#include "user_reduction.h"
+#include "thebes/user_reduction.h"
 #include "user_work.h"
 
 enum { USERS_PAGE_MAX = 100, USER_BODY_BYTES_MAX = 16 * 1024 };

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "audit_internal.h"
+#include "thebes/audit_stations.h"
 #include "thebes/js_json.h"
 #include "thebes/json.h"
 #include "thebes/json_writer.h"
@@ -311,4 +312,49 @@ void audit_each_earlier(
 			if (page) page_each_earlier(page, since_ns, each, arg);
 		}
 	}
+}
+
+/* ---- the setup of stations, which is found in the text too ---- */
+
+static int64_t entry_text_time_ns(struct slice text)
+{
+	int64_t time_ns;
+	return time_parse(text_between(text, "\"time\":\"", '"'), &time_ns) == OK ? time_ns : 0;
+}
+
+static void page_each_station_setup(const struct object *page, bool is_by_management, audit_station_fn *each, void *arg)
+{
+	for (struct slice rest = text_after(page->json, ENTRY_START), next; rest.n; rest = next) {
+		next = text_after(rest, ENTRY_START);
+		const struct slice text = slice_first(rest, rest.n - next.n);
+		uint64_t id, partition;
+		if (slice_to_u64(text_between(text, "\"partition\":", ','), &partition) != OK) continue;
+		if (slice_to_u64(text_between(text, "", ','), &id) != OK) continue;
+
+		each(arg, &(struct audit_station_entry) { .id = id,
+				  .time_ns = entry_text_time_ns(text),
+				  .user = text_between(text, "\"user\":\"", '"'),
+				  .action = text_between(text, "\"action\":\"", '"'),
+				  .station = text_between(text, "\"name\":\"", '"'),
+				  .partition = (unsigned)partition,
+				  .details = text_after(text, "\"details\":\""),
+				  .is_by_management = is_by_management });
+	}
+}
+
+int64_t audit_each_station_setup(
+	const struct catalogue *catalogue, struct slice account, audit_station_fn *each, void *arg)
+{
+	const struct page_ring managers = ring_open(catalogue, account, AUDIT_SETUP);
+	const struct page_ring others = ring_open(catalogue, account, AUDIT_OTHERS_SETUP);
+	for (unsigned slot = 0; slot < AUDIT_SETUP_PAGES; slot++) {
+		const struct object *page = managers.newest ? ring_page(&managers, slot) : nullptr;
+		if (page) page_each_station_setup(page, true, each, arg);
+		page = others.newest ? ring_page(&others, slot) : nullptr;
+		if (page) page_each_station_setup(page, false, each, arg);
+	}
+
+	/* The slot after the newest page is taken only in a full ring. */
+	const struct object *oldest = managers.newest ? ring_page(&managers, managers.newest_slot + 1) : nullptr;
+	return oldest ? entry_text_time_ns(oldest->json) : 0;
 }

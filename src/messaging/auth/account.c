@@ -73,9 +73,21 @@ static void users_resolve_accounts(const struct auth *a, const struct auth_polic
 
 enum err auth_configure(struct auth *a, const struct auth_conf *c, struct buf *why)
 {
+	return auth_configure_reviewed(a, c, nullptr, why);
+}
+
+enum err auth_configure_reviewed(
+	struct auth *a, const struct auth_conf *c, const struct auth_review *review, struct buf *why)
+{
 	struct auth_policy *p = policy_new(c, a->seed, why);
 	if (!p) return ERR_INVALID;
-	accounts_update(a, c);
+	if (review && !policy_passes_review(a, p, review, why)) {
+		policy_unref(p);
+		return ERR_INVALID;
+	}
+
+	if (review) policy_suspend(p, review->suspensions, review->suspension_count);
+	if (!review || !review->keeps_accounts) accounts_update(a, c);
 	policy_unref(a->policy);
 	a->policy = p;
 	users_resolve_accounts(a, p);

@@ -14,6 +14,7 @@
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
+#include "thebes/auth_revocation.h"
 #include "thebes/stored_user.h"
 #include "thebes/wire.h"
 
@@ -64,8 +65,9 @@ struct station_globs {
 };
 
 struct permissions {
-	struct permissions *next;       /* borrowed: next in the policy's list */
-	struct verdict_entry *verdicts; /* owned: VERDICT_ENTRIES entries, allocated at the first publish */
+	struct permissions *next;        /* borrowed: next in the policy's list */
+	struct verdict_entry *verdicts;  /* owned: VERDICT_ENTRIES entries, allocated at the first publish */
+	struct permissions *unsuspended; /* borrowed: what this is a copy of (revocation.c); else NULL */
 	uint64_t seed;
 	uint64_t digest; /* of the configured entries */
 	struct patterns publish_allow, publish_deny, subscribe_allow, subscribe_deny;
@@ -263,6 +265,8 @@ struct auth_policy {
 	struct slice default_sentinel;
 	struct auth_role *roles;
 	size_t role_count;
+	struct auth_suspension *suspensions;
+	size_t suspension_count;
 	struct {
 		struct slice issuer, account;
 		struct jwt_texts accounts, users;
@@ -298,6 +302,15 @@ struct slice policy_copy(struct auth_policy *p, struct slice s);
 /* Sets *out to NULL without conf. Returns false only for an error. */
 bool permissions_make(struct auth_policy *p, const struct auth_permissions_conf *c, uint64_t seed,
 	struct permissions **out, struct buf *why);
+
+/* ---- revocation.c ---- */
+
+/* Compares `next` with the current policy. Returns false with the reason in `why`. */
+bool policy_passes_review(
+	struct auth *a, const struct auth_policy *next, const struct auth_review *review, struct buf *why);
+void policy_suspend(struct auth_policy *p, const struct auth_suspension *suspensions, size_t count);
+/* Applies the suspensions of `file` to a user of `p`, which is that policy or has a reference to it. */
+void policy_suspend_user(struct auth_policy *p, const struct auth_policy *file, struct auth_user *user);
 
 /* ---- intersection.c ---- */
 

@@ -459,6 +459,7 @@ struct auth_policy *policy_new_stored(
 		policy_unref(p);
 		return NULL;
 	}
+	if (!from->is_restricted) policy_suspend_user(p, p->file, u);
 	*user = u;
 	return p;
 }

@@ -147,6 +147,7 @@ def test_a_subject_is_not_revoked_while_the_user_reads_it_through_a_station(make
     do(server, "root", "user set spy --subscribe pay.eu.>")  # a queue's name is its own subject
     for change in "--subscribe ''", "--subscribe pay.eu.x", "--subscribe '' --read tap/group":
         bad(run(server, "root", "user set spy " + change), 1, "pay.eu.>", "station tap")
+    bad(run(server, "root", "user set spy --view tap --payloads"), 1, "pay.eu.>", "station tap")
     assert "pay.eu.>" in do(server, "root", "user ls")
 
     do(server, "root", "user set spy --subscribe '' --deny-read tap", "user set spy --subscribe pay.> --deny-read ''")

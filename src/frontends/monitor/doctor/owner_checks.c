@@ -4,6 +4,7 @@
 #include "checkup.h"
 
 #include "owned_work.h"
+#include "thebes/auth_revocation.h"
 #include "thebes/base/command_words.h"
 
 #define TAKE_OVER_ALL "`thebes export | thebes apply -f - --yes` takes over all such work of the account"
@@ -65,6 +66,34 @@ static void checkup_check_owner(void *arg, const struct owned_work *work)
 	buf_deinit(&part);
 }
 
+/* The user who has made a setting of the station has lost a permission, and was suspended from what the setting
+ * feeds. */
+static void checkup_check_suspensions(struct checkup *k, const struct walk_item *item)
+{
+	size_t count;
+	const struct auth_suspension *all = auth_suspensions(k->walk.monitor->auth, &count);
+	for (size_t i = 0; i < count; i++) {
+		const struct auth_suspension *s = &all[i];
+		struct buf part = { 0 };
+		struct finding f;
+		if (!slice_eq(s->stream, station_stream_name(item->station))) continue;
+		if (!slice_eq(s->account, station_account(item->station)->name)) continue;
+		if (!stream_is_leader(station_stream(item->station)) ||
+			!finding_init(&f, k, CHECK_owner_lacks_rights, item))
+			return;
+
+		buf_printf(&part, "suspension/%.*s/%.*s", SLICE_FMT(s->user), SLICE_FMT(s->target));
+		f.part = buf_str(&part);
+		f.is_about_station = true;
+		buf_append_slice(&f.summary, s->reason);
+		buf_append_slice(&f.remedy, s->remedy);
+		json_put_str(&f.details, "kind", "suspension");
+		json_put_text(&f.details, "user", s->user);
+		checkup_add(k, &f);
+		buf_deinit(&part);
+	}
+}
+
 /* A node that has just started may lack users. */
 static bool checkup_knows_users(const struct checkup *k)
 {
@@ -73,6 +102,7 @@ static bool checkup_knows_users(const struct checkup *k)
 
 void checkup_check_stream_owners(struct checkup *k, const struct walk_item *item)
 {
+	checkup_check_suspensions(k, item);
 	if (checkup_knows_users(k))
 		owned_work_of_station(item->station, checkup_check_owner, &(struct owner_check) { k, item });
 }

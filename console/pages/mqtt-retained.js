@@ -13,6 +13,7 @@ import { card, facts, pageHeader } from "../ui/layout.js";
 import { headerList, payloadViewer, SHOWN_BYTES } from "../ui/payload.js";
 import { empty, loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
+import { act } from "../ui/toast.js";
 import { messagePane } from "./common.js";
 import { clipped, mqttTabs, PAYLOAD_COLUMNS } from "./mqtt/parts.js";
 
@@ -21,9 +22,14 @@ import { clipped, mqttTabs, PAYLOAD_COLUMNS } from "./mqtt/parts.js";
 /** @type {(filter: string) => boolean} The server would refuse a filter that is only half typed. */
 const isFilter = (filter) => !filter.startsWith("$share/") && filter.split("/").every((level, index, all) => level === "+" || (level === "#" && index === all.length - 1) || !/[+#]/.test(level));
 
-/** @param {Page} page @param {string} filter @param {number} listed */
-async function clear(page, filter, listed) {
-	const { deleted: total, plan } = await send("DELETE", "mqtt/retained", { query: { filter, dry_run: true } }).catch(() => ({ deleted: listed, plan: undefined }));
+/** @param {Page} page @param {string} filter */
+function clear(page, filter) {
+	const query = { filter, dry_run: true };
+	return act(async () => confirmClear(page, filter, await send("DELETE", "mqtt/retained", { query })));
+}
+
+/** @param {Page} page @param {string} filter @param {{ deleted: number, plan?: string }} preview */
+function confirmClear(page, filter, { deleted: total, plan }) {
 	return confirm({
 		title: `Delete ${plural(total, "retained message")}?`,
 		text: ["New subscribers of ", h("code", filter), ` no longer get ${total === 1 ? "it" : "them"}. Present subscribers are not notified.`],
@@ -41,7 +47,7 @@ async function clear(page, filter, listed) {
 /** @param {Page} page @param {string} topic */
 function detail(page, topic) {
 	const actions = [
-		!isWholeCopy() && button("Delete", { icon: "trash", small: true, onclick: () => clear(page, topic, 1) }),
+		!isWholeCopy() && button("Delete", { icon: "trash", small: true, onclick: () => clear(page, topic) }),
 		button("Close the message", { icon: "close", iconOnly: true, small: true, kind: "quiet", href: page.link({ topic: null }) }),
 	];
 	/** @param {Api.MqttRetained} message */
@@ -89,7 +95,7 @@ export default function mqttRetainedPage(page) {
 			"div.toolbar",
 			searchBox(page, "Topic filter, such as plant/#", "filter"),
 			list?.data && h("span.muted.push", plural(total, "message")),
-			filter && total > 0 && !isWholeCopy() && button("Delete these", { icon: "trash", onclick: () => clear(page, filter, total) }),
+			filter && total > 0 && !isWholeCopy() && button("Delete these", { icon: "trash", onclick: () => clear(page, filter) }),
 		);
 		return [
 			pageHeader({

@@ -12,7 +12,6 @@ import { card, pageHeader, status } from "../../ui/layout.js";
 import { empty, loaded } from "../../ui/states.js";
 import { listQuery, pager, table } from "../../ui/table.js";
 import { noMatch, optional } from "../common.js";
-import { runConfirming } from "../station/loss.js";
 
 /**
  * @typedef {object} Kind
@@ -115,7 +114,7 @@ export const removeStore = (kind, name) =>
 		typed: name,
 		command: kind === BUCKETS ? command("kv rm", [name], { yes: true }) : natsCommand("object del", [name], { force: true }),
 		run: async () => {
-			await runConfirming(name, undefined, (query) => send("DELETE", path(kind.pattern, name), { query }), { hasAsked: true });
+			await send("DELETE", path(kind.pattern, name), { query: { accept_loss: true } });
 			go(href`/${kind.route}`);
 		},
 		done: `Removed ${name}`,

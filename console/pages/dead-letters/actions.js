@@ -4,10 +4,10 @@ import { path, send } from "../../lib/api.js";
 import { command } from "../../lib/command.js";
 import { h } from "../../lib/dom.js";
 import { count, plural } from "../../lib/format.js";
-import { confirm, formDialog } from "../../ui/dialog.js";
+import { formDialog } from "../../ui/dialog.js";
 import { act, toast } from "../../ui/toast.js";
 import { stationNames } from "../common.js";
-import { lossNotice, needsName, previewOf, runConfirming } from "../station/loss.js";
+import { confirmLoss, confirmPreviewed, lossNotice, needsName } from "../station/loss.js";
 import { isSearch } from "./search.js";
 
 /**
@@ -110,21 +110,32 @@ export const resend = (choice) =>
 
 const DROP_TEXT = "A dropped dead letter cannot be resent. This cannot be undone.";
 
+/** @param {Choice} choice @param {{ erase?: boolean }} [options] */
+function previewDrop(choice, options) {
+	const body = { ...selector(choice), ...options, dry_run: true };
+	return send("POST", path("stations/{station}/dead-letters/drop", choice.station), { body });
+}
+
 /** Drops those that the dialog has counted, and leaves later ones. @param {Choice} choice */
-async function dropAll(choice) {
-	const route = path("stations/{station}/dead-letters/drop", choice.station);
-	const { loss, plan } = await previewOf(send("POST", route, { body: { ...selector(choice), dry_run: true } }));
-	const line = letterCommand("rm", choice, { yes: true });
-	const confirmed = { accept_loss: Boolean(loss) || undefined, expected_plan: plan };
-	return confirm({
+function dropAll(choice) {
+	/** @type {(loss?: Api.Loss) => import("../station/loss.js").Question} */
+	const question = (loss) => ({
 		title: `Drop ${subject({ ...choice, count: loss?.dead_letters ?? choice.count })}?`,
-		text: h("div.stack", needsName(loss) && lossNotice(loss), h("p", DROP_TEXT)),
+		text: [needsName(loss) && lossNotice(loss), h("p", DROP_TEXT)],
 		typed: needsName(loss) ? choice.station : undefined,
 		submit: "Drop",
 		danger: true,
-		command: line,
-		run: () => runConfirming(choice.station, line, (confirmation) => change("drop", choice, { ...confirmed, ...confirmation }), { hasAsked: true }),
+		command: letterCommand("rm", choice, { yes: true }),
 	});
+	return confirmPreviewed(() => previewDrop(choice), question, (confirmed) => change("drop", choice, confirmed));
+}
+
+/** The dialog has named these dead letters, but not the protection. @param {Choice} choice @param {boolean} erase */
+async function dropNamed(choice, erase) {
+	const { loss } = await previewDrop(choice, { erase });
+	const run = () => change("drop", choice, { erase, accept_loss: true });
+	const line = letterCommand("rm", choice, { erase, yes: true });
+	await (needsName(loss) ? confirmLoss(choice.station, { loss }, line, run) : run());
 }
 
 /** @param {Choice} choice */
@@ -143,8 +154,7 @@ const dropChosen = (choice) =>
 			},
 		],
 		command: (values) => letterCommand("rm", choice, { erase: values.erase, yes: true }),
-		run: ({ erase }) =>
-			runConfirming(choice.station, letterCommand("rm", choice, { erase, yes: true }), (confirmation) => change("drop", choice, { erase, ...confirmation }), { hasAsked: true }),
+		run: ({ erase }) => dropNamed(choice, erase),
 		done: `Dropped ${subject(choice)}`,
 	});
 

@@ -6,10 +6,10 @@ import { h } from "../../lib/dom.js";
 import { go } from "../../lib/router.js";
 import { GROUP_SETTINGS } from "../../lib/setting-rows.js";
 import { settingField } from "../../lib/settings.js";
-import { confirm, formDialog } from "../../ui/dialog.js";
+import { formDialog } from "../../ui/dialog.js";
 import { act, toast } from "../../ui/toast.js";
 import { commaList, groupHref, optional, stationHref, stationNames } from "../common.js";
-import { lossNotice, needsName, previewOf, runConfirming } from "../station/loss.js";
+import { confirmPreviewed, lossNotice, needsName, runConfirming } from "../station/loss.js";
 
 /** @typedef {import("../../ui/form.js").Field} Field */
 /** @typedef {import("../../ui/form.js").Values} Values */
@@ -236,19 +236,20 @@ export const acknowledgeMissed = (station, group) =>
 	});
 
 /** @type {(station: string, group: string) => Promise<boolean>} */
-export async function removeGroup(station, group) {
-	const { loss, plan } = await previewOf(send("DELETE", groupPath(station, group), { query: { dry_run: true } }));
-	return confirm({
+export function removeGroup(station, group) {
+	const remove = (/** @type {object} */ query) => send("DELETE", groupPath(station, group), { query });
+	/** @type {(loss?: Api.Loss) => import("../station/loss.js").Question} */
+	const question = (loss) => ({
 		title: `Remove group ${group}?`,
-		text: h("div.stack", lossNotice(loss), h("p", "Its position is lost, and its dead letters stay.")),
+		text: [lossNotice(loss), h("p", "Its position is lost, and its dead letters stay.")],
 		typed: needsName(loss) ? group : undefined,
 		submit: "Remove",
 		danger: true,
 		command: command("group rm", [station, group], { yes: true }),
-		run: async () => {
-			await send("DELETE", groupPath(station, group), { query: { accept_loss: Boolean(loss) || undefined, expected_plan: plan } });
-			go(stationHref(station));
-		},
 		done: `Removed ${group}`,
+	});
+	return confirmPreviewed(() => remove({ dry_run: true }), question, async (confirmation) => {
+		await remove(confirmation);
+		go(stationHref(station));
 	});
 }

@@ -9,14 +9,14 @@ import { go, href } from "../../lib/router.js";
 import { can, session } from "../../lib/session.js";
 import { STATION_SETTINGS } from "../../lib/setting-rows.js";
 import { settingField } from "../../lib/settings.js";
-import { confirm, formDialog } from "../../ui/dialog.js";
+import { formDialog } from "../../ui/dialog.js";
 import { facts } from "../../ui/layout.js";
 import { act } from "../../ui/toast.js";
 import { isQueuePage } from "../common.js";
-import { jobsText } from "../group/job-states.js";
 import { isQueue } from "./describe.js";
-import { confirmLoss, lossNotice, needsName, previewOf, runConfirming } from "./loss.js";
+import { confirmLoss, confirmPreviewed, lossNotice, needsName, runConfirming } from "./loss.js";
 
+/** @typedef {import("./loss.js").Question} Question */
 /** @typedef {import("../../ui/form.js").Field} Field */
 /** @typedef {import("../../ui/form.js").Values} Values */
 /** @typedef {string | number | boolean | string[]} SettingValue */
@@ -148,58 +148,67 @@ export async function changeStation({ station: name, settings, is_station }) {
 	/** @param {Values} values */
 	async function run(values) {
 		if (!changesOf(fields, values).length) throw new Error("You have changed nothing.");
-		const { loss, plan } = await patch(values, { dry_run: true });
-		const runConfirmed = () => patch(values, { accept_loss: true, expected_plan: plan });
-		await (loss?.text ? confirmLoss(name, loss, line(values, true), runConfirmed) : patch(values));
+		const preview = await patch(values, { dry_run: true });
+		const change = (/** @type {object} */ confirmation) => patch(values, confirmation);
+		if (preview.loss?.text) await confirmLoss(name, preview, line(values, true), change);
+		else await runConfirming(name, line(values, true), change);
 	}
 	await formDialog({ title: `Change ${name}`, fields, command: (values) => line(values), run, done: `Changed ${name}` });
 }
 
 /** @param {Api.Station} station */
-export async function purgeStation(station) {
-	const { station: name, messages } = station;
+export function purgeStation(station) {
+	const { station: name } = station;
 	const hasJobs = isQueue(station);
 	/** @param {{ dry_run?: boolean, accept_loss?: boolean, expected_plan?: string }} given */
 	function purge({ expected_plan, ...query }) {
 		const request = { query, body: { expected_plan } };
 		return hasJobs ? send("POST", path("queues/{queue}/purge", name), request) : send("POST", path("stations/{station}/purge", name), request);
 	}
-	const { loss, plan } = await previewOf(purge({ dry_run: true }));
 	const text = hasJobs
 		? "The waiting, delayed, retrying and running jobs are gone for good. Dead letters and recurring jobs stay."
 		: "The messages are gone for good, whether or not the groups have received them. The groups, delayed messages and dead letters stay.";
-	return confirm({
+	/** @type {(loss?: Api.Loss) => Question} */
+	const question = (loss) => ({
 		title: `Purge ${name}?`,
-		text: h("div.stack", lossNotice(loss ?? { text: `removes ${plural(messages, "message")}`, is_protected: false }), h("p", text)),
+		text: [lossNotice(loss), h("p", text)],
 		typed: needsName(loss) ? name : undefined,
 		submit: "Purge",
 		danger: true,
 		command: command(hasJobs ? "queue purge" : "station purge", [name], { yes: true }),
-		run: () => runConfirming(name, undefined, (query) => purge({ accept_loss: Boolean(loss) || undefined, expected_plan: plan, ...query }), { hasAsked: true }),
 		done: `Purged ${name}`,
 	});
+	return confirmPreviewed(() => purge({ dry_run: true }), question, purge);
+}
+
+/** A count that is not known is null. @param {Api.Loss} [loss] */
+const hasContent = (loss) =>
+	[loss?.messages, loss?.dead_letters, loss?.delayed_messages, loss?.schedules, loss?.recurring_jobs]
+		.some((number) => number !== undefined && number !== 0);
+
+/** The number of messages changes all the time, so it is not what the user confirms. @param {Api.Loss} [loss] */
+function contentText(loss) {
+	const now = typeof loss?.messages === "number" ? `, now ${plural(loss.messages, "message")}` : "";
+	return `${loss?.groups ? `${plural(loss.groups, "group")} and ` : ""}everything in it${now}`;
 }
 
 /** @param {Api.Station} station */
-export async function removeStation({ station: name, messages, groups, jobs }) {
-	const route = path("stations/{station}", name);
+export function removeStation({ station: name }) {
+	const remove = (/** @type {object} */ query) => send("DELETE", path("stations/{station}", name), { query });
 	const noun = isQueuePage() ? "queue" : "station";
-	const { loss, plan } = await previewOf(send("DELETE", route, { query: { dry_run: true } }));
-	return confirm({
+	/** @type {(loss?: Api.Loss) => Question} */
+	const question = (loss) => ({
 		title: `Remove ${name}?`,
-		text: h("div.stack", lossNotice(loss), h("p", `The ${noun} is gone for good, with ${plural(groups.length, "group")} and everything that it stores.`)),
+		text: [lossNotice(loss), h("p", `The ${noun} is gone for good, with ${contentText(loss)}.`)],
 		submit: "Remove",
 		danger: true,
-		typed: messages || jobsText(jobs) || needsName(loss) ? name : undefined,
+		typed: hasContent(loss) || needsName(loss) ? name : undefined,
 		command: command(`${noun} rm`, [name], { yes: true }),
-		async run() {
-			// The preview does not know that a station without leaders is protected.
-			const confirmed = { accept_loss: needsName(loss) || undefined, expected_plan: plan };
-			const remove = (/** @type {{ accept_loss?: boolean }} */ query) => send("DELETE", route, { query: { ...confirmed, ...query } });
-			await runConfirming(name, undefined, remove, { hasAsked: true });
-			go(`#/${noun}s`);
-		},
 		done: `Removed ${name}`,
+	});
+	return confirmPreviewed(() => remove({ dry_run: true }), question, async (confirmation) => {
+		await remove(confirmation);
+		go(`#/${noun}s`);
 	});
 }
 

@@ -39,6 +39,9 @@ struct operation *apply_operation_new_export(const struct apply_options *options
 /* Returns a change whose loss needs a confirmation (thebes/station_loss.h), if possible of a protected station; borrowed.
  * NULL: there is none. */
 json_t *apply_plan_find_loss(json_t *plan);
+/* Returns a string that differs between plans with other changes or other kinds of loss, but not with other notes or
+ * counts. */
+json_t *apply_plan_revision_new(json_t *plan);
 /* Makes the changes of a plan without problems, and so confirms its losses. The first failure ends the operation. */
 void apply_proceed(struct operation *op);
 

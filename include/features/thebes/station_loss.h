@@ -54,6 +54,10 @@ static inline bool loss_is_empty(json_t *loss) { return !*json_get_text(loss, "t
 bool loss_needs_confirmation(json_t *loss);
 /* Sets the error that refuses a described loss. `label` is such as "station jobs". */
 void loss_set_refusal(struct js_error *e, const char *label, json_t *loss);
+/* Appends the kinds of the loss as one token. Traffic changes it only between nothing and something of a kind. */
+void loss_print_kinds(struct buf *to, json_t *loss /* may be NULL */);
+/* Returns true if the loss has nothing beyond the kinds of that token. */
+bool loss_is_within_kinds(json_t *loss, struct slice kinds);
 /* Appends a hash of what a preview was based on, by which its confirmation names it. */
 void plan_print_revision(struct buf *to, json_t *basis);
 /* Returns the answer that refuses an unconfirmed change of `name`, with its described loss. Takes over `loss`. */

@@ -47,3 +47,25 @@ json_t *apply_plan_find_loss(json_t *plan)
 	}
 	return first;
 }
+
+json_t *apply_plan_revision_new(json_t *plan)
+{
+	static const char *const paths[] = { "action", "kind", "name", "fields", "loss.effects", "loss.is_protected" };
+	json_t *changes = json_get_field(plan, "changes"), *basis = json_array();
+	struct buf text = { 0 };
+	for (size_t i = 0; i < json_array_size(changes); i++) {
+		json_t *change = json_array_get(changes, i), *loss = json_object_get(change, "loss");
+		for (size_t k = 0; k < COUNT_OF(paths); k++)
+			(void)json_array_append(basis, json_get_field(change, paths[k]));
+		if (!loss) continue;
+		loss_print_kinds(&text, loss);
+		(void)json_array_append_new(basis, json_string(buf_str(&text)));
+		buf_clear(&text);
+	}
+	plan_print_revision(&text, basis);
+
+	json_t *revision = json_string(buf_str(&text));
+	buf_deinit(&text);
+	json_decref(basis);
+	return revision;
+}

@@ -394,5 +394,5 @@ static void removal_choose(struct station_operation *op)
 }
 
 operation_step *const group_delete_steps[] = { STATION_FIND_STEPS(to_change), group_find_name, removal_choose,
-	group_load, group_demand, removal_check, preview_group_deletion, plan_check, plan_note,
+	group_load, group_demand, removal_check, preview_group_deletion, plan_check, plan_note, plan_bind_loss,
 	operation_refuse_unconfirmed, operation_end_preview, parts_delete, NULL };

@@ -297,6 +297,42 @@ void loss_add_filter(json_t *loss, struct filter_setting setting)
 			loss, "drops the jobs that a group's new filter skips, once another group has run them");
 }
 
+/* ---- kinds ---- */
+
+/* The counts of a busy station change all the time, so a confirmation cannot be bound to them. */
+static const struct loss_kind {
+	const char *key;
+	bool follows_traffic;
+} loss_kinds[] = { { "messages", true }, { "dead_letters", true }, { "delayed_messages", true }, { "schedules", true },
+	{ "finished_jobs", true }, { "unfinished_jobs", true }, { "recurring_jobs", false }, { "groups", false },
+	{ "flows", false }, { "effects", false } };
+
+static uint64_t loss_amount(json_t *loss, const struct loss_kind *kind)
+{
+	const json_t *value = json_object_get(loss, kind->key);
+	if (json_is_null(value)) return 1; /* not known */
+	const uint64_t count = json_is_array(value) ? json_array_size(value) : json_get_count(loss, kind->key);
+	return kind->follows_traffic ? count > 0 : count;
+}
+
+void loss_print_kinds(struct buf *to, json_t *loss)
+{
+	for (size_t i = 0; i < COUNT_OF(loss_kinds); i++)
+		buf_printf(to, "%s%llu", i ? "-" : "", (unsigned long long)loss_amount(loss, &loss_kinds[i]));
+}
+
+bool loss_is_within_kinds(json_t *loss, struct slice kinds)
+{
+	for (size_t i = 0; i < COUNT_OF(loss_kinds); i++) {
+		const ptrdiff_t dash = slice_find(kinds, '-');
+		const struct slice number = dash < 0 ? kinds : slice_first(kinds, (size_t)dash);
+		uint64_t shown;
+		if (slice_to_u64(number, &shown) != OK || loss_amount(loss, &loss_kinds[i]) > shown) return false;
+		kinds = slice_from(kinds, number.n + 1);
+	}
+	return true;
+}
+
 /* ---- the text ---- */
 
 static const struct counted {

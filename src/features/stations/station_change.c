@@ -169,8 +169,9 @@ static void partitions_update(struct station_operation *op) { operation_each(op,
 
 operation_step *const station_update_steps[] = { STATION_FIND_STEPS(to_change), plan_check, plan_note,
 	mirror_check_partitions, mirrors_confirm, partitions_plan, preview_removed_messages, preview_finished_jobs,
-	loss_check_dead_letters, loss_list_groups, loss_add_given_up, operation_refuse_unconfirmed, loss_refuse,
-	name_check_consumers, partitions_check_priorities, operation_end_preview, partitions_update, NULL };
+	loss_check_dead_letters, loss_list_groups, loss_add_given_up, plan_bind_loss, operation_refuse_unconfirmed,
+	loss_refuse, name_check_consumers, partitions_check_priorities, operation_end_preview, partitions_update,
+	NULL };
 
 /* ---- purge and delete ---- */
 
@@ -197,11 +198,12 @@ static void partition_deleted(struct station_operation *op, unsigned part, json_
 		partition_emptied(op, part, answer);
 }
 
+/* A purge of the oldest messages leaves all resent dead letters, which are new work with an old sequence. */
 static json_t *partition_purge_bounds(const struct station_operation *op, const struct operation_part *p)
 {
-	json_t *body = json_pack("{s:I}", "seq", p->previewed_seq + 1);
+	json_t *body = json_pack("{s:I}", "seq", purge_keeps(op) ? p->first_kept_seq : p->previewed_seq + 1);
 	if (json_get_number(p->info, "state.num_dead_letters"))
-		json_field_set(body, "resent_until", json_time_new(op->previewed_ns));
+		json_field_set(body, "resent_until", json_time_new(purge_keeps(op) ? 1 : op->previewed_ns));
 	return body;
 }
 
@@ -218,11 +220,11 @@ static void partition_purge(struct station_operation *op, unsigned item)
 {
 	unsigned part = op->part_count - 1 - item;
 	const struct operation_part *p = &op->parts[part];
-	if (operation_has_plan(op) && p->previewed_seq == 0) {
+	if (purge_keeps(op) ? part_keeps_all(p) : operation_has_plan(op) && p->previewed_seq == 0) {
 		partition_skip_purge(op, part);
 		return;
 	}
-	json_t *body = operation_has_plan(op) ? partition_purge_bounds(op, p) : NULL;
+	json_t *body = operation_has_plan(op) || purge_keeps(op) ? partition_purge_bounds(op, p) : NULL;
 	operation_call(op, part, part_confirm(op, part, body), partition_emptied, "STREAM.PURGE.%s", p->stream);
 }
 
@@ -257,8 +259,9 @@ static void partitions_delete_rest(struct station_operation *op)
 /* After all others, so that the name still finds a station whose removal was interrupted. */
 static void partitions_delete_first(struct station_operation *op) { partition_delete(op, op->part_count - 1); }
 
-operation_step *const station_purge_steps[] = { STATION_FIND_STEPS(to_change), plan_check, preview_purge,
-	preview_kept_letters, plan_note, operation_refuse_unconfirmed, operation_end_preview, partitions_purge, NULL };
+operation_step *const station_purge_steps[] = { STATION_FIND_STEPS(to_change), plan_check, purge_find_bounds,
+	preview_purge, preview_kept_letters, plan_note, operation_refuse_unconfirmed, operation_end_preview,
+	partitions_purge, NULL };
 operation_step *const station_delete_steps[] = { STATION_FIND_STEPS(to_change), plan_check, deletion_check_move,
-	preview_deletion, plan_note, operation_refuse_unconfirmed, operation_end_preview, count_keep,
+	preview_deletion, plan_note, plan_bind_loss, operation_refuse_unconfirmed, operation_end_preview, count_keep,
 	partitions_delete_rest, partitions_delete_first, NULL };

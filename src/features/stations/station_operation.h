@@ -42,7 +42,7 @@ struct operation_part { /* a partition, or a plain stream. All members are owned
 	json_t *stages;            /* counters of the publish pipeline */
 	json_t *unacknowledged;    /* the first page of such messages of `group` */
 	json_int_t given_up_count; /* held messages that get no dead letter, because dead letters are switched off */
-	json_int_t first_kept_seq; /* by a lower maximum age */
+	json_int_t first_kept_seq; /* by a lower maximum age, or by a purge */
 	json_int_t
 		previewed_seq; /* from a plan: the last sequence that it covers, or the first dead letter that stays */
 	unsigned conflict_count;
@@ -51,6 +51,11 @@ struct operation_part { /* a partition, or a plain stream. All members are owned
 		int64_t began_ns; /* by the clock of the stream's leader */
 		unsigned read_count;
 	} promotion;
+	struct { /* of the scan for unread messages */
+		struct buf next_name;
+		uint64_t next_position;
+		bool has_group;
+	} unread;
 };
 
 struct operation_list {        /* stream_list.c and group_list.c */
@@ -218,7 +223,11 @@ static inline bool operation_has_plan(const struct station_operation *op)
 	return json_object_get(op->request, "expected_plan") != NULL;
 }
 operation_step plan_check; /* fails the operation if the plan of its request is outdated */
-operation_step plan_note;  /* sets the member "plan", which only a dry run or a refusal keeps */
+/* Follows plan_note and the preview of an update or a deletion. Adds the kinds of its loss to the plan, and fails the
+ * operation if the plan of its request lacks one. */
+operation_step plan_bind_loss;
+bool plan_limits_loss(const struct station_operation *op); /* the plan of its request has such kinds */
+operation_step plan_note; /* sets the member "plan", which only a dry run or a refusal keeps */
 
 /* ---- dead_letters.c ---- */
 
@@ -297,6 +306,13 @@ operation_step parts_name_leaderless; /* in the member "unavailable" */
 
 operation_step partitions_purge;              /* `items` gets the answers */
 operation_answer_fn update_consumers_checked; /* ends a scan of the consumers that an update must suit */
+
+/* ---- purge_keep.c ---- */
+
+bool purge_keeps(const struct station_operation *op); /* returns true if it spares the newest or unread messages */
+operation_step purge_find_bounds;                     /* of such a purge: sets `first_kept_seq` of the parts */
+bool part_keeps_all(const struct operation_part *p);  /* after that step */
+operation_item_step part_preview_older;               /* adds the messages below that sequence to the loss */
 
 /* ---- queue_report.c ---- */
 

@@ -2,9 +2,11 @@
 /* Time passes between a preview and its confirmation. So a preview has the member "plan", which the confirmation returns
  * as "expected_plan". The request then fails if the station has other settings, and a purge leaves what came later.
  *
- *   REVISION                   an update or a deletion: a hash of the settings of the partitions, and of the group.
- *                              Traffic does not change it
- *   REVISION.TIME.SEQ.SEQ...   a purge or a reset: the time of the preview, and the last sequence of each partition
+ *   REVISION.KINDS             an update or a deletion: a hash of the settings of the partitions and of the group, and
+ *                              the kinds of loss that the preview has shown. A further kind is refused, with a new
+ *                              plan. A plan of version 0.7.0 lacks them
+ *   REVISION.TIME.SEQ.SEQ...   a purge or a reset: the time of the preview, and the last sequence that it covers in
+ *                              each partition
  *   REVISION.TIME.ID.ID...     a drop of dead letters: the first id of each partition that stays */
 #include "station_operation.h"
 
@@ -33,6 +35,7 @@ static void operation_print_revision(struct buf *to, const struct station_operat
 				"group_created", json_object_get(p->group, "created")));
 	if (op->kind == REQUEST_GROUP_DELETE)
 		(void)json_array_append(basis, json_get_field(op->result, "loss.effects"));
+	if (purge_keeps(op)) (void)json_array_append_new(basis, json_true()); /* its preview has no delayed jobs */
 	plan_print_revision(to, basis);
 	json_decref(basis);
 }
@@ -45,6 +48,7 @@ static bool plan_has_bounds(const struct station_operation *op)
 
 static json_int_t part_bound(const struct station_operation *op, const struct operation_part *p)
 {
+	if (purge_keeps(op)) return p->first_kept_seq - 1;
 	return op->kind == REQUEST_DLS_DROP ? p->previewed_seq : json_get_number(p->info, "state.last_seq");
 }
 
@@ -110,4 +114,39 @@ void plan_check(struct station_operation *op)
 	} else if (plan_has_bounds(op) && !plan_take_bounds(op, plan, &at)) {
 		operation_fail(op, JS_STATION_REQUEST, "\"expected_plan\" is not the plan of such a change");
 	}
+}
+
+/* ---- the kinds of loss ---- */
+
+static struct slice plan_expected_kinds(const struct station_operation *op)
+{
+	const struct slice plan = json_get_slice(op->request, "expected_plan");
+	const ptrdiff_t dot = slice_find(plan, '.');
+	return dot < 0 || plan_has_bounds(op) ? SLICE_NULL : slice_from(plan, (size_t)dot + 1);
+}
+
+bool plan_limits_loss(const struct station_operation *op) { return plan_expected_kinds(op).n > 0; }
+
+void plan_bind_loss(struct station_operation *op)
+{
+	json_t *loss = operation_loss(op);
+	struct buf plan = { 0 };
+	buf_printf(&plan, "%s.", json_get_text(op->result, "plan"));
+	loss_print_kinds(&plan, loss);
+	json_field_set(op->result, "plan", json_string(buf_str(&plan)));
+	buf_deinit(&plan);
+	if (!plan_limits_loss(op) || loss_is_within_kinds(loss, plan_expected_kinds(op))) return;
+
+	const char *station = json_get_text(op->result, "station");
+	const json_int_t groups = json_get_number(loss, "groups");
+	struct buf text = { 0 };
+	loss_describe(loss, operation_is_protected(op));
+	buf_printf(&text,
+		"%s would lose more than the preview has shown, so nothing was changed: review the change again. "
+		"It now %s",
+		station, json_get_text(loss, "text"));
+	if (groups) buf_printf(&text, "; removes %lld group%s", groups, groups == 1 ? "" : "s");
+	operation_fail(op, JS_STATION_LOSS, "%s", station);
+	json_field_set(json_get_field(op->result, "error"), "description", json_string(buf_str(&text)));
+	buf_deinit(&text);
 }

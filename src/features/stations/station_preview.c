@@ -29,13 +29,15 @@ bool operation_is_protected(const struct station_operation *op)
 
 bool operation_needs_counts(const struct station_operation *op)
 {
-	return json_get_flag(op->request, "dry_run") || !json_get_flag(op->request, "accept_loss");
+	return json_get_flag(op->request, "dry_run") || !json_get_flag(op->request, "accept_loss") ||
+	       plan_limits_loss(op);
 }
 
 bool operation_shows_loss(const struct station_operation *op)
 {
 	const bool may_refuse = operation_is_protected(op) || json_get_flag(op->request, "as_protected");
-	return json_get_flag(op->request, "dry_run") || (operation_needs_counts(op) && may_refuse);
+	return json_get_flag(op->request, "dry_run") || plan_limits_loss(op) ||
+	       (operation_needs_counts(op) && may_refuse);
 }
 
 static bool operation_lacks_confirmation(struct station_operation *op)
@@ -72,8 +74,8 @@ void operation_refuse_unconfirmed(struct station_operation *op)
 
 void operation_end_preview(struct station_operation *op)
 {
-	const bool is_unasked =
-		op->kind == REQUEST_STATION_UPDATE && operation_needs_counts(op) && !loss_is_empty(operation_loss(op));
+	const bool is_unasked = op->kind == REQUEST_STATION_UPDATE && !json_get_flag(op->request, "accept_loss") &&
+				!loss_is_empty(operation_loss(op));
 	if (json_get_flag(op->request, "dry_run")) {
 		operation_finish(op);
 		return;
@@ -115,7 +117,10 @@ static void part_preview_purge(struct station_operation *op, unsigned part)
 		loss_add_purge(operation_loss(op), p->info);
 }
 
-void preview_purge(struct station_operation *op) { operation_each(op, 0, op->part_count, part_preview_purge); }
+void preview_purge(struct station_operation *op)
+{
+	operation_each(op, 0, op->part_count, purge_keeps(op) ? part_preview_older : part_preview_purge);
+}
 
 /* A dead letter has its own copy of a purged message. A resent one goes with its message, so the number is left out. */
 void preview_kept_letters(struct station_operation *op)
@@ -136,8 +141,17 @@ static void deletion_flows_listed(struct station_operation *op, unsigned item, j
 		op->is_station);
 }
 
+static bool deletion_group_take(struct station_operation *op, unsigned, json_t *info)
+{
+	if (json_get_field(info, "config.durable_name") && !consumer_is_guard(info))
+		loss_add(operation_loss(op), "groups", 1);
+	return true;
+}
+
+/* A group has a consumer on each partition, so the first one counts them. */
 void preview_deletion(struct station_operation *op)
 {
+	if (operation_shows_loss(op)) part_list_groups(op, 0, deletion_group_take, part_permitted_groups_listed);
 	for (unsigned i = 0; i < op->part_count; i++) loss_add_deletion(operation_loss(op), op->parts[i].info);
 	if (operation_shows_loss(op)) operation_call(op, 0, NULL, deletion_flows_listed, "THEBES.FLOW.LIST");
 }
@@ -314,7 +328,8 @@ static json_int_t part_orphan_count(const struct operation_part *p, bool is_last
 void preview_group_deletion(struct station_operation *op)
 {
 	const bool is_last = json_get_flag(op->result, "is_last_group");
-	const bool asks = json_get_flag(op->request, "dry_run") || json_get_flag(op->request, "as_protected");
+	const bool asks = json_get_flag(op->request, "dry_run") || json_get_flag(op->request, "as_protected") ||
+			  plan_limits_loss(op);
 	for (const struct operation_part *p = op->parts; p < op->parts + op->part_count; p++) {
 		if (asks && !part_keeps_for_group(p) && part_has_unread(p))
 			loss_add(operation_loss(op), "unfinished_jobs", part_unfinished_count(p));

@@ -230,6 +230,27 @@ static struct slice caller_name(const struct options *o)
 	return slice_of(login, strcspn(login, ":@"));
 }
 
+static bool plan_is_valid(json_t *plan) { return json_array_size(json_get_field(plan, "problems")) == 0; }
+
+/* An answer takes time. So this replaces *op and its *plan after a question, and asks again if the new plan differs. */
+static int plan_confirm(struct nats_conn *conn, const struct options *o, struct slice text,
+	const struct apply_options *options, struct operation **op, json_t **plan)
+{
+	for (;;) {
+		const bool may_ask = changes_count(*plan, "remove", "planned") || apply_plan_find_loss(*plan);
+		const int code = removals_confirm(o, *plan);
+		if (code != EXIT_DONE || !may_ask || option_flag(o, "yes")) return code;
+
+		json_auto_t *confirmed = apply_plan_revision_new(*plan);
+		operation_free(*op);
+		*op = apply_operation_new(text, options);
+		*plan = apply_run(conn, o, *op);
+		json_auto_t *current = apply_plan_revision_new(*plan);
+		if (!plan_is_valid(*plan) || json_equal(confirmed, current)) return EXIT_DONE;
+		cli_warn(o, "the server has changed since the question, so nothing was applied: this is the new plan");
+	}
+}
+
 int cli_apply(struct nats_conn *conn, const struct options *given)
 {
 	struct options settled = *given, *o = &settled;
@@ -247,9 +268,9 @@ int cli_apply(struct nats_conn *conn, const struct options *given)
 									     : cli_fail(o, "%s", buf_str(&problem));
 	struct operation *op = code == EXIT_DONE ? apply_operation_new(buf_slice(&text), &options) : NULL;
 	json_t *result = op ? apply_run(conn, o, op) : NULL;
-	if (op && !option_flag(o, "dry-run") && json_array_size(json_get_field(result, "problems")) == 0) {
-		code = removals_confirm(o, result);
-		if (code == EXIT_DONE) apply_proceed(op);
+	if (op && !option_flag(o, "dry-run") && plan_is_valid(result)) {
+		code = plan_confirm(conn, o, buf_slice(&text), &options, &op, &result);
+		if (code == EXIT_DONE && plan_is_valid(result)) apply_proceed(op);
 		result = apply_run(conn, o, op);
 	}
 	if (code == EXIT_DONE) code = outcome_show(o, result);

@@ -3,6 +3,8 @@
 import json
 import os
 import pty
+from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -21,8 +23,8 @@ class Site:
     def run(self, *words, **how):
         return thebes(*words, "--server", self.server.url(), **how)
 
-    def confirm(self, meanwhile, *words):
-        """Runs a command on a terminal, and calls `meanwhile` while its question is open."""
+    def confirm(self, meanwhile, *words, answers: bytes = b"y\n"):
+        """Runs a command on a terminal, and calls `meanwhile` while its first question is open."""
         ours, theirs = pty.openpty()
         process = spawn(*words, "--server", self.server.url(), stdin=theirs)
         try:
@@ -32,7 +34,7 @@ class Site:
                 assert part, shown
                 shown += part
             meanwhile()
-            os.write(ours, b"y\n")
+            os.write(ours, answers)
             process.communicate(timeout=60)
             return process.returncode
         finally:
@@ -154,6 +156,66 @@ def test_other_settings_void_a_confirmation_and_traffic_does_not(site, change):
     assert site.confirm(lambda: site.add(1), *change.split()) == 0
 
 
+@pytest.mark.parametrize("meanwhile", ["job add jobs work", "job add jobs work --delay 1h", "group add jobs audit",
+                                       "schedule add jobs yearly work --cron @yearly"])
+def test_a_removal_is_confirmed_for_the_kinds_of_loss_that_were_shown(site: Site, meanwhile: str) -> None:
+    assert site.confirm(lambda: good(site.run(*meanwhile.split())), "queue", "rm", "jobs") == 1
+    assert site.confirm(lambda: None, "queue", "rm", "jobs") == 0
+
+
+def test_a_lower_limit_is_confirmed_for_the_kinds_of_loss_that_were_shown(site: Site) -> None:
+    good(site.run("station", "add", "logs", "--no-protect"))
+
+    def produce() -> None:
+        good(site.run("produce", "logs", "line", "--count", "20"))
+
+    assert site.confirm(produce, "station", "set", "logs", "--max-msgs", "10") == 1
+    assert site.web.get("stations/logs").json["messages"] == 20
+    assert site.confirm(produce, "station", "set", "logs", "--max-msgs", "10") == 0
+    until(lambda: site.web.get("stations/logs").json["messages"] == 10, "the new limit")
+
+
+def test_rest_refuses_a_further_kind_of_loss_with_a_new_plan(site: Site) -> None:
+    def remove(plan: str) -> Any:
+        return site.web.delete("stations/jobs", params={"accept_loss": "true", "expected_plan": plan})
+
+    plan = site.web.delete("stations/jobs", params={"dry_run": "true"}).json["plan"]
+    site.add(3)
+    refusal = remove(plan)
+    assert (refusal.status, refusal.json["error"]["code"], refusal.json["loss"]["messages"]) == (409, 15605, 3)
+    site.add(1)
+    assert remove(refusal.json["plan"]).status == 200
+
+
+def test_apply_asks_again_for_a_further_kind_of_loss(site: Site, tmp_path: Path) -> None:
+    good(site.run("station", "add", "logs", "--no-protect"))
+    (file := tmp_path / "empty.yaml").write_text("stations: {}\n")
+    body = {"text": file.read_text(), "prune": True, "accept_loss": True}
+    plan = site.web.post("apply", json={**body, "dry_run": True}).json["plan"]
+
+    def produce() -> None:
+        good(site.run("produce", "logs", "line"))
+
+    assert site.confirm(produce, "apply", "-f", str(file), "--prune", answers=b"y\nn\n") == 1
+    assert site.web.post("apply", json={**body, "expected_plan": plan}).status == 409
+    assert site.web.get("stations/logs").json["messages"] == 1
+    assert site.confirm(produce, "apply", "-f", str(file), "--prune") == 0
+    assert site.web.get("stations/logs").status == 404
+
+
+def test_a_failed_preview_is_an_error_and_no_question(make_server) -> None:
+    user = '{ user: ann, password: pw, permissions: { publish: { deny: "$JS.API.CONSUMER.LIST.>" } } }'
+    url = make_server(config=f"authorization {{ users: [{user}] }}", jetstream=True).url("ann", "pw")
+    good(thebes("station", "add", "logs", "--group", "readers", "--server", url))
+    good(thebes("produce", "logs", "line", "--server", url))
+    ours, theirs = pty.openpty()
+    with open(ours, "wb", buffering=0) as keyboard, open(theirs, "rb") as terminal:
+        keyboard.write(b"y\n")
+        process = spawn("station", "purge", "logs", "--keep-unread", "--server", url, stdin=terminal)
+        output, _ = process.communicate(timeout=60)
+    assert process.returncode == 1 and "[y/N]" not in output
+
+
 def test_rest_purges_up_to_its_plan(site):
     def purge(dry_run="false", **body):
         return site.web.post("queues/jobs/purge", params={"accept_loss": "true", "dry_run": dry_run}, json=body)
@@ -192,6 +254,7 @@ def test_the_removal_of_a_group_is_confirmed_for_the_group_that_was_shown(site):
     good(site.run("group", "add", "jobs", "audit"))
     assert site.confirm(replace, "group", "rm", "jobs", "audit") == 1
     assert site.confirm(lambda: good(site.run("group", "rm", "jobs", "workers", "-y")), "group", "rm", "jobs", "audit") == 1
+    assert site.confirm(lambda: site.add(1), "group", "rm", "jobs", "audit") == 1  # its first job
     assert site.confirm(lambda: site.add(1), "group", "rm", "jobs", "audit") == 0
 
 
@@ -258,6 +321,7 @@ def test_removing_a_flow_with_a_backlog_needs_a_confirmation(site):
 
 def test_apply_makes_the_changes_of_its_plan_or_returns_a_new_one(site):
     good(site.run("station", "add", "orders", "--max-age", "1h"))
+    site.add(1)
     body = {"text": "stations:\n  orders: {max_age: 1d}\n", "prune": True, "accept_loss": True}
     plan = site.web.post("apply", json={**body, "dry_run": True}).json["plan"]
     good(site.run("station", "set", "orders", "--max-age", "7d"))

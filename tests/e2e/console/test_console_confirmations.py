@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A dialog confirms what it has shown, and nothing that has happened since."""
+import pytest
 from playwright.sync_api import expect
 
 from steps import choose, fill, press, submit
@@ -50,3 +51,88 @@ def test_restarting_a_flow_from_the_oldest_message_is_confirmed(make_site, visit
     press(page, "Save")
     submit(page, "Save and restart", command="thebes flow set copy --start all --yes")
     expect(page.get_by_text("Changed copy")).to_be_visible()
+
+
+def test_purge_of_old_messages_removes_those_that_it_has_shown(make_site, visit) -> None:
+    site = make_site()
+    site.cli("station", "add", "orders")
+    site.cli("produce", "orders", "order", "--count", 10)
+    page = visit(site, "/stations/orders")
+    choose(page, "More actions", "Purge old messages")
+    fill(page, {"Keep": ["unread"]})
+    press(page, "Preview")
+    expect(page.get_by_role("dialog")).to_contain_text("This would remove no messages.")
+
+    fill(page, {"Keep": ["newest"], "Number to keep": "3"})
+    page.get_by_role("button", name="Preview").click()
+    question = page.get_by_role("dialog", name="Purge orders?")
+    expect(question).to_contain_text("removes 7 messages")
+    expect(question).to_contain_text("thebes station purge orders --keep 3 --yes")
+    site.cli("produce", "orders", "order", "--count", 5)
+    fill(question, {"Type orders to confirm": "orders"})
+    press(question, "Purge")
+    expect(page.get_by_role("dialog")).to_have_count(0)
+    assert site.api("GET", "stations/orders")["messages"] == 8
+
+
+ASKED_AGAIN = "This loses more than the last question showed."
+
+
+@pytest.mark.parametrize("protection", ["--protect", "--no-protect"])
+def test_a_removal_asks_again_for_each_further_kind_of_loss(make_site, visit, protection: str) -> None:
+    site = make_site()
+    site.cli("queue", "add", "jobs", protection)
+    page = visit(site, "/queues/jobs")
+    page.allowed.append("409")
+    dialog = page.get_by_role("dialog")
+    choose(page, "More actions", "Remove queue")
+    expect(dialog).to_contain_text("with 1 group and everything in it, now 0 messages")
+
+    site.cli("produce", "jobs", "job", "--count", 500)
+    fill(dialog, {"Type jobs to confirm": "jobs"} if protection == "--protect" else {})
+    press(dialog, "Remove")
+    expect(dialog).to_contain_text(ASKED_AGAIN)
+    expect(dialog).to_contain_text("everything in it, now 500 messages")
+
+    site.cli("group", "add", "jobs", "audit")
+    submit(page, "Remove", {"Type jobs to confirm": "jobs"})
+    expect(dialog).to_contain_text("with 2 groups and everything in it")
+    assert site.api("GET", "stations/jobs")["messages"] == 500
+
+    site.cli("produce", "jobs", "job")  # more of the same kind
+    submit(page, "Remove", {"Type jobs to confirm": "jobs"})
+    expect(page.get_by_text("Removed jobs")).to_be_visible()
+    assert site.api("GET", "stations")["stations"] == []
+
+
+def test_a_lower_limit_asks_again_when_it_begins_to_remove_messages(make_site, visit) -> None:
+    site = make_site()
+    site.cli("station", "add", "logs", "--no-protect", "--retention", "messages", "--max-msgs", 100)
+    page = visit(site, "/stations/logs")
+    page.allowed.append("409")
+    choose(page, "More actions", "Change settings")
+    fill(page, {"Maximum number": "10"})
+    page.get_by_role("button", name="Save").click()
+    first = page.get_by_role("dialog", name="Change logs all the same?")
+    expect(first).to_contain_text("removes no stored message now")
+
+    site.cli("produce", "logs", "line", "--count", 50)
+    press(first, "Change")
+    second = page.get_by_role("dialog", name="Remove stored messages?")
+    expect(second).to_contain_text("removes 40 messages")
+    press(second, "Cancel")
+    expect(page.get_by_role("dialog")).to_contain_text("Nothing was changed.")
+    assert site.api("GET", "stations/logs")["messages"] == 50
+
+
+@pytest.mark.parametrize("action", ["Purge messages", "Remove station"])
+def test_a_failed_preview_is_an_error_and_no_question(make_site, visit, action: str) -> None:
+    site = make_site()
+    site.cli("station", "add", "logs", "--no-protect")
+    page = visit(site, "/stations/logs")
+    page.allowed.append("503")
+    outage = {"error": {"status": 503, "message": "the station has no leader"}}
+    page.route(lambda url: "dry_run=true" in url, lambda route: route.fulfill(status=503, json=outage))
+    choose(page, "More actions", action)
+    expect(page.locator(".toast.bad")).to_contain_text("station has no leader")
+    expect(page.get_by_role("dialog")).to_have_count(0)

@@ -21,7 +21,6 @@ def letters(site, station):
 def test_resend_by_filter_reaches_only_the_matching_dead_letters(demo, visit):
     failing_station(demo, "labels", ["print", "archive"], [f"label {n}" for n in range(60)], "no paper")
     page = visit(demo, "/dead-letters")
-    page.allowed.append(r"status of 409 .*/dead-letters/drop")  # the refusal tells whether the station is protected
     page.get_by_role("link", name="labels", exact=True).click()
     press(page, "Next")
     expect(rows(page, "Dead letters").first).to_contain_text("1:51")

@@ -237,6 +237,7 @@ static bool dls_confirm_all(struct dls_run *t, json_t **preview)
 	(void)json_object_del(body, "known_partitions"); /* the lookup shows whether they are protected */
 	json_field_set(body, "dry_run", json_true());
 	*preview = dls_request(t, REQUEST_DLS_DROP, body);
+	if (t->failure.code) return dls_exit_code(t) == EXIT_DONE;
 	loss_print_line(&line, &t->station, json_object_get(*preview, "loss"));
 	const bool is_confirmed = cli_confirm(t->o, "%sremove all %sdead letters of %s for good?", buf_str(&line),
 		dls_has_filter(t->o) ? "such " : "", t->station.label);

@@ -68,6 +68,7 @@ static int group_confirm_change(const struct consumer_group *g, json_t *body)
 	struct buf line = { 0 };
 	if (option_is_given(g->o, "yes") || !option_is_given(g->o, "where")) return EXIT_DONE;
 	json_t *loss = loss_preview(g->conn, g->o, REQUEST_GROUP_UPDATE, body, &f);
+	if (f.code && !loss) return consumer_group_fail(g, "changed", nullptr, &f);
 	loss_print_line(&line, &g->station, loss);
 
 	int code = EXIT_DONE;
@@ -347,6 +348,7 @@ static int reset_prepare(struct reset *r, struct nats_conn *conn, const struct o
 	position_print(&r->options, &r->position);
 	if (option_flag(o, "accept-loss")) buf_append_str(&r->options, " --accept-loss");
 	if (option_flag(o, "accept-loss") && !option_flag(o, "yes")) reset_preview(r);
+	if (r->failure.code && !reply_is_error(r->preview, JS_STATION_LOSS)) return reset_fail(r, r->preview);
 	r->plan = reset_request(r, true);
 	if (r->failure.code) return reset_fail(r, r->plan);
 

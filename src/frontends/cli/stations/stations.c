@@ -619,16 +619,26 @@ static void station_print_content(
 	json_decref(result);
 }
 
-/* Appends the server's preview to `line`, or prints it as the outcome of --dry-run. */
+/* Appends the server's preview to `line`, or prints it as the outcome of --dry-run. A failed preview is an error. */
 static int change_preview(struct buf *line, struct nats_conn *conn, const struct options *o,
 	const struct station_found *f, enum station_request request, json_t *body)
 {
 	struct api_failure failure;
 	json_t *loss = loss_preview(conn, o, request, body, &failure);
-	const int code = option_flag(o, "dry-run") ? loss_show_dry_run(o, f, loss, &failure) : EXIT_FAILED;
+	const int code = option_flag(o, "dry-run") || !loss ? loss_show_dry_run(o, f, loss, &failure) : EXIT_DONE;
 	loss_print_line(line, f, loss);
 	json_decref(loss);
 	return code;
+}
+
+/* Adds what a purge spares to its request. Returns false if that is nothing. */
+static bool purge_body_keep(json_t *body, const struct options *o)
+{
+	const uint64_t count = option_is_given(o, "keep") ? option_number(o, "keep") : 0;
+	const bool keeps_unread = option_is_given(o, "keep-unread") && option_flag(o, "keep-unread");
+	if (count) json_field_set(body, "keep", json_integer((json_int_t)u64_min(count, INT64_MAX)));
+	if (keeps_unread) json_field_set(body, "keep_unread", json_true());
+	return count || keeps_unread;
 }
 
 static int change(struct nats_conn *conn, const struct options *o, const char *verb, enum station_request request,
@@ -647,10 +657,15 @@ static int change(struct nats_conn *conn, const struct options *o, const char *v
 	if (is_found && removes) station_warn_of_leaderless(o, &f);
 	struct buf content = { 0 };
 	json_t *body = station_body(o);
+	const bool keeps = purge_body_keep(body, o);
+	if (keeps) verb = o->family == FAMILY_QUEUE ? "remove the old jobs of" : "remove the old messages of";
 	if (is_found && (is_dry_run || !is_confirmed)) code = change_preview(&content, conn, o, &f, request, body);
-	if (is_found && !is_dry_run && !is_confirmed) station_print_content(&content, conn, o, &f, removes);
-	if (is_found && !is_dry_run && cli_confirm(o, "%s%s %s for good?", buf_str(&content), verb, f.label))
-		code = change_run(&f, conn, o, request, body, show);
+	const bool proceeds = is_found && !is_dry_run && (is_confirmed || code == EXIT_DONE);
+	if (proceeds && !is_confirmed && !keeps) station_print_content(&content, conn, o, &f, removes);
+	if (proceeds)
+		code = cli_confirm(o, "%s%s %s for good?", buf_str(&content), verb, f.label)
+			       ? change_run(&f, conn, o, request, body, show)
+			       : EXIT_FAILED;
 	json_decref(body);
 	buf_deinit(&content);
 	station_found_deinit(&f);

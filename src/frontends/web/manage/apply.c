@@ -87,23 +87,6 @@ static bool losses_are_confirmed(struct web_call *c, json_t *plan)
 	return false;
 }
 
-/* Leaves out the notes and the counts of losses, which traffic changes. */
-static json_t *plan_revision_new(json_t *plan)
-{
-	static const char *const paths[] = { "action", "kind", "name", "fields", "loss.effects", "loss.is_protected" };
-	json_t *changes = json_get_field(plan, "changes"), *basis = json_array();
-	struct buf text = { 0 };
-	for (size_t i = 0; i < json_array_size(changes); i++)
-		for (size_t k = 0; k < COUNT_OF(paths); k++)
-			(void)json_array_append(basis, json_get_field(json_array_get(changes, i), paths[k]));
-	plan_print_revision(&text, basis);
-
-	json_t *revision = json_string(buf_str(&text));
-	buf_deinit(&text);
-	json_decref(basis);
-	return revision;
-}
-
 static bool plan_is_expected(struct web_call *c, json_t *plan)
 {
 	json_t *expected = json_object_get(c->json, "expected_plan");
@@ -119,7 +102,7 @@ static const struct web_operation_ops web_apply_ops = { .done = apply_done };
 static void apply_planned(struct web_call *c, json_t *result)
 {
 	json_t *plan = json_copy(result);
-	json_field_set(plan, "plan", plan_revision_new(result));
+	json_field_set(plan, "plan", apply_plan_revision_new(result));
 	if (json_get_flag(c->json, "dry_run")) {
 		web_reply(c, json_incref(plan));
 	} else if (plan_is_expected(c, plan) && removals_are_confirmed(c, plan) && losses_are_confirmed(c, plan)) {

@@ -11,7 +11,8 @@ from nats.aio.client import Client
 from nats.aio.msg import Msg
 
 from support.cli_run import good, thebes
-from support.harness import eventually
+from support.gateway_sites import Mesh, joined, listing
+from support.harness import eventually, free_port
 from support.leaf_sites import Sites, cluster_of, drain, settle
 from support.tenants import accounts
 
@@ -176,6 +177,24 @@ async def test_a_new_leader_tells_its_acks_from_those_of_a_site(sites: Sites, co
     for job in kept:
         await worker.request(job.reply, b"+ACK", timeout=30)
     assert await unacknowledged(at_hub) == 0
+
+
+async def test_the_ack_for_a_site_behind_a_gateway_does_not_count_in_the_cluster_of_the_worker(
+        make_server: Callable, sites: Sites, connect: Callable) -> None:
+    mesh, port = Mesh(make_server), free_port()
+    west = mesh.cluster("west", config=f'leafnodes {{ listen: "127.0.0.1:{port}" }}')
+    east = mesh.cluster("east", gateway=listing(west), jetstream=True)
+    joined(east, west)
+    west[0].leaf_port = port
+    worker, at_site = await connect(east[0]), await connect(sites.spoke("thebes", west[0], domain="site"))
+    await add_jobs(worker, "east", len(KINDS))
+    await add_jobs(at_site, "site", len(KINDS))
+    kept, foreign = await take(worker, "$JS.API", len(KINDS)), await take(worker, "$JS.site.API", len(KINDS))
+    await settle(worker, at_site)
+
+    await answer_in_every_way(worker, foreign)
+    await eventually(lambda: unacknowledged(at_site), lambda count: count == 2, "the acks at their own site")
+    await expect_untouched(worker, worker, kept)
 
 
 async def test_no_ack_counts_on_the_other_side_of_an_import(make_server: Callable, connect: Callable) -> None:

@@ -20,8 +20,6 @@ from support.cli_run import run as run  # a fixture
 from support.sampling import mark_omitted_variants
 
 pytest_plugins = ["support.case_times"]
-# On a busy machine a server would begin to pack, and its files and sizes would differ from run to run.
-os.environ.setdefault("THEBES_TEST_NO_AUTOMATIC_PACKING", "1")
 tls_errors.isolate_sockets()
 zoneinfo.reset_tzpath(["/usr/share/zoneinfo"])  # the server's time zones; this Python may bring those of another release
 
@@ -97,6 +95,12 @@ notes = pytest.StashKey[list]()
 
 def pytest_report_collectionfinish(config):
     return [f"binary under test: {harness.binary_under_test()}"] + config.stash.get(notes, [])
+
+
+@pytest.hookimpl(tryfirst=True)  # before the fixtures start servers
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """On a slow disk a server begins to pack, so its files and their sizes would differ from run to run."""
+    harness.Server.case_failpoints = ("packing_only_on_request",) if item.get_closest_marker("store_files") else ()
 
 
 @pytest.fixture(scope="session", autouse=True)

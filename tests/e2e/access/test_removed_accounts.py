@@ -95,6 +95,7 @@ def fill(server):
     assert "error" not in old.ask("s", "x" * 50000)
 
 
+@pytest.mark.store_files
 def test_an_account_that_left_the_file_is_purged_after_a_restart(make_server):
     """Without a system user, a single node does not open such streams."""
     server = make_server(config=accounts(OLD="jetstream: enabled") + JOURNAL, jetstream=True)

@@ -117,6 +117,7 @@ async def test_replaced_messages_are_saved(pair, kind):
     assert await content(there) == before
 
 
+@pytest.mark.store_files
 async def test_purged_messages_are_saved_and_then_leave_the_disk(pair):
     old, nc, there = pair
     await create(nc)
@@ -176,6 +177,7 @@ async def test_delayed_message_that_becomes_due_is_saved_once(pair):
     assert [base64.b64decode(m["data"]) for m in (await content(there)).values() if m["subject"] == "s.later"] == [b"once"]
 
 
+@pytest.mark.store_files
 async def test_secure_delete_neither_waits_for_a_snapshot_nor_reaches_it(pair):
     old, nc, there = pair
     await create(nc)

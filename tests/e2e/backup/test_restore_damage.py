@@ -12,7 +12,7 @@ from support.cli_run import thebes
 from support.harness import eventually, until
 from support.replicas import Nodes, read_all, request, stream_info, wipe
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.store_files]
 
 CONFIG = {"name": "S", "subjects": ["s"], "max_msgs": 54321}
 END_OF_RESTORE = b'"max_msgs":54321'  # a stream has no limits while it is restored

@@ -11,7 +11,7 @@ from support.replicas import Nodes, all_current, lead_at, read_all, request, tro
 from support.small_disk import server_on_tmpfs
 from support.store_bytes import filler, read_unpacked
 
-pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.store_files]
 MESSAGE_BYTES = 50_000
 ERASURE_SECONDS = 180
 RESERVED_BYTES = 96 << 20  # for checkpoints

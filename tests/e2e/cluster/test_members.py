@@ -76,6 +76,7 @@ def segments_with(node, text):
     return found
 
 
+@pytest.mark.store_files
 async def test_replicas_go_from_3_to_1_to_3_while_a_member_is_cut_off(make_server, connect):
     three = Nodes(make_server).start()
     nc = await connect(three[0])

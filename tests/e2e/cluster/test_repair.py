@@ -15,7 +15,7 @@ from support.harness import eventually, until
 from support.replicas import RETRIED, Nodes, all_current, lead_at, read_all, request, stream_info, trouble, wipe
 from support.store_bytes import filler, flip_bit, offsets_of
 
-pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.store_files]
 COUNT = 300
 
 

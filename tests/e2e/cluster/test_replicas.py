@@ -290,6 +290,7 @@ async def test_a_copy_from_before_the_stream_was_replicated_acknowledges_nothing
     assert (await read_all(nc)).items() >= messages.items()
 
 
+@pytest.mark.store_files
 async def test_a_replica_with_damaged_segments_is_refilled(three, connect):
     nc = await connect(three[0])
     await add_stream(nc)
@@ -307,6 +308,7 @@ async def test_a_replica_with_damaged_segments_is_refilled(three, connect):
     await every_replica_has(three, nc, messages)
 
 
+@pytest.mark.store_files
 async def test_a_leader_that_finds_old_damage_goes_on_with_the_only_other_replica(three, connect):
     nc = await connect(three[1])
     await add_stream(nc)

@@ -16,7 +16,7 @@ from support.store_bytes import filler, flip_bit, numbers_lost_with
 from support.web_client import Web
 from test_repair import COUNT, MESSAGES, counter, every_replica_has, files_with, flip, generations, stop_all, text
 
-pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.store_files]
 OFTEN = 'scrub { interval: "1s", rate: 64MB }'
 ON_REQUEST = "scrub { enabled: false, rate: 64MB }"
 REPORTS_ONLY = "scrub { enabled: false, repair: false, rate: 64MB }"

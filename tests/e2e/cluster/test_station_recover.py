@@ -12,7 +12,7 @@ from support.store_bytes import filler
 from support.web_client import Web
 from test_repair import files_with, flip, text
 
-pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.store_files]
 COUNT = 20
 CONFIG = """web { listen: "127.0.0.1:-1" }
 scrub { enabled: false, rate: 64MB }

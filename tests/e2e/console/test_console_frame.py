@@ -200,6 +200,7 @@ def test_banner_reports_a_lost_connection_until_the_server_is_back(make_site, vi
 
 
 @pytest.mark.bulk
+@pytest.mark.store_files
 def test_console_works_on_a_full_disk(on_tmpfs, visit):
     config = on_tmpfs.directory / "server.conf"
     config.write_text(f"{config.read_text()}\n{web_config()}")

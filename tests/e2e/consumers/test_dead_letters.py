@@ -253,6 +253,7 @@ async def test_copies_wait_while_the_account_is_full_and_skip_what_is_too_large(
     assert (await js.get_msg("T", 2)).headers["Thebes-Dead-Letter-Id"] == "2"
 
 
+@pytest.mark.store_files
 async def test_a_secure_delete_erases_a_message_that_only_a_dead_letter_keeps(server, nc, connect):
     js = await add_stream(nc, retention="workqueue")
     group = await add_group(js, "g")
@@ -280,6 +281,7 @@ async def test_a_job_that_resends_to_the_station_survives_kills_without_loss_or_
     assert list((await read_all(nc)).values()) == [f"m{i}" for i in range(2000)]
 
 
+@pytest.mark.store_files
 async def test_three_nodes_keep_dead_letters_through_changes_of_leader_and_a_wiped_node(make_server, connect):
     three = Nodes(make_server).start()
     nc = await connect(three[0])

@@ -166,6 +166,7 @@ async def test_bad_settings_are_refused(nc, config):
 
 
 @pytest.mark.parametrize("retention", ["limits", "workqueue"])
+@pytest.mark.store_files
 async def test_order_survives_crashes_and_checkpoints(make_server, connect, retention):
     server = make_server(jetstream=True, config="max_payload: 100KB\njournal { slot_size: 1MB, slot_count: 4 }")
     nc = await connect(server)

@@ -10,6 +10,7 @@ import socket
 import ssl
 import threading
 import urllib.request
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -17,7 +18,8 @@ import pytest
 from websockets.asyncio.client import connect as open_websocket
 
 from exposition import Scrape
-from support.harness import ROOT, until
+from support.harness import IO_THREADS, ROOT, until
+from support.hostile_schemas import SOURCES, compiled
 from support.replicas import Load, Nodes, all_current, read_all, request
 
 pytestmark = pytest.mark.thebes
@@ -118,6 +120,37 @@ def test_connections_that_move_to_threads_and_back_lose_nothing(make_server, sec
             return Scrape(server).value("thebes_conns_moved_to_loop_total") >= 30
 
         until(has_moved_often, "thirty returns to the loop", seconds=120)
+
+
+@pytest.mark.release
+@pytest.mark.skipif(bool(IO_THREADS), reason="it tests the default of io_threads")
+def test_by_default_a_busy_connection_moves_to_a_thread_until_its_load_ends(make_server: Callable) -> None:
+    library = compiled("idle_cores.so", [SOURCES / "idle_cores.c"], "-fPIC", "-shared")
+    server, has_moved = make_server("-m", "-1", env={"LD_PRELOAD": str(library)}), threading.Event()
+
+    def moves(to: str) -> float:
+        return Scrape(server).value(f"thebes_conns_moved_to_{to}_total")
+
+    def saturate_loop(client: Client) -> list[bytes]:
+        """Returns the numbers that it has published between the messages without a subscriber."""
+        sent, load = [], b"PUB nobody 0\r\n\r\n" * 100_000
+        while not has_moved.is_set():
+            client.link.sendall(load)
+            sent.append(b"%d" % len(sent))
+            client.publish(sent[-1:])
+        return sent
+
+    with Client(server, subject=b"a") as client, ThreadPoolExecutor() as pool:
+        assert Scrape(server).value("thebes_io_threads") == 0
+        sending = pool.submit(saturate_loop, client)
+        try:
+            until(lambda: moves("threads") > 0, "a move to a thread", pause=0.1)
+        finally:
+            has_moved.set()
+        assert client.receive(len(sent := sending.result())) == sent
+
+        until(lambda: moves("loop") == moves("threads"), "the return to the loop", pause=0.1)
+        client.ping()
 
 
 @BOTH

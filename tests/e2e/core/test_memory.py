@@ -22,7 +22,7 @@ from support.replicas import Nodes, leader_of
 from support.small_disk import server_on_tmpfs
 from support.thread_reads import checkpoint_reads, process_reads
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.release]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.release, pytest.mark.store_files]
 
 FULL = bool(os.environ.get("THEBES_TEST_FULL"))
 MESSAGES = 10_000_000 if FULL else 250_000

@@ -27,6 +27,7 @@ def health(server, query=""):
 
 
 @pytest.mark.holds_checkpoint
+@pytest.mark.store_files
 async def test_streams_that_can_only_be_read_are_not_ok(make_server, connect):
     server = make_server("-m", "-1", jetstream=True)
     js = (await connect(server)).jetstream()

@@ -237,6 +237,7 @@ async def test_conditions_of_stations_begin_and_end(server, hooks, connect, tmp_
     assert not hooks.at("absent") and "trouble" not in status(server, "absent")
 
 
+@pytest.mark.store_files
 def test_conditions_of_a_node_and_findings_of_the_doctor(make_server, hooks):
     server = make_server(config=CONFIG + "memory_budget: 64MB\njetstream { max_file_store: 4MB }", jetstream=True)
     add_hook(server, hooks, "disk", "--on", "disk", "--disk-percent", 99)
@@ -263,6 +264,7 @@ def test_conditions_of_a_node_and_findings_of_the_doctor(make_server, hooks):
     assert states(hooks.changes("disk")) == ["firing"]
 
 
+@pytest.mark.store_files
 def test_a_small_disk_is_reported_before_it_refuses_messages(on_tmpfs, hooks):
     add_hook(on_tmpfs, hooks, "disk", "--on", "disk")
     good(cli(on_tmpfs, "station", "add", "orders"))
@@ -271,6 +273,7 @@ def test_a_small_disk_is_reported_before_it_refuses_messages(on_tmpfs, hooks):
     good(cli(on_tmpfs, "produce", "orders", "m"))
 
 
+@pytest.mark.store_files
 def test_a_full_disk_is_reported_although_the_state_cannot_be_stored(on_tmpfs, hooks):
     add_hook(on_tmpfs, hooks, "disk", "--on", "disk", "--disk-percent", 95)
     good(cli(on_tmpfs, "station", "add", "orders"))

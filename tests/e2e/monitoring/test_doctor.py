@@ -171,6 +171,7 @@ def test_a_store_on_tmpfs_is_a_warning(on_tmpfs):
     assert cli(on_tmpfs, "doctor")[0] == 3
 
 
+@pytest.mark.store_files
 def test_a_disk_that_another_program_fills_is_reported(on_tmpfs):
     checks = [found["check"] for found in doctor(on_tmpfs)["findings"]]
     assert "unsafe_file_system" in checks and "disk_full" not in checks and findings(on_tmpfs) == []
@@ -179,6 +180,7 @@ def test_a_disk_that_another_program_fills_is_reported(on_tmpfs):
     assert found["severity"] == "critical" and "is full" in found["summary"] and str(on_tmpfs.store) in found["remedy"]
 
 
+@pytest.mark.store_files
 async def test_dead_letters_that_fill_the_disk_are_reported_with_their_account(on_tmpfs, connect):
     with open(on_tmpfs.directory / "server.conf", "a") as config:
         config.write(f"\n{ACCOUNTS}\n")
@@ -199,6 +201,7 @@ async def test_dead_letters_that_fill_the_disk_are_reported_with_their_account(o
 
 
 @pytest.mark.bulk
+@pytest.mark.store_files
 def test_a_disk_that_keeps_filling_is_reported_long_before_it_is_full(on_tmpfs):
     """The trend needs five minutes."""
     good(cli(on_tmpfs, "station", "add", "orders"))
@@ -219,6 +222,7 @@ def test_a_new_installation_with_the_defaults_has_no_finding(make_server):
         until(lambda: findings(nodes[0]) == [], "a clean report", pause=0.1)
 
 
+@pytest.mark.store_files
 def test_a_damaged_stream_is_reported(server):
     good(cli(server, "station", "add", "orders"))
     good(cli(server, "produce", "orders", input="".join(f"precious{filler_text(8000)}\n" for _ in range(500))))

@@ -291,6 +291,7 @@ def test_a_tiered_station_is_recorded_while_its_bucket_is_down(make_server):
 
 
 @pytest.mark.bulk
+@pytest.mark.store_files
 def test_figures_from_the_time_of_a_full_disk_are_saved_afterwards(on_tmpfs):
     server, user = on_tmpfs, User(on_tmpfs)
     assert server.stop() == 0

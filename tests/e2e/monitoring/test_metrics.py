@@ -63,6 +63,7 @@ async def test_a_group_shows_its_lag_its_oldest_message_and_its_dead_letters(ser
     assert m.type.startswith("text/plain; version=0.0.4")
 
 
+@pytest.mark.store_files
 async def test_the_oldest_message_of_a_filtered_group_is_read_from_the_disk_once(server, connect):
     nc = await connect(server)
     js = nc.jetstream(timeout=30)

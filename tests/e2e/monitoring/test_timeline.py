@@ -247,6 +247,7 @@ def test_a_flow_that_waits_and_a_group_without_members_are_recorded(make_server)
 
 
 @pytest.mark.bulk
+@pytest.mark.store_files
 def test_a_full_disk_is_recorded(on_tmpfs):
     on_tmpfs.leave_free(8 << 20)
     line = until(lambda: good(cli(on_tmpfs, "history", "events", "--kind", "disk_full", "--json")), "the event", seconds=100, pause=2)
@@ -269,6 +270,7 @@ async def test_a_new_leader_takes_over_a_stall_without_further_events(make_serve
 
 
 @pytest.mark.bulk
+@pytest.mark.store_files
 def test_damage_that_the_scrub_finds_is_recorded(make_server):
     server = make_server(config=CONFIG, jetstream=True)
     good(cli(server, "station", "add", "orders"))

@@ -375,6 +375,7 @@ async def test_recovery_from_a_node_that_is_behind_drops_no_message(make_server,
 
 
 @pytest.mark.bulk
+@pytest.mark.store_files
 def test_recovery_of_a_damaged_store_drops_no_message_and_later_kills_double_none(serve, join):
     server, mark = serve(), unique().encode()
     meter = begin(join, server)

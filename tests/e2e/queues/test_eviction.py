@@ -63,6 +63,7 @@ async def test_only_the_largest_queue_of_the_largest_account_evicts(make_server,
         assert "completed" in good(run(user, "job", "get", queue, "id-0"))
 
 
+@pytest.mark.store_files
 async def test_a_full_disk_evicts_only_from_the_queue_that_takes_the_most_space(tmp_path, connect):
     with server_on_tmpfs(tmp_path, f"journal {{ slot_size: 1MB, slot_count: 4 }}\naccounts {{ {USERS} }}") as server:
         def run(user, *words):

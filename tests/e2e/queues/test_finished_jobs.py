@@ -113,6 +113,7 @@ async def test_results_survive_a_crash_and_backups(node, make_server, connect, t
         assert JobQueue(server).list() == []
 
 
+@pytest.mark.store_files
 async def test_secure_delete_erases_the_job_and_its_result(node, connect):
     queue_at(node, "--no-protect")
     nc = await connect(node)
@@ -144,6 +145,7 @@ async def test_oldest_finished_jobs_go_beyond_the_count(node, connect):
     assert not any(lines(queue.run("station", "info", "jobs", "--json"))[0]["jobs"].values())
 
 
+@pytest.mark.store_files
 async def test_full_disk_completes_jobs_without_results_and_evicts_finished_ones(on_tmpfs, connect):
     queue, nc = queue_at(on_tmpfs), await connect(on_tmpfs)
     for job_id in ("before", *map(str, range(40))):

@@ -10,7 +10,7 @@ from support.harness import eventually, until
 from support.replicas import Nodes, all_current, lead_at, request, stream_info
 from support.small_disk import server_on_tmpfs
 
-pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.store_files]
 NO_SPACE = 10047
 MIB = 1 << 20
 

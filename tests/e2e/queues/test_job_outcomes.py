@@ -204,6 +204,7 @@ async def test_a_forced_switch_keeps_what_was_copied_and_the_old_region_forgets_
 
 
 @pytest.mark.parametrize("delay", [None, "1ms"])
+@pytest.mark.store_files
 async def test_a_secure_delete_erases_the_payload_the_id_and_the_result(make_server, connect, delay):
     server = make_server(config=SMALL, jetstream=True)
     add_queue(server.url(), "--no-protect")

@@ -9,7 +9,7 @@ from support.harness import until
 from support.plain_client import Client
 from support.thread_reads import NO_SCRUB, foreground_reads
 
-pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.store_files]
 BATCH = 500
 
 

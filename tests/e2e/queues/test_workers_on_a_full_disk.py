@@ -11,7 +11,7 @@ from support.replicas import request, stream_info
 from support.retry_storm import TRACEBACK, QueueClient
 from support.small_disk import on_tmpfs as on_tmpfs  # a fixture
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.store_files]
 MIB = 1 << 20
 WINDOW = 4096  # of docs/operate/storage.md
 

@@ -145,6 +145,7 @@ async def test_a_saved_stream_keeps_its_dead_letters_and_its_schema(east, west, 
 
 
 @pytest.mark.holds_checkpoint
+@pytest.mark.store_files
 async def test_a_copy_saves_the_messages_that_its_origin_gives_up(east, west):
     await add_filled(east, "s", 6)
     await west.follow(east)

@@ -72,6 +72,7 @@ async def test_a_backlog_with_scattered_removals_is_copied(east, west):
 
 
 @pytest.mark.bulk
+@pytest.mark.store_files
 async def test_a_promotion_waits_for_space_in_the_journal(east, make_region, tmp_path):
     switch = tmp_path / "hang"
     library = compiled("hanging_sync.so", [Path(__file__).parents[1] / "hostile" / "hanging_sync.c"], "-fPIC", "-shared")

@@ -154,6 +154,7 @@ async def test_delayed_messages_that_became_due_behind_a_backlog_come_once(east,
 
 
 @pytest.mark.parametrize("key", [pytest.param("", id="plain"), pytest.param("jetstream { key: secret }", id="encrypted", marks=pytest.mark.bulk)])
+@pytest.mark.store_files
 async def test_a_backlog_waits_in_a_file_and_survives_a_lost_connection(east, make_region, link, key):
     west = await make_region("west", more=f"failpoints: true\n{key}", env={"THEBES_FAILPOINT": "region_spool_on_disk"})
     await east.add("s", max_msgs_per_subject=1)

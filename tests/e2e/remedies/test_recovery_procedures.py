@@ -13,7 +13,7 @@ from test_missing import unpack
 from test_restore_damage import archive as archive  # a fixture
 from test_restore_damage import restore
 
-pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.store_files]
 PAGE = "recovery.md"
 ON_REQUEST = 'scrub { enabled: false, rate: 64MB }\noutbound_allow: ["127.0.0.1"]'
 

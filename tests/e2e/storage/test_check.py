@@ -8,7 +8,7 @@ import pytest
 from support.store_bytes import filler
 from test_doubt import flip
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.store_files]
 
 
 def check(server, directory, *flags):

@@ -8,7 +8,7 @@ import pytest
 from support.damage_store import http
 from support.store_bytes import filler
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.store_files]
 
 COUNT, SIZE = 1500, 4000  # about a hundred batches
 

@@ -20,7 +20,8 @@ from support.damage import DAMAGES
 from support.damage_case import Case
 from support.harness import Server
 
-pytestmark = [pytest.mark.costly, pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.damage]
+pytestmark = [pytest.mark.costly, pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.damage,
+              pytest.mark.store_files]
 
 SEED = int(os.environ.get("THEBES_DAMAGE_SEED", 1))
 TIMES = int(os.environ.get("THEBES_DAMAGE_TIMES", 8 if "THEBES_TEST_FULL" in os.environ else 1))

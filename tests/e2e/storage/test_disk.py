@@ -8,7 +8,7 @@ from support import harness
 from support.replicas import request
 from support.store_bytes import filler
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.store_files]
 
 MIB = 1 << 20
 RING = "journal { slot_size: 8MiB, slot_count: 4 }\n"

@@ -12,7 +12,7 @@ from nats.js import api
 
 from support.store_bytes import damage_text, filler, read_unpacked
 
-pytestmark = [pytest.mark.costly, pytest.mark.jetstream, pytest.mark.thebes]
+pytestmark = [pytest.mark.costly, pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.store_files]
 
 SMALL_SLOTS = "journal { slot_size: 1MB, slot_count: 4 }\n"
 

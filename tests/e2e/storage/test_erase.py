@@ -12,7 +12,7 @@ import pytest
 from support.erasure import GONE_SECONDS, check_whole, delete, files_with, wait_gone
 from support.harness import nth_seq
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.store_files]
 
 
 def secret(i):

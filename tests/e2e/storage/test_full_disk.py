@@ -19,7 +19,7 @@ from support.replicas import request, stream_info
 from support.small_disk import on_tmpfs as on_tmpfs  # a fixture
 from support.store_bytes import filler, filler_text
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.store_files]
 NO_SPACE = 10047
 MIB = 1 << 20
 

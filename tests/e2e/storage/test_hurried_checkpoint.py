@@ -19,7 +19,8 @@ from support.powercut import CREATE, SYNC_FS, Rig, read_log
 from support.replicas import read_all, request
 from support.store_bytes import filler
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.durability, pytest.mark.holds_checkpoint]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.durability, pytest.mark.holds_checkpoint,
+              pytest.mark.store_files]
 
 CONFIG = 'http: "127.0.0.1:-1"\nmax_payload: 64KB\njournal { slot_size: 1MB, slot_count: 4 }'
 OLD, NEW = [f"OLD{n}" for n in range(6)], [f"NEW{n}" for n in range(6)]

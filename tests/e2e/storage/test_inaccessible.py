@@ -14,7 +14,7 @@ from support.harness import eventually, read_files, until
 from support.replicas import Nodes, all_current, lead_at, leader_of, read_all, request, trouble
 from support.store_bytes import damage_text, filler, numbers_lost_with, read_unpacked
 
-pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.store_files]
 IS_ROOT, COUNT = os.geteuid() == 0, 100
 # Without these capabilities, permissions apply to root too.
 CONFINED = ["setpriv", "--bounding-set", "-dac_override,-dac_read_search", "--inh-caps", "-all"] if IS_ROOT else []

@@ -19,7 +19,7 @@ from support.powercut import Rig
 from support.replicas import Nodes, all_current, lead_at, publish, read_all, wipe
 from support.store_bytes import filler_text, read_unpacked
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.store_files]
 
 SLOTS = "slot_size: 256KB, slot_count: 4"
 KEY, NEW_KEY = "1" * 32, "2" * 32

@@ -15,7 +15,7 @@ from support.cli_run import good, thebes
 from support.powercut import Rig
 from support.replicas import request
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.durability]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.durability, pytest.mark.store_files]
 
 CONFIG = "journal { slot_size: 4MB, slot_count: 6 }"
 KEYS = [f"$KV.b.{random.Random(n).randbytes(120).hex()}" for n in range(40_000)]

@@ -13,7 +13,7 @@ from support.cli_run import thebes
 from support.harness import eventually, until
 from support.replicas import Nodes, all_current, lead_at, read_all, request, trouble
 
-pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.store_files]
 
 NAMES = {"jobs$1": "jobs"}  # of the stations
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Packed batches through power cuts, secure deletes, encryption, catch-up, damage and limits."""
+"""When batches are packed, and packed batches through power cuts, secure deletes, encryption, catch-up, damage and limits."""
 import asyncio
 import json
 from collections.abc import Callable, Iterable
@@ -12,6 +12,7 @@ from support.cli_run import good, thebes
 from support.damage_store import IN_DOUBT, counters
 from support.erasure import check_whole, delete, files_with, wait_gone
 from support.harness import PACKED, Server, eventually, nth_seq, read_files
+from support.hostile_schemas import SOURCES, compiled
 from support.powercut import Rig
 from support.replicas import Nodes, all_current, lead_at, read_all, request, stream_info
 from support.store_bytes import damage_text, filler, frames_in, read_unpacked
@@ -78,6 +79,50 @@ async def checkpoint(nc: Client, server: Server, number: int) -> None:
 def is_compressed(server: Server, number: int) -> bool:
     files = read_files(server.store, Path.read_bytes).values()
     return any(mark(number) in content for data in files for _, _, content in frames_in(data))
+
+
+@pytest.fixture
+def on_slow_disk(make_server: Callable, tmp_path: Path) -> Server:
+    library, switch = compiled("slow_writes.so", [SOURCES / "slow_writes.c"], "-fPIC", "-shared"), tmp_path / "slow"
+    server = make_server("-m", "-1", jetstream=True, config="journal { slot_size: 8MB, slot_count: 4 }",
+                         env={"LD_PRELOAD": str(library), "SLOW_WRITES_FILE": str(switch)})
+    switch.touch()
+    return server
+
+
+async def keep_disk_busy(nc: Client, stored: dict[int, str]) -> None:
+    """Publishes as much as the slow disk takes in a second, without a pause. Adds the messages to `stored`."""
+    async def publish_some() -> None:
+        for _ in range(3):
+            payload = text(len(stored)) * 150
+            stored[(await nc.jetstream().publish("S", payload.encode())).seq] = payload
+    await asyncio.gather(*(publish_some() for _ in range(3)))
+
+
+@pytest.mark.release
+@pytest.mark.skipif(PACKED, reason="the failpoint packs on a fast disk too")
+async def test_a_slow_disk_makes_the_server_pack(on_slow_disk: Server, connect: Callable) -> None:
+    nc, stored = await connect(on_slow_disk), {}
+    await add_stream(nc)
+    for _ in range(30):
+        await keep_disk_busy(nc, stored)
+        if (counted := await counters(on_slow_disk))["pack_batches"]:
+            break
+    assert 0 < counted["pack_stored_bytes"] < counted["pack_plain_bytes"] / 4
+
+    on_slow_disk.env = {}
+    assert await read_all(await connect(on_slow_disk.again())) == stored
+
+
+@pytest.mark.release
+@pytest.mark.store_files
+@pytest.mark.skipif(PACKED, reason="the failpoint packs in spite of the mark")
+async def test_the_mark_store_files_keeps_batches_plain(on_slow_disk: Server, connect: Callable) -> None:
+    nc = await connect(on_slow_disk)
+    await add_stream(nc)
+    for _ in range(2):
+        await keep_disk_busy(nc, {})
+    assert (await counters(on_slow_disk))["pack_batches"] == 0
 
 
 @pytest.mark.durability

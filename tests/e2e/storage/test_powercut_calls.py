@@ -53,6 +53,7 @@ def test_the_server_imports_no_unknown_function():
 @pytest.mark.thebes
 @pytest.mark.jetstream
 @pytest.mark.durability
+@pytest.mark.store_files
 async def test_the_server_makes_no_unknown_system_call(connect, rig, tmp_path):
     """The life of a store: creation, checkpoints of both kinds, a secure delete, a purge, a deletion, and starts after a stop and after a kill."""
     server = harness.Server(tmp_path, jetstream=True, config=f"failpoints: true\n{CONFIG}", env={"THEBES_FAILPOINT": "catalogue_stays_in_journal"})

@@ -7,7 +7,7 @@ from support.cli_run import good
 from support.harness import until
 from support.store_bytes import damage_text, read_unpacked
 
-pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.store_files]
 
 
 def test_a_benchmark_fails_if_a_message_is_missing_or_unreadable(server, run, monkeypatch):

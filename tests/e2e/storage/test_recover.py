@@ -10,7 +10,7 @@ from support.harness import nth_seq, until
 from support.store_bytes import read_unpacked
 from test_doubt import ask, flip, run
 
-pytestmark = [pytest.mark.costly, pytest.mark.jetstream, pytest.mark.thebes]
+pytestmark = [pytest.mark.costly, pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.store_files]
 
 STATE, ACKS_AT = 4, 32  # of a consumer's record: its kind, and the offset of the acknowledged sequences (src/storage/consumer/state/records.c)
 

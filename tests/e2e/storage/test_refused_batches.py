@@ -9,7 +9,7 @@ from support.harness import eventually
 from support.replicas import request
 from support.small_disk import server_on_tmpfs
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.store_files]
 NO_SPACE = 10047
 MIB = 1 << 20
 

@@ -13,7 +13,7 @@ from support.cli_run import thebes
 from support.hostile_schemas import compiled
 from support.store_bytes import filler
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.store_files]
 CONFIG = 'http: "127.0.0.1:-1"\njournal { slot_size: 1MB }\n'
 
 

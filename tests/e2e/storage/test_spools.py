@@ -14,7 +14,7 @@ from support.powercut import WRITE, Rig, read_log
 from support.replicas import Nodes, all_current, lead_at, leader_of, request, wipe
 from support.store_bytes import filler_text
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.durability]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.durability, pytest.mark.store_files]
 
 JOURNAL = "slot_size: 16MB, slot_count: 4"
 KEYS = [f"$KV.b.{n:04}{filler_text(2996, n)}" for n in range(6000)]  # 18 MB of state

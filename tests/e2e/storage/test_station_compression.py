@@ -6,7 +6,7 @@ from support.harness import PACKED
 from support.store_bytes import unpacked
 from tiering import test_tiers
 
-pytestmark = pytest.mark.thebes
+pytestmark = [pytest.mark.thebes, pytest.mark.store_files]
 start = test_tiers.start  # a fixture
 
 

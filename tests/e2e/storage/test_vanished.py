@@ -10,7 +10,7 @@ import pytest
 
 from support.store_bytes import filler, read_unpacked
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.store_files]
 
 SMALL_SLOTS = "journal { slot_size: 1MB, slot_count: 4 }\n"
 COUNT, SIZE = 400, 20_000  # twice the size of the journal, so most of it is in segments

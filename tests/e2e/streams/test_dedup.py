@@ -267,6 +267,7 @@ async def publish_until_acknowledged(js, payload):
     return await harness.eventually(attempt, bool, f"a PubAck for the payload that ends in {data[-8:]}", seconds=90)
 
 
+@pytest.mark.store_files
 async def test_every_replica_knows_the_payloads_also_after_an_install(make_server, connect):
     three = Nodes(make_server).start()
     nc = await connect(three[0])
@@ -288,6 +289,7 @@ async def test_every_replica_knows_the_payloads_also_after_an_install(make_serve
 
 @pytest.mark.timeout(600)
 @pytest.mark.bulk
+@pytest.mark.store_files
 async def test_a_large_window_is_installed_and_survives_the_crash_of_its_leader(make_server, connect):
     """Above 256,000 entries a window lies in slabs."""
     three = Nodes(make_server, journal="slot_size: 4MB, slot_count: 4").start()
@@ -359,6 +361,7 @@ if __name__ == "__main__":
     asyncio.run(write_level1_store(Path(sys.argv[1]), sys.argv[2]))
 
 
+@pytest.mark.store_files
 async def test_a_restored_delayed_job_is_compressed_and_its_payload_is_a_duplicate(make_server, connect, tmp_path):
     origin, restored = make_server(jetstream=True), make_server(jetstream=True)
     payload = "the same words " * 100

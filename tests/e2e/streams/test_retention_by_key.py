@@ -80,6 +80,7 @@ async def test_replicas_keep_the_same_messages(make_server, connect):
 
 
 @pytest.mark.bulk
+@pytest.mark.store_files
 async def test_the_disk_shrinks(make_server, connect):
     server = make_server(config="journal { slot_size: 8MB, slot_count: 4 }", jetstream=True)
     nc, rng, keys = await connect(server), random.Random(1), 64

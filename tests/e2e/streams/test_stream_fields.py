@@ -345,6 +345,7 @@ async def test_compression_changes_no_answer(nc):
 
 
 @pytest.mark.thebes
+@pytest.mark.store_files
 async def test_compressed_messages_need_less_space_and_survive(make_server, connect):
     sizes = {}
     for compression in "none", "s2":

@@ -113,6 +113,7 @@ class Server:
     """A server process. start() may be called again after kill() or stop(), with the same store and port."""
 
     start_seconds = START_SECONDS  # also for a stop
+    case_failpoints: tuple[str, ...] = ()  # conftest.py sets those that the marks of the running case require
 
     def __init__(self, directory, *flags, config=None, jetstream=False, binary=None, env=None):
         self.directory = Path(directory)
@@ -136,13 +137,14 @@ class Server:
             command += ["--io_threads", IO_THREADS]
         return command + ["-a", "127.0.0.1", "-p", str(self.port), "--ports_file_dir", str(self.directory)] + self._start_flags()
 
-    def _has_failpoints(self) -> bool:
-        return bool(FAILPOINTS) and self.binary == binary_under_test() and is_thebes(self.binary)
+    def _failpoints(self) -> list[str]:
+        is_under_test = self.binary == binary_under_test() and is_thebes(self.binary)
+        return [*FAILPOINTS, *self.case_failpoints] if is_under_test else []
 
     def _start_flags(self) -> list[str]:
-        """Returns the flags of the test. For FAILPOINTS, a second file allows them and includes the test's own, which the test may rewrite."""
+        """Returns the flags of the test. For failpoints, a second file allows them and includes the test's own, which the test may rewrite."""
         flags = list(self.flags)
-        if not self._has_failpoints():
+        if not self._failpoints():
             return flags
         path, text = self.directory / "failpoints.conf", "failpoints: true\n"
         if "-c" in flags:
@@ -155,8 +157,8 @@ class Server:
 
     def _environment(self) -> dict[str, str]:
         env = {**os.environ, **self.env}
-        if self._has_failpoints():
-            env["THEBES_FAILPOINT"] = ",".join(filter(None, [env.get("THEBES_FAILPOINT"), *FAILPOINTS]))
+        if failpoints := self._failpoints():
+            env["THEBES_FAILPOINT"] = ",".join(filter(None, [env.get("THEBES_FAILPOINT"), *failpoints]))
         return env
 
     def start(self):

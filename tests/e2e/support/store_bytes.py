@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Fills, searches and damages the files of a store, whether or not its batches are packed.
 
-The server starts packing by itself while a disk or a link is the limit, so no test may rely on plain batches
-(docs/internals/storage.md#packed-batches).
+The server starts packing by itself while a disk or a link is the limit, unless the test has the mark store_files
+(docs/internals/storage.md#packed-batches). The soak packs every batch, also in such a test.
 """
 import base64
 import ctypes

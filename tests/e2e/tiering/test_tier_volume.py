@@ -13,7 +13,8 @@ from support.harness import until
 from support.replicas import RETRIED, Nodes, request, stream_info
 from tiering.tier_tools import Admin
 
-pytestmark = [pytest.mark.thebes, pytest.mark.bulk, pytest.mark.timeout(3000), pytest.mark.skipif(not WEED.exists(), reason="needs SeaweedFS")]
+pytestmark = [pytest.mark.thebes, pytest.mark.bulk, pytest.mark.timeout(3000), pytest.mark.skipif(not WEED.exists(), reason="needs SeaweedFS"),
+              pytest.mark.store_files]
 STREAM, MSG_BYTES, LOCAL_BYTES, WINDOW = "events$1", 50_000, 100_000_000, 40
 COUNT = int(os.environ.get("THEBES_TIER_MB", "600")) * 1_000_000 // MSG_BYTES
 NOISE = random.Random(1).randbytes(4_000_000)

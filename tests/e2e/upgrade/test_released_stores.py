@@ -27,7 +27,8 @@ from support.dead_letters import add_group, add_stream, fetch, letters, payload,
 from support.releases import ARCHIVE_CONFIG, ARCHIVE_LEVELS, RAISED_LEVEL, STORES, level_in, store_level, unpack
 from support.replicas import Nodes, all_current, eventually, lead_at, request
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.release, pytest.mark.filterwarnings("ignore:(read|open)_text is deprecated")]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.release, pytest.mark.store_files,
+              pytest.mark.filterwarnings("ignore:(read|open)_text is deprecated")]
 
 COUNT, FETCHED, ACKED, DELETED = 500, 100, 90, 200
 STREAMS = {"LOG": "limits", "QUEUE": "workqueue"}

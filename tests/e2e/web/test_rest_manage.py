@@ -174,6 +174,7 @@ def test_a_name_in_a_path_selects_no_other_request(web, name):
 
 
 @pytest.mark.holds_checkpoint
+@pytest.mark.store_files
 def test_a_damaged_station_is_shown_and_recovered(make_server):
     server = make_server(*WEB, config=USERS, jetstream=True)
     web = Admin(server)
@@ -468,6 +469,7 @@ async def test_a_user_with_one_station_learns_nothing_of_the_others_by_any_route
     refused(writer.get("stations/mine/dead-letters"), 403)
 
 
+@pytest.mark.store_files
 def test_a_full_disk_is_shown_and_a_purge_works(on_tmpfs):
     on_tmpfs.stop()
     on_tmpfs.flags += WEB

@@ -158,6 +158,7 @@ def test_no_auth_user_is_anonymous_and_other_users_still_log_in(make_server):
     assert Web(server, "ann", "secret").get("session", headers=far).json["user"] == "ann"
 
 
+@pytest.mark.store_files
 def test_logins_work_on_a_full_disk(on_tmpfs):
     on_tmpfs.kill()
     on_tmpfs.flags += [*WEB, "--user", "ann", "--pass", "secret"]

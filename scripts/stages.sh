@@ -67,18 +67,17 @@ e2e_processes() { echo $(($(cores) > 3 ? 12 : 4 * $(cores))); }
 # run_pytest PRESET MARKS [PATH-OR-OPTION...]: runs the tests with real clients against the binary of this build. They wait for half of their time.
 # Paths begin in tests/e2e. pytest exits with 5 if no test has the marks.
 run_pytest() (
-	local preset=$1 marks=$2 processes=${E2E_PROCESSES:-$(e2e_processes)} pytest
+	local preset=$1 marks=$2 processes=${E2E_PROCESSES:-$(e2e_processes)} report=$LOGS/e2e-${E2E_REPORT:-$1}.xml pytest
 	shift 2
 	cd tests/e2e || return 1
-	rm -f "$LOGS/e2e-$preset.xml"
+	rm -f "$report"
 	pytest=(env -u PYTHONDONTWRITEBYTECODE "THEBES_BIN=$BUILD/$preset/${E2E_PROGRAM:-thebes}" "$VENV/bin/pytest" "$@"
 		-p no:cacheprovider)
 
 	# Compiles the tests once. Otherwise each process would, which takes up to 20 CPU seconds.
 	if [ "$processes" -gt 1 ]; then "${pytest[@]}" --collect-only >/dev/null; fi
 
-	"${pytest[@]}" -q -rfE --color=no -n "$processes" --dist loadgroup -m "$marks" \
-		--junitxml "$LOGS/e2e-$preset.xml" || [ $? -eq 5 ]
+	"${pytest[@]}" -q -rfE --color=no -n "$processes" --dist loadgroup -m "$marks" --junitxml "$report" || [ $? -eq 5 ]
 )
 
 # Each process of pytest imports all files that it is given.
@@ -92,6 +91,23 @@ stage_e2e_sanitized() {
 	local files
 	mapfile -t files < <({ scripts/check-features --files --ci && xargs -rn 1 <<<"$THEBES_E2E_CHANGED"; } | sort -u)
 	run_pytest dev "$E2E_CI and $E2E_SANITIZED" "${files[@]}"
+}
+
+# The tests of back-pressure, of routes and other links, and of MQTT. On a server with spare cores, a busy connection is
+# on an I/O thread, where every write is pending at first.
+E2E_ON_THREADS=(
+	cluster/test_{cluster,slow_routes}.py
+	consumers/test_push.py::test_slow_subscriber_without_flow_control_is_not_cut_off
+	core/test_{core,memory_shares}.py
+	gateways/test_gateway_messages.py
+	leaf/test_leaf_guards.py::test_a_spoke_that_does_not_read_is_closed_and_one_that_is_silent_too
+	monitoring/test_links.py
+	mqtt/test_mqtt_{access,cluster,habits,protocol,slow_links,stations,version_31}.py
+	queues/test_leases.py::test_a_worker_that_does_not_read_its_large_batch_stays_connected
+)
+
+stage_e2e_threads() {
+	THEBES_E2E_IO_THREADS=2 E2E_REPORT=threads run_pytest release 'feature or not bulk' "${E2E_ON_THREADS[@]}"
 }
 
 # tsan_pytest [PATH-OR-OPTION...]: runs tests under ThreadSanitizer; the caller sets THEBES_E2E_IO_THREADS. Reports go to files, because

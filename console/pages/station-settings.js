@@ -18,6 +18,7 @@ import { changeStation, purgeStation, removeStation } from "./station/actions.js
 import { acksText, figure, isQueue, mayManage, mayWrite, retentionText } from "./station/describe.js";
 import { stationHeader, stationOf } from "./station/header.js";
 import { addPartitions } from "./station/partitions.js";
+import { purgeOld } from "./station/purge-old.js";
 
 /** The page has its own words for these settings, and lists the others. */
 const DESCRIBED = ["partitions", "storage", "acks", "retention", "max_age", "max_msgs", "max_bytes", "subjects", "dedup", "dedup_content", "dead_letters",
@@ -122,9 +123,13 @@ function removalCard(station) {
 	/** @param {string} title @param {string} text @param {import("../lib/dom.js").View} action */
 	const line = (title, text, action) => h("div.spread", h("div", h("p.strong", title), h("p.muted.small", text)), action);
 	const purge = button("Purge…", { onclick: () => purgeStation(station) });
+	const purgeSome = button("Purge old…", { onclick: () => purgeOld(station) });
 	const remove = button("Remove…", { kind: "danger", onclick: () => removeStation(station) });
 	return card(
 		{},
+		isQueue(station)
+			? line("Purge old jobs", "Keeps the newest jobs.", purgeSome)
+			: line("Purge old messages", "Keeps the newest or the unread messages.", purgeSome),
 		isQueue(station)
 			? line("Purge jobs", "Removes all unfinished jobs. Dead letters and recurring jobs stay.", purge)
 			: line("Purge messages", "Removes all messages. The station and its groups stay.", purge),

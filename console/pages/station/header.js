@@ -16,6 +16,7 @@ import { changeStation, purgeStation, recoverStation, removeStation } from "./ac
 import { acksBadge, isQueue, mayManage, mayWrite, partialNotice, retentionText, troubleBadge } from "./describe.js";
 import { protectedBadge } from "./loss.js";
 import { produce } from "./produce.js";
+import { purgeOld } from "./purge-old.js";
 import { showCode } from "./snippets.js";
 
 /** @typedef {import("../../lib/page.js").Page} Page */
@@ -32,6 +33,7 @@ function actions(station) {
 		mayWrite(station) && button("Produce", { icon: "send", kind: "primary", onclick: () => produce(station) }),
 		menu("More actions", mayManage(station) ? [
 			{ label: "Change settings", icon: "edit", onclick: () => changeStation(station) },
+			{ label: "Purge old messages", icon: "close", onclick: () => purgeOld(station) },
 			{ label: "Purge messages", icon: "close", onclick: () => purgeStation(station) },
 			{ label: "Remove station", icon: "trash", danger: true, onclick: () => removeStation(station) },
 		] : []),
@@ -48,6 +50,7 @@ function queueActions(station, queue) {
 		!mayManage(station) && button("Open as a station", { icon: "station", href: asStation }),
 		mayManage(station) && menu("More actions", [
 			{ label: "Open as a station", icon: "station", onclick: () => go(asStation) },
+			{ label: "Purge old jobs", icon: "close", onclick: () => purgeOld(station) },
 			{ label: "Purge jobs", icon: "close", onclick: () => purgeStation(station) },
 			{ label: "Remove queue", icon: "trash", danger: true, onclick: () => removeStation(station) },
 		]),

@@ -6,7 +6,7 @@ thebes_module(stations
 		by_name_declarations.c by_name_groups.c by_name_reports.c requests/by_name.c
 		station_retry.c requests/job_retry.c station_lookup.c requests/job_get.c requests/job_remove.c
 		requests/job_name.c requests/job_rows.c requests/job_id_pause.c
-		stream_list.c group_list.c partial.c partition_scan.c scanned_msg.c queue.c queue_purge.c queue_report.c bucket_format.c
+		stream_list.c group_list.c partial.c partition_scan.c scanned_msg.c queue.c queue_purge.c purge_keep.c queue_report.c bucket_format.c
 		requests/stations.c requests/schedules.c requests/recurring.c requests/dead_letters.c requests/dead_letter_copy.c
 		requests/dead_letter_reports.c requests/unacknowledged.c
 		job_report.c station_jobs.c requests/job_list.c station_cancel.c requests/job_cancel.c

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* STATION.QUEUE_PURGE: a purge that also removes delayed jobs, as in SQS and BullMQ. They go first, so that one which
- * becomes due meanwhile is purged with the others. Dead letters and recurring jobs stay. */
+ * becomes due meanwhile is purged with the others. Dead letters and recurring jobs stay, and with "keep" the
+ * delayed jobs too. */
 #include "station_operation.h"
 
 static void preview_delayed(struct station_operation *op)
 {
-	for (unsigned i = 0; i < op->part_count; i++)
+	for (unsigned i = 0; i < op->part_count && !purge_keeps(op); i++)
 		loss_add(operation_loss(op), "delayed_messages", json_get_number(op->parts[i].info, "state.delayed"));
 }
 
@@ -76,7 +77,7 @@ static void parts_cancel_delayed(struct station_operation *op)
 {
 	ASSERT(!json_get_flag(op->request, "dry_run") && !json_get_field(op->result, "error"));
 	json_field_set(op->result, "delayed", json_integer(0));
-	operation_each(op, 0, op->part_count, part_cancel_delayed);
+	if (!purge_keeps(op)) operation_each(op, 0, op->part_count, part_cancel_delayed);
 }
 
 static void queue_purge_report(struct station_operation *op)
@@ -93,6 +94,7 @@ static void queue_purge_report(struct station_operation *op)
 			recurring));
 }
 
-operation_step *const queue_purge_steps[] = { STATION_FIND_STEPS(to_change), queue_demand, plan_check, preview_purge,
-	preview_kept_letters, plan_note, preview_delayed, operation_refuse_unconfirmed, operation_end_preview,
-	parts_cancel_delayed, partitions_purge, queue_purge_report, NULL };
+operation_step *const queue_purge_steps[] = { STATION_FIND_STEPS(to_change), queue_demand, plan_check,
+	purge_find_bounds, preview_purge, preview_kept_letters, plan_note, preview_delayed,
+	operation_refuse_unconfirmed, operation_end_preview, parts_cancel_delayed, partitions_purge, queue_purge_report,
+	NULL };

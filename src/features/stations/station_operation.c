@@ -141,6 +141,7 @@ void operation_remove_parts(struct station_operation *op, unsigned first, unsign
 			p->groups.rows, p->config, p->stages, p->unacknowledged };
 		for (size_t i = 0; i < COUNT_OF(owned); i++) json_decref(owned[i]);
 		mem_free(p->stream);
+		buf_deinit(&p->unread.next_name);
 	}
 	memmove(op->parts + first, op->parts + end, (op->part_count - end) * sizeof *op->parts);
 	op->part_count -= end - first;
@@ -382,9 +383,10 @@ static const struct {
 } own_members[] = {
 	{ REQUEST_STATION_INFO, { { "only_jobs", JSON_TRUE, 0 } } },
 	{ REQUEST_STATION_UPDATE, { { "expected_plan", JSON_STRING, 0 } } },
-	{ REQUEST_STATION_PURGE, { { "expected_plan", JSON_STRING, 0 } } },
+	{ REQUEST_STATION_PURGE, { { "expected_plan", JSON_STRING, 0 }, { "keep", JSON_INTEGER, INT64_MAX },
+					 { "keep_unread", JSON_TRUE, 0 } } },
 	{ REQUEST_STATION_DELETE, { { "expected_plan", JSON_STRING, 0 } } },
-	{ REQUEST_QUEUE_PURGE, { { "expected_plan", JSON_STRING, 0 } } },
+	{ REQUEST_QUEUE_PURGE, { { "expected_plan", JSON_STRING, 0 }, { "keep", JSON_INTEGER, INT64_MAX } } },
 	{ REQUEST_GROUP_RESET, { { "expected_plan", JSON_STRING, 0 } } },
 	{ REQUEST_GROUP_DELETE, { { "expected_plan", JSON_STRING, 0 } } },
 	{ REQUEST_STATION_CREATE, { { CREATE_ONLY_KEY, JSON_TRUE, 0 } } },

@@ -52,10 +52,10 @@ static const struct shape {
 	{ "STREAM.CREATE", STREAM_MEMBERS " pedantic" },
 	{ "STREAM.UPDATE", STREAM_MEMBERS " pedantic" },
 #undef STREAM_MEMBERS
-	{ "STREAM.INFO", "offset deleted_details subjects_filter" },
+	{ "STREAM.INFO", "offset deleted_details subjects_filter count_resent count_finished_before" },
 	{ "STREAM.NAMES", "offset subject" },
 	{ "STREAM.LIST", "offset subject" },
-	{ "STREAM.PURGE", "seq filter keep" },
+	{ "STREAM.PURGE", "seq filter keep resent_until" },
 	{ "STREAM.SNAPSHOT", "deliver_subject no_consumers chunk_size window_size jsck" },
 	{ "STREAM.RESTORE", "config state" },
 	{ "STREAM.MSG.GET",

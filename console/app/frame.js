@@ -97,7 +97,7 @@ function banners(staleSince) {
 	const down = nodes.filter((node) => !node.online).map((node) => node.name);
 	const full = health?.is_cluster ? nodes.filter((node) => node.disk_full).map((node) => node.name) : [];
 	const cause = down.length ? `${plural(down.length, "node")} of ${nodes.length} ${down.length > 1 ? "are" : "is"} down: ${down.join(", ")}.` : "";
-	const remedy = "New messages are refused. Purge or remove a station, or add space.";
+	const remedy = "New messages are refused. Lower a station's limits, purge old messages, or add space.";
 	return [
 		health?.disk_full && banner("bad", "disk", full.length ? `The disk is full on ${full.join(", ")}.` : "The disk is full.", [remedy, healthAge]),
 		health?.degraded &&

@@ -98,6 +98,7 @@ struct object_change {
 /* The caller's memory until `done`, which is never called from inside the request. */
 struct object_req {
 	void (*done)(struct object_req *r);
+	bool uses_reserve; /* in: the put helps to free disk space, so it is admitted as LOG_ADMIT_FIRES */
 	/* OK: applied. ERR_INVALID: refused, and `error` has the reason, such as JS_OBJECT_REVISION. Otherwise the errors
 	 * of struct catalogue_req. */
 	enum err result;

@@ -409,6 +409,7 @@ static void object_call_write(struct object_call *c)
 	if (is_put && !old) r->change.action = "create";
 	change.json = slice_of_str(c->fields);
 	if (is_put) change.changed_by = buf_slice(&c->owner);
+	c->req.uses_reserve = strcmp(r->stream, TIER_KIND) == 0;
 	(is_put ? object_put : object_delete)(r->api->catalogue, &change, &c->req);
 }
 

@@ -98,7 +98,7 @@ static void folders_change(
 		.expected_revision = json ? 0 : OBJECT_ANY_REVISION };
 	ASSERT(!all->is_changing);
 	all->is_changing = true;
-	all->req = (struct object_req) { .done = folders_changed };
+	all->req = (struct object_req) { .done = folders_changed, .uses_reserve = true };
 	(json ? object_put : object_delete)(t->parts.catalogue, &change, &all->req);
 }
 

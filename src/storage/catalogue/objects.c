@@ -284,7 +284,9 @@ static void object_req_done(struct catalogue_req *q)
 
 static void object_req_init(struct catalogue *catalogue, struct object_req *r)
 {
-	*r = (struct object_req) { .done = r->done, .req.done = object_req_done, .catalogue = catalogue };
+	*r = (struct object_req) {
+		.done = r->done, .uses_reserve = r->uses_reserve, .req.done = object_req_done, .catalogue = catalogue
+	};
 	r->req.group = CATALOGUE_GROUP; /* it changes no row, so no change of rows has to wait for it */
 }
 
@@ -303,8 +305,9 @@ static void object_propose(uint8_t kind, const struct object *object, struct obj
 	batch_add(&body,
 		&(struct record) { .kind = kind, .time_ns = io_wall_ns(catalogue->io), .payload = buf_slice(&row) });
 	buf_deinit(&row);
-	catalogue_propose_batch(catalogue, &body, kind == CATALOGUE_OBJECT_DELETE ? LOG_ADMIT_FREES : LOG_ADMIT_GROWS,
-		&r->req, r->error.id == JS_OK ? OK : ERR_INVALID);
+	const enum log_admission of_put = r->uses_reserve ? LOG_ADMIT_FIRES : LOG_ADMIT_GROWS;
+	catalogue_propose_batch(catalogue, &body, kind == CATALOGUE_OBJECT_DELETE ? LOG_ADMIT_FREES : of_put, &r->req,
+		r->error.id == JS_OK ? OK : ERR_INVALID);
 }
 
 static struct object object_of_change(const struct object_change *c)

@@ -1,7 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests to change the catalogue: each is proposed as a command with one record, and completes when it is applied. */
 #include "catalogue_internal.h"
+
+#include <jansson.h>
+
 #include "thebes/catalogue_notes.h"
+#include "thebes/js_json.h"
 
 static void call_end(struct catalogue_call *c)
 {
@@ -43,15 +47,12 @@ void catalogue_propose_batch(struct catalogue *catalogue, struct buf *body, enum
 }
 
 static void catalogue_propose(struct catalogue *catalogue, enum catalogue_record_kind kind, struct slice row,
-	struct catalogue_req *req, enum err refused)
+	enum log_admission what, struct catalogue_req *req, enum err refused)
 {
 	struct buf body = { 0 };
 	struct record r = { .kind = (uint8_t)kind, .time_ns = io_wall_ns(catalogue->io), .payload = row };
 	batch_begin(&body);
 	batch_add(&body, &r);
-	const enum log_admission what = kind == CATALOGUE_DELETE   ? LOG_ADMIT_DELETES
-					: kind == CATALOGUE_MEMBER ? LOG_ADMIT_FREES
-								   : LOG_ADMIT_GROWS;
 	catalogue_propose_batch(catalogue, &body, what, req, refused);
 }
 
@@ -75,11 +76,11 @@ static bool has_space_for_stream(const struct catalogue *catalogue)
 }
 
 static void row_propose(struct catalogue *catalogue, enum catalogue_record_kind kind,
-	const struct catalogue_stream *row, struct catalogue_req *req, enum err refused)
+	const struct catalogue_stream *row, enum log_admission what, struct catalogue_req *req, enum err refused)
 {
 	struct buf bytes = { 0 };
 	catalogue_row_encode(&bytes, row);
-	catalogue_propose(catalogue, kind, buf_slice(&bytes), req, refused);
+	catalogue_propose(catalogue, kind, buf_slice(&bytes), what, req, refused);
 	buf_deinit(&bytes);
 }
 
@@ -109,7 +110,7 @@ void catalogue_stream_create(
 		ASSERT(row.placement.first_count < CATALOGUE_REPLICAS_MAX);
 		row.placement.first[row.placement.first_count++] = catalogue->members.at[i].id;
 	}
-	row_propose(catalogue, CATALOGUE_SET, &row, r, refused);
+	row_propose(catalogue, CATALOGUE_SET, &row, LOG_ADMIT_GROWS, r, refused);
 	buf_deinit(&json);
 }
 
@@ -119,6 +120,43 @@ bool catalogue_row_is_changing(const struct catalogue *catalogue, uint64_t group
 		if (catalogue->is_replicated && CONTAINER_OF(node, struct catalogue_call, link)->req->group == group)
 			return true;
 	return false;
+}
+
+static size_t container_bytes(const json_t *value)
+{
+	return json_is_array(value) || json_is_object(value) ? json_dumpb(value, nullptr, 0, JSON_COMPACT) : 0;
+}
+
+/* Returns the size of the parts of a configuration that have any length, such as its subjects and the user's metadata.
+ * All other settings together take a few kilobytes at most. */
+static size_t config_variable_bytes(struct slice config)
+{
+	constexpr size_t SETTING_BYTES_MAX = 64;
+	json_t *root = js_json_load_reply(config), *metadata = json_object_get(root, "metadata"), *value;
+	const char *key;
+	size_t bytes = 0;
+
+	json_object_foreach(root, key, value) bytes += value == metadata ? 0 : container_bytes(value);
+	json_object_foreach(metadata, key, value)
+	{
+		const bool is_setting = slice_has_prefix(slice_of_str(key), SLICE("thebes."));
+		const size_t value_bytes = json_string_length(value);
+		if (!is_setting || value_bytes > SETTING_BYTES_MAX) bytes += strlen(key) + value_bytes;
+	}
+	json_decref(root);
+	return bytes;
+}
+
+/* Most settings can free space, at once or by permitting a purge, and an update only replaces a row. So a full disk
+ * refuses just those updates that could use up its reserve (S16): more replicas, and a large row that grows. */
+static bool update_needs_space(const struct catalogue_stream *old, const struct catalogue_stream *next)
+{
+	constexpr size_t SMALL_CONFIG_BYTES = 4 * KIB;
+	const int replicas = __builtin_popcount(catalogue_placed_on(&old->placement));
+	if (__builtin_popcount(next->placement.members) > replicas) return true;
+
+	const size_t bytes = config_variable_bytes(next->config);
+	return bytes > SMALL_CONFIG_BYTES && bytes > config_variable_bytes(old->config);
 }
 
 void catalogue_stream_update(
@@ -132,7 +170,8 @@ void catalogue_stream_update(
 	struct catalogue_stream row = { r->group, 0, account, name, buf_slice(&json), { .members = r->members } };
 	enum err refused = old ? OK : ERR_NOT_FOUND;
 	if (old && catalogue_row_is_changing(catalogue, old->group)) refused = ERR_BUSY;
-	row_propose(catalogue, CATALOGUE_UPDATE, &row, r, refused);
+	const enum log_admission what = old && !update_needs_space(old, &row) ? LOG_ADMIT_FREES : LOG_ADMIT_GROWS;
+	row_propose(catalogue, CATALOGUE_UPDATE, &row, what, r, refused);
 	buf_deinit(&json);
 }
 
@@ -145,7 +184,7 @@ void catalogue_stream_reset(
 	r->group = next_group_id(catalogue);
 	struct catalogue_stream row = { r->group, io_wall_ns(catalogue->io), account, name,
 		slice_of(old_group, sizeof old_group), { 0 } };
-	row_propose(catalogue, CATALOGUE_RESET, &row, r, old ? OK : ERR_NOT_FOUND);
+	row_propose(catalogue, CATALOGUE_RESET, &row, LOG_ADMIT_GROWS, r, old ? OK : ERR_NOT_FOUND);
 }
 
 void catalogue_stream_delete(
@@ -154,7 +193,7 @@ void catalogue_stream_delete(
 	const struct catalogue_stream *old = catalogue_find(catalogue, account, name);
 	r->group = old ? old->group : 0;
 	struct catalogue_stream row = { .group = r->group, .account = account, .name = name };
-	row_propose(catalogue, CATALOGUE_DELETE, &row, r, old ? OK : ERR_NOT_FOUND);
+	row_propose(catalogue, CATALOGUE_DELETE, &row, LOG_ADMIT_DELETES, r, old ? OK : ERR_NOT_FOUND);
 }
 
 void catalogue_stream_delete_noted(struct catalogue *catalogue, const struct catalogue_stream *row,
@@ -189,7 +228,7 @@ void catalogue_member_set(
 	struct buf bytes = { 0 };
 	r->group = 0;
 	catalogue_member_encode(&bytes, number, member);
-	catalogue_propose(catalogue, CATALOGUE_MEMBER, buf_slice(&bytes), r, OK);
+	catalogue_propose(catalogue, CATALOGUE_MEMBER, buf_slice(&bytes), LOG_ADMIT_FREES, r, OK);
 	buf_deinit(&bytes);
 }
 
@@ -197,5 +236,5 @@ void catalogue_leave(struct catalogue *catalogue, uint64_t self, struct catalogu
 {
 	ASSERT(catalogue->is_replicated);
 	r->group = 0;
-	row_propose(catalogue, CATALOGUE_LEAVE, &(struct catalogue_stream) { .group = self }, r, OK);
+	row_propose(catalogue, CATALOGUE_LEAVE, &(struct catalogue_stream) { .group = self }, LOG_ADMIT_GROWS, r, OK);
 }

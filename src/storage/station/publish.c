@@ -441,7 +441,7 @@ static bool single_accept(struct station *s, const struct msg *m, struct reply_t
 		result = job_choice_propose_replacement(choice, receipt, &a.publish);
 	} else if (v == ADMIT_PASS) {
 		result = p.payload.n ? propose_increment(s, receipt, &a.publish)
-				     : station_propose(s, &receipt, &a.publish);
+				     : station_propose_single(s, &receipt, &a.publish);
 	} else if (v == ADMIT_DUPLICATE) {
 		diag_count(s->stations->diag, COUNTER_publishes_duplicate);
 		result = station_propose_duplicate(s, &receipt, a.duplicate_of);

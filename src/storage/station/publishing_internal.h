@@ -36,6 +36,9 @@ struct receipt {
 	bool is_early; /* the PubAck need not wait for the sync */
 };
 must_check enum err station_propose(struct station *s, const struct receipt *receipt, const struct stream_publish *m);
+/* The same for a message in no batch. On a full disk, the marker of a deleted key or object uses the reserve. */
+must_check enum err station_propose_single(
+	struct station *s, const struct receipt *receipt, const struct stream_publish *m);
 /* The same for a duplicate: completes when the message `seq` is durable. */
 must_check enum err station_propose_duplicate(struct station *s, const struct receipt *receipt, uint64_t seq);
 void station_send_ack(struct station *s, struct reply_to to, uint64_t seq, bool is_duplicate, struct slice members);

@@ -186,17 +186,21 @@ def test_a_full_store_takes_messages_again_after_retention_is_shortened(make_sit
 
 @remedy("disk_full")
 @pytest.mark.bulk
-@pytest.mark.parametrize("way", ["enlarge", "purge"])
+@pytest.mark.parametrize("way", ["enlarge", "purge", "keep"])
+@pytest.mark.store_files
 def test_a_full_disk_takes_messages_again(tmp_path, way):
     with server_on_tmpfs(tmp_path, SINGLE) as server:
         operator = Operator(tmp_path, server.url())
         operator.run("thebes station add orders")
         server.leave_free(400 * MIB)
         operator.run("yes $(printf '%060000d' 1) | head -n 10000 | thebes produce orders", code=1)
-        with operator.follows(operator.awaits_finding("disk_full", having="is full")["remedy"], {"NAME": "orders"}) as step:
+        with operator.follows(operator.awaits_finding("disk_full", having="is full")["remedy"],
+                              {"NAME": "orders", "COUNT": "10"}) as step:
             assert "orders" in step("thebes station ls")
             if way == "enlarge":
                 server.leave_free(2048 * MIB)
+            elif way == "keep":
+                step("thebes station purge NAME --keep COUNT")
             else:
                 step("thebes station purge NAME")
         operator.awaits_clean_doctor()

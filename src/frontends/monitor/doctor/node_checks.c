@@ -334,10 +334,12 @@ static void check_disk(struct checkup *k, const struct monitor *m)
 	buf_append_str(&f.summary, " of ");
 	finding_print_bytes(&f.summary, space.total_bytes);
 	buf_append_str(&f.summary, " are left for messages");
-	/* A full disk refuses changes of settings too. */
 	buf_printf(&f.remedy, "enlarge the volume of %s. Or, as a user of their account, %s",
 		m->conf->jetstream.store_dir,
-		is_full ? "empty one of the largest stations (`thebes station ls`): `thebes station purge NAME`"
+		is_full ? "shrink one of the largest stations (`thebes station ls`): limit it with "
+			  "`thebes station set NAME --max-bytes SIZE`, keep only its newest or unread messages with "
+			  "`thebes station purge NAME --keep COUNT` or `thebes station purge NAME --keep-unread`, "
+			  "or empty it with `thebes station purge NAME`"
 			: "shorten the retention of the largest stations (`thebes station ls`)");
 	if (is_full)
 		buf_append_str(&f.remedy,

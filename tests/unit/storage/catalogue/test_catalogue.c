@@ -292,8 +292,8 @@ static void refusals_are_told(void **state)
 	assert_int_equal(create(&b, "$G", "A"), OK);
 	mem_disk_admits(b.disk, ERR_NO_SPACE, OK, OK);
 	assert_int_equal(create(&b, "$G", "B"), ERR_NO_SPACE);
-	assert_int_equal(update(&b, "A"), ERR_NO_SPACE);
-	assert_int_equal(remove_one(&b, "A"), OK); /* it frees */
+	assert_int_equal(update(&b, "A"), OK); /* both free space */
+	assert_int_equal(remove_one(&b, "A"), OK);
 	check_rows(&b, "");
 	close_bed(&b);
 }

@@ -416,6 +416,7 @@ struct group_release {
 	/* False: the configuration at that entry lacks this replica. True: this replica is the sole voter of a history
 	 * that the group has left behind (S22). */
 	bool is_superseded;
+	uint64_t leader;
 };
 /* Deletes the entries and the state of a replica, and keeps it *vacant* (S21a): it has the position of the release, its
  * term and its vote, and only a snapshot from there on fills it again. For groups with joins_by_snapshot. The end shows

@@ -44,7 +44,7 @@ static bool release_row(void *arg, const struct catalogue_stream *row)
 	if (s.is_vacant && !is_placed) {
 		row_sync(m, row);
 	} else if (!is_placed && diag_fault(m->diag, FAULT_bug_s21a_unconfirmed)) {
-		(void)!group_vacate(g, &(struct group_release) { s.last_term, s.last, false });
+		(void)!group_vacate(g, &(struct group_release) { s.last_term, s.last, false, leader });
 	} else if (round->may_ask && leader && leader != m->self && (is_superseded || !is_placed)) {
 		const struct relay_msg question = { .kind = RELAY_MEMBERSHIP,
 			.what = MESSAGE_RELEASE_QUESTION,
@@ -73,7 +73,7 @@ void release_on_answer(struct membership *m, const struct relay_msg *in)
 	struct group *g = raft_group_find(m->groups, in->group);
 	struct group_status s;
 	if (!g || !row || row->group != in->group || in->payload.n != 8 || !m->is_current) return;
-	const struct group_release release = { le64_get(in->payload.p), in->number, in->flags != 0 };
+	const struct group_release release = { le64_get(in->payload.p), in->number, in->flags != 0, in->from };
 	group_status(g, &s);
 	if (release.is_superseded ? !replica_may_be_superseded(m, row, &s) : membership_is_placed_here(m, row)) return;
 	if (release.is_superseded && other_history_takes_superseded(m, row)) return;

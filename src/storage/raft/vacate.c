@@ -75,6 +75,9 @@ enum err group_vacate(struct group *g, const struct group_release *release)
 		g->doubt.has_promises = false;
 		doubt_refresh(g);
 	}
+	/* The release may have overtaken an earlier history of that leader, which would seem to lack this position. */
+	g->history.compared_term = release->term;
+	g->history.compared_leader = release->leader;
 	conf_of_one(NOBODY, &conf);
 	snapshot_receive_empty(g, install, release->index, release->term, buf_slice(&conf));
 	buf_deinit(&conf);

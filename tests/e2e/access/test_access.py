@@ -362,7 +362,7 @@ async def test_a_reload_ends_what_runs_under_a_lost_right(make_server, login):
     assert (await pushed["reader"].next_msg(30)).data == b"two"
 
 
-async def test_a_lost_subject_ends_deliveries_to_it_and_a_station_keeps_it_until_it_is_changed(make_server, login):
+async def test_a_lost_subject_ends_deliveries_to_it_and_cannot_be_given_to_a_station(make_server, login):
     rights = "read_stations: tap, write_stations: tap, manage_stations: tap"
     server = make_server(jetstream=True, config=CONFIG + users(app=rights + ', subscribe: "events.>", publish: "svc.>"'))
     root, app = await login(server, "root"), await login(server, "app")
@@ -370,11 +370,12 @@ async def test_a_lost_subject_ends_deliveries_to_it_and_a_station_keeps_it_until
     service = await root.listen("svc.pay")
     await app.nc.publish(f"{PLAIN}CONSUMER.MSG.NEXT.tap$1.g", b'{"batch":9}', reply="svc.pay")
     await eventually(lambda: app.ask(f"{PLAIN}CONSUMER.INFO.tap$1.g"), lambda info: info["num_waiting"] == 1, "the pull")
-    await reload(server, CONFIG + users(app=rights))
+    await reload(server, CONFIG + users(app=rights + ', subscribe: "events.>"'))
     assert (await root.ask("events.a"))["stream"] == "tap$1"
     assert (await service.next_msg(30)).headers["Description"] == "Permission Revoked"
 
     good(command(server, "station", "set", "tap", "--subjects", "", "-y"))
+    await reload(server, CONFIG + users(app=rights))
     bad(command(server, "request", "events.a", "x"), 1, "no service answers")
     bad(command(server, "station", "set", "tap", "--subjects", "events.>", user="app"), 1, "outside the station")
 

@@ -319,7 +319,7 @@ def test_keyboard_alone_reaches_pages_menus_and_dialogs(demo, visit):
     expect(page.get_by_role("main")).to_be_focused()
     expect(page).to_have_title("shipments · Thebes")
     expect(page.get_by_role("button", name="Pause")).to_be_visible()
-    for key in ["Tab"] * 5 + ["Enter", "ArrowDown", "Enter"]:
+    for key in ["Tab"] * 5 + ["Enter", "ArrowDown", "ArrowDown", "Enter"]:
         keys.press(key)
     expect(page.get_by_role("dialog", name="Purge shipments?").get_by_role("button", name="Cancel")).to_be_focused()
     keys.press("Enter")

@@ -12,7 +12,7 @@
 #include "thebes/json_writer.h"
 
 constexpr uint64_t FIRST_CURRENT_MINOR = 7;
-constexpr unsigned ERROR_BAD_REQUEST = 10003;
+constexpr unsigned ERROR_DENIED = 15601; /* the command takes a bad request for the sign of an old server */
 
 static const struct audited_row {
 	const char *subject, *action; /* action: nullptr without an audit entry */
@@ -69,10 +69,12 @@ static bool audited_row_is_change(const struct audited_row *row)
 	return false;
 }
 
-/* A reader removes its temporary consumer, a backup records its time, and a restore creates objects. */
+/* A reader removes its temporary consumer, a backup records its time, and a restore creates objects and
+ * activates the saved version of a schema. */
 static bool request_is_exempt(struct slice request, const json_t *body)
 {
 	struct slice consumer = SLICE_NULL;
+	if (slice_has_prefix(request, SLICE("SCHEMA.ACTIVATE."))) return true;
 	if (slice_has_prefix(request, SLICE("CONSUMER.DELETE."))) {
 		for (size_t at = 0; subject_next(request, &at, &consumer) && at < request.n;) continue;
 		return slice_has_prefix(consumer, SLICE("_reader-"));
@@ -109,8 +111,8 @@ bool client_refuses_outdated_command(struct client *c, const struct msg *m)
 		SLICE_FMT(slice_first(c->connect.version, 32)), (unsigned long long)FIRST_CURRENT_MINOR);
 	json_begin(&answer);
 	json_begin_object(&answer, "error");
-	json_put_u64(&answer, "code", 400);
-	json_put_u64(&answer, "err_code", ERROR_BAD_REQUEST);
+	json_put_u64(&answer, "code", 403);
+	json_put_u64(&answer, "err_code", ERROR_DENIED);
 	json_put_text(&answer, "description", buf_slice(&description));
 	json_end_object(&answer);
 	json_end_object(&answer);

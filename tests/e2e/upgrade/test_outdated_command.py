@@ -27,7 +27,8 @@ OTHERS: list[tuple[str, Any]] = [
     ("THEBES.STATION.LIST", {}), ("THEBES.STATION.DELETE", {**STATION, "dry_run": True}), ("STREAM.INFO.orders$1", ""),
     ("THEBES.STATION.CREATE", {"station": "more"}), ("THEBES.GROUP.CREATE", {**STATION, "group": "audit"}),
     ("CONSUMER.CREATE.orders$1._reader-1", {"stream_name": "orders$1", "config": {"name": "_reader-1"}}),
-    ("CONSUMER.DELETE.orders$1._reader-1", ""),
+    ("CONSUMER.DELETE.orders$1._reader-1", ""), ("SCHEMA.ADD.order", {"schema_type": "json", "content": "{}"}),
+    ("SCHEMA.ACTIVATE.order", {"version": 1}),
 ]
 
 
@@ -51,6 +52,7 @@ def test_only_changes_and_removals_are_refused(make_server) -> None:
         assert [request for request, body in CHANGES if not is_refused(old, request, body)] == []
         assert is_refused(old, "STREAM.DELETE.orders$1", "", prefix="$JS.hub.API.")
         assert [answer for request, body in OTHERS if "error" in (answer := old.ask("$JS.API." + request, body))] == []
+        assert old.ask("$JS.API.THEBES.SCHEDULE.SET.orders$1", {})["error"]["err_code"] == 15601
         state = old.ask("$JS.API.STREAM.INFO.orders$1")["state"]
         assert (state["messages"], state["consumer_count"]) == (1, 2)
 

@@ -52,9 +52,9 @@ static void suspensions_update(struct node *n, bool may_add)
 	}
 	found.count = kept;
 
-	if (added || kept != count) suspensions_apply(n, &found);
+	if (added || kept != count || user_suspensions_lack_cause(&n->jetstream.api)) suspensions_apply(n, &found);
 	user_suspensions_deinit(&found);
-	n->suspensions.catalogue_index = catalogue_index(n->jetstream.catalogue);
+	n->suspensions.has_lost_cause = false;
 	n->suspensions.next_search_ns = io_now_ns(n->io) + SUSPENSIONS_PAUSE_NS;
 }
 
@@ -87,10 +87,10 @@ void node_suspensions_turn_end(struct node *n, bool is_current)
 	s->has_searched = true;
 	s->was_current |= is_current;
 
-	size_t count;
-	(void)auth_suspensions(&n->auth, &count);
-	if (count == 0 || s->catalogue_index == catalogue_index(n->jetstream.catalogue)) return;
-	if (io_timer_is_armed(&s->timer)) return;
+	const uint64_t index = catalogue_index(n->jetstream.catalogue);
+	if (s->catalogue_index != index) s->has_lost_cause |= user_suspensions_lack_cause(&n->jetstream.api);
+	s->catalogue_index = index;
+	if (!s->has_lost_cause || io_timer_is_armed(&s->timer)) return;
 	const uint64_t now_ns = io_now_ns(n->io);
 	s->timer.fire = suspensions_wake;
 	if (now_ns < s->next_search_ns)

@@ -27,6 +27,12 @@ struct user_suspensions {
  * accounts. */
 void user_suspensions_find(struct user_suspensions *found, const struct api *api);
 void user_suspensions_deinit(struct user_suspensions *found);
+/* Returns false with *e set if the change removes the cause of a suspension from a station that stays: the user could
+ * then read what that has stored since the revocation. `next` is nullptr for the deletion of the stream. */
+[[nodiscard]] bool user_suspensions_allow_change(
+	const struct api *api, const struct station *s, const struct stream_config *next, struct js_error *e);
+/* Returns true if the setting that has caused one of the current suspensions is gone. Much cheaper than a search. */
+bool user_suspensions_lack_cause(const struct api *api);
 /* Returns true if the list has a suspension of the same user and access. */
 bool user_suspensions_contain(const struct auth_suspension *list, size_t count, const struct auth_suspension *s);
 

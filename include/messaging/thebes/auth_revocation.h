@@ -40,6 +40,7 @@ struct auth_suspension {
 	struct slice account, user;
 	struct slice target;         /* the internal name of a station, without a partition; or a subject */
 	struct slice stream;         /* whose setting is the cause */
+	struct slice subject;        /* that this setting stores, or passes messages to */
 	struct slice reason, remedy; /* for operators */
 };
 

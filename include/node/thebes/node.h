@@ -175,8 +175,8 @@ struct node {
 	uint64_t users_revision; /* of the catalogue, when the connections were last checked against it */
 	struct node_suspensions {
 		struct io_timer timer;
-		uint64_t catalogue_index, next_search_ns; /* of the last search, and the earliest time of the next */
-		bool has_searched, was_current;
+		uint64_t catalogue_index, next_search_ns; /* of the last check, and the earliest time of a search */
+		bool has_searched, was_current, has_lost_cause;
 	} suspensions;
 	int exit_code;
 	int64_t start_wall_ns;

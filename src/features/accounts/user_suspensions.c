@@ -42,16 +42,22 @@ static ptrdiff_t text_position(struct slice text, struct slice part)
 	return at ? at - text.p : -1;
 }
 
-/* The details of a change have `subjects BEFORE -> AFTER`, and likewise for other settings. */
-static bool change_may_have_made(struct slice details, const struct stream_config *c, size_t setting)
+/* The details of a change have `subjects BEFORE -> AFTER`, and likewise for other settings. Long details are truncated,
+ * and nobody is suspended for what they leave open: it counts as made by the change only for a management user. */
+static bool change_may_have_made(const struct audit_station_entry *entry, const struct stream_config *c, size_t setting)
 {
-	if (setting == c->subject_count + SETTING_REPUBLISH) return text_position(details, SLICE("republish ")) >= 0;
-	if (setting == c->subject_count + SETTING_COPY_TO) return text_position(details, SLICE(".copy_to ")) >= 0;
+	const struct slice details = entry->details;
+	const bool may_hide_it = entry->is_by_management && text_position(details, SLICE("...\",")) >= 0;
+	if (setting == c->subject_count + SETTING_REPUBLISH)
+		return may_hide_it || text_position(details, SLICE("republish ")) >= 0;
+	if (setting == c->subject_count + SETTING_COPY_TO)
+		return may_hide_it || text_position(details, SLICE(".copy_to ")) >= 0;
 	const ptrdiff_t start = text_position(details, SLICE("subjects "));
-	if (start < 0) return false;
+	if (start < 0) return may_hide_it;
 
 	struct slice before = slice_from(details, (size_t)start);
 	const ptrdiff_t arrow = text_position(before, SLICE(" -> "));
+	if (arrow < 0 && !entry->is_by_management) return false;
 	if (arrow >= 0) before = slice_first(before, (size_t)arrow);
 	struct buf quoted = { 0 };
 	buf_printf(&quoted, "\\\"%s\\\"", c->subjects[setting]);
@@ -76,8 +82,7 @@ static void author_search_on_entry(void *arg, const struct audit_station_entry *
 	const struct slice user = is_change && !entry->is_by_management ? entry->user : SLICE_NULL;
 	for (size_t i = 0; i < station_setting_count(s->station); i++) {
 		if (entry->id < s->authors[i].entry_id) continue;
-		if (is_change ? change_may_have_made(entry->details, station_listed_config(s->station), i)
-			      : replaces_creator)
+		if (is_change ? change_may_have_made(entry, station_listed_config(s->station), i) : replaces_creator)
 			s->authors[i] = (struct setting_author) { user, entry->id, entry->time_ns };
 	}
 }
@@ -151,16 +156,16 @@ static void suspension_explain(struct buf *reason, struct buf *remedy, const str
 		station_print_name(&origin, leak->origin), leak->setting ? "pass messages to" : "store",
 		SLICE_FMT(leak->subject));
 
-	buf_printf(remedy, "restore the permission, or remove %s of station %s with `thebes station set`",
+	buf_append_str(remedy, "restore the permission, or ");
+	if (leak->access == SUSPENDS_STATION)
+		buf_printf(remedy, "take station %s from the user's read_stations and reload. Then ", buf_str(&name));
+	buf_printf(remedy, "remove %s of station %s with `thebes station set`",
 		!leak->setting                            ? "that subject"
 		: strcmp(leak->setting, "republish") == 0 ? "the republish"
 							  : "the copy_to",
 		buf_str(&origin));
 	if (leak->access == SUSPENDS_STATION)
-		buf_printf(remedy,
-			". The user can then read what station %s has stored meanwhile, so purge it first, or "
-			"take it from the user's read_stations",
-			buf_str(&name));
+		buf_printf(remedy, ", and purge station %s before the user gets it back", buf_str(&name));
 	buf_deinit(&origin);
 	buf_deinit(&name);
 }
@@ -179,6 +184,7 @@ static void author_on_leak(void *arg, const struct station_leak *leak)
 	s.target = suspensions_keep(found, s.target);
 	s.user = suspensions_keep(found, s.user);
 	s.stream = suspensions_keep(found, station_stream_name(leak->origin));
+	s.subject = suspensions_keep(found, leak->subject);
 	s.reason = suspensions_keep(found, buf_slice(&reason));
 	s.remedy = suspensions_keep(found, buf_slice(&remedy));
 	found->at = mem_realloc(found->at, (found->count + 1) * sizeof *found->at);
@@ -240,4 +246,50 @@ void user_suspensions_deinit(struct user_suspensions *found)
 {
 	mem_free(found->at);
 	arena_deinit(&found->texts);
+}
+
+/* ---- changes that would end a suspension ---- */
+
+static bool config_uses_subject(const struct stream_config *c, struct slice subject)
+{
+	struct buf destination = { 0 };
+	if (c->republish.compiled) subject_transform_pattern(c->republish.compiled, &destination);
+	bool is_used =
+		slice_eq(subject, buf_slice(&destination)) || slice_eq_str(subject, c->stages.dead_letters.copy_to);
+	for (size_t i = 0; i < c->subject_count; i++) is_used |= slice_eq_str(subject, c->subjects[i]);
+	buf_deinit(&destination);
+	return is_used;
+}
+
+bool user_suspensions_lack_cause(const struct api *api)
+{
+	size_t count;
+	const struct auth_suspension *all = auth_suspensions(api->stations->auth, &count);
+	for (size_t i = 0; i < count; i++) {
+		const struct station *s = stations_find(api->stations, all[i].account, all[i].stream);
+		if (!s || !config_uses_subject(station_listed_config(s), all[i].subject)) return true;
+	}
+	return false;
+}
+
+bool user_suspensions_allow_change(
+	const struct api *api, const struct station *s, const struct stream_config *next, struct js_error *e)
+{
+	size_t count;
+	const struct slice stream = station_stream_name(s);
+	const struct auth_suspension *all = auth_suspensions(api->stations->auth, &count);
+	for (size_t i = 0; i < count; i++) {
+		const struct auth_suspension *held = &all[i];
+		if (held->access != SUSPENDS_STATION || !slice_eq(held->stream, stream)) continue;
+		if (!slice_eq(held->account, station_account(s)->name)) continue;
+		if (!config_uses_subject(station_listed_config(s), held->subject)) continue;
+
+		const bool is_own = slice_eq(held->target, slice_first(stream, (size_t)slice_find(stream, '$')));
+		if (next ? config_uses_subject(next, held->subject) : is_own) continue;
+		return js_error_set(e, JS_USER_KEEPS_ACCESS,
+			"it would end the suspension of user \"%.*s\", who could then read what was stored meanwhile. "
+			"First change the user as `thebes doctor` shows",
+			SLICE_FMT(slice_first(held->user, 64)));
+	}
+	return true;
 }

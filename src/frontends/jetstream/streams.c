@@ -18,6 +18,7 @@
 #include "thebes/job_report.h"
 #include "thebes/js_settings.h"
 #include "thebes/mirror.h"
+#include "thebes/user_reduction.h"
 #include "thebes/mqtt_store_name.h"
 #include "thebes/priorities.h"
 #include "thebes/region_deletions.h"
@@ -636,7 +637,8 @@ void api_stream_update(struct api_request *r)
 	struct station *s = api_station_or_kept(r);
 	if (!s || !api_may_change(r, s) || !check_accepts_partial(r, s)) return;
 	r->config.mirror_direct &= r->config.is_mirror; /* a promotion may leave it set */
-	if (!stream_config_can_update(station_listed_config(s), &r->config, &r->error)) {
+	if (!stream_config_can_update(station_listed_config(s), &r->config, &r->error) ||
+		!user_suspensions_allow_change(r->api, s, &r->config, &r->error)) {
 		api_fail(r);
 		return;
 	}
@@ -685,6 +687,10 @@ void api_stream_delete(struct api_request *r)
 {
 	const struct station *s = api_station_or_kept(r);
 	if (!s) return;
+	if (!user_suspensions_allow_change(r->api, s, nullptr, &r->error)) {
+		api_fail(r);
+		return;
+	}
 	mirror_leftovers_list(&r->leftovers, r->api->stations, s, NULL);
 	r->catalogue_req = (struct catalogue_req) { .done = api_stream_deleted };
 	region_delete_stream(r->api, r->account->name, slice_of_str(r->stream), &r->catalogue_req);

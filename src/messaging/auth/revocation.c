@@ -139,7 +139,7 @@ void policy_suspend(struct auth_policy *p, const struct auth_suspension *suspens
 		const struct auth_suspension *s = &suspensions[i];
 		p->suspensions[i] = (struct auth_suspension) { s->access, policy_copy(p, s->account),
 			policy_copy(p, s->user), policy_copy(p, s->target), policy_copy(p, s->stream),
-			policy_copy(p, s->reason), policy_copy(p, s->remedy) };
+			policy_copy(p, s->subject), policy_copy(p, s->reason), policy_copy(p, s->remedy) };
 	}
 
 	struct auth_user *user;

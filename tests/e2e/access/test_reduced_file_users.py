@@ -135,7 +135,20 @@ def test_a_start_suspends_the_user_from_its_station_and_keeps_storing_for_others
     assert [f["details"]["user"] for f in findings if f["check"] == "owner_lacks_rights"] == ["bob"]
     assert "Reloaded server" in reload(server) and not reads(server, "bob")
 
-    do(server, "root", "station set tap --subjects more -y")
+    bad(run(server, "root", "station set tap --subjects more -y"), 1, 'the suspension of user "bob"')
+    do(server, "root", "station set tap --subjects pay.> -y")
+    edit(server, STATIONS, "read_stations: own")
+    assert "Reloaded server" in reload(server)
+    do(server, "root", "station set tap --subjects '' -y", "station purge tap -y")
+    edit(server, "read_stations: own", STATIONS)
+    assert "Reloaded server" in reload(server) and "card" not in do(server, "bob", "tail tap")
+
+
+def test_a_suspension_ends_with_its_station(make_server) -> None:
+    server = make_server(config=JOURNAL + users(SUBSCRIBER), jetstream=True)
+    do(server, "bob", "station add tap --subjects pay.>")
+    restart(server, SUBSCRIBER, STATIONS)
+    do(server, "root", "station rm tap -y", "station add tap")
     until(lambda: reads(server, "bob"), "the end of the suspension")
 
 
@@ -159,16 +172,29 @@ def test_a_start_leaves_what_an_administrator_has_set_up(make_server) -> None:
     assert reads(server, "bob") and reads(server, "bob", "own") and "suspended" not in server.log_text()
 
 
+def test_a_start_suspends_nobody_for_what_a_truncated_audit_entry_leaves_open(make_server) -> None:
+    server = make_server(config=JOURNAL + users(STATIONS), jetstream=True)
+    subjects = [f"{'long' * 20}.{number}" for number in range(20)]
+    do(server, "bob", "station add tap")
+    do(server, "root", f"station set tap --subjects {','.join(subjects)} -y")
+    do(server, "bob", f"station set tap --subjects {','.join(subjects[1:])} -y")
+    restart(server, STATIONS, STATIONS)
+    assert reads(server, "bob")
+
+
 @pytest.mark.parametrize("setting", [REPUBLISH, COPY_TO])
 def test_a_start_suspends_the_user_from_what_its_station_passes_on(make_server, setting: dict[str, Any]) -> None:
     server = make_server(config=JOURNAL + users(STATIONS), jetstream=True)
     add_forwarding(server, setting)
     restart(server, "read_stations: [tap, own]", "read_stations: [own]")
     assert not reads(server, "bob", "own")
+    bad(run(server, "root", "station rm tap -y"), 1, 'the suspension of user "bob"')
 
     restart(server, "[own], write_stations: [tap, own]", "[tap, own], write_stations: tap")
     assert reads(server, "bob") and reads(server, "bob", "own")
     bad(run(server, "bob", "produce tap forged"), 1, "write station tap")
+    do(server, "root", "station rm tap -y")
+    until(lambda: 'user "bob" from tap has ended' in server.log_text(), "the end of the suspension")
 
 
 def test_a_start_follows_a_revoked_subject_through_the_settings_of_the_user(make_server) -> None:

@@ -32,12 +32,21 @@ void client_drop_barriers(struct client *c)
 	LIST_EACH_SAFE (node, &c->barriers) client_barrier_end(CONTAINER_OF(node, struct client_barrier, link));
 }
 
+/* Compares whole values, because a short id such as 1 is part of every header. */
+static bool header_has_id(struct slice header, struct slice id)
+{
+	struct slice key, value;
+	for (size_t at = 0; header.n && header_next(header, &at, &key, &value);)
+		if (slice_eq(value, id)) return true;
+	return false;
+}
+
 static bool barriers_cover(struct client *c, struct slice header)
 {
 	LIST_EACH (node, &c->barriers) {
 		const struct buf *id = &CONTAINER_OF(node, struct client_barrier, link)->id;
 		c->conn.net->work++;
-		if (id->n == 0 || (header.n && memmem(header.p, header.n, id->p, id->n))) return true;
+		if (id->n == 0 || header_has_id(header, buf_slice(id))) return true;
 	}
 	return false;
 }

@@ -31,6 +31,7 @@ class Pipeline:
         self.socket = socket.create_connection(("127.0.0.1", server.port), ANSWER_SECONDS)
         self.input = self.socket.makefile("rb")
         self.inbox = f"_INBOX.{server.port}"
+        self.answer_order: list[int] = []  # of the last operations, by their index
         self.socket.sendall(b'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\n')
         self.socket.sendall(f"SUB {self.inbox}.* 1\r\n".encode())
 
@@ -52,6 +53,7 @@ class Pipeline:
                 body = self.input.read(int(words[-1]) + 2)[:-2]
                 answer = json.loads(body) if verb == b"MSG" else {"error": body.decode()}
                 answers[int(words[0].rpartition(b".")[2])] = answer
+        self.answer_order = list(answers)
         return [answers[number] for number in range(len(operations))]
 
     def succeed(self, *operations: Operation) -> list[dict[str, Any]]:
@@ -149,6 +151,18 @@ def test_requests_about_a_station_leave_the_later_jobs(pipelines: list[Pipeline]
                       api("THEBES.JOB.RETRY.jobs$1", state="delayed")):
             pipeline.succeed(api("THEBES.STATION.QUEUE_PURGE", station="jobs"))
             assert pipeline.succeed(retry, *delayed, *delayed)[0]["retried"] == 0
+
+
+@pytest.mark.parametrize("pipelines", [1], indirect=True)
+def test_a_cancellation_does_not_hold_back_a_job_whose_id_only_contains_its_id(pipelines: list[Pipeline]) -> None:
+    """The cancellation waits for the disk, and the job with the invalid id is refused as soon as it is read."""
+    (pipeline,) = pipelines
+    good(thebes("queue", "add", "jobs", "--server", "{}:{}".format(*pipeline.socket.getpeername())))
+    _, cancellation, refusal = pipeline.send(*messages("jobs", 1, "Thebes-Job-Id: 1"),
+                                             api("THEBES.STATION.CANCEL", station="jobs", job_id="1"),
+                                             *messages("jobs", 1, "Thebes-Job-Id: @11"))
+    assert cancellation["outcome"] == "cancelled" and "error" in refusal
+    assert pipeline.answer_order[-1] == 1
 
 
 def test_a_group_that_starts_at_the_end_of_a_station_gets_the_later_messages(pipelines: list[Pipeline]) -> None:

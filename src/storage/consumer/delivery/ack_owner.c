@@ -8,7 +8,7 @@
 #include "retention/retention.h"
 
 enum { HELD_ACKS_BYTES_MAX = 8 * 1024 * 1024 }; /* of a consumer; further acks are dropped */
-static constexpr uint64_t OWNER_READ_BYTES = 64 * 1024;
+constexpr uint64_t OWNER_READ_BYTES = 64 * KIB;
 
 /* A copy of an ack, and of what consumers ask about its sender. */
 struct held_ack {

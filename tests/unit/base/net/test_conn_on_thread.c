@@ -13,7 +13,7 @@
 
 constexpr size_t WINDOW_BYTES = 1024;
 constexpr unsigned WINDOW_COUNT = 6;
-constexpr size_t MEMORY_BYTES = 1024 * 1024;
+constexpr size_t MEMORY_BYTES = MIB;
 constexpr uint64_t WRITE_DEADLINE_NS = SECONDS(3600);
 
 struct bed {

@@ -213,42 +213,31 @@ static void a_member_may_leave_behind_a_bridged_route(void **state)
 	expect_leaving_to_lose_nothing(b, 0, 0, 1U << 2);
 }
 
-/* The last member of the cluster leaves, and another one is outside. */
-static void expect_member_outside_to_take_over(struct bed *b, bool has_plain_subscriber)
+/* The last member of the cluster leaves, and another one is outside, beside a plain subscriber. */
+static void expect_member_outside_to_take_over(struct bed *b)
 {
 	struct tally group = {}, plain = {};
 	(void)join(b, OUTSIDE, &group);
 	join_for_one_message(b, 2, &group);
-	if (has_plain_subscriber) (void)subscribe(b, OUTSIDE, "work", &plain);
+	(void)subscribe(b, OUTSIDE, "work", &plain);
 
 	publish_burst(b, 1);
 
-	expect_each_once(has_plain_subscriber ? &plain : &group);
+	expect_each_once(&group);
+	expect_each_once(&plain);
 	clients_close(b);
 }
 
 static void a_member_behind_a_spoke_takes_over(void **state)
 {
 	boot_hubs_and_a_spoke(*state);
-	expect_member_outside_to_take_over(*state, false);
+	expect_member_outside_to_take_over(*state);
 }
 
 static void a_member_behind_a_hub_takes_over(void **state)
 {
 	boot_spokes_and_a_hub(*state);
-	expect_member_outside_to_take_over(*state, false);
-}
-
-static void a_subscriber_behind_a_spoke_gets_no_second_copy(void **state)
-{
-	boot_hubs_and_a_spoke(*state);
-	expect_member_outside_to_take_over(*state, true);
-}
-
-static void a_subscriber_behind_a_hub_gets_no_second_copy(void **state)
-{
-	boot_spokes_and_a_hub(*state);
-	expect_member_outside_to_take_over(*state, true);
+	expect_member_outside_to_take_over(*state);
 }
 
 int main(void)
@@ -267,8 +256,6 @@ int main(void)
 		CASE(a_member_may_leave_behind_a_bridged_route),
 		CASE(a_member_behind_a_spoke_takes_over),
 		CASE(a_member_behind_a_hub_takes_over),
-		CASE(a_subscriber_behind_a_spoke_gets_no_second_copy),
-		CASE(a_subscriber_behind_a_hub_gets_no_second_copy),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -87,6 +87,12 @@ struct msg {
 /* Returns true if the sender has chosen this node: each node of a cluster has its own connection to a hub. */
 static inline bool msg_is_for_this_node(const struct msg *m) { return m->flags & (MSG_FROM_PEER | MSG_FROM_HUB); }
 
+/* Returns true if another node has served the plain subscribers behind a leaf connection or gateway of this node. */
+static inline bool msg_is_redirect_for_link(const struct msg *m, bool is_to_hub)
+{
+	return m->redirect_count || (is_to_hub && (m->flags & (MSG_FROM_PEER | MSG_TO_HUB)) == MSG_FROM_PEER);
+}
+
 /* A message that is published soon. Its slices stay unchanged until then. */
 struct msg_ahead {
 	struct slice subject, header, payload;
@@ -178,6 +184,8 @@ struct sink_ops {
 	bool (*may_be_stream)(struct sink *sink, const struct sub *s);
 	/* Returns true if the other side of a link learns of MSG_IS_JOB. NULL: it does not. */
 	bool (*marks_jobs)(struct sink *sink);
+	/* Returns true if the other side of a link gives a redirect to its queue groups alone. NULL: it does not. */
+	bool (*marks_redirects)(struct sink *sink);
 	/* Returns true if the stream answers a request with a PubAck. NULL: the sink is no stream. */
 	bool (*sends_pubacks)(struct sink *sink);
 	/* Returns true if s passes this named ack (thebes/auth_by_name.h) on towards its station. NULL: it does not. */

@@ -43,6 +43,7 @@ bool greeting_read(struct leaf_other *o, const json_t *json, bool is_info)
 	o->has_traces =
 		json_integer_value(json_object_get(json, is_info ? "proto" : "protocol")) >= PROTOCOL_WITH_TRACES;
 	o->marks_jobs = json_get_flag(json, "thebes_jobs");
+	o->marks_redirects = json_get_flag(json, "thebes_redirects");
 	o->is_thebes = o->thebes_version.n > 0;
 	return o->cluster.n == 0 || slice_find(buf_slice(&o->cluster), ' ') < 0;
 }
@@ -69,6 +70,7 @@ static void greeting_begin(struct buf *b, const struct leaf *l, const char *verb
 	json_put_text(b, "version", own->version);
 	put_text_unless_empty(b, "thebes", own->thebes);
 	put_flag(b, "thebes_jobs", true);
+	put_flag(b, "thebes_redirects", true);
 	/* Version 0.6.0 reads these three. */
 	put_flag(b, "thebes_queues", true);
 	put_flag(b, "thebes_senders", true);

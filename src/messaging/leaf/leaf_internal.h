@@ -29,9 +29,10 @@
 #define ERROR_MIN_VERSION "connection rejected since minimum version required is"
 #define REFUSED_PAUSE_NS SECONDS(30) /* before the next attempt after one of these three errors */
 
-#define STREAM_QUEUE_PREFIX "_STREAMS_" /* see leaf.shares_streams */
-enum { LEAF_NAME_BYTES_MAX = 256 };     /* of the names that a server gives itself */
-enum { LEAF_ACK_SUBJECTS_MAX = 10000 }; /* of one connection */
+#define REDIRECT_MARK SLICE("_sys_redirect") /* among the queues of a message that is for these groups alone */
+#define STREAM_QUEUE_PREFIX "_STREAMS_"      /* see leaf.shares_streams */
+enum { LEAF_NAME_BYTES_MAX = 256 };          /* of the names that a server gives itself */
+enum { LEAF_ACK_SUBJECTS_MAX = 10000 };      /* of one connection */
 enum { RULE_BYTES_EACH_WORK = 64 };
 
 /* ---- ack_routes.c: the consumers that accept acks from another side, beyond the end of a connection ---- */
@@ -133,7 +134,7 @@ enum leaf_state {
 struct leaf_other {
 	struct buf name, cluster, domain, account, version, thebes_version;
 	uint64_t payload_bytes_max; /* 0: not known */
-	bool has_headers, has_compression, has_traces, is_thebes, marks_jobs;
+	bool has_headers, has_compression, has_traces, is_thebes, marks_jobs, marks_redirects;
 };
 
 /* What only the handshake needs. */

@@ -196,12 +196,19 @@ static bool leaf_marks_as_job(const struct leaf *l, const struct msg *m)
 	return m->flags & MSG_IS_JOB && l->other.marks_jobs;
 }
 
+static bool leaf_marks_redirects(struct sink *sink)
+{
+	return CONTAINER_OF(sink, struct leaf, sink)->other.marks_redirects;
+}
+
 static struct slice picks_list_queues(const struct leaf *l, const struct leaf_pick *p, const struct msg *m)
 {
 	struct leafs *s = l->leafs;
 	buf_clear(&s->queues);
 	if (leaf_marks(l, m)) leaf_mark_print(&s->queues, m);
 	if (leaf_marks_as_job(l, m)) buf_printf(&s->queues, "%.*s ", SLICE_FMT(JOB_MARK));
+	if (l->other.marks_redirects && msg_is_redirect_for_link(m, l->is_spoke))
+		buf_printf(&s->queues, "%.*s ", SLICE_FMT(REDIRECT_MARK));
 	for (; p; p = p->next_at ? &s->picks[p->next_at - 1] : NULL) {
 		if (p->queue_bytes == 0) continue;
 		buf_append(&s->queues, s->pick_queues.p + p->queue_at, p->queue_bytes);
@@ -359,7 +366,8 @@ const struct sink_ops leaf_sink_ops = { .deliver = leaf_deliver,
 	.origin = leaf_origin,
 	.leaf = leaf_identify,
 	.may_be_stream = leaf_may_be_stream,
-	.marks_jobs = leaf_marks_jobs };
+	.marks_jobs = leaf_marks_jobs,
+	.marks_redirects = leaf_marks_redirects };
 
 /* ---- from the other side ---- */
 
@@ -433,11 +441,14 @@ static void leaf_publish(struct leaf *l, struct msg *m)
 	struct router *r = &m->account->router;
 	uint64_t work = r->stats.work;
 	if (!leaf_is_for_streams(l, m)) m->flags |= MSG_NOT_PRIVATE;
-	/* The subject of a delivery has not been checked, so it must not be taken for a request. */
-	if (m->account->mapper && m->to.n == 0)
+	/* The subject of a delivery has not been checked, so it must not be taken for a request. Mappings have had
+	 * the first copy of a redirected message. */
+	if (m->to.n || m->redirect_count)
+		(void)router_publish(r, m);
+	else if (m->account->mapper)
 		leaf_publish_mapped(*m);
 	else
-		(void)(m->to.n ? router_publish(r, m) : account_publish(m->account, m));
+		(void)account_publish(m->account, m);
 	l->conn.net->work += r->stats.work - work;
 }
 
@@ -460,6 +471,7 @@ static void leaf_publish_prepared(struct leaf *l, struct msg *m, struct slice qu
 	m->queues = names;
 	l->conn.net->work += m->queue_count;
 	for (size_t i = 0; i < m->queue_count; i++) {
+		if (l->other.marks_redirects && slice_eq(names[i], REDIRECT_MARK)) m->redirect_count = 1;
 		if (!slice_eq(names[i], JOB_MARK)) continue;
 		m->flags |= MSG_IS_JOB;
 		m->audience = MSG_FOR_CLIENTS;

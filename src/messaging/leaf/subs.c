@@ -49,8 +49,8 @@ static void leaf_sub_add(struct leaf *l, struct slice key, const struct leaf_op 
 		leaf_on_loop(l);
 		return;
 	}
-	if (!subject_is_valid(op->subject) || leaf_keeps(l, op->subject) || slice_eq(op->queues, RESERVED_QUEUE))
-		return;
+	const bool is_mark = slice_eq(op->queues, RESERVED_QUEUE) || slice_eq(op->queues, REDIRECT_MARK);
+	if (!subject_is_valid(op->subject) || leaf_keeps(l, op->subject) || is_mark) return;
 	if (!leaf_has_space_for_sub(l)) return;
 	struct leaf_sub *s = mem_zalloc(sizeof *s + key.n);
 	s->key_bytes = key.n;

@@ -173,7 +173,7 @@ static inline bool remote_is_reachable(const struct sub *s, const struct msg *m)
 {
 	if (s->leaf == SUB_NO_LEAF || s->leaf == SUB_PEER_SPOKE) return !msg_is_for_this_node(m) || s->queue.n;
 	if (s->leaf == SUB_SPOKE) return true;
-	if (s->leaf == SUB_HUB && (m->flags & MSG_FROM_PEER))
+	if (s->leaf == SUB_HUB && (m->flags & MSG_FROM_PEER)) /* a redirect may have come from a hub */
 		return m->redirect_count == 0 && (s->queue.n || (m->flags & MSG_TO_HUB));
 	if (msg_is_for_this_node(m) || m->flags & MSG_FROM_GATEWAY) return false;
 	return s->leaf != SUB_PEER_HUB || !m->from || !m->from->ops->origin;
@@ -207,13 +207,13 @@ static inline bool remote_may_receive(
 	return remote_is_reachable(s, m) && !(m->flags & MSG_IS_JOB && link_may_store_job(r, match, s));
 }
 
-/* The leaf protocol cannot limit a message to a queue group. Returns true if plain subscribers behind the connection of
- * this member would get a second copy, because another node has served them. */
+/* A server that knows no mark for redirects offers a message to all its subscribers. Returns true if plain ones behind
+ * the link of this member would so get a second copy. */
 static bool member_would_duplicate(
 	struct router *r, const struct match *match, const struct sub *s, const struct msg *m)
 {
-	const bool is_hub_served = s->leaf == SUB_HUB && (m->flags & (MSG_FROM_PEER | MSG_TO_HUB)) == MSG_FROM_PEER;
-	if (!is_hub_served && !(s->leaf == SUB_SPOKE && m->redirect_count)) return false;
+	if (!sub_is_of_own_link(s) || !msg_is_redirect_for_link(m, s->leaf == SUB_HUB)) return false;
+	if (s->sink->ops->marks_redirects && s->sink->ops->marks_redirects(s->sink)) return false;
 
 	r->stats.work += match->plain_count / 16;
 	for (uint32_t i = 0; i < match->plain_count; i++) {
@@ -283,6 +283,7 @@ static __attribute__((noinline)) bool nearest_deliver(
 		for (uint32_t i = 0; i < count; i++) {
 			const struct sub *s = r->slots[slots[i]];
 			if (!s || s->leaf != SUB_GATEWAY || !remote_may_receive(r, match, s, m)) continue;
+			if (member_would_duplicate(r, match, s, m)) continue;
 			uint64_t ns = s->sink->ops->round_trip_ns(s->sink);
 			bool is_tried = ns < tried_ns || (ns == tried_ns && i < tried_end);
 			if (is_tried || (best < count && ns >= best_ns)) continue;

@@ -110,12 +110,17 @@ static bool forward_would_return_to_mqtt(const struct sub *s, const struct msg *
 	       slice_has_prefix(s->queue, QUEUE_WITHOUT_DELIVERIES);
 }
 
+static uint8_t forward_redirect_count(const struct msg *m)
+{
+	return (uint8_t)(m->redirect_count + msg_is_for_this_node(m));
+}
+
 static bool forward_deliver(struct sink *sink, struct sub *s, const struct msg *m)
 {
 	struct route *r = CONTAINER_OF(sink, struct route, sink);
 	struct cluster *c = r->cluster;
 	if (r->state != ROUTE_OPEN || m->audience == MSG_FOR_NOBODY) return false;
-	if (msg_is_for_this_node(m) && !(r->features & ROUTE_TAKES_REDIRECTS)) return false;
+	if (forward_redirect_count(m) && !(r->features & ROUTE_TAKES_REDIRECTS)) return false;
 	if (s->queue.n && !forward_has_interest(sink, s, m)) return false; /* another member gets it */
 	if (forward_would_return_to_mqtt(s, m)) return false;
 	if (s->leaf != SUB_NO_LEAF && message_leaf_cluster(m).n &&
@@ -173,7 +178,7 @@ static void forward_send(struct cluster *c, const struct forward_pick *first, co
 		.header = m->header,
 		.payload = m->payload,
 		.audience = m->audience,
-		.redirect_count = (uint8_t)(m->redirect_count + msg_is_for_this_node(m)),
+		.redirect_count = forward_redirect_count(m),
 		.leaf_cluster = message_leaf_cluster(m),
 	};
 	struct buf mark = { 0 }; /* for the leaf connections of that node */

@@ -194,6 +194,30 @@ static void redirects_are_for_the_group_alone_and_end(void **state)
 	router_deinit(&r);
 }
 
+static void ignore_choice(struct sink *, const struct msg *) {}
+
+static void a_link_without_the_mark_gets_no_redirect_beside_a_plain_subscriber(void **state)
+{
+	(void)state;
+	struct router r;
+	router_init(&r, 7);
+	struct receiver hub = { .sub = { .is_remote = true, .leaf = SUB_HUB } };
+	struct sub plain = { .sink = &hub.sink, .is_remote = true, .leaf = SUB_HUB };
+	const struct slice queue = SLICE("q");
+	const struct msg m = { .subject = SLICE("a"), .flags = MSG_FROM_PEER, .queues = &queue, .queue_count = 1 };
+	const struct sink_ops ops = { .deliver = receiver_deliver, .chosen = ignore_choice };
+	receiver_open(&hub, &r, "a", "q");
+	hub.sink.ops = &ops;
+	assert_int_equal(router_publish(&r, &m), 1);
+
+	assert_int_equal(router_subscribe(&r, &plain, SLICE("a"), SLICE_NULL), OK);
+	assert_int_equal(router_publish(&r, &m), 0);
+
+	router_unsubscribe(&plain);
+	router_unsubscribe(&hub.sub);
+	router_deinit(&r);
+}
+
 static void questions(void **state)
 {
 	(void)state;
@@ -434,6 +458,7 @@ int main(void)
 		cmocka_unit_test(from_peer),
 		cmocka_unit_test(a_group_of_the_server_stays_on_its_node),
 		cmocka_unit_test(redirects_are_for_the_group_alone_and_end),
+		cmocka_unit_test(a_link_without_the_mark_gets_no_redirect_beside_a_plain_subscriber),
 		cmocka_unit_test(questions),
 		cmocka_unit_test(all_receivers_may_be_freed_in_deliver),
 		cmocka_unit_test(a_leaving_member_does_not_stop_the_search),

@@ -21,7 +21,7 @@ thebes_test(unit_consumer_refused SOURCES test_refused.c MODULES consumer PRIVAT
 	-Wl,--wrap=stream_reserve_for_dependent,--wrap=stream_disk_admits
 	-Wl,--wrap=stream_propose_consumer,--wrap=stream_sync,--wrap=stream_is_live,--wrap=stream_config,--wrap=stream_catalogue_config,--wrap=stream_doubt,--wrap=router_publish
 	-Wl,--wrap=stream_sweep_without_interest,--wrap=router_has_interest,--wrap=stream_state,--wrap=stream_time_search_start
-	-Wl,--wrap=stream_consumers_may_grow)
+	-Wl,--wrap=stream_consumers_may_grow,--wrap=stream_inflight_last_seq)
 thebes_test(unit_consumer_work SOURCES test_work.c MODULES consumer PRIVATE_OF consumer LIBS thebes_sim
 	-Wl,--wrap=stream_reserve_for_dependent,--wrap=stream_disk_admits
 	-Wl,--wrap=stream_propose_consumer,--wrap=stream_is_live,--wrap=stream_config,--wrap=stream_catalogue_config,--wrap=stream_doubt,--wrap=router_publish

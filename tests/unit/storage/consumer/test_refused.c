@@ -46,6 +46,7 @@ size_t __wrap_router_publish(struct router *r, const struct msg *m);
 void __wrap_stream_sweep_without_interest(struct stream *s, struct stream_req *r);
 bool __wrap_router_has_interest(struct router *r, struct slice subject, struct slice queue);
 void __wrap_stream_state(const struct stream *s, struct stream_state *out);
+uint64_t __wrap_stream_inflight_last_seq(const struct stream *s);
 bool __wrap_stream_time_search_start(struct stream *s, struct stream_time_search *q);
 bool __wrap_stream_consumers_may_grow(const struct stream *s, struct js_error *e);
 /* NOLINTEND(bugprone-reserved-identifier) */
@@ -112,6 +113,8 @@ void __wrap_stream_state(const struct stream *s, struct stream_state *out)
 	(void)s;
 	*out = (struct stream_state) { .msgs = 9, .first_seq = 1, .last_seq = 9 };
 }
+
+uint64_t __wrap_stream_inflight_last_seq(const struct stream *) { return 9; }
 
 bool __wrap_stream_time_search_start(struct stream *s, struct stream_time_search *q)
 {

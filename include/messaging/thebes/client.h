@@ -185,23 +185,23 @@ struct client {
 	struct io_timer timer;
 	uint64_t id;
 	struct io_addr peer;
-	int64_t start_wall_ns;
-	uint64_t start_ns, last_in_ns, rtt_ns, ping_sent_ns;
-	uint32_t pings_out;
 	bool is_tls_pending;    /* the TLS handshake is not complete */
 	bool needs_info;        /* the first INFO waits for the TLS handshake */
 	bool tls_open;          /* TLS or not is decided by the first byte */
 	bool is_login_required; /* only CONNECT is accepted before login */
 	bool is_filtered;       /* has or had a subscription that covers denied subjects: check each delivery */
 	bool pong_seen;         /* the first PING was answered: the client can handle an INFO at any time */
+	int64_t start_wall_ns;
+	uint64_t start_ns, last_in_ns, rtt_ns, ping_sent_ns;
+	uint32_t pings_out;
+	bool needs_previews; /* its last publishes had a receiver that uses router_preview */
+	bool is_at_barrier;  /* its input is held until it has no barriers */
+	bool has_pulled;     /* from a consumer, so it may be a worker */
+	bool has_yielded;    /* left input to the next turn, because the turn had become long */
 	uint64_t in_msgs, in_bytes, out_msgs, out_bytes, stalls;
 	uint64_t congested_msg; /* in_msgs when a message last met a congested queue */
 	uint32_t publish_flags; /* enum msg_flags that a quota adds to the current message */
 	uint32_t refused_count; /* by quotas */
-	bool needs_previews;    /* its last publishes had a receiver that uses router_preview */
-	bool is_at_barrier;     /* its input is held until it has no barriers */
-	bool has_pulled;        /* from a consumer, so it may be a worker */
-	bool has_yielded;       /* left input to the next turn, because the turn had become long */
 };
 /* Closes a session at once and logs a debug line. */
 void client_close(struct client *c, enum close_reason why);

@@ -482,7 +482,7 @@ static void clients_are_notified_of_lame_duck_mode(void **state)
 static void a_session_is_small(void **state)
 {
 	(void)state;
-	assert_in_range(sizeof(struct client), 1, 1608);
+	assert_in_range(sizeof(struct client), 1, 1592);
 }
 
 int main(void)

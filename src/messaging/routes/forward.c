@@ -191,6 +191,7 @@ static void forward_send(struct cluster *c, const struct forward_pick *first, co
 		buf_append(&c->queues, &JOB_MARK, sizeof(struct slice));
 	for (struct forward_pick *p = c->picks + (first - c->picks); p < c->picks + c->pick_count; p++) {
 		if (p->route != r) continue;
+		ASSERT(p->queue_bytes || out.redirect_count == 0); /* plain subscribers have the first copy */
 		if (p->queue_bytes) {
 			struct slice queue = slice_of(c->pick_queues.p + p->queue_at, p->queue_bytes);
 			buf_append(&c->queues, &queue, sizeof queue);

@@ -8,6 +8,7 @@
 #include "thebes/base/err.h"
 #include "thebes/base/mem.h"
 #include "thebes/base/slice.h"
+#include "thebes/base/array.h"
 #include "thebes/base/list.h"
 #include "thebes/base/heap.h"
 #include "thebes/base/map.h"

@@ -46,12 +46,13 @@ thebes_layer(frontends stan mqtt jetstream monitor web memphis cli)
 list(APPEND THEBES_INCLUDES ${CMAKE_SOURCE_DIR}/include/node)
 add_subdirectory(src/node)
 
-add_executable(thebes src/main.c src/main_fatal.c src/main_login.c src/main_notify.c src/main_reload.c src/main_signal.c)
+set(main_sources main.c main_fatal.c main_login.c main_notify.c main_reload.c main_signal.c)
+list(TRANSFORM main_sources PREPEND src/main/)
+add_executable(thebes ${main_sources})
 target_link_libraries(thebes PRIVATE thebes_node thebes_cli thebes_warnings)
 include(cmake/packaging.cmake)
 
 # A program of the next format level, for the tests of upgrades.
-get_target_property(main_sources thebes SOURCES)
 add_executable(thebes-next-level EXCLUDE_FROM_ALL ${main_sources} src/storage/log/format_level.c)
 target_compile_definitions(thebes-next-level PRIVATE THEBES_LEVELS_AHEAD=1)
 target_link_libraries(thebes-next-level PRIVATE thebes_node thebes_cli thebes_warnings)

@@ -44,12 +44,12 @@ def test_changed_sources_and_new_tests_are_linted_but_no_moves_or_older_tests(cl
     before = clone.lines("scripts/run-tidy", "--list")
     if before[:1] and before[0].startswith("skipped"):
         pytest.skip(before[0])
-    for name in ("src/main.c", "src/storage/log/added.c", "include/base/thebes/base.h", "tests/unit/added.c", "tests/check.h", "tests/sim/sim.c"):
+    for name in ("src/main/main.c", "src/storage/log/added.c", "include/base/thebes/base.h", "tests/unit/added.c", "tests/check.h", "tests/sim/sim.c"):
         clone.append(name)
-    for name in ("src/main_signal.c", "tests/sim/sim.c"):
+    for name in ("src/main/main_signal.c", "tests/sim/sim.c"):
         (clone.path / name).rename(clone.path / name.replace(".c", "_moved.c"))
     added = set(clone.lines("scripts/run-tidy", "--list")) - set(before)
-    assert added == {"src/main.c", "src/storage/log/added.c", "include/base/thebes/base.h", "tests/unit/added.c"}
+    assert added == {"src/main/main.c", "src/storage/log/added.c", "include/base/thebes/base.h", "tests/unit/added.c"}
 
 
 def test_a_change_selects_its_module_and_the_dependants(clone):
@@ -97,12 +97,12 @@ def test_features_that_are_left_to_ci_and_cases_that_did_not_run_are_reported(tm
 
 def test_a_failed_check_of_files_is_repeated_and_a_passed_one_is_not(clone):
     def check():
-        done = clone.shell("check_changed_files trial .clang-format 'grep -l ^/..changed' src/main.c")
+        done = clone.shell("check_changed_files trial .clang-format 'grep -l ^/..changed' src/main/main.c")
         return done.returncode == 0, done.stdout
 
     assert [check(), check()] == [(False, "")] * 2
-    clone.append("src/main.c")
-    assert [check(), check()] == [(True, "src/main.c\n"), (True, "")]
+    clone.append("src/main/main.c")
+    assert [check(), check()] == [(True, "src/main/main.c\n"), (True, "")]
 
 
 def test_the_quickstart_names_the_alternative_on_another_system(clone, tmp_path):

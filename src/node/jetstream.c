@@ -393,7 +393,7 @@ static enum err open_log(struct jetstream *js, const struct conf *conf, bool is_
 	if (e != OK) {
 		(void)snprintf(why, why_bytes, "could not create storage directory %s: %s", o.dir, err_text(e));
 		add_advice(e, why, why_bytes);
-		if (e == ERR_ACCESS) (void)!log_access_check(js->io, &o, why, why_bytes);
+		if (e == ERR_ACCESS) (void)log_access_check(js->io, &o, why, why_bytes);
 	} else {
 		e = log_open(js->io, js->diag, &o, &js->log, why, why_bytes);
 		const size_t n = e == OK ? 0 : strlen(why);

@@ -152,8 +152,7 @@ static void peer_check_open_cluster(struct peer_check *c, const struct conf *con
 		.on_route = peer_check_on_route,
 		.on_data = peer_check_on_data,
 	};
-	(void)!settings_tls(
-		c->io, &conf->cluster.tls, "cluster.tls", &tls, &c->refusal); /* it could not start either */
+	(void)settings_tls(c->io, &conf->cluster.tls, "cluster.tls", &tls, &c->refusal); /* it could not start either */
 	cluster_init(&c->cluster, &host, tls);
 	tls_context_unref(tls);
 }

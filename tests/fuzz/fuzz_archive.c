@@ -15,7 +15,7 @@ static void check_inside(struct slice part, struct slice all)
 static void read_state(struct slice text)
 {
 	struct consumer_backup b = { 0 };
-	(void)!archive_consumer_state(text, &b);
+	(void)archive_consumer_state(text, &b);
 	consumer_backup_finish(&b);
 	for (size_t i = 1; i < b.msg_count; i++) ASSERT(b.msgs[i - 1].sseq < b.msgs[i].sseq);
 	consumer_backup_deinit(&b);
@@ -26,7 +26,7 @@ static void read_dead_letter(struct slice text)
 	struct archive_dead_letter a, again;
 	struct buf encoded = { 0 };
 	struct slice rest = text;
-	(void)!archive_dead_counters_decode(text, &(struct dead_letters_state) { 0 });
+	(void)archive_dead_counters_decode(text, &(struct dead_letters_state) { 0 });
 	if (!archive_dead_letter_take(&rest, &a)) return;
 	check_inside(a.letter.group, text);
 	check_inside(a.letter.reason, text);

@@ -34,8 +34,8 @@ static void values_feed(struct slice bytes)
 	struct dead_letters d;
 	dead_letters_init(&d, 1);
 	if (dead_letters_restore_head(&d, bytes) != OK) d.state.last_id = d.last_order = INT64_MAX;
-	(void)!dead_letters_restore(&d, 1, bytes);
-	(void)!dead_letters_restore(&d, 2, slice_from(bytes, bytes.n / 2));
+	(void)dead_letters_restore(&d, 1, bytes);
+	(void)dead_letters_restore(&d, 2, slice_from(bytes, bytes.n / 2));
 	dead_letters_deinit(&d);
 }
 

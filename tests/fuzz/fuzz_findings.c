@@ -7,7 +7,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct findings read = { 0 }, again = { 0 };
 	struct buf bytes = { 0 };
-	(void)!findings_decode(&read, slice_of(data, size));
+	(void)findings_decode(&read, slice_of(data, size));
 	ASSERT(read.count <= STORED_FINDINGS_MAX + 1);
 	findings_encode(&read, &bytes);
 	bool is_valid = findings_decode(&again, buf_slice(&bytes));

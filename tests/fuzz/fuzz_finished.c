@@ -32,8 +32,8 @@ static void payload_check(struct slice payload)
 static void values_feed(struct slice bytes)
 {
 	struct finished_table t = { 0 };
-	(void)!finished_table_restore(&t, 1, bytes);
-	(void)!finished_table_restore(&t, UINT64_MAX >> 8, slice_from(bytes, bytes.n / 2));
+	(void)finished_table_restore(&t, 1, bytes);
+	(void)finished_table_restore(&t, UINT64_MAX >> 8, slice_from(bytes, bytes.n / 2));
 	finished_table_deinit(&t);
 }
 

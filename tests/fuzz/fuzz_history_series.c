@@ -24,10 +24,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct buf file = { 0 };
 	struct slice rest = slice_of(data, size), body;
 	history_table_init(&t, 1, 8 * KIB);
-	while (history_block_next(&rest, &body)) (void)!series_record_load(&t, body);
+	while (history_block_next(&rest, &body)) (void)series_record_load(&t, body);
 	for (; rest.n; rest = slice_from(rest, 1 + body.n)) {
 		body = slice_first(slice_from(rest, 1), rest.p[0]);
-		(void)!series_record_load(&t, body);
+		(void)series_record_load(&t, body);
 		ASSERT(history_table_bytes(&t) <= t.bytes_max);
 	}
 	LIST_EACH (at, &t.all) {

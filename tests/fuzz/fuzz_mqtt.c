@@ -9,7 +9,7 @@ static void delivery_check(const struct mqtt_delivery *first, bool is_v5)
 	struct mqtt_delivery second;
 	(void)mqtt_filter_may_match(first->payload, first->topic);
 	mqtt_delivery_describe(&block, first);
-	(void)!mqtt_properties_put(&written, &(struct flow_msg) { .header = buf_slice(&block), .key = SLICE("k") });
+	(void)mqtt_properties_put(&written, &(struct flow_msg) { .header = buf_slice(&block), .key = SLICE("k") });
 	buf_clear(&written);
 	bool is_valid = mqtt_publish_put(&written, is_v5, first, SIZE_MAX);
 	struct slice left = buf_slice(&written);
@@ -31,9 +31,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		struct mqtt_delivery delivery;
 		struct mqtt_answer answer;
 		ASSERT(packet.bytes == before.n - left.n && mqtt_packet_take(&cut, &part) == ERR_AGAIN);
-		(void)!mqtt_connack_parse(&packet, &terms);
+		(void)mqtt_connack_parse(&packet, &terms);
 		for (int is_v5 = 0; is_v5 <= 1; is_v5++) {
-			(void)!mqtt_answer_parse(&packet, is_v5, &answer);
+			(void)mqtt_answer_parse(&packet, is_v5, &answer);
 			if (mqtt_publish_parse(&packet, is_v5, &delivery)) delivery_check(&delivery, is_v5);
 		}
 	}

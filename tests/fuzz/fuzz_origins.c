@@ -61,7 +61,7 @@ static void fuzz_records(struct slice in)
 static void fuzz_epochs(struct slice in)
 {
 	struct epochs a, b;
-	(void)!epochs_parse(in, &a);
+	(void)epochs_parse(in, &a);
 	if (!epochs_take(&in, &a) || !epochs_take(&in, &b)) return;
 	ASSERT(epochs_compare(&a, &b).shared_seq <= u64_min(a.last_seq, b.last_seq));
 	ASSERT(!epochs_compare(&a, &b).is_proven == !epochs_compare(&b, &a).is_proven);
@@ -83,7 +83,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	const struct slice in = slice_of(data, size);
 	struct origin_table table = { 0 };
-	(void)!origin_table_restore(&table, in);
+	(void)origin_table_restore(&table, in);
 	origin_table_deinit(&table);
 	fuzz_request(in);
 	fuzz_answer(in);

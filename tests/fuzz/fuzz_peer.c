@@ -26,7 +26,7 @@ static void check_relayed(struct slice in)
 	struct relay_msg m;
 	struct envelope e;
 	struct buf b = { 0 };
-	(void)!leader_frame_decode(in, &m.group, &m.term);
+	(void)leader_frame_decode(in, &m.group, &m.term);
 	if (!envelope_decode(in, &m)) return;
 	envelope_encode(&e, &m);
 	for (size_t i = 0; i < ENVELOPE_PARTS; i++) buf_append_slice(&b, e.parts[i]);
@@ -84,7 +84,7 @@ static void check_row(struct slice in)
 	if (catalogue_row_decode(in, &row) != OK) return;
 	catalogue_row_encode(&b, &row);
 	ASSERT(slice_eq(buf_slice(&b), in));
-	(void)!catalogue_members_put(&members, &row);
+	(void)catalogue_members_put(&members, &row);
 	buf_deinit(&b);
 }
 

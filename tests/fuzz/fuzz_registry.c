@@ -12,7 +12,7 @@ static void table_load_batch(struct schema_table *table, struct slice changes)
 	while (state_batch_next(&changes, &is_put, &key, &value) == OK) {
 		struct schema_row row;
 		ASSERT(!is_put || schema_row_decode(value, &row) == OK);
-		if (is_put) (void)!schema_table_load(table, value);
+		if (is_put) (void)schema_table_load(table, value);
 	}
 }
 
@@ -25,7 +25,7 @@ static void fuzz_records(struct slice in)
 			.payload = slice_first(slice_from(in, 2), in.p[1]) };
 		struct state_batch batch = { 0 };
 		(void)schema_table_apply(table, index, &r);
-		(void)!schema_table_load(loaded, r.payload);
+		(void)schema_table_load(loaded, r.payload);
 		if (in.p[0] & 0x10) schema_table_forget_store(table);
 		if (in.p[0] & 0x30) schema_table_capture(table, &batch);
 		while (!(in.p[0] & 0x80) && !schema_table_capture_more(table, &batch)) continue;

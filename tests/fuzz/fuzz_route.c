@@ -30,7 +30,7 @@ static void check_others(struct slice body)
 	struct route_node n;
 	struct buf b = { 0 };
 	bool is_compatible;
-	(void)!route_affiliation_decode(body, &(struct affiliation) { 0 });
+	(void)route_affiliation_decode(body, &(struct affiliation) { 0 });
 	(void)(route_hello_decode(body, &h, &is_compatible) && route_refuse_decode(body, &r));
 	if (route_interest_decode(body, &i)) {
 		route_interest_append(&b, &i);

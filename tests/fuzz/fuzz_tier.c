@@ -95,10 +95,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct tier_keys keys;
 	object_encrypt(input);
 	records_apply(input);
-	(void)!tier_name_parse(input, &(struct tier_object) { 0 });
+	(void)tier_name_parse(input, &(struct tier_object) { 0 });
 	if (manifest_restore_head(&restored, input) == OK)
-		(void)!manifest_restore_object(&restored, 1, slice_first(input, 64));
-	(void)!manifest_restore_tracking(&restored, input);
+		(void)manifest_restore_object(&restored, 1, slice_first(input, 64));
+	(void)manifest_restore_tracking(&restored, input);
 	manifest_deinit(&restored);
 	if (remains_decode(input, &remains)) (void)remains_have(&remains, &(struct tier_object) { .first = 1 });
 	if (tier_credentials_parse(&credentials, input))

@@ -92,7 +92,7 @@ static void place_search(void *arg, const char *path, uint64_t bytes)
 	size_t got = 0;
 	if (!strstr(path, p->files) || p->path[0]) return;
 	uint8_t *content = mem_alloc(bytes + 1);
-	(void)!sim_store_read(bed.w.n, path, 0, content, bytes, true, &got);
+	(void)sim_store_read(bed.w.n, path, 0, content, bytes, true, &got);
 	size_t count;
 	struct stored_text *found = stored_text_find(slice_of(content, got), slice_of_str(p->text), &count);
 	for (size_t i = 0; i < count; i++) { /* the first one: the record of a deletion has the subject too */

@@ -267,7 +267,7 @@ static void origin_forget(struct flows *flows, struct station *s, struct origin 
 		.origin = origin,
 		.to.generation = stream_origin(station_stream(s), origin).generation };
 	local_open_as_server(&client, flows->stations->locals, station_account(s));
-	(void)!station_origin_send(s, &client.sink, &request, local_expect(&client, &call).subject, &ignored);
+	(void)station_origin_send(s, &client.sink, &request, local_expect(&client, &call).subject, &ignored);
 	local_close(&client);
 }
 

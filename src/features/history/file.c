@@ -80,7 +80,7 @@ enum err history_file_replace(struct io *io, const char *path, struct slice byte
 	buf_printf(&temporary, "%s.new", path);
 	enum err e = history_file_write(io, buf_str(&temporary), 0, bytes);
 	if (e == OK) e = io_path_rename(io, buf_str(&temporary), path);
-	if (e != OK) (void)!io_path_unlink(io, buf_str(&temporary));
+	if (e != OK) (void)io_path_unlink(io, buf_str(&temporary));
 	buf_deinit(&temporary);
 	return e;
 }

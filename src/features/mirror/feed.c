@@ -239,8 +239,7 @@ void feed_delete_consumer(struct feed *f, struct local_client *client, uint64_t 
 	buf_append_byte(&subject, '.');
 	feed_print_consumer(&subject, f, generation);
 	feed_print_inbox(&reply, f, "$JSC", "R");
-	(void)!local_publish(
-		client, &(struct local_msg) { .subject = buf_slice(&subject), .reply = buf_slice(&reply) });
+	(void)local_publish(client, &(struct local_msg) { .subject = buf_slice(&subject), .reply = buf_slice(&reply) });
 	buf_deinit(&subject);
 	buf_deinit(&reply);
 }

@@ -37,7 +37,7 @@ void mirror_leftovers_delete(const struct stations *t, struct account *account, 
 	if (list.n == 0) return;
 	local_open_as_server(&client, t->locals, account);
 	for (ptrdiff_t end; (end = slice_find(list, '\n')) >= 0; list = slice_from(list, (size_t)end + 1))
-		(void)!local_publish(&client, &(struct local_msg) { .subject = slice_first(list, (size_t)end),
-						      .reply = SLICE("$JSC.R.none") });
+		(void)local_publish(&client, &(struct local_msg) { .subject = slice_first(list, (size_t)end),
+						     .reply = SLICE("$JSC.R.none") });
 	local_close(&client);
 }

@@ -157,7 +157,7 @@ void feed_answer_flow_control(struct feed *f)
 	ASSERT(f->phase == FEED_RECEIVING);
 	buf_printf(&header, "NATS/1.0\r\nNats-Last-Consumer: %llu\r\nNats-Last-Stream: %llu\r\n\r\n",
 		(unsigned long long)f->session.flow_consumer_seq, (unsigned long long)f->session.flow_seq);
-	(void)!local_publish(&f->task->client,
+	(void)local_publish(&f->task->client,
 		&(struct local_msg) { .subject = buf_slice(&f->flow_subject), .header = buf_slice(&header) });
 	f->session.answered_hash = flow_subject_hash(buf_slice(&f->flow_subject));
 	buf_clear(&f->flow_subject);
@@ -226,7 +226,7 @@ static void feed_on_heartbeat(struct feed *f, struct slice header)
 	uint64_t consumer_seq, last_seq, pending = 0;
 	struct epochs epochs;
 	if (!header_get(header, SLICE(SOURCE_UNUSED_FIRST_KEY)).n || header_get(header, SLICE("Nats-Last-Stream")).n) {
-		(void)!epochs_parse(header_get(header, SLICE(SOURCE_EPOCHS_KEY)), &epochs);
+		(void)epochs_parse(header_get(header, SLICE(SOURCE_EPOCHS_KEY)), &epochs);
 		if (!feed_follow_epochs(f, &epochs)) {
 			feed_reconnect(f);
 			return;

@@ -364,7 +364,7 @@ static void controller_ask_leader(struct controller *ctl, const struct station *
 		last && !json_get_flag(last, "frozen") && !json_get_flag(last, "has_strays") && !station_is_frozen(s);
 	if (local_call_is_pending(&r->call) || (is_final && !r->request && !ctl->awaits_flows)) return;
 	buf_printf(&subject, REGION_API "STREAM.%s", buf_str(&r->name));
-	(void)!local_request(&ctl->task->client, &r->call,
+	(void)local_request(&ctl->task->client, &r->call,
 		&(struct local_msg) { .subject = buf_slice(&subject), .payload = slice_of_str(r->request) });
 	r->request = NULL;
 	buf_deinit(&subject);

@@ -237,7 +237,7 @@ static void controller_fetch_schema(struct controller *ctl, const char *name, ui
 	json_put_str(&body, "name", name);
 	json_put_u64(&body, "version", number);
 	json_end_object(&body);
-	(void)!region_call(ctl->link, &ctl->schema_call, SLICE("SCHEMA"), buf_slice(&body));
+	(void)region_call(ctl->link, &ctl->schema_call, SLICE("SCHEMA"), buf_slice(&body));
 	buf_deinit(&body);
 }
 

@@ -67,7 +67,7 @@ static void controller_fetch_object(struct controller *ctl, const struct object 
 		(const char *)id->kind.p, id->kind.n, "name", (const char *)id->name.p, id->name.n, "share", shares,
 		"stations", globs_to_json(buf_slice(&ctl->state.stations)));
 	(void)json_dump_append(&text, body, JSON_COMPACT);
-	(void)!region_call(ctl->link, &ctl->objects.call, SLICE("OBJECT"), buf_slice(&text));
+	(void)region_call(ctl->link, &ctl->objects.call, SLICE("OBJECT"), buf_slice(&text));
 	json_decref(body);
 	buf_deinit(&text);
 }

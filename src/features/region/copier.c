@@ -178,7 +178,7 @@ static void copier_decide(struct copier *c, struct station *s)
 static bool copier_note_history(struct copier *c, struct slice items)
 {
 	const int64_t since_ns = c->origin.leader_since_ns;
-	(void)!chunk_history_find(items, &c->origin);
+	(void)chunk_history_find(items, &c->origin);
 	if (since_ns == 0 || since_ns == c->origin.leader_since_ns) return true;
 	copier_discard_update(c);
 	c->has_letters = false;

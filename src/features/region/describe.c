@@ -11,7 +11,7 @@ static void region_view_load(struct region_state *view, const struct region_requ
 {
 	region_state_load(view, q->regions->catalogue, q->account);
 	buf_clear(&view->stations);
-	(void)!globs_add(&view->stations, json_object_get(q->body, "stations"));
+	(void)globs_add(&view->stations, json_object_get(q->body, "stations"));
 }
 
 static void streams_describe(struct buf *b, const struct region_request *q, const struct region_state *view)

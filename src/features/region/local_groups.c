@@ -44,7 +44,7 @@ bool local_groups_restore(const struct regions *all, struct station *s)
 			json_get_count(group, "stream_id") != station_group(s) &&
 			!consumers_find(station_consumers(s), json_get_slice(group, "name"))) {
 			has_all = false;
-			(void)!consumers_restore_local(station_consumers(s), group); /* the controller asks again */
+			(void)consumers_restore_local(station_consumers(s), group); /* the controller asks again */
 			station_mark_dirty(s);
 		}
 		json_decref(group);

@@ -22,7 +22,7 @@ static bool group_begin(
 	ASSERT(!u->storing.group.id && head->msg_count == 0);
 	rewound.ahead = NULL;
 	consumer_copy_limit(&rewound, item->delta.finished_seq);
-	(void)!consumer_copy_fit(&rewound, station_stream(station), &count, &bytes);
+	(void)consumer_copy_fit(&rewound, station_stream(station), &count, &bytes);
 	if (!update_reserve(u, station_stream(station), count, bytes)) return false;
 
 	update_replace_consumer(u, station, item->name, &rewound);

@@ -95,7 +95,7 @@ bool update_reserve(struct update *u, struct stream *s, size_t count, uint64_t b
 	if (!w->entry.is_open) {
 		if (w->unapplied_bytes >= UNAPPLIED_BYTES_MAX) return false;
 		if (w->group.id && !list_is_empty(&w->ops)) return false; /* no sequence shows a refusal of parts */
-		(void)!stream_reserve_for_pair(
+		(void)stream_reserve_for_pair(
 			s, 0); /* proposes the last entry, so that this one can grow to any size */
 		if (!update_note(u, stream_inflight_last_seq(s) == w->last_seq ? OK : ERR_AGAIN)) return false;
 		enum err e = count <= STREAM_ENTRY_MSGS_MAX ? stream_entry_begin(s, count, bytes) : ERR_TOO_LARGE;

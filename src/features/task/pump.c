@@ -400,7 +400,7 @@ void pump_next(struct pump *p)
 	}
 	batch_release(p);
 	consumer_log_now(c);
-	if (p->is_annotation_new) (void)!pump_propose_annotation(p, c); /* else the next commit tries again */
+	if (p->is_annotation_new) (void)pump_propose_annotation(p, c); /* else the next commit tries again */
 	task_set_in_batch(p->task, false);
 	pump_pull(p, c, 0);
 }

@@ -215,7 +215,7 @@ static void removal_load(struct tiers *t, uint64_t group)
 		diag_line(t->diag, DIAG_WARN,
 			"%s/%s cannot be read: the objects of a removed stream may be kept; see `thebes doctor`",
 			log_dir(tiers_log(t)), buf_str(&name));
-		if (e == OK || e == ERR_CORRUPT) (void)!store_file_remove(t->io, log_dir(tiers_log(t)), buf_str(&name));
+		if (e == OK || e == ERR_CORRUPT) (void)store_file_remove(t->io, log_dir(tiers_log(t)), buf_str(&name));
 	}
 	buf_deinit(&name);
 	buf_deinit(&bytes);
@@ -224,7 +224,7 @@ static void removal_load(struct tiers *t, uint64_t group)
 void tier_removals_open(struct tiers *t)
 {
 	struct buf groups = { 0 };
-	(void)!io_dir_list(t->io, log_dir(tiers_log(t)), removals_note_file, &groups);
+	(void)io_dir_list(t->io, log_dir(tiers_log(t)), removals_note_file, &groups);
 	for (size_t at = 0; at < groups.n; at += 8) removal_load(t, le64_get(groups.p + at));
 	buf_deinit(&groups);
 }

@@ -70,7 +70,7 @@ static int encrypt_copy(
 	if (!is_new && e != ERR_EXISTS) return cli_fail(o, "%s cannot be made: %s", to->root, err_text(e));
 	if (path_is_within(to->root, buf_str(&from->store)) || path_is_within(to->root, buf_str(&from->history)) ||
 		path_is_within(to->root, log_journal_dir(log))) {
-		if (is_new) (void)!io_dir_remove(io, to->root);
+		if (is_new) (void)io_dir_remove(io, to->root);
 		return cli_fail(o, "%s lies within the store", to->root);
 	}
 	struct buf what = { 0 };

@@ -74,9 +74,9 @@ static void right_check_station(struct web_call *c)
 	struct partitions station = { 0 };
 	if (!c->client.session.permissions) return;
 	if (c->route->right == WEB_RIGHT_GROUP)
-		(void)!acks_find_station(&station, c);
+		(void)acks_find_station(&station, c);
 	else
-		(void)!partitions_find(&station, c, web_text(c, "station"), PARTITION_USE_READ);
+		(void)partitions_find(&station, c, web_text(c, "station"), PARTITION_USE_READ);
 	partitions_deinit(&station);
 }
 

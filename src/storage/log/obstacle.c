@@ -300,7 +300,7 @@ static void obstacle_job_run(struct io_job *job)
 {
 	struct log *l = CONTAINER_OF(job, struct log, obstacle.job);
 	struct obstacle_search s = obstacle_search_of(l, false); /* these paths never change after the start */
-	(void)!obstacle_search_run(&s, &l->obstacle.found);
+	(void)obstacle_search_run(&s, &l->obstacle.found);
 }
 
 static void obstacle_job_done(struct io_job *job)

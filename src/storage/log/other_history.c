@@ -86,7 +86,7 @@ unsigned log_set_aside_count(struct io *io, const char *dir)
 {
 	struct buf names = { 0 };
 	unsigned count = 0;
-	(void)!set_aside_list(io, dir, &names);
+	(void)set_aside_list(io, dir, &names);
 	for (size_t i = 0; i < names.n; i++) count += names.p[i] == 0;
 	buf_deinit(&names);
 	return count;

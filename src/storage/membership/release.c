@@ -44,7 +44,7 @@ static bool release_row(void *arg, const struct catalogue_stream *row)
 	if (s.is_vacant && !is_placed) {
 		row_sync(m, row);
 	} else if (!is_placed && diag_fault(m->diag, FAULT_bug_s21a_unconfirmed)) {
-		(void)!group_vacate(g, &(struct group_release) { s.last_term, s.last, false, leader });
+		(void)group_vacate(g, &(struct group_release) { s.last_term, s.last, false, leader });
 	} else if (round->may_ask && leader && leader != m->self && (is_superseded || !is_placed)) {
 		const struct relay_msg question = { .kind = RELAY_MEMBERSHIP,
 			.what = MESSAGE_RELEASE_QUESTION,

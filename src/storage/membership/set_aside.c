@@ -36,7 +36,7 @@ static void set_aside_write_run(struct io_job *job)
 	if (e == OK && a->is_complete) e = io_file_sync(f);
 	io_file_close(f);
 	if (e == OK && a->is_complete) e = set_aside_complete_file(job->io, a, buf_str(&written));
-	if (e != OK) (void)!io_path_unlink(job->io, buf_str(&written));
+	if (e != OK) (void)io_path_unlink(job->io, buf_str(&written));
 	a->offset += lines.n;
 	a->result = e;
 	buf_deinit(&written);

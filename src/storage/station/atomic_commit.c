@@ -184,7 +184,7 @@ static enum err commit_propose(struct commit *c, struct slice id, struct reply_t
 		ASSERT(e == OK); /* stream_entry_begin has made space */
 		if (i == 0 && diag_fault(s->stations->diag, FAULT_bug_atomic_batch_split)) {
 			stream_entry_end(s->stream);
-			(void)!stream_reserve_for_pair(s->stream, 0); /* proposes the entry */
+			(void)stream_reserve_for_pair(s->stream, 0); /* proposes the entry */
 			if (stream_entry_begin(s->stream, c->count, bytes) != OK) break;
 		}
 	}

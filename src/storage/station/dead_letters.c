@@ -184,7 +184,7 @@ static enum err resend_propose(struct station_resend *q, const struct msg *m)
 	if (of_key != OK) return of_key;
 	q->withheld_seq = l->seq;
 	if (diag_fault(s->stations->diag, FAULT_bug_dead_letter_moved_early))
-		(void)!dead_letters_drop(s->stream, &q->id, 1, NULL);
+		(void)dead_letters_drop(s->stream, &q->id, 1, NULL);
 	if (!stream_would_store(s->stream, m->subject)) {
 		(void)js_error_set(&q->error, JS_STORE_FAILED, "no consumer is interested in its subject");
 		return ERR_INVALID;

@@ -124,7 +124,7 @@ static enum err expire_subject(struct stream *s, const struct expiry *msgs, size
 			if (d->payload.n > EXPIRY_DROP_BYTES_MAX) result = expire_propose_drop(s, d);
 			d->dead_letters += dead_letters_expiring_count(s, msgs[i].seq, buf_slice(&subject));
 			if (d->dead_letters < DEAD_EXPIRING_MAX || i + 1 == n) continue;
-			(void)!expire_propose_drop(s, d);
+			(void)expire_propose_drop(s, d);
 			result = ERR_FULL; /* a later run removes the rest */
 		}
 	}

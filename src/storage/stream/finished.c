@@ -133,7 +133,7 @@ enum err stream_reserve_for_dependent(struct stream *s, struct slice finished, s
 	if (finished.n)
 		finished_reserve(s, finished, payload_bytes);
 	else if (s->leading)
-		(void)!stream_reserve_for_drop(s, payload_bytes); /* that record is only a payload, too */
+		(void)stream_reserve_for_drop(s, payload_bytes); /* that record is only a payload, too */
 	if (s->refusals == refusals) return OK;
 	return s->is_out_of_space ? ERR_NO_SPACE : ERR_FULL;
 }

@@ -568,7 +568,7 @@ void stream_propose_first_seq(struct stream *s)
 {
 	if (!stream_lacks_first_seq(s)) return;
 	/* limit first_seq, so that later sequences cannot overflow */
-	(void)!stream_propose_jump(s, u64_min(stream_config_first_seq(&s->machine.config), STREAM_SEQ_JUMP_MAX), NULL);
+	(void)stream_propose_jump(s, u64_min(stream_config_first_seq(&s->machine.config), STREAM_SEQ_JUMP_MAX), NULL);
 }
 
 enum err stream_propose_config(struct stream *s, const struct stream_config *c, struct stream_req *req)

@@ -405,7 +405,7 @@ static void gather_behind_gap(struct stream *s, struct stream_read *r)
 	if (!c || batch_seek(entry.body, entry.table, r->from, &records) != OK) return;
 	pin_chunk(w, c);
 	while (r->count == 0 && record_next_verified(&records, &m) == OK)
-		if (m.kind == RECORD_MSG && m.seq == r->from) (void)!gather_msg(r, w, &m);
+		if (m.kind == RECORD_MSG && m.seq == r->from) (void)gather_msg(r, w, &m);
 }
 
 static void behind_gap_read(struct log_read_req *q)

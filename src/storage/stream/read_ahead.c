@@ -26,7 +26,7 @@ static void read_ahead_done(struct log_read_req *q)
 		a->taker->next = q->next;
 		a->taker->done(a->taker);
 	} else {
-		if (a->stream && q->result == OK && !q->is_partial) (void)!chunks_add(a->stream, q, is_sequel);
+		if (a->stream && q->result == OK && !q->is_partial) (void)chunks_add(a->stream, q, is_sequel);
 		buf_deinit(&q->entries);
 	}
 	mem_free(a);

@@ -319,7 +319,7 @@ void views_lose_all(struct stream *s)
 /* The log looks for segments to free only after a write. */
 static void stream_note_unpinned(struct stream *s)
 {
-	if (s->leading) (void)!stream_propose_consumer(s, SLICE_NULL, NULL);
+	if (s->leading) (void)stream_propose_consumer(s, SLICE_NULL, NULL);
 	if (s->applied) s->applied(s->applied_arg);
 }
 

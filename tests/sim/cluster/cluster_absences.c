@@ -36,7 +36,7 @@ static void absence_publish(struct absence_world *aw, unsigned count)
 		absence_text(aw->count, text);
 		(void)snprintf(payload, sizeof payload, "%-*s", PAYLOAD_BYTES, text);
 		world_request(w, "AWAY", payload, "seq");
-		(void)!json_number(buf_slice(&w->answer), "seq", &aw->seqs[aw->count]);
+		(void)json_number(buf_slice(&w->answer), "seq", &aw->seqs[aw->count]);
 	}
 }
 

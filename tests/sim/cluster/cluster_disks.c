@@ -47,14 +47,14 @@ static void file_damage(void *arg, const char *path, uint64_t bytes)
 	uint8_t *content = mem_alloc(bytes + 1);
 	size_t got = 0;
 	if (strstr(path, ".seg") || strstr(path, "/journal/"))
-		(void)!sim_store_read(d->machine->sim, path, 0, content, bytes, true, &got);
+		(void)sim_store_read(d->machine->sim, path, 0, content, bytes, true, &got);
 	size_t count;
 	struct stored_text *found = stored_text_find(slice_of(content, got), buf_slice(&d->text), &count);
 	for (size_t i = 0; i < count; i++) {
 		bool hits_entry = d->hits_entry && strstr(path, ".seg");
 		if (sim_disk_flip(d->machine->sim, path, found[i].at, 1) == OK)
 			sim_count(d->machine->world->sim, "message damaged");
-		if (hits_entry) (void)!sim_disk_flip(d->machine->sim, path, found[i].head_at, 1);
+		if (hits_entry) (void)sim_disk_flip(d->machine->sim, path, found[i].head_at, 1);
 	}
 	mem_free(found);
 	mem_free(content);

@@ -78,7 +78,7 @@ static void history_publish(struct history_world *hw, unsigned stream, unsigned 
 		*message = (struct history_message) { .stream = stream, .is_new = hw->is_put_back };
 		history_text(hw->message_count++, text);
 		world_request(w, hw->streams[stream].name, text, "seq");
-		(void)!json_number(buf_slice(&w->answer), "seq", &message->seq);
+		(void)json_number(buf_slice(&w->answer), "seq", &message->seq);
 	}
 }
 
@@ -236,7 +236,7 @@ static void set_aside_collect(void *arg, const char *path, uint64_t bytes)
 	struct set_aside_search *search = arg;
 	size_t got = 0;
 	if (!strstr(path, "/set-aside/") || strstr(path, ".new")) return;
-	(void)!sim_store_read(search->machine->sim, path, 0, buf_reserve(&search->content, bytes), bytes, true, &got);
+	(void)sim_store_read(search->machine->sim, path, 0, buf_reserve(&search->content, bytes), bytes, true, &got);
 	search->content.n += got;
 }
 

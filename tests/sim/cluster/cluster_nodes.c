@@ -171,7 +171,7 @@ void machine_forget_peers(struct machine *m)
 {
 	m->world->may_diverge = true;
 	machine_switch_off(m);
-	(void)!sim_disk_remove(m->sim, "data/jetstream/peers"); /* a node that has just joined has none */
+	(void)sim_disk_remove(m->sim, "data/jetstream/peers"); /* a node that has just joined has none */
 }
 
 static bool world_uses_labels(const struct world *w)

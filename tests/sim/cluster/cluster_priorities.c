@@ -142,7 +142,7 @@ static void leader_crashes_between_parts(struct world *w)
 	for (unsigned i = 0; i < JOBS; i++) (void)backlog_publish(b, i % 2 ? 1 : 5, 0);
 	(void)backlog_fetch(b, JOBS);
 	sim_net(w->sim)->bytes_per_s = 200 * KIB;
-	(void)!sim_run_until(w->sim, group_has_applied_deliveries, b, MILLIS(350) + sim_below(w->sim, MILLIS(100)));
+	(void)sim_run_until(w->sim, group_has_applied_deliveries, b, MILLIS(350) + sim_below(w->sim, MILLIS(100)));
 	struct machine *leader = backlog_await_leader(b);
 	if (leader) sim_net_isolate(w->sim, leader->sim, SIM_CUT_RESET);
 	sim_net(w->sim)->bytes_per_s = 0;

@@ -154,13 +154,13 @@ static void recurring_audit_partition(struct world *w, struct machine *m, const 
 {
 	for (uint64_t from = 1; from && replica_of(m, stream);) {
 		struct stream_read read = { .from = from, .max_msgs = 256, .max_bytes = MIB };
-		(void)!replica_read(m, replica_of(m, stream), &read); /* also false behind a gap */
+		(void)replica_read(m, replica_of(m, stream), &read); /* also false behind a gap */
 		from = read.result == OK && read.count ? read.next : 0;
 		for (uint32_t i = 0; from && i < read.count; i++) {
 			const struct slice id = stream_msg_id(read.msgs[i].header);
 			const json_t *earlier = json_object_getn(seen, (const char *)id.p, id.n);
 			int64_t due_ns = 0;
-			(void)!time_parse(header_get(read.msgs[i].header, SLICE(RECURRING_DUE_HEADER)), &due_ns);
+			(void)time_parse(header_get(read.msgs[i].header, SLICE(RECURRING_DUE_HEADER)), &due_ns);
 			if (earlier && !sim_counted(w->sim, "node wall jump"))
 				world_violated(w, "RECURRING: %.*s is stored twice", SLICE_FMT(id));
 			if (due_ns == 0) world_violated(w, "RECURRING: %s has a message that is no firing", stream);

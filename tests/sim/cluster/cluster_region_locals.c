@@ -57,7 +57,7 @@ static void local_on_message(struct peer_call *c, const struct wire_op *op)
 		if (op) peer_call_end(c);
 		return;
 	}
-	for (size_t at = 0, i = 0; i < 6; i++) (void)!subject_next(op->reply, &at, &token);
+	for (size_t at = 0, i = 0; i < 6; i++) (void)subject_next(op->reply, &at, &token);
 	if (slice_to_u64(token, &seq) == OK) *local_number(l, (unsigned)c->m, seq) = le32_get(op->payload.p) + 1;
 	const bool refuses = sim_chance(l->world->sim, PPM / 8);
 	sim_count(l->world->sim, refuses ? "refusal of a local group" : "ack of a local group");

@@ -413,7 +413,7 @@ static void side_add_local_groups(struct region_world *rw, unsigned side)
 	}
 	/* What was removed before the group existed is not missed. */
 	side_request(rw, side, "$JS.API.STREAM.INFO.K", "", "last_seq", "");
-	(void)!json_number(buf_slice(&rw->answer), "last_seq", &rw->locals_began_after);
+	(void)json_number(buf_slice(&rw->answer), "last_seq", &rw->locals_began_after);
 	rw->locals = region_locals_new(rw->sides[side].world, &rw->sides[side].worker);
 }
 

@@ -313,7 +313,7 @@ static void copy_put_back(struct restore_world *rw)
 		cluster_restore(w, m);
 	world_await(w, false, lacks_readiness);
 	world_request(w, "$JS.API.STREAM.INFO.O", "", "last_seq");
-	(void)!json_number(buf_slice(&w->answer), "last_seq", &last_seq);
+	(void)json_number(buf_slice(&w->answer), "last_seq", &last_seq);
 	const struct stream *origin = replica_of(rw->machines[ORIGIN], "O");
 	if (origin) last_seq = stream_last_unskipped(origin, last_seq);
 	rw->used_seq = 0;

@@ -214,7 +214,7 @@ void result_world_run_for(struct result_world *rw, uint64_t ns)
 {
 	struct sim *sim = rw->world->sim;
 	const uint64_t end_ns = sim_now_ns(sim) + ns;
-	(void)!sim_run_until(sim, result_watch_space, rw, ns);
+	(void)sim_run_until(sim, result_watch_space, rw, ns);
 	sim_run_for(sim, end_ns - sim_now_ns(sim)); /* time must also pass if no event is left */
 }
 
@@ -265,7 +265,7 @@ static uint64_t result_delivered_seq(const struct result_job *job)
 	uint64_t seq = job->seq;
 	size_t at = 0;
 	for (size_t left = reply.n ? subject_token_count(reply) : 0; left >= SEQ_FROM_END; left--)
-		(void)!subject_next(reply, &at, &token);
+		(void)subject_next(reply, &at, &token);
 	return slice_to_u64(token, &seq) == OK ? seq : job->seq;
 }
 

@@ -157,7 +157,7 @@ static void schedule_audit_replica(struct schedule_world *sw, struct machine *m)
 	sw->repeats_left = sim_counted(sw->world->sim, "node wall jump");
 	for (uint64_t from = 1; from && replica_of(m, "T");) {
 		struct stream_read read = { .from = from, .max_msgs = 256, .max_bytes = MIB };
-		(void)!replica_read(m, replica_of(m, "T"), &read); /* also false behind a gap, and T has gaps */
+		(void)replica_read(m, replica_of(m, "T"), &read); /* also false behind a gap, and T has gaps */
 		from = read.result == OK && read.count ? read.next : 0;
 		for (uint32_t i = 0; from && i < read.count; i++)
 			schedule_audit_message(sw, &read.msgs[i], seen, &next_ns);

@@ -26,10 +26,10 @@ static void file_search(void *arg, const char *path, uint64_t bytes)
 	if (!strstr(path, s->files)) return;
 	uint8_t *content = mem_alloc(bytes + 1);
 	size_t got = 0, count;
-	(void)!sim_store_read(s->machine->sim, path, 0, content, bytes, true, &got);
+	(void)sim_store_read(s->machine->sim, path, 0, content, bytes, true, &got);
 	struct stored_text *found = stored_text_find(slice_of(content, got), slice_of_str(s->text), &count);
 	for (size_t i = 0; i < count && s->action != TEXT_COUNT; i++)
-		(void)!sim_disk_flip(s->machine->sim, path, s->action == TEXT_FLIP ? found[i].at : found[i].head_at, 1);
+		(void)sim_disk_flip(s->machine->sim, path, s->action == TEXT_FLIP ? found[i].at : found[i].head_at, 1);
 	s->count += (unsigned)count;
 	mem_free(found);
 	mem_free(content);
@@ -158,7 +158,7 @@ static void file_flip_if_spare(void *arg, const char *path, uint64_t bytes)
 {
 	struct machine *m = arg;
 	bool is_spare = strstr(path, "/identity.1") || strstr(path, ".idx");
-	if (is_spare && bytes > 96) (void)!sim_disk_flip(m->sim, path, 64 + sim_below(m->world->sim, 24), 1);
+	if (is_spare && bytes > 96) (void)sim_disk_flip(m->sim, path, 64 + sim_below(m->world->sim, 24), 1);
 }
 
 /* The only replica stays in service. */

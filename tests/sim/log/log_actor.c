@@ -375,8 +375,8 @@ static enum err actor_start(void *arg, struct sim_node *n, struct io *io, void *
 	w->actor = a;
 	w->open_why[0] = '\0';
 	if (w->log.journal_dir) { /* as the operator does; a crash here fails log_open too */
-		(void)!io_dir_make(io, w->log.journal_dir);
-		(void)!io_dir_sync(io, "/");
+		(void)io_dir_make(io, w->log.journal_dir);
+		(void)io_dir_sync(io, "/");
 	}
 	enum err e = log_open(io, &a->diag, &w->log, &a->log, w->open_why, sizeof w->open_why);
 	if (e == OK) ends_start(a);

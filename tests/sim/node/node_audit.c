@@ -61,7 +61,7 @@ static uint64_t error_of(const struct wire_op *op)
 {
 	uint64_t code = 0;
 	if (op->header.n) return header_status(op->header, NULL);
-	if (memmem(op->payload.p, op->payload.n, "\"error\":", 8)) (void)!json_number(op->payload, "err_code", &code);
+	if (memmem(op->payload.p, op->payload.n, "\"error\":", 8)) (void)json_number(op->payload, "err_code", &code);
 	return code;
 }
 
@@ -600,7 +600,7 @@ static void info_got(struct peer_call *call, const struct wire_op *op)
 	const struct slice state = at ? slice_from(op->payload, (size_t)(at - op->payload.p)) : SLICE_NULL;
 	bool good = json_number(state, "messages", &i->messages) && json_number(state, "bytes", &i->bytes) &&
 		    json_number(state, "first_seq", &i->first_seq) && json_number(state, "last_seq", &i->last_seq);
-	(void)!json_number(op->payload, "num_deleted", &i->deleted);
+	(void)json_number(op->payload, "num_deleted", &i->deleted);
 	if (!good) {
 		model_violated(&c->w->model, "STREAM.INFO of %s: %.*s", stream_of(c)->name, SLICE_FMT(op->payload));
 		return;

@@ -356,7 +356,7 @@ static void catalogue_file(void *arg, const char *path, uint64_t bytes)
 		if (!is_its || head.index != h->index) continue;
 		(void)snprintf(
 			h->where, sizeof h->where, "catalogue %llu, %s at %zu", (unsigned long long)h->index, path, i);
-		(void)!sim_disk_flip(h->w->n, path, i + sim_below(h->w->s, ENTRY_HEAD_BYTES), 0);
+		(void)sim_disk_flip(h->w->n, path, i + sim_below(h->w->s, ENTRY_HEAD_BYTES), 0);
 	}
 	buf_deinit(&file);
 }

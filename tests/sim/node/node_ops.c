@@ -15,7 +15,7 @@ static void check_refusal(struct world *w, const struct model_pub *p, struct sli
 {
 	struct model_stream *s = &w->model.stream[p->stream];
 	uint64_t code = 0;
-	(void)!json_number(body, "err_code", &code);
+	(void)json_number(body, "err_code", &code);
 	bool is_expected = (code == 10071 || code == 10163) && (p->expects_seq || p->expects_subject_seq);
 	bool is_full = code == 10077 && (s->kind == MODEL_DISCARD_NEW || s->kind == MODEL_SUBJECT_NEW);
 	if (code == 10060 && p->is_misdirected) {

@@ -21,7 +21,7 @@ static void answered(struct peer_call *call, const struct wire_op *op)
 	r->is_asked = false;
 	if (!op || op->header.n) return;
 	(void)snprintf(r->words, sizeof r->words, "%.*s", SLICE_FMT(op->payload));
-	(void)!json_number(op->payload, "err_code", &code);
+	(void)json_number(op->payload, "err_code", &code);
 	if (memmem(op->payload.p, op->payload.n, "\"success\":true", 14))
 		r->answer = RECOVERY_DONE;
 	else if (memmem(op->payload.p, op->payload.n, "it is not in doubt", 18))

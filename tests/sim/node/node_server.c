@@ -220,11 +220,11 @@ static enum err server_start(void *arg, struct sim_node *n, struct io *io, void 
 	}
 	age_apply(&w->age, &v->node);
 	if (!w->bug && sim_seed(w->s) % 3 == 1)
-		(void)!diag_fault_set(&v->node.diag, SLICE("small_groups_in_parts"), SLICE("always"));
+		(void)diag_fault_set(&v->node.diag, SLICE("small_groups_in_parts"), SLICE("always"));
 	if (!w->bug && sim_seed(w->s) % 3 == 2)
-		(void)!diag_fault_set(&v->node.diag, SLICE("all_checkpoints_deferred"), SLICE("always"));
+		(void)diag_fault_set(&v->node.diag, SLICE("all_checkpoints_deferred"), SLICE("always"));
 	if (w->packed_batches)
-		(void)!diag_fault_set(&v->node.diag, SLICE("all_batches_packed"), slice_of_str(w->packed_batches));
+		(void)diag_fault_set(&v->node.diag, SLICE("all_batches_packed"), slice_of_str(w->packed_batches));
 	*software = v;
 	return OK;
 }

@@ -41,7 +41,7 @@ static void peer_step(struct world *w, struct peer *p)
 static void notice_death(struct world *w)
 {
 	/* messages that arrived before the crash count */
-	for (unsigned i = 0; i < WORLD_PEERS; i++) (void)!peer_poll(&w->peer[i]);
+	for (unsigned i = 0; i < WORLD_PEERS; i++) (void)peer_poll(&w->peer[i]);
 	for (unsigned i = 0; i < WORLD_PEERS; i++) peer_close(&w->peer[i]);
 	peer_close(&w->old_peer);
 	server_died(w);
@@ -220,7 +220,7 @@ void world_wait_for(struct world *w, sim_done_fn *is_done, uint64_t limit_ns, co
 
 void world_run_for(struct world *w, uint64_t ns)
 {
-	if (!world_is_violated(w)) (void)!sim_run_until(w->s, world_is_violated, w, ns);
+	if (!world_is_violated(w)) (void)sim_run_until(w->s, world_is_violated, w, ns);
 }
 
 enum audit_scope { AUDIT_NEW, AUDIT_WHOLE, AUDIT_LAST };

@@ -339,7 +339,7 @@ static bool is_violated(void *arg) { return ((struct run *)arg)->w.oracle.violat
 
 static void run_for(struct run *r, uint64_t ns)
 {
-	if (!is_violated(r)) (void)!sim_run_until(r->w.s, is_violated, r, ns);
+	if (!is_violated(r)) (void)sim_run_until(r->w.s, is_violated, r, ns);
 }
 
 static void heal(struct run *r)

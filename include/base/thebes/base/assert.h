@@ -10,7 +10,7 @@
 #define ASSERT(expr) ((expr) ? (void)0 : assert_failed(#expr, __FILE__, __LINE__, __func__))
 #define UNREACHABLE() assert_failed("unreachable", __FILE__, __LINE__, __func__)
 
-#define must_check __attribute__((warn_unused_result))
+#define must_check [[nodiscard]]
 #define printf_like(at, first) __attribute__((format(printf, at, first)))
 #define CONTAINER_OF(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
 #define COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))

@@ -51,7 +51,7 @@ static bool avro_json_to_bytes(
 	if (!items) return false; /* the budget is used up */
 	JSON_EACH_ITEM (item, items) {
 		int64_t byte = 0;
-		(void)!json_value_to_i64(item, &byte);
+		(void)json_value_to_i64(item, &byte);
 		buf_append_byte(bytes, (uint8_t)byte);
 	}
 	return true;

@@ -173,7 +173,7 @@ static int64_t aggregator_next_bound(const struct flow_aggregator *g)
 
 static void aggregator_reply(struct flow_aggregator *g, struct slice to, struct slice payload)
 {
-	(void)!local_publish(&g->server, &(struct local_msg) { .subject = to, .payload = payload });
+	(void)local_publish(&g->server, &(struct local_msg) { .subject = to, .payload = payload });
 }
 
 static void aggregator_answer(struct flow_aggregator *g, struct slice to, struct slice refusals)

@@ -126,7 +126,7 @@ static void history_save_run(struct io_job *job)
 	struct history *h = CONTAINER_OF(job, struct history, job);
 	h->result = history_file_write(job->io, h->is_rewrite ? h->new_path : h->path, h->at, buf_slice(&h->piece));
 	if (h->is_rewrite && h->result == OK && h->is_last) h->result = io_path_rename(job->io, h->new_path, h->path);
-	if (h->is_rewrite && h->result != OK) (void)!io_path_unlink(job->io, h->new_path);
+	if (h->is_rewrite && h->result != OK) (void)io_path_unlink(job->io, h->new_path);
 }
 
 static void history_save_piece(struct history *h)

@@ -118,7 +118,7 @@ static bool temporary_follow_setback(struct join *j, unsigned part)
 			(unsigned long long)next_seq);
 		p->resume_seq = next_seq;
 	}
-	(void)!consumer_group_delete(&t->group, part, json_get_text(probe, "name"), &ignored);
+	(void)consumer_group_delete(&t->group, part, json_get_text(probe, "name"), &ignored);
 	json_decref(probe);
 	return true;
 }
@@ -136,7 +136,7 @@ static json_t *temporary_create(struct join *j, unsigned part)
 	if (!info) return NULL;
 	if (!p->info) t->parts[part].resume_seq = (uint64_t)json_get_number(info, "delivered.stream_seq") + 1;
 	t->parts[part].has_gap = false;
-	if (p->info) (void)!consumer_group_delete(&t->group, part, json_get_text(p->info, "name"), &ignored);
+	if (p->info) (void)consumer_group_delete(&t->group, part, json_get_text(p->info, "name"), &ignored);
 	return info;
 }
 

@@ -62,7 +62,7 @@ static uint64_t consume_time_left_ns(const struct consume *k)
 static void consume_give_back(struct consume *k)
 {
 	for (size_t i = 0; i < k->acks.count; i++)
-		(void)!local_publish(
+		(void)local_publish(
 			&k->call->client, &(struct local_msg) { .subject = buf_slice(&k->acks.at[i].subject),
 						  .payload = SLICE(ACK_RETURN) });
 	web_fail(k->call, 400, "the client has left");

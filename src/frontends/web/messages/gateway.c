@@ -138,7 +138,7 @@ static struct batch_span gateway_headers_keep(struct produce *p, bool is_batch)
 		if (header_is_withheld(name, value) || (is_batch && slice_eq_nocase(name, SLICE("msg-id")))) continue;
 		buf_clear(&canonical);
 		header_name_print(&canonical, name);
-		(void)!message_header_add(&block, buf_slice(&canonical), value);
+		(void)message_header_add(&block, buf_slice(&canonical), value);
 	}
 	(void)header_append(&block, SLICE("$memphis_connectionId"), SLICE(GATEWAY_NAME));
 	(void)header_append(&block, SLICE("$memphis_producedBy"), SLICE(GATEWAY_NAME));

@@ -470,7 +470,7 @@ static void kept_headers_print(struct buf *block, struct web_call *c)
 		if (header_name_steers(kept) || (block->n && header_get(buf_slice(block), kept).p)) continue;
 		for (struct slice lines = http_header_lines(c->exchange); request_header_next(&lines, &name, &value);)
 			if (slice_eq_nocase(name, kept) && !header_may_be_secret(name, value))
-				(void)!message_header_add(block, kept, value);
+				(void)message_header_add(block, kept, value);
 	}
 	partitions_deinit(&station);
 }

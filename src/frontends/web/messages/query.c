@@ -85,7 +85,7 @@ static void web_query_report(struct web_call *c, const struct query_progress *pr
 	w->report_ns = now_ns + PROGRESS_INTERVAL_NS;
 	web_query_print_progress(&w->text, progress);
 	json_end_object(&w->text);
-	(void)!web_event(c, "progress", SLICE_NULL, buf_slice(&w->text));
+	(void)web_event(c, "progress", SLICE_NULL, buf_slice(&w->text));
 }
 
 static void web_query_on_step(struct web_call *c)

@@ -126,7 +126,7 @@ static void log_done(struct stream_req *r)
 static void log_propose(struct consumer *c, struct slice record, struct slice outcomes)
 {
 	struct stream *s = c->set->stream;
-	if (c->log.inflight_count) (void)!stream_reserve_for_dependent(s, outcomes, record.n);
+	if (c->log.inflight_count) (void)stream_reserve_for_dependent(s, outcomes, record.n);
 	if (c->log.phase != LOG_OPEN) return; /* that has made the log refuse an earlier record */
 
 	struct state_log *q = NEW(struct state_log);

@@ -237,7 +237,7 @@ void coverage_log(struct consumer *c)
 	if (!c->coverage) return;
 	record_covered(&record, c->id, json_get_count(c->coverage->fields, "index"), c->applied.covered_from_sseq,
 		c->leader.folded_sseq);
-	(void)!stream_propose_consumer(c->set->stream, buf_slice(&record), NULL);
+	(void)stream_propose_consumer(c->set->stream, buf_slice(&record), NULL);
 	buf_deinit(&record);
 }
 

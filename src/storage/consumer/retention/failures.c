@@ -62,7 +62,7 @@ void consumer_log_late_acks(struct consumer *c)
 	for (size_t at = 0; at < acks.n; at += LATE_ACKS_BYTES_MAX, buf_clear(&record)) {
 		record_late_acks(&record, c->id, slice_first(slice_from(buf_slice(&acks), at), LATE_ACKS_BYTES_MAX));
 		/* if the record is refused, the dead letters stay, and double acks of them are refused */
-		(void)!stream_propose_consumer(c->set->stream, buf_slice(&record), NULL);
+		(void)stream_propose_consumer(c->set->stream, buf_slice(&record), NULL);
 	}
 	buf_deinit(&record);
 	buf_deinit(&acks);

@@ -55,7 +55,7 @@ void record_create(struct buf *b, uint32_t id, int64_t created_ns, uint64_t star
 	buf_append_le32(b, (uint32_t)json.n);
 	buf_append_le32(b, 0);
 	buf_append_slice(b, buf_slice(&json));
-	(void)!seq_set_encode(last_per_subject, b, &at, SIZE_MAX);
+	(void)seq_set_encode(last_per_subject, b, &at, SIZE_MAX);
 	buf_deinit(&json);
 }
 

@@ -140,7 +140,7 @@ static enum err unlink_sync(struct io *io, const struct segment_place *place)
 static void unlink_empty_dir(struct io *io, const struct segment_place *place)
 {
 	struct buf path = { 0 };
-	(void)!io_dir_remove(io, segment_dir_path(place, &path));
+	(void)io_dir_remove(io, segment_dir_path(place, &path));
 	buf_deinit(&path);
 }
 

@@ -99,7 +99,7 @@ static enum err slot_restore_file(struct io *io, struct journal_job *w)
 	} else {
 		io_file_close(f);
 		if (is_gone && e != ERR_CRASHED)
-			(void)!io_path_unlink(io, buf_str(&path)); /* the next use of the slot creates it */
+			(void)io_path_unlink(io, buf_str(&path)); /* the next use of the slot creates it */
 	}
 	buf_deinit(&path);
 	return e == ERR_CRASHED ? e : OK; /* after other errors the open file is used */

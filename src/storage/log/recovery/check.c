@@ -574,7 +574,7 @@ static void show_group(struct check *c)
 	struct log_group *g = c->look ? log_group_find(c->log, c->look->group) : NULL;
 	if (!g) return;
 	if (c->log->state)
-		(void)!state_group_each(log_state(c->log), g->id, SLICE_NULL, SLICE_NULL, c->look->value, c->look->arg);
+		(void)state_group_each(log_state(c->log), g->id, SLICE_NULL, SLICE_NULL, c->look->value, c->look->arg);
 	(void)check_each_entry(g, g->state_index + 1, g->last_index, show_command, c);
 }
 

@@ -86,7 +86,7 @@ static struct io_file *summary_file_create(struct io *io, const struct journal_p
 	if (e == OK) e = io_dir_sync(io, place->dir);
 	if (e == OK) return f;
 	io_file_close(f);
-	if (f && e != ERR_CRASHED) (void)!io_path_unlink(io, path);
+	if (f && e != ERR_CRASHED) (void)io_path_unlink(io, path);
 	return NULL;
 }
 

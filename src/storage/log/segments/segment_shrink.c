@@ -22,7 +22,7 @@ static void file_shrink(struct io_file *f, struct pace *pace)
 enum err segment_file_remove(struct io *io, struct pace *pace, const char *path)
 {
 	struct io_file *f = NULL;
-	if (!pace_is_hurried(pace)) (void)!io_layer_open_below(io, path, IO_OPEN_READ | IO_OPEN_WRITE, &f);
+	if (!pace_is_hurried(pace)) (void)io_layer_open_below(io, path, IO_OPEN_READ | IO_OPEN_WRITE, &f);
 	enum err e = io_path_unlink(io, path);
 	if (e == OK && f) file_shrink(f, pace);
 	io_file_close(f);

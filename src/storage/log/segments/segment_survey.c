@@ -33,7 +33,7 @@ static enum err survey_copy_intact(const struct segment_reader *r, const struct 
 
 	uint8_t *body = mem_alloc((size_t)h.body_bytes + 1);
 	e = segment_file_read_rest(r->seg, d->offset + ENTRY_HEAD_BYTES, body, h.body_bytes);
-	if (e == OK) (void)!entry_copy_intact(&h, slice_of(body, h.body_bytes), out);
+	if (e == OK) (void)entry_copy_intact(&h, slice_of(body, h.body_bytes), out);
 	mem_free(body);
 	return e;
 }

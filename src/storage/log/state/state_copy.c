@@ -82,7 +82,7 @@ static enum err state_copy_rewrite(struct state_copy *c, struct io *io, struct s
 	if (e == OK) e = used->ops->open(io, c->path, &c->store);
 	if (e == OK) e = state_fill(used, c->store, &c->pace);
 	if (e != OK) copy_drop(c);
-	if (e == ERR_NO_SPACE) (void)!state_copy_remove(c, io, used);
+	if (e == ERR_NO_SPACE) (void)state_copy_remove(c, io, used);
 	return e;
 }
 

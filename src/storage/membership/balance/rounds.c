@@ -101,7 +101,7 @@ void balance_on_hand_over(struct membership *m, const struct relay_msg *in)
 	int successor = member_by_id(m, in->number);
 	if (successor < 0 || in->group == CATALOGUE_GROUP || m->is_closing) return;
 	if (in->flags == REASON_COUNT && (holds_have(m, in->group) || peers_are_draining(m->peers))) return;
-	(void)!membership_step_down(m, in->group, slice_of_str(catalogue_members(m->catalogue)->at[successor].name));
+	(void)membership_step_down(m, in->group, slice_of_str(catalogue_members(m->catalogue)->at[successor].name));
 }
 
 /* ---- acting ---- */

@@ -341,7 +341,7 @@ static void syncfs_is_trusted_only_on_listed_file_systems(void **state)
 	for (size_t i = 0; i < COUNT_OF(cases); i++)
 		if (uv_disk_syncfs_is_complete(cases[i].magic) != cases[i].is_complete) fail_msg("%s", cases[i].name);
 	struct place p = place_made();
-	(void)!io_tree_watch(p.io, p.dir);
+	(void)io_tree_watch(p.io, p.dir);
 	assert_int_equal(io_tree_watch(p.io, "/proc"), ERR_INVALID);
 	assert_int_equal(io_tree_sync(p.io, "/proc"), ERR_INVALID);
 	place_remove(&p);
@@ -360,7 +360,7 @@ static void a_tree_is_watched_before_it_is_written(void **state)
 		assert_int_equal(io_tree_sync(p.io, p.dir), ERR_INVALID);
 		assert_int_equal(u->tree_fd, -1);
 	}
-	(void)!io_tree_watch(p.io, p.dir); /* an aborted checkpoint leaves it open */
+	(void)io_tree_watch(p.io, p.dir); /* an aborted checkpoint leaves it open */
 	place_remove(&p);
 }
 

@@ -20,6 +20,7 @@ set(THEBES_COLD_FLAGS "" CACHE STRING "Further flags for the modules that are no
 set(THEBES_HOT_MODULES base io cipher diag wire net router quota pull_tracker client routes log raft peer relay stream consumer station)
 
 include(cmake/modules.cmake)
+include(cmake/embed.cmake)
 
 find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* zone_table — the time zone database of the machine that has built the program. cmake/embed_zones.cmake writes it. */
+/* zone_table — the time zone database of the machine that has built the program. zone_table.cmake writes it. */
 #ifndef THEBES_EXPR_ZONE_TABLE_H
 #define THEBES_EXPR_ZONE_TABLE_H
 

@@ -11,7 +11,7 @@
 
 #include "function_internal.h"
 
-extern const struct slice function_runners[FUNCTION_LANGUAGE_COUNT]; /* made by runners/embed.cmake */
+extern const struct slice function_runners[FUNCTION_LANGUAGE_COUNT]; /* runners.c */
 
 enum { FILES_MAX = 64, READABLE_MAX = 16 };
 #define NODE_STACKS_BYTES (64 * MIB)    /* of its threads, which touch little of them */

@@ -13,16 +13,21 @@ function(web_embed table folder gzip)
 	list(TRANSFORM ARGN PREPEND ${folder}/ OUTPUT_VARIABLE patterns)
 	file(GLOB_RECURSE names CONFIGURE_DEPENDS RELATIVE ${folder} ${patterns})
 	list(FILTER names EXCLUDE REGEX "\\.config\\.js$|node_modules/")
-	list(TRANSFORM names PREPEND ${folder}/ OUTPUT_VARIABLE paths)
-	list(JOIN names "," joined)
-	add_custom_command(OUTPUT ${table}.c
-		COMMAND ${CMAKE_COMMAND} -DNAME=${table} -DFOLDER=${folder} -DFILES=${joined} -DGZIP=${gzip}
-			-DOUTPUT=${CMAKE_CURRENT_BINARY_DIR}/${table}.c -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
-		DEPENDS ${paths} ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
-		COMMENT "Embedding ${table}"
-		VERBATIM)
-	target_sources(thebes_web PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/${table}.c)
-	set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/${table}.c PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+	foreach(name ${names})
+		embedded_slice(content ${folder}/${name})
+		set(compressed "{}")
+		if(gzip AND NOT name MATCHES "\\.(png|woff2)$")
+			set(path ${CMAKE_CURRENT_BINARY_DIR}/${table}/${name}.gz)
+			add_custom_command(OUTPUT ${path} COMMAND ${gzip} -9 -n < ${folder}/${name} > ${path}
+				DEPENDS ${folder}/${name} VERBATIM)
+			list(APPEND compressed_paths ${path})
+			embedded_slice(compressed ${path})
+		endif()
+		string(APPEND rows "{ \"${name}\", ${content}, ${compressed} },\n")
+	endforeach()
+	thebes_embed_table(web ${table} "#include \"thebes/http.h\"
+${arrays}extern const struct http_file ${table}[];
+const struct http_file ${table}[] = {\n${rows}{} };\n" ${compressed_paths})
 endfunction()
 
 find_program(GZIP gzip REQUIRED)

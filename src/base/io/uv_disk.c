@@ -383,8 +383,7 @@ struct dir_entry {
 	bool is_dir;
 };
 struct dir_entries {
-	struct dir_entry *rows; /* owned */
-	size_t count, capacity;
+	ARRAY(struct dir_entry);
 };
 
 static int dir_entry_cmp(const void *a, const void *b)
@@ -407,11 +406,7 @@ static enum err dir_collect(DIR *dir, struct dir_entries *found)
 		const struct dirent *d = readdir(dir);
 		if (!d) return uv_err(errno);
 		if (strcmp(d->d_name, ".") == 0 || strcmp(d->d_name, "..") == 0) continue;
-		if (found->count == found->capacity) {
-			found->capacity = found->capacity ? 2 * found->capacity : 16;
-			found->rows = mem_realloc(found->rows, found->capacity * sizeof *found->rows);
-		}
-		found->rows[found->count++] = (struct dir_entry) { mem_strdup(d->d_name), dir_entry_is_dir(dir, d) };
+		array_push(found, (struct dir_entry) { mem_strdup(d->d_name), dir_entry_is_dir(dir, d) });
 	}
 }
 
@@ -423,12 +418,12 @@ enum err uv_disk_dir_list(struct io *io, const char *path, io_dir_each_fn *each,
 	struct dir_entries found = { 0 };
 	const enum err e = dir_collect(dir, &found);
 	(void)closedir(dir);
-	if (e == OK && found.count > 0) qsort(found.rows, found.count, sizeof *found.rows, dir_entry_cmp);
+	if (e == OK && found.count > 0) qsort(found.items, found.count, sizeof *found.items, dir_entry_cmp);
 	for (size_t i = 0; i < found.count; i++) {
-		if (e == OK) each(arg, found.rows[i].name, found.rows[i].is_dir);
-		mem_free(found.rows[i].name);
+		if (e == OK) each(arg, found.items[i].name, found.items[i].is_dir);
+		mem_free(found.items[i].name);
 	}
-	mem_free(found.rows);
+	array_deinit(&found);
 	return e;
 }
 

@@ -8,7 +8,7 @@ struct expansion {
 	const struct jwt *user, *account;
 	struct arena *arena;
 	struct buf subject; /* the part that is made so far */
-	struct buf made;    /* of struct slice */
+	ARRAY(struct slice) made;
 	size_t count, bytes;
 	bool is_deny;
 };
@@ -46,7 +46,7 @@ static bool expansion_emit(struct expansion *x)
 	if (++x->count > JWT_TEMPLATE_SUBJECTS_MAX) return false;
 	if (!template_subject_is_valid(buf_slice(&x->subject))) return !x->is_deny;
 	struct slice copy = slice_of(arena_strndup(x->arena, x->subject.p, x->subject.n), x->subject.n);
-	buf_append(&x->made, &copy, sizeof copy);
+	array_push(&x->made, copy);
 	x->bytes += copy.n;
 	return true;
 }
@@ -129,10 +129,11 @@ static bool expansion_run(struct expansion *x, struct jwt_texts *list)
 		buf_clear(&x->subject);
 		is_good = expansion_continue(x, list->at[i], 0);
 	}
-	*list = (struct jwt_texts) { arena_alloc(x->arena, x->made.n + 1), x->made.n / sizeof *list->at };
-	if (x->made.n) memcpy(list->at, x->made.p, x->made.n);
+	const size_t bytes = x->made.count * sizeof *list->at;
+	*list = (struct jwt_texts) { arena_alloc(x->arena, bytes + 1), x->made.count };
+	if (bytes) memcpy(list->at, x->made.items, bytes);
 	buf_deinit(&x->subject);
-	buf_deinit(&x->made);
+	array_deinit(&x->made);
 	return is_good;
 }
 

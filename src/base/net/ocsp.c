@@ -53,18 +53,17 @@ bool stapled_certificate_add(struct tls_context *t, SSL_CTX *holder, enum tls_st
 		X509_free(issuer);
 		return false;
 	}
-	t->stapled = mem_realloc(t->stapled, (t->stapled_count + 1) * sizeof *t->stapled);
-	t->stapled[t->stapled_count++] = (struct stapled_certificate) { cert, issuer };
+	array_push(&t->stapled, (struct stapled_certificate) { cert, issuer });
 	return true;
 }
 
-size_t ocsp_certificate_count(const struct tls_context *t) { return t ? t->stapled_count : 0; }
+size_t ocsp_certificate_count(const struct tls_context *t) { return t ? t->stapled.count : 0; }
 
 /* ---- requests ---- */
 
 void ocsp_responders_append(struct buf *to, const struct tls_context *t, size_t index)
 {
-	STACK_OF(OPENSSL_STRING) *urls = X509_get1_ocsp(t->stapled[index].certificate);
+	STACK_OF(OPENSSL_STRING) *urls = X509_get1_ocsp(t->stapled.items[index].certificate);
 	for (int i = 0; i < sk_OPENSSL_STRING_num(urls); i++) {
 		buf_append_str(to, sk_OPENSSL_STRING_value(urls, i));
 		buf_append_byte(to, '\0');
@@ -75,7 +74,7 @@ void ocsp_responders_append(struct buf *to, const struct tls_context *t, size_t 
 void ocsp_request_append(struct buf *to, const struct tls_context *t, size_t index)
 {
 	OCSP_REQUEST *request = OCSP_REQUEST_new();
-	OCSP_CERTID *id = OCSP_cert_to_id(NULL, t->stapled[index].certificate, t->stapled[index].issuer);
+	OCSP_CERTID *id = OCSP_cert_to_id(NULL, t->stapled.items[index].certificate, t->stapled.items[index].issuer);
 	uint8_t *der = NULL;
 	int bytes = request && id && OCSP_request_add0_id(request, id) ? i2d_OCSP_REQUEST(request, &der) : 0;
 	ASSERT(bytes > 0);
@@ -153,7 +152,7 @@ static const char *response_check(
 const char *ocsp_response_check(
 	const struct tls_context *t, size_t index, struct slice response, int64_t now_s, struct ocsp_status *out)
 {
-	return response_check(&t->stapled[index], response, now_s, out);
+	return response_check(&t->stapled.items[index], response, now_s, out);
 }
 
 bool ocsp_chain_is_good(const STACK_OF(X509) * chain, struct slice response, int64_t now_s)

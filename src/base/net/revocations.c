@@ -43,8 +43,7 @@ static bool list_verify(struct revocation_list *list, const STACK_OF(X509) * aut
 static bool revocations_add(struct tls_context *t, X509_CRL *crl /* taken */, struct buf *why)
 {
 	AUTHORITY_KEYID *id = X509_CRL_get_ext_d2i(crl, NID_authority_key_identifier, NULL, NULL);
-	t->lists = mem_realloc(t->lists, (t->list_count + 1) * sizeof *t->lists);
-	struct revocation_list *list = &t->lists[t->list_count++];
+	struct revocation_list *list = array_add(&t->lists);
 	*list = (struct revocation_list) { .crl = crl,
 		.key_id = id && id->keyid ? ASN1_OCTET_STRING_dup(id->keyid) : NULL };
 	AUTHORITY_KEYID_free(id);
@@ -79,8 +78,8 @@ bool revocations_load(struct tls_context *t, struct slice bytes, struct buf *why
 
 static bool revocations_include(const struct tls_context *t, const X509_CRL *crl)
 {
-	for (size_t i = 0; i < t->list_count; i++)
-		if (X509_CRL_match(t->lists[i].crl, crl) == 0) return true;
+	for (size_t i = 0; i < t->lists.count; i++)
+		if (X509_CRL_match(t->lists.items[i].crl, crl) == 0) return true;
 	return false;
 }
 
@@ -109,11 +108,11 @@ void revocations_inspect_authorities(struct tls_context *t, struct slice ca_file
 
 void revocations_free(struct tls_context *t)
 {
-	for (size_t i = 0; i < t->list_count; i++) {
-		X509_CRL_free(t->lists[i].crl);
-		ASN1_OCTET_STRING_free(t->lists[i].key_id);
+	for (size_t i = 0; i < t->lists.count; i++) {
+		X509_CRL_free(t->lists.items[i].crl);
+		ASN1_OCTET_STRING_free(t->lists.items[i].key_id);
 	}
-	mem_free(t->lists);
+	array_deinit(&t->lists);
 	buf_deinit(&t->file_warnings);
 }
 
@@ -124,7 +123,7 @@ static bool certificate_is_revoked(const struct tls_context *t, X509 *certificat
 {
 	const ASN1_OCTET_STRING *issuer_id = issuer ? X509_get0_subject_key_id(issuer) : NULL;
 	const ASN1_OCTET_STRING *key_id = X509_get0_authority_key_id(certificate);
-	for (const struct revocation_list *list = t->lists; list < t->lists + t->list_count; list++) {
+	ARRAY_EACH (list, &t->lists) {
 		X509_REVOKED *entry;
 		if (key_id && list->key_id && ASN1_OCTET_STRING_cmp(key_id, list->key_id) != 0 &&
 			!(issuer_id && ASN1_OCTET_STRING_cmp(issuer_id, list->key_id) == 0))
@@ -148,7 +147,7 @@ static X509 *authority_parent(const struct tls_context *t, X509 *child)
 X509 *revocations_find(const struct tls_context *t, const STACK_OF(X509) * chain)
 {
 	X509 *at = NULL;
-	if (t->list_count == 0) return NULL;
+	if (t->lists.count == 0) return NULL;
 	for (int i = 0; i < sk_X509_num(chain); i++) {
 		at = sk_X509_value(chain, i);
 		if (certificate_is_revoked(t, at, sk_X509_value(chain, i + 1))) return at;
@@ -165,8 +164,8 @@ X509 *revocations_find(const struct tls_context *t, const STACK_OF(X509) * chain
 int64_t tls_context_next_update_s(const struct tls_context *t)
 {
 	int64_t first = INT64_MAX;
-	for (size_t i = 0; i < t->list_count; i++) {
-		const int64_t due = x509_time_s(X509_CRL_get0_nextUpdate(t->lists[i].crl));
+	for (size_t i = 0; i < t->lists.count; i++) {
+		const int64_t due = x509_time_s(X509_CRL_get0_nextUpdate(t->lists.items[i].crl));
 		if (due < first) first = due;
 	}
 	return first;
@@ -182,8 +181,7 @@ static void list_warn(struct buf *lines, const struct revocation_list *list, con
 void tls_context_warn_of_lists(const struct tls_context *t, struct buf *lines)
 {
 	buf_append_slice(lines, buf_slice(&t->file_warnings));
-	for (size_t i = 0; i < t->list_count; i++) {
-		const struct revocation_list *list = &t->lists[i];
+	ARRAY_EACH (list, &t->lists) {
 		const ASN1_TIME *due = X509_CRL_get0_nextUpdate(list->crl);
 		if (!list->is_verified)
 			list_warn(lines, list,

@@ -31,7 +31,7 @@ struct ocsp_staple *ocsp_staple_add(
 	struct net *n, const struct tls_context *t, size_t index, struct slice response, int64_t until_s)
 {
 	struct ocsp_staple *s = mem_zalloc(sizeof *s + response.n);
-	s->certificate = t->stapled[index].certificate;
+	s->certificate = t->stapled.items[index].certificate;
 	int ok = X509_up_ref(s->certificate);
 	ASSERT(ok == 1 && response.n > 0);
 	s->refs = 1;
@@ -60,7 +60,7 @@ static struct ocsp_staple *staple_find(const struct net *n, const X509 *certific
 
 struct slice ocsp_staple_find(const struct net *n, const struct tls_context *t, size_t index)
 {
-	const struct ocsp_staple *s = staple_find(n, t->stapled[index].certificate);
+	const struct ocsp_staple *s = staple_find(n, t->stapled.items[index].certificate);
 	return s ? slice_of(s->response, s->bytes) : SLICE_NULL;
 }
 
@@ -68,11 +68,11 @@ struct slice ocsp_staple_find(const struct net *n, const struct tls_context *t, 
 
 struct staple_set *staple_set_new(struct net *n, const struct tls_context *t)
 {
-	if (t->stapled_count == 0) return NULL;
-	struct staple_set *set = mem_zalloc(sizeof *set + t->stapled_count * sizeof(struct ocsp_staple *));
+	if (t->stapled.count == 0) return NULL;
+	struct staple_set *set = mem_zalloc(sizeof *set + t->stapled.count * sizeof(struct ocsp_staple *));
 	set->context = t;
-	for (size_t i = 0; i < t->stapled_count; i++) {
-		set->at[i] = staple_find(n, t->stapled[i].certificate);
+	for (size_t i = 0; i < t->stapled.count; i++) {
+		set->at[i] = staple_find(n, t->stapled.items[i].certificate);
 		if (set->at[i]) set->at[i]->refs++;
 	}
 	return set;
@@ -80,7 +80,7 @@ struct staple_set *staple_set_new(struct net *n, const struct tls_context *t)
 
 void staple_set_free(struct staple_set *set)
 {
-	for (size_t i = 0; set && i < set->context->stapled_count; i++) staple_unref(set->at[i]);
+	for (size_t i = 0; set && i < set->context->stapled.count; i++) staple_unref(set->at[i]);
 	mem_free(set);
 }
 
@@ -88,8 +88,8 @@ void staple_set_free(struct staple_set *set)
 static struct ocsp_staple *const *staple_set_find(const struct staple_set *set, const SSL *ssl)
 {
 	const X509 *own = set ? SSL_get_certificate(ssl) : NULL;
-	for (size_t i = 0; own && i < set->context->stapled_count; i++)
-		if (X509_cmp(own, set->context->stapled[i].certificate) == 0) return &set->at[i];
+	for (size_t i = 0; own && i < set->context->stapled.count; i++)
+		if (X509_cmp(own, set->context->stapled.items[i].certificate) == 0) return &set->at[i];
 	return NULL;
 }
 

@@ -249,7 +249,7 @@ static bool context_use_stapling(struct tls_context *t, enum tls_stapling which,
 		buf_append_str(why, "ocsp needs the issuer of each certificate, in its chain or in ca_file");
 		return false;
 	}
-	if (t->stapled_count) SSL_CTX_set_tlsext_status_cb(t->ctx, staple_on_status_request);
+	if (t->stapled.count) SSL_CTX_set_tlsext_status_cb(t->ctx, staple_on_status_request);
 	return true;
 }
 
@@ -343,8 +343,8 @@ void tls_context_unref(struct tls_context *t)
 	SSL_CTX_free(t->ctx);
 	for (size_t i = 0; i < t->other_count; i++) SSL_CTX_free(t->others[i]);
 	mem_free((void *)t->others);
-	for (size_t i = 0; i < t->stapled_count; i++) X509_free(t->stapled[i].issuer);
-	mem_free(t->stapled);
+	for (size_t i = 0; i < t->stapled.count; i++) X509_free(t->stapled.items[i].issuer);
+	array_deinit(&t->stapled);
 	buf_deinit(&t->pins);
 	sk_X509_pop_free(t->authorities, X509_free);
 	revocations_free(t);

@@ -18,12 +18,10 @@ struct tls_context {
 	SSL_CTX *ctx;     /* owned */
 	SSL_CTX **others; /* owned: each only holds a further certificate */
 	size_t other_count;
-	struct buf pins;                     /* SHA-256 digests */
-	struct stapled_certificate *stapled; /* owned */
-	size_t stapled_count;
-	STACK_OF(X509) * authorities;  /* owned; NULL: those of the system */
-	struct revocation_list *lists; /* owned */
-	size_t list_count;
+	struct buf pins; /* SHA-256 digests */
+	ARRAY(struct stapled_certificate) stapled;
+	STACK_OF(X509) * authorities; /* owned; NULL: those of the system */
+	ARRAY(struct revocation_list) lists;
 	struct buf file_warnings; /* owned: lines about ignored parts of crl_file and ca_file */
 	unsigned refs;
 };

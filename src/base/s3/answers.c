@@ -21,7 +21,7 @@ static struct slice listing_keep(struct s3_listing *l, const struct buf *text)
 static bool listing_add(struct s3_listing *l, struct slice entry, bool is_escaped, struct buf *text, struct buf *plain)
 {
 	struct s3_object o;
-	if (l->count == S3_LIST_KEYS_MAX || !xml_text(text, xml_find(entry, "Key")) ||
+	if (l->objects.count == S3_LIST_KEYS_MAX || !xml_text(text, xml_find(entry, "Key")) ||
 		(is_escaped && !http_unescape(plain, buf_slice(text), true)))
 		return false;
 	o.key = listing_keep(l, is_escaped ? plain : text);
@@ -32,8 +32,7 @@ static bool listing_add(struct s3_listing *l, struct slice entry, bool is_escape
 	if (slice_to_u64(xml_find(entry, "Size"), &o.bytes) != OK ||
 		time_parse(xml_find(entry, "LastModified"), &o.changed_ns) != OK)
 		return false;
-	buf_append(&l->objects, &o, sizeof o);
-	l->count++;
+	array_push(&l->objects, o);
 	return true;
 }
 
@@ -64,7 +63,7 @@ bool s3_listing_parse(struct s3_listing *l, struct slice xml)
 void s3_listing_deinit(struct s3_listing *l)
 {
 	arena_deinit(&l->texts);
-	buf_deinit(&l->objects);
+	array_deinit(&l->objects);
 }
 
 void s3_text_print(struct buf *to, struct slice text, const struct secrets *secrets, size_t bytes_max)

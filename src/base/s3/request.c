@@ -124,8 +124,8 @@ static enum err response_take(const struct s3_request *q, const struct http_fetc
 		buf_append_str(why, "the answer is not that of an S3 service");
 		return ERR_PARSE;
 	}
-	result->objects = (const struct s3_object *)(void *)listing->objects.p;
-	result->count = listing->count;
+	result->objects = listing->objects.items;
+	result->count = listing->objects.count;
 	result->next_page = listing->next_page;
 	return OK;
 }

@@ -25,8 +25,7 @@ void s3_sign(struct buf *to, const struct s3_bucket *b, const struct s3_signed *
 /* Zeroed: empty. */
 struct s3_listing {
 	struct arena texts;
-	struct buf objects; /* of struct s3_object */
-	size_t count;
+	ARRAY(struct s3_object) objects;
 	struct slice next_page;
 };
 must_check bool s3_listing_parse(struct s3_listing *l, struct slice xml);

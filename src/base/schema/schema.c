@@ -26,9 +26,8 @@ struct schema_period {
 
 struct schema {
 	enum schema_type type;
-	void *program;                 /* owned */
-	struct schema_period *periods; /* owned */
-	size_t period_count;
+	void *program; /* owned */
+	ARRAY(struct schema_period) periods;
 };
 
 struct schema_scratch {
@@ -77,8 +76,8 @@ struct schema *schema_compile(
 void schema_free(struct schema *schema)
 {
 	if (!schema) return;
-	for (size_t i = 0; i < schema->period_count; i++) schema_free(schema->periods[i].version);
-	mem_free(schema->periods);
+	for (size_t i = 0; i < schema->periods.count; i++) schema_free(schema->periods.items[i].version);
+	array_deinit(&schema->periods);
 	type_ops[schema->type]->free(schema->program);
 	mem_free(schema);
 }
@@ -136,12 +135,6 @@ enum schema_result schema_validate(const struct schema *schema, struct schema_sc
 
 bool schema_type_decodes(enum schema_type type) { return type_ops[type]->decode != NULL; }
 
-static void schema_append_period(struct schema *schema, struct schema_period period)
-{
-	schema->periods = mem_realloc(schema->periods, (schema->period_count + 1) * sizeof *schema->periods);
-	schema->periods[schema->period_count++] = period;
-}
-
 void schema_add_period(struct schema *schema, int64_t since_ns, struct schema *version)
 {
 	const struct schema_ops *ops = type_ops[schema->type];
@@ -151,12 +144,12 @@ void schema_add_period(struct schema *schema, int64_t since_ns, struct schema *v
 		schema_free(version);
 		version = NULL;
 	}
-	schema_append_period(schema, (struct schema_period) { .since_ns = since_ns, .version = version });
+	array_push(&schema->periods, (struct schema_period) { .since_ns = since_ns, .version = version });
 }
 
 void schema_add_lost_period(struct schema *schema, int64_t since_ns)
 {
-	schema_append_period(schema, (struct schema_period) { .since_ns = since_ns, .is_lost = true });
+	array_push(&schema->periods, (struct schema_period) { .since_ns = since_ns, .is_lost = true });
 }
 
 /* Lists the versions by which a document may be read, the likeliest first. A document may be unchecked, and a leader uses
@@ -164,9 +157,9 @@ void schema_add_lost_period(struct schema *schema, int64_t since_ns)
 static size_t schema_list_writers(
 	const struct schema *schema, int64_t stored_ns, const struct schema *writers[static 3])
 {
-	size_t begun = stored_ns ? schema->period_count : 0, count = 0;
-	while (begun > 0 && schema->periods[begun - 1].since_ns > stored_ns) begun--;
-	const struct schema_period *period = begun ? &schema->periods[begun - 1] : NULL;
+	size_t begun = stored_ns ? schema->periods.count : 0, count = 0;
+	while (begun > 0 && schema->periods.items[begun - 1].since_ns > stored_ns) begun--;
+	const struct schema_period *period = begun ? &schema->periods.items[begun - 1] : NULL;
 	if (period && period->is_lost) return 0;
 
 	if (period && period->version) writers[count++] = period->version;

@@ -25,8 +25,7 @@ struct part {
 	enum function function;
 	struct slice text; /* of a literal; the delimiter of split. Borrowed from the destination */
 	int32_t number;
-	size_t *tokens; /* owned: indices into the tokens of the subject */
-	size_t token_count;
+	ARRAY(size_t) tokens; /* indices into the tokens of the subject */
 };
 
 struct subject_transform {
@@ -122,8 +121,7 @@ static bool parse_index(const struct compiler *c, struct part *p, struct slice t
 		buf_printf(c->why, ": [%lld]", (long long)v);
 		return false;
 	}
-	p->tokens = mem_realloc(p->tokens, (p->token_count + 1) * sizeof *p->tokens);
-	p->tokens[p->token_count++] = v > 0 ? c->wildcards[v - 1] : 0;
+	array_push(&p->tokens, v > 0 ? c->wildcards[v - 1] : 0);
 	return true;
 }
 
@@ -223,7 +221,7 @@ static bool transform_check_references(const struct subject_transform *t, struct
 	size_t count = 0;
 	for (size_t i = 0; i < t->part_count; i++) {
 		const struct part *p = &t->parts[i];
-		count += p->function == PARTITION && p->token_count == 0 ? 1 : p->token_count;
+		count += p->function == PARTITION && p->tokens.count == 0 ? 1 : p->tokens.count;
 	}
 	if (count <= REFERENCES_MAX) return true;
 	buf_printf(why, "invalid mapping destination: more than %d references to the subject", REFERENCES_MAX);
@@ -272,7 +270,7 @@ struct subject_transform *subject_transform_new(struct slice src, struct slice d
 void subject_transform_free(struct subject_transform *t)
 {
 	if (!t) return;
-	for (size_t i = 0; i < t->part_count; i++) mem_free(t->parts[i].tokens);
+	for (size_t i = 0; i < t->part_count; i++) array_deinit(&t->parts[i].tokens);
 	mem_free(t->parts);
 	mem_free(t->src);
 	mem_free(t->dest);
@@ -314,8 +312,8 @@ static uint32_t partition_of(const struct part *p, const struct tokens *t)
 {
 	uint32_t hash = 2166136261u;
 	if (p->number == 0) return 0;
-	if (p->token_count == 0) hash = hash_add(hash, t->subject);
-	for (size_t i = 0; i < p->token_count; i++) hash = hash_add(hash, t->at[p->tokens[i]]);
+	if (p->tokens.count == 0) hash = hash_add(hash, t->subject);
+	for (size_t i = 0; i < p->tokens.count; i++) hash = hash_add(hash, t->at[p->tokens.items[i]]);
 	return hash % (uint32_t)p->number;
 }
 
@@ -410,15 +408,15 @@ static void append_part(struct buf *out, const struct subject_transform *t, cons
 	switch (p->function) {
 	case LITERAL: buf_append_slice(out, p->text); return;
 	case REST: append_rest(out, tokens, t->src_token_count - 1); return;
-	case WILDCARD: buf_append_slice(out, tokens->at[p->tokens[0]]); return;
+	case WILDCARD: buf_append_slice(out, tokens->at[p->tokens.items[0]]); return;
 	case PARTITION: buf_append_u64(out, partition_of(p, tokens)); return;
-	case SPLIT: append_pieces(out, tokens->at[p->tokens[0]], p->text); return;
+	case SPLIT: append_pieces(out, tokens->at[p->tokens.items[0]], p->text); return;
 	case RANDOM: {
 		int64_t bound = p->number < 0 ? -(int64_t)p->number : p->number;
 		buf_append_u64(out, bound ? prng_below(random, (uint64_t)bound) : 0);
 		return;
 	}
-	default: append_resized(out, p, tokens->at[p->tokens[0]]); return;
+	default: append_resized(out, p, tokens->at[p->tokens.items[0]]); return;
 	}
 }
 

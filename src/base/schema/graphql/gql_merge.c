@@ -14,9 +14,9 @@ enum {
 };
 
 struct gql_merger {
-	struct gql_context *context; /* borrowed */
-	struct buf fields;           /* a stack of pointers to nodes */
-	struct map checked;          /* of struct gql_group_key */
+	struct gql_context *context;           /* borrowed */
+	ARRAY(const struct gql_node *) fields; /* a stack */
+	struct map checked;                    /* of struct gql_group_key */
 };
 
 /* A range of the stack. */
@@ -29,23 +29,18 @@ struct gql_group_key {
 	uint32_t words[]; /* whether only shapes were compared, then the offsets of the fields */
 };
 
-static size_t gql_stack_size(const struct gql_merger *merger) { return merger->fields.n / sizeof(struct gql_node *); }
-
 static const struct gql_node *gql_stack_at(const struct gql_merger *merger, size_t index)
 {
-	return ((const struct gql_node **)merger->fields.p)[index];
+	return merger->fields.items[index];
 }
 
-static void gql_stack_cut(struct gql_merger *merger, size_t size)
-{
-	merger->fields.n = size * sizeof(struct gql_node *);
-}
+static void gql_stack_cut(struct gql_merger *merger, size_t size) { merger->fields.count = size; }
 
 static bool gql_stack_push(struct gql_merger *merger, const struct gql_node *field)
 {
-	if (gql_stack_size(merger) == GQL_COLLECTED_MAX)
+	if (merger->fields.count == GQL_COLLECTED_MAX)
 		return gql_fail(merger->context, field, "fragments expand to more than %d fields", GQL_COLLECTED_MAX);
-	buf_append(&merger->fields, &field, sizeof field);
+	array_push(&merger->fields, field);
 	return true;
 }
 
@@ -176,7 +171,7 @@ static bool gql_check_shapes(struct gql_merger *merger, struct gql_group group)
 /* Checks the fields of the group that can apply to one `object`: they must be the same call. */
 static bool gql_check_calls(struct gql_merger *merger, struct gql_group group, const struct gql_node *object)
 {
-	struct gql_group same = { .first = gql_stack_size(merger) };
+	struct gql_group same = { .first = merger->fields.count };
 	if (!gql_spend(merger->context, GQL_COST_STEP * (group.end - group.first))) return false;
 	for (size_t i = group.first; i < group.end; i++) {
 		const struct gql_node *field = gql_stack_at(merger, i);
@@ -188,7 +183,7 @@ static bool gql_check_calls(struct gql_merger *merger, struct gql_group group, c
 		if (!gql_arguments_equal(merger->context, &first->arguments, &field->arguments))
 			return gql_conflict(merger, field, "have different arguments");
 	}
-	same.end = gql_stack_size(merger);
+	same.end = merger->fields.count;
 	bool is_valid = gql_check_united(merger, same, false);
 	gql_stack_cut(merger, same.first);
 	return is_valid;
@@ -229,13 +224,13 @@ static bool gql_check_group(struct gql_merger *merger, struct gql_group group, b
 /* Checks the united selections of the nodes of a group. */
 static bool gql_check_united(struct gql_merger *merger, struct gql_group group, bool is_shape_only)
 {
-	size_t base = gql_stack_size(merger);
+	size_t base = merger->fields.count;
 	merger->context->visit++;
 	for (size_t i = group.first; i < group.end; i++)
 		if (!gql_collect(merger, gql_stack_at(merger, i), NULL)) return false;
-	size_t top = gql_stack_size(merger);
+	size_t top = merger->fields.count;
 	if (!gql_spend_on_sort(merger->context, top - base)) return false;
-	qsort((struct gql_node **)merger->fields.p + base, top - base, sizeof(struct gql_node *), gql_field_compare);
+	qsort(merger->fields.items + base, top - base, sizeof(struct gql_node *), gql_field_compare);
 	for (struct gql_group inner = { base, base }; inner.first < top; inner.first = inner.end) {
 		struct slice alias = gql_stack_at(merger, inner.first)->alias;
 		while (inner.end < top && slice_eq(gql_stack_at(merger, inner.end)->alias, alias)) inner.end++;
@@ -253,7 +248,7 @@ static bool gql_check_subscription(struct gql_merger *merger, const struct gql_n
 	gql_stack_cut(merger, 0);
 	context->visit++;
 	if (!gql_collect(merger, operation, context->schema->roots[GQL_SUBSCRIPTION])) return false;
-	for (size_t i = 0; i < gql_stack_size(merger); i++) {
+	for (size_t i = 0; i < merger->fields.count; i++) {
 		const struct gql_node *field = gql_stack_at(merger, i);
 		if (!slice_eq(field->alias, gql_stack_at(merger, 0)->alias) ||
 			slice_has_prefix(field->name, SLICE("__")))
@@ -278,6 +273,6 @@ bool gql_check_merging(struct gql_context *context, const struct gql_list *opera
 	void *key;
 	for (size_t at = 0; (key = map_next(&merger.checked, &at)) != NULL;) mem_free(key);
 	map_deinit(&merger.checked);
-	buf_deinit(&merger.fields);
+	array_deinit(&merger.fields);
 	return operation == NULL;
 }

@@ -297,9 +297,8 @@ void *jsonschema_compile(struct slice text, struct slice message_name, struct sc
 void jsonschema_free(void *compiled)
 {
 	struct jsonschema *program = compiled;
-	struct regex **regexes = (void *)program->regexes.p;
-	for (size_t i = 0; i < program->regexes.n / sizeof *regexes; i++) regex_free(regexes[i]);
-	buf_deinit(&program->regexes);
+	ARRAY_EACH (regex, &program->regexes) regex_free(*regex);
+	array_deinit(&program->regexes);
 	json_tape_deinit(&program->tape);
 	arena_deinit(&program->arena);
 	mem_free(program);

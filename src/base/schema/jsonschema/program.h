@@ -105,7 +105,7 @@ struct jsonschema {
 	bool has_dynamic_ref;
 	struct arena arena;
 	struct json_tape tape;
-	struct buf regexes; /* of owned struct regex * */
+	ARRAY(struct regex *) regexes; /* owned */
 };
 
 static inline bool rule_is_in_place(const struct rule *rule)

@@ -56,7 +56,7 @@ static bool pattern_compile(
 		compiler->failed = text;
 		return false;
 	}
-	buf_append(&compiler->program->regexes, &pattern->regex, sizeof pattern->regex);
+	array_push(&compiler->program->regexes, pattern->regex);
 	return true;
 }
 

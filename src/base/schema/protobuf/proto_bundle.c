@@ -7,9 +7,9 @@
 
 struct proto_bundler {
 	struct proto_bundle bundle;
-	struct schema_files *files; /* borrowed */
-	struct buf *message;        /* borrowed */
-	struct buf pending;         /* of struct proto_decl *: used messages whose fields are not resolved yet */
+	struct schema_files *files;         /* borrowed */
+	struct buf *message;                /* borrowed */
+	ARRAY(struct proto_decl *) pending; /* used messages whose fields are not resolved yet */
 	struct schema_error error;
 	bool is_missing;
 };
@@ -99,7 +99,7 @@ static void bundler_use(struct proto_bundler *bundler, struct proto_decl *decl)
 	if (decl->is_used) return;
 	decl->is_used = true;
 	if (!decl->is_proto3) bundler->bundle.is_proto3 = false;
-	if (decl->kind == PROTO_MESSAGE) buf_append(&bundler->pending, &decl, sizeof(struct proto_decl *));
+	if (decl->kind == PROTO_MESSAGE) array_push(&bundler->pending, decl);
 	for (struct proto_decl *outer = decl->parent; outer; outer = outer->parent) outer->contains_used = true;
 }
 
@@ -114,10 +114,8 @@ static bool bundler_use_field(struct proto_bundler *bundler, struct proto_decl *
 
 static bool bundler_use_pending(struct proto_bundler *bundler)
 {
-	while (bundler->pending.n) {
-		struct proto_decl *message;
-		bundler->pending.n -= sizeof(struct proto_decl *);
-		memcpy(&message, bundler->pending.p + bundler->pending.n, sizeof(struct proto_decl *));
+	while (bundler->pending.count) {
+		struct proto_decl *message = bundler->pending.items[--bundler->pending.count];
 		for (struct proto_decl *child = message->first_child; child; child = child->next)
 			if (child->kind == PROTO_FIELD && !bundler_use_field(bundler, child)) return false;
 	}
@@ -129,7 +127,7 @@ static bool bundler_use_extensions(struct proto_bundler *bundler)
 {
 	enum { ROUNDS_MAX = 100 };
 	const struct proto_bundle *bundle = &bundler->bundle;
-	for (int round = 0; bundler->pending.n; round++) {
+	for (int round = 0; bundler->pending.count; round++) {
 		if (round == ROUNDS_MAX) {
 			buf_printf(bundler->message, "extensions are nested more than %d deep", ROUNDS_MAX);
 			return false;
@@ -211,7 +209,7 @@ enum schema_bundle_result proto_bundle(const struct schema_file *root, struct sc
 	bundler.bundle.program = proto_program_new(root->text);
 	bundler.bundle.sources = mem_zalloc(SCHEMA_BUNDLE_FILES_MAX * sizeof *bundler.bundle.sources);
 	enum schema_bundle_result result = bundler_run(&bundler, root);
-	buf_deinit(&bundler.pending);
+	array_deinit(&bundler.pending);
 	mem_free(bundler.bundle.sources);
 	proto_program_free(bundler.bundle.program);
 	return result;

@@ -11,7 +11,7 @@ enum { PROTO_INTERNAL_NUMBER_FIRST = 19000, PROTO_INTERNAL_NUMBER_LAST = 19999 }
 struct proto_checker {
 	struct proto_program *program; /* borrowed */
 	struct schema_error *error;    /* borrowed */
-	struct buf names;              /* of struct proto_name */
+	ARRAY(struct proto_name) names;
 };
 
 struct proto_name {
@@ -30,8 +30,8 @@ static bool proto_option_is_on(const struct proto_decl *owner, const char *name)
 
 static void proto_name_add(struct proto_checker *checker, struct slice text, const struct proto_decl *decl)
 {
-	struct proto_name name = { text, decl, checker->names.n };
-	buf_append(&checker->names, &name, sizeof name);
+	struct proto_name name = { text, decl, checker->names.count };
+	array_push(&checker->names, name);
 }
 
 static int proto_name_compare(const void *left, const void *right)
@@ -44,9 +44,9 @@ static int proto_name_compare(const void *left, const void *right)
 /* Checks the added names and forgets them. With `allows_aliases`, declarations of one number may share a name. */
 static bool proto_names_check(struct proto_checker *checker, bool allows_aliases, const char *problem)
 {
-	struct proto_name *names = (struct proto_name *)checker->names.p;
-	size_t count = checker->names.n / sizeof *names;
-	buf_clear(&checker->names);
+	struct proto_name *names = checker->names.items;
+	size_t count = checker->names.count;
+	checker->names.count = 0;
 	if (count > 1) qsort(names, count, sizeof *names, proto_name_compare);
 	for (size_t i = 1; i < count; i++) {
 		if (!slice_eq(names[i - 1].text, names[i].text)) continue;
@@ -245,6 +245,6 @@ bool proto_check(struct proto_program *program, struct schema_error *error)
 	struct proto_checker checker = { .program = program, .error = error };
 	const struct proto_decl *decl = program->file;
 	while (decl && proto_check_decl(&checker, decl)) decl = proto_decl_next(decl);
-	buf_deinit(&checker.names);
+	array_deinit(&checker.names);
 	return decl == NULL;
 }

@@ -23,24 +23,19 @@ struct occurrence {
 struct proto_decoder {
 	struct json_printer *printer; /* borrowed */
 	struct schema_error *error;   /* borrowed */
-	struct buf stack;             /* of struct occurrence */
+	ARRAY(struct occurrence) stack;
 };
 
-static size_t occurrence_count(const struct proto_decoder *d) { return d->stack.n / sizeof(struct occurrence); }
-
 /* The result is valid until the next push. */
-static struct occurrence *occurrence_at(const struct proto_decoder *d, size_t index)
-{
-	return (struct occurrence *)d->stack.p + index;
-}
+static struct occurrence *occurrence_at(const struct proto_decoder *d, size_t index) { return d->stack.items + index; }
 
 static bool occurrence_push(struct proto_decoder *d, const struct proto_decl *field, struct slice content)
 {
-	struct occurrence o = { .field = field, .content = content, .order = (uint32_t)occurrence_count(d) };
+	struct occurrence o = { .field = field, .content = content, .order = (uint32_t)d->stack.count };
 	if (o.order == OCCURRENCES_MAX)
 		return schema_error_set(d->error, "the document has more than %d fields", OCCURRENCES_MAX);
 	if (field) o.slot = (uint32_t)(field->field.oneof ? field->field.oneof->oneof_number : field->number);
-	buf_append(&d->stack, &o, sizeof o);
+	array_push(&d->stack, o);
 	return schema_budget_spend(d->printer->budget, COST_OCCURRENCE);
 }
 
@@ -54,7 +49,7 @@ static int occurrence_compare(const void *left, const void *right)
 /* Pushes the known fields of the message that consists of the occurrences [first, end), and sorts them. */
 static bool occurrences_collect(struct proto_decoder *d, const struct proto_decl *message, size_t first, size_t end)
 {
-	size_t base = occurrence_count(d);
+	size_t base = d->stack.count;
 	for (size_t i = first; i < end; i++) {
 		for (struct slice rest = occurrence_at(d, i)->content, content; rest.n > 0;) {
 			uint32_t number;
@@ -63,7 +58,7 @@ static bool occurrences_collect(struct proto_decoder *d, const struct proto_decl
 			if (field && !occurrence_push(d, field, content)) return false;
 		}
 	}
-	qsort(occurrence_at(d, base), occurrence_count(d) - base, sizeof(struct occurrence), occurrence_compare);
+	qsort(occurrence_at(d, base), d->stack.count - base, sizeof(struct occurrence), occurrence_compare);
 	return true;
 }
 
@@ -174,14 +169,14 @@ static bool value_print(struct proto_decoder *d, const struct proto_field *field
 
 static bool entry_print(struct proto_decoder *d, const struct proto_decl *entry, size_t at)
 {
-	size_t base = occurrence_count(d), value = base;
+	size_t base = d->stack.count, value = base;
 	if (!occurrences_collect(d, entry, at, at + 1)) return false;
-	size_t top = occurrence_count(d);
+	size_t top = d->stack.count;
 	while (value < top && occurrence_at(d, value)->slot == 1) value++;
 	bool is_good = value_print(d, &proto_field_find(entry, 1)->field, base, value, true) &&
 		       printer_raw(d->printer, SLICE(":")) &&
 		       value_print(d, &proto_field_find(entry, 2)->field, value, top, false);
-	d->stack.n = base * sizeof(struct occurrence);
+	d->stack.count = base;
 	return is_good;
 }
 
@@ -224,7 +219,7 @@ static bool field_has_presence(const struct proto_decl *decl)
 static bool defaults_print(struct proto_decoder *d, const struct proto_decl *message, size_t base)
 {
 	const struct proto_decls *members = &message->index.members;
-	const size_t top = occurrence_count(d);
+	const size_t top = d->stack.count;
 	if (!schema_budget_spend(d->printer->budget, COST_MEMBER * members->count)) return false;
 	for (size_t i = 0, at = base; i < members->count; i++) {
 		const struct proto_decl *decl = members->items[i];
@@ -239,7 +234,7 @@ static bool defaults_print(struct proto_decoder *d, const struct proto_decl *mes
 static bool timestamp_print(struct proto_decoder *d, size_t base)
 {
 	int64_t seconds = 0, nanos = 0;
-	for (size_t at = base; at < occurrence_count(d); at++) {
+	for (size_t at = base; at < d->stack.count; at++) {
 		struct occurrence o = *occurrence_at(d, at);
 		*(o.slot == 1 ? &seconds : &nanos) = (int64_t)number_take(o.field->field.type, &o.content);
 	}
@@ -266,7 +261,7 @@ static bool message_is_wrapper(const struct proto_decl *message)
 static bool fields_print(struct proto_decoder *d, const struct proto_decl *message, size_t base)
 {
 	if (!printer_raw(d->printer, SLICE("{"))) return false;
-	size_t top = occurrence_count(d);
+	size_t top = d->stack.count;
 	for (size_t run = base, at = base; at < top; at++) {
 		struct occurrence o = *occurrence_at(d, at);
 		if (occurrence_at(d, run)->field != o.field) run = at;
@@ -278,17 +273,17 @@ static bool fields_print(struct proto_decoder *d, const struct proto_decl *messa
 
 static bool message_print(struct proto_decoder *d, const struct proto_decl *message, size_t first, size_t end)
 {
-	const size_t base = occurrence_count(d);
+	const size_t base = d->stack.count;
 	const bool is_well_known = d->printer->is_for_program && message->is_imported;
 	bool is_good;
 	if (!occurrences_collect(d, message, first, end)) return false;
 	if (is_well_known && slice_eq(message->name, SLICE("Timestamp")))
 		is_good = timestamp_print(d, base);
 	else if (is_well_known && message_is_wrapper(message))
-		is_good = value_print(d, &message->index.members.items[0]->field, base, occurrence_count(d), false);
+		is_good = value_print(d, &message->index.members.items[0]->field, base, d->stack.count, false);
 	else
 		is_good = fields_print(d, message, base);
-	d->stack.n = base * sizeof(struct occurrence);
+	d->stack.count = base;
 	return is_good;
 }
 
@@ -299,6 +294,6 @@ bool proto_decode(const void *compiled, void *scratch, struct slice document, st
 	struct proto_decoder d = { .printer = printer, .error = error };
 	bool is_good = proto_validate(program, scratch, document, printer->budget, error) &&
 		       occurrence_push(&d, NULL, document) && message_print(&d, program->root, 0, 1);
-	buf_deinit(&d.stack);
+	array_deinit(&d.stack);
 	return is_good;
 }

@@ -74,8 +74,7 @@ struct gateways {
 	struct buf bucket_prefix; /* `$JS.DOMAIN.API.$KV.`, also without JetStream; empty without a domain */
 	/* scratch */
 	struct buf line, key, subject, reply, queues;
-	struct gateway_pick *picks; /* owned: the receivers of the messages that are being published, a stack */
-	size_t pick_count, pick_cap;
+	ARRAY(struct gateway_pick) picks; /* the receivers of the messages that are being published, a stack */
 };
 static inline const struct conf_gateway *gateways_conf(const struct gateways *s) { return &s->host.conf->gateway; }
 /* Appends the address at which other clusters reach this node. Returns false if that is not known; `local` may then serve. */

@@ -211,7 +211,7 @@ void gateways_free(struct gateways *s)
 	if (!s) return;
 	gateways_close(s);
 	ASSERT(gateways_are_closed(s));
-	ASSERT(s->remote_count == 0 && s->opening_count == 0 && s->pick_count == 0 && list_is_empty(&s->inbound));
+	ASSERT(s->remote_count == 0 && s->opening_count == 0 && s->picks.count == 0 && list_is_empty(&s->inbound));
 	auth_watch_remove(&s->watch);
 	pull_tracker_deinit(&s->pulls);
 	announce_free_accounts(s);
@@ -222,7 +222,7 @@ void gateways_free(struct gateways *s)
 	struct buf *buffers[] = { &s->login, &s->return_path, &s->ack_prefix, &s->ack_pattern, &s->domain_prefix,
 		&s->bucket_prefix, &s->line, &s->key, &s->subject, &s->reply, &s->queues };
 	for (size_t i = 0; i < COUNT_OF(buffers); i++) buf_deinit(buffers[i]);
-	mem_free(s->picks);
+	array_deinit(&s->picks);
 	mem_free(s);
 }
 

@@ -62,11 +62,7 @@ static bool gateway_deliver(struct sink *sink, struct sub *sub, const struct msg
 	struct gateways *s = g->gateways;
 	ASSERT(g->is_outbound && !(m->flags & (MSG_FROM_GATEWAY | MSG_FROM_PEER | MSG_FROM_HUB))); /* it crosses once */
 	if (!gateway_may_send(g, sub, m) || !gateway_can_carry(g, m) || !gateway_has_space(g, m)) return false;
-	if (s->pick_count == s->pick_cap) {
-		s->pick_cap = s->pick_cap ? s->pick_cap * 2 : 16;
-		s->picks = mem_realloc(s->picks, s->pick_cap * sizeof *s->picks);
-	}
-	s->picks[s->pick_count++] = (struct gateway_pick) { m, CONTAINER_OF(sub, struct gateway_sub, sub) };
+	array_push(&s->picks, (struct gateway_pick) { m, CONTAINER_OF(sub, struct gateway_sub, sub) });
 	if (m->reply.n && sub->subject.p[0] == '$') pull_tracker_add(&s->pulls, (struct pull_way) { .link = g->id }, m);
 	return true;
 }
@@ -149,7 +145,7 @@ static struct slice send_queues(struct gateway *g, struct gateway_pick *first, s
 		sender_mark_print(&s->queues, sink_origin(first->msg->from));
 		buf_append_byte(&s->queues, ' ');
 	}
-	for (struct gateway_pick *p = first; p < s->picks + s->pick_count; p++) {
+	for (struct gateway_pick *p = first; p < s->picks.items + s->picks.count; p++) {
 		if (!p->sub || p->sub->sub.sink != &g->sink) continue;
 		struct slice queue = p->sub->sub.queue;
 		p->sub = NULL;
@@ -206,7 +202,7 @@ static void gateway_queue_msg(
 static bool send_is_for_stream(struct gateway *g, const struct gateway_pick *first)
 {
 	if (!g->other.is_thebes || first->msg->to.n) return false;
-	for (const struct gateway_pick *p = first; p < g->gateways->picks + g->gateways->pick_count; p++)
+	for (const struct gateway_pick *p = first; p < g->gateways->picks.items + g->gateways->picks.count; p++)
 		if (p->sub && p->sub->sub.sink == &g->sink && gateway_sub_may_be_stream(&g->sink, &p->sub->sub))
 			return true;
 	return false;
@@ -269,14 +265,14 @@ static void gateway_send(
 static void gateway_chosen(struct sink *sink, const struct msg *m)
 {
 	struct gateways *s = gateway_of_sink(sink)->gateways;
-	size_t first = s->pick_count;
-	while (first > 0 && s->picks[first - 1].msg == m) first--;
-	ASSERT(first < s->pick_count);
+	size_t first = s->picks.count;
+	while (first > 0 && s->picks.items[first - 1].msg == m) first--;
+	ASSERT(first < s->picks.count);
 	const struct gateway_restrictions restrictions = gateway_restrictions_of(m);
-	const struct slice reply = send_reply(s->picks[first].sub->account, m);
-	for (struct gateway_pick *p = &s->picks[first]; p < s->picks + s->pick_count; p++)
+	const struct slice reply = send_reply(s->picks.items[first].sub->account, m);
+	for (struct gateway_pick *p = &s->picks.items[first]; p < s->picks.items + s->picks.count; p++)
 		if (p->sub) gateway_send(p, m, reply, restrictions);
-	s->pick_count = first;
+	s->picks.count = first;
 	if (net_is_flooded(s->host.memory)) net_end_slowest(s->host.net, s->host.memory);
 }
 

@@ -104,8 +104,7 @@ struct leafs {
 	struct buf stream_queue;  /* see leaf.shares_streams */
 	/* scratch */
 	struct buf line, queues;
-	struct leaf_pick *picks; /* owned: the receivers of the messages that are being published, a stack */
-	size_t pick_count, pick_cap;
+	ARRAY(struct leaf_pick) picks; /* the receivers of the messages that are being published, a stack */
 	struct buf pick_queues;
 };
 static inline const struct conf_leaf *leafs_conf(const struct leafs *s) { return &s->host.conf->leaf; }

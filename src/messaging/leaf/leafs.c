@@ -192,7 +192,7 @@ void leafs_free(struct leafs *s)
 	sent_pulls_deinit(&s->pulls);
 	struct buf *buffers[] = { &s->domain_prefix, &s->stream_queue, &s->line, &s->queues, &s->pick_queues };
 	for (size_t i = 0; i < COUNT_OF(buffers); i++) buf_deinit(buffers[i]);
-	mem_free(s->picks);
+	array_deinit(&s->picks);
 	mem_free(s);
 }
 

@@ -123,20 +123,16 @@ static bool leaf_has_space(struct leaf *l, const struct msg *m)
 static void leaf_pick_add(struct leaf *l, const struct msg *m, struct slice queue)
 {
 	struct leafs *s = l->leafs;
-	bool is_picked = l->pick_at && s->picks[l->pick_at - 1].msg == m;
+	bool is_picked = l->pick_at && s->picks.items[l->pick_at - 1].msg == m;
 	if (is_picked && queue.n == 0) return;
-	if (s->pick_count == s->pick_cap) {
-		s->pick_cap = s->pick_cap ? s->pick_cap * 2 : 16;
-		s->picks = mem_realloc(s->picks, s->pick_cap * sizeof *s->picks);
-	}
-	struct leaf_pick *p = &s->picks[s->pick_count++];
+	struct leaf_pick *p = array_add(&s->picks);
 	*p = (struct leaf_pick) { m, is_picked ? NULL : l, l->pick_at, 0, s->pick_queues.n, queue.n };
 	if (queue.n) buf_append_slice(&s->pick_queues, queue);
 	if (is_picked) {
-		p->next_at = s->picks[l->pick_at - 1].next_at;
-		s->picks[l->pick_at - 1].next_at = s->pick_count;
+		p->next_at = s->picks.items[l->pick_at - 1].next_at;
+		s->picks.items[l->pick_at - 1].next_at = s->picks.count;
 	} else {
-		l->pick_at = s->pick_count;
+		l->pick_at = s->picks.count;
 	}
 }
 
@@ -209,7 +205,7 @@ static struct slice picks_list_queues(const struct leaf *l, const struct leaf_pi
 	if (leaf_marks_as_job(l, m)) buf_printf(&s->queues, "%.*s ", SLICE_FMT(JOB_MARK));
 	if (l->other.marks_redirects && msg_is_redirect_for_link(m, l->is_spoke))
 		buf_printf(&s->queues, "%.*s ", SLICE_FMT(REDIRECT_MARK));
-	for (; p; p = p->next_at ? &s->picks[p->next_at - 1] : NULL) {
+	for (; p; p = p->next_at ? &s->picks.items[p->next_at - 1] : NULL) {
 		if (p->queue_bytes == 0) continue;
 		buf_append(&s->queues, s->pick_queues.p + p->queue_at, p->queue_bytes);
 		buf_append_byte(&s->queues, ' ');
@@ -301,16 +297,16 @@ static void leaf_send(struct leaf *l, const struct leaf_pick *p, const struct ms
 static void leaf_chosen(struct sink *sink, const struct msg *m)
 {
 	struct leafs *s = CONTAINER_OF(sink, struct leaf, sink)->leafs;
-	size_t first = s->pick_count;
-	while (first > 0 && s->picks[first - 1].msg == m) first--;
-	ASSERT(first < s->pick_count);
-	for (const struct leaf_pick *p = &s->picks[first]; p < s->picks + s->pick_count; p++) {
+	size_t first = s->picks.count;
+	while (first > 0 && s->picks.items[first - 1].msg == m) first--;
+	ASSERT(first < s->picks.count);
+	for (const struct leaf_pick *p = &s->picks.items[first]; p < s->picks.items + s->picks.count; p++) {
 		if (!p->leaf) continue;
 		p->leaf->pick_at = p->outer_at;
 		if (p->leaf->state == LEAF_OPEN) leaf_send(p->leaf, p, m);
 	}
-	s->pick_queues.n = s->picks[first].queue_at;
-	s->pick_count = first;
+	s->pick_queues.n = s->picks.items[first].queue_at;
+	s->picks.count = first;
 	if (net_is_flooded(s->host.memory)) net_end_slowest(s->host.net, s->host.memory);
 }
 

@@ -34,10 +34,10 @@ static uint64_t members_sum(const uint64_t *members, unsigned count, unsigned ki
 /* Returns the index of the first change after this version. */
 static size_t table_log_search(const struct leaf_table *t, uint64_t version)
 {
-	size_t low = 0, high = t->log_count;
+	size_t low = 0, high = t->log.count;
 	while (low < high) {
 		const size_t middle = low + (high - low) / 2;
-		if (t->log[middle].version <= version)
+		if (t->log.items[middle].version <= version)
 			low = middle + 1;
 		else
 			high = middle;
@@ -48,31 +48,26 @@ static size_t table_log_search(const struct leaf_table *t, uint64_t version)
 static void table_log_remove(struct leaf_table *t, const struct leaf_entry *e)
 {
 	if (e->version == 0) return;
-	struct leaf_change *change = &t->log[table_log_search(t, e->version - 1)];
+	struct leaf_change *change = &t->log.items[table_log_search(t, e->version - 1)];
 	ASSERT(change->entry == e);
 	change->entry = NULL;
 	t->hole_count++;
-	if (t->hole_count <= t->log_count / 2) return;
+	if (t->hole_count <= t->log.count / 2) return;
 
 	size_t kept = 0;
-	for (size_t i = 0; i < t->log_count; i++)
-		if (t->log[i].entry) t->log[kept++] = t->log[i];
-	t->log_count = kept;
+	for (size_t i = 0; i < t->log.count; i++)
+		if (t->log.items[i].entry) t->log.items[kept++] = t->log.items[i];
+	t->log.count = kept;
 	t->hole_count = 0;
 }
 
 static void table_log_append(struct leaf_table *t, struct leaf_entry *e, struct leaf_source source)
 {
 	table_log_remove(t, e);
-	if (t->log_count == t->log_cap) {
-		t->log_cap = size_max(16, t->log_cap * 2);
-		t->log = mem_realloc(t->log, t->log_cap * sizeof *t->log);
-	}
-
 	if (source.kind != e->last.kind || source.origin != e->last.origin) e->earlier_version = e->version;
 	e->last = source;
 	e->version = ++t->version;
-	t->log[t->log_count++] = (struct leaf_change) { e->version, e };
+	array_push(&t->log, (struct leaf_change) { e->version, e });
 }
 
 /* ---- entries ---- */
@@ -93,7 +88,7 @@ bool leaf_table_drop(struct leaf_table *t, size_t count)
 
 	map_deinit(&t->entries);
 	map_deinit(&t->shares);
-	mem_free(t->log);
+	array_deinit(&t->log);
 	mem_free(t->by_id);
 	mem_free(t->free_ids);
 	buf_deinit(&t->key);
@@ -207,11 +202,11 @@ uint64_t leaf_table_members(const struct leaf_table *t, const struct leaf_entry 
 struct leaf_entry *leaf_cursor_next(
 	struct leaf_cursor *c, const struct leaf_table *t, struct leaf_view view, bool *is_news)
 {
-	const bool has_index = c->at > 0 && c->at <= t->log_count && t->log[c->at - 1].version == c->version;
+	const bool has_index = c->at > 0 && c->at <= t->log.count && t->log.items[c->at - 1].version == c->version;
 	if (!has_index) c->at = table_log_search(t, c->version);
-	while (c->at < t->log_count && !t->log[c->at].entry) c->at++;
+	while (c->at < t->log.count && !t->log.items[c->at].entry) c->at++;
 
-	struct leaf_entry *e = c->at < t->log_count ? t->log[c->at++].entry : NULL;
+	struct leaf_entry *e = c->at < t->log.count ? t->log.items[c->at++].entry : NULL;
 	*is_news = e && (e->earlier_version > c->settled_version || leaf_view_includes(view, e->last));
 	c->version = e ? e->version : t->version;
 	if (c->version == t->version) c->settled_version = c->version;

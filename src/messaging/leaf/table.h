@@ -61,11 +61,11 @@ static inline struct slice leaf_entry_queue(const struct leaf_entry *e)
 
 struct leaf_change;
 struct leaf_table {
-	uint64_t version;        /* of the last change */
-	struct map entries;      /* key -> struct leaf_entry (owned) */
-	struct map shares;       /* entry and origin -> struct leaf_share (owned) */
-	struct leaf_change *log; /* owned, by version */
-	size_t log_count, log_cap, hole_count;
+	uint64_t version;              /* of the last change */
+	struct map entries;            /* key -> struct leaf_entry (owned) */
+	struct map shares;             /* entry and origin -> struct leaf_share (owned) */
+	ARRAY(struct leaf_change) log; /* by version */
+	size_t hole_count;
 	struct leaf_entry **by_id; /* owned array; NULL for a free id */
 	uint32_t *free_ids;        /* owned */
 	uint32_t id_count, id_cap, free_count;

@@ -293,7 +293,7 @@ static void a_spoke_that_does_not_read_keeps_only_the_entries_that_it_was_sent(v
 		(void)bed_turn(b);
 		router_unsubscribe(&b->subs[key]);
 	}
-	assert_true(bed_table(b)->entries.count <= 2 && bed_table(b)->log_count <= 4);
+	assert_true(bed_table(b)->entries.count <= 2 && bed_table(b)->log.count <= 4);
 
 	spoke_resume_reading(s);
 	(void)bed_settle(b);

@@ -20,9 +20,7 @@ static void catalogue_exchange_state(struct catalogue *catalogue, struct catalog
 	EXCHANGE(struct schema_table *, schemas);
 	EXCHANGE(struct user_table *, users);
 	EXCHANGE(struct object_table *, objects.table);
-	EXCHANGE(uint64_t *, deleted_groups);
-	catalogue->deleted_count = reloaded->deleted_count;
-	catalogue->deleted_cap = reloaded->deleted_cap;
+	EXCHANGE(typeof(catalogue->deleted_groups), deleted_groups);
 	catalogue->deleted_captured = 0;
 	catalogue->members = reloaded->members;
 	catalogue->index = reloaded->index;

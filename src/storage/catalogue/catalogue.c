@@ -64,12 +64,7 @@ static struct row *row_put(struct map *rows, const struct catalogue_stream *from
 
 static void note_deleted_group(struct catalogue *catalogue, uint64_t group)
 {
-	if (catalogue->deleted_count == catalogue->deleted_cap) {
-		catalogue->deleted_cap = catalogue->deleted_cap ? catalogue->deleted_cap * 2 : 8;
-		catalogue->deleted_groups = mem_realloc(
-			catalogue->deleted_groups, catalogue->deleted_cap * sizeof *catalogue->deleted_groups);
-	}
-	catalogue->deleted_groups[catalogue->deleted_count++] = group;
+	array_push(&catalogue->deleted_groups, group);
 }
 
 /* ---- applying ---- */
@@ -256,9 +251,9 @@ static void catalogue_on_capture(void *owner, struct state_batch *batch)
 	buf_append_le64(&b, catalogue->next_group);
 	buf_append_le64(&b, catalogue->hash);
 	state_batch_put(batch, SLICE("h"), buf_slice(&b));
-	for (size_t i = 0; i < catalogue->deleted_count; i++)
-		state_batch_del(batch, row_state_key(key, catalogue->deleted_groups[i]));
-	catalogue->deleted_captured = catalogue->deleted_count;
+	for (size_t i = 0; i < catalogue->deleted_groups.count; i++)
+		state_batch_del(batch, row_state_key(key, catalogue->deleted_groups.items[i]));
+	catalogue->deleted_captured = catalogue->deleted_groups.count;
 	catalogue->captured_ns = io_now_ns(catalogue->io);
 	for (unsigned i = 0; i < catalogue->members.count; i++) {
 		const uint8_t member_key[] = { 'm', (uint8_t)i };
@@ -307,11 +302,8 @@ static void catalogue_on_checkpointed(void *owner, uint64_t index)
 	schema_table_checkpointed(catalogue->schemas);
 	user_table_checkpointed(catalogue->users);
 	object_table_checkpointed(catalogue->objects.table);
-	ASSERT(catalogue->deleted_captured <= catalogue->deleted_count);
-	catalogue->deleted_count -= catalogue->deleted_captured;
-	if (catalogue->deleted_captured)
-		memmove(catalogue->deleted_groups, catalogue->deleted_groups + catalogue->deleted_captured,
-			catalogue->deleted_count * sizeof *catalogue->deleted_groups);
+	ASSERT(catalogue->deleted_captured <= catalogue->deleted_groups.count);
+	array_remove(&catalogue->deleted_groups, 0, catalogue->deleted_captured);
 	catalogue->deleted_captured = 0;
 	struct row *r;
 	for (size_t i = 0; (r = map_next(&catalogue->rows, &i)) != NULL;)
@@ -418,7 +410,7 @@ static enum err catalogue_on_take(void *owner, struct group_load *l)
 	catalogue->next_group = r->next_group;
 	catalogue->hash = r->hash;
 	catalogue->lost_rows = r->lost_rows;
-	catalogue->deleted_count = catalogue->deleted_captured = 0; /* they belong to the old state */
+	catalogue->deleted_groups.count = catalogue->deleted_captured = 0; /* they belong to the old state */
 	l->loaded = NULL;
 	mem_free(r);
 	if (catalogue->serving && catalogue->is_replicated) catalogue->ops->replaced(catalogue->arg);
@@ -482,7 +474,7 @@ static void catalogue_on_accepted(void *owner, uint64_t index, uint64_t seq_boun
 		catalogue->next_group = u64_max(catalogue->next_group, log_group_id(g) + 1);
 	catalogue->next_group += ID_JUMP;
 	for (size_t i = 0; (r = map_next(&catalogue->rows, &i)) != NULL;) r->where = ROW_NEW;
-	catalogue->deleted_count = 0; /* the new state starts empty */
+	catalogue->deleted_groups.count = 0; /* the new state starts empty */
 	schema_table_forget_store(catalogue->schemas);
 	user_table_forget_store(catalogue->users);
 	object_table_forget_store(catalogue->objects.table);
@@ -589,7 +581,7 @@ void catalogue_free(struct catalogue *catalogue)
 	object_table_free(catalogue->objects.table);
 	while (list_pop_front(&catalogue->objects.watches)) continue;
 	sorted_array_deinit(&catalogue->order);
-	mem_free(catalogue->deleted_groups);
+	array_deinit(&catalogue->deleted_groups);
 	mem_free(catalogue);
 }
 

@@ -51,8 +51,8 @@ struct catalogue {
 	struct catalogue_objects objects;
 	uint64_t users_revision;
 	uint64_t next_group, hash, index;
-	uint64_t *deleted_groups; /* owned: groups whose key must be deleted from the state store */
-	size_t deleted_count, deleted_cap, deleted_captured;
+	ARRAY(uint64_t) deleted_groups; /* groups whose key must be deleted from the state store */
+	size_t deleted_captured;
 	enum err applied_result;   /* of the last applied record, for its request */
 	uint64_t applied_revision; /* likewise, of an object */
 	bool leading, serving;

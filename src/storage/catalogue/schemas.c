@@ -179,7 +179,7 @@ void schema_table_free(struct schema_table *table)
 	schema_table_drop_unwritten(table);
 	for (size_t i = 0; (schema = map_next(&table->by_name, &i)) != NULL;) stored_schema_free(schema);
 	map_deinit(&table->by_name);
-	buf_deinit(&table->deleted);
+	array_deinit(&table->deleted);
 	mem_free(table);
 }
 
@@ -253,7 +253,7 @@ static enum err schema_apply_activate(struct schema_table *table, struct stored_
 static enum err schema_apply_delete(struct schema_table *table, struct stored_schema *schema)
 {
 	for (uint32_t i = 0; i < schema->pub.version_count; i++)
-		buf_append_le64(&table->deleted, schema->pub.versions[i]->id);
+		array_push(&table->deleted, schema->pub.versions[i]->id);
 	(void)map_del(&table->by_name, stored_schema_key(schema));
 	stored_schema_free(schema);
 	return OK;
@@ -285,7 +285,7 @@ static struct slice schema_state_key(uint8_t key[9], uint64_t id)
 void schema_table_forget_store(struct schema_table *table)
 {
 	const struct stored_schema *schema;
-	buf_clear(&table->deleted);
+	table->deleted.count = 0;
 	for (size_t at = 0; (schema = map_next(&table->by_name, &at)) != NULL;)
 		for (uint32_t i = 0; i < schema->pub.version_count; i++)
 			stored_version_changed(table, stored_version_at(schema, i));
@@ -308,9 +308,8 @@ void schema_table_capture(struct schema_table *table, struct state_batch *batch)
 {
 	size_t bytes = 0;
 	uint8_t key[9];
-	for (size_t at = 0; at < table->deleted.n; at += 8)
-		state_batch_del(batch, schema_state_key(key, le64_get(table->deleted.p + at)));
-	table->deleted_captured = table->deleted.n;
+	ARRAY_EACH (id, &table->deleted) state_batch_del(batch, schema_state_key(key, *id));
+	table->deleted_captured = table->deleted.count;
 	list_splice_back(&table->captured, &table->unstored); /* those of a failed checkpoint are captured again */
 	schema_table_drop_unwritten(table);
 	LIST_EACH (node, &table->captured) {
@@ -339,8 +338,7 @@ bool schema_table_capture_more(struct schema_table *table, struct state_batch *b
 
 void schema_table_checkpointed(struct schema_table *table)
 {
-	ASSERT(table->deleted_captured <= table->deleted.n && table->deleted.n % 8 == 0);
-	if (table->deleted_captured) buf_consume(&table->deleted, table->deleted_captured);
+	array_remove(&table->deleted, 0, table->deleted_captured);
 	table->deleted_captured = 0;
 	while (list_pop_front(&table->captured)) continue;
 }

@@ -35,8 +35,8 @@ struct schema_table {
 	struct list unstored;    /* versions that differ from the state store */
 	struct list captured;    /* versions that the checkpoint in flight stores */
 	struct list unwritten;   /* of owned struct captured_version: not in the batch of that checkpoint yet */
-	struct buf deleted;      /* ids (8 bytes each) whose keys must be deleted from the state store */
-	size_t deleted_captured; /* bytes at its beginning */
+	ARRAY(uint64_t) deleted; /* ids whose keys must be deleted from the state store */
+	size_t deleted_captured; /* the count of those at its beginning */
 };
 struct schema_table *schema_table_new(uint64_t seed);
 void schema_table_free(struct schema_table *table); /* NULL is allowed */

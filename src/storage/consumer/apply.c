@@ -96,16 +96,11 @@ static void consumer_apply_update(struct consumer *c, uint64_t index, struct sli
 
 static void deleted_consumer_add(struct consumers *consumers, const struct consumer *c)
 {
-	if (consumers->deleted_count == consumers->deleted_cap) {
-		consumers->deleted_cap = consumers->deleted_cap ? consumers->deleted_cap * 2 : 4;
-		consumers->deleted =
-			mem_realloc(consumers->deleted, consumers->deleted_cap * sizeof *consumers->deleted);
-	}
-	consumers->deleted[consumers->deleted_count++] = (struct deleted_consumer) { .id = c->id,
-		.chunks = c->capture.chunks.stored,
-		.last_per_subject_parts = c->capture.last_per_subject_parts.stored,
-		.ahead_parts = c->capture.ahead_parts.stored,
-		.given_up_parts = c->capture.given_up_parts.stored };
+	array_push(&consumers->deleted, (struct deleted_consumer) { .id = c->id,
+						.chunks = c->capture.chunks.stored,
+						.last_per_subject_parts = c->capture.last_per_subject_parts.stored,
+						.ahead_parts = c->capture.ahead_parts.stored,
+						.given_up_parts = c->capture.given_up_parts.stored });
 }
 
 static void consumer_apply_delete(struct consumer *c, uint64_t index)

@@ -448,9 +448,9 @@ struct consumers {
 	struct list handed_over; /* of struct request: between the two records of a rewind */
 	struct map gaps;         /* gap.c: of struct gap (owned) */
 	uint32_t id_next;
-	uint64_t lead;                    /* number of leadership changes */
-	struct deleted_consumer *deleted; /* owned */
-	size_t deleted_count, deleted_cap, deleted_captured;
+	uint64_t lead; /* number of leadership changes */
+	ARRAY(struct deleted_consumer) deleted;
+	size_t deleted_captured;
 	struct list capturing;            /* capture_blocks.c: of struct stored_blocks */
 	struct state_batch early_capture; /* blocks that were written before their turn */
 	/* interest_sweep.c, interest retention: number of times that interest ended, and the number that the last

@@ -92,7 +92,7 @@ void consumers_free(struct consumers *consumers)
 	claims_deinit(consumers);
 	gaps_deinit(consumers);
 	interest_deinit(consumers);
-	mem_free(consumers->deleted);
+	array_deinit(&consumers->deleted);
 	state_batch_deinit(&consumers->early_capture);
 	ASSERT(consumers->withheld.count == 0);
 	sorted_map_deinit(&consumers->withheld);

@@ -15,7 +15,7 @@ static void consumers_on_reset(void *arg)
 	struct consumers *consumers = arg;
 	while (!list_is_empty(&consumers->by_id))
 		consumer_free(CONTAINER_OF(consumers->by_id.next, struct consumer, link_by_id));
-	consumers->deleted_count = consumers->deleted_captured = 0;
+	consumers->deleted.count = consumers->deleted_captured = 0;
 	state_batch_deinit(&consumers->early_capture);
 	consumers->interest_version = consumers->interest_swept = 0;
 	consumers->only_finished = consumers->interest_dirty = consumers->interest_captured = false;

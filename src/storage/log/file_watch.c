@@ -46,7 +46,7 @@ struct file_watch {
 	/* the job's own while it runs */
 	struct io_job job;
 	struct io_file **slots; /* owned array of borrowed files */
-	struct buf segments;    /* of struct watched_segment */
+	ARRAY(struct watched_segment) segments;
 	struct buf path;
 	enum file_fate lock_fate, slot_fates[LOG_SLOTS_MAX];
 	bool lacks_identity, lacks_state; /* both of its files */
@@ -111,10 +111,8 @@ static void watch_examine_store(struct file_watch *w)
 static void watch_run(struct io_job *job)
 {
 	struct file_watch *w = CONTAINER_OF(job, struct file_watch, job);
-	struct watched_segment *segments = (void *)w->segments.p;
 	w->obstacle = OK;
-	for (size_t i = 0; i < w->segments.n / sizeof *segments; i++) {
-		struct watched_segment *s = &segments[i];
+	ARRAY_EACH (s, &w->segments) {
 		s->is_missing = watch_misses_path(w, segment_path(&s->place, &s->info, SEGMENT_FILE_SEG, &w->path));
 	}
 	watch_examine_store(w);
@@ -240,13 +238,13 @@ static void watch_select_segments(struct file_watch *w)
 {
 	struct log *l = w->log;
 	unsigned count = 0;
-	buf_clear(&w->segments);
+	w->segments.count = 0;
 	for (struct log_group *g = log_group_after(l, saturating_sub(w->group, 1)); g; g = log_group_after(l, g->id)) {
 		uint32_t at = g->id == w->group ? segment_list_find(&g->segments, w->seg_index) : 0;
 		for (; !log_group_is_in_doubt(g) && at < g->segments.count; at++) {
 			struct watched_segment s = { .info = g->segments.rows[at] };
 			log_group_place(g, &s.place);
-			buf_append(&w->segments, &s, sizeof s);
+			array_push(&w->segments, s);
 			if (++count == SEGMENTS_PER_CHECK) return;
 		}
 	}
@@ -269,8 +267,8 @@ static struct log_group *watch_group_needing(struct log *l, const struct watched
 /* Returns true if a group was put in doubt. */
 static bool watch_judge_segments(struct file_watch *w)
 {
-	const struct watched_segment *segments = (const void *)w->segments.p;
-	const size_t count = w->segments.n / sizeof *segments;
+	const struct watched_segment *segments = w->segments.items;
+	const size_t count = w->segments.count;
 	const bool is_second_check = w->has_missed_segment;
 	bool has_doubted = false;
 	w->has_missed_segment = false;
@@ -344,7 +342,7 @@ void file_watch_free(struct log *l)
 	if (!w) return;
 	file_watch_stop(l);
 	mem_free(w->slots);
-	buf_deinit(&w->segments);
+	array_deinit(&w->segments);
 	buf_deinit(&w->path);
 	mem_free(w);
 }

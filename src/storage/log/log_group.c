@@ -74,7 +74,7 @@ void log_group_free(struct log_group *g)
 	segment_list_deinit(&g->segments);
 	locations_deinit(&g->locations);
 	locations_deinit(&g->after_gap);
-	mem_free(g->partial.p);
+	array_deinit(&g->partial);
 	missing_forget(g);
 	term_ranges_deinit(&g->terms);
 	mem_free(g->doubt_reason);
@@ -229,7 +229,7 @@ void log_group_remove_unapplied(struct log_group *g, const struct entry_location
 uint64_t log_group_last_readable(const struct log_group *g)
 {
 	uint64_t last = g->after_gap.count ? g->after_gap.first + g->after_gap.count - 1 : g->last_index;
-	for (uint32_t i = 0; i < g->partial.count; i++) last = u64_max(last, g->partial.p[i].at.index);
+	for (uint32_t i = 0; i < g->partial.count; i++) last = u64_max(last, g->partial.items[i].at.index);
 	return last;
 }
 
@@ -479,7 +479,7 @@ void log_group_info(const struct log_group *g, struct log_group_info *out)
 		.damaged_from = g->damaged.from,
 		.damaged_to = g->damaged.to,
 		.is_only_applied_damaged = log_group_has_only_applied_damage(g),
-		.has_missing = g->missing.count > 0,
+		.has_missing = g->missing.gaps.count > 0,
 		.checkpointed_index = g->checkpointed_index,
 		.applied_seq = log_group_seq_at(g, u64_min(g->applied_index, g->last_index)),
 	};

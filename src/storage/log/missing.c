@@ -32,18 +32,15 @@ static uint64_t missing_list(const struct log_group *g, struct group_seqs gap, s
 
 static void missing_insert(struct missing *m, struct group_seqs gap)
 {
-	size_t from = m->count, to = m->count;
-	while (to > 0 && m->gaps[to - 1].first > gap.last + 1) from = --to;
-	while (from > 0 && m->gaps[from - 1].last + 1 >= gap.first) from--;
+	size_t from = m->gaps.count, to = m->gaps.count;
+	while (to > 0 && m->gaps.items[to - 1].first > gap.last + 1) from = --to;
+	while (from > 0 && m->gaps.items[from - 1].last + 1 >= gap.first) from--;
 	if (from < to) {
-		gap.first = u64_min(gap.first, m->gaps[from].first);
-		gap.last = u64_max(gap.last, m->gaps[to - 1].last);
-	} else {
-		m->gaps = mem_realloc(m->gaps, (m->count + 1) * sizeof *m->gaps);
+		gap.first = u64_min(gap.first, m->gaps.items[from].first);
+		gap.last = u64_max(gap.last, m->gaps.items[to - 1].last);
 	}
-	memmove(m->gaps + from + 1, m->gaps + to, (m->count - to) * sizeof *m->gaps);
-	m->gaps[from] = gap;
-	m->count = m->count + 1 - (to - from);
+	array_remove(&m->gaps, from, to - from);
+	array_insert(&m->gaps, from, gap);
 }
 
 bool missing_note(struct log_group *g, struct group_seqs gap, struct group_loss *loss)
@@ -62,16 +59,12 @@ bool missing_note(struct log_group *g, struct group_seqs gap, struct group_loss 
 struct group_loss log_missing_loss(const struct log_group *g)
 {
 	struct group_loss loss = { 0 };
-	for (size_t i = 0; g->ops && i < g->missing.count; i++) (void)missing_list(g, g->missing.gaps[i], &loss);
+	for (size_t i = 0; g->ops && i < g->missing.gaps.count; i++)
+		(void)missing_list(g, g->missing.gaps.items[i], &loss);
 	return loss;
 }
 
-void missing_forget(struct log_group *g)
-{
-	mem_free(g->missing.gaps);
-	g->missing.gaps = NULL;
-	g->missing.count = 0;
-}
+void missing_forget(struct log_group *g) { array_deinit(&g->missing.gaps); }
 
 /* ---- the doubt ---- */
 

@@ -7,9 +7,8 @@
 
 struct missing {
 	bool is_watched; /* log_missing_watch was called for the present owner and generation */
-	/* owned: sequences without a record, of which the index had some. In order, and not touching */
-	struct group_seqs *gaps;
-	size_t count;
+	/* Sequences without a record, of which the index had some. In order, and not touching */
+	ARRAY(struct group_seqs) gaps;
 	uint32_t repairs; /* counts stored repairs, which fill gaps that an earlier read may have seen */
 };
 

@@ -35,7 +35,7 @@ struct log_read {
 	char *dir; /* owned: place.dir */
 	struct segment_info segments[SEGMENTS_MAX];
 	uint32_t segments_count;
-	struct fetch_items items;
+	struct fetch_items fetches;
 	struct io_file **files; /* owned array */
 	uint32_t slot_count;
 	uint64_t to, bytes_max;
@@ -88,12 +88,12 @@ static void read_plan_locations(struct log_read *w)
 {
 	const struct log_group *g = w->g;
 	uint64_t i = u64_max(w->at, g->locations.first), last = u64_min(w->to, log_group_last_readable(g)), planned = 0;
-	for (; i <= last && w->items.count < ITEMS_MAX; i++) {
+	for (; i <= last && w->fetches.count < ITEMS_MAX; i++) {
 		const struct entry_location *location = read_location(g, i);
 		const struct partial_entry *partial = w->allows_partial ? partial_find(g, i) : NULL;
 		if (partial) { /* read alone, so that the request can be marked as partial */
-			if (w->items.count || w->out.n) break;
-			fetch_items_add(&w->items, &partial->at);
+			if (w->fetches.count || w->out.n) break;
+			array_push(&w->fetches, partial->at);
 			w->is_partial = true;
 			i++;
 			break;
@@ -105,11 +105,11 @@ static void read_plan_locations(struct log_read *w)
 		struct slice entry;
 		if (w->out.n + planned && w->out.n + planned + location_bytes(location) > w->bytes_max) break;
 		if (journal_view(w->log, location, &entry)) {
-			if (w->items.count) break;
+			if (w->fetches.count) break;
 			buf_append_slice(&w->out, entry);
 		} else {
 			if (w->out.n) break;
-			fetch_items_push(&w->items, i, location);
+			fetch_items_push(&w->fetches, i, location);
 			planned += location_bytes(location);
 		}
 	}
@@ -153,7 +153,7 @@ static uint64_t plan_seq(const struct log_read *w)
 	if (at > g->last_index) at = locations_find_seq(&g->after_gap, w->seq);
 	if (!read_location(g, at)) at = log_group_last_readable(g) + 1;
 	for (uint32_t i = 0; w->allows_partial && i < g->partial.count; i++) {
-		const struct partial_entry *p = &g->partial.p[i];
+		const struct partial_entry *p = &g->partial.items[i];
 		if (p->seq_last >= w->seq && p->at.index < at && partial_find(g, p->at.index)) at = p->at.index;
 	}
 	return at;
@@ -162,7 +162,7 @@ static uint64_t plan_seq(const struct log_read *w)
 static void read_reset(struct log_read *w)
 {
 	w->segments_count = 0;
-	w->items.count = 0;
+	w->fetches.count = 0;
 	w->stored_bytes = 0;
 	w->bad = (struct segment_range) { 0 };
 	w->has_partial_entry = w->is_partial = w->is_record = w->is_part = false;
@@ -214,8 +214,8 @@ static bool read_plan(struct log_read *w)
 		w->at = g->checkpointed_index + 1;
 	}
 	read_plan_locations(w);
-	if (w->items.count == 0 && w->out.n == 0 && !w->holes) w->result = ERR_COMPACTED;
-	return w->items.count > 0;
+	if (w->fetches.count == 0 && w->out.n == 0 && !w->holes) w->result = ERR_COMPACTED;
+	return w->fetches.count > 0;
 }
 
 /* ---- the worker's part ---- */
@@ -286,19 +286,19 @@ static void run_items(struct log_read *w, struct io *io)
 {
 	struct fetch f = { .io = io, .files = w->files, .slot_count = w->slot_count };
 	uint64_t next = w->next, bytes = 0;
-	for (uint32_t i = 0; i < w->items.count; i++) bytes += entry_bytes(w->items.p[i].body_bytes);
+	for (uint32_t i = 0; i < w->fetches.count; i++) bytes += entry_bytes(w->fetches.items[i].body_bytes);
 	(void)buf_reserve(&w->out, bytes);
-	for (uint32_t i = 0; i < w->items.count; i++) {
+	for (uint32_t i = 0; i < w->fetches.count; i++) {
 		struct entry_head h;
 		struct slice entry;
-		const struct fetch_item *item = &w->items.p[i];
+		const struct fetch_item *item = &w->fetches.items[i];
 		if (w->is_partial) {
 			w->result = fetch_copy_intact(&f, &w->place, item, &w->out);
 			if (w->result == ERR_CORRUPT)
 				w->result = w->holes ? OK : ERR_COMPACTED; /* treated as a missing entry */
 			break;
 		}
-		w->result = fetch_entry(&f, w->place.group, item, w->items.count - i, &h, &entry);
+		w->result = fetch_entry(&f, w->place.group, item, w->fetches.count - i, &h, &entry);
 		const bool is_damaged = w->result == ERR_CORRUPT && w->out.n == 0;
 		if (is_damaged) w->result = fetch_copy_intact(&f, &w->place, item, &w->survey.intact);
 		if (is_damaged && w->result == OK && !w->allows_partial) w->result = ERR_CORRUPT;
@@ -324,7 +324,7 @@ static void run_items(struct log_read *w, struct io *io)
 /* Returns true if it has read less than the whole entry. */
 static bool run_records_in_slot(struct log_read *w)
 {
-	const struct fetch_item *item = &w->items.p[0];
+	const struct fetch_item *item = &w->fetches.items[0];
 	if (!w->is_by_seq || w->is_partial) return false;
 	const struct stored_entry entry = { w->files[(item->use - 1) % w->slot_count], (uint64_t)item->offset_div8 * 8,
 		entry_bytes(item->body_bytes), w->place.group, item->index };
@@ -492,7 +492,7 @@ static bool read_pass_damage(struct log_read *w, const struct segment_damage *d)
 static void read_free(struct log_read *w)
 {
 	list_remove_if_linked(&w->link);
-	mem_free(w->items.p);
+	array_deinit(&w->fetches);
 	mem_free(w->files);
 	mem_free(w->dir);
 	buf_deinit(&w->out);
@@ -601,7 +601,7 @@ static bool read_seq_again(struct log_read *w)
 	w->to = w->at;
 	w->result = w->at > log_group_last_readable(w->g) ? ERR_NOT_FOUND : OK;
 	if (w->result == OK) read_plan_locations(w);
-	return w->items.count > 0;
+	return w->fetches.count > 0;
 }
 
 static void read_done(struct io_job *job)

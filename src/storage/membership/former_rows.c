@@ -9,7 +9,7 @@ static size_t former_rows_position(const struct former_rows *t, uint64_t group)
 	size_t low = 0, high = t->count;
 	while (low < high) {
 		const size_t middle = low + (high - low) / 2;
-		if (t->at[middle].group < group)
+		if (t->items[middle].group < group)
 			low = middle + 1;
 		else
 			high = middle;
@@ -20,18 +20,16 @@ static size_t former_rows_position(const struct former_rows *t, uint64_t group)
 struct former_row *former_rows_find(const struct former_rows *t, uint64_t group)
 {
 	const size_t i = former_rows_position(t, group);
-	return i < t->count && t->at[i].group == group ? &t->at[i] : NULL;
+	return i < t->count && t->items[i].group == group ? &t->items[i] : NULL;
 }
 
 void former_rows_add(struct former_rows *t, const struct catalogue_stream *row)
 {
 	if (former_rows_find(t, row->group)) return;
 	const size_t i = former_rows_position(t, row->group);
-	t->at = mem_realloc(t->at, (t->count + 1) * sizeof *t->at);
-	memmove(t->at + i + 1, t->at + i, (t->count++ - i) * sizeof *t->at);
-	t->at[i] = (struct former_row) { .group = row->group, .created_ns = row->created_ns };
-	buf_append_slice(&t->at[i].account, row->account);
-	buf_append_slice(&t->at[i].name, row->name);
+	array_insert(t, i, (struct former_row) { .group = row->group, .created_ns = row->created_ns });
+	buf_append_slice(&t->items[i].account, row->account);
+	buf_append_slice(&t->items[i].name, row->name);
 }
 
 static void former_row_deinit(struct former_row *r)
@@ -44,10 +42,10 @@ void former_rows_drop_settled(struct former_rows *t)
 {
 	size_t kept = 0;
 	for (size_t i = 0; i < t->count; i++) {
-		if (t->at[i].is_settled)
-			former_row_deinit(&t->at[i]);
+		if (t->items[i].is_settled)
+			former_row_deinit(&t->items[i]);
 		else
-			t->at[kept++] = t->at[i];
+			t->items[kept++] = t->items[i];
 	}
 	t->count = kept;
 }
@@ -63,7 +61,7 @@ struct catalogue_stream former_row_view(const struct former_row *r)
 void former_rows_encode(const struct former_rows *t, struct buf *out)
 {
 	for (size_t i = 0; i < t->count; i++) {
-		const struct former_row *r = &t->at[i];
+		const struct former_row *r = &t->items[i];
 		if (r->is_settled) continue;
 		buf_append_le64(out, r->group);
 		buf_append_le64(out, (uint64_t)r->created_ns);
@@ -91,7 +89,6 @@ bool former_rows_decode(struct former_rows *t, struct slice in)
 
 void former_rows_deinit(struct former_rows *t)
 {
-	for (size_t i = 0; i < t->count; i++) former_row_deinit(&t->at[i]);
-	mem_free(t->at);
-	*t = (struct former_rows) { 0 };
+	for (size_t i = 0; i < t->count; i++) former_row_deinit(&t->items[i]);
+	array_deinit(t);
 }

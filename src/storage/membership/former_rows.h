@@ -21,8 +21,7 @@ struct former_row {
 };
 
 struct former_rows {
-	struct former_row *at; /* owned; in order of group */
-	size_t count;
+	ARRAY(struct former_row); /* in order of group */
 };
 
 struct former_row *former_rows_find(const struct former_rows *t, uint64_t group); /* NULL: none */

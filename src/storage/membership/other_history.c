@@ -66,7 +66,7 @@ void other_history_fence(struct membership *m)
 {
 	const struct former_rows *former = &m->other_history->former;
 	for (size_t i = 0; i < former->count; i++) {
-		struct former_row *r = &former->at[i];
+		struct former_row *r = &former->items[i];
 		if (r->is_fenced || former_row_successor(m, r)) continue;
 		const struct catalogue_stream row = former_row_view(r);
 		const struct station *s = stations_find_any(m->stations, row.account, row.name);
@@ -89,7 +89,8 @@ static void former_collect(struct other_history *h)
 	for (struct log_group *lg = log_group_after(m->log, CATALOGUE_GROUP); lg;
 		lg = log_group_after(m->log, log_group_id(lg)))
 		former_rows_add(&h->former, &(struct catalogue_stream) { .group = log_group_id(lg) });
-	for (size_t i = 0; i < h->former.count; i++) h->former.at[i].is_fenced = h->former.at[i].is_settled = false;
+	for (size_t i = 0; i < h->former.count; i++)
+		h->former.items[i].is_fenced = h->former.items[i].is_settled = false;
 }
 
 /* ---- jobs ---- */
@@ -233,7 +234,7 @@ static void former_step(struct other_history *h)
 	const struct membership *m = h->membership;
 	bool has_settled = false;
 	for (size_t i = 0; i < h->former.count && !h->is_busy; i++) {
-		struct former_row *r = &h->former.at[i];
+		struct former_row *r = &h->former.items[i];
 		const struct catalogue_stream row = former_row_view(r);
 		if (!group_is_foreign(m, r->group))
 			r->is_settled = !former_row_may_be_superseded(m, r);

@@ -141,14 +141,14 @@ void membership_on_row_removed(struct membership *m, const struct catalogue_stre
 
 struct resync {
 	struct membership *membership;
-	struct buf groups;   /* of uint64_t: those of the rows */
-	bool has_superseded; /* a replica may be, or is not open yet */
+	ARRAY(uint64_t) groups; /* those of the rows */
+	bool has_superseded;    /* a replica may be, or is not open yet */
 };
 
 static bool resync_row(void *arg, const struct catalogue_stream *row)
 {
 	struct resync *r = arg;
-	buf_append(&r->groups, &row->group, sizeof row->group);
+	array_push(&r->groups, row->group);
 	row_sync(r->membership, row);
 	const struct group *g = raft_group_find(r->membership->groups, row->group);
 	if (!g || !log_may_miss_groups(r->membership->log)) return true;
@@ -170,7 +170,7 @@ static bool resync_is_deleted(const struct resync *r, uint64_t id)
 	const struct catalogue *catalogue = r->membership->catalogue;
 	if (id == CATALOGUE_GROUP || id >= catalogue_next_group(catalogue) || group_is_unverified(r->membership, id))
 		return false;
-	return r->groups.n == 0 || !bsearch(&id, r->groups.p, r->groups.n / sizeof id, sizeof id, group_id_compare);
+	return r->groups.count == 0 || !bsearch(&id, r->groups.items, r->groups.count, sizeof id, group_id_compare);
 }
 
 static bool resync_station(void *arg, struct station *s)
@@ -189,7 +189,7 @@ static void resync_delete(struct resync *r)
 {
 	struct membership *m = r->membership;
 	ASSERT(m->is_current); /* else a missing row proves nothing */
-	if (r->groups.n) qsort(r->groups.p, r->groups.n / sizeof(uint64_t), sizeof(uint64_t), group_id_compare);
+	if (r->groups.count) qsort(r->groups.items, r->groups.count, sizeof(uint64_t), group_id_compare);
 	stations_each(m->stations, SLICE_NULL, resync_station, r);
 	if (catalogue_lost_rows(m->catalogue)) return; /* a group without a row may be a stream of the founder */
 	for (struct log_group *g = log_group_after(m->log, 0); g;) {
@@ -207,7 +207,7 @@ void rows_resync(struct membership *m)
 	if (m->is_current) resync_delete(&r);
 	/* After a crash, this node must still refuse its vote to a catalogue that the cluster has left behind. */
 	if (m->is_current) (void)catalogue_commit_is_recorded(m);
-	buf_deinit(&r.groups);
+	array_deinit(&r.groups);
 	bool has_all_groups = m->is_current && !m->needs_resync && member_by_id(m, m->self) >= 0 &&
 			      !membership_has_unverified_groups(m);
 	if (!has_all_groups || !log_may_miss_groups(m->log)) return;

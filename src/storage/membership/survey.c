@@ -165,7 +165,7 @@ static void survey_free(struct survey *s)
 	inquiry_close(&s->inquiry);
 	for (unsigned i = 0; i < s->node_count; i++) buf_deinit(&s->nodes[i].answer);
 	buf_deinit(&s->removed);
-	buf_deinit(&s->reports);
+	array_deinit(&s->reports);
 	mem_free(s);
 }
 
@@ -208,7 +208,7 @@ static int replica_report_compare(const void *a, const void *b)
 
 static enum err survey_decode(struct survey *s)
 {
-	ASSERT(s->reports.n == 0); /* a survey ends with its last answer */
+	ASSERT(s->reports.count == 0); /* a survey ends with its last answer */
 	struct replica_report r;
 	for (unsigned i = 0; i < s->node_count; i++) {
 		struct slice in = buf_slice(&s->nodes[i].answer), offline, removed;
@@ -219,10 +219,10 @@ static enum err survey_decode(struct survey *s)
 		while (in.n) {
 			if (!replica_report_decode(&in, &r)) return ERR_CORRUPT;
 			r.node = s->nodes[i].id;
-			buf_append(&s->reports, &r, sizeof r);
+			array_push(&s->reports, r);
 		}
 	}
-	if (s->reports.n) qsort(s->reports.p, s->reports.n / sizeof r, sizeof r, replica_report_compare);
+	if (s->reports.count) qsort(s->reports.items, s->reports.count, sizeof r, replica_report_compare);
 	return OK;
 }
 
@@ -301,8 +301,8 @@ void survey_start_for_group(struct membership *m, survey_fn *conclude, uint64_t 
 
 bool survey_next(const struct survey *s, struct surveyed_group *group)
 {
-	const struct replica_report *all = (const void *)s->reports.p;
-	size_t count = s->reports.n / sizeof *all, from = group->at ? (size_t)(group->at - all) + group->count : 0;
+	const struct replica_report *all = s->reports.items;
+	size_t count = s->reports.count, from = group->at ? (size_t)(group->at - all) + group->count : 0;
 	ASSERT(from <= count);
 	while (from < count && all[from].flags & REPLICA_UNOPENED) from++; /* no node lists the group */
 	if (from == count) return false;
@@ -314,8 +314,8 @@ bool survey_next(const struct survey *s, struct surveyed_group *group)
 struct surveyed_group survey_find_group(const struct survey *s, uint64_t id)
 {
 	static const struct replica_report none;
-	const struct replica_report *all = (const void *)s->reports.p;
-	const size_t count = s->reports.n / sizeof *all;
+	const struct replica_report *all = s->reports.items;
+	const size_t count = s->reports.count;
 	size_t from = 0, end = count;
 	while (from < end) {
 		const size_t middle = from + (end - from) / 2;

@@ -33,7 +33,7 @@ struct survey {
 		uint64_t id;
 		struct buf answer; /* empty: none yet */
 	} nodes[2 * GROUP_MEMBERS_MAX];
-	struct buf reports; /* of struct replica_report, by group */
+	ARRAY(struct replica_report) reports; /* by group */
 };
 
 /* Completes `req` with the result of `conclude`, or with ERR_TIMEOUT if a node does not answer. The answers

@@ -168,9 +168,9 @@ void republish_send(struct station *s, const struct republish *r, uint64_t seq, 
 struct republish_search {
 	struct station_account *account;
 	const struct stream_config *target;
-	struct map visited;   /* of struct station: each stream is followed once */
-	struct buf due;       /* of struct station *: those that are not followed yet */
-	struct slice pattern; /* of the messages that are being followed */
+	struct map visited;          /* of struct station: each stream is followed once */
+	ARRAY(struct station *) due; /* those that are not followed yet */
+	struct slice pattern;        /* of the messages that are being followed */
 };
 
 /* Notes the stream, whose subjects overlap the pattern, if it republishes such messages. */
@@ -181,7 +181,7 @@ static bool republisher_note(void *arg, void *station)
 	if (!c->republish.compiled || slice_eq_str(station_stream_name(station), q->target->name)) return true;
 
 	const bool is_selected = c->transform.compiled || subject_overlaps(q->pattern, slice_of_str(c->republish.src));
-	if (is_selected && !map_put(&q->visited, station)) buf_append(&q->due, &station, sizeof station);
+	if (is_selected && !map_put(&q->visited, station)) array_push(&q->due, station);
 	return true;
 }
 
@@ -207,12 +207,9 @@ bool stations_republish_in_circles(const struct stations *t, struct slice accoun
 	struct republish_search q = { .account = map_get(&t->accounts, account), .target = c };
 	map_init(&q.visited, t->by_name.seed, station_key);
 	bool is_cycle = c->republish.compiled && republish_follow(&q, c);
-	for (size_t at = 0; !is_cycle && at < q.due.n; at += sizeof(void *)) {
-		void *station;
-		memcpy(&station, q.due.p + at, sizeof station);
-		is_cycle = republish_follow(&q, station_listed_config(station));
-	}
+	for (size_t i = 0; !is_cycle && i < q.due.count; i++)
+		is_cycle = republish_follow(&q, station_listed_config(q.due.items[i]));
 	map_deinit(&q.visited);
-	buf_deinit(&q.due);
+	array_deinit(&q.due);
 	return is_cycle;
 }

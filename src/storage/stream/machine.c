@@ -19,7 +19,7 @@ void machine_init(struct machine *m, const struct stream_config *config, uint64_
 void machine_deinit(struct machine *m)
 {
 	machine_tables_deinit(m);
-	buf_deinit(&m->recurring);
+	array_deinit(&m->recurring);
 	job_waiters_wake_in(&m->waiters, 0, UINT64_MAX);
 	sorted_map_deinit(&m->waiters);
 	removal_log_deinit(&m->removals);

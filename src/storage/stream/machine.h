@@ -119,7 +119,7 @@ struct machine {
 	/* By sequence: keys 'd', which the next capture deletes. `ids` has their content. */
 	struct dirty_set level1_ids;
 	struct expiries expiries, schedules, delayed;
-	struct buf recurring; /* owned: the sequences of `delayed` that are recurring jobs, as rising u64; derived */
+	ARRAY(uint64_t) recurring; /* the sequences of `delayed` that are recurring jobs, rising; derived */
 	struct finished_table finished;
 	struct sorted_map waiters; /* by sequence: of struct job_waiter (borrowed); neither stored nor in the hash */
 	struct dead_letters dead_letters;

@@ -101,28 +101,27 @@ void schedules_apply_msg(struct machine *m, const struct record *r)
 	expiries_add(&m->schedules, &e);
 }
 
-/* Returns the offset in machine.recurring of the first sequence from `from` on, or its end. */
-static size_t recurring_offset(const struct machine *m, uint64_t from)
+/* Returns the index in machine.recurring of the first sequence from `from` on, or its end. */
+static size_t recurring_index(const struct machine *m, uint64_t from)
 {
-	size_t low = 0, high = m->recurring.n / sizeof from;
+	size_t low = 0, high = m->recurring.count;
 	while (low < high) {
 		const size_t mid = low + (high - low) / 2;
-		if (le64_get(m->recurring.p + mid * sizeof from) < from)
+		if (m->recurring.items[mid] < from)
 			low = mid + 1;
 		else
 			high = mid;
 	}
-	return low * sizeof from;
+	return low;
 }
 
 static void delayed_remove(struct machine *m, uint64_t seq)
 {
-	const size_t at = recurring_offset(m, seq);
+	const size_t at = recurring_index(m, seq);
 	expiries_remove(&m->delayed, seq);
 	job_ids_release(m, seq);
-	if (at == m->recurring.n || le64_get(m->recurring.p + at) != seq) return;
-	m->recurring.n -= sizeof seq;
-	memmove(m->recurring.p + at, m->recurring.p + at + sizeof seq, m->recurring.n - at);
+	if (at == m->recurring.count || m->recurring.items[at] != seq) return;
+	array_remove(&m->recurring, at, 1);
 }
 
 enum err schedules_restore_delayed(struct machine *m, uint64_t number, struct slice value)
@@ -131,7 +130,7 @@ enum err schedules_restore_delayed(struct machine *m, uint64_t number, struct sl
 	if (result != OK) return result;
 	const struct expiry_block *block = &m->delayed.blocks[m->delayed.block_count - 1];
 	for (uint32_t i = 0; i < block->count; i++)
-		if (block->entries[i].at_ns == RECURRING_AT_NS) buf_append_le64(&m->recurring, block->entries[i].seq);
+		if (block->entries[i].at_ns == RECURRING_AT_NS) array_push(&m->recurring, block->entries[i].seq);
 	return OK;
 }
 
@@ -140,7 +139,7 @@ void schedules_apply_delayed(struct machine *m, const struct record *r)
 	struct expiry e = { .seq = r->seq, .bytes = (uint32_t)machine_msg_bytes(m, r) & INT32_MAX };
 	if (!delay_parse(r->headers, r->time_ns, &e.at_ns)) e.at_ns = r->time_ns;
 	expiries_add(&m->delayed, &e);
-	if (e.at_ns == RECURRING_AT_NS) buf_append_le64(&m->recurring, e.seq);
+	if (e.at_ns == RECURRING_AT_NS) array_push(&m->recurring, e.seq);
 }
 
 void schedules_remove_delayed(struct machine *m, uint64_t seq)
@@ -271,12 +270,12 @@ size_t stream_schedules_due(struct stream *s, int64_t now_ns, struct stream_sche
 
 uint64_t stream_delayed_bytes(const struct stream *s) { return s->machine.delayed.bytes; }
 uint64_t stream_delayed_count(const struct stream *s) { return s->machine.delayed.count; }
-uint64_t stream_recurring_count(const struct stream *s) { return s->machine.recurring.n / sizeof(uint64_t); }
+uint64_t stream_recurring_count(const struct stream *s) { return s->machine.recurring.count; }
 
 uint64_t stream_recurring_next(const struct stream *s, uint64_t from)
 {
-	const size_t at = recurring_offset(&s->machine, from);
-	return at < s->machine.recurring.n ? le64_get(s->machine.recurring.p + at) : 0;
+	const size_t at = recurring_index(&s->machine, from);
+	return at < s->machine.recurring.count ? s->machine.recurring.items[at] : 0;
 }
 
 bool stream_config_is_of_station(const struct stream_config *c)

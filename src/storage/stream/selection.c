@@ -26,9 +26,8 @@ struct selection {
 	enum selection_state state;
 	uint32_t id_next; /* of the search */
 	uint64_t last_seq;
-	struct seq_span *spans; /* owned; once complete, rising and apart */
-	size_t span_count, span_cap;
-	uint64_t ids[ID_WORDS]; /* a bit for the low bits of each matching id */
+	ARRAY(struct seq_span) spans; /* once complete, rising and apart */
+	uint64_t ids[ID_WORDS];       /* a bit for the low bits of each matching id */
 	uint32_t id_count, first_ids[FEW_IDS];
 };
 
@@ -37,7 +36,7 @@ void selections_free(struct selection *first)
 	for (struct selection *older; first; first = older) {
 		older = first->older;
 		buf_deinit(&first->key);
-		mem_free(first->spans);
+		array_deinit(&first->spans);
 		mem_free(first);
 	}
 }
@@ -52,11 +51,7 @@ struct selection_build {
 static void selection_add_span(struct selection *x, uint64_t first, uint64_t last)
 {
 	if (first > x->last_seq) return;
-	if (x->span_count == x->span_cap) {
-		x->span_cap = x->span_cap ? x->span_cap * 2 : 8;
-		x->spans = mem_realloc(x->spans, x->span_cap * sizeof *x->spans);
-	}
-	x->spans[x->span_count++] = (struct seq_span) { first, u64_min(last, x->last_seq) };
+	array_push(&x->spans, (struct seq_span) { first, u64_min(last, x->last_seq) });
 }
 
 static bool selection_add_subject(void *arg, const struct subject_entry *e)
@@ -78,7 +73,7 @@ static bool selection_add_subject(void *arg, const struct subject_entry *e)
 		selection_add_span(
 			x, subject_first_seq_hint(e) & ~(uint64_t)(SEQ_BLOCK_SEQS - 1), last | (SEQ_BLOCK_SEQS - 1));
 	}
-	if (x->span_count > u64_min(SPANS_MAX, m->subjects.table.id_next / SUBJECTS_PER_SPAN_MIN))
+	if (x->spans.count > u64_min(SPANS_MAX, m->subjects.table.id_next / SUBJECTS_PER_SPAN_MIN))
 		x->state = SELECTION_TOO_WIDE;
 	return x->state == SELECTION_SEARCHING;
 }
@@ -91,24 +86,19 @@ static int seq_span_compare(const void *a, const void *b)
 
 static void selection_join_spans(struct selection *x)
 {
-	if (x->span_count == 0) return;
-	qsort(x->spans, x->span_count, sizeof *x->spans, seq_span_compare);
-	struct seq_span *to = x->spans;
-	for (const struct seq_span *s = to + 1; s < x->spans + x->span_count; s++) {
+	if (x->spans.count == 0) return;
+	qsort(x->spans.items, x->spans.count, sizeof *x->spans.items, seq_span_compare);
+	struct seq_span *to = x->spans.items;
+	for (const struct seq_span *s = to + 1; s < x->spans.items + x->spans.count; s++) {
 		if (s->first > to->last + 1)
 			*++to = *s;
 		else
 			to->last = u64_max(to->last, s->last);
 	}
-	x->span_count = (size_t)(to - x->spans) + 1;
+	x->spans.count = (size_t)(to - x->spans.items) + 1;
 }
 
-static void selection_clear_spans(struct selection *x)
-{
-	mem_free(x->spans);
-	x->spans = NULL;
-	x->span_count = x->span_cap = 0;
-}
+static void selection_clear_spans(struct selection *x) { array_deinit(&x->spans); }
 
 static void selection_begin(struct selection *x, const struct machine *m)
 {
@@ -129,7 +119,7 @@ static void selection_continue(
 	if (x->state == SELECTION_TOO_WIDE) {
 		selection_clear_spans(x);
 	} else if (has_ended) {
-		spend(work, x->span_count * LOOK_WORK);
+		spend(work, x->spans.count * LOOK_WORK);
 		selection_join_spans(x);
 		x->state = SELECTION_COMPLETE;
 	}
@@ -198,15 +188,15 @@ uint64_t selection_last_seq(const struct selection *x) { return x->last_seq; }
 
 uint64_t selection_next(const struct selection *x, uint64_t from)
 {
-	size_t low = 0, high = x->span_count;
+	size_t low = 0, high = x->spans.count;
 	while (low < high) {
 		const size_t middle = low + (high - low) / 2;
-		if (x->spans[middle].last < from)
+		if (x->spans.items[middle].last < from)
 			low = middle + 1;
 		else
 			high = middle;
 	}
-	return u64_max(from, low < x->span_count ? x->spans[low].first : x->last_seq + 1);
+	return u64_max(from, low < x->spans.count ? x->spans.items[low].first : x->last_seq + 1);
 }
 
 static bool selection_may_have_id(const struct selection *x, uint32_t id)

@@ -176,14 +176,14 @@ void consumers_capture(struct consumers *consumers, struct state_batch *batch, b
 {
 	uint8_t key[KEY_BYTES];
 	state_batch_deinit(&consumers->early_capture); /* of an aborted capture */
-	for (size_t i = 0; i < consumers->deleted_count; i++) {
-		const struct deleted_consumer *g = &consumers->deleted[i];
+	for (size_t i = 0; i < consumers->deleted.count; i++) {
+		const struct deleted_consumer *g = &consumers->deleted.items[i];
 		delete_keys(batch, g->id, 0, g->chunks);
 		delete_keys(batch, g->id, CHUNK_LAST_PER_SUBJECT, g->last_per_subject_parts);
 		delete_keys(batch, g->id, CHUNK_GIVEN_UP, g->given_up_parts);
 		delete_keys(batch, g->id, CHUNK_AHEAD, g->ahead_parts);
 	}
-	consumers->deleted_captured = consumers->deleted_count;
+	consumers->deleted_captured = consumers->deleted.count;
 	interest_capture(consumers, batch, state_key(key, 0, 0), all);
 	LIST_EACH (node, &consumers->by_id) {
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
@@ -193,11 +193,8 @@ void consumers_capture(struct consumers *consumers, struct state_batch *batch, b
 
 void consumers_checkpointed(struct consumers *consumers)
 {
-	ASSERT(consumers->deleted_captured <= consumers->deleted_count);
-	consumers->deleted_count -= consumers->deleted_captured;
-	if (consumers->deleted_captured)
-		memmove(consumers->deleted, consumers->deleted + consumers->deleted_captured,
-			consumers->deleted_count * sizeof *consumers->deleted);
+	ASSERT(consumers->deleted_captured <= consumers->deleted.count);
+	array_remove(&consumers->deleted, 0, consumers->deleted_captured);
 	consumers->deleted_captured = 0;
 	interest_checkpointed(consumers);
 	LIST_EACH (node, &consumers->by_id) {

@@ -27,9 +27,9 @@ struct stored_blocks {
 	struct list link;            /* in consumers.capturing, while some may be due */
 	struct sorted_map by_number; /* of struct stored_block (owned) */
 	struct list changed, due, written;
-	struct buf free_chunks; /* u32 each */
-	uint32_t chunk_end;     /* none from this one on was ever taken */
-	bool is_invalid;        /* the restored chunks are no blocks */
+	ARRAY(uint32_t) free_chunks;
+	uint32_t chunk_end; /* none from this one on was ever taken */
+	bool is_invalid;    /* the restored chunks are no blocks */
 };
 
 static struct stored_blocks *stored_blocks_new(struct consumer *c)
@@ -53,7 +53,7 @@ void capture_blocks_free(struct consumer *c)
 	}
 
 	sorted_map_deinit(&all->by_number);
-	buf_deinit(&all->free_chunks);
+	array_deinit(&all->free_chunks);
 	list_remove_if_linked(&all->link);
 	mem_free(all);
 	c->capture.blocks = NULL;
@@ -81,10 +81,7 @@ static void stored_block_move(struct stored_block *k, struct list *to)
 static uint32_t stored_blocks_take_chunk(struct stored_blocks *all)
 {
 	struct stored_keys *keys = &all->consumer->capture.chunks;
-	if (all->free_chunks.n) {
-		all->free_chunks.n -= sizeof(uint32_t);
-		return le32_get(all->free_chunks.p + all->free_chunks.n);
-	}
+	if (all->free_chunks.count) return all->free_chunks.items[--all->free_chunks.count];
 	keys->captured = ++all->chunk_end;
 	keys->stored = (uint32_t)u64_max(keys->stored, all->chunk_end);
 	return all->chunk_end - 1;
@@ -197,7 +194,7 @@ void capture_blocks_checkpointed(struct consumer *c)
 		struct stored_block *k = CONTAINER_OF(at, struct stored_block, link);
 		ASSERT(!k->is_due && (k->is_empty || k->chunk));
 		if (!k->is_empty) continue;
-		if (k->chunk) buf_append_le32(&all->free_chunks, k->chunk);
+		if (k->chunk) array_push(&all->free_chunks, k->chunk);
 		sorted_map_del(&all->by_number, k->number);
 		mem_free(k);
 	}
@@ -218,6 +215,6 @@ void capture_blocks_restore(struct consumer *c, uint32_t chunk, struct slice row
 		all->is_invalid |= pending_row_seq(rows) / BLOCK_SEQS != k->number;
 
 	k->chunk = chunk;
-	while (all->chunk_end < chunk) buf_append_le32(&all->free_chunks, all->chunk_end++);
+	while (all->chunk_end < chunk) array_push(&all->free_chunks, all->chunk_end++);
 	all->chunk_end = (uint32_t)u64_max(all->chunk_end, (uint64_t)chunk + 1);
 }

@@ -18,8 +18,7 @@ struct change {
 
 struct change_log {
 	uint64_t id;
-	struct change *changes; /* owned */
-	size_t count, cap;
+	ARRAY(struct change) changes;
 	uint64_t first_number; /* of changes[0] */
 	uint64_t read_number;  /* a cursor may have passed the changes below this one, so they must not grow */
 	bool is_read;          /* since it last dropped changes */
@@ -29,17 +28,17 @@ struct change_log {
 
 void change_log_free(struct consumer *c)
 {
-	if (c->change_log) mem_free(c->change_log->changes);
+	if (c->change_log) array_deinit(&c->change_log->changes);
 	mem_free(c->change_log);
 	c->change_log = NULL;
 }
 
-static uint64_t change_log_end(const struct change_log *log) { return log->first_number + log->count; }
+static uint64_t change_log_end(const struct change_log *log) { return log->first_number + log->changes.count; }
 
 static bool change_log_extend(struct change_log *log, uint64_t seq)
 {
-	if (log->count == 0 || change_log_end(log) == log->read_number) return false;
-	struct change *last = &log->changes[log->count - 1];
+	if (log->changes.count == 0 || change_log_end(log) == log->read_number) return false;
+	struct change *last = &log->changes.items[log->changes.count - 1];
 	if (seq == last->last + 1 && seq - last->first < CHANGE_SEQS_MAX) last->last = seq;
 	return last->first <= seq && seq <= last->last;
 }
@@ -51,30 +50,25 @@ void change_log_note(struct consumer *c, uint64_t seq)
 	if (seq == 0 || change_log_extend(log, seq)) return;
 
 	const bool is_tiny = diag_fault(c->set->diag, FAULT_small_groups_in_parts);
-	if (log->count >= 2 * (is_tiny ? 16 : CHANGES_KEPT_MIN + c->pending.map.count / 2)) {
+	if (log->changes.count >= 2 * (is_tiny ? 16 : CHANGES_KEPT_MIN + c->pending.map.count / 2)) {
 		if (!log->is_read) {
 			change_log_free(c);
 			return;
 		}
-		const size_t dropped = log->count / 2;
-		log->count -= dropped;
+		const size_t dropped = log->changes.count / 2;
 		log->first_number += dropped;
-		memmove(log->changes, log->changes + dropped, log->count * sizeof *log->changes);
+		array_remove(&log->changes, 0, dropped);
 		log->is_read = false;
 	}
 
-	if (log->count == log->cap) {
-		log->cap = size_max(2 * log->cap, 16);
-		log->changes = mem_realloc(log->changes, log->cap * sizeof *log->changes);
-	}
-	log->changes[log->count++] = (struct change) { seq, seq };
+	array_push(&log->changes, (struct change) { seq, seq });
 }
 
 bool consumer_cursor_is_valid(const struct consumer *c, struct consumer_cursor cursor)
 {
 	const struct change_log *log = c->change_log;
 	return log && log->id == cursor.log_id && cursor.frontier < UINT64_MAX &&
-	       cursor.number - log->first_number <= log->count;
+	       cursor.number - log->first_number <= log->changes.count;
 }
 
 /* ---- the origin ---- */
@@ -97,7 +91,7 @@ static bool delta_append_changes(struct delta_writer *w, struct change_log *log)
 {
 	ASSERT(log->first_number <= w->cursor.number && w->cursor.number <= change_log_end(log));
 	for (; w->cursor.number < change_log_end(log) && w->parts->n < w->end; w->cursor.number++) {
-		const struct change *change = &log->changes[w->cursor.number - log->first_number];
+		const struct change *change = &log->changes.items[w->cursor.number - log->first_number];
 		if (change->first > w->cursor.frontier) continue;
 		(void)part_append(w->parts, &w->source, change->first, u64_min(change->last, w->cursor.frontier));
 	}

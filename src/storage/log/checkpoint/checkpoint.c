@@ -55,7 +55,7 @@ static enum err checkpoint_group_copy(struct checkpoint *r, struct checkpoint_gr
 	for (uint32_t i = 0; e == OK && i < rg->copies.count; i++) {
 		struct entry_head h;
 		struct slice entry;
-		const struct fetch_item *item = &rg->copies.p[i];
+		const struct fetch_item *item = &rg->copies.items[i];
 		/* Without a use, it is a damaged entry in a file of its own. */
 		e = item->use ? fetch_entry(&f, rg->id, item, rg->copies.count - i, &h, &entry) : ERR_CORRUPT;
 		if (e == ERR_CORRUPT) {
@@ -63,7 +63,7 @@ static enum err checkpoint_group_copy(struct checkpoint *r, struct checkpoint_gr
 			 * (S7). */
 			r->has_found_damage |= !rg->is_in_doubt;
 			checkpoint_range_add(&rg->damage.in_copies, item->index);
-			fetch_items_add(&rg->damage.copies, item);
+			array_push(&rg->damage.copies, *item);
 			rg->meta.contiguous_from = u64_max(rg->meta.contiguous_from, item->index + 1);
 			e = entry_rescue(&f, rg, item, &rescued, &h);
 			entry = buf_slice(&rescued);
@@ -90,7 +90,7 @@ static enum err checkpoint_group_fetch_unapplied(struct checkpoint *r, struct ch
 	for (uint32_t i = 0; e == OK && i < rg->unapplied.count; i++) {
 		struct entry_head h;
 		struct slice entry;
-		const struct fetch_item *item = &rg->unapplied.p[i];
+		const struct fetch_item *item = &rg->unapplied.items[i];
 		e = fetch_entry(&f, rg->id, item, rg->unapplied.count - i, &h, &entry);
 		if (e == ERR_CORRUPT) {
 			checkpoint_range_add(&rg->damage.in_unapplied, item->index);
@@ -175,11 +175,11 @@ static struct state_change checkpoint_group_change(struct checkpoint *r, struct 
 
 static enum err checkpoint_commit(struct checkpoint *r)
 {
-	uint32_t count = r->count + r->drops_count;
+	uint32_t count = r->count + (uint32_t)r->drops.count;
 	struct state_change *changes = mem_zalloc((count + 1) * sizeof *changes);
 	for (uint32_t i = 0; i < r->count; i++) changes[i] = checkpoint_group_change(r, r->groups[i]);
-	for (uint32_t i = 0; i < r->drops_count; i++)
-		changes[r->count + i] = (struct state_change) { .group = r->drops[i], .drop = true };
+	for (uint32_t i = 0; i < r->drops.count; i++)
+		changes[r->count + i] = (struct state_change) { .group = r->drops.items[i], .drop = true };
 	struct state_batch sealed = { 0 };
 	encryption_seal_changes(r->encryption, changes, count, &sealed);
 	struct state_commit commit = { changes, count, { .checkpoint = r->number }, &r->pace };
@@ -245,8 +245,8 @@ void checkpoint_run_commit(struct io_job *job)
 
 void checkpoint_group_free(struct checkpoint_group *rg)
 {
-	mem_free(rg->copies.p);
-	mem_free(rg->unapplied.p);
+	array_deinit(&rg->copies);
+	array_deinit(&rg->unapplied);
 	state_batch_deinit(&rg->batch);
 	group_meta_deinit(&rg->meta);
 	segment_list_deinit(&rg->dropped);
@@ -256,7 +256,7 @@ void checkpoint_group_free(struct checkpoint_group *rg)
 	batch_file_deinit(&rg->file);
 	rewrite_plan_free(rg->rewrite);
 	mem_free(rg->erase.p);
-	mem_free(rg->damage.copies.p);
+	array_deinit(&rg->damage.copies);
 	buf_deinit(&rg->damage.intact);
 	segment_survey_deinit(&rg->damage.survey);
 	mem_free(rg);
@@ -270,6 +270,6 @@ void checkpoint_free(struct checkpoint *r)
 	mem_free(r->groups);
 	mem_free(r->files);
 	mem_free(r->groups_dir);
-	mem_free(r->drops);
+	array_deinit(&r->drops);
 	mem_free(r);
 }

@@ -88,8 +88,7 @@ struct checkpoint {
 	struct encryption *encryption; /* borrowed; may be NULL */
 	struct state_copy *state_copy; /* borrowed from the log; during the job only the checkpoint pool uses it */
 	uint64_t segment_bytes_max;
-	uint64_t *drops; /* owned: groups whose state is deleted */
-	uint32_t drops_count;
+	ARRAY(uint64_t) drops; /* groups whose state is deleted */
 	struct state_head head;
 	enum err result;
 	bool is_state_failure;

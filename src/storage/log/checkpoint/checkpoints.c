@@ -192,8 +192,7 @@ static void checkpoint_take_drops(struct checkpoint *r)
 		struct pending_unlink *v = CONTAINER_OF(node, struct pending_unlink, link);
 		if (!v->needs_drop || l->journal.durable_number < v->after_block) continue;
 		v->dropped_in = r->number;
-		r->drops = mem_realloc(r->drops, (r->drops_count + 1) * sizeof *r->drops);
-		r->drops[r->drops_count++] = v->group;
+		array_push(&r->drops, v->group);
 	}
 }
 
@@ -328,7 +327,7 @@ static void checkpoint_group_excuse_copies(struct checkpoint_group *rg)
 	struct checkpoint_damage *d = &rg->damage;
 	if (!d->in_copies.from || rg->is_in_doubt || !checkpoint_group_is_current(rg)) return;
 	for (uint32_t i = 0; i < d->copies.count; i++)
-		if (!damage_in_journal_is_dead(rg->g, d->copies.p[i].index, buf_slice(&d->intact))) return;
+		if (!damage_in_journal_is_dead(rg->g, d->copies.items[i].index, buf_slice(&d->intact))) return;
 
 	diag_count(rg->g->log->diag, COUNTER_log_reads_damaged);
 	diag_line(rg->g->log->diag, DIAG_WARN,
@@ -448,7 +447,7 @@ static void checkpoint_group_move(struct checkpoint *r, struct checkpoint_group 
 {
 	struct slice in = buf_slice(&rg->moved), body;
 	for (uint32_t i = 0; i < rg->unapplied.count && !r->log->is_dead; i++) {
-		const struct fetch_item *item = &rg->unapplied.p[i];
+		const struct fetch_item *item = &rg->unapplied.items[i];
 		struct entry_location *location = location_find(rg->g, item->index);
 		struct entry_head h = { 0 };
 		struct slice entry = in, rest = in;

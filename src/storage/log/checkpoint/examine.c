@@ -137,7 +137,7 @@ static void checkpoint_group_capture(struct checkpoint *r, struct checkpoint_gro
 	if (rg->meta.segments.count)
 		first = rg->meta.segments.rows[0].first_index;
 	else if (rg->copies.count)
-		first = rg->copies.p[0].index; /* this checkpoint creates the first segment */
+		first = rg->copies.items[0].index; /* this checkpoint creates the first segment */
 	term_ranges_trim(&rg->meta.terms, first ? first - 1 : 0);
 	rg->needs_dir = rg->meta.segments.count == 0;
 	if (g->is_installed) {
@@ -182,7 +182,7 @@ static void checkpoint_add_partial(struct checkpoint_group *rg, uint64_t index)
 	struct log_group *g = rg->g;
 	const struct partial_entry *p = log_group_is_in_doubt(g) ? partial_find_committed(g, index) : NULL;
 	if (!p) return;
-	fetch_items_add(&rg->copies, &p->at);
+	array_push(&rg->copies, p->at);
 	seq_set_add_erasable(&rg->erase, g, log_group_seq_at(g, index - 1), p->seq_last);
 }
 

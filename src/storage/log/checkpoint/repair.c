@@ -9,7 +9,8 @@ struct log_span log_repair_span(const struct log_group *g, uint64_t index)
 	struct log_span span = { .first = 1, .last = g->checkpointed_index, .seq_last = g->checkpointed_seq };
 	ASSERT(index > 0 && index <= g->checkpointed_index);
 	/* An install knows only the sequences of the entries that it has received. */
-	for (size_t i = 0; i < g->missing.count; i++) span.seq_last = u64_max(span.seq_last, g->missing.gaps[i].last);
+	for (size_t i = 0; i < g->missing.gaps.count; i++)
+		span.seq_last = u64_max(span.seq_last, g->missing.gaps.items[i].last);
 	if (l->count == 0) return span;
 	uint32_t at = segment_list_find(l, index);
 	if (at == l->count && !(l->rows[at - 1].flags & SEGMENT_SEALED)) at--; /* only the last segment may grow */

@@ -6,18 +6,9 @@
 
 enum { SPAN_BYTES_MAX = 1024 * 1024, SPAN_GAP_MAX = 16 * 1024 };
 
-void fetch_items_add(struct fetch_items *l, const struct fetch_item *item)
-{
-	if (l->count == l->cap) {
-		l->cap = l->cap ? l->cap * 2 : 16;
-		l->p = mem_realloc(l->p, l->cap * sizeof *l->p);
-	}
-	l->p[l->count++] = *item;
-}
-
 void fetch_items_push(struct fetch_items *l, uint64_t index, const struct entry_location *location)
 {
-	fetch_items_add(l, &(struct fetch_item) { index, location->use, location->offset_div8, location->body_bytes });
+	array_push(l, (struct fetch_item) { index, location->use, location->offset_div8, location->body_bytes });
 }
 
 static uint64_t item_end(const struct fetch_item *i)
@@ -26,10 +17,10 @@ static uint64_t item_end(const struct fetch_item *i)
 }
 
 /* Returns the end of a read that begins at the first item and includes the next items that lie close to it. */
-static uint64_t span_end(const struct fetch_item *items, uint32_t count)
+static uint64_t span_end(const struct fetch_item *items, size_t count)
 {
 	uint64_t from = (uint64_t)items[0].offset_div8 * 8, end = item_end(&items[0]);
-	for (uint32_t i = 1; i < count; i++) {
+	for (size_t i = 1; i < count; i++) {
 		uint64_t at = (uint64_t)items[i].offset_div8 * 8;
 		if (items[i].use != items[0].use || at < end || at - end > SPAN_GAP_MAX) break;
 		if (item_end(&items[i]) - from > SPAN_BYTES_MAX) break;
@@ -38,7 +29,7 @@ static uint64_t span_end(const struct fetch_item *items, uint32_t count)
 	return end;
 }
 
-enum err fetch_entry(struct fetch *f, uint64_t group, const struct fetch_item *items, uint32_t count,
+enum err fetch_entry(struct fetch *f, uint64_t group, const struct fetch_item *items, size_t count,
 	struct entry_head *h, struct slice *entry)
 {
 	ASSERT(count > 0);

@@ -12,11 +12,9 @@ struct fetch_item {
 	uint32_t use, offset_div8, body_bytes;
 };
 struct fetch_items {
-	struct fetch_item *p; /* owned */
-	uint32_t count, cap;
+	ARRAY(struct fetch_item);
 };
 
-void fetch_items_add(struct fetch_items *l, const struct fetch_item *item);
 void fetch_items_push(struct fetch_items *l, uint64_t index, const struct entry_location *location);
 struct fetch {
 	struct io *io;          /* for fetch_copy_intact */
@@ -29,7 +27,7 @@ struct fetch {
 };
 /* Reads and verifies the first of the items; the others are those that will be read next. *entry is borrowed until
  * the next call. ERR_CORRUPT: the entry is missing or damaged. */
-must_check enum err fetch_entry(struct fetch *f, uint64_t group, const struct fetch_item *items, uint32_t count,
+must_check enum err fetch_entry(struct fetch *f, uint64_t group, const struct fetch_item *items, size_t count,
 	struct entry_head *h, struct slice *entry);
 struct io_file **fetch_files(const struct log *l); /* the caller's to free */
 /* Appends an entry with only the undamaged records of a damaged one. ERR_CORRUPT: there are none. */

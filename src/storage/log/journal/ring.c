@@ -27,7 +27,7 @@ static const char *ring_new_path(const char *dir, uint32_t i, struct buf *out)
 /* ---- final names ---- */
 
 struct ring_names {
-	struct buf uses;              /* u64 each */
+	ARRAY(uint64_t) uses;
 	bool is_there[LOG_SLOTS_MAX]; /* by slot number */
 	bool is_new[LOG_SLOTS_MAX];   /* by the N of journal/new-N */
 };
@@ -47,7 +47,7 @@ static void ring_name(void *arg, const char *name, bool is_dir)
 	uint64_t n;
 	if (is_dir) return;
 	if (number_parse(name, "use-", UINT32_MAX, &n) && n)
-		buf_append_le64(&r->uses, n);
+		array_push(&r->uses, n);
 	else if (number_parse(name, "new-", LOG_SLOTS_MAX - 1, &n))
 		r->is_new[n] = true;
 	else if (number_parse(name, "", LOG_SLOTS_MAX - 1, &n))
@@ -56,8 +56,7 @@ static void ring_name(void *arg, const char *name, bool is_dir)
 
 static void ring_move(struct ring_moves *m, const char *prefix, uint64_t number, uint32_t to)
 {
-	m->p = mem_realloc(m->p, (m->count + 1) * sizeof *m->p);
-	struct ring_move *move = &m->p[m->count++];
+	struct ring_move *move = array_add(m);
 	(void)snprintf(move->from, sizeof move->from, "%s%llu", prefix, (unsigned long long)number);
 	move->to = to;
 }
@@ -68,8 +67,8 @@ enum err ring_plan(const struct log *l, struct ring_moves *out)
 	struct ring_names r = { 0 };
 	*out = (struct ring_moves) { 0 };
 	enum err e = ok_if(io_dir_list(l->io, l->place.dir, ring_name, &r), ERR_NOT_FOUND);
-	for (size_t at = 0; e == OK && at < r.uses.n; at += 8) {
-		uint64_t use = le64_get(r.uses.p + at);
+	for (size_t i = 0; e == OK && i < r.uses.count; i++) {
+		uint64_t use = r.uses.items[i];
 		uint32_t k = (uint32_t)((use - 1) % count);
 		ring_move(out, "use-", use, k);
 		r.is_there[k] = true;
@@ -80,7 +79,7 @@ enum err ring_plan(const struct log *l, struct ring_moves *out)
 		while (k < count && r.is_there[k]) k++;
 		ring_move(out, "new-", i, k < count ? k++ : RING_DELETED);
 	}
-	buf_deinit(&r.uses);
+	array_deinit(&r.uses);
 	return e;
 }
 
@@ -91,13 +90,13 @@ static enum err ring_finish(const struct log *l)
 	struct buf from = { 0 }, to = { 0 };
 	enum err e = ring_plan(l, &moves);
 	for (uint32_t i = 0; e == OK && i < moves.count; i++) {
-		const struct ring_move *m = &moves.p[i];
+		const struct ring_move *m = &moves.items[i];
 		const char *path = journal_file_path(l, m->from, &from);
 		e = m->to == RING_DELETED ? io_path_unlink(io, path)
 					  : io_path_rename(io, path, journal_slot_path(l, m->to, &to));
 	}
 	if (e == OK && moves.count) e = io_dir_sync(io, l->place.dir);
-	mem_free(moves.p);
+	array_deinit(&moves);
 	buf_deinit(&from);
 	buf_deinit(&to);
 	return e;

@@ -201,7 +201,8 @@ static struct slot_name slot_name(const struct check *c, uint32_t k)
 	struct slot_name n;
 	(void)snprintf(n.text, sizeof n.text, "journal/%02u", k);
 	for (uint32_t i = 0; i < c->moves.count; i++)
-		if (c->moves.p[i].to == k) (void)snprintf(n.text, sizeof n.text, "journal/%s", c->moves.p[i].from);
+		if (c->moves.items[i].to == k)
+			(void)snprintf(n.text, sizeof n.text, "journal/%s", c->moves.items[i].from);
 	return n;
 }
 
@@ -684,7 +685,7 @@ enum err log_check(struct io *io, const char *dir, const char *key, const struct
 	log_free(c->log);
 	diag_deinit(&c->diag);
 	buf_deinit(&c->path);
-	mem_free(c->moves.p);
+	array_deinit(&c->moves);
 	for (unsigned i = 0; i < STATE_FILES; i++) buf_deinit(&c->states[i].metas);
 	mem_free(c);
 	return e;

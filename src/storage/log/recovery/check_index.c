@@ -74,7 +74,7 @@ struct group_loss index_check_end(struct index_check *c)
 	struct log_group *g = c->g;
 	if (!g) return (struct group_loss) { 0 };
 	index_check_journal(c);
-	if (g->missing.count) (void)check_each_entry(g, g->state_index + 1, g->last_index, index_check_apply, c);
+	if (g->missing.gaps.count) (void)check_each_entry(g, g->state_index + 1, g->last_index, index_check_apply, c);
 	const struct group_loss loss = log_missing_loss(g);
 	c->reader->close(g->owner);
 	g->ops = NULL;

@@ -17,7 +17,7 @@ struct orphan_scan {
 	struct log *log;
 	struct log_group *g;
 	uint64_t group;
-	struct buf earlier; /* owned: the generations before the group's that have a directory, as u64 */
+	ARRAY(uint64_t) earlier; /* the generations before the group's that have a directory */
 };
 
 static bool hex_parse(const char *name, size_t digits, uint64_t *out)
@@ -113,7 +113,7 @@ static void orphans_add_generation(void *arg, const char *name, bool is_dir)
 	if (generation > t->g->generation)
 		checkpoints_unlink_later(t->log, t->group, generation, 0);
 	else if (generation)
-		buf_append_le64(&t->earlier, generation);
+		array_push(&t->earlier, generation);
 }
 
 static void orphans_add_group(void *arg, const char *name, bool is_dir)
@@ -138,9 +138,9 @@ enum err orphans_unlink_later(struct log *l)
 		e = list_if_there(l->io, segment_dir_path(&place, &path), orphans_add_generation, &t);
 		place.generation = t.g->generation;
 		if (e == OK) e = list_if_there(l->io, segment_dir_path(&place, &path), orphans_add_file, &t);
-		for (size_t k = 0; e == OK && k < t.earlier.n; k += 8)
-			e = orphans_add_earlier(t.g, le64_get(t.earlier.p + k));
-		buf_deinit(&t.earlier);
+		for (size_t k = 0; e == OK && k < t.earlier.count; k++)
+			e = orphans_add_earlier(t.g, t.earlier.items[k]);
+		array_deinit(&t.earlier);
 	}
 	buf_deinit(&ids);
 	buf_deinit(&path);

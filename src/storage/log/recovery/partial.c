@@ -20,12 +20,8 @@ void partial_add(struct log_group *g, const struct entry_head *h, uint64_t use, 
 	struct partial_entries *all = &g->partial;
 	struct partial_entry *p = NULL;
 	for (uint32_t i = 0; i < all->count && !p; i++)
-		if (all->p[i].at.index == h->index) p = &all->p[i];
-	if (!p && all->count == all->cap) {
-		all->cap = all->cap ? all->cap * 2 : 4;
-		all->p = mem_realloc(all->p, all->cap * sizeof *all->p);
-	}
-	if (!p) p = &all->p[all->count++];
+		if (all->items[i].at.index == h->index) p = &all->items[i];
+	if (!p) p = array_add(all);
 	*p = (struct partial_entry) {
 		.at = { .index = h->index,
 			.use = (uint32_t)use,
@@ -41,7 +37,7 @@ const struct partial_entry *partial_find(const struct log_group *g, uint64_t ind
 	const struct entry_locations *of = index > g->last_index ? &g->after_gap : &g->locations;
 	bool has_location = index >= of->first && index - of->first < of->count && locations_at(of, index)->use;
 	for (uint32_t i = 0; !has_location && i < g->partial.count; i++)
-		if (g->partial.p[i].at.index == index) return &g->partial.p[i];
+		if (g->partial.items[i].at.index == index) return &g->partial.items[i];
 	return NULL;
 }
 
@@ -126,7 +122,7 @@ static enum err partials_keep(struct recovery *s, struct log_group *g, bool *is_
 {
 	enum err e = OK;
 	for (uint32_t i = 0; e == OK && i < g->partial.count; i++) {
-		struct partial_entry *p = &g->partial.p[i];
+		struct partial_entry *p = &g->partial.items[i];
 		if (p->at.use == 0 || !partial_is_needed(g, p->at.index) || !partial_find(g, p->at.index)) continue;
 		if (!*is_dir_there) e = ok_if(io_dir_make(s->io, recovery_path(s, "damaged")), ERR_EXISTS);
 		if (e == OK && !*is_dir_there) e = io_dir_sync(s->io, s->dir);

@@ -11,8 +11,7 @@ struct partial_entry {
 	uint64_t seq_last, term;
 };
 struct partial_entries {
-	struct partial_entry *p; /* owned */
-	uint32_t count, cap;
+	ARRAY(struct partial_entry);
 };
 
 /* `at` is the offset in the slot of this use. use 0: the entry has its own file. */

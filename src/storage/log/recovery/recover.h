@@ -31,8 +31,7 @@ struct ring_move {
 	uint32_t to;   /* slot number, or RING_DELETED */
 };
 struct ring_moves {
-	struct ring_move *p; /* owned */
-	uint32_t count;
+	ARRAY(struct ring_move);
 };
 /* Returns the steps that give the slots their final names. Changes nothing. The caller frees out->p. */
 must_check enum err ring_plan(const struct log *l, struct ring_moves *out);

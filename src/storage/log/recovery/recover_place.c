@@ -122,7 +122,7 @@ static enum err probe_open_slot(struct recovery *s, struct probe *p, const struc
 	struct slot_state *state = &p->replay.slots[k];
 	const char *path = recovery_slot_path(s, k);
 	for (uint32_t i = 0; i < moves->count; i++)
-		if (moves->p[i].to == k) path = recovery_journal_path(s, moves->p[i].from);
+		if (moves->items[i].to == k) path = recovery_journal_path(s, moves->items[i].from);
 	enum err e = io_file_open(s->io, path, IO_OPEN_READ, file);
 	state->is_missing = e == ERR_NOT_FOUND;
 	if (e == OK) e = io_file_size(*file, &state->bytes);
@@ -147,7 +147,7 @@ static enum err probe_open(struct recovery *s, struct probe *p)
 	p->replay.slots = mem_zalloc(l->identity.slot_count * sizeof *p->replay.slots);
 	enum err e = ring_plan(l, &moves);
 	for (uint32_t k = 0; e == OK && k < l->identity.slot_count; k++) e = probe_open_slot(s, p, &moves, k);
-	mem_free(moves.p);
+	array_deinit(&moves);
 	if (e == OK) {
 		e = io_file_open(s->io, recovery_journal_path(s, "current"), IO_OPEN_READ, &summary);
 		if (e == OK) e = summary_read(&p->log.key, summary, &p->replay.summary);

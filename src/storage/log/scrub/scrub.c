@@ -100,10 +100,10 @@ static uint64_t store_bytes(const struct log *l)
 static void pass_clear(struct scrub *s)
 {
 	mem_free(s->journal.files);
-	mem_free(s->journal.items.p);
+	array_deinit(&s->journal.fetches);
 	buf_deinit(&s->journal.intact);
 	segment_survey_deinit(&s->segments.survey);
-	buf_deinit(&s->segments.gaps);
+	array_deinit(&s->segments.gaps);
 	s->files = (struct scrub_files) { 0 };
 	s->journal = (struct scrub_journal) { 0 };
 	s->segments = (struct scrub_segments) { 0 };

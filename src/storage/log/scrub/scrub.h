@@ -51,9 +51,9 @@ struct scrub_journal {
 	uint32_t slot_count;
 	uint64_t end_offset;
 	bool is_at_end, is_damaged;
-	bool lacks_blocks;        /* before the first one of this use */
-	struct fetch_items items; /* the job leaves the damaged ones */
-	struct buf intact;        /* owned: these entries with only their intact records */
+	bool lacks_blocks;          /* before the first one of this use */
+	struct fetch_items fetches; /* the job leaves the damaged ones */
+	struct buf intact;          /* owned: these entries with only their intact records */
 };
 
 struct scrub_segments {
@@ -70,7 +70,7 @@ struct scrub_segments {
 	struct group_loss missing;    /* so far */
 	struct segment_range lacking; /* the first and the last entry at which they were found */
 	/* of the job */
-	struct buf gaps; /* owned: struct entry_gap */
+	ARRAY(struct entry_gap) gaps;
 };
 
 struct scrub {

@@ -113,18 +113,18 @@ static void scrub_entries_run(struct io_job *job)
 	const struct segment_place place = { .group = j->group };
 	uint32_t damaged_count = 0;
 	buf_clear(&j->intact);
-	for (uint32_t i = 0; i < j->items.count && s->job_result == OK; i++) {
+	for (uint32_t i = 0; i < j->fetches.count && s->job_result == OK; i++) {
 		struct entry_head h;
 		struct slice entry;
-		enum err e = fetch_entry(&f, j->group, &j->items.p[i], j->items.count - i, &h, &entry);
-		s->job_bytes += entry_bytes(j->items.p[i].body_bytes);
+		enum err e = fetch_entry(&f, j->group, &j->fetches.items[i], j->fetches.count - i, &h, &entry);
+		s->job_bytes += entry_bytes(j->fetches.items[i].body_bytes);
 		if (e == ERR_CORRUPT) {
-			e = fetch_copy_intact(&f, &place, &j->items.p[i], &j->intact);
-			j->items.p[damaged_count++] = j->items.p[i];
+			e = fetch_copy_intact(&f, &place, &j->fetches.items[i], &j->intact);
+			j->fetches.items[damaged_count++] = j->fetches.items[i];
 		}
 		if (e != ERR_CORRUPT) s->job_result = e;
 	}
-	j->items.count = damaged_count;
+	j->fetches.count = damaged_count;
 	buf_deinit(&f.bytes);
 }
 
@@ -139,11 +139,11 @@ static const struct entry_location *item_location(const struct log_group *g, con
 static void entries_take(struct scrub *s)
 {
 	struct scrub_journal *j = &s->journal;
-	for (uint32_t i = 0; i < j->items.count; i++) {
+	for (uint32_t i = 0; i < j->fetches.count; i++) {
 		struct log_group *g = log_group_find(s->log, j->group);
-		uint64_t index = j->items.p[i].index;
+		uint64_t index = j->fetches.items[i].index;
 		const struct entry_location *location =
-			g && scrub_can_judge(g) ? item_location(g, &j->items.p[i]) : NULL;
+			g && scrub_can_judge(g) ? item_location(g, &j->fetches.items[i]) : NULL;
 		if (!location || damage_in_journal_is_dead(g, index, buf_slice(&j->intact))) continue;
 		j->has_damaged_entry = true;
 		scrub_doubt(s, g, (struct segment_range) { index, index }, "the journal");
@@ -160,7 +160,7 @@ static void entries_plan(struct scrub *s, const struct log_group *g)
 	while (j->index < u64_min(j->group_last, g->durable_index) && cost < s->slice_bytes) {
 		const struct entry_location *location = locations_at(&g->locations, ++j->index);
 		if (!location->use) continue;
-		fetch_items_push(&j->items, j->index, location);
+		fetch_items_push(&j->fetches, j->index, location);
 		cost += u64_max(location_bytes(location), ITEM_COST_BYTES);
 	}
 }
@@ -182,12 +182,12 @@ enum scrub_step scrub_entries_step(struct scrub *s)
 	struct scrub_journal *j = &s->journal;
 	if (!j->damaged_use || j->damaged_use < l->journal.oldest_use) return SCRUB_PHASE_ENDS;
 	if (j->has_read_entries) return slot_free_step(s);
-	j->items.count = 0;
+	j->fetches.count = 0;
 	for (const struct log_group *g; (g = log_group_after(l, saturating_sub(j->group, 1))) != NULL; j->group++) {
 		if (g->id != j->group) j->index = j->group_last = 0;
 		j->group = g->id;
 		if (scrub_can_judge(g)) entries_plan(s, g);
-		if (j->items.count) {
+		if (j->fetches.count) {
 			journal_job_prepare(s);
 			return scrub_submit(s, scrub_entries_run, entries_take);
 		}

@@ -15,7 +15,7 @@
 static void gap_collect(void *arg, const struct entry_gap *gap)
 {
 	struct scrub_segments *w = CONTAINER_OF(arg, struct scrub_segments, survey);
-	buf_append(&w->gaps, gap, sizeof *gap);
+	array_push(&w->gaps, *gap);
 }
 
 /* The cache is dropped before, so that the device is read, and afterwards, so that a pass displaces nothing else. */
@@ -102,14 +102,11 @@ static void gaps_report(struct scrub *s, struct log_group *g)
 static void gaps_take(struct scrub *s)
 {
 	struct scrub_segments *w = &s->segments;
-	struct entry_gap gap;
 	uint32_t at;
 	struct log_group *g = segment_current(s, &at);
-	for (size_t i = 0; g && i < w->gaps.n; i += sizeof gap) {
-		memcpy(&gap, w->gaps.p + i, sizeof gap);
-		gap_take(w, g, gap, at ? g->segments.rows[at - 1].seq_last : 0);
-	}
-	buf_clear(&w->gaps);
+	for (size_t i = 0; g && i < w->gaps.count; i++)
+		gap_take(w, g, w->gaps.items[i], at ? g->segments.rows[at - 1].seq_last : 0);
+	w->gaps.count = 0;
 	if (g && w->verification.is_done) gaps_report(s, g);
 }
 

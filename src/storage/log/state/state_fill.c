@@ -9,22 +9,22 @@ struct fill {
 	struct state *from, *to; /* borrowed */
 	struct pace *pace;       /* borrowed */
 	/* the next commit */
-	struct buf changes;       /* owned: of struct state_change, whose batches follow each other in `batch` */
-	struct state_batch batch; /* owned */
-	uint64_t bytes;           /* with the metas */
-	struct buf next_key;      /* owned: the value that did not fit; empty: the group is complete */
-	struct state_head head;   /* of the last commit */
+	ARRAY(struct state_change) changes; /* their batches follow each other in `batch` */
+	struct state_batch batch;           /* owned */
+	uint64_t bytes;                     /* with the metas */
+	struct buf next_key;                /* owned: the value that did not fit; empty: the group is complete */
+	struct state_head head;             /* of the last commit */
 };
 
 static enum err fill_commit(struct fill *f)
 {
-	struct state_change *changes = (struct state_change *)(void *)f->changes.p;
-	const unsigned count = (unsigned)(f->changes.n / sizeof *changes);
+	struct state_change *changes = f->changes.items;
+	const unsigned count = (unsigned)f->changes.count;
 	for (size_t i = 0, at = 0; at < f->batch.ops.n; at += changes[i++].batch.n)
 		changes[i].batch.p = f->batch.ops.p + at;
 	enum err e = f->to->ops->commit(f->to, changes, count, &f->head);
 	pace_spend(f->pace, f->bytes);
-	buf_clear(&f->changes);
+	f->changes.count = 0;
 	buf_clear(&f->batch.ops);
 	f->batch.count = 0;
 	f->bytes = 0;
@@ -56,7 +56,7 @@ static enum err fill_group(struct fill *f, uint64_t group, struct slice meta)
 		e = state_group_each(f->from, group, SLICE_NULL, buf_slice(&first_key), fill_value, f);
 		buf_deinit(&first_key);
 		change.batch.n = f->batch.ops.n - before;
-		buf_append(&f->changes, &change, sizeof change);
+		array_push(&f->changes, change);
 		if (e == OK && f->bytes >= FILL_BYTES) e = fill_commit(f);
 		meta = SLICE_NULL;
 	} while (e == OK && f->next_key.n);
@@ -85,10 +85,10 @@ enum err state_fill(struct state *from, struct state *to, struct pace *pace)
 		e = fill_group(&f, le64_get(in.p), bytes ? slice_first(slice_from(in, 12), bytes) : SLICE_NULL);
 		in = slice_from(in, 12 + (size_t)bytes);
 	}
-	if (e == OK && f.changes.n) e = fill_commit(&f);
+	if (e == OK && f.changes.count) e = fill_commit(&f);
 	if (e == OK && f.head.sum != head.sum) e = ERR_CORRUPT;
 	if (e == OK) e = to->ops->commit(to, NULL, 0, &head);
-	buf_deinit(&f.changes);
+	array_deinit(&f.changes);
 	state_batch_deinit(&f.batch);
 	buf_deinit(&f.next_key);
 	buf_deinit(&metas);

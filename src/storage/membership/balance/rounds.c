@@ -164,7 +164,7 @@ static void round_move_leader(struct membership *m, const struct plan_stream *s,
 struct round_model {
 	const struct membership *membership;
 	struct plan_cluster cluster;
-	struct buf streams; /* of struct plan_stream */
+	ARRAY(struct plan_stream) streams;
 };
 
 static int load_compare(const void *a, const void *b)
@@ -198,7 +198,7 @@ static bool model_add_row(void *arg, const struct catalogue_stream *row)
 		s.need.stored_bytes = load->stored_bytes;
 		s.copied_bytes = load->copied_kib ? load->copied_kib * (uint64_t)KIB : UINT64_MAX;
 	}
-	buf_append(&model->streams, &s, sizeof s);
+	array_push(&model->streams, s);
 	return true;
 }
 
@@ -248,8 +248,8 @@ static void round_end(struct membership *m)
 	place_model(m, &model.cluster);
 	place_count_leaders(m, &model.cluster);
 	catalogue_each(m->catalogue, model_add_row, &model);
-	struct plan_stream *streams = (void *)model.streams.p, none = { 0 };
-	size_t count = model.streams.n / sizeof *streams;
+	struct plan_stream *streams = model.streams.items, none = { 0 };
+	size_t count = model.streams.count;
 	const struct plan_options options = round_options(m, count);
 	if (!streams) streams = &none;
 	plan_moves(&model.cluster, streams, count, &options, &plan);
@@ -270,7 +270,7 @@ static void round_end(struct membership *m)
 		.has_planned = true,
 		.is_evening_leaders = plan.is_evening_leaders,
 		.is_evening_replicas = plan.is_evening_replicas };
-	buf_deinit(&model.streams);
+	array_deinit(&model.streams);
 }
 
 /* ---- collecting ---- */

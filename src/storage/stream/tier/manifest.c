@@ -14,7 +14,7 @@ void manifest_deinit(struct manifest *t)
 {
 	buf_deinit(&t->folder);
 	mem_free(t->objects);
-	mem_free(t->retired);
+	array_deinit(&t->retired);
 	dirty_set_deinit(&t->dirty);
 	*t = (struct manifest) { 0 };
 }
@@ -103,9 +103,8 @@ static void manifest_append(struct manifest *t, const struct tier_object *o)
 /* The leader stays below the limit. An object beyond it would stay in the bucket, as an unknown one. */
 static void manifest_retire(struct manifest *t, const struct tier_object *o)
 {
-	if (!t->tracked_term || t->retired_count == TIER_RETIRED_MAX) return;
-	t->retired = mem_realloc(t->retired, (t->retired_count + 1) * sizeof *t->retired);
-	t->retired[t->retired_count++] = *o;
+	if (!t->tracked_term || t->retired.count == TIER_RETIRED_MAX) return;
+	array_push(&t->retired, *o);
 }
 
 static void manifest_forget(struct manifest *t, struct slice objects)
@@ -113,9 +112,10 @@ static void manifest_forget(struct manifest *t, struct slice objects)
 	for (; objects.n; objects = slice_from(objects, OBJECT_BYTES)) {
 		const struct tier_object o = tier_object_decode(objects.p);
 		size_t left = 0;
-		for (size_t i = 0; i < t->retired_count; i++)
-			if (!tier_object_is_same(&t->retired[i], &o)) t->retired[left++] = t->retired[i];
-		t->retired_count = left;
+		for (size_t i = 0; i < t->retired.count; i++)
+			if (!tier_object_is_same(&t->retired.items[i], &o))
+				t->retired.items[left++] = t->retired.items[i];
+		t->retired.count = left;
 	}
 }
 
@@ -236,7 +236,7 @@ static void manifest_capture_tracking(const struct manifest *t, struct state_bat
 	buf_append_le64(&value, t->tracked_term);
 	buf_append_le64(&value, t->claimed_term);
 	tier_object_encode(&value, &t->announced);
-	for (size_t i = 0; i < t->retired_count; i++) tier_object_encode(&value, &t->retired[i]);
+	for (size_t i = 0; i < t->retired.count; i++) tier_object_encode(&value, &t->retired.items[i]);
 	state_batch_put(batch, SLICE("mt"), buf_slice(&value));
 	buf_deinit(&value);
 }

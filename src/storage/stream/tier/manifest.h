@@ -18,8 +18,7 @@ struct manifest {
 	struct dirty_set dirty;  /* by first sequence */
 	uint64_t tracked_term, claimed_term;
 	struct tier_object announced; /* first is 0: none */
-	struct tier_object *retired;  /* owned */
-	size_t retired_count;
+	ARRAY(struct tier_object) retired;
 	/* derived; not stored */
 	uint64_t object_bytes, released_bytes;
 };

@@ -23,8 +23,8 @@ void stream_tier_state(const struct stream *s, struct tier_state *out)
 		.tracked_term = t->tracked_term,
 		.claimed_term = t->claimed_term,
 		.announced = t->announced.first ? &t->announced : NULL,
-		.retired = t->retired,
-		.retired_count = t->retired_count,
+		.retired = t->retired.items,
+		.retired_count = t->retired.count,
 		.kept_count = s->leading ? s->tier_kept_count : 0,
 		.problem = s->leading ? s->tier_problem : NULL,
 		.problem_since_ns = s->tier_problem_since_ns };

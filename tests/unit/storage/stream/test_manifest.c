@@ -131,16 +131,16 @@ static void object_is_named_from_its_announcement_until_it_is_forgotten(void **s
 	m.manifest.tracked_term = 1;
 	change(&m, TIER_ANNOUNCE, 1, 1, 0);
 	change(&m, TIER_ABANDON, 1, 1, 0);
-	assert_true(m.manifest.retired_count == 1 && tier_object_is_abandoned(&m.manifest.retired[0]));
+	assert_true(m.manifest.retired.count == 1 && tier_object_is_abandoned(&m.manifest.retired.items[0]));
 	change(&m, TIER_ANNOUNCE, 1, 3, 0); /* its outcome is lost with damaged records */
 	change(&m, TIER_ANNOUNCE, 1, 2, 0);
 	change(&m, TIER_ADD, 1, 2, 0);
-	assert_true(m.manifest.retired_count == 1 && m.manifest.announced.first == 0);
+	assert_true(m.manifest.retired.count == 1 && m.manifest.announced.first == 0);
 	drop(&m, 1, 0);
 	drop(&m, 2, 0);
 	change(&m, TIER_REMOVE, 1, 2, 0);
 	change(&m, TIER_FORGET, 1, 1, 0);
-	assert_true(m.manifest.retired_count == 1 && m.manifest.retired[0].last == 2);
+	assert_true(m.manifest.retired.count == 1 && m.manifest.retired.items[0].last == 2);
 	machine_deinit(&m);
 }
 

@@ -26,24 +26,24 @@ static bool operation_succeeds(struct apply_operation *op, json_t *answer)
 static void export_check(struct apply_operation *op)
 {
 	json_t *text = NULL;
-	for (size_t i = 0; i < op->entry_count; i++) {
-		struct apply_entry *e = op->entries[i];
+	for (size_t i = 0; i < op->entries.count; i++) {
+		struct apply_entry *e = op->entries.items[i];
 		apply_entry_found(e, json_incref(e->wanted), NULL);
 	}
 	while (!text) text = apply_export_step(op);
 	struct apply_operation *again = apply_new(json_slice(text), &op->options);
-	ASSERT(!apply_has_problems(again) && again->entry_count == op->entry_count);
-	for (size_t i = 0; i < op->entry_count; i++) { /* an export names some defaults */
-		const struct apply_field *fields = apply_kinds[op->entries[i]->kind]->fields;
-		json_t *read = apply_fields_tidy(fields, again->entries[i]->wanted);
+	ASSERT(!apply_has_problems(again) && again->entries.count == op->entries.count);
+	for (size_t i = 0; i < op->entries.count; i++) { /* an export names some defaults */
+		const struct apply_field *fields = apply_kinds[op->entries.items[i]->kind]->fields;
+		json_t *read = apply_fields_tidy(fields, again->entries.items[i]->wanted);
 		for (const struct apply_field *f = fields; f->key; f++) {
-			json_t *value = json_object_get(op->entries[i]->wanted, f->key);
+			json_t *value = json_object_get(op->entries.items[i]->wanted, f->key);
 			if (f->is_kept && !value) (void)json_object_del(read, f->key); /* an export always names it */
 			if (!apply_value_is_secret(f, value)) continue;
 			ASSERT(json_get_field(json_object_get(read, f->key), "env"));
 			json_field_set(read, f->key, json_incref(value));
 		}
-		ASSERT(json_equal(op->entries[i]->wanted, read));
+		ASSERT(json_equal(op->entries.items[i]->wanted, read));
 		json_decref(read);
 	}
 	operation_free(&again->operation);

@@ -93,18 +93,10 @@ static int tenant_name_compare(const void *a, const void *b)
 }
 
 struct tenant_names {
-	struct slice *at; /* owned */
-	size_t count, room;
+	ARRAY(struct slice);
 };
 
-static void tenant_names_add(struct tenant_names *names, struct slice name)
-{
-	if (names->count == names->room) {
-		names->room = names->room * 2 + 16;
-		names->at = mem_realloc(names->at, names->room * sizeof *names->at);
-	}
-	names->at[names->count++] = name;
-}
+static void tenant_names_add(struct tenant_names *names, struct slice name) { array_push(names, name); }
 
 /* The default account stays configured while its streams are hidden. */
 static void tenant_names_add_removed(void *names, const struct removed_account *a)
@@ -122,12 +114,12 @@ static json_t *tenants_page_new(struct api_request *r)
 		if (a->is_configured) tenant_names_add(&names, a->name);
 	}
 	removed_accounts_each(r->api->stations, r->api->catalogue, tenant_names_add_removed, &names);
-	ASSERT(names.at); /* the system account */
-	qsort(names.at, names.count, sizeof *names.at, tenant_name_compare);
+	ASSERT(names.items); /* the system account */
+	qsort(names.items, names.count, sizeof *names.items, tenant_name_compare);
 	for (uint64_t i = r->list_offset; i < names.count && i - r->list_offset < TENANTS_PER_PAGE; i++)
-		(void)json_array_append_new(page, json_stringn((const char *)names.at[i].p, names.at[i].n));
+		(void)json_array_append_new(page, json_stringn((const char *)names.items[i].p, names.items[i].n));
 	r->list_total = names.count;
-	mem_free(names.at);
+	array_deinit(&names);
 	return page;
 }
 

@@ -20,7 +20,7 @@ struct gathering {
 	void (*done)(struct api_request *r, const struct gathered *g);
 	struct station_usage usage[USAGE_COUNT];
 	struct buf names;
-	struct buf awaited; /* u64 for each node that was asked: its id, or 0 once it has answered */
+	ARRAY(uint64_t) awaited; /* the id of each node that was asked, or 0 once it has answered */
 	unsigned extension_count;
 	size_t count;
 	struct buf infos[];
@@ -107,7 +107,7 @@ static void gathering_free(struct gathering *g)
 	inquiry_close(&g->inquiry);
 	for (size_t i = 0; i < g->count; i++) buf_deinit(&g->infos[i]);
 	buf_deinit(&g->names);
-	buf_deinit(&g->awaited);
+	array_deinit(&g->awaited);
 	mem_free(g);
 }
 
@@ -115,8 +115,8 @@ static void gathering_free(struct gathering *g)
 static bool gathering_is_delayed(const struct gathering *g)
 {
 	const struct peers *peers = g->request->api->stations->relay->peers;
-	for (size_t at = 0; at < g->awaited.n; at += sizeof(uint64_t)) {
-		const struct peer_node *p = peers_find(peers, le64_get(g->awaited.p + at));
+	ARRAY_EACH (id, &g->awaited) {
+		const struct peer_node *p = peers_find(peers, *id);
 		if (p && p->is_up && cluster_sample_saturation(peers->cluster, slice_of_str(p->node_id))) return true;
 	}
 	return false;
@@ -145,8 +145,8 @@ void api_gather_on_answer(struct api *a, const struct relay_msg *m)
 	struct gathering *g = CONTAINER_OF(q, struct gathering, inquiry);
 	gather_charge(a, m->payload.n);
 	api_gathered_parse(m->payload, g->usage, g->infos, g->count);
-	for (size_t at = 0; at < g->awaited.n; at += sizeof(uint64_t))
-		if (le64_get(g->awaited.p + at) == m->from) le64_put(g->awaited.p + at, 0);
+	ARRAY_EACH (id, &g->awaited)
+		if (*id == m->from) *id = 0;
 	inquiry_count_answer(q);
 }
 
@@ -172,9 +172,9 @@ void api_gather(
 		.payload = names };
 	LIST_EACH (at, &relay->peers->nodes) {
 		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
-		if (p->is_up && relay_send_to(relay, p->id, &question)) buf_append_le64(&g->awaited, p->id);
+		if (p->is_up && relay_send_to(relay, p->id, &question)) array_push(&g->awaited, p->id);
 	}
-	inquiry_expect(&g->inquiry, (unsigned)(g->awaited.n / sizeof(uint64_t)), GATHER_WAIT_NS);
+	inquiry_expect(&g->inquiry, (unsigned)g->awaited.count, GATHER_WAIT_NS);
 }
 
 void api_gatherings_end(struct api *a)

@@ -60,12 +60,11 @@ static int header_line_compare(const void *left, const void *right)
 
 void json_put_headers(struct buf *to, struct slice block)
 {
-	struct buf all = { 0 };
+	ARRAY(struct header_line) all = {};
 	struct header_line line;
-	for (size_t at = 0; block.n && header_next(block, &at, &line.name, &line.value);)
-		buf_append(&all, &line, sizeof line);
-	struct header_line *lines = (struct header_line *)(void *)all.p;
-	size_t count = all.n / sizeof line;
+	for (size_t at = 0; block.n && header_next(block, &at, &line.name, &line.value);) array_push(&all, line);
+	struct header_line *lines = all.items;
+	size_t count = all.count;
 	if (count) qsort(lines, count, sizeof line, header_line_compare);
 	json_begin_object(to, "headers");
 	for (size_t i = 0; i < count; i++) {
@@ -77,5 +76,5 @@ void json_put_headers(struct buf *to, struct slice block)
 		if (i + 1 == count || !slice_eq(lines[i + 1].name, lines[i].name)) json_end_array(to);
 	}
 	json_end_object(to);
-	buf_deinit(&all);
+	array_deinit(&all);
 }

@@ -24,7 +24,7 @@ struct apply_entry *apply_find(const struct apply_operation *op, enum apply_kind
 {
 	json_t *index = json_object_get(op->sections[kind].index, name);
 	ASSERT(op->phase < APPLY_PLANNED);
-	return index ? op->entries[json_integer_value(index)] : NULL;
+	return index ? op->entries.items[json_integer_value(index)] : NULL;
 }
 
 void apply_entry_print_name(struct buf *to, const struct apply_entry *e)
@@ -40,10 +40,9 @@ struct apply_entry *apply_entry_of(
 	buf_printf(&key, "%s%s%s", station ? station->name : "", station ? "/" : "", name);
 	struct apply_entry *e = apply_find(op, kind, buf_str(&key));
 	if (!e) {
-		size_t count = op->entry_count++;
-		if ((count & (count - 1)) == 0)
-			op->entries = mem_realloc(op->entries, size_max(2 * count, 1) * sizeof(struct apply_entry *));
-		e = op->entries[count] = NEW(struct apply_entry);
+		size_t count = op->entries.count;
+		e = NEW(struct apply_entry);
+		array_push(&op->entries, e);
 		*e = (struct apply_entry) { .kind = kind, .name = mem_strdup(name), .station = station };
 		json_field_set(op->sections[kind].index, buf_str(&key), json_integer((json_int_t)count));
 	}
@@ -62,8 +61,8 @@ static void entry_free(struct apply_entry *e)
 
 void apply_drop_nested(struct apply_operation *op, size_t first)
 {
-	while (op->entry_count > first) {
-		struct apply_entry *e = op->entries[--op->entry_count];
+	while (op->entries.count > first) {
+		struct apply_entry *e = op->entries.items[--op->entries.count];
 		ASSERT(apply_kind_is_nested(e->kind));
 		entry_free(e);
 	}
@@ -214,7 +213,7 @@ struct operation_call *apply_send(struct apply_operation *op, struct apply_entry
 	struct queued_call *c = NEW(struct queued_call);
 	va_list ap;
 	*c = (struct queued_call) { .call.body = body, .entry = e, .done = done };
-	c->call.is_large = op->is_export || op->entry_count + json_object_size(op->streams) > SMALL_ENTRIES_MAX;
+	c->call.is_large = op->is_export || op->entries.count + json_object_size(op->streams) > SMALL_ENTRIES_MAX;
 	va_start(ap, subject_format);
 	buf_vprintf(&c->call.subject, subject_format, ap);
 	va_end(ap);
@@ -346,10 +345,10 @@ static void apply_step(struct apply_operation *op)
 		apply_enter(op, APPLY_ENDED);
 	else if (op->phase == APPLY_EXPORTING)
 		apply_step_export(op);
-	else if (op->at == (op->phase == APPLY_LISTING ? APPLY_KIND_COUNT : op->entry_count))
+	else if (op->at == (op->phase == APPLY_LISTING ? APPLY_KIND_COUNT : op->entries.count))
 		apply_end_phase(op);
 	else if (op->phase != APPLY_LISTING)
-		entry_step(op, op->entries[op->at++]);
+		entry_step(op, op->entries.items[op->at++]);
 	else if (apply_needs_list(op, (enum apply_kind_id)op->at++))
 		list_send(op, 0);
 }
@@ -402,9 +401,9 @@ static void apply_free(struct operation *base)
 	struct apply_operation *op = apply_of(base);
 	apply_drop_calls(op);
 	apply_writer_free(op->writer);
-	for (size_t i = 0; i < op->entry_count; i++) entry_free(op->entries[i]);
+	for (size_t i = 0; i < op->entries.count; i++) entry_free(op->entries.items[i]);
 	for (size_t i = 0; i < APPLY_KIND_COUNT; i++) json_decref(op->sections[i].index);
-	mem_free(op->entries);
+	array_deinit(&op->entries);
 	buf_deinit(&op->caller);
 	json_decref(op->streams);
 	json_decref(op->result);

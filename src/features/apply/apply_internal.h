@@ -169,9 +169,8 @@ struct apply_operation {
 		APPLY_CHANGING,
 		APPLY_ENDED
 	} phase;
-	size_t at;                    /* the next kind or entry of the phase */
-	struct apply_entry **entries; /* owned, also each one; in the order of the changes from APPLY_PLANNED on */
-	size_t entry_count;
+	size_t at;                           /* the next kind or entry of the phase */
+	ARRAY(struct apply_entry *) entries; /* owned; in the order of the changes from APPLY_PLANNED on */
 	struct apply_section {
 		json_t *index;   /* owned: the position of each entry by its name, until they are ordered */
 		bool is_given;   /* in the file */

@@ -190,8 +190,8 @@ static void entry_write(struct apply_writer *w, struct apply_entry *e)
 
 static void entries_sort(struct apply_operation *op, size_t first)
 {
-	if (op->entry_count == first) return;
-	qsort(op->entries + first, op->entry_count - first, sizeof(struct apply_entry *), export_entry_order);
+	if (op->entries.count == first) return;
+	qsort(op->entries.items + first, op->entries.count - first, sizeof(struct apply_entry *), export_entry_order);
 }
 
 static bool station_has_nested(const struct apply_entry *station, enum apply_kind_id kind)
@@ -209,7 +209,7 @@ static void station_begin(struct apply_writer *w)
 {
 	struct apply_operation *op = w->op;
 	entries_sort(op, w->known_count);
-	w->nested_at = op->entry_count > w->known_count ? w->known_count : op->at;
+	w->nested_at = op->entries.count > w->known_count ? w->known_count : op->at;
 
 	entry_write(w, w->station);
 	if (w->station->is_queue) {
@@ -222,7 +222,7 @@ static void station_begin(struct apply_writer *w)
 static void nested_step(struct apply_writer *w)
 {
 	struct apply_operation *op = w->op;
-	struct apply_entry *e = w->nested_at < op->entry_count ? op->entries[w->nested_at] : NULL;
+	struct apply_entry *e = w->nested_at < op->entries.count ? op->entries.items[w->nested_at] : NULL;
 	const bool is_open = station_has_nested(w->station, w->nested);
 	if (e && e->station == w->station && e->kind == w->nested) {
 		w->nested_at++;
@@ -247,8 +247,8 @@ static bool section_is_exported(const struct apply_operation *op, enum apply_kin
 {
 	if (kind != APPLY_TAG && kind != APPLY_QUOTA)
 		return !apply_kind_is_nested(kind) && !op->sections[kind].is_unknown;
-	for (size_t i = 0; i < op->entry_count; i++)
-		if (op->entries[i]->kind == kind && !op->entries[i]->is_left_out) return true;
+	for (size_t i = 0; i < op->entries.count; i++)
+		if (op->entries.items[i]->kind == kind && !op->entries.items[i]->is_left_out) return true;
 	return false;
 }
 
@@ -276,7 +276,7 @@ static struct apply_entry *section_next(struct apply_writer *w)
 {
 	struct apply_operation *op = w->op;
 	while ((w->is_section_open || w->is_in_queues) && op->at < w->known_count) {
-		struct apply_entry *e = op->entries[op->at++];
+		struct apply_entry *e = op->entries.items[op->at++];
 		if (e->kind != w->kind || e->is_left_out) continue;
 		if (w->is_in_queues ? e->is_queue || apply_station_may_be_queue(e) : !e->is_queue) return e;
 	}
@@ -314,7 +314,7 @@ static struct apply_writer *writer_new(struct apply_operation *op)
 {
 	struct apply_writer *w = NEW(struct apply_writer);
 	yaml_event_t event;
-	*w = (struct apply_writer) { .op = op, .variables = json_object(), .known_count = op->entry_count };
+	*w = (struct apply_writer) { .op = op, .variables = json_object(), .known_count = op->entries.count };
 	entries_sort(op, 0);
 
 	if (!yaml_emitter_initialize(&w->emitter)) mem_abort(sizeof *w);

@@ -47,7 +47,7 @@ static yaml_node_t *node_at(struct parser *p, json_int_t index)
 
 static bool parser_goes_on(const struct parser *p)
 {
-	return p->op->text_bytes <= APPLY_TEXT_BYTES_MAX && p->op->entry_count <= APPLY_OBJECTS_MAX &&
+	return p->op->text_bytes <= APPLY_TEXT_BYTES_MAX && p->op->entries.count <= APPLY_OBJECTS_MAX &&
 	       json_array_size(json_get_field(p->op->result, "problems")) < APPLY_PROBLEMS_MAX;
 }
 
@@ -531,8 +531,8 @@ static void documents_parse(struct apply_operation *op, struct slice text)
 /* The run ends before the kinds read their references, and the user should learn all missing ones at once. */
 static void deferred_references_resolve(struct apply_operation *op)
 {
-	for (size_t i = 0; i < op->entry_count; i++) {
-		struct apply_entry *e = op->entries[i];
+	for (size_t i = 0; i < op->entries.count; i++) {
+		struct apply_entry *e = op->entries.items[i];
 		for (const struct apply_field *f = apply_kinds[e->kind]->fields; f->key; f++)
 			if (f->is_secret) reference_resolve(op, e, f, e->wanted, f->key);
 	}
@@ -554,6 +554,6 @@ void apply_parse(struct apply_operation *op, struct slice text)
 		(void)apply_refuse(op, NULL, NULL,
 			"with its aliases and the files that it names, the file has more than %d MiB",
 			APPLY_TEXT_BYTES_MAX >> 20);
-	if (op->entry_count > APPLY_OBJECTS_MAX)
+	if (op->entries.count > APPLY_OBJECTS_MAX)
 		(void)apply_refuse(op, NULL, NULL, "the file has more than %d objects", APPLY_OBJECTS_MAX);
 }

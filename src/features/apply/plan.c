@@ -249,9 +249,9 @@ static int entry_order(const void *left, const void *right)
 void apply_plan_order(struct apply_operation *op)
 {
 	json_int_t unchanged = 0;
-	if (op->entry_count) qsort(op->entries, op->entry_count, sizeof(struct apply_entry *), entry_order);
-	for (size_t i = 0; i < op->entry_count; i++) {
-		const struct apply_entry *e = op->entries[i];
+	if (op->entries.count) qsort(op->entries.items, op->entries.count, sizeof(struct apply_entry *), entry_order);
+	for (size_t i = 0; i < op->entries.count; i++) {
+		const struct apply_entry *e = op->entries.items[i];
 		if (e->change) (void)json_array_append(json_get_field(op->result, "changes"), e->change);
 		unchanged += !e->change && e->wanted;
 	}

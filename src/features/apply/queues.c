@@ -23,11 +23,11 @@ bool apply_station_may_be_queue(const struct apply_entry *e)
 void apply_queue_abbreviate(struct apply_operation *op, size_t at)
 {
 	static const char *const implied[] = { "retention", "needs_group", "by_name" };
-	struct apply_entry *e = op->entries[at], *workers = NULL;
+	struct apply_entry *e = op->entries.items[at], *workers = NULL;
 	size_t group_count = 0;
 	if (!settings_are_of_queue(e->current) || !json_get_flag(e->current, "by_name") || !e->has_groups) return;
-	while (++at < op->entry_count && op->entries[at]->station == e) {
-		struct apply_entry *group = op->entries[at];
+	while (++at < op->entries.count && op->entries.items[at]->station == e) {
+		struct apply_entry *group = op->entries.items[at];
 		if (group->kind != APPLY_GROUP || group->is_left_out) continue;
 		group_count++;
 		if (strcmp(group->name, QUEUE_GROUP) == 0) workers = group;

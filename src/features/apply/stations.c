@@ -371,27 +371,24 @@ static void station_refer(struct apply_operation *op, struct apply_entry *e)
 			op, e, key, "its origins form a cycle, or a chain of more than %d", ORIGINS_DEPTH_MAX);
 }
 
+struct claim {
+	const char *name;
+	struct apply_entry *station; /* NULL for a plain stream */
+};
+
 struct claims {
-	struct slice *subjects;
-	struct claim {
-		const char *name;
-		struct apply_entry *station; /* NULL for a plain stream */
-	} * owners;
-	size_t count;
+	ARRAY(struct slice) subjects;
+	ARRAY(struct claim) owners;
 	size_t wide_count; /* of those that begin with a wildcard, and so are compared with all others */
 };
 
 static void claims_add(struct claims *c, json_t *subjects, struct claim owner)
 {
-	for (size_t i = 0; i < json_array_size(subjects); i++, c->count++) {
-		if ((c->count & (c->count - 1)) == 0) {
-			c->subjects = mem_realloc(c->subjects, size_max(2 * c->count, 1) * sizeof *c->subjects);
-			c->owners = mem_realloc(c->owners, size_max(2 * c->count, 1) * sizeof *c->owners);
-		}
-		c->subjects[c->count] = slice_of_str(json_string_value(json_array_get(subjects, i)));
-		c->owners[c->count] = owner;
-		c->wide_count += slice_has_prefix(c->subjects[c->count], SLICE("*")) ||
-				 slice_eq(c->subjects[c->count], SLICE(">"));
+	for (size_t i = 0; i < json_array_size(subjects); i++) {
+		const struct slice subject = slice_of_str(json_string_value(json_array_get(subjects, i)));
+		array_push(&c->subjects, subject);
+		array_push(&c->owners, owner);
+		c->wide_count += slice_has_prefix(subject, SLICE("*")) || slice_eq(subject, SLICE(">"));
 	}
 }
 
@@ -404,23 +401,24 @@ void apply_stations_check_subjects(struct apply_operation *op)
 	json_t *subjects;
 	json_object_foreach(op->streams, name, subjects) claims_add(&c, subjects, (struct claim) { name, NULL });
 	for (int is_changed = 0; is_changed <= 1; is_changed++) {
-		old_count = c.count;
-		for (size_t i = 0; i < op->entry_count; i++) {
-			struct apply_entry *e = op->entries[i];
+		old_count = c.subjects.count;
+		for (size_t i = 0; i < op->entries.count; i++) {
+			struct apply_entry *e = op->entries.items[i];
 			if (e->kind == APPLY_STATION && !e->has_problems &&
 				apply_entry_changes(e, "subjects") == is_changed)
 				claims_add(&c, json_get_field(apply_entry_outcome(e), "subjects"),
 					(struct claim) { e->name, e });
 		}
 	}
-	bool is_cheap = (c.wide_count + 1) * c.count <= OVERLAP_PAIRS_MAX; /* the server checks in any case */
-	if (c.count > old_count && is_cheap && subjects_overlap(c.subjects, c.count, pair) && pair[1] >= old_count)
-		(void)apply_refuse(op, c.owners[pair[1]].station, "subjects",
-			"its subject %.*s overlaps with %.*s of %s %s", SLICE_FMT(c.subjects[pair[1]]),
-			SLICE_FMT(c.subjects[pair[0]]), c.owners[pair[0]].station ? "station" : "stream",
-			c.owners[pair[0]].name);
-	mem_free(c.subjects);
-	mem_free(c.owners);
+	bool is_cheap = (c.wide_count + 1) * c.subjects.count <= OVERLAP_PAIRS_MAX; /* the server checks in any case */
+	if (c.subjects.count > old_count && is_cheap && subjects_overlap(c.subjects.items, c.subjects.count, pair) &&
+		pair[1] >= old_count)
+		(void)apply_refuse(op, c.owners.items[pair[1]].station, "subjects",
+			"its subject %.*s overlaps with %.*s of %s %s", SLICE_FMT(c.subjects.items[pair[1]]),
+			SLICE_FMT(c.subjects.items[pair[0]]), c.owners.items[pair[0]].station ? "station" : "stream",
+			c.owners.items[pair[0]].name);
+	array_deinit(&c.subjects);
+	array_deinit(&c.owners);
 }
 
 /* ---- changes ---- */

@@ -68,7 +68,7 @@ static struct child_call *child_next_call(struct driver_child *c, int ms)
 
 static bool child_write(struct driver_child *c, struct slice body)
 {
-	struct buf msgs = { 0 };
+	ARRAY(struct flow_msg) msgs = {};
 	while (body.n) {
 		struct flow_msg m = { 0 };
 		uint32_t is_tombstone = 0, is_resent = 0, may_be_stale = 0;
@@ -82,14 +82,13 @@ static bool child_write(struct driver_child *c, struct slice body)
 		m.is_tombstone = is_tombstone;
 		m.is_resent = is_resent;
 		m.may_be_stale = may_be_stale;
-		buf_append(&msgs, &m, sizeof m);
+		array_push(&msgs, m);
 	}
-	bool is_done = c->definition.kind->driver->write(
-		&c->driver, (const struct flow_msg *)(void *)msgs.p, msgs.n / sizeof(struct flow_msg));
+	bool is_done = c->definition.kind->driver->write(&c->driver, msgs.items, msgs.count);
 	if (is_done)
 		worker_child_write(c->worker, c->stall.n ? CONNECTOR_STALLED : CONNECTOR_WRITTEN, buf_slice(&c->stall));
 	buf_clear(&c->stall);
-	buf_deinit(&msgs);
+	array_deinit(&msgs);
 	return is_done;
 }
 

@@ -19,7 +19,7 @@ void flow_batch_reset(struct flow_batch *b)
 	arena_init(&b->texts, 0);
 	b->sink = NULL;
 	flow_context_reset(&b->context);
-	b->count = b->routed_count = b->output_count = 0;
+	b->count = b->routed_count = b->outputs.count = 0;
 }
 
 void flow_batch_deinit(struct flow_batch *b)
@@ -28,8 +28,8 @@ void flow_batch_deinit(struct flow_batch *b)
 	expr_input_free(b->input);
 	flow_context_reset(&b->context);
 	for (size_t i = 0; i < COUNT_OF(b->scratch); i++) buf_deinit(&b->scratch[i]);
-	mem_free(b->items);
-	mem_free(b->outputs);
+	array_deinit(b);
+	array_deinit(&b->outputs);
 }
 
 /* Moves the hints of an aggregate's result out of its header, so that no target gets them. */
@@ -51,13 +51,8 @@ static void msg_take_hints(struct flow_batch *b, struct flow_msg *m)
 
 struct flow_item *flow_batch_add(struct flow_batch *b, uint64_t seq, struct flow_msg in)
 {
-	if (b->count == b->capacity) {
-		b->capacity = u64_max(16, 2 * b->capacity);
-		b->items = mem_realloc(b->items, b->capacity * sizeof *b->items);
-	}
 	if (in.header.n && slice_has_prefix(in.subject, SLICE(FLOW_PREFIX))) msg_take_hints(b, &in);
-	b->items[b->count] = (struct flow_item) { .in = in, .edited = in, .seq = seq };
-	return &b->items[b->count++];
+	return array_push(b, (struct flow_item) { .in = in, .edited = in, .seq = seq });
 }
 
 static bool header_marks_tombstone(struct slice block) { return header_get(block, SLICE(FLOW_TOMBSTONE_HEADER)).p; }
@@ -384,19 +379,16 @@ void flow_batch_output(struct flow_batch *b, struct flow_item *item, struct flow
 	if (item->output_count == FLOW_OUTPUTS_MAX)
 		flow_item_fail(b, item, "it has more than %d outputs", FLOW_OUTPUTS_MAX);
 	if (item->failure.n) return;
-	if (item->output_count++ == 0) item->first_output = (uint32_t)b->output_count;
-	ASSERT(item->first_output + item->output_count == b->output_count + 1);
-	if (b->output_count == b->output_capacity) {
-		b->output_capacity = u64_max(16, 2 * b->output_capacity);
-		b->outputs = mem_realloc(b->outputs, b->output_capacity * sizeof *b->outputs);
-	}
+	if (item->output_count++ == 0) item->first_output = (uint32_t)b->outputs.count;
+	ASSERT(item->first_output + item->output_count == b->outputs.count + 1);
 	/* A function passes a tombstone on by its empty payload, whatever headers it returns. */
 	const bool is_empty = output.payload.n == 0, has_mark = is_empty && header_marks_tombstone(output.header);
 	const bool needs_tombstone_header =
 		is_empty && !has_mark && item->is_tombstone && header_marks_tombstone(item->edited.header);
-	b->outputs[b->output_count++] = (struct flow_msg) { .subject = item->in.subject,
-		.header = output_header(b, item, output.header, needs_tombstone_header),
-		.is_tombstone = has_mark || needs_tombstone_header || (is_empty && item->is_null),
-		.hints = is_borrowed ? output.hints : SLICE_NULL,
-		.payload = is_borrowed ? output.payload : flow_batch_copy(b, output.payload) };
+	array_push(
+		&b->outputs, (struct flow_msg) { .subject = item->in.subject,
+				     .header = output_header(b, item, output.header, needs_tombstone_header),
+				     .is_tombstone = has_mark || needs_tombstone_header || (is_empty && item->is_null),
+				     .hints = is_borrowed ? output.hints : SLICE_NULL,
+				     .payload = is_borrowed ? output.payload : flow_batch_copy(b, output.payload) });
 }

@@ -46,11 +46,9 @@ struct flow_item {
 
 /* Zeroed before flow_batch_reset. */
 struct flow_batch {
-	struct flow_item *items; /* owned, like `outputs` */
-	size_t count, capacity;
+	ARRAY(struct flow_item);
 	size_t routed_count;
-	struct flow_msg *outputs;
-	size_t output_count, output_capacity;
+	ARRAY(struct flow_msg) outputs;
 	struct arena texts;
 	struct expr_input *input; /* owned */
 	struct flow_context context;

@@ -23,7 +23,7 @@ void destinations_init(struct flow_run *r)
 {
 	map_init(&r->targets, r->task->stations->auth->seed, target_key);
 	map_init(&r->destinations, r->task->stations->auth->seed, destination_key);
-	r->used_count = 0;
+	r->used.count = 0;
 }
 
 void destinations_clear(struct flow_run *r)
@@ -142,11 +142,7 @@ static void destination_use(struct flow_run *r, struct flow_destination *destina
 	struct flow_writer *w = &destination->writers[is_resent];
 	if (w->round == r->round) return;
 	w->round = r->round;
-	if (r->used_count == r->used_capacity) {
-		r->used_capacity = u64_max(4, 2 * r->used_capacity);
-		r->used = mem_realloc(r->used, r->used_capacity * sizeof(struct flow_writer *));
-	}
-	r->used[r->used_count++] = w;
+	array_push(&r->used, w);
 	if (!w->run) flow_writer_init(w, r, buf_slice(&destination->stream), is_resent);
 	if (!is_resent) origin_writer_set_epochs(&w->writer, &r->epochs);
 }
@@ -223,7 +219,7 @@ bool destinations_are_outdated(const struct flow_run *r, const struct flow_item 
 enum placing destinations_place(struct flow_run *r, struct buf *why)
 {
 	struct flow_batch *b = &r->batch;
-	r->used_count = 0;
+	r->used.count = 0;
 	if (!choices_begin(r)) return PLACING_NEEDS_PLAN;
 	for (size_t i = 0; i < b->count; i++) {
 		struct flow_item *item = &b->items[i];

@@ -223,8 +223,7 @@ struct flow_run {
 	struct flow_definition settled_route;
 	uint64_t generation_min;
 	struct map targets, destinations; /* of struct flow_target and struct flow_destination (owned) */
-	struct flow_writer **used;        /* owned array: the writers of this round */
-	size_t used_count, used_capacity;
+	ARRAY(struct flow_writer *) used; /* the writers of this round */
 	struct flow_port_owner step, sink;
 	struct sink_keys keys;                          /* of the round */
 	struct source_watch *watches[FLOW_SOURCES_MAX]; /* owned, like the next */

@@ -156,7 +156,7 @@ bool port_write_sink(struct flow_port_owner *o, struct flow_batch *b, const stru
 	for (size_t i = 0; o->port.name.n && i < b->count; i++) {
 		const struct flow_item *item = &b->items[i];
 		for (uint32_t k = 0; flow_item_is_open(item) && item->way == WAY_TO && k < item->output_count; k++) {
-			struct flow_msg m = b->outputs[item->first_output + k];
+			struct flow_msg m = b->outputs.items[item->first_output + k];
 			buf_clear(key);
 			sink_key_print(key, keys, o->port.flow, item, k);
 			m.key = flow_batch_copy(b, buf_slice(key));

@@ -19,6 +19,10 @@
 #define ORIGINS_NS SECONDS(60) /* an origin is forgotten when two passes so far apart find it without its flow */
 enum { SOURCE_CHECKS_MAX = 64 };
 
+struct number_list {
+	ARRAY(uint64_t);
+};
+
 struct flow_reconciler {
 	struct flows *flows; /* borrowed */
 	struct object_watch watch;
@@ -26,10 +30,10 @@ struct flow_reconciler {
 	uint64_t delay_ns;
 	uint64_t checked_revision; /* of the stations, when all inboxes were as they should be */
 	uint64_t origins_at_ns;
-	struct buf orphaned; /* a u64 hash for each origin that the last pass found without its flow */
-	/* Inboxes from before a loss in the catalogue, each as the u64 of its group: */
-	struct buf released; /* this leader has applied the change by which the flow gave it up */
-	struct buf reported; /* a log line has reported that it is kept */
+	struct number_list orphaned; /* a hash for each origin that the last pass found without its flow */
+	/* Inboxes from before a loss in the catalogue, by the ids of their groups: */
+	struct number_list released; /* this leader has applied the change by which the flow gave it up */
+	struct number_list reported; /* a log line has reported that it is kept */
 	struct local_client client;
 	struct local_call call;
 	struct buf subject, refusal; /* of the last request */
@@ -183,17 +187,17 @@ static bool inbox_predates_loss(const struct flows *flows, const struct station 
 	return row && catalogue_row_may_be_old(flows->catalogue, row);
 }
 
-static bool inbox_is_in(const struct buf *groups, const struct station *s)
+static bool number_list_has(const struct number_list *list, uint64_t number)
 {
-	for (size_t at = 0; at < groups->n; at += sizeof(uint64_t))
-		if (le64_get(groups->p + at) == station_group(s)) return true;
+	ARRAY_EACH (item, list)
+		if (*item == number) return true;
 	return false;
 }
 
 bool station_is_orphaned_inbox(const struct flows *flows, const struct station *s)
 {
 	return inbox_lacks_flow(flows, s) &&
-	       (!inbox_predates_loss(flows, s) || inbox_is_in(&flows->reconciler->released, s));
+	       (!inbox_predates_loss(flows, s) || number_list_has(&flows->reconciler->released, station_group(s)));
 }
 
 /* Only a leader is sure to see a user's change: other nodes may install a catalogue that has lost the flow. */
@@ -206,14 +210,14 @@ static void reconciler_note_release(struct flow_reconciler *w, const struct obje
 	buf_deinit(&name);
 	if (s && inbox_predates_loss(w->flows, s) && flow_inbox_is_of(s, before) &&
 		!(after && flow_inbox_is_of(s, after)))
-		buf_append_le64(&w->released, station_group(s));
+		array_push(&w->released, station_group(s));
 }
 
 static void reconciler_report_kept(struct flow_reconciler *w, const struct station *s)
 {
 	struct buf word = { 0 };
-	if (inbox_is_in(&w->reported, s)) return;
-	buf_append_le64(&w->reported, station_group(s));
+	if (number_list_has(&w->reported, station_group(s))) return;
+	array_push(&w->reported, station_group(s));
 	words_append_name(&word, station_listed_config(s)->name);
 	diag_line(w->flows->stations->diag, DIAG_WARN,
 		"the inbox %s of account %.*s is kept, because the catalogue may have lost its flow. A flow of that "
@@ -271,7 +275,7 @@ static void origin_forget(struct flows *flows, struct station *s, struct origin 
 	local_close(&client);
 }
 
-static void reconcile_origins_of(struct flow_reconciler *w, struct station *s, struct buf *orphaned)
+static void reconcile_origins_of(struct flow_reconciler *w, struct station *s, struct number_list *orphaned)
 {
 	struct origin origin;
 	unsigned checks = 0; /* of sources, which cost a search each; the oldest come first */
@@ -279,25 +283,23 @@ static void reconcile_origins_of(struct flow_reconciler *w, struct station *s, s
 		if (!origin_is_orphaned(w->flows, s, origin, &checks)) continue;
 		const uint64_t words[] = { station_group(s), origin.source,
 			stream_origin(station_stream(s), origin).generation };
-		uint8_t hash[sizeof(uint64_t)];
-		le64_put(hash, hash_bytes(origin.name.p, origin.name.n, hash_bytes(words, sizeof words, 0)));
-		buf_append(orphaned, hash, sizeof hash);
-		if (w->orphaned.n && memmem(w->orphaned.p, w->orphaned.n, hash, sizeof hash))
-			origin_forget(w->flows, s, origin);
+		const uint64_t hash = hash_bytes(origin.name.p, origin.name.n, hash_bytes(words, sizeof words, 0));
+		array_push(orphaned, hash);
+		if (number_list_has(&w->orphaned, hash)) origin_forget(w->flows, s, origin);
 	}
 }
 
 static void reconcile_origins(struct flow_reconciler *w)
 {
 	struct flows *flows = w->flows;
-	struct buf orphaned = { 0 };
+	struct number_list orphaned = {};
 	struct station *s;
 	if (io_now_ns(reconciler_io(w)) < w->origins_at_ns) return;
 	w->origins_at_ns = io_now_ns(reconciler_io(w)) + ORIGINS_NS;
 	bool is_current = !flows->membership || membership_is_current(flows->membership);
 	for (size_t at = 0; is_current && (s = map_next(&flows->stations->by_name, &at)) != NULL;)
 		if (stream_is_leader(station_stream(s))) reconcile_origins_of(w, s, &orphaned);
-	buf_deinit(&w->orphaned);
+	array_deinit(&w->orphaned);
 	w->orphaned = orphaned;
 }
 
@@ -356,9 +358,9 @@ void flow_reconciler_free(struct flow_reconciler *w)
 	object_unwatch(&w->watch);
 	io_timer_stop(reconciler_io(w), &w->timer);
 	local_close(&w->client);
-	buf_deinit(&w->orphaned);
-	buf_deinit(&w->released);
-	buf_deinit(&w->reported);
+	array_deinit(&w->orphaned);
+	array_deinit(&w->released);
+	array_deinit(&w->reported);
 	buf_deinit(&w->subject);
 	buf_deinit(&w->refusal);
 	mem_free(w);

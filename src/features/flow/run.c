@@ -329,8 +329,8 @@ static void run_route(struct flow_run *r)
 	if (placing == PLACING_NEEDS_PLAN) run_settle_next(r);
 	buf_deinit(&why);
 	if (placing != PLACING_DONE) return;
-	for (size_t i = 0; i < r->used_count; i++) {
-		struct origin_writer *w = &r->used[i]->writer;
+	for (size_t i = 0; i < r->used.count; i++) {
+		struct origin_writer *w = &r->used.items[i]->writer;
 		if (r->is_settling)
 			origin_writer_seal(w);
 		else if (!origin_writer_knows_position(w))
@@ -348,8 +348,8 @@ static bool run_writers_rest(struct flow_run *r)
 {
 	bool rest = true, is_outdated = false;
 	const struct origin_writer *waiting = NULL;
-	for (size_t i = 0; i < r->used_count; i++) {
-		const struct origin_writer *w = &r->used[i]->writer;
+	for (size_t i = 0; i < r->used.count; i++) {
+		const struct origin_writer *w = &r->used.items[i]->writer;
 		r->generation_min = u64_max(r->generation_min, w->later_generation + 1);
 		is_outdated |= w->state == WRITER_OUTDATED && !r->is_settling;
 		rest &= w->state == WRITER_IDLE || w->state == WRITER_OUTDATED;
@@ -411,8 +411,8 @@ static bool run_find_setbacks(struct flow_run *r, const struct stream *source)
 	if (has_false_repeat && item_writer(item)->unproven_ns <= 1)
 		item = r->batch.items; /* earlier ones may be new too */
 	for (; item < end; item++) item->is_stored &= item->is_resent;
-	for (size_t i = 0; i < r->used_count; i++) {
-		struct origin_writer *w = &r->used[i]->writer;
+	for (size_t i = 0; i < r->used.count; i++) {
+		struct origin_writer *w = &r->used.items[i]->writer;
 		if (w->lost_seq) run_report_setback(r, w, w->shared_seq);
 		w->lost_seq = 0;
 	}
@@ -458,7 +458,7 @@ static void run_queue_outputs(struct flow_run *r, struct flow_item *item)
 {
 	if (item->way == WAY_ELSE || !r->definition.function.n) flow_batch_output(&r->batch, item, item->edited, true);
 	for (uint32_t k = 0; item->destination && k < item->output_count; k++) {
-		const struct flow_msg *m = &r->batch.outputs[item->first_output + k];
+		const struct flow_msg *m = &r->batch.outputs.items[item->first_output + k];
 		const struct origin_output output = {
 			.subject = item->subject.n ? item->subject : buf_slice(&item->destination->subject),
 			.header = m->header,
@@ -488,7 +488,7 @@ static void run_after_step(struct flow_run *r)
 		run_end_item(r, item);
 		has_failures = true;
 	}
-	for (size_t i = 0; i < r->used_count; i++) r->used[i]->may_run = true;
+	for (size_t i = 0; i < r->used.count; i++) r->used.items[i]->may_run = true;
 	run_enter(r, RUN_WRITING);
 	if (has_failures)
 		run_commit(r);
@@ -513,8 +513,8 @@ static bool run_end_refused(struct flow_run *r, struct flow_writer *w)
 static void run_write(struct flow_run *r)
 {
 	bool has_refusals = false;
-	for (size_t i = 0; i < r->used_count; i++) {
-		struct flow_writer *w = r->used[i];
+	for (size_t i = 0; i < r->used.count; i++) {
+		struct flow_writer *w = r->used.items[i];
 		if (w->may_run) {
 			w->may_run = false;
 			origin_writer_run(&w->writer);
@@ -744,5 +744,5 @@ void run_stop(struct task *t)
 	buf_deinit(&r->problem);
 	buf_deinit(&r->given_up_reason);
 	buf_deinit(&r->keys.skips);
-	mem_free(r->used);
+	array_deinit(&r->used);
 }

@@ -227,22 +227,21 @@ static int dated_line_compare(const void *a, const void *b)
 static json_t *flow_log_new(json_t *flow)
 {
 	json_t *partitions = json_object_get(flow, "partitions"), *lines = json_array(), *silent = json_array();
-	struct dated_line *entries = NULL;
-	size_t count = 0;
+	ARRAY(struct dated_line) entries = {};
 	for (size_t i = 0; i < json_array_size(partitions); i++) {
 		json_t *p = json_array_get(partitions, i), *log = json_object_get(p, "log");
 		if (!log) (void)json_array_append(silent, json_object_get(p, "stream"));
-		entries = mem_realloc(entries, (count + json_array_size(log) + 1) * sizeof *entries);
-		for (size_t k = 0; k < json_array_size(log); k++, count++) {
+		for (size_t k = 0; k < json_array_size(log); k++) {
 			json_t *line = json_array_get(log, k);
 			(void)json_object_set(line, "stream", json_object_get(p, "stream"));
-			entries[count] = (struct dated_line) { json_get_time_ns(line, "time"), count, line };
+			array_push(
+				&entries, (struct dated_line) { json_get_time_ns(line, "time"), entries.count, line });
 		}
 	}
-	if (count) qsort(entries, count, sizeof *entries, dated_line_compare);
-	for (size_t i = count - u64_min(count, LOG_LINES_MAX); i < count; i++)
-		(void)json_array_append(lines, entries[i].line);
-	mem_free(entries);
+	if (entries.count) qsort(entries.items, entries.count, sizeof *entries.items, dated_line_compare);
+	for (size_t i = entries.count - u64_min(entries.count, LOG_LINES_MAX); i < entries.count; i++)
+		(void)json_array_append(lines, entries.items[i].line);
+	array_deinit(&entries);
 	return json_pack("{s:O,s:o,s:o}", "name", json_object_get(flow, "name"), "lines", lines, "unanswered", silent);
 }
 

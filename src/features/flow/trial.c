@@ -75,7 +75,7 @@ static void item_check_keys(struct flow_trial *t, struct flow_item *item, const 
 	const struct stream_config *c = station_listed_config(target);
 	struct js_error e;
 	for (uint32_t k = 0; c->stages.keys.is_on && k < item->output_count; k++)
-		if (!keys_check_header(c, t->batch.outputs[item->first_output + k].header, &e))
+		if (!keys_check_header(c, t->batch.outputs.items[item->first_output + k].header, &e))
 			flow_item_fail(&t->batch, item, "%s would refuse it: %s", c->name, e.text);
 }
 
@@ -83,7 +83,7 @@ static void item_note_schema(struct flow_trial *t, const struct flow_item *item,
 {
 	const size_t row = (size_t)(item - t->batch.items);
 	for (uint32_t k = 0; !item->failure.n && k < item->output_count; k++)
-		trial_schemas_add(&t->schemas, target, row, t->batch.outputs[item->first_output + k].payload);
+		trial_schemas_add(&t->schemas, target, row, t->batch.outputs.items[item->first_output + k].payload);
 }
 
 /* Shows the computed parts, without the other options. */
@@ -180,7 +180,7 @@ static void item_print(struct buf *b, struct flow_trial *t, size_t index)
 	json_begin_array(b, "outputs");
 	for (uint32_t k = 0; !item->failure.n && k < item->output_count; k++) {
 		json_begin_object(b, NULL);
-		content_print(b, &t->batch.outputs[item->first_output + k]);
+		content_print(b, &t->batch.outputs.items[item->first_output + k]);
 		json_end_object(b);
 	}
 	json_end_array(b);

@@ -17,8 +17,7 @@ struct output_check {
 
 struct trial_schemas {
 	struct schema_job job;
-	struct output_check *checks; /* owned */
-	size_t count, capacity;
+	ARRAY(struct output_check) checks;
 	uint64_t work_left;
 	bool is_complete;
 	json_t *rows;           /* borrowed while `done` is set */
@@ -30,12 +29,12 @@ struct trial_schemas {
 static void trial_schemas_unref(struct trial_schemas *s)
 {
 	if (--s->refs > 0) return;
-	for (size_t i = 0; i < s->count; i++) {
-		schema_versions_free(s->checks[i].versions);
-		buf_deinit(&s->checks[i].payload);
-		buf_deinit(&s->checks[i].reason);
+	for (size_t i = 0; i < s->checks.count; i++) {
+		schema_versions_free(s->checks.items[i].versions);
+		buf_deinit(&s->checks.items[i].payload);
+		buf_deinit(&s->checks.items[i].reason);
 	}
-	mem_free(s->checks);
+	array_deinit(&s->checks);
 	mem_free(s);
 }
 
@@ -59,12 +58,7 @@ void trial_schemas_add(struct trial_schemas **s, const struct station *target, s
 		**s = (struct trial_schemas) { .work_left = SCHEMA_BUDGET_WORKER, .refs = 1 };
 	}
 	struct trial_schemas *all = *s;
-	if (all->count == all->capacity) {
-		all->capacity = 2 * all->capacity + 1;
-		all->checks = mem_realloc(all->checks, all->capacity * sizeof *all->checks);
-	}
-
-	struct output_check *check = &all->checks[all->count++];
+	struct output_check *check = array_add(&all->checks);
 	*check = (struct output_check) { .row = row,
 		.versions = schema_versions_new(attached.schema, attached.version) };
 	buf_append_slice(&check->payload, payload);
@@ -91,13 +85,13 @@ static bool output_validate(struct trial_schemas *s, struct output_check *check,
 /* Compiles the schema of the output `first` once for all outputs that have it. */
 static bool outputs_validate_like(struct trial_schemas *s, size_t first, struct schema_scratch *scratch)
 {
-	const uint64_t id = schema_versions_id(s->checks[first].versions);
+	const uint64_t id = schema_versions_id(s->checks.items[first].versions);
 	struct schema_error error;
-	struct schema *schema = schema_versions_compile(s->checks[first].versions, &error);
+	struct schema *schema = schema_versions_compile(s->checks.items[first].versions, &error);
 	bool is_good = schema != NULL;
-	for (size_t i = first; is_good && i < s->count; i++)
-		if (schema_versions_id(s->checks[i].versions) == id)
-			is_good = output_validate(s, &s->checks[i], schema, scratch);
+	for (size_t i = first; is_good && i < s->checks.count; i++)
+		if (schema_versions_id(s->checks.items[i].versions) == id)
+			is_good = output_validate(s, &s->checks.items[i], schema, scratch);
 	schema_free(schema);
 	return is_good;
 }
@@ -107,8 +101,9 @@ static void trial_schemas_job_run(struct schema_job *job)
 	struct trial_schemas *s = CONTAINER_OF(job, struct trial_schemas, job);
 	struct schema_scratch *scratch = schema_scratch_new();
 	s->is_complete = true;
-	for (size_t i = 0; s->is_complete && i < s->count; i++)
-		if (s->checks[i].verdict == OUTPUT_UNCHECKED) s->is_complete = outputs_validate_like(s, i, scratch);
+	for (size_t i = 0; s->is_complete && i < s->checks.count; i++)
+		if (s->checks.items[i].verdict == OUTPUT_UNCHECKED)
+			s->is_complete = outputs_validate_like(s, i, scratch);
 	schema_scratch_free(scratch);
 }
 
@@ -118,11 +113,11 @@ static void trial_schemas_job_done(struct schema_job *job)
 {
 	struct trial_schemas *s = CONTAINER_OF(job, struct trial_schemas, job);
 	if (!s->done) return;
-	for (size_t i = 0; i < s->count; i++) {
-		json_t *row = json_array_get(s->rows, s->checks[i].row);
-		if (s->checks[i].verdict != OUTPUT_REFUSED || json_field_is(row, "outcome", "failed")) continue;
+	for (size_t i = 0; i < s->checks.count; i++) {
+		json_t *row = json_array_get(s->rows, s->checks.items[i].row);
+		if (s->checks.items[i].verdict != OUTPUT_REFUSED || json_field_is(row, "outcome", "failed")) continue;
 		json_field_set(row, "outcome", json_string("failed"));
-		json_field_set(row, "reason", json_text_new(buf_slice(&s->checks[i].reason)));
+		json_field_set(row, "reason", json_text_new(buf_slice(&s->checks.items[i].reason)));
 		json_field_set(row, "outputs", json_array());
 	}
 	s->done(s->arg, s->is_complete);

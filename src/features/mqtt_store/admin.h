@@ -71,7 +71,7 @@ struct mqtt_job {
 	struct api_request *request;      /* owns the job */
 	struct mqtt_leader *leader;       /* borrowed */
 	bool (*step)(struct mqtt_job *j); /* returns true when `fields` is the answer */
-	struct buf items;                 /* of struct mqtt_job_item */
+	ARRAY(struct mqtt_job_item) selected;
 	size_t done_count;
 	struct buf fields;
 	struct {
@@ -86,11 +86,6 @@ struct mqtt_job {
 		uint64_t session_count, message_count;
 	} removal;
 };
-static inline size_t mqtt_job_item_count(const struct mqtt_job *j) { return j->items.n / sizeof(struct mqtt_job_item); }
-static inline struct mqtt_job_item *mqtt_job_item(const struct mqtt_job *j, size_t index)
-{
-	return (struct mqtt_job_item *)(void *)j->items.p + index;
-}
 
 /* Returns NULL if the request is refused. The first step follows the current event. */
 struct mqtt_job *mqtt_job_new(struct api_request *r, struct mqtt_leader *l, bool (*step)(struct mqtt_job *j));

@@ -46,8 +46,8 @@ static void job_free(struct api_extension *x)
 {
 	struct mqtt_job *j = CONTAINER_OF(x, struct mqtt_job, extension);
 	list_remove(&j->link);
-	for (size_t i = 0; i < mqtt_job_item_count(j); i++) mqtt_message_unref(j->leader, mqtt_job_item(j, i)->message);
-	buf_deinit(&j->items);
+	ARRAY_EACH (item, &j->selected) mqtt_message_unref(j->leader, item->message);
+	array_deinit(&j->selected);
 	buf_deinit(&j->fields);
 	mem_free(j);
 }
@@ -74,20 +74,20 @@ struct mqtt_job *mqtt_job_new(struct api_request *r, struct mqtt_leader *l, bool
 void mqtt_job_add(struct mqtt_job *j, struct mqtt_job_item item)
 {
 	if (item.message) item.message->refs++;
-	buf_append(&j->items, &item, sizeof item);
+	array_push(&j->selected, item);
 }
 
 /* Each step waits for the commit of the one before, so that clients are served in between. */
 bool mqtt_job_remove_items(struct mqtt_job *j)
 {
-	const size_t count = mqtt_job_item_count(j), end = size_min(count, j->done_count + REMOVALS_PER_BATCH);
+	const size_t count = j->selected.count, end = size_min(count, j->done_count + REMOVALS_PER_BATCH);
 	if (j->removal.batch > j->leader->store.committed) return false;
 	if (j->done_count == count) {
 		j->removal.print(j);
 		return true;
 	}
 
-	for (; j->done_count < end; j->done_count++) j->removal.remove(j, mqtt_job_item(j, j->done_count));
+	for (; j->done_count < end; j->done_count++) j->removal.remove(j, &j->selected.items[j->done_count]);
 	j->removal.batch = mqtt_store_batch(j->leader)->number;
 	return false;
 }

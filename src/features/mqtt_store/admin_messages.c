@@ -27,9 +27,9 @@ static void job_print_message(struct mqtt_job *j, const struct mqtt_job_item *it
 
 bool mqtt_job_print_messages(struct mqtt_job *j)
 {
-	ASSERT(j->reading.is_list || mqtt_job_item_count(j) == 1);
-	for (; j->done_count < mqtt_job_item_count(j) && j->fields.n < MQTT_PAGE_BYTES; j->done_count++) {
-		const struct mqtt_job_item *item = mqtt_job_item(j, j->done_count);
+	ASSERT(j->reading.is_list || j->selected.count == 1);
+	for (; j->done_count < j->selected.count && j->fields.n < MQTT_PAGE_BYTES; j->done_count++) {
+		const struct mqtt_job_item *item = &j->selected.items[j->done_count];
 		struct mqtt_item record;
 		const bool is_at_hand = !item->message || mqtt_message_view(j->leader, item->message, &record);
 		if (!is_at_hand) return false;

@@ -253,7 +253,7 @@ static void admin_choose_entries(struct mqtt_job *j, const struct mqtt_queue *q,
 				mqtt_job_add(j, (struct mqtt_job_item) {
 							.message = e->message, .state = state, .qos = e->qos });
 		}
-	ASSERT(mqtt_job_item_count(j) == count);
+	ASSERT(j->selected.count == count);
 }
 
 void api_mqtt_queue(struct api_request *r)

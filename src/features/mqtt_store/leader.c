@@ -304,7 +304,7 @@ void mqtt_leader_free(struct mqtt_leader *l)
 	}
 	ASSERT(list_is_empty(&l->stored) && list_is_empty(&l->probing));
 	ASSERT(!l->totals.memory_bytes && !l->totals.stored_bytes && !l->totals.queued && !l->totals.retained);
-	buf_deinit(&l->receivers);
+	array_deinit(&l->receivers);
 	buf_deinit(&l->ids);
 	buf_deinit(&l->scratch);
 	mem_free(l);

@@ -141,7 +141,7 @@ struct mqtt_session {
 	uint32_t subscription_count, shared_count;
 	struct mqtt_queue queue;
 	struct mqtt_suspect_ids suspect_ids;
-	struct buf received; /* of struct mqtt_received */
+	ARRAY(struct mqtt_received) received;
 	struct list link, link_by_node, link_by_wait;
 	struct heap_node link_by_deadline;
 	uint64_t match_message; /* publish.c: the last message that has matched, */
@@ -257,7 +257,8 @@ struct mqtt_leader {
 	struct mqtt_level *root;           /* owned */
 	struct router router;              /* has the filters */
 	struct buf queue, responder_queue; /* of the filters in the account's router */
-	struct buf matches, receivers, ids, scratch;
+	struct buf matches, ids, scratch;
+	ARRAY(struct receiver) receivers;
 	struct sink sink; /* the publisher of its messages in the account */
 	struct local_client client;
 	struct local_call update;

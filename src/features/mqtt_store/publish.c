@@ -32,10 +32,10 @@ static void publish_add_receiver(struct mqtt_leader *l, const struct mqtt_messag
 	struct mqtt_session *s = u->session;
 	if (s->match_message != m->id) {
 		s->match_message = m->id;
-		s->match_index = l->receivers.n / sizeof(struct receiver);
-		buf_append(&l->receivers, &(struct receiver) { .session = s }, sizeof(struct receiver));
+		s->match_index = l->receivers.count;
+		array_push(&l->receivers, (struct receiver) { .session = s });
 	}
-	struct receiver *r = (struct receiver *)(void *)l->receivers.p + s->match_index;
+	struct receiver *r = l->receivers.items + s->match_index;
 	r->qos = (uint8_t)u64_max(r->qos, u64_min(m->qos, u->options & MQTT_OPTION_QOS));
 	r->keeps_retain |= (u->options & MQTT_OPTION_KEEP_RETAIN) != 0;
 	if (r->ids.n < IDS_BYTES_MAX) mqtt_queue_put_id(&r->ids, u->id);
@@ -64,7 +64,7 @@ static bool publish_distribute(
 {
 	struct mqtt_filter *const *filters;
 	const size_t count = mqtt_filters_match(l, subject, &filters);
-	buf_clear(&l->receivers);
+	l->receivers.count = 0;
 	for (size_t i = 0; i < count; i++) {
 		if (filters[i]->group_name.n) {
 			publish_to_group(l, m, filters[i], batch);
@@ -76,8 +76,8 @@ static bool publish_distribute(
 				publish_add_receiver(l, m, u);
 		}
 	}
-	for (size_t at = 0; at < l->receivers.n; at += sizeof(struct receiver)) {
-		struct receiver *r = (struct receiver *)(void *)(l->receivers.p + at);
+	for (size_t i = 0; i < l->receivers.count; i++) {
+		struct receiver *r = &l->receivers.items[i];
 		if (r->qos == 0 || mqtt_queue_admit(l, r->session))
 			mqtt_queue_add(l, r->session, m,
 				(struct mqtt_item) { .qos = r->qos,
@@ -86,7 +86,7 @@ static bool publish_distribute(
 				batch);
 		buf_deinit(&r->ids);
 	}
-	l->stores->clients->net->work += l->receivers.n / sizeof(struct receiver);
+	l->stores->clients->net->work += l->receivers.count;
 	return count > 0;
 }
 

@@ -4,16 +4,10 @@
  * with the fingerprint of its message proves a repeat. */
 #include "leader.h"
 
-static size_t received_count(const struct mqtt_session *s) { return s->received.n / sizeof(struct mqtt_received); }
-static struct mqtt_received *received_all(const struct mqtt_session *s)
-{
-	return (struct mqtt_received *)(void *)s->received.p;
-}
-
 static struct mqtt_received *received_find(const struct mqtt_session *s, uint16_t id)
 {
-	for (size_t i = 0; i < received_count(s); i++)
-		if (received_all(s)[i].id == id) return &received_all(s)[i];
+	for (size_t i = 0; i < s->received.count; i++)
+		if (s->received.items[i].id == id) return &s->received.items[i];
 	return NULL;
 }
 
@@ -47,7 +41,7 @@ void mqtt_received_add(struct mqtt_leader *l, struct mqtt_session *s, uint16_t i
 		received_disown_outbox_entry(l, s, id);
 		*held = added;
 	} else {
-		buf_append(&s->received, &added, sizeof added);
+		array_push(&s->received, added);
 		l->totals.memory_bytes += sizeof added;
 	}
 	received_record(l, s, &added);
@@ -58,16 +52,15 @@ void mqtt_received_remove(struct mqtt_leader *l, struct mqtt_session *s, uint16_
 	struct mqtt_received *r = received_find(s, id);
 	if (!r) return;
 	(void)mqtt_store_put(l, &(struct mqtt_item) { RECORD_MQTT_COMPLETED, .session = s->number, .id = id });
-	s->received.n -= sizeof *r;
-	memmove(r, r + 1, (size_t)(received_all(s) + received_count(s) - r) * sizeof *r);
+	array_remove(&s->received, (size_t)(r - s->received.items), 1);
 	l->totals.memory_bytes -= sizeof *r;
-	if (s->received.n == 0) buf_deinit(&s->received);
+	if (s->received.count == 0) array_deinit(&s->received);
 }
 
 void mqtt_received_forget_all(struct mqtt_leader *l, struct mqtt_session *s)
 {
-	while (s->received.n) {
-		const uint16_t id = received_all(s)->id;
+	while (s->received.count) {
+		const uint16_t id = s->received.items->id;
 		received_disown_outbox_entry(l, s, id);
 		mqtt_received_remove(l, s, id);
 	}
@@ -75,5 +68,5 @@ void mqtt_received_forget_all(struct mqtt_leader *l, struct mqtt_session *s)
 
 void mqtt_received_record_all(struct mqtt_leader *l, const struct mqtt_session *s)
 {
-	for (size_t i = 0; i < received_count(s); i++) received_record(l, s, &received_all(s)[i]);
+	for (size_t i = 0; i < s->received.count; i++) received_record(l, s, &s->received.items[i]);
 }

@@ -53,8 +53,8 @@ void mqtt_session_free(struct mqtt_leader *l, struct mqtt_session *s)
 	(void)map_del(&l->by_name, s->name);
 	(void)map_del(&l->by_number, session_number_key(s));
 	list_remove(&s->link);
-	l->totals.memory_bytes -= SESSION_COST_BYTES + s->name.n + s->received.n;
-	buf_deinit(&s->received);
+	l->totals.memory_bytes -= SESSION_COST_BYTES + s->name.n + s->received.count * sizeof *s->received.items;
+	array_deinit(&s->received);
 	mem_free(s);
 }
 

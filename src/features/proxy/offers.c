@@ -22,7 +22,7 @@ static bool sub_is_offered(const struct sub *s)
 static void offer_send(const struct proxy_account *a, const struct offer *o, struct slice node_id)
 {
 	const struct proxy_frame f = {
-		.op = o->count ? PROXY_OFFER : PROXY_WITHDRAW, .account = a->account->name, .pattern = offer_key(o)
+		.op = o->subs.count ? PROXY_OFFER : PROXY_WITHDRAW, .account = a->account->name, .pattern = offer_key(o)
 	};
 	const struct lane_label label = { .owner = &a->account->lanes, .kind = LANE_INTEREST };
 	(void)proxy_send(a->proxy, node_id, &f, &label, SIZE_MAX);
@@ -37,7 +37,7 @@ static void offer_announce(const struct proxy_account *a, const struct offer *o)
 
 static void offer_free(struct offer *o)
 {
-	mem_free((void *)o->subs);
+	array_deinit(&o->subs);
 	mem_free(o);
 }
 
@@ -50,9 +50,8 @@ static void offers_add(struct proxy_account *a, struct sub *s)
 		memcpy(o->pattern, s->subject.p, s->subject.n);
 		map_put(&a->patterns, o);
 	}
-	o->subs = (struct sub **)mem_realloc((void *)o->subs, (o->count + 1) * sizeof(struct sub *));
-	o->subs[o->count++] = s;
-	if (o->count == 1) offer_announce(a, o);
+	array_push(&o->subs, s);
+	if (o->subs.count == 1) offer_announce(a, o);
 }
 
 static void offers_remove(struct proxy_account *a, const struct sub *s)
@@ -60,10 +59,10 @@ static void offers_remove(struct proxy_account *a, const struct sub *s)
 	struct offer *o = map_get(&a->patterns, s->subject);
 	size_t at = 0;
 	ASSERT(o);
-	while (at < o->count && o->subs[at] != s) at++;
-	ASSERT(at < o->count);
-	o->subs[at] = o->subs[--o->count];
-	if (o->count) return;
+	while (at < o->subs.count && o->subs.items[at] != s) at++;
+	ASSERT(at < o->subs.count);
+	o->subs.items[at] = o->subs.items[--o->subs.count];
+	if (o->subs.count) return;
 	offer_announce(a, o);
 	offer_free(map_del(&a->patterns, s->subject));
 }

@@ -90,8 +90,8 @@ void upstreams_record_pull(struct proxy *p, const struct msg *m); /* that was se
 /* ---- offers.c: the subs of streams and the API, as a node with JetStream announces them ---- */
 
 struct offer {
-	struct sub **subs; /* owned array of borrowed subs */
-	size_t count, pattern_bytes;
+	ARRAY(struct sub *) subs; /* borrowed */
+	size_t pattern_bytes;
 	uint8_t pattern[];
 };
 void offers_account_open(struct proxy_account *a);

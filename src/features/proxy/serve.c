@@ -209,8 +209,8 @@ static bool sender_deliver(struct proxy *p, struct remote_sender *s)
 	const struct map *offers = &proxy_account_get(p, s->account)->patterns;
 	const struct offer *o;
 	bool is_received = false;
-	for (size_t i = 0; (o = map_get(offers, f->pattern)) != NULL && i < o->count; i++)
-		is_received |= o->subs[i]->sink->ops->deliver(o->subs[i]->sink, o->subs[i], &m);
+	for (size_t i = 0; (o = map_get(offers, f->pattern)) != NULL && i < o->subs.count; i++)
+		is_received |= o->subs.items[i]->sink->ops->deliver(o->subs.items[i]->sink, o->subs.items[i], &m);
 	return is_received;
 }
 

@@ -17,16 +17,16 @@ static void query_add_partition(struct query *q, json_t *info)
 	uint64_t end = json_get_count(info, "state.last_seq") + 1, stored = json_get_count(info, "state.messages");
 	uint64_t first = stored ? u64_min(json_get_count(info, "state.first_seq"), end) : end;
 	bool ends_early = aggregate_is_plain(q->plan.aggregate) && q->rows.order_count == 0;
-	q->partitions[q->partition_count++] = (struct query_partition) { .stream = mem_strdup(stream),
-		.source = (uint32_t)q->at,
-		.number = stream_partition_number(stream),
-		.next = first,
-		.end = end,
-		.stored = stored,
-		.holes = end - first - u64_min(stored, end - first),
-		.wanted = ends_early ? q->rows.limit + 1 : UINT64_MAX,
-		.lacks_since = q->plan.since_ns > 0,
-		.lacks_until = q->plan.until_ns != INT64_MAX };
+	array_push(&q->partitions, (struct query_partition) { .stream = mem_strdup(stream),
+					   .source = (uint32_t)q->at,
+					   .number = stream_partition_number(stream),
+					   .next = first,
+					   .end = end,
+					   .stored = stored,
+					   .holes = end - first - u64_min(stored, end - first),
+					   .wanted = ends_early ? q->rows.limit + 1 : UINT64_MAX,
+					   .lacks_since = q->plan.since_ns > 0,
+					   .lacks_until = q->plan.until_ns != INT64_MAX });
 }
 
 static void query_add_station(struct query *q, json_t *found)
@@ -37,14 +37,12 @@ static void query_add_station(struct query *q, json_t *found)
 	if (json_get_field(found, "missing_partition"))
 		query_fail(q, 409, "partition %lld of %s is missing; name the streams of the others to read them",
 			json_get_number(found, "missing_partition"), name);
-	for (size_t i = 0; i < q->partition_count; i++) {
-		size_t same = json_array_size(infos) > 1 ? (size_t)q->partitions[i].number - 1 : 0;
-		if (json_field_is(json_array_get(infos, same), "config.name", q->partitions[i].stream))
+	for (size_t i = 0; i < q->partitions.count; i++) {
+		size_t same = json_array_size(infos) > 1 ? (size_t)q->partitions.items[i].number - 1 : 0;
+		if (json_field_is(json_array_get(infos, same), "config.name", q->partitions.items[i].stream))
 			query_fail(q, 400, "%s is named twice", name);
 	}
 	if (q->error) return;
-	q->partitions =
-		mem_realloc(q->partitions, (q->partition_count + json_array_size(infos)) * sizeof *q->partitions);
 	for (size_t i = 0; i < json_array_size(infos); i++)
 		if (!json_get_flag(json_array_get(infos, i), "no_leader"))
 			query_add_partition(q, json_array_get(infos, i));
@@ -77,7 +75,7 @@ static json_t *query_count_new(uint64_t count) { return json_integer((json_int_t
 static void query_call_scan(struct query *q, json_t *scan /* taken */)
 {
 	buf_clear(&q->scan.subject);
-	buf_printf(&q->scan.subject, "STREAM.MSG.GET.%s", q->partitions[q->at].stream);
+	buf_printf(&q->scan.subject, "STREAM.MSG.GET.%s", q->partitions.items[q->at].stream);
 	json_decref(q->scan.body);
 	q->scan.body = json_pack("{s:o}", "thebes_scan", scan);
 	q->scan.delay_ns = q->give_up_ns ? QUERY_REPEAT_NS : 0;
@@ -97,7 +95,7 @@ static void query_check_work(struct query *q, uint64_t messages)
 static void query_estimate_work(struct query *q)
 {
 	uint64_t least = 0;
-	for (const struct query_partition *p = q->partitions; p < q->partitions + q->partition_count; p++) {
+	ARRAY_EACH (p, &q->partitions) {
 		uint64_t span = p->end - p->next;
 		q->progress.total += u64_min(span, p->stored);
 		least += u64_min(span - u64_min(p->holes, span), p->wanted);
@@ -107,8 +105,8 @@ static void query_estimate_work(struct query *q)
 
 void query_locate_step(struct query *q)
 {
-	for (; q->at < q->partition_count; q->at++) {
-		const struct query_partition *p = &q->partitions[q->at];
+	for (; q->at < q->partitions.count; q->at++) {
+		const struct query_partition *p = &q->partitions.items[q->at];
 		if (!p->lacks_since && !p->lacks_until) continue;
 		json_t *time = json_get_field(q->fields, p->lacks_since ? "since" : "until");
 		query_call_scan(q, json_pack("{s:O,s:i}", "time", time, "to", 0));
@@ -134,12 +132,12 @@ static void query_take_position(struct query_partition *p, json_t *answer)
 /* An empty partition is scanned too, so that a missing right is always an error. */
 void query_scan_step(struct query *q)
 {
-	if (q->partitions[q->at].is_read && ++q->at == q->partition_count) {
+	if (q->partitions.items[q->at].is_read && ++q->at == q->partitions.count) {
 		q->progress.total = q->progress.examined;
 		query_advance(q);
 		return;
 	}
-	const struct query_partition *p = &q->partitions[q->at];
+	const struct query_partition *p = &q->partitions.items[q->at];
 	json_t *fields = json_copy(q->fields);
 	json_field_set(fields, "source", json_integer(p->source));
 	json_field_set(fields, "partition", json_integer(p->number));
@@ -153,7 +151,7 @@ void query_scan_step(struct query *q)
 
 static const char *query_print_problem(const struct query *q, json_t *problem, struct buf *to)
 {
-	const struct query_partition *p = &q->partitions[q->at];
+	const struct query_partition *p = &q->partitions.items[q->at];
 	buf_clear(to);
 	buf_append_str(to, "message ");
 	if (p->number) buf_printf(to, "%u:", p->number);
@@ -202,7 +200,7 @@ static void query_on_lost_view(struct query *q)
 	else
 		query_fail(q, 503,
 			"%s could not be read as of one moment, because its leader keeps changing: run the query again",
-			q->partitions[q->at].stream);
+			q->partitions.items[q->at].stream);
 }
 
 /* Some rows of the partition may be in the table already. So the query starts again, and the lookup leaves it out. */
@@ -210,7 +208,7 @@ static void query_on_failed_scan(struct query *q, json_t *answer, uint64_t now_n
 {
 	if (!q->give_up_ns) q->give_up_ns = now_ns + QUERY_STALL_TIMEOUT_NS;
 	if (answer_is_outage(answer) && now_ns < q->give_up_ns) return;
-	if (!answer_is_outage(answer) || q->partition_count == 1 || q->has_restarted_for_outage) {
+	if (!answer_is_outage(answer) || q->partitions.count == 1 || q->has_restarted_for_outage) {
 		query_fail_with(q, json_incref(answer));
 		return;
 	}
@@ -232,13 +230,13 @@ void query_take_answer(struct query *q, json_t *answer, uint64_t now_ns)
 		query_on_failed_scan(q, answer, now_ns);
 	} else if (q->phase == QUERY_LOCATE && json_get_field(answer, "start")) {
 		q->give_up_ns = 0;
-		query_take_position(&q->partitions[q->at], answer);
+		query_take_position(&q->partitions.items[q->at], answer);
 	} else if (json_get_flag(answer, "view_lost")) {
 		q->give_up_ns = 0;
 		query_on_lost_view(q);
 	} else {
 		q->give_up_ns = 0;
-		query_take_rows(q, &q->partitions[q->at], answer);
+		query_take_rows(q, &q->partitions.items[q->at], answer);
 	}
 	json_decref(answer);
 }

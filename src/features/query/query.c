@@ -55,8 +55,8 @@ static void query_open_table(struct query *q)
 void query_restart(struct query *q)
 {
 	ASSERT((q->phase == QUERY_LOCATE || q->phase == QUERY_SCAN) && q->unfolded.n == 0);
-	for (size_t i = 0; i < q->partition_count; i++) mem_free(q->partitions[i].stream);
-	q->partition_count = q->at = 0;
+	for (size_t i = 0; i < q->partitions.count; i++) mem_free(q->partitions.items[i].stream);
+	q->partitions.count = q->at = 0;
 	q->phase = QUERY_FIND;
 	q->progress = (struct query_progress) { 0 };
 	q->restart_count++;
@@ -108,8 +108,8 @@ void query_free(struct query *q)
 	struct buf *buffers[] = { &q->scan.subject, &q->received, &q->result, &q->first_incomplete };
 	for (size_t i = 0; i < COUNT_OF(values); i++) json_decref(values[i]);
 	for (size_t i = 0; i < COUNT_OF(buffers); i++) buf_deinit(buffers[i]);
-	for (size_t i = 0; i < q->partition_count; i++) mem_free(q->partitions[i].stream);
-	mem_free(q->partitions);
+	for (size_t i = 0; i < q->partitions.count; i++) mem_free(q->partitions.items[i].stream);
+	array_deinit(&q->partitions);
 	operation_free(q->finder);
 	aggregate_table_free(q->table);
 	query_rows_deinit(&q->rows);
@@ -129,7 +129,7 @@ static uint64_t query_add_result(struct query *q, struct slice json, const struc
 /* These two return 0 for an invalid row. */
 static uint64_t query_take_plain_row(struct query *q)
 {
-	const struct query_partition *p = &q->partitions[q->at];
+	const struct query_partition *p = &q->partitions.items[q->at];
 	const uint8_t *head = q->unfolded.p;
 	struct slice rest = slice_from(q->unfolded, PLAIN_HEAD_BYTES);
 	if (rest.n == 0 || le32_get(head + PLAIN_LENGTH_AT) > rest.n) return 0;
@@ -153,7 +153,9 @@ static void query_fold_step(struct query *q)
 {
 	for (uint64_t work = 0; work < STEP_WORK && q->unfolded.n && !q->error;) {
 		uint64_t more = aggregate_is_plain(q->plan.aggregate) ? query_take_plain_row(q) : query_fold_row(q);
-		if (!more) query_fail(q, 503, "the leader of %s has sent an invalid row", q->partitions[q->at].stream);
+		if (!more)
+			query_fail(
+				q, 503, "the leader of %s has sent an invalid row", q->partitions.items[q->at].stream);
 		work += more;
 	}
 }

@@ -73,11 +73,11 @@ struct query {
 	enum query_phase phase;
 	json_t *request, *fields, *columns, *error, *lack; /* owned */
 	struct query_plan plan;
-	struct query_partition *partitions; /* owned */
-	size_t partition_count, at;         /* at: the station or partition in progress */
-	struct operation *finder;           /* owned; may be NULL */
-	struct operation_call scan, *call;  /* call: borrowed, in flight */
-	uint64_t give_up_ns;                /* 0 unless the last scan has failed */
+	ARRAY(struct query_partition) partitions;
+	size_t at;                         /* the station or partition in progress */
+	struct operation *finder;          /* owned; may be NULL */
+	struct operation_call scan, *call; /* call: borrowed, in flight */
+	uint64_t give_up_ns;               /* 0 unless the last scan has failed */
 	struct buf received, result, first_incomplete;
 	struct slice unfolded;         /* the rest of `received` */
 	struct aggregate_table *table; /* owned */

@@ -64,15 +64,14 @@ void api_schema_refuse_err(struct api_request *r, enum err e)
 
 struct attached_search {
 	const char *name; /* NULL: any schema */
-	struct buf stations;
+	ARRAY(struct station *) stations;
 };
 
 static bool note_attached(void *arg, struct station *s)
 {
 	struct attached_search *search = arg;
 	const char *attached = api_attachment(s)->name;
-	if (search->name ? strcmp(attached, search->name) == 0 : attached[0] != '\0')
-		buf_append(&search->stations, &s, sizeof(struct station *));
+	if (search->name ? strcmp(attached, search->name) == 0 : attached[0] != '\0') array_push(&search->stations, s);
 	return true;
 }
 
@@ -80,8 +79,8 @@ struct station **api_attached_stations(const struct api_request *r, const char *
 {
 	struct attached_search search = { .name = name };
 	stations_each(r->api->stations, r->account->name, note_attached, &search);
-	*count = search.stations.n / sizeof(struct station *);
-	return (struct station **)(void *)search.stations.p;
+	*count = search.stations.count;
+	return search.stations.items;
 }
 
 /* Moves the stations that the sender may see to the front, and returns their number. */

@@ -27,7 +27,7 @@ static struct mover *cleaner_mover(struct cleaner *c) { return CONTAINER_OF(c, s
 static struct discard *discard_find(const struct disposal *d, const struct tier_object *o)
 {
 	for (size_t i = 0; i < d->count; i++)
-		if (tier_object_is_same(&d->discards[i].object, o)) return &d->discards[i];
+		if (tier_object_is_same(&d->items[i].object, o)) return &d->items[i];
 	return NULL;
 }
 
@@ -43,20 +43,19 @@ void disposal_add(struct mover *m, const struct stream *s, const struct tier_obj
 {
 	struct disposal *d = &m->disposal;
 	if (stream_names(s, o) || discard_find(d, o)) return;
-	d->discards = mem_realloc(d->discards, (d->count + 1) * sizeof *d->discards);
-	d->discards[d->count++] = (struct discard) { .object = *o };
+	array_push(d, (struct discard) { .object = *o });
 }
 
 void disposal_list(const struct disposal *d, struct buf *objects)
 {
-	for (size_t i = 0; i < d->count; i++) buf_append(objects, &d->discards[i].object, sizeof(struct tier_object));
+	for (size_t i = 0; i < d->count; i++) buf_append(objects, &d->items[i].object, sizeof(struct tier_object));
 }
 
 bool disposal_takes_uploads(const struct disposal *d)
 {
 	unsigned failed = 0;
 	for (size_t i = 0; i < d->count; i++) {
-		const struct discard *x = &d->discards[i];
+		const struct discard *x = &d->items[i];
 		failed += tier_object_is_abandoned(&x->object) && x->deletions == 0 && x->state != DISCARD_DONE;
 	}
 	return failed < FAILED_UPLOADS_MAX && d->count < TIER_RETIRED_MAX - 1;
@@ -65,7 +64,7 @@ bool disposal_takes_uploads(const struct disposal *d)
 size_t disposal_done_count(const struct disposal *d)
 {
 	size_t count = 0;
-	for (size_t i = 0; i < d->count; i++) count += d->discards[i].state == DISCARD_DONE;
+	for (size_t i = 0; i < d->count; i++) count += d->items[i].state == DISCARD_DONE;
 	return count;
 }
 
@@ -73,10 +72,10 @@ size_t disposal_take_done(struct disposal *d, struct tier_object done[TIER_FORGO
 {
 	size_t taken = 0, left = 0;
 	for (size_t i = 0; i < d->count; i++)
-		if (d->discards[i].state == DISCARD_DONE && taken < TIER_FORGOTTEN_MAX)
-			done[taken++] = d->discards[i].object;
+		if (d->items[i].state == DISCARD_DONE && taken < TIER_FORGOTTEN_MAX)
+			done[taken++] = d->items[i].object;
 		else
-			d->discards[left++] = d->discards[i];
+			d->items[left++] = d->items[i];
 	d->count = left;
 	return taken;
 }
@@ -207,7 +206,7 @@ void disposal_step(struct mover *m, const struct stream *s)
 	const struct ownership w = mover_ownership(m, s);
 	uint64_t now = io_now_ns(m->tiers->io);
 	for (size_t i = 0; i < d->count; i++) {
-		struct discard *x = &d->discards[i];
+		struct discard *x = &d->items[i];
 		if (x->state != DISCARD_WAITS || now < x->due_ns) continue;
 		enum ownership_verdict verdict = ownership_judge(&w, &x->object);
 		if (verdict == OBJECT_IS_OURS) {
@@ -235,6 +234,6 @@ void disposal_init(struct mover *m)
 void disposal_deinit(struct disposal *d)
 {
 	cleaner_deinit(&d->cleaner);
-	mem_free(d->discards);
+	array_deinit(d);
 	buf_deinit(&d->claimed);
 }

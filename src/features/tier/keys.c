@@ -28,8 +28,7 @@ static void tier_keys_add(struct tier_keys *k, const uint8_t secret[CIPHER_KEY_B
 	cipher_key_derive(&key.secret, SLICE("id"), &id);
 	memcpy(key.id, id.bytes, sizeof key.id);
 	if (tier_keys_find(k, slice_of(key.id, sizeof key.id))) return;
-	k->items = mem_realloc(k->items, (k->count + 1) * sizeof key);
-	k->items[k->count++] = key;
+	array_push(k, key);
 }
 
 /* Without recorded rounds, a short text would need a derivation that is too slow for the loop. */
@@ -93,7 +92,7 @@ void tier_keys_copy(struct tier_keys *to, const struct tier_keys *from)
 void tier_keys_deinit(struct tier_keys *k)
 {
 	for (size_t i = 0; i < k->count; i++) cipher_key_wipe(&k->items[i].secret);
-	mem_free(k->items);
+	array_deinit(k);
 	*k = (struct tier_keys) { 0 };
 }
 

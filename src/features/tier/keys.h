@@ -16,8 +16,7 @@ struct tier_key {
 };
 /* Zeroed: none. */
 struct tier_keys {
-	struct tier_key *items; /* owned */
-	size_t count;
+	ARRAY(struct tier_key);
 	bool encrypts; /* new objects, with the first one */
 };
 /* Reads the fields of a tier, with its secrets. Returns NULL, or a static sentence about the mistake. The caller deinits `k`

@@ -165,8 +165,7 @@ struct upload {
 
 struct disposal {
 	struct cleaner cleaner;
-	struct discard *discards; /* owned: the objects that the stream has given up */
-	size_t count;
+	ARRAY(struct discard);         /* the objects that the stream has given up */
 	bool has_inventory, has_rival; /* as in struct ownership */
 	uint64_t kept_count, inventory_at_ns;
 	struct inventory_result { /* of the last or current one */

@@ -71,16 +71,15 @@ static int quota_order(const void *left, const void *right)
 /* An empty account means all. The caller frees the array. */
 static const struct quota **quotas_sorted(const struct quotas *all, struct slice account, size_t *count)
 {
-	struct buf found = { 0 };
+	ARRAY(const struct quota *) found = {};
 	if (all)
 		LIST_EACH (at, &all->all) {
 			const struct quota *q = CONTAINER_OF(at, struct quota, link);
-			if (account.n == 0 || slice_eq(account, q->account))
-				buf_append(&found, &q, sizeof(struct quota *));
+			if (account.n == 0 || slice_eq(account, q->account)) array_push(&found, q);
 		}
-	*count = found.n / sizeof(struct quota *);
-	if (*count) qsort(found.p, *count, sizeof(struct quota *), quota_order);
-	return (const struct quota **)(void *)found.p;
+	*count = found.count;
+	if (*count) qsort(found.items, *count, sizeof(struct quota *), quota_order);
+	return found.items;
 }
 
 static void quota_row_print(

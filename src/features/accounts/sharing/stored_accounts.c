@@ -14,7 +14,7 @@ struct stored_accounts {
 	struct diag *diag;
 	struct object_watch watch;
 	struct buf changed; /* names, each followed by a NUL */
-	struct buf fresh;   /* of struct fresh_account */
+	ARRAY(struct fresh_account) fresh;
 	stored_account_fresh_fn *on_fresh;
 	void *arg;
 };
@@ -123,17 +123,16 @@ static void stored_account_changed(struct object_watch *w, const struct object *
 
 	struct fresh_account fresh = { .added_ns = after->changed_ns };
 	memcpy(fresh.name, after->name.p, size_min(after->name.n, OBJECT_NAME_BYTES_MAX));
-	buf_append(&s->fresh, &fresh, sizeof fresh);
+	array_push(&s->fresh, fresh);
 }
 
 static void stored_accounts_report_fresh(struct stored_accounts *s)
 {
-	struct fresh_account fresh;
-	for (size_t at = 0; at < s->fresh.n; at += sizeof fresh) {
-		memcpy(&fresh, s->fresh.p + at, sizeof fresh);
+	for (size_t i = 0; i < s->fresh.count; i++) {
+		const struct fresh_account fresh = s->fresh.items[i];
 		s->on_fresh(s->arg, slice_of_str(fresh.name), fresh.added_ns);
 	}
-	buf_deinit(&s->fresh);
+	array_deinit(&s->fresh);
 }
 
 void stored_accounts_turn_end(struct stored_accounts *s)
@@ -183,6 +182,6 @@ void stored_accounts_free(struct stored_accounts *s)
 	if (!s) return;
 	object_unwatch(&s->watch);
 	buf_deinit(&s->changed);
-	buf_deinit(&s->fresh);
+	array_deinit(&s->fresh);
 	mem_free(s);
 }

@@ -72,10 +72,10 @@ bool timeline_find_end(struct slice history, uint64_t timeline, uint64_t *lsn)
 /* Returns the index of the first table whose OID is not lower. */
 static size_t pgoutput_table_place(const struct pgoutput *d, uint32_t oid)
 {
-	size_t low = 0, high = d->table_count;
+	size_t low = 0, high = d->tables.count;
 	while (low < high) {
 		size_t middle = low + (high - low) / 2;
-		if (d->tables[middle]->oid < oid)
+		if (d->tables.items[middle]->oid < oid)
 			low = middle + 1;
 		else
 			high = middle;
@@ -86,7 +86,7 @@ static size_t pgoutput_table_place(const struct pgoutput *d, uint32_t oid)
 struct pgoutput_table *pgoutput_table_find(const struct pgoutput *d, uint32_t oid)
 {
 	size_t at = pgoutput_table_place(d, oid);
-	return at < d->table_count && d->tables[at]->oid == oid ? d->tables[at] : NULL;
+	return at < d->tables.count && d->tables.items[at]->oid == oid ? d->tables.items[at] : NULL;
 }
 
 static void pgoutput_table_free(struct pgoutput_table *table)
@@ -130,16 +130,15 @@ static bool pgoutput_on_relation(struct pgoutput *d, struct slice message)
 	if (!table) return false;
 	size_t at = pgoutput_table_place(d, table->oid);
 	if (pgoutput_table_find(d, table->oid)) {
-		identity_keep_partitions(table, d->tables[at]);
-		pgoutput_table_free(d->tables[at]);
-	} else if (d->table_count == PGOUTPUT_TABLES_MAX) {
+		identity_keep_partitions(table, d->tables.items[at]);
+		pgoutput_table_free(d->tables.items[at]);
+	} else if (d->tables.count == PGOUTPUT_TABLES_MAX) {
 		pgoutput_table_free(table);
 		return false;
 	} else {
-		d->tables = mem_realloc(d->tables, (d->table_count + 1) * sizeof *d->tables);
-		memmove(d->tables + at + 1, d->tables + at, (d->table_count++ - at) * sizeof *d->tables);
+		array_insert(&d->tables, at, nullptr);
 	}
-	d->tables[at] = table;
+	d->tables.items[at] = table;
 	d->described_oids[0] = d->described_oids[1];
 	d->described_oids[1] = table->oid;
 	if (d->complete_table) d->complete_table(d->context, table);
@@ -371,7 +370,7 @@ static bool pgoutput_on_truncate(struct pgoutput *d, struct byte_reader *f)
 {
 	uint64_t count = byte_reader_be(f, 4);
 	(void)byte_reader_be(f, 1); /* CASCADE, RESTART IDENTITY */
-	if (!d->is_in_transaction || f->has_failed || count > d->table_count || f->rest.n != 4 * count) return false;
+	if (!d->is_in_transaction || f->has_failed || count > d->tables.count || f->rest.n != 4 * count) return false;
 	struct buf whole = { 0 };
 	bool is_valid = true;
 	d->described_oids[0] = d->described_oids[1] = 0;
@@ -448,8 +447,8 @@ bool pgoutput_decode(struct pgoutput *d, struct slice message)
 
 void pgoutput_deinit(struct pgoutput *d)
 {
-	for (size_t i = 0; i < d->table_count; i++) pgoutput_table_free(d->tables[i]);
-	mem_free(d->tables);
+	for (size_t i = 0; i < d->tables.count; i++) pgoutput_table_free(d->tables.items[i]);
+	array_deinit(&d->tables);
 	buf_deinit(&d->json);
 	buf_deinit(&d->key);
 	buf_deinit(&d->old_values);

@@ -98,8 +98,7 @@ struct pgoutput {
 	struct pgoutput_position current; /* of the transaction that is arriving */
 	uint32_t xid;
 	int64_t commit_wall_ns;
-	struct pgoutput_table **tables; /* owned; in the order of their OIDs */
-	size_t table_count;
+	ARRAY(struct pgoutput_table *) tables; /* owned; in the order of their OIDs */
 	uint32_t described_oids[2]; /* the last two tables that were described since the last change; else 0 */
 	struct buf json, key, old_values, new_values;
 	struct json_tape tape;

@@ -55,8 +55,8 @@ struct table_review {
 	uint64_t pair_hash, table_hash;
 	uint64_t digests[2]; /* of both definitions, for a change without and with a new row; 0: none */
 	bool has_loose_key, has_own_index;
-	struct buf limits; /* of struct column_limit */
-	struct buf hints;  /* the differences that may make the copy refuse a change, and their remedies */
+	ARRAY(struct column_limit) limits;
+	struct buf hints; /* the differences that may make the copy refuse a change, and their remedies */
 };
 
 enum refusal_kind { REFUSAL_OTHER, REFUSAL_VALUE, REFUSAL_DUPLICATE, REFUSAL_NO_ROW };

@@ -247,7 +247,7 @@ static void differences_note(const struct comparison *c)
 	struct table_review *review = c->review;
 	struct advice hints = { 0 };
 	review->has_loose_key = review->has_own_index = false;
-	buf_clear(&review->limits);
+	review->limits.count = 0;
 	for (int row = 0; row < c->write->postgres->lib.PQntuples(c->differences); row++) {
 		struct column_limit limit = { 0 };
 		review->has_loose_key |= difference_is(c, row, "key");
@@ -261,7 +261,7 @@ static void differences_note(const struct comparison *c)
 			!rounding_parse(slice_of_str(difference_text(c, row, DIFFERENCE_DETAIL)), &limit.rounding))
 			continue;
 		(void)snprintf(limit.name, sizeof limit.name, "%s", difference_text(c, row, DIFFERENCE_TEXT));
-		buf_append(&review->limits, &limit, sizeof limit);
+		array_push(&review->limits, limit);
 	}
 	advice_finish(&hints, c->table, &review->hints);
 }
@@ -382,13 +382,11 @@ enum review_result sink_review(struct sink_write *w, const struct postgres_table
 
 bool sink_values_fit(const struct sink_write *w, const struct postgres_table *table, size_t at, struct buf *why)
 {
-	const struct buf *limits = &w->rows[at].review->limits;
-	const struct column_limit *all = (const void *)limits->p;
-	for (size_t i = 0; i < limits->n / sizeof *all; i++) {
-		const struct postgres_column *column = postgres_column_find(table, slice_of_str(all[i].name));
+	ARRAY_EACH (limit, &w->rows[at].review->limits) {
+		const struct postgres_column *column = postgres_column_find(table, slice_of_str(limit->name));
 		const struct slice value = column ? postgres_row_new_text(&w->planner, table, column) : SLICE_NULL;
-		if (!rounding_changes(all[i].rounding, value)) continue;
-		buf_printf(why, "the copy would round or cut a value of the column %s", all[i].name);
+		if (!rounding_changes(limit->rounding, value)) continue;
+		buf_printf(why, "the copy would round or cut a value of the column %s", limit->name);
 		return false;
 	}
 	return true;

@@ -14,8 +14,8 @@ enum {
 struct pipeline {
 	struct sink_write *write;
 	bool is_broken;
-	struct buf rows;     /* for each command the `struct sink_row *` that it writes alone, or NULL */
-	const char *unnamed; /* the text of the unnamed statement */
+	ARRAY(struct sink_row *) rows; /* for each command the row that it writes alone, or NULL */
+	const char *unnamed;           /* the text of the unnamed statement */
 	bool names_statements;
 	uint8_t prepared[NAMED_MAX]; /* a bit for each step */
 	struct buf texts[2];
@@ -57,7 +57,7 @@ bool sink_commit(struct sink_write *w)
 static void pipeline_note(struct pipeline *pl, int is_sent, struct sink_row *row)
 {
 	pl->is_broken |= !is_sent;
-	buf_append(&pl->rows, (const void *)&row, sizeof row);
+	array_push(&pl->rows, row);
 }
 
 static void pipeline_command(struct pipeline *pl, const char *sql)
@@ -103,7 +103,7 @@ static void pipeline_begin(struct pipeline *pl, struct sink_write *w)
 static bool pipeline_collect(const struct pipeline *pl, PGresult **error)
 {
 	const struct postgres *p = pl->write->postgres;
-	struct sink_row *const *rows = (const void *)pl->rows.p;
+	struct sink_row *const *rows = pl->rows.items;
 	/* One NULL ends the results of each command. */
 	for (size_t at = 0, nulls = 0; nulls < 2;) {
 		PGresult *result = p->lib.PQgetResult(p->connection);
@@ -111,7 +111,7 @@ static bool pipeline_collect(const struct pipeline *pl, PGresult **error)
 		at += !result;
 		if (!result) continue;
 		const ExecStatusType status = p->lib.PQresultStatus(result);
-		if (status == PGRES_TUPLES_OK && at < pl->rows.n / sizeof *rows && rows[at])
+		if (status == PGRES_TUPLES_OK && at < pl->rows.count && rows[at])
 			rows[at]->has_found_row |= p->lib.PQntuples(result) > 0;
 		if (status == PGRES_FATAL_ERROR && !*error)
 			*error = result;
@@ -130,7 +130,7 @@ static bool pipeline_end(struct pipeline *pl, PGresult **error)
 	pipeline_command(pl, "RELEASE thebes");
 	const bool is_open = !pl->is_broken && w->postgres->lib.PQpipelineSync(w->postgres->connection) &&
 			     pipeline_collect(pl, error);
-	buf_deinit(&pl->rows);
+	array_deinit(&pl->rows);
 	for (size_t i = 0; i < COUNT_OF(pl->texts); i++) buf_deinit(&pl->texts[i]);
 	if (!is_open) return sink_fail(w, *error);
 	return !*error || sink_execute(w, "ROLLBACK TO thebes; RELEASE thebes");

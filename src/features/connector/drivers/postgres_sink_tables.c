@@ -318,7 +318,7 @@ static enum review_result row_review(
 	if (result != REVIEW_PASSED) return result;
 	/* Only the record of progress keeps a repeat from colliding with its own row. */
 	const bool has_loose_key = row->review->has_loose_key && row->order == STAMP_NEW;
-	if (*is_planned && (has_loose_key != table->has_loose_key || row->review->limits.n)) {
+	if (*is_planned && (has_loose_key != table->has_loose_key || row->review->limits.count)) {
 		table->has_loose_key = has_loose_key;
 		*is_planned = postgres_row_plan(&w->planner, table, &w->msgs[at], &row->plan, why) &&
 			      sink_values_fit(w, table, at, why);

@@ -31,15 +31,6 @@ struct publisher_call {
 	size_t count, done_count;
 };
 
-static struct publisher_entry *publisher_entries(const struct publisher *publisher)
-{
-	return (void *)publisher->flight.p;
-}
-static size_t publisher_entry_count(const struct publisher *publisher)
-{
-	return publisher->flight.n / sizeof(struct publisher_entry);
-}
-
 static struct slice publisher_key_text(const void *item)
 {
 	const struct publisher_key *key = item;
@@ -56,13 +47,10 @@ void publisher_init(struct publisher *publisher, const struct publisher_ops *ops
 
 /* ---- answers ---- */
 
-bool publisher_has_open(const struct publisher *publisher)
-{
-	return publisher->first_open < publisher_entry_count(publisher);
-}
+bool publisher_has_open(const struct publisher *publisher) { return publisher->first_open < publisher->flight.count; }
 bool publisher_has_lone_message(const struct publisher *publisher)
 {
-	return publisher_entry_count(publisher) == 1 && publisher_has_open(publisher);
+	return publisher->flight.count == 1 && publisher_has_open(publisher);
 }
 
 static void publisher_close_entry(
@@ -73,30 +61,27 @@ static void publisher_close_entry(
 	e->answer = answer;
 	buf_append_slice(&e->reason, reason);
 	publisher->answered_ms = driver_clock_ms();
-	while (publisher_has_open(publisher) &&
-		publisher_entries(publisher)[publisher->first_open].answer != PUBLISHER_OPEN)
+	while (publisher_has_open(publisher) && publisher->flight.items[publisher->first_open].answer != PUBLISHER_OPEN)
 		publisher->first_open++;
 }
 
 void publisher_answer(struct publisher *publisher, uint64_t id, enum publisher_answer answer, struct slice reason)
 {
 	size_t i = publisher->first_open;
-	while (i < publisher_entry_count(publisher) && publisher_entries(publisher)[i].id != id) i++;
-	if (i < publisher_entry_count(publisher))
-		publisher_close_entry(publisher, &publisher_entries(publisher)[i], answer, reason);
+	while (i < publisher->flight.count && publisher->flight.items[i].id != id) i++;
+	if (i < publisher->flight.count) publisher_close_entry(publisher, &publisher->flight.items[i], answer, reason);
 }
 
 void publisher_answer_until(struct publisher *publisher, uint64_t id, enum publisher_answer answer, struct slice reason)
 {
-	for (size_t i = publisher->first_open;
-		i < publisher_entry_count(publisher) && publisher_entries(publisher)[i].id <= id; i++)
-		publisher_close_entry(publisher, &publisher_entries(publisher)[i], answer, reason);
+	for (size_t i = publisher->first_open; i < publisher->flight.count && publisher->flight.items[i].id <= id; i++)
+		publisher_close_entry(publisher, &publisher->flight.items[i], answer, reason);
 }
 
 uint64_t publisher_id_of(const struct publisher *publisher, struct slice key)
 {
-	for (size_t i = publisher->first_open; i < publisher_entry_count(publisher); i++) {
-		const struct publisher_entry *e = &publisher_entries(publisher)[i];
+	for (size_t i = publisher->first_open; i < publisher->flight.count; i++) {
+		const struct publisher_entry *e = &publisher->flight.items[i];
 		if (e->answer == PUBLISHER_OPEN && slice_eq(buf_slice(&e->key), key)) return e->id;
 	}
 	return 0;
@@ -148,11 +133,11 @@ static size_t publisher_find_message(const struct publisher_call *c, const struc
 static void publisher_resize_window(struct publisher *publisher, size_t refused_count)
 {
 	const uint64_t now_ms = driver_clock_ms();
-	if (refused_count < publisher_entry_count(publisher)) publisher->progress_ms = now_ms;
+	if (refused_count < publisher->flight.count) publisher->progress_ms = now_ms;
 	if (refused_count) publisher->refused_ms = now_ms;
 	if (publisher->refused_ms && now_ms - publisher->refused_ms < CAREFUL_MS)
 		publisher->window = 1;
-	else if (publisher_entry_count(publisher) == publisher->window)
+	else if (publisher->flight.count == publisher->window)
 		publisher->window = size_min(2 * publisher->window, WINDOW_MAX);
 }
 
@@ -161,9 +146,9 @@ static void publisher_settle(struct publisher *publisher, struct publisher_call 
 {
 	const size_t done_before = c->done_count;
 	size_t refused_count = 0, at = c->done_count;
-	if (publisher->flight.n) buf_clear(&publisher->refusal);
-	for (size_t i = 0; i < publisher_entry_count(publisher); i++) {
-		struct publisher_entry *e = &publisher_entries(publisher)[i];
+	if (publisher->flight.count) buf_clear(&publisher->refusal);
+	for (size_t i = 0; i < publisher->flight.count; i++) {
+		struct publisher_entry *e = &publisher->flight.items[i];
 		at = publisher_find_message(c, e, at);
 		if (e->answer == PUBLISHER_REFUSED) {
 			if (refused_count++ == 0) buf_append_slice(&publisher->refusal, buf_slice(&e->reason));
@@ -177,7 +162,7 @@ static void publisher_settle(struct publisher *publisher, struct publisher_call 
 		buf_deinit(&e->reason);
 	}
 	publisher_resize_window(publisher, refused_count);
-	buf_clear(&publisher->flight);
+	publisher->flight.count = 0;
 	publisher->first_open = 0;
 	while (c->done_count < c->count && c->answers[c->done_count] != PUBLISHER_OPEN) c->done_count++;
 	if (c->done_count > done_before && c->done_count < c->count) driver_done_until(c->driver, c->done_count);
@@ -188,8 +173,7 @@ static bool publisher_send_window(struct publisher *publisher, struct publisher_
 	struct buf why = { 0 };
 	bool is_fine = true;
 	for (size_t i = c->done_count;
-		is_fine && i < c->count &&
-		publisher_entry_count(publisher) < size_min(publisher->window, publisher->window_max);
+		is_fine && i < c->count && publisher->flight.count < size_min(publisher->window, publisher->window_max);
 		i++) {
 		struct publisher_entry e = { 0 };
 		if (c->answers[i] != PUBLISHER_OPEN) continue;
@@ -200,7 +184,7 @@ static bool publisher_send_window(struct publisher *publisher, struct publisher_
 			driver_reject(c->driver, i, "%s", buf_str(&why));
 		} else if (is_fine) {
 			buf_append_slice(&e.key, c->msgs[i].key);
-			buf_append(&publisher->flight, &e, sizeof e);
+			array_push(&publisher->flight, e);
 		}
 	}
 	publisher->answered_ms = driver_clock_ms();
@@ -220,7 +204,7 @@ static uint64_t publisher_retry_ms(const struct publisher *publisher)
 static bool publisher_run(struct publisher *publisher, struct publisher_call *c)
 {
 	const uint64_t began_ms = driver_clock_ms();
-	if (!publisher->refusal.n && !publisher->flight.n) publisher->progress_ms = began_ms;
+	if (!publisher->refusal.n && !publisher->flight.count) publisher->progress_ms = began_ms;
 	for (;;) {
 		if (publisher_has_open(publisher) && !publisher->ops->receive(c->driver, DRIVER_READ_MS)) return false;
 		const uint64_t now_ms = driver_clock_ms();

@@ -30,7 +30,7 @@ struct publisher {
 	size_t window_max;   /* the driver may lower it */
 	struct buf obstacle; /* set by the driver while the broker has announced that it will not answer */
 	/* private */
-	struct buf flight; /* of struct publisher_entry: the last window */
+	ARRAY(struct publisher_entry) flight; /* the last window */
 	size_t first_open, window;
 	struct map taken; /* of owned struct publisher_key: confirmed messages that the flow may write again */
 	struct buf refusal;

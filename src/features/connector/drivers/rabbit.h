@@ -88,7 +88,7 @@ struct rabbit_properties {
 	amqp_basic_properties_t all;
 	size_t frame_bytes; /* at least that of their frame */
 	bool is_unusual;    /* a text is not UTF-8, or a header has a name that the broker may interpret */
-	struct buf entries;
+	ARRAY(amqp_table_entry_t) entries;
 	struct arena texts;
 };
 /* Returns false, without driver_fail, if a name or the whole is too long. Deinit the result in any case. */

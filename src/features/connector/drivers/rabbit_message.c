@@ -103,7 +103,7 @@ static bool properties_add(struct rabbit_properties *p, struct slice name, struc
 		{ utf8_is_valid(value) ? AMQP_FIELD_KIND_UTF8 : AMQP_FIELD_KIND_BYTES,
 			{ .bytes = properties_keep(p, value) } } };
 	if (!value.p) entry.value.kind = AMQP_FIELD_KIND_VOID;
-	buf_append(&p->entries, &entry, sizeof entry);
+	array_push(&p->entries, entry);
 	p->frame_bytes += ENTRY_BASE_BYTES;
 	p->is_unusual |= name.n == 0 || slice_has_prefix(name, SLICE("x-"));
 	return name.n <= RABBIT_NAME_BYTES_MAX;
@@ -121,7 +121,7 @@ bool rabbit_properties_init(struct rabbit_properties *p, const struct flow_msg *
 	p->all.message_id = rabbit_bytes(msg->key);
 	while (fits && connector_header_next_bytes(&left, &name, &value, scratch))
 		fits = properties_add(p, name, value);
-	p->all.headers = (amqp_table_t) { (int)(p->entries.n / sizeof(amqp_table_entry_t)), (void *)p->entries.p };
+	p->all.headers = (amqp_table_t) { (int)p->entries.count, p->entries.items };
 	buf_deinit(&scratch[0]);
 	buf_deinit(&scratch[1]);
 	return fits;
@@ -129,6 +129,6 @@ bool rabbit_properties_init(struct rabbit_properties *p, const struct flow_msg *
 
 void rabbit_properties_deinit(struct rabbit_properties *p)
 {
-	buf_deinit(&p->entries);
+	array_deinit(&p->entries);
 	arena_deinit(&p->texts);
 }

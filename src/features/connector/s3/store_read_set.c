@@ -38,9 +38,6 @@ static struct read_set_entry entry_of(const struct read_set *h, const struct s3_
 
 /* ---- arrays of entries ---- */
 
-static struct read_set_entry *entries_at(const struct buf *b) { return (struct read_set_entry *)(void *)b->p; }
-static size_t entries_count(const struct buf *b) { return b->n / sizeof(struct read_set_entry); }
-
 static int entry_compare_ids(const void *a, const void *b)
 {
 	const struct read_set_entry *x = a, *y = b;
@@ -53,26 +50,26 @@ static int entry_compare_times(const void *a, const void *b)
 	return (x->changed_ns > y->changed_ns) - (x->changed_ns < y->changed_ns);
 }
 
-static void entries_sort(struct buf *b, int (*compare)(const void *, const void *))
+static void entries_sort(struct read_set_entries *b, int (*compare)(const void *, const void *))
 {
-	if (b->n) qsort(b->p, entries_count(b), sizeof(struct read_set_entry), compare);
+	if (b->count) qsort(b->items, b->count, sizeof(struct read_set_entry), compare);
 }
 
 /* Also drops repeats. */
-static void entries_sort_by_id(struct buf *b)
+static void entries_sort_by_id(struct read_set_entries *b)
 {
-	struct read_set_entry *at = entries_at(b);
+	struct read_set_entry *at = b->items;
 	size_t kept = 0;
 	entries_sort(b, entry_compare_ids);
-	for (size_t i = 0; i < entries_count(b); i++)
+	for (size_t i = 0; i < b->count; i++)
 		if (kept == 0 || at[kept - 1].id != at[i].id) at[kept++] = at[i];
-	b->n = kept * sizeof *at;
+	b->count = kept;
 }
 
-static struct read_set_entry *entries_find(const struct buf *sorted, uint64_t id)
+static struct read_set_entry *entries_find(const struct read_set_entries *sorted, uint64_t id)
 {
 	const struct read_set_entry wanted = { .id = id };
-	return sorted->n ? bsearch(&wanted, sorted->p, entries_count(sorted), sizeof wanted, entry_compare_ids) : NULL;
+	return sorted->count ? bsearch(&wanted, sorted->items, sorted->count, sizeof wanted, entry_compare_ids) : NULL;
 }
 
 /* ---- sketches ---- */
@@ -107,10 +104,10 @@ static bool sketch_is_empty(const struct read_set_sketch *k)
 	return memcmp(k->cells, empty.cells, sizeof k->cells) == 0;
 }
 
-static void read_set_sketch_entries(struct read_set *h, const struct buf *entries, int64_t count)
+static void read_set_sketch_entries(struct read_set *h, const struct read_set_entries *entries, int64_t count)
 {
-	for (size_t i = 0; i < entries_count(entries); i++) {
-		const struct read_set_entry *e = &entries_at(entries)[i];
+	for (size_t i = 0; i < entries->count; i++) {
+		const struct read_set_entry *e = &entries->items[i];
 		sketch_toggle(&h->sketches[e->changed_ns >= h->recent_ns], e->id, count);
 	}
 }
@@ -133,8 +130,7 @@ static void read_set_subtract_sketches(struct read_set *h, struct read_set_outco
 			sketch_toggle(k, id, unread && !is_replaced ? 1 : -1);
 			if (!unread || is_replaced) continue;
 			out->has_unread = true;
-			h->listed.n -= sizeof *unread;
-			memmove(unread, unread + 1, (size_t)(h->listed.p + h->listed.n - (uint8_t *)unread));
+			array_remove(&h->listed, (size_t)(unread - h->listed.items), 1);
 		}
 		if (sketch_is_empty(k) || !has_listed) continue;
 		out->has_gap = true;
@@ -147,15 +143,15 @@ static void read_set_subtract_sketches(struct read_set *h, struct read_set_outco
 /* Keeps at most `count` of the listed objects, by raising the floor. */
 static void read_set_keep_newest(struct read_set *h, size_t count)
 {
-	const struct read_set_entry *at = entries_at(&h->listed);
-	size_t total = entries_count(&h->listed), dropped = total - count;
+	const struct read_set_entry *at = h->listed.items;
+	size_t total = h->listed.count, dropped = total - count;
 	ASSERT(count < total);
 	entries_sort(&h->listed, entry_compare_times);
 	int64_t last_ns = at[dropped - 1].changed_ns;
 	while (dropped < total && at[dropped].changed_ns == last_ns) dropped++;
 	h->floor_ns = last_ns + (last_ns < INT64_MAX);
 	h->listed_below_count += dropped;
-	buf_consume(&h->listed, dropped * sizeof *at);
+	array_remove(&h->listed, 0, dropped);
 }
 
 void read_set_add(struct read_set *h, const struct s3_object *o)
@@ -164,32 +160,32 @@ void read_set_add(struct read_set *h, const struct s3_object *o)
 	ASSERT(h->state == READ_SET_EXACT);
 	h->below_count += e.changed_ns < h->floor_ns;
 	if (e.changed_ns < h->floor_ns) return;
-	buf_append(&h->read, &e, sizeof e);
+	array_push(&h->read, e);
 	sketch_toggle(&h->sketches[e.changed_ns >= h->recent_ns], e.id, 1);
 }
 
 bool read_set_needs_listing(const struct read_set *h)
 {
-	return h->state != READ_SET_EXACT || entries_count(&h->read) > (size_t)READ_SET_OBJECTS_MAX * 19 / 10;
+	return h->state != READ_SET_EXACT || h->read.count > (size_t)READ_SET_OBJECTS_MAX * 19 / 10;
 }
 
 void read_set_begin_listing(struct read_set *h)
 {
-	if (h->sorted_count != entries_count(&h->read)) entries_sort_by_id(&h->read);
-	h->sorted_count = entries_count(&h->read);
-	buf_clear(&h->listed);
+	if (h->sorted_count != h->read.count) entries_sort_by_id(&h->read);
+	h->sorted_count = h->read.count;
+	h->listed.count = 0;
 	h->listed_below_count = 0;
 }
 
 bool read_set_take_listed(struct read_set *h, const struct s3_object *o)
 {
 	const struct read_set_entry e = entry_of(h, o);
-	ASSERT(h->sorted_count == entries_count(&h->read));
+	ASSERT(h->sorted_count == h->read.count);
 	h->listed_below_count += e.changed_ns < h->floor_ns;
 	if (e.changed_ns < h->floor_ns) return false;
 	if (h->state == READ_SET_EXACT && !entries_find(&h->read, e.id)) return true;
-	buf_append(&h->listed, &e, sizeof e);
-	if (entries_count(&h->listed) > (size_t)2 * READ_SET_OBJECTS_MAX) read_set_keep_newest(h, READ_SET_OBJECTS_MAX);
+	array_push(&h->listed, e);
+	if (h->listed.count > (size_t)2 * READ_SET_OBJECTS_MAX) read_set_keep_newest(h, READ_SET_OBJECTS_MAX);
 	return false;
 }
 
@@ -197,7 +193,7 @@ struct read_set_outcome read_set_end_listing(struct read_set *h, int64_t newest_
 {
 	struct read_set_outcome out = { .has_changed = h->state == READ_SET_UNKNOWN };
 	const int64_t old_count = h->sketches[0].count;
-	if (h->state == READ_SET_EXACT) out.has_changed = h->listed.n != h->read.n;
+	if (h->state == READ_SET_EXACT) out.has_changed = h->listed.count != h->read.count;
 	if (h->state == READ_SET_SKETCHED) {
 		entries_sort_by_id(&h->listed);
 		read_set_subtract_sketches(h, &out);
@@ -206,14 +202,14 @@ struct read_set_outcome read_set_end_listing(struct read_set *h, int64_t newest_
 		out.has_gap = true;
 		out.lost_count += h->listed_below_count - h->below_count;
 	}
-	if (entries_count(&h->listed) > READ_SET_OBJECTS_MAX) read_set_keep_newest(h, READ_SET_OBJECTS_MAX);
+	if (h->listed.count > READ_SET_OBJECTS_MAX) read_set_keep_newest(h, READ_SET_OBJECTS_MAX);
 	out.has_changed |= h->below_count != h->listed_below_count;
 	h->below_count = h->listed_below_count;
 	entries_sort_by_id(&h->listed);
-	buf_deinit(&h->read);
+	array_deinit(&h->read);
 	h->read = h->listed;
-	h->listed = (struct buf) { 0 };
-	h->sorted_count = entries_count(&h->read);
+	h->listed = (struct read_set_entries) {};
+	h->sorted_count = h->read.count;
 	h->state = READ_SET_EXACT;
 	h->recent_ns = newest_ns > RECENT_NS ? newest_ns - RECENT_NS : 0;
 	memset(h->sketches, 0, sizeof h->sketches);
@@ -265,6 +261,6 @@ bool read_set_decode(struct read_set *h, struct slice bytes)
 
 void read_set_deinit(struct read_set *h)
 {
-	buf_deinit(&h->read);
-	buf_deinit(&h->listed);
+	array_deinit(&h->read);
+	array_deinit(&h->listed);
 }

@@ -24,6 +24,10 @@ enum read_set_state {
 	READ_SET_EXACT,
 };
 
+struct read_set_entries {
+	ARRAY(struct read_set_entry);
+};
+
 /* Zeroed: unknown. */
 struct read_set {
 	enum read_set_state state;
@@ -33,7 +37,7 @@ struct read_set {
 	uint64_t below_count, listed_below_count; /* of those: the known ones; those of the listing in progress */
 	int64_t recent_ns;                        /* the second sketch has the objects from this time on */
 	struct read_set_sketch sketches[2];       /* of `read` */
-	struct buf read, listed;                  /* of struct read_set_entry; `listed` is of the listing in progress */
+	struct read_set_entries read, listed;     /* `listed` is of the listing in progress */
 	size_t sorted_count;                      /* of `read` */
 };
 void read_set_deinit(struct read_set *h);

@@ -207,17 +207,15 @@ static void stream_reset_done(struct catalogue_req *r)
 
 struct rows { /* collected from the catalogue; valid until it changes */
 	struct jetstream *jetstream;
-	uint64_t *groups;             /* owned */
-	struct stream_reset **resets; /* owned; the items go to their requests */
-	size_t group_count, reset_count;
+	ARRAY(uint64_t) groups;
+	ARRAY(struct stream_reset *) resets; /* the items go to their requests */
 };
 
 static bool note_row(void *arg, const struct catalogue_stream *row)
 {
 	struct rows *rows = arg;
 	struct jetstream *js = rows->jetstream;
-	rows->groups = mem_realloc(rows->groups, (rows->group_count + 1) * sizeof *rows->groups);
-	rows->groups[rows->group_count++] = row->group;
+	array_push(&rows->groups, row->group);
 	if (stations_find_any(&js->stations, row->account, row->name) || !is_reset_at_start(js, row)) return true;
 	struct stream_reset *w = mem_zalloc(sizeof *w + row->account.n + row->name.n);
 	*w = (struct stream_reset) { .req.done = stream_reset_done, .jetstream = js };
@@ -226,8 +224,7 @@ static bool note_row(void *arg, const struct catalogue_stream *row)
 	w->row.account = slice_of(w->text, row->account.n);
 	w->row.name = slice_of(w->text + row->account.n, row->name.n);
 	w->row.group = row->group;
-	rows->resets = mem_realloc(rows->resets, (rows->reset_count + 1) * sizeof *rows->resets);
-	rows->resets[rows->reset_count++] = w;
+	array_push(&rows->resets, w);
 	return true;
 }
 
@@ -240,7 +237,8 @@ static int by_number(const void *a, const void *b)
 static bool is_known(const struct rows *rows, uint64_t id)
 {
 	if (id == CATALOGUE_GROUP) return true;
-	return rows->group_count && bsearch(&id, rows->groups, rows->group_count, sizeof *rows->groups, by_number);
+	return rows->groups.count &&
+	       bsearch(&id, rows->groups.items, rows->groups.count, sizeof *rows->groups.items, by_number);
 }
 
 static void drop_unknown_groups(struct jetstream *js, const struct rows *rows)
@@ -261,14 +259,14 @@ static void drop_unknown_groups(struct jetstream *js, const struct rows *rows)
 /* Deletes the old groups first: their entries may fill the journal. */
 static void rows_reset(struct rows *rows)
 {
-	for (size_t i = 0; i < rows->reset_count; i++) drop_group(rows->jetstream, rows->resets[i]->row.group);
-	for (size_t i = 0; i < rows->reset_count; i++) {
-		struct stream_reset *w = rows->resets[i];
+	for (size_t i = 0; i < rows->resets.count; i++) drop_group(rows->jetstream, rows->resets.items[i]->row.group);
+	for (size_t i = 0; i < rows->resets.count; i++) {
+		struct stream_reset *w = rows->resets.items[i];
 		rows->jetstream->resets_in_flight++;
 		catalogue_stream_reset(rows->jetstream->catalogue, w->row.account, w->row.name, &w->req);
 	}
-	mem_free(rows->groups);
-	mem_free(rows->resets);
+	array_deinit(&rows->groups);
+	array_deinit(&rows->resets);
 }
 
 /* Makes the groups, and resets the streams in memory, that the journal had no space for when their rows were applied. */
@@ -285,7 +283,7 @@ static void startup_cleanup(struct jetstream *js)
 {
 	struct rows rows = { .jetstream = js };
 	catalogue_each(js->catalogue, note_row, &rows);
-	if (rows.group_count) qsort(rows.groups, rows.group_count, sizeof *rows.groups, by_number);
+	if (rows.groups.count) qsort(rows.groups.items, rows.groups.count, sizeof *rows.groups.items, by_number);
 	drop_unknown_groups(js, &rows);
 	rows_reset(&rows);
 	/* Every row has its group now. Missing groups were made in doubt; groups from now on are new. */

@@ -18,16 +18,14 @@ enum { EXIT_WHOLE = 0, EXIT_DAMAGED = 1, EXIT_UNCHECKED = 2 };
 struct checking {
 	const struct options *o; /* borrowed */
 	struct catalogue_names names;
-	uint64_t *damaged; /* owned: damaged groups, in the order reported */
-	size_t damaged_count;
+	ARRAY(uint64_t) damaged; /* damaged groups, in the order reported */
 };
 
 static void note_damaged(struct checking *c, uint64_t group)
 {
-	for (size_t i = c->damaged_count; i > 0; i--)
-		if (c->damaged[i - 1] == group) return;
-	c->damaged = mem_realloc(c->damaged, (c->damaged_count + 1) * sizeof *c->damaged);
-	c->damaged[c->damaged_count++] = group;
+	for (size_t i = c->damaged.count; i > 0; i--)
+		if (c->damaged.items[i - 1] == group) return;
+	array_push(&c->damaged, group);
 }
 
 static void finding_add_loss(json_t *row, const struct group_loss *loss)
@@ -159,9 +157,9 @@ static int checking_run(const struct options *o, const char *key)
 	const struct log_visitor look = { CATALOGUE_GROUP, catalogue_names_value, catalogue_names_command, &c.names,
 		&offline_stream_reader };
 	enum err e = log_check(io, buf_str(&dir), key, &state_lmdb, &look, print_finding, &c, &report, why, sizeof why);
-	for (size_t i = 0; i < c.damaged_count && !why[0] && !o->json; i++) print_advice(&c, c.damaged[i]);
+	for (size_t i = 0; i < c.damaged.count && !why[0] && !o->json; i++) print_advice(&c, c.damaged.items[i]);
 	catalogue_names_deinit(&c.names);
-	mem_free(c.damaged);
+	array_deinit(&c.damaged);
 	buf_deinit(&dir);
 	io_uv_free(io);
 	if (e != OK && why[0]) {

@@ -41,7 +41,7 @@ static void stan_print_table(const struct stan_table *t, json_t *rows)
 		table_add_columns(&table, &(struct column) { t->columns[k].title, t->columns[k].width, 0 }, 1);
 
 	for (size_t i = 0; i < json_array_size(rows); i++) {
-		for (size_t k = 0; k < table.column_count; k++)
+		for (size_t k = 0; k < table.columns.count; k++)
 			stan_add_cell(
 				&table, t->columns[k].key, json_object_get(json_array_get(rows, i), t->columns[k].key));
 		table_end_row(&table, "");

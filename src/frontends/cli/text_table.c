@@ -21,7 +21,7 @@ static struct slice row_remark(const json_t *row) { return row_text_at(row, row_
 static json_t *table_heading_new(const struct table *t)
 {
 	bool has_title = false;
-	for (size_t i = 0; i < t->column_count; i++) has_title |= *t->columns[i].title != '\0';
+	for (size_t i = 0; i < t->columns.count; i++) has_title |= *t->columns.items[i].title != '\0';
 	if (!has_title) return NULL;
 
 	json_t *row = json_copy(t->titles);
@@ -44,7 +44,7 @@ static void table_pipe_line(const struct table *t, const json_t *row)
 	if (json_is_array(row)) buf_printf(&line, "%*s", t->indent, "");
 
 	for (size_t i = 0; json_is_array(row) && i < row_cell_count(row); i++) {
-		const struct column *c = &t->columns[i];
+		const struct column *c = &t->columns.items[i];
 		const bool is_last = i + 1 == row_cell_count(row);
 		if (i) buf_append_str(&line, c->flags & COLUMN_SPACED ? "  " : " ");
 		buf_printf(&line, "%*.*s", is_last && c->width < 0 ? 0 : c->width, SLICE_FMT(row_text_at(row, i)));
@@ -86,9 +86,9 @@ static size_t layout_width(const struct layout *l, const struct table *t)
 static bool layout_fit(struct layout *l, const struct table *t, size_t name_width_max, size_t reserve)
 {
 	for (size_t i = 0; i < l->count; i++) {
-		const bool has_names = t->columns[i].width <= 0 && !(t->columns[i].flags & COLUMN_OPTIONAL);
+		const bool has_names = t->columns.items[i].width <= 0 && !(t->columns.items[i].flags & COLUMN_OPTIONAL);
 		l->columns[i].is_hidden = false;
-		l->columns[i].width = terminal_text_width(slice_of_str(t->columns[i].title));
+		l->columns[i].width = terminal_text_width(slice_of_str(t->columns.items[i].title));
 		for (size_t k = 0; k < json_array_size(t->lines); k++) {
 			const json_t *row = json_array_get(t->lines, k);
 			if (!json_is_array(row) || i >= row_cell_count(row)) continue;
@@ -99,7 +99,7 @@ static bool layout_fit(struct layout *l, const struct table *t, size_t name_widt
 	}
 
 	for (size_t i = l->count; i-- > 0 && layout_width(l, t) + reserve > t->screen_width;)
-		l->columns[i].is_hidden = t->columns[i].flags & COLUMN_OPTIONAL;
+		l->columns[i].is_hidden = t->columns.items[i].flags & COLUMN_OPTIONAL;
 	return layout_width(l, t) + reserve <= t->screen_width;
 }
 
@@ -120,8 +120,8 @@ static size_t layout_prose_room(const struct layout *l, const struct table *t)
 static void layout_init(struct layout *l, const struct table *t)
 {
 	static const size_t name_widths[] = { SIZE_MAX, 48, 32, 20 /* a point in time */ };
-	l->count = t->column_count - (t->columns[t->column_count - 1].flags & COLUMN_PROSE ? 1 : 0);
-	l->columns = mem_zalloc(t->column_count * sizeof *l->columns);
+	l->count = t->columns.count - (t->columns.items[t->columns.count - 1].flags & COLUMN_PROSE ? 1 : 0);
+	l->columns = mem_zalloc(t->columns.count * sizeof *l->columns);
 
 	const size_t reserve = layout_prose_room(l, t);
 	for (size_t i = 0; i < COUNT_OF(name_widths); i++)
@@ -155,7 +155,7 @@ static void table_print_row(const struct table *t, const struct layout *l, const
 		if (l->columns[i].is_hidden) continue;
 		const struct slice text = row_text_at(row, i);
 		const size_t width = terminal_text_width(text);
-		size_t at = t->columns[i].width > 0 ? start + l->columns[i].width - width : start;
+		size_t at = t->columns.items[i].width > 0 ? start + l->columns[i].width - width : start;
 		if (width > l->columns[i].width && at + width > t->screen_width && end > 0) {
 			at = (size_t)t->indent +
 			     TABLE_PROSE_INDENT; /* a long name that does not fit here begins a line */
@@ -189,7 +189,8 @@ static void table_print_hidden(const struct table *t, const struct layout *l)
 	struct buf note = { 0 };
 	for (size_t i = 0; i < l->count; i++)
 		if (l->columns[i].is_hidden)
-			buf_printf(&note, "%s%s", note.n ? ", " : "(a wider terminal also shows ", t->columns[i].title);
+			buf_printf(&note, "%s%s", note.n ? ", " : "(a wider terminal also shows ",
+				t->columns.items[i].title);
 	if (note.n == 0) return;
 
 	buf_append_byte(&note, ')');
@@ -202,7 +203,7 @@ static void table_print_page(struct table *t)
 	struct layout l;
 	json_t *heading = table_heading_new(t);
 	layout_init(&l, t);
-	if (heading && l.count < t->column_count) { /* the title of the prose does not get a line of its own */
+	if (heading && l.count < t->columns.count) { /* the title of the prose does not get a line of its own */
 		const size_t end = layout_width(&l, t) + TABLE_GAP + terminal_text_width(row_text_at(heading, l.count));
 		if (end > t->screen_width) (void)json_array_remove(heading, l.count);
 	}
@@ -253,9 +254,7 @@ void table_add_columns(struct table *t, const struct column *columns, size_t cou
 	for (size_t i = 0; i < count; i++) {
 		json_t *title = table_text_new(t, slice_of_str(columns[i].title));
 		(void)json_array_append_new(t->titles, title);
-		t->columns = mem_realloc(t->columns, (t->column_count + 1) * sizeof *t->columns);
-		t->columns[t->column_count] = columns[i];
-		t->columns[t->column_count++].title = json_string_value(title);
+		array_push(&t->columns, columns[i])->title = json_string_value(title);
 	}
 }
 
@@ -265,7 +264,7 @@ void table_finish(struct table *t)
 	if (t->screen_width && (json_array_size(t->lines) || is_only_heading)) table_print_page(t);
 	if (!t->screen_width && is_only_heading) table_pipe_heading(t);
 
-	mem_free(t->columns);
+	array_deinit(&t->columns);
 	json_decref(t->titles);
 	json_decref(t->cells);
 	json_decref(t->lines);
@@ -284,7 +283,7 @@ static void table_add_line(struct table *t, json_t *line /* taken */)
 
 void table_add_buf(struct table *t, struct buf *text)
 {
-	ASSERT(json_array_size(t->cells) < t->column_count);
+	ASSERT(json_array_size(t->cells) < t->columns.count);
 	(void)json_array_append_new(t->cells, table_text_new(t, buf_slice(text)));
 	buf_deinit(text);
 }

@@ -42,8 +42,7 @@ struct table {
 	int indent;             /* blanks before each row */
 	bool has_empty_heading; /* prints the heading also without rows */
 
-	struct column *columns; /* owned */
-	size_t column_count;
+	ARRAY(struct column) columns;
 	json_t *titles;   /* owned: the texts to which the columns point */
 	json_t *cells;    /* owned: the texts of the unfinished row */
 	json_t *lines;    /* owned: the rows and notes that wait for their layout */

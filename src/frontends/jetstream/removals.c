@@ -6,27 +6,18 @@
 
 enum { RANGES_MAX = 4 * 1024 * 1024 };
 
-void removals_deinit(struct removals *r)
-{
-	mem_free(r->ranges);
-	*r = (struct removals) { 0 };
-}
+void removals_deinit(struct removals *r) { array_deinit(&r->ranges); }
 
 enum err removals_add(struct removals *r, uint64_t first, uint64_t last)
 {
-	struct stream_removed *back = r->count ? &r->ranges[r->count - 1] : NULL;
+	struct stream_removed *back = r->ranges.count ? &r->ranges.items[r->ranges.count - 1] : NULL;
 	if (last < first) return OK;
 	if (back && first >= back->first && first <= back->last + 1) {
 		back->last = u64_max(back->last, last);
 		return OK;
 	}
-	if (r->count == RANGES_MAX) return ERR_TOO_LARGE;
-	if (r->count == r->cap) {
-		r->cap = r->cap ? r->cap * 2 : 64;
-		r->ranges = mem_realloc(r->ranges, r->cap * sizeof *r->ranges);
-	}
-	ASSERT(r->ranges != NULL);
-	r->ranges[r->count++] = (struct stream_removed) { first, last };
+	if (r->ranges.count == RANGES_MAX) return ERR_TOO_LARGE;
+	array_push(&r->ranges, (struct stream_removed) { first, last });
 	return OK;
 }
 
@@ -47,14 +38,14 @@ static int by_first(const void *a, const void *b)
 const struct stream_removed *removals_finish(struct removals *r, size_t *count)
 {
 	size_t n = 0;
-	if (r->count) qsort(r->ranges, r->count, sizeof *r->ranges, by_first);
-	for (size_t i = 0; i < r->count; i++) {
-		struct stream_removed *last = n ? &r->ranges[n - 1] : NULL, next = r->ranges[i];
+	if (r->ranges.count) qsort(r->ranges.items, r->ranges.count, sizeof *r->ranges.items, by_first);
+	for (size_t i = 0; i < r->ranges.count; i++) {
+		struct stream_removed *last = n ? &r->ranges.items[n - 1] : NULL, next = r->ranges.items[i];
 		if (last && next.first <= last->last + 1)
 			last->last = u64_max(last->last, next.last);
 		else
-			r->ranges[n++] = next;
+			r->ranges.items[n++] = next;
 	}
-	*count = r->count = n;
-	return r->ranges;
+	*count = r->ranges.count = n;
+	return r->ranges.items;
 }

@@ -33,7 +33,7 @@ struct history_sampler {
 		int64_t wall_ns;
 	} current, previous;
 	struct station_walk walk;
-	struct buf streams; /* of struct stream_sample */
+	ARRAY(struct stream_sample) streams;
 	struct buf key;
 	struct histogram commits; /* as of the previous pass */
 };
@@ -115,8 +115,8 @@ static struct history_sample sampler_sample_group(const struct history_sampler *
 /* Returns NULL if the stream was replaced during the walk. */
 static uint64_t *sampler_stream_values(struct history_sampler *s, const struct station *station)
 {
-	struct stream_sample *all = (void *)s->streams.p;
-	for (size_t i = s->streams.n / sizeof *all; i-- > 0;)
+	struct stream_sample *all = s->streams.items;
+	for (size_t i = s->streams.count; i-- > 0;)
 		if (all[i].group == station_group(station)) return all[i].sample.values;
 	return NULL;
 }
@@ -174,7 +174,7 @@ static bool sampler_on_station(struct station_walk *w, const struct walk_item *i
 	one.sample.values[HISTORY_BYTES] = state->bytes;
 	one.sample.values[HISTORY_DEAD_LETTERS] = item->stream->dead_letters->count;
 	buf_append_slice(&one.key, sampler_key(s, HISTORY_STREAM, item->station, SLICE_NULL));
-	buf_append(&s->streams, &one, sizeof one);
+	array_push(&s->streams, one);
 	if (item->stream->tier.released_bytes == 0) return true;
 	sampler_visit_tiered_groups(w, *item);
 	return false;
@@ -183,10 +183,8 @@ static bool sampler_on_station(struct station_walk *w, const struct walk_item *i
 /* Removes the last sample of a stream. Returns false if none is left. */
 static bool sampler_pop_stream(struct history_sampler *s, bool is_recorded)
 {
-	struct stream_sample one;
-	if (s->streams.n == 0) return false;
-	s->streams.n -= sizeof one;
-	memcpy(&one, s->streams.p + s->streams.n, sizeof one);
+	if (s->streams.count == 0) return false;
+	struct stream_sample one = s->streams.items[--s->streams.count];
 	if (is_recorded) sampler_record(s, buf_slice(&one.key), &one.sample);
 	buf_deinit(&one.key);
 	return true;
@@ -278,7 +276,7 @@ static bool sampler_begin_pass(struct history_sampler *s)
 
 static void sampler_end_pass(struct history_sampler *s)
 {
-	buf_deinit(&s->streams);
+	array_deinit(&s->streams);
 	flows_each(flows_of_api(s->monitor->store.api), sampler_on_flow, s);
 	sampler_record_node(s);
 	history_end_pass(s->history, s->tick, history_key_is_gone, s->monitor);
@@ -345,9 +343,9 @@ void history_sampler_free(struct monitor *m)
 	if (!s) return;
 	io_timer_stop(m->io, &s->timer);
 	station_walk_deinit(&s->walk);
-	while (s->streams.n) (void)sampler_pop_stream(s, false);
+	while (s->streams.count) (void)sampler_pop_stream(s, false);
 	history_free(s->history);
-	buf_deinit(&s->streams);
+	array_deinit(&s->streams);
 	buf_deinit(&s->key);
 	mem_free(s);
 	m->sampler = NULL;

@@ -48,7 +48,7 @@ void mqtt_connection_free_if_done(struct mqtt_connection *c)
 	if (c->edge || !c->is_socket_closed) return;
 	struct buf *const texts[] = { &c->client_id, &c->user, &c->password, &c->token, &c->jwt, &c->hello };
 	for (size_t i = 0; i < COUNT_OF(texts); i++) connection_forget(texts[i]);
-	buf_deinit(&c->quota.qos2_ids);
+	array_deinit(&c->quota.qos2_ids);
 	connection_free_aliases(c->aliases_in);
 	connection_free_aliases(c->aliases_out);
 	mem_free(c);

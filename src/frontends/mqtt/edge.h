@@ -84,7 +84,7 @@ struct mqtt_connection {
 	uint64_t unreported; /* the value for the next FRAME_MQTT_WRITTEN; 0: none is due */
 	struct {             /* publishes that count against MQTT_RECEIVE_MAXIMUM */
 		uint32_t qos1_count;
-		struct buf qos2_ids; /* of uint16_t */
+		ARRAY(uint16_t) qos2_ids;
 	} quota;
 	struct buf *aliases_in, *aliases_out; /* owned: MQTT_ALIASES_MAX topics each; NULL until the first */
 	struct {

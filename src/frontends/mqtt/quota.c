@@ -3,13 +3,10 @@
  * their last answer. The count begins anew with each connection, and a repeated packet with QoS 2 counts once. */
 #include "edge.h"
 
-static size_t quota_id_count(const struct mqtt_connection *c) { return c->quota.qos2_ids.n / sizeof(uint16_t); }
-
 static uint16_t *quota_find_id(const struct mqtt_connection *c, uint16_t id)
 {
-	uint16_t *ids = (uint16_t *)(void *)c->quota.qos2_ids.p;
-	for (size_t i = 0; i < quota_id_count(c); i++)
-		if (ids[i] == id) return &ids[i];
+	ARRAY_EACH (held, &c->quota.qos2_ids)
+		if (*held == id) return held;
 	return NULL;
 }
 
@@ -17,12 +14,12 @@ enum mqtt_reason mqtt_quota_take(struct mqtt_connection *c, const struct mqtt_de
 {
 	if (!c->terms.is_v5 || publish->qos == 0) return MQTT_SUCCESS;
 	if (publish->qos == 2 && quota_find_id(c, publish->id)) return MQTT_SUCCESS;
-	if (c->quota.qos1_count + quota_id_count(c) >= MQTT_RECEIVE_MAXIMUM) return MQTT_RECEIVE_MAXIMUM_EXCEEDED;
+	if (c->quota.qos1_count + c->quota.qos2_ids.count >= MQTT_RECEIVE_MAXIMUM) return MQTT_RECEIVE_MAXIMUM_EXCEEDED;
 
 	if (publish->qos == 1)
 		c->quota.qos1_count++;
 	else
-		buf_append(&c->quota.qos2_ids, &publish->id, sizeof publish->id);
+		array_push(&c->quota.qos2_ids, publish->id);
 	return MQTT_SUCCESS;
 }
 
@@ -30,8 +27,7 @@ static void quota_release_id(struct mqtt_connection *c, uint16_t id)
 {
 	uint16_t *held = quota_find_id(c, id);
 	if (!held) return; /* its PUBLISH came over an earlier connection */
-	c->quota.qos2_ids.n -= sizeof id;
-	memmove(held, c->quota.qos2_ids.p + c->quota.qos2_ids.n, sizeof id);
+	*held = c->quota.qos2_ids.items[--c->quota.qos2_ids.count];
 }
 
 void mqtt_quota_on_answer(struct mqtt_connection *c, enum mqtt_type type, uint16_t id, bool is_refusal)

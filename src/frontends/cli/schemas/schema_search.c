@@ -23,10 +23,10 @@ struct found_file {
 struct schema_search {
 	struct schema_files files;
 	enum schema_type type;
-	json_t *folders;    /* owned: those of -I */
-	struct buf home;    /* the real path of the given file's folder */
-	struct map found;   /* of struct found_file (owned) */
-	struct buf listed;  /* of struct found_file * */
+	json_t *folders;  /* owned: those of -I */
+	struct buf home;  /* the real path of the given file's folder */
+	struct map found; /* of struct found_file (owned) */
+	ARRAY(struct found_file *) listed;
 	struct buf problem; /* about the first file that a schema refers to and that cannot be read */
 	bool is_listed, is_list_cut;
 };
@@ -122,7 +122,7 @@ static void search_list_folder(
 			(void)json_array_append_new(queue, json_string_nocheck(buf_str(&path)));
 		} else if (type && strcmp(type, "json") == 0) {
 			struct found_file *f = search_read(s, buf_str(&path), &ignored);
-			if (f) buf_append(&s->listed, &f, sizeof(struct found_file *));
+			if (f) array_push(&s->listed, f);
 			*bytes += f ? f->text.n : 0;
 		}
 	}
@@ -145,8 +145,7 @@ static const struct schema_file *search_list(struct schema_files *files, size_t 
 			search_list_folder(s, json_string_value(json_array_get(queue, i)), queue, &entry_count, &bytes);
 		json_decref(queue);
 	}
-	struct found_file **listed = (struct found_file **)(void *)s->listed.p;
-	return index < s->listed.n / sizeof(struct found_file *) ? &listed[index]->file : NULL;
+	return index < s->listed.count ? &s->listed.items[index]->file : NULL;
 }
 
 /* ---- the command ---- */
@@ -215,7 +214,8 @@ bool schema_text_bundle(const struct options *o, enum schema_type type, const ch
 	}
 	map_deinit(&s.found);
 	json_decref(s.folders);
-	struct buf *texts[] = { &out, &s.home, &s.listed, &s.problem };
+	array_deinit(&s.listed);
+	struct buf *texts[] = { &out, &s.home, &s.problem };
 	for (size_t i = 0; i < COUNT_OF(texts); i++) buf_deinit(texts[i]);
 	return is_good;
 }

@@ -12,8 +12,7 @@ enum { RESTORE_STEP_BYTES = 1024 * 1024, RESTORE_INPUT_BYTES_MAX = 64 * 1024 * 1
 /* Removed messages that the archive contains. removals_add and removals_add_bits return ERR_TOO_LARGE if there are too
  * many ranges. */
 struct removals {
-	struct stream_removed *ranges; /* owned */
-	size_t count, cap;
+	ARRAY(struct stream_removed) ranges;
 };
 void removals_deinit(struct removals *r);
 must_check enum err removals_add(struct removals *r, uint64_t first, uint64_t last); /* none if last < first */

@@ -66,20 +66,12 @@ static bool handle_parse(struct slice handle, struct partitions *station, struct
 
 /* ---- sending ---- */
 
-struct buf *acks_add(struct acks *a)
-{
-	if (a->count == a->capacity) {
-		a->capacity = 2 * a->capacity + 1;
-		a->at = mem_realloc(a->at, a->capacity * sizeof *a->at);
-	}
-	a->at[a->count] = (struct ack) { .all = a };
-	return &a->at[a->count++].subject;
-}
+struct buf *acks_add(struct acks *a) { return &array_push(a, (struct ack) { .all = a })->subject; }
 
 void acks_deinit(struct acks *a)
 {
-	for (size_t i = 0; i < a->count; i++) buf_deinit(&a->at[i].subject);
-	mem_free(a->at);
+	for (size_t i = 0; i < a->count; i++) buf_deinit(&a->items[i].subject);
+	array_deinit(a);
 	buf_deinit(&a->payload);
 	buf_deinit(&a->header);
 }
@@ -94,9 +86,9 @@ static void acks_attempt(struct acks *a);
 static void acks_group_known(struct web_call *c, json_t *info, size_t index)
 {
 	struct acks *a = c->state;
-	struct slice names = ack_names(&a->at[index]);
+	struct slice names = ack_names(&a->items[index]);
 	bool is_gone = reply_is_error(info, JS_CONSUMER_NOT_FOUND) || reply_is_error(info, JS_STREAM_NOT_FOUND);
-	for (struct ack *k = a->at; k < a->at + a->count; k++) {
+	ARRAY_EACH (k, a) {
 		if (!ack_is_open(k) || !slice_eq(ack_names(k), names)) continue;
 		if (is_gone) k->status = 404;
 		if (json_field_is(info, "config.ack_policy", "none")) k->status = 200;
@@ -112,10 +104,10 @@ static void acks_find_leaders(struct acks *a)
 	a->is_repeat = true;
 	a->call->timeout_ns = SECONDS(FIRST_ATTEMPT_S);
 	a->call->repeat_for_ns = SECONDS(SECOND_ATTEMPT_S);
-	for (struct ack *k = a->at; k < a->at + a->count; k++) {
+	ARRAY_EACH (k, a) {
 		if (!ack_is_open(k) || map_put(&asked, k)) continue;
 		a->pending_count++;
-		web_api_try(a->call, acks_group_known, (size_t)(k - a->at), NULL, "CONSUMER.INFO.%.*s",
+		web_api_try(a->call, acks_group_known, (size_t)(k - a->items), NULL, "CONSUMER.INFO.%.*s",
 			SLICE_FMT(ack_names(k)));
 	}
 	map_deinit(&asked);
@@ -138,7 +130,7 @@ static void ack_done(struct local_call *q, enum err result, const struct local_m
 
 static void acks_attempt(struct acks *a)
 {
-	for (struct ack *k = a->at; k < a->at + a->count; k++) {
+	ARRAY_EACH (k, a) {
 		if (!ack_is_open(k)) continue;
 		const struct local_msg m = { .subject = buf_slice(&k->subject),
 			.header = buf_slice(&a->header),
@@ -195,7 +187,7 @@ static void acks_answer(struct web_call *c)
 	size_t failed = 0;
 	json_begin(&answer);
 	json_begin_array(&answer, "results");
-	for (const struct ack *k = a->at; k < a->at + a->count; k++) {
+	ARRAY_EACH (k, a) {
 		json_begin_object(&answer, NULL);
 		json_put_bool(&answer, "success", k->status == 200);
 		if (k->status != 200) ack_error_print(&answer, k->status);

@@ -18,13 +18,12 @@ struct ack {
 
 /* The first member of the state of its call. */
 struct acks {
-	struct ack *at; /* owned */
-	size_t count;
+	ARRAY(struct ack);
 	struct buf payload; /* such as "+ACK" */
 	struct buf header;
 	/* private */
 	struct web_call *call; /* borrowed */
-	size_t capacity, pending_count;
+	size_t pending_count;
 	bool is_repeat;
 	web_handler_fn *then;
 };

@@ -13,7 +13,7 @@ enum { DEPTH_MAX = 128 };
 void web_batch_deinit(struct web_batch *b)
 {
 	buf_deinit(&b->bytes);
-	mem_free(b->items);
+	array_deinit(b);
 	*b = (struct web_batch) { 0 };
 }
 
@@ -24,14 +24,7 @@ struct batch_span web_batch_keep(struct web_batch *b, struct slice bytes)
 	return span;
 }
 
-void web_batch_add(struct web_batch *b, const struct batch_item *item)
-{
-	if (b->count == b->capacity) {
-		b->capacity = 4 * b->capacity + 1;
-		b->items = mem_realloc(b->items, b->capacity * sizeof *b->items);
-	}
-	b->items[b->count++] = *item;
-}
+void web_batch_add(struct web_batch *b, const struct batch_item *item) { array_push(b, *item); }
 
 bool message_header_add(struct buf *block, struct slice name, struct slice value)
 {

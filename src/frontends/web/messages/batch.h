@@ -19,8 +19,7 @@ struct batch_item {
 /* A zeroed one is empty. */
 struct web_batch {
 	struct buf bytes;
-	struct batch_item *items; /* owned */
-	size_t count, capacity;
+	ARRAY(struct batch_item);
 	bool needs_priorities; /* a field has asked for one; a header alone does not */
 };
 void web_batch_deinit(struct web_batch *b);

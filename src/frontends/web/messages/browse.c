@@ -31,7 +31,7 @@ static void page_answer(struct web_call *c)
 	json_begin_array(&answer, "messages");
 	for (size_t i = 0; i < r->page.count; i++) {
 		json_begin_object(&answer, NULL);
-		web_message_print(&answer, &r->page.at[i], r->payload_bytes_max);
+		web_message_print(&answer, &r->page.items[i], r->payload_bytes_max);
 		web_decoder_print(&r->decoder, i, &answer);
 		json_end_object(&answer);
 	}
@@ -157,7 +157,7 @@ static void trial_answer(struct web_call *c)
 		if (!error) continue;
 		invalid++;
 		json_begin_object(&answer, NULL);
-		web_message_print(&answer, &r->page.at[i], r->payload_bytes_max);
+		web_message_print(&answer, &r->page.items[i], r->payload_bytes_max);
 		verdict_print(&answer, error);
 		json_end_object(&answer);
 	}
@@ -167,7 +167,7 @@ static void trial_answer(struct web_call *c)
 	json_put_u64(&answer, "checked", checked);
 	json_put_u64(&answer, "valid", checked - invalid);
 	json_put_u64(&answer, "invalid", invalid);
-	json_put_text(&answer, "next", buf_slice(checked < r->page.count ? &r->page.at[checked - 1].place : &next));
+	json_put_text(&answer, "next", buf_slice(checked < r->page.count ? &r->page.items[checked - 1].place : &next));
 	json_put_bool(&answer, "is_end", remaining == 0 && !reader_is_partial(r));
 	answer_add_lack(&answer, r);
 	json_put_u64(&answer, "remaining", remaining);

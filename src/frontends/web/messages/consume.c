@@ -63,7 +63,7 @@ static void consume_give_back(struct consume *k)
 {
 	for (size_t i = 0; i < k->acks.count; i++)
 		(void)local_publish(
-			&k->call->client, &(struct local_msg) { .subject = buf_slice(&k->acks.at[i].subject),
+			&k->call->client, &(struct local_msg) { .subject = buf_slice(&k->acks.items[i].subject),
 						  .payload = SLICE(ACK_RETURN) });
 	web_fail(k->call, 400, "the client has left");
 }
@@ -117,7 +117,7 @@ static void consume_finish(struct consume *k)
 static void consume_on_msg(struct local_sub *s, const struct local_msg *delivered)
 {
 	struct consume *k = CONTAINER_OF(s, struct consume, sub);
-	struct web_message *m = web_messages_add(&k->messages);
+	struct web_message *m = array_add(&k->messages);
 	struct delivery d;
 	struct buf station = { 0 };
 	unsigned number = k->parts[0].index + 1;
@@ -404,16 +404,16 @@ static void consume_answer(struct web_call *c)
 	json_begin(&answer);
 	json_begin_array(&answer, "messages");
 	for (size_t i = 0; i < k->messages.count; i++) {
-		const struct web_message *m = &k->messages.at[i];
+		const struct web_message *m = &k->messages.items[i];
 		struct delivery d;
-		(void)delivery_parse(&d, buf_slice(&k->acks.at[i].subject));
+		(void)delivery_parse(&d, buf_slice(&k->acks.items[i].subject));
 		json_begin_object(&answer, NULL);
 		web_message_print(&answer, m, SIZE_MAX);
 		web_decoder_print(&k->decoder, i, &answer);
 		json_put_text(&answer, "handle", buf_slice(&m->place));
 		json_put_u64(&answer, "deliveries", d.count);
 		json_put_u64(&answer, "pending", d.pending);
-		if (k->acks_at_once) json_put_bool(&answer, "acknowledged", k->acks.at[i].status == 200);
+		if (k->acks_at_once) json_put_bool(&answer, "acknowledged", k->acks.items[i].status == 200);
 		json_end_object(&answer);
 	}
 	json_end_array(&answer);

@@ -26,8 +26,8 @@ struct decode_work {
 	struct buf name, text, message;
 	struct schema *schema;     /* owned; NULL before the first run, and if it does not compile */
 	struct schema_error error; /* of the compiler */
-	struct decode_item *items; /* owned */
-	size_t count, capacity, reached_count, bytes_max;
+	ARRAY(struct decode_item) payloads;
+	size_t reached_count, bytes_max;
 };
 
 struct decode_job {
@@ -37,11 +37,11 @@ struct decode_job {
 
 static void work_drop_items(struct decode_work *w)
 {
-	for (size_t i = 0; i < w->count; i++) {
-		buf_deinit(&w->items[i].payload);
-		buf_deinit(&w->items[i].json);
+	for (size_t i = 0; i < w->payloads.count; i++) {
+		buf_deinit(&w->payloads.items[i].payload);
+		buf_deinit(&w->payloads.items[i].json);
 	}
-	w->count = w->reached_count = 0;
+	w->payloads.count = w->reached_count = 0;
 }
 
 static void work_unref(struct decode_work *w)
@@ -53,7 +53,7 @@ static void work_unref(struct decode_work *w)
 	buf_deinit(&w->name);
 	buf_deinit(&w->text);
 	buf_deinit(&w->message);
-	mem_free(w->items);
+	array_deinit(&w->payloads);
 	mem_free(w);
 }
 
@@ -180,8 +180,9 @@ static void decode_job_run(struct schema_job *job)
 	struct schema_scratch *scratch = schema_scratch_new();
 	uint64_t used = 0, json_bytes = 0;
 	if (!w->schema) work_compile(w);
-	while (w->schema && w->reached_count < w->count && used < SCHEMA_BUDGET_WORKER && json_bytes < 8 * MIB) {
-		struct decode_item *item = &w->items[w->reached_count++];
+	while (w->schema && w->reached_count < w->payloads.count && used < SCHEMA_BUDGET_WORKER &&
+		json_bytes < 8 * MIB) {
+		struct decode_item *item = &w->payloads.items[w->reached_count++];
 		if (!item->is_whole) continue;
 		work_apply(w, scratch, item);
 		used += schema_work_used(scratch);
@@ -196,11 +197,7 @@ void web_decoder_add(struct web_decoder *d, struct slice payload, uint64_t size,
 {
 	struct decode_work *w = d->work;
 	if (!w) return;
-	if (w->count == w->capacity) {
-		w->capacity = 2 * w->capacity + 1;
-		w->items = mem_realloc(w->items, w->capacity * sizeof *w->items);
-	}
-	struct decode_item *item = &w->items[w->count++];
+	struct decode_item *item = array_add(&w->payloads);
 	*item = (struct decode_item) { .stored_ns = stored_ns, .is_whole = payload.n == size };
 	if (item->is_whole) buf_append_slice(&item->payload, payload);
 	(void)snprintf(item->error.reason, sizeof item->error.reason,
@@ -210,7 +207,7 @@ void web_decoder_add(struct web_decoder *d, struct slice payload, uint64_t size,
 void web_decoder_add_all(struct web_decoder *d, const struct web_messages *all)
 {
 	for (size_t i = 0; i < all->count; i++)
-		web_decoder_add(d, buf_slice(&all->at[i].payload), all->at[i].size, all->at[i].time_ns);
+		web_decoder_add(d, buf_slice(&all->items[i].payload), all->items[i].size, all->items[i].time_ns);
 }
 
 static void decode_job_done(struct schema_job *job)
@@ -239,7 +236,7 @@ static void decode_job_free(struct schema_job *job)
 void web_decoder_run(struct web_decoder *d, struct web_call *c, size_t bytes_max, web_handler_fn *then)
 {
 	struct decode_work *w = d->work;
-	if (!w || (w->decodes && w->count == 0)) {
+	if (!w || (w->decodes && w->payloads.count == 0)) {
 		then(c);
 		return;
 	}
@@ -267,15 +264,15 @@ enum schema_type web_decoder_type(const struct web_decoder *d) { return d->work-
 const struct schema_error *web_decoder_error(const struct web_decoder *d, size_t index)
 {
 	const struct decode_work *w = d->work;
-	ASSERT(index < w->count);
-	return !w->schema ? &w->error : w->items[index].is_valid ? NULL : &w->items[index].error;
+	ASSERT(index < w->payloads.count);
+	return !w->schema ? &w->error : w->payloads.items[index].is_valid ? NULL : &w->payloads.items[index].error;
 }
 
 void web_decoder_print(const struct web_decoder *d, size_t index, struct buf *to)
 {
 	if (!d->work) return;
 	const struct schema_error *error = web_decoder_error(d, index);
-	struct slice json = buf_slice(&d->work->items[index].json);
+	struct slice json = buf_slice(&d->work->payloads.items[index].json);
 	if (error) {
 		struct buf reason = { 0 };
 		schema_error_print(error, &reason);

@@ -65,7 +65,7 @@ static void follow_send(struct web_call *c)
 		return;
 	}
 	for (; f->sent_count < r->page.count; f->sent_count++) {
-		const struct web_message *m = &r->page.at[f->sent_count];
+		const struct web_message *m = &r->page.items[f->sent_count];
 		buf_clear(&f->event);
 		json_begin(&f->event);
 		web_message_print(&f->event, m, r->payload_bytes_max);

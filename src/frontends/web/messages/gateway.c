@@ -258,8 +258,8 @@ static void gateway_consume_answer(struct web_call *c)
 	buf_append_byte(&answer, '[');
 	for (size_t i = 0; i < k->messages.count; i++) {
 		json_begin_object(&answer, NULL);
-		json_put_text(&answer, "message", buf_slice(&k->messages.at[i].payload));
-		consumed_headers_print(&answer, buf_slice(&k->messages.at[i].header));
+		json_put_text(&answer, "message", buf_slice(&k->messages.items[i].payload));
+		consumed_headers_print(&answer, buf_slice(&k->messages.items[i].header));
 		json_end_object(&answer);
 	}
 	json_end_array(&answer);

@@ -68,21 +68,10 @@ void web_message_deinit(struct web_message *m)
 	buf_deinit(&m->place);
 }
 
-struct web_message *web_messages_add(struct web_messages *all)
-{
-	if (all->count == all->capacity) {
-		all->capacity = size_max(2 * all->capacity, 16);
-		all->at = mem_realloc(all->at, all->capacity * sizeof *all->at);
-	}
-	all->at[all->count] = (struct web_message) { 0 };
-	return &all->at[all->count++];
-}
-
 void web_messages_deinit(struct web_messages *all)
 {
-	for (size_t i = 0; i < all->count; i++) web_message_deinit(&all->at[i]);
-	mem_free(all->at);
-	*all = (struct web_messages) { 0 };
+	for (size_t i = 0; i < all->count; i++) web_message_deinit(&all->items[i]);
+	array_deinit(all);
 }
 
 void web_error_print(struct buf *to, unsigned status, unsigned code, struct slice message)

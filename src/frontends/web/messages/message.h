@@ -28,10 +28,8 @@ void web_message_print(struct buf *to, const struct web_message *m, size_t paylo
 void web_message_deinit(struct web_message *m);
 
 struct web_messages {
-	struct web_message *at; /* owned */
-	size_t count, capacity;
+	ARRAY(struct web_message);
 };
-struct web_message *web_messages_add(struct web_messages *all); /* zeroed; valid until the next one */
 void web_messages_deinit(struct web_messages *all);
 
 /* Appends the member "error" in the form of all errors; `code` may be 0. */

@@ -248,7 +248,7 @@ static bool reader_take(struct reader *r)
 	for (unsigned i = 0; first && i < r->part_count; i++)
 		if (partition_scan_may_precede(&r->parts[i], first, r->is_backward)) return false;
 	if (!first) return false;
-	struct web_message *m = web_messages_add(&r->page);
+	struct web_message *m = array_add(&r->page);
 	m->partition = partitions_number(&r->station, first->index);
 	web_message_copy(m, &first->head);
 	partition_scan_drop_head(first);

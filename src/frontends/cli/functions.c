@@ -3,8 +3,7 @@
 #include "forward.h"
 #include "messages/input.h"
 
-#include <errno.h>
-
+#include "file_read.h"
 #include "thebes/base/command_words.h"
 #include "thebes/json.h"
 
@@ -54,17 +53,14 @@ static int body_read_source(json_t *body, const struct options *o, const char *p
 		return cli_usage_error(
 			o, "%s ends with neither .py nor .js: give --language python or javascript", path);
 	struct buf text = { 0 };
-	FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
-	if (!file) return cli_fail(o, "%s cannot be read: %s", path, strerror(errno));
-	text.n = fread(buf_reserve(&text, SOURCE_READ_BYTES_MAX), 1, SOURCE_READ_BYTES_MAX, file);
+	const int error = cli_file_read(path, SOURCE_READ_BYTES_MAX, false, &text);
 	int code = EXIT_DONE;
-	if (ferror(file))
-		code = cli_fail(o, "%s cannot be read: %s", path, strerror(errno));
+	if (error)
+		code = cli_fail(o, "%s cannot be read: %s", path, strerror(error));
 	else if (text.n == SOURCE_READ_BYTES_MAX)
 		code = cli_fail(o, "%s is too large for a function", path);
 	else if (!utf8_is_valid(buf_slice(&text)) || slice_find(buf_slice(&text), 0) >= 0)
 		code = cli_fail(o, "%s is not text in UTF-8", path);
-	if (file != stdin) (void)fclose(file);
 	if (code == EXIT_DONE) {
 		json_field_set(body, "source", json_string(buf_str(&text)));
 		json_field_set(body, "language", json_string(language));

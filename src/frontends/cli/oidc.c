@@ -2,8 +2,7 @@
 /* `thebes oidc test`. The token comes from a file, because other users of a machine can read a command's arguments. */
 #include "forward.h"
 
-#include <errno.h>
-
+#include "file_read.h"
 #include "thebes/auth_oidc.h"
 #include "thebes/base/byte_order_mark.h"
 
@@ -12,13 +11,15 @@ int oidc_prepare_test(const struct options *o, json_t *body)
 {
 	enum { READ_BYTES_MAX = OIDC_TOKEN_BYTES_MAX + 64 };
 	const char *path = o->args[0];
-	FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
-	if (!file && strncmp(path, "ey", 2) == 0)
-		return cli_usage_error(o, "expected a file with the token, or - for standard input");
-	if (!file) return cli_fail(o, "cannot read %s: %s", path, strerror(errno));
-	struct buf text = { 0 };
-	text.n = fread(buf_reserve(&text, READ_BYTES_MAX), 1, READ_BYTES_MAX, file);
-	if (file != stdin) (void)fclose(file);
+	struct buf text = {};
+	const int error = cli_file_read(path, READ_BYTES_MAX, false, &text);
+	if (error) {
+		buf_deinit(&text);
+		if (strncmp(path, "ey", 2) == 0)
+			return cli_usage_error(o, "expected a file with the token, or - for standard input");
+		return cli_fail(o, "cannot read %s: %s", path, strerror(error));
+	}
+
 	buf_drop_mark(&text);
 	while (text.n && text.p[text.n - 1] <= ' ') text.n--;
 	json_t *token = text.n ? json_text_new(buf_slice(&text)) : NULL;

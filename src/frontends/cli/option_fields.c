@@ -2,8 +2,7 @@
 /* Builds a request body from the options that name their field. */
 #include "command.h"
 
-#include <errno.h>
-
+#include "file_read.h"
 #include "thebes/base/byte_order_mark.h"
 #include "thebes/json.h"
 
@@ -11,22 +10,15 @@ enum { FIELD_FILE_BYTES_MAX = 64 * 1024 };
 
 int field_read_file(const struct options *o, json_t *body, const char *field, const char *path, bool is_line)
 {
-	FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
-	if (!file) return cli_fail(o, "%s cannot be read: %s", path, strerror(errno));
-
-	struct buf text = { 0 };
-	for (int c; text.n <= FIELD_FILE_BYTES_MAX && (c = fgetc(file)) != EOF;) {
-		if (is_line && (c == '\n' || c == '\r')) break;
-		buf_append_byte(&text, (uint8_t)c);
-	}
+	struct buf text = {};
+	const int error = cli_file_read(path, FIELD_FILE_BYTES_MAX + 1, is_line, &text);
 	buf_drop_mark(&text);
 
-	int code = ferror(file) ? cli_fail(o, "%s cannot be read: %s", path, strerror(errno)) : EXIT_DONE;
+	int code = error ? cli_fail(o, "%s cannot be read: %s", path, strerror(error)) : EXIT_DONE;
 	const bool is_good = text.n > 0 && text.n <= FIELD_FILE_BYTES_MAX &&
 			     json_object_set_new(body, field, json_text_new(buf_slice(&text))) == 0;
 	if (code == EXIT_DONE && !is_good)
 		code = cli_fail(o, "%s%s is empty, too long, or not text", is_line ? "the first line of " : "", path);
-	if (file != stdin) (void)fclose(file);
 	buf_deinit(&text);
 	return code;
 }

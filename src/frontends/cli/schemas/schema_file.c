@@ -3,9 +3,9 @@
  * out on Windows is no new version. */
 #include "schemas/schemas.h"
 
-#include <errno.h>
 #include <strings.h>
 
+#include "file_read.h"
 #include "thebes/schema.h"
 
 enum {
@@ -126,17 +126,9 @@ bool schema_text_decode(struct slice bytes, const char *name, struct buf *text, 
 
 static bool file_read_whole(const char *path, const char *name, struct buf *bytes, struct buf *problem)
 {
-	enum { STEP_BYTES = 64 * 1024 };
-	FILE *f = strcmp(path, "-") == 0 ? stdin : fopen(path, "rbe");
-	if (!f) {
-		buf_printf(problem, "can not open %s (%s)", name, strerror(errno));
-		return false;
-	}
-	for (size_t n = STEP_BYTES; n == STEP_BYTES && bytes->n <= FILE_BYTES_MAX; bytes->n += n)
-		n = fread(buf_reserve(bytes, STEP_BYTES), 1, STEP_BYTES, f);
-	if (ferror(f)) buf_printf(problem, "can not read %s (%s)", name, strerror(errno));
-	if (f != stdin) (void)fclose(f);
-	return problem->n == 0;
+	const int error = cli_file_read(path, FILE_BYTES_MAX + 1, false, bytes);
+	if (error) buf_printf(problem, "can not read %s (%s)", name, strerror(error));
+	return !error;
 }
 
 bool schema_file_read(const struct options *o, const char *path, struct buf *text)

@@ -413,8 +413,8 @@ static enum err read_file(void *arg, const char *path, struct buf *out)
 	if (!host_is_read_once(NULL, path)) return node_read_file(arg, path, out);
 	FILE *f = fopen(path, "re");
 	if (!f) return errno == EACCES ? ERR_ACCESS : ERR_IO;
-	size_t n;
-	while ((n = fread(buf_reserve(out, PIECE), 1, PIECE, f)) > 0 && out->n < BYTES_ENOUGH) out->n += n;
+	for (size_t n = PIECE; n == PIECE && out->n < BYTES_ENOUGH; out->n += n)
+		n = fread(buf_reserve(out, PIECE), 1, PIECE, f);
 	bool good = !ferror(f);
 	(void)fclose(f);
 	return good ? OK : ERR_IO;

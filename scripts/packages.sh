@@ -64,9 +64,34 @@ packages_install() {
 	apt_get install -y --no-install-recommends "${names[@]}"
 }
 
+# packages_offered LINE...: prints the lines that are installed, or that apt can install. Debian 12 has all.
+# A package that only fetches a snap, as Ubuntu's Chromium does, does not count.
+packages_offered() {
+	local line
+	if [[ $(system_name) == debian-12 || -z $(packages_missing "$@") ]]; then printf '%s\n' "$@"; return 0; fi
+	apt_get update >&2
+
+	for line in "$@"; do
+		if [ -z "$(packages_missing "$line")" ] ||
+			apt-get install --simulate --no-install-recommends "$(package_choose "${line%%:*}")" 2>/dev/null |
+			awk '/^Inst snapd / { is_snap = 1 } /^Inst / { n++ } END { exit is_snap || !n }'; then
+			say "$line"
+		fi
+	done
+}
+
+# packages_install_offered LINE...: installs what the system has, and names the rest.
+packages_install_offered() {
+	local offered lacking
+	mapfile -t offered < <(packages_offered "$@")
+	lacking=$(printf '%s\n' "$@" | grep -vxFf <(printf '%s\n' "${offered[@]}") | cut -d : -f 1 | xargs)
+	if [ -n "$lacking" ]; then say "this system lacks $lacking, so the checks that need that are skipped"; fi
+	packages_install "${offered[@]}"
+}
+
 enabled_units() { find /etc/systemd/system -path '*.wants/*' -printf '%f\n' 2>/dev/null | sort -u; }
 
-# servers_install LINE...: like packages_install, but the packages' services start neither now nor at the next boot.
+# servers_install LINE...: like packages_install_offered, but their services start neither now nor at the next boot.
 servers_install() (
 	local policy=/usr/sbin/policy-rc.d missing before status unit
 	missing=$(packages_missing "$@" | xargs)
@@ -77,7 +102,7 @@ servers_install() (
 		trap 'as_root rm -f /usr/sbin/policy-rc.d' EXIT
 		printf '#!/bin/sh\nexit 101\n' | as_root tee $policy >/dev/null && as_root chmod 755 $policy || return 1
 	fi
-	packages_install "$@"
+	packages_install_offered "$@"
 	status=$?
 	has_command systemctl || return $status
 	for unit in $(comm -13 <(say "$before") <(enabled_units)); do as_root systemctl disable "$unit" || status=1; done

@@ -17,6 +17,18 @@ stage_packages() {
 	toolchain_require python && servers_install "${programs[@]}" && build_packages
 }
 
+# stage_lack STAGE: prints what this system lacks for the stage.
+stage_lack() {
+	local package
+	case $1 in
+	format) package=clang-format-14 ;;
+	clang) package=clang-22 ;;
+	tidy) package=clang-tidy-22 ;;
+	e2emore | e2ethreads | e2edev | features) [ "$(system_name)" = debian-12 ] || say "the servers of Debian 12" ;;
+	esac
+	if [[ -n ${package:-} && -z $(packages_offered "$package:$package") ]]; then say "$package"; fi
+}
+
 stage_format() {
 	local files
 	mapfile -t files < <(git ls-files -co --exclude-standard -- 'src/*.[ch]' 'include/*.[ch]' 'tests/*.[ch]' 'packaging/*.[ch]')

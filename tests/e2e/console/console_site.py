@@ -4,12 +4,14 @@ import base64
 import contextlib
 import json
 import os
+import platform
 import re
 import shutil
 import subprocess
 import urllib.error
 import urllib.request
 
+import pytest
 from playwright.sync_api import expect, sync_playwright
 
 from shop import PASSWORD
@@ -65,6 +67,8 @@ class Site:
 def open_browser():
     """Starts the program that THEBES_CHROMIUM names, else `chromium`."""
     program = shutil.which(os.environ.get("THEBES_CHROMIUM", "chromium"))
+    if not program and platform.freedesktop_os_release()["ID"] != "debian":
+        pytest.skip("this system has no package of Chromium: set THEBES_CHROMIUM")
     assert program, "chromium is not installed: run scripts/test, or set THEBES_CHROMIUM"
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=program, args=BROWSER_FLAGS)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The quickstart, the unit tests and the simulators on a minimal Debian 13, whose libraft Thebes cannot use. Needs root."""
+"""The quickstart and scripts/test on a minimal Debian 13, whose libraft Thebes cannot use. Needs root."""
 import shutil
 
 import pytest
@@ -28,10 +28,9 @@ def machine(fresh):
 def test_quickstart_runs(machine):
     assert "Messages were produced and consumed" in machine.run("/thebes/scripts/quickstart", "--once")
     assert "libraft" not in machine.run("ldd", "/thebes/build/release/thebes")
-    assert "run: scripts/test --only unit,sim" in machine.run("/thebes/scripts/test", expect=1)
 
 
 @pytest.mark.soak
-def test_unit_tests_and_simulators_run(machine):
-    machine.run("env", "HOME=/root", "/thebes/scripts/install-toolchain", "python")
-    assert " 0 failed" in machine.run("/thebes/scripts/test", "--only", "unit,sim").splitlines()[-1]
+def test_the_default_tests_run(machine):
+    machine.run("env", "HOME=/root", "/thebes/scripts/install-toolchain", "python", "node")
+    assert " 0 failed" in machine.run("env", "HOME=/root", "/thebes/scripts/test").splitlines()[-1]

@@ -111,6 +111,17 @@ def test_the_quickstart_names_the_alternative_on_another_system(clone, tmp_path)
     assert (done.returncode, done.stdout, done.stderr.count("\n")) == (1, "", 1) and "run: docker compose up" in done.stderr
 
 
+def test_another_system_names_the_stages_that_it_cannot_run(clone, tmp_path):
+    (tmp_path / "os-release").write_text("ID=ubuntu\nVERSION_ID=24.04\n")
+    system = {"THEBES_OS_RELEASE": str(tmp_path / "os-release")}
+    stages = "for stage in unit e2e rules e2edev; do echo $stage: $(stage_lack $stage); done"
+    assert clone.shell(stages, **system).stdout == "unit:\ne2e:\nrules:\ne2edev: the servers of Debian 12\n"
+    assert "needs the packages of Debian 12" in clone.shell("scripts/test --full", **system).stderr
+
+    installed = clone.shell("packages_install_offered git:git no-such-package:no-such-command", **system)
+    assert installed.returncode == 0 and "lacks no-such-package, so the checks that need" in installed.stdout
+
+
 def test_a_local_libraft_with_another_checksum_is_refused(clone, tmp_path):
     (tmp_path / "other.deb").write_text("not the package")
     done = clone.shell("libraft_unpack", THEBES_LIBRAFT_DEB=str(tmp_path / "other.deb"), PKG_CONFIG_LIBDIR=str(tmp_path))

@@ -15,9 +15,9 @@ ACTIONLINT_VERSION=1.7.12
 KUBECONFORM_VERSION=${KUBECONFORM_VERSION:-v0.8.0}
 KUBERNETES_VERSION=${KUBERNETES_VERSION:-v1.35.0} # whose objects the Helm chart is checked against
 # shellcheck disable=SC2034
-PREVIOUS_RELEASE=0.6.0    # the version from which tests/e2e/upgrade upgrades node by node
+PREVIOUS_RELEASE=0.7.0    # the version from which tests/e2e/upgrade upgrades node by node
 # shellcheck disable=SC2034
-UNSUPPORTED_RELEASE=0.5.0 # the newest version from which a rolling upgrade is refused
+UNSUPPORTED_RELEASE=0.6.0 # the newest version from which a rolling upgrade is refused
 
 # ---- installers ----
 

@@ -14,8 +14,7 @@ export function can(right) {
 	if (right === "read") return can("payloads") && (can("create:groups") || !can("create:stations"));
 	if (right === "jetstream") return session.jetstream;
 	if (!right.startsWith("create:")) return !session.viewer && Boolean(Reflect.get(session.rights, right));
-	// During an upgrade, a load balancer may get the session from a node of the previous release, which lacks the member.
-	return session.may_create ? Boolean(Reflect.get(session.may_create, right.slice("create:".length))) : can("management");
+	return Boolean(Reflect.get(session.may_create, right.slice("create:".length)));
 }
 
 /** Returns true if the user may create such an object, and the region accepts new stations. @param {Creatable} kind */

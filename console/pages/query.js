@@ -130,8 +130,6 @@ function resultView(page, result) {
 		partialNotice(result, "The result is partial: it has only the messages of the other partitions."),
 		result.has_more && !result.partial && notice("warn", `There are more rows than the first ${count(result.rows.length)}`, `An export has only these too. ${moreRowsAdvice(result)}`),
 		hasReplacedBytes(result) && notice("warn", "Some values are not text", REPLACED_BYTES),
-		result.incomplete > 0 &&
-			notice("warn", `In ${plural(result.incomplete, "message")} a value could not be computed and counts as NULL`, `First in ${result.first_incomplete}.`),
 		card(
 			{ title: "Rows", count: result.rows.length, description, actions, flush: true },
 			table({ label: "Rows", columns, rows, key: (row) => rows.indexOf(row), empty: empty({ title: "No rows" }) }),

@@ -100,21 +100,17 @@ const rightsFields = (user) => [
 /** @type {(values: Values, user?: Api.User) => boolean} */
 const setsSubjects = (values, user) => values.role === "some" && Boolean(commaList(values.subscribe).length || user?.subscribe);
 
-// An empty list to manage is left out unless it replaces one: nodes of the previous release refuse the member.
-/** @type {(values: Values, user?: Api.User) => typeof LISTS} */
-const listsToSet = (values, user) => LISTS.filter(({ member }) => member !== "manage_stations" || commaList(values[member]).length || user?.[member]);
-
-/** @param {Values} values @param {Api.User} [user] */
-const rights = (values, user) => ({
+/** @param {Values} values */
+const rights = (values) => ({
 	...(values.role === "some" && { subscribe: commaList(values.subscribe) }),
 	user_type: values.role === "some" ? "application" : values.role,
 	...(values.role === "viewer" && { view_stations: commaList(values.view_stations), view_payloads: Boolean(values.view_payloads) }),
-	...(values.role === "some" && Object.fromEntries(listsToSet(values, user).map(({ member }) => [member, commaList(values[member])]))),
+	...(values.role === "some" && Object.fromEntries(LISTS.map(({ member }) => [member, commaList(values[member])]))),
 });
 
 /** @type {(values: Values, user?: Api.User) => Record<string, string>} */
 const listOptions = (values, user) => ({
-	...Object.fromEntries(listsToSet(values, user).map(({ member, option }) => [option, commaList(values[member]).join(",")])),
+	...Object.fromEntries(LISTS.map(({ member, option }) => [option, commaList(values[member]).join(",")])),
 	...(setsSubjects(values, user) && { subscribe: commaList(values.subscribe).join(",") }),
 });
 
@@ -159,7 +155,7 @@ const changeRights = (user) =>
 		},
 		run: (values) =>
 			send("PATCH", path("users/{user}", user.name), {
-				body: { ...rights(values, user), all_stations: values.role === "some" ? undefined : true },
+				body: { ...rights(values), all_stations: values.role === "some" ? undefined : true },
 			}),
 		done: `Changed the permissions of ${user.name}`,
 	});

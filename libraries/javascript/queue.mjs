@@ -221,10 +221,7 @@ export class Queue {
 		/** @type {Counts & Record<string, number>} */
 		const counts = { delayed: 0, dead: 0 };
 		const deadline = this.#deadline();
-		const { partitions } = await this.#ask("INFO", { groups: true, only_jobs: true }, deadline).catch((error) => {
-			if (!error.message.includes("only_jobs")) throw error; // version 0.6.0 refuses it
-			return this.#ask("INFO", { groups: true }, deadline);
-		});
+		const { partitions } = await this.#ask("INFO", { groups: true, only_jobs: true }, deadline);
 		for (const { jobs } of partitions) {
 			for (const state in jobs) counts[state] = (counts[state] ?? 0) + jobs[state];
 		}

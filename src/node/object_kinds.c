@@ -2,8 +2,6 @@
 /* Gives the catalogue the kinds of objects.def. The table is here because the checks belong to modules above it. */
 #include "object_kinds.h"
 
-object_level_fn alert_format_level;
-
 #define OBJECT(kind, check, to_read, to_change, ...) object_check_fn check;
 #include "objects.def"
 #undef OBJECT

@@ -52,17 +52,20 @@ static void awaited_free(struct awaited_node *n)
 
 /* ---- what the other nodes reveal ---- */
 
-/* Only 0.6 speaks this protocol at an earlier format level, and it reports the level only on the channel for raft. */
+static void peer_check_refuse_outdated(struct peer_check *c, struct slice name)
+{
+	if (c->refusal.n == 0) buf_printf(&c->refusal, CLUSTER_OUTDATED_NODE_FORMAT, SLICE_FMT(name));
+}
+
+/* A node reports its format level only on the channel for raft. This version never has too low a level. */
 static bool peer_check_on_contact(
 	struct cluster *cluster, const struct cluster_contact *n, enum cluster_channel channel)
 {
 	struct peer_check *c = CONTAINER_OF(cluster, struct peer_check, cluster);
-	if (n->protocol_version >= CLUSTER_PROTOCOL_VERSION)
-		return channel == CLUSTER_RAFT && (!n->release.n || slice_has_prefix(n->release, SLICE("0.6.")));
+	if (n->protocol_version >= CLUSTER_PROTOCOL_VERSION && !release_is_outdated(n->release))
+		return channel == CLUSTER_RAFT && !slice_eq(n->release, SLICE(THEBES_VERSION));
 
-	if (c->refusal.n == 0)
-		buf_printf(&c->refusal, "node %.*s runs a version before 0.6.0. " CLUSTER_UPGRADE_WAYS,
-			SLICE_FMT(n->node_name));
+	peer_check_refuse_outdated(c, n->node_name);
 	return false;
 }
 
@@ -89,12 +92,13 @@ static void peer_check_on_data(
 	(void)channel;
 	if (!n || !peer_levels_read(data, &levels)) return;
 
-	if (peer_levels_are_unfinished(levels) && c->refusal.n == 0)
+	if (levels.binary < LOG_FORMAT_LEVEL_MIN)
+		peer_check_refuse_outdated(c, buf_slice(&n->name));
+	else if (peer_levels_are_unfinished(levels) && c->refusal.n == 0)
 		buf_printf(&c->refusal,
-			"node %s runs 0.6.0, but its upgrade is not finished: it has format level %u. Either start "
-			"0.6.0 here too, and run `thebes cluster finish-upgrade` first; or stop all nodes, and then "
-			"start "
-			"them with the new version",
+			"node %s runs " THEBES_OLDEST_VERSION ", but its upgrade is not finished: it has format level "
+			"%u. Either start " THEBES_OLDEST_VERSION " here too, and run `thebes cluster finish-upgrade` "
+			"first; or stop all nodes, and then start them with the new version",
 			buf_str(&n->name), levels.store);
 	awaited_free(n);
 }

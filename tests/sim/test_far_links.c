@@ -174,7 +174,7 @@ static unsigned silent_spoke_lasts_s(const char *conf, const char *members, unsi
 
 static void silence_is_allowed_by_the_settings_and_behind_messages(void **state)
 {
-	static const char thebes[] = ",\"thebes\":\"0.6.0\"";
+	static const char thebes[] = ",\"thebes\":\"0.7.0\"";
 	static const struct {
 		const char *conf, *members;
 		unsigned message_count, expected_s;

@@ -270,7 +270,7 @@ static void a_zone_with_the_majority_is_named_if_there_are_three(void **state)
 	request_about(b, "$JS.API.THEBES.CLUSTER.DRAIN", 3, "\"drained\":true");
 	assert_int_equal(voters_settle(b, 1), 7);
 	assert_true(has_critical_zone(b, &zone) && slice_eq(zone.tag, SLICE("zone:a")));
-	assert_true(zone.zone_voter_count == 2 && zone.voter_count == 3 && !zone.awaits_upgrade);
+	assert_true(zone.zone_voter_count == 2 && zone.voter_count == 3);
 }
 
 /* ---- a full cluster ---- */

@@ -16,7 +16,6 @@
 #define ALERT_STATE_KIND "alert_state"
 
 object_check_fn alert_check;
-object_level_fn alert_format_level;
 /* Returns the fields for a put that changes only the members of `changes`, where null or "" removes a field. `status` is the
  * alert's. Another kind of target keeps nothing of the former one. The caller releases the result. */
 struct json_t *alert_fields_patch(struct json_t *status, struct json_t *changes);

@@ -32,22 +32,19 @@ must_check bool connector_fields_accept(
 
 /* ---- the URL of a webhook, which is a secret. Its redacted form has a fingerprint instead of the path and the query ---- */
 
-enum { CONNECTOR_REDACTION_FORMAT_LEVEL = 10 };
-
-struct api;
 bool connector_url_is_secret(const char *url); /* true for a webhook, also in the redacted form */
 bool connector_url_is_redacted(const char *url);
 bool connector_urls_are_equal(const char *a, const char *b); /* either may be redacted */
 void connector_fields_redact(struct json_t *fields);
 /* Replaces the redacted form of the URL of `old`, which may be NULL, by that URL. */
 void connector_fields_unredact(struct json_t *fields, const struct object *old);
-bool connector_answers_are_redacted(const struct api *api);
 /* Returns the object with the redacted URL in its fields, and the whole one among its secrets. The result borrows from
  * `connector` and from the two buffers, which must be empty. */
 struct object connector_redact(const struct object *connector, struct buf *json, struct buf *secrets);
 
 /* ---- the connectors of a node ---- */
 
+struct api;
 struct connectors;
 struct s3_role;
 /* All borrowed. */

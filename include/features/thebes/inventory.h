@@ -4,7 +4,7 @@
  *   THEBES.CLUSTER.INVENTORY ──for each bucket──> the report "inventory" of each node ──rows──> added up, sorted, paged
  *
  * A bucket is a range of stream names, so no report is large, and none depends on a cursor. It begins with `from` and
- * ends before `to`, if there is one. Version 0.6.0 divides the streams by a hash instead: `bucket` of `buckets`.
+ * ends before `to`, if there is one.
  *
  * This header has the layout of the report's rows, which are JSON arrays: the name of the stream, for a group also that
  * of the consumer, then the metrics. Zeros at the end are left out. Nodes of different versions exchange them: only

@@ -60,12 +60,12 @@ enum mqtt_item_flag {
 	ITEM_DUPLICATE = 0x04,
 	ITEM_RELEASED = 0x08, /* a PUBREL is due, not a PUBLISH */
 	ITEM_CLEAN = 0x10,
-	ITEM_PRESENT = 0x20,            /* the connection has found its session */
-	ITEM_COPY = 0x40,               /* the records of the session's subscriptions and queue follow again */
-	ITEM_NO_WILL = 0x80,            /* the client has ended the connection normally */
-	ITEM_REVOKED = 0x100,           /* the user may no longer be a member of the shared subscription */
-	ITEM_DEAD_LETTER = 0x200,       /* the refused message is stored as one */
-	ITEM_PACED = 0x400,             /* the edge sends WRITTEN. Always set, because a leader of 0.6.0 reads it */
+	ITEM_PRESENT = 0x20,      /* the connection has found its session */
+	ITEM_COPY = 0x40,         /* the records of the session's subscriptions and queue follow again */
+	ITEM_NO_WILL = 0x80,      /* the client has ended the connection normally */
+	ITEM_REVOKED = 0x100,     /* the user may no longer be a member of the shared subscription */
+	ITEM_DEAD_LETTER = 0x200, /* the refused message is stored as one */
+	/* 0x400 is reserved: the edges of 0.7.0 set it. Until level 11 */
 	ITEM_NO_RESPONSES = 0x800,      /* the client gets no response topics */
 	ITEM_HUNG_UP = 0x1000,          /* the client is gone, and its publishes still wait for a quota */
 	ITEM_OUTLIVES_SESSION = 0x2000, /* a publish that is accepted even after its connection has lost the session */

@@ -31,8 +31,6 @@ json_t *query_error(const struct query *q); /* {"error":{…}}, borrowed; NULL u
 
 struct query_progress {
 	uint64_t examined, total, matched; /* messages; total is an upper bound until the end */
-	uint64_t incomplete;               /* messages for which an expression had a problem, and gave NULL */
-	const char *first_incomplete;      /* borrowed: such a message, and its problem */
 	uint64_t memory_bytes, row_count;
 	json_t *lack;             /* borrowed: marked with the partitions that are left out (partial_mark) */
 	bool has_ended, has_more; /* has_more: the limit has left rows out */

@@ -4,13 +4,14 @@
 #ifndef THEBES_REGION_HEALTH_H
 #define THEBES_REGION_HEALTH_H
 
+#include "thebes/base/release.h"
 #include "thebes/region.h"
 
 /* On the catalogue's leader: returns for how long an account that follows has had no usable answer of the other region;
  * 0 if it has one, and on other nodes. */
 uint64_t region_cut_off_ns(const struct stations *t, const struct catalogue *catalogue, struct slice account);
 
-#define REGION_OUTDATED_CAUSE "runs a version before 0.6.0, or has not finished its upgrade"
+#define REGION_OUTDATED_CAUSE "runs a version before " THEBES_OLDEST_VERSION ", or has not finished its upgrade"
 #define REGION_OUTDATED_REMEDY "upgrade it, and run `thebes cluster finish-upgrade` there"
 /* Returns true if this node has lately paused the copying from or to such a region. */
 bool region_has_outdated_peer(const struct regions *all, struct slice account);

@@ -25,8 +25,6 @@ enum { JOB_PAGE_MAX = 256 };        /* jobs in one THEBES.JOB.LIST */
 struct operation *station_operation_new(enum station_request request, json_t *body);
 /* Notes that the calls go to nats-server, where a new group gets no retry policy. */
 void station_operation_set_nats_server(struct operation *op);
-/* Makes STATION.CREATE request at least `count` replicas for a new station that has `auto`. */
-void station_operation_set_replicas_min(struct operation *op, unsigned count);
 json_t *station_error_new(enum js_error_id id, const char *text /* may be NULL */); /* returns {"error":{…}} */
 
 /* ---- partial results: they have "partial": true, and the streams that they lack in "unavailable" ---- */

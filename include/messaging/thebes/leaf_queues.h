@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* leaf_queues — messages with more queue groups than one line of a leaf connection or a gateway holds. Between servers that
- * announce `thebes_queues`, empty messages to LEAF_QUEUES_SUBJECT precede such a message, and name its further groups. A
+/* leaf_queues — messages with more queue groups than one line of a leaf connection or a gateway holds. Between two
+ * Thebes servers, empty messages to LEAF_QUEUES_SUBJECT precede such a message, and name its further groups. A
  * list has a space after each name. Pure functions; part of the module leaf. */
 #ifndef THEBES_LEAF_QUEUES_H
 #define THEBES_LEAF_QUEUES_H

@@ -52,12 +52,11 @@ struct stored_user {
 	struct slice view_stations; /* globs as above */
 	int64_t created_ns;
 	uint64_t request_id; /* of the request that added it; 0: none */
-	/* Random, and kept by backups and regions. 0: the user is from before STORED_USER_ID_FORMAT_LEVEL. */
+	/* Random, and kept by backups and regions. 0: the user was added below format level 10. */
 	uint64_t id;
 	struct slice principal; /* see auth_principal.h; the catalogue sets it for a user with an id */
 };
 
-enum { STORED_USER_ID_FORMAT_LEVEL = 10 };
 static inline struct slice stored_user_principal(const struct stored_user *user)
 {
 	return user->id ? user->principal : user->name;
@@ -71,13 +70,6 @@ static inline bool stored_user_next_glob(struct slice *list, struct slice *glob)
 	*glob = slice_first(*list, (size_t)comma);
 	*list = slice_from(*list, (size_t)comma + 1);
 	return true;
-}
-
-enum { STORED_USER_MANAGE_FORMAT_LEVEL = 10 };
-/* Returns true if the user needs that level: it manages stations, or reads only certain groups. */
-static inline bool stored_user_has_fine_rights(const struct stored_user *user)
-{
-	return user->stations[STATIONS_MANAGE].n || slice_find(user->stations[STATIONS_READ], '/') >= 0;
 }
 
 /* ---- names and passwords ---- */

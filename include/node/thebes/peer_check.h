@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* peer_check — asks the other nodes before this one raises the store of an earlier version, or joins with a new store.
- * Either would be wrong beside a node before 0.6.0, or beside a 0.6.0 whose upgrade is not finished: they would have no
- * route, and the earlier version could not open the store any more.
+ * Either would be wrong beside a node before THEBES_OLDEST_VERSION, or beside one whose upgrade to that version is not
+ * finished: they would refuse each other, and the earlier version could not open the store any more.
  *
- *   dial cluster.routes ──INFO──> an earlier route protocol: refuse
- *                           └───> 0.6.0 ──HELLO, STATUS──> an earlier format level: refuse
+ *   dial cluster.routes ──INFO──> an earlier route protocol, or too old a release: refuse
+ *                           └───> another release ──HELLO, STATUS──> too low a format level: refuse
  *
  * With an old store it also listens for a moment, because other nodes may have a route to this one that it lacks to them.
  * A node that is unreachable, or refuses the login, does not prevent the start.

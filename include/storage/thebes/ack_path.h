@@ -6,7 +6,7 @@
 
 #include "thebes/consumer.h"
 
-/* The relay sends these values. Earlier versions send 0. */
+/* The relay sends these values. Until level 11, a node of 0.7.0 may send 0. */
 enum ack_path : uint8_t {
 	ACK_PATH_LOCAL,
 	ACK_PATH_BESIDE_LINKS, /* local, but its sender may have got the delivery over a link that is closed now */

@@ -5,9 +5,6 @@
 
 #include "thebes/membership.h"
 
-/* From this level on, every node chooses the number, and the internal streams of earlier versions are `auto` too. */
-enum { AUTO_REPLICAS_FORMAT_LEVEL = 10 };
-
 /* Returns the number for a new stream: the highest that the account's limits and the nodes allow, and at least that of
  * its configuration. `m` is NULL on a single node. */
 int auto_replicas_choose(struct membership *m, const struct account *account, struct place_request q);

@@ -27,7 +27,6 @@ void balance_print(struct buf *b, const struct membership *m, struct slice accou
 struct critical_zone {
 	struct slice tag; /* borrowed until the turn ends */
 	unsigned zone_voter_count, voter_count;
-	bool awaits_upgrade; /* the format level keeps the voters where they are */
 };
 /* Returns false if there is none, or this node does not lead the catalogue. */
 bool balance_find_critical_zone(const struct membership *m, struct critical_zone *out);

@@ -124,11 +124,10 @@ uint64_t dead_letters_list(const struct dead_letters *d, const struct dead_lette
 /* Both ignore ids that do not exist. A resend also ignores dead letters whose group does not exist. */
 must_check enum err dead_letters_drop(struct stream *s, const uint64_t *ids, size_t count, struct stream_req *r);
 must_check enum err dead_letters_resend(struct stream *s, const uint64_t *ids, size_t count, struct stream_req *r);
-enum { DEAD_JOB_BOUND_FORMAT_LEVEL = 10 };
 struct dead_job_scope {
 	struct dead_letter_filter filter;
 	bool is_local;   /* the dead letters of a local group, which the other jobs leave out */
-	uint64_t end_id; /* those from this id on stay; 0: no bound. Needs DEAD_JOB_BOUND_FORMAT_LEVEL */
+	uint64_t end_id; /* those from this id on stay; 0: no bound */
 };
 /* Has no effect if a job is running by then. Otherwise the job's started_ns equals r->time_ns. */
 must_check enum err dead_job_start(

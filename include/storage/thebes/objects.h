@@ -42,9 +42,6 @@ enum object_right { OBJECT_ANY_USER, OBJECT_MANAGEMENT_USER, OBJECT_SYSTEM_ACCOU
  * a secret. Runs on the catalogue's leader before the proposal. */
 typedef bool object_check_fn(struct slice name, const struct json_t *fields, struct js_error *e);
 
-/* Returns the format level that valid fields need; 0: any. */
-typedef unsigned object_level_fn(const struct json_t *fields);
-
 /* A row of src/node/objects.def. */
 struct object_kind {
 	const char *name;
@@ -53,7 +50,6 @@ struct object_kind {
 	/* The secret top-level fields, separated by blanks. A put that omits one keeps its value; null removes it.
 	 * `password@url`: a put that changes the field `url` does not keep the password. */
 	const char *secrets;
-	object_level_fn *format_level; /* may be NULL */
 };
 /* Makes a kind known to this node. `kind` is borrowed until the catalogue is freed. */
 void object_kind_add(struct catalogue *catalogue, const struct object_kind *kind);

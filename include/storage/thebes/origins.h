@@ -37,10 +37,9 @@ struct origin_output {
 	/* With ORIGIN_MIRRORS: above the stream's last sequence, and at most the new position. With has_lineage: of its input. */
 	uint64_t seq;
 	/* With ORIGIN_MIRRORS: its time. With has_lineage: 0, or the time of a resent input, which must not replace a newer
-	 * value of its key. The latter needs RESENT_TIME_FORMAT_LEVEL. */
+	 * value of its key. */
 	int64_t time_ns;
 };
-enum { RESENT_TIME_FORMAT_LEVEL = 10 };
 /* The highest sequence and time (the end of the year 2199) that a mirror takes over, so that later ones cannot overflow. */
 #define ORIGIN_SEQ_MAX (UINT64_MAX - UINT32_MAX)
 #define ORIGIN_TIME_MAX_NS 7258118400000000000

@@ -11,7 +11,6 @@
 
 #include "thebes/record.h"
 
-enum { PACK_FORMAT_LEVEL = 10 };
 /* A packed batch is padded to this part of its plain size. So a limit of stored bytes also limits the memory and the
  * time that unpacking takes, and the number of records. */
 enum { PACK_RATIO_MAX = 32 };

@@ -9,7 +9,7 @@
 struct json_t;
 struct stream_config;
 
-/* Stations by name were the first to store it. All use their key, which nodes of format level 9 accept and keep. */
+/* Stations by name were the first to store it. All use their key. */
 #define PARTITION_COUNT_KEY "thebes.by_name.partitions"
 #define SDK_PARTITIONS_KEY "memphis.partitions" /* the number with which a Memphis SDK has created the station */
 

@@ -47,10 +47,11 @@ struct peer_claims {
 /* Format levels (S20): that of a node's store, and the highest one that its binary can read. */
 struct peer_levels {
 	uint8_t store, binary;
+	bool is_new_store; /* it belongs to no cluster yet */
 };
 /* Returns false if the data of a route is no STATUS. */
 must_check bool peer_levels_read(struct slice data, struct peer_levels *out);
-/* Returns true for a node of 0.6.0 whose upgrade is not finished. */
+/* Returns true for a member whose cluster has not finished its upgrade to the oldest supported version. */
 bool peer_levels_are_unfinished(struct peer_levels levels);
 
 struct peer_node {

@@ -7,8 +7,6 @@
 
 #include "thebes/record.h"
 
-enum { RECORD_MARK_FORMAT_LEVEL = 10 };
-
 /* Like batch_begin; batch_add then marks each record with the low 56 bits of `mark`. 0: the records have none. */
 void batch_begin_marked(struct buf *b, uint64_t mark);
 /* `head` has RECORD_HEAD_BYTES. */

@@ -17,7 +17,6 @@ enum {
 	STATION_RECURRING_MAX = 500,     /* each may take an origin of each partition */
 	STATION_RECURRING_BYTES_MAX = 4 * 1024 * 1024,
 };
-enum { RECURRING_OVERLAP_FORMAT_LEVEL = 10 }; /* from which a run claims its job id */
 #define RECURRING_NAME_HEADER "Thebes-Schedule"
 #define RECURRING_DUE_HEADER "Thebes-Scheduled-For"
 

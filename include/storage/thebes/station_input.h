@@ -12,8 +12,4 @@ must_check const char *station_bind_input(struct station *s, struct expr_input *
 /* The same, but fills a source, whose name is in `name`. */
 must_check const char *station_input_source(struct station *s, struct buf *name, struct expr_source *out);
 
-enum { STRICT_EXPRESSIONS_FORMAT_LEVEL = 10 };
-/* Returns the dialect of flows and of the filters of groups. It changes once, when the store gets that level. */
-enum expr_dialect stations_expr_dialect(const struct stations *t);
-
 #endif

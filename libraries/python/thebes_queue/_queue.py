@@ -118,7 +118,8 @@ class Queue:
     async def counts(self) -> dict[str, int]:
         """Returns the numbers of delayed and dead jobs. A reader also gets waiting, running and retrying."""
         deadline = self._deadline()
-        answer = await self._shared.run(lambda connection: _ask_counts(connection, deadline))
+        fields = {"groups": True, "only_jobs": True}
+        answer = await self._shared.run(lambda connection: _ask(connection, "INFO", fields, deadline))
         counts: Counter[str] = Counter()
         for partition in answer["partitions"]:
             counts.update(partition["jobs"])
@@ -223,15 +224,6 @@ def _batches_of(jobs: list[_Outgoing], numbers: list[int]) -> Iterator[list[int]
         batch_bytes += size
     if batch:
         yield batch
-
-
-async def _ask_counts(connection: Connection, deadline: float) -> Any:
-    try:
-        return await _ask(connection, "INFO", {"groups": True, "only_jobs": True}, deadline)
-    except QueueError as failure:
-        if "only_jobs" not in failure.reason:  # version 0.6.0 refuses it
-            raise
-    return await _ask(connection, "INFO", {"groups": True}, deadline)
 
 
 async def _ask(connection: Connection, verb: str, fields: Mapping[str, object], deadline: float) -> Any:

@@ -473,24 +473,16 @@ static bool change_may_add(struct user_change *c, struct js_error *e)
 	return count < STORED_USERS_MAX || js_error_set(e, JS_USER_LIMIT, "%d", STORED_USERS_MAX);
 }
 
-/* An id has 53 bits, so that every reader of JSON keeps it exact. */
-static bool change_settle_id(struct user_change *c, struct js_error *e)
-{
-	const struct api *api = c->request->api;
-	const char *refusal = log_format_level_refusal(api->stations->groups->log, STORED_USER_ID_FORMAT_LEVEL);
-	if (refusal) return c->user.id == 0 || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
-	if (!c->hash[0]) c->user.id = io_random_u64(api->io) >> 11 | 1;
-	return true;
-}
-
 /* A stored user that a user of the file overrides can only be removed. */
 static bool change_is_possible(struct user_change *c, struct js_error *e)
 {
 	const struct api_request *r = c->request;
-	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, STORED_USER_MANAGE_FORMAT_LEVEL);
-	if (refusal && stored_user_has_fine_rights(&c->user))
-		return js_error_set(e, JS_USER_REQUEST, "manage_stations, and STATION/GROUP: %s", refusal);
-	if (c->kind == CATALOGUE_USER_ADD) return change_may_add(c, e) && change_settle_id(c, e);
+	if (c->kind == CATALOGUE_USER_ADD) {
+		if (!change_may_add(c, e)) return false;
+		/* An id has 53 bits, so that every reader of JSON keeps it exact. */
+		if (!c->hash[0]) c->user.id = io_random_u64(r->api->io) >> 11 | 1;
+		return true;
+	}
 	const struct account *in_file = auth_file_user_account(r->api->stations->auth, c->user.name);
 	if (change_target(c) && (c->kind == CATALOGUE_USER_DELETE || !in_file))
 		return c->kind != CATALOGUE_USER_RIGHTS ||

@@ -6,14 +6,12 @@
 #include "thebes/auth_principal.h"
 #include "thebes/report_gather.h"
 #include "thebes/api_handlers.h"
-#include "thebes/log.h"
 #include "thebes/station_index.h"
 
 #define BUCKET_TIMEOUT_NS SECONDS(3)
 #define PERMIT_PATIENCE_NS SECONDS(10) /* the timeout of REST: nobody would read a later answer */
 enum { RUNS_MAX = 32 };                /* of one account on one node */
 enum { BUCKET_STREAMS = 1000, BUCKET_STREAMS_WITH_DETAILS = 200, GATHERER_COUNT = 16 };
-enum { RANGES_FORMAT_LEVEL = 10 }; /* below it, a node may ignore the range, and report all its streams in one bucket */
 enum { BODY_BYTES_MAX = 8 * 1024, LIMIT_DEFAULT = 100, LIMIT_MAX = 1000 };
 
 struct inventory_run {
@@ -40,7 +38,7 @@ static void gatherer_continue(struct gatherer *gatherer)
 	(void)json_object_set(params, "from", json_array_get(run->bounds, run->next_bucket));
 	json_t *to = json_array_get(run->bounds, run->next_bucket + 1);
 	if (to) (void)json_object_set(params, "to", to);
-	json_field_set(params, "bucket", json_integer((json_int_t)run->next_bucket++));
+	run->next_bucket++;
 	report_gather(run->inventory.request->api, &gatherer->gathering, "inventory", params);
 }
 
@@ -143,8 +141,7 @@ static struct stream_span run_choose_streams(struct inventory_run *run, const st
 	struct stream_span span = { 0, streams->count };
 	struct auth_session viewer = { 0 };
 	const bool is_page_by_name = strcmp(v->view->name, "stations") == 0 && v->sort == METRIC_FLAGS;
-	const bool has_ranges = !log_format_level_refusal(v->request->api->stations->groups->log, RANGES_FORMAT_LEVEL);
-	if (is_page_by_name && has_ranges && report_question_session(&viewer, v->request->account, run->question)) {
+	if (is_page_by_name && report_question_session(&viewer, v->request->account, run->question)) {
 		span = inventory_choose_page(v, &viewer, streams);
 		auth_session_release(&viewer);
 	}
@@ -167,7 +164,6 @@ static void run_divide_streams(struct inventory_run *run)
 		const struct slice name = at ? station_stream_name(streams.items[at]) : SLICE("");
 		(void)json_array_append_new(run->bounds, json_stringn_nocheck((const char *)name.p, name.n));
 	}
-	json_field_set(run->question, "buckets", json_integer((json_int_t)run->bucket_count));
 }
 
 static void run_gather(struct permit *permit)

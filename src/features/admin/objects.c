@@ -92,7 +92,7 @@ static void objects_answer(struct api_request *r, struct buf *fields)
 static void objects_print_one(struct buf *b, const struct api_request *r, const struct object *o, bool is_for_backup)
 {
 	struct buf json = { 0 }, secrets = { 0 };
-	const bool is_redacted = slice_eq(o->kind, SLICE(CONNECTOR_KIND)) && connector_answers_are_redacted(r->api);
+	const bool is_redacted = slice_eq(o->kind, SLICE(CONNECTOR_KIND));
 	const struct object to_seal = is_redacted ? connector_redact(o, &json, &secrets) : *o;
 	struct object shown = *o;
 	shown.json = to_seal.json;

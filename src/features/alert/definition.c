@@ -356,15 +356,6 @@ bool alert_check(struct slice name, const struct json_t *fields, struct js_error
 	return is_valid;
 }
 
-unsigned alert_format_level(const struct json_t *fields)
-{
-	const json_t *words = json_object_get(fields, "triggers");
-	for (size_t i = 0; i < json_array_size(words); i++)
-		if (trigger_of_word(json_string_value(json_array_get(words, i))) == TRIGGER_missed)
-			return MISSED_FORMAT_LEVEL;
-	return 0;
-}
-
 bool alert_state_check(struct slice name, const struct json_t *fields, struct js_error *e)
 {
 	(void)name;

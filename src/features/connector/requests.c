@@ -28,11 +28,10 @@ static const struct object *request_connector(struct api_request *r)
 	return connector;
 }
 
-static json_t *request_describe(const struct api_request *r, const struct object *connector, bool has_details)
+static json_t *request_describe(const struct object *connector, bool has_details)
 {
 	json_t *description = connector_describe(connector, has_details);
-	if (has_details && connector_answers_are_redacted(r->api))
-		connector_fields_redact(json_object_get(description, "fields"));
+	if (has_details) connector_fields_redact(json_object_get(description, "fields"));
 	return description;
 }
 
@@ -57,7 +56,7 @@ void api_connector_list(struct api_request *r)
 		if (total++ < offset || bytes >= CONNECTORS_PAGE_BYTES || json_array_size(page) == CONNECTORS_PAGE_MAX)
 			continue;
 		bytes += all[i]->json.n;
-		(void)json_array_append_new(page, request_describe(r, all[i], has_details));
+		(void)json_array_append_new(page, request_describe(all[i], has_details));
 	}
 	mem_free(all);
 	if (session == &stored) auth_session_release(&stored);
@@ -70,7 +69,7 @@ void api_connector_info(struct api_request *r)
 {
 	const struct object *connector = request_connector(r);
 	if (!connector) return;
-	json_t *info = request_describe(r, connector, true), *kinds = connector_kinds_describe();
+	json_t *info = request_describe(connector, true), *kinds = connector_kinds_describe();
 	json_field_set(info, "flows", connector_flows(r->api->catalogue, r->account->name, connector->name));
 	for (size_t i = 0; i < json_array_size(kinds); i++)
 		if (json_field_is(json_array_get(kinds, i), "kind", json_get_text(info, "kind")))

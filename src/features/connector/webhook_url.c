@@ -83,12 +83,6 @@ void connector_fields_unredact(json_t *fields, const struct object *old)
 	json_decref(stored);
 }
 
-/* A catalogue's leader of the previous release would refuse a put that repeats the redacted form. */
-bool connector_answers_are_redacted(const struct api *api)
-{
-	return !log_format_level_refusal(api->stations->groups->log, CONNECTOR_REDACTION_FORMAT_LEVEL);
-}
-
 struct object connector_redact(const struct object *connector, struct buf *json, struct buf *secrets)
 {
 	struct object redacted = *connector;

@@ -15,7 +15,7 @@ void flow_context_bind(
 	c->account = client->account->name;
 	c->client = client;
 	c->timer = timer;
-	c->dialect = stations_expr_dialect(stations);
+	c->dialect = EXPR_DIALECT_STRICT;
 }
 
 void flow_context_reset(struct flow_context *c)
@@ -26,7 +26,7 @@ void flow_context_reset(struct flow_context *c)
 	*c = (struct flow_context) {
 		.stations = c->stations, .account = c->account, .client = c->client, .timer = c->timer
 	};
-	if (c->stations) c->dialect = stations_expr_dialect(c->stations);
+	if (c->stations) c->dialect = EXPR_DIALECT_STRICT;
 }
 
 void flow_context_enter(struct flow_batch *b, const struct flow_definition *d)

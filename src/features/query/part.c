@@ -133,7 +133,6 @@ void query_part_finish(struct query_part *p, struct diag *diag, struct buf *to)
 	json_begin_object(to, "query");
 	json_put_u64(to, "examined", p->examined);
 	json_put_u64(to, "matched", p->matched);
-	if (p->plan.has_zone) json_put_bool(to, "has_zone", true); /* a caller of 0.6.0 demands it */
 	part_print_problem(to, "failure", &p->failure);
 	if (!p->failure.count) json_put_base64(to, "rows", buf_slice(&p->rows));
 	json_end_object(to);

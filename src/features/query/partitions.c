@@ -163,7 +163,7 @@ static const char *query_print_problem(const struct query *q, json_t *problem, s
 
 static void query_take_rows(struct query *q, struct query_partition *p, json_t *answer)
 {
-	json_t *part = json_get_field(answer, "query"), *incomplete = json_get_field(part, "incomplete");
+	json_t *part = json_get_field(answer, "query");
 	uint64_t next = json_get_count(answer, "next");
 	if (json_get_field(answer, "view")) {
 		p->view = json_get_count(answer, "view");
@@ -181,10 +181,7 @@ static void query_take_rows(struct query *q, struct query_partition *p, json_t *
 		query_fail(q, 409, "%s was replaced while the query ran: run it again", p->stream);
 	else if (!base64_decode(&q->received, json_get_slice(part, "rows")))
 		query_fail(q, 503, "the leader of %s has sent an invalid answer", p->stream);
-	if (incomplete && !q->progress.incomplete) /* a leader of 0.6.0 takes such values for NULL */
-		q->progress.first_incomplete = query_print_problem(q, incomplete, &q->first_incomplete);
 	q->unfolded = buf_slice(&q->received);
-	q->progress.incomplete += json_get_count(incomplete, "count");
 	q->progress.examined += json_get_count(part, "examined");
 	q->progress.matched += json_get_count(part, "matched");
 	p->wanted -= u64_min(json_get_count(part, "matched"), p->wanted);

@@ -14,7 +14,6 @@ json_t *query_plan_fields_new(json_t *request)
 		if (json_array_size(value) || json_string_length(value))
 			json_field_set(fields, keys[i], json_incref(value));
 	}
-	json_field_set(fields, "takes_marks", json_true()); /* a leader of 0.6.0 demands it */
 	bool groups = json_get_field(fields, "group_by") || json_get_field(fields, "window");
 	if (!json_get_field(fields, "select"))
 		json_field_set(fields, "select",
@@ -74,7 +73,6 @@ bool query_plan_init(struct query_plan *plan, json_t *fields, struct buf *proble
 	}
 	plan->has_key = spec.group_by_count > 0;
 	plan->has_windows = spec.window_ns > 0;
-	plan->has_zone = spec.time_zone.n > 0;
 	plan->overlaps = spec.every_ns > 0 && spec.every_ns < spec.window_ns;
 	if (where.n) plan->where = expr_compile(where, EXPR_CONDITION, &error.at);
 	if (plan->where || !where.n) plan->aggregate = aggregate_compile(&spec, &error);

@@ -105,7 +105,7 @@ void query_free(struct query *q)
 {
 	if (!q) return;
 	json_t *values[] = { q->request, q->fields, q->columns, q->error, q->lack, q->scan.body };
-	struct buf *buffers[] = { &q->scan.subject, &q->received, &q->result, &q->first_incomplete };
+	struct buf *buffers[] = { &q->scan.subject, &q->received, &q->result };
 	for (size_t i = 0; i < COUNT_OF(values); i++) json_decref(values[i]);
 	for (size_t i = 0; i < COUNT_OF(buffers); i++) buf_deinit(buffers[i]);
 	for (size_t i = 0; i < q->partitions.count; i++) mem_free(q->partitions.items[i].stream);

@@ -17,7 +17,7 @@ struct query_plan {
 	struct aggregate *aggregate; /* owned */
 	struct expr *where;          /* owned; may be NULL */
 	int64_t since_ns, until_ns;
-	bool has_key, has_windows, has_zone, overlaps;
+	bool has_key, has_windows, overlaps;
 };
 /* Returns false and appends the reason. The plan needs query_plan_deinit in both cases. */
 must_check bool query_plan_init(struct query_plan *plan, json_t *fields, struct buf *problem);
@@ -78,7 +78,7 @@ struct query {
 	struct operation *finder;          /* owned; may be NULL */
 	struct operation_call scan, *call; /* call: borrowed, in flight */
 	uint64_t give_up_ns;               /* 0 unless the last scan has failed */
-	struct buf received, result, first_incomplete;
+	struct buf received, result;
 	struct slice unfolded;         /* the rest of `received` */
 	struct aggregate_table *table; /* owned */
 	struct query_rows rows;

@@ -76,10 +76,6 @@ static void item_append_body(struct buf *b, const struct item *t)
 		text_append(b, t->delta.changed);
 		text_append(b, t->delta.scanned);
 		break;
-	case ITEM_LARGE_GROUP:
-		buf_append_byte(b, (uint8_t)t->extent);
-		buf_append_slice(b, t->name);
-		return;
 	case ITEM_WORDS:
 	case ITEM_WINDOW: words_append(b, (const uint64_t[]) { t->set, t->from, t->end }, 24); break;
 	case ITEM_KNOWN:
@@ -250,11 +246,6 @@ static bool item_take_body(struct slice in, struct item *out)
 		return out->name.n > 0 && out->name.n <= UINT8_MAX;
 	case ITEM_GROUP_PARTS:
 	case ITEM_GROUP_CURSOR: return item_take_group(in, out);
-	case ITEM_LARGE_GROUP:
-		if (in.n < 2 || in.p[0] == EXTENT_WHOLE || in.p[0] > EXTENT_REWOUND) return false;
-		out->extent = (enum consumer_extent)in.p[0];
-		out->name = slice_from(in, 1);
-		return out->name.n <= UINT8_MAX;
 	case ITEM_WORDS:
 	case ITEM_WINDOW: return item_take_range(in, out);
 	case ITEM_FREED:

@@ -26,7 +26,7 @@ enum read_flag {
 	READ_CHECKS_TIME = 1, /* asks for the time of the message `after` */
 	READ_SAVES = 2,       /* of this account, for messages that only it has */
 	READ_ASKS_LOST = 32,  /* for ITEM_LOST */
-	/* All requests of a copy have all these bits, unless it is outdated. Version 0.6.0 reads each as a capability. */
+	/* All requests of a copy have all these bits. Until level 11: an origin of 0.7.0 refuses a copy without them. */
 	READ_IS_SUPPORTED = 4 | 8 | 16 | 64 | 512 | 1024 | 2048,
 };
 struct read_head {
@@ -40,7 +40,7 @@ struct read_head {
 enum chunk_flag {
 	CHUNK_IS_FINAL = 1,     /* the origin is fenced, and nothing is in flight */
 	CHUNK_HAS_LETTERS = 2,  /* all that have changed. Without it a chunk has no removals and no consumers */
-	CHUNK_IS_SUPPORTED = 4, /* in each answer to READ_IS_SUPPORTED, unless the origin is outdated */
+	CHUNK_IS_SUPPORTED = 4, /* in each answer to READ_IS_SUPPORTED. Until level 11: a copy of 0.7.0 demands it */
 };
 struct chunk_head {
 	uint64_t flags, index;
@@ -75,9 +75,9 @@ enum item_kind {
 	ITEM_SOURCE_WITH_EPOCHS, /* only in bytes: it is read and written as ITEM_SOURCE */
 	ITEM_LOST,               /* ranges of sequences that the origin has given up as lost */
 	ITEM_FREED,              /* sequences of cancelled jobs, whose ids may be used again */
-	ITEM_LARGE_GROUP,        /* only from version 0.6.0: a flow's group that is not sent completely */
-	ITEM_GROUP_PARTS,        /* in place of ITEM_CONSUMER: the head of a large one, and its next parts */
-	ITEM_GROUP_CURSOR,       /* of a request, after a chunk had such an item: what the copy has of that consumer */
+	/* The next number is reserved. */
+	ITEM_GROUP_PARTS = ITEM_FREED + 2, /* in place of ITEM_CONSUMER: the head of a large one, and its next parts */
+	ITEM_GROUP_CURSOR, /* of a request, after a chunk had such an item: what the copy has of that consumer */
 	ITEM_KIND_END
 };
 /* A place in the removals that a leader of the origin has recorded (stream_removals_watch). */
@@ -99,11 +99,10 @@ struct item {
 	struct stream_msg msg;
 	struct remembered_id id;
 	struct dead_letter letter;
-	uint64_t order;              /* of the letter */
-	uint64_t digest;             /* of the consumer; 0: it did not fit */
-	struct slice name;           /* of the consumer */
-	enum consumer_extent extent; /* of a large group */
-	enum copy_set set;           /* of words and windows, with the range in words of 64 members */
+	uint64_t order;    /* of the letter */
+	uint64_t digest;   /* of the consumer; 0: it did not fit */
+	struct slice name; /* of the consumer */
+	enum copy_set set; /* of words and windows, with the range in words of 64 members */
 	uint64_t from, end;
 	struct slice bytes; /* the consumer, if the request lacks its digest; pairs of u64; u64; a history */
 	struct removals_cursor cursor;

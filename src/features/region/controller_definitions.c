@@ -88,17 +88,6 @@ static void controller_change_user(
 		controller_change(ctl, "user \"%.*s\" %s", SLICE_FMT(user->name), verbs[change - CATALOGUE_USER_ADD]));
 }
 
-/* Until the store can hold them, a user goes without the lists that need its new level. Its earlier rights must not stay. */
-static void user_fit_format_level(struct controller *ctl, struct stored_user *user)
-{
-	const char *refusal =
-		log_format_level_refusal(ctl->task->stations->groups->log, STORED_USER_MANAGE_FORMAT_LEVEL);
-	if (!refusal || !stored_user_has_fine_rights(user)) return;
-	controller_note_problem(ctl, "user %.*s lacks some permissions here: %s", SLICE_FMT(user->name), refusal);
-	user->stations[STATIONS_MANAGE] = SLICE_NULL;
-	if (stored_user_has_fine_rights(user)) user->stations[STATIONS_READ] = SLICE_NULL;
-}
-
 /* The tasks run as one of the users, who stays. */
 static bool controller_runs_as(const struct controller *ctl, const struct stored_user *user)
 {
@@ -114,9 +103,7 @@ static void controller_follow_user(struct controller *ctl, const char *name, jso
 	const bool is_valid = user_parse(&user, ctl, name, fields) &&
 			      user_parse_viewer(&user, json_object_get(fields, "viewer")) &&
 			      user_parse_subjects(&user, json_get_slice(fields, "subscribe"));
-	if (is_valid) user_fit_format_level(ctl, &user);
-	if (!log_format_level_refusal(ctl->task->stations->groups->log, STORED_USER_ID_FORMAT_LEVEL))
-		user.id = json_get_count(fields, "id");
+	user.id = json_get_count(fields, "id");
 	if (!is_valid)
 		controller_note_problem(ctl, "user %.80s of the other region is invalid", name);
 	else if ((own && !slice_eq(own->account, user.account)) || (in_file && in_file != ctl->task->client.account))

@@ -82,6 +82,7 @@ void deletions_describe(struct buf *b, const struct region_request *q)
 	const struct controller *ctl = region_task_state(q->regions->stations, q->account, SLICE_NULL);
 	const json_t *ids = json_object_get(q->body, "missing");
 	char key[U64_TEXT_MAX + 1];
+	/* Until level 11: a copy of 0.7.0 takes a description without last_deleted for an outdated one. */
 	json_put_u64(b, "last_deleted", ctl ? ctl->deletions.last_id : 0);
 	json_begin_object(b, "missing");
 	for (size_t i = 0; i < size_min(json_array_size(ids), CHANGES_MAX); i++) {

@@ -93,7 +93,7 @@ static void users_describe(struct buf *b, const struct region_request *q)
 		json_put_bool(b, "management", !all[i]->is_application);
 		json_put_bool(b, "unrestricted", !all[i]->is_restricted);
 		json_begin_array(b, "stations");
-		/* A copy of an earlier version would refuse a list with groups, and keep the user's wider one. */
+		/* A list with groups has a member of its own, where every release reads it. */
 		const bool has_groups = slice_find(all[i]->stations[STATIONS_READ], '/') >= 0;
 		for (size_t k = 0; k < STATION_LISTS; k++)
 			json_put_text(b, NULL, k == STATIONS_READ && has_groups ? SLICE("") : all[i]->stations[k]);
@@ -193,7 +193,6 @@ void region_description_print(struct buf *b, const struct region_request *q, boo
 	json_put_u64(b, "fenced_by", s.fenced_by);
 	json_put_u64(b, "index", catalogue_index(q->regions->catalogue));
 	json_put_bool(b, "settled", is_settled);
-	json_put_bool(b, "sends_sources", true); /* version 0.6.0 reads it */
 	deletions_describe(b, q);
 	streams_describe(&content, q, &s);
 	schemas_describe(&content, q);

@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A region of a version before 0.6.0, or with an unfinished upgrade, sends or stores less than a complete copy needs.
+/* A region before THEBES_OLDEST_VERSION sends or stores less than a complete copy needs.
  * So nothing is copied from it or to it, and only a forced switch works. This file recognizes such a region by what
  * it sends (docs/internals/regions.md), and remembers it for the doctor. */
 #include "controller.h"
 
-#define OLDEST_VERSION "0.6.0"
 #define OUTDATED_COPY_NS SECONDS(10) /* it repeats a refused request every second */
 
 /* ---- an outdated origin ---- */
@@ -16,11 +15,11 @@ bool chunk_is_outdated(const struct chunk_head *h, struct slice items)
 	       !(history.group & STREAM_ID_BIT);
 }
 
-/* The descriptions of versions 0.5 and 0.6 are alike, so the version is that of the link's node. The copiers find
+/* The descriptions of all recent versions are alike, so the version is that of the link's node. The copiers find
  * the other nodes of a cluster with mixed versions. */
 bool controller_finds_outdated(const struct controller *ctl, const json_t *description)
 {
-	if (region_link_is_older(ctl->link, OLDEST_VERSION) || !json_object_get(description, "last_deleted"))
+	if (region_link_is_older(ctl->link, THEBES_OLDEST_VERSION) || !json_object_get(description, "last_deleted"))
 		return true;
 
 	const struct stream_report *r;

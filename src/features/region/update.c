@@ -144,7 +144,6 @@ bool update_add(struct update *u, struct stream *s, const struct chunk_head *hea
 	u->is_rewound = false;
 	while (item_next(&items, &item)) {
 		if (item_is_consumer(&item) || item.kind == ITEM_SOURCE) item_append(&u->state, &item);
-		u->is_rewound |= item.extent == EXTENT_REWOUND && chunk_lists_consumers(head);
 		if (item.kind == ITEM_FREED) update_add_freed(u, s, item.bytes);
 		if (item.kind == ITEM_REMOVED || (item.kind == ITEM_WORDS && (head->flags & CHUNK_HAS_LETTERS)))
 			has_all &= update_find_gone(&gone[item.set], u, s, &item);

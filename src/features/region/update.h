@@ -81,7 +81,7 @@ struct update {
 	struct buf known;         /* the digests of the consumers that equal the origin's */
 	struct buf group_cursors; /* ITEM_GROUP_CURSOR for those that come in parts */
 	bool is_partial;          /* the copy lacks a consumer, or a part of one */
-	bool is_rewound;          /* it has one that may repeat finished jobs; update_add may set this before */
+	bool is_rewound;          /* it has one that may repeat finished jobs */
 };
 
 /* update.c */

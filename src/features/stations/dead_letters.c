@@ -478,7 +478,7 @@ static void drop_preview(struct station_operation *op)
 		operation_each(op, 0, op->part_count, drop_count);
 }
 
-/* There is no plan if the user may not list the dead letters, or a leader runs an earlier release. */
+/* There is no plan if the user may not list the dead letters. */
 static void drop_note_plan(struct station_operation *op)
 {
 	for (unsigned i = 0; i < op->part_count; i++)

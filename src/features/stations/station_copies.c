@@ -66,7 +66,7 @@ static operation_answer_fn copies_listed;
 static void copies_list_from(struct station_operation *op, unsigned offset)
 {
 	json_t *body = json_pack("{s:I}", "offset", (json_int_t)offset);
-	if (!op->is_on_nats_server) json_field_set(body, "thebes_copies", json_true()); /* servers of 0.6.0 ignore it */
+	if (!op->is_on_nats_server) json_field_set(body, "thebes_copies", json_true());
 	operation_call(op, offset, body, copies_listed, "STREAM.LIST");
 }
 

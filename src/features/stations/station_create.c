@@ -127,8 +127,6 @@ static void model_choose_replicas(struct station_operation *op)
 	const bool has_number = json_get_field(op->request, "config.num_replicas") != NULL;
 	if (!existing) {
 		if (!has_number) config_request_auto_replicas(op->model);
-		if (!has_number && op->replicas_min)
-			json_field_set(op->model, "num_replicas", json_integer(op->replicas_min));
 	} else if (!has_number && config_has_auto_replicas(op->model)) {
 		config_set_auto_replicas(op->model, present);
 	} else {
@@ -320,7 +318,7 @@ static unsigned partitions_to_pause(const struct station_operation *op)
 }
 
 /* nats-server lacks the request, and a user may lack the permission. That matters only for a partition with ids,
- * or with messages for a group with keys. The answer of 0.6.0 has nothing about keys. */
+ * or with messages for a group with keys. */
 static void job_ids_paused(struct station_operation *op, unsigned part, json_t *answer)
 {
 	const bool is_unknown =

@@ -480,12 +480,6 @@ struct operation *station_operation_new(enum station_request request, json_t *bo
 	return &op->operation;
 }
 
-void station_operation_set_replicas_min(struct operation *base, unsigned count)
-{
-	ASSERT(base->ops == &station_operation_ops && count >= 1);
-	station_operation_of(base)->replicas_min = count;
-}
-
 void station_operation_set_nats_server(struct operation *base)
 {
 	ASSERT(base->ops == &station_operation_ops);

@@ -76,7 +76,6 @@ struct station_operation {
 	json_t *request, *result;     /* owned */
 	struct operation_part *parts; /* owned */
 	unsigned part_count;
-	unsigned replicas_min;        /* of a new station that has `auto`, or 0 */
 	unsigned repeated_partition;  /* the last one whose lookup was repeated */
 	bool is_station;              /* else one stream that a NATS client created */
 	bool is_on_nats_server;       /* which ignores the settings in the metadata */

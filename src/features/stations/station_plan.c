@@ -4,7 +4,7 @@
  *
  *   REVISION.KINDS             an update or a deletion: a hash of the settings of the partitions and of the group, and
  *                              the kinds of loss that the preview has shown. A further kind is refused, with a new
- *                              plan. A plan of version 0.7.0 lacks them
+ *                              plan. Until level 11, a plan of 0.7.0 may lack them
  *   REVISION.TIME.SEQ.SEQ...   a purge or a reset: the time of the preview, and the last sequence that it covers in
  *                              each partition
  *   REVISION.TIME.ID.ID...     a drop of dead letters: the first id of each partition that stays */

@@ -109,7 +109,7 @@ static void batch_scan(
 {
 	const bool has_only_queues = op->kind == REQUEST_QUEUE_LIST && !op->is_on_nats_server;
 	const struct list_scan scan = { .key = "streams",
-		.flag = has_only_queues ? "thebes_queues" : NULL, /* STREAM.NAMES and servers of 0.6.0 ignore it */
+		.flag = has_only_queues ? "thebes_queues" : NULL, /* STREAM.NAMES ignores it */
 		.take = take,
 		.done = done,
 		.offset = op->list.position,

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "thebes/base/release.h"
 #include "thebes/cli.h"
 
 /* ---- messages ---- */
@@ -124,16 +125,14 @@ bool cli_confirm(const struct options *o, const char *fmt, ...)
 
 /* ---- running a command ---- */
 
-static void warn_of_old_server(const struct nats_conn *conn, const struct options *o)
+/* An outdated server would ignore parts of requests, and so do something else than the command says. */
+static int command_run_connected(const struct command *c, struct nats_conn *conn, const struct options *o)
 {
-	struct buf version = { 0 };
-	buf_append_slice(&version, conn->info.thebes);
-	if (version.n && strverscmp(buf_str(&version), "0.6") < 0)
-		cli_warn(o,
-			"the server runs Thebes %s, and this command needs 0.6.0 or later: use the command of its "
-			"version",
-			buf_str(&version));
-	buf_deinit(&version);
+	if (!release_is_outdated(conn->info.thebes)) return c->run(conn, o);
+	return cli_fail(o,
+		"the server runs Thebes %.*s, and this command needs " THEBES_OLDEST_VERSION
+		" or later: use the command of its version",
+		SLICE_FMT(conn->info.thebes));
 }
 
 static int command_run(const struct command *c, const struct options *o)
@@ -141,8 +140,7 @@ static int command_run(const struct command *c, const struct options *o)
 	struct nats_conn conn = { .channel.fd = -1 };
 	(void)signal(SIGPIPE, SIG_IGN);
 	const bool can_run = !c->connects || nats_conn_open(&conn, o);
-	if (can_run) warn_of_old_server(&conn, o);
-	int code = can_run ? c->run(&conn, o) : cli_fail_conn(o, &conn);
+	int code = can_run ? command_run_connected(c, &conn, o) : cli_fail_conn(o, &conn);
 	if (!can_run && code == EXIT_FAILED && c->id == COMMAND_job_get) code = EXIT_PARTIAL; /* 1 means "unknown" */
 	nats_conn_close(&conn);
 	if ((fflush(stdout) != 0 || ferror(stdout)) && code == EXIT_DONE) {

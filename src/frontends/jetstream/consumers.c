@@ -85,15 +85,10 @@ static bool consumer_filter_check(struct api_request *r, const struct station *s
 				  r->stream);
 }
 
-/* Nodes of an earlier level do not send JS_ADD_GROUP for `thebes group add`. */
-enum { ADD_GROUP_FORMAT_LEVEL = 10 };
-
 /* A group that lacks its consumer during a reset by the command line still exists. */
 static bool request_may_add_group(const struct api_request *r, struct station *s)
 {
-	if (!stream_config_is_for_jobs(station_listed_config(s)) ||
-		log_format_level_refusal(r->api->stations->groups->log, ADD_GROUP_FORMAT_LEVEL))
-		return true;
+	if (!stream_config_is_for_jobs(station_listed_config(s))) return true;
 
 	struct buf guard = { 0 };
 	json_t *root = js_json_load(buf_slice(&r->body), &(struct js_error) { 0 });

@@ -12,18 +12,10 @@
 #include "thebes/auth_principal.h"
 #include "thebes/json.h"
 
-/* Replicas of an earlier level would drop the creator from their state. */
-enum { CREATOR_FORMAT_LEVEL = 10 };
-
-bool api_records_creators(const struct api *a)
-{
-	return !log_format_level_refusal(a->stations->groups->log, CREATOR_FORMAT_LEVEL);
-}
-
 struct slice api_sender_as_creator(const struct api_request *r)
 {
 	struct auth_session session;
-	if (r->sender.n == 0 || !api_records_creators(r->api) || !api_sender_session(r, &session)) return SLICE_NULL;
+	if (r->sender.n == 0 || !api_sender_session(r, &session)) return SLICE_NULL;
 	const bool is_recorded = auth_has_station_rights(&session);
 	auth_session_release(&session);
 	return is_recorded ? principal_id(buf_slice(&r->sender)) : SLICE_NULL;
@@ -69,7 +61,7 @@ static bool creator_find_stored(const struct api_request *r, struct slice statio
 void api_choose_stream_creator(struct api_request *r)
 {
 	const struct slice station = partition_station(slice_of_str(r->stream));
-	if (!token_is_station_name(station) || !api_records_creators(r->api)) return;
+	if (!token_is_station_name(station)) return;
 
 	struct buf creator = { 0 };
 	const struct slice sender = api_sender_as_creator(r);
@@ -103,7 +95,7 @@ static bool request_is_for_temporary(const struct api_request *r)
  * user who could remove the group itself may name another one. */
 void api_choose_group_creator(const struct api_request *r, struct buf *creator)
 {
-	if (!token_is_station_name(partition_station(slice_of_str(r->stream))) || !api_records_creators(r->api)) return;
+	if (!token_is_station_name(partition_station(slice_of_str(r->stream)))) return;
 
 	const bool may_be_copy = memmem(r->body.p, r->body.n, CREATOR_OF_COPY_KEY, strlen(CREATOR_OF_COPY_KEY)) != NULL;
 	json_auto_t *root = may_be_copy ? js_json_load(buf_slice(&r->body), &(struct js_error) { 0 }) : NULL;

@@ -301,17 +301,14 @@ static uint8_t request_remote_rights(struct sink_origin sender)
 	return sender_is_management(sender) ? RELAY_BY_MANAGEMENT : RELAY_FOR_REMOTE_USER;
 }
 
-/* A leader of an earlier level would give a reader of one group the dead letters of all. */
-static bool request_check_limit(
+/* Runs the row's own check, and then limits the rights of a user who may read only certain groups. */
+static bool request_check_row(
 	const struct api_row *row, const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
-	const bool is_about_letters = strncmp(row->subject, "DLS.", strlen("DLS.")) == 0;
-	if (row->receiver || !auth_is_limited(sink_origin(q->msg->from).session, q->msg->subject)) return true;
-	api_rights_limit(q, rights);
-	const char *refusal =
-		log_format_level_refusal(q->home->api->stations->groups->log, STORED_USER_MANAGE_FORMAT_LEVEL);
-	return !is_about_letters || !refusal ||
-	       js_error_set(e, JS_STATION_DENIED, "the dead letters of one group: %s", refusal);
+	if (!row->rights(q, rights, e)) return false;
+	if (!row->receiver && auth_is_limited(sink_origin(q->msg->from).session, q->msg->subject))
+		api_rights_limit(q, rights);
+	return true;
 }
 
 /* Returns false if the request is refused. */
@@ -319,8 +316,8 @@ static bool request_check_rights(const struct api_row *row, const struct api_arr
 {
 	struct js_error e;
 	if (api_relayed_rights(q->home->api, q->msg, rights) ||
-		(request_spares_mqtt(row, q, &e) && api_inbox_allows(row, q, &e) && row->rights(q, rights, &e) &&
-			request_check_limit(row, q, rights, &e) && request_check_importing_user(row, *q, rights, &e) &&
+		(request_spares_mqtt(row, q, &e) && api_inbox_allows(row, q, &e) &&
+			request_check_row(row, q, rights, &e) && request_check_importing_user(row, *q, rights, &e) &&
 			request_check_link(row, q->msg, &e)))
 		return true;
 	struct api_request *r = api_request_new(q->home, q->msg);

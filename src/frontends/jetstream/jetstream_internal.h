@@ -54,7 +54,6 @@ must_check bool api_check_new_stream(struct api_request *r);
 /* Appends a StreamInfo, without its braces. */
 void api_stream_info_print(struct buf *b, struct station *s, const struct stations *stations);
 /* creators.c */
-bool api_records_creators(const struct api *a);
 struct slice api_sender_as_creator(const struct api_request *r); /* borrowed from r; empty: it is not recorded */
 void api_choose_stream_creator(struct api_request *r);           /* sets that of r->config, for a new stream */
 void api_choose_group_creator(const struct api_request *r, struct buf *creator);

@@ -319,17 +319,6 @@ static void print_tiers(struct buf *b, const struct api_request *r, const struct
 	json_end_object(b);
 }
 
-/* The command line of 0.6.0 stretches the key of a backup only if it gets the level. Clients in a strict mode reject a
- * field that they do not know, so the level must be requested. Any other body is ignored, as in nats-server. */
-static void print_format_level(struct buf *b, const struct api_request *r)
-{
-	struct js_error ignored = { 0 };
-	json_t *body = r->body.n ? js_json_load(buf_slice(&r->body), &ignored) : NULL;
-	if (json_is_true(json_object_get(body, "format_level")))
-		json_put_u64(b, "thebes_format_level", log_identity(r->api->stations->groups->log)->format_level);
-	json_decref(body);
-}
-
 /* As in nats-server, an account with tiers has zeros for its own limits. */
 static void account_answer(struct api_request *r, const struct gathered *g)
 {
@@ -339,7 +328,6 @@ static void account_answer(struct api_request *r, const struct gathered *g)
 	print_limits(&b, limits->refused_replicas ? &(struct station_limits) { 0 } : limits);
 	if (limits->refused_replicas) print_tiers(&b, r, g);
 	if (r->api->stations->domain) json_put_str(&b, "domain", r->api->stations->domain);
-	print_format_level(&b, r);
 	json_begin_object(&b, "api");
 	json_put_u64(&b, "level", JS_API_LEVEL);
 	json_put_u64(&b, "total", r->home->total);

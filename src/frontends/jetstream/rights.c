@@ -112,9 +112,6 @@ static bool partition_may_be_added(const struct api_arrival *q, const struct aut
 	if (!auth_lacks_manage(session, q->msg->subject, q->names) || stations_find(all, account, q->names))
 		return true;
 
-	/* Until then nobody can be given the permission, and no station has a creator. */
-	if (log_format_level_refusal(all->groups->log, STORED_USER_MANAGE_FORMAT_LEVEL)) return true;
-
 	const size_t dollar = (size_t)slice_find(q->names, '$');
 	uint64_t number = 0;
 	struct buf name = { 0 };

@@ -75,7 +75,7 @@ void mqtt_edge_answer_here(
 
 uint64_t mqtt_edge_flags(const struct mqtt_connection *c)
 {
-	return ITEM_PACED | (c->conn.has_hung_up ? ITEM_HUNG_UP : 0) | (c->terms.is_v5 ? 0 : ITEM_NO_RESPONSES);
+	return (c->conn.has_hung_up ? ITEM_HUNG_UP : 0) | (c->terms.is_v5 ? 0 : ITEM_NO_RESPONSES);
 }
 
 bool mqtt_edge_is_idle(const struct mqtt_edge *e) { return list_is_empty(&e->members); }

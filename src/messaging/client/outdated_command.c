@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The `thebes` command before 0.7.0 fills in the defaults of its own version, and does not ask about the losses that
+/* A `thebes` command before THEBES_OLDEST_VERSION fills in its own defaults, and does not ask about the losses that
  * later versions know: its `apply` of an unchanged file removes replicas. So its changes of settings and its removals
  * are refused. Only the client's own server knows its version, so the check comes before any route, leaf connection or
  * import.
@@ -8,10 +8,10 @@
 #include "client_internal.h"
 
 #include "thebes/auth_delegation.h"
+#include "thebes/base/release.h"
 #include "thebes/json.h"
 #include "thebes/json_writer.h"
 
-constexpr uint64_t FIRST_CURRENT_MINOR = 7;
 constexpr unsigned ERROR_DENIED = 15601; /* the command takes a bad request for the sign of an old server */
 
 static const struct audited_row {
@@ -34,13 +34,8 @@ static const char *const station_changes[] = { "UPDATE", "GROW", "PAUSE", "RESET
 
 static bool connect_is_of_outdated_command(const struct wire_connect *connect)
 {
-	struct slice major, minor;
-	uint64_t number;
-	size_t at = 0;
-	if (!slice_eq(connect->name, SLICE("thebes")) || !slice_eq(connect->lang, SLICE("c"))) return false;
-	if (connect->version.n == 0 || !subject_next(connect->version, &at, &major)) return false;
-	if (!slice_eq(major, SLICE("0")) || !subject_next(connect->version, &at, &minor)) return false;
-	return slice_to_u64(minor, &number) == OK && number < FIRST_CURRENT_MINOR;
+	return slice_eq(connect->name, SLICE("thebes")) && slice_eq(connect->lang, SLICE("c")) &&
+	       release_is_outdated(connect->version);
 }
 
 static const struct audited_row *audited_row_find(struct slice request)
@@ -107,8 +102,8 @@ bool client_refuses_outdated_command(struct client *c, const struct msg *m)
 	struct buf description = { 0 }, answer = { 0 };
 	buf_printf(&description,
 		"upgrade the `thebes` command: version %.*s may lose data or replicas without asking, so the server "
-		"accepts changes of settings and removals only from 0.%llu.0 or later",
-		SLICE_FMT(slice_first(c->connect.version, 32)), (unsigned long long)FIRST_CURRENT_MINOR);
+		"accepts changes of settings and removals only from " THEBES_OLDEST_VERSION " or later",
+		SLICE_FMT(slice_first(c->connect.version, 32)));
 	json_begin(&answer);
 	json_begin_object(&answer, "error");
 	json_put_u64(&answer, "code", 403);

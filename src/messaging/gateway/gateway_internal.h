@@ -134,7 +134,7 @@ struct gateway_other {
 	struct buf hash;            /* of `cluster` */
 	struct buf ack_prefix;      /* `$JS.ACK._.HASH.`, which the acks of nats-server have in this cluster */
 	uint64_t payload_bytes_max; /* 0: not known */
-	bool has_headers, is_thebes, marks_jobs;
+	bool has_headers, is_thebes;
 };
 
 struct gateway {

@@ -4,6 +4,7 @@
  *   acceptor ──INFO──> dialer ──CONNECT, INFO, PING──> acceptor ──INFO with its nodes, interest, gossip, PONG──> dialer */
 #include "gateway_internal.h"
 
+#include "thebes/base/release.h"
 #include "thebes/base/secrets.h"
 #include "thebes/json.h"
 #include "thebes/json_writer.h"
@@ -60,8 +61,7 @@ void handshake_send_info(struct gateway *g)
 	json_put_text(&b, "server_name", own->server_name);
 	json_put_text(&b, "version", own->version);
 	json_put_text(&b, "thebes", own->thebes);
-	json_put_bool(&b, "thebes_queues", true); /* version 0.6.0 reads it */
-	json_put_bool(&b, "thebes_jobs", true);
+	json_put_bool(&b, "thebes_jobs", true); /* Until level 11: 0.7.0 reads it */
 	json_put_bool(&b, "headers", !conf->no_header_support);
 	json_put_u64(&b, "max_payload", conf->max_payload_bytes);
 	json_put_bool(&b, "auth_required", conf->gateway.user != NULL);
@@ -100,7 +100,6 @@ static bool handshake_read_other(struct gateway *g, const json_t *info)
 		buf_append_clean(texts[i].to, slice_first(json_get_slice(info, texts[i].key), GATEWAY_NAME_BYTES_MAX));
 	o->payload_bytes_max = payload_max > 0 && payload_max <= INT32_MAX ? (uint64_t)payload_max : 0;
 	o->has_headers = json_get_flag(info, "headers");
-	o->marks_jobs = json_get_flag(info, "thebes_jobs");
 	o->is_thebes = json_get_slice(info, "thebes").n > 0;
 	gateway_hash_print(&o->hash, buf_slice(&o->cluster));
 	buf_printf(&o->ack_prefix, "$JS.ACK._.%s.", buf_str(&o->hash));
@@ -109,6 +108,8 @@ static bool handshake_read_other(struct gateway *g, const json_t *info)
 	else if (!slice_eq(cluster, buf_slice(&o->cluster)))
 		gateway_refuse(g, "expected cluster \"%s\", found \"%.*s\"", buf_str(&o->cluster),
 			SLICE_FMT(slice_first(cluster, GATEWAY_NAME_BYTES_MAX)));
+	else if (release_is_outdated(json_get_slice(info, "thebes")))
+		gateway_refuse(g, RELEASE_OUTDATED_LINK_TEXT);
 	else if (!json_get_flag(info, "gateway_iom") || !json_get_flag(info, "gateway_nrp"))
 		gateway_refuse(g, "gateways to Thebes need nats-server 2.9 or later");
 	return g->state != GATEWAY_CLOSED;

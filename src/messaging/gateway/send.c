@@ -313,7 +313,7 @@ static uint64_t gateway_round_trip_ns(struct sink *sink)
 	return ns ? ns : UINT64_MAX;
 }
 
-static bool gateway_marks_jobs(struct sink *sink) { return gateway_of_sink(sink)->other.marks_jobs; }
+static bool gateway_marks_jobs(struct sink *sink) { return gateway_of_sink(sink)->other.is_thebes; }
 
 const struct sink_ops gateway_sink_ops = { .deliver = gateway_deliver,
 	.trace = gateway_deliver_traced,

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "thebes/auth_requests.h"
+#include "thebes/base/release.h"
 #include "thebes/json.h"
 
 enum { OPENING_MAX = 1024, DENIED_IMPORTS_MAX = 256 }; /* the spoke applies further entries itself */
@@ -241,6 +242,12 @@ static void accept_admit(struct leaf *l)
 	}
 	if (minimum && version_is_older(buf_str(&l->other.version), minimum)) {
 		leaf_refuse(l, "Minimum Version Required", ERROR_MIN_VERSION " \"%s\"", minimum);
+		return;
+	}
+	/* An outdated server would take all messages of this one for those of a management user. The link of a region
+	 * stays, because a forced switch needs it. */
+	if (!l->is_private && release_is_outdated(buf_slice(&l->other.thebes_version))) {
+		leaf_refuse(l, "Minimum Version Required", RELEASE_OUTDATED_LINK_TEXT);
 		return;
 	}
 	if (!l->is_private) accept_replace_duplicate(l);

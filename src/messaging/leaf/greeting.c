@@ -42,7 +42,6 @@ bool greeting_read(struct leaf_other *o, const json_t *json, bool is_info)
 	o->has_compression = json_get_slice(json, is_info ? "compression" : "compress_mode").n > 0;
 	o->has_traces =
 		json_integer_value(json_object_get(json, is_info ? "proto" : "protocol")) >= PROTOCOL_WITH_TRACES;
-	o->marks_jobs = json_get_flag(json, "thebes_jobs");
 	o->marks_redirects = json_get_flag(json, "thebes_redirects");
 	o->is_thebes = o->thebes_version.n > 0;
 	return o->cluster.n == 0 || slice_find(buf_slice(&o->cluster), ' ') < 0;
@@ -69,12 +68,10 @@ static void greeting_begin(struct buf *b, const struct leaf *l, const char *verb
 	json_put_text(b, "server_id", own->server_id);
 	json_put_text(b, "version", own->version);
 	put_text_unless_empty(b, "thebes", own->thebes);
-	put_flag(b, "thebes_jobs", true);
+	put_flag(b, "thebes_jobs", true); /* Until level 11: 0.7.0 reads it */
+	/* Until level 11, the other side may lack it. Then its reader goes, and a release later the flag. */
 	put_flag(b, "thebes_redirects", true);
-	/* Version 0.6.0 reads these three. */
-	put_flag(b, "thebes_queues", true);
-	put_flag(b, "thebes_senders", true);
-	put_flag(b, "thebes_pings", true);
+	put_flag(b, "thebes_senders", true); /* a hub of 0.6.0 would otherwise trust all senders */
 	json_put_bool(b, "headers", !conf->no_header_support);
 	json_put_u64(b, "max_payload", conf->max_payload_bytes);
 	put_flag(b, "jetstream", conf->jetstream.enabled);

@@ -133,7 +133,7 @@ enum leaf_state {
 struct leaf_other {
 	struct buf name, cluster, domain, account, version, thebes_version;
 	uint64_t payload_bytes_max; /* 0: not known */
-	bool has_headers, has_compression, has_traces, is_thebes, marks_jobs, marks_redirects;
+	bool has_headers, has_compression, has_traces, is_thebes, marks_redirects;
 };
 
 /* What only the handshake needs. */

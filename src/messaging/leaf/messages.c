@@ -186,10 +186,10 @@ static bool leaf_marks(const struct leaf *l, const struct msg *m)
 	return msg_needs_sender_mark(m) && l->other.is_thebes;
 }
 
-static bool leaf_marks_jobs(struct sink *sink) { return CONTAINER_OF(sink, struct leaf, sink)->other.marks_jobs; }
+static bool leaf_marks_jobs(struct sink *sink) { return CONTAINER_OF(sink, struct leaf, sink)->other.is_thebes; }
 static bool leaf_marks_as_job(const struct leaf *l, const struct msg *m)
 {
-	return m->flags & MSG_IS_JOB && l->other.marks_jobs;
+	return m->flags & MSG_IS_JOB && l->other.is_thebes;
 }
 
 static bool leaf_marks_redirects(struct sink *sink)

@@ -179,8 +179,7 @@ static bool hello_is_acceptable(struct route *r, const struct route_hello *h, st
 	struct cluster *c = r->cluster;
 	struct route *same_name = hello_same_name(c, h);
 	if (h->version < PROTOCOL_VERSION)
-		buf_printf(
-			why, "node %.*s runs a version before 0.6.0. " CLUSTER_UPGRADE_WAYS, SLICE_FMT(h->node_name));
+		buf_printf(why, CLUSTER_OUTDATED_NODE_FORMAT, SLICE_FMT(h->node_name));
 	else if (same_name || slice_eq(h->node_name, c->host.info.server_name))
 		buf_printf(why, "the cluster has another node with the name \"%.*s\" (server_name)",
 			SLICE_FMT(h->node_name));

@@ -50,7 +50,7 @@ enum route_frame_kind {
 	ROUTE_FRAME_KIND_END,
 };
 
-/* What the sender of a PING understands. An empty body, as from 0.7.0, means nothing of this. */
+/* What the sender of a PING understands. Until level 11, a node of 0.7.0 may send an empty body: no feature. */
 enum route_feature : uint8_t {
 	ROUTE_TAKES_REDIRECTS = 1, /* route_message.redirect_count */
 };

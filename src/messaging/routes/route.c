@@ -333,7 +333,7 @@ static const char *greeting_error(const struct route *r, const struct wire_info 
 			SLICE_FMT(info->version));
 	else if (info->route_version == 0)
 		buf_append_str(why, "it is a port for clients, not for other nodes (cluster.listen)");
-	else if (info->route_version < PROTOCOL_VERSION)
+	else if (info->route_version < PROTOCOL_VERSION || release_is_outdated(info->thebes))
 		buf_printf(why, "it runs version %.*s. " CLUSTER_UPGRADE_WAYS, SLICE_FMT(info->thebes));
 	else if (info->tls_required != has_tls)
 		buf_printf(why, "cluster.tls is configured only on %s", has_tls ? "this node" : "the other node");

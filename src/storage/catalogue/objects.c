@@ -212,19 +212,9 @@ static bool object_size_check(size_t bytes, struct js_error *e)
 	       js_error_set(e, JS_OBJECT_LIMIT, "an object has at most %d bytes", OBJECT_JSON_BYTES_MAX);
 }
 
-static bool object_level_check(
-	const struct catalogue *catalogue, const struct object_kind *kind, json_t *fields, struct js_error *e)
-{
-	const char *refusal = kind->format_level
-				      ? log_format_level_refusal(catalogue->groups->log, kind->format_level(fields))
-				      : NULL;
-	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
-}
-
 /* The parser's own message is not passed on, because it quotes the text. */
-static bool object_fields_prepare(const struct catalogue *catalogue, const struct object_kind *kind,
-	const struct object_change *c, const struct object *old, struct buf *json, struct buf *secrets,
-	struct js_error *e)
+static bool object_fields_prepare(const struct object_kind *kind, const struct object_change *c,
+	const struct object *old, struct buf *json, struct buf *secrets, struct js_error *e)
 {
 	if (!object_size_check(c->json.n, e)) return false;
 	json_t *fields =
@@ -233,7 +223,7 @@ static bool object_fields_prepare(const struct catalogue *catalogue, const struc
 					      : js_error_set(e, JS_OBJECT_INVALID,
 							"the fields must be a JSON object without repeated keys");
 	if (is_good) secrets_merge(kind, fields, old);
-	is_good = is_good && kind->check(c->name, fields, e) && object_level_check(catalogue, kind, fields, e);
+	is_good = is_good && kind->check(c->name, fields, e);
 	if (is_good) secrets_split(kind, fields, json, secrets);
 	json_decref(fields);
 	return is_good && object_size_check(json->n + secrets->n, e);
@@ -337,7 +327,7 @@ void object_put(struct catalogue *catalogue, const struct object_change *change,
 	if (diag_fault(catalogue->diag, FAULT_bug_object_revision_ignored)) next.revision = OBJECT_ANY_REVISION;
 	if (object_change_check(catalogue, change, &r->error) &&
 		(slice_of_str(kind->secrets).n == 0 || object_expect_revision(&next, old, &r->error)) &&
-		object_fields_prepare(catalogue, kind, change, old, &json, &secrets, &r->error)) {
+		object_fields_prepare(kind, change, old, &json, &secrets, &r->error)) {
 		next.json = buf_slice(&json);
 		next.secrets = buf_slice(&secrets);
 		r->added_count = old == NULL;

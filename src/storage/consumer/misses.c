@@ -173,9 +173,7 @@ void consumers_acknowledge_missed(struct consumers *consumers, struct slice name
 {
 	struct consumer *c = consumers_find(consumers, name);
 	struct buf record = { 0 };
-	const char *refusal = stream_missed_refusal(consumers->stream);
 	r->error = (struct js_error) { 0 };
-	if (refusal) (void)js_error_set(&r->error, JS_FORMAT_LEVEL, "%s", refusal);
 	if (c) record_missed_acknowledged(&record, c->id, c->applied.missed.count);
 	consumers_propose_change(consumers, c, buf_slice(&record), r);
 	buf_deinit(&record);

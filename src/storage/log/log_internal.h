@@ -142,8 +142,7 @@ static inline uint64_t journal_pos(const struct log *l, uint64_t use, uint64_t o
 /* Returns how many records fit into the journal at most. */
 static inline uint64_t journal_records_max(const struct log *l)
 {
-	const uint64_t count = l->journal.slot_count * l->journal.slot_bytes / RECORD_HEAD_BYTES;
-	return l->identity.id.format_level >= PACK_FORMAT_LEVEL ? count * PACK_RATIO_MAX : count;
+	return l->journal.slot_count * l->journal.slot_bytes / RECORD_HEAD_BYTES * PACK_RATIO_MAX;
 }
 void log_fail_stop(struct log *l, const char *fmt, ...) printf_like(2, 3);
 void log_job(struct log *l, enum io_pool pool, struct io_job *j); /* submits and counts */

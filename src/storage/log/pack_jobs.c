@@ -87,7 +87,7 @@ static void pack_job_done(struct io_job *job)
 void log_pack(struct log *l, struct log_pack_req *r)
 {
 	struct log_pack_job *j = NEW(struct log_pack_job);
-	ASSERT(r->done && !r->work && !log_format_level_refusal(l, PACK_FORMAT_LEVEL));
+	ASSERT(r->done && !r->work);
 	*j = (struct log_pack_job) { .job = { .run = pack_job_run, .done = pack_job_done },
 		.log = l,
 		.req = r,

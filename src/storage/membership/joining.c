@@ -10,12 +10,6 @@
 #include "survey.h"
 
 #define ASK_AGAIN_NS SECONDS(5)
-enum { SPARE_NUMBER_FORMAT_LEVEL = 10 };
-
-static unsigned member_numbers_max(const struct membership *m)
-{
-	return CATALOGUE_MEMBERS_MAX - (log_format_level_refusal(m->log, SPARE_NUMBER_FORMAT_LEVEL) ? 1 : 0);
-}
 
 static bool joining_is_possible(const struct membership *m)
 {
@@ -47,7 +41,7 @@ static bool member_record(struct membership *m, uint64_t id, const char *name)
 {
 	const unsigned count = catalogue_members(m->catalogue)->count;
 	const int number = member_by_name(m, name);
-	if (member_by_id(m, id) >= 0 || (number < 0 && count >= member_numbers_max(m))) return false;
+	if (member_by_id(m, id) >= 0 || (number < 0 && count >= CATALOGUE_MEMBERS_MAX)) return false;
 
 	if (number >= 0 && !(members_removed(m) >> number & 1))
 		diag_line(m->diag, DIAG_WARN,
@@ -105,7 +99,7 @@ static void joining_log(struct membership *m, const char *name, const char *why)
 {
 	struct buf line = { 0 };
 	buf_printf(&line, "JetStream: node %s cannot join yet: all %u places for members are taken, and %s", name,
-		member_numbers_max(m), why);
+		CATALOGUE_MEMBERS_MAX, why);
 	if (!slice_eq(buf_slice(&line), buf_slice(&m->joining.logged)))
 		diag_line(m->diag, DIAG_WARN, "%s", buf_str(&line));
 	buf_deinit(&m->joining.logged);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The nodes at the other end of the routes for raft: greets them, notices their silence, and passes frames. */
+#include "thebes/base/release.h"
 #include "thebes/log_place.h"
 #include "thebes/raft_memory.h"
 #include "witness.h"
@@ -58,7 +59,7 @@ static void peer_send_status(struct peers *peers, struct peer_node *p)
 		.claims = peers->claims,
 		.label_digest = peers->label_digest,
 		.receiver_lags = p->id && raft_peer_lags(peers->groups, p->id),
-		.levels = { p->sent_level, (uint8_t)log_format_level_max() },
+		.levels = { .store = p->sent_level, .binary = (uint8_t)log_format_level_max() },
 	};
 	memcpy(s.cluster, log_identity(peers->log)->cluster_uuid, sizeof s.cluster);
 	if (p->id) s.remembered = witness_recall(peers->witness, p->id);
@@ -402,9 +403,8 @@ static bool peer_holds_level_back(struct peers *peers, struct peer_node *p)
 	if (!peer_levels_are_unfinished(p->levels)) return false;
 	if (!p->has_logged_level)
 		diag_line(peers->diag, DIAG_ERROR,
-			"JetStream: node %s is refused: it runs 0.6.0 with format level %u, and this node has level "
-			"%u. "
-			"Stop all such nodes, and then start them with this version",
+			"JetStream: node %s is refused: it runs " THEBES_OLDEST_VERSION " with format level %u, and "
+			"this node has level %u. Stop all such nodes, and then start them with this version",
 			p->name, p->levels.store, peers_level(peers));
 	p->has_logged_level = true;
 	return true;

@@ -61,7 +61,8 @@ bool peer_status_decode(struct slice in, struct peer_status *out)
 			.is_stuck = in.p[AT_FLAGS] & FLAG_STUCK,
 			.founders = le64_get(in.p + AT_FOUNDERS),
 			.catalogue_index = le64_get(in.p + AT_INDEX) },
-		.levels = { in.p[AT_STORE_LEVEL], in.p[AT_BINARY_LEVEL] },
+		.levels = { in.p[AT_STORE_LEVEL], in.p[AT_BINARY_LEVEL],
+			slice_is_zero(slice_of(in.p + AT_CLUSTER, sizeof out->cluster)) },
 		.label_digest = le32_get(in.p + AT_PURPOSE) >> 8,
 		.receiver_lags = in.p[AT_LAGS],
 		.remembered = durable_position_get(in.p + AT_REMEMBERED),
@@ -88,6 +89,6 @@ bool peer_levels_read(struct slice data, struct peer_levels *out)
 
 bool peer_levels_are_unfinished(struct peer_levels levels)
 {
-	enum { NEW_DISK_LEVEL = 2 }; /* 0.6.0 begins with it, and then follows its cluster */
-	return levels.store > NEW_DISK_LEVEL && levels.store < LOG_FORMAT_LEVEL_MIN;
+	/* A new store begins with the lowest level of its binary, and then follows its cluster. */
+	return levels.store < LOG_FORMAT_LEVEL_MIN && !levels.is_new_store;
 }

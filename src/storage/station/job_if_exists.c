@@ -41,8 +41,6 @@ static bool station_allows_if_exists(const struct station *s, enum if_exists wis
 			e, JS_JOB_ID_INVALID, "takes the header " IF_EXISTS_HEADER " with fail, keep or replace");
 	if (wish != IF_EXISTS_REPLACE) return true;
 
-	const char *refusal = log_format_level_refusal(s->stations->groups->log, JOB_REPLACE_FORMAT_LEVEL);
-	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 	return !stream_config(s->stream)->deny_delete ||
 	       js_error_set(e, JS_STREAM_MSG_DELETE, "message delete not permitted, so no job can be replaced");
 }

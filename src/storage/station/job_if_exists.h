@@ -5,8 +5,6 @@
 
 #include "publishing_internal.h"
 
-enum { JOB_REPLACE_FORMAT_LEVEL = 10 };
-
 /* Returns false with *e set if the message would replace a job, and its sender may not cancel jobs. */
 must_check bool station_sender_may_replace(const struct station *s, const struct msg *m, struct js_error *e);
 

@@ -169,12 +169,6 @@ const char *station_bind_input(struct station *s, struct expr_input *in)
 	return problem;
 }
 
-enum expr_dialect stations_expr_dialect(const struct stations *t)
-{
-	return log_format_level_refusal(t->groups->log, STRICT_EXPRESSIONS_FORMAT_LEVEL) ? EXPR_DIALECT_TYPED
-											 : EXPR_DIALECT_STRICT;
-}
-
 /* ---- the stage ---- */
 
 /* Returns the longest beginning of at most n bytes that does not end inside a character. */

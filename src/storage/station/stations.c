@@ -173,7 +173,7 @@ static void stream_applied(void *arg)
 static bool station_bind_filter(void *arg, struct expr_input *in)
 {
 	struct station *s = arg;
-	expr_input_set_dialect(in, stations_expr_dialect(s->stations));
+	expr_input_set_dialect(in, EXPR_DIALECT_STRICT);
 	return station_bind_input(s, in) == NULL;
 }
 

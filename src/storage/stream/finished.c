@@ -146,13 +146,12 @@ enum err finished_entry_begin(struct stream *s, struct slice list, size_t other_
 	s->is_batch_held = true;
 	s->held_growth = LOG_ADMIT_FREES;
 	s->held_after_seq = s->inflight.last_seq;
-	const bool keeps_names = !log_format_level_refusal(s->options.groups->log, FINISHED_NAME_FORMAT_LEVEL);
 	struct buf header = { 0 };
 	while (list.n) {
 		struct slice name;
 		const struct slice payload = finished_list_take(&list, &name);
 		buf_clear(&header);
-		if (name.n && keeps_names) (void)header_append(&header, SLICE(JOB_NAME_HEADER), name);
+		if (name.n) (void)header_append(&header, SLICE(JOB_NAME_HEADER), name);
 		struct record r = { .kind = RECORD_DELAYED,
 			.flags = MACHINE_FINISHED,
 			.seq = s->inflight.last_seq + 1,

@@ -262,15 +262,10 @@ static enum aged age_out(struct stream *s, const struct oldest_msg *f)
 	return expire_add(s, &x) ? AGED_PASSED : AGED_WAIT;
 }
 
-const char *stream_missed_refusal(const struct stream *s)
-{
-	return log_format_level_refusal(s->options.groups->log, MISSED_FORMAT_LEVEL);
-}
-
 uint8_t limits_drop_flags(const struct stream *s)
 {
 	if (dead_letters_expiry_flag(s)) return dead_letters_expiry_flag(s);
-	return stream_missed_refusal(s) ? 0 : MACHINE_DROP_MISSES;
+	return MACHINE_DROP_MISSES;
 }
 
 static bool has_many_drops_in_flight(const struct stream *s, uint64_t more_dead_letters)

@@ -25,7 +25,7 @@ bool packing_is_wanted(struct stream *s, struct stream_batch *b)
 {
 	const struct raft_groups *groups = s->options.groups;
 	/* The refusal of a deferred batch takes all later ones with it, also those that free space (S16). */
-	if (s->is_out_of_space || log_format_level_refusal(groups->log, PACK_FORMAT_LEVEL)) return false;
+	if (s->is_out_of_space) return false;
 	if (b->body.n > groups->options.entry_bytes_max) return false; /* it is refused at once */
 
 	b->pack.effort = PACK_ALL;

@@ -21,7 +21,6 @@ enum { INFLIGHT_BYTES_SLOW = 8 * 1024 * 1024 };
 /* The seed of the subjects is random, and never leaves the process. */
 static uint64_t batch_mark_next(const struct stream *s)
 {
-	if (log_format_level_refusal(s->options.groups->log, RECORD_MARK_FORMAT_LEVEL)) return 0;
 	const uint64_t unique[] = { s->inflight.last_seq, io_now_ns(s->options.io) };
 	return hash_bytes(unique, sizeof unique, s->machine.subjects.table.seed);
 }

@@ -522,9 +522,8 @@ uint64_t seq_index_deleted_count(const struct seq_index *ix)
 
 /* From the low bits: count (11), first slot (10), distance of the last slot to the block's end (10), is exact (1). So a
  * count alone spans the block. */
-static uint32_t block_subject_encode(struct seq_block_subject s, bool with_slots)
+static uint32_t block_subject_encode(struct seq_block_subject s)
 {
-	if (!with_slots) return s.count;
 	return s.count | (uint32_t)s.first << 11 | (uint32_t)(LAST_SLOT - s.last) << 21 | (uint32_t)s.is_exact << 31;
 }
 
@@ -539,7 +538,7 @@ static struct seq_block_subject block_subject_decode(const uint8_t *p)
 }
 
 /* live u32 | assigned u32 | bytes u64 | subjects u32 | has bitmap u32 | {id u32, count and slots u32}… | bitmap */
-void seq_block_encode(struct buf *b, const struct seq_block *k, bool with_slots)
+void seq_block_encode(struct buf *b, const struct seq_block *k)
 {
 	size_t n = 24 + (size_t)k->subject_count * 8 + (k->deleted ? SEQ_BLOCK_WORDS * 8 : 0);
 	uint8_t *p = buf_reserve(b, n);
@@ -551,7 +550,7 @@ void seq_block_encode(struct buf *b, const struct seq_block *k, bool with_slots)
 	p += 24;
 	for (uint32_t i = 0; i < k->subject_count; i++, p += 8) {
 		le32_put(p, seq_block_subjects(k)[i].id);
-		le32_put(p + 4, block_subject_encode(seq_block_subjects(k)[i], with_slots));
+		le32_put(p + 4, block_subject_encode(seq_block_subjects(k)[i]));
 	}
 	for (int i = 0; k->deleted && i < SEQ_BLOCK_WORDS; i++, p += 8) le64_put(p, k->deleted[i]);
 	b->n += n;
@@ -561,7 +560,7 @@ void seq_index_write(const struct seq_index *ix, uint64_t number, struct state_b
 {
 	const struct seq_block *k = seq_index_block(ix, number);
 	struct buf value = { 0 };
-	if (k) seq_block_encode(&value, k, ix->stores_slots);
+	if (k) seq_block_encode(&value, k);
 	state_change_write(batch, 'b', number, buf_slice(&value));
 	buf_deinit(&value);
 }

@@ -12,8 +12,6 @@
 
 enum { SEQ_BLOCK_SHIFT = 10, SEQ_BLOCK_SEQS = 1 << SEQ_BLOCK_SHIFT, SEQ_BLOCK_WORDS = SEQ_BLOCK_SEQS / 64 };
 
-enum { SEQ_SLOTS_FORMAT_LEVEL = 10 };
-
 struct seq_block_subject {
 	uint32_t id;
 	uint32_t count : 11;
@@ -54,7 +52,6 @@ struct seq_index {
 	uint64_t first_seq, last_seq; /* first == last + 1 if nothing is live; both 0 if nothing was ever stored */
 	uint64_t live, bytes;
 	struct dirty_set dirty; /* by block number */
-	bool stores_slots;      /* captures write the slots of subjects */
 };
 
 void seq_index_init(struct seq_index *ix);
@@ -100,7 +97,7 @@ uint64_t seq_index_live_in(const struct seq_index *ix, uint64_t before, uint64_t
 uint64_t seq_index_deleted_count(const struct seq_index *ix);
 
 /* Encode and decode a block for a capture. */
-void seq_block_encode(struct buf *b, const struct seq_block *k, bool with_slots);
+void seq_block_encode(struct buf *b, const struct seq_block *k);
 /* Appends the block as a change of the state store; also if the block is empty. */
 void seq_index_write(const struct seq_index *ix, uint64_t number, struct state_batch *batch);
 must_check enum err seq_index_decode_block(struct seq_index *ix, uint64_t number, struct slice bytes);

@@ -281,7 +281,6 @@ enum { CAPTURE_WORK = 500 * 1000 }; /* per turn, about nanoseconds */
 
 void stream_capture_begin(struct stream *s, struct state_batch *batch, bool all)
 {
-	s->machine.seqs.stores_slots = !log_format_level_refusal(s->options.groups->log, SEQ_SLOTS_FORMAT_LEVEL);
 	machine_capture(&s->machine, batch, all);
 }
 

@@ -6,8 +6,7 @@ import pytest
 
 from cluster.test_mixed import USABLE, start_edge
 from support.cli_run import bad, good, thebes
-from support.harness import binary_under_test, eventually, until
-from support.releases import earlier_releases
+from support.harness import eventually, until
 from support.replicas import Nodes, request
 from support.web_client import Web
 
@@ -220,25 +219,6 @@ async def test_a_reader_removes_only_its_own_temporary_consumers(server, connect
     await ordered.unsubscribe()
     good(run(server, "bob", "tail theirs"))
     await eventually(lambda: request(root, "CONSUMER.NAMES.theirs$1"), lambda got: not got["consumers"], "no consumer")
-
-
-@pytest.mark.release
-@pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))
-async def test_a_reader_removes_its_temporary_consumers_during_an_upgrade(make_server, connect, previous):
-    system = f"system_account: SYS\naccounts {{ SYS {{ users: [{{user: admin, password: {PASSWORD}}}] }} }}"
-    server = make_server(config=CONFIG + system, jetstream=True, binary=previous)
-    assert "error" not in await request(await connect(server, user="root", password=PASSWORD), "STREAM.CREATE.old$1",
-                                        {"name": "old$1"})
-    server.stop()
-    server.binary = binary_under_test()
-    server.start()
-    ann = await connect(server, user="ann", password=PASSWORD)
-    for name in ("before", "after"):
-        body = {"stream_name": "old$1", "config": {"name": name, "inactive_threshold": 600 * 10**9}}
-        assert "thebes_creator" not in await request(ann, f"CONSUMER.CREATE.old$1.{name}", body)
-    assert (await request(ann, "CONSUMER.DELETE.old$1.before"))["success"]
-    good(run(server, "admin", "cluster finish-upgrade"))
-    assert (await request(ann, "CONSUMER.DELETE.old$1.after"))["success"]
 
 
 def test_the_creator_of_a_queue_adds_partitions_and_purges_it(server):

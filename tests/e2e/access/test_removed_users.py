@@ -78,13 +78,15 @@ def test_the_users_of_a_purged_tenant_stay_out_of_its_successor(make_server, tmp
 
 
 @pytest.mark.bulk
-@pytest.mark.parametrize("release", earlier_releases("THEBES_PREVIOUS_BIN"))
-def test_users_that_an_earlier_release_has_removed_stay_out(make_server, tmp_path, release):
+@pytest.mark.parametrize("release", earlier_releases("THEBES_UNSUPPORTED_BIN"))
+def test_users_that_an_earlier_release_has_removed_stay_out(make_server, monkeypatch, tmp_path, release):
     server, new = (make_server(config=SYSTEM + JOURNAL, jetstream=True, binary=binary) for binary in (release, None))
-    do(server, "sys", "account add acme", *(f"user add {name} --account acme --management" for name in ("ann", "bob", "eve")),
-       f"backup {tmp_path}/saved", "user rm bob --account acme -y")
-    do(server, "ann", "user rm eve -y")
-    until(lambda: all('"remove"' in do(server, user, "audit --json") for user in ("sys", "ann")), "the audit entries")
+    with monkeypatch.context() as patch:
+        patch.setattr("support.cli_run.MINE", lambda: release)
+        do(server, "sys", "account add acme", *(f"user add {name} --account acme --management" for name in ("ann", "bob", "eve")),
+           f"backup {tmp_path}/saved", "user rm bob --account acme -y")
+        do(server, "ann", "user rm eve -y")
+        until(lambda: all('"remove"' in do(server, user, "audit --json") for user in ("sys", "ann")), "the audit entries")
     assert server.stop() == 0
     server.binary = new.binary
     assert login_error(server.start())  # its stored account closes the global one

@@ -131,8 +131,8 @@ def test_an_export_reproduces_the_settings_that_are_off(node, make_server):
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))
-def test_stations_of_the_previous_release_keep_their_settings(make_server, monkeypatch, previous):
+@pytest.mark.parametrize("previous", earlier_releases("THEBES_UNSUPPORTED_BIN"))
+def test_stations_of_0_6_keep_their_settings(make_server, monkeypatch, previous):
     stations = {"plain": [], "acked": ["--retention", "ack"], "letters": ["--dead-letters", "all"],
                 "copy": ["--mirror", "plain"], "jobs": ["--queue"]}
     node = Node(make_server(config=CONFIG, jetstream=True, binary=previous))
@@ -141,7 +141,6 @@ def test_stations_of_the_previous_release_keep_their_settings(make_server, monke
         for name, options in stations.items():
             good(node.run("station", "add", name, *options))
         export = good(node.run("export"))
-    good(node.run("station", "add", "plain"))  # the new command, and a node that is not upgraded yet
 
     node.server.stop()
     node.server.binary = binary_under_test()

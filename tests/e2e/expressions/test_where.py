@@ -87,7 +87,7 @@ def test_ilike_and_the_text_search_find_each_spelling(server, run):
     assert good(run("consume", "visits", "--group", "g", "--where", "payload.city ILIKE 'köln'")).splitlines() == cities[:2]
 
 
-@pytest.mark.parametrize("release", earlier_releases("THEBES_PREVIOUS_BIN"))
+@pytest.mark.parametrize("release", earlier_releases("THEBES_UNSUPPORTED_BIN"))
 def test_a_job_that_ilike_has_skipped_before_an_upgrade_stays_in_its_queue(make_server, release):
     server = make_server(jetstream=True, binary=release)
 
@@ -105,7 +105,6 @@ def test_a_job_that_ilike_has_skipped_before_an_upgrade_stays_in_its_queue(make_
 
     server.binary = binary_under_test()
     server.start()
-    run("cluster", "finish-upgrade")
     run("produce", "jobs", new)
     assert run("consume", "jobs", "--group", "workers").split() == [new]
     run("group", "rm", "jobs", "audit", "-y")

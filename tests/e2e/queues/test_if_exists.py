@@ -7,8 +7,7 @@ from typing import Any
 import pytest
 
 from support.cli_run import bad, good, lines
-from support.harness import eventually, until
-from support.releases import ARCHIVE_CONFIG, STORES, unpack
+from support.harness import eventually
 from support.web_client import WEB, Web
 from test_job_ids import Queue
 
@@ -117,19 +116,3 @@ def test_commands_and_rest_report_each_outcome(make_server: Any) -> None:
     assert [result["outcome"] for result in results] == ["replaced", "kept", "added"]
     kept = web.post("stations/jobs/messages?job_id=p-1&if_exists=keep", json=1).json
     assert (kept["seq"], kept["state"]) == (results[0]["seq"], "waiting") and payloads(queue) == ["cli", "rest", "rest"]
-
-
-def test_replacing_and_skipping_wait_for_the_end_of_an_upgrade(make_server: Any, tmp_path: Any) -> None:
-    unpack(STORES / "0.6.0.tar.xz", tmp_path / "server0", "store")
-    queue = Queue(make_server(jetstream=True, config=ARCHIVE_CONFIG))
-    recurring = ("schedule", "add", "ticks", "tick", "--cron", "@every 1s", "-H", "Thebes-Job-Id: tick")
-    for words in (("queue", "add", "jobs"), ("queue", "add", "ticks"), ("job", "add", "jobs", "old", "--id", "a")):
-        good(queue.run(*words))
-    assert "job id has no effect" in queue.run(*recurring)[2]
-
-    bad(queue.job("add", "new", "--id", "a", "--if-exists", "replace"), 1, "finish-upgrade")
-    bad(queue.run(*recurring, "--overlap", "skip"), 1, "finish-upgrade")
-    assert "1 kept" in good(queue.job("add", "new", "--id", "a", "--if-exists", "keep"))
-    good(queue.run("cluster", "finish-upgrade"))
-    assert "1 replaced" in good(queue.job("add", "new", "--id", "a", "--if-exists", "replace"))
-    until(lambda: lines(queue.run("schedule", "ls", "ticks", "--json"))[0].get("skipped"), "a skipped run", pause=0.2)

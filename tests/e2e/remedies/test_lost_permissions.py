@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Users of the previous release who relied on what now takes --manage."""
+"""Users of version 0.6.0 who relied on what now takes --manage."""
 import pytest
 
 from connectors.connector_tools import PASSWORD
@@ -23,7 +23,7 @@ def lost(site):
 
 @remedy("permission_lost")
 @pytest.mark.release
-@pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))
+@pytest.mark.parametrize("previous", earlier_releases("THEBES_UNSUPPORTED_BIN"))
 def test_the_doctor_names_the_users_who_need_the_permission_to_manage(make_site, monkeypatch, previous):
     site = make_site(1, USERS, binary=previous)
     node = site.nodes[0]
@@ -45,9 +45,6 @@ def test_the_doctor_names_the_users_who_need_the_permission_to_manage(make_site,
     node.binary = binary_under_test()
     node.start()
     site.url = node.url("root", PASSWORD)
-    good(run("root", "audit"))
-    assert "run `thebes cluster finish-upgrade`" in lost(site)["etl"]["remedy"]
-    good(run("admin", "cluster finish-upgrade"))
 
     bad(run("plain", "station rm orders.eu -y"), 1, "manage station")
     bad(run("plain", "group rm logs g -y"), 1, "manage station")

@@ -4,9 +4,7 @@
 import pytest
 
 from support.cli_run import good, thebes
-from support.harness import until
 from support.key_rounds import ROUNDS, backup_rounds, key_ids, store_rounds, tier_key_id
-from support.releases import FORMAT_LEVEL
 from support.replicas import Nodes
 from tiering import test_tiers
 from tiering.test_tiers import SMALL, fill
@@ -53,12 +51,9 @@ def test_the_stores_of_a_new_cluster_are_stretched(make_server):
     node.again()
 
 
-def test_each_node_of_a_cluster_gives_its_level_only_to_a_backup(make_server, tmp_path):
-    """Clients in a strict mode reject a member of $JS.API.INFO that nats-server lacks."""
+def test_a_backup_through_each_node_of_a_cluster_is_stretched(make_server, tmp_path):
     for index, node in enumerate(Nodes(make_server).start()):
         admin = Admin(node)
-        until(lambda admin=admin: admin.api("INFO", {"format_level": True}).get("thebes_format_level") == FORMAT_LEVEL, "the level", pause=0.05)
-        assert "thebes_format_level" not in admin.api("INFO") and "memory" in admin.api("INFO", "no object")
         with_key(admin, "backup", tmp_path / str(index))
         assert backup_rounds(tmp_path / str(index), KEY) == {ROUNDS}
 

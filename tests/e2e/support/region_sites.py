@@ -11,7 +11,7 @@ from support.replicas import request
 
 PASSWORD = "admin-secret"
 READ_ONLY = 15950
-OUTDATED = "runs a version before 0.6.0, or has not finished its upgrade"
+OUTDATED = "runs a version before 0.7.0, or has not finished its upgrade"
 
 
 class Region:

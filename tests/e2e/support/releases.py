@@ -9,8 +9,9 @@ import pytest
 
 from support.harness import ROOT
 
-FORMAT_LEVEL = int(re.search(r"LOG_FORMAT_LEVEL = (\d+)", (ROOT / "include/storage/thebes/log.h").read_text())[1])
-RAISED_LEVEL = 9  # an older store gets it at the start
+LOG_HEADER = (ROOT / "include/storage/thebes/log.h").read_text()
+FORMAT_LEVEL = int(re.search(r"LOG_FORMAT_LEVEL = (\d+)", LOG_HEADER)[1])
+RAISED_LEVEL = int(re.search(r"LOG_FORMAT_LEVEL_MIN = (\d+)", LOG_HEADER)[1])  # an older store gets it at the start
 ROWS = [line.split() for line in (ROOT / "scripts/releases.txt").read_text().splitlines() if line[:1].isdigit()]
 RELEASE_COMMITS = {version: release for version, _, release, _, _ in ROWS if release != "-"}
 ARCHIVE_LEVELS = {version: int(level) for version, level, _, _, store in ROWS if store != "-"}

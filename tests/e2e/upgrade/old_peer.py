@@ -6,6 +6,7 @@ import struct
 import threading
 
 from support.checksums import crc32c
+from support.releases import ARCHIVE_LEVELS
 
 HELLO, DATA = 1, 9
 RAFT_CHANNEL, STATUS = 1, 1
@@ -38,7 +39,8 @@ class OldPeer(socketserver.ThreadingTCPServer):
             version = peer.route_version
             names = text("c") + text("OLD") + text("n1") + text("") * 3
             hello = struct.pack("<HHH", version, 1, RAFT_CHANNEL) + names + struct.pack("<HHH", peer.port, 0, 0)
-            status = struct.pack("<BBBBIQ", STATUS, 0, peer.level, 9, 0, 1).ljust(107, b"\0")
+            binary_level = ARCHIVE_LEVELS[peer.release]
+            status = struct.pack("<BBBBIQ16x16s", STATUS, 0, peer.level, binary_level, 0, 1, b"cluster").ljust(107, b"\0")
             self.wfile.write(frame(HELLO, version, hello) + frame(DATA, version, status))
 
     def __init__(self, port, release, route_version, level=None):

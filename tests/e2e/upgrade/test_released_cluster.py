@@ -3,7 +3,6 @@
 builds it from the history of the repository."""
 import asyncio
 import contextlib
-import json
 import os
 import random
 import re
@@ -16,8 +15,7 @@ from nats.js.errors import APIError
 
 from connectors.connector_tools import WEED, Seaweed
 from support.cli_run import environment, good, thebes
-from support.harness import binary_under_test, eventually, free_port, until
-from support.mqtt_probe import accepts_device
+from support.harness import binary_under_test, eventually, until
 from support.releases import FORMAT_LEVEL, store_level
 from support.replicas import RETRIED, Load, Nodes, all_current, lead_at, publish, read_all, request, stream_info, wipe
 from support.shifted_clock import Clock
@@ -256,41 +254,6 @@ async def test_each_version_refills_an_empty_disk_of_the_other(make_server, conn
         assert await read_all(nc) == acked
 
 
-def test_the_voters_of_the_catalogue_spread_over_zones_when_the_upgrade_is_finished(make_server):
-    old, zones = Path(PREVIOUS), "aaabbc"
-    nodes = Nodes(lambda config, **options: make_server(
-        binary=old, config=f'{config}\nserver_tags: ["zone:{zones[len(nodes.nodes)]}"]', **options),
-        config='jetstream { unique_tag: "zone:" }')
-    nodes.start()
-    for _ in zones[3:]:
-        nodes.ports.append(free_port())
-        nodes.start()
-
-    def report(*words: str) -> list[dict]:
-        return [json.loads(line) for line in thebes(*words, "--json", "-s", nodes[3].url())[1].splitlines()]
-
-    def voters() -> str:
-        members = [member for line in report("cluster", "status")[:1] for member in line["members"]]
-        return "".join(sorted(zones[int(member["name"][1:])] for member in members if member["voter"]))
-
-    def warning() -> str:
-        return "".join(line for line in thebes("doctor", "--json", "-s", nodes[3].url())[1].splitlines() if "zone_holds_quorum" in line)
-
-    for node, binary in [(node, binary_under_test()) for node in nodes] + [(nodes[2], old), (nodes[2], binary_under_test())]:
-        assert node.stop() == 0
-        node.binary = binary
-        node.start()
-        nodes.ready()
-    until(lambda: all(text in warning() for text in ("zone:a", "finish-upgrade")), "the doctor's warning", pause=0.2)
-    until(lambda: voters() == "aaabb", "the first five members as voters", pause=0.2)
-
-    until(lambda: thebes("cluster", "finish-upgrade", "-s", nodes[3].url())[0] == 0, "the end of the upgrade", pause=0.2)
-    until(lambda: voters() == "aabbc" and not warning(), "voters in all zones", pause=0.2)
-    for node in nodes.nodes[:3]:
-        node.kill()
-    until(lambda: thebes("station", "add", "later", "--replicas", 1, "-s", nodes[3].url())[0] == 0, "a catalogue with a leader", 120, 0.2)
-
-
 def test_rest_on_an_upgraded_node_reads_partitions_that_earlier_versions_lead(make_server):
     binaries = [binary_under_test(), Path(PREVIOUS), Path(PREVIOUS)]
     nodes = Nodes(lambda **options: make_server(binary=binaries.pop(0), **options), config='web { listen: "127.0.0.1:-1" }').start()
@@ -419,30 +382,3 @@ async def test_flows_and_a_tier_go_on_through_an_upgrade_under_load(lake, make_s
     admin("station", "rm", "events", "-y")
     admin("tier", "claim", "cold", "-y")
     until(lambda: not objects(), "an empty bucket", 120, 0.5)
-
-
-async def test_the_mqtt_store_gets_three_replicas_after_the_upgrade_and_a_station_keeps_one(make_server, connect):
-    nodes = Nodes(lambda **options: make_server(binary=Path(PREVIOUS), **options), config='mqtt { listen: "127.0.0.1:-1" }').start()
-    subprocess.run([PREVIOUS, "station", "add", "old", "--server", nodes[0].url()], env=environment(), check=True)
-    until(lambda: accepts_device(nodes[0]), "a session")
-
-    async def add_with_three_replicas(kind, name, node):
-        for _ in range(2):
-            good(thebes(kind, "add", name, "--timeout", "30s", "--server", node.url()))
-        assert (await stream_info(await connect(node), f"{name}$1"))["config"]["num_replicas"] == 3
-
-    await add_with_three_replicas("queue", "early", nodes[0])
-    good(thebes("station", "add", "old", "--server", nodes[0].url()))
-    for index, node in enumerate(nodes.nodes):
-        assert node.stop() == 0
-        node.binary = binary_under_test()
-        node.start()
-        nodes.ready()
-        await add_with_three_replicas("station", f"new{index}", node)
-    nc = await connect(nodes[0])
-    assert (await stream_info(nc, "mqtt~store"))["config"]["num_replicas"] == 1
-
-    finish_upgrade(nodes)
-    for stream in ("mqtt~store", "new0$1", "new1$1", "new2$1"):
-        await all_current(nc, stream)
-    assert (await stream_info(nc, "old$1"))["config"]["num_replicas"] == 1

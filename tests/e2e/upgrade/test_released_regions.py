@@ -12,9 +12,8 @@ from mqtt.mqtt_load import MqttNodes, Sender, paho_client
 from support.cli_run import environment, good
 from support.harness import binary_under_test, eventually, free_port, until
 from support.region_sites import OUTDATED, PASSWORD, Region, become_equal, expect_outdated_finding, messages_of
-from support.releases import FORMAT_LEVEL, earlier_releases
+from support.releases import FORMAT_LEVEL, earlier_releases, store_level
 from support.replicas import Load, all_current, lead_at, publish, read_all, stream_info
-from support.replicas import request as api_request
 from test_released_cluster import unless_unavailable
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.release, pytest.mark.bulk]
@@ -57,12 +56,10 @@ def restart(server, binary):
     server.start()
 
 
-async def finish_upgrade(server, *clients):
-    """Returns when the node of each client has the level of this version, which may be that of the previous release."""
-    await asyncio.to_thread(until, lambda: run(server, "cluster", "finish-upgrade", user="system")[0] == 0, "the end of the upgrade", SECONDS)
-    for nc in clients:
-        await eventually(lambda: api_request(nc, "INFO", {"format_level": True}), lambda info: info.get("thebes_format_level") == FORMAT_LEVEL,  # noqa: B023
-                         "the new level", SECONDS)
+async def finish_upgrade(*servers):
+    """Returns when each server has the level of this version, which may be that of the previous release."""
+    await asyncio.to_thread(until, lambda: run(servers[0], "cluster", "finish-upgrade", user="system")[0] == 0, "the end of the upgrade", SECONDS)
+    await asyncio.to_thread(until, lambda: all(store_level(each.store) == FORMAT_LEVEL for each in servers), "the new level", SECONDS)
 
 
 class Devices:
@@ -185,10 +182,10 @@ async def test_mqtt_flows_and_a_region_go_on_through_an_upgrade_under_load(make_
         await roll_west(binary)
     for index, binary in (0, new), (1, new), (2, new), (1, old), (0, old), (2, old), (0, new), (1, new), (2, new):
         await roll(index, binary)
-    await finish_upgrade(east[0], *clients)
+    await finish_upgrade(*east.nodes)
     await roll(0, new)
     await roll_west(new)
-    await finish_upgrade(west, far)
+    await finish_upgrade(west)
     await all_advance()
 
     acked = await load.end()

@@ -9,9 +9,6 @@ struct dead_letter;
 struct stream_msg;
 /* The consumer module's part of the state machine. All functions are called while applying, capturing or restoring,
  * on every replica. */
-enum { MISSED_FORMAT_LEVEL = 10 };                         /* every group counts the messages that it has missed */
-const char *stream_missed_refusal(const struct stream *s); /* NULL: the store has that level */
-
 struct stream_consumer_ops {
 	void (*reset)(void *arg); /* forget everything; a restore follows */
 	void (*apply)(void *arg, uint64_t index, int64_t time_ns, struct slice body);

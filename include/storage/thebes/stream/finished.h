@@ -12,8 +12,6 @@ enum { FINISHED_COUNT_MAX = 100 * 1000, FINISHED_BYTES_MAX = 256 * 1024 * 1024 }
 #define RESULT_HEADER "Thebes-Result" /* of an ack: one line of JSON */
 enum { RESULT_BYTES_MAX = 32 * 1024 };
 
-enum { FINISHED_NAME_FORMAT_LEVEL = 10 };
-
 enum job_outcome { OUTCOME_COMPLETED, OUTCOME_CANCELLED, OUTCOME_COUNT }; /* the values are stored */
 
 /* ---- the record ---- */
@@ -26,7 +24,7 @@ struct finished_job {
 	int64_t started_ns;  /* of the last attempt; 0: there was none, or it is not known */
 	int64_t finished_ns; /* the time of the record */
 	struct slice id;     /* empty: none */
-	struct slice name;   /* empty: none. It is the header of the record, from FINISHED_NAME_FORMAT_LEVEL on */
+	struct slice name;   /* empty: none. It is the header of the record */
 	struct slice result; /* valid JSON; empty: none */
 	bool is_result_dropped;
 };

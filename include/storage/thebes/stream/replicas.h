@@ -12,7 +12,7 @@
 
 #include "thebes/stream/config.h"
 
-/* Not below `thebes.`, where the nodes of the previous release refuse unknown keys. So it needs no format level. */
+/* Not below `thebes.`, because version 0.6.0, which had to store it, refused unknown keys there. */
 #define AUTO_REPLICAS_KEY "thebes_auto_replicas"
 #define AUTO_REPLICAS_ON "on"
 #define AUTO_REPLICAS_METADATA "{\"" AUTO_REPLICAS_KEY "\":\"" AUTO_REPLICAS_ON "\"}"

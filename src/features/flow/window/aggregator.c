@@ -338,7 +338,6 @@ static bool aggregator_fold_request(struct flow_aggregator *g, struct window_fee
 	struct window_input in;
 	bool has_added = false;
 	if (f.source->group != feed->group) window_store_read_epochs(&g->store, f.source, feed->group);
-	aggregate_set_dialect(g->state.aggregate, stations_expr_dialect(g->run->task->stations));
 	window_folding_begin(&f, now_ns);
 	const uint64_t before_seq = f.source->cursors[0].position;
 	f.match = window_feed_match_epochs(feed, f.source);
@@ -419,7 +418,6 @@ static void aggregator_emit(struct flow_aggregator *g)
 	const uint64_t work_end = g->state.work + WINDOW_TURN_WORK / RESULT_WORK;
 	g->closing_end_ns = aggregator_oldest_end(g);
 	g->closing_count = g->store.proposed_count + 1;
-	aggregate_set_dialect(g->state.aggregate, stations_expr_dialect(g->run->task->stations));
 	while (g->state.work < work_end && !window_store_is_full(&g->store) && aggregator_has_due_result(g) &&
 		window_take(&g->state, &taking, &result, &key)) {
 		g->run->activity->counts[FLOW_COUNT_unreadable] += aggregate_result_warning(g->state.aggregate) != NULL;
@@ -513,7 +511,7 @@ struct flow_aggregator *aggregator_new(struct flow_run *r, struct flow_definitio
 		.totals_due_ns = io_now_ns(stations->io) + TOTALS_NS,
 		.timer.fire = aggregator_on_timer };
 	window_state_init(&g->state, d->aggregation.aggregate, d->aggregation.grace_ns, stations->auth->seed);
-	aggregate_set_dialect(g->state.aggregate, stations_expr_dialect(stations));
+	aggregate_set_dialect(g->state.aggregate, EXPR_DIALECT_STRICT);
 	*d = (struct flow_definition) { 0 };
 	map_init(&g->feeds, stations->auth->seed, window_feed_key);
 	list_init(&g->requests);

@@ -455,15 +455,7 @@ static void dls_job_applied(struct stream_req *q)
 static void dls_job_start(struct api_request *r, struct station *s, enum dead_job_action action)
 {
 	if (dls_refuses_group(r, slice_of_str(r->consumer))) return;
-	struct dead_job_scope scope = dls_scope(r, s);
-	if (scope.end_id && log_format_level_refusal(r->api->stations->groups->log, DEAD_JOB_BOUND_FORMAT_LEVEL)) {
-		if (scope.end_id < dls_next_id(r, s)) {
-			api_refuse(
-				r, JS_DEAD_LETTER_REQUEST, "there are new dead letters since the preview: repeat it");
-			return;
-		}
-		scope.end_id = 0;
-	}
+	const struct dead_job_scope scope = dls_scope(r, s);
 	r->stream_req = (struct stream_req) { .done = dls_job_applied };
 	dls_proposed(r, s, dead_job_start(station_stream(s), action, &scope, &r->stream_req));
 }

@@ -12,7 +12,9 @@
 struct job_name {
 	struct buf job_id, message_id;
 	uint64_t seq;
-	bool is_without_id; /* `seq` does not name a job that has an id */
+	/* `seq` does not name a job that has an id. Until level 11, the command of 0.7.0 sends it. It is
+	 * also in the released REST interface. */
+	bool is_without_id;
 };
 /* Like api_body, and also fills the zeroed `name`. */
 must_check bool job_name_read(struct api_request *r, struct job_name *name, const struct js_param *params, size_t count,

@@ -7,7 +7,6 @@
 #include "thebes/auth_creator.h"
 #include "thebes/auth_manage.h"
 #include "thebes/auth_principal.h"
-#include "thebes/auto_replicas.h"
 #include "thebes/catalogue.h"
 #include "thebes/conf.h"
 #include "thebes/hidden_streams.h"
@@ -137,8 +136,7 @@ static bool run_join_page(struct station_run *run, json_t *page)
 	(void)json_object_del(page, "next");
 	if (entries->n > WHOLE_LIST_BYTES_MAX) {
 		operation_fail(op, JS_STATION_REQUEST,
-			"there are too many %s for one answer: request them in pages, with offset and cursor, or "
-			"upgrade the command line",
+			"there are too many %s for one answer: request them in pages, with offset and cursor",
 			run->whole.key);
 		json_decref(body);
 		return false;
@@ -226,18 +224,6 @@ static bool queue_purge_is_allowed(struct api_request *r, json_t *body)
 	return is_allowed;
 }
 
-/* Until the upgrade is finished, the catalogue's leader may be a node that takes `auto` for one replica. */
-static void run_choose_replicas(struct station_run *run)
-{
-	const struct api_request *r = run->request;
-	const struct stream_config config = { .num_replicas = 1, .storage = STREAM_FILE };
-	if (!log_format_level_refusal(r->api->stations->groups->log, AUTO_REPLICAS_FORMAT_LEVEL)) return;
-
-	const struct place_request place = { .account = r->account->name, .config = &config };
-	station_operation_set_replicas_min(
-		run->op, (unsigned)auto_replicas_choose(r->api->membership, r->account, place));
-}
-
 /* Holds the client's later messages back from a request that could remove, skip or release them. */
 static void request_begin_barrier(struct api_request *r, json_t *body)
 {
@@ -298,7 +284,6 @@ void api_station_request(struct api_request *r)
 	if (!json_get_field(body, "offset") && !json_get_field(body, "cursor") && !json_get_field(body, "limit"))
 		run->whole.key = station_list_key(request_of_row(r->row));
 	run->op = station_operation_new(request_of_row(r->row), body ? body : json_object());
-	if (request_of_row(r->row) == REQUEST_STATION_CREATE) run_choose_replicas(run);
 	r->extension = &run->extension;
 	run->is_lookup = is_lookup;
 	(is_lookup ? list_push_back : list_push_front)(&r->home->station_runs, &run->link);

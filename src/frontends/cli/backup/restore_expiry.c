@@ -15,7 +15,7 @@
 
 /* ---- the server's clock ---- */
 
-/* A server before 0.7 does not report its time. */
+/* nats-server does not report its time. */
 void transfer_read_clock(struct transfer *t)
 {
 	json_t *answer =

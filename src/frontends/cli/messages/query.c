@@ -231,11 +231,6 @@ int cli_query(struct nats_conn *conn, const struct options *o)
 	if (status == EXIT_DONE) status = query_print(q, o);
 	struct query_progress p = query_progress(q);
 	if (status == EXIT_DONE && p.has_more) cli_warn(o, "there are more rows than the first %" PRIu64, p.row_count);
-	if (status == EXIT_DONE && p.incomplete)
-		cli_warn(o,
-			"in %" PRIu64 " of %" PRIu64
-			" messages a value could not be computed and counts as NULL, first in %s",
-			p.incomplete, p.examined, p.first_incomplete);
 	if (status == EXIT_DONE && query_has_replaced_bytes(q))
 		cli_warn(o, "the rows have U+FFFD, which replaces bytes that are not text: `thebes tail --json` keeps "
 			    "binary payloads");

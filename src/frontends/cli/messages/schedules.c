@@ -162,8 +162,7 @@ static int schedule_set(const struct schedule_run *t, json_t *definition)
 		return cli_fail(t->o, "the server has no recurring jobs: only Thebes has them");
 	if (!reply) return cli_fail(t->o, "%s", f.text);
 	if (recurring_given_job_id(definition) && !json_get_field(reply, "overlap"))
-		cli_warn(t->o, "the job id has no effect, so runs can pile up: it needs a queue, a valid id, and a "
-			       "cluster whose upgrade is finished");
+		cli_warn(t->o, "the job id has no effect, so runs can pile up: it needs a queue, and a valid id");
 	(void)json_object_del(reply, "type");
 	json_field_set(reply, "station", json_string(t->station.name));
 	if (t->o->json)

@@ -150,28 +150,11 @@ json_t *station_request_here(struct nats_conn *conn, const struct options *o, en
 	return result;
 }
 
-/* A node of 0.6.0 would give a new station one replica. It names a safe number for a queue that does not exist yet. */
-static void creation_choose_replicas(struct nats_conn *conn, const struct options *o, json_t *body)
-{
-	struct api_failure f;
-	json_t *config = json_object_get(body, "config");
-	if (!slice_has_prefix(conn->info.thebes, SLICE("0.6.")) || !config || json_get_field(config, "num_replicas"))
-		return;
-
-	json_auto_t *defaults = station_request(
-		conn, o, REQUEST_QUEUE_DEFAULTS, json_pack("{s:O*}", "station", json_object_get(body, "station")), &f);
-	json_t *count = json_get_field(defaults, "settings.replicas");
-	if (!count || json_get_field(defaults, "error")) return;
-	json_field_set(config, "num_replicas", json_incref(count));
-	config_request_auto_replicas(config);
-}
-
 json_t *station_request(struct nats_conn *conn, const struct options *o, enum station_request request, json_t *body,
 	struct api_failure *failure)
 {
 	char subject[64];
 	if (!conn->info.thebes.n) return station_request_here(conn, o, request, body, failure);
-	if (request == REQUEST_STATION_CREATE) creation_choose_replicas(conn, o, body);
 	(void)snprintf(subject, sizeof subject, "THEBES.%s", station_request_subject(request));
 	json_field_set(body, "timeout", json_integer((json_int_t)u64_min(o->timeout_ns, INT64_MAX)));
 	conn->is_patient = true; /* the server limits the time of each call, not that of the request */
@@ -188,7 +171,6 @@ json_t *station_request(struct nats_conn *conn, const struct options *o, enum st
 	return result;
 }
 
-/* A server of 0.6.0 ignores the offset, and answers with the whole list. */
 json_t *station_request_pages(struct nats_conn *conn, const struct options *o, enum station_request request,
 	json_t *body, list_entry_fn *take, void *arg, struct api_failure *failure)
 {

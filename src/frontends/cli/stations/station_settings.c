@@ -250,15 +250,7 @@ static json_t *station_provide_once(struct nats_conn *conn, const struct options
 	json_t *body, struct api_failure *f)
 {
 	if (option_flag(o, "force")) json_field_set(body, "force", json_true());
-	json_t *result = station_request(conn, o, request, json_incref(body), f);
-	const bool is_of_old_node =
-		reply_is_error(result, JS_STREAM_NAME_EXISTS) && !json_get_field(result, "existing");
-	if (is_of_old_node) { /* 0.6.0 does not describe the station that exists */
-		json_decref(result);
-		result = station_request_here(conn, o, request, json_incref(body), f);
-	}
-	json_decref(body);
-	return result;
+	return station_request(conn, o, request, body, f);
 }
 
 int station_provide(

@@ -30,7 +30,7 @@ void restore_owners_init(struct restore_owners *o, const struct api_request *r)
 {
 	buf_append_slice(&o->sender, buf_slice(&r->sender));
 	buf_append_slice(&o->creator, api_sender_as_creator(r));
-	o->keeps_creators = r->sender.n == 0 && api_sender_remote(r) == AUTH_LOCAL && api_records_creators(r->api);
+	o->keeps_creators = r->sender.n == 0 && api_sender_remote(r) == AUTH_LOCAL;
 	o->sender_owns_sources = sender_owns_sources(r);
 	o->keeps_saved = !auth_is_operator(r->account->auth, r->account); /* everybody is where there are no users */
 }

@@ -152,10 +152,9 @@ static void check_zones(struct checkup *k, const struct monitor *m)
 
 	buf_printf(&f.summary, "the catalogue stops if the nodes with the tag %.*s fail: they have %u of its %u votes",
 		SLICE_FMT(zone.tag), zone.zone_voter_count, zone.voter_count);
-	buf_append_str(&f.remedy,
-		zone.awaits_upgrade ? "upgrade all nodes, and run `thebes cluster finish-upgrade`"
-				    : "start, undrain or add nodes in the other zones; see `thebes cluster balance`");
-	buf_append_str(&f.remedy, ". The cluster then spreads the votes by itself");
+	buf_append_str(&f.remedy, "start, undrain or add nodes in the other zones; see `thebes cluster balance`. The "
+				  "cluster then spreads "
+				  "the votes by itself");
 	json_put_text(&f.details, "zone", zone.tag);
 	json_put_u64(&f.details, "zone_voters", zone.zone_voter_count);
 	json_put_u64(&f.details, "voters", zone.voter_count);

@@ -74,7 +74,7 @@ static unsigned rows_lost(const struct auth_session *user, const char *station, 
 
 /* `user set` replaces the list, so the command repeats its entries. */
 static void finding_print_grant(
-	struct finding *f, const struct stored_user *stored, const char *user, const char *names, bool is_upgrading)
+	struct finding *f, const struct stored_user *stored, const char *user, const char *names)
 {
 	buf_append_str(&f->remedy, "if it still has to do that, ");
 	if (!stored) {
@@ -87,9 +87,7 @@ static void finding_print_grant(
 	buf_append_str(&list, names);
 	words_append_name(&name, user);
 	words_append_name(&word, buf_str(&list));
-	buf_append_str(&f->remedy,
-		is_upgrading ? "run `thebes cluster finish-upgrade`, which ends the rollback, and then " : "run ");
-	buf_printf(&f->remedy, "`thebes user set %s --manage %s`", buf_str(&name), buf_str(&word));
+	buf_printf(&f->remedy, "run `thebes user set %s --manage %s`", buf_str(&name), buf_str(&word));
 	buf_deinit(&list);
 	buf_deinit(&name);
 	buf_deinit(&word);
@@ -130,9 +128,7 @@ static void checkup_check_user(struct checkup *k, const struct auth_session *ses
 		buf_printf(&f.summary, "user %s may no longer ", user);
 		finding_print_actions(&f, rows);
 		buf_printf(&f.summary, ", as it did with %s before the upgrade", buf_str(&names));
-		const struct log *log = k->walk.monitor->store.stations->groups->log;
-		finding_print_grant(&f, stored, user, buf_str(&names),
-			log_format_level_refusal(log, STORED_USER_MANAGE_FORMAT_LEVEL) != NULL);
+		finding_print_grant(&f, stored, user, buf_str(&names));
 		json_put_str(&f.details, "user", user);
 		json_put_str(&f.details, "stations", buf_str(&names));
 		checkup_add(k, &f);

@@ -45,8 +45,7 @@ static void web_query_print_result(struct web_query *w, bool as_text)
 	struct buf *to = &w->text;
 	size_t count = 0;
 	web_query_print_progress(to, &progress);
-	json_put_u64(to, "incomplete", progress.incomplete);
-	if (progress.incomplete) json_put_str(to, "first_incomplete", progress.first_incomplete);
+	json_put_u64(to, "incomplete", 0); /* the released interface requires the member */
 	json_key(to, "columns");
 	web_json_append(to, json_incref(query_columns(w->query)));
 	json_begin_array(to, "rows");

@@ -2,8 +2,7 @@
 /* A page of keys or objects. The stream lists the next of its subjects, and the last message of each says whether it is
  * deleted. While deleted ones leave the page short, further and larger batches of subjects follow.
  *
- * A leader of version 0.6.0 and a nats-server list all subjects, in any order. So each batch is also filtered and sorted
- * here. */
+ * A nats-server lists all subjects, in any order. So each batch is also filtered and sorted here. */
 #include "store.h"
 
 #include <stdlib.h>

@@ -11,7 +11,7 @@ struct json_t;
 void missed_add_range(struct consumer_missed *m, struct missed_range range);
 const struct missed_range *missed_find_range(const struct consumer_missed *m, uint64_t seq); /* NULL: none */
 
-/* Returns true if there is more than a local group's count, which needs MISSED_FORMAT_LEVEL. */
+/* Returns true if there is more than a local group's count. */
 static inline bool missed_has_details(const struct consumer_missed *m)
 {
 	return m->range_count || m->acknowledged_count || m->is_upper_bound;

@@ -38,7 +38,7 @@ static void append_backup_pending(struct buf *b, const struct backup_writer *w, 
 		m->time_ns, PENDING_ROW_BYTES);
 }
 
-static void head_append(struct buf *b, const struct consumers *consumers, const struct consumer_backup *from)
+static void head_append(struct buf *b, const struct consumer_backup *from)
 {
 	const uint64_t words[6] = { (uint64_t)from->created_ns, from->delivered_cseq, from->delivered_sseq,
 		from->floor_cseq, from->floor_sseq, 0 };
@@ -55,9 +55,7 @@ static void head_append(struct buf *b, const struct consumers *consumers, const 
 	buf_append_le32(b, 0);
 	buf_append_le64(b, from->is_owned ? from->floor_sseq : 0);
 	buf_append_slice(b, buf_slice(&config));
-	const struct consumer_missed only_count = { .count = from->missed.count };
-	stored_head_append_end(
-		b, is_local, stream_missed_refusal(consumers->stream) ? &only_count : &from->missed, NULL);
+	stored_head_append_end(b, is_local, &from->missed, NULL);
 	buf_deinit(&config);
 }
 
@@ -65,7 +63,7 @@ static void propose_head(struct backup_writer *w, struct stream_req *req)
 {
 	struct buf b = { 0 };
 	record_restore(&b, w->id, 0, RESTORE_MORE);
-	head_append(&b, w->consumers, w->from);
+	head_append(&b, w->from);
 	w->result = stream_propose_consumer(w->consumers->stream, buf_slice(&b), req);
 	buf_deinit(&b);
 }
@@ -85,7 +83,7 @@ enum err consumers_replace_head(struct consumers *consumers, const struct consum
 	record_new_head(&b, from->id);
 	buf_append_le64(&b, has_positions);
 	ahead_encode_head(from->ahead ? from->ahead : &(struct ahead) { 0 }, &b);
-	head_append(&b, consumers, from);
+	head_append(&b, from);
 
 	const enum err e = stream_propose_consumer(consumers->stream, buf_slice(&b), NULL);
 	buf_deinit(&b);

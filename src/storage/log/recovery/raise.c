@@ -7,6 +7,7 @@
  * or it is as they left it. */
 #include "recovery/recover.h"
 
+#include "thebes/base/release.h"
 #include "thebes/log_past.h"
 
 enum { OLD_KEYS_LEVEL = 5 }; /* the only one at which sinks sent the idempotency keys of thebes/old_keys.h */
@@ -52,7 +53,8 @@ enum err raise_store(struct recovery *s)
 	const enum err e = identity_store(s->io, s->dir, i);
 	if (e == OK)
 		diag_line(l->diag, DIAG_INFO,
-			"log store %s: format level %u becomes %u; versions before 0.6.0 cannot open it any more",
+			"log store %s: format level %u becomes %u; versions before " THEBES_OLDEST_VERSION
+			" cannot open it any more",
 			s->dir, level, LOG_FORMAT_LEVEL_MIN);
 	return recovery_fail(s, e, "the identity cannot be written: %s", err_text(e));
 }

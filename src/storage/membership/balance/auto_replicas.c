@@ -55,8 +55,7 @@ static bool station_has_auto_replicas(const struct membership *m, const struct s
 	if (stream_name_is_of_mqtt(station_stream_name(s)) && m->conf->mqtt.replicas > 0) return false;
 	if (stream_config_has_auto_replicas(c)) return true;
 	/* The region decides about its read-only copies. */
-	return station_is_internal(s) && !c->frozen_settings &&
-	       !log_format_level_refusal(m->log, AUTO_REPLICAS_FORMAT_LEVEL);
+	return station_is_internal(s) && !c->frozen_settings;
 }
 
 /* Returns true if the stream has a leader to copy from, and none of its replicas is being moved. */

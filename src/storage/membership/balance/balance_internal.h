@@ -14,7 +14,6 @@
 #include "thebes/objects.h"
 
 enum { RECENT_ACTIONS_MAX = 64, LISTED_STREAMS_MAX = 256 };
-enum { VOTER_ZONES_FORMAT_LEVEL = 10 }; /* earlier versions expect the first members to vote */
 
 /* What this node knows about a member, by its number. */
 struct balance_member {

@@ -102,7 +102,7 @@ static json_t *record_unique_tag(const struct membership *m)
 {
 	struct slice tag = slice_of_str(m->conf->jetstream.unique_tag);
 	if (!tag.n) tag = buf_slice(&m->balance->stored_unique_tag);
-	if (!tag.n || log_format_level_refusal(m->log, VOTER_ZONES_FORMAT_LEVEL)) return NULL;
+	if (!tag.n) return NULL;
 	return json_stringn((const char *)tag.p, tag.n);
 }
 

@@ -61,7 +61,6 @@ bool balance_find_critical_zone(const struct membership *m, struct critical_zone
 
 	*out = (struct critical_zone) { .tag = plan_zone_tag(&c, __builtin_ctz(in_zone)),
 		.zone_voter_count = nodes_count(in_zone),
-		.voter_count = nodes_count(voters),
-		.awaits_upgrade = log_format_level_refusal(m->log, VOTER_ZONES_FORMAT_LEVEL) != NULL };
+		.voter_count = nodes_count(voters) };
 	return true;
 }

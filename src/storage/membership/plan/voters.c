@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* voters — the nodes that vote in the catalogue: three, or five in a cluster of five or more, spread evenly over the
  * zones. The choice has no history, so all nodes compute the same one, and it changes only when the members, their tags,
- * drains or absences do. Without zones it is the first members, as in format level 9. */
+ * drains or absences do. Without zones it is the first members. */
 #include "plan.h"
 
 enum { VOTERS_MIN = 3, VOTERS_MAX = 5 };

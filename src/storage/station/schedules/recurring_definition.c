@@ -117,8 +117,7 @@ void recurring_job_id_print(struct buf *to, const json_t *definition)
 
 bool station_takes_recurring_id(const struct station *s, struct slice id)
 {
-	return !job_id_problem(id) && stream_config_has_job_ids(stream_config(s->stream)) &&
-	       !log_format_level_refusal(s->stations->groups->log, RECURRING_OVERLAP_FORMAT_LEVEL);
+	return !job_id_problem(id) && stream_config_has_job_ids(stream_config(s->stream));
 }
 
 bool recurring_skips_overlap(const struct station *s, const json_t *definition)

@@ -271,8 +271,6 @@ static bool recurring_fits(
 static bool station_allows_overlap(const struct station *s, const json_t *definition, struct js_error *e)
 {
 	if (!json_get_field(definition, "overlap") || recurring_skips_overlap(s, definition)) return true;
-	const char *refusal = log_format_level_refusal(s->stations->groups->log, RECURRING_OVERLAP_FORMAT_LEVEL);
-	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 	return js_error_set(e, JS_RECURRING_INVALID,
 		stream_config_has_job_ids(stream_config(s->stream))
 			? "overlap skip needs a valid job id in the header " JOB_ID_HEADER ", or none"

@@ -110,9 +110,8 @@ enum err dead_job_start(
 	struct stream *s, enum dead_job_action action, const struct dead_job_scope *scope, struct stream_req *r)
 {
 	const uint64_t numbers[] = { action, scope->filter.cause, scope->is_local, scope->end_id };
-	const size_t count = scope->end_id ? 4 : scope->is_local ? 3 : 2; /* level 9 takes any third one for true */
 	if (scope->filter.group.n > UINT8_MAX) return ERR_TOO_LARGE;
-	return dead_op_propose(s, DEAD_OP_JOB_START, numbers, count, scope->filter.group, r);
+	return dead_op_propose(s, DEAD_OP_JOB_START, numbers, scope->end_id ? 4 : 3, scope->filter.group, r);
 }
 
 enum err dead_job_cancel(struct stream *s, struct stream_req *r)

@@ -320,8 +320,8 @@ static void an_earlier_version_learns_both_ways_to_upgrade(void **state)
 	struct sim_client *c = join(&b, "N5", PROTOCOL_VERSION - 1);
 	assert_int_equal(first_frame(c, &body), ROUTE_REFUSE);
 	assert_true(route_refuse_decode(body, &refused));
-	assert_true(slice_eq_str(refused.text, "node N5 runs a version before 0.6.0. " CLUSTER_UPGRADE_WAYS));
-	assert_true(has_logged(&b.side[0], "runs a version before 0.6.0"));
+	assert_true(slice_eq_str(refused.text, "node N5 runs a version before 0.7.0. " CLUSTER_UPGRADE_WAYS));
+	assert_true(has_logged(&b.side[0], "runs a version before 0.7.0"));
 	sim_client_free(c);
 	bed_close(&b);
 }

@@ -169,7 +169,6 @@ static void reload(struct bed *b)
 	uint64_t work = UINT64_MAX;
 	bool is_put;
 	m->consumers = NULL;
-	m->seqs.stores_slots = below(b, 2);
 	machine_capture(m, &batch, true);
 	assert_true(machine_capture_more(m, &batch, &work));
 	for (struct slice in = buf_slice(&batch.ops);

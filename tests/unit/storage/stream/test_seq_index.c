@@ -102,7 +102,10 @@ static void reload(struct seq_index *ix, bool with_slots)
 	for (uint64_t n = 0; (k = seq_index_block_from(ix, n)) != NULL; n++) {
 		n = k->number;
 		buf_clear(&b);
-		seq_block_encode(&b, k, with_slots);
+		seq_block_encode(&b, k);
+		/* Below format level 10, a subject was stored with its count alone. */
+		for (uint32_t i = 0; !with_slots && i < k->subject_count; i++)
+			le32_put(b.p + 24 + (size_t)i * 8 + 4, seq_block_subjects(k)[i].count);
 		assert_int_equal(seq_index_decode_block(&again, n, buf_slice(&b)), OK);
 		assert_int_equal(seq_index_decode_block(&again, n, buf_slice(&b)), ERR_CORRUPT); /* twice */
 	}
@@ -186,7 +189,7 @@ static void damaged_blocks_are_refused(void **state)
 	seq_index_init(&ix);
 	for (uint64_t seq = 1; seq < 10; seq++) seq_index_store(&ix, seq, (uint32_t)seq % 3, 40);
 	seq_index_remove(&ix, 4, 1, 40);
-	seq_block_encode(&b, seq_index_block(&ix, 0), true);
+	seq_block_encode(&b, seq_index_block(&ix, 0));
 	for (size_t n = 0; n < b.n; n++) {
 		seq_index_init(&to);
 		assert_int_equal(seq_index_decode_block(&to, 0, slice_of(b.p, n)), ERR_CORRUPT);

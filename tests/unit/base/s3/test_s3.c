@@ -47,9 +47,9 @@ static void listings_are_decoded_or_refused(void **state)
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
 		struct s3_listing l = { 0 };
 		assert_int_equal(s3_listing_parse(&l, slice_of_str(cases[i].xml)), cases[i].key != NULL);
-		const struct s3_object *o = (const struct s3_object *)(void *)l.objects.p;
+		const struct s3_object *o = l.objects.items;
 		if (cases[i].key)
-			assert_true(l.count == 1 && slice_eq_str(o->key, cases[i].key) &&
+			assert_true(l.objects.count == 1 && slice_eq_str(o->key, cases[i].key) &&
 				    slice_eq_str(o->etag, "\"e\"") && o->bytes == 7);
 		s3_listing_deinit(&l);
 	}

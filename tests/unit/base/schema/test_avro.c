@@ -7,7 +7,7 @@
 #define ONE(type) RECORD(FIELD("a", type))
 #define ENUM(symbols) "{'type':'enum','name':'E','symbols':" symbols "}"
 #define FIXED(size) "{'type':'fixed','name':'F','size':" #size "}"
-#define ARRAY(type) "{'type':'array','items':" type "}"
+#define ARRAY_OF(type) "{'type':'array','items':" type "}"
 #define DECIMAL(scale) "{'type':'bytes','logicalType':'decimal','precision':9,'scale':" #scale "}"
 #define LIST(type) RECORD(FIELD("v", type) "," FIELD("next", "['null','R']"))
 #define RUN(kind, cases) quoted_run(SCHEMA_AVRO, kind, cases, COUNT_OF(cases))
@@ -61,10 +61,10 @@ static void binary_datum_is_checked(void **state)
 		{ ENUM("['A','B']"), BYTES("\4"), "E has no symbol 2" },
 		{ LIST("'int'"), BYTES("\2\2\4\0"), NULL },
 		{ LIST("'int'"), BYTES("\2\2\4\1"), "/next/next: union has no branch -1" },
-		{ ARRAY("'boolean'"), BYTES("\2\1\3\4\0\1\0"), NULL },
-		{ ARRAY("'boolean'"), BYTES("\2\1\3\6\0\1\0"), "announces 3 bytes and has 2" },
-		{ ARRAY("'boolean'"), BYTES("\2\1\2\7\0"), "/1: the boolean" },
-		{ ARRAY("'null'"), BYTES("\xfe\xff\xff\xff\xff\x01\0"), "more than 4000000 values" },
+		{ ARRAY_OF("'boolean'"), BYTES("\2\1\3\4\0\1\0"), NULL },
+		{ ARRAY_OF("'boolean'"), BYTES("\2\1\3\6\0\1\0"), "announces 3 bytes and has 2" },
+		{ ARRAY_OF("'boolean'"), BYTES("\2\1\2\7\0"), "/1: the boolean" },
+		{ ARRAY_OF("'null'"), BYTES("\xfe\xff\xff\xff\xff\x01\0"), "more than 4000000 values" },
 		{ "{'type':'map','values':'boolean'}", BYTES("\2\2k\7\0"), "/k: the boolean" },
 		{ ONE("'R'"), BYTES(""), "more than 128 levels" },
 	};
@@ -97,11 +97,11 @@ static void json_of_the_memphis_sdks_is_checked(void **state)
 		{ ONE("['null','string']"), "{'a':{'string':'x'}}", NULL },
 		{ ONE("['null','string']"), "{'a':{'string':1}}", "/a/string: expected string" },
 		{ ONE("['null','string']"), "{'a':1}", "matches no branch" },
-		{ ONE(ARRAY(ENUM("['A']"))), "{'a':['A','B']}", "/a/1: the string is not a symbol of n.E" },
+		{ ONE(ARRAY_OF(ENUM("['A']"))), "{'a':['A','B']}", "/a/1: the string is not a symbol of n.E" },
 		{ ONE("{'type':'map','values':'null'}"), "{'a':{'k':0}}", "/a/k: " },
 		{ ONE("'bytes'"), "{'a':{'type':'Buffer','data':[0,255]}}", NULL },
 		{ ONE("'bytes'"), "{'a':{'type':'Buffer','data':[256]}}", "expected bytes" },
-		{ ONE(ARRAY(FIXED(2))), "{'a':['a\\u00ff','AAE=',[0,1]]}", NULL },
+		{ ONE(ARRAY_OF(FIXED(2))), "{'a':['a\\u00ff','AAE=',[0,1]]}", NULL },
 		{ ONE(FIXED(2)), "{'a':'abc'}", "expected the 2 bytes of n.F" },
 		{ ONE("['null',{'type':'long','logicalType':'timestamp-millis'}]"),
 			"{'a':{'long.timestamp-millis':'2024-05-01T10:00:00.5Z'}}", NULL },
@@ -129,7 +129,7 @@ static void new_version_must_read_old_data(void **state)
 		{ ENUM("['A','B']"), ENUM("['C','B','A']"), NULL },
 		{ ENUM("['A','B']"), ENUM("['A']"), "lost the symbol B" },
 		{ ENUM("['A','B']"), ENUM("['A'],'default':'A'"), NULL },
-		{ ARRAY(FIXED(1)), ARRAY(FIXED(2)), "changes from 1 to 2" },
+		{ ARRAY_OF(FIXED(1)), ARRAY_OF(FIXED(2)), "changes from 1 to 2" },
 		{ DECIMAL(2), DECIMAL(3), "scale" },
 	};
 	RUN(QUOTED_VERSIONS, cases);

@@ -39,7 +39,7 @@ static void consumers_end(struct bed *b)
 		consumer_free(CONTAINER_OF(b->set.by_id.next, struct consumer, link_by_id));
 	map_deinit(&b->set.by_name);
 	interest_deinit(&b->set);
-	mem_free(b->set.deleted);
+	array_deinit(&b->set.deleted);
 }
 
 static void change(struct bed *b, bool put, struct slice key, struct slice value)

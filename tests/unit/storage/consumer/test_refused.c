@@ -162,7 +162,7 @@ static void consumers_end(struct consumers *consumers)
 	claims_deinit(consumers);
 	map_deinit(&consumers->by_name);
 	interest_deinit(consumers);
-	mem_free(consumers->deleted);
+	array_deinit(&consumers->deleted);
 }
 
 static struct consumer *bed_begin(struct bed *b)

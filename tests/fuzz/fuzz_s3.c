@@ -27,8 +27,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct buf code = { 0 }, why = { 0 };
 	uint64_t first, last, total;
 	if (s3_listing_parse(&listing, input)) {
-		const struct s3_object *objects = (const struct s3_object *)(void *)listing.objects.p;
-		for (size_t i = 0; i < listing.count; i++)
+		const struct s3_object *objects = listing.objects.items;
+		for (size_t i = 0; i < listing.objects.count; i++)
 			ASSERT(objects[i].key.n > 0 && objects[i].key.n <= S3_KEY_BYTES_MAX &&
 				s3_etag_is_valid(objects[i].etag));
 	}

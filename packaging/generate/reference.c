@@ -192,6 +192,26 @@ static void print_api_errors(struct buf *out)
 	}
 }
 
+static void print_causes(struct buf *out)
+{
+	buf_append_str(out,
+		"\n## Causes\n\n"
+		"Errors of the [REST API](../operate/web.md#http-status-codes-and-errors) and of "
+		"[Thebes's own requests](api.md) have a\n`cause`. Later releases may add causes; treat an unknown one "
+		"like the first of its status.\n\n"
+		"| `cause` | HTTP status | meaning |\n|---|---|---|\n");
+#define CAUSE(id, name, status, meaning) buf_printf(out, "| `%s` | %d | %s |\n", name, status, meaning);
+#include "thebes/causes.def"
+#undef CAUSE
+	buf_append_str(out,
+		"\nAn error may have these details:\n\n| field | meaning |\n|---|---|\n"
+		"| `field` | the refused setting, as the REST API and `thebes apply` name it |\n"
+		"| `right`, `station` | the missing permission on a station: `read`, `write`, `manage`, or `any` of "
+		"them |\n"
+		"| `group` | the group that the user may not read; `*` if the request needs all groups |\n"
+		"| `remedy` | how to grant the permission, for people |\n");
+}
+
 static void print_wire_errors(struct buf *out)
 {
 	static const struct {
@@ -212,9 +232,11 @@ static void print_wire_errors(struct buf *out)
 void reference_print_errors(struct buf *out)
 {
 	print_title(out, "Error codes",
-		"This page lists the error codes of the JetStream API, and the `-ERR` messages of the NATS client "
+		"This page lists the causes of errors, the error codes of the JetStream API, and the `-ERR` messages "
+		"of the\nNATS client "
 		"protocol.",
-		"`include/storage/thebes/js_error.def` and `wire_errors.def`");
+		"`include/storage/thebes/js_error.def`, `causes.def` and\n`wire_errors.def`");
+	print_causes(out);
 	print_api_errors(out);
 	print_wire_errors(out);
 }

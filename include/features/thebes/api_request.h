@@ -157,6 +157,9 @@ void api_answer_with_bytes(struct api_request *r, struct buf *fields, struct sli
 void api_fail(struct api_request *r); /* with r->error */
 /* `text` replaces the {…} in the text of the error, or is appended to it; may be NULL. */
 void api_refuse(struct api_request *r, enum js_error_id id, const char *text);
+void api_refuse_for(struct api_request *r, enum js_error_id id, enum js_cause cause, const char *text);
+/* Returns true for Thebes's own requests, and for a local client on any node. JetStream clients get no new member. */
+bool api_answer_has_cause(const struct api_request *r);
 void api_refuse_err(struct api_request *r, enum err e); /* no answer if the outcome is unknown */
 void api_refuse_closed(struct api_request *r); /* the stream was closed during a read: deleted, or moved away */
 void api_drop(struct api_request *r);          /* without an answer */

@@ -20,7 +20,8 @@ bool api_deny_manage(
 	struct js_error *e, const struct auth_session *s, struct slice stream, const char *kind, struct slice name);
 bool api_deny_manage_to_sender(
 	struct api_request *r, const char *kind, struct slice name); /* the same, on the leader */
-#define API_GROUP_DENIAL "Permissions Violation for group "          /* begins that error for the kind "group" */
+/* Until level 11: begins that error for the kind "group". 0.7.0 searches it, and sends it without a cause. */
+#define API_GROUP_DENIAL "Permissions Violation for group "
 
 /* Returns what the request's node has found out about the user behind a link; AUTH_LOCAL also for a management user. */
 enum auth_remote api_sender_remote(const struct api_request *r);

@@ -68,6 +68,9 @@ typedef json_t *denial_fn(void *arg, struct slice subject);
 /* For a station request that has ended: if it asks for a confirmation of a change that the user may not make, replaces its
  * result by that denial. */
 void station_operation_prefer_denial(struct operation *op, denial_fn *deny, void *arg);
+struct auth_session;
+/* Adds the missing permission on a station, if there is one, to the error for a subject that the user may not send. */
+void denial_add_right(json_t *error, const struct auth_session *session, struct slice subject);
 /* Appends the description of an error. Its `(missing right: "…")`, which programs parse, becomes a sentence. */
 void denial_print_for_user(struct buf *to, struct slice description);
 /* Returns true if a station request was refused before any of its calls was, so that nobody has counted that. */

@@ -21,6 +21,15 @@ bool auth_denies_rollup(const struct auth_session *s, const struct msg *m, struc
 /* Returns true for a push consumer of a station that the user manages, but may not read. */
 bool auth_only_manages_pushed(const struct auth_session *s, const struct auth_consumer *c);
 
+/* The parts of the sentence of auth_missing_right. The caller frees the buffers. */
+struct missing_right {
+	const char *right;         /* "read", "write", "manage", or "any" of them */
+	struct buf station, group; /* the group is empty, a name, or "*" if the user may read only some groups */
+	struct buf remedy;         /* how to grant it, or why no grant would help */
+};
+/* Returns false, and allocates nothing, unless a permission on one station would allow the subject. */
+bool auth_describe_missing_right(const struct auth_session *s, struct slice subject, struct missing_right *missing);
+
 /* These append `(missing right: "…")` with the text of auth_missing_right. Without a group, it is the whole station. */
 void auth_print_missing_manage(const struct auth_session *s, struct slice stream, struct buf *to);
 void auth_print_missing_read(const struct auth_session *s, struct slice stream, struct slice group, struct buf *to);

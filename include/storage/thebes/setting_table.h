@@ -80,6 +80,7 @@ struct setting {
 
 extern const struct setting station_settings[], group_settings[]; /* each ends with a NULL key */
 const struct setting *setting_find(const char *key);              /* one of the two has it */
+const struct setting *setting_lookup(const char *key);            /* the same for any key; nullptr if there is none */
 /* Returns false for a setting that would make a queue another kind of station, or that misses its workers. */
 bool setting_is_for_queues(const struct setting *row);
 bool setting_is_numeric(const struct setting *row);

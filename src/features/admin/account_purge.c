@@ -242,7 +242,9 @@ static void purge_gathered(struct api_request *r, json_t *nodes, json_t *missing
 void api_account_purge(struct api_request *r)
 {
 	if (!auth_is_operator(r->api->stations->auth, r->account)) {
-		purge_refuse(r, "only users of the system account may purge an account");
+		/* Until level 11: the REST API of 0.7.0 searches this text. */
+		api_refuse_for(
+			r, JS_BAD_REQUEST, CAUSE_DENIED, "only users of the system account may purge an account");
 		return;
 	}
 	if (!purge_check_removed(r) || !purge_check_roles(r)) return;

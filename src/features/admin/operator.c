@@ -101,7 +101,8 @@ static bool is_from_operator(struct api_request *r)
 {
 	if (!api_is_clustered(r)) return false;
 	if (auth_is_operator(r->api->stations->auth, r->account)) return true;
-	api_refuse(r, JS_BAD_REQUEST, "only users of the system account may change the cluster");
+	/* Until level 11: the REST API of 0.7.0 searches this text. */
+	api_refuse_for(r, JS_BAD_REQUEST, CAUSE_DENIED, "only users of the system account may change the cluster");
 	return false;
 }
 

@@ -8,7 +8,9 @@ void api_finish_upgrade(struct api_request *r)
 {
 	struct buf why = { 0 }, b = { 0 };
 	if (!auth_is_operator(r->api->stations->auth, r->account)) {
-		api_refuse(r, JS_BAD_REQUEST, "only users of the system account may finish an upgrade");
+		/* Until level 11: the REST API of 0.7.0 searches this text. */
+		api_refuse_for(
+			r, JS_BAD_REQUEST, CAUSE_DENIED, "only users of the system account may finish an upgrade");
 	} else if (upgrade_finish(r->api->upgrade, &why)) {
 		upgrade_print(&b, r->api->upgrade);
 		api_answer(r, &b);

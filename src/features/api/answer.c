@@ -3,6 +3,7 @@
 #include "thebes/advisory.h"
 #include "thebes/api_cluster.h"
 #include "thebes/base/inbox_tokens.h"
+#include "thebes/local.h"
 
 struct slice api_reply(const struct api_request *r) { return slice_of_str(r->reply); }
 
@@ -142,6 +143,14 @@ static void fail_direct(struct api_request *r)
 	api_drop(r);
 }
 
+bool api_answer_has_cause(const struct api_request *r)
+{
+	static const char *const own[] = { "THEBES.", "DLS.", "SCHEMA.", "USER." };
+	for (size_t i = 0; i < COUNT_OF(own); i++)
+		if (r->row && slice_has_prefix(slice_of_str(r->row->subject), slice_of_str(own[i]))) return true;
+	return slice_has_prefix(api_reply(r), SLICE(LOCAL_INBOX_PREFIX));
+}
+
 void api_fail(struct api_request *r)
 {
 	if (r->is_direct) {
@@ -156,6 +165,7 @@ void api_fail(struct api_request *r)
 	json_put_u64(&b, "code", js_error_http(r->error.id));
 	json_put_u64(&b, "err_code", js_error_code(r->error.id));
 	json_put_str(&b, "description", r->error.text);
+	if (api_answer_has_cause(r)) js_error_print_cause(&b, &r->error);
 	json_end_object(&b);
 	if (r->reports_later_partition && r->error.id == JS_STREAM_NOT_FOUND) api_later_partition_print(&b, r);
 	api_answer(r, &b);
@@ -164,6 +174,12 @@ void api_fail(struct api_request *r)
 void api_refuse(struct api_request *r, enum js_error_id id, const char *text)
 {
 	(void)(text ? js_error_set(&r->error, id, "%s", text) : js_error_set(&r->error, id, NULL));
+	api_fail(r);
+}
+
+void api_refuse_for(struct api_request *r, enum js_error_id id, enum js_cause cause, const char *text)
+{
+	(void)js_error_set_cause(&r->error, id, cause, "%s", text);
 	api_fail(r);
 }
 

@@ -27,6 +27,7 @@ void api_refuse_loss(struct api_request *r, const char *format, ...)
 	json_put_u64(&fields, "code", js_error_http(JS_STATION_LOSS));
 	json_put_u64(&fields, "err_code", js_error_code(JS_STATION_LOSS));
 	json_put_text(&fields, "description", buf_slice(&description));
+	if (api_answer_has_cause(r)) json_put_str(&fields, "cause", js_cause_name(CAUSE_NEEDS_CONFIRMATION));
 	json_end_object(&fields);
 	json_begin_object(&fields, "loss");
 	json_put_text(&fields, "text", buf_slice(&text));

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The checks of rights that several features use. They run on the client's node. */
 #include "thebes/api_rights.h"
+#include "thebes/auth_by_name.h"
 #include "thebes/auth_manage.h"
 
 /* Returns true if the request, whose subject is allowed, is refused for a deny entry on another form of it. */
@@ -78,8 +79,9 @@ bool api_deny_manage(
 {
 	struct buf right = { 0 };
 	auth_print_missing_manage(s, stream, &right);
-	(void)js_error_set(e, JS_STATION_DENIED, "Permissions Violation for %s \"%.*s\" %s", kind, SLICE_FMT(name),
-		buf_str(&right));
+	(void)js_error_set_cause(e, JS_STATION_DENIED, CAUSE_NOT_OWNER, "Permissions Violation for %s \"%.*s\" %s",
+		kind, SLICE_FMT(name), buf_str(&right));
+	js_error_add_right(e, "manage", partition_station(stream), SLICE_NULL);
 	buf_deinit(&right);
 	return false;
 }

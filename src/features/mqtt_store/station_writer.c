@@ -315,7 +315,7 @@ static void writer_skip_station(struct mqtt_writer *w)
 		if (outbox_entry_needs_station(l, m))
 			t->held_ns = now_ns;
 		else
-			writer_pass_by(w, m, &(struct js_error) { JS_UNAVAILABLE, "it has no leader" });
+			writer_pass_by(w, m, &(struct js_error) { .id = JS_UNAVAILABLE, .text = "it has no leader" });
 	}
 }
 
@@ -462,8 +462,9 @@ static bool writer_step(struct mqtt_writer *w)
 	if (s)
 		writer_write(w, s, store);
 	else if (w->has_found_station || writer_is_silent(w))
-		writer_refuse(
-			w, m, &(struct js_error) { JS_STREAM_NOT_FOUND, "the station of this topic was removed" });
+		writer_refuse(w, m,
+			&(struct js_error) {
+				.id = JS_STREAM_NOT_FOUND, .text = "the station of this topic was removed" });
 	else
 		writer_pause(w); /* this node's catalogue may be behind */
 	return true;

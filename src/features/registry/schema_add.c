@@ -283,7 +283,9 @@ static bool addition_set_type(
 {
 	if (schema) add->type = schema->type;
 	if ((type.n || !schema) && !schema_type_parse(type, &add->type))
-		return js_error_set(e, JS_SCHEMA_INVALID, "schema_type must be json, protobuf, avro or graphql");
+		/* Until level 11: the command of 0.7.0 searches this text. */
+		return js_error_set_field(
+			e, JS_SCHEMA_INVALID, "schema_type", "schema_type must be json, protobuf, avro or graphql");
 	if (schema && add->type != schema->type)
 		return js_error_set(e, JS_SCHEMA_TYPE_DIFFERS, "%s has the type %s, not %s", add->name,
 			schema_type_name(schema->type), schema_type_name(add->type));

@@ -110,8 +110,9 @@ bool api_resolve_schema(const struct api *a, const struct account *account, stru
 	if (attached.name[0]) {
 		const struct catalogue_schema *schema =
 			catalogue_schema_find(a->catalogue, account->name, slice_of_str(attached.name));
+		/* Until level 11: a node of 0.7.0 searches this text. */
 		if (!schema)
-			return js_error_set(e, JS_STREAM_CONFIG,
+			return js_error_set_cause(e, JS_STREAM_CONFIG, CAUSE_UNKNOWN_SCHEMA,
 				"metadata thebes.schema names the schema %s, which does not exist: add it first with "
 				"thebes schema add, or remove the key",
 				attached.name);

@@ -173,6 +173,9 @@ static void part_reset_again(struct station_operation *op, unsigned part, json_t
 /* A reset with guards would be refused too, and leave its guard behind. */
 static bool answer_denies_group(json_t *answer)
 {
+	if (json_get_field(answer, "error.cause"))
+		return js_cause_of_json(json_get_field(answer, "error")) == CAUSE_NOT_OWNER;
+	/* Until level 11: a leader of 0.7.0 names no cause. */
 	return slice_has_prefix(json_get_slice(answer, "error.description"), SLICE(API_GROUP_DENIAL));
 }
 

@@ -4,6 +4,8 @@
  * station up learns the permission for the change, and not the one for the lookup, which would not help. */
 #include "station_operation.h"
 
+#include "thebes/auth_manage.h"
+
 static const struct changing_call {
 	enum station_request request;
 	const char *subject; /* the stream follows */
@@ -75,8 +77,12 @@ static bool result_advises_on_lookup(json_t *result)
 
 static void operation_replace_advice(struct station_operation *op, json_t *denial /* taken */)
 {
-	json_field_set(json_object_get(op->result, "error"), "description",
-		json_string(json_get_text(denial, "error.description")));
+	json_t *error = json_object_get(op->result, "error"), *advice = json_object_get(denial, "error");
+	json_field_set(error, "description", json_string(json_get_text(advice, "description")));
+	for (const char *const *key = js_cause_details; *key; key++) {
+		(void)json_object_del(error, *key);
+		(void)json_object_set(error, *key, json_object_get(advice, *key));
+	}
 	json_decref(denial);
 }
 
@@ -103,6 +109,19 @@ void station_operation_prefer_denial(struct operation *base, denial_fn *deny, vo
 		(is_lookup ? operation_replace_advice : operation_replace_refusal)(op, denial);
 		return;
 	}
+}
+
+void denial_add_right(json_t *error, const struct auth_session *session, struct slice subject)
+{
+	struct missing_right missing;
+	if (!auth_describe_missing_right(session, subject, &missing)) return;
+	json_field_set(error, "right", json_string(missing.right));
+	json_field_set(error, "station", json_string(buf_str(&missing.station)));
+	if (missing.group.n) json_field_set(error, "group", json_string(buf_str(&missing.group)));
+	json_field_set(error, "remedy", json_string(buf_str(&missing.remedy)));
+	buf_deinit(&missing.station);
+	buf_deinit(&missing.group);
+	buf_deinit(&missing.remedy);
 }
 
 void denial_print_for_user(struct buf *to, struct slice description)

@@ -35,7 +35,8 @@ static void recover_failed(struct api_request *r, enum err e)
 			"server log");
 		return;
 	case ERR_NO_SPACE:
-		api_refuse(r, JS_STORE_FAILED,
+		/* Until level 11: the REST API of 0.7.0 searches this text. */
+		api_refuse_for(r, JS_STORE_FAILED, CAUSE_NO_SPACE,
 			"the disk is too full to copy the undamaged messages: free space, then try again");
 		return;
 	case ERR_BUSY:
@@ -266,8 +267,10 @@ static void replicas_surveyed(struct operator_req *q, enum err e, struct buf *te
 		api_refuse_err(r, e);
 	else if (e == ERR_INVALID || (verdict == STREAM_VERDICT_PENDING && now > c->until_ns))
 		api_refuse(r, JS_STORE_FAILED, buf_str(text));
+	else if (verdict == STREAM_VERDICT_IN_SERVICE && text->n)
+		api_refuse_for(r, JS_BAD_REQUEST, CAUSE_REPLICA_DAMAGED, buf_str(text));
 	else if (verdict == STREAM_VERDICT_IN_SERVICE)
-		api_refuse(r, JS_BAD_REQUEST, text->n ? buf_str(text) : c->is_report ? NOT_DAMAGED : NOT_IN_DOUBT);
+		api_refuse(r, JS_BAD_REQUEST, c->is_report ? NOT_DAMAGED : NOT_IN_DOUBT);
 	else if (verdict == STREAM_VERDICT_ELSEWHERE)
 		api_pass_to_node(r, c->stream.node);
 	else if (verdict == STREAM_VERDICT_RECOVERABLE)

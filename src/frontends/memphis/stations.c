@@ -126,9 +126,8 @@ static json_t *config_as_json(const struct stream_config *c)
 
 static void partition_created(struct sdk_request *r, unsigned partition, json_t *answer)
 {
-	const char *text = json_string_value(json_object_get(json_object_get(answer, "error"), "description"));
 	(void)partition;
-	if (text && strstr(text, "thebes.schema names the schema"))
+	if (js_cause_of_json(json_object_get(answer, "error")) == CAUSE_UNKNOWN_SCHEMA)
 		sdk_fail(r, "Schema %s does not exist", sdk_text(r, r->body, "schema_name"));
 	else if (sdk_answer_is(answer, JS_REPLICAS_STANDALONE) || sdk_answer_is(answer, JS_NO_PEERS))
 		sdk_fail(

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests of the JetStream API that a handler sends, and operations that it runs, as the caller. */
 #include "web_internal.h"
+#include "thebes/station_loss.h"
 
 #include "thebes/scanned_msg.h"
 
@@ -43,6 +44,8 @@ static json_t *api_call_failure(struct web_call *c, struct slice subject, enum e
 	json_put_text(&text, "description", buf_slice(&message));
 	buf_append_str(&text, "}}");
 	json_t *answer = js_json_load_reply(buf_slice(&text));
+	if (e == ERR_DENIED && c->client.authority != LOCAL_ENDED)
+		denial_add_right(json_object_get(answer, "error"), &c->client.session, subject);
 	buf_deinit(&message);
 	buf_deinit(&text);
 	return answer;

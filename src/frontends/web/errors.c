@@ -2,51 +2,34 @@
 /* Errors as HTTP statuses and JSON. */
 #include "web_internal.h"
 
+#include "thebes/auth_requests.h"
 #include "thebes/auth_resume.h"
 #include "thebes/station_loss.h"
 
-#define OPERATORS_ONLY "only users of the system account"
+unsigned web_status_of(const json_t *error) { return js_cause_status(js_cause_of_json(error)); }
 
-/* The JetStream API has the status 500 for many mistakes of the caller, and 400 for conflicts. */
-static const struct {
-	enum js_error_id id;
-	unsigned status;
-} js_statuses[] = {
-	{ JS_NOT_ENABLED_FOR_ACCOUNT, 403 },
-	{ JS_SEQUENCE_NOT_FOUND, 404 },
-	{ JS_CONSUMER_MISSING, 404 },
-	{ JS_STREAM_NAME_EXISTS, 409 },
-	{ JS_SUBJECT_OVERLAP, 409 },
-	{ JS_CONSUMER_NAME_EXISTS, 409 },
-	{ JS_CONSUMER_EXISTS, 409 },
-	{ JS_CONSUMER_EXISTS_ACTIVE, 409 },
-	{ JS_LAST_SEQUENCE_WRONG, 409 },
-	{ JS_LAST_MSG_ID_WRONG, 409 },
-	{ JS_SCHEMA_ATTACHED, 409 },
-	{ JS_SCHEMA_INCOMPATIBLE, 409 },
-	{ JS_SCHEMA_TYPE_DIFFERS, 409 },
-	{ JS_CLUSTER_REQUIRED, 409 },
-	{ JS_PEER_REMAP, 409 },
-	{ JS_MESSAGE_TOO_LARGE, 413 },
-	{ JS_HEADER_TOO_LARGE, 413 },
-	{ JS_STORAGE_RESOURCES, 507 },
-	{ JS_MEMORY_RESOURCES, 507 },
-};
-
-unsigned web_status_of(unsigned err_code, unsigned js_status, struct slice description)
+json_t *web_error_new(unsigned status, unsigned code, struct slice message, const json_t *source)
 {
-	for (size_t i = 0; i < COUNT_OF(js_statuses); i++)
-		if (js_error_code(js_statuses[i].id) == err_code) return js_statuses[i].status;
-	/* Of these two errors, only the text has the cause. */
-	if (err_code == js_error_code(JS_BAD_REQUEST) && description.n &&
-		memmem(description.p, description.n, OPERATORS_ONLY, strlen(OPERATORS_ONLY)))
-		return 403;
-	if (err_code == js_error_code(JS_STORE_FAILED)) {
-		if (slice_has_prefix(description, SLICE("maximum "))) return 507;
-		if (slice_has_prefix(description, SLICE("the disk is too full"))) return 507;
-		if (slice_has_prefix(description, SLICE("no consumer is interested"))) return 409;
-	}
-	return js_status == 500 || js_status < 400 || js_status > 599 ? 400 : js_status;
+	struct buf text = {};
+	json_string_print(&text, message); /* replaces bytes that are not UTF-8 */
+	json_t *error = json_pack("{s:i}", "status", (int)status);
+	if (code) json_field_set(error, "code", json_integer(code));
+	const enum js_cause known = source ? js_cause_of_json(source) : js_cause_of_code(code, status);
+	json_field_set(error, "cause", json_string(js_cause_name(js_cause_of_status(status, known))));
+	json_field_set(
+		error, "message", json_loadb((const char *)text.p, text.n, JSON_DECODE_ANY | JSON_ALLOW_NUL, nullptr));
+	for (const char *const *key = js_cause_details; *key; key++)
+		(void)json_object_set(error, *key, json_object_get(source, *key));
+	buf_deinit(&text);
+	return error;
+}
+
+void web_error_print(struct buf *to, unsigned status, unsigned code, struct slice message, const json_t *source)
+{
+	json_t *error = web_error_new(status, code, message, source);
+	json_key(to, "error");
+	(void)json_dump_append(to, error, JSON_COMPACT);
+	json_decref(error);
 }
 
 static void error_print_member(struct buf *body, const json_t *from, const char *key)
@@ -58,7 +41,7 @@ static void error_print_member(struct buf *body, const json_t *from, const char 
 }
 
 static void error_print(struct web_call *c, struct buf *body, unsigned *status, unsigned code, struct slice message,
-	const json_t *preview /* has "loss" and "plan"; may be NULL */)
+	const json_t *source, const json_t *preview /* has "loss" and "plan"; may be NULL */)
 {
 	if (c->print_error) {
 		c->print_error(c, body, status, message);
@@ -68,11 +51,7 @@ static void error_print(struct web_call *c, struct buf *body, unsigned *status, 
 	if (c->route && c->route->is_gateway) {
 		json_put_text(body, "message", *status == 401 ? SLICE("Unauthorized") : message);
 	} else {
-		json_begin_object(body, "error");
-		json_put_u64(body, "status", *status);
-		if (code) json_put_u64(body, "code", code);
-		json_put_text(body, "message", message);
-		json_end_object(body);
+		web_error_print(body, *status, code, message, source);
 		error_print_member(body, preview, "loss");
 		error_print_member(body, preview, "plan");
 	}
@@ -94,14 +73,15 @@ static void error_add_headers(struct web_call *c, unsigned status)
 	web_reply_header(c, "WWW-Authenticate", SLICE("Bearer realm=\"Thebes\""));
 }
 
-static void error_send(struct web_call *c, unsigned status, unsigned code, struct slice message, const json_t *preview)
+static void error_send(struct web_call *c, unsigned status, unsigned code, struct slice message, const json_t *source,
+	const json_t *preview)
 {
 	struct call *k = call_of(c);
 	struct http_exchange *x = c->exchange;
 	struct buf body = { 0 }, text = { 0 };
 	if (status == 403 && c->client.authority == LOCAL_ENDED) status = 401;
 	denial_print_for_user(&text, message);
-	if (x) error_print(c, &body, &status, code, buf_slice(&text), preview);
+	if (x) error_print(c, &body, &status, code, buf_slice(&text), source, preview);
 	buf_deinit(&text);
 	if (k->state == CALL_WAITING) {
 		error_add_headers(c, status);
@@ -122,15 +102,37 @@ void web_fail(struct web_call *c, unsigned status, const char *format, ...)
 	va_start(ap, format);
 	buf_vprintf(&message, format, ap);
 	va_end(ap);
-	error_send(c, status, 0, buf_slice(&message), NULL);
+	error_send(c, status, 0, buf_slice(&message), nullptr, nullptr);
 	buf_deinit(&message);
+}
+
+void web_fail_field(struct web_call *c, const char *field, struct slice message)
+{
+	json_t *source = json_pack("{s:s*}", "field", field);
+	error_send(c, 400, 0, message, source, nullptr);
+	json_decref(source);
+}
+
+bool web_fail_missing_right(struct web_call *c, struct slice subject)
+{
+	struct buf message = {};
+	buf_append_str(&message, "the user is not allowed to ");
+	const bool is_named = auth_missing_right(&c->client.session, subject, &message);
+	if (is_named) {
+		json_t *source = json_object();
+		denial_add_right(source, &c->client.session, subject);
+		error_send(c, 403, 0, buf_slice(&message), source, nullptr);
+		json_decref(source);
+	}
+	buf_deinit(&message);
+	return is_named;
 }
 
 void web_fail_js(struct web_call *c, const struct js_error *e)
 {
-	struct slice text = slice_of_str(e->text);
-	error_send(
-		c, web_status_of(js_error_code(e->id), js_error_http(e->id), text), js_error_code(e->id), text, NULL);
+	json_t *error = js_error_json_new(e);
+	error_send(c, web_status_of(error), js_error_code(e->id), slice_of_str(e->text), error, nullptr);
+	json_decref(error);
 }
 
 bool web_fail_answer(struct web_call *c, json_t *answer)
@@ -141,8 +143,7 @@ bool web_fail_answer(struct web_call *c, json_t *answer)
 	struct slice text = slice_of_str(json_get_text(error, "description"));
 	const bool is_about_loss =
 		reply_is_error(answer, JS_STATION_LOSS) || reply_is_error(answer, JS_STATION_PROTECTED);
-	error_send(c, web_status_of(code, (unsigned)json_get_number(error, "code"), text), code, text,
-		is_about_loss ? answer : NULL);
+	error_send(c, web_status_of(error), code, text, error, is_about_loss ? answer : NULL);
 	return true;
 }
 
@@ -184,6 +185,9 @@ void web_fail_local(struct web_call *c, enum err e, struct slice subject)
 {
 	struct buf message = { 0 };
 	unsigned status = local_error_describe(c, e, subject, &message);
-	error_send(c, status, 0, buf_slice(&message), NULL);
+	json_t *source = json_object();
+	if (e == ERR_DENIED && status == 403) denial_add_right(source, &c->client.session, subject);
+	error_send(c, status, 0, buf_slice(&message), source, nullptr);
+	json_decref(source);
 	buf_deinit(&message);
 }

@@ -266,6 +266,21 @@ static void errors_print(struct buf *b, const char *schema)
 	}
 }
 
+static json_t *cause_schema_new(void)
+{
+	struct buf text = {};
+	json_t *names = json_array();
+	buf_append_str(&text, "Why the request has failed. Later releases may add causes.\n");
+	for (enum js_cause cause = CAUSE_NONE + 1; cause < CAUSE_COUNT; cause++) {
+		(void)json_array_append_new(names, json_string(js_cause_name(cause)));
+		buf_printf(&text, "\n- `%s` (%u): %s", js_cause_name(cause), js_cause_status(cause),
+			js_cause_meaning(cause));
+	}
+	json_t *schema = json_pack("{s:s,s:o,s:s}", "type", "string", "enum", names, "description", buf_str(&text));
+	buf_deinit(&text);
+	return schema;
+}
+
 static void document_print(struct buf *b, struct web *w)
 {
 	json_begin(b);
@@ -289,6 +304,7 @@ static void document_print(struct buf *b, struct web *w)
 	if (json_object_get(schemas_of(w), "GatewayError")) errors_print(b, "GatewayError");
 	json_end_object(b);
 	json_key(b, "schemas");
+	json_field_set(schemas_of(w), "ErrorCause", cause_schema_new());
 	web_json_append(b, json_incref(schemas_of(w)));
 	json_end_object(b);
 	json_end_object(b);

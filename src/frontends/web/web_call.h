@@ -120,8 +120,16 @@ bool web_fail_answer(struct web_call *c, json_t *answer);
  * such as ERR_NOT_FOUND for no responders, 503. */
 void web_fail_local(struct web_call *c, enum err e, struct slice subject);
 json_t *web_denial_new(struct web_call *c, struct slice subject); /* returns the answer to a call that is denied */
-/* The status of a JetStream error, for a reply that reports several outcomes. */
-unsigned web_status_of(unsigned err_code, unsigned js_status, struct slice description);
+void web_fail_field(struct web_call *c, const char *field /* may be nullptr */, struct slice message); /* 400 */
+/* Fails with 403 and returns true if it can name the permission that the denied subject needs. */
+bool web_fail_missing_right(struct web_call *c, struct slice subject);
+
+/* ---- errors in a reply that reports several outcomes ---- */
+
+unsigned web_status_of(const json_t *error); /* of the member "error" of an answer */
+/* Both make the member "error" of a reply. `source` is that of the answer, which has the cause; it may be nullptr. */
+json_t *web_error_new(unsigned status, unsigned code, struct slice message, const json_t *source);
+void web_error_print(struct buf *to, unsigned status, unsigned code, struct slice message, const json_t *source);
 
 /* ---- streamed replies ---- */
 

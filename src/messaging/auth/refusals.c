@@ -30,26 +30,34 @@ static void grant_print_command(struct buf *to, const struct auth_session *s, co
 	if (is_quoted) buf_append_byte(to, '\'');
 }
 
-static void right_print_grant(
+static const char *const right_words[STATION_LISTS] = {
+	[STATIONS_READ] = "read", [STATIONS_WRITE] = "write", [STATIONS_MANAGE] = "manage"
+};
+
+static void right_print_remedy(
 	struct buf *to, const struct auth_session *s, enum station_list list, struct right_target target)
 {
-	static const char *const words[STATION_LISTS] = {
-		[STATIONS_READ] = "read", [STATIONS_WRITE] = "write", [STATIONS_MANAGE] = "manage"
-	};
 	const enum station_list denials = list == STATIONS_READ ? STATIONS_DENY_READ : STATIONS_DENY_WRITE;
 	if (station_list_matches(s->permissions, denials, target.station)) { /* no grant would help */
-		buf_printf(to, " (a deny-%s entry forbids it)", list == STATIONS_READ ? "read" : "write");
+		buf_printf(to, "a deny-%s entry forbids it", list == STATIONS_READ ? "read" : "write");
 		return;
 	}
 
-	buf_append_str(to, " (to grant it: ");
+	buf_append_str(to, "to grant it: ");
 	if (auth_session_is_stored(s) && s->policy->stored.is_restricted) {
-		grant_print_command(to, s, words[list], s->policy->stored.stations[list], target);
+		grant_print_command(to, s, right_words[list], s->policy->stored.stations[list], target);
 	} else {
 		buf_append_str(to, "add ");
 		right_print_entry(to, target);
-		buf_printf(to, " to %s_stations", words[list]);
+		buf_printf(to, " to %s_stations", right_words[list]);
 	}
+}
+
+static void right_print_grant(
+	struct buf *to, const struct auth_session *s, enum station_list list, struct right_target target)
+{
+	buf_append_str(to, " (");
+	right_print_remedy(to, s, list, target);
 	buf_append_byte(to, ')');
 }
 
@@ -59,13 +67,21 @@ static enum station_list list_of_rights(unsigned rights)
 	return rights & WRITE ? STATIONS_WRITE : STATIONS_MANAGE;
 }
 
-/* The group is named only to a user who is limited to other groups of the station. */
+/* Keeps the group only for a user who is limited to other groups of the station. Returns true for such a user. */
+static bool right_narrow_target(const struct auth_session *s, enum station_list list, struct right_target *target)
+{
+	const bool has_other_group =
+		list == STATIONS_READ &&
+		station_rights_include(s->permissions, GROUP, (struct right_target) { .station = target->station });
+	if (!has_other_group || slice_eq(target->group, SLICE("*"))) target->group = SLICE_NULL;
+	return has_other_group;
+}
+
+/* Until level 11: the command of 0.7.0 searches these texts. */
 static void right_print(struct buf *to, const struct auth_session *s, unsigned rights, struct right_target target)
 {
 	const enum station_list list = list_of_rights(rights);
-	const bool has_other_group =
-		station_rights_include(s->permissions, GROUP, (struct right_target) { .station = target.station });
-	if (list != STATIONS_READ || !has_other_group || slice_eq(target.group, SLICE("*"))) target.group = SLICE_NULL;
+	const bool has_other_group = right_narrow_target(s, list, &target);
 
 	if (rights == READ_BUCKET) {
 		buf_append_str(to, "read the bucket ");
@@ -148,6 +164,29 @@ bool auth_missing_right(const struct auth_session *s, struct slice subject, stru
 	const bool is_printed = s->permissions->view || subject_print_missing(s, subject, to);
 	buf_deinit(&other);
 	return is_printed;
+}
+
+bool auth_describe_missing_right(const struct auth_session *s, struct slice subject, struct missing_right *missing)
+{
+	if (!auth_has_station_rights(s) || s->permissions->view || auth_denies_subject(s, subject)) return false;
+	struct buf other = {};
+	struct right_target target;
+	if (by_name_respell(s, subject, &other)) subject = buf_slice(&other);
+	const unsigned rights = station_rights_needed(s->permissions, subject, &target);
+	const bool is_about_schema =
+		slice_has_prefix(station_rights_request(s->permissions, subject), SLICE("SCHEMA."));
+
+	const bool is_about_station = rights != EVERYBODY && !is_about_schema;
+	if (is_about_station) {
+		const enum station_list list = list_of_rights(rights);
+		const bool has_other_group = right_narrow_target(s, list, &target);
+		*missing = (struct missing_right) { .right = rights == ANY ? "any" : right_words[list] };
+		right_print_name(&missing->station, target.station);
+		right_print_name(&missing->group, has_other_group && !target.group.n ? SLICE("*") : target.group);
+		right_print_remedy(&missing->remedy, s, list, target);
+	}
+	buf_deinit(&other);
+	return is_about_station;
 }
 
 /* The user may have been removed or changed while its request was relayed. */

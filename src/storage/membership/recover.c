@@ -378,7 +378,7 @@ static const struct replica_report *group_electable_replica(
 	return chosen;
 }
 
-/* `thebes station recover` looks for the first four words. */
+/* Until level 11: the command of 0.7.0 searches the first four words. */
 static void service_describe(
 	const struct membership *m, struct surveyed_group group, const struct replica_report *leader, struct buf *text)
 {

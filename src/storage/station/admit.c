@@ -286,7 +286,8 @@ static enum admit_verdict check_discard_new(
 	if (c->discard_new_per_subject) (void)stream_inflight_subject(s->stream, m->subject, &count);
 	if (c->discard_new_per_subject && a->publish.rollup == STREAM_ROLLUP_NONE &&
 		count >= (uint64_t)c->max_msgs_per_subject)
-		return reject(js_error_set(e, JS_STORE_FAILED, "maximum messages per subject exceeded"));
+		return reject(js_error_set_cause(
+			e, JS_STORE_FAILED, CAUSE_STATION_FULL, "maximum messages per subject exceeded"));
 	if (c->max_msgs <= 0 && c->max_bytes <= 0) return ADMIT_PASS;
 	/* a message that replaces an older one of its subject does not increase the number, and the bytes only by
 	 * the difference */
@@ -294,12 +295,12 @@ static enum admit_verdict check_discard_new(
 			stream_inflight_subject(s->stream, m->subject, &count) &&
 			count >= (uint64_t)c->max_msgs_per_subject;
 	if (c->max_msgs > 0 && !replaces && stream_inflight_msgs(s->stream) >= (uint64_t)c->max_msgs)
-		return reject(js_error_set(e, JS_STORE_FAILED, "maximum messages exceeded"));
+		return reject(js_error_set_cause(e, JS_STORE_FAILED, CAUSE_STATION_FULL, "maximum messages exceeded"));
 	uint64_t bytes = stream_msg_bytes(c, m->subject.n, m->header.n, m->payload.n), out_bytes = 0;
 	if (replaces) (void)stream_inflight_evicted(s->stream, m->subject, &out_bytes);
 	bool grows = bytes > out_bytes; /* a smaller message may replace another above a lowered limit */
 	if (c->max_bytes > 0 && grows && stream_inflight_bytes(s->stream) + bytes > (uint64_t)c->max_bytes + out_bytes)
-		return reject(js_error_set(e, JS_STORE_FAILED, "maximum bytes exceeded"));
+		return reject(js_error_set_cause(e, JS_STORE_FAILED, CAUSE_STATION_FULL, "maximum bytes exceeded"));
 	return ADMIT_PASS;
 }
 

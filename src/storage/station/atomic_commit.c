@@ -89,13 +89,13 @@ static bool commit_fits(struct commit *c, const struct admitted_msg *m, struct j
 	c->stored_bytes += stream_msg_bytes(config, p->subject.n, p->header.n, p->payload.n);
 	if (config->discard != STREAM_DISCARD_NEW) return true;
 	if (config->max_msgs > 0 && stream_inflight_msgs(stream) + c->stored > (uint64_t)config->max_msgs)
-		return js_error_set(e, JS_STORE_FAILED, "maximum messages exceeded");
+		return js_error_set_cause(e, JS_STORE_FAILED, CAUSE_STATION_FULL, "maximum messages exceeded");
 	if (config->max_bytes > 0 && stream_inflight_bytes(stream) + c->stored_bytes > (uint64_t)config->max_bytes)
-		return js_error_set(e, JS_STORE_FAILED, "maximum bytes exceeded");
+		return js_error_set_cause(e, JS_STORE_FAILED, CAUSE_STATION_FULL, "maximum bytes exceeded");
 	if (!config->discard_new_per_subject || p->rollup != STREAM_ROLLUP_NONE) return true;
 	(void)stream_inflight_subject(stream, p->subject, &of_subject);
 	return of_subject + m->of_subject <= (uint64_t)config->max_msgs_per_subject ||
-	       js_error_set(e, JS_STORE_FAILED, "maximum messages per subject exceeded");
+	       js_error_set_cause(e, JS_STORE_FAILED, CAUSE_STATION_FULL, "maximum messages per subject exceeded");
 }
 
 static bool commit_check_before(struct commit *c, struct admitted_msg *m, struct js_error *e)

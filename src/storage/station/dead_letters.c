@@ -186,7 +186,9 @@ static enum err resend_propose(struct station_resend *q, const struct msg *m)
 	if (diag_fault(s->stations->diag, FAULT_bug_dead_letter_moved_early))
 		(void)dead_letters_drop(s->stream, &q->id, 1, NULL);
 	if (!stream_would_store(s->stream, m->subject)) {
-		(void)js_error_set(&q->error, JS_STORE_FAILED, "no consumer is interested in its subject");
+		/* Until level 11: the REST API of 0.7.0 searches this text. */
+		(void)js_error_set_cause(
+			&q->error, JS_STORE_FAILED, CAUSE_NO_INTEREST, "no consumer is interested in its subject");
 		return ERR_INVALID;
 	}
 	do {

@@ -180,7 +180,7 @@ static bool origin_error_parse(const json_t *error, struct js_error *out)
 	uint64_t code;
 	const char *text = json_string_value(json_object_get(error, "description"));
 	if (!text || !js_json_u64(json_object_get(error, "err_code"), &code)) return false;
-	out->id = JS_STORE_FAILED;
+	*out = (struct js_error) { .id = JS_STORE_FAILED };
 	for (int id = JS_ERROR_COUNT - 1; id > JS_OK; id--)
 		if (js_error_code((enum js_error_id)id) == code) out->id = (enum js_error_id)id;
 	(void)snprintf(out->text, sizeof out->text, "%s", text);

@@ -246,13 +246,14 @@ static bool outputs_fit(
 			of_subject += outputs[k].verdict == ADMIT_PASS &&
 				      slice_eq(outputs[k].prepared.msg.subject, m->subject);
 		if (of_subject >= (uint64_t)c->max_msgs_per_subject)
-			return js_error_set(e, JS_STORE_FAILED, "maximum messages per subject exceeded");
+			return js_error_set_cause(
+				e, JS_STORE_FAILED, CAUSE_STATION_FULL, "maximum messages per subject exceeded");
 	}
 	if (passed < 2) return true;
 	if (c->max_msgs > 0 && msgs + passed > (uint64_t)c->max_msgs)
-		return js_error_set(e, JS_STORE_FAILED, "maximum messages exceeded");
+		return js_error_set_cause(e, JS_STORE_FAILED, CAUSE_STATION_FULL, "maximum messages exceeded");
 	return c->max_bytes <= 0 || bytes <= (uint64_t)c->max_bytes ||
-	       js_error_set(e, JS_STORE_FAILED, "maximum bytes exceeded");
+	       js_error_set_cause(e, JS_STORE_FAILED, CAUSE_STATION_FULL, "maximum bytes exceeded");
 }
 
 /* A source that was removed must not write, least of all the mirror of a promoted stream. A purge may have moved the end

@@ -5,6 +5,7 @@
  * (docs/internals/ARCHITECTURE.md, invariant 10). If the stream is read-only from then on, the answer is an error,
  * because a retry would fail too. */
 #include "fast_batch_reply.h"
+#include "thebes/local.h"
 #include "job_if_exists.h"
 #include "publishing_internal.h"
 #include "schedules/replacing.h"
@@ -62,7 +63,9 @@ static void send_error_with_seq(struct station *s, struct reply_to to, const str
 		if (*c == '"' || *c == '\\') buf_append_byte(&b, '\\');
 		buf_append_byte(&b, (unsigned char)*c < 0x20 ? ' ' : (uint8_t)*c);
 	}
-	buf_append_str(&b, "\"},\"stream\":");
+	buf_append_byte(&b, '"');
+	if (slice_has_prefix(to.subject, SLICE(LOCAL_INBOX_PREFIX))) js_error_print_cause(&b, e);
+	buf_append_str(&b, "},\"stream\":");
 	json_string_print(&b, slice_of_str(stream_config(s->stream)->name));
 	buf_printf(&b, ",\"seq\":%llu}", (unsigned long long)seq);
 	station_reply(s, to, buf_slice(&b));

@@ -106,7 +106,7 @@ def test_a_stream_of_events_ends_with_its_token_and_with_its_user(shop, ann):
     def expiring():
         with Web(shop, token=token_of(shop, "ann", "secret", lifetime_seconds=1)).open("subjects/a/events") as stream:
             return stream.status == 200 and last_event(stream)
-    assert until(expiring, "a stream") == ("event: error", {"error": {"status": 401, "message": "the login has expired"}})
+    assert until(expiring, "a stream") == ("event: error", {"error": {"status": 401, "cause": "unauthenticated", "message": "the login has expired"}})
     assert gauge(shop, "web_event_streams") == 0
 
 

@@ -96,7 +96,7 @@ def test_errors_are_json_and_name_their_cause(open_server, method, path, options
 
 
 def test_a_malformed_request_gets_json_too(open_server):
-    assert raw(open_server, b"GET /api/v1/session HTTP/1.1\r\n\r\n") == (400, {"error": {"status": 400, "message": "exactly one Host header is needed"}})
+    assert raw(open_server, b"GET /api/v1/session HTTP/1.1\r\n\r\n") == (400, {"error": {"status": 400, "cause": "invalid", "message": "exactly one Host header is needed"}})
 
 
 @pytest.mark.parametrize("headers, status", [

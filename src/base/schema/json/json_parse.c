@@ -36,6 +36,7 @@ static const char *json_parser_hidden_cause(const struct json_parser *parser)
 static bool json_parser_fail(struct json_parser *parser, const char *problem)
 {
 	const char *cause = json_parser_hidden_cause(parser);
+	/* Until level 11: the command of 0.7.0 searches this text. */
 	return schema_error_set(parser->error, "invalid JSON at byte %zu: %s", (size_t)(parser->p - parser->start),
 		cause ? cause : problem);
 }

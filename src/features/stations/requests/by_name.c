@@ -122,6 +122,10 @@ static void named_run_answer(struct operation_runner *runner, json_t *result)
 {
 	struct named_run *run = CONTAINER_OF(runner, struct named_run, runner);
 	json_t *error = json_object_get(result, "error");
+	if (error && !api_answer_has_cause(run->request)) {
+		(void)json_object_del(error, "cause");
+		for (const char *const *key = js_cause_details; *key; key++) (void)json_object_del(error, *key);
+	}
 	json_t *answer = error ? json_pack("{s:O}", "error", error) : json_incref(json_object_get(result, "answer"));
 	struct buf fields = { 0 };
 	buf_append_byte(&fields, ',');

@@ -145,10 +145,9 @@ static void recover_check_replicas(struct recovery *r, struct nats_conn *conn, c
 	json_t *info = json_array_get(f->infos, part);
 	if (!conn->info.thebes.n || json_get_number(info, "config.num_replicas") == 1) return;
 	json_t *loss = stream_recover_try(conn, o, false, f->streams[part], &failure);
-	const char *state = loss ? NULL : strstr(failure.text, "it is in service");
-	if (state) {
+	if (failure.cause == CAUSE_REPLICA_DAMAGED) {
 		r->failed++;
-		(void)cli_fail(o, "stream %s was not recovered: %s", f->streams[part], state);
+		(void)cli_fail(o, "stream %s was not recovered: %s", f->streams[part], failure.text);
 	} else if (loss || failure.code == js_error_code(JS_STORE_FAILED)) {
 		json_field_set(info, "no_leader", json_true());
 		recover_stream(r, conn, o, f, part);

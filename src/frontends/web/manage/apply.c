@@ -31,7 +31,8 @@ static void result_refuse(struct web_call *c, json_t *result, unsigned status, j
 {
 	json_t *answer = json_copy(result);
 	(void)json_object_del(answer, "cause");
-	json_field_set(answer, "error", json_pack("{s:i,s:o}", "status", (int)status, "message", message));
+	json_field_set(answer, "error", web_error_new(status, 0, json_slice(message), json_get_field(result, "cause")));
+	json_decref(message);
 	web_reply_status(c, status, answer);
 }
 
@@ -39,10 +40,7 @@ static void problems_reply(struct web_call *c, json_t *result)
 {
 	json_t *first = json_array_get(json_get_field(result, "problems"), 0), *cause = json_get_field(result, "cause");
 	const char *message = json_get_text(first, "message");
-	unsigned status = cause ? web_status_of((unsigned)json_get_number(cause, "err_code"),
-					  (unsigned)json_get_number(cause, "code"),
-					  slice_of_str(json_get_text(cause, "description")))
-				: 400;
+	unsigned status = cause ? web_status_of(cause) : 400;
 	result_refuse(c, result, status,
 		json_get_field(first, "line") ? json_sprintf("line %lld: %s", json_get_number(first, "line"), message)
 					      : json_string(message));
@@ -80,8 +78,8 @@ static bool losses_are_confirmed(struct web_call *c, json_t *plan)
 		json_get_text(change, "kind"), json_get_text(change, "name"), is_protected ? " is protected, and" : ":",
 		json_get_text(change, "loss.text"));
 	const unsigned code = js_error_code(is_protected ? JS_STATION_PROTECTED : JS_STATION_LOSS);
-	json_field_set(
-		answer, "error", json_pack("{s:i,s:i,s:o}", "status", 409, "code", (int)code, "message", message));
+	json_field_set(answer, "error", web_error_new(409, code, json_slice(message), nullptr));
+	json_decref(message);
 	if (is_protected) diag_count(c->parts->diag, COUNTER_protection_refusals);
 	web_reply_status(c, 409, answer);
 	return false;

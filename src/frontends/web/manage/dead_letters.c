@@ -86,8 +86,9 @@ static json_t *change_report(json_t *change)
 	members_copy(report, change, place);
 	if (error)
 		json_field_set(report, "error",
-			json_pack("{s:I,s:I,s:s}", "status", json_get_number(error, "code"), "code",
-				json_get_number(error, "err_code"), "message", json_get_text(error, "description")));
+			web_error_new((unsigned)json_get_number(error, "code"),
+				(unsigned)json_get_number(error, "err_code"), json_get_slice(error, "description"),
+				error));
 	else
 		members_copy(report, change, ack);
 	return report;

@@ -149,8 +149,7 @@ static void work_run_on_answer(struct slice subject, json_t *answer)
 	json_t *error = json_get_field(answer, "error");
 	if (!error) return;
 	const unsigned code = (unsigned)json_get_number(error, "err_code");
-	const unsigned status = web_status_of(
-		code, (unsigned)json_get_number(error, "code"), slice_of_str(json_get_text(error, "description")));
+	const unsigned status = web_status_of(error);
 	json_field_set(error, "code", json_integer(status));
 
 	const bool is_lookup = slice_has_prefix(subject, SLICE("$JS.API.STREAM.INFO."));

@@ -176,7 +176,7 @@ static void ack_error_print(struct buf *to, unsigned status)
 			   : status == 409 ? "the station was put back or created again, and no longer has this message"
 			   : status == 503 ? "the partition has no leader, or cannot store: repeat the request"
 					   : "no confirmation in time: the message may be delivered again";
-	web_error_print(to, status, 0, slice_of_str(text));
+	web_error_print(to, status, 0, slice_of_str(text), nullptr);
 }
 
 static void acks_answer(struct web_call *c)

@@ -349,12 +349,8 @@ static bool consume_find_parts(struct consume *k)
 /* Names the group, because the gateway's differs from the one in its request. */
 static void consume_refuse_acks(struct consume *k, struct slice subject)
 {
-	struct buf right = { 0 };
-	if (auth_missing_right(&k->call->client.session, subject, &right))
-		web_fail(k->call, 403, "the user is not allowed to %s", buf_str(&right));
-	else
+	if (!web_fail_missing_right(k->call, subject))
 		web_fail(k->call, 403, "the user is not allowed to acknowledge for group %s", buf_str(&k->group));
-	buf_deinit(&right);
 }
 
 /* Returns false, and ends the call, if the user may not acknowledge on one of the partitions. */

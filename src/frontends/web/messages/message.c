@@ -74,15 +74,6 @@ void web_messages_deinit(struct web_messages *all)
 	array_deinit(all);
 }
 
-void web_error_print(struct buf *to, unsigned status, unsigned code, struct slice message)
-{
-	json_begin_object(to, "error");
-	json_put_u64(to, "status", status);
-	if (code) json_put_u64(to, "code", code);
-	json_put_text(to, "message", message);
-	json_end_object(to);
-}
-
 /* ---- new messages ---- */
 
 bool request_header_next(struct slice *lines, struct slice *name, struct slice *value)

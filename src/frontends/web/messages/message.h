@@ -32,9 +32,6 @@ struct web_messages {
 };
 void web_messages_deinit(struct web_messages *all);
 
-/* Appends the member "error" in the form of all errors; `code` may be 0. */
-void web_error_print(struct buf *to, unsigned status, unsigned code, struct slice message);
-
 /* ---- in requests ---- */
 
 /* Removes the first header from the result of http_header_lines. Returns false after the last. */

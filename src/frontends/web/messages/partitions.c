@@ -129,19 +129,16 @@ static bool partitions_are_visible(struct partitions *p, struct web_call *c, str
 /* The text does not show whether the station exists. */
 void partitions_refuse(struct web_call *c, const char *name, struct partition_use use)
 {
-	struct buf subject = { 0 }, right = { 0 };
+	struct buf subject = { 0 };
 	const bool is_station_name = !station_name_problem(slice_of_str(name));
 	buf_append_str(&subject, use.prefix);
 	if (is_station_name) station_name_internal(&subject, slice_of_str(name), 1);
 	buf_append_str(&subject, use.suffix);
 
-	if (is_station_name && !local_may_publish(&c->client, buf_slice(&subject)) &&
-		auth_missing_right(&c->client.session, buf_slice(&subject), &right))
-		web_fail(c, 403, "the user is not allowed to %s", buf_str(&right));
-	else
+	if (!is_station_name || local_may_publish(&c->client, buf_slice(&subject)) ||
+		!web_fail_missing_right(c, buf_slice(&subject)))
 		web_fail(c, 403, "the user is not allowed to %s station %s", use.verb, name);
 	buf_deinit(&subject);
-	buf_deinit(&right);
 }
 
 bool partitions_find(struct partitions *p, struct web_call *c, const char *name, struct partition_use use)

@@ -86,10 +86,9 @@ static void outcome_read(struct produce_outcome *o, struct slice text)
 	o->is_duplicate = json_get_flag(ack, "duplicate");
 	if (*json_get_text(ack, "val")) o->value = mem_strdup(json_get_text(ack, "val"));
 	if (json_get_field(ack, "outcome")) o->job = json_incref(ack);
+	o->cause = js_cause_of_json(error);
 	if (error)
-		outcome_fail(o,
-			web_status_of(o->code, (unsigned)json_get_number(error, "code"), slice_of_str(description)),
-			description);
+		outcome_fail(o, js_cause_status(o->cause), description);
 	else if (!json_get_field(ack, "seq") || !js_json_u64(json_get_field(ack, "seq"), &o->seq))
 		outcome_fail(o, 504, "the answer is no PubAck: the message may be stored or not");
 	json_decref(ack);
@@ -401,7 +400,9 @@ void produce_start(struct produce *p, web_handler_fn *then)
 static void outcome_print(struct buf *to, const struct produce_outcome *o)
 {
 	if (o->problem) {
-		web_error_print(to, o->status, o->code, slice_of_str(o->problem));
+		json_t *source = o->cause ? json_pack("{s:s}", "cause", js_cause_name(o->cause)) : nullptr;
+		web_error_print(to, o->status, o->code, slice_of_str(o->problem), source);
+		json_decref(source);
 		return;
 	}
 	buf_append_str(to, "\"partition\":");

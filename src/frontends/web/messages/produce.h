@@ -11,9 +11,10 @@ struct produce_outcome {
 	struct local_call call;
 	struct produce *produce; /* borrowed */
 	struct batch_span subject;
-	unsigned partition; /* its number */
-	unsigned status;    /* 200: stored; 0: not sent, or not answered yet */
-	unsigned code;      /* of the JetStream error */
+	unsigned partition;  /* its number */
+	unsigned status;     /* 200: stored; 0: not sent, or not answered yet */
+	unsigned code;       /* of the JetStream error */
+	enum js_cause cause; /* of that error */
 	bool is_duplicate;
 	uint64_t seq;
 	char *value;   /* owned: of a counter; NULL: none */

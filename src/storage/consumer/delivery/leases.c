@@ -33,9 +33,10 @@ bool renewal_config_check(const struct consumer_config *c, struct js_error *e)
 {
 	int64_t timeout_ns;
 	if (!renewal_read(c, &timeout_ns))
-		return js_error_set(e, JS_CONSUMER_CREATE, "metadata thebes.auto_renew must be a duration such as 30m");
+		return js_error_set_field(e, JS_CONSUMER_CREATE, "auto_renew",
+			"metadata thebes.auto_renew must be a duration such as 30m");
 	return timeout_ns == 0 || (!c->deliver_subject && c->ack_policy == ACK_EXPLICIT) ||
-	       js_error_set(e, JS_CONSUMER_CREATE,
+	       js_error_set_field(e, JS_CONSUMER_CREATE, "auto_renew",
 		       "metadata thebes.auto_renew requires a pull consumer with ack policy explicit");
 }
 

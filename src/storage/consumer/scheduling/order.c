@@ -40,8 +40,8 @@ static bool order_parse(const json_t *value, struct slice *header)
 	return header->n > 0 && header->n <= KEY_HEADER_NAME_MAX;
 }
 
-/* Reads both settings into *o. Returns a problem, or NULL. */
-static const char *order_read(const struct consumer_config *c, struct order *o, bool *has_keys)
+/* Reads both settings into *o. Returns a problem with the setting *field, or NULL. */
+static const char *order_read(const struct consumer_config *c, struct order *o, bool *has_keys, const char **field)
 {
 	json_t *by = consumer_setting_new(c, "ordered_by"), *limit = consumer_setting_new(c, "per_key");
 	struct slice header = SLICE(KEY_HEADER);
@@ -58,6 +58,7 @@ static const char *order_read(const struct consumer_config *c, struct order *o, 
 	else if ((by || slots) && c->ack_policy != ACK_EXPLICIT)
 		problem = by ? "thebes.ordered_by requires ack policy explicit"
 			     : "thebes.per_key requires ack policy explicit";
+	*field = by ? "ordered_by" : "per_key";
 	*has_keys = !problem && (by || slots);
 	if (*has_keys && header.n) memcpy(o->header, header.p, header.n);
 	o->slots = (uint32_t)slots;
@@ -69,8 +70,8 @@ static const char *order_read(const struct consumer_config *c, struct order *o, 
 bool order_config_check(const struct consumer_config *c, struct js_error *e)
 {
 	bool has_keys;
-	const char *problem = order_read(c, &(struct order) { 0 }, &has_keys);
-	return !problem || js_error_set(e, JS_CONSUMER_CREATE, "metadata %s", problem);
+	const char *field, *problem = order_read(c, &(struct order) { 0 }, &has_keys, &field);
+	return !problem || js_error_set_field(e, JS_CONSUMER_CREATE, field, "metadata %s", problem);
 }
 
 static struct slice order_key_hash(const void *item) { return map_key_u64(&((const struct order_key *)item)->hash); }
@@ -110,7 +111,7 @@ void order_configure(struct consumer *c)
 {
 	struct order settings = { 0 };
 	bool has_keys;
-	(void)order_read(&c->config, &settings, &has_keys);
+	(void)order_read(&c->config, &settings, &has_keys, &(const char *) { nullptr });
 	if (has_keys && settings.slots && consumer_limits_keys(c)) {
 		order_set_slots(c, settings.slots);
 		return;

@@ -34,9 +34,11 @@ static uint64_t rate_read(const struct consumer_config *c)
 bool rate_config_check(const struct consumer_config *c, struct js_error *e)
 {
 	if (!consumer_setting_is_set(c, "rate")) return true;
-	if (!rate_read(c)) return js_error_set(e, JS_CONSUMER_CREATE, "metadata thebes.rate must be " GROUP_RATE_FORM);
+	if (!rate_read(c))
+		return js_error_set_field(
+			e, JS_CONSUMER_CREATE, "rate", "metadata thebes.rate must be " GROUP_RATE_FORM);
 	return !c->deliver_subject ||
-	       js_error_set(e, JS_CONSUMER_CREATE, "metadata thebes.rate requires a pull consumer");
+	       js_error_set_field(e, JS_CONSUMER_CREATE, "rate", "metadata thebes.rate requires a pull consumer");
 }
 
 void rate_configure(struct consumer *c)

@@ -122,7 +122,7 @@ static bool stage_key_read(struct stream_stages *stages, const char *key, struct
 			"metadata %.100s is not a setting of this server; keys that begin with thebes. are reserved",
 			key);
 	return stage_key_parse(row, value, stages) ||
-	       js_error_set(e, JS_STREAM_CONFIG, "metadata %s must be %s", key, row->expected);
+	       js_error_set_field(e, JS_STREAM_CONFIG, row->key, "metadata %s must be %s", key, row->expected);
 }
 
 static void stages_set_defaults(struct stream_stages *stages)

@@ -20,13 +20,20 @@ const struct setting group_settings[] = {
 	{ 0 },
 };
 
-const struct setting *setting_find(const char *key)
+const struct setting *setting_lookup(const char *key)
 {
 	for (const struct setting *row = group_settings; row->key; row++)
 		if (strcmp(row->key, key) == 0) return row;
 	for (const struct setting *row = station_settings; row->key; row++)
 		if (strcmp(row->key, key) == 0) return row;
-	UNREACHABLE();
+	return nullptr;
+}
+
+const struct setting *setting_find(const char *key)
+{
+	const struct setting *row = setting_lookup(key);
+	ASSERT(row);
+	return row;
 }
 
 bool setting_is_numeric(const struct setting *row)

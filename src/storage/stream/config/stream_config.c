@@ -304,8 +304,9 @@ static bool check_subjects_apart(const struct stream_config *c, struct js_error 
 	mem_free(subjects);
 	if (!overlap) return true;
 	const char *one = c->subjects[pair[0]], *other = c->subjects[pair[1]];
-	if (strcmp(one, other) == 0) return js_error_set(e, JS_STREAM_CONFIG, "duplicate subjects detected");
-	return js_error_set(e, JS_STREAM_CONFIG, "subject \"%s\" overlaps with \"%s\"", one, other);
+	if (strcmp(one, other) == 0)
+		return js_error_set_field(e, JS_STREAM_CONFIG, "subjects", "duplicate subjects detected");
+	return js_error_set_field(e, JS_STREAM_CONFIG, "subjects", "subject \"%s\" overlaps with \"%s\"", one, other);
 }
 
 /* Sets the duplicate window of a request without one. */
@@ -328,25 +329,26 @@ static bool default_window(struct stream_config *c, int64_t window_max_ns, bool 
 static bool check_ages(struct stream_config *c, int64_t window_max_ns, bool is_pedantic, struct js_error *e)
 {
 	const int64_t least = (int64_t)MILLIS(100);
-	if (c->max_age_ns < 0) return js_error_set(e, JS_STREAM_CONFIG, "max age can not be negative");
+	if (c->max_age_ns < 0) return js_error_set_field(e, JS_STREAM_CONFIG, "max_age", "max age can not be negative");
 	if (c->max_age_ns && c->max_age_ns < least)
-		return js_error_set(e, JS_STREAM_CONFIG, "max age needs to be >= 100ms");
+		return js_error_set_field(e, JS_STREAM_CONFIG, "max_age", "max age needs to be >= 100ms");
 	if (c->duplicate_window_ns < 0)
-		return js_error_set(e, JS_STREAM_CONFIG, "duplicates window can not be negative");
+		return js_error_set_field(e, JS_STREAM_CONFIG, "dedup", "duplicates window can not be negative");
 	if (c->duplicate_window_ns == 0 && c->source_count) return true; /* its origins have refused duplicates */
 	if (c->duplicate_window_ns == 0 && !default_window(c, window_max_ns, is_pedantic, e)) return false;
 	if (c->max_age_ns && c->duplicate_window_ns > c->max_age_ns)
-		return js_error_set(e, JS_STREAM_CONFIG, "duplicates window can not be larger then max age");
+		return js_error_set_field(
+			e, JS_STREAM_CONFIG, "dedup", "duplicates window can not be larger then max age");
 	if (window_max_ns && c->duplicate_window_ns > window_max_ns) {
 		struct buf max = { 0 };
 		duration_print(&max, window_max_ns);
-		(void)js_error_set(e, JS_STREAM_CONFIG, "duplicates window can not be larger then server limit of %s",
-			buf_str(&max));
+		(void)js_error_set_field(e, JS_STREAM_CONFIG, "dedup",
+			"duplicates window can not be larger then server limit of %s", buf_str(&max));
 		buf_deinit(&max);
 		return false;
 	}
 	if (c->duplicate_window_ns < least)
-		return js_error_set(e, JS_STREAM_CONFIG, "duplicates window needs to be >= 100ms");
+		return js_error_set_field(e, JS_STREAM_CONFIG, "dedup", "duplicates window needs to be >= 100ms");
 	return true;
 }
 
@@ -354,7 +356,8 @@ static bool check_policies(struct stream_config *c, struct js_error *e)
 {
 	if (c->num_replicas < 0) return js_error_set(e, JS_REPLICAS_NEGATIVE, NULL);
 	if (c->num_replicas == 0) c->num_replicas = 1;
-	if (c->num_replicas > REPLICAS_MAX) return js_error_set(e, JS_STREAM_CONFIG, "maximum replicas is 5");
+	if (c->num_replicas > REPLICAS_MAX)
+		return js_error_set_field(e, JS_STREAM_CONFIG, "replicas", "maximum replicas is 5");
 	if (c->discard_new_per_subject && c->discard != STREAM_DISCARD_NEW)
 		return js_error_set(
 			e, JS_STREAM_CONFIG, "discard new per subject requires discard new policy to be set");

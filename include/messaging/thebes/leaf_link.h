@@ -39,8 +39,7 @@ struct leaf *leaf_link_connection(const struct leaf_link *k); /* NULL unless it 
 struct slice leaf_link_error(const struct leaf_link *k);      /* why it is not; empty before the first failure */
 uint64_t leaf_link_input_ns(const struct leaf_link *k);       /* when the open connection last received bytes */
 bool leaf_link_is_receiving(const struct leaf_link *k);       /* a part of a message has arrived */
-/* Returns true if the connection is open, and the other side runs Thebes before `version`. */
-bool leaf_link_is_older(const struct leaf_link *k, const char *version);
+bool leaf_link_is_outdated(const struct leaf *l);             /* the other side runs too old a release; NULL allowed */
 void leaf_link_redial(struct leaf_link *k, const char *why);
 
 /* ---- the side that accepts ---- */

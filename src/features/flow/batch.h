@@ -156,7 +156,4 @@ must_check bool port_run_step(struct flow_port_owner *o, struct flow_batch *b);
 must_check bool port_run_function(struct flow_port_owner *o, struct flow_batch *b); /* the step without its call */
 must_check bool port_write_sink(struct flow_port_owner *o, struct flow_batch *b, const struct sink_keys *keys);
 
-enum { RESENT_TIME_FORMAT_LEVEL = 10 };
-static inline enum expr_dialect stations_expr_dialect(const struct stations *) { return EXPR_DIALECT_STRICT; }
-
 #endif

@@ -237,7 +237,7 @@ static void run_choose_items(struct flow_run *r)
 static void run_renew_plan(struct flow_run *r)
 {
 	destinations_clear(r);
-	plan_renew(&r->plan, &r->definition, stations_expr_dialect(r->task->stations),
+	plan_renew(&r->plan, &r->definition, EXPR_DIALECT_STRICT,
 		u64_max(r->generation_min, (uint64_t)io_wall_ns(r->task->stations->io) / 1000));
 	r->needs_settling = r->is_settling = false;
 }
@@ -289,7 +289,7 @@ static void run_check(struct flow_run *r)
 	bool skips_settling =
 		r->needs_settling && diag_fault(r->task->stations->diag, FAULT_bug_flow_replans_unsettled);
 	if (r->plan.generation == 0 || skips_settling) run_renew_plan(r);
-	const bool has_old_dialect = !r->feeder && r->plan.dialect != stations_expr_dialect(r->task->stations);
+	const bool has_old_dialect = !r->feeder && r->plan.dialect != EXPR_DIALECT_STRICT;
 	if ((r->given_up_seq || has_old_dialect) && !r->needs_settling) {
 		run_settle_next(r);
 		return;
@@ -447,8 +447,7 @@ static void run_locate(struct flow_run *r)
 /* Returns the time with which the target refuses a resent dead letter whose key has a newer value; 0: it takes it. */
 static int64_t run_resent_time_ns(const struct flow_run *r, const struct flow_item *item)
 {
-	if (!item->is_resent || log_format_level_refusal(r->task->stations->groups->log, RESENT_TIME_FORMAT_LEVEL))
-		return 0;
+	if (!item->is_resent) return 0;
 	const struct station *source = task_station(r->task);
 	if (source && station_overwrite_is_confirmed(source, r->msgs[item->index].dead_letter_id)) return 0;
 	return item->time_ns > 0 ? item->time_ns : 1;

@@ -270,7 +270,6 @@ json_t *controller_request_new(const struct controller *ctl, uint64_t digest, bo
 	json_t *body = json_pack("{s:I,s:I,s:I,s:I,s:o}", "id", (json_int_t)s->id, "side", (json_int_t)s->side, "epoch",
 		(json_int_t)s->epoch + (s->role == REGION_PROMOTING), "digest", (json_int_t)digest, "stations",
 		globs_to_json(buf_slice(&s->stations)));
-	json_field_set(body, "takes_objects", json_true()); /* version 0.6.0 reads it */
 	if (s->role == REGION_PROMOTING) json_field_set(body, "awaits_drain", json_true());
 	if (ctl->may_fence) json_field_set(body, "has_checked_groups", json_true());
 	if (s->role == REGION_PRIMARY) json_field_set(body, "writable", json_true());

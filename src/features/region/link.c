@@ -37,9 +37,9 @@ uint64_t region_link_spare_bytes(const struct region_link *k)
 
 bool region_link_is_open(const struct region_link *k) { return k && leaf_link_connection(k->leaf); }
 
-bool region_link_is_older(const struct region_link *k, const char *version)
+bool region_link_is_outdated(const struct region_link *k)
 {
-	return leaf_link_is_older(k->leaf, version);
+	return leaf_link_is_outdated(leaf_link_connection(k->leaf));
 }
 
 uint64_t region_link_progress_ns(const struct region_link *k)
@@ -200,7 +200,8 @@ void region_failure_print(struct buf *b, const struct region_link *k, struct sli
 /* ---- the side that accepts ---- */
 
 struct guest {
-	struct leaf *leaf; /* borrowed */
+	const struct regions *regions; /* borrowed */
+	struct leaf *leaf;             /* borrowed */
 	struct local_client client;
 	struct list calls; /* of struct guest_call (owned) */
 	size_t call_count;
@@ -236,11 +237,22 @@ static void guest_call_done(struct local_call *q, enum err result, const struct 
 	mem_free(c);
 }
 
+/* The requests of an outdated copy may look like those of a current one, so only the node of its link can refuse them. */
+static bool guest_refuses_outdated_read(struct guest *g, const struct leaf_link_msg *m)
+{
+	if (!slice_has_prefix(m->subject, SLICE("READ.")) || !leaf_link_is_outdated(g->leaf)) return false;
+	const struct leaf_link_msg answer = { m->reply, SLICE_NULL,
+		GUEST_ERROR("this region " REGION_OUTDATED_CAUSE ": " REGION_OUTDATED_REMEDY) };
+	regions_note_outdated_copy(g->regions, g->client.account->name);
+	(void)leaf_link_send(g->leaf, &answer);
+	return true;
+}
+
 static void guest_on_request(void *arg, const struct leaf_link_msg *m)
 {
 	struct guest *g = arg;
 	struct buf subject = { 0 };
-	if (m->reply.n == 0 || m->reply.n > CALL_ID_BYTES_MAX) return;
+	if (m->reply.n == 0 || m->reply.n > CALL_ID_BYTES_MAX || guest_refuses_outdated_read(g, m)) return;
 	struct guest_call *c = NEW(struct guest_call);
 	*c = (struct guest_call) {
 		.guest = g, .call = { .done = guest_call_done, .timeout_ns = ANSWER_NS }, .id_n = m->reply.n
@@ -277,9 +289,10 @@ static void *guest_accept(struct leaf_link_service *service, struct leaf *l, con
 {
 	if (!region_allows(user)) return NULL;
 	struct guest *g = NEW(struct guest);
+	g->regions = CONTAINER_OF(service, struct regions, service);
 	g->leaf = l;
 	list_init(&g->calls);
-	local_open(&g->client, CONTAINER_OF(service, struct regions, service)->stations->locals, user);
+	local_open(&g->client, g->regions->stations->locals, user);
 	return g;
 }
 

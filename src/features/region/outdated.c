@@ -19,8 +19,7 @@ bool chunk_is_outdated(const struct chunk_head *h, struct slice items)
  * the other nodes of a cluster with mixed versions. */
 bool controller_finds_outdated(const struct controller *ctl, const json_t *description)
 {
-	if (region_link_is_older(ctl->link, THEBES_OLDEST_VERSION) || !json_object_get(description, "last_deleted"))
-		return true;
+	if (region_link_is_outdated(ctl->link) || !json_object_get(description, "last_deleted")) return true;
 
 	const struct stream_report *r;
 	for (size_t at = 0; (r = map_next(&ctl->reports, &at)) != NULL;)

@@ -158,10 +158,10 @@ void region_links_free(struct regions *all);
 /* `request` follows `THEBES.REGION.LINK.`. Returns false if there is no connection; `done` is then not called. */
 must_check bool region_call(struct region_link *k, struct region_call *q, struct slice request, struct slice body);
 /* Returns how much further answers may have. Many copies that are behind must not fill the origin's memory. */
-uint64_t region_link_spare_bytes(const struct region_link *k);               /* NULL allowed */
-uint64_t region_link_progress_ns(const struct region_link *k);               /* when bytes of any answer last arrived */
-bool region_link_is_open(const struct region_link *k);                       /* NULL allowed */
-bool region_link_is_older(const struct region_link *k, const char *version); /* of the connected node */
+uint64_t region_link_spare_bytes(const struct region_link *k); /* NULL allowed */
+uint64_t region_link_progress_ns(const struct region_link *k); /* when bytes of any answer last arrived */
+bool region_link_is_open(const struct region_link *k);         /* NULL allowed */
+bool region_link_is_outdated(const struct region_link *k);     /* the connected node is */
 void region_call_cancel(struct region_call *q);
 /* Replaces the text with the reason why a call has failed. `answer` may be empty. */
 void region_failure_print(struct buf *b, const struct region_link *k, struct slice answer);

@@ -71,7 +71,6 @@ static void greeting_begin(struct buf *b, const struct leaf *l, const char *verb
 	put_flag(b, "thebes_jobs", true); /* Until level 11: 0.7.0 reads it */
 	/* Until level 11, the other side may lack it. Then its reader goes, and a release later the flag. */
 	put_flag(b, "thebes_redirects", true);
-	put_flag(b, "thebes_senders", true); /* a hub of 0.6.0 would otherwise trust all senders */
 	json_put_bool(b, "headers", !conf->no_header_support);
 	json_put_u64(b, "max_payload", conf->max_payload_bytes);
 	put_flag(b, "jetstream", conf->jetstream.enabled);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* link — private connections. The side that dials has a remote of its own, which no configuration names. */
 #include "leaf_internal.h"
+#include "thebes/base/release.h"
 #include "thebes/tls_client.h"
 
 enum { LINK_URLS_MAX = 16, LINK_PORT = 7422 };
@@ -145,10 +146,9 @@ struct leaf *leaf_link_connection(const struct leaf_link *k)
 struct slice leaf_link_error(const struct leaf_link *k) { return buf_slice(&k->remote->redial.error); }
 uint64_t leaf_link_input_ns(const struct leaf_link *k) { return k->remote->leaf->ping.input_ns; }
 
-bool leaf_link_is_older(const struct leaf_link *k, const char *version)
+bool leaf_link_is_outdated(const struct leaf *l)
 {
-	struct leaf *l = leaf_link_connection(k);
-	return l && version_is_older(buf_str(&l->other.thebes_version), version);
+	return l && release_is_outdated(buf_slice(&l->other.thebes_version));
 }
 
 bool leaf_link_is_receiving(const struct leaf_link *k)

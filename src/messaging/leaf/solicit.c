@@ -3,6 +3,7 @@
  * and named the permissions, because nats-server closes a connection that exceeds them. */
 #include "leaf_internal.h"
 
+#include "thebes/base/release.h"
 #include "thebes/base/secrets.h"
 #include "thebes/json.h"
 
@@ -174,6 +175,10 @@ static void solicit_on_first_info(struct leaf *l, const json_t *info)
 	if (l->is_private && !json_get_flag(info, "thebes_links")) {
 		solicit_fail(l, "Incorrect Port",
 			"that server has no regions: it needs this version of Thebes, and a store");
+		return;
+	}
+	if (!l->is_private && release_is_outdated(buf_slice(&l->other.thebes_version))) {
+		solicit_fail(l, "Minimum Version Required", RELEASE_OUTDATED_LINK_TEXT);
 		return;
 	}
 	if (json_get_flag(info, "tls_required") && !l->remote->files->tls) {

@@ -257,8 +257,8 @@ static void copier_on_answer(struct copier *c, struct slice answer)
 	struct chunk_head head;
 	ASSERT(c->phase == COPIER_ASKING && c->update);
 	const bool is_chunk = chunk_open(&items, &head) && head.after == c->update->head.through;
-	c->is_origin_outdated =
-		s && is_chunk && !stream_config(station_stream(s))->frozen_saves && chunk_is_outdated(&head, items);
+	c->is_origin_outdated = s && is_chunk && !stream_config(station_stream(s))->frozen_saves &&
+				(region_link_is_outdated(c->link) || chunk_is_outdated(&head, items));
 
 	if (!s) {
 		copier_rest(c, RETRY_NS);

@@ -162,8 +162,9 @@ static uint64_t kv_publish(struct kv *kv, struct slice subject, struct slice hea
 	json_decref(ack);
 	if (kv->failure.code) return 0;
 	if (!revision)
-		kv->failure = (struct api_failure) { API_INVALID_REPLY,
-			"another service that listens on the key's subject has answered, so the outcome is unknown" };
+		kv->failure = (struct api_failure) { .code = API_INVALID_REPLY,
+			.text = "another service that listens on the key's subject has answered, so the outcome is "
+				"unknown" };
 	return revision;
 }
 

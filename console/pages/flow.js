@@ -31,7 +31,7 @@ const switchTo = (name, verb) =>
 	});
 
 /** @type {(flow: Api.Flow) => boolean} */
-const mayCopyTables = ({ claims = [], definition }) => claims.some(({ claim }) => claim?.includes("replication slot")) || Boolean(definition.to?.includes("format=changes"));
+const mayCopyTables = ({ claims = [], definition }) => claims.some(({ has_tables }) => has_tables) || Boolean(definition.to?.includes("format=changes"));
 
 /** @type {(name: string) => unknown} */
 const recopy = (name) =>

@@ -38,6 +38,7 @@ struct http_fetch_result {
 	enum err error;
 	const char *why; /* a sentence for the user, without the URL's path; "" with OK */
 	unsigned status;
+	unsigned proxy_status; /* with ERR_REFUSED: the status with which a proxy has refused; else 0 */
 	struct slice head, body;
 	struct buf *body_owner; /* NULL after an error; `done` may take its bytes, and leave it zeroed */
 	bool was_repeated; /* a used connection ended without a response, so the server may have got the request twice */

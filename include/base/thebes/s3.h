@@ -43,6 +43,7 @@ struct s3_result {
 	 * http_fetch. */
 	enum err error;
 	const char *why;  /* a sentence for the user, without credentials; "" with OK */
+	unsigned status;  /* the HTTP status of the service, or of a proxy that refuses; 0 if neither has answered */
 	bool is_archived; /* with ERR_REFUSED: the object is in a storage class from which it must be restored first */
 	/* A put has created a version, or a delete a marker. Only both show that the bucket keeps deleted objects: some
 	 * services name a version for every put, or add markers while versioning is suspended. */

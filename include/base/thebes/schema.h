@@ -31,6 +31,9 @@ enum {
 struct schema_error {
 	char path[256];   /* the place in the document or in the schema, such as "/items/3/price"; may be empty */
 	char reason[256]; /* the broken rule, such as "minimum: -1 is less than 0" */
+	/* Two broken rules of JSON Schema, for callers that have their own words for them. */
+	struct slice pattern; /* as JSON; borrowed from the schema. Empty unless a string does not match it */
+	bool is_unknown_property;
 };
 
 struct schema;         /* immutable: any number of threads may use it at once */

@@ -27,6 +27,22 @@ enum {
 /* Names a field of the payload that the source could not determine. A `where` that depends on it makes a dead letter. */
 #define FLOW_UNKNOWN_HEADER "Thebes-Unknown-Field"
 
+/* Why a flow waits, without the details that only its managers may see. */
+enum flow_trouble : uint8_t {
+	FLOW_TROUBLE_STEP, /* any other step */
+	FLOW_TROUBLE_TARGET_REFUSES,
+	FLOW_TROUBLE_TARGET_MISSING,
+	FLOW_TROUBLE_SUBJECT,
+	FLOW_TROUBLE_USER,
+	FLOW_TROUBLE_PORT_MISSING,
+	FLOW_TROUBLE_FUNCTION,
+	FLOW_TROUBLE_CONNECTOR,
+	FLOW_TROUBLE_COPY_DIFFERS,
+	FLOW_TROUBLE_COPY_ROW_SECURITY,
+	FLOW_TROUBLE_COPY_REFUSES,
+	FLOW_TROUBLE_COUNT
+};
+
 struct flow_msg {
 	struct slice header; /* a block that begins with `NATS/1.0`, or empty */
 	struct slice payload;
@@ -92,6 +108,7 @@ struct flow_port {
 	struct local_client *client;
 	bool is_being_saved;           /* `check` then also refuses what this node's settings keep from running */
 	struct flow_port_owner *owner; /* private */
+	enum flow_trouble trouble;     /* the implementation sets it before flow_port_wait */
 };
 
 struct flow_port_ops {
@@ -158,6 +175,7 @@ struct flow_source_facts {
 	struct buf advice; /* what the claim costs, and how to remove it */
 	bool is_named;     /* by the user, so another source could have the same claim */
 	bool can_release; /* the claim is the flow's own, so it is removed with the flow: see flow_port_inspection.is_release */
+	bool has_tables;  /* that `flow recopy` can copy afresh */
 	bool can_measure; /* its lag, with flow_source_ops.measure */
 };
 

@@ -33,6 +33,7 @@ bool station_settings_are_given(const struct settings *s); /* besides the partit
 must_check bool station_settings_check_change(struct settings *s);
 /* Returns what a STATION.UPDATE that failed with JS_STATION_LOSS would remove, such as "dead letters". */
 const char *station_loss_words(json_t *answer);
+const char *queue_loss_words(json_t *answer); /* the same, with jobs for messages */
 /* Adds the changes to the body of STATION.UPDATE. `infos` has the information of each partition, and is NULL for a plain
  * stream. `label` is such as "station orders". */
 must_check bool station_settings_to_update(struct settings *s, json_t *infos, const char *label, json_t *body);

@@ -51,6 +51,7 @@ struct task {
 	enum task_phase phase;
 	struct buf problem;        /* the reason of the last pause; empty after task_note_progress */
 	uint64_t problem_since_ns; /* when `problem` was last empty */
+	bool is_problem_of_user;   /* its user lacks a permission, or does not exist */
 	/* private */
 	struct tasks *tasks; /* borrowed */
 	struct buf key;
@@ -62,6 +63,7 @@ struct task {
  * must not use the client or the state afterwards. Does nothing unless the task runs. */
 void task_pause(struct task *t, const char *format, ...) printf_like(2, 3);
 void task_pause_denied(struct task *t, struct slice subject); /* because its user may not publish there */
+void task_pause_for_user(struct task *t, const char *why);    /* for another problem of its user */
 void task_note_progress(struct task *t);                      /* ends the problem, and logs that */
 /* Marks the time from an effect to its acknowledgement. Another region would repeat that effect, so a task that is put on
  * standby meanwhile runs on: for up to TASK_FINISH_NS, and while its stream is writable. A pump clears the mark. */

@@ -5,6 +5,7 @@
 #define THEBES_LEAF_LINK_H
 
 #include "thebes/leaf.h"
+#include "thebes/redial.h"
 
 enum { LEAF_LINK_BYTES_MAX = 96 * 1024 * 1024 }; /* of an answer */
 
@@ -34,12 +35,13 @@ bool leaf_link_urls_are_valid(struct slice urls);
 /* Dials until it is freed. Each address is checked against the operator's list. The URLs must be valid. */
 struct leaf_link *leaf_link_new(
 	struct leafs *s, const struct leaf_link_options *o, const struct leaf_link_ops *ops, void *arg);
-void leaf_link_free(struct leaf_link *k);                     /* without a callback */
-struct leaf *leaf_link_connection(const struct leaf_link *k); /* NULL unless it is open */
-struct slice leaf_link_error(const struct leaf_link *k);      /* why it is not; empty before the first failure */
-uint64_t leaf_link_input_ns(const struct leaf_link *k);       /* when the open connection last received bytes */
-bool leaf_link_is_receiving(const struct leaf_link *k);       /* a part of a message has arrived */
-bool leaf_link_is_outdated(const struct leaf *l);             /* the other side runs too old a release; NULL allowed */
+void leaf_link_free(struct leaf_link *k);                         /* without a callback */
+struct leaf *leaf_link_connection(const struct leaf_link *k);     /* NULL unless it is open */
+struct slice leaf_link_error(const struct leaf_link *k);          /* why it is not; empty before the first failure */
+enum redial_failure leaf_link_failure(const struct leaf_link *k); /* the kind of that error */
+uint64_t leaf_link_input_ns(const struct leaf_link *k);           /* when the open connection last received bytes */
+bool leaf_link_is_receiving(const struct leaf_link *k);           /* a part of a message has arrived */
+bool leaf_link_is_outdated(const struct leaf *l); /* the other side runs too old a release; NULL allowed */
 void leaf_link_redial(struct leaf_link *k, const char *why);
 
 /* ---- the side that accepts ---- */

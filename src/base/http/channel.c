@@ -42,6 +42,7 @@ struct http_channel {
 	uint64_t opened_ns, idle_until_ns;
 	struct io_addr address; /* of the origin, if the route has one */
 	/* connecting */
+	unsigned proxy_status;     /* of a refused tunnel */
 	struct net_lookup *lookup; /* borrowed while it runs, like `dial` */
 	struct net_dial *dial;
 	const char *proxy_url; /* borrowed from the environment */
@@ -117,6 +118,8 @@ static void printf_like(3, 4) channel_fail(struct http_channel *ch, enum err e, 
 	ch->ops->on_end(ch->owner, e, buf_str(&why));
 	buf_deinit(&why);
 }
+
+unsigned http_channel_proxy_status(const struct http_channel *ch) { return ch->proxy_status; }
 
 /* ---- the pool ---- */
 
@@ -230,6 +233,7 @@ static size_t channel_read_tunnel(struct http_channel *ch, struct slice in)
 		if (status >= 500 && ch->next_addr < ch->addr_count) {
 			channel_try_next_address(ch);
 		} else if (status >= 300) {
+			ch->proxy_status = status;
 			channel_fail(ch, ERR_REFUSED, "the proxy refuses the connection with HTTP status %u%s", status,
 				tunnel_hint(ch, status));
 		} else if (head_bytes ? status == 0 : left.n >= TUNNEL_HEAD_BYTES_MAX) {

@@ -34,6 +34,8 @@ struct conn *http_channel_conn(struct http_channel *ch); /* not open before on_r
 /* Returns true if a proxy reads the request, which then names its whole URL. Appends the proxy's header lines to
  * `headers`, which may be NULL. */
 bool http_channel_is_forwarded(const struct http_channel *ch, struct buf *headers);
+/* Returns the status with which a proxy has refused the tunnel, or 0. */
+unsigned http_channel_proxy_status(const struct http_channel *ch);
 
 /* Ends the callbacks. The channel waits in the pool for at most `idle_ns`; 0 closes it, unless its conn is closing. */
 void http_channel_release(struct http_channel *ch, uint64_t idle_ns);

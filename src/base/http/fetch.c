@@ -136,13 +136,22 @@ void http_fetch_cancel(struct http_fetch *f)
 }
 
 /* Frees `f`, like all functions that end a request. */
+static unsigned fetch_proxy_status(const struct http_fetch *f)
+{
+	if (!f->channel) return 0;
+	return http_channel_is_forwarded(f->channel, nullptr) ? f->response.status
+							      : http_channel_proxy_status(f->channel);
+}
+
 static void fetch_fail(struct http_fetch *f, enum err e, const char *why)
 {
 	struct buf text = { 0 };
 	if (f->target.host[0]) buf_printf(&text, "%s, port %u: ", f->target.host, f->target.port);
 	buf_append_str(&text, why);
-	f->done(f->arg,
-		&(struct http_fetch_result) { .error = e, .why = buf_str(&text), .was_repeated = f->was_repeated });
+	f->done(f->arg, &(struct http_fetch_result) { .error = e,
+				.why = buf_str(&text),
+				.proxy_status = e == ERR_REFUSED ? fetch_proxy_status(f) : 0,
+				.was_repeated = f->was_repeated });
 	buf_deinit(&text);
 	http_fetch_cancel(f);
 }

@@ -134,7 +134,7 @@ static void request_fetch_done(void *arg, const struct http_fetch_result *r)
 {
 	struct s3_request *q = arg;
 	struct s3_listing listing = { 0 };
-	struct s3_result result = { .error = r->error };
+	struct s3_result result = { .error = r->error, .status = r->error == OK ? r->status : r->proxy_status };
 	struct buf why = { 0 };
 	buf_append_str(&why, r->why);
 	if (r->error == OK) result.error = response_take(q, r, &result, &listing, &why);

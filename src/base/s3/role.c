@@ -182,8 +182,7 @@ static enum err role_explain_answer(const struct s3_role *r, const struct http_f
 	role_error_print(why, r->source.kind, result->status, result->body, &secrets);
 	secrets_deinit(&secrets);
 	if (r->step == ROLE_NAME && result->status == 404) buf_append_str(why, "; the instance has no role");
-	/* STS sends these two with the status 400. */
-	bool is_passing = strstr(buf_str(why), ", Throttling") || strstr(buf_str(why), ", IDPCommunicationError");
+	const bool is_passing = role_error_is_passing(r->source.kind, result->body);
 	return is_passing || result->status == 429 || result->status >= 500 ? ERR_BUSY : ERR_DENIED;
 }
 

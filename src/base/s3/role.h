@@ -38,6 +38,8 @@ void role_credentials_deinit(struct role_credentials *c);
 /* Appends code and message of an error document, if the body is one, or the first line of a container's plain error. */
 void role_error_print(
 	struct buf *why, enum role_source_kind kind, unsigned status, struct slice body, const struct secrets *secrets);
+/* Returns true for the errors that STS sends with the status 400, although a later request may succeed. */
+bool role_error_is_passing(enum role_source_kind kind, struct slice body);
 /* Returns the text without the white space around it; empty if it cannot be the value of a header. */
 struct slice role_token_parse(struct slice text);
 /* Returns the name in the instance's list of roles; empty if it is invalid. */

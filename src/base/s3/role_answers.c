@@ -94,6 +94,13 @@ void role_error_print(
 	json_decref(json);
 }
 
+bool role_error_is_passing(enum role_source_kind kind, struct slice body)
+{
+	if (kind != ROLE_WEB_IDENTITY) return false;
+	const struct slice code = xml_find(xml_find(xml_find(body, "ErrorResponse"), "Error"), "Code");
+	return slice_has_prefix(code, SLICE("Throttling")) || slice_eq(code, SLICE("IDPCommunicationError"));
+}
+
 struct slice role_token_parse(struct slice text)
 {
 	while (text.n && isspace(text.p[0])) text = slice_from(text, 1);

@@ -6,6 +6,8 @@
 
 bool schema_error_vset(struct schema_error *error, const char *format, va_list arguments)
 {
+	error->pattern = SLICE_NULL;
+	error->is_unknown_property = false;
 	(void)vsnprintf(error->reason, sizeof error->reason, format, arguments);
 	return false;
 }

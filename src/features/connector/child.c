@@ -275,6 +275,9 @@ int connector_worker_main(struct worker_child *worker, int argc, char **argv)
 		child_serve(&c);
 	}
 	child_lock(&c.mutex);
-	worker_child_write(worker, CONNECTOR_FAILED, buf_slice(&c.failure));
+	body.n = 0;
+	buf_append_byte(&body, c.trouble == FLOW_TROUBLE_STEP ? FLOW_TROUBLE_CONNECTOR : c.trouble);
+	buf_append_slice(&body, buf_slice(&c.failure));
+	worker_child_write(worker, CONNECTOR_FAILED, buf_slice(&body));
 	_exit(1); /* other threads still use `c` */
 }

@@ -22,6 +22,7 @@ struct driver_child {
 	struct buf addresses;
 	bool has_addresses;
 	struct buf failure;
+	enum flow_trouble trouble; /* the kind of that failure; FLOW_TROUBLE_STEP: none was noted */
 	/* of the first thread */
 	struct source_batch batch;
 	struct buf position;

@@ -45,11 +45,20 @@ void driver_log(struct driver *d, const char *format, ...)
 	va_end(args);
 }
 
+void driver_note_trouble(struct driver *d, enum flow_trouble trouble)
+{
+	struct driver_child *c = driver_child_of(d);
+	child_lock(&c->mutex);
+	if (c->failure.n == 0) c->trouble = trouble;
+	child_unlock(&c->mutex);
+}
+
 void driver_forget_failure(struct driver *d)
 {
 	struct driver_child *c = driver_child_of(d);
 	child_lock(&c->mutex);
 	buf_clear(&c->failure);
+	c->trouble = FLOW_TROUBLE_STEP;
 	child_unlock(&c->mutex);
 }
 

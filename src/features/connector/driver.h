@@ -82,6 +82,8 @@ struct driver_ops {
 bool driver_fail(struct driver *d, const char *format, ...) printf_like(2, 3);
 /* Adds a line to the flow's log, or to the result of a test ("PostgreSQL 15.4"). From any thread. */
 void driver_log(struct driver *d, const char *format, ...) printf_like(2, 3);
+/* Sets the kind of the driver_fail that follows. */
+void driver_note_trouble(struct driver *d, enum flow_trouble trouble);
 /* Discards the reason of a driver_fail that the operation has got over. */
 void driver_forget_failure(struct driver *d);
 /* In `inspect`: a finding, with its remedy. */

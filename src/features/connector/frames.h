@@ -20,7 +20,7 @@ enum connector_frame {
 	/* from it */
 	CONNECTOR_OPENED,
 	CONNECTOR_ALIVE,      /* each second, between two operations */
-	CONNECTOR_FAILED,     /* the reason; it then ends */
+	CONNECTOR_FAILED,     /* an enum flow_trouble in one byte, and the reason; it then ends */
 	CONNECTOR_LOG,        /* a line */
 	CONNECTOR_REJECTED,   /* an index, and the reason */
 	CONNECTOR_DONE_UNTIL, /* how many of the write's first messages are done */

@@ -92,24 +92,34 @@ static bool port_can_end_at(const struct connector_port *p, size_t count)
 }
 
 /* If a part of a write is done, the flow gets the failure when it calls again for the rest. */
-static void link_refuse_call(struct link *l)
+static void link_refuse_call(struct link *l, enum flow_trouble trouble)
 {
 	const struct connector_port *p = l->caller;
 	size_t count = p->done_count + l->done_count;
 	while (count > 0 && !port_can_end_at(p, count)) count--;
+	struct flow_port *port = link_end_call(l);
+	port->trouble = trouble;
 	if (count)
-		flow_port_done_until(link_end_call(l), count);
+		flow_port_done_until(port, count);
 	else
-		flow_port_wait(link_end_call(l), "%s", buf_str(&l->failure));
+		flow_port_wait(port, "%s", buf_str(&l->failure));
 }
 
 void link_fail(struct link *l, const char *format, ...)
 {
-	struct buf why = { 0 };
+	struct buf reason = {};
 	va_list args;
 	va_start(args, format);
-	link_vprint(l, &why, format, args);
+	buf_vprintf(&reason, format, args);
 	va_end(args);
+	link_fail_as(l, FLOW_TROUBLE_CONNECTOR, buf_slice(&reason));
+	buf_deinit(&reason);
+}
+
+void link_fail_as(struct link *l, enum flow_trouble trouble, struct slice reason)
+{
+	struct buf why = { 0 };
+	link_print(l, &why, "%.*s", SLICE_FMT(reason));
 	if (why.n == 0) buf_append_str(&why, "it has failed without a reason");
 	link_close(l);
 	if (l->test) {
@@ -122,7 +132,7 @@ void link_fail(struct link *l, const char *format, ...)
 	if (!l->caller) return;
 	link_count(l, COUNTER_connector_failures, !l->is_probe);
 	link_count(l, COUNTER_connector_messages_sent, l->done_count);
-	link_refuse_call(l);
+	link_refuse_call(l, trouble);
 }
 
 void link_stall(struct link *l, struct slice reason)
@@ -131,7 +141,7 @@ void link_stall(struct link *l, struct slice reason)
 	link_print(l, &l->failure, "%.*s", SLICE_FMT(reason));
 	if (l->failure.n == 0) buf_append_str(&l->failure, "it waits without a reason");
 	link_count(l, COUNTER_connector_messages_sent, l->done_count);
-	link_refuse_call(l);
+	link_refuse_call(l, FLOW_TROUBLE_CONNECTOR);
 }
 
 struct flow_port *link_first_port(const struct link *l)
@@ -409,7 +419,7 @@ static void link_step(struct io_task *task)
 		buf_clear(&l->failure);
 		buf_append_slice(&l->failure, buf_slice(&why));
 		l->caller = CONTAINER_OF(list_pop_front(&l->waiting), struct connector_port, link_by_waiting);
-		link_refuse_call(l);
+		link_refuse_call(l, FLOW_TROUBLE_CONNECTOR);
 	} else {
 		link_start_call(l);
 	}

@@ -76,6 +76,7 @@ extern const struct link_ops process_link_ops;
 
 /* Ends the call in progress, if there is one, and closes the link: `state` is invalid when it returns. */
 void link_fail(struct link *l, const char *format, ...) printf_like(2, 3);
+void link_fail_as(struct link *l, enum flow_trouble trouble, struct slice reason);
 void link_stall(struct link *l, struct slice reason); /* ends the call in the same way, but the link stays open */
 void link_log(struct link *l, const char *format, ...) printf_like(2, 3);
 void link_passed(struct link *l);

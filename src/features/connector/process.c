@@ -109,7 +109,10 @@ static bool process_take(struct process *p, uint8_t type, struct slice body)
 	case CONNECTOR_LOG: link_log(p->link, "%.*s", SLICE_FMT(body)); return true;
 	case CONNECTOR_WARNING: return link_add_warning(p->link, body);
 	case CONNECTOR_SAMPLE: return link_add_sample(p->link, body);
-	case CONNECTOR_FAILED: link_fail(p->link, "%.*s", SLICE_FMT(body)); return true;
+	case CONNECTOR_FAILED:
+		if (body.n == 0 || body.p[0] >= FLOW_TROUBLE_COUNT) return false;
+		link_fail_as(p->link, body.p[0], slice_from(body, 1));
+		return true;
 	case CONNECTOR_REJECTED: return process_take_rejection(p, body);
 	case CONNECTOR_DONE_UNTIL: return process_take_progress(p, body);
 	case CONNECTOR_MISSED: return process_take_gap(p, body);

@@ -281,6 +281,7 @@ static void call_on_end(struct flow_port_owner *service)
 	const bool waits = service->outcome == PORT_WAITS;
 	if ((waits && call_is_test(c)) || !call_apply(c)) {
 		ASSERT(waits);
+		step->port.trouble = service->port.trouble;
 		buf_clear(&step->reason);
 		buf_append_slice(&step->reason, buf_slice(&service->reason));
 		port_end(step, PORT_WAITS);

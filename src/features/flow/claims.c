@@ -96,9 +96,10 @@ json_t *flow_claims_new(const struct flows *flows, const struct object *o, const
 		struct flow_source_facts facts = source_facts_of(flows, o->account, o->name, &p);
 		if (facts.claim.n && claim_count_in(flows, o->account, o->name, successor, &facts) == 0)
 			(void)json_array_append_new(
-				claims, json_pack("{s:O,s:s,s:s,s:o*}", "source", json_array_get(from, i), "claim",
+				claims, json_pack("{s:O,s:s,s:s,s:o*,s:o*}", "source", json_array_get(from, i), "claim",
 						buf_str(&facts.claim), "advice", buf_str(&facts.advice),
-						CLAIM_IS_OWN_KEY, facts.can_release ? json_true() : NULL));
+						CLAIM_IS_OWN_KEY, facts.can_release ? json_true() : NULL, "has_tables",
+						facts.has_tables ? json_true() : NULL));
 		source_facts_deinit(&facts);
 	}
 	json_decref(fields);

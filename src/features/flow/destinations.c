@@ -87,7 +87,10 @@ static enum placing target_find(struct flow_run *r, struct flow_item *item, stru
 	if (now.partitions == 0) {
 		buf_append_str(why, "there is no station or stream ");
 		buf_append_clean(why, item->target);
-		if (!target_is_computed(r, item)) return PLACING_WAITS;
+		if (!target_is_computed(r, item)) {
+			r->trouble = FLOW_TROUBLE_TARGET_MISSING;
+			return PLACING_WAITS;
+		}
 		item_fail_misdirected(r, item, why);
 		buf_clear(why);
 		return PLACING_DONE;
@@ -147,6 +150,13 @@ static void destination_use(struct flow_run *r, struct flow_destination *destina
 	if (!is_resent) origin_writer_set_epochs(&w->writer, &r->epochs);
 }
 
+/* Returns false. */
+static bool destination_wait(struct flow_run *r, enum flow_trouble trouble)
+{
+	r->trouble = trouble;
+	return false;
+}
+
 /* Checks the subject and the right to it; the default subject once in a round. Returns false if the flow must wait. */
 static bool destination_takes(
 	struct flow_run *r, struct flow_destination *destination, struct flow_item *item, struct buf *why)
@@ -155,24 +165,26 @@ static bool destination_takes(
 	const struct station *s = stations_find(r->task->stations, r->task->account, buf_slice(&destination->stream));
 	if (!s) {
 		buf_printf(why, "it cannot write to %s: that partition is missing", buf_str(&destination->stream));
-		return false;
+		return destination_wait(r, FLOW_TROUBLE_TARGET_REFUSES);
 	}
 	if (item->subject.n && !stream_config_overlaps(station_listed_config(s), item->subject)) {
 		buf_printf(why, "stream %s does not have the subject ", buf_str(&destination->stream));
 		buf_append_clean(why, item->subject);
-		if (r->definition.subject.value_count == 0) return false;
+		if (r->definition.subject.value_count == 0) return destination_wait(r, FLOW_TROUBLE_SUBJECT);
 		item_fail_misdirected(r, item, why);
 		buf_clear(why);
 		return true;
 	}
-	if (item->subject.n) return flow_may_publish(&r->task->client, item->subject, why);
+	if (item->subject.n)
+		return flow_may_publish(&r->task->client, item->subject, why) || destination_wait(r, FLOW_TROUBLE_USER);
 	destination->round = r->round;
 	buf_clear(&destination->subject);
 	if (flow_subject_print(&destination->subject, s))
-		return flow_may_publish(&r->task->client, buf_slice(&destination->subject), why);
+		return flow_may_publish(&r->task->client, buf_slice(&destination->subject), why) ||
+		       destination_wait(r, FLOW_TROUBLE_USER);
 	buf_printf(why, "stream %s has no subject without wildcards: give the flow a subject",
 		buf_str(&destination->stream));
-	if (!target_is_computed(r, item)) return false;
+	if (!target_is_computed(r, item)) return destination_wait(r, FLOW_TROUBLE_SUBJECT);
 	item_fail_misdirected(r, item, why);
 	buf_clear(why);
 	destination->round = 0;

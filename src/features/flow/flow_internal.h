@@ -231,6 +231,7 @@ struct flow_run {
 	struct flow_feeder *feeder;         /* owned: on a source of an aggregate; else NULL */
 	struct flow_aggregator *aggregator; /* likewise, on its inbox */
 	struct buf problem;                 /* why it waits */
+	enum flow_trouble trouble;          /* the kind of that problem */
 	uint64_t given_up_seq; /* becomes a dead letter when the batch is settled, unless it is stored; 0: none */
 	struct buf given_up_reason;
 	uint64_t retry_ns;
@@ -245,12 +246,13 @@ void run_resume(struct flow_run *r, uint64_t delay_ns);
 void run_log(const struct flow_run *r, enum diag_level level, const char *event, struct slice text); /* of the server */
 /* Sets *problem, and logs it unless it is the same. Empty: it has ended. */
 void run_report(struct flow_run *r, struct buf *problem, struct slice now);
+void run_report_trouble(struct flow_run *r, enum flow_trouble trouble, struct slice now); /* the same for r->problem */
 
 enum placing { PLACING_DONE, PLACING_WAITS, PLACING_NEEDS_PLAN };
 void destinations_init(struct flow_run *r);
 void destinations_clear(struct flow_run *r); /* cancels all writes */
 /* Sets the destination of each item for a station, and lists the writers in r->used. It may add targets to the plan,
- * fail items and shorten the batch. `why` explains PLACING_WAITS. */
+ * fail items and shorten the batch. `why` and r->trouble explain PLACING_WAITS. */
 must_check enum placing destinations_place(struct flow_run *r, struct buf *why);
 /* Returns the partition of the target for an item from this partition of the source; both from 0. */
 unsigned flow_item_partition(const struct flow_item *item, struct flow_layout layout, unsigned source_index);

@@ -106,8 +106,7 @@ static bool group_needs_failing_tier(const struct consumer_status *g, const stru
 {
 	struct tier_state tier;
 	stream_tier_state(stream, &tier);
-	return slice_has_prefix(slice_of_str(tier.problem), SLICE("reading:")) && consumer_status_lag(g) &&
-	       g->floor_sseq < tier.released_to;
+	return tier.is_unreadable && consumer_status_lag(g) && g->floor_sseq < tier.released_to;
 }
 
 struct slice group_flow_name(const struct consumer *c)
@@ -146,37 +145,31 @@ struct group_verdict group_judge(const struct api *api, struct station *s, struc
 
 const char *flow_wait_cause(const struct api *api, struct slice flow, const struct station *s)
 {
-	static const char *const causes[][2] = {
-		{ "it cannot write to ", "a target station does not accept its messages" },
-		{ "there is no station ", "a target station does not exist" },
-		{ "there is no ", "its function or connector does not exist" },
-		{ "stream ", "a target stream lacks the subject" },
-		{ "user ", "its user lacks a permission, or does not exist" },
-		{ "its user ", "its user lacks a permission, or does not exist" },
-		{ "function ", "its function cannot run" },
-		{ "connector ", "a connector cannot write to the other system" },
-	};
-	static const char *const copy_causes[][2] = {
-		{ " differs from its origin: ", "a table of its copy differs from its origin" },
-		{ " has row security, ", "row security keeps it from the rows of a table" },
-		{ "the copy refuses a ", "a table of its copy refuses a change" },
+	static const char *const causes[FLOW_TROUBLE_COUNT] = {
+		[FLOW_TROUBLE_STEP] = "one of its steps cannot run",
+		[FLOW_TROUBLE_TARGET_REFUSES] = "a target station does not accept its messages",
+		[FLOW_TROUBLE_TARGET_MISSING] = "a target station does not exist",
+		[FLOW_TROUBLE_SUBJECT] = "a target stream lacks the subject",
+		[FLOW_TROUBLE_USER] = "its user lacks a permission, or does not exist",
+		[FLOW_TROUBLE_PORT_MISSING] = "its function or connector does not exist",
+		[FLOW_TROUBLE_FUNCTION] = "its function cannot run",
+		[FLOW_TROUBLE_CONNECTOR] = "a connector cannot write to the other system",
+		[FLOW_TROUBLE_COPY_DIFFERS] = "a table of its copy differs from its origin",
+		[FLOW_TROUBLE_COPY_ROW_SECURITY] = "row security keeps it from the rows of a table",
+		[FLOW_TROUBLE_COPY_REFUSES] = "a table of its copy refuses a change",
 	};
 	const struct task *t =
 		tasks_find(flows_of_api(api)->tasks, FLOW_KIND, station_account(s)->name, flow, station_stream_name(s));
 	if (!t) return "it has not started";
 	const struct flow_run *r = t->phase == TASK_RUNNING ? t->state : NULL;
-	const bool is_in_round = r && r->problem.n;
-	const struct slice problem = buf_slice(is_in_round ? &r->problem : &t->problem);
+	if (r && r->problem.n) return causes[r->trouble];
+	if (t->problem.n)
+		return t->is_problem_of_user ? causes[FLOW_TROUBLE_USER]
+					     : "it cannot read its source, or store its progress";
+
 	struct consumer *c = r && r->pump ? pump_consumer(r->pump) : NULL;
 	struct consumer_status group = { 0 };
 	if (c) consumer_counts(c, &group);
-	if (!problem.n && group_awaits_tier(&group, station_stream(s))) return "the tier of its source cannot be read";
-	if (!problem.n) return "a connector cannot take in the messages of the other system";
-	if (slice_has_prefix(problem, SLICE("connector ")))
-		for (size_t i = 0; i < COUNT_OF(copy_causes); i++)
-			if (memmem(problem.p, problem.n, copy_causes[i][0], strlen(copy_causes[i][0])))
-				return copy_causes[i][1];
-	for (size_t i = 0; i < COUNT_OF(causes); i++)
-		if (slice_has_prefix(problem, slice_of_str(causes[i][0]))) return causes[i][1];
-	return is_in_round ? "one of its steps cannot run" : "it cannot read its source, or store its progress";
+	if (group_awaits_tier(&group, station_stream(s))) return "the tier of its source cannot be read";
+	return "a connector cannot take in the messages of the other system";
 }

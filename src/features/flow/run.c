@@ -59,10 +59,23 @@ void run_report(struct flow_run *r, struct buf *problem, struct slice now)
 	buf_append_slice(problem, now);
 }
 
-/* Starts the round again later. No writer is at work. */
-static void run_wait(struct flow_run *r, struct slice why)
+void run_report_trouble(struct flow_run *r, enum flow_trouble trouble, struct slice now)
 {
-	run_report(r, &r->problem, why);
+	r->trouble = trouble;
+	run_report(r, &r->problem, now);
+}
+
+static enum flow_trouble trouble_of_port_error(const struct js_error *e)
+{
+	if (e->id == JS_FUNCTION_NOT_FOUND || e->id == JS_CONNECTOR_NOT_FOUND) return FLOW_TROUBLE_PORT_MISSING;
+	if (e->id == JS_CONNECTOR_DENIED) return FLOW_TROUBLE_USER;
+	return e->id == JS_CONNECTOR_MISUSED ? FLOW_TROUBLE_CONNECTOR : FLOW_TROUBLE_STEP;
+}
+
+/* Starts the round again later. No writer is at work. */
+static void run_wait(struct flow_run *r, enum flow_trouble trouble, struct slice why)
+{
+	run_report_trouble(r, trouble, why);
 	r->retry_ns = backoff_next(r->retry_ns, RETRY_MIN_NS, RETRY_MAX_NS);
 	run_enter(r, RUN_CHECKING);
 	run_resume(r, r->retry_ns);
@@ -279,11 +292,11 @@ static void run_check(struct flow_run *r)
 		return;
 	}
 	if (!port_check(&r->step, &e) || !port_check(&r->sink, &e)) {
-		run_wait(r, slice_of_str(e.text));
+		run_wait(r, trouble_of_port_error(&e), slice_of_str(e.text));
 		return;
 	}
 	if (r->sink.port.name.n && !sink_keys_init(&r->keys, r->flows, s)) {
-		run_wait(r, SLICE("the catalogue has not yet stored the end of the upgrade"));
+		run_wait(r, FLOW_TROUBLE_STEP, SLICE("the catalogue has not yet stored the end of the upgrade"));
 		return;
 	}
 	bool skips_settling =
@@ -319,13 +332,13 @@ static void run_route(struct flow_run *r)
 	struct buf why = { 0 };
 	if (!flow_batch_route(&r->batch, r->is_settling ? &r->settled_route : &r->definition)) {
 		if (r->batch.context.problem.n)
-			run_wait(r, buf_slice(&r->batch.context.problem));
+			run_wait(r, FLOW_TROUBLE_STEP, buf_slice(&r->batch.context.problem));
 		else if (!r->batch.context.is_waiting)
 			run_resume(r, 0);
 		return;
 	}
 	enum placing placing = r->feeder ? PLACING_DONE : destinations_place(r, &why);
-	if (placing == PLACING_WAITS) run_wait(r, buf_slice(&why));
+	if (placing == PLACING_WAITS) run_wait(r, r->trouble, buf_slice(&why));
 	if (placing == PLACING_NEEDS_PLAN) run_settle_next(r);
 	buf_deinit(&why);
 	if (placing != PLACING_DONE) return;
@@ -363,7 +376,7 @@ static bool run_writers_rest(struct flow_run *r)
 		struct buf why = { 0 };
 		buf_printf(&why, "it cannot write to %.*s: %s", SLICE_FMT(buf_slice(&waiting->stream)),
 			waiting->error.text);
-		run_report(r, &r->problem, buf_slice(&why));
+		run_report_trouble(r, FLOW_TROUBLE_TARGET_REFUSES, buf_slice(&why));
 		buf_deinit(&why);
 	}
 	return rest;
@@ -476,7 +489,7 @@ static void run_after_step(struct flow_run *r)
 	bool has_failures = false;
 	if (r->step.outcome == PORT_BUSY) return;
 	if (r->step.outcome == PORT_WAITS) {
-		run_wait(r, buf_slice(&r->step.reason));
+		run_wait(r, r->step.port.trouble, buf_slice(&r->step.reason));
 		return;
 	}
 	flow_activity_sample(r->activity);
@@ -540,7 +553,7 @@ static void run_after_sink(struct flow_run *r)
 {
 	if (r->sink.outcome == PORT_BUSY) return;
 	if (r->sink.outcome == PORT_WAITS) {
-		run_wait(r, buf_slice(&r->sink.reason));
+		run_wait(r, r->sink.port.trouble, buf_slice(&r->sink.reason));
 		return;
 	}
 	for (size_t i = 0; i < r->batch.count; i++) {

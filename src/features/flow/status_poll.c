@@ -55,6 +55,12 @@ static void flow_outline_check_owner(
 	buf_deinit(&text);
 }
 
+static void flow_set_trouble(json_t *flow, const char *kind, json_t *text /* taken */)
+{
+	json_field_set(flow, "trouble", text);
+	json_field_set(flow, "trouble_kind", json_string(kind));
+}
+
 static json_t *flow_outline_new(struct flows *all, struct local_client *viewer, const struct object *o)
 {
 	json_t *fields = flow_object_fields(o), *partitions = json_array();
@@ -80,15 +86,15 @@ static json_t *flow_outline_new(struct flows *all, struct local_client *viewer, 
 		const struct flow_place p = flow_place_of(json_slice(json_array_get(from, i)));
 		const struct station *s = stations_find(all->stations, o->account, buf_slice(&inbox));
 		if ((p.connector.n || (i == 0 && flow_aggregates(fields))) && !(s && flow_inbox_is_of(s, o)))
-			json_field_set(
-				flow, "trouble", json_sprintf("its inbox %s does not exist yet", buf_str(&inbox)));
+			flow_set_trouble(
+				flow, "no_inbox", json_sprintf("its inbox %s does not exist yet", buf_str(&inbox)));
 		if (!p.connector.n && !flow_layout_of(all->stations, o->account, p.text).partitions)
-			json_field_set(
-				flow, "trouble", json_sprintf("there is no station or stream %.*s", SLICE_FMT(p.text)));
+			flow_set_trouble(flow, "no_source",
+				json_sprintf("there is no station or stream %.*s", SLICE_FMT(p.text)));
 	}
 	if (object_is_on_standby(all->tasks, o)) {
 		json_field_set(flow, "standby", json_true());
-		json_field_set(flow, "trouble", json_string(STANDBY_TEXT));
+		flow_set_trouble(flow, "standby", json_string(STANDBY_TEXT));
 	} else if (!json_get_flag(fields, "paused")) {
 		flow_outline_check_owner(flow, all, viewer, o);
 	}
@@ -208,7 +214,7 @@ static bool flow_has_started(json_t *flow)
 			json_get_number(p, "revision") < json_get_number(flow, "revision"))
 			return false;
 	}
-	return !strstr(json_get_text(flow, "trouble"), "its inbox ");
+	return !json_field_is(flow, "trouble_kind", "no_inbox");
 }
 
 struct dated_line {

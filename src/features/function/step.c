@@ -37,6 +37,7 @@ static void step_on_print(struct function_job *job, struct slice text)
 static void step_on_end(struct function_job *job, enum function_end how, const char *why)
 {
 	struct flow_port *port = step_of(job)->port;
+	port->trouble = FLOW_TROUBLE_FUNCTION;
 	if (how == FUNCTION_DONE)
 		flow_port_done_until(port, job->done_count);
 	else

@@ -126,6 +126,7 @@ static void controller_refuse_origin(struct controller *ctl, const char *why)
 {
 	buf_clear(&ctl->link_problem);
 	buf_append_str(&ctl->link_problem, why);
+	ctl->link_failure = REDIAL_REFUSED;
 	json_decref(ctl->origin);
 	ctl->origin = NULL;
 }
@@ -248,7 +249,7 @@ static void controller_on_answer(struct region_call *q, struct slice answer)
 	} else {
 		ctl->has_rival = false;
 		ctl->is_refused |= answer.n > 0;
-		region_failure_print(&ctl->link_problem, ctl->link, answer);
+		ctl->link_failure = region_failure_print(&ctl->link_problem, ctl->link, answer);
 	}
 	json_decref(origin);
 }
@@ -293,7 +294,7 @@ static void controller_call(struct controller *ctl)
 		ctl, json_get_count(ctl->origin, "digest"), s->owes_fence && ctl->link_problem.n);
 	char *text = json_dumps(body, JSON_COMPACT);
 	if (!region_call(ctl->link, &ctl->call, fences ? SLICE("FENCE") : SLICE("DESCRIBE"), slice_of_str(text)))
-		region_failure_print(&ctl->link_problem, ctl->link, SLICE_NULL);
+		ctl->link_failure = region_failure_print(&ctl->link_problem, ctl->link, SLICE_NULL);
 	free(text);
 	json_decref(body);
 }

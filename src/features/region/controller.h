@@ -85,6 +85,7 @@ struct controller {
 	bool is_origin_outdated; /* as the last answer shows */
 	int64_t contact_wall_ns;
 	struct buf link_problem, problem, logged; /* `problem`: the first of the last pass */
+	enum redial_failure link_failure;         /* the kind of `link_problem` */
 	bool is_equal;                            /* the last pass has found nothing to do */
 	uint64_t equal_ns; /* the last time at which that was so, with the other side in contact */
 };

@@ -110,8 +110,7 @@ static void former_ask(struct former_origin *f, uint64_t now_ns)
 		f->next_ns = now_ns + FORMER_ASK_NS;
 	} else {
 		f->role = REGION_NONE;
-		region_failure_print(&f->problem, f->link, SLICE_NULL);
-		if (strstr(buf_str(&f->problem), "Violation")) {
+		if (region_failure_print(&f->problem, f->link, SLICE_NULL) == REDIAL_LOGIN_REFUSED) {
 			former_release_link(f);
 			f->next_ns = now_ns + FORMER_REFUSED_NS;
 		}

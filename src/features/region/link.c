@@ -185,7 +185,9 @@ void region_links_free(struct regions *all)
 	LIST_EACH_SAFE (at, &all->links) link_free(CONTAINER_OF(at, struct region_link, link));
 }
 
-void region_failure_print(struct buf *b, const struct region_link *k, struct slice answer)
+/* Until level 11, keep these sentences, "no leader" of the guest, and the errors of a leaf connection: the command of
+ * 0.7.0 searches them to tell a refusal from an outage. */
+enum redial_failure region_failure_print(struct buf *b, const struct region_link *k, struct slice answer)
 {
 	json_t *reply = region_json_load(answer);
 	struct slice why = slice_of_str(json_get_text(reply, "error.description"));
@@ -194,7 +196,13 @@ void region_failure_print(struct buf *b, const struct region_link *k, struct sli
 	buf_clear(b);
 	if (answer.n == 0) buf_append_str(b, why.n ? "no connection: " : "no connection yet");
 	buf_append_clean(b, slice_first(why, 400));
+
+	/* The errors of the link itself (GUEST_ERROR) have no code. */
+	const json_int_t code = json_get_number(reply, "error.code");
+	const bool is_passing = json_get_field(reply, "error") && (code == 0 || code == 503);
 	json_decref(reply);
+	if (answer.n) return is_passing ? REDIAL_UNREACHABLE : REDIAL_REFUSED;
+	return k ? leaf_link_failure(k->leaf) : REDIAL_UNREACHABLE;
 }
 
 /* ---- the side that accepts ---- */

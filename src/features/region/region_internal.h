@@ -163,8 +163,8 @@ uint64_t region_link_progress_ns(const struct region_link *k); /* when bytes of 
 bool region_link_is_open(const struct region_link *k);         /* NULL allowed */
 bool region_link_is_outdated(const struct region_link *k);     /* the connected node is */
 void region_call_cancel(struct region_call *q);
-/* Replaces the text with the reason why a call has failed. `answer` may be empty. */
-void region_failure_print(struct buf *b, const struct region_link *k, struct slice answer);
+/* Replaces the text with the reason why a call has failed, and returns its kind. `answer` may be empty. */
+enum redial_failure region_failure_print(struct buf *b, const struct region_link *k, struct slice answer);
 extern const struct leaf_link_service region_link_service;
 
 /* ---- history.c ---- */

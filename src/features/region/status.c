@@ -314,6 +314,12 @@ static bool controller_is_settled(const struct controller *ctl, struct station *
 	return ctl->is_equal || ctl->state.role == REGION_NONE;
 }
 
+static const char *controller_trouble_kind(const struct controller *ctl)
+{
+	if (ctl->link_problem.n == 0) return "local";
+	return ctl->link_failure == REDIAL_UNREACHABLE ? "unreachable" : "refused";
+}
+
 static void controller_status_print(struct buf *b, const struct controller *ctl, struct station **all, size_t count)
 {
 	struct region_lag lag;
@@ -322,6 +328,7 @@ static void controller_status_print(struct buf *b, const struct controller *ctl,
 	json_put_bool(b, "settled", controller_is_settled(ctl, all, count));
 	if (ctl->state.url.n) json_put_bool(b, "connected", lag.is_connected);
 	if (error.n) json_put_text(b, "trouble", error);
+	if (error.n) json_put_str(b, "trouble_kind", controller_trouble_kind(ctl));
 	if (region_role_copies(ctl->state.role)) {
 		json_put_u64(b, "lag_messages", lag.msgs);
 		if (lag.is_unknown) json_put_bool(b, "lag_unknown", true);
@@ -365,7 +372,10 @@ void region_status_print(struct buf *b, const struct regions *all, struct slice 
 		controller_status_print(b, ctl, stations, count);
 	} else {
 		json_put_bool(b, "settled", s.revision == 0);
-		if (t && t->phase == TASK_PAUSED) json_put_text(b, "trouble", buf_slice(&t->problem));
+		if (t && t->phase == TASK_PAUSED) {
+			json_put_text(b, "trouble", buf_slice(&t->problem));
+			json_put_str(b, "trouble_kind", "local");
+		}
 	}
 	saved_print(b, stations, count);
 	peers_status_print(b, all, account);

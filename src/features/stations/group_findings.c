@@ -253,7 +253,7 @@ static void check_tier(struct diagnosis *d)
 {
 	for (const struct operation_part *p = d->op->parts; p < d->op->parts + d->op->part_count; p++) {
 		const char *problem = json_get_text(p->info, "tier.trouble");
-		if (!slice_has_prefix(slice_of_str(problem), SLICE("reading:")) ||
+		if (!json_get_flag(p->info, "tier.unreadable") ||
 			json_get_number(p->group, "num_pending") + json_get_number(p->group, "num_ack_pending") == 0 ||
 			json_get_number(p->group, "ack_floor.stream_seq") >=
 				json_get_number(p->info, "tier.tiered_seq"))

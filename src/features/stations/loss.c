@@ -14,8 +14,6 @@
 
 enum { NAMES_SHOWN_MAX = 3, REFUSAL_TEXT_BYTES_MAX = 170 };
 
-#define NOTHING_STORED "removes no stored message now"
-
 bool config_is_protected(json_t *config) { return slice_eq_str(SLICE("on"), config_metadata(config, PROTECT_KEY)); }
 
 /* ---- counts and effects ---- */
@@ -343,13 +341,21 @@ static const struct counted {
 
 static void phrase_begin(struct buf *text) { buf_append_str(text, text->n ? "; " : ""); }
 
+/* Appends words of this module, with `noun` in the place of "message". Names that users have chosen never pass here. */
+static void phrase_append(struct buf *text, const char *words, const char *noun)
+{
+	for (const char *at; (at = strstr(words, "message")) != nullptr; words = at + strlen("message"))
+		buf_printf(text, "%.*s%s", (int)(at - words), words, noun);
+	buf_append_str(text, words);
+}
+
 static void item_begin(struct buf *text, size_t index, size_t count)
 {
 	buf_append_str(text, index == 0 ? "" : index + 1 < count ? ", " : " and ");
 }
 
 /* The unknown counts come last, and share their words. */
-static void loss_print_counts(struct buf *text, json_t *loss)
+static void loss_print_counts(struct buf *text, json_t *loss, const char *noun)
 {
 	const struct counted *shown[COUNT_OF(counted)];
 	size_t count = 0;
@@ -365,7 +371,8 @@ static void loss_print_counts(struct buf *text, json_t *loss)
 		item_begin(text, i, count);
 		if (i < known_count) buf_printf(text, "%lld ", number);
 		if (i == known_count) buf_append_str(text, "an unknown number of ");
-		buf_printf(text, "%s%s", shown[i]->noun, number == 1 ? "" : "s");
+		phrase_append(text, shown[i]->noun, noun);
+		buf_append_str(text, number == 1 ? "" : "s");
 	}
 }
 
@@ -394,37 +401,56 @@ static void loss_print_names(struct buf *text, const char *phrase, const json_t 
 	if (count > named) buf_printf(text, " and %zu more", count - named);
 }
 
-void loss_describe(json_t *loss, bool is_protected)
+/* Appends what a change does besides removing the counted things. */
+static void loss_print_consequences(struct buf *text, json_t *loss, const char *noun)
 {
 	json_t *effects = json_object_get(loss, "effects");
-	struct buf text = { 0 };
-	loss_print_counts(&text, loss);
-	const bool has_counts = text.n > 0;
-	loss_print_jobs(&text, json_object_get(loss, "unfinished_jobs"));
+	loss_print_jobs(text, json_object_get(loss, "unfinished_jobs"));
 	for (size_t i = 0; i < json_array_size(effects); i++) {
-		phrase_begin(&text);
-		buf_append_slice(&text, json_slice(json_array_get(effects, i)));
+		phrase_begin(text);
+		phrase_append(text, json_string_value(json_array_get(effects, i)), noun);
 	}
 	if (json_get_flag(loss, "name")) {
-		phrase_begin(&text);
-		buf_append_str(&text, "releases the name");
+		phrase_begin(text);
+		buf_append_str(text, "releases the name");
 	}
-	loss_print_names(&text, "stops storing the subject", json_object_get(loss, "subjects"));
-	loss_print_names(&text, "stops the flow", json_object_get(loss, "flows"));
+	loss_print_names(text, "stops storing the subject", json_object_get(loss, "subjects"));
+	loss_print_names(text, "stops the flow", json_object_get(loss, "flows"));
+}
+
+static json_t *loss_text_new(json_t *loss, const char *noun)
+{
+	struct buf text = {};
+	loss_print_counts(&text, loss, noun);
+	const bool has_counts = text.n > 0;
+	loss_print_consequences(&text, loss, noun);
 	if (!has_counts && json_object_get(loss, "messages")) {
 		phrase_begin(&text);
-		buf_append_str(&text, NOTHING_STORED);
+		buf_printf(&text, "removes no stored %s now", noun);
 	}
 
-	json_field_set(loss, "text", json_string(buf_str(&text)));
-	json_field_set(loss, "is_protected", json_boolean(is_protected));
+	json_t *value = json_string(buf_str(&text));
 	buf_deinit(&text);
+	return value;
+}
+
+/* Until level 11, keep "stops " before the names, and the sentence for no stored message: the command of 0.7.0 searches
+ * the text for them. */
+void loss_describe(json_t *loss, bool is_protected)
+{
+	json_field_set(loss, "text", loss_text_new(loss, "message"));
+	if (!loss_is_empty(loss)) json_field_set(loss, "queue_text", loss_text_new(loss, "job"));
+	json_field_set(loss, "is_protected", json_boolean(is_protected));
 }
 
 bool loss_needs_confirmation(json_t *loss)
 {
-	if (loss_is_empty(loss)) return false;
-	return json_get_flag(loss, "is_protected") || !json_field_is(loss, "text", NOTHING_STORED);
+	struct buf changes = {};
+	loss_print_counts(&changes, loss, "message");
+	loss_print_consequences(&changes, loss, "message");
+	const bool is_harmless = changes.n == 0;
+	buf_deinit(&changes);
+	return !loss_is_empty(loss) && (json_get_flag(loss, "is_protected") || !is_harmless);
 }
 
 /* The text of an error is short, and must end with the way to confirm. So a long loss is cut between two words. */

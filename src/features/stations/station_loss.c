@@ -207,11 +207,15 @@ void loss_note(struct station_operation *op, const char *kind)
 	json_field_set(json_object_get(op->result, "would_remove"), kind, json_true());
 }
 
-const char *station_loss_words(json_t *answer)
+static const char *removal_words(json_t *answer, bool is_queue)
 {
-	if (!json_get_flag(answer, "would_remove.dead_letters")) return "stored messages";
-	return json_get_flag(answer, "would_remove.messages") ? "stored messages and dead letters" : "dead letters";
+	if (!json_get_flag(answer, "would_remove.dead_letters")) return is_queue ? "stored jobs" : "stored messages";
+	if (!json_get_flag(answer, "would_remove.messages")) return "dead letters";
+	return is_queue ? "stored jobs and dead letters" : "stored messages and dead letters";
 }
+
+const char *station_loss_words(json_t *answer) { return removal_words(answer, false); }
+const char *queue_loss_words(json_t *answer) { return removal_words(answer, true); }
 
 void loss_refuse(struct station_operation *op)
 {

@@ -310,7 +310,8 @@ static void pump_pull(struct pump *p, struct consumer *c, size_t missing)
 	if (!pump_check_rights(p)) return;
 	consumer_claim(c, &p->reader->sink);
 	if (missing) consumer_redeliver_others(c, batch_has, p);
-	if (local_pull(p->reader, &p->pull, &pull) != OK) task_pause(t, "its user may not read the stream any more");
+	if (local_pull(p->reader, &p->pull, &pull) != OK)
+		task_pause_for_user(t, "its user may not read the stream any more");
 }
 
 /* A pull may be refused at once, so one without messages is not repeated in the same turn. After a small one, a
@@ -322,7 +323,7 @@ static void pump_on_pull_end(struct local_sub *s, enum err why)
 	p->has_news = false;
 	p->needs_single_msg = p->is_pull_small && !has_news;
 	if (why == ERR_DENIED) {
-		task_pause(p->task, "its user may not read the stream any more");
+		task_pause_for_user(p->task, "its user may not read the stream any more");
 		return;
 	}
 	pump_enter(p, PUMP_COMMITTING);

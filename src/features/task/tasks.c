@@ -80,12 +80,13 @@ static void task_log(const struct task *t, enum diag_level level, const char *ev
 }
 
 /* Takes over `why`. */
-static void task_enter_pause(struct task *t, struct buf *why)
+static void task_enter_pause(struct task *t, struct buf *why, bool is_of_user)
 {
 	if (!slice_eq(buf_slice(why), buf_slice(&t->problem))) task_log(t, DIAG_WARN, "is paused: ", buf_slice(why));
 	if (t->problem.n == 0) t->problem_since_ns = io_now_ns(t->stations->io);
 	buf_deinit(&t->problem);
 	t->problem = *why;
+	t->is_problem_of_user = is_of_user;
 	task_enter(t, TASK_PAUSED);
 }
 
@@ -97,7 +98,7 @@ void task_pause(struct task *t, const char *format, ...)
 	va_start(ap, format);
 	buf_vprintf(&why, format, ap);
 	va_end(ap);
-	task_enter_pause(t, &why);
+	task_enter_pause(t, &why, false);
 }
 
 void task_pause_denied(struct task *t, struct slice subject)
@@ -106,7 +107,15 @@ void task_pause_denied(struct task *t, struct slice subject)
 	if (t->phase != TASK_RUNNING) return;
 	buf_printf(&why, "user %.*s ", SLICE_FMT(auth_session_name(&t->client.session)));
 	local_denial_print(&why, &t->client, subject);
-	task_enter_pause(t, &why);
+	task_enter_pause(t, &why, true);
+}
+
+void task_pause_for_user(struct task *t, const char *why)
+{
+	struct buf text = {};
+	if (t->phase != TASK_RUNNING) return;
+	buf_append_str(&text, why);
+	task_enter_pause(t, &text, true);
 }
 
 void task_note_progress(struct task *t)
@@ -213,7 +222,7 @@ static void task_start(struct task *t)
 	if (!account || !account->is_configured || !task_open_client(t, account, o->changed_by)) {
 		struct buf why = { 0 };
 		task_print_missing_owner(&why, t, o);
-		task_enter_pause(t, &why);
+		task_enter_pause(t, &why, true);
 		return;
 	}
 	memset(t->state, 0, t->kind->state_bytes);

@@ -52,7 +52,7 @@ void mover_set_problem(struct mover *m, enum mover_duty duty, const char *doing,
 	const char *first = NULL;
 	for (int i = DUTY_COUNT; i-- > 0;)
 		if (m->problems[i].n) first = buf_str(&m->problems[i]);
-	stream_tier_set_problem(s, first);
+	stream_tier_set_problem(s, first, m->problems[DUTY_READ].n > 0);
 	if (!first)
 		diag_line(m->tiers->diag, DIAG_INFO, "stream %s has no trouble with tier %s any more",
 			buf_str(&m->stream), buf_str(&m->place.tier));
@@ -65,7 +65,7 @@ void movers_note_read(struct tiers *t, uint64_t group, const struct tier_object 
 	if (!m || (!why && o->first != m->unreadable_first)) return;
 	m->unreadable_first = o->first;
 	m->read_failed_ns = io_now_ns(t->io);
-	mover_set_problem(m, DUTY_READ, "reading", why);
+	mover_set_problem(m, DUTY_READ, "reading", why); /* Until level 11, keep the word: 0.7.0 searches for it */
 }
 
 /* The problem ends when no read has failed for a while, or the object has left the manifest, as after a purge. */
@@ -440,7 +440,7 @@ static struct mover *mover_new(struct tiers *t, const struct station *s)
 		slice_of_str(stream_config(station_stream(s))->stages.tier.name), SLICE_NULL);
 	disposal_init(m);
 	stream_tier_set_kept(station_stream(s), 0);
-	stream_tier_set_problem(station_stream(s), NULL);
+	stream_tier_set_problem(station_stream(s), NULL, false);
 	(void)map_put(&t->movers, m);
 	return m;
 }

@@ -218,11 +218,7 @@ static bool region_follows(json_t *s) { return json_field_is(s, "role", "followi
 /* Another node may answer where one was not reached, so only a refusal ends the wait early. */
 static bool region_is_refused(json_t *s)
 {
-	const char *problem = json_get_text(s, "trouble");
-	return *problem &&
-	       (!strstr(problem, "no connection") || strstr(problem, "outbound_allow") ||
-		       strstr(problem, "Violation") || strstr(problem, "management user") || strstr(problem, "TLS")) &&
-	       !strstr(problem, "no leader");
+	return json_field_is(s, "trouble_kind", "refused") || json_field_is(s, "trouble_kind", "local");
 }
 
 int cli_region_follow(struct nats_conn *conn, const struct options *o)

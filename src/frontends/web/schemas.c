@@ -12,11 +12,7 @@ enum { BODY_BUDGET = 20 * SCHEMA_BUDGET_LOOP };
 
 /* ---- durations ---- */
 
-static bool property_is_duration(json_t *property)
-{
-	const char *description = json_string_value(json_object_get(property, "description"));
-	return description && strstr(description, "nanoseconds");
-}
+static bool property_is_duration(json_t *property) { return json_field_is(property, "format", "nanoseconds"); }
 
 static json_t *schemas_properties(json_t *all, const char *name)
 {
@@ -105,15 +101,21 @@ static struct schema *schemas_compile(struct web *w, const char *name)
 	return schema;
 }
 
-/* Returns the sentence for a pattern of names that a string does not match; NULL for other reasons. */
-static const char *schemas_name_rule(const char *reason)
+static bool pattern_has(struct slice pattern, struct slice part)
 {
-	if (!slice_has_prefix(slice_of_str(reason), SLICE("pattern:"))) return NULL;
-	if (strstr(reason, "[A-Za-z0-9_.-]*"))
+	return memmem(pattern.p, pattern.n, part.p, part.n);
+}
+
+/* Returns the sentence for a pattern of names that a string does not match; NULL for other reasons. */
+static const char *schemas_name_rule(struct slice pattern)
+{
+	if (pattern.n == 0) return nullptr;
+	if (pattern_has(pattern, SLICE("[A-Za-z0-9_.-]*")))
 		return "a name has only letters, digits, '_', '-' and '.', and begins and ends with a letter or a "
 		       "digit";
-	return strstr(reason, "[A-Za-z0-9_-]+") ? "a name has only letters, digits, '_' and '-', and is not empty"
-						: NULL;
+	return pattern_has(pattern, SLICE("[A-Za-z0-9_-]+"))
+		       ? "a name has only letters, digits, '_' and '-', and is not empty"
+		       : NULL;
 }
 
 bool schemas_check_body(struct web *w, const struct web_route *route, struct slice body, struct buf *why)
@@ -123,13 +125,13 @@ bool schemas_check_body(struct web *w, const struct web_route *route, struct sli
 		w->body_schemas = mem_zalloc(web_route_count * sizeof(struct schema *));
 	}
 	struct schema **schema = &w->body_schemas[route - web_routes];
-	struct schema_error error;
+	struct schema_error error = {};
 	if (!*schema) *schema = schemas_compile(w, route->body_schema);
 	if (schema_validate(*schema, w->scratch, body, BODY_BUDGET, &error) == SCHEMA_VALID) return true;
-	const char *rule = schemas_name_rule(error.reason);
+	const char *rule = schemas_name_rule(error.pattern);
 	if (rule)
 		buf_printf(why, "%s: %s", error.path, rule);
-	else if (slice_has_prefix(slice_of_str(error.reason), SLICE("additionalProperties: no value")))
+	else if (error.is_unknown_property)
 		buf_printf(why, "unknown member %s", error.path);
 	else
 		schema_error_print(&error, why);

@@ -66,6 +66,8 @@ static void schema_add_table(json_t *schemas, const char *name, const struct set
 			property = json_pack("{s:s,s:o}", "type", "array", "items", property);
 		if (row->items_max && kind != BODY_OF_ANSWER)
 			json_field_set(property, "maxItems", json_integer(row->items_max));
+		if (row->type == SETTING_DURATION || row->type == SETTING_DURATIONS)
+			json_field_set(property, "format", json_string("nanoseconds"));
 		json_field_set(property, "description", setting_description(row, kind));
 		json_field_set(properties, row->key, property);
 	}
@@ -83,7 +85,9 @@ static void schema_add_queue(json_t *schemas, const char *name, enum body_kind k
 			if (!setting_is_for_queues(row))
 				(void)json_object_del(properties, row->key);
 			else if (kind == BODY_OF_CREATION)
-				json_field_set(property, "description", setting_description(row, BODY_OF_CHANGE));
+				if (row->type == SETTING_DURATION || row->type == SETTING_DURATIONS)
+					json_field_set(property, "format", json_string("nanoseconds"));
+			json_field_set(property, "description", setting_description(row, BODY_OF_CHANGE));
 		}
 	}
 }

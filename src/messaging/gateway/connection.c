@@ -164,7 +164,7 @@ static void gateway_on_end(struct conn *conn, enum conn_end why)
 	struct gateway *g = CONTAINER_OF(conn, struct gateway, conn);
 	if (why == CONN_END_DEADLINE || why == CONN_END_SLOW) gateway_count_slow(g);
 	if (why == CONN_END_TLS && g->remote)
-		redial_note_error(&g->remote->redial, "TLS handshake error: %s", conn_tls_error(conn));
+		redial_note_error(&g->remote->redial, REDIAL_REFUSED, "TLS handshake error: %s", conn_tls_error(conn));
 	else if (why == CONN_END_TLS)
 		gateway_line(g, conn_count_refusal(conn), "TLS gateway handshake error: %s", conn_tls_error(conn));
 	gateway_count_backlog(g);

@@ -117,7 +117,7 @@ void remote_on_gateway_closed(struct gateway_remote *r, const char *reason, bool
 	struct gateways *s = r->gateways;
 	uint64_t now = io_now_ns(s->io), pause_ns = NEXT_ADDRESS_NS;
 	r->outbound = NULL;
-	redial_note_error(&r->redial, "%s", reason);
+	redial_note_error(&r->redial, REDIAL_UNREACHABLE, "%s", reason);
 	if (was_open) {
 		bool was_short = now - r->redial.down_since_ns < SECONDS(1);
 		r->redial.down_since_ns = now;

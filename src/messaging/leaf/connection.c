@@ -174,7 +174,7 @@ void leaf_refuse(struct leaf *l, const char *reason, const char *format, ...)
 	buf_vprintf(&text, format, ap);
 	va_end(ap);
 	leaf_line(l, DIAG_ERROR, "%s", text.n ? buf_str(&text) : reason);
-	if (l->remote && text.n) redial_note_error(&l->remote->redial, "%s", buf_str(&text));
+	if (l->remote && text.n) redial_note_error(&l->remote->redial, REDIAL_UNREACHABLE, "%s", buf_str(&text));
 	buf_append_str(&line, "-ERR '");
 	buf_append_clean(&line, buf_slice(&text));
 	buf_append_str(&line, "'\r\n");
@@ -210,11 +210,11 @@ static void leaf_on_end(struct conn *conn, enum conn_end why)
 	struct leaf *l = CONTAINER_OF(conn, struct leaf, conn);
 	if (why == CONN_END_DEADLINE || why == CONN_END_SLOW) leaf_count_slow(l);
 	if (why == CONN_END_TLS && l->remote)
-		redial_note_error(&l->remote->redial, "TLS handshake error: %s", conn_tls_error(conn));
+		redial_note_error(&l->remote->redial, REDIAL_REFUSED, "TLS handshake error: %s", conn_tls_error(conn));
 	else if (why == CONN_END_TLS)
 		leaf_line(l, conn_count_refusal(conn), "TLS leafnode handshake error: %s", conn_tls_error(conn));
 	if (why == CONN_END_EOF && l->remote)
-		redial_note_error(&l->remote->redial, "the other server closed the connection");
+		redial_note_error(&l->remote->redial, REDIAL_UNREACHABLE, "the other server closed the connection");
 	leaf_count_backlog(l);
 	leaf_detach(l, reasons[why]);
 }
@@ -279,7 +279,8 @@ static void leaf_close_stale(struct leaf *l)
 	l->leafs->stats.stale_count++;
 	if (conn_pending_bytes(&l->conn)) leaf_count_loss(l);
 	leaf_count_backlog(l);
-	if (l->remote) redial_note_error(&l->remote->redial, "the other server does not answer PINGs");
+	if (l->remote)
+		redial_note_error(&l->remote->redial, REDIAL_UNREACHABLE, "the other server does not answer PINGs");
 	leaf_refuse(l, "Stale Connection", "%s", wire_error_text(WIRE_ERROR_STALE));
 }
 
@@ -309,7 +310,8 @@ static void leaf_on_timer(struct io_timer *t)
 	} else if (l->state == LEAF_OPEN) {
 		leaf_ping(l);
 	} else if (l->remote) {
-		redial_note_error(&l->remote->redial, "%s",
+		const bool is_about_tls = l->opening.is_tls_pending || l->state == LEAF_INFO_WAIT;
+		redial_note_error(&l->remote->redial, is_about_tls ? REDIAL_REFUSED : REDIAL_UNREACHABLE, "%s",
 			l->opening.is_tls_pending    ? "the TLS handshake has timed out"
 			: l->state == LEAF_INFO_WAIT ? "no INFO in time (first_info_timeout); does it expect TLS first?"
 						     : "no answer in time");

@@ -144,6 +144,7 @@ struct leaf *leaf_link_connection(const struct leaf_link *k)
 }
 
 struct slice leaf_link_error(const struct leaf_link *k) { return buf_slice(&k->remote->redial.error); }
+enum redial_failure leaf_link_failure(const struct leaf_link *k) { return k->remote->redial.failure; }
 uint64_t leaf_link_input_ns(const struct leaf_link *k) { return k->remote->leaf->ping.input_ns; }
 
 bool leaf_link_is_outdated(const struct leaf *l)
@@ -160,6 +161,6 @@ bool leaf_link_is_receiving(const struct leaf_link *k)
 void leaf_link_redial(struct leaf_link *k, const char *why)
 {
 	if (!k->remote->leaf) return;
-	redial_note_error(&k->remote->redial, "%s", why);
+	redial_note_error(&k->remote->redial, REDIAL_UNREACHABLE, "%s", why);
 	leaf_close(k->remote->leaf, "Stale Connection");
 }

@@ -25,9 +25,10 @@ static void redial_done(void *arg, enum err e, struct io_stream *stream)
 {
 	struct redial *d = arg;
 	d->dial = NULL;
-	if (e != OK)
-		redial_note_error(
-			d, "%s", e == ERR_DENIED ? "outbound_allow does not allow this address" : err_text(e));
+	if (e == ERR_DENIED)
+		redial_note_error(d, REDIAL_REFUSED, "outbound_allow does not allow this address");
+	else if (e != OK)
+		redial_note_error(d, REDIAL_UNREACHABLE, "%s", err_text(e));
 	d->on_stream(d, e == OK ? stream : NULL);
 }
 
@@ -46,7 +47,7 @@ void redial_wait(struct redial *d, uint64_t ns)
 	io_timer_start(d->net->io, &d->timer, ns + io_random_u64(d->net->io) % (ns / 10 + 1));
 }
 
-void redial_note_error(struct redial *d, const char *format, ...)
+void redial_note_error(struct redial *d, enum redial_failure failure, const char *format, ...)
 {
 	if (d->has_error) return;
 	struct buf text = { 0 };
@@ -55,6 +56,7 @@ void redial_note_error(struct redial *d, const char *format, ...)
 	buf_vprintf(&text, format, ap);
 	va_end(ap);
 	d->has_error = true;
+	d->failure = failure;
 	buf_clear(&d->error);
 	buf_printf(&d->error, strchr(buf_str(&d->host), ':') ? "[%s]:%u: " : "%s:%u: ", buf_str(&d->host), d->port);
 	buf_append_clean(&d->error, buf_slice(&text));
@@ -64,6 +66,7 @@ void redial_note_error(struct redial *d, const char *format, ...)
 void redial_note_success(struct redial *d)
 {
 	d->has_error = false;
+	d->failure = REDIAL_UNREACHABLE;
 	buf_clear(&d->error);
 	buf_clear(&d->logged);
 }

@@ -24,7 +24,7 @@ static void remote_retry(struct leaf_remote *r)
 void remote_on_closed(struct leaf_remote *r, const char *reason, bool was_open)
 {
 	r->leaf = NULL;
-	redial_note_error(&r->redial, "%s", reason);
+	redial_note_error(&r->redial, REDIAL_UNREACHABLE, "%s", reason);
 	if (was_open)
 		r->redial.down_since_ns = io_now_ns(r->leafs->io);
 	else if (!r->leafs->is_closed)

@@ -12,7 +12,7 @@ enum { UPGRADE_BYTES_MAX = 16 * 1024, WEBSOCKET_KEY_BYTES = 16 };
 
 static void solicit_fail(struct leaf *l, const char *reason, const char *why)
 {
-	redial_note_error(&l->remote->redial, "%s", why);
+	redial_note_error(&l->remote->redial, REDIAL_REFUSED, "%s", why);
 	leaf_close(l, reason);
 }
 
@@ -78,7 +78,8 @@ size_t solicit_on_upgrade(struct leaf *l, struct slice in)
 	if (!end && is_http && in.n < UPGRADE_BYTES_MAX) return 0;
 	struct slice head = slice_first(in, end ? (size_t)(end - in.p) + 4 : in.n);
 	if (!end || !upgrade_is_accepted(l, head)) {
-		redial_note_error(&l->remote->redial, "the WebSocket handshake was answered with \"%.*s\"",
+		redial_note_error(&l->remote->redial, REDIAL_UNREACHABLE,
+			"the WebSocket handshake was answered with \"%.*s\"",
 			SLICE_FMT(slice_first(slice_first(head, (size_t)slice_find(head, '\r')), 40)));
 		leaf_close(l, "Protocol Violation");
 		return in.n;
@@ -241,6 +242,15 @@ static bool error_has(struct slice text, const char *words)
 	return text.n && memmem(text.p, text.n, words, strlen(words)) != NULL;
 }
 
+/* The errors of the NATS protocol have no codes, only fixed texts. */
+static enum redial_failure error_failure(const struct leaf *l, struct slice text)
+{
+	if (error_has(text, wire_error_text(WIRE_ERROR_AUTHORIZATION))) return REDIAL_LOGIN_REFUSED;
+	const bool is_passing = l->state == LEAF_OPEN || error_has(text, wire_error_text(WIRE_ERROR_AUTH_TIMEOUT)) ||
+				error_has(text, wire_error_text(WIRE_ERROR_ACCOUNT_CONNECTIONS));
+	return is_passing ? REDIAL_UNREACHABLE : REDIAL_REFUSED;
+}
+
 static void error_report(struct leaf *l, struct slice text)
 {
 	struct secrets secrets = { 0 };
@@ -249,7 +259,7 @@ static void error_report(struct leaf *l, struct slice text)
 		secrets_add(&secrets, slice_of_str(l->remote->conf->urls[i].password));
 	secrets_hide(&hidden, &secrets, text);
 	if (l->state == LEAF_OPEN) leaf_line(l, DIAG_ERROR, "Leafnode Error '%s'", buf_str(&hidden));
-	if (l->remote) redial_note_error(&l->remote->redial, "%s", buf_str(&hidden));
+	if (l->remote) redial_note_error(&l->remote->redial, error_failure(l, text), "%s", buf_str(&hidden));
 	secrets_deinit(&secrets);
 	buf_deinit(&hidden);
 }

@@ -261,6 +261,7 @@ struct stream {
 	int64_t complete_ns;       /* stream_note_complete */
 	char *tier_problem;        /* owned; NULL: none */
 	int64_t tier_problem_since_ns;
+	bool is_tier_unreadable;
 	uint64_t tier_kept_count;
 	struct fair_step free_step;  /* queued while removed subjects have to be freed */
 	struct io_timer close_timer; /* for a stream without a group */

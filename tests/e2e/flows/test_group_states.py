@@ -169,3 +169,34 @@ def test_the_group_of_a_flow_is_starting_until_its_source_answers(make_server):
         good(shop.run("pub", "--reply", "r", "$JS.API.THEBES.FLOW.ADD.f", json.dumps({"from": ["db:changes?start=new"], "to": "out"})))
         until(lambda: listed() == ["starting"], "the start")
     until(lambda: listed() == ["waiting"], "the failure", pause=0.1)
+
+
+def test_the_finding_of_a_waiting_flow_names_the_kind_of_its_trouble(shop):
+    shop.stations("in", "gone", "out")
+    good(shop.run("station", "add", "full", "--retention", "ack"))
+    good(shop.run("user", "add", "ann", "--read", "in", "--write", "out", input="secret-enough"))
+    good(shop.run("flow", "add", "missing", "--from", "in", "--to", "gone"))
+    good(shop.run("flow", "add", "denied", "--from", "in", "--to", "out", user="ann"))
+    assert shop.run("flow", "add", "refused", "--from", "in", "--to", "full")[0] == 0
+    good(shop.run("station", "rm", "gone", "-y"))
+    good(shop.run("user", "rm", "ann", "-y"))
+    shop.produce("in", {})
+
+    def causes():
+        found = json.loads(shop.run("doctor", "--json", "--stuck-after", "1ms")[1])["findings"]
+        return {f["details"]["flow"]: f["details"]["cause"] for f in found if f["check"] == "flow_waits"}
+
+    wanted = {"missing": "a target station does not exist", "denied": "its user lacks a permission, or does not exist",
+              "refused": "a target station does not accept its messages"}
+    until(lambda: causes() == wanted, "the three causes", pause=0.1)
+
+
+def test_a_loss_has_the_words_of_a_queue_but_keeps_names(shop):
+    good(shop.run("queue", "add", "mails"))
+    shop.stations("out")
+    good(shop.run("flow", "add", "messages", "--from", "out", "--to", "mails"))
+    good(shop.run("job", "add", "mails", "one"))
+    loss = json.loads(good(shop.run("station", "rm", "mails", "--dry-run", "--json")))["loss"]
+    assert "removes 1 message" in loss["text"] and "removes 1 job" in loss["queue_text"]
+    assert loss["queue_text"].endswith("stops the flow messages")
+    assert loss["queue_text"] in good(shop.run("queue", "rm", "mails", "--dry-run"))

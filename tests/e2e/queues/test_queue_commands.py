@@ -156,7 +156,7 @@ async def test_ls_counts_each_state_and_purge_keeps_dead_and_recurring_jobs(serv
     said += good(run("job", "cancel", "mails", "--id", "u"))
 
     bad(run("queue", "purge", "mails"), 2, "-y")
-    assert "4 delayed" in good(run("queue", "purge", "mails", "--dry-run"))
+    assert "4 delayed jobs" in good(run("queue", "purge", "mails", "--dry-run"))
     said += good(run("queue", "purge", "mails", "-y"))
     assert "removed 7 jobs" in said and "1 dead letter and 1 recurring job stay" in said
     report = info(run)

@@ -216,6 +216,7 @@ async def test_the_link_grants_nothing_to_other_users(east, west, connect):
     await east.add("s")
     await east.do("USER.ADD", {"name": "app", "password": "app-secret"})
     bad(west.follow_command(east, user="app", password="app-secret"), 1, "management user")
+    assert (await west.status())["trouble_kind"] == "refused"
     await west.follow(east)
     spies = [await connect(side.server, url=side.server.url("app", "app-secret")) for side in (east, west)]
     seen = [await spy.subscribe(">") for spy in spies]
@@ -239,9 +240,18 @@ async def test_the_link_grants_nothing_to_other_users(east, west, connect):
     assert "admin-secret" not in str(await west.status()) + west.server.log_text() + good(west.run("audit"))
 
 
+async def test_the_status_tells_a_refused_login_from_an_outage(east, west):
+    bad(west.follow_command(east, password="wrong"), 1, "Authorization Violation")
+    assert (await west.status())["trouble_kind"] == "refused"
+    await west.follow(east)
+    east.server.stop()
+    await west.status(lambda status: status.get("trouble_kind") == "unreachable", "the outage")
+
+
 async def test_following_changes_nothing_while_it_is_refused(east, make_region):
     guarded = await make_region("guarded", allowed="")
     bad(guarded.follow_command(east), 1, "outbound_allow")
+    assert (await guarded.status())["trouble_kind"] == "refused"
     await guarded.add("s")
     await guarded.fill("s.a", [1])
     bad(guarded.follow_command(east), 1, "would replace")

@@ -51,6 +51,7 @@ struct tier_state {
 	size_t retired_count;
 	uint64_t kept_count; /* of the leader: objects that it does not need, and may not delete */
 	const char *problem; /* of the leader; NULL: none */
+	bool is_unreadable;  /* the problem is that reads fail */
 	int64_t problem_since_ns;
 };
 void stream_tier_state(const struct stream *s, struct tier_state *out);
@@ -62,7 +63,7 @@ uint64_t stream_live_in(const struct stream *s, uint64_t first, uint64_t last, u
 /* Returns at least the number of messages in [first, last] that are live or held; a live one may count twice. */
 uint64_t stream_stored_bound_in(const struct stream *s, uint64_t first, uint64_t last);
 /* Records why the leader cannot use the bucket; NULL: it can. Not replicated. */
-void stream_tier_set_problem(struct stream *s, const char *why);
+void stream_tier_set_problem(struct stream *s, const char *why, bool is_unreadable);
 void stream_tier_set_kept(struct stream *s, uint64_t count); /* not replicated */
 /* Appends the member "tier" of the stream's information; nothing if it has no tier. */
 void stream_tier_print(struct buf *b, const struct stream *s);

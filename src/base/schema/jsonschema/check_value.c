@@ -65,8 +65,10 @@ bool rule_check_size(const struct evaluation_frame *frame, const struct rule *ru
 
 bool rule_check_pattern(const struct evaluation_frame *frame, const struct rule *rule)
 {
-	return evaluation_search(frame, rule->patterns, frame->value) ||
-	       evaluation_fail(frame, "pattern: the string does not match %.*s", JSON_FMT(rule->source));
+	if (evaluation_search(frame, rule->patterns, frame->value)) return true;
+	(void)evaluation_fail(frame, "pattern: the string does not match %.*s", JSON_FMT(rule->source));
+	if (evaluation_reports(frame->run)) frame->run->error->pattern = json_value_text(rule->source);
+	return false;
 }
 
 /* Checks a value that should be a schema, with the table that the compiler uses. The depth of the document bounds the

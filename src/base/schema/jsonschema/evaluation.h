@@ -46,6 +46,7 @@ bool evaluation_try(
 	const struct evaluation_frame *parent, const struct subschema *schema, const struct json_value *value);
 /* Records an error at the frame's value, unless failures are quiet. Returns false. */
 bool evaluation_fail(const struct evaluation_frame *frame, const char *format, ...) printf_like(2, 3);
+bool evaluation_reports(const struct evaluation *run); /* evaluation_fail writes the error */
 /* Returns true if the string matches. */
 bool evaluation_search(
 	const struct evaluation_frame *frame, const struct pattern *pattern, const struct json_value *string);

@@ -7,10 +7,15 @@
 
 enum { COST_SUBSCHEMA = 12, COST_RULE = 6, COST_SCOPE_STEP = 4, MARKS_KEEP_BYTES = 64 * 1024 };
 
+bool evaluation_reports(const struct evaluation *run)
+{
+	return run->quiet_depth == 0 && !schema_budget_is_spent(run->budget);
+}
+
 bool evaluation_fail(const struct evaluation_frame *frame, const char *format, ...)
 {
 	struct evaluation *run = frame->run;
-	if (run->quiet_depth > 0 || schema_budget_is_spent(run->budget)) return false;
+	if (!evaluation_reports(run)) return false;
 	va_list arguments;
 	va_start(arguments, format);
 	schema_error_vset(run->error, format, arguments);
@@ -151,7 +156,13 @@ static __attribute__((noinline)) bool evaluation_fail_type(const struct evaluati
 {
 	unsigned kinds = frame->schema->kinds;
 	if (frame->run->quiet_depth > 0) return false;
-	if (kinds == 0) return evaluation_fail(frame, "%s: no value is allowed here", frame->schema->keyword);
+	if (kinds == 0) {
+		(void)evaluation_fail(frame, "%s: no value is allowed here", frame->schema->keyword);
+		if (evaluation_reports(frame->run))
+			frame->run->error->is_unknown_property =
+				strcmp(frame->schema->keyword, "additionalProperties") == 0;
+		return false;
+	}
 	if (kinds & 1u << KIND_FRACTION) kinds &= ~(unsigned)KINDS_INTEGER;
 	char names[80] = "";
 	for (enum json_kind kind = KIND_NULL; kind <= KIND_OBJECT; kind++) {

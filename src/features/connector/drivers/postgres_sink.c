@@ -129,7 +129,10 @@ static bool row_wait(struct sink_write *w, size_t at, const char *reason)
 	const struct postgres_table *table = shape->table;
 	const bool is_not_found = reason == row_is_missing || reason == row_is_ambiguous;
 	struct buf text = { 0 };
-	if (table->policy_advice && (is_not_found || strstr(reason, "row-level security")))
+	const bool is_of_policy = table->policy_advice && (is_not_found || strstr(reason, "row-level security"));
+	w->rows[at].is_advised = is_of_policy;
+	driver_note_trouble(w->driver, is_of_policy ? FLOW_TROUBLE_COPY_ROW_SECURITY : FLOW_TROUBLE_COPY_REFUSES);
+	if (is_of_policy)
 		buf_printf(&text, SINK_POLICY_PROBLEM, table->quoted, table->policy_advice);
 	else if (reason == row_is_missing && shape->hides_old_key)
 		buf_printf(&text,

@@ -56,7 +56,8 @@ struct table_review {
 	uint64_t digests[2]; /* of both definitions, for a change without and with a new row; 0: none */
 	bool has_loose_key, has_own_index;
 	ARRAY(struct column_limit) limits;
-	struct buf hints; /* the differences that may make the copy refuse a change, and their remedies */
+	struct buf hints;          /* the differences that may make the copy refuse a change, and their remedies */
+	bool has_hinted_statement; /* `hints` has a statement to run */
 };
 
 enum refusal_kind { REFUSAL_OTHER, REFUSAL_VALUE, REFUSAL_DUPLICATE, REFUSAL_NO_ROW };
@@ -74,6 +75,7 @@ struct sink_row {
 	bool breaks_reference; /* a foreign key has refused it */
 	bool has_found_row;    /* its statement has returned one */
 	bool is_forked;        /* it follows a restore that has lost handled messages, and no truncate has come since */
+	bool is_advised;       /* the reason why it makes the flow wait has a statement to run */
 };
 
 static inline bool sink_row_is_truncate(const struct sink_row *row)

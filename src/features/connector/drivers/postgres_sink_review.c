@@ -263,6 +263,7 @@ static void differences_note(const struct comparison *c)
 		(void)snprintf(limit.name, sizeof limit.name, "%s", difference_text(c, row, DIFFERENCE_TEXT));
 		array_push(&review->limits, limit);
 	}
+	review->has_hinted_statement = hints.statements.n > 0;
 	advice_finish(&hints, c->table, &review->hints);
 }
 
@@ -273,6 +274,7 @@ static enum review_result difference_follow(const struct comparison *c, int row)
 	const char *statement = difference_text(c, row, DIFFERENCE_STATEMENT);
 	PGresult *result = lib->PQexec(w->postgres->connection, statement);
 	if (lib->PQresultStatus(result) != PGRES_COMMAND_OK) {
+		driver_note_trouble(w->driver, FLOW_TROUBLE_COPY_DIFFERS);
 		(void)driver_fail(w->driver,
 			"table %s differs from its origin: %s, and the sink cannot follow: %s. Run in the copy: %s",
 			c->table->quoted, difference_text(c, row, DIFFERENCE_TEXT), sink_error_take_text(w, result),
@@ -325,6 +327,7 @@ static enum review_result differences_judge(const struct comparison *c)
 			      strcmp(difference_text(c, row, DIFFERENCE_PLACE), KEY_PLACE) == 0;
 	}
 	advice_finish(&advice, c->table, &reason);
+	if (is_judged && reason.n) driver_note_trouble(w->driver, FLOW_TROUBLE_COPY_DIFFERS);
 	if (is_judged && reason.n)
 		is_judged = is_of_rows ? sink_wait(w, c->at, buf_str(&reason))
 				       : driver_fail(w->driver, "%s", buf_str(&reason));

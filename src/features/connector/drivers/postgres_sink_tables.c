@@ -299,6 +299,7 @@ struct obstacle {
 	enum review_result result;
 	const char *reason; /* the flow waits once the row is the first of a part; in the planner's memory */
 	bool is_refusal;    /* of a reviewed change */
+	bool is_of_policy;  /* row security is the reason */
 };
 
 /* Returns true if the message that was just planned is a whole change of a source. */
@@ -342,7 +343,8 @@ static struct obstacle row_plan(struct sink_write *w, struct target *target, siz
 							  : REVIEW_PASSED;
 		if (result != REVIEW_PASSED) return (struct obstacle) { .result = result };
 		if (!target_admit_change(w, target, at, why))
-			return (struct obstacle) { .reason = planner_keep(&w->planner, why) };
+			return (struct obstacle) { .reason = planner_keep(&w->planner, why),
+				.is_of_policy = row->plan.statement->is_swallowed };
 		if (!is_planned && sink_row_is_needed(w, at))
 			return (struct obstacle) { .reason = planner_keep(&w->planner, why), .is_refusal = true };
 		if (row->plan.statement && row->order == STAMP_LATE && !table_has_key(&target->table)) {
@@ -361,7 +363,7 @@ static struct obstacle row_plan(struct sink_write *w, struct target *target, siz
 		failure = planner_keep(&w->planner, why);
 	}
 	if (origin == ORIGIN_SOURCE || (target->failure && !w->driver->definition->is_computed))
-		return (struct obstacle) { .reason = failure };
+		return (struct obstacle) { .reason = failure, .is_of_policy = target->failure && target->lacks_policy };
 	if (origin == ORIGIN_OTHER) row->failure = failure;
 	return (struct obstacle) { 0 };
 }
@@ -430,6 +432,7 @@ static bool rows_plan(struct sink_write *w, const struct targets *targets, size_
 	if (cascade) obstacle = (struct obstacle) { .reason = cascade };
 	if (w->has_rival_origins) *end = first;
 	if (!obstacle.reason || *end > first) return true;
+	if (obstacle.is_of_policy) driver_note_trouble(w->driver, FLOW_TROUBLE_COPY_ROW_SECURITY);
 	return obstacle.is_refusal ? sink_refusal_wait(w, first, obstacle.reason)
 				   : driver_fail(w->driver, "%s", obstacle.reason);
 }

@@ -51,16 +51,19 @@ bool sink_refusal_wait(struct sink_write *w, size_t at, const char *reason)
 {
 	const struct sink_row *row = &w->rows[at];
 	struct buf text = { 0 };
+	bool has_statement = row->is_advised;
 	buf_append_str(&text, reason);
-	if (row->breaks_reference)
+	if (row->breaks_reference) {
 		buf_append_str(&text, ". " SINK_REPLICA_ADVICE);
-	else if (row->review->hints.n)
+	} else if (row->review->hints.n) {
 		buf_printf(&text, "; %.*s", SLICE_FMT(buf_slice(&row->review->hints)));
+		driver_note_trouble(w->driver, FLOW_TROUBLE_COPY_DIFFERS);
+		has_statement |= row->review->has_hinted_statement;
+	}
 
 	/* A fresh copy empties the table, and then waits again unless the cause was in the rows of the copy. */
 	const bool is_of_rows = row->refusal_kind == REFUSAL_NO_ROW ||
 				(row->refusal_kind == REFUSAL_DUPLICATE && !row->review->has_own_index);
-	const bool has_statement = strstr(buf_str(&text), SINK_STATEMENT_LEAD) != NULL;
 	if (row->refusal_kind == REFUSAL_VALUE && !has_statement)
 		buf_append_str(&text, ". Alter the copy so that it accepts the change. A fresh copy helps only once "
 				      "the origin has no such row");

@@ -95,6 +95,7 @@ void postgres_describe(const struct connector_definition *d, const char *id, str
 	out->is_named = slot != id;
 	out->can_release = !out->is_named; /* the creator of a slot with a chosen name is unknown */
 	buf_printf(&out->claim, "the replication slot %s", slot);
+	out->has_tables = true;
 	buf_printf(&out->advice,
 		"it keeps PostgreSQL's log on disk until you run SELECT pg_drop_replication_slot('%s')", slot);
 }

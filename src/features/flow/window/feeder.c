@@ -93,7 +93,7 @@ static void feeder_retry(struct flow_feeder *f, const char *problem)
 	struct flow_run *r = f->run;
 	if (!problem || !f->failing_since_ns) f->failing_since_ns = problem ? io_now_ns(f->io) : 0;
 	if (!problem || io_now_ns(f->io) - f->failing_since_ns >= PROBLEM_NS)
-		run_report(r, &r->problem, slice_of_str(problem));
+		run_report_trouble(r, FLOW_TROUBLE_STEP, slice_of_str(problem));
 	f->retry_ns = backoff_next(problem ? f->retry_ns : 0, FEEDER_RETRY_MIN_NS, FEEDER_RETRY_MAX_NS);
 	run_resume(r, f->retry_ns);
 }

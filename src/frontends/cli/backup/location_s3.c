@@ -70,7 +70,7 @@ static void bucket_take_listing(struct location_bucket *b, const struct s3_resul
 static bool result_is_passing(const struct s3_result *r)
 {
 	return r->error == ERR_BUSY || r->error == ERR_TIMEOUT || r->error == ERR_RESET || r->error == ERR_EOF ||
-	       (r->error == ERR_REFUSED && !strstr(r->why, "HTTP status"));
+	       (r->error == ERR_REFUSED && r->status == 0);
 }
 
 static void bucket_warn_of_failure(struct location_bucket *b, const char *why, uint64_t now_ns)

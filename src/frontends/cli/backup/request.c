@@ -72,7 +72,7 @@ json_t *transfer_request(struct transfer *t, json_t *body, const char *subject_f
 	while (!(reply = api_try(t->conn, t->options, json_incref(body), &t->failure, "%s", buf_str(&subject)))) {
 		bool is_passing = t->failure.code == API_UNAVAILABLE ||
 				  transfer_has_failed_with(t, JS_INSUFFICIENT_RESOURCES) ||
-				  (t->failure.code == API_NO_REPLY && strncmp(t->failure.text, "timeout", 7) == 0);
+				  (t->failure.code == API_NO_REPLY && t->conn->has_timed_out);
 		if (!is_passing || t->conn->is_broken || clock_ns() > until_ns) break;
 		if (t->location.on_wait) t->location.on_wait(t->location.wait_arg);
 		cluster_pause(t->conn);

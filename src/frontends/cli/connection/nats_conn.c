@@ -302,6 +302,7 @@ static bool nats_conn_wait_for(struct nats_conn *conn, enum wire_verb verb, uint
 {
 	for (;;) {
 		enum nats_next r = next_op(conn, until_ns, op);
+		conn->has_timed_out = r == NATS_TIMEOUT;
 		if (r == NATS_TIMEOUT) return nats_conn_fail(conn, "timeout: no reply from the server");
 		if (r == NATS_BROKEN) return false;
 		if (op->verb == verb) return true;
@@ -350,7 +351,7 @@ static bool nats_conn_login(
 	struct wire_op op;
 	if (o->tls_first && !channel_secure(&conn->channel, o, t, until, conn->why)) return false;
 	if (!nats_conn_wait_for(conn, WIRE_INFO, until, &op)) {
-		if (strcmp(conn->why, "timeout: no reply from the server") == 0 && !o->tls_first)
+		if (conn->has_timed_out && !o->tls_first)
 			return nats_conn_fail(
 				conn, "timeout: this is not a NATS server, or it starts with TLS (--tlsfirst)");
 		return false;
@@ -520,6 +521,7 @@ enum nats_next nats_conn_request(struct nats_conn *conn, struct slice subject, s
 	nats_conn_publish(conn, subject, slice_of(reply, (size_t)n), header, payload);
 	for (uint64_t since_ns = clock_ns();;) {
 		enum nats_next r = reply_next(conn, timeout_ns, &since_ns, op);
+		conn->has_timed_out = r == NATS_TIMEOUT;
 		if (r == NATS_TIMEOUT)
 			(void)snprintf(conn->why, sizeof conn->why, "timeout: no reply on %.*s (--timeout)",
 				SLICE_FMT(slice_first(subject, 120)));

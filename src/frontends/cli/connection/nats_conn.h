@@ -32,6 +32,7 @@ struct nats_conn {
 	bool requests_open, is_broken;
 	bool is_patient;     /* a request outlasts its timeout while the server answers PINGs */
 	bool is_denied;      /* the last error is a refused login or a missing permission */
+	bool has_timed_out;  /* the last request, or the wait for the login, ended without a reply */
 	char why[WHY_BYTES]; /* message of the last error */
 };
 /* Connects, sends CONNECT and waits for PONG; tries several servers in turn. On failure conn->why has the reason. */

@@ -21,26 +21,19 @@ json_t *loss_preview(struct nats_conn *conn, const struct options *o, enum stati
 	return loss;
 }
 
-/* The server describes every loss in the words of a station. The names of subjects and flows must stay. */
-void loss_print_words(struct buf *to, const struct station_found *f, const char *text)
+bool station_found_is_called_queue(const struct station_found *f) { return f->noun && strcmp(f->noun, "queue") == 0; }
+
+const char *loss_text_for(const struct station_found *f, json_t *loss)
 {
-	const bool is_queue = f->noun && strcmp(f->noun, "queue") == 0;
-	const char *names = strstr(text, "stops "); /* a loss has subjects or flows */
-	const char *names_end = names ? names + strcspn(names, ";") : NULL;
-	for (const char *at; is_queue && (at = strstr(text, "message")) != NULL; text = at + strlen("message")) {
-		const bool is_name = names && at > names && at < names_end;
-		buf_printf(to, "%.*s%s", (int)(at - text), text, is_name ? "message" : "job");
-	}
-	buf_append_str(to, text);
+	const bool has_jobs = station_found_is_called_queue(f) && json_get_field(loss, "queue_text");
+	return json_get_text(loss, has_jobs ? "queue_text" : "text");
 }
 
 void loss_print_line(struct buf *to, const struct station_found *f, json_t *loss)
 {
 	if (loss_is_empty(loss)) return;
 	if (json_get_flag(loss, "is_protected")) buf_printf(to, "%s is protected. ", f->label);
-	buf_append_str(to, "This ");
-	loss_print_words(to, f, json_get_text(loss, "text"));
-	buf_append_str(to, ".\n");
+	buf_printf(to, "This %s.\n", loss_text_for(f, loss));
 }
 
 int loss_show_dry_run(

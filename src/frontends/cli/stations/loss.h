@@ -13,8 +13,9 @@ void body_expect_plan(json_t *body, json_t *preview);
  * server gives none. */
 json_t *loss_preview(struct nats_conn *conn, const struct options *o, enum station_request request,
 	json_t *body /* borrowed */, struct api_failure *failure);
-/* Appends a text about a loss. For a queue it calls the messages jobs. */
-void loss_print_words(struct buf *to, const struct station_found *f, const char *text);
+bool station_found_is_called_queue(const struct station_found *f);
+/* Returns the text of the loss, which speaks of jobs if the command is one for queues. */
+const char *loss_text_for(const struct station_found *f, json_t *loss);
 /* Appends a line to put before a question; nothing if `loss` is NULL or empty. */
 void loss_print_line(struct buf *to, const struct station_found *f, json_t *loss);
 /* Prints the outcome of --dry-run, or the failure if `loss` is NULL. Returns the exit code. */

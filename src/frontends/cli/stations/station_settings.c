@@ -309,14 +309,14 @@ int cli_station_add(struct nats_conn *conn, const struct options *o)
 static int station_set_confirm(const struct options *o, const struct station_found *f, json_t *answer)
 {
 	const bool removes = json_object_get(answer, "would_remove") != NULL;
-	struct buf line = { 0 }, removed = { 0 }, loss = { 0 };
+	const char *removed = station_found_is_called_queue(f) ? queue_loss_words(answer) : station_loss_words(answer);
+	const char *loss = loss_text_for(f, json_object_get(answer, "loss"));
+	struct buf line = { 0 };
 	int code = EXIT_DONE;
-	loss_print_words(&removed, f, station_loss_words(answer));
-	loss_print_words(&loss, f, json_get_text(answer, "loss.text"));
 	loss_print_line(&line, f, json_object_get(answer, "loss"));
 	if (cli_can_confirm(o) && removes)
 		code = cli_confirm(o, "%sthese settings remove %s of %s for good; change them?", buf_str(&line),
-			       buf_str(&removed), f->label)
+			       removed, f->label)
 			       ? EXIT_DONE
 			       : EXIT_FAILED;
 	else if (cli_can_confirm(o))
@@ -324,17 +324,15 @@ static int station_set_confirm(const struct options *o, const struct station_fou
 	else if (reply_is_error(answer, JS_STATION_PROTECTED))
 		code = cli_usage_error(o,
 			"%s is protected, and this change %s. To confirm it, give -y: standard input is not a terminal",
-			f->label, buf_str(&loss));
+			f->label, loss);
 	else if (!removes)
 		code = cli_usage_error(o,
 			"this change of %s %s. To confirm it, give -y: standard input is not a terminal", f->label,
-			buf_str(&loss));
+			loss);
 	else
 		code = cli_usage_error(o,
 			"these settings remove %s of %s for good, so give -y: standard input is not a terminal%s%s",
-			buf_str(&removed), f->label, line.n ? ". The change " : "", buf_str(&loss));
-	buf_deinit(&removed);
-	buf_deinit(&loss);
+			removed, f->label, line.n ? ". The change " : "", loss);
 	buf_deinit(&line);
 	return code;
 }

@@ -110,6 +110,8 @@ void checkup_add(struct checkup *k, struct finding *f)
 	json_put_str(b, "severity", f->is_critical ? "critical" : "warning");
 	json_put_str(b, "node", node);
 	if (f->item) item_put_names(b, f->item, !f->is_about_station);
+	if (k->observer && f->item && !f->is_about_station && finding_partition(f) == 1)
+		json_put_bool(b, "is_first_of_several", true); /* for the timeline, which omits a sole partition */
 	if (f->account.n) json_put_text(b, "account", f->account);
 	json_put_text(b, "summary", buf_slice(&f->summary));
 	json_put_text(b, "remedy", buf_slice(&f->remedy));

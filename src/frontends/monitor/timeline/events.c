@@ -88,7 +88,7 @@ json_t *event_of_finding(const json_t *finding)
 	json_t *event = event_of_kind(event_kind_of_finding(finding), json_get_text(finding, "severity"), key);
 	const bool is_stall = json_field_is(event, "kind", "group_stalled");
 	event_copy_names(event, finding);
-	put_true(event, "is_first_of_several", strstr(json_get_text(finding, "summary"), " (partition 1)") != NULL);
+	put_true(event, "is_first_of_several", json_get_flag(finding, "is_first_of_several"));
 	if (is_stall) event_set_sentence(event, "has stalled");
 	event_set_line(event, is_stall ? "reason" : "text", "%s", json_get_text(finding, "summary"));
 	if (json_field_is(event, "kind", "flow_waiting"))

@@ -27,6 +27,7 @@ void stream_tier_state(const struct stream *s, struct tier_state *out)
 		.retired_count = t->retired.count,
 		.kept_count = s->leading ? s->tier_kept_count : 0,
 		.problem = s->leading ? s->tier_problem : NULL,
+		.is_unreadable = s->leading && s->is_tier_unreadable,
 		.problem_since_ns = s->tier_problem_since_ns };
 }
 
@@ -51,8 +52,9 @@ uint64_t stream_stored_bound_in(const struct stream *s, uint64_t first, uint64_t
 	       sorted_map_count_in(&m->finished.by_seq, first, last);
 }
 
-void stream_tier_set_problem(struct stream *s, const char *why)
+void stream_tier_set_problem(struct stream *s, const char *why, bool is_unreadable)
 {
+	s->is_tier_unreadable = is_unreadable;
 	if (!s->tier_problem) s->tier_problem_since_ns = io_wall_ns(s->options.io);
 	mem_free(s->tier_problem);
 	s->tier_problem = why ? mem_strdup(why) : NULL;
@@ -75,6 +77,7 @@ void stream_tier_print(struct buf *b, const struct stream *s)
 	json_put_u64(b, "tiered_seq", t.released_to);
 	if (t.kept_count) json_put_u64(b, "kept_objects", t.kept_count);
 	if (t.problem) json_put_str(b, "trouble", t.problem);
+	if (t.is_unreadable) json_put_bool(b, "unreadable", true);
 	json_end_object(b);
 }
 

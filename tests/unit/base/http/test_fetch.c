@@ -21,6 +21,7 @@ static void on_result(void *arg, const struct http_fetch_result *r)
 	o->error = r->error;
 	buf_printf(&o->text, "%s%u %.*s %.*s", r->why, r->status, SLICE_FMT(http_fetch_header(r, "name")),
 		SLICE_FMT(r->body));
+	if (r->proxy_status) buf_printf(&o->text, "refused by a proxy");
 }
 
 static bool is_done(void *arg) { return ((struct outcome *)arg)->is_done; }
@@ -258,6 +259,7 @@ static void a_proxy_is_used_unless_the_request_is_direct(void **state)
 	expect(b, (struct http_fetch_request) { 0 }, "http://10.0.1.1/echo/a", ERR_DENIED, "outbound_allow");
 	expect(b, (struct http_fetch_request) { 0 }, "http://unknown/echo/a", ERR_RESOLVE, "proxy_allow");
 	expect(b, (struct http_fetch_request) { 0 }, "http://three/echo/a", ERR_REFUSED, "the proxy refuses");
+	expect(b, (struct http_fetch_request) { 0 }, "http://three/echo/a", ERR_REFUSED, "refused by a proxy");
 	expect(b, (struct http_fetch_request) { .is_trusted = true }, "http://unknown/echo/a", OK, "200");
 	b->net.outbound = (struct net_outbound) { .is_open_without_list = true };
 	expect(b, (struct http_fetch_request) { 0 }, "http://unknown/echo/a", OK, "200");

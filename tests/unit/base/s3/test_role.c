@@ -77,6 +77,24 @@ static void credentials_are_complete_and_fit_a_header(void **state)
 	assert_int_equal(role_name_parse(SLICE("../user-data")).n + role_name_parse(SLICE("..")).n, 0);
 }
 
+static void only_the_code_of_an_error_makes_it_passing(void **)
+{
+	static const struct {
+		const char *code, *message;
+		bool is_passing;
+	} cases[] = { { "Throttling", "", true }, { "ThrottlingException", "", true },
+		{ "IDPCommunicationError", "", true }, { "AccessDenied", "denied, Throttling is not the cause", false },
+		{ "", "", false } };
+	struct buf body = {};
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		buf_clear(&body);
+		buf_printf(&body, "<ErrorResponse><Error><Code>%s</Code><Message>%s</Message></Error></ErrorResponse>",
+			cases[i].code, cases[i].message);
+		assert_int_equal(role_error_is_passing(ROLE_WEB_IDENTITY, buf_slice(&body)), cases[i].is_passing);
+	}
+	buf_deinit(&body);
+}
+
 static void a_plain_error_of_a_container_is_shown_without_secrets(void **state)
 {
 	static const struct {
@@ -105,6 +123,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(the_environment_chooses_the_source),
 		cmocka_unit_test(credentials_are_complete_and_fit_a_header),
+		cmocka_unit_test(only_the_code_of_an_error_makes_it_passing),
 		cmocka_unit_test(a_plain_error_of_a_container_is_shown_without_secrets) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

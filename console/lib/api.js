@@ -17,6 +17,12 @@ export class ApiError extends Error {
 		this.status = status;
 		this.code = code;
 		this.answer = answer;
+		/** @type {{ cause?: string, field?: string }} */
+		const { cause, field } = Object(answer).error ?? {};
+		/** A name from the table of causes, if the server has sent one. */
+		this.cause = cause;
+		/** The setting that the server has refused. */
+		this.field = field;
 	}
 }
 

@@ -49,20 +49,26 @@ function invalidBodyText(problem, fields) {
 	return labelOf(member, fields) + rule.replace(pattern, words);
 }
 
+/** Puts the label of a field in the place of its key, or else before the message. @param {string} field @param {string} message @param {Labels} fields */
+function fieldErrorText(field, message, fields) {
+	const label = labelOf(field, fields);
+	const key = new RegExp(`(?<![\\w."])${field.replace(/\W/g, "\\$&")}(?![\\w"])`);
+	return key.test(message) ? message.replace(key, () => label) : `${label}: ${message}`;
+}
+
 /** Returns an error as a sentence for the user. @param {unknown} error @param {Labels} [fields] of the form that was sent */
 export function errorText(error, fields = []) {
 	if (!(error instanceof ApiError)) return sentence(error instanceof Error ? error.message : String(error));
 	if (ERRORS_OF_REVISION.includes(error.code ?? 0)) {
 		if (error.isOfCreation) return "This name is in use already.";
-		if (error.message.endsWith(" exists already")) return sentence(error.message);
+		if (error.cause === "exists") return sentence(error.message);
 		return "Somebody else has changed this in the meantime. Open it again to see the change.";
 	}
 	const text = error.message
 		.replace(/^invalid body: (.*)$/s, (_, problem) => invalidBodyText(problem, fields))
-		.replace(/^[a-z]+(_[a-z]+)+(?=: ".*" is not a )/, (member) => labelOf(member, fields))
 		.replace(/^the request (would .*), and lacks accept_loss$/, "this $1, so nothing was changed")
 		.replace(/\. To confirm it, .*accept_loss.*$/, ", so nothing was changed");
-	return sentence(text);
+	return sentence(error.field && text === error.message ? fieldErrorText(error.field, text, fields) : text);
 }
 
 /** @param {string} member @param {string} value */

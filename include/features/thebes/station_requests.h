@@ -26,6 +26,7 @@ struct operation *station_operation_new(enum station_request request, json_t *bo
 /* Notes that the calls go to nats-server, where a new group gets no retry policy. */
 void station_operation_set_nats_server(struct operation *op);
 json_t *station_error_new(enum js_error_id id, const char *text /* may be NULL */); /* returns {"error":{…}} */
+json_t *station_error_of(const struct js_error *e); /* the same, with its cause and details */
 
 /* ---- partial results: they have "partial": true, and the streams that they lack in "unavailable" ---- */
 

@@ -16,6 +16,7 @@ struct settings {
 	json_t *existing; /* borrowed; may be NULL: the member "existing" of an answer, for a creation that is repeated */
 	bool are_options;   /* `problem` names options of the command line */
 	struct buf problem; /* a sentence for the user */
+	const char *field;  /* static; the key of the setting that `problem` is about, or nullptr */
 };
 void settings_deinit(struct settings *s);
 /* Reads a duration that is given, as a number of nanoseconds or as a text. */

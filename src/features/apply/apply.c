@@ -147,14 +147,13 @@ bool apply_refuse_at(struct apply_operation *op, struct apply_entry *e, unsigned
 	return false;
 }
 
-bool apply_refuse_text(struct apply_operation *op, struct apply_entry *e, const char *text)
+/* An error that names no field is shown at the line of the key that is its first word, if the entry has one. */
+bool apply_refuse_error(struct apply_operation *op, struct apply_entry *e, const struct js_error *error)
 {
-	const char *colon = strstr(text, ": ");
 	char key[32];
-	if (strncmp(text, "invalid ", 8) == 0 && colon) text = colon + 2; /* "invalid flow: " */
-	const char *word = strncmp(text, "the ", 4) == 0 ? text + 4 : text;
+	const char *text = js_error_reason(error), *word = strncmp(text, "the ", 4) == 0 ? text + 4 : text;
 	(void)snprintf(key, sizeof key, "%.*s", (int)strcspn(word, " ,:"), word);
-	return apply_refuse(op, e, key, "%s", text);
+	return apply_refuse(op, e, error->field ? error->field : key, "%s", text);
 }
 
 void apply_warn(struct apply_operation *op, const struct apply_entry *e, const char *format, ...)
@@ -226,7 +225,9 @@ bool apply_check(struct apply_operation *op, struct apply_entry *e, json_t *answ
 	if (!json_get_field(answer, "error")) return true;
 	if (!json_get_field(op->result, "cause"))
 		json_field_set(op->result, "cause", json_incref(json_get_field(answer, "error")));
-	return apply_refuse(op, e, NULL, "%s", json_get_text(answer, "error.description"));
+	const char *field = json_get_text(answer, "error.field"), *text = json_get_text(answer, "error.description");
+	if (e && json_object_get(e->lines, field)) return apply_refuse(op, e, field, "%s: %s", field, text);
+	return apply_refuse(op, e, NULL, "%s", text);
 }
 
 /* The kind is not there for this user, as opposed to a request that has failed. */

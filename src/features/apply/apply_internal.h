@@ -204,7 +204,7 @@ bool apply_refuse(struct apply_operation *op, struct apply_entry *e, const char 
 bool apply_refuse_at(struct apply_operation *op, struct apply_entry *e, unsigned line, const char *format, ...)
 	printf_like(4, 5);
 /* Refuses with a text of the shared checks, at the line of the field with which it begins. */
-bool apply_refuse_text(struct apply_operation *op, struct apply_entry *e, const char *text);
+bool apply_refuse_error(struct apply_operation *op, struct apply_entry *e, const struct js_error *error);
 void apply_warn(struct apply_operation *op, const struct apply_entry *e, const char *format, ...) printf_like(3, 4);
 void apply_note(struct apply_entry *e, const char *format, ...) printf_like(2, 3); /* in its row of the plan */
 /* Queues a call. Without `done`, an error is a problem of the entry. Returns the call, for its wait_ns. */

@@ -96,7 +96,7 @@ static void flow_settle(struct apply_operation *op, struct apply_entry *e)
 	json_decref(escaped);
 	flow_keep_snapshot_options(json_get_field(e->wanted, "from"), json_get_field(stored, "from"));
 	json_t *fields = flow_stored_fields(e, e->wanted);
-	if (!flow_check(slice_of_str(e->name), fields, &error)) (void)apply_refuse_text(op, e, error.text);
+	if (!flow_check(slice_of_str(e->name), fields, &error)) (void)apply_refuse_error(op, e, &error);
 	json_decref(fields);
 	apply_flow_pin(op, e);
 }

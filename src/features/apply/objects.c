@@ -60,7 +60,7 @@ static void object_verify(struct apply_operation *op, struct apply_entry *e)
 				 : e->kind == APPLY_TAG  ? tag_check
 				 : e->kind == APPLY_TIER ? tier_check
 							 : connector_check;
-	if (!check(slice_of_str(e->name), fields, &error)) (void)apply_refuse_text(op, e, error.text);
+	if (!check(slice_of_str(e->name), fields, &error)) (void)apply_refuse_error(op, e, &error);
 	json_decref(fields);
 }
 

@@ -95,7 +95,7 @@ static void schedule_settle(struct apply_operation *op, struct apply_entry *e)
 	json_t *given = schedule_body_new(e), *definition = recurring_definition_new(given, &error);
 	json_decref(given);
 	if (!definition) {
-		(void)apply_refuse_text(op, e, error.text);
+		(void)apply_refuse_error(op, e, &error);
 		return;
 	}
 	(void)json_object_del(definition, "name");

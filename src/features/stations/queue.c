@@ -16,7 +16,8 @@ bool settings_expand_queue(struct settings *s)
 	(void)json_object_del(s->given, "queue");
 	if (!is_queue) return true;
 	if (settings_have(s, "retention") && !json_field_is(s->given, "retention", "ack"))
-		return settings_refuse(s, "a queue keeps each job until it is done, so it takes no other %s than ack",
+		return settings_refuse(s, "retention",
+			"a queue keeps each job until it is done, so it takes no other %s than ack",
 			settings_name(s, "retention"));
 
 	/* The retry policy is the station's, so that it also binds the workers that NATS clients declare. */
@@ -36,8 +37,8 @@ json_t *queue_group_changes(struct settings *s)
 	const uint64_t deliveries = json_get_count(s->given, "max_deliveries");
 	if (deliveries == 0 || json_array_size(json_object_get(s->given, "backoff")) <= deliveries)
 		return group_settings_changes(s);
-	(void)settings_refuse(
-		s, "%s has more delays than %s", settings_name(s, "backoff"), settings_name(s, "max_deliveries"));
+	(void)settings_refuse(s, "backoff", "%s has more delays than %s", settings_name(s, "backoff"),
+		settings_name(s, "max_deliveries"));
 	return NULL;
 }
 

@@ -25,10 +25,11 @@ uint64_t settings_number(const struct settings *s, const char *key)
 	return settings_have(s, key) ? (uint64_t)json_get_number(s->given, key) : setting_default(setting_find(key));
 }
 
-bool settings_refuse(struct settings *s, const char *format, ...)
+bool settings_refuse(struct settings *s, const char *key, const char *format, ...)
 {
 	va_list ap;
 	va_start(ap, format);
+	s->field = key;
 	buf_clear(&s->problem);
 	buf_vprintf(&s->problem, format, ap);
 	va_end(ap);
@@ -45,7 +46,7 @@ bool settings_duration(struct settings *s, const char *key, uint64_t *ns)
 {
 	return duration_of(json_object_get(s->given, key), ns) ||
 	       settings_refuse(
-		       s, "%s: \"%s\" is not a duration such as 30s, 5m or 7d", key, json_get_text(s->given, key));
+		       s, key, "%s: \"%s\" is not a duration such as 30s, 5m or 7d", key, json_get_text(s->given, key));
 }
 
 /* Replaces the items by nanoseconds. */
@@ -53,19 +54,20 @@ static bool settings_parse_delays(struct settings *s, const struct setting *row)
 {
 	json_t *items = json_incref(json_object_get(s->given, row->key)), *delays = json_array();
 	const char *name = settings_name(s, row->key);
-	bool good = json_array_size(items) <= row->items_max ||
-		    settings_refuse(s, "%s has more than %u delays; the last one repeats", name, row->items_max);
+	bool good =
+		json_array_size(items) <= row->items_max ||
+		settings_refuse(s, row->key, "%s has more than %u delays; the last one repeats", name, row->items_max);
 	for (size_t i = 0; good && i < json_array_size(items); i++) {
 		json_t *item = json_array_get(items, i);
 		uint64_t ns;
 		if (duration_of(item, &ns) && (ns == 0 || (ns >= NS_PER_MS && ns <= RETRY_DELAY_MAX_NS)))
 			(void)json_array_append_new(delays, json_integer((json_int_t)ns));
 		else if (json_is_string(item))
-			good = settings_refuse(s,
+			good = settings_refuse(s, row->key,
 				"%s: \"%s\" is not a duration from 1ms to 366d, or 0s; an example: 10s,1m,10m", name,
 				json_string_value(item));
 		else
-			good = settings_refuse(s,
+			good = settings_refuse(s, row->key,
 				"%s: a delay is 1ms to 366d, or 0s, and a number counts nanoseconds; write \"10s\" for "
 				"seconds",
 				name);
@@ -86,7 +88,8 @@ bool settings_parse(struct settings *s, const struct setting *table)
 		if (!text || (row->type != SETTING_DURATION && row->type != SETTING_SIZE)) continue;
 		if (row->type == SETTING_DURATION && !settings_duration(s, row->key, &number)) return false;
 		if (row->type == SETTING_SIZE && !value_parse_size(slice_of_str(text), &number))
-			return settings_refuse(s, "%s: \"%s\" is not a size such as 512, 64KiB or 1G", row->key, text);
+			return settings_refuse(
+				s, row->key, "%s: \"%s\" is not a size such as 512, 64KiB or 1G", row->key, text);
 		json_field_set(s->given, row->key, json_integer((json_int_t)number));
 	}
 	return true;
@@ -228,7 +231,7 @@ void position_apply(const struct position *p, json_t *config)
 bool group_settings_check_name(struct settings *s, const char *where, const char *name)
 {
 	return !station_name_problem(slice_of_str(name)) ||
-	       settings_refuse(s,
+	       settings_refuse(s, nullptr,
 		       "%s\"%s\" is not a group name. Only alphanumeric characters are allowed, and between them '_', "
 		       "'-' and '.'; at most %d",
 		       where, name, STATION_NAME_MAX);
@@ -244,7 +247,7 @@ static bool backoff_configure(json_t *config, struct settings *s)
 		json_t *item = json_array_get(items, i);
 		uint64_t ns;
 		if (!duration_of(item, &ns) || ns < NS_PER_MS)
-			return settings_refuse(s,
+			return settings_refuse(s, "backoff",
 				"%s%s: \"%s\" is not a duration of 1ms or more; an example: 10s,1m,10m", option_word(s),
 				settings_name(s, "backoff"),
 				json_is_string(item) ? json_string_value(item) : "a number");
@@ -264,8 +267,8 @@ static bool ordered_by_configure(json_t *config, struct settings *s)
 								      : json_get_text(s->given, "ordered_by");
 	bool is_none = strcmp(by, "none") == 0;
 	if (!is_none && strcmp(by, "subject") != 0 && !slice_has_prefix(slice_of_str(by), SLICE("header:")))
-		return settings_refuse(s, "%s%s: \"%s\" is not key, subject, header:NAME or none", option_word(s),
-			settings_name(s, "ordered_by"), by);
+		return settings_refuse(s, "ordered_by", "%s%s: \"%s\" is not key, subject, header:NAME or none",
+			option_word(s), settings_name(s, "ordered_by"), by);
 	config_set_metadata(config, GROUP_ORDERED_BY_KEY, is_none ? NULL : by);
 	changes_remove_unset(config, GROUP_ORDERED_BY_KEY);
 	return true;
@@ -278,7 +281,8 @@ static bool where_check(struct settings *s)
 	struct expr_error error;
 	struct expr *x = expr_compile(slice_of_str(text), EXPR_CONDITION, &error);
 	if (*text && !x)
-		return settings_refuse(s, "%s: column %u: %s", settings_name(s, "where"), error.column, error.reason);
+		return settings_refuse(
+			s, "where", "%s: column %u: %s", settings_name(s, "where"), error.column, error.reason);
 	expr_free(x);
 	return true;
 }
@@ -287,11 +291,14 @@ static bool changes_configure(json_t *config, struct settings *s)
 {
 	uint64_t ack_wait_ns = settings_number(s, "ack_wait"), deliveries = settings_number(s, "max_deliveries");
 	if (settings_have(s, "ack_wait") && json_array_size(json_object_get(s->given, "backoff")))
-		return settings_refuse(s, "%s and %s both set the wait for an acknowledgement: use one of them",
+		return settings_refuse(s, "ack_wait",
+			"%s and %s both set the wait for an acknowledgement: use one of them",
 			settings_name(s, "ack_wait"), settings_name(s, "backoff"));
-	if (ack_wait_ns < NS_PER_MS) return settings_refuse(s, "%s must be 1ms or more", settings_name(s, "ack_wait"));
+	if (ack_wait_ns < NS_PER_MS)
+		return settings_refuse(s, "ack_wait", "%s must be 1ms or more", settings_name(s, "ack_wait"));
 	if (deliveries > INT32_MAX)
-		return settings_refuse(s, "%s is too large; 0 means no limit", settings_name(s, "max_deliveries"));
+		return settings_refuse(
+			s, "max_deliveries", "%s is too large; 0 means no limit", settings_name(s, "max_deliveries"));
 	settings_write(s, group_settings, config, true);
 	if (settings_have(s, "ack_wait"))
 		json_field_set(config, "backoff", json_null()); /* it would override the wait */
@@ -300,10 +307,10 @@ static bool changes_configure(json_t *config, struct settings *s)
 	if (settings_have(s, "backoff") && !backoff_configure(config, s)) return false;
 	const char *rate = json_get_text(s->given, "rate");
 	if (*rate && !group_rate_interval_ns(slice_of_str(rate)))
-		return settings_refuse(s, "%s: \"%s\" is not " GROUP_RATE_FORM, settings_name(s, "rate"), rate);
+		return settings_refuse(s, "rate", "%s: \"%s\" is not " GROUP_RATE_FORM, settings_name(s, "rate"), rate);
 	if (settings_number(s, "per_key") && settings_have(s, "ordered_by") &&
 		!json_field_is(s->given, "ordered_by", "none"))
-		return settings_refuse(s, "%s and %s both limit the messages of a key: use one of them",
+		return settings_refuse(s, "per_key", "%s and %s both limit the messages of a key: use one of them",
 			settings_name(s, "per_key"), settings_name(s, "ordered_by"));
 	if (settings_have(s, "where") && !where_check(s)) return false;
 	return !settings_have(s, "ordered_by") || ordered_by_configure(config, s);

@@ -11,7 +11,8 @@ static inline bool settings_have(const struct settings *s, const char *key) { re
 uint64_t settings_number(const struct settings *s, const char *key);  /* or its default */
 const char *settings_name(const struct settings *s, const char *key); /* for a problem: "max_age" or "--max-age" */
 void settings_give_default(struct settings *s, const char *key);      /* unless the setting is given */
-bool settings_refuse(struct settings *s, const char *format, ...) printf_like(2, 3); /* returns false */
+bool settings_refuse(struct settings *s, const char *key, const char *format, ...)
+	printf_like(3, 4); /* returns false */
 /* Writes the given settings whose rows name their place. With `is_change`, `config` is a merge patch. */
 void settings_write(const struct settings *s, const struct setting *table, json_t *config, bool is_change);
 void settings_read(json_t *to, const struct setting *table, json_t *config); /* the reverse */

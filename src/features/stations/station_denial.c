@@ -68,11 +68,10 @@ static json_t *call_find_first_denial(
 /* Only the refusals of station permissions say how to grant one. */
 static bool result_advises_on_lookup(json_t *result)
 {
-	const char *text = json_get_text(result, "error.description");
 	const bool is_lookup = json_field_is(result, "failed_step", "find") ||
 			       json_field_is(result, "failed_step", "load") ||
 			       json_field_is(result, "failed_step", "get");
-	return is_lookup && (strstr(text, "(to grant it: ") || strstr(text, " entry forbids it)"));
+	return is_lookup && json_get_field(result, "error.remedy");
 }
 
 static void operation_replace_advice(struct station_operation *op, json_t *denial /* taken */)

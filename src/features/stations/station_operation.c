@@ -28,19 +28,13 @@ const char *station_request_subject(enum station_request request) { return reque
 
 /* ---- errors ---- */
 
-static json_t *error_answer_new(const struct js_error *e)
-{
-	json_t *description = json_string(e->text); /* NULL if it was cut inside a character */
-	return json_pack("{s:{s:i,s:i,s:o}}", "error", "code", (int)js_error_http(e->id), "err_code",
-		(int)js_error_code(e->id), "description",
-		description ? description : json_string("the request failed"));
-}
+json_t *station_error_of(const struct js_error *e) { return json_pack("{s:o}", "error", js_error_json_new(e)); }
 
 json_t *station_error_new(enum js_error_id id, const char *text)
 {
 	struct js_error e;
 	(void)(text ? js_error_set(&e, id, "%s", text) : js_error_set(&e, id, NULL));
-	return error_answer_new(&e);
+	return station_error_of(&e);
 }
 
 static bool operation_has_failed(const struct station_operation *op)
@@ -80,7 +74,7 @@ void operation_refuse_existing(struct station_operation *op, const char *noun)
 	struct js_error e;
 	const char *key = op->kind == REQUEST_STATION_CREATE ? "station" : noun; /* which may be a queue */
 	(void)js_error_set_exists(&e, noun, json_get_slice(op->request, key));
-	json_t *answer = error_answer_new(&e);
+	json_t *answer = station_error_of(&e);
 	(void)operation_check(op, answer, NULL);
 	json_decref(answer);
 }

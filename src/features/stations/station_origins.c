@@ -26,13 +26,14 @@ bool origins_settings_add(struct settings *s, json_t *request)
 	for (size_t i = 0; i < COUNT_OF(details); i++)
 		if (!has_origins && settings_have(s, details[i]))
 			return settings_refuse(
-				s, "%s goes with %s or %s", settings_name(s, details[i]), mirror, sources);
+				s, details[i], "%s goes with %s or %s", settings_name(s, details[i]), mirror, sources);
 	if (!has_origins) return true;
 	if (is_mirror && (settings_have(s, "sources") || settings_have(s, "subjects")))
-		return settings_refuse(s, "a mirror has neither %s nor %s", sources, settings_name(s, "subjects"));
-	if (settings_have(s, "origin_domain") && settings_have(s, "origin_api"))
 		return settings_refuse(
-			s, "give either %s or %s", settings_name(s, "origin_domain"), settings_name(s, "origin_api"));
+			s, "subjects", "a mirror has neither %s nor %s", sources, settings_name(s, "subjects"));
+	if (settings_have(s, "origin_domain") && settings_have(s, "origin_api"))
+		return settings_refuse(s, "origin_domain", "give either %s or %s", settings_name(s, "origin_domain"),
+			settings_name(s, "origin_api"));
 	json_t *source = json_object();
 	json_t *api = settings_have(s, "origin_domain")
 			      ? json_sprintf("$JS.%s.API", json_get_text(s->given, "origin_domain"))
@@ -47,7 +48,7 @@ bool origins_settings_add(struct settings *s, json_t *request)
 	if (is_mirror && !api && !settings_decide_retention(s))
 		json_field_set(json_object_get(request, "origins"), "takes_limits", json_true());
 	return api || !json_get_field(s->given, "origin_domain") ||
-	       settings_refuse(s, "%s is not UTF-8", settings_name(s, "origin_domain"));
+	       settings_refuse(s, "origin_domain", "%s is not UTF-8", settings_name(s, "origin_domain"));
 }
 
 /* ---- the streams of the origins ---- */

@@ -46,8 +46,8 @@ static bool key_settings_check(struct settings *s, bool has_keys)
 {
 	for (const struct setting *row = station_settings; row->key && !has_keys; row++)
 		if (settings_have(s, row->key) && slice_eq_str(SLICE("key"), row->needs_word))
-			return settings_refuse(
-				s, "%s goes with %s key", settings_name(s, row->key), settings_name(s, row->needs));
+			return settings_refuse(s, row->key, "%s goes with %s key", settings_name(s, row->key),
+				settings_name(s, row->needs));
 	return true;
 }
 
@@ -58,7 +58,7 @@ static bool ack_settings_check(struct settings *s, bool has_acks)
 			  : json_get_number(s->given, "keep_finished") ? "keep_finished"
 								       : NULL;
 	return has_acks || !key ||
-	       settings_refuse(s, "%s goes with %s ack", settings_name(s, key), settings_name(s, "retention"));
+	       settings_refuse(s, key, "%s goes with %s ack", settings_name(s, key), settings_name(s, "retention"));
 }
 
 static void config_set_keys(json_t *config, const struct settings *s)
@@ -102,10 +102,10 @@ static bool limit_check(struct settings *s, unsigned limit, bool may_be_none)
 	const char *name = settings_name(s, limits[limit].key), *retention = settings_name(s, "retention");
 	const uint64_t value = limit_value(s, limit);
 	const bool is_none = settings_have(s, limits[limit].key) && settings_number(s, limits[limit].key) == 0;
-	if (value > INT64_MAX) return settings_refuse(s, "%s is too large", name);
+	if (value > INT64_MAX) return settings_refuse(s, limits[limit].key, "%s is too large", name);
 	if (value > 0 || (is_none && may_be_none)) return true;
 
-	(void)settings_refuse(s, "%s %s wants %s%s", retention, limits[limit].retention, name,
+	(void)settings_refuse(s, limits[limit].key, "%s %s wants %s%s", retention, limits[limit].retention, name,
 		limit == STATION_AGE ? " of a second or more" : "");
 	if (is_none) buf_printf(&s->problem, "; %s forever has no limit", retention);
 	return false;
@@ -117,10 +117,10 @@ static bool further_limit_check(struct settings *s, unsigned limit)
 	const char *name = settings_name(s, limits[limit].key), *option = settings_name(s, "retention");
 	if (retention == STATION_ACK_BASED && settings_number(s, limits[limit].key) == 0) return true;
 	if (retention == STATION_ACK_BASED)
-		return settings_refuse(s, "%s goes with %s %s, and not with %s", name, option, limits[limit].retention,
-			json_get_text(s->given, "retention"));
+		return settings_refuse(s, limits[limit].key, "%s goes with %s %s, and not with %s", name, option,
+			limits[limit].retention, json_get_text(s->given, "retention"));
 	if (!settings_have(s, limits[retention].key))
-		return settings_refuse(s, "%s goes with %s %s, or together with %s", name, option,
+		return settings_refuse(s, limits[limit].key, "%s goes with %s %s, or together with %s", name, option,
 			limits[limit].retention, settings_name(s, limits[retention].key));
 	return limit_check(s, limit, true);
 }
@@ -141,7 +141,7 @@ static bool subjects_check(struct settings *s)
 	for (size_t i = 0; i < json_array_size(subjects); i++) {
 		const char *subject = json_string_value(json_array_get(subjects, i));
 		if (!utf8_is_valid(slice_of_str(subject)) || !subject_is_valid(slice_of_str(subject)))
-			return settings_refuse(s,
+			return settings_refuse(s, "subjects",
 				"%s: \"%s\" is not a subject: words separated by dots, without blanks",
 				settings_name(s, "subjects"), subject);
 	}
@@ -162,8 +162,8 @@ static bool replicas_are_auto(const struct settings *s)
 static bool bounds_refuse(struct settings *s, const struct setting *row)
 {
 	void (*print)(struct buf *, uint64_t) = row->type == SETTING_DURATION ? value_print_duration : buf_append_u64;
-	if (!row->max) return settings_refuse(s, "%s is too small or too large", settings_name(s, row->key));
-	(void)settings_refuse(s, "%s is ", settings_name(s, row->key));
+	if (!row->max) return settings_refuse(s, row->key, "%s is too small or too large", settings_name(s, row->key));
+	(void)settings_refuse(s, row->key, "%s is ", settings_name(s, row->key));
 	print(&s->problem, (uint64_t)row->min);
 	buf_append_str(&s->problem, " to ");
 	print(&s->problem, (uint64_t)row->max);
@@ -178,7 +178,8 @@ static bool bounds_check(struct settings *s)
 {
 	if (settings_have(s, "replicas") && !replicas_are_number(s) &&
 		!json_field_is(s->given, "replicas", AUTO_REPLICAS_WORD))
-		return settings_refuse(s, "%s is a number, or " AUTO_REPLICAS_WORD, settings_name(s, "replicas"));
+		return settings_refuse(
+			s, "replicas", "%s is a number, or " AUTO_REPLICAS_WORD, settings_name(s, "replicas"));
 	for (const struct setting *row = station_settings; row->key; row++) {
 		if (!setting_is_numeric(row) || !(row->min || row->max) || row->only_server_checks) continue;
 		uint64_t number = settings_number(s, row->key);
@@ -270,7 +271,7 @@ static json_t *station_new_config(struct settings *s, const char *station)
 	bool good = station_config(&c, &o, &e);
 	mem_free(subjects);
 	if (!good) {
-		(void)settings_refuse(s, "%s", e.text);
+		(void)settings_refuse(s, e.field, "%s", e.text);
 		return NULL;
 	}
 	stream_config_print(&text, &c);
@@ -359,7 +360,7 @@ bool station_settings_check_change(struct settings *s)
 {
 	if (!settings_parse(s, station_settings)) return false;
 	if (settings_number(s, "dedup") > SECONDS(DEDUP_HOURS_MAX * 3600))
-		return settings_refuse(s, "%s is at most %dh", settings_name(s, "dedup"), DEDUP_HOURS_MAX);
+		return settings_refuse(s, "dedup", "%s is at most %dh", settings_name(s, "dedup"), DEDUP_HOURS_MAX);
 	return bounds_check(s) && subjects_check(s) && (!settings_have(s, "retention") || retention_check(s));
 }
 
@@ -379,7 +380,8 @@ static bool partition_check_limit(struct settings *s, unsigned limit, json_t *co
 	const bool takes_limits = json_field_is(config, "retention", "limits") && !config_is_by_key(config);
 	if (!limit_check(s, limit, config_keeps_a_limit(config, s))) return false;
 	if (takes_limits || json_get_number(config, limits[limit].key) > 0) return true;
-	return settings_refuse(s, "%s goes with %s %s, which %s does not have: give both to change it",
+	return settings_refuse(s, limits[limit].key,
+		"%s goes with %s %s, which %s does not have: give both to change it",
 		settings_name(s, limits[limit].key), settings_name(s, "retention"), limits[limit].retention, label);
 }
 
@@ -413,8 +415,8 @@ bool station_settings_to_update(struct settings *s, json_t *infos, const char *l
 	json_field_set(body, "changes", changes);
 	bool has_keys = config_is_by_key(json_get_field(json_array_get(infos, 0), "config"));
 	if (settings_have(s, "retention") && has_keys != is_by_key(s))
-		return settings_refuse(
-			s, "%s key can be set only for a new station, and not changed", settings_name(s, "retention"));
+		return settings_refuse(s, "retention", "%s key can be set only for a new station, and not changed",
+			settings_name(s, "retention"));
 	const bool has_acks = settings_have(s, "retention") ? json_field_is(s->given, "retention", "ack")
 							    : !infos || json_field_is(json_array_get(infos, 0),
 										"config.retention", "interest");

@@ -278,6 +278,7 @@ bool call_read_body(struct call *k)
 {
 	struct web_call *c = &k->public;
 	struct buf why = { 0 };
+	char field[WEB_FIELD_BYTES];
 	if (c->route->body != WEB_BODY_JSON) return true;
 	if (c->body.n && !c->route->is_gateway && !web_body_is(c, HTTP_TYPE_JSON)) {
 		web_fail(c, 415, "the body needs the header Content-Type: " HTTP_TYPE_JSON);
@@ -290,8 +291,8 @@ bool call_read_body(struct call *k)
 		web_fail(c, 400, "the body must be a JSON object");
 	else if (!body_normalize(c->json, WEB_JSON_DEPTH_MAX))
 		web_fail(c, 400, "the body is nested more than %d levels deep", WEB_JSON_DEPTH_MAX);
-	else if (!schemas_check_body(k->web, c->route, text, &why))
-		web_fail(c, 400, "invalid body: %s", buf_str(&why));
+	else if (!schemas_check_body(k->web, c->route, text, &why, field))
+		web_fail_field(c, *field ? field : nullptr, buf_slice(&why));
 	else
 		schemas_warn_of_body(k->web, c->route, c->json, &k->warning);
 	buf_deinit(&why);

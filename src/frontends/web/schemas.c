@@ -118,7 +118,8 @@ static const char *schemas_name_rule(struct slice pattern)
 		       : NULL;
 }
 
-bool schemas_check_body(struct web *w, const struct web_route *route, struct slice body, struct buf *why)
+bool schemas_check_body(struct web *w, const struct web_route *route, struct slice body, struct buf *why,
+	char field[static WEB_FIELD_BYTES])
 {
 	if (!w->scratch) {
 		w->scratch = schema_scratch_new();
@@ -128,6 +129,10 @@ bool schemas_check_body(struct web *w, const struct web_route *route, struct sli
 	struct schema_error error = {};
 	if (!*schema) *schema = schemas_compile(w, route->body_schema);
 	if (schema_validate(*schema, w->scratch, body, BODY_BUDGET, &error) == SCHEMA_VALID) return true;
+
+	const char *member = error.path + (*error.path == '/');
+	(void)snprintf(field, WEB_FIELD_BYTES, "%.*s", (int)strcspn(member, "/"), member);
+	buf_append_str(why, "invalid body: ");
 	const char *rule = schemas_name_rule(error.pattern);
 	if (rule)
 		buf_printf(why, "%s: %s", error.path, rule);

@@ -200,8 +200,10 @@ void call_requests_free(struct call *k);
 /* ---- schemas.c ---- */
 
 json_t *schemas_of(struct web *w); /* borrowed */
+enum { WEB_FIELD_BYTES = 64 };
 /* Returns false, and appends the place and the broken rule, if the body does not match the route's schema. */
-must_check bool schemas_check_body(struct web *w, const struct web_route *route, struct slice body, struct buf *why);
+must_check bool schemas_check_body(struct web *w, const struct web_route *route, struct slice body, struct buf *why,
+	char field[static WEB_FIELD_BYTES] /* the refused member of the body, or "" */);
 /* Appends a sentence for each duration that is a number below a millisecond: it was probably meant as seconds. */
 void schemas_warn_of_body(struct web *w, const struct web_route *route, json_t *body, struct buf *warning);
 void schemas_deinit(struct web *w);

@@ -143,11 +143,22 @@ def test_form_gets_errors_with_its_labels_and_takes_printed_durations(demo: Site
     submit(page, "Produce", {"Payload": "x", "Delay": "1h 30m"}, "thebes produce later x --delay 1h30m")
 
 
+def test_form_shows_the_label_of_a_setting_that_the_server_refuses(demo: Site, visit: Visit) -> None:
+    page = visit(demo, "/stations")
+    page.allowed.append("400")
+    press(page, "Create station")
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_text("More settings").click()
+    fill(dialog, {"Name": "labelled", "Keep messages": ["For a time"], "Maximum age": "1ms"})
+    press(dialog, "Create")
+    expect(dialog.get_by_role("alert")).to_contain_text("Maximum age")
+    expect(dialog.get_by_role("alert")).not_to_contain_text("max_age")
+
+
 def test_server_messages_are_reworded(demo: Site, visit: Visit) -> None:
     cases = [
         ("invalid body: /partitions: minimum: 0 is less than 1", 0, False, "Partitions must be at least 1."),
         ("invalid body: /retry_delay/0: type: expected string", 0, False, "Retry delays cannot have this value."),
-        ('max_age: "x" is not a duration', 0, False, 'Maximum age: "x" is not a duration.'),
         ("the request would remove messages of a_b, and lacks accept_loss", 15605, False,
          "This would remove messages of a_b, so nothing was changed."),
         ("this change of a keeps less. To confirm it, give accept_loss", 15605, False,

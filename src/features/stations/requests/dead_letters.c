@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "thebes/api_rights.h"
+#include "thebes/auth_by_name.h"
 #include "thebes/auth_manage.h"
 #include "thebes/station_job_ids.h"
 #include "thebes/consumer_local.h"
@@ -131,6 +132,7 @@ static bool dls_refuses_group(struct api_request *r, struct slice group)
 		auth_print_missing_read(is_known ? &s : NULL, stream, group, &right);
 		(void)js_error_set(&r->error, JS_STATION_DENIED, "Permissions Violation for dead letters of \"%s\" %s",
 			r->stream, buf_str(&right));
+		js_error_add_right(&r->error, "read", partition_station(stream), group.n ? group : SLICE("*"));
 		buf_deinit(&right);
 	}
 	if (is_known) auth_session_release(&s);

@@ -87,6 +87,7 @@ static json_t *run_denial(const struct auth_session *session, struct slice subje
 	if (auth_missing_right(session, subject, &right))
 		buf_printf(&text, " (missing right: \"%s\")", buf_str(&right));
 	json_t *answer = station_error_new(JS_STATION_DENIED, buf_str(&text));
+	denial_add_right(json_object_get(answer, "error"), session, subject);
 	buf_deinit(&right);
 	buf_deinit(&text);
 	return answer;
@@ -106,7 +107,7 @@ static json_t *run_deny_foreign_group(struct station_run *run)
 		struct js_error e;
 		(void)api_deny_manage(
 			&e, session, slice_of_str(op->parts[i].stream), "group", buf_slice(&op->consumer));
-		return station_error_new(e.id, e.text);
+		return station_error_of(&e);
 	}
 	return NULL;
 }

@@ -102,7 +102,7 @@ json_t *dls_body(const struct dls_run *t)
 /* A user who may read some groups needs no further permission for their dead letters. */
 static void dls_suggest_group(struct dls_run *t)
 {
-	if (!strstr(t->failure.text, "read all groups of station ") || option_is_given(t->o, "group")) return;
+	if (strcmp(t->failure.group, "*") != 0 || option_is_given(t->o, "group")) return;
 	struct buf text = { 0 };
 	buf_printf(&text, "name a group that this user may read, with -g GROUP. Without it, %s", t->failure.text);
 	(void)snprintf(t->failure.text, sizeof t->failure.text, "%s", buf_str(&text));

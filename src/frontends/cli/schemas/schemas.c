@@ -130,15 +130,17 @@ static json_t *addition_body(const struct options *o, struct slice text)
 		option_flag(o, "skip-compatibility"), "dry_run", option_flag(o, "dry-run"));
 }
 
-/* The server names a place in JSON by its offset. Returns the line of that place; 0 if the failure names none. */
+/* Returns the line at which a refused schema in JSON has a syntax error, or 0. */
 static size_t failure_line(const struct api_failure *failure, const char *content)
 {
-	static const char before[] = "invalid JSON at byte ";
-	const char *place = strstr(failure->text, before);
-	size_t line = 1;
-	if (!place) return 0;
-	for (size_t offset = strtoul(place + sizeof before - 1, NULL, 10); offset > 0 && *content; offset--)
-		line += *content++ == '\n';
+	const char first = content[strspn(content, " \t\r\n")];
+	if (failure->code != js_error_code(JS_SCHEMA_INVALID) || *failure->field || (first != '{' && first != '['))
+		return 0;
+
+	json_error_t error;
+	json_t *parsed = json_loads(content, JSON_DECODE_INT_AS_REAL | JSON_ALLOW_NUL, &error);
+	const size_t line = parsed || error.line < 1 ? 0 : (size_t)error.line;
+	json_decref(parsed);
 	return line;
 }
 
@@ -146,7 +148,7 @@ static int addition_fail(const struct options *o, const struct api_failure *fail
 {
 	size_t line = failure_line(failure, content);
 	if (line) return cli_fail(o, "%s: see line %zu of the schema", failure->text, line);
-	if (strstr(failure->text, "schema_type must be"))
+	if (strcmp(failure->field, "schema_type") == 0)
 		return cli_usage_error(o,
 			"the name %s does not tell the type: give --type json, protobuf, avro or graphql", o->args[1]);
 	return cli_fail(o, "%s", failure->text);

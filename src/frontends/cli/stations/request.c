@@ -136,6 +136,17 @@ void station_failure_of(struct nats_conn *conn, json_t *result, struct api_failu
 	}
 }
 
+/* Puts the option before an error about its setting. */
+static void failure_name_option(struct api_failure *f, const struct options *o)
+{
+	const struct setting *row = setting_lookup(f->field);
+	if (!row || !option_is_given(o, row->option + strlen("--"))) return;
+	struct buf text = {};
+	buf_printf(&text, "%s: %s", row->option, f->text);
+	(void)snprintf(f->text, sizeof f->text, "%s", buf_str(&text));
+	buf_deinit(&text);
+}
+
 json_t *station_request_here(struct nats_conn *conn, const struct options *o, enum station_request request,
 	json_t *body, struct api_failure *failure)
 {
@@ -147,6 +158,7 @@ json_t *station_request_here(struct nats_conn *conn, const struct options *o, en
 	json_t *result = json_incref(operation_run(conn, o, op, shows_streams ? NULL : answer_add_time, NULL));
 	operation_free(op);
 	station_failure_of(conn, result, failure);
+	failure_name_option(failure, o);
 	return result;
 }
 
@@ -168,6 +180,7 @@ json_t *station_request(struct nats_conn *conn, const struct options *o, enum st
 	json_decref(body);
 	if (!result) return json_object();
 	station_failure_of(conn, result, failure);
+	failure_name_option(failure, o);
 	return result;
 }
 

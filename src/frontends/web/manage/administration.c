@@ -132,7 +132,7 @@ static void alert_store(struct web_call *c, json_t *expected_revision)
 		uint64_t ns;
 		if (!json_object_get(s->given, durations[i])) continue;
 		if (!settings_duration(s, durations[i], &ns)) {
-			web_fail(c, 400, "%s", buf_str(&s->problem));
+			web_fail_field(c, s->field, buf_slice(&s->problem));
 			return;
 		}
 		json_field_set(s->given, durations[i], json_integer((json_int_t)ns));

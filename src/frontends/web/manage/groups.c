@@ -47,7 +47,7 @@ static json_t *group_body(struct web_call *c, const char *group)
 
 static bool group_refuse_settings(struct web_call *c)
 {
-	web_fail(c, 400, "%s", buf_str(&work_of(c)->settings.problem));
+	web_fail_field(c, work_of(c)->settings.field, buf_slice(&work_of(c)->settings.problem));
 	return false;
 }
 

@@ -10,7 +10,7 @@
 
 static void station_refuse_settings(struct web_call *c)
 {
-	web_fail(c, 400, "%s", buf_str(&work_of(c)->settings.problem));
+	web_fail_field(c, work_of(c)->settings.field, buf_slice(&work_of(c)->settings.problem));
 }
 
 /* Only a dry run has a loss. */
@@ -117,7 +117,7 @@ static void station_create_send(struct web_call *c, json_t *existing)
 	if (body)
 		web_api_try(c, station_create_answered, existing != NULL, body, "THEBES.STATION.CREATE");
 	else
-		web_fail(c, 400, "%s", buf_str(&s.problem));
+		web_fail_field(c, s.field, buf_slice(&s.problem));
 	settings_deinit(&s);
 }
 

@@ -84,7 +84,7 @@ void log_free(struct log *l);
 /* The format level (S20) is the version of all that a store contains. It is a field of the store: nothing of a higher
  * level is written, and a store above log_format_level_max is refused. log_open raises a store below
  * LOG_FORMAT_LEVEL_MIN to that level (docs/internals/decisions/0006-format-levels.md). */
-enum { LOG_FORMAT_LEVEL_MIN = 10, LOG_FORMAT_LEVEL = 10 };
+enum { LOG_FORMAT_LEVEL_MIN = 10, LOG_FORMAT_LEVEL = 11 };
 unsigned log_format_level_max(void);
 /* Begins to store a higher level; log_identity has it when it is durable. No effect while the identity is being
  * written: call it again. */

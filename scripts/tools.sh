@@ -151,7 +151,7 @@ PACKAGES_SMOKE=(
 	tinyproxy-bin:tinyproxy # for the tests of outbound proxies
 	curl:curl openssl:openssl # for the tutorial, and the samples of the manual and the console
 	chromium:chromium fonts-liberation # Playwright downloads no browser of its own
-	postgresql-15 mosquitto rabbitmq-server
+	'postgresql-15|postgresql' mosquitto rabbitmq-server
 )
 PACKAGES_CI=(
 	jq:jq # for the samples of the manual

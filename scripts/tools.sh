@@ -228,11 +228,13 @@ tool_kafka() { kafka_install kafka; }
 # Kafka 4 refuses the SCRAM logins of Debian 12's librdkafka.
 tool_older_kafka() { kafka_install kafka-3 -Dkafka.version=3.9.2; }
 
-# Unpacks Debian's package, because installing it would start a service.
+# Unpacks Debian's package, because installing it would start a service. Debian 13 has promtool apart.
 tool_prometheus() {
 	local unpacked=$TOOLS/prometheus
 	if [ -x "$TOOLS/bin/promtool" ]; then return 0; fi
-	mkdir -p "$unpacked" && apt_get update && (cd "$unpacked" && apt-get download -q prometheus && dpkg-deb -x prometheus_*.deb .) &&
+	mkdir -p "$unpacked" && apt_get update || return 1
+	(cd "$unpacked" && apt-get download -q prometheus "$(package_choose 'promtool|prometheus')" &&
+		printf '%s\n' ./*.deb | xargs -I {} dpkg-deb -x {} .) &&
 		mv "$unpacked"/usr/bin/{prometheus,promtool} "$TOOLS/bin" && rm -r "$unpacked"
 }
 

@@ -85,9 +85,7 @@ static void schema_add_queue(json_t *schemas, const char *name, enum body_kind k
 			if (!setting_is_for_queues(row))
 				(void)json_object_del(properties, row->key);
 			else if (kind == BODY_OF_CREATION)
-				if (row->type == SETTING_DURATION || row->type == SETTING_DURATIONS)
-					json_field_set(property, "format", json_string("nanoseconds"));
-			json_field_set(property, "description", setting_description(row, BODY_OF_CHANGE));
+				json_field_set(property, "description", setting_description(row, BODY_OF_CHANGE));
 		}
 	}
 }

@@ -217,7 +217,8 @@ static bool fast_batch_store(
 {
 	struct station *s = b->open.station;
 	struct admission a;
-	struct js_error e = { 0 };
+	struct js_error e;
+	admission_error_init(&e);
 	enum admit_verdict verdict = station_admit_prepared(s, p, &a, &e);
 	if (verdict == ADMIT_WAIT) return false;
 	if (!b->open.is_listed) return true; /* the log has refused an earlier message meanwhile */

@@ -290,7 +290,8 @@ static enum admit_verdict origin_admit(struct station *s, const struct origin_re
 	if (e != OK || !outputs_are_kept(s, request, &answer->error)) return ADMIT_REJECT;
 	bool waits = false;
 	for (size_t i = 0; i < request->output_count; i++) {
-		struct js_error why = { 0 };
+		struct js_error why;
+		admission_error_init(&why);
 		enum admit_verdict v = output_admit(s, request, i, &outputs[i], &why);
 		if (v == ADMIT_PASS || v == ADMIT_DUPLICATE) continue;
 		waits |= v == ADMIT_WAIT;

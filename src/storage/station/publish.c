@@ -416,9 +416,8 @@ static bool single_accept(struct station *s, const struct msg *m, struct reply_t
 {
 	struct receipt receipt = { .to = to, .is_early = station_may_ack_early(s, m) };
 	struct admission a;
-	struct js_error e; /* not cleared as a whole, for every message */
-	e.id = JS_OK;
-	e.text[0] = '\0';
+	struct js_error e;
+	admission_error_init(&e);
 	struct prepared_msg p;
 	prepared_msg_init(&p, s, m);
 	struct publish_spans *spans = s->stations->tracer ? publish_spans_begin(s, &p.msg) : NULL;

@@ -22,6 +22,14 @@ struct prepared_msg {
 void prepared_msg_init(struct prepared_msg *p, struct station *s, const struct msg *m);
 void prepared_msg_set_header(struct prepared_msg *p, struct buf *header); /* takes over `header` */
 void prepared_msg_deinit(struct prepared_msg *p);
+/* Makes `e` an empty error. Zeroing the whole struct would cost too much for every message. */
+static inline void admission_error_init(struct js_error *e)
+{
+	e->id = JS_OK;
+	e->cause = CAUSE_NONE;
+	e->field = e->right = nullptr;
+	e->text[0] = '\0';
+}
 /* Computes a counter's value, runs the stages, and makes space for the proposal. */
 enum admit_verdict station_admit_prepared(
 	struct station *s, struct prepared_msg *p, struct admission *a, struct js_error *e);

@@ -183,7 +183,7 @@ static struct slice text_cut(const char *text, size_t n)
 /* A long path and a long reason share the space that the name leaves. */
 static void violation_set(struct js_error *e, const struct stream_schema *attached, const struct schema_error *error)
 {
-	e->id = JS_SCHEMA_VIOLATION;
+	*e = (struct js_error) { .id = JS_SCHEMA_VIOLATION };
 	size_t n = (size_t)snprintf(e->text, sizeof e->text,
 		"message does not match schema %s version %u: ", attached->name, (unsigned)attached->version);
 	size_t space = sizeof e->text - n - sizeof "...: ";

@@ -135,7 +135,6 @@ void http_fetch_cancel(struct http_fetch *f)
 	mem_free(f);
 }
 
-/* Frees `f`, like all functions that end a request. */
 static unsigned fetch_proxy_status(const struct http_fetch *f)
 {
 	if (!f->channel) return 0;
@@ -143,6 +142,7 @@ static unsigned fetch_proxy_status(const struct http_fetch *f)
 							      : http_channel_proxy_status(f->channel);
 }
 
+/* Frees `f`, like all functions that end a request. */
 static void fetch_fail(struct http_fetch *f, enum err e, const char *why)
 {
 	struct buf text = { 0 };

@@ -147,13 +147,18 @@ bool apply_refuse_at(struct apply_operation *op, struct apply_entry *e, unsigned
 	return false;
 }
 
-/* An error that names no field is shown at the line of the key that is its first word, if the entry has one. */
-bool apply_refuse_error(struct apply_operation *op, struct apply_entry *e, const struct js_error *error)
+/* If the entry lacks the field, the text is shown at the line of the key that is its first word. */
+bool apply_refuse_field(struct apply_operation *op, struct apply_entry *e, const char *field, const char *text)
 {
 	char key[32];
-	const char *text = js_error_reason(error), *word = strncmp(text, "the ", 4) == 0 ? text + 4 : text;
+	const char *word = strncmp(text, "the ", 4) == 0 ? text + 4 : text;
 	(void)snprintf(key, sizeof key, "%.*s", (int)strcspn(word, " ,:"), word);
-	return apply_refuse(op, e, error->field ? error->field : key, "%s", text);
+	return apply_refuse(op, e, field && json_object_get(e->lines, field) ? field : key, "%s", text);
+}
+
+bool apply_refuse_error(struct apply_operation *op, struct apply_entry *e, const struct js_error *error)
+{
+	return apply_refuse_field(op, e, error->field, js_error_reason(error));
 }
 
 void apply_warn(struct apply_operation *op, const struct apply_entry *e, const char *format, ...)

@@ -203,7 +203,8 @@ bool apply_refuse(struct apply_operation *op, struct apply_entry *e, const char 
 	printf_like(4, 5);
 bool apply_refuse_at(struct apply_operation *op, struct apply_entry *e, unsigned line, const char *format, ...)
 	printf_like(4, 5);
-/* Refuses with a text of the shared checks, at the line of the field with which it begins. */
+/* Both refuse with an error of the shared checks, at the line of its field, which may be nullptr. */
+bool apply_refuse_field(struct apply_operation *op, struct apply_entry *e, const char *field, const char *text);
 bool apply_refuse_error(struct apply_operation *op, struct apply_entry *e, const struct js_error *error);
 void apply_warn(struct apply_operation *op, const struct apply_entry *e, const char *format, ...) printf_like(3, 4);
 void apply_note(struct apply_entry *e, const char *format, ...) printf_like(2, 3); /* in its row of the plan */

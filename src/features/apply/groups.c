@@ -102,7 +102,7 @@ static json_t *group_changes(struct apply_operation *op, struct apply_entry *e, 
 {
 	struct settings s = { .given = given };
 	json_t *changes = group_settings_changes(&s);
-	if (!changes) (void)apply_refuse(op, e, s.field, "%s", buf_str(&s.problem));
+	if (!changes) (void)apply_refuse_field(op, e, s.field, buf_str(&s.problem));
 	settings_deinit(&s);
 	return changes;
 }

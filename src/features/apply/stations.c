@@ -299,7 +299,7 @@ static json_t *station_creation(struct apply_operation *op, struct apply_entry *
 {
 	struct settings s = { .given = json_copy(e->wanted) };
 	json_t *body = station_settings_to_create(&s, e->name);
-	if (!body) (void)apply_refuse(op, e, s.field, "%s", buf_str(&s.problem));
+	if (!body) (void)apply_refuse_field(op, e, s.field, buf_str(&s.problem));
 	settings_deinit(&s);
 	return body;
 }
@@ -473,7 +473,7 @@ static json_t *station_update(struct apply_operation *op, struct apply_entry *e)
 		config_set_metadata(json_get_field(json_array_get(infos, 0), "config"), RETENTION_KEY, "key");
 	if (body &&
 		(!station_settings_check_change(&s) || !station_settings_to_update(&s, infos, "the station", body))) {
-		(void)apply_refuse(op, e, s.field, "%s", buf_str(&s.problem));
+		(void)apply_refuse_field(op, e, s.field, buf_str(&s.problem));
 		json_decref(body);
 		body = NULL;
 	}

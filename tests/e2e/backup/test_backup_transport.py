@@ -22,8 +22,9 @@ def start(make_server):
 
 
 @contextlib.contextmanager
-def link(server, passes):
-    """Yields the URL of a link for one client. passes(number) decides about each chunk of a snapshot."""
+def link(server, passes=lambda number: True, loses=lambda body: False):
+    """Yields the URL of a link for one client. passes(number) decides about each chunk of a snapshot, and loses(body)
+    about other messages."""
 
     def upstream(client, remote):
         with contextlib.suppress(OSError):
@@ -38,7 +39,7 @@ def link(server, passes):
                 while line := incoming.readline():
                     body = incoming.read(int(line.split()[-1]) + 2) if re.match(rb"H?MSG ", line) else b""
                     chunk = re.search(rb" \$JS\.SNAPSHOT\.ACK\.\S+\.(\d+) \d+\r", line)
-                    if not chunk or passes(int(chunk[1])):
+                    if passes(int(chunk[1])) if chunk else not loses(body):
                         client.sendall(line + body)
 
     with socket.create_server(("127.0.0.1", 0)) as gate:
@@ -96,3 +97,29 @@ def test_commands_outlast_a_busy_bucket_and_end_with_their_work(start, refusals)
         outlast(1, "backups", "verify", "s3://lake/shop")
         outlast(1, "restore", "s3://lake/shop", "--server", new.server.url())
     assert new.state("orders$1")["messages"] == 3
+
+
+def test_a_request_without_an_answer_is_repeated(start, tmp_path):
+    admin, lists = start(), []
+    admin.produce("orders", range(3))
+
+    def loses(body):
+        is_list = b"stream_list_response" in body or b"stream_names_response" in body
+        lists.extend([body] * is_list)
+        return is_list and len(lists) == 1
+
+    with link(admin.server, loses=loses) as url:
+        code, _, err = thebes("backup", tmp_path / "place", "--timeout", "2s", "--server", url)
+    assert code == 0 and len(lists) > 1, err
+
+
+def test_a_refusal_of_the_bucket_is_final():
+    class Refusing(Bucket):
+        class Handler(Bucket.Handler):
+            def answer(self, *_, **headers):
+                super().answer(400, b"<Error><Code>InvalidArgument</Code></Error>")
+
+    with Refusing() as bucket:
+        env = {"AWS_ACCESS_KEY_ID": "shop", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_ENDPOINT_URL": f"http://127.0.0.1:{bucket.port}"}
+        code, _, err = thebes("backups", "verify", "s3://lake/shop", env=env)
+    assert (code, len(bucket.keys)) == (1, 1) and "InvalidArgument" in err, err

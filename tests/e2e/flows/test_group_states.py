@@ -200,3 +200,12 @@ def test_a_loss_has_the_words_of_a_queue_but_keeps_names(shop):
     assert "removes 1 message" in loss["text"] and "removes 1 job" in loss["queue_text"]
     assert loss["queue_text"].endswith("stops the flow messages")
     assert loss["queue_text"] in good(shop.run("queue", "rm", "mails", "--dry-run"))
+
+
+def test_a_new_flow_is_reported_once_it_has_its_inbox(shop):
+    shop.stations("in", "out")
+    web = Web(shop.server, "root", "secret")
+    flow = json.loads(good(shop.run("flow", "add", "count", "--from", "in", "--select", "n = count(*)", "--window", "none", "--to", "out", "--json")))
+    assert flow["state"] == "running" and "trouble_kind" not in flow, flow
+    good(shop.run("station", "rm", "in", "-y"))
+    assert web.get("flows/count").json["trouble_kind"] == "no_source"

@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from support.cli_run import environment, thebes
-from support.harness import Server
+from support.harness import Server, binary_under_test
 from support.releases import earlier_releases
 from support.replicas import Nodes, lead_at, request
 from support.web_client import WEB, Web
@@ -75,6 +75,14 @@ def test_openapi_lists_the_causes(server):
     assert {"invalid", "station_full"} < set(schema["enum"]) and "`station_full` (507)" in schema["description"]
 
 
+def test_a_schema_violation_has_no_details(server, tmp_path):
+    (tmp_path / "object.json").write_text('{"type": "object"}')
+    assert thebes("schema", "add", "object", tmp_path / "object.json", "-s", server.url())[0] == 0
+    assert thebes("station", "add", "typed", "-s", server.url())[0] == 0
+    assert thebes("schema", "attach", "object", "typed", "-s", server.url())[0] == 0
+    assert details(Web(server, "ann", "secret").post("stations/typed/messages", data="1")) == {"status": 400, "cause": "schema_violation"}
+
+
 async def test_only_own_requests_get_a_cause(server, connect):
     nc = await connect(server)
     config = {"max_age": 1000}
@@ -111,9 +119,9 @@ def test_the_command_names_its_option_and_apply_its_key(server, tmp_path):
                           (("queue", "add", "a", "--replicas", 3), "--replicas")):
         code, _, err = thebes(*words, "-s", server.url())
         assert code == 1 and f"{option}: the server refuses: " in err, err
-    (tmp_path / "a.yaml").write_text("stations:\n  a:\n    partitions: 1\n    replicas: 3\n")
+    (tmp_path / "a.yaml").write_text("stations:\n  applied:\n    groups:\n      g:\n        ack_wait: 5s\n        ordered_by: 'header:'\n")
     code, out, err = thebes("apply", "-f", tmp_path / "a.yaml", "-s", server.url())
-    assert code == 1 and ":4: station a: replicas: " in out + err, out + err
+    assert code == 1 and "a.yaml:6: " in out + err and ": ordered_by: " in out + err, out + err
 
 
 def test_the_command_explains_a_schema_that_is_refused(server, tmp_path):
@@ -140,9 +148,26 @@ def test_commands_and_servers_of_two_releases_report_errors(make_server, server,
         done = subprocess.run([release, *words, *READER, "-s", server.url()], env=environment(), capture_output=True, text=True, timeout=60)
         assert advice in done.stderr
 
-    old = make_server(binary=release, config=ACCOUNTS, jetstream=True).start()
+    old = make_server(binary=release, config=ACCOUNTS, jetstream=True)
     assert thebes("station", "add", "other", "-s", old.url())[0] == 0
     code, _, err = thebes("produce", "other", "x", *READER, "-s", old.url())
-    assert code == 1 and "lacks permission to " in err, err
+    assert code == 1 and "lacks permission to write station other" in err, err
     code, _, err = thebes("station", "add", "a", "--replicas", 3, "-s", old.url())
     assert code == 1 and "replicas > 1 not supported" in err, err
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("release", earlier_releases("THEBES_PREVIOUS_BIN"))
+async def test_a_leader_of_the_previous_release_gives_the_same_status(make_server, connect, release):
+    nodes = Nodes(make_server, config=ACCOUNTS + 'web { listen: "127.0.0.1:-1" }')
+    nodes.nodes = [make_server(binary=release, config=nodes.text(i), jetstream=True) for i in range(3)]
+    nodes.ready()
+    await request(await connect(nodes[0]), "STREAM.CREATE.full$1", {"name": "full$1", "subjects": ["full$1.>"], "num_replicas": 3, **FULL_AT_ONE})
+    assert nodes[2].stop() == 0
+    nodes[2].binary = binary_under_test()
+    nodes[2].start()
+    nodes.ready()
+    await lead_at(await connect(nodes[0]), "n0", "full$1")
+    web = Web(nodes[2], "ann", "secret")
+    assert web.post("stations/full/messages", data="x").status == 200
+    assert details(web.post("stations/full/messages", data="x")) == {"status": 507, "cause": "station_full"}

@@ -132,7 +132,8 @@ static bool dls_refuses_group(struct api_request *r, struct slice group)
 		auth_print_missing_read(is_known ? &s : NULL, stream, group, &right);
 		(void)js_error_set(&r->error, JS_STATION_DENIED, "Permissions Violation for dead letters of \"%s\" %s",
 			r->stream, buf_str(&right));
-		js_error_add_right(&r->error, "read", partition_station(stream), group.n ? group : SLICE("*"));
+		if (is_known) /* a user who has been removed must not learn the group of a dead letter */
+			js_error_add_right(&r->error, "read", partition_station(stream), group.n ? group : SLICE("*"));
 		buf_deinit(&right);
 	}
 	if (is_known) auth_session_release(&s);

@@ -61,9 +61,7 @@ void api_failure_of(struct api_failure *failure, json_t *error)
 	failure->cause = js_cause_of_json(error);
 	(void)snprintf(failure->field, sizeof failure->field, "%s", json_get_text(error, "field"));
 	(void)snprintf(failure->right, sizeof failure->right, "%s", json_get_text(error, "right"));
-	(void)snprintf(failure->station, sizeof failure->station, "%s", json_get_text(error, "station"));
 	(void)snprintf(failure->group, sizeof failure->group, "%s", json_get_text(error, "group"));
-	(void)snprintf(failure->remedy, sizeof failure->remedy, "%s", json_get_text(error, "remedy"));
 	(void)snprintf(failure->text, sizeof failure->text, "the server refuses: %s", buf_str(&reason));
 	buf_deinit(&reason);
 }

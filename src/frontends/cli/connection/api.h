@@ -25,7 +25,7 @@ struct api_failure {
 	unsigned code;       /* 0: none; API_*, or another err_code of the server */
 	enum js_cause cause; /* CAUSE_NONE unless the server has sent an error */
 	/* The details of the cause; each may be empty. */
-	char field[32], right[8], station[JS_ERROR_NAME_BYTES], group[JS_ERROR_NAME_BYTES], remedy[WHY_BYTES];
+	char field[32], right[8], group[JS_ERROR_NAME_BYTES];
 	char text[2 * WHY_BYTES];
 };
 void api_failure_of(struct api_failure *failure, json_t *error /* of a reply; NULL: none */);

@@ -181,8 +181,9 @@ void nats_conn_explain_refusal(struct nats_conn *conn, struct slice text)
 		ptrdiff_t end = slice_find(name, '"');
 		name = slice_first(name, end < 0 ? 0 : (size_t)end);
 		const bool has_remedy = slice_find(name, '(') >= 0;
-		(void)snprintf(conn->why, sizeof conn->why, DENIAL_LEAD "%.*s%s", SLICE_FMT(name),
-			has_remedy ? "" : " (--user selects another user)");
+		(void)snprintf(conn->why, sizeof conn->why,
+			"the server refuses: Permissions Violation: this user lacks permission to %.*s%s",
+			SLICE_FMT(name), has_remedy ? "" : " (--user selects another user)");
 		return;
 	}
 	(void)snprintf(conn->why, sizeof conn->why, "the server refuses: %.*s%s", SLICE_FMT(slice_first(text, 300)),

@@ -59,7 +59,6 @@ void nats_conn_ping(struct nats_conn *conn);
 enum nats_next nats_conn_next_or_pong(struct nats_conn *conn, uint64_t timeout_ns, struct wire_op *op, bool *ponged);
 /* Waits until the server has processed everything sent so far. Returns false if it reported an error: conn->why. */
 must_check bool nats_conn_flush(struct nats_conn *conn);
-#define DENIAL_LEAD "the server refuses: Permissions Violation: this user lacks permission to "
 /* Sets conn->why and conn->is_denied from the text of an -ERR. */
 void nats_conn_explain_refusal(struct nats_conn *conn, struct slice text);
 /* Forgets an error that left the connection usable, so that it does not explain a later one. */

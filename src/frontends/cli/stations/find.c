@@ -123,7 +123,8 @@ static const struct find_purpose {
 	[STATION_FIND_TO_RECOVER] = { true, true, "administer", NULL },
 };
 
-static bool failure_lacks_any_right(const struct api_failure *failure) { return strcmp(failure->right, "any") == 0; }
+/* In the -ERR for a denied lookup, which has no members: `(missing right: "read or write station NAME (…)")`. */
+#define ANY_RIGHT "read or write station "
 
 /* Only the server knows the user's lists, which the command for a grant repeats. Returns false if it names no right. */
 static bool station_find_ask_for_grant(
@@ -133,7 +134,7 @@ static bool station_find_ask_for_grant(
 	json_t *body = station_body(o);
 	json_field_set(body, flag, json_true());
 	json_decref(station_request(conn, o, REQUEST_STATION_INFO, body, &asked));
-	if (asked.code != API_DENIED || !*asked.right || failure_lacks_any_right(&asked)) return false;
+	if (asked.code != API_DENIED || !*asked.right || strcmp(asked.right, "any") == 0) return false;
 	*failure = asked;
 	return true;
 }
@@ -143,12 +144,14 @@ static bool station_find_ask_for_grant(
 static void station_find_narrow_right(struct api_failure *failure, struct nats_conn *conn, const struct options *o,
 	const struct find_purpose *purpose)
 {
-	if (!failure_lacks_any_right(failure)) return;
-	if (purpose->flag && station_find_ask_for_grant(failure, conn, o, purpose->flag)) return;
+	const char *at = strstr(failure->text, ANY_RIGHT);
+	if (!at || (purpose->flag && station_find_ask_for_grant(failure, conn, o, purpose->flag))) return;
 
 	struct buf text = {};
-	buf_printf(&text, DENIAL_LEAD "%s station %s", purpose->right, failure->station);
-	if (strcmp(purpose->right, "read") == 0) buf_printf(&text, " (%s)", failure->remedy);
+	const char *name = at + strlen(ANY_RIGHT);
+	const size_t kept = strcmp(purpose->right, "read") == 0 ? strlen(name) : strcspn(name, " ");
+	buf_printf(&text, "%.*s%s station %.*s", (int)(at - failure->text), failure->text, purpose->right, (int)kept,
+		name);
 	(void)snprintf(failure->text, sizeof failure->text, "%s", buf_str(&text));
 	buf_deinit(&text);
 }

@@ -11,6 +11,7 @@
 #include "thebes/own_headers.h"
 #include "thebes/priorities.h"
 #include "thebes/station_dead_letters.h"
+#include "thebes/station_loss.h"
 #include "thebes/station_messages.h"
 #include "thebes/stream/schedules.h"
 
@@ -397,12 +398,22 @@ void produce_start(struct produce *p, web_handler_fn *then)
 
 /* ---- routes ---- */
 
+static void outcome_print_error(struct buf *to, const struct produce_outcome *o)
+{
+	const struct local_client *client = &o->produce->call->client;
+	json_t *source = json_object();
+	if (o->cause)
+		json_field_set(source, "cause", json_string(js_cause_name(o->cause)));
+	else if (o->status == 403 && client->authority != LOCAL_ENDED)
+		denial_add_right(source, &client->session, web_batch_slice(&o->produce->batch, o->subject));
+	web_error_print(to, o->status, o->code, slice_of_str(o->problem), source);
+	json_decref(source);
+}
+
 static void outcome_print(struct buf *to, const struct produce_outcome *o)
 {
 	if (o->problem) {
-		json_t *source = o->cause ? json_pack("{s:s}", "cause", js_cause_name(o->cause)) : nullptr;
-		web_error_print(to, o->status, o->code, slice_of_str(o->problem), source);
-		json_decref(source);
+		outcome_print_error(to, o);
 		return;
 	}
 	buf_append_str(to, "\"partition\":");

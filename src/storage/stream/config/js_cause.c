@@ -87,13 +87,37 @@ enum js_cause js_cause_of_code(unsigned err_code, unsigned js_status)
 	return js_status == 500 ? CAUSE_INVALID : js_cause_of_status(js_status, CAUSE_NONE);
 }
 
+/* Until level 11: a node of 0.7.0 names no cause, and only its text tells these from the default of their code. */
+static enum js_cause cause_of_old_text(unsigned err_code, const char *description)
+{
+	static const struct {
+		enum js_error_id id;
+		enum js_cause cause;
+		const char *words;
+	} rows[] = {
+		{ JS_STORE_FAILED, CAUSE_STATION_FULL, "maximum messages " },
+		{ JS_STORE_FAILED, CAUSE_STATION_FULL, "maximum bytes " },
+		{ JS_STORE_FAILED, CAUSE_NO_SPACE, "the disk is too full" },
+		{ JS_STORE_FAILED, CAUSE_NO_INTEREST, "no consumer is interested" },
+		{ JS_BAD_REQUEST, CAUSE_DENIED, "only users of the system account" },
+		{ JS_BAD_REQUEST, CAUSE_REPLICA_DAMAGED, "it is in service" },
+		{ JS_STREAM_CONFIG, CAUSE_UNKNOWN_SCHEMA, "thebes.schema names the schema" },
+	};
+	for (size_t i = 0; i < COUNT_OF(rows); i++)
+		if (js_error_code(rows[i].id) == err_code && strstr(description, rows[i].words)) return rows[i].cause;
+	return CAUSE_NONE;
+}
+
 enum js_cause js_cause_of_json(const json_t *error)
 {
 	if (!error) return CAUSE_NONE;
 	const char *name = json_get_text(error, "cause");
 	for (enum js_cause cause = CAUSE_NONE + 1; cause < CAUSE_COUNT; cause++)
 		if (strcmp(cause_rows[cause].name, name) == 0) return cause;
-	return js_cause_of_code((unsigned)json_get_number(error, "err_code"), (unsigned)json_get_number(error, "code"));
+
+	const unsigned err_code = (unsigned)json_get_number(error, "err_code");
+	const enum js_cause old = *name ? CAUSE_NONE : cause_of_old_text(err_code, json_get_text(error, "description"));
+	return old ? old : js_cause_of_code(err_code, (unsigned)json_get_number(error, "code"));
 }
 
 void js_error_print_cause(struct buf *to, const struct js_error *e)

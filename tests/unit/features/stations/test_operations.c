@@ -114,7 +114,7 @@ static void partition_one_is_deleted_after_all_others(void **state)
 	operation_free(op); /* with a call in flight */
 	operation_expect(REQUEST_STATION_DELETE, "{'station':'s','known_partitions':3}",
 		SCRIPT(CALL("STREAM.DELETE.s$3", "{}"), CALL("STREAM.DELETE.s$2", NULL)),
-		"'changed_partitions':1,'error':{'code':504");
+		"'changed_partitions':1,'error':{'cause':'timeout','code':504");
 }
 
 static void new_partitions_get_settings_and_groups(void **state)

@@ -12,9 +12,9 @@ static bool hook_check(struct slice name, const struct json_t *fields, struct js
 	return js_json_get(fields, "url") || js_error_set(e, JS_OBJECT_INVALID, "url is missing");
 }
 
-static const struct object_kind kinds[] = { { "hook", hook_check, OBJECT_ANY_USER, OBJECT_MANAGEMENT_USER, "token@url",
-						    NULL },
-	{ "policy", hook_check, OBJECT_ANY_USER, OBJECT_SYSTEM_ACCOUNT, "token", NULL } };
+static const struct object_kind kinds[] = { { "hook", hook_check, OBJECT_ANY_USER, OBJECT_MANAGEMENT_USER,
+						    "token@url" },
+	{ "policy", hook_check, OBJECT_ANY_USER, OBJECT_SYSTEM_ACCOUNT, "token" } };
 
 static void kinds_add(const struct bed *b)
 {

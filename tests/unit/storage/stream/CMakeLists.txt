@@ -9,6 +9,7 @@ thebes_test(unit_stream_erasures SOURCES test_erasures.c MODULES stream PRIVATE_
 thebes_test(unit_stream_machine SOURCES test_machine.c MODULES stream PRIVATE_OF stream)
 thebes_test(unit_stream_manifest SOURCES test_manifest.c MODULES stream PRIVATE_OF stream)
 thebes_test(unit_stream_config SOURCES test_config.c MODULES stream)
+thebes_test(unit_stream_js_cause SOURCES test_js_cause.c MODULES stream LIBS PkgConfig::JANSSON)
 thebes_test(unit_stream_js_json SOURCES test_js_json.c MODULES stream LIBS PkgConfig::JANSSON)
 thebes_test(unit_stream_scan SOURCES test_scan.c MODULES stream PRIVATE_OF stream)
 thebes_test(unit_stream_count SOURCES test_count.c MODULES stream PRIVATE_OF stream)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The error of a job: as a header, as the body of a nak, and as a text that is cut. */
+#include "delivery/acks.h"
 #include "thebes/base/error_text.h"
 #include "thebes/base/utf8.h"
 #include "thebes/dead_letters.h"
@@ -11,7 +12,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	const struct slice input = slice_of(data, size);
 	struct buf out = { 0 }, header = { 0 };
-	ASSERT(nak_reason_of(input).n <= size && nak_reason_of_body(&out, input, SLICE_NULL).n <= size);
+	ASSERT(nak_reason_of(input).n <= size);
+
+	struct ack ack;
+	buf_append_str(&out, "-NAK");
+	buf_append_slice(&out, input);
+	ack_parse(&ack, &(struct consumer_ack) { .payload = buf_slice(&out) }, &(struct delivery) {});
+	ASSERT(ack.reason.n <= size && ack.delay_ns <= INT64_MAX);
+	ack_deinit(&ack);
 
 	for (size_t bytes_max = ERROR_FIT_BYTES_MIN; bytes_max <= DEAD_REASON_BYTES_MAX; bytes_max += 61) {
 		buf_clear(&out);

@@ -23,6 +23,6 @@ struct consumer_ack {
 };
 
 /* As consumers_ack. */
-bool consumers_receive_ack(struct consumers *consumers, struct slice consumer, const struct consumer_ack *ack);
+bool consumers_receive_ack(struct consumers *consumers, struct slice consumer, const struct consumer_ack *sent);
 
 #endif

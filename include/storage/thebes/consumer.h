@@ -123,11 +123,11 @@ void consumer_state_print(struct buf *b, struct consumer *c, bool with_config); 
 /* Appends the consumer as a backup of the stream contains it: `{"config":…,"state":…}`. */
 void consumer_backup_print(struct buf *b, const struct consumer *c);
 
-enum pending_phase {     /* of a pending message; the values are stored */
-	PENDING_RUNNING, /* within its ack wait, or never delivered */
-	PENDING_FAILED,  /* by a nak, or the end of the ack wait in a group with retry delays */
-	PENDING_REFUSED, /* by +TERM, while the dead letters were full */
-	PENDING_PHASE_COUNT
+enum pending_phase {      /* of the last delivery of a pending message; the values are stored */
+	DELIVERY_RUNNING, /* within its ack wait, or never delivered */
+	DELIVERY_FAILED,  /* by a nak, or the end of the ack wait in a group with retry delays */
+	DELIVERY_REFUSED, /* by +TERM, while the dead letters were full */
+	DELIVERY_PHASE_COUNT
 };
 /* The messages that were removed before the consumer's ack was stored. Zeroed, there are none. */
 enum { MISSED_RANGES_MAX = 6 };

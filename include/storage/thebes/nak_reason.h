@@ -9,8 +9,6 @@
 #define NAK_REASON_HEADER "Thebes-Reason"
 /* Borrows from the header; empty: none. It keeps the line feeds that some clients write into a value. */
 struct slice nak_reason_of(struct slice header);
-/* Returns the field "reason" of what follows "-NAK", which it stores in the empty `space`; without one, `fallback`. */
-struct slice nak_reason_of_body(struct buf *space, struct slice body, struct slice fallback);
 /* Writes a header with as much of the reason as is kept, as one line, into the empty `to`; nothing without a reason. */
 void nak_reason_print(struct buf *to, struct slice reason);
 /* The same with its line feeds, for the stream's leader only: any other reader would take the lines for headers. */

@@ -129,17 +129,14 @@ static void consumer_apply_delivery(struct consumer *c, const struct delivery_ro
 		old = pending_add(c, sseq, row->cseq, count, time_ns);
 		pending_mark_off_filter(c, sseq); /* it may have been delivered before an update, and logged after it */
 		pending_set_note(old, note);
-		if (count > 1) c->pending.redelivered_count++;
 		if (c->set->leading && old->phase) pending_reschedule(old);
 		if (c->set->leading && !old->phase) consumer_schedule(old, 0);
 	} else if (!c->set->leading) {
-		if (old->count <= 1 && count > 1) c->pending.redelivered_count++;
-		if (old->count > 1 && count <= 1) c->pending.redelivered_count--; /* it counted more while it led */
 		if (old->count == count && note->due_ns) /* progress or a nak: the delivery began earlier */
 			pending_check_clock(old, time_ns);
 		else
 			old->time_ns = time_ns;
-		old->count = count;
+		pending_set_count(old, count);
 		pending_set_note(old, note);
 	} else if (old->count == count && old->phase == note->phase && !list_is_linked(&old->link_by_log)) {
 		old->changed = false; /* else a later record has the change, and may still be refused */
@@ -153,7 +150,7 @@ static void consumer_apply_end(
 {
 	struct consumers *consumers = c->set;
 	struct pending *p = pending_find(c, sseq);
-	bool is_acked_since = p && ending != ENDING_ACKED && p->acking &&
+	bool is_acked_since = p && ending != ENDING_ACKED && pending_is_ending(p) &&
 			      p->ending == ENDING_ACKED; /* its own record ends it: ack_after_max_deliver */
 	consumer_note_change(c, sseq);
 	if (is_acked_since)

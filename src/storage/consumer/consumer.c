@@ -115,7 +115,7 @@ void consumer_free(struct consumer *c)
 	buf_deinit(&c->lease_header);
 	mem_free(c->retry_delays);
 	c->retry_delays = NULL;
-	ASSERT(c->pending.map.count == 0 && c->pending.acking_count == 0 && c->pending.resent_count == 0);
+	ASSERT(c->pending.map.count == 0 && c->pending.ending_count == 0 && c->pending.resent_count == 0);
 	ASSERT(c->pending.bytes == 0 && c->pending.failing_count == 0);
 	ASSERT(c->leader.waiting_count == 0 && list_is_empty(&c->leader.waiting) && !c->push);
 	ASSERT(!c->reader.is_reading && !c->count.is_reading && !c->log.is_reading_meta &&

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* consumer_state — a consumer has a configuration, replicated state (delivered, pending, floor) and state that
  * only the leader has (waiting requests, deadlines). A pending message is one object for both: `logged` means that
- * an applied record contains the delivery, `acking` that a record which ends it is proposed or will be.
+ * an applied record contains the delivery, and `status` is what the message waits for (state/pending_status.h).
  *
  * Asserted invariants:
  * - The map and the list of `pending` have the same messages, the list in rising order. The counters follow them.
- * - A new delivery is not taken yet, and fits its request. An `acking` message is neither due nor delivered.
- * - The end of leadership leaves nothing acking, unlogged, due or held, unless the stream is deleted.
+ * - A new delivery is not taken yet, and fits its request. An ending message is neither due nor delivered.
+ * - The end of leadership leaves nothing ending, unlogged, due or held, unless the stream is deleted.
  * - At most one of each is in flight: a read of each kind, a sweep, a request of flow control.
  * - In a count, is_known, is_reading and is_walking exclude each other.
  * - A consumer is freed without requests, reads and timers.
@@ -16,6 +16,7 @@
 
 #include "state/ahead.h"
 #include "state/pending_map.h"
+#include "state/pending_status.h"
 #include "consumer_config.h"
 #include "thebes/consumer_status.h"
 #include "thebes/dead_letters.h"
@@ -24,11 +25,6 @@
 #include "thebes/subject_index.h"
 #include "thebes/tracing.h"
 
-enum pending_ending {    /* how a pending message ends; the values are stored in records */
-	ENDING_ACKED,    /* acknowledged: the message may leave the stream */
-	ENDING_GIVEN_UP, /* delivered max_deliver times: the stream keeps it until it is acknowledged or removed */
-	ENDING_VOID,     /* nothing to end: the message left the stream, or was never delivered by this consumer */
-};
 /* The connection that sent a pull request. The request shares it with the messages that it received. */
 struct receiver {
 	uint64_t refs;
@@ -60,12 +56,10 @@ struct completion { /* completions.c: what the record of a finished job has beyo
 	bool is_result_dropped;
 	uint8_t text[]; /* the id, the name and the result */
 };
-/* The heaps of a consumer with these names, and the heap `blocked` of a key. */
-enum pending_queue { QUEUE_DUE, QUEUE_DEADLINES, QUEUE_PARKED, QUEUE_BLOCKED };
 struct pending {
 	struct list link_by_seq;      /* pending messages of the consumer, by ascending sequence */
 	struct list link_by_log;      /* in unlogged: for the next record; or in awaiting_meta */
-	struct heap_node link_by_due; /* leader: the time of the next delivery */
+	struct heap_node link_by_due; /* leader: in the heap of its status */
 	struct list link_by_key;      /* order.c, leader: in the queue of `key`, or among those with an unread key */
 	struct order_key *key;
 	struct consumer *consumer;
@@ -77,26 +71,30 @@ struct pending {
 	int64_t first_time_ns; /* of the first one that this replica knows */
 	int64_t stored_ns;     /* the time of its message; 0: this replica has not delivered it */
 	int64_t due_ns;        /* wall clock: the retry, or the end of an extended ack wait; 0: the ordinary one */
-	uint32_t count;        /* number of deliveries */
-	enum pending_ending ending;
-	bool logged, acking;
+
+	/* pending_status.c */
+	uint32_t count; /* number of deliveries */
+	enum pending_phase phase;
+	enum pending_ending ending; /* while it is ending */
+	enum dead_cause failure;    /* while it is ending: its record adds a dead letter */
+	enum job_state state;       /* follows from the others */
+	enum pending_status status;
+	bool is_first_run; /* running, with the count 1 */
+
+	bool logged;
+	bool changed;              /* delivered or delayed since the last applied record */
 	bool has_nak;              /* leader: the worker of the last delivery has given it up */
 	bool is_released;          /* leader: by a release or snooze, which has taken the delivery back */
 	bool has_slot, is_blocked; /* per_key.c: as it is counted */
-	enum pending_queue queue;  /* that has link_by_due */
-	enum pending_phase phase;
-	bool changed;              /* delivered or delayed since the last applied record */
-	bool is_first_run;         /* pending_recount: as it is counted */
 	struct record_place place; /* leader: of its message at the last delivery, for the read of the next one */
 	uint32_t bytes;
 	uint16_t subject_n;
 	uint8_t priority;             /* 0: there are none, or this replica has not read the message */
 	bool knows_job : 1;           /* completions.c: its message was read for the record of the finished job */
-	bool completes : 1;           /* with `acking`: the job gets that record */
+	bool completes : 1;           /* while it is ending: the job gets that record */
 	bool is_pooled : 1;           /* its memory is from consumer_trash.spare */
 	uint8_t *subject;             /* owned; only where an ack removes the message from the stream */
 	struct delivery_trace *trace; /* owned; may be NULL */
-	enum job_state state;         /* pending_recount: as it is counted */
 	/* job_problems.c */
 	uint32_t excused_count;      /* `count` at the last nak with a delay */
 	struct list link_by_silence; /* leader */
@@ -106,9 +104,8 @@ struct pending {
 	/* failures.c */
 	uint8_t *reason; /* owned: the last error */
 	uint16_t reason_n;
-	bool takes_room;         /* counts in failing_count */
-	bool is_resent;          /* it began as a resent dead letter, so it is no position of the consumer */
-	enum dead_cause failure; /* with `acking`: its record adds a dead letter */
+	bool takes_room; /* counts in failing_count */
+	bool is_resent;  /* it began as a resent dead letter, so it is no position of the consumer */
 };
 
 /* Of the leader's term (confirm.c). */
@@ -220,9 +217,9 @@ struct pending_set {
 	uint64_t row_bytes;   /* their size in the state store; an estimate */
 	struct seq_set index; /* their sequences; empty until pending_index is called */
 	uint64_t by_state[JOB_GONE + 1];
-	uint64_t acking_count, redelivered_count, resent_count;
+	uint64_t ending_count, redelivered_count, resent_count;
 	uint64_t first_run_count; /* running ones in their first delivery */
-	uint64_t failing_count;   /* acking messages whose record adds a dead letter */
+	uint64_t failing_count;   /* ending messages whose record adds a dead letter */
 	/* Those up to this sequence may not match the current filters. While there are any, each removal from the stream is
 	 * checked against this consumer too. */
 	uint64_t off_filter_max_seq;

@@ -316,7 +316,7 @@ static void print_info(struct buf *b, struct consumer *c, bool with_config, bool
 	print_position(b, "delivered", c->leader.sent_cseq, consumer_highest_taken(c), c->leader.active_ns);
 	print_floor(b, c);
 	const uint64_t undelivered = c->pending.by_state[JOB_WAITING]; /* held, resent or returned */
-	json_put_u64(b, "num_ack_pending", c->pending.map.count - c->pending.acking_count - undelivered);
+	json_put_u64(b, "num_ack_pending", c->pending.map.count - c->pending.ending_count - undelivered);
 	json_put_u64(b, "num_redelivered", c->pending.redelivered_count);
 	json_put_u64(b, "num_waiting", c->push ? 0 : c->leader.waiting_count);
 	json_put_u64(b, "num_pending",
@@ -330,7 +330,7 @@ static void print_info(struct buf *b, struct consumer *c, bool with_config, bool
 	if (consumer_push_is_suspended(c)) json_put_bool(b, "suspended", true);
 	if (consumer_awaits_memory(c)) json_put_bool(b, "thebes_awaits_memory", true);
 	if (consumer_awaits_space(c)) json_put_bool(b, "thebes_awaits_space", true);
-	const uint64_t unacknowledged = c->pending.map.count - c->pending.acking_count - undelivered;
+	const uint64_t unacknowledged = c->pending.map.count - c->pending.ending_count - undelivered;
 	if (c->set->leading && consumer_occupied_count(c) < unacknowledged)
 		json_put_u64(b, "thebes_occupied", consumer_occupied_count(c));
 	if (consumer_highest_taken(c) > c->leader.sent_sseq) json_put_u64(b, "thebes_position", c->leader.sent_sseq);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Keeps the leader's queues, keys and counters in step with the pending messages (state/events.h). */
 #include "delivery/delivery.h"
+#include "scheduling/keys.h"
 #include "scheduling/scheduling.h"
 #include "state/events.h"
 
@@ -26,10 +27,12 @@ void pending_on_outcome(struct pending *p)
 
 void pending_on_recounted(struct pending *p) { per_key_recount(p); }
 
+struct heap *pending_key_heap(const struct pending *p) { return &p->key->blocked[p->priority]; }
+
 void pending_on_removed(struct pending *p)
 {
 	struct consumer *c = p->consumer;
-	consumer_unschedule(p);
+	pending_unschedule(p);
 	if (c->order) order_remove(p);
 	if (c->leader.awaits_memory) consumer_mark_if_waiting(c);
 }

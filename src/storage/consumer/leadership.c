@@ -15,21 +15,20 @@ static void pendings_step_down(struct consumer *c)
 	LIST_EACH_SAFE (node, &c->pending.by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		p->link_by_due = (struct heap_node) { 0 };
+		if (pending_is_ending(p))
+			pending_reopen(p);
+		else
+			pending_move(p, PENDING_UNSCHEDULED, 0);
+
 		list_remove_if_linked(&p->link_by_log);
-		if (p->acking) c->pending.acking_count--;
-		p->acking = p->changed = false;
-		p->lease_cseq = 0;
-		p->has_nak = p->is_released = false;
-		p->queue = QUEUE_DUE;
-		pending_release_room(p);
-		p->ending = ENDING_ACKED;
-		p->failure = DEAD_NONE;
-		pending_forget_completion(p);
 		list_remove_if_linked(&p->link_by_silence);
-		pending_recount(p);
+		p->lease_cseq = 0;
+		p->changed = p->has_nak = p->is_released = false;
+		pending_release_room(p);
+		pending_forget_completion(p);
 		if (!p->logged) pending_free(p);
 	}
-	ASSERT(c->pending.acking_count == 0 && list_is_empty(&c->log.unlogged) && list_is_empty(&c->log.awaiting_meta));
+	ASSERT(c->pending.ending_count == 0 && list_is_empty(&c->log.unlogged) && list_is_empty(&c->log.awaiting_meta));
 }
 
 /* A checkpoint restores the pending messages before the dead letters, so they are not yet marked as resent. */

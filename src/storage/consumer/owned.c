@@ -66,10 +66,9 @@ void consumer_end_owned(struct consumer *c, uint64_t seq, struct slice refusal)
 {
 	struct pending *p = pending_find(c, seq);
 	ASSERT(c->config.annotation);
-	if (!p || p->acking || !c->set->leading || c->leader.deleting) return;
+	if (!p || pending_is_ending(p) || !c->set->leading || c->leader.deleting) return;
 	if (refusal.n && p->trace) pending_end_span(p, "term", "the flow has refused it");
-	if (refusal.n) (void)pending_fail(p, DEAD_REFUSED, refusal);
-	consumer_end_pending(p);
+	if (refusal.n == 0 || !pending_fail(p, DEAD_REFUSED, refusal)) pending_end(p, ENDING_ACKED);
 }
 
 void consumer_redeliver_others(struct consumer *c, bool (*is_held)(void *arg, uint64_t seq), void *arg)
@@ -78,16 +77,15 @@ void consumer_redeliver_others(struct consumer *c, bool (*is_held)(void *arg, ui
 	LIST_EACH (node, &c->pending.by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		bool is_due = heap_is_linked(&p->link_by_due) && p->link_by_due.key <= now_ns;
-		if (is_due || p->acking || is_held(arg, p->sseq)) continue;
-		consumer_unschedule(p);
-		heap_insert(pending_due_heap(p), &p->link_by_due, now_ns); /* now, so that no new message is first */
-		pending_recount(p);
+		if (is_due || pending_is_ending(p) || is_held(arg, p->sseq)) continue;
+		pending_unschedule(p);
+		pending_make_due(p, now_ns); /* now, so that no new message is first */
 	}
 }
 
 void consumer_log_now(struct consumer *c)
 {
-	if (c->pending.acking_count) c->leader.acked_ns = io_wall_ns(c->set->io);
+	if (c->pending.ending_count) c->leader.acked_ns = io_wall_ns(c->set->io);
 	c->log.is_due = true;
 	consumer_log(c);
 	consumer_wake(c);
@@ -110,7 +108,7 @@ bool consumers_are_in_batch(const struct consumers *consumers)
 
 bool consumer_is_logged(const struct consumer *c)
 {
-	if (c->pending.acking_count || c->leader.sent_cseq != c->applied.delivered_cseq) return false;
+	if (c->pending.ending_count || c->leader.sent_cseq != c->applied.delivered_cseq) return false;
 	LIST_EACH (node, &c->pending.by_seq) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (!p->logged && p->count > 0) return false; /* a resent dead letter may wait for its delivery */

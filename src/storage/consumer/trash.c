@@ -73,6 +73,6 @@ void consumer_discard_pending(struct consumer *c)
 	c->set->failing_count -= c->pending.failing_count;
 	c->pending.failing_count = 0;
 	seq_set_deinit(&c->pending.index);
-	c->pending.acking_count = c->pending.redelivered_count = c->pending.resent_count = 0;
+	c->pending.ending_count = c->pending.redelivered_count = c->pending.resent_count = 0;
 	order_forget_keys(c);
 }

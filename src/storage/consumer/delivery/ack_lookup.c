@@ -3,7 +3,7 @@
  * are not known if the delivery was restored from the state store, or made by another leader. Then the message is
  * read first, and the ack waits. The record of a finished job needs the id from the same read.
  *
- *   consumer_end_pending ─> awaiting_meta ─read─> pending_set_msg_meta ─> unlogged ─> record */
+ *   pending_end ─> awaiting_meta ─read─> pending_set_msg_meta ─> unlogged ─> record */
 #include "delivery/acks.h"
 #include "delivery/lifecycle.h"
 
@@ -37,14 +37,14 @@ static void ack_meta_found(struct consumer *c, const struct stream_read *r)
 {
 	struct pending *p = CONTAINER_OF(c->log.awaiting_meta.next, struct pending, link_by_log);
 	if (list_is_empty(&c->log.awaiting_meta) || p->sseq != r->from) return; /* removed during the read */
-	ASSERT(p->acking && p->ending == ENDING_ACKED);
+	ASSERT(pending_is_ending(p) && p->ending == ENDING_ACKED);
 	list_remove(&p->link_by_log);
 	bool is_there = r->result == OK && r->msgs[0].seq == p->sseq;
 	/* without a logged delivery the ack may be for a message that the consumer never delivered */
 	if (is_there && (p->logged || p->subject || consumer_matches(c, r->msgs[0].subject)))
 		pending_set_msg_meta(p, &r->msgs[0]);
 	else if (!p->subject)
-		p->ending = ENDING_VOID;
+		pending_set_end(p, ENDING_VOID, p->failure);
 	p->completes = p->completes && p->knows_job;
 	list_push_back(&c->log.unlogged, &p->link_by_log);
 	c->log.is_due = true;

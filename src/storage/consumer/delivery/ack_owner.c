@@ -14,8 +14,7 @@ constexpr uint64_t OWNER_READ_BYTES = 64 * KIB;
 struct held_ack {
 	struct list link;
 	struct consumer *consumer; /* borrowed */
-	struct consumer_ack ack;   /* points into `text`, and to `sender` */
-	struct delivery delivery;
+	struct ack ack;            /* points into `text`, and to `sender` */
 	struct sink sender;
 	struct sink_origin origin;
 	enum msg_audience audience;
@@ -28,7 +27,7 @@ struct held_ack {
 /* ---- the verdict ---- */
 
 /* Returns true if a link or an import of this account passes the ack on. */
-static bool ack_goes_elsewhere(struct consumer *c, const struct consumer_ack *ack)
+static bool ack_goes_elsewhere(struct consumer *c, const struct ack *ack)
 {
 	struct buf subject = { 0 };
 	buf_append_slice(&subject, consumer_ack_prefix(c));
@@ -39,7 +38,7 @@ static bool ack_goes_elsewhere(struct consumer *c, const struct consumer_ack *ac
 }
 
 /* Clients take the first answer, so a refusal must not overtake the confirmation of the true owner. */
-static void ack_reject(struct consumer *c, const struct consumer_ack *ack)
+static void ack_reject(struct consumer *c, const struct ack *ack)
 {
 	diag_count(c->set->diag, COUNTER_acks_stale);
 	if (ack->reply.n && ack->path != ACK_PATH_CROSSED && !ack_goes_elsewhere(c, ack))
@@ -48,31 +47,31 @@ static void ack_reject(struct consumer *c, const struct consumer_ack *ack)
 
 /* The message has left the stream without a record, so nothing proves whose ack this is. It changes nothing, but may
  * be the repetition of a double ack whose answer was lost. */
-static void ack_without_message(struct consumer *c, const struct consumer_ack *ack, const struct delivery *d)
+static void ack_without_message(struct consumer *c, const struct ack *ack)
 {
+	const struct delivery *d = &ack->delivery;
 	const bool is_unknown = !consumer_has_taken(c, d->sseq) || ack_precedes_epoch(c, d->sseq, d->stored_ns);
-	const struct pending *earlier = consumer_find_acked(c, d->sseq, ack->payload); /* with ack policy `all` */
-	if (is_unknown || (earlier && !earlier->acking) || ack_goes_elsewhere(c, ack)) {
+	const struct pending *earlier = consumer_find_acked(c, ack); /* with ack policy `all` */
+	if (is_unknown || (earlier && !pending_is_ending(earlier)) || ack_goes_elsewhere(c, ack)) {
 		ack_reject(c, ack);
 		return;
 	}
 
 	/* "Lease lost" would stop a job of the true owner, and a pull would hand out a job that nobody asked for. */
-	const bool asks_for_more =
-		slice_has_prefix(ack->payload, SLICE("+WPI")) || slice_has_prefix(ack->payload, SLICE("+NXT"));
+	const bool asks_for_more = ack_is_heartbeat(ack) || ack->kind == ACK_KIND_NEXT;
 	if (ack->path == ACK_PATH_CROSSED && asks_for_more) return;
-	consumer_handle_ack(c, nullptr, d, ack);
+	consumer_handle_ack(c, nullptr, ack);
 }
 
 /* `stored_ns` is that of the message here; 0: there is none. */
-static void ack_decide(struct consumer *c, const struct consumer_ack *ack, const struct delivery *d, int64_t stored_ns)
+static void ack_decide(struct consumer *c, const struct ack *ack, int64_t stored_ns)
 {
 	if (stored_ns == 0)
-		ack_without_message(c, ack, d);
-	else if (stored_ns != d->stored_ns)
+		ack_without_message(c, ack);
+	else if (stored_ns != ack->delivery.stored_ns)
 		ack_reject(c, ack);
 	else
-		consumer_handle_ack(c, consumer_find_acked(c, d->sseq, ack->payload), d, ack);
+		consumer_handle_ack(c, consumer_find_acked(c, ack), ack);
 }
 
 /* ---- reading the stored time ---- */
@@ -104,17 +103,17 @@ static void held_ack_finish(struct held_ack *h)
 	struct stream_read *r = &h->read;
 	int64_t stored_ns = 0;
 	struct finished_job job;
-	if (r->result == OK && r->msgs[0].seq == h->delivery.sseq)
+	if (r->result == OK && r->msgs[0].seq == h->ack.delivery.sseq)
 		stored_ns = r->msgs[0].time_ns;
 	else if (r->result == OK && r->msgs[0].seq == r->from && finished_job_parse(&r->msgs[0], &job))
 		stored_ns = job.stored_ns;
 	if (r->result == OK) stream_read_release(r);
 
-	struct pending *p = pending_find(c, h->delivery.sseq);
+	struct pending *p = pending_find(c, h->ack.delivery.sseq);
 	if (p && !p->stored_ns) p->stored_ns = stored_ns;
 	const bool is_read = r->result == OK || r->result == ERR_NOT_FOUND;
 	held_ack_unlink(h);
-	if (is_read && !c->leader.deleting && !consumer_is_frozen(c)) ack_decide(c, &h->ack, &h->delivery, stored_ns);
+	if (is_read && !c->leader.deleting && !consumer_is_frozen(c)) ack_decide(c, &h->ack, stored_ns);
 	mem_free(h);
 }
 
@@ -136,7 +135,7 @@ static void held_acks_resume(struct consumer *c)
 {
 	for (struct held_ack *h; (h = held_ack_first(c)) && !h->is_reading;) {
 		h->read = (struct stream_read) { .done = held_ack_read_done,
-			.from = stored_time_seq(c, h->delivery.sseq),
+			.from = stored_time_seq(c, h->ack.delivery.sseq),
 			.is_exact = true,
 			.max_msgs = 1,
 			.max_bytes = OWNER_READ_BYTES };
@@ -162,25 +161,24 @@ static struct sink_origin held_ack_origin(struct sink *sink)
 	return CONTAINER_OF(sink, struct held_ack, sender)->origin;
 }
 
-static void ack_hold(struct consumer *c, struct consumer_ack ack, const struct delivery *d)
+static void ack_hold(struct consumer *c, struct ack ack)
 {
 	static const struct sink_ops ops = { .audience = held_ack_audience, .origin = held_ack_origin };
 	struct sink_origin origin = sink_origin(ack.from);
 	const enum msg_audience audience = ack.reply.n ? sink_audience(ack.from, ack.reply) : MSG_FOR_NOBODY;
-	struct slice *const texts[] = { &ack.tokens, &ack.payload, &ack.reply, &ack.header, &origin.user,
+	struct slice *const texts[] = { &ack.tokens, &ack.rest, &ack.reason, &ack.reply, &ack.header, &origin.user,
 		&origin.actor };
 	size_t bytes = sizeof(struct held_ack);
 	for (size_t i = 0; i < COUNT_OF(texts); i++) bytes += texts[i]->n;
 	if (c->log.held_ack_bytes + bytes > HELD_ACKS_BYTES_MAX) return;
 
 	struct held_ack *h = mem_alloc(bytes);
-	*h = (struct held_ack) {
-		.consumer = c, .delivery = *d, .sender = { &ops }, .audience = audience, .bytes = bytes
-	};
+	*h = (struct held_ack) { .consumer = c, .sender = { &ops }, .audience = audience, .bytes = bytes };
 	uint8_t *to = h->text;
 	for (size_t i = 0; i < COUNT_OF(texts); to += texts[i++]->n)
 		if (texts[i]->n) texts[i]->p = memcpy(to, texts[i]->p, texts[i]->n);
 	h->ack = ack;
+	h->ack.object = nullptr;
 	h->ack.from = &h->sender;
 	h->origin = (struct sink_origin) { .kind = SENDER_RELAYED, .user = origin.user, .actor = origin.actor };
 
@@ -189,20 +187,21 @@ static void ack_hold(struct consumer *c, struct consumer_ack ack, const struct d
 	held_acks_resume(c);
 }
 
-bool consumer_shares_ack_subject(struct consumer *c, const struct consumer_ack *ack)
+bool consumer_shares_ack_subject(struct consumer *c, const struct ack *ack)
 {
 	return ack->path != ACK_PATH_LOCAL || ack_goes_elsewhere(c, ack);
 }
 
-void consumer_check_ack_owner(struct consumer *c, const struct consumer_ack *ack, const struct delivery *d)
+void consumer_check_ack_owner(struct consumer *c, const struct ack *ack)
 {
+	const struct delivery *d = &ack->delivery;
 	const struct pending *p = pending_find(c, d->sseq);
 	if (p && p->stored_ns)
-		ack_decide(c, ack, d, p->stored_ns);
+		ack_decide(c, ack, p->stored_ns);
 	else if (!p && d->sseq == c->leader.sent_sseq && d->stored_ns == c->replay.time_ns)
-		ack_decide(c, ack, d, c->replay.time_ns); /* the newest delivery, even if its message has left */
+		ack_decide(c, ack, c->replay.time_ns); /* the newest delivery, even if its message has left */
 	else
-		ack_hold(c, *ack, d);
+		ack_hold(c, *ack);
 }
 
 void held_acks_drop(struct consumer *c)

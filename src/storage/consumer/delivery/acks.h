@@ -13,12 +13,47 @@ struct delivery {
 	int64_t stored_ns; /* 0: it has none */
 };
 
+enum ack_kind : uint8_t {
+	ACK_KIND_ACK,
+	ACK_KIND_NEXT, /* an ack and a pull request */
+	ACK_KIND_TERM,
+	ACK_KIND_NAK,
+	ACK_KIND_RETURN,   /* a release, or with a delay a snooze */
+	ACK_KIND_PROGRESS, /* a heartbeat of the worker */
+	ACK_KIND_RENEW,    /* one of its node */
+	ACK_KIND_UNKNOWN,  /* has no effect, but a double ack is confirmed */
+};
+
+/* A parsed ack. Its slices borrow from the struct consumer_ack, or from `object`. */
+struct ack {
+	struct delivery delivery;
+	enum ack_kind kind;
+	enum ack_path path;
+	bool has_delay;
+	uint64_t delay_ns;     /* of a nak or snooze; of a renewal: the least ack wait */
+	struct slice rest;     /* of the payload, after its kind */
+	struct slice reason;   /* of a nak or term */
+	struct json_t *object; /* owned: the JSON in the payload; may be nullptr */
+	struct slice tokens, header, reply;
+	struct sink *from;
+};
+
+static inline bool ack_is_heartbeat(const struct ack *ack)
+{
+	return ack->kind == ACK_KIND_PROGRESS || ack->kind == ACK_KIND_RENEW;
+}
+
+/* ack_parse.c */
+/* Reads the end of an ack's subject. Returns false unless it has five tokens, of which the first three are numbers. */
+must_check bool ack_subject_parse(struct delivery *d, struct slice tokens);
+void ack_parse(struct ack *ack, const struct consumer_ack *sent, const struct delivery *d);
+void ack_deinit(struct ack *ack);
+
 /* ack.c */
-/* Returns the pending message to which an ack with this payload applies, or NULL. */
-struct pending *consumer_find_acked(const struct consumer *c, uint64_t sseq, struct slice payload);
+/* Returns the pending message to which the ack applies, or NULL. */
+struct pending *consumer_find_acked(const struct consumer *c, const struct ack *ack);
 /* Handles an ack that is meant for this consumer. `p` is from consumer_find_acked, or NULL. */
-void consumer_handle_ack(
-	struct consumer *c, struct pending *p, const struct delivery *d, const struct consumer_ack *ack);
+void consumer_handle_ack(struct consumer *c, struct pending *p, const struct ack *ack);
 /* Acknowledges the pending messages up to this sequence. */
 void consumer_ack_through(struct consumer *c, uint64_t sseq);
 
@@ -32,9 +67,9 @@ bool consumer_has_forgotten(const struct consumer *c, uint64_t sseq);
 
 /* ack_owner.c */
 /* Returns true if the ack may be meant for a consumer of the same name in another domain or account. */
-bool consumer_shares_ack_subject(struct consumer *c, const struct consumer_ack *ack);
+bool consumer_shares_ack_subject(struct consumer *c, const struct ack *ack);
 /* Applies the ack, now or after a read, if its stored time is that of the message. */
-void consumer_check_ack_owner(struct consumer *c, const struct consumer_ack *ack, const struct delivery *d);
+void consumer_check_ack_owner(struct consumer *c, const struct ack *ack);
 
 /* stale_acks.c */
 constexpr int64_t STORED_TIME_MIN_NS = 100000000000000000; /* 1973; less is 0, 1, or a time in a coarser unit */
@@ -47,10 +82,10 @@ void consumer_refuse_stale_ack(struct consumer *c, struct slice reply, enum msg_
 bool pending_ack_is_made_up(const struct pending *p, int64_t time_ns);
 
 /* leases.c */
-/* Returns true if the delivery with this count and consumer sequence is superseded. */
-bool pending_is_leased_to_other(const struct pending *p, uint64_t count, uint64_t cseq);
+/* Returns true if the delivery is superseded. */
+bool pending_is_leased_to_other(const struct pending *p, const struct delivery *d);
 /* Returns true if that delivery still runs, or has only outlasted its ack wait. */
-bool pending_is_held_by(const struct pending *p, uint64_t count, uint64_t cseq);
+bool pending_is_held_by(const struct pending *p, const struct delivery *d);
 uint64_t pending_replicated_cseq(const struct pending *p);  /* for its row in a record */
 uint64_t pending_renewed_lease_ns(const struct pending *p); /* its remaining time, with auto_renew */
 void pending_release(struct pending *p, uint64_t delay_ns);
@@ -66,7 +101,7 @@ static inline bool consumer_completes_jobs(const struct consumer *c)
 	return stream_config(c->set->stream)->stages.keep_finished_ns && consumer_records_outcomes(c);
 }
 void pending_note_job(struct pending *p, const struct stream_msg *m);
-void pending_complete(struct pending *p, struct slice header); /* of the ack; call consumer_end_pending next */
+void pending_complete(struct pending *p, struct slice header); /* of the ack; call pending_end next */
 /* For the late ack of a message that consumer_has_failed: returns it as an open pending message, or NULL. */
 struct pending *consumer_reopen_failed(struct consumer *c, uint64_t sseq, uint64_t cseq);
 size_t pending_outcome_bytes(const struct pending *p);                  /* in an entry, at most */

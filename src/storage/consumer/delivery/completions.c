@@ -97,7 +97,7 @@ void pending_note_job(struct pending *p, const struct stream_msg *m)
 void pending_complete(struct pending *p, struct slice header)
 {
 	const struct slice result = header.n ? header_get_in_any_case(header, SLICE(RESULT_HEADER)) : SLICE_NULL;
-	ASSERT(!p->acking);
+	ASSERT(!pending_is_ending(p));
 	p->completes = true;
 	if (result.n == 0) return;
 
@@ -112,11 +112,7 @@ struct pending *consumer_reopen_failed(struct consumer *c, uint64_t sseq, uint64
 {
 	struct pending *p = pending_find(c, sseq);
 	if (p) { /* the record of its failure may be in flight; that of the ack then removes the dead letter */
-		ASSERT(p->acking && c->pending.acking_count > 0);
-		p->failure = DEAD_NONE;
-		p->ending = ENDING_ACKED;
-		p->acking = false;
-		c->pending.acking_count--;
+		pending_reopen(p);
 		return p;
 	}
 	if (!consumer_has_taken(c, sseq)) return NULL; /* its record would move the position */
@@ -132,7 +128,7 @@ struct pending *consumer_reopen_failed(struct consumer *c, uint64_t sseq, uint64
 
 static bool pending_has_outcome(const struct pending *p)
 {
-	return p->completes && p->knows_job && p->acking && p->ending == ENDING_ACKED && !p->failure;
+	return p->completes && p->knows_job && pending_is_ending(p) && p->ending == ENDING_ACKED && !p->failure;
 }
 
 size_t pending_outcome_bytes(const struct pending *p)

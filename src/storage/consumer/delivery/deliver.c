@@ -52,7 +52,8 @@ static bool has_waited_for_replay(struct consumer *c)
 static bool read_keys(struct consumer *c)
 {
 	struct pending *p;
-	while ((p = order_first_unread(c)) != NULL && !p->acking && c->leader.work && consumer_can_deliver(c))
+	while ((p = order_first_unread(c)) != NULL && !pending_is_ending(p) && c->leader.work &&
+		consumer_can_deliver(c))
 		(void)consumer_deliver_pending(p);
 	return p == NULL;
 }
@@ -80,7 +81,7 @@ static bool retry_yields(struct consumer *c, const struct pending *p)
 static bool consumer_may_retry(struct consumer *c, const struct pending *p)
 {
 	return consumer_may_redeliver(c, p->link_by_due.key) &&
-	       (p->queue != QUEUE_BLOCKED || consumer_may_deliver_new(c));
+	       (p->status != PENDING_KEY_BLOCKED || consumer_may_deliver_new(c));
 }
 
 static struct pending *consumer_choose_resent(struct consumer *c)

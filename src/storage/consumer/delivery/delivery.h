@@ -53,16 +53,18 @@ void new_msgs_forget(struct consumer *c);          /* the next delivery searches
 /* Ends the delivery as failed, and schedules the next one after delay_ns, which may be 0. */
 void pending_retry_after(struct pending *p, uint64_t delay_ns);
 bool pending_ignores_nak_delay(const struct pending *p);
-/* Ends a pending message, by an ack or after its last delivery. It is freed when its record is applied. */
-void consumer_end_pending(struct pending *p);
-uint64_t pending_granted_lease_ns(const struct pending *p); /* the remaining time of a new leader's lease */
+/* Ends a pending message, unless it is ending. It is freed when its record is applied. */
+void pending_end(struct pending *p, enum pending_ending ending);
+void pending_end_as_dead(struct pending *p, enum dead_cause cause); /* for pending_fail */
+uint64_t pending_granted_lease_ns(const struct pending *p);         /* the remaining time of a new leader's lease */
 /* Both need p->trace, and do nothing if its span has ended. */
 void pending_end_span(struct pending *p, const char *outcome, const char *error /* NULL: none */);
 void pending_end_span_late(struct pending *p);
 
 /* ---- records ---- */
 
-void pending_log_change(struct pending *p); /* puts its state into a record soon */
+void pending_log_change(struct pending *p);                 /* puts its state into a record soon */
+void pending_log_due(struct pending *p, uint64_t delay_ns); /* the same, with the end of its ack wait or retry delay */
 /* Proposes the content of `unlogged` if it is due, and the log takes records. */
 void consumer_log(struct consumer *c);
 void consumer_log_soon(struct consumer *c); /* starts log.timer */

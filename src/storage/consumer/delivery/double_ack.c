@@ -34,7 +34,7 @@ static bool double_ack_is_applied(const struct ack_answer *a)
 {
 	const struct consumer *c = consumer_by_id(a->set, a->id);
 	const struct pending *p = c ? pending_find(c, a->sseq) : NULL;
-	if (p) return a->leaves_open ? !p->changed || a->refusal_count == c->log.refusal_count : !p->acking;
+	if (p) return a->leaves_open ? !p->changed || a->refusal_count == c->log.refusal_count : !pending_is_ending(p);
 
 	const bool is_dead = c && a->is_ack && consumer_dead_letter(c, a->sseq);
 	return !is_dead || diag_fault(a->set->diag, FAULT_bug_dead_letter_outlives_ack);
@@ -85,8 +85,8 @@ static struct ack_answer *double_ack_new(struct consumer *c, uint64_t sseq, stru
 static void double_ack_await_record(struct consumer *c, struct ack_answer *a)
 {
 	const struct pending *p = pending_find(c, a->sseq);
-	a->leaves_open = p && !p->acking;
-	if (consumer_log_is_waiting(c) || (p && p->acking && pending_lacks_msg_meta(p))) {
+	a->leaves_open = p && !pending_is_ending(p);
+	if (consumer_log_is_waiting(c) || (p && pending_is_ending(p) && pending_lacks_msg_meta(p))) {
 		double_ack_postpone(c, a);
 		return;
 	}

@@ -65,11 +65,11 @@ static bool consumer_has_leases(const struct consumer *c)
 /* The consumer sequence identifies a delivery, and the leader that has sent it knows that sequence. A later leader has
  * the replicated one, and compares the counts. A higher count is that of a delivery whose record was lost, except after
  * a resend, which counts from 1 again, and after a release. */
-bool pending_is_leased_to_other(const struct pending *p, uint64_t count, uint64_t cseq)
+bool pending_is_leased_to_other(const struct pending *p, const struct delivery *d)
 {
-	const bool is_earlier = cseq < p->cseq || (p->is_resent ? count != p->count : count < p->count);
-	const bool was_released = cseq == p->cseq && count > p->count;
-	const bool is_other = p->lease_cseq ? cseq != p->lease_cseq || p->is_released : is_earlier || was_released;
+	const bool is_earlier = d->cseq < p->cseq || (p->is_resent ? d->count != p->count : d->count < p->count);
+	const bool was_released = d->cseq == p->cseq && d->count > p->count;
+	const bool is_other = p->lease_cseq ? d->cseq != p->lease_cseq || p->is_released : is_earlier || was_released;
 	return is_other && consumer_has_leases(p->consumer) &&
 	       !diag_fault(p->consumer->set->diag, FAULT_bug_late_failure_counts);
 }
@@ -84,17 +84,17 @@ uint64_t pending_replicated_cseq(const struct pending *p)
 }
 
 /* Only the leader that has sent the delivery knows that no nak has ended it. */
-bool pending_is_held_by(const struct pending *p, uint64_t count, uint64_t cseq)
+bool pending_is_held_by(const struct pending *p, const struct delivery *d)
 {
-	if (p->acking || p->phase == PENDING_REFUSED || p->count == 0 || p->count != count) return false;
-	return p->phase == PENDING_RUNNING || (!p->has_nak && p->lease_cseq && p->lease_cseq == cseq);
+	if (pending_is_ending(p) || p->phase == DELIVERY_REFUSED || p->count == 0 || p->count != d->count) return false;
+	return p->phase == DELIVERY_RUNNING || (!p->has_nak && p->lease_cseq && p->lease_cseq == d->cseq);
 }
 
 /* The worker's node renews by the ack wait of the delivery, so a lower one must not shorten the lease. */
 uint64_t pending_renewed_lease_ns(const struct pending *p)
 {
 	const uint64_t now_ns = io_now_ns(p->consumer->set->io);
-	const bool is_renewed = p->consumer->lease_header.n && p->queue == QUEUE_DEADLINES;
+	const bool is_renewed = p->consumer->lease_header.n && pending_has_deadline(p);
 	return is_renewed && p->link_by_due.key > now_ns ? p->link_by_due.key - now_ns : 0;
 }
 
@@ -103,20 +103,22 @@ uint64_t pending_renewed_lease_ns(const struct pending *p)
 void pending_release(struct pending *p, uint64_t delay_ns)
 {
 	struct consumer *c = p->consumer;
-	ASSERT(p->count > 0 && !p->acking);
+	ASSERT(p->count > 0 && !pending_is_ending(p));
 	if (p->trace) pending_end_span(p, "nak", delay_ns ? "it was snoozed" : "it was released");
-	if (--p->count == 1) c->pending.redelivered_count--;
+	pending_set_count(p, p->count - 1);
 	if (delay_ns) p->excused_count = p->count;
 	receiver_unref(p->receiver);
 	p->receiver = NULL;
 	p->has_nak = p->is_released = true;
 	list_remove_if_linked(&p->link_by_silence);
 
-	consumer_unschedule(p); /* it may be parked by now */
-	pending_retry_after(p, delay_ns);
+	pending_unschedule(p);                /* it may be parked by now */
 	if (p->count == 0 && delay_ns == 0) { /* it waits like a new job; its due time shows that it was delivered */
-		p->phase = PENDING_RUNNING;
-		pending_recount(p);
+		pending_set_phase(p, DELIVERY_RUNNING);
+		consumer_schedule(p, 1);
+		pending_log_due(p, 0);
+	} else {
+		pending_retry_after(p, delay_ns);
 	}
 
 	diag_count(c->set->diag, COUNTER_jobs_released);
@@ -129,7 +131,7 @@ void pending_release(struct pending *p, uint64_t delay_ns)
 uint64_t pending_granted_lease_ns(const struct pending *p)
 {
 	const struct consumer *c = p->consumer;
-	if (p->phase != PENDING_RUNNING || !consumer_has_leases(c)) return 0;
+	if (p->phase != DELIVERY_RUNNING || !consumer_has_leases(c)) return 0;
 	if (diag_fault(c->set->diag, FAULT_bug_leases_not_restarted)) return 0;
 
 	const uint64_t now_ns = io_now_ns(c->set->io), wait_ns = consumer_ack_wait_ns(c, p->count);
@@ -142,7 +144,7 @@ void consumer_grant_leases(struct consumer *c)
 	c->leader.leases_granted_ns = io_now_ns(c->set->io);
 	LIST_EACH (node, &c->pending.by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
-		if (p->queue == QUEUE_DEADLINES) consumer_unschedule(p);
+		if (pending_has_deadline(p)) pending_unschedule(p);
 		pending_reschedule(p);
 	}
 }

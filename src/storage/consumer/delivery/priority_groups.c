@@ -138,7 +138,7 @@ void request_enqueue(struct request *q)
 static bool overflows(struct consumer *c, const struct request *q)
 {
 	if (q->min_pending <= 0 && q->min_ack_pending <= 0) return true;
-	uint64_t ack_pending = c->pending.map.count - c->pending.acking_count;
+	uint64_t ack_pending = c->pending.map.count - c->pending.ending_count;
 	return (q->min_pending > 0 && (uint64_t)q->min_pending <= consumer_num_pending(c)) ||
 	       (q->min_ack_pending > 0 && (uint64_t)q->min_ack_pending <= ack_pending);
 }

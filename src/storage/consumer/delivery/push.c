@@ -186,7 +186,7 @@ static bool push_lacks_acks(const struct push *p)
 {
 	const struct consumer *c = p->consumer;
 	return c->config.ack_policy == ACK_FLOW_CONTROL && !p->answer_subject.n &&
-	       c->pending.map.count > c->pending.acking_count;
+	       c->pending.map.count > c->pending.ending_count;
 }
 
 /* Appends the headers for the sequences behind the last delivery, up to `last`. Returns false if none is unused. */
@@ -360,7 +360,7 @@ void consumer_redeliver_all(struct consumer *c)
 {
 	LIST_EACH (node, &c->pending.by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
-		if (!c->retry_delays || p->phase == PENDING_RUNNING) consumer_schedule(p, 1);
+		if (!c->retry_delays || p->phase == DELIVERY_RUNNING) consumer_schedule(p, 1);
 	}
 }
 

@@ -181,7 +181,8 @@ static void delivery_read_done(struct stream_read *r)
 	if (r->result == ERR_CLOSED) return;
 	struct pending *again = again_seq ? pending_find(c, again_seq) : NULL;
 	const bool may_send = c->set->leading && !c->set->is_yielding;
-	if (may_send && (again_seq ? again && !again->acking : reader_still_has_turn(c)) && where_is_ready(c)) {
+	if (may_send && (again_seq ? again && !pending_is_ending(again) : reader_still_has_turn(c)) &&
+		where_is_ready(c)) {
 		if (r->result == OK || (again && r->result == ERR_NOT_FOUND)) deliver_read(c, r, again);
 		consumer_arm_due(c);
 	}
@@ -217,7 +218,7 @@ static bool deliver_from(struct consumer *c, struct pending *again, struct strea
 {
 	struct stream_read *r = &c->reader.read;
 	ASSERT(!c->reader.is_reading);
-	ASSERT(!again || (!again->acking && wanted.from == again->sseq));
+	ASSERT(!again || (!pending_is_ending(again) && wanted.from == again->sseq));
 	consumer_spend(c, READ_WORK);
 	*r = wanted;
 	c->reader.is_deferred = wanted.is_exact;

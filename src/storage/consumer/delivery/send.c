@@ -107,13 +107,11 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 	if (!p) {
 		p = pending_add(c, m->seq, c->leader.sent_cseq, 1, c->leader.active_ns);
 	} else {
-		if (p->count == 1) c->pending.redelivered_count++;
-		p->count += p->count < UINT32_MAX; /* 0 would mean that it was never delivered */
+		pending_set_phase(p, DELIVERY_RUNNING);
+		pending_set_count(p, p->count + (p->count < UINT32_MAX)); /* 0 would mean that it was never delivered */
 		p->time_ns = c->leader.active_ns;
 		p->due_ns = 0;
-		p->phase = PENDING_RUNNING;
 		if (!p->first_time_ns) p->first_time_ns = p->time_ns;
-		pending_recount(p);
 	}
 	pending_await_answer(p, c->leader.active_ns);
 	if (to) to->refs++;
@@ -129,9 +127,9 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 	pending_set_msg_meta(p, m);
 	if (!list_is_linked(&p->link_by_log)) list_push_back(&c->log.unlogged, &p->link_by_log);
 	if (c->config.ack_policy == ACK_NONE) {
-		consumer_end_pending(p);
+		pending_end(p, ENDING_ACKED);
 	} else if (c->config.annotation) {
-		consumer_unschedule(p); /* a pump asks for redeliveries itself */
+		pending_unschedule(p); /* a pump asks for redeliveries itself */
 	} else {
 		(void)pending_set_due(p, 0, true); /* the timer is set once, after all messages of a read */
 	}
@@ -156,7 +154,7 @@ static void request_charge(struct request *q, uint64_t size)
 enum sent consumer_send(struct consumer *c, const struct stream_msg *m, struct pending *p)
 {
 	char reply[700]; /* `$JS.ACK.`, two names of up to 255 bytes, five numbers */
-	ASSERT(p ? p->sseq == m->seq && !p->acking : !consumer_has_taken(c, m->seq));
+	ASSERT(p ? p->sseq == m->seq && !pending_is_ending(p) : !consumer_has_taken(c, m->seq));
 	if (c->set->withheld.count && sorted_map_get(&c->set->withheld, m->seq)) {
 		c->leader.awaits_cancel = true;
 		return NOBODY;

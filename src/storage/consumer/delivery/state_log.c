@@ -35,7 +35,7 @@ static bool consumer_is_behind(const struct consumer *c)
 /* If only the followers are full, the log refuses no record, but none is committed either. */
 bool consumer_has_ack_backlog(const struct consumer *c)
 {
-	if (c->pending.acking_count < UNLOGGED_MAX) return false;
+	if (c->pending.ending_count < UNLOGGED_MAX) return false;
 	return c->log.phase != LOG_OPEN || c->leader.disk_admits == LOG_ADMIT_FREES;
 }
 
@@ -90,7 +90,7 @@ static void log_requeue(struct consumer *c)
 	while (list_pop_front(&c->log.unlogged)) continue;
 	LIST_EACH (node, &c->pending.by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
-		const bool is_applied = p->logged && !p->acking && !p->changed;
+		const bool is_applied = p->logged && !pending_is_ending(p) && !p->changed;
 		if (!is_applied && !list_is_linked(&p->link_by_log)) list_push_back(&c->log.unlogged, &p->link_by_log);
 	}
 
@@ -183,5 +183,5 @@ void consumer_log_at_once(struct consumer *c)
 
 void consumer_log_acks(struct consumer *c)
 {
-	if (c->set->leading && c->pending.acking_count) consumer_log(c);
+	if (c->set->leading && c->pending.ending_count) consumer_log(c);
 }

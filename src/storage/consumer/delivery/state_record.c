@@ -70,12 +70,12 @@ void record_state(struct buf *b, struct buf *outcomes, struct consumer *c)
 
 	LIST_EACH (node, &r.pendings) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_log);
-		if (p->acking || diag_fault(c->set->diag, FAULT_bug_delivery_not_logged)) continue;
+		if (pending_is_ending(p) || diag_fault(c->set->diag, FAULT_bug_delivery_not_logged)) continue;
 		state_writer_add_delivery(&w, p, pending_replicated_cseq(p), now_ns);
 	}
 	for (struct list *node; (node = list_pop_front(&r.pendings)) != NULL;) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_log);
-		if (!p->acking) continue;
+		if (!pending_is_ending(p)) continue;
 		state_writer_add_ack(&w, p, work_queue_keeps(p) || queue_keeps(p));
 		if (p->completes) pending_append_outcome(outcomes, p);
 	}

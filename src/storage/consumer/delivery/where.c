@@ -181,16 +181,15 @@ static bool where_keeps_failures(const struct consumer *c)
 /* With a failure the message becomes a dead letter. If these are off, a queue keeps it like one that was given up. */
 static void where_end_pending(struct pending *p, const char *failure)
 {
-	struct buf reason = { 0 };
-	bool is_parked = false;
-	if (failure) {
-		buf_printf(
-			&reason, "%s%s", failure == no_taker ? "" : "the group's filter cannot be computed: ", failure);
-		is_parked = pending_park_refused(p, buf_slice(&reason));
-		if (!is_parked && !pending_fail(p, DEAD_REFUSED, buf_slice(&reason)) && failure == no_taker)
-			p->ending = ENDING_GIVEN_UP;
+	if (!failure) {
+		pending_end(p, ENDING_ACKED);
+		return;
 	}
-	if (!is_parked) consumer_end_pending(p);
+
+	struct buf reason = { 0 };
+	buf_printf(&reason, "%s%s", failure == no_taker ? "" : "the group's filter cannot be computed: ", failure);
+	if (!pending_park_refused(p, buf_slice(&reason)) && !pending_fail(p, DEAD_REFUSED, buf_slice(&reason)))
+		pending_end(p, failure == no_taker ? ENDING_GIVEN_UP : ENDING_ACKED);
 	buf_deinit(&reason);
 }
 
@@ -250,4 +249,4 @@ bool where_skips_resent(struct pending *p, const struct stream_msg *m, uint64_t 
 	return true;
 }
 
-bool where_awaits_acks(const struct consumer *c) { return c->where.condition && c->pending.acking_count >= ACKING_MAX; }
+bool where_awaits_acks(const struct consumer *c) { return c->where.condition && c->pending.ending_count >= ACKING_MAX; }

@@ -18,15 +18,20 @@
 
 /* ---- failures ---- */
 
-bool pending_fail(struct pending *p, enum dead_cause cause, struct slice reason)
+static bool pending_gets_dead_letter(const struct pending *p)
 {
 	const struct consumer *c = p->consumer;
-	bool is_on = stream_config(c->set->stream)->stages.dead_letters.is_on || c->config.annotation;
-	ASSERT(cause != DEAD_NONE && !p->acking);
-	if (!is_on && !consumer_dead_letter(c, p->sseq)) return false;
-	p->failure = cause;
+	const bool is_on = stream_config(c->set->stream)->stages.dead_letters.is_on || c->config.annotation;
+	return is_on || consumer_dead_letter(c, p->sseq);
+}
+
+bool pending_fail(struct pending *p, enum dead_cause cause, struct slice reason)
+{
+	ASSERT(cause != DEAD_NONE && !pending_is_ending(p));
+	if (!pending_gets_dead_letter(p)) return false;
 	pending_take_room(p);
 	if (reason.n) pending_set_reason(p, reason, pending_reason_bytes_max(p));
+	pending_end_as_dead(p, cause);
 	return true;
 }
 
@@ -41,13 +46,13 @@ void pending_meta_from_dead_letter(struct pending *p)
 bool consumer_has_failed(const struct consumer *c, uint64_t sseq)
 {
 	const struct pending *p = pending_find(c, sseq);
-	return p ? p->acking && p->failure : consumer_dead_letter(c, sseq) != NULL;
+	return p ? pending_is_ending(p) && p->failure : consumer_dead_letter(c, sseq) != NULL;
 }
 
 void consumer_ack_failed(struct consumer *c, uint64_t sseq)
 {
 	struct pending *p = pending_find(c, sseq);
-	if (p) p->failure = DEAD_NONE; /* its record may be in flight, or be built later */
+	if (p) pending_set_end(p, p->ending, DEAD_NONE); /* its record may be in flight, or be built later */
 	if (diag_fault(c->set->diag, FAULT_bug_dead_letter_outlives_ack)) return;
 	buf_append_le64(&c->log.late_acks, sseq);
 	consumer_mark_dirty(c);
@@ -75,7 +80,7 @@ void consumer_apply_late_acks(struct consumer *c, struct slice acks)
 		dead_letters_apply_ack(c->set->dead_letters, c->name, le64_get(acks.p));
 		struct pending *p = c->set->leading ? pending_find(c, le64_get(acks.p)) : NULL;
 		if (!p || !p->is_resent) continue;
-		consumer_end_pending(p);
+		pending_end(p, ENDING_ACKED);
 		consumer_wake(c);
 	}
 }
@@ -100,10 +105,9 @@ bool consumer_refuse_message(struct consumer *c, uint64_t sseq, struct slice rea
 {
 	struct pending *p = pending_find(c, sseq);
 	if (!c->set->leading || c->leader.deleting || c->config.annotation) return false;
-	if (p && !p->acking) {
+	if (p && !pending_is_ending(p)) {
 		if (pending_park_refused(p, reason)) return true;
 		if (!pending_fail(p, DEAD_REFUSED, reason)) return false;
-		consumer_end_pending(p);
 	} else if (consumer_has_failed(c, sseq)) {
 		if (p)
 			pending_set_reason(
@@ -121,15 +125,16 @@ const char *consumer_give_up_message(struct consumer *c, uint64_t seq, struct sl
 	struct pending *p = pending_find(c, seq);
 	if (c->config.annotation)
 		return "the server reads this group itself, as for a flow: use `thebes group give-up`";
-	if (!c->set->leading || c->leader.deleting || !p || p->acking) return "the group does not hold this message";
+	if (!c->set->leading || c->leader.deleting || !p || pending_is_ending(p))
+		return "the group does not hold this message";
+	if (!pending_gets_dead_letter(p) && !accepts_loss) return "dead letters are off";
+
 	struct buf both = { 0 };
 	buf_append_slice(&both, reason);
 	if (p->reason_n) buf_printf(&both, "; last error: %.*s", SLICE_FMT(pending_last_error(p)));
-	const bool is_kept = pending_fail(p, DEAD_REFUSED, reason.n ? buf_slice(&both) : SLICE_NULL);
-	buf_deinit(&both);
-	if (!is_kept && !accepts_loss) return "dead letters are off";
 	if (p->trace) pending_end_span(p, "term", "a user has given it up");
-	consumer_end_pending(p);
+	if (!pending_fail(p, DEAD_REFUSED, reason.n ? buf_slice(&both) : SLICE_NULL)) pending_end(p, ENDING_ACKED);
+	buf_deinit(&both);
 	consumer_wake(c);
 	return NULL;
 }
@@ -168,7 +173,7 @@ static void consumer_on_expiring(struct consumer *c, struct dead_letter l)
 	l.group = c->name;
 	dead_letters_apply_failure(c->set->dead_letters, &l);
 	/* The removal frees the pending message, and with it an ack that is in no record yet. */
-	if (p && p->acking && p->ending == ENDING_ACKED && !p->failure) consumer_ack_failed(c, l.seq);
+	if (p && pending_is_ending(p) && p->ending == ENDING_ACKED && !p->failure) consumer_ack_failed(c, l.seq);
 }
 
 static bool consumer_collect_id(struct consumer *c, void *ids)
@@ -215,7 +220,7 @@ void consumers_on_resend_ended(void *arg, const struct dead_letter *l)
 	struct pending *p = c ? pending_find(c, l->seq) : NULL;
 	if (!p) return;
 	const bool has_begun =
-		p->count > 0 || p->logged || list_is_linked(&p->link_by_log) || p->acking || !p->is_resent;
+		p->count > 0 || p->logged || list_is_linked(&p->link_by_log) || pending_is_ending(p) || !p->is_resent;
 	if (has_begun && stream_is_live(c->set->stream, l->seq)) return;
 
 	bool was_logged = p->logged;

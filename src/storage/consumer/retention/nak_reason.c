@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "thebes/nak_reason.h"
 
-#include <jansson.h>
-
 #include "thebes/base/error_text.h"
 #include "thebes/dead_letters.h"
 #include "thebes/json_writer.h"
@@ -20,18 +18,6 @@ struct slice nak_reason_of(struct slice header)
 	if (end) reason.n = (size_t)(end - reason.p);
 	while (reason.n && reason.p[reason.n - 1] <= ' ') reason.n--;
 	return reason;
-}
-
-struct slice nak_reason_of_body(struct buf *space, struct slice body, struct slice fallback)
-{
-	const struct slice key = SLICE("\"reason\"");
-	if (body.n == 0 || !memmem(body.p, body.n, key.p, key.n)) return fallback;
-
-	json_t *root = json_loadb((const char *)body.p, body.n, JSON_ALLOW_NUL, NULL);
-	json_t *reason = json_object_get(root, "reason");
-	if (json_is_string(reason)) buf_append(space, json_string_value(reason), json_string_length(reason));
-	json_decref(root);
-	return space->n ? buf_slice(space) : fallback;
 }
 
 /* ---- writing ---- */

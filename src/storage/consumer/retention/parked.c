@@ -2,7 +2,7 @@
 /* Dead letters that are full may be set to discard nothing. A message that fails for good is then parked: it stays pending
  * and is not delivered, until there is room for its dead letter. An ack still ends it.
  *
- * A refusal is replicated as PENDING_REFUSED. After the last delivery, a new leader parks the message again when it finds
+ * A refusal is replicated as DELIVERY_REFUSED. After the last delivery, a new leader parks the message again when it finds
  * that the ack wait is over. */
 #include "delivery/delivery.h"
 #include "retention/retention.h"
@@ -26,12 +26,9 @@ bool pending_lacks_room(const struct pending *p)
 void pending_park(struct pending *p)
 {
 	struct consumer *c = p->consumer;
-	ASSERT(!p->acking);
-	consumer_unschedule(p);
-	if (order_is_held(p)) return; /* until it is the first of its key */
-	p->queue = QUEUE_PARKED;
-	heap_insert(&c->leader.parked, &p->link_by_due, p->sseq);
-	pending_recount(p);
+	ASSERT(!pending_is_ending(p));
+	if (order_is_held(p)) return;             /* until it is the first of its key */
+	pending_move(p, PENDING_PARKED, p->sseq); /* the oldest gets the first room */
 	c->set->awaits_room = true;
 	order_pass_parked(p);
 }
@@ -41,7 +38,7 @@ bool pending_park_refused(struct pending *p, struct slice reason)
 	struct consumer *c = p->consumer;
 	if (!pending_lacks_room(p)) return false;
 	if (reason.n) pending_set_reason(p, reason, pending_reason_bytes_max(p));
-	p->phase = PENDING_REFUSED;
+	pending_set_phase(p, DELIVERY_REFUSED);
 	pending_park(p);
 	pending_log_change(p);
 	c->log.is_due = true;

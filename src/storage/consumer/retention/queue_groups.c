@@ -81,7 +81,7 @@ static bool is_no_unfiltered_taker(struct consumer *c, void *arg)
 static bool consumer_keeps_unevaluated(const struct consumer *c, uint64_t seq)
 {
 	const struct pending *p = pending_find(c, seq);
-	if (p) return !p->acking || p->count > 0 || p->failure || p->ending == ENDING_GIVEN_UP;
+	if (p) return !pending_is_ending(p) || p->count > 0 || p->failure || p->ending == ENDING_GIVEN_UP;
 	return !consumer_has_taken(c, seq) || seq_set_has(&c->applied.given_up, seq) || consumer_dead_letter(c, seq);
 }
 
@@ -190,7 +190,7 @@ bool queue_keeps(const struct pending *p)
 	const struct consumers *consumers = p->consumer->set;
 	uint64_t seq = p->sseq;
 	if (!consumers_need_group(consumers) || !consumer_is_internal_reader(p->consumer)) return false;
-	ASSERT(p->acking);
+	ASSERT(pending_is_ending(p));
 	if (p->ending != ENDING_ACKED || !p->subject_n) return false;
 
 	return !list_is_empty(&consumers->creates) ||

@@ -50,9 +50,9 @@ uint64_t coverage_first_folded_seq(const struct consumer *c); /* for which ILIKE
 bool coverage_has_matched(struct consumer *c, const struct stream_msg *m, bool if_unknown, uint64_t *work);
 
 /* failures.c */
-/* Makes the end of the pending message a dead letter; call consumer_end_pending next. Returns false if the stream keeps
- * no dead letters. An empty reason leaves the last error. */
-bool pending_fail(struct pending *p, enum dead_cause cause, struct slice reason);
+/* Ends the pending message as a dead letter. An empty reason leaves the last error. Returns false, and changes nothing, if
+ * the stream keeps no dead letters. */
+must_check bool pending_fail(struct pending *p, enum dead_cause cause, struct slice reason);
 void pending_meta_from_dead_letter(struct pending *p);
 /* Returns true if the message is not being delivered, and is a dead letter or is about to become one. */
 bool consumer_has_failed(const struct consumer *c, uint64_t sseq);

@@ -25,7 +25,7 @@ bool consumer_awaits_job(const struct consumer *c, uint64_t seq)
 	if (c->leader.deleting && consumer_serves_source(&c->config) && !consumers_are_resetting(c->set, c))
 		return false;
 	const struct pending *p = pending_find(c, seq);
-	if (p) return !p->acking || p->ending != ENDING_ACKED || list_is_linked(&p->link_by_log);
+	if (p) return !pending_is_ending(p) || p->ending != ENDING_ACKED || list_is_linked(&p->link_by_log);
 	return !consumer_has_taken(c, seq) || seq_set_has(&c->applied.given_up, seq);
 }
 

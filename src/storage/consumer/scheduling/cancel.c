@@ -15,7 +15,8 @@ static bool consumer_only_watches(const struct consumer *c)
  * release, but only a group with keys has other waiting jobs that are pending. */
 static bool pending_was_released(const struct pending *p)
 {
-	return p->due_ns || p->state == JOB_RETRYING || (p->state == JOB_WAITING && !p->acking && !p->consumer->order);
+	return p->due_ns || p->state == JOB_RETRYING ||
+	       (p->state == JOB_WAITING && !pending_is_ending(p) && !p->consumer->order);
 }
 
 static struct job_progress consumer_job_progress(struct consumer *c, const struct stream_msg *m)
@@ -30,7 +31,7 @@ static struct job_progress consumer_job_progress(struct consumer *c, const struc
 	case MESSAGE_PENDING: job.is_open = consumer_job(c, m->seq, m).state < JOB_DEAD; break;
 	case MESSAGE_RESENT: /* also a dead job whose late ack is in flight */
 		job.is_delivered = true;
-		job.is_open = !p || !p->acking;
+		job.is_open = !p || !pending_is_ending(p);
 		break;
 	case MESSAGE_GIVEN_UP: job.is_delivered = true; break;
 	case MESSAGE_DELIVERED:

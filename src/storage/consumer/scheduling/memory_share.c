@@ -68,7 +68,7 @@ static bool consumer_may_probe(const struct consumer *c)
 
 bool consumer_lacks_memory(const struct consumer *c)
 {
-	if (c->pending.map.count - c->pending.acking_count < PROBE_COUNT || !consumer_is_under_pressure(c))
+	if (c->pending.map.count - c->pending.ending_count < PROBE_COUNT || !consumer_is_under_pressure(c))
 		return false;
 	const struct account *a = c->set->account;
 	ASSERT(a->pending_consumer_count > 0);

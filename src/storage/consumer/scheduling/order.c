@@ -192,11 +192,10 @@ static void key_add_pending(struct order_key *key, struct pending *p)
 static void order_unlink(struct order *o, struct pending *p)
 {
 	struct order_key *key = p->key;
+	if (key && o->slots) per_key_unlink(p);
 	list_remove_if_linked(&p->link_by_key);
 	if (!key) return;
-	if (o->slots) {
-		per_key_unlink(p);
-	} else if (key->pending_count > 1) {
+	if (!o->slots && key->pending_count > 1) {
 		ASSERT(o->held_count > 0);
 		o->held_count--;
 	}
@@ -214,7 +213,7 @@ void order_lead(struct consumer *c, bool leading)
 	LIST_EACH (node, &c->pending.by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		order_unlink(c->order, p);
-		const bool is_retry = leading && c->order->slots && p->phase == PENDING_FAILED;
+		const bool is_retry = leading && c->order->slots && p->phase == DELIVERY_FAILED;
 		if (is_retry && ++retry_count > RETRIES_READ_FIRST_MAX)
 			list_push_back(&c->order->unread_retries, &p->link_by_key);
 		else if (!diag_fault(c->set->diag, FAULT_bug_order_keys_forgotten))
@@ -266,14 +265,19 @@ static bool order_hash(const struct order *o, const struct stream_msg *m, uint64
 	return key.n > 0;
 }
 
+static void pending_hold(struct pending *p)
+{
+	ASSERT(order_is_held(p));
+	if (!pending_is_ending(p)) pending_move(p, PENDING_HELD, 0);
+}
+
 /* Only a resent dead letter is older than the last one. It goes behind the first, which a member may be working on. */
 static void order_insert_held(struct order_key *key, struct pending *p)
 {
 	struct list *before = order_pending_at(key->queue.prev)->sseq < p->sseq ? &key->queue : key->queue.next->next;
 	while (before != &key->queue && order_pending_at(before)->sseq < p->sseq) before = before->next;
 	list_insert_before(before, &p->link_by_key);
-	ASSERT(order_is_held(p));
-	consumer_unschedule(p);
+	pending_hold(p);
 }
 
 /* The parked message waits for room, which only the ack of the resent one may make. */
@@ -285,7 +289,7 @@ void order_pass_parked(struct pending *p)
 	if (!pending_is_parked(first) || !consumer_is_resent(p->consumer, second->sseq)) return;
 	list_remove(&second->link_by_key);
 	list_push_front(queue, &second->link_by_key);
-	consumer_unschedule(first);
+	pending_hold(first);
 	pending_reschedule(second);
 }
 
@@ -309,7 +313,7 @@ void order_place(struct pending *p, const struct stream_msg *m)
 	struct pending *first = order_pending_at(p->key->queue.next);
 	if (first->count == 0 && p->count > 0) { /* a member has this one, and `first` was resent since */
 		list_push_front(&p->key->queue, &p->link_by_key);
-		consumer_unschedule(first);
+		pending_hold(first);
 	} else {
 		order_insert_held(p->key, p);
 	}
@@ -434,7 +438,7 @@ bool order_has_capacity(const struct consumer *c)
 
 bool order_may_deliver_soon(const struct consumer *c)
 {
-	return c->order && (order_first_unread(c) || (c->pending.acking_count && order_waiting_count(c)));
+	return c->order && (order_first_unread(c) || (c->pending.ending_count && order_waiting_count(c)));
 }
 
 void order_end_blocked_requests(struct consumer *c)

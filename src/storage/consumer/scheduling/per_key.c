@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A limit for each key: a running message takes one of its key's slots, until it fails or its end is applied. So a message
- * that waits for its retry holds up no other.
- *
- *   running ── nak, end of the ack wait ──> due ──> blocked ── the key has a free slot, and its turn ──> running */
+ * that waits for its retry holds up no other. When it is due, it is PENDING_KEY_BLOCKED until its key has a free slot, and
+ * its turn. */
 #include "scheduling/keys.h"
 #include "scheduling/scheduling.h"
 
@@ -46,9 +45,9 @@ void per_key_recount(struct pending *p)
 {
 	struct consumer *c = p->consumer;
 	if (!c->order->slots) return;
-	const bool has_slot = p->state == JOB_RUNNING || (p->acking && p->has_slot);
+	const bool has_slot = p->state == JOB_RUNNING || (pending_is_ending(p) && p->has_slot);
 	const bool may_free_key = p->has_slot && !key_awaits_turn(p->key);
-	per_key_count(p, has_slot, p->queue == QUEUE_BLOCKED);
+	per_key_count(p, has_slot, p->status == PENDING_KEY_BLOCKED);
 	key_update(c, p->key);
 	/* Unlike an applied ack, a failure does not prove that this replica still leads. */
 	if (may_free_key && key_awaits_turn(p->key)) c->leader.was_blocked = true;
@@ -61,27 +60,17 @@ void per_key_on_priority(struct pending *p)
 	key_update(p->consumer, p->key);
 }
 
-static void pending_move(struct pending *p, enum pending_queue to)
-{
-	struct heap *due = pending_due_heap(p), *blocked = &p->key->blocked[p->priority];
-	const uint64_t due_ns = p->link_by_due.key;
-	ASSERT(heap_is_linked(&p->link_by_due) && p->queue == (to == QUEUE_DUE ? QUEUE_BLOCKED : QUEUE_DUE));
-	heap_remove(to == QUEUE_DUE ? blocked : due, &p->link_by_due);
-	heap_insert(to == QUEUE_DUE ? due : blocked, &p->link_by_due, due_ns);
-	p->queue = to;
-}
-
 void per_key_unlink(struct pending *p)
 {
-	if (p->queue == QUEUE_BLOCKED) pending_move(p, QUEUE_DUE);
+	if (p->status == PENDING_KEY_BLOCKED) pending_make_due(p, p->link_by_due.key);
 	per_key_count(p, false, false);
 }
 
 bool per_key_enqueue(struct pending *p)
 {
 	if (!p->key || !consumer_limits_keys(p->consumer) || p->has_slot) return false;
-	if (p->queue == QUEUE_DUE) pending_move(p, QUEUE_BLOCKED);
-	pending_recount(p);
+	if (p->status == PENDING_DUE || p->status == PENDING_BACKING_OFF)
+		pending_move(p, PENDING_KEY_BLOCKED, p->link_by_due.key);
 	return true;
 }
 

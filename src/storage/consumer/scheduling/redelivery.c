@@ -76,38 +76,33 @@ bool pending_is_on_last_delivery(const struct pending *p)
 	return c->config.max_deliver >= 0 && p->count >= (uint64_t)c->config.max_deliver;
 }
 
-static struct heap *heap_of(const struct pending *p)
+static enum pending_status pending_due_status(const struct pending *p)
 {
-	struct consumer *c = p->consumer;
-	if (p->queue == QUEUE_BLOCKED) return &p->key->blocked[p->priority];
-	return p->queue == QUEUE_DUE         ? pending_due_heap(p)
-	       : p->queue == QUEUE_DEADLINES ? &c->leader.deadlines
-					     : &c->leader.parked;
+	return p->phase == DELIVERY_FAILED ? PENDING_BACKING_OFF : PENDING_DUE;
 }
 
-void consumer_unschedule(struct pending *p)
+/* No redelivery follows the last attempt, so its time is a deadline. */
+static enum pending_status pending_timed_status(const struct pending *p, bool is_ack_wait)
 {
-	if (heap_is_linked(&p->link_by_due)) heap_remove(heap_of(p), &p->link_by_due);
-	p->queue = QUEUE_DUE;
-	pending_recount(p);
+	if (is_ack_wait) return PENDING_RUNNING;
+	if (!pending_is_on_last_delivery(p)) return pending_due_status(p);
+	return p->phase == DELIVERY_FAILED ? PENDING_EXHAUSTED : PENDING_RUNNING;
 }
 
-static enum pending_queue pending_queue_for(const struct pending *p, bool is_ack_wait)
-{
-	return pending_is_on_last_delivery(p) || is_ack_wait ? QUEUE_DEADLINES : QUEUE_DUE;
-}
+void pending_make_due(struct pending *p, uint64_t due_ns) { pending_move(p, pending_due_status(p), due_ns); }
 
 /* Sets the time of the redelivery, or of the end of the ack wait, but not the timer. Returns false if there is none. */
 bool pending_set_due(struct pending *p, uint64_t delay_ns, bool is_ack_wait)
 {
 	struct consumer *c = p->consumer;
-	if (p->acking || order_is_held(p) || pending_is_parked(p)) return false;
-	if (heap_is_linked(&p->link_by_due)) consumer_unschedule(p);
-	if (delay_ns == 0 && diag_fault(c->set->diag, FAULT_bug_ack_wait_ignored)) return false;
-	p->queue = pending_queue_for(p, is_ack_wait);
-	heap_insert(heap_of(p), &p->link_by_due,
-		io_now_ns(c->set->io) + (delay_ns ? delay_ns : consumer_ack_wait_ns(c, p->count)));
-	pending_recount(p);
+	if (pending_is_ending(p) || order_is_held(p) || pending_is_parked(p)) return false;
+	if (delay_ns == 0 && diag_fault(c->set->diag, FAULT_bug_ack_wait_ignored)) {
+		pending_unschedule(p);
+		return false;
+	}
+
+	const uint64_t wait_ns = delay_ns ? delay_ns : consumer_ack_wait_ns(c, p->count);
+	pending_move(p, pending_timed_status(p, is_ack_wait), io_now_ns(c->set->io) + wait_ns);
 	return true;
 }
 
@@ -133,20 +128,10 @@ static void advise_max_deliveries(struct consumer *c, const struct pending *p)
 
 static void pending_give_up(struct pending *p)
 {
-	const bool is_refused = p->phase == PENDING_REFUSED;
-	if (!pending_fail(p, is_refused ? DEAD_REFUSED : DEAD_MAX_DELIVER, SLICE_NULL) && !is_refused)
-		p->ending = ENDING_GIVEN_UP;
-	consumer_end_pending(p);
+	const bool is_refused = p->phase == DELIVERY_REFUSED;
+	if (!pending_fail(p, is_refused ? DEAD_REFUSED : DEAD_MAX_DELIVER, SLICE_NULL))
+		pending_end(p, is_refused ? ENDING_ACKED : ENDING_GIVEN_UP);
 	if (!is_refused) advise_max_deliveries(p->consumer, p);
-}
-
-/* Without retry delays the next delivery is due at the end of the ack wait, which no record has to repeat. */
-static void pending_make_due(struct pending *p)
-{
-	const uint64_t due_ns = p->link_by_due.key;
-	consumer_unschedule(p);
-	heap_insert(pending_due_heap(p), &p->link_by_due, due_ns);
-	pending_recount(p);
 }
 
 /* Ends deliveries that were not acknowledged in time, and publishes an advisory for each last one. This does not
@@ -160,9 +145,9 @@ void consumer_end_ack_waits(struct consumer *c)
 	}
 	while (can_give_up(c) && c->leader.work && heap_first_due(&c->leader.deadlines) <= now) {
 		struct pending *p = CONTAINER_OF(heap_min(&c->leader.deadlines), struct pending, link_by_due);
-		ASSERT(p->queue == QUEUE_DEADLINES && !p->acking);
+		ASSERT(pending_has_deadline(p));
 		if (!c->retry_delays && !pending_is_on_last_delivery(p)) {
-			pending_make_due(p);
+			pending_make_due(p, p->link_by_due.key); /* no record has to repeat that time */
 			consumer_spend(c, MSG_WORK);
 			continue;
 		}
@@ -180,13 +165,9 @@ void consumer_end_ack_waits(struct consumer *c)
 void pending_set_priority(struct pending *p, struct slice subject)
 {
 	struct consumer *c = p->consumer;
-	const uint64_t due_ns = p->link_by_due.key;
-	const bool is_queued = heap_is_linked(&p->link_by_due);
 	ASSERT(pending_lacks_priority(p));
-	if (is_queued) heap_remove(heap_of(p), &p->link_by_due);
-	p->priority = (uint8_t)priority_of_subject(stream_config(c->set->stream)->name, subject);
+	pending_move_to_priority(p, (uint8_t)priority_of_subject(stream_config(c->set->stream)->name, subject));
 	c->leader.priority_max = PRIORITY_LAST;
-	if (is_queued) heap_insert(heap_of(p), &p->link_by_due, due_ns);
 	if (p->key) per_key_on_priority(p);
 }
 
@@ -223,34 +204,44 @@ bool consumer_has_due(struct consumer *c)
 	return consumer_next_due(c) != NULL || consumer_next_resent(c) != NULL || order_may_deliver_soon(c);
 }
 
+/* Returns the rest of its ack wait or retry delay, by the stored times. */
+static uint64_t pending_time_left_ns(const struct pending *p)
+{
+	const int64_t now_ns = io_wall_ns(p->consumer->set->io);
+	if (p->phase == DELIVERY_FAILED && pending_ignores_nak_delay(p)) return 0; /* max_deliver was lowered */
+	if (p->due_ns) {
+		/* After the clock was set back, the delay begins again. */
+		const int64_t from_ns = time_is_ahead(p->time_ns, now_ns) ? p->time_ns : now_ns;
+		return p->due_ns > from_ns ? (uint64_t)(p->due_ns - from_ns) : 0;
+	}
+
+	const uint64_t wait_ns = consumer_ack_wait_ns(p->consumer, p->count);
+	const uint64_t passed_ns = now_ns > p->time_ns ? (uint64_t)(now_ns - p->time_ns) : 0;
+	return wait_ns - u64_min(wait_ns, passed_ns);
+}
+
 void pending_reschedule(struct pending *p)
 {
 	struct consumer *c = p->consumer;
-	if (p->phase == PENDING_REFUSED && !p->acking) {
+	if (pending_is_ending(p) || order_is_held(p)) return;
+	if (p->phase == DELIVERY_REFUSED) {
 		pending_park(p);
 		return;
 	}
 	if (pending_is_parked(p) && pending_is_on_last_delivery(p)) return;
-	if (pending_is_parked(p)) consumer_unschedule(p); /* max_deliver was raised */
-	if (order_is_held(p)) return;                     /* until it is the first of its key */
+	if (pending_is_parked(p)) pending_unschedule(p); /* max_deliver was raised */
+
 	const bool is_snoozed =
-		p->phase == PENDING_FAILED && p->due_ns && !diag_fault(c->set->diag, FAULT_bug_snooze_forgotten);
-	if (p->count == 0 && !p->acking && !is_snoozed) {
-		consumer_unschedule(p);
-		heap_insert(pending_due_heap(p), &p->link_by_due, io_now_ns(c->set->io));
+		p->phase == DELIVERY_FAILED && p->due_ns && !diag_fault(c->set->diag, FAULT_bug_snooze_forgotten);
+	if (p->count == 0 && !is_snoozed) {
+		pending_make_due(p, io_now_ns(c->set->io));
 		return;
 	}
-	const bool is_running = p->phase == PENDING_RUNNING;
-	if (p->due_ns && heap_is_linked(&p->link_by_due) && p->queue == pending_queue_for(p, is_running)) return;
-	/* avoids an overflow with the longest possible ack wait */
-	int64_t now = io_wall_ns(c->set->io);
-	uint64_t wait = consumer_ack_wait_ns(c, p->count), passed = now > p->time_ns ? (uint64_t)(now - p->time_ns) : 0;
-	uint64_t left = wait - u64_min(wait, passed);
-	int64_t from_ns = time_is_ahead(p->time_ns, now) ? p->time_ns : now; /* then the delay begins again */
-	if (p->due_ns) left = p->due_ns > from_ns ? (uint64_t)(p->due_ns - from_ns) : 0;
-	if (p->phase == PENDING_FAILED && pending_ignores_nak_delay(p)) left = 0; /* max_deliver was lowered */
-	left = u64_max(left, pending_granted_lease_ns(p));
-	if (pending_set_due(p, u64_max(left, 1), is_running)) consumer_arm_due(c);
+
+	const bool is_running = p->phase == DELIVERY_RUNNING;
+	if (p->due_ns && p->status == pending_timed_status(p, is_running)) return; /* no setting changes that time */
+	const uint64_t left_ns = u64_max(pending_time_left_ns(p), pending_granted_lease_ns(p));
+	if (pending_set_due(p, u64_max(left_ns, 1), is_running)) consumer_arm_due(c);
 }
 
 void consumer_reschedule(struct consumer *c)

@@ -2,8 +2,6 @@
 /* Retry delays: a delivery that fails, by a nak without a delay or by the end of its ack wait, is repeated only after the
  * delay for its count. The delays are a key of the consumer's metadata, and a station may have defaults.
  *
- *   PENDING_RUNNING (deadlines) ── nak, end of the ack wait ──> PENDING_FAILED (due) ── delivery ──> PENDING_RUNNING
- *
  * Messages that wait do not count towards max_ack_pending, or those of one outage would stop all others. */
 #include "scheduling/scheduling.h"
 
@@ -104,11 +102,11 @@ uint64_t pending_retry_delay_ns(const struct pending *p)
 
 int64_t pending_retry_ns(const struct pending *p)
 {
-	return p->phase == PENDING_FAILED && !p->acking && !pending_is_on_last_delivery(p) ? p->due_ns : 0;
+	return p->phase == DELIVERY_FAILED && !pending_is_ending(p) && !pending_is_on_last_delivery(p) ? p->due_ns : 0;
 }
 
 uint64_t consumer_occupied_count(const struct consumer *c)
 {
 	return c->retry_delays ? c->leader.deadlines.count
-			       : c->pending.map.count - c->pending.acking_count - c->leader.parked.count;
+			       : c->pending.map.count - c->pending.ending_count - c->leader.parked.count;
 }

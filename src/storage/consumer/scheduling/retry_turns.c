@@ -36,7 +36,7 @@ bool retry_has_turn(const struct pending *p, unsigned lane)
 	const struct consumer *c = p->consumer;
 	if (consumer_has_priorities(c) && p->priority != lane + 1) return p->priority <= lane || retry_may_overtake(p);
 	if (!retries_take_turns(c)) return true;
-	if (p->queue != QUEUE_BLOCKED || !c->lanes) return p->count == 0 || retries_have_credit(c);
+	if (p->status != PENDING_KEY_BLOCKED || !c->lanes) return p->count == 0 || retries_have_credit(c);
 
 	const struct order_key *first = keys_are_ready(c, lane) ? keys_first_ready(c, lane) : p->key;
 	if (first != p->key && first->ready.number < p->key->unblocked.number) return false;

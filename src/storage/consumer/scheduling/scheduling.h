@@ -5,8 +5,6 @@
 
 #include "consumer_internal.h"
 
-static inline struct heap *pending_due_heap(const struct pending *p) { return &p->consumer->leader.due[p->priority]; }
-
 /* Returns the message whose next delivery has the earliest time, or NULL. */
 static inline struct pending *consumer_first_retry(const struct consumer *c)
 {
@@ -58,7 +56,12 @@ void consumer_retry_later(struct consumer *c); /* delivers again in RETRY_S seco
 /* Schedules the redelivery after delay_ns; 0: after the ack wait. */
 void consumer_schedule(struct pending *p, uint64_t delay_ns);
 void pending_set_priority(struct pending *p, struct slice subject); /* of one that lacks it */
-void consumer_unschedule(struct pending *p);
+void pending_make_due(struct pending *p, uint64_t due_ns);          /* queues it for a delivery from that time on */
+/* Takes it out of its heap. A held or ending message keeps its status. */
+static inline void pending_unschedule(struct pending *p)
+{
+	if (heap_is_linked(&p->link_by_due)) pending_move(p, PENDING_UNSCHEDULED, 0);
+}
 /* Schedules the redelivery of all pending messages: after their ack wait, counted from the last delivery, or at the
  * time that a client requested. Call it when the ack wait changes. */
 void consumer_reschedule(struct consumer *c);
@@ -104,7 +107,7 @@ uint64_t order_count_behind(const struct pending *p);   /* 0 unless it is the fi
 uint64_t order_waiting_count(const struct consumer *c); /* held and deferred messages */
 bool order_can_hold(const struct consumer *c);
 bool order_is_full(const struct consumer *c); /* no more messages can be held, and none deferred */
-void per_key_recount(struct pending *p);      /* per_key.c: for pending_recount; needs p->key */
+void per_key_recount(struct pending *p);      /* per_key.c: after each change; needs p->key */
 
 /* retry_turns.c */
 /* Returns true if the due message goes before the new ones of this lane, which is the most urgent with any. */

@@ -31,7 +31,7 @@ static void print_pending(struct buf *b, const struct consumer *c)
 		json_put_u64(b, "Sequence", u64_max(p->cseq, 1));
 		json_put_i64(b, "Timestamp", p->count ? p->time_ns : 0);
 		if (p->phase) json_put_u64(b, "thebes_phase", p->phase);
-		if (p->phase == PENDING_FAILED) json_put_i64(b, "thebes_due", p->due_ns);
+		if (p->phase == DELIVERY_FAILED) json_put_i64(b, "thebes_due", p->due_ns);
 		if (p->reason_n) json_put_text(b, "thebes_reason", pending_last_error(p));
 		json_end_object(b);
 		any = true;
@@ -276,7 +276,7 @@ void consumer_backup_set_note(struct consumer_backup *b, struct consumer_backup_
 {
 	const struct slice reason = dead_reason_cut(note.reason);
 	m->phase = note.phase;
-	m->due_ns = note.phase == PENDING_FAILED && note.due_ns > 0 ? note.due_ns : 0;
+	m->due_ns = note.phase == DELIVERY_FAILED && note.due_ns > 0 ? note.due_ns : 0;
 	m->reason_at = b->reasons.n;
 	m->reason_n = reason.n;
 	buf_append_slice(&b->reasons, reason);
@@ -286,7 +286,7 @@ static struct pending_note parse_note(const json_t *value)
 {
 	const json_int_t phase = json_integer_value(js_json_get(value, "thebes_phase"));
 	return (struct pending_note) { json_integer_value(js_json_get(value, "thebes_due")),
-		phase > 0 && phase < PENDING_PHASE_COUNT ? (enum pending_phase)phase : PENDING_RUNNING,
+		phase > 0 && phase < DELIVERY_PHASE_COUNT ? (enum pending_phase)phase : DELIVERY_RUNNING,
 		json_slice(js_json_get(value, "thebes_reason")), 0 };
 }
 

@@ -24,7 +24,7 @@ bool consumer_is_copied(const struct consumer *c) { return consumer_config_is_co
 bool consumer_belongs_to_source(const struct consumer *c) { return consumer_serves_source(&c->config); }
 bool consumer_has_acks_in_flight(const struct consumer *c)
 {
-	return c->pending.acking_count > 0 || c->log.late_acks.n > 0;
+	return c->pending.ending_count > 0 || c->log.late_acks.n > 0;
 }
 
 static void copy_append_words(struct buf *b, const uint64_t *words, size_t count)
@@ -143,7 +143,7 @@ static bool copy_decode_failure(struct consumer_backup *out, struct consumer_bac
 {
 	if (in->n < COPY_MSG_BYTES || le64_get(in->p) != 0) return true;
 	const uint64_t phase = le64_get(in->p + 16), reason_n = le64_get(in->p + 24);
-	if (phase >= PENDING_PHASE_COUNT || reason_n > in->n - COPY_MSG_BYTES) return false;
+	if (phase >= DELIVERY_PHASE_COUNT || reason_n > in->n - COPY_MSG_BYTES) return false;
 	consumer_backup_set_note(out, m,
 		(struct pending_note) { (int64_t)le64_get(in->p + 8), (enum pending_phase)phase,
 			slice_of(in->p + COPY_MSG_BYTES, reason_n), 0 });

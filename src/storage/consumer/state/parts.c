@@ -44,7 +44,6 @@ struct pending *pending_row_take(struct slice *rows, struct consumer *c)
 	struct pending *p = pending_add(c, le64_get(row), le64_get(row + 8), count, time_ns);
 	pending_set_note(p, &note);
 	p->logged = true;
-	if (count > 1) c->pending.redelivered_count++;
 	pending_mark_off_filter(c, p->sseq);
 	return p;
 }
@@ -161,7 +160,7 @@ uint64_t part_digest(const struct part_source *s, uint64_t first, uint64_t last)
 		if (word[1] | word[2]) digest = digest_add(digest, word, COUNT_OF(word));
 
 		for (const struct pending *p; (p = part_walk_next_pending(&w)) != NULL;) {
-			const uint64_t due = p->phase == PENDING_FAILED ? (uint64_t)p->due_ns >> DIGEST_DUE_SHIFT : 0;
+			const uint64_t due = p->phase == DELIVERY_FAILED ? (uint64_t)p->due_ns >> DIGEST_DUE_SHIFT : 0;
 			const uint64_t row[] = { p->sseq, p->cseq, p->count, p->phase, due, p->excused_count };
 			digest = digest_add(digest, row, COUNT_OF(row));
 			if (p->reason_n) digest = hash_bytes(p->reason, p->reason_n, digest);

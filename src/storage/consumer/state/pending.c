@@ -78,32 +78,7 @@ void pending_set_reason(struct pending *p, struct slice reason, size_t bytes_max
 	consumer_charge(p->consumer, p->reason_n);
 }
 
-/* ---- counters ---- */
-
-static void pending_move_count(struct pending *p, enum job_state state, bool is_first_run)
-{
-	uint64_t *counts = p->consumer->pending.by_state;
-	const bool was_running = p->state == JOB_RUNNING;
-	ASSERT(counts[p->state] > 0);
-	counts[p->state]--;
-	p->state = state;
-	counts[p->state]++;
-	p->consumer->pending.first_run_count -= p->is_first_run;
-	p->is_first_run = is_first_run;
-	p->consumer->pending.first_run_count += p->is_first_run;
-	if (was_running && p->state != JOB_RUNNING) pending_on_outcome(p);
-}
-
-/* The state of a pending message changes only by events, also at the end of its ack wait. Each event calls this, so the
- * numbers of all states are known without a walk. */
-void pending_recount(struct pending *p)
-{
-	const enum job_state state = pending_state(p);
-	const bool is_first_run = state == JOB_RUNNING && p->count == 1;
-	if (state != p->state || is_first_run != p->is_first_run) pending_move_count(p, state, is_first_run);
-	if (p->state >= JOB_DEAD) list_remove_if_linked(&p->link_by_silence);
-	if (p->key) pending_on_recounted(p);
-}
+/* ---- room among the dead letters ---- */
 
 void pending_take_room(struct pending *p)
 {
@@ -135,7 +110,7 @@ bool consumers_are_ending_job(struct consumers *consumers, uint64_t seq)
 {
 	LIST_EACH (node, &consumers->by_id) {
 		const struct pending *p = pending_find(CONTAINER_OF(node, struct consumer, link_by_id), seq);
-		if (p && p->acking) return true;
+		if (p && pending_is_ending(p)) return true;
 	}
 	return false;
 }
@@ -178,11 +153,9 @@ struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, ui
 	p->consumer = c;
 	p->sseq = sseq;
 	p->cseq = cseq;
-	p->count = count;
 	p->time_ns = time_ns;
 	p->first_time_ns = count ? time_ns : 0;
-	c->pending.by_state[p->state]++;
-	pending_recount(p);
+	pending_status_init(p, count);
 	p->is_resent = consumer_is_resent(c, sseq);
 	c->pending.resent_count += p->is_resent;
 	pending_map_add(&c->pending.map, p);
@@ -217,15 +190,10 @@ void pending_free(struct pending *p)
 	if (list_is_linked(&c->link_by_off_filter) && !has_off_filter(c)) list_remove(&c->link_by_off_filter);
 	list_remove_if_linked(&p->link_by_log);
 	pending_on_removed(p);
-	c->pending.by_state[p->state]--;
-	c->pending.first_run_count -= p->is_first_run;
+	pending_status_deinit(p);
 	list_remove_if_linked(&p->link_by_silence);
-	ASSERT(!p->acking || c->pending.acking_count > 0);
-	ASSERT(p->count <= 1 || c->pending.redelivered_count > 0);
 	ASSERT(!p->is_resent || c->pending.resent_count > 0);
-	if (p->acking) c->pending.acking_count--;
 	pending_release_room(p);
-	if (p->count > 1) c->pending.redelivered_count--;
 	c->pending.resent_count -= p->is_resent;
 	consumer_release(c, (size_t)PENDING_MEMORY_BYTES + p->subject_n + p->reason_n +
 				    (p->completion ? pending_completion_bytes(p) : 0));
@@ -257,11 +225,11 @@ struct pending_note pending_note_of(const struct pending *p)
 
 void pending_set_note(struct pending *p, const struct pending_note *note)
 {
+	const bool forgets_phase = diag_fault(p->consumer->set->diag, FAULT_bug_failure_not_replayed);
 	p->due_ns = note->due_ns;
-	p->phase = diag_fault(p->consumer->set->diag, FAULT_bug_failure_not_replayed) ? PENDING_RUNNING : note->phase;
 	if (note->reason.n || p->reason) pending_set_reason(p, note->reason, DEAD_REASON_BYTES_MAX);
 	p->excused_count = note->excused_count;
-	pending_recount(p);
+	pending_set_phase(p, forgets_phase ? DELIVERY_RUNNING : note->phase);
 }
 
 uint32_t pending_note_append(struct buf *b, struct pending_note note, int64_t since_ns, size_t row_bytes)
@@ -269,7 +237,7 @@ uint32_t pending_note_append(struct buf *b, struct pending_note note, int64_t si
 	const uint64_t left_ns = note.due_ns > since_ns ? (uint64_t)note.due_ns - (uint64_t)since_ns : 0;
 	const uint64_t ms = note.due_ns ? u64_max(left_ns / NS_PER_MS + (left_ns % NS_PER_MS != 0), 1) : 0;
 	const bool is_plain =
-		ms <= UINT32_MAX && note.phase == PENDING_RUNNING && note.reason.n == 0 && !note.excused_count;
+		ms <= UINT32_MAX && note.phase == DELIVERY_RUNNING && note.reason.n == 0 && !note.excused_count;
 	ASSERT(note.reason.n <= DEAD_REASON_BYTES_MAX);
 	buf_append_le32(b, (uint32_t)u64_min(ms, UINT32_MAX));
 	if (is_plain) return 1;
@@ -299,7 +267,7 @@ uint32_t pending_note_take(
 	out->due_ns = ms == 0 ? 0 : since_ns > INT64_MAX - delay_ns ? INT64_MAX : since_ns + delay_ns;
 	if (has_note) {
 		out->reason = slice_of(next + row_bytes, size_min(le16_get(next + 16), (count - 2) * row_bytes));
-		if (next[18] < PENDING_PHASE_COUNT) out->phase = (enum pending_phase)next[18];
+		if (next[18] < DELIVERY_PHASE_COUNT) out->phase = (enum pending_phase)next[18];
 		out->excused_count = le32_get(next + 20);
 		taken = 2 + (out->reason.n + row_bytes - 1) / row_bytes;
 	}

@@ -113,9 +113,9 @@ void record_new_head(struct buf *b, uint32_t id) { record_head(b, CONSUMER_RECOR
 
 size_t pending_record_bytes(const struct pending *p)
 {
-	size_t bytes = p->acking ? ACK_BYTES + p->subject_n : DELIVERY_BYTES;
+	size_t bytes = pending_is_ending(p) ? ACK_BYTES + p->subject_n : DELIVERY_BYTES;
 	if (p->failure) bytes += FAILURE_BYTES + (size_t)p->reason_n;
-	if (!p->acking && (p->phase || p->reason_n || p->excused_count))
+	if (!pending_is_ending(p) && (p->phase || p->reason_n || p->excused_count))
 		bytes += (size_t)2 * DELIVERY_BYTES + p->reason_n;
 	return bytes;
 }

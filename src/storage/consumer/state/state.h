@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* state — the replicated state of a consumer, and its encodings:
  *
- *   state.h    positions and pending messages
- *   records.h  in the stream's log
- *   capture.h  in the state store
- *   parts.h    in pieces, for backups and regions
+ *   state.h           positions and pending messages
+ *   pending_status.h  the state machine of a pending message
+ *   records.h         in the stream's log
+ *   capture.h         in the state store
+ *   parts.h           in pieces, for backups and regions
  *
  * This folder uses only the configuration and the structs of the module. The other folders learn of its changes through
  * events.h. */
@@ -71,18 +72,21 @@ void pending_mark_off_filter(struct consumer *c, uint64_t sseq);
 /* Counts it among those whose record adds a dead letter, unless it has one; and ends that. */
 void pending_take_room(struct pending *p);
 void pending_release_room(struct pending *p);
-void pending_recount(struct pending *p); /* call it after each change of its count, phase, queue or end */
 
 static inline struct slice pending_last_error(const struct pending *p) { return slice_of(p->reason, p->reason_n); }
-static inline bool pending_is_parked(const struct pending *p) { return p->queue == QUEUE_PARKED; }
+static inline bool pending_is_parked(const struct pending *p) { return p->status == PENDING_PARKED; }
+static inline bool pending_is_ending(const struct pending *p) { return p->status == PENDING_ENDING; }
 
-static inline enum job_state pending_state(const struct pending *p)
+/* Returns true if it is in the heap `deadlines`. */
+static inline bool pending_has_deadline(const struct pending *p)
 {
-	if (p->acking) return p->failure || p->ending == ENDING_GIVEN_UP ? JOB_DEAD : JOB_GONE;
-	if (pending_is_parked(p) || p->phase == PENDING_REFUSED) return JOB_DEAD;
-	if (p->count == 0) return p->phase == PENDING_FAILED ? JOB_RETRYING : JOB_WAITING; /* snoozed, or not */
-	const bool is_due = heap_is_linked(&p->link_by_due) && p->queue != QUEUE_DEADLINES;
-	return is_due || p->phase == PENDING_FAILED ? JOB_RETRYING : JOB_RUNNING;
+	return p->status == PENDING_RUNNING || p->status == PENDING_EXHAUSTED;
+}
+
+/* Returns true if no delivery follows, and only the dead letter is missing. */
+static inline bool pending_awaits_room(const struct pending *p)
+{
+	return pending_is_parked(p) || p->phase == DELIVERY_REFUSED;
 }
 
 /* A row of a pending message, in a record or in the state store, ends with the delay of its redelivery: u32 milliseconds

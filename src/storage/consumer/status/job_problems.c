@@ -84,7 +84,7 @@ static void problems_examine(struct job_problems *t, const struct pending *p, ui
 {
 	const struct consumer *c = p->consumer;
 	const int64_t since_ns = p->silent_since_ns;
-	if (p->phase != PENDING_FAILED &&
+	if (p->phase != DELIVERY_FAILED &&
 		is_silent_for(c, since_ns, stall_timeout_ns ? stall_timeout_ns : pending_stall_timeout_ns(p)))
 		problem_set(&t->hanging, p, since_ns);
 	if (pending_progress_ns(p)) return;
@@ -101,7 +101,7 @@ static void problems_examine_first_retry(struct job_problems *t, const struct co
 	if (!c->retry_delays || !p || c->pending.by_state[JOB_RUNNING]) return;
 	const int64_t since_ns =
 		p->due_ns > c->leader.active_ns ? p->due_ns : c->leader.active_ns; /* retries take turns */
-	if (p->phase == PENDING_FAILED && pending_unexcused_count(p) &&
+	if (p->phase == DELIVERY_FAILED && pending_unexcused_count(p) &&
 		is_silent_for(c, since_ns, stall_timeout_ns ? stall_timeout_ns : JOB_STALL_TIMEOUT_NS))
 		problem_set(&t->hanging, p, p->time_ns);
 }

@@ -40,7 +40,7 @@ static int64_t pending_due_ns(const struct pending *p)
 {
 	struct io *io = p->consumer->set->io;
 	if (p->state != JOB_RETRYING) return 0;
-	if (p->phase == PENDING_FAILED) return pending_retry_ns(p);
+	if (p->phase == DELIVERY_FAILED) return pending_retry_ns(p);
 	return io_wall_ns(io) + (int64_t)(p->link_by_due.key - io_now_ns(io));
 }
 
@@ -54,7 +54,6 @@ struct job_status pending_job(const struct pending *p)
 		.due_ns = pending_due_ns(p),
 		.last_error = pending_last_error(p),
 		.held_count = order_count_behind(p) };
-	ASSERT(p->state == pending_state(p) || p->acking);
 	if (p->count == 0) return job;
 	job.first_delivery_ns = p->first_time_ns ? p->first_time_ns : p->time_ns;
 	job.last_delivery_ns = p->time_ns;
@@ -94,7 +93,7 @@ struct job_status consumers_job(
 		const struct pending *p = pending_find(c, m->seq);
 		const enum message_state at = consumer_message_progress(c, m->seq, m).state;
 		struct job_status job = consumer_job(c, m->seq, m);
-		if (p && p->acking) job.state = JOB_RUNNING;
+		if (p && pending_is_ending(p)) job.state = JOB_RUNNING;
 		is_ended |= at == MESSAGE_ACKNOWLEDGED || at == MESSAGE_FINISHED || at == MESSAGE_DELIVERED;
 		if (job.state == JOB_GONE) continue;
 		found = job;
@@ -173,7 +172,7 @@ void consumer_each_unacknowledged(const struct consumer *c, uint64_t from, job_s
 {
 	for (struct list *at = pending_seek(c, from); at != &c->pending.by_seq; at = at->next) {
 		const struct pending *p = CONTAINER_OF(at, struct pending, link_by_seq);
-		if (p->acking || p->state == JOB_WAITING) continue;
+		if (pending_is_ending(p) || p->state == JOB_WAITING) continue;
 		const struct job_status job = pending_job(p);
 		if (!each(arg, &job)) return;
 	}

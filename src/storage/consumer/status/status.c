@@ -78,7 +78,7 @@ static const struct pending *first_unacknowledged(const struct consumer *c)
 {
 	LIST_EACH (node, &c->pending.by_seq) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
-		if (!p->acking) return p;
+		if (!pending_is_ending(p)) return p;
 	}
 	return NULL;
 }
@@ -133,7 +133,7 @@ void consumer_counts(struct consumer *c, struct consumer_status *out)
 		.ahead = c->applied.ahead.taken.count,
 		.waiting_for_key = order_waiting_count(c),
 		.awaits_rate = c->set->leading && consumer_awaits_rate(c),
-		.unacknowledged = c->pending.map.count - c->pending.acking_count - undelivered,
+		.unacknowledged = c->pending.map.count - c->pending.ending_count - undelivered,
 		.redelivered = c->pending.redelivered_count,
 		.dead_letters = c->set->dead_letters ? dead_letters_count(c->set->dead_letters, &own) : 0,
 		.unevaluated = c->where.unevaluated_count,

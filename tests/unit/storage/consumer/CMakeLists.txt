@@ -1,6 +1,7 @@
 thebes_test(unit_consumer_config SOURCES test_config.c MODULES consumer PRIVATE_OF consumer)
 thebes_test(unit_consumer_seq_set SOURCES test_seq_set.c MODULES consumer PRIVATE_OF consumer)
 thebes_test(unit_consumer_pending_map SOURCES test_pending_map.c MODULES consumer PRIVATE_OF consumer)
+thebes_test(unit_consumer_ack_parse SOURCES test_ack_parse.c MODULES consumer PRIVATE_OF consumer)
 thebes_test(unit_consumer_pull_request SOURCES test_pull_request.c MODULES consumer LIBS PkgConfig::JANSSON)
 # These tests use a client connection to a simulated node, whose time is exact except for the network.
 thebes_test(unit_consumer_pull SOURCES test_pull.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim)

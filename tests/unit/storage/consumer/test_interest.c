@@ -324,7 +324,7 @@ static void ack(struct bed *b, struct consumer *c)
 	char tokens[80];
 	for (uint64_t n = any(b, 30); n && !list_is_empty(&c->pending.by_seq); n--) {
 		const struct pending *p = CONTAINER_OF(c->pending.by_seq.next, struct pending, link_by_seq);
-		if (p->acking) return;
+		if (pending_is_ending(p)) return;
 		(void)snprintf(tokens, sizeof tokens, "1.%llu.%llu.0.0", (unsigned long long)p->sseq,
 			(unsigned long long)p->cseq);
 		assert_true(consumers_ack(&b->set, c->name, slice_of_str(tokens), SLICE_NULL, SLICE_NULL, NULL));

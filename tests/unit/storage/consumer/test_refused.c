@@ -373,7 +373,7 @@ static void many_deliveries_are_divided_into_records(void **state)
 	(void)state;
 	struct consumer *c = bed_begin(&b), *copy = consumer_by_id(&b.other, 1);
 	for (uint64_t seq = 1; seq <= MANY; seq++) deliver(c, seq);
-	for (uint64_t seq = 2; seq <= MANY; seq += 2) consumer_end_pending(pending_find(c, seq));
+	for (uint64_t seq = 2; seq <= MANY; seq += 2) pending_end(pending_find(c, seq), ENDING_ACKED);
 	c->leader.sent_sseq += 5;
 	consumer_log(c);
 	assert_in_range(b.body_count, 3, 20);

@@ -506,7 +506,7 @@ static void ack_all_visits_each_message_once(void **state)
 		char tokens[64];
 		(void)snprintf(tokens, sizeof tokens, "1.%u.%u.0.0", seq, seq);
 		assert_true(consumers_ack(&b.set, SLICE("C"), slice_of_str(tokens), SLICE_NULL, SLICE_NULL, NULL));
-		assert_int_equal(c->pending.acking_count, seq);
+		assert_int_equal(c->pending.ending_count, seq);
 	}
 	print_time_since(from, __func__);
 	bed_end(&b);

@@ -354,7 +354,7 @@ enum admit_verdict stage_duplicate_id(struct station *s, const struct msg *m, st
 	(void)m;
 	(void)e;
 	if (a->publish.msg_id.n == 0) return ADMIT_PASS;
-	a->publish.is_duplicate_of_cancelled = a->if_exists.n && a->job_id.n;
+	a->publish.is_duplicate_of_cancelled = a->job_id.n > 0; /* a new request would have a new message id */
 	a->duplicate_of = stream_duplicate_by_id(s->stream, &a->publish);
 	return a->duplicate_of ? ADMIT_DUPLICATE : ADMIT_PASS;
 }

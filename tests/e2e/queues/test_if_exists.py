@@ -91,6 +91,31 @@ async def test_a_late_retry_neither_undoes_a_replacement_nor_a_cancellation(node
     assert payloads(queue) == []
 
 
+def test_a_retried_add_leaves_a_cancelled_job_cancelled_without_the_header(make_server: Any) -> None:
+    queue = Queue(make_server(*WEB, jetstream=True))
+    good(queue.run("queue", "add", "jobs"))
+
+    def add_all(request: str) -> None:
+        for job_id, options in ("waiting", ()), ("delayed", ("--delay", "1h")):
+            good(queue.run("produce", "jobs", request, "--id", f"{request}-{job_id}", "-H", f"Thebes-Job-Id:{job_id}", *options))
+        assert Web(queue.server).post("stations/jobs/messages", params={"id": f"{request}-rest", "job_id": "rest"}, json={}).status == 200
+
+    def states() -> list[str]:
+        return [json.loads(good(queue.job("get", job_id, "--json")))["jobs"][0]["state"] for job_id in ("waiting", "delayed", "rest")]
+
+    add_all("first")
+    for job_id in "waiting", "delayed", "rest":
+        good(queue.job("cancel", job_id))
+    add_all("first")
+    queue.server.end()
+    queue.server.start()
+    add_all("first")
+    assert states() == ["cancelled"] * 3
+
+    add_all("second")
+    assert states() == ["waiting", "delayed", "waiting"]
+
+
 async def test_replacing_needs_the_permission_to_cancel(node: Any, connect: Any) -> None:
     root = await Queue(node).open(connect, "--partitions", 2)
     await add(root, "a", "root", "keep")

@@ -3,10 +3,8 @@
 #ifndef THEBES_STATION_QUEUE_H
 #define THEBES_STATION_QUEUE_H
 
+#include "thebes/queue_defaults.h"
 #include "thebes/station_settings.h"
-
-#define QUEUE_GROUP "workers" /* unless the creator names groups */
-#define QUEUE_AUTO_RENEW_NS SECONDS(30 * 60)
 
 /* Replaces the member "queue" of s->given by the settings that are not given. Returns false with s->problem set. */
 must_check bool settings_expand_queue(struct settings *s);

@@ -32,6 +32,8 @@ static void fields_name_none(json_t *fields, const struct apply_entry *e)
 		json_field_set(fields, "max_deliveries", json_integer(0));
 	if (json_object_get(e->lines, "retry_delay") && !json_get_field(fields, "retry_delay"))
 		json_field_set(fields, "retry_delay", json_array());
+	/* A queue's group that inherits its job timeout has it in the plan. */
+	if (!json_get_field(fields, "auto_renew")) json_field_set(fields, "auto_renew", json_integer(0));
 }
 
 /* Gives a new group the defaults that its station has after the plan. */

@@ -41,14 +41,15 @@ static json_t *config_changed(struct station_operation *op, json_t *config)
 	return changed;
 }
 
-/* JetStream cannot distinguish "no limit" and "no delay" from settings that are left to the station's defaults. */
+/* JetStream cannot distinguish "no limit", "no delay" and "no renewal" from settings that are left to the defaults. */
 static json_t *config_for_creation(struct station_operation *op, json_t *config)
 {
 	json_t *changed = config_changed(op, config), *changes = json_object_get(op->request, "changes");
-	const bool has_no_limit = json_get_number(changes, "max_deliver") < 0;
-	const bool has_no_delay = json_is_null(json_object_get(json_object_get(changes, "metadata"), RETRY_DELAY_KEY));
+	json_t *metadata = json_object_get(changes, "metadata");
 	struct buf keys = { 0 };
-	buf_printf(&keys, "%s%s", has_no_limit ? "max_deliver " : "", has_no_delay ? RETRY_DELAY_KEY : "");
+	if (json_get_number(changes, "max_deliver") < 0) buf_append_str(&keys, "max_deliver ");
+	if (json_is_null(json_object_get(metadata, AUTO_RENEW_KEY))) buf_append_str(&keys, AUTO_RENEW_KEY " ");
+	if (json_is_null(json_object_get(metadata, RETRY_DELAY_KEY))) buf_append_str(&keys, RETRY_DELAY_KEY);
 	if (keys.n) config_set_metadata(changed, JS_SETTINGS_MARKER, buf_str(&keys));
 	buf_deinit(&keys);
 	return changed;

@@ -124,6 +124,9 @@ void gaps_deinit(struct consumers *consumers);
 
 /* settings.c. `key` is that of a row of group_settings.def. */
 struct json_t *consumer_setting_new(const struct consumer_config *c, const char *key); /* NULL: it is absent */
+/* Adds the job timeout to the configuration of a queue's group, unless `request` names it. `old` may be NULL. */
+void queue_timeout_inherit(
+	struct consumer_config *c, struct consumers *consumers, const struct consumer *old, struct slice request);
 bool consumer_setting_is_set(const struct consumer_config *c, const char *key);
 must_check bool consumer_settings_check_keys(const struct consumer_config *c, struct js_error *e);
 /* Checks a request against the stream's priorities. */

@@ -562,6 +562,7 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	good = good && local_config_adapt(config, consumers, old, r->annotation.n > 0, e);
 	if (good) js_settings_keep(&config->metadata, old ? old->config.metadata : NULL, json, "config");
 	if (good && r->annotation.n == 0) retry_config_adapt(config, consumers, old, json);
+	if (good && r->annotation.n == 0) queue_timeout_inherit(config, consumers, old, json);
 	good = good && consumer_settings_check_stream(config, consumers->stream, e);
 	good = good && check_deliver_subject(consumers, config, e) &&
 	       consumer_config_check(config, stream_config(consumers->stream), e) &&

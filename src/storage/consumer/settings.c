@@ -1,9 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The settings of a consumer that only Thebes has. They are keys `thebes.*` of its metadata, with rows in
  * group_settings.def. */
+#include "retention/queue_groups.h"
 #include "scheduling/scheduling.h"
 
+#include "thebes/consumer_queue.h"
+#include "thebes/js_fields.h"
+#include "thebes/js_settings.h"
 #include "thebes/json.h"
+#include "thebes/queue_defaults.h"
 #include "thebes/setting_table.h"
 
 json_t *consumer_setting_new(const struct consumer_config *c, const char *key)
@@ -51,4 +56,36 @@ bool consumer_settings_check_stream(const struct consumer_config *c, const struc
 {
 	return !(stream_config(s)->stages.has_priorities || stream_catalogue_config(s)->stages.has_priorities) ||
 	       consumer_config_allows_priorities(c, stream_config(s)->name, JS_CONSUMER_CREATE, e);
+}
+
+/* ---- the job timeout of a queue's groups ---- */
+
+/* Returns NULL if the model renews no leases. */
+static json_t *queue_timeout_new(const struct consumer *model /* may be NULL */)
+{
+	if (model) return consumer_setting_new(&model->config, "auto_renew");
+
+	struct buf text = {};
+	duration_print(&text, (int64_t)QUEUE_AUTO_RENEW_NS);
+	json_t *timeout = json_string(buf_str(&text));
+	buf_deinit(&text);
+	return timeout;
+}
+
+/* The workers of a queue send no heartbeats, whichever interface has created their group. So a new group gets the job
+ * timeout of `workers`. Clients send their request again at each start, so an existing group is its own model. */
+void queue_timeout_inherit(
+	struct consumer_config *c, struct consumers *consumers, const struct consumer *old, struct slice request)
+{
+	const bool can_renew = !c->deliver_subject && c->ack_policy == ACK_EXPLICIT && consumer_config_is_of_group(c);
+	if (!can_renew || !stream_config_is_for_jobs(stream_config(consumers->stream))) return;
+	if (js_settings_are_named(request, AUTO_RENEW_KEY)) return;
+
+	json_t *timeout = queue_timeout_new(old ? old : consumers_find(consumers, SLICE(QUEUE_GROUP)));
+	if (!timeout) return;
+	json_t *metadata = c->metadata ? json_loads(c->metadata, 0, nullptr) : json_object();
+	(void)json_object_set_new(metadata, AUTO_RENEW_KEY, timeout);
+	mem_free(c->metadata);
+	c->metadata = js_metadata_text(metadata);
+	json_decref(metadata);
 }

@@ -159,6 +159,37 @@ async def test_a_producer_cannot_set_the_lease_of_its_job(make_server, connect):
     assert (await pull(nc)).headers == {"Mine": "kept"}
 
 
+async def test_each_new_group_of_a_queue_gets_a_job_timeout(make_server, connect):
+    server = make_server(*WEB, jetstream=True)
+    run, js = runner(server), (await connect(server)).jetstream(timeout=30)
+
+    def minutes(*groups):
+        return [json.loads(good(run("group", "info", "jobs", name, "--json"))).get("auto_renew", 0) / 60e9 for name in groups]
+
+    good(run("queue", "add", "jobs", "--partitions", 2, "--auto-renew", "4h", "--no-protect"))
+    for _ in range(2):
+        good(run("group", "add", "jobs", "cli"))
+        good(run("group", "add", "jobs", "off", "--auto-renew", "0s"))
+    assert Web(server).post("stations/jobs/groups", json={"name": "rest"}).status in (200, 201)
+    file = "queues: {jobs: {partitions: 2, protect: false, groups: {applied: {}}}}"
+    good(thebes("apply", "-f", "-", "--server", server.url(), input=file))
+    assert "matches the file" in good(thebes("apply", "-f", "-", "--dry-run", "--server", server.url(), input=file))
+    good(run("queue", "set", "jobs", "--partitions", 3))
+    good(run("group", "reset", "jobs", "off", "--from", "first", "-y"))
+    assert minutes("cli", "rest", "applied", "off") == [240, 240, 240, 0]
+    assert "thebes.auto_renew" not in (await js.consumer_info("jobs$3", "off")).config.metadata
+
+    exported, other = good(run("export")), make_server(jetstream=True)
+    good(thebes("apply", "-f", "-", "--server", other.url(), input=exported))
+    assert good(runner(other)("export")) == exported
+
+    for name in "cli", "rest", "applied", "off", "workers":
+        good(run("group", "rm", "jobs", name, "-y"))
+    for _ in range(2):  # as a worker does at each start
+        await js.add_consumer("jobs", durable_name="workers", metadata={})
+    assert minutes("workers") == [30]
+
+
 async def test_a_worker_at_a_follower_learns_that_its_lease_is_lost(make_server, connect):
     nodes = Nodes(make_server).start()
     run, nc = runner(nodes[0]), await connect(nodes[0])

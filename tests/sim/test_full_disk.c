@@ -265,6 +265,27 @@ static void queue_drains_although_a_third_of_its_jobs_fail(void **state)
 	bed_close(&bed);
 }
 
+static void queue_drains_although_each_delivery_is_stored_first(void **)
+{
+	static const char *const limits[] = { ",\"max_deliver\":1", ",\"max_ack_pending\":1" };
+	enum { JOBS = 300, RESERVE_BYTES = 6 * 1024 * 1024 };
+	for (size_t i = 0; i < COUNT_OF(limits); i++) {
+		open_with_reserve(RESERVE_BYTES);
+		bed_make(&bed, QUEUE, limits[i]);
+		for (unsigned k = 0; k < JOBS; k++) send_job("s.a", SLICE_NULL);
+		leave_above_first_mark(-(int64_t)RESERVE_BYTES * 3 / 4);
+		bed_ask_for(&bed, "s.a", "new", "\"error\":");
+
+		unsigned done = 0;
+		for (unsigned round = 0; round < JOBS && done < JOBS; round++)
+			done += work("{\"batch\":20,\"expires\":50000000}", "+ACK");
+		assert_int_equal(done, JOBS);
+		wait_seconds(10);
+		bed_ask_for(&bed, "s.a", "new", "\"seq\":301");
+		bed_close(&bed);
+	}
+}
+
 static void lower_half_of_the_reserve_allows_only_rare_failures(void **state)
 {
 	(void)state;
@@ -300,6 +321,7 @@ int main(void)
 		cmocka_unit_test(firings_leave_half_of_the_reserve_for_acks),
 		cmocka_unit_test(outage_stops_new_jobs_until_a_probe_succeeds),
 		cmocka_unit_test(queue_drains_although_a_third_of_its_jobs_fail),
+		cmocka_unit_test(queue_drains_although_each_delivery_is_stored_first),
 		cmocka_unit_test(lower_half_of_the_reserve_allows_only_rare_failures),
 		cmocka_unit_test(failures_count_with_their_space_in_the_state_store),
 		cmocka_unit_test(many_drained_queues_return_their_space),

@@ -7,7 +7,7 @@ thebes_module(consumer
 		delivery/ack.c delivery/ack_lookup.c delivery/ack_owner.c delivery/ack_parse.c delivery/completions.c
 		delivery/confirm.c
 		delivery/deliver.c delivery/double_ack.c delivery/leases.c delivery/new_msgs.c delivery/num_pending.c
-		delivery/pause.c delivery/pending_log.c delivery/priority_groups.c delivery/pull.c delivery/pull_request.c
+		delivery/outbox.c delivery/pause.c delivery/pending_log.c delivery/priority_groups.c delivery/pull.c delivery/pull_request.c
 		delivery/push.c delivery/reader.c delivery/send.c delivery/spans.c delivery/stale_acks.c
 		delivery/state_log.c delivery/state_record.c delivery/where.c
 		scheduling/cancel.c scheduling/full_disk.c scheduling/key_backlog.c scheduling/key_prefetch.c

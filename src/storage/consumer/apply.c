@@ -3,6 +3,7 @@
  * the state of the stream, because old records are replayed. */
 #include "delivery/delivery.h"
 #include "delivery/lifecycle.h"
+#include "delivery/outbox.h"
 #include "delivery/where.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
@@ -107,6 +108,7 @@ static void consumer_apply_delete(struct consumer *c, uint64_t index)
 {
 	struct consumers *consumers = c->set;
 	const bool was_local = c->config.is_local;
+	outbox_discard(c);
 	misses_on_deleted(c, index);
 	consumer_note_all_changed(c);
 	deleted_consumer_add(consumers, c);

@@ -373,6 +373,7 @@ struct consumer {
 	struct consumer_count count;
 	struct consumer_replay replay;
 	struct lanes *lanes;       /* owned; NULL unless it leads, and may take messages out of their order (lanes.h) */
+	struct outbox *outbox;     /* owned; NULL unless a delivery waits for its record (outbox.h) */
 	struct oldest_msg *oldest; /* owned; NULL until status.c needs it */
 
 	struct list link_by_id, link_by_filter_set, link_by_event[EVENT_COUNT], link_by_off_filter;

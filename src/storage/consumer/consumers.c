@@ -3,6 +3,7 @@
 #include "claims.h"
 #include "delivery/delivery.h"
 #include "delivery/lifecycle.h"
+#include "delivery/outbox.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
 #include "state/records.h"
@@ -45,9 +46,15 @@ struct consumers *consumers_open(struct io *io, struct diag *diag, struct stream
 	return consumers;
 }
 
+static void consumers_take_back_unsent(struct consumers *consumers)
+{
+	LIST_EACH (node, &consumers->by_id) outbox_take_back(CONTAINER_OF(node, struct consumer, link_by_id));
+}
+
 bool consumers_finish(struct consumers *consumers)
 {
 	if (!consumers->leading || consumers->by_name.count == 0) return false;
+	consumers_take_back_unsent(consumers);
 	consumers_end_pulls(consumers, NULL);
 	LIST_EACH (node, &consumers->by_id) {
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
@@ -62,6 +69,7 @@ void consumers_yield(struct consumers *consumers, bool on)
 	consumers->is_yielding = on;
 	if (!consumers->leading) return;
 
+	if (on) consumers_take_back_unsent(consumers);
 	if (on) consumers_log_now(consumers);
 	LIST_EACH (node, &consumers->by_id) consumer_mark_dirty(CONTAINER_OF(node, struct consumer, link_by_id));
 	consumers->wake(consumers->wake_arg);
@@ -69,6 +77,7 @@ void consumers_yield(struct consumers *consumers, bool on)
 
 void consumers_stop(struct consumers *consumers, bool is_deleted)
 {
+	LIST_EACH (node, &consumers->by_id) outbox_discard(CONTAINER_OF(node, struct consumer, link_by_id));
 	if (!is_deleted) consumers_end_pulls(consumers, NULL);
 	LIST_EACH (node, &consumers->by_id)
 		consumer_end_requests(CONTAINER_OF(node, struct consumer, link_by_id), "409 Consumer Deleted");

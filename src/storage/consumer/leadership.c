@@ -2,6 +2,7 @@
 /* Begins and ends the leadership of a consumer. */
 #include "delivery/delivery.h"
 #include "delivery/lifecycle.h"
+#include "delivery/outbox.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
 #include "state/parts.h"
@@ -76,6 +77,7 @@ bool consumer_is_serving(struct consumer *c)
 void consumer_lead(struct consumer *c, bool leading)
 {
 	struct io *io = c->set->io;
+	if (!leading) outbox_discard(c);
 	lanes_free(c);
 	c->reader.is_deferred = false;
 	if (!c->set->is_deleted) order_lead(c, leading);

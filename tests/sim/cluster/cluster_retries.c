@@ -4,6 +4,7 @@
  *
  *   RETRY EARLY      no message is delivered soon after a confirmed nak, unless a new leader has another time of day
  *   RETRY REFUSED    no message is delivered after a confirmed refusal
+ *   RETRY SURPLUS    nor after its last attempt, whatever has happened to the leader since
  *   RETRY OVERFLOW   the dead letters never pass their limit, and none is discarded
  *   RETRY VANISHED   each stored message was acknowledged, or is a dead letter
  *   RETRY NO REASON  and that has a reason if one was confirmed */
@@ -26,7 +27,7 @@ struct retry_world {
 	struct world *world;
 	struct peer peer;
 	struct retry_job {
-		bool is_stored, is_ack_sent, is_refused, has_reason;
+		bool is_stored, is_ack_sent, is_refused, has_reason, has_had_last_attempt;
 		uint64_t not_before_ns;
 		struct retry_leader leader; /* when its last delivery came */
 	} jobs[RETRY_SEQS_MAX];             /* by sequence */
@@ -115,6 +116,9 @@ static void retry_handle(struct retry_world *r, struct slice reply, uint64_t seq
 	struct buf header = { 0 };
 	const uint64_t what = sim_below(w->sim, 10);
 	if (job->is_refused) world_violated(w, "RETRY REFUSED: sequence %u is delivered again", (unsigned)seq);
+	if (job->has_had_last_attempt) world_violated(w, "RETRY SURPLUS: sequence %u", (unsigned)seq);
+	job->has_had_last_attempt = slice_has_prefix(reply, SLICE("$JS.ACK.R.C.3."));
+	if (job->has_had_last_attempt) sim_count(w->sim, "retry: last attempt");
 	const struct retry_leader leader = retry_leader_now(w);
 	if (retry_is_early(r, job, leader)) world_violated(w, "RETRY EARLY: sequence %u", (unsigned)seq);
 	job->leader = leader;

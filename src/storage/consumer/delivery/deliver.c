@@ -6,6 +6,7 @@
 #include "delivery/deliver.h"
 #include "delivery/delivery.h"
 #include "delivery/lifecycle.h"
+#include "delivery/outbox.h"
 #include "delivery/requests.h"
 #include "retention/retention.h"
 #include "scheduling/keys.h"
@@ -13,7 +14,7 @@
 
 enum delivery_stop {
 	STOP_OUT_OF_WORK, /* it continues in the next turn */
-	STOP_WAITING,     /* for the disk, a confirmation of the leader, or the record of a cancellation */
+	STOP_WAITING,     /* for the disk, a confirmation of the leader, a cancellation, or a full outbox */
 	STOP_UNREADY,     /* it lacks its first count, or the schema of its filter */
 	STOP_WITHHELD,    /* there are messages, but a limit does not allow them yet */
 	STOP_RATE,        /* the same, and the limit is the rate */
@@ -139,12 +140,13 @@ static enum delivery_stop consumer_deliver_until_stop(struct consumer *c)
 {
 	const bool is_ready = !consumer_can_deliver(c) || (!consumer_awaits_count(c) && where_is_ready(c));
 	consumer_end_ack_waits(c);
-	while (is_ready && consumer_can_deliver(c)) {
+	while (is_ready && consumer_can_deliver(c) && !outbox_is_full(c)) {
 		if (c->leader.work == 0) return STOP_OUT_OF_WORK;
 		if (!consumer_deliver_next(c)) break;
 	}
 	if (c->reader.is_reading || is_confirming(&c->leader.confirmation) || c->leader.awaits_cancel)
 		return STOP_WAITING;
+	if (outbox_is_full(c)) return STOP_WAITING;
 	if (!is_ready) return STOP_UNREADY;
 	if (consumer_withholds(c)) return STOP_WITHHELD;
 	if (consumer_awaits_rate(c) && consumer_has_messages(c)) return STOP_RATE;
@@ -194,6 +196,11 @@ static void consumer_on_stop(struct consumer *c, enum delivery_stop stop)
 
 bool consumer_deliver(struct consumer *c, uint64_t *work)
 {
+	if (c->outbox) outbox_send(c);
+	if (c->outbox && consumer_is_frozen(c)) { /* the origin of the copy decides what has been delivered */
+		outbox_discard(c);
+		consumer_end_requests(c, CONSUMER_FROZEN_STATUS);
+	}
 	if (!consumer_is_serving(c) || c->set->is_yielding) return false;
 	consumer_push_update(c);
 	lanes_configure(c);

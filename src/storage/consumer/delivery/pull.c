@@ -4,6 +4,7 @@
 #include "delivery/deliver.h"
 #include "delivery/delivery.h"
 #include "delivery/lifecycle.h"
+#include "delivery/outbox.h"
 #include "delivery/requests.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
@@ -26,7 +27,7 @@ void consumer_send_status(struct consumer *c, struct reply_to to, struct slice r
 		.account = c->set->account,
 		.flags = MSG_RECEIPT,
 		.audience = to.audience };
-	(void)router_publish(&c->set->account->router, &m);
+	if (!outbox_add_status(c, &m)) (void)router_publish(&c->set->account->router, &m);
 }
 
 /* The stored value stays the default, so existing groups get the higher limit too. */

@@ -3,6 +3,7 @@
 #include "delivery/acks.h"
 #include "delivery/deliver.h"
 #include "delivery/delivery.h"
+#include "delivery/outbox.h"
 #include "delivery/requests.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
@@ -159,13 +160,14 @@ enum sent consumer_send(struct consumer *c, const struct stream_msg *m, struct p
 		c->leader.awaits_cancel = true;
 		return NOBODY;
 	}
-	if (consumer_awaits_rate(c)) return NOBODY;
+	if (consumer_awaits_rate(c) || outbox_is_full(c)) return NOBODY;
 	if (c->push) consumer_push_announce_epochs(c);
 	if (c->push && !p && m->seq > c->leader.sent_sseq + 1) consumer_push_explain_gap(c, m->seq);
 	uint64_t left = consumer_num_pending(c), cseq = c->leader.sent_cseq + 1;
 	if (!p && left) left--;
 	uint64_t waiting = left + order_undelivered_count(c, p) + consumer_resent_waiting(c);
-	size_t reply_n = ack_reply(c, reply, sizeof reply, p ? (uint64_t)p->count + 1 : 1, m, cseq, waiting);
+	const uint64_t attempt = p ? (uint64_t)p->count + 1 : 1;
+	size_t reply_n = ack_reply(c, reply, sizeof reply, attempt, m, cseq, waiting);
 	struct buf header = { 0 };
 	struct msg out = { .subject = m->subject,
 		.reply = slice_of(reply, reply_n),
@@ -204,7 +206,9 @@ enum sent consumer_send(struct consumer *c, const struct stream_msg *m, struct p
 	if (c->set->tracer) consumer_trace_delivery(c, m);
 	consumer_log_soon(c);
 	request_charge(q, size);
-	(void)router_publish(&c->set->account->router, &out);
+	const bool needs_record = consumer_stores_before_sending(c, attempt);
+	if (!(needs_record || c->outbox) || !outbox_add_delivery(c, &out, m->seq, needs_record))
+		(void)router_publish(&c->set->account->router, &out);
 	if (c->push) {
 		consumer_push_sent(c, size);
 	} else if (q->left == 0 && q->bytes_left > 0) {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Proposes the leader's deliveries, delays and acks as records. Acks are proposed in their turn, and the rest goes with
  * them. Without an ack it is proposed after LOG_AFTER_MS, or when UNLOGGED_MAX deliveries are not logged, because a crash
- * would repeat them. A delivery never waits for its record: docs/start/guarantees.md describes what a crash may repeat.
+ * would repeat them. Only the deliveries of outbox.c wait for their record, which is then proposed in their turn.
  *
  * The log may refuse a record, even while the next one is being proposed. Each record moves the position past the
  * messages of those before it, so none may follow a refused one. The next attempt begins with all that is not applied:
@@ -10,6 +10,7 @@
 #include "delivery/acks.h"
 #include "delivery/delivery.h"
 #include "delivery/lifecycle.h"
+#include "delivery/outbox.h"
 #include "retention/retention.h"
 
 #include "thebes/backoff.h"
@@ -23,6 +24,7 @@ struct state_log {
 	struct stream_req req;
 	struct consumers *set;
 	uint32_t id;
+	uint64_t cseq; /* with this record, all deliveries up to this one are stored; 0: a further record follows */
 };
 
 /* Returns true if a delivery, delay or ack is in no record. */
@@ -107,6 +109,7 @@ static void log_done(struct stream_req *r)
 	struct state_log *q = CONTAINER_OF(r, struct state_log, req);
 	struct consumer *c = consumer_by_id(q->set, q->id);
 	const enum err result = r->result;
+	const uint64_t cseq = q->cseq;
 	mem_free(q);
 	if (!c) return;
 
@@ -117,6 +120,7 @@ static void log_done(struct stream_req *r)
 	}
 
 	c->log.retry_ms = 0;
+	if (c->outbox) outbox_on_stored(c, cseq);
 	if (c->log.phase == LOG_RETRY_DUE) {
 		consumer_mark_dirty(c);
 		consumer_wake(c);
@@ -131,6 +135,7 @@ static void log_propose(struct consumer *c, struct slice record, struct slice ou
 
 	struct state_log *q = NEW(struct state_log);
 	*q = (struct state_log) { .req = { .done = log_done }, .set = c->set, .id = c->id };
+	if (list_is_empty(&c->log.unlogged)) q->cseq = c->log.proposed_cseq;
 	const enum err e = outcomes.n ? stream_propose_completions(s, outcomes, record, &q->req)
 				      : stream_propose_consumer(s, record, &q->req);
 	if (e == OK) {

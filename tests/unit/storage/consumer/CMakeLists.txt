@@ -33,3 +33,4 @@ thebes_test(unit_consumer_interest SOURCES test_interest.c MODULES consumer PRIV
 	-Wl,--wrap=stream_propose_consumer,--wrap=stream_is_live,--wrap=stream_config,--wrap=stream_catalogue_config,--wrap=stream_doubt,--wrap=router_publish
 	-Wl,--wrap=router_has_interest,--wrap=router_has_receiver,--wrap=router_is_congested,--wrap=stream_state,--wrap=stream_count_begin,--wrap=stream_count_more,--wrap=stream_count_is_past,--wrap=stream_next_candidate,--wrap=stream_read_now,--wrap=stream_read_release
 	-Wl,--wrap=group_needs_confirmation,--wrap=group_status,--wrap=stream_step_share)
+thebes_test(unit_consumer_outbox SOURCES test_outbox.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim)

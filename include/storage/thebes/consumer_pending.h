@@ -9,7 +9,8 @@
 
 size_t consumer_pending_count(const struct consumer *c);
 bool consumer_is_pending(const struct consumer *c, uint64_t seq);
-/* Returns the state of an unfinished job in the group that has come furthest with it. */
+/* Returns the state of an unfinished job in the group that has come furthest with it; JOB_DEAD if only a full DLQ
+ * keeps it from ending. */
 enum job_state consumers_unfinished_state(struct consumers *consumers, uint64_t seq);
 /* Returns true if a group has received the ack of the job or has given it up, and that is not applied yet. */
 bool consumers_are_ending_job(struct consumers *consumers, uint64_t seq);

@@ -27,6 +27,7 @@ static void pendings_step_down(struct consumer *c)
 		p->changed = p->has_nak = p->is_released = false;
 		pending_release_room(p);
 		pending_forget_completion(p);
+		pending_forget_progress(p); /* without lease_cseq it could pass for that of a later delivery */
 		if (!p->logged) pending_free(p);
 	}
 	ASSERT(c->pending.ending_count == 0 && list_is_empty(&c->log.unlogged) && list_is_empty(&c->log.awaiting_meta));

@@ -48,6 +48,13 @@ async def test_progress_reaches_the_leader_from_another_node(make_server: Any, c
     await lead_at(queue.nc, "n2", "jobs$1")
     assert await report(queue, delivery, "2") == 2
 
+    # A leader that returns does not show that value for the next delivery, which has the same attempt.
+    await queue.nc.request(delivery.reply, b"-NAK thebes_return", timeout=30)
+    delivery = await queue.take()
+    await lead_at(queue.nc, "n1", "jobs$1")
+    await lead_at(queue.nc, "n2", "jobs$1")
+    assert await report(queue, delivery, None) is None
+
 
 def test_commands_and_rest_workers_report_progress(make_server: Any) -> None:
     queue = Queue(make_server(*WEB, jetstream=True))

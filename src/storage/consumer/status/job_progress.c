@@ -28,6 +28,14 @@ void pending_set_progress(struct pending *p, struct slice header)
 	consumer_charge(c, pending_progress_bytes(p));
 }
 
+void pending_forget_progress(struct pending *p)
+{
+	if (!p->progress) return;
+	consumer_release(p->consumer, pending_progress_bytes(p));
+	mem_free(p->progress);
+	p->progress = nullptr;
+}
+
 struct slice pending_progress(const struct pending *p)
 {
 	const struct reported_progress *r = p->progress;

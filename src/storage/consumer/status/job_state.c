@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The states of jobs: of one job, their numbers, and lists. */
+#include "retention/retention.h"
 #include "scheduling/scheduling.h"
 #include "status/status.h"
 
@@ -106,14 +107,17 @@ struct job_status consumers_job(
 enum job_state consumers_unfinished_state(struct consumers *consumers, uint64_t seq)
 {
 	enum job_state state = JOB_WAITING;
+	bool is_held = false, is_awaited = false;
 	LIST_EACH (node, &consumers->by_id) {
 		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
 		const enum job_state of_group =
 			consumer_is_pending(c, seq) ? consumer_job(c, seq, NULL).state : JOB_GONE;
 		if (of_group == JOB_RUNNING) return of_group;
 		if (of_group == JOB_RETRYING) state = of_group;
+		is_held |= of_group == JOB_DEAD;
+		is_awaited |= of_group != JOB_DEAD && consumer_needs(c, seq);
 	}
-	return state;
+	return state == JOB_WAITING && is_held && !is_awaited ? JOB_DEAD : state;
 }
 
 /* ---- numbers ---- */

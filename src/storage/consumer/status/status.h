@@ -21,6 +21,7 @@ void consumer_forget_oldest(struct consumer *c); /* its read borrows the filters
 
 /* job_progress.c */
 void pending_set_progress(struct pending *p, struct slice header); /* of a heartbeat for its current delivery */
-struct slice pending_progress(const struct pending *p);            /* empty: none, or the job is not running */
+void pending_forget_progress(struct pending *p);
+struct slice pending_progress(const struct pending *p); /* empty: none, or the job is not running */
 
 #endif

@@ -17,6 +17,10 @@
  * ack wait of the delivery follows as a duration, because the group's may have been lowered since. */
 #define ACK_RENEW "+WPI thebes_renew"
 
+/* From a worker's node: the worker has unsubscribed and closed its connection, and has probably not started the job. If
+ * the lease ends without another report, the delivery is no attempt. A leader that does not know the word ignores it. */
+#define ACK_ABANDON "+ABANDON"
+
 /* A worker that sends this value of the header with a report gets the status if the lease is no longer its own. */
 #define LEASE_CHECK "check"
 #define LEASE_LOST_STATUS "409 Lease Lost"

@@ -112,6 +112,12 @@ void client_close_session(struct client *c)
 	auth_session_close(&c->session);
 }
 
+/* A client that closes its socket with unread deliveries resets the connection. */
+static bool close_is_by_client(enum close_reason why)
+{
+	return why == CLOSE_CLIENT || why == CLOSE_CLIENT_SLOWED || why == CLOSE_READ_ERROR || why == CLOSE_WRITE_ERROR;
+}
+
 /* Releases everything but the conn. */
 static void client_detach(struct client *c, enum close_reason why)
 {
@@ -121,6 +127,7 @@ static void client_detach(struct client *c, enum close_reason why)
 	c->state = CLIENT_CLOSED;
 	c->reason = why;
 	client_line(c, DIAG_DEBUG, "Client connection closed: %s", close_reason_text(why));
+	if (close_is_by_client(why)) client_abandon_jobs(c);
 	client_facts_of(c, &f);
 	clients_note_end(c->clients, f, was_open, c->connect.user, &c->roles);
 	client_roles_clear(&c->roles);

@@ -98,6 +98,10 @@ void client_note_report(struct client *c, const struct wire_op *op); /* for each
 /* For each delivery with that header to a client that has pulled. */
 void client_add_lease(struct client *c, struct client_sub *cs, const struct msg *m);
 void client_drop_leases(struct client *c);
+void client_note_unsubscribe(struct client *c); /* for each UNSUB */
+/* Reports the jobs that a worker has left unstarted. Call it when the worker has closed the connection, while its
+ * subscriptions and its session still exist. */
+void client_abandon_jobs(struct client *c);
 /* Returns true if the client works on jobs, and its host is alive. It may then be too busy to read or answer PINGs. */
 bool client_renews_leases(const struct client *c);
 

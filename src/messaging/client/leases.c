@@ -4,6 +4,9 @@
  *
  *   delivery with Thebes-Lease ──> renewed every third of the ack wait ──> ack, nak or term; job timeout; disconnect
  *
+ * A worker that unsubscribes and closes has stopped in good order, and drops the jobs that it has prefetched. These are
+ * abandoned, so that they lose no attempt.
+ *
  * Most jobs end before their first renewal. They cost no timer or message. A batch of jobs mostly has rising ack
  * subjects, and ends in that order. Its leases are then distinct and found at the front of their list, so they enter the
  * map only once that order is broken. */
@@ -34,8 +37,8 @@ struct lease {
 	/* The job timeout counts from here, or from a later value of an earlier lease: a job that was fetched in a batch
 	 * may have waited for those before it. */
 	uint64_t started_ns;
-	size_t subject_bytes;
-	uint8_t subject[];
+	uint32_t subject_bytes, sid_bytes;
+	uint8_t text[]; /* the ack subject, then the sid of the subscription that got the job */
 };
 
 struct client_leases {
@@ -49,6 +52,7 @@ struct client_leases {
 	struct io_timer timer; /* always armed, except while it fires */
 	uint64_t period_ns;    /* of the rounds: the shortest interval */
 	bool has_keep_alive, is_unreachable;
+	bool has_unsubscribed; /* else only the server may have ended a subscription */
 
 	/* The last header, because deliveries mostly have the same one. */
 	struct lease_terms terms;
@@ -57,12 +61,17 @@ struct client_leases {
 };
 
 static struct lease *lease_at(struct list *link) { return CONTAINER_OF(link, struct lease, link); }
-static size_t lease_memory_bytes(const struct lease *l) { return sizeof *l + l->subject_bytes + LEASE_OVERHEAD_BYTES; }
+static size_t lease_text_bytes(const struct lease *l) { return (size_t)l->subject_bytes + l->sid_bytes; }
+static size_t lease_memory_bytes(const struct lease *l)
+{
+	return sizeof *l + lease_text_bytes(l) + LEASE_OVERHEAD_BYTES;
+}
+static struct slice lease_sid(const struct lease *l) { return slice_of(l->text + l->subject_bytes, l->sid_bytes); }
 
 static struct slice lease_subject(const void *item)
 {
 	const struct lease *l = item;
-	return slice_of(l->subject, l->subject_bytes);
+	return slice_of(l->text, l->subject_bytes);
 }
 
 static void lease_pass_start_on(const struct client_leases *all, const struct lease *l)
@@ -134,27 +143,32 @@ bool client_renews_leases(const struct client *c)
 
 /* ---- renewal ---- */
 
-/* Publishes with the client's permissions. Its receivers may close the session, which frees all leases. */
-static void lease_renew(struct client *c, const struct lease *l)
+/* Publishes to the ack subject. Returns false if the client's permissions forbid that. The receivers may close an open
+ * session, which frees all leases. */
+static bool lease_report(struct client *c, const struct lease *l, struct slice payload)
 {
 	uint8_t text[ACK_SUBJECT_BYTES_MAX];
-	char payload[sizeof ACK_RENEW + U64_TEXT_MAX + sizeof " ns"];
-	(void)snprintf(payload, sizeof payload, ACK_RENEW " %lluns",
-		(unsigned long long)l->interval_ns * RENEWALS_PER_ACK_WAIT);
-	memcpy(text, l->subject, l->subject_bytes);
+	memcpy(text, l->text, l->subject_bytes);
 	struct msg m = { .subject = auth_subject_meant(&c->session, slice_of(text, l->subject_bytes)),
-		.payload = slice_of_str(payload),
+		.payload = payload,
 		.from = &c->sink,
 		.account = c->session.account };
 
 	struct buf named = { 0 };
 	const bool is_allowed = auth_can_always_publish(&c->session, m.subject);
-	if (is_allowed || auth_ack_needs_name(&c->session, m.subject, &named)) {
-		if (!is_allowed) m.subject = buf_slice(&named);
-		diag_count(c->clients->diag, COUNTER_leases_renewed);
-		(void)account_publish(m.account, &m);
-	}
+	const bool is_named = !is_allowed && auth_ack_needs_name(&c->session, m.subject, &named);
+	if (is_named) m.subject = buf_slice(&named);
+	if (is_allowed || is_named) (void)account_publish(m.account, &m);
 	buf_deinit(&named);
+	return is_allowed || is_named;
+}
+
+static void lease_renew(struct client *c, const struct lease *l)
+{
+	char payload[sizeof ACK_RENEW + U64_TEXT_MAX + sizeof " ns"];
+	(void)snprintf(payload, sizeof payload, ACK_RENEW " %lluns",
+		(unsigned long long)l->interval_ns * RENEWALS_PER_ACK_WAIT);
+	if (lease_report(c, l, slice_of_str(payload))) diag_count(c->clients->diag, COUNTER_leases_renewed);
 }
 
 static void lease_visit(struct client_leases *all, struct lease *l, uint64_t now_ns)
@@ -210,6 +224,28 @@ static void leases_on_timer(struct io_timer *t)
 
 	if (all->next == &all->by_delivery) all->next = NULL;
 	io_timer_start(io, t, all->next ? 0 : all->period_ns);
+}
+
+/* ---- an orderly stop ---- */
+
+void client_note_unsubscribe(struct client *c)
+{
+	if (c->leases) c->leases->has_unsubscribed = true;
+}
+
+/* A panic may close in good order too. So the oldest job, which a worker that keeps the order was running, still loses
+ * its attempt, and a job that crashes every worker becomes a dead letter. */
+void client_abandon_jobs(struct client *c)
+{
+	const struct client_leases *all = c->leases;
+	ASSERT(c->state == CLIENT_CLOSED); /* so no receiver changes its leases */
+	if (!all || !all->has_unsubscribed) return;
+
+	LIST_EACH (at, &all->by_delivery) {
+		const struct lease *l = lease_at(at);
+		const bool is_oldest = at == all->by_delivery.next;
+		if (!is_oldest && !map_get(&c->subs, lease_sid(l))) (void)lease_report(c, l, SLICE(ACK_ABANDON));
+	}
 }
 
 /* ---- deliveries ---- */
@@ -288,15 +324,18 @@ void client_add_lease(struct client *c, struct client_sub *cs, const struct msg 
 		return;
 	}
 
-	const bool fits_spare = all->spare && all->spare->subject_bytes == m->reply.n;
-	struct lease *l = fits_spare ? all->spare : mem_alloc(sizeof *l + m->reply.n);
+	const size_t text_bytes = m->reply.n + cs->sid_bytes;
+	const bool fits_spare = all->spare && lease_text_bytes(all->spare) == text_bytes;
+	struct lease *l = fits_spare ? all->spare : mem_alloc(sizeof *l + text_bytes);
 	if (fits_spare) all->spare = NULL;
 	l->link = (struct list) { 0 };
 	l->interval_ns = renewal_interval_ns(all->terms);
 	l->timeout_ns = all->terms.timeout_ns;
 	l->started_ns = l->renewed_ns = io_now_ns(c->clients->io);
-	l->subject_bytes = m->reply.n;
-	memcpy(l->subject, m->reply.p, m->reply.n);
+	l->subject_bytes = (uint32_t)m->reply.n;
+	l->sid_bytes = cs->sid_bytes;
+	memcpy(l->text, m->reply.p, m->reply.n);
+	memcpy(l->text + m->reply.n, cs->sid, cs->sid_bytes);
 	leases_add(all, l);
 }
 

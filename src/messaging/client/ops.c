@@ -480,6 +480,7 @@ static void client_op_sub(struct client *c, const struct wire_op *op)
 static void client_op_unsub(struct client *c, const struct wire_op *op)
 {
 	struct client_sub *cs = map_get(&c->subs, op->sid);
+	client_note_unsubscribe(c);
 	if (cs && op->max > cs->delivered)
 		cs->max = op->max;
 	else if (cs)

@@ -14,10 +14,17 @@
  *   LEASE STUCK        it returns after the job timeout, a disconnect, or a nak through another connection; an observer
  *                      of the delivery does not keep it
  *   LEASE RELEASED     a release costs no attempt, and its repetition does not take the job from the next worker
- *   LEASE SNOOZED      a job that is snoozed in its first attempt waits, also under a new leader */
+ *   LEASE SNOOZED      a job that is snoozed in its first attempt waits, also under a new leader
+ *   LEASE ABANDONED    of two jobs whose worker unsubscribes and closes, only the older one loses an attempt, also under
+ *                      a new leader. Neither returns before the end of its ack wait
+ *
+ * The group D has one attempt, and room for one dead letter.
+ *
+ *   LEASE OF THE DEAD  a job that waits for room after its timeout is dead under each later leader */
 #include "sim/cluster/cluster_world.h"
 
 #include "thebes/consumer_pull.h"
+#include "thebes/consumer_status.h"
 
 #define LEASE_NS SECONDS(20)
 #define LEASE_SLACK_NS SECONDS(4)
@@ -265,6 +272,24 @@ static void renewal_snooze(struct renewal_world *r)
 	renewal_expect_first_attempt(r);
 }
 
+static void renewal_until_orderly_close(struct renewal_world *r)
+{
+	peer_close(r->worker.peer); /* its oldest lease is that of a job which the other connection has settled */
+	renewal_fetch(&r->worker);
+	renewal_fetch(&r->worker);
+	peer_close(r->worker.peer); /* each pull has ended with an UNSUB */
+	if (lease_pull(&r->other, SECONDS(2))) world_violated(r->world, "LEASE ABANDONED: a job returns early");
+	renewal_elect(r);
+
+	unsigned first_attempts = 0;
+	for (unsigned i = 0; i < 2; i++) {
+		renewal_expect_return(r, RENEWED_LEASE_NS, "after an orderly close");
+		first_attempts += slice_has_prefix(buf_slice(&r->other.reply), SLICE("$JS.ACK.L.R.1."));
+	}
+	if (first_attempts != 1)
+		world_violated(r->world, "LEASE ABANDONED: %u jobs keep their attempt", first_attempts);
+}
+
 /* The last history, because it changes the group. */
 static void renewal_with_lower_ack_wait(struct renewal_world *r)
 {
@@ -278,7 +303,8 @@ static void renewal_with_lower_ack_wait(struct renewal_world *r)
 static void renewals_run(struct world *w, struct peer *peer)
 {
 	static void (*const histories[])(struct renewal_world * r) = { renewal_until_timeout, renewal_until_disconnect,
-		renewal_until_nak_of_other, renewal_repeat_release, renewal_snooze, renewal_with_lower_ack_wait };
+		renewal_until_nak_of_other, renewal_repeat_release, renewal_snooze, renewal_until_orderly_close,
+		renewal_with_lower_ack_wait };
 	const char *subject = "$JS.API.CONSUMER.MSG.NEXT.L.R";
 	struct peer other;
 	peer_init(&other, w->sim, peer->index + 1000, peer->host);
@@ -297,6 +323,42 @@ static void renewals_run(struct world *w, struct peer *peer)
 	buf_deinit(&r.other.reply);
 }
 
+/* ---- a full DLQ ---- */
+
+static void dead_expect_parked(struct world *w, const char *when)
+{
+	struct machine *leader = stream_leader_machine(w, "L");
+	if (!leader) return;
+	struct station *s = stations_find(&machine_node(leader)->jetstream.stations, SLICE("$G"), SLICE("L"));
+	struct consumer_status status;
+	consumer_counts(consumers_find(station_consumers(s), SLICE("D")), &status);
+	if (status.parked != 1)
+		world_violated(w, "LEASE OF THE DEAD: %u jobs wait for room %s", (unsigned)status.parked, when);
+	sim_count(w->sim, "lease: job parked after a timeout");
+}
+
+static void dead_history(struct world *w, struct peer *peer)
+{
+	struct lease_world l = { .world = w, .peer = peer, .pull_subject = "$JS.API.CONSUMER.MSG.NEXT.L.D" };
+	world_request(w, "$JS.API.STREAM.UPDATE.L",
+		"{\"name\":\"L\",\"num_replicas\":3,\"metadata\":{\"thebes.dead_letters\":\"on\","
+		"\"thebes.dead_letters.expired\":\"off\","
+		"\"thebes.dead_letters.full\":\"hold\",\"thebes.dead_letters.max_count\":\"1\"}}",
+		"config");
+	world_request(w, "$JS.API.CONSUMER.DURABLE.CREATE.L.D",
+		"{\"stream_name\":\"L\",\"config\":{\"durable_name\":\"D\",\"ack_policy\":\"explicit\",\"max_deliver\":"
+		"1,"
+		"\"deliver_policy\":\"new\",\"ack_wait\":3000000000,\"metadata\":{\"thebes.retry_delay\":\"10ms\"}}}",
+		"config");
+	for (unsigned i = 0; i < 2; i++) renewal_fetch(&l);
+	lease_pass(&l, LEASE_SLACK_NS);
+	dead_expect_parked(w, "after their timeout");
+
+	lease_break(&l, sim_below(w->sim, 2) ? BREAK_CRASH : BREAK_STEP_DOWN);
+	dead_expect_parked(w, "under a new leader");
+	buf_deinit(&l.reply);
+}
+
 void leases_run(struct world *w, struct peer *peer)
 {
 	static const char *const reports[] = { "-NAK", "+TERM", "+WPI" };
@@ -310,4 +372,5 @@ void leases_run(struct world *w, struct peer *peer)
 		lease_history(&l, (enum lease_break)how, reports[(how + sim_seed(w->sim)) % COUNT_OF(reports)]);
 	buf_deinit(&l.reply);
 	if (!w->violation[0]) renewals_run(w, peer);
+	if (!w->violation[0]) dead_history(w, peer);
 }

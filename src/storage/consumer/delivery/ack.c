@@ -261,6 +261,13 @@ static void on_return(struct consumer *c, struct pending *p, const struct ack *a
 	ack_reply_when_stored(c, ack, ack->delivery.sseq, ANSWERED_REPORT);
 }
 
+/* The worker has stopped in good order. It may still be at the job, so the lease runs out first. */
+static void on_abandon(struct consumer *c, struct pending *p, const struct ack *ack)
+{
+	if (p && pending_is_held_by(p, &ack->delivery)) pending_abandon(p);
+	ack_reply_when_stored(c, ack, ack->delivery.sseq, ANSWERED_REPORT);
+}
+
 /* ---- heartbeats ---- */
 
 /* A report after the end of the ack wait revives the delivery. One after a nak is only a late heartbeat. */
@@ -280,6 +287,7 @@ static void pending_extend_lease(struct pending *p, uint64_t least_ns, struct si
 	const struct slice actor = p->receiver ? SLICE_NULL : sink_origin(from).actor;
 	if (actor.n) p->receiver = receiver_new(actor);
 
+	pending_reclaim(p);
 	pending_set_phase(p, DELIVERY_RUNNING);
 	if (pending_set_due(p, least_ns ? wait_ns : 0, true)) consumer_arm_due(p->consumer);
 	pending_log_due(p, wait_ns);
@@ -344,6 +352,7 @@ static void ack_dispatch(struct consumer *c, struct pending *p, const struct ack
 	case ACK_KIND_TERM: on_term(c, p, ack); break;
 	case ACK_KIND_NAK: on_nak(c, p, ack); break;
 	case ACK_KIND_RETURN: on_return(c, p, ack); break;
+	case ACK_KIND_ABANDON: on_abandon(c, p, ack); break;
 	case ACK_KIND_PROGRESS: on_progress(c, p, ack); break;
 	case ACK_KIND_RENEW: on_renew(c, p, ack); break;
 	case ACK_KIND_UNKNOWN: ack_reply_when_stored(c, ack, ack->delivery.sseq, ANSWERED_REPORT); break;

@@ -9,6 +9,7 @@
  *   +TERM [reason]              the job has failed for good
  *   +WPI thebes_renew delay     a heartbeat of the worker's node
  *   +WPI                        a heartbeat of the worker
+ *   +ABANDON                    the worker has stopped, and probably never started the job
  *
  * A delay is a duration such as 5s, or an object: {"delay": nanoseconds or a duration, "reason": text}. */
 #include "delivery/acks.h"
@@ -146,6 +147,7 @@ static enum ack_kind ack_parse_payload(struct ack *ack, struct slice payload)
 	if (ack_take_word(ack, payload, SLICE("+NXT"))) return ACK_KIND_NEXT;
 	if (ack_take_word(ack, payload, SLICE("-NAK"))) return ack_parse_nak(ack, payload);
 	if (ack_take_word(ack, payload, SLICE("+WPI"))) return ack_parse_heartbeat(ack, payload);
+	if (slice_eq(payload, SLICE(ACK_ABANDON))) return ACK_KIND_ABANDON;
 	if (!ack_take_word(ack, payload, SLICE("+TERM"))) return ACK_KIND_UNKNOWN;
 
 	ack->reason = ack->rest.n ? ack->rest : nak_reason_of(ack->header);

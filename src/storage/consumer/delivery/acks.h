@@ -21,6 +21,7 @@ enum ack_kind : uint8_t {
 	ACK_KIND_RETURN,   /* a release, or with a delay a snooze */
 	ACK_KIND_PROGRESS, /* a heartbeat of the worker */
 	ACK_KIND_RENEW,    /* one of its node */
+	ACK_KIND_ABANDON,  /* from the node of a worker that has stopped in good order */
 	ACK_KIND_UNKNOWN,  /* has no effect, but a double ack is confirmed */
 };
 
@@ -88,7 +89,9 @@ bool pending_is_leased_to_other(const struct pending *p, const struct delivery *
 bool pending_is_held_by(const struct pending *p, const struct delivery *d);
 uint64_t pending_replicated_cseq(const struct pending *p);  /* for its row in a record */
 uint64_t pending_renewed_lease_ns(const struct pending *p); /* its remaining time, with auto_renew */
-void pending_release(struct pending *p, uint64_t delay_ns);
+/* The delivery, which its worker still holds, is no attempt unless the worker reports on it. */
+void pending_abandon(struct pending *p);
+void pending_reclaim(struct pending *p); /* a worker has it after all */
 
 /* ack_lookup.c: subject and size of an acknowledged message, where its record needs them */
 bool pending_lacks_msg_meta(const struct pending *p);

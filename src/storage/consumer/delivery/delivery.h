@@ -56,7 +56,9 @@ bool pending_ignores_nak_delay(const struct pending *p);
 /* Ends a pending message, unless it is ending. It is freed when its record is applied. */
 void pending_end(struct pending *p, enum pending_ending ending);
 void pending_end_as_dead(struct pending *p, enum dead_cause cause); /* for pending_fail */
-uint64_t pending_granted_lease_ns(const struct pending *p);         /* the remaining time of a new leader's lease */
+void pending_release(struct pending *p, uint64_t delay_ns); /* takes its delivery back, which is then no attempt */
+bool pending_is_abandoned(const struct pending *p);         /* it is released at the end of its ack wait */
+uint64_t pending_granted_lease_ns(const struct pending *p); /* the remaining time of a new leader's lease */
 /* Both need p->trace, and do nothing if its span has ended. */
 void pending_end_span(struct pending *p, const char *outcome, const char *error /* NULL: none */);
 void pending_end_span_late(struct pending *p);

@@ -4,6 +4,7 @@
  * - A later delivery supersedes the lease. A nak, term, return or report of progress for the earlier one is ignored.
  *   Its ack still counts, because the work is done.
  * - A worker may release its job, at once or for a while (snooze). That delivery does not count as an attempt.
+ * - A job that its worker has abandoned is released at the end of its ack wait.
  * - With auto_renew, a header asks the worker's node to send the heartbeats (src/messaging/client/leases.c).
  * - Workers cannot report progress without a leader, so each leader begins with a full lease for every running job.
  *
@@ -106,7 +107,7 @@ void pending_release(struct pending *p, uint64_t delay_ns)
 	ASSERT(p->count > 0 && !pending_is_ending(p));
 	if (p->trace) pending_end_span(p, "nak", delay_ns ? "it was snoozed" : "it was released");
 	pending_set_count(p, p->count - 1);
-	if (delay_ns) p->excused_count = p->count;
+	if (delay_ns || p->excused_count > p->count) p->excused_count = p->count;
 	receiver_unref(p->receiver);
 	p->receiver = NULL;
 	p->has_nak = p->is_released = true;
@@ -124,6 +125,42 @@ void pending_release(struct pending *p, uint64_t delay_ns)
 	diag_count(c->set->diag, COUNTER_jobs_released);
 	c->log.is_due = true;
 	consumer_mark_dirty(c);
+}
+
+/* ---- abandoned jobs ---- */
+
+/* With one attempt, a job must never run twice, and an abandoned one may have run. */
+static bool consumer_releases_abandoned(const struct consumer *c)
+{
+	return c->lease_header.n && c->config.max_deliver != 1;
+}
+
+/* Otherwise only a delivery that has failed is excused. So records and checkpoints carry this mark without a field of
+ * its own. */
+bool pending_is_abandoned(const struct pending *p)
+{
+	const bool is_excused = p->count > 0 && p->excused_count == p->count;
+	return is_excused && p->phase == DELIVERY_RUNNING && consumer_releases_abandoned(p->consumer);
+}
+
+void pending_abandon(struct pending *p)
+{
+	struct consumer *c = p->consumer;
+	if (!consumer_releases_abandoned(c)) return;
+	if (p->status != PENDING_RUNNING) { /* its ack wait is over */
+		pending_release(p, 0);
+		return;
+	}
+
+	p->excused_count = p->count;
+	pending_log_change(p);
+	c->log.is_due = true;
+	consumer_mark_dirty(c);
+}
+
+void pending_reclaim(struct pending *p)
+{
+	if (pending_is_abandoned(p)) p->excused_count--;
 }
 
 /* ---- a new leader ---- */

@@ -2,8 +2,8 @@
 /* Dead letters that are full may be set to discard nothing. A message that fails for good is then parked: it stays pending
  * and is not delivered, until there is room for its dead letter. An ack still ends it.
  *
- * A refusal is replicated as DELIVERY_REFUSED. After the last delivery, a new leader parks the message again when it finds
- * that the ack wait is over. */
+ * Records have the phase: DELIVERY_REFUSED, or DELIVERY_FAILED in the last attempt. From that, a new leader parks the
+ * message again. */
 #include "delivery/delivery.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
@@ -31,6 +31,18 @@ void pending_park(struct pending *p)
 	pending_move(p, PENDING_PARKED, p->sseq); /* the oldest gets the first room */
 	c->set->awaits_room = true;
 	order_pass_parked(p);
+}
+
+/* A timeout must be stored too, or a new leader would grant the job a new lease. */
+void pending_park_exhausted(struct pending *p)
+{
+	pending_park(p);
+	if (p->phase == DELIVERY_FAILED) return;
+
+	pending_set_phase(p, DELIVERY_FAILED);
+	pending_log_due(p, 0);
+	p->consumer->log.is_due = true;
+	consumer_mark_dirty(p->consumer);
 }
 
 bool pending_park_refused(struct pending *p, struct slice reason)

@@ -79,6 +79,7 @@ void consumers_on_resend_ended(void *arg, const struct dead_letter *l);
 /* parked.c */
 bool pending_lacks_room(const struct pending *p); /* among the dead letters, for its own */
 void pending_park(struct pending *p);
+void pending_park_exhausted(struct pending *p); /* at the end of its last attempt */
 /* Returns true if the refused message has to wait for room. Otherwise call pending_fail. */
 must_check bool pending_park_refused(struct pending *p, struct slice reason);
 struct pending *consumer_next_parked(struct consumer *c);       /* for which there is room; NULL */

@@ -134,6 +134,29 @@ static void pending_give_up(struct pending *p)
 	if (!is_refused) advise_max_deliveries(p->consumer, p);
 }
 
+/* Handles the end of an ack wait, or of the delay after the last attempt. Returns its cost. */
+static uint64_t pending_on_deadline(struct pending *p)
+{
+	ASSERT(pending_has_deadline(p));
+	if (pending_is_abandoned(p)) {
+		pending_release(p, 0);
+		return END_WORK;
+	}
+	if (!p->consumer->retry_delays && !pending_is_on_last_delivery(p)) {
+		pending_make_due(p, p->link_by_due.key); /* no record has to repeat that time */
+		return MSG_WORK;
+	}
+
+	if (p->trace) pending_end_span_late(p);
+	if (!pending_is_on_last_delivery(p))
+		pending_retry_after(p, pending_retry_delay_ns(p));
+	else if (pending_lacks_room(p))
+		pending_park_exhausted(p);
+	else
+		pending_give_up(p);
+	return END_WORK;
+}
+
 /* Ends deliveries that were not acknowledged in time, and publishes an advisory for each last one. This does not
  * depend on pull requests, because dead-letter handlers wait for the advisories. */
 void consumer_end_ack_waits(struct consumer *c)
@@ -145,20 +168,7 @@ void consumer_end_ack_waits(struct consumer *c)
 	}
 	while (can_give_up(c) && c->leader.work && heap_first_due(&c->leader.deadlines) <= now) {
 		struct pending *p = CONTAINER_OF(heap_min(&c->leader.deadlines), struct pending, link_by_due);
-		ASSERT(pending_has_deadline(p));
-		if (!c->retry_delays && !pending_is_on_last_delivery(p)) {
-			pending_make_due(p, p->link_by_due.key); /* no record has to repeat that time */
-			consumer_spend(c, MSG_WORK);
-			continue;
-		}
-		if (p->trace) pending_end_span_late(p);
-		if (!pending_is_on_last_delivery(p))
-			pending_retry_after(p, pending_retry_delay_ns(p));
-		else if (pending_lacks_room(p))
-			pending_park(p);
-		else
-			pending_give_up(p);
-		consumer_spend(c, END_WORK);
+		consumer_spend(c, pending_on_deadline(p));
 	}
 }
 
@@ -241,7 +251,11 @@ void pending_reschedule(struct pending *p)
 	const bool is_running = p->phase == DELIVERY_RUNNING;
 	if (p->due_ns && p->status == pending_timed_status(p, is_running)) return; /* no setting changes that time */
 	const uint64_t left_ns = u64_max(pending_time_left_ns(p), pending_granted_lease_ns(p));
-	if (pending_set_due(p, u64_max(left_ns, 1), is_running)) consumer_arm_due(c);
+	const bool is_dead = !is_running && left_ns == 0 && pending_is_on_last_delivery(p);
+	if (is_dead && pending_lacks_room(p))
+		pending_park(p);
+	else if (pending_set_due(p, u64_max(left_ns, 1), is_running))
+		consumer_arm_due(c);
 }
 
 void consumer_reschedule(struct consumer *c)

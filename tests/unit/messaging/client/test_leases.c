@@ -173,6 +173,44 @@ static void many_leases_are_all_renewed(void **state)
 	assert_true(renewals_within(b, JOBS, 2) > 0);
 }
 
+/* Job 1 is settled, and 2 to 4 are not. Returns the jobs that the node abandons at the end, as bits. */
+static unsigned abandoned_jobs(struct bed *b, const char *last_words, bool is_closed_by_worker)
+{
+	struct client *worker = start_worker(b);
+	for (unsigned job = 1; job <= 4; job++) deliver(worker, job);
+	tell(b, WORKER, "SUB other 2\r\nPUB $JS.ACK.S.C.1.1.1.1.0 0\r\n\r\n");
+	tell(b, WORKER, last_words);
+	if (!is_closed_by_worker) client_close(worker, CLOSE_KICKED);
+	sim_client_free(b->peer[WORKER]);
+	b->peer[WORKER] = nullptr;
+	sim_run_for(b->sim, MILLIS(100));
+
+	const struct slice got = sim_client_received(b->peer[LEADER]);
+	unsigned jobs = 0;
+	for (unsigned job = 1; job <= 4; job++) {
+		struct buf line = {};
+		buf_printf(&line, "$JS.ACK.S.C.1.%u.1.1.0 1 %zu\r\n" ACK_ABANDON, job, strlen(ACK_ABANDON));
+		if (memmem(got.p, got.n, line.p, line.n)) jobs |= 1U << job;
+		buf_deinit(&line);
+	}
+	return jobs;
+}
+
+static void unsubscribe_and_close_abandons_all_jobs_but_the_oldest(void **state)
+{
+	assert_int_equal(abandoned_jobs(*state, "UNSUB 1\r\n", true), 1U << 3 | 1U << 4);
+}
+
+static void a_close_with_the_inbox_still_subscribed_abandons_nothing(void **state)
+{
+	assert_int_equal(abandoned_jobs(*state, "UNSUB 2\r\n", true), 0);
+}
+
+static void a_close_by_the_server_abandons_nothing(void **state)
+{
+	assert_int_equal(abandoned_jobs(*state, "UNSUB 1\r\n", false), 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -187,6 +225,11 @@ int main(void)
 		cmocka_unit_test_setup_teardown(an_observer_renews_nothing, setup, teardown),
 		cmocka_unit_test_setup_teardown(
 			a_blocked_worker_stays_connected_only_while_it_has_a_lease, setup, teardown),
+		cmocka_unit_test_setup_teardown(
+			unsubscribe_and_close_abandons_all_jobs_but_the_oldest, setup, teardown),
+		cmocka_unit_test_setup_teardown(
+			a_close_with_the_inbox_still_subscribed_abandons_nothing, setup, teardown),
+		cmocka_unit_test_setup_teardown(a_close_by_the_server_abandons_nothing, setup, teardown),
 		cmocka_unit_test_setup_teardown(many_leases_are_all_renewed, setup, teardown),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

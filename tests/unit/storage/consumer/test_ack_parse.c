@@ -19,6 +19,7 @@ static const struct {
 	{ "+NXT 5", ACK_KIND_NEXT, NO_DELAY, "" },
 	{ "+TERM", ACK_KIND_TERM, NO_DELAY, "header" },
 	{ "+TERM  no such user ", ACK_KIND_TERM, NO_DELAY, "no such user" },
+	{ "+ABANDON", ACK_KIND_ABANDON, NO_DELAY, "" },
 	{ "+WPI", ACK_KIND_PROGRESS, NO_DELAY, "" },
 	{ "+WPI thebes_renew", ACK_KIND_PROGRESS, NO_DELAY, "" },
 	{ "+WPI thebes_renew 30ns", ACK_KIND_RENEW, 30, "" },

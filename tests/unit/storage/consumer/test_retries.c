@@ -2,6 +2,7 @@
 /* Retry delays, last errors, and dead letters at their limits, on the simulator's clock. */
 #include "sim/node/node_fixture.h"
 
+#include "thebes/lease_header.h"
 #include "thebes/nak_reason.h"
 
 #define LETTERS ",\"metadata\":{\"thebes.dead_letters\":\"on\",\"thebes.dead_letters.expired\":\"off\""
@@ -180,6 +181,29 @@ static void failed_messages_wait_for_room_among_the_dead_letters(void **state)
 	bed_close(&b);
 }
 
+static void message_that_waits_for_room_after_a_timeout_does_not_run_after_a_restart(void **)
+{
+	static void (*const restarts[])(struct bed *) = { bed_kill, bed_restart };
+	for (size_t i = 0; i < COUNT_OF(restarts); i++) {
+		struct bed b;
+		bed_open(&b);
+		bed_make(&b, HOLDS_ONE, ",\"max_deliver\":1,\"ack_wait\":10000000000" DELAYS("1s"));
+		for (unsigned k = 0; k < 2; k++) bed_publish(&b, "s.a");
+		pull(&b, 2);
+		const struct bed_got held = b.got[1];
+		sim_run_for(b.w.s, SECONDS(11));
+		assert_int_equal(bed_number(&b, CONSUMER_INFO, "thebes_parked"), 1);
+
+		restarts[i](&b);
+		bed_ask_for(&b, held.reply, "+WPI", "");
+		assert_int_equal(bed_number(&b, CONSUMER_INFO, "thebes_parked"), 1);
+		bed_ask_for(&b, "$JS.API.DLS.DROP.S", "{\"id\":1}", "\"success\":true");
+		sim_run_for(b.w.s, SECONDS(1));
+		bed_ask_for(&b, "$JS.API.DLS.GET.S", "{\"id\":2}", "\"max_deliver");
+		bed_close(&b);
+	}
+}
+
 static void message_that_its_filter_fails_on_waits_for_room_too(void **state)
 {
 	struct bed b;
@@ -219,6 +243,59 @@ static void dead_letters_without_an_age_limit_stay(void **state)
 	bed_close(&b);
 }
 
+#define RENEWS ",\"ack_wait\":10000000000,\"metadata\":{\"thebes.auto_renew\":\"1h\"}"
+
+/* A job is fetched by a connection that ends, and is abandoned. */
+static void abandoned_delivery_is_no_attempt_unless_a_worker_reports_on_it(void **)
+{
+	static const struct {
+		const char *group, *report;
+		void (*restart)(struct bed *);
+		bool returns_at_once;
+		unsigned next_count; /* 0: the job is dead */
+	} cases[] = {
+		{ RENEWS, .next_count = 1 },
+		{ RENEWS, .restart = bed_kill, .next_count = 1 },
+		{ RENEWS, .restart = bed_restart, .next_count = 1 },
+		{ RENEWS ",\"max_deliver\":2", .next_count = 1 },
+		{ RENEWS ",\"max_deliver\":1", .next_count = 0 },
+		{ ",\"ack_wait\":10000000000", .next_count = 2 },
+		{ RENEWS, "+WPI", .next_count = 2 },
+		{ RENEWS, "+WPI", bed_kill, .next_count = 2 },
+		{ RENEWS, "-NAK", .returns_at_once = true, .next_count = 2 },
+		{ RENEWS, "-NAK thebes_return", .returns_at_once = true, .next_count = 1 },
+	};
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		struct bed b;
+		bed_open(&b);
+		bed_make(&b, LETTERS "}", cases[i].group);
+		bed_publish(&b, "s.a");
+		pull(&b, 1);
+		const struct bed_got job = b.got[0];
+		sim_run_for(b.w.s, SECONDS(1));
+		bed_restart(&b); /* ends the renewal */
+		bed_ask_for(&b, job.reply, ACK_ABANDON, "");
+		if (cases[i].restart) cases[i].restart(&b);
+		if (cases[i].report) bed_ask_for(&b, job.reply, cases[i].report, "");
+
+		if (!cases[i].returns_at_once) {
+			pull(&b, 0);
+			sim_run_for(b.w.s, SECONDS(11));
+		}
+		pull(&b, cases[i].next_count > 0);
+		assert_int_equal(bed_number(&b, LETTERS_INFO, "count"), cases[i].next_count == 0);
+		if (cases[i].next_count) {
+			assert_int_equal(b.got[0].count, cases[i].next_count);
+			sim_run_for(b.w.s, SECONDS(1));
+			bed_restart(&b);
+			sim_run_for(b.w.s, SECONDS(11));
+			pull(&b, 1); /* the next timeout counts */
+			assert_int_equal(b.got[0].count, cases[i].next_count + 1);
+		}
+		bed_close(&b);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(delays_follow_naks_and_ack_waits_and_survive_restarts),
@@ -227,6 +304,8 @@ int main(void)
 		cmocka_unit_test(retries_leave_their_places_to_other_messages_and_wait_for_one),
 		cmocka_unit_test(long_reasons_of_many_messages_survive_a_checkpoint),
 		cmocka_unit_test(failed_messages_wait_for_room_among_the_dead_letters),
+		cmocka_unit_test(message_that_waits_for_room_after_a_timeout_does_not_run_after_a_restart),
+		cmocka_unit_test(abandoned_delivery_is_no_attempt_unless_a_worker_reports_on_it),
 		cmocka_unit_test(message_that_its_filter_fails_on_waits_for_room_too),
 		cmocka_unit_test(dead_letters_without_an_age_limit_stay) };
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -2,6 +2,7 @@
 /* The times of pending messages on the leader. A running message waits in the heap `deadlines` for the end of its ack wait,
  * and a failed one in `due` for its next delivery. One timer wakes the consumer for both. */
 #include "delivery/delivery.h"
+#include "delivery/outbox.h"
 #include "retention/retention.h"
 #include "scheduling/keys.h"
 #include "scheduling/scheduling.h"
@@ -40,7 +41,7 @@ void consumer_arm_due(struct consumer *c)
 	if (can_give_up(c) && consumer_next_parked(c)) at = now;
 	bool may_deliver = consumer_can_deliver(c) && consumer_has_turn(c) && !order_first_unread(c);
 	may_deliver &= !is_confirming(&c->leader.confirmation); /* its end wakes the consumer */
-	may_deliver &= !c->where.awaits_schema && !c->leader.awaits_cancel;
+	may_deliver &= !c->where.awaits_schema && !c->leader.awaits_cancel && !outbox_is_full(c);
 	if (may_deliver && consumer_awaits_rate(c)) {
 		at = u64_min(at, now + rate_wait_ns(c));
 		may_deliver = false;

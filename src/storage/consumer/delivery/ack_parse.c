@@ -78,26 +78,27 @@ static bool delay_parse_value(const json_t *value, uint64_t *delay_ns)
 	return true;
 }
 
-/* Clients send delays beyond INT64_MAX, which jansson refuses as integers. */
-static json_t *ack_load_object(struct slice text)
+/* Returns the value with which the text begins. Clients send delays beyond INT64_MAX, which jansson refuses as
+ * integers. */
+static json_t *ack_load_value(struct slice text)
 {
-	constexpr size_t flags = JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL | JSON_DISABLE_EOF_CHECK;
+	constexpr size_t flags = JSON_DECODE_ANY | JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL | JSON_DISABLE_EOF_CHECK;
 	return json_loadb((const char *)text.p, text.n, flags, nullptr);
 }
 
-/* A client that cuts its reason within a character makes the object invalid. That must not turn a backoff into an
- * immediate retry, so the delay is read from a copy that has only printable ASCII, and no `\u`. */
+/* A client that cuts its reason, or does not escape it, makes the object invalid. That must not turn a backoff into an
+ * immediate retry, so only the value after the key is read. */
 static bool delay_parse_damaged(struct slice text, uint64_t *delay_ns)
 {
-	uint8_t *copy = mem_dup(text.p, text.n);
-	for (size_t i = 0; i < text.n; i++) {
-		if (copy[i] < ' ' || copy[i] > '~') copy[i] = ' ';
-		if (copy[i] == '\\' && ++i < text.n && copy[i] == 'u') copy[i] = '/';
-	}
-	json_t *object = ack_load_object(slice_of(copy, text.n));
-	const bool has_delay = delay_parse_value(json_get_field(object, "delay"), delay_ns);
-	json_decref(object);
-	mem_free(copy);
+	const struct slice key = SLICE("\"delay\"");
+	const uint8_t *at = memmem(text.p, text.n, key.p, key.n);
+	if (!at) return false;
+	const struct slice rest = slice_trimmed(slice_from(text, (size_t)(at - text.p) + key.n));
+	if (!slice_has_prefix(rest, SLICE(":"))) return false;
+
+	json_t *value = ack_load_value(slice_from(rest, 1));
+	const bool has_delay = delay_parse_value(value, delay_ns);
+	json_decref(value);
 	return has_delay;
 }
 
@@ -108,7 +109,7 @@ static bool ack_parse_delay(struct ack *ack, struct slice text)
 	if (text.p[0] != '{') return delay_parse_duration(text, &ack->delay_ns);
 
 	ASSERT(!ack->object);
-	ack->object = ack_load_object(text);
+	ack->object = ack_load_value(text);
 	if (!ack->object) return delay_parse_damaged(text, &ack->delay_ns);
 	ack->reason = json_get_slice(ack->object, "reason");
 	return delay_parse_value(json_get_field(ack->object, "delay"), &ack->delay_ns);

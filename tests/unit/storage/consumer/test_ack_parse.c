@@ -41,6 +41,12 @@ static const struct {
 	{ "-NAK {\"job\":{\"delay\":5}}", ACK_KIND_NAK, NO_DELAY, "header" },
 	{ "-NAK {\"reason\":\"cut \xf0\x9f\",\"delay\":5}", ACK_KIND_NAK, 5, "header" },
 	{ "-NAK {\"reason\":\"cut \\ud83d\",\"delay\":5}", ACK_KIND_NAK, 5, "header" },
+	{ "-NAK {\"delay\":5,\"reason\":\"no user \"ann\"\"}", ACK_KIND_NAK, 5, "header" },
+	{ "-NAK {\"reason\":\"C:\\jobs\", \"delay\" : \"2us\"}", ACK_KIND_NAK, 2000, "header" },
+	{ "-NAK {\"delay\":5,\"reason\":\"cut", ACK_KIND_NAK, 5, "header" },
+	{ "-NAK thebes_return {\"delay\":7,}", ACK_KIND_RETURN, 7, "" },
+	{ "-NAK {\"delay\":", ACK_KIND_NAK, NO_DELAY, "header" },
+	{ "-NAK {\"delay\"", ACK_KIND_NAK, NO_DELAY, "header" },
 	{ "-NAK {\"reason\":\"\\", ACK_KIND_NAK, NO_DELAY, "header" },
 };
 

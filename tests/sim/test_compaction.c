@@ -183,6 +183,48 @@ static void a_few_delayed_messages_do_not_keep_a_whole_segment(void **state)
 	bed_close(&bed);
 }
 
+static void expect_stored_at_most(uint64_t bytes)
+{
+	struct log_group_info info;
+	compact();
+	compact();
+	log_group_info(bed_log(), &info);
+	assert_in_range(info.stored_bytes, 1, bytes);
+}
+
+static void send_with_header(const char *subject, const char *header, size_t bytes)
+{
+	struct buf payload = {};
+	while (payload.n < bytes) buf_append_byte(&payload, (uint8_t)sim_below(bed.w.s, 256));
+	(void)peer_call(
+		&bed.p, slice_of_str(subject), slice_of_str(header), buf_slice(&payload), SECONDS(1), ignore_answer, 0);
+	buf_deinit(&payload);
+}
+
+static void many_small_delayed_messages_do_not_keep_large_removed_ones(void **)
+{
+	enum { LARGE_COUNT = 300, LARGE_BYTES = 20'000 };
+	for (unsigned restarts = 0; restarts < 2; restarts++) {
+		bed_open(&bed);
+		bed_make(&bed, "", nullptr);
+		for (unsigned i = 0; i < LARGE_COUNT; i++) {
+			send_with_header("s.large", "", LARGE_BYTES);
+			for (unsigned k = 0; k < 2; k++)
+				send_with_header("s.later", "NATS/1.0\r\nThebes-Delay: 1h\r\n\r\n", 1);
+			sim_run_for(bed.w.s, MILLIS(50));
+		}
+		compact();
+		if (restarts) bed_restart(&bed);
+		bed_ask_for(&bed, "$JS.API.STREAM.PURGE.S", "", "\"purged\":300");
+		expect_stored_at_most(LARGE_COUNT * LARGE_BYTES / 10);
+
+		sim_run_for(bed.w.s, SECONDS(3700));
+		bed_restart(&bed);
+		bed_ask_for(&bed, "$JS.API.STREAM.INFO.S", "", "\"messages\":600,");
+		bed_close(&bed);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -190,6 +232,7 @@ int main(void)
 		cmocka_unit_test(a_compressed_first_segment_is_not_read_whole_after_a_start),
 		cmocka_unit_test(keys_beside_a_busy_one_stay),
 		cmocka_unit_test(a_few_delayed_messages_do_not_keep_a_whole_segment),
+		cmocka_unit_test(many_small_delayed_messages_do_not_keep_large_removed_ones),
 		cmocka_unit_test(jobs_that_wait_in_a_work_queue_stay),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -9,6 +9,7 @@ struct sorted_item {
 };
 struct sorted_page {
 	size_t count;
+	uint64_t sum; /* of the sizes of all items; 0: not computed since the last change */
 	struct sorted_item items[PAGE_ITEMS];
 };
 struct sorted_position {
@@ -61,6 +62,7 @@ static struct sorted_page *sorted_page_insert(struct sorted_map *m, size_t at)
 	memmove(m->pages + at + 1, m->pages + at, (m->page_count++ - at) * sizeof(struct sorted_page *));
 	m->pages[at] = mem_alloc(sizeof(struct sorted_page));
 	m->pages[at]->count = 0;
+	m->pages[at]->sum = 0;
 	return m->pages[at];
 }
 
@@ -81,6 +83,7 @@ static struct sorted_position sorted_map_make_space(struct sorted_map *m, struct
 	if (low->count < PAGE_ITEMS) return p;
 	struct sorted_page *high = sorted_page_insert(m, p.page + 1);
 	low->count = high->count = PAGE_ITEMS / 2;
+	low->sum = 0;
 	memcpy(high->items, low->items + low->count, high->count * sizeof *high->items);
 	return p.at <= low->count ? p : (struct sorted_position) { p.page + 1, p.at - low->count };
 }
@@ -91,12 +94,14 @@ void sorted_map_put(struct sorted_map *m, uint64_t key, void *item)
 	struct sorted_item *old = sorted_map_at(m, p);
 	if (old && old->key == key) {
 		old->item = item;
+		m->pages[p.page]->sum = 0;
 		return;
 	}
 	p = sorted_map_make_space(m, p);
 	struct sorted_page *page = m->pages[p.page];
 	memmove(page->items + p.at + 1, page->items + p.at, (page->count++ - p.at) * sizeof *page->items);
 	page->items[p.at] = (struct sorted_item) { key, item };
+	page->sum = 0;
 	m->count++;
 }
 
@@ -109,6 +114,7 @@ static void sorted_page_join(struct sorted_map *m, size_t at)
 	if (low->count + high->count > PAGE_ITEMS / 2) return;
 	memcpy(low->items + low->count, high->items, high->count * sizeof *high->items);
 	low->count += high->count;
+	low->sum = 0;
 	sorted_page_remove(m, at + 1);
 }
 
@@ -119,6 +125,7 @@ void sorted_map_del(struct sorted_map *m, uint64_t key)
 	if (!old || old->key != key) return;
 	struct sorted_page *page = m->pages[p.page];
 	memmove(old, old + 1, (--page->count - p.at) * sizeof *old);
+	page->sum = 0;
 	m->count--;
 	if (page->count == 0)
 		sorted_page_remove(m, p.page);
@@ -156,4 +163,22 @@ uint64_t sorted_map_count_in(const struct sorted_map *m, uint64_t first, uint64_
 	uint64_t count = to.at;
 	for (size_t i = from.page; i < to.page; i++) count += m->pages[i]->count;
 	return count - from.at;
+}
+
+uint64_t sorted_map_sum_in(
+	const struct sorted_map *m, uint64_t first, uint64_t last, uint64_t (*size_of)(const void *item))
+{
+	uint64_t total = 0;
+	for (struct sorted_position p = sorted_map_seek(m, first); p.page < m->page_count; p.page++, p.at = 0) {
+		struct sorted_page *page = m->pages[p.page];
+		const bool is_whole = p.at == 0 && page->items[page->count - 1].key <= last;
+		uint64_t sum = is_whole ? page->sum : 0;
+		if (sum == 0)
+			for (; p.at < page->count && page->items[p.at].key <= last; p.at++)
+				sum += size_of(page->items[p.at].item);
+		if (is_whole) page->sum = sum;
+		total += sum;
+		if (page->items[page->count - 1].key >= last) break;
+	}
+	return total;
 }

@@ -89,6 +89,7 @@ static void expiry_block_put(struct expiries *x, struct expiry_block *b, uint32_
 	if (at < b->count) memmove(b->entries + at + 1, b->entries + at, (b->count - at) * sizeof *e);
 	b->entries[at] = *e;
 	b->count++;
+	b->bytes += e->bytes;
 	x->bytes += e->bytes;
 	if (x->count++ == 0) x->next_at_ns = e->at_ns;
 	if (e->at_ns < b->next_at_ns) b->next_at_ns = e->at_ns;
@@ -149,6 +150,7 @@ void expiries_remove(struct expiries *x, uint64_t seq)
 	uint32_t i = b ? entry_find(b, seq) : 0;
 	if (!b || i == b->count || b->entries[i].seq != seq) return;
 	expiries_touch(x, b->number);
+	b->bytes -= b->entries[i].bytes;
 	x->bytes -= b->entries[i].bytes;
 	memmove(b->entries + i, b->entries + i + 1, (b->count - i - 1) * sizeof *b->entries);
 	b->count--;
@@ -164,7 +166,10 @@ void expiries_remove_below(struct expiries *x, uint64_t seq)
 		uint32_t n = entry_find(b, seq);
 		if (n == 0) continue;
 		expiries_touch(x, b->number);
-		for (uint32_t k = 0; k < n; k++) x->bytes -= b->entries[k].bytes;
+		for (uint32_t k = 0; k < n; k++) {
+			b->bytes -= b->entries[k].bytes;
+			x->bytes -= b->entries[k].bytes;
+		}
 		memmove(b->entries, b->entries + n, (b->count - n) * sizeof *b->entries);
 		b->count -= n;
 		x->count -= n;
@@ -201,6 +206,26 @@ const struct expiry *expiries_next(const struct expiries *x, uint64_t from)
 		if (at < x->blocks[i].count) return &x->blocks[i].entries[at];
 	}
 	return NULL;
+}
+
+uint64_t expiries_count_in(const struct expiries *x, uint64_t first, uint64_t last, uint64_t *bytes)
+{
+	uint64_t count = 0;
+	*bytes = 0;
+	for (size_t i = expiry_block_find(x, first >> EXPIRY_BLOCK_SHIFT); i < x->block_count; i++) {
+		const struct expiry_block *b = &x->blocks[i];
+		if (b->number > last >> EXPIRY_BLOCK_SHIFT) break;
+		if (b->number > first >> EXPIRY_BLOCK_SHIFT && b->number < last >> EXPIRY_BLOCK_SHIFT) {
+			count += b->count;
+			*bytes += b->bytes;
+			continue;
+		}
+		for (uint32_t at = entry_find(b, first); at < b->count && b->entries[at].seq <= last; at++) {
+			count++;
+			*bytes += b->entries[at].bytes;
+		}
+	}
+	return count;
 }
 
 bool expiries_has_exempt(const struct expiries *x, uint64_t seq)

@@ -22,6 +22,7 @@ struct expiry_block {
 	int64_t next_at_ns;     /* nothing expires earlier; maybe nothing at this time either */
 	struct expiry *entries; /* owned, by sequence */
 	uint32_t count, cap;
+	uint64_t bytes; /* of all entries */
 };
 enum { EXPIRY_BLOCK_SHIFT = 8 };
 struct expiries {
@@ -47,6 +48,8 @@ void expiries_move(struct expiries *x, uint64_t seq, int64_t at_ns); /* of an en
 /* Return the entry of a sequence, or the first one from it on; NULL: none. Borrowed until the next change. */
 const struct expiry *expiries_find(const struct expiries *x, uint64_t seq);
 const struct expiry *expiries_next(const struct expiries *x, uint64_t from);
+/* Returns the number of entries with sequences in [first, last], and sets the sum of their sizes. */
+uint64_t expiries_count_in(const struct expiries *x, uint64_t first, uint64_t last, uint64_t *bytes);
 /* Returns true if the message stays even when it is older than max_age. */
 bool expiries_has_exempt(const struct expiries *x, uint64_t seq);
 /* Copies entries that have expired to `out`, at most `max`. Returns their number, and sets next_at_ns if it is lower than

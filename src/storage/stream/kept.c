@@ -2,8 +2,8 @@
 /* kept — answers the log's questions about the messages that it has to keep: live ones, dead letters, delayed messages,
  * finished jobs and those that a view pins, unless a tier has released them.
  *
- * Whether something is kept is answered exactly, because the log deletes by it. Sizes are estimates, which only schedule
- * rewrites (S25). */
+ * Whether something is kept is answered exactly, because the log deletes by it. Sizes only schedule rewrites (S25).
+ * They are the sums of the records' own sizes, and are estimated only for compression, and within a block of the index. */
 #include "stream_internal.h"
 
 /* ---- exact answers ---- */
@@ -74,15 +74,14 @@ bool kept_indexed_run(void *owner, uint64_t from, uint64_t to, struct group_seqs
 	return true;
 }
 
-/* ---- estimates ---- */
+/* ---- sizes ---- */
 
-/* Returns about the size that a rewrite gives to `msgs` messages of the span, which the stream counts as `bytes`. */
-static uint64_t kept_stored_bytes(const struct stream *s, const struct log_span *span, uint64_t msgs, uint64_t bytes)
+/* Returns about the size that a rewrite gives to `msgs` records of the span, which have `bytes` before compression. */
+static uint64_t kept_record_bytes(const struct stream *s, const struct log_span *span, uint64_t msgs, uint64_t bytes)
 {
 	const struct stream_config *config = &s->machine.config;
-	const uint64_t content = bytes - u64_min(bytes, msgs * stream_msg_bytes(config, 0, 0, 0));
 	const uint64_t heads = u64_min(msgs, span->entries) * (ENTRY_HEAD_BYTES + BATCH_HEAD_BYTES);
-	const uint64_t stored = content + msgs * RECORD_HEAD_BYTES + heads;
+	const uint64_t stored = bytes + heads;
 	if (config->compression == STREAM_UNCOMPRESSED && !span->has_packed && stored / 2 <= span->bytes) return stored;
 	/* The stream counts sizes before compression, so the average of the segment may be closer. The span may have far more
 	 * sequences than records. */
@@ -93,37 +92,36 @@ static uint64_t kept_stored_bytes(const struct stream *s, const struct log_span 
 	return u64_min(stored, u64_max(msgs * average, least) + heads);
 }
 
-/* The table of delayed messages has no sizes, so they count with their share of the sequences. If they are many, that share
- * is taken from the first part of the span. */
+/* The same for messages that the stream counts as `bytes`. */
+static uint64_t kept_stored_bytes(const struct stream *s, const struct log_span *span, uint64_t msgs, uint64_t bytes)
+{
+	const uint64_t content = bytes - u64_min(bytes, msgs * stream_msg_bytes(&s->machine.config, 0, 0, 0));
+	return kept_record_bytes(s, span, msgs, content + msgs * RECORD_HEAD_BYTES);
+}
+
 static uint64_t kept_delayed_bytes(const struct stream *s, const struct log_span *span, uint64_t before)
 {
-	enum { COUNTED_MAX = 4096 };
-	const struct expiries *delayed = &s->machine.delayed;
-	uint64_t count = 0, end = span->seq_last;
-	for (const struct expiry *e = expiries_next(delayed, before + 1); e && e->seq <= end;
-		e = expiries_next(delayed, e->seq + 1))
-		if (++count == COUNTED_MAX) end = e->seq;
-	if (count == 0) return 0;
-	const uint64_t seqs = u64_max(end - u64_min(end, span->seq_before + span->seqs_skipped), count);
-	return u64_max(count * span->bytes / seqs, span->has_packed ? count : count * RECORD_HEAD_BYTES);
+	uint64_t bytes;
+	const uint64_t count = expiries_count_in(&s->machine.delayed, before + 1, span->seq_last, &bytes);
+	return kept_stored_bytes(s, span, count, bytes);
 }
 
-/* Dead letters count with their average size, also those whose message is live. */
+static uint64_t dead_entry_bytes(const void *entry) { return ((const struct dead_entry *)entry)->letter.bytes; }
+
 static uint64_t kept_dead_letter_bytes(const struct stream *s, const struct log_span *span, uint64_t before)
 {
-	const struct dead_letters *d = &s->machine.dead_letters;
-	const uint64_t held = sorted_map_count_in(&d->by_seq, before + 1, span->seq_last);
-	return held ? kept_stored_bytes(s, span, held, held * (d->state.bytes / d->state.count)) : 0;
+	const struct sorted_map *by_seq = &s->machine.dead_letters.by_seq;
+	return kept_stored_bytes(s, span, sorted_map_count_in(by_seq, before + 1, span->seq_last),
+		sorted_map_sum_in(by_seq, before + 1, span->seq_last, dead_entry_bytes));
 }
 
-/* Finished jobs count with their average size. */
+static uint64_t finished_entry_bytes(const void *entry) { return ((const struct finished_entry *)entry)->bytes; }
+
 static uint64_t kept_finished_bytes(const struct stream *s, const struct log_span *span, uint64_t before)
 {
-	const struct finished_table *t = &s->machine.finished;
-	const uint64_t count = sorted_map_count_in(&t->by_seq, before + 1, span->seq_last);
-	if (count == 0) return 0;
-	return count * (t->totals.bytes / t->by_seq.count) +
-	       u64_min(count, span->entries) * (ENTRY_HEAD_BYTES + BATCH_HEAD_BYTES);
+	const struct sorted_map *by_seq = &s->machine.finished.by_seq;
+	return kept_record_bytes(s, span, sorted_map_count_in(by_seq, before + 1, span->seq_last),
+		sorted_map_sum_in(by_seq, before + 1, span->seq_last, finished_entry_bytes));
 }
 
 /* The planted bug: the estimate of version 0.4.0, whose division gives 0 once a segment has fewer bytes than sequences. */
@@ -147,11 +145,14 @@ void kept_in_span(void *owner, const struct log_span *span, struct log_live *out
 	}
 	const uint64_t before = kept_on_disk_from(s, span->seq_before + 1) - 1;
 	uint64_t bytes, msgs = seq_index_live_in(ix, before, span->seq_last, &bytes);
-	const uint64_t held_bytes = kept_delayed_bytes(s, span, before) + kept_dead_letter_bytes(s, span, before) +
-				    kept_finished_bytes(s, span, before);
-	out->bytes = u64_min(kept_stored_bytes(s, span, msgs, bytes) + held_bytes, span->bytes);
+	const uint64_t never_live_bytes = kept_delayed_bytes(s, span, before) + kept_finished_bytes(s, span, before);
+	const uint64_t letter_bytes = kept_dead_letter_bytes(s, span, before);
+	/* The message of a dead letter may be live too. A rewrite corrects a size that is too low, but one that is too
+	 * high would keep the space. */
+	const uint64_t msg_bytes = u64_max(kept_stored_bytes(s, span, msgs, bytes), letter_bytes);
+	out->bytes = u64_min(msg_bytes + never_live_bytes, span->bytes);
 	if (diag_fault(s->options.diag, FAULT_bug_s29_estimate_drops))
-		out->is_dead = held_bytes == 0 && kept_estimate_is_zero(s, span, msgs, bytes);
+		out->is_dead = never_live_bytes + letter_bytes == 0 && kept_estimate_is_zero(s, span, msgs, bytes);
 	/* Limits and work queues remove the oldest messages first: nearly all messages behind the first one are live. */
 	const uint64_t first = kept_on_disk_from(s, ix->first_seq);
 	out->is_draining = msgs > 0 && first > span->seq_before && msgs >= (span->seq_last - first + 1) / 2;

@@ -19,5 +19,9 @@ void *sorted_map_get(const struct sorted_map *m, uint64_t key);       /* NULL */
 void *sorted_map_next(const struct sorted_map *m, uint64_t from);     /* with the lowest key >= from; NULL */
 void *sorted_map_previous(const struct sorted_map *m, uint64_t upto); /* with the highest key <= upto; NULL */
 uint64_t sorted_map_count_in(const struct sorted_map *m, uint64_t first, uint64_t last);
+/* Returns the total size of the items with keys in that range. The pages cache their sums, so a map must always get the
+ * same function, and the size of an item may change only with sorted_map_put. */
+uint64_t sorted_map_sum_in(
+	const struct sorted_map *m, uint64_t first, uint64_t last, uint64_t (*size_of)(const void *item));
 
 #endif

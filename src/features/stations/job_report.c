@@ -36,6 +36,7 @@ void job_counts_put_finished(struct buf *b, const struct stream *s)
 	json_begin_object(b, "finished_jobs");
 	for (enum job_outcome outcome = 0; outcome < OUTCOME_COUNT; outcome++)
 		json_put_u64(b, job_outcome_name(outcome), totals.counts[outcome]);
+	if (stream_early_evictions(s).count) json_put_u64(b, "evicted_early", stream_early_evictions(s).count);
 	json_end_object(b);
 }
 

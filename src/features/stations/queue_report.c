@@ -106,6 +106,9 @@ static void queue_report_add_partition(
 
 	queue_report_count(report, "recurring", json_get_number(p->info, "state.recurring"));
 	queue_report_count(report, "bytes", json_get_number(p->info, "state.bytes"));
+	if (json_get_field(p->info, "state.finished_jobs.evicted_early"))
+		queue_report_count(
+			report, "evicted_early", json_get_number(p->info, "state.finished_jobs.evicted_early"));
 	if (json_get_field(p->info, "doubt")) json_field_set(report, "damaged", json_true());
 	if (consumer) report_add_subject_filters(report, consumer);
 	if (!json_get_flag(consumer, "paused")) return;

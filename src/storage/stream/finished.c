@@ -48,7 +48,9 @@ bool finished_apply(struct machine *m, const struct record *r, uint64_t *job_seq
 	if (job.id.n == 0) return true;
 
 	const struct fingerprint id = fingerprint_of_id(job.id);
-	if (finished_record_inherits(m, r, id, job.last_seq)) job_ids_claim(m, r->seq, id);
+	if (!finished_record_inherits(m, r, id, job.last_seq)) return true;
+	job_ids_claim(m, r->seq, id);
+	finished_table_note_id(&m->finished, r->seq);
 	return true;
 }
 

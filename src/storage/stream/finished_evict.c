@@ -1,17 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The leader evicts the oldest finished jobs. Its record names the last one that goes, so a replica needs neither the
- * limits nor a clock (ADR-8). The count and the size are checked in each turn, the age by a timer. */
+/* The leader evicts the oldest finished jobs. Its records name them, so a replica needs neither the limits nor a clock
+ * (ADR-8). The count and the size are checked in each turn, the age by a timer.
+ *
+ * Jobs with an id and jobs without one are two classes with limits of their own. One record removes all jobs up to a
+ * sequence. A job behind an older one that stays takes a record of its own. */
 #include "stream_internal.h"
 
+#include "thebes/base/array.h"
 #include "thebes/raft_memory.h"
 #include "thebes/stream/schedules.h"
 
-enum { EVICTED_MAX = 4096 }; /* by one record */
+enum { EVICTED_MAX = 4096 }; /* at a time */
 /* An eviction goes this far below the limits, so that not every ack needs another one. */
 enum { SLACK_JOBS = 256, SLACK_BYTES = 1024 * 1024 };
 /* While the disk or the memory for jobs is full, a job is kept only so long, for the producer that waits for it. */
 enum { SHORTAGE_AGE_S = 5 };
-/* In a shortage, one record evicts at most this part of the jobs. Another queue may be the largest by then. */
+/* In a shortage, at most this part of the jobs goes at a time. Another queue may be the largest by then. */
 enum { SHORTAGE_PARTS = 8 };
 enum { CHECK_MS_MIN = 200, CHECK_MS_MAX = 2000, EARLY_LOG_PAUSE_S = 600 };
 
@@ -36,57 +40,136 @@ struct job_holding finished_holding(void *stream)
 		.disk_bytes = count ? m->finished.totals.bytes : 0 };
 }
 
-/* Returns how many jobs a shortage may evict now. */
-static uint64_t finished_early_count_max(const struct stream *s)
+/* ---- choosing jobs ---- */
+
+struct eviction_plan {
+	struct finished_table *table; /* borrowed */
+	int64_t now_ns;
+	uint64_t through_seq; /* all jobs up to this record go; 0: none */
+	ARRAY(uint64_t) later_seqs;
+	uint64_t count;                /* of both */
+	struct finished_class left[2]; /* what stays of each class */
+	struct early_evictions early;
+};
+
+/* Takes the oldest job that is left of its class. */
+static void eviction_plan_take(struct eviction_plan *p, const struct finished_entry *e)
 {
-	const bool must_evict = group_must_evict_jobs_from_disk(s->group) || group_must_evict_jobs(s->group);
-	return must_evict ? s->machine.finished.by_seq.count / SHORTAGE_PARTS + 1 : 0;
+	struct finished_class *left = &p->left[e->has_id];
+	ASSERT(left->count > 0 && e->bytes <= left->bytes && e->seq >= left->from_seq);
+	left->count--;
+	left->bytes -= e->bytes;
+	left->from_seq = e->seq + 1;
+	p->count++;
+	if (finished_table_next(p->table, p->through_seq + 1) == e)
+		p->through_seq = e->seq;
+	else
+		array_push(&p->later_seqs, e->seq);
 }
 
-/* Returns the record of the last job that has to go now; 0: none. Counts the jobs that go only for a shortage. */
-static uint64_t finished_last_evicted(const struct stream *s, bool is_over_limit, uint64_t *early_count)
+static void eviction_plan_take_early(struct eviction_plan *p, const struct finished_entry *e, enum eviction_cause cause)
 {
-	const struct finished_table *t = &s->machine.finished;
-	const struct stream_config *c = &s->machine.config;
-	const int64_t now_ns = io_wall_ns(s->options.io);
+	eviction_plan_take(p, e);
+	p->early.count++;
+	if (cause == EVICTION_AT_LIMIT && !e->has_id && e->bytes <= FINISHED_BARE_BYTES) return;
+	p->early.last_ns = p->now_ns;
+	p->early.cause = cause;
+}
+
+static void eviction_plan_expired(struct eviction_plan *p, const struct stream_config *c)
+{
 	const int64_t age_ns = c->retention == STREAM_LIMITS ? 0 : c->stages.keep_finished_ns;
-	const int64_t expired_ns = age_ns ? now_ns - age_ns : INT64_MAX;
-	const uint64_t count_max = FINISHED_COUNT_MAX - (is_over_limit ? SLACK_JOBS : 0);
-	const uint64_t bytes_max = FINISHED_BYTES_MAX - (is_over_limit ? SLACK_BYTES : 0);
-	const uint64_t early_count_max = finished_early_count_max(s);
-	uint64_t count = t->by_seq.count, bytes = t->totals.bytes, seq = 0;
-
-	for (unsigned i = 0; i < EVICTED_MAX && count; i++, count--) {
-		const struct finished_entry *e = finished_table_next(t, seq + 1);
-		ASSERT(e && e->bytes <= bytes);
-		if (count <= count_max && bytes <= bytes_max && e->finished_ns > expired_ns) {
-			if (i >= early_count_max || e->finished_ns > now_ns - (int64_t)SECONDS(SHORTAGE_AGE_S)) break;
-			++*early_count;
-		}
-		seq = e->seq;
-		bytes -= e->bytes;
+	const int64_t expired_ns = age_ns ? p->now_ns - age_ns : INT64_MAX;
+	while (p->count < EVICTED_MAX) {
+		const struct finished_entry *e = finished_table_next(p->table, p->through_seq + 1);
+		if (!e || e->finished_ns > expired_ns) return;
+		eviction_plan_take(p, e);
 	}
-	ASSERT(count > 0 || bytes == 0);
-	return seq;
 }
+
+static bool finished_class_is_over_limit(const struct finished_class *class)
+{
+	return class->count > FINISHED_COUNT_MAX || class->bytes > FINISHED_BYTES_MAX;
+}
+
+static void eviction_plan_excess(struct eviction_plan *p, bool has_id)
+{
+	const struct finished_class *left = &p->left[has_id];
+	if (!finished_class_is_over_limit(left)) return;
+	while (p->count < EVICTED_MAX &&
+		(left->count > FINISHED_COUNT_MAX - SLACK_JOBS || left->bytes > FINISHED_BYTES_MAX - SLACK_BYTES))
+		eviction_plan_take_early(
+			p, finished_table_next_of(p->table, has_id, left->from_seq), EVICTION_AT_LIMIT);
+}
+
+/* Returns the oldest job that is left, of either class. */
+static const struct finished_entry *eviction_plan_oldest(const struct eviction_plan *p, uint64_t from)
+{
+	const struct finished_entry *e = finished_table_next(p->table, u64_max(from, p->through_seq + 1));
+	while (e && e->seq < p->left[e->has_id].from_seq) e = finished_table_next(p->table, e->seq + 1);
+	return e;
+}
+
+/* Jobs with an id are spared while the others hold enough to relieve the shortage. */
+static void eviction_plan_shortage(struct eviction_plan *p, enum eviction_cause cause)
+{
+	const struct finished_class *without_id = &p->left[false], *with_id = &p->left[true];
+	const uint64_t count = without_id->count + with_id->count;
+	const uint64_t count_max = u64_min(p->count + count / SHORTAGE_PARTS + 1, EVICTED_MAX);
+	const bool spares_ids = cause == EVICTION_FOR_DISK ? without_id->bytes * SHORTAGE_PARTS > with_id->bytes
+							   : without_id->count * SHORTAGE_PARTS > with_id->count;
+	for (uint64_t from = 0; p->count < count_max;) {
+		const struct finished_entry *e = spares_ids
+							 ? finished_table_next_of(p->table, false, without_id->from_seq)
+							 : eviction_plan_oldest(p, from);
+		if (!e || e->finished_ns > p->now_ns - (int64_t)SECONDS(SHORTAGE_AGE_S)) return;
+		from = e->seq + 1;
+		eviction_plan_take_early(p, e, cause);
+	}
+}
+
+static struct eviction_plan eviction_plan_of(struct stream *s)
+{
+	struct finished_table *t = &s->machine.finished;
+	struct eviction_plan p = {
+		.table = t, .now_ns = io_wall_ns(s->options.io), .left = { t->classes[false], t->classes[true] }
+	};
+	eviction_plan_expired(&p, &s->machine.config);
+	eviction_plan_excess(&p, false);
+	eviction_plan_excess(&p, true);
+	if (group_must_evict_jobs_from_disk(s->group))
+		eviction_plan_shortage(&p, EVICTION_FOR_DISK);
+	else if (group_must_evict_jobs(s->group))
+		eviction_plan_shortage(&p, EVICTION_FOR_MEMORY);
+	return p;
+}
+
+/* ---- reporting ---- */
 
 struct early_evictions stream_early_evictions(const struct stream *s) { return s->eviction.early; }
 
-static void eviction_report_early(struct stream *s)
+const char *eviction_cause_text(enum eviction_cause cause)
+{
+	return cause == EVICTION_FOR_DISK     ? "a disk was full"
+	       : cause == EVICTION_FOR_MEMORY ? "it held the most of a node's memory for jobs"
+					      : "a partition reached its limit of finished jobs";
+}
+
+static void eviction_warn(struct stream *s, struct early_evictions early)
 {
 	struct stream_eviction *v = &s->eviction;
 	const uint64_t now_ns = io_now_ns(s->options.io);
-	v->early.count += v->early_in_flight_count;
-	v->early.last_ns = io_wall_ns(s->options.io);
-	diag_add(s->options.diag, COUNTER_finished_jobs_evicted, v->early_in_flight_count);
+	v->early.last_ns = early.last_ns;
+	v->early.cause = early.cause;
 	if (v->logged_ns && now_ns - v->logged_ns < SECONDS(EARLY_LOG_PAUSE_S)) return;
 
 	v->logged_ns = now_ns;
 	diag_line(s->options.diag, DIAG_WARN,
 		"stream %s evicts finished jobs and their results early, because %s: see `thebes doctor`",
-		s->machine.config.name,
-		v->early.was_disk_full ? "a disk is full" : "it holds the most of a node's memory for jobs");
+		s->machine.config.name, eviction_cause_text(v->early.cause));
 }
+
+/* ---- proposing ---- */
 
 static void eviction_check_after(struct stream *s, uint64_t delay_ns);
 
@@ -95,7 +178,10 @@ static void eviction_done(struct stream_req *r)
 	struct stream *s = CONTAINER_OF(r, struct stream, eviction.req);
 	s->eviction.is_in_flight = false;
 	s->eviction.is_refused = r->result != OK;
-	if (r->result == OK && s->eviction.early_in_flight_count) eviction_report_early(s);
+	if (r->result == OK) {
+		s->eviction.early.count += s->eviction.early_in_flight_count;
+		diag_add(s->options.diag, COUNTER_finished_jobs_evicted, s->eviction.early_in_flight_count);
+	}
 	if (s->leading) eviction_check_after(s, r->result == OK && s->eviction.has_more ? 0 : MILLIS(CHECK_MS_MIN));
 }
 
@@ -113,20 +199,34 @@ static void eviction_check_after(struct stream *s, uint64_t delay_ns)
 	io_timer_start(s->options.io, &s->eviction.timer, delay_ns);
 }
 
-static void eviction_propose(struct stream *s, uint64_t seq, uint64_t early_count)
+static bool eviction_add_record(struct stream *s, uint64_t seq, uint8_t flags, bool is_last)
 {
-	uint8_t payload[SCHEDULE_RECORD_HEAD_BYTES] = { 0 };
-	ASSERT(!s->eviction.is_in_flight && finished_table_get(&s->machine.finished, seq));
+	uint8_t payload[SCHEDULE_RECORD_HEAD_BYTES] = {};
 	le64_put(payload, seq);
 	struct record r = { .kind = RECORD_SCHEDULE,
-		.flags = MACHINE_FINISHED,
+		.flags = flags,
 		.time_ns = stream_next_time(s),
 		.payload = slice_of(payload, sizeof payload) };
-	s->eviction.req = (struct stream_req) { .done = eviction_done };
-	s->eviction.early_in_flight_count = early_count;
-	if (early_count) s->eviction.early.was_disk_full = group_must_evict_jobs_from_disk(s->group);
-	s->eviction.has_more = sorted_map_count_in(&s->machine.finished.by_seq, 1, seq) == EVICTED_MAX;
-	s->eviction.is_in_flight = stream_add_record(s, &r, &s->eviction.req, false) == OK;
+	return stream_add_record(s, &r, is_last ? &s->eviction.req : nullptr, false) == OK;
+}
+
+static void eviction_propose(struct stream *s)
+{
+	struct stream_eviction *v = &s->eviction;
+	struct eviction_plan p = eviction_plan_of(s);
+	ASSERT(!v->is_in_flight);
+	if (p.count == 0) return;
+
+	v->req = (struct stream_req) { .done = eviction_done };
+	v->early_in_flight_count = p.early.count;
+	v->has_more = p.count == EVICTED_MAX;
+	const size_t later_count = p.later_seqs.count;
+	bool is_added = !p.through_seq || eviction_add_record(s, p.through_seq, MACHINE_FINISHED, later_count == 0);
+	for (size_t i = 0; is_added && i < later_count; i++)
+		is_added = eviction_add_record(s, p.later_seqs.items[i], 0, i + 1 == later_count);
+	v->is_in_flight = is_added;
+	if (is_added && p.early.last_ns) eviction_warn(s, p.early);
+	array_deinit(&p.later_seqs);
 }
 
 void finished_evict(struct stream *s)
@@ -137,11 +237,10 @@ void finished_evict(struct stream *s)
 	ASSERT(s->leading && t->by_seq.count > 0);
 	if (v->is_in_flight || v->is_refused || !stream_can_evict(s)) return;
 
-	const bool is_over_limit = t->by_seq.count > FINISHED_COUNT_MAX || t->totals.bytes > FINISHED_BYTES_MAX;
-	uint64_t early_count = 0;
-	const uint64_t seq = is_over_limit || v->is_due ? finished_last_evicted(s, is_over_limit, &early_count) : 0;
+	const bool is_needed = v->is_due || finished_class_is_over_limit(&t->classes[false]) ||
+			       finished_class_is_over_limit(&t->classes[true]);
 	v->is_due = false;
-	if (seq) eviction_propose(s, seq, early_count);
+	if (is_needed) eviction_propose(s);
 	if (io_timer_is_armed(&v->timer)) return;
 	eviction_check_after(s,
 		u64_min(u64_max((uint64_t)c->stages.keep_finished_ns / 4, MILLIS(CHECK_MS_MIN)), MILLIS(CHECK_MS_MAX)));

@@ -13,6 +13,7 @@
 #include "thebes/wire.h"
 
 enum { PAYLOAD_HEAD_BYTES = 40, FLAG_RESULT_DROPPED = 1 };
+static_assert(FINISHED_BARE_BYTES == RECORD_HEAD_BYTES + sizeof "$THEBES.FINISHED" - 1 + PAYLOAD_HEAD_BYTES);
 
 void finished_job_append(struct buf *list, const struct finished_job *job)
 {

@@ -53,6 +53,21 @@ static void finished_table_touch(struct finished_table *t, uint64_t seq)
 		finished_table_write(t, seq >> FINISHED_BLOCK_SHIFT, &t->dirty.early);
 }
 
+static void finished_class_add(struct finished_table *t, const struct finished_entry *e)
+{
+	struct finished_class *class = &t->classes[e->has_id];
+	if (class->count++ == 0 || e->seq < class->from_seq) class->from_seq = e->seq;
+	class->bytes += e->bytes;
+}
+
+static void finished_class_remove(struct finished_table *t, const struct finished_entry *e)
+{
+	struct finished_class *class = &t->classes[e->has_id];
+	ASSERT(class->count > 0 && class->bytes >= e->bytes);
+	class->count--;
+	class->bytes -= e->bytes;
+}
+
 bool finished_table_add(struct finished_table *t, const struct finished_entry *entry)
 {
 	const bool has_fired = entry->first_seq != entry->last_seq;
@@ -68,6 +83,7 @@ bool finished_table_add(struct finished_table *t, const struct finished_entry *e
 	if (has_fired) sorted_map_put(&t->by_job, e->first_seq, e);
 	t->totals.counts[e->outcome]++;
 	t->totals.bytes += e->bytes;
+	finished_class_add(t, e);
 	return true;
 }
 
@@ -77,11 +93,39 @@ void finished_table_remove(struct finished_table *t, const struct finished_entry
 	finished_table_touch(t, entry->seq);
 	t->totals.counts[entry->outcome]--;
 	t->totals.bytes -= entry->bytes;
+	finished_class_remove(t, entry);
 	sorted_map_del(&t->by_seq, entry->seq);
 	sorted_map_del(&t->by_job, entry->last_seq);
 	if (entry->first_seq != entry->last_seq) sorted_map_del(&t->by_job, entry->first_seq);
 	finished_slot_release(t, entry);
 	ASSERT(t->by_seq.count <= t->by_job.count && t->by_job.count <= 2 * t->by_seq.count);
+}
+
+void finished_table_note_id(struct finished_table *t, uint64_t seq)
+{
+	struct finished_entry *e = sorted_map_get(&t->by_seq, seq);
+	ASSERT(e != nullptr);
+	finished_class_remove(t, e);
+	e->has_id = true;
+	finished_class_add(t, e);
+}
+
+void finished_table_note_ids(struct finished_table *t, const struct job_table *ids)
+{
+	if (ids->count == 0) return;
+	for (const struct finished_entry *e = finished_table_next(t, 1); e; e = finished_table_next(t, e->seq + 1))
+		if (job_table_get(ids, e->seq)) finished_table_note_id(t, e->seq);
+}
+
+/* Remembers where the class begins, so that evictions pass the older entries of the other class only once. */
+const struct finished_entry *finished_table_next_of(struct finished_table *t, bool has_id, uint64_t from)
+{
+	struct finished_class *class = &t->classes[has_id];
+	if (class->count == 0) return nullptr;
+	const struct finished_entry *e = finished_table_next(t, u64_max(from, class->from_seq));
+	while (e && e->has_id != has_id) e = finished_table_next(t, e->seq + 1);
+	if (e && from <= class->from_seq) class->from_seq = e->seq;
+	return e;
 }
 
 const struct finished_entry *finished_table_find(const struct finished_table *t, uint64_t seq)

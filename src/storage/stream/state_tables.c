@@ -180,6 +180,11 @@ static void finished_on_mark_all(void *t) { finished_table_mark_all(t); }
 static void finished_on_capture(void *t, struct state_batch *b) { finished_table_capture(t, b); }
 static void finished_on_write(const void *t, uint64_t n, struct state_batch *b) { finished_table_write(t, n, b); }
 static enum err finished_on_restore(void *t, uint64_t n, struct slice v) { return finished_table_restore(t, n, v); }
+static enum err finished_on_restored(void *t)
+{
+	finished_table_note_ids(t, &CONTAINER_OF(t, struct machine, finished)->job_ids);
+	return OK;
+}
 static enum err finished_on_taken(void *t, struct slice v) { return finished_table_restore_taken(t, v); }
 
 static void dead_on_init(void *t, uint8_t key, uint64_t seed)
@@ -444,7 +449,7 @@ const struct state_table state_tables[] = {
 	  .items = { JOB_TABLE_KEY, AT(job_ids.dirty), .write = job_ids_on_write, .restore = job_ids_on_restore } },
 
 	{ .offset = AT(finished), .deinit = finished_on_deinit,
-	  .mark_all = finished_on_mark_all, .capture = finished_on_capture,
+	  .mark_all = finished_on_mark_all, .capture = finished_on_capture, .restored = finished_on_restored,
 	  .values = { { FINISHED_TAKEN_KEY, finished_on_taken } },
 	  .items = { FINISHED_KEY, AT(finished.dirty), .write = finished_on_write, .restore = finished_on_restore,
 		     .unmarks_restored = true } },

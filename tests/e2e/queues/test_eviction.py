@@ -2,12 +2,14 @@
 """When the memory or the disk space for finished jobs is short, the account and the queue that hold the most evict."""
 import asyncio
 import json
+import urllib.request
 
 import pytest
 
 from support.cli_run import good, thebes
 from support.harness import until
 from support.replicas import Nodes, lead_at, leader_of
+from support.retry_storm import QueueClient
 from support.small_disk import server_on_tmpfs
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -99,3 +101,35 @@ async def test_a_leader_evicts_for_another_node_only_if_its_queue_is_the_largest
 
     until(lambda: run("job", "get", "mails", "id-0")[1].startswith("unknown"), "the eviction")
     assert "completed" in good(run("job", "get", "reports", "id-0"))
+
+
+async def test_a_shortage_of_memory_evicts_jobs_without_an_id_first(make_server, connect):
+    server = make_server(jetstream=True, config="memory_budget: 4MB")
+    nc = await connect(server)
+
+    def run(*words):
+        return thebes(*words, "--server", server.url(), "--timeout", "30s")
+
+    good(run("queue", "add", "mails"))
+    await complete(nc, "mails", range(20))
+    QueueClient(server.port).run("mails", 12_000, window=500)
+    until(lambda: "evicted early" in good(run("queue", "info", "mails")), "the eviction", pause=0.2)
+    assert "completed" in good(run("job", "get", "mails", "id-0"))
+
+
+@pytest.mark.costly
+async def test_results_that_go_at_the_limit_of_a_partition_are_reported(make_server, connect):
+    server = make_server("-m", "-1", jetstream=True)
+    nc = await connect(server)
+
+    def run(*words):
+        return thebes(*words, "--server", server.url(), "--timeout", "30s")
+
+    good(run("queue", "add", "mails"))
+    for first in range(0, 8500, 250):
+        await complete(nc, "mails", range(first, first + 250), {"Thebes-Result": json.dumps("x" * 32_000)})
+    until(lambda: "its limit of finished jobs" in run("doctor")[1], "the finding", pause=0.2)
+    assert json.loads(good(run("queue", "info", "mails", "--json")))["evicted_early"] > 0
+    with urllib.request.urlopen(f"{server.monitoring}/metrics", timeout=30) as page:
+        counts = [line.split()[-1] for line in page if line.startswith(b"thebes_finished_jobs_evicted_total")]
+    assert float(counts[0]) > 0

@@ -137,11 +137,26 @@ async def test_finished_jobs_expire_and_the_setting_needs_acks(node, connect):
     bad(queue.run("station", "add", "log", "--keep-finished", "1h"), 2, "--retention ack")
 
 
-async def test_oldest_finished_jobs_go_beyond_the_count(node, connect):
+async def test_oldest_finished_jobs_go_beyond_the_count_but_spare_those_with_an_id(node, connect):
     queue, nc = queue_at(node), await connect(node)
+    for job_id in "before", "after":
+        await add(nc, job_id)
+        await complete(nc, await take(nc), "1")
+        if job_id == "before":
+            node.stop()
+            node.start()
+            nc = await connect(node)
     QueueClient(node.port).run("jobs", 102_000)
     await eventually(lambda: get(nc, seq=nth_seq(2000)), lambda job: job["state"] == "unknown", "the eviction")
-    assert 99_000 < lines(queue.run("queue", "info", "jobs", "--json"))[0]["jobs"]["completed"] <= 100_000
+    assert [(await get(nc, job_id=job_id)).get("result") for job_id in ("before", "after")] == [1, 1]
+
+    def report():
+        found = lines(queue.run("queue", "info", "jobs", "--json"))[0]
+        return found["jobs"]["completed"] <= 100_002 and found
+    info = until(report, "the last eviction")
+    assert info["jobs"]["completed"] > 99_000 and info["jobs"]["completed"] + info["evicted_early"] == 102_002
+    assert f"{info['evicted_early']} finished jobs, before" in good(queue.run("queue", "info", "jobs"))
+    assert "results_evicted" not in queue.run("doctor", "--json")[1]  # no result was lost
     assert not any(lines(queue.run("station", "info", "jobs", "--json"))[0]["jobs"].values())
 
 

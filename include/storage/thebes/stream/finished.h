@@ -6,13 +6,13 @@
 
 #include "thebes/stream/read.h"
 
-/* Of a partition. */
+/* Of a partition. Jobs with an id and jobs without one each have these limits, so neither evict the others. */
 enum { FINISHED_COUNT_MAX = 100 * 1000, FINISHED_BYTES_MAX = 256 * 1024 * 1024 };
 
 #define RESULT_HEADER "Thebes-Result" /* of an ack: one line of JSON */
 enum { RESULT_BYTES_MAX = 32 * 1024 };
 
-enum job_outcome { OUTCOME_COMPLETED, OUTCOME_CANCELLED, OUTCOME_COUNT }; /* the values are stored */
+enum job_outcome : uint8_t { OUTCOME_COMPLETED, OUTCOME_CANCELLED, OUTCOME_COUNT }; /* the values are stored */
 
 /* ---- the record ---- */
 
@@ -64,6 +64,7 @@ struct finished_entry {
 	int64_t finished_ns;
 	uint32_t bytes;
 	enum job_outcome outcome;
+	bool has_id; /* the record has claimed one; not stored */
 };
 /* Returns true if jobs that end now get a record: the station has keep_finished, and can store them. */
 bool stream_keeps_finished(const struct stream *s);
@@ -78,12 +79,16 @@ struct finished_totals {
 	uint64_t taken_seqs; /* by all records so far, also by removed ones */
 };
 struct finished_totals stream_finished_totals(const struct stream *s);
-/* Finished jobs that this replica has evicted before keep_finished was over, for lack of memory or disk space. */
+enum eviction_cause : uint8_t { EVICTION_AT_LIMIT, EVICTION_FOR_MEMORY, EVICTION_FOR_DISK };
+/* Finished jobs that this replica, as the leader, has evicted before keep_finished was over. */
 struct early_evictions {
 	uint64_t count;
+	/* Of the last eviction that deserves a warning: not one of jobs without an id, a name and a result at their limit,
+	 * which every busy queue has. last_ns 0: there was none. */
 	int64_t last_ns;
-	bool was_disk_full; /* at the last one */
+	enum eviction_cause cause;
 };
+const char *eviction_cause_text(enum eviction_cause cause); /* follows "because" */
 struct early_evictions stream_early_evictions(const struct stream *s);
 
 /* ---- the leader; errors and r as with stream_propose_msg ---- */

@@ -196,6 +196,9 @@ static void queue_show_jobs(json_t *report)
 	if (json_get_field(report, "jobs.completed"))
 		output_field(LABEL_WIDTH, "finished jobs", "%lld completed, %lld cancelled",
 			json_get_number(report, "jobs.completed"), json_get_number(report, "jobs.cancelled"));
+	if (json_get_number(report, "evicted_early"))
+		output_field(LABEL_WIDTH, "evicted early", "%lld finished jobs, before --keep-finished was over",
+			json_get_number(report, "evicted_early"));
 	if (json_get_field(report, "oldest_age"))
 		output_field(LABEL_WIDTH, "oldest job", "added %s ago",
 			age_shown(json_get_number(report, "oldest_age")).text);

@@ -239,15 +239,17 @@ void checkup_check_evictions(struct checkup *k, const struct walk_item *item)
 {
 	const struct early_evictions early = stream_early_evictions(station_stream(item->station));
 	struct finding f;
-	if (early.count == 0 || checkup_age_ns(k, early.last_ns) > SECONDS(3600)) return;
+	if (early.count == 0 || early.last_ns == 0 || checkup_age_ns(k, early.last_ns) > SECONDS(3600)) return;
 	if (!finding_init(&f, k, CHECK_results_evicted, item)) return;
 
 	finding_print_place(&f.summary, &f);
 	buf_printf(&f.summary, " has evicted %llu finished job%s before --keep-finished was over, because %s",
-		(unsigned long long)early.count, early.count == 1 ? "" : "s",
-		early.was_disk_full ? "a disk was full" : "it held the most of a node's memory for jobs");
+		(unsigned long long)early.count, early.count == 1 ? "" : "s", eviction_cause_text(early.cause));
 	buf_printf(&f.remedy, "%s, or shorten --keep-finished; this is shown for an hour",
-		early.was_disk_full ? "add disk space" : "raise memory_budget");
+		early.cause == EVICTION_FOR_DISK ? "add disk space"
+		: early.cause == EVICTION_FOR_MEMORY
+			? "raise memory_budget"
+			: "add partitions, remove results with `thebes job rm` once they are read");
 	json_put_u64(&f.details, "evicted", early.count);
 	checkup_add(k, &f);
 }

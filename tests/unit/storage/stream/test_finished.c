@@ -2,7 +2,7 @@
 /* The histories of finished jobs in the state machine: races, reused ids, eviction, secure deletes and copies. */
 #include "check.h"
 
-#include "machine.h"
+#include "stream_internal.h"
 
 #define ID SLICE("welcome-7")
 
@@ -179,6 +179,64 @@ static void accepted_loss_frees_id_of_unreadable_record(void **state)
 	machine_rebuild_deinit(&readable);
 }
 
+static void job_with_an_id_has_its_own_class(void **state)
+{
+	struct machine *m = *state;
+	const uint64_t dead = job_add(m), later = job_add(m);
+	const uint64_t without_id = job_finish(m, dead, OUTCOME_COMPLETED);
+	const uint64_t with_id = job_finish(m, later, OUTCOME_COMPLETED);
+	assert_int_equal(finished_table_next_of(&m->finished, false, 0)->seq, without_id);
+	assert_int_equal(finished_table_next_of(&m->finished, true, 0)->seq, with_id);
+	assert_null(finished_table_next_of(&m->finished, false, without_id + 1));
+
+	finished_remove(m, with_id);
+	assert_null(finished_table_next_of(&m->finished, true, 0));
+	assert_int_equal(m->finished.classes[false].bytes, m->finished.totals.bytes);
+}
+
+/* Large records in one segment must not make the small ones of another segment look large. */
+static void segment_counts_only_the_sizes_of_its_own_records(void **state)
+{
+	const struct machine *model = *state;
+	struct diag *diag = NEW(struct diag);
+	enum { COUNT = 1000, SMALL_BYTES = 100, LARGE_BYTES = 30'000 };
+	enum { DELAYED, DEAD, FINISHED, KIND_COUNT };
+	for (int kind = 0; kind < KIND_COUNT; kind++) {
+		struct stream *s = NEW(struct stream);
+		struct machine *m = &s->machine;
+		machine_init(m, &model->config, 1);
+		list_init(&s->views);
+		s->options.diag = diag;
+		for (uint64_t n = 1; n <= 2 * COUNT; n++) {
+			const uint64_t seq = 2 * n;
+			const uint32_t bytes = n <= COUNT ? SMALL_BYTES : LARGE_BYTES;
+			const struct finished_entry entry = {
+				.seq = seq, .first_seq = seq - 1, .last_seq = seq - 1, .bytes = bytes
+			};
+			const struct dead_letter letter = {
+				.id = n, .seq = seq, .bytes = bytes, .group = SLICE("g"), .subject = SLICE("s")
+			};
+			if (kind == DELAYED)
+				expiries_add(&m->delayed, &(struct expiry) { .seq = seq, .bytes = bytes & INT32_MAX });
+			if (kind == DEAD) dead_letters_put(&m->dead_letters, &letter, n);
+			if (kind == FINISHED) assert_true(finished_table_add(&m->finished, &entry));
+		}
+
+		struct log_live live;
+		struct log_span span = { .seq_last = 2 * COUNT, .entries = 1, .bytes = 64 * MIB };
+		kept_in_span(s, &span, &live);
+		assert_false(live.is_dead);
+		assert_in_range(live.bytes, COUNT * SMALL_BYTES, 2 * COUNT * SMALL_BYTES);
+		span.seq_before = 2 * COUNT;
+		span.seq_last = 4 * COUNT;
+		kept_in_span(s, &span, &live);
+		assert_in_range(live.bytes, COUNT * LARGE_BYTES, COUNT * (LARGE_BYTES + SMALL_BYTES));
+		machine_deinit(m);
+		mem_free(s);
+	}
+	mem_free(diag);
+}
+
 static void result_is_any_json_value(void **state)
 {
 	static const struct {
@@ -202,6 +260,9 @@ int main(void)
 		MACHINE_TEST(purge_leaves_finished_job_and_eviction_frees_its_id),
 		MACHINE_TEST(secure_delete_of_any_sequence_erases_all_three),
 		MACHINE_TEST(result_behind_secure_delete_is_erased),
-		MACHINE_TEST(accepted_loss_frees_id_of_unreadable_record), cmocka_unit_test(result_is_any_json_value) };
+		MACHINE_TEST(accepted_loss_frees_id_of_unreadable_record),
+		MACHINE_TEST(job_with_an_id_has_its_own_class),
+		MACHINE_TEST(segment_counts_only_the_sizes_of_its_own_records),
+		cmocka_unit_test(result_is_any_json_value) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -61,7 +61,7 @@ export function url(route, query) {
  * @template [Body=unknown]
  * @typedef {{ query?: Parameters, body?: Body, raw?: XMLHttpRequestBodyInit, headers?: Record<string, string>, signal?: AbortSignal,
  *   onProgress?: (sentBytes: number) => void, onEvent?: (name: string, data: string) => unknown,
- *   verbatim?: string }} Options verbatim: the name of a member with a user's JSON, which is returned as its text
+ *   verbatim?: string[] }} Options verbatim: the names of members with a user's JSON, which is returned as its text
  */
 
 /**

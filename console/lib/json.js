@@ -73,14 +73,14 @@ export function formatJson(text, isCut = false) {
 }
 
 /**
- * Replaces the value of each member `name` by a string with that value's text, which JSON.parse then leaves as it is.
- * @param {string} text valid JSON @param {string} name
+ * Replaces the value of each member in `names` by a string with that value's text, which JSON.parse then leaves as it is.
+ * @param {string} text valid JSON @param {string[]} names
  */
-export function quoteValues(text, name) {
+export function quoteValues(text, names) {
 	let [quoted, copied, start, depth, previous] = ["", 0, 0, 0, ""];
 	for (const { 0: token, index } of text.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\],:]/g)) {
 		if (!start) {
-			if (token === ":" && previous === `"${name}"`) start = index + 1;
+			if (token === ":" && names.includes(previous.slice(1, -1))) start = index + 1;
 			previous = token;
 		} else if (depth === 0 && (token === "," || token === "}")) {
 			quoted += text.slice(copied, start) + JSON.stringify(text.slice(start, index).trim());

@@ -129,7 +129,7 @@ export class Page {
 	 * Returns the data of a route. Call it in the view: a resource that a draw does not ask for is dropped.
 	 * @template {Route<"GET">} R
 	 * @param {R} route @param {QueryOf<"GET", R>} [query]
-	 * @param {{ every?: number, verbatim?: string }} [options] `every` 0 loads it once
+	 * @param {{ every?: number, verbatim?: string[] }} [options] `every` 0 loads it once
 	 */
 	get(route, query, { every = REFRESH_MS, verbatim } = {}) {
 		const id = route + queryString(query);
@@ -150,7 +150,7 @@ export class Page {
 	/**
 	 * Does the same for a POST that changes nothing. It never returns the answer to another body.
 	 * @template {Route<"POST">} R
-	 * @param {R} route @param {NoInfer<BodyOf<"POST", R>>} body @param {{ verbatim?: string }} [options]
+	 * @param {R} route @param {NoInfer<BodyOf<"POST", R>>} body @param {{ verbatim?: string[] }} [options]
 	 */
 	lookUp(route, body, { verbatim } = {}) {
 		const id = route + JSON.stringify(body);

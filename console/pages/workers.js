@@ -10,7 +10,7 @@ import { table } from "../ui/table.js";
 import { clientName, createCursorPager, none, twoLines } from "./common.js";
 import { groupPath } from "./group/dialogs.js";
 import { memberCard } from "./group/members.js";
-import { jobKey, jobLink, progressOf } from "./jobs/describe.js";
+import { jobKey, jobLink, progressOf, RESULT_AS_TEXT } from "./jobs/describe.js";
 import { queueOf, workCommand } from "./queue/parts.js";
 import { stationHeader, stationOf } from "./station/header.js";
 
@@ -23,7 +23,7 @@ export default function workersPage(page) {
 	/** @param {Api.Station} station @param {string} group */
 	function runningJobs(station, group) {
 		const query = { state: "running", group, cursor: page.query.after, limit: PAGE_JOBS };
-		const list = page.get(path("stations/{station}/jobs", station.station), query);
+		const list = page.get(path("stations/{station}/jobs", station.station), query, RESULT_AS_TEXT);
 		/** @param {Api.Job} job */
 		const workerCell = ({ member }) => (member ? twoLines(clientName(member), member.client && member.address) : none());
 		/** @param {Api.JobList} answer */

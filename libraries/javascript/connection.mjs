@@ -376,7 +376,9 @@ export class Connection {
 		const status = statusOf(answer);
 		if (status.startsWith("503")) return this.error("unavailable", "no leader answers");
 		try {
-			const body = JSON.parse(answer.string() || "{}");
+			const text = answer.string() || "{}";
+			const body = JSON.parse(text);
+			if (body.jobs?.[0]?.result !== undefined) body.jobs[0].result_text = firstResultText(text);
 			const { error, outcome } = body;
 			if (outcome === "unavailable") return this.error("unavailable", "a partition has no leader");
 			if (!error) return new Answer(status, body);
@@ -418,4 +420,25 @@ function addAnswer(request, number, answer) {
 	if (!request.unanswered.delete(number)) return;
 	request.answers.set(number, answer);
 	if (!request.unanswered.size) request.changed.notify();
+}
+
+/**
+ * Returns the value of the first member "result" as it was sent, which parsing would round or reorder.
+ * @param {string} answer valid JSON
+ */
+function firstResultText(answer) {
+	let [start, depth, previous] = [0, 0, ""];
+	for (const { 0: token, index } of answer.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\],:]/g)) {
+		if (!start) {
+			if (token === ":" && previous === '"result"') start = index + 1;
+			previous = token;
+		} else if (depth === 0 && (token === "," || token === "}")) {
+			return answer.slice(start, index).trim();
+		} else if (token === "{" || token === "[") {
+			depth++;
+		} else if (token === "}" || token === "]") {
+			depth--;
+		}
+	}
+	return undefined;
 }

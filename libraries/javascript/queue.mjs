@@ -17,7 +17,7 @@ import { refuseOptions } from "./options.mjs";
  * @typedef {{ id?: string, ref: string, isDuplicate: boolean, result(timeout?: number): Promise<unknown> }} AddedJob
  * @typedef {"delayed" | "waiting" | "running" | "retrying" | "dead" | "completed" | "cancelled"} JobState
  * @typedef {{ id?: string, ref: string, state: JobState, attempts: number, lastError?: string, result?: unknown,
- *     isResultDropped: boolean, name?: string, progress?: unknown }} JobStatus
+ *     isResultDropped: boolean, name?: string, progress?: unknown, resultText?: string }} JobStatus
  * @typedef {"cancelled" | "already_delivered" | "unknown"} CancelOutcome
  * @typedef {{ delayed: number, dead: number, waiting?: number, running?: number, retrying?: number }} Counts
  */
@@ -297,6 +297,7 @@ function statusIn({ outcome, jobs }) {
 	if (outcome !== "found") return undefined;
 	const [{ job_id: id, job_name: name, ref, state, deliveries: attempts = 0, last_error: lastError, ...rest }] = jobs;
 	const isResultDropped = Boolean(rest.result_dropped);
-	const result = rest.result_text ? JSON.parse(rest.result_text) : rest.result;
-	return { id, ref, state, attempts, lastError, result, isResultDropped, name, progress: rest.progress };
+	const resultText = rest.result_text;
+	const result = resultText && JSON.parse(resultText);
+	return { id, ref, state, attempts, lastError, result, isResultDropped, name, progress: rest.progress, resultText };
 }

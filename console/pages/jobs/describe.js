@@ -4,8 +4,8 @@ import { h } from "../../lib/dom.js";
 import { meter } from "../../ui/layout.js";
 import { deadLettersHref, qualified, tabHref } from "../common.js";
 
-/** JSON.parse would round the long integers of a result. */
-export const RESULT_AS_TEXT = { verbatim: "result" };
+/** JSON.parse would round the numbers of a result or of progress, and reorder their keys. */
+export const RESULT_AS_TEXT = { verbatim: ["result", "progress"] };
 
 /** Returns "42", or "2:42" if there are several partitions. @param {Api.Job} job @param {Api.Station} station */
 export const jobPlace = ({ ref }, station) => (station.partitions.length > 1 ? ref : ref.replace(/^\d+:/, ""));
@@ -26,12 +26,11 @@ export function resultOf({ result, result_text }) {
 	return typeof payload === "string" ? { payload } : undefined;
 }
 
-/** A number from 0 to 100 is a percentage. @param {Api.Job} job */
-export function progressOf({ progress }) {
-	if (progress === undefined) return undefined;
-	if (typeof progress !== "number" || progress < 0 || progress > 100) {
-		return typeof progress === "string" ? progress : JSON.stringify(progress);
-	}
+/** A number from 0 to 100 is a percentage. @param {Api.Job} job loaded with RESULT_AS_TEXT */
+export function progressOf({ progress: text }) {
+	if (typeof text !== "string") return undefined;
+	const progress = JSON.parse(text);
+	if (typeof progress !== "number" || progress < 0 || progress > 100) return typeof progress === "string" ? progress : text;
 	return h("span.job-progress", meter(progress / 100, "Progress"), `${Math.floor(progress)}%`);
 }
 

@@ -53,6 +53,13 @@ class Answer(NamedTuple):
     body: Any  # its JSON
 
 
+def _first_result_text(answer: str) -> str:
+    """Returns the value of the first member "result" as it was sent, which parsing would round or reorder."""
+    members = re.finditer(r'("[^"\\]*(?:\\.[^"\\]*)*")(\s*:\s*)?', answer)
+    start = next(found.end() for found in members if found[1] == '"result"' and found[2])
+    return answer[start:json.JSONDecoder().raw_decode(answer, start)[1]]
+
+
 class CallOptions(TypedDict, total=False):
     interval: float
     checks_queue: bool
@@ -353,7 +360,9 @@ class Connection:
         if status.startswith("503"):
             return self.error("unavailable", "no leader answers")
         try:
-            body = json.loads(answer.data.decode() or "{}")
+            body = json.loads(text := answer.data.decode() or "{}")
+            if isinstance(jobs := body.get("jobs"), list) and jobs and "result" in jobs[0]:
+                jobs[0]["result_text"] = _first_result_text(text)
             if body.get("outcome") == "unavailable":
                 return self.error("unavailable", "a partition has no leader")
             if not (error := body.get("error")):

@@ -40,6 +40,7 @@ class JobStatus:
     is_result_dropped: bool
     name: str | None = None
     progress: Any = None  # of a running job
+    result_text: str | None = None  # the JSON of the result, exactly as it is stored
 
 
 @dataclass(frozen=True, slots=True)
@@ -291,6 +292,7 @@ def _status_in(answer: Any) -> JobStatus | None:
     if answer["outcome"] != "found":
         return None
     job = answer["jobs"][0]
-    result = json.loads(job["result_text"]) if "result_text" in job else job.get("result")
+    result = json.loads(job["result_text"]) if "result_text" in job else None
     return JobStatus(job.get("job_id"), job["ref"], job["state"], job.get("deliveries", 0), job.get("last_error"),
-                     result, job.get("result_dropped", False), job.get("job_name"), job.get("progress"))
+                     result, job.get("result_dropped", False), job.get("job_name"), job.get("progress"),
+                     job.get("result_text"))

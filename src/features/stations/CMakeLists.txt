@@ -9,6 +9,6 @@ thebes_module(stations
 		stream_list.c group_list.c partial.c partition_scan.c scanned_msg.c queue.c queue_purge.c purge_keep.c queue_report.c bucket_format.c
 		requests/stations.c requests/schedules.c requests/recurring.c requests/dead_letters.c requests/dead_letter_copy.c
 		requests/dead_letter_reports.c requests/unacknowledged.c
-		job_report.c station_jobs.c requests/job_list.c station_cancel.c requests/job_cancel.c
+		job_reply.c job_report.c station_jobs.c requests/job_list.c station_cancel.c requests/job_cancel.c
 	HOT scanned_msg.c
 	DEPS base wire expr client stream station api PRIVATE_DEPS PkgConfig::JANSSON)

@@ -428,6 +428,11 @@ static json_t *loss_text_new(json_t *loss, const char *noun)
 		phrase_begin(&text);
 		buf_printf(&text, "removes no stored %s now", noun);
 	}
+	const json_int_t kept = json_get_number(loss, "kept_delayed");
+	if (kept) {
+		phrase_begin(&text);
+		buf_printf(&text, "leaves %lld delayed %s%s", (long long)kept, noun, kept == 1 ? "" : "s");
+	}
 
 	json_t *value = json_string(buf_str(&text));
 	buf_deinit(&text);

@@ -6,6 +6,7 @@
 
 static void preview_delayed(struct station_operation *op)
 {
+	if (purge_keeps(op)) purge_note_kept_delayed(op);
 	for (unsigned i = 0; i < op->part_count && !purge_keeps(op); i++)
 		loss_add(operation_loss(op), "delayed_messages", json_get_number(op->parts[i].info, "state.delayed"));
 }
@@ -89,9 +90,9 @@ static void queue_purge_report(struct station_operation *op)
 		recurring += json_get_number(op->parts[i].info, "state.recurring");
 	}
 	json_field_set(op->result, "queue",
-		json_pack("{s:s,s:I,s:I,s:{s:I,s:I}}", "queue", json_get_text(op->result, "station"), "purged", purged,
-			"delayed", json_get_number(op->result, "delayed"), "kept", "dead", dead, "recurring",
-			recurring));
+		json_pack("{s:s,s:I,s:I,s:{s:O*,s:I,s:I}}", "queue", json_get_text(op->result, "station"), "purged",
+			purged, "delayed", json_get_number(op->result, "delayed"), "kept", "delayed",
+			json_get_field(op->result, "kept.delayed"), "dead", dead, "recurring", recurring));
 }
 
 operation_step *const queue_purge_steps[] = { STATION_FIND_STEPS(to_change), queue_demand, plan_check,

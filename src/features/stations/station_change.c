@@ -260,8 +260,8 @@ static void partitions_delete_rest(struct station_operation *op)
 static void partitions_delete_first(struct station_operation *op) { partition_delete(op, op->part_count - 1); }
 
 operation_step *const station_purge_steps[] = { STATION_FIND_STEPS(to_change), plan_check, purge_find_bounds,
-	preview_purge, preview_kept_letters, plan_note, operation_refuse_unconfirmed, operation_end_preview,
-	partitions_purge, NULL };
+	preview_purge, preview_kept_letters, plan_note, purge_note_kept_delayed, operation_refuse_unconfirmed,
+	operation_end_preview, partitions_purge, NULL };
 operation_step *const station_delete_steps[] = { STATION_FIND_STEPS(to_change), plan_check, deletion_check_move,
 	preview_deletion, plan_note, plan_bind_loss, operation_refuse_unconfirmed, operation_end_preview, count_keep,
 	partitions_delete_rest, partitions_delete_first, NULL };

@@ -204,6 +204,7 @@ bool operation_shows_loss(const struct station_operation *op);   /* in a dry run
 operation_step
 	operation_refuse_unprotected; /* with "as_protected": fails the operation if its described loss lacks a confirmation */
 /* These add to the loss. */
+operation_step purge_note_kept_delayed;
 operation_step preview_purge, preview_kept_letters, preview_deletion, preview_removed_messages, preview_finished_jobs,
 	preview_group_update, preview_group_deletion, preview_group_reset;
 bool part_has_unread(const struct operation_part *p); /* its group is durable, and has unfinished messages */

@@ -133,6 +133,23 @@ void preview_kept_letters(struct station_operation *op)
 		loss_add_effect(operation_loss(op), "leaves the dead letters, which keep a copy of their messages");
 }
 
+static json_int_t operation_delayed_count(const struct station_operation *op)
+{
+	json_int_t count = 0;
+	for (const struct operation_part *p = op->parts; p < op->parts + op->part_count; p++)
+		count += json_get_number(p->info, "state.delayed");
+	return count;
+}
+
+/* These messages are stored when they are due, in a station that the user believes to be empty. */
+void purge_note_kept_delayed(struct station_operation *op)
+{
+	const json_int_t count = operation_delayed_count(op);
+	if (count == 0) return;
+	json_field_set(operation_loss(op), "kept_delayed", json_integer(count));
+	json_field_set(op->result, "kept", json_pack("{s:I}", "delayed", count));
+}
+
 /* A user who may not list the flows can still delete the station. */
 static void deletion_flows_listed(struct station_operation *op, unsigned item, json_t *answer)
 {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests of the JetStream API that a handler sends, and operations that it runs, as the caller. */
 #include "web_internal.h"
+#include "thebes/job_reply.h"
 #include "thebes/station_loss.h"
 
 #include "thebes/scanned_msg.h"
@@ -54,13 +55,25 @@ static json_t *api_call_failure(struct web_call *c, struct slice subject, enum e
 static json_t *api_call_answer_new(
 	struct web_call *c, struct slice subject, enum err result, const struct local_msg *m, bool is_scan)
 {
-	json_t *answer = m ? (is_scan ? scan_answer_load : js_json_load_reply)(m->payload) : NULL;
+	json_t *answer = !m                              ? nullptr
+			 : is_scan                       ? scan_answer_load(m->payload)
+			 : request_returns_jobs(subject) ? job_reply_load(m->payload)
+							 : js_json_load_reply(m->payload);
 	if (!json_is_object(answer)) {
 		json_decref(answer);
 		answer = api_call_failure(c, subject, !m ? result : m->status == 503 ? ERR_NOT_FOUND : ERR_PARSE);
 	}
 	(void)json_object_del(answer, "type");
 	return answer;
+}
+
+static void api_call_reply_jobs(struct web_call *c, json_t *answer)
+{
+	struct buf text = {};
+	const bool is_printed = job_reply_append(&text, answer, JSON_COMPACT);
+	ASSERT(is_printed);
+	web_reply_text(c, 200, buf_slice(&text));
+	buf_deinit(&text);
 }
 
 static void api_call_done(struct local_call *local, enum err result, const struct local_msg *m)
@@ -75,6 +88,8 @@ static void api_call_done(struct local_call *local, enum err result, const struc
 	} else if (!web_fail_answer(c, answer)) {
 		if (q->on_answer)
 			q->on_answer(c, answer);
+		else if (request_returns_jobs(buf_slice(&q->subject)))
+			api_call_reply_jobs(c, answer);
 		else
 			web_reply(c, json_incref(answer));
 	}

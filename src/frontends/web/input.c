@@ -5,6 +5,7 @@
 #include <math.h>
 
 #include "thebes/base/values.h"
+#include "thebes/json_verbatim.h"
 
 enum { NAME_SHOWN_BYTES = 64, TEXTS_MAX = 100 };
 
@@ -274,17 +275,11 @@ static json_t *body_parse(struct web_call *c, struct slice text)
 	return NULL;
 }
 
-bool call_read_body(struct call *k)
+static bool body_load(struct call *k, struct slice text)
 {
 	struct web_call *c = &k->public;
 	struct buf why = { 0 };
 	char field[WEB_FIELD_BYTES];
-	if (c->route->body != WEB_BODY_JSON) return true;
-	if (c->body.n && !c->route->is_gateway && !web_body_is(c, HTTP_TYPE_JSON)) {
-		web_fail(c, 415, "the body needs the header Content-Type: " HTTP_TYPE_JSON);
-		return false;
-	}
-	struct slice text = c->body.n ? c->body : SLICE("{}");
 	c->json = body_parse(c, text);
 	if (!c->json) return false;
 	if (!json_is_object(c->json))
@@ -297,4 +292,26 @@ bool call_read_body(struct call *k)
 		schemas_warn_of_body(k->web, c->route, c->json, &k->warning);
 	buf_deinit(&why);
 	return !web_has_ended(c);
+}
+
+bool call_read_body(struct call *k)
+{
+	struct web_call *c = &k->public;
+	if (c->route->body != WEB_BODY_JSON) return true;
+	if (c->body.n && !c->route->is_gateway && !web_body_is(c, HTTP_TYPE_JSON)) {
+		web_fail(c, 415, "the body needs the header Content-Type: " HTTP_TYPE_JSON);
+		return false;
+	}
+	const struct slice text = c->body.n ? c->body : SLICE("{}");
+	if (!c->route->verbatim_member) return body_load(k, text);
+	if (!utf8_is_valid(text)) { /* quoting would repair it */
+		web_fail(c, 400, "the body is invalid JSON: it is not UTF-8");
+		return false;
+	}
+
+	struct buf quoted = {};
+	json_quote_members(&quoted, text, (const char *const[]) { c->route->verbatim_member, nullptr });
+	const bool is_valid = body_load(k, buf_slice(&quoted));
+	buf_deinit(&quoted);
+	return is_valid;
 }

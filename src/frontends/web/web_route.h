@@ -56,6 +56,8 @@ struct web_param {
 enum web_body { WEB_BODY_NONE, WEB_BODY_JSON, WEB_BODY_RAW, WEB_BODY_STREAMED };
 /* An object, checked against the schema before the handler runs. An empty body counts as {}. */
 #define JSON_BODY(schema, bytes_max) .body = WEB_BODY_JSON, .body_schema = schema, .body_bytes_max = bytes_max
+/* A member of that object with any JSON of the user. The handler gets it as a string with its text, and checks it. */
+#define VERBATIM(name) .verbatim_member = name
 /* Any bytes. With a schema, the document describes them as JSON, which the handler parses and checks. */
 #define RAW_BODY(schema, bytes_max) .body = WEB_BODY_RAW, .body_schema = schema, .body_bytes_max = bytes_max
 #define STREAMED_BODY .body = WEB_BODY_STREAMED /* see web_body_read */
@@ -101,7 +103,7 @@ struct web_route {
 	enum web_body body;
 	enum web_right right;
 	enum web_answer answer;
-	const char *body_schema, *answer_schema;
+	const char *body_schema, *answer_schema, *verbatim_member;
 	uint64_t body_bytes_max;
 	unsigned statuses[WEB_STATUSES_MAX], errors[WEB_STATUSES_MAX];
 	bool is_public, is_gateway, is_probe, is_message, revokes;

@@ -160,7 +160,8 @@ def test_a_dry_run_counts_what_a_change_removes(site):
     good(site.run("schedule", "add", "log", "daily", "--cron", "@daily"))
     good(site.run("produce", "log", "later", "--delay", "1h"))
     assert site.loss("station", "rm", "log")["text"] == "removes 6 messages, 1 delayed message and 1 recurring job"
-    assert good(site.run("station", "purge", "log", "--dry-run")) == "This removes 6 messages.\nnothing was changed\n"
+    assert good(site.run("station", "purge", "log", "--dry-run")) == (
+        "This removes 6 messages; leaves 1 delayed message.\nnothing was changed\n")
     assert site.station("log")["messages"] == 6
     until(lambda: site.loss("station", "set", "log", "--max-age", "1s")["messages"] == 6, "the age of all messages")
 
@@ -208,7 +209,7 @@ def test_rest_and_apply_need_a_confirmation_without_protection(site):
 def test_rest_answers_with_the_loss(site):
     site.queue("--partitions", 2)
     dead = 2
-    for pulled in site.web.post("stations/jobs/groups/workers/consume", json={}).json["messages"][:dead]:
+    for pulled in site.web.post("stations/jobs/groups/workers/consume", json={"limit": 10}).json["messages"][:dead]:
         good(site.run("group", "give-up", "jobs", "workers", f"{pulled['partition']}:{pulled['seq']}"))
     until(lambda: site.station()["messages"] == 10 - dead, "the removal of the dead jobs")
 
@@ -339,7 +340,7 @@ def test_the_printed_resets_of_a_queue_are_true_and_run_in_a_script(site):
     until(lambda: re.search(r"despite protection .*, previous_seq 1\b", good(site.run("audit"))), "the audit log")
 
     good(site.run("queue", "set", "jobs", "--where", "subject = 'typo'"))
-    site.web.post("stations/jobs/groups/workers/consume", json={})
+    site.web.post("stations/jobs/groups/workers/consume", json={"limit": 10})
     until(lambda: "10 dead" in good(site.run("queue", "info", "jobs")), "the dead jobs")
     good(site.run("queue", "set", "jobs", "--where", ""))
     run_printed(good(site.run("queue", "info", "jobs")))

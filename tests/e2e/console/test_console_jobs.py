@@ -214,10 +214,11 @@ def test_buttons_follow_the_permissions(site, visit, right, of_dead, of_delayed,
 def test_names_filter_the_list_progress_is_shown_and_a_job_is_replaced(site, visit, tmp_path):
     for name, kind in (("upload-1", "upload"), ("upload-2", "upload"), ("remind-7", "reminder")):
         add(site, name, "--name", kind)
-    for progress in (42.5, {"page": MARKUP}):
+    for progress in (42.5, {"page": MARKUP, "row": 9007199254740993}):
         answer(site, "mails", "workers", "progress", take(site, "mails", "workers", 1), progress=progress)
     page = visit(site, TAB)
     expect(rows(page, "Jobs")).to_contain_text(["42%", '{"page":', "reminder"])
+    expect(rows(page, "Jobs").nth(1)).to_contain_text("9007199254740993")
     expect(page.get_by_role("meter", name="Progress")).to_have_count(1)
     check_accessibility(page)
     page.screenshot(path=tmp_path / "jobs.png")

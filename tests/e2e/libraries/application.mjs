@@ -76,8 +76,8 @@ function describe(value) {
 	if (!value?.ref) return value ?? null;
 
 	const { id = null, ref, isDuplicate, state, attempts, lastError: last_error = null, result = null } = value;
-	const { name = null, progress = null, isResultDropped: is_result_dropped } = value;
-	if (state) return { id, ref, state, attempts, last_error, result, is_result_dropped, name, progress };
+	const { name = null, progress = null, resultText: result_text = null, isResultDropped: is_result_dropped } = value;
+	if (state) return { id, ref, state, attempts, last_error, result, is_result_dropped, name, progress, result_text };
 	added.set(ref, value);
 	return { id, ref, is_duplicate: isDuplicate };
 }

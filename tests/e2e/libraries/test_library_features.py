@@ -9,6 +9,7 @@ from libraries.test_queue_libraries import SMALL, USERS, Site, fields
 from support.harness import until
 from support.plain_client import Client
 from support.replicas import Nodes
+from support.retry_storm import QueueClient
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.xdist_group("libraries")]
 
@@ -203,3 +204,15 @@ def test_javascript_tests_need_no_server(installed):
             await assert.rejects(queue.add({}, { id }), { code: "refused" });
         }
     """)
+
+
+def test_the_status_has_the_stored_text_of_a_result(site):
+    site.add_queue()
+    producer, worker = site.client(), QueueClient(site.server.port, **{"user": "admin", "pass": "secret"})
+    for text in '{"2":19.90,"1":[9007199254740993,"}"],"result":null}', "null", str(2**64):
+        job = producer.call("add", {}, id="sum")
+        header = f"NATS/1.0\r\nThebes-Result: {text}\r\n\r\n".encode()
+        ack = worker.fetch("jobs", 1)[0], worker.reply, len(header), len(header) + 4, header
+        worker.socket.sendall(b"HPUB %s %s %d %d\r\n%s+ACK\r\n" % ack)
+        worker.next_message()
+        assert producer.call("get", job)["result_text"] == text

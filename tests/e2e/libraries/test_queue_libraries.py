@@ -193,7 +193,7 @@ def test_a_producer_gets_what_the_handler_returns(site, threads):
     until(lambda: producer.call("result", jobs[0], timeout=0.05)["error"] == "timeout", "an answer within a second")
     assert producer.call("get", jobs[0]["id"]) == {
         "id": jobs[0]["id"], "ref": jobs[0]["ref"], "state": "waiting", "attempts": 0, "last_error": None,
-        "result": None, "is_result_dropped": False, "name": None, "progress": None}
+        "result": None, "is_result_dropped": False, "name": None, "progress": None, "result_text": None}
 
     site.worker(threads=threads)
     assert [producer.call("result", job) for job in [*jobs, delayed, delayed["id"]]] == [*values, 7, 7]

@@ -58,8 +58,8 @@ void job_put_outcome(struct buf *b, const struct finished_job *job)
 	json_put_time(b, "finished", job->finished_ns);
 }
 
-/* Returns true if both parsers that an answer passes take the value unchanged, some levels deep. One value that they
- * refuse would otherwise make a whole list unreadable. */
+/* Returns true if clients' parsers take the value, some levels deep. One value that they refuse would otherwise make a
+ * whole list unreadable. */
 static bool value_can_be_embedded(struct slice value)
 {
 	struct buf nested = { 0 };

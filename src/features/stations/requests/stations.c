@@ -10,6 +10,7 @@
 #include "thebes/catalogue.h"
 #include "thebes/conf.h"
 #include "thebes/hidden_streams.h"
+#include "thebes/job_reply.h"
 #include "thebes/js_reply.h"
 #include "thebes/operation_runner.h"
 #include "thebes/requests/stations.h"
@@ -161,7 +162,11 @@ static void run_answer(struct operation_runner *runner, json_t *result)
 	run_note_hidden_streams(run, result);
 	if (station_result_is_own_refusal(result)) diag_count(r->api->diag, COUNTER_protection_refusals);
 	buf_append_byte(&fields, ',');
-	if (!json_dump_append(&fields, result, JSON_COMPACT | JSON_EMBED) || fields.n == 1) buf_clear(&fields);
+	const bool has_jobs =
+		request_of_row(r->row) == REQUEST_STATION_JOB_GET || request_of_row(r->row) == REQUEST_STATION_JOBS;
+	if (!(has_jobs ? job_reply_append : json_dump_append)(&fields, result, JSON_COMPACT | JSON_EMBED) ||
+		fields.n == 1)
+		buf_clear(&fields);
 	if (run->whole.key && !json_get_field(result, "error")) {
 		buf_printf(&fields, ",\"%s\":[", run->whole.key);
 		buf_append_slice(&fields, buf_slice(&run->whole.entries));
@@ -175,7 +180,8 @@ static json_t *run_read_answer(
 	struct operation_runner *runner, struct slice subject, enum err result, const struct local_msg *m)
 {
 	if (result == ERR_DENIED) return run_denial(&runner->client->session, subject);
-	return m ? js_json_load_reply(m->payload) : NULL;
+	if (!m) return nullptr;
+	return request_returns_jobs(subject) ? job_reply_load(m->payload) : js_json_load_reply(m->payload);
 }
 
 /* One call at a time, so partitions change in order. */

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "thebes/job_reply.h"
 #include "thebes/station_loss.h"
 
 static const struct {
@@ -74,6 +75,12 @@ static const char *no_storage_text(const struct nats_conn *conn)
 	       "cluster.permissions allows $JS.API.> and the inboxes";
 }
 
+static json_t *api_reply_load(const char *subject, struct slice text)
+{
+	if (request_returns_jobs(slice_of_str(subject))) return job_reply_load(text);
+	return json_loadb((const char *)text.p, text.n, 0, nullptr);
+}
+
 json_t *api_exchange(
 	struct nats_conn *conn, const struct options *o, json_t *body, struct api_failure *failure, const char *subject)
 {
@@ -90,7 +97,7 @@ json_t *api_exchange(
 		failure->code = conn->is_denied ? API_DENIED : API_NO_REPLY;
 		(void)snprintf(
 			failure->text, sizeof failure->text, "%s", has_reason ? conn->why : no_storage_text(conn));
-	} else if (reply = json_loadb((const char *)op.payload.p, op.payload.n, 0, NULL), !json_is_object(reply)) {
+	} else if (reply = api_reply_load(subject, op.payload), !json_is_object(reply)) {
 		failure->code = API_INVALID_REPLY;
 		(void)snprintf(failure->text, sizeof failure->text, "invalid reply to %s", buf_str(&whole));
 		json_decref(reply);

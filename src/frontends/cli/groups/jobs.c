@@ -4,8 +4,9 @@
 #include "groups/jobs.h"
 #include "messages/input.h"
 
-#include <stdlib.h>
+#include <stdio.h>
 
+#include "thebes/job_reply.h"
 #include "thebes/job_report.h"
 #include "thebes/message_json.h"
 
@@ -74,22 +75,25 @@ void job_print_worker(struct buf *to, json_t *job)
 
 bool job_print_result(struct buf *to, json_t *job)
 {
-	json_t *result = json_object_get(job, "result");
-	char *text = result ? json_dumps(result, JSON_COMPACT | JSON_ENCODE_ANY) : NULL;
-	buf_append_str(to, text ? text : json_get_text(job, "result_text"));
-	free(text);
-	return result || json_get_field(job, "result_text");
+	const struct slice text = json_get_slice(job, json_get_field(job, "result") ? "result" : "result_text");
+	if (text.n) buf_append_slice(to, text);
+	return text.n > 0;
 }
 
-/* A real number gets the digits that its worker has sent, not those of the nearest double. */
+/* A string is shown without its quotes. */
 bool job_print_progress(struct buf *to, json_t *job)
 {
-	json_t *progress = json_object_get(job, "progress");
-	if (json_is_string(progress))
-		buf_append_slice(to, json_slice(progress));
-	else if (progress)
-		(void)json_dump_append(to, progress, JSON_COMPACT | JSON_ENCODE_ANY | JSON_REAL_PRECISION(15));
-	return progress != NULL;
+	struct slice text = json_get_slice(job, "progress");
+	if (text.n == 0) return false;
+	if (text.p[0] != '"' || !json_string_parse(&text, to)) buf_append_slice(to, text);
+	return true;
+}
+
+void jobs_output_json(json_t *jobs)
+{
+	struct buf text = {};
+	if (job_reply_append(&text, jobs, JSON_COMPACT)) (void)puts(buf_str(&text));
+	buf_deinit(&text);
 }
 
 static void job_print_value(struct buf *to, const char *label, struct slice text)
@@ -271,7 +275,7 @@ static int jobs_list(struct nats_conn *conn, const struct options *o, const stru
 			json_t *job = json_array_get(jobs, i);
 			json_field_set(job, "station", json_string(station->name));
 			if (o->json)
-				(void)output_json(job);
+				jobs_output_json(job);
 			else
 				job_add_row(&table, job, station->count > 1);
 		}

@@ -23,6 +23,7 @@ int job_await_added(struct nats_conn *conn, const struct options *o, json_t *ack
 
 void job_print_time(struct buf *to, json_t *job);
 void job_print_worker(struct buf *to, json_t *job);
+void jobs_output_json(json_t *jobs);                     /* a reply with jobs, or one job */
 bool job_print_progress(struct buf *to, json_t *job);    /* returns false if it has none */
 bool job_print_result(struct buf *to, json_t *job);      /* as JSON. Returns false if the answer has none */
 void jobs_print_remark(struct buf *row, json_t *counts); /* ends a row of a list, unless all jobs are waiting */

@@ -14,6 +14,7 @@
 #include "thebes/base/command_words.h"
 #include "thebes/js_error.h"
 #include "thebes/js_settings.h"
+#include "thebes/own_headers.h"
 #include "thebes/stream/schedules.h"
 
 #define NO_ACK_IN_TIME "no acknowledgement in time (--timeout): the server is slow, or a quota holds the messages back"
@@ -27,7 +28,12 @@ enum msg_state { SENT, STORED, REFUSED, INVALID };
 struct sent_msg {
 	enum msg_state state;
 	uint64_t bytes;
-	json_t *ack; /* owned; for --json or INVALID, until all earlier ones are printed */
+	uint64_t id_number; /* of its generated job id; 0: none */
+	json_t *ack;        /* owned; for --json or INVALID, until all earlier ones are printed */
+};
+
+struct generated_id {
+	char text[48];
 };
 
 enum source { FROM_MEMORY, FROM_LINES };
@@ -40,6 +46,8 @@ struct producer {
 	struct buf *subjects; /* owned, one per partition */
 	unsigned subject_count;
 	bool dedups_content; /* the station has --dedup-content */
+	bool generates_ids;  /* for delayed jobs */
+	uint64_t last_id_number;
 	enum source source;
 	struct buf whole, header;
 	struct lines lines;
@@ -136,6 +144,15 @@ static bool station_takes_job_ids(const struct producer *p, const struct station
 	return false;
 }
 
+/* A delayed job gets another sequence when it is due, so only an id names it from then on. */
+static bool producer_needs_ids(const struct producer *p, const struct station_found *f)
+{
+	if (!p->o->has_job_ids || !producer_has_delay(p)) return false;
+	if (header_get_in_any_case(buf_slice(&p->header), SLICE(JOB_ID_HEADER)).n) return false;
+	json_t *config = json_object_get(json_array_get(f->infos, 0), "config");
+	return f->is_station && json_field_is(config, "retention", "interest");
+}
+
 static bool find_subjects(struct producer *p)
 {
 	struct station_found f;
@@ -149,6 +166,7 @@ static bool find_subjects(struct producer *p)
 	}
 	p->subjects = mem_zalloc((f.count + 1) * sizeof *p->subjects);
 	p->subject_count = f.count;
+	p->generates_ids = good && producer_needs_ids(p, &f);
 	for (unsigned i = 0; i < f.count && good; i++) {
 		json_t *info = json_array_get(f.infos, i);
 		p->dedups_content = config_metadata(json_object_get(info, "config"), "thebes.dedup_content") != NULL;
@@ -226,16 +244,37 @@ static const struct buf *choose_subject(const struct producer *p, struct slice p
 		(struct partition_choice) { p->subject_count, p->dedups_content }, m, turn)];
 }
 
+static struct generated_id generated_id_of(const struct producer *p, uint64_t number)
+{
+	struct generated_id id;
+	(void)snprintf(id.text, sizeof id.text, "job-%s-%llu", p->conn->id, (unsigned long long)number);
+	return id;
+}
+
+/* Adds a job id to p->header, and returns its number. Without a key the id decides the partition, so this skips the ids
+ * of other partitions: deduplication and atomic batches depend on the one that was chosen. */
+static uint64_t producer_add_id(struct producer *p, const struct buf *subject)
+{
+	const struct partition_choice choice = { .partition_count = p->subject_count };
+	struct generated_id id;
+	do id = generated_id_of(p, ++p->last_id_number);
+	while (&p->subjects[partition_choose(choice, (struct partition_msg) { .job_id = slice_of_str(id.text) }, 0)] !=
+		subject);
+	(void)header_append(&p->header, SLICE(JOB_ID_HEADER), slice_of_str(id.text));
+	return p->last_id_number;
+}
+
 static void send_one(struct producer *p, struct slice payload)
 {
 	char reply[INBOX_SUBJECT_BYTES];
 	uint64_t number = ++p->sent;
 	struct sent_msg *f = &p->ring[number % p->window];
 	int n = snprintf(reply, sizeof reply, "%s.%llu", p->inbox, (unsigned long long)number);
-	bool is_good = !*p->id_prefix || input_header(p->o, &p->header, number);
+	bool is_good = (!*p->id_prefix && !p->generates_ids) || input_header(p->o, &p->header, number);
 	ASSERT(is_good); /* it was valid for number 1 */
 	const struct buf *subject = choose_subject(p, payload, number - 1);
 	*f = (struct sent_msg) { .state = SENT, .bytes = payload.n };
+	if (p->generates_ids) f->id_number = producer_add_id(p, subject);
 	p->window_bytes += payload.n;
 	nats_conn_publish(p->conn, buf_slice(subject), slice_of(reply, (size_t)n), buf_slice(&p->header), payload);
 }
@@ -344,6 +383,8 @@ static void on_answer(struct producer *p, uint64_t number, const struct wire_op 
 		p->kept_count += json_field_is(ack, "outcome", "kept");
 		p->replaced_count += json_field_is(ack, "outcome", "replaced");
 		p->seq_last = (uint64_t)json_integer_value(seq);
+		if (f->id_number && !json_get_flag(ack, "duplicate"))
+			json_field_set(ack, "job_id", json_string(generated_id_of(p, f->id_number).text));
 		if (p->awaits_job)
 			p->awaited_ack = json_incref(ack);
 		else if (p->o->json)
@@ -461,6 +502,10 @@ static void print_summary(const struct producer *p)
 	if (p->stored) (void)printf(", last sequence %llu", (unsigned long long)p->seq_last);
 	if (p->stored > p->kept_count && (option_number(p->o, "delay") || *option_text(p->o, "at")))
 		(void)printf(", delayed");
+	if (p->generates_ids && p->stored > p->known && p->sent == 1)
+		(void)printf(", id %s", generated_id_of(p, p->last_id_number).text);
+	else if (p->generates_ids && p->stored > p->known)
+		(void)printf(", ids job-%s-*", p->conn->id);
 	(void)putchar('\n');
 }
 
@@ -554,6 +599,7 @@ static void atomic_send(struct producer *p, struct slice all)
 		bool is_good = input_header(p->o, &p->header, number);
 		ASSERT(is_good); /* it was valid for number 1 */
 		if (!subject) subject = choose_subject(p, payload, clock_ns() / NS_PER_MS);
+		if (p->generates_ids) (void)producer_add_id(p, subject);
 		buf_clear(&seq);
 		buf_append_u64(&seq, number);
 		if (p->header.n == 0) header_start(&p->header, 0, NULL);

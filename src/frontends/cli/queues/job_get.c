@@ -140,7 +140,7 @@ static int lookup_run(struct nats_conn *conn, const struct options *o, const cha
 	if (f.code)
 		station_find_fail(o, result, &f);
 	else if (o->json)
-		(void)output_json(result);
+		jobs_output_json(result);
 	else
 		lookup_print(o, word, result, wait_body != NULL);
 	json_decref(result);

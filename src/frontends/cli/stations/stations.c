@@ -550,6 +550,17 @@ static void queue_show_change(const struct options *o, const struct station_foun
 	json_decref(report);
 }
 
+static void purge_warn_of_delayed(const struct options *o, const struct station_found *f, json_t *result)
+{
+	const long long count = json_get_number(result, "kept.delayed");
+	struct buf name = {};
+	if (count == 0) return;
+	words_append_name(&name, o->args[0]);
+	cli_warn(o, "%s still has %lld delayed %s%s, to be delivered when due: see `thebes schedule ls %s`", f->label,
+		count, o->family == FAMILY_QUEUE ? "job" : "message", count == 1 ? "" : "s", buf_str(&name));
+	buf_deinit(&name);
+}
+
 /* Shows the partitions that were changed, also after a failure. */
 static int change_run(const struct station_found *f, struct nats_conn *conn, const struct options *o,
 	enum station_request request, json_t *body, station_show_fn *show)
@@ -562,6 +573,7 @@ static int change_run(const struct station_found *f, struct nats_conn *conn, con
 	if (is_summed) queue_show_change(o, f, result);
 	for (size_t i = 0; i < json_array_size(answers); i++)
 		(void)show(o, f, json_get_text(json_array_get(answers, i), "stream"), json_array_get(answers, i));
+	if (!failure.code) purge_warn_of_delayed(o, f, result);
 	json_decref(result);
 	return failure.code ? cli_fail(o, "%s", failure.text) : EXIT_DONE;
 }

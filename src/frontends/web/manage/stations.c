@@ -27,8 +27,9 @@ void station_show_purged(struct web_call *c, json_t *answer)
 	json_int_t count = 0;
 	for (size_t i = 0; i < json_array_size(partitions); i++)
 		count += json_get_number(json_array_get(partitions, i), "purged");
-	web_reply(c, json_pack("{s:s,s:I,s:O*,s:O*}", "station", json_get_text(answer, "station"), "purged", count,
-			     "loss", json_object_get(answer, "loss"), "plan", json_object_get(answer, "plan")));
+	web_reply(c, json_pack("{s:s,s:I,s:O*,s:O*,s:O*}", "station", json_get_text(answer, "station"), "purged", count,
+			     "kept", json_object_get(answer, "kept"), "loss", json_object_get(answer, "loss"), "plan",
+			     json_object_get(answer, "plan")));
 }
 
 /* ---- info ---- */

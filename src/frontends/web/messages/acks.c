@@ -3,13 +3,12 @@
  * leader again. */
 #include "messages/acks.h"
 
-#include <stdlib.h>
-
 #include "messages/message.h"
 #include "thebes/base/error_text.h"
 #include "thebes/base/values.h"
 #include "thebes/consumer_pull.h"
 #include "thebes/dead_letters.h"
+#include "thebes/json_verbatim.h"
 #include "thebes/lease_header.h"
 #include "thebes/nak_reason.h"
 #include "thebes/stale_acks.h"
@@ -253,37 +252,57 @@ static void acks_run(struct web_call *c, const char *word, const char *argument)
 	acks_start(a, c);
 }
 
-/* A result above the limit need not travel: the leader also drops one that is no JSON. */
-static void result_header_print(struct buf *header, json_t *result)
+/* Appends the VERBATIM member of the body, if it has one. Its text changes only if it would not fit into a header line
+ * of `bytes_max`. Returns false, and ends the call, if it is no JSON. */
+static bool verbatim_member_print(struct buf *to, struct web_call *c, size_t bytes_max)
 {
-	char *text = json_dumps(result, JSON_COMPACT | JSON_ENCODE_ANY);
-	struct slice value = slice_of_str(text);
-	if (value.n > RESULT_BYTES_MAX) value = SLICE("too large");
-	header_start(header, 0, NULL);
-	(void)header_append(header, SLICE(RESULT_HEADER), value);
-	free(text);
+	enum { INFLATION_MAX = 8 }; /* by escapes and indentation; a larger text is not worth parsing */
+	const char *name = c->route->verbatim_member;
+	const struct slice text = json_get_slice(c->json, name);
+	if (text.n == 0) return true;
+	if (text.n > INFLATION_MAX * size_max(bytes_max, 4 * KIB)) {
+		buf_append_slice(to, text);
+		return true;
+	}
+
+	const size_t flags = JSON_DECODE_ANY | JSON_DECODE_INT_AS_REAL | JSON_ALLOW_NUL;
+	json_t *value = json_loadb((const char *)text.p, text.n, flags, nullptr);
+	const bool is_json = value != nullptr;
+	json_decref(value);
+	if (!is_json)
+		web_fail(c, 400, "nothing was sent: %s is invalid JSON", name);
+	else if (text.n > bytes_max || slice_find(text, '\n') >= 0 || slice_find(text, '\r') >= 0)
+		json_minify(to, text);
+	else
+		buf_append_slice(to, text);
+	return is_json;
 }
 
+/* A result above the limit need not travel: the leader also drops one that is no JSON. */
 void rest_messages_ack(struct web_call *c)
 {
 	struct acks *a = web_state(c, sizeof *a, acks_state_deinit);
-	if (json_object_get(c->json, "result")) result_header_print(&a->header, json_object_get(c->json, "result"));
+	struct buf text = {};
+	const bool is_valid = verbatim_member_print(&text, c, RESULT_BYTES_MAX);
+	const struct slice result = text.n > RESULT_BYTES_MAX ? SLICE("too large") : buf_slice(&text);
+	if (result.n) (void)header_append(&a->header, SLICE(RESULT_HEADER), result);
 	buf_append_str(&a->payload, "+ACK");
-	acks_start(a, c);
+
+	if (is_valid) acks_start(a, c);
+	buf_deinit(&text);
 }
 
 void rest_messages_progress(struct web_call *c)
 {
 	struct acks *a = web_state(c, sizeof *a, acks_state_deinit);
-	json_t *progress = json_object_get(c->json, "progress");
-	struct buf text = { 0 };
-	if (progress) (void)json_dump_append(&text, progress, JSON_COMPACT | JSON_ENCODE_ANY);
+	struct buf text = {};
+	const bool is_valid = verbatim_member_print(&text, c, PROGRESS_BYTES_MAX);
 	if (text.n) (void)header_append(&a->header, SLICE(PROGRESS_HEADER), buf_slice(&text));
 	buf_append_str(&a->payload, "+WPI");
 
 	if (text.n > PROGRESS_BYTES_MAX)
 		web_fail(c, 400, "nothing was sent: progress has more than %d bytes", PROGRESS_BYTES_MAX);
-	else
+	else if (is_valid)
 		acks_start(a, c);
 	buf_deinit(&text);
 }

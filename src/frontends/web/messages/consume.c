@@ -370,11 +370,21 @@ static bool consume_check_acks(struct consume *k)
 	return is_allowed;
 }
 
+/* No connection shows that a REST worker is alive, so its leases are not renewed. A job that waited behind another one in
+ * an answer would use up its ack wait, and run twice. */
+static uint64_t consume_default_msgs(struct consume *k)
+{
+	const struct station *s = partitions_station(&k->station, k->call, k->parts[0].index);
+	const struct stream_config *config = s && station_stream(s) ? stream_config(station_stream(s)) : nullptr;
+	return config && config->stages.needs_group && !k->acks_at_once ? 1 : CONSUME_MSGS;
+}
+
 /* NATS clients may give a consumer a name that a group cannot have, such as `Billing`. */
 void consume_start(struct consume *k, web_handler_fn *then)
 {
 	const char *group = buf_str(&k->group);
 	if (!consume_find_parts(k)) return;
+	if (k->msgs_max == 0) k->msgs_max = consume_default_msgs(k);
 	k->then = then;
 	k->call->on_leave = consume_on_leave;
 	k->started_ns = io_now_ns(k->call->parts->io);
@@ -424,7 +434,7 @@ void rest_messages_consume(struct web_call *c)
 	struct consume *k = consume_new(c);
 	buf_append_str(&k->group, web_text(c, "group"));
 	k->partition = (uint64_t)json_get_number(c->json, "partition");
-	k->msgs_max = json_get_field(c->json, "limit") ? (uint64_t)json_get_number(c->json, "limit") : CONSUME_MSGS;
+	k->msgs_max = json_get_count(c->json, "limit");
 	k->wait_ns = member_duration_ns(c, "wait", CONSUME_WAIT_NS_MAX);
 	k->acks_at_once = json_get_flag(c->json, "ack");
 	k->decodes = json_get_flag(c->json, "decode");

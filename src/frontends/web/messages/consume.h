@@ -13,7 +13,8 @@ struct consume {
 	/* Set before consume_start. */
 	struct buf group;
 	json_t *creation; /* owned: further members of GROUP.CREATE; may be NULL */
-	uint64_t partition, msgs_max, wait_ns;
+	uint64_t partition, wait_ns;
+	uint64_t msgs_max; /* 0: the default for the station */
 	bool acks_at_once, decodes;
 	bool needs_ack_right; /* a user who may not acknowledge is refused before a message is taken */
 

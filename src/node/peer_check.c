@@ -52,11 +52,6 @@ static void awaited_free(struct awaited_node *n)
 
 /* ---- what the other nodes reveal ---- */
 
-static void peer_check_refuse_outdated(struct peer_check *c, struct slice name)
-{
-	if (c->refusal.n == 0) buf_printf(&c->refusal, CLUSTER_OUTDATED_NODE_FORMAT, SLICE_FMT(name));
-}
-
 /* A node reports its format level only on the channel for raft. This version never has too low a level. */
 static bool peer_check_on_contact(
 	struct cluster *cluster, const struct cluster_contact *n, enum cluster_channel channel)
@@ -65,7 +60,7 @@ static bool peer_check_on_contact(
 	if (n->protocol_version >= CLUSTER_PROTOCOL_VERSION && !release_is_outdated(n->release))
 		return channel == CLUSTER_RAFT && !slice_eq(n->release, SLICE(THEBES_VERSION));
 
-	peer_check_refuse_outdated(c, n->node_name);
+	if (c->refusal.n == 0) buf_printf(&c->refusal, CLUSTER_OUTDATED_NODE_FORMAT, SLICE_FMT(n->node_name));
 	return false;
 }
 
@@ -92,9 +87,7 @@ static void peer_check_on_data(
 	(void)channel;
 	if (!n || !peer_levels_read(data, &levels)) return;
 
-	if (levels.binary < LOG_FORMAT_LEVEL_MIN)
-		peer_check_refuse_outdated(c, buf_slice(&n->name));
-	else if (peer_levels_are_unfinished(levels) && c->refusal.n == 0)
+	if (peer_levels_are_unfinished(levels) && c->refusal.n == 0)
 		buf_printf(&c->refusal,
 			"node %s runs " THEBES_OLDEST_VERSION ", but its upgrade is not finished: it has format level "
 			"%u. Either start " THEBES_OLDEST_VERSION " here too, and run `thebes cluster finish-upgrade` "

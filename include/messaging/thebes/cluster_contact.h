@@ -18,8 +18,8 @@ enum { CLUSTER_PROTOCOL_VERSION = 6 }; /* the only one that this program speaks 
 
 struct cluster_contact {
 	struct slice node_name;
-	int64_t protocol_version;
-	struct slice release; /* as "0.7.0"; empty if the other node has dialed */
+	int64_t protocol_version; /* if the other node has dialed: the oldest one that it offers */
+	struct slice release;     /* as "0.7.0"; empty if the other node has dialed */
 };
 
 #endif

@@ -170,7 +170,7 @@ static bool hello_is_admitted(const struct route *r, const struct route_hello *h
 static bool hello_is_wanted(const struct route *r, const struct route_hello *h)
 {
 	return !r->is_accepted ||
-	       route_is_wanted(r, &(struct cluster_contact) { h->node_name, h->version, SLICE_NULL });
+	       route_is_wanted(r, &(struct cluster_contact) { h->node_name, h->version_oldest, SLICE_NULL });
 }
 
 /* Returns false, with the reason in `why`, if the other node cannot be in a cluster with this one. */
@@ -178,7 +178,8 @@ static bool hello_is_acceptable(struct route *r, const struct route_hello *h, st
 {
 	struct cluster *c = r->cluster;
 	struct route *same_name = hello_same_name(c, h);
-	if (h->version < PROTOCOL_VERSION)
+	/* HELLO names no release. 0.6.0 speaks this protocol too, but is the last release that offers earlier ones. */
+	if (h->version_oldest < PROTOCOL_VERSION)
 		buf_printf(why, CLUSTER_OUTDATED_NODE_FORMAT, SLICE_FMT(h->node_name));
 	else if (same_name || slice_eq(h->node_name, c->host.info.server_name))
 		buf_printf(why, "the cluster has another node with the name \"%.*s\" (server_name)",

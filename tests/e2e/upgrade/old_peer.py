@@ -38,7 +38,7 @@ class OldPeer(socketserver.ThreadingTCPServer):
         def send_status(self, peer):
             version = peer.route_version
             names = text("c") + text("OLD") + text("n1") + text("") * 3
-            hello = struct.pack("<HHH", version, 1, RAFT_CHANNEL) + names + struct.pack("<HHH", peer.port, 0, 0)
+            hello = struct.pack("<HHH", version, version, RAFT_CHANNEL) + names + struct.pack("<HHH", peer.port, 0, 0)
             binary_level = ARCHIVE_LEVELS[peer.release]
             status = struct.pack("<BBBBIQ16x16s", STATUS, 0, peer.level, binary_level, 0, 1, b"cluster").ljust(107, b"\0")
             self.wfile.write(frame(HELLO, version, hello) + frame(DATA, version, status))

@@ -196,6 +196,19 @@ async def test_the_mqtt_store_of_0_6_gets_three_replicas_and_a_station_keeps_one
     assert (await stream_info(nc, "old$1"))["config"]["num_replicas"] == 1
 
 
+@needs_releases
+@pytest.mark.release
+@pytest.mark.parametrize("jetstream", [False, True])
+def test_a_node_of_0_6_that_dials_gets_no_route(make_server, jetstream):
+    """Its clients would bypass the checks of later versions, such as the refusal of an outdated command."""
+    nodes = Nodes(make_server).start()
+    nodes.ports.append(free_port())  # no other node dials it
+    old = make_server(config=nodes.text(3), jetstream=jetstream, binary=Path(UNSUPPORTED))
+    for server in *nodes, old:
+        until(lambda server=server: "node n3 runs a version before 0.7.0" in server.log_text(), "the refusal")
+    assert not any("Route to node n3 is open" in node.log_text() for node in nodes)
+
+
 def link_config(kind, name, port, other_port=None):
     if kind == "leaf":
         remotes = f'remotes: [{{ url: "nats-leaf://127.0.0.1:{other_port}" }}]' if other_port else ""

@@ -257,8 +257,8 @@ static void frame_append(struct buf *to, enum route_frame_kind kind, struct slic
 	if (body.n) buf_append_slice(to, body);
 }
 
-/* Connects as node `id` and sends HELLO with this version. */
-static struct sim_client *join(struct bed *b, const char *id, uint16_t version)
+/* Connects as node `id` and sends HELLO with this range of versions. */
+static struct sim_client *join_offering(struct bed *b, const char *id, uint16_t oldest, uint16_t version)
 {
 	struct sim_client *c = sim_client_new(b->s, sim_node_host(b->side[0].machine), PORT);
 	struct buf out = { 0 }, body = { 0 };
@@ -270,7 +270,7 @@ static struct sim_client *join(struct bed *b, const char *id, uint16_t version)
 		.port = 1 };
 	route_hello_append(&body, &h);
 	le16_put(body.p, version);
-	le16_put(body.p + 2, version);
+	le16_put(body.p + 2, oldest);
 	buf_append_slice(&out, PROTOCOL_PREAMBLE);
 	frame_append(&out, ROUTE_HELLO, buf_slice(&body));
 	sim_client_send(c, buf_slice(&out));
@@ -281,6 +281,11 @@ static struct sim_client *join(struct bed *b, const char *id, uint16_t version)
 	buf_deinit(&out);
 	buf_deinit(&body);
 	return c;
+}
+
+static struct sim_client *join(struct bed *b, const char *id, uint16_t version)
+{
+	return join_offering(b, id, version, version);
 }
 
 /* Returns the kind of the first received frame, 0 if there is none. */
@@ -317,12 +322,14 @@ static void an_earlier_version_learns_both_ways_to_upgrade(void **state)
 	struct route_refuse refused;
 	(void)state;
 	bed_open(&b, 1, 1);
-	struct sim_client *c = join(&b, "N5", PROTOCOL_VERSION - 1);
-	assert_int_equal(first_frame(c, &body), ROUTE_REFUSE);
-	assert_true(route_refuse_decode(body, &refused));
-	assert_true(slice_eq_str(refused.text, "node N5 runs a version before 0.7.0. " CLUSTER_UPGRADE_WAYS));
+	for (uint16_t version = 5; version <= 6; version++) { /* as 0.5.0 and 0.6.0 */
+		struct sim_client *c = join_offering(&b, "N5", 1, version);
+		assert_int_equal(first_frame(c, &body), ROUTE_REFUSE);
+		assert_true(route_refuse_decode(body, &refused));
+		assert_true(slice_eq_str(refused.text, "node N5 runs a version before 0.7.0. " CLUSTER_UPGRADE_WAYS));
+		sim_client_free(c);
+	}
 	assert_true(has_logged(&b.side[0], "runs a version before 0.7.0"));
-	sim_client_free(c);
 	bed_close(&b);
 }
 

@@ -20,7 +20,7 @@ struct inventory_scan {
 	struct report_rest rest;
 	struct station_walk walk;
 	struct auth_session viewer;
-	uint64_t bucket, bucket_count, groups_wanted; /* groups_wanted: enum inventory_groups */
+	uint64_t groups_wanted; /* enum inventory_groups */
 	bool is_lister, has_replicas;
 	struct buf stream;                    /* whose groups are being visited; empty: none */
 	uint64_t metrics[METRIC_COUNT];       /* of that stream */
@@ -44,13 +44,6 @@ static void inventory_scan_end_stream(struct inventory_scan *t)
 	if (t->stream.n) row_append(&t->streams, buf_slice(&t->stream), SLICE_NULL, t->metrics);
 	buf_clear(&t->stream);
 	memset(t->metrics, 0, sizeof t->metrics);
-}
-
-static bool inventory_scan_takes_station(struct station_walk *w, const struct station *s)
-{
-	const struct inventory_scan *t = CONTAINER_OF(w, struct inventory_scan, walk);
-	struct slice name = station_stream_name(s);
-	return t->bucket_count <= 1 || hash_bytes(name.p, name.n, 0) % t->bucket_count == t->bucket;
 }
 
 static void inventory_scan_add_replicas(struct inventory_scan *t, const struct station_status *s)
@@ -203,16 +196,13 @@ static struct sorted_array inventory_range(const struct monitor *m, const struct
 
 json_t *report_inventory(const struct monitor *m, const json_t *params, struct report *out)
 {
-	static const struct station_walk_ops ops = { .takes_station = inventory_scan_takes_station,
-		.on_station = inventory_scan_on_station,
-		.on_group = inventory_scan_on_group,
-		.only_counts = true };
+	static const struct station_walk_ops ops = {
+		.on_station = inventory_scan_on_station, .on_group = inventory_scan_on_group, .only_counts = true
+	};
 	struct inventory_scan options = { .rest = { .step = inventory_scan_step, .free = inventory_scan_free },
 		.is_lister = slice_eq_str(json_get_slice(params, "lister"), m->server_name) };
 	struct account *account = auth_account(m->auth, json_get_slice(params, "account"));
-	if (!report_number(params, "bucket", &options.bucket, out) ||
-		!report_number(params, "buckets", &options.bucket_count, out) ||
-		!report_number(params, "groups", &options.groups_wanted, out) ||
+	if (!report_number(params, "groups", &options.groups_wanted, out) ||
 		!report_flag(params, "replicas", &options.has_replicas, out))
 		return NULL;
 	struct inventory_scan *t = mem_dup(&options, sizeof options);
@@ -221,7 +211,6 @@ json_t *report_inventory(const struct monitor *m, const json_t *params, struct r
 		(void)report_refuse(out, 503, "this node cannot check the permissions of the user");
 		return NULL;
 	}
-	if (json_object_get(params, "from")) t->bucket_count = 1;
 	buf_append_byte(&t->streams, '[');
 	buf_append_byte(&t->groups, '[');
 	json_begin(&t->replicas);

@@ -11,7 +11,6 @@ static bool walk_note_name(void *arg, struct station *s)
 {
 	struct station_walk *w = arg;
 	struct buf *names = &w->names;
-	if (w->ops->takes_station && !w->ops->takes_station(w, s)) return true;
 	buf_append_slice(names, station_account(s)->name);
 	buf_append_byte(names, '\0');
 	buf_append_slice(names, station_stream_name(s));

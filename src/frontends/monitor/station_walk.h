@@ -24,7 +24,6 @@ struct walk_item {
 };
 
 struct station_walk_ops {
-	bool (*takes_station)(struct station_walk *w, const struct station *s);   /* at the start; NULL: all */
 	bool (*on_station)(struct station_walk *w, const struct walk_item *item); /* true: visit its groups */
 	bool (*takes_group)(struct station_walk *w);                              /* in order of age; NULL: all */
 	void (*on_group)(struct station_walk *w, const struct walk_item *item);

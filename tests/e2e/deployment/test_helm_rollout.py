@@ -109,7 +109,7 @@ def test_the_previous_release_is_upgraded_from_its_unready_pod_on(kubernetes: Ku
     upgrade = release.upgrade("broken")
     release.stalls(["2", "2", "broken"], 2)
     abandon(upgrade)
-    assert release.helm("rollback", "1").wait() == 0  # that chart has no Job to end the hold
+    assert release.helm("rollback", "1").wait() == 0
     release.wait(lambda: release.tags() == ["1"] * 3, "the pods of the previous release")
 
 

@@ -15,7 +15,7 @@ from support.releases import RELEASE_COMMITS
 pytestmark = [pytest.mark.thebes, pytest.mark.chart, pytest.mark.bulk, pytest.mark.timeout(3000), pytest.mark.xdist_group("terraform")]
 
 PREVIOUS_RELEASE = output("bash", "-c", ". scripts/lib.sh; echo $PREVIOUS_RELEASE", cwd=ROOT).strip()
-VERSION_0_2 = "0.2.0"  # its chart sets no default for the replicas
+VERSION_0_2 = "0.2.0"  # its chart adds no user, and sets no default for the replicas
 OUTPUTS = ("nats_url", "console_url", "websocket_url", "leafnodes_url", "external_urls", "node_ports")
 
 
@@ -132,10 +132,13 @@ def test_release_of_an_earlier_chart_is_upgraded_and_keeps_its_volumes(project, 
     before, old = (uids("persistentvolumeclaims"), uids("apps/statefulsets"), uids("services")), versions()
     assert [image for _, image in old] == ["thebes:old"] * nodes
 
-    project.write(image="thebes:new", namespace=namespace, nodes=nodes)
-    assert "config.login=anonymous" in project.tofu("apply", "-auto-approve", expect=1) and versions() == old
+    choice = {}
+    if version == VERSION_0_2:
+        project.write(image="thebes:new", namespace=namespace, nodes=nodes)
+        assert "config.login=anonymous" in project.tofu("apply", "-auto-approve", expect=1) and versions() == old
+        choice = {"login": "admin"}
 
-    outputs = project.apply(image="thebes:new", namespace=namespace, nodes=nodes, login="admin")
+    outputs = project.apply(image="thebes:new", namespace=namespace, nodes=nodes, **choice)
     assert outputs["console_url"] == f"http://thebes.{namespace}.svc:9000"
     until(lambda: [(chart != old[0][0], image) for chart, image in versions()] == [(True, "thebes:new")] * nodes, "the new pods", seconds=120, pause=0.3)
     assert (uids("persistentvolumeclaims"), uids("apps/statefulsets"), uids("services")) == before

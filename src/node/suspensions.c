@@ -13,11 +13,11 @@ static void suspensions_log(struct node *n, const struct user_suspensions *next)
 	size_t count;
 	const struct auth_suspension *current = auth_suspensions(&n->auth, &count);
 	for (size_t i = 0; i < next->count; i++)
-		if (!user_suspensions_contain(current, count, &next->at[i]))
-			diag_line(&n->diag, DIAG_WARN, "In account %.*s, %.*s: %.*s", SLICE_FMT(next->at[i].account),
-				SLICE_FMT(next->at[i].reason), SLICE_FMT(next->at[i].remedy));
+		if (!user_suspensions_contain(current, count, &next->items[i]))
+			diag_line(&n->diag, DIAG_WARN, "In account %.*s, %.*s: %.*s", SLICE_FMT(next->items[i].account),
+				SLICE_FMT(next->items[i].reason), SLICE_FMT(next->items[i].remedy));
 	for (size_t i = 0; i < count; i++)
-		if (!user_suspensions_contain(next->at, next->count, &current[i]))
+		if (!user_suspensions_contain(next->items, next->count, &current[i]))
 			diag_line(&n->diag, DIAG_INFO, "The suspension of user \"%.*s\" from %.*s has ended",
 				SLICE_FMT(current[i].user), SLICE_FMT(current[i].target));
 }
@@ -25,7 +25,7 @@ static void suspensions_log(struct node *n, const struct user_suspensions *next)
 static void suspensions_apply(struct node *n, const struct user_suspensions *next)
 {
 	const struct auth_review review = {
-		.suspensions = next->at, .suspension_count = next->count, .keeps_accounts = true
+		.suspensions = next->items, .suspension_count = next->count, .keeps_accounts = true
 	};
 	struct buf why = { 0 };
 	suspensions_log(n, next);
@@ -45,10 +45,10 @@ static void suspensions_update(struct node *n, bool may_add)
 	const struct auth_suspension *current = auth_suspensions(&n->auth, &count);
 	user_suspensions_find(&found, &n->jetstream.api);
 	for (size_t i = 0; i < found.count; i++) {
-		const bool is_new = !user_suspensions_contain(current, count, &found.at[i]);
+		const bool is_new = !user_suspensions_contain(current, count, &found.items[i]);
 		if (is_new && !may_add) continue;
 		added += is_new;
-		found.at[kept++] = found.at[i];
+		found.items[kept++] = found.items[i];
 	}
 	found.count = kept;
 

@@ -76,7 +76,7 @@ static void meta_take(uint8_t *p, size_t n)
 	if (group_meta_decode(slice_of(p, n), &m) == OK) {
 		list_check(&m.segments);
 		for (uint32_t i = 0; i < m.terms.count; i++)
-			ASSERT(i == 0 || m.terms.p[i].first > m.terms.p[i - 1].first);
+			ASSERT(i == 0 || m.terms.items[i].first > m.terms.items[i - 1].first);
 		(void)term_ranges_term(&m.terms, m.checkpointed_index);
 		group_meta_encode(&m, &again);
 		struct group_meta same = { 0 };

@@ -63,7 +63,7 @@ static void bed_turn_end(struct io_turn_hook *h)
 	if (!r) return;
 
 	uint64_t held_bytes = 0;
-	for (uint32_t i = 0; i < r->count; i++) held_bytes += r->groups[i]->batch.ops.n;
+	ARRAY_EACH (rg, &r->groups) held_bytes += (*rg)->batch.ops.n;
 	b->held_bytes_max = u64_max(b->held_bytes_max, held_bytes);
 
 	if (!b->at_spooling || !r->spooling.is_writing || !r->examining) return;

@@ -530,8 +530,7 @@ struct conf_command {
 	const char *signal_name; /* "stop", "quit", "term", "reopen", "reload" or "ldm"; static */
 	/* After "=": a pid, a glob of pids or the path of a pid file; borrowed; NULL: none. */
 	const char *signal_target;
-	struct conf_flag_value *values; /* owned: the settings of the flags, in order */
-	size_t value_count;
+	ARRAY(struct conf_flag_value) values; /* the settings of the flags, in order */
 };
 /* Parses Go's flag syntax: -k v, -k=v, --k v; booleans -k or -k=false; aliases of nats-server. Skips argv[0]. `name`
  * is the program's name in usage and messages ("nats-server", "thebes server"); -v prints "<name>: v<version>". */

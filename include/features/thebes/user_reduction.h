@@ -19,8 +19,7 @@
 auth_change_fn user_reduction_allows_reload;
 
 struct user_suspensions {
-	struct auth_suspension *at; /* owned */
-	size_t count;
+	ARRAY(struct auth_suspension);
 	struct arena texts;
 };
 /* Finds the suspensions that the current settings and permissions need. Searches the audit log of the affected

@@ -97,13 +97,12 @@ struct cluster {
 	unsigned own_addr_count;
 	char refused_text[160]; /* the last logged refusal, and its time */
 	uint64_t refused_ns;
-	uint64_t denied_ns;         /* the last logged refusal of cluster_permits_request */
-	bool had_permissions;       /* before a reload */
-	struct buf body, queues;    /* scratch: the body of a frame; the queues of a message */
-	struct forward_pick *picks; /* owned: remote receivers of the messages being published, a stack */
-	size_t pick_count, pick_cap;
-	struct buf pick_queues; /* the names of their queues */
-	struct buf links;       /* the nodes that this one reaches directly, as last announced */
+	uint64_t denied_ns;               /* the last logged refusal of cluster_permits_request */
+	bool had_permissions;             /* before a reload */
+	struct buf body, queues;          /* scratch: the body of a frame; the queues of a message */
+	ARRAY(struct forward_pick) picks; /* remote receivers of the messages being published, a stack */
+	struct buf pick_queues;           /* the names of their queues */
+	struct buf links;                 /* the nodes that this one reaches directly, as last announced */
 	struct io_timer links_timer;
 	struct affiliation affiliation;
 	struct foreign_node *foreign; /* owned: the nodes of other clusters that were refused last; may be NULL */

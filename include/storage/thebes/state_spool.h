@@ -20,8 +20,7 @@ struct state_piece {
 };
 /* The pieces of one batch, in order. */
 struct state_pieces {
-	struct state_piece *p; /* owned */
-	uint32_t count, cap;
+	ARRAY(struct state_piece);
 	struct state_tally tally;
 };
 /* Adds the whole changes at the beginning of `changes`, which lie at offset `at`, and returns their length. A piece

@@ -117,10 +117,9 @@ struct stations {
 	/* The store of MQTT of an account has opened; may be NULL. */
 	void (*on_mqtt_store)(void *arg, struct account *account);
 	void *on_mqtt_store_arg;
-	struct io_timer shortage_timer; /* runs while a node is short of memory */
-	struct io_timer next_turn;      /* fires at once: more is left to deliver than one turn allows */
-	struct setback_entry *setbacks; /* owned: oldest first (thebes/setbacks.h) */
-	size_t setback_count;
+	struct io_timer shortage_timer;       /* runs while a node is short of memory */
+	struct io_timer next_turn;            /* fires at once: more is left to deliver than one turn allows */
+	ARRAY(struct setback_entry) setbacks; /* oldest first (thebes/setbacks.h) */
 	struct fair_steps steps;
 	struct read_cache read_cache;
 	struct pool publishes;

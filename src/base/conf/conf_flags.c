@@ -285,8 +285,7 @@ static bool flag_read(struct conf_command *cmd, const char *program, int argc, c
 	v.text = is_switch ? (v.on ? "true" : "false")
 			   : (const char *)text.p; /* the end of an argument: NUL-terminated */
 	ASSERT(v.text);
-	cmd->values = mem_realloc(cmd->values, (cmd->value_count + 1) * sizeof *cmd->values);
-	cmd->values[cmd->value_count++] = v;
+	array_push(&cmd->values, v);
 	return true;
 }
 
@@ -294,8 +293,8 @@ static bool flag_read(struct conf_command *cmd, const char *program, int argc, c
 static const struct conf_flag_value *value_of(const struct conf_command *cmd, enum flag_act act)
 {
 	const struct conf_flag_value *found = NULL;
-	for (size_t i = 0; i < cmd->value_count; i++)
-		if (cmd->values[i].flag->act == act && cmd->values[i].on) found = &cmd->values[i];
+	for (size_t i = 0; i < cmd->values.count; i++)
+		if (cmd->values.items[i].flag->act == act && cmd->values.items[i].on) found = &cmd->values.items[i];
 	return found;
 }
 
@@ -376,7 +375,7 @@ void conf_command_deinit(struct conf_command *cmd)
 {
 	buf_deinit(&cmd->out);
 	buf_deinit(&cmd->err);
-	mem_free(cmd->values);
+	array_deinit(&cmd->values);
 	*cmd = (struct conf_command) { .verdict = CONF_RUN };
 }
 
@@ -404,8 +403,8 @@ static void flag_set(struct conf_read *r, const struct conf_flag_value *v, const
 void conf_flags_apply(struct conf_read *r, const struct conf_command *cmd)
 {
 	struct buf routes = { 0 };
-	for (size_t i = 0; i < cmd->value_count; i++) {
-		struct conf_flag_value v = cmd->values[i];
+	for (size_t i = 0; i < cmd->values.count; i++) {
+		struct conf_flag_value v = cmd->values.items[i];
 		if (strcmp(v.flag->names, "routes") == 0 && *v.text) { /* a list: its values add up */
 			buf_printf(&routes, "%s%s", routes.n ? "," : "", v.text);
 			v.text = arena_strndup(r->arena, routes.p, routes.n);

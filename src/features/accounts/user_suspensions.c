@@ -134,7 +134,7 @@ static bool author_is_suspended(void *arg, const struct station *s)
 {
 	const struct author_search *q = arg;
 	const struct auth_suspension reading = suspension_of_station(q, SUSPENDS_STATION, s);
-	return user_suspensions_contain(q->found->at, q->found->count, &reading);
+	return user_suspensions_contain(q->found->items, q->found->count, &reading);
 }
 
 static struct slice suspensions_keep(struct user_suspensions *found, struct slice text)
@@ -177,7 +177,7 @@ static void author_on_leak(void *arg, const struct station_leak *leak)
 	const struct station *denied = leak->setting && leak->access == SUSPENDS_STATION ? leak->target : leak->origin;
 	struct auth_suspension s = suspension_of_station(q, leak->access, denied);
 	if (leak->access == SUSPENDS_SUBSCRIPTION) s.target = leak->subject;
-	if (user_suspensions_contain(found->at, found->count, &s)) return;
+	if (user_suspensions_contain(found->items, found->count, &s)) return;
 
 	struct buf reason = { 0 }, remedy = { 0 };
 	suspension_explain(&reason, &remedy, leak, denied, q->user);
@@ -187,8 +187,7 @@ static void author_on_leak(void *arg, const struct station_leak *leak)
 	s.subject = suspensions_keep(found, leak->subject);
 	s.reason = suspensions_keep(found, buf_slice(&reason));
 	s.remedy = suspensions_keep(found, buf_slice(&remedy));
-	found->at = mem_realloc(found->at, (found->count + 1) * sizeof *found->at);
-	found->at[found->count++] = s;
+	array_push(found, s);
 	buf_deinit(&reason);
 	buf_deinit(&remedy);
 }
@@ -244,7 +243,7 @@ void user_suspensions_find(struct user_suspensions *found, const struct api *api
 
 void user_suspensions_deinit(struct user_suspensions *found)
 {
-	mem_free(found->at);
+	array_deinit(found);
 	arena_deinit(&found->texts);
 }
 

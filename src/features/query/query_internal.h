@@ -37,9 +37,8 @@ struct query_order {
 struct query_rows {
 	struct query_order orders[QUERY_ORDERS_MAX + 2]; /* window and key decide between equal rows */
 	size_t order_count;
-	struct sorted_row *
-		*at; /* owned, with the rows: a heap whose root is the last row, and behind it the sorted ones */
-	size_t count, capacity, sorted_count;
+	ARRAY(struct sorted_row *); /* owned: a heap whose root is the last row, and behind it the sorted ones */
+	size_t sorted_count;
 	uint64_t limit, bytes;
 	bool has_more;
 	struct json_tape tape; /* scratch memory */

@@ -161,18 +161,15 @@ static void rows_pop(struct sorted_row **heap, size_t count)
 static void rows_push(struct query_rows *rows, struct slice key, struct slice json)
 {
 	struct sorted_row *row = mem_alloc(sizeof *row + key.n + json.n);
-	size_t at = rows->count++;
+	size_t at = rows->count;
 	*row = (struct sorted_row) { key.n, json.n };
 	memcpy(row->bytes, key.p, key.n);
 	memcpy(row->bytes + key.n, json.p, json.n);
 	rows->bytes += sorted_row_bytes(row);
-	if (rows->count > rows->capacity) {
-		rows->capacity = 2 * rows->count;
-		rows->at = mem_realloc(rows->at, rows->capacity * sizeof(struct sorted_row *));
-	}
-	for (; at > 0 && sorted_row_precedes(rows->at[(at - 1) / 2], row); at = (at - 1) / 2)
-		rows->at[at] = rows->at[(at - 1) / 2];
-	rows->at[at] = row;
+	array_push(rows, row);
+	for (; at > 0 && sorted_row_precedes(rows->items[(at - 1) / 2], row); at = (at - 1) / 2)
+		rows->items[at] = rows->items[(at - 1) / 2];
+	rows->items[at] = row;
 }
 
 bool query_rows_add(struct query_rows *rows, struct slice json, const struct aggregate_order *place)
@@ -181,10 +178,10 @@ bool query_rows_add(struct query_rows *rows, struct slice json, const struct agg
 	if (!sort_key_make(rows, json, place)) return false;
 	if (rows->count == rows->limit) {
 		rows->has_more = true;
-		if (slice_cmp(buf_slice(&rows->sort_key), sorted_row_key(rows->at[0])) >= 0) return true;
-		rows_pop(rows->at, rows->count--);
-		rows->bytes -= sorted_row_bytes(rows->at[rows->count]);
-		mem_free(rows->at[rows->count]);
+		if (slice_cmp(buf_slice(&rows->sort_key), sorted_row_key(rows->items[0])) >= 0) return true;
+		rows_pop(rows->items, rows->count--);
+		rows->bytes -= sorted_row_bytes(rows->items[rows->count]);
+		mem_free(rows->items[rows->count]);
 	}
 	rows_push(rows, buf_slice(&rows->sort_key), json);
 	return true;
@@ -193,13 +190,13 @@ bool query_rows_add(struct query_rows *rows, struct slice json, const struct agg
 bool query_rows_sort_step(struct query_rows *rows)
 {
 	for (size_t i = 0; i < SORT_STEP_ROWS && rows->sorted_count < rows->count; i++)
-		rows_pop(rows->at, rows->count - rows->sorted_count++);
+		rows_pop(rows->items, rows->count - rows->sorted_count++);
 	return rows->sorted_count == rows->count;
 }
 
 void query_rows_clear(struct query_rows *rows)
 {
-	for (size_t i = 0; i < rows->count; i++) mem_free(rows->at[i]);
+	for (size_t i = 0; i < rows->count; i++) mem_free(rows->items[i]);
 	rows->count = rows->sorted_count = rows->bytes = 0;
 	rows->has_more = false;
 }
@@ -207,7 +204,7 @@ void query_rows_clear(struct query_rows *rows)
 void query_rows_deinit(struct query_rows *rows)
 {
 	query_rows_clear(rows);
-	mem_free(rows->at);
+	array_deinit(rows);
 	json_tape_deinit(&rows->tape);
 	buf_deinit(&rows->sort_key);
 }
@@ -217,7 +214,7 @@ void query_rows_deinit(struct query_rows *rows)
 struct slice query_row(const struct query *q, size_t index)
 {
 	ASSERT(q->phase == QUERY_ENDED && !q->error && index < q->rows.sorted_count);
-	const struct sorted_row *row = q->rows.at[index];
+	const struct sorted_row *row = q->rows.items[index];
 	return slice_of(row->bytes + row->key_bytes, row->json_bytes);
 }
 

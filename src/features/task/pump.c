@@ -35,9 +35,8 @@ struct pump {
 	struct pump_options options; /* its slices are in the next two */
 	struct buf consumer, filter;
 	enum pump_state state;
-	struct pump_msg *msgs; /* owned: the delivered messages, by ascending sequence */
-	size_t count, capacity;
-	struct arena texts; /* of these messages */
+	ARRAY(struct pump_msg) msgs; /* the delivered messages, by ascending sequence */
+	struct arena texts;          /* of these messages */
 	size_t charged_bytes;
 	bool has_news;         /* the pull has added a message */
 	bool is_pull_small;    /* the next message may exceed the size that the pull allows */
@@ -116,7 +115,7 @@ static void batch_release(struct pump *p)
 	if (memory) mem_quota_release(memory, p->charged_bytes);
 	arena_deinit(&p->texts);
 	arena_init(&p->texts, 0);
-	p->charged_bytes = p->count = 0;
+	p->charged_bytes = p->msgs.count = 0;
 }
 
 static void batch_copy_texts(struct pump *p, struct pump_msg *m)
@@ -136,11 +135,11 @@ static void batch_copy_texts(struct pump *p, struct pump_msg *m)
 /* Returns the index of the first message at or above the sequence. */
 static size_t batch_find(const struct pump *p, uint64_t seq)
 {
-	size_t low = 0, high = p->count;
-	if (high == 0 || p->msgs[high - 1].seq < seq) return high;
+	size_t low = 0, high = p->msgs.count;
+	if (high == 0 || p->msgs.items[high - 1].seq < seq) return high;
 	while (low < high) {
 		size_t middle = (low + high) / 2;
-		if (p->msgs[middle].seq < seq)
+		if (p->msgs.items[middle].seq < seq)
 			low = middle + 1;
 		else
 			high = middle;
@@ -152,7 +151,7 @@ static bool batch_has(void *arg, uint64_t seq)
 {
 	const struct pump *p = arg;
 	size_t at = batch_find(p, seq);
-	return at < p->count && p->msgs[at].seq == seq;
+	return at < p->msgs.count && p->msgs.items[at].seq == seq;
 }
 
 /* Returns the number in `$JS.ACK.<stream>.<consumer>.<deliveries>.<sequence>.<delivery>.<time>.…`; 0 if it is malformed. */
@@ -177,15 +176,9 @@ static void pump_on_msg(struct local_sub *s, const struct local_msg *in)
 		.payload = in->payload,
 		.is_new = delivery_number(in->reply, DELIVERY_COUNT) == 1 };
 	ASSERT(p->state == PUMP_PULLING);
-	if (m.seq == 0 || batch_has(p, m.seq) || p->count == PUMP_MSGS_MAX) return;
-	if (p->count == p->capacity) {
-		p->capacity = u64_max(16, 2 * p->capacity);
-		p->msgs = mem_realloc(p->msgs, p->capacity * sizeof *p->msgs);
-	}
-	size_t at = batch_find(p, m.seq);
-	memmove(&p->msgs[at + 1], &p->msgs[at], (p->count++ - at) * sizeof *p->msgs);
+	if (m.seq == 0 || batch_has(p, m.seq) || p->msgs.count == PUMP_MSGS_MAX) return;
 	batch_copy_texts(p, &m);
-	p->msgs[at] = m;
+	array_insert(&p->msgs, batch_find(p, m.seq), m);
 	p->has_news = true;
 }
 
@@ -195,15 +188,15 @@ static void batch_refresh(struct pump *p, const struct consumer *c)
 	const struct dead_letters *letters = stream_dead_letters(station_stream(task_station(p->task)));
 	bool has_resent = dead_letters_resent_count(letters, p->options.consumer) > 0;
 	size_t kept = 0;
-	for (size_t i = 0; i < p->count; i++) {
-		struct pump_msg m = p->msgs[i];
+	for (size_t i = 0; i < p->msgs.count; i++) {
+		struct pump_msg m = p->msgs.items[i];
 		const struct dead_letter *l =
 			has_resent ? dead_letters_find(letters, p->options.consumer, m.seq) : NULL;
 		m.dead_letter_id = l && l->resent_ns ? l->id : 0;
 		m.resends = m.dead_letter_id ? l->resends : 0;
-		if (consumer_is_pending(c, m.seq)) p->msgs[kept++] = m;
+		if (consumer_is_pending(c, m.seq)) p->msgs.items[kept++] = m;
 	}
-	p->count = kept;
+	p->msgs.count = kept;
 	if (kept == 0) batch_release(p);
 }
 
@@ -343,10 +336,10 @@ static void pump_on_committed(struct pump *p, struct consumer *c)
 	}
 	if (!p->options.handle) return;
 	batch_refresh(p, c);
-	if (p->count == 0) task_set_in_batch(t, false);
-	size_t missing = consumer_pending_count(c) - p->count;
+	if (p->msgs.count == 0) task_set_in_batch(t, false);
+	size_t missing = consumer_pending_count(c) - p->msgs.count;
 	if (diag_fault(t->stations->diag, FAULT_bug_pump_overtakes)) missing = 0;
-	if (missing || p->count == 0) {
+	if (missing || p->msgs.count == 0) {
 		if (!missing) task_note_progress(t);
 		pump_pull(p, c, missing);
 	} else if (stream_is_held(station_stream(task_station(t)))) {
@@ -354,7 +347,7 @@ static void pump_on_committed(struct pump *p, struct consumer *c)
 	} else if (pump_check_rights(p)) {
 		pump_enter(p, PUMP_HANDLING);
 		consumer_set_in_batch(c, true);
-		p->options.handle(t, p, p->msgs, p->count);
+		p->options.handle(t, p, p->msgs.items, p->msgs.count);
 	}
 }
 
@@ -362,18 +355,18 @@ static void pump_on_committed(struct pump *p, struct consumer *c)
 
 void pump_end(struct pump *p, size_t index, struct slice refusal)
 {
-	ASSERT(p->state == PUMP_HANDLING && index < p->count && !p->msgs[index].has_ended);
-	p->msgs[index].has_ended = true;
+	ASSERT(p->state == PUMP_HANDLING && index < p->msgs.count && !p->msgs.items[index].has_ended);
+	p->msgs.items[index].has_ended = true;
 	struct consumer *c = refusal.n ? pump_consumer(p) : NULL;
-	if (c) consumer_end_owned(c, p->msgs[index].seq, refusal);
+	if (c) consumer_end_owned(c, p->msgs.items[index].seq, refusal);
 }
 
 /* Returns the consumer, as pump_consumer does. */
 static struct consumer *pump_acknowledge(struct pump *p)
 {
 	struct consumer *c = pump_consumer(p);
-	for (size_t i = 0; c && i < p->count; i++)
-		if (p->msgs[i].has_ended) consumer_end_owned(c, p->msgs[i].seq, SLICE_NULL);
+	for (size_t i = 0; c && i < p->msgs.count; i++)
+		if (p->msgs.items[i].has_ended) consumer_end_owned(c, p->msgs.items[i].seq, SLICE_NULL);
 	return c;
 }
 
@@ -391,10 +384,10 @@ void pump_next(struct pump *p)
 	struct consumer *c = pump_acknowledge(p);
 	size_t kept = 0;
 	if (c) consumer_set_in_batch(c, false);
-	for (size_t i = 0; i < p->count; i++)
-		if (!p->msgs[i].has_ended) p->msgs[kept++] = p->msgs[i];
-	if (kept < p->count) task_note_progress(p->task);
-	p->count = kept;
+	for (size_t i = 0; i < p->msgs.count; i++)
+		if (!p->msgs.items[i].has_ended) p->msgs.items[kept++] = p->msgs.items[i];
+	if (kept < p->msgs.count) task_note_progress(p->task);
+	p->msgs.count = kept;
 	if (kept > 0 || !c) {
 		pump_commit(p, NULL);
 		return;
@@ -540,6 +533,6 @@ void pump_free(struct pump *p)
 	buf_deinit(&p->consumer);
 	buf_deinit(&p->filter);
 	buf_deinit(&p->annotation);
-	mem_free(p->msgs);
+	array_deinit(&p->msgs);
 	mem_free(p);
 }

@@ -76,15 +76,13 @@ void tier_builder_add(struct tier_builder *b, const struct stream_msg *m)
 		.payload = m->payload,
 		.lineage = m->lineage };
 	ASSERT(m->seq > b->last_seq);
-	if (b->part_count == 0 || b->parts[b->part_count - 1].n + record_bytes(&r) > TIER_PART_BYTES ||
+	if (b->parts.count == 0 || b->parts.items[b->parts.count - 1].n + record_bytes(&r) > TIER_PART_BYTES ||
 		b->part_msgs == BATCH_RECORDS_ATOMIC_MAX) {
-		b->parts = mem_realloc(b->parts, (b->part_count + 1) * sizeof *b->parts);
-		b->parts[b->part_count] = (struct buf) { 0 };
-		batch_begin(&b->parts[b->part_count++]);
+		batch_begin(array_add(&b->parts));
 		b->part_msgs = 0;
 	}
-	batch_add(&b->parts[b->part_count - 1], &r);
-	batch_end(&b->parts[b->part_count - 1], m->seq);
+	batch_add(&b->parts.items[b->parts.count - 1], &r);
+	batch_end(&b->parts.items[b->parts.count - 1], m->seq);
 	if (b->msgs++ == 0) b->first_time_ns = m->time_ns;
 	if (m->time_ns > b->last_time_ns) b->last_time_ns = m->time_ns;
 	b->part_msgs++;
@@ -108,23 +106,23 @@ static uint32_t part_append(struct buf *out, struct slice plain)
 
 void tier_builder_finish(struct tier_builder *b, struct tier_object *o, struct buf *out)
 {
-	ASSERT(b->part_count > 0 && b->part_count <= TIER_PARTS_MAX && b->last_seq <= o->last && out->n == 0);
-	size_t head_bytes = tier_head_bytes(b->part_count);
-	(void)buf_reserve(out, head_bytes + b->plain_bytes + (size_t)b->part_count * (BATCH_HEAD_BYTES + SEAL_BYTES));
+	ASSERT(b->parts.count > 0 && b->parts.count <= TIER_PARTS_MAX && b->last_seq <= o->last && out->n == 0);
+	size_t head_bytes = tier_head_bytes((uint32_t)b->parts.count);
+	(void)buf_reserve(out, head_bytes + b->plain_bytes + b->parts.count * (BATCH_HEAD_BYTES + SEAL_BYTES));
 	buf_append(out, MAGIC, MAGIC_BYTES);
 	buf_append_le64(out, o->first);
 	buf_append_le64(out, o->last);
-	buf_append_le32(out, b->part_count);
+	buf_append_le32(out, (uint32_t)b->parts.count);
 	buf_append_le32(out, b->msgs);
 	out->n = head_bytes;
 	uint64_t first = o->first;
-	for (uint32_t i = 0; i < b->part_count; i++) {
+	for (uint32_t i = 0; i < b->parts.count; i++) {
 		struct batch_head batch;
 		size_t at = out->n;
-		enum err e = batch_open(buf_slice(&b->parts[i]), &batch, &(struct slice) { 0 });
+		enum err e = batch_open(buf_slice(&b->parts.items[i]), &batch, &(struct slice) { 0 });
 		ASSERT(e == OK);
-		uint32_t codec = part_append(out, buf_slice(&b->parts[i]));
-		uint64_t last = i + 1 == b->part_count ? o->last : batch.seq_last;
+		uint32_t codec = part_append(out, buf_slice(&b->parts.items[i]));
+		uint64_t last = i + 1 == b->parts.count ? o->last : batch.seq_last;
 		if (b->cipher.keys.encrypts) {
 			part_encrypt(out, at, &b->cipher, first, last);
 			codec |= CODEC_ENCRYPTED;
@@ -133,15 +131,15 @@ void tier_builder_finish(struct tier_builder *b, struct tier_object *o, struct b
 		uint8_t *row = out->p + FIXED_BYTES + (size_t)i * ROW_BYTES;
 		le64_put(row, last);
 		le32_put(row + 8, (uint32_t)(out->n - at));
-		le32_put(row + 12, (uint32_t)b->parts[i].n);
+		le32_put(row + 12, (uint32_t)b->parts.items[i].n);
 		le32_put(row + 16, crc32c(0, out->p + at, out->n - at));
 		le32_put(row + 20, codec);
-		buf_deinit(&b->parts[i]);
+		buf_deinit(&b->parts.items[i]);
 	}
 	o->head_crc = crc32c(0, out->p, head_bytes - CRC_BYTES);
 	le32_put(out->p + head_bytes - CRC_BYTES, o->head_crc);
 	o->bytes = (uint32_t)out->n;
-	o->part_count = b->part_count;
+	o->part_count = (uint32_t)b->parts.count;
 	o->is_encrypted = b->cipher.keys.encrypts;
 	o->msgs = b->msgs;
 	o->first_time_ns = b->first_time_ns;
@@ -150,8 +148,8 @@ void tier_builder_finish(struct tier_builder *b, struct tier_object *o, struct b
 
 void tier_builder_deinit(struct tier_builder *b)
 {
-	for (uint32_t i = 0; i < b->part_count; i++) buf_deinit(&b->parts[i]);
-	mem_free(b->parts);
+	ARRAY_EACH (part, &b->parts) buf_deinit(part);
+	array_deinit(&b->parts);
 	tier_cipher_deinit(&b->cipher);
 	*b = (struct tier_builder) { 0 };
 }

@@ -26,8 +26,8 @@ void tier_cipher_deinit(struct tier_cipher *c);
 
 /* Zeroed: empty. */
 struct tier_builder {
-	struct buf *parts; /* owned: batches */
-	uint32_t part_count, msgs, part_msgs;
+	ARRAY(struct buf) parts; /* batches */
+	uint32_t msgs, part_msgs;
 	uint64_t plain_bytes, last_seq;
 	int64_t first_time_ns, last_time_ns; /* the latter is the highest */
 	struct tier_cipher cipher;

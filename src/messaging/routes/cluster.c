@@ -33,7 +33,7 @@ void cluster_deinit(struct cluster *c)
 	tls_context_unref(c->tls);
 	nodes_free_urls(&c->urls);
 	nodes_free_urls(&c->websocket_urls);
-	mem_free(c->picks);
+	array_deinit(&c->picks);
 	mem_free(c->foreign);
 	buf_deinit(&c->pick_queues);
 	buf_deinit(&c->body);

@@ -139,11 +139,7 @@ static bool forward_deliver(struct sink *sink, struct sub *s, const struct msg *
 		return false;
 	}
 	if (r->holds) holds_slow_publisher(r, account->name, m);
-	if (c->pick_count == c->pick_cap) {
-		c->pick_cap = c->pick_cap ? c->pick_cap * 2 : 16;
-		c->picks = mem_realloc(c->picks, c->pick_cap * sizeof *c->picks);
-	}
-	c->picks[c->pick_count++] = (struct forward_pick) {
+	*array_add(&c->picks) = (struct forward_pick) {
 		.msg = m,
 		.route = r,
 		.account = CONTAINER_OF(s, struct remote_sub, sub)->account,
@@ -189,7 +185,8 @@ static void forward_send(struct cluster *c, const struct forward_pick *first, co
 	}
 	if (m->flags & MSG_IS_JOB && m->audience == MSG_FOR_CLIENTS) /* each node knows the queues of its cluster */
 		buf_append(&c->queues, &JOB_MARK, sizeof(struct slice));
-	for (struct forward_pick *p = c->picks + (first - c->picks); p < c->picks + c->pick_count; p++) {
+	for (struct forward_pick *p = c->picks.items + (first - c->picks.items); p < c->picks.items + c->picks.count;
+		p++) {
 		if (p->route != r) continue;
 		ASSERT(p->queue_bytes || out.redirect_count == 0); /* plain subscribers have the first copy */
 		if (p->queue_bytes) {
@@ -235,13 +232,13 @@ static void forward_send(struct cluster *c, const struct forward_pick *first, co
 static void forward_chosen(struct sink *sink, const struct msg *m)
 {
 	struct cluster *c = CONTAINER_OF(sink, struct route, sink)->cluster;
-	size_t first = c->pick_count;
-	while (first > 0 && c->picks[first - 1].msg == m) first--;
-	if (first == c->pick_count) return;
-	size_t queues_at = c->picks[first].queue_at;
-	for (size_t i = first; i < c->pick_count; i++)
-		if (c->picks[i].route) forward_send(c, &c->picks[i], m);
-	c->pick_count = first;
+	size_t first = c->picks.count;
+	while (first > 0 && c->picks.items[first - 1].msg == m) first--;
+	if (first == c->picks.count) return;
+	size_t queues_at = c->picks.items[first].queue_at;
+	for (size_t i = first; i < c->picks.count; i++)
+		if (c->picks.items[i].route) forward_send(c, &c->picks.items[i], m);
+	c->picks.count = first;
 	c->pick_queues.n = queues_at;
 	if (net_is_flooded(c->host.memory)) net_end_slowest(c->host.net, c->host.memory);
 }

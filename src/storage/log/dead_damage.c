@@ -77,7 +77,7 @@ bool damage_survey_is_dead(const struct log_group *g, const struct segment_surve
 	bool has_damage = false;
 	if (!survey_find_segment(g, s, at) || !damage_can_be_judged(g, s->info.last_index)) return false;
 	for (uint32_t i = 0; i < s->count; i++) {
-		const struct segment_damage *d = &s->damages[i];
+		const struct segment_damage *d = &s->items[i];
 		if (d->range.from && !damage_is_dead(g, *at, d, buf_slice(&s->intact))) return false;
 		has_damage |= d->file == SEGMENT_FILE_SEG;
 	}

@@ -13,25 +13,20 @@ enum { TERM_RANGES_MAX = 8192 };
 
 static void term_ranges_drop_half(struct term_ranges *r)
 {
-	r->count -= TERM_RANGES_MAX / 2;
-	memmove(r->p, r->p + TERM_RANGES_MAX / 2, r->count * sizeof *r->p);
-	r->dropped_below = r->p[0].first;
+	array_remove(r, 0, TERM_RANGES_MAX / 2);
+	r->dropped_below = r->items[0].first;
 }
 
 static void term_ranges_push(struct term_ranges *r, uint64_t first, uint64_t term)
 {
 	if (r->count == TERM_RANGES_MAX) term_ranges_drop_half(r);
-	if (r->count == r->cap) {
-		r->cap = r->cap ? r->cap * 2 : 2;
-		r->p = mem_realloc(r->p, r->cap * sizeof *r->p);
-	}
-	r->p[r->count++] = (struct term_range) { first, term };
+	array_push(r, (struct term_range) { first, term });
 }
 
 void term_ranges_add(struct term_ranges *r, uint64_t index, uint64_t term)
 {
 	if (r->count) {
-		const struct term_range *last = &r->p[r->count - 1];
+		const struct term_range *last = &r->items[r->count - 1];
 		ASSERT(index > last->first);
 		if (term == last->term) return;
 	}
@@ -40,12 +35,12 @@ void term_ranges_add(struct term_ranges *r, uint64_t index, uint64_t term)
 
 void term_ranges_insert(struct term_ranges *r, uint64_t index, uint64_t term)
 {
-	uint32_t at = r->count;
+	size_t at = r->count;
 	if (index < r->dropped_below) return;
-	while (at && r->p[at - 1].first > index) at--;
-	if (at && r->p[at - 1].term == term) return;
-	if (at && r->p[at - 1].first == index) {
-		r->p[at - 1].term = term;
+	while (at && r->items[at - 1].first > index) at--;
+	if (at && r->items[at - 1].term == term) return;
+	if (at && r->items[at - 1].first == index) {
+		r->items[at - 1].term = term;
 		return;
 	}
 	if (r->count == TERM_RANGES_MAX) {
@@ -53,49 +48,47 @@ void term_ranges_insert(struct term_ranges *r, uint64_t index, uint64_t term)
 		if (index < r->dropped_below) return;
 		at -= TERM_RANGES_MAX / 2;
 	}
-	term_ranges_push(r, index, term);
-	memmove(r->p + at + 1, r->p + at, (r->count - 1 - at) * sizeof *r->p);
-	r->p[at] = (struct term_range) { index, term };
+	array_insert(r, at, (struct term_range) { index, term });
 }
 
 void term_ranges_truncate(struct term_ranges *r, uint64_t from)
 {
-	while (r->count && r->p[r->count - 1].first >= from) r->count--;
+	while (r->count && r->items[r->count - 1].first >= from) r->count--;
 	if (r->count == 0) r->dropped_below = u64_min(r->dropped_below, from);
 }
 
 void term_ranges_trim(struct term_ranges *r, uint64_t index)
 {
 	uint32_t drop = 0;
-	while (drop + 1 < r->count && r->p[drop + 1].first <= index) drop++;
-	if (drop == 0) return;
-	r->count -= drop;
-	memmove(r->p, r->p + drop, r->count * sizeof *r->p);
+	while (drop + 1 < r->count && r->items[drop + 1].first <= index) drop++;
+	array_remove(r, 0, drop);
 }
 
 uint64_t term_ranges_term(const struct term_ranges *r, uint64_t index)
 {
-	uint32_t low = 0, high = r->count; /* searches for the first range that begins above index */
+	size_t low = 0, high = r->count; /* searches for the first range that begins above index */
 	while (low < high) {
-		uint32_t mid = low + (high - low) / 2;
-		if (r->p[mid].first <= index)
+		size_t mid = low + (high - low) / 2;
+		if (r->items[mid].first <= index)
 			low = mid + 1;
 		else
 			high = mid;
 	}
-	return low ? r->p[low - 1].term : 0;
+	return low ? r->items[low - 1].term : 0;
 }
 
 void term_ranges_copy(struct term_ranges *to, const struct term_ranges *from)
 {
-	ASSERT(to->p == NULL);
-	*to = (struct term_ranges) { .count = from->count, .cap = from->count, .dropped_below = from->dropped_below };
-	if (from->count) to->p = mem_dup(from->p, from->count * sizeof *from->p);
+	ASSERT(to->items == NULL);
+	*to = (struct term_ranges) {
+		.count = from->count, .capacity = from->count, .dropped_below = from->dropped_below
+	};
+	if (from->count) to->items = mem_dup(from->items, from->count * sizeof *from->items);
 }
 
 void term_ranges_deinit(struct term_ranges *r)
 {
-	mem_free(r->p);
+	array_deinit(r);
 	*r = (struct term_ranges) { 0 };
 }
 
@@ -113,8 +106,8 @@ static void encode_padded(struct buf *out, struct slice s)
 static void term_ranges_encode(struct buf *out, const struct term_ranges *r)
 {
 	for (uint32_t i = 0; i < r->count; i++) {
-		buf_append_le64(out, r->p[i].first);
-		buf_append_le64(out, r->p[i].term);
+		buf_append_le64(out, r->items[i].first);
+		buf_append_le64(out, r->items[i].term);
 	}
 }
 
@@ -172,7 +165,7 @@ void group_meta_encode(const struct group_meta *m, struct buf *out)
 	buf_append_le64(out, m->checkpointed_index);
 	buf_append_le64(out, m->checkpointed_seq);
 	buf_append_le32(out, (uint32_t)m->conf.n);
-	buf_append_le32(out, m->terms.count);
+	buf_append_le32(out, (uint32_t)m->terms.count);
 	encode_padded(out, buf_slice(&m->conf));
 	term_ranges_encode(out, &m->terms);
 	segments_encode(out, &m->segments);
@@ -282,7 +275,7 @@ void install_body_encode(const struct install_body *b, struct buf *out)
 	buf_append_le64(out, b->state_bytes);
 	buf_append_le32(out, (uint32_t)b->conf.n);
 	buf_append_le32(out, b->segments.count);
-	buf_append_le32(out, b->terms.count);
+	buf_append_le32(out, (uint32_t)b->terms.count);
 	buf_append_le32(out, b->state_crc);
 	encode_padded(out, b->conf);
 	term_ranges_encode(out, &b->terms);

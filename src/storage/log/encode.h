@@ -10,9 +10,8 @@ struct term_range {
 	uint64_t first, term; /* entries from index `first` on have this term; 0: not known (holes of an install) */
 };
 struct term_ranges {
-	struct term_range *p; /* owned, rising in both */
-	uint32_t count, cap;
-	uint64_t dropped_below; /* ranges below this index were dropped, and their terms are not known */
+	ARRAY(struct term_range); /* rising in both */
+	uint64_t dropped_below;   /* ranges below this index were dropped, and their terms are not known */
 };
 void term_ranges_add(
 	struct term_ranges *r, uint64_t index, uint64_t term); /* index is higher than all that were added */

@@ -337,7 +337,7 @@ void log_free(struct log *l)
 	journal_place_deinit(l);
 	for (uint32_t i = 0; i < l->groups_count; i++) log_group_free(l->groups[i]);
 	mem_free(l->groups);
-	buf_deinit(&l->deleted_groups);
+	array_deinit(&l->deleted_groups);
 	if (l->adopting) {
 		mem_free(l->adopting->dir);
 		mem_free(l->adopting);

@@ -116,8 +116,8 @@ struct log {
 	bool has_no_installed;                          /* no group has is_installed set; false: unknown */
 	uint32_t jobs; /* running on workers; memory must not be freed before they are done */
 
-	bool lacks_groups;         /* damage may have taken groups whose ids are not known */
-	struct buf deleted_groups; /* owned: those whose records a start may still read (other_history.c) */
+	bool lacks_groups;                          /* damage may have taken groups whose ids are not known */
+	ARRAY(struct deleted_group) deleted_groups; /* those whose records a start may still read (other_history.c) */
 	uint64_t deleted_id_max;
 	bool is_started; /* the first turn has come */
 	bool is_dead;    /* fatal was called (S17) */

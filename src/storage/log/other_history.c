@@ -32,24 +32,20 @@ static bool deleted_group_is_forgotten(const struct log *l, const struct deleted
 
 void log_note_deleted_group(struct log *l, uint64_t id, uint64_t use)
 {
-	const struct deleted_group deleted = { id, use };
-	struct deleted_group *all = (struct deleted_group *)(void *)l->deleted_groups.p;
 	size_t forgotten = 0;
-	while (forgotten < l->deleted_groups.n / sizeof *all && deleted_group_is_forgotten(l, &all[forgotten]))
+	while (forgotten < l->deleted_groups.count &&
+		deleted_group_is_forgotten(l, &l->deleted_groups.items[forgotten]))
 		forgotten++;
-	l->deleted_groups.n -= forgotten * sizeof *all;
-	if (forgotten) memmove(all, all + forgotten, l->deleted_groups.n);
-	buf_append(&l->deleted_groups, &deleted, sizeof deleted);
+	array_remove(&l->deleted_groups, 0, forgotten);
+	array_push(&l->deleted_groups, (struct deleted_group) { id, use });
 	l->deleted_id_max = u64_max(l->deleted_id_max, id);
 }
 
 bool log_prepare_group_id(struct log *l, uint64_t id)
 {
-	const struct deleted_group *all = (const struct deleted_group *)(const void *)l->deleted_groups.p;
 	bool is_free = true;
 	if (id > l->deleted_id_max) return true;
-	for (size_t i = 0; i < l->deleted_groups.n / sizeof *all; i++)
-		is_free &= all[i].id != id || deleted_group_is_forgotten(l, &all[i]);
+	ARRAY_EACH (d, &l->deleted_groups) is_free &= d->id != id || deleted_group_is_forgotten(l, d);
 	LIST_EACH (at, &l->checkpoints.pending_unlinks)
 		is_free &= CONTAINER_OF(at, struct pending_unlink, link)->group != id;
 	if (!is_free) log_checkpoint_now(l, NULL);

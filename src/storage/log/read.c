@@ -429,7 +429,7 @@ bool read_rebuild_index(struct log *l, const struct log_group *g, const struct s
 static const struct segment_damage *read_damage_in_segment(const struct log_read *w)
 {
 	for (uint32_t i = 0; i < w->survey.count; i++) {
-		const struct segment_damage *d = &w->survey.damages[i];
+		const struct segment_damage *d = &w->survey.items[i];
 		const bool covers = w->is_by_seq ? d->seq_before < w->seq && w->seq <= d->seq_last
 						 : d->index_before < w->damage_at && w->damage_at <= d->range.to;
 		if (d->range.from && covers) return d;

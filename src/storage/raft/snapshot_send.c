@@ -439,7 +439,7 @@ static void snapshot_send_behind(struct group *g, struct snapshot_send *f, struc
 static void snapshot_fetch_run(struct io_job *job)
 {
 	struct snapshot_send *f = CONTAINER_OF(job, struct snapshot_send, job);
-	f->job_result = state_piece_read(f->spool.file, &f->pieces.p[f->fetched_piece], &f->fetched);
+	f->job_result = state_piece_read(f->spool.file, &f->pieces.items[f->fetched_piece], &f->fetched);
 }
 
 static void snapshot_fetch_done(struct io_job *job)
@@ -465,7 +465,7 @@ static void snapshot_fetch_done(struct io_job *job)
 /* Returns the next chunk of the state, or nothing if a job has to read it first. */
 static struct slice snapshot_state_chunk(struct snapshot_send *f)
 {
-	const struct state_piece *piece = &f->pieces.p[f->piece];
+	const struct state_piece *piece = &f->pieces.items[f->piece];
 	if (!f->spool.file) return slice_of(f->changes.ops.p + piece->at, piece->bytes);
 	if (f->fetched.n && f->fetched_piece == f->piece) return buf_slice(&f->fetched);
 

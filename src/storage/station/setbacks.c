@@ -17,17 +17,17 @@ static bool setback_is_of(const struct setback_entry *e, const struct station *s
 
 static void setbacks_remove(struct stations *t, size_t index)
 {
-	struct setback_entry *e = &t->setbacks[index];
+	struct setback_entry *e = &t->setbacks.items[index];
 	buf_deinit(&e->account);
 	buf_deinit(&e->stream);
 	buf_deinit(&e->other);
-	memmove(e, e + 1, (--t->setback_count - index) * sizeof *e);
+	array_remove(&t->setbacks, index, 1);
 }
 
 void stations_setbacks_free(struct stations *t)
 {
-	while (t->setback_count) setbacks_remove(t, t->setback_count - 1);
-	mem_free(t->setbacks);
+	while (t->setbacks.count) setbacks_remove(t, t->setbacks.count - 1);
+	array_deinit(&t->setbacks);
 }
 
 void setback_print(struct buf *b, const struct setback *found)
@@ -58,9 +58,9 @@ void setback_report(const struct station *s, struct setback found)
 {
 	struct stations *t = s->stations;
 	ASSERT(found.shared_seq < found.last_seq && found.skipped_count <= found.last_seq - found.shared_seq);
-	for (size_t i = 0; i < t->setback_count; i++) {
-		struct setback *known = &t->setbacks[i].found;
-		if (!setback_is_of(&t->setbacks[i], s) || known->reader != found.reader ||
+	for (size_t i = 0; i < t->setbacks.count; i++) {
+		struct setback *known = &t->setbacks.items[i].found;
+		if (!setback_is_of(&t->setbacks.items[i], s) || known->reader != found.reader ||
 			!slice_eq(known->other, found.other))
 			continue;
 		if (known->shared_seq == found.shared_seq && known->last_seq >= found.last_seq) return;
@@ -69,10 +69,8 @@ void setback_report(const struct station *s, struct setback found)
 		setbacks_remove(t, i);
 		break;
 	}
-	if (t->setback_count == SETBACKS_MAX) setbacks_remove(t, 0);
-	t->setbacks = mem_realloc(t->setbacks, (t->setback_count + 1) * sizeof *t->setbacks);
-	struct setback_entry *e = &t->setbacks[t->setback_count++];
-	*e = (struct setback_entry) { .found = found };
+	if (t->setbacks.count == SETBACKS_MAX) setbacks_remove(t, 0);
+	struct setback_entry *e = array_push(&t->setbacks, (struct setback_entry) { .found = found });
 	buf_append_slice(&e->account, s->account->name);
 	buf_append_slice(&e->stream, station_stream_name(s));
 	buf_append_slice(&e->other, found.other);
@@ -83,8 +81,8 @@ void setback_report(const struct station *s, struct setback found)
 
 const struct setback *setback_next(const struct station *s, size_t *cursor)
 {
-	while (*cursor < s->stations->setback_count) {
-		const struct setback_entry *e = &s->stations->setbacks[(*cursor)++];
+	while (*cursor < s->stations->setbacks.count) {
+		const struct setback_entry *e = &s->stations->setbacks.items[(*cursor)++];
 		if (setback_is_of(e, s)) return &e->found;
 	}
 	return NULL;

@@ -63,7 +63,7 @@ static enum err cancel_propose(
 	if (frees && waiting_seq) drop_add(&drop, waiting_seq, 0, SLICE(""));
 	const enum err e = stream_propose_drop(s, buf_slice(&drop), flags, is_live, is_live ? job->bytes : 0, req);
 	buf_deinit(&drop);
-	if (e == OK) buf_append_le64(&s->open->ended, job->seq);
+	if (e == OK) array_push(&s->open->ended, job->seq);
 	return e;
 }
 
@@ -126,7 +126,7 @@ void stream_remove_replaced(
 	drop_add(&drop, seq, bytes, subject.n ? subject : SLICE(""));
 	const enum err e = stream_propose_drop(s, buf_slice(&drop), MACHINE_DROP_CANCELS, subject.n > 0, bytes, req);
 	ASSERT(e == OK); /* stream_replacement_begin has made space */
-	buf_append_le64(&s->open->ended, seq);
+	array_push(&s->open->ended, seq);
 	buf_deinit(&drop);
 }
 

@@ -96,7 +96,7 @@ void job_ids_note_resends(struct stream *s, const uint64_t *letter_ids, size_t c
 {
 	for (size_t i = 0; s->machine.job_ids.count && i < count; i++) {
 		const struct dead_letter *l = dead_letters_get(&s->machine.dead_letters, letter_ids[i]);
-		if (l && stream_has_job_id(s, l->seq)) buf_append_le64(&s->open->resent, l->seq);
+		if (l && stream_has_job_id(s, l->seq)) array_push(&s->open->resent, l->seq);
 	}
 }
 
@@ -107,8 +107,8 @@ static bool job_has_id(const struct stream *s, uint64_t seq, struct fingerprint 
 
 static uint64_t batch_find_resend(const struct stream_batch *b, struct fingerprint id)
 {
-	for (size_t at = 0; at < b->resent.n; at += sizeof(uint64_t))
-		if (job_has_id(b->stream, le64_get(b->resent.p + at), id)) return le64_get(b->resent.p + at);
+	ARRAY_EACH (seq, &b->resent)
+		if (job_has_id(b->stream, *seq, id)) return *seq;
 	return 0;
 }
 

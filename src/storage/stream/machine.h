@@ -91,8 +91,7 @@ struct erasure { /* sequences first..last; live messages among them are not eras
 /* A longer list joins neighbouring ranges, which also erases removed messages between them. */
 enum { ERASURES_MAX = 16 * 1024 };
 struct erasures {
-	struct erasure *p; /* owned, in rising order, not touching */
-	uint32_t count, cap;
+	ARRAY(struct erasure); /* in rising order, not touching */
 	uint32_t max;
 };
 void erasures_deinit(struct erasures *e);

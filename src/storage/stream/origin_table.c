@@ -98,62 +98,58 @@ static struct origin origin_of_entry(const struct origin_entry *e)
 }
 
 /* Returns true if the origin is there. *at is its index, or the one that it would get. */
-static bool origin_table_search(const struct origin_table *t, struct origin origin, uint32_t *at)
+static bool origin_table_search(const struct origin_table *t, struct origin origin, size_t *at)
 {
-	uint32_t low = 0, high = t->count;
+	size_t low = 0, high = t->count;
 	while (low < high) {
-		uint32_t middle = low + (high - low) / 2;
-		if (origin_cmp(origin_of_entry(&t->entries[middle]), origin) < 0)
+		size_t middle = low + (high - low) / 2;
+		if (origin_cmp(origin_of_entry(&t->items[middle]), origin) < 0)
 			low = middle + 1;
 		else
 			high = middle;
 	}
 	*at = low;
-	return low < t->count && origin_cmp(origin_of_entry(&t->entries[low]), origin) == 0;
+	return low < t->count && origin_cmp(origin_of_entry(&t->items[low]), origin) == 0;
 }
 
-static void origin_table_insert(struct origin_table *t, uint32_t i, struct origin origin, struct origin_position at)
+static void origin_table_insert(struct origin_table *t, size_t i, struct origin origin, struct origin_position at)
 {
-	if (t->count == t->cap) {
-		t->cap = t->cap ? t->cap * 2 : 2;
-		t->entries = mem_realloc(t->entries, t->cap * sizeof *t->entries);
-	}
-	memmove(t->entries + i + 1, t->entries + i, (t->count++ - i) * sizeof *t->entries);
-	t->entries[i] = (struct origin_entry) { .source = origin.source, .at = at, .name_n = (uint8_t)origin.name.n };
-	memcpy(t->entries[i].name, origin.name.p, origin.name.n);
+	array_insert(
+		t, i, (struct origin_entry) { .source = origin.source, .at = at, .name_n = (uint8_t)origin.name.n });
+	memcpy(t->items[i].name, origin.name.p, origin.name.n);
 }
 
 void origin_table_deinit(struct origin_table *t)
 {
-	mem_free(t->entries);
+	array_deinit(t);
 	*t = (struct origin_table) { 0 };
 }
 
 struct origin_position origin_table_get(const struct origin_table *t, struct origin origin)
 {
-	uint32_t i;
-	return origin_table_search(t, origin, &i) ? t->entries[i].at : (struct origin_position) { 0 };
+	size_t i;
+	return origin_table_search(t, origin, &i) ? t->items[i].at : (struct origin_position) { 0 };
 }
 
 struct origin origin_table_at(const struct origin_table *t, size_t index)
 {
 	ASSERT(index < t->count);
-	return (struct origin) { slice_of(t->entries[index].name, t->entries[index].name_n), t->entries[index].source };
+	return (struct origin) { slice_of(t->items[index].name, t->items[index].name_n), t->items[index].source };
 }
 
 struct origin_note origin_table_note(const struct origin_table *t, struct origin origin)
 {
-	uint32_t i;
-	return origin_table_search(t, origin, &i) ? t->entries[i].note : (struct origin_note) { 0 };
+	size_t i;
+	return origin_table_search(t, origin, &i) ? t->items[i].note : (struct origin_note) { 0 };
 }
 
 void origin_table_keep_sources(struct origin_table *t, const struct stream_config *c)
 {
 	uint32_t kept = 0;
-	for (uint32_t i = 0; i < t->count; i++) {
-		struct origin origin = origin_of_entry(&t->entries[i]);
+	for (size_t i = 0; i < t->count; i++) {
+		struct origin origin = origin_of_entry(&t->items[i]);
 		if (!slice_eq(origin.name, SOURCE_ORIGIN_NAME) || stream_source_find(c, origin.source))
-			t->entries[kept++] = t->entries[i];
+			t->items[kept++] = t->items[i];
 	}
 	if (kept == t->count) return;
 	t->count = kept;
@@ -163,7 +159,7 @@ void origin_table_keep_sources(struct origin_table *t, const struct stream_confi
 
 void origin_table_forget_epochs(struct origin_table *t)
 {
-	for (uint32_t i = 0; i < t->count; i++) t->entries[i].note.epochs = (struct epochs) { 0 };
+	for (size_t i = 0; i < t->count; i++) t->items[i].note.epochs = (struct epochs) { 0 };
 	t->is_dirty |= t->count > 0;
 	t->is_captured = false;
 }
@@ -174,17 +170,17 @@ void origin_table_apply(struct origin_table *t, struct slice payload)
 	struct origin origin;
 	struct origin_position at;
 	struct origin_note note;
-	uint32_t i;
+	size_t i;
 	if (!origin_row_next(&payload, &origin, &at, &note)) return; /* behind a gap, records are not checked first */
 	bool exists = origin_table_search(t, origin, &i);
-	if (exists && row.p[ORIGIN_ROW_HEAD_BYTES - 1] == ROW_KEEPS_EPOCHS) note.epochs = t->entries[i].note.epochs;
+	if (exists && row.p[ORIGIN_ROW_HEAD_BYTES - 1] == ROW_KEEPS_EPOCHS) note.epochs = t->items[i].note.epochs;
 	if (exists && at.generation)
-		t->entries[i].at = at;
+		t->items[i].at = at;
 	else if (exists)
-		memmove(t->entries + i, t->entries + i + 1, (--t->count - i) * sizeof *t->entries);
+		array_remove(t, i, 1);
 	else if (at.generation)
 		origin_table_insert(t, i, origin, at);
-	if (at.generation) t->entries[i].note = note;
+	if (at.generation) t->items[i].note = note;
 	t->is_dirty = true;
 	t->is_captured = false;
 }
@@ -197,8 +193,8 @@ void origin_table_capture(struct origin_table *t, struct state_batch *batch)
 {
 	struct buf value = { 0 };
 	if (!t->is_dirty) return;
-	for (uint32_t i = 0; i < t->count; i++)
-		origin_row_append(&value, origin_of_entry(&t->entries[i]), t->entries[i].at, &t->entries[i].note);
+	for (size_t i = 0; i < t->count; i++)
+		origin_row_append(&value, origin_of_entry(&t->items[i]), t->items[i].at, &t->items[i].note);
 	if (value.n)
 		state_batch_put(batch, SLICE("o"), buf_slice(&value));
 	else
@@ -219,9 +215,9 @@ enum err origin_table_restore(struct origin_table *t, struct slice value)
 	struct origin_note note;
 	while (value.n) {
 		if (!origin_row_next(&value, &origin, &at, &note) || at.generation == 0) return ERR_CORRUPT;
-		if (t->count && origin_cmp(origin_of_entry(&t->entries[t->count - 1]), origin) >= 0) return ERR_CORRUPT;
+		if (t->count && origin_cmp(origin_of_entry(&t->items[t->count - 1]), origin) >= 0) return ERR_CORRUPT;
 		origin_table_insert(t, t->count, origin, at);
-		t->entries[t->count - 1].note = note;
+		t->items[t->count - 1].note = note;
 	}
 	return OK;
 }

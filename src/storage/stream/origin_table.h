@@ -25,8 +25,7 @@ int origin_cmp(struct origin a, struct origin b);
 
 /* Zeroed when empty. */
 struct origin_table {
-	struct origin_entry *entries; /* owned, in the order of origin_cmp */
-	uint32_t count, cap;
+	ARRAY(struct origin_entry); /* in the order of origin_cmp */
 	bool is_dirty, is_captured;
 };
 void origin_table_deinit(struct origin_table *t);

@@ -50,8 +50,8 @@ static void batch_free(struct stream_batch *b)
 	buf_deinit(&b->body);
 	buf_deinit(&b->last_id);
 	buf_deinit(&b->origins);
-	buf_deinit(&b->ended);
-	buf_deinit(&b->resent);
+	array_deinit(&b->ended);
+	array_deinit(&b->resent);
 	mem_free(b);
 }
 
@@ -81,8 +81,7 @@ void stream_inflight_reset(struct stream *s)
 		f->msgs = f->msg_bytes = f->unweighed = f->drops = f->drop_bytes = f->dead_letters = 0;
 		f->new_origins = 0;
 		buf_clear(&f->origins);
-		buf_clear(&f->ended);
-		buf_clear(&f->resent);
+		f->ended.count = f->resent.count = 0;
 		f->ends_below = 0;
 	}
 	inflight_clear(s);

@@ -329,7 +329,7 @@ static void batch_note_drop(struct stream_batch *b, struct slice payload)
 	b->ends_below = u64_max(b->ends_below, le64_get(payload.p) << SEQ_BLOCK_SHIFT);
 	for (struct slice in = slice_from(payload, DROP_HEAD_BYTES); drop_next(&in, &msg);)
 		if (msg.seq > b->stream->machine.seqs.last_seq || stream_schedule_find(b->stream, msg.seq, NULL))
-			buf_append_le64(&b->ended, msg.seq);
+			array_push(&b->ended, msg.seq);
 }
 
 void schedules_note_record(struct stream_batch *b, const struct record *r)
@@ -338,7 +338,7 @@ void schedules_note_record(struct stream_batch *b, const struct record *r)
 	bool is_msg = r->kind == RECORD_MSG || r->kind == RECORD_SKIP;
 	struct slice cancelled = is_msg ? header_cancelled_subject(r->headers) : SLICE_NULL;
 	if (cancelled.n && subject_is_literal(cancelled))
-		buf_append_le64(&b->ended, stream_inflight_subject(s, cancelled, NULL));
+		array_push(&b->ended, stream_inflight_subject(s, cancelled, NULL));
 	if (r->kind == RECORD_DROP) batch_note_drop(b, r->payload);
 	if (r->kind == RECORD_CLEAR || r->kind == RECORD_JUMP || (is_msg && r->flags & MACHINE_ROLLUP_ALL))
 		b->ends_below = s->inflight.last_seq + 1;
@@ -346,8 +346,8 @@ void schedules_note_record(struct stream_batch *b, const struct record *r)
 
 static bool batch_ends_schedule(const struct stream_batch *b, uint64_t seq, bool is_delayed)
 {
-	for (size_t at = 0; at < b->ended.n; at += sizeof seq)
-		if (le64_get(b->ended.p + at) == seq) return true;
+	ARRAY_EACH (ended, &b->ended)
+		if (*ended == seq) return true;
 	return !is_delayed && seq < b->ends_below;
 }
 
@@ -386,7 +386,7 @@ enum err stream_propose_schedule(
 	if (e != OK || next_ns) return e;
 	const struct expiry *live = expiries_find(&s->machine.schedules, seq);
 	if (live) inflight_add_drops(s, 1, live->bytes);
-	buf_append_le64(&s->open->ended, seq);
+	array_push(&s->open->ended, seq);
 	return OK;
 }
 

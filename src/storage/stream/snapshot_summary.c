@@ -59,7 +59,7 @@ bool snapshot_summary_compare(void *owner, struct slice values, uint64_t applied
 		can_keep = erasure_history_since(&summary.history, applied, &summary.erasures) &&
 			   snapshot_summary_continues(&summary, s);
 		for (uint32_t i = 0; i < own->count; i++)
-			erasures_add(&summary.erasures, own->p[i].first, own->p[i].last);
+			erasures_add(&summary.erasures, own->items[i].first, own->items[i].last);
 		if (summary.erasures.count && !diag_fault(s->options.diag, FAULT_bug_s30_erasures_missed))
 			erasures_capture(&summary.erasures, changes);
 	}

@@ -29,8 +29,8 @@ struct stream_batch {
 	uint64_t unweighed;           /* messages that evict older ones whose size the index does not have */
 	struct buf origins;           /* rows of origin_table.h: the positions that it stores */
 	uint32_t new_origins;         /* of which the stream had none */
-	struct buf ended;             /* u64: the schedules, delayed messages and cancelled jobs that it removes */
-	struct buf resent;            /* u64: the jobs with an id whose dead letters it resends */
+	ARRAY(uint64_t) ended;        /* the schedules, delayed messages and cancelled jobs that it removes */
+	ARRAY(uint64_t) resent;       /* the jobs with an id whose dead letters it resends */
 	uint64_t ends_below;          /* and all schedules below this sequence */
 	size_t charged;               /* to stream.memory */
 	enum log_admission admission; /* that of its most demanding record */

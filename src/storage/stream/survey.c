@@ -39,7 +39,7 @@ static void look_at_applied(struct survey *v, const struct record *r)
 static void message_finished(void *arg, uint64_t seq)
 {
 	struct survey *v = arg;
-	const struct erasures one = { .p = &(struct erasure) { seq, seq }, .count = 1 };
+	const struct erasures one = { .items = &(struct erasure) { seq, seq }, .count = 1 };
 	if (seq == 0 || seq > v->last_seq) return;
 	erasures_subtract(&v->lost, &one);
 	erasures_add(&v->removed, seq, seq);
@@ -47,7 +47,7 @@ static void message_finished(void *arg, uint64_t seq)
 
 static void messages_cleared(struct survey *v, uint64_t to)
 {
-	const struct erasures all = { .p = &(struct erasure) { 1, to }, .count = 1 };
+	const struct erasures all = { .items = &(struct erasure) { 1, to }, .count = 1 };
 	if (to <= v->cleared_to) return;
 	v->cleared_to = to;
 	erasures_subtract(&v->lost, &all);
@@ -164,7 +164,7 @@ static uint64_t overlap(const struct erasures *e, uint64_t first, uint64_t last)
 {
 	uint64_t n = 0;
 	for (uint32_t i = 0; i < e->count; i++) {
-		uint64_t from = u64_max(first, e->p[i].first), to = u64_min(last, e->p[i].last);
+		uint64_t from = u64_max(first, e->items[i].first), to = u64_min(last, e->items[i].last);
 		if (from <= to) n += to - from + 1;
 	}
 	return n;
@@ -181,8 +181,8 @@ static uint64_t count_kept(const struct survey *v, uint64_t first, uint64_t last
 	n += seq_index_live_in(ix, first - 1, last, &(uint64_t) { 0 });
 	/* a message removed behind the gap may have been removed before */
 	for (uint32_t i = 0; i < v->removed.count; i++)
-		for (uint64_t seq = u64_max(v->removed.p[i].first, first); seq <= u64_min(v->removed.p[i].last, last);
-			seq++)
+		for (uint64_t seq = u64_max(v->removed.items[i].first, first);
+			seq <= u64_min(v->removed.items[i].last, last); seq++)
 			taken += seq > ix->last_seq || seq_index_is_live(ix, seq);
 	taken += overlap(&v->lost, first, last);
 	return n - u64_min(n, taken);
@@ -243,10 +243,10 @@ static void survey_complete(struct survey *v, struct stream_survey *out)
 	survey_end_applied(v);
 	set_end(v, out);
 	out->lost = erasures_total(&v->lost);
-	out->range_count = v->lost.count;
+	out->range_count = (unsigned)v->lost.count;
 	out->ranges = mem_alloc((v->lost.count + 1) * sizeof *out->ranges);
 	for (uint32_t i = 0; i < v->lost.count; i++)
-		out->ranges[i] = (struct stream_range) { v->lost.p[i].first, v->lost.p[i].last };
+		out->ranges[i] = (struct stream_range) { v->lost.items[i].first, v->lost.items[i].last };
 	out->kept = count_kept(v, 1, v->last_seq);
 	out->has_lost_records = v->has_gap || v->is_from_nothing;
 	struct stream_range again = delivered_range(v);

@@ -61,9 +61,8 @@ struct held_ack {
 
 struct printer {
 	struct buf text, replies, messages; /* of the messages that are not written yet */
-	struct held_ack *acks;              /* owned, by partition */
-	unsigned ack_count;
-	bool has_ended; /* by a signal or an error */
+	ARRAY(struct held_ack) acks;        /* by partition */
+	bool has_ended;                     /* by a signal or an error */
 };
 
 /* The options of `thebes consume`, or what `thebes work` takes in their place. The texts are borrowed. */

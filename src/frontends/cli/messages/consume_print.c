@@ -26,9 +26,8 @@ struct unwritten_msg {
 
 static struct held_ack *printer_ack(struct printer *printer, unsigned part)
 {
-	if (part >= printer->ack_count) printer->acks = mem_realloc(printer->acks, (part + 1) * sizeof *printer->acks);
-	while (printer->ack_count <= part) printer->acks[printer->ack_count++] = (struct held_ack) { 0 };
-	return &printer->acks[part];
+	while (printer->acks.count <= part) array_add(&printer->acks);
+	return &printer->acks.items[part];
 }
 
 void consume_ack(struct consume_run *t, unsigned part, struct slice reply, const struct delivery *d)
@@ -55,7 +54,7 @@ void consume_ack(struct consume_run *t, unsigned part, struct slice reply, const
 
 void consume_send_acks(struct consume_run *t)
 {
-	for (struct held_ack *last = t->printer.acks; last < t->printer.acks + t->printer.ack_count; last++) {
+	ARRAY_EACH (last, &t->printer.acks) {
 		if (last->count == 0) continue;
 		consume_request(t, buf_slice(&last->reply), SLICE_NULL, SLICE("+ACK"), last->count);
 		t->acks_sent += last->count;
@@ -138,8 +137,8 @@ bool consume_print(struct consume_run *t, unsigned part, const struct wire_op *o
 void printer_deinit(struct printer *printer)
 {
 	ASSERT(printer->messages.n == 0);
-	for (unsigned i = 0; i < printer->ack_count; i++) buf_deinit(&printer->acks[i].reply);
-	mem_free(printer->acks);
+	ARRAY_EACH (ack, &printer->acks) buf_deinit(&ack->reply);
+	array_deinit(&printer->acks);
 	buf_deinit(&printer->text);
 	buf_deinit(&printer->replies);
 	buf_deinit(&printer->messages);

@@ -15,8 +15,8 @@ static void capture_spool_run(struct io_job *job)
 	struct checkpoint *r = CONTAINER_OF(job, struct checkpoint, job);
 	struct capture_spool *s = &r->spooling;
 	const size_t piece_bytes = (size_t)u64_min(s->spool.after_bytes, BATCH_FILE_PIECE_BYTES);
-	for (uint32_t i = 0; s->result == OK && i < r->count; i++) {
-		struct checkpoint_group *rg = r->groups[i];
+	for (uint32_t i = 0; s->result == OK && i < r->groups.count; i++) {
+		struct checkpoint_group *rg = r->groups.items[i];
 		if (rg->batch.ops.n == 0) continue;
 		s->result = state_spool_write(&s->spool, job->io, &rg->batch, piece_bytes, &rg->file.pieces);
 		rg->file.spool = s->spool.file;

@@ -21,11 +21,11 @@ static void checkpoint_range_add(struct segment_range *range, uint64_t index)
 struct slice entry_without(const struct seq_set *erase, struct entry_head *h, struct slice entry, struct buf *copy)
 {
 	struct slice body = slice_of(entry.p + ENTRY_HEAD_BYTES, h->body_bytes);
-	if (h->kind != ENTRY_COMMAND || !entry_erasable(body, erase->p, erase->count)) return entry;
+	if (h->kind != ENTRY_COMMAND || !entry_erasable(body, erase->items, erase->count)) return entry;
 	struct buf plain = { 0 };
 	buf_clear(copy);
 	entry_append(h, batch_plain(NULL, body, &plain), copy);
-	const bool any = entry_erase(h, copy->p, copy->n, erase->p, erase->count);
+	const bool any = entry_erase(h, copy->p, copy->n, erase->items, erase->count);
 	ASSERT(any);
 
 	if (batch_is_packed(body)) {
@@ -175,11 +175,11 @@ static struct state_change checkpoint_group_change(struct checkpoint *r, struct 
 
 static enum err checkpoint_commit(struct checkpoint *r)
 {
-	uint32_t count = r->count + (uint32_t)r->drops.count;
+	uint32_t count = (uint32_t)(r->groups.count + r->drops.count);
 	struct state_change *changes = mem_zalloc((count + 1) * sizeof *changes);
-	for (uint32_t i = 0; i < r->count; i++) changes[i] = checkpoint_group_change(r, r->groups[i]);
+	for (uint32_t i = 0; i < r->groups.count; i++) changes[i] = checkpoint_group_change(r, r->groups.items[i]);
 	for (uint32_t i = 0; i < r->drops.count; i++)
-		changes[r->count + i] = (struct state_change) { .group = r->drops.items[i], .drop = true };
+		changes[r->groups.count + i] = (struct state_change) { .group = r->drops.items[i], .drop = true };
 	struct state_batch sealed = { 0 };
 	encryption_seal_changes(r->encryption, changes, count, &sealed);
 	struct state_commit commit = { changes, count, { .checkpoint = r->number }, &r->pace };
@@ -197,12 +197,12 @@ static enum err checkpoint_write_segments(struct checkpoint *r)
 	struct io *io = r->job.io;
 	uint32_t files_left = 0;
 	enum err e = OK;
-	for (uint32_t i = 0; i < r->count; i++) files_left += r->groups[i]->copies.count > 0;
-	for (uint32_t i = 0; e == OK && i < r->count; i++) {
+	for (uint32_t i = 0; i < r->groups.count; i++) files_left += r->groups.items[i]->copies.count > 0;
+	for (uint32_t i = 0; e == OK && i < r->groups.count; i++) {
 		if (!r->syncs_tree && files_left > SINGLE_SYNCS_MAX && pace_is_hurried(&r->pace))
 			r->syncs_tree = io_tree_watch(io, r->groups_dir) == OK;
-		files_left -= r->groups[i]->copies.count > 0;
-		e = checkpoint_group_run(r, r->groups[i]);
+		files_left -= r->groups.items[i]->copies.count > 0;
+		e = checkpoint_group_run(r, r->groups.items[i]);
 	}
 	if (e != OK || !r->syncs_tree) return e;
 	pace_work(&r->pace, LOG_WORK_TREE_SYNC);
@@ -222,7 +222,7 @@ static void checkpoint_finish(struct checkpoint *r)
 		r->is_state_failure = r->result != OK;
 	}
 	/* Captures may be large and take time to free, so the worker frees them, not the loop. */
-	for (uint32_t i = 0; i < r->count; i++) state_batch_deinit(&r->groups[i]->batch);
+	for (uint32_t i = 0; i < r->groups.count; i++) state_batch_deinit(&r->groups.items[i]->batch);
 	state_spool_close(&r->spooling.spool);
 }
 
@@ -255,7 +255,7 @@ void checkpoint_group_free(struct checkpoint_group *rg)
 	buf_deinit(&rg->meta_bytes);
 	batch_file_deinit(&rg->file);
 	rewrite_plan_free(rg->rewrite);
-	mem_free(rg->erase.p);
+	array_deinit(&rg->erase);
 	array_deinit(&rg->damage.copies);
 	buf_deinit(&rg->damage.intact);
 	segment_survey_deinit(&rg->damage.survey);
@@ -265,9 +265,9 @@ void checkpoint_group_free(struct checkpoint_group *rg)
 void checkpoint_free(struct checkpoint *r)
 {
 	if (!r) return;
-	for (uint32_t i = 0; i < r->count; i++) checkpoint_group_free(r->groups[i]);
+	for (uint32_t i = 0; i < r->groups.count; i++) checkpoint_group_free(r->groups.items[i]);
 	state_spool_close(&r->spooling.spool);
-	mem_free(r->groups);
+	array_deinit(&r->groups);
 	mem_free(r->files);
 	mem_free(r->groups_dir);
 	array_deinit(&r->drops);

@@ -8,10 +8,8 @@
 
 /* Sequences in ascending order. */
 struct seq_set {
-	uint64_t *p; /* owned */
-	uint32_t count, cap;
+	ARRAY(uint64_t);
 };
-void seq_set_push(struct seq_set *set, uint64_t seq);
 /* Adds the sequences in (before, last] whose records the owner has to erase (S15). */
 void seq_set_add_erasable(struct seq_set *set, const struct log_group *g, uint64_t before, uint64_t last);
 /* Returns the entry as it is to be stored: `entry` itself, or a copy in `copy` without the records in `erase`. The
@@ -76,8 +74,7 @@ struct checkpoint {
 	struct checkpoint_group *examining; /* borrowed: the group that the last slice did not finish */
 	uint64_t examining_to;
 	uint64_t dead_count;
-	struct checkpoint_group **groups; /* owned array of owned */
-	uint32_t count, cap;
+	ARRAY(struct checkpoint_group *) groups; /* owned */
 	struct capture_spool spooling;
 	/* for the worker */
 	char *groups_dir;       /* owned */

@@ -142,8 +142,8 @@ static void checkpoint_begin(struct log *l, uint64_t use)
 
 static struct checkpoint_group *checkpoint_find(const struct checkpoint *r, const struct log_group *g)
 {
-	for (uint32_t i = 0; i < r->count; i++)
-		if (r->groups[i]->g == g) return r->groups[i];
+	for (uint32_t i = 0; i < r->groups.count; i++)
+		if (r->groups.items[i]->g == g) return r->groups.items[i];
 	return NULL;
 }
 
@@ -175,14 +175,14 @@ static void checkpoint_done(struct io_job *job);
 static void checkpoint_prune(struct checkpoint *r)
 {
 	uint32_t kept = 0;
-	for (uint32_t i = 0; i < r->count; i++) {
-		struct checkpoint_group *rg = r->groups[i];
+	for (uint32_t i = 0; i < r->groups.count; i++) {
+		struct checkpoint_group *rg = r->groups.items[i];
 		if (rg->g && rg->g->generation == rg->place.generation && rg->is_installed == rg->g->is_installed)
-			r->groups[kept++] = rg;
+			r->groups.items[kept++] = rg;
 		else
 			checkpoint_group_free(rg);
 	}
-	r->count = kept;
+	r->groups.count = kept;
 }
 
 static void checkpoint_take_drops(struct checkpoint *r)
@@ -267,7 +267,7 @@ static bool checkpoint_failed_by_spool(const struct checkpoint *r)
 static void checkpoint_abandon_unread(struct log *l, struct checkpoint *r)
 {
 	enum err e = OK;
-	for (uint32_t i = 0; e == OK && i < r->count; i++) e = r->groups[i]->file.error;
+	for (uint32_t i = 0; e == OK && i < r->groups.count; i++) e = r->groups.items[i]->file.error;
 	diag_line(l->diag, DIAG_WARN,
 		"log checkpoint %llu abandoned, tried again soon: a file with its changes cannot be read: %s",
 		(unsigned long long)r->number, err_text(e));
@@ -343,9 +343,9 @@ static bool checkpoint_resume(struct log *l, struct checkpoint *r)
 {
 	if (r->result != OK || !r->has_found_damage) return false;
 	r->has_found_damage = false;
-	for (uint32_t i = 0; i < r->count; i++) {
-		checkpoint_group_excuse_copies(r->groups[i]);
-		r->has_found_damage |= r->groups[i]->damage.in_copies.from && !r->groups[i]->is_in_doubt;
+	for (uint32_t i = 0; i < r->groups.count; i++) {
+		checkpoint_group_excuse_copies(r->groups.items[i]);
+		r->has_found_damage |= r->groups.items[i]->damage.in_copies.from && !r->groups.items[i]->is_in_doubt;
 	}
 	if (r->has_found_damage) return false;
 
@@ -360,8 +360,8 @@ static bool checkpoint_resume(struct log *l, struct checkpoint *r)
  * lose them silently. */
 static void checkpoint_doubt(struct log *l, struct checkpoint *r)
 {
-	for (uint32_t i = 0; i < r->count && !l->is_dead; i++) {
-		struct checkpoint_group *rg = r->groups[i];
+	for (uint32_t i = 0; i < r->groups.count && !l->is_dead; i++) {
+		struct checkpoint_group *rg = r->groups.items[i];
 		/* Damage to a segment alone is judged by the next checkpoint, which finds it again. */
 		const uint64_t from = checkpoint_range_join(rg->damage.in_copies, rg->damage.in_unapplied).from;
 		if (from && checkpoint_group_is_current(rg) && from <= rg->g->last_index) checkpoint_group_report(rg);
@@ -486,8 +486,8 @@ void checkpoints_record(struct log *l, const struct checkpoint_record *s)
 static void checkpoint_write_record(struct log *l, struct checkpoint *r)
 {
 	struct checkpoints *t = checkpoints_of(l);
-	for (uint32_t i = 0; i < r->count && !l->is_dead; i++) {
-		struct checkpoint_group *rg = r->groups[i];
+	for (uint32_t i = 0; i < r->groups.count && !l->is_dead; i++) {
+		struct checkpoint_group *rg = r->groups.items[i];
 		/* S19: results for an older generation of the group are void. */
 		if (rg->g && rg->g->generation != rg->place.generation) rg->g = NULL;
 		if (!rg->g) continue;
@@ -569,14 +569,14 @@ static void checkpoints_recorded(struct log_req *req)
 	diag_measure(l->diag, HISTOGRAM_log_round, io_now_ns(l->io) - r->begun_ns);
 	t->checkpoint = NULL;
 	t->phase = CHECKPOINT_IDLE;
-	for (uint32_t i = 0; i < r->count; i++) {
+	for (uint32_t i = 0; i < r->groups.count; i++) {
 		/* A callback may delete a group, so each group is looked up again. */
-		struct log_group *g = r->groups[i]->g ? log_group_find(l, r->groups[i]->id) : NULL;
-		if (!g || g->generation != r->groups[i]->place.generation) continue;
-		if (r->groups[i]->is_installed)
-			install_checkpointed(g, r->groups[i]->is_state_bad ? ERR_CORRUPT : OK);
-		else if (g->ops && g->ops->checkpointed && r->groups[i]->is_notified)
-			g->ops->checkpointed(g->owner, r->groups[i]->meta.state_index);
+		struct log_group *g = r->groups.items[i]->g ? log_group_find(l, r->groups.items[i]->id) : NULL;
+		if (!g || g->generation != r->groups.items[i]->place.generation) continue;
+		if (r->groups.items[i]->is_installed)
+			install_checkpointed(g, r->groups.items[i]->is_state_bad ? ERR_CORRUPT : OK);
+		else if (g->ops && g->ops->checkpointed && r->groups.items[i]->is_notified)
+			g->ops->checkpointed(g->owner, r->groups.items[i]->meta.state_index);
 	}
 	for (struct list *node; (node = list_pop_front(&r->reqs)) != NULL;) {
 		struct log_req *waiting = CONTAINER_OF(node, struct log_req, link);

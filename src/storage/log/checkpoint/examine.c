@@ -15,11 +15,7 @@ static struct checkpoint_group *checkpoint_add(struct checkpoint *r, struct log_
 	rg->id = g->id;
 	rg->is_notified = true;
 	log_group_place(g, &rg->place);
-	if (r->count == r->cap) {
-		r->cap = r->cap ? r->cap * 2 : 16;
-		r->groups = mem_realloc(r->groups, r->cap * sizeof(struct checkpoint_group *));
-	}
-	r->groups[r->count++] = rg;
+	array_push(&r->groups, rg);
 	return rg;
 }
 
@@ -198,7 +194,7 @@ static bool checkpoint_group_examine(
 		const struct entry_location *location = locations_at(&g->locations, r->cursor_index);
 		if (location->use && !entry_is_dead(g, r->cursor_index)) {
 			fetch_items_push(&rg->copies, r->cursor_index, location);
-			uint32_t before = rg->erase.count;
+			size_t before = rg->erase.count;
 			seq_set_add_erasable(
 				&rg->erase, g, log_group_seq_at(g, r->cursor_index - 1), location->seq_last);
 			/* S15: an erased entry cannot be sent to a replica that has yet to apply it, so it counts as

@@ -71,8 +71,8 @@ enum err log_repair_result(const struct log_group *g)
 {
 	const struct checkpoints *t = &g->log->checkpoints;
 	if (plan_repairs(t->rewrite, g)) return ERR_BUSY;
-	for (uint32_t i = 0; t->checkpoint && i < t->checkpoint->count; i++)
-		if (t->checkpoint->groups[i]->g == g && plan_repairs(t->checkpoint->groups[i]->rewrite, g))
+	for (uint32_t i = 0; t->checkpoint && i < t->checkpoint->groups.count; i++)
+		if (t->checkpoint->groups.items[i]->g == g && plan_repairs(t->checkpoint->groups.items[i]->rewrite, g))
 			return ERR_BUSY;
 	return g->is_repair_stored ? OK : ERR_AGAIN;
 }

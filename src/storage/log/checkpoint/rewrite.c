@@ -20,8 +20,8 @@ void rewrite_plan_free(struct rewrite_plan *p)
 	if (!p) return;
 	mem_free(p->rows);
 	mem_free(p->dir);
-	mem_free(p->erase.p);
-	mem_free(p->live.p);
+	array_deinit(&p->erase);
+	array_deinit(&p->live);
 	segment_list_deinit(&p->from);
 	buf_deinit(&p->entry);
 	buf_deinit(&p->repaired);
@@ -38,7 +38,7 @@ static bool plan_row(void *arg, const struct entry_head *h, struct slice entry)
 		p->rows = mem_realloc(p->rows, p->cap * sizeof *p->rows);
 	}
 	struct slice body = slice_of(entry.p + ENTRY_HEAD_BYTES, h->body_bytes);
-	bool is_erased = p->erases && h->kind == ENTRY_COMMAND && entry_erasable(body, p->erase.p, p->erase.count);
+	bool is_erased = p->erases && h->kind == ENTRY_COMMAND && entry_erasable(body, p->erase.items, p->erase.count);
 	p->erase_count += is_erased;
 	p->rows[p->count++] = (struct rewrite_row) {
 		.index = h->index,
@@ -161,7 +161,7 @@ void rewrite_sample(struct log *l, struct log_group *g, uint32_t at)
 void rewrite_without_damage(struct log_group *g, uint32_t at, const struct segment_survey *s)
 {
 	const struct segment_info *info = &g->segments.rows[at];
-	const struct segment_range last = s->damages[s->count - 1].range;
+	const struct segment_range last = s->items[s->count - 1].range;
 	const bool is_all = last.from && last.from <= info->first_index && last.to == info->last_index;
 	if (is_all && s->intact.n == 0) { /* its file may be missing */
 		const struct log_span span = { .first = info->first_index, .last = info->last_index };
@@ -171,9 +171,8 @@ void rewrite_without_damage(struct log_group *g, uint32_t at, const struct segme
 
 	struct rewrite_plan *p = rewrite_plan_new(g->log, g, at, 1);
 	p->drops_damage = true;
-	p->left_out = (struct segment_survey) {
-		.info = s->info, .damages = mem_dup(s->damages, s->count * sizeof *s->damages), .count = s->count
-	};
+	p->left_out = (struct segment_survey) { .info = s->info };
+	ARRAY_EACH (damage, s) array_push(&p->left_out, *damage);
 	buf_append_slice(&p->left_out.intact, buf_slice(&s->intact));
 	plan_begin(g->log, p);
 }
@@ -182,10 +181,10 @@ void rewrite_without_damage(struct log_group *g, uint32_t at, const struct segme
 static unsigned row_thin(struct rewrite_plan *p, struct rewrite_row *row, uint64_t before)
 {
 	uint64_t all = u64_min(row->records, row->seq_last - before), n = 0, seq = before;
-	uint32_t count = p->live.count;
+	size_t count = p->live.count;
 	if (all <= 1 || !p->g->ops->live_next) return 0;
 	while (n < all && (seq = p->g->ops->live_next(p->g->owner, seq + 1, row->seq_last)) != 0) {
-		seq_set_push(&p->live, seq);
+		array_push(&p->live, seq);
 		n++;
 	}
 	row->is_thinned = n > 0 && n < all;
@@ -321,7 +320,7 @@ static bool plan_keep(void *arg, struct entry_head *h, struct slice *entry)
 	if (!row || row->index != h->index) return true;
 	if (row->is_dead) return false;
 	if (row->is_thinned)
-		*entry = entry_thin(h, *entry, p->live.p, p->live.count, &p->entry);
+		*entry = entry_thin(h, *entry, p->live.items, p->live.count, &p->entry);
 	else if (row->is_erased)
 		*entry = entry_without(&p->erase, h, *entry, &p->entry);
 	return true;

@@ -21,26 +21,17 @@ static struct erase *erase_of(struct log *l) { return &l->erase; }
 
 /* ---- sets of sequences ---- */
 
-void seq_set_push(struct seq_set *set, uint64_t seq)
-{
-	if (set->count == set->cap) {
-		set->cap = set->cap ? set->cap * 2 : 8;
-		set->p = mem_realloc(set->p, set->cap * sizeof *set->p);
-	}
-	set->p[set->count++] = seq;
-}
-
 void seq_set_add_erasable(struct seq_set *set, const struct log_group *g, uint64_t before, uint64_t last)
 {
 	if (!g->erase_requested && !g->is_erasing) return;
 	if (!g->ops || !g->ops->erase_next || log_has_bug(g->log, FAULT_bug_s15_copied_whole)) return;
 	/* The range of an entry includes those of damaged entries before it, which the set may have already. */
-	if (set->count) before = u64_max(before, set->p[set->count - 1]);
+	if (set->count) before = u64_max(before, set->items[set->count - 1]);
 	for (uint64_t seq = before; seq < last;) {
 		seq = g->ops->erase_next(g->owner, seq + 1, last);
 		if (seq == 0) return;
-		ASSERT(seq > before && seq <= last && (set->count == 0 || set->p[set->count - 1] < seq));
-		seq_set_push(set, seq);
+		ASSERT(seq > before && seq <= last && (set->count == 0 || set->items[set->count - 1] < seq));
+		array_push(set, seq);
 	}
 }
 

@@ -3,19 +3,15 @@
 
 enum { HEAD_BYTES = 48 };
 
-void findings_deinit(struct findings *all)
-{
-	mem_free(all->at);
-	*all = (struct findings) { 0 };
-}
+void findings_deinit(struct findings *all) { array_deinit(all); }
 
 struct scrub_finding *findings_find(const struct findings *all, const struct finding_place *place)
 {
 	for (size_t i = 0; i < all->count; i++) {
-		const struct finding_place *p = &all->at[i].place;
+		const struct finding_place *p = &all->items[i].place;
 		if (p->part == place->part && p->group == place->group && p->generation == place->generation &&
 			p->first_index == place->first_index && p->rewrite == place->rewrite)
-			return &all->at[i];
+			return &all->items[i];
 	}
 	return NULL;
 }
@@ -28,23 +24,15 @@ struct scrub_finding *findings_get(struct findings *all, const struct finding_pl
 		place = &any;
 		f = findings_find(all, place);
 	}
-	if (f) return f;
-	all->at = mem_realloc(all->at, (all->count + 1) * sizeof *all->at);
-	all->at[all->count] = (struct scrub_finding) { .place = *place };
-	return &all->at[all->count++];
+	return f ? f : array_push(all, (struct scrub_finding) { .place = *place });
 }
 
-void findings_remove(struct findings *all, struct scrub_finding *f)
-{
-	ASSERT(f >= all->at && f < all->at + all->count);
-	all->count--;
-	memmove(f, f + 1, (size_t)(all->at + all->count - f) * sizeof *f);
-}
+void findings_remove(struct findings *all, struct scrub_finding *f) { array_remove(all, (size_t)(f - all->items), 1); }
 
 void findings_encode(const struct findings *all, struct buf *to)
 {
 	for (size_t i = 0; i < all->count; i++) {
-		const struct scrub_finding *f = &all->at[i];
+		const struct scrub_finding *f = &all->items[i];
 		const uint32_t narrow[] = { f->place.part, f->unrepaired, f->place.rewrite, (uint32_t)strlen(f->text) };
 		const uint64_t wide[] = { f->place.group, f->place.generation, f->place.first_index,
 			(uint64_t)f->wall_ns };

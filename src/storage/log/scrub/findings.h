@@ -27,8 +27,7 @@ struct scrub_finding {
 	uint64_t found_in, rechecked_in;
 };
 struct findings {
-	struct scrub_finding *at; /* owned */
-	size_t count;
+	ARRAY(struct scrub_finding);
 };
 void findings_deinit(struct findings *all);
 struct scrub_finding *findings_find(const struct findings *all, const struct finding_place *place); /* NULL: none */

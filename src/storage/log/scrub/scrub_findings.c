@@ -82,7 +82,7 @@ void scrub_findings_load(struct scrub *s)
 	}
 	buf_deinit(&bytes);
 	for (size_t i = 0; i < s->findings.count; i++) {
-		const struct scrub_finding *f = &s->findings.at[i];
+		const struct scrub_finding *f = &s->findings.items[i];
 		if (finding_is_gone(s, f)) continue;
 		if (f->unrepaired) diag_line(l->diag, DIAG_WARN, "scrub: not repaired before the start: %s", f->text);
 		if (f->wall_ns < s->finding_wall_ns) continue;
@@ -118,8 +118,8 @@ void scrub_findings_verified(struct scrub *s, const struct finding_place *place)
 void scrub_findings_trim(struct scrub *s)
 {
 	for (size_t i = s->findings.count; i-- > 0;) {
-		if (!finding_is_gone(s, &s->findings.at[i])) continue;
-		findings_remove(&s->findings, &s->findings.at[i]);
+		if (!finding_is_gone(s, &s->findings.items[i])) continue;
+		findings_remove(&s->findings, &s->findings.items[i]);
 		s->file.is_stale = true;
 	}
 	scrub_findings_save(s);
@@ -128,7 +128,7 @@ void scrub_findings_trim(struct scrub *s)
 void scrub_findings_status(const struct scrub *s, struct log_scrub_status *status)
 {
 	for (size_t i = 0; i < s->findings.count; i++) {
-		const struct scrub_finding *f = &s->findings.at[i];
+		const struct scrub_finding *f = &s->findings.items[i];
 		if (f->unrepaired == 0 || finding_is_gone(s, f)) continue;
 		status->unrepaired += f->unrepaired;
 		status->unrepaired_finding = f->text;

@@ -116,7 +116,7 @@ static void segment_verify_take(struct scrub *s)
 	struct log_group *g;
 	uint32_t at;
 	while (w->judged_count < w->survey.count && (g = segment_current(s, &at)) != NULL)
-		damage_take(s, g, at, &w->survey.damages[w->judged_count++]);
+		damage_take(s, g, at, &w->survey.items[w->judged_count++]);
 	gaps_take(s);
 }
 
@@ -193,7 +193,7 @@ static void walk_group_end(struct scrub *s, struct log_group *g)
 static bool walk_next_finding(struct scrub *s)
 {
 	for (size_t i = 0; i < s->findings.count; i++) {
-		struct scrub_finding *f = &s->findings.at[i];
+		struct scrub_finding *f = &s->findings.items[i];
 		uint32_t at;
 		if (f->place.part != PART_SEGMENT || f->rechecked_in == s->pass_number) continue;
 		f->rechecked_in = s->pass_number;

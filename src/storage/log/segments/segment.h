@@ -279,8 +279,7 @@ must_check enum err segment_verify_part(struct segment_reader *r, struct segment
 /* All damage of one segment, and the records that it has spared. A zeroed survey has no damage. */
 struct segment_survey {
 	struct segment_info info;
-	struct segment_damage *damages; /* owned, in the order of the file */
-	uint32_t count;
+	ARRAY(struct segment_damage); /* in the order of the file */
 	struct buf intact; /* owned: the damaged entries with only their intact records, concatenated and in order */
 };
 void segment_survey_deinit(struct segment_survey *s);

@@ -6,7 +6,7 @@
 
 void segment_survey_deinit(struct segment_survey *s)
 {
-	mem_free(s->damages);
+	array_deinit(s);
 	buf_deinit(&s->intact);
 	*s = (struct segment_survey) { 0 };
 }
@@ -14,9 +14,7 @@ void segment_survey_deinit(struct segment_survey *s)
 static void survey_add(void *arg, const struct segment_damage *d)
 {
 	struct segment_survey *s = arg;
-	if ((s->count & (s->count - 1)) == 0) /* the array is full at each power of two */
-		s->damages = mem_realloc(s->damages, size_max(2 * (size_t)s->count, 1) * sizeof *s->damages);
-	s->damages[s->count++] = *d;
+	array_push(s, *d);
 }
 
 /* A damaged head belongs to all records of its entry, so they count as lost: the .idx has its fields, but is not
@@ -42,12 +40,12 @@ enum err segment_survey_part(struct io *io, const struct segment_place *p, struc
 	struct segment_verification *state, uint64_t bytes_max, bool reads_device)
 {
 	struct segment_reader r;
-	const uint32_t count_before = s->count;
+	const size_t count_before = s->count;
 	enum err e = segment_open(&r, io, p, &s->info);
 	if (e == OK && reads_device && state->at == 0) e = segment_drop_cache(&r);
 	if (e == OK) e = segment_verify_part(&r, state, bytes_max, survey_add, s);
-	for (uint32_t i = count_before; e == OK && i < s->count; i++)
-		e = survey_copy_intact(&r, &s->damages[i], &s->intact);
+	for (size_t i = count_before; e == OK && i < s->count; i++)
+		e = survey_copy_intact(&r, &s->items[i], &s->intact);
 	if (e == OK && reads_device && state->is_done) e = segment_drop_cache(&r);
 	segment_close(&r);
 	if (e != ERR_CORRUPT && e != ERR_NOT_FOUND) return e;
@@ -72,7 +70,7 @@ uint64_t segment_survey_hole_to(const struct segment_survey *s)
 {
 	uint64_t to = 0;
 	for (uint32_t i = 0; i < s->count; i++)
-		if (s->damages[i].range.from) to = u64_max(to, s->damages[i].range.to + 1);
+		if (s->items[i].range.from) to = u64_max(to, s->items[i].range.to + 1);
 	return to;
 }
 
@@ -108,7 +106,7 @@ enum err segment_each_around(
 	uint64_t from = r->info.first_index;
 	for (uint32_t i = 0; i < known->count; i++) {
 		/* A scan cannot pass damaged zeros either, so the entry behind them is looked up too. */
-		const struct segment_damage *d = &known->damages[i];
+		const struct segment_damage *d = &known->items[i];
 		if (d->file != SEGMENT_FILE_SEG) continue;
 		s.last = d->index_before;
 		enum err e = from <= s.last ? segment_each(r, from, stretch_entry, &s) : OK;

@@ -49,7 +49,7 @@ static enum err batch_file_read_pieces(
 	memcpy(nonce, b->nonce, sizeof nonce);
 
 	for (uint32_t i = 0; i < b->pieces.count; i++) {
-		e = state_piece_read(file, &b->pieces.p[i], &plain);
+		e = state_piece_read(file, &b->pieces.items[i], &plain);
 		if (e != OK) break;
 		if (b->encryption) encryption_seal_piece(b->encryption, b->group, nonce, buf_slice(&plain), &sealed);
 		if (!each(arg, buf_slice(b->encryption ? &sealed.ops : &plain))) break;

@@ -11,11 +11,7 @@ enum { ADMITTED_BYTES_MAX = 1 << 20 };
 static void state_pieces_push(struct state_pieces *pieces, uint64_t at, struct slice changes)
 {
 	ASSERT(changes.n > 0 && changes.n <= UINT32_MAX);
-	if (pieces->count == pieces->cap) {
-		pieces->cap = pieces->cap ? 2 * pieces->cap : 1;
-		pieces->p = mem_realloc(pieces->p, pieces->cap * sizeof *pieces->p);
-	}
-	pieces->p[pieces->count++] = (struct state_piece) { at, (uint32_t)changes.n, crc32c(0, changes.p, changes.n) };
+	array_push(pieces, (struct state_piece) { at, (uint32_t)changes.n, crc32c(0, changes.p, changes.n) });
 }
 
 size_t state_pieces_add(struct state_pieces *pieces, uint64_t at, struct slice changes, size_t piece_bytes)
@@ -30,7 +26,7 @@ size_t state_pieces_add(struct state_pieces *pieces, uint64_t at, struct slice c
 
 void state_pieces_deinit(struct state_pieces *pieces)
 {
-	mem_free(pieces->p);
+	array_deinit(pieces);
 	*pieces = (struct state_pieces) { 0 };
 }
 

@@ -32,6 +32,9 @@ struct balance_note {
 	enum plan_obstacle obstacle; /* of a replica without a place */
 	uint64_t stored_bytes;
 };
+struct balance_notes {
+	ARRAY(struct balance_note);
+};
 
 struct balance {
 	struct balance_member members[PLAN_NODES_MAX];
@@ -54,14 +57,14 @@ struct balance {
 		uint64_t number; /* 0: none is open */
 		uint64_t at_ns;  /* when the next one begins, or the open one ends */
 		uint16_t awaited;
-		struct buf loads;       /* of struct group_load_report */
+		ARRAY(struct group_load_report) loads;
 		uint64_t leaders_at_ns; /* no leader moves before */
 		bool is_evening_leaders, is_evening_replicas, is_wanted;
 		bool has_planned; /* since this node leads the catalogue */
 	} round;
 
 	/* Results of the last round, on the leader of the catalogue. */
-	struct buf moving, unplaced; /* of struct balance_note */
+	struct balance_notes moving, unplaced;
 	struct balance_totals totals;
 	struct balance_note recent[RECENT_ACTIONS_MAX];
 	uint64_t recent_count; /* ever */

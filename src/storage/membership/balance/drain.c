@@ -18,17 +18,16 @@ static enum plan_obstacle row_obstacle(const struct drain_count *d, const struct
 {
 	const struct membership *m = d->membership;
 	const struct stream_config *config = row_config(m, row);
-	const struct balance_note *notes = (const void *)m->balance->unplaced.p;
 	uint16_t placed = catalogue_placed_on(&row->placement);
 	enum plan_obstacle why = OBSTACLE_NONE;
 	if (!config) return why;
 	const struct plan_need need = place_need(&d->cluster, row->account, config);
 	const struct plan_choice choice = { .kept = placed & (uint16_t)~node_bit(d->number), .excluded = placed };
 	if (!plan_candidates(&d->cluster, &need, choice, &why)) return why;
-	for (size_t i = 0; i < m->balance->unplaced.n / sizeof *notes; i++)
-		if (notes[i].action.from == d->number && slice_eq_str(row->name, notes[i].stream) &&
-			slice_eq_str(row->account, notes[i].account) && notes[i].obstacle != OBSTACLE_OFFLINE)
-			return notes[i].obstacle;
+	ARRAY_EACH (note, &m->balance->unplaced)
+		if (note->action.from == d->number && slice_eq_str(row->name, note->stream) &&
+			slice_eq_str(row->account, note->account) && note->obstacle != OBSTACLE_OFFLINE)
+			return note->obstacle;
 	return why;
 }
 

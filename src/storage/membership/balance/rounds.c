@@ -178,13 +178,14 @@ static bool model_add_row(void *arg, const struct catalogue_stream *row)
 {
 	struct round_model *model = arg;
 	const struct membership *m = model->membership;
-	const struct buf *loads = &m->balance->round.loads;
+	const struct balance_round *round = &m->balance->round;
 	const struct stream_config *config = row_config(m, row);
 	if (!config || config->is_restoring) return true;
 	const struct group_load_report key = { .group = row->group,
 		.leader = member_by_id(m, relay_leader(m->relay, row->group)) };
 	const struct group_load_report *load =
-		loads->n ? bsearch(&key, loads->p, loads->n / sizeof key, sizeof key, load_compare) : NULL;
+		round->loads.count ? bsearch(&key, round->loads.items, round->loads.count, sizeof key, load_compare)
+				   : NULL;
 	struct plan_stream s = { .row = row,
 		.need = place_need(&model->cluster, row->account, config),
 		.placed = catalogue_placed_on(&row->placement),
@@ -243,8 +244,7 @@ static void round_end(struct membership *m)
 	struct balance_round *round = &m->balance->round;
 	struct round_model model = { .membership = m };
 	struct plan plan;
-	size_t load_bytes = sizeof(struct group_load_report);
-	if (round->loads.n) qsort(round->loads.p, round->loads.n / load_bytes, load_bytes, load_compare);
+	if (round->loads.count) qsort(round->loads.items, round->loads.count, sizeof *round->loads.items, load_compare);
 	place_model(m, &model.cluster);
 	place_count_leaders(m, &model.cluster);
 	catalogue_each(m->catalogue, model_add_row, &model);
@@ -263,7 +263,7 @@ static void round_end(struct membership *m)
 	const bool is_busy = plan.action_count || plan.copying_count || plan.is_evening_replicas || round->is_wanted ||
 			     now < round->leaders_at_ns;
 	const uint64_t pause_ns = count * (begins_copies ? COPYING_INTERVAL_OF_A_STREAM_NS : INTERVAL_OF_A_STREAM_NS);
-	buf_deinit(&round->loads);
+	array_deinit(&round->loads);
 	*round = (struct balance_round) { .at_ns = now +
 						   u64_max(is_busy ? BUSY_INTERVAL_NS : IDLE_INTERVAL_NS, pause_ns),
 		.leaders_at_ns = round->leaders_at_ns,
@@ -285,7 +285,7 @@ static void round_add_loads(struct balance_round *round, int number, struct slic
 {
 	for (struct group_load_report report; load_report_decode(&answer, &report);) {
 		report.leader = number;
-		buf_append(&round->loads, &report, sizeof report);
+		array_push(&round->loads, report);
 	}
 }
 
@@ -334,7 +334,7 @@ void balance_step(struct membership *m)
 	records_read(m);
 	profiles_step(m);
 	if (!node_balances(m)) {
-		buf_deinit(&round->loads);
+		array_deinit(&round->loads);
 		*round = (struct balance_round) { 0 };
 		status_set_round(m, NULL, 0);
 		return;
@@ -368,7 +368,7 @@ void balance_free(struct membership *m)
 	}
 	buf_deinit(&b->profile);
 	buf_deinit(&b->stored_unique_tag);
-	buf_deinit(&b->round.loads);
+	array_deinit(&b->round.loads);
 	holds_deinit(m);
 	status_deinit(m);
 	mem_free(b);

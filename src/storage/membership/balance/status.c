@@ -34,11 +34,10 @@ void balance_note_clear(struct balance_note *note)
 	*note = (struct balance_note) { 0 };
 }
 
-static void notes_clear(struct buf *list)
+static void notes_clear(struct balance_notes *notes)
 {
-	struct balance_note *notes = (void *)list->p;
-	for (size_t i = 0; i < list->n / sizeof *notes; i++) balance_note_clear(&notes[i]);
-	buf_deinit(list);
+	ARRAY_EACH (note, notes) balance_note_clear(note);
+	array_deinit(notes);
 }
 
 static void reason_print(struct buf *b, const struct membership *m, const struct plan_action *a)
@@ -102,7 +101,7 @@ void status_set_round(struct membership *m, const struct plan_stream *streams, s
 				(struct plan_action) {
 					.reason = s->problem.reason, .from = s->problem.node, .to = PLAN_NO_NODE });
 			note.obstacle = s->problem.obstacle;
-			buf_append(&b->unplaced, &note, sizeof note);
+			array_push(&b->unplaced, note);
 			b->totals.unplaced_count++;
 		}
 		if (s->leader == PLAN_NO_NODE || (s->members == s->placed && s->voters == s->placed)) continue;
@@ -110,11 +109,10 @@ void status_set_round(struct membership *m, const struct plan_stream *streams, s
 			(struct plan_action) { .from = __builtin_ffs(s->members & ~s->placed) - 1,
 				.to = __builtin_ffs(s->placed & ~s->voters) - 1 });
 		note.stored_bytes = s->need.stored_bytes;
-		buf_append(&b->moving, &note, sizeof note);
+		array_push(&b->moving, note);
 		b->totals.moving_count++;
 	}
-	if (b->totals.unplaced_count > unplaced_before)
-		unplaced_log(m, (const void *)b->unplaced.p, b->totals.unplaced_count);
+	if (b->totals.unplaced_count > unplaced_before) unplaced_log(m, b->unplaced.items, b->totals.unplaced_count);
 }
 
 void status_deinit(struct membership *m)
@@ -165,15 +163,13 @@ static void note_print(struct buf *b, const struct membership *m, const struct b
 }
 
 /* Returns how many notes the account has, also beyond the limit of the list. */
-static uint64_t notes_print(
-	struct buf *b, const struct membership *m, const char *key, const struct buf *list, struct slice account)
+static uint64_t notes_print(struct buf *b, const struct membership *m, const char *key,
+	const struct balance_notes *notes, struct slice account)
 {
-	const struct balance_note *notes = (const void *)list->p;
 	uint64_t count = 0;
 	json_begin_array(b, key);
-	for (size_t i = 0; i < list->n / sizeof *notes; i++)
-		if (note_is_of(&notes[i], account) && count++ < LISTED_STREAMS_MAX)
-			note_print(b, m, &notes[i], account.n == 0);
+	ARRAY_EACH (note, notes)
+		if (note_is_of(note, account) && count++ < LISTED_STREAMS_MAX) note_print(b, m, note, account.n == 0);
 	json_end_array(b);
 	return count;
 }

@@ -60,7 +60,7 @@ static void ranges_stay_in_order_when_the_list_is_full(void **state)
 		for (uint64_t k = 1; k <= MAX; k++) term_ranges_add(&r, 2 * k, 10 * k);
 		assert_int_equal(r.count, MAX);
 		term_ranges_insert(&r, indexes[i], 7);
-		for (uint32_t k = 1; k < r.count; k++) assert_true(r.p[k - 1].first < r.p[k].first);
+		for (uint32_t k = 1; k < r.count; k++) assert_true(r.items[k - 1].first < r.items[k].first);
 		/* A term is right or unknown, for ranges that were dropped too. */
 		if (indexes[i] < MAX) term_ranges_insert(&r, indexes[i], 7);
 		for (uint64_t at = 1; at <= 2 * MAX; at++) {

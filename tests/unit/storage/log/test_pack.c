@@ -206,8 +206,8 @@ static void erased_and_thinned_entries_stay_packed(void **state)
 	struct entry_head h = head;
 	(void)state;
 	assert_false(entry_erasable(buf_slice(&packed), (uint64_t[]) { FIRST - 1, FIRST + 200 }, 2));
-	const struct slice erased =
-		entry_without(&(struct seq_set) { .p = seqs, .count = COUNT_OF(seqs) }, &h, buf_slice(&entry), &out);
+	const struct slice erased = entry_without(
+		&(struct seq_set) { .items = seqs, .count = COUNT_OF(seqs) }, &h, buf_slice(&entry), &out);
 	assert_true(entry_is_packed(erased) && erased.n < plain.n / 4);
 	assert_true(entry_has_text(erased, "secret-76\"") && !entry_has_text(erased, "secret-77\""));
 	assert_false(entry_erasable(slice_from(erased, ENTRY_HEAD_BYTES), seqs, COUNT_OF(seqs)));

@@ -16,8 +16,8 @@ static void check_same(const struct erasures *e, const bool *in)
 	}
 	assert_int_equal(erasures_total(e), total);
 	for (uint32_t i = 0; i < e->count; i++) {
-		assert_true(e->p[i].first <= e->p[i].last);
-		if (i) assert_true(e->p[i].first > e->p[i - 1].last + 1);
+		assert_true(e->items[i].first <= e->items[i].last);
+		if (i) assert_true(e->items[i].first > e->items[i - 1].last + 1);
 	}
 }
 

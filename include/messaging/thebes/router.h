@@ -45,7 +45,7 @@ enum msg_flags {
 	MSG_MAY_ACK_EARLY =
 		16384, /* a NATS or REST client of this cluster waits for the PubAck, and no part of the server */
 	MSG_UNOBSERVED = 32768, /* no quota has counted it: not for clients whose pattern begins with a wildcard */
-	MSG_IS_JOB = 65536, /* for a queue of this cluster, or with MSG_FOR_CLIENTS of another: for no other stream */
+	MSG_IS_JOB = 65536,     /* one cluster's queue stores it: no stream behind a link but `job_link` does */
 	MSG_IS_URGENT =
 		131072, /* small, and later requests of any account rely on it: it passes the backlog of a route */
 };
@@ -81,8 +81,15 @@ struct msg {
 	const struct stream_preview *preview; /* from router_preview, or NULL; opaque here */
 	const struct slice *lineage;          /* to store with it (thebes/lineage.h), or NULL; opaque here */
 	struct msg_trace *trace;              /* collects its path (thebes/msg_trace.h), or NULL; opaque here */
+	const struct sink *job_link;          /* with MSG_IS_JOB: leads to the queue that stores it, or NULL */
 	struct msg_source crossed_from;       /* set by an import, else zeroed: see msg_source */
 };
+
+/* Returns true if no stream behind this link may store the message. */
+static inline bool msg_is_job_of_other(const struct msg *m, const struct sink *link)
+{
+	return m->flags & MSG_IS_JOB && m->job_link != link;
+}
 
 /* Returns true if the sender has chosen this node: each node of a cluster has its own connection to a hub. */
 static inline bool msg_is_for_this_node(const struct msg *m) { return m->flags & (MSG_FROM_PEER | MSG_FROM_HUB); }
@@ -241,6 +248,9 @@ enum sub_leaf {
 
 /* The first queue of a message with MSG_IS_JOB on a leaf connection or a route. No client may use that name. */
 #define JOB_MARK SLICE("_sys_")
+/* The subjects of work queues are announced to other clusters a second time, with this queue. Its remote members are no
+ * receivers: they mark the links that a job may take to its queue. No client may use that name. */
+#define JOB_SITES_QUEUE SLICE("_sys_jobs")
 
 /* What a sub stands for. */
 enum sub_role {

@@ -243,7 +243,7 @@ static bool subject_shows_denied_station(const struct auth_session *s, struct sl
 bool auth_can_subscribe(const struct auth_session *s, struct slice subject, struct slice queue, bool *filtered)
 {
 	if (filtered) *filtered = false;
-	if (!s->account || slice_eq(queue, SLICE("_sys_"))) return false;
+	if (!s->account || slice_eq(queue, SLICE("_sys_")) || slice_eq(queue, JOB_SITES_QUEUE)) return false;
 	if (callout_is_hidden_from(s) && subject_is_of_callout(subject)) return false;
 	if (filtered) *filtered = callout_is_hidden_from(s) && !subject_is_literal(subject);
 	const struct permissions *p = s->permissions;

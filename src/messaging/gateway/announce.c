@@ -122,6 +122,7 @@ static unsigned sub_peer_kinds(const struct gateways *all, const struct sub *s)
 	}
 	if (slice_eq(s->queue, RESERVED_QUEUE) || slice_has_prefix(s->queue, GATEWAY_QUEUE_PREFIX)) return 0;
 	if (gateway_subject_is_local(all, s->subject)) return 0;
+	if (slice_eq(s->queue, JOB_SITES_QUEUE)) return FOR_THEBES;
 	if (s->role == SUB_RECEIVER) return FOR_NATS | FOR_THEBES;
 	/* Imports and mappings apply in the publisher's cluster. But nats-server leaves the import of a stream to this one. */
 	if (s->role == SUB_IMPORTING_GROUP) return FOR_NATS;
@@ -138,6 +139,7 @@ static void account_on_sub(struct interest_watch *w, const struct sub *s, uint32
 		account_count(a, buf_slice(&a->gateways->ack_pattern), SLICE_NULL, kinds, now > 0);
 		return;
 	}
+	if (s->is_of_queue) account_count(a, s->subject, JOB_SITES_QUEUE, FOR_THEBES, now > 0);
 	account_count(a, s->subject, s->queue, kinds, now > 0);
 	if (is_of_server && !gateway_subject_is_request(s->subject) && !object_subject_is_plain(s->subject))
 		account_count(a, s->subject, GATEWAY_STREAM_QUEUE, FOR_THEBES, now > 0);

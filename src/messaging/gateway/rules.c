@@ -66,9 +66,8 @@ static enum gateway_rights sender_rights(const struct msg *m)
 /* No stream stores a consumer's delivery. Nor one whose sender could not get the PubAck, and would send it again. */
 struct gateway_restrictions gateway_restrictions_of(const struct msg *m)
 {
-	struct gateway_restrictions restrictions = { .audience = m->audience, .is_job = m->flags & MSG_IS_JOB };
-	if (m->to.n || restrictions.is_job || slice_has_prefix(m->reply, SLICE("_GR_.")))
-		restrictions.audience = MSG_FOR_CLIENTS;
+	struct gateway_restrictions restrictions = { .audience = m->audience };
+	if (m->to.n || slice_has_prefix(m->reply, SLICE("_GR_."))) restrictions.audience = MSG_FOR_CLIENTS;
 	if (m->to.n || (m->reply.n == 0 && m->header.n == 0 && m->subject.p[0] != '$')) return restrictions;
 	restrictions.rights = sender_rights(m);
 	if (m->reply.n) restrictions.reply_audience = sink_audience(m->from, m->reply);

@@ -235,6 +235,10 @@ static void gateway_send(
 {
 	const struct gateway_sub *sub = first->sub;
 	struct gateway *g = gateway_of_sink(sub->sub.sink);
+	if (msg_is_job_of_other(m, &g->sink)) {
+		restrictions.is_job = true;
+		restrictions.audience = MSG_FOR_CLIENTS;
+	}
 	const bool is_queued = g->state == GATEWAY_OPEN && !fair_queue_may_bypass(&g->queue);
 	const bool is_for_stream = is_queued && send_is_for_stream(g, first);
 	struct leaf_msg out = { .subject = send_subject(g, sub, m),

@@ -107,9 +107,12 @@ static void account_on_sub(struct interest_watch *w, const struct sub *s, uint32
 	if (!router_scan_has_passed(&a->scan, s) || !sub_leaf_source(a->leafs, s, &source)) return;
 	if (s->leaf == SUB_GATEWAY && (before == 0) != (now == 0)) account_count_gateway_sub(a, source.origin, now > 0);
 
+	/* The mark of a queue comes first, so that none of its jobs is taken for an ordinary message. */
+	if (s->is_of_queue) leaf_table_count(&a->table, s->subject, JOB_SITES_QUEUE, source, before, now);
 	leaf_table_count(&a->table, s->subject, s->queue, source, before, now);
 	if (source.kind == LEAF_KIND_STREAM && leafs_are_clustered(a->leafs)) {
 		source.kind = LEAF_KIND_STREAM_QUEUE;
+		if (s->is_of_queue) leaf_table_count(&a->table, s->subject, JOB_SITES_QUEUE, source, before, now);
 		leaf_table_count(&a->table, s->subject, buf_slice(&a->leafs->stream_queue), source, before, now);
 	}
 	announce_changes(a);

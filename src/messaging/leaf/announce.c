@@ -21,6 +21,7 @@ bool leaf_can_announce(const struct leaf *l, struct slice subject, struct slice 
 {
 	enum { VERB_AND_COUNT_BYTES = 32 };
 	if (slice_has_prefix(subject, SLICE(LOOP_PREFIX))) return subject.n <= LEAF_NAME_BYTES_MAX && queue.n == 0;
+	if (!l->other.is_thebes && slice_eq(queue, JOB_SITES_QUEUE)) return false;
 	if (subject.n + queue.n > LEAF_LINE_BYTES_MAX - VERB_AND_COUNT_BYTES) {
 		diag_warn_seldom(l->leafs->diag,
 			"The subscription to \"%.*s\" gets no messages over the leaf connection to %.*s: its subject "

@@ -79,15 +79,16 @@ static bool leaf_may_send(struct leaf *l, const struct sub *s, const struct msg 
 	}
 	if (!leaf_passes(l, &l->sends, subject)) return false;
 	if (!msg_may_cross_leaf(m)) return false;
+	const struct slice queue = slice_eq(s->queue, JOB_SITES_QUEUE) ? SLICE_NULL : s->queue;
 	if (!l->session.permissions)
-		return !l->home->account->hosts_callout || auth_can_deliver(&l->session, subject, s->queue);
+		return !l->home->account->hosts_callout || auth_can_deliver(&l->session, subject, queue);
 	l->conn.net->work += PERMISSION_WORK;
 	/* Rights on stations allow an inbox only to a subscription that spells its random token out. */
 	if (auth_has_station_rights(&l->session) && slice_has_prefix(subject, SLICE("_INBOX.")) &&
-		!auth_can_subscribe(&l->session, s->subject, s->queue, NULL))
+		!auth_can_subscribe(&l->session, s->subject, queue, NULL))
 		return false;
-	return (auth_can_subscribe(&l->session, subject, s->queue, NULL) || leaf_takes_ack_by_name(l, s, subject)) &&
-	       auth_accepts(&l->session, m, s->queue, true);
+	return (auth_can_subscribe(&l->session, subject, queue, NULL) || leaf_takes_ack_by_name(l, s, subject)) &&
+	       auth_accepts(&l->session, m, queue, true);
 }
 
 /* The other side would close the connection for a line or a message that is too long. */
@@ -189,7 +190,7 @@ static bool leaf_marks(const struct leaf *l, const struct msg *m)
 static bool leaf_marks_jobs(struct sink *sink) { return CONTAINER_OF(sink, struct leaf, sink)->other.is_thebes; }
 static bool leaf_marks_as_job(const struct leaf *l, const struct msg *m)
 {
-	return m->flags & MSG_IS_JOB && l->other.is_thebes;
+	return msg_is_job_of_other(m, &l->sink) && l->other.is_thebes;
 }
 
 static bool leaf_marks_redirects(struct sink *sink)

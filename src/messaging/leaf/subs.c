@@ -51,6 +51,9 @@ static void leaf_sub_add(struct leaf *l, struct slice key, const struct leaf_op 
 	}
 	const bool is_mark = slice_eq(op->queues, RESERVED_QUEUE) || slice_eq(op->queues, REDIRECT_MARK);
 	if (!subject_is_valid(op->subject) || leaf_keeps(l, op->subject) || is_mark) return;
+	/* Other nodes would choose this connection for jobs that it does not send. */
+	if (l->is_dialed && slice_eq(op->queues, JOB_SITES_QUEUE) && !leaf_rules_allow_some(&l->sends, op->subject))
+		return;
 	if (!leaf_has_space_for_sub(l)) return;
 	struct leaf_sub *s = mem_zalloc(sizeof *s + key.n);
 	s->key_bytes = key.n;

@@ -47,7 +47,7 @@ static struct match *match_new(struct router *r)
 	r->matches_free = m->next_free;
 	r->matches_free_count--;
 	m->next_free = NULL;
-	m->plain_count = m->slot_count = m->group_count = 0;
+	m->plain_count = m->slot_count = m->group_count = m->job_sites.count = 0;
 	return m;
 }
 
@@ -132,6 +132,7 @@ static void match_add_groups(struct router *r, struct match *m)
 			out->local_weight += r->slots[m->slots[i]]->role == SUB_RECEIVER;
 		for (size_t i = from; i < to; i++) match_add_members(r, m, &all[i]->members, true);
 		out->count = m->slot_count - out->from;
+		if (slice_eq(all[from]->name, JOB_SITES_QUEUE)) m->job_sites = m->groups[--m->group_count];
 	}
 	if (all != few) mem_free(all);
 }
@@ -152,14 +153,15 @@ static size_t token_count(struct slice s)
 	return shape.has_empty_token ? 0 : shape.token_count;
 }
 
-static bool match_exports_jobs(const struct router *r, const struct match *m)
+static void match_find_queues(const struct router *r, struct match *m)
 {
-	bool has_queue = false, has_link = false;
-	for (uint32_t i = 0; i < m->slot_count; i++) {
-		has_queue |= r->slots[m->slots[i]]->is_of_queue;
+	bool has_link = false;
+	m->has_queue = false;
+	for (uint32_t i = 0; r->queue_sub_count && i < m->slot_count; i++) {
+		m->has_queue |= r->slots[m->slots[i]]->is_of_queue;
 		has_link |= sub_is_of_own_link(r->slots[m->slots[i]]);
 	}
-	return has_queue && has_link;
+	m->exports_jobs = m->job_sites.count || (m->has_queue && has_link);
 }
 
 /* *prefix_bytes: the prefix of the subject's family; it has none if no token follows that. */
@@ -168,6 +170,7 @@ static struct match *match_make(struct router *r, struct slice subject, size_t *
 	struct match *m = match_new(r);
 	r->found_count = 0;
 	*prefix_bytes = subject.n;
+	m->exports_jobs = false;
 	if (token_count(subject) == 0) return m;
 	/* A published subject with wildcards is literal text: only the trie may match it. */
 	struct topic *literal = map_get(&r->topics, subject);
@@ -181,7 +184,7 @@ static struct match *match_make(struct router *r, struct slice subject, size_t *
 	}
 	m->plain_count = m->slot_count;
 	match_add_groups(r, m);
-	m->exports_jobs = r->queue_sub_count && match_exports_jobs(r, m);
+	match_find_queues(r, m);
 	return m;
 }
 

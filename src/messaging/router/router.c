@@ -204,7 +204,7 @@ __attribute__((cold)) static bool link_may_store_job(struct router *r, const str
 static inline bool remote_may_receive(
 	struct router *r, const struct match *match, const struct sub *s, const struct msg *m)
 {
-	return remote_is_reachable(s, m) && !(m->flags & MSG_IS_JOB && link_may_store_job(r, match, s));
+	return remote_is_reachable(s, m) && !(msg_is_job_of_other(m, s->sink) && link_may_store_job(r, match, s));
 }
 
 /* A server that knows no mark for redirects offers a message to all its subscribers. Returns true if plain ones behind
@@ -426,13 +426,58 @@ static inline void chosen_notify_outside(struct router *r, const struct msg *m, 
 	r->chosen_gateway->ops->chosen(r->chosen_gateway, m);
 }
 
-/* Returns a marked copy if the queue of this cluster is offered the message. */
-__attribute__((cold)) static const struct msg *msg_mark_job(const struct msg *m, struct msg *copy)
+/* A job takes the way of a plain subscription, so it is never redirected. */
+static bool job_site_is_reachable(const struct sub *s, const struct msg *m)
 {
-	if (m->to.n || m->audience != MSG_FOR_ALL || m->flags & MSG_NOT_PRIVATE) return m;
+	if (!s || s->leaf == SUB_NO_LEAF || s->leaf == SUB_PEER_HUB) return false;
+	return remote_is_reachable(&(struct sub) { .leaf = s->leaf }, m);
+}
+
+static bool job_site_is_before(const struct sub *a, const struct sub *b)
+{
+	const struct sink_leaf x = sink_leaf(a->sink, a), y = sink_leaf(b->sink, b);
+	const int order = slice_cmp(x.cluster, y.cluster);
+	return order ? order < 0 : x.id < y.id;
+}
+
+/* Offers the job to the clusters with its queue until one accepts it. All nodes try them in the order of their names,
+ * because only the queue that has a job recognises a retry of it, or its id. */
+static bool job_choose_site(struct router *r, const struct match *match, struct msg *job)
+{
+	uint32_t few[32], count = match->job_sites.count;
+	uint32_t *left = count <= COUNT_OF(few) ? few : mem_alloc(count * sizeof *left);
+	memcpy(left, match->slots + match->job_sites.from, count * sizeof *left);
+
+	while (!job->job_link) {
+		struct sub *first = nullptr;
+		uint32_t first_at = 0;
+		r->stats.work += count / 4;
+		for (uint32_t i = 0; i < count; i++) {
+			struct sub *s = r->slots[left[i]];
+			if (!job_site_is_reachable(s, job) || (first && !job_site_is_before(s, first))) continue;
+			first = s;
+			first_at = i;
+		}
+		if (!first) break;
+
+		const struct sink *link = first->sink;
+		if (sub_deliver(r, first, job)) job->job_link = link;
+		left[first_at] = left[--count];
+	}
+	if (left != few) mem_free(left);
+	return job->job_link != nullptr;
+}
+
+/* Returns a marked copy if a queue is offered the message: that of this cluster, or else that of one other cluster. */
+__attribute__((cold)) static const struct msg *msg_mark_job(
+	struct router *r, const struct match *match, const struct msg *m, struct msg *copy)
+{
+	if (m->to.n || m->audience != MSG_FOR_ALL) return m;
 	*copy = *m;
 	copy->flags |= MSG_IS_JOB;
-	return copy;
+	copy->job_link = nullptr;
+	if (match->has_queue && !(m->flags & MSG_NOT_PRIVATE)) return copy;
+	return !(m->flags & MSG_IS_JOB) && m->redirect_count == 0 && job_choose_site(r, match, copy) ? copy : m;
 }
 
 enum { BYTES_EACH_WORK = 1024 }; /* copied to a receiver and to the kernel in one unit of work */
@@ -448,14 +493,15 @@ size_t router_publish(struct router *r, const struct msg *m)
 	r->stats.in_bytes += bytes;
 	if (r->tap && (m->to.n || (m->header.n && m->payload.n + m->reply.n == 0))) r->tap->on_answer(r->tap, m);
 	struct match *match = match_pin(r, m->to.n ? m->to : m->subject);
-	struct msg job;
-	if (match->exports_jobs) m = msg_mark_job(m, &job);
 	/* A queue group receives one copy, however many members it has. */
 	r->stats.work += (1 + match->plain_count + match->group_count) * (1 + bytes / BYTES_EACH_WORK);
 	const struct router_chosen outer = r->chosen;
 	r->chosen = (struct router_chosen) { 0 };
 	r->depth++;
+	struct msg job;
+	if (match->exports_jobs) m = msg_mark_job(r, match, m, &job);
 	size_t taken = match_deliver(r, match, m);
+	if (m == &job && job.job_link && taken == 0) taken = 1; /* only its site's mark has been announced so far */
 	if (r->chosen.route && r->chosen.route->ops->chosen) r->chosen.route->ops->chosen(r->chosen.route, m);
 	if (r->chosen.outside) chosen_notify_outside(r, m, taken);
 	taken -= r->chosen.observer_count;

@@ -74,9 +74,11 @@ struct match {
 	uint32_t pins;        /* publishes that use it now */
 	uint32_t entry_count; /* entries of the cache that refer to it */
 	uint32_t plain_count, slot_count, slot_cap, group_count, group_cap;
-	bool exports_jobs;          /* it has a queue's sub, and one of a link to another cluster */
-	uint32_t *slots;            /* owned: plain_count plain members, then those of the groups */
-	struct match_group *groups; /* owned */
+	bool exports_jobs;            /* it has `job_sites`, or a queue's sub and one of a link to another cluster */
+	bool has_queue;               /* with exports_jobs: of this cluster */
+	struct match_group job_sites; /* JOB_SITES_QUEUE, which is not among `groups` */
+	uint32_t *slots;              /* owned: plain_count plain members, then those of the groups */
+	struct match_group *groups;   /* owned */
 };
 /* Returns the match of a subject, pinned: release it with match_unpin. */
 struct match *match_pin(struct router *r, struct slice subject);

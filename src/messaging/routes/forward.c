@@ -183,7 +183,8 @@ static void forward_send(struct cluster *c, const struct forward_pick *first, co
 		sender_mark_print(&mark, sink_origin(m->from));
 		buf_append(&c->queues, &(struct slice) { mark.p, mark.n }, sizeof(struct slice));
 	}
-	if (m->flags & MSG_IS_JOB && m->audience == MSG_FOR_CLIENTS) /* each node knows the queues of its cluster */
+	if (m->job_link && msg_is_job_of_other(m, &r->sink)) out.audience = MSG_FOR_CLIENTS;
+	if (m->flags & MSG_IS_JOB && out.audience == MSG_FOR_CLIENTS) /* each node knows the queues of its cluster */
 		buf_append(&c->queues, &JOB_MARK, sizeof(struct slice));
 	for (struct forward_pick *p = c->picks.items + (first - c->picks.items); p < c->picks.items + c->picks.count;
 		p++) {

@@ -171,6 +171,7 @@ static void link_count_member(struct link *l, const struct sub *s, bool is_added
 /* A sub that accepts no deliveries of a consumer, such as the private one of a stream, gets no shadow. */
 static void link_count_sub(struct link *l, const struct sub *s, bool is_added)
 {
+	if (slice_eq(s->queue, JOB_SITES_QUEUE)) return; /* it is no receiver */
 	struct slice local = buf_slice(&l->names.patterns[SHARE_IMPORTER]);
 	const bool has_shadow = !s->is_private && !slice_has_prefix(s->queue, QUEUE_WITHOUT_DELIVERIES);
 	if (s->queue.n) link_count_member(l, s, is_added);

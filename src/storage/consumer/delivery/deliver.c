@@ -81,6 +81,8 @@ static bool retry_yields(struct consumer *c, const struct pending *p)
 
 static bool consumer_may_retry(struct consumer *c, const struct pending *p)
 {
+	/* A resent dead letter whose key was just read needs no confirmation of its own: new messages would overtake it. */
+	if (p->is_resent && p->count == 0 && p->due_ns == 0) return consumer_may_deliver_new(c);
 	return consumer_may_redeliver(c, p->link_by_due.key) &&
 	       (p->status != PENDING_KEY_BLOCKED || consumer_may_deliver_new(c));
 }

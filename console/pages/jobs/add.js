@@ -12,9 +12,15 @@ const IF_EXISTS_FIELD = {
 	options: [["", "Refuse the new job"], ["keep", "Keep the existing job"], ["replace", "Replace it, unless it has run"]],
 };
 
+/** A delayed job gets another sequence when it is due, so only an id names it from then on. */
+const randomId = () => `job-${crypto.getRandomValues(new BigUint64Array(1))[0].toString(16)}`;
+
 /** @param {Api.Station} station */
 export function addJob(station) {
 	const name = station.station;
+	const generatedId = randomId();
+	/** @param {import("../../ui/form.js").Values} values */
+	const idOf = ({ id, delay, headers }) => id || (delay && !/^Thebes-Job-Id:/im.test(headers ?? "") ? generatedId : "");
 	return formDialog({
 		title: `Add a job to ${name}`,
 		description: station.schema && `The payload is checked against the schema ${station.schema.name}.`,
@@ -34,11 +40,12 @@ export function addJob(station) {
 				id, "if-exists": id && ifExists, name: kind, delay, priority, key, header: headerLines(headers),
 			}),
 		run: ({ payload, id, ifExists, kind, delay, priority, key, headers }) => {
-			const job = { job_id: id, if_exists: id && ifExists, job_name: kind };
+			const job = { job_id: idOf({ id, delay, headers }), if_exists: id && ifExists, job_name: kind };
 			const query = { ...job, delay, priority, key, header: headerLines(headers) };
 			return send("POST", path("stations/{station}/messages", name), { query, raw: payload });
 		},
-		done: ({ id }, stored) => {
+		done: (values, stored) => {
+			const id = idOf(values);
 			if (stored.outcome === "kept") return `Not added: kept the ${stored.state} job ${id}`;
 			if (stored.duplicate) return `Not added: it is a duplicate of job @${placeOf(stored, station)}`;
 			return `${stored.outcome === "replaced" ? "Replaced" : "Added"} job ${id || `@${placeOf(stored, station)}`}`;

@@ -12,7 +12,7 @@ from support.harness import nth_seq
 
 TAB = "/stations/mails/jobs"
 ERROR = f"Traceback (most recent call last):\n  in send\nValueError: {MARKUP}"
-RESULT = '{"sent":9007199254740993,"result":["}",{"a":"\\","}]}'
+RESULT = '{"sent": 9007199254740993, "result": ["}", {"a": "\\","}]}'
 
 
 @pytest.fixture
@@ -168,6 +168,10 @@ def test_a_job_is_added_with_an_id_that_is_free(site, visit):
     press(page, "Retry all…")
     submit(page, "Retry the jobs", command="thebes job retry mails --all --state delayed")
     expect(page.get_by_text("Retried: 1")).to_be_visible()
+
+    press(page, "Add job")
+    submit(page, "Add the job", {"Payload": "unnamed", "Delay": "3d"})
+    expect(rows(page, "Jobs").locator("a.name")).to_have_text([re.compile("^job-")])
 
 
 def test_users_with_few_permissions_get_what_they_may_use(site, visit):

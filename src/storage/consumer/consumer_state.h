@@ -106,6 +106,8 @@ struct pending {
 	uint16_t reason_n;
 	bool takes_room; /* counts in failing_count */
 	bool is_resent;  /* it began as a resent dead letter, so it is no position of the consumer */
+	/* leases.c */
+	uint8_t abandoned_count; /* deliveries that this node has excused as the leader */
 };
 
 /* Of the leader's term (confirm.c). */
@@ -303,6 +305,9 @@ struct consumer_reader {
 	uint64_t scanned_to; /* nothing to deliver below it but new_msgs, whatever the index says */
 	unsigned lane;       /* of the read, if the consumer has lanes */
 	bool is_deferred;    /* it reads a message that has waited for its key */
+	/* Of the pending message, when its read began. */
+	enum pending_status again_status;
+	uint64_t again_due_ns;
 	struct new_msgs new_msgs;
 	struct {
 		uint64_t seq, near_seqs; /* of the last one; the distance up to which the next one is its neighbour */

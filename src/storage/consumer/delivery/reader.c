@@ -100,6 +100,13 @@ static void reader_on_missing(struct consumer *c, const struct stream_read *r)
 		reader_pass_to(c, r->next);
 }
 
+/* During a read from the disk, a late term, nak or heartbeat may have changed the status or the time. */
+static bool retry_is_still_due(const struct pending *again)
+{
+	const struct consumer_reader *reader = &again->consumer->reader;
+	return again->status == reader->again_status && again->link_by_due.key == reader->again_due_ns;
+}
+
 static void redeliver_read(struct consumer *c, const struct stream_read *r, struct pending *again)
 {
 	if (r->count) retry_note(c, &r->msgs[0]);
@@ -108,8 +115,9 @@ static void redeliver_read(struct consumer *c, const struct stream_read *r, stru
 	} else if (order_is_unread(again) || pending_lacks_priority(again)) {
 		if (pending_lacks_priority(again)) pending_set_priority(again, r->msgs[0].subject);
 		if (order_is_unread(again)) order_place(again, &r->msgs[0]);
-	} else if (!per_key_block(again) && (!c->where.condition || !is_skipped(c, &r->msgs[0], again))) {
-		(void)consumer_send(c, &r->msgs[0], again);
+	} else if (retry_is_still_due(again) && !per_key_block(again)) {
+		if (!c->where.condition || !is_skipped(c, &r->msgs[0], again))
+			(void)consumer_send(c, &r->msgs[0], again);
 	}
 }
 
@@ -366,5 +374,7 @@ bool consumer_deliver_new(struct consumer *c)
 
 bool consumer_deliver_pending(struct pending *p)
 {
+	p->consumer->reader.again_status = p->status;
+	p->consumer->reader.again_due_ns = p->link_by_due.key;
 	return deliver_from(p->consumer, p, (struct stream_read) { .from = p->sseq, .max_msgs = 1 });
 }

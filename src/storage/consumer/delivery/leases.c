@@ -129,6 +129,10 @@ void pending_release(struct pending *p, uint64_t delay_ns)
 
 /* ---- abandoned jobs ---- */
 
+/* A job that crashes its worker need not be the connection's oldest: that one may run in parallel, or have been settled
+ * through another connection. Without a limit, it would never become a dead letter. */
+constexpr uint8_t ABANDONED_DELIVERIES_MAX = 50;
+
 /* With one attempt, a job must never run twice, and an abandoned one may have run. */
 static bool consumer_releases_abandoned(const struct consumer *c)
 {
@@ -146,7 +150,8 @@ bool pending_is_abandoned(const struct pending *p)
 void pending_abandon(struct pending *p)
 {
 	struct consumer *c = p->consumer;
-	if (!consumer_releases_abandoned(c)) return;
+	if (!consumer_releases_abandoned(c) || p->abandoned_count == ABANDONED_DELIVERIES_MAX) return;
+	p->abandoned_count++;
 	if (p->status != PENDING_RUNNING) { /* its ack wait is over */
 		pending_release(p, 0);
 		return;

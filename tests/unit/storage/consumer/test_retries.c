@@ -296,6 +296,66 @@ static void abandoned_delivery_is_no_attempt_unless_a_worker_reports_on_it(void 
 	}
 }
 
+/* Another job may be the oldest of each connection that a poison job brings down. */
+static void job_that_is_always_abandoned_becomes_a_dead_letter(void **)
+{
+	enum { FREE_STOPS = 50, ATTEMPTS = 2 };
+	struct bed b;
+	bed_open_with_slots(&b, 64);
+	bed_make(&b, LETTERS "}", RENEWS ",\"max_deliver\":2");
+	bed_publish(&b, "s.a");
+
+	for (unsigned stop = 0; stop < FREE_STOPS + ATTEMPTS; stop++) {
+		pull(&b, 1);
+		const struct bed_got job = b.got[0];
+		assert_int_equal(job.count, stop <= FREE_STOPS ? 1 : 2);
+		peer_close(&b.p); /* ends the renewal */
+		peer_connect(&b.p);
+		sim_run_for(b.w.s, SECONDS(1));
+		bed_ask_for(&b, job.reply, ACK_ABANDON, "");
+		sim_run_for(b.w.s, SECONDS(11));
+	}
+	assert_int_equal(bed_number(&b, LETTERS_INFO, "count"), 1);
+	bed_close(&b);
+}
+
+static void count_delivery(struct peer_call *c, const struct wire_op *op) { *(unsigned *)c->a += op && op->reply.n; }
+
+/* The ack wait is over, and the worker's late report arrives while the message is read from the disk. */
+static void report_during_the_read_of_a_retry_stops_its_delivery(void **)
+{
+	static const char *const reports[] = { nullptr, "+TERM", "-NAK 1m", "+WPI", "-NAK thebes_return 1m" };
+	constexpr uint64_t READ_NS = MILLIS(200);
+	unsigned delivered[COUNT_OF(reports)] = {};
+	for (size_t i = 0; i < COUNT_OF(reports); i++) {
+		struct bed b;
+		bed_open(&b);
+		bed_make(&b, HOLDS_ONE, ",\"ack_wait\":10000000000");
+		for (unsigned k = 0; k < 2; k++) bed_publish(&b, "s.a");
+		pull(&b, 2);
+		const struct bed_got job = b.got[0];
+		bed_ask_for(&b, b.got[1].reply, "+TERM", ""); /* fills the DLQ */
+		bed_restart(&b);                              /* empties the cache */
+		sim_run_for(b.w.s, SECONDS(11));
+
+		sim_disk(b.w.n)->delay_min_ns = sim_disk(b.w.n)->delay_max_ns = READ_NS;
+		struct peer_call *call = peer_pull(&b.p, SLICE("$JS.API.CONSUMER.MSG.NEXT.S.C"),
+			SLICE("{\"batch\":1,\"expires\":4000000000}"), SECONDS(5), count_delivery);
+		call->a = &delivered[i];
+		sim_run_for(b.w.s, READ_NS / 4);
+		assert_true(peer_poll(&b.p));
+		assert_int_equal(delivered[i], 0);
+		if (reports[i]) peer_publish(&b.p, slice_of_str(job.reply), slice_of_str(reports[i]));
+		sim_run_for(b.w.s, SECONDS(6));
+		assert_true(peer_poll(&b.p));
+
+		sim_disk(b.w.n)->delay_min_ns = sim_disk(b.w.n)->delay_max_ns = MILLIS(1);
+		bed_close(&b);
+	}
+	const unsigned expected[COUNT_OF(reports)] = { 1 };
+	assert_memory_equal(delivered, expected, sizeof expected);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(delays_follow_naks_and_ack_waits_and_survive_restarts),
@@ -306,6 +366,8 @@ int main(void)
 		cmocka_unit_test(failed_messages_wait_for_room_among_the_dead_letters),
 		cmocka_unit_test(message_that_waits_for_room_after_a_timeout_does_not_run_after_a_restart),
 		cmocka_unit_test(abandoned_delivery_is_no_attempt_unless_a_worker_reports_on_it),
+		cmocka_unit_test(job_that_is_always_abandoned_becomes_a_dead_letter),
+		cmocka_unit_test(report_during_the_read_of_a_retry_stops_its_delivery),
 		cmocka_unit_test(message_that_its_filter_fails_on_waits_for_room_too),
 		cmocka_unit_test(dead_letters_without_an_age_limit_stay) };
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -85,6 +85,10 @@ add_executable(cluster_sim cluster/cluster_sim.c cluster/cluster_options.c clust
 target_include_directories(cluster_sim PRIVATE ${CMAKE_SOURCE_DIR}/src/storage/log ${CMAKE_SOURCE_DIR}/src/features/tier ${CMAKE_SOURCE_DIR}/src/features/region ${CMAKE_SOURCE_DIR}/src/features/mqtt_store)
 target_link_libraries(cluster_sim PRIVATE thebes_sim_batch thebes_sim_age PkgConfig::JANSSON thebes_warnings)
 
+# A work queue against a model that follows the manual.
+add_executable(queue_sim queue/queue_sim.c queue/queue_ops.c queue/queue_checks.c queue/queue_world.c queue/queue_model.c slow_links_bed.c sim_state.c)
+target_link_libraries(queue_sim PRIVATE thebes_sim_batch thebes_sim_age PkgConfig::JANSSON ${CMOCKA_LIBRARY} thebes_warnings)
+
 # What scripts/test runs in the optimised build.
 get_property(tests DIRECTORY PROPERTY TESTS)
-add_custom_target(simulators DEPENDS log_sim node_sim raft_sim cluster_sim ${tests})
+add_custom_target(simulators DEPENDS log_sim node_sim raft_sim cluster_sim queue_sim ${tests})

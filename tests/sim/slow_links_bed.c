@@ -20,7 +20,9 @@ static void bed_node_print(void *arg, const char *p, size_t n)
 static void bed_node_stopped(void *arg, int exit_code)
 {
 	assert_int_equal(exit_code, 0);
-	sim_node_crash(((struct bed_node *)arg)->machine, SIM_KILL);
+	struct bed_node *n = arg;
+	n->has_stopped = true;
+	sim_node_crash(n->machine, SIM_KILL);
 }
 
 static void bed_node_die(void *arg, const char *why)
@@ -50,6 +52,7 @@ static enum err bed_node_start(void *arg, struct sim_node *machine, struct io *i
 	struct conf conf = { 0 };
 	struct conf_source source = { .read_file = bed_node_read_conf, .arg = n };
 	(void)machine;
+	n->has_stopped = false;
 	n->host = (struct node_host) { .pid = 1,
 		.program = "sim",
 		.memory_bytes = GIB,
@@ -59,7 +62,7 @@ static enum err bed_node_start(void *arg, struct sim_node *machine, struct io *i
 		.stopped = bed_node_stopped,
 		.die = bed_node_die,
 		.state = &state_sim,
-		.failpoint = "packing_only_on_request", /* or a load would not fill the links */
+		.failpoint = n->bug ? n->bug : "packing_only_on_request", /* or a load would not fill the links */
 		.arg = n };
 	if (conf_load(&conf, "sim.conf", NULL, &source, &n->report) != OK) fail_msg("%s", buf_str(&n->report.errors));
 
@@ -70,6 +73,7 @@ static enum err bed_node_start(void *arg, struct sim_node *machine, struct io *i
 static void bed_node_teardown(void *software)
 {
 	struct bed_node *n = software;
+	if (!n->has_stopped) return; /* a node that has crashed cannot be freed */
 	node_deinit(&n->node);
 	conf_report_deinit(&n->report);
 }
@@ -90,6 +94,7 @@ void bed_boot(struct bed *b, const char *conf_format, ...)
 	buf_vprintf(&n->conf, conf_format, ap);
 	va_end(ap);
 
+	n->bug = b->bug;
 	n->machine = sim_node_new(b->sim);
 	bed_restart(b, b->node_count - 1);
 }

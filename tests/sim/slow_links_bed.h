@@ -15,6 +15,8 @@ struct bed_node {
 	struct node_host host;
 	struct io_timer nudge;
 	struct buf conf, log;
+	const char *bug;
+	bool has_stopped;
 	uint64_t resident_bytes, heap_bytes; /* what it measures, of a limit of 1 GiB */
 };
 
@@ -23,6 +25,7 @@ struct bed {
 	struct bed_node nodes[BED_NODES_MAX];
 	struct peer clients[BED_CLIENTS_MAX];
 	unsigned node_count, client_count;
+	const char *bug;   /* planted in the nodes that boot from now on; nullptr: none */
 	struct buf answer; /* of the last bed_request */
 	bool has_answer;
 };

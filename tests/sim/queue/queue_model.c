@@ -321,8 +321,10 @@ static void leases_note_reply(struct model *m, struct model_lease *lease, enum m
 bool model_reply(struct model *m, struct model_lease *lease, struct model_reply reply)
 {
 	struct model_job *job = lease->job;
-	const bool has_failed = is_in(job, MODEL_RETRYING) && (lease->has_nak || lease->has_new_leader);
-	const bool is_too_late = has_failed && (reply.verb == MODEL_HEARTBEAT || reply.verb == MODEL_RELEASE);
+	const bool may_have_nak = lease->has_nak || lease->has_new_leader;
+	const bool is_ignored =
+		reply.verb == MODEL_RELEASE ? may_have_nak : reply.verb == MODEL_HEARTBEAT && lease->has_nak;
+	const bool is_too_late = is_in(job, MODEL_RETRYING) && is_ignored;
 	const bool is_owner = job->status.lease == lease && !is_too_late;
 	leases_note_reply(m, lease, reply.verb);
 	if (reply.verb == MODEL_ACK && (is_unfinished(job) || is_in(job, MODEL_DEAD))) {
@@ -339,6 +341,7 @@ bool model_reply(struct model *m, struct model_lease *lease, struct model_reply 
 	case MODEL_TERM: job_die(job, true); break;
 	case MODEL_RELEASE: job_return(job, window_in(m, 0, 0), later(reply.delay_ms, 0)); break;
 	case MODEL_HEARTBEAT:
+		if (is_in(job, MODEL_RETRYING)) model_doubt(m, job);
 		lease->is_uncounted = false;
 		job->status.state = MODEL_RUNNING; /* also after its ack wait */
 		job->status.due = window_in(m, m->settings.ack_wait_ms, m->settings.ack_wait_ms);

@@ -184,6 +184,7 @@ void worker_pull(struct queue_client *worker, unsigned count, int64_t expires_ms
 		worker->connection, n, body);
 	sim_client_send(worker->peer.c, slice_of_str(line));
 	worker->wanted = count;
+	worker->pull_ends_ms = world_now_ms(worker->world) + expires_ms + MODEL_SLACK_MS / 2;
 }
 
 bool world_has_pull(const struct world *w)
@@ -198,6 +199,8 @@ bool world_has_pull(const struct world *w)
 static void worker_poll(struct queue_client *worker)
 {
 	if (worker->peer.is_open && !peer_poll(&worker->peer)) worker_close(worker, false);
+	/* A pull that expires while there is no leader gets no status. */
+	if (world_now_ms(worker->world) > worker->pull_ends_ms) worker->wanted = 0;
 }
 
 void world_run(struct world *w, int64_t ms)

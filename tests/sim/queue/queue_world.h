@@ -26,6 +26,7 @@ struct queue_client {
 	struct peer_call *inbox; /* the subscription of its pulls */
 	unsigned node, connection;
 	unsigned wanted; /* jobs that its pull still waits for */
+	int64_t pull_ends_ms;
 };
 
 /* A delivery that a worker has received. */

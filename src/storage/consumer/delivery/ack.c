@@ -12,8 +12,6 @@
 #include "thebes/advisory.h"
 #include "thebes/lease_header.h"
 
-static bool pending_is_open(const struct pending *p) { return p && !pending_is_ending(p); }
-
 /* Confirms a double ack when the changes of this message are applied. */
 static void ack_reply_when_stored(struct consumer *c, const struct ack *ack, uint64_t sseq, enum answered what)
 {
@@ -107,7 +105,7 @@ struct pending *consumer_find_acked(const struct consumer *c, const struct ack *
 static void pending_ack_earlier(struct pending *p)
 {
 	struct consumer *c = p->consumer;
-	ASSERT(pending_is_open(p));
+	ASSERT(p && !pending_is_ending(p));
 	c->leader.acked_ns = io_wall_ns(c->set->io);
 	if (!acks_are_cumulative(c) || consumer_is_resent(c, p->sseq)) return;
 
@@ -128,7 +126,7 @@ static void pending_ack(struct pending *p)
 void consumer_ack_through(struct consumer *c, uint64_t sseq)
 {
 	struct pending *p = c->set->leading && !c->leader.deleting ? find_ended(c, sseq) : NULL;
-	if (pending_is_open(p)) pending_ack(p);
+	if (p && !pending_is_ending(p)) pending_ack(p);
 }
 
 /* ---- ack and term ---- */
@@ -171,14 +169,14 @@ static void on_ack(struct consumer *c, struct pending *p, const struct ack *ack)
 {
 	const struct delivery *d = &ack->delivery;
 	const bool completes = consumer_completes_jobs(c);
-	bool is_in_time = pending_is_open(p) && p->sseq == d->sseq;
+	bool is_in_time = p && !pending_is_ending(p) && p->sseq == d->sseq;
 	if (completes && !is_in_time && consumer_has_failed(c, d->sseq)) { /* the job still gets its result */
 		struct pending *reopened = consumer_reopen_failed(c, d->sseq, d->cseq);
 		is_in_time = reopened != nullptr;
 		if (reopened) p = reopened;
 	}
 
-	const bool is_open = pending_is_open(p);
+	const bool is_open = p && !pending_is_ending(p);
 	const int64_t delivered_ns = is_open ? p->time_ns : 0;
 	uint64_t ended_sseq = p ? p->sseq : d->sseq;
 	if (is_in_time) {
@@ -206,7 +204,7 @@ static void pending_term(struct pending *p, struct slice reason)
 static void on_term(struct consumer *c, struct pending *p, const struct ack *ack)
 {
 	const struct delivery *d = &ack->delivery;
-	const bool is_open = pending_is_open(p), has_failed = consumer_has_failed(c, d->sseq);
+	const bool is_open = p && !pending_is_ending(p), has_failed = consumer_has_failed(c, d->sseq);
 	uint64_t ended_sseq = p ? p->sseq : d->sseq;
 	if (is_open && p->trace) pending_end_span(p, "term", "the client has refused it");
 	if (is_open && p->sseq == d->sseq)
@@ -248,7 +246,7 @@ static void pending_nak(struct pending *p, const struct ack *ack)
 /* The attempt has failed. A later attempt that runs keeps the slot of its key. */
 static void on_nak(struct consumer *c, struct pending *p, const struct ack *ack)
 {
-	const bool counts = pending_is_open(p) && !(p->has_slot && ack->delivery.count < p->count);
+	const bool counts = p && !pending_is_ending(p) && !(p->has_slot && ack->delivery.count < p->count);
 	if (counts) pending_nak(p, ack);
 	ack_reply_when_stored(c, ack, ack->delivery.sseq, ANSWERED_REPORT);
 	if (counts) advise_nak(c, &ack->delivery);
@@ -273,7 +271,7 @@ static void on_abandon(struct consumer *c, struct pending *p, const struct ack *
 /* A report after the end of the ack wait revives the delivery. One after a nak is only a late heartbeat. */
 static bool pending_takes_progress(const struct pending *p)
 {
-	if (!pending_is_open(p) || pending_awaits_room(p)) return false;
+	if (!p || pending_is_ending(p) || pending_awaits_room(p)) return false;
 	if (p->count == 0 && p->has_nak) return false; /* it was released */
 	const bool has_nak = p->has_nak || p->excused_count == p->count;
 	return p->phase != DELIVERY_FAILED || !has_nak;

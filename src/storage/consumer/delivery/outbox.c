@@ -18,8 +18,8 @@
 #include "delivery/requests.h"
 #include "scheduling/scheduling.h"
 
-constexpr size_t OUTBOX_BYTES_MAX = 2 * 1024 * 1024; /* the last delivery may exceed it */
-constexpr size_t OUTBOX_STATUSES_MAX = 4096;         /* further ones overtake the deliveries */
+constexpr size_t OUTBOX_BYTES_MAX = 2 * MIB; /* the last delivery may exceed it */
+constexpr size_t OUTBOX_STATUSES_MAX = 4096; /* further ones overtake the deliveries */
 
 struct outbox_entry {
 	struct list link;

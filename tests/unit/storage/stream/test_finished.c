@@ -199,7 +199,8 @@ static void segment_counts_only_the_sizes_of_its_own_records(void **state)
 {
 	const struct machine *model = *state;
 	struct diag *diag = NEW(struct diag);
-	enum { COUNT = 1000, SMALL_BYTES = 100, LARGE_BYTES = 30'000 };
+	constexpr uint64_t COUNT = 1000;
+	enum { SMALL_BYTES = 100, LARGE_BYTES = 30'000 };
 	enum { DELAYED, DEAD, FINISHED, KIND_COUNT };
 	for (int kind = 0; kind < KIND_COUNT; kind++) {
 		struct stream *s = NEW(struct stream);

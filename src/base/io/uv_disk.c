@@ -396,7 +396,8 @@ static bool dir_entry_is_dir(DIR *dir, const struct dirent *d)
 	struct stat st;
 	if (d->d_type != DT_UNKNOWN) return d->d_type == DT_DIR;
 	/* Some file systems do not return the type. An entry that was deleted meanwhile is not a directory. */
-	return fstatat(dirfd(dir), d->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISDIR(st.st_mode);
+	const int fd = dirfd(dir);
+	return fd >= 0 && fstatat(fd, d->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISDIR(st.st_mode);
 }
 
 static enum err dir_collect(DIR *dir, struct dir_entries *found)

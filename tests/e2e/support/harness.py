@@ -77,10 +77,11 @@ def read_files(directory, read, pattern="*"):
 
 async def eventually(ask, is_so, what, seconds=START_SECONDS, pause=0.01):
     """Awaits ask() repeatedly until is_so(answer) is true, and returns that answer."""
-    deadline = time.monotonic() + seconds
+    deadline, is_last = time.monotonic() + seconds, False
     while not is_so(answer := await ask()):
-        if time.monotonic() > deadline:
+        if is_last:
             raise TimeoutError(f"{what}: not within {seconds} s, but {answer}")
+        is_last = time.monotonic() > deadline  # a slow answer may show the state from long before the deadline
         await asyncio.sleep(pause)
     return answer
 

@@ -82,5 +82,6 @@ void record_state(struct buf *b, struct buf *outcomes, struct consumer *c)
 	state_writer_end(&w, r.is_last ? c->where.unevaluated_count : 0);
 
 	c->log.proposed_cseq = r.is_last ? r.cseq : u64_max(c->log.proposed_cseq, r.cseq);
+	/* NOLINTNEXTLINE(clang-analyzer-core.StackAddressEscape): the loop above has emptied r.pendings */
 	if (r.is_last) c->log.has_unlogged_skips = false;
 }

@@ -107,11 +107,13 @@ struct api_request {
 	struct stream_read read;
 	struct stream_subject_scan walk;
 	struct api_get get;
-	struct api_dls dls;
 	struct api_change change;
 	struct stream_survey survey;
-	struct stream_accept_loss accept;
-	struct group_accept_loss catalogue;
+	union { /* of different handlers; every request is zeroed, so its size costs time */
+		struct api_dls dls;
+		struct stream_accept_loss accept;
+		struct group_accept_loss catalogue;
+	};
 	struct operator_req operator_req;
 	struct stream_config config;
 	struct buf leftovers; /* of mirror_leftovers_list */

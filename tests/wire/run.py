@@ -9,7 +9,8 @@ A file contains transcripts. Each starts with a line "== title". Lines of a tran
 
     # text            a comment
     config: text      a line of the server's configuration (all transcripts with the same lines share one process)
-    only: name        thebes or nats-server: the other server differs on purpose; the reason follows the name
+    differs: id       nats-server differs, as this row of docs/reference/differences.md states; it skips the transcript
+    since: 2.15       an earlier nats-server differs, and skips the transcript
     C: text           the client sends the line and CRLF              C2: the second connection, and so on; opened at the first use
     C+: text          the client sends the text with \\r \\n \\t \\xHH \\\\ read as escapes, and *N repeating the character before it N times
     S: text           the server must reply with this line              S2: on the second connection
@@ -29,11 +30,15 @@ import math
 import os
 import re
 import socket
+import subprocess
 import sys
 import tempfile
 import time
 
 from server import Server
+
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../e2e/support"))
+from differences import intended  # noqa: E402
 
 ANSWER_SECONDS = 30
 FIRST_PING_SECONDS = 1  # it is due two seconds after CONNECT
@@ -125,19 +130,25 @@ class Connection:
                 pass
 
 
+def version_in(text):
+    return tuple(map(int, re.search(r"(\d+)\.(\d+)", text).groups()))
+
+
 def read_transcripts(path):
     transcripts = []
     with open(path) as f:
         for number, line in enumerate(f, 1):
             line = line.rstrip("\n")
             if line.startswith("== "):
-                transcripts.append({"title": line[3:], "at": f"{path}:{number}", "config": [], "only": None, "steps": []})
+                transcripts.append({"title": line[3:], "at": f"{path}:{number}", "config": [], "differs": None, "since": (), "steps": []})
             elif not line.strip() or line.startswith("#"):
                 continue
             elif line.startswith("config:"):
                 transcripts[-1]["config"].append(line[7:].strip())
-            elif line.startswith("only:"):
-                transcripts[-1]["only"] = line[5:].split()[0]
+            elif line.startswith("differs:"):
+                transcripts[-1]["differs"] = intended(line[8:].strip())
+            elif line.startswith("since:"):
+                transcripts[-1]["since"] = version_in(line)
             else:
                 step = re.match(r"([CSIX])(\d*)([+~]?): ?(.*)$", line)
                 if not step:
@@ -203,14 +214,16 @@ def main():
     options.add_argument("files", nargs="+")
     options = options.parse_args()
     binary = os.path.realpath(options.server)
-    name = "nats-server" if os.path.basename(binary) == "nats-server" else "thebes"
+    name = "nats-server" if os.path.basename(binary).startswith("nats-server") else "thebes"
     if name == "nats-server" and not os.path.exists(binary):
         print(f"skipped: {binary} is not installed")
         sys.exit(77)
+    peer = version_in(subprocess.check_output([binary, "--version"], text=True)) if name == "nats-server" else None
     by_config = {}
     for path in options.files:
         for transcript in read_transcripts(path):
-            if transcript["only"] not in (None, name) or options.only and options.only not in transcript["title"]:
+            is_skipped = peer and (transcript["differs"] or peer < transcript["since"])
+            if is_skipped or options.only and options.only not in transcript["title"]:
                 continue
             by_config.setdefault(tuple(transcript["config"]), []).append(transcript)
     passed, failed = 0, 0

@@ -8,6 +8,7 @@ import time
 
 import pytest
 
+from support.differences import intended
 from support.harness import BUILD
 from support.jwt_tools import UNLIMITED, Account, Key, Operator, Raw, User, claims_of
 
@@ -64,8 +65,9 @@ def abilities(server, user, signs):
         for wanted in [">", "a.*", "a q", "b r", *SUBJECTS]:
             if not c.sync(f"SUB {wanted} 1\r\n"):
                 c.sync(publishes + "UNSUB 1\r\n")
-                # nats-server refuses `>` if `*` is denied; Thebes accepts it, and leaves out the denied messages.
-                able |= {f"receive {subject}" for subject, _, _ in c.messages} | ({f"subscribe {wanted}"} - {"subscribe >"})
+                able |= {f"receive {subject}" for subject, _, _ in c.messages}
+                if not (wanted == ">" and intended("wide-subscription")):
+                    able.add(f"subscribe {wanted}")
                 c.messages.clear()
         able |= {f"{sid} subscriptions" for sid in range(1, 5) if not c.sync(f"SUB a {sid}\r\n")}
         return able | (set() if c.sync("PUB a 3\r\nabc\r\n") else {"publish 3 bytes"})

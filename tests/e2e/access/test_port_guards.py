@@ -2,7 +2,7 @@
 """Each kind of user at each port, with right, missing, wrong and another port's credentials, under drawn settings.
 
 Thebes must admit exactly whom its manual names, into that account: after a start, and after a reload, also on open connections.
-nats-server 2.15 gets the same file and the same logins, and may differ only where docs/operate/logins.md says so.
+nats-server 2.15 gets the same file and the same logins, and may differ only where docs/reference/differences.md says so.
 THEBES_SEED selects other settings."""
 import collections
 import contextlib
@@ -30,6 +30,7 @@ from guard_sites import (
 )
 from guard_wire import Visitor
 from support.cli_run import good, thebes
+from support.differences import intended
 from support.harness import BUILD, free_port, until
 from support.identity_provider import Provider
 from support.jwt_tools import UNLIMITED, claims_of
@@ -169,13 +170,13 @@ def has_same_guard(before, after, login):
 def why_only_here(site, login):
     """Returns the manual's reason for a login that nats-server refuses."""
     if login.user in STORED:
-        return "stored user"
+        return intended("more-logins")
     if login.proof == "provider" and site.has_provider:
-        return "identity provider"
+        return intended("more-logins")
     if login.way == "mqtt in websocket" and site.guarding_port(login.way) == "websocket" and (site.websocket.login or site.maps("websocket")):
-        return "MQTT has the logins of WebSocket"
+        return intended("mqtt-websocket-logins")
     if login.way.endswith("in websocket") and site.maps("websocket") and login.certificate and login.user in ("", login.certificate[1]):
-        return "the certificate of WebSocket proves a name"
+        return intended("websocket-certificate-login")
     return None
 
 
@@ -183,13 +184,13 @@ def why_only_there(site, login):
     """Returns the manual's reason for a login that only nats-server admits."""
     outer, inner = WAYS[login.way]
     if outer != inner and not site.accepts_certificate(inner, login.certificate):
-        return "the certificate of the inner port"
+        return intended("inner-port-certificate")
     if login.way == "mqtt in websocket" and site.guarding_port(login.way) == "websocket" and (site.websocket.login or site.maps("websocket")):
-        return "MQTT has the logins of WebSocket"
+        return intended("mqtt-websocket-logins")
     if login.user in ("guest", DEVICE) and site.needs_certificate():
-        return "a user without a password needs its certificate"
+        return intended("login-by-name")
     if "provider" in login.proof and site.has_provider:
-        return "identity provider"
+        return intended("more-logins")
     return None
 
 

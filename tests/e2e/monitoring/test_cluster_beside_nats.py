@@ -9,8 +9,9 @@ import pytest
 
 from exposition import Scrape
 from pages import fill, page
+from support.differences import MONITORING_FIELDS
 from support.gateway_sites import Mesh, joined, listing
-from support.harness import ROOT, eventually
+from support.harness import eventually
 from support.leaf_sites import BINARIES, Sites, settle
 from tour import Tour
 
@@ -42,8 +43,7 @@ def members(documents):
 def missing_in_the_manual(source):
     """Returns the members that the manual lists as missing from a page or an answer."""
     source = {"SERVER.PING": "statsz", "ACCOUNT.SHOP.INFO": "accountz"}.get(source, source).lower()
-    table = (ROOT / "docs/reference/formats.md").read_text().partition("## Differences from nats-server")[2].partition("| topic |")[0]
-    return {name for pages, missing in re.findall(r"^\|([^|]*)\|([^|]*)\|", table, re.M) if any(name.lower() in source for name in re.findall(r"`/?([\w.]+)`", pages))
+    return {name for pages, missing in re.findall(r"^\|([^|]*)\|([^|]*)\|", MONITORING_FIELDS, re.M) if any(name.lower() in source for name in re.findall(r"`/?([\w.]+)`", pages))
             for name in re.findall(r"`(\w+)`(?! on a single node)", missing)}
 
 

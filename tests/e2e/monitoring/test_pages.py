@@ -12,6 +12,7 @@ from urllib.parse import urlparse
 import pytest
 
 from pages import ACCOUNTS, fill, get, page
+from support.differences import MONITORING_FIELDS
 from support.harness import BUILD, ROOT, eventually, free_port, until
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -128,12 +129,11 @@ async def test_the_manual_lists_every_field_that_differs_from_nats_server(make_s
         await fill(nc)
         await (await connect(server, user="bank", password="secret", name="gone")).close()
         await eventually(lambda: asyncio.to_thread(page, server, "/connz"), lambda connz: "rtt" in connz["connections"][0], "the first PING")
-    manual = (ROOT / "docs/reference/formats.md").read_text().partition("## Differences from nats-server")[2]
     unlisted = []
     for path in ["/varz", "/connz?state=any&auth=1&subs=detail", "/subsz?subs=1&acc=SHOP&test=_INBOX.a.b", "/jsz?consumers=1&config=1&raft=1", "/accountz",
                  "/accountz?acc=SHOP", "/accstatz", "/routez", "/leafz", "/gatewayz"]:
         ours, theirs = (fields(page(server, path)) for server in servers)
-        row = "".join(re.findall(rf"^\| [^|]*`{path.partition('?')[0]}`.*", manual, re.M))
+        row = "".join(re.findall(rf"^\| [^|]*`{path.partition('?')[0]}`.*", MONITORING_FIELDS, re.M))
         assert {k: ours[k] for k in ours.keys() & theirs} == {k: theirs[k] for k in ours.keys() & theirs}
         unlisted += [f"{path} {'has' if field in ours else 'lacks'} {field}" for field in sorted(ours.keys() ^ theirs)
                      if not any(f"`{part}`" in row for part in field.split("."))]

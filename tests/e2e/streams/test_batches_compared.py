@@ -7,6 +7,7 @@ import pytest
 
 from support import harness
 from support.batching import Fast, create, direct, marks, send
+from support.differences import intended
 from support.replicas import request
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.bulk]
@@ -77,8 +78,8 @@ class Script:
         if "up_to_seq" in body:  # beyond the end, the answer of nats-server depends on the kind of storage
             body["up_to_seq"] = min(body["up_to_seq"], (await request(self.nc, f"STREAM.INFO.{self.name}"))["state"]["last_seq"])
         messages, end = await direct(self.nc, self.name, **body)
-        if "no_hdr" in body and "multi_last" not in body:
-            end.pop("Nats-Num-Pending", None)  # nats-server does not count down for messages without headers
+        if "no_hdr" in body and "multi_last" not in body and intended("direct-get-pending"):
+            end.pop("Nats-Num-Pending", None)
         return body, [(m.data, {k: v for k, v in (m.headers or {}).items() if k != "Nats-Time-Stamp"}) for m in messages], end
 
     async def step(self):

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Sends Thebes and nats-server each request in the forms that clients' encoders produce. Thebes must accept what nats-server accepts.
 
-The exceptions are in REFUSED, and in docs/reference/api.md."""
+The exceptions are in REFUSED."""
 import asyncio
 import copy
 import itertools
@@ -12,6 +12,7 @@ import socket
 import pytest
 
 from support import harness
+from support.differences import intended
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 PEER = harness.BUILD / "tools" / "bin" / "nats-server-2.15"
@@ -100,7 +101,10 @@ BODIES = ["", "{}", " { }\r\n", "null", "null\n", " ", "\n", '""', "[]", "0", "-
 CHANGES_OLD = ("STREAM.UPDATE", "STREAM.PURGE", "STREAM.DELETE", "STREAM.SNAPSHOT", "STREAM.MSG.DELETE", "CONSUMER.DELETE", "CONSUMER.PAUSE", "CONSUMER.MSG.NEXT")
 
 # Patterns for the subjects and bodies that only nats-server accepts.
-REFUSED = [r"\\u0000", r"^STREAM\.PURGE\S* (?!\s*(\{|null|\Z))", r"^STREAM\.PURGE\S* \s+\Z", r"^STREAM\.PURGE.*a\.\.b"]
+REFUSED = {
+    intended("nul-in-string"): r"\\u0000",
+    intended("purge-body"): r"^STREAM\.PURGE(\S* (?!\s*(\{|null|\Z))|\S* \s+\Z|.*a\.\.b)",
+}
 
 
 def with_member(body, path, value):
@@ -177,7 +181,7 @@ async def test_requests_that_nats_server_accepts_are_accepted(servers, connect, 
         ours, theirs = await asyncio.gather(*(outcomes(nc, request, texts) for nc in clients))
         assert None in theirs, request
         for text, our, their in zip(texts, ours, theirs, strict=True):
-            if our is not None and their is None and not any(re.search(known, f"{request} {text}") for known in REFUSED):
+            if our is not None and their is None and not any(re.search(known, f"{request} {text}") for known in REFUSED.values()):
                 stricter.append(f"{request} {text!r}: {our}")
     assert not stricter, "\n".join(stricter)
 

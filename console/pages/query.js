@@ -66,10 +66,11 @@ const FIELDS = [
 	{ name: "time_zone", label: "Time zone", advanced: true, placeholder: "Europe/Berlin", hint: "Windows of days begin at midnight there. Empty for UTC." },
 	{ name: "limit", label: "Most rows", type: "number", half: true, advanced: true, placeholder: "1000", check: checkLimit },
 	{ name: "max_messages", label: "Most messages", type: "number", half: true, advanced: true, placeholder: "10000000", hint: "The query fails if it has to read more." },
+	{ name: "as_log", label: "Deletions and history", type: "select", advanced: true, options: [["", "Leave out"], ["on", "Read as a log"]], hint: "Tombstones, and the delete markers and earlier values of a bucket." },
 ];
 
 /** @param {Record<string, string>} values */
-function requestOf({ from, select, group_by, order_by, since, until, limit, max_messages, ...texts }) {
+function requestOf({ from, select, group_by, order_by, since, until, limit, max_messages, as_log, ...texts }) {
 	const time = (/** @type {string} */ text) => (text ? new Date(timeOf(text)).toISOString() : undefined);
 	return {
 		...texts,
@@ -81,14 +82,15 @@ function requestOf({ from, select, group_by, order_by, since, until, limit, max_
 		until: time(until),
 		limit: limit ? Number(limit) : undefined,
 		max_messages: max_messages ? Number(max_messages) : undefined,
+		as_log: as_log ? true : undefined,
 		as_text: true,
 	};
 }
 
 /** @param {Record<string, string>} values */
-function commandOf({ from, select, group_by, order_by, time_zone, limit, max_messages, ...texts }) {
+function commandOf({ from, select, group_by, order_by, time_zone, limit, max_messages, as_log, ...texts }) {
 	const lists = { select: itemsOf(select, "\n"), "group-by": group_by, "order-by": itemsOf(order_by, ",") };
-	return command("query", itemsOf(from || "STATION", ","), { ...lists, ...texts, "time-zone": time_zone, count: limit, "max-messages": max_messages });
+	return command("query", itemsOf(from || "STATION", ","), { ...lists, ...texts, "time-zone": time_zone, count: limit, "max-messages": max_messages, "as-log": Boolean(as_log) });
 }
 
 /** @param {string} json */

@@ -47,10 +47,12 @@ struct slice query_cell_take(struct slice *row);
 
 struct diag;
 struct expr_input;
+struct stream_config;
 struct stream_msg;
 struct query_part;
 /* `fields` is the scan's member "query". Returns NULL and sets *e if it is invalid. */
-struct query_part *query_part_new(json_t *fields, uint64_t hash_seed, struct js_error *e);
+struct query_part *query_part_new(
+	json_t *fields, const struct stream_config *of_stream, uint64_t hash_seed, struct js_error *e);
 void query_part_free(struct query_part *p); /* accepts NULL */
 /* Returns the work, as expr_input_work does. */
 uint64_t query_part_add(struct query_part *p, struct expr_input *in, const struct stream_msg *m);

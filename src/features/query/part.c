@@ -2,6 +2,7 @@
 /* The leader's part of a query: turns the messages of one scan into rows. */
 #include "query_internal.h"
 
+#include "thebes/bucket_format.h"
 #include "thebes/diag.h"
 #include "thebes/json_writer.h"
 #include "thebes/stream.h"
@@ -20,9 +21,11 @@ struct query_part {
 	uint32_t source, partition;
 	uint64_t examined, examined_bytes, examined_max, matched, matched_max;
 	struct part_problem failure;
+	bool skips_tombstones, skips_delete_markers;
 };
 
-struct query_part *query_part_new(json_t *fields, uint64_t hash_seed, struct js_error *e)
+struct query_part *query_part_new(
+	json_t *fields, const struct stream_config *of_stream, uint64_t hash_seed, struct js_error *e)
 {
 	struct query_part *p = NEW(struct query_part);
 	struct buf problem = { 0 };
@@ -37,6 +40,8 @@ struct query_part *query_part_new(json_t *fields, uint64_t hash_seed, struct js_
 	p->partition = (uint32_t)json_get_count(fields, "partition");
 	p->examined_max = json_get_count(fields, "max_messages");
 	p->matched_max = json_get_count(fields, "max_matches");
+	p->skips_tombstones = !p->plan.is_log && of_stream->stages.keys.is_on;
+	p->skips_delete_markers = !p->plan.is_log && query_stream_is_bucket(of_stream->name);
 	return p;
 }
 
@@ -86,12 +91,19 @@ static const char *part_fold_row(struct query_part *p)
 	return is_folded ? NULL : "one of its values cannot be written as JSON";
 }
 
+static bool part_skips(const struct query_part *p, const struct stream_msg *m)
+{
+	if (m->time_ns < p->plan.since_ns || m->time_ns >= p->plan.until_ns) return true;
+	return (p->skips_tombstones && m->payload.n == 0) ||
+	       (p->skips_delete_markers && m->header.n && bucket_entry_removal(m->header));
+}
+
 uint64_t query_part_add(struct query_part *p, struct expr_input *in, const struct stream_msg *m)
 {
 	size_t start = p->rows.n;
 	p->examined++;
 	p->examined_bytes += m->header.n + m->payload.n;
-	if (m->time_ns < p->plan.since_ns || m->time_ns >= p->plan.until_ns) return 0;
+	if (part_skips(p, m)) return 0;
 	expr_input_set_dialect(in, EXPR_DIALECT_STRICT);
 	expr_input_set(in, m->subject, m->header, m->payload);
 	expr_input_set_time(in, m->time_ns);

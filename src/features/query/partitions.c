@@ -29,6 +29,19 @@ static void query_add_partition(struct query *q, json_t *info)
 					   .lacks_until = q->plan.until_ns != INT64_MAX });
 }
 
+/* A scan cannot tell which value of a key was the current one at the moment of its view. */
+static void query_check_history(struct query *q, json_t *info)
+{
+	const char *stream = json_get_text(info, "config.name");
+	if (q->plan.is_log || !query_stream_is_bucket(stream) || json_get_flag(info, "no_leader")) return;
+	if (json_get_number(info, "config.max_msgs_per_subject") != 1)
+		query_fail(q, 400,
+			"%s keeps earlier values of its keys, so a key could count several times: use as_log "
+			"(--as-log) "
+			"to query all stored changes, or a bucket with a history of 1",
+			stream);
+}
+
 static void query_add_station(struct query *q, json_t *found)
 {
 	json_t *infos = json_get_field(found, "partitions");
@@ -42,6 +55,7 @@ static void query_add_station(struct query *q, json_t *found)
 		if (json_field_is(json_array_get(infos, same), "config.name", q->partitions.items[i].stream))
 			query_fail(q, 400, "%s is named twice", name);
 	}
+	if (json_array_size(infos)) query_check_history(q, json_array_get(infos, 0));
 	if (q->error) return;
 	for (size_t i = 0; i < json_array_size(infos); i++)
 		if (!json_get_flag(json_array_get(infos, i), "no_leader"))

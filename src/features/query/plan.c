@@ -3,6 +3,12 @@
 #include "query_internal.h"
 
 #include "thebes/base/values.h"
+#include "thebes/bucket_format.h"
+
+bool query_stream_is_bucket(const char *stream)
+{
+	return slice_has_prefix(slice_of_str(stream), slice_of_str(store_stream_prefix(STORE_BUCKET)));
+}
 
 json_t *query_plan_fields_new(json_t *request)
 {
@@ -14,6 +20,7 @@ json_t *query_plan_fields_new(json_t *request)
 		if (json_array_size(value) || json_string_length(value))
 			json_field_set(fields, keys[i], json_incref(value));
 	}
+	if (json_get_flag(request, "as_log")) json_field_set(fields, "as_log", json_true());
 	bool groups = json_get_field(fields, "group_by") || json_get_field(fields, "window");
 	if (!json_get_field(fields, "select"))
 		json_field_set(fields, "select",
@@ -71,6 +78,7 @@ bool query_plan_init(struct query_plan *plan, json_t *fields, struct buf *proble
 		buf_append_str(problem, "until is before since");
 		return false;
 	}
+	plan->is_log = json_get_flag(fields, "as_log");
 	plan->has_key = spec.group_by_count > 0;
 	plan->has_windows = spec.window_ns > 0;
 	plan->overlaps = spec.every_ns > 0 && spec.every_ns < spec.window_ns;

@@ -18,11 +18,13 @@ struct query_plan {
 	struct expr *where;          /* owned; may be NULL */
 	int64_t since_ns, until_ns;
 	bool has_key, has_windows, overlaps;
+	bool is_log; /* deletions and earlier values of keys are rows too */
 };
 /* Returns false and appends the reason. The plan needs query_plan_deinit in both cases. */
 must_check bool query_plan_init(struct query_plan *plan, json_t *fields, struct buf *problem);
 void query_plan_deinit(struct query_plan *plan);
 json_t *query_plan_fields_new(json_t *request); /* the members that query_plan_init reads, with a default select */
+bool query_stream_is_bucket(const char *stream);
 
 /* A scan returns a plain row as stored time (8 bytes), sequence (8), length (4) and JSON. */
 enum { PLAIN_SEQ_AT = 8, PLAIN_LENGTH_AT = 16, PLAIN_HEAD_BYTES = 20 };

@@ -558,10 +558,10 @@ static bool scan_compile(struct scan *t, struct slice where)
 	return false;
 }
 
-static bool scan_compile_query(struct scan *t, json_t *fields)
+static bool scan_compile_query(struct scan *t, const struct station *s, json_t *fields)
 {
 	struct api_request *r = t->request;
-	t->query = query_part_new(fields, io_random_u64(r->api->io), &r->error);
+	t->query = query_part_new(fields, stream_config(station_stream(s)), io_random_u64(r->api->io), &r->error);
 	if (!t->query) {
 		api_fail(r);
 		return false;
@@ -603,7 +603,7 @@ void api_scan(struct api_request *r, struct station *s, json_t *body)
 	text_search_init(&t->in_header, t->header_text);
 	text_search_init(&t->in_payload, t->text);
 	if (where.n && !scan_compile(t, where)) return;
-	if (query && !scan_compile_query(t, query)) return;
+	if (query && !scan_compile_query(t, s, query)) return;
 	r->get.has_start_time = js_json_get(body, "time") != NULL;
 	t->msgs_max = u64_min(t->msgs_max, SCAN_MSGS_MAX);
 	t->bytes_max = u64_min(t->bytes_max, SCAN_ANSWER_BYTES_MAX);

@@ -288,6 +288,31 @@ def test_the_scans_of_a_query_read_keys_as_of_one_moment(make_server, subject):
     assert rows(server, stream, select=["n = sum(payload)"]) == [(10_000,)]
 
 
+def test_deleted_keys_are_no_rows_and_the_history_of_a_bucket_needs_as_log(make_server):
+    server = make_server(*WEB, jetstream=True, config=USERS)
+    good(run(server, "station", "add", "users", "--retention", "key", "--partitions", 2))
+    good(run(server, "kv", "add", "versions", "--history", 5))
+    for key in ("ann", "bob", "cat"):
+        good(run(server, "produce", "users", "30", "--key", key))
+        good(run(server, "kv", "put", "people", key, "30"))
+        good(run(server, "kv", "put", "versions", "ann", "30"))
+    good(run(server, "produce", "users", "", "--key", "bob"))
+    good(run(server, "kv", "rm", "people", "bob"))
+    good(run(server, "kv", "rm", "people", "cat", "--purge"))
+    good(run(server, "kv", "put", "people", "empty", ""))
+    store(server, "events", ["1"])
+    good(run(server, "produce", "events", "", "--key", "bob"))
+
+    count = {"select": ["count(*)"]}
+    assert [rows(server, name, **count) for name in ("users", "KV_people", "events")] == [[(2,)]] * 3
+    assert rows(server, "KV_people", select=["subject"]) == [("$KV.people.ann",), ("$KV.people.empty",)]
+    assert [rows(server, name, as_log=True, **count) for name in ("KV_people", "KV_versions")] == [[(4,)], [(3,)]]
+    deleted = ("--where", "payload = ''", "--select", "key = header['Thebes-Key']", "--csv")
+    assert good(run(server, "query", "users", "--as-log", *deleted)).split() == ["key", "bob"]
+    refused = ask(server, "users KV_versions", **count)
+    assert refused.status == 400 and "KV_versions keeps earlier values" in refused.message
+
+
 @pytest.mark.bulk
 def test_keys_that_are_updated_during_queries_count_once_also_when_the_leader_changes(make_server):
     nodes = Nodes(lambda **options: make_server(*WEB, **options), config=USERS).start()

@@ -270,7 +270,7 @@ struct conf_gateway {
 	struct conf_tls tls;                 /* with `verify`, always */
 	struct conf_gateway_remote *remotes; /* owned; without this cluster */
 	size_t remote_count;
-	bool rejects_unknown, connect_backoff;
+	bool rejects_unknown, connect_backoff, allows_duplicate_streams;
 	int64_t connect_retries, ping_max;
 	uint64_t auth_timeout_ns, ping_interval_ns;
 };

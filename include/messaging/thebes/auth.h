@@ -141,7 +141,8 @@ struct account {
 	size_t pending_consumer_count;              /* consumers whose pending messages are charged to `memory` */
 	uint64_t connection_count, leaf_node_count; /* open sessions of clients, and of leaf nodes */
 	uint64_t uncounted_count;                   /* further sessions: see auth_session_uncount */
-	uint64_t remote_connection_count;  /* at other nodes, as they last reported it; for accounts with a JWT */
+	/* At other nodes, as they last reported it; 0 unless the account has such a limit there. */
+	uint64_t remote_connection_count, remote_leaf_node_count;
 	struct account_settings *settings; /* owned; NULL unless it was made while the server ran */
 	struct account_trust *trust;       /* owned and private; NULL if it never had a JWT */
 	bool hosts_callout;                /* the authorization service listens in it */

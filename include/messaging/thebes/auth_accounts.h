@@ -53,6 +53,8 @@ struct auth_watch {
 	void (*on_account)(struct auth_watch *w, struct account *account);
 	/* Sessions may have other rights or limits, or have ended: renew them. */
 	void (*on_sessions)(struct auth_watch *w);
+	/* The account has a limit of connections or of leaf nodes, and the number of these has changed. */
+	void (*on_count)(struct auth_watch *w, struct account *account);
 	struct list link; /* private */
 };
 void auth_watch_add(struct auth *a, struct auth_watch *w);

@@ -156,6 +156,7 @@ struct node {
 	struct sharing *sharing;                 /* owned */
 	struct stored_accounts *stored_accounts; /* owned; NULL without JetStream */
 	struct stored_quotas *stored_quotas;     /* the same */
+	struct account_usage *account_usage;     /* owned; NULL on a single node */
 	struct stapler *stapler;                 /* owned; NULL without OCSP stapling */
 	struct proxy *proxy;                     /* owned; NULL on a single node */
 	struct auth_watch auth_watch;

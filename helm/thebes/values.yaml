@@ -81,7 +81,7 @@ config:
   jetstream:
     enabled: true # stations and streams; the chart `nats` has false here
     fileStore:
-      enabled: true
+      enabled: true # false: only memory streams; with pvc.enabled false too, the store is on tmpfs (docs/operate/kubernetes.md#memory-only-storage)
       dir: /data
       pvc:
         enabled: true # false: messages are lost with the pod, unless you mount a volume at `dir`
@@ -104,6 +104,7 @@ config:
     memoryStore:
       enabled: false
       maxSize: 1Gi
+      volumeSize: "" # of a store on tmpfs, out of the container's memory limit; 1.5 times maxSize plus 384Mi if not set
     # After the volumes were put back from snapshots: a new label, such as the date. It acts once, and may stay
     # (docs/operate/kubernetes.md#restoring-volume-snapshots).
     restored: ""

@@ -73,6 +73,15 @@ tiering:
 journal:
   dir: {{ .dir | quote }}
 {{- end }}
+{{- with include "thebes.tmpfs" . | fromJson }}
+{{- with .slotSize }}
+journal:
+  slot_size: << {{ . }} >>
+{{- end }}
+{{- with .memoryLimit }}
+memory_limit: << {{ . }} >>
+{{- end }}
+{{- end }}
 {{- if include "thebes.zoneLabel" . }}
 server_tags: [<< $ZONE_TAG >>]
 {{- end }}
@@ -182,18 +191,26 @@ max_memory_store: {{ if .memoryStore.enabled }}<< {{ include "thebes.size" (list
        the value below config.jetstream, the value. */}}
 {{- define "thebes.size" -}}
 {{- $text := include "thebes.text" (index . 1) -}}
-{{- $number := regexFind "^[+]?([0-9]+[.]?[0-9]*|[.][0-9]+)([eE][+-]?[0-9]+)?" $text -}}
-{{- $unit := trimPrefix $number $text | lower -}}
 {{- if regexMatch "^(?i)(-1|[0-9]+([kmgtpe](i|b|ib)?)?|[$][a-z0-9_]+)$" $text -}}
   {{- $text -}}
-{{- else if and $number (regexMatch "^([kmgtpe](i|b|ib)?)?$" $unit) -}}
+{{- else if include "thebes.bytes" $text -}}
+  {{- include "thebes.bytes" $text -}}
+{{- else -}}
+  {{- fail (printf "config.jetstream.%s: expected a size such as 10Gi or 1.5Gi, found %q" (index . 0) $text) -}}
+{{- end -}}
+{{- end }}
+
+{{- /* A size as a number of bytes; empty if the value is no size. */}}
+{{- define "thebes.bytes" -}}
+{{- $text := include "thebes.text" . -}}
+{{- $number := regexFind "^[+]?([0-9]+[.]?[0-9]*|[.][0-9]+)([eE][+-]?[0-9]+)?" $text -}}
+{{- $unit := trimPrefix $number $text | lower -}}
+{{- if and $number (regexMatch "^([kmgtpe](i|b|ib)?)?$" $unit) -}}
   {{- $bytes := float64 $number -}}
   {{- range until (get (dict "" 0 "k" 1 "m" 2 "g" 3 "t" 4 "p" 5 "e" 6) (trunc 1 $unit)) -}}
     {{- $bytes = mulf $bytes (gt (len $unit) 1 | ternary 1024 1000) -}}
   {{- end -}}
   {{- int64 $bytes -}}
-{{- else -}}
-  {{- fail (printf "config.jetstream.%s: expected a size such as 10Gi or 1.5Gi, found %q" (index . 0) $text) -}}
 {{- end -}}
 {{- end }}
 

@@ -66,7 +66,13 @@ spec:
     {{- with .Values.config.jetstream }}
     {{- if and .enabled (not .fileStore.pvc.enabled) }}
     - name: data
+      {{- with include "thebes.tmpfs" $ | fromJson }}
+      emptyDir:
+        medium: Memory
+        sizeLimit: {{ .size }}
+      {{- else }}
       emptyDir: {}
+      {{- end }}
     {{- end }}
     {{- end }}
 {{- end }}

@@ -516,6 +516,47 @@ def test_each_spelling_of_a_size_runs(make_pod, size, count):
     assert (limits["max_storage"], limits["max_memory"]) == (count, count)
 
 
+def memory_only(limit="4Gi", claim=False, **memory_store):
+    jetstream = {"fileStore": {"enabled": False, "pvc": {"enabled": claim}}, "memoryStore": {"enabled": True, **memory_store}}
+    return {"config": {"jetstream": jetstream}, "container": {"resources": {"limits": {"memory": limit} if limit else {}}}}
+
+
+def tmpfs_of(values):
+    """Returns the volume of the store, and the settings that depend on it."""
+    objects = render(values=values)
+    (volume,) = [v for v in one(objects, "StatefulSet")["spec"]["template"]["spec"]["volumes"] if v["name"] == "data"]
+    return volume["emptyDir"], dict(re.findall(r"(memory_limit|slot_size): (\w+)", one(objects, "ConfigMap")["data"]["nats.conf"]))
+
+
+def test_a_memory_only_store_is_a_tmpfs_whose_size_the_server_does_not_use():
+    assert tmpfs_of(memory_only()) == ({"medium": "Memory", "sizeLimit": "1920Mi"}, {"memory_limit": "2176MiB", "slot_size": "8MiB"})
+    assert tmpfs_of(memory_only(None, maxSize=-1, volumeSize="1.5Gi")) == ({"medium": "Memory", "sizeLimit": "1536Mi"}, {"slot_size": "8MiB"})
+    assert tmpfs_of({"config": {"jetstream": {"fileStore": {"pvc": {"enabled": False}}}}}) == ({}, {})
+
+    large = memory_only(None)  # with the limit where the chart `nats` has it
+    large["config"]["merge"] = {"max_payload": "<< 8MB >>"}
+    large["container"]["merge"] = {"resources": {"limits": {"memory": "3Gi"}}}
+    assert tmpfs_of(large) == ({"medium": "Memory", "sizeLimit": "2304Mi"}, {"memory_limit": "768MiB"})
+
+
+def test_a_memory_only_store_that_cannot_work_is_reported(tmp_path):
+    for values, message in ((memory_only("2Gi"), "limit of 2048Mi leaves less than 256Mi beside the store's tmpfs of 1920Mi"),
+                            (memory_only(maxSize=-1), "memoryStore.volumeSize: "), (memory_only(volumeSize="much"), "memoryStore.volumeSize: ")):
+        code, _, error = template(values=values)
+        assert code != 0 and message in error, error
+    assert "new memory streams are refused" in notes(tmp_path, memory_only(claim=True))
+
+
+async def test_a_memory_only_pod_takes_memory_streams(make_pod):
+    pod = make_pod(memory_only())
+    nc = await nats.connect(pod.url())
+    await nc.jetstream(timeout=30).add_stream(name="S", storage="memory")
+    assert (await nc.jetstream(timeout=30).publish("S", b"x")).seq == 1
+    await nc.close()
+    assert (pod.volume("data") / "jetstream/journal/00").stat().st_size == 8 * 2**20
+    assert "Memory is limited to 2176 MiB" in pod.log("nats")
+
+
 @pytest.mark.bulk
 def test_journal_on_a_second_volume_runs(make_pod):
     journal = {"pvc": {"enabled": True, "storageClassName": "nvme"}}

@@ -3,6 +3,7 @@
 import os
 import re
 import subprocess
+import tempfile
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -33,6 +34,7 @@ class Pod:
         self.address, self.enter = address, list(enter)  # the words that run a command in the pod's network
         self.directory = Path(directory)
         self.processes = {}
+        self.in_memory = []  # the directories of volumes on tmpfs
         self.files = {"x-thebes-admin": {"password": ADMIN_PASSWORD}}
         self.files |= {o["metadata"]["name"]: o["data"] for o in objects if o["kind"] == "ConfigMap"} | secrets
         (owner,) = [o for o in objects if o["kind"] == kind]
@@ -43,7 +45,7 @@ class Pod:
         self.mounts = {m["mountPath"]: m["name"] for c in self.spec["containers"] for m in c["volumeMounts"]}
         claims = [{"name": c["metadata"]["name"]} for c in owner["spec"].get("volumeClaimTemplates", [])]
         for volume in self.spec["volumes"] + claims:
-            self.volume(volume["name"]).mkdir(parents=True)
+            self.make_volume(volume)
             self.fill(volume)
         programs = self.directory / "bin"
         programs.mkdir()
@@ -52,6 +54,15 @@ class Pod:
 
     def volume(self, name):
         return self.directory / "volumes" / name
+
+    def make_volume(self, volume):
+        path = self.volume(volume["name"])
+        path.parent.mkdir(parents=True, exist_ok=True)
+        if volume.get("emptyDir", {}).get("medium") == "Memory":
+            self.in_memory.append(tempfile.TemporaryDirectory(dir="/dev/shm"))
+            path.symlink_to(self.in_memory[-1].name)
+        else:
+            path.mkdir()
 
     def fill(self, volume):
         source = volume.get("configMap", {}).get("name") or volume.get("secret", {}).get("secretName")
@@ -132,3 +143,5 @@ class Pod:
             if process.poll() is None:
                 os.killpg(process.pid, 9)  # a shell may have started others
                 process.wait()
+        for directory in self.in_memory:
+            directory.cleanup()

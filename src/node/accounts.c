@@ -5,6 +5,8 @@
 #include "thebes/auth_accounts.h"
 #include "thebes/hidden_streams.h"
 #include "thebes/jwt.h"
+#include "thebes/log_place.h"
+#include "thebes/memory_streams.h"
 
 static struct slice account_key(const void *item) { return slice_of_str(((const struct conf_account *)item)->name); }
 
@@ -93,6 +95,18 @@ static void jetstream_limit_account(
 	stations_limit(&js->stations, account, &all);
 }
 
+static void jetstream_limit_memory_streams(struct jetstream *js, const struct conf *conf)
+{
+	const bool is_readable_on_disk = !log_is_on_tmpfs(js->log) && !log_is_encrypted(js->log);
+	const bool has_only_memory = conf->jetstream.max_store == 0 && conf->jetstream.max_memory != 0;
+	const bool refuses = has_only_memory && is_readable_on_disk;
+	if (refuses && !js->stations.refuses_memory_streams)
+		diag_line(js->diag, DIAG_WARN,
+			"JetStream: this node refuses new memory streams, because " MEMORY_STREAMS_PROBLEM
+			": " MEMORY_STREAMS_REMEDY);
+	js->stations.refuses_memory_streams = refuses;
+}
+
 void jetstream_set_limits(struct jetstream *js, struct auth *auth, const struct conf *conf)
 {
 	struct account *a;
@@ -105,6 +119,7 @@ void jetstream_set_limits(struct jetstream *js, struct auth *auth, const struct 
 		.msgs_max = conf->jetstream.batch.msgs_max,
 		.timeout_ns = (int64_t)conf->jetstream.batch.timeout_ns };
 	stations_limit(&js->stations, NULL, &server);
+	jetstream_limit_memory_streams(js, conf);
 	js->stations.forbids_early_acks = !conf->jetstream.allows_early_acks;
 	js->stations.acks_async_early = conf->jetstream.acks_async_early;
 	for (size_t i = 0; (a = map_next(&auth->accounts, &i)) != NULL;)

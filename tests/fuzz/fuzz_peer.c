@@ -65,7 +65,8 @@ static void check_load(struct slice in)
 	buf_clear(&b);
 	if (node_profile_decode(in, &p)) {
 		node_profile_encode(&b, &p);
-		ASSERT(slice_has_prefix(in, buf_slice(&b)));
+		ASSERT(slice_has_prefix(
+			in, slice_first(buf_slice(&b), b.n - PROFILE_TAIL_BYTES))); /* the tail is optional */
 		c.nodes[0] = c.nodes[1] = (struct plan_node) { .tags = p.tags,
 			.capacity_bytes = p.capacity_bytes,
 			.free_bytes = { p.free_bytes[0], p.free_bytes[1] } };

@@ -13,6 +13,8 @@ bool log_journal_shares_device(const struct log *l);
 /* Return the file systems that the start found. */
 enum io_file_system log_store_file_system(const struct log *l);
 enum io_file_system log_journal_file_system(const struct log *l);
+bool log_is_on_tmpfs(const struct log *l); /* both the store and the journal */
+bool log_is_encrypted(const struct log *l);
 /* Returns the number of empty blocks that the start wrote because the journal had moved. */
 unsigned log_journal_added_blocks(const struct log *l);
 /* Returns the directory whose device hangs, while log_disk_hang reports one. */

@@ -117,6 +117,9 @@ struct stations {
 	/* The store of MQTT of an account has opened; may be NULL. */
 	void (*on_mqtt_store)(void *arg, struct account *account);
 	void *on_mqtt_store_arg;
+	/* Identifies an account's present time as the primary of other regions; 0: it is none. May be NULL. */
+	uint64_t (*region_tenure)(void *arg, struct slice account);
+	void *region_tenure_arg;
 	struct io_timer shortage_timer;       /* runs while a node is short of memory */
 	struct io_timer next_turn;            /* fires at once: more is left to deliver than one turn allows */
 	ARRAY(struct setback_entry) setbacks; /* oldest first (thebes/setbacks.h) */
@@ -142,6 +145,7 @@ struct stations {
 	 * kept. */
 	bool config_may_be_old;
 	bool forbids_early_acks, acks_async_early; /* settings of the server (thebes/station_acks.h) */
+	bool refuses_memory_streams;               /* new ones, on this node (thebes/memory_streams.h) */
 	struct stations_advised {                  /* advisories.c: the cluster as of the last turn */
 		uint64_t changes, catalogue_term;
 		uint64_t reached[CATALOGUE_MEMBERS_MAX]; /* by member: its raft id if it was up, else 0 */

@@ -19,12 +19,13 @@ static void config_set_subjects(json_t *config, json_t *others)
 	json_decref(own);
 }
 
-/* Without the key, `persist_mode: async` may still give early acknowledgements. */
-static void config_keep_synced(json_t *config, json_t *changes)
+/* Without the key, `persist_mode: async` and a plain stream in memory may still have early acknowledgements. */
+static void config_keep_synced(json_t *config, json_t *changes, bool is_station)
 {
 	const json_t *acks = json_object_get(json_object_get(changes, "metadata"), ACKS_KEY);
-	if (json_is_null(acks) && json_field_is(config, "persist_mode", "async"))
-		config_set_metadata(config, ACKS_KEY, "synced");
+	const bool may_be_early = json_field_is(config, "persist_mode", "async") ||
+				  (!is_station && json_field_is(config, "storage", "memory"));
+	if (json_is_null(acks) && may_be_early) config_set_metadata(config, ACKS_KEY, "synced");
 }
 
 static json_t *partition_changed_config(const struct station_operation *op, unsigned part)
@@ -32,7 +33,7 @@ static json_t *partition_changed_config(const struct station_operation *op, unsi
 	json_t *config = json_deep_copy(json_object_get(op->parts[part].info, "config"));
 	json_t *subjects = json_object_get(op->request, "subjects");
 	config_patch(config, json_object_get(op->request, "changes"));
-	config_keep_synced(config, json_object_get(op->request, "changes"));
+	config_keep_synced(config, json_object_get(op->request, "changes"), op->is_station);
 	if (json_get_flag(op->request, "promote")) config_promote(config, op->is_station);
 	long long age_ns = json_get_number(config, "max_age");
 	if (age_ns > 0 &&

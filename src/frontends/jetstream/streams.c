@@ -576,6 +576,7 @@ void api_stream_create(struct api_request *r)
 	r->catalogue_req = (struct catalogue_req) { .done = meta_done };
 	if (!api_place(r)) return;
 	api_choose_stream_creator(r);
+	r->config.is_early_by_default = stations_may_mark_early(r->api->stations, &r->config);
 	r->in_catalogue = true;
 	catalogue_stream_create(r->api->catalogue, r->account->name, &r->config, &r->catalogue_req);
 }
@@ -653,6 +654,7 @@ void api_stream_update(struct api_request *r)
 	r->catalogue_req = (struct catalogue_req) { .done = meta_done };
 	if (!api_place(r)) return;
 	if (station_listed_config(s)->creator) r->config.creator = mem_strdup(station_listed_config(s)->creator);
+	r->config.is_early_by_default = station_listed_config(s)->is_early_by_default;
 	r->in_catalogue = true;
 	log_changed_settings(r, s);
 	mirror_leftovers_list(&r->leftovers, r->api->stations, s, &r->config);

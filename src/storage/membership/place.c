@@ -4,6 +4,7 @@
 
 #include <jansson.h>
 
+#include "thebes/memory_streams.h"
 #include "thebes/station_status.h"
 #include "thebes/stream/memory.h"
 
@@ -46,6 +47,8 @@ static struct plan_node model_node(const struct membership *m, unsigned number)
 		p = (struct node_profile) { .free_bytes = { UINT64_MAX, UINT64_MAX },
 			.limit_bytes = { [STREAM_FILE] = (uint64_t)own->max_store,
 				[STREAM_MEMORY] = (uint64_t)own->max_memory },
+			.disk_free_bytes = UINT64_MAX,
+			.refuses_memory_streams = m->stations->refuses_memory_streams,
 			.tags = buf_slice(&m->balance->members[number].stored_tags) };
 	return (struct plan_node) { .state = member_state(m, number),
 		.is_removed = member->is_removed,
@@ -53,8 +56,10 @@ static struct plan_node model_node(const struct membership *m, unsigned number)
 		.is_drained = nodes_have(m->balance->drained, (int)number),
 		.is_full = is_disk_full || raft_memory_shortage(m->groups, member->id).pressure != MEMORY_NORMAL,
 		.has_known_tags = is_known || p.tags.n,
+		.refuses_memory_streams = p.refuses_memory_streams,
 		.tags = p.tags,
 		.capacity_bytes = p.capacity_bytes,
+		.disk_free_bytes = p.disk_free_bytes,
 		.free_bytes = { p.free_bytes[0], p.free_bytes[1] },
 		.limit_bytes = { p.limit_bytes[0], p.limit_bytes[1] },
 		.reserved_bytes = { placed->reserved[0], placed->reserved[1] },
@@ -198,7 +203,8 @@ uint16_t membership_place(struct membership *m, const struct place_request *q, s
 	if (why == OBSTACLE_NONE && has_new_tags)
 		(void)plan_choose(&c, &need, (struct plan_choice) { 0 }, replicas, &why);
 	const struct plan_choice choice = { .kept = q->placed,
-		.preferred = replicas == 1 ? (uint16_t)~plan_strays(&c, &need) : 0 };
+		.preferred = replicas == 1 ? (uint16_t)~plan_strays(&c, &need) : 0,
+		.is_optional = !row || (old && old->is_restoring) };
 	if (why == OBSTACLE_NONE && nodes_count(q->placed) < replicas)
 		chosen = place_choose(m, &c, &need, choice, replicas, &why);
 	if (why == OBSTACLE_NONE && !q->placed && !place_check_memory(m, chosen, e)) return 0;
@@ -209,6 +215,8 @@ uint16_t membership_place(struct membership *m, const struct place_request *q, s
 	if (why == OBSTACLE_NONE) return chosen;
 	if (why == OBSTACLE_SPACE)
 		(void)js_error_set(e, need.storage == STREAM_MEMORY ? JS_MEMORY_RESOURCES : JS_STORAGE_RESOURCES, NULL);
+	else if (why == OBSTACLE_MEMORY_REFUSED)
+		(void)memory_stream_refuse(e);
 	else if (why == OBSTACLE_NODES || why == OBSTACLE_OFFLINE)
 		(void)js_error_set(e, JS_NO_PEERS, NULL);
 	else

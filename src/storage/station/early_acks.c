@@ -1,17 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A PubAck that is sent before the sync gives up a guarantee, so nobody may get one unasked, and every list must show the
- * mode that is in effect. This file has the one rule for publishes and lists, and the check of requests. */
+/* A PubAck that is sent before the sync gives up a guarantee, so only streams that ask for it or are in memory get
+ * one, and every list must show the mode that is in effect. This file has the one rule for publishes and lists, and the
+ * check of requests. */
 #include "station_internal.h"
 
+#include "thebes/auth_by_name.h"
 #include "thebes/internal_streams.h"
 #include "thebes/station_acks.h"
+
+constexpr unsigned EARLY_DEFAULT_FORMAT_LEVEL = 11;
 
 enum early_acks_reason early_acks_reason_of(const struct stations *t, const struct stream_config *c)
 {
 	if (stream_is_internal(slice_of_str(c->name), slice_of_str(c->description))) return EARLY_ACKS_NONE;
 	if (c->storage == STREAM_MEMORY && !t->relay) return EARLY_ACKS_MEMORY;
 	if (c->stages.acks == STREAM_ACKS_EARLY) return EARLY_ACKS_METADATA;
-	return c->is_persist_async && !c->stages.has_acks ? EARLY_ACKS_ASYNC : EARLY_ACKS_NONE;
+	if (c->stages.has_acks) return EARLY_ACKS_NONE;
+	if (c->storage == STREAM_MEMORY && c->is_early_by_default) return EARLY_ACKS_MEMORY;
+	return c->is_persist_async ? EARLY_ACKS_ASYNC : EARLY_ACKS_NONE;
 }
 
 bool station_acks_early(const struct station *s)
@@ -22,6 +28,13 @@ bool station_acks_early(const struct station *s)
 }
 
 /* ---- requests ---- */
+
+bool stations_may_mark_early(const struct stations *t, const struct stream_config *c)
+{
+	const struct slice name = slice_of_str(c->name);
+	if (c->storage != STREAM_MEMORY || partition_station(name).n || stream_name_is_reserved(name)) return false;
+	return !log_format_level_refusal(t->groups->log, EARLY_DEFAULT_FORMAT_LEVEL);
+}
 
 static bool stream_asks_for_early_acks(const struct stations *t, struct slice account, struct slice name)
 {

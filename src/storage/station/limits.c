@@ -4,6 +4,7 @@
  * streams reserve with max_bytes. */
 #include "station_internal.h"
 
+#include "thebes/memory_streams.h"
 #include "thebes/station_status.h"
 #include "thebes/stream/memory.h"
 #include "thebes/stream/schedules.h"
@@ -235,6 +236,7 @@ bool stations_can_store(struct stations *t, const struct account *account, const
 {
 	enum stream_storage storage = c->storage;
 	bytes = u64_min(bytes, INT64_MAX);
+	if (storage == STREAM_MEMORY && t->refuses_memory_streams) return memory_stream_refuse(e);
 	if (!is_over(t->used[storage] + bytes, storage_limit(&t->limits, storage)) &&
 		stations_account_can_store(t, account, c, bytes))
 		return true;
@@ -302,6 +304,8 @@ bool stations_may_have(struct stations *t, const struct account *account, const 
 	/* a limit of 0 disables the storage: the stream could never store a message */
 	bool is_disabled = storage_limit(l, c->storage) == 0 || of_server == 0;
 	if ((is_new || r.changes_tier) && is_disabled) return js_error_set(e, full, NULL);
+	if (is_new && !t->relay && c->storage == STREAM_MEMORY && t->refuses_memory_streams)
+		return memory_stream_refuse(e);
 	if (c->max_bytes <= 0) return true;
 	if (largest > 0 && c->max_bytes > largest) return js_error_set(e, JS_STREAM_MAX_STREAM_BYTES, NULL);
 	uint64_t bytes = station_config_reserved_bytes(c) + coming_bytes;

@@ -119,12 +119,45 @@ def test_persist_mode_async_counts_only_if_the_operator_enables_it(site):
     site.reload("early_acks_for_async: true, early_acks: false", set())
 
 
-def test_in_a_cluster_memory_is_synced_and_each_node_shows_the_mode(make_server):
+def test_in_a_cluster_a_station_in_memory_is_synced_and_each_node_shows_the_mode(make_server):
     nodes = Nodes(make_server, config='web { listen: "127.0.0.1:-1" }').start()
     first, last = Site(nodes[0]), Site(nodes[2])
     good(first.run("station", "add", "clicks", "--acks", "early", "--replicas", "3"))
     good(first.run("station", "add", "cache", "--storage", "memory"))
     until(lambda: (last.modes("clicks"), last.modes("cache")) == ({"early"}, {"synced"}), "the modes on another node", pause=0.1)
+
+
+def test_in_a_cluster_a_new_memory_stream_is_early_unless_it_or_the_operator_declines(make_server, tmp_path):
+    settings = tmp_path / "settings.conf"
+    settings.write_text("jetstream {}")
+    nodes = Nodes(make_server, config=f'include "{settings}"').start()
+    site, memory = Site(nodes[0]), {"storage": "memory", "num_replicas": 3}
+
+    def reload(text, early_streams):
+        settings.write_text(f"jetstream {{ {text} }}")
+        for node in nodes.nodes:
+            node.reload()
+        until(lambda: site.early_streams() == early_streams, f"early acknowledgements of exactly {early_streams}", pause=0.05)
+
+    created = site.create("M", **memory)
+    assert created["thebes_acks"] == "early" and "early" not in str(created["config"])
+    assert site.create("M", **memory)["config"] == created["config"]
+    site.create("DECLINES", **memory, metadata={"thebes.acks": "synced"})
+    site.create("forged$1", **memory, thebes_early_by_default=True)
+    site.api("STREAM.UPDATE.M", {"name": "M", "max_msgs": 5, **memory})
+    reload("", {"M"})
+
+    reload("early_acks: false", set())
+    assert "thebes_acks" not in site.create("LATER", **memory)
+    reload("", {"M", "LATER"})
+    good(site.run("station", "set", "LATER", "--acks", "synced"))
+    reload("", {"M"})
+
+    good(site.run("backup", tmp_path / "saved"))
+    for name in ("M", "LATER"):
+        site.api(f"STREAM.DELETE.{name}")
+    good(site.run("restore", tmp_path / "saved"))
+    assert "thebes_acks" not in site.api("STREAM.INFO.LATER") and site.api("STREAM.INFO.M")["thebes_acks"] == "early"
 
 
 async def test_a_region_copies_the_setting(make_server, connect):

@@ -90,7 +90,7 @@ async def test_an_accounts_limits(make_server, connect, tmp_path):
 @pytest.mark.parametrize("config,err_code", [
     ('jetstream {{ max_memory_store: 0, store_dir: "{dir}" }}\n', 10028),
     ('jetstream {{ store_dir: "{dir}" }}\naccounts {{ A {{ users [{{user: a, password: a}}], jetstream {{ max_mem: 0 }} }} }}\nno_auth_user: a\n', 10028),
-    ('jetstream {{ max_file_store: 0, store_dir: "{dir}" }}\n', 10047),
+    ('jetstream {{ max_file_store: 0, key: "%s", store_dir: "{dir}" }}\n' % ("k" * 32), 10047),  # memory streams need the key
 ])
 async def test_storage_that_is_switched_off(make_server, connect, tmp_path, config, err_code):
     """With a limit of 0, as the Kubernetes chart sets for memory, no stream can be created."""

@@ -114,7 +114,7 @@ async def test_a_client_reads_its_own_writes(make_server, connect, disk):
 
 
 async def test_the_next_operation_meets_every_effect_of_an_acknowledged_publish(make_server, connect):
-    """Memory streams of a single node are early without asking, so they must answer as synced ones do."""
+    """Memory streams are early without asking, so they must answer as synced ones do."""
     nc = await connect(make_server(jetstream=True))
     expect, rollup = "Nats-Expected-Last-Subject-Sequence", "Nats-Rollup"
 
@@ -242,6 +242,26 @@ async def test_a_stop_waits_for_the_disk_and_loses_nothing(make_server, connect,
 
     nc = await connect(server.start())
     assert (await read_all(nc, "S"), await read_all(nc, "T")) == ({1: "being written"}, {1: "only in memory"})
+
+
+async def test_a_replicated_memory_stream_replies_while_all_disks_hang_and_outlives_a_restart(make_server, connect, disk):
+    nodes = Nodes(lambda **options: make_server(env=disk.env, **options)).start()
+    nc = await connect(nodes[0], allow_reconnect=False)
+    js = nc.jetstream(timeout=60)
+    for name in ("S", "station$1"):
+        await js.add_stream(name=name, storage="memory", num_replicas=3)
+        await all_current(nc, name)
+
+    with disk.hanging():
+        waiting = await ask_later(nc, "station$1", b"synced")
+        assert (await js.publish("S", b"early")).seq == 1
+        assert await has_no_answer(nc, waiting)
+    assert (await answer_of(waiting))["seq"] == 1 and (await stream_info(nc))["state"]["messages"] == 1
+
+    for node in nodes.nodes:
+        node.kill()
+    nc = await connect(nodes.ready([node.start() for node in nodes.nodes])[0])
+    assert await read_all(nc) == {1: "early"} and (await stream_info(nc))["thebes_acks"] == "early"
 
 
 async def test_three_replicas_reply_early_at_every_node_and_survive_the_leaders_crash(make_server, connect):

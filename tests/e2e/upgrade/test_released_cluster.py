@@ -254,6 +254,29 @@ async def test_each_version_refills_an_empty_disk_of_the_other(make_server, conn
         assert await read_all(nc) == acked
 
 
+async def test_only_memory_streams_from_after_the_upgrade_acknowledge_early(make_server, connect):
+    nodes = Nodes(lambda **options: make_server(binary=Path(PREVIOUS), **options)).start()
+
+    async def create(name):
+        nc = await connect(nodes[0], allow_reconnect=False)
+        await nc.jetstream(timeout=60).add_stream(name=name, storage="memory", num_replicas=3)
+        await publish(nc.jetstream(), name, "kept")
+        return nc
+
+    await create("BEFORE")
+    for node in nodes.nodes:
+        assert node.stop() == 0
+        node.binary = binary_under_test()
+        nodes.ready([node.start()])
+    await create("DURING")
+    finish_upgrade(nodes)
+    nc = await create("AFTER")
+    await nc.jetstream(timeout=60).update_stream(name="BEFORE", storage="memory", num_replicas=3, max_msgs=5)
+
+    for name, acks in ("BEFORE", None), ("DURING", None), ("AFTER", "early"):
+        assert (await stream_info(nc, name)).get("thebes_acks") == acks and await read_all(nc, name) == {1: "kept"}
+
+
 def test_rest_on_an_upgraded_node_reads_partitions_that_earlier_versions_lead(make_server):
     binaries = [binary_under_test(), Path(PREVIOUS), Path(PREVIOUS)]
     nodes = Nodes(lambda **options: make_server(binary=binaries.pop(0), **options), config='web { listen: "127.0.0.1:-1" }').start()

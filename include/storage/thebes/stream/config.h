@@ -66,9 +66,10 @@ struct stream_tier {                               /* thebes/stream/tier.h */
 	int64_t local_max_age_ns, local_max_bytes; /* 0: no such limit; both 0: an hour */
 };
 
-#define PROTECT_KEY "thebes.protect"         /* in the metadata */
-#define NEEDS_GROUP_KEY "thebes.needs_group" /* in the metadata */
-#define ACKS_KEY "thebes.acks"               /* in the metadata (thebes/station_acks.h) */
+#define PROTECT_KEY "thebes.protect"                /* in the metadata */
+#define NEEDS_GROUP_KEY "thebes.needs_group"        /* in the metadata */
+#define ACKS_KEY "thebes.acks"                      /* in the metadata (thebes/station_acks.h) */
+#define EARLY_DEFAULT_KEY "thebes_early_by_default" /* in stored configurations and backups */
 enum stream_acks { STREAM_ACKS_SYNCED, STREAM_ACKS_EARLY };
 
 #define PAUSE_SCHEDULES_KEY "thebes.pause_schedules" /* in the metadata */
@@ -119,6 +120,7 @@ struct stream_config {
 	bool allow_atomic, allow_batched; /* atomic batches; fast batches */
 	bool allow_msg_counter, allow_msg_schedules;
 	bool is_persist_async;           /* has an effect only with jetstream.early_acks_for_async */
+	bool is_early_by_default;        /* thebes/station_acks.h. Stored, but neither shown nor compared */
 	struct stream_mapping transform; /* subject_transform: of messages before they are stored */
 	struct stream_mapping republish; /* of messages after they are stored */
 	bool republish_headers_only;

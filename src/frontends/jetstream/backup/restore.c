@@ -17,6 +17,7 @@
 #include "thebes/old_keys.h"
 #include "thebes/quota.h"
 #include "thebes/s2.h"
+#include "thebes/station_acks.h"
 
 #include <jansson.h>
 
@@ -350,6 +351,8 @@ static void restore_sources(struct restore *w, struct station *s)
 	if (e == OK) e = restore_old_keys(w, s);
 	restore_set_source_owners(w);
 	restore_set_stream_creator(w);
+	w->config.is_early_by_default = json_is_true(json_object_get(w->state, EARLY_DEFAULT_KEY)) &&
+					stations_may_mark_early(w->api->stations, &w->config);
 	if (e == ERR_FULL) {
 		restore_step_soon(w, MILLIS(STEP_MS));
 	} else if (e != OK) {

@@ -187,7 +187,7 @@ static bool append_consumer(void *arg, struct consumer *c)
 	return !to->has_failed;
 }
 
-/* Readers that do not know the members about sources, keys, the creator and epochs ignore them. */
+/* Readers that do not know the members about sources, keys, the creator, early acks and epochs ignore them. */
 static void append_state(struct snapshot *w, const struct station *s, struct slice state, int64_t now_ns)
 {
 	struct buf text = { 0 };
@@ -197,6 +197,7 @@ static void append_state(struct snapshot *w, const struct station *s, struct sli
 	mirror_backup_print(&text, w->api->stations, s);
 	old_keys_print(&text, w->api->upgrade->log, w->api->catalogue, s);
 	if (station_listed_config(s)->creator) json_put_str(&text, CREATOR_KEY, station_listed_config(s)->creator);
+	if (station_listed_config(s)->is_early_by_default) json_put_bool(&text, EARLY_DEFAULT_KEY, true);
 	if (epochs.count) epochs_put(&text, EPOCHS_STATE_KEY, &epochs);
 	json_end_object(&text);
 	append_entry(&w->raw, SLICE("state.json"), now_ns, 0, SLICE_NULL, buf_slice(&text));

@@ -14,6 +14,7 @@
 #include "thebes/log_place.h"
 #include "thebes/store_file.h"
 #include "thebes/log_space.h"
+#include "thebes/memory_streams.h"
 #include "thebes/oidc.h"
 #include "thebes/tier.h"
 
@@ -396,9 +397,30 @@ static void check_file_system(struct checkup *k, const char *part, const char *d
 	checkup_add(k, &f);
 }
 
+static void check_memory_streams(struct checkup *k, const struct monitor *m)
+{
+	const struct stations *t = m->store.stations;
+	struct finding f;
+	if (!t->refuses_memory_streams || !finding_init(&f, k, CHECK_memory_streams_refused, nullptr)) return;
+
+	buf_printf(&f.summary, "node %s refuses new memory streams, because " MEMORY_STREAMS_PROBLEM, m->server_name);
+	if (t->used[STREAM_MEMORY]) {
+		buf_append_str(&f.summary, ". Existing ones have ");
+		finding_print_bytes(&f.summary, t->used[STREAM_MEMORY]);
+		buf_append_str(&f.summary, " there");
+	}
+	buf_append_str(&f.remedy, MEMORY_STREAMS_REMEDY);
+	json_put_str(&f.details, "dir", m->conf->jetstream.store_dir);
+	json_put_u64(&f.details, "bytes", t->used[STREAM_MEMORY]);
+	checkup_add(k, &f);
+}
+
 static void check_file_systems(struct checkup *k, const struct monitor *m)
 {
 	const struct log *l = m->store.log;
+	check_memory_streams(k, m);
+	if (m->conf->jetstream.max_store == 0 && log_is_on_tmpfs(l)) return; /* the operator wants nothing on a disk */
+
 	check_file_system(k, "store", m->conf->jetstream.store_dir, log_store_file_system(l));
 	/* The store's own folder for the journal may be a link, or a mount point. */
 	if (log_journal_is_apart(l) || log_journal_file_system(l) != log_store_file_system(l))

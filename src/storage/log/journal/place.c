@@ -53,6 +53,13 @@ unsigned log_journal_added_blocks(const struct log *l) { return l->place.added_b
 bool log_journal_shares_device(const struct log *l) { return l->place.shares_device; }
 enum io_file_system log_store_file_system(const struct log *l) { return l->place.store_file_system; }
 enum io_file_system log_journal_file_system(const struct log *l) { return l->place.journal_file_system; }
+bool log_is_encrypted(const struct log *l) { return l->identity.is_encrypted; }
+
+bool log_is_on_tmpfs(const struct log *l)
+{
+	return l->place.store_file_system == IO_FILE_SYSTEM_TMPFS &&
+	       l->place.journal_file_system == IO_FILE_SYSTEM_TMPFS;
+}
 
 /* ---- the file in the store ---- */
 

@@ -4,6 +4,7 @@
 #include "../survey_answer.h"
 
 enum { PROFILE_HEAD_BYTES = 48, LOAD_REPORT_BYTES = 24 };
+constexpr uint64_t PROFILE_REFUSES_MEMORY_STREAMS = 1;
 
 void node_profile_encode(struct buf *out, const struct node_profile *p)
 {
@@ -11,6 +12,8 @@ void node_profile_encode(struct buf *out, const struct node_profile *p)
 		p->limit_bytes[1] };
 	for (size_t i = 0; i < COUNT_OF(numbers); i++) buf_append_le64(out, numbers[i]);
 	survey_text_encode(out, p->tags);
+	buf_append_le64(out, p->disk_free_bytes);
+	buf_append_le64(out, p->refuses_memory_streams ? PROFILE_REFUSES_MEMORY_STREAMS : 0);
 }
 
 bool node_profile_decode(struct slice in, struct node_profile *out)
@@ -21,7 +24,13 @@ bool node_profile_decode(struct slice in, struct node_profile *out)
 		.free_bytes = { le64_get(in.p + 16), le64_get(in.p + 24) },
 		.limit_bytes = { le64_get(in.p + 32), le64_get(in.p + 40) } };
 	in = slice_from(in, PROFILE_HEAD_BYTES);
-	return survey_text_decode(&in, &out->tags) && (out->tags.n == 0 || out->tags.p[out->tags.n - 1] == '\0');
+	if (!survey_text_decode(&in, &out->tags) || (out->tags.n && out->tags.p[out->tags.n - 1] != '\0')) return false;
+
+	/* Until level 11: the previous release sends no tail. */
+	const bool has_tail = in.n >= PROFILE_TAIL_BYTES;
+	out->disk_free_bytes = has_tail ? le64_get(in.p) : out->free_bytes[STREAM_FILE];
+	out->refuses_memory_streams = has_tail && le64_get(in.p + 8) & PROFILE_REFUSES_MEMORY_STREAMS;
+	return true;
 }
 
 void load_report_encode(struct buf *out, const struct group_load_report *r)

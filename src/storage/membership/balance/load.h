@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* load — what nodes send each other for placement and balancing, as bytes. Pure functions; numbers are little-endian u64.
  *
- *   profile  run | capacity | 2 × free | 2 × limit | text: tags, each followed by a NUL | a later version may append fields
+ *   profile  run | capacity | 2 × free | 2 × limit | text: tags, each followed by a NUL | free on the disk |
+ *            flags | a later version may append fields
  *   loads    (group | stored bytes | members, voters, sound members and copied KiB as 4 × 16 bits)…
  *   holds    (group | nanoseconds that are left)… */
 #ifndef THEBES_MEMBERSHIP_LOAD_H
@@ -9,10 +10,14 @@
 
 #include "../plan/plan.h"
 
+constexpr size_t PROFILE_TAIL_BYTES = 16; /* the fields after the tags */
+
 /* The fields are those of struct plan_node. */
 struct node_profile {
 	uint64_t run; /* random: tells a process from earlier ones */
 	uint64_t capacity_bytes, free_bytes[PLAN_STORAGES], limit_bytes[PLAN_STORAGES];
+	uint64_t disk_free_bytes;
+	bool refuses_memory_streams;
 	struct slice tags; /* borrowed */
 };
 

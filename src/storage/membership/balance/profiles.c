@@ -24,7 +24,9 @@ static struct node_profile profile_measure(const struct membership *m, struct bu
 {
 	const struct stations *t = m->stations;
 	const struct log_space disk = log_space(m->log);
-	struct node_profile p = { .run = m->balance->run };
+	struct node_profile p = { .run = m->balance->run,
+		.disk_free_bytes = disk.total_bytes ? disk.usable_bytes : UINT64_MAX,
+		.refuses_memory_streams = t->refuses_memory_streams };
 	for (size_t i = 0; i < m->conf->server_tags.count; i++)
 		buf_append(tags, m->conf->server_tags.at[i], strlen(m->conf->server_tags.at[i]) + 1);
 	p.tags = buf_slice(tags);
@@ -41,14 +43,21 @@ static struct node_profile profile_measure(const struct membership *m, struct bu
 	return p;
 }
 
+static bool free_space_differs(uint64_t a_bytes, uint64_t b_bytes, uint64_t whole_bytes)
+{
+	return u64_max(a_bytes, b_bytes) - u64_min(a_bytes, b_bytes) > whole_bytes / FREE_SPACE_STEPS;
+}
+
 static bool profile_differs(const struct node_profile *a, const struct node_profile *b)
 {
 	bool differs = a->capacity_bytes != b->capacity_bytes || !slice_eq(a->tags, b->tags);
+	differs |= a->refuses_memory_streams != b->refuses_memory_streams;
+	differs |= free_space_differs(
+		a->disk_free_bytes, b->disk_free_bytes, u64_max(a->capacity_bytes, a->disk_free_bytes));
 	for (unsigned k = 0; k < PLAN_STORAGES; k++) {
-		uint64_t change =
-			u64_max(a->free_bytes[k], b->free_bytes[k]) - u64_min(a->free_bytes[k], b->free_bytes[k]);
 		uint64_t whole = k == STREAM_FILE ? a->capacity_bytes : a->limit_bytes[k];
-		differs |= a->limit_bytes[k] != b->limit_bytes[k] || change > whole / FREE_SPACE_STEPS;
+		differs |= a->limit_bytes[k] != b->limit_bytes[k] ||
+			   free_space_differs(a->free_bytes[k], b->free_bytes[k], whole);
 	}
 	return differs;
 }

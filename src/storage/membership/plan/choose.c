@@ -16,6 +16,7 @@ const char *plan_obstacle_text(enum plan_obstacle obstacle)
 		[OBSTACLE_TAGS] = "tags not matched by enough nodes",
 		[OBSTACLE_ZONES] = "server tag not unique: no further zone has a suitable node",
 		[OBSTACLE_SPACE] = "insufficient storage on the suitable nodes",
+		[OBSTACLE_MEMORY_REFUSED] = "the suitable nodes refuse new memory streams",
 		[OBSTACLE_OFFLINE] = "the suitable nodes are down or not ready",
 		[OBSTACLE_NO_LEADER] = "the stream has no leader with a majority to copy from",
 		[OBSTACLE_DAMAGED] = "its only replica is damaged: see `thebes station recover`",
@@ -31,11 +32,12 @@ unsigned plan_fill(const struct plan_node *n, int64_t more_bytes)
 	return fill <= 0 ? 0 : fill >= 1000 ? 1000 : (unsigned)fill;
 }
 
-/* A stream in memory is in the log too. */
+/* A stream in memory is in the log too, but does not count against max_file_store. */
 bool plan_has_space(const struct plan_node *n, const struct plan_need *need)
 {
 	uint64_t limit = n->limit_bytes[need->storage], reserved = n->reserved_bytes[need->storage];
-	uint64_t free = u64_min(n->free_bytes[need->storage], n->free_bytes[STREAM_FILE]);
+	uint64_t free = n->free_bytes[need->storage];
+	if (need->storage == STREAM_MEMORY) free = u64_min(free, n->disk_free_bytes);
 	if (limit == 0 || need->stored_bytes > free - free / 8) return false;
 	return limit == UINT64_MAX || need->reserved_bytes <= limit - u64_min(limit, reserved);
 }
@@ -50,6 +52,11 @@ uint16_t plan_strays(const struct plan_cluster *c, const struct plan_need *need)
 	return usable & need->allowed & ~unlisted ? unlisted : 0;
 }
 
+static bool node_refuses_storage(const struct plan_node *n, const struct plan_need *need)
+{
+	return need->storage == STREAM_MEMORY && n->refuses_memory_streams;
+}
+
 enum plan_obstacle plan_node_obstacle(
 	const struct plan_cluster *c, int number, const struct plan_need *need, struct plan_choice choice)
 {
@@ -59,6 +66,7 @@ enum plan_obstacle plan_node_obstacle(
 	if (!nodes_have(need->allowed, number)) return OBSTACLE_TAGS;
 	if (need->spreads && n->zone & choice.kept) return OBSTACLE_ZONES;
 	if (!plan_has_space(n, need) || (choice.needs_ready && n->is_full)) return OBSTACLE_SPACE;
+	if (choice.is_optional && node_refuses_storage(n, need)) return OBSTACLE_MEMORY_REFUSED;
 	return choice.needs_ready && n->state != PLAN_READY ? OBSTACLE_OFFLINE : OBSTACLE_NONE;
 }
 
@@ -89,9 +97,10 @@ static int candidates_best(
 		const struct plan_node *n = &c->nodes[i];
 		unsigned fill = plan_fill(n, 0);
 		bool is_short = n->is_full || (fill >= SHORT_FILL && fill >= least_fill + SHORT_LEAD);
+		bool is_avoided = is_short || node_refuses_storage(n, need);
 		bool may_share_zone = need->spreads && !n->has_known_tags;
 		uint64_t rank = 8 * (uint64_t)n->state + (may_share_zone ? 4 : 0) + (nodes_have(preferred, i) ? 0 : 2) +
-				is_short;
+				is_avoided;
 		uint64_t cost = rank << 32 | n->replica_count;
 		if (!nodes_have(candidates, i) || cost >= best_cost) continue;
 		best = i;

@@ -61,9 +61,11 @@ static unsigned tolerance(unsigned count, unsigned least, bool is_evening)
 static void space_shift(struct plan_cluster *c, const struct plan_stream *s, uint16_t from, uint16_t to)
 {
 	for (int i = 0; (from | to) >> i; i++) {
-		for (unsigned k = 0; k < PLAN_STORAGES; k++) {
-			uint64_t *free = &c->nodes[i].free_bytes[k];
-			if (k != STREAM_FILE && k != s->need.storage) continue;
+		struct plan_node *n = &c->nodes[i];
+		uint64_t *const spaces[] = { &n->disk_free_bytes, &n->free_bytes[STREAM_FILE],
+			s->need.storage == STREAM_MEMORY ? &n->free_bytes[STREAM_MEMORY] : nullptr };
+		for (size_t k = 0; k < COUNT_OF(spaces) && spaces[k]; k++) {
+			uint64_t *free = spaces[k];
 			if (nodes_have(from, i)) *free = bytes_add(*free, s->need.stored_bytes);
 			if (nodes_have(to, i)) *free -= u64_min(*free, s->need.stored_bytes);
 		}
@@ -234,10 +236,17 @@ static bool stream_may_be_balanced(const struct planning *p, const struct plan_s
 	return !s->is_held && stream_is_whole(p, s);
 }
 
+static struct plan_choice choice_for_balance(const struct planning *p, const struct plan_stream *s, int from)
+{
+	struct plan_choice choice = choice_without(p, s, from);
+	choice.is_optional = true;
+	return choice;
+}
+
 static uint16_t replica_targets(const struct planning *p, const struct plan_stream *s, int from)
 {
 	enum plan_obstacle why;
-	return plan_candidates(p->cluster, &s->need, choice_without(p, s, from), &why);
+	return plan_candidates(p->cluster, &s->need, choice_for_balance(p, s, from), &why);
 }
 
 /* The fullest node gives its largest replica that does not merely swap the roles of the two. Returns 0 if the move is not
@@ -296,7 +305,7 @@ static void pair_offer(const struct planning *p, struct pair_search *search, str
 static bool replica_suits(const struct planning *p, const struct plan_stream *s, int from, int to)
 {
 	if (!nodes_have(s->placed, from) || !stream_may_be_balanced(p, s)) return false;
-	if (plan_node_obstacle(p->cluster, to, &s->need, choice_without(p, s, from)) != OBSTACLE_NONE) return false;
+	if (plan_node_obstacle(p->cluster, to, &s->need, choice_for_balance(p, s, from)) != OBSTACLE_NONE) return false;
 	const unsigned reached = plan_fill(&p->cluster->nodes[to], stream_size(s));
 	return reached <= ROOMY_FILL || reached <= plan_fill(&p->cluster->nodes[from], 0) + SAME_FILL;
 }

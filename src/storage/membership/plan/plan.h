@@ -24,8 +24,10 @@ struct plan_node {
 	bool is_removed, is_drained, is_full;
 	bool is_unlisted; /* cluster.members is set, and omits it */
 	bool has_known_tags;
+	bool refuses_memory_streams;            /* new ones (thebes/memory_streams.h) */
 	struct slice tags;                      /* borrowed; each is followed by a NUL */
 	uint64_t capacity_bytes;                /* for files; 0: not known */
+	uint64_t disk_free_bytes;               /* whatever max_file_store allows */
 	uint64_t free_bytes[PLAN_STORAGES];     /* by enum stream_storage, like the next two */
 	uint64_t limit_bytes[PLAN_STORAGES];    /* UINT64_MAX: none */
 	uint64_t reserved_bytes[PLAN_STORAGES]; /* the max_bytes of its replicas */
@@ -56,6 +58,7 @@ enum plan_obstacle {
 	OBSTACLE_TAGS,
 	OBSTACLE_ZONES,
 	OBSTACLE_SPACE,
+	OBSTACLE_MEMORY_REFUSED,
 	OBSTACLE_OFFLINE,
 	OBSTACLE_NO_LEADER,
 	OBSTACLE_DAMAGED,
@@ -91,6 +94,7 @@ struct plan_choice {
 	uint16_t excluded;  /* get none */
 	uint16_t preferred; /* go before others in the same state */
 	bool needs_ready;   /* only a node that can be filled now */
+	bool is_optional;   /* for a new stream or for balance: no existing stream needs the replica */
 };
 /* Returns OBSTACLE_NONE if the node can take one more replica. */
 enum plan_obstacle plan_node_obstacle(

@@ -218,6 +218,7 @@ static const struct js_field config_rows[] = {
 	{ "thebes_frozen_from", JS_FIELD_U64, false, offsetof(struct stream_config, frozen_from), NULL, NULL },
 	{ "thebes_revision", JS_FIELD_U64, false, offsetof(struct stream_config, revision), NULL, NULL },
 	{ "thebes_creator", JS_FIELD_TEXT, false, offsetof(struct stream_config, creator), NULL, NULL },
+	{ EARLY_DEFAULT_KEY, JS_FIELD_BOOL, false, offsetof(struct stream_config, is_early_by_default), NULL, NULL },
 	{ "mirror_direct", JS_FIELD_BOOL, true, offsetof(struct stream_config, mirror_direct), NULL, NULL },
 };
 static const struct js_fields config_fields = { "StreamConfig", config_rows, COUNT_OF(config_rows) };
@@ -446,6 +447,7 @@ static struct stream_config config_without_revision(const struct stream_config *
 	borrowed.revision = 0;
 	borrowed.hides_owners = true;
 	borrowed.creator = NULL;
+	borrowed.is_early_by_default = false;
 	return borrowed;
 }
 
@@ -492,6 +494,7 @@ bool stream_config_request(struct stream_config *c, struct slice json, int64_t w
 		return false;
 	}
 	c->is_restoring = false; /* clients cannot set these */
+	c->is_early_by_default = false;
 	c->revision = 0;
 	mem_free(c->creator);
 	c->creator = NULL;

@@ -40,6 +40,7 @@ static struct bench *bench_new(unsigned node_count, const char *const *tags, con
 		b->cluster.nodes[i] = (struct plan_node) { .has_known_tags = true,
 			.tags = tags_of(b->tags[i], tags ? tags[i] : ""),
 			.capacity_bytes = 1000000,
+			.disk_free_bytes = 1000000,
 			.free_bytes = { 1000000, UINT64_MAX },
 			.limit_bytes = { UINT64_MAX, UINT64_MAX } };
 	plan_read_tags(&b->cluster);
@@ -182,6 +183,41 @@ static void new_streams_follow_zones_space_and_reservations(void **state)
 	nodes[3].is_drained = true;
 	assert_true(plan_choose(&b->cluster, &need, (struct plan_choice) { .kept = 0x07 }, 4, &why) == 0);
 	assert_int_equal(why, OBSTACLE_DRAINED);
+	mem_free(b);
+}
+
+static void memory_streams_need_the_disk_but_no_file_storage(void **)
+{
+	struct plan_node node = { .disk_free_bytes = 1000, .free_bytes = { 0, 5000 }, .limit_bytes = { 0, 5000 } };
+	const struct plan_need need = { .storage = STREAM_MEMORY, .stored_bytes = 800 };
+	assert_true(plan_has_space(&node, &need));
+	assert_false(plan_has_space(&node, &(struct plan_need) { .storage = STREAM_FILE }));
+
+	node.disk_free_bytes = 800;
+	assert_false(plan_has_space(&node, &need));
+	node.disk_free_bytes = 5000;
+	node.free_bytes[STREAM_MEMORY] = 800;
+	assert_false(plan_has_space(&node, &need));
+}
+
+static void a_node_that_refuses_memory_streams_only_rebuilds_them(void **)
+{
+	struct bench *b = bench_new(4, nullptr, "");
+	struct plan_node *nodes = b->cluster.nodes;
+	enum plan_obstacle why;
+	for (int i = 0; i < 20; i++) bench_add(b, 1, 0x0e, 1 + i % 3, 100)->need.storage = STREAM_MEMORY;
+	const struct plan_need *need = &b->streams[0].need;
+	nodes[0].refuses_memory_streams = true;
+
+	assert_int_equal(plan_choose(&b->cluster, need, (struct plan_choice) { .is_optional = true }, 4, &why), 0);
+	assert_int_equal(why, OBSTACLE_MEMORY_REFUSED);
+	assert_int_equal(plan_choose(&b->cluster, need, (struct plan_choice) {}, 3, &why), 0x0e);
+	bench_settle(b);
+	assert_int_equal(nodes[0].replica_count, 0);
+
+	nodes[3].state = PLAN_ABSENT;
+	bench_settle(b);
+	assert_int_equal(nodes[0].replica_count, 20);
 	mem_free(b);
 }
 
@@ -502,6 +538,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(tags_select_nodes),
 		cmocka_unit_test(new_streams_follow_zones_space_and_reservations),
+		cmocka_unit_test(memory_streams_need_the_disk_but_no_file_storage),
+		cmocka_unit_test(a_node_that_refuses_memory_streams_only_rebuilds_them),
 		cmocka_unit_test(a_node_of_unknown_zone_is_chosen_last),
 		cmocka_unit_test(leaders_become_even_with_the_fewest_moves),
 		cmocka_unit_test(small_replicas_share_a_move),

@@ -125,7 +125,7 @@ class ProcessTest(unittest.TestCase):
     def test_version(self):
         code, out, _ = self.run_server("-v")
         self.assertEqual(code, 0)
-        self.assertRegex(out, r"^nats-server: v2\.14\.\d+\n$")
+        self.assertRegex(out, r"^nats-server: v2\.15\.\d+\n$")
 
     def test_unknown_word(self):
         code, _, err = self.run_server("foo")
@@ -134,7 +134,7 @@ class ProcessTest(unittest.TestCase):
     def test_thebes_itself(self):
         done = subprocess.run([BINARY, "version"], capture_output=True, text=True, timeout=SECONDS, check=False)
         self.assertEqual(done.returncode, 0)
-        self.assertRegex(done.stdout, r"^thebes: v\S+ \(NATS v2\.14\.\d+\) tzdata \d{4}[a-z]+\n$")
+        self.assertRegex(done.stdout, r"^thebes: v\S+ \(NATS v2\.15\.\d+\) tzdata \d{4}[a-z]+\n$")
         self.assertNotEqual(subprocess.run([BINARY], capture_output=True, timeout=SECONDS, check=False).returncode, 0)
 
     def test_config_is_tested(self):
@@ -273,7 +273,7 @@ class ProcessTest(unittest.TestCase):
         log = server.log()
         for pattern in (
             r"^\[\d+\] \d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d{6} \[INF\] Starting nats-server$",
-            r"\[INF\]   Version:  2\.14\.\d+$",
+            r"\[INF\]   Version:  2\.15\.\d+$",
             r"\[INF\]   Name:     alpha$",
             r"\[INF\]   ID:       N[A-Z2-7]{55}$",
             r"\[INF\] Starting http monitor on 127\.0\.0\.1:\d+$",

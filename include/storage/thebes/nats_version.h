@@ -4,7 +4,7 @@
 #ifndef THEBES_NATS_VERSION_H
 #define THEBES_NATS_VERSION_H
 
-#define NATS_VERSION "2.14.5"
+#define NATS_VERSION "2.15.0"
 enum { JS_API_LEVEL = 4 };
 
 #endif

@@ -376,7 +376,11 @@ static void request_start(
 	/* An audit must not repeat the body of a misspelt request, which may have a password. */
 	if (row != &api_row_unknown) buf_append_slice(&r->body, q->msg->payload);
 	if (row->body == API_BODY_EMPTY && js_json_is_empty_request(buf_slice(&r->body))) buf_clear(&r->body);
-	if (row->body == API_BODY_EMPTY && r->body.n && !api_body_only_confirms(r))
+	const char *too_new =
+		row == &api_row_unknown ? api_level_5_refusal(slice_from(q->msg->subject, q->prefix_n)) : nullptr;
+	if (too_new)
+		api_refuse(r, JS_BAD_REQUEST, too_new);
+	else if (row->body == API_BODY_EMPTY && r->body.n && !api_body_only_confirms(r))
 		api_refuse(r, JS_NOT_EMPTY_REQUEST, NULL);
 	else if (!api_members_are_known(r))
 		api_fail(r);
@@ -471,8 +475,8 @@ static void request_show_to_system(const struct api_account *a, struct slice req
 	buf_deinit(&header);
 }
 
-/* The one request of the system account that the `nats` command sends with a domain. */
-#define EVACUATE "SERVER.EVACUATE"
+/* Returns the length of `$JS.API.` or `$JS.DOMAIN.API.` in a subscription of the system account. */
+static size_t system_prefix_bytes(const struct api_account *a, const struct sub *sub);
 
 static bool api_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 {
@@ -482,8 +486,7 @@ static bool api_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 	if (object_subject_is_plain(slice_from(m->subject, prefix_n))) return false; /* see api_deliver_object */
 	if (!is_request(m) || !api_may_cross(a, CLUSTER_EXPORT, m->subject, m->reply)) return false;
 	if (m->reply.n) request_show_to_system(a, slice_from(m->subject, prefix_n));
-	if (a->account->is_system)
-		prefix_n = sub == &a->domain_sub ? sub->subject.n - strlen(EVACUATE) : strlen("$JS.API.");
+	if (a->account->is_system) prefix_n = system_prefix_bytes(a, sub);
 	return api_handle_request(a, prefix_n, m);
 }
 
@@ -583,12 +586,24 @@ static const char *const system_subjects[] = { "$JS.API.THEBES.CLUSTER.*", "$JS.
 	"$JS.API.SERVER.EVACUATE", "$JS.API.META.LEADER.STEPDOWN", "$JS.API.META.RESCUE", "$JS.API.ACCOUNT.PURGE.*",
 	"$JS.API.THEBES.CATALOGUE.*" };
 
+/* The `nats` command sends these with a domain. */
+static const char *const domain_requests[] = { "SERVER.EVACUATE", "META.RESCUE" };
+constexpr size_t SYSTEM_SUB_COUNT = COUNT_OF(system_subjects) + COUNT_OF(domain_requests);
+
 struct served_api_account {
 	struct api_account account;
-	struct sub *system_subs; /* owned: one for each of system_subjects; NULL in other accounts */
+	struct sub *system_subs; /* owned: for system_subjects, then for domain_requests; NULL in other accounts */
 	struct sink object_sink;
 	struct sub object_sub;
 };
+
+static size_t system_prefix_bytes(const struct api_account *a, const struct sub *sub)
+{
+	const size_t i = (size_t)(sub - CONTAINER_OF((uintptr_t)a, struct served_api_account, account)->system_subs);
+	ASSERT(i < SYSTEM_SUB_COUNT);
+	if (i < COUNT_OF(system_subjects)) return strlen("$JS.API.");
+	return sub->subject.n - strlen(domain_requests[i - COUNT_OF(system_subjects)]);
+}
 
 static enum err system_account_subscribe(struct served_api_account *served)
 {
@@ -596,14 +611,20 @@ static enum err system_account_subscribe(struct served_api_account *served)
 	struct router *router = &x->account->router;
 	struct buf subject = { 0 };
 	enum err e = OK;
-	served->system_subs = mem_alloc(COUNT_OF(system_subjects) * sizeof *served->system_subs);
-	for (size_t i = 0; i < COUNT_OF(system_subjects) && e == OK; i++) {
+	const char *domain = x->api->stations->domain ? x->api->stations->domain : "";
+	served->system_subs = mem_zalloc(SYSTEM_SUB_COUNT * sizeof *served->system_subs);
+	for (size_t i = 0; i < SYSTEM_SUB_COUNT && e == OK; i++) {
+		const bool has_domain = i >= COUNT_OF(system_subjects);
+		buf_clear(&subject);
+		if (has_domain)
+			buf_printf(&subject, "$JS.%s.API.%s", domain, domain_requests[i - COUNT_OF(system_subjects)]);
+		else
+			buf_append_str(&subject, system_subjects[i]);
+		if (has_domain && !subject_is_literal(buf_slice(&subject))) break; /* there is no valid domain */
+
 		served->system_subs[i] = (struct sub) { .sink = &x->api_sink, .is_private = true };
-		e = router_subscribe(router, &served->system_subs[i], slice_of_str(system_subjects[i]), SLICE_NULL);
+		e = router_subscribe(router, &served->system_subs[i], buf_slice(&subject), SLICE_NULL);
 	}
-	buf_printf(&subject, "$JS.%s.API." EVACUATE, x->api->stations->domain ? x->api->stations->domain : "");
-	if (e == OK && subject_is_literal(buf_slice(&subject))) /* false without a valid domain */
-		e = router_subscribe(router, &x->domain_sub, buf_slice(&subject), SLICE_NULL);
 	buf_deinit(&subject);
 	return e;
 }
@@ -666,7 +687,8 @@ static void account_free(struct api_account *x)
 	api_dispatchers_end(x->api, x->account);
 	router_unsubscribe(&x->api_sub);
 	struct sub *system_subs = CONTAINER_OF(x, struct served_api_account, account)->system_subs;
-	for (size_t i = 0; system_subs && i < COUNT_OF(system_subjects); i++) router_unsubscribe(&system_subs[i]);
+	for (size_t i = 0; system_subs && i < SYSTEM_SUB_COUNT; i++)
+		if (sub_is_active(&system_subs[i])) router_unsubscribe(&system_subs[i]);
 	mem_free(system_subs);
 	router_unsubscribe(&CONTAINER_OF(x, struct served_api_account, account)->object_sub);
 	router_unsubscribe(&x->ack_sub);

@@ -31,6 +31,9 @@ void api_count_jobs_of_groups(struct api_request *r, struct station *s);
 void api_count_jobs_of_stream(struct api_request *r);
 /* scan.c: answers a get that has the member `thebes_scan`, whose value is `body`. */
 void api_scan(struct api_request *r, struct station *s, struct json_t *body);
+/* Returns the reason if `request`, the subject after `$JS.API.`, is one that only API level 5 has. The `nats` command
+ * sends these whatever the level is. */
+const char *api_level_5_refusal(struct slice request);
 /* Returns true if the request is answered, because its header asks for a higher API level. */
 bool api_refuse_level(struct api_account *a, const struct api_row *row, const struct msg *m);
 must_check bool api_members_are_known(struct api_request *r); /* false: r->error is set */

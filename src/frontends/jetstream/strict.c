@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Refuses requests that expect more than this server has: a higher API level, and with `jetstream.strict` members that
- * nats-server 2.14 does not know either. */
+ * nats-server does not know either. */
 #include "jetstream_internal.h"
 
 #include <jansson.h>
@@ -33,6 +33,22 @@ bool api_refuse_level(struct api_account *a, const struct api_row *row, const st
 	r->type = row->type;
 	api_refuse(r, JS_REQUIRED_API_LEVEL, NULL);
 	return true;
+}
+
+const char *api_level_5_refusal(struct slice request)
+{
+	static const struct {
+		const char *prefix, *refusal;
+	} requests[] = {
+		{ "STREAM.PEER.EVACUATE.",
+			"this needs API level 5: move the replica with `nats stream cluster peer-remove`" },
+		{ "STREAM.CANCEL_MOVE.", "this needs API level 5: let the move end, and then move the replica back" },
+		{ "CONSUMER.PEER.",
+			"this needs API level 5: a consumer is on the nodes of its stream, so move the stream" },
+	};
+	for (size_t i = 0; i < COUNT_OF(requests); i++)
+		if (slice_has_prefix(request, slice_of_str(requests[i].prefix))) return requests[i].refusal;
+	return nullptr;
 }
 
 /* ---- unknown members ---- */

@@ -339,3 +339,19 @@ async def test_a_setting_is_left_out_on_request(serve, connect, tmp_path):
     (tmp_path / "config.json").write_text(json.dumps({"name": "MOVE", "subjects": ["m"], "retention": "limits", "storage": "file", "max_msgs": -1}))
     nats_command(b, "stream", "restore", tmp_path / "backup", "--no-progress", "--config", tmp_path / "config.json")
     assert await content(await connect(b), "MOVE") == messages
+
+
+@pytest.mark.parametrize("source, target", [("thebes", "thebes"), ("2.15", "thebes"), ("thebes", "2.15")])
+async def test_an_account_with_a_memory_stream_moves(serve, connect, tmp_path, source, target):
+    """The command saves and restores a memory stream only if the server announces 2.15. It also inspects such a backup."""
+    a, b = serve(source), serve(target)
+    nc = await connect(a)
+    for name, storage in (("CACHE", "memory"), ("ORDERS", "file")):
+        await nc.jetstream().add_stream(name=name, subjects=[name], storage=storage)
+        await nc.jetstream().publish(name, b"value")
+    nats_command(a, "backup", "account", tmp_path / "backup", "--force")
+    nats_command(a, "backup", "validate", tmp_path / "backup" / "CACHE")
+    nats_command(b, "backup", "restore", "account", tmp_path / "backup")
+    restored = await connect(b)
+    for name in ("CACHE", "ORDERS"):
+        assert await content(restored, name) == await content(nc, name) != []

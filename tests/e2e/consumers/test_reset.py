@@ -55,9 +55,9 @@ async def test_a_copy_reads_through_a_given_consumer(nc, kind):
 @pytest.mark.thebes
 async def test_the_level_and_strict_requests(make_server, connect):
     nc = await connect(make_server(jetstream=True, config="jetstream { strict: true }"))
-    assert ((await request(nc, "INFO"))["api"]["level"], nc._server_info["api_lvl"], nc.connected_server_version.minor) == (4, 4, 14)
+    assert ((await request(nc, "INFO"))["api"]["level"], nc._server_info["api_lvl"], nc.connected_server_version.minor) == (4, 4, 15)
     config = (await add(nc, "S", subjects=["s"], allow_msg_ttl=True, allow_direct=True))["config"]
-    assert config["metadata"] == {"_nats.level": "4", "_nats.req.level": "1", "_nats.ver": "2.14.5"}
+    assert config["metadata"] == {"_nats.level": "4", "_nats.req.level": "1", "_nats.ver": "2.15.0"}
     consumer = (await create(nc, "S", "c"))["config"]
     assert consumer["metadata"]["_nats.req.level"] == "0"
     assert "error" not in await request(nc, "STREAM.UPDATE.S", config)

@@ -35,6 +35,7 @@ FOR_THE_SYSTEM = {
     "check connection": "OK",
     "check meta --expect 4 --lag-critical 100 --seen-critical 1m": "OK",
     "check server --name east2": "OK",
+    "cluster rescue --js-domain east": "no rescue needed",
     "info east2": "east2.*JetStream.*west",
     "list 4": r"east +│ +4 │ +4 │ +1 │",  # nodes, outgoing and incoming gateways
     "ping 4": "4 replies",
@@ -73,7 +74,6 @@ FOR_A_TENANT = {
 REFUSED = {
     "account purge SHOP -f": "not purged as a whole",
     "check server --name west1": "do not cross gateways: connect to a node of cluster west",
-    "cluster rescue --js-domain east": "requires at least 2.15.0",
     "cluster step-down -f --cluster west": "stays in this cluster",
     "cluster step-down -f --tags ssd": "not by tags",
     "report routes --cluster west": "do not cross gateways: connect to a node of cluster west",
@@ -178,6 +178,7 @@ async def test_changes_of_a_cluster(east, connect):
     change(f"request kick {guest.client_id} {east[0].info()['server_id']}")
     await eventually(lambda: ask(admin, "$SYS.REQ.SERVER.PING.IDZ"), lambda _: guest.is_closed, "the end of the connection")
 
+    assert "thebes cluster recover" in (await ask(admin, "$JS.east.API.META.RESCUE"))["error"]["description"]
     old = catalogue()["leader"]
     change("cluster step-down -f")
     until(lambda: catalogue().get("leader", old) != old, "another leader")
@@ -203,6 +204,9 @@ async def test_what_three_nodes_cannot_do_is_refused(make_server, connect):
     assert code == 1 and "a cluster needs 3 nodes" in text
     code, text = run(nodes[0], f"cluster evacuate {follower} -f")
     assert code == 1 and "stays drained until `thebes cluster undrain`" in text
+    for command in ("stream cluster evacuate ORDERS n1", "stream cluster cancel-move ORDERS", "consumer cluster evacuate ORDERS billing n1"):
+        done = subprocess.run(argv(nodes[0], f"{command} -f", "shop"), stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=100)
+        assert done.returncode == 1 and "needs API level 5" in done.stderr, command
     tenant = await connect(nodes[0], user="bank", password="secret")
     for subject, body in (("SERVER.EVACUATE", {"peer": "n1"}), ("META.LEADER.STEPDOWN", {})):
         answer = json.loads((await tenant.request(f"$JS.API.{subject}", json.dumps(body).encode(), timeout=30)).data)
@@ -212,7 +216,7 @@ async def test_what_three_nodes_cannot_do_is_refused(make_server, connect):
 async def test_connections_and_events_are_shown(make_server, connect):
     nodes = Nodes(make_server, config=ACCOUNTS).start()
     await connect(nodes[1], user="shop", password="secret", name="till")
-    for command, words in [("account report connections", ["till"]), ("account report statistics", ["Server Statistics", "2.14"]), ("account info", ["SHOP"])]:
+    for command, words in [("account report connections", ["till"]), ("account report statistics", ["Server Statistics", "2.15"]), ("account info", ["SHOP"])]:
         text = run_client(argv(nodes[0], command, "shop"), nodes[0])
         assert all(word in text for word in words), f"{command}:\n{text}"
     output_until(argv(nodes[0], "top n1"), ["till"])

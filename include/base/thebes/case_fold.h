@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* case_fold — gives all cases of a letter beyond ASCII one form, by the Unicode tables of PCRE2. One character stays one
+/* case_fold — folds and changes the case of letters beyond ASCII, by the Unicode tables of PCRE2. One character stays one
  * character, so `ß` is not `ss`. Part of the module schema. */
 #ifndef THEBES_CASE_FOLD_H
 #define THEBES_CASE_FOLD_H
@@ -11,6 +11,9 @@ enum { CASE_FOLD_BYTE_WORK = 6 }; /* about nanoseconds */
 struct case_folder; /* the parts of the tables that were needed so far; one thread at a time */
 /* Appends the folded text. ASCII and invalid UTF-8 stay as they are. Makes *folder if it is NULL. */
 void case_fold_append(struct case_folder **folder, struct buf *to, struct slice text);
+/* The same for a text in lower or upper case, with its ASCII letters too. */
+void case_append_lower(struct case_folder **folder, struct buf *to, struct slice text);
+void case_append_upper(struct case_folder **folder, struct buf *to, struct slice text);
 void case_folder_free(struct case_folder *folder); /* accepts NULL */
 
 static inline bool case_fold_is_needed(struct slice text)

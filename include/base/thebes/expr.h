@@ -48,8 +48,9 @@ void expr_free(struct expr *x); /* accepts NULL */
 enum {
 	EXPR_NEEDS_FIELDS = 1,
 	EXPR_NEEDS_LOOKUPS = 2,
-	EXPR_NEEDS_PLATFORM = 4, /* libm, time zones or Unicode's cases, so another node may have another result */
-	EXPR_NEEDS_CASES = 8,    /* an ILIKE whose pattern may go beyond ASCII */
+	EXPR_NEEDS_PLATFORM = 4,  /* libm, time zones or Unicode's cases, so another node may have another result */
+	EXPR_NEEDS_CASES = 8,     /* an ILIKE whose pattern may go beyond ASCII */
+	EXPR_NEEDS_ATTEMPTS = 16, /* a try_ function. Until level 11: the previous release cannot compile it */
 };
 unsigned expr_needs(const struct expr *x); /* 0 for NULL */
 /* Returns the bucket of a call of lookup(), borrowed from the expression; empty after the last one. */
@@ -66,17 +67,25 @@ void expr_input_set_time(struct expr_input *in, int64_t stored_ns); /* after exp
 /* After expr_input_set: copies the hints of a payload that is JSON (thebes/json_hints.h). */
 void expr_input_set_hints(struct expr_input *in, struct slice hints);
 
-/* The old ones are for the stored plan of a flow, whose messages must be looked for where that plan has sent them. */
+/* A stored expression keeps its dialect (docs/internals/flows.md#dialects). With *checks*, an invalid argument, such as an
+ * unreadable time or a divisor of 0, is not NULL, and lower and upper know the letters beyond ASCII. */
 enum expr_dialect {
-	EXPR_DIALECT_LENIENT, /* the default, for searches: a wrong type or a field of an unreadable payload is NULL */
-	EXPR_DIALECT_STRICT,  /* both are failures, unless another operand decides the condition */
+	EXPR_DIALECT_LENIENT, /* the default: a wrong type or a field of an unreadable payload is NULL */
+	EXPR_DIALECT_SEARCH,  /* lenient with checks: an invalid argument counts as a wrong type */
+	EXPR_DIALECT_STRICT, /* a wrong type and an unreadable payload fail, unless another operand decides the condition */
+	EXPR_DIALECT_CHECKED, /* strict with checks: an invalid argument is a failure */
 	EXPR_DIALECT_TYPED,   /* lenient, and ILIKE folds only ASCII */
 	EXPR_DIALECT_DOUBLES, /* no value has a hint, so a time is a plain number or text */
 	EXPR_DIALECT_EXACT, /* no doubles and no named time zones either. Each failure but the end of the budget is NULL */
 };
 static inline bool expr_dialect_has_doubles(enum expr_dialect dialect) { return dialect != EXPR_DIALECT_EXACT; }
 static inline bool expr_dialect_has_hints(enum expr_dialect dialect) { return dialect < EXPR_DIALECT_DOUBLES; }
+static inline bool expr_dialect_is_strict(enum expr_dialect dialect)
+{
+	return dialect == EXPR_DIALECT_STRICT || dialect == EXPR_DIALECT_CHECKED;
+}
 void expr_input_set_dialect(struct expr_input *in, enum expr_dialect dialect); /* for the following messages too */
+bool expr_input_has_checks(const struct expr_input *in);                       /* in its dialect */
 
 /* Where the following messages come from. Zeroed: unknown. */
 struct schema;
@@ -98,7 +107,7 @@ uint64_t expr_input_work(const struct expr_input *in);
 /* Returns why the fields that an evaluation since expr_input_set has read were NULL ("the payload is not JSON"); else
  * NULL. A field that is absent is no problem. Static memory. */
 const char *expr_input_problem(const struct expr_input *in);
-/* Returns that problem, or else why an operand had the wrong type; else NULL. In EXPR_DIALECT_STRICT it returns them only
+/* Returns that problem, or else why an operand had the wrong type; else NULL. In a strict dialect it returns them only
  * if an evaluation has failed for them. Static memory. */
 const char *expr_input_warning(const struct expr_input *in);
 /* Returns true if an evaluation since expr_input_set has found a header only in its other spelling. */

@@ -28,6 +28,10 @@ must_check const char *expr_value_append(
 	const struct expr *x, struct expr_input *in, bool wants_number, struct buf *to, struct expr_typing *typing);
 /* Returns the hint of all its values in EXPR_DIALECT_TYPED; HINT_NONE if that depends on the message. */
 enum json_hint expr_hint(const struct expr *x);
-bool expr_is_number(struct slice text); /* in the syntax of JSON */
+/* Returns true if its value may be a header or another text without a type, which may stand for a number. */
+bool expr_may_be_untyped(const struct expr *x);
+bool expr_has_one_type(const struct expr *x);      /* besides NULL, for every message */
+bool expr_has_type_of_field(const struct expr *x); /* so each message decides whether it is a text or a number */
+bool expr_is_number(struct slice text);            /* in the syntax of JSON */
 
 #endif

@@ -34,13 +34,14 @@ struct aggregate_spec {
 	size_t select_count;
 	const struct slice *group_by; /* each may be a list with commas; the key of several expressions is an array */
 	size_t group_by_count;
-	struct slice time;      /* RFC 3339, or a number since 1970; absent: the stored time */
-	struct slice having;    /* a condition whose payload is the result */
-	int64_t window_ns;      /* 0: one window that never ends */
-	int64_t every_ns;       /* between the starts of windows; 0: window_ns */
-	struct slice time_zone; /* in which days begin, and of a `time` without an offset; absent: UTC */
-	bool allows_plain;      /* selects without any aggregate are accepted: see aggregate_is_plain */
-	bool allows_lookups;    /* in the expressions that aggregate_expression returns */
+	struct slice time;         /* RFC 3339, or a number since 1970; absent: the stored time */
+	struct slice having;       /* a condition whose payload is the result */
+	int64_t window_ns;         /* 0: one window that never ends */
+	int64_t every_ns;          /* between the starts of windows; 0: window_ns */
+	struct slice time_zone;    /* in which days begin, and of a `time` without an offset; absent: UTC */
+	enum expr_dialect dialect; /* of folds and results. Rows have that of their input */
+	bool allows_plain;         /* selects without any aggregate are accepted: see aggregate_is_plain */
+	bool allows_lookups;       /* in the expressions that aggregate_expression returns */
 };
 struct aggregate_error {
 	const char *field; /* "select", "group_by", "time", "having", "window", "every" or "time_zone" */
@@ -57,6 +58,7 @@ void aggregate_free(struct aggregate *a); /* accepts NULL */
 /* Return the name of a select (empty after the last), and an expression that reads messages (NULL after the last). */
 struct slice aggregate_name(const struct aggregate *a, size_t index);
 const struct expr *aggregate_expression(const struct aggregate *a, size_t index);
+unsigned aggregate_needs(const struct aggregate *a); /* of all its expressions; see expr_needs */
 /* Returns true for count(DISTINCT …). A table keeps such values beside its entries, and only a walk returns them. */
 bool aggregate_has_distinct(const struct aggregate *a);
 
@@ -103,7 +105,6 @@ int64_t aggregate_window_end(const struct aggregate *a, int64_t start_ns); /* a 
  * Returns false and appends nothing if `having` is not true, unless the result has a problem. A `having` with lookup() is
  * left to the caller. */
 must_check bool aggregate_result(struct aggregate *a, const struct aggregate_row *row, struct buf *to);
-void aggregate_set_dialect(struct aggregate *a, enum expr_dialect dialect); /* of the following folds and results */
 /* Of the last result: its work, in about nanoseconds; and the failure of a select or of `having`, which is NULL in it. */
 uint64_t aggregate_result_work(const struct aggregate *a);
 const char *aggregate_result_problem(const struct aggregate *a);
@@ -132,6 +133,9 @@ enum aggregate_folded { AGGREGATE_FOLDED, AGGREGATE_LATE, AGGREGATE_FULL };
  * With an `entries_max` of 0, a new distinct value is FULL too. */
 must_check enum aggregate_folded aggregate_table_fold(
 	struct aggregate_table *t, const struct aggregate_row *row, int64_t closed_ns, uint64_t entries_max);
+/* Returns true if that fold would give a min or max values of different types, after which its key has no result. */
+bool aggregate_table_would_mix(struct aggregate_table *t, const struct aggregate_row *row, int64_t closed_ns);
+#define AGGREGATE_MIXED_REASON "its value for min or max has another type than the earlier values of its key"
 /* Takes a row of a walk: adds or replaces an entry without marking it, or adds distinct values to one. Returns false if
  * the row's time is not the start of a window, or if the values have no entry. */
 must_check bool aggregate_table_load(struct aggregate_table *t, const struct aggregate_row *row);

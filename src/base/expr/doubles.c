@@ -43,7 +43,7 @@ struct expr_value number_to_double(struct slice number, struct expr_input *in)
 struct expr_value doubles_calculate(struct slice a, uint8_t symbol, struct slice b, struct expr_input *in)
 {
 	if (!expr_dialect_has_doubles(in->dialect)) return VALUE_NULL;
-	if ((symbol == '/' || symbol == '%') && json_decimal_of(b).sign == 0) return VALUE_NULL;
+	if ((symbol == '/' || symbol == '%') && json_decimal_of(b).sign == 0) return number_divide_by_zero(in);
 
 	const double x = double_of_number(a, in), y = double_of_number(b, in);
 	if (!isfinite(x) || !isfinite(y)) return number_of_double(INFINITY, in);

@@ -241,11 +241,27 @@ static unsigned values_order(
 	return order < 0 ? ORDER_LESS : order > 0 ? ORDER_GREATER : ORDER_EQUAL;
 }
 
+/* The same where the order matters. Two headers are texts, but their order is ambiguous if it differs as numbers. */
+static unsigned values_sort(
+	struct expr_value a, struct expr_value b, const struct expr_node *right, struct expr_input *in)
+{
+	const unsigned order = values_order(a, b, right, in);
+	if (a.type != TYPE_UNTYPED || b.type != TYPE_UNTYPED || !input_has_checks(in)) return order;
+
+	a = value_to_number(a, in);
+	b = value_to_number(b, in);
+	if (a.type == TYPE_NULL || b.type == TYPE_NULL || values_order(a, b, right, in) == order) return order;
+	(void)input_mismatch(in, "two values without a type have another order as numbers: convert them with CAST");
+	return 0;
+}
+
 /* Compares `a` with the value of `right`. */
 static enum expr_truth compare(
 	struct expr_value a, unsigned orders, const struct expr_node *right, struct expr_input *in)
 {
-	const unsigned order = values_order(a, node_eval(right, in), right, in);
+	const bool is_equality = orders == ORDER_EQUAL || orders == (ORDER_LESS | ORDER_GREATER);
+	const struct expr_value b = node_eval(right, in);
+	const unsigned order = is_equality ? values_order(a, b, right, in) : values_sort(a, b, right, in);
 	return order ? truth_of_bool(orders & order) : EXPR_UNKNOWN;
 }
 
@@ -281,6 +297,8 @@ static enum expr_truth test_like(const struct expr_node *n, struct expr_input *i
 	const struct expr_value text = operand_to_text(node_eval(n->first, in), in);
 	const struct expr_value pattern = operand_to_text(node_eval(n->first->next, in), in);
 	if (!value_is_text(text) || !value_is_text(pattern)) return EXPR_UNKNOWN;
+	if (input_has_checks(in) && like_has_dangling_escape(n, pattern.text))
+		return value_to_truth(input_reject(in, "a pattern of LIKE ends with its escape character"));
 	return truth_of_bool(like_matches(n, text.text, pattern.text, in));
 }
 
@@ -402,7 +420,7 @@ static struct expr_value eval_extreme(const struct expr_node *n, struct expr_inp
 		struct expr_value v = node_eval(operand, in);
 		if (v.type == TYPE_NULL) continue;
 		if (n->types == TYPES_NUMBER && !hint_is_time(v.hint)) v = operand_to_number(v, in);
-		const unsigned order = best.type == TYPE_NULL ? n->orders : values_order(best, v, operand, in);
+		const unsigned order = best.type == TYPE_NULL ? n->orders : values_sort(best, v, operand, in);
 		if (order == 0 || v.type == TYPE_NULL) return VALUE_NULL;
 		if (v.type == TYPE_CONTAINER) return input_mismatch(in, "an array or an object cannot be compared");
 
@@ -430,12 +448,39 @@ struct expr_value numbers_calculate(struct expr_value a, uint8_t symbol, struct 
 	return (a.is_double || b.is_double ? doubles_calculate : number_calculate)(a.text, symbol, b.text, in);
 }
 
-static struct expr_value eval_arithmetic(const struct expr_node *n, struct expr_input *in)
+/* A try_ function takes back what has failed since its last operand was evaluated, so an operand's own failure stays. */
+struct expr_attempt {
+	const char *failure;
+	struct expr_mismatches mismatches;
+};
+
+static struct expr_attempt attempt_begin(const struct expr_input *in)
 {
-	const struct expr_value a = node_eval(n->first, in), b = node_eval(n->first->next, in);
+	return (struct expr_attempt) { in->failure, in->mismatches };
+}
+
+static struct expr_value attempt_end(
+	const struct expr_node *n, const struct expr_attempt *attempt, struct expr_value v, struct expr_input *in)
+{
+	if (!n->is_attempt) return v;
+	in->failure = attempt->failure;
+	in->mismatches = attempt->mismatches;
+	return v;
+}
+
+static struct expr_value values_calculate(
+	const struct expr_node *n, struct expr_value a, struct expr_value b, struct expr_input *in)
+{
 	if (a.hint == HINT_NONE && b.hint == HINT_NONE) return numbers_calculate(a, n->symbol, b, in);
 	if (a.type == TYPE_NULL || b.type == TYPE_NULL) return VALUE_NULL;
 	return n->is_negation && hint_is_span(b.hint) ? span_negate(b, in) : marked_calculate(a, n->symbol, b, in);
+}
+
+static struct expr_value eval_arithmetic(const struct expr_node *n, struct expr_input *in)
+{
+	const struct expr_value a = node_eval(n->first, in), b = node_eval(n->first->next, in);
+	const struct expr_attempt attempt = attempt_begin(in);
+	return attempt_end(n, &attempt, values_calculate(n, a, b, in), in);
 }
 
 static struct expr_value eval_concat(const struct expr_node *n, struct expr_input *in)
@@ -453,25 +498,27 @@ static struct expr_value eval_concat(const struct expr_node *n, struct expr_inpu
 static struct expr_value eval_call(const struct expr_node *n, struct expr_input *in)
 {
 	struct expr_value arguments[FUNCTION_ARGUMENTS_MAX] = { 0 };
+	struct expr_attempt attempt = attempt_begin(in);
 	size_t i = 0;
 	for (const struct expr_node *argument = n->first; argument; argument = argument->next, i++) {
 		ASSERT(i < FUNCTION_ARGUMENTS_MAX);
 		const int kind = n->function->parameters[i] | 0x20;
 		struct expr_value v = node_eval(argument, in);
+		attempt = attempt_begin(in);
 		if (kind == 'n')
 			v = operand_to_number(v, in);
 		else if (kind == 's' && !hint_is_time(v.hint)) /* a time has its text, and keeps its hint */
 			v = operand_to_string(v, in);
 		else if (kind != 's' && kind != 'v')
 			v = operand_to_text(v, in);
-		if (v.type == TYPE_NULL) return VALUE_NULL;
+		if (v.type == TYPE_NULL) return attempt_end(n, &attempt, VALUE_NULL, in);
 		/* This pays for one pass over each argument. */
 		if (v.type >= TYPE_NUMBER && v.type <= TYPE_UNTYPED && !input_spend(in, 2 * (uint64_t)v.text.n))
 			return VALUE_NULL;
 		if (kind == 'p') v.regex = argument->regex;
 		arguments[i] = v;
 	}
-	return n->function->call(arguments, in);
+	return attempt_end(n, &attempt, n->function->call(arguments, in), in);
 }
 
 static struct expr_value node_compute(const struct expr_node *n, struct expr_input *in)

@@ -90,4 +90,10 @@ const char *expr_value_refuse(struct expr_input *in, const char *reason)
 
 enum json_hint expr_hint(const struct expr *x) { return x->root->hint; }
 
+bool expr_may_be_untyped(const struct expr *x) { return x->root->is_untyped; }
+
+bool expr_has_one_type(const struct expr *x) { return (x->root->types & (x->root->types - 1)) == 0; }
+
+bool expr_has_type_of_field(const struct expr *x) { return x->root->types == TYPES_ALL; }
+
 bool expr_is_number(struct slice text) { return text.n > 0 && number_scan(text) == text.n; }

@@ -120,6 +120,8 @@ struct expr_node {
 	uint8_t symbol; /* OP_ARITHMETIC: the operator. OP_LIKE: the escape character, or 0. OP_BUILD: [ or { */
 	bool ignores_case;
 	bool is_negation; /* OP_ARITHMETIC: the first operand is 0 */
+	bool is_attempt;  /* OP_CALL, OP_ARITHMETIC: a try_ function, which is NULL where its plain form fails */
+	bool is_untyped;  /* see expr_may_be_untyped */
 };
 
 struct expr {
@@ -225,12 +227,18 @@ static inline struct expr_value value_marked(struct expr_value v, enum json_hint
 	if (v.hint != HINT_INTERVAL) v.months = 0;
 	return v;
 }
-static inline bool input_is_strict(const struct expr_input *in) { return in->dialect == EXPR_DIALECT_STRICT; }
+static inline bool input_is_strict(const struct expr_input *in) { return expr_dialect_is_strict(in->dialect); }
+static inline bool input_has_checks(const struct expr_input *in)
+{
+	return in->dialect == EXPR_DIALECT_CHECKED || in->dialect == EXPR_DIALECT_SEARCH;
+}
 static inline bool input_spend(struct expr_input *in, uint64_t work) { return schema_budget_spend(&in->budget, work); }
 /* Records the first failure of the message, and returns NULL for the evaluation to go on with. */
 struct expr_value input_fail(struct expr_input *in, const char *reason /* static */);
 /* Records an operand of the wrong type, and returns NULL for it. */
 struct expr_value input_mismatch(struct expr_input *in, const char *reason /* static */);
+/* Records an invalid argument as the dialect demands, and returns NULL for it. */
+struct expr_value input_reject(struct expr_input *in, const char *reason /* static */);
 const char *input_failure(const struct expr_input *in); /* NULL: there is none */
 /* Returns the root of the parsed payload, or NULL. */
 const struct json_value *input_root(struct expr_input *in);
@@ -292,9 +300,10 @@ struct expr_value cast_apply(const struct expr_cast *c, struct expr_value v, str
 
 /* ---- like.c ---- */
 
+bool like_has_dangling_escape(const struct expr_node *like, struct slice pattern); /* at its end */
 bool like_matches(const struct expr_node *like, struct slice text, struct slice pattern, struct expr_input *in);
 
-/* ---- number.c: numbers are texts in the syntax of JSON; a quotient by zero is NULL ---- */
+/* ---- number.c: numbers are texts in the syntax of JSON ---- */
 
 enum { NUMBER_DIGITS_MAX = 36 };
 /* Returns the length of the number at the start of the text, or 0. */
@@ -303,6 +312,10 @@ size_t number_scan(struct slice text);
 struct expr_value number_from_text(struct slice text, struct expr_input *in);
 struct expr_value number_from_integer(uint64_t n, struct expr_input *in);
 must_check bool number_to_i32(struct slice number, int32_t *out);
+static inline struct expr_value number_divide_by_zero(struct expr_input *in)
+{
+	return input_reject(in, "division by zero: to get NULL, write try_divide(a, b) or nullif(b, 0)");
+}
 struct expr_value number_calculate(struct slice a, uint8_t symbol, struct slice b, struct expr_input *in);
 enum number_rounding { ROUND_NEAREST, ROUND_FLOOR, ROUND_CEILING };
 struct expr_value number_round(struct slice number, int32_t places, enum number_rounding how, struct expr_input *in);
@@ -355,6 +368,8 @@ struct expr_value value_of_time(__int128 ns, struct expr_input *in);
 struct expr_value value_read_time(struct expr_value v, struct expr_input *in);
 struct expr_value value_to_time(struct expr_value v, struct expr_input *in);
 struct expr_value value_to_date(struct expr_value v, struct expr_input *in);
+struct expr_value time_reject(struct expr_input *in);                /* input_reject for a value that is no time */
+struct expr_value time_reject_range(struct expr_input *in);          /* and for a result */
 must_check bool time_take_offset(struct slice *text, int *offset_s); /* Z, +01, +0100 or +01:00 */
 /* Returns what was expected in the place of a text for a parameter f, u, d or z; NULL if it is valid. */
 const char *time_argument_problem(char kind, struct slice text);

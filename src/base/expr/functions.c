@@ -32,8 +32,20 @@ static ptrdiff_t text_find(struct slice text, struct slice part)
 	return found ? found - text.p : -1;
 }
 
+static struct expr_value text_change_unicode_case(struct slice text, bool is_lower, struct expr_input *in)
+{
+	struct buf changed = {};
+	if (!input_spend(in, CASE_FOLD_BYTE_WORK * (uint64_t)text.n)) return VALUE_NULL;
+	(is_lower ? case_append_lower : case_append_upper)(&in->folder, &changed, text);
+	const struct expr_value v = input_copy(in, TYPE_STRING, buf_slice(&changed));
+	buf_deinit(&changed);
+	return v;
+}
+
 static struct expr_value text_change_case(struct slice text, uint8_t first_letter, struct expr_input *in)
 {
+	if (input_has_checks(in) && case_fold_is_needed(text))
+		return text_change_unicode_case(text, first_letter == 'A', in);
 	uint8_t *changed = input_alloc(in, text.n);
 	if (!changed) return VALUE_NULL;
 	for (size_t i = 0; i < text.n; i++)
@@ -76,8 +88,9 @@ static struct expr_value call_substr(const struct expr_value *a, struct expr_inp
 {
 	int32_t start, length = INT32_MAX;
 	if (!number_to_i32(a[1].text, &start) || (a[2].type != TYPE_NULL && !number_to_i32(a[2].text, &length)))
-		return VALUE_NULL;
-	if (length < 0 || !input_spend(in, 2 * (uint64_t)a[0].text.n)) return VALUE_NULL;
+		return input_reject(in, "substr() needs whole numbers of up to 32 bits");
+	if (length < 0) return input_reject(in, "substr() needs a length that is not negative");
+	if (!input_spend(in, 2 * (uint64_t)a[0].text.n)) return VALUE_NULL;
 	int64_t from = start < 0 ? text_length(a[0].text) + start : start - 1;
 	struct slice rest = text_skip(a[0].text, from);
 	rest.n -= text_skip(rest, from < 0 ? length + from : length).n;
@@ -113,7 +126,8 @@ static struct expr_value call_split_part(const struct expr_value *a, struct expr
 	struct slice rest = a[0].text;
 	ptrdiff_t at;
 	int32_t wanted;
-	if (!number_to_i32(a[2].text, &wanted)) return VALUE_NULL;
+	if (!number_to_i32(a[2].text, &wanted) || (wanted == 0 && input_has_checks(in)))
+		return input_reject(in, "split_part() needs the number of a part, from 1 or -1");
 	int64_t left = wanted;
 	if (wanted < 0) {
 		for (left += 2; separator.n && (at = text_find(rest, separator)) >= 0 && input_spend(in, MATCH_WORK);
@@ -134,7 +148,9 @@ static struct expr_value call_split_part(const struct expr_value *a, struct expr
 static struct expr_value call_token(const struct expr_value *a, struct expr_input *in)
 {
 	int32_t wanted;
-	if (!number_to_i32(a[1].text, &wanted) || !input_spend(in, 16 * (uint64_t)a[0].text.n)) return VALUE_NULL;
+	if (!number_to_i32(a[1].text, &wanted) || (wanted == 0 && input_has_checks(in)))
+		return input_reject(in, "token() needs the number of a token, from 1 or -1");
+	if (!input_spend(in, 16 * (uint64_t)a[0].text.n)) return VALUE_NULL;
 	int64_t left = wanted < 0 ? (int64_t)subject_token_count(a[0].text) + wanted + 1 : wanted;
 	struct slice token;
 	for (size_t at = 0; left > 0 && subject_next(a[0].text, &at, &token);)
@@ -144,8 +160,9 @@ static struct expr_value call_token(const struct expr_value *a, struct expr_inpu
 
 static struct expr_value call_matches(const struct expr_value *a, struct expr_input *in)
 {
-	if (!input_spend(in, 8 * (uint64_t)(a[0].text.n + a[1].text.n)) || !subject_is_valid(a[1].text))
-		return VALUE_NULL;
+	if (!input_spend(in, 8 * (uint64_t)(a[0].text.n + a[1].text.n))) return VALUE_NULL;
+	if (!subject_is_valid(a[1].text))
+		return input_reject(in, "matches() needs a valid pattern, such as 'orders.*'");
 	return value_of_bool(subject_match(a[1].text, a[0].text));
 }
 
@@ -167,7 +184,8 @@ static struct expr_value value_round(
 static struct expr_value call_round(const struct expr_value *a, struct expr_input *in)
 {
 	int32_t places = 0;
-	if (a[1].type != TYPE_NULL && !number_to_i32(a[1].text, &places)) return VALUE_NULL;
+	if (a[1].type != TYPE_NULL && !number_to_i32(a[1].text, &places))
+		return input_reject(in, "round() needs a whole number of places");
 	return value_round(a[0], places, ROUND_NEAREST, in);
 }
 
@@ -199,7 +217,7 @@ static const struct expr_function functions[] = {
 	{ "floor", "n", TYPES_NUMBER, call_floor, 0 },
 	{ "instr", "tt", TYPES_NUMBER, call_instr, 0 },
 	{ "length", "v", TYPES_NUMBER, call_length, 0 },
-	{ "lower", "t", TYPES_STRING, call_lower, 0 },
+	{ "lower", "t", TYPES_STRING, call_lower, EXPR_NEEDS_PLATFORM },
 	{ "matches", "tt", TYPES_BOOLEAN, call_matches, 0 },
 	{ "number", "v", TYPES_NUMBER, call_number, 0 },
 	{ "octet_length", "t", TYPES_NUMBER, call_octet_length, 0 },
@@ -210,7 +228,7 @@ static const struct expr_function functions[] = {
 	{ "text", "v", TYPES_STRING, call_text, 0 },
 	{ "token", "tn", TYPES_SCALAR, call_token, 0 },
 	{ "trim", "t", TYPES_STRING, call_trim, 0 },
-	{ "upper", "t", TYPES_STRING, call_upper, 0 },
+	{ "upper", "t", TYPES_STRING, call_upper, EXPR_NEEDS_PLATFORM },
 };
 
 const struct expr_function *expr_function_find(struct slice name)

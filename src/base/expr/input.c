@@ -46,6 +46,7 @@ void expr_input_take_texts_as_arrays(struct expr_input *in) { in->takes_texts_as
 
 void expr_input_set_dialect(struct expr_input *in, enum expr_dialect dialect) { in->dialect = dialect; }
 
+bool expr_input_has_checks(const struct expr_input *in) { return input_has_checks(in); }
 bool expr_input_has_read_alias(const struct expr_input *in) { return in->has_read_alias; }
 bool expr_input_folds_unicode(const struct expr_input *in) { return in->dialect < EXPR_DIALECT_TYPED; }
 bool expr_input_has_folded_unicode(const struct expr_input *in) { return in->has_folded_unicode; }
@@ -102,6 +103,12 @@ struct expr_value input_mismatch(struct expr_input *in, const char *reason)
 {
 	if (in->mismatches.count++ == 0) in->mismatches.first_reason = reason;
 	return VALUE_NULL;
+}
+
+struct expr_value input_reject(struct expr_input *in, const char *reason)
+{
+	if (in->dialect == EXPR_DIALECT_CHECKED) return input_fail(in, reason);
+	return input_has_checks(in) ? input_mismatch(in, reason) : VALUE_NULL;
 }
 
 /* The end of the budget comes first, because the NULLs that follow it may cause other failures. */

@@ -155,7 +155,7 @@ static struct expr_value times_subtract(struct expr_value a, struct expr_value b
 	__int128 x, y;
 	if (a.hint == b.hint && a.type == TYPE_NUMBER)
 		return numbers_calculate_marked(a, '-', b, span_hint_of(a.hint), in);
-	if (!value_to_ns(a, in, &x) || !value_to_ns(b, in, &y)) return VALUE_NULL;
+	if (!value_to_ns(a, in, &x) || !value_to_ns(b, in, &y)) return time_reject_range(in);
 	return value_of_ns(x - y, value_is_date(a) && value_is_date(b) ? HINT_SPAN_DAYS : HINT_SPAN_S, in);
 }
 
@@ -167,11 +167,12 @@ static struct expr_value time_shift(
 	__int128 ns, length;
 	if (time.type == TYPE_NUMBER && span.hint == span_hint_of(time.hint))
 		return numbers_calculate_marked(time, symbol, span, time.hint, in);
-	if (!value_to_ns(time, in, &ns) || !time_is_in_range(ns) || !value_to_ns(span, in, &length)) return VALUE_NULL;
-	if (span.months && !time_add_months(&ns, sign * span.months)) return VALUE_NULL;
+	if (!value_to_ns(time, in, &ns) || !time_is_in_range(ns) || !value_to_ns(span, in, &length))
+		return time_reject_range(in);
+	if (span.months && !time_add_months(&ns, sign * span.months)) return time_reject_range(in);
 
 	ns += sign * (length - span.months * MONTH_NS);
-	if (!time_is_in_range(ns)) return VALUE_NULL;
+	if (!time_is_in_range(ns)) return time_reject_range(in);
 	if (time.hint == HINT_DATE_TEXT && span.hint == HINT_SPAN_DAYS) return value_of_date(ns, in);
 	return value_of_ns(ns, time.hint >= HINT_TIME_MS && time.hint <= HINT_TIME_NS ? time.hint : HINT_TIME_S, in);
 }
@@ -183,11 +184,20 @@ static struct expr_value interval_of_sum(struct expr_value sum, int64_t months, 
 	return value_marked(sum, HINT_INTERVAL, in);
 }
 
+static struct expr_value spans_calculate_in_seconds(
+	struct expr_value a, uint8_t symbol, struct expr_value b, struct expr_input *in)
+{
+	a = value_to_interval(a, in);
+	b = value_to_interval(b, in);
+	if (a.type == TYPE_NULL || b.type == TYPE_NULL) return input_reject(in, "an interval is too long");
+	return numbers_calculate(a, symbol, b, in);
+}
+
 static struct expr_value spans_add(struct expr_value a, uint8_t symbol, struct expr_value b, struct expr_input *in)
 {
 	if (a.hint == b.hint && a.hint != HINT_INTERVAL) return numbers_calculate_marked(a, symbol, b, a.hint, in);
 	const bool is_interval = a.hint == HINT_INTERVAL || b.hint == HINT_INTERVAL;
-	const struct expr_value sum = numbers_calculate(value_to_interval(a, in), symbol, value_to_interval(b, in), in);
+	const struct expr_value sum = spans_calculate_in_seconds(a, symbol, b, in);
 	if (!is_interval) return value_marked(sum, HINT_SPAN_S, in);
 	return interval_of_sum(sum, (int64_t)a.months + (symbol == '-' ? -b.months : b.months), in);
 }
@@ -213,7 +223,7 @@ static struct expr_value marked_multiply(
 	struct expr_value a, uint8_t symbol, struct expr_value b, struct expr_input *in)
 {
 	if (symbol != '*' && hint_is_span(a.hint) && hint_is_span(b.hint) && a.hint != b.hint)
-		return numbers_calculate(value_to_interval(a, in), symbol, value_to_interval(b, in), in);
+		return spans_calculate_in_seconds(a, symbol, b, in);
 	if (symbol == '*' && b.hint == HINT_INTERVAL) return interval_scale(b, symbol, a, in);
 	if (symbol != '%' && a.hint == HINT_INTERVAL && b.hint != HINT_INTERVAL)
 		return interval_scale(a, symbol, b, in);
@@ -270,7 +280,7 @@ static struct expr_value call_epoch(const struct expr_value *a, struct expr_inpu
 {
 	const struct expr_value v = hint_is_span(a[0].hint) ? a[0] : value_read_time(a[0], in);
 	__int128 ns;
-	if (v.type == TYPE_NULL || !value_to_ns(v, in, &ns)) return VALUE_NULL;
+	if (v.type == TYPE_NULL || !value_to_ns(v, in, &ns)) return time_reject(in);
 	ns += (__int128)(v.months / 12) * 21 * DAY_NS / 4;
 	return value_of_ns(ns, hint_is_span(v.hint) ? HINT_SPAN_S : HINT_TIME_S, in);
 }
@@ -284,7 +294,7 @@ static struct expr_value call_date_diff(const struct expr_value *a, struct expr_
 	const int64_t step_ns = unit->ns < DAY_NS ? (int64_t)unit->ns : DAY_NS;
 	for (size_t i = 0; i < 2; i++) {
 		__int128 ns;
-		if (!value_to_ns(value_read_time(a[1 + i], in), in, &ns)) return VALUE_NULL;
+		if (!value_to_ns(value_read_time(a[1 + i], in), in, &ns)) return time_reject(in);
 		counts[i] = unit->months ? time_month_number(ns) / unit->months : time_floor(ns, step_ns) / step_ns;
 	}
 	const __int128 count = (counts[1] - counts[0]) / (unit->months ? 1 : unit->ns / step_ns);

@@ -65,6 +65,13 @@ static bool like_matches_bytes(
 	return false;
 }
 
+bool like_has_dangling_escape(const struct expr_node *like, struct slice pattern)
+{
+	size_t count = 0;
+	while (count < pattern.n && like_is_escape(like, pattern.p[pattern.n - 1 - count])) count++;
+	return count % 2;
+}
+
 /* No character beyond ASCII folds into ASCII, so a pattern without one needs no tables. */
 bool like_matches(const struct expr_node *like, struct slice text, struct slice pattern, struct expr_input *in)
 {

@@ -192,7 +192,7 @@ struct expr_value number_calculate(struct slice a, uint8_t symbol, struct slice 
 	if (!input_spend(in, (symbol == '/' ? QUOTIENT_WORK : CALCULATION_WORK) + 4 * (uint64_t)(a.n + b.n)))
 		return VALUE_NULL;
 	if (!decimal_parse(a, &x) || !decimal_parse(b, &y)) return doubles_calculate(a, symbol, b, in);
-	if ((symbol == '/' || symbol == '%') && y.digits == 0) return VALUE_NULL;
+	if ((symbol == '/' || symbol == '%') && y.digits == 0) return number_divide_by_zero(in);
 	bool fits = true;
 	if (symbol == '*') {
 		fits = !ckd_mul(&x.digits, x.digits, y.digits);

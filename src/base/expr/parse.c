@@ -18,6 +18,8 @@ struct expr_parser {
 };
 
 static struct expr_node *parse_or(struct expr_parser *p);
+static struct expr_node *node_make_arithmetic(
+	struct expr_parser *p, struct expr_node *left, uint8_t symbol, struct expr_node *right);
 
 /* NOLINTBEGIN(misc-no-recursion): the parser bounds the depth of the tree */
 
@@ -77,6 +79,7 @@ static struct expr_node *node_add_choice(
 		parent->is_time = value->is_time && (!*has_choice || parent->is_time);
 		*has_choice = true;
 	}
+	parent->is_untyped |= value->is_untyped;
 	return node_add(p, parent, value, types);
 }
 
@@ -153,6 +156,7 @@ static struct expr_node *parse_header(struct expr_parser *p, uint32_t offset)
 {
 	struct expr_node *n = node_make(p, OP_HEADER, TYPES_SCALAR, offset);
 	uint32_t start = p->lexer.start;
+	n->is_untyped = true;
 	const struct expr_step *step = parse_step(p);
 	bool is_valid = step && step->name.n > 0;
 	for (size_t i = 0; is_valid && i < step->name.n; i++)
@@ -238,6 +242,7 @@ static struct expr_node *parse_nullif(struct expr_parser *p, uint32_t offset)
 	if (!lexer_take(&p->lexer, ",")) lexer_fail_expected(&p->lexer, "a comma and another argument");
 	n->hint = value->hint;
 	n->is_time = value->is_time;
+	n->is_untyped = value->is_untyped;
 	return node_add_compared(p, n, value, parse_nested(p, parse_or));
 }
 
@@ -252,6 +257,7 @@ static struct expr_node *parse_extreme(struct expr_parser *p, uint8_t order, uin
 		node_add_choice(p, n, value, n->types, &has_choice);
 		if (value->types) n->types &= value->types;
 	} while (lexer_take(&p->lexer, ","));
+	n->is_untyped &= n->types == TYPES_SCALAR;
 	return n;
 }
 
@@ -407,11 +413,28 @@ static struct expr_node *parse_function(struct expr_parser *p, struct slice name
 	l->x->needs |= f->needs;
 	n->is_time = strcmp(f->name, "parse_time") == 0 || strcmp(f->name, "truncate_time") == 0;
 	if (n->is_time) n->hint = HINT_TIME_S;
+	n->is_untyped = f->types == TYPES_SCALAR && strcmp(f->name, "format_time") != 0; /* its digits are padded */
 	for (const char *kind = f->parameters; *kind; kind++) {
 		if (*kind < 'a' && !lexer_is(l, ",")) break;
 		if (kind > f->parameters && !lexer_take(l, ",")) lexer_fail_expected(l, "a comma and another argument");
 		parse_argument(p, n, (char)(*kind | 0x20));
 	}
+	return n;
+}
+
+/* try_divide(a, b), or try_ before a function. `name` follows that prefix. */
+static struct expr_node *parse_attempt(struct expr_parser *p, struct slice name, uint32_t offset)
+{
+	struct expr_node *n;
+	if (slice_eq_nocase(name, SLICE("divide"))) {
+		struct expr_node *dividend = parse_nested(p, parse_or);
+		if (!lexer_take(&p->lexer, ",")) lexer_fail_expected(&p->lexer, "a comma and another argument");
+		n = node_make_arithmetic(p, dividend, '/', parse_nested(p, parse_or));
+	} else {
+		n = parse_function(p, name, offset);
+	}
+	n->is_attempt = true;
+	p->lexer.x->needs |= EXPR_NEEDS_ATTEMPTS;
 	return n;
 }
 
@@ -436,6 +459,8 @@ static struct expr_node *parse_call(struct expr_parser *p, struct slice name, ui
 		n = parse_cast(p, false, offset);
 	else if (slice_eq_nocase(name, SLICE("TRY_CAST")))
 		n = parse_cast(p, true, offset);
+	else if (slice_eq_nocase(slice_first(name, strlen("try_")), SLICE("try_")))
+		n = parse_attempt(p, slice_from(name, strlen("try_")), offset);
 	else if (slice_eq_nocase(name, SLICE("EXTRACT")))
 		n = parse_extract(p, offset);
 	else if (builder_symbol(name))
@@ -476,8 +501,6 @@ static struct slice hyphenated_name(struct slice source, uint32_t offset)
 	return is_step ? slice_of(source.p + first, end - first) : SLICE_NULL;
 }
 
-static struct expr_node *node_make_arithmetic(
-	struct expr_parser *p, struct expr_node *left, uint8_t symbol, struct expr_node *right);
 static struct expr_node *parse_sign(struct expr_parser *p);
 static struct expr_node *parse_primary(struct expr_parser *p);
 

@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The functions with a regular expression. They are NULL for a text that is not UTF-8. */
+/* The functions with a regular expression. A text that is not UTF-8 has the wrong type for them. */
 #include "expr_internal.h"
 
-static bool pattern_start(struct regex_match *match, struct slice text)
+static bool pattern_start(struct regex_match *match, struct slice text, struct expr_input *in)
 {
 	uint8_t bits = 0;
 	for (size_t i = 0; i < text.n; i++) bits |= text.p[i];
 	*match = (struct regex_match) { .subject = text.n ? text : SLICE(""), .is_ascii = bits < 0x80 };
-	return match->is_ascii || utf8_is_valid(text);
+	if (match->is_ascii || utf8_is_valid(text)) return true;
+	if (input_has_checks(in)) (void)input_mismatch(in, "a regular expression needs text in UTF-8");
+	return false;
 }
 
 /* A search that is given up uses up the budget, so it never counts as one without a match. */
@@ -21,15 +23,16 @@ static bool pattern_find(const struct regex *regex, struct regex_match *match, s
 static struct expr_value call_regexp_like(const struct expr_value *a, struct expr_input *in)
 {
 	struct regex_match match;
-	return pattern_start(&match, a[0].text) ? value_of_bool(pattern_find(a[1].regex, &match, in)) : VALUE_NULL;
+	return pattern_start(&match, a[0].text, in) ? value_of_bool(pattern_find(a[1].regex, &match, in)) : VALUE_NULL;
 }
 
 static struct expr_value call_regexp_extract(const struct expr_value *a, struct expr_input *in)
 {
 	struct regex_match match;
 	int32_t group = 0;
-	if (a[2].type != TYPE_NULL && !number_to_i32(a[2].text, &group)) return VALUE_NULL;
-	if (group < 0 || group > REGEX_GROUPS_MAX || !pattern_start(&match, a[0].text)) return VALUE_NULL;
+	if ((a[2].type != TYPE_NULL && !number_to_i32(a[2].text, &group)) || group < 0 || group > REGEX_GROUPS_MAX)
+		return input_reject(in, "regexp_extract() needs a group from 0 to 9");
+	if (!pattern_start(&match, a[0].text, in)) return VALUE_NULL;
 	if (!pattern_find(a[1].regex, &match, in) || !match.groups[group].p) return VALUE_NULL;
 	return value_of_text(TYPE_UNTYPED, match.groups[group]);
 }
@@ -53,7 +56,7 @@ static struct expr_value call_regexp_replace(const struct expr_value *a, struct 
 	struct regex_match match;
 	struct buf replaced = { 0 };
 	size_t copied = 0;
-	if (!pattern_start(&match, a[0].text)) return VALUE_NULL;
+	if (!pattern_start(&match, a[0].text, in)) return VALUE_NULL;
 	const struct slice text = match.subject;
 	while (pattern_find(a[1].regex, &match, in)) {
 		const size_t start = (size_t)(match.groups[0].p - text.p);

@@ -232,6 +232,18 @@ bool expr_time_parse(struct slice text, const struct time_zone *z, __int128 *ns)
 	return time_from_text(text, NULL, z, ns);
 }
 
+bool expr_time_is_basic_date(struct slice text)
+{
+	int ignored;
+	return text.n == 8 && time_take_digits(&text, 8, &ignored) == 8;
+}
+
+bool expr_time_parse_basic_date(struct slice text, const struct time_zone *z, __int128 *ns)
+{
+	const struct slice format = SLICE("%Y%m%d");
+	return time_from_text(text, &format, z, ns);
+}
+
 /* Up to 11 digits are seconds, 12 to 14 milliseconds, 15 to 17 microseconds, and more are nanoseconds. */
 bool expr_time_of_number(struct slice number, enum json_hint hint, __int128 *ns)
 {
@@ -311,6 +323,24 @@ struct expr_value value_of_time(__int128 ns, struct expr_input *in)
 
 /* ---- the functions ---- */
 
+struct expr_value time_reject(struct expr_input *in)
+{
+	return input_reject(in, "a value is not a time such as 2026-03-01T14:30:00Z: give parse_time() its format");
+}
+
+struct expr_value time_reject_range(struct expr_input *in)
+{
+	return input_reject(in, "a time is outside the years 1 to 9999");
+}
+
+/* For the functions that read a plain number as seconds. */
+static struct expr_value time_reject_argument(struct expr_value v, struct expr_input *in)
+{
+	if (!input_has_checks(in) || value_to_number(v, in).type == TYPE_NULL) return time_reject(in);
+	return input_reject(
+		in, "a number of seconds is outside the years 1 to 9999: pass milliseconds through parse_time()");
+}
+
 struct time_unit {
 	const char *name;
 	int64_t ns, origin_ns;
@@ -385,21 +415,24 @@ static struct expr_value time_format(
 	return v;
 }
 
+static bool value_is_basic_date(struct expr_value v)
+{
+	return (v.type == TYPE_NUMBER || value_is_text(v)) && !hint_is_time(v.hint) && expr_time_is_basic_date(v.text);
+}
+
 /* A text of digits is a number here. */
 static bool time_from_scalar(struct expr_value v, const struct time_zone *z, struct expr_input *in, __int128 *ns)
 {
 	if (hint_is_time(v.hint)) return time_from_value(v, true, z, in, ns);
+	if (input_has_checks(in) && value_is_basic_date(v)) return expr_time_parse_basic_date(v.text, z, ns);
 	v = value_to_string(v);
 	return v.type != TYPE_NULL && time_from_value(value_of_text(TYPE_UNTYPED, v.text), true, z, in, ns);
 }
 
-/* Eight digits are a date, such as 20260301. As seconds they would lie between 1970 and 1973. */
 static bool time_from_cast(struct expr_value v, struct expr_input *in, __int128 *ns)
 {
-	const struct slice format = SLICE("%Y%m%d");
-	bool is_date = (v.type == TYPE_NUMBER || value_is_text(v)) && !hint_is_time(v.hint) && v.text.n == 8;
-	for (size_t at = 0; is_date && at < v.text.n; at++) is_date = v.text.p[at] >= '0' && v.text.p[at] <= '9';
-	return is_date ? time_from_text(v.text, &format, &utc_zone, ns) : time_from_scalar(v, &utc_zone, in, ns);
+	return value_is_basic_date(v) ? expr_time_parse_basic_date(v.text, &utc_zone, ns)
+				      : time_from_scalar(v, &utc_zone, in, ns);
 }
 
 struct expr_value value_read_time(struct expr_value v, struct expr_input *in)
@@ -433,13 +466,14 @@ static struct expr_value call_parse_time(const struct expr_value *a, struct expr
 	if (!n.zone || (n.format && !time_format_accept(*n.format, in))) return VALUE_NULL;
 	const bool is_time =
 		n.format ? time_from_text(a[0].text, n.format, n.zone, &ns) : time_from_scalar(a[0], n.zone, in, &ns);
-	return is_time ? value_of_time(ns, in) : VALUE_NULL;
+	if (is_time) return value_of_time(ns, in);
+	return n.format ? input_reject(in, "a value is not a time in the format of parse_time()") : time_reject(in);
 }
 
 static struct expr_value call_format_time(const struct expr_value *a, struct expr_input *in)
 {
 	__int128 ns;
-	if (!time_from_value(a[0], false, &utc_zone, in, &ns)) return VALUE_NULL;
+	if (!time_from_value(a[0], false, &utc_zone, in, &ns)) return time_reject_argument(a[0], in);
 	const struct time_notation n = time_notation_of(a, in);
 	return n.zone ? time_format(ns, n.format, n.zone, in) : VALUE_NULL;
 }
@@ -465,10 +499,12 @@ static struct expr_value call_truncate_time(const struct expr_value *a, struct e
 {
 	struct time_unit unit;
 	__int128 ns;
-	if (!time_from_value(a[0], false, &utc_zone, in, &ns)) return VALUE_NULL;
+	if (!time_from_value(a[0], false, &utc_zone, in, &ns)) return time_reject_argument(a[0], in);
 	if (!time_unit_parse(a[1].text, &unit)) return input_fail(in, "a unit of time is unknown");
 	const struct time_zone *z = input_zone(in, a[2]);
-	return z ? value_of_time(time_truncate(ns, unit, z), in) : VALUE_NULL;
+	if (!z) return VALUE_NULL;
+	const struct expr_value start = value_of_time(time_truncate(ns, unit, z), in);
+	return start.type == TYPE_NULL ? time_reject_range(in) : start;
 }
 
 const struct expr_function expr_time_functions[] = {

@@ -179,14 +179,27 @@ static int accumulator_compare(const struct accumulator *a, const struct accumul
 	return order ? order : (int)b->hint - (int)a->hint;
 }
 
-/* Only the strict dialect, which flows have from format level 10, writes the mark: earlier versions cannot read it. */
+/* Only a strict dialect, which flows have from format level 10, writes the mark: earlier versions cannot read it. */
 static bool accumulators_mix_types(const struct aggregate *a, enum fold_function function, const struct accumulator *x,
 	const struct accumulator *y)
 {
-	if (function != FOLD_MIN && function != FOLD_MAX) return false;
+	if (!fold_compares(function)) return false;
 	if (accumulator_is_mixed(function, x) || accumulator_is_mixed(function, y)) return true;
 	const bool have_values = x->kind != EXPR_KIND_NULL && y->kind != EXPR_KIND_NULL;
-	return have_values && x->kind != y->kind && a->dialect == EXPR_DIALECT_STRICT;
+	return have_values && x->kind != y->kind && expr_dialect_is_strict(a->dialect);
+}
+
+bool accumulators_would_mix(const struct aggregate *a, struct slice stored, struct slice added)
+{
+	struct row_reader l = { .rest = stored }, r = { .rest = added };
+	for (size_t i = 0; i < a->call_count; i++) {
+		const enum fold_function function = a->calls[i].function;
+		struct accumulator x, y;
+		accumulator_read(function, &l, &x);
+		accumulator_read(function, &r, &y);
+		if (!accumulator_is_mixed(function, &x) && accumulators_mix_types(a, function, &x, &y)) return true;
+	}
+	return false;
 }
 
 /* The wide sums of the result may point into `spaces`. Distinct values have become counts by now. */

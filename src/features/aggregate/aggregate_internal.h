@@ -33,6 +33,8 @@ enum fold_function {
 	FOLD_LAST
 };
 
+static inline bool fold_compares(enum fold_function function) { return function == FOLD_MIN || function == FOLD_MAX; }
+
 struct aggregate_call {
 	enum fold_function function;
 	struct expr *argument, *filter; /* owned; NULL for count(*), and without FILTER */
@@ -54,6 +56,7 @@ struct aggregate {
 	int64_t window_ns, every_ns;
 	struct time_zone zone;
 	bool is_plain, has_zone, has_distinct;
+	bool may_mix_types;                              /* it has a min or max whose type depends on the message */
 	enum expr_use value_use, filter_use;             /* of the expressions that read messages */
 	struct slice key_texts[AGGREGATE_KEY_PARTS_MAX]; /* borrowed from the spec, while it is compiled */
 	enum expr_dialect dialect;
@@ -139,12 +142,14 @@ struct accumulator {
 /* Returns true if min or max has met values of different types, which have no order. */
 static inline bool accumulator_is_mixed(enum fold_function function, const struct accumulator *c)
 {
-	return (function == FOLD_MIN || function == FOLD_MAX) && c->kind == EXPR_KIND_CONTAINER;
+	return fold_compares(function) && c->kind == EXPR_KIND_CONTAINER;
 }
 void accumulator_write(enum fold_function function, const struct accumulator *c, struct buf *to);
 void accumulator_read(enum fold_function function, struct row_reader *r, struct accumulator *out);
 /* Both are valid. */
 void accumulators_merge(const struct aggregate *a, struct slice left, struct slice right, struct buf *to);
+bool accumulators_would_mix(
+	const struct aggregate *a, struct slice stored, struct slice added); /* for the first time */
 
 /* ---- distinct.c: the values of count(DISTINCT …), as one set for each entry of a table ---- */
 

@@ -131,6 +131,8 @@ struct aggregate *aggregate_compile(const struct aggregate_spec *spec, struct ag
 {
 	struct aggregate *a = NEW(struct aggregate);
 	a->input = expr_input_new();
+	a->dialect = spec->dialect;
+	expr_input_set_dialect(a->input, spec->dialect);
 	a->value_use = spec->allows_lookups ? EXPR_VALUE | EXPR_WITH_LOOKUPS : EXPR_VALUE;
 	a->filter_use = spec->allows_lookups ? EXPR_CONDITION | EXPR_WITH_LOOKUPS : EXPR_CONDITION;
 	if (compile_windows(a, spec, error) && compile_zone(a, spec, error) && compile_key(a, spec, error) &&
@@ -173,6 +175,15 @@ void aggregate_free(struct aggregate *a)
 bool aggregate_is_plain(const struct aggregate *a) { return a->is_plain; }
 
 bool aggregate_has_distinct(const struct aggregate *a) { return a->has_distinct; }
+
+unsigned aggregate_needs(const struct aggregate *a)
+{
+	unsigned needs = expr_needs(a->having);
+	const struct expr *x;
+	for (size_t i = 0; (x = aggregate_expression(a, i)) != nullptr; i++) needs |= expr_needs(x);
+	for (size_t i = 0; i < a->select_count; i++) needs |= expr_needs(a->selects[i].value);
+	return needs;
+}
 
 struct slice aggregate_name(const struct aggregate *a, size_t index)
 {

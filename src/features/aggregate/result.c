@@ -178,11 +178,6 @@ bool aggregate_result(struct aggregate *a, const struct aggregate_row *row, stru
 	return false;
 }
 
-void aggregate_set_dialect(struct aggregate *a, enum expr_dialect dialect)
-{
-	a->dialect = dialect;
-	expr_input_set_dialect(a->input, dialect);
-}
 uint64_t aggregate_result_work(const struct aggregate *a) { return a->result_work; }
 const char *aggregate_result_problem(const struct aggregate *a) { return a->result_problem; }
 const char *aggregate_result_warning(const struct aggregate *a) { return a->result_warning; }

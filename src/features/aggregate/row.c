@@ -29,6 +29,9 @@ static bool row_time_of_number(struct slice number, int64_t *out)
 	return true;
 }
 
+static const char invalid_time[] =
+	"the time of the message is not a valid time, such as 2026-03-01T14:30:00Z or a number since 1970";
+
 static const char *row_read_time(struct aggregate *a, struct expr_input *in, __int128 *time_ns)
 {
 	struct expr_typing typing;
@@ -39,11 +42,12 @@ static const char *row_read_time(struct aggregate *a, struct expr_input *in, __i
 	const struct slice text = buf_slice(&a->text);
 	int64_t ns = 0;
 	const bool is_number = expr_is_number(text);
+	if (expr_input_has_checks(in) && !hint_is_time(typing.hint) && expr_time_is_basic_date(text))
+		return expr_time_parse_basic_date(text, &a->zone, time_ns) ? nullptr : invalid_time;
 	if (is_number && hint_is_time(typing.hint) && expr_time_of_number(text, typing.hint, time_ns)) return NULL;
 	if (is_number ? hint_is_time(typing.hint) || !row_time_of_number(text, &ns)
 		      : !expr_time_parse(text, &a->zone, time_ns))
-		return "the time of the message is not a valid time, such as 2026-03-01T14:30:00Z or a number since "
-		       "1970";
+		return invalid_time;
 	if (is_number) *time_ns = ns;
 	return NULL;
 }
@@ -109,6 +113,12 @@ static void row_make_fingerprint(
 	*c = (struct accumulator) { .text = slice_of(space->fingerprint, FINGERPRINT_BYTES) };
 }
 
+/* As texts, "9" would be above "10". As the first value of a key, "7" would also shut out all numbers. */
+static bool row_text_may_be_number(const struct aggregate_call *call, const struct expr_input *in, struct slice text)
+{
+	return expr_input_has_checks(in) && expr_has_type_of_field(call->argument) && expr_is_number(text);
+}
+
 static const char *row_make_accumulator(
 	struct aggregate *a, size_t index, struct expr_input *in, struct accumulator *c, union row_space *space)
 {
@@ -132,6 +142,8 @@ static const char *row_make_accumulator(
 	if (call->function < FOLD_MIN) return NULL;
 	if (call->function < FOLD_FIRST && kind == EXPR_KIND_CONTAINER)
 		return expr_value_refuse(in, "min and max cannot compare an array or an object");
+	if (call->function < FOLD_FIRST && kind == EXPR_KIND_TEXT && row_text_may_be_number(call, in, c->text))
+		return expr_value_refuse(in, "min or max has a number in quotes: cast the value to NUMERIC or TEXT");
 
 	c->kind = kind;
 	c->hint = typing.hint;

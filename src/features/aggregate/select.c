@@ -108,6 +108,16 @@ static struct expr *select_compile_enclosed(struct word *w, enum expr_use use, s
 	return NULL;
 }
 
+/* `offset` is that of the argument of a min or max. */
+static bool select_check_order(struct aggregate *a, const struct expr *x, size_t offset, struct aggregate_error *error)
+{
+	a->may_mix_types |= !expr_has_one_type(x);
+	return a->dialect != EXPR_DIALECT_CHECKED || !expr_may_be_untyped(x) ||
+	       aggregate_fail(error, offset,
+		       "this value has no type, and as text 9 is above 10: cast it, as in header['N']::numeric or "
+		       "header['N']::text");
+}
+
 /* Moves the word from the name of the function to the last parenthesis of the call. */
 static bool select_add_call(struct aggregate *a, struct word *w, struct aggregate_error *error)
 {
@@ -133,6 +143,8 @@ static bool select_add_call(struct aggregate *a, struct word *w, struct aggregat
 	} else {
 		call->argument = select_compile_enclosed(w, a->value_use, error);
 		if (!call->argument) return false;
+		if (fold_compares(call->function) && !select_check_order(a, call->argument, inner.start, error))
+			return false;
 	}
 	if (!word_is(word_after(*w), "FILTER")) return true;
 	struct word open = word_after(word_after(*w));

@@ -205,12 +205,30 @@ static bool table_has_room(
 	return missing == 0 || t->entries.count + missing <= entries_max;
 }
 
+static struct aggregate_windows table_open_windows(const struct aggregate_table *t, int64_t time_ns, int64_t closed_ns)
+{
+	struct aggregate_windows w = aggregate_windows_of(t->aggregate, time_ns);
+	for (; w.count && aggregate_window_end(t->aggregate, w.first_ns) <= closed_ns; w.count--)
+		w.first_ns += w.every_ns;
+	return w;
+}
+
+bool aggregate_table_would_mix(struct aggregate_table *t, const struct aggregate_row *row, int64_t closed_ns)
+{
+	if (!t->aggregate->may_mix_types) return false;
+	const struct aggregate_windows w = table_open_windows(t, row->time_ns, closed_ns);
+	for (uint32_t i = 0; i < w.count; i++) {
+		const struct table_entry *e = table_look_up(t, w.first_ns + i * w.every_ns, row->key);
+		if (e && accumulators_would_mix(t->aggregate, table_entry_row(e).accumulators, row->accumulators))
+			return true;
+	}
+	return false;
+}
+
 enum aggregate_folded aggregate_table_fold(
 	struct aggregate_table *t, const struct aggregate_row *row, int64_t closed_ns, uint64_t entries_max)
 {
-	struct aggregate_windows w = aggregate_windows_of(t->aggregate, row->time_ns);
-	for (; w.count && aggregate_window_end(t->aggregate, w.first_ns) <= closed_ns; w.count--)
-		w.first_ns += w.every_ns;
+	const struct aggregate_windows w = table_open_windows(t, row->time_ns, closed_ns);
 	if (w.count == 0) return AGGREGATE_LATE;
 	if (!table_has_room(t, row, w, entries_max)) return AGGREGATE_FULL;
 	for (uint32_t i = 0; i < w.count; i++) table_mark(t, table_store(t, w.first_ns + i * w.every_ns, row, true));

@@ -86,6 +86,7 @@ static bool selects_compile(struct flow_aggregation *g, const json_t *fields, st
 		.group_by_count = COUNT_OF(group_by),
 		.window_ns = g->window_ns,
 		.every_ns = g->every_ns,
+		.dialect = flow_dialect_of(fields),
 		.allows_lookups = true };
 	struct aggregate_error error;
 	if (!list_field_take(fields, "select", selects, &spec.select_count, e) ||

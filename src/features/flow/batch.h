@@ -77,7 +77,7 @@ must_check bool flow_batch_route(struct flow_batch *b, const struct flow_definit
  * level 10, so no earlier version writes or admits such an output. */
 static inline bool flow_batch_claims_job_ids(const struct flow_batch *b)
 {
-	return b->context.dialect == EXPR_DIALECT_STRICT;
+	return expr_dialect_is_strict(b->context.dialect);
 }
 struct slice flow_item_edited_key(
 	const struct flow_item *item); /* the key of its output, unless a function changes it */

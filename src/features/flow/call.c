@@ -191,7 +191,11 @@ void flow_request_answer(struct flow_request *q, struct slice content_type, stru
 	const struct expr *into = c->step->definition->call.into;
 	if (into && payload.n == 0) payload = SLICE("null");
 	struct expr_edited edited = { .payload = payload };
-	if (payload.n == 0) {
+	if (payload.n == 0 && c->step->definition->dialect == EXPR_DIALECT_CHECKED) {
+		flow_request_refuse(q, "its answer is empty, so it cannot replace the payload");
+		return;
+	}
+	if (payload.n == 0) { /* an older flow drops the message */
 		flow_request_end(q, REQUEST_ANSWERED);
 		return;
 	}
@@ -222,7 +226,7 @@ void call_prepare_item(struct flow_batch *b, struct flow_item *item, const struc
 		item->edited.payload = flow_batch_copy(b, json);
 }
 
-/* A tombstone passes without a call: the empty answer to it would drop it, and its key would stay in the target. */
+/* A tombstone passes without a call: the empty answer to it would fail it, and its key would stay in the target. */
 static void call_list_requests(struct call_step *c)
 {
 	struct list earlier;

@@ -15,7 +15,6 @@ void flow_context_bind(
 	c->account = client->account->name;
 	c->client = client;
 	c->timer = timer;
-	c->dialect = EXPR_DIALECT_STRICT;
 }
 
 void flow_context_reset(struct flow_context *c)
@@ -26,13 +25,13 @@ void flow_context_reset(struct flow_context *c)
 	*c = (struct flow_context) {
 		.stations = c->stations, .account = c->account, .client = c->client, .timer = c->timer
 	};
-	if (c->stations) c->dialect = EXPR_DIALECT_STRICT;
 }
 
 void flow_context_enter(struct flow_batch *b, const struct flow_definition *d)
 {
 	struct flow_context *c = &b->context;
 	c->needs = flow_expressions_needs(d, EXPRESSIONS_ALL);
+	if (c->stations) c->dialect = d->dialect;
 	c->is_waiting = false;
 	c->bound = SLICE_NULL;
 	c->source = (struct expr_source) { 0 };

@@ -36,7 +36,7 @@ struct flow_context {
 	struct local_client *client; /* NULL: each lookup fails its message */
 	struct io_timer *timer;      /* is started when the routing can go on */
 	/* until flow_batch_reset */
-	enum expr_dialect dialect; /* that of the node, unless the owner sets that of its plan */
+	enum expr_dialect dialect; /* of the definition that routes the batch; lenient without stations */
 	bool ignores_schema;       /* set by the owner */
 	bool has_schema;           /* an item was routed with one */
 	bool is_waiting;           /* for the timer */

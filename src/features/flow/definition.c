@@ -137,7 +137,7 @@ static bool keys_are_known(json_t *fields, struct js_error *e)
 {
 	static const char *const known[] = { "from", "where", "to", "else", "key", "subject", "set", "remove",
 		"function", "inputs", "bucket", "call", "into", "parallel", "start", "since", "paused", "description",
-		FLOW_NAMING_KEY, FLOW_AGGREGATION_KEYS, "computed", "run_as" };
+		FLOW_NAMING_KEY, FLOW_CHECKED_KEY, FLOW_AGGREGATION_KEYS, "computed", "run_as" };
 	const char *key;
 	json_t *value;
 	json_object_foreach(fields, key, value)
@@ -159,6 +159,7 @@ bool flow_definition_init(struct flow_definition *d, const json_t *fields, struc
 	const json_t *naming = json_object_get(fields, FLOW_NAMING_KEY);
 	if (naming && !json_is_object(naming)) return js_error_set(e, JS_FLOW_INVALID, "naming must be an object");
 	d->has_distinct_keys = json_is_true(json_object_get(naming, FLOW_DISTINCT_KEYS_KEY));
+	d->dialect = flow_dialect_of(fields);
 	fields = d->fields;
 	if (!keys_are_known(d->fields, e) || !sources_parse(d, json_object_get(fields, "from"), e) ||
 		!target_parse(d, e) || !place_parse(&d->otherwise, "else", json_object_get(fields, "else"), e) ||
@@ -242,6 +243,7 @@ json_t *flow_fields_merge(const struct object *old, const json_t *change, int64_
 	const json_t *to = json_object_get(copy, "to");
 	(void)json_object_del(copy, "since");
 	(void)json_object_del(copy, FLOW_NAMING_KEY);
+	(void)json_object_del(copy, FLOW_CHECKED_KEY);
 	if (to && !json_equal(to, json_object_get(fields, "to")) && !json_object_get(copy, "computed"))
 		(void)json_object_set_new(copy, "computed", json_true());
 	if (value_is_nothing(json_object_get(copy, "call"))) {

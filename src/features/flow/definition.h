@@ -6,12 +6,18 @@
 #include "thebes/aggregate.h"
 #include "thebes/expr.h"
 #include "thebes/flow.h"
+#include "thebes/flow_dialect.h"
 #include "thebes/flow_ports.h"
 #include "thebes/json.h"
 #include "thebes/station_inbox.h"
 
 enum { FLOW_TEXT_BYTES_MAX = 512 };
 #define FLOW_DISTINCT_KEYS_KEY "distinct_keys" /* in the field `naming` */
+
+static inline enum expr_dialect flow_dialect_of(const json_t *fields)
+{
+	return json_is_true(json_object_get(fields, FLOW_CHECKED_KEY)) ? EXPR_DIALECT_CHECKED : EXPR_DIALECT_STRICT;
+}
 
 /* Text with expressions in braces: literals[0] values[0] literals[1] … */
 struct flow_template {
@@ -84,6 +90,7 @@ struct flow_definition {
 	struct expr_edits *edits;
 	struct flow_aggregation aggregation;
 	struct flow_template subject;
+	enum expr_dialect dialect;
 	bool has_subject, is_paused;
 	bool sets_job_id;       /* by an edit */
 	bool has_distinct_keys; /* see naming.c */

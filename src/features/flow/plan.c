@@ -23,6 +23,7 @@ static json_t *member_or(const json_t *object, const char *key, json_t *empty)
 
 static enum expr_dialect plan_read_dialect(const json_t *root)
 {
+	if (json_is_true(json_object_get(root, "checked"))) return EXPR_DIALECT_CHECKED;
 	if (json_is_true(json_object_get(root, "strict"))) return EXPR_DIALECT_STRICT;
 	if (json_is_true(json_object_get(root, "types"))) return EXPR_DIALECT_TYPED;
 	return json_is_true(json_object_get(root, "doubles")) ? EXPR_DIALECT_DOUBLES : EXPR_DIALECT_EXACT;
@@ -65,7 +66,8 @@ void plan_print(struct buf *b, const struct flow_plan *p)
 	if (p->choices) (void)json_object_set(root, "choices", p->choices);
 	if (expr_dialect_has_doubles(p->dialect)) (void)json_object_set_new(root, "doubles", json_true());
 	if (expr_dialect_has_hints(p->dialect)) (void)json_object_set_new(root, "types", json_true());
-	if (p->dialect == EXPR_DIALECT_STRICT) (void)json_object_set_new(root, "strict", json_true());
+	if (expr_dialect_is_strict(p->dialect)) (void)json_object_set_new(root, "strict", json_true());
+	if (p->dialect == EXPR_DIALECT_CHECKED) (void)json_object_set_new(root, "checked", json_true());
 	if (p->totals) (void)json_object_set(root, "totals", p->totals);
 	if (p->missed_ns) (void)json_object_set_new(root, "missed_ns", json_integer(p->missed_ns));
 	bool is_printed = json_dump_append(b, root, JSON_COMPACT);

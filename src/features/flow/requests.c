@@ -371,6 +371,7 @@ static bool flow_may_change(struct api_request *r, const struct object *old, jso
 	struct local_client *client = &flow_call_of(r)->query.client;
 	const bool only_pauses = change_only_pauses(old, change);
 	return flow_check(slice_of_str(r->stream), fields, &r->error) &&
+	       flow_dialect_is_allowed(fields, r->api->stations->groups->log, &r->error) &&
 	       (!old || flow_object_allows(flows_of_api(r->api), client, old, FLOW_RUN, &r->error)) &&
 	       (only_pauses || flow_allows(flows_of_api(r->api), client, slice_of_str(r->stream), fields, FLOW_SAVE,
 				       &r->error));
@@ -440,6 +441,7 @@ static void flow_put(struct api_request *r, const struct object *old)
 	(void)json_object_del(change, "as_protected");
 	json_t *fields = is_good ? flow_fields_merge(old, change, io_wall_ns(r->api->io)) : NULL;
 	struct slice owner = SLICE_NULL;
+	if (fields) flow_dialect_choose(fields, old, r->api->stations->groups->log);
 	if (fields && !old) flow_naming_mark_new(fields);
 	if (fields && !old) flow_sources_complete(flows_of_api(r->api), r->account->name, fields);
 	is_good = is_good && flow_may_change(r, old, change, fields) &&

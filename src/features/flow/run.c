@@ -250,7 +250,7 @@ static void run_choose_items(struct flow_run *r)
 static void run_renew_plan(struct flow_run *r)
 {
 	destinations_clear(r);
-	plan_renew(&r->plan, &r->definition, EXPR_DIALECT_STRICT,
+	plan_renew(&r->plan, &r->definition, r->definition.dialect,
 		u64_max(r->generation_min, (uint64_t)io_wall_ns(r->task->stations->io) / 1000));
 	r->needs_settling = r->is_settling = false;
 }
@@ -302,7 +302,7 @@ static void run_check(struct flow_run *r)
 	bool skips_settling =
 		r->needs_settling && diag_fault(r->task->stations->diag, FAULT_bug_flow_replans_unsettled);
 	if (r->plan.generation == 0 || skips_settling) run_renew_plan(r);
-	const bool has_old_dialect = !r->feeder && r->plan.dialect != EXPR_DIALECT_STRICT;
+	const bool has_old_dialect = !r->feeder && r->plan.dialect != r->definition.dialect;
 	if ((r->given_up_seq || has_old_dialect) && !r->needs_settling) {
 		run_settle_next(r);
 		return;
@@ -317,7 +317,7 @@ static void run_check(struct flow_run *r)
 	r->round++;
 	stream_epochs(station_stream(s), &r->epochs);
 	run_choose_items(r);
-	if (r->is_settling) r->batch.context.dialect = r->plan.dialect;
+	if (r->is_settling) r->settled_route.dialect = r->plan.dialect;
 	if (!r->is_settling) port_find_rules(&r->sink, &r->batch);
 	if (r->is_settling) choices_replay(r);
 	if (r->feeder) feeder_begin(r->feeder);

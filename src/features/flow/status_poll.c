@@ -70,6 +70,7 @@ static json_t *flow_outline_new(struct flows *all, struct local_client *viewer, 
 	if (json_object_get(fields, "inputs") && !flow_object_allows(all, viewer, o, FLOW_RUN, &ignored))
 		(void)json_object_del(fields, "inputs");
 	(void)json_object_del(fields, FLOW_NAMING_KEY);
+	const bool is_checked = json_object_del(fields, FLOW_CHECKED_KEY) == 0;
 	flow_sources_print(&names, all->stations, o->account, fields, o);
 	for (struct slice rest = buf_slice(&names); flow_names_next(&rest, &stream);)
 		(void)json_array_append_new(
@@ -77,6 +78,7 @@ static json_t *flow_outline_new(struct flows *all, struct local_client *viewer, 
 	json_t *flow = json_pack("{s:o,s:I,s:o,s:o,s:o,s:o}", "name", text_new(o->name), "revision",
 		(json_int_t)o->revision, "changed", json_time_new(o->changed_ns), "changed_by",
 		text_new(principal_name(o->changed_by)), "definition", fields, "partitions", partitions);
+	if (!is_checked) json_field_set(flow, "legacy_dialect", json_true());
 	const json_t *from = json_object_get(fields, "from");
 	json_t *claims = flow_claims_new(all, o, NULL);
 	if (claims) json_field_set(flow, "claims", claims);

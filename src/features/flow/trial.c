@@ -378,6 +378,7 @@ static bool trial_define(struct flow_trial *t, const json_t *change)
 		return js_error_set(&q->error, JS_FLOW_INVALID, "flow must be an object");
 	if (!o) buf_append_str(&t->name, "test");
 	json_t *fields = flow_fields_merge(o, change, io_wall_ns(t->io));
+	flow_dialect_choose(fields, o, t->flows->stations->groups->log);
 	if (!o) flow_naming_mark_new(fields);
 	bool is_allowed = flow_allows(t->flows, &q->client, buf_slice(&t->name), fields, FLOW_TEST, &q->error) &&
 			  flow_definition_init(&t->definition, fields, &q->error) &&

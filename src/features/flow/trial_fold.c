@@ -37,8 +37,9 @@ static void trial_fold_item(struct trial_fold *f, struct flow_item *item)
 	struct slice encoded = item->row;
 	struct aggregate_row row;
 	if (item->failure.n || !aggregate_row_take(g->aggregate, &encoded, &row)) return;
-	aggregate_set_dialect(g->aggregate, f->inputs.context.dialect);
-	if (aggregate_table_fold(f->table, &row, item->time_ns - g->grace_ns, g->max_keys) == AGGREGATE_FULL)
+	if (aggregate_table_would_mix(f->table, &row, item->time_ns - g->grace_ns))
+		flow_item_fail(&f->inputs, item, AGGREGATE_MIXED_REASON);
+	else if (aggregate_table_fold(f->table, &row, item->time_ns - g->grace_ns, g->max_keys) == AGGREGATE_FULL)
 		flow_item_fail(&f->inputs, item, "the tested messages have more keys than max_keys");
 }
 
@@ -46,7 +47,6 @@ static void trial_fold_close(
 	struct trial_fold *f, const struct aggregate_row *row, struct flow_batch *results, int64_t now_ns)
 {
 	struct buf payload = { 0 }, header = { 0 };
-	aggregate_set_dialect(f->definition.aggregation.aggregate, results->context.dialect);
 	if (aggregate_result(f->definition.aggregation.aggregate, row, &payload)) {
 		flow_result_add_key(&header, row->key, &f->definition);
 		flow_result_describe(&header, f->definition.aggregation.aggregate);

@@ -104,7 +104,6 @@ uint64_t query_part_add(struct query_part *p, struct expr_input *in, const struc
 	p->examined++;
 	p->examined_bytes += m->header.n + m->payload.n;
 	if (part_skips(p, m)) return 0;
-	expr_input_set_dialect(in, EXPR_DIALECT_STRICT);
 	expr_input_set(in, m->subject, m->header, m->payload);
 	expr_input_set_time(in, m->time_ns);
 	enum expr_truth truth = EXPR_TRUE;

@@ -67,6 +67,7 @@ bool query_plan_init(struct query_plan *plan, json_t *fields, struct buf *proble
 		.time = json_get_slice(fields, "time"),
 		.time_zone = json_get_slice(fields, "time_zone"),
 		.having = json_get_slice(fields, "having"),
+		.dialect = EXPR_DIALECT_CHECKED,
 		.allows_plain = true };
 	*plan = (struct query_plan) { .since_ns = INT64_MIN, .until_ns = INT64_MAX };
 	if (!plan_read_duration(fields, "window", &spec.window_ns, problem) ||
@@ -84,10 +85,7 @@ bool query_plan_init(struct query_plan *plan, json_t *fields, struct buf *proble
 	plan->overlaps = spec.every_ns > 0 && spec.every_ns < spec.window_ns;
 	if (where.n) plan->where = expr_compile(where, EXPR_CONDITION, &error.at);
 	if (plan->where || !where.n) plan->aggregate = aggregate_compile(&spec, &error);
-	if (plan->aggregate)
-		aggregate_set_dialect(plan->aggregate, EXPR_DIALECT_STRICT);
-	else
-		aggregate_error_print(problem, &error);
+	if (!plan->aggregate) aggregate_error_print(problem, &error);
 	return plan->aggregate != NULL;
 }
 

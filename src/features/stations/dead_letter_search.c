@@ -56,6 +56,7 @@ void letter_search_open(struct station_operation *op)
 	struct buf problem = { 0 };
 	*search =
 		(struct letter_search) { .input = expr_input_new(), .until_ns = INT64_MAX, .candidates = json_array() };
+	expr_input_set_dialect(search->input, EXPR_DIALECT_SEARCH);
 	letter_search_parse_time(op, "since", &search->since_ns);
 	letter_search_parse_time(op, "until", &search->until_ns);
 	letter_search_parse_cursor(op);

@@ -228,6 +228,8 @@ void flow_show(const struct options *o, json_t *f)
 	output_field(12, "state", "%s%s%s", json_get_text(f, "state"), json_get_field(f, "trouble") ? ": " : "",
 		json_get_text(f, "trouble"));
 	definition_show(json_object_get(f, "definition"));
+	if (json_get_flag(f, "legacy_dialect"))
+		output_field(12, "dialect", "legacy: see \"The legacy dialect\" in docs/use/expressions.md");
 	output_field(12, "changed", "%.19sZ%s%s", json_get_text(f, "changed"),
 		*json_get_text(f, "changed_by") ? ", and runs as " : "", json_get_text(f, "changed_by"));
 	for (size_t i = 0; i < json_array_size(claims); i++)

@@ -14,6 +14,7 @@
 #include "thebes/scanned_msg.h"
 #include "thebes/station_input.h"
 #include "thebes/station_messages.h"
+#include "thebes/stream/dialect.h"
 #include "thebes/stream/epochs.h"
 #include "thebes/stream/read_end.h"
 #include "thebes/stream/sources.h"
@@ -303,11 +304,18 @@ static void scan_on_rested(struct io_timer *timer)
 	scan_read(t, t->rest_from);
 }
 
+static enum expr_dialect scan_dialect(const struct scan *t, const struct station *s)
+{
+	if (stream_expr_checks_refusal(station_stream(s))) return t->query ? EXPR_DIALECT_STRICT : EXPR_DIALECT_LENIENT;
+	return t->query ? EXPR_DIALECT_CHECKED : EXPR_DIALECT_SEARCH;
+}
+
 /* Returns false if the station's schema is not ready. The read is then released, and repeated or refused. */
 static bool scan_bind_input(struct scan *t, struct stream_read *q)
 {
 	struct api_request *r = t->request;
 	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
+	if (s) expr_input_set_dialect(t->input, scan_dialect(t, s));
 	const char *problem = s ? station_bind_input(s, t->input) : "the station is gone";
 	if (!problem) return true;
 	t->rest_from = u64_min(q->from, t->window_end);

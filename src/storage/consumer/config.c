@@ -295,6 +295,7 @@ bool consumer_config_parse_stored(struct consumer_config *c, struct slice json)
 	if (good) c->annotation = consumer_strdup(json_string_value(json_object_get(root, ANNOTATION_KEY)));
 	if (good) c->coverage = consumer_strdup(json_string_value(json_object_get(root, COVERAGE_KEY)));
 	if (good) c->is_local = json_is_true(json_object_get(root, LOCAL_KEY));
+	if (good) c->is_checked = json_is_true(json_object_get(root, CHECKED_KEY));
 	json_decref(root);
 	if (!good) consumer_config_deinit(c);
 	return good;
@@ -602,6 +603,7 @@ void consumer_config_print_stored(struct buf *b, const struct consumer_config *c
 	if (c->annotation) json_put_str(b, ANNOTATION_KEY, c->annotation);
 	if (c->coverage) json_put_str(b, COVERAGE_KEY, c->coverage);
 	if (c->is_local) json_put_bool(b, LOCAL_KEY, true);
+	if (c->is_checked) json_put_bool(b, CHECKED_KEY, true);
 	buf_append_byte(b, '}');
 }
 

@@ -19,6 +19,7 @@ enum priority_policy { PRIORITY_NONE, PRIORITY_OVERFLOW, PRIORITY_PINNED, PRIORI
 
 #define COVERAGE_KEY "thebes_coverage" /* in a stored configuration, and in a backup */
 #define LOCAL_KEY "thebes_local"       /* the same */
+#define CHECKED_KEY "thebes_checked"   /* the same */
 #define OWNED_COPY_ANNOTATION "copied" /* replaces the annotation, which has meaning only in its own region */
 enum { COVERAGE_BYTES_MAX = 16 * 1024 };
 
@@ -50,9 +51,10 @@ struct consumer_config {
 	uint64_t rate_limit_bps; /* bits in a second; 0: no limit */
 	int num_replicas;
 	bool headers_only, mem_storage, flow_control;
-	bool direct;   /* requested by a server for a mirror or source: ephemeral, and neither listed nor counted */
-	bool sourcing; /* the same, and durable where messages need acks (sourcing.c) */
-	bool is_local; /* local.c. Stored like the owner */
+	bool direct;     /* requested by a server for a mirror or source: ephemeral, and neither listed nor counted */
+	bool sourcing;   /* the same, and durable where messages need acks (sourcing.c) */
+	bool is_local;   /* local.c. Stored like the owner */
+	bool is_checked; /* its filter has EXPR_DIALECT_CHECKED. Stored like the owner */
 };
 enum consumer_action { ACTION_ANY, ACTION_CREATE, ACTION_UPDATE };
 struct create_request { /* a request to create or update a consumer */

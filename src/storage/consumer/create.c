@@ -4,6 +4,7 @@
 #include "claims.h"
 #include "delivery/delivery.h"
 #include "delivery/lifecycle.h"
+#include "delivery/where.h"
 #include "retention/queue_groups.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
@@ -574,6 +575,7 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	if (rewinds) config_copy_start(config, &old->config);
 	if (old) config->pause_until_ns = old->config.pause_until_ns; /* only CONSUMER.PAUSE changes it */
 	if (good && !old && w->request.action == ACTION_UPDATE) good = js_error_set(e, JS_CONSUMER_MISSING, NULL);
+	good = good && where_choose_dialect(consumers, old, config, e);
 	if (good && w->request.is_conditional) good = check_expected(w, old, json, e);
 	good = good && (old || (check_further_group(w, e) && claims_check_limits(consumers, config, e))) &&
 	       claims_check_filters(consumers, config, e);

@@ -2,6 +2,7 @@
 /* Opens and closes a stream, and implements the operations that its group calls: load, apply, capture, lead. */
 #include "stream_internal.h"
 
+#include "thebes/stream/dialect.h"
 #include "thebes/stream/schedules.h"
 #include "thebes/base/command_words.h"
 #include "thebes/log_space.h"
@@ -641,6 +642,10 @@ const struct stream_config *stream_config(const struct stream *s) { return &s->m
 int64_t stream_created_ns(const struct stream *s) { return s->options.created_ns; }
 struct group *stream_group(const struct stream *s) { return s->group; }
 bool stream_is_leader(const struct stream *s) { return s->leading; }
+const char *stream_expr_checks_refusal(const struct stream *s)
+{
+	return log_expr_checks_refusal(s->options.groups->log);
+}
 uint64_t stream_leader_term(const struct stream *s) { return s->leading ? s->term : 0; }
 
 const char *stream_doubt(const struct stream *s)

@@ -13,6 +13,7 @@
 #include "thebes/consumer_status.h"
 #include "thebes/station_input.h"
 #include "thebes/station_status.h"
+#include "thebes/stream/dialect.h"
 #include "thebes/wire.h"
 
 #define POLL_NS MILLIS(100)
@@ -275,6 +276,8 @@ static void aggregator_add(struct flow_aggregator *g, struct window_folding *f, 
 {
 	const struct flows *flows = g->flows;
 	if (in->encoded.n > g->store.piece_bytes) in->verdict = VERDICT_LARGE;
+	if (window_input_would_mix(&g->state, in) && !log_expr_checks_refusal(flows->stations->groups->log))
+		in->verdict = VERDICT_MIXED;
 	if (in->verdict == VERDICT_FOLDED && flows->state_bytes >= flows_state_bytes_max(flows))
 		in->verdict = VERDICT_MEMORY; /* the values of a key can grow too */
 	if (flows->state_bytes >= stations_budget_bytes(flows->stations) / 2)
@@ -511,7 +514,6 @@ struct flow_aggregator *aggregator_new(struct flow_run *r, struct flow_definitio
 		.totals_due_ns = io_now_ns(stations->io) + TOTALS_NS,
 		.timer.fire = aggregator_on_timer };
 	window_state_init(&g->state, d->aggregation.aggregate, d->aggregation.grace_ns, stations->auth->seed);
-	aggregate_set_dialect(g->state.aggregate, EXPR_DIALECT_STRICT);
 	*d = (struct flow_definition) { 0 };
 	map_init(&g->feeds, stations->auth->seed, window_feed_key);
 	list_init(&g->requests);

@@ -108,6 +108,7 @@ static void feeder_judge(struct flow_feeder *f, struct flow_item *item, unsigned
 		[VERDICT_MEMORY] =
 			"the open keys and distinct values of flows take too much memory: raise memory_budget",
 		[VERDICT_LARGE] = "its selected values are too large to be stored",
+		[VERDICT_MIXED] = AGGREGATE_MIXED_REASON,
 	};
 	uint64_t *counts = f->run->activity->counts;
 	if (verdict != VERDICT_FAILED) item->failure = SLICE_NULL;

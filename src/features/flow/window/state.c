@@ -155,11 +155,21 @@ bool window_folding_has(const struct window_folding *f, const struct window_inpu
 	return f->match.is_proven ? in->position <= f->match.shared_seq : in->stored_ns <= f->source->highest_ns;
 }
 
+static int64_t state_late_ns(const struct window_state *s, const struct window_input *in)
+{
+	return s->every_ns ? in->stored_ns - s->grace_ns : INT64_MIN;
+}
+
+bool window_input_would_mix(struct window_state *s, const struct window_input *in)
+{
+	return in->verdict == VERDICT_FOLDED && aggregate_table_would_mix(s->table, &in->row, state_late_ns(s, in));
+}
+
 /* The stored time alone decides to which of its windows a row belongs. It enters all of these, or none. */
 static enum aggregate_folded state_fold(struct window_state *s, const struct window_input *in, uint64_t entries_max)
 {
 	const struct aggregate_windows windows = aggregate_windows_of(s->aggregate, in->row.time_ns);
-	const int64_t late_ns = s->every_ns ? in->stored_ns - s->grace_ns : INT64_MIN;
+	const int64_t late_ns = state_late_ns(s, in);
 	s->work += windows.count * row_work(&in->row);
 	for (uint32_t i = 0; s->every_ns && i < windows.count; i++) {
 		const int64_t end_ns = aggregate_window_end(s->aggregate, windows.first_ns + i * windows.every_ns);

@@ -20,6 +20,7 @@ enum window_verdict {
 	VERDICT_KEYS,
 	VERDICT_MEMORY,
 	VERDICT_LARGE,
+	VERDICT_MIXED, /* from format level 11 on */
 	VERDICT_KINDS
 };
 
@@ -110,6 +111,7 @@ struct window_folding {
 };
 void window_folding_begin(struct window_folding *f, int64_t now_ns);
 bool window_folding_has(const struct window_folding *f, const struct window_input *in);
+bool window_input_would_mix(struct window_state *s, const struct window_input *in); /* aggregate_table_would_mix */
 /* Gives a new input its final verdict: `if_full` if it needs more than `entries_max` entries. */
 void window_folding_add(
 	struct window_folding *f, struct window_input *in, uint64_t entries_max, enum window_verdict if_full);

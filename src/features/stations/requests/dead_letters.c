@@ -16,6 +16,7 @@
 #include "thebes/station_overwrites.h"
 #include "thebes/station_partitions.h"
 #include "thebes/stream/clock.h"
+#include "thebes/stream/dialect.h"
 
 enum { DLS_LIST_DEFAULT = 100, DLS_NAME_BYTES_MAX = 255 };
 
@@ -339,6 +340,7 @@ static void dls_print_match(struct buf *b, struct station *s, struct slice where
 	if (problem) json_put_str(b, "undecided", problem);
 	if (x) {
 		struct expr_input *in = expr_input_new();
+		if (!stream_expr_checks_refusal(station_stream(s))) expr_input_set_dialect(in, EXPR_DIALECT_SEARCH);
 		expr_input_set_source(in, &source);
 		expr_input_set(in, m->subject, m->header, m->payload);
 		expr_input_set_time(in, m->time_ns);

@@ -15,6 +15,7 @@
 
 #include "thebes/consumer_filter.h"
 #include "thebes/json.h"
+#include "thebes/stream/dialect.h"
 #include "thebes/stream/schedules.h"
 
 enum {
@@ -61,6 +62,25 @@ bool where_config_check(const struct consumer_config *c, const struct stream_con
 	return true;
 }
 
+/* A filter keeps its dialect, because the group has skipped messages by it. */
+bool where_choose_dialect(
+	const struct consumers *consumers, const struct consumer *old, struct consumer_config *next, struct js_error *e)
+{
+	if (old && where_is_kept(old, next)) {
+		next->is_checked = old->config.is_checked;
+		return true;
+	}
+	struct expr *x = where_compile(next, &(struct expr_error) {});
+	if (!x) return true;
+
+	const char *refusal = stream_expr_checks_refusal(consumers->stream);
+	const bool has_attempts = expr_needs(x) & EXPR_NEEDS_ATTEMPTS;
+	expr_free(x);
+	next->is_checked = !refusal;
+	return !refusal || !has_attempts ||
+	       js_error_set(e, JS_CONSUMER_CREATE, "the filter has a try_ function: %s", refusal);
+}
+
 void where_free(struct consumer *c)
 {
 	expr_free(c->where.condition);
@@ -83,17 +103,19 @@ void consumers_set_filter_source(struct consumers *consumers, bool (*bind)(void 
 	consumers->bind_filter = bind;
 }
 
-bool condition_bind(const struct consumers *consumers, const struct expr *condition, struct expr_input *input)
+bool condition_bind(
+	const struct consumers *consumers, const struct expr *condition, bool is_checked, struct expr_input *input)
 {
-	return !consumers->bind_filter || consumers->bind_filter(consumers->wake_arg, input) ||
-	       !(expr_needs(condition) & EXPR_NEEDS_FIELDS);
+	const bool is_bound = !consumers->bind_filter || consumers->bind_filter(consumers->wake_arg, input);
+	if (is_checked) expr_input_set_dialect(input, EXPR_DIALECT_CHECKED);
+	return is_bound || !(expr_needs(condition) & EXPR_NEEDS_FIELDS);
 }
 
 /* Prepares the filter for the current callback. Returns false while it cannot read the fields of messages. */
 static bool where_bind(struct consumer *c)
 {
 	struct where *w = &c->where;
-	w->awaits_schema = w->condition && !condition_bind(c->set, w->condition, w->input);
+	w->awaits_schema = w->condition && !condition_bind(c->set, w->condition, c->config.is_checked, w->input);
 	return !w->awaits_schema;
 }
 

@@ -4,7 +4,7 @@
  * stored configuration, so that checkpoints and regions carry it:
  *
  *   {"from": 1, "aliased": 1, "folded": 40, "index": 70,
- *    "earlier": [{"passed": 90, "end": 101, "where": "…", "subjects": ["…"]}, …]}
+ *    "earlier": [{"passed": 90, "end": 101, "where": "…", "checked": true, "subjects": ["…"]}, …]}
  *
  *   from     nothing is known of the jobs below it
  *   aliased  an earlier version, whose filters find a header in one spelling only, may have taken the jobs below it
@@ -136,6 +136,7 @@ static json_t *earlier_filter_new(const struct consumer *c, uint64_t end)
 	coverage_set_number(filter, "passed", c->applied.delivered_sseq + 1);
 	coverage_set_number(filter, "end", end);
 	if (where) json_field_set(filter, "where", where);
+	if (c->config.is_checked) json_field_set(filter, "checked", json_true());
 	json_field_set(filter, "subjects", subjects);
 	return filter;
 }
@@ -293,7 +294,8 @@ static bool earlier_filter_matches(
 	ASSERT(number < COUNT_OF(v->conditions) && (v->input || !v->conditions[number]));
 	if (!earlier_filter_has_subject(filter, m->subject)) return false;
 	if (!v->conditions[number]) return json_get_slice(filter, "where").n == 0;
-	if (!condition_bind(c->set, v->conditions[number], v->input)) return if_unknown;
+	if (!condition_bind(c->set, v->conditions[number], json_get_flag(filter, "checked"), v->input))
+		return if_unknown;
 	return condition_test(c, v->conditions[number], v->input, m, if_unknown, work);
 }
 

@@ -99,6 +99,7 @@ static void print_settings(struct buf *b, const struct consumer *c)
 	if (c->config.creator) json_put_str(b, CREATOR_KEY, c->config.creator);
 	if (c->config.coverage) json_put_str(b, COVERAGE_KEY, c->config.coverage);
 	if (c->config.is_local) json_put_bool(b, LOCAL_KEY, true);
+	if (c->config.is_checked) json_put_bool(b, CHECKED_KEY, true);
 	if (c->config.is_local || c->applied.missed.count) missed_put_json(b, &c->applied.missed);
 }
 
@@ -214,6 +215,14 @@ void consumer_backup_set_creator(struct consumer_backup *b, struct slice creator
 	mem_free(config.creator);
 	config.creator =
 		config.durable && creator.n && creator.n <= PRINCIPAL_BYTES_MAX ? consumer_text(creator) : NULL;
+	backup_replace_config(b, &config);
+}
+
+static void consumer_backup_set_checked(struct consumer_backup *b)
+{
+	struct consumer_config config;
+	if (!consumer_config_parse_stored(&config, slice_of_str(b->config))) return;
+	config.is_checked = true;
 	backup_replace_config(b, &config);
 }
 
@@ -345,6 +354,7 @@ bool consumer_backup_parse(struct consumer_backup *b, struct slice name, struct 
 	if (good && owner.n) consumer_backup_set_owner(b, owner);
 	const struct slice creator = json_slice(js_json_get(root, CREATOR_KEY));
 	if (good && creator.n) consumer_backup_set_creator(b, creator);
+	if (good && json_is_true(js_json_get(root, CHECKED_KEY))) consumer_backup_set_checked(b);
 	if (good) consumer_backup_set_coverage(b, json_slice(js_json_get(root, COVERAGE_KEY)));
 	b->is_local = json_is_true(js_json_get(root, LOCAL_KEY));
 	missed_parse_json(&b->missed, root);

@@ -173,7 +173,8 @@ static void expect_old_plan_to_settle(const char *marks, const char *condition)
 	ask(SET, "{'paused':true}", "'state':'paused'");
 	buf_printf(&where, "payload.n = 2 OR %s", condition);
 	plan_replace("payload.n = 2", buf_str(&where));
-	plan_replace(marks, "");
+	plan_replace(",\"checked\":true", "");
+	if (marks) plan_replace(marks, "");
 	ask(INFO, "", "'lag':2");
 
 	ask("STREAM.UPDATE.C", "{'name':'C','subjects':['to.C']}", "'max_msgs':-1");
@@ -200,6 +201,11 @@ static void a_plan_without_type_hints_is_settled_in_its_dialect(void **state)
 	(void)state;
 	expect_old_plan_to_settle(
 		",\"types\":true,\"strict\":true", "CAST(truncate_time('9999-12-31', 'month') AS DATE) > '2100'");
+}
+
+static void a_plan_that_takes_invalid_arguments_for_null_is_settled_in_its_dialect(void **)
+{
+	expect_old_plan_to_settle(nullptr, "1 / (payload.n - 1) = 0.5");
 }
 
 /* Message 1 has the wrong type for the condition. It is stored, so it must not become a dead letter too. */
@@ -335,6 +341,7 @@ int main(void)
 		STORY(a_full_target_makes_it_wait_and_a_change_neither_loses_nor_doubles),
 		STORY(a_plan_without_doubles_is_settled_in_its_dialect),
 		STORY(a_plan_that_takes_wrong_types_for_null_is_settled_in_its_dialect),
+		STORY(a_plan_that_takes_invalid_arguments_for_null_is_settled_in_its_dialect),
 		STORY(a_plan_without_type_hints_is_settled_in_its_dialect),
 		STORY(waiting_flows_hold_a_share_of_the_memory_budget),
 		STORY(a_target_that_is_gone_makes_it_wait),

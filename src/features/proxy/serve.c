@@ -9,6 +9,7 @@
 #include "thebes/auth_principal.h"
 #include "thebes/auth_sender.h"
 #include "thebes/js_error.h"
+#include "thebes/no_responders.h"
 #include "thebes/stored_user.h"
 
 enum { GRANTS_MAX = 4096, MESSAGE_WORK = 15 /* estimated cost, in units of net.work */ };
@@ -224,6 +225,7 @@ void serve_message(struct proxy *p, const struct proxy_frame *f)
 		.sink = { &ops }, .proxy = p, .frame = f, .account = auth_account_load(p->auth, f->account)
 	};
 	if (!s.account) return; /* so nobody has subscribed to the reply */
+	struct buf status = {};
 	uint64_t work = s.account->router.stats.work;
 	const struct slice request = subject_api_request(f->subject);
 	bool may_cross =
@@ -232,7 +234,8 @@ void serve_message(struct proxy *p, const struct proxy_frame *f)
 	if (may_cross && request.n && !sender_may_request(&s))
 		sender_refuse_request(&s, request);
 	else if (!(may_cross && sender_deliver(p, &s)) && !(f->flags & (PROXY_HAS_OTHER_RECEIVERS | PROXY_FROM_LEAF)))
-		sender_answer(&s, SLICE("NATS/1.0 503\r\n\r\n"), SLICE_NULL);
+		sender_answer(&s, no_responders_print(&status, f->subject, f->reply), SLICE_NULL);
+	buf_deinit(&status);
 	if (s.session == &s.own) auth_session_release(&s.own);
 	p->cluster->host.net->work += MESSAGE_WORK + s.account->router.stats.work - work;
 }

@@ -128,7 +128,7 @@ void client_subs_recheck(struct client *c);
 /* Returns true if the subscriptions belong to another account than the session does now. */
 bool client_subs_in_other_account(const struct client *c);
 /* Sends NATS/1.0 503 to the publisher's own subscription for its reply subject, if it has one. */
-void client_send_no_responders(struct client *c, struct slice reply);
+void client_send_no_responders(struct client *c, struct slice subject, struct slice reply);
 /* Writes a reply of the server to this connection alone. Returns false if it has no subscription for it. */
 bool client_send_answer(struct client *c, struct slice reply, struct slice header, struct slice payload);
 

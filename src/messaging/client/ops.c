@@ -349,7 +349,7 @@ static void client_publish_checked(struct client *c, const struct wire_op *op, s
 			   : is_reserved ? client_publish_reserved(c, &m, unmapped)
 					 : client_publish_msg(c, &m, unmapped);
 	if (delivered == 0 && op->reply.n && c->connect.no_responders && c->state == CLIENT_OPEN)
-		client_send_no_responders(c, op->reply);
+		client_send_no_responders(c, op->subject, op->reply);
 	c->conn.net->work += r->stats.work - work;
 	if (!c->clients->should_stall || c->clients->options.no_stall) return;
 	c->stalls++;
@@ -372,7 +372,7 @@ static void client_publish_mapped(struct client *c, const struct wire_op *op, st
 		c->in_msgs++;
 		c->in_bytes += op->total_bytes;
 		client_ok(c);
-		if (op->reply.n && c->connect.no_responders) client_send_no_responders(c, op->reply);
+		if (op->reply.n && c->connect.no_responders) client_send_no_responders(c, op->subject, op->reply);
 	}
 	buf_deinit(&subject);
 }

@@ -9,6 +9,7 @@
 #include "thebes/auth_viewer.h"
 #include "thebes/congestion.h"
 #include "thebes/lease_header.h"
+#include "thebes/no_responders.h"
 
 static struct slice client_sub_sid(const struct client_sub *cs) { return slice_of(cs->sid, cs->sid_bytes); }
 
@@ -404,7 +405,9 @@ bool client_send_answer(struct client *c, struct slice reply, struct slice heade
 	return true;
 }
 
-void client_send_no_responders(struct client *c, struct slice reply)
+void client_send_no_responders(struct client *c, struct slice subject, struct slice reply)
 {
-	(void)client_send_answer(c, reply, SLICE("NATS/1.0 503\r\n\r\n"), SLICE_NULL);
+	struct buf header = {};
+	(void)client_send_answer(c, reply, no_responders_print(&header, subject, reply), SLICE_NULL);
+	buf_deinit(&header);
 }

@@ -4,6 +4,7 @@
 #include "thebes/auth_accounts.h"
 #include "thebes/congestion.h"
 #include "thebes/fair_queue.h"
+#include "thebes/no_responders.h"
 
 #define RETRY_NS MILLIS(10)
 /* A route takes this much even when it is stalled, and otherwise this much more than core messages can fill. */
@@ -254,12 +255,14 @@ void relay_answer_no_responders(struct relay *relay, const struct relay_msg *m)
 {
 	struct account *account = auth_account_load(relay->auth, m->account);
 	if (!account || m->reply.n == 0) return;
+	struct buf header = {};
 	/* A status is for clients: no stream stores it. */
 	const struct msg status = { .subject = m->reply,
-		.header = SLICE("NATS/1.0 503\r\n\r\n"),
+		.header = no_responders_print(&header, m->subject, m->reply),
 		.account = account,
 		.audience = m->audience == MSG_FOR_NOBODY ? MSG_FOR_NOBODY : MSG_FOR_CLIENTS };
 	(void)router_publish(&account->router, &status);
+	buf_deinit(&header);
 }
 
 /* ---- sending and holding ---- */

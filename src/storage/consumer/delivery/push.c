@@ -28,6 +28,8 @@ enum { WINDOW_BYTES = 2 * 1024 * 1024, WINDOW_BYTES_MAX = 32 * 1024 * 1024 };
 #define LATE_ANSWER_NS SECONDS(4)
 /* Sending may be ahead of the rate limit by this time, because timers are not exact. */
 #define RATE_AHEAD_NS MILLIS(10)
+/* It makes up for a delay of this length, so that a busy server keeps the rate. */
+#define RATE_BEHIND_NS MILLIS(250)
 /* Pause before the next message to a slow subscriber; doubled as long as it is slow. */
 #define SLOW_PAUSE_NS MILLIS(2)
 #define SLOW_PAUSE_NS_MAX MILLIS(256)
@@ -339,7 +341,8 @@ static void push_apply_rate(struct push *p, uint64_t now, uint64_t size)
 {
 	uint64_t bps = p->consumer->config.rate_limit_bps;
 	if (bps == 0) return;
-	p->rate_ns = u64_max(p->rate_ns, now) + size * 8 * NS_PER_S / bps;
+	const uint64_t start_ns = p->rate_ns ? u64_max(p->rate_ns, now - u64_min(now, RATE_BEHIND_NS)) : now;
+	p->rate_ns = start_ns + size * 8 * NS_PER_S / bps;
 	if (p->rate_ns > now + RATE_AHEAD_NS) p->resume_ns = u64_max(p->resume_ns, p->rate_ns);
 }
 

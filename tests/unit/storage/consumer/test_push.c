@@ -97,6 +97,24 @@ static void rate_limit_spreads_messages(void **state)
 	bed_close(&b);
 }
 
+static void rate_limit_is_reached_by_a_busy_server(void **)
+{
+	constexpr unsigned COUNT = 30;
+	uint64_t took_ns[2];
+	for (unsigned is_busy = 0; is_busy < 2; is_busy++) {
+		struct bed b;
+		bed_open(&b);
+		bed_make(&b, "", nullptr);
+		for (unsigned i = 1; i < COUNT; i++) bed_publish(&b, "s.a");
+		deliver_to_next(&b, ",\"rate_limit_bps\":8000"); /* about twenty in a second */
+		sim_node_turn_delay(b.w.n, is_busy ? MILLIS(60) : 0);
+		receive(&b, "s.a", COUNT);
+		took_ns[is_busy] = b.got[COUNT - 1].at_ns - b.got[0].at_ns;
+		bed_close(&b);
+	}
+	assert_in_range(took_ns[1], took_ns[0] - MILLIS(150), took_ns[0] + MILLIS(150));
+}
+
 static void a_new_deliver_subject_gets_pending_messages_at_once(void **state)
 {
 	static const char config[] = ",\"durable_name\":\"C\",\"ack_policy\":\"explicit\"";
@@ -158,6 +176,7 @@ int main(void)
 		cmocka_unit_test(idle_subscriber_gets_heartbeats),
 		cmocka_unit_test(unused_ephemeral_consumer_is_deleted),
 		cmocka_unit_test(rate_limit_spreads_messages),
+		cmocka_unit_test(rate_limit_is_reached_by_a_busy_server),
 		cmocka_unit_test(a_new_deliver_subject_gets_pending_messages_at_once),
 		cmocka_unit_test(invalid_configurations_are_refused),
 	};

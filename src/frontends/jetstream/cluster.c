@@ -140,6 +140,15 @@ bool api_place(struct api_request *r)
 
 /* ---- leaders and members ---- */
 
+/* A tool that spreads the consumers of a stream over the nodes would report success, although each request moves them
+ * all. */
+static bool step_down_would_divide(const struct api_request *r, const struct station *s, const char *preferred)
+{
+	struct stream_state state;
+	stream_state(station_stream(s), &state);
+	return r->consumer && preferred && *preferred && state.consumer_count > 1;
+}
+
 /* Consumers belong to the group of their stream, so their leader moves with the stream's. As with nats-server, the
  * answer means that the move has begun. */
 void api_step_down(struct api_request *r)
@@ -149,6 +158,12 @@ void api_step_down(struct api_request *r)
 	json_t *root;
 	if (!api_optional_body(r, NULL, 0, &root)) return;
 	const char *preferred = json_string_value(js_json_get(js_json_get(root, "placement"), "preferred"));
+	if (step_down_would_divide(r, s, preferred)) {
+		json_decref(root);
+		api_refuse(r, JS_BAD_REQUEST,
+			"all consumers of a stream have its leader, so choose the leader of the stream instead");
+		return;
+	}
 	enum err e = membership_step_down(r->api->membership, station_group(s), slice_of_str(preferred));
 	json_decref(root);
 	struct buf b = { 0 };

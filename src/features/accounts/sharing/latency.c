@@ -3,10 +3,14 @@
  * The requester's node measures, so the time of a responder elsewhere includes the way to it. */
 #include "sharing_internal.h"
 
+#include "thebes/client.h"
+
 struct latency {
 	int64_t start_wall_ns;
 	uint64_t start_ns, requester_rtt_ns;
-	struct buf members; /* `requestor` and `header` */
+	struct buf members;   /* `requestor` and `header` */
+	struct buf responder; /* as its node has described it; empty: it is on this node, or not known */
+	uint64_t responder_rtt_ns;
 };
 
 /* ---- sampling by the headers of tracing systems ---- */
@@ -70,18 +74,29 @@ struct latency *latency_begin(const struct guest *g, const struct msg *m)
 	bool is_drawn = (int64_t)prng_below(&s->prng, 100) < e->latency_percent;
 	if (!is_drawn && !header_is_sampled(m->header)) return NULL;
 	struct latency *l = NEW(struct latency);
-	*l = (struct latency) { io_wall_ns(s->io), io_now_precise_ns(s->io), sink_rtt_ns(g->origin), { 0 } };
+	*l = (struct latency) { .start_wall_ns = io_wall_ns(s->io),
+		.start_ns = io_now_precise_ns(s->io),
+		.requester_rtt_ns = sink_rtt_ns(g->origin) };
 	json_key(&l->members, "requestor");
 	guest_describe(g, &l->members);
 	if (!is_drawn) tracing_headers_put(&l->members, m->header);
 	return l;
 }
 
-size_t latency_bytes(const struct latency *l) { return l ? sizeof *l + l->members.cap : 0; }
+size_t latency_bytes(const struct latency *l) { return l ? sizeof *l + l->members.cap + l->responder.cap : 0; }
+
+void latency_set_responder(struct latency *l, struct slice json, uint64_t rtt_ns)
+{
+	if (l->responder.n) return;
+	buf_append_slice(&l->responder, json);
+	l->responder_rtt_ns = rtt_ns;
+}
 
 void latency_free(struct latency *l)
 {
-	if (l) buf_deinit(&l->members);
+	if (!l) return;
+	buf_deinit(&l->members);
+	buf_deinit(&l->responder);
 	mem_free(l);
 }
 
@@ -110,12 +125,16 @@ static void latency_print(
 	json_put_u64(b, "status", status);
 	if (status != LATENCY_OK) json_put_str(b, "description", latency_status_text(status));
 	buf_append_slice(b, buf_slice(&l->members));
-	if (status == LATENCY_OK && responder && responder->ops->origin) {
+	uint64_t responder_rtt_ns = sink_rtt_ns(responder);
+	if (status == LATENCY_OK && l->responder.n && !client_of_sink(responder)) {
+		json_put_raw(b, "responder", buf_slice(&l->responder));
+		responder_rtt_ns = l->responder_rtt_ns;
+	} else if (status == LATENCY_OK && responder && responder->ops->origin) {
 		json_key(b, "responder");
 		client_describe_shared(s, responder, link->exporter->account, b);
 	}
 	json_put_time(b, "start", l->start_wall_ns - (int64_t)l->requester_rtt_ns);
-	json_put_u64(b, "service", taken_ns - u64_min(taken_ns, sink_rtt_ns(responder)));
+	json_put_u64(b, "service", taken_ns - u64_min(taken_ns, responder_rtt_ns));
 	json_put_u64(b, "system", 0);
 	json_put_u64(b, "total", taken_ns ? taken_ns + l->requester_rtt_ns : 0);
 	json_end_object(b);

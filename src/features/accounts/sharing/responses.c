@@ -8,8 +8,6 @@
 enum {
 	/* For one importer; beyond that its oldest requests lose their responses. */
 	AWAITED_BYTES_MAX = 32 * 1024 * 1024,
-	NODE_TEXT_BYTES = 12,
-	TOKEN_AT = sizeof "_R_." - 1 + NODE_TEXT_BYTES + 1,
 	FAST_BATCH_TOKENS = 6,
 };
 
@@ -31,9 +29,9 @@ void party_listen_for_responses(struct party *p)
 	struct buf subject = { 0 };
 	if (sub_is_active(&p->response_sub)) return;
 	buf_append_slice(&subject, RESPONSE_PREFIX);
-	random_text_append(p->sharing->io, (size_t)NODE_TEXT_BYTES / 4 * 3, &subject);
+	random_text_append(p->sharing->io, (size_t)RESPONSE_NODE_BYTES / 4 * 3, &subject);
 	buf_append_str(&subject, ".>");
-	ASSERT(subject.n == TOKEN_AT + 1);
+	ASSERT(subject.n == RESPONSE_TOKEN_AT + 1);
 	p->response_sub.sink = &p->response_sink;
 	enum err e = router_subscribe(&p->account->router, &p->response_sub, buf_slice(&subject), SLICE_NULL);
 	ASSERT(e == OK);
@@ -42,8 +40,8 @@ void party_listen_for_responses(struct party *p)
 
 static struct response *response_find(const struct party *home, struct slice subject)
 {
-	if (subject.n < TOKEN_AT + RESPONSE_TOKEN_BYTES) return NULL;
-	return map_get(&home->responses, slice_of(subject.p + TOKEN_AT, RESPONSE_TOKEN_BYTES));
+	if (subject.n < RESPONSE_SUBJECT_BYTES) return NULL;
+	return map_get(&home->responses, slice_of(subject.p + RESPONSE_TOKEN_AT, RESPONSE_TOKEN_BYTES));
 }
 
 /* ---- the end of a response ---- */
@@ -141,11 +139,11 @@ void response_add(struct link *l, struct party *home, const struct msg *m, struc
 	r->cost_bytes = sizeof *r + m->reply.n + latency_bytes(latency);
 	memcpy(r->reply, m->reply.p, m->reply.n);
 	party_listen_for_responses(home);
-	buf_append_slice(reply, slice_first(home->response_sub.subject, TOKEN_AT));
+	buf_append_slice(reply, slice_first(home->response_sub.subject, RESPONSE_TOKEN_AT));
 	random_text_append(importer->sharing->io, 16, reply);
-	ASSERT(reply->n == TOKEN_AT + RESPONSE_TOKEN_BYTES);
-	memcpy(r->token, reply->p + TOKEN_AT, RESPONSE_TOKEN_BYTES);
-	if (tail.n) buf_append_slice(reply, tail);
+	ASSERT(reply->n == RESPONSE_SUBJECT_BYTES);
+	memcpy(r->token, reply->p + RESPONSE_TOKEN_AT, RESPONSE_TOKEN_BYTES);
+	if (tail.n || latency) buf_append_slice(reply, tail.n ? tail : RESPONSE_MEASURED_MARK);
 	for (struct list *oldest; importer->awaited_bytes + r->cost_bytes > AWAITED_BYTES_MAX &&
 				  (oldest = list_first(&importer->awaited)) != NULL;) {
 		diag_count(importer->sharing->parts.diag, COUNTER_import_responses_evicted);

@@ -30,6 +30,7 @@ static void party_free(struct party *p)
 {
 	ASSERT(list_is_empty(&p->importers) && p->responses.count == 0 && p->awaited_bytes == 0);
 	router_unsubscribe(&p->response_sub);
+	party_close_responders(p);
 	party_free_mapper(p);
 	map_deinit(&p->links);
 	map_deinit(&p->guests);
@@ -42,6 +43,7 @@ static void party_free(struct party *p)
 static void party_settle(struct party *p)
 {
 	party_update_mapper(p);
+	party_update_responders(p);
 	buf_clear(&p->account->trace.destination);
 	if (p->rules.trace_subject.n) buf_append_slice(&p->account->trace.destination, p->rules.trace_subject);
 	p->account->trace.percent = (unsigned)p->rules.trace_percent;

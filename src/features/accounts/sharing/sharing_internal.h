@@ -45,6 +45,10 @@ struct party {
 	struct sink response_sink;
 	struct sub response_sub;
 	struct map responses; /* token -> struct response (owned by its link) */
+	struct responders {
+		struct sink response_sink, description_sink;
+		struct sub responses, descriptions;
+	} responders;
 	/* Responses that its imports wait for, oldest first. */
 	struct list awaited;
 	size_t awaited_bytes;
@@ -156,7 +160,19 @@ void party_forget_guests(struct party *p);
 
 /* ---- responses.c ---- */
 
-enum { RESPONSE_TOKEN_BYTES = 22 };
+/* The parts of `_R_.NODE.TOKEN`. The mark follows it if the latency is measured. */
+enum {
+	RESPONSE_NODE_AT = sizeof "_R_." - 1,
+	RESPONSE_NODE_BYTES = 12,
+	RESPONSE_TOKEN_AT = RESPONSE_NODE_AT + RESPONSE_NODE_BYTES + 1,
+	RESPONSE_TOKEN_BYTES = 22,
+	RESPONSE_SUBJECT_BYTES = RESPONSE_TOKEN_AT + RESPONSE_TOKEN_BYTES,
+};
+#define RESPONSE_MEASURED_MARK SLICE(".T")
+static inline struct slice response_node(struct slice subject)
+{
+	return slice_first(slice_from(subject, RESPONSE_NODE_AT), RESPONSE_NODE_BYTES);
+}
 struct latency;
 
 /* The way back for the responses to one request. */
@@ -180,6 +196,11 @@ void response_add(struct link *l, struct party *home, const struct msg *m, struc
 void response_cancel(struct party *home, struct slice reply);
 void link_drop_responses(struct link *l);
 
+/* ---- responders.c ---- */
+
+void party_update_responders(struct party *p); /* after a change of its exports */
+void party_close_responders(struct party *p);
+
 /* ---- latency.c ---- */
 
 enum latency_status {
@@ -192,6 +213,8 @@ enum latency_status {
 /* Returns NULL unless the export measures this request. */
 struct latency *latency_begin(const struct guest *g, const struct msg *m);
 size_t latency_bytes(const struct latency *l); /* 0 for NULL */
+/* Keeps a copy of the description of a responder on another node, unless it has one. */
+void latency_set_responder(struct latency *l, struct slice json, uint64_t rtt_ns);
 /* Publishes the metric and frees it; does nothing for NULL. `responder` may be NULL. */
 void latency_end(struct latency *l, struct link *link, enum latency_status status, struct sink *responder);
 void latency_free(struct latency *l); /* NULL is allowed */

@@ -1,0 +1,32 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Three nodes of Thebes or of nats-server with one configuration, for cases that must pass on both."""
+import json
+from collections.abc import Callable
+
+import pytest
+
+from support.harness import Server, until
+from support.leaf_sites import BINARIES, cluster_of
+from support.replicas import Nodes, trouble
+from support.tenants import Tenant
+
+KINDS = ["thebes", pytest.param("nats", marks=pytest.mark.bulk)]
+
+
+def start_cluster(make_server: Callable[..., Server], kind: str, config: str) -> list[Server]:
+    """Returns the nodes n0, n1 and n2 when they are ready."""
+    if kind == "thebes":
+        return Nodes(make_server, config=config).start().nodes
+    texts = [f'server_name: n{i}\nhttp: "127.0.0.1:-1"\n{routes}\n{config}' for i, routes in enumerate(cluster_of("c", 3))]
+    nodes = [make_server(config=text, jetstream=True, binary=BINARIES[kind]) for text in texts]
+    until(lambda: not any(map(trouble, nodes)), "readiness", seconds=60, pause=0.1)
+    return nodes
+
+
+def ask_until_served(client: Tenant, request: str, body: dict | None = None) -> dict:
+    """Repeats a request of the JetStream API until it succeeds."""
+    def attempt() -> dict | None:
+        answer = client.ask(f"$JS.API.{request}", json.dumps(body) if body else "")
+        return answer if answer and "error" not in answer else None
+
+    return until(attempt, f"success of {request}", pause=0.1)

@@ -97,7 +97,7 @@ export default function alertsPage(page) {
 						capitalised(scope || "everything"),
 						Boolean(fields.for) && h("div.muted.small", `after ${duration(fields.for)}`),
 					),
-					part("Sends to", TARGETS[fields.target], h("div.muted.small", fields.to?.join(", ") ?? `${alert.host}:${alert.port}`)),
+					part("Sends to", TARGETS[fields.target], h("div.muted.small", fields.to?.join(", ") ?? (alert.host && `${alert.host}:${alert.port}`))),
 					part(
 						"Sent",
 						plural(alert.sent ?? 0, "message"),

@@ -2,12 +2,14 @@
 import { path, send } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
+import { sentence } from "../lib/format.js";
 import { button, menu } from "../ui/controls.js";
 import { confirm } from "../ui/dialog.js";
 import { badge, card, pageHeader, timeAgo } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
 import { act } from "../ui/toast.js";
+import { withCode } from "./common.js";
 import { editConnector } from "./connectors/form.js";
 import { showWarnings } from "./connectors/warnings.js";
 import { isChangeable } from "./read-only.js";
@@ -62,7 +64,7 @@ export default function connectorsPage(page) {
 				rows: connectors,
 				key: (row) => row.name,
 				columns: [
-					{ title: "Name", cell: (row) => h("span.name", row.name) },
+					{ title: "Name", cell: (row) => [h("span.name", row.name), row.trouble && h("div.small", withCode(sentence(row.trouble)))] },
 					{ title: "Kind", cell: (row) => badge(row.kind) },
 					{ title: "URL", cell: (row) => h("span.mono.small", row.fields?.url), wide: true },
 					{ title: "In a flow", cell: usage, wide: true },

@@ -2,14 +2,14 @@
 import { path, send } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
-import { bytes, count } from "../lib/format.js";
+import { bytes, count, sentence } from "../lib/format.js";
 import { button, menu } from "../ui/controls.js";
 import { confirm, formDialog } from "../ui/dialog.js";
-import { badge, card, pageHeader } from "../ui/layout.js";
+import { badge, card, notice, pageHeader } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
 import { act } from "../ui/toast.js";
-import { optional } from "./common.js";
+import { optional, withCode } from "./common.js";
 
 /** @typedef {import("../ui/form.js").Values} Values */
 /** @typedef {{ stream: string } & Partial<Api.TierStream & Api.TierRemovedStream>} StreamRow */
@@ -146,6 +146,7 @@ export default function tiersPage(page) {
 					{ label: "Remove", icon: "trash", danger: true, onclick: () => removeTier(tier, leaving) },
 				]),
 			},
+			tier.trouble && notice("bad", "The tier waits", withCode(sentence(tier.trouble))),
 			!leaving.has(tier.revision) && loaded(page.get(path("tiers/{tier}", tier.name)), streamsTable),
 		);
 

@@ -44,6 +44,7 @@ static bool run_may_see(struct doctor_run *run, const json_t *entry)
 		       auth_session_is_management(&run->requester.client.session);
 	const bool is_for_management =
 		json_field_is(entry, "check", "stations_hidden") || json_field_is(entry, "check", "permission_lost") ||
+		json_field_is(entry, "check", "secret_missing") ||
 		(json_field_is(entry, "check", "owner_lacks_rights") && json_field_is(details, "kind", "alert"));
 	if (is_for_management && !run->requester.request->account->is_system)
 		return auth_session_is_management(&run->requester.client.session);

@@ -21,6 +21,7 @@
 #include "thebes/connector.h"
 #include "thebes/create_only.h"
 #include "thebes/flow.h"
+#include "thebes/missing_secrets.h"
 #include "thebes/objects.h"
 #include "thebes/api_handlers.h"
 #include "thebes/requests/alert.h"
@@ -98,6 +99,7 @@ static void objects_print_one(struct buf *b, const struct api_request *r, const 
 	shown.json = to_seal.json;
 
 	object_print(b, &shown);
+	if (!is_for_backup) missing_secrets_put_trouble(b, o);
 	if (is_for_backup && principal_tag(o->changed_by).n) json_put_text(b, "principal", o->changed_by);
 	if (is_for_backup) api_sealed_secrets_print(b, r->api, &to_seal);
 	buf_deinit(&json);

@@ -5,6 +5,7 @@
 #include "thebes/alert.h"
 #include "thebes/base/secrets.h"
 #include "thebes/base/text.h"
+#include "thebes/missing_secrets.h"
 #include "thebes/webhook.h"
 
 enum { NAME_BYTES_MAX = 255, ADDRESS_BYTES_MAX = 254, CREDENTIAL_BYTES_MAX = 2048, OAUTH_FIELD_BYTES_MAX = 8192 };
@@ -324,7 +325,14 @@ json_t *alert_fields_load(const struct object *alert)
 
 bool alert_definition_load(struct alert_definition *d, const struct object *alert, struct js_error *e)
 {
-	return alert_definition_parse(d, alert_fields_load(alert), e);
+	json_auto_t *fields = alert_fields_load(alert);
+	struct buf why = {};
+	if (!missing_secrets_print(&why, alert)) return alert_definition_parse(d, json_incref(fields), e);
+
+	*d = (struct alert_definition) {};
+	(void)js_error_set(e, JS_ALERT_NOT_SENT, "%s", buf_str(&why));
+	buf_deinit(&why);
+	return false;
 }
 
 void alert_definition_hide(struct buf *to, const struct alert_definition *d, struct slice text)
@@ -351,7 +359,7 @@ bool alert_check(struct slice name, const struct json_t *fields, struct js_error
 {
 	struct alert_definition d;
 	(void)name;
-	bool is_valid = alert_definition_parse(&d, json_deep_copy(fields), e);
+	bool is_valid = alert_definition_parse(&d, stand_in_fields_new(fields), e);
 	alert_definition_deinit(&d);
 	return is_valid;
 }

@@ -4,10 +4,13 @@
 #include "definition.h"
 
 #include "thebes/alert.h"
+#include "thebes/object_secrets.h"
 
 static bool status_has_secret(json_t *status, const char *key)
 {
-	json_t *secrets = json_object_get(status, "secrets");
+	json_auto_t *secrets = json_array();
+	(void)json_array_extend(secrets, json_object_get(status, "secrets"));
+	(void)json_array_extend(secrets, json_object_get(status, MISSING_SECRETS_KEY));
 	for (size_t i = 0; i < json_array_size(secrets); i++)
 		if (slice_eq_str(slice_of_str(json_string_value(json_array_get(secrets, i))), key)) return true;
 	return false;

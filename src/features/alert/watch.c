@@ -7,6 +7,7 @@
 
 #include "thebes/js_json.h"
 #include "thebes/log.h"
+#include "thebes/missing_secrets.h"
 #include "thebes/region.h"
 
 enum { CHECKS_MAX = 4 }; /* at a time, on one node */
@@ -281,7 +282,10 @@ static void watch_start(struct task *t, const struct object *alert)
 			.watch = w,
 			.source = s };
 	if (!alert_sender_init(&w->sender, all, alert, &e)) {
-		task_pause(t, "this version cannot run it: %s", e.text);
+		struct buf why = {};
+		if (!missing_secrets_print(&why, alert)) buf_printf(&why, "this version cannot run it: %s", e.text);
+		task_pause(t, "%s", buf_str(&why));
+		buf_deinit(&why);
 		return;
 	}
 	w->sender.save = watch_save;

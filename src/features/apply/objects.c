@@ -5,12 +5,9 @@
 #include "thebes/alert.h"
 #include "thebes/auth_principal.h"
 #include "thebes/connector.h"
+#include "thebes/missing_secrets.h"
 #include "thebes/tag.h"
 #include "thebes/tier.h"
-
-/* For a check, this stands for a secret that the server keeps. It is valid as a URL and as a key. */
-#define KEPT_SECRET "https://kept.invalid/0123456789abcdef"
-#define KEPT_ROUTING_KEY "0123456789abcdef" /* which must not be a URL */
 
 static void object_take(struct apply_operation *op, enum apply_kind_id kind, json_t *item)
 {
@@ -28,27 +25,29 @@ static void object_take(struct apply_operation *op, enum apply_kind_id kind, jso
 	json_decref(refusal);
 }
 
-/* Returns the fields as the server will have them. */
+static bool object_awaits_secret(const struct apply_entry *e, const char *key)
+{
+	const json_t *names = json_object_get(e->server, MISSING_SECRETS_KEY);
+	for (size_t i = 0; i < json_array_size(names); i++)
+		if (slice_eq_str(json_slice(json_array_get(names, i)), key)) return true;
+	return false;
+}
+
+/* Returns the fields as the server will have them, with stand-ins for the secrets that the file does not give. */
 static json_t *object_outcome(const struct apply_entry *e)
 {
-	json_t *fields = json_copy(apply_entry_outcome(e));
+	json_auto_t *fields = json_copy(apply_entry_outcome(e));
 	for (const struct apply_field *f = apply_kinds[e->kind]->fields; f->key; f++) {
 		json_t *secret = json_object_get(e->secrets, f->key);
 		if (json_is_string(secret))
 			json_field_set(fields, f->key, json_incref(secret));
-		else if (!secret && apply_entry_has_secret(e, f->key))
-			json_field_set(fields, f->key,
-				json_string(strcmp(f->key, "routing_key") == 0 ? KEPT_ROUTING_KEY : KEPT_SECRET));
+		else if (!secret && (apply_entry_has_secret(e, f->key) || object_awaits_secret(e, f->key)))
+			json_field_set(fields, f->key, missing_secret_new());
 	}
 	const char *url = json_get_text(fields, "url");
 	if (connector_url_is_redacted(url) && json_field_is(e->current, "url", url))
-		json_field_set(fields, "url", json_string(KEPT_SECRET));
-	if (json_field_is(fields, "secret_headers", KEPT_SECRET)) (void)json_object_del(fields, "secret_headers");
-	if (json_field_is(fields, "tls_key", KEPT_SECRET)) { /* the pair has passed the check before */
-		(void)json_object_del(fields, "tls_key");
-		(void)json_object_del(fields, "tls_cert");
-	}
-	return fields;
+		json_field_set(fields, "url", json_string(STAND_IN_SECRET));
+	return stand_in_fields_new(fields);
 }
 
 static void object_verify(struct apply_operation *op, struct apply_entry *e)
@@ -159,9 +158,10 @@ static void connector_settle(struct apply_operation *op, struct apply_entry *e)
 	}
 
 	const char *url = json_get_text(e->wanted, "url");
+	const bool may_lack_url = json_object_get(e->server, MISSING_SECRETS_KEY);
 	if (!*url)
 		(void)apply_refuse(op, e, "url", "it needs its url");
-	else if (connector_urls_are_equal(url, json_get_text(e->current, "url")))
+	else if (!may_lack_url && connector_urls_are_equal(url, json_get_text(e->current, "url")))
 		json_field_set(e->wanted, "url", json_incref(json_object_get(e->current, "url")));
 	if (!*json_get_text(e->wanted, "tls_cert")) object_drop_secret(e, "tls_key");
 }

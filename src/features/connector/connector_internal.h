@@ -29,6 +29,9 @@ struct connector_port {
 json_t *connector_fields_load(const struct object *connector);                      /* with the secrets */
 const struct connector_kind *connector_kind_stored(const struct object *connector); /* NULL: this version lacks it */
 size_t connector_msg_bytes_max(const struct conf *conf);                            /* of a source */
+/* Like definition_parse, but missing secrets get stand-ins, so nothing may connect with the result. */
+must_check bool connector_parse_for_check(struct connector_definition *d, const json_t *fields,
+	enum connector_role role, struct slice resource, struct buf *why);
 /* Returns false with *e set if the resource does not fit the connector. */
 bool connector_accepts(
 	const struct object *connector, enum connector_role role, struct slice resource, struct js_error *e);

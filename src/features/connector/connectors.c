@@ -9,9 +9,21 @@
 #include "thebes/http.h"
 #include "thebes/js_json.h"
 #include "thebes/js_reply.h"
+#include "thebes/missing_secrets.h"
 #include "thebes/stored_user.h"
 
 /* ---- the object ---- */
+
+/* A webhook that waits for its secrets may lack its URL too. */
+bool connector_parse_for_check(struct connector_definition *d, const json_t *fields, enum connector_role role,
+	struct slice resource, struct buf *why)
+{
+	if (!fields_lack_secrets(fields)) return definition_parse(d, fields, role, resource, why);
+	json_auto_t *completed = stand_in_fields_new(fields);
+	if (connector_url_is_redacted(json_get_text(fields, "url")))
+		json_field_set(completed, "url", json_string(STAND_IN_SECRET));
+	return definition_parse(d, completed, role, resource, why);
+}
 
 static bool certificates_check(const struct connector_definition *d, struct buf *why)
 {
@@ -44,7 +56,8 @@ bool connector_check(struct slice name, const struct json_t *fields, struct js_e
 	if (!is_valid)
 		return js_error_set(e, JS_CONNECTOR_INVALID, "its name has at most %d letters, digits, '_' and '-'",
 			CONNECTOR_NAME_BYTES_MAX);
-	is_valid = definition_parse(&d, fields, CONNECTOR_TEST, SLICE_NULL, &why) && certificates_check(&d, &why);
+	is_valid =
+		connector_parse_for_check(&d, fields, CONNECTOR_TEST, SLICE_NULL, &why) && certificates_check(&d, &why);
 	if (!is_valid) js_error_set(e, JS_CONNECTOR_INVALID, "%s", buf_str(&why));
 	definition_deinit(&d);
 	buf_deinit(&why);
@@ -74,7 +87,7 @@ static bool fields_accept(
 {
 	struct connector_definition d;
 	struct buf why = { 0 };
-	bool is_valid = definition_parse(&d, fields, role, resource, &why);
+	bool is_valid = connector_parse_for_check(&d, fields, role, resource, &why);
 	if (!is_valid) js_error_set(e, JS_CONNECTOR_MISUSED, "%.*s: %s", SLICE_FMT(name), buf_str(&why));
 	definition_deinit(&d);
 	buf_deinit(&why);
@@ -143,6 +156,7 @@ json_t *connector_describe(const struct object *connector, bool has_details)
 	struct buf text = { 0 };
 	buf_append_byte(&text, '{');
 	if (has_details) object_print(&text, connector);
+	if (has_details) missing_secrets_put_trouble(&text, connector);
 	buf_append_byte(&text, '}');
 	json_t *description = js_json_load_reply(buf_slice(&text));
 	json_field_set(description, "name", json_stringn((const char *)connector->name.p, connector->name.n));

@@ -5,6 +5,7 @@
 #include "connector_internal.h"
 #include "driver.h"
 #include "thebes/json.h"
+#include "thebes/missing_secrets.h"
 
 enum { REASON_BYTES_MAX = 600, WARNINGS_MAX = 100, SAMPLES_BYTES_MAX = 1024 * 1024 };
 
@@ -304,6 +305,7 @@ static bool link_load(struct link *l, struct buf *why)
 		buf_append_str(why, "it does not exist");
 		return false;
 	}
+	if (missing_secrets_print(why, connector)) return false;
 	json_t *fields = connector_fields_load(connector);
 	if (definition_parse(&l->definition, fields, l->role, buf_slice(&l->resource), why)) {
 		if (l->is_computed) definition_set_computed(&l->definition);

@@ -243,7 +243,7 @@ static bool port_parse(const struct flow_port *port, enum connector_role role, s
 	struct buf why = { 0 };
 	if (!connector) return false;
 	json_t *fields = connector_fields_load(connector);
-	const bool is_valid = definition_parse(d, fields, role, port->resource, &why);
+	const bool is_valid = connector_parse_for_check(d, fields, role, port->resource, &why);
 	buf_deinit(&why);
 	json_decref(fields);
 	return is_valid;

@@ -5,7 +5,8 @@
  *   https://hooks.example.com/T0/B1/key  ─>  https://hooks.example.com/…5d41402abc4b2a76
  *
  * So a client can tell whether a URL is the stored one, and a put that repeats the redacted form keeps the URL. That form is
- * not ASCII, so no version accepts it as a URL. The catalogue stores the whole URL among the ordinary fields. */
+ * not ASCII, so no version accepts it as a URL. The catalogue stores the whole URL among the ordinary fields, except for a
+ * webhook that was restored without its secrets. */
 #include <openssl/sha.h>
 
 #include "connector_internal.h"
@@ -76,11 +77,13 @@ void connector_fields_redact(json_t *fields)
 void connector_fields_unredact(json_t *fields, const struct object *old)
 {
 	const char *url = json_get_text(fields, "url");
-	if (!old || !connector_url_is_redacted(url)) return;
-	json_t *stored = js_json_load_reply(old->json);
-	if (connector_urls_are_equal(url, json_get_text(stored, "url")))
+	json_auto_t *stored = old ? js_json_load_reply(old->json) : nullptr;
+	if (!stored || !connector_urls_are_equal(url, json_get_text(stored, "url"))) return;
+
+	if (connector_url_is_redacted(url))
 		json_field_set(fields, "url", json_incref(json_object_get(stored, "url")));
-	json_decref(stored);
+	else if (connector_url_is_redacted(json_get_text(stored, "url"))) /* the same address keeps its secrets */
+		(void)json_object_update_missing_new(fields, js_json_load_reply(old->secrets));
 }
 
 struct object connector_redact(const struct object *connector, struct buf *json, struct buf *secrets)

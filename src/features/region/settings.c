@@ -66,6 +66,7 @@ static void settings_print(struct buf *b, const struct stream_config *c)
 	const struct slice aggregate = inbox_aggregate(slice_of_str(c->description));
 	struct buf unclaimed = { 0 };
 	borrowed.revision = 0;
+	borrowed.restored = (struct stream_restored) {}; /* it has an index of this region's catalogue */
 	if (stream_name_is_of_inbox(slice_of_str(c->name)) &&
 		slice_has_prefix(slice_of_str(c->description), SLICE(INBOX_DESCRIPTION))) {
 		buf_append_str(&unclaimed, INBOX_UNCLAIMED);

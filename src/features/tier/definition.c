@@ -7,6 +7,7 @@
 #include "thebes/dial.h"
 #include "thebes/http.h"
 #include "thebes/json.h"
+#include "thebes/missing_secrets.h"
 #include "thebes/s3.h"
 #include "thebes/tier.h"
 
@@ -95,10 +96,11 @@ bool tier_check(struct slice name, const json_t *fields, struct js_error *e)
 {
 	struct tier_definition d;
 	struct tier_keys keys = { 0 };
+	json_auto_t *completed = stand_in_fields_new(fields);
 	const char *problem = name.n > STREAM_TIER_NAME_MAX || !text_has_only(name, "-_")
 				      ? "the name of a tier has at most 64 letters, digits, '_' and '-'"
-				      : tier_definition_parse(&d, fields);
-	if (!problem) problem = tier_keys_parse(&keys, fields);
+				      : tier_definition_parse(&d, completed);
+	if (!problem) problem = tier_keys_parse(&keys, completed);
 	tier_keys_deinit(&keys);
 	return !problem || js_error_set(e, JS_OBJECT_INVALID, "%s", problem);
 }

@@ -4,11 +4,12 @@
  *   encryption_key  a secret: the user's key for new objects
  *   known_keys      a secret that the server keeps: every key that the tier has had, derived, in base64
  *   key_rounds      set by the server if it has stretched the encryption_key. The result is the first of known_keys
- *   encrypted       true if it has an encryption_key. A restore that lacks the secrets is refused by it */
+ *   encrypted       true if it has an encryption_key. So a tier that lacks its secrets never writes plain objects */
 #include "keys.h"
 
 #include "thebes/cipher_text.h"
 #include "thebes/json.h"
+#include "thebes/object_secrets.h"
 #include "tier_internal.h"
 
 #define TIER_SALT SLICE("thebes tier objects") /* fixed, so that a key can be given again to a store that has lost it */
@@ -141,7 +142,10 @@ bool tier_keys_complete(
 	json_t *fields, const struct object *old, const struct tier_stretched *stretched, struct js_error *e)
 {
 	struct tier_keys keys = { 0 };
+	/* A restored station has new objects, so it needs no earlier keys. */
+	if (secret_is_missing(json_object_get(fields, "known_keys"))) (void)json_object_del(fields, "known_keys");
 	tier_fields_keep_keys(fields, old);
+	if (secret_is_missing(json_object_get(fields, "encryption_key"))) return true;
 	if (stretched) tier_keys_add(&keys, stretched->secret.bytes);
 	const char *problem = tier_keys_add_fields(&keys, fields);
 	tier_fields_set_keys(fields, &keys);

@@ -6,6 +6,7 @@
 #include "thebes/json_writer.h"
 #include "thebes/api_handlers.h"
 #include "thebes/api_loss.h"
+#include "thebes/missing_secrets.h"
 #include "thebes/tier.h"
 
 enum { STREAMS_SHOWN_MAX = 256 };
@@ -76,6 +77,7 @@ static void tier_info_answer(struct api_request *r, struct slice names, const st
 	if (!tier) return;
 	json_begin(&text);
 	object_print(&text, tier);
+	missing_secrets_put_trouble(&text, tier);
 	json_end_object(&text);
 	json_t *info = json_loadb((const char *)text.p, text.n, 0, NULL), *streams = json_array();
 	for (ptrdiff_t end; (end = slice_find(names, '\n')) >= 0; names = slice_from(names, (size_t)end + 1)) {

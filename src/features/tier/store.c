@@ -2,6 +2,7 @@
 /* Turns a tier into the bucket of a request: keeps its parsed fields and its TLS context, and chooses its credentials. */
 #include "thebes/http.h"
 #include "thebes/base/command_words.h"
+#include "thebes/missing_secrets.h"
 #include "thebes/tls_client.h"
 #include "tier_internal.h"
 
@@ -118,6 +119,7 @@ static void tier_store_load(struct tiers *t, struct tier_store *s, const struct 
 	json_t *secrets = o->secrets.n ? json_loadb((const char *)o->secrets.p, o->secrets.n, 0, NULL) : NULL;
 	(void)json_object_update(s->fields, secrets);
 	json_decref(secrets);
+	if (missing_secrets_print(&s->problem, o)) return;
 	const char *problem = tier_definition_parse(&s->definition, s->fields);
 	if (!problem) problem = tier_keys_parse(&s->keys, s->fields);
 	if (problem) {

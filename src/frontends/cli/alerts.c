@@ -276,8 +276,9 @@ void alert_add_row(struct table *table, const struct options *o, json_t *status)
 	       *conditions = json_object_get(status, "conditions");
 	const char *station = json_get_text(status, "fields.station"), *group = json_get_text(status, "fields.group");
 	struct buf target = { 0 }, watched = { 0 };
-	buf_printf(&target, "%s %s:%lld", json_get_text(status, "fields.target"), json_get_text(status, "host"),
-		json_get_number(status, "port"));
+	buf_append_str(&target, json_get_text(status, "fields.target"));
+	if (json_get_field(status, "host"))
+		buf_printf(&target, " %s:%lld", json_get_text(status, "host"), json_get_number(status, "port"));
 	for (size_t i = 0; i < json_array_size(triggers); i++)
 		buf_printf(&watched, "%s%.*s", i ? "," : "",
 			SLICE_FMT(slice_of_str(json_string_value(json_array_get(triggers, i)))));

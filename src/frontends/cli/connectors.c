@@ -182,6 +182,7 @@ void connector_show(const struct options *o, json_t *info)
 	output_field(12, "kind", "%s", json_get_text(info, "kind"));
 	output_field(12, "url", "%s", json_get_text(info, "fields.url"));
 	connector_show_names("secrets", json_object_get(info, "secrets"), "", "none");
+	if (json_get_field(info, "trouble")) output_field(12, "trouble", "%s", json_get_text(info, "trouble"));
 	const char *header;
 	json_t *text;
 	json_object_foreach(json_get_field(info, "fields.headers"), header, text)

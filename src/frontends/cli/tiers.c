@@ -178,6 +178,7 @@ void tier_show(const struct options *o, json_t *info)
 	output_field(12, "access key", "%s%s",
 		*key ? key : "that of the server's configuration, if it covers the bucket",
 		*key && !tier_has_secret_key(info) ? ", without its secret key" : "");
+	if (json_get_field(info, "trouble")) output_field(12, "trouble", "%s", json_get_text(info, "trouble"));
 	output_field(12, "new objects", "%s", json_get_flag(info, "fields.encrypted") ? "encrypted" : "not encrypted");
 	output_field(12, "changed", "%.19sZ%s%s", json_get_text(info, "changed"), *by ? " by " : "", by);
 	output_line(

@@ -654,6 +654,7 @@ void api_stream_update(struct api_request *r)
 	r->catalogue_req = (struct catalogue_req) { .done = meta_done };
 	if (!api_place(r)) return;
 	if (station_listed_config(s)->creator) r->config.creator = mem_strdup(station_listed_config(s)->creator);
+	r->config.restored = stream_catalogue_config(station_stream(s))->restored;
 	r->config.is_early_by_default = station_listed_config(s)->is_early_by_default;
 	r->in_catalogue = true;
 	log_changed_settings(r, s);

@@ -6,6 +6,7 @@
 #include "thebes/auth_principal.h"
 #include "thebes/js_json.h"
 #include "thebes/json.h"
+#include "thebes/object_secrets.h"
 #include "thebes/wire.h"
 
 /* ---- kinds ---- */
@@ -72,6 +73,23 @@ static json_t *object_json_load(struct slice text)
 	return text.n ? json_loadb((const char *)text.p, text.n, 0, NULL) : NULL;
 }
 
+static size_t secrets_count_missing(json_t *secrets)
+{
+	size_t count = 0;
+	for (void *at = json_object_iter(secrets); at; at = json_object_iter_next(secrets, at))
+		count += secret_is_missing(json_object_iter_value(at));
+	return count;
+}
+
+static void secrets_put_names(struct buf *b, const char *key, json_t *secrets, bool are_missing)
+{
+	json_begin_array(b, key);
+	for (void *at = json_object_iter(secrets); at; at = json_object_iter_next(secrets, at))
+		if (secret_is_missing(json_object_iter_value(at)) == are_missing)
+			json_put_str(b, NULL, json_object_iter_key(at));
+	json_end_array(b);
+}
+
 void object_print(struct buf *b, const struct object *object)
 {
 	json_t *secrets = object_json_load(object->secrets);
@@ -82,11 +100,8 @@ void object_print(struct buf *b, const struct object *object)
 	js_json_time_print(b, object->changed_ns);
 	json_put_text(b, "changed_by", principal_name(object->changed_by));
 	json_put_raw(b, "fields", object->json);
-	json_begin_array(b, "secrets");
-	for (void *at = json_object_iter(secrets); at; at = json_object_iter_next(secrets, at)) {
-		json_put_str(b, NULL, json_object_iter_key(at));
-	}
-	json_end_array(b);
+	secrets_put_names(b, "secrets", secrets, false);
+	if (secrets_count_missing(secrets)) secrets_put_names(b, MISSING_SECRETS_KEY, secrets, true);
 	json_decref(secrets);
 }
 
@@ -212,10 +227,25 @@ static bool object_size_check(size_t bytes, struct js_error *e)
 	       js_error_set(e, JS_OBJECT_LIMIT, "an object has at most %d bytes", OBJECT_JSON_BYTES_MAX);
 }
 
+static bool secret_marks_check(
+	const struct catalogue *catalogue, const struct object_kind *kind, json_t *fields, struct js_error *e)
+{
+	if (slice_of_str(kind->secrets).n == 0) return true;
+	for (void *at = json_object_iter(fields); at; at = json_object_iter_next(fields, at)) {
+		if (!secret_is_missing(json_object_iter_value(at))) continue;
+		if (!object_kind_has_secret(kind, slice_of_str(json_object_iter_key(at))))
+			return js_error_set(e, JS_OBJECT_INVALID, "only a secret can be marked as missing");
+		const char *refusal = log_format_level_refusal(catalogue->groups->log, MISSING_SECRET_FORMAT_LEVEL);
+		if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
+	}
+	return true;
+}
+
 /* The parser's own message is not passed on, because it quotes the text. */
-static bool object_fields_prepare(const struct object_kind *kind, const struct object_change *c,
+static bool object_fields_prepare(const struct catalogue *catalogue, const struct object_change *c,
 	const struct object *old, struct buf *json, struct buf *secrets, struct js_error *e)
 {
+	const struct object_kind *kind = object_kind_find(catalogue, c->kind);
 	if (!object_size_check(c->json.n, e)) return false;
 	json_t *fields =
 		c->json.n ? json_loadb((const char *)c->json.p, c->json.n, JSON_REJECT_DUPLICATES, NULL) : NULL;
@@ -223,7 +253,7 @@ static bool object_fields_prepare(const struct object_kind *kind, const struct o
 					      : js_error_set(e, JS_OBJECT_INVALID,
 							"the fields must be a JSON object without repeated keys");
 	if (is_good) secrets_merge(kind, fields, old);
-	is_good = is_good && kind->check(c->name, fields, e);
+	is_good = is_good && secret_marks_check(catalogue, kind, fields, e) && kind->check(c->name, fields, e);
 	if (is_good) secrets_split(kind, fields, json, secrets);
 	json_decref(fields);
 	return is_good && object_size_check(json->n + secrets->n, e);
@@ -327,7 +357,7 @@ void object_put(struct catalogue *catalogue, const struct object_change *change,
 	if (diag_fault(catalogue->diag, FAULT_bug_object_revision_ignored)) next.revision = OBJECT_ANY_REVISION;
 	if (object_change_check(catalogue, change, &r->error) &&
 		(slice_of_str(kind->secrets).n == 0 || object_expect_revision(&next, old, &r->error)) &&
-		object_fields_prepare(kind, change, old, &json, &secrets, &r->error)) {
+		object_fields_prepare(catalogue, change, old, &json, &secrets, &r->error)) {
 		next.json = buf_slice(&json);
 		next.secrets = buf_slice(&secrets);
 		r->added_count = old == NULL;

@@ -19,6 +19,13 @@ void stream_hold_end(struct stream_hold *h)
 
 bool stream_is_held(const struct stream *s) { return !list_is_empty(&s->holds); }
 
+bool stream_has_settled_hold(const struct stream *s)
+{
+	LIST_EACH (at, &s->holds)
+		if (CONTAINER_OF(at, struct stream_hold, link)->is_settled) return true;
+	return false;
+}
+
 void holds_end_all(struct stream *s)
 {
 	while (stream_is_held(s)) stream_hold_end(CONTAINER_OF(s->holds.next, struct stream_hold, link));

@@ -220,10 +220,9 @@ def test_secrets_and_hashes_leave_only_for_those_who_manage_them(start, tmp_path
     code, out, _ = Admin(new.server, "clerk", "password-2").run("restore", place, "--json")
     assert code == 1 and names(json.loads(out)["failed"]) == ["alert lagging", "connector hook", "user app"]
     code, out, err = new.run("restore", place, "--json")
-    assert code == 1 and names(json.loads(out)["needs_secrets"]) == ["alert lagging", "connector hook"] and "backup_key" in err
-    assert names(json.loads(out)["failed"]) == ["alert lagging", "connector hook"]
+    assert code == 0 and names(json.loads(out)["needs_secrets"]) == ["alert lagging", "connector hook"] and "backup_key" in err
     assert Admin(new.server, "app", "password-1").all("orders") == texts(0, 3)
-    new("alert", "add", "lagging", "--on", "lag", "--slack", "http://127.0.0.1:1/hidden")
+    new("alert", "set", "lagging", "--slack", "http://127.0.0.1:1/hidden")
     assert "has no secrets" in new.run("backup", tmp_path / "none")[2]
 
 

@@ -104,7 +104,8 @@ def test_a_backup_has_the_url_only_among_its_sealed_secrets(start, hook, tmp_pat
     assert not any(b"geheim" in read_unpacked(path) for path in (tmp_path / "backup").rglob("*") if path.is_file())
 
     code, out, err = keyless.run("restore", tmp_path / "backup")
-    assert code == 1 and "it needs its secrets" in err and f"{hook.url}/…" in err and "geheim" not in out + err
+    assert code == 0 and "thebes connector set hook URL" in err and "geheim" not in out + err
+    assert f"{hook.url}/…" in keyless("connector", "info", "hook")
     assert "restored connector hook" in same("restore", tmp_path / "backup")
     assert path_of_test(same, hook) == TAIL
     assert json.loads(same("restore", tmp_path / "backup", "--json"))["present"] == [{"kind": "connector", "name": "hook"}]

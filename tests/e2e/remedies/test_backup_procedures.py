@@ -8,7 +8,7 @@ import pytest
 
 from connectors.connector_tools import PASSWORD, Receiver
 from remedies.printed import Operator, section
-from remedies.remedy_sites import payloads, procedure
+from remedies.remedy_sites import payloads, procedure, remedy
 from support.harness import read_files, until
 from support.leaf_sites import BINARIES
 from support.replicas import wipe
@@ -135,6 +135,7 @@ def test_the_last_backup_is_shown_and_a_missing_one_fires_an_alert(make_site):
 
 
 @pytest.mark.bulk
+@remedy("secret_missing")
 @procedure(PAGE, "Users, owners and secrets")
 def test_a_restored_connector_gets_its_secret_and_a_removed_user_is_added_again(make_site):
     site = make_site(1, LOOPBACK + "\nauthorization { users: [{user: root, password: p}] }")
@@ -143,7 +144,8 @@ def test_a_restored_connector_gets_its_secret_and_a_removed_user_is_added_again(
     site.run("thebes user add ann <secret")
     site.run("thebes connector add cache redis://127.0.0.1:1 --secret-file secret && thebes backup shop")
     site.replace_disks(site.nodes[0])
-    assert "`thebes connector set cache`" in site.run("thebes restore shop")
+    assert "`thebes connector set cache --secret-file FILE`" in site.run("thebes restore shop")
+    assert "`thebes connector set cache --secret-file FILE`" in site.awaits_finding("secret_missing", "warning")["remedy"]
     with site.obeys(section(PAGE, "Users, owners and secrets")) as step:
         step("thebes connector set", more="cache --secret-file secret")
         assert "skipped" in site.run("thebes user rm ann && thebes restore shop")
@@ -161,7 +163,7 @@ def test_a_restored_station_moves_to_its_tier_once_that_has_its_key(make_site):
         lines = events(admin, bucket, count=1500)
         site.run("thebes backup shop")
         site.replace_disks(site.nodes[0])
-        assert "`thebes tier set cold`" in site.run("thebes restore shop")
+        assert "`thebes tier set cold --secret-file FILE`" in site.run("thebes restore shop")
         (site.directory / "secret").write_text(PASSWORD)
         with site.obeys(section(PAGE, "Backups of tiered storage")) as step:
             step("thebes tier set", more="cold --secret-file secret")

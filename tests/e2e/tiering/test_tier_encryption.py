@@ -85,10 +85,11 @@ def test_a_restore_never_writes_plain_objects(start, bucket, tmp_path):
     old("backup", tmp_path / "backup", *PATIENT)
     same("restore", tmp_path / "backup", *PATIENT)
     code, _, err = other.run("restore", tmp_path / "backup", *PATIENT)
-    assert code == 1 and "tier cold is not restored: it needs its secrets" in err
-    other.tier(bucket)
+    assert code == 0 and "`thebes tier set cold --secret-file FILE --key-file FILE`" in err
+    other("tier", "set", "cold", "--secret-file", "-", input=PASSWORD)
+    bad(other.run("tier", "test", "cold"), 1, "`thebes tier set cold --key-file FILE`")
     set_key(other, SECOND)
-    other("restore", tmp_path / "backup", *PATIENT)
+    assert "differs" not in other.run("restore", tmp_path / "backup", *PATIENT)[2]
     for admin in (same, other):
         admin.tiered(2300)
         assert admin.all("all") == lines

@@ -237,9 +237,9 @@ def test_a_restore_copies_the_messages_and_its_removal_leaves_the_original(start
     assert len({key.split("/")[1] for key in bucket.objects}) == 1 and old.all("all") == lines
 
     bucket.objects.clear()
-    assert "lacks its secrets" in other.run("restore", tmp_path / "backup")[2]
+    assert "without its secrets" in other.run("restore", tmp_path / "backup")[2]
     assert other.all("new") == lines
-    until(lambda: "no secret key" in other.info()["tier"].get("trouble", ""), "the report")
+    until(lambda: "--secret-file FILE" in other.info()["tier"].get("trouble", ""), "the report")
     other("tier", "set", "cold", "--secret-file", "-", input=PASSWORD)
     other.tiered(3300)
 

@@ -140,6 +140,11 @@ struct stream_config {
 	char *frozen_saves; /* owned, or NULL: a stream of the account, whose messages this one is being filled with */
 	uint64_t frozen_from; /* the first of them */
 	bool is_restoring;    /* a backup is being restored: clients do not see the stream yet */
+	/* Stored, but neither shown nor compared. Flows use it (docs/internals/flows.md#restores). */
+	struct stream_restored {
+		uint64_t index;  /* of the catalogue, at the end of the restore; 0: it was not restored */
+		uint64_t backup; /* the same for streams that were saved together */
+	} restored;
 	/* In a cluster it rises with each update, so that a leader whose catalogue is behind undoes none. Else 0. */
 	uint64_t revision;
 };

@@ -12,9 +12,11 @@
 struct stream_hold { /* the caller's memory */
 	struct list link;
 	struct stream *stream; /* borrowed; NULL once the hold has ended, which it also does with the leadership */
+	bool is_settled;       /* set by the caller: a flow that is still in a batch stands still from now on */
 };
 void stream_hold_begin(struct stream *s, struct stream_hold *h); /* on the leader */
 void stream_hold_end(struct stream_hold *h);                     /* no effect if it has ended */
 bool stream_is_held(const struct stream *s);
+bool stream_has_settled_hold(const struct stream *s);
 
 #endif

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "thebes/connector.h"
+#include "thebes/object_secrets.h"
 #include "thebes/station.h"
 #include "thebes/stream/replicas.h"
 
@@ -106,6 +107,13 @@ static bool run_needs(const struct restore_run *r, const char *key, const char *
 
 /* ---- definitions ---- */
 
+static const char *saved_secrets_problem(json_t *object)
+{
+	if (json_object_get(object, MISSING_SECRETS_KEY)) return "the saved one lacked them too";
+	return json_object_get(object, "sealed_secrets") ? "this server's backup_key does not open them"
+							 : "the server had no backup_key";
+}
+
 static void run_restore_schemas(struct restore_run *r)
 {
 	json_t *schemas = json_object_get(r->definitions, "schemas");
@@ -117,12 +125,25 @@ static void run_restore_schemas(struct restore_run *r)
 	}
 }
 
-/* An object that is invalid without its secrets is missing afterwards, so it also counts as failed. */
+/* The server has the command that completes an object which waits for its secrets. */
+static void run_note_missing_secrets(struct restore_run *r, json_t *object)
+{
+	const char *kind = json_get_text(object, "kind"), *name = json_get_text(object, "name");
+	if (!json_array_size(json_object_get(object, "secrets")) && !json_object_get(object, MISSING_SECRETS_KEY))
+		return;
+	json_auto_t *stored = transfer_request(&r->transfer, nullptr, "THEBES.OBJECT.GET.%s.%s", kind, name);
+	if (!json_get_field(stored, "trouble")) return;
+
+	run_note(r, OUTCOME_NEEDS_SECRETS, kind, name);
+	cli_warn(r->transfer.options, "%s %s: %s (%s)", kind, name, json_get_text(stored, "trouble"),
+		saved_secrets_problem(object));
+}
+
+/* Until level 11, an object that is invalid without its secrets is missing afterwards, so it also counts as failed. */
 static void run_ask_for_secrets(struct restore_run *r, json_t *object, enum outcome outcome)
 {
 	const char *kind = json_get_text(object, "kind"), *name = json_get_text(object, "name");
-	const char *why = json_object_get(object, "sealed_secrets") ? "this server's backup_key does not open them"
-								    : "the server had no backup_key";
+	const char *why = saved_secrets_problem(object);
 	if (strcmp(kind, CONNECTOR_KIND) == 0) connector_fields_redact(json_object_get(object, "fields"));
 	char *fields = json_dumps(json_object_get(object, "fields"), JSON_COMPACT);
 	run_note(r, OUTCOME_NEEDS_SECRETS, kind, name);
@@ -160,6 +181,7 @@ static void run_restore_objects(struct restore_run *r)
 		if (outcome != OUTCOME_NEEDS_SECRETS && !is_part)
 			run_note(r, outcome, json_get_text(object, "kind"), saved_object_label(object));
 		if (lacks_secrets && outcome != OUTCOME_FAILED) run_ask_for_secrets(r, object, outcome);
+		if (outcome <= OUTCOME_PRESENT) run_note_missing_secrets(r, object);
 		r->flow_count += outcome == OUTCOME_RESTORED && json_field_is(object, "kind", "flow");
 	}
 }
@@ -352,6 +374,9 @@ static int run_report(struct restore_run *r)
 		output_line("backup %lld of %s: %zu restored, %zu there already, %zu failed",
 			json_get_number(r->manifest, "number"), json_get_text(r->manifest, "started"),
 			run_count(r, OUTCOME_RESTORED), run_count(r, OUTCOME_PRESENT), failed);
+	if (run_count(r, OUTCOME_NEEDS_SECRETS) && !o->json)
+		output_line("waiting for secrets: %zu; the warnings above have the commands",
+			run_count(r, OUTCOME_NEEDS_SECRETS));
 	if (r->flow_count && !o->json) output_line("the flows are paused: `thebes flow resume NAME` starts one");
 	if (*option_text(o, "as") && !failed && run_goes_on(r) && !o->json)
 		copy_print_advice(

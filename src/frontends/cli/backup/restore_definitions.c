@@ -4,6 +4,7 @@
 
 #include "thebes/connector.h"
 #include "thebes/flow.h"
+#include "thebes/object_secrets.h"
 #include "thebes/station_inbox.h"
 
 static enum outcome outcome_differs(struct transfer *t)
@@ -124,17 +125,60 @@ static bool object_create(struct transfer *t, json_t *object, json_t *fields, js
 	return is_created;
 }
 
+/* Returns the fields with a mark for each secret that the saved object had, or was waiting for. */
+static json_t *saved_fields_marked_new(json_t *object)
+{
+	static const char *const lists[] = { "secrets", MISSING_SECRETS_KEY };
+	json_t *fields = json_copy(json_object_get(object, "fields"));
+	for (size_t k = 0; k < COUNT_OF(lists); k++) {
+		const json_t *names = json_object_get(object, lists[k]);
+		for (size_t i = 0; i < json_array_size(names); i++)
+			(void)json_object_set_new(
+				fields, json_string_value(json_array_get(names, i)), missing_secret_new());
+	}
+	return fields;
+}
+
+static bool put_was_invalid(const struct transfer *t)
+{
+	return transfer_has_failed_with(t, JS_OBJECT_INVALID) || transfer_has_failed_with(t, JS_CONNECTOR_INVALID);
+}
+
 static enum outcome object_add(struct transfer *t, json_t *object, json_t *fields, bool *lacks_secrets)
 {
 	json_t *sealed = json_object_get(object, "sealed_secrets");
-	bool has_secrets = json_array_size(json_object_get(object, "secrets")) > 0;
 	if (sealed && object_create(t, object, fields, sealed)) return OUTCOME_RESTORED;
 	if (sealed && !transfer_has_failed_with(t, JS_OBJECT_SEALED)) return OUTCOME_FAILED;
-	*lacks_secrets = has_secrets;
+
+	json_auto_t *marked = saved_fields_marked_new(object);
+	if (object_create(t, object, marked, NULL)) return OUTCOME_RESTORED;
+	if (json_equal(marked, fields) || !(put_was_invalid(t) || transfer_has_failed_with(t, JS_FORMAT_LEVEL)))
+		return OUTCOME_FAILED;
+
+	/* Until level 11, a server stores no marks. */
+	*lacks_secrets = true;
 	if (object_create(t, object, fields, NULL)) return OUTCOME_RESTORED;
-	bool is_invalid =
-		transfer_has_failed_with(t, JS_OBJECT_INVALID) || transfer_has_failed_with(t, JS_CONNECTOR_INVALID);
-	return has_secrets && is_invalid ? OUTCOME_NEEDS_SECRETS : OUTCOME_FAILED;
+	return put_was_invalid(t) ? OUTCOME_NEEDS_SECRETS : OUTCOME_FAILED;
+}
+
+/* Gives the saved secrets to an object that an earlier run has restored without them, if the server has their key now.
+ * Only an object with the saved fields, and without any secret, is changed. */
+static bool object_complete(struct transfer *t, json_t *object, json_t *present)
+{
+	json_t *sealed = json_object_get(object, "sealed_secrets");
+	if (!sealed || !json_object_get(present, MISSING_SECRETS_KEY)) return false;
+	if (json_array_size(json_object_get(present, "secrets"))) return false;
+
+	json_auto_t *saved = json_copy(json_object_get(object, "fields"));
+	(void)json_object_del(saved, "key_rounds"); /* a tier has that only with its key */
+	if (json_field_is(object, "kind", CONNECTOR_KIND)) connector_fields_redact(saved);
+	if (!json_equal(saved, json_object_get(present, "fields"))) return false;
+
+	json_auto_t *answer = transfer_request(t,
+		json_pack("{s:O,s:I,s:O}", "fields", json_object_get(object, "fields"), "expected_revision",
+			json_get_number(present, "revision"), "sealed_secrets", sealed),
+		"THEBES.OBJECT.PUT.%s.%s", json_get_text(object, "kind"), json_get_text(object, "name"));
+	return answer != nullptr;
 }
 
 /* Returns the first revision that the flow had, as its inbox records it; 0 if it has no inbox. */
@@ -180,6 +224,14 @@ enum outcome object_restore(struct transfer *t, json_t *object, json_t *streams,
 		const uint64_t revision = lacks_naming ? flow_first_revision(object, streams) : 0;
 		if (!revision) return object_add(t, object, fields, lacks_secrets);
 		return flow_create_with_old_names(t, object, fields, revision) ? OUTCOME_RESTORED : OUTCOME_FAILED;
+	}
+	if (object_complete(t, object, present)) {
+		json_decref(present);
+		return OUTCOME_RESTORED;
+	}
+	if (json_field_is(object, "kind", "tier")) { /* the server sets it with the key */
+		(void)json_object_del(fields, "key_rounds");
+		(void)json_object_del(present_fields, "key_rounds");
 	}
 	if (is_flow) { /* the server has added it, or has chosen another */
 		(void)json_object_del(fields, FLOW_NAMING_KEY);

@@ -63,6 +63,7 @@ static void hold_step(struct io_timer *t)
 		io_timer_start(h->api->io, t, SETTLE_STEP_NS);
 		return;
 	}
+	h->tasks.is_settled = true;
 	struct buf reply = h->reply;
 	struct msg m = { .subject = buf_slice(&reply),
 		.payload = h->tasks.stream ? SLICE("{\"is_intact\":true}") : SLICE("{\"is_intact\":false}"),

@@ -126,6 +126,9 @@ void checkup_check_accounts(struct checkup *k);
 void checkup_check_stream_owners(struct checkup *k, const struct walk_item *item);
 void checkup_check_object_owners(struct checkup *k);
 
+/* secret_checks.c */
+void checkup_check_secrets(struct checkup *k);
+
 /* permission_checks.c */
 void checkup_check_permissions(struct checkup *k);
 

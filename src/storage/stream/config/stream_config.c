@@ -213,6 +213,8 @@ static const struct js_field config_rows[] = {
 	{ "metadata", JS_FIELD_OTHER, false, 0, NULL, &metadata_ops },
 	{ "placement", JS_FIELD_OTHER, false, 0, NULL, &placement_ops },
 	{ "restoring", JS_FIELD_BOOL, false, offsetof(struct stream_config, is_restoring), NULL, NULL },
+	{ "thebes_restored_index", JS_FIELD_U64, false, offsetof(struct stream_config, restored.index), NULL, NULL },
+	{ "thebes_restored_backup", JS_FIELD_U64, false, offsetof(struct stream_config, restored.backup), NULL, NULL },
 	{ "thebes_frozen", JS_FIELD_TEXT, false, offsetof(struct stream_config, frozen_settings), NULL, NULL },
 	{ "thebes_frozen_saves", JS_FIELD_TEXT, false, offsetof(struct stream_config, frozen_saves), NULL, NULL },
 	{ "thebes_frozen_from", JS_FIELD_U64, false, offsetof(struct stream_config, frozen_from), NULL, NULL },
@@ -447,6 +449,7 @@ static struct stream_config config_without_revision(const struct stream_config *
 	borrowed.revision = 0;
 	borrowed.hides_owners = true;
 	borrowed.creator = NULL;
+	borrowed.restored = (struct stream_restored) {};
 	borrowed.is_early_by_default = false;
 	return borrowed;
 }
@@ -496,6 +499,7 @@ bool stream_config_request(struct stream_config *c, struct slice json, int64_t w
 	c->is_restoring = false; /* clients cannot set these */
 	c->is_early_by_default = false;
 	c->revision = 0;
+	c->restored = (struct stream_restored) {};
 	mem_free(c->creator);
 	c->creator = NULL;
 	for (size_t i = 0; i < c->source_count; i++) {

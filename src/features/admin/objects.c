@@ -21,7 +21,8 @@
 #include "thebes/connector.h"
 #include "thebes/create_only.h"
 #include "thebes/flow.h"
-#include "thebes/missing_secrets.h"
+#include "thebes/flow_dialect.h"
+#include "thebes/api_secret_marks.h"
 #include "thebes/objects.h"
 #include "thebes/api_handlers.h"
 #include "thebes/requests/alert.h"
@@ -320,7 +321,8 @@ static bool sender_succeeds(const struct api_request *r, struct slice owner)
 static bool flow_fields_complete(struct api_request *r, const struct object *old, char **fields)
 {
 	json_t *parsed = json_loads(*fields, 0, NULL);
-	bool is_good = flow_aggregation_allows(parsed, old, &r->error);
+	bool is_good = flow_aggregation_allows(parsed, old, &r->error) &&
+		       flow_dialect_is_allowed(parsed, r->api->stations->groups->log, &r->error);
 	if (is_good) flow_naming_complete(parsed, old, r->api->io);
 	free(*fields);
 	*fields = json_dumps(parsed, JSON_COMPACT);

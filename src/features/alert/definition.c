@@ -5,7 +5,7 @@
 #include "thebes/alert.h"
 #include "thebes/base/secrets.h"
 #include "thebes/base/text.h"
-#include "thebes/missing_secrets.h"
+#include "thebes/api_secret_marks.h"
 #include "thebes/webhook.h"
 
 enum { NAME_BYTES_MAX = 255, ADDRESS_BYTES_MAX = 254, CREDENTIAL_BYTES_MAX = 2048, OAUTH_FIELD_BYTES_MAX = 8192 };

@@ -7,7 +7,7 @@
 
 #include "thebes/js_json.h"
 #include "thebes/log.h"
-#include "thebes/missing_secrets.h"
+#include "thebes/api_secret_marks.h"
 #include "thebes/region.h"
 
 enum { CHECKS_MAX = 4 }; /* at a time, on one node */

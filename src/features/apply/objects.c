@@ -5,7 +5,7 @@
 #include "thebes/alert.h"
 #include "thebes/auth_principal.h"
 #include "thebes/connector.h"
-#include "thebes/missing_secrets.h"
+#include "thebes/api_secret_marks.h"
 #include "thebes/tag.h"
 #include "thebes/tier.h"
 

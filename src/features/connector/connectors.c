@@ -9,7 +9,7 @@
 #include "thebes/http.h"
 #include "thebes/js_json.h"
 #include "thebes/js_reply.h"
-#include "thebes/missing_secrets.h"
+#include "thebes/api_secret_marks.h"
 #include "thebes/stored_user.h"
 
 /* ---- the object ---- */

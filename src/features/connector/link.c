@@ -5,7 +5,7 @@
 #include "connector_internal.h"
 #include "driver.h"
 #include "thebes/json.h"
-#include "thebes/missing_secrets.h"
+#include "thebes/api_secret_marks.h"
 
 enum { REASON_BYTES_MAX = 600, WARNINGS_MAX = 100, SAMPLES_BYTES_MAX = 1024 * 1024 };
 

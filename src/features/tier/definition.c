@@ -7,7 +7,7 @@
 #include "thebes/dial.h"
 #include "thebes/http.h"
 #include "thebes/json.h"
-#include "thebes/missing_secrets.h"
+#include "thebes/api_secret_marks.h"
 #include "thebes/s3.h"
 #include "thebes/tier.h"
 

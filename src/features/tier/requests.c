@@ -6,7 +6,7 @@
 #include "thebes/json_writer.h"
 #include "thebes/api_handlers.h"
 #include "thebes/api_loss.h"
-#include "thebes/missing_secrets.h"
+#include "thebes/api_secret_marks.h"
 #include "thebes/tier.h"
 
 enum { STREAMS_SHOWN_MAX = 256 };

@@ -2,7 +2,7 @@
 /* Turns a tier into the bucket of a request: keeps its parsed fields and its TLS context, and chooses its credentials. */
 #include "thebes/http.h"
 #include "thebes/base/command_words.h"
-#include "thebes/missing_secrets.h"
+#include "thebes/api_secret_marks.h"
 #include "thebes/tls_client.h"
 #include "tier_internal.h"
 

@@ -4,6 +4,7 @@
 
 #include "thebes/connector.h"
 #include "thebes/flow.h"
+#include "thebes/flow_dialect.h"
 #include "thebes/object_secrets.h"
 #include "thebes/station_inbox.h"
 
@@ -236,6 +237,8 @@ enum outcome object_restore(struct transfer *t, json_t *object, json_t *streams,
 	if (is_flow) { /* the server has added it, or has chosen another */
 		(void)json_object_del(fields, FLOW_NAMING_KEY);
 		(void)json_object_del(present_fields, FLOW_NAMING_KEY);
+		(void)json_object_del(fields, FLOW_CHECKED_KEY);
+		(void)json_object_del(present_fields, FLOW_CHECKED_KEY);
 	}
 	if (json_field_is(object, "kind", CONNECTOR_KIND)) { /* either side may have the whole URL */
 		connector_fields_redact(fields);

@@ -5,7 +5,7 @@
 
 #include "thebes/alert.h"
 #include "thebes/connector.h"
-#include "thebes/missing_secrets.h"
+#include "thebes/api_secret_marks.h"
 #include "thebes/tier.h"
 
 static void checkup_check_secrets_of(struct checkup *k, const struct object *o)

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* missing_secrets — connectors, tiers and alerts that wait for their secrets (thebes/object_secrets.h). Part of the
+/* api_secret_marks — connectors, tiers and alerts that wait for their secrets (thebes/object_secrets.h). Part of the
  * module api. */
-#ifndef THEBES_MISSING_SECRETS_H
-#define THEBES_MISSING_SECRETS_H
+#ifndef THEBES_API_SECRET_MARKS_H
+#define THEBES_API_SECRET_MARKS_H
 
 #include "thebes/object_secrets.h"
 #include "thebes/objects.h"

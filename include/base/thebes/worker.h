@@ -83,7 +83,7 @@ enum worker_end {
 	WORKER_KILLED,    /* by SIGKILL from outside: an operator, or the kernel when memory is short */
 	WORKER_TIMED_OUT, /* it was killed at its deadline */
 	WORKER_DISPLACED, /* it was killed to make room for another worker */
-	WORKER_TOO_LARGE, /* it was killed because it alone took most of the memory that all workers may use */
+	WORKER_TOO_LARGE, /* it was killed because it took most of the memory; with runs_alone, after all others have yielded */
 };
 struct worker;
 struct worker_ops {
@@ -104,6 +104,8 @@ struct worker {
 	struct slice account;   /* borrowed: whose share it takes */
 	size_t frame_bytes_max; /* of a body from the child */
 	bool is_idle;           /* its owner loses no work if it is displaced */
+	bool may_yield;         /* its work is cheap to repeat, so it is displaced for one that runs alone */
+	bool runs_alone;        /* when memory is short, the account's workers that may yield are ended first */
 	/* read only */
 	enum worker_phase phase;
 	int pid;                 /* 0 without a process */

@@ -75,13 +75,48 @@ static struct worker *worker_newest_peer(struct worker *largest, bool *has_peers
 	return newest;
 }
 
+/* The workers of the same account that may yield to one worker. Other accounts keep theirs, or one message could stop
+ * everybody's flows. */
+struct worker_neighbours {
+	struct worker *largest;
+	uint64_t bytes;
+	bool has_precedence; /* one of them runs alone too, and is older */
+};
+
+static struct worker_neighbours worker_find_neighbours(const struct worker *of)
+{
+	struct worker_neighbours found = {};
+	LIST_EACH (at, &of->all->processes) {
+		struct worker *w = worker_at(at);
+		if (!w || w == of || !of->may_yield || !w->may_yield || !slice_eq(w->account, of->account)) continue;
+		found.bytes += w->resident_bytes;
+		found.has_precedence |= w->runs_alone && w->number < of->number;
+		if (!found.largest || w->resident_bytes > found.largest->resident_bytes) found.largest = w;
+	}
+	return found;
+}
+
+/* Sets *how to the end that the returned worker gets. */
+static struct worker *workers_choose_busy(const struct workers *all, enum worker_end *how)
+{
+	bool has_peers;
+	struct worker *w = worker_newest_peer(workers_largest(all), &has_peers);
+	const struct worker_neighbours neighbours = worker_find_neighbours(w);
+	*how = WORKER_DISPLACED;
+	if (w->runs_alone && neighbours.largest) return neighbours.has_precedence ? w : neighbours.largest;
+
+	const uint64_t staying_bytes = workers_resident_bytes(all) - w->resident_bytes - neighbours.bytes;
+	if (!has_peers && staying_bytes < all->memory.room_bytes / 2) *how = WORKER_TOO_LARGE;
+	return w;
+}
+
 static void workers_end_one(struct workers *all)
 {
 	const uint64_t room = all->memory.room_bytes;
 	struct worker *idle = workers_largest_idle(all);
 	struct buf why = { 0 };
-	bool has_peers = true;
-	struct worker *w = idle ? idle : worker_newest_peer(workers_largest(all), &has_peers);
+	enum worker_end how = WORKER_DISPLACED;
+	struct worker *w = idle ? idle : workers_choose_busy(all, &how);
 	uint64_t others = workers_resident_bytes(all) - w->resident_bytes;
 	buf_printf(&why,
 		"memory is short: the process had %llu MiB and other workers %llu MiB, and the node's limit leaves "
@@ -90,7 +125,7 @@ static void workers_end_one(struct workers *all)
 		(unsigned long long)(w->resident_bytes / MIB), (unsigned long long)(others / MIB),
 		(unsigned long long)(room / MIB));
 	if (!idle) diag_line(all->diag, DIAG_WARN, "Worker %d is ended because %s", w->pid, buf_str(&why));
-	worker_fail(w, !has_peers && others < room / 2 ? WORKER_TOO_LARGE : WORKER_DISPLACED, "%s", buf_str(&why));
+	worker_fail(w, how, "%s", buf_str(&why));
 	buf_deinit(&why);
 }
 

@@ -3,7 +3,8 @@
  *
  * A runner sends its results every 20 ms, and each such frame renews the deadline. So after a crash or a timeout the
  * culprit is one of several messages. A new process then continues carefully, with a frame for each message, and only the
- * message at which that one ends too fails. */
+ * message at which that one ends too fails. If memory was short, the new process also runs alone, because the message may
+ * fit without its neighbours. */
 #include <stdio.h>
 
 #include "frames.h"
@@ -109,6 +110,7 @@ static void process_end_job(struct function_process *p)
 	uint64_t idle_ns = process_idle_ns(p);
 	p->is_outdated = p->is_outdated || idle_ns == 0;
 	p->worker.is_idle = true;
+	p->worker.runs_alone = false;
 	io_timer_start(p->all->io, &p->idle_timer, idle_ns);
 	job->ops->on_end(job, FUNCTION_DONE, "");
 }
@@ -326,7 +328,7 @@ static void end_describe(struct buf *to, const struct function_process *p, enum 
 static bool job_has_culprit(const struct function_process *p, enum worker_end how)
 {
 	if (process_is_trial(p)) return true;
-	if (!p->job->is_careful) return false;
+	if (!p->job->is_careful || (how == WORKER_TOO_LARGE && !p->worker.runs_alone)) return false;
 	return how == WORKER_TIMED_OUT || ++p->job->crashes >= (how == WORKER_KILLED ? KILLS_MAX : CRASHES_MAX);
 }
 
@@ -343,6 +345,7 @@ static void process_recover(struct function_process *p, enum worker_end how, str
 		process_report(p, record, &(struct function_result) { .has_failed = true, .reason = reason });
 	} else if (job->done_count < p->batch_end) {
 		job->is_careful = true;
+		p->worker.runs_alone |= how == WORKER_TOO_LARGE;
 		process_start(p);
 		return;
 	}
@@ -436,7 +439,10 @@ void function_process_new(struct functions *all, struct function_job *job)
 		.code = job->code,
 		.flow_revision = job->flow_revision,
 		.job = job,
-		.worker = { .ops = &ops, .all = all->parts.workers, .account = buf_slice(&job->code->account) },
+		.worker = { .ops = &ops,
+			.all = all->parts.workers,
+			.account = buf_slice(&job->code->account),
+			.may_yield = true },
 		.lookup.done = process_lookup_done,
 		.idle_timer.fire = process_idle_fire,
 		.is_outdated = job->flow.n == 0 };

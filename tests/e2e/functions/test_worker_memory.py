@@ -51,11 +51,10 @@ def test_pandas_fits(server):
 
 
 def test_functions_that_do_not_fit_together_take_turns_and_only_culprits_fail(server):
-    """An ordinary message takes less than half of the workers' share. One that takes more may be dead-lettered."""
     source = """import time
 def handler(payload, headers, inputs):
     kept = []
-    while len(kept) < 8 or payload == b"endless":
+    while len(kept) < 15 or payload == b"endless":
         kept.append(b"x" * (8 << 20))
     time.sleep(0.3)
     return payload"""
@@ -72,6 +71,27 @@ def handler(payload, headers, inputs):
         assert outputs(web, name, 2) == ["a", "b"]
         letters = until(lambda: dead_letters(server, name), "the dead letter")
         assert list(letters) == [2] and "the node's limit leaves" in letters[2]
+
+
+def test_a_message_that_fits_alone_is_retried_without_its_neighbours(server):
+    """The neighbours stay busy, and are too small to be the large worker's peers."""
+    neighbour = """import time
+def handler(payload, headers, inputs):
+    kept = b"x" * (30 << 20)
+    print("holding")
+    time.sleep(50)"""
+    add(server, "large", "python", "import time\ndef handler(p, h, i):\n    kept = b'x' * (140 << 20)\n    time.sleep(0.5)\n    return p")
+    for name in ("small1", "small2"):
+        add(server, name, "python", neighbour)
+        flow(server, name, ["a"])
+        until(lambda: "holding" in good(cli(server, "flow", "logs", name)), f"the start of {name}", seconds=30, pause=0.1)
+    flow(server, "large", ["a"])
+    web = Web(server)
+    until(lambda: web.get("flows/large").json["read"], "the end of the message", seconds=40, pause=0.1)
+    assert not any(dead_letters(server, name) for name in ("large", "small1", "small2"))
+    assert outputs(web, "large", 1) == ["a"]
+    for name in ("small1", "small2"):
+        good(cli(server, "flow", "rm", name, "-y"))
 
 
 def test_idle_workers_make_way(server):

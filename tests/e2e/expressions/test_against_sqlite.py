@@ -91,6 +91,8 @@ async def test_conditions_agree_with_sqlite(nc, count):
     seed = int(os.environ.get("SEED", count))
     generator, js, db = Generator(seed), nc.jetstream(timeout=30), sqlite3.connect(":memory:")
     db.executescript("PRAGMA case_sensitive_like = ON; CREATE TABLE messages (seq, subject, kind, payload)")
+    for name in ("lower", "upper"):  # its own know only ASCII
+        db.create_function(name, 1, lambda text, name=name: text and getattr(text, name)())
     await js.add_stream(name="S", subjects=["s.*"])
     for seq in range(1, 41):
         subject, kind, payload = generator.message()

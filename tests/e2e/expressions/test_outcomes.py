@@ -38,6 +38,32 @@ def await_flow(run, name):
     return await_drained(lambda: lines(run("flow", "info", name, "--json"))[0])
 
 
+def test_each_path_reports_an_invalid_argument_and_changes_the_case_of_all_letters(server, run):
+    for name in ("events", "recent"):
+        good(run("station", "add", name))
+    events = [{"sent": "2026-03-03T10:00:00Z", "city": "KÖLN"}, {"sent": "2026/03/03", "city": "Köln"}]
+    good(run("produce", "events", input="".join(json.dumps(event) + "\n" for event in events)))
+    where = "parse_time(payload.sent) > '2026-01-01' AND lower(payload.city) = 'köln'"
+
+    good(run("flow", "add", "f", "--from", "events", "--where", where, "--to", "recent"))
+    flow = await_flow(run, "f")
+    assert (flow["written"], flow["failed"]) == (1, 1) and "legacy_dialect" not in flow
+    good(run("group", "add", "events", "g", "--where", where))
+    server.again()
+    assert lines(run("consume", "events", "--group", "g")) == events[:1]
+    letters = until(lambda: len(found := lines(run("dls", "ls", "events", "--json"))) == 2 and found, "the dead letters")
+    assert all(letter["seq"] == nth_seq(2) and "is not a time" in letter["reason"] for letter in letters), letters
+
+    search = Web(server).get("stations/events/messages", params={"where": where}).json
+    assert (len(search["messages"]), search["unevaluated"]) == (1, 1)
+    bad(run("query", "events", "--where", where), 1, f"{nth_seq(2)} of events", "is not a time")
+    assert len(lines(run("query", "events", "--json", "--where", "try_" + where))) == 1
+    assert lines(run("query", "events", "--json", "--group-by", "upper(payload.city)")) == [{"key": "KÖLN", "n": 2}]
+    bad(run("query", "events", "--select", "1 / (count(*) - 2)"), 1, "division by zero")
+    (day,) = lines(run("query", "events", "--json", "--window", "1d", "--time", "20260301"))
+    assert day["window_start"] == "2026-03-01T00:00:00Z"
+
+
 def test_each_path_continues_in_doubles_and_reports_a_failure(server, run):
     flows = {"where": ("--where", f"{ROOT} > 10", "--else", "calm"), "set": ("--set", f"payload.root = round({ROOT})"), "key": ("--key", f"round({ROOT})"),
              "target": ("--to", f"{{CASE WHEN {ROOT} > 10 THEN 'target' ELSE 'calm' END}}")}

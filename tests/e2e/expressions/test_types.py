@@ -46,7 +46,7 @@ def test_no_path_takes_a_wrong_type_for_null(server, run):
 
     bad(run("query", "orders", *where, "--select", "n = count(*)"), 1, f"1:{nth_seq(1)} of orders", "a text is compared with a number")
     bad(run("query", "orders", "--select", "sum(payload.price)"), 1, f"1:{nth_seq(1)} of orders", "used as a number")
-    bad(run("query", "orders", "--select", "p = max(payload.price)", "--having", "payload.p > 10"), 1, "the result for the key")
+    bad(run("query", "orders", "--select", "p = first(payload.price)", "--having", "payload.p > 10"), 1, "the result for the key")
     assert run("query", "orders", "--where", "payload.price::numeric > 10", "--select", "n = count(*)", "--csv") == (0, "n\n2\n", "")
 
     good(run("flow", "add", "large", "--from", "orders", *where, "--to", "large"))
@@ -75,22 +75,48 @@ def test_an_aggregate_makes_dead_letters_of_what_it_cannot_add(server, run):
 
     assert (await_flow(run, "strict", 4)["failed"], await_flow(run, "mixed", 4)["failed"]) == (2, 0)
     until(lambda: stored(run, "mixed")[-1:] == [{"total": 500}], "the sum of both types", pause=0.05)
-    until(lambda: lines(run("flow", "info", "highest", "--json"))[0]["dead_letters"], "the result that is a text", pause=0.05)
+    until(lambda: lines(run("flow", "info", "highest", "--json"))[0]["dead_letters"], "the value that is a text", pause=0.05)
     assert lines(run("query", "sales", "--json", "--select", *mixed)) == [{"total": 500}]
     bad(run("query", "sales", "--select", mixed[0]), 1, "the payload is not JSON")
 
 
-def test_min_and_max_fail_for_values_of_different_types(server, run):
+@pytest.mark.parametrize("values, failed, reason, of_query", [
+    ([250, "9", 1000], 2, "a number in quotes", "a number in quotes"),
+    (["9", 250, 1000], 1, "a number in quotes", "a number in quotes"),
+    ([250, "n/a", 1000], 2, "another type than the earlier values", "values of different types"),
+    ([250, True, 1000], 2, "another type than the earlier values", "values of different types"),
+])
+def test_a_value_of_another_type_for_max_is_the_dead_letter(server, run, values, failed, reason, of_query):
     for name in ("values", "highest"):
         good(run("station", "add", name))
-    produce(run, "values", {"n": 250}, {"n": "9"}, {"n": 1000})
+    produce(run, "values", *({"n": n} for n in values))
     for function in ("min", "max"):
-        bad(run("query", "values", "--select", f"{function}(payload.n)"), 1, "values of different types")
+        bad(run("query", "values", "--select", f"{function}(payload.n)"), 1, of_query)
     assert selected(run, "values", "hi = max(TRY_CAST(payload.n AS NUMERIC))") == [{"hi": 1000}]
 
-    good(run("flow", "add", "f", "--from", "values", "--select", "hi = max(payload.n)", "--window", "none", "--to", "highest"))
-    until(lambda: lines(run("flow", "info", "f", "--json"))[0]["dead_letters"], "the result of mixed types", pause=0.05)
-    assert all(result == {"hi": 250} for result in stored(run, "highest"))
+    totals = ("--from", "values", "--select", "hi = max(payload.n)", "--select", "n = count(*)", "--window", "none")
+    assert good(run("flow", "test", *totals)).count(reason) == 1
+    good(run("flow", "add", "f", *totals, "--to", "highest"))
+    until(lambda: stored(run, "highest")[-1:] == [{"hi": 1000, "n": 2}], "the totals of the numbers", pause=0.05)
+    (letter,) = until(lambda: lines(run("dls", "ls", "values", "--json")), "the dead letter", pause=0.05)
+    assert letter["seq"] == nth_seq(failed) and reason in letter["reason"]
+
+    server.again()
+    produce(run, "values", {"n": 2000})
+    until(lambda: stored(run, "highest")[-1:] == [{"hi": 2000, "n": 3}], "the totals after a restart", pause=0.05)
+
+
+def test_min_and_max_of_a_value_without_a_type_need_a_cast(server, run):
+    good(run("station", "add", "s"))
+    for n in ("9", "10", "8"):
+        good(run("produce", "s", json.dumps({"n": n}), "--header", f"N:{n}"))
+    for value in ("header['N']", "coalesce(header.N, 0)", "token(subject, 1)", "split_part(payload.n, '-', 1)"):
+        bad(run("query", "s", "--select", f"max({value})"), 2, "cast it")
+    bad(run("flow", "add", "f", "--from", "s", "--to", "t", "--window", "1m", "--select", "1 + min(header.N)"), 1, "cast it")
+    bad(run("query", "s", "--select", "max(payload.n)"), 1, "a number in quotes")
+    assert selected(run, "s", "a = max(header.N::int)", "b = max(header.N::text)", "c = max(payload.n::text)",
+                    "d = max(greatest(header.N, 0))", "e = length(max(format_time(stored_time, '%Y')))") == [
+        {"a": 10, "b": "9", "c": "9", "d": 10, "e": 4}]
 
 
 def avro_schema(unit):

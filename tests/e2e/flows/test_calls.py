@@ -111,7 +111,7 @@ async def test_an_empty_answer_for_a_field_is_null(open_site):
     assert await site.outputs() == ['{"n":1,"risk":null}', '{"n":2,"risk":7}']
 
 
-async def test_answers_drop_refuse_or_delay_a_message(open_site):
+async def test_answers_refuse_or_delay_a_message(open_site):
     site = await open_site()
     answers = {b"first": b"1", b"busy": 503, b"empty": b"", b"unknown": 404, b"odd": "E_ODD", b"last": b"6"}
     await site.produce(*(payload.decode() for payload in answers))
@@ -124,17 +124,18 @@ async def test_answers_drop_refuse_or_delay_a_message(open_site):
     assert await site.outputs() == ["1", "2", "6"]
     assert [data for data, count in Counter(m.data for m in site.asked).items() if count > 1] == [b"busy"]
     assert len({m.headers["Idempotency-Key"] for m in site.asked}) == len(answers)
-    assert [(await site.flow())[count] for count in ("dropped", "failed")] == [1, 2]
+    assert [(await site.flow())[count] for count in ("dropped", "failed")] == [0, 3]
 
     preview = lines(await site.run("flow", "test", "f", "--json"))
-    assert [m["outcome"] for m in preview] == ["written", "written", "dropped", "failed", "failed", "written"]
+    assert [m["outcome"] for m in preview] == ["written", "written", "failed", "failed", "failed", "written"]
+    assert "its answer is empty" in preview[2]["reason"]
     assert preview[3]["reason"] == "service svc: error 404: sorry" and site.asked[-1].headers["Thebes-Flow-Test"] == "true"
     assert len({m.headers["Idempotency-Key"] for m in site.asked}) == 2 * len(answers)
 
-    answers.update({b"unknown": b"4", b"odd": b"5"})
+    answers.update({b"empty": b"3", b"unknown": b"4", b"odd": b"5"})
     await site("dls", "resend", "in", "--all")
-    await site.flow(lambda flow: flow["written"] == 5)
-    assert await site.outputs() == ["1", "2", "6", "4", "5"]
+    await site.flow(lambda flow: flow["written"] == 6)
+    assert await site.outputs() == ["1", "2", "6", "3", "4", "5"]
 
 
 async def test_http_calls_are_signed_parallel_and_judged_by_their_status(open_site):

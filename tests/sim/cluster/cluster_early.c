@@ -34,6 +34,7 @@ struct early_world {
 	struct peer publishers[EARLY_PUBLISHERS];
 	unsigned in_flight_count;
 	bool is_publishing, reads_own_writes;
+	bool is_in_memory; /* the streams are early for that reason, and have no metadata */
 	const struct early_stream *audited;
 };
 
@@ -181,9 +182,10 @@ static void early_settle(struct early_world *ew)
 
 /* ---- without a crash ---- */
 
-static void early_config_print(struct buf *b, const char *name, unsigned replicas)
+static void early_config_print(struct buf *b, const struct early_world *ew, const char *name, unsigned replicas)
 {
-	buf_printf(b, "{\"name\":\"%s\",\"num_replicas\":%u,\"allow_direct\":true," EARLY_METADATA "}", name, replicas);
+	buf_printf(b, "{\"name\":\"%s\",\"num_replicas\":%u,\"allow_direct\":true,%s}", name, replicas,
+		ew->is_in_memory ? "\"storage\":\"memory\"" : EARLY_METADATA);
 }
 
 static void early_meddle(struct early_world *ew)
@@ -199,7 +201,7 @@ static void early_meddle(struct early_world *ew)
 		buf_printf(&body, "{\"peer\":\"n%u\"}", (unsigned)sim_below(w->sim, w->machine_count));
 	} else {
 		buf_printf(&subject, "$JS.API.STREAM.UPDATE.%s", name);
-		early_config_print(&body, name, 1 + (unsigned)sim_below(w->sim, w->machine_count));
+		early_config_print(&body, ew, name, 1 + (unsigned)sim_below(w->sim, w->machine_count));
 	}
 
 	admin_ask(w, buf_str(&subject), buf_str(&body));
@@ -336,8 +338,8 @@ static void early_set_replicas(struct early_world *ew, const char *verb)
 	for (unsigned i = 0; i < EARLY_STREAMS; i++) {
 		struct buf subject = { 0 }, body = { 0 };
 		buf_printf(&subject, "$JS.API.STREAM.%s.%s", verb, ew->streams[i].name);
-		early_config_print(&body, ew->streams[i].name, replicas[i]);
-		world_request(ew->world, buf_str(&subject), buf_str(&body), "config");
+		early_config_print(&body, ew, ew->streams[i].name, replicas[i]);
+		world_request(ew->world, buf_str(&subject), buf_str(&body), "thebes_acks");
 		buf_deinit(&subject);
 		buf_deinit(&body);
 	}
@@ -358,6 +360,8 @@ void early_world_run(struct world *w)
 {
 	struct early_world *ew = NEW(struct early_world);
 	ew->world = w;
+	ew->is_in_memory = sim_seed(w->sim) % 2 == 1;
+	if (ew->is_in_memory) sim_count(w->sim, "early: seed with memory streams");
 	ew->streams[0].name = "E0";
 	ew->streams[1].name = "E1";
 	for (unsigned i = 0; i < EARLY_PUBLISHERS; i++) peer_init(&ew->publishers[i], w->sim, FIRST_PEER + i, NULL);

@@ -7,6 +7,7 @@
 #include "thebes/connector.h"
 #include "thebes/flow.h"
 #include "thebes/flow_call.h"
+#include "thebes/flow_tables.h"
 #include "thebes/function.h"
 #include "thebes/region.h"
 #include "thebes/region_health.h"
@@ -45,6 +46,8 @@ void node_tasks_open(struct node *n)
 
 	regions_attach(n->regions, &js->api);
 	flows_attach(n->flows, &js->api);
+	js->upgrade.needs_confirmation = flows_need_table_decisions;
+	js->upgrade.confirmation_arg = n->flows;
 	alerts_attach(n->alerts, &js->api);
 	functions_attach(n->functions, &js->api);
 	connectors_attach(n->connectors, &js->api);
@@ -67,6 +70,7 @@ void node_tasks_close(struct node *n)
 	flows_free(n->flows);
 	n->flows = NULL;
 	flows_attach(NULL, &n->jetstream.api);
+	n->jetstream.upgrade.needs_confirmation = nullptr;
 	alerts_close(n->alerts);
 	functions_close(n->functions);
 	connectors_close(n->connectors);

@@ -40,7 +40,19 @@ enum flow_trouble : uint8_t {
 	FLOW_TROUBLE_COPY_DIFFERS,
 	FLOW_TROUBLE_COPY_ROW_SECURITY,
 	FLOW_TROUBLE_COPY_REFUSES,
+	FLOW_TROUBLE_KEYS,
 	FLOW_TROUBLE_COUNT
+};
+
+/* What a source or a target is, if it keeps one value for each key (thebes/flow_tables.h). */
+enum flow_table_kind : uint8_t {
+	FLOW_TABLE_NONE,
+	FLOW_TABLE_STATION, /* with retention by key */
+	FLOW_TABLE_BUCKET,
+	FLOW_TABLE_TOTALS,  /* the results of a flow's running totals */
+	FLOW_TABLE_CHANGES, /* a source that captures the changes of a database, or a sink that applies them */
+	FLOW_TABLE_UPSERTS, /* a sink that updates rows by their key, and refuses tombstones */
+	FLOW_TABLE_ROWS,    /* one that also deletes them */
 };
 
 struct flow_msg {
@@ -235,6 +247,7 @@ struct flow_inspector_ops {
 	void (*cancel)(struct flow_port_inspection *call); /* also of a call that is not in progress */
 	/* Returns an option, as NAME=VALUE in static memory, that the source of a new flow needs for this sink; or NULL. */
 	const char *(*source_option)(const struct flow_port *source, const struct flow_port *sink);
+	enum flow_table_kind (*table_kind)(const struct flow_port *port, bool is_source);
 };
 
 /* ---- connecting, when the node starts; the operations and contexts must outlive the tasks ---- */

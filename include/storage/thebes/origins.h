@@ -16,6 +16,9 @@
 
 enum { ORIGIN_NAME_BYTES_MAX = 200, ORIGIN_OUTPUTS_MAX = 100, STREAM_ORIGINS_MAX = 1024 };
 
+/* A flow's tombstone with this header is for a key that the stream may never have had. The stream then leaves it out. */
+#define FILTERED_HEADER "Thebes-Flow-Filtered"
+
 struct origin {
 	struct slice name; /* of the flow or mirror. Input that is numbered separately needs a name of its own */
 	uint64_t source;   /* id of the source stream: a recreated one is another origin */

@@ -20,6 +20,10 @@ struct upgrade {
 	struct log *log;
 	struct catalogue *catalogue;
 	const struct peers *peers; /* NULL on a single node */
+	/* Returns true while only an operator may finish the upgrade, because that changes stored work. May be NULL. */
+	bool (*needs_confirmation)(const void *arg);
+	const void *confirmation_arg;
+	bool has_logged_confirmation;
 	struct io_timer timer;
 	uint64_t possible_since_ns; /* 0: a member has not shown a newer binary yet */
 	struct io_timer end_timer;
@@ -31,6 +35,8 @@ void upgrade_init(struct upgrade *u, struct io *io, struct diag *diag, struct lo
 	const struct peers *peers);
 void upgrade_deinit(struct upgrade *u); /* also for a zeroed one */
 
+/* Returns true if the upgrade is unfinished, and all members are ready for its end. */
+bool upgrade_can_finish(const struct upgrade *u);
 /* Begins to raise the level to that of this binary; log_identity shows the result. Returns false and appends the reason
  * if a member is down or has an older binary. */
 must_check bool upgrade_finish(struct upgrade *u, struct buf *why);

@@ -35,6 +35,7 @@ static const struct apply_field flow_fields[] = {
 	{ .key = "key" },
 	{ .key = "subject" },
 	{ .key = "else" },
+	{ .key = "as_log", .type = APPLY_FLAG, .fallback = "false" },
 	{ .key = "run_as" },
 	{ .key = "paused", .type = APPLY_FLAG, .fallback = "false", .is_kept = true },
 	{ 0 },

@@ -72,6 +72,7 @@ struct connector_kind {
 	/* See flow_inspector_ops.source_option. The sink may be of any kind. May be NULL. */
 	const char *(*source_option)(
 		const struct connector_definition *source, const struct connector_definition *sink);
+	enum flow_table_kind (*table_kind)(const struct connector_definition *d); /* NULL: it has no tables */
 	/* Makes the resource of a message for a sink; `check` has seen the flow's with an `x` for each value, and does not see
 	 * this one. It runs in the server. NULL: the resource cannot be computed. */
 	flow_compute_fn *compute;

@@ -345,5 +345,15 @@ static const char *port_source_option(const struct flow_port *source, const stru
 	return option;
 }
 
+static enum flow_table_kind port_table_kind(const struct flow_port *port, bool is_source)
+{
+	struct connector_definition d = {};
+	const bool has_tables =
+		port_parse(port, is_source ? CONNECTOR_SOURCE : CONNECTOR_SINK, &d) && d.kind->table_kind;
+	const enum flow_table_kind kind = has_tables ? d.kind->table_kind(&d) : FLOW_TABLE_NONE;
+	definition_deinit(&d);
+	return kind;
+}
+
 const struct flow_inspector_ops connector_inspector_ops = { port_can_inspect, port_inspection_start,
-	port_inspection_cancel, port_source_option };
+	port_inspection_cancel, port_source_option, port_table_kind };

@@ -4,9 +4,11 @@
 #include "batch.h"
 
 #include "call.h"
+#include "tables.h"
 #include "thebes/base/command_words.h"
 #include "thebes/base/error_text.h"
 #include "thebes/base/text.h"
+#include "thebes/origins.h"
 #include "thebes/own_headers.h"
 #include "thebes/station_messages.h"
 #include "thebes/wire.h"
@@ -18,6 +20,7 @@ void flow_batch_reset(struct flow_batch *b)
 	arena_deinit(&b->texts);
 	arena_init(&b->texts, 0);
 	b->sink = NULL;
+	b->table_rule = TABLE_RULE_NONE;
 	flow_context_reset(&b->context);
 	b->count = b->routed_count = b->outputs.count = 0;
 }
@@ -219,13 +222,23 @@ static void item_check_unknown_field(struct flow_batch *b, struct flow_item *ite
 			SLICE_FMT(field));
 }
 
+static bool item_is_filtered_result(const struct flow_item *item)
+{
+	return item->in.payload.n == 0 && slice_has_prefix(item->in.subject, SLICE(FLOW_PREFIX)) &&
+	       slice_eq(header_get(item->in.header, SLICE(FILTERED_HEADER)), SLICE(FILTERED_RESULT));
+}
+
 /* A tombstone has no fields, so it passes unless the condition is false. Otherwise its key would stay in the target. */
 static void item_choose_way(struct flow_batch *b, struct flow_item *item, const struct flow_definition *d)
 {
 	enum expr_truth truth = EXPR_TRUE;
-	if (d->where) item_note_evaluation(b, item, "condition", expr_test(d->where, b->input, &truth));
+	if (item_is_filtered_result(item))
+		truth = EXPR_FALSE;
+	else if (d->where && !flow_item_passes_filters(b, item))
+		item_note_evaluation(b, item, "condition", expr_test(d->where, b->input, &truth));
 	bool matches = truth == EXPR_TRUE || (truth == EXPR_UNKNOWN && item->is_tombstone);
-	const struct flow_place *place = matches ? &d->to : &d->otherwise;
+	const bool deletes = !matches && b->table_rule >= TABLE_RULE_KEYS && !d->otherwise.text.n;
+	const struct flow_place *place = matches || deletes ? &d->to : &d->otherwise;
 	struct buf *key = &b->scratch[0];
 	if (truth == EXPR_UNKNOWN && !matches) item_check_unknown_field(b, item, d);
 	if (place->text.n && !place->connector.n) item->target = item_render(b, item, "target", &place->name);
@@ -245,7 +258,8 @@ static void item_choose_way(struct flow_batch *b, struct flow_item *item, const 
 		flow_item_fail(b, item, "it has passed %d flows, so they probably form a cycle", FLOW_HOPS_MAX);
 	else if (place->text.n && !place->connector.n && !item->target.n)
 		flow_item_fail(b, item, "the target %.*s has no value for this message", SLICE_FMT(place->text));
-	if ((matches || place->text.n) && !item->failure.n) item->way = matches ? WAY_TO : WAY_ELSE;
+	if ((matches || place->text.n) && !item->failure.n)
+		item->way = matches ? WAY_TO : deletes ? WAY_DELETE : WAY_ELSE;
 }
 
 /* A failure leaves the way, because an earlier definition may have stored the message there. */

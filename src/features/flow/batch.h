@@ -10,7 +10,14 @@
 #define FLOW_ERROR_HEADER "Thebes-Flow-Error" /* in the inbox: why the message becomes a dead letter */
 #define FLOW_HINTS_HEADER "Thebes-Flow-Marks" /* in the inbox: the hints of a result, in base64 */
 
-enum flow_way { WAY_NONE, WAY_TO, WAY_ELSE };
+enum flow_way { WAY_NONE, WAY_TO, WAY_ELSE, WAY_DELETE /* it does not match, and `to` gets a tombstone */ };
+
+enum table_rule : uint8_t {
+	TABLE_RULE_NONE,
+	TABLE_RULE_CHANGES,  /* a function must pass on each change */
+	TABLE_RULE_KEYS,     /* each input sets or deletes its own key */
+	TABLE_RULE_FILTERED, /* the same, and some may have no output */
+};
 
 /* Slices are borrowed from the input, the definition or the batch. */
 struct flow_item {
@@ -25,6 +32,7 @@ struct flow_item {
 	unsigned hops;
 	bool is_tombstone; /* it has no fields to test or edit */
 	bool is_null;      /* it is a tombstone by its source alone, also for a sink */
+	bool deletes_key;  /* its output is a tombstone in place of none */
 	bool is_unreadable;
 	bool is_refused_by_sink; /* the connector's rule accepts no such resource */
 	struct slice row;        /* encoded, for an aggregate; empty: it has none */
@@ -55,7 +63,14 @@ struct flow_batch {
 	struct buf scratch[2];
 	const struct aggregate_order *order; /* borrowed: the source and partition of rows. NULL: none are made */
 	const struct flow_port *sink; /* borrowed: has the rules for computed resources. NULL: they are not computed */
+	enum table_rule table_rule;
+	bool forgets_tombstones; /* a planted bug */
 };
+/* Between tables, a tombstone passes the condition and the function, which could keep it from deleting its key. */
+static inline bool flow_item_passes_filters(const struct flow_batch *b, const struct flow_item *item)
+{
+	return item->is_tombstone && b->table_rule >= TABLE_RULE_KEYS;
+}
 void flow_batch_reset(struct flow_batch *b);
 void flow_batch_deinit(struct flow_batch *b);
 struct flow_item *flow_batch_add(struct flow_batch *b, uint64_t seq, struct flow_msg in); /* borrows the message */

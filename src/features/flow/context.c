@@ -82,7 +82,7 @@ static bool item_dry_run(
 {
 	const unsigned of_match = d->aggregation.aggregate ? EXPRESSIONS_ROWS : EXPRESSIONS_TARGET | EXPRESSIONS_EDITS;
 	enum expr_truth truth = EXPR_TRUE;
-	bool is_ready = !d->where || expr_dry_run(d->where, b->input, &truth);
+	bool is_ready = !d->where || flow_item_passes_filters(b, item) || expr_dry_run(d->where, b->input, &truth);
 	const bool matches = truth == EXPR_TRUE || (truth == EXPR_UNKNOWN && item->is_tombstone);
 	is_ready = is_ready &&
 		   flow_expressions_each(d, matches ? of_match : EXPRESSIONS_ELSE, expression_dry_run, b->input);

@@ -4,6 +4,7 @@
 
 #include "call.h"
 #include "thebes/expr_field.h"
+#include "thebes/flow_tables.h"
 #include "thebes/js_json.h"
 #include "thebes/own_headers.h"
 #include "thebes/wire.h"
@@ -137,7 +138,7 @@ static bool keys_are_known(json_t *fields, struct js_error *e)
 {
 	static const char *const known[] = { "from", "where", "to", "else", "key", "subject", "set", "remove",
 		"function", "inputs", "bucket", "call", "into", "parallel", "start", "since", "paused", "description",
-		FLOW_NAMING_KEY, FLOW_CHECKED_KEY, FLOW_AGGREGATION_KEYS, "computed", "run_as" };
+		FLOW_NAMING_KEY, FLOW_CHECKED_KEY, FLOW_AGGREGATION_KEYS, "computed", "run_as", FLOW_AS_LOG_KEY };
 	const char *key;
 	json_t *value;
 	json_object_foreach(fields, key, value)
@@ -156,6 +157,8 @@ bool flow_definition_init(struct flow_definition *d, const json_t *fields, struc
 	*d = (struct flow_definition) { .fields = json_deep_copy(fields), .is_paused = json_is_true(paused) };
 	if (!json_is_object(fields)) return js_error_set(e, JS_FLOW_INVALID, "it must be a JSON object");
 	if (paused && !json_is_boolean(paused)) return js_error_set(e, JS_FLOW_INVALID, "paused must be true or false");
+	const json_t *as_log = json_object_get(fields, FLOW_AS_LOG_KEY);
+	if (as_log && !json_is_boolean(as_log)) return js_error_set(e, JS_FLOW_INVALID, "as_log must be true or false");
 	const json_t *naming = json_object_get(fields, FLOW_NAMING_KEY);
 	if (naming && !json_is_object(naming)) return js_error_set(e, JS_FLOW_INVALID, "naming must be an object");
 	d->has_distinct_keys = json_is_true(json_object_get(naming, FLOW_DISTINCT_KEYS_KEY));

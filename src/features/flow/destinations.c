@@ -73,6 +73,12 @@ static void item_fail_misdirected(struct flow_run *r, struct flow_item *item, st
 	flow_item_fail(&r->batch, item, "%s", buf_str(why));
 }
 
+static bool target_is_computed_table(const struct flow_run *r, const struct flow_item *item)
+{
+	return r->tables.is_enforced && r->tables.source && !r->is_settling && target_is_computed(r, item) &&
+	       station_table_kind(r->task->stations, r->task->account, item->target);
+}
+
 /* Leaves *out NULL for an item that has failed, or that the plan which is being settled has never placed. */
 static enum placing target_find(struct flow_run *r, struct flow_item *item, struct flow_target **out, struct buf *why)
 {
@@ -94,6 +100,11 @@ static enum placing target_find(struct flow_run *r, struct flow_item *item, stru
 		item_fail_misdirected(r, item, why);
 		buf_clear(why);
 		return PLACING_DONE;
+	}
+	if (target_is_computed_table(r, item)) {
+		buf_append_str(why, TABLE_COMPUTED_REFUSAL TABLE_AS_LOG_ADVICE);
+		r->trouble = FLOW_TROUBLE_KEYS;
+		return PLACING_WAITS;
 	}
 	if (!planned.partitions && !plan_add_target(&r->plan, item->target, now)) return PLACING_NEEDS_PLAN;
 	*out = target ? target : target_new(r, item->target, now);

@@ -5,6 +5,7 @@
 
 #include "batch.h"
 #include "source_watch.h"
+#include "tables.h"
 #include "thebes/origin_writer.h"
 #include "thebes/pump.h"
 
@@ -214,6 +215,8 @@ struct flow_run {
 	uint64_t queued_seq;  /* the highest that it has given to a writer */
 	struct epochs epochs; /* of the source, at the beginning of the round */
 	struct flow_batch batch;
+	struct flow_tables tables; /* see run_tables */
+	uint64_t tables_revision;
 	enum run_phase phase;
 	uint64_t round; /* number of the attempt at a batch */
 	bool is_committing;
@@ -240,6 +243,7 @@ struct flow_run {
 uint64_t flow_epoch(const struct object *o, const struct flow_definition *d, bool is_inbox); /* of its pumps */
 void run_start(struct task *t, const struct object *o);
 void run_stop(struct task *t);
+const struct flow_tables *run_tables(struct flow_run *r); /* decides again if the catalogue has changed */
 /* Returns NULL if the run will give up the message, else why not. */
 const char *run_give_up(struct flow_run *r, uint64_t seq, struct slice reason);
 void run_resume(struct flow_run *r, uint64_t delay_ns);

@@ -157,6 +157,7 @@ const char *flow_wait_cause(const struct api *api, struct slice flow, const stru
 		[FLOW_TROUBLE_COPY_DIFFERS] = "a table of its copy differs from its origin",
 		[FLOW_TROUBLE_COPY_ROW_SECURITY] = "row security keeps it from the rows of a table",
 		[FLOW_TROUBLE_COPY_REFUSES] = "a table of its copy refuses a change",
+		[FLOW_TROUBLE_KEYS] = "its definition would leave wrong keys in a table",
 	};
 	const struct task *t =
 		tasks_find(flows_of_api(api)->tasks, FLOW_KIND, station_account(s)->name, flow, station_stream_name(s));

@@ -11,7 +11,7 @@
  * forms of keys.c and of struct driver. An earlier one keeps its keys, because its targets would take known results for new
  * ones.
  *
- * recopy.c keeps its requests here too. */
+ * recopy.c keeps its requests here too, and table_mode.c the mode. */
 #include "flow_internal.h"
 
 #include "thebes/js_reply.h"
@@ -49,6 +49,8 @@ void flow_naming_mark_new(json_t *fields)
 
 void flow_naming_complete(json_t *fields, const struct object *old, struct io *io)
 {
+	if (json_is_boolean(json_object_get(fields, FLOW_AS_LOG_KEY)))
+		flow_table_mode_store(fields, old, flow_table_mode_of(fields), io);
 	json_t *naming = json_object_get(fields, FLOW_NAMING_KEY);
 	if (!naming) {
 		naming = old ? naming_of_stored_new(old) : NULL;
@@ -62,6 +64,25 @@ void flow_naming_complete(json_t *fields, const struct object *old, struct io *i
 		json_field_set(naming, "old_sources", outside_sources_new(fields));
 	if (!json_object_get(naming, "seed")) /* JavaScript and jq keep 53 bits */
 		json_field_set(naming, "seed", json_integer((json_int_t)(io_random_u64(io) >> 11)));
+}
+
+/* Without the field, the sink has had the old seed too. */
+json_t *flow_naming_ensure(json_t *fields, const struct object *old, struct io *io)
+{
+	if (json_object_get(fields, FLOW_NAMING_KEY)) return json_object_get(fields, FLOW_NAMING_KEY);
+	json_t *naming = old ? naming_of_stored_new(old) : nullptr;
+	const struct flow_place to = flow_place_of(json_get_slice(fields, "to"));
+
+	if (old && to.connector.n) {
+		const struct slice sink = flow_place_identity(&to);
+		if (!naming)
+			naming = json_pack("{s:I,s:[]}", "old_seed", (json_int_t)old->first_revision, "old_sources");
+		(void)json_array_append_new(
+			json_object_get(naming, "old_sources"), json_stringn((const char *)sink.p, sink.n));
+	}
+	json_field_set(fields, FLOW_NAMING_KEY, naming ? naming : json_object());
+	flow_naming_complete(fields, old, io);
+	return json_object_get(fields, FLOW_NAMING_KEY);
 }
 
 void flow_naming_pin(json_t *fields, const struct object *o)

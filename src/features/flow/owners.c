@@ -63,7 +63,9 @@ static enum flow_edit flow_edit_of(const struct object *old, const json_t *field
 		"since", "computed", FLOW_AGGREGATION_KEYS, NULL };
 	json_t *before = js_json_load(old->json, &(struct js_error) { 0 });
 	bool moves = api_fields_differ(before, fields, places),
-	     has_other_steps = api_fields_differ(before, fields, steps);
+	     has_other_steps =
+		     api_fields_differ(before, fields, steps) ||
+		     (flow_table_mode_of(before) == TABLE_MODE_LOG) != (flow_table_mode_of(fields) == TABLE_MODE_LOG);
 	json_decref(before);
 	return moves ? FLOW_MOVES : has_other_steps ? FLOW_HAS_OTHER_STEPS : FLOW_KEEPS_WORK;
 }

@@ -140,7 +140,9 @@ bool port_run_function(struct flow_port_owner *o, struct flow_batch *b)
 {
 	o->count = 0;
 	for (size_t i = 0; o->port.name.n && i < b->count; i++)
-		if (flow_item_is_open(&b->items[i]) && b->items[i].way == WAY_TO) port_add(o, i, b->items[i].edited);
+		if (flow_item_is_open(&b->items[i]) && b->items[i].way == WAY_TO &&
+			!flow_item_passes_filters(b, &b->items[i]))
+			port_add(o, i, b->items[i].edited);
 	for (size_t i = 0; i < o->count; i++) b->items[o->items[i]].is_stepped = true;
 	if (!port_begin(o, b)) return false;
 	((const struct flow_step_ops *)o->ops)->run(&o->port, o->msgs, o->count);
@@ -155,7 +157,7 @@ bool port_write_sink(struct flow_port_owner *o, struct flow_batch *b, const stru
 	o->count = 0;
 	for (size_t i = 0; o->port.name.n && i < b->count; i++) {
 		const struct flow_item *item = &b->items[i];
-		for (uint32_t k = 0; flow_item_is_open(item) && item->way == WAY_TO && k < item->output_count; k++) {
+		for (uint32_t k = 0; flow_item_is_open(item) && item->way != WAY_ELSE && k < item->output_count; k++) {
 			struct flow_msg m = b->outputs.items[item->first_output + k];
 			buf_clear(key);
 			sink_key_print(key, keys, o->port.flow, item, k);

@@ -424,11 +424,14 @@ static bool flow_settle_owner(struct api_request *r, const struct object *old, c
 		SLICE_FMT(principal_name(*owner)), cause.text);
 }
 
-/* Returns false with r->error set if the flow would loop or could not get its inbox, or a source has refused its group. */
-static bool flow_could_run(struct api_request *r, const json_t *fields)
+/* Returns false with r->error set if the flow would loop, mishandle keys or lack its inbox, or a source has refused its
+ * group. */
+static bool flow_could_run(struct api_request *r, const struct object *old, const json_t *fields)
 {
 	r->error = flow_call_of(r)->refusal;
 	return r->error.id == JS_OK && flow_avoids_loop(flows_of_api(r->api), r->account->name, fields, &r->error) &&
+	       flow_tables_allow(
+		       flows_of_api(r->api), r->account->name, slice_of_str(r->stream), old, fields, &r->error) &&
 	       flow_inbox_fits(flows_of_api(r->api), r->account, slice_of_str(r->stream), fields, &r->error);
 }
 
@@ -444,10 +447,14 @@ static void flow_put(struct api_request *r, const struct object *old)
 	if (fields) flow_dialect_choose(fields, old, r->api->stations->groups->log);
 	if (fields && !old) flow_naming_mark_new(fields);
 	if (fields && !old) flow_sources_complete(flows_of_api(r->api), r->account->name, fields);
-	is_good = is_good && flow_may_change(r, old, change, fields) &&
-		  flow_settle_owner(r, old, change, fields, &owner) && flow_aggregation_allows(fields, old, &r->error);
+	is_good = is_good && flow_may_change(r, old, change, fields);
+	if (is_good && !change_only_pauses(old, change))
+		flow_table_mode_settle(
+			flows_of_api(r->api), r->account->name, slice_of_str(r->stream), old, change, fields);
+	is_good = is_good && flow_settle_owner(r, old, change, fields, &owner) &&
+		  flow_aggregation_allows(fields, old, &r->error);
 	if (is_good) flow_naming_complete(fields, old, r->api->io);
-	is_good = is_good && (change_only_pauses(old, change) || flow_could_run(r, fields));
+	is_good = is_good && (change_only_pauses(old, change) || flow_could_run(r, old, fields));
 	struct flow_call *c = flow_call_of(r);
 	const char *effect = is_good && old ? flow_start_effect(fields, json_object_get(change, "start")) : NULL;
 	if (!is_good) {

@@ -89,6 +89,18 @@ static void run_settle_next(struct flow_run *r)
 	run_resume(r, 0);
 }
 
+const struct flow_tables *run_tables(struct flow_run *r)
+{
+	const struct flows *flows = r->flows;
+	const uint64_t revision = stations_revision(flows->stations, flows->catalogue) + flows_have_table_rule(flows);
+	if (revision == r->tables_revision) return &r->tables;
+
+	const struct object *o = object_find(flows->catalogue, SLICE(FLOW_KIND), r->task->account, r->task->name);
+	r->tables_revision = revision;
+	if (o && o->revision == r->task->revision) r->tables = flow_tables_of(flows, o); /* else the task ends soon */
+	return &r->tables;
+}
+
 /* ---- commits ---- */
 
 static void run_on_committed(struct task *t)
@@ -131,10 +143,12 @@ static void run_end_item(struct flow_run *r, const struct flow_item *item)
 	counts[FLOW_COUNT_failed] += has_failed;
 	counts[FLOW_COUNT_unreadable] += item->is_unreadable;
 	if (!has_failed) {
-		counts[FLOW_COUNT_written] +=
+		const uint32_t outputs =
 			item->is_stored && !r->feeder ? 1 : item->output_count; /* a retry makes none */
+		const uint32_t written = item->deletes_key || item->way == WAY_DELETE ? 0 : outputs;
+		counts[FLOW_COUNT_written] += written;
 		counts[FLOW_COUNT_unmatched] += item->way != WAY_TO;
-		counts[FLOW_COUNT_dropped] += item->way == WAY_TO && !item->is_stored && item->output_count == 0;
+		counts[FLOW_COUNT_dropped] += item->way == WAY_TO && !item->is_stored && written == 0;
 	}
 	call_step_forget(&r->step, item->seq);
 	pump_end(r->pump, item->index,
@@ -271,6 +285,25 @@ static void run_finish(struct flow_run *r)
 	pump_next(r->pump);
 }
 
+/* Returns false if the run waits. Unmatched inputs wait for a missing target too, in which they may have to delete keys. */
+static bool run_check_tables(struct flow_run *r)
+{
+	const struct flow_tables *t = run_tables(r);
+	struct buf why = {};
+	if (!t->is_enforced) return true;
+
+	if (t->refusal && !t->is_refused_per_message) {
+		buf_printf(&why, "%s" TABLE_AS_LOG_ADVICE, t->refusal);
+		run_wait(r, FLOW_TROUBLE_KEYS, buf_slice(&why));
+	} else if (t->lacks_target && !r->feeder) {
+		buf_printf(&why, "there is no station or stream %.*s", SLICE_FMT(r->definition.to.text));
+		run_wait(r, FLOW_TROUBLE_TARGET_MISSING, buf_slice(&why));
+	}
+	const bool may_run = why.n == 0;
+	buf_deinit(&why);
+	return may_run;
+}
+
 static void run_check(struct flow_run *r)
 {
 	struct station *s = task_station(r->task);
@@ -295,6 +328,7 @@ static void run_check(struct flow_run *r)
 		run_wait(r, trouble_of_port_error(&e), slice_of_str(e.text));
 		return;
 	}
+	if (!run_check_tables(r)) return;
 	if (r->sink.port.name.n && !sink_keys_init(&r->keys, r->flows, s)) {
 		run_wait(r, FLOW_TROUBLE_STEP, SLICE("the catalogue has not yet stored the end of the upgrade"));
 		return;
@@ -317,6 +351,9 @@ static void run_check(struct flow_run *r)
 	r->round++;
 	stream_epochs(station_stream(s), &r->epochs);
 	run_choose_items(r);
+	if (!r->feeder) flow_batch_set_tables(&r->batch, &r->tables);
+	r->batch.forgets_tombstones =
+		r->batch.table_rule && diag_fault(r->task->stations->diag, FAULT_bug_filter_keeps_key);
 	if (r->is_settling) r->settled_route.dialect = r->plan.dialect;
 	if (!r->is_settling) port_find_rules(&r->sink, &r->batch);
 	if (r->is_settling) choices_replay(r);
@@ -468,8 +505,8 @@ static int64_t run_resent_time_ns(const struct flow_run *r, const struct flow_it
 
 static void run_queue_outputs(struct flow_run *r, struct flow_item *item)
 {
-	if (item->way == WAY_ELSE || !r->definition.function.n) flow_batch_output(&r->batch, item, item->edited, true);
-	for (uint32_t k = 0; item->destination && k < item->output_count; k++) {
+	flow_item_complete(&r->batch, item, &r->definition);
+	for (uint32_t k = 0; item->destination && !item->failure.n && k < item->output_count; k++) {
 		const struct flow_msg *m = &r->batch.outputs.items[item->first_output + k];
 		const struct origin_output output = {
 			.subject = item->subject.n ? item->subject : buf_slice(&item->destination->subject),
@@ -729,6 +766,7 @@ void run_start(struct task *t, const struct object *o)
 		task_pause(t, "%s", e.text);
 		return;
 	}
+	r->tables = flow_tables_of(r->flows, o);
 	run_init_ports(r);
 	run_open_pump(r, o);
 }

@@ -61,6 +61,17 @@ static void flow_set_trouble(json_t *flow, const char *kind, json_t *text /* tak
 	json_field_set(flow, "trouble_kind", json_string(kind));
 }
 
+/* A flow that a restore has brought back from an earlier release behaves as one with as_log. */
+static void flow_outline_add_tables(json_t *flow, const struct flows *all, const struct object *o)
+{
+	const struct flow_tables t = flow_tables_of(all, o);
+	const enum flow_key_problem problem = flow_key_problem_of(&t);
+	if (t.mode == TABLE_MODE_LOG || (problem == KEY_PROBLEM_UNDECIDED && flows_have_table_rule(all)))
+		json_field_set(json_object_get(flow, "definition"), FLOW_AS_LOG_KEY, json_true());
+	if (problem == KEY_PROBLEM_REFUSED && !t.is_refused_per_message)
+		flow_set_trouble(flow, "mishandles_keys", json_sprintf("%s" TABLE_AS_LOG_ADVICE, t.refusal));
+}
+
 static json_t *flow_outline_new(struct flows *all, struct local_client *viewer, const struct object *o)
 {
 	json_t *fields = flow_object_fields(o), *partitions = json_array();
@@ -83,6 +94,7 @@ static json_t *flow_outline_new(struct flows *all, struct local_client *viewer, 
 	json_t *claims = flow_claims_new(all, o, NULL);
 	if (claims) json_field_set(flow, "claims", claims);
 	api_owner_expiry_set(flow, all->stations->auth, o);
+	flow_outline_add_tables(flow, all, o);
 	buf_printf(&inbox, FLOW_PREFIX "%.*s", SLICE_FMT(o->name));
 	for (size_t i = 0; i < json_array_size(from); i++) {
 		const struct flow_place p = flow_place_of(json_slice(json_array_get(from, i)));

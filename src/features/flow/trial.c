@@ -160,20 +160,22 @@ static void item_print_folded(struct buf *b, const struct flow_item *item)
 	json_end_object(b);
 }
 
+static const char *item_outcome(const struct flow_item *item)
+{
+	if (item->failure.n) return "failed";
+	if (item->way == WAY_NONE || item->way == WAY_DELETE) return "unmatched";
+	if (item->way == WAY_ELSE) return "else";
+	return item->output_count && !item->deletes_key ? "written" : "dropped";
+}
+
 static void item_print(struct buf *b, struct flow_trial *t, size_t index)
 {
 	struct flow_item *item = &t->batch.items[index];
-	if (flow_item_is_open(item) && (item->way == WAY_ELSE || !t->definition.function.n))
-		flow_batch_output(&t->batch, item, item->edited, true);
+	if (flow_item_is_open(item)) flow_item_complete(&t->batch, item, &t->definition);
 	item_begin_print(b, item);
 	if (flow_item_is_open(item) && item->output_count && (item->way == WAY_ELSE || t->definition.to.text.n))
 		item_print_target(b, t, item, item->stream);
-	json_put_str(b, "outcome",
-		item->failure.n         ? "failed"
-		: item->way == WAY_NONE ? "unmatched"
-		: item->way == WAY_ELSE ? "else"
-		: item->output_count    ? "written"
-					: "dropped");
+	json_put_str(b, "outcome", item_outcome(item));
 	if (item->failure.n) json_put_text(b, "reason", item->failure);
 	if (item->is_dropped) json_put_bool(b, "empty_answer", true);
 	if (item->is_unreadable) json_put_bool(b, "unreadable", true);
@@ -366,6 +368,19 @@ static void trial_on_deadline(struct io_timer *timer)
 
 /* ---- life ---- */
 
+/* Without a name, the flow that is tested may be the one that writes to the target already. So only `flow add` looks for
+ * other flows there. */
+static bool trial_apply_tables(struct flow_trial *t, const struct object *o, const json_t *change, json_t *fields)
+{
+	const struct slice account = t->query->client.account->name, name = o ? o->name : SLICE_NULL;
+	flow_table_mode_settle(t->flows, account, name, o, change, fields);
+	const struct flow_tables tables =
+		flow_tables_judge(t->flows, account, name, fields, flow_table_mode_of(fields));
+	flow_batch_set_tables(&t->batch, &tables);
+	return !tables.is_enforced || !tables.refusal ||
+	       js_error_set(&t->query->error, JS_FLOW_INVALID, "%s" TABLE_AS_LOG_ADVICE, tables.refusal);
+}
+
 /* The stored flow, if there is one, with the fields of the request. */
 static bool trial_define(struct flow_trial *t, const json_t *change)
 {
@@ -382,7 +397,8 @@ static bool trial_define(struct flow_trial *t, const json_t *change)
 	if (!o) flow_naming_mark_new(fields);
 	bool is_allowed = flow_allows(t->flows, &q->client, buf_slice(&t->name), fields, FLOW_TEST, &q->error) &&
 			  flow_definition_init(&t->definition, fields, &q->error) &&
-			  (t->definition.from_count || js_error_set(&q->error, JS_FLOW_INVALID, "it needs from"));
+			  (t->definition.from_count || js_error_set(&q->error, JS_FLOW_INVALID, "it needs from")) &&
+			  trial_apply_tables(t, o, change, fields);
 	if (is_allowed)
 		flow_sources_print(
 			&t->sources, t->flows->stations, account, fields, flow_aggregates(fields) ? NULL : o);

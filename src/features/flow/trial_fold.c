@@ -2,6 +2,8 @@
 /* Makes the results that `thebes flow test` shows for a flow that aggregates. */
 #include "trial_fold.h"
 
+#include "tables.h"
+
 enum { FOLD_BYTES_MAX = 16 * 1024 * 1024 }; /* of the table, and of the results */
 
 void trial_fold_init(struct trial_fold *f, struct flow_definition *d, struct slice flow, uint64_t seed)
@@ -47,9 +49,13 @@ static void trial_fold_close(
 	struct trial_fold *f, const struct aggregate_row *row, struct flow_batch *results, int64_t now_ns)
 {
 	struct buf payload = { 0 }, header = { 0 };
-	if (aggregate_result(f->definition.aggregation.aggregate, row, &payload)) {
+	if (aggregate_result(f->definition.aggregation.aggregate, row, &payload) ||
+		results->table_rule == TABLE_RULE_FILTERED) {
 		flow_result_add_key(&header, row->key, &f->definition);
-		flow_result_describe(&header, f->definition.aggregation.aggregate);
+		if (payload.n)
+			flow_result_describe(&header, f->definition.aggregation.aggregate);
+		else
+			flow_result_mark_filtered(&header);
 		const struct flow_msg m = { .subject = buf_slice(&f->subject),
 			.header = flow_batch_copy(results, buf_slice(&header)),
 			.payload = flow_batch_copy(results, buf_slice(&payload)) };

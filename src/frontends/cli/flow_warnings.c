@@ -80,6 +80,9 @@ void flow_warn_of_tombstones(struct nats_conn *conn, const struct options *o, js
 	for (size_t i = 0; i < json_array_size(from) && !has_keys; i++)
 		has_keys = place_has_keys(conn, o, json_string_value(json_array_get(from, i)));
 	if (!has_keys) return;
+	const char *to = json_get_text(definition, "to");
+	const bool has_table_target = strstr(to, "?key=") || strstr(to, "&key=") || place_has_keys(conn, o, to);
+	if (has_table_target && !json_get_flag(definition, "as_log")) return; /* the flow deletes the keys itself */
 	if (has_else) cli_warn(o, "a tombstone goes to one target only, so a deleted key may stay in the other one");
 	if (json_get_field(definition, "function"))
 		cli_warn(o, "the function also gets tombstones, and must return their empty payload to delete the key");

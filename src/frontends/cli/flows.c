@@ -80,7 +80,7 @@ static bool fields_take_start(json_t *fields, const struct options *o)
 }
 
 /* The server checks --select and --group-by, because a select may repeat the group_by of the stored flow. */
-int flow_prepare_change(const struct options *o, json_t *body)
+static int flow_prepare_fields(const struct options *o, json_t *body)
 {
 	const bool is_valid = expression_check(o, "where", EXPR_CONDITION) && expression_check(o, "key", EXPR_VALUE) &&
 			      expression_check(o, "having", EXPR_CONDITION) &&
@@ -89,11 +89,21 @@ int flow_prepare_change(const struct options *o, json_t *body)
 	return is_valid && fields_take_start(body, o) ? EXIT_DONE : EXIT_USAGE;
 }
 
+int flow_prepare_change(const struct options *o, json_t *body)
+{
+	if (option_flag(o, "no-as-log")) {
+		if (option_flag(o, "as-log"))
+			return cli_usage_error(o, "give either --as-log or --no-as-log, not both");
+		json_field_set(body, "as_log", json_false());
+	}
+	return flow_prepare_fields(o, body);
+}
+
 int flow_prepare_add(const struct options *o, json_t *body)
 {
 	if (!*option_text(o, "from") || !*option_text(o, "to"))
 		return cli_usage_error(o, "a flow needs --from and --to");
-	return flow_prepare_change(o, body);
+	return flow_prepare_fields(o, body);
 }
 
 /* ---- ls and info ---- */
@@ -137,11 +147,12 @@ static void definition_show(json_t *definition)
 {
 	static const char *const keys[] = { "description", "from", "where", "group_by", "window", "every", "time_zone",
 		"time", "grace", "max_keys", "select", "having", "set", "remove", "call", "into", "parallel",
-		"function", "inputs", "bucket", "to", "key", "subject", "else", "start", "run_as" };
+		"function", "inputs", "bucket", "to", "key", "subject", "else", "as_log", "start", "run_as" };
 	for (size_t i = 0; i < COUNT_OF(keys); i++) {
 		json_t *value = json_object_get(definition, keys[i]), *text;
 		const char *name;
 		if (json_is_string(value)) output_field(12, keys[i], "%s", json_string_value(value));
+		if (json_is_true(value)) output_field(12, keys[i], "yes");
 		if (json_is_integer(value)) output_field(12, keys[i], "%lld", json_integer_value(value));
 		for (size_t k = 0; k < json_array_size(value); k++)
 			output_field(12, keys[i], "%s", json_string_value(json_array_get(value, k)));
@@ -468,7 +479,7 @@ int cli_flow_test(struct nats_conn *conn, const struct options *o)
 		return cli_usage_error(o, "give the name of a flow, or --from");
 	if (o->arg_count && !noun_check_name(&flow_noun, o, o->args[0])) return EXIT_USAGE;
 	json_auto_t *fields = json_object();
-	if (options_fill_body(o, fields) != EXIT_DONE || flow_prepare_change(o, fields) != EXIT_DONE) return EXIT_USAGE;
+	if (options_fill_body(o, fields) != EXIT_DONE || flow_prepare_fields(o, fields) != EXIT_DONE) return EXIT_USAGE;
 
 	json_t *body = json_pack("{s:O,s:s*}", "flow", fields, "name", o->arg_count ? o->args[0] : NULL);
 	if (count) json_field_set(body, "count", json_integer((json_int_t)u64_min(count, INT32_MAX)));

@@ -5,6 +5,7 @@
 
 #define ROLLBACK_TIME_NS SECONDS(24 * 3600)
 #define CHECK_INTERVAL_NS MILLIS(250)
+#define UNCONFIRMED_INTERVAL_NS SECONDS(5)
 
 static unsigned upgrade_level(const struct upgrade *u) { return log_identity(u->log)->format_level; }
 
@@ -45,6 +46,19 @@ static enum obstacle upgrade_obstacles(const struct upgrade *u, struct buf *why)
 	return worst;
 }
 
+static bool upgrade_needs_confirmation(const struct upgrade *u)
+{
+	return u->needs_confirmation && u->needs_confirmation(u->confirmation_arg);
+}
+
+bool upgrade_can_finish(const struct upgrade *u)
+{
+	struct buf why = {};
+	const bool can = upgrade_level(u) < upgrade_target(u) && upgrade_obstacles(u, &why) == UPGRADE_OBSTACLE_NONE;
+	buf_deinit(&why);
+	return can;
+}
+
 bool upgrade_finish(struct upgrade *u, struct buf *why)
 {
 	if (upgrade_level(u) == upgrade_target(u)) return true;
@@ -57,6 +71,16 @@ bool upgrade_finish(struct upgrade *u, struct buf *why)
 static uint64_t upgrade_deadline_ns(const struct upgrade *u)
 {
 	return u->possible_since_ns + (diag_fault(u->diag, FAULT_rollback_time_short) ? SECONDS(1) : ROLLBACK_TIME_NS);
+}
+
+static void upgrade_await_confirmation(struct upgrade *u)
+{
+	if (!u->has_logged_confirmation)
+		diag_line(u->diag, DIAG_WARN,
+			"JetStream: the upgrade does not finish by itself, because that would change what some flows "
+			"do. `thebes cluster finish-upgrade` lists them, and asks");
+	u->has_logged_confirmation = true;
+	io_timer_start(u->io, &u->timer, UNCONFIRMED_INTERVAL_NS);
 }
 
 static void upgrade_check(struct io_timer *t)
@@ -72,7 +96,12 @@ static void upgrade_check(struct io_timer *t)
 	if (is_first) u->possible_since_ns = now;
 	/* Only the leader's catalogue is known to have all members. */
 	bool decides = obstacle == UPGRADE_OBSTACLE_NONE && catalogue_is_leader(u->catalogue);
-	if (decides && now >= upgrade_deadline_ns(u))
+	const bool is_due = decides && now >= upgrade_deadline_ns(u);
+	if (is_due && upgrade_needs_confirmation(u)) {
+		upgrade_await_confirmation(u);
+		return;
+	}
+	if (is_due)
 		log_raise_format_level(u->log, log_format_level_max());
 	else if (is_first)
 		diag_line(u->diag, DIAG_INFO,
@@ -90,6 +119,8 @@ void upgrade_print(struct buf *b, const struct upgrade *u)
 	json_put_u64(b, "level_max", upgrade_target(u));
 	if (upgrade_level(u) < upgrade_target(u)) (void)upgrade_obstacles(u, &why);
 	if (why.n) json_put_text(b, "waits_because", buf_slice(&why));
+	if (upgrade_level(u) < upgrade_target(u) && upgrade_needs_confirmation(u))
+		json_put_bool(b, "needs_confirmation", true);
 	json_end_object(b);
 	buf_deinit(&why);
 }

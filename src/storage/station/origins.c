@@ -330,6 +330,15 @@ static const struct stream_source *copy_find_confined_source(
 	return may_publish ? NULL : source;
 }
 
+/* The earlier outputs of the write are in flight by now. */
+static bool output_deletes_nothing(const struct station *s, const struct msg *m)
+{
+	uint64_t count;
+	if (m->payload.n || !stream_config(s->stream)->stages.keys.is_on) return false;
+	return header_get(m->header, SLICE(FILTERED_HEADER)).p &&
+	       stream_inflight_subject(s->stream, m->subject, &count) == 0 && count == 0;
+}
+
 /* An output may be a duplicate of an earlier one of the same write. */
 static void output_propose(struct station *s, struct admitted_output *o, bool may_repeat, bool may_republish)
 {
@@ -368,6 +377,7 @@ static enum err origin_propose(
 		const struct slice subject = request->outputs[i].subject;
 		bool may_republish = !confined || subject_is_of_stream(subject, slice_of_str(confined->name)) ||
 				     subject_is_of_stream(subject, station_stream_name(s));
+		if (request->has_lineage && output_deletes_nothing(s, &outputs[i].prepared.msg)) continue;
 		output_propose(s, &outputs[i], i > 0 && request->mode != ORIGIN_MIRRORS, may_republish);
 	}
 	c->is_proposed = true;

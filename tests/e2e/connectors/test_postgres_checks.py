@@ -78,7 +78,7 @@ COMPARISONS = [
     (f"{T}; ALTER TABLE t ADD twice int GENERATED ALWAYS AS (2 * n) STORED", f"{T}; ALTER TABLE t ADD twice int", [TO_COPY], "the origin generates it"),
     (T, "CREATE TABLE t (id int, n int PRIMARY KEY, body text)", [TO_COPY], "the column n of the key of table copy.t is not in the replica identity"),
     (T, T, ["c:{payload.schema}.{payload.table}?format=changes"], "c:{payload.schema}.{payload.table}: table origin.t is its own origin"),
-    (T, T, ["c:copy.t?key=id"], "set format=changes"),
+    (T, T, ["c:copy.t?key=id", "--as-log"], "set format=changes"),
 ]
 
 

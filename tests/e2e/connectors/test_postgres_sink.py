@@ -255,6 +255,27 @@ def test_a_tombstone_deletes_its_row(db, pipeline, columns, keys):
     assert "needs key=" in pipeline.run("flow", "set", "f", "--to", "c:t?tombstones=delete")[2]
 
 
+def test_a_filter_deletes_rows_or_is_refused(db, pipeline):
+    db.sql("CREATE TABLE t (key text PRIMARY KEY, id int)")
+    totals = ("flow", "add", "f", "--from", "s", "--window", "none", "--group-by", "payload.name", "--select",
+              "id = sum(payload.n)", "--having", "payload.id > 0")
+    assert "add &tombstones=delete" in pipeline.run(*totals, "--to", "c:t?key=key")[2]
+    good(pipeline.run(*totals, "--to", "c:t?key=key&tombstones=delete"))
+    names = ["plain", "42", 'a "b"', " c", "stays"]
+    pipeline.produce(json.dumps({"name": name, "n": n}) for n, name in enumerate(names, 1))
+    pipeline.until(lambda: ids(db) == [1, 2, 3, 4, 5], "the rows")
+    pipeline.produce(json.dumps({"name": name, "n": -9}) for name in names[:-1])
+    pipeline.until(lambda: ids(db) == [5], "the deletes")
+
+    good(pipeline.run("station", "add", "keyed", "--retention", "key"))
+    for remedy, *options in (("row filter", "--to", "c:t?format=changes", "--where", "payload.new.id > 1"),
+                             ("row filter", "--to", "c:t?format=changes", "--where", "payload.table = 't' AND payload.op <> 'delete'"),
+                             ("row filter", "--to", "c:t_{payload.new.id}?format=changes"),
+                             ("format=changes", "--to", "keyed"), ("format=changes", "--to", "c:u?key=id")):
+        code, _, err = pipeline.run("flow", "add", "g", "--from", "c:p", *options)
+        assert code == 1 and remedy in err and "--as-log" in err, err
+
+
 def test_a_message_chooses_its_table(db, pipeline):
     db.sql("CREATE SCHEMA origin; GRANT USAGE ON SCHEMA origin TO shop; CREATE TABLE origin.t (id int);"
            "CREATE TABLE closed (id int); REVOKE ALL ON closed FROM shop; CREATE TABLE thebes_progress (id int);"

@@ -271,6 +271,15 @@ static const char *postgres_source_option(
 	return is_copy && !connector_option_is_given(source, "snapshot") ? FLOW_SNAPSHOT_OPTION : NULL;
 }
 
+static enum flow_table_kind postgres_table_kind(const struct connector_definition *d)
+{
+	const char *key = connector_option(d, "key");
+	if (d->role == CONNECTOR_SOURCE || strcmp(connector_option(d, "format"), "changes") == 0)
+		return FLOW_TABLE_CHANGES;
+	if (!key || !key[0]) return FLOW_TABLE_NONE;
+	return strcmp(connector_option(d, "tombstones"), "delete") == 0 ? FLOW_TABLE_ROWS : FLOW_TABLE_UPSERTS;
+}
+
 static const struct connector_scheme postgres_schemes[] = { { "postgres", 5432, false }, { "postgresql", 5432, false },
 	{ 0 } };
 static const struct connector_option postgres_options[] = {
@@ -315,5 +324,6 @@ const struct connector_kind postgres_kind = { .name = "postgres",
 	.check = postgres_check,
 	.describe = postgres_describe,
 	.source_option = postgres_source_option,
+	.table_kind = postgres_table_kind,
 	.compute = postgres_table_compute,
 	.driver = &postgres_driver };

@@ -59,6 +59,11 @@ struct flow_aggregator {
 	uint64_t closing_count; /* of applied entries, from which on those results count as lag */
 	uint64_t hops;          /* of the last request */
 	struct buf problem;     /* why it waits */
+	uint64_t outputs_hash;  /* of the definition */
+	struct totals_rewrite {
+		bool is_walking;
+		struct buf key; /* that was written last */
+	} rewrite;
 	struct io_timer timer;
 };
 
@@ -402,10 +407,13 @@ static bool aggregator_has_backlog(const struct flow_aggregator *g, const struct
 static void aggregator_add_result(struct flow_aggregator *g, struct buf *header, struct slice key, struct slice result)
 {
 	char hops[U64_TEXT_MAX];
+	if (result.n == 0 && !flow_tables_keep_keys(&g->run->tables)) return; /* it fails `having` */
 	buf_clear(header);
 	flow_result_add_key(header, key, &g->definition);
 	if (g->hops) (void)header_append(header, SLICE(FLOW_HOPS_HEADER), slice_of(hops, u64_text(hops, g->hops)));
-	if (result.n > g->store.piece_bytes) {
+	if (result.n == 0) {
+		flow_result_mark_filtered(header);
+	} else if (result.n > g->store.piece_bytes) {
 		(void)header_append(header, SLICE(FLOW_ERROR_HEADER), SLICE("the result is too large to be stored"));
 		result = SLICE_NULL;
 	} else {
@@ -424,7 +432,7 @@ static void aggregator_emit(struct flow_aggregator *g)
 	while (g->state.work < work_end && !window_store_is_full(&g->store) && aggregator_has_due_result(g) &&
 		window_take(&g->state, &taking, &result, &key)) {
 		g->run->activity->counts[FLOW_COUNT_unreadable] += aggregate_result_warning(g->state.aggregate) != NULL;
-		if (result.n) aggregator_add_result(g, &header, buf_slice(&key), buf_slice(&result));
+		aggregator_add_result(g, &header, buf_slice(&key), buf_slice(&result));
 		buf_clear(&result);
 		buf_clear(&key);
 	}
@@ -435,6 +443,47 @@ static void aggregator_emit(struct flow_aggregator *g)
 	buf_deinit(&header);
 }
 
+/* ---- writing all totals again ----
+ * A table would keep the outputs of an earlier definition for the keys that change no more. Nothing is folded meanwhile, and
+ * another leader begins again. */
+
+static uint64_t aggregator_wanted_hash(const struct flow_aggregator *g)
+{
+	return flow_tables_keep_keys(&g->run->tables) ? g->outputs_hash : 0;
+}
+
+/* Adds the results of one entry. Returns true after the last key. */
+static bool aggregator_rewrite_keys(struct flow_aggregator *g)
+{
+	struct totals_rewrite *rewrite = &g->rewrite;
+	struct buf result = {}, header = {};
+	struct aggregate_row row;
+	bool is_first = !rewrite->is_walking;
+	if (is_first) aggregate_table_walk_start(g->state.table);
+	rewrite->is_walking = true;
+
+	for (unsigned i = 0; i < WINDOW_TURN_WORK / RESULT_WORK && !window_store_is_full(&g->store); i++) {
+		rewrite->is_walking = aggregate_table_walk_next(g->state.table, &row);
+		if (!rewrite->is_walking) break;
+		if (!is_first && slice_eq(row.key, buf_slice(&rewrite->key))) continue; /* its distinct values */
+		is_first = false;
+		buf_clear(&rewrite->key);
+		buf_append_slice(&rewrite->key, row.key);
+		buf_clear(&result);
+		(void)aggregate_result(g->state.aggregate, &row, &result);
+		aggregator_add_result(g, &header, row.key, buf_slice(&result));
+	}
+	buf_deinit(&result);
+	buf_deinit(&header);
+	return !rewrite->is_walking;
+}
+
+static void aggregator_rewrite(struct flow_aggregator *g)
+{
+	const uint64_t hash = aggregator_wanted_hash(g);
+	window_set_written_hash(&g->state, hash && aggregator_rewrite_keys(g) ? hash : 0, &g->store.changes);
+}
+
 /* ---- the timer ---- */
 
 static void aggregator_work(struct flow_aggregator *g, struct station *inbox)
@@ -442,11 +491,15 @@ static void aggregator_work(struct flow_aggregator *g, struct station *inbox)
 	struct slice slowest;
 	if (g->listed_revision != stations_revision(g->flows->stations, g->flows->catalogue)) aggregator_list_feeds(g);
 	g->progress_ns = aggregator_find_slowest(g, &slowest);
-	if (!aggregator_has_due_result(g)) {
+	g->rewrite.is_walking &= flow_tables_keep_keys(run_tables(g->run));
+	const bool needs_rewrite = window_written_hash(&g->state) != aggregator_wanted_hash(g);
+	if (!needs_rewrite && !aggregator_has_due_result(g)) {
 		if (!window_store_compact(&g->store) && !aggregator_fold(g)) return;
 	} else if (aggregator_has_backlog(g, inbox)) {
 		aggregator_resume(g, BACKLOG_POLL_NS);
 		return;
+	} else if (needs_rewrite) {
+		aggregator_rewrite(g);
 	} else {
 		aggregator_emit(g);
 	}
@@ -509,6 +562,7 @@ struct flow_aggregator *aggregator_new(struct flow_run *r, struct flow_definitio
 		.flows = r->flows,
 		.io = stations->io,
 		.definition = *d,
+		.outputs_hash = flow_outputs_hash(d->fields),
 		.store = { .task = r->task, .state = &g->state, .timer = &g->timer },
 		.sub = { .on_msg = aggregator_on_request, .on_end = aggregator_on_sub_end },
 		.totals_due_ns = io_now_ns(stations->io) + TOTALS_NS,
@@ -530,6 +584,7 @@ static void aggregator_free(struct flow_aggregator *g)
 	window_state_deinit(&g->state);
 	flow_definition_deinit(&g->definition);
 	buf_deinit(&g->problem);
+	buf_deinit(&g->rewrite.key);
 	mem_free(g);
 }
 

@@ -238,7 +238,10 @@ bool window_take(struct window_state *s, struct window_taking *t, struct buf *re
 	t->count++;
 	t->digest = hash_bytes(row.key.p, row.key.n, t->digest ^ (uint64_t)row.time_ns);
 	s->work += row_work(&row);
-	if (result && aggregate_result(s->aggregate, &row, result)) buf_append_slice(key, row.key);
+	if (result) {
+		(void)aggregate_result(s->aggregate, &row, result);
+		buf_append_slice(key, row.key);
+	}
 	if (!s->every_ns) return true;
 	closed_add(s, aggregate_window_end(s->aggregate, row.time_ns));
 	aggregate_table_remove(s->table, row.time_ns, row.key);
@@ -277,6 +280,22 @@ static void window_source_copy(const struct window_source *source, struct buf *c
 		change_put_text(changes, &source->cursors[i].refusals);
 	}
 	change_end(changes, start);
+}
+
+/* The hash is stored as the generation of a source, which every release can load. No stream has a dot in its name. */
+#define WRITTEN_SOURCE SLICE(".written")
+
+uint64_t window_written_hash(const struct window_state *s)
+{
+	const struct window_source *source = map_get(&s->sources, WRITTEN_SOURCE);
+	return source ? source->generation : 0;
+}
+
+void window_set_written_hash(struct window_state *s, uint64_t hash, struct buf *changes)
+{
+	struct window_source *source = window_source_of(s, WRITTEN_SOURCE);
+	source->generation = hash;
+	window_source_copy(source, changes);
 }
 
 void window_copy_begin(struct window_state *s, struct buf *changes)

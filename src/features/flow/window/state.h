@@ -125,6 +125,10 @@ struct window_taking {
 must_check bool window_take(struct window_state *s, struct window_taking *t, struct buf *result, struct buf *key);
 void window_taking_end(const struct window_taking *t, struct buf *changes);
 
+/* The flow_outputs_hash of the definition with which all totals have been written to a table; 0: there is none. */
+uint64_t window_written_hash(const struct window_state *s);
+void window_set_written_hash(struct window_state *s, uint64_t hash, struct buf *changes);
+
 /* A copy is the changes that lead to this state from an empty one. No total may be changed, and the state must stay as it
  * is until window_copy_more returns false. */
 void window_copy_begin(struct window_state *s, struct buf *changes);

@@ -68,6 +68,8 @@ static void upgrade_show(const json_t *cluster, const json_t *format)
 	long long level = json_integer_value(json_object_get(format, "level")),
 		  level_max = json_integer_value(json_object_get(format, "level_max"));
 	const char *why = json_get_text(format, "waits_because");
+	if (!*why && json_is_true(json_object_get(format, "needs_confirmation")))
+		why = "it changes some flows, which `thebes cluster finish-upgrade` lists";
 	if (level < level_max)
 		(void)printf("\nthe upgrade from format level %lld to %lld is not finished: %s\n", level, level_max,
 			*why ? why : "run `thebes cluster finish-upgrade`, or wait 24 hours");

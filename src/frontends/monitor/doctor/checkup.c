@@ -275,6 +275,7 @@ static bool checkup_step(struct report_rest *rest, const struct monitor *m, stru
 	if (progress != WALK_DONE) return true;
 	if (k->station.n == 0) checkup_check_accounts(k);
 	if (k->station.n == 0) checkup_check_object_owners(k);
+	if (k->station.n == 0) checkup_check_flow_tables(k);
 	if (k->station.n == 0) checkup_check_secrets(k);
 	if (k->station.n == 0) checkup_check_permissions(k);
 	if (k->station.n == 0) checkup_check_node(k);

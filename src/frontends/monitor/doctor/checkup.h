@@ -119,6 +119,9 @@ void checkup_check_growth(struct checkup *k, const struct walk_item *item); /* f
 /* aggregate_checks.c */
 void checkup_check_aggregate(struct checkup *k, const struct walk_item *item, struct slice flow); /* for its group */
 
+/* table_checks.c */
+void checkup_check_flow_tables(struct checkup *k);
+
 /* account_checks.c */
 void checkup_check_accounts(struct checkup *k);
 

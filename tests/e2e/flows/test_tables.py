@@ -1,0 +1,132 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Flows between tables: each input sets or deletes its own key, and a flow that cannot do so is refused."""
+import json
+
+import pytest
+
+from flows.table_site import DEBTORS, TableSite
+from support.cli_run import bad, good
+
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+ACTIVE = ("--from", "users", "--where", "payload.active", "--to", "view")
+COUNTS = ("--window", "none", "--group-by", "payload.city", "--select", "n = count(*)")
+REFUSED = [
+    (("--from", "users", *COUNTS, "--to", "log"), "thebes query"),
+    (("--from", "KV_b", "--window", "1m", "--select", "n = count(*)", "--to", "log"), "thebes query"),
+    (("--from", "users", "--key", "payload.city", "--to", "view"), "remove --key"),
+    (("--from", "log", *COUNTS, "--key", "payload.n", "--to", "view"), "remove --key"),
+    (("--from", "users", "--set", "header['thebes-key'] = 'k'", "--to", "view"), "remove --key"),
+    (("--from", "users", "--subject", "view$1.final", "--to", "view"), "remove --subject"),
+    ((*ACTIVE, "--else", "log"), "a second flow"),
+    (("--from", "users", "--where", "payload.active", "--to", "log", "--else", "view"), "a second flow"),
+    (("--from", "users", "--to", "vi{payload.city}"), "for each table"),
+    (("--from", "log,users", "--to", "view"), "its own target"),
+    (("--from", "users", "--where", "payload.active", "--to", "users"), "another target"),
+    (("--from", "KV_b", "--to", "view"), "in place of the bucket"),
+    (("--from", "users", "--subject", "$KV.b.{header['Thebes-Key']}", "--to", "KV_b"), "in place of the bucket"),
+]
+
+
+@pytest.fixture
+def site(make_server):
+    return TableSite(make_server(config="functions { enabled: true }, require_landlock: false", jetstream=True))
+
+
+def test_a_filter_deletes_the_keys_that_it_leaves_out(site):
+    site.tables("users", "view", partitions=2)
+    site.add("f", *ACTIVE)
+    site.put("users", ann={"active": True}, bob={"active": False}, cy={"active": True}, di={"active": True})
+    site.awaits("view", ann={"active": True}, cy={"active": True}, di={"active": True})
+    site.put("users", ann={"active": False}, cy={}, di=None)
+    site.awaits("view", ann=None, cy=None, di=None)  # bob has got no tombstone
+    assert "no match, to view" in good(site.run("flow", "test", "f"))
+
+    good(site.run("flow", "set", "f", "--where", "NOT payload.active"))
+    site.awaits("view", ann={"active": False}, bob={"active": False}, cy=None, di=None)
+
+
+def test_a_log_keeps_its_keys_until_the_flow_treats_it_as_a_table(site):
+    site.tables("users", "view")
+    site.add("f", *ACTIVE, "--as-log")
+    site.put("users", ann={"active": True})
+    site.awaits("view", ann={"active": True})
+    site.put("users", ann={"active": False}, bob={"active": True})
+    site.awaits("view", ann={"active": True}, bob={"active": True})
+    good(site.run("flow", "set", "f", "--description", "keeps its mode"))
+    export = good(site.run("export"))
+    assert "as_log: true" in export and not site.findings()
+
+    good(site.run("apply", "-f", "-", "-y", input=export.replace("as_log: true", "as_log: false")))
+    site.awaits("view", ann=None, bob={"active": True})
+    assert "as_log" not in site.info("f")["definition"]
+
+
+def test_totals_lose_the_keys_that_fail_having_also_after_its_change(site):
+    site.tables("debtors")
+    good(site.run("station", "add", "moves"))
+    site.add("f", *DEBTORS, "--select", "kinds = count(DISTINCT payload.amount)")
+    site.move(ann=-50, bob=-5, cy=10)
+    bob = {"key": "bob", "balance": -5, "kinds": 1}
+    site.awaits("debtors", ann={"key": "ann", "balance": -50, "kinds": 1}, bob=bob)
+    site.move(ann=80)
+    site.awaits("debtors", ann=None, bob=bob)
+
+    good(site.run("flow", "set", "f", "--having", "payload.balance = 10"))
+    site.awaits("debtors", ann=None, bob=None, cy={"key": "cy", "balance": 10, "kinds": 1})
+    site.server.stop()
+    site.server.start()
+    before = site.messages("debtors")["cy"]["seq"]
+    site.move(di=10)
+    site.until(lambda: "di" in site.messages("debtors"))
+    assert site.messages("debtors")["cy"]["seq"] == before
+
+
+def test_a_function_deletes_what_it_drops_and_keeps_the_key(site):
+    site.tables("users", "view")
+    source = """def handler(payload, headers, inputs):
+    if b"other" in payload:
+        headers["Thebes-Key"] = "other"
+    return None if b"drop" in payload or not payload else payload"""
+    good(site.run("function", "add", "step", "-", "--language", "python", input=source))
+    site.add("f", "--from", "users", "--function", "step", "--to", "view")
+    site.put("users", ann=1, bob=2, cy=3)
+    site.awaits("view", ann=1, bob=2, cy=3)
+    site.put("users", ann="drop", bob=None, cy="other")
+    site.until(lambda: site.info("f")["dead_letters"] == 1)
+    site.awaits("view", ann=None, bob=None, cy=3)
+    assert "has changed its key" in site.info("f")["last_error"]["text"]
+
+
+def test_a_flow_that_would_leave_wrong_keys_needs_as_log(site):
+    site.tables("users", "view")
+    good(site.run("station", "add", "log"))
+    good(site.run("kv", "add", "b"))
+    for options, remedy in REFUSED:
+        bad(site.run("flow", "add", "f", *options), 1, remedy, "--as-log")
+        good(site.run("flow", "test", *options, "--as-log"))
+    bad(site.run("flow", "test", *REFUSED[0][0]), 1, "--as-log")
+    site.add("routes", "--from", "users", "--to", "log-{payload.city}")
+
+    site.add("f", *ACTIVE)
+    bad(site.run("flow", "add", "g", "--from", "log", "--to", "view"), 1, "give that flow --as-log")
+    good(site.run("flow", "set", "f", "--as-log"))
+    site.add("g", "--from", "log", "--to", "view")
+    bad(site.run("flow", "set", "f", "--no-as-log"), 1, "the other flow")
+
+
+def test_a_flow_waits_when_its_target_becomes_a_table(site):
+    site.tables("users")
+    good(site.run("station", "add", "view"))
+    site.add("fixed", "--from", "users", "--key", "payload.city", "--to", "view")
+    site.add("computed", "--from", "users", "--to", "in-{payload.city}")
+    good(site.run("station", "rm", "view", "-y"))
+    site.tables("view", "in-bonn")
+    site.put("users", ann={"city": "bonn"})
+    for name in "fixed", "computed":
+        site.until(lambda name=name: "--as-log" in site.info(name).get("trouble", ""))
+        assert f"thebes flow set {name} --as-log" in site.findings()[name]["remedy"]
+    assert site.messages("view") == site.messages("in-bonn") == {}
+
+    good(site.run("flow", "set", "fixed", "--as-log"))
+    site.awaits("view", bonn={"city": "bonn"})
+    assert json.loads(good(site.run("flow", "ls", "--json")).splitlines()[0])["state"] == "waiting"

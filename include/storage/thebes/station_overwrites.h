@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* station_overwrites — the user's confirmation that a dead letter of a flow may replace a newer value of its key. Part of
+/* station_overwrites — the user's confirmation that a resent dead letter may replace a newer value of its key. Part of
  * the station module. Only for the leader of the station with the dead letter. */
 #ifndef THEBES_STATION_OVERWRITES_H
 #define THEBES_STATION_OVERWRITES_H

@@ -9,7 +9,8 @@ static bool source_may_have_durable(
 	if (source->has_consumer || feed_find(t, s, source->id)) return false;
 	if (source->is_external) return true;
 	const struct station *origin = stations_find(t, station_account(s)->name, slice_of_str(source->name));
-	return origin && stream_catalogue_config(station_stream(origin))->retention != STREAM_LIMITS;
+	const struct stream_config *c = origin ? stream_catalogue_config(station_stream(origin)) : NULL;
+	return c && (c->retention != STREAM_LIMITS || c->stages.keys.is_on);
 }
 
 /* A node without a replica does not know the generation, which is 1 unless the origin was created again. */

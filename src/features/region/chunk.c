@@ -10,7 +10,7 @@ enum {
 	CHUNK_MAGIC = 'C',
 	ITEM_HEAD_BYTES = 5,
 	LETTER_MORE_BYTES = 128,
-	READ_ITEMS_MAX = SET_COUNT + 3
+	READ_ITEMS_MAX = SET_COUNT + 4
 };
 
 /* ---- writing ---- */
@@ -91,6 +91,7 @@ static void item_append_body(struct buf *b, const struct item *t)
 		buf_append_slice(b, t->source.origin.name);
 		return;
 	case ITEM_CURSOR: words_append(b, &t->cursor, sizeof t->cursor); return;
+	case ITEM_READER: words_append(b, &t->reader, sizeof t->reader); return;
 	case ITEM_SOURCE_WITH_EPOCHS:
 	case ITEM_KIND_END: UNREACHABLE();
 	}
@@ -254,6 +255,7 @@ static bool item_take_body(struct slice in, struct item *out)
 	case ITEM_REMOVED: return item_take_removed(in, out);
 	case ITEM_SOURCE: return item_take_source(in, &out->source);
 	case ITEM_CURSOR: return words_take(&in, &out->cursor, sizeof out->cursor) && in.n == 0;
+	case ITEM_READER: return words_take(&in, &out->reader, sizeof out->reader) && in.n == 0;
 	case ITEM_HISTORY: out->bytes = in; return history_take(in, &(struct chunk_history) { 0 });
 	case ITEM_SOURCE_WITH_EPOCHS:
 		out->kind = ITEM_SOURCE;
@@ -306,7 +308,8 @@ bool header_leaves_batch_open(struct slice header)
 
 static bool item_is_only_of_request(const struct item *t)
 {
-	return t->kind == ITEM_WINDOW || t->kind == ITEM_KNOWN || t->kind == ITEM_GROUP_CURSOR;
+	return t->kind == ITEM_WINDOW || t->kind == ITEM_KNOWN || t->kind == ITEM_GROUP_CURSOR ||
+	       t->kind == ITEM_READER;
 }
 
 static bool head_take(struct slice *in, uint8_t magic, void *head, size_t bytes)

@@ -41,6 +41,7 @@ enum chunk_flag {
 	CHUNK_IS_FINAL = 1,     /* the origin is fenced, and nothing is in flight */
 	CHUNK_HAS_LETTERS = 2,  /* all that have changed. Without it a chunk has no removals and no consumers */
 	CHUNK_IS_SUPPORTED = 4, /* in each answer to READ_IS_SUPPORTED. Until level 11: a copy of 0.7.0 demands it */
+	CHUNK_ASKS_READER = 8,  /* for ITEM_READER: the origin keeps tombstones for the copy */
 };
 struct chunk_head {
 	uint64_t flags, index;
@@ -78,6 +79,7 @@ enum item_kind {
 	/* The next number is reserved. */
 	ITEM_GROUP_PARTS = ITEM_FREED + 2, /* in place of ITEM_CONSUMER: the head of a large one, and its next parts */
 	ITEM_GROUP_CURSOR, /* of a request, after a chunk had such an item: what the copy has of that consumer */
+	ITEM_READER,       /* of a request, after CHUNK_ASKS_READER */
 	ITEM_KIND_END
 };
 /* A place in the removals that a leader of the origin has recorded (stream_removals_watch). */
@@ -92,6 +94,10 @@ struct chunk_history {
 	 * before that, or 0. */
 	uint64_t newer_seq, older_seq;
 	struct epochs epochs;
+};
+/* The copy and its own groups need no message up to passed_seq. */
+struct region_reader {
+	uint64_t side, passed_seq;
 };
 /* The slices are borrowed. */
 struct item {
@@ -109,6 +115,7 @@ struct item {
 	struct consumer_delta
 		delta; /* of the parts of a group, whose head is in `bytes`; only the cursor in a request */
 	struct mirror_row source;
+	struct region_reader reader;
 };
 #define SET_WORDS_END (UINT64_MAX / 64 + 1)
 enum { ITEM_PAIR_BYTES = 16 };

@@ -6,6 +6,7 @@
 #include "group_parts.h"
 
 #include "thebes/backoff.h"
+#include "thebes/consumer_tombstones.h"
 #include "thebes/setbacks.h"
 #include "thebes/stored_user.h"
 #include "thebes/stream/sources.h"
@@ -70,7 +71,7 @@ static void copier_retry(struct copier *c)
 	c->is_current = c->is_drained = c->has_checked_time = false;
 	c->seen_index = 0;
 	c->cursor = (struct removals_cursor) { 0 };
-	c->asks_for_times = false;
+	c->asks_for_times = c->reports_reader = false;
 	c->bytes_max = u64_max(c->bytes_max / 2, BYTES_MIN);
 	copier_forget_consumers(c);
 	copier_rest(c, backoff_delay(c->failures++, RETRY_NS, RETRY_MAX_NS));
@@ -233,6 +234,7 @@ static void copier_take_chunk(struct copier *c, struct station *station, const s
 	bool saves = stream_config(s)->frozen_saves != NULL;
 	c->answered_ns = io_now_ns(copier_io(c));
 	c->origin_last = h->end_seq;
+	c->reports_reader = (h->flags & CHUNK_ASKS_READER) != 0;
 	if (!saves && !copier_check_history(c, station, h, items)) return;
 	c->has_checked_time = true;
 	c->cursor = chunk_cursor(items);
@@ -313,6 +315,15 @@ static void copier_print_request(struct buf *b, struct copier *c, struct stream 
 	chunk_history_append(b, &own);
 }
 
+/* The chunks of an update do not count, because a restart loses them. */
+static void copier_print_reader(struct buf *b, const struct copier *c, const struct station *s)
+{
+	struct stream_state stored;
+	stream_state(station_stream(s), &stored);
+	const uint64_t passed_seq = u64_min(stored.last_seq, consumers_slowest_reader(station_consumers(s)).passed_seq);
+	item_append(b, &(struct item) { .kind = ITEM_READER, .reader = { c->state.side, passed_seq } });
+}
+
 /* Loads the position, and makes sure that the update begins at the stream's end. */
 static void copier_open_update(struct copier *c, struct station *station)
 {
@@ -341,6 +352,7 @@ static void copier_ask(struct copier *c, struct station *station)
 	ASSERT(BYTES_MIN <= c->bytes_max && c->bytes_max <= BYTES_MAX);
 	c->call.bytes = c->bytes_max - BYTES_MIN;
 	copier_print_request(&body, c, s);
+	if (c->reports_reader) copier_print_reader(&body, c, station);
 	group_cursors_append(&body, station, buf_slice(&c->group_cursors));
 	if (saved)
 		buf_printf(&subject, REGION_API "LINK.READ.%s", saved);

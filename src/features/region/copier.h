@@ -47,6 +47,7 @@ struct copier {
 	struct chunk_history origin; /* of the last answer */
 	bool has_checked_time;
 	bool asks_for_times; /* see copier_match */
+	bool reports_reader; /* the last chunk had CHUNK_ASKS_READER */
 	bool has_letters;    /* of this leader of the origin: it may have given their orders to others */
 	bool reaches_origin; /* the update that is being stored makes the copy equal to the origin */
 	/* for its status */

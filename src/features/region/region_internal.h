@@ -45,6 +45,7 @@ bool globs_match_stream(struct slice globs, struct slice stream);
 /* Adds the names of a JSON array. Returns false if it is invalid, or there would be too many. */
 must_check bool globs_add(struct buf *globs, const json_t *names);
 json_t *globs_to_json(struct slice globs);
+uint64_t region_tenure(void *catalogue, struct slice account); /* for struct stations */
 void region_wipe_login(struct region_state *s);
 /* Appends the name of an object of the server that belongs to a pair of names. */
 void region_record_name_print(struct buf *b, struct slice first, struct slice second);

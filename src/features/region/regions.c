@@ -80,6 +80,8 @@ struct regions *regions_new(
 	tasks_add_kind(tasks, &all->controller_kind);
 	tasks_add_kind(tasks, &all->copier_kind);
 	tasks_set_standby(tasks, definition_is_on_standby);
+	all->stations->region_tenure = region_tenure;
+	all->stations->region_tenure_arg = all->catalogue;
 	return all;
 }
 

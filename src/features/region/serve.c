@@ -12,6 +12,7 @@
 #include "thebes/pump.h"
 #include "thebes/stream/cancel.h"
 #include "thebes/stream/schedules.h"
+#include "thebes/stream/tombstones.h"
 
 #define WAIT_STEP_MAX_NS MILLIS(100)
 enum { CHUNK_BYTES_MAX = 4 * 1024 * 1024, READ_MSGS = 256, CHANGED_LETTERS_MAX = 4096 };
@@ -253,7 +254,7 @@ static void reading_finish(struct region_reading *r, struct station *station)
 	h->index = stream_applied_index(s);
 	h->history = history_get(s);
 	if (!reading_saves(r)) {
-		h->flags |= CHUNK_IS_SUPPORTED;
+		h->flags |= CHUNK_IS_SUPPORTED | (stream_keeps_tombstones_for_readers(s) ? CHUNK_ASKS_READER : 0);
 		reading_append_state(r, station);
 		reading_append_history(r, s);
 	}
@@ -467,6 +468,17 @@ static bool reading_is_allowed(const struct region_reading *r, const struct stat
 				  stream_doubt(station_stream(s)) ? "is damaged" : "has no leader");
 }
 
+static void reading_note_reader(const struct region_reading *r, struct station *s)
+{
+	struct item item;
+	for (struct slice rest = r->asked_items; item_next(&rest, &item);) {
+		if (item.kind != ITEM_READER) continue;
+		const uint64_t tenure = region_tenure(r->regions->catalogue, r->account->name);
+		stream_note_region_reader(station_stream(s), item.reader.side, tenure, item.reader.passed_seq);
+		station_mark_dirty(s);
+	}
+}
+
 struct region_reading *region_reading_start(const struct regions *all, struct station *s, struct slice request,
 	region_reading_fn *done, void *arg, struct js_error *e)
 {
@@ -489,6 +501,7 @@ struct region_reading *region_reading_start(const struct regions *all, struct st
 		return NULL;
 	}
 	r->asked.bytes_max = u64_min(u64_max(r->asked.bytes_max, 1), CHUNK_BYTES_MAX);
+	reading_note_reader(r, s);
 	io_timer_start(all->stations->io, &r->timer, 0);
 	return r;
 }

@@ -190,3 +190,15 @@ json_t *globs_to_json(struct slice globs)
 		(void)json_array_append_new(names, json_stringn((const char *)glob.p, glob.n));
 	return names;
 }
+
+uint64_t region_tenure(void *catalogue, struct slice account)
+{
+	struct region_state s;
+	region_state_load(&s, catalogue, account);
+	uint8_t identity[16];
+	le64_put(identity, s.id);
+	le64_put(identity + 8, s.epoch);
+	const uint64_t tenure = s.role == REGION_PRIMARY ? hash_bytes(identity, sizeof identity, 0) | 1 : 0;
+	region_state_deinit(&s);
+	return tenure;
+}

@@ -205,7 +205,7 @@ static void loss_add_finished_limit(json_t *loss, const struct stream_config *no
 	loss_add_age_limit(loss, "finished jobs", now_ns, next_ns);
 }
 
-/* These limits remove nothing at once. A group inherits the threshold with its next update. */
+/* The preview cannot count what these limits remove. A group inherits the threshold with its next update. */
 static void loss_add_later_limits(json_t *loss, const struct stream_config *now, const struct stream_config *next)
 {
 	if (limit_is_lowered(now->max_msg_size, next->max_msg_size))

@@ -16,7 +16,7 @@ thebes_module(consumer
 		scheduling/retry_now.c scheduling/retry_turns.c scheduling/seen_keys.c
 		retention/coverage.c retention/failures.c retention/interest.c retention/interest_sweep.c
 		retention/nak_reason.c retention/needs.c retention/parked.c retention/queue_groups.c
-		retention/sweep_range.c retention/work_queue.c
+		retention/sweep_range.c retention/tombstone_readers.c retention/work_queue.c
 		status/job_problems.c status/job_progress.c status/job_state.c status/message.c status/status.c
 	DEPS base io diag wire expr tracing auth router event raft stream
 	PRIVATE_DEPS PkgConfig::JANSSON)

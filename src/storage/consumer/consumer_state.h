@@ -468,9 +468,10 @@ struct consumers {
 	struct io_timer sweep_timer; /* starts a failed sweep again */
 	struct job_release release;
 	void (*wake)(void *arg);
-	bool (*bind_filter)(void *arg, struct expr_input *in);      /* may be NULL */
-	unsigned (*count_partitions)(void *arg, unsigned previous); /* may be NULL */
-	unsigned partition_count;                                   /* its last result */
+	bool (*bind_filter)(void *arg, struct expr_input *in);                 /* may be NULL */
+	const char *(*resend_refusal)(void *arg, const struct dead_letter *l); /* may be NULL */
+	unsigned (*count_partitions)(void *arg, unsigned previous);            /* may be NULL */
+	unsigned partition_count;                                              /* its last result */
 	struct sorted_map withheld; /* cancel.c: by sequence, the number of requests (owned) */
 	void *wake_arg;
 	int64_t max_consumers, max_ack_pending, max_request_batch; /* of the account; <= 0: no limit */

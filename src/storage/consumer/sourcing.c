@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The consumers through which a mirror or source, here or in a nats-server, reads a stream. It always asks for
- * the same name. Where messages stay without acks it gets a new ephemeral consumer each time; in a work queue or an interest
- * stream it gets one durable consumer, whose messages it acknowledges with its answers to flow control. */
+ * the same name. Where messages stay without acks it gets a new ephemeral consumer each time. In a work queue, an interest
+ * stream, or one that keeps tombstones for it, it gets one durable consumer, whose messages it acknowledges with its answers
+ * to flow control. */
 #include "delivery/delivery.h"
 
 #include "thebes/consumer_copy.h"
 #include "thebes/consumer_owned.h"
 #include "thebes/consumer_queue.h"
 #include "thebes/stream/sources.h"
+#include "thebes/stream/tombstones.h"
 
 #define FLOW_ACKS_HEARTBEAT_NS ((int64_t)SECONDS(1))
 #define NEW_CONSUMER_NS ((int64_t)SECONDS(3)) /* its mirror subscribes, and reaches the catalogue of this node */
@@ -28,10 +30,17 @@ bool sourcing_config_check(const struct consumer_config *c, const struct consume
 		origin->name);
 }
 
+static bool sourcing_needs_acks(const struct stream *s)
+{
+	const struct stream_config *origin = stream_config(s);
+	if (origin->retention != STREAM_LIMITS) return true;
+	return origin->stages.keys.is_on && !origin->frozen_settings && stream_keeps_tombstones_for_readers(s);
+}
+
 void sourcing_config_adapt(struct consumer_config *c, const struct consumers *consumers)
 {
 	if (!sourcing_is_requested(c)) return;
-	if (stream_config(consumers->stream)->retention != STREAM_LIMITS) {
+	if (sourcing_needs_acks(consumers->stream)) {
 		c->durable = mem_strdup(c->name);
 		c->direct = false;
 		c->ack_policy = ACK_FLOW_CONTROL;

@@ -152,7 +152,9 @@ static enum err resend_check_key(struct station_resend *q, const struct dead_let
 {
 	struct station *s = q->station;
 	const struct stream_config *c = stream_config(s->stream);
-	const struct provenance resent = { .kind = LINEAGE_DLS_RESEND, .stream_id = s->group, .seq = l->seq };
+	const struct provenance resent = {
+		.kind = LINEAGE_DLS_RESEND, .stream_id = s->group, .seq = l->seq, .time_ns = l->time_ns
+	};
 	bool is_replaced;
 	if (q->may_overwrite || !config_has_current_values(c)) return OK;
 	const enum admit_verdict verdict = station_find_newer_value(s, subject, resent, &is_replaced, &q->error);

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Retention by key. The stream keeps one message for each subject, so a message is stored under a subject that is made
- * of its key: `prices$1.key.tea`. An empty payload is a tombstone, which gets a time to live. The stream and the log
- * need nothing else: the limit for each subject removes the older message, and compaction frees its bytes. */
+ * of its key: `prices$1.key.tea`. The limit for each subject removes the older message, and compaction frees its
+ * bytes. An empty payload is a tombstone, which stays for its readers (thebes/stream/tombstones.h). */
 #include "station_internal.h"
 
+#include "thebes/consumer_tombstones.h"
 #include "thebes/station_keys.h"
 #include "thebes/station_partitions.h"
 
@@ -62,7 +63,8 @@ static void key_subject_print(struct buf *to, const struct stream_config *c, str
 	}
 }
 
-/* `header` may be the memory of the message's header. */
+/* Until level 11: a leader of 0.7.0 removes only tombstones with a time to live. `header` may be the memory of the
+ * message's header. */
 static void tombstone_add_ttl(const struct stream_keys *keys, struct msg *m, struct buf *header)
 {
 	struct buf with_ttl = { 0 };
@@ -86,7 +88,8 @@ void station_apply_key(const struct station *s, struct msg *m, struct buf *subje
 	buf_clear(subject);
 	key_subject_print(subject, c, key);
 	m->subject = buf_slice(subject);
-	if (m->payload.n == 0) tombstone_add_ttl(&c->stages.keys, m, header);
+	if (m->payload.n == 0 && !stream_keeps_tombstones_for_readers(s->stream))
+		tombstone_add_ttl(&c->stages.keys, m, header);
 }
 
 bool station_check_key(const struct station *s, const struct msg *m, struct js_error *e)
@@ -108,3 +111,17 @@ bool keys_check_header(const struct stream_config *c, struct slice header, struc
 	return partition == config_partition(c) ||
 	       js_error_set(e, JS_STATION_REQUEST, "this key belongs to partition %u", partition);
 }
+
+/* ---- tombstones ---- */
+
+static struct tombstone_reader station_slowest_reader(void *station)
+{
+	const struct station *s = station;
+	const struct stations *t = s->stations;
+	const uint64_t tenure = t->region_tenure ? t->region_tenure(t->region_tenure_arg, s->account->name) : 0;
+	const struct tombstone_reader region = stream_slowest_region(s->stream, tenure);
+	const struct tombstone_reader consumer = consumers_slowest_reader(s->consumers);
+	return region.passed_seq < consumer.passed_seq ? region : consumer;
+}
+
+void station_tombstones_turn_end(struct station *s) { stream_remove_tombstones(s->stream, station_slowest_reader, s); }

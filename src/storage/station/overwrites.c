@@ -2,11 +2,13 @@
 /* A resent dead letter arrives after later messages, so it would replace a newer value of its key. The leader of the
  * stream with the keys compares it with the current value, and refuses it unless the user has confirmed the overwrite.
  *
- * A confirmation is not replicated. If the leader changes before a flow has written the message, the message becomes a
- * dead letter again. */
+ * A confirmation is not replicated. If the leader changes before a group or a flow has handled the message,
+ * the message becomes a dead letter again. */
 #include "station_internal.h"
 
 #include "thebes/station_overwrites.h"
+#include "thebes/stream/outdated_letters.h"
+#include "thebes/stream/tombstones.h"
 
 enum { CONFIRMATIONS_MAX = 4096 }; /* several requests with the most ids; the oldest one is replaced */
 
@@ -15,6 +17,20 @@ enum { CONFIRMATIONS_MAX = 4096 }; /* several requests with the most ids; the ol
 bool config_has_current_values(const struct stream_config *c)
 {
 	return c->max_msgs_per_subject == 1 || slice_has_prefix(slice_of_str(c->name), SLICE("KV_"));
+}
+
+/* Returns true if a later tombstone of a missing key may be gone. A restored stream has no record of its removals, so the age
+ * counts too, unless the source has keys: it resends only current values, which are often older than their failure. */
+static bool station_may_lack_tombstone(const struct station *s, struct provenance resent)
+{
+	const struct stream_keys *keys = &stream_config(s->stream)->stages.keys;
+	if (!keys->is_on) return false;
+	if (resent.time_ns <= stream_removed_tombstone_ns(s->stream)) return true;
+
+	const struct station *source =
+		resent.kind == LINEAGE_FLOW ? stations_find_group(s->stations, resent.stream_id) : NULL;
+	const bool is_current = source && station_listed_config(source)->stages.keys.is_on;
+	return !is_current && resent.time_ns <= io_wall_ns(s->stations->io) - keys->tombstone_age_ns;
 }
 
 enum admit_verdict station_find_newer_value(
@@ -29,6 +45,7 @@ enum admit_verdict station_find_newer_value(
 	}
 	const uint64_t seq = stream_inflight_subject(s->stream, subject, NULL);
 	const bool is_own = resent.kind == LINEAGE_DLS_RESEND; /* it has a sequence in this stream */
+	if (seq == 0) *is_newer = station_may_lack_tombstone(s, resent);
 	if (seq == 0 || (is_own && seq <= resent.seq)) return ADMIT_PASS;
 
 	stream_state(s->stream, &state);
@@ -46,7 +63,7 @@ enum admit_verdict station_find_newer_value(
 	return ADMIT_PASS;
 }
 
-/* ---- confirmations for flows ---- */
+/* ---- confirmations for groups and flows ---- */
 
 struct overwrite_confirmations {
 	size_t count; /* ever added */
@@ -67,8 +84,17 @@ void station_confirm_overwrite(struct station *s, const struct dead_letter *l)
 bool station_overwrite_is_confirmed(const struct station *s, uint64_t letter_id)
 {
 	const struct overwrite_confirmations *all = s->dead_letters.confirmations;
+	if (diag_fault(s->stations->diag, FAULT_bug_redrive_revives_value)) return true;
 	const struct dead_letter *l = all ? dead_letters_get(stream_dead_letters(s->stream), letter_id) : NULL;
 	for (size_t i = 0; l && i < size_min(all->count, CONFIRMATIONS_MAX); i++)
 		if (all->ring[i].letter_id == letter_id && all->ring[i].resends == l->resends) return true;
 	return false;
+}
+
+/* Its key may change while a resent dead letter waits for a worker or for a retry. */
+const char *station_resend_refusal(void *station, const struct dead_letter *l)
+{
+	const struct station *s = station;
+	const bool is_refused = dead_letter_is_outdated(s->stream, l->seq) && !station_overwrite_is_confirmed(s, l->id);
+	return is_refused ? OUTDATED_LETTER_TEXT : NULL;
 }

@@ -240,10 +240,11 @@ static inline bool sub_is_of_name(const struct station *s, const struct sub *sub
 /* Passes a message for the station's name to one of its partitions. Returns what sink_ops.deliver does. */
 bool station_deliver_by_name(struct station *first, const struct msg *m);
 /* keys.c */
-/* Both need retention by key. The first gives the message the subject of its key, and a tombstone its time to live. The
+/* Both need retention by key. The first gives the message the subject of its key. The
  * message may already point into the buffers. */
 void station_apply_key(const struct station *s, struct msg *m, struct buf *subject, struct buf *header);
 must_check bool station_check_key(const struct station *s, const struct msg *m, struct js_error *e);
+void station_tombstones_turn_end(struct station *s);
 /* priorities.c */
 void station_note_priority(struct station *s); /* it has admitted a message with that header */
 /* Both need a station with priorities. */
@@ -294,8 +295,11 @@ must_check enum err station_load_provenance(struct station *s, uint64_t seq, str
 must_check enum err station_load_message(
 	struct station *s, uint64_t seq, void (*take)(void *arg, const struct stream_msg *m), void *arg);
 /* overwrites.c */
-#define NEWER_VALUE_TEXT "its key has a newer value; to replace that, resend the dead letter by its id with --overwrite"
+#define NEWER_VALUE_TEXT                                                                                               \
+	"its key has a newer value, or may have been deleted since; to write it anyway, resend the dead letter by "    \
+	"its id with --overwrite"
 bool config_has_current_values(const struct stream_config *c); /* the last message of a subject replaces the others */
+const char *station_resend_refusal(void *station, const struct dead_letter *l); /* a resend_refusal_fn */
 /* Sets *is_newer with ADMIT_PASS, and *e with ADMIT_REJECT. */
 enum admit_verdict station_find_newer_value(
 	struct station *s, struct slice subject, struct provenance resent, bool *is_newer, struct js_error *e);

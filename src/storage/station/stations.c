@@ -6,6 +6,7 @@
 #include "thebes/consumer_filter.h"
 #include "thebes/consumer_queue.h"
 #include "thebes/consumer_rate.h"
+#include "thebes/consumer_resends.h"
 #include "thebes/station_input.h"
 #include "thebes/consumer_owned.h"
 #include "thebes/internal_streams.h"
@@ -186,6 +187,7 @@ static void station_attach(void *user, struct stream *stream)
 	s->consumers = consumers_open(t->io, t->diag, stream, s->account, stream_applied, s);
 	consumers_set_filter_source(s->consumers, station_bind_filter);
 	consumers_set_partition_source(s->consumers, station_count_partitions);
+	consumers_set_resend_refusal(s->consumers, station_resend_refusal);
 	consumers_set_tracer(s->consumers, t->tracer);
 	station_limit_consumers(s);
 }
@@ -486,6 +488,7 @@ void stations_turn_end(struct stations *t)
 		station_schedules_turn_end(s);
 		station_recurring_turn_end(s);
 		station_copies_turn_end(s);
+		station_tombstones_turn_end(s);
 		stream_turn_end(s->stream);
 		station_count(s);
 		station_schema_turn_end(s);

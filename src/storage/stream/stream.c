@@ -319,6 +319,7 @@ static void stream_set_leading(struct stream *s, bool leading)
 	s->inherited_seq = s->machine.seqs.last_seq;
 	s->complete_ns = 0;
 	clock_lead(s);
+	tombstones_reset(s);
 	stream_inflight_reset(s);
 	subject_limit_reset(s);
 	holds_end_all(s);
@@ -614,6 +615,7 @@ void stream_free(struct stream *s)
 	clock_review_reset(s);
 	limits_deinit(s);
 	expire_deinit(s);
+	tombstones_deinit(s);
 	reads_deinit(s);
 	map_deinit(&s->inflight.subjects);
 	job_ids_inflight_deinit(&s->inflight.jobs);

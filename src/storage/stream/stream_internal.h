@@ -236,6 +236,7 @@ struct stream {
 	struct stream_subject_limit subject_limit;
 	struct stream_expire expire;
 	struct stream_eviction eviction;
+	struct tombstone_removal *tombstones; /* owned; NULL unless it has led with retention by key */
 	struct dead_letters_leader dead_leader;
 	enum err (*store_marker)(void *arg, const struct stream_publish *m); /* NULL: stream_propose_msg */
 	void *store_marker_arg;
@@ -379,6 +380,10 @@ void expire_run(struct stream *s); /* at the end of the turn: removes messages w
  * Returns false if the caller has to wait until the run in flight is applied: `applied` is called then. */
 must_check bool expire_add(struct stream *s, const struct expiry *e);
 void expire_propose(struct stream *s); /* proposes the removal of the added messages */
+
+/* tombstones.c */
+void tombstones_reset(struct stream *s); /* leadership begins or ends */
+void tombstones_deinit(struct stream *s);
 
 /* schedules.c */
 #define DELAY_KEY SLICE(DELAY_HEADER)

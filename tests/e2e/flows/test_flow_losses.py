@@ -55,8 +55,8 @@ def test_tombstone_passes_and_a_replaced_value_is_not_resent(shop):
         shop.reaches("f", read=count)
     assert values(shop, "out") == ["", '{"p":2,"x":1}']
     good(shop.run("flow", "set", "f", "--set", ""))
-    good(shop.run("dls", "resend", "in", "--all"))
-    assert "no longer the current value" in shop.reaches("f", read=7, dead_letters=1)["last_error"]["text"]
+    bad(shop.run("dls", "resend", "in", "--all"), 1, "1 dead letters were skipped")
+    shop.reaches("f", read=6, dead_letters=1)
     assert values(shop, "out") == ["", "old", '{"p":2,"x":1}']
 
 

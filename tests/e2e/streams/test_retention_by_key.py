@@ -39,7 +39,7 @@ def test_the_last_message_of_each_key_stays_and_a_tombstone_goes(server, run):
     assert {"retention": "key", "tombstone_age": 10**9}.items() <= web.patch("stations/prices", json={"tombstone_age": "1s", "accept_loss": True}).json["settings"].items()
     assert web.post("stations/prices/messages", params={"key": "*"}, data=b"").status == 200
     until(lambda: "*" not in dict(content(web)), "the end of the tombstone")
-    assert len(content(web)) == len(keys) - 1
+    assert sorted(dict(content(web))) == sorted(set(keys) - {"tea", "*"})
 
     bad(run("produce", "prices", "5"), 1, "needs a key")
     answers = [web.post("stations/prices/messages", params={"key": "a"}, data=b"5"),

@@ -16,6 +16,7 @@
 #include "thebes/station_overwrites.h"
 #include "thebes/station_partitions.h"
 #include "thebes/stream/clock.h"
+#include "thebes/stream/outdated_letters.h"
 #include "thebes/stream/dialect.h"
 
 enum { DLS_LIST_DEFAULT = 100, DLS_NAME_BYTES_MAX = 255 };
@@ -530,12 +531,23 @@ static bool dls_refuses_taken_id(struct api_request *r, struct station *s, const
 	return true;
 }
 
-/* Applying the resend checks the id again: another dead letter with it may have been resent just before. */
+/* Returns true after refusing the request, because the key of the dead letter may have changed. */
+static bool dls_refuses_outdated(struct api_request *r, const struct station *s, const struct dead_letter *l)
+{
+	if (!l || l->resent_ns || r->dls.may_overwrite || !dead_letter_is_outdated(station_stream(s), l->seq))
+		return false;
+	api_refuse(r, JS_DEAD_LETTER_UNSENT, OUTDATED_LETTER_TEXT);
+	return true;
+}
+
+/* Applying the resend checks both again: a dead letter with the id may have been resent, or the key written, just before. */
 static void dls_resent_to_group(struct stream_req *q)
 {
 	struct station *s;
 	struct api_request *r = dls_resume(q, &s);
-	if (r && !dls_refuses_taken_id(r, s, dead_letters_get(dls_of(s), r->dls.id))) dls_succeeded(q);
+	if (!r) return;
+	const struct dead_letter *l = dead_letters_get(dls_of(s), r->dls.id);
+	if (!dls_refuses_taken_id(r, s, l) && !dls_refuses_outdated(r, s, l)) dls_succeeded(q);
 }
 
 static void dls_resend_one(struct api_request *r, struct station *s, const struct dead_letter *l)
@@ -550,10 +562,12 @@ static void dls_resend_one(struct api_request *r, struct station *s, const struc
 		api_refuse(r, JS_DEAD_LETTER_UNSENT, "it has no group, so it can only be resent to the station");
 	} else if (!c || !consumer_takes_resends(c)) {
 		api_refuse(r, JS_DEAD_LETTER_UNSENT, "its group does not exist, or does not acknowledge messages");
-	} else if (!dls_refuses_taken_id(r, s, l)) {
+	} else if (!dls_refuses_taken_id(r, s, l) && !dls_refuses_outdated(r, s, l)) {
 		if (r->dls.may_overwrite) station_confirm_overwrite(s, l);
 		r->stream_req = (struct stream_req) { .done = dls_resent_to_group };
-		dls_proposed(r, s, dead_letters_resend(station_stream(s), &r->dls.id, 1, &r->stream_req));
+		dls_proposed(r, s,
+			r->dls.may_overwrite ? dead_letter_resend_outdated(station_stream(s), l->id, &r->stream_req)
+					     : dead_letters_resend(station_stream(s), &r->dls.id, 1, &r->stream_req));
 	}
 }
 

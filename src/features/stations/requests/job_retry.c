@@ -11,7 +11,7 @@
 #include "thebes/auth_manage.h"
 #include "thebes/consumer_queue.h"
 #include "thebes/consumer_retry.h"
-#include "thebes/dead_letters.h"
+#include "thebes/stream/outdated_letters.h"
 #include "thebes/station_firing.h"
 #include "thebes/stream/cancel.h"
 #include "thebes/stream/job_ids.h"
@@ -221,7 +221,8 @@ static void dead_resent(struct stream_req *q)
 			dead_letters_get(stream_dead_letters(station_stream(s)), run->letter_ids[i]);
 		retry_count(run, JOB_DEAD, l && l->resent_ns == q->time_ns);
 		const bool is_id_taken = l && !l->resent_ns && stream_job_id_rival(station_stream(s), l->seq).seq;
-		run->skipped_count += is_id_taken;
+		const bool is_outdated = l && !l->resent_ns && dead_letter_is_outdated(station_stream(s), l->seq);
+		run->skipped_count += is_id_taken || is_outdated;
 		run->is_id_taken |= is_id_taken;
 	}
 	retrying_confirm(run, s);

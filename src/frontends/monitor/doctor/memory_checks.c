@@ -5,6 +5,7 @@
  * The largest streams of a full node are findings of their own, because not everyone who sees the node may see them. */
 #include "checkup.h"
 
+#include "thebes/consumer_tombstones.h"
 #include "thebes/mqtt.h"
 #include "thebes/stream/finished.h"
 #include "thebes/stream/memory.h"
@@ -179,11 +180,40 @@ static uint64_t checkup_large_stream_bytes(struct checkup *k)
 	return k->large_stream_bytes;
 }
 
-static void finding_describe_stream_memory(struct finding *f, const struct stream_memory *memory)
+static void finding_advise_on_tombstones(struct finding *f, const struct station *s)
+{
+	struct tombstone_reader holder = {};
+	const bool is_held = stream_tombstone_holder(station_stream(s), &holder);
+	const struct slice group =
+		is_held ? consumers_name_of_id(station_consumers(s), holder.consumer_id) : SLICE_NULL;
+	if (holder.is_region) {
+		buf_append_str(&f->remedy,
+			"it keeps the tombstones of deleted keys until another region and its local groups have read "
+			"them: "
+			"see `thebes region status`, and run `thebes region forget` if that region is gone for good");
+	} else if (group.n) {
+		buf_printf(&f->remedy,
+			"it keeps the tombstones of deleted keys until the group %.*s has acknowledged them: let it "
+			"catch "
+			"up, or remove it or its flow or mirror; ",
+			SLICE_FMT(group));
+		finding_print_command(f, "group ls", "");
+		buf_append_str(&f->remedy, " shows its lag");
+	} else {
+		buf_append_str(&f->remedy, "delete unused keys, and keep their tombstones for a shorter time: ");
+		finding_print_command(f, "station set", "--tombstone-age TIME");
+	}
+}
+
+static void finding_describe_stream_memory(
+	struct finding *f, const struct station *s, const struct stream_memory *memory)
 {
 	const uint64_t most = u64_max(u64_max(u64_max(memory->subjects, memory->duplicates), memory->consumers),
 		u64_max(u64_max(memory->dead_letters, memory->timers), memory->jobs));
-	if (most == memory->subjects) {
+	if (most == memory->subjects && stream_config(station_stream(s))->stages.keys.is_on) {
+		buf_append_str(&f->summary, ", mostly for its keys");
+		finding_advise_on_tombstones(f, s);
+	} else if (most == memory->subjects) {
 		buf_append_str(&f->summary, ", mostly for its subjects or keys");
 		buf_append_str(&f->remedy, "shorten its retention, or delete all its messages with ");
 		finding_print_command(f, "station purge", "");
@@ -223,7 +253,7 @@ void checkup_check_stream_memory(struct checkup *k, const struct walk_item *item
 	buf_append_str(&f.summary, " takes about ");
 	finding_print_bytes(&f.summary, bytes);
 	buf_printf(&f.summary, " of the memory of node %s", m->server_name);
-	finding_describe_stream_memory(&f, &memory);
+	finding_describe_stream_memory(&f, item->station, &memory);
 	finding_print_login(&f, k);
 	json_put_u64(&f.details, "bytes", bytes);
 	json_put_u64(&f.details, "subjects_bytes", memory.subjects);

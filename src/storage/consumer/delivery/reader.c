@@ -3,6 +3,7 @@
  * the consumer delivers nothing else meanwhile. */
 #include "delivery/deliver.h"
 #include "delivery/delivery.h"
+#include "retention/retention.h"
 #include "scheduling/keys.h"
 #include "scheduling/scheduling.h"
 
@@ -116,6 +117,7 @@ static void redeliver_read(struct consumer *c, const struct stream_read *r, stru
 		if (pending_lacks_priority(again)) pending_set_priority(again, r->msgs[0].subject);
 		if (order_is_unread(again)) order_place(again, &r->msgs[0]);
 	} else if (retry_is_still_due(again) && !per_key_block(again)) {
+		if (pending_fail_refused_resend(again, &r->msgs[0])) return;
 		if (!c->where.condition || !is_skipped(c, &r->msgs[0], again))
 			(void)consumer_send(c, &r->msgs[0], again);
 	}

@@ -46,6 +46,18 @@ static void set_lease_header(const struct consumer *c, struct msg *out, struct b
 	*header = built;
 }
 
+/* A mirror or source follows no removals, and has no retention by key. With allow_msg_ttl this header ends its tombstone. */
+static void add_tombstone_ttl(const struct consumer *c, struct msg *out, struct buf *header)
+{
+	const struct stream_keys *keys = &stream_config(c->set->stream)->stages.keys;
+	char seconds[U64_TEXT_MAX];
+	if (!keys->is_on || !consumer_feeds_source(c) || header_get(out->header, SLICE("Nats-TTL")).p) return;
+	if (header->n == 0) header_resume(header, out->header);
+	(void)header_append(header, SLICE("Nats-TTL"),
+		slice_of(seconds, u64_text(seconds, (uint64_t)keys->tombstone_age_ns / NS_PER_S)));
+	out->header = buf_slice(header);
+}
+
 static void add_pin_id(const struct consumer *c, struct msg *out, struct buf *header)
 {
 	struct slice id = consumer_pin_id(c);
@@ -183,6 +195,7 @@ enum sent consumer_send(struct consumer *c, const struct stream_msg *m, struct p
 		out.header = buf_slice(&header);
 	}
 	if (c->lease_header.n || header_has_lease(out.header)) set_lease_header(c, &out, &header);
+	if (m->payload.n == 0) add_tombstone_ttl(c, &out, &header);
 	uint64_t size = out.subject.n + reply_n + out.header.n + out.payload.n; /* the size as clients count it */
 	struct request *q = request_for(c, &out, size, p == NULL);
 	if (!q) {

@@ -12,6 +12,7 @@
 #include "scheduling/scheduling.h"
 #include "state/records.h"
 #include "thebes/consumer_message.h"
+#include "thebes/consumer_resends.h"
 #include "thebes/stream/finished.h"
 
 #include <stdlib.h>
@@ -254,6 +255,22 @@ struct pending *consumer_take_resent(struct consumer *c, const struct dead_lette
 	pending_mark_off_filter(c, p->sseq);
 	pending_reschedule(p); /* due in this turn: an ordered group first reads only its key */
 	return p;
+}
+
+void consumers_set_resend_refusal(struct consumers *consumers, resend_refusal_fn *refusal)
+{
+	consumers->resend_refusal = refusal;
+}
+
+bool pending_fail_refused_resend(struct pending *p, const struct stream_msg *m)
+{
+	struct consumer *c = p->consumer;
+	const bool is_checked = c->set->resend_refusal && !c->config.annotation;
+	const struct dead_letter *l = is_checked ? consumer_dead_letter(c, p->sseq) : NULL;
+	const char *reason = l ? c->set->resend_refusal(c->set->wake_arg, l) : NULL;
+	if (!reason) return false;
+	pending_set_msg_meta(p, m);
+	return pending_fail(p, DEAD_REFUSED, slice_of_str(reason));
 }
 
 void consumer_fit_resent(struct consumer *c)

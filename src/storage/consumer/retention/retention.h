@@ -65,6 +65,8 @@ const struct dead_letter *consumer_next_resent(struct consumer *c); /* that is n
 /* Returns true if the consumer will read the message as a new one, as after a reset. That delivery is also the resend. */
 bool consumer_will_reach(const struct consumer *c, const struct dead_letter *l);
 struct pending *consumer_take_resent(struct consumer *c, const struct dead_letter *l); /* makes it pending and due */
+/* Returns true after ending the message as a dead letter, because it is resent and the station refuses its delivery. */
+must_check bool pending_fail_refused_resend(struct pending *p, const struct stream_msg *m);
 /* Frees the restored pending messages that the stream lacks, unless they are resent dead letters. That is known only
  * when the last record of the consumer is applied. */
 void consumer_fit_resent(struct consumer *c);

@@ -4,6 +4,7 @@
  *
  * RECORD_DEAD_LETTERS, payload: u32 operation | u32 count | u64 number × count | text
  *   DROP, RESEND  ids                            text of a DROP or TRIM: DEAD_POLICY_MARK, or nothing
+ *                                                text of a RESEND or JOB_STEP: DEAD_LIVE_ONLY_MARK, or nothing
  *   MOVED         id, job (0: none)              follows the new message, in the same entry
  *   REASON        sequence, bytes of the group   text: group, reason
  *   TRIM          oldest time to keep, max_count, max_bytes; with a further number it concerns the local ones
@@ -123,14 +124,15 @@ void dead_letters_apply_ack(struct dead_letters *d, struct slice group, uint64_t
 	if (e) dead_entry_drop(CONTAINER_OF(d, struct machine, dead_letters), e);
 }
 
-/* Returns false if its group cannot receive it, or another job has taken its id. */
-static bool dead_entry_resend(struct machine *m, const struct dead_entry *e, int64_t time_ns)
+/* Returns false if its group cannot receive it, another job has taken its id, or the record skips it. */
+static bool dead_entry_resend(struct machine *m, const struct dead_entry *e, const struct dead_record *r)
 {
 	struct dead_letter l = e->letter;
+	if (!l.resent_ns && r->text.n && !seq_index_is_live(&m->seqs, l.seq)) return false;
 	if (!l.resent_ns && !dead_id_is_local(l.id) && job_ids_rival(m, l.seq)) return false;
 	if (l.group.n == 0 || !m->consumers || !m->consumers->resend(m->consumers_arg, &l)) return false;
 	if (l.resent_ns) return true;
-	l.resent_ns = time_ns;
+	l.resent_ns = r->time_ns;
 	l.resends++;
 	dead_letters_put(&m->dead_letters, &l, dead_letters_take_order(&m->dead_letters, dead_id_is_local(l.id)));
 	job_ids_note_resent(m, l.seq);
@@ -167,7 +169,7 @@ static void dead_op_ids(struct machine *m, const struct dead_record *r)
 		struct dead_entry *e = sorted_map_get(&m->dead_letters.by_id, dead_record_number(r, i));
 		if (!e) continue;
 		if (r->op == DEAD_OP_RESEND)
-			(void)dead_entry_resend(m, e, r->time_ns);
+			(void)dead_entry_resend(m, e, r);
 		else if (r->text.n)
 			dead_entry_discard(m, e, r);
 		else
@@ -329,14 +331,14 @@ static struct dead_entry *dead_job_next(const struct dead_letters *d)
 	return e && e->letter.id <= d->state.job.last_id ? e : NULL;
 }
 
-static void dead_job_step(struct machine *m, struct dead_job *job, int64_t time_ns)
+static void dead_job_step(struct machine *m, struct dead_job *job, const struct dead_record *r)
 {
 	struct dead_entry *e;
 	for (unsigned i = 0; i < DEAD_STEP_MAX && (e = dead_job_next(&m->dead_letters)) != NULL; i++) {
 		job->next_id = e->letter.id + 1;
 		if (!dead_letter_matches(&e->letter, &job->filter)) continue;
 		if (job->action == DEAD_JOB_DROP) dead_entry_drop(m, e);
-		if (job->action == DEAD_JOB_DROP || dead_entry_resend(m, e, time_ns))
+		if (job->action == DEAD_JOB_DROP || dead_entry_resend(m, e, r))
 			job->done++;
 		else
 			job->skipped++;
@@ -352,7 +354,7 @@ static void dead_op_job(struct machine *m, const struct dead_record *r)
 		return;
 	}
 	if (job->action != DEAD_JOB_TO_STATION) {
-		dead_job_step(m, job, r->time_ns);
+		dead_job_step(m, job, r);
 	} else if (dead_record_number(r, 1) > job->next_id) {
 		job->next_id = dead_record_number(r, 1);
 		job->skipped += dead_record_number(r, 2);

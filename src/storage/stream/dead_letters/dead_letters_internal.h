@@ -86,7 +86,8 @@ enum dead_op { /* the values are stored */
 enum { DEAD_STEP_MAX = 1024 }; /* dead letters that one record examines */
 /* Builds the payload of a RECORD_DEAD_LETTERS. */
 void dead_record_encode(struct buf *b, enum dead_op op, const uint64_t *numbers, size_t count, struct slice text);
-#define DEAD_POLICY_MARK "p" /* the text of a TRIM or DROP of the policy; old entries lack it */
+#define DEAD_POLICY_MARK "p"    /* the text of a TRIM or DROP of the policy; old entries lack it */
+#define DEAD_LIVE_ONLY_MARK "l" /* the text of a RESEND or JOB_STEP that skips removed messages */
 bool dead_record_is_whole(struct slice payload);
 void dead_letters_apply(struct machine *m, const struct record *r);
 /* Splits the headers of a RECORD_REJECTED. Returns false if they are invalid. */

@@ -5,6 +5,9 @@
 #include "thebes/base/error_text.h"
 #include "thebes/stream/frozen.h"
 #include "thebes/stream/memory.h"
+#include "thebes/stream/outdated_letters.h"
+
+constexpr unsigned DEAD_LIVE_ONLY_FORMAT_LEVEL = 11;
 
 enum {
 	DEAD_TRIMS_MAX = 16,           /* records in flight: they may be applied in one turn */
@@ -66,6 +69,28 @@ uint64_t dead_letters_expiring_count(const struct stream *s, uint64_t seq, struc
 		       : 0;
 }
 
+/* ---- outdated dead letters ---- */
+
+static bool dead_letters_can_be_outdated(const struct stream *s)
+{
+	const struct stream_config *c = &s->machine.config;
+	const bool has_keys = c->stages.keys.is_on || slice_has_prefix(slice_of_str(c->name), SLICE("KV_"));
+	return has_keys && c->retention == STREAM_LIMITS &&
+	       !diag_fault(s->options.diag, FAULT_bug_redrive_revives_value);
+}
+
+bool dead_letter_is_outdated(const struct stream *s, uint64_t seq)
+{
+	return dead_letters_can_be_outdated(s) && !seq_index_is_live(&s->machine.seqs, seq);
+}
+
+static struct slice dead_resend_mark(const struct stream *s)
+{
+	const bool is_marked = dead_letters_can_be_outdated(s) &&
+			       !log_format_level_refusal(s->options.groups->log, DEAD_LIVE_ONLY_FORMAT_LEVEL);
+	return is_marked ? SLICE(DEAD_LIVE_ONLY_MARK) : SLICE_NULL;
+}
+
 /* ---- requests ---- */
 
 static enum err dead_op_propose(struct stream *s, enum dead_op op, const uint64_t *numbers, size_t count,
@@ -91,8 +116,15 @@ enum err dead_letters_drop(struct stream *s, const uint64_t *ids, size_t count, 
 enum err dead_letters_resend(struct stream *s, const uint64_t *ids, size_t count, struct stream_req *r)
 {
 	if (count > DEAD_LETTER_IDS_MAX) return ERR_TOO_LARGE;
-	const enum err e = dead_op_propose(s, DEAD_OP_RESEND, ids, count, SLICE_NULL, r);
+	const enum err e = dead_op_propose(s, DEAD_OP_RESEND, ids, count, dead_resend_mark(s), r);
 	if (e == OK) job_ids_note_resends(s, ids, count);
+	return e;
+}
+
+enum err dead_letter_resend_outdated(struct stream *s, uint64_t id, struct stream_req *r)
+{
+	const enum err e = dead_op_propose(s, DEAD_OP_RESEND, &id, 1, SLICE_NULL, r);
+	if (e == OK) job_ids_note_resends(s, &id, 1);
 	return e;
 }
 
@@ -122,7 +154,7 @@ enum err dead_job_cancel(struct stream *s, struct stream_req *r)
 enum err dead_job_advance(struct stream *s, uint64_t next_id, uint64_t skipped, struct stream_req *r)
 {
 	const uint64_t numbers[] = { s->machine.dead_letters.state.job.number, next_id, skipped };
-	return dead_op_propose(s, DEAD_OP_JOB_STEP, numbers, COUNT_OF(numbers), SLICE_NULL, r);
+	return dead_op_propose(s, DEAD_OP_JOB_STEP, numbers, COUNT_OF(numbers), dead_resend_mark(s), r);
 }
 
 enum err dead_letters_propose_copied(struct stream *s, uint64_t id)

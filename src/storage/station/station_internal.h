@@ -36,7 +36,7 @@ struct publish {
 /* The streams of an account that have the same number of replicas. Bytes are those of one replica. */
 struct station_tier {
 	struct station_limits limits; /* valid if the account has this tier */
-	uint64_t stream_count, used[2], reserved[2];
+	uint64_t stream_count, used[2], remote[2], reserved[2];
 	struct station_usage usage[USAGE_LED + 1]; /* usage.c: by enum usage_scope */
 };
 
@@ -56,6 +56,9 @@ struct station_account {
 	struct subject_index subjects;    /* of its streams; the owners are stations */
 	struct subject_index plain_names; /* of its streams that are no partitions, in lower case */
 	struct sorted_array concealable;  /* see stations_concealable */
+	/* remote_sizes.c */
+	uint64_t remote[2], remote_by_replicas[2]; /* as `used`, of the streams without a replica here */
+	struct list resized; /* of station.link_by_resize: those that it leads, and whose size may have changed */
 	/* usage.c */
 	struct list stale_usage; /* of station.summand.link: stations that may have changed since they were summed */
 	struct station_usage local_usage;
@@ -94,7 +97,7 @@ struct station_advice {
 };
 
 struct station {
-	struct list link_by_age, link_by_dirty;
+	struct list link_by_age, link_by_dirty, link_by_resize;
 	struct stations *stations;   /* borrowed */
 	struct account *account;     /* borrowed of auth */
 	struct stream *stream;       /* owned */
@@ -119,6 +122,11 @@ struct station {
 	struct station_account *store_account; /* borrowed of stations */
 	uint64_t counted, counted_by_replicas; /* its part of the `used` counts */
 	unsigned counted_tier;
+	struct station_remote_size {
+		uint64_t bytes, by_replicas;
+		enum stream_storage storage;
+		unsigned tier;
+	} remote_size;    /* its part of the `remote` counts */
 	uint16_t members; /* of its row, as bits */
 	struct station_listing listing;
 	struct station_summand {
@@ -337,6 +345,9 @@ bool station_is_firing_last(const struct station *s);    /* of a schedule, or th
 bool station_is_firing_delayed(const struct station *s); /* the message in the stages replaces its waiting copy */
 bool station_has_capacity(const struct station *s, struct slice subject, uint64_t bytes, enum js_error_id *id);
 bool station_can_grow(const struct station *s, uint64_t bytes, enum js_error_id *id); /* nothing is replaced */
+/* remote_sizes.c */
+void station_count_remote(struct station *s); /* part of station_count */
+uint64_t station_account_remote(const struct station_account *a, enum stream_storage storage); /* as its limits count */
 /* preview.c: implements sink_ops.preview */
 void station_preview(struct sink *sink, struct msg_ahead *msgs, size_t count);
 /* Requests previews from the publisher of an admitted message, if one would have helped. */

@@ -173,6 +173,15 @@ static void status_check_tier(struct flow_status *status, const struct stream *s
 	status->problem = buf_slice(text);
 }
 
+static void status_check_stop(struct flow_status *status, const struct stream *stream)
+{
+	if (status->group.is_stopped)
+		status->problem = SLICE("one of its messages has failed, and the DLQ of its source is full. Resend or "
+					"remove dead letters, or raise the limit: `thebes doctor` has the commands");
+	else
+		status_check_tier(status, stream);
+}
+
 static void status_deinit(struct flow_status *status)
 {
 	plan_deinit(&status->plan);
@@ -193,7 +202,7 @@ static void status_take(struct flow_status *status, const struct flows *flows, c
 	bool is_open = r && r->pump && pump_consumer(r->pump);
 	if (t && !status->problem.n && !(is_open && r->definition.is_paused)) status->problem = buf_slice(&t->problem);
 	if (c) consumer_counts(c, &status->group);
-	if (is_open && !status->problem.n && !r->definition.is_paused) status_check_tier(status, station_stream(s));
+	if (is_open && !status->problem.n && !r->definition.is_paused) status_check_stop(status, station_stream(s));
 	status->state = t && t->is_on_standby ? FLOW_STATE_PAUSED : status_judge(status, flow, is_open);
 	plan_init(&status->plan, c ? pump_annotation_of(c) : SLICE_NULL);
 	flow_activity_resume(activity, status->plan.totals);

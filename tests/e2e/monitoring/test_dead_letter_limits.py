@@ -47,14 +47,33 @@ def test_the_inbox_of_a_flow_keeps_its_dead_letters_like_a_station(run):
     until(lambda: policy("flow~f") == policy("orders$1") == ["none", "hold"], "the inbox", 60, 0.1)
 
 
-def test_a_flow_waits_for_room_among_the_dead_letters(run):
-    good(run("station", "add", "jobs", "--dls-max-count", 1, "--dls-full", "hold"))
+@pytest.mark.parametrize("limit", [("--dls-max-count", 1), ("--dls-max-bytes", 10)], ids=["count", "bytes"])
+def test_a_flow_waits_for_room_among_the_dead_letters_only_after_a_failure_of_its_own(server, run, limit):
+    def await_flow(name, **wanted):
+        def has_them():
+            code, out, _ = run("flow", "info", name, "-j")
+            return code == 0 and wanted.items() <= (flow := json.loads(out)).items() and flow
+        return until(has_them, f"{wanted} in {name}", 60, 0.05)
+
+    good(run("station", "add", "jobs", *limit, "--dls-full", "hold"))
     good(run("station", "add", "done"))
     good(run("flow", "add", "f", "--from", "jobs", "--to", "done", "--where", "ln(payload.n) > 0"))
+    good(run("flow", "add", "healthy", "--from", "jobs", "--to", "done"))
     good(run("produce", "jobs", '{"n":0}'))
-    until(lambda: "group_stopped" in checks(run), "the finding", 60, 0.1)
-    until(lambda: lines(run("group", "info", "jobs", "flow~f", "-j"))[0]["state"] == "blocked", "the state", 60, 0.1)
+    await_flow("f", dead_letters=1, state="running")
+    assert "dead_letters_full" in checks(run)
     good(run("produce", "jobs", '{"n":2}'))
-    assert lines(run("tail", "done", "-j")) == []
+    await_flow("f", written=1, lag=0)
+
+    good(run("produce", "jobs", '{"n":0}'))
+    assert "DLQ of its source is full" in await_flow("f", dead_letters=2, state="waiting")["trouble"]
+    assert "group_stopped" in checks(run)
+    server.again()
+    good(run("produce", "jobs", '{"n":3}'))
+    await_flow("healthy", lag=0, state="running")
+    await_flow("f", lag=1, state="waiting")
+    assert lines(run("group", "info", "jobs", "flow~f", "-j"))[0]["state"] == "waiting"
+
     good(run("dls", "rm", "jobs", "--all", "-y"))
-    until(lambda: lines(run("tail", "done", "-j")), "the next message", 60, 0.1)
+    await_flow("f", lag=0, state="running")
+    assert len(lines(run("tail", "done", "-j"))) == 6

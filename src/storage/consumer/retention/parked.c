@@ -8,6 +8,9 @@
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
 
+#include "thebes/stream/dead_letter_overflow.h"
+#include "thebes/stream/memory.h"
+
 enum { PARKED_MAX = 1000 }; /* from so many on, a consumer delivers no new messages */
 
 static bool consumer_lacks_room(const struct consumer *c)
@@ -72,10 +75,20 @@ uint64_t consumers_parked_count(const struct consumers *consumers)
 	return count;
 }
 
-/* A pump ends its messages in order, so it cannot park one. It may pass the limit by the messages that it has. */
+/* A pump ends its messages in order, so it cannot park one. Its failures become dead letters beyond the limit, and it
+ * stops as long as it has such a one. That follows from the replicated state, so a new leader adds no further ones. */
+static bool consumer_has_overflowed(const struct consumer *c)
+{
+	const struct consumers *all = c->set;
+	if (!c->config.annotation || !consumer_lacks_room(c)) return false;
+	if (stream_lacks_dead_letter_memory(all->stream))
+		return dead_letters_count(all->dead_letters, &(struct dead_letter_filter) { .group = c->name }) > 0;
+	return dead_letters_overflow_with(all->dead_letters, c->name, dead_letters_policy(stream_config(all->stream)));
+}
+
 bool consumer_is_stopped_by_failures(const struct consumer *c)
 {
-	return c->leader.parked.count >= PARKED_MAX || (c->config.annotation && consumer_lacks_room(c));
+	return c->leader.parked.count >= PARKED_MAX || consumer_has_overflowed(c);
 }
 
 void consumers_check_room(struct consumers *consumers)

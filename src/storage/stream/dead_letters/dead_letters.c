@@ -2,6 +2,8 @@
 /* The table of a stream's dead letters, indexed by id, by sequence, by age and by group. */
 #include "dead_letters/dead_letters_internal.h"
 
+#include "thebes/stream/dead_letter_overflow.h"
+
 enum { LIST_EXAMINED_MAX = 8192 };
 
 const char *dead_cause_name(enum dead_cause cause)
@@ -160,6 +162,7 @@ void dead_letters_put(struct dead_letters *d, const struct dead_letter *l, uint6
 	e->letter.subject = slice_of(e->text, l->subject.n);
 	e->letter.reason = slice_of(e->text + l->subject.n, reason.n);
 	e->letter.group = dead_group_key(e->group);
+	e->group->highest_id = u64_max(e->group->highest_id, l->id);
 	e->group->count++; /* before the old entry goes, which may be the last one of the group */
 	dead_letters_mark(d, l->id);
 	d->text_bytes += e->letter.subject.n + reason.n;
@@ -270,6 +273,16 @@ struct dead_entry *dead_letters_local_excess(
 	struct dead_entry *oldest = sorted_map_next(&d->local_by_order, 0);
 	const bool fits = d->state.local.count <= max_count && d->state.local.bytes <= max_bytes;
 	return oldest && (!fits || dead_letter_age_from_ns(&oldest->letter) < kept_from_ns) ? oldest : NULL;
+}
+
+bool dead_letters_overflow_with(const struct dead_letters *d, struct slice group, struct dead_letters_policy policy)
+{
+	const struct dead_group *g = map_get(&d->groups, group);
+	if (!g || !policy.holds) return false;
+
+	const uint64_t count = d->state.count - d->state.local.count, bytes = d->state.bytes - d->state.local.bytes;
+	const uint64_t before = sorted_map_count_in(&d->by_id, 0, g->highest_id - 1);
+	return before >= policy.max_count || before * (bytes / u64_max(count, 1)) >= policy.max_bytes;
 }
 
 uint64_t dead_letters_list(const struct dead_letters *d, const struct dead_letter_filter *f, uint64_t from, size_t max,

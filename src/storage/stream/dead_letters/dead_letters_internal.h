@@ -15,6 +15,7 @@
 
 struct dead_group { /* exists while it has dead letters */
 	uint64_t count, local_count, by_cause[DEAD_CAUSE_COUNT];
+	uint64_t highest_id;              /* may be that of a removed one */
 	struct sorted_map by_seq, resent; /* of struct dead_entry, both by sequence */
 	size_t n;
 	uint8_t name[];

@@ -185,6 +185,14 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 		b->floor_count = COUNT_OF(cancel_floors);
 		return true;
 	}
+	if (strcmp(name, "--tombstones") == 0 && value == 1) {
+		static const struct batch_floor tombstone_floors[] = { { "tombstones: key deleted", 10 },
+			{ "tombstones: message resent", 2 } };
+		b->variant = SCENARIO_TOMBSTONES;
+		b->floors = tombstone_floors;
+		b->floor_count = COUNT_OF(tombstone_floors);
+		return true;
+	}
 	if (strcmp(name, "--histories") == 0 && value == 1) {
 		static const struct batch_floor history_floors[] = { { "history: set aside", 0.5 } };
 		b->variant = SCENARIO_HISTORIES;

@@ -38,6 +38,7 @@
  *   results    with --results 1: a job that has ended keeps its first outcome and its result (cluster_results.c)
  *   job ids    with --job-ids 1: an id is unique while its job is unfinished, and free afterwards (cluster_job_ids.c)
  *   cancel     with --cancel 1: a cancelled job never runs, and its id can be used again (cluster_cancel.c)
+ *   tombstones with --tombstones 1: a group misses no deletion, and gets no replaced value (cluster_tombstones.c)
  *   histories  with --histories 1: copies of three moments are put back; new messages stay, lost ones are set aside (cluster_histories.c)
  *   large      with --large-groups 1: a group goes in parts through a backup and two switches (cluster_large_groups.c)
  *   regions    with --regions 1: two clusters switch over and back, planned and unplanned (cluster_regions.c)
@@ -110,6 +111,7 @@ void world_step(struct world *w, bool with_load)
 	if (with_load && w->results) result_world_step(w->results);
 	if (with_load && w->job_ids) id_world_step(w->job_ids);
 	if (with_load && w->cancels) cancel_world_step(w->cancels);
+	if (with_load && w->tombstones) tombstone_world_step(w->tombstones);
 	if (with_load && w->dead) dead_world_step(w->dead);
 	clients_step(w, with_load && (!w->tier || w->is_ending)); /* it has a load of its own */
 	if (with_load && w->schemas) schema_world_step(w->schemas);
@@ -369,6 +371,7 @@ static void audit(struct world *w)
 	if (w->results) world_await(w, true, result_world_lacks);
 	if (w->job_ids) world_await(w, true, id_world_lacks);
 	if (w->cancels) world_await(w, true, cancel_world_lacks);
+	if (w->tombstones) world_await(w, true, tombstone_world_lacks);
 	if (w->audit) world_await(w, true, audit_world_lacks);
 	world_await(w, true, lacks_equality);
 	if (w->old) old_streams_audit(w);
@@ -560,8 +563,9 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	if (b->variant == SCENARIO_RESULTS) w->results = result_world_new(w);
 	if (b->variant == SCENARIO_RETRIES) w->retries = retry_world_new(w);
 	if (b->variant == SCENARIO_CANCEL) w->cancels = cancel_world_new(w);
+	if (b->variant == SCENARIO_TOMBSTONES) w->tombstones = tombstone_world_new(w);
 	if (b->variant == SCENARIO_JOB_IDS) w->job_ids = id_world_new(w);
-	const bool has_jobs = w->retries || w->cancels || w->job_ids || w->results;
+	const bool has_jobs = w->retries || w->cancels || w->job_ids || w->results || w->tombstones;
 	if ((seed % 4 == 2 && !has_jobs && !has_tier && !w->age.shape && b->variant != SCENARIO_EARLY) ||
 		b->variant == SCENARIO_DEAD_LETTERS)
 		w->dead = dead_world_new(w);

@@ -113,13 +113,14 @@ struct world {
 	struct sim_client *page_readers[MACHINES_MAX]; /* owned; NULL between two requests */
 	struct buf answer;
 	bool is_asking;
-	bool has_zones, counts_moves; /* of cluster_balance.c */
-	struct machine *watched;      /* the one that a condition of that file is about */
-	struct retry_world *retries;  /* owned; NULL in other scenarios */
-	struct result_world *results; /* owned; NULL in other scenarios */
-	struct id_world *job_ids;     /* owned; NULL in other scenarios */
-	struct cancel_world *cancels; /* owned; NULL in other scenarios */
-	struct dead_world *dead;      /* owned; NULL in seeds without dead letters */
+	bool has_zones, counts_moves;       /* of cluster_balance.c */
+	struct machine *watched;            /* the one that a condition of that file is about */
+	struct retry_world *retries;        /* owned; NULL in other scenarios */
+	struct result_world *results;       /* owned; NULL in other scenarios */
+	struct id_world *job_ids;           /* owned; NULL in other scenarios */
+	struct tombstone_world *tombstones; /* owned; NULL in other scenarios */
+	struct cancel_world *cancels;       /* owned; NULL in other scenarios */
+	struct dead_world *dead;            /* owned; NULL in seeds without dead letters */
 };
 
 void world_violated(struct world *w, const char *fmt, ...) printf_like(2, 3);
@@ -176,6 +177,7 @@ enum scenario {
 	SCENARIO_RESULTS,         /* only random faults, with cluster_results.c */
 	SCENARIO_JOB_IDS,         /* only random faults, with cluster_job_ids.c */
 	SCENARIO_CANCEL,          /* only random faults, with cluster_cancel.c */
+	SCENARIO_TOMBSTONES,      /* only random faults, with cluster_tombstones.c */
 	SCENARIO_DENSE, /* this and the next two: only random faults for a third of the time, with one age_shape */
 	SCENARIO_KEYS,
 	SCENARIO_JOBS,
@@ -279,6 +281,12 @@ bool result_world_lacks(struct world *w, struct buf *what);
 struct id_world *id_world_new(struct world *w);
 void id_world_step(struct id_world *iw);
 bool id_world_lacks(struct world *w, struct buf *what);
+
+/* ---- cluster_tombstones.c ---- */
+
+struct tombstone_world *tombstone_world_new(struct world *w);
+void tombstone_world_step(struct tombstone_world *tw);
+bool tombstone_world_lacks(struct world *w, struct buf *what);
 
 /* ---- cluster_cancel.c ---- */
 

@@ -15,7 +15,7 @@ export const STATION_SETTINGS = [
 	{ name: "max_age", type: "duration", fallback: "0s", label: "Maximum age", example: "7d", needs: "retention", needsWord: "age" },
 	{ name: "max_msgs", type: "number", fallback: "0", label: "Maximum number", needs: "retention", needsWord: "messages" },
 	{ name: "max_bytes", type: "size", fallback: "0", label: "Maximum size", example: "10GiB", needs: "retention", needsWord: "bytes" },
-	{ name: "tombstone_age", type: "duration", fallback: "3660d", label: "Keep tombstones for", hint: "A message with an empty payload deletes its key.", needs: "retention", needsWord: "key" },
+	{ name: "tombstone_age", type: "duration", fallback: "7d", label: "Keep tombstones for", hint: "A message with an empty payload deletes its key. It also stays until all groups have acknowledged it.", needs: "retention", needsWord: "key" },
 	{ name: "by_name", type: "flag", fallback: "", label: "One stream for NATS clients", hint: "They use the station by name, as a subject and as a stream." },
 	{ name: "priorities", type: "flag", fallback: "", label: "Priorities", hint: "Urgent messages overtake the others. There are five levels." },
 	{ name: "pause_schedules", type: "flag", fallback: "", label: "Pause schedules", hint: "Delayed messages, recurring jobs and schedules wait." },

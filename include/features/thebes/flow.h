@@ -42,22 +42,10 @@ void flows_set_stale_check(struct flows *flows, flow_stale_fn *copy_is_stale);
 /* Ends the queries with an error. Call it after tasks_free, before stations and catalogue close. NULL allowed. */
 void flows_free(struct flows *flows);
 
-/* ---- backups and regions ---- */
+/* ---- regions ---- */
 
 /* Appends an annotation that has only the missed messages of `annotation`, which may be any text; nothing if there are none. */
 void flow_annotation_print_missed(struct buf *b, struct slice annotation);
-/* Adds the missed messages of a flow to the JSON object in `b`, which is the backup of its group. */
-void flow_group_save_missed(struct buf *b, const struct consumer *group);
-/* Appends the annotation with which a flow continues from a restored group, if the group is named after a flow. `saved` is the
- * backup of the group. */
-void flow_restored_annotation_print(struct buf *b, const struct catalogue *catalogue, struct slice account,
-	struct slice stream, struct slice group, struct slice saved);
-/* Returns true if the group is named after a flow that writes to a connector. */
-bool flow_restored_has_sink(const struct catalogue *catalogue, struct slice account, struct slice group);
-/* Appends the description that makes a stream the inbox of a flow, if the stream is named after a flow, and if its
- * `saved` description has the same aggregate. */
-void flow_restored_inbox_describe(struct buf *b, const struct catalogue *catalogue, struct slice account,
-	struct slice stream, struct slice saved);
 
 /* ---- definitions ---- */
 

@@ -27,7 +27,8 @@ enum origin_writer_state {
 struct origin_writer {
 	struct task *task; /* borrowed: the writer uses its client */
 	uint64_t generation;
-	bool has_lineage; /* origin_output.seq is the sequence of the input in the origin's source */
+	uint64_t restored_index_max; /* it waits if the stream's restored.index is higher */
+	bool has_lineage;            /* origin_output.seq is the sequence of the input in the origin's source */
 	/* The state has changed, and is not BUSY. Never called from inside a function of this header. */
 	void (*changed)(struct origin_writer *w);
 	enum origin_writer_state state;

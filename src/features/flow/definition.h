@@ -116,6 +116,8 @@ void flow_sources_complete(const struct flows *flows, struct slice account, json
 
 /* ---- names.c ---- */
 
+constexpr unsigned FLOW_PARTITION_GAP_MAX = 8; /* missing partitions, as during a restore, that hide no later ones */
+
 /* How the messages for a name are spread. It is stored in plans as one number. */
 struct flow_layout {
 	unsigned partitions; /* 0: there is no such station or stream */

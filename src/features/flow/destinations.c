@@ -140,11 +140,11 @@ static void destination_on_changed(struct origin_writer *w)
 static void flow_writer_init(struct flow_writer *w, struct flow_run *r, struct slice stream, bool is_resent)
 {
 	struct buf name = { 0 };
-	buf_printf(
-		&name, "%.*s%s", SLICE_FMT(buf_slice(&r->group)), is_resent ? ".resent" : ""); /* no flow has a dot */
+	buf_printf(&name, "%.*s%s", SLICE_FMT(buf_slice(&r->group)), is_resent ? FLOW_RESENT_SUFFIX : "");
 	w->run = r;
 	w->writer = (struct origin_writer) { .task = r->task,
 		.generation = r->plan.generation,
+		.restored_index_max = r->restores.accepted,
 		.has_lineage = true,
 		.changed = destination_on_changed };
 	origin_writer_init(&w->writer, stream, (struct origin) { buf_slice(&name), r->source });

@@ -36,6 +36,8 @@ static inline struct flows *flows_of(const struct task_kind *kind)
 	return CONTAINER_OF((void *)(uintptr_t)kind, struct flows, kind);
 }
 
+bool flow_names_partition(const struct object *o, struct slice stream); /* flows.c: of one of its sources */
+
 /* reconciler.c: creates inboxes, and removes the inboxes, origins and activities of flows that are gone. */
 struct flow_reconciler *flow_reconciler_new(struct flows *flows);
 void flow_reconciler_free(struct flow_reconciler *w);
@@ -142,6 +144,7 @@ struct flow_plan {
 	json_t *route;       /* owned, like the other values: flow_definition_route */
 	json_t *targets;     /* the layout of each name to which it may have written */
 	json_t *choices;     /* see choices.c; NULL: the route always chooses the same */
+	json_t *stored; /* of a restored plan, which is only settled: the saved positions of the targets. Else NULL */
 	/* The resent dead letters that are being written, as [id, resends]. Their positions follow resent_base. */
 	json_t *resent;
 	uint64_t resent_base;
@@ -160,7 +163,8 @@ void plan_renew(
 	struct flow_plan *p, const struct flow_definition *d, enum expr_dialect dialect, uint64_t generation_min);
 struct flow_layout plan_layout(const struct flow_plan *p, struct slice name); /* zeroed: it has no such target */
 must_check bool plan_add_target(
-	struct flow_plan *p, struct slice name, struct flow_layout layout);         /* false: it is full */
+	struct flow_plan *p, struct slice name, struct flow_layout layout); /* false: it is full */
+uint64_t plan_stored_position(const struct flow_plan *p, struct slice stream, bool is_resent);
 uint64_t plan_resent_position(const struct flow_plan *p, const struct pump_msg *m); /* 0: not listed */
 void plan_list_resent(struct flow_plan *p, const struct pump_msg *msgs, size_t count, int64_t now_ns);
 
@@ -175,6 +179,8 @@ struct flow_range plan_note_missed(
 void plan_init_restored(struct flow_plan *p, const json_t *saved);
 
 /* ---- run.c, destinations.c, intake.c ---- */
+
+#define FLOW_RESENT_SUFFIX ".resent" /* of an origin; no flow has a dot */
 
 /* A stream to which a run writes. */
 struct flow_destination {
@@ -237,6 +243,10 @@ struct flow_run {
 	enum flow_trouble trouble;          /* the kind of that problem */
 	uint64_t given_up_seq; /* becomes a dead letter when the batch is settled, unless it is stored; 0: none */
 	struct buf given_up_reason;
+	struct {
+		uint64_t accepted, checked_revision;
+		struct buf problem;
+	} restores; /* restored_streams.c */
 	uint64_t retry_ns;
 	struct io_timer timer;
 };

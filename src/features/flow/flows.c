@@ -13,7 +13,7 @@ static void flow_streams(const struct stations *stations, const struct object *o
 }
 
 /* flow_streams misses a partition if many before it are absent. */
-static bool flow_names_partition(const struct object *o, struct slice stream)
+bool flow_names_partition(const struct object *o, struct slice stream)
 {
 	json_t *fields = flow_object_fields(o);
 	const json_t *from = json_object_get(fields, "from");

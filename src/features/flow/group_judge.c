@@ -2,6 +2,7 @@
 /* Decides the state of a group on one partition. */
 #include "flow_internal.h"
 
+#include "restored_streams.h"
 #include "thebes/api.h"
 #include "thebes/consumer_local.h"
 #include "thebes/consumer_owned.h"
@@ -157,12 +158,14 @@ const char *flow_wait_cause(const struct api *api, struct slice flow, const stru
 		[FLOW_TROUBLE_COPY_DIFFERS] = "a table of its copy differs from its origin",
 		[FLOW_TROUBLE_COPY_ROW_SECURITY] = "row security keeps it from the rows of a table",
 		[FLOW_TROUBLE_COPY_REFUSES] = "a table of its copy refuses a change",
+		[FLOW_TROUBLE_RESTORED] = "one of its streams was restored from a backup",
 		[FLOW_TROUBLE_KEYS] = "its definition would leave wrong keys in a table",
 	};
 	const struct task *t =
 		tasks_find(flows_of_api(api)->tasks, FLOW_KIND, station_account(s)->name, flow, station_stream_name(s));
 	if (!t) return "it has not started";
-	const struct flow_run *r = t->phase == TASK_RUNNING ? t->state : NULL;
+	struct flow_run *r = t->phase == TASK_RUNNING ? t->state : NULL;
+	if (r && run_restore_problem(r).n) return causes[FLOW_TROUBLE_RESTORED];
 	if (r && r->problem.n) return causes[r->trouble];
 	if (t->problem.n)
 		return t->is_problem_of_user ? causes[FLOW_TROUBLE_USER]

@@ -4,8 +4,6 @@
 
 #include "thebes/partition_count.h"
 
-enum { PARTITION_GAP_MAX = 8 }; /* missing partitions of a source, as during a restore, that do not hide later ones */
-
 static const struct station *partition_find(
 	const struct stations *stations, struct slice account, struct slice name, unsigned number)
 {
@@ -43,7 +41,7 @@ void flow_source_print(struct buf *names, const struct stations *stations, struc
 {
 	unsigned last = 0;
 	if (flow_place_of(name).connector.n) return;
-	for (unsigned number = 1; number <= last + PARTITION_GAP_MAX; number++) {
+	for (unsigned number = 1; number <= last + FLOW_PARTITION_GAP_MAX; number++) {
 		const struct station *s = partition_find(stations, account, name, number);
 		if (!s) continue;
 		last = number;

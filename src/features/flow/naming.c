@@ -11,9 +11,10 @@
  * forms of keys.c and of struct driver. An earlier one keeps its keys, because its targets would take known results for new
  * ones.
  *
- * recopy.c keeps its requests here too, and table_mode.c the mode. */
+ * recopy.c keeps its requests here too, table_mode.c the mode, and restored_streams.c its index. */
 #include "flow_internal.h"
 
+#include "restored_streams.h"
 #include "thebes/js_reply.h"
 
 static json_t *outside_sources_new(const json_t *fields)
@@ -60,6 +61,9 @@ void flow_naming_complete(json_t *fields, const struct object *old, struct io *i
 		json_field_set(fields, FLOW_NAMING_KEY, naming);
 	}
 	if (!json_is_object(naming)) return; /* flow_check refuses it */
+	/* A higher index is one of another catalogue, and would accept future restores. */
+	if (json_get_count(naming, RESTORES_ACCEPTED_KEY) > (old ? old->revision : 0))
+		json_field_set(naming, RESTORES_ACCEPTED_KEY, json_integer(old ? (json_int_t)old->revision : 0));
 	if (json_object_get(naming, "old_seed") && !json_object_get(naming, "old_sources"))
 		json_field_set(naming, "old_sources", outside_sources_new(fields));
 	if (!json_object_get(naming, "seed")) /* JavaScript and jq keep 53 bits */

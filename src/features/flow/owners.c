@@ -3,6 +3,7 @@
  * decides as which user a flow runs after a change. */
 #include "definition.h"
 #include "flow_internal.h"
+#include "restored_streams.h"
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_requests.h"
 #include "thebes/flow.h"
@@ -107,11 +108,17 @@ static bool owner_is_expected(const struct api_request *r, const struct object *
 	       api_owner_exists(r, old);
 }
 
-/* Ending a pause keeps an owner who exists. Resuming a flow that is not paused has no other meaning than to take it over. */
+/* Ending a pause, or the wait after a restore, keeps an owner who exists. Resuming any other flow can only mean to take it
+ * over. */
 struct slice api_resumed_flow_owner(const struct api_request *r, const struct object *old)
 {
 	json_t *fields = js_json_load(old->json, &(struct js_error) { 0 });
-	bool is_kept = json_get_flag(fields, "paused") && old->changed_by.n && owner_is_expected(r, old);
+	const struct flows *flows = flows_of_api(r->api);
+	struct buf why = {};
+	const bool is_stopped = json_get_flag(fields, "paused") ||
+				flow_restore_trouble(flows, old, flow_restores_accepted(flows, old), &why);
+	bool is_kept = is_stopped && old->changed_by.n && owner_is_expected(r, old);
+	buf_deinit(&why);
 	json_decref(fields);
 	return is_kept ? old->changed_by : buf_slice(&r->sender);
 }

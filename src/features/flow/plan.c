@@ -6,6 +6,7 @@
 
 #include <stdlib.h>
 
+#include "thebes/flow_restore.h"
 #include "thebes/stream/finished.h"
 #include "thebes/stream/schedules.h"
 
@@ -36,6 +37,7 @@ void plan_init(struct flow_plan *p, struct slice annotation)
 		.route = member_or(root, "route", json_object()),
 		.targets = member_or(root, "targets", json_object()),
 		.choices = json_incref(json_object_get(root, "choices")),
+		.stored = json_incref(json_object_get(root, FLOW_STORED_KEY)),
 		.totals = json_incref(json_object_get(root, "totals")),
 		.dialect = plan_read_dialect(root),
 		.resent = member_or(root, "resent", json_array()),
@@ -53,6 +55,7 @@ void plan_deinit(struct flow_plan *p)
 	json_decref(p->targets);
 	json_decref(p->resent);
 	json_decref(p->choices);
+	json_decref(p->stored);
 	json_decref(p->ranges);
 	json_decref(p->totals);
 	*p = (struct flow_plan) { 0 };
@@ -64,6 +67,7 @@ void plan_print(struct buf *b, const struct flow_plan *p)
 		p->route, "targets", p->targets, "resent", p->resent, "resent_base", (json_int_t)p->resent_base,
 		"missed_ranges", p->ranges, "missed", (json_int_t)p->missed_count);
 	if (p->choices) (void)json_object_set(root, "choices", p->choices);
+	if (p->stored) (void)json_object_set(root, FLOW_STORED_KEY, p->stored);
 	if (expr_dialect_has_doubles(p->dialect)) (void)json_object_set_new(root, "doubles", json_true());
 	if (expr_dialect_has_hints(p->dialect)) (void)json_object_set_new(root, "types", json_true());
 	if (expr_dialect_is_strict(p->dialect)) (void)json_object_set_new(root, "strict", json_true());
@@ -91,7 +95,8 @@ void plan_renew(
 	p->route = flow_definition_route(d);
 	(void)json_object_clear(p->targets);
 	json_decref(p->choices);
-	p->choices = NULL;
+	json_decref(p->stored);
+	p->choices = p->stored = NULL;
 	(void)json_array_clear(p->resent);
 	p->resent_base = 0;
 	p->dialect = dialect;
@@ -116,6 +121,11 @@ bool plan_add_target(struct flow_plan *p, struct slice name, struct flow_layout 
 	ASSERT(!failed); /* the name of a stream is UTF-8 */
 	p->is_changed = true;
 	return true;
+}
+
+uint64_t plan_stored_position(const struct flow_plan *p, struct slice stream, bool is_resent)
+{
+	return json_count(json_array_get(json_object_getn(p->stored, (const char *)stream.p, stream.n), is_resent));
 }
 
 /* ---- resent dead letters ---- */

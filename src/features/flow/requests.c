@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "release.h"
+#include "restored_streams.h"
 #include "thebes/api_cluster.h"
 #include "thebes/api_loss.h"
 #include "thebes/api_run_as.h"
@@ -360,9 +361,10 @@ static struct object_change flow_change_of(struct api_request *r, const struct o
 		.expected_revision = old ? old->revision : 0 };
 }
 
+/* An empty change only accepts restores. */
 static bool change_only_pauses(const struct object *old, const json_t *change)
 {
-	return old && json_object_size(change) == 1 && json_object_get(change, "paused");
+	return old && json_object_size(change) == (json_object_get(change, "paused") ? 1 : 0);
 }
 
 /* Pausing works while a target is gone. */
@@ -454,6 +456,7 @@ static void flow_put(struct api_request *r, const struct object *old)
 	is_good = is_good && flow_settle_owner(r, old, change, fields, &owner) &&
 		  flow_aggregation_allows(fields, old, &r->error);
 	if (is_good) flow_naming_complete(fields, old, r->api->io);
+	if (is_good && old) flow_accept_restores(flows_of_api(r->api), old, fields, accepts_loss);
 	is_good = is_good && (change_only_pauses(old, change) || flow_could_run(r, old, fields));
 	struct flow_call *c = flow_call_of(r);
 	const char *effect = is_good && old ? flow_start_effect(fields, json_object_get(change, "start")) : NULL;

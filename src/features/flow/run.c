@@ -13,11 +13,13 @@
 #include "flow_internal.h"
 
 #include "call.h"
+#include "restored_streams.h"
 #include "thebes/backoff.h"
 #include "thebes/consumer_owned.h"
 #include "thebes/setbacks.h"
 #include "thebes/station_input.h"
 #include "thebes/station_overwrites.h"
+#include "thebes/stream/hold.h"
 #include "thebes/stream/sources.h"
 #include "window/window.h"
 
@@ -318,6 +320,10 @@ static void run_check(struct flow_run *r)
 		task_pause(r->task, "the sequences of the stream are too high");
 		return;
 	}
+	if (run_restore_problem(r).n) {
+		run_wait(r, FLOW_TROUBLE_RESTORED, run_restore_problem(r));
+		return;
+	}
 	if (run_note_missed(r, s, c)) { /* the round may wait long before it stores the plan */
 		/* After a restore the source may have them again. A later generation keeps them from counting as stored. */
 		r->needs_settling |= !r->feeder && r->plan.generation;
@@ -379,6 +385,7 @@ static void run_route(struct flow_run *r)
 	if (placing == PLACING_NEEDS_PLAN) run_settle_next(r);
 	buf_deinit(&why);
 	if (placing != PLACING_DONE) return;
+	if (r->plan.stored) r->used.count = 0; /* it has the positions, which the restored targets lack */
 	for (size_t i = 0; i < r->used.count; i++) {
 		struct origin_writer *w = &r->used.items[i]->writer;
 		if (r->is_settling)
@@ -469,13 +476,19 @@ static bool run_find_setbacks(struct flow_run *r, const struct stream *source)
 	return has_false_repeat;
 }
 
+static uint64_t run_target_position(const struct flow_run *r, const struct flow_item *item)
+{
+	return r->plan.stored ? plan_stored_position(&r->plan, buf_slice(&item->destination->stream), item->is_resent)
+			      : item_writer(item)->position;
+}
+
 static void run_locate(struct flow_run *r)
 {
 	bool acks_early = r->is_settling && diag_fault(r->task->stations->diag, FAULT_bug_flow_acks_early);
 	if (!acks_early && !run_writers_rest(r)) return;
 	for (size_t i = 0; i < r->batch.count; i++) {
 		struct flow_item *item = &r->batch.items[i];
-		item->is_stored = item->destination && (acks_early || item->position <= item_writer(item)->position);
+		item->is_stored = item->destination && (acks_early || item->position <= run_target_position(r, item));
 	}
 	const struct station *source = task_station(r->task);
 	if (!source) return; /* the task ends soon */
@@ -621,7 +634,12 @@ static void run_on_timer(struct io_timer *timer)
 		[RUN_FEEDING] = run_feed };
 	struct flow_run *r = CONTAINER_OF(timer, struct flow_run, timer);
 	ASSERT(r->phase != RUN_IDLE && !r->is_committing);
-	phases[r->phase](r);
+	const struct station *source = task_station(r->task);
+	/* A backup reads the plan, the acks and the positions at different moments. */
+	if (source && stream_has_settled_hold(station_stream(source)))
+		run_resume(r, STREAM_HOLD_POLL_NS);
+	else
+		phases[r->phase](r);
 }
 
 static void run_handle(struct task *t, struct pump *p, const struct pump_msg *msgs, size_t count)
@@ -630,7 +648,7 @@ static void run_handle(struct task *t, struct pump *p, const struct pump_msg *ms
 	if (!r->plan.route) {
 		plan_init(&r->plan, pump_annotation(p));
 		flow_activity_resume(r->activity, r->plan.totals);
-		r->needs_settling = !r->feeder && !plan_has_route(&r->plan, &r->definition);
+		r->needs_settling = !r->feeder && (r->plan.stored || !plan_has_route(&r->plan, &r->definition));
 	}
 	r->msgs = msgs;
 	r->msg_count = count;
@@ -750,6 +768,7 @@ void run_start(struct task *t, const struct object *o)
 	r->task = t;
 	r->flows = flows_of(t->kind);
 	r->activity = flow_activity_of(r->flows, o, t->stream);
+	r->restores.accepted = flow_restores_accepted(r->flows, o);
 	r->timer.fire = run_on_timer;
 	flow_context_bind(&r->batch.context, t->stations, &t->client, &r->timer);
 	r->source = station_group(task_station(t));
@@ -792,6 +811,7 @@ void run_stop(struct task *t)
 	flow_definition_deinit(&r->settled_route);
 	buf_deinit(&r->group);
 	buf_deinit(&r->problem);
+	buf_deinit(&r->restores.problem);
 	buf_deinit(&r->given_up_reason);
 	buf_deinit(&r->keys.skips);
 	array_deinit(&r->used);

@@ -2,6 +2,7 @@
 /* The state of a flow on a partition that this node leads, for requests and metrics. */
 #include "flow_internal.h"
 
+#include "restored_streams.h"
 #include "thebes/base/command_words.h"
 #include "thebes/consumer_owned.h"
 #include "thebes/consumer_status.h"
@@ -199,6 +200,7 @@ static void status_take(struct flow_status *status, const struct flows *flows, c
 	buf_printf(&group, FLOW_PREFIX "%.*s", SLICE_FMT(name));
 	struct consumer *c = consumers_find(station_consumers(s), buf_slice(&group));
 	*status = (struct flow_status) { .run = r, .problem = r ? run_problem(r) : SLICE_NULL };
+	if (r && run_restore_problem(t->state).n) status->problem = run_restore_problem(t->state);
 	bool is_open = r && r->pump && pump_consumer(r->pump);
 	if (t && !status->problem.n && !(is_open && r->definition.is_paused)) status->problem = buf_slice(&t->problem);
 	if (c) consumer_counts(c, &status->group);
@@ -262,6 +264,7 @@ enum flow_state flow_state_of(struct flows *flows, struct slice name, struct sta
 	struct flow_activity *activity = flow_activity_of(flows, o, station_stream_name(s));
 	status_take(&status, flows, o, activity, s);
 	*since_ns = status.tier_problem.n ? status.group.unreadable_since_ns : activity->last_error.time_ns;
+	if (status.run && status.run->restores.problem.n) *since_ns = 0; /* this wait does not end by itself */
 	status_deinit(&status);
 	return status.state;
 }

@@ -4,8 +4,10 @@
 
 #include <stdlib.h>
 
+#include "restored_streams.h"
 #include "thebes/api_run_as.h"
 #include "thebes/auth_principal.h"
+#include "thebes/flow_restore.h"
 #include "thebes/js_json.h"
 #include "thebes/js_reply.h"
 #include "thebes/stored_user.h"
@@ -72,6 +74,20 @@ static void flow_outline_add_tables(json_t *flow, const struct flows *all, const
 		flow_set_trouble(flow, "mishandles_keys", json_sprintf("%s" TABLE_AS_LOG_ADVICE, t.refusal));
 }
 
+/* The reason may name a target. A source or an inbox is missing while it is being restored. */
+static void flow_outline_check_restores(
+	json_t *flow, struct flows *all, struct local_client *viewer, const struct object *o)
+{
+	struct buf why = {};
+	const char *kind = flow_restore_trouble(all, o, flow_restores_accepted(all, o), &why);
+	if (kind && (!json_get_field(flow, "trouble") || strcmp(kind, FLOW_KIND_RESTORING) == 0))
+		flow_set_trouble(flow, kind,
+			flow_object_allows(all, viewer, o, FLOW_RUN, &(struct js_error) {})
+				? text_new(buf_slice(&why))
+				: json_string("one of its streams was restored from a backup"));
+	buf_deinit(&why);
+}
+
 static json_t *flow_outline_new(struct flows *all, struct local_client *viewer, const struct object *o)
 {
 	json_t *fields = flow_object_fields(o), *partitions = json_array();
@@ -106,6 +122,7 @@ static json_t *flow_outline_new(struct flows *all, struct local_client *viewer, 
 			flow_set_trouble(flow, "no_source",
 				json_sprintf("there is no station or stream %.*s", SLICE_FMT(p.text)));
 	}
+	flow_outline_check_restores(flow, all, viewer, o);
 	if (object_is_on_standby(all->tasks, o)) {
 		json_field_set(flow, "standby", json_true());
 		flow_set_trouble(flow, "standby", json_string(STANDBY_TEXT));

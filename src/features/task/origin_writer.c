@@ -237,6 +237,9 @@ static void writer_continue(struct io_timer *timer)
 	if (!target) {
 		(void)js_error_set(&w->error, JS_STATION_DENIED, "it does not exist");
 		writer_report(w, q->is_sealing ? WRITER_OUTDATED : WRITER_WAITING);
+	} else if (stream_catalogue_config(station_stream(target))->restored.index > w->restored_index_max) {
+		(void)js_error_set(&w->error, JS_STATION_DENIED, "it was restored from a backup");
+		writer_report(w, WRITER_WAITING);
 	} else if (q->target != station_group(target)) {
 		writer_forget_writes(w);
 		q->target = w->position = 0;

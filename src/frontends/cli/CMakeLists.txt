@@ -8,7 +8,7 @@ thebes_module(cli SOURCES cli.c command_line.c completion.c command_table.c opti
 	queues/queues.c queues/queue_report.c queues/job_get.c queues/job_name.c
 	move/move.c move/move_consumers.c move/move_messages.c move/move_requests.c
 	backup/backups.c backup/files.c backup/location.c backup/location_s3.c backup/progress.c backup/request.c backup/restore.c
-	backup/restore_confirm.c backup/restore_copy.c backup/restore_definitions.c backup/restore_existing.c backup/restore_expiry.c
+	backup/restore_confirm.c backup/restore_copy.c backup/restore_definitions.c backup/restore_existing.c backup/restore_expiry.c backup/restore_flows.c
 	backup/restore_mqtt.c backup/restore_station.c backup/save.c backup/save_cut.c backup/save_definitions.c backup/save_group.c backup/save_order.c backup/save_stream.c
 	dead_letters/dead_letters.c dead_letters/dead_letter_changes.c groups/give_up.c groups/jobs.c groups/cancel.c cluster/system.c
 	DEPS base jwt schema io diag wire conf net http s3 oidc log consumer backup station stations membership api alert apply query PRIVATE_DEPS PkgConfig::JANSSON PkgConfig::OPENSSL PkgConfig::SODIUM)

@@ -162,8 +162,7 @@ async def test_a_flow_applies_its_start_once(make_server, connect, tmp_path, is_
     run("station", "rm", "S", "-y")
     run("restore", tmp_path / "backup", "--station", "S")
     await fill(nc, "s", range(100, 110))
-    if is_paused:
-        run("flow", "resume", "copy")
+    run("flow", "resume", "copy", "--accept-loss")
     await holds(nc, "OUT", 13)
     assert await numbers(nc, "OUT") == [8, 9, 10, *range(100, 110)]
 

@@ -28,6 +28,7 @@ async def test_a_flow_continues_when_its_source_is_restored_on_a_slow_disk(make_
     run("backup", tmp_path / "backup")
     run("station", "rm", "S", "-y")
     run("restore", tmp_path / "backup", "--station", "S")
+    run("flow", "resume", "copy", "--accept-loss")
     await fill(nc, "s", range(3, 6))
     await holds(nc, "OUT", 6)
     assert await numbers(nc, "OUT") == list(range(6))

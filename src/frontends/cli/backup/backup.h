@@ -104,6 +104,7 @@ struct transfer {
 	uint64_t written_bytes, subject_count;
 	json_t *controls; /* owned, may be NULL: its keys are the subjects of the holds and snapshots to keep alive */
 	uint64_t kept_alive_ns;
+	json_t *manifest;         /* of a restore: borrowed */
 	int64_t skip_count;       /* of a restore (thebes/stream/skips.h) */
 	int64_t server_offset_ns; /* of a restore: the server's wall clock minus clock_ns */
 	bool is_store_encrypted;  /* on a node that has answered */

@@ -2,11 +2,12 @@
 /* thebes restore. Each step leaves alone what exists, so the command can be repeated after an interruption.
  *
  *   check for expired data ─> schemas ─> objects, with the flows paused ─> stations, whose groups the flows take over
- *   ─> users */
+ *   ─> users ─> the flows that have waited for these stations */
 #include "backup.h"
 
 #include <stdlib.h>
 
+#include "restore_flows.h"
 #include "thebes/connector.h"
 #include "thebes/object_secrets.h"
 #include "thebes/station.h"
@@ -182,7 +183,9 @@ static void run_restore_objects(struct restore_run *r)
 			run_note(r, outcome, json_get_text(object, "kind"), saved_object_label(object));
 		if (lacks_secrets && outcome != OUTCOME_FAILED) run_ask_for_secrets(r, object, outcome);
 		if (outcome <= OUTCOME_PRESENT) run_note_missing_secrets(r, object);
-		r->flow_count += outcome == OUTCOME_RESTORED && json_field_is(object, "kind", "flow");
+		if (outcome != OUTCOME_RESTORED || !json_field_is(object, "kind", "flow")) continue;
+		r->flow_count++;
+		manifest_note_new_flow(r->manifest, json_get_text(object, "name"));
 	}
 }
 
@@ -393,6 +396,7 @@ static int run_restore(struct restore_run *r)
 	struct location *l = &r->transfer.location;
 	if (!transfer_open(&r->transfer, false) || !(r->manifest = manifest_choose(l, o)))
 		return cli_fail(o, "%s", buf_str(&l->why));
+	r->transfer.manifest = r->manifest;
 	json_field_set(r->result, "number", json_integer(json_get_number(r->manifest, "number")));
 	json_field_set(r->result, "started", json_string(json_get_text(r->manifest, "started")));
 	run_choose_stations(r);
@@ -418,6 +422,8 @@ static int run_restore(struct restore_run *r)
 	else if (!*option_text(o, "as"))
 		run_warn_of_missing_copies(r);
 	run_wait_for_replicas(r);
+	if (run_goes_on(r) && !*option_text(o, "as"))
+		flows_finish_restore(&r->transfer, r->result, !run_is_of_one_station(r));
 	return run_report(r);
 }
 
@@ -439,6 +445,7 @@ int cli_restore(struct nats_conn *conn, const struct options *o)
 		.result = json_object() };
 	for (size_t i = 0; i < COUNT_OF(outcome_keys); i++) json_field_set(r.result, outcome_keys[i], json_array());
 	json_field_set(r.result, "expired", json_array());
+	json_field_set(r.result, "flows", json_array());
 	int code = run_restore(&r);
 	location_close(&r.transfer.location);
 	json_t *owned[] = { r.manifest, r.definitions, r.stations, r.replicated, r.result };

@@ -7,7 +7,9 @@
  *   for each partition: request ─> chunks … ─> all answer to padding ─> last chunks ─> all are shown */
 #include "backup.h"
 
+#include "restore_flows.h"
 #include "thebes/base/command_words.h"
+#include "thebes/flow_restore.h"
 #include "thebes/mqtt_store_name.h"
 #include "thebes/s2.h"
 
@@ -179,7 +181,8 @@ static bool sending_send_archive(struct sending *s, size_t index)
 	sending_publish(s, index, FIRST_FRAME, true);
 	buf_append_str(&s->raw, "NATSARC1");
 	while (entry.item.kind != ARCHIVE_END && !s->has_failed && (e = backup_walk_next(&walk, &entry)) == OK) {
-		renaming_append(&renaming, &s->raw, &entry);
+		if (renaming.is_on || !saved_group_append(t, s->partitions[index].stream, &entry, &s->raw))
+			renaming_append(&renaming, &s->raw, &entry);
 		expiry_scan_item(&scan, &entry.item);
 		progress_add(&t->progress, entry.item.kind == ARCHIVE_MSG);
 		(void)sending_flush(s, index, entry.item.kind == ARCHIVE_END);
@@ -207,11 +210,13 @@ static bool stream_delete(struct transfer *t, const char *name)
 	return is_deleted;
 }
 
-/* The server makes the inbox of a flow as soon as the flow exists. */
+/* The server makes the inbox of a flow as soon as the flow exists. A flow waits if that is not restored with its other
+ * streams, so an empty one is replaced too. */
 static bool stream_is_new_inbox(json_t *info, json_t *saved)
 {
 	return slice_has_prefix(slice_of_str(json_get_text(saved, "name")), SLICE("flow~")) &&
-	       json_get_number(info, "state.last_seq") == 0 && json_get_number(saved, "state.last_seq") > 0;
+	       json_get_number(info, "state.last_seq") == 0 &&
+	       (json_get_number(saved, "state.last_seq") > 0 || json_get_flag(saved, NEW_FLOW_KEY));
 }
 
 /* Returns the end of the advice to remove the station. */
@@ -316,6 +321,7 @@ static bool sending_begin(struct sending *s, size_t index)
 		json_object_get(p->stream, "state"), "thebes_resume_flows", !*option_text(t->options, "as"),
 		"thebes_created", json_object_get(p->stream, "created"), "thebes_last_seq",
 		json_object_get(p->stream, "mirrored_seq"));
+	json_field_set(body, FLOW_BACKUP_KEY, json_integer(manifest_id(t->manifest)));
 	if (t->skip_count) json_field_set(body, "thebes_skip_sequences", json_integer(t->skip_count));
 	json_t *answer = NULL;
 	bool may_begin = true;

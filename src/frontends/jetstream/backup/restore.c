@@ -10,7 +10,7 @@
 #include "thebes/advisory.h"
 #include "thebes/archive.h"
 #include "backup/restore.h"
-#include "thebes/flow.h"
+#include "thebes/flow_restore.h"
 #include "thebes/internal_streams.h"
 #include "thebes/js_reply.h"
 #include "thebes/mirror_backup.h"
@@ -449,6 +449,12 @@ static void restore_shown(struct catalogue_req *r)
 		restore_next_stage(w);
 }
 
+/* The index is that of the change which follows, or lower. */
+static void restore_note_index(struct restore *w)
+{
+	if (w->config.restored.backup) w->config.restored.index = catalogue_index(w->api->catalogue) + 1;
+}
+
 static void restore_show(struct restore *w)
 {
 	struct membership *cluster = w->api->membership;
@@ -463,6 +469,7 @@ static void restore_show(struct restore *w)
 	}
 	w->in_progress = true;
 	w->catalogue_req = (struct catalogue_req) { .done = restore_shown, .members = members };
+	restore_note_index(w);
 	catalogue_stream_update(w->api->catalogue, w->account->name, &w->config, &w->catalogue_req);
 }
 
@@ -677,8 +684,19 @@ struct restore_options {
 	uint64_t bytes;
 	uint64_t last_seq; /* the stream's last sequence is at least this */
 	int64_t created_ns, skip_count;
-	bool resumes_flows;
+	uint64_t backup;
+	enum restore_flows flows;
 };
+
+/* Returns 0 for a restore that no flow has to wait for. */
+static uint64_t restore_backup_id(const struct api *a, const struct restore_options *o)
+{
+	if (o->flows == RESTORE_FLOWS_NONE || log_format_level_refusal(a->upgrade->log, FLOW_RESTORE_FORMAT_LEVEL))
+		return 0;
+	if (o->backup) return o->backup;
+	/* Until level 11, `thebes restore` does not name its backup. That of a single stream fits no other. */
+	return o->flows == RESTORE_FLOWS_ALL ? 1 : io_random_u64(a->io) >> 11 | 2;
+}
 
 /* Replaces the body of the request by the configuration in it. */
 static bool take_config(struct api_request *r, struct restore_options *o)
@@ -689,12 +707,13 @@ static bool take_config(struct api_request *r, struct restore_options *o)
 		return false;
 	}
 	const struct js_param options[] = { { "thebes_last_seq", JS_U64, &o->last_seq },
-		{ "thebes_created", JS_TIME, &o->created_ns } };
+		{ "thebes_created", JS_TIME, &o->created_ns }, { FLOW_BACKUP_KEY, JS_U64, &o->backup } };
 	if (!api_body(r, options, COUNT_OF(options), &root)) return false;
 	const struct js_param params[] = { { "bytes", JS_U64, &o->bytes }, { "last_seq", JS_U64, &(uint64_t) { 0 } } };
 	config = js_json_get(root, "config");
-	o->resumes_flows = json_is_true(json_object_get(root, "thebes_resume_flows"));
-	if (o->resumes_flows) config_describe_inbox(r, config);
+	const json_t *resumes_flows = json_object_get(root, "thebes_resume_flows");
+	if (resumes_flows) o->flows = json_is_true(resumes_flows) ? RESTORE_FLOWS_ALL : RESTORE_FLOWS_NONE;
+	if (o->flows != RESTORE_FLOWS_NONE) config_describe_inbox(r, config);
 	bool good = js_json_params(js_json_get(root, "state"), params, COUNT_OF(params), &r->error) &&
 		    api_skip_count(r, js_json_get(root, "thebes_skip_sequences"), &o->skip_count);
 	char *text = json_is_object(config) ? json_dumps(config, JSON_COMPACT) : NULL;
@@ -738,7 +757,7 @@ void api_stream_restore(struct api_request *r)
 		.account = r->account,
 		.request = r,
 		.stream = mem_strdup(r->stream),
-		.resumes_flows = o.resumes_flows,
+		.flows = o.flows,
 		.created_ns = o.created_ns,
 		.skip_count = o.skip_count,
 		.end_seq = o.last_seq,
@@ -756,8 +775,10 @@ void api_stream_restore(struct api_request *r)
 	list_init(&w->consumers);
 	list_push_back(&jetstream_work_of_api(r->api)->restores, &w->link);
 	stream_config_copy(&w->config, &r->config);
+	w->config.restored.backup = restore_backup_id(r->api, &o);
+	restore_note_index(w);
 	struct stream_config config;
-	stream_config_for_restore(&config, &r->config);
+	stream_config_for_restore(&config, &w->config);
 	if (diag_fault(r->api->diag, FAULT_bug_restore_served_early)) config.is_restoring = false;
 	r->in_catalogue = true;
 	catalogue_stream_create(r->api->catalogue, r->account->name, &config, &w->catalogue_req);

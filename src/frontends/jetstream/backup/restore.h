@@ -38,6 +38,13 @@ struct restore_owners {
 	bool keeps_saved; /* the server has users */
 };
 
+/* The flows that continue from their groups and inboxes in the backup. */
+enum restore_flows : uint8_t {
+	RESTORE_FLOWS_OF_STREAM, /* those that read a stream of this name, which may not be the saved name */
+	RESTORE_FLOWS_ALL,
+	RESTORE_FLOWS_NONE, /* of a copy */
+};
+
 struct restore {
 	struct list link;
 	struct api *api;
@@ -45,10 +52,10 @@ struct restore {
 	struct api_request *request; /* until it is answered */
 	char *stream;                /* owned: its name */
 	struct stream_config config; /* as requested */
-	bool resumes_flows;          /* flows continue from their groups and inboxes in the backup */
-	bool has_sink;               /* one of those writes to a connector */
-	bool changes_keys;           /* that connector gets the saved messages with other keys than before */
-	bool is_marked;              /* the stream has logged that it is being restored */
+	enum restore_flows flows;
+	bool has_sink;     /* one of these flows writes to a connector */
+	bool changes_keys; /* that connector gets the saved messages with other keys than before */
+	bool is_marked;    /* the stream has logged that it is being restored */
 	struct restore_owners owners;
 	struct buf client;     /* api_request.client */
 	int64_t start_wall_ns; /* 0: the client could not send chunks yet */

@@ -2,7 +2,7 @@
 /* restore_items — an archive mixes messages with consumers and removals, which can be restored only after the last
  * message. So a message is proposed at once, and the other items are collected for the later stages (restore.c). */
 #include "backup/restore.h"
-#include "thebes/flow.h"
+#include "thebes/flow_restore.h"
 #include "thebes/stream/finished.h"
 #include "thebes/stream/job_ids.h"
 #include "thebes/stream/memory.h"
@@ -29,8 +29,12 @@ static struct consumer_backup *consumer_of(struct restore *w, struct slice name)
 static void restore_give_to_flow(struct restore *w, struct consumer_backup *b, const struct archive_item *item)
 {
 	struct buf annotation = { 0 };
-	flow_restored_annotation_print(
-		&annotation, w->api->catalogue, w->account->name, slice_of_str(w->stream), item->name, item->text);
+	const struct restored_group group = {
+		.account = w->account->name, .stream = slice_of_str(w->stream), .name = item->name, .saved = item->text
+	};
+	if (w->flows == RESTORE_FLOWS_OF_STREAM && !flow_reads_restored_group(w->api->catalogue, &group)) return;
+
+	flow_restored_annotation_print(&annotation, w->api->catalogue, w->api->upgrade->log, &group);
 	if (annotation.n) consumer_backup_set_annotation(b, buf_str(&annotation));
 	w->has_sink |= flow_restored_has_sink(w->api->catalogue, w->account->name, item->name);
 	buf_deinit(&annotation);
@@ -140,7 +144,7 @@ static bool restore_check_item(struct restore *w, const struct archive_item *ite
 		restore_fail(w, JS_STREAM_RESTORE, w->check.refusal);
 		return false;
 	}
-	if (item->kind == ARCHIVE_CONSUMER && w->resumes_flows) restore_give_to_flow(w, b, item);
+	if (item->kind == ARCHIVE_CONSUMER && w->flows != RESTORE_FLOWS_NONE) restore_give_to_flow(w, b, item);
 	return true;
 }
 

@@ -19,13 +19,13 @@
 #include "backup/snapshot.h"
 #include "thebes/auth_creator.h"
 #include "thebes/archive.h"
-#include "thebes/flow.h"
+#include "thebes/flow_restore.h"
 #include "thebes/mirror_backup.h"
 #include "thebes/old_keys.h"
 #include "thebes/s2.h"
 
 enum { FRAME_BYTES = 64 * 1024, STEP_BYTES = 2 * SNAPSHOT_READ_BYTES, KEPT_STEP_MSGS = 8192 };
-enum { CONSUMER_TEXT_BYTES_MAX = ARCHIVE_TEXT_MAX - 64 * 1024 }; /* leaves room for the missed messages of a flow */
+enum { CONSUMER_TEXT_BYTES_MAX = ARCHIVE_TEXT_MAX - 256 * 1024 }; /* leaves room for the plan of a flow */
 
 static void append_entry(
 	struct buf *b, struct slice name, int64_t time_ns, uint64_t seq, struct slice header, struct slice payload)
@@ -180,14 +180,14 @@ static bool append_consumer(void *arg, struct consumer *c)
 		consumer_backup_print_head(&json, c);
 		to->has_failed = !large_consumer_add(to->w, c);
 	}
-	flow_group_save_missed(&json, c);
+	flow_group_save_plan(&json, c);
 	append_entry(&to->w->raw, buf_slice(&name), to->now_ns, 0, SLICE_NULL, buf_slice(&json));
 	buf_deinit(&name);
 	buf_deinit(&json);
 	return !to->has_failed;
 }
 
-/* Readers that do not know the members about sources, keys, the creator, early acks and epochs ignore them. */
+/* Readers that do not know the members about sources, flows, keys, the creator, early acks and epochs ignore them. */
 static void append_state(struct snapshot *w, const struct station *s, struct slice state, int64_t now_ns)
 {
 	struct buf text = { 0 };
@@ -195,6 +195,7 @@ static void append_state(struct snapshot *w, const struct station *s, struct sli
 	stream_epochs(station_stream(s), &epochs);
 	buf_append_slice(&text, slice_first(state, state.n - 1)); /* without the closing brace */
 	mirror_backup_print(&text, w->api->stations, s);
+	flow_positions_print(&text, w->api->stations, s);
 	old_keys_print(&text, w->api->upgrade->log, w->api->catalogue, s);
 	if (station_listed_config(s)->creator) json_put_str(&text, CREATOR_KEY, station_listed_config(s)->creator);
 	if (station_listed_config(s)->is_early_by_default) json_put_bool(&text, EARLY_DEFAULT_KEY, true);

@@ -201,9 +201,11 @@ async def fail_over(trial):
 
 
 async def restore_backup(trial, copy):
-    """The manual lets a flow continue from the saved position, and a mirror stop."""
+    """A flow continues from the saved position once that is accepted, and a mirror may stop."""
     await trial.origin.command("station", "rm", ORIGIN, "-y")
     await trial.origin.command("restore", copy.directory, "--station", ORIGIN, "--skip-sequences", 0)
+    for flow in (target for target in trial.targets if isinstance(target, Flow)):
+        await trial.origin.command("flow", "resume", flow.name, "--accept-loss")
     for write in trial.ledger.writes.values():
         write.may_repeat |= {*FLOWS, "late-flow"}
     trial.was_recreated = True

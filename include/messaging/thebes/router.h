@@ -19,6 +19,7 @@
 struct account;
 struct auth_session;
 struct congestion;
+struct diag;
 struct msg_trace;
 struct sink;
 struct stream_preview;
@@ -48,6 +49,7 @@ enum msg_flags {
 	MSG_IS_JOB = 65536,     /* one cluster's queue stores it: no stream behind a link but `job_link` does */
 	MSG_IS_URGENT =
 		131072, /* small, and later requests of any account rely on it: it passes the backlog of a route */
+	MSG_MAPPED_FROM_LEAF = 262144, /* received over a leaf connection, but for any node and queue group */
 };
 
 /* Who may receive a message that the server publishes on behalf of a requester. The server has all permissions; the
@@ -224,6 +226,12 @@ static inline struct sink_leaf sink_leaf(struct sink *sink, const struct sub *s)
 {
 	return sink && sink->ops->leaf ? sink->ops->leaf(sink, s) : (struct sink_leaf) { 0 };
 }
+/* Returns the cluster from which the message has come over a leaf connection, or an empty slice. It never returns there. */
+static inline struct slice msg_leaf_cluster(const struct msg *m)
+{
+	const bool is_from_link = m->flags & (MSG_FROM_LEAF | MSG_MAPPED_FROM_LEAF | MSG_FROM_PEER);
+	return is_from_link ? sink_leaf(m->from, nullptr).cluster : SLICE_NULL;
+}
 /* The destination of a reply of the server. */
 struct reply_to {
 	struct slice subject; /* empty: no reply is expected */
@@ -314,6 +322,7 @@ struct router {
 	struct buf
 		*served_groups; /* borrowed, or NULL: gets the queue groups that accept a message with MSG_BY_STREAM */
 	struct router_tap *tap; /* borrowed, or NULL (thebes/pull_tracker.h) */
+	struct diag *diag;      /* borrowed, or NULL outside a cluster: for planted bugs */
 	/* private from here on */
 	uint64_t seed;
 	size_t queue_sub_count; /* subs with is_of_queue */

@@ -62,11 +62,6 @@ bool leaf_keeps(const struct leaf *l, struct slice subject)
 	       leaf_subject_is_of_streaming(subject, l->leafs->host.conf->streaming.cluster_id);
 }
 
-static struct slice msg_leaf_cluster(const struct msg *m)
-{
-	return m->flags & (MSG_FROM_LEAF | MSG_FROM_PEER) ? sink_leaf(m->from, NULL).cluster : SLICE_NULL;
-}
-
 static bool leaf_may_send(struct leaf *l, const struct sub *s, const struct msg *m)
 {
 	struct slice subject = m->to.n ? m->to : m->subject, from = msg_leaf_cluster(m);
@@ -427,7 +422,7 @@ static void leaf_publish_mapped(struct msg m)
 		   !auth_is_for_server(&(struct msg) { .subject = buf_slice(&subject) })) {
 		if (m.trace) msg_trace_mapping(&m, buf_slice(&subject));
 		m.subject = buf_slice(&subject);
-		m.flags &= MSG_TRACE_ONLY | MSG_IS_JOB;
+		m.flags = (m.flags & (MSG_TRACE_ONLY | MSG_IS_JOB)) | MSG_MAPPED_FROM_LEAF;
 		(void)account_publish(m.account, &m);
 	}
 	buf_deinit(&subject);

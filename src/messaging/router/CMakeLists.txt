@@ -1,3 +1,3 @@
 thebes_module(router
 	SOURCES router.c preview.c topic.c trie.c cache.c watch.c object_routes.c
-	DEPS base wire)
+	DEPS base diag wire)

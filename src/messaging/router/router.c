@@ -5,6 +5,7 @@
  * has returned. */
 #include "router_internal.h"
 
+#include "thebes/diag.h"
 #include "thebes/object_routes.h"
 
 void router_init(struct router *r, uint64_t seed)
@@ -331,10 +332,13 @@ bool router_was_imported(const struct router *r, struct slice queue)
 	return false;
 }
 
+static bool router_has_bug(struct router *r, enum fault bug) { return r->diag && diag_fault(r->diag, bug); }
+
 /* Gives each member of the cluster the same chance, wherever the publisher is. A group of the server takes the nearest. */
 static bool cluster_deliver(struct router *r, const struct queue_choice *q, bool is_internal)
 {
-	const uint64_t remote = is_internal ? 0 : remote_weight(r, q, ON_OTHER_NODES);
+	const bool prefers_local = is_internal || router_has_bug(r, FAULT_bug_queue_prefers_local);
+	const uint64_t remote = prefers_local ? 0 : remote_weight(r, q, ON_OTHER_NODES);
 	if (remote && prng_below(&r->prng, q->local_weight + remote) < remote)
 		return remote_deliver(r, q, ON_OTHER_NODES) || local_deliver(r, q->local, q->local_count, q->msg);
 	return local_deliver(r, q->local, q->local_count, q->msg) || remote_deliver(r, q, ON_OTHER_NODES);
@@ -357,7 +361,7 @@ static bool members_deliver(struct router *r, const struct queue_choice *q, stru
 		       nearest_deliver(r, q->match, q->remote, q->remote_count, q->msg);
 
 	if (local_deliver(r, q->local, q->local_count, q->msg) || remote_deliver(r, q, BEHIND_OWN_LEAFS)) return true;
-	return !is_internal && queue_may_redirect(q) &&
+	return !is_internal && queue_may_redirect(q) && !router_has_bug(r, FAULT_bug_queue_not_redirected) &&
 	       (remote_deliver(r, q, ON_OTHER_NODES) || remote_deliver(r, q, BEHIND_PEER_SPOKES));
 }
 

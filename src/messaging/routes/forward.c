@@ -84,11 +84,6 @@ static struct sink_leaf forward_leaf(struct sink *sink, const struct sub *s)
 	return (struct sink_leaf) { .cluster = CONTAINER_OF(sink, struct route, sink)->leaf_cluster };
 }
 
-static struct slice message_leaf_cluster(const struct msg *m)
-{
-	return m->flags & (MSG_FROM_LEAF | MSG_FROM_PEER) ? sink_leaf(m->from, NULL).cluster : SLICE_NULL;
-}
-
 static bool forward_has_interest(struct sink *sink, const struct sub *s, const struct msg *m)
 {
 	const struct buf *guards = &CONTAINER_OF((uintptr_t)s, struct remote_sub, sub)->guards;
@@ -123,8 +118,8 @@ static bool forward_deliver(struct sink *sink, struct sub *s, const struct msg *
 	if (forward_redirect_count(m) && !(r->features & ROUTE_TAKES_REDIRECTS)) return false;
 	if (s->queue.n && !forward_has_interest(sink, s, m)) return false; /* another member gets it */
 	if (forward_would_return_to_mqtt(s, m)) return false;
-	if (s->leaf != SUB_NO_LEAF && message_leaf_cluster(m).n &&
-		slice_eq(message_leaf_cluster(m), forward_leaf(sink, s).cluster))
+	if (s->leaf != SUB_NO_LEAF && msg_leaf_cluster(m).n &&
+		slice_eq(msg_leaf_cluster(m), forward_leaf(sink, s).cluster))
 		return false;
 	if (s->leaf != SUB_NO_LEAF && !msg_may_cross_leaf(m)) return false;
 	/* A stored consumer can have a deliver subject that is refused for a new one. */
@@ -175,7 +170,7 @@ static void forward_send(struct cluster *c, const struct forward_pick *first, co
 		.payload = m->payload,
 		.audience = m->audience,
 		.redirect_count = forward_redirect_count(m),
-		.leaf_cluster = message_leaf_cluster(m),
+		.leaf_cluster = msg_leaf_cluster(m),
 	};
 	struct buf mark = { 0 }; /* for the leaf connections of that node */
 	buf_clear(&c->queues);

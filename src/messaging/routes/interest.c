@@ -86,6 +86,7 @@ struct cluster_account *cluster_account_get(struct cluster *c, struct slice name
 	a = NEW(struct cluster_account);
 	a->cluster = c;
 	a->account = auth_account_get(c->host.auth, name);
+	a->account->router.diag = c->diag;
 	a->watch.on_interest = interest_announce;
 	a->watch.on_sub = interest_announce_leaf;
 	map_put(&c->accounts, a);

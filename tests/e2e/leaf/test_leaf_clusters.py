@@ -130,3 +130,19 @@ async def test_isolated_spokes_reach_only_the_hub(sites, connect):
     await settle(two, at_hub)
     with pytest.raises(NoRespondersError):
         await two.request("service", timeout=30)
+
+
+async def test_a_message_that_the_hub_maps_does_not_return_to_its_cluster(sites, connect):
+    hubs = [sites.hub(name=f"h{i}", config=f"{text}\nmappings {{ old: new }}")
+            for i, text in enumerate(cluster_of("centre", 2))]
+    spokes = [sites.spoke("thebes", hubs[at], name=f"s{i}", config=text)
+              for i, (at, text) in enumerate(zip((0, 0, 1), cluster_of("edge", 3)))]
+    clients = [await connect(server) for server in hubs + spokes]
+    subs = [await client.subscribe("new") for client in clients]
+    await settle_all(clients)
+
+    await clients[2].publish("old")
+
+    for _ in range(2):  # to the hub, and back
+        await settle_all(clients)
+    assert [sub.pending_msgs for sub in subs] == [1, 1, 0, 0, 0]

@@ -131,6 +131,7 @@ static enum err node_listen_clients(struct node *n)
 	n->clients.info.host = slice_of_str(n->info_host);
 	n->clients.info.domain = slice_of_str(n->conf.jetstream.domain);
 	node_log_listening(n, "Listening for client connections on", l->host, n->monitor.client_addr.port);
+	if (n->conf.proxy_protocol) diag_line(&n->diag, DIAG_INFO, "PROXY protocol enabled for client connections");
 	if (n->conf.tls.is_on || n->conf.tls.is_by_proxy)
 		diag_line(&n->diag, DIAG_INFO, "TLS %s for client connections",
 			n->conf.allow_non_tls ? "available" : "required");

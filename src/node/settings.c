@@ -63,6 +63,7 @@ struct client_options settings_client(const struct conf *c)
 		.tls_verify = c->tls.verify,
 		.allow_non_tls = c->allow_non_tls,
 		.tls_by_proxy = c->tls.is_by_proxy,
+		.proxy_protocol = c->proxy_protocol,
 		.trace_headers = c->trace_headers,
 		.traced_bytes_max = c->max_traced_msg_len,
 	};
@@ -118,6 +119,7 @@ static enum err tls_context_make(
 		.ca = buf_slice(&pem[TLS_CA]),
 		.crl = buf_slice(&pem[TLS_CRL]),
 		.verify = c->verify,
+		.is_verify_optional = c->is_verify_optional,
 		.is_client = c->is_client,
 		.is_1_3_only = strcmp(c->min_version, "1.3") == 0,
 		.others = others,
@@ -128,6 +130,7 @@ static enum err tls_context_make(
 		.stapling = c->ocsp == CONF_OCSP_NEVER    ? TLS_STAPLE_NONE
 			    : c->ocsp == CONF_OCSP_ALWAYS ? TLS_STAPLE_ALL
 							  : TLS_STAPLE_MARKED,
+		.ocsp_skew_s = (int64_t)(c->ocsp_skew_ns / NS_PER_S),
 	};
 	enum err e = tls_context_new(out, &o, part, why);
 	mem_free(others);
@@ -207,7 +210,7 @@ enum err settings_monitor_tls(struct io *io, const struct conf *c, struct tls_co
 {
 	struct conf_tls tls = c->tls;
 	tls.is_on = c->https.is_on;
-	tls.verify = tls.verify_and_map = false;
+	tls.verify = tls.verify_and_map = tls.is_verify_optional = false;
 	tls.crl_file = NULL;
 	tls.pinned_certs = (struct conf_strings) { 0 };
 	enum err e = settings_tls(io, &tls, "tls", out, why);

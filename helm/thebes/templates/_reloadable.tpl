@@ -105,6 +105,7 @@ accounts_resolver:
 resolver_tls: true
 resolver_preload: true
 resolver_pinned_accounts: true
+allowed_algorithms: true
 default_sentinel: true
 mappings: true
 maps: true
@@ -316,6 +317,7 @@ leafnodes:
   reconnect_delay: true
   reconnect_interval: true
   ping_interval: true
+  ping_max: true
   dial_timeout: true
   min_version: true
   min_ver: true
@@ -332,6 +334,7 @@ leaf:
   reconnect_delay: true
   reconnect_interval: true
   ping_interval: true
+  ping_max: true
   dial_timeout: true
   min_version: true
   min_ver: true

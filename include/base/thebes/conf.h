@@ -121,10 +121,11 @@ enum conf_ocsp_mode { CONF_OCSP_NEVER, CONF_OCSP_AUTO, CONF_OCSP_MUST, CONF_OCSP
 
 /* TLS for one kind of connection. */
 struct conf_tls {
-	bool is_on;          /* certificate and key are set, and TLS is not switched off */
-	bool enabled;        /* as configured; a tls map without `enabled` is on */
-	bool verify;         /* require client certificates */
-	bool verify_and_map; /* the certificate selects the user; sets `verify` */
+	bool is_on;              /* certificate and key are set, and TLS is not switched off */
+	bool enabled;            /* as configured; a tls map without `enabled` is on */
+	bool verify;             /* require client certificates */
+	bool verify_and_map;     /* the certificate selects the user; sets `verify` */
+	bool is_verify_optional; /* without `verify`: verify the certificates of those clients that have one */
 	/* An empty map with allow_non_tls: a proxy in front of the server terminates TLS, and INFO announces TLS. */
 	bool is_by_proxy;
 	bool is_client;                             /* this server dials; certificate and key may be NULL */
@@ -138,6 +139,7 @@ struct conf_tls {
 	bool is_first;           /* the handshake precedes INFO */
 	uint64_t fallback_ns;    /* with is_first: a client that is silent for this long gets INFO first; 0: never */
 	enum conf_ocsp_mode ocsp;
+	uint64_t ocsp_skew_ns;
 };
 
 struct conf_trusted_key {
@@ -249,6 +251,7 @@ struct conf_leaf {
 	const char *min_version;
 	bool no_advertise, is_isolated;
 	uint64_t auth_timeout_ns, reconnect_ns, dial_timeout_ns, ping_interval_ns;
+	int64_t ping_max; /* 0: the top-level one */
 	struct {
 		uint64_t interval_ns;
 		int64_t max;
@@ -317,7 +320,7 @@ struct conf {
 	/* identity */
 	const char *server_name; /* NULL: the server's id */
 	const char *backup_key;  /* NULL: secrets stay out of backups */
-	struct conf_strings server_tags, outbound_allow, proxy_allow;
+	struct conf_strings server_tags, outbound_allow, proxy_allow, allowed_algorithms;
 	bool proxy_from_environment;
 	struct conf_pair *default_domains; /* owned: account and domain */
 	size_t default_domain_count;
@@ -363,10 +366,12 @@ struct conf {
 
 	struct conf_tls tls;          /* for clients */
 	bool allow_non_tls;           /* accept plain connections beside TLS */
+	bool proxy_protocol;          /* clients may begin with a header of the PROXY protocol */
 	int64_t handshakes_per_s_max; /* of clients; <= 0: no limit */
 	struct {
 		enum conf_ocsp_mode mode;
 		struct conf_strings urls;
+		uint64_t skew_ns;
 	} ocsp;
 
 	/* links to other nodes */

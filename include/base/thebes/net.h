@@ -176,6 +176,8 @@ struct conn_ops {
 	bool (*owes_whole_writes)(const struct conn *c);
 	/* Returns true if the peer has a reason not to read now, so that write_deadline_ns does not apply. May be NULL. */
 	bool (*is_excused)(const struct conn *c);
+	/* Returns the peer's address for log lines, if that may differ from the socket's. May be NULL. */
+	struct io_addr (*get_peer)(const struct conn *c);
 	/* Last callback: the owner may free the memory. */
 	void (*on_closed)(struct conn *c);
 	/* The owner limits the output and detects a dead peer, so write_deadline_ns applies only after the close. */
@@ -346,10 +348,11 @@ struct tls_options {
 	/* PEM, borrowed for the call: the server's chain, its key, and the authorities for client certificates (may
 	 * be empty). */
 	struct slice cert, key, ca;
-	struct slice crl; /* revocation lists in PEM or DER, borrowed for the call; may be empty */
-	bool verify;      /* require a certificate of the peer, signed by `ca` or, if empty, by the system */
-	bool is_1_3_only; /* else TLS 1.2 and later */
-	bool is_client;   /* `cert` and `key` may be empty */
+	struct slice crl;        /* revocation lists in PEM or DER, borrowed for the call; may be empty */
+	bool verify;             /* require a certificate of the peer, signed by `ca` or, if empty, by the system */
+	bool is_verify_optional; /* without `verify`: a client may have no certificate, but one that it has is verified */
+	bool is_1_3_only;        /* else TLS 1.2 and later */
+	bool is_client;          /* `cert` and `key` may be empty */
 	/* Further certificates of a server. A client gets the first one that has the name it asks for, else `cert`. */
 	const struct tls_identity *others;
 	size_t other_count;
@@ -357,6 +360,7 @@ struct tls_options {
 	struct tls_names ciphers, curves;
 	struct tls_names pins; /* the peer's public key must have one of these SHA-256 digests, in hex */
 	enum tls_stapling stapling;
+	int64_t ocsp_skew_s; /* by which a responder's clock may be ahead */
 };
 enum tls_part { TLS_CERT, TLS_KEY, TLS_CA, TLS_CRL, TLS_OTHERS, TLS_CIPHERS, TLS_CURVES, TLS_PINS, TLS_STAPLING };
 /* The certificates of a server or client; shared by its conns. May be created on any thread; its references belong to the

@@ -48,6 +48,7 @@ struct client_options {
 	bool tls_verify;          /* INFO announces that client certificates are required */
 	bool allow_non_tls;       /* accept plain connections beside TLS */
 	bool tls_by_proxy;        /* INFO announces TLS, which a proxy in front of the server terminates */
+	bool proxy_protocol;      /* a connection may begin with a PROXY header, which names the client's address */
 	bool trace_headers;       /* trace only the headers of messages that have headers */
 	int64_t traced_bytes_max; /* limit of traced bytes per message */
 };
@@ -185,12 +186,13 @@ struct client {
 	struct io_timer timer;
 	uint64_t id;
 	struct io_addr peer;
-	bool is_tls_pending;    /* the TLS handshake is not complete */
-	bool needs_info;        /* the first INFO waits for the TLS handshake */
-	bool tls_open;          /* TLS or not is decided by the first byte */
-	bool is_login_required; /* only CONNECT is accepted before login */
-	bool is_filtered;       /* has or had a subscription that covers denied subjects: check each delivery */
-	bool pong_seen;         /* the first PING was answered: the client can handle an INFO at any time */
+	bool awaits_proxy_header : 1; /* `peer` may still be that of a load balancer */
+	bool is_tls_pending : 1;      /* the TLS handshake is not complete */
+	bool needs_info;              /* the first INFO waits for the TLS handshake */
+	bool tls_open;                /* TLS or not is decided by the first byte */
+	bool is_login_required;       /* only CONNECT is accepted before login */
+	bool is_filtered;             /* has or had a subscription that covers denied subjects: check each delivery */
+	bool pong_seen;               /* the first PING was answered: the client can handle an INFO at any time */
 	int64_t start_wall_ns;
 	uint64_t start_ns, last_in_ns, rtt_ns, ping_sent_ns;
 	uint32_t pings_out;

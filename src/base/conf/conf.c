@@ -93,6 +93,7 @@ static void load_defaults(struct conf_read *r)
 		SECTION_MQTT,
 		SECTION_MQTT_AUTHORIZATION,
 		SECTION_MQTT_TLS,
+		SECTION_OCSP,
 	};
 	struct conf *c = r->conf;
 	for (size_t i = 0; i < COUNT_OF(of_conf); i++) conf_read_defaults(r, of_conf[i], c);

@@ -47,12 +47,12 @@ static void derive_leaf_pings(struct conf_read *r, bool has_top_interval)
 {
 	struct conf *c = r->conf;
 	c->leaf.pings.interval_ns = c->leaf.ping_interval_ns;
-	c->leaf.pings.max = c->ping_max;
+	c->leaf.pings.max = c->leaf.ping_max ? c->leaf.ping_max : c->ping_max;
 	if (is_set(r, SECTION_LEAFNODES, "ping_interval")) return;
 
 	if (has_top_interval)
 		c->leaf.pings.interval_ns = c->ping_interval_ns;
-	else if (c->ping_max < 2)
+	else if (c->leaf.pings.max < 2)
 		c->leaf.pings.max = 2; /* one interval can pass between two PINGs of a side that does not read */
 }
 
@@ -449,6 +449,10 @@ void conf_check_tls(struct conf_read *r, enum conf_section section, const struct
 			tls->cert_file  ? "only cert_file"
 			: tls->key_file ? "only key_file"
 					: "neither");
+	if (tls->is_verify_optional && tls->verify_and_map)
+		conf_error(r->report, place_of(r, section, "verify"),
+			"%s.verify: expected true, because verify_and_map requires a certificate, found optional",
+			title);
 	if (strcmp(tls->min_version, "1.2") != 0 && strcmp(tls->min_version, "1.3") != 0)
 		conf_error(r->report, place_of(r, section, "min_version"),
 			"%s.min_version: expected \"1.2\" or \"1.3\", found \"%.40s\"", title, tls->min_version);
@@ -464,7 +468,8 @@ static void check_tls(struct conf_read *r)
 	c->tls.is_on = at.file && (c->tls.enabled || !is_set(r, SECTION_TLS, "enabled"));
 	if (!c->tls.is_on) return;
 	c->tls.verify |= c->tls.verify_and_map;
-	if (c->allow_non_tls && !c->tls.cert_file && !c->tls.key_file && !c->tls.ca_file && !c->tls.verify) {
+	const bool verifies = c->tls.verify || c->tls.is_verify_optional;
+	if (c->allow_non_tls && !c->tls.cert_file && !c->tls.key_file && !c->tls.ca_file && !verifies) {
 		c->tls.is_by_proxy = true;
 		c->tls.is_on = false;
 		return;
@@ -482,7 +487,7 @@ bool conf_try_tls(
 	if (!is_usable) conf_error(r->report, place, "%s.%s: %s", title, key, buf_str(&why));
 	for (const char *line = buf_str(&why), *end; is_usable && (end = strchr(line, '\n')) != NULL; line = end + 1)
 		conf_warn(r->report, place, "%s.%s: %.*s", title, key, (int)(end - line), line);
-	if (is_usable && tls->crl_file && !tls->verify && !tls->is_client)
+	if (is_usable && tls->crl_file && !tls->verify && !tls->is_verify_optional && !tls->is_client)
 		conf_warn(r->report, place, "%s.crl_file: has no effect without verify", title);
 	buf_deinit(&why);
 	return is_usable;
@@ -494,6 +499,30 @@ static void check_tls_files(struct conf_read *r, enum conf_section section, cons
 	if (tls->is_on && r->report->error_count == 0) (void)conf_try_tls(r, section, tls, NULL);
 }
 
+/* This server has only Ed25519, in both versions of JWTs. So it can follow only a list that allows all of that. */
+static void check_allowed_algorithms(struct conf_read *r)
+{
+	const struct conf_strings *names = &r->conf->allowed_algorithms;
+	const struct conf_place at = top(r, "allowed_algorithms");
+	bool has_ed25519 = false;
+	for (size_t i = 0; i < names->count; i++) {
+		const struct slice name = slice_of_str(names->at[i]);
+		if (slice_eq_nocase(name, SLICE("ed25519")))
+			has_ed25519 = true;
+		else if (slice_eq_str(name, "ML-DSA-44") || slice_eq_str(name, "ML-DSA-65") ||
+			 slice_eq_str(name, "ML-DSA-87"))
+			conf_warn(r->report, at, "allowed_algorithms: %s is not implemented, so its keys are refused",
+				names->at[i]);
+		else if (!slice_eq_nocase(name, SLICE("ed25519-nkey")))
+			conf_error(r->report, at, "allowed_algorithms: unknown algorithm \"%.40s\"", names->at[i]);
+	}
+	if (is_set(r, SECTION_TOP, "allowed_algorithms") && !has_ed25519)
+		conf_error(r->report, at,
+			"allowed_algorithms: expected \"ed25519\" in the list: this server cannot exclude Ed25519 "
+			"keys, or "
+			"JWTs of version 1");
+}
+
 void conf_check(struct conf_read *r)
 {
 	check_tls(r);
@@ -501,6 +530,7 @@ void conf_check(struct conf_read *r)
 	check_network(r);
 	r->conf->http_base_path = base_path_normalize(r, r->conf->http_base_path);
 	conf_check_trust(r);
+	check_allowed_algorithms(r);
 	check_auth(r);
 	conf_check_oidc(r);
 	derive_connect_line(r->conf);

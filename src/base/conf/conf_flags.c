@@ -91,7 +91,7 @@ static const struct conf_flag flags[] = {
 	{ "TLS", "tlscert", "file", FLAG_TEXT, FLAG_SETS, SECTION_TLS, { "cert_file" }, "the server's certificate" },
 	{ "TLS", "tlskey", "file", FLAG_TEXT, FLAG_SETS, SECTION_TLS, { "key_file" }, "the server's private key" },
 	{ "TLS", "tlsverify", NULL, FLAG_SWITCH, FLAG_SETS, SECTION_TLS, { "verify" },
-		"require client certificates (mTLS)" },
+		"require client certificates (mTLS); =optional: verify them if present" },
 	{ "TLS", "tlscacert", "file", FLAG_TEXT, FLAG_SETS, SECTION_TLS, { "ca_file" },
 		"CA certificates for verifying clients" },
 	{ "Cluster", "routes", "urls", FLAG_TEXT, FLAG_SETS, SECTION_CLUSTER, { "routes" },
@@ -264,7 +264,8 @@ static bool flag_read(struct conf_command *cmd, const char *program, int argc, c
 	}
 	struct slice text = equals < 0 ? SLICE_NULL : slice_from(body, (size_t)equals + 1);
 	bool is_switch = v.flag->kind == FLAG_SWITCH;
-	if (is_switch && equals >= 0 && !switch_parse(text, &v.on)) {
+	const bool is_word = slice_eq_str(name, "tlsverify") && slice_eq_nocase(text, SLICE("optional"));
+	if (is_switch && equals >= 0 && !is_word && !switch_parse(text, &v.on)) {
 		flag_error(cmd, program, "invalid boolean value \"%.*s\" for -%.*s: parse error", SLICE_FMT(text),
 			SLICE_FMT(name));
 		return false;
@@ -282,8 +283,8 @@ static bool flag_read(struct conf_command *cmd, const char *program, int argc, c
 			SLICE_FMT(name));
 		return false;
 	}
-	v.text = is_switch ? (v.on ? "true" : "false")
-			   : (const char *)text.p; /* the end of an argument: NUL-terminated */
+	v.text = is_switch && !is_word ? (v.on ? "true" : "false")
+				       : (const char *)text.p; /* the end of an argument: NUL-terminated */
 	ASSERT(v.text);
 	array_push(&cmd->values, v);
 	return true;
@@ -393,7 +394,8 @@ static void flag_set(struct conf_read *r, const struct conf_flag_value *v, const
 	struct conf_value value = { .kind = CONF_KIND_STRING, .text = v->text, .boolean = v->on };
 	value.place.file = arena_strndup(r->arena, place.p, place.n);
 	buf_deinit(&place);
-	if (v->flag->kind == FLAG_SWITCH) value.kind = CONF_KIND_BOOL;
+	if (v->flag->kind == FLAG_SWITCH && !slice_eq_nocase(slice_of_str(v->text), SLICE("optional")))
+		value.kind = CONF_KIND_BOOL;
 	const bool takes_number = v->flag->kind == FLAG_NUMBER || (row->flags & CONF_OR_AUTO);
 	if (takes_number && slice_to_i64(slice_of_str(v->text), &value.integer) == OK) value.kind = CONF_KIND_INT;
 	struct conf_member m = { .name = key, .value = &value, .place = value.place };

@@ -41,7 +41,8 @@ static void guards_check_websocket(struct conf_read *r)
 
 static bool tls_accepts_public_certificates(const struct conf_tls *tls)
 {
-	return tls->is_on && tls->verify && !text_is_set(tls->ca_file) && tls->pinned_certs.count == 0;
+	const bool verifies = tls->verify || tls->is_verify_optional;
+	return tls->is_on && verifies && !text_is_set(tls->ca_file) && tls->pinned_certs.count == 0;
 }
 
 /* Once a port maps certificates, such a user cannot log in by its name alone. */
@@ -98,7 +99,7 @@ static void guards_check_authorities(struct conf_read *r)
 		const char *title = conf_section_of(ports[i].tls_section)->title;
 		struct conf_place at = conf_place_of(r, ports[i].section, "tls");
 		if (!at.file) at = conf_place_of(r, ports[i].tls_section, "verify"); /* set by a flag */
-		if (ports[i].is_for_servers)
+		if (ports[i].is_for_servers && ports[i].tls->verify)
 			conf_error(r->report, at,
 				"%s: expected ca_file, or a password in %s.authorization: a certificate of any public "
 				"authority would be enough to join",

@@ -39,8 +39,12 @@ static void ocsp_warn_unstapled(struct conf_read *r, struct conf_place at, const
 void conf_check_ocsp(struct conf_read *r)
 {
 	struct conf *c = r->conf;
-	c->tls.ocsp = c->websocket.tls.ocsp = c->cluster.tls.ocsp = c->mqtt.tls.ocsp = c->gateway.tls.ocsp =
-		c->ocsp.mode;
+	struct conf_tls *const stapled[] = { &c->tls, &c->websocket.tls, &c->cluster.tls, &c->mqtt.tls,
+		&c->gateway.tls };
+	for (size_t i = 0; i < COUNT_OF(stapled); i++) {
+		stapled[i]->ocsp = c->ocsp.mode;
+		stapled[i]->ocsp_skew_ns = c->ocsp.skew_ns;
+	}
 	ocsp_warn_unstapled(r, conf_place_of(r, SECTION_LEAFNODES, "tls"), "leafnodes.tls");
 	for (size_t i = 0; i < c->ocsp.urls.count; i++) {
 		struct slice url = slice_of_str(c->ocsp.urls.at[i]);

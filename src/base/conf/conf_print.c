@@ -21,6 +21,7 @@ const char *conf_row_type_text(const struct conf_row *row)
 	};
 	ASSERT((unsigned)row->type < COUNT_OF(texts));
 	if (row->flags & CONF_OR_AUTO) return "number or auto";
+	if (row->flags & CONF_OR_OPTIONAL) return "true, false or optional";
 	return row->type == CONF_CUSTOM ? row->expects : texts[row->type];
 }
 

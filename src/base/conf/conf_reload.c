@@ -273,11 +273,19 @@ static bool custom_differs(const struct conf_row *row, const struct conf *a, con
 	UNREACHABLE();
 }
 
+static const char *switch_text(const struct conf_row *row, const bool *field)
+{
+	if ((row->flags & CONF_OR_OPTIONAL) &&
+		CONTAINER_OF((uintptr_t)field, struct conf_tls, verify)->is_verify_optional)
+		return "optional";
+	return *field ? "true" : "false";
+}
+
 static bool row_differs(const struct conf_row *row, const void *a, const void *b)
 {
 	const void *x = (const char *)a + row->offset, *y = (const char *)b + row->offset;
 	switch (row->type) {
-	case CONF_BOOL: return *(const bool *)x != *(const bool *)y;
+	case CONF_BOOL: return !text_eq(switch_text(row, x), switch_text(row, y));
 	case CONF_INT:
 	case CONF_LIMIT: return *(const int64_t *)x != *(const int64_t *)y;
 	case CONF_SIZE:
@@ -312,7 +320,7 @@ void conf_row_print_value(struct buf *out, const struct conf_row *row, const voi
 	const struct conf_strings *strings = field;
 	const char *text;
 	switch (row->type) {
-	case CONF_BOOL: buf_append_str(out, *(const bool *)field ? "true" : "false"); break;
+	case CONF_BOOL: buf_append_str(out, switch_text(row, field)); break;
 	case CONF_INT:
 	case CONF_LIMIT:
 		if ((row->flags & CONF_OR_AUTO) && *(const int64_t *)field == CONF_AUTO)

@@ -150,11 +150,16 @@ static bool check_bounds(struct conf_read *r, const struct conf_row *row, const 
 
 static void store_bool(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *field)
 {
-	(void)row;
-	if (m->value->kind == CONF_KIND_BOOL)
-		*(bool *)field = m->value->boolean;
-	else
-		conf_expected(r, m, "true or false");
+	const struct conf_value *v = m->value;
+	const bool is_optional = (row->flags & CONF_OR_OPTIONAL) && v->kind == CONF_KIND_STRING &&
+				 slice_eq_nocase(slice_of_str(v->text), SLICE("optional"));
+	if (v->kind != CONF_KIND_BOOL && !is_optional) {
+		conf_expected(r, m, conf_row_type_text(row));
+		return;
+	}
+	*(bool *)field = !is_optional && v->boolean;
+	if (row->flags & CONF_OR_OPTIONAL)
+		CONTAINER_OF(field, struct conf_tls, verify)->is_verify_optional = is_optional;
 }
 
 static bool is_auto(const struct conf_row *row, const struct conf_value *v)
@@ -248,7 +253,8 @@ static void store_duration(struct conf_read *r, const struct conf_row *row, cons
 {
 	int64_t ns;
 	if (!conf_read_duration(r, m, row->flags & CONF_SECONDS, &ns)) return;
-	if (ns == 0 && (row->flags & CONF_SECONDS)) ASSERT(duration_parse(slice_of_str(row->fallback), &ns) == OK);
+	if (ns == 0 && (row->flags & CONF_SECONDS) && row->min > 0)
+		ASSERT(duration_parse(slice_of_str(row->fallback), &ns) == OK);
 	if (check_bounds(r, row, m, ns)) *(uint64_t *)field = (uint64_t)ns;
 }
 

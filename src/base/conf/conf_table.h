@@ -32,15 +32,18 @@ enum conf_section {
 };
 
 enum conf_row_flag {
-	CONF_RELOAD = 1,    /* can be reloaded */
-	CONF_SECRET = 2,    /* never printed */
-	CONF_SECONDS = 4,   /* a timeout: may be a plain number of seconds, and 0 means the default */
+	CONF_RELOAD = 1, /* can be reloaded */
+	CONF_SECRET = 2, /* never printed */
+	CONF_SECONDS =
+		4, /* a timeout: may be a plain number of seconds; 0 means the default unless it is in the bounds */
 	CONF_SPELLING = 8,  /* alternative spelling of other rows, without a field of its own */
 	CONF_OURS = 16,     /* not a key of nats-server */
 	CONF_WARNS = 32,    /* for CONF_LATER: accepted with a warning */
 	CONF_REFUSES = 64,  /* for CONF_LATER: an error, because ignoring it is not harmless */
 	CONF_SILENT = 128,  /* for CONF_LATER: accepted without a warning, because it has no meaning here */
 	CONF_OR_AUTO = 256, /* for CONF_INT: may be the word auto, which is stored as CONF_AUTO */
+	CONF_OR_OPTIONAL =
+		512, /* for conf_tls.verify: may be the word optional, which sets is_verify_optional instead */
 };
 
 struct conf_read;

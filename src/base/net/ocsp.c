@@ -8,10 +8,7 @@
 
 #include "tls_context.h"
 
-enum {
-	CLOCK_SKEW_S = 300,             /* by which a responder's clock may be ahead */
-	UNDATED_LIFETIME_S = 24 * 3600, /* of a response without nextUpdate */
-};
+enum { UNDATED_LIFETIME_S = 24 * 3600 }; /* of a response without nextUpdate */
 
 /* ---- certificates ---- */
 
@@ -122,7 +119,6 @@ static const char *response_read_status(
 	if (!time_read(from, &out->from_s) || (until && !time_read(until, &out->until_s)))
 		return "the response has an invalid time";
 	if (!until) out->until_s = out->from_s + UNDATED_LIFETIME_S;
-	if (out->from_s > now_s + CLOCK_SKEW_S) return "the response is not valid yet";
 	if (out->until_s <= now_s) return "the response has expired";
 	out->verdict = status == V_OCSP_CERTSTATUS_GOOD      ? OCSP_GOOD
 		       : status == V_OCSP_CERTSTATUS_REVOKED ? OCSP_REVOKED
@@ -130,8 +126,8 @@ static const char *response_read_status(
 	return NULL;
 }
 
-static const char *response_check(
-	const struct stapled_certificate *c, struct slice der, int64_t now_s, struct ocsp_status *out)
+static const char *response_check(const struct tls_context *t, const struct stapled_certificate *c, struct slice der,
+	int64_t now_s, struct ocsp_status *out)
 {
 	const uint8_t *at = der.p;
 	OCSP_RESPONSE *outer =
@@ -146,19 +142,19 @@ static const char *response_check(
 	OCSP_BASICRESP_free(response);
 	OCSP_RESPONSE_free(outer);
 	ERR_clear_error();
-	return why;
+	return !why && out->from_s > now_s + t->ocsp_skew_s ? "the response is not valid yet" : why;
 }
 
 const char *ocsp_response_check(
 	const struct tls_context *t, size_t index, struct slice response, int64_t now_s, struct ocsp_status *out)
 {
-	return response_check(&t->stapled.items[index], response, now_s, out);
+	return response_check(t, &t->stapled.items[index], response, now_s, out);
 }
 
-bool ocsp_chain_is_good(const STACK_OF(X509) * chain, struct slice response, int64_t now_s)
+bool ocsp_chain_is_good(const struct tls_context *t, const STACK_OF(X509) * chain, struct slice response, int64_t now_s)
 {
 	struct ocsp_status status = { .verdict = OCSP_UNKNOWN };
 	if (sk_X509_num(chain) < 2) return false;
 	const struct stapled_certificate peer = { sk_X509_value(chain, 0), sk_X509_value(chain, 1) };
-	return !response_check(&peer, response, now_s, &status) && status.verdict == OCSP_GOOD;
+	return !response_check(t, &peer, response, now_s, &status) && status.verdict == OCSP_GOOD;
 }

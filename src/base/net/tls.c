@@ -149,8 +149,8 @@ bool conn_is_secure(const struct conn *c) { return c->tls && c->tls->is_done; }
 
 bool ocsp_peer_is_good(const struct conn *c, struct slice response)
 {
-	return conn_is_secure(c) &&
-	       ocsp_chain_is_good(c->tls->peer.verified_chain, response, io_wall_ns(c->net->io) / (int64_t)NS_PER_S);
+	return conn_is_secure(c) && ocsp_chain_is_good(c->tls->context, c->tls->peer.verified_chain, response,
+					    io_wall_ns(c->net->io) / (int64_t)NS_PER_S);
 }
 
 struct slice conn_peer_names(const struct conn *c)

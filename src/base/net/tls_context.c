@@ -224,8 +224,9 @@ static enum err context_fill(struct tls_context *t, const struct tls_options *o,
 	SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
 	SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
 	SSL_CTX_set_session_id_context(ctx, session_id, sizeof session_id - 1);
-	if (o->verify) {
-		SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+	const bool verifies = o->verify || o->is_verify_optional;
+	if (verifies) {
+		SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | (o->verify ? SSL_VERIFY_FAIL_IF_NO_PEER_CERT : 0), NULL);
 		trust_install(ctx);
 		tickets_install(ctx);
 	}
@@ -238,7 +239,7 @@ static enum err context_fill(struct tls_context *t, const struct tls_options *o,
 	if (has_identity && !context_use_key(ctx, o->key)) return ERR_INVALID;
 	*part = TLS_CA;
 	if (o->ca.n && !context_use_authorities(t, o->ca)) return ERR_INVALID;
-	if (o->verify && !o->ca.n && !tls_system_trust(ctx)) return ERR_INVALID;
+	if (verifies && !o->ca.n && !tls_system_trust(ctx)) return ERR_INVALID;
 	return OK;
 }
 
@@ -274,6 +275,7 @@ enum err tls_context_new(struct tls_context **out, const struct tls_options *o, 
 {
 	struct tls_context *t = NEW(struct tls_context);
 	t->refs = 1;
+	t->ocsp_skew_s = o->ocsp_skew_s;
 	t->ctx = SSL_CTX_new(TLS_method());
 	*part = TLS_CERT;
 	enum err e = t->ctx ? context_fill(t, o, part) : ERR_NO_MEMORY;

@@ -20,6 +20,7 @@ struct tls_context {
 	size_t other_count;
 	struct buf pins; /* SHA-256 digests */
 	ARRAY(struct stapled_certificate) stapled;
+	int64_t ocsp_skew_s;
 	STACK_OF(X509) * authorities; /* owned; NULL: those of the system */
 	ARRAY(struct revocation_list) lists;
 	struct buf file_warnings; /* owned: lines about ignored parts of crl_file and ca_file */
@@ -47,7 +48,8 @@ X509 *revocations_find(const struct tls_context *t, const STACK_OF(X509) * chain
 /* Adds the certificate of `holder` to t->stapled if it needs a status. Returns false if its issuer is not known. */
 must_check bool stapled_certificate_add(struct tls_context *t, SSL_CTX *holder, enum tls_stapling which);
 /* `chain` is the verified one of a peer. */
-bool ocsp_chain_is_good(const STACK_OF(X509) * chain, struct slice response, int64_t now_s);
+bool ocsp_chain_is_good(
+	const struct tls_context *t, const STACK_OF(X509) * chain, struct slice response, int64_t now_s);
 
 /* ---- staple.c: the responses that were current when a conn began its handshake ---- */
 

@@ -45,7 +45,10 @@ void conn_log_refusal(struct conn *c, const char *what)
 {
 	struct io_addr peer;
 	const char *name = c->tls->context->name;
-	io_stream_peer(c->stream, &peer);
+	if (c->ops->get_peer)
+		peer = c->ops->get_peer(c);
+	else
+		io_stream_peer(c->stream, &peer);
 	const bool is_v6 = strchr(peer.host, ':') != NULL;
 	diag_line(c->net->diag, conn_count_refusal(c), "%s%s%s:%u - %s - %s: %s", is_v6 ? "[" : "", peer.host,
 		is_v6 ? "]" : "", peer.port, name ? name : "TLS", what, conn_tls_error(c));

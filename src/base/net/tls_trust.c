@@ -132,6 +132,7 @@ bool conn_peer_is_trusted_by(const struct conn *c, const struct tls_context *t, 
 {
 	if (!t || (!context_verifies(t) && t->pins.n == 0)) return true;
 	if (!conn_is_secure(c) || !c->tls->peer.certificate) {
+		if (!(SSL_CTX_get_verify_mode(t->ctx) & SSL_VERIFY_FAIL_IF_NO_PEER_CERT) && t->pins.n == 0) return true;
 		if (why) buf_append_str(why, "the peer has presented no certificate");
 		return false;
 	}

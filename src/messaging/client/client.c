@@ -3,6 +3,8 @@
  * subscriptions and its account at once, and is freed when the conn has closed. */
 #include "client_internal.h"
 
+#include "thebes/proxy_header.h"
+
 const char *close_reason_text(enum close_reason r)
 {
 	static const char *const texts[CLOSE_REASON_COUNT] = {
@@ -309,9 +311,9 @@ static size_t client_run(struct client *c, const uint8_t *p, size_t n, uint64_t 
 	return used;
 }
 
-static size_t client_on_data(struct conn *conn, const uint8_t *p, size_t n)
+static size_t client_read(struct client *c, const uint8_t *p, size_t n)
 {
-	struct client *c = CONTAINER_OF(conn, struct client, conn);
+	struct conn *conn = &c->conn;
 	c->last_in_ns = c->clients->now_ns = io_now_ns(c->clients->io);
 	if (c->tls_open && client_detect_tls(c, p[0])) return 0;
 	struct net *net = conn->net;
@@ -331,6 +333,36 @@ static size_t client_on_data(struct conn *conn, const uint8_t *p, size_t n)
 	else
 		conn_flush_replies(conn);
 	return used;
+}
+
+/* As in nats-server, the header is optional. The handshake or the login begins after it. */
+static size_t client_read_proxy_header(struct client *c, struct slice in)
+{
+	struct proxy_header header;
+	const enum proxy_verdict verdict = proxy_header_parse(in, &header);
+	if (verdict == PROXY_HEADER_INCOMPLETE) return 0;
+	if (verdict == PROXY_HEADER_INVALID) {
+		client_line(c, DIAG_WARN, "Error reading PROXY protocol header: %s", header.problem);
+		client_close_flushed(c, CLOSE_PROTOCOL);
+		return in.n;
+	}
+
+	if (header.source.host[0]) {
+		client_line(c, DIAG_DEBUG, "PROXY header names %s, port %u", header.source.host, header.source.port);
+		c->peer = header.source;
+	}
+	c->awaits_proxy_header = false;
+	client_await_hello(c);
+
+	const struct slice rest = slice_from(in, header.bytes);
+	if (rest.n == 0 || c->is_tls_pending) return header.bytes;
+	return header.bytes + client_read(c, rest.p, rest.n);
+}
+
+static size_t client_on_data(struct conn *conn, const uint8_t *p, size_t n)
+{
+	struct client *c = CONTAINER_OF(conn, struct client, conn);
+	return c->awaits_proxy_header ? client_read_proxy_header(c, slice_of(p, n)) : client_read(c, p, n);
 }
 
 static void client_on_secure(struct conn *conn)
@@ -353,6 +385,11 @@ static bool client_is_excused(const struct conn *conn)
 	return client_renews_leases(CONTAINER_OF((uintptr_t)conn, struct client, conn));
 }
 
+static struct io_addr client_get_peer(const struct conn *conn)
+{
+	return CONTAINER_OF((uintptr_t)conn, struct client, conn)->peer;
+}
+
 static const struct conn_ops client_conn_ops = {
 	.on_data = client_on_data,
 	.on_secure = client_on_secure,
@@ -360,6 +397,7 @@ static const struct conn_ops client_conn_ops = {
 	.on_hangup = client_on_hangup,
 	.owes_whole_writes = client_owes_whole_writes,
 	.is_excused = client_is_excused,
+	.get_peer = client_get_peer,
 	.on_closed = client_on_closed,
 };
 
@@ -419,7 +457,7 @@ static void client_write_info(struct client *c, enum info_kind kind)
 	info.client_id = c->id;
 	if (c->state != CLIENT_OPEN) info.nonce = slice_of_str(c->nonce);
 	if (c->state == CLIENT_OPEN) info.max_payload = c->parser.payload_max;
-	info.client_ip = slice_of_str(c->peer.host);
+	if (!c->awaits_proxy_header) info.client_ip = slice_of_str(c->peer.host); /* hides the balancer's address */
 	struct buf *line = &c->clients->line;
 	buf_clear(line);
 	wire_info_append(line, &info);
@@ -466,6 +504,7 @@ static struct client *client_greet(struct clients *s, struct io_stream *stream)
 	conn_open(&c->conn, s->net, stream, &client_conn_ops, s->mem_quota);
 	client_line(c, DIAG_DEBUG, "Client connection created");
 	client_parser_arm(c);
+	c->awaits_proxy_header = s->options.proxy_protocol;
 	c->needs_info = s->tls && s->options.tls_first;
 	if (!c->needs_info) client_send_info(c);
 	return c;
@@ -482,7 +521,8 @@ void client_await_hello(struct client *c)
 {
 	const struct clients *s = c->clients;
 	c->tls_open = s->tls && (c->needs_info ? s->options.tls_fallback_ns > 0 : s->options.allow_non_tls);
-	c->is_tls_pending = s->tls && !c->tls_open;
+	c->is_tls_pending = s->tls && !c->tls_open && !c->awaits_proxy_header;
+	if (c->needs_info && !s->tls) client_send_info(c); /* a reload has switched TLS off meanwhile */
 	client_timer_arm_hello(c);
 	if (c->is_tls_pending) client_start_tls(c);
 }

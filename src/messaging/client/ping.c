@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One timer for each session. Before login it is the timeout of TLS handshake and login. Afterwards it sends a PING,
+/* One timer for each session. Before login it is the timeout of PROXY header, TLS handshake and login. Afterwards it sends a PING,
  * unless data came within the interval and the round trip time is recent. */
 #include "client_internal.h"
 
+#define PROXY_HEADER_TIMEOUT_NS SECONDS(5)
 #define PING_FIRST_NS SECONDS(2)
 #define PING_RTT_AGE_NS (3600 * NS_PER_S)
 
@@ -20,15 +21,19 @@ static uint64_t client_auth_timeout_ns(const struct client *c)
 	return own_ns ? own_ns : c->clients->options.auth_timeout_ns;
 }
 
+/* Returns true if the client gets INFO in plain text unless it begins a handshake soon. */
+static bool client_awaits_fallback(const struct client *c) { return c->needs_info && c->tls_open; }
+
 void client_timer_arm_hello(struct client *c)
 {
 	c->timer.fire = client_timer_fired;
 	const struct client_options *o = &c->clients->options;
 	c->is_login_required = auth_is_required_for(c->clients->auth, client_connection_type(c));
-	client_timer_start(c, c->is_tls_pending      ? o->tls_timeout_ns
-			      : c->needs_info        ? o->tls_fallback_ns
-			      : c->is_login_required ? client_auth_timeout_ns(c)
-						     : client_ping_interval_ns(c));
+	client_timer_start(c, c->is_tls_pending           ? o->tls_timeout_ns
+			      : client_awaits_fallback(c) ? o->tls_fallback_ns
+			      : c->awaits_proxy_header    ? PROXY_HEADER_TIMEOUT_NS
+			      : c->is_login_required      ? client_auth_timeout_ns(c)
+							  : client_ping_interval_ns(c));
 }
 
 void client_timer_arm_first_ping(struct client *c)
@@ -74,9 +79,14 @@ void client_timer_fired(struct io_timer *t)
 		client_close(c, CLOSE_TLS_HANDSHAKE);
 		return;
 	}
-	if (c->needs_info) { /* the client has not started a handshake, so it waits for INFO */
+	if (client_awaits_fallback(c)) {
 		client_send_info(c);
 		client_await_hello(c);
+		return;
+	}
+	if (c->awaits_proxy_header) {
+		client_line(c, DIAG_WARN, "Error reading PROXY protocol header: timeout");
+		client_close_flushed(c, CLOSE_PROTOCOL);
 		return;
 	}
 	if (c->is_login_required && c->state == CLIENT_HELLO) {

@@ -37,7 +37,7 @@ class Authority(http.server.ThreadingHTTPServer):
     def __init__(self, directory):
         super().__init__(("127.0.0.1", 0), Responder)
         self.directory, self.serials, self.revoked = directory, {}, set()
-        self.signer, self.lifetime, self.takes_post = "ca", 3600, True
+        self.signer, self.lifetime, self.takes_post, self.seconds_ahead = "ca", 3600, True, 0
         openssl("req", "-x509", *self.new_key("ca"))
 
     def new_key(self, name):
@@ -53,7 +53,7 @@ class Authority(http.server.ThreadingHTTPServer):
         return f'cert_file: "{self.directory}/{name}.pem", key_file: "{self.directory}/{name}.key", ca_file: "{self.directory}/ca.pem"'
 
     def response(self, request, signer):
-        certificate_id, now = request[8:], time.time()  # of a request with one certificate and no extensions
+        certificate_id, now = request[8:], time.time() + self.seconds_ahead  # of a request with one certificate and no extensions
         is_revoked = request[-1] in {self.serials[name] for name in self.revoked}
         single = der(0x30, certificate_id, der(0xA1, der_time(now - 5)) if is_revoked else der(0x80), der_time(now), der(0xA0, der_time(now + self.lifetime)))
         name = der(0x30, der(0x31, der(0x30, bytes.fromhex("0603550403"), der(0x0C, signer.encode()))))
@@ -118,6 +118,13 @@ def test_only_a_verified_status_is_stapled_and_a_revocation_stops_the_server(mak
     until(lambda: stapled(server) == "good" and trouble(server) is None, "a status", pause=0.2)
     ca.revoked.add("server")
     assert server.process.wait(timeout=60) == 1 and "is revoked" in server.log_text()
+
+
+def test_the_clock_of_a_responder_may_be_ahead_by_the_allowed_skew(make_server, ca):
+    files, ca.seconds_ahead = ca.issue("server"), 250
+    by_default, strict = (make_server(config=config(files, f"always{more}")) for more in ("", ", allowed_clockskew: 0"))
+    until(lambda: stapled(by_default) == "good", "a status", pause=0.2)
+    until(lambda: "not valid yet" in trouble(strict), "the refusal of the response")
 
 
 @pytest.mark.bulk

@@ -67,6 +67,24 @@ def test_ciphers_and_curves(make_server):
     assert not session(server, client(curve="secp521r1"))
 
 
+@pytest.mark.thebes
+def test_an_optional_certificate_is_verified_if_there_is_one(make_server):
+    settings = f'{files("server")}, ca_file: "{CERTS}/ca.pem", verify: '
+    server = make_server(config=tls(settings + "optional"))
+    for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
+        session(server, client(version=version)).close()
+        session(server, client("client", version)).close()
+        assert not session(server, client("stranger", version))
+    (server.directory / "server.conf").write_text(tls(settings + "false"))
+    server.reload()
+    until(lambda: "Reloaded: tls.verify = false" in server.log_text(), "the reload")
+    session(server, client("stranger")).close()
+
+    by_flag = make_server("--tlsverify=optional", config=tls(settings + "true"))
+    session(by_flag, client()).close()
+    assert not session(by_flag, client("stranger"))
+
+
 def pin(name):
     key = subprocess.check_output(["openssl", "pkey", "-in", CERTS / f"{name}-key.pem", "-pubout", "-outform", "DER"])
     return hashlib.sha256(key).hexdigest()

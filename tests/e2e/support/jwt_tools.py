@@ -107,10 +107,13 @@ class User(Key):
 
 
 class Raw:
-    """A connection that has sent CONNECT. `who` is a User, a Key or None. `error` is the -ERR of a refused login."""
+    """A connection that has sent CONNECT. `who` is a User, a Key or None. `error` is the -ERR of a refused login.
 
-    def __init__(self, server, who=None, waits=True, **fields):
+    It begins with the bytes of `proxy_header`."""
+
+    def __init__(self, server, who=None, waits=True, proxy_header=b"", **fields):
         self.socket = socket.create_connection(("127.0.0.1", server.port), timeout=30)
+        self.socket.sendall(proxy_header)
         self.file = self.socket.makefile("rb")
         self.info = self.greeting = json.loads(self.file.readline()[5:])
         self.messages = []

@@ -54,7 +54,22 @@ static void keys_that_contradict_each_other(void **state)
 						 "wildcards and spaces, found \"*\"\n" },
 		{ "journal { slot_size: 40000 }",
 			"main.conf:1:11: journal.slot_size: expected a multiple of 4096, found 40000\n" },
+		{ "allowed_algorithms: [ed25519-nkey]", "main.conf:1:1: allowed_algorithms: expected \"ed25519\" in "
+							"the list: this server cannot exclude "
+							"Ed25519 keys, or JWTs of version 1\n" },
+		{ "allowed_algorithms: []", "main.conf:1:1: allowed_algorithms: expected \"ed25519\" in the list: this "
+					    "server cannot exclude "
+					    "Ed25519 keys, or JWTs of version 1\n" },
+		{ "allowed_algorithms: [ed25519, rsa]",
+			"main.conf:1:1: allowed_algorithms: unknown algorithm \"rsa\"\n" },
+		{ "tls { cert_file: c, key_file: k, verify: optional, verify_and_map: true }",
+			"main.conf:1:34: tls.verify: expected true, because verify_and_map requires a certificate, "
+			"found "
+			"optional\n" },
 		/* warnings */
+		{ "allowed_algorithms: [Ed25519, ed25519-nkey]", "" },
+		{ "allowed_algorithms: [ed25519, ML-DSA-65]",
+			"main.conf:1:1: allowed_algorithms: ML-DSA-65 is not implemented, so its keys are refused\n" },
 		{ "max_payload: 9mb", "" },
 		{ "", "main.conf:1:1: the file is empty: everybody may connect, and nothing is stored\n" },
 		{ "# all as it is\n", "" },
@@ -160,6 +175,24 @@ static void global_account_has_jetstream_without_other_accounts(void **state)
 	}
 }
 
+static void leaf_connections_may_have_their_own_ping_max(void **)
+{
+	static const struct {
+		const char *text;
+		int64_t max;
+	} cases[] = {
+		{ "ping_max: 7", 7 },
+		{ "ping_max: 7\nleafnodes { ping_max: 0 }", 7 },
+		{ "ping_max: 1\nleafnodes { ping_max: 4 }", 4 },
+		{ "ping_max: 7\nleafnodes { ping_max: 1, ping_interval: \"9s\" }", 1 },
+	};
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		struct conf c = load_fine(cases[i].text);
+		assert_int_equal(c.leaf.pings.max, cases[i].max);
+		conf_deinit(&c);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -167,6 +200,7 @@ int main(void)
 		cmocka_unit_test(the_system_account_is_found_or_made),
 		cmocka_unit_test(system_users_alone_do_not_require_a_login),
 		cmocka_unit_test(global_account_has_jetstream_without_other_accounts),
+		cmocka_unit_test(leaf_connections_may_have_their_own_ping_max),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

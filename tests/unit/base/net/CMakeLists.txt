@@ -5,6 +5,7 @@ thebes_test(unit_net_tls SOURCES test_tls.c MODULES net LIBS thebes_sim PkgConfi
 target_compile_definitions(unit_net_tls PRIVATE CERTS="${CMAKE_SOURCE_DIR}/tests/wire/certs")
 thebes_test(unit_net_outbound SOURCES test_outbound.c MODULES net)
 thebes_test(unit_net_peer_hosts SOURCES test_peer_hosts.c MODULES net)
+thebes_test(unit_net_proxy_header SOURCES test_proxy_header.c MODULES net)
 thebes_test(unit_net_fair_queue SOURCES test_fair_queue.c MODULES net)
 # Real sockets and threads, with a load that the test invents.
 thebes_test(unit_net_auto_threads SOURCES test_auto_threads.c MODULES net PRIVATE_OF net)

@@ -98,6 +98,7 @@ function createFlowForm(draft, base) {
 		},
 		{ name: "key", label: "Key", mono: true, value: old.key, advanced: true, hint: "An expression. It chooses the partition of the target." },
 		{ name: "subject", label: "Subject", mono: true, value: old.subject, advanced: true, hint: "For a stream whose subjects have wildcards." },
+		{ name: "as_log", label: "Treat tables as logs", type: "checkbox", value: old.as_log === true, advanced: !old.as_log, hint: "Each change of a key is an event, and a filter deletes no keys in the target." },
 		{ name: "description", label: "Description", value: old.description, advanced: true },
 		{ name: "start", label: "Start", type: "select", advanced: !old.select, hint: old.select && "Another aggregate needs a start, which discards the open windows and totals.", options: base ? [["", "Where it is now"], ...starts] : starts },
 	], draft);
@@ -118,6 +119,7 @@ function fieldsOf(values) {
 		set: lines(values.set),
 		remove: lines(values.remove),
 		inputs: Object.fromEntries(inputs),
+		as_log: Boolean(values.as_log),
 		start: values.start || undefined,
 	};
 }
@@ -125,7 +127,7 @@ function fieldsOf(values) {
 /** @param {string} name @param {Api.FlowFields} fields @param {Api.Flow} [base] */
 function commandOf(name, fields, base) {
 	/** @param {Api.FlowFields} given @returns {Record<string, string[]>} */
-	const optionsOf = ({ from = [], inputs = {}, set = [], remove = [], group_by: groups = [], select = [], max_keys: keys, parallel, start, ...texts }) => ({
+	const optionsOf = ({ from = [], inputs = {}, set = [], remove = [], group_by: groups = [], select = [], max_keys: keys, parallel, start, as_log: _, ...texts }) => ({
 		from: from.length ? [from.join(",")] : [],
 		...Object.fromEntries(Object.entries(texts).map(([key, text]) => [key.replace("_", "-"), text ? [text] : []])),
 		"group-by": groups,
@@ -137,14 +139,16 @@ function commandOf(name, fields, base) {
 		input: Object.entries(inputs).map((pair) => pair.join("=")),
 		start: start && (base || start !== "all") ? [String(start)] : [],
 	});
-	if (!base) return command("flow add", [name || "NAME"], optionsOf(fields));
+	if (!base) return command("flow add", [name || "NAME"], { ...optionsOf(fields), "as-log": fields.as_log });
 	const old = optionsOf({ ...base.definition, start: undefined });
 	const changed = Object.entries(optionsOf(fields)).filter(([key, now]) => now.join("\n") !== (old[key] ?? []).join("\n"));
-	return command("flow set", [name], Object.fromEntries(changed.map(([key, now]) => [key, now.length ? now : [""]])));
+	const mode = { [fields.as_log ? "as-log" : "no-as-log"]: fields.as_log !== Boolean(base.definition.as_log) };
+	return command("flow set", [name], { ...Object.fromEntries(changed.map(([key, now]) => [key, now.length ? now : [""]])), ...mode });
 }
 
 /** @type {(content: Api.FlowContent) => import("../lib/dom.js").View} */
-function payloadView({ text, size }) {
+function payloadView({ text, size, tombstone }) {
+	if (tombstone) return h("span.muted", "A tombstone");
 	if (text === undefined) return h("span.muted", plural(size, "byte"));
 	return h("div", inlineCode(text.length > SHOWN_CHARACTERS ? `${text.slice(0, SHOWN_CHARACTERS)}…` : text));
 }

@@ -114,6 +114,7 @@ function definitionCard({ definition, changed, changed_by: user, claims }) {
 			key && ["Key", inlineCode(key)],
 			subject && ["Subject", inlineCode(subject)],
 			otherwise && ["Else", placeLink(otherwise)],
+			definition.as_log && ["Tables", "Treated as logs"],
 			Boolean(start) && ["Start", String(start)],
 			["Changed", timeAgo(changed)],
 			user && ["Runs as", user],

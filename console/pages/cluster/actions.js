@@ -7,6 +7,7 @@ import { count, plural } from "../../lib/format.js";
 import { confirm, formDialog } from "../../ui/dialog.js";
 import { notice } from "../../ui/layout.js";
 import { act, toast } from "../../ui/toast.js";
+import { runConfirming } from "../station/loss.js";
 
 const STEP_MS = 500;
 const IDLE_STEPS_MAX = 60;
@@ -164,6 +165,9 @@ export const finishUpgrade = () =>
 		submit: "Finish",
 		danger: true,
 		command: command("cluster finish-upgrade"),
-		run: () => send("POST", "cluster/finish-upgrade"),
+		run: () =>
+			runConfirming("the cluster", command("cluster finish-upgrade", [], { yes: true }), (query) => send("POST", "cluster/finish-upgrade", { query }), {
+				wording: { title: "Change these flows?", submit: "Finish" },
+			}),
 		done: "The upgrade is being finished",
 	});

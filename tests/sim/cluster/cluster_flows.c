@@ -1,12 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Flows in cluster_sim. `split` divides Q0 between F0 and F1 by a condition that keeps changing, and `join` writes both into
  * G. In the end, on every replica, F0 and F1 together have each message of Q0 once, and G has those of each in their
- * order. The lineage of an output names its input. */
+ * order. The lineage of an output names its input.
+ *
+ * `load` writes Q0 into the table T0, and `view` filters that into the table T1, which in the end has the same keys as the
+ * filter applied to T0. */
 #include "sim/cluster/cluster_world.h"
 #include "thebes/flow.h"
 #include "thebes/lineage.h"
+#include "thebes/station_keys.h"
 
 #include <stdio.h>
+
+enum { TABLE_KEYS = 11 };
 
 struct flow_world {
 	struct world *world;
@@ -17,16 +23,12 @@ struct flow_world {
 
 static void put_done(struct object_req *r) { (void)r; }
 
-static void flow_world_change(struct flow_world *fw)
+static void flow_world_put(struct flow_world *fw, const char *name, const char *json)
 {
 	struct world *w = fw->world;
-	char json[200];
-	(void)snprintf(json, sizeof json,
-		"{\"from\":[\"Q0\"],\"where\":\"length(payload) %% 7 < %u\",\"to\":\"F0\",\"else\":\"F1\"}",
-		(unsigned)(2 + sim_below(w->sim, 4)));
 	const struct object_change change = { .kind = SLICE(FLOW_KIND),
 		.account = SLICE("$G"),
-		.name = SLICE("split"),
+		.name = slice_of_str(name),
 		.json = slice_of_str(json),
 		.expected_revision = OBJECT_ANY_REVISION };
 	for (unsigned i = 0; i < w->machine_count && fw->put_count < COUNT_OF(fw->puts); i++) {
@@ -36,6 +38,46 @@ static void flow_world_change(struct flow_world *fw)
 		object_put(n->jetstream.catalogue, &change, &fw->puts[fw->put_count++]);
 		sim_count(w->sim, "flow changed");
 	}
+}
+
+/* The condition is the same in each spelling, but a new one makes the flow settle. */
+static void view_fields_print(char *json, size_t size, unsigned spelling)
+{
+	(void)snprintf(json, size,
+		"{\"from\":[\"T0$1\"],\"where\":\"length(payload) %% 3 + %u = %u\",\"to\":\"T1$1\","
+		"\"naming\":{\"tables\":\"table\"}}",
+		spelling, spelling);
+}
+
+static void flow_world_change(struct flow_world *fw)
+{
+	const unsigned bound = (unsigned)(2 + sim_below(fw->world->sim, 4));
+	char json[200];
+	(void)snprintf(json, sizeof json,
+		"{\"from\":[\"Q0\"],\"where\":\"length(payload) %% 7 < %u\",\"to\":\"F0\",\"else\":\"F1\"}", bound);
+	flow_world_put(fw, "split", json);
+	view_fields_print(json, sizeof json, bound);
+	if (!fw->world->early) flow_world_put(fw, "view", json);
+}
+
+static void tables_create(struct world *w)
+{
+	char subject[40], fields[200], body[300];
+	for (unsigned i = 0; i < 2; i++) {
+		(void)snprintf(subject, sizeof subject, "$JS.API.STREAM.CREATE.T%u$1", i);
+		(void)snprintf(body, sizeof body,
+			"{\"name\":\"T%u$1\",\"subjects\":[\"T%u$1.>\"],\"num_replicas\":3,\"max_msgs_per_subject\":1,"
+			"\"allow_msg_ttl\":true,\"metadata\":{\"" RETENTION_KEY "\":\"key\"}}",
+			i, i);
+		world_request(w, subject, body, "config");
+	}
+
+	(void)snprintf(body, sizeof body,
+		"{\"fields\":{\"from\":[\"Q0\"],\"key\":\"length(payload) %% %d\",\"to\":\"T0$1\"}}", TABLE_KEYS);
+	world_request(w, "$JS.API.THEBES.OBJECT.PUT.flow.load", body, "success");
+	view_fields_print(fields, sizeof fields, 0);
+	(void)snprintf(body, sizeof body, "{\"fields\":%s}", fields);
+	world_request(w, "$JS.API.THEBES.OBJECT.PUT.flow.view", body, "success");
 }
 
 struct flow_world *flow_world_new(struct world *w)
@@ -55,6 +97,7 @@ struct flow_world *flow_world_new(struct world *w)
 		w, "$JS.API.THEBES.OBJECT.PUT.flow.split", "{\"fields\":{\"from\":[\"Q0\"],\"to\":\"F0\"}}", "success");
 	world_request(w, "$JS.API.THEBES.OBJECT.PUT.flow.join", "{\"fields\":{\"from\":[\"F0\",\"F1\"],\"to\":\"G\"}}",
 		"success");
+	if (!w->early) tables_create(w);
 	return fw;
 }
 
@@ -149,6 +192,45 @@ static void join_audit(struct world *w, struct machine *m)
 	}
 }
 
+/* Appends the value of a key in the table's leader; nothing if it has none. Returns false without a leader. */
+static bool table_read(struct world *w, const char *table, unsigned key, struct buf *value)
+{
+	struct machine *m = stream_leader_machine(w, table);
+	char subject[40];
+	if (!m) return false;
+	(void)snprintf(subject, sizeof subject, "%s.key.%u", table, key);
+
+	struct stream *s = replica_of(m, table);
+	struct stream_read read = {
+		.from = stream_inflight_subject(s, slice_of_str(subject), nullptr), .max_msgs = 1, .max_bytes = MIB
+	};
+	if (read.from == 0) return true;
+	const bool is_read = replica_read(m, s, &read);
+	if (is_read) buf_append_slice(value, read.msgs[0].payload);
+	stream_read_release(&read);
+	return is_read;
+}
+
+static bool view_differs(struct world *w, struct buf *what)
+{
+	struct buf wanted = {}, found = {};
+	if (highest_seq(w, "T0$1") != w->queues[0].acked_count) buf_append_str(what, "STUCK: T0 lacks messages of Q0");
+	for (unsigned key = 0; key < TABLE_KEYS && !what->n; key++) {
+		buf_clear(&wanted);
+		buf_clear(&found);
+		const bool are_read = table_read(w, "T0$1", key, &wanted) && table_read(w, "T1$1", key, &found);
+		if (wanted.n % 3) buf_clear(&wanted);
+		if (!are_read)
+			buf_printf(what, "STUCK: key %u of a table cannot be read", key);
+		else if (!slice_eq(buf_slice(&wanted), buf_slice(&found)))
+			buf_printf(what, "FLOW VIEW: key %u of T1 has %zu bytes, and its query %zu", key, found.n,
+				wanted.n);
+	}
+	buf_deinit(&wanted);
+	buf_deinit(&found);
+	return what->n > 0;
+}
+
 void flow_world_audit(struct flow_world *fw)
 {
 	struct world *w = fw->world;
@@ -157,4 +239,5 @@ void flow_world_audit(struct flow_world *fw)
 	if (!w->violation[0]) split_audit(w);
 	for (unsigned i = 0; i < w->machine_count; i++)
 		if (replica_of(&w->machines[i], "G")) join_audit(w, &w->machines[i]);
+	if (!w->early) world_await(w, true, view_differs);
 }

@@ -588,7 +588,8 @@ static bool seed_run(struct batch *b, uint64_t seed)
 		world_run(w, has_jobs ? FAULTS_NS : FAULTS_NS / 3, true);
 	else
 		scenario_run(w, scenario_of(b, seed));
-	if (w->pump && (!w->bug || strstr(w->bug, "_flow_"))) w->flows = flow_world_new(w);
+	if (w->pump && (!w->bug || strstr(w->bug, "_flow_") || strstr(w->bug, "_filter_keeps_")))
+		w->flows = flow_world_new(w);
 	w->has_windows = w->pump && (!w->bug || strstr(w->bug, "bug_window_"));
 	if (w->has_windows) window_world_create(w);
 	if (w->pump && (!w->bug || strcmp(w->bug, "bug_alert_state_unsaved") == 0)) w->alerts = alert_world_new(w);

@@ -245,13 +245,14 @@ def test_a_tombstone_deletes_its_row(db, pipeline, columns, keys):
     db.sql(f"CREATE TABLE t (id int, name text, PRIMARY KEY ({columns})); INSERT INTO t SELECT generate_series(1, 4), 'a'")
     good(pipeline.run("station", "add", "keyed", "--retention", "key"))
     good(pipeline.run("flow", "add", "f", "--from", "keyed", "--to", f"c:t?key={columns}"))
-    good(pipeline.run("produce", "keyed", "--key", "4", ""))
+    good(pipeline.run("produce", "keyed", "--key", keys[1].replace("2", "4"), ""))
     pipeline.await_written(dead_letters=1)
     good(pipeline.run("flow", "set", "f", "--to", f"c:t?key={columns}&tombstones=delete"))
     for key in [*keys, "1 OR true"]:
         good(pipeline.run("produce", "keyed", "--key", key, ""))
-    pipeline.await_written(dead_letters=2)
-    assert ids(db) == [4]
+    pipeline.until(lambda: pipeline.info()["failed"] == 2, "the last tombstone")
+    pipeline.await_written(dead_letters=1)
+    assert ids(db) == []  # the change has made the flow read the first tombstone again
     assert "needs key=" in pipeline.run("flow", "set", "f", "--to", "c:t?tombstones=delete")[2]
 
 

@@ -49,7 +49,7 @@ def test_flow_waits_for_the_first_group_of_a_target_with_retention_ack(shop):
 def test_tombstone_passes_and_a_replaced_value_is_not_resent(shop):
     keyed(shop, "in", "out")
     good(shop.run("flow", "add", "f", "--from", "in", "--to", "out", "--where", "header['Skip'] IS NULL AND (payload = 'old' OR payload.p > 0)",
-                  "--set", "payload.x = 1"))
+                  "--set", "payload.x = 1", "--start", 1))  # so that a change does not read the table again
     for count, (key, payload) in enumerate((("a", "old"), ("b", "old"), ("a", '{"p":2}'), ("c", '{"p":3}'), ("c", "")), 1):
         good(shop.run("produce", "in", payload, "--key", key))
         shop.reaches("f", read=count)

@@ -13,7 +13,8 @@ def aggregate_options(kind):
     number = f"number(header['{NUMBER}'])"
     digit = f"number(substr('{10 ** DIGITS}', 1, 1 + floor({number} / {KEYS}) % {DIGITS}))"
     window = ["--window", "1s", "--grace", "0s"] if kind == "windows" else ["--window", "none"]
-    return ["--group-by", f"{number} - {number} % {KEYS * DIGITS} + {number} % {KEYS}", "--select", f"digits = sum({digit})", *window]
+    return ["--group-by", f"{number} - {number} % {KEYS * DIGITS} + {number} % {KEYS}", "--select", f"digits = sum({digit})", *window,
+            "--as-log"]  # each write counts, also in a station with retention by key
 
 
 def numbers_of(result):

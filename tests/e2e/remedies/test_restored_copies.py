@@ -57,7 +57,7 @@ def test_a_copy_gives_purged_messages_back(make_site, count):
         assert re.search(r"nightly", listed := step("thebes schedule ls orders-monday")) and "once" in listed
         assert "there already" in site.run("thebes restore backups/shop --station orders --as orders-monday")
 
-        step("thebes flow add put-back --from orders-monday --to orders")
+        step("thebes flow add put-back --from orders-monday --to orders --as-log")
         until(lambda: site.read("orders") == sorted(orders), "the messages", 60)
         step("thebes dlq copy orders-monday orders --all")
         assert len(site.read("orders")) == len(orders) + 1

@@ -6,6 +6,7 @@ from flows.table_site import DEBTORS, TableSite
 from support.cli_run import bad, good
 from support.harness import binary_under_test
 from support.releases import FORMAT_LEVEL, earlier_releases, store_level
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.release,
               pytest.mark.parametrize("previous", earlier_releases("THEBES_PREVIOUS_BIN"))]
@@ -22,7 +23,7 @@ def restart(site, binary):
 @pytest.fixture
 def site(make_server, previous):
     """Ann has left the filters, and is still in their targets."""
-    site = TableSite(make_server(binary=previous, config="failpoints: true", jetstream=True))
+    site = TableSite(make_server(*WEB, binary=previous, config="failpoints: true", jetstream=True))
     site.tables("users", "copy", *AFFECTED)
     good(site.run("station", "add", "moves"))
     site.add("copy", "--from", "users", "--to", "copy")
@@ -48,6 +49,8 @@ def test_the_end_of_the_upgrade_asks_about_flows_between_tables(site, previous):
     good(site.run("flow", "set", "kept", "--as-log"))
     bad(site.run("cluster", "finish-upgrade"), 1, "flow active of account $G will delete keys",
         "flow cities of account $G will wait", "give -y")
+    refusal = Web(site.server).post("cluster/finish-upgrade").json
+    assert "flow debtors" in refusal["loss"]["text"], refusal
 
     del site.server.env["THEBES_FAILPOINT"]
     restart(site, previous)

@@ -241,8 +241,9 @@ void copy_print_advice(const char *name, const char *original)
 	output_line("%s is a copy: it takes none of the subjects of %s, passes nothing on, fires no schedules, and has "
 		    "no maximum age",
 		name, original);
-	output_line("to store its messages in %s again: `thebes flow add put-back --from %s --to %s`; --where and "
-		    "--start select them",
+	output_line(
+		"to store its messages in %s again: `thebes flow add put-back --from %s --to %s --as-log`; --where and "
+		"--start select them",
 		original, buf_str(&copy), buf_str(&live));
 	buf_deinit(&copy);
 	buf_deinit(&live);

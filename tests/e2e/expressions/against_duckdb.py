@@ -173,9 +173,10 @@ class Round:
     def start_batch(self, kind, values, conditions):
         station = self.station
         function = self.random.choice(["min", "max", "first", "last", *(["sum", "avg"] * 2 if kind == "n" else [])])
+        cast = "::text" if kind == "t" else ""  # or min and max refuse digits
         for path, start, is_filter in (
                 ("query --select", lambda texts: station.by_query(texts, False), False), ("query --where", lambda texts: station.by_query(texts, True), True),
-                ("flow --set", station.by_set, False), ("flow --select", lambda texts: station.by_select(texts, function), False),
+                ("flow --set", station.by_set, False), ("flow --select", lambda texts: station.by_select([f"({t}){cast}" for t in texts], function), False),
                 ("flow --where", station.by_where, True), ("flow --having", station.by_having, True), ("group --where", station.by_group, True)):
             self.attempt(path, self.start_path, path, start, conditions if is_filter else values, is_filter)
 

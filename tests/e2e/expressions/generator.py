@@ -11,15 +11,13 @@ from functools import reduce
 from operator import or_
 
 # The first column of the table of differences in docs/use/expressions.md.
-DECIMALS, BY_ZERO, HALVES, LETTERS, FIRST_LAST, YEARS = DIFFERENCES = (
-    "decimals", "division by zero", "a half in `CAST`", "letters beyond ASCII", "`first`, `last`", "times")
+DECIMALS, BY_ZERO, HALVES, FIRST_LAST, YEARS = DIFFERENCES = (
+    "decimals", "division by zero", "a half in `CAST`", "`first`, `last`", "times")
 
 MACROS = """
     CREATE MACRO near(a, b) AS abs(a - b) <= 1e-9 * greatest(abs(a), abs(b));
     CREATE MACRO near_step(a) AS abs(a - round(a)) <= 1e-9 * greatest(abs(a), 1);
     CREATE MACRO cancels(a, b) AS a <> 0 AND abs(a - b) <= 1e-4 * abs(a);
-    CREATE MACRO ascii_lower(t) AS translate(t, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ', 'abcdefghijklmnopqrstuvwxyz');
-    CREATE MACRO ascii_upper(t) AS translate(t, 'abcdefghijklmnopqrstuvwxyz', 'ABCDEFGHIJKLMNOPQRSTUVWXYZ');
     CREATE MACRO wall(t, zone) AS timezone(zone, to_timestamp(t));
     CREATE MACRO utc(t) AS make_timestamp((t * 1000)::BIGINT * 1000);
     CREATE MACRO is_outside(t) AS t < epoch(DATE '0001-01-01') OR t >= epoch(DATE '10000-01-01');
@@ -37,8 +35,9 @@ CONSTANTS = {
                  "INTERVAL '01:30:15'", "'3 months'::INTERVAL", "(INTERVAL '11 months' * 2)"],
     "span": ["INTERVAL '1 day'", "INTERVAL '36 hours'", "INTERVAL '-90 minutes'", "INTERVAL 1000 DAY"], "sign": ["+", "-"], "days": ["1", "31", "365"],
     "part": ["'second'", "'minute'", "'hour'", "'day'", "'week'", "'month'", "'quarter'", "'year'"], "separator": ["' '", "'A'", "'-'", "'1'", "'er'"],
-    "digest": ["md5", "sha1", "sha256"],
+    "field": ["-9", "-2", "-1", "1", "2", "5"], "digest": ["md5", "sha1", "sha256"],
 }
+ZERO_DIVISOR = "{1} = 0 AND {0} IS NOT NULL"
 NUMBERS = ["0", "1", "2", "3", "-1", "7", "10", "60", "100", "0.5", "0.1", "2.5", "-1.5", "1.15078", "0.3048", "3.141592653589793", "1e6", "1e-7"]
 TEXTS = ["", " ", "A", "a", "JFK", " 12 ", "1.5e2", "-.5", "true", "it's", "Zoë", "É", "%"]
 
@@ -77,7 +76,7 @@ def arithmetic(symbol, **more):
 
 def moved(ours, plain):
     """Beyond the years 1 to 9999 there is no time here."""
-    return Form("w", ours, plain, f"CASE WHEN NOT is_outside({plain}) THEN {plain} END", YEARS)
+    return Form("w", ours, plain, f"CASE WHEN NOT is_outside({plain}) THEN {plain} END", YEARS, fails=f"is_outside({plain})")
 
 
 def choices(kind):
@@ -98,9 +97,10 @@ def comparisons(kind):
 FORMS = {
     "n": [
         *[arithmetic("+", any_tie="cancels({0}, -{1})"), arithmetic("-", any_tie="cancels({0}, {1})"), arithmetic("*"), arithmetic("*"),
-          arithmetic("/", listed="({0} / nullif({1}, 0))", difference=BY_ZERO)] * 3,
+          Form("nn", "try_divide({0}, {1})", "({0} / nullif({1}, 0))", exact="never", is_strict=True)] * 3,
+        arithmetic("/", listed="({0} / nullif({1}, 0))", difference=BY_ZERO, fails=ZERO_DIVISOR),
         Form("nnn", "({0} * {1} * {2})", exact="never", is_strict=True),
-        arithmetic("%", listed="({0} % nullif({1}, 0))", difference=BY_ZERO, may_fail="abs({0} / {1}) > 9e15 AND {1} <> 0",
+        arithmetic("%", listed="({0} % nullif({1}, 0))", difference=BY_ZERO, fails=ZERO_DIVISOR, may_fail="abs({0} / {1}) > 9e15 AND {1} <> 0",
                    any_tie="{1} <> 0 AND abs({0} / {1} - round({0} / {1})) <= 1e-6 * abs({0} / {1})"),
         Form("n", "(- {0})"), Form("n", "abs({0})"),
         Form("n", "floor({0})", tie="near_step({0})"), Form("n", "ceil({0})", tie="near_step({0})"),
@@ -129,16 +129,17 @@ FORMS = {
         *choices("n")],
     "t": [
         Form("tt", "({0} || {1})", is_strict=True), Form("t", "trim({0})"), Form("ttt", "replace({0}, {1}, {2})"),
-        Form("t", "lower({0})", listed="ascii_lower({0})", difference=LETTERS), Form("t", "upper({0})", listed="ascii_upper({0})", difference=LETTERS),
+        Form("t", "lower({0})"), Form("t", "upper({0})"),
         Form("t", "substr({0}, $start)"), Form("t", "substr({0}, $start, $length)"), Form("t", "$digest({0})"),
         Form("t", "regexp_replace({0}, $pattern, '<\\0>')", "regexp_replace({0}, $pattern, '<\\0>', 'g')"),
         Form("t", "text(regexp_extract({0}, $pattern))", "nullif(regexp_extract({0}, $pattern), '')"),
         Form("n", "CAST(TRY_CAST(floor({0}) AS INTEGER) AS TEXT)", tie="near_step({0})"), Form("c", "CAST({0} AS VARCHAR)"),
         *[Form("w", "text(format_time({0}, $format, $zone))", "strftime(wall({0}, $zone), $format)")] * 2,
         Form("w", "CAST(format_time({0}) AS DATE)", "CAST(wall({0}, 'UTC') AS DATE)::VARCHAR"),
-        *[Form("w", "CAST({0} AS DATE)", "utc({0})::DATE::VARCHAR")] * 2, Form("t", "text(split_part({0}, $separator, $start))", "split_part({0}, $separator, $start)"),
+        *[Form("w", "CAST({0} AS DATE)", "utc({0})::DATE::VARCHAR")] * 2, Form("t", "text(split_part({0}, $separator, $field))", "split_part({0}, $separator, $field)"),
         Form("w", "text(({0})::date $sign $days)", "(utc({0})::date $sign $days)::VARCHAR",
-             "CASE WHEN NOT is_outside(epoch(utc({0})::date $sign $days)) THEN (utc({0})::date $sign $days)::VARCHAR END", YEARS),
+             "CASE WHEN NOT is_outside(epoch(utc({0})::date $sign $days)) THEN (utc({0})::date $sign $days)::VARCHAR END", YEARS,
+             fails="is_outside(epoch(utc({0})::date $sign $days))"),
         Form("tc", "json_object('a', {0}, 'b', json_array({1}, NULL))::text", is_strict=True),
         Form("tc", "{{'a': [{0}], 'b': {1}}}::text", "to_json({{'a': [{0}], 'b': {1}}})::text", is_strict=True),
         *choices("t")],
@@ -160,7 +161,7 @@ FORMS = {
 AGGREGATES = [
     *(Form("n", name + "({0}) $filter", exact="never", any_tie="abs(sum({0}) $filter) < 1e-4 * sum(abs({0})) $filter") for name in ("sum", "avg") * 2),
     *[Form("n", "stddev({0}) $filter", exact="never", any_tie="stddev({0}) $filter < 1e-4 * max(abs({0})) $filter")] * 2,
-    Form("n", "min({0}) $filter"), Form("n", "max({0}) $filter"), Form("t", "length(max({0}) $filter)", "length(max({0}) $filter)::DOUBLE"),
+    Form("n", "min({0}) $filter"), Form("n", "max({0}) $filter"), Form("t", "length(max(({0})::text) $filter)", "length(max({0}) $filter)::DOUBLE"),
     Form("n", "count({0}) $filter", "(count({0}) $filter)::DOUBLE", exact="always"),
     *(Form(kind, "count(DISTINCT {0}) $filter", "(count(DISTINCT {0}) $filter)::DOUBLE", exact="always", tie=tie) for kind, tie in (
         ("n", "count(DISTINCT printf('%.9e', {0} + 0)) $filter < count({0}) $filter"), ("t", ""), ("w", ""))),
@@ -230,7 +231,7 @@ class Generator:
             return Expression(ours, *[f'epoch("{self.data.time}"::TIMESTAMPTZ)'] * 2)
         at = any_time(self.random) if self.has_all_years else datetime(1970, 1, 1) + timedelta(seconds=self.random.randrange(400_000_000, 1_700_000_000, 1800))
         time = Expression(f"TIMESTAMP '{at}'", *[f"epoch(TIMESTAMP '{at}')"] * 2)
-        if not self.data.zone or self.has_aggregates:
+        if not self.data.zone or self.has_aggregates or self.avoids_failures:
             return time
         zone = self.data.zone
         return combine(moved(f"truncate_time({{0}}, 'month', payload.{zone})",

@@ -172,9 +172,33 @@ static void flow_note_removal(const struct apply_operation *op, struct apply_ent
 	apply_loss_note(e, loss);
 }
 
+static bool flows_share_route(json_t *a, json_t *b)
+{
+	json_t *from = json_object_get(a, "from"), *other_from = json_object_get(b, "from");
+	for (size_t i = 0; i < json_array_size(from); i++)
+		for (size_t k = 0; k < json_array_size(other_from); k++)
+			if (json_equal(json_array_get(from, i), json_array_get(other_from, k)))
+				return json_equal(json_object_get(a, "to"), json_object_get(b, "to"));
+	return false;
+}
+
+/* The successor is created before the removal, so the server cannot notice a renamed flow. */
+static void flow_note_renaming(const struct apply_operation *op, struct apply_entry *e)
+{
+	const char *start = json_get_text(e->wanted, "start");
+	if (json_object_get(e->lines, "start") && strcmp(start, "all") != 0 && strcmp(start, "first") != 0) return;
+	for (size_t i = 0; i < op->entries.count; i++) {
+		const struct apply_entry *other = op->entries.items[i];
+		if (other->kind != APPLY_FLOW || other->action != APPLY_REMOVE) continue;
+		if (flows_share_route(e->wanted, other->current))
+			flow_note_loss(e, "replaces a removed flow, so its target gets all messages a second time");
+	}
+}
+
 static void flow_verify(struct apply_operation *op, struct apply_entry *e)
 {
 	if (e->action == APPLY_REMOVE) flow_note_removal(op, e);
+	if (e->action == APPLY_CREATE) flow_note_renaming(op, e);
 	json_auto_t *start = apply_field_value(apply_field_find(flow_fields, "start"), e->wanted);
 	const char *key = e->action == APPLY_UPDATE ? flow_state_difference(e->current, e->wanted) : NULL;
 	if (key && flow_aggregates(e->current) != flow_aggregates(e->wanted))
@@ -191,7 +215,10 @@ static void flow_verify(struct apply_operation *op, struct apply_entry *e)
 static void flow_written(struct apply_operation *op, struct apply_entry *e, json_t *answer)
 {
 	const json_t *warnings = json_object_get(answer, "warnings");
-	if (apply_check(op, e, answer) && json_field_is(answer, "state", "waiting"))
+	if (json_get_field(answer, "loss"))
+		(void)apply_refuse(op, e, "from", "it %s: give `start: first` to confirm that, or `start: new`",
+			json_get_text(answer, "loss.text"));
+	else if (apply_check(op, e, answer) && json_field_is(answer, "state", "waiting"))
 		apply_warn(op, e, "it waits: %s", json_get_text(answer, "trouble"));
 	for (size_t i = 0; i < json_array_size(warnings); i++)
 		apply_warn(op, e, "%s", json_string_value(json_array_get(warnings, i)));
@@ -213,6 +240,9 @@ static void flow_write(struct apply_operation *op, struct apply_entry *e)
 		json_field_set(body, "start", apply_field_value(apply_field_find(flow_fields, "start"), e->wanted));
 	if (apply_entry_changes(e, APPLY_OWNER_KEY)) /* resuming a flow that is not paused takes it over */
 		json_field_set(body, "paused", json_false());
+	const bool is_confirmed = json_object_get(e->lines, "start") || json_object_get(e->change, "loss");
+	if (!is_confirmed && (is_new || apply_entry_changes(e, "from")))
+		json_field_set(body, "as_protected", json_true());
 	apply_send(op, e, body, flow_written, "THEBES.FLOW.%s.%s", is_new ? "ADD" : "SET", e->name)->wait_ns =
 		FLOW_WAIT_NS;
 }

@@ -48,8 +48,6 @@ static struct group_verdict judgement_of_flow(
 	const enum flow_state state = flows ? flow_state_of(flows, name, s, &since_ns) : FLOW_STATE_STARTING;
 	if (state == FLOW_STATE_STARTING) return (struct group_verdict) { .state = GROUP_STARTING };
 	if (state == FLOW_STATE_PAUSED) return (struct group_verdict) { .state = GROUP_PAUSED };
-	if (state == FLOW_STATE_RUNNING && j->group->is_stopped)
-		return (struct group_verdict) { .state = GROUP_BLOCKED };
 	/* Without an error it may be slow, or collect a batch, so this is no stall. */
 	if (state == FLOW_STATE_RUNNING && j->verdict.is_stalled &&
 		judgement_is_after(j, j->verdict.since_ns, j->stall_timeout_ns))
@@ -174,6 +172,7 @@ const char *flow_wait_cause(const struct api *api, struct slice flow, const stru
 	struct consumer *c = r && r->pump ? pump_consumer(r->pump) : NULL;
 	struct consumer_status group = { 0 };
 	if (c) consumer_counts(c, &group);
+	if (group.is_stopped) return "one of its messages has failed, and the DLQ is full";
 	if (group_awaits_tier(&group, station_stream(s))) return "the tier of its source cannot be read";
 	return "a connector cannot take in the messages of the other system";
 }

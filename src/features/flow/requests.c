@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "release.h"
+#include "removed_routes.h"
 #include "restored_streams.h"
 #include "thebes/api_cluster.h"
 #include "thebes/api_loss.h"
@@ -437,6 +438,18 @@ static bool flow_could_run(struct api_request *r, const struct object *old, cons
 	       flow_inbox_fits(flows_of_api(r->api), r->account, slice_of_str(r->stream), fields, &r->error);
 }
 
+/* Appends what a change writes again or skips; nothing if it needs no confirmation. A start other than the oldest message
+ * shows that the user of a new flow has thought of its predecessor. */
+static void flow_print_effect(
+	struct buf *effect, const struct api_request *r, const struct object *old, const json_t *change, json_t *fields)
+{
+	const char *of_start = old ? flow_start_effect(fields, json_object_get(change, "start")) : nullptr;
+	if (of_start)
+		buf_append_str(effect, of_start);
+	else if (old || !json_object_get(fields, "start") || json_field_is(fields, "start", "all"))
+		removed_routes_print_effect(effect, flows_of_api(r->api), r->account->name, old, fields);
+}
+
 static void flow_put(struct api_request *r, const struct object *old)
 {
 	json_t *change = flow_body_load(r);
@@ -459,11 +472,12 @@ static void flow_put(struct api_request *r, const struct object *old)
 	if (is_good && old) flow_accept_restores(flows_of_api(r->api), old, fields, accepts_loss);
 	is_good = is_good && (change_only_pauses(old, change) || flow_could_run(r, old, fields));
 	struct flow_call *c = flow_call_of(r);
-	const char *effect = is_good && old ? flow_start_effect(fields, json_object_get(change, "start")) : NULL;
+	struct buf effect = {};
+	if (is_good && api_lacks_confirmation(r)) flow_print_effect(&effect, r, old, change, fields);
 	if (!is_good) {
 		api_fail(r);
-	} else if (effect && api_lacks_confirmation(r)) {
-		api_refuse_loss(r, "%s", effect);
+	} else if (effect.n) {
+		api_refuse_loss(r, "%s", buf_str(&effect));
 	} else if (!c->admission && !change_only_pauses(old, change)) { /* the handler runs again */
 		c->admission = flow_admission_new(flows_of_api(r->api), &c->query.client, slice_of_str(r->stream),
 			fields, &c->refusal, &c->timer);
@@ -473,9 +487,11 @@ static void flow_put(struct api_request *r, const struct object *old)
 		put.json = slice_of_str(text);
 		put.changed_by = owner;
 		if (old) c->left_claims = flow_claims_new(flows_of_api(r->api), old, fields);
+		if (old) removed_routes_add(flows_of_api(r->api), old, fields);
 		object_put(r->api->catalogue, &put, &c->req);
 		free(text);
 	}
+	buf_deinit(&effect);
 	json_decref(change);
 	json_decref(fields);
 }
@@ -659,6 +675,7 @@ void api_flow_delete(struct api_request *r)
 	if (!accepts_loss && !c->is_inbox_empty && flow_count_inbox(c, old)) return;
 	const struct object_change change = flow_change_of(r, old);
 	c->left_claims = flow_claims_new(flows_of_api(r->api), old, NULL);
+	removed_routes_add(flows_of_api(r->api), old, nullptr);
 	object_delete(r->api->catalogue, &change, &c->req);
 }
 

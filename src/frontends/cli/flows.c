@@ -340,6 +340,36 @@ static bool flow_confirm_start(const struct options *o, json_t *before /* may be
 	return cli_confirm(o, "This %s.\nchange flow %s?", effect, o->args[0]);
 }
 
+/* Only the server knows whether an earlier flow has written the messages of a new source to the target. */
+static json_t *flow_request_confirming(
+	struct nats_conn *conn, const struct options *o, const char *subject, json_t *body)
+{
+	struct api_failure failure;
+	struct options patient = *o;
+	patient.timeout_ns += flow_noun.wait_ns;
+	json_auto_t *plain = body;
+	json_t *unconfirmed = json_copy(plain);
+	json_field_set(unconfirmed, "as_protected", json_true());
+	json_auto_t *reply = api_exchange(conn, &patient, unconfirmed, &failure, subject);
+	const char *effect = json_get_text(reply, "loss.text");
+	if (*effect && !cli_may_ask(o)) {
+		(void)cli_fail(o, "this %s. To confirm it, give -y; to leave them out, --start new", effect);
+		return nullptr;
+	}
+	if (*effect)
+		return cli_confirm(o, "This %s.\nsave flow %s?", effect, o->args[0])
+			       ? noun_request(&flow_noun, conn, o, subject, nullptr, json_incref(plain))
+			       : nullptr;
+
+	if (json_get_field(reply, "error")) api_failure_of(&failure, json_get_field(reply, "error"));
+	if (!reply || json_get_field(reply, "error")) {
+		(void)noun_fail(&flow_noun, o, o->args[0], &failure);
+		return nullptr;
+	}
+	(void)json_object_del(reply, "type");
+	return json_incref(reply);
+}
+
 json_t *flow_request_change(struct nats_conn *conn, const struct options *o, const char *subject, json_t *body)
 {
 	const bool is_new = slice_has_prefix(slice_of_str(subject), SLICE("THEBES.FLOW.ADD."));
@@ -348,7 +378,10 @@ json_t *flow_request_change(struct nats_conn *conn, const struct options *o, con
 		json_decref(body);
 		return NULL;
 	}
-	json_t *reply = noun_request(&flow_noun, conn, o, subject, NULL, body ? body : json_object());
+	if (!body) body = json_object();
+	const bool may_repeat = json_object_get(body, "from") && (is_new || !json_object_get(body, "start"));
+	json_t *reply = may_repeat && !option_flag(o, "yes") ? flow_request_confirming(conn, o, subject, body)
+							     : noun_request(&flow_noun, conn, o, subject, NULL, body);
 	if (!reply) return NULL;
 
 	json_t *definition = json_object_get(reply, "definition");

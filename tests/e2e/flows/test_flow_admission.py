@@ -71,7 +71,7 @@ def test_a_flow_takes_the_place_of_a_removed_one_at_once(make_server):
     add_stream(admin, "IN")
     add_stream(admin, "OUT")
     for name in ("f", "g", "g"):
-        admin("flow", "add", name, "--from", "IN", "--to", "OUT", *COUNT)
+        admin("flow", "add", name, "--from", "IN", "--to", "OUT", *COUNT, "-y")
         until(lambda: admin.json("flow", "info", name)["state"] == "running", "the start", pause=0.05)
         admin("flow", "set", name, "--description", "its own group and inbox are no obstacle")
         admin("flow", "rm", name, "-y")

@@ -332,17 +332,17 @@ class Upgraded:
         admin.produce("big", ["{}"])
         site.notes["keys"] = self.keys(site, admin)
 
-    def keys(self, site, admin):
+    def keys(self, site, admin, *options):
         hook = site.enter_context(Receiver())
         admin.connector("hook", hook.url, secret=KEY)
-        admin("flow", "add", "f", "--from", site.notes.get("station", "sales"), "--to", "hook:")
+        admin("flow", "add", "f", "--from", site.notes.get("station", "sales"), "--to", "hook:", *options)
         until(lambda: len({r.body for r in hook.accepted}) == 2, "both requests")
         admin("flow", "rm", "f", "-y")
         admin("connector", "rm", "hook", "-y")
         return [key for _, key in sorted({(r.body, r.headers["Idempotency-Key"]) for r in hook.accepted})]
 
     async def check(self, site):
-        old, timed = keys = self.keys(site, site.start())
+        old, timed = keys = self.keys(site, site.start(), "-y")
         assert keys == site.notes["keys"] and re.fullmatch(r"f:\d+:1:0", old) and re.fullmatch(r"f:\d+:2:\d{19}:0", timed)
 
 

@@ -7,14 +7,13 @@
 
 /* The column TO of a route that is one request. The request's body has the route's parameters, and the members of its body. */
 struct forward {
-	const char *subject;     /* a token in braces is that parameter: {schema}, or a P_TOKEN */
-	const char *rename[2];   /* a parameter, and its name in the request; without that it is left out */
-	const char *fixed;       /* a JSON object with further members */
-	bool confirms_loss;      /* without accept_loss, the request gets "as_protected" */
-	const char *loss_member; /* only a request with this member gets it; NULL: each one */
-	bool pages_answer;       /* `then` uses search, offset and limit, so the request lacks them */
-	uint64_t timeout_ns;     /* 0: the default */
-	web_answer_fn *then;     /* NULL: the answer is the reply */
+	const char *subject;   /* a token in braces is that parameter: {schema}, or a P_TOKEN */
+	const char *rename[2]; /* a parameter, and its name in the request; without that it is left out */
+	const char *fixed;     /* a JSON object with further members */
+	bool confirms_loss;    /* without accept_loss, the request gets "as_protected" */
+	bool pages_answer;     /* `then` uses search, offset and limit, so the request lacks them */
+	uint64_t timeout_ns;   /* 0: the default */
+	web_answer_fn *then;   /* NULL: the answer is the reply */
 };
 
 static json_t *param_value(const struct web_call *c, const struct web_param *p)
@@ -72,8 +71,8 @@ static json_t *forward_body(const struct web_call *c, const struct forward *row,
 {
 	static const char *const paging[] = { "search", "offset", "limit" };
 	if (row->fixed) (void)json_object_update_new(body, json_loads(row->fixed, 0, NULL));
-	const bool may_lose = row->confirms_loss && (!row->loss_member || json_object_get(body, row->loss_member));
-	if (may_lose && !json_get_flag(body, "accept_loss")) json_field_set(body, "as_protected", json_true());
+	if (row->confirms_loss && !json_get_flag(body, "accept_loss"))
+		json_field_set(body, "as_protected", json_true());
 	if (row->rename[0]) {
 		if (row->rename[1]) (void)json_object_set(body, row->rename[1], json_object_get(body, row->rename[0]));
 		(void)json_object_del(body, row->rename[0]);

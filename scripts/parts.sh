@@ -25,7 +25,7 @@ unit            4; unit; unit tests at full size and simulator stories, sanitize
 simulators     12; simulators; more seeds of each simulator, and all planted bugs
 faults          9; faults; power cuts, damaged files, network faults and 500 hostile schemas
 e2e-storage    13; e2e backup consumers core model queues schemas storage streams tiering
-e2e-cluster    11; e2e cluster deployment gateways leaf regions remedies upgrade
+e2e-cluster    11; e2e cluster deployment gateways leaf parity regions remedies upgrade
 e2e-features    6; e2e expressions flows frameworks functions libraries memphis mqtt stan
 e2e-admin      10; e2e access apply cli interface monitoring scripts web
 e2e-sampled    19; e2e connectors console

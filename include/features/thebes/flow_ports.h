@@ -27,6 +27,8 @@ enum {
 /* Names a field of the payload that the source could not determine. A `where` that depends on it makes a dead letter. */
 #define FLOW_UNKNOWN_HEADER "Thebes-Unknown-Field"
 
+#define FLOW_GIVE_UP_ADVICE "Remove the cause, or make the message a dead letter with `thebes group give-up`"
+
 /* Why a flow waits, without the details that only its managers may see. */
 enum flow_trouble : uint8_t {
 	FLOW_TROUBLE_STEP, /* any other step */
@@ -73,6 +75,7 @@ struct flow_msg {
 	bool is_tombstone; /* for a sink: it has no payload, as opposed to an empty one, and deletes its key */
 	bool is_resent;    /* for a sink: it is a resent dead letter, so it comes behind later messages */
 	bool may_be_stale; /* for a sink: it is resent, and must not replace a value of its key, which may be newer */
+	bool is_needed; /* for a sink: if it is refused, the flow waits, because later messages must not overtake it */
 };
 
 /* A computed text of one message: literals[0] values[0] literals[1] … literals[count]. The user has written the literals.

@@ -24,11 +24,13 @@ uint64_t consumers_group_count(const struct consumers *consumers);
 const struct consumer *consumers_first_group(const struct consumers *consumers); /* the oldest; NULL: none */
 /* Returns the number of flows and mirrors that read a queue; 0 for other streams. They are no groups. */
 uint64_t consumers_internal_reader_count(const struct consumers *consumers);
-/* On the leader: describes the groups that order or limit their jobs by key. */
+/* On the leader: describes the groups that order or limit their jobs by key, and those of the flows that `is_keyed_flow`
+ * selects by name. */
 struct keyed_groups {
 	bool exist, have_unfinished_jobs; /* also delayed jobs, and those in flight */
 };
-struct keyed_groups consumers_keyed_groups(const struct consumers *consumers);
+struct keyed_groups consumers_keyed_groups(
+	const struct consumers *consumers, bool (*is_keyed_flow)(void *arg, struct slice flow), void *arg);
 
 /* Returns true for a durable consumer that runs jobs: not that of a flow or a mirror, and no local one. It is the
  * same on all replicas. */

@@ -71,17 +71,19 @@ static bool child_write(struct driver_child *c, struct slice body)
 	ARRAY(struct flow_msg) msgs = {};
 	while (body.n) {
 		struct flow_msg m = { 0 };
-		uint32_t is_tombstone = 0, is_resent = 0, may_be_stale = 0;
+		uint32_t is_tombstone = 0, is_resent = 0, may_be_stale = 0, is_needed = 0;
 		bool is_valid = frame_take_text(&body, &m.header) && frame_take_text(&body, &m.payload) &&
 				frame_take_text(&body, &m.subject) && frame_take_text(&body, &m.key) &&
 				frame_take_text(&body, &m.resource) && frame_take_text(&body, &m.option) &&
 				frame_take_text(&body, &m.hints) && frame_take_text(&body, &m.skips) &&
 				frame_take_number(&body, &is_tombstone) && frame_take_number(&body, &is_resent) &&
-				frame_take_number(&body, &may_be_stale) && frame_take_number(&body, &m.epoch);
+				frame_take_number(&body, &may_be_stale) && frame_take_number(&body, &is_needed) &&
+				frame_take_number(&body, &m.epoch);
 		ASSERT(is_valid);
 		m.is_tombstone = is_tombstone;
 		m.is_resent = is_resent;
 		m.may_be_stale = may_be_stale;
+		m.is_needed = is_needed;
 		array_push(&msgs, m);
 	}
 	bool is_done = c->definition.kind->driver->write(&c->driver, msgs.items, msgs.count);

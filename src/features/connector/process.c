@@ -227,6 +227,7 @@ static void process_link_write(struct link *l, const struct flow_msg *msgs, size
 		buf_append_le32(&p->request, m->is_tombstone);
 		buf_append_le32(&p->request, m->is_resent);
 		buf_append_le32(&p->request, m->may_be_stale);
+		buf_append_le32(&p->request, m->is_needed);
 		buf_append_le32(&p->request, m->epoch);
 		buf_append_byte(&p->rejected, false);
 	}

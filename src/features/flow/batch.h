@@ -46,8 +46,8 @@ struct flow_item {
 	size_t index;      /* in the pump's batch */
 	uint64_t position; /* in its origin */
 	bool is_resent;
-	bool may_be_stale; /* as in struct flow_msg */
-	bool is_stored;    /* by an earlier attempt */
+	bool may_be_stale, is_needed; /* as in struct flow_msg */
+	bool is_stored;               /* by an earlier attempt */
 	struct flow_destination *destination;
 	unsigned partition; /* of the target, from 0 */
 };

@@ -3,6 +3,8 @@
 #include "flow_internal.h"
 
 #include "thebes/station_messages.h"
+#include "thebes/station_overwrites.h"
+#include "thebes/stream/outdated_letters.h"
 
 struct flow_target {
 	struct buf name;
@@ -206,9 +208,13 @@ static bool destination_takes(
 static void item_refuse_replaced(struct flow_run *r, struct flow_item *item)
 {
 	const struct station *source = task_station(r->task);
-	if (source && station_listed_config(source)->stages.keys.is_on &&
-		!stream_is_live(station_stream(source), item->seq))
-		flow_item_fail(&r->batch, item, "it is no longer the current value of its key in the source");
+	if (!source || station_overwrite_is_confirmed(source, r->msgs[item->index].dead_letter_id)) return;
+	if (dead_letter_is_outdated(station_stream(source), item->seq))
+		flow_item_fail(&r->batch, item, OUTDATED_LETTER_TEXT);
+	else if (item->may_be_stale && item->way == WAY_TO && run_applies_changes(r))
+		flow_item_fail(&r->batch, item,
+			"the copy may have later changes of its row; to apply it anyway, resend it by its id with "
+			"--overwrite");
 }
 
 /* Applies the rule of flow_avoids_loop to a target that only the message decides. */

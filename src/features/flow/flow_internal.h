@@ -253,6 +253,10 @@ struct flow_run {
 uint64_t flow_epoch(const struct object *o, const struct flow_definition *d, bool is_inbox); /* of its pumps */
 void run_start(struct task *t, const struct object *o);
 void run_stop(struct task *t);
+static inline bool run_applies_changes(const struct flow_run *r)
+{
+	return r->tables.is_enforced && r->tables.target == FLOW_TABLE_CHANGES;
+}
 const struct flow_tables *run_tables(struct flow_run *r); /* decides again if the catalogue has changed */
 /* Returns NULL if the run will give up the message, else why not. */
 const char *run_give_up(struct flow_run *r, uint64_t seq, struct slice reason);

@@ -168,6 +168,7 @@ bool port_write_sink(struct flow_port_owner *o, struct flow_batch *b, const stru
 			m.epoch = o->epoch;
 			m.is_resent = item->is_resent;
 			m.may_be_stale = item->may_be_stale;
+			m.is_needed = item->is_needed;
 			port_add(o, i, m);
 		}
 	}

@@ -234,6 +234,7 @@ static void run_add_item(struct flow_run *r, size_t index, uint64_t position)
 	item->position = position;
 	item->is_resent = m->dead_letter_id != 0;
 	item->may_be_stale = item->is_resent && !resend_may_overwrite(task_station(r->task), m->dead_letter_id);
+	item->is_needed = !item->is_resent && run_applies_changes(r);
 }
 
 /* Adds the resent dead letters that the plan lists. Returns true if the batch has any others. */
@@ -533,6 +534,29 @@ static void run_queue_outputs(struct flow_run *r, struct flow_item *item)
 	}
 }
 
+/* Later changes of its row would overtake a dead letter. So the batch ends before such a failure, and the flow waits when it
+ * is the first message. Returns true then. */
+static bool run_wait_at_failure(struct flow_run *r)
+{
+	for (size_t i = 0; i < r->batch.count; i++) {
+		const struct flow_item *item = &r->batch.items[i];
+		if (!item->is_needed || !item->failure.n || item->is_stored || item->way == WAY_ELSE) continue;
+		if (i > 0) {
+			r->batch.count = i;
+			return false;
+		}
+
+		struct buf why = {};
+		buf_printf(&why,
+			"message %llu fails, and later changes must not overtake it: %.*s. " FLOW_GIVE_UP_ADVICE,
+			(unsigned long long)item->seq, SLICE_FMT(item->failure));
+		run_wait(r, FLOW_TROUBLE_STEP, buf_slice(&why));
+		buf_deinit(&why);
+		return true;
+	}
+	return false;
+}
+
 /* A failure must be durable before a position passes its message, which would then count as stored. */
 static void run_after_step(struct flow_run *r)
 {
@@ -542,6 +566,7 @@ static void run_after_step(struct flow_run *r)
 		run_wait(r, r->step.port.trouble, buf_slice(&r->step.reason));
 		return;
 	}
+	if (run_wait_at_failure(r)) return;
 	flow_activity_sample(r->activity);
 	for (size_t i = 0; i < r->batch.count; i++) {
 		struct flow_item *item = &r->batch.items[i];

@@ -5,7 +5,7 @@ thebes_module(stations
 		dead_letter_search.c group_defaults.c group_missed.c station_count.c group_give_up.c page.c partition.c delivery.c republication.c
 		by_name_declarations.c by_name_groups.c by_name_reports.c requests/by_name.c
 		station_retry.c requests/job_retry.c station_lookup.c requests/job_get.c requests/job_remove.c
-		requests/job_name.c requests/job_rows.c requests/job_id_pause.c
+		requests/job_name.c requests/job_rows.c
 		stream_list.c group_list.c partial.c partition_scan.c scanned_msg.c queue.c queue_purge.c purge_keep.c queue_report.c bucket_format.c
 		requests/stations.c requests/schedules.c requests/recurring.c requests/dead_letters.c requests/dead_letter_copy.c
 		requests/dead_letter_reports.c requests/unacknowledged.c

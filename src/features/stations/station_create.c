@@ -278,6 +278,7 @@ static bool growing_group_take(struct station_operation *op, unsigned part, json
 {
 	json_t *config = group_config_for_partition(info, op->parts[part].stream), *kept = json_object();
 	members_copy(kept, info, (const char *const[]) { "stream_name", "name", "config", CREATOR_KEY, NULL });
+	if (slice_has_prefix(json_get_slice(info, "name"), SLICE("flow~"))) op->has_flows = true;
 	if (config || consumer_is_keyed(info)) part_keep_consumer(&op->parts[part], kept);
 	json_decref(config);
 	json_decref(kept);
@@ -312,7 +313,8 @@ static unsigned partitions_to_pause(const struct station_operation *op)
 {
 	json_t *config = first_config(op);
 	const bool raises_ready_count = ready_count_is_stale(op) && config_ready_partitions(config) < op->part_count;
-	const bool has_jobs = json_field_is(config, "retention", "interest") || station_lists_keyed_group(op);
+	const bool has_jobs =
+		json_field_is(config, "retention", "interest") || station_lists_keyed_group(op) || op->has_flows;
 	if (!has_jobs || json_get_field(config, "mirror") || json_get_flag(op->result, "is_repair")) return 0;
 	return station_grows(op) || raises_ready_count ? partitions_before(op) : 0;
 }

@@ -79,6 +79,7 @@ struct station_operation {
 	unsigned repeated_partition;  /* the last one whose lookup was repeated */
 	bool is_station;              /* else one stream that a NATS client created */
 	bool is_on_nats_server;       /* which ignores the settings in the metadata */
+	bool has_flows;               /* of a growth: the first partition has the group of a flow */
 	bool only_grows;              /* STATION.GROW: the subjects of the request go to the last partition */
 	bool has_last_partition;      /* STATION.CREATE: the lookup has shown that no further one exists */
 	struct buf consumer;          /* the name of the group's consumers */

@@ -50,8 +50,8 @@ class Pipeline:
     def read_from(self, resource):
         good(self.run("flow", "add", "f", "--from", f"c:{resource}", "--to", "s"))
 
-    def write_to(self, resource):
-        good(self.run("flow", "add", "f", "--from", "s", "--to", f"c:{resource}"))
+    def write_to(self, resource, *options):
+        good(self.run("flow", "add", "f", "--from", "s", "--to", f"c:{resource}", *options))
 
     def pause(self):
         good(self.run("flow", "pause", "f"))

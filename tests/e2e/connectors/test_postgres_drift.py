@@ -214,9 +214,9 @@ def test_a_restored_flow_keeps_its_slot_and_applies_no_change_twice(db, pipeline
     assert db.sql("SELECT slot_name FROM pg_replication_slots") == slots
 
 
-def test_a_resent_dead_letter_is_applied_behind_later_changes(db, pipeline):
+def test_as_a_log_a_resent_dead_letter_is_applied_behind_later_changes(db, pipeline):
     make_tables(db, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1), (2)", "t")
-    copy(pipeline, "t", "--set", "payload.op = CASE WHEN payload.new.id = 1 THEN 'spoilt' ELSE payload.op END")
+    copy(pipeline, "t", "--set", "payload.op = CASE WHEN payload.new.id = 1 THEN 'spoilt' ELSE payload.op END", "--as-log")
     pipeline.until(lambda: rows(db, "t") == ["2"], "the second row")
     db.sql("INSERT INTO origin.t VALUES (3)")
     pipeline.until(lambda: rows(db, "t") == ["2", "3"], "a later change")
@@ -289,7 +289,7 @@ def test_a_change_without_a_stamp_is_a_dead_letter_while_the_clock_is_behind(db,
     insert(restored, 4, 5)
     restored.await_written(dead_letters=1)
     restored.await_text("clock is behind")
-    good(restored.run("dls", "resend", "s", "--all"))
+    good(restored.run("dls", "resend", "s", 1, "--overwrite"))
     restored.until(lambda: rows(db, "t") == ["1", "2", "3", "4", "5"], "the resent row")
 
 
@@ -303,7 +303,7 @@ def test_a_late_change_for_a_table_without_a_key_is_a_dead_letter(db, pipeline):
 
 
 @pytest.mark.parametrize("removal", ["DROP TABLE low", "ALTER TABLE t DETACH PARTITION low"])
-def test_a_condition_on_the_root_of_a_removed_partition_makes_a_dead_letter(db, pipeline, removal):
+def test_a_condition_on_the_root_of_a_removed_partition_makes_the_flow_wait(db, pipeline, removal):
     make_tables(db, """CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (10);
         CREATE TABLE high PARTITION OF t DEFAULT; CREATE TABLE other (id int)""", "SELECT", "t, other")
     good(pipeline.run("flow", "add", "f", "--from", "c:p?snapshot=never", "--to", "c:t?format=changes", "--where", "payload.partition_of = 'origin.t'"))
@@ -312,12 +312,10 @@ def test_a_condition_on_the_root_of_a_removed_partition_makes_a_dead_letter(db, 
     pipeline.until(lambda: db.sql("SELECT active FROM pg_replication_slots") == "f", "the slot's release")
     db.sql(f"SET search_path = origin; INSERT INTO t VALUES (1); INSERT INTO other VALUES (2); {removal}; INSERT INTO t VALUES (11)")
     pipeline.resume()
-    await_row(db, pipeline, "11")
-    pipeline.await_written(dead_letters=1)
     pipeline.await_text("needs the field partition_of")
+    assert rows(db, "t") == []
     good(pipeline.run("flow", "set", "f", "--where", "payload.partition_of = 'origin.t' OR payload.table = 'low'", "--set", "payload.partition_of = 'origin.t'"))
-    good(pipeline.run("dls", "resend", "flow~f", "--all"))
-    pipeline.until(lambda: rows(db, "t") == ["1", "11"], "the resent row")
+    pipeline.until(lambda: rows(db, "t") == ["1", "11"], "both rows")
 
 
 def test_a_truncate_of_one_of_two_partitions_with_one_name_does_not_empty_their_copy(db, pipeline):
@@ -327,9 +325,11 @@ def test_a_truncate_of_one_of_two_partitions_with_one_name_does_not_empty_their_
     copy(pipeline, "{payload.table}")
     await_row(db, pipeline, "2")
     db.sql("TRUNCATE b.t; INSERT INTO origin.root VALUES (3)")
-    await_row(db, pipeline, "3")
-    assert rows(db, "t") == ["1", "2", "3"]
-    pipeline.await_written(dead_letters=1)
+    pipeline.await_text("thebes flow recopy f origin.root")
+    assert rows(db, "t") == ["1", "2"]
+    good(pipeline.run("flow", "recopy", "f", "origin.root", "-y"))
+    pipeline.until(lambda: rows(db, "t") == ["2", "3"], "the fresh copy")
+    pipeline.await_written()
 
 
 def test_json_keeps_the_blanks_around_its_value(db, pipeline):

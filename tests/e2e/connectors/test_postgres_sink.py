@@ -294,7 +294,7 @@ def test_a_flow_can_let_messages_choose_the_schema(db, pipeline):
     db.sql("CREATE SCHEMA origin; GRANT USAGE ON SCHEMA origin TO shop; CREATE TABLE origin.t (id int PRIMARY KEY); CREATE TABLE t (id int PRIMARY KEY)")
     produce(pipeline, *({"op": "insert", "schema": schema, "table": "t", "new": {"id": n}} for n, schema in enumerate(["origin", "public", "missing"])))
     pipeline.write_to("{payload.schema}.{payload.table}?format=changes")
-    pipeline.await_written(dead_letters=1)
+    pipeline.await_text("thebes group give-up")
     assert (ids(db, "origin.t"), ids(db)) == ([0], [1])
 
 
@@ -371,7 +371,7 @@ def test_changes_without_the_table_of_progress(db, pipeline):
                change("insert", new={"id": 1, "n": 2, "body": "b"}), change("delete", old={"id": 5})]
     produce(pipeline, *changes, *changes[1:], change("update", new={"id": 7, "n": 1}, unchanged=["body"]), change("delete", old={}), change("drop"),
             change("truncate", table="thebes_progress"))
-    pipeline.write_to("t?format=changes")
+    pipeline.write_to("t?format=changes", "--as-log")
     pipeline.await_text("has no primary key, so a repeat would double its rows")
     db.sql("ALTER TABLE t ADD PRIMARY KEY (id)")
     pipeline.await_written(dead_letters=3)
@@ -390,9 +390,32 @@ def test_a_copy_can_skip_foreign_keys_and_triggers(db, pipeline):
 def test_a_bad_change_leaves_its_neighbours_in_order(db, pipeline):
     db.sql("CREATE TABLE t (id int PRIMARY KEY, n int CHECK (n % 500 <> 7))")
     produce(pipeline, *({"op": "update", "lsn": "0/1", "new": {"id": n % 100, "n": n}} for n in range(3000)))
-    pipeline.write_to("t?format=changes")
+    pipeline.write_to("t?format=changes", "--as-log")
     pipeline.await_written(dead_letters=6)
     assert db.sql("SELECT n FROM t ORDER BY id").split() == [str(n) for n in range(2900, 3000)]
+
+
+@pytest.mark.parametrize("spoilt, reason", [({"n": "text"}, "message 2 fails"), ({"n": -1}, "check constraint"),
+                                            ({"n": 2, "other": 1}, "other")], ids=["edit", "constraint", "column"])
+def test_no_change_overtakes_one_that_fails(db, pipeline, spoilt, reason):
+    def values():
+        return db.sql("SELECT n FROM t").split()
+
+    db.sql("CREATE TABLE t (id int PRIMARY KEY, n int CHECK (n > 0))")
+    produce(pipeline, *({"op": "insert", "new": {"id": 1, **row}} for row in ({"n": 1}, spoilt, {"n": 3})))
+    pipeline.write_to("t?format=changes", "--set", "payload.new.n = payload.new.n + 0")
+    pipeline.until(lambda: (info := pipeline.info())["state"] == "waiting" and info["lag"] == 2, "the wait")
+    assert reason in pipeline.story() and "thebes group give-up" in pipeline.story()
+    assert (values(), pipeline.info()["dead_letters"]) == (["1"], 0)
+
+    good(pipeline.run("group", "give-up", "s", "flow~f", 2))
+    pipeline.await_written(dead_letters=1)
+    good(pipeline.run("flow", "set", "f", "--set", "payload.new.n = 2", "--remove", "payload.new.other"))
+    good(pipeline.run("dlq", "resend", "s", "--all"))
+    pipeline.await_text("--overwrite")
+    assert values() == ["3"]
+    good(pipeline.run("dlq", "resend", "s", 1, "--overwrite"))
+    pipeline.until(lambda: values() == ["2"], "the confirmed change")
 
 
 def test_a_copy_waits_for_the_definitions_of_its_origin(db, pipeline):

@@ -58,6 +58,41 @@ def test_tombstone_passes_and_a_replaced_value_is_not_resent(shop):
     bad(shop.run("dls", "resend", "in", "--all"), 1, "1 dead letters were skipped")
     shop.reaches("f", read=6, dead_letters=1)
     assert values(shop, "out") == ["", "old", '{"p":2,"x":1}']
+    good(shop.run("dls", "resend", "in", 1, "--overwrite"))
+    until(lambda: values(shop, "out") == ["", "old", "old"], "the confirmed value")
+
+
+def test_a_value_that_is_replaced_after_its_resend_is_not_written(shop):
+    keyed(shop, "in", "out")
+    good(shop.run("flow", "add", "f", "--from", "in", "--to", "out", "--set", "payload.x = 1"))
+    good(shop.run("produce", "in", "old", "--key", "a"))
+    shop.reaches("f", dead_letters=1)
+    good(shop.run("flow", "pause", "f"))
+    good(shop.run("dls", "resend", "in", 1))
+    good(shop.run("produce", "in", "", "--key", "a"))
+    good(shop.run("flow", "set", "f", "--set", ""))
+    good(shop.run("flow", "resume", "f"))
+    until(lambda: "no longer the current value" in good(shop.run("dls", "show", "in", 1)), "the refusal")
+    assert "old" not in values(shop, "out")
+
+
+def test_the_backlog_of_a_flow_into_a_table_prevents_further_partitions(shop):
+    shop.stations("in", "log")
+    keyed(shop, "table", "totals")
+    good(shop.run("flow", "add", "f", "--from", "in", "--to", "table"))
+    good(shop.run("flow", "add", "audit", "--from", "in", "--to", "log"))
+    good(shop.run("flow", "add", "count", "--from", "in", "--to", "totals", "--window", "none", "--group-by", "payload",
+                  "--select", "n = count(*)"))
+    for flow in "f", "audit", "count":
+        good(shop.run("flow", "pause", flow))
+    good(shop.run("produce", "in", "1", "--key", "a"))
+    bad(shop.run("station", "add", "in", "--partitions", 2), 1, "a flow into a table", "--force")
+
+    good(shop.run("flow", "resume", "f"))
+    shop.reaches("f", read=1, lag=0)
+    good(shop.run("station", "add", "in", "--partitions", 2))
+    good(shop.run("produce", "in", "2", "--key", "a"))
+    until(lambda: values(shop, "table") == ["2"], "the later value")
 
 
 @pytest.mark.parametrize("restarts", [False, True])

@@ -144,7 +144,7 @@ static bool row_wait(struct sink_write *w, size_t at, const char *reason)
 		buf_printf(&text, "the copy refuses a %s of table %s: %.*s",
 			sink_row_is_truncate(row) ? "truncate" : "change", table->quoted,
 			SLICE_FMT(slice_first(slice_of_str(reason), 400)));
-	if (row->review)
+	if (sink_row_is_needed(w, at) || row->review)
 		(void)sink_refusal_wait(w, at, buf_str(&text));
 	else
 		(void)driver_fail(w->driver, "%s", buf_str(&text));

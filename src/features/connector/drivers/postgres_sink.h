@@ -191,7 +191,7 @@ bool sink_error_is_reference(const struct sink_write *w, const PGresult *error);
  * its row, as has happened to one that is resent. */
 static inline bool sink_row_is_needed(const struct sink_write *w, size_t at)
 {
-	return w->rows[at].review && !w->msgs[at].is_resent;
+	return (w->rows[at].review || w->msgs[at].is_needed) && !w->msgs[at].is_resent;
 }
 /* Makes the flow wait at such a row, with the remedies that its review has found. Returns false. */
 bool sink_refusal_wait(struct sink_write *w, size_t at, const char *reason);

@@ -298,7 +298,7 @@ static bool target_admit_change(const struct sink_write *w, const struct target 
 struct obstacle {
 	enum review_result result;
 	const char *reason; /* the flow waits once the row is the first of a part; in the planner's memory */
-	bool is_refusal;    /* of a reviewed change */
+	bool is_refusal;    /* of a change */
 	bool is_of_policy;  /* row security is the reason */
 };
 
@@ -328,6 +328,13 @@ static enum review_result row_review(
 	return REVIEW_PASSED;
 }
 
+static struct obstacle row_refuse(struct sink_write *w, size_t at, const char *reason)
+{
+	if (w->msgs[at].is_needed) return (struct obstacle) { .reason = reason, .is_refusal = true };
+	w->rows[at].failure = reason;
+	return (struct obstacle) { 0 };
+}
+
 /* Plans the row, or makes it a dead letter. The flow must wait instead if its own table is unusable, or a copy differs from
  * its origin. */
 static struct obstacle row_plan(struct sink_write *w, struct target *target, size_t at, struct buf *why)
@@ -345,15 +352,15 @@ static struct obstacle row_plan(struct sink_write *w, struct target *target, siz
 		if (!target_admit_change(w, target, at, why))
 			return (struct obstacle) { .reason = planner_keep(&w->planner, why),
 				.is_of_policy = row->plan.statement->is_swallowed };
-		if (!is_planned && sink_row_is_needed(w, at))
+		if (!is_planned && row->review && sink_row_is_needed(w, at))
 			return (struct obstacle) { .reason = planner_keep(&w->planner, why), .is_refusal = true };
 		if (row->plan.statement && row->order == STAMP_LATE && !table_has_key(&target->table)) {
 			row->plan.statement = NULL;
 			row->failure = "it comes behind later changes of its source, and the table has no key. Resend "
 				       "it unless it is a repeat";
 		}
-		if (w->planner.is_incomplete) row->failure = planner_keep(&w->planner, why);
-		if (is_planned || w->planner.is_incomplete) return (struct obstacle) { 0 };
+		if (w->planner.is_incomplete) return row_refuse(w, at, planner_keep(&w->planner, why));
+		if (is_planned) return (struct obstacle) { 0 };
 	}
 	const char *failure = target->failure ? target->failure : planner_keep(&w->planner, why);
 	const enum postgres_origin origin = postgres_row_origin(&w->planner, &w->msgs[at]);
@@ -364,8 +371,7 @@ static struct obstacle row_plan(struct sink_write *w, struct target *target, siz
 	}
 	if (origin == ORIGIN_SOURCE || (target->failure && !w->driver->definition->is_computed))
 		return (struct obstacle) { .reason = failure, .is_of_policy = target->failure && target->lacks_policy };
-	if (origin == ORIGIN_OTHER) row->failure = failure;
-	return (struct obstacle) { 0 };
+	return origin == ORIGIN_OTHER ? row_refuse(w, at, failure) : (struct obstacle) { 0 };
 }
 
 /* Returns true if the truncates from `first` to `end` include all tables with these OIDs. */

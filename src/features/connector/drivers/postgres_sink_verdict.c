@@ -40,8 +40,11 @@ bool sink_wait(struct sink_write *w, size_t at, const char *reason)
 	struct buf origin = { 0 }, word = { 0 };
 	postgres_row_print_origin(&origin, &w->planner, &w->msgs[at]);
 	buf_append_shell_word(&word, buf_str(&origin));
-	(void)driver_fail(w->driver, "%s. To copy the table afresh, run thebes flow recopy %s %s", reason,
-		w->driver->flow, buf_str(&word));
+	if (origin.n == 0)
+		(void)driver_fail(w->driver, "%s. " FLOW_GIVE_UP_ADVICE, reason);
+	else
+		(void)driver_fail(w->driver, "%s. To copy the table afresh, run thebes flow recopy %s %s", reason,
+			w->driver->flow, buf_str(&word));
 	buf_deinit(&origin);
 	buf_deinit(&word);
 	return false;
@@ -52,6 +55,7 @@ bool sink_refusal_wait(struct sink_write *w, size_t at, const char *reason)
 	const struct sink_row *row = &w->rows[at];
 	struct buf text = { 0 };
 	bool has_statement = row->is_advised;
+	if (!row->review) return sink_wait(w, at, reason);
 	buf_append_str(&text, reason);
 	if (row->breaks_reference) {
 		buf_append_str(&text, ". " SINK_REPLICA_ADVICE);

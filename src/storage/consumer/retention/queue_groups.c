@@ -260,12 +260,17 @@ static bool consumer_has_unfinished_jobs(struct consumer *c)
 	return status.unread || status.unacknowledged || status.jobs[JOB_DELAYED] || may_have_more;
 }
 
-struct keyed_groups consumers_keyed_groups(const struct consumers *consumers)
+struct keyed_groups consumers_keyed_groups(
+	const struct consumers *consumers, bool (*is_keyed_flow)(void *arg, struct slice flow), void *arg)
 {
 	struct keyed_groups groups = { 0 };
 	LIST_EACH (node, &consumers->by_id) {
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		if (!c->order || !consumer_is_group(c) || c->leader.deleting) continue;
+		const struct slice prefix = SLICE(INBOX_NAME_PREFIX);
+		const bool is_keyed = slice_has_prefix(c->name, prefix)
+					      ? is_keyed_flow(arg, slice_from(c->name, prefix.n))
+					      : c->order && consumer_is_group(c);
+		if (!is_keyed || c->leader.deleting) continue;
 		groups.exist = true;
 		groups.have_unfinished_jobs = groups.have_unfinished_jobs || consumer_has_unfinished_jobs(c);
 	}

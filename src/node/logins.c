@@ -2,6 +2,7 @@
 /* Opens the resolver, the callout and the imports of accounts, and gives the other modules the accounts that appear while the server runs. */
 #include "accounts.h"
 #include "node_internal.h"
+#include "thebes/account_usage.h"
 #include "thebes/callout.h"
 #include "thebes/oidc.h"
 #include "thebes/resolver.h"
@@ -74,6 +75,9 @@ enum err node_logins_open(struct node *n)
 		n->stored_accounts =
 			stored_accounts_new(&n->auth, n->jetstream.catalogue, &n->diag, node_on_fresh_account, n);
 	if (n->jetstream.catalogue) n->stored_quotas = stored_quotas_new(&n->auth, n->jetstream.catalogue);
+	if (n->conf.cluster.listen.is_on)
+		n->account_usage =
+			account_usage_new(&n->auth, n->jetstream.membership ? &n->jetstream.stations : nullptr);
 	n->oidc = oidc_new(&n->auth, &n->net, &n->conf);
 	if (auth_has_oidc(&n->auth)) node_open_resolver(n);
 	if (!auth_has_operator(&n->auth) && !auth_has_callout(&n->auth)) return OK;
@@ -97,6 +101,7 @@ enum err node_logins_open(struct node *n)
 void node_logins_reload(struct node *n, const struct node_reloaded *r)
 {
 	sharing_reload(n->sharing);
+	account_usage_reload(n->account_usage);
 	if (n->stored_accounts) stored_accounts_reload(n->stored_accounts);
 	settings_quotas(&n->quotas, &n->conf);
 	if (n->stored_quotas) stored_quotas_reload(n->stored_quotas);
@@ -113,6 +118,8 @@ void node_logins_close(struct node *n)
 	n->stored_accounts = NULL;
 	stored_quotas_free(n->stored_quotas);
 	n->stored_quotas = NULL;
+	account_usage_free(n->account_usage);
+	n->account_usage = nullptr;
 	resolver_close(n->resolver);
 	oidc_close(n->oidc);
 }

@@ -39,6 +39,7 @@ static bool run_may_see(struct doctor_run *run, const json_t *entry)
 	if (slice_eq_str(SLICE("memory_share_full"), doctor_member(entry, "check"))) return true; /* the same */
 	if (slice_eq_str(SLICE("subscription_memory"), doctor_member(entry, "check"))) return true;
 	if (slice_eq_str(SLICE("account_storage_limit"), doctor_member(entry, "check"))) return true;
+	if (slice_eq_str(SLICE("account_connection_limit"), doctor_member(entry, "check"))) return true;
 	if (slice_has_prefix(slice_of_str(doctor_member(entry, "check")), SLICE("quota_")))
 		return requester_may_request(&run->requester, "THEBES.QUOTA", "LIST", NULL) &&
 		       auth_session_is_management(&run->requester.client.session);

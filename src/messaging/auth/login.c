@@ -47,6 +47,15 @@ static uint64_t *account_count_of(struct account *account, enum auth_connection_
 	return auth_connection_is_leaf(type) ? &account->leaf_node_count : &account->connection_count;
 }
 
+static void account_announce_count(struct account *account)
+{
+	if (account->max_connections < 0 && account->max_leaf_nodes < 0) return;
+	LIST_EACH (at, &account->auth->watches) {
+		struct auth_watch *w = CONTAINER_OF(at, struct auth_watch, link);
+		if (w->on_count) w->on_count(w, account);
+	}
+}
+
 enum auth_verdict session_open(
 	struct auth *a, struct auth_policy *p, const struct auth_user *user, enum auth_how how, struct auth_login *l)
 {
@@ -57,11 +66,12 @@ enum auth_verdict session_open(
 	bool is_leaf = auth_connection_is_leaf(l->connection_type);
 	uint64_t *count = account_count_of(account, l->connection_type);
 	int64_t limit = is_leaf ? account->max_leaf_nodes : account->max_connections;
-	if (limit >= 0 && *count + (is_leaf ? 0 : account->remote_connection_count) >= (uint64_t)limit)
-		return AUTH_ACCOUNT_FULL;
+	uint64_t remote_count = is_leaf ? account->remote_leaf_node_count : account->remote_connection_count;
+	if (limit >= 0 && *count + remote_count >= (uint64_t)limit) return AUTH_ACCOUNT_FULL;
 	*s = (struct auth_session) { .auth = a, .account = account, .how = how, .connection_type = l->connection_type };
 	session_set(s, p, user);
 	++*count;
+	account_announce_count(account);
 	a->session_count++;
 	return AUTH_PASS;
 }
@@ -74,6 +84,7 @@ void auth_session_close(struct auth_session *s)
 		s->account->uncounted_count--;
 	else
 		--*account_count_of(s->account, s->connection_type);
+	account_announce_count(s->account);
 	s->auth->session_count--;
 	*s = (struct auth_session) { 0 };
 }
@@ -87,6 +98,7 @@ bool auth_session_uncount(struct auth_session *s)
 	s->is_uncounted = true;
 	s->account->uncounted_count++;
 	--*account_count_of(s->account, s->connection_type);
+	account_announce_count(s->account);
 	return true;
 }
 

@@ -29,6 +29,7 @@ struct station_account *stations_account(struct stations *t, const struct accoun
 	a = NEW(struct station_account);
 	*a = (struct station_account) { .account = auth_account(t->auth, account->name), .limits = station_no_limits };
 	list_init(&a->stale_usage);
+	list_init(&a->resized);
 	a->subjects.seed = a->plain_names.seed = t->by_name.seed;
 	mem_quota_init(&a->memory, &a->account->memory, 0);
 	step_share_init(&a->share, &t->steps);
@@ -129,6 +130,7 @@ static enum stream_storage storage_of(const struct station *s) { return stream_c
 void station_count(struct station *s)
 {
 	station_usage_invalidate(s);
+	station_count_remote(s);
 	if (stream_is_unloaded(s->stream) && !s->is_closing) return;
 	uint64_t dead_bytes =
 		dead_letters_state(stream_dead_letters(s->stream))->bytes + s->dead_letters.inflight_bytes;
@@ -175,7 +177,8 @@ static bool account_can_grow(
 	const struct station_account *a, unsigned replicas, enum stream_storage storage, uint64_t bytes)
 {
 	const struct station_tier *tier = tier_find(a, replicas);
-	uint64_t used = tier ? tier->used[storage] : station_account_used(a, storage);
+	uint64_t used = tier ? tier->used[storage] + tier->remote[storage]
+			     : station_account_used(a, storage) + station_account_remote(a, storage);
 	return !is_over(used + bytes, storage_limit(limits_of(a, replicas), storage));
 }
 

@@ -13,11 +13,19 @@ from support.tenants import Tenant
 KINDS = ["thebes", pytest.param("nats", marks=pytest.mark.bulk)]
 
 
+class TaggedNodes(Nodes):
+    """Each node has its name as a tag."""
+
+    def text(self, index: int) -> str:
+        return f"server_tags: [n{index}]\n{super().text(index)}"
+
+
 def start_cluster(make_server: Callable[..., Server], kind: str, config: str) -> list[Server]:
-    """Returns the nodes n0, n1 and n2 when they are ready."""
+    """Returns the nodes n0, n1 and n2, which have these tags, when they are ready."""
     if kind == "thebes":
-        return Nodes(make_server, config=config).start().nodes
-    texts = [f'server_name: n{i}\nhttp: "127.0.0.1:-1"\n{routes}\n{config}' for i, routes in enumerate(cluster_of("c", 3))]
+        return TaggedNodes(make_server, config=config).start().nodes
+    texts = [f'server_name: n{i}\nserver_tags: [n{i}]\nhttp: "127.0.0.1:-1"\n{routes}\n{config}'
+             for i, routes in enumerate(cluster_of("c", 3))]
     nodes = [make_server(config=text, jetstream=True, binary=BINARIES[kind]) for text in texts]
     until(lambda: not any(map(trouble, nodes)), "readiness", seconds=60, pause=0.1)
     return nodes

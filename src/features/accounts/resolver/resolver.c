@@ -234,7 +234,6 @@ struct resolver *resolver_new(const struct resolver_parts *parts)
 	local_open_as_server(&r->system, parts->locals, r->auth->system);
 	if (resolver_looks_up(r)) lookups_open(r);
 	requests_open(r);
-	if (parts->cluster) connections_open(r);
 	resolver_reload(r);
 	resolver_wake(r);
 	return r;
@@ -250,7 +249,6 @@ void resolver_close(struct resolver *r)
 	io_timer_stop(r->io, &r->timer);
 	object_unwatch(&r->account_watch);
 	grants_close(r);
-	connections_close(r);
 	lookups_close(r);
 	local_close(&r->system);
 }

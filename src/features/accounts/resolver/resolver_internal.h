@@ -67,12 +67,6 @@ struct resolver {
 		struct sink sink;
 		struct sub jwts, questions;
 	} exchange;
-	/* connections.c */
-	struct {
-		struct local_sub sub;
-		struct map reports; /* account and node -> struct connection_report (owned) */
-		struct io_timer timer;
-	} connections;
 };
 
 /* ---- resolver.c ---- */
@@ -147,7 +141,5 @@ extern const char update_is_older[]; /* the reason for a JWT that has no other f
 void requests_open(struct resolver *r);
 void grants_open(struct resolver *r);
 void grants_close(struct resolver *r);
-void connections_open(struct resolver *r);
-void connections_close(struct resolver *r);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The streams of a removed account keep their space, and other accounts then find the store full. So the doctor names the
- * account, and the command that frees the space. */
+/* Checks of accounts. The streams of a removed one keep their space, and other accounts then find the store full. So the
+ * doctor names the account, and the command that frees the space. */
 #include "checkup.h"
 
 #include "thebes/hidden_streams.h"
@@ -56,10 +56,40 @@ static void checkup_check_hidden(struct checkup *k)
 	checkup_add(k, &f);
 }
 
+static void checkup_check_connections(
+	struct checkup *k, const struct account *a, const char *setting, uint64_t count, int64_t limit)
+{
+	struct finding f;
+	if (limit <= 0 || count < (uint64_t)limit || !finding_init(&f, k, CHECK_account_connection_limit, nullptr))
+		return;
+
+	f.account = a->name;
+	f.part = setting;
+	buf_printf(&f.summary, "account %.*s has %llu of the %lld connections that %s allows, so new ones are refused",
+		SLICE_FMT(a->name), (unsigned long long)count, (long long)limit, setting);
+	buf_printf(&f.remedy, "close unused connections, or have %s raised, which counts those at all nodes", setting);
+	json_put_u64(&f.details, "used", count);
+	json_put_i64(&f.details, "limit", limit);
+	checkup_add(k, &f);
+}
+
+static void checkup_check_connection_limits(struct checkup *k)
+{
+	LIST_EACH (at, &k->walk.monitor->auth->account_list) {
+		const struct account *a = CONTAINER_OF(at, struct account, link);
+		if (k->account.n && !slice_eq(buf_slice(&k->account), a->name)) continue;
+		checkup_check_connections(
+			k, a, "max_connections", a->connection_count + a->remote_connection_count, a->max_connections);
+		checkup_check_connections(
+			k, a, "max_leafnodes", a->leaf_node_count + a->remote_leaf_node_count, a->max_leaf_nodes);
+	}
+}
+
 /* A checkup of one account names no others, unless the server has no users. */
 void checkup_check_accounts(struct checkup *k)
 {
 	const struct monitor *m = k->walk.monitor;
+	checkup_check_connection_limits(k);
 	if (m->store.api) checkup_check_hidden(k);
 	if (m->store.api && (k->account.n == 0 || auth_is_operator(m->auth, m->auth->global)))
 		removed_accounts_each(m->store.stations, m->store.catalogue, checkup_check_removed, k);

@@ -5,6 +5,7 @@
 
 #include "thebes/log_space.h"
 #include "thebes/station_growth.h"
+#include "thebes/station_sizes.h"
 
 enum { GROWING_STREAM_PARTS = 10 }; /* a listed stream has a tenth of the growth */
 
@@ -30,7 +31,9 @@ static struct capacity capacity_of_limit(
 	const struct checkup *k, const struct account *account, enum stream_storage storage)
 {
 	struct stations *t = k->walk.monitor->store.stations;
-	const uint64_t used = account ? stations_used_bytes(t, account, storage) : t->used[storage];
+	const uint64_t used =
+		account ? stations_used_bytes(t, account, storage) + stations_remote_bytes(t, account, storage)
+			: t->used[storage];
 	if (used == 0) return (struct capacity) { 0 };
 	const struct station_limits *limits = account ? stations_limits(t, account) : &t->limits;
 	const int64_t limit = storage == STREAM_MEMORY ? limits->max_memory : limits->max_store;
@@ -89,23 +92,18 @@ static void check_node_limit(struct checkup *k, enum stream_storage storage)
 
 static void check_account_limit(struct checkup *k, const struct account *a, enum stream_storage storage)
 {
-	const char *node = k->walk.monitor->server_name;
 	const struct capacity c = capacity_of_limit(k, a, storage);
-	struct buf part = { 0 };
 	struct finding f;
 	if (!capacity_is_short(c) || !finding_init(&f, k, CHECK_account_storage_limit, NULL)) return;
 
-	buf_printf(&part, "%s/%s", node, storage_names[storage]);
 	f.account = a->name;
-	f.part = buf_str(&part);
-	buf_printf(&f.summary, "messages of account %.*s in %s storage on node %s take ", SLICE_FMT(a->name),
-		storage_names[storage], node);
+	f.part = storage_names[storage];
+	buf_printf(&f.summary, "messages of account %.*s in %s storage take ", SLICE_FMT(a->name), f.part);
 	finding_describe_capacity(&f, c, "its quota");
 	buf_append_str(&f.remedy,
 		"shorten the retention of the largest stations (`thebes station ls`, as a user of the "
 		"account), or have the account's quota raised");
 	checkup_add(k, &f);
-	buf_deinit(&part);
 }
 
 void checkup_check_storage_limits(struct checkup *k)

@@ -4,6 +4,7 @@
  * confirming the end of the upgrade. */
 #include "flow_internal.h"
 
+#include "restored_streams.h"
 #include "thebes/js_reply.h"
 #include "thebes/log.h"
 
@@ -90,6 +91,15 @@ static void flow_restart_at_first(json_t *fields, int64_t now_ns)
 	json_decref(merged);
 }
 
+/* Another start means that a user has left out the earlier keys. After a restore, a new start is a user's consent. */
+static bool flow_may_restart(
+	const struct flows *flows, const struct object *old, const json_t *change, const json_t *fields)
+{
+	if (!flow_starts_at_first(fields)) return false;
+	json_auto_t *stored = flow_object_fields(old);
+	return json_get_slice(change, "start").n || flow_judge_restores(flows, old, stored) <= RESTORED_TOGETHER;
+}
+
 /* Returns true if the keys that do not change any more would keep the outputs of the stored definition. */
 static bool table_change_needs_start(const struct object *old, const struct flow_tables *before, const json_t *fields,
 	const struct flow_tables *after)
@@ -113,7 +123,7 @@ void flow_table_mode_settle(const struct flows *flows, struct slice account, str
 	if (old && mode >= TABLE_MODE_TABLE) {
 		const struct flow_tables after = flow_tables_judge(flows, account, name, fields, mode);
 		const bool needs_start = table_change_needs_start(old, &before, fields, &after);
-		if (!flow_starts_at_first(fields)) { /* its user has left out the earlier keys */
+		if (!flow_may_restart(flows, old, change, fields)) {
 			if (needs_start) mode = TABLE_MODE_OUTDATED;
 		} else if (needs_start || json_get_slice(change, "start").n) {
 			flow_restart_at_first(fields, io_wall_ns(io));

@@ -374,7 +374,7 @@ json_t *flow_request_change(struct nats_conn *conn, const struct options *o, con
 {
 	const bool is_new = slice_has_prefix(slice_of_str(subject), SLICE("THEBES.FLOW.ADD."));
 	json_auto_t *before = is_new ? NULL : flow_find_quietly(conn, o);
-	if (!is_new && !flow_confirm_start(o, before, body)) {
+	if (is_new ? !flow_confirm_deletes(conn, o, body) : !flow_confirm_start(o, before, body)) {
 		json_decref(body);
 		return NULL;
 	}

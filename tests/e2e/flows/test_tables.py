@@ -29,7 +29,8 @@ REFUSED = [
 
 @pytest.fixture
 def site(make_server):
-    return TableSite(make_server(config="functions { enabled: true }, require_landlock: false", jetstream=True))
+    config = 'functions { enabled: true }, require_landlock: false, outbound_allow: ["127.0.0.1"]'
+    return TableSite(make_server(config=config, jetstream=True))
 
 
 def test_a_filter_deletes_the_keys_that_it_leaves_out(site):
@@ -95,6 +96,39 @@ def test_a_function_deletes_what_it_drops_and_keeps_the_key(site):
     site.until(lambda: site.info("f")["dead_letters"] == 1)
     site.awaits("view", ann=None, bob=None, cy=3)
     assert "has changed its key" in site.info("f")["last_error"]["text"]
+
+
+def test_a_function_must_pass_on_each_change_of_a_copy(site):
+    good(site.run("station", "add", "changes"))
+    good(site.run("produce", "changes", '{"op":"delete","table":"t","old":{"id":1}}'))
+    good(site.run("connector", "add", "c", "postgres://shop@127.0.0.1:1/shop"))  # a test does not connect
+    good(site.run("function", "add", "drop", "-", "--language", "python", input="def handler(p, h, i): return None"))
+    test = ("flow", "test", "--from", "changes", "--function", "drop", "--to", "c:t?format=changes")
+    assert "the function has dropped a change" in good(site.run(*test))
+    assert "dropped by the function" in good(site.run(*test, "--as-log"))
+
+
+def test_a_filter_into_a_table_with_keys_needs_a_confirmation(site):
+    site.tables("users", "view", partitions=3)
+    site.put("view", ann=1)
+    site.put("users", ann={"active": False})
+    bad(site.run("flow", "add", "f", *ACTIVE), 1, "give -y", "--as-log")
+    site.add("f", *ACTIVE, "-y")
+    site.awaits("view", ann=None)
+
+
+def test_a_changed_filter_does_not_end_the_wait_after_a_restore(site, tmp_path):
+    site.tables("users", "view")
+    site.add("f", *ACTIVE)
+    site.put("users", ann={"active": True})
+    site.awaits("view", ann={"active": True})
+    for words in (("backup", tmp_path / "saved"), ("station", "rm", "view", "-y"),
+                  ("restore", tmp_path / "saved", "--station", "view"), ("flow", "set", "f", "--where", "false")):
+        assert site.run(*words)[0] == 0
+    assert site.info("f")["trouble_kind"] == "restored" and "--start first" in site.findings()["f"]["remedy"]
+    good(site.run("flow", "set", "f", "--start", "first", "-y"))
+    site.awaits("view", ann=None)
+    assert not site.findings()
 
 
 def test_a_flow_that_would_leave_wrong_keys_needs_as_log(site):

@@ -30,6 +30,18 @@ const switchTo = (name, verb) =>
 		done: `${verb === "pause" ? "Paused" : "Resumed"} ${name}`,
 	});
 
+/** @type {(name: string) => unknown} */
+const acceptRestore = (name) =>
+	confirm({
+		title: `Resume flow ${name} after the restore?`,
+		text: "Only some of its streams were restored. It continues at its present position, so its targets may lack messages, or get them twice.",
+		submit: "Resume",
+		danger: true,
+		command: command("flow resume", [name], { "accept-loss": true }),
+		run: () => send("POST", path("flows/{flow}/resume", name), { query: { accept_loss: true } }),
+		done: `Resumed ${name}`,
+	});
+
 /** @type {(flow: Api.Flow) => boolean} */
 const mayCopyTables = ({ claims = [], definition }) => claims.some(({ has_tables }) => has_tables) || Boolean(definition.to?.includes("format=changes"));
 
@@ -238,7 +250,7 @@ export default function flowPage(page) {
 	return () => {
 		const resource = page.get(path("flows/{flow}", name));
 		const flow = resource.data;
-		const verb = flow?.definition.paused ? "resume" : "pause";
+		const verb = flow?.definition.paused || flow?.trouble_kind?.startsWith("restored") ? "resume" : "pause";
 		const showsLog = page.query.tab === "log";
 		return [
 			pageHeader({
@@ -247,7 +259,7 @@ export default function flowPage(page) {
 				badges: flow && status(...flowState(flow)),
 				description: flow?.definition.description,
 				actions: flow && mayControlFlow(page, flow) && !flow.standby && [
-					button(verb === "pause" ? "Pause" : "Resume", { onclick: () => switchTo(name, verb) }),
+					button(verb === "pause" ? "Pause" : "Resume", { onclick: () => (flow.trouble_kind === "restored" ? acceptRestore(name) : switchTo(name, verb)) }),
 					button("Edit", { href: href`/flows/${name}/edit` }),
 					menu("More actions", [
 						...(mayCopyTables(flow) ? [{ label: "Copy a table afresh", onclick: () => recopy(name) }] : []),

@@ -302,6 +302,7 @@ gateway:
   gateways: true
   reject_unknown: true
   reject_unknown_cluster: true
+  allow_duplicate_streams: true
   connect_retries: true
   connect_backoff: true
   ping_interval: true

@@ -29,6 +29,7 @@ static bool start_time_parse(void *config, json_t *v, struct js_error *e)
 	int64_t *ns = &((struct consumer_config *)config)->opt_start_time_ns;
 	if (!js_json_time(v, ns)) return bad_member(e, "opt_start_time", "an RFC 3339 time");
 	if (*ns == 0) *ns = 1; /* 0 means not set */
+	((struct consumer_config *)config)->opt_start_time = declared_time_of(v);
 	return true;
 }
 
@@ -39,7 +40,8 @@ static bool start_time_is_set(const void *config)
 
 static void start_time_print(struct buf *b, const void *config)
 {
-	js_json_time_print(b, ((const struct consumer_config *)config)->opt_start_time_ns);
+	const struct consumer_config *c = config;
+	declared_time_print(b, &c->opt_start_time, c->opt_start_time_ns);
 }
 
 static bool pause_parse(void *config, json_t *v, struct js_error *e)
@@ -622,5 +624,7 @@ void consumer_backup_set_annotation(struct consumer_backup *b, const char *annot
 
 bool consumer_config_equal(const struct consumer_config *a, const struct consumer_config *b)
 {
-	return js_fields_equal(&config_fields, a, b);
+	struct consumer_config x = *a, y = *b;
+	x.opt_start_time = y.opt_start_time = (struct declared_time) {};
+	return js_fields_equal(&config_fields, &x, &y);
 }

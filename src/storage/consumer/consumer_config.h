@@ -4,6 +4,7 @@
 #define THEBES_CONSUMER_CONFIG_H
 
 #include "thebes/consumer.h"
+#include "thebes/declared_time.h"
 #include "thebes/js_json.h"
 
 enum deliver_policy {
@@ -37,8 +38,9 @@ struct consumer_config {
 	enum ack_policy ack_policy;
 	int replay_policy; /* 0 instant, 1 original */
 	uint64_t opt_start_seq;
-	int64_t opt_start_time_ns; /* 0: none */
-	int64_t pause_until_ns;    /* 0: not paused */
+	int64_t opt_start_time_ns;           /* 0: none */
+	struct declared_time opt_start_time; /* stored and shown, but not compared */
+	int64_t pause_until_ns;              /* 0: not paused */
 	int64_t ack_wait_ns, inactive_threshold_ns, max_expires_ns;
 	int64_t max_deliver, max_waiting, max_ack_pending, max_batch, max_bytes;
 	int64_t *backoff_ns; /* owned */

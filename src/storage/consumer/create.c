@@ -175,6 +175,7 @@ static void config_copy_start(struct consumer_config *to, const struct consumer_
 	to->deliver_policy = from->deliver_policy;
 	to->opt_start_seq = from->opt_start_seq;
 	to->opt_start_time_ns = from->opt_start_time_ns;
+	to->opt_start_time = from->opt_start_time;
 }
 
 /* Returns true if the consumer has the settings that the reset has copied, whatever its start is. */
@@ -493,6 +494,14 @@ static bool is_unchanged(const struct consumer *old, const struct consumer_confi
 	return consumer_config_equal(&now, config);
 }
 
+/* The same start in another zone is no conflict for a creation, but an update stores it. */
+static bool create_changes(const struct create_request *request, const struct consumer *old)
+{
+	if (!consumer_config_equal(&old->config, &request->config) || consumer_push_is_suspended(old)) return true;
+	return request->action != ACTION_CREATE &&
+	       strcmp(old->config.opt_start_time.text, request->config.opt_start_time.text) != 0;
+}
+
 static void consumer_log_changed_settings(const struct consumer *old, const struct consumer_config *config)
 {
 	struct buf changes = { 0 };
@@ -598,7 +607,7 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	if (good && creator.n) config->creator = consumer_text(creator);
 	if (good && rewinds) {
 		create_rewind(w, old, asked_seq);
-	} else if (!good || (old && consumer_config_equal(&old->config, config) && !consumer_push_is_suspended(old))) {
+	} else if (!good || (old && !create_changes(&w->request, old))) {
 		create_fail(w); /* an error, or nothing to do: answered when everything in flight is applied */
 	} else if (old) {
 		struct buf b = { 0 };
@@ -642,6 +651,8 @@ static bool reset_parse_start(struct consumer_config *config, struct slice json,
 		{ "opt_start_time", JS_TIME, &start.opt_start_time_ns } };
 	json_t *root = js_json_load(json, e);
 	bool good = root && js_json_params(root, params, COUNT_OF(params), e);
+	if (good && start.opt_start_time_ns)
+		start.opt_start_time = declared_time_of(js_json_get(root, "opt_start_time"));
 	for (size_t i = 0; i < COUNT_OF(policies); i++)
 		if (policies[i] && slice_eq_str(policy, policies[i])) start.deliver_policy = (enum deliver_policy)i;
 	json_decref(root);

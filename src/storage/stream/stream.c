@@ -4,6 +4,7 @@
 
 #include "thebes/stream/dialect.h"
 #include "thebes/stream/schedules.h"
+#include "thebes/stream/sources.h"
 #include "thebes/base/command_words.h"
 #include "thebes/log_space.h"
 #include "thebes/stream/memory.h"
@@ -486,11 +487,20 @@ void stream_set_catalogue_config(struct stream *s, const struct stream_config *c
 
 const struct stream_config *stream_catalogue_config(const struct stream *s) { return &s->catalogue_config; }
 
+/* An update that changes only the zone of a start time has to be applied too. */
+static bool configs_are_declared_alike(const struct stream_config *a, const struct stream_config *b)
+{
+	if (!stream_config_equal(a, b)) return false;
+	for (size_t i = 0; i < a->source_count; i++)
+		if (strcmp(a->sources[i].start_time.text, b->sources[i].start_time.text) != 0) return false;
+	return true;
+}
+
 bool stream_config_is_applied(const struct stream *s)
 {
 	uint64_t applied = s->machine.config.revision, wanted = s->catalogue_config.revision;
 	if (applied || wanted) return applied >= wanted;
-	return stream_config_equal(&s->machine.config, &s->catalogue_config);
+	return configs_are_declared_alike(&s->machine.config, &s->catalogue_config);
 }
 
 bool stream_take_config_changed(struct stream *s)

@@ -149,16 +149,21 @@ async def messages_of(nc, stream):
     return found
 
 
+def without_version(config):
+    """Releases announce different versions of nats-server, which replies have in the metadata."""
+    return {**config, "metadata": {key: value for key, value in config["metadata"].items() if key != "_nats.ver"}}
+
+
 async def content_of(nc, stream):
     info = await request(nc, f"STREAM.INFO.{stream}")
     if "error" in info:
         return None
     groups = (await request(nc, f"CONSUMER.LIST.{stream}")).get("consumers", [])
     letters = await request(nc, f"DLS.LIST.{stream}")
-    return {"config": info["config"],
+    return {"config": without_version(info["config"]),
             "state": {key: info["state"].get(key) for key in ("messages", "bytes", "last_seq", "scheduled")},
             "messages": await messages_of(nc, stream),
-            "groups": {g["name"]: (g["config"], g["delivered"]["stream_seq"], g["ack_floor"]["stream_seq"], g["num_ack_pending"]) for g in groups},
+            "groups": {g["name"]: (without_version(g["config"]), g["delivered"]["stream_seq"], g["ack_floor"]["stream_seq"], g["num_ack_pending"]) for g in groups},
             "letters": letters.get("dead_letters", letters)}
 
 

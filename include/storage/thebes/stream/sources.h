@@ -3,6 +3,7 @@
 #ifndef THEBES_STREAM_SOURCES_H
 #define THEBES_STREAM_SOURCES_H
 
+#include "thebes/declared_time.h"
 #include "thebes/stream/config.h"
 
 enum { STREAM_SOURCES_MAX = 512, SOURCE_TRANSFORMS_MAX = 256 };
@@ -39,7 +40,8 @@ enum { FORMER_SOURCES_MAX = 256, SOURCE_NOTE_LAST_TIME = 5 };
 struct stream_source {
 	char *name; /* of the origin stream */
 	uint64_t start_seq;
-	int64_t start_time_ns; /* 0: none */
+	int64_t start_time_ns;           /* 0: none */
+	struct declared_time start_time; /* stored and shown, but not compared */
 	char *filter;
 	struct stream_mapping *transforms; /* owned; one without `dest` only filters */
 	size_t transform_count;

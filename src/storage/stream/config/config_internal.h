@@ -25,6 +25,8 @@ extern const struct js_field_ops config_mirror_ops, config_sources_ops;
 void config_sources_deinit(struct stream_config *c);
 void config_sources_copy(struct stream_config *to, const struct stream_config *from);
 must_check bool config_sources_finish(struct stream_config *c, struct js_error *e); /* checks and compiles them */
+/* Returns the sources without the texts of their times, for a comparison. The caller frees only the array. */
+struct stream_source *config_sources_in_utc(const struct stream_config *c);
 bool config_mirrors_are_equal(const struct stream_config *a, const struct stream_config *b);
 
 /* config_publishing.c: batches, counters, schedules and persist_mode */

@@ -116,6 +116,7 @@ static bool source_parse(struct stream_source *s, const json_t *v, struct js_err
 	if (json_is_null(v)) return true; /* refused for its name */
 	if (!json_is_object(v)) return js_error_set(e, JS_INVALID_JSON, "a mirror or source must be an object");
 	if (!js_json_params(v, params, COUNT_OF(params), e)) return false;
+	s->start_time = declared_time_of(js_json_get(v, "opt_start_time"));
 	s->name = source_text(name);
 	s->filter = source_text(filter);
 	s->owner = source_text(owner);
@@ -180,9 +181,9 @@ static void source_print(struct buf *b, const struct stream_source *s, bool with
 	json_begin(b);
 	stream_source_print_members(b, s);
 	if (s->start_seq) json_put_u64(b, "opt_start_seq", s->start_seq);
-	if (s->start_time_ns) {
+	if (s->start_time_ns || s->start_time.text[0]) {
 		json_key(b, "opt_start_time");
-		js_json_time_print(b, s->start_time_ns);
+		declared_time_print(b, &s->start_time, s->start_time_ns);
 	}
 	if (s->has_consumer) {
 		json_begin_object(b, "consumer");
@@ -226,11 +227,26 @@ bool stream_config_is_moving(const struct stream_config *c)
 	return c->is_mirror && c->metadata && strstr(c->metadata, "\"" MOVING_KEY "\":");
 }
 
+struct stream_source *config_sources_in_utc(const struct stream_config *c)
+{
+	if (c->source_count == 0) return nullptr;
+	struct stream_source *sources = mem_dup(c->sources, c->source_count * sizeof *sources);
+	for (size_t i = 0; i < c->source_count; i++) sources[i].start_time = (struct declared_time) {};
+	return sources;
+}
+
+static void mirror_print_in_utc(struct buf *b, const struct stream_config *c)
+{
+	struct stream_source *mirror = c->is_mirror ? config_sources_in_utc(c) : nullptr;
+	if (mirror) source_print(b, mirror, false);
+	mem_free(mirror);
+}
+
 bool config_mirrors_are_equal(const struct stream_config *a, const struct stream_config *b)
 {
 	struct buf x = { 0 }, y = { 0 };
-	if (a->is_mirror) source_print(&x, a->sources, false);
-	if (b->is_mirror) source_print(&y, b->sources, false);
+	mirror_print_in_utc(&x, a);
+	mirror_print_in_utc(&y, b);
 	bool are_equal = slice_eq(buf_slice(&x), buf_slice(&y));
 	buf_deinit(&x);
 	buf_deinit(&y);

@@ -528,7 +528,12 @@ void stream_config_for_restore(struct stream_config *to, const struct stream_con
 bool stream_config_equal(const struct stream_config *a, const struct stream_config *b)
 {
 	struct stream_config x = config_without_revision(a), y = config_without_revision(b);
-	return js_fields_equal(&config_fields, &x, &y);
+	x.sources = config_sources_in_utc(a);
+	y.sources = config_sources_in_utc(b);
+	const bool is_equal = js_fields_equal(&config_fields, &x, &y);
+	mem_free(x.sources);
+	mem_free(y.sources);
+	return is_equal;
 }
 
 bool stream_config_can_update(const struct stream_config *now, const struct stream_config *next, struct js_error *e)

@@ -225,8 +225,8 @@ static void empty_options_are_accepted(void **state)
 		"\"priority_groups\":[],\"flow_control\":false,\"rate_limit_bps\":0,\"rate_limit\":5,\"deliver_"
 		"policy\":\"by_start_time\","
 		"\"opt_start_time\":\"1970-01-01T00:00:00Z\"}",
-		"{\"durable_name\":\"d\",\"deliver_policy\":\"by_start_time\",\"opt_start_time\":\"1970-01-01T00:00:00."
-		"000000001Z\","
+		"{\"durable_name\":\"d\",\"deliver_policy\":\"by_start_time\",\"opt_start_time\":\"1970-01-01T00:00:"
+		"00Z\","
 		"\"ack_policy\":\"none\",\"max_deliver\":-1,\"replay_policy\":\"instant\",\"max_waiting\":512,\"num_"
 		"replicas\":0}");
 }

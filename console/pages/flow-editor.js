@@ -241,7 +241,8 @@ function createEditor(base) {
 			let warnings;
 			/** @param {{ accept_loss?: boolean }} confirmation */
 			const store = async (confirmation) => ({ warnings } = await send(base ? "PATCH" : "POST", path("flows/{flow}", name), { body: { ...body, ...confirmation } }));
-			await runConfirming(name, `${commandOf(name, fields, base)} --yes`, store, { wording: { title: `Restart ${name}?`, submit: "Save and restart" } });
+			const wording = base ? { title: `Restart ${name}?`, submit: "Save and restart" } : { title: `Add ${name} all the same?`, submit: "Add" };
+			await runConfirming(name, `${commandOf(name, fields, base)} --yes`, store, { wording });
 			draft.discard();
 			toast(`${base ? "Changed" : "Added"} ${name}`, { tone: "good" });
 			if (warnings) await showWarnings(`Warnings of flow ${name}`, warnings);

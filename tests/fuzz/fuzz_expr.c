@@ -51,6 +51,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct expr_input *in = expr_input_new();
 	struct expr_error error;
 	struct buf out = { 0 };
+	expr_input_set_dialect(in, size % 2 ? EXPR_DIALECT_CHECKED : EXPR_DIALECT_LENIENT);
 	expr_input_set(in, SLICE("orders.eu.42"), header, payload);
 	expr_input_set_time(in, 1700000000123456789);
 	expr_input_set_hints(in, header); /* any bytes are marks */

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from support.cli_run import bad, good, lines
+from support.cli_run import bad, good, lines, thebes
 from support.flow_waits import await_drained
 from support.harness import nth_seq, until
 from support.web_client import WEB, Web
@@ -62,6 +62,25 @@ def test_each_path_reports_an_invalid_argument_and_changes_the_case_of_all_lette
     bad(run("query", "events", "--select", "1 / (count(*) - 2)"), 1, "division by zero")
     (day,) = lines(run("query", "events", "--json", "--window", "1d", "--time", "20260301"))
     assert day["window_start"] == "2026-03-01T00:00:00Z"
+
+
+def test_a_backup_keeps_the_dialect_of_flows_and_filters(run, make_server, tmp_path):
+    where = ("--where", "lower(payload) = 'köln'")
+    for name in ("cities", "found"):
+        good(run("station", "add", name))
+    good(run("group", "add", "cities", "g", *where))
+    good(run("flow", "add", "f", "--from", "cities", *where, "--to", "found"))
+    await_flow(run, "f")
+    good(run("backup", tmp_path / "backup"))
+
+    other = make_server(jetstream=True)
+
+    def restored(*words):
+        return thebes(*words, "--server", other.url(), "--timeout", "30s")
+    good(restored("restore", tmp_path / "backup"))
+    good(restored("produce", "cities", "KÖLN"))
+    assert good(restored("consume", "cities", "--group", "g")) == "KÖLN\n"
+    assert [m["outcome"] for m in lines(restored("flow", "test", "f", "--json"))] == ["written"]
 
 
 def test_each_path_continues_in_doubles_and_reports_a_failure(server, run):

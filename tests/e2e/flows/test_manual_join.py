@@ -38,7 +38,8 @@ async def test_each_unpaid_order_is_reported_once_and_no_paid_one(run, nc):
         count += 1
 
     def times(station):
-        rows = lines(run("query", station, "--json", "--select", "id = payload.order_id", "--select", "at = stored_time"))
+        selects = ("--select", "id = payload.order_id", "--select", "at = stored_time")
+        rows = lines(run("query", station, "--json", *selects))
         return {row["id"]: row["at"] for row in rows}
     ordered, paid = times("orders"), times("payments")
     reported = [row["key"] for row in lines(run("query", "orders", "payments", "--json", *join_options()))]

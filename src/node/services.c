@@ -8,6 +8,7 @@
 #include "thebes/region.h"
 #include "thebes/report_gather.h"
 #include "thebes/stan.h"
+#include "thebes/stream_claims.h"
 #include "thebes/timeline_recorder.h"
 
 /* ---- listeners ---- */
@@ -364,6 +365,7 @@ static enum err node_open_gateways(struct node *n)
 		.route_addr = &n->cluster.route_local,
 		.nodes = auth_account_get(&n->auth, GATHER_ACCOUNT) };
 	n->monitor.gateways = n->gateways = gateways_new(&host, &files);
+	if (n->conf.jetstream.enabled) stream_claims_attach(&n->jetstream.api, n->gateways);
 	n->clients.info.cluster = slice_of_str(n->conf.cluster.name);
 	diag_line(&n->diag, DIAG_INFO, "Gateway name is %s", n->conf.gateway.name);
 	e = node_listen(n, l, node_open_gateway_port);

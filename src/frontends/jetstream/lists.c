@@ -17,6 +17,7 @@
 #include "thebes/station_index.h"
 #include "thebes/station_requests.h"
 #include "thebes/stored_user.h"
+#include "thebes/stream_claims.h"
 
 /* ---- names and list ---- */
 
@@ -237,6 +238,10 @@ static void list_streams(struct api_request *r, bool names)
 	const struct js_param params[] = { { "offset", JS_OFFSET, &l.offset }, { "subject", JS_TEXT, &l.subject } };
 	json_t *root;
 	if (!api_optional_body(r, params, COUNT_OF(params), &root)) return;
+	if (names && stream_claim_answer(r, root)) {
+		json_decref(root);
+		return;
+	}
 	const bool adds_time = names && json_is_true(json_object_get(root, "thebes_time"));
 	l.is_gathered = !names && r->api->membership;
 	l.has_only_queues = !names && json_is_true(json_object_get(root, "thebes_queues"));

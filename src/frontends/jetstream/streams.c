@@ -23,6 +23,7 @@
 #include "thebes/priorities.h"
 #include "thebes/region_deletions.h"
 #include "thebes/requests/audit.h"
+#include "thebes/stream_claims.h"
 #include "thebes/requests/mirror.h"
 #include "thebes/consumer_queue.h"
 #include "thebes/requests/registry.h"
@@ -543,6 +544,28 @@ static bool check_create_only(struct api_request *r)
 	return false;
 }
 
+/* Returns false if the request is answered. */
+static bool stream_may_be_added(struct api_request *r)
+{
+	return !is_name_confusable(r) && !overlaps(r) && may_have(r, true);
+}
+
+static void stream_add(struct api_request *r)
+{
+	r->catalogue_req = (struct catalogue_req) { .done = meta_done };
+	if (!api_place(r)) return;
+	api_choose_stream_creator(r);
+	r->config.is_early_by_default = stations_may_mark_early(r->api->stations, &r->config);
+	r->in_catalogue = true;
+	catalogue_stream_create(r->api->catalogue, r->account->name, &r->config, &r->catalogue_req);
+}
+
+/* Other streams may have been created during the claim. */
+static void stream_add_claimed(struct api_request *r)
+{
+	if (stream_may_be_added(r)) stream_add(r);
+}
+
 void api_stream_create(struct api_request *r)
 {
 	if (!check_create_only(r) || !parse_stream_config(r, true) || !check_acks_allowed(r)) return;
@@ -572,13 +595,7 @@ void api_stream_create(struct api_request *r)
 		api_answer_change(r);
 		return;
 	}
-	if (is_name_confusable(r) || overlaps(r) || !may_have(r, true)) return;
-	r->catalogue_req = (struct catalogue_req) { .done = meta_done };
-	if (!api_place(r)) return;
-	api_choose_stream_creator(r);
-	r->config.is_early_by_default = stations_may_mark_early(r->api->stations, &r->config);
-	r->in_catalogue = true;
-	catalogue_stream_create(r->api->catalogue, r->account->name, &r->config, &r->catalogue_req);
+	if (stream_may_be_added(r) && !stream_claim_begin(r, stream_add_claimed)) stream_add(r);
 }
 
 /* Returns false if the request is answered. Earlier changes of the stream are in the catalogue by now (must_wait). */

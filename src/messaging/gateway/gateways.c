@@ -246,6 +246,7 @@ static struct gateway_facts gateway_facts_of(const struct gateway *g)
 		.is_outbound = g->is_outbound,
 		.is_configured = r && r->conf,
 		.is_secure = conn_is_secure(&g->conn),
+		.is_thebes = g->other.is_thebes,
 		.start_wall_ns = g->start_wall_ns,
 		.idle_ns = io_now_ns(g->gateways->io) - g->ping.input_ns,
 		.traffic = g->traffic,

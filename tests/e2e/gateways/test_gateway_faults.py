@@ -14,7 +14,7 @@ import pytest
 
 import delay
 from network import Network, Unavailable
-from support.gateway_sites import JOURNAL, joined, listing
+from support.gateway_sites import DUPLICATES, JOURNAL, joined, listing
 from support.harness import Server, binary_under_test, eventually, free_port
 from support.leaf_sites import cluster_of, drain, settle
 from support.replicas import RETRIED, request
@@ -35,6 +35,7 @@ class Node(Server):
         super().__init__(directory, jetstream=True, config=f"""server_name: {NAMES[host]}{index}\n{JOURNAL}
             cluster {{ listen: "127.0.0.1:{6222 + index}", routes: [{routes}] }}
             gateway {{ name: {NAMES[host]}, listen: "127.0.0.1:{7322 + index}", advertise: "{self.host}:{7222 + index}"
+                       {DUPLICATES}
                        ping_interval: 1s, authorization {{ user: mesh, password: secret, timeout: 10 }}, gateways: [{others}] }}""")
 
     def argv(self):

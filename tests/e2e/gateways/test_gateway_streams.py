@@ -5,7 +5,7 @@ import json
 import nats
 import pytest
 
-from support.gateway_sites import joined, listing
+from support.gateway_sites import DUPLICATES, joined, listing
 from support.harness import eventually, free_port, nth_seq, until
 from support.leaf_sites import BINARIES, cluster_of, drain, page, settle
 from support.mirroring import add, fill, holds, numbers
@@ -43,8 +43,8 @@ async def created(nc, name, **config):
 
 @pytest.mark.parametrize("size", [1, pytest.param(3, marks=pytest.mark.bulk)])
 async def test_each_cluster_has_its_own_streams_and_reaches_the_others_by_domain(mesh, connect, size):
-    west = mesh.cluster("west", size=size, jetstream=True)
-    east = mesh.cluster("east", size=size, jetstream=True, gateway=listing(west))
+    west = mesh.cluster("west", size=size, jetstream=True, gateway=DUPLICATES)
+    east = mesh.cluster("east", size=size, jetstream=True, gateway=f"{listing(west)}\n{DUPLICATES}")
     joined(east, west)
     at_east, at_west = await connect(east[-1]), await connect(west[0])
     for nc, subject in (at_east, "e"), (at_west, "w"):

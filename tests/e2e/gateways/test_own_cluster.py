@@ -8,7 +8,7 @@ import pytest
 from nats.js.errors import NoStreamResponseError, NotFoundError, ObjectNotFoundError
 
 from support.cli_run import good, thebes
-from support.gateway_sites import joined, listing
+from support.gateway_sites import DUPLICATES, joined, listing
 from support.harness import eventually, free_port
 from support.leaf_sites import Sites, drain, logged, settle
 from support.region_sites import READ_ONLY
@@ -26,7 +26,7 @@ def pair(mesh, make_server):
             sites = Sites(make_server)
             hub = sites.hub(west, name="west", domain="west", config=config)
             return sites.spoke(east, hub, name="east", domain="east", config=config), hub
-        first = mesh.cluster("west", west, jetstream=west == "thebes", config=config)
+        first = mesh.cluster("west", west, jetstream=west == "thebes", config=config, gateway=DUPLICATES if west == "thebes" else "")
         second = mesh.cluster("east", east, jetstream=east == "thebes", config=config, gateway=listing(first))
         joined(first, second)
         return second[0], first[0]

@@ -4,6 +4,7 @@ from support.harness import free_port, until
 from support.leaf_sites import BINARIES, cluster_of, page
 
 JOURNAL = "journal { slot_size: 1MB, slot_count: 4 }\n"
+DUPLICATES = "allow_duplicate_streams: true"
 
 
 def listing(*clusters, login=""):

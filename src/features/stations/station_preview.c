@@ -252,12 +252,36 @@ static void part_first_kept_found(struct station_operation *op, unsigned part, j
 			"STREAM.INFO.%s", p->stream);
 }
 
+/* Returns 0 unless a stream with this configuration has retention by key. */
+static int64_t config_json_tombstone_age_ns(json_t *config)
+{
+	struct stream_config parsed;
+	if (!config_parse_json(&parsed, config)) return 0;
+	const int64_t age_ns = parsed.stages.keys.is_on ? parsed.stages.keys.tombstone_age_ns : 0;
+	stream_config_deinit(&parsed);
+	return age_ns;
+}
+
+/* Only a read of the old messages would show which of them are tombstones. */
+static bool part_may_lose_tombstones(const struct operation_part *p)
+{
+	const int64_t age_ns = config_json_tombstone_age_ns(p->config);
+	const int64_t oldest_age_ns = json_get_time_ns(p->info, "ts") - json_get_time_ns(p->info, "state.first_ts");
+	return age_ns && age_ns < config_json_tombstone_age_ns(part_config(p)) &&
+	       json_get_number(p->info, "state.messages") > 0 && oldest_age_ns > age_ns;
+}
+
 static void part_count_removed(struct station_operation *op, unsigned part)
 {
 	const struct operation_part *p = &op->parts[part];
 	const int64_t age_ns = part_new_limit(p, "max_age"), now_ns = json_get_time_ns(p->info, "ts");
 	const int64_t first_ns = json_get_time_ns(p->info, "state.first_ts");
 	const bool has_ages = now_ns && !time_is_ahead(first_ns, now_ns);
+	if (part_may_lose_tombstones(p)) {
+		part_add_removed(op, part, LOSS_UNKNOWN);
+		return;
+	}
+
 	if (!age_ns || json_get_number(p->info, "state.messages") == 0 || (has_ages && now_ns - first_ns <= age_ns))
 		part_add_removed(op, part, 0);
 	else if (!has_ages || json_get_flag(p->config, "allow_msg_ttl")) /* a message may have its own time */

@@ -71,6 +71,9 @@ def test_a_lower_age_removes_the_stored_tombstones(site):
     site("station", "add", "carts", "--retention", "key")
     assert "tombstone_age: 7d" in site("export").replace('"', "")
     site.write(a="1", b="", c="3", d="")
+    site.outlasts_the_age()
+    code, _, question = site.run("station", "set", "carts", "--tombstone-age", "1s")
+    assert code and "keeps tombstones only for 1s" in question and "removes no stored message" not in question
     site("station", "set", "carts", "--tombstone-age", "1s", "-y")
     site.reaches(2)
     assert site("consume", "carts", "--from", "first") == "1\n3\n"

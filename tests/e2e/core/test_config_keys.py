@@ -116,7 +116,7 @@ def test_no_key_of_nats_server_is_unknown(tmp_path):
     for switch, keys in switches.items():
         for path in MAPS[switch]:
             # An error in the map mqtt is a warning that names only the first one. Other reports end after 50 lines.
-            for batch in itertools.batched(sorted(keys), 1 if path.startswith("mqtt") else 20):
+            for batch in itertools.batched(sorted(keys), 1 if path.startswith("mqtt") else 20, strict=False):
                 unknown += [f"{path}.{key}" for key in re.findall(r'unknown field "(\w+)"', check(tmp_path, path, batch))]
     assert unknown == []
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An object that lacks its secrets cannot pass the checks of its kind, and its user needs to know how to complete it. This
- * file has the values for such a check, and the options that give each secret. */
+/* An object that lacks its secrets cannot pass the checks of its kind, and its user needs to know how to complete it.
+ * This file has the values for such a check, and the options that give each secret. */
 #include "thebes/api_secret_marks.h"
 
 #include "thebes/base/command_words.h"

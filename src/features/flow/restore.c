@@ -97,6 +97,16 @@ static bool saved_plan_needs_settling(const json_t *saved)
 	       json_array_size(json_object_get(saved, "resent"));
 }
 
+/* Leaves only the fields of a route. Returns false if they are invalid. */
+static bool saved_plan_check_route(json_t *saved)
+{
+	struct flow_definition d;
+	const bool is_valid = flow_definition_init(&d, json_object_get(saved, "route"), &(struct js_error) {});
+	if (is_valid) json_field_set(saved, "route", flow_definition_route(&d));
+	flow_definition_deinit(&d);
+	return is_valid;
+}
+
 /* plan_init accepts any members, except for those about missed messages. The counts begin again. */
 static void saved_plan_print_whole(struct buf *b, json_t *saved)
 {
@@ -138,7 +148,8 @@ void flow_restored_annotation_print(
 	struct js_error ignored; /* such a flow does not run */
 	if (flow_definition_init(&d, fields, &ignored)) {
 		pump_annotation_print_first(b, o, flow_epoch(o, &d, slice_eq(group->stream, group->name)));
-		if (saved_plan_needs_settling(saved) && !log_format_level_refusal(log, FLOW_RESTORE_FORMAT_LEVEL))
+		if (saved_plan_needs_settling(saved) && !log_format_level_refusal(log, FLOW_RESTORE_FORMAT_LEVEL) &&
+			saved_plan_check_route(saved))
 			saved_plan_print_whole(b, saved);
 		else
 			plan_print_missed(b, saved);

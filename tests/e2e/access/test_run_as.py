@@ -115,11 +115,10 @@ async def test_the_user_stays_through_changes_files_and_a_restore(server, make_s
     for words in ("apply", "-f", tmp_path / "all.yaml"), ("restore", tmp_path / "backup"):
         new = make_server(*WEB, config=USERS, jetstream=True)
         code, _, err = User(new, "admin").run(*words, env={"USER_ETL_PASSWORD": PASSWORD, "ALERT_A_URL": ALERT[-1]})
-        assert (code, "alert a is not restored" in err) == ((0, False) if words[0] == "apply" else (1, True)), err
+        assert code == 0, err
         flow = User(new, "admin").flow()
         assert flow["changed_by"] == flow["definition"]["run_as"] == "etl"
-        if words[0] == "apply":  # this backup lacks the secret of the alert
-            assert Web(new, "admin", "p").get("alerts/a").json["changed_by"] == "etl"
+        assert Web(new, "admin", "p").get("alerts/a").json["changed_by"] == "etl"
 
     (tmp_path / "none.yaml").write_text("users: {}\n")
     code, out, err = admin.run("apply", "-f", tmp_path / "none.yaml", "--prune", "--yes")

@@ -71,13 +71,13 @@ def test_every_object_waits_for_its_secrets_and_the_named_command_gives_them(sta
     new("alert", "set", "pager", "--for", "1m")
     good(new.run("apply", "-f", "-", "-y", input=new("export")))
     assert waiting(new) == everything, "other changes keep the marks"
-    values = {"URL": files["URL"], "--secret-headers-file": tmp_path / "HEADERS", "--pagerduty": f"@{tmp_path}/PAGER",
+    values = {"--secret-headers-file": tmp_path / "HEADERS", "--pagerduty": f"@{tmp_path}/PAGER",
               "--tls-key-file": CERTS / "server-key.pem"}
     for command in advice:
         words = command.split()[1:]
         for at, word in enumerate(words):
-            usual = {"FILE": tmp_path / "KEY", "@FILE": f"@{tmp_path}/URL"}
-            words[at] = values.get(words[at - 1], usual[word]) if word in usual else values["URL"] if word == "URL" else word
+            usual = {"FILE": tmp_path / "KEY", "@FILE": f"@{tmp_path}/URL", "URL": files["URL"]}
+            words[at] = values.get(words[at - 1], usual[word]) if word in usual else word
         new(*words)
     assert waiting(new) == []
     third("connector", "set", "cache", "--secret-file", "", "--tls-key-file", "", "--tls-cert-file", "")

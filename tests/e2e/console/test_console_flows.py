@@ -47,6 +47,26 @@ def test_flow_is_previewed_created_shown_on_the_map_and_removed(make_site, visit
 
 
 @pytest.mark.bulk
+def test_what_waits_after_a_restore_is_shown_and_a_flow_is_resumed(make_site, visit, tmp_path):
+    site = make_site(users=False)
+    for name in ("orders", "big"):
+        site.api("POST", "stations", {"name": name})
+    site.cli("flow", "add", "f", "--from", "orders", "--to", "big")
+    site.cli("connector", "add", "hook", f"http://127.0.0.1:{free_port()}/in")
+    site.cli("backup", tmp_path / "backup")
+    site.cli("station", "rm", "big", "-y")
+    site.cli("connector", "rm", "hook", "-y")
+    site.cli("restore", tmp_path / "backup")
+    page = visit(site, "/flows/f")
+    expect(page.get_by_role("main")).to_contain_text("Station big was restored")
+    press(page, "Resume")
+    submit(page, "Resume", command="thebes flow resume f --accept-loss")
+    expect(page.get_by_role("main")).not_to_contain_text("The flow waits")
+    page.evaluate("location.hash = '/connectors'")
+    expect(page.get_by_role("main")).to_contain_text("thebes connector set hook URL --secret-file FILE")
+
+
+@pytest.mark.bulk
 def test_the_map_draws_a_flow_from_a_connector_without_its_inbox(make_site, visit):
     site = make_site(users=False)
     site.api("POST", "stations", {"name": "orders"})

@@ -117,7 +117,16 @@ def test_a_restored_station_stops_keeping_messages_for_a_copy_that_is_gone(make_
     (group,) = re.findall(r"JS_MIRROR_\S+", site.run("thebes group ls jobs"))
     with site.obeys(section(PAGE, "Restoring a station that has flows or mirrors")) as step:
         step("thebes group rm", more=f"jobs '{group}'")
-    assert site.info("jobs$1")["state"]["consumer_count"] == 0
+        assert site.info("jobs$1")["state"]["consumer_count"] == 0
+
+        site.run("thebes station add in && thebes station add out && thebes flow add f --from in --to out")
+        site.run("thebes backup later")
+        for station, command, more in ("out", "set", "f --start 1 -y"), ("in", "resume", "f --accept-loss"):
+            site.run(f"thebes station rm {station} -y && thebes restore later --station {station}")
+            assert "was restored" in step("thebes flow info", more="f")
+            step(f"thebes flow {command}", more=more)
+            site.produce("in", [station])
+            until(lambda station=station: station in site.read("out"), "the flow", 180)
     site.awaits_clean_doctor()
 
 

@@ -59,8 +59,8 @@ static json_t *group_position_new(json_t *stream, struct slice saved)
 		(json_int_t)json_object_size(json_get_field(group, "state.pending")));
 }
 
-/* Returns the saved `state`, and the `positions` of flows by name. The stream keeps the result. A damaged file leaves it
- * empty; that is reported if the stream is restored. */
+/* Returns the saved `state`, and the `positions` of flows by name. The stream keeps the result. A damaged file leaves
+ * it empty; that is reported if the stream is restored. */
 static json_t *saved_head(struct transfer *t, json_t *stream)
 {
 	if (json_object_get(stream, "head")) return json_object_get(stream, "head");

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An alert that was restored without its secrets sends nothing, and a connector fails only with its next message. So the
- * doctor checks the objects themselves. */
+/* An alert that was restored without its secrets sends nothing, and a connector fails only with its next message. So
+ * the doctor checks the objects themselves. */
 #include "checkup.h"
 
 #include "thebes/alert.h"

@@ -83,7 +83,7 @@ def shares(side: Side, members: dict[str, Subscription], received: dict[str, lis
 
 @dataclass
 class Publish(Step):
-    """Publishes numbered messages in one write. Each receiver of a request answers it."""
+    """Publishes numbered messages in one write. Each receiver of a request answers it with its account."""
     client: int
     subjects: list[str]
     count: int
@@ -106,7 +106,8 @@ class Publish(Step):
             side.subscribers.pop(self.leaver).end()
         if self.is_request:
             for name, messages in received.items():
-                side.subscribers[name].client.send("".join(encode(m.reply, "answer") for m in messages if m.reply))
+                responder = side.subscribers[name].client
+                responder.send("".join(encode(m.reply, responder.login.account) for m in messages if m.reply))
             await side.deliver()
             observed["answers"] = self.answers(side)
         return observed | {"errors": {client.name: client.errors[:] for client in side.clients}}
@@ -131,7 +132,8 @@ class Publish(Step):
             subject, answer = self.subject(number), (number, header_view(message), message.payload)
             if message.status and is_leaf_exporter and subject.startswith("a.") and intended("exported-interest"):
                 continue
-            if subject == self.singleton and answer in answers and not side.is_thebes and intended("single-response"):
+            is_second_response = subject == self.singleton and message.payload == "A" and answer in answers
+            if is_second_response and not side.is_thebes and intended("single-response"):
                 continue
             answers.append(answer)
         return sorted(answers)

@@ -96,7 +96,12 @@ class CreateConsumer(Step):
     config: Config
 
     async def run(self, side: Side) -> Observation:
-        answer = await put_consumer(side, side.clients[self.client], self.stream, self.config)
+        client, config = side.clients[self.client], dict(self.config)
+        if "opt_start_seq" in config and intended("pending-before-start"):
+            state = (await side.api(client, f"STREAM.INFO.{self.stream}"))["state"]
+            config["opt_start_seq"] = min(config["opt_start_seq"], state["last_seq"] + 1)
+
+        answer = await put_consumer(side, client, self.stream, config)
         if "error" not in answer:
             side.streams[self.stream].append(self.config["name"])
             await side.spread_interest()

@@ -127,9 +127,9 @@ function fieldsOf(values) {
 /** @param {string} name @param {Api.FlowFields} fields @param {Api.Flow} [base] */
 function commandOf(name, fields, base) {
 	/** @param {Api.FlowFields} given @returns {Record<string, string[]>} */
-	const optionsOf = ({ from = [], inputs = {}, set = [], remove = [], group_by: groups = [], select = [], max_keys: keys, parallel, start, as_log: _, ...texts }) => ({
+	const optionsOf = ({ from = [], inputs = {}, set = [], remove = [], group_by: groups = [], select = [], max_keys: keys, parallel, start, ...texts }) => ({
 		from: from.length ? [from.join(",")] : [],
-		...Object.fromEntries(Object.entries(texts).map(([key, text]) => [key.replace("_", "-"), text ? [text] : []])),
+		...Object.fromEntries(Object.entries(texts).filter(([key]) => key !== "as_log").map(([key, text]) => [key.replace("_", "-"), text ? [text] : []])),
 		"group-by": groups,
 		select,
 		"max-keys": keys || base ? [String(keys || KEYS_DEFAULT)] : [],

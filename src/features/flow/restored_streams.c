@@ -212,12 +212,18 @@ static enum restore_verdict flow_judge_restores(const struct flows *flows, const
 	return verdict;
 }
 
+bool flow_restores_need_consent(const struct flows *flows, const struct object *o)
+{
+	json_auto_t *fields = flow_object_fields(o);
+	return flow_judge_restores(flows, o, fields) > RESTORED_TOGETHER;
+}
+
 /* A change may also name a stream that was restored before the flow had anything to do with it. */
 void flow_accept_restores(const struct flows *flows, const struct object *old, json_t *fields, bool accepts_loss)
 {
 	json_auto_t *before = flow_object_fields(old);
 	const bool keeps_start = slice_eq(json_get_slice(before, "since"), json_get_slice(fields, "since"));
-	if (keeps_start && !accepts_loss && flow_judge_restores(flows, old, before) > RESTORED_TOGETHER) return;
+	if (keeps_start && !accepts_loss && flow_restores_need_consent(flows, old)) return;
 	if (flow_judge_restores(flows, old, fields) == RESTORED_NOTHING) return;
 
 	json_field_set(flow_naming_ensure(fields, old, flows->stations->io), RESTORES_ACCEPTED_KEY,

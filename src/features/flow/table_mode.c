@@ -96,8 +96,7 @@ static bool flow_may_restart(
 	const struct flows *flows, const struct object *old, const json_t *change, const json_t *fields)
 {
 	if (!flow_starts_at_first(fields)) return false;
-	json_auto_t *stored = flow_object_fields(old);
-	return json_get_slice(change, "start").n || flow_judge_restores(flows, old, stored) <= RESTORED_TOGETHER;
+	return json_get_slice(change, "start").n || !flow_restores_need_consent(flows, old);
 }
 
 /* Returns true if the keys that do not change any more would keep the outputs of the stored definition. */

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Three nodes of Thebes or of nats-server with one configuration, for cases that must pass on both."""
 import json
+import secrets
+import time
 from collections.abc import Callable
 
 import pytest
@@ -11,6 +13,7 @@ from support.replicas import Nodes, trouble
 from support.tenants import Tenant
 
 KINDS = ["thebes", pytest.param("nats", marks=pytest.mark.bulk)]
+REPEAT_SECONDS = 10
 
 
 class TaggedNodes(Nodes):
@@ -32,9 +35,22 @@ def start_cluster(make_server: Callable[..., Server], kind: str, config: str) ->
 
 
 def ask_until_served(client: Tenant, request: str, body: dict | None = None) -> dict:
-    """Repeats a request of the JetStream API until it succeeds."""
-    def attempt() -> dict | None:
-        answer = client.ask(f"$JS.API.{request}", json.dumps(body) if body else "")
-        return answer if answer and "error" not in answer else None
+    """Repeats a request of the JetStream API until it succeeds. nats-server drops requests while a leader moves."""
+    inbox = f"_INBOX.{secrets.token_hex(8)}"
+    client.sync(f"SUB {inbox} {inbox}\r\n")
+    due = 0.0
 
-    return until(attempt, f"success of {request}", pause=0.1)
+    def attempt() -> dict | None:
+        nonlocal due
+        if time.monotonic() >= due:
+            due = time.monotonic() + REPEAT_SECONDS
+            client.put(f"$JS.API.{request}", json.dumps(body) if body else "", inbox)
+        for message in client.take():
+            if message.subject != inbox:
+                continue
+            if not message.header and "error" not in (answer := json.loads(message.payload)):
+                return answer
+            due = time.monotonic() + 0.1
+        return None
+
+    return until(attempt, f"success of {request}")

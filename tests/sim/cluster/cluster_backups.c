@@ -233,6 +233,8 @@ static void restored_check(struct backup_world *bw, const struct machine *m)
 	if (st.msgs != bw->first.msgs)
 		world_violated(bw->world, "RESTORE: n%u serves %llu of %llu messages", sim_node_index(m->sim),
 			(unsigned long long)st.msgs, (unsigned long long)bw->first.msgs);
+	if (!stream_catalogue_config(s)->restored.index)
+		world_violated(bw->world, "RESTORE: the row on n%u does not record it", sim_node_index(m->sim));
 }
 
 /* ---- the world ---- */

@@ -5,14 +5,14 @@
  *   IDLE ──a message is old──> READING ──it has found tombstones──> DROPPING ──applied──> IDLE
  *                                 └──none──> IDLE
  *
- * A run stops at a young message, or at a tombstone that a reader needs. The cursor is stored as an origin's position. */
+ * A run stops at a young message, or at a tombstone that a reader needs. An origin stores the cursor. */
 #include "stream_internal.h"
 
 #include "thebes/stream/frozen.h"
 #include "thebes/stream/tombstones.h"
 
 constexpr unsigned TOMBSTONE_READERS_FORMAT_LEVEL = 11;
-constexpr size_t TOMBSTONE_DROP_BYTES_MAX = 48 * 1024;
+constexpr size_t TOMBSTONE_DROP_BYTES_MAX = 48 * KIB;
 constexpr uint32_t TOMBSTONE_READ_MSGS = 256;
 constexpr uint32_t TOMBSTONE_READ_BYTES = 256 * 1024;
 constexpr uint32_t TOMBSTONE_RUN_READS_MAX = 16;

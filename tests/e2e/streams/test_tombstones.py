@@ -132,7 +132,8 @@ def test_a_dead_letter_keeps_its_tombstone_and_no_later_one(site):
     site.reaches(1)
 
     site("dlq", "resend", "carts", "--all")
-    assert [each["seq"] for each in lines(site.run("consume", "carts", "--group", "cache", "--json"))] == [message["seq"]]
+    [resent] = lines(site.run("consume", "carts", "--group", "cache", "--json"))
+    assert resent["seq"] == message["seq"]
     site.reaches(0)
 
 
@@ -150,8 +151,8 @@ def test_a_copy_that_is_behind_keeps_them_and_its_own_expire(server, site, origi
 
     site.api("STREAM.UPDATE.copy", copy)
     site.reaches(1)
-    until(lambda: site.api("STREAM.INFO.copy", {"subjects_filter": ">"})["state"].get("subjects") == {"carts$1.key.large": 1},
-          "only the existing key in the copy")
+    left = {"carts$1.key.large": 1}
+    until(lambda: site.api("STREAM.INFO.copy", {"subjects_filter": ">"})["state"].get("subjects") == left, "the expiry")
     site.api("STREAM.DELETE.copy")
     until(lambda: site.api("STREAM.INFO.carts$1")["state"]["consumer_count"] == 0, "the end of its consumer")
 
@@ -171,8 +172,8 @@ async def test_a_region_and_its_local_groups_keep_them_until_it_is_forgotten(mak
     assert origin.count() == 1
 
     west.server.start()
-    until(lambda: copy.api("STREAM.INFO.carts$1")["state"]["last_seq"] == origin.api("STREAM.INFO.carts$1")["state"]["last_seq"],
-          "the copied tombstone")
+    last_seq = origin.api("STREAM.INFO.carts$1")["state"]["last_seq"]
+    until(lambda: copy.api("STREAM.INFO.carts$1")["state"]["last_seq"] == last_seq, "the copied tombstone")
     origin.outlasts_the_age()
     assert copy("consume", "carts", "--group", "reports") == "\n"
     copy.reaches(0)

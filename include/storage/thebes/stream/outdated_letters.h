@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* stream/outdated_letters — with retention by key and in a bucket, a dead letter is outdated once its message has left the
- * stream. Its key may have changed since, so a group must not get it behind that change. dead_letters_resend and the job
- * skip such dead letters. */
+/* stream/outdated_letters — with retention by key and in a bucket, a dead letter is outdated once its message has left
+ * the stream. Its key may have changed since, so a group must not get it behind that change. dead_letters_resend and
+ * the job skip such dead letters. */
 #ifndef THEBES_STREAM_OUTDATED_LETTERS_H
 #define THEBES_STREAM_OUTDATED_LETTERS_H
 

@@ -15,12 +15,14 @@ class Message:
     subject: str
     headers: dict
     payload: bytes
+    time: str = field(default="", compare=False)
 
     @classmethod
     def parse(cls, fields):
         lines = base64.b64decode(fields.get("hdrs", "")).decode().split("\r\n")[1:]
         headers = {name: value.strip() for name, _, value in (line.partition(":") for line in lines if line)}
-        return cls(fields.get("seq", 0), fields["subject"], headers, base64.b64decode(fields.get("data", "")))
+        return cls(fields.get("seq", 0), fields["subject"], headers, base64.b64decode(fields.get("data", "")),
+                   fields.get("time", ""))
 
     @property
     def number(self):

@@ -2,20 +2,16 @@
 """The processes of one kind of server: the cluster `hub`, and perhaps the cluster `far` behind a link.
 
 Starting them costs more than a scenario, so they serve several. Each scenario has two accounts of its own."""
-import os
 import urllib.error
 import urllib.request
 from collections.abc import Callable
 from dataclasses import dataclass
-from pathlib import Path
 
 from support.gateway_sites import JOURNAL
-from support.harness import ANSWER_SECONDS, BUILD, Server, free_port, until
+from support.harness import ANSWER_SECONDS, PLANTED_BINARY, Server, free_port, until
 from support.leaf_sites import BINARIES, cluster_of, page
 from support.tenants import accounts
 
-# Of the presets, only the sanitized one enables planted bugs.
-PLANTED_BINARY = Path(os.environ.get("THEBES_PLANTED_BIN", BUILD / "dev/thebes"))
 LINKS = ("none", "leaf", "gateway")
 HUB_NODES, FAR_NODES = ("n0", "n1", "n2"), ("f0", "f1")
 THEBES_SETTINGS = 'healing { balance_leaders: false }, outbound_allow: ["127.0.0.1"]'  # the hub dials `far` back

@@ -26,6 +26,8 @@ from urllib.parse import urlparse
 
 ROOT = Path(__file__).resolve().parents[3]
 BUILD = ROOT / "build"
+# Of the presets, only the sanitized one enables planted bugs.
+PLANTED_BINARY = Path(os.environ.get("THEBES_PLANTED_BIN", BUILD / "dev/thebes"))
 START_SECONDS = 60
 ANSWER_SECONDS = 30  # for an answer that must come
 IO_THREADS = os.environ.get("THEBES_E2E_IO_THREADS")

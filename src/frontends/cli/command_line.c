@@ -122,7 +122,15 @@ static void command_line_publish(struct command_line *line)
 	for (size_t i = 0; i < o->own_count; i++) o->own[i] = line->slots[COMMON_OPTION_COUNT + i].value;
 }
 
-/* Lists add up. Of other options the last value applies: silently for those of every command, which shell aliases set. */
+/* With only the last of several values, a command would skip data that the user has named, and still succeed. */
+static bool option_selects_data(const struct option *d)
+{
+	return cli_word_is_listed(
+		"account|action|by|cause|flow|group|id|kind|name|node|state|station", slice_of_str(d->name));
+}
+
+/* Lists add up, and an option that selects data takes one value. Of other options the last value applies: silently for those
+ * of every command, which shell aliases set. */
 static bool command_line_complete(struct command_line *line)
 {
 	struct options *o = &line->options;
@@ -134,11 +142,15 @@ static bool command_line_complete(struct command_line *line)
 		if (i == OPTION_server) o->is_server_named = is_named;
 
 		if (!slot->has_conflict || d->kind == LIST) continue;
-		if (strcmp(d->name, "where") == 0) /* the last condition alone would select too many messages */
-			return cli_usage_error(o, "option --where takes one condition: join several with AND or OR") ==
-			       EXIT_DONE;
+		if (cli_word_is_listed(
+			    "where|having", slice_of_str(d->name))) /* the last alone would select too much */
+			return cli_usage_error(o, "option --%s takes one condition: join several with AND or OR",
+				       d->name) == EXIT_DONE;
 		if (d->kind == ITEMS)
 			slot->value.text = buf_str(&slot->joined);
+		else if (i >= COMMON_OPTION_COUNT && option_selects_data(d))
+			return cli_usage_error(o, "option --%s takes one value: run the command once for each",
+				       d->name) == EXIT_DONE;
 		else if (i >= COMMON_OPTION_COUNT)
 			cli_warn(o, "option --%s takes one value: only the last one, \"%s\", is used", d->name,
 				slot->value.text);

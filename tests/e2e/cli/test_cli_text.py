@@ -53,14 +53,25 @@ def test_lists_add_up(server, run):
     good(run("group", "add", "s", "slow", "--backoff", "1s", "--backoff", "2s,3s", "--max-deliveries", "5"))
     assert json.loads(good(run("request", "$JS.API.CONSUMER.INFO.s$1.slow", "")))["config"]["backoff"] == [10**9, 2 * 10**9, 3 * 10**9]
     good(thebes("station", "ls", "--server", server.url(), "--server", f"127.0.0.1:{free_port()}"))
-    code, _, err = run("consume", "s", "--group", "a", "--group", "b")
-    assert code == 0 and 'only the last one, "b"' in err
+    code, _, err = run("consume", "s", "--group", "a", "--group", "a", "--count", "1", "--count", "2")
+    assert code == 0 and 'only the last one, "2"' in err
+
+
+@pytest.mark.parametrize("command, option", [
+    ("restore folder", "station"), ("consume s", "group"), ("dlq rm s --all -y", "group"), ("dlq ls s", "cause"),
+    ("job cancel q", "id"), ("job ls q", "name"), ("user ls", "account"), ("history events", "node"),
+    ("history events", "flow"), ("audit", "by"), ("audit", "action"), ("audit", "kind"),
+])
+def test_a_second_selection_does_not_replace_the_first(command, option):
+    refused = thebes(*command.split(), f"--{option}", "a", f"--{option}", "b", "--server", f"127.0.0.1:{free_port()}")
+    bad(refused, 2, f"option --{option} takes one value: run the command once for each")
 
 
 def test_a_second_condition_does_not_replace_the_first(run):
     good(run("station", "add", "s"))
     for words in (("group", "add", "s", "g"), ("flow", "add", "f", "--from", "s", "--to", "t"), ("dlq", "rm", "s", "--all", "-y")):
         bad(run(*words, "--where", "payload.a = 1", "--where", "payload.b = 2"), 2, "join several with AND or OR")
+    bad(run("flow", "add", "f", "--having", "payload.a = 1", "--having", "payload.b = 2"), 2, "--having takes one condition")
 
 
 def test_help_shows_an_option_as_the_command_uses_it():

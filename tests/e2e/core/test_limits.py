@@ -233,6 +233,6 @@ def test_the_command_line_names_the_limit(make_server, tmp_path, config, login, 
     server = make_server(config=config.format(dir=tmp_path, store=10000, more=""))
     options = ["--server", server.url(), "--timeout", "30s", *login]
     too_large = thebes("station", "add", "s", "--retention", "bytes", "--max-bytes", 11000, *options)
-    bad(too_large, 1, "(10047)", "the size that a station asks for")
+    bad(too_large, 1, "(10047)", "the size that a station asks for", "--storage memory")
     good(thebes("station", "add", "s", *options))
     bad(thebes("produce", "s", "x" * 11000, *options), 1, *texts)

@@ -2,11 +2,14 @@
 /* gather — only its leader has the current state of a stream, so lists and usage ask all nodes. Each node answers for
  * the streams that it leads:
  *
- *   question   the names of streams, each followed by a newline
+ *   question   the names of streams, each followed by a newline; as its header, perhaps an update of them
  *   answer     u64 memory, u64 storage, u64 consumers; then for each name u32 bytes, and its StreamInfo or nothing;
- *              then the three numbers for each tier of limits */
+ *              then the three numbers for each tier of limits
+ *
+ * If the question has an update, a verdict on it replaces each StreamInfo (update_check.c). */
 #include "thebes/api_cluster.h"
 #include "thebes/inquiry.h"
+#include "update_check.h"
 
 #define GATHER_WAIT_NS SECONDS(1)
 #define GATHER_EXTENSION_NS MILLIS(250)
@@ -47,7 +50,8 @@ static void gather_charge(const struct api *a, size_t answer_bytes)
 	a->stations->relay->peers->cluster->host.net->work += answer_bytes / BYTES_PER_WORK;
 }
 
-static void gather_answer_make(struct buf *out, struct api *a, struct slice account, struct slice names)
+static void gather_answer_make(
+	struct buf *out, struct api *a, struct slice account, struct slice names, struct slice update)
 {
 	usage_append(out, a, account, 0);
 	for (ptrdiff_t end; (end = slice_find(names, '\n')) >= 0; names = slice_from(names, (size_t)end + 1)) {
@@ -57,7 +61,10 @@ static void gather_answer_make(struct buf *out, struct api *a, struct slice acco
 		if (s && station_is_led_here(a, s)) {
 			struct buf info = { 0 };
 			json_begin(&info);
-			a->print_stream(&info, s, a->stations);
+			if (update.n)
+				update_verdict_print(&info, s, update);
+			else
+				a->print_stream(&info, s, a->stations);
 			buf_append(out, info.p + 1, info.n - 1); /* the members alone */
 			buf_deinit(&info);
 		}
@@ -69,7 +76,7 @@ static void gather_answer_make(struct buf *out, struct api *a, struct slice acco
 void api_gather_on_question(struct api *a, const struct relay_msg *m)
 {
 	struct buf answer = { 0 };
-	gather_answer_make(&answer, a, m->account, m->payload);
+	gather_answer_make(&answer, a, m->account, m->payload, m->header);
 	gather_charge(a, answer.n);
 	const struct relay_msg out = {
 		.kind = RELAY_API, .what = API_RELAYED_ANSWER, .number = m->number, .payload = buf_slice(&answer)
@@ -150,8 +157,8 @@ void api_gather_on_answer(struct api *a, const struct relay_msg *m)
 	inquiry_count_answer(q);
 }
 
-void api_gather(
-	struct api_request *r, struct slice names, void (*done)(struct api_request *r, const struct gathered *g))
+void api_gather_verdicts(struct api_request *r, struct slice names, struct slice update,
+	void (*done)(struct api_request *r, const struct gathered *g))
 {
 	struct api *a = r->api;
 	struct relay *relay = a->stations->relay;
@@ -162,19 +169,26 @@ void api_gather(
 	*g = (struct gathering) { .request = r, .done = done, .count = count };
 	buf_append_slice(&g->names, names);
 	inquiry_open(&g->inquiry, a->io, &a->gatherings, io_random_u64(a->io), gathering_finish);
-	gather_answer_make(&own, a, r->account->name, names);
+	gather_answer_make(&own, a, r->account->name, names, update);
 	api_gathered_parse(buf_slice(&own), g->usage, g->infos, count);
 	buf_deinit(&own);
 	const struct relay_msg question = { .kind = RELAY_API,
 		.what = API_RELAYED_QUESTION,
 		.number = g->inquiry.number,
 		.account = r->account->name,
+		.header = update,
 		.payload = names };
 	LIST_EACH (at, &relay->peers->nodes) {
 		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
 		if (p->is_up && relay_send_to(relay, p->id, &question)) array_push(&g->awaited, p->id);
 	}
 	inquiry_expect(&g->inquiry, (unsigned)g->awaited.count, GATHER_WAIT_NS);
+}
+
+void api_gather(
+	struct api_request *r, struct slice names, void (*done)(struct api_request *r, const struct gathered *g))
+{
+	api_gather_verdicts(r, names, SLICE_NULL, done);
 }
 
 void api_gatherings_end(struct api *a)

@@ -11,6 +11,7 @@
 #include "thebes/base/header_names.h"
 #include "thebes/base/values.h"
 #include "thebes/api_cluster.h"
+#include "thebes/api_update_check.h"
 #include "thebes/auth_creator.h"
 #include "thebes/consumer_local.h"
 #include "thebes/consumer_queue.h"
@@ -649,6 +650,25 @@ static bool check_accepts_partial(struct api_request *r, const struct station *s
 	return is_accepted;
 }
 
+/* Other streams may have changed while the consumers were checked. */
+static void stream_update_checked(struct api_request *r)
+{
+	struct station *s = api_station_or_kept(r);
+	if (!s || api_region_refuses(r)) return;
+	if (overlaps(r) || !may_have(r, false) || api_protection_refuses_update(r, s)) return;
+
+	r->catalogue_req = (struct catalogue_req) { .done = meta_done };
+	if (!api_place(r)) return;
+	if (station_listed_config(s)->creator) r->config.creator = mem_strdup(station_listed_config(s)->creator);
+	r->config.restored = stream_catalogue_config(station_stream(s))->restored;
+	r->config.is_early_by_default = station_listed_config(s)->is_early_by_default;
+	r->in_catalogue = true;
+	log_changed_settings(r, s);
+	mirror_leftovers_list(&r->leftovers, r->api->stations, s, &r->config);
+	api_change_compare_stream(r, station_listed_config(s));
+	catalogue_stream_update(r->api->catalogue, r->account->name, &r->config, &r->catalogue_req);
+}
+
 void api_stream_update(struct api_request *r)
 {
 	if (!check_expected_config(r) || !parse_stream_config(r, false) || !check_acks_allowed(r)) return;
@@ -660,24 +680,7 @@ void api_stream_update(struct api_request *r)
 		api_fail(r);
 		return;
 	}
-	if (overlaps(r) || !may_have(r, false) || api_protection_refuses_update(r, s)) return;
-	const bool gains_priorities =
-		r->config.stages.has_priorities && !station_listed_config(s)->stages.has_priorities;
-	if (!consumers_fit_limits(station_consumers(s), &r->config, &r->error) ||
-		(gains_priorities && !consumers_allow_priorities(station_consumers(s), &r->error))) {
-		api_fail(r);
-		return;
-	}
-	r->catalogue_req = (struct catalogue_req) { .done = meta_done };
-	if (!api_place(r)) return;
-	if (station_listed_config(s)->creator) r->config.creator = mem_strdup(station_listed_config(s)->creator);
-	r->config.restored = stream_catalogue_config(station_stream(s))->restored;
-	r->config.is_early_by_default = station_listed_config(s)->is_early_by_default;
-	r->in_catalogue = true;
-	log_changed_settings(r, s);
-	mirror_leftovers_list(&r->leftovers, r->api->stations, s, &r->config);
-	api_change_compare_stream(r, station_listed_config(s));
-	catalogue_stream_update(r->api->catalogue, r->account->name, &r->config, &r->catalogue_req);
+	api_update_check(r, s, stream_update_checked);
 }
 
 /* ---- delete ---- */

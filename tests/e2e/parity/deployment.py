@@ -121,10 +121,10 @@ class Deployment:
         for name, server in self.running(HUB_NODES).items():
             until(lambda: is_healthy(server), f"the health of {name}", pause=0.02)
 
-    def wait_for_replicas(self, seed: int, stream: str, *keys: str) -> None:
-        """Returns when all replicas have the same values for these keys of their state."""
-        def states() -> set[tuple[int, ...]]:
-            return {tuple(detail["state"][key] for key in keys)
+    def wait_for_replicas(self, seed: int, stream: str) -> None:
+        """Returns when all replicas have the same messages."""
+        def states() -> set[tuple[int, int]]:
+            return {(detail["state"]["messages"], detail["state"]["last_seq"])
                     for server in self.running(HUB_NODES).values()
                     for account in page(server, f"/jsz?acc=A{seed}&streams=1").get("account_details", [])
                     for detail in account.get("stream_detail", []) if detail["name"] == stream}

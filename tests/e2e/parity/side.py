@@ -126,13 +126,10 @@ class Side:
                 each.take()
         await self.flush(self.clients)
 
-    async def wait_for_replicas(self, stream: str, *keys: str) -> None:
-        await asyncio.to_thread(self.deployment.wait_for_replicas, self.seed, stream, *keys)
-
     async def wait_for_peer_replicas(self, stream: str) -> None:
         """nats-server takes the start of a consumer from the replica on that consumer's node, which may lag."""
         if not self.is_thebes:
-            await self.wait_for_replicas(stream, "messages", "last_seq")
+            await asyncio.to_thread(self.deployment.wait_for_replicas, self.seed, stream)
 
     async def wait_for_leaders(self) -> None:
         running = self.deployment.running()

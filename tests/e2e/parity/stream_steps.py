@@ -128,8 +128,6 @@ class Configure(Step):
             changed = self.consumer | self.consumer_update
             observed["updated consumer"] = config_view(await put_consumer(side, client, name, changed, "update"))
             await side.api(client, f"CONSUMER.DELETE.{name}.{self.consumer['name']}")
-        if "consumer_limits" in self.stream | self.stream_update and intended("consumer-limits-check"):
-            await side.wait_for_replicas(name, "consumer_count")
         update = await side.api(client, f"STREAM.UPDATE.{name}", self.stream | self.stream_update)
         await delete_stream(side, name)
         return observed | {"updated stream": config_view(update)}

@@ -44,7 +44,7 @@ def missing_in_the_manual(source):
     """Returns the members that the manual lists as missing from a page or an answer."""
     source = {"SERVER.PING": "statsz", "ACCOUNT.SHOP.INFO": "accountz"}.get(source, source).lower()
     return {name for pages, missing in re.findall(r"^\|([^|]*)\|([^|]*)\|", MONITORING_FIELDS, re.M) if any(name.lower() in source for name in re.findall(r"`/?([\w.]+)`", pages))
-            for name in re.findall(r"`(\w+)`(?! on a single node)", missing)}
+            for name in re.findall(r"`(\w+)`", missing)}
 
 
 def differences(ours, theirs):

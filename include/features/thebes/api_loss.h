@@ -12,5 +12,7 @@ struct api_request;
 bool api_lacks_confirmation(const struct api_request *r);
 /* Answers with the error STATION_LOSS and the member "loss". The text continues "this request …". */
 void api_refuse_loss(struct api_request *r, const char *format, ...) printf_like(2, 3);
+/* The same, and sets the member `flag` of "loss" to true unless it is nullptr. */
+void api_refuse_flagged_loss(struct api_request *r, const char *flag, struct slice text);
 
 #endif

@@ -14,14 +14,10 @@ bool api_lacks_confirmation(const struct api_request *r)
 	return lacks;
 }
 
-void api_refuse_loss(struct api_request *r, const char *format, ...)
+void api_refuse_flagged_loss(struct api_request *r, const char *flag, struct slice text)
 {
-	struct buf text = { 0 }, description = { 0 }, fields = { 0 };
-	va_list ap;
-	va_start(ap, format);
-	buf_vprintf(&text, format, ap);
-	va_end(ap);
-	buf_printf(&description, "this request %s. To confirm it, give accept_loss", buf_str(&text));
+	struct buf description = { 0 }, fields = { 0 };
+	buf_printf(&description, "this request %.*s. To confirm it, give accept_loss", SLICE_FMT(text));
 
 	json_begin_object(&fields, "error");
 	json_put_u64(&fields, "code", js_error_http(JS_STATION_LOSS));
@@ -30,12 +26,23 @@ void api_refuse_loss(struct api_request *r, const char *format, ...)
 	if (api_answer_has_cause(r)) json_put_str(&fields, "cause", js_cause_name(CAUSE_NEEDS_CONFIRMATION));
 	json_end_object(&fields);
 	json_begin_object(&fields, "loss");
-	json_put_text(&fields, "text", buf_slice(&text));
+	json_put_text(&fields, "text", text);
 	json_put_bool(&fields, "is_protected", false);
+	if (flag) json_put_bool(&fields, flag, true);
 	json_end_object(&fields);
 
-	buf_deinit(&text);
 	buf_deinit(&description);
 	r->change.is_settled = true;
 	api_answer(r, &fields);
+}
+
+void api_refuse_loss(struct api_request *r, const char *format, ...)
+{
+	struct buf text = {};
+	va_list ap;
+	va_start(ap, format);
+	buf_vprintf(&text, format, ap);
+	va_end(ap);
+	api_refuse_flagged_loss(r, nullptr, buf_slice(&text));
+	buf_deinit(&text);
 }

@@ -215,7 +215,11 @@ static void flow_verify(struct apply_operation *op, struct apply_entry *e)
 static void flow_written(struct apply_operation *op, struct apply_entry *e, json_t *answer)
 {
 	const json_t *warnings = json_object_get(answer, "warnings");
-	if (json_get_field(answer, "loss"))
+	if (json_get_flag(answer, "loss.deletes_keys"))
+		(void)apply_refuse(op, e, "to",
+			"it %s: give `as_log: true`, or empty the station, or confirm that with `thebes flow %s`",
+			json_get_text(answer, "loss.text"), e->action == APPLY_CREATE ? "add" : "set");
+	else if (json_get_field(answer, "loss"))
 		(void)apply_refuse(op, e, "from", "it %s: give `start: first` to confirm that, or `start: new`",
 			json_get_text(answer, "loss.text"));
 	else if (apply_check(op, e, answer) && json_field_is(answer, "state", "waiting"))

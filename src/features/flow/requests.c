@@ -7,6 +7,7 @@
 #include "release.h"
 #include "removed_routes.h"
 #include "restored_streams.h"
+#include "target_keys.h"
 #include "thebes/api_cluster.h"
 #include "thebes/api_loss.h"
 #include "thebes/api_run_as.h"
@@ -39,6 +40,7 @@ struct flow_call {
 		server; /* counts the messages of an inbox, which the sender may no longer be allowed to see */
 	struct local_call count;
 	bool is_inbox_empty;
+	struct target_keys *target_keys;    /* owned; nullptr: the target has not been asked */
 	struct flow_admission *admission;   /* owned; NULL: the sources have not been asked */
 	struct js_error refusal;            /* of a source */
 	struct flow_inspection *inspection; /* owned; of the stored flow. May be NULL */
@@ -61,6 +63,7 @@ static void flow_call_free(struct api_extension *x)
 	io_timer_stop(c->request->api->io, &c->timer);
 	local_close(&c->server);
 	flow_query_deinit(&c->query);
+	target_keys_free(c->target_keys);
 	flow_admission_free(c->admission);
 	flow_inspection_free(c->inspection);
 	flow_recopy_free(c->recopy);
@@ -450,12 +453,41 @@ static void flow_print_effect(
 		removed_routes_print_effect(effect, flows_of_api(r->api), r->account->name, old, fields);
 }
 
+/* Returns false if the change needs no confirmation. Otherwise the request is refused, or its handler runs again. Keys
+ * are not deleted unasked even without "as_protected", because a request for 0.7.0 did not mean that. */
+static bool flow_ask_confirmation(
+	struct flow_call *c, const struct object *old, const json_t *change, json_t *fields, bool may_delete_keys)
+{
+	struct api_request *r = c->request;
+	const struct flows *flows = flows_of_api(r->api);
+	const struct slice target = json_get_slice(fields, "to");
+	const bool needs_empty_target = !may_delete_keys && flow_filters_into_new_station(flows, r->account->name,
+								    slice_of_str(r->stream), old, fields);
+	if (needs_empty_target && !c->target_keys) {
+		c->target_keys = target_keys_new(flows, r->account, target, &c->timer);
+		return true;
+	}
+
+	struct buf effect = {};
+	if (api_lacks_confirmation(r)) flow_print_effect(&effect, r, old, change, fields);
+	const size_t repeat_length = effect.n;
+	if (needs_empty_target) target_keys_print_effect(&effect, c->target_keys, target);
+
+	const bool is_refused = effect.n > 0;
+	if (is_refused)
+		api_refuse_flagged_loss(r, effect.n > repeat_length ? "deletes_keys" : nullptr, buf_slice(&effect));
+	buf_deinit(&effect);
+	return is_refused;
+}
+
 static void flow_put(struct api_request *r, const struct object *old)
 {
 	json_t *change = flow_body_load(r);
 	bool is_good = change && flow_is_expected(r, old, change);
 	const bool accepts_loss = json_is_true(json_object_get(change, "accept_loss"));
+	const bool may_delete_keys = accepts_loss || json_is_true(json_object_get(change, "delete_keys"));
 	(void)json_object_del(change, "accept_loss");
+	(void)json_object_del(change, "delete_keys");
 	(void)json_object_del(change, "as_protected");
 	json_t *fields = is_good ? flow_fields_merge(old, change, io_wall_ns(r->api->io)) : NULL;
 	struct slice owner = SLICE_NULL;
@@ -472,12 +504,10 @@ static void flow_put(struct api_request *r, const struct object *old)
 	if (is_good && old) flow_accept_restores(flows_of_api(r->api), old, fields, accepts_loss);
 	is_good = is_good && (change_only_pauses(old, change) || flow_could_run(r, old, fields));
 	struct flow_call *c = flow_call_of(r);
-	struct buf effect = {};
-	if (is_good && api_lacks_confirmation(r)) flow_print_effect(&effect, r, old, change, fields);
 	if (!is_good) {
 		api_fail(r);
-	} else if (effect.n) {
-		api_refuse_loss(r, "%s", buf_str(&effect));
+	} else if (flow_ask_confirmation(c, old, change, fields, may_delete_keys)) {
+		/* the request is refused, or the handler runs again */
 	} else if (!c->admission && !change_only_pauses(old, change)) { /* the handler runs again */
 		c->admission = flow_admission_new(flows_of_api(r->api), &c->query.client, slice_of_str(r->stream),
 			fields, &c->refusal, &c->timer);
@@ -491,7 +521,6 @@ static void flow_put(struct api_request *r, const struct object *old)
 		object_put(r->api->catalogue, &put, &c->req);
 		free(text);
 	}
-	buf_deinit(&effect);
 	json_decref(change);
 	json_decref(fields);
 }

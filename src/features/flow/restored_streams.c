@@ -146,14 +146,42 @@ uint64_t flow_restores_accepted(const struct flows *flows, const struct object *
 	return u64_max(o->first_revision, u64_min(accepted, o->revision));
 }
 
-static void survey_print_apart(struct buf *why, struct restore_survey *v, const char *flow)
+static void survey_print_apart(struct buf *why, struct restore_survey *v)
 {
 	restored_stream_describe(why, v->first);
 	buf_printf(why,
 		" was restored, but %s was not restored from the same backup, so the flow would skip or repeat "
-		"messages. `thebes flow set %s %s` reads its sources again from there, and `thebes flow resume %s %s` "
-		"continues at its present position",
-		buf_str(&v->other), WORDS_AND(flow, "--start WHERE"), WORDS_AND(flow, "--accept-loss"));
+		"messages. ",
+		buf_str(&v->other));
+}
+
+/* A new start deletes no key of which the source has no trace: one of a lost history, or whose tombstone is gone. It
+ * replaces the inbox of running totals, which usually has results by then. */
+static void restore_print_table_remedy(
+	struct buf *why, const struct flow_tables *t, const json_t *fields, const char *flow)
+{
+	buf_append_str(why, "Its target may have keys that its source lacks. To rebuild it, first empty it");
+	if (t->target == FLOW_TABLE_STATION) {
+		buf_append_str(why, " with `thebes station purge ");
+		words_append_name(why, json_get_text(fields, "to"));
+		buf_append_str(why, "`");
+	}
+	const char *options = t->source == FLOW_TABLE_TOTALS ? "--start first --accept-loss" : "--start first";
+	buf_printf(why, ", then run `thebes flow set %s %s`, and rebuild the tables that are filled from it too. ",
+		WORDS_AND(flow, options));
+}
+
+static void restore_print_remedies(
+	struct buf *why, const struct flows *flows, const struct object *o, const json_t *fields, const char *flow)
+{
+	const struct flow_tables t = flow_tables_of(flows, o);
+	if (flow_tables_keep_keys(&t))
+		restore_print_table_remedy(why, &t, fields, flow);
+	else
+		buf_printf(why, "`thebes flow set %s %s` reads its sources again from there, and ",
+			WORDS_AND(flow, "--start WHERE"));
+	buf_printf(
+		why, "`thebes flow resume %s %s` continues at its present position", WORDS_AND(flow, "--accept-loss"));
 }
 
 const char *flow_restore_trouble(const struct flows *flows, const struct object *o, uint64_t accepted, struct buf *why)
@@ -171,7 +199,8 @@ const char *flow_restore_trouble(const struct flows *flows, const struct object 
 		buf_append_str(why, " is being restored");
 	} else if (verdict == RESTORED_APART) {
 		kind = FLOW_KIND_RESTORED_APART;
-		survey_print_apart(why, &v, buf_str(&flow));
+		survey_print_apart(why, &v);
+		restore_print_remedies(why, flows, o, fields, buf_str(&flow));
 	} else if (verdict == RESTORED_TOGETHER && !json_get_flag(fields, "paused")) {
 		kind = FLOW_KIND_RESTORED_TOGETHER;
 		restored_stream_describe(why, v.first);

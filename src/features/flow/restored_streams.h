@@ -15,8 +15,8 @@ const char *flow_restore_trouble(const struct flows *flows, const struct object 
 /* Returns the reason why the run has to wait, or nothing. It is borrowed until the next call. */
 struct slice run_restore_problem(struct flow_run *r);
 bool flow_restores_need_consent(const struct flows *flows, const struct object *o); /* they lose or repeat messages */
-/* Records the restores so far in the fields that replace `old`, unless they would lose or repeat messages and the change
- * confirms nothing. A new start is a confirmation too. */
+/* Records the restores so far in the fields that replace `old`, unless they would lose or repeat messages and the
+ * change confirms nothing. A new start is a confirmation too. */
 void flow_accept_restores(const struct flows *flows, const struct object *old, json_t *fields, bool accepts_loss);
 
 #endif

@@ -296,3 +296,13 @@ bool flow_tables_allow(const struct flows *flows, struct slice account, struct s
 			"choose another target, or give that flow --as-log");
 	return true;
 }
+
+bool flow_filters_into_new_station(const struct flows *flows, struct slice account, struct slice name,
+	const struct object *old, const json_t *fields)
+{
+	const struct flow_tables t = flow_tables_judge(flows, account, name, fields, flow_table_mode_of(fields));
+	if (!flow_tables_keep_keys(&t) || !t.is_filtered || t.target != FLOW_TABLE_STATION) return false;
+
+	const struct table_check c = { .flows = flows, .account = account, .name = name };
+	return !old || !flow_writes_to(&c, old, json_get_slice(fields, "to"));
+}

@@ -21,6 +21,9 @@ enum flow_table_kind station_table_kind(const struct stations *stations, struct 
 /* Returns false with *e set if a flow that is to replace `old` (may be nullptr) breaks the rule, or makes another do so. */
 must_check bool flow_tables_allow(const struct flows *flows, struct slice account, struct slice name,
 	const struct object *old, const json_t *fields, struct js_error *e);
+/* Returns true if the flow would delete keys in a station that `old` (may be nullptr) does not write to. */
+bool flow_filters_into_new_station(const struct flows *flows, struct slice account, struct slice name,
+	const struct object *old, const json_t *fields);
 
 /* ---- table_mode.c ---- */
 

@@ -70,40 +70,6 @@ void flows_warn_of_resend(struct nats_conn *conn, const struct options *o, const
 	json_decref(reply);
 }
 
-static bool station_has_messages(struct nats_conn *conn, const struct options *o, const char *name)
-{
-	struct api_failure ignored;
-	json_auto_t *answer =
-		station_request_here(conn, o, REQUEST_STATION_INFO, json_pack("{s:s}", "station", name), &ignored);
-	json_t *partitions = json_object_get(answer, "partitions");
-	for (size_t i = 0; i < json_array_size(partitions); i++)
-		if (json_get_number(json_array_get(partitions, i), "state.messages")) return true;
-	return false;
-}
-
-bool flow_confirm_deletes(struct nats_conn *conn, const struct options *o, json_t *fields)
-{
-	const char *from = json_string_value(json_array_get(json_object_get(fields, "from"), 0));
-	const char *to = json_get_text(fields, "to");
-	const bool is_total = json_field_is(fields, "window", "none");
-	const bool has_filter =
-		*json_get_text(fields, is_total ? "having" : "where") || *json_get_text(fields, "function");
-	if (!from || !has_filter || json_get_flag(fields, "as_log") || option_flag(o, "yes")) return true;
-	if (!is_total && !place_has_keys(conn, o, from)) return true;
-	if (!place_has_keys(conn, o, to) || !station_has_messages(conn, o, to)) return true;
-
-	if (cli_may_ask(o))
-		return cli_confirm(o,
-			"Station %s has keys, and the flow deletes those that its filter leaves out.\nadd flow %s?", to,
-			o->args[0]);
-	(void)cli_fail(o,
-		"station %s has keys, and the flow would delete those that its filter leaves out. To confirm it, give "
-		"-y; "
-		"to keep them, --as-log",
-		to);
-	return false;
-}
-
 void flow_warn_of_tombstones(struct nats_conn *conn, const struct options *o, json_t *definition)
 {
 	json_t *from = json_object_get(definition, "from");

@@ -8,8 +8,6 @@
 /* Before a station is removed, and before its dead letters are resent. */
 void flows_warn_of_removal(struct nats_conn *conn, const struct options *o, const struct station_found *f);
 void flows_warn_of_resend(struct nats_conn *conn, const struct options *o, const struct station_found *f);
-/* Before a flow is added that may delete the keys of others. Returns false after a message, or after the answer no. */
-must_check bool flow_confirm_deletes(struct nats_conn *conn, const struct options *o, json_t *fields);
 /* After a definition is stored. */
 void flow_warn_of_tombstones(struct nats_conn *conn, const struct options *o, json_t *definition);
 void flow_warn_of_literal_braces(const struct options *o, json_t *definition);

@@ -340,26 +340,35 @@ static bool flow_confirm_start(const struct options *o, json_t *before /* may be
 	return cli_confirm(o, "This %s.\nchange flow %s?", effect, o->args[0]);
 }
 
-/* Only the server knows whether an earlier flow has written the messages of a new source to the target. */
+/* Returns false after a message, or after the answer no. */
+static bool flow_confirm_loss(const struct options *o, json_t *loss)
+{
+	const char *effect = json_get_text(loss, "text");
+	if (option_flag(o, "yes")) return true;
+	if (cli_may_ask(o)) return cli_confirm(o, "This %s.\nsave flow %s?", effect, o->args[0]);
+	(void)cli_fail(o, "this %s. To confirm it, give -y%s", effect,
+		json_get_flag(loss, "deletes_keys") ? "" : "; to leave them out, --start new");
+	return false;
+}
+
+/* Only the server knows whether an earlier flow has written the messages of a new source to the target, and whether a
+ * filter would delete keys there. */
 static json_t *flow_request_confirming(
-	struct nats_conn *conn, const struct options *o, const char *subject, json_t *body)
+	struct nats_conn *conn, const struct options *o, const char *subject, json_t *body, bool may_repeat)
 {
 	struct api_failure failure;
 	struct options patient = *o;
 	patient.timeout_ns += flow_noun.wait_ns;
 	json_auto_t *plain = body;
 	json_t *unconfirmed = json_copy(plain);
-	json_field_set(unconfirmed, "as_protected", json_true());
+	if (may_repeat && !option_flag(o, "yes")) json_field_set(unconfirmed, "as_protected", json_true());
 	json_auto_t *reply = api_exchange(conn, &patient, unconfirmed, &failure, subject);
-	const char *effect = json_get_text(reply, "loss.text");
-	if (*effect && !cli_may_ask(o)) {
-		(void)cli_fail(o, "this %s. To confirm it, give -y; to leave them out, --start new", effect);
-		return nullptr;
+	json_t *loss = json_object_get(reply, "loss");
+	if (loss) {
+		if (!flow_confirm_loss(o, loss)) return nullptr;
+		if (json_get_flag(loss, "deletes_keys")) json_field_set(plain, "delete_keys", json_true());
+		return noun_request(&flow_noun, conn, o, subject, nullptr, json_incref(plain));
 	}
-	if (*effect)
-		return cli_confirm(o, "This %s.\nsave flow %s?", effect, o->args[0])
-			       ? noun_request(&flow_noun, conn, o, subject, nullptr, json_incref(plain))
-			       : nullptr;
 
 	if (json_get_field(reply, "error")) api_failure_of(&failure, json_get_field(reply, "error"));
 	if (!reply || json_get_field(reply, "error")) {
@@ -374,14 +383,13 @@ json_t *flow_request_change(struct nats_conn *conn, const struct options *o, con
 {
 	const bool is_new = slice_has_prefix(slice_of_str(subject), SLICE("THEBES.FLOW.ADD."));
 	json_auto_t *before = is_new ? NULL : flow_find_quietly(conn, o);
-	if (is_new ? !flow_confirm_deletes(conn, o, body) : !flow_confirm_start(o, before, body)) {
+	if (!is_new && !flow_confirm_start(o, before, body)) {
 		json_decref(body);
 		return NULL;
 	}
 	if (!body) body = json_object();
 	const bool may_repeat = json_object_get(body, "from") && (is_new || !json_object_get(body, "start"));
-	json_t *reply = may_repeat && !option_flag(o, "yes") ? flow_request_confirming(conn, o, subject, body)
-							     : noun_request(&flow_noun, conn, o, subject, NULL, body);
+	json_t *reply = flow_request_confirming(conn, o, subject, body, may_repeat);
 	if (!reply) return NULL;
 
 	json_t *definition = json_object_get(reply, "definition");

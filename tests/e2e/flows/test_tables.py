@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Flows between tables: each input sets or deletes its own key, and a flow that cannot do so is refused."""
 import json
+import re
 
 import pytest
 
 from flows.table_site import DEBTORS, TableSite
 from support.cli_run import bad, good
+from support.web_client import WEB, Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 ACTIVE = ("--from", "users", "--where", "payload.active", "--to", "view")
@@ -108,13 +110,73 @@ def test_a_function_must_pass_on_each_change_of_a_copy(site):
     assert "dropped by the function" in good(site.run(*test, "--as-log"))
 
 
-def test_a_filter_into_a_table_with_keys_needs_a_confirmation(site):
-    site.tables("users", "view", partitions=3)
+def test_a_filter_into_a_table_with_keys_needs_a_confirmation(make_server, tmp_path):
+    site = TableSite(make_server(*WEB, jetstream=True))
+    site.tables("users", "view", "empty", partitions=3)
     site.put("view", ann=1)
     site.put("users", ann={"active": False})
+    fields, file = {"from": ["users"], "where": "payload.active", "to": "view"}, tmp_path / "thebes.yaml"
+    file.write_text(json.dumps({"flows": {"f": fields | {"start": "all"}}}))
+
     bad(site.run("flow", "add", "f", *ACTIVE), 1, "give -y", "--as-log")
-    site.add("f", *ACTIVE, "-y")
+    refusal = Web(site.server).post("flows/f", json=fields)
+    assert refusal.status == 409 and refusal.json["loss"]["deletes_keys"]
+    assert "deletes the keys of station view" in site.run("request", "$JS.API.THEBES.FLOW.ADD.f", json.dumps(fields))[1]
+    code, _, err = site.run("apply", "-f", file, "-y")
+    assert code == 1 and "deletes the keys of station view" in err and "as_log: true" in err
+    site.add("f", *ACTIVE[:-1], "empty")
+    bad(site.run("flow", "set", "f", "--to", "view"), 1, "give -y", "--as-log")
+    assert site.values("view") == {"ann": 1}
+
+    good(site.run("flow", "set", "f", "--to", "view", "-y"))
     site.awaits("view", ann=None)
+    good(site.run("flow", "set", "f", "--where", "NOT payload.active"))
+    site.awaits("view", ann={"active": False})
+    good(site.run("apply", "-f", file))
+    site.awaits("view", ann=None)
+
+    good(site.run("flow", "rm", "f", "-y"))
+    bad(site.run("flow", "add", "f", *ACTIVE), 1, "a second time", "deletes the keys")
+    assert Web(site.server).post("flows/f", json=fields | {"accept_loss": True}).status == 200
+
+
+def restore_and_rebuild(site, backup, station):
+    """Follows the advice in the reason of the waiting flow."""
+    assert site.run("station", "rm", station, "-y")[0] == 0
+    code, out, err = site.run("restore", backup, "--station", station, "-y")
+    assert code == 0 and "to continue from there" not in out
+    for command in re.findall(r"`thebes ([^`]+)`", err)[:2]:
+        good(site.run(*command.split(), "-y"))
+
+
+@pytest.mark.parametrize("restored", ["users", "view"])
+def test_the_advice_after_a_restore_leaves_no_key_that_the_source_lacks(site, tmp_path, restored):
+    active = {"active": True}
+    good(site.run("station", "add", "users", "--retention", "key", "--tombstone-age", "1s"))
+    site.tables("view")
+    site.add("f", *ACTIVE)
+    site.put("users", ann=active, bob=active)
+    site.awaits("view", ann=active, bob=active)
+    assert site.run("backup", tmp_path / "saved")[0] == 0
+    site.put("users", bob=None, eve=active)
+    site.awaits("users", ann=active, eve=active)
+    site.awaits("view", ann=active, bob=None, eve=active)
+
+    restore_and_rebuild(site, tmp_path / "saved", restored)
+    site.awaits("view", ann=active, **{"bob" if restored == "users" else "eve": active})
+
+
+def test_the_advice_after_a_restore_leaves_no_total_of_lost_messages(site, tmp_path):
+    good(site.run("station", "add", "moves"))
+    site.tables("debtors")
+    site.add("f", *DEBTORS)
+    site.move(ann=-1)
+    assert site.run("backup", tmp_path / "saved")[0] == 0
+    site.move(ann=-1, bob=-1)
+    site.awaits("debtors", ann={"key": "ann", "balance": -2}, bob={"key": "bob", "balance": -1})
+
+    restore_and_rebuild(site, tmp_path / "saved", "moves")
+    site.awaits("debtors", ann={"key": "ann", "balance": -1})
 
 
 def test_a_changed_filter_does_not_end_the_wait_after_a_restore(site, tmp_path):

@@ -6,6 +6,8 @@
 
 #include "thebes/base/command_words.h"
 #include "thebes/flow_restore.h"
+#include "thebes/js_reply.h"
+#include "thebes/station_keys.h"
 #include "thebes/stream/epochs.h"
 
 #define CATALOGUE_WAIT_NS SECONDS(5) /* until the node of the connection knows that a restore has ended */
@@ -211,8 +213,28 @@ static bool result_lists_source(json_t *result, const char *outcome, json_t *flo
 	return false;
 }
 
-/* A start applies to all partitions, and discards the state of an aggregate. */
-static void flow_print_positions(json_t *flow, json_t *positions, json_t *result)
+static bool manifest_has_table(const struct transfer *t, struct slice name)
+{
+	json_t *streams = manifest_streams(t);
+	for (size_t i = 0; i < json_array_size(streams); i++) {
+		json_t *stream = json_array_get(streams, i);
+		if (stream_has_name(stream, name))
+			return slice_eq_str(
+				SLICE("key"), config_metadata(json_object_get(stream, "config"), RETENTION_KEY));
+	}
+	return false;
+}
+
+static bool flow_copies_table(const struct transfer *t, json_t *flow)
+{
+	return !json_get_flag(flow, "definition.as_log") &&
+	       manifest_has_table(t, json_get_slice(flow, "definition.to")) &&
+	       manifest_has_table(t, json_slice(json_array_get(json_get_field(flow, "definition.from"), 0)));
+}
+
+/* A start applies to all partitions, and discards the state of an aggregate. The tombstones of a table that follow the
+ * saved position may be gone. */
+static void flow_print_positions(const struct transfer *t, json_t *flow, json_t *positions, json_t *result)
 {
 	const char *name = json_get_text(flow, "name");
 	for (size_t i = 0; i < json_array_size(positions); i++) {
@@ -224,6 +246,7 @@ static void flow_print_positions(json_t *flow, json_t *positions, json_t *result
 	const json_t *only = json_array_size(positions) == 1 ? json_array_get(positions, 0) : nullptr;
 	if (!only || slice_has_prefix(json_get_slice(only, "stream"), SLICE(FLOW_PREFIX))) return;
 	if (json_get_field(flow, "definition.select") || result_lists_source(result, "restored", flow)) return;
+	if (flow_copies_table(t, flow)) return;
 	output_line("to continue from there: `thebes flow set --start %lld %s%s`",
 		json_get_number(only, "position") + 1, options_end_str(name), name);
 }
@@ -235,7 +258,7 @@ static void flow_report(struct transfer *t, json_t *flow, json_t *result, const 
 		json_object_get(result, "flows"), json_pack("{s:s,s:s,s:o}", "name", json_get_text(flow, "name"),
 							  "trouble", trouble, "positions", positions));
 	cli_warn(t->options, "flow %s needs a decision: %s", json_get_text(flow, "name"), trouble);
-	if (!t->options->json) flow_print_positions(flow, positions, result);
+	if (!t->options->json) flow_print_positions(t, flow, positions, result);
 }
 
 /* The restore of one station does not send messages to another system again without a question. */

@@ -121,10 +121,11 @@ def test_a_restored_station_stops_keeping_messages_for_a_copy_that_is_gone(make_
 
         site.run("thebes station add in && thebes station add out && thebes flow add f --from in --to out")
         site.run("thebes backup later")
-        for station, command, more in ("out", "set", "f --start 1 -y"), ("in", "resume", "f --accept-loss"):
+        for station, command, more in (("out", "thebes flow set", "f --start 1 -y"),
+                                       ("in", "thebes flow resume", "f --accept-loss")):
             site.run(f"thebes station rm {station} -y && thebes restore later --station {station}")
             assert "was restored" in step("thebes flow info", more="f")
-            step(f"thebes flow {command}", more=more)
+            step(command, more=more)
             site.produce("in", [station])
             until(lambda station=station: station in site.read("out"), "the flow", 180)
     site.awaits_clean_doctor()
@@ -197,6 +198,19 @@ def test_one_stream_is_saved_and_restored_with_the_nats_command(make_site):
         site.replace_disks(site.nodes[0])
         step("nats stream restore ./orders")
     site.awaits_clean_doctor()
+    assert site.info("ORDERS")["state"]["consumer_count"] == 1
+    site.serves("ORDERS", payloads(3))
+
+
+@pytest.mark.bulk
+@procedure(PAGE, "Backing up all streams with the nats command")
+def test_all_streams_are_saved_and_restored_with_the_nats_command(make_site):
+    site = make_site()
+    add_orders(site)
+    with site.follows(section(PAGE, "Backing up all streams with the nats command")) as step:
+        step("nats backup account ./streams --force")
+        site.replace_disks(site.nodes[0])
+        step("nats backup restore account ./streams")
     assert site.info("ORDERS")["state"]["consumer_count"] == 1
     site.serves("ORDERS", payloads(3))
 

@@ -42,6 +42,7 @@ ELSEWHERE = {
 # Names of commands, in sentences that prescribe nothing.
 MENTIONED = {
     "Backup and restore": {"thebes backup"},
+    "Backing up all streams with the nats command": {"thebes backup"},
 }
 # Critical findings whose advice has no command, only a device to check or a setting to change.
 WITHOUT_COMMAND = {"disk_hangs", "memory_full", "no_password"}

@@ -258,6 +258,8 @@ static inline bool run_applies_changes(const struct flow_run *r)
 	return r->tables.is_enforced && r->tables.target == FLOW_TABLE_CHANGES;
 }
 const struct flow_tables *run_tables(struct flow_run *r); /* decides again if the catalogue has changed */
+/* Returns true, and sets `why`, if the routed batch replays a message that may be outdated in a table (moved_keys.c). */
+must_check bool run_has_moved_key(const struct flow_run *r, struct buf *why);
 /* Returns NULL if the run will give up the message, else why not. */
 const char *run_give_up(struct flow_run *r, uint64_t seq, struct slice reason);
 void run_resume(struct flow_run *r, uint64_t delay_ns);

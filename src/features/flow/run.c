@@ -381,6 +381,11 @@ static void run_route(struct flow_run *r)
 			run_resume(r, 0);
 		return;
 	}
+	if (!r->feeder && !r->is_settling && run_has_moved_key(r, &why)) {
+		run_wait(r, FLOW_TROUBLE_KEYS, buf_slice(&why));
+		buf_deinit(&why);
+		return;
+	}
 	enum placing placing = r->feeder ? PLACING_DONE : destinations_place(r, &why);
 	if (placing == PLACING_WAITS) run_wait(r, r->trouble, buf_slice(&why));
 	if (placing == PLACING_NEEDS_PLAN) run_settle_next(r);

@@ -210,6 +210,26 @@ def test_a_flow_that_would_leave_wrong_keys_needs_as_log(site):
     bad(site.run("flow", "set", "f", "--no-as-log"), 1, "the other flow")
 
 
+def test_a_replay_of_a_grown_log_into_a_table_waits(site):
+    keys = [f"k{number}" for number in range(6)]
+    site.tables("view", "replayed")
+    good(site.run("station", "add", "log"))
+    site.add("f", "--from", "log", "--to", "view")
+    site.put("log", **dict.fromkeys(keys, 1))
+    site.until(lambda: site.run("station", "add", "log", "--partitions", 4)[0] == 0)
+    site.put("log", **dict.fromkeys(keys, 2))
+    site.awaits("view", **dict.fromkeys(keys, 2))
+
+    site.add("replay", "--from", "log", "--to", "replayed")
+    site.until(lambda: "partition 1 of log could replace a newer value" in site.info("replay").get("trouble", ""))
+    assert 1 not in site.values("replayed").values()
+
+    grown = min(message["time"] for message in map(json.loads, good(site.run("tail", "log", "-n", 100, "--json"))
+                                                   .splitlines()) if message["payload"] == "2")
+    good(site.run("flow", "set", "replay", "--start", grown, "-y"))
+    site.awaits("replayed", **dict.fromkeys(keys, 2))
+
+
 def test_a_flow_waits_when_its_target_becomes_a_table(site):
     site.tables("users")
     good(site.run("station", "add", "view"))

@@ -193,6 +193,14 @@ class Trial:
             await self.redrive()
             await patiently(self.compare, patience)
 
+    async def waits_or_equals(self, cause: str | None) -> None:
+        flow = await self.info()
+        if cause and flow["state"] == "waiting" and cause in flow.get("trouble", ""):
+            self.outcome = "waits"
+        else:
+            await self.compare()
+            self.outcome = "equal"
+
     async def restore_one_end(self) -> None:
         """The flow must wait, unless its target is right. Reading the source again repairs a restored table."""
         plan = self.plan
@@ -203,15 +211,9 @@ class Trial:
         await self.site.command("restore", self.stage.backup, "--station", name)
         if plan.restored_end == "source":
             self.writes[self.saved_count:] = [write for write in self.writes[self.saved_count:] if write.source]
-
-        async def waits_or_equals():
-            flow = await self.info()
-            if flow["state"] == "waiting" and "restore" in json.dumps(flow):
-                self.outcome = "waits"
-            else:
-                await self.compare()
-        await patiently(waits_or_equals, self.stage.patience)
+        await patiently(lambda: self.waits_or_equals("was restored"), self.stage.patience)
 
         if self.outcome == "waits" and (plan.restored_end, plan.target) == ("target", "table"):
             await self.site.command("flow", "set", self.name, "--start", "first", "-y", "--accept-loss")
-            await patiently(self.compare, self.stage.patience)
+            cause = "now belongs to partition" if plan.has("grow_source") else None
+            await patiently(lambda: self.waits_or_equals(cause), self.stage.patience)

@@ -26,6 +26,7 @@
 #include "thebes/requests/audit.h"
 #include "thebes/stream_claims.h"
 #include "thebes/requests/mirror.h"
+#include "thebes/requests/region.h"
 #include "thebes/consumer_queue.h"
 #include "thebes/requests/registry.h"
 #include "thebes/requests/stations.h"

@@ -7,6 +7,7 @@
  *
  * A resent dead letter becomes a pending message when a request has space for it. Its sequence may be anywhere, and its
  * message need not be in the stream any more. */
+#include "delivery/acks.h"
 #include "delivery/delivery.h"
 #include "retention/retention.h"
 #include "scheduling/scheduling.h"
